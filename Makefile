@@ -27,6 +27,8 @@ ETCD        := v3.7.5
 REDIS       := 8.8.0
 NATS        := v2.15.3
 CENTRIFUGO  := v6.9.1
+# Debian builds Prometheus without consul_sd_configs.
+PROMETHEUS  := dist/prometheus-2.34.0/bin
 # The toolchain of releases and images: the newest patch release of the Go version in go.mod.
 RELEASE_GO  := go1.26.10
 # The TMPDIR of tests that do not test a disk: /dev/shm if it has 4 GiB free, else the system's.
@@ -182,16 +184,16 @@ test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service th
 	$(GO) test -tags e2e,clients -count 1 -timeout 10m -v -run '^Test(Integrations|Proxies)' ./cmd/rollcall/e2e_test
 
 .PHONY: test-consul
-test-consul: build ## consul/api's published tests, replays of Spring, Nomad, Ocelot and APISIX, and Traefik through agents; needs consul and traefik
-	$(GO) test -C internal/tools/interop -count 1 -parallel 6 -timeout 30m -run '^Test(Published|Replays|Traefik)' .
+test-consul: build $(PROMETHEUS) ## consul/api's published tests, replays of Spring, Nomad, Ocelot and APISIX, and traffic through agents under faults; needs consul, traefik and haproxy
+	PATH='$(CURDIR)/$(PROMETHEUS)':$$PATH TMPDIR=$(SCRATCH) $(GO) test -C internal/tools/interop -count 1 -parallel 8 -timeout 30m -skip '^TestClients' .
 
 .PHONY: test-oracle
 test-oracle: build ## the same requests to Consul and to rollcall, from SEEDS (10) seeds; needs consul 1.7.3
 	TMPDIR=$(SCRATCH) $(GO) test -C internal/tools/interop/oracle -count 1 -parallel 2 -timeout 24h . $(if $(filter file,$(origin SEEDS)),,-seeds $(SEEDS))
 
 .PHONY: interop
-interop: build ## test-consul and test-grpc, and consul-template and Traefik through failovers; prints their delays
-	$(GO) test -C internal/tools/interop -count 1 -parallel 6 -timeout 30m -v .
+interop: build $(PROMETHEUS) ## test-consul and test-grpc, and consul-template and Traefik through failovers; prints their delays
+	PATH='$(CURDIR)/$(PROMETHEUS)':$$PATH $(GO) test -C internal/tools/interop -count 1 -parallel 8 -timeout 30m -v .
 	$(GO) test -C grpcresolver -count 1 -v ./...
 
 .PHONY: test-alerts
@@ -290,8 +292,12 @@ bench-growth: ## how time and memory of every request grow with ten times the st
 	$(GO) test -run '^$$' -bench '^BenchmarkGrowth$$' -benchtime 1x ./api
 
 .PHONY: bench-agent
-bench-agent: build ## memory and CPU time of an agent with 100 HTTP checks, also beside 5,000 instances; Linux, two minutes
-	$(GO) test -C internal/tools/interop -run '^$$' -bench '^BenchmarkAgent$$' -benchtime 1x .
+bench-agent: build ## memory and CPU time of an agent with 100 HTTP checks, also beside 5,000 instances; PACKAGED=1 uses the flags of the packages, and DNS; Linux, two minutes
+	$(GO) test -C internal/tools/interop -run '^$$' -bench '^BenchmarkAgent$$' -benchtime 1x . $(if $(PACKAGED),-packaged)
+
+.PHONY: bench-traffic
+bench-traffic: build ## requests that fail in deploys, restarts and faults, with rollcall and with Consul; needs consul, traefik, haproxy and iptables; twelve minutes
+	$(GO) test -C internal/tools/interop -exec 'unshare --net --map-root-user' -timeout 1h -v -run '^$$' -bench '^BenchmarkTraffic$$' -benchtime 1x .
 
 .PHONY: bench-dashboard
 bench-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the overview of 300,000 leases, frames per second, and what 20 dashboards cost a node; Linux
@@ -374,6 +380,10 @@ dist/rollcall-%/rollcall:
 dist/redis-%/bin/redis-server:
 	if command -v micromamba >/dev/null; then micromamba create -qy -p '$(CURDIR)/dist/redis-$*' --override-channels -c conda-forge redis-server=$*; \
 	else echo 'Install micromamba, which gets Redis $* from conda-forge, or put redis-server 8 into PATH.'; fi
+
+dist/prometheus-%/bin:
+	if command -v micromamba >/dev/null; then micromamba create -qy -p '$(CURDIR)/$(@D)' --override-channels -c conda-forge prometheus=$*; \
+	else echo 'Install micromamba, which gets Prometheus $* from conda-forge, or put one with consul_sd_configs into PATH.'; fi
 
 # go install refuses etcd's server because of its replace directives, so an empty module builds it.
 dist/etcd-%/etcd:

@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"flag"
 	"fmt"
 	"runtime"
 	"strconv"
@@ -16,6 +17,8 @@ const (
 	benchPeriod    = 30 * time.Second
 )
 
+var packaged = flag.Bool("packaged", false, "BenchmarkAgent: use the flags of the packages, and serve DNS")
+
 // BenchmarkAgent measures the process of an agent that runs 100 HTTP checks every 10 s: alone, with
 // 5,000 more instances in the catalog, and with a client that reads all services every 15 s, as
 // Traefik does. One iteration takes 30 s.
@@ -23,8 +26,13 @@ func BenchmarkAgent(b *testing.B) {
 	if runtime.GOOS != "linux" {
 		b.Skip("it reads /proc")
 	}
+	var flags []string
+	if *packaged {
+		flags, _ = readPackagedFlags(b)
+		flags = append(flags, "--dns-addr", reserveAddr(b))
+	}
 	c := startCluster(b, layout{size: 1})
-	m, target := machineOf(c.startAgent(c.newAgent("m1"))), startApp(b)
+	m, target := machineOf(c.startAgent(c.newAgent("m1", flags...))), startApp(b)
 	for i := range benchChecks {
 		m.register(b, fmt.Sprint("local", i), target, "10s")
 	}

@@ -44,6 +44,19 @@ func (c *client) recordView(servers []string) {
 	}
 }
 
+// poll records what read returns, unless that is an error, until the test ends.
+func (c *client) poll(t testing.TB, interval time.Duration, read func() ([]string, error)) {
+	var reader sync.WaitGroup
+	t.Cleanup(reader.Wait)
+	reader.Go(func() {
+		for ; t.Context().Err() == nil; time.Sleep(interval) {
+			if servers, err := read(); err == nil {
+				c.recordView(servers)
+			}
+		}
+	})
+}
+
 func (c *client) history() []view {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -66,6 +79,15 @@ func (c *client) waitForServers(t testing.TB, servers string) (since time.Time) 
 		return nil
 	})
 	return since
+}
+
+// checkKept fails if the client was without the app in any view from this one on.
+func (c *client) checkKept(t *testing.T, from int, a *app) {
+	t.Helper()
+	views := c.history()[from:]
+	if slices.ContainsFunc(views, func(v view) bool { return !slices.Contains(strings.Fields(v.servers), a.addr) }) {
+		t.Errorf("%s lost the healthy app %s: %v", c.name, a.addr, views)
+	}
 }
 
 func (c *cluster) startClients(n *node) []*client {
@@ -98,20 +120,12 @@ func (c *cluster) startConsulTemplate(n *node) *client {
 	started := &client{name: snippet + " at " + n.ID}
 	dir := c.copySnippet(n, snippet)
 	startProcess(c.t, started.name, newCommand(dir, filepath.Join(programDir(c.t), "consul-template"), "-config", snippet))
-	var reader sync.WaitGroup
-	c.t.Cleanup(reader.Wait)
-	reader.Go(func() {
-		for ; c.t.Context().Err() == nil; time.Sleep(5 * time.Millisecond) {
-			text, err := os.ReadFile(filepath.Join(dir, "upstream.conf"))
-			if err != nil {
-				continue // not written yet
-			}
-			var servers []string
-			for _, match := range upstreamLine.FindAllSubmatch(text, -1) {
-				servers = append(servers, string(match[1]))
-			}
-			started.recordView(servers)
+	started.poll(c.t, 5*time.Millisecond, func() (servers []string, err error) {
+		text, err := os.ReadFile(filepath.Join(dir, "upstream.conf"))
+		for _, match := range upstreamLine.FindAllSubmatch(text, -1) {
+			servers = append(servers, string(match[1]))
 		}
+		return servers, err
 	})
 	return started
 }

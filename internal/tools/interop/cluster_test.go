@@ -10,8 +10,10 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
@@ -27,6 +29,8 @@ type layout struct {
 	size       int
 	secured    bool
 	sharedNode bool // the nodes serve the Consul API, which agents do not need
+
+	prepare func(*localcluster.Node) // if set, changes each node before it starts
 }
 
 // cluster is nodes on loopback.
@@ -66,6 +70,9 @@ func startCluster(t testing.TB, l layout) *cluster {
 		if !c.secured {
 			added.dns = reserveAddr(t)
 			n.Args = append(n.Args, "--dns-addr", added.dns, "--dns-zone", "consul.")
+		}
+		if c.prepare != nil {
+			c.prepare(n)
 		}
 		c.nodes = append(c.nodes, added)
 	}
@@ -158,7 +165,31 @@ func (c *cluster) makeLeader(n *node) {
 		if c.call(n, "GET", "/v1/cluster", "", &status); status.Leader == n.ID {
 			return nil
 		}
-		c.call(n, "POST", "/v1/cluster/transfer", "", nil)
+		c.call(n, "POST", "/v1/cluster/transfer?to="+n.ID, "", nil)
 		return fmt.Errorf("%q leads instead of %s", status.Leader, n.ID)
 	})
+}
+
+// readPackagedFlags returns the flags that the packages give an agent, and the TTL among them.
+func readPackagedFlags(t testing.TB) (flags []string, ttl time.Duration) {
+	for line := range strings.Lines(readFile(t, "../../../deploy/package/agent.env")) {
+		if value, ok := strings.CutPrefix(line, "AGENT_FLAGS="); ok {
+			flags = strings.Fields(value)
+		}
+	}
+	at := slices.Index(flags, "--ttl")
+	if at < 0 {
+		t.Fatalf("AGENT_FLAGS in agent.env has no --ttl: %q", flags)
+	}
+	ttl, err := time.ParseDuration(flags[at+1])
+	check(t, err)
+	return flags, ttl
+}
+
+// waitReady waits until all nodes of an open cluster are ready and agree on the leader.
+func (c *cluster) waitReady(t testing.TB) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	check(t, c.local.WaitReady(ctx))
 }

@@ -110,25 +110,30 @@ func sameElements(what string, got, want []string) error {
 }
 
 // app is an HTTP server that responds with its own address, or with 503 while it is failing.
+// Its /metrics are empty.
 type app struct {
 	addr     string
 	port     int
 	failing  atomic.Bool
 	requests atomic.Int64
+	stop     func()
 }
 
 func startApp(t testing.TB) *app {
 	a := &app{}
-	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		a.requests.Add(1)
 		if a.failing.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
 		}
-		fmt.Fprint(w, a.addr)
+		if r.URL.Path != "/metrics" {
+			fmt.Fprint(w, a.addr)
+		}
 	}))
 	a.addr, a.port = server.Listener.Addr().String(), server.Listener.Addr().(*net.TCPAddr).Port
 	server.Start()
-	t.Cleanup(server.Close)
+	a.stop = server.Close
+	t.Cleanup(a.stop)
 	return a
 }
 
@@ -141,13 +146,15 @@ func (m *machine) register(t testing.TB, name string, a *app, interval string) {
 }
 
 // fetch returns the body of a response with the status 200. It sends host as the Host header.
-func fetch(url, host string) (string, error) {
+func fetch(url, host string) (string, error) { return fetchWith(loopbackClient, url, host) }
+
+func fetchWith(client *http.Client, url, host string) (string, error) {
 	request, err := http.NewRequest("GET", url, nil)
 	if err != nil {
 		return "", err
 	}
 	request.Host = host
-	response, err := loopbackClient.Do(request)
+	response, err := client.Do(request)
 	if err != nil {
 		return "", err
 	}

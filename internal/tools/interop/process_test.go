@@ -88,11 +88,17 @@ func newCommand(dir, program string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// startProcess runs cmd until the test ends. A test that fails shows the end of its log.
+// startProcess runs cmd until the test ends.
 func startProcess(t testing.TB, name string, cmd *exec.Cmd) *localcluster.Process {
 	t.Helper()
-	p := &localcluster.Process{Name: name, LogFile: filepath.Join(t.TempDir(), "log")}
+	p := newProcess(t, name)
 	check(t, p.Start(cmd))
+	return p
+}
+
+// newProcess prepares a process that ends with the test. A test that fails shows the end of its log.
+func newProcess(t testing.TB, name string) *localcluster.Process {
+	p := &localcluster.Process{Name: name, LogFile: filepath.Join(t.TempDir(), "log")}
 	t.Cleanup(func() {
 		if p.Kill(); t.Failed() {
 			t.Logf("log of %s:\n%s", name, p.LogTail())

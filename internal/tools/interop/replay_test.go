@@ -76,14 +76,24 @@ func startConsulSite(t *testing.T) *site {
 }
 
 func startConsul(t *testing.T, name string, config map[string]any, ports map[string]int) *machine {
+	config["bind_addr"] = "127.0.0.1"
+	m, launch := prepareConsul(t, name, config, ports)
+	launch()
+	return m
+}
+
+// prepareConsul returns a machine and a function that starts its Consul, with the same data each time.
+func prepareConsul(t testing.TB, name string, config map[string]any, ports map[string]int) (*machine, func()) {
 	dir, addr := t.TempDir(), reserveAddr(t)
 	ports["http"], ports["server"], ports["serf_wan"] = portOf(addr), portOf(reserveAddr(t)), -1
 	config["ports"], config["disable_update_check"] = ports, true
 	text, err := json.Marshal(config)
 	check(t, err)
 	check(t, os.WriteFile(filepath.Join(dir, "config.json"), text, 0o600))
-	cmd := newCommand(dir, "consul", "agent", "-node", name, "-bind", "127.0.0.1", "-data-dir", "data", "-config-file", "config.json")
-	return &machine{name, addr, startProcess(t, "consul "+name, cmd)}
+	p := newProcess(t, "consul "+name)
+	return &machine{name, addr, p}, func() {
+		check(t, p.Start(newCommand(dir, "consul", "agent", "-node", name, "-data-dir", "data", "-config-file", "config.json")))
+	}
 }
 
 func portOf(addr string) int { return int(netip.MustParseAddrPort(addr).Port()) }

@@ -7,7 +7,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -31,15 +30,7 @@ entryPoints: {web: {address: %q}, traefik: {address: %q}}
 `, started.web, started.api)
 	check(t, os.WriteFile(filepath.Join(dir, "static.yml"), []byte(config), 0o600))
 	startProcess(t, name, newCommand(dir, "traefik", "--configFile", "static.yml"))
-	var reader sync.WaitGroup
-	t.Cleanup(reader.Wait)
-	reader.Go(func() {
-		for ; t.Context().Err() == nil; time.Sleep(interval) {
-			if servers, err := started.readServers(); err == nil {
-				started.recordView(servers)
-			}
-		}
-	})
+	started.poll(t, interval, started.readServers)
 	return started
 }
 
@@ -90,15 +81,6 @@ func (tr *traefik) waitForApps(t *testing.T, apps ...*app) {
 		slices.Sort(reached)
 		return sameElements("the apps behind "+tr.name, slices.Compact(reached), want)
 	})
-}
-
-// checkKept fails if Traefik was without the app in any view from this one on.
-func (tr *traefik) checkKept(t *testing.T, from int, a *app) {
-	t.Helper()
-	views := tr.history()[from:]
-	if slices.ContainsFunc(views, func(v view) bool { return !slices.Contains(strings.Fields(v.servers), a.addr) }) {
-		t.Errorf("%s lost the healthy app %s: %v", tr.name, a.addr, views)
-	}
 }
 
 // TestTraefikFollowsAServiceThroughAgents runs the service web on two machines of a secured cluster.
@@ -170,7 +152,7 @@ func TestTraefikKeepsItsServersInAPartition(t *testing.T) {
 	proxy.waitForApps(t, first, second)
 	before := len(proxy.history()) - 1
 
-	network.cut()
+	network.cut(dropped)
 	m1.waitForNodes(t, "/v1/health/service/web", "m1")
 	waitFor(t, func() error {
 		header := m2.get(t, query, nil)
