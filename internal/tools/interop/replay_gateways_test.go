@@ -1,6 +1,7 @@
 package interop
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -67,14 +68,15 @@ func luaIndex(t *testing.T, header http.Header) string {
 	return printed
 }
 
-// apisix follows the service search at one agent. It blocks on the list of services and on all
-// checks at once, and reads the service again only when one of these two indexes has changed.
+// apisix follows the service search at one agent. It blocks on some lists at once, and reads the
+// service again only when one of their indexes has changed.
 type apisix struct {
 	*machine
 	indexes map[string]string // by path
+	lookup  string            // the path of the instances
 }
 
-// waitForChange returns when either query does, and abandons the other.
+// waitForChange returns when any query does, and abandons the others.
 func (a *apisix) waitForChange(t *testing.T) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
@@ -99,18 +101,44 @@ func (a *apisix) waitForUpstream(t *testing.T, want ...string) {
 		for path := range a.indexes {
 			a.indexes[path] = luaIndex(t, a.get(t, path, nil))
 		}
-		var entries []api.ServiceEntry
-		luaIndex(t, a.get(t, "/v1/health/service/search?passing", &entries))
+		var entries []struct {
+			Service        api.AgentService // in health/service
+			ServiceAddress string           // in catalog/service
+			ServicePort    int
+		}
+		luaIndex(t, a.get(t, a.lookup, &entries))
 		var got []string
 		for _, entry := range entries {
-			got = append(got, fmt.Sprint(entry.Service.Address, ":", entry.Service.Port))
+			got = append(got, fmt.Sprint(cmp.Or(entry.Service.Address, entry.ServiceAddress), ":", cmp.Or(entry.Service.Port, entry.ServicePort)))
 		}
 		return sameElements("the upstream", got, want)
 	})
 }
 
 func (s *site) replayAPISIX(t *testing.T) {
-	gateway := &apisix{s.m1, map[string]string{"/v1/catalog/services": "0", "/v1/health/state/any": "0"}}
+	t.Run("3.3", s.replayOldAPISIX)
+	t.Run("3.4", s.replayNewAPISIX)
+}
+
+// replayOldAPISIX blocks only on the list of services, as Gloo and Spring Boot Admin do, too. The
+// body of that list stays the same from the first registration to the last deregistration.
+func (s *site) replayOldAPISIX(t *testing.T) {
+	gateway := &apisix{s.m1, map[string]string{"/v1/catalog/services": "0"}, "/v1/catalog/service/search"}
+	const register, body = "/v1/agent/service/register", `{"Name":"search","Address":"127.0.0.1","Port":%d}`
+	s.m1.put(t, register, fmt.Sprintf(body, 8001))
+	gateway.waitForUpstream(t, "127.0.0.1:8001")
+	s.m2.put(t, register, fmt.Sprintf(body, 8002))
+	gateway.waitForUpstream(t, "127.0.0.1:8001", "127.0.0.1:8002")
+	s.m2.put(t, register, fmt.Sprintf(body, 8003))
+	gateway.waitForUpstream(t, "127.0.0.1:8001", "127.0.0.1:8003")
+	s.m1.put(t, "/v1/agent/service/deregister/search", "")
+	gateway.waitForUpstream(t, "127.0.0.1:8003")
+	s.m2.put(t, "/v1/agent/service/deregister/search", "")
+	gateway.waitForUpstream(t)
+}
+
+func (s *site) replayNewAPISIX(t *testing.T) {
+	gateway := &apisix{s.m1, map[string]string{"/v1/catalog/services": "0", "/v1/health/state/any": "0"}, "/v1/health/service/search?passing"}
 	gateway.waitForUpstream(t)
 	s.m1.put(t, "/v1/agent/service/register", `{"Name":"search","Address":"127.0.0.1","Port":8001}`)
 	gateway.waitForUpstream(t, "127.0.0.1:8001")

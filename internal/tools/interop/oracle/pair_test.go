@@ -9,10 +9,13 @@ import (
 	"time"
 )
 
-// watched are read after every write. Together they show the whole state.
+// watched are read after every write. The first two lines show the whole state. The others are
+// there for their indexes, which clients use as a signal to read something else.
 var watched = []string{
-	"GET agent/services", "GET agent/checks", "GET catalog/nodes", "GET catalog/services",
+	"GET agent/services", "GET agent/checks", "GET catalog/nodes",
 	"GET health/service/web", "GET health/service/db", "GET health/state/any", "GET session/list",
+	"GET catalog/services", "GET catalog/services?node-meta=rack:a", "GET catalog/services?filter=ServiceName != nobody",
+	"GET catalog/service/web", "GET health/checks/web",
 }
 
 // difference is a field in which the responses to a request differ.
@@ -142,7 +145,12 @@ func (p *pair) poll(try func() []difference) []difference {
 func (p *pair) read(request string) []difference {
 	return p.poll(func() []difference {
 		a, b := p.send(request)
-		return p.judge(request, compare("", a.fields, b.fields))
+		found := compare("", a.fields, b.fields)
+		if p.rollcall.agentDNS != "" && strings.HasPrefix(request, "DNS ") {
+			b = (&side{dns: p.rollcall.agentDNS}).send(p.t.Context(), request)
+			found = append(found, compare("", a.fields, b.fields)...)
+		}
+		return p.judge(request, found)
 	})
 }
 
@@ -151,8 +159,11 @@ func (p *pair) read(request string) []difference {
 func (p *pair) change(step, blocked string) []difference {
 	ctx, cancel := context.WithCancel(p.t.Context())
 	defer cancel()
-	before, woke := p.seen[blocked][1].index, make(chan response, 1)
-	go func() { woke <- (&side{http: p.rollcall.http}).send(ctx, fmt.Sprintf("%s?index=%d", blocked, before)) }()
+	earlier := p.seen[blocked][1]
+	before, woke := earlier.index, make(chan response, 1)
+	path, params, _ := strings.Cut(blocked, "?")
+	blocking := fmt.Sprintf("%s?index=%d&%s", path, before, params)
+	go func() { woke <- (&side{http: p.rollcall.http}).send(ctx, blocking) }()
 
 	request, awaited, _ := strings.Cut(step, " until ")
 	p.write = request
@@ -168,6 +179,9 @@ func (p *pair) change(step, blocked string) []difference {
 	if found := p.compareStates(); found != nil || p.diverged || p.seen[blocked][1].index == before && len(woke) == 0 {
 		return found
 	}
+	if old, now := show(earlier.fields, "body"), show(p.seen[blocked][1].fields, "body"); old == "[]" && now == "[]" {
+		return nil // services without instances share an index, which wakes no query
+	}
 	select {
 	case r := <-woke:
 		if r.index > before {
@@ -178,8 +192,13 @@ func (p *pair) change(step, blocked string) []difference {
 	return []difference{{request: blocked, field: "a blocking query gets the new index", consul: "true", rollcall: "false"}}
 }
 
+// idleIndex replaces "index" as the field of a difference while none of the earlier watched
+// responses of Consul's catalog has changed.
+const idleIndex = "idle index"
+
 // compareStates compares the watched responses, and how their indexes have changed.
 func (p *pair) compareStates() []difference {
+	field := idleIndex
 	for _, request := range watched {
 		var a, b response
 		found := p.poll(func() []difference {
@@ -187,13 +206,16 @@ func (p *pair) compareStates() []difference {
 			differences := compare("", a.fields, b.fields)
 			if old, ok := p.seen[request]; ok && a.index > 0 {
 				if x, y := describeIndex(old[0], a), describeIndex(old[1], b); x != y {
-					differences = append(differences, difference{field: "index", consul: x, rollcall: y})
+					differences = append(differences, difference{field: field, consul: x, rollcall: y})
 				}
 			}
 			return p.judge(request, differences)
 		})
 		if found != nil || p.diverged {
 			return found
+		}
+		if a.index > 0 && encode(p.seen[request][0].fields) != encode(a.fields) {
+			field = "index"
 		}
 		p.seen[request] = [2]response{a, b}
 	}

@@ -84,6 +84,8 @@ func (m *machine) startConsul() *side {
 		ports { http = %d, dns = %d, server = %d, serf_lan = %d, serf_wan = -1, grpc = -1 }`, httpPort, dnsPort, m.port(), m.port()))
 	s := &side{http: localcluster.Loopback(httpPort), dns: localcluster.Loopback(dnsPort)}
 	check(m.t, m.await(s, "GET health/service/consul?passing", "consul-network-segment")) // the agent has synced its node
+	// Until a service has ended, Consul moves the index of unknown services with every registration.
+	check(m.t, m.await(s, `PUT catalog/register < {"Node":"first","Address":"10.1.0.1","Service":{"Service":"first"}}`, `"status":200`))
 	return s
 }
 
@@ -104,11 +106,12 @@ func (m *machine) startShared() *side {
 	return s
 }
 
-// startAgent starts an agent, and a server for it that also serves DNS.
+// startAgent starts an agent and a server for it. Both serve DNS.
 func (m *machine) startAgent() *side {
-	s, cluster := &side{http: m.addr(), dns: m.addr()}, m.addr()
+	s, cluster := &side{http: m.addr(), dns: m.addr(), agentDNS: m.addr()}, m.addr()
 	m.start(m.rollcall(), "dev", "--http-addr", cluster, "--dns-addr", s.dns, "--dns-zone", "consul")
-	m.start(m.rollcall(), "agent", "--addr", "http://"+cluster, "--consul-addr", s.http, "--node", nodeName, "--advertise", "127.0.0.1", "--data-dir", m.t.TempDir())
+	m.start(m.rollcall(), "agent", "--addr", "http://"+cluster, "--consul-addr", s.http, "--dns-addr", s.agentDNS,
+		"--node", nodeName, "--advertise", "127.0.0.1", "--data-dir", m.t.TempDir())
 	check(m.t, m.await(s, "GET health/node/"+nodeName, "serfHealth"))
 	return s
 }

@@ -18,6 +18,7 @@ import (
 // side is Consul or rollcall.
 type side struct {
 	http, dns string
+	agentDNS  string   // if it is set, it gets the same queries as dns
 	sessions  []string // the IDs that it gave, oldest first
 }
 
