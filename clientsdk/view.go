@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"time"
 
@@ -150,14 +148,9 @@ func (v *View) Close() {
 
 // ReadyAddress returns the HOST:PORT at which an instance takes requests. It returns "" if the
 // lease drains, also while it is held, lacks a host or a port, or is a ticket's (see
-// [wire.Lease.ByTicket]). URLs, paths, 0.0.0.0 and :: are no hosts.
+// [wire.Lease.ByTicket]). 0.0.0.0 and :: are no hosts.
 func ReadyAddress(l *wire.Lease) string {
 	host, _ := wire.SplitAddress(l.Address, l.Port)
-	if strings.ContainsAny(host, ":/") {
-		if _, err := netip.ParseAddr(host); err != nil {
-			return ""
-		}
-	}
 	if isDraining(l) || l.Port == 0 || host == "" || net.ParseIP(host).IsUnspecified() || l.ByTicket() {
 		return ""
 	}

@@ -2,6 +2,7 @@ package wire
 
 import (
 	"cmp"
+	"errors"
 	"net"
 	"net/netip"
 	"strconv"
@@ -27,11 +28,11 @@ func BareHost(address string) string {
 // HOST:PORT; that port counts only if the lease has none. Other text, such as a URL, is returned
 // as the host, so callers that dial it must check it.
 func SplitAddress[P int | uint16](address string, port P) (string, P) {
-	if !strings.Contains(address, ":") || strings.Contains(address, "/") {
+	if !strings.Contains(address, ":") { // spares SplitHostPort the allocation of an error
 		return BareHost(address), port
 	}
 	if host, text, err := net.SplitHostPort(address); err == nil {
-		if own, err := strconv.ParseUint(cmp.Or(text, "0"), 10, 16); err == nil {
+		if own, err := strconv.ParseUint(cmp.Or(text, "0"), 10, 16); err == nil || port != 0 && errors.Is(err, strconv.ErrRange) {
 			return host, cmp.Or(port, P(own))
 		}
 	}

@@ -19,9 +19,9 @@ func TestAddressHasOnePort(t *testing.T) {
 		{"[fd00::5]:81", "fd00::5", 81, "[fd00::5]:80"},
 		{"[fe80::1%eth0]", "fe80::1%eth0", 0, "[fe80::1%eth0]:80"},
 		{"[web]", "[web]", 0, "[web]:80"},
-		{"web:65536", "web:65536", 0, "web:65536 (port 80)"},
+		{"web:http", "web:http", 0, "web:http (port 80)"},
 		{"http://web:81", "http://web:81", 0, "http://web:81 (port 80)"},
-		{"/run/web:1", "/run/web:1", 0, "/run/web:1 (port 80)"},
+		{"/run/web", "/run/web", 0, "/run/web (port 80)"},
 	} {
 		if host, port := SplitAddress(c.address, 0); host != c.host || port != c.ownPort {
 			t.Errorf("%q without a port: %q and %d", c.address, host, port)

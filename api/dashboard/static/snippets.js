@@ -117,8 +117,8 @@ export function hostAndPort({ address = '', port }) {
  * @param {{address: string, port?: number}} lease
  */
 function splitAddress({ address, port }) {
-  const parts = /^(?:\[([^/]+)\]|([^:/]*)):(\d*)$/.exec(address);
-  if (!parts || Number(parts[3]) > 65535) return { host: bareHost(address), port };
+  const parts = /^(?:\[(.+)\]|([^:]*)):(\d*)$/.exec(address);
+  if (!parts || (!port && Number(parts[3]) > 65535)) return { host: bareHost(address), port };
   return { host: parts[1] ?? parts[2], port: port || Number(parts[3]) };
 }
 
