@@ -36,7 +36,7 @@ func demoteStandbys(entries []serviceEntry, onlyPassing bool) []serviceEntry {
 		return slices.DeleteFunc(entries, serviceEntry.isStandby)
 	}
 	for _, e := range entries {
-		e.setStandby(catalog.Warning)
+		e.setStandby(catalog.Critical) // Traefik and consul-template can take a warning for healthy
 	}
 	return entries
 }

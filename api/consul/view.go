@@ -166,7 +166,8 @@ func describeLease(l *registry.Lease) *instance {
 	if l == nil || !fitsPath(l.Spec.Service) || !params.Discoverable(l.Spec.Service) || l.Spec.Address == "" {
 		return nil
 	}
-	s := catalog.Service{ID: l.ID, Service: l.Spec.Service, Tags: listOrEmpty(l.Spec.Tags), Address: wire.BareHost(l.Spec.Address), Port: l.Spec.Port, Weights: catalog.DefaultWeights}
+	host, port := wire.SplitAddress(l.Spec.Address, l.Spec.Port)
+	s := catalog.Service{ID: l.ID, Service: l.Spec.Service, Tags: listOrEmpty(l.Spec.Tags), Address: host, Port: port, Weights: catalog.DefaultWeights}
 	s.Meta = make(map[string]string, len(l.Spec.Meta))
 	for _, p := range l.Spec.Meta {
 		s.Meta[p.Key] = p.Value

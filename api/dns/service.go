@@ -2,7 +2,6 @@ package dns
 
 import (
 	"math/rand/v2"
-	"net"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/miekg/dns"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -25,17 +25,9 @@ type target struct {
 	port uint16
 }
 
-// parseTarget reads the address of a lease, which is free text. A port in the address
-// counts if the lease has none.
+// parseTarget reads the address of a lease, which is free text.
 func parseTarget(address string, port uint16) target {
-	if host, text, err := net.SplitHostPort(address); err == nil {
-		if n, err := strconv.ParseUint(text, 10, 16); err == nil {
-			address = host
-			if port == 0 {
-				port = uint16(n)
-			}
-		}
-	}
+	address, port = wire.SplitAddress(address, port)
 	if addr, err := netip.ParseAddr(strings.Trim(address, "[]")); err == nil {
 		// A zone has no meaning on another machine, and 0.0.0.0 leads to the client's own.
 		if addr.Zone() != "" || addr.Unmap().IsUnspecified() {

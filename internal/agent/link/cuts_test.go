@@ -116,7 +116,10 @@ func TestOwnServicesWinOverTheView(t *testing.T) {
 }
 
 func TestHeldInstancesAreServedWhenNoneIsAlive(t *testing.T) {
-	for fallback, want := range map[bool][2]string{true: {"b d", "b c:critical d"}, false: {"", "b:warning c:warning:critical d:warning"}} {
+	for fallback, want := range map[bool][3]string{
+		true:  {"b d", "b c:critical d", "a b:critical c:critical:critical d:critical"},
+		false: {"", "b:warning c:warning:critical d:warning", "a b:warning c:warning:critical d:warning"},
+	} {
 		rule := node.Protection{Service: catalog.AgentService, Threshold: 0.1, MinPopulation: 2, Fallback: fallback}
 		t.Run(fmt.Sprint(fallback), func(t *testing.T) {
 			inCluster(t, 1, node.Config{Protection: []node.Protection{rule}}, func(t *testing.T, c *cluster) {
@@ -126,7 +129,7 @@ func TestHeldInstancesAreServedWhenNoneIsAlive(t *testing.T) {
 				b.partition()
 				c.awaitState("b@m2", "held", 2*testTTL)
 				a.want(time.Second, "passing", "a")
-				a.want(0, "", "a b:warning c:warning:critical d:warning")
+				a.want(0, "", want[2])
 				a.want(0, "passing&filter=Node.Node==m2", want[0])
 				a.put(catalog.ServiceKey("m1", "a"), nil)
 				a.want(time.Second, "passing", want[0])
