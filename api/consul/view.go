@@ -144,7 +144,12 @@ func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 		}
 	}
 	if r.IsDrainedByOperator(l) {
-		in.checks = append(in.checks, catalog.Check{ID: "draining:" + r.Service.ID, Name: "Drained by an operator", Status: catalog.Critical})
+		drain := catalog.Check{ID: drainPrefix + r.Service.ID, Name: "Drained by an operator", Status: catalog.Critical}
+		in.checks = append(in.checks, drain)
+		if !r.InMaintenance() { // Fabio uses an instance while any check passes, unless it has this one
+			drain.ID = catalog.MaintenancePrefix + r.Service.ID
+			in.checks = append(in.checks, drain)
+		}
 	}
 	return in
 }
@@ -277,7 +282,7 @@ func (v *view) nodeName(in *instance) string {
 func (v *view) nodes() (nodes []catalog.Node) {
 	for i, host := range v.hosts {
 		if i == 0 || host.node != v.hosts[i-1].node { // the shared node has a host for each check
-			nodes = append(nodes, v.nodeOf(host))
+			nodes = append(nodes, tagAddress(v.nodeOf(host)))
 		}
 	}
 	return nodes
@@ -291,6 +296,15 @@ func (v *view) nodeOf(in *instance) catalog.Node {
 	}
 	n := v.shared
 	n.Address = cmp.Or(in.service.Address, in.host, n.Address)
+	return n
+}
+
+// tagAddress gives a node without tagged addresses those of an agent. Java's consul-client cannot
+// decode a response in which they are empty.
+func tagAddress(n catalog.Node) catalog.Node {
+	if len(n.TaggedAddresses) == 0 {
+		n.TaggedAddresses = map[string]string{"lan": n.Address, "wan": n.Address}
+	}
 	return n
 }
 
@@ -336,11 +350,11 @@ func (v *view) entryOf(in *instance) serviceEntry {
 		host = in.node.asHost()
 	}
 	checks := v.checksOf(host)
-	return serviceEntry{Node: v.nodeOf(in), Service: v.serviceOf(in), Checks: append(checks, v.checksOf(in)...)}
+	return serviceEntry{Node: tagAddress(v.nodeOf(in)), Service: v.serviceOf(in), Checks: append(checks, v.checksOf(in)...)}
 }
 
 func (v *view) catalogServiceOf(in *instance) catalogService {
-	n, s := v.nodeOf(in), &in.service
+	n, s := tagAddress(v.nodeOf(in)), &in.service
 	return catalogService{
 		ID: n.ID, Node: n.Node, Address: n.Address, Datacenter: n.Datacenter, TaggedAddresses: n.TaggedAddresses, NodeMeta: n.Meta,
 		ServiceID: s.ID, ServiceName: s.Service, ServiceTags: s.Tags, ServiceAddress: s.Address, ServicePort: s.Port,

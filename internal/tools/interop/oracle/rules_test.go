@@ -69,7 +69,8 @@ var rules = []rule{
 	{id: "no-internals", request: "agent/health/", field: `.*\.Definition\..*`, consul: `""|"0s"|null|false`, rollcall: "absent"},
 	{id: "more-fields", request: "GET (agent/|session/|status/|catalog/datacenters)", field: `headers\..*`, consul: `""|false`},
 	{id: "more-fields", request: "GET agent/", field: `.*\.(CreateIndex|ModifyIndex|Type)`, consul: `absent|false|""`},
-	{id: "never-null", field: `.*(Meta|Tags|TaggedAddresses|Services)`, consul: "null", rollcall: `\[\]|\{\}`},
+	{id: "never-null", field: `.*(Meta|Tags|Services)`, consul: "null", rollcall: `\[\]|\{\}`},
+	{id: "never-null", field: `.*\.TaggedAddresses`, consul: "null", rollcall: `\{"lan":".*","wan":".*"\}`},
 	{id: "node-id", request: "GET (catalog|health)/", field: `body(.*\.Node|\.\[[^]]*\])\.ID`, consul: `""`, rollcall: `"uuid"`},
 	{id: "maintenance-stays", write: "replace-existing-checks", field: `.*_service_maintenance:.*`, consul: "absent", diverges: true},
 	{id: "moved-check", subject: agent, write: `"CheckID":"service:web"`, field: `.*\.Status`, rollcall: `"critical"`, diverges: true},
@@ -90,8 +91,8 @@ var rules = []rule{
 	{id: "renamed-service", write: "/register", request: "/service/", field: anyIndex, consul: "fell|missed a change", rollcall: "moved"},
 
 	// The shared node
-	{id: "shared-address", subject: shared, field: `.*\[n1 [^]]*\]\.(Node\.)?Address`, consul: `"127.0.0.1"`, rollcall: `".+"`},
-	{id: "shared-address", subject: shared, field: `.*(Node|\])\.TaggedAddresses\.[lw]an(_ipv4)?`, consul: `"127.0.0.1"`, rollcall: "absent"},
+	{id: "shared-address", subject: shared, field: `.*\[n1 [^]]*\]\.(Node\.)?(Address|TaggedAddresses\.[lw]an)`, consul: `"127.0.0.1"`, rollcall: `".+"`},
+	{id: "shared-address", subject: shared, field: `.*(Node|\])\.TaggedAddresses\.[lw]an_ipv4`, consul: `"127.0.0.1"`, rollcall: "absent"},
 	{id: "shared-ttl", subject: shared, request: `"48h"`, consul: "200", rollcall: "400", diverges: true},
 	{id: "shared-probes", subject: shared, request: `agent/.*"(HTTP|TCP|GRPC)":`, consul: "200", rollcall: "400", diverges: true},
 	{id: "shared-node-health", subject: shared, request: `PUT agent/maintenance`, rollcall: "501", diverges: true},
