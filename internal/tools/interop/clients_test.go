@@ -26,6 +26,8 @@ type view struct {
 	since   time.Time
 }
 
+func (v view) String() string { return v.since.Format("15:04:05.000") + " {" + v.servers + "}" }
+
 // client is a running program that follows the service web at one node.
 type client struct {
 	name string
@@ -81,12 +83,15 @@ func (c *client) waitForServers(t testing.TB, servers string) (since time.Time) 
 	return since
 }
 
-// checkKept fails if the client was without the app in any view from this one on.
+// hasLost reports whether the client was without the app in any view from this one on.
+func (c *client) hasLost(from int, a *app) bool {
+	return slices.ContainsFunc(c.history()[from:], func(v view) bool { return !slices.Contains(strings.Fields(v.servers), a.addr) })
+}
+
 func (c *client) checkKept(t *testing.T, from int, a *app) {
 	t.Helper()
-	views := c.history()[from:]
-	if slices.ContainsFunc(views, func(v view) bool { return !slices.Contains(strings.Fields(v.servers), a.addr) }) {
-		t.Errorf("%s lost the healthy app %s: %v", c.name, a.addr, views)
+	if c.hasLost(from, a) {
+		t.Errorf("%s lost the healthy app %s: %v", c.name, a.addr, c.history()[from:])
 	}
 }
 

@@ -86,7 +86,10 @@ func (f *fleet) measure(b *testing.B, system string, results *table) {
 func (f *fleet) measureScenario(b *testing.B, s scenario, results *table) {
 	began := time.Now()
 	for range benchRounds {
-		s.run(f, b)
+		view := len(f.listed.history()) - 1
+		if s.run(f, b); !s.deploys && f.listed.hasLost(view, f.hosts[1].web) {
+			b.Logf("%s: a healthy instance left the list: %v", s.name, f.listed.history()[view:])
+		}
 	}
 	for _, l := range f.loads {
 		sum := l.count(began)
