@@ -9,6 +9,10 @@ const hiddenPrefix = "consul:"
 // AnchorRules is the rules level from which a hidden lease may have a hidden parent.
 const AnchorRules = 4
 
+// AnchoredService is the service of such a parent and its children. They do not count towards the
+// quota of leases, or the records of dead machines would lock out living ones.
+const AnchoredService = "anchored"
+
 // parentNamespace returns the namespace in which a lease of ns has its parent. A record belongs
 // to the lease of an agent, which clients see, or else to a hidden one that outlives it.
 func (s *State) parentNamespace(ns string, p *Parent) string {

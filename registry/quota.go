@@ -43,6 +43,9 @@ func (s *State) overLeaseQuota(ns string) bool {
 		return false
 	}
 	leases := s.Count(ns, "").Leases
+	if isHidden(ns) {
+		leases -= s.Count(ns, AnchoredService).Leases
+	}
 	if planted && s.core.Faults.QuotaIgnoresSlots {
 		return uint32(leases) >= quota
 	}

@@ -13,3 +13,10 @@ func TestLeaseAddressHasNoBrackets(t *testing.T) {
 		t.Errorf("the address is %s", got)
 	}
 }
+
+func TestLeaseAddressHasNoPort(t *testing.T) {
+	s := describeLease(&registry.Lease{Spec: registry.Spec{Service: "web", Address: "10.0.0.5:8080"}}).service
+	if s.Address != "10.0.0.5" || s.Port != 8080 {
+		t.Errorf("the address is %s, and the port %d", s.Address, s.Port)
+	}
+}

@@ -56,7 +56,7 @@ type AgentConfig struct {
 	Published func() catalog.Snapshot
 	// LastCut returns when the agent was last cut off from the cluster. Unless it is nil, instances
 	// that have expired stay listed for one TTL after that.
-	LastCut func() time.Time
+	LastCut func() (from, to time.Time)
 	TTL     time.Duration // of the agent's lease; needed with LastCut
 }
 

@@ -41,6 +41,8 @@ func (n *nodeUpdate) readAnchoring(fence *update) anchoring {
 	return a
 }
 
+func (a anchoring) isMissing() bool { return a.lease == nil && a.ttl > 0 }
+
 // parent returns the anchor if it can have the records, and otherwise the zero value.
 func (a anchoring) parent() registry.Parent {
 	if a.lease == nil || a.lease.TTL != a.ttl {
@@ -55,7 +57,7 @@ func (a anchoring) plan(fence *update) {
 		fence.endLease(a.Identity)
 		return
 	}
-	fence.ensureLease(&registry.Grant{NS: a.NS, ID: a.ID, TTL: a.ttl, Spec: registry.Spec{Service: tiedService}}, false)
+	fence.ensureLease(&registry.Grant{NS: a.NS, ID: a.ID, TTL: a.ttl, Spec: registry.Spec{Service: registry.AnchoredService}}, false)
 }
 
 // planRemoval removes the records of a node whose agent is about to leave.

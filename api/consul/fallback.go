@@ -40,3 +40,22 @@ func demoteStandbys(entries []serviceEntry, onlyPassing bool) []serviceEntry {
 	}
 	return entries
 }
+
+// promoteStandbys lets the standby checks of those services pass that have no other passing instance
+// in the view. Fabio finds its instances in a list of checks.
+func (v *view) promoteStandbys(checks []healthCheck) {
+	if !slices.ContainsFunc(checks, healthCheck.isStandby) {
+		return
+	}
+	served := make(map[string]bool)
+	for _, in := range v.instances {
+		if worstStatus(v.entryOf(in).Checks) == catalog.Passing {
+			served[in.service.Service] = true
+		}
+	}
+	for i, c := range checks {
+		if c.isStandby() && c.ServiceName != "" && !served[c.ServiceName] {
+			checks[i].Status = catalog.Passing
+		}
+	}
+}

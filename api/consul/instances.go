@@ -179,7 +179,7 @@ func (m *mirror) putInstance(id string, in *instance) {
 // read instances only then. A drain or a hold counts: it takes the place of a deregistration.
 func sameRegistration(a, b *instance) bool {
 	return (a.node == nil) == (b.node == nil) && a.host == b.host && reflect.DeepEqual(a.service, b.service) &&
-		a.held == b.held && a.fallback == b.fallback && a.isDrained() == b.isDrained()
+		a.lapsed == b.lapsed && a.held == b.held && a.fallback == b.fallback && a.isDrained() == b.isDrained()
 }
 
 // drainPrefix and the ID of a service make the ID of the check that shows an operator's drain.

@@ -26,7 +26,7 @@ type topic string
 
 const (
 	topicAll      topic = "all"   // every instance, node and check
-	topicNames    topic = "names" // which services and tags there are
+	topicNames    topic = "names" // every instance and node, without the status of checks
 	topicNodes    topic = "nodes"
 	topicSessions topic = "sessions"
 	topicNothing  topic = "nothing"

@@ -16,18 +16,24 @@ func (m *mirror) applyCatalog(c wire.Catalog, replace bool) {
 		m.origin, m.revision = c.FirstRevision, c.Revision
 		if replace {
 			m.index = max(m.index, m.indexAt(c.Revision))
-			if name := cmp.Or(c.SharedNode, m.sharedName); name != m.sharedName || !m.guard.wasCutWithin(m.guard.ttl) {
+			if name := cmp.Or(c.SharedNode, m.sharedName); name != m.sharedName || !m.guard.explains(m.guard.ttl) {
 				m.sharedName = name
 				m.replaceAll(c.Entries)
 				return
 			}
 			c.Entries = m.changesTo(c.Entries)
 		}
+		for i, e := range c.Entries { // something that has come and gone unseen is not worth keeping
+			if m.records[e.Key] == nil && m.leases[e.ID] == nil && m.instances[e.ID] == nil {
+				c.Entries[i].MissedTTLMS = 0
+			}
+		}
 		for _, e := range c.Entries {
 			if m.index = max(m.index, m.indexAt(e.Revision)); !m.guard.withhold(e) {
 				m.putEntry(e)
 			}
 		}
+		m.applyOwn()
 	})
 }
 

@@ -23,8 +23,8 @@ const (
 //
 // The lock of the mirror protects it.
 type cutGuard struct {
-	lastCut  func() time.Time // nil switches the guard off
-	ttl      time.Duration    // of the agent; it stands in for those that a listing does not tell
+	lastCut  func() (from, to time.Time) // nil switches the guard off
+	ttl      time.Duration               // of the agent; it stands in for those that a listing does not tell
 	withheld map[entryName]*withheldEntry
 	added    chan struct{} // withheld has grown
 }
@@ -39,8 +39,13 @@ type withheldEntry struct {
 	since time.Time
 }
 
-func (g *cutGuard) wasCutWithin(ttl time.Duration) bool {
-	return g.lastCut != nil && ttl > 0 && time.Since(g.lastCut()) < min(ttl, maxGrace)
+// explains reports whether the last cut was long and recent enough to end a lease with a TTL.
+func (g *cutGuard) explains(ttl time.Duration) bool {
+	if g.lastCut == nil || ttl <= 0 {
+		return false
+	}
+	from, to := g.lastCut()
+	return to.Sub(from) >= ttl/2 && time.Since(to) < min(ttl, maxGrace)
 }
 
 // withhold reports whether a change has to wait. In either case it supersedes the one that waits.
@@ -50,7 +55,7 @@ func (g *cutGuard) withhold(e wire.CatalogEntry) bool {
 	if l := g.withheld[entryName{id: catalog.IDOfKey(e.Key)}]; l != nil && e.Record != nil && e.Key == catalog.ServicePrefix+l.ID {
 		ttl = l.grace // on the shared node, the record notes the expiry of its lease
 	}
-	if !g.wasCutWithin(ttl) || len(g.withheld) >= 2*catalog.MaxRecords {
+	if !g.explains(ttl) || len(g.withheld) >= 2*catalog.MaxRecords {
 		return false
 	}
 	if g.withheld == nil {
@@ -63,7 +68,8 @@ func (g *cutGuard) withhold(e wire.CatalogEntry) bool {
 
 // due returns the changes that have waited long enough, oldest first.
 func (g *cutGuard) due() (due []wire.CatalogEntry) {
-	now, cut := time.Now(), g.lastCut()
+	now := time.Now()
+	_, cut := g.lastCut()
 	for _, w := range g.withheld {
 		if now.Sub(cut) >= w.grace || now.Sub(w.since) >= 2*w.grace {
 			due = append(due, w.CatalogEntry)

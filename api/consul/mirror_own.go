@@ -12,6 +12,8 @@ import (
 type ownRecords struct {
 	node      string
 	published func() catalog.Snapshot // nil on a server
+	// copied says that the cluster has had the node. Until then an operator's drains are not known.
+	copied bool
 	catalog.Snapshot
 }
 
@@ -41,7 +43,11 @@ func (m *mirror) applyOwn() {
 		return
 	}
 	before := m.own.Snapshot
-	if m.own.Snapshot = m.own.published(); m.own.Version == before.Version {
+	m.own.Snapshot = m.own.published()
+	if m.own.copied = m.own.copied || m.records[catalog.NodeKey(m.own.node)] != nil; !m.own.copied {
+		m.own.Version, m.own.Records = 0, nil
+	}
+	if m.own.Version == before.Version {
 		return
 	}
 	m.refreshNode(m.own.node)
@@ -67,10 +73,13 @@ func (m *mirror) shownRecord(key string) *storedRecord {
 		return stored
 	case own == nil:
 		return nil
-	case stored == nil:
-		return &storedRecord{Record: own, Indexes: catalog.Indexes{CreateIndex: m.index, ModifyIndex: m.index}}
 	}
 	r := *own
+	if stored == nil {
+		shown := m.instances[catalog.IDOfKey(key)]
+		r.Drained, r.OperatorDrain = true, shown != nil && shown.isDrained()
+		return &storedRecord{Record: &r, Indexes: catalog.Indexes{CreateIndex: m.index, ModifyIndex: m.index}}
+	}
 	r.Drained, r.OperatorDrain = stored.Drained, stored.OperatorDrain
 	if c := stored.FindCheck(catalog.NodeMaintenance); c != nil && own.FindCheck(c.ID) == nil && c.Notes == drainCheck(r.OnNode).Notes {
 		r.Checks = append(slices.Clip(r.Checks), *c)

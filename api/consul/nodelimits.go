@@ -27,6 +27,9 @@ func overQuota(ns string) error {
 func (s *Server) checkNodeLimits(p *nodePlan) error {
 	cfg := p.fence.cfg
 	var records, leases, bytes int // that the plan adds
+	if p.anchor.isMissing() {
+		records++
+	}
 	for _, u := range p.updates {
 		old := u.readLease(u.hidden(u.key))
 		if old != nil {

@@ -113,7 +113,7 @@ func (n *nodeUpdate) plan() (*nodePlan, error) {
 	if node, named := n.records[nodeKey]; named && node == nil {
 		return p, n.planRemoval(p)
 	}
-	if p.anchor.lease == nil && p.anchor.ttl > 0 { // the records need its epoch
+	if p.anchor.isMissing() { // the records need its epoch
 		p.anchor.plan(p.fence)
 		return p, nil
 	}
@@ -123,6 +123,9 @@ func (n *nodeUpdate) plan() (*nodePlan, error) {
 	keys := append(slices.Collect(maps.Keys(n.records)), nodeKey)
 	if n.records[nodeKey] != nil { // its services follow it
 		keys = append(keys, p.Keys...)
+		eachLease(n.cfg.Node, registry.Query{NS: n.cfg.Namespace, Parent: n.machine.ID}, func(l *registry.Lease) {
+			keys = append(keys, catalog.ServicePrefix+l.ID)
+		})
 	}
 	slices.Sort(keys) // which puts the node first
 	for _, key := range slices.Compact(keys) {
@@ -206,6 +209,9 @@ func (n *nodeUpdate) planKey(p *nodePlan, key string) (*update, error) {
 	public := u.readLease(u.public())
 	ownLease := catalog.IsMarked(public) && (ownRecord || public.Spec.Parent.ID == n.machine.ID)
 	switch taken := u.Stored != nil && !ownRecord || public != nil && !ownLease; {
+	case u.Record == nil && u.Stored == nil && ownLease: // a hold has outlasted the anchor
+		u.endLease(u.public())
+		return u, nil
 	case u.Record == nil && !ownRecord, taken && !named:
 		return u, nil
 	case u.Record == nil:

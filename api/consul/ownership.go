@@ -10,7 +10,7 @@ import (
 )
 
 // tiedService is the service of the leases in the record namespace that end with an agent's
-// lease or anchor. They need no upkeep, and this name lets the registry count them.
+// lease. They need no upkeep, and this name lets the registry count them.
 const tiedService = "tied"
 
 // checkOwner refuses a change on the node of an agent, unless it comes from that agent. Consul

@@ -25,7 +25,7 @@ const (
 
 	// A short index that is ahead by more than maxLead does not come from a node that is merely
 	// quicker, so waiting for it would hide all changes. Its query waits for foreignWait at most.
-	// So does any that is ahead of an agent, because it may be one of another agent's own changes.
+	// On an agent that holds for any lead, because the index may count another process's own changes.
 	maxLead     = 100_000
 	foreignWait = time.Second
 )
@@ -169,7 +169,7 @@ func (s *Server) blockQuery(r *request, q query, o readOptions) error {
 	default:
 		return fmt.Errorf("%w: %d queries block on this node", api.ErrOverloaded, cap(s.waiters))
 	}
-	if newest := s.mirror.watchTopic(topicNothing).newest; s.cfg.ShortIndexes && o.after > newest+maxLead || s.agent != nil && o.after > newest {
+	if s.agent != nil && o.after > a.index || s.cfg.ShortIndexes && o.after > s.mirror.watchTopic(topicNothing).newest+maxLead {
 		o.wait = min(o.wait, foreignWait)
 	}
 	// These fail only for a connection that is closed or has no deadlines.

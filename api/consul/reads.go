@@ -147,6 +147,9 @@ var stateCheckRows rowsOf[healthCheck] = func(r *request, v *view, in *instance)
 func listChecks(rows rowsOf[healthCheck]) func(*request, *view) (result, error) {
 	return func(r *request, v *view) (result, error) {
 		checks, empty := rows.list(r, v), true
+		if r.URL.Path == "/v1/health/state/any" || strings.HasPrefix(r.URL.Path, "/v1/health/checks/") { // these have whole services
+			v.promoteStandbys(checks)
+		}
 		for i, c := range checks {
 			if c.CheckID == serfHealth {
 				checks[i].ModifyIndex = v.index

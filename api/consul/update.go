@@ -248,7 +248,9 @@ func (u *update) planRecord() error {
 		spec.Service = tiedService
 	}
 	g := u.newGrant(u.hidden(u.key), spec, r.Session.Lifetime())
-	g.Spec.Parent = cmp.Or(u.anchor, u.parent)
+	if u.anchor.Epoch != 0 {
+		g.Spec.Parent, g.Spec.Service = u.anchor, registry.AnchoredService
+	}
 	u.ensureLease(g, false)
 	return nil
 }

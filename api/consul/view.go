@@ -28,6 +28,7 @@ type instance struct {
 	host     string // replaces the address of the shared node
 	native   bool   // it is a lease without a record
 	held     bool   // its lease is held
+	lapsed   bool   // its machine has died, and has not registered it again
 	fallback bool   // see wire.IsFallback
 	stamp    uint64 // its place in the journal
 	listing  uint64 // hash of what /v1/catalog/services shows of it
@@ -128,7 +129,8 @@ func (m *mirror) describeInstance(id string, l *registry.Lease) *instance {
 		in.node = host.node
 	}
 	if !m.own.isNode(r.OnNode) {
-		if in.noteHold(l); l == nil && r.ByAgent && !in.node.dead {
+		in.noteHold(l)
+		if in.lapsed = r.ByAgent && (l == nil || in.node.dead); in.lapsed && !in.node.dead {
 			in.checks = append(in.checks, catalog.Check{ID: "unregistered:" + r.Service.ID, Name: "Waiting for its agent to register it", Status: catalog.Critical})
 		}
 	}

@@ -2,7 +2,7 @@ package link
 
 import (
 	"context"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
@@ -10,9 +10,24 @@ import (
 )
 
 // cuts knows when the agent was last cut off from the cluster.
-type cuts struct{ last atomic.Pointer[time.Time] }
+type cuts struct {
+	mu       sync.Mutex // guards the fields below
+	from, to time.Time
+}
 
-func (c *cuts) note() { c.last.Store(new(time.Now())) }
+// sameCutWithin is the longest contact that does not part two cuts.
+const sameCutWithin = 5 * time.Second
+
+// note records a cut that has lasted until now.
+func (c *cuts) note(length time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := time.Now()
+	if from := now.Add(-length); from.Before(c.from) || from.Sub(c.to) > sameCutWithin {
+		c.from = from
+	}
+	c.to = now
+}
 
 // watchLease notes a cut while the renewal of a lease is overdue, until ctx ends. A long poll can
 // outlast a cut in which leases expire. Such a cut takes over 60 % of their TTL, because holders
@@ -20,16 +35,15 @@ func (c *cuts) note() { c.last.Store(new(time.Now())) }
 func (c *cuts) watchLease(ctx context.Context, lease *clientsdk.Lease) {
 	overdue := lease.TTL() * 2 / 5
 	for backoff.Sleep(ctx, max(lease.Remaining()-overdue, min(overdue/8, time.Second))) {
-		if lease.Remaining() <= overdue && lease.Epoch() != 0 {
-			c.note()
+		if left := lease.Remaining(); left <= overdue && lease.Epoch() != 0 {
+			c.note(lease.TTL() - left)
 		}
 	}
 }
 
-// LastCut returns when the agent was last cut off from the cluster, or the zero time.
-func (l *Link) LastCut() time.Time {
-	if last := l.cuts.last.Load(); last != nil {
-		return *last
-	}
-	return time.Time{}
+// LastCut returns when the agent was last cut off from the cluster, or zero times.
+func (l *Link) LastCut() (from, to time.Time) {
+	l.cuts.mu.Lock()
+	defer l.cuts.mu.Unlock()
+	return l.cuts.from, l.cuts.to
 }

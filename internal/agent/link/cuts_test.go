@@ -40,6 +40,11 @@ var kindsOfCuts = map[string]func(a *agent) func(){
 	},
 }
 
+// grantWeb registers an instance that nobody renews.
+func (c *cluster) grantWeb(id string, ttl time.Duration) {
+	must(c.admin.Grant(c.t.Context(), id, wire.Registration{Service: "web", Address: "192.0.2.1", TTLMS: ttl.Milliseconds()}, clientsdk.GrantOptions{}))
+}
+
 func eachCut(t *testing.T, f func(t *testing.T, c *cluster, cut func(*agent) func(), keep time.Duration)) {
 	t.Parallel()
 	for name, cut := range kindsOfCuts {
@@ -72,10 +77,12 @@ func TestCutsChangeNoList(t *testing.T) {
 func TestOnlyExpiriesWaitAfterACut(t *testing.T) {
 	eachCut(t, func(t *testing.T, c *cluster, cut func(*agent) func(), keep time.Duration) {
 		dies, lives := c.newAgent("m2", "dies").serve(keep), c.newAgent("m3", "fails", "goes").serve(keep)
-		must(c.admin.Grant(t.Context(), "native", wire.Registration{Service: "web", Address: "192.0.2.1", TTLMS: testTTL.Milliseconds()}, clientsdk.GrantOptions{}))
+		c.grantWeb("native", testTTL)
 		a := c.newAgent("m1").serve(keep)
 		heal := cut(a.agent)
 		dies.kill()
+		sleep(pollWait + time.Second) // a poll that is under way would show it
+		c.grantWeb("unseen", testTTL)
 		lives.set("fails", catalog.Critical)
 		lives.put(catalog.ServiceKey("m3", "goes"), nil)
 		a.want(2*testTTL, "passing", "dies fails goes native")
@@ -117,7 +124,7 @@ func TestOwnServicesWinOverTheView(t *testing.T) {
 
 func TestHeldInstancesAreServedWhenNoneIsAlive(t *testing.T) {
 	for fallback, want := range map[bool][3]string{
-		true:  {"b d", "b c:critical d", "a b:critical c:critical:critical d:critical"},
+		true:  {"b d", "b c:critical d", "a b:critical c:critical d:critical"},
 		false: {"", "b:warning c:warning:critical d:warning", "a b:warning c:warning:critical d:warning"},
 	} {
 		rule := node.Protection{Service: catalog.AgentService, Threshold: 0.1, MinPopulation: 2, Fallback: fallback}
@@ -148,5 +155,79 @@ func TestAStoppingAgentFailsBlockedQueries(t *testing.T) {
 		if got := watched(); len(got) != 2 || !strings.HasPrefix(got[1], "Shutting down") {
 			t.Errorf("the watcher got %q", got)
 		}
+	})
+}
+
+func TestAShortCutDelaysNoLongTTL(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.newAgent("m1").serve(0)
+		c.grantWeb("n", time.Minute)
+		a.want(45*time.Second, "", "n")
+		heal := a.disconnect()
+		sleep(testTTL)
+		heal()
+		a.want(10*time.Second, "", "")
+	})
+}
+
+func TestAnIndexFromBeforeARestartHidesNoChange(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.newAgent("m1", "a").serve(0)
+		a.disconnect()
+		for i := range 12 {
+			a.set("a", catalog.Statuses[i%3])
+			sleep(time.Millisecond)
+		}
+		index := a.index("health/service/web")
+		a.kill()
+		a = a.successor("a").serve(0)
+		for i := range 20 {
+			c.grant(fmt.Sprint("other", i))
+		}
+		began := time.Now()
+		if a.want(time.Second, "index="+index, "a"); time.Since(began) > testTTL {
+			t.Errorf("the query blocked for %v", time.Since(began))
+		}
+	})
+}
+
+func TestAnAgentNeverServesItsDrainedService(t *testing.T) {
+	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+		a := c.newAgent("m1", "d").serve(time.Hour)
+		must(c.admin.Patch(t.Context(), "d@m1", wire.Patch{Epoch: c.epoch("d@m1"), State: new("draining")}))
+		sleep(time.Second)
+		a.stop()
+		next := a.successor("d")
+		next.intercept(func(r request) error {
+			if r.isCopy() {
+				sleep(20 * time.Millisecond)
+			}
+			return nil
+		})
+		a = next.serve(time.Hour)
+		a.want(0, "passing", "")
+		sleep(time.Second)
+		watched := a.watch()
+		a.send(t.Context(), "PUT", "catalog/deregister", `{"Node":"m1"}`)
+		sleep(2 * testTTL)
+		a.wantLists(watched, "d:critical")
+	})
+}
+
+func TestListsOfChecksFallBackOnHeldInstances(t *testing.T) {
+	rule := node.Protection{Service: "web", Threshold: 0.1, MinPopulation: 2, Fallback: true}
+	inCluster(t, 1, node.Config{Protection: []node.Protection{rule}}, func(t *testing.T, c *cluster) {
+		a := c.newAgent("m1").serve(0)
+		c.grantWeb("x", testTTL)
+		c.grantWeb("y", 2*testTTL)
+		for _, warnings := range []int{1, 0} {
+			sleep(testTTL + time.Second)
+			for _, path := range []string{"health/state/any", "health/checks/web"} {
+				if body := a.send(t.Context(), "GET", path, "").Body.String(); strings.Count(body, `"warning"`) != warnings {
+					t.Errorf("%s: %s, want %d warnings", path, body, warnings)
+				}
+			}
+		}
+		a.want(0, "passing", "x y")
 	})
 }

@@ -220,8 +220,8 @@ func (f *follower) pull(ctx context.Context, query url.Values) error {
 
 // deliver passes c to apply. The caller holds f.applying.
 func (f *follower) deliver(c fetched, replace bool) {
-	if leader, _, known := f.contact(); known && !leader {
-		f.cuts.note()
+	if leader, age, known := f.contact(); known && !leader {
+		f.cuts.note(age)
 	}
 	at := f.position()
 	if replace || c.Revision > at.revision {

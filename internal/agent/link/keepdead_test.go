@@ -1,11 +1,13 @@
 package link
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/node"
 )
 
@@ -16,8 +18,11 @@ func TestADeadMachineStaysAsCritical(t *testing.T) {
 		b, a := c.newAgent("m2", "b").serve(testKeep), c.newAgent("m1").serve(0)
 		watched := a.watch()
 		a.want(2*testKeep, "", "b")
+		index := a.index("catalog/services")
 		b.kill()
-		a.want(testTTL+time.Second, "passing", "")
+		if a.want(testTTL+time.Second, "passing", ""); a.index("catalog/services") == index {
+			t.Error("the index of catalog/services has not moved")
+		}
 		if state := c.state("b@m2"); state != "" {
 			t.Errorf("the lease of the service is %s", state)
 		}
@@ -91,5 +96,29 @@ func TestOperatorsRemoveADeadMachine(t *testing.T) {
 		put("agent/force-leave/M2?prune", "", http.StatusOK, "d:critical")
 		put("agent/force-leave/m2", "", http.StatusNotFound, "d:critical")
 		put("catalog/deregister", `{"Node":"m3"}`, http.StatusOK, "")
+	})
+}
+
+func TestDeadMachinesUseNoQuota(t *testing.T) {
+	inCluster(t, 1, node.Config{Quotas: node.Quotas{Leases: 8}}, func(t *testing.T, c *cluster) {
+		for i := range 4 {
+			a := c.newAgent(fmt.Sprint("m", i), "a", "b", "c").serve(time.Hour)
+			a.flush()
+			a.kill()
+			sleep(testTTL + time.Second)
+		}
+	})
+}
+
+func TestAHoldThatOutlastsKeepDeadLeavesNoLeaseBehind(t *testing.T) {
+	rule := node.Protection{Service: catalog.AgentService, Threshold: 0.1, MinPopulation: 2}
+	inCluster(t, 1, node.Config{Protection: []node.Protection{rule}}, func(t *testing.T, c *cluster) {
+		b, a := c.newAgent("m2", "b", "gone").serve(testKeep), c.newAgent("m1").serve(0)
+		heal := b.disconnect()
+		sleep(testKeep + 2*testTTL)
+		b.put(catalog.ServiceKey("m2", "gone"), nil)
+		heal()
+		c.awaitState("gone@m2", "", 2*testTTL)
+		a.want(testTTL, "", "b")
 	})
 }

@@ -58,7 +58,7 @@ func summarize(w *httptest.ResponseRecorder) string {
 	var all []string
 	for _, e := range entries {
 		for _, c := range e.Checks {
-			if c.Status != catalog.Passing {
+			if c.Status != catalog.Passing && !strings.HasSuffix(e.Service.ID, c.Status) {
 				e.Service.ID += ":" + c.Status
 			}
 		}
@@ -101,4 +101,8 @@ func (r *reader) wantLists(watched func() []string, want ...string) {
 	if got := watched(); !slices.Equal(got, want) {
 		r.c.t.Errorf("a watcher on %s got %q, want %q", r.config.Node, got, want)
 	}
+}
+
+func (r *reader) index(path string) string {
+	return r.send(r.c.t.Context(), "GET", path+"?stale", "").Header().Get("X-Consul-Index")
 }
