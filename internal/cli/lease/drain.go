@@ -78,16 +78,19 @@ func (d *drainer) drainAndWait(ctx context.Context, s os.Signal) {
 	defer d.renewing.Store(false)
 	fmt.Fprintf(d.errOut, "rollcall: draining %s for %v before the command gets %s; a second signal ends the wait\n",
 		d.lease.ID(), d.wait, signalName(s.(syscall.Signal)))
-	if err := d.drain(ctx); err != nil && ctx.Err() == nil {
+	err := d.drain(ctx, d.timeout)
+	end := time.Now().Add(d.wait)
+	if err != nil && ctx.Err() == nil {
 		// Waiting still helps if only the response was lost, or a successor has just taken the id.
 		fmt.Fprintf(d.errOut, "rollcall: %s could not be drained: %v\n", d.lease.ID(), err)
+		_ = d.drain(ctx, d.wait) // the cluster may return during the wait
 	}
-	backoff.Sleep(ctx, d.wait)
+	backoff.Sleep(ctx, time.Until(end))
 }
 
-// drain retries for d.timeout, so that it outlasts an election.
-func (d *drainer) drain(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, d.timeout)
+// drain retries until the timeout, so that it outlasts an election.
+func (d *drainer) drain(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		_, err := d.lease.Drain(ctx)

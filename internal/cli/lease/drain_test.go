@@ -1,6 +1,8 @@
 package lease
 
 import (
+	"bufio"
+	"io"
 	"os"
 	"strings"
 	"syscall"
@@ -29,6 +31,30 @@ func TestSignalIsPassedOnWithoutTheCluster(t *testing.T) {
 		in <- syscall.SIGTERM
 		if s := <-out; s != syscall.SIGTERM || strings.Count(log.String(), "web-1 could not be drained") != 1 {
 			t.Errorf("got %v after %q", s, &log)
+		}
+	}
+}
+
+func TestLeaseDrainsIfTheClusterReturnsDuringTheWait(t *testing.T) {
+	server := rollcalltest.New(t)
+	client := server.Client()
+	lease, err := client.Register(t.Context(), clientsdk.Registration{ID: "web-1", TTL: time.Hour})
+	if err != nil {
+		t.Fatal(err)
+	}
+	server.Disconnect(client)
+	log, errOut := io.Pipe()
+	d := &drainer{wait: time.Hour, timeout: time.Millisecond, lease: lease, errOut: errOut}
+	go d.drainAndWait(t.Context(), syscall.SIGTERM)
+	for lines := bufio.NewScanner(log); !strings.Contains(lines.Text(), "could not be drained"); {
+		lines.Scan()
+	}
+	server.Reconnect(client)
+	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+		if got, err := client.Lease(t.Context(), "web-1"); err == nil && got.State == "draining" {
+			return
+		} else if time.Now().After(end) {
+			t.Fatalf("got %+v, %v", got, err)
 		}
 	}
 }
