@@ -56,3 +56,10 @@ func TestScriptChecksAreRefusedWithTheirLine(t *testing.T) {
 		}
 	}
 }
+
+func TestListUnderCheckDoesNotHideMergedChecks(t *testing.T) {
+	_, err := loadFile(t, "a.yaml", "x-base: &base {checks: [{ttl: 1m}]}\nservice: {<<: *base, name: a, check: [{ttl: 2m}]}")
+	if err == nil || !strings.Contains(err.Error(), `a.yaml:2: the key "check" wants`) {
+		t.Errorf("got %v", err)
+	}
+}
