@@ -2,6 +2,8 @@ package probe
 
 import (
 	"context"
+	"crypto/tls"
+	"crypto/x509"
 	"fmt"
 	"io"
 	"net"
@@ -53,6 +55,26 @@ func TestGRPCPassesOnlyWhenServing(t *testing.T) {
 		got := Network{}.Run(t.Context(), &p, time.Minute)
 		if !strings.Contains(got.Output, r.want) || (got.Status == catalog.Passing) != (r.want == "success") {
 			t.Errorf("%s: got %v, want %q", service, got, r.want)
+		}
+	}
+}
+
+func TestGRPCVerifiesTheNameOfATrustedCertificate(t *testing.T) {
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", grpcContentType)
+		w.Header().Set(http.TrailerPrefix+"Grpc-Status", "0")
+		fmt.Fprint(w, healthResponses["serving"].body)
+	}))
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	defer server.Close()
+	roots := x509.NewCertPool()
+	roots.AddCert(server.Certificate())
+	for name, want := range map[string]string{"": "success", "example.com": "success", "api.test": "not api.test"} {
+		p := catalog.Probe{GRPC: server.Listener.Addr().String(), GRPCUseTLS: true, TLSServerName: name}
+		got := Network{}.runGRPC(t.Context(), &p, time.Minute, &tls.Config{ServerName: name, RootCAs: roots})
+		if !strings.Contains(got.Output, want) || (got.Status == catalog.Passing) != (want == "success") {
+			t.Errorf("server name %q: got %v, want %q", name, got, want)
 		}
 	}
 }
