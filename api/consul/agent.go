@@ -130,6 +130,7 @@ func ParseFileService(body []byte) (*FileService, error) {
 	if err := decodeFile(body, &d); err != nil {
 		return nil, err
 	}
+	d.Weights.Passing = cmp.Or(d.Weights.Passing, 1)
 	reg, err := checkRules{onAgent: true}.parseService(&d)
 	if err != nil {
 		return nil, err

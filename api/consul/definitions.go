@@ -31,6 +31,7 @@ type checkDefinition struct {
 	TTL                                               checkTTL
 	Interval, Timeout, DeregisterCriticalServiceAfter catalog.Duration
 	catalog.Probe
+	GRPCUseTLS looseBool
 
 	// The kinds of checks that are refused.
 	UDP, H2PING, Script, DockerContainerID, OSService, AliasNode, AliasService string
@@ -38,6 +39,15 @@ type checkDefinition struct {
 
 	Namespace, Partition                                     string
 	Output, Token, Shell, H2PingUseTLS, ProxyHTTP, ProxyGRPC ignoredValue
+}
+
+// looseBool takes any value, because released versions do.
+type looseBool bool
+
+func (b *looseBool) UnmarshalJSON(data []byte) error {
+	set, _ := strconv.ParseBool(strings.Trim(string(data), `"`))
+	*b = looseBool(set)
+	return nil
 }
 
 // Without its TTL, or apart from its service, a check would leave that service passing for ever.
@@ -128,7 +138,7 @@ func (rules checkRules) parseCheck(d checkDefinition) (catalog.Check, error) {
 	case d.TCP != "":
 		c.Type, d.GRPC = "tcp", ""
 	case d.GRPC != "":
-		c.Type = "grpc"
+		c.Type, d.Probe.GRPCUseTLS = "grpc", bool(d.GRPCUseTLS)
 	default:
 		c.Type, c.TTL, c.OutputMaxSize = "ttl", time.Duration(d.TTL), max(0, d.OutputMaxSize)
 	}

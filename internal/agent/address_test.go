@@ -90,6 +90,7 @@ func TestNewAddressReachesTheCluster(t *testing.T) {
 		t.Error("the connections from the old address are kept")
 	}
 	a.await("GET /v1/catalog/service/web", 200, `"lan_ipv4":"10.0.0.2"`)
+	a.await("GET /metrics", 200, "\nrollcall_agent_in_sync 1")
 	if l, err := server.Client().Lease(t.Context(), "web@m1"); err != nil || l.Address != "10.0.0.2" {
 		t.Errorf("the lease is %+v, %v", l, err)
 	}
