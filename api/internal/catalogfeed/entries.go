@@ -96,7 +96,8 @@ func changeOf(e *registry.Event) (c change, changes bool) {
 	switch was := mayBeKnown(e.Before); {
 	case isShown(e.Lease):
 		c.CatalogEntry = entryOf(e.Lease)
-		if was && !isRecord && e.Before.Epoch == c.Epoch && reflect.DeepEqual(showLease(e.Before), c.Lease) {
+		// The state counts by itself, because a child has no held reason once the hold of its parent is over.
+		if was && !isRecord && e.Before.Epoch == c.Epoch && e.Before.State == e.Lease.State && reflect.DeepEqual(showLease(e.Before), c.Lease) {
 			return c, false
 		}
 	case !was:

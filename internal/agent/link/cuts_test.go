@@ -231,3 +231,15 @@ func TestListsOfChecksFallBackOnHeldInstances(t *testing.T) {
 		a.want(0, "passing", "x y")
 	})
 }
+
+func TestTheEndOfAHoldReachesAgents(t *testing.T) {
+	rule := node.Protection{Service: catalog.AgentService, Threshold: 0.1, MinPopulation: 2}
+	inCluster(t, 1, node.Config{Protection: []node.Protection{rule}}, func(t *testing.T, c *cluster) {
+		a, b := c.startAgent("m1"), c.startAgent("m2", "b")
+		isHeld := func() bool { return locked(a, func() bool { return a.leases["b@m2"].HeldReason != "" }) }
+		heal := b.partition()
+		eventually(t, 2*testTTL, "the hold", isHeld)
+		heal()
+		eventually(t, testTTL, "its end", func() bool { return !isHeld() })
+	})
+}
