@@ -218,7 +218,7 @@ func (s *Server) deregisterFromCatalog(r *request) error {
 		key := s.findCheckKey(onNode, body.CheckID)
 		err = s.store.Update(ctx, key, removeCheck(key, body.CheckID))
 	case byAgent(s.beginUpdate(catalog.NodeKey(onNode)).Stored):
-		err = s.endAgent(ctx, onNode, false)
+		err = s.endAgent(ctx, onNode)
 	default:
 		if _, err = s.removeRecord(ctx, catalog.NodeKey(onNode)); err == nil {
 			err = s.settleRecords(ctx, s.mirror.servicesOnNode(onNode))

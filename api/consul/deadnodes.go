@@ -71,7 +71,7 @@ func (n *nodeUpdate) planRemoval(p *nodePlan) error {
 	return nil
 }
 
-// forceLeave removes a dead node. As in Consul, one that is alive stays.
+// forceLeave removes the node of an agent, also one whose death the cluster has yet to notice.
 func (s *Server) forceLeave(r *request) error {
 	node := strings.ToLower(r.name)
 	if err := s.admitWrite(r, api.PermissionLeave, catalog.MachineID(node)); err != nil {
@@ -80,5 +80,5 @@ func (s *Server) forceLeave(r *request) error {
 	if !byAgent(s.beginUpdate(catalog.NodeKey(node)).Stored) {
 		return refuse(http.StatusNotFound, "No agent has the node %.64q: see /v1/agent/members", r.name)
 	}
-	return s.endAgent(r.Context(), node, true)
+	return s.endAgent(r.Context(), node)
 }

@@ -37,15 +37,14 @@ func (u *update) hasLostNode() bool {
 
 // endAgent ends the lease of a node's agent, and with it all that the node has. An agent that is
 // alive registers again, as Consul's does.
-func (s *Server) endAgent(ctx context.Context, node string, onlyIfDead bool) error {
+func (s *Server) endAgent(ctx context.Context, node string) error {
 	for {
 		u := s.beginUpdate(catalog.NodeKey(node))
-		machine := registry.Identity{NS: s.cfg.Namespace, ID: catalog.MachineID(node)}
-		if !byAgent(u.Stored) || onlyIfDead && u.readLease(machine) != nil {
+		if !byAgent(u.Stored) {
 			return nil
 		}
 		u.Record = nil // for the audit log
-		u.endLease(machine)
+		u.endLease(registry.Identity{NS: s.cfg.Namespace, ID: catalog.MachineID(node)})
 		u.endLease(u.anchorOf(node))
 		if err := s.commitUpdate(ctx, u); !errors.Is(err, errConflict) || ctx.Err() != nil {
 			return err

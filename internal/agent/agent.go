@@ -70,7 +70,9 @@ type Agent struct {
 	dns      *dns.Server            // nil if it is off
 	address  atomic.Pointer[string] // of the machine, which may move
 	locator  *locator               // nil if the address is given
-	reloads  sync.Mutex
+
+	reloads    sync.Mutex // guards mayBeEmpty
+	mayBeEmpty []string   // the service files that have been empty since the start; nil before it
 }
 
 // Open binds the port and loads the node's records. It does not need the cluster. The caller

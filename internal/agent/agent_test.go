@@ -376,3 +376,23 @@ func TestSpansMachines(t *testing.T) {
 		node.Close()
 	}
 }
+
+func TestOnlyAFileThatBecomesEmptyIsAnError(t *testing.T) {
+	t.Parallel()
+	cfg := configOf(t, rollcalltest.New(t), "m1")
+	cfg.Services = t.TempDir()
+	write := func(name, text string) {
+		if err := os.WriteFile(filepath.Join(cfg.Services, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("blank.json", "")
+	write("web.hcl", `service { name = "web" }`)
+	a := start(t, cfg)
+	a.want("PUT /v1/agent/reload", 200, "")
+	write("web.hcl", "")
+	a.want("PUT /v1/agent/reload", 500, "web.hcl is empty")
+	a.want("GET /v1/agent/service/web", 200, "")
+	write("web.hcl", "{}")
+	a.want("PUT /v1/agent/reload", 200, "")
+}

@@ -23,6 +23,7 @@ type files struct {
 	services []fileService
 	checks   []fileCheck // of the node
 	warnings []string
+	empty    []string // names of files
 }
 
 // fileCheck is a valid check that stands beside the services.
@@ -50,6 +51,12 @@ func (a *Agent) Reload() (err error) {
 	if err != nil {
 		return err
 	}
+	for _, file := range f.empty {
+		if a.mayBeEmpty != nil && !slices.Contains(a.mayBeEmpty, file) { // as a tool leaves it that has failed or still writes
+			return fmt.Errorf("%s is empty: if it should have no services, write {} into it, or remove it", file)
+		}
+	}
+	a.mayBeEmpty = append([]string{}, f.empty...)
 	for _, warning := range f.warnings {
 		a.cfg.Logger.Warn("a part of a service file has no effect", "detail", warning)
 	}
@@ -67,7 +74,7 @@ func readServices(path string) (f files, err error) {
 	if err != nil {
 		return f, err
 	}
-	f.warnings = found.Warnings
+	f.warnings, f.empty = found.Warnings, found.Empty
 	var mistakes []error
 	places := make(map[string]string)
 	claim := func(kind, id, place string) {

@@ -89,7 +89,8 @@ func TestOperatorsRemoveADeadMachine(t *testing.T) {
 			}
 			a.want(0, "", want)
 		}
-		put("agent/force-leave/m2", "", http.StatusOK, "b d")
+		put("agent/force-leave/m2", "", http.StatusOK, "d")
+		a.want(testTTL, "", "b d")
 		b.kill()
 		d.kill()
 		sleep(2 * testTTL)

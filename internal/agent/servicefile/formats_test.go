@@ -55,7 +55,6 @@ func TestMalformedFilesGetTheirLine(t *testing.T) {
 		"\nports = 99999999999999999999":      "f.hcl:2: invalid number",
 		`encrypt = "secret\777"`:              "f.hcl:1: invalid number or escape",
 		"{\"service\": {}\n\"ui\": true}":     "f.json:2: invalid character",
-		" ":                                   "f.json is empty",
 		"ui = " + strings.Repeat("[", 50_000): "f.hcl:1: want at most 64 levels",
 		strings.Repeat("ui ", 1000) + "{}":    "f.hcl:1: want at most 64 levels",
 		strings.Repeat("[", 50_000):           "f.json:1: invalid character '[' exceeded max depth",

@@ -54,6 +54,7 @@ func (s Service) PlaceOf(path []string) string {
 // Contents is what the files have.
 type Contents struct {
 	Services []Service
+	Empty    []string // files without any text
 	Warnings []string // about what was skipped; they never include values
 }
 
@@ -96,7 +97,9 @@ func parse(file string, content []byte) (roots []*yaml.Node, isYAML bool, err er
 	extension, text := strings.ToLower(filepath.Ext(file)), bytes.TrimSpace(content)
 	root, err := parseJSON(content)
 	switch {
-	case extension == ".hcl" && !bytes.HasPrefix(text, []byte("{")): // installations of Consul often have an empty one
+	case len(text) == 0 && extension == ".json": // installations of Consul often have empty files
+		return nil, false, nil
+	case extension == ".hcl" && !bytes.HasPrefix(text, []byte("{")):
 		root, err = parseHCL(content)
 	case len(text) == 0: // as a tool leaves it that has failed or still writes
 		return nil, false, fmt.Errorf("%s is empty: if it should have no services, write `services: []` into it", file)
@@ -129,7 +132,7 @@ func (c *Contents) addFile(file string, content []byte) error {
 		return err
 	}
 	if len(bytes.TrimSpace(content)) == 0 {
-		c.Warnings = append(c.Warnings, file+" is empty")
+		c.Empty, c.Warnings = append(c.Empty, file), append(c.Warnings, file+" is empty")
 	}
 	size := 0
 	for _, root := range roots {
@@ -140,7 +143,7 @@ func (c *Contents) addFile(file string, content []byte) error {
 		if err := cmp.Or(err, checkSize(root, 0)); err != nil {
 			return fmt.Errorf("%s:%w", file, err)
 		}
-		c.warn(file, "the agent takes flags instead of Consul's settings", skipped...)
+		c.warn(file, "the agent takes flags instead of Consul's settings, such as --node, --advertise, --node-meta, --consul-datacenter and --dns-addr", skipped...)
 		typeScalars(root, "")
 		for _, s := range found {
 			if !isYAML {

@@ -1,4 +1,4 @@
-// Package agent holds the command `rollcall agent`.
+// Package agent holds the commands `rollcall agent` and `rollcall force-leave`.
 package agent
 
 import (
@@ -75,7 +75,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
 	f.BoolVar(&o.checkConfig, "check-config", false, "validate the flags and the services, and exit")
 	command.RefuseEmpty(cmd, "node", "advertise", "services", "data-dir", "consul-addr", "consul-token-file", "dns-zone")
-	return []*cobra.Command{cmd}
+	return []*cobra.Command{cmd, newForceLeaveCmd()}
 }
 
 func (o *options) run(cmd *cobra.Command) error {

@@ -17,6 +17,7 @@ func TestWrongFlagsSayWhatToDo(t *testing.T) {
 		"--advertise 0.0.0.0":           "by which others reach",
 		"--advertise 10.0.0.1:80":       "without a port",
 		"--ttl 10ms":                    "at least 1s",
+		"--keep-dead 1s":                "10s to 168h",
 		"--ttl 25h":                     "at most",
 		"--consul-addr localhost:85000": "HOST:PORT",
 		"--consul-addr 8500":            "HOST:PORT",
