@@ -57,8 +57,8 @@ func TestServiceListIndexFollowsMachines(t *testing.T) {
 			a.wantWake(path, "second machine", true, feed(entriesOfAgent("m2")...))
 			alive, held := entriesOfAgent("m2")[1], entriesOfAgent("m2")[1]
 			held.Lease.HeldReason = "mass expiry"
-			a.wantWake(path, "hold", true, feed(held))
-			a.wantWake(path, "end of the hold", true, feed(alive))
+			a.wantWake(path, "hold", true, feed(machineEntry("m2", "mass expiry"), held))
+			a.wantWake(path, "end of the hold", true, feed(machineEntry("m2", ""), alive))
 			a.wantWake(path, "dead machine", true, feed(wire.CatalogEntry{ID: catalog.MachineID("m2")}))
 		})
 	}
