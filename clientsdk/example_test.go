@@ -113,7 +113,7 @@ func ExampleClient_AliveAll() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		fmt.Printf("%s %s:%d\n", lease.ID, lease.Address, lease.Port)
+		fmt.Println(lease.ID, clientsdk.ReadyAddress(&lease))
 	}
 }
 
