@@ -1,7 +1,7 @@
 scrape_configs:
   - job_name: web
     http_sd_configs:
-      - url: https://rollcall.example:7700/v1/sd/prometheus?service=web&state=alive
+      - url: https://rollcall.example:7700/v1/sd/prometheus?service=web&state=alive,held
         refresh_interval: 1s
         authorization: {type: Bearer, credentials_file: reader.token}
         tls_config: {ca_file: ca.pem}

@@ -3,7 +3,6 @@ providers:
     watch: true
     stale: true
     exposedByDefault: false # only instances with the tag traefik.enable=true
-    strictChecks: [passing]
     endpoint:
       address: rollcall.example:8500
       # With a secret:

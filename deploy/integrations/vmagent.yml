@@ -3,7 +3,7 @@ global:
 scrape_configs:
   - job_name: http_sd # with -promscrape.httpSDCheckInterval=1s
     http_sd_configs:
-      - url: http://rollcall.example:7700/v1/sd/prometheus?service=web&state=alive
+      - url: http://rollcall.example:7700/v1/sd/prometheus?service=web&state=alive,held
   - job_name: consul_sd # with -promscrape.consulSDCheckInterval=1s
     consul_sd_configs:
       - server: rollcall.example:8500

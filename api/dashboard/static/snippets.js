@@ -162,7 +162,7 @@ export function lookupSnippets(lease) {
 function prometheusSentence(lease) {
   if (lease.certificate) return 'It is no target, because its lease has ended.';
   if (!lease.port || !isHost(splitAddress(lease).host)) return 'It is no target until it registers with a host and a port.';
-  if (lease.state !== 'alive') return `This job leaves it out while it is ${lease.state}. Without state=alive it stays a target.`;
+  if (lease.state === 'draining') return 'This job leaves it out while it is draining. Without state= it stays a target.';
   return `This job scrapes ${hostAndPort(lease)}, with the label instance="${lease.id}".`;
 }
 
@@ -172,7 +172,7 @@ function prometheusJob(service) {
     'scrape_configs:',
     `  - job_name: ${JSON.stringify(service || 'rollcall')}`,
     '    http_sd_configs:',
-    `      - url: ${apiURL('v1/sd/prometheus', { service, state: 'alive' })}`,
+    `      - url: ${apiURL('v1/sd/prometheus', { service, state: 'alive,held' })}`,
     '        refresh_interval: 1s',
     ...(needsToken() ? ['        authorization: {type: Bearer, credentials_file: reader.token}'] : []),
     ...(needsCA() ? ['        tls_config: {ca_file: ca.pem}'] : []),
