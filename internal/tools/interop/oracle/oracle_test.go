@@ -63,7 +63,7 @@ func TestSameResponses(t *testing.T) {
 	}
 	t.Cleanup(func() {
 		for i, r := range rules {
-			if _, ok := needed.Load(&rules[i]); !ok && *seeds >= defaultSeeds && int(passed.Load()) == len(subjects)*len(sequences) {
+			if _, ok := needed.Load(&rules[i]); !ok && !r.racy && *seeds >= defaultSeeds && int(passed.Load()) == len(subjects)*len(sequences) {
 				t.Errorf("no request needs the rule %+v: remove it, or add a case", r)
 			}
 		}

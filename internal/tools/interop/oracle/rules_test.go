@@ -25,6 +25,7 @@ type rule struct {
 	write, request          string
 	field, consul, rollcall string
 	diverges                bool // the states differ from here on, so both sides start over
+	racy                    bool // it depends on a race in Consul, so a run may not need it
 }
 
 // notes are the outputs that the seeded sequences report.
@@ -88,6 +89,7 @@ var rules = []rule{
 	{id: "deferred-output", request: "health/", field: anyIndex, consul: "moved", rollcall: "stayed|moved needlessly"},
 	{id: "deferred-output", write: "agent/.*/register", request: "catalog/service/", field: "index", consul: "moved needlessly", rollcall: "stayed"},
 	{id: "deferred-output", subject: shared, write: "agent/check/(fail|update)", request: "catalog/service/", field: anyIndex, consul: "stayed", rollcall: "moved needlessly"},
+	{id: "flapping-check", write: "agent/check/register", request: "(health|catalog)/service/", field: idleIndex, consul: "moved needlessly", rollcall: "stayed", racy: true},
 	{id: "renamed-service", write: "/register", request: "/service/", field: anyIndex, consul: "fell|missed a change", rollcall: "moved"},
 
 	// The shared node
