@@ -43,6 +43,7 @@ type Client struct {
 
 	givingBack atomic.Int32  // number of leases that are being given back in the background
 	choiceSeq  atomic.Uint64 // of the last choice of a status
+	lostLocks  sync.Map      // by name, the *Lock that was lost last, until its lease ends
 
 	base context.Context // ends with Close, and then ends all leases and gateways
 	stop context.CancelCauseFunc
@@ -64,6 +65,9 @@ func New(config Config) (*Client, error) {
 	credentials, err := config.credentials(caPath)
 	if err != nil {
 		return nil, fmt.Errorf("rollcall client: %w", err)
+	}
+	if ns := config.ignoredNamespace; ns != "" {
+		config.mistakes.Warn("rollcall: the client ignores ROLLCALL_NS and uses the default namespace; call Config.WithEnvNamespace, or set Config.Namespace", EnvNamespace, ns)
 	}
 	config.Token = "" // so that printing the client does not show it
 	c := &Client{

@@ -31,6 +31,9 @@ const (
 	EnvCACert    = "ROLLCALL_CACERT"     // path of a PEM file
 )
 
+// EnvNamespace is the environment variable that [Config.WithEnvNamespace] reads.
+const EnvNamespace = "ROLLCALL_NS"
+
 // Config says how to reach a cluster. The zero value uses a node on this machine.
 type Config struct {
 	// Endpoints are the base URLs of the nodes, in any order, such as "http://n1:7700". An
@@ -126,18 +129,20 @@ type Config struct {
 
 	// Logger gets a line for each event that no caller is told about: a registration or a
 	// watch that has to wait, a refused token, a panic in a callback, and a callback that is
-	// too slow. nil: nothing is logged.
+	// too slow. With nil, only conflicts with ROLLCALL_NS and ROLLCALL_LOCK are logged, to slog.Default.
 	Logger *slog.Logger
 
-	ignoredNamespace string // ROLLCALL_NS as ConfigFromEnv found it, unless Namespace is set
+	ignoredNamespace string       // ROLLCALL_NS as ConfigFromEnv found it, unless Namespace is set
+	enclosingLock    string       // ROLLCALL_LOCK as ConfigFromEnv found it
+	mistakes         *slog.Logger // Logger, or else slog.Default
 }
 
 // ConfigFromEnv returns a configuration from the environment variables ROLLCALL_ADDR
 // (endpoints separated by commas), ROLLCALL_TOKEN, ROLLCALL_TOKEN_FILE and ROLLCALL_CACERT.
 // It does not check them; [New] does.
 //
-// Unlike the rollcall command, it does not take the namespace from ROLLCALL_NS. While that names
-// another namespace than the default, a client acquires locks only if Config.Namespace is set.
+// Unlike the rollcall command, it does not take the namespace from ROLLCALL_NS:
+// [Config.WithEnvNamespace] does. A client that ignores the variable logs a warning and refuses locks.
 func ConfigFromEnv() Config {
 	return Config{
 		Endpoints: splitList(os.Getenv(EnvAddr)),
@@ -145,8 +150,15 @@ func ConfigFromEnv() Config {
 		TokenFile: os.Getenv(EnvTokenFile),
 		CACert:    os.Getenv(EnvCACert),
 
-		ignoredNamespace: os.Getenv("ROLLCALL_NS"),
+		ignoredNamespace: os.Getenv(EnvNamespace),
+		enclosingLock:    os.Getenv("ROLLCALL_LOCK"),
 	}
+}
+
+// WithEnvNamespace returns c with the namespace in ROLLCALL_NS, if that variable is set.
+func (c Config) WithEnvNamespace() Config {
+	c.Namespace = cmp.Or(os.Getenv(EnvNamespace), c.Namespace)
+	return c
 }
 
 func splitList(s string) []string {
@@ -167,6 +179,7 @@ func (c Config) withDefaults() Config {
 	if c.Namespace == wire.DefaultNS {
 		c.Namespace = ""
 	}
+	c.mistakes = cmp.Or(c.Logger, slog.Default())
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	orDefault(&c.DialTimeout, 3*time.Second)
 	orDefault(&c.MaxConns, 256)

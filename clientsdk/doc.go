@@ -1,7 +1,7 @@
 // Package clientsdk is the Go client of rollcall. Most programs use it for one of three jobs.
 // Each begins with a [Client]:
 //
-//	client, err := clientsdk.New(clientsdk.ConfigFromEnv())
+//	client, err := clientsdk.New(clientsdk.ConfigFromEnv().WithEnvNamespace())
 //
 // # Run a job in only one process
 //

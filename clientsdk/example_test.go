@@ -23,7 +23,7 @@ func Example() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
 	defer stop()
 
-	config := clientsdk.ConfigFromEnv()
+	config := clientsdk.ConfigFromEnv().WithEnvNamespace()
 	config.Logger = slog.Default() // says why a registration has to wait
 	client, err := clientsdk.New(config)
 	if err != nil {

@@ -157,7 +157,7 @@ func (k *keeper) awaitHealthy(ctx context.Context) error {
 			k.client.log.Warn("the lease is not registered yet, because the health check fails", "id", k.lease.ID(), "error", err)
 		}
 		rest := min(k.pace.pauseAfterFailure(k.lease.Valid(), time.Since(began)), unhealthyRetry.pauseBefore(n))
-		if err := k.wait(ctx, nil, rest); err != nil {
+		if err := k.wait(ctx, nil, k.beforeStop(rest)); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
 	"time"
 )
@@ -14,6 +15,10 @@ var (
 	// ErrLockLost says that the holder of a lock must stop, because the cluster has ended its
 	// lease or because the lease could not be renewed in time.
 	ErrLockLost = errors.New("the lock is lost")
+	// ErrMaxHold is the reason for ErrLockLost when the time of [LockMaxHold] has passed.
+	ErrMaxHold = errors.New("the maximum hold time has passed")
+	// ErrLockNotReleased refuses a caller that would wait forever behind its own client.
+	ErrLockNotReleased = errors.New("this client has lost the lock but not released it, which blocks all waiters: call Lock.Release first, or use Lead")
 
 	errLockReleased = errors.New("the lock was released")
 )
@@ -35,7 +40,9 @@ const leadReleaseTimeout = 2 * time.Second
 // If run panics, the lease ends as failed. An error does not count as a failure, since the caller
 // may handle it: to report one, use [Client.Acquire] and [Lock.ReleaseFailed].
 func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Context, epoch uint64) error, options ...LockOption) error {
-	lock, err := c.acquire(ctx, ctx, newLockRequest(name, false, options))
+	request := newLockRequest(name, false, options)
+	request.scoped = true
+	lock, err := c.acquire(ctx, ctx, request)
 	if err != nil {
 		return err
 	}
@@ -43,6 +50,9 @@ func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Con
 	defer func() {
 		if !returned {
 			lock.lease.noteFailure("the leader's function panicked or ended its goroutine")
+		}
+		if !lock.finishWork(ctx) {
+			return
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leadReleaseTimeout)
 		defer cancel()
@@ -71,7 +81,8 @@ func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Con
 //
 // ctx bounds only the waiting. Acquire keeps waiting while the cluster is unreachable, and joins
 // the end of the queue again if its lease expires meanwhile. It fails if ctx ends, if the cluster
-// refuses the request, or with a *LostError if an operator evicts the waiting lease.
+// refuses the request, or with a *LostError if an operator evicts the waiting lease. It fails with
+// ErrLockNotReleased if the client has lost this lock and not released it within the stop margin.
 func (c *Client) Acquire(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
 	return c.acquire(ctx, context.WithoutCancel(ctx), newLockRequest(name, false, options))
 }
@@ -85,19 +96,28 @@ func (c *Client) TryAcquire(ctx context.Context, name string, options ...LockOpt
 
 // Lock is a lock that the caller has acquired. It is safe for concurrent use.
 type Lock struct {
-	lease  *Lease
-	name   string
-	epoch  uint64
-	margin time.Duration
+	lease    *Lease
+	name     string
+	epoch    uint64
+	margin   time.Duration
+	acquired instant
 
 	ctx      context.Context
 	stop     context.CancelCauseFunc
-	released atomic.Bool
+	released atomic.Bool // the work has stopped; the lease may last until the minimum hold ends
+	losing   sync.Once
+	loss     atomic.Pointer[lockLoss] // nil until the lock is lost
+}
+
+type lockLoss struct {
+	err error
+	at  instant
 }
 
 // newLock returns the lock that a lease holds. Its context derives from parent.
 func newLock(parent context.Context, lease *Lease) *Lock {
 	l := &Lock{lease: lease, name: lease.lock.name, epoch: lease.currentHold().epoch, margin: lease.lock.stopMargin(lease.TTL())}
+	l.acquired = lease.client.clock.now()
 	l.ctx, l.stop = context.WithCancelCause(parent)
 	if !lease.client.spawn(l.guard) {
 		_ = l.lose(ErrClosed)
@@ -110,9 +130,10 @@ func newLock(parent context.Context, lease *Lease) *Lock {
 //   - when no more than the stop margin is left before the lease can expire, by this machine's
 //     clock and whether or not the cluster can be reached;
 //   - when the client learns that the cluster has ended the lease, or is closed;
+//   - when [LockHealth] or [LockMaxHold] takes the lock away;
 //   - when Release is called.
 //
-// In the first two cases, [context.Cause] wraps ErrLockLost. The Err method reads the clock, so
+// In all but the last case, [context.Cause] wraps ErrLockLost. The Err method reads the clock, so
 // it is right even at the instant at which a paused process resumes.
 func (l *Lock) Context() context.Context { return lockContext{l.ctx, l} }
 
@@ -149,17 +170,48 @@ func (l *Lock) Remaining() time.Duration {
 }
 
 // Release ends the lock's context and hands the lock to the next waiter, so call it only when
-// the work has stopped. Until then the client renews the lease, even after the context has ended.
+// the work has stopped. Until then the client renews the lease, even after the context has ended;
+// see [LockHealth] for work that may hang.
 //
 // Release returns nil if the lock was lost or released before. After an error, the client keeps
 // trying in the background, as for [Lease.Leave].
 func (l *Lock) Release(ctx context.Context) error {
-	l.stop(errLockReleased)
-	l.released.Store(true)
+	if !l.finishWork(ctx) {
+		return fmt.Errorf("release lock %s after its minimum hold: %w", l.name, context.Cause(ctx))
+	}
 	if _, err := l.lease.Leave(ctx); err != nil {
 		return fmt.Errorf("release lock %s: %w", l.name, err)
 	}
 	return nil
+}
+
+// finishWork ends the lock's context and waits for the minimum hold. If ctx ends first, it leaves
+// the release to a goroutine and returns false.
+func (l *Lock) finishWork(ctx context.Context) bool {
+	l.released.Store(true)
+	l.stop(errLockReleased)
+	c := l.lease.client
+	return l.awaitMinHold(ctx) || !c.spawn(func() {
+		ctx, cancel := c.contextPastClose(ctx, closeGrace)
+		defer cancel()
+		l.awaitMinHold(ctx)
+		_, _ = l.lease.Leave(ctx) // it retries in the background
+	})
+}
+
+// awaitMinHold returns false if ctx ends before the lease may be released.
+func (l *Lock) awaitMinHold(ctx context.Context) bool {
+	left := l.lease.lock.minHold - time.Since(l.acquired.at)
+	if left <= 0 || l.loss.Load() != nil {
+		return true
+	}
+	select {
+	case <-time.After(left):
+	case <-l.lease.Done():
+	case <-ctx.Done():
+		return false
+	}
+	return true
 }
 
 // ReleaseFailed is [Lock.Release] for a holder whose work has failed. See [Lease.LeaveFailed].
@@ -175,15 +227,22 @@ func (l *Lock) guard() {
 	every := pace{l.TTL()}.clockCheck()
 	timer := time.NewTimer(every)
 	defer timer.Stop()
-	for {
-		left, _ := l.check()
+	stopped := l.ctx.Done()
+	if l.lease.lock.expectsHangs() {
+		stopped = nil // work can also hang after the caller of Lead has cancelled it
+	}
+	for !l.released.Load() {
+		left, lost := l.check()
+		if lost != nil {
+			return
+		}
 		timer.Reset(min(left, every))
 		select {
 		case <-timer.C:
 		case <-l.lease.Done():
 			_ = l.lose(l.lease.Err())
 			return
-		case <-l.ctx.Done():
+		case <-stopped:
 			return
 		}
 	}
@@ -192,22 +251,47 @@ func (l *Lock) guard() {
 // check returns the time until the holder must stop. If none is left, it ends the lock's context
 // and returns the reason.
 func (l *Lock) check() (time.Duration, error) {
-	h := l.lease.currentHold()
-	if left := h.remaining(l.lease.client.clock) - l.margin; left > 0 {
+	if loss := l.loss.Load(); loss != nil {
+		return 0, l.lose(loss.err) // waits until the context has ended
+	}
+	h, clock := l.lease.currentHold(), l.lease.client.clock
+	left := h.remaining(clock) - l.margin
+	if limit := l.lease.lock.maxHold; limit > 0 && left > 0 {
+		if left = min(left, limit-clock.since(l.acquired)); left <= 0 {
+			return 0, l.lose(fmt.Errorf("%w (%v)", ErrMaxHold, limit))
+		}
+	}
+	if left > 0 {
 		return left, nil
 	}
 	why := fmt.Errorf("no renewal was acknowledged for %v", (h.ttl - l.margin).Round(time.Millisecond))
-	if h.lost != nil {
+	switch last := l.lease.Status().Err; {
+	case h.lost != nil:
 		why = h.lost
-	} else if last := l.lease.Status().Err; last != nil {
+	case errors.As(last, new(*UnwellError)):
+		why = last
+	case last != nil:
 		why = fmt.Errorf("%w (%w)", why, last)
 	}
 	return 0, l.lose(why)
 }
 
-// lose ends the lock's context with an error that wraps ErrLockLost and why, and returns that error.
+// lose ends the lock's context with an error that wraps ErrLockLost and why. It returns the error
+// of the first call.
 func (l *Lock) lose(why error) error {
-	err := fmt.Errorf("%s: %w: %w", l.name, ErrLockLost, why)
-	l.stop(err)
-	return err
+	l.losing.Do(func() {
+		c, err := l.lease.client, fmt.Errorf("%s: %w: %w", l.name, ErrLockLost, why)
+		if errors.Is(why, ErrMaxHold) || errors.As(why, new(*UnwellError)) {
+			l.lease.noteFailure(why.Error())
+		}
+		l.loss.Store(&lockLoss{err, c.clock.now()})
+		if l.lease.lock.expectsHangs() {
+			l.lease.cancel(err)
+		} else if !l.lease.lock.scoped && l.lease.ctx.Err() == nil {
+			c.lostLocks.Store(l.name, l)
+			context.AfterFunc(l.lease.ctx, func() { c.lostLocks.CompareAndDelete(l.name, l) })
+		}
+		l.stop(err)
+	})
+	return l.loss.Load().err
 }

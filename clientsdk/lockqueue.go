@@ -13,79 +13,12 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
-
-// LockOption changes how a lock is acquired and held.
-type LockOption func(*lockRequest)
-
-// LockTTL sets the TTL of the lock's lease, 10 s by default. A holder that crashes blocks the
-// lock for that long. A shorter TTL makes shorter network faults cost the lock.
-func LockTTL(ttl time.Duration) LockOption { return func(r *lockRequest) { r.reg.TTL = ttl } }
-
-// LockLimit lets up to n callers hold the lock at once, 1 by default and 1,000 at most. If callers
-// name different limits, the lowest limit among the holders applies.
-func LockLimit(n int) LockOption { return func(r *lockRequest) { r.limit = n } }
-
-// LockAddress tells others where to reach the holder, like Registration.Address.
-func LockAddress(address string) LockOption { return func(r *lockRequest) { r.reg.Address = address } }
-
-// LockMeta attaches meta to the lock's lease, for others to read.
-func LockMeta(meta map[string]string) LockOption { return func(r *lockRequest) { r.reg.Meta = meta } }
-
-// LockStopMargin sets how long the holder has to stop: its context ends that long before the lease
-// can expire. The default is a quarter of the TTL, and the maximum is half of it. A longer margin
-// leaves less time to retry a renewal, so raise the TTL with it.
-func LockStopMargin(d time.Duration) LockOption { return func(r *lockRequest) { r.margin = d } }
-
-// lockRequest says for which lock a lease contends. The zero value is for none.
-type lockRequest struct {
-	name   string
-	try    bool
-	limit  int
-	margin time.Duration
-	reg    Registration
-}
-
-func newLockRequest(name string, try bool, options []LockOption) lockRequest {
-	r := lockRequest{name: name, try: try, reg: Registration{SingleEpoch: true}}
-	for _, option := range options {
-		option(&r)
-	}
-	return r
-}
-
-var lockName = regexp.MustCompile(fmt.Sprintf(`^[A-Za-z0-9._~:@+|='#-]{1,%d}$`, wire.MaxLockName))
-
-func checkLockName(name string) error {
-	if !lockName.MatchString(name) || name == "." || name == ".." {
-		return invalidField("lock", fmt.Sprintf("lock name %.100q: want [A-Za-z0-9._~:@+|='#-]{1,%d}, but not . or ..", name, wire.MaxLockName))
-	}
-	return nil
-}
-
-// checkLockNamespace fails if rollcall lock would use a different namespace in the same
-// environment. The program and the command would each hold a lock, and both would run.
-func (c *Client) checkLockNamespace() error {
-	if c == nil || c.config.ignoredNamespace == "" {
-		return nil
-	}
-	return invalidField("ns", fmt.Sprintf("ROLLCALL_NS is %q, which ConfigFromEnv does not apply: set Config.Namespace", c.config.ignoredNamespace))
-}
-
-// checkMargin refuses a stop margin that does not fit a TTL; 0 is a TTL that is not known yet.
-func (r *lockRequest) checkMargin(ttl time.Duration) error {
-	if r.margin < 0 || ttl > 0 && r.margin > ttl/2 {
-		return invalidField("margin", fmt.Sprintf("the stop margin is %v: want 0 to %v, which is half of the TTL", r.margin, cmp.Or(ttl, wire.DefaultTTL)/2))
-	}
-	return nil
-}
-
-// stopMargin returns the margin for a lease of that TTL.
-func (r *lockRequest) stopMargin(ttl time.Duration) time.Duration { return cmp.Or(r.margin, ttl/4) }
 
 // beforeStop shortens a pause or a timeout of a contender whose renewal is due, so that it keeps
 // trying until its stop margin begins.
@@ -109,18 +42,33 @@ var hostLabel = sync.OnceValue(func() string {
 
 // acquire waits until a lease holds the lock or ctx ends. The lock's context derives from parent.
 func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, error) {
-	err := cmp.Or(c.checkLockNamespace(), checkLockName(r.name), r.checkMargin(r.reg.TTL), context.Cause(ctx))
+	var holder atomic.Pointer[Lock]
+	if check := r.health; check != nil {
+		r.reg.Health = func(ctx context.Context) error {
+			if lock := holder.Load(); lock == nil || lock.released.Load() {
+				return nil // no work is running
+			}
+			return check(ctx)
+		}
+	}
+	ctx, stop := c.untilSelfBlocked(ctx, r.name)
+	defer stop()
+	err := cmp.Or(c.checkLockNamespace(), checkLockName(r.name), r.checkMargin(r.reg.TTL), r.checkHolds(), context.Cause(ctx))
 	for err == nil {
 		r.reg.ID = r.name + ":" + hostLabel() + "-" + strings.ToLower(rand.Text()[:10])
 		w := lockWaiter{lease: c.start(context.WithoutCancel(ctx), r.reg, r)}
 		if err = w.wait(ctx); err == nil {
-			return newLock(parent, w.lease), nil
+			holder.Store(newLock(parent, w.lease))
+			return holder.Load(), nil
 		}
 		w.leaveQueue(ctx)
 		if gone, ok := errors.AsType[*LostError](err); ok && gone.mayReclaim() && ctx.Err() == nil {
 			c.log.Warn("the lease ended while it waited for a lock, so the client joins the queue again", "lock", r.name, "error", err)
 			err = nil
 		}
+	}
+	if c.lostLock(r.name) != nil && !errors.Is(err, ErrLockNotReleased) {
+		err = fmt.Errorf("%w (%w)", err, ErrLockNotReleased)
 	}
 	switch p, _ := errors.AsType[*wire.Problem](err); {
 	case p == nil:
@@ -130,6 +78,41 @@ func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, err
 		err = fmt.Errorf("the node runs a release without locks, so upgrade the cluster (%w)", err)
 	}
 	return nil, fmt.Errorf("acquire lock %.100s: %w", r.name, err)
+}
+
+// lostLock returns the lock of that name that the client has lost and still renews, or nil.
+func (c *Client) lostLock(name string) *Lock {
+	if c == nil {
+		return nil
+	}
+	stored, _ := c.lostLocks.Load(name)
+	if lock, ok := stored.(*Lock); ok && lock.lease.ctx.Err() == nil {
+		return lock
+	}
+	return nil
+}
+
+// untilSelfBlocked returns a context that ends if the caller would wait behind a lost lock of its
+// own client. Another goroutine may be about to release that lock, so it gets its stop margin.
+func (c *Client) untilSelfBlocked(ctx context.Context, name string) (context.Context, context.CancelFunc) {
+	lost := c.lostLock(name)
+	if lost == nil {
+		return ctx, func() {}
+	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	left := lost.margin - c.clock.since(lost.loss.Load().at)
+	if left <= 0 {
+		cancel(ErrLockNotReleased)
+	}
+	timer := time.AfterFunc(left, func() {
+		if lost.lease.ctx.Err() == nil {
+			cancel(ErrLockNotReleased)
+		}
+	})
+	return ctx, func() {
+		timer.Stop()
+		cancel(nil)
+	}
 }
 
 // lockWaiter is one lease in the queue of a lock.
@@ -163,6 +146,9 @@ func (w *lockWaiter) wait(caller context.Context) (err error) {
 // awaitTurn returns nil when the cluster has confirmed that the lease holds the lock.
 func (w *lockWaiter) awaitTurn(ctx context.Context) error {
 	c, h := w.lease.client, w.lease.currentHold()
+	if name := w.lease.lock.name; h.lockState != wire.LockHeld && name == c.config.enclosingLock {
+		c.config.mistakes.Warn("rollcall: this program waits for the lock under which rollcall lock runs it; locks are not reentrant, so take it only once", "lock", name)
+	}
 	wait := min(h.ttl/2, maxTurnWait)
 	k := call{
 		method: http.MethodGet, path: leasePath(h.id) + "/lock", repeat: true, limit: wait + min(c.config.RequestTimeout, turnOverhead),

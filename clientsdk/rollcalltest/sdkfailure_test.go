@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
@@ -102,5 +103,15 @@ func TestARefusedReportFreesALockButHidesNoDeath(t *testing.T) {
 	}
 	if end, err := lease.LeaveFailed(t.Context(), "exit code 7"); err == nil {
 		t.Errorf("the lease has left, instead of expiring: %+v", end)
+	}
+}
+
+func TestExceedingTheMaxHoldIsAFailure(t *testing.T) {
+	c := rollcalltest.New(t).Client()
+	lock := mustAcquire(t, c, clientsdk.LockMaxHold(time.Millisecond))
+	<-lock.Context().Done()
+	mustRelease(t, lock)
+	if end, err := c.Release(t.Context(), lock.ID(), lock.Epoch()); err != nil || end.Reason != "the maximum hold time has passed (1ms)" {
+		t.Errorf("end record %+v, %v", end, err)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log"
 	"slices"
 	"strings"
 	"sync"
@@ -194,6 +195,39 @@ func TestLockIsRefusedInAnotherNamespaceThanTheCommandWouldUse(t *testing.T) {
 	}
 	config.Namespace = "default"
 	mustAcquire(t, s.Client(config))
+	lock := mustAcquire(t, s.Client(config.WithEnvNamespace()))
+	if state, err := s.Client(clientsdk.Config{Namespace: "shop"}).LockState(t.Context(), "job"); err != nil || state.Holders[0].ID != lock.ID() {
+		t.Errorf("%+v, %v", state, err)
+	}
+}
+
+func TestConflictsWithTheEnvironmentAreLoggedWithoutALogger(t *testing.T) {
+	s := rollcalltest.New(t)
+	logged := make(lines, 100)
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(logged)
+	t.Setenv("ROLLCALL_ADDR", s.URL)
+	t.Setenv("ROLLCALL_NS", "shop")
+	t.Setenv("ROLLCALL_LOCK", "job")
+	ignoring, _ := clientsdk.New(clientsdk.ConfigFromEnv())
+	defer ignoring.Close()
+	c, _ := clientsdk.New(clientsdk.ConfigFromEnv().WithEnvNamespace())
+	defer c.Close()
+	mustAcquire(t, c)
+	if len(logged) != 1 || !strings.Contains(<-logged, "ROLLCALL_NS=shop") {
+		t.Fatal("want one warning, about the ignored namespace")
+	}
+	go func() { _, _ = c.Acquire(t.Context(), "job") }()
+	if line := <-logged; !strings.Contains(line, "not reentrant") {
+		t.Error(line)
+	}
+}
+
+type lines chan string
+
+func (l lines) Write(p []byte) (int, error) {
+	l <- string(p)
+	return len(p), nil
 }
 
 func TestCloseEndsHoldersWaitersAndWatches(t *testing.T) {
