@@ -40,7 +40,7 @@ var Emitter = class {
 // src/errors.ts
 var RollcallError = class extends Error {
   name = "RollcallError";
-  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `kicked`, `logged_out`, `no_websocket`, `timeout` or `ticket_failed`. */
+  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `kicked`, `locked`, `lock_lost`, `logged_out`, `no_websocket`, `timeout` or `ticket_failed`. */
   code;
   /** The server's response, if the server refused. */
   problem;
@@ -463,7 +463,7 @@ var Socket = class {
     this.ended = new Promise((resolve) => this.#resolveEnded = resolve);
     this.#ws = new WebSocket(url, "rollcall.v1.json");
     this.#ws.onopen = () => {
-      this.#openedAt = Date.now();
+      this.#openedAt = performance.now();
       for (const text of this.#unsent ?? []) this.#ws.send(text);
       this.#unsent = void 0;
     };
@@ -490,11 +490,11 @@ var Socket = class {
     silence = Math.max(silence, silentTrips * this.roundTrip);
     let cancel;
     const expectFrame = (ms) => {
-      const [received, due] = [this.#received, Date.now() + ms];
+      const [received, due] = [this.#received, performance.now() + ms];
       cancel = after(ms, () => {
         if (this.#received !== received) expectFrame(silence);
-        else if (this.#openedAt > due - ms) expectFrame(Math.max(0, this.#openedAt + silence - Date.now()));
-        else if (Date.now() > due + stall) expectFrame(catchUp);
+        else if (this.#openedAt > due - ms) expectFrame(Math.max(0, this.#openedAt + silence - performance.now()));
+        else if (performance.now() > due + stall) expectFrame(catchUp);
         else {
           this.timedOut = true;
           this.drop(`no response for ${silence} ms`);
@@ -509,7 +509,7 @@ var Socket = class {
         accept?.(response);
         resolve(response);
       };
-      this.#calls.set(rid, { length: text.length, sentAt: Date.now(), resolve: succeed, reject });
+      this.#calls.set(rid, { length: text.length, sentAt: performance.now(), resolve: succeed, reject });
       expectFrame(silence);
       if (this.#unsent) this.#unsent.push(text);
       else this.#ws.send(text);
@@ -600,7 +600,7 @@ var Socket = class {
       return this.drop("the peer does not speak the protocol of rollcall", toError(error));
     }
     const call2 = (frame.op === "ok" || frame.op === "error") && this.#calls.get(frame.rid ?? 0);
-    if (call2) this.#trips = [...this.#trips, Math.max(0, this.heardAt - Math.max(call2.sentAt, this.#openedAt))].slice(-samples);
+    if (call2) this.#trips = [...this.#trips, Math.round(performance.now() - Math.max(call2.sentAt, this.#openedAt))].slice(-samples);
     switch (frame.op) {
       case "ok":
         this.#calls.get(frame.rid)?.resolve(frame);
@@ -724,6 +724,7 @@ function followClaim(ticket, self) {
 var stableAfter = 5e3;
 var firstStagger = 400;
 var laterStagger = 1500;
+var eagerPause = 500;
 var growth = [1, 1, 1, 2, 1, 4];
 var firstGrowth = [1, 2, 4];
 var unknownTrip = 1500;
@@ -779,7 +780,7 @@ var Session = class extends Emitter {
   }
   /** Connects, and reconnects until the session is closed. */
   async run() {
-    const { urls, ttl } = this.#options;
+    const { urls, ttl, eager } = this.#options;
     let served;
     for (let failures = 0; !this.closed; ) {
       if (this.#socket && this.#socket !== served) {
@@ -794,7 +795,7 @@ var Session = class extends Emitter {
       } else {
         await this.#dialNext(served).catch((error) => this.#openFailed(toError(error)));
       }
-      if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), silenceFor(ttl)));
+      if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), eager ? eagerPause : silenceFor(ttl)));
     }
   }
   /** Waits for ms, or until the session changes. */
@@ -889,7 +890,7 @@ var Session = class extends Emitter {
   }
   /** Adds the next node to the race, and gives it a head start. former is the socket that the race replaces. */
   async #dialNext(former) {
-    const { WebSocket, urls, ns } = this.#options;
+    const { WebSocket, urls, ns, eager } = this.#options;
     const url = urls[this.#next++ % urls.length];
     if (this.#racing.size === new Set(urls).size) return this.#changed.wait();
     if (this.#racing.has(url)) return this.#dialNext(former);
@@ -905,7 +906,7 @@ var Session = class extends Emitter {
       this.#openFailed(toError(error));
       this.#changed.notify();
     });
-    await this.pause(former ? laterStagger + 4 * former.roundTrip : firstStagger);
+    await this.pause(former ? (eager ? firstStagger : laterStagger) + 4 * former.roundTrip : firstStagger);
   }
   /** Presents the credential, and makes the socket the session's unless another was faster. */
   async #admit(socket, url, ticket) {
@@ -976,6 +977,13 @@ var maxReason2 = 256;
 var maxQuotaPause = 2e3;
 function fitReason(reason) {
   return String(reason).slice(0, maxReason2).replace(/\p{Surrogate}/gu, "");
+}
+async function release(session, { id, epoch }, reason, signal) {
+  const plain = { op: "leave", id, epoch };
+  await session.request(reason === void 0 ? plain : { ...plain, failed: true, reason }, { signal }).catch((error) => {
+    if (reason === void 0 || !hasCode(error, "invalid_request")) throw error;
+    return session.request(plain, { signal });
+  });
 }
 var Lease = class extends Emitter {
   /** @internal Settles with the outcome of the first registration. */
@@ -1160,13 +1168,8 @@ var Lease = class extends Emitter {
   }
   async #release() {
     if (!this.#grant) return;
-    const plain = { op: "leave", id: this.#grant.id, epoch: this.#grant.epoch };
-    const failure = this.#failure === void 0 ? void 0 : { failed: true, reason: this.#failure };
     try {
-      await this.#session.request({ ...plain, ...failure }).catch((error) => {
-        if (!failure || !hasCode(error, "invalid_request")) throw error;
-        return this.#session.request(plain);
-      });
+      await release(this.#session, this.#grant, this.#failure);
     } catch (error) {
       if (!isGone(error) && !this.#session.closed && !this.#reason) this.#session.report(error);
     }
@@ -1251,6 +1254,398 @@ var Lease = class extends Emitter {
     if (this.#closed) state = "disconnected";
     else if (this.#confirmed) state = "connected";
     if (state !== this.#state) this.emit("state", this.#state = state);
+  }
+};
+
+// src/machine.ts
+var runtime = globalThis;
+var os = () => runtime.process?.getBuiltinModule?.("os");
+function hostLabel() {
+  return os()?.hostname().replace(/\..*|[^\w-]/g, "").slice(-26) || "host";
+}
+function stopwatch() {
+  const linux = runtime.process?.platform === "linux" ? os() : void 0;
+  const withSleep = () => linux ? linux.uptime() * 1e3 : Date.now();
+  const [began, beganWithSleep] = [performance.now(), withSleep()];
+  return () => Math.max(performance.now() - began, withSleep() - beganWithSleep);
+}
+
+// src/contender.ts
+var clockCheck = 500;
+var Contender = class {
+  id;
+  changed = new Notifier();
+  /** Resolves after leave, when the lease is released or must have expired. */
+  done;
+  epoch = 0;
+  ttl = 1e4;
+  // until the cluster has granted one
+  /** The cluster has confirmed that the lease holds the lock. */
+  hasTurn = false;
+  /** Why the lease can no longer be renewed. */
+  ended;
+  /** Returns the ms since the last request that extended the lease was sent. */
+  age = () => Infinity;
+  mayRenew = () => Promise.resolve(true);
+  #session;
+  #registration;
+  #seq = 0;
+  #socket;
+  // of the last renewal; only that one hears of the lease's end
+  #failure;
+  #left = new AbortController();
+  #overdue = new AbortController();
+  // a TTL after leave
+  constructor(session, lock, spec) {
+    this.#session = session;
+    this.id = `${lock}:${hostLabel()}-${uuid().slice(-10)}`;
+    this.#registration = { ...spec, op: "register", id: this.id, lock, idempotency_key: uuid() };
+    this.done = this.#run();
+  }
+  /** Learns whether the lease holds the lock by repeating its registration, which a quorum confirms and which extends nothing. */
+  async askTurn(socket) {
+    try {
+      const grant = await socket.call(this.#registration);
+      if (grant.epoch === this.epoch) this.hasTurn ||= grant.lock_state === "held";
+      else {
+        this.#lose(void 0);
+        await release(this.#session, grant);
+      }
+    } catch (error) {
+      if (!isTransient(error) && !hasCode(error, "quota_exceeded")) this.#fail(error);
+    }
+    this.changed.notify();
+  }
+  /** Hands the lock on, so the work must have stopped. */
+  leave(failure) {
+    this.#failure = failure && fitReason(failure.message);
+    this.#left.abort();
+    this.#end(new RollcallError("closed", "the lock was released"));
+    void this.done.then(after(this.ttl, () => this.#overdue.abort()));
+  }
+  async #run() {
+    const session = this.#session;
+    const subscriptions = [
+      session.on("change", () => session.closed ? this.#end(session.closed) : this.changed.notify()),
+      session.on("push", (push) => push.op === "lost" && push.epoch === this.epoch && this.#lose(push.certificate ?? void 0))
+    ];
+    await this.#register().then(() => this.#keep()).catch((error) => this.#fail(error));
+    for (const unsubscribe of subscriptions) unsubscribe();
+    while (!this.#left.signal.aborted) await this.changed.wait();
+    if (this.epoch) await release(session, this, this.#failure, this.#overdue.signal).catch(() => void 0);
+  }
+  async #register() {
+    let age;
+    const attempt = async (socket) => {
+      if (!age && this.ended) return;
+      age ??= stopwatch();
+      const silence = silenceFor(this.ttl);
+      const grant = await within(3 * silence, socket.call(this.#registration, { silence }), unanswered);
+      [this.epoch, this.ttl, this.age, this.hasTurn, this.#socket] = [grant.epoch, grant.ttl_ms, age, grant.lock_state === "held", socket];
+      this.changed.notify();
+    };
+    for (let failures = 0; !this.epoch && !this.ended; failures++) {
+      await this.#session.retry(attempt, { signal: this.#overdue.signal }).catch((error) => {
+        if (!hasCode(error, "quota_exceeded")) throw error;
+        if (failures === 0) this.#session.report(error);
+        return this.changed.wait(backoff(failures));
+      });
+    }
+  }
+  async #keep() {
+    for (let failures = 0; !this.ended; ) {
+      const { socket } = this.#session;
+      const due = socket === this.#socket ? this.ttl / 3 - this.age() : 0;
+      if (!socket || due > 0) await this.changed.wait(socket && Math.min(due, clockCheck));
+      else if (!await unlessAborted(this.mayRenew(), this.#left.signal)) await this.changed.wait(this.ttl / 20);
+      else if (await unlessAborted(this.#renew(socket, failures), this.#left.signal)) failures = 0;
+      else {
+        if (++failures % 4 === 0) socket.drop("the node does not renew a lock");
+        if (!socket.reason) await this.changed.wait(backoff(failures, this.ttl / 20));
+      }
+    }
+  }
+  /** Sends one heartbeat, and reports whether it has extended the lease. Each has a new seq, because a repeated one extends nothing. */
+  async #renew(socket, failures) {
+    const silence = Math.max(silenceFor(this.ttl) / (failures > 0 ? 1 : 2), 3 * socket.roundTrip);
+    const age = stopwatch();
+    try {
+      const response = socket.call({ op: "heartbeat", id: this.id, epoch: this.epoch, seq: ++this.#seq }, { silence });
+      if ((await within(silence * 1.1, response, unanswered)).duplicate) return false;
+      [this.age, this.#socket] = [age, socket];
+      this.changed.notify();
+      return true;
+    } catch (error) {
+      if (hasCode(error, "stale_sequence")) this.#seq = Math.max(this.#seq, error.problem?.current_seq ?? 0);
+      else if (!isTransient(error)) throw error;
+      return false;
+    }
+  }
+  #fail(error) {
+    if (isGone(error)) this.#lose(error.problem?.certificate);
+    else this.#end(toError(error));
+  }
+  #lose(record) {
+    const code = !record || record.cause === "expired" ? "lease_ended" : "evicted";
+    this.#end(new RollcallError(code, `the lease ${this.id} has ended${record ? ` as ${record.cause}` : ""}`));
+  }
+  #end(reason) {
+    this.ended ??= reason;
+    this.changed.notify();
+  }
+};
+function unanswered() {
+  throw new RollcallError("disconnected", "the node does not respond");
+}
+
+// src/holder.ts
+async function hold(lease, run, options, closed) {
+  const { stopMargin = lease.ttl / 4, maxHold = Infinity, health, signal: cancel } = options;
+  const heldFor = stopwatch();
+  const stop = new AbortController();
+  let running = true;
+  let lost;
+  let unwell;
+  let failure;
+  const check = () => {
+    if (!running) return 0;
+    const [valid, allowed] = [lease.ttl - stopMargin - lease.age(), maxHold - heldFor()];
+    if (allowed <= 0) failure ??= new Error(`it was held for the maxHold of ${maxHold} ms`);
+    if (valid <= 0) failure ??= unwell;
+    let cause = lease.ended ?? failure ?? closed.reason;
+    if (valid <= 0) cause ??= new Error(`no renewal was acknowledged for ${lease.ttl - stopMargin} ms`);
+    if (cause) stop.abort(lost ??= new RollcallError("lock_lost", `the lock of ${lease.id} is lost: ${cause.message}`, { cause }));
+    else if (cancel?.aborted) stop.abort(cancel.reason);
+    return Math.min(valid, allowed);
+  };
+  const guard = async () => {
+    for (let left = check(); running && !lost; left = check()) await lease.changed.wait(Math.min(left, clockCheck));
+  };
+  lease.mayRenew = async () => {
+    check();
+    if (health && !failure) {
+      if (!lost) unwell ??= new Error("the health check hangs");
+      unwell = await examine(health, lease.ttl / 4);
+      check();
+    }
+    return !failure && !unwell;
+  };
+  const signal = checkedSignal(stop.signal, check);
+  void guard();
+  try {
+    signal.throwIfAborted();
+    const result = await run({ id: lease.id, epoch: lease.epoch, signal, get held() {
+      return !signal.aborted;
+    } });
+    check();
+    if (lost) throw lost;
+    return result;
+  } catch (error) {
+    check();
+    if (!lost || error === lost || toError(error).name === "AbortError") throw lost ?? error;
+    throw new RollcallError("lock_lost", `${lost.message}; the function failed: ${toError(error).message}`, { cause: error });
+  } finally {
+    running = false;
+    stop.abort(new RollcallError("closed", "the lock was released"));
+    lease.leave(failure);
+  }
+}
+async function examine(health, ms) {
+  try {
+    const outcome = Promise.resolve(health()).then((result) => result === false ? new Error("the health check returned false") : void 0);
+    return await within(ms, outcome, () => new Error("the health check hangs"));
+  } catch (cause) {
+    return new Error(`the health check failed: ${toError(cause).message}`, { cause });
+  }
+}
+function checkedSignal(signal, check) {
+  let checking = false;
+  const read = (name) => {
+    if (!checking) {
+      checking = true;
+      check();
+      checking = false;
+    }
+    return Reflect.get(AbortSignal.prototype, name, signal);
+  };
+  const throwIfAborted = () => {
+    if (signal.aborted) throw signal.reason;
+  };
+  return Object.defineProperties(signal, { aborted: { get: () => read("aborted") }, reason: { get: () => read("reason") }, throwIfAborted: { value: throwIfAborted } });
+}
+
+// src/watch.ts
+var maxWatches = 100;
+var Watches = class {
+  #session;
+  #count = 0;
+  constructor(session) {
+    this.#session = session;
+  }
+  get full() {
+    return this.#count >= maxWatches;
+  }
+  /** Starts a watch, and returns a function that stops it. */
+  start(view, filter, listener, options = {}) {
+    if (this.#session.closed) throw this.#session.closed;
+    if (this.full) throw new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches`);
+    this.#count++;
+    const controller = new AbortController();
+    const { signal } = controller;
+    signal.addEventListener("abort", () => this.#count--);
+    const deliver = (event) => call(listener, event, this.#session.report);
+    this.#run({ ...structuredClone(filter), view }, deliver, signal, options).catch((error) => {
+      if (signal.aborted || this.#session.closed) return;
+      controller.abort();
+      (options.fail ?? this.#session.report)(error);
+    });
+    return () => controller.abort();
+  }
+  async #run(query, deliver, signal, { net, onCurrent }) {
+    let after2;
+    let failures = 0;
+    let last;
+    const attempt = (socket) => {
+      if (net && last && Date.now() - last.heardAt > this.#session.longGap) after2 = void 0;
+      const current = () => {
+        last = socket;
+        onCurrent?.(socket);
+      };
+      const leases = [];
+      const receive = (event) => {
+        if (signal.aborted) return;
+        if (event.type === "snapshot") {
+          leases.push(...event.leases);
+          if (event.more) return;
+          event = { type: "snapshot", revision: event.revision, leases: leases.splice(0) };
+        }
+        failures = 0;
+        if (query.view !== "count") after2 = event.revision;
+        if (event.type !== "bookmark") deliver(event);
+        current();
+      };
+      return socket.watch({ ...query, after: after2 }, receive, signal, after2 === void 0 ? void 0 : current);
+    };
+    for (; ; ) {
+      try {
+        return await this.#session.retry(attempt, { signal });
+      } catch (error) {
+        if (hasCode(error, "compacted")) after2 = void 0;
+        else if (!hasCode(error, "quota_exceeded") || !last) throw error;
+        await this.#session.pause(backoff(failures++));
+      }
+    }
+  }
+};
+
+// src/locks.ts
+var releaseTimeout = 2e3;
+var leaveQueueTimeout = 250;
+var nextPoll = 1e3;
+var slowPoll = 5e3;
+var Locks = class {
+  #session;
+  #watches;
+  #timeout;
+  #leases = /* @__PURE__ */ new Set();
+  // until they are released
+  #calls = /* @__PURE__ */ new Set();
+  #closed = new AbortController();
+  constructor(options) {
+    this.#session = new Session({ ...options, owner: void 0, ttl: 1e4, eager: true });
+    this.#watches = new Watches(this.#session);
+    this.#timeout = options.timeout;
+    void this.#session.run();
+  }
+  /** It is false once a node has refused the session for good, which loses all its locks. */
+  get usable() {
+    return !this.#session.closed;
+  }
+  lead(name, run, options) {
+    if (typeof name !== "string" || !/^[\w.~:@+|='#-]{1,90}$/.test(name)) throw new TypeError("the name of a lock must match [A-Za-z0-9._~:@+|='#-]{1,90}");
+    if (typeof run !== "function" || typeof (options.health ?? run) !== "function") throw new TypeError("the work of a lock and its health check must be functions");
+    for (const key of ["ttl", "stopMargin", "maxHold", "wait"]) {
+      const { [key]: ms = 1 } = options;
+      if (typeof ms !== "number" || !(ms > 0 || ms === 0 && key === "wait")) throw new RangeError(`${key} is in ms, and must be positive`);
+    }
+    const call2 = this.#lead(name, run, options);
+    this.#calls.add(call2);
+    return call2.finally(() => this.#calls.delete(call2));
+  }
+  /** Ends the waits and tells the functions to stop. It disconnects when all of them have. */
+  async close(reason) {
+    this.#closed.abort(reason);
+    for (const lease of this.#leases) lease.changed.notify();
+    await Promise.allSettled(this.#calls);
+    if (this.#session.isOpen) await within(releaseTimeout, Promise.all([...this.#leases].map(({ done }) => done)), () => void 0);
+    await this.#session.close(reason);
+  }
+  async #lead(name, run, options) {
+    const { ttl, limit, address, port, meta, signal, wait = Infinity } = options;
+    const spec = structuredClone({ ttl_ms: ttl, lock_limit: limit, lock_try: wait === 0 || void 0, address, port, meta });
+    const deadline = performance.now() + (wait || this.#timeout);
+    for (; ; ) {
+      const lease = new Contender(this.#session, name, spec);
+      this.#leases.add(lease);
+      void lease.done.then(() => this.#leases.delete(lease));
+      const wake = () => lease.changed.notify();
+      signal?.addEventListener("abort", wake);
+      let holds = false;
+      try {
+        await this.#awaitTurn(name, lease, options, deadline);
+        holds = true;
+        return await hold(lease, run, options, this.#closed.signal);
+      } catch (error) {
+        if (holds) throw error;
+        lease.leave();
+        if (hasCode(error, "id_taken") && error.problem?.reason === "locked") throw new RollcallError("locked", error.message, { problem: error.problem });
+        if (error !== lease.ended || !hasCode(error, "lease_ended")) throw error;
+      } finally {
+        signal?.removeEventListener("abort", wake);
+        await within(holds ? releaseTimeout : leaveQueueTimeout, lease.done, () => void 0);
+      }
+    }
+  }
+  /** Resolves when the lease holds the lock, and has enough time left to begin. */
+  async #awaitTurn(name, lease, { limit = 1, stopMargin, signal }, deadline) {
+    let unwatch;
+    let [isNext, polls, pollAt] = [false, 0, performance.now() + nextPoll];
+    const moved = (ahead) => {
+      if (ahead >= limit) return;
+      [isNext, polls, pollAt] = [true, 0, 0];
+      lease.changed.notify();
+    };
+    try {
+      for (; ; ) {
+        signal?.throwIfAborted();
+        this.#closed.signal.throwIfAborted();
+        if (lease.ended) throw lease.ended;
+        const [now, margin, queued] = [performance.now(), stopMargin ?? lease.ttl / 4, lease.epoch > 0 && !lease.hasTurn];
+        if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
+        if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
+        if (now >= deadline) throw queued ? new RollcallError("locked", `the lock ${name} is not free`) : new RollcallError("timeout", `the cluster has not granted the lock ${name} in time`);
+        if (queued) unwatch ??= this.#watchQueue(name, lease.epoch, moved);
+        if (queued && now >= pollAt) {
+          pollAt = now + (isNext ? backoff(++polls, nextPoll) : slowPoll);
+          const { socket } = this.#session;
+          if (socket) void lease.askTurn(socket);
+        }
+        await lease.changed.wait(Math.min(deadline, queued ? pollAt : Infinity) - now);
+      }
+    } finally {
+      unwatch?.();
+    }
+  }
+  /** Calls moved with the number of contenders before an epoch. That only says when to ask, so a waiter can do without it. */
+  #watchQueue(name, epoch, moved) {
+    if (this.#watches.full) return void 0;
+    let ahead = /* @__PURE__ */ new Set();
+    const receive = (event) => {
+      if (event.type === "snapshot") ahead = new Set(event.leases.filter((l) => l.epoch < epoch && l.id.lastIndexOf(":") === name.length).map((l) => l.epoch));
+      else if (!event.certificate || !ahead.delete(event.certificate.epoch)) return;
+      moved(ahead.size);
+    };
+    return this.#watches.start("leases", { prefix: `${name}:` }, receive, { fail: () => moved(0) });
   }
 };
 
@@ -1865,67 +2260,6 @@ var Room = class extends Emitter {
   }
 };
 
-// src/watch.ts
-var maxWatches = 100;
-var Watches = class {
-  #session;
-  #count = 0;
-  constructor(session) {
-    this.#session = session;
-  }
-  /** Starts a watch, and returns a function that stops it. */
-  start(view, filter, listener, options = {}) {
-    if (this.#session.closed) throw this.#session.closed;
-    if (this.#count >= maxWatches) throw new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches`);
-    this.#count++;
-    const controller = new AbortController();
-    const { signal } = controller;
-    signal.addEventListener("abort", () => this.#count--);
-    const deliver = (event) => call(listener, event, this.#session.report);
-    this.#run({ ...structuredClone(filter), view }, deliver, signal, options).catch((error) => {
-      if (signal.aborted || this.#session.closed) return;
-      controller.abort();
-      (options.fail ?? this.#session.report)(error);
-    });
-    return () => controller.abort();
-  }
-  async #run(query, deliver, signal, { net, onCurrent }) {
-    let after2;
-    let failures = 0;
-    let last;
-    const attempt = (socket) => {
-      if (net && last && Date.now() - last.heardAt > this.#session.longGap) after2 = void 0;
-      const current = () => {
-        last = socket;
-        onCurrent?.(socket);
-      };
-      const leases = [];
-      const receive = (event) => {
-        if (signal.aborted) return;
-        if (event.type === "snapshot") {
-          leases.push(...event.leases);
-          if (event.more) return;
-          event = { type: "snapshot", revision: event.revision, leases: leases.splice(0) };
-        }
-        failures = 0;
-        if (query.view !== "count") after2 = event.revision;
-        if (event.type !== "bookmark") deliver(event);
-        current();
-      };
-      return socket.watch({ ...query, after: after2 }, receive, signal, after2 === void 0 ? void 0 : current);
-    };
-    for (; ; ) {
-      try {
-        return await this.#session.retry(attempt, { signal });
-      } catch (error) {
-        if (hasCode(error, "compacted")) after2 = void 0;
-        else if (!hasCode(error, "quota_exceeded") || !last) throw error;
-        await this.#session.pause(backoff(failures++));
-      }
-    }
-  }
-};
-
 // src/client.ts
 var farewellTimeout = 2e3;
 var kickPauses = [0, 1100, 2e3];
@@ -1937,6 +2271,9 @@ async function connect(urls, options = {}) {
   await client.start();
   return client;
 }
+function closedError() {
+  return new RollcallError("closed", "the client is closed");
+}
 function needsOwner(method) {
   return new TypeError(`${method} needs an owner: pass getTicket or owner to connect`);
 }
@@ -1947,6 +2284,7 @@ var Client = class extends Emitter {
   #device;
   #status;
   #leases = /* @__PURE__ */ new Set();
+  #locks;
   #rooms = /* @__PURE__ */ new Map();
   #open = /* @__PURE__ */ new Set();
   // joined or observed
@@ -2042,6 +2380,17 @@ var Client = class extends Emitter {
     });
     return lease;
   }
+  /**
+   * Waits for a lock, calls run once, and releases the lock when run has ended. It settles like run, or rejects with `lock_lost` if the lock
+   * was lost before that. When its signal aborts, run must end within the stop margin.
+   */
+  async lead(name, run, options = {}) {
+    if (this.#session.closed || this.#closing) throw this.#session.closed ?? closedError();
+    if (this.#session.tickets) throw new RollcallError("forbidden", "a ticket cannot take locks: connect with a token of the role service");
+    options.signal?.throwIfAborted();
+    if (!this.#locks?.usable) this.#locks = new Locks({ ...this.#settings, report: this.#session.report });
+    return this.#locks.lead(name, run, { ...options });
+  }
   /** Returns all live leases that match, sorted by id. */
   async list(filter = {}) {
     const leases = [];
@@ -2085,7 +2434,7 @@ var Client = class extends Emitter {
     const refused = await this.#session.limit("refreshTicket", (signal) => this.#session.retry(attempt, { signal }));
     if (refused) throw refused;
   }
-  /** Disconnects for good. Registered services leave at once, and the device after its grace period. */
+  /** Disconnects for good. Registered services leave at once, the device after its grace period, and each lock when its function has ended. */
   close() {
     const session = this.#session;
     const leases = [...this.#leases, ...this.#device ? [this.#device] : []];
@@ -2093,10 +2442,12 @@ var Client = class extends Emitter {
     return this.#closing ??= Promise.resolve().then(async () => {
       const briefly = (tasks) => within(farewellTimeout + 2 * session.roundTrip, Promise.allSettled(tasks), () => void 0);
       const farewells = leases.map((lease) => lease.inbox.close().then(() => lease === this.#device ? void 0 : lease.stop()));
+      const unlocked = this.#locks && briefly([this.#locks.close(closedError())]);
       if (session.isOpen) await briefly(farewells);
       const { socket } = session;
       const late = socket ? leases.filter(({ inbox }) => inbox.busy).map((lease) => lease.finish(socket)) : [];
-      await session.close(new RollcallError("closed", "the client is closed"), late.length > 0 ? briefly(late) : void 0);
+      await session.close(closedError(), late.length > 0 ? briefly(late) : void 0);
+      await unlocked;
     });
   }
   /** @internal */
@@ -2198,7 +2549,10 @@ var Client = class extends Emitter {
   }
   #updateState() {
     const { closed, suspended, isOpen } = this.#session;
-    if (closed) this.#pageListeners.abort();
+    if (closed) {
+      this.#pageListeners.abort();
+      void this.#locks?.close(closed);
+    }
     if (this.#state === "connecting") return;
     if (closed || suspended) return this.#setState("disconnected");
     const restored = this.#state === "connected" || ![...this.#open].some((room) => room.restoring);

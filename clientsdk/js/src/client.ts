@@ -3,6 +3,7 @@ import { hasCode, isKick, RollcallError, toError } from './errors.js';
 import { follow, type FollowOptions, type Presence } from './follow.js';
 import type { Message } from './inbox.js';
 import { Lease, type State } from './lease.js';
+import { type LeadOptions, type Lock, Locks } from './locks.js';
 import { Membership, type RoomHost } from './membership.js';
 import { type ConnectOptions, type Settings, settingsFrom } from './options.js';
 import { detectIdleness, followPage } from './page.js';
@@ -66,6 +67,10 @@ export async function connect(urls: string | URL | (string | URL)[], options: Co
   return client;
 }
 
+function closedError(): RollcallError {
+  return new RollcallError('closed', 'the client is closed');
+}
+
 function needsOwner(method: string): TypeError {
   return new TypeError(`${method} needs an owner: pass getTicket or owner to connect`);
 }
@@ -78,6 +83,7 @@ export class Client extends Emitter<ClientEvents> {
   #device: Lease | undefined;
   #status: OwnStatus | undefined;
   #leases = new Set<Lease>();
+  #locks: Locks | undefined;
   #rooms = new Map<string, { membership: Membership; joins: Set<Room> }>();
   #open = new Set<Room>(); // joined or observed
   #state: State = 'connecting';
@@ -187,6 +193,18 @@ export class Client extends Emitter<ClientEvents> {
     return lease;
   }
 
+  /**
+   * Waits for a lock, calls run once, and releases the lock when run has ended. It settles like run, or rejects with `lock_lost` if the lock
+   * was lost before that. When its signal aborts, run must end within the stop margin.
+   */
+  async lead<T>(name: string, run: (lock: Lock) => T, options: LeadOptions = {}): Promise<Awaited<T>> {
+    if (this.#session.closed || this.#closing) throw this.#session.closed ?? closedError();
+    if (this.#session.tickets) throw new RollcallError('forbidden', 'a ticket cannot take locks: connect with a token of the role service');
+    options.signal?.throwIfAborted();
+    if (!this.#locks?.usable) this.#locks = new Locks({ ...this.#settings, report: this.#session.report });
+    return this.#locks.lead(name, run, { ...options });
+  }
+
   /** Returns all live leases that match, sorted by id. */
   async list(filter: ListFilter = {}): Promise<LeaseInfo[]> {
     const leases: LeaseInfo[] = [];
@@ -239,7 +257,7 @@ export class Client extends Emitter<ClientEvents> {
     if (refused) throw refused;
   }
 
-  /** Disconnects for good. Registered services leave at once, and the device after its grace period. */
+  /** Disconnects for good. Registered services leave at once, the device after its grace period, and each lock when its function has ended. */
   close(): Promise<void> {
     const session = this.#session;
     const leases = [...this.#leases, ...(this.#device ? [this.#device] : [])];
@@ -247,11 +265,13 @@ export class Client extends Emitter<ClientEvents> {
     return (this.#closing ??= Promise.resolve().then(async () => {
       const briefly = (tasks: Promise<unknown>[]) => within<unknown>(farewellTimeout + 2 * session.roundTrip, Promise.allSettled(tasks), () => undefined);
       const farewells = leases.map((lease) => lease.inbox.close().then(() => (lease === this.#device ? undefined : lease.stop())));
+      const unlocked = this.#locks && briefly([this.#locks.close(closedError())]);
       if (session.isOpen) await briefly(farewells);
       // A listener that has not finished may be waiting for this call, so its ack has to come afterwards.
       const { socket } = session;
       const late = socket ? leases.filter(({ inbox }) => inbox.busy).map((lease) => lease.finish(socket)) : [];
-      await session.close(new RollcallError('closed', 'the client is closed'), late.length > 0 ? briefly(late) : undefined);
+      await session.close(closedError(), late.length > 0 ? briefly(late) : undefined);
+      await unlocked;
     }));
   }
 
@@ -363,7 +383,10 @@ export class Client extends Emitter<ClientEvents> {
 
   #updateState(): void {
     const { closed, suspended, isOpen } = this.#session;
-    if (closed) this.#pageListeners.abort();
+    if (closed) {
+      this.#pageListeners.abort();
+      void this.#locks?.close(closed);
+    }
     if (this.#state === 'connecting') return; // connect reports the outcome
     if (closed || suspended) return this.#setState('disconnected');
     // Once connected, a single room that is being closed or renewed is no outage.

@@ -5,6 +5,7 @@ export type { Client, ClientEvents, Count, ListFilter, Registration, WatchFilter
 export type { FollowOptions, Presence } from './follow.js';
 export type { Message } from './inbox.js';
 export type { Lease, LeaseEvents, LeaseUpdate, LeaveOptions, State } from './lease.js';
+export type { LeadOptions, Lock } from './locks.js';
 export type { ConnectOptions } from './options.js';
 export type { JoinOptions, Room, RoomEvents } from './room.js';
 export type { Person } from './roster.js';

@@ -40,9 +40,18 @@ export interface LeaveOptions {
 const maxReason = 256;
 const maxQuotaPause = 2000; // between the registrations of an owner with too many leases
 
-/** Returns a text that fits into a frame and has no half of a surrogate pair, which a node refuses. */
-function fitReason(reason: unknown): string {
+/** @internal Returns a text that fits into a frame and has no half of a surrogate pair, which a node refuses. */
+export function fitReason(reason: unknown): string {
   return String(reason).slice(0, maxReason).replace(/\p{Surrogate}/gu, '');
+}
+
+/** @internal Ends a lease, as failed if there is a reason. */
+export async function release(session: Session, { id, epoch }: { id: string; epoch: number }, reason?: string, signal?: AbortSignal): Promise<void> {
+  const plain = { op: 'leave', id, epoch };
+  await session.request(reason === undefined ? plain : { ...plain, failed: true, reason }, { signal }).catch((error: unknown) => {
+    if (reason === undefined || !hasCode(error, 'invalid_request')) throw error;
+    return session.request(plain, { signal }); // a node of an older version refuses the failure
+  });
 }
 
 export interface LeaseEvents {
@@ -252,13 +261,8 @@ export class Lease extends Emitter<LeaseEvents> {
 
   async #release(): Promise<void> {
     if (!this.#grant) return;
-    const plain = { op: 'leave', id: this.#grant.id, epoch: this.#grant.epoch };
-    const failure = this.#failure === undefined ? undefined : { failed: true, reason: this.#failure };
     try {
-      await this.#session.request({ ...plain, ...failure }).catch((error: unknown) => {
-        if (!failure || !hasCode(error, 'invalid_request')) throw error;
-        return this.#session.request(plain); // a node of an older version refuses the failure
-      });
+      await release(this.#session, this.#grant, this.#failure);
     } catch (error) {
       if (!isGone(error) && !this.#session.closed && !this.#reason) this.#session.report(error);
     }

@@ -15,6 +15,8 @@ export interface SessionOptions {
   ttl: number;
   timeout: number;
   report: Report;
+  /** Reconnects with short pauses, because an outage of seconds costs a lock. */
+  eager?: boolean;
 }
 
 interface SessionEvents {
@@ -36,6 +38,7 @@ export interface RetryOptions {
 const stableAfter = 5000; // a socket that lasted this long resets the back-off
 const firstStagger = 400; // until the next node is tried too: a reload must fit into the grace period
 const laterStagger = 1500; // when a node fails, all its clients arrive at the others at once
+const eagerPause = 500;
 const growth = [1, 1, 1, 2, 1, 4]; // of the deadline of a node's handshakes; the short ones notice soon that an outage is over
 const firstGrowth = [1, 2, 4]; // the same while no lease is at stake
 const unknownTrip = 1500; // the round trip until one is measured
@@ -97,7 +100,7 @@ export class Session extends Emitter<SessionEvents> {
 
   /** Connects, and reconnects until the session is closed. */
   async run(): Promise<void> {
-    const { urls, ttl } = this.#options;
+    const { urls, ttl, eager } = this.#options;
     let served: Socket | undefined;
     for (let failures = 0; !this.closed; ) {
       if (this.#socket && this.#socket !== served) {
@@ -113,7 +116,7 @@ export class Session extends Emitter<SessionEvents> {
         await this.#dialNext(served).catch((error: unknown) => this.#openFailed(toError(error)));
       }
       // Each node gets a try before the pauses grow.
-      if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), silenceFor(ttl)));
+      if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), eager ? eagerPause : silenceFor(ttl)));
     }
   }
 
@@ -221,7 +224,7 @@ export class Session extends Emitter<SessionEvents> {
 
   /** Adds the next node to the race, and gives it a head start. former is the socket that the race replaces. */
   async #dialNext(former: Socket | undefined): Promise<void> {
-    const { WebSocket, urls, ns } = this.#options;
+    const { WebSocket, urls, ns, eager } = this.#options;
     const url = urls[this.#next++ % urls.length] as string;
     if (this.#racing.size === new Set(urls).size) return this.#changed.wait();
     if (this.#racing.has(url)) return this.#dialNext(former);
@@ -237,7 +240,7 @@ export class Session extends Emitter<SessionEvents> {
       this.#openFailed(toError(error));
       this.#changed.notify();
     });
-    await this.pause(former ? laterStagger + 4 * former.roundTrip : firstStagger);
+    await this.pause(former ? (eager ? firstStagger : laterStagger) + 4 * former.roundTrip : firstStagger);
   }
 
   /** Presents the credential, and makes the socket the session's unless another was faster. */

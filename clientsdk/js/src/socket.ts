@@ -68,7 +68,7 @@ export class Socket {
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
     this.#ws = new WebSocket(url, 'rollcall.v1.json') as WebSocket;
     this.#ws.onopen = () => {
-      this.#openedAt = Date.now();
+      this.#openedAt = performance.now();
       for (const text of this.#unsent ?? []) this.#ws.send(text);
       this.#unsent = undefined;
     };
@@ -98,11 +98,11 @@ export class Socket {
     silence = Math.max(silence, silentTrips * this.roundTrip);
     let cancel: (() => void) | undefined;
     const expectFrame = (ms: number) => {
-      const [received, due] = [this.#received, Date.now() + ms];
+      const [received, due] = [this.#received, performance.now() + ms];
       cancel = after(ms, () => {
         if (this.#received !== received) expectFrame(silence);
-        else if (this.#openedAt > due - ms) expectFrame(Math.max(0, this.#openedAt + silence - Date.now()));
-        else if (Date.now() > due + stall) expectFrame(catchUp);
+        else if (this.#openedAt > due - ms) expectFrame(Math.max(0, this.#openedAt + silence - performance.now()));
+        else if (performance.now() > due + stall) expectFrame(catchUp);
         else {
           this.timedOut = true;
           this.drop(`no response for ${silence} ms`);
@@ -117,7 +117,7 @@ export class Socket {
         accept?.(response);
         resolve(response);
       };
-      this.#calls.set(rid, { length: text.length, sentAt: Date.now(), resolve: succeed, reject });
+      this.#calls.set(rid, { length: text.length, sentAt: performance.now(), resolve: succeed, reject });
       expectFrame(silence);
       if (this.#unsent) this.#unsent.push(text);
       else this.#ws.send(text);
@@ -218,7 +218,7 @@ export class Socket {
       return this.drop('the peer does not speak the protocol of rollcall', toError(error));
     }
     const call = (frame.op === 'ok' || frame.op === 'error') && this.#calls.get(frame.rid ?? 0);
-    if (call) this.#trips = [...this.#trips, Math.max(0, this.heardAt - Math.max(call.sentAt, this.#openedAt))].slice(-samples);
+    if (call) this.#trips = [...this.#trips, Math.round(performance.now() - Math.max(call.sentAt, this.#openedAt))].slice(-samples);
     switch (frame.op) {
       case 'ok':
         this.#calls.get(frame.rid)?.resolve(frame);

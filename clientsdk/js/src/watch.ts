@@ -32,10 +32,14 @@ export class Watches {
     this.#session = session;
   }
 
+  get full(): boolean {
+    return this.#count >= maxWatches;
+  }
+
   /** Starts a watch, and returns a function that stops it. */
   start<View extends keyof Views>(view: View, filter: object, listener: Listener<Views[View]>, options: WatchOptions = {}): () => void {
     if (this.#session.closed) throw this.#session.closed;
-    if (this.#count >= maxWatches) throw new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches`);
+    if (this.full) throw new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches`);
     this.#count++;
     const controller = new AbortController();
     const { signal } = controller;

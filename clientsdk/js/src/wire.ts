@@ -121,6 +121,9 @@ export interface Grant {
   ttl_ms: number;
   expires_in_ms: number;
   heartbeat_every_ms: number;
+  /** The heartbeat has extended nothing. */
+  duplicate?: boolean;
+  lock_state?: 'held' | 'waiting';
 }
 
 /** The response to `auth`. A token gets none of the fields. */

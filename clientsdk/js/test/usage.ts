@@ -21,3 +21,7 @@ room.on('changed', () => undefined);
 await room.update({ age: 7 });
 // @ts-expect-error: internal
 room.close(undefined);
+
+const fenced: number = await me.lead('scheduler', async ({ signal, epoch }) => (await fetch(url, { signal }), epoch), { wait: 0, health: () => true });
+// @ts-expect-error: read-only
+await me.lead('scheduler', (lock) => (lock.held = fenced > 0));

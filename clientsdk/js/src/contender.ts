@@ -1,0 +1,150 @@
+import { hasCode, isGone, isTransient, RollcallError, toError } from './errors.js';
+import { fitReason, release } from './lease.js';
+import { hostLabel, stopwatch } from './machine.js';
+import { type Session, silenceFor } from './session.js';
+import type { Socket } from './socket.js';
+import { after, backoff, Notifier, unlessAborted, within } from './time.js';
+import { type EndRecord, type Grant, type Request, uuid } from './wire.js';
+
+/** How often the clock is read at least, in ms, because timers stand still while the machine sleeps. */
+export const clockCheck = 500;
+
+/** One lease in the queue of a lock. Unlike a Lease it has a single epoch, and knows for how long that is valid. */
+export class Contender {
+  readonly id: string;
+  readonly changed = new Notifier();
+  /** Resolves after leave, when the lease is released or must have expired. */
+  readonly done: Promise<void>;
+  epoch = 0;
+  ttl = 10_000; // until the cluster has granted one
+  /** The cluster has confirmed that the lease holds the lock. */
+  hasTurn = false;
+  /** Why the lease can no longer be renewed. */
+  ended: Error | undefined;
+  /** Returns the ms since the last request that extended the lease was sent. */
+  age = () => Infinity;
+  mayRenew = () => Promise.resolve(true);
+
+  #session: Session;
+  #registration: Request;
+  #seq = 0;
+  #socket: Socket | undefined; // of the last renewal; only that one hears of the lease's end
+  #failure: string | undefined;
+  #left = new AbortController();
+  #overdue = new AbortController(); // a TTL after leave
+
+  constructor(session: Session, lock: string, spec: object) {
+    this.#session = session;
+    this.id = `${lock}:${hostLabel()}-${uuid().slice(-10)}`;
+    this.#registration = { ...spec, op: 'register', id: this.id, lock, idempotency_key: uuid() };
+    this.done = this.#run();
+  }
+
+  /** Learns whether the lease holds the lock by repeating its registration, which a quorum confirms and which extends nothing. */
+  async askTurn(socket: Socket): Promise<void> {
+    try {
+      const grant = await socket.call<Grant>(this.#registration);
+      if (grant.epoch === this.epoch) this.hasTurn ||= grant.lock_state === 'held';
+      else {
+        // The cluster has forgotten the lease, as after a restore, and has granted another.
+        this.#lose(undefined);
+        await release(this.#session, grant);
+      }
+    } catch (error) {
+      if (!isTransient(error) && !hasCode(error, 'quota_exceeded')) this.#fail(error);
+    }
+    this.changed.notify();
+  }
+
+  /** Hands the lock on, so the work must have stopped. */
+  leave(failure?: Error): void {
+    this.#failure = failure && fitReason(failure.message);
+    this.#left.abort();
+    this.#end(new RollcallError('closed', 'the lock was released'));
+    void this.done.then(after(this.ttl, () => this.#overdue.abort()));
+  }
+
+  async #run(): Promise<void> {
+    const session = this.#session;
+    const subscriptions = [
+      session.on('change', () => (session.closed ? this.#end(session.closed) : this.changed.notify())),
+      session.on('push', (push) => push.op === 'lost' && push.epoch === this.epoch && this.#lose(push.certificate ?? undefined)),
+    ];
+    await this.#register().then(() => this.#keep()).catch((error: unknown) => this.#fail(error));
+    for (const unsubscribe of subscriptions) unsubscribe();
+    while (!this.#left.signal.aborted) await this.changed.wait();
+    // After an eviction too, because that frees the blocked slot. If it fails, the lease expires.
+    if (this.epoch) await release(session, this, this.#failure, this.#overdue.signal).catch(() => undefined);
+  }
+
+  async #register(): Promise<void> {
+    let age: (() => number) | undefined;
+    const attempt = async (socket: Socket) => {
+      // A request that was sent outlasts a leave: only its response says which epoch has to be released.
+      if (!age && this.ended) return;
+      age ??= stopwatch(); // a later attempt may get the grant of the first
+      const silence = silenceFor(this.ttl);
+      const grant = await within(3 * silence, socket.call<Grant>(this.#registration, { silence }), unanswered);
+      [this.epoch, this.ttl, this.age, this.hasTurn, this.#socket] = [grant.epoch, grant.ttl_ms, age, grant.lock_state === 'held', socket];
+      this.changed.notify();
+    };
+    for (let failures = 0; !this.epoch && !this.ended; failures++) {
+      await this.#session.retry(attempt, { signal: this.#overdue.signal }).catch((error: unknown) => {
+        if (!hasCode(error, 'quota_exceeded')) throw error;
+        if (failures === 0) this.#session.report(error);
+        return this.changed.wait(backoff(failures));
+      });
+    }
+  }
+
+  async #keep(): Promise<void> {
+    for (let failures = 0; !this.ended; ) {
+      const { socket } = this.#session;
+      const due = socket === this.#socket ? this.ttl / 3 - this.age() : 0;
+      if (!socket || due > 0) await this.changed.wait(socket && Math.min(due, clockCheck));
+      else if (!(await unlessAborted(this.mayRenew(), this.#left.signal))) await this.changed.wait(this.ttl / 20);
+      else if (await unlessAborted(this.#renew(socket, failures), this.#left.signal)) failures = 0;
+      else {
+        if (++failures % 4 === 0) socket.drop('the node does not renew a lock');
+        if (!socket.reason) await this.changed.wait(backoff(failures, this.ttl / 20));
+      }
+    }
+  }
+
+  /** Sends one heartbeat, and reports whether it has extended the lease. Each has a new seq, because a repeated one extends nothing. */
+  async #renew(socket: Socket, failures: number): Promise<boolean> {
+    const silence = Math.max(silenceFor(this.ttl) / (failures > 0 ? 1 : 2), 3 * socket.roundTrip);
+    const age = stopwatch();
+    try {
+      const response = socket.call<Grant>({ op: 'heartbeat', id: this.id, epoch: this.epoch, seq: ++this.#seq }, { silence });
+      if ((await within(silence * 1.1, response, unanswered)).duplicate) return false;
+      [this.age, this.#socket] = [age, socket];
+      this.changed.notify();
+      return true;
+    } catch (error) {
+      if (hasCode(error, 'stale_sequence')) this.#seq = Math.max(this.#seq, error.problem?.current_seq ?? 0);
+      else if (!isTransient(error)) throw error;
+      return false;
+    }
+  }
+
+  #fail(error: unknown): void {
+    if (isGone(error)) this.#lose(error.problem?.certificate);
+    else this.#end(toError(error));
+  }
+
+  #lose(record: EndRecord | undefined): void {
+    const code = !record || record.cause === 'expired' ? 'lease_ended' : 'evicted';
+    this.#end(new RollcallError(code, `the lease ${this.id} has ended${record ? ` as ${record.cause}` : ''}`));
+  }
+
+  #end(reason: Error): void {
+    this.ended ??= reason;
+    this.changed.notify();
+  }
+}
+
+/** Fails a request whose socket carries other frames, and so does not count as silent. */
+function unanswered(): never {
+  throw new RollcallError('disconnected', 'the node does not respond');
+}

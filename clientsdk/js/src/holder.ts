@@ -1,0 +1,86 @@
+import { clockCheck, type Contender } from './contender.js';
+import { RollcallError, toError } from './errors.js';
+import type { LeadOptions, Lock } from './locks.js';
+import { stopwatch } from './machine.js';
+import { within } from './time.js';
+
+/** Runs the function of a contender that has its turn, tells it when to stop, and leaves when it has ended. */
+export async function hold<T>(lease: Contender, run: (lock: Lock) => T, options: LeadOptions, closed: AbortSignal): Promise<Awaited<T>> {
+  const { stopMargin = lease.ttl / 4, maxHold = Infinity, health, signal: cancel } = options;
+  const heldFor = stopwatch();
+  const stop = new AbortController();
+  let running = true;
+  let lost: RollcallError | undefined;
+  let unwell: Error | undefined; // while the health check is pending or has failed
+  let failure: Error | undefined; // ends the renewals for good
+
+  /** Aborts the signal if the holder must stop, and returns the ms until it must. */
+  const check = () => {
+    if (!running) return 0;
+    const [valid, allowed] = [lease.ttl - stopMargin - lease.age(), maxHold - heldFor()];
+    if (allowed <= 0) failure ??= new Error(`it was held for the maxHold of ${maxHold} ms`);
+    if (valid <= 0) failure ??= unwell;
+    let cause = lease.ended ?? failure ?? (closed.reason as Error | undefined);
+    if (valid <= 0) cause ??= new Error(`no renewal was acknowledged for ${lease.ttl - stopMargin} ms`);
+    if (cause) stop.abort((lost ??= new RollcallError('lock_lost', `the lock of ${lease.id} is lost: ${cause.message}`, { cause })));
+    else if (cancel?.aborted) stop.abort(cancel.reason);
+    return Math.min(valid, allowed);
+  };
+  const guard = async () => {
+    for (let left = check(); running && !lost; left = check()) await lease.changed.wait(Math.min(left, clockCheck));
+  };
+  lease.mayRenew = async () => {
+    check();
+    if (health && !failure) {
+      if (!lost) unwell ??= new Error('the health check hangs');
+      unwell = await examine(health, lease.ttl / 4);
+      check();
+    }
+    return !failure && !unwell;
+  };
+
+  const signal = checkedSignal(stop.signal, check);
+  void guard();
+  try {
+    signal.throwIfAborted();
+    const result = await run({ id: lease.id, epoch: lease.epoch, signal, get held() { return !signal.aborted; } });
+    check();
+    if (lost) throw lost;
+    return result;
+  } catch (error) {
+    check();
+    if (!lost || error === lost || toError(error).name === 'AbortError') throw lost ?? error;
+    throw new RollcallError('lock_lost', `${lost.message}; the function failed: ${toError(error).message}`, { cause: error });
+  } finally {
+    running = false;
+    stop.abort(new RollcallError('closed', 'the lock was released'));
+    lease.leave(failure);
+  }
+}
+
+/** Runs a health check for at most ms, and returns its failure. */
+async function examine(health: () => unknown, ms: number): Promise<Error | undefined> {
+  try {
+    const outcome = Promise.resolve(health()).then((result) => (result === false ? new Error('the health check returned false') : undefined));
+    return await within(ms, outcome, () => new Error('the health check hangs'));
+  } catch (cause) {
+    return new Error(`the health check failed: ${toError(cause).message}`, { cause });
+  }
+}
+
+/** Makes a signal call check before each read, so that it is right even if no timer could run. */
+function checkedSignal(signal: AbortSignal, check: () => void): AbortSignal {
+  let checking = false; // an abort may read the signal
+  const read = (name: string): unknown => {
+    if (!checking) {
+      checking = true;
+      check();
+      checking = false;
+    }
+    return Reflect.get(AbortSignal.prototype, name, signal);
+  };
+  const throwIfAborted = () => {
+    if (signal.aborted) throw signal.reason;
+  };
+  return Object.defineProperties(signal, { aborted: { get: () => read('aborted') }, reason: { get: () => read('reason') }, throwIfAborted: { value: throwIfAborted } });
+}

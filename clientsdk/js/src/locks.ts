@@ -1,0 +1,156 @@
+import { Contender } from './contender.js';
+import { hasCode, RollcallError } from './errors.js';
+import { hold } from './holder.js';
+import { Session, type SessionOptions } from './session.js';
+import { backoff, within } from './time.js';
+import { Watches } from './watch.js';
+import type { LeaseEvent, Meta, Snapshot } from './wire.js';
+
+export interface LeadOptions {
+  /** How long a crashed holder blocks the lock, in ms; the cluster's 10,000 by default. */
+  ttl?: number;
+  /** How many may hold the lock at once; 1 by default. */
+  limit?: number;
+  /** How long the function has to stop before the lease can expire, in ms; a quarter of the TTL by default, and at most half. */
+  stopMargin?: number;
+  /** How long to wait for the lock, in ms; for ever by default. With 0 the caller does not join the queue. */
+  wait?: number;
+  /** After so many ms the lock is lost, and no longer renewed. */
+  maxHold?: number;
+  /** Runs before each renewal of the holder, and prevents it by returning false, throwing or taking a quarter of the TTL. */
+  health?: () => unknown;
+  /** Ends the wait, or tells the function to stop. */
+  signal?: AbortSignal;
+  address?: string;
+  port?: number;
+  meta?: Meta;
+}
+
+export interface Lock {
+  /** The id of the holder's lease. */
+  readonly id: string;
+  /** The fencing token: a safe integer above the epochs of all earlier holders. */
+  readonly epoch: number;
+  /** Aborts when the function must stop. */
+  readonly signal: AbortSignal;
+  /** The opposite of `signal.aborted`. Each read consults the clock, so do not destructure it. */
+  readonly held: boolean;
+}
+
+const releaseTimeout = 2000; // then the release continues in the background
+const leaveQueueTimeout = 250;
+const nextPoll = 1000; // of a waiter that is next: the end of a blocked slot has no event
+const slowPoll = 5000;
+
+/** The locks of a client. They have their own session, which never queues behind the application's requests and outlasts a close. */
+export class Locks {
+  #session: Session;
+  #watches: Watches;
+  #timeout: number;
+  #leases = new Set<Contender>(); // until they are released
+  #calls = new Set<Promise<unknown>>();
+  #closed = new AbortController();
+
+  constructor(options: SessionOptions) {
+    this.#session = new Session({ ...options, owner: undefined, ttl: 10_000, eager: true });
+    this.#watches = new Watches(this.#session);
+    this.#timeout = options.timeout;
+    void this.#session.run();
+  }
+
+  /** It is false once a node has refused the session for good, which loses all its locks. */
+  get usable(): boolean {
+    return !this.#session.closed;
+  }
+
+  lead<T>(name: string, run: (lock: Lock) => T, options: LeadOptions): Promise<Awaited<T>> {
+    if (typeof name !== 'string' || !/^[\w.~:@+|='#-]{1,90}$/.test(name)) throw new TypeError("the name of a lock must match [A-Za-z0-9._~:@+|='#-]{1,90}");
+    if (typeof run !== 'function' || typeof (options.health ?? run) !== 'function') throw new TypeError('the work of a lock and its health check must be functions');
+    for (const key of ['ttl', 'stopMargin', 'maxHold', 'wait'] as const) {
+      const { [key]: ms = 1 } = options;
+      if (typeof ms !== 'number' || !(ms > 0 || (ms === 0 && key === 'wait'))) throw new RangeError(`${key} is in ms, and must be positive`);
+    }
+    const call = this.#lead(name, run, options);
+    this.#calls.add(call);
+    return call.finally(() => this.#calls.delete(call));
+  }
+
+  /** Ends the waits and tells the functions to stop. It disconnects when all of them have. */
+  async close(reason: Error): Promise<void> {
+    this.#closed.abort(reason);
+    for (const lease of this.#leases) lease.changed.notify();
+    await Promise.allSettled(this.#calls);
+    if (this.#session.isOpen) await within<unknown>(releaseTimeout, Promise.all([...this.#leases].map(({ done }) => done)), () => undefined);
+    await this.#session.close(reason);
+  }
+
+  async #lead<T>(name: string, run: (lock: Lock) => T, options: LeadOptions): Promise<Awaited<T>> {
+    const { ttl, limit, address, port, meta, signal, wait = Infinity } = options;
+    const spec = structuredClone({ ttl_ms: ttl, lock_limit: limit, lock_try: wait === 0 || undefined, address, port, meta });
+    const deadline = performance.now() + (wait || this.#timeout);
+    for (;;) {
+      const lease = new Contender(this.#session, name, spec);
+      this.#leases.add(lease);
+      void lease.done.then(() => this.#leases.delete(lease));
+      const wake = () => lease.changed.notify();
+      signal?.addEventListener('abort', wake);
+      let holds = false;
+      try {
+        await this.#awaitTurn(name, lease, options, deadline);
+        holds = true;
+        return await hold(lease, run, options, this.#closed.signal);
+      } catch (error) {
+        if (holds) throw error;
+        lease.leave();
+        if (hasCode(error, 'id_taken') && error.problem?.reason === 'locked') throw new RollcallError('locked', error.message, { problem: error.problem });
+        if (error !== lease.ended || !hasCode(error, 'lease_ended')) throw error; // a waiter that has expired joins the queue again
+      } finally {
+        signal?.removeEventListener('abort', wake);
+        await within(holds ? releaseTimeout : leaveQueueTimeout, lease.done, () => undefined);
+      }
+    }
+  }
+
+  /** Resolves when the lease holds the lock, and has enough time left to begin. */
+  async #awaitTurn(name: string, lease: Contender, { limit = 1, stopMargin, signal }: LeadOptions, deadline: number): Promise<void> {
+    let unwatch: (() => void) | undefined;
+    let [isNext, polls, pollAt] = [false, 0, performance.now() + nextPoll];
+    const moved = (ahead: number) => {
+      if (ahead >= limit) return;
+      [isNext, polls, pollAt] = [true, 0, 0];
+      lease.changed.notify();
+    };
+    try {
+      for (;;) {
+        signal?.throwIfAborted();
+        this.#closed.signal.throwIfAborted();
+        if (lease.ended) throw lease.ended;
+        const [now, margin, queued] = [performance.now(), stopMargin ?? lease.ttl / 4, lease.epoch > 0 && !lease.hasTurn];
+        if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
+        if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
+        if (now >= deadline) throw queued ? new RollcallError('locked', `the lock ${name} is not free`) : new RollcallError('timeout', `the cluster has not granted the lock ${name} in time`);
+        if (queued) unwatch ??= this.#watchQueue(name, lease.epoch, moved);
+        if (queued && now >= pollAt) {
+          pollAt = now + (isNext ? backoff(++polls, nextPoll) : slowPoll);
+          const { socket } = this.#session;
+          if (socket) void lease.askTurn(socket);
+        }
+        await lease.changed.wait(Math.min(deadline, queued ? pollAt : Infinity) - now);
+      }
+    } finally {
+      unwatch?.();
+    }
+  }
+
+  /** Calls moved with the number of contenders before an epoch. That only says when to ask, so a waiter can do without it. */
+  #watchQueue(name: string, epoch: number, moved: (ahead: number) => void): (() => void) | undefined {
+    if (this.#watches.full) return undefined;
+    let ahead = new Set<number>();
+    const receive = (event: Snapshot | LeaseEvent) => {
+      if (event.type === 'snapshot') ahead = new Set(event.leases.filter((l) => l.epoch < epoch && l.id.lastIndexOf(':') === name.length).map((l) => l.epoch));
+      else if (!event.certificate || !ahead.delete(event.certificate.epoch)) return;
+      moved(ahead.size);
+    };
+    return this.#watches.start('leases', { prefix: `${name}:` }, receive, { fail: () => moved(0) });
+  }
+}

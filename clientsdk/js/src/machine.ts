@@ -1,0 +1,25 @@
+// What a lock needs to know about the machine. Node.js tells it from 20.16 on, and browsers do not.
+
+interface OS {
+  hostname(): string;
+  uptime(): number;
+}
+
+const runtime = globalThis as { process?: { platform?: string; getBuiltinModule?(name: 'os'): OS } };
+const os = () => runtime.process?.getBuiltinModule?.('os');
+
+/** Returns the end of the host's name, which is where the names of pods differ. */
+export function hostLabel(): string {
+  return os()?.hostname().replace(/\..*|[^\w-]/g, '').slice(-26) || 'host';
+}
+
+/**
+ * Returns a function that tells the ms since this call. The monotonic clock may stand still while the machine sleeps, so the greater of two
+ * clocks counts. Without Linux's uptime the second is the wall clock, on which a step forward looks like a sleep.
+ */
+export function stopwatch(): () => number {
+  const linux = runtime.process?.platform === 'linux' ? os() : undefined;
+  const withSleep = () => (linux ? linux.uptime() * 1000 : Date.now());
+  const [began, beganWithSleep] = [performance.now(), withSleep()];
+  return () => Math.max(performance.now() - began, withSleep() - beganWithSleep);
+}

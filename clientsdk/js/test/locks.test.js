@@ -1,0 +1,212 @@
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { readFileSync } from 'node:fs';
+import os from 'node:os';
+import { after, describe, test } from 'node:test';
+import WebSocket from 'ws';
+import { backend, becomes, client, namespace, ready } from './fixture.js';
+import { startCluster, startDev, startProgram } from './nodes.js';
+
+const node = await ready(await startDev());
+const ttl = 120_000; // no test waits for it
+const never = () => assert.fail('the function ran');
+const stopped = ({ signal }) => signal.aborted || once(signal, 'abort');
+
+/** Returns a client in a new namespace, and an operator's view of its lock `job`. */
+async function setUp(t) {
+  const ns = namespace();
+  const state = () => node.request('GET', `/v1/locks/job?ns=${ns}`);
+  const queued = (n) => becomes(async () => (await state()).waiting, n);
+  const evict = ({ id }) => node.request('DELETE', `/v1/leases/${id}?evict=true&ns=${ns}`);
+  return { ns, me: await client(t, node.url, { ns }), state, queued, evict };
+}
+
+/** Holds a lock until end is called, which returns the promise of lead. */
+function take(me, options, name = 'job') {
+  return new Promise((resolve, reject) => {
+    const led = me.lead(name, (lock) => new Promise((finish) => resolve({ lock, end: () => (finish(), led) })), { ttl, ...options });
+    led.catch(reject);
+  });
+}
+
+describe('lead', { concurrency: true }, () => {
+  test('runs in the order of arrival, and settles like the function', async (t) => {
+    const { me, state, queued } = await setUp(t);
+    const { lock, end } = await take(me, { address: '10.0.0.9', meta: { a: 'b' } });
+    const [{ id, epoch, address, meta }] = (await state()).holders;
+    assert.deepEqual([id, epoch, address, meta], [lock.id, lock.epoch, '10.0.0.9', { a: 'b' }]);
+    assert(Number.isSafeInteger(epoch));
+    let turns = 0;
+    const waiters = [0, 1, 2].map(() => me.lead('job', () => turns++, { ttl }));
+    await queued(3);
+    assert.deepEqual([(await me.list()).length, turns, lock.held], [4, 0, true]);
+    await end();
+    assert.deepEqual([await Promise.all(waiters), lock.held], [[0, 1, 2], false]);
+    await assert.rejects(me.lead('job', never), /the function ran/);
+    await becomes(() => me.list(), []);
+  });
+
+  test('limit, wait and signal decide who runs', async (t) => {
+    const { me, queued } = await setUp(t);
+    const cancel = new AbortController();
+    const options = { limit: 2, signal: cancel.signal };
+    const holders = [await take(me, options), await take(me, { ...options, wait: 0 })];
+    for (const wait of [0, 2000]) await assert.rejects(me.lead('job', never, { ...options, wait }), { code: 'locked' });
+    const waiter = me.lead('job', never, options);
+    await queued(1);
+    cancel.abort(new Error('enough'));
+    assert.equal(holders[0].lock.signal.reason.message, 'enough');
+    await assert.rejects(waiter, /enough/);
+    await queued(0);
+    for (const { end } of holders) await end();
+  });
+
+  test('refuses bad arguments and tickets', async (t) => {
+    const { me } = await setUp(t);
+    for (const args of [['', never], ['job'], ['job', never, { health: true }]]) await assert.rejects(me.lead(...args), TypeError);
+    for (const options of [{ wait: -1 }, { maxHold: NaN }, { stopMargin: null }, { stopMargin: 5001 }]) await assert.rejects(me.lead('job', never, options), RangeError);
+    await assert.rejects(me.lead('job', never, { limit: 1001 }), { code: 'invalid_request' });
+    const { ticket } = await backend(node);
+    const ann = await client(t, node.url, { getTicket: () => ticket('ann') });
+    await assert.rejects(ann.lead('job', never), /a ticket cannot take locks/);
+  });
+
+  test('an eviction fails a waiter, and blocks the lock until the holder has stopped', async (t) => {
+    const { me, state, queued, evict } = await setUp(t);
+    const { lock, end } = await take(me);
+    const waiters = [assert.rejects(me.lead('job', never, { ttl }), { code: 'evicted' }), me.lead('job', () => {}, { ttl })];
+    await queued(2);
+    await evict((await state()).waiters[0]);
+    await evict(lock);
+    await stopped(lock);
+    assert.equal((await state()).blocked.length, 1);
+    await assert.rejects(end(), { code: 'lock_lost' });
+    await Promise.all(waiters);
+  });
+
+  test('a waiter that has expired joins the queue again', async (t) => {
+    const { me, ns, queued } = await setUp(t);
+    const [{ end }, other] = [await take(me), await client(t, node.url, { ns })];
+    const waiter = other.lead('job', () => {}, { ttl: 2000 });
+    await queued(1);
+    other.network.down = true;
+    await queued(0);
+    other.network.down = false;
+    await Promise.all([end(), waiter]);
+  });
+
+  test('a closed client renews until the function ends, also on a new socket', async (t) => {
+    const { me, state } = await setUp(t);
+    const { lock, end } = await take(me);
+    await me.close();
+    assert.equal(lock.held, false);
+    me.network.socket.cut();
+    await becomes(async () => (await state()).holders[0].seq > 0, true);
+    await assert.rejects(end(), { code: 'lock_lost' });
+    await becomes(async () => (await state()).holders, []);
+    await assert.rejects(me.lead('job', never), { code: 'closed' });
+  });
+
+  test('a waiter keeps the process alive until close', async (t) => {
+    const { me, ns, queued } = await setUp(t);
+    const { end } = await take(me);
+    const program = `import { connect } from '@rollcall/client'; import WebSocket from 'ws';
+      const client = await connect('${node.url}', { WebSocket, ns: '${ns}' });
+      process.once('SIGTERM', () => client.close());
+      await client.lead('job', () => {}, { ttl: ${ttl * 2} }).catch(({ code }) => (process.exitCode = code === 'closed' ? 7 : 1));`;
+    const child = startProgram(process.execPath, ['--input-type=module', '-e', program]);
+    await queued(1);
+    child.kill();
+    assert.deepEqual(await once(child, 'exit'), [7, null]);
+    await queued(0);
+    await end();
+  });
+
+  for (const [why, options] of Object.entries({ maxHold: { maxHold: 300 }, 'returned false': { health: () => false }, hangs: { health: () => new Promise(() => {}) } })) {
+    test(`hung work loses the lock: ${why}`, async (t) => {
+      const { me } = await setUp(t);
+      const { lock, end } = await take(me, { ttl: 3000, ...options });
+      assert.equal(await me.lead('job', () => lock.held), false);
+      await assert.rejects(end(), { code: 'lock_lost', message: new RegExp(why) });
+    });
+  }
+
+  test('a short failure of the health check is tolerated', async (t) => {
+    const { me, state } = await setUp(t);
+    let checks = 0;
+    const { end } = await take(me, { ttl: 20_000, health: () => assert(++checks > 1) });
+    me.network.socket.cut();
+    await becomes(async () => (await state()).holders[0].seq > 0, true);
+    await end();
+  });
+
+  test('a duplicate is no renewal', async (t) => {
+    class Duplicates extends WebSocket {
+      emit(name, data, ...rest) {
+        return super.emit(name, name === 'message' ? String(data).replace('"duplicate":false', '"duplicate":true') : data, ...rest);
+      }
+    }
+    const me = await client(t, node.url, { ns: namespace(), WebSocket: Duplicates });
+    await assert.rejects(me.lead('job', stopped, { ttl: 3000, maxHold: 10_000 }), /no renewal was acknowledged/);
+  });
+
+  test('a client waits for more locks than it has watches', async (t) => {
+    const { me } = await setUp(t);
+    const names = Array.from({ length: 120 }, (_, i) => `shard-${i}`);
+    const holders = await Promise.all(names.map((name) => take(me, {}, name)));
+    const waiters = names.map((name) => me.lead(name, () => name));
+    await becomes(async () => (await me.count('')).leases, 240);
+    await Promise.all(holders.map(({ end }) => end()));
+    assert.deepEqual([await Promise.all(waiters), me.errors], [names, []]);
+  });
+
+  test("the README's example runs on a secured cluster with the token of the guide", async (t) => {
+    const [secured] = await startCluster({ secured: true });
+    t.after(() => secured.kill());
+    const { token } = await (await ready(secured)).request('POST', '/v1/tokens', { name: 'scheduler', role: 'service', namespaces: ['default'], ids: ['scheduler:*'], services: ['scheduler'] });
+    class Trusting extends WebSocket {
+      constructor(url, protocol) {
+        super(url, protocol, { ca: secured.admin.ca });
+      }
+    }
+    const me = await client(t, secured.url, { token, WebSocket: Trusting });
+    await assert.rejects(me.lead('other', never), { code: 'forbidden' });
+    const { end } = await take(me, {}, 'scheduler');
+    const [, example] = /## Locks\s+```js(.*?)```/s.exec(readFileSync('node_modules/@rollcall/client/README.md', 'utf8'));
+    const led = new Function('client', 'work', `return (async () => {${example}})()`)(me, () => void me.close());
+    await becomes(async () => (await secured.request('GET', '/v1/locks/scheduler')).waiting, 1);
+    await Promise.all([end(), assert.rejects(led, { code: 'lock_lost' })]);
+  });
+});
+
+describe("a holder's clock", () => {
+  after(() => node.kill());
+  const hasUptime = process.platform === 'linux' && process.getBuiltinModule;
+  const step = (t, clock, method, by, read = clock[method].bind(clock)) => t.mock.method(clock, method, () => read() + by).mock;
+
+  test('shows a pause or a sleep before any timer runs, and for good', async (t) => {
+    const { me } = await setUp(t);
+    for (const jump of [[performance, 'now', ttl], hasUptime ? [os, 'uptime', ttl / 1000] : [Date, 'now', ttl]]) {
+      for (const read of [(lock) => assert(!lock.held), ({ signal }) => assert(signal.aborted), ({ signal }) => assert.throws(() => signal.throwIfAborted())]) {
+        const { lock, end } = await take(me);
+        const mock = step(t, ...jump);
+        read(lock);
+        mock.restore();
+        await assert.rejects(end(), { code: 'lock_lost' });
+      }
+    }
+  });
+
+  test('ignores a step forward of the wall clock', { skip: !hasUptime }, async (t) => {
+    const { me } = await setUp(t);
+    await me.lead('job', () => step(t, Date, 'now', 3_600_000));
+  });
+
+  test('a silent node is noticed after a step back of the wall clock', async (t) => {
+    const { me } = await setUp(t);
+    const lease = await me.register({ ttl: 1500 });
+    step(t, Date, 'now', -3_600_000);
+    me.network.socket.dead = true;
+    await becomes(() => [me.network.sockets.length > 1, lease.state], [true, 'connected']);
+  });
+});
