@@ -1,0 +1,25 @@
+"""Locks, service discovery, job monitoring and messages with a rollcall cluster.
+
+Start with `Client`, or with `rollcall.aio.Client` in an asyncio program.
+"""
+
+from . import aio
+from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, UnavailableError
+from ._records import Event, Instance
+from ._sync import Client, Lease, Lock, Message, Stream
+
+__all__ = [
+    "Client",
+    "Event",
+    "Instance",
+    "Lease",
+    "LeaseLostError",
+    "Lock",
+    "LockLostError",
+    "LockedError",
+    "Message",
+    "RollcallError",
+    "Stream",
+    "UnavailableError",
+    "aio",
+]

@@ -1,0 +1,129 @@
+"""What the blocking classes and those for asyncio have in common: everything that never waits."""
+
+import base64
+import inspect
+import os
+import sys
+from collections.abc import Callable, Iterable
+from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
+
+from ._calls import listed
+from ._cluster import Cluster
+from ._engine import T
+from ._feeds import Feed, Inbox
+from ._keeper import Keeper
+from ._trust import Credentials, Path
+
+P = ParamSpec("P")
+C = TypeVar("C")
+
+
+def method(core: Callable[Concatenate[Any, P], C], adapt: Callable[[C], T]) -> Callable[Concatenate[Any, P], T]:
+    """Make a public method that calls `core` with the object's `_core`, and adapts the result.
+
+    So both interfaces share one signature and one docstring, for type checkers and for help().
+    """
+
+    def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return adapt(core(self._core, *args, **kwargs))
+
+    return documented(call, core)
+
+
+def documented(call: T, core: Callable[..., object]) -> T:
+    this, *parameters = inspect.signature(core).parameters.values()
+    call.__doc__ = core.__doc__
+    vars(call)["__signature__"] = inspect.Signature([inspect.Parameter("self", this.kind), *parameters])
+    return call
+
+
+class BaseClient:
+    def __init__(
+        self,
+        addresses: str | Iterable[str] | None = None,
+        *,
+        token: str | None = None,
+        token_file: Path | None = None,
+        cacert: Path | None = None,
+        namespace: str | None = None,
+        timeout: float = 10,
+    ) -> None:
+        """Check the settings, without connecting.
+
+        The defaults come from ROLLCALL_ADDR, ROLLCALL_TOKEN, ROLLCALL_TOKEN_FILE, ROLLCALL_CACERT and ROLLCALL_NS.
+        `timeout` bounds a request with all its retries.
+        """
+        if token is None and token_file is None:
+            token, token_file = os.getenv("ROLLCALL_TOKEN"), os.getenv("ROLLCALL_TOKEN_FILE")
+        if cacert is None:
+            cacert = os.getenv("ROLLCALL_CACERT", "")
+        credentials = Credentials(token or "", token_file or "", cacert)
+        if addresses is None:
+            addresses = os.getenv("ROLLCALL_ADDR") or "127.0.0.1:7700"
+        nodes = [part.strip() for entry in listed(addresses) for part in entry.split(",") if part.strip()]
+        if not nodes or not timeout > 0:
+            raise ValueError("a client needs an address and a positive timeout")
+        self._core = Cluster(nodes, credentials, namespace or os.getenv("ROLLCALL_NS") or "default", timeout)
+
+
+class BaseLease:
+    def __init__(self, keeper: Keeper) -> None:
+        self._core, self._entered = keeper, False
+
+    def __repr__(self) -> str:
+        return f"<{type(self).__name__} {self.id} epoch={self.epoch} held={self.held}>"
+
+    @property
+    def id(self) -> str:
+        """The id by which others see the lease."""
+        return self._core.id
+
+    @property
+    def epoch(self) -> int:
+        """The fencing token, which is greater than those of all earlier holders."""
+        return self._core.epoch
+
+    @property
+    def held(self) -> bool:
+        """Whether the holder may work now, by this machine's clock. For a lock, False is final."""
+        return self._core.held()
+
+    @property
+    def error(self) -> Exception | None:
+        """Why the lease or lock is lost for good, or None."""
+        return self._core.error if self._core.over() else None
+
+    def check(self) -> None:
+        """Raise if the lease or lock is released or lost for good."""
+        self._core.check()
+
+    def _enter(self, caller: object) -> None:
+        if self._entered or self._core.leaving or self._core.inherited():
+            raise RuntimeError("a lease or lock serves one with block in one process: ask the client for another")
+        self._entered, self._core.caller = True, caller
+
+    def _can_exit(self) -> bool:
+        return not sys.is_finalizing() and not self._core.inherited()
+
+
+class BaseStream(Generic[T]):
+    def __init__(self, feed: Feed, convert: Callable[[dict[str, Any]], T]) -> None:
+        self._core, self._convert = feed, convert
+
+    def _take(self) -> T | None:
+        try:
+            return self._convert(self._core.items.popleft()) if self._core.ready() else None
+        except IndexError:  # another thread was faster
+            return None
+
+
+class BaseMessage:
+    def __init__(self, inbox: Inbox, raw: dict[str, Any]) -> None:
+        self._inbox, self.raw = inbox, raw
+        self.id: str = raw["id"]
+        self.sender: str = raw["from"]
+        self.attempts: int = raw["attempts"]
+        self.body: Any = base64.b64decode(raw["body_b64"]) if "body_b64" in raw else raw.get("body")
+
+    def __repr__(self) -> str:
+        return f"<Message {self.id} sender={self.sender!r}>"

@@ -1,0 +1,227 @@
+"""Requests to a cluster: failover, retries, and what a response means."""
+
+import asyncio
+import contextlib
+import json
+import math
+import random
+import re
+import ssl
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+from urllib.parse import quote, urlencode
+
+from ._endpoint import Endpoint
+from ._engine import Notifier, engine, first, now
+from ._errors import RollcallError, UnavailableError, log
+from ._http import Response, TooLargeError
+from ._trust import Credentials, Token
+
+TRY_TIMEOUT = 6.0  # from the DNS lookup to the last byte; a node waits up to 5 s for a leader
+MAX_STALENESS_MS = 10_000
+WARN_EVERY = 60.0
+_DENIED = ("unauthenticated", "forbidden")
+_OF_ONE_NODE = (*_DENIED, "untrusted", "bad_response", "not_found")  # another node may accept the request
+
+
+@dataclass
+class Request:
+    """A request that is safe to repeat. Parameters that are None are left out."""
+
+    method: str
+    path: str
+    expect: str  # a member of every valid response
+    query: Mapping[str, Any] = field(default_factory=dict)
+    body: Mapping[str, Any] | None = None
+    headers: dict[str, str] = field(default_factory=dict)
+    wait: float = 0  # of a long poll
+    hedge: float = 1  # after this long, plus the wait, the next node is asked too
+    shorten: Callable[[float], float] = float  # applied to each delay before a further try
+
+
+class Reply(NamedTuple):
+    data: dict[str, Any]
+    sent: float
+    staleness_ms: int
+
+
+def escape(name: str) -> str:
+    """Return a name as a segment of a path."""
+    if name in ("", ".", ".."):
+        raise ValueError(f"{name!r} is not a valid name")
+    return quote(name, safe="")
+
+
+def given(values: Mapping[str, Any]) -> dict[str, Any]:
+    return {name: value for name, value in values.items() if value is not None}
+
+
+def millis(seconds: float | None) -> int | None:
+    return None if seconds is None else round(seconds * 1000)
+
+
+class Cluster:
+    def __init__(self, addresses: list[str], credentials: Credentials, namespace: str, timeout: float) -> None:
+        self.endpoints = [Endpoint(text, credentials) for text in addresses]
+        self.credentials, self.namespace, self.timeout = credentials, namespace, timeout
+        self.closed = False
+        self.changed = Notifier()  # when the client or one of its streams is closed
+        self._position = random.SystemRandom().randrange(len(addresses))  # spreads clients over the nodes
+        self._warned: dict[str, float] = {}
+
+    def check_open(self) -> None:
+        if self.closed:
+            raise RollcallError("the client is closed", "closed")
+
+    def disconnect(self) -> None:
+        for endpoint in self.endpoints:
+            endpoint.reset()
+
+    def warn(self, problem: str, error: object) -> None:
+        """Log a problem that no caller is told about, unless it was logged recently."""
+        if now() - self._warned.get(problem, -math.inf) > WARN_EVERY:
+            self._warned[problem] = now()
+            log.warning("%s: %s", problem, error)
+
+    async def own_address(self) -> str:
+        for offset in range(len(self.endpoints)):
+            with contextlib.suppress(OSError):
+                return await first(self._at(self._position + offset).own_address(), timeout=2)
+        raise UnavailableError("no node can be resolved and reached", "unreachable")
+
+    async def call(self, request: Request) -> dict[str, Any]:
+        self.check_open()
+        return (await self.send(request, self.timeout)).data
+
+    async def read(self, request: Request) -> dict[str, Any]:
+        """Read from a node that is in contact with a leader, or else from the one that last was."""
+        self.check_open()
+        best = await self.send(request, self.timeout)
+        with contextlib.suppress(RollcallError):
+            for _ in self.endpoints[1:]:
+                if best.staleness_ms > MAX_STALENESS_MS:
+                    self._skip(self._position)
+                    best = min(best, await self.send(request, 2), key=lambda reply: reply.staleness_ms)
+        return best.data
+
+    async def poll(self, request: Request, admitted: bool) -> dict[str, Any]:
+        """Keep trying through outages. A caller that was admitted before also waits for a new token file."""
+        while True:
+            try:
+                return (await self.send(request, request.wait + TRY_TIMEOUT)).data
+            except RollcallError as error:
+                awaits_token = error.code == "unauthenticated" and self.credentials.token_file
+                may_pass = admitted and (awaits_token or error.code in ("bad_response", "untrusted"))
+                if not isinstance(error, UnavailableError) and not may_pass:
+                    raise
+                self.warn("the cluster is unavailable; retrying", error)
+                await asyncio.sleep(getattr(error, "retry_after", 1))
+
+    async def send(self, request: Request, timeout: float) -> Reply:
+        """Ask one node after another. A slow try continues beside the next, and the first response counts."""
+        nodes, deadline, due = len(self.endpoints), now() + timeout, now()
+        running: set[asyncio.Future[Reply]] = set()
+        failure: RollcallError | None = None
+        tries = refusals = position = 0
+        try:
+            while now() < deadline:
+                if now() >= due:
+                    if tries:
+                        self._skip(position)
+                    position = self._position
+                    running.add(latest := engine().spawn(self._try(self._at(position), request)))
+                    due = now() + request.wait + request.shorten(request.hedge * (1 + tries // nodes))
+                    tries += 1
+                if not running:
+                    await asyncio.sleep(min(due, deadline) - now())
+                    continue
+                left = min(due, deadline) - now()
+                done, running = await asyncio.wait(running, timeout=left, return_when=asyncio.FIRST_COMPLETED)
+                for task in sorted(done, key=lambda task: task.exception() is not None):
+                    try:
+                        return task.result()
+                    except RollcallError as error:
+                        if not isinstance(error, UnavailableError):
+                            refusals += 1
+                            if error.code not in _OF_ONE_NODE or refusals >= nodes:
+                                raise
+                        if not failure or error.code != "unreachable":  # a diagnosis says more than silence
+                            failure = error
+                        if task is latest:
+                            due = now() + request.shorten(_pause(error, tries, nodes))
+            self._skip(position)
+            raise failure or UnavailableError(f"{self._at(position).name}: no response in {timeout:g} s", "unreachable")
+        finally:
+            for task in running:
+                task.cancel()
+            if self.closed:
+                self.disconnect()
+
+    def _at(self, position: int) -> Endpoint:
+        return self.endpoints[position % len(self.endpoints)]
+
+    def _skip(self, position: int) -> None:
+        if position == self._position:  # requests that fail together move on by one node
+            self._at(position).reset()
+            self._position += 1
+
+    async def _try(self, endpoint: Endpoint, request: Request) -> Reply:
+        query = given({"ns": self.namespace, "wait_ms": millis(request.wait) or None, **request.query})
+        target = f"/v1/{request.path}?{urlencode(query, doseq=True, quote_via=quote)}"
+        body = b"" if request.body is None else json.dumps(request.body, ensure_ascii=False, allow_nan=False).encode()
+        token, sent = self.credentials.refresh(1), now()
+        try:
+            exchange = endpoint.request(request.method, target, request.headers, body, token)
+            response = await first(exchange, timeout=request.wait + TRY_TIMEOUT)
+            return Reply(_decode(endpoint, request, response, token), sent, _number(response, "rollcall-staleness-ms"))
+        except OSError as error:
+            raise _explain(endpoint, error) from None
+        except RollcallError as error:
+            if error.code in _DENIED and self.credentials.refresh(0) != token:
+                return await self._try(endpoint, request)
+            raise
+
+
+def _pause(error: RollcallError, tries: int, nodes: int) -> float:
+    """Return the delay before the next try. The trouble of one node is no reason to wait for the next."""
+    if tries % nodes and error.problem.get("status") != 429:
+        return 0
+    backoff = 0.05 * 2.0 ** min(tries // nodes, 4) * random.SystemRandom().uniform(0.5, 1)
+    return max(backoff, getattr(error, "retry_after", 0.0))
+
+
+def _number(response: Response, header: str) -> int:
+    text = response.headers.get(header, "")
+    return int(text) if re.fullmatch("[0-9]{1,18}", text) else 0
+
+
+def _explain(endpoint: Endpoint, error: OSError) -> RollcallError:
+    if isinstance(error, ssl.SSLCertVerificationError):
+        advice = "use a name in its certificate, and a token of this cluster or ROLLCALL_CACERT"
+        return RollcallError(f"{endpoint.name} is not trusted ({error.verify_message}): {advice}", "untrusted")
+    if getattr(error, "reason", "") in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
+        return UnavailableError(f"{endpoint.name} does not speak HTTPS: use http:// and no token", "unreachable")
+    if isinstance(error, TooLargeError):
+        return RollcallError(f"{endpoint.name}: {error}", "too_large")
+    return UnavailableError(f"{endpoint.name}: {error}", "unreachable")
+
+
+def _decode(endpoint: Endpoint, request: Request, response: Response, token: Token) -> dict[str, Any]:
+    body, data = response.body, {}
+    if response.status >= 300 and len(token.text) >= 16:  # some proxies quote the request
+        body = body.replace(token.text.encode(), b"[hidden]")
+    with contextlib.suppress(ValueError, RecursionError, TypeError):
+        data = {**json.loads(body)}
+    if response.status < 300 and request.expect in data:
+        return data
+    if response.headers.get("content-type", "").startswith("application/problem+json") and "code" in data:
+        code, message = str(data["code"]), f"{data['code']}: {data.get('detail') or data.get('title')}"
+    else:
+        code, message = "bad_response", f"{endpoint.name}: the response ({response.status}) is not from a rollcall node"
+        data = {"status": response.status}
+    if 300 <= response.status < 500 and response.status not in (408, 429):
+        raise RollcallError(message, code, data)
+    error = UnavailableError(message, code, data)
+    error.retry_after = min(_number(response, "retry-after"), 60)
+    raise error

@@ -1,0 +1,174 @@
+"""A lease that waits for a lock, and then holds it."""
+
+import asyncio
+import math
+import os
+import re
+import socket
+from collections.abc import Mapping
+from typing import Any
+
+from ._cluster import Cluster, Request
+from ._engine import engine, first, now
+from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, failure_of, log
+from ._keeper import LEAVE_WAIT, Health, Keeper, keepers
+
+MIN_JOIN_WAIT = 2.0  # a shorter wait for the lock still leaves this long to reach the cluster
+
+
+class Contender(Keeper):
+    """Wait for a lock, in the order of arrival, and return it. Work only while its `held` is true.
+
+    After `wait` seconds the call raises LockedError. Up to `limit` callers hold the lock at once.
+    The lock is lost `stop_margin` before its lease can expire, and after `max_hold`. While `health` raises,
+    returns False or hangs, it is not renewed. A release waits until it has been held for `min_hold`.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        name: str,
+        *,
+        ttl: float | None = None,
+        wait: float | None = None,
+        limit: int = 1,
+        stop_margin: float | None = None,
+        address: str = "",
+        meta: Mapping[str, str] | None = None,
+        health: Health | None = None,
+        max_hold: float | None = None,
+        min_hold: float = 0,
+    ) -> None:
+        if not re.fullmatch(r"[A-Za-z0-9._~:@+|='#-]+", name):
+            raise ValueError(f"lock name {name!r}: want letters, digits and ._~:@+|='#-")
+        self.name, self._limit, self._margin = name, limit, stop_margin
+        self._min_hold, self._max_hold = min_hold, math.inf if max_hold is None else max_hold
+        if not (limit >= 1 and self._max_hold > 0 and 0 <= min_hold <= self._max_hold):
+            raise ValueError("limit and max_hold must be positive, and min_hold from 0 to max_hold")
+        super().__init__(cluster, self._new_id(), address=address, ttl=ttl, meta=meta, health=health, wait=wait)
+        self.body |= {"lock": name, "lock_limit": limit, "lock_try": wait == 0 or None}
+        self._lock = (name, cluster.namespace, {endpoint.name for endpoint in cluster.endpoints})
+        self._has_turn = False
+        self._acquired = math.inf
+        if ttl:
+            self._check_margin()
+
+    def _new_id(self) -> str:
+        host = re.sub(r"\..*|[^A-Za-z0-9_-]", "", socket.gethostname())[-26:].lstrip("-")
+        return f"{self.name}:{host or 'host'}-{os.urandom(5).hex()}"
+
+    @property
+    def margin(self) -> float:
+        return self._margin or self.ttl / 4
+
+    def _check_margin(self) -> None:
+        if not 0 < self.margin <= self.ttl / 2:
+            raise ValueError(f"stop_margin must be positive and at most {self.ttl / 2:g}, which is half of the TTL")
+
+    def loss(self, code: str, why: str) -> LeaseLostError:
+        return LockLostError(f"lock {self.name} is lost: {why}", code)
+
+    def over(self) -> bool:
+        # Whichever thread first sees that the time is up records the loss, which makes it final.
+        if self.admitted and not super().over():
+            if now() >= self._acquired + self._max_hold:
+                self.error = self.loss("max_hold", f"it was held for {self._max_hold:g} s, its max_hold")
+            elif now() >= self.expires - self.margin:
+                why = "the health check hangs" if self.unwell else "no renewal was acknowledged in time"
+                self.error = self.loss("unhealthy" if self.unwell else "not_renewed", str(self.trouble or why))
+        return super().over()
+
+    def held(self) -> bool:
+        return not self.over()
+
+    def extend(self, sent: float) -> None:
+        self.over()  # a late renewal must not hide a loss that nobody has seen yet
+        super().extend(sent)
+
+    def rejoin(self) -> bool:
+        if not self.admitted:
+            self.id, self._has_turn = self._new_id(), False
+        return not self.admitted
+
+    async def start(self) -> None:
+        own = (k for k in keepers if k.caller is self.caller and k.admitted and not k.leaving and not k.inherited())
+        if self.wait and sum(isinstance(k, Contender) and k._lock == self._lock for k in own) >= self._limit:
+            raise RuntimeError(f"this thread or task has not released lock {self.name}, so it would wait for itself")
+        await super().start()
+        self._acquired = now()
+        engine().spawn(self._guard())
+
+    async def admit(self) -> None:
+        def ready() -> bool:  # a waiter whose renewals fail would have to give the lock up at once
+            return self._has_turn and self.expires - now() > self.margin + self.ttl / 12
+
+        began, join_wait = now(), max(self.wait, MIN_JOIN_WAIT) if self.wait else self.cluster.timeout
+        await self.changed.until(lambda: self.epoch or self.over(), began + join_wait)
+        await self.changed.until(lambda: ready() or self.over(), began + (join_wait if self._has_turn else self.wait))
+        if not (isinstance(self.error, RollcallError) and self.error.problem.get("reason") == "locked"):
+            self.check()
+            if ready():
+                return
+            if self._has_turn or self.expires < now():
+                raise self.unavailable()
+        raise LockedError(f"lock {self.name} is not free", "locked")
+
+    async def hold(self, grant: dict[str, Any]) -> None:
+        self._check_margin()
+        self._has_turn = grant["lock_state"] == "held"
+        if not self._has_turn and os.environ.get("ROLLCALL_LOCK") == self.name:
+            log.warning("this process runs under rollcall lock %s, so it may be waiting for itself", self.name)
+        await first(super().hold(grant), self._await_turn())
+
+    async def _await_turn(self) -> None:
+        query = {"epoch": self.epoch, "max_stale_ms": 1000}  # a node that is cut off must not hide a handover
+        request = Request("GET", f"{self.path}/lock", "lock_state", query, wait=min(self.ttl / 2, 5))
+        while not self._has_turn:
+            self._has_turn = (await self.cluster.poll(request, admitted=True))["lock_state"] == "held"
+        self.changed.notify()
+        await asyncio.Future()  # the renewals continue
+
+    async def await_health(self) -> None:
+        if self.admitted and not self.leaving:
+            await super().await_health()
+        if self.over() and self._must_expire():
+            raise asyncio.CancelledError
+
+    def _must_expire(self) -> bool:
+        """Report whether the work of a lost lock may hang. Otherwise it is renewed until its release."""
+        unwell = self.unwell and now() >= self.expires - self.margin
+        doomed = getattr(self.error, "code", "") in ("unhealthy", "closed")
+        return unwell or doomed or now() >= self._acquired + self._max_hold
+
+    async def _guard(self) -> None:
+        """Wake sleepers at the moment of a loss, and stop the renewals if the lease must expire."""
+        while not self.over():
+            await self.changed.until(self.over, min(self.expires - self.margin, self._acquired + self._max_hold))
+        self.changed.notify()
+        await self.changed.until(lambda: self.leaving or self._must_expire(), self._acquired + self._max_hold)
+        if self.task and not self.leaving:
+            self.task.cancel()
+
+    async def leave(self, failed: str | None = None) -> None:
+        """Hand the lock on, as a failure if `failed` gives a reason. Call this only when the work has stopped."""
+        await self._hand_on(failed, interrupted=False)
+
+    async def _hand_on(self, failure: str | None, interrupted: bool) -> None:
+        rest = 0 if self.over() else max(self._acquired + self._min_hold - now(), 0)
+        if failure is None and getattr(self.error, "code", "") in ("unhealthy", "max_hold"):
+            failure = str(self.error)
+        await self.end(failure, 0 if interrupted and rest else rest + LEAVE_WAIT, rest)
+
+    async def exit(self, raised: BaseException | None) -> None:
+        lost = self.error if self.over() and not self.leaving and not self.inherited() else None
+        await self._hand_on(failure_of(raised), interrupted=raised is not None and not isinstance(raised, Exception))
+        if lost and raised is None:
+            raise lost
+
+    async def close(self, failure: str | None) -> None:
+        if self.leaving or not self.admitted:
+            await super().close(None)
+        elif self.cluster.closed and self.task:  # the work may still run, so the lease is left to expire
+            self.error = self.error or self.loss("closed", "the client is closed")
+            self.task.cancel()
+            keepers.discard(self)

@@ -1,0 +1,138 @@
+"""One address of the cluster, and the connections to it."""
+
+import contextlib
+import ipaddress
+import re
+import socket
+import ssl
+from typing import Any
+from urllib.parse import urlsplit
+
+from ._engine import engine, first, joined, now
+from ._errors import RollcallError
+from ._http import Connection, Response
+from ._trust import TOKEN_LIKE, Credentials, Token, pinned_authority, probing_context, verifying_context
+
+MAX_IDLE = 32  # connections
+MAX_IDLE_TIME = 30.0
+LOOKUP_WAIT = 0.05  # for a new result of DNS, if there is an earlier one
+
+
+def parse_ip(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+    try:
+        return ipaddress.ip_address(host)
+    except ValueError:
+        return None
+
+
+class Endpoint:
+    def __init__(self, text: str, credentials: Credentials) -> None:
+        if TOKEN_LIKE.search(text) or "@" in text:
+            raise ValueError("an address must not contain a token or a password")
+        default_port = None
+        if "://" not in text:
+            pin, authorities = credentials.token.pin, credentials.authorities
+            default_port = 443 if authorities and not pin else 7700
+            host = f"[{text}]" if ":" in text and parse_ip(text) else text
+            text = ("https://" if pin or authorities else "http://") + host
+        url = urlsplit(text)
+        if url.scheme not in ("http", "https") or not url.hostname or url.port == 0 or re.search("[^!-~]|[?#]", text):
+            raise ValueError(f"address {text!r}: want HOST, HOST:PORT or an http or https URL")
+        self.tls, self.host, self.path = url.scheme == "https", url.hostname.replace("%25", "%"), url.path.rstrip("/")
+        self.port = url.port or default_port or (443 if self.tls else 80)
+        self._server_name = self.host.partition("%")[0]  # without the zone of an IPv6 address
+        self.name = f"[{self._server_name}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+        self._ip = parse_ip(self.host)
+        self._private = self.tls or self.host == "localhost" or bool(self._ip and self._ip.is_loopback)
+        self._check_private(credentials.token)
+        self._credentials = credentials
+        self._addresses: list[Any] = []
+        self._turn = 0  # selects among the addresses of a name
+        self._pinned: dict[bytes, bytes] = {}  # the CA certificate for the current pin
+        self._idle: list[tuple[Connection, bytes, float]] = []  # with the pin that verified it, and its last use
+
+    def _check_private(self, token: Token) -> None:
+        if token.pin and not self._private:
+            message = f"the token is not sent in plain text to another machine: write https://{self.name}"
+            raise RollcallError(message, "untrusted")
+
+    def reset(self) -> None:
+        """Close the idle connections, and move on to the next address of the name."""
+        self._turn += 1
+        while self._idle:
+            self._idle.pop()[0].sock.close()
+
+    async def request(self, method: str, target: str, headers: dict[str, str], body: bytes, token: Token) -> Response:
+        self._check_private(token)
+        headers = {"Host": self.name, "User-Agent": "rollcall-python", "Content-Length": str(len(body)), **headers}
+        if body:
+            headers["Content-Type"] = "application/json"
+        if token.text:
+            headers["Authorization"] = f"Bearer {token.text}"
+        head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
+        request = f"{method} {self.path}{target} HTTP/1.1\r\n{head}\r\n".encode() + body
+        while self._idle:
+            connection, pin, used = self._idle.pop()
+            if pin == token.pin and now() - used < MAX_IDLE_TIME and connection.sock.fileno() >= 0:
+                with contextlib.suppress(ConnectionError, ssl.SSLError):  # the node may have closed it meanwhile
+                    return await self._exchange(connection, request, pin)
+                break
+            connection.sock.close()
+        connection = await (self._connect_tls(token.pin) if self.tls else self._connect(None))
+        return await self._exchange(connection, request, token.pin)
+
+    async def _exchange(self, connection: Connection, request: bytes, pin: bytes) -> Response:
+        response, turn = None, self._turn
+        try:
+            return (response := await connection.exchange(request))
+        finally:
+            if response and response.reusable and turn == self._turn and len(self._idle) < MAX_IDLE:
+                self._idle.append((connection, pin, now()))
+            else:
+                connection.sock.close()
+
+    async def _connect_tls(self, pin: bytes) -> Connection:
+        authority = self._pinned.get(pin)
+        if authority is not None:
+            with contextlib.suppress(ssl.SSLCertVerificationError):  # the node's chain may have changed
+                return await self._connect(verifying_context(self._credentials.authorities, authority))
+        if pin:
+            with (await self._connect(probing_context())).sock as sock:
+                authority = pinned_authority(sock, pin)
+            self._pinned = {pin: authority}
+        return await self._connect(verifying_context(self._credentials.authorities, authority or b""))
+
+    async def _connect(self, tls: ssl.SSLContext | None) -> Connection:
+        failure = OSError("the name has no address")
+        for family, *_, address in await self._resolve():
+            try:
+                connection = Connection(family)
+                await connection.connect(address, self._server_name, tls)
+                return connection
+            except OSError as error:
+                failure = failure if isinstance(failure, ssl.SSLError) else error
+        raise failure
+
+    async def _resolve(self) -> list[Any]:
+        def look_up() -> None:
+            # Sorted, so that a turn leads to another address even if DNS shuffles them.
+            self._addresses = sorted(socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM))
+
+        try:
+            if not self._ip:
+                await first(joined(engine().in_thread(self, look_up)), timeout=LOOKUP_WAIT if self._addresses else None)
+            elif not self._addresses:
+                look_up()
+        except OSError:
+            if not self._addresses:
+                raise
+        start = self._turn % len(self._addresses)
+        return self._addresses[start:] + self._addresses[:start]
+
+    async def own_address(self) -> str:
+        """Return the address from which this machine reaches the endpoint. No packet is sent."""
+        for family, *_, address in sorted(await self._resolve()):
+            with contextlib.suppress(OSError), socket.socket(family, socket.SOCK_DGRAM) as sock:
+                sock.connect(address)
+                return str(sock.getsockname()[0])
+        raise OSError(f"no route to {self.name}")

@@ -1,0 +1,229 @@
+"""The one background thread of a process, whose private event loop does the I/O of all clients."""
+
+import asyncio
+import contextlib
+import contextvars
+import math
+import os
+import queue
+import selectors
+import socket
+import sys
+import threading
+import time
+import weakref
+from collections.abc import Awaitable, Callable, Coroutine, Hashable
+from typing import Any, TypeVar
+
+T = TypeVar("T")
+Coro = Coroutine[Any, Any, T]
+
+# Unlike epoll and kqueue, these keep no state in the kernel that a forked child would share.
+if sys.platform == "win32":
+    _BaseSelector = selectors.SelectSelector
+else:
+    _BaseSelector = selectors.PollSelector
+
+
+def now() -> float:
+    """Read a monotonic clock that keeps counting while the machine is suspended."""
+    if sys.platform == "linux":
+        return time.clock_gettime(time.CLOCK_BOOTTIME)
+    if sys.platform == "darwin":
+        return time.clock_gettime(time.CLOCK_MONOTONIC)
+    return time.monotonic()
+
+
+class _Selector(_BaseSelector):
+    def __init__(self) -> None:
+        super().__init__()
+        self.busy = threading.RLock()  # held by the loop's thread, except while it waits
+
+    def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        self.busy.release()
+        try:
+            return super().select(timeout)
+        finally:
+            self.busy.acquire()
+
+
+class Engine:
+    """The loop and what runs on it. Other threads use only `submit`."""
+
+    def __init__(self) -> None:
+        self.selector = _Selector()
+        self.loop = asyncio.SelectorEventLoop(self.selector)
+        self.sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
+        self.thread = threading.Thread(target=self._run, name="rollcall", daemon=True)
+        self._tasks: set[asyncio.Future[Any]] = set()  # the loop itself keeps only weak references
+        self._calls: dict[Hashable, asyncio.Future[Any]] = {}
+
+    def _run(self) -> None:
+        with self.selector.busy:
+            self.loop.run_forever()
+
+    def spawn(self, work: Awaitable[T]) -> asyncio.Future[T]:
+        """Start work whose result nobody has to collect."""
+        task = asyncio.ensure_future(work, loop=self.loop)
+        self._tasks.add(task)
+        task.add_done_callback(self._forget)
+        return task
+
+    def _forget(self, task: asyncio.Future[Any]) -> None:
+        self._tasks.discard(task)
+        if not task.cancelled():
+            task.exception()
+
+    def submit(self, work: Coro[T], done: Callable[[asyncio.Future[T]], object]) -> Callable[[], object]:
+        """Start work from another thread, and return a function that cancels it."""
+        task: asyncio.Future[T]
+
+        def start() -> None:
+            nonlocal task
+            task = self.spawn(work)
+            task.add_done_callback(done)
+
+        # An empty context, or a lease would keep the caller's context variables alive.
+        self.loop.call_soon_threadsafe(start, context=contextvars.Context())
+        # One more turn of the loop lets the work begin, so that a release is never cancelled unseen.
+        return lambda: self.loop.call_soon_threadsafe(lambda: self.loop.call_soon(task.cancel))
+
+    def in_thread(self, key: Hashable, function: Callable[[], T]) -> asyncio.Future[T]:
+        """Call a function that may hang, or join the running call with that key.
+
+        In an executor, hung calls would delay the others, and the interpreter's exit.
+        """
+
+        def call() -> None:
+            try:
+                result = function()
+                self.loop.call_soon_threadsafe(lambda: self._calls.pop(key).set_result(result))
+            except BaseException as error:
+                wrapped = OSError(f"{type(error).__name__}: {error}")  # SystemExit would stop the loop
+                self.loop.call_soon_threadsafe(lambda: self._calls.pop(key).set_exception(wrapped))
+
+        if key not in self._calls:
+            try:
+                threading.Thread(target=call, name="rollcall-call", daemon=True).start()
+            except RuntimeError as error:
+                raise OSError(str(error)) from error
+            self._calls[key] = self.spawn(self.loop.create_future())
+        return self._calls[key]
+
+
+_current: Engine | None = None
+_starting = threading.RLock()
+_inherited: list[Engine] = []  # never collected, so that a child runs no cleanup of its parent's tasks
+
+
+def engine() -> Engine:
+    """Return the engine of this process, which starts at its first use."""
+    global _current
+    if _current is None:
+        with _starting:
+            if _current is None:
+                started = Engine()
+                started.thread.start()
+                _current = started
+    return _current
+
+
+def _before_fork() -> None:
+    if _current:  # pause the loop, or the child could inherit a lock that is held inside OpenSSL
+        _current.selector.busy.acquire(timeout=1)
+
+
+def _in_parent() -> None:
+    if _current:
+        with contextlib.suppress(RuntimeError):
+            _current.selector.busy.release()
+
+
+def _in_child() -> None:
+    global _current, _starting
+    if _current:
+        _inherited.append(_current)
+        for sock in list(_current.sockets):
+            sock.close()  # sends nothing, also with TLS
+    _current, _starting = None, threading.RLock()
+
+
+if sys.platform != "win32":
+    os.register_at_fork(before=_before_fork, after_in_parent=_in_parent, after_in_child=_in_child)
+
+
+def run(work: Coro[T], timeout: float | None = None) -> T:
+    """Run work on the engine and block until it ends. Ctrl-C cancels it, and a timeout raises queue.Empty."""
+    if sys.is_finalizing() or threading.current_thread() is engine().thread:
+        work.close()
+        raise RuntimeError("rollcall cannot be called from its own thread, or while the interpreter shuts down")
+    result: queue.SimpleQueue[asyncio.Future[T]] = queue.SimpleQueue()  # safe in signal handlers
+    cancel = engine().submit(work, result.put)
+    try:
+        task = result.get(timeout=timeout)
+    except BaseException:
+        cancel()
+        raise
+    return task.result()
+
+
+async def run_async(work: Coro[T]) -> T:
+    """Run work on the engine and await it from another loop."""
+    loop = asyncio.get_running_loop()
+    result: asyncio.Queue[asyncio.Future[T]] = asyncio.Queue()
+
+    def done(task: asyncio.Future[T]) -> None:
+        with contextlib.suppress(RuntimeError):  # the caller's loop is closed
+            loop.call_soon_threadsafe(result.put_nowait, task)
+
+    cancel = engine().submit(work, done)
+    try:
+        task = await result.get()
+    except asyncio.CancelledError:
+        cancel()
+        raise
+    return task.result()
+
+
+async def joined(shared: asyncio.Future[T]) -> T:
+    """Await a future without passing a cancellation on to it."""
+    await asyncio.wait([shared])
+    return shared.result()
+
+
+async def first(*works: Awaitable[T], timeout: float | None = None) -> T:
+    """Return the result of the work that ends first, and cancel the rest.
+
+    Before Python 3.12, asyncio.wait_for can swallow a cancellation.
+    """
+    tasks = [engine().spawn(work) for work in works]
+    try:
+        await asyncio.wait(tasks, timeout=timeout, return_when=asyncio.FIRST_COMPLETED)
+        for task in tasks:
+            if task.done():
+                return task.result()
+        raise TimeoutError("timed out")
+    finally:
+        for task in tasks:
+            task.cancel()
+
+
+class Notifier:
+    """Lets tasks of the engine wait for a condition."""
+
+    def __init__(self) -> None:
+        self._waiters: set[asyncio.Future[None]] = set()
+
+    def notify(self) -> None:
+        while self._waiters:
+            waiter = self._waiters.pop()
+            if waiter.get_loop() is engine().loop:  # not inherited through a fork
+                waiter.set_result(None)
+
+    async def until(self, condition: Callable[[], object], deadline: float = math.inf) -> None:
+        while not condition() and (left := deadline - now()) > 0:
+            self._waiters.add(waiter := engine().loop.create_future())
+            try:
+                await asyncio.wait([waiter], timeout=min(left, 1))  # timers stand still during a suspend
+            finally:
+                self._waiters.discard(waiter)

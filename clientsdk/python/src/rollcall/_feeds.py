@@ -1,0 +1,142 @@
+"""Watches and mailboxes. They use long polls, so a reader that stops holds no resources."""
+
+import asyncio
+from collections import deque
+from collections.abc import Iterable
+from typing import Any
+
+from ._calls import listed
+from ._cluster import Cluster, Request, escape
+from ._engine import first
+from ._errors import RollcallError, end_cause, fit_reason, log
+from ._keeper import Keeper
+
+POLL_WAIT = 4.0  # a frozen node hides changes for this long, and a second more
+MAX_REDELIVERED = 10_000
+
+
+class Feed:
+    """Items stay in `items` until the caller has them, so a cancelled read loses none."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.cluster = cluster
+        self.items: deque[dict[str, Any]] = deque()
+        self._closed = False
+
+    def ended(self) -> bool:
+        return self._closed or self.cluster.closed
+
+    def ready(self) -> bool:
+        return bool(self.items) and not self.ended()
+
+    async def fill(self, timeout: float | None) -> bool:
+        """Wait for an item. Return False at the end or after the timeout."""
+        try:
+            await first(self.cluster.changed.until(self.ended), self.fetch(), timeout=timeout)
+        except TimeoutError:
+            return False
+        return not self.ended()
+
+    async def fetch(self) -> None:
+        raise NotImplementedError
+
+    async def close(self) -> None:
+        """End the iteration, also from another thread or task."""
+        self._closed = True
+        self.cluster.changed.notify()
+
+
+class Watch(Feed):
+    """Iterate over a snapshot of the matching leases, and then over each change, once and in order.
+
+    `after` resumes at a revision instead. If the cluster no longer has the missed events, a new snapshot comes.
+    """
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        service: str | None = None,
+        *,
+        tags: Iterable[str] = (),
+        prefix: str | None = None,
+        after: int | None = None,
+    ) -> None:
+        cluster.check_open()
+        super().__init__(cluster)
+        self._query = {"service": service, "tag": listed(tags), "prefix": prefix}
+        self._after, self._admitted = after, False
+
+    async def fetch(self) -> None:
+        while not self.items:
+            after = self._after
+            wait = 0 if after is None else POLL_WAIT
+            request = Request("GET", "watch", "next", {**self._query, "after": after}, wait=wait)
+            try:
+                page = await self.cluster.poll(request, self._admitted)
+            except RollcallError as error:
+                if error.code != "compacted" or after is None:
+                    raise
+                self._after = None
+                continue
+            if after != self._after:  # another reader was faster
+                continue
+            events = page["events"]
+            if after is None:  # join the parts of the snapshot
+                events = [events[-1] | {"leases": [lease for part in events for lease in part["leases"]]}]
+            self._after, self._admitted = page["next"], True
+            self.items.extend(events)
+
+
+class Inbox(Feed):
+    def __init__(self, keeper: Keeper) -> None:
+        super().__init__(keeper.cluster)
+        self._keeper, self._path = keeper, f"mailboxes/{escape(keeper.id)}"
+        self._after = 0
+        self._redelivered: dict[int, int] = {}  # attempts by offset: a node repeats these until they are settled
+
+    def ended(self) -> bool:
+        return super().ended() or bool(self._keeper.leaving) or self._keeper.inherited()
+
+    def ready(self) -> bool:
+        return super().ready() and self._keeper.held()  # or another process may be handling the same mail
+
+    async def fetch(self) -> None:
+        await first(self._keeper.changed.until(self._keeper.over), self._read())
+        if not self.ended():
+            self._keeper.check()
+
+    async def _read(self) -> None:
+        while not self.items:
+            request = Request("GET", f"{self._path}/messages", "next", {"after": self._after}, wait=POLL_WAIT)
+            page = await self.cluster.poll(request, admitted=True)
+            if page.get("restarted"):
+                self._after, self._redelivered = 0, {}
+            if (gap := page.get("gap")) and gap["to"] > self._after:
+                log.warning("messages to %s expired unread: offsets %d to %d", self._keeper.id, gap["from"], gap["to"])
+            self.items.extend([message for message in page["messages"] if self._is_new(message)])
+            self._after = max(self._after, page["next"], gap["to"] if gap and not page["messages"] else 0)
+            if page["messages"] and not self.items:
+                await asyncio.sleep(0.25)
+        await self._keeper.changed.until(self._keeper.held)
+
+    def _is_new(self, message: dict[str, Any]) -> bool:
+        offset: int = message["offset"]
+        if message["attempts"] <= self._redelivered.get(offset, 0):
+            return offset > self._after
+        self._redelivered[offset] = message["attempts"]
+        if len(self._redelivered) > MAX_REDELIVERED:
+            del self._redelivered[next(iter(self._redelivered))]
+        return True
+
+    async def settle(self, message: dict[str, Any], nack_reason: str | None) -> None:
+        keeper, verb, body = self._keeper, "ack", {"ids": [message["id"]], "epoch": self._keeper.epoch}
+        if keeper.inherited():
+            keeper.check()
+        if nack_reason is not None:
+            verb, body = "nack", body | {"attempt": message["attempts"] + 1, "reason": fit_reason(nack_reason)}
+        try:
+            await self.cluster.call(Request("POST", f"{self._path}/{verb}", "pending", body=body))
+        except RollcallError as error:
+            if not end_cause(error) or keeper.epoch == body["epoch"]:
+                raise
+            await self.settle(message, nack_reason)  # the lease was registered again meanwhile

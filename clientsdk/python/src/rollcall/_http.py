@@ -1,0 +1,129 @@
+"""HTTP/1.1 on a non-blocking socket.
+
+http.client needs a thread for each request and has no total deadline. The streams of asyncio write to
+a TLS connection when they are collected, which a forked child must never do.
+"""
+
+import asyncio
+import re
+import socket
+import ssl
+from collections.abc import Callable
+from typing import Any, NamedTuple
+
+from ._engine import T, engine
+
+MAX_HEAD = 64 << 10
+MAX_BODY = 32 << 20
+
+
+class ProtocolError(OSError):
+    """The response is not HTTP."""
+
+
+class TooLargeError(ProtocolError):
+    """The body is longer than MAX_BODY."""
+
+
+class Response(NamedTuple):
+    status: int
+    headers: dict[str, str]  # with names in lower case
+    body: bytes
+    reusable: bool
+
+
+class Connection:
+    def __init__(self, family: int) -> None:
+        self.sock = socket.socket(family)
+        self.sock.setblocking(False)
+        self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        engine().sockets.add(self.sock)
+        self._buffer = bytearray()
+
+    async def connect(self, address: Any, host: str, tls: ssl.SSLContext | None) -> None:
+        try:
+            await engine().loop.sock_connect(self.sock, address)
+            if tls:
+                self.sock = tls.wrap_socket(self.sock, server_hostname=host, do_handshake_on_connect=False)
+                engine().sockets.add(self.sock)
+                await self._when_ready(self.sock.do_handshake)
+        except BaseException:
+            self.sock.close()
+            raise
+
+    async def exchange(self, request: bytes) -> Response:
+        rest = memoryview(request)
+        while rest:
+            rest = rest[await self._when_ready(self.sock.send, rest, writes=True) :]
+        status = 100
+        while status < 200:
+            start, *lines = (await self._until(b"\r\n\r\n")).split("\r\n")
+            status = int(_match(r"HTTP/1\.[01] ([0-9]{3})(?: .*)?", start))
+        headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
+        reusable = start.startswith("HTTP/1.1") and "close" not in headers.get("connection", "").lower()
+        if headers.get("transfer-encoding", "").lower() == "chunked":
+            body = await self._chunks()
+        elif "content-length" in headers:
+            body = await self._take(int(_match("([0-9]{1,18})", headers["content-length"])))
+        else:
+            while len(self._buffer) <= MAX_BODY and await self._receive():
+                pass
+            body, reusable = await self._take(len(self._buffer)), False
+        return Response(status, headers, bytes(body), reusable and not self._buffer)
+
+    async def _chunks(self) -> bytearray:
+        body = bytearray()
+        while size := int(_match("([0-9a-fA-F]{1,16}) *(?:;.*)?", await self._until(b"\r\n")), 16):
+            body += await self._take(size, len(body))
+            _match("()", await self._until(b"\r\n"))
+        while await self._until(b"\r\n"):  # trailers
+            pass
+        return body
+
+    async def _until(self, separator: bytes) -> str:
+        while (end := self._buffer.find(separator, 0, MAX_HEAD)) < 0:
+            if len(self._buffer) >= MAX_HEAD:
+                raise ProtocolError("the header of the response is too long")
+            await self._fill(len(self._buffer) + 1)
+        return (await self._take(end + len(separator)))[:end].decode("latin-1")
+
+    async def _take(self, size: int, taken: int = 0) -> bytearray:
+        if taken + size > MAX_BODY:
+            raise TooLargeError(f"the response is longer than {MAX_BODY >> 20} MiB")
+        await self._fill(size)
+        data = self._buffer[:size]
+        del self._buffer[:size]
+        return data
+
+    async def _fill(self, size: int) -> None:
+        while len(self._buffer) < size:
+            if not await self._receive():
+                raise ConnectionError("the connection was closed")
+
+    async def _receive(self) -> bool:
+        await asyncio.sleep(0)  # a fast, endless response must not monopolize the loop
+        data = await self._when_ready(self.sock.recv, 64 << 10)
+        self._buffer += data
+        return bool(data)
+
+    async def _when_ready(self, operation: Callable[..., T], *args: object, writes: bool = False) -> T:
+        loop, fd = engine().loop, self.sock.fileno()
+        while True:
+            try:
+                return operation(*args)
+            except (ssl.SSLWantReadError, ssl.SSLWantWriteError) as error:
+                writes = isinstance(error, ssl.SSLWantWriteError)
+            except BlockingIOError:
+                pass
+            ready = asyncio.Event()
+            (loop.add_writer if writes else loop.add_reader)(fd, ready.set)
+            try:
+                await ready.wait()
+            finally:
+                (loop.remove_writer if writes else loop.remove_reader)(fd)
+
+
+def _match(pattern: str, text: str) -> str:
+    if match := re.fullmatch(pattern, text):
+        return match[1]
+    raise ProtocolError("the response is not valid HTTP")

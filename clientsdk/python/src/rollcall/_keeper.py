@@ -1,0 +1,334 @@
+"""Keeps one lease: registers it, renews it, and gives it up."""
+
+import asyncio
+import atexit
+import contextlib
+import inspect
+import math
+import os
+import queue
+import random
+import re
+import sys
+import uuid
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Any
+
+from ._calls import listed
+from ._cluster import TRY_TIMEOUT, Cluster, Request, escape, given, millis
+from ._endpoint import parse_ip
+from ._engine import Notifier, engine, first, joined, now, run
+from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
+
+Health = Callable[[], object]
+
+DEFAULT_TTL = 10.0
+LEAVE_WAIT = 2.0  # how long a caller waits for a release, which then continues in the background
+ABANDON_WAIT = 0.5  # the same for a caller that has stopped waiting for its lease
+
+keepers: set["Keeper"] = set()  # all that are not released, also those inherited through a fork
+
+
+def split_address(address: str) -> dict[str, Any]:
+    """Split HOST:PORT, and drop a host that stands for all interfaces. Any other address is free text."""
+    match = re.fullmatch(r"(?:\[([^\]]+)\]|([^:/]*)):([0-9]{1,5})", address)
+    if not match:
+        return {"address": address or None}
+    host = match[1] or match[2]
+    ip = parse_ip(host)
+    return {"address": None if ip and ip.is_unspecified else host or None, "port": int(match[3])}
+
+
+class Keeper:
+    """Register a lease, and renew it in the background until it is left.
+
+    The call waits for the cluster and for `health`, for `wait` seconds if that is given. A lease that has
+    expired is registered again. While `health` raises, returns False or hangs, it is not renewed.
+    A live id is taken over, unless `exclusive` is set.
+    """
+
+    # Only the engine calls the coroutines and changes the fields. Any thread may read them.
+
+    def __init__(
+        self,
+        cluster: Cluster,
+        id: str | None = None,
+        *,
+        service: str | None = None,
+        address: str = "",
+        ttl: float | None = None,
+        meta: Mapping[str, str] | None = None,
+        tags: Iterable[str] = (),
+        owner: str | None = None,
+        health: Health | None = None,
+        exclusive: bool = False,
+        wait: float | None = None,
+    ) -> None:
+        if (ttl is not None and not 0 < ttl < math.inf) or (wait is not None and not wait >= 0):
+            raise ValueError("ttl must be positive, and wait must not be negative")
+        if health is not None and not callable(health):
+            raise TypeError("health must be a function")
+        self.cluster, self.health, self.wait = cluster, health, math.inf if wait is None else wait
+        self.id, self.epoch, self.ttl = str(uuid.uuid4()) if id is None else id, 0, ttl or DEFAULT_TTL
+        self.body: dict[str, Any] = {"service": service, "ttl_ms": millis(ttl), "owner": owner}
+        self.body |= {"meta": dict(meta or {}), "tags": listed(tags), **split_address(address)}
+        self.caller: object = None  # the thread or task
+        self.caller_loop: asyncio.AbstractEventLoop | None = None  # runs a health check that is a coroutine
+        self.changed = Notifier()
+        self.expires = -math.inf  # the cluster cannot expire the lease before this time
+        self.error: Exception | None = None  # why the lease is lost for good
+        self.trouble: RollcallError | None = None  # why it is not renewed at present
+        self.admitted = False  # the caller has got the lease
+        self.unwell = False  # the health check is running or has failed
+        self.task: asyncio.Future[None] | None = None
+        self.leaving: asyncio.Future[None] | None = None
+        self._exclusive, self._pid, self._seq = exclusive, os.getpid(), 0
+        self._key = ""  # of a registration whose result is unknown
+        self._draining, self._drained_epoch = False, 0
+
+    @property
+    def path(self) -> str:
+        return f"leases/{escape(self.id)}"
+
+    @property
+    def margin(self) -> float:
+        return 0
+
+    def inherited(self) -> bool:
+        return self._pid != os.getpid()
+
+    def over(self) -> bool:
+        return bool(self.error or self.leaving) or self.inherited()
+
+    def held(self) -> bool:
+        return now() < self.expires - self.margin and not self.over()
+
+    def check(self) -> None:
+        if self.over():
+            raise self.error or RollcallError(f"{self.id} was released, or belongs to the parent process", "closed")
+
+    def loss(self, code: str, why: str) -> LeaseLostError:
+        return LeaseLostError(f"lease {self.id} is lost: {why}", code)
+
+    async def start(self) -> None:
+        self.cluster.check_open()
+        if not self.caller_loop and inspect.iscoroutinefunction(self.health):
+            raise TypeError("a health check that is a coroutine needs rollcall.aio")
+        keepers.add(self)
+        self.task = engine().spawn(self._keep())
+        await self.admit()
+        self.admitted = True
+
+    async def admit(self) -> None:
+        """Return when the caller may have the lease."""
+        await self.changed.until(lambda: self.held() or self.over(), now() + (self.wait or self.cluster.timeout))
+        self.check()
+        if not self.held():
+            raise self.unavailable()
+
+    def unavailable(self) -> RollcallError:
+        nodes = ", ".join(endpoint.name for endpoint in self.cluster.endpoints)
+        return self.trouble or UnavailableError(f"{self.id} was not registered in time at {nodes}", "unreachable")
+
+    async def sleep(self, seconds: float = math.inf) -> bool:
+        """Sleep, but wake when the lease or lock is released or lost for good. Return False in that case."""
+        await self.changed.until(self.over, now() + seconds)
+        return not self.over()
+
+    async def _keep(self) -> None:
+        try:
+            while True:
+                try:
+                    await self.hold(await self._register())
+                except RollcallError as error:
+                    if not (cause := end_cause(error)):
+                        raise
+                    if cause != "expired" or not self.rejoin():
+                        raise self.loss(cause, f"the cluster has ended it ({cause})") from None
+                    self.expires = -math.inf
+                    self.cluster.warn("a lease has expired, and is registered again", self.id)
+        except Exception as error:
+            self.error = self.error or error
+            if self.admitted and not self.leaving:
+                log.warning("%s", self.error)
+        finally:
+            self.changed.notify()
+
+    def rejoin(self) -> bool:
+        """Prepare for another registration after an expiry, or return False if there must be none."""
+        return True
+
+    async def _register(self) -> dict[str, Any]:
+        path, key, sent = self.path, uuid.uuid4().hex, math.inf
+        headers = {"Idempotency-Key": key} | ({"If-None-Match": "*"} if self._exclusive else {})
+        while True:
+            await self.await_health()
+            try:
+                body = given(self.body)
+                if body.get("port") and "address" not in body:
+                    body["address"] = await self.cluster.own_address()
+                self._key, sent = key, min(sent, now())  # a retry gets the first try's grant, which is not extended
+                request = Request("PUT", path, "epoch", {}, body, headers, hedge=min(self.ttl / 3, 1))
+                grant = (await self.cluster.send(request, TRY_TIMEOUT)).data
+            except RollcallError as error:
+                refused = not isinstance(error, UnavailableError)
+                if refused and (not self.epoch or end_cause(error) or error.code == "id_taken"):
+                    self._key = ""
+                    if self.admitted and error.code == "id_taken":
+                        raise self.loss("replaced", "another process has taken its id") from None
+                    raise
+                await self._pause_after("a lease is not registered yet; retrying", error)
+            else:
+                self._key, self._seq, self.epoch, self.ttl = "", grant["seq"], grant["epoch"], grant["ttl_ms"] / 1000
+                self.extend(sent)
+                return grant
+
+    async def hold(self, grant: dict[str, Any]) -> None:
+        """Renew one epoch until the cluster says that it has ended."""
+        while True:
+            if self._draining and self._drained_epoch != self.epoch:
+                with contextlib.suppress(RollcallError, TimeoutError):  # repeated after the next renewal
+                    await first(self.drain(), timeout=self.ttl / 3)
+            due = self.expires - self.ttl * random.SystemRandom().uniform(0.64, 0.7)
+            await self.changed.until(lambda: False, due)
+            await self.await_health()
+            try:
+                await self._renew()
+            except RollcallError as error:
+                if end_cause(error):
+                    raise
+                self._seq = error.problem.get("current_seq", self._seq)
+                await self._pause_after("a lease is not renewed; retrying", error)
+
+    async def _renew(self) -> None:
+        self._seq += 1
+        body, hedge = {"epoch": self.epoch, "seq": self._seq}, min(self.ttl / 6, 2)
+        request = Request("POST", f"{self.path}/heartbeat", "duplicate", {}, body, hedge=hedge, shorten=self._shorten)
+        reply = await self.cluster.send(request, min(self.ttl, TRY_TIMEOUT))
+        if reply.data["duplicate"] or (reply.data.get("epoch"), reply.data.get("seq")) != (self.epoch, self._seq):
+            await asyncio.sleep(min(self.ttl / 100, 1))  # nothing was extended, so the next seq is due
+        else:
+            self.extend(reply.sent)
+
+    def extend(self, sent: float) -> None:
+        self.expires, self.trouble = sent + self.ttl, None
+        self.changed.notify()
+
+    def _shorten(self, delay: float) -> float:
+        """Cut a delay short, so that waiting never costs the lease."""
+        left = self.expires - self.margin - now()
+        return min(delay, max(left / 3, self.ttl / 50)) if left > 0 else delay
+
+    async def _pause_after(self, problem: str, error: RollcallError) -> None:
+        self.trouble = error
+        self.cluster.warn(problem, f"{self.id}: {error}")
+        await asyncio.sleep(self._shorten(max(min(self.ttl / 12, 1), getattr(error, "retry_after", 0))))
+
+    async def await_health(self) -> None:
+        while self.health:
+            self.unwell = True
+            try:
+                await first(self._check_health(self.health), timeout=self.ttl)
+                self.over()  # a lock that ran out meanwhile was lost to this check
+                self.unwell = False
+                return
+            except Exception as error:
+                failure = RollcallError(f"the health check failed: {str(error) or repr(error)}", "unhealthy")
+                await self._pause_after("a lease waits for its health check", failure)
+
+    async def _check_health(self, health: Health) -> None:
+        async def resolve(result: Awaitable[object]) -> object:
+            return await result
+
+        if inspect.iscoroutinefunction(health):
+            result: object = health()
+        else:
+            result = await joined(engine().in_thread(self, health))
+        if inspect.isawaitable(result):
+            if not self.caller_loop:
+                raise TypeError("a coroutine needs rollcall.aio")
+            check = asyncio.wrap_future(asyncio.run_coroutine_threadsafe(resolve(result), self.caller_loop))
+            (result,) = await asyncio.gather(check, return_exceptions=True)  # even if the program cancels it
+        if isinstance(result, BaseException) or (result is not None and not result):
+            raise ValueError(f"its result is {result!r}")
+
+    async def drain(self) -> None:
+        """Tell others to send no new work. The lease stays alive."""
+        self.check()
+        self._draining, epoch = True, self.epoch
+        try:
+            await self.cluster.call(Request("PATCH", self.path, "id", body={"epoch": epoch, "state": "draining"}))
+            self._drained_epoch = epoch
+        except RollcallError as error:
+            if not end_cause(error):  # otherwise the next epoch is drained, if there is one
+                raise
+
+    async def leave(self, failed: str | None = None) -> None:
+        """End the lease, as a failure if `failed` gives a reason. After 2 s that continues in the background."""
+        await self.end(failed, LEAVE_WAIT)
+
+    async def exit(self, raised: BaseException | None) -> None:
+        """End the `with` block."""
+        await self.leave(failure_of(raised))
+
+    async def close(self, failure: str | None) -> None:
+        """React to the end of the client or the interpreter."""
+        await self.end(failure, LEAVE_WAIT)
+
+    async def abandon(self) -> None:
+        """End a lease that the caller never got."""
+        self.admitted = False
+        await self.end(None, ABANDON_WAIT)
+
+    async def end(self, failure: str | None, timeout: float, delay: float = 0) -> None:
+        if self.task and not self.inherited():
+            self.leaving = self.leaving or engine().spawn(self._release(self.task, failure, delay))
+            self.changed.notify()
+            await asyncio.wait([self.leaving], timeout=timeout)
+
+    async def _release(self, renewing: asyncio.Future[None], failure: str | None, delay: float) -> None:
+        if delay:
+            await asyncio.wait([renewing], timeout=delay)
+        renewing.cancel()
+        epoch, timeout = self.epoch, max(self.ttl, TRY_TIMEOUT)
+        try:
+            if self._key:  # learn the epoch, or else use up the key, so that a late try has no effect
+                headers = {"Idempotency-Key": self._key, "If-None-Match": "*"}
+                request = Request("PUT", self.path, "epoch", {}, given({"ttl_ms": self.body["ttl_ms"]}), headers)
+                epoch = (await self.cluster.send(request, timeout)).data["epoch"]
+            if epoch:
+                await self._delete(epoch, failure, timeout)
+        except RollcallError as error:
+            if epoch and not end_cause(error) and error.code != "id_taken":
+                self.cluster.warn("a lease is not released, and ends after its TTL", f"{self.id}: {error}")
+        finally:
+            keepers.discard(self)
+
+    async def _delete(self, epoch: int, failure: str | None, timeout: float) -> None:
+        try:
+            query = {"epoch": epoch, **failure_query(failure)}
+            await self.cluster.send(Request("DELETE", self.path, "cause", query, hedge=0.4), timeout)
+        except RollcallError as error:
+            if failure is None or error.code not in ("invalid_request", "bad_response"):
+                raise
+            await self._delete(epoch, None, timeout)  # an older node or a proxy has refused the reason
+
+
+async def close(cluster: Cluster, failed: str | None = None) -> None:
+    """Leave all leases, and end all waits and streams. A held lock is lost, but only its holder releases it."""
+    cluster.closed = True
+    cluster.changed.notify()
+    cluster.disconnect()
+    await _close_all([keeper for keeper in keepers if keeper.cluster is cluster], failed)
+
+
+async def _close_all(some: list[Keeper], failure: str | None) -> None:
+    await asyncio.gather(*(keeper.close(failure) for keeper in some if not keeper.inherited()))
+
+
+@atexit.register
+def _leave_at_exit() -> None:
+    if own := [keeper for keeper in keepers.copy() if not keeper.inherited()]:
+        uncaught = None if hasattr(sys, "ps1") else getattr(sys, "last_value", None)
+        with contextlib.suppress(queue.Empty):
+            run(_close_all(own, failure_of(uncaught)), LEAVE_WAIT)

@@ -1,0 +1,56 @@
+"""What reads return. `raw` has all members of the node's JSON."""
+
+from dataclasses import dataclass, field
+from typing import Any
+
+
+@dataclass(frozen=True, slots=True)
+class Instance:
+    """A live lease, as others see it. `state` is "alive", "draining" or "held"."""
+
+    id: str
+    service: str
+    address: str
+    port: int
+    state: str
+    epoch: int
+    owner: str
+    tags: list[str] = field(hash=False)
+    meta: dict[str, str] = field(hash=False)
+    raw: dict[str, Any] = field(repr=False, compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class Event:
+    """A change of the lease `id`, or a "snapshot", whose `instances` replace all that were known.
+
+    `instance` is None if the lease has ended or no longer matches the watch.
+    """
+
+    type: str
+    id: str
+    revision: int
+    instance: Instance | None
+    instances: list[Instance] = field(hash=False)
+    raw: dict[str, Any] = field(repr=False, compare=False)
+
+
+def instance_of(raw: dict[str, Any]) -> Instance:
+    return Instance(
+        raw["id"],
+        raw.get("service", ""),
+        raw.get("address", ""),
+        raw.get("port", 0),
+        raw.get("state", "alive"),
+        raw["epoch"],
+        raw.get("owner", ""),
+        raw.get("tags") or [],
+        raw.get("meta") or {},
+        raw,
+    )
+
+
+def event_of(raw: dict[str, Any]) -> Event:
+    instance = instance_of(raw["lease"]) if raw.get("lease") and not raw.get("leaves_filter") else None
+    instances = [instance_of(lease) for lease in raw.get("leases") or ()]
+    return Event(raw["type"], raw.get("id", ""), raw["revision"], instance, instances, raw)

@@ -1,0 +1,129 @@
+"""The blocking interface. `aio` mirrors it."""
+
+import contextlib
+import threading
+from collections.abc import Callable, Iterator
+from typing import Any, Concatenate, TypeVar
+
+from . import _calls
+from ._base import BaseClient, BaseLease, BaseMessage, BaseStream, P, method
+from ._contender import Contender
+from ._engine import Coro, T, run
+from ._errors import failure_of
+from ._feeds import Feed, Inbox, Watch
+from ._keeper import Keeper, close
+from ._records import Event, event_of
+
+H = TypeVar("H", bound="_Holder")
+
+
+def _blocking(core: Callable[Concatenate[Any, P], Coro[T]]) -> Callable[Concatenate[Any, P], T]:
+    return method(core, run)
+
+
+class Stream(BaseStream[T]):
+    """An iterator of events or messages that continues through outages and failovers."""
+
+    close = _blocking(Feed.close)
+
+    def get(self, timeout: float | None = None) -> T | None:
+        """Return the next item, or None after the timeout or at the end."""
+        while (item := self._take()) is None and run(self._core.fill(timeout)):
+            pass
+        return item
+
+    def __iter__(self) -> "Stream[T]":
+        return self
+
+    def __next__(self) -> T:
+        if (item := self.get()) is None:
+            raise StopIteration
+        return item
+
+
+class Message(BaseMessage):
+    """A message, whose `body` is bytes or a JSON value. `attempts` counts its nacks."""
+
+    def ack(self) -> None:
+        """Remove the message from the mailbox."""
+        run(self._inbox.settle(self.raw, None))
+
+    def nack(self, reason: str = "") -> None:
+        """Have the message delivered again later. Too many nacks make it a dead letter."""
+        run(self._inbox.settle(self.raw, reason))
+
+
+class _Holder(BaseLease):
+    sleep = _blocking(Keeper.sleep)
+
+    @classmethod
+    def _start(cls: type[H], keeper: Keeper) -> H:
+        keeper.caller = threading.current_thread()
+        try:
+            run(keeper.start())
+            return cls(keeper)
+        except BaseException:
+            run(keeper.abandon())
+            raise
+
+    def __enter__(self: H) -> H:
+        self._enter(threading.current_thread())
+        return self
+
+    def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
+        if self._can_exit():
+            run(self._core.exit(raised))
+
+
+class Lease(_Holder):
+    """A registration. The end of its `with` block leaves it, as failed after an exception."""
+
+    drain = _blocking(Keeper.drain)
+    leave = _blocking(Keeper.leave)
+
+    def messages(self) -> Stream[Message]:
+        """Iterate over the unacknowledged messages, until the lease is left. A loss raises LeaseLostError."""
+        inbox = Inbox(self._core)
+        return Stream(inbox, lambda raw: Message(inbox, raw))
+
+
+class Lock(_Holder):
+    """An acquired lock. The end of its `with` block releases it, and raises LockLostError after a loss."""
+
+    release = _blocking(Contender.leave)
+
+
+def _events(watch: Watch) -> Stream[Event]:
+    return Stream(watch, event_of)
+
+
+@contextlib.contextmanager
+def _reported(job: _calls.Job) -> Iterator[None]:
+    started = run(job.start())
+    try:
+        yield
+    except BaseException as raised:
+        run(job.finish(started, raised))
+        raise
+    run(job.finish(started, None))
+
+
+class Client(BaseClient):
+    """A client of a cluster, which threads and forked processes may share. Durations are seconds."""
+
+    register = method(Keeper, Lease._start)
+    lock = method(Contender, Lock._start)
+    watch = method(Watch, _events)
+    job = method(_calls.Job, _reported)
+    alive = _blocking(_calls.alive)
+    online = _blocking(_calls.online)
+    holders = _blocking(_calls.holders)
+    send = _blocking(_calls.send)
+    ping = _blocking(_calls.ping)
+    close = _blocking(close)
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
+        self.close(failure_of(raised))
