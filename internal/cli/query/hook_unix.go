@@ -3,7 +3,6 @@
 package query
 
 import (
-	"cmp"
 	"context"
 	"os"
 	"os/exec"
@@ -14,17 +13,12 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/disk"
 )
 
-// newHookProcess prepares a shell in a process group of its own, so that the end of ctx kills
-// its children too, and Ctrl-C does not. The caller calls release when the shell has ended.
+// newHookProcess prepares a [command.Shell] with the variables of the event.
 func newHookProcess(ctx context.Context, line string, e *hookEvent) (child *exec.Cmd, release func()) {
-	child = exec.CommandContext(ctx, "/bin/sh", "-c", line)
+	child, release = command.Shell(ctx, line)
 	child.Env = append(os.Environ(),
 		"ROLLCALL_EVENT_TYPE="+e.Type, "ROLLCALL_EVENT_ID="+e.ID, "ROLLCALL_EVENT_SERVICE="+e.Service, "ROLLCALL_EVENT_TEXT="+e.Text,
 		"ROLLCALL_EVENT_OWNER="+e.Owner)
-	release = command.EndChildWithParent(child)
-	child.SysProcAttr = cmp.Or(child.SysProcAttr, &syscall.SysProcAttr{})
-	child.SysProcAttr.Setpgid = true
-	child.Cancel = func() error { return syscall.Kill(-child.Process.Pid, syscall.SIGKILL) }
 	return child, release
 }
 

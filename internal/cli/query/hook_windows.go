@@ -4,17 +4,16 @@ import (
 	"context"
 	"os"
 	"os/exec"
-	"syscall"
 
 	"golang.org/x/sys/windows"
+
+	"github.com/rollcall/rollcall/internal/cli/command"
 )
 
 // newHookProcess prepares cmd.exe. It gets no variables of the event, because it expands
 // %NAME% before it parses a line, and would run the text of a client as a command.
 func newHookProcess(ctx context.Context, line string, _ *hookEvent) (child *exec.Cmd, release func()) {
-	child = exec.CommandContext(ctx, "cmd.exe")
-	child.SysProcAttr = &syscall.SysProcAttr{CmdLine: `cmd.exe /d /s /c "` + line + `"`, CreationFlags: syscall.CREATE_NEW_PROCESS_GROUP}
-	return child, func() {}
+	return command.Shell(ctx, line)
 }
 
 // tryLockFile locks a file until it is closed, or fails at once.
