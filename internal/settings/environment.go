@@ -18,7 +18,7 @@ import (
 // the commands that they start.
 var clientVariables = []string{
 	"ADDR", "CACERT", "NS", "OUTPUT", "TIMEOUT", "TOKEN", "TOKEN_FILE",
-	"ID", "EPOCH", "LOCK", "EVENT_ID", "EVENT_SERVICE", "EVENT_TEXT", "EVENT_TYPE",
+	"ID", "EPOCH", "LOCK", "LOCK_HOLDERS", "EVENT_ID", "EVENT_SERVICE", "EVENT_TEXT", "EVENT_TYPE",
 }
 
 // serviceLink matches the variables, as NAME=VALUE, that Kubernetes sets in every pod for a

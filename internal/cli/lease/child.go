@@ -29,8 +29,11 @@ const graceUsage = "send SIGTERM to CMD this long before the lease can expire; a
 
 // child is the CMD of rollcall run, lock and ping.
 type child struct {
-	grace time.Duration   // the flag --grace
-	relay supervise.Relay // nil without --drain-wait
+	grace      time.Duration   // the flag --grace
+	linger     time.Duration   // the flag --linger
+	mustFinish bool            // --linger is set above 0, so CMD fails if that time runs out
+	quiet      bool            // the flag --quiet of lock
+	relay      supervise.Relay // nil without --drain-wait
 
 	parent    string   // "run", "lock" or "ping"
 	binary    string   // path of CMD
@@ -82,19 +85,31 @@ type heldLease interface {
 	Remaining() time.Duration
 }
 
-// runGuarded runs CMD so that its process group has ended before the lease can expire, and
-// stops it when lost is closed.
-func (c *child) runGuarded(ctx context.Context, lease heldLease, lost <-chan struct{}, env []string) (supervise.Result, error) {
+// runGuarded runs CMD so that it and its descendants have ended before the lease can expire, and
+// stops them when lost is closed. The checks apply while CMD itself runs.
+func (c *child) runGuarded(ctx context.Context, lease heldLease, lost <-chan struct{}, checks *startupChecks, env []string) (supervise.Result, error) {
+	stopChecks := checks.start()
+	defer stopChecks()
+	stopNotice := func() bool { return false }
 	result, err := c.runAndJudge(ctx, func() (supervise.Result, error) {
 		return supervise.Run(ctx, supervise.Command{
 			Path: c.binary, Args: c.args, Env: env,
 			TTL: lease.TTL(), Grace: cmp.Or(c.grace, lease.TTL()/4), Remaining: lease.Remaining, Lost: lost, Relay: c.relay,
+			Linger: c.linger,
+			OnLinger: func() {
+				stopChecks()
+				stopNotice = time.AfterFunc(lingerNotice, c.announceLinger).Stop
+			},
 		})
 	})
+	stopNotice()
 	if errors.Is(err, supervise.ErrTooLate) {
 		return result, exit.WithCode(exit.Lost, err)
 	}
 	c.interrupt = result.Interrupt
+	if result.CutShort && !result.Stopped {
+		result.Code = c.reportCutShort(result.Code)
+	}
 	if result.Survivors {
 		fmt.Fprintln(c.errOut, "rollcall: SIGKILL did not end all processes of the command; they may belong to another user")
 	}

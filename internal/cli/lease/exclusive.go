@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -15,7 +13,6 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // guarded reports whether rollcall run uses its id as a lock.
@@ -25,6 +22,8 @@ func (c *runCommand) checkGuardFlags(cmd *cobra.Command) error {
 	switch f := cmd.Flags(); {
 	case f.Changed("grace") && !c.guarded():
 		return exit.Usagef("--grace needs --exclusive and --stop-when-lost")
+	case f.Changed("linger") && !c.guarded():
+		return exit.Usagef("--linger needs --exclusive and --stop-when-lost; otherwise run does not stop what CMD leaves behind")
 	case f.Changed("start-timeout") && (!c.guarded() || len(c.checks) == 0):
 		return exit.Usagef("--start-timeout needs --check, --exclusive and --stop-when-lost")
 	case f.Changed("stop-timeout") && !c.startsFirst():
@@ -36,7 +35,7 @@ func (c *runCommand) checkGuardFlags(cmd *cobra.Command) error {
 	case c.reclaim && c.guarded():
 		fmt.Fprintln(c.errOut, "rollcall: --reclaim has no effect with --exclusive and --stop-when-lost; for a standby, use rollcall lock")
 	}
-	return c.checkGrace(c.ttl)
+	return cmp.Or(c.checkLinger(cmd), c.checkGrace(c.ttl))
 }
 
 // runExclusively runs the command under a lease that has been granted, and returns its exit
@@ -49,8 +48,7 @@ func (c *runCommand) runExclusively(ctx context.Context, r *clientsdk.Client, le
 	if err := c.outwaitPredecessors(ctx, r, lease, epoch); err != nil {
 		return 0, err
 	}
-	defer checks.start(c.startTimeout)()
-	result, err := c.runGuarded(ctx, lease, lease.Done(), environment(&c.Connection, lease.ID(), epoch))
+	result, err := c.runGuarded(ctx, lease, lease.Done(), checks, environment(&c.Connection, lease.ID(), epoch))
 	if err != nil || !result.Stopped {
 		return result.Code, err
 	}
@@ -107,43 +105,4 @@ func predecessorsRest(events []wire.Event, epoch uint64) (rest time.Duration) {
 		}
 	}
 	return rest
-}
-
-// startupPoll is the pause between two checks of a command that is starting.
-const startupPoll = 100 * time.Millisecond
-
-// startupChecks lets the checks pass while the command starts up or shuts down, because it
-// needs the lease for as long as it runs.
-type startupChecks struct {
-	probe       clientsdk.Probe // nil without --check
-	interrupted func() error    // returns an error after SIGINT or SIGTERM
-	applied     atomic.Bool
-}
-
-// health is the lease's Registration.Health.
-func (s *startupChecks) health(ctx context.Context) error {
-	if !s.applied.Load() || s.interrupted() != nil {
-		return nil
-	}
-	return s.probe(ctx)
-}
-
-// start applies the checks after their first success, or after timeout. It does not probe in
-// health, where a probe that hangs would count as a failure.
-func (s *startupChecks) start(timeout time.Duration) (stop func()) {
-	if s.probe == nil {
-		return func() {}
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	var prober sync.WaitGroup
-	prober.Go(func() {
-		for ctx.Err() == nil && s.probe(ctx) != nil {
-			backoff.Sleep(ctx, startupPoll)
-		}
-		s.applied.Store(!errors.Is(ctx.Err(), context.Canceled))
-	})
-	return func() {
-		cancel()
-		prober.Wait()
-	}
 }

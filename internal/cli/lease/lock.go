@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,11 +28,15 @@ type lockCommand struct {
 	child
 	ttl, wait time.Duration
 	minHold   time.Duration
-	quiet     bool
+	maxHold   time.Duration
 	limit     int
 	address   string
 	meta      map[string]string
+	checkURLs []string
+	checkCmd  string
 
+	checks  startupChecks
+	env     []string // of CMD and --check-cmd, once the lock is held
 	name    string
 	forever bool // --wait is not given
 }
@@ -41,12 +46,16 @@ func newLockCmd() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lock NAME [flags] -- CMD [ARGUMENT]...",
 		Short: "Wait for a lock, and run a command while holding it",
-		Long: `Wait for the lock NAME, first come first served, run CMD, and release the lock when CMD and its process group have
-ended. CMD gets ROLLCALL_LOCK, ROLLCALL_ID and the fencing token ROLLCALL_EPOCH. Signals are forwarded to the group.
+		Long: `Wait for the lock NAME, first come first served, run CMD, and release the lock when CMD and its descendants have
+ended. CMD gets ROLLCALL_LOCK, ROLLCALL_ID and the fencing token ROLLCALL_EPOCH. Signals are forwarded to its process group.
+If CMD exits by itself, its descendants get --linger to finish. Then they are stopped, and that is reported.
 
-If the lock cannot be renewed, the group gets SIGTERM and then SIGKILL before anybody else can get the lock, even if
-rollcall itself is killed or stopped. On Linux, so do CMD's other descendants in the same session. Not covered are daemons
-(setsid), processes of other users (sudo), containers, and whatever CMD leaves outside its group when it exits by itself.
+If the lock cannot be renewed, they all get SIGTERM and then SIGKILL before anybody else can get the lock, even if
+rollcall itself is killed or stopped. Not covered are daemons (setsid), processes of other users (sudo), containers,
+and, except on Linux, other process groups.
+
+A hung CMD loses the lock in the same way after --max-hold, or if --check or --check-cmd keeps failing. Checks apply after
+their first success or after --start-timeout. A nested rollcall lock that would wait for itself is refused.
 
 In cron, --min-hold keeps a machine whose cron fires a little later from running a short job again.
 
@@ -54,6 +63,7 @@ The exit code is 75 if the lock was not acquired, 76 if it was lost, and 1 or 4 
 quorum. Otherwise it is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.
 Unless CMD exits with 0 or was asked to stop, the lease ends as failed, with the exit code or the signal as its reason.`,
 		Example: "  rollcall lock scheduler -- ./scheduler\n" +
+			"  rollcall lock scheduler --check http://127.0.0.1:8080/healthz -- ./scheduler\n" +
 			"  rollcall lock backup --wait 0 --min-hold 30s --quiet -- ./backup.sh\n" +
 			"  rollcall lock reboot --limit 2 --ttl 1m --wait 1h -- ./upgrade.sh",
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -71,7 +81,12 @@ Unless CMD exits with 0 or was asked to stop, the lease ends as failed, with the
 	f.DurationVar(&c.wait, "wait", 0, "give up after this long; 0 tries once (default: wait forever)")
 	f.DurationVar(&c.grace, "grace", 0, graceUsage)
 	f.DurationVar(&c.minHold, "min-hold", 0, "keep the lock until this long after it was acquired, even if CMD ends sooner")
-	f.BoolVar(&c.quiet, "quiet", false, "print nothing about waiting for the lock, or giving up because it is in use")
+	f.DurationVar(&c.maxHold, "max-hold", 0, "stop CMD this long after the lock was acquired (default: never)")
+	f.DurationVar(&c.linger, "linger", defaultLinger, lingerUsage)
+	f.StringArrayVar(&c.checkURLs, "check", nil, checkUsage)
+	f.StringVar(&c.checkCmd, "check-cmd", "", "renew only while this shell command exits with 0; with --check, both must succeed")
+	f.DurationVar(&c.checks.timeout, "start-timeout", time.Minute, "how long CMD may take to pass its first check")
+	f.BoolVar(&c.quiet, "quiet", false, "print nothing about waiting, or giving up because the lock is in use")
 	f.IntVar(&c.limit, "limit", 1, "how many may hold the lock at once")
 	f.StringVar(&c.address, "address", "", "address of the holder, for others to read: HOST:PORT, HOST or :PORT")
 	f.StringToStringVar(&c.meta, "meta", nil, "metadata of the holder, KEY=VALUE; may be repeated")
@@ -85,6 +100,9 @@ func (c *lockCommand) checkFlags() error {
 	if c.minHold < 0 {
 		return exit.Usagef("min-hold %v: want 0 or more", c.minHold)
 	}
+	if c.maxHold != 0 && c.maxHold <= c.minHold {
+		return exit.Usagef("max-hold %v: want more than --min-hold, which is %v", c.maxHold, c.minHold)
+	}
 	if c.limit < 1 || c.limit > wire.MaxLockLimit {
 		return exit.Usagef("limit %d: want 1 to %d", c.limit, wire.MaxLockLimit)
 	}
@@ -96,7 +114,7 @@ func (c *lockCommand) checkFlags() error {
 
 func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
 	c.name, c.forever = args[0], !cmd.Flags().Changed("wait")
-	if err := c.checkFlags(); err != nil {
+	if err := cmp.Or(c.checkFlags(), c.checkLinger(cmd), c.prepareChecks(cmd)); err != nil {
 		return err
 	}
 	if err := c.find(cmd, args[1:]); err != nil {
@@ -117,8 +135,8 @@ func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	defer c.release(lock)
 	holdUntil := time.Now().Add(c.minHold)
-	env := append(environment(&c.Connection, lock.ID(), lock.Epoch()), "ROLLCALL_LOCK="+c.name, "ROLLCALL_NS="+c.NS)
-	result, err := c.runGuarded(cmd.Context(), lock, lock.Context().Done(), env)
+	c.env = append(environment(&c.Connection, lock.ID(), lock.Epoch()), "ROLLCALL_LOCK="+c.name, "ROLLCALL_NS="+c.NS, holdersVariable(lock.ID(), c.limit))
+	result, err := c.runGuarded(cmd.Context(), lock, lock.Context().Done(), &c.checks, c.env)
 	switch {
 	case err != nil:
 		return err
@@ -126,6 +144,7 @@ func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
 		c.hold(cmd.Context(), lock, time.Until(holdUntil))
 		return &exit.Error{Code: result.Code}
 	case lock.Context().Err() != nil:
+		c.noteHang(context.Cause(lock.Context()))
 		// With %w, a network error would add advice on starting a node.
 		return exit.WithCode(exit.Lost, fmt.Errorf("the command was stopped: %v", context.Cause(lock.Context())))
 	default: // a renewal has arrived just after the watchdog's deadline
@@ -195,7 +214,10 @@ func (c *lockCommand) acquireUnlessInterrupted(ctx context.Context, r *clientsdk
 func (c *lockCommand) acquire(ctx context.Context, r *clientsdk.Client) (*clientsdk.Lock, error) {
 	options := []clientsdk.LockOption{
 		clientsdk.LockTTL(c.ttl), clientsdk.LockLimit(c.limit), clientsdk.LockStopMargin(c.grace),
-		clientsdk.LockAddress(strings.TrimSpace(c.address)), clientsdk.LockMeta(c.meta),
+		clientsdk.LockAddress(strings.TrimSpace(c.address)), clientsdk.LockMeta(c.meta), clientsdk.LockMaxHold(c.maxHold),
+	}
+	if c.checks.probe != nil {
+		options = append(options, clientsdk.LockHealth(c.checks.health))
 	}
 	waiting, cancel := c.within(ctx, c.wait)
 	defer cancel()
@@ -210,6 +232,9 @@ func (c *lockCommand) acquire(ctx context.Context, r *clientsdk.Client) (*client
 	lock, err := r.TryAcquire(trying, c.name, options...)
 	if !errors.Is(err, clientsdk.ErrLocked) {
 		return lock, err
+	}
+	if err := c.refuseDeadlock(ctx, r); err != nil {
+		return nil, err
 	}
 	if waiting.Err() != nil {
 		state, _ := c.describe(ctx, r)
@@ -259,16 +284,20 @@ func (c *lockCommand) describe(ctx context.Context, r *clientsdk.Client) (string
 	lock, err := r.LockState(ctx, c.name, clientsdk.Leader)
 	switch {
 	case err == nil && len(lock.Holders) > 0:
-		text := "it is held by " + render.Printable(lock.Holders[0].ID)
-		if n := len(lock.Holders) - 1; n > 0 {
-			text += " and " + render.Count(uint64(n), "other")
-		}
-		return text, nil
+		return describeHolders(lock.Holders), nil
 	case err == nil && len(lock.Blocked) > 0:
 		slot := lock.Blocked[0]
 		return fmt.Sprintf("it is blocked for up to %s, because %s may still be running", render.Milliseconds(slot.EndsInMS), render.Printable(slot.ID)), nil
 	}
 	return "it was in use", err
+}
+
+func describeHolders(holders []wire.Lease) string {
+	text := "it is held by " + render.Printable(holders[0].ID)
+	if n := len(holders) - 1; n > 0 {
+		text += " and " + render.Count(uint64(n), "other")
+	}
+	return text
 }
 
 // release waits no longer than the lock would take to expire.

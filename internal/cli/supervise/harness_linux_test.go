@@ -29,6 +29,7 @@ func TestMain(m *testing.M) {
 // exists, and lost when the file lost exists. It leaves its pid and its result in files.
 func hold(args []string) int {
 	ttl, _ := time.ParseDuration(os.Getenv("TTL"))
+	linger, _ := time.ParseDuration(os.Getenv("LINGER"))
 	_ = os.WriteFile("holder", fmt.Appendln(nil, os.Getpid()), 0o600)
 	for exists("waiting") {
 		time.Sleep(groupPoll)
@@ -46,6 +47,7 @@ func hold(args []string) int {
 	}
 	r, err := Run(context.Background(), Command{
 		Path: path, Args: args, Env: os.Environ(), TTL: ttl, Grace: ttl / 2, Lost: lost,
+		Linger: linger, OnLinger: func() { _ = os.WriteFile("lingering", []byte("\n"), 0o600) },
 		Remaining: func() time.Duration {
 			if exists("cut") {
 				return 0
@@ -53,6 +55,7 @@ func hold(args []string) int {
 			return ttl
 		},
 	})
+	_ = os.WriteFile("cut-short", fmt.Appendln(nil, r.CutShort), 0o600)
 	var survivors error
 	if r.Survivors {
 		survivors = errors.New("survivors")

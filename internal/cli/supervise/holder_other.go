@@ -50,6 +50,9 @@ func Run(ctx context.Context, c Command) (result Result, _ error) {
 // Watchdog returns the exit code of a usage error, because this system has no watchdog.
 func Watchdog([]string) int { return 2 }
 
+// RunsUnder returns false, because any descendant of a command may outlive the lease.
+func RunsUnder(int) bool { return false }
+
 // InterruptBy returns the zero value.
 func InterruptBy(os.Signal) Interrupt { return Interrupt{} }
 

@@ -41,7 +41,7 @@ type holder struct {
 	interrupted bool // SIGINT was forwarded
 }
 
-// Run runs a command, and returns when it and all members of its process group have ended.
+// Run runs a command, and returns when it, its process group and the strays have ended.
 // It forwards signals to the group. If ctx has ended, it does not start the command; after the
 // start ctx has no effect, because the command decides what a signal means.
 func Run(ctx context.Context, c Command) (Result, error) {
@@ -61,7 +61,7 @@ func Run(ctx context.Context, c Command) (Result, error) {
 	h.job = newJob(func(o order) { send(h.socket, o) }, h.catchUp)
 	defer h.job.close()
 	send(h.socket, setup{
-		Expiry: h.expiry(), StopMargin: c.stopMargin(), KillMargin: c.killMargin(),
+		Expiry: h.expiry(), StopMargin: c.stopMargin(), KillMargin: c.killMargin(), Linger: c.Linger,
 		Job: h.job.tty.job, Foreground: h.job.alone,
 	})
 
@@ -158,6 +158,11 @@ func (h *holder) follow() (end *outcome) {
 				h.job.command = r.Started
 			case r.Suspended != 0:
 				h.job.commandSuspended(r.Suspended)
+			case r.Lingering:
+				h.job.alone = false // the holder keeps the terminal from now on
+				if h.OnLinger != nil {
+					h.OnLinger()
+				}
 			default:
 				end = r.Ended
 			}
@@ -202,7 +207,7 @@ func (h *holder) killUnguarded() (result Result, _ error) {
 }
 
 func (h *holder) result(end *outcome) (Result, error) {
-	r := Result{Code: end.Status.ExitStatus(), Stopped: end.Stopped, Survivors: end.Survivors}
+	r := Result{Code: end.Status.ExitStatus(), Stopped: end.Stopped, CutShort: end.CutShort, Survivors: end.Survivors}
 	if end.Status.Signaled() {
 		r.Code, r.Signal = 128+int(end.Status.Signal()), end.Status.Signal()
 		if end.Status.Signal() == syscall.SIGINT {

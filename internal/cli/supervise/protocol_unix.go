@@ -16,6 +16,7 @@ import (
 type setup struct {
 	Expiry                 time.Duration // as in order
 	StopMargin, KillMargin time.Duration
+	Linger                 time.Duration
 	Job                    int  // the holder's process group
 	Foreground             bool // give the terminal to the command, if Job has it
 }
@@ -33,6 +34,7 @@ type order struct {
 type report struct {
 	Started   int            `json:",omitempty"` // the pid of the command, and so the id of its group
 	Suspended syscall.Signal `json:",omitempty"`
+	Lingering bool           `json:",omitempty"`
 	Ended     *outcome       `json:",omitempty"`
 }
 
@@ -42,6 +44,7 @@ type outcome struct {
 	StartErrno  syscall.Errno
 	Status      syscall.WaitStatus
 	Stopped     bool
+	CutShort    bool
 	Survivors   bool
 	HadTerminal bool
 }

@@ -51,6 +51,17 @@ func signalStrays(group int, s syscall.Signal) (found bool) {
 	return found
 }
 
+// RunsUnder reports whether the holder with that pid keeps its lease until this process has ended.
+func RunsUnder(holder int) bool {
+	self := readProcess("self")
+	for p := self; p.pid != "" && p.session == self.session; p = readProcess(p.parent) {
+		if p.pid == strconv.Itoa(holder) {
+			return true
+		}
+	}
+	return false
+}
+
 func (p process) isWatchdog() bool {
 	line, _ := os.ReadFile("/proc/" + p.pid + "/cmdline")
 	_, args, _ := strings.Cut(string(line), "\x00")

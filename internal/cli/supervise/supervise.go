@@ -4,8 +4,8 @@
 // watchdog, which is the same binary in a process group of its own, and tells it again and
 // again when the lease can expire. The watchdog starts the command as the leader of a third
 // group, and alone signals and reaps that group. So the command never runs without a
-// deadline, and the deadline holds when the holder is killed or stopped. If the lease is lost,
-// the watchdog on Linux also stops strays: descendants in other groups of the same session.
+// deadline, and the deadline holds when the holder is killed or stopped. On Linux the watchdog
+// also awaits and stops strays: descendants in other groups of the same session.
 //
 // Other systems have no watchdog: the holder kills the command, but not its children.
 package supervise
@@ -39,6 +39,10 @@ type Command struct {
 	// Grace is how long before the lease can expire the command gets SIGTERM. Processes that
 	// outlive the command get as long between SIGTERM and SIGKILL.
 	Grace time.Duration
+	// Linger is how long those processes may run on before SIGTERM, if the command exits by itself.
+	Linger time.Duration
+	// OnLinger, if set, is called when that time begins.
+	OnLinger func()
 	// Remaining returns for how long the lease cannot expire. Run polls it. A later result
 	// never shortens the time that an earlier one promised.
 	Remaining func() time.Duration
@@ -92,9 +96,12 @@ type Result struct {
 	// Interrupted says that the command had the terminal and ended as after Ctrl-C, of which
 	// this process gets no signal.
 	Interrupted bool
-	// Stopped says that the command was stopped because of its lease.
+	// Stopped says that the command, or a process that lingered, was stopped because of the lease.
 	Stopped bool
-	// Survivors says that the group still had members some seconds after SIGKILL.
+	// CutShort says that processes outlived the command, and were not left to finish: they were
+	// stopped while they lingered or after exit code 0, or needed SIGKILL.
+	CutShort bool
+	// Survivors says that processes still ran some seconds after SIGKILL.
 	Survivors bool
 	// Interrupt is to be raised after the lease has been released.
 	Interrupt Interrupt

@@ -210,32 +210,3 @@ func TestStartErrors(t *testing.T) {
 		t.Errorf("a watchdog without a holder exits with %d", code)
 	}
 }
-
-// escapists starts processes outside of the command's group, and waits for the file finish.
-const escapists = `timeout 600 sh -c 'trap "echo TERM >stray-got" TERM; echo $$ >stray; while :; do sleep 0.05; done' &
-bash -c 'set -m; sleep 600 & echo $! >orphan'
-setsid sh -c 'echo $$ >daemon; while [ -e job ]; do sleep 0.05; done' &
-until [ -e finish ]; do sleep 0.05; done`
-
-func TestStraysEndOnlyWithALostLease(t *testing.T) {
-	for _, end := range []string{"lost", "cut", "finish"} {
-		t.Run(end, func(t *testing.T) {
-			s := newSite(t, short, escapists)
-			s.start("exec hold sh job")
-			s.read("stray")
-			s.read("orphan")
-			s.read("daemon")
-			s.write(end, "")
-			s.read("result")
-			lost := end != "finish"
-			for name, want := range map[string]bool{"stray": lost, "orphan": lost, "daemon": false} {
-				if s.isDead(name) != want {
-					t.Errorf("%s is dead: %v", name, !want)
-				}
-			}
-			if lost {
-				s.want("stray-got", "TERM")
-			}
-		})
-	}
-}

@@ -21,6 +21,14 @@ func killOnExit(int) {}
 // signalStrays finds none: only the command's group is supervised.
 func signalStrays(int, syscall.Signal) bool { return false }
 
+// RunsUnder reports whether this process, a descendant of the holder with that pid, is still in
+// the holder's session.
+func RunsUnder(holder int) bool {
+	own, _ := unix.Getsid(0) // it cannot fail for the calling process
+	session, err := unix.Getsid(holder)
+	return err == nil && session == own
+}
+
 // stopSelf suspends this process, and returns when it runs again. It does nothing in the group
 // of the session leader, which no shell would resume.
 func stopSelf(syscall.Signal) {

@@ -28,13 +28,15 @@ const maxUnread = 16
 type watchdog struct {
 	setup
 	holder *os.File
+	tty    *terminal
 	group  int
 
 	outcome      outcome
 	unread       int           // reports of suspensions since the last order
 	exited       bool          // the command itself has been reaped
 	emptied      bool          // so has the rest of its group
-	lost         bool          // the lease was lost while the command ran, so strays must end, too
+	childless    bool          // the watchdog has no children, and so there are no strays
+	lingerUntil  time.Duration // when the processes that the command has left get SIGTERM; 0 unless it exited by itself
 	terminatedAt time.Duration // when the group last got SIGTERM, for any reason; 0 if never
 	killAt       time.Duration // when the group gets SIGKILL; 0 until it is stopping
 }
@@ -53,18 +55,18 @@ func Watchdog(args []string) int {
 	children := make(chan os.Signal, 1)
 	signal.Notify(children, syscall.SIGCHLD)
 	runtime.LockOSThread() // the parent-death signal is tied to the thread
-	tty := openTerminal(w.Job)
-	resetModes := tty.saveModes()
+	w.tty = openTerminal(w.Job)
+	resetModes := w.tty.saveModes()
 
 	if now() >= w.Expiry-w.StopMargin {
 		w.outcome.TooLate = true
-	} else if err := w.start(args[1], args[2:], tty); err != nil {
+	} else if err := w.start(args[1], args[2:]); err != nil {
 		w.outcome.StartErrno, _ = errors.AsType[syscall.Errno](err)
 	} else {
 		send(w.holder, report{Started: w.group})
 		w.guard(orders, children)
 	}
-	w.outcome.HadTerminal = tty.restore(w.group)
+	w.outcome.HadTerminal = w.tty.restore(w.group) || w.outcome.HadTerminal
 	if w.outcome.HadTerminal && w.outcome.Stopped { // a full-screen program may have had no chance to
 		resetModes()
 	}
@@ -92,10 +94,10 @@ func connect(args []string) (*watchdog, <-chan order, error) {
 
 // start starts the command as the leader of a new group. A command that is no leader could
 // leave the group by setpgid(0, 0), as timeout(1) and interactive shells do.
-func (w *watchdog) start(path string, args []string, tty *terminal) (err error) {
+func (w *watchdog) start(path string, args []string) (err error) {
 	attr := &syscall.SysProcAttr{Setpgid: true}
-	if w.Foreground && tty.belongsTo(w.Job) {
-		attr.Foreground, attr.Ctty = true, tty.fd
+	if w.Foreground && w.tty.belongsTo(w.Job) {
+		attr.Foreground, attr.Ctty = true, w.tty.fd
 	}
 	adoptChildren(attr)
 	w.group, err = syscall.ForkExec(path, args, &syscall.ProcAttr{Env: os.Environ(), Files: []uintptr{0, 1, 2}, Sys: attr})
@@ -105,7 +107,7 @@ func (w *watchdog) start(path string, args []string, tty *terminal) (err error) 
 	return err
 }
 
-// guard returns when the command and all members of its group have ended, and after a loss the strays.
+// guard returns when the command, all members of its group and the strays have ended.
 func (w *watchdog) guard(orders <-chan order, children <-chan os.Signal) {
 	for {
 		// The deadline comes first: a command that has ended after it has not ended in time.
@@ -115,8 +117,10 @@ func (w *watchdog) guard(orders <-chan order, children <-chan os.Signal) {
 			if w.emptied && !w.signalStrays(0) {
 				return
 			}
-			w.stop(now() + w.StopMargin)
-			if w.outcome.Survivors = now() > w.killAt+survivorTimeout; w.outcome.Survivors {
+			if !w.linger() {
+				w.stop(now() + w.StopMargin)
+			}
+			if w.outcome.Survivors = w.killAt != 0 && now() > w.killAt+survivorTimeout; w.outcome.Survivors {
 				return
 			}
 			if !w.emptied { // the search for strays is costly, and the last of them sends SIGCHLD
@@ -148,6 +152,7 @@ func (w *watchdog) enforce() time.Duration {
 	if left := w.killAt - now(); left > 0 {
 		return min(left, clockPoll)
 	}
+	w.outcome.CutShort = w.outcome.CutShort || w.exited
 	w.signal(syscall.SIGKILL)
 	w.signalStrays(syscall.SIGKILL)
 	return clockPoll
@@ -155,12 +160,13 @@ func (w *watchdog) enforce() time.Duration {
 
 func (w *watchdog) obey(o order) {
 	w.Expiry, w.unread = max(w.Expiry, o.Expiry), 0
-	if o.Signal != 0 {
+	if o.Signal != 0 && w.lingering() {
+		w.signalLingering(o.Signal)
+	} else if o.Signal != 0 {
 		w.signal(o.Signal)
 	}
 	if o.Stop {
-		w.outcome.Stopped = w.outcome.Stopped || !w.exited
-		w.lost = w.lost || !w.exited
+		w.outcome.Stopped = w.outcome.Stopped || !w.exited || w.lingering()
 		w.stop(w.Expiry)
 	}
 }
@@ -169,7 +175,6 @@ func (w *watchdog) obey(o order) {
 // has used up its time, so the group is killed with it. That also keeps the command of a
 // nested lock within the deadline of the outer one.
 func (w *watchdog) abandon() {
-	w.lost = w.lost || !w.exited
 	if w.terminatedAt != 0 && w.killAt == 0 {
 		w.killAt = now()
 	}
@@ -182,8 +187,10 @@ func (w *watchdog) stop(killAt time.Duration) {
 	if w.killAt != 0 {
 		return
 	}
+	terminate := w.terminatedAt == 0 || now() > w.terminatedAt+w.StopMargin // a second one often aborts a graceful shutdown
+	w.outcome.CutShort = w.lingering() || w.succeeded() && (terminate || w.signalStrays(0))
 	w.killAt = min(killAt, w.Expiry-w.KillMargin)
-	if w.terminatedAt == 0 || now() > w.terminatedAt+w.StopMargin { // a second one often aborts a graceful shutdown
+	if terminate {
 		w.signal(syscall.SIGTERM)
 	}
 	if now() < w.killAt { // a suspended command must not run again after its deadline
@@ -194,8 +201,10 @@ func (w *watchdog) stop(killAt time.Duration) {
 	}
 }
 
-// signalStrays signals the strays if the lease is lost, and reports whether it has found any.
-func (w *watchdog) signalStrays(s syscall.Signal) bool { return w.lost && signalStrays(w.group, s) }
+// signalStrays signals the strays, and reports whether it has found any.
+func (w *watchdog) signalStrays(s syscall.Signal) bool {
+	return !w.childless && signalStrays(w.group, s)
+}
 
 func (w *watchdog) signal(s syscall.Signal) {
 	if w.emptied {
@@ -214,9 +223,10 @@ func (w *watchdog) signal(s syscall.Signal) {
 func (w *watchdog) reap() {
 	for {
 		var status syscall.WaitStatus
-		pid, _ := syscall.Wait4(-1, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
+		pid, err := syscall.Wait4(-1, &status, syscall.WNOHANG|syscall.WUNTRACED, nil)
 		switch {
 		case pid <= 0:
+			w.childless = errors.Is(err, syscall.ECHILD)
 			return
 		case pid != w.group || w.exited:
 		case status.Exited() || status.Signaled():
