@@ -1,0 +1,177 @@
+//go:build deploy && linux
+
+// Package guides_test runs the code blocks of docs/guides, and clients that are generated from
+// docs/openapi.yaml, against real nodes. It needs Python, Node.js, curl, jq and dig.
+package guides_test
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
+)
+
+// timeout bounds every wait. Nothing takes nearly as long on an idle machine.
+const timeout = time.Minute
+
+var (
+	root, _  = filepath.Abs("../../../..")
+	rollcall = cmp.Or(os.Getenv("ROLLCALL_E2E_BINARY"), root+"/bin/rollcall")
+)
+
+// A site is a cluster, and a directory in which shell scripts use it.
+type site struct {
+	*testing.T
+	dir     string
+	cluster *localcluster.Cluster
+	urls    []string
+	dnsPort string // of the first node
+	admin   string // a token; empty on a plain node
+	token   string // the one that scripts get
+}
+
+// onBothSites runs a test on a plain node and on a secured cluster.
+func onBothSites(t *testing.T, test func(*site)) {
+	t.Parallel()
+	for name, secured := range map[string]bool{"plain": false, "secured": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			test(newSite(t, secured))
+		})
+	}
+}
+
+func newSite(t *testing.T, secured bool) *site {
+	s := &site{T: t, dir: t.TempDir()}
+	config, scheme := localcluster.Config{Binary: rollcall, Dir: s.dir, Size: 1}, "http://"
+	if secured {
+		s.admin = s.run(`umask 077; rollcall secret new >secret; rollcall secret show ca --secret-file secret >ca.pem
+			rollcall secret show admin-token --secret-file secret`)
+		config.Size, config.Args, scheme = 3, []string{"--secret-file", s.dir + "/secret"}, "https://"
+	}
+	var err error
+	s.cluster, err = localcluster.New(config)
+	check(t, err)
+	t.Cleanup(s.cluster.Close)
+	s.dnsPort = s.freePort()
+	first := s.cluster.Nodes[0]
+	first.Args = append(first.Args, "--dns-addr", "127.0.0.1:"+s.dnsPort, "--dns-namespaces", "default")
+	check(t, s.cluster.Start())
+	for _, node := range s.cluster.Nodes {
+		s.urls = append(s.urls, scheme+node.HTTP)
+	}
+	s.token = s.admin
+	for _, url := range s.urls {
+		s.await("rollcall healthcheck --addr " + url)
+	}
+	return s
+}
+
+func (s *site) freePort() string {
+	port, err := s.cluster.Ports.Reserve()
+	check(s.T, err)
+	return strconv.Itoa(port)
+}
+
+// createToken runs a command that prints a token, unless the node is plain. Some tokens have to wait
+// until a new cluster has raised its rules level.
+func (s *site) createToken(command string) string {
+	if s.admin == "" {
+		return ""
+	}
+	return s.await("ROLLCALL_TOKEN=" + s.admin + " " + command)
+}
+
+func (s *site) command(script string) *exec.Cmd {
+	cmd := localcluster.Command("sh", "-c", script)
+	cmd.Dir = s.dir
+	cmd.Env = append(cmd.Env, "PATH="+filepath.Dir(rollcall)+":"+os.Getenv("PATH"), "PYTHONPATH="+root+"/clientsdk/python/src",
+		"ROLLCALL_ADDR="+strings.Join(s.urls, ","), "ROLLCALL_TOKEN="+s.token)
+	if s.admin != "" {
+		cmd.Env = append(cmd.Env, "NODE_EXTRA_CA_CERTS=ca.pem")
+	}
+	return cmd
+}
+
+// execute returns the standard output of a script. The first failing command ends it.
+func (s *site) execute(script string) (string, error) {
+	var stderr strings.Builder
+	cmd := s.command("set -e\n" + script)
+	cmd.Stderr = &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("%s: %w\n%s%s", script, err, out, &stderr)
+	}
+	return strings.TrimSpace(string(out)), nil
+}
+
+// run executes a script that must succeed.
+func (s *site) run(script string) string {
+	s.Helper()
+	out, err := s.execute(script)
+	check(s.T, err)
+	return out
+}
+
+// await repeats a script until it succeeds.
+func (s *site) await(script string) (out string) {
+	s.Helper()
+	ctx, cancel := context.WithTimeout(s.Context(), timeout)
+	defer cancel()
+	check(s.T, localcluster.Poll(ctx, s.cluster.Processes(), func(context.Context) (err error) {
+		if out, err = s.execute(script); err != nil {
+			time.Sleep(200 * time.Millisecond) // each attempt starts processes
+		}
+		return err
+	}))
+	return out
+}
+
+// start runs a command in the background, and appends its output to the file "log".
+func (s *site) start(command string) *localcluster.Process {
+	p := &localcluster.Process{Name: command, LogFile: s.dir + "/log"}
+	cmd := s.command("exec " + command)
+	check(s.T, p.Start(cmd))
+	s.Cleanup(func() {
+		if s.Failed() {
+			s.Log(p.LogTail())
+		}
+		p.Stop(timeout)
+	})
+	return p
+}
+
+// awaitExit returns the exit code of a process that ends by itself.
+func (s *site) awaitExit(p *localcluster.Process) int {
+	s.Helper()
+	select {
+	case <-p.Done():
+	case <-time.After(timeout):
+		s.Fatalf("%s is still running", p.Name)
+	}
+	return p.Stop(timeout)
+}
+
+// write creates an executable file.
+func (s *site) write(name, text string) {
+	// A child that is forked meanwhile would keep the file open, and so make it busy.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
+	check(s.T, os.WriteFile(filepath.Join(s.dir, name), []byte(text), 0o700))
+}
+
+func check(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
