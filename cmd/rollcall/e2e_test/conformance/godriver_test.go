@@ -1,0 +1,78 @@
+//go:build deploy && linux
+
+package conformance_test
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"syscall"
+
+	"github.com/rollcall/rollcall/clientsdk"
+)
+
+// runDriver is the driver of the Go SDK, over HTTP or with a WebSocket session.
+func runDriver(session bool, role, name string) {
+	say("started", "")
+	switch err := drive(context.Background(), session, role, name); {
+	case err == nil:
+		say("done", "")
+	case errors.Is(err, clientsdk.ErrLockLost):
+		say("lost", err)
+	default:
+		say("failed", err)
+	}
+}
+
+func drive(ctx context.Context, session bool, role, name string) error {
+	config := clientsdk.ConfigFromEnv()
+	config.Session, config.Logger = session, slog.Default()
+	client, err := clientsdk.New(config)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	switch role {
+	case "lock":
+		err = client.Lead(ctx, name, func(ctx context.Context, epoch uint64) error {
+			defer context.AfterFunc(ctx, func() { say("told", "") })()
+			work(func() (uint64, bool) { return epoch, ctx.Err() == nil })
+			return nil
+		})
+	case "lease":
+		var lease *clientsdk.Lease
+		if lease, err = client.Register(ctx, clientsdk.Registration{ID: name}); err == nil {
+			work(lease.Fence)
+			_, err = lease.Leave(ctx)
+		}
+	case "send":
+		_, err = client.Send(ctx, name, clientsdk.Message{Body: map[string]int{"a": 1}})
+	case "watch":
+		for change, err := range client.Watch(ctx, clientsdk.WatchQuery{Service: name}) {
+			if err != nil {
+				return err
+			}
+			say(change.Type, change.ID)
+		}
+	}
+	return err
+}
+
+func work(state func() (epoch uint64, held bool)) {
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+		if lines.Text() == "pause" {
+			_ = syscall.Tgkill(os.Getpid(), syscall.Gettid(), syscall.SIGSTOP)
+		}
+		at, event := now(), "unheld"
+		epoch, held := state()
+		if held {
+			event = "held"
+		}
+		fmt.Println(int64(at), event, epoch)
+	}
+}
+
+func say(event string, value any) { fmt.Println(int64(now()), event, value) }

@@ -1,0 +1,122 @@
+//go:build deploy && linux
+
+// Package conformance_test takes the Go, Python and JavaScript clients through the same faults,
+// with real nodes and default settings. The scenarios mostly wait, so all of them run at once.
+//
+// Each client has a driver, a small program with the arguments ROLE and NAME. It prints lines of
+// the form "TIME EVENT VALUE", where TIME is CLOCK_MONOTONIC in nanoseconds. The first event is
+// "started". The last is "done", "lost" after the loss of a lock, or "failed". The roles are:
+//
+//   - lock and lease hold NAME until their input ends. For each line of input they read the clock,
+//     ask the client, and print "held" or "unheld" with the epoch. If the line is "pause", they
+//     first send themselves SIGSTOP. A lock also prints "told" when the client tells it to stop.
+//   - send sends {"a":1} to NAME.
+//   - watch prints the type and the id of each event of the service NAME.
+package conformance_test
+
+import (
+	"cmp"
+	"os"
+	"os/exec"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
+)
+
+const (
+	root       = "../../../../"
+	ttl        = wire.DefaultTTL
+	stopMargin = ttl / 4
+	timeout    = time.Minute // of everything that a test waits for
+)
+
+var rollcall = cmp.Or(os.Getenv("ROLLCALL_E2E_BINARY"), root+"bin/rollcall")
+
+// client is an implementation under test.
+type client struct {
+	name    string
+	command []string // runs its driver
+	// untimedLeases says that a plain lease has only a connection state, which ignores the clock.
+	untimedLeases bool
+}
+
+func findClients(t *testing.T) []client {
+	t.Helper()
+	testenv.NeedPrograms(t, "python3", "node")
+	// python3 may be a slow wrapper script.
+	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable)").Output()
+	must(t, err)
+	return []client{
+		{name: "go", command: []string{"/proc/self/exe", "driver", "http"}},
+		{name: "session", command: []string{"/proc/self/exe", "driver", "session"}},
+		{name: "python", command: []string{strings.TrimSpace(string(python)), "testdata/driver.py"}},
+		{name: "js", command: []string{"node", "testdata/driver.mjs"}, untimedLeases: true},
+	}
+}
+
+func TestMain(m *testing.M) {
+	if len(os.Args) == 5 && os.Args[1] == "driver" {
+		runDriver(os.Args[2] == "session", os.Args[3], os.Args[4])
+		return
+	}
+	m.Run()
+}
+
+// TestConformance has a subtest CLIENT/ROLE/SCENARIO for each combination. They are goroutines,
+// because those that share a node's fault wait for each other, whatever -parallel says.
+func TestConformance(t *testing.T) {
+	// With one thread, a Go driver runs before its timers after a pause, and idle nodes spin less.
+	t.Setenv("GOMAXPROCS", "1")
+	t.Setenv("PYTHONPATH", root+"clientsdk/python/src")
+	t.Setenv("NODE_EXTRA_CA_CERTS", "") // Node.js would load them at each start
+	clients, clusters := findClients(t), startClusters(t)
+	tests := make(map[*cluster][]func())
+	for _, s := range scenarios {
+		for role := range strings.FieldsSeq(s.roles) {
+			for _, c := range clients {
+				cluster := clusters[s.fault]
+				ready := cluster.enrol()
+				tests[cluster] = append(tests[cluster], func() {
+					defer ready()
+					t.Run(c.name+"/"+role+"/"+s.name, func(t *testing.T) { s.run(newTrial(t, c, role, cluster, ready)) })
+				})
+			}
+		}
+	}
+	var running sync.WaitGroup
+	for _, fault := range []nodeFault{freezeFollower, killLeader, noFault} {
+		cluster := clusters[fault]
+		running.Go(func() {
+			var users sync.WaitGroup
+			for _, test := range tests[cluster] {
+				users.Go(test)
+			}
+			users.Wait()
+			cluster.Close()
+		})
+		cluster.unready.Wait() // its drivers start first
+	}
+	running.Wait()
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// now reads the monotonic clock that all processes of the machine share.
+func now() time.Duration {
+	var ts unix.Timespec
+	if err := unix.ClockGettime(unix.CLOCK_MONOTONIC, &ts); err != nil {
+		panic(err)
+	}
+	return time.Duration(ts.Nano())
+}

@@ -1,0 +1,211 @@
+//go:build deploy && linux
+
+package conformance_test
+
+import (
+	"context"
+	"slices"
+	"syscall"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+)
+
+// Besides what a scenario expects, checkValidity checks every "held" of every trial.
+var scenarios = []struct {
+	name, roles string
+	fault       nodeFault
+	run         func(*trial)
+}{
+	{"lost-registration", "lock lease", noFault, lostResponse(register, reset)},
+	{"lost-renewal", "lock lease", noFault, lostResponse(heartbeat, swallow)},
+	{"lost-release", "lock lease", noFault, lostRelease},
+	{"lost-send", "send", noFault, lostSend},
+	{"late-registration", "lock lease", noFault, lastResponse(register, delay, 0)},
+	{"late-renewal", "lock lease", noFault, lastResponse(heartbeat, delay, 1)},
+	{"late-after-stop", "lock", noFault, responsesAfterStop},
+	{"retried-registration", "lock", noFault, lastResponse(register, func(e exchange) bool { return delay(e) && reset(e) }, 0)},
+	{"retried-renewal", "lock", noFault, lastResponse(heartbeat, swallow, 2)},
+	{"duplicate", "lock lease", noFault, duplicate},
+	{"evicted-holder", "lock lease", noFault, evictedHolder},
+	{"evicted-waiter", "lock", noFault, evictedWaiter},
+	{"paused-holder", "lock lease", noFault, pausedHolder},
+	{"paused-waiter", "lock", noFault, pausedWaiter},
+	{"frozen-node", "lock lease", freezeFollower, holderLosesNode},
+	{"frozen-node", "watch", freezeFollower, watchLosesNode},
+	{"frozen-node-waiter", "lock", freezeFollower, waiterLosesNode},
+	{"failover", "lock lease", killLeader, holderLosesNode},
+	{"failover", "watch", killLeader, watchLosesNode},
+	{"failover-waiter", "lock", killLeader, waiterLosesNode},
+}
+
+// lostResponse shows that the loss of one response costs nothing.
+func lostResponse(op string, lose filter) func(*trial) {
+	return func(t *trial) {
+		t.onFirst(op, lose)
+		t.hold().expectSurvival()
+	}
+}
+
+func lostRelease(t *trial) {
+	t.onFirst(leave, reset)
+	t.hold().expectRelease()
+}
+
+func lostSend(t *trial) {
+	t.onFirst(send, reset)
+	t.start()
+	t.expectExit("done")
+	page, err := t.cluster.admin.Messages(t.Context(), t.name, clientsdk.MessagesQuery{}, clientsdk.Linearizable)
+	must(t.T, err)
+	if len(page.Messages) != 1 || string(page.Messages[0].Body) != `{"a":1}` {
+		t.Errorf("the mailbox has %+v, want the message once", page.Messages)
+	}
+}
+
+// lastResponse disturbs a response, and lets only so many heartbeats succeed. The time at which
+// the holder then stops shows from when it has counted the TTL.
+func lastResponse(op string, disturb filter, heartbeats int) func(*trial) {
+	return func(t *trial) {
+		t.onFirst(op, disturb)
+		heal := t.cutRenewalsAfter(heartbeats)
+		t.hold().expectExpiry(heal)
+	}
+}
+
+// duplicate uses up the driver's first seq, so that even a client that never repeats one gets a duplicate.
+func duplicate(t *trial) {
+	t.onFirst(register, func(e exchange) bool {
+		_, _ = t.cluster.admin.Heartbeat(t.Context(), e.ID, wire.Heartbeat{Epoch: e.Epoch, Seq: 1}) // a failure shows below
+		t.addResponse(exchange{op: heartbeat, arrived: now(), response: response{Epoch: e.Epoch, Seq: 1}})
+		return true
+	})
+	heal := t.cutRenewalsAfter(2)
+	h := t.hold()
+	t.awaitExchange("the driver gets a duplicate", &t.delivered, func(e exchange) bool { return e.Duplicate })
+	h.expectExpiry(heal)
+}
+
+// responsesAfterStop withholds the responses to renewals until the holder has stopped. The lease
+// is still alive then, but the loss is final.
+func responsesAfterStop(t *trial) {
+	outage, heal := context.WithCancel(t.Context())
+	defer heal()
+	t.onResponse = func(e exchange) bool {
+		if e.op == heartbeat {
+			<-outage.Done()
+		}
+		return true
+	}
+	h := t.hold()
+	stopped := t.awaitEvent(0, "unheld").at
+	heal()
+	t.awaitExchange("the lease is renewed while the work goes on", &t.delivered, func(e exchange) bool { return e.op == heartbeat && e.arrived > stopped })
+	h.expectFinalLoss()
+	h.expectEnd("left")
+}
+
+func evictedHolder(t *trial) {
+	h := t.hold()
+	_, err := t.cluster.admin.Evict(t.Context(), h.id)
+	must(t.T, err)
+	h.expectFinalLoss()
+	h.expectEnd("evicted")
+}
+
+func pausedHolder(t *trial) {
+	h := t.hold()
+	t.pause()
+	h.expectExpiry(func() { t.driver.Signal(syscall.SIGCONT) })
+}
+
+func holderLosesNode(t *trial) {
+	h := t.hold()
+	t.strikeNode()
+	h.expectSurvival()
+	t.awaitMove(heartbeat)
+}
+
+// queue starts the driver as the waiter behind a rival.
+func (t *trial) queue() (first *rival, waiter exchange) {
+	t.Helper()
+	first = t.awaitTurn(t.addRival())
+	t.start()
+	return first, t.awaitGrant(0)
+}
+
+// handOver releases a rival's lock to the driver, which must not have begun its work.
+func (t *trial) handOver(r *rival) *holder {
+	t.Helper()
+	released := now()
+	must(t.T, r.lock.Release(t.Context()))
+	if e := t.awaitEvent(0, "held", "unheld"); e.at < released {
+		t.Fatalf("unsafe: the work began at %v, and the rival released the lock at %v", e.at-t.began, released-t.began)
+	}
+	return t.awaitHolder(r.lock.Epoch())
+}
+
+func evictedWaiter(t *trial) {
+	_, waiter := t.queue()
+	_, err := t.cluster.admin.Evict(t.Context(), waiter.ID)
+	must(t.T, err)
+	t.expectExit("failed")
+}
+
+// pausedWaiter sleeps through its whole turn. It must ignore the news of that turn, and join the queue again.
+func pausedWaiter(t *trial) {
+	first, waiter := t.queue()
+	second := t.addRival()
+	must(t.T, t.driver.Suspend())
+	must(t.T, first.lock.Release(t.Context()))
+	t.awaitTurn(second)
+	t.driver.Signal(syscall.SIGCONT)
+	t.awaitGrant(waiter.Epoch)
+	t.handOver(second).expectRelease()
+}
+
+// waiterLosesNode gets its turn before it has noticed the fault, and keeps its place.
+func waiterLosesNode(t *trial) {
+	first, _ := t.queue()
+	t.strikeNode()
+	h := t.handOver(first)
+	t.awaitMove(heartbeat)
+	h.expectRelease()
+	h.expectOneEpoch()
+}
+
+// watchLosesNode expects each event once and in order, also those from while it had no connection.
+func watchLosesNode(t *trial) {
+	gap, reconnect := context.WithCancel(t.Context())
+	defer reconnect()
+	t.onRequest = func(e exchange) bool {
+		if e.op == watch && e.node != t.cluster.victim {
+			<-gap.Done()
+		}
+		return true
+	}
+	var want, got []string
+	comeAndGo := func(suffix string) (isEnd func(event) bool) {
+		id := t.name + suffix
+		lease, err := t.cluster.admin.Register(t.Context(), clientsdk.Registration{ID: id, Service: t.name})
+		must(t.T, err)
+		_, err = lease.Leave(t.Context())
+		must(t.T, err)
+		want = append(want, "registered "+id, "left "+id)
+		return func(e event) bool { return e.name == "left" && e.value == id }
+	}
+	t.start()
+	t.awaitEvent(0, "snapshot")
+	t.awaitOutput("it sees the first lease", comeAndGo(".before"))
+	t.strikeNode()
+	comeAndGo(".during")
+	reconnect()
+	t.awaitMove(watch)
+	t.awaitOutput("it sees the last lease", comeAndGo(".after"))
+	for _, e := range t.events.all()[2:] { // after "started" and the snapshot
+		got = append(got, e.name+" "+e.value)
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("the watch delivered %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,43 @@
+// The driver of the JavaScript client. main_test.go describes its input and output.
+import process from 'node:process';
+import { createInterface } from 'node:readline';
+
+import { connect, RollcallError } from '../../../../../clientsdk/js/dist/rollcall.js';
+import WebSocket from '../../../../../clientsdk/js/node_modules/ws/wrapper.mjs';
+
+function say(event, value = '', at = process.hrtime.bigint()) {
+  process.stdout.write(`${at} ${event} ${value}\n`);
+}
+
+async function work(holder, isHeld) {
+  for await (const line of createInterface({ input: process.stdin })) {
+    if (line === 'pause') process.kill(process.pid, 'SIGSTOP');
+    const at = process.hrtime.bigint();
+    say(isHeld() ? 'held' : 'unheld', holder.epoch, at);
+  }
+}
+
+const [role, name] = process.argv.slice(2);
+say('started');
+const client = await connect(process.env.ROLLCALL_ADDR.split(','), { WebSocket });
+try {
+  if (role === 'lock') {
+    await client.lead(name, (lock) => {
+      lock.signal.addEventListener('abort', () => say('told'));
+      return work(lock, () => lock.held);
+    });
+  } else if (role === 'lease') {
+    const lease = await client.register({ id: name });
+    await work(lease, () => lease.state === 'connected');
+    await lease.leave();
+  } else if (role === 'send') {
+    await client.send({ id: name }, { a: 1 });
+  } else if (role === 'watch') {
+    await new Promise(() => client.watch({ service: name }, (event) => say(event.type, event.id)));
+  }
+  say('done');
+} catch (error) {
+  if (!(error instanceof RollcallError)) throw error;
+  say(error.code === 'lock_lost' ? 'lost' : 'failed', error.message);
+}
+await client.close();

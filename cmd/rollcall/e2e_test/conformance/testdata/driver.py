@@ -1,0 +1,52 @@
+"""The driver of the Python client. main_test.go describes its input and output."""
+
+import os
+import signal
+import sys
+import threading
+import time
+
+import rollcall
+
+
+def say(event, value="", at=None):
+    os.write(1, f"{at or time.monotonic_ns()} {event} {value}\n".encode())
+
+
+def work(holder):
+    for line in sys.stdin:
+        if line == "pause\n":
+            os.kill(os.getpid(), signal.SIGSTOP)
+        at = time.monotonic_ns()
+        say("held" if holder.held else "unheld", holder.epoch, at)
+
+
+def await_loss(lock):
+    lock.sleep(3600)
+    say("told")
+
+
+def drive(client, role, name):
+    if role == "lock":
+        with client.lock(name) as lock:
+            threading.Thread(target=await_loss, args=[lock], daemon=True).start()
+            work(lock)
+    elif role == "lease":
+        with client.register(name) as lease:
+            work(lease)
+    elif role == "send":
+        client.send(name, {"a": 1})
+    elif role == "watch":
+        for event in client.watch(name):
+            say(event.type, event.id)
+
+
+say("started")
+try:
+    with rollcall.Client() as client:
+        drive(client, *sys.argv[1:])
+    say("done")
+except rollcall.LockLostError as error:
+    say("lost", error)
+except rollcall.RollcallError as error:
+    say("failed", error)
