@@ -24,13 +24,14 @@ import (
 )
 
 const (
+	root       = "../../../../"
 	nodes      = 3
 	contenders = 20
 	timeout    = 30 * time.Second // of everything that the test waits for
 )
 
 // kinds are dealt to the contenders in turn.
-var kinds = []kind{graceful, stubborn, sdk, graceful, stubborn}
+var kinds = []kind{graceful, stubborn, sdk, python, javascript, graceful, stubborn, sdk, asyncio, graceful}
 
 // openLab returns the lab of all tests: a process can open only one.
 var openLab = sync.OnceValues(func() (*lab.Lab, error) { return lab.Open(nodes+contenders, os.Getenv(labVariable)) })
@@ -64,7 +65,10 @@ type process struct {
 func needLab(t *testing.T) {
 	t.Helper()
 	testenv.NeedRoot(t)
-	testenv.NeedPrograms(t, "ip", "iptables")
+	testenv.NeedPrograms(t, "ip", "iptables", "python3", "node")
+	if _, err := os.Stat(root + "clientsdk/js/node_modules/ws"); err != nil {
+		testenv.Missing(t, "the package ws: make clientsdk/js/node_modules")
+	}
 }
 
 func testBinary(t *testing.T) string {
@@ -100,11 +104,7 @@ func startContest(t *testing.T, binary, self string) *contest {
 	t.Cleanup(c.close)
 	c.startCluster(binary, dir)
 	for i, h := range c.hosts[nodes:] {
-		k := kinds[(nodes+i)%len(kinds)]
-		args := []string{self, programArgument, string(k), h.Name, c.fence.socket}
-		if k != sdk {
-			args = append([]string{binary, "lock", lockName, "--ttl", ttl.String(), "--"}, args...)
-		}
+		args := kinds[(nodes+i)%len(kinds)].arguments(binary, self, h.Name, c.fence.socket)
 		// Each node is the first choice of a third of the contenders.
 		endpoints := slices.Concat(c.cluster.Endpoints()[i%nodes:], c.cluster.Endpoints()[:i%nodes])
 		one := &contender{Host: h}
@@ -141,7 +141,7 @@ func (c *contest) startCluster(binary, dir string) {
 // runOnce runs the program until it exits, and sends it SIGTERM when ctx ends.
 func (c *contender) runOnce(ctx context.Context, args, endpoints []string) error {
 	cmd := localcluster.Command(args[0], args[1:]...)
-	cmd.Env = append(cmd.Env, "ROLLCALL_ADDR="+strings.Join(endpoints, ","))
+	cmd.Env = append(cmd.Env, "ROLLCALL_ADDR="+strings.Join(endpoints, ","), "PYTHONPATH="+root+"clientsdk/python/src")
 	p := &process{done: make(chan struct{})}
 	defer close(p.done)
 	c.process.Store(p)

@@ -41,7 +41,7 @@ var (
 
 func nothingToUndo() error { return nil }
 
-// kill kills rollcall or the Go program, but neither the watchdog nor the command.
+// kill kills rollcall or the program with the library, but neither the watchdog nor the command.
 func (c *contest) kill(v *victim) lab.Undo {
 	v.process.killed.Store(true)
 	v.Signal(syscall.SIGKILL)
@@ -100,9 +100,9 @@ func (c *contest) prolong(v *victim) lab.Undo {
 // catch waits for the next holder of a kind, and until all its writers run.
 func (c *contest) catch(k kind) *victim {
 	c.t.Helper()
-	f, writers := c.fence, 2
-	if k == sdk {
-		writers = 1
+	f, writers := c.fence, 1
+	if k.isCommand() {
+		writers = 3
 	}
 	f.locked(func() { f.wanted, f.caught = k, nil })
 	var v victim

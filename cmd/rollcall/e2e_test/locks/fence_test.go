@@ -18,7 +18,7 @@ import (
 
 // How long a holder writes: usually, and if the test keeps it for a fault.
 const (
-	turnLength = 50 * time.Millisecond
+	turnLength = 25 * time.Millisecond
 	forever    = time.Hour
 )
 

@@ -27,16 +27,18 @@ type step struct {
 	offset int // of the node from the leader
 }
 
-// essentials have every kind of fault, and are part of every run. The first two steps show a
-// missing early stop, so they have no fault that could delay the successor and hide the overlap.
+// essentials have every kind of fault and of contender, and are part of every run. The first two
+// steps show a missing early stop, so they have no fault that could delay the successor and hide
+// the overlap.
 var essentials = []step{
 	{holder: cutHolder, kind: sdk},
 	{holder: pauseHolder, kind: stubborn, node: killNode, offset: 1},
 	{holder: cutHolder, kind: stubborn, node: pauseNode, offset: 1},
-	{holder: evictHolder, kind: graceful, node: cutNode, offset: 2},
+	{holder: evictHolder, kind: asyncio, node: cutNode, offset: 2},
 	{holder: killHolder, kind: stubborn, node: killNode},
 	{holder: freezeHolder, kind: graceful, node: pauseNode},
-	{node: cutNode},
+	{holder: cutHolder, kind: python, node: cutNode},
+	{holder: evictHolder, kind: javascript},
 }
 
 func pick[T any](random *rand.Rand, from ...T) T { return from[random.IntN(len(from))] }
@@ -46,12 +48,12 @@ func randomStep(random *rand.Rand) step {
 	for {
 		s := step{
 			holder: pick(random, nil, killHolder, pauseHolder, freezeHolder, cutHolder, evictHolder, keepHolder),
-			kind:   pick(random, graceful, stubborn, sdk),
+			kind:   pick(random, graceful, stubborn, sdk, python, asyncio, javascript),
 			node:   pick(random, nil, nil, killNode, pauseNode, cutNode),
 			offset: pick(random, 0, 0, 0, 0, 1, 2),
 		}
-		// The Go program has no process beside itself: pausing it is freezing it.
-		if (s.holder != nil || s.node != nil) && (s.holder != pauseHolder || s.kind != sdk) {
+		// Pausing a contender that is one process is freezing it.
+		if (s.holder != nil || s.node != nil) && (s.holder != pauseHolder || s.kind.isCommand()) {
 			return s
 		}
 	}

@@ -21,7 +21,7 @@ func TestPlantedBugsAreCaught(t *testing.T) {
 	}{
 		{
 			"the context ends at the expiry", "clientsdk/lock.go",
-			[]string{" - l.margin; left > 0", "; left > 0"},
+			[]string{"h.remaining(clock) - l.margin", "h.remaining(clock)"},
 			step{holder: cutHolder, kind: sdk},
 		},
 		{
@@ -66,7 +66,7 @@ func writeOverlay(t *testing.T, file string, edits []string) string {
 			t.Fatal(err)
 		}
 	}
-	original, err := filepath.Abs(filepath.Join("../../../..", file))
+	original, err := filepath.Abs(filepath.Join(root, file))
 	must(err)
 	source, err := os.ReadFile(original)
 	must(err)
