@@ -117,7 +117,7 @@ func TestLockHealth(t *testing.T) {
 		r.wantSuccessor(10, 10.3)
 	})
 	withRivals(t, "a check that hangs has failed", func(r lockRivals) {
-		lock := r.acquire(clientsdk.LockHealth(func(context.Context) error { <-r.Context().Done(); return nil }))
+		lock := r.acquire(clientsdk.LockStopMargin(5*time.Second), clientsdk.LockHealth(func(context.Context) error { <-r.Context().Done(); return nil }))
 		r.wantSuccessor(10, 10.3)
 		if cause := context.Cause(lock.Context()); !errors.Is(cause, clientsdk.ErrHealthTimeout) {
 			r.Error(cause)

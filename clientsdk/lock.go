@@ -105,6 +105,7 @@ type Lock struct {
 	ctx      context.Context
 	stop     context.CancelCauseFunc
 	released atomic.Bool // the work has stopped; the lease may last until the minimum hold ends
+	checking atomic.Bool // the health check is running
 	losing   sync.Once
 	loss     atomic.Pointer[lockLoss] // nil until the lock is lost
 }
@@ -221,6 +222,16 @@ func (l *Lock) ReleaseFailed(ctx context.Context, reason string) error {
 	return l.Release(ctx)
 }
 
+// checkHealth calls the check of LockHealth while work is running. l is nil for a waiter.
+func (l *Lock) checkHealth(ctx context.Context) error {
+	if l == nil || l.released.Load() {
+		return nil
+	}
+	l.checking.Store(true)
+	defer l.checking.Store(false)
+	return l.lease.lock.health(ctx)
+}
+
 // guard ends the lock's context in time. Timers stand still while the machine sleeps, so it
 // also reads the clock now and then.
 func (l *Lock) guard() {
@@ -272,6 +283,8 @@ func (l *Lock) check() (time.Duration, error) {
 		why = last
 	case last != nil:
 		why = fmt.Errorf("%w (%w)", why, last)
+	case l.checking.Load(): // a long margin can begin before the check times out
+		why = &UnwellError{Err: ErrHealthTimeout}
 	}
 	return 0, l.lose(why)
 }

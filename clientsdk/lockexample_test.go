@@ -26,7 +26,7 @@ func ExampleClient_Lead() {
 
 func ExampleClient_TryAcquire() {
 	_ = func(ctx context.Context, client *clientsdk.Client) error {
-		lock, err := client.TryAcquire(ctx, "migration", clientsdk.LockTTL(30*time.Second))
+		lock, err := client.TryAcquire(ctx, "scheduler:migration", clientsdk.LockTTL(30*time.Second))
 		if err != nil {
 			return err // errors.Is(err, clientsdk.ErrLocked) if somebody else has it
 		}

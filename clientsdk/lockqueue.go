@@ -43,13 +43,8 @@ var hostLabel = sync.OnceValue(func() string {
 // acquire waits until a lease holds the lock or ctx ends. The lock's context derives from parent.
 func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, error) {
 	var holder atomic.Pointer[Lock]
-	if check := r.health; check != nil {
-		r.reg.Health = func(ctx context.Context) error {
-			if lock := holder.Load(); lock == nil || lock.released.Load() {
-				return nil // no work is running
-			}
-			return check(ctx)
-		}
+	if r.health != nil {
+		r.reg.Health = func(ctx context.Context) error { return holder.Load().checkHealth(ctx) }
 	}
 	ctx, stop := c.untilSelfBlocked(ctx, r.name)
 	defer stop()
