@@ -87,7 +87,7 @@ var promises = []struct {
 		"cmd/rollcall/e2e_test": "TestSecondNodeOfANameHarmsNobody",
 	}},
 	{[]int{13}, "Locks", tests{
-		"registry":                    "TestLockPassesInOrderOnReleaseAndExpiry TestSlotStaysBlockedUnlessItsHolderHasStopped TestStrictestLimitCounts TestRestoreEndsContendersAndBlocksTheirSlots TestLocksExcludeAndSurviveRestarts",
+		"registry":                    "TestLockPassesInOrderOnReleaseAndExpiry TestSlotStaysBlockedUnlessItsHolderHasStopped TestStrictestLimitCounts TestRestoreEndsContendersAndBlocksTheirSlots TestRestoreBlocksTheSlotsOfTheReplacedState TestLocksExcludeAndSurviveRestarts",
 		"registry/sim":                "TestSeeds",
 		"api":                         "TestTurnIsNotToldFromAStaleReplica",
 		"clientsdk/rollcalltest":      "TestLeadersTakeTurnsInOrderOfArrival",

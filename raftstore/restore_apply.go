@@ -160,5 +160,6 @@ func (m *machine) newRestoration(p *piece, l *raft.Log) registry.Restoration {
 		At:       registry.Position{Index: l.Index, Term: l.Term},
 		Revision: max(m.replica.Revision()+1, p.revision),
 		Wall:     max(wall, p.wall), ClusterID: p.clusterID, Rules: m.replica.Rules(), Policy: m.replica.Policy(),
+		Slots: m.replica.OccupiedSlots(),
 	}
 }

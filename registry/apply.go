@@ -46,6 +46,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	out.Holds, s.entry.begun = s.entry.begun, 0
 	out.Mail = asIdentities(s.mail.TakeNotified())
 	out.Locks, s.entry.locks = s.entry.locks, nil
+	out.Acquired, s.entry.acquired = s.entry.acquired, nil
 	return out
 }
 

@@ -366,13 +366,16 @@ type Restoration struct {
 	ClusterID string   // the cluster whose state it becomes
 	Rules     uint32   // the least rules level
 	Policy    *Policy  // of the state that the backup replaces; nil if it replaces none
+
+	Slots *OccupiedSlots // of that state, too
 }
 
 // Restart makes a loaded replica the state of a cluster. The replica must not have applied
 // anything since the load. The cluster may be another one than that of the backup, or the
 // same one at a later revision.
 //
-//   - Every lease stays live under its epoch, except the contenders of locks.
+//   - Every lease stays live under its epoch, except the contenders of locks. The slots that are
+//     occupied in either state are blocked.
 //   - The revision jumps to that of c, or by one if c has a lower one, so that no revision
 //     is given twice. The offsets of all mailboxes jump with it, since they are never
 //     greater than the revision.
@@ -397,6 +400,7 @@ func (s *State) restart(c Restoration) {
 	s.check, s.unserved = checkpoint{}, true
 	s.replay.from, s.replay.at, s.replay.wall, s.replay.rules = s.core.Index, s.core.Index, s.core.Wall, s.core.Rules
 	s.dissolveLocks()
+	s.inheritSlots(c.Slots)
 	s.forgetAllEvents()
 	s.capBirthMoments()
 	for _, t := range s.topics {

@@ -194,7 +194,7 @@ type LockStatus struct {
 	Blocked []BlockedSlot
 }
 
-// BlockedSlot is a slot of a lock whose holder was evicted or replaced.
+// BlockedSlot is a slot of a lock whose holder was evicted, replaced or removed by a restore.
 type BlockedSlot struct {
 	ID    string
 	Epoch uint64

@@ -2,7 +2,6 @@ package registry
 
 import (
 	"encoding/binary"
-	"slices"
 
 	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/record"
@@ -83,6 +82,7 @@ func (s *State) settleLock(l *lock) {
 	for _, c := range l.promote() {
 		ns, id, _ := s.Holder(c.epoch)
 		s.entry.locks = append(s.entry.locks, Identity{ns, id})
+		s.entry.acquired = append(s.entry.acquired, l.Identity)
 	}
 	s.entry.locks = append(s.entry.locks, l.Identity)
 	if l.occupied() == 0 {
@@ -113,9 +113,12 @@ func (s *State) endContender(ended *Certificate) {
 	s.settleLock(c.lock)
 }
 
+// blockingTime returns for how many milliseconds a holder with that TTL blocks its slot.
+func blockingTime(ttl uint32) uint64 { return uint64(ttl) + uint64(margin(ttl)) }
+
 // blockSlot blocks a slot for at least ttl milliseconds.
 func (s *State) blockSlot(b *blockedSlot, ttl uint32) {
-	b.until = max(b.until, core.AddMS(s.core.ClusterMS, uint64(ttl)+uint64(margin(ttl))))
+	b.until = max(b.until, core.AddMS(s.core.ClusterMS, blockingTime(ttl)))
 	if planted && s.core.Faults.BlockedTooLong {
 		b.until += uint64(ttl)
 	}
@@ -126,6 +129,11 @@ func (s *State) blockSlot(b *blockedSlot, ttl uint32) {
 func (s *State) addBlockedSlot(b *blockedSlot) {
 	s.locks.block(b)
 	s.core.Sum += b.digest()
+}
+
+func (s *State) removeBlockedSlot(b *blockedSlot) *lock {
+	s.core.Sum -= b.digest()
+	return s.locks.unblock(b)
 }
 
 // updateContender notes that the lease of an epoch has changed, if it contends for a lock.
@@ -151,9 +159,8 @@ func (s *State) unblockSlots() {
 
 func (s *State) freeSlot(b *blockedSlot) {
 	s.core.NextRevision()
-	s.core.Sum -= b.digest()
 	s.image.slotFreed(b)
-	s.settleLock(s.locks.unblock(b))
+	s.settleLock(s.removeBlockedSlot(b))
 }
 
 // releaseBlockedSlot frees the slot of a former holder that has left, and so has stopped. It
@@ -169,37 +176,4 @@ func (s *State) releaseBlockedSlot(c *Leave) bool {
 		}
 	}
 	return false
-}
-
-// dissolveLocks removes all contenders from a state that has lost its later history. Any of them
-// may have been a holder since, or have ended; in the old order, a lower epoch could follow a
-// higher one, and a working holder could count as a waiter. The occupied slots are blocked for
-// the longest TTL of their lock.
-func (s *State) dissolveLocks() {
-	var locks []*lock
-	s.locks.byName.Ascend(func(l *lock) bool {
-		locks = append(locks, l)
-		return true
-	})
-	for _, l := range locks {
-		slots, longest := slices.Clone(l.blocked), uint32(0)
-		for _, b := range slots {
-			s.core.Sum -= b.digest()
-			s.locks.unblock(b)
-		}
-		for _, c := range l.queue() {
-			slot, _ := s.findEpoch(c.epoch)
-			lease := s.leases.at(slot)
-			if longest = max(longest, lease.ttl); c.waits == nil {
-				slots = append(slots, &blockedSlot{Identity: Identity{l.NS, lease.packed.id()}, epoch: c.epoch, limit: c.limit})
-			}
-			s.locks.dequeue(c)
-			s.core.Sum -= c.digest()
-			s.mail.AbandonCopies(s.leases.at(slot).box)
-			s.removeLease(slot)
-		}
-		for _, b := range slots {
-			s.blockSlot(b, longest)
-		}
-	}
 }

@@ -18,7 +18,7 @@ func auditLocks(s *State) (err error) {
 	s.locks.byName.Ascend(func(l *lock) bool {
 		contenders, blocked = contenders+len(l.holders)+l.waiters.Len(), blocked+len(l.blocked)
 		switch {
-		case l.occupied() == 0 || l.occupied() > int(l.capacity(MaxLockLimit)):
+		case l.occupied() == 0 || len(l.holders) > 0 && l.occupied() > int(l.capacity(MaxLockLimit)):
 			err = fmt.Errorf("lock %v has %d occupied slots", l.Identity, l.occupied())
 		case len(l.promote()) > 0:
 			err = fmt.Errorf("lock %v had a free slot and a waiter", l.Identity)

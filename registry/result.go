@@ -107,6 +107,8 @@ type Outcome struct {
 	Mail []Identity
 	// Locks lists the locks that changed, and the contenders that got their lock or ended.
 	Locks []Identity
+	// Acquired lists a lock once for each contender that became its holder.
+	Acquired []Identity
 }
 
 // AppendResults appends results, for the forwarding stream.

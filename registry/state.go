@@ -66,6 +66,7 @@ type entryContext struct {
 	events   []Event
 	record   []byte     // buffer for the record of an event
 	locks    []Identity // see Outcome.Locks
+	acquired []Identity // see Outcome.Acquired
 
 	results []Result // memory to reuse, see Replica.Reuse
 	beats   []BeatResult
