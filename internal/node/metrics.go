@@ -29,6 +29,7 @@ type metrics struct {
 	progress     *telemetry.Progress
 	starvation   *telemetry.Starvation
 	services     *telemetry.Services
+	locks        *telemetry.Locks
 	servingSince atomic.Pointer[time.Time] // set before Node.serving
 }
 
@@ -111,7 +112,7 @@ func (n *Node) registerGauges() error {
 		expiry.Certificate = func() time.Time { return secret.ChainExpiry(own) }
 	}
 	for _, c := range []prometheus.Collector{
-		telemetry.Cluster(n.clusterState), telemetry.Mail(n.View), n.metrics.services, expiry, telemetry.FailingTasks(n.failing.List), telemetry.Incidents(n.readIncidents),
+		telemetry.Cluster(n.clusterState), telemetry.Mail(n.View), n.metrics.services, n.metrics.locks, expiry, telemetry.FailingTasks(n.failing.List), telemetry.Incidents(n.readIncidents),
 	} {
 		if err := n.cfg.Registry.Register(c); err != nil {
 			return err
@@ -164,6 +165,7 @@ func (n *Node) publishOutcome(o registry.Outcome) {
 	n.metrics.countOutcome(&o)
 	n.metrics.progress.NoteApplied()
 	n.metrics.services.Observe(o.Events, n.metrics.progress.CaughtUp())
+	n.metrics.locks.Observe(o.Acquired, n.metrics.progress.CaughtUp())
 }
 
 // publishRestore is publishOutcome for a snapshot or a backup that has replaced the replica.
@@ -171,6 +173,7 @@ func (n *Node) publishRestore(revision uint64) {
 	n.hub.Reset(revision)
 	n.metrics.progress.NoteApplied()
 	n.metrics.services.Reload()
+	n.metrics.locks.Reload()
 }
 
 func (m *metrics) countOutcome(o *registry.Outcome) {

@@ -44,7 +44,7 @@ func TestServiceMetricsFollowInstancesOnEveryNode(t *testing.T) {
 	})
 }
 
-func TestRoomsAndLocksHaveNoSeries(t *testing.T) {
+func TestRoomsAndContendersHaveNoSeries(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		start := func() *runningNode {
 			r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, ServiceMetrics: 1})
@@ -52,20 +52,24 @@ func TestRoomsAndLocksHaveNoSeries(t *testing.T) {
 			return r
 		}
 		r := start()
+		sleep(time.Second) // the counters begin at the next tick
 		for _, ttl := range []int64{1000, 3_600_000} {
 			id := fmt.Sprint("private-", ttl)
 			device := c.register(id, wire.Registration{Service: "private-app", Owner: "private-ann", TTLMS: ttl})
 			c.register(id+".room", wire.Registration{Service: "private-room", Parent: &wire.Parent{ID: id, Epoch: device.Epoch}})
-			c.register(id+":a", wire.Registration{Lock: id, TTLMS: ttl})
+			c.register("job:"+id, wire.Registration{Lock: "job", TTLMS: ttl})
 		}
 		c.registerGateway(1)
 		sleep(5 * time.Second)
-		for range 2 {
+		for _, acquisitions := range []float64{2, 0} {
 			page := c.mustRequest(r, "GET", wire.PathMetrics, nil, 200)
 			if text := string(page.body); strings.Contains(text, "private-") || strings.Contains(text, "sensors") {
 				c.t.Errorf("a private name is in the metrics:\n%s", text)
 			}
-			parseSamples(c.t, page).want(c.t, samples{aliveOf("web"): 1, "services_unlisted": 0})
+			parseSamples(c.t, page).want(c.t, samples{
+				aliveOf("web"): 1, "services_unlisted": 0,
+				`lock_holders{lock="job",namespace="default"}`: 1, `lock_acquisitions_total{lock="job",namespace="default"}`: acquisitions,
+			})
 			c.killNode(r)
 			r = start()
 		}

@@ -108,8 +108,8 @@ Only ´rollcall_raft_fsm_applyBatchNum´, a number of entries, and ´rollcall_ra
 ## Who can read them
 
 On a secured cluster, ´/metrics´ needs a token that is bound to no namespace. The port of ´--monitor-addr´ needs no token.
-Labels show the names of namespaces and services, and the ids of tokens. They never show lease ids, owners, rooms or the names of tokens.
-´--service-metrics -1´ removes the names of namespaces and services, too.
+Labels show the names of namespaces, services, locks and their holders' hosts, and the ids of tokens. They never show lease ids, owners, rooms or the names of tokens.
+´--service-metrics -1´ removes all these names.
 
 ## Services
 
@@ -129,6 +129,12 @@ max by (namespace, service) (increase(rollcall_service_expired_total[5m]))
   They displace only services that have had no instance for 10 minutes and no expiry, failure or eviction, such as finished jobs. Nodes over the limit may list different services.
 - **The counters start at 0** when the service appears and when the node starts, and leave out what a node replays or restores. Their values therefore differ between nodes.
   ´increase´ misses expiries before the first scrape of a service.
+
+## Locks
+
+´--service-metrics´ separately limits the locks with series. A namespace gets 80 %% of the places that others leave.
+A free lock keeps its series for 25 hours, or until the node restarts. When places run out, locks that were used for under 10 minutes give way after 10 more.
+´holder´ is HOST for an id ´NAME:HOST-RANDOM´ with ten random lowercase letters or digits, else ´unknown´.
 `
 
 func TestLatenessLeavesOutChildrenThatEndWithTheirParent(t *testing.T) {

@@ -125,6 +125,7 @@ func Open(cfg Config) (_ *Node, err error) {
 		copying:   make(chan struct{}, 1),
 	}
 	n.metrics.services = telemetry.NewServices(n.View, n.readIncidents, cfg.ServiceMetrics)
+	n.metrics.locks = telemetry.NewLocks(n.View, cfg.ServiceMetrics)
 	if n.credentials, err = cfg.loadCredentials(&n.failing); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
@@ -405,6 +406,7 @@ func (n *Node) Run(ctx context.Context) error {
 	parts.Go(func() { n.evaluator.Run(n.ctx) })
 	parts.Go(func() { n.receivers.Run(n.ctx) })
 	parts.Go(func() { n.metrics.services.Run(n.ctx) })
+	parts.Go(func() { n.metrics.locks.Run(n.ctx) })
 	parts.Go(func() { n.watchLogs(n.ctx) })
 	parts.Go(n.serveHTTP)
 	parts.Go(n.serveDNS)

@@ -116,15 +116,22 @@ func (s *Services) Reload() {
 
 // Run keeps the list of services up to date until ctx ends.
 func (s *Services) Run(ctx context.Context) {
+	if s.limit > 0 {
+		keepRefreshing(ctx, s.wake, s.refresh)
+	}
+}
+
+// keepRefreshing calls refresh now, periodically, and when woken, until ctx ends.
+func keepRefreshing(ctx context.Context, wake <-chan struct{}, refresh func()) {
 	tick := time.NewTicker(refreshEvery)
 	defer tick.Stop()
-	for s.limit > 0 {
-		s.refresh()
+	for {
+		refresh()
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-s.wake:
+		case <-wake:
 		}
 	}
 }

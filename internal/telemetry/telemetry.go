@@ -1,5 +1,5 @@
 // Package telemetry turns the state of a node into the Prometheus metrics that alerts need:
-// the health of the cluster, services, incidents, mail, and what is about to expire. The number of
+// the health of the cluster, services, locks, incidents, mail, and what is about to expire. The number of
 // series is bounded, and so is the time for which a scrape locks the replica.
 package telemetry
 

@@ -22,14 +22,17 @@ type testNode struct {
 	replica  *registry.Replica
 	index    uint64
 	services *Services
+	locks    *Locks
 	records  []*incident.Incident
 }
 
 func newTestNode(limit int) *testNode {
 	n := &testNode{replica: registry.NewReplica("n1")}
 	n.services = NewServices(n.view, n.incidents, limit)
+	n.locks = NewLocks(n.view, limit)
 	n.apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 1}, &registry.Serve{Term: 1, ClusterID: "c"})
 	n.services.refresh()
+	n.locks.refresh()
 	return n
 }
 
@@ -51,6 +54,7 @@ func (n *testNode) apply(commands ...registry.Command) registry.Outcome {
 	n.index++
 	out := n.replica.Apply(registry.Position{Index: n.index, Term: 1}, &registry.Entry{Wall: time.Now().UnixMilli(), Commands: commands}, 0)
 	n.services.Observe(out.Events, true)
+	n.locks.Observe(out.Acquired, true)
 	return out
 }
 

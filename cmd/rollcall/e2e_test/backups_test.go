@@ -100,6 +100,7 @@ func TestBundleHasNoSecretsOrNames(t *testing.T) {
 		t.Fatal(a)
 	}
 	c.must(t, "send", "planted-box", "planted-body")
+	c.must(t, "lock", "planted-lock", "--", "true")
 	l := &leakSearch{t: t, marks: map[string]string{
 		"planted": "a name, meta or a message", base64.StdEncoding.EncodeToString([]byte("planted-body")): "a message", key[16:32]: "the ticket key",
 	}}
