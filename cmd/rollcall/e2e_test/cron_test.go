@@ -54,6 +54,7 @@ func newCronGuide(t *testing.T) *cronGuide {
 			for line := range strings.SplitSeq(text, "\n") {
 				g.lines[line] = false
 			}
+		case "go", "python": // package guides runs them
 		default:
 			g.lines[text] = false
 		}

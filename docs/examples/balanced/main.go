@@ -15,7 +15,7 @@ import (
 )
 
 func main() {
-	config := clientsdk.ConfigFromEnv()
+	config := clientsdk.ConfigFromEnv().WithEnvNamespace()
 	config.Logger = slog.Default() // says so if the cluster is unreachable
 	client, err := clientsdk.New(config)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	config := clientsdk.ConfigFromEnv()
+	config := clientsdk.ConfigFromEnv().WithEnvNamespace()
 	config.Logger = slog.Default() // says so if the cluster is unreachable
 	client, err := clientsdk.New(config)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 )
 
 func main() {
-	config := clientsdk.ConfigFromEnv()
+	config := clientsdk.ConfigFromEnv().WithEnvNamespace()
 	config.Logger = slog.Default() // says why the registration has to wait
 	client, err := clientsdk.New(config)
 	if err != nil {

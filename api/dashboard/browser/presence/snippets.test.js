@@ -6,7 +6,7 @@ import { mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { environment, eventually, program, RollcallNode, scratch, startCluster, startProgram } from '../nodes.js';
+import { environment, eventually, program, RollcallNode, scratch, startCluster } from '../nodes.js';
 import { ANN, BOB } from './chat.js';
 
 const python = process.env.PYTHON ?? '/usr/bin/python3'; // the one that sees Debian's python3-jwt
@@ -16,7 +16,7 @@ const [node] = await startCluster({ secured: true });
 after(() => node.kill());
 
 const ca = node.admin?.ca ?? '';
-const variables = { ROLLCALL_ADDR: node.url, ROLLCALL_TOKEN: node.admin?.token ?? '', SSL_CERT_FILE: save('ca.pem', ca) };
+const variables = { ROLLCALL_ADDR: node.url, ROLLCALL_TOKEN: node.admin?.token ?? '' };
 symlinkSync(fileURLToPath(new URL('../node_modules', import.meta.url)), join(directory, 'node_modules'));
 
 /**
@@ -66,25 +66,6 @@ test('Node.js signs a ticket', async () => {
 test('Python signs a ticket', async () => {
   save('ticket.py', snippet('# ticket.py'));
   await expectPermissions(run(python, '-c', `import ticket; print(ticket.sign_ticket('${ANN}', ['lobby'], ['${BOB}']))`));
-});
-
-test('Python keeps a lease, through an eviction and a restart of the node', async (t) => {
-  const bot = startProgram(python, ['-S', save('bot.py', snippet('# bot.py'))], variables); // -S: no installed packages
-  t.after(() => bot.kill());
-  bot.stderr.pipe(process.stderr);
-  /** @param {(device: {epoch: number, seq: number}) => boolean} wanted */
-  const awaitDevice = (wanted) =>
-    eventually(async () => {
-      const { devices } = await node.request('GET', '/v1/owners/bot?ns=chat');
-      return devices.find(wanted) ?? assert.fail(`the bot has the devices ${JSON.stringify(devices)}`);
-    });
-
-  const first = await awaitDevice(() => true);
-  await node.request('DELETE', '/v1/leases/bot-1?ns=chat&evict=true');
-  const second = await awaitDevice(({ epoch }) => epoch > first.epoch);
-  await node.kill();
-  await node.start();
-  await awaitDevice(({ epoch, seq }) => epoch === second.epoch && seq > second.seq);
 });
 
 test("a gateway's devices end with it", async () => {

@@ -1,7 +1,7 @@
 //go:build deploy && linux
 
 // Package guides_test runs the code blocks of docs/guides, and clients that are generated from
-// docs/openapi.yaml, against real nodes. It needs Python, Node.js, curl, jq and dig.
+// docs/openapi.yaml, against real nodes. It needs Python, Node.js, curl 7.87, jq and dig.
 package guides_test
 
 import (
@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // timeout bounds every wait. Nothing takes nearly as long on an idle machine.
@@ -26,12 +27,14 @@ const timeout = time.Minute
 var (
 	root, _  = filepath.Abs("../../../..")
 	rollcall = cmp.Or(os.Getenv("ROLLCALL_E2E_BINARY"), root+"/bin/rollcall")
+	python   = cmp.Or(os.Getenv("PYTHON"), "/usr/bin/python3")
 )
 
-// A site is a cluster, and a directory in which shell scripts use it.
+// A site is a namespace of a cluster, and a directory in which shell scripts use it.
 type site struct {
 	*testing.T
 	dir     string
+	ns      string
 	cluster *localcluster.Cluster
 	urls    []string
 	dnsPort string // of the first node
@@ -39,19 +42,8 @@ type site struct {
 	token   string // the one that scripts get
 }
 
-// onBothSites runs a test on a plain node and on a secured cluster.
-func onBothSites(t *testing.T, test func(*site)) {
-	t.Parallel()
-	for name, secured := range map[string]bool{"plain": false, "secured": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			test(newSite(t, secured))
-		})
-	}
-}
-
 func newSite(t *testing.T, secured bool) *site {
-	s := &site{T: t, dir: t.TempDir()}
+	s := &site{T: t, dir: t.TempDir(), ns: "default"}
 	config, scheme := localcluster.Config{Binary: rollcall, Dir: s.dir, Size: 1}, "http://"
 	if secured {
 		s.admin = s.run(`umask 077; rollcall secret new >secret; rollcall secret show ca --secret-file secret >ca.pem
@@ -62,7 +54,9 @@ func newSite(t *testing.T, secured bool) *site {
 	s.cluster, err = localcluster.New(config)
 	check(t, err)
 	t.Cleanup(s.cluster.Close)
-	s.dnsPort = s.freePort()
+	port, err := s.cluster.Ports.Reserve()
+	check(t, err)
+	s.dnsPort = strconv.Itoa(port)
 	first := s.cluster.Nodes[0]
 	first.Args = append(first.Args, "--dns-addr", "127.0.0.1:"+s.dnsPort, "--dns-namespaces", "default")
 	check(t, s.cluster.Start())
@@ -73,17 +67,36 @@ func newSite(t *testing.T, secured bool) *site {
 	for _, url := range s.urls {
 		s.await("rollcall healthcheck --addr " + url)
 	}
+	s.await(fmt.Sprintf(`rollcall cluster status -o json | grep '"rules_level": *%d'`, registry.LatestRules))
 	return s
 }
 
-func (s *site) freePort() string {
-	port, err := s.cluster.Ports.Reserve()
-	check(s.T, err)
-	return strconv.Itoa(port)
+// inNamespace runs a parallel subtest on the same cluster.
+func (s *site) inNamespace(name, ns string, test func(*site)) {
+	s.Run(name, func(t *testing.T) {
+		t.Parallel()
+		sub := *s
+		sub.T, sub.dir, sub.ns = t, t.TempDir(), ns
+		check(t, os.Symlink(s.dir+"/ca.pem", sub.dir+"/ca.pem"))
+		sub.write("scheduler", scheduler)
+		test(&sub)
+	})
 }
 
-// createToken runs a command that prints a token, unless the node is plain. Some tokens have to wait
-// until a new cluster has raised its rules level.
+// curl returns a command that gets a path from the first node.
+func (s *site) curl(path string) string {
+	return "curl -fsS " + s.curlFlags() + " '" + s.urls[0] + path + "'"
+}
+
+func (s *site) curlFlags() string {
+	flags := "--url-query ns=" + s.ns
+	if s.admin != "" {
+		flags += ` --cacert ca.pem -H "Authorization: Bearer $ROLLCALL_TOKEN"`
+	}
+	return flags
+}
+
+// createToken runs a command that prints a token, unless the node is plain.
 func (s *site) createToken(command string) string {
 	if s.admin == "" {
 		return ""
@@ -92,10 +105,10 @@ func (s *site) createToken(command string) string {
 }
 
 func (s *site) command(script string) *exec.Cmd {
-	cmd := localcluster.Command("sh", "-c", script)
+	cmd := localcluster.Command("bash", "-o", "pipefail", "-c", script)
 	cmd.Dir = s.dir
 	cmd.Env = append(cmd.Env, "PATH="+filepath.Dir(rollcall)+":"+os.Getenv("PATH"), "PYTHONPATH="+root+"/clientsdk/python/src",
-		"ROLLCALL_ADDR="+strings.Join(s.urls, ","), "ROLLCALL_TOKEN="+s.token)
+		"ROLLCALL_ADDR="+strings.Join(s.urls, ","), "ROLLCALL_NS="+s.ns, "ROLLCALL_TOKEN="+s.token)
 	if s.admin != "" {
 		cmd.Env = append(cmd.Env, "NODE_EXTRA_CA_CERTS=ca.pem")
 	}
@@ -128,8 +141,9 @@ func (s *site) await(script string) (out string) {
 	ctx, cancel := context.WithTimeout(s.Context(), timeout)
 	defer cancel()
 	check(s.T, localcluster.Poll(ctx, s.cluster.Processes(), func(context.Context) (err error) {
+		start := time.Now()
 		if out, err = s.execute(script); err != nil {
-			time.Sleep(200 * time.Millisecond) // each attempt starts processes
+			time.Sleep(200*time.Millisecond + time.Since(start)) // attempts start processes, so a busy machine gets fewer
 		}
 		return err
 	}))

@@ -163,7 +163,7 @@ func (m *machine) journal() string {
 	if m.init == "" {
 		return m.nspawn.LogTail()
 	}
-	out, err := m.execute(context.Background(), "journalctl --unit rollcall --lines 40 | cut -c -300")
+	out, err := m.execute(context.Background(), "journalctl --unit rollcall --unit scheduler --lines 40 | cut -c -300")
 	if err != nil {
 		return err.Error()
 	}

@@ -16,6 +16,7 @@ import (
 const (
 	release = "../../../../dist/release"
 	config  = "/etc/rollcall/rollcall.yaml"
+	admin   = "export ROLLCALL_TOKEN=$(rollcall secret show admin-token --secret-file /etc/rollcall/cluster.secret); "
 )
 
 // artifact returns the file of the release whose name matches a pattern.
@@ -68,6 +69,7 @@ func TestPackages(t *testing.T) {
 		{"the unit is valid and hardened", m.analyzeUnit},
 		{"the service serves a lease as its user", m.serveLease},
 		{"a reload keeps the process", m.reload},
+		{"the unit of the locks guide holds a lock", m.holdLock},
 		{"the watchdog replaces a frozen process", m.freeze},
 		{"a wrong setting is not retried", m.misconfigure},
 		{"a directory outside the sandbox is refused", m.leaveSandbox},
@@ -76,6 +78,7 @@ func TestPackages(t *testing.T) {
 		{"removal and purge keep the data", m.purge},
 		{"the rpm does the same", m.cycleRPM},
 		{"every commented setting works", m.uncommentSettings},
+		{"the unit of the locks guide works with its token", m.holdLockWithToken},
 	} {
 		if !t.Run(step.name, step.run) {
 			return
@@ -273,7 +276,6 @@ func (m *machine) uncommentSettings(t *testing.T) {
 		sed -i -E '/^(advertise|join|bootstrap-expect|node-id):/d; s/^(backup-interval:).*/\1 1s/' `+config+`
 		ip link add eth0 type veth; ip address add 10.0.0.2/24 dev eth0; ip link set eth0 up
 		systemctl start rollcall`)
-	const admin = "export ROLLCALL_TOKEN=$(rollcall secret show admin-token --secret-file /etc/rollcall/cluster.secret); "
 	m.await(t, admin+"rollcall evict web-1")
 	m.await(t, "grep evict /var/log/rollcall/audit.log")
 	m.await(t, `rollcall cluster backup --verify "$(ls -d /var/backups/rollcall/* | head -1)"`)

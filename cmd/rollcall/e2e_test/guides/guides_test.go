@@ -1,0 +1,82 @@
+//go:build deploy && linux
+
+package guides_test
+
+import (
+	"flag"
+	"strings"
+	"testing"
+)
+
+func TestGuides(t *testing.T) {
+	t.Parallel()
+	buildGoProgram(t, "locks", "discovery", "presence", "cron")
+	t.Cleanup(func() { expectAllLockRecipesRan(t) })
+	for name, secured := range map[string]bool{"plain": false, "secured": true} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			runRecipes(newSite(t, secured))
+		})
+	}
+}
+
+func runRecipes(s *site) {
+	s.token = s.createToken(s.code("locks", "sh", "token create"))
+	for name, recipe := range lockRecipes {
+		s.inNamespace("lock-"+name, name, recipe)
+	}
+	s.inNamespace("lock-leader", "default", findLeader)
+	s.inNamespace("discovery", "discovery", findInstances)
+	s.inNamespace("presence", "chat", runBots)
+	s.inNamespace("cron", "cron", reportRuns)
+}
+
+func expectAllLockRecipesRan(t *testing.T) {
+	if t.Failed() || strings.Contains(flag.Lookup("test.run").Value.String(), "/") {
+		return
+	}
+	for _, b := range readBlocks(t, "locks") {
+		if _, ok := used.Load(b); !ok && b.language != "ini" { // make test-packages runs the unit
+			t.Errorf("no test runs\n%s", b.code)
+		}
+	}
+}
+
+// awaitEverywhere waits until a query succeeds on every node.
+func (s *site) awaitEverywhere(query string) {
+	s.Helper()
+	for _, url := range s.urls {
+		s.await("export ROLLCALL_ADDR=" + url + "; " + query)
+	}
+}
+
+func findInstances(s *site) {
+	s.token = s.createToken("rollcall token create --role service --id '*' --service web")
+	s.run("rollcall register web-1 --service web --address 10.0.0.1:80 --ttl 1h")
+	s.awaitEverywhere("rollcall alive web")
+	for _, language := range []string{"go", "python", "js"} {
+		s.run(s.program("discovery", language, "serve(") + " >found; grep -x '10.0.0.1 80' found")
+	}
+	s.await(s.curl("/v1/instances?service=web") + ` | jq -e '[.instances[] | select(.state == "left" and .address == "10.0.0.5" and .port == 8081)] | length == 3'`)
+}
+
+func runBots(s *site) {
+	s.token = s.createToken("rollcall token create --role gateway")
+	s.await("rollcall register phone --owner ann --ttl 1h")
+	s.awaitEverywhere("rollcall alive")
+	for _, language := range []string{"go", "python"} {
+		s.run(s.program("presence", language, "chat(") + " >online; grep -x true online")
+	}
+	s.await(s.curl("/v1/events") + ` | jq -e '[.events[] | select(.owner == "bot" and .type == "left")] | length == 2'`)
+}
+
+func reportRuns(s *site) {
+	s.token = s.createToken(s.code("cron", "sh", "token create"))
+	for _, language := range []string{"go", "python"} {
+		program := s.program("cron", language, "backup")
+		s.run("touch full; " + program + " || true")
+		s.await(s.curl("/v1/jobs/backup") + ` | jq -e '.state == "failed" and (.last_run.reason | contains("disk full"))'`)
+		s.run("rm full; " + program)
+		s.await(s.curl("/v1/jobs/backup") + ` | jq -e '.state == "ok" and .schedule == "30 2 * * 1-5"'`)
+	}
+}

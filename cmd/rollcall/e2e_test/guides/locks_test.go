@@ -1,0 +1,141 @@
+//go:build deploy && linux
+
+package guides_test
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync/atomic"
+)
+
+// scheduler logs its epoch while it works, as the functions of testdata/app.* do.
+const scheduler = "#!/bin/sh\nwhile echo working $ROLLCALL_EPOCH; do sleep 0.2; done"
+
+var lockRecipes = map[string]func(*site){
+	"command": func(s *site) {
+		s.contend(strings.Replace(s.code("locks", "sh", "sleep 600"), "sleep 600", "./scheduler", 1), 76, "evicted")
+	},
+	"Go":         func(s *site) { s.contend(s.program("locks", "go", "Lead"), 0, "no longer the leader") },
+	"Python":     func(s *site) { s.contend(s.program("locks", "python", "lock"), 1, "LockLostError") },
+	"JavaScript": func(s *site) { s.contend(s.program("locks", "js", "lead"), 1, "lock_lost") },
+	"HTTP":       func(s *site) { s.contend(s.httpRecipe(s.urls[0], "0.5"), 0, "error: 410") },
+	"duplicate":  stopAtDuplicate,
+	"silence":    stopAtSilence,
+	"hung-step":  killHungStep,
+	"try":        refuseSecondRun,
+	"hung":       replaceHungLeader,
+	"dead":       removeDeadHolder,
+}
+
+// awaitLock waits until a jq expression is true of the lock "scheduler", and returns its value.
+func (s *site) awaitLock(expression string) string {
+	s.Helper()
+	return s.await(s.curl("/v1/locks/scheduler") + " | jq -er '" + expression + "'")
+}
+
+// awaitTurns waits until n holders have worked, and returns their epochs. No turn may reach into the next.
+func (s *site) awaitTurns(n int) []string {
+	s.Helper()
+	epochs := strings.Fields(s.await(fmt.Sprintf(`grep -oP 'working \K\d+' log | uniq | tee turns; test $(wc -l <turns) -ge %d`, n)))
+	if len(epochs) != n {
+		s.Fatalf("want %d turns, got %v", n, epochs)
+	}
+	return epochs
+}
+
+// evictHolder runs the guide's command as an operator, and returns the command that frees the slot.
+func (s *site) evictHolder() (leave string) {
+	holder := s.awaitLock(`.holders[0] | values | "ID=\(.id) EPOCH=\(.epoch);"`)
+	s.await(holder + `rollcall locks scheduler -o wide | grep "$ID" | grep "$EPOCH"`)
+	evict, leave, _ := strings.Cut(s.code("locks", "sh", "evict"), "\n")
+	s.run(holder + "ROLLCALL_TOKEN=" + s.createToken("rollcall token create --role operator") + " " + evict)
+	return holder + leave
+}
+
+// contend runs a command twice, and evicts the first, which must exit with a code and a message.
+func (s *site) contend(command string, code int, message string) {
+	first := s.start(command)
+	s.awaitLock(".holders[0].epoch == " + s.awaitTurns(1)[0])
+	s.start(command)
+	s.awaitLock(".waiting == 1")
+	s.awaitTurns(1)
+	s.evictHolder()
+	if got := s.awaitExit(first); got != code {
+		s.Errorf("exit code %d, want %d", got, code)
+	}
+	s.run("grep '" + message + "' log")
+	s.fence(s.awaitTurns(2))
+}
+
+// fence lets two holders write in turn with the guide's SQL. Only the first one's late write is refused.
+func (s *site) fence(epochs []string) {
+	s.write("fence.sql", s.code("locks", "sql", "UPDATE"))
+	s.run(python + fmt.Sprintf(` -c '
+import sqlite3
+db = sqlite3.connect(":memory:")
+db.executescript("CREATE TABLE jobs (id INT, state TEXT, epoch BIGINT); INSERT INTO jobs VALUES (7, NULL, 0)")
+rows = [db.execute(open("fence.sql").read(), {"1": epoch, "2": 7}).rowcount for epoch in (%[1]s, %[2]s, %[1]s, %[2]s)]
+assert rows == [1, 1, 0, 1], rows'`, epochs[0], epochs[1]))
+}
+
+func refuseSecondRun(s *site) {
+	s.write("report", "#!/bin/sh\necho working $ROLLCALL_EPOCH")
+	report := s.code("locks", "sh", "--min-hold")
+	s.start(report)
+	s.awaitTurns(1)
+	if out := s.run(report + " 2>&1 || echo $?"); out != "75" {
+		s.Errorf("want exit code 75 and no output, got %q", out)
+	}
+
+	migrate := s.program("locks", "go", "TryAcquire")
+	s.start(migrate)
+	s.awaitTurns(2)
+	s.run("(! " + migrate + ") 2>&1 | grep 'held'")
+}
+
+func replaceHungLeader(s *site) {
+	var checks atomic.Int32
+	health := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		if checks.Add(1) > 1 {
+			<-r.Context().Done()
+		}
+	}))
+	s.Cleanup(health.Close)
+	leader := s.start(strings.Replace(s.code("locks", "sh", "--check"), "http://127.0.0.1:8080", health.URL, 1))
+	s.awaitTurns(1)
+	s.start("rollcall lock scheduler -- ./scheduler")
+	if code := s.awaitExit(leader); code != 76 {
+		s.Errorf("exit code %d, want 76", code)
+	}
+	s.awaitTurns(2)
+}
+
+func findLeader(s *site) {
+	dig, address, _ := strings.Cut(strings.TrimPrefix(s.code("locks", "console", "dig"), "$ "), "\n")
+	awaitAddress := func(want string) { s.await(fmt.Sprintf(`test "$(%s)" = %q`, dig, want)) }
+	command := s.code("locks", "sh", "--parent")
+	first := s.start(command)
+	s.awaitTurns(1)
+	second := s.start(strings.Replace(command, address, "10.0.0.6", 1))
+	s.awaitLock(".waiting == 1")
+	awaitAddress(address)
+	first.Stop(timeout)
+	awaitAddress("10.0.0.6")
+	second.Stop(timeout)
+	awaitAddress("")
+
+	s.start(s.program("locks", "go", "WatchLock"))
+	s.start("rollcall lock scheduler --address 10.0.0.7:80 -- ./scheduler")
+	s.await("grep 'leads at 10.0.0.7:80, and 0 wait' log")
+}
+
+func removeDeadHolder(s *site) {
+	s.run(s.curl("/v1/leases/scheduler:dead") + ` -X PUT -H 'Content-Type: application/json' -d '{"lock":"scheduler","ttl_ms":3600000}'`)
+	s.start("rollcall lock scheduler -- ./scheduler")
+	leave := s.evictHolder()
+	s.awaitLock(".waiting == 1 and (.blocked | length) == 1")
+	s.run(leave)
+	s.awaitTurns(1)
+}

@@ -1,0 +1,54 @@
+// The application around the guides' Go blocks. The test appends the variable blocks.
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+)
+
+func main() {
+	client, err := clientsdk.New(clientsdk.ConfigFromEnv().WithEnvNamespace())
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+	if err := blocks[os.Args[1]](context.Background(), client); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func schedule(ctx context.Context, epoch uint64) error {
+	for ctx.Err() == nil {
+		fmt.Println("working", epoch)
+		time.Sleep(200 * time.Millisecond)
+	}
+	return ctx.Err()
+}
+
+var migrate = schedule
+
+func serve(instances []wire.Lease) error {
+	for _, instance := range instances {
+		fmt.Println(instance.Address, instance.Port)
+	}
+	return nil
+}
+
+func chat(online bool) error {
+	fmt.Println(online)
+	return nil
+}
+
+func backUp() error {
+	if _, err := os.Stat("full"); err == nil {
+		return errors.New("disk full")
+	}
+	return nil
+}

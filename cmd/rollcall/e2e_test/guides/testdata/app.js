@@ -1,0 +1,11 @@
+// The application around the guides' JavaScript blocks.
+import { setTimeout } from 'node:timers/promises';
+
+async function work(epoch, signal) {
+  console.log(`working ${epoch}`);
+  await setTimeout(200, null, { signal });
+}
+
+function serve(instances) {
+  for (const { address, port } of instances) console.log(`${address} ${port}`);
+}

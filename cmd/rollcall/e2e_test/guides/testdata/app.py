@@ -1,0 +1,22 @@
+# The application around the guides' Python blocks.
+import os
+import time
+
+
+def work(epoch):
+    print(f"working {epoch}\n", end="")
+    time.sleep(0.2)
+
+
+def serve(instances):
+    for instance in instances:
+        print(instance.address, instance.port)
+
+
+def chat(online):
+    print(str(online).lower())
+
+
+def back_up():
+    if os.path.exists("full"):
+        raise OSError("disk full")
