@@ -37,7 +37,17 @@ def documented(call: T, core: Callable[..., object]) -> T:
     return call
 
 
-class BaseClient:
+class _Named:
+    def __init_subclass__(cls) -> None:
+        """Give the methods that `documented` returned their public names."""
+        super().__init_subclass__()
+        for name, member in vars(cls).items():
+            if inspect.isfunction(member) and "__signature__" in vars(member):
+                member.__name__, member.__qualname__ = name, f"{cls.__name__}.{name}"
+                member.__module__ = cls.__module__
+
+
+class BaseClient(_Named):
     def __init__(
         self,
         addresses: str | Iterable[str] | None = None,
@@ -66,7 +76,7 @@ class BaseClient:
         self._core = Cluster(nodes, credentials, namespace or os.getenv("ROLLCALL_NS") or "default", timeout)
 
 
-class BaseLease:
+class BaseLease(_Named):
     def __init__(self, keeper: Keeper) -> None:
         self._core, self._entered = keeper, False
 
@@ -106,7 +116,7 @@ class BaseLease:
         return not sys.is_finalizing() and not self._core.inherited()
 
 
-class BaseStream(Generic[T]):
+class BaseStream(_Named, Generic[T]):
     def __init__(self, feed: Feed, convert: Callable[[dict[str, Any]], T]) -> None:
         self._core, self._convert = feed, convert
 

@@ -4,7 +4,6 @@ import asyncio
 import contextlib
 import json
 import math
-import random
 import re
 import ssl
 from collections.abc import Callable, Mapping
@@ -13,7 +12,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from ._endpoint import Endpoint
-from ._engine import Notifier, engine, first, now
+from ._engine import Notifier, engine, first, jitter, now
 from ._errors import RollcallError, UnavailableError, log
 from ._http import Response, TooLargeError
 from ._trust import Credentials, Token
@@ -67,7 +66,7 @@ class Cluster:
         self.credentials, self.namespace, self.timeout = credentials, namespace, timeout
         self.closed = False
         self.changed = Notifier()  # when the client or one of its streams is closed
-        self._position = random.SystemRandom().randrange(len(addresses))  # spreads clients over the nodes
+        self._position = jitter.randrange(len(addresses))  # spreads clients over the nodes
         self._warned: dict[str, float] = {}
 
     def check_open(self) -> None:
@@ -129,8 +128,9 @@ class Cluster:
                 if now() >= due:
                     if tries:
                         self._skip(position)
-                    position = self._position
-                    running.add(latest := engine().spawn(self._try(self._at(position), request)))
+                    position, asked = self._position, now()
+                    latest = engine().spawn(self._try(self._at(position), request))
+                    running.add(latest)
                     due = now() + request.wait + request.shorten(request.hedge * (1 + tries // nodes))
                     tries += 1
                 if not running:
@@ -140,7 +140,8 @@ class Cluster:
                 done, running = await asyncio.wait(running, timeout=left, return_when=asyncio.FIRST_COMPLETED)
                 for task in sorted(done, key=lambda task: task.exception() is not None):
                     try:
-                        return task.result()
+                        reply: Reply = task.result()
+                        return reply
                     except RollcallError as error:
                         if not isinstance(error, UnavailableError):
                             refusals += 1
@@ -152,6 +153,10 @@ class Cluster:
                             due = now() + request.shorten(_pause(error, tries, nodes))
             self._skip(position)
             raise failure or UnavailableError(f"{self._at(position).name}: no response in {timeout:g} s", "unreachable")
+        except asyncio.CancelledError:
+            if now() - asked > request.wait + 0.1:  # or a caller with a short timeout would stay at a frozen node
+                self._skip(position)
+            raise
         finally:
             for task in running:
                 task.cancel()
@@ -187,7 +192,7 @@ def _pause(error: RollcallError, tries: int, nodes: int) -> float:
     """Return the delay before the next try. The trouble of one node is no reason to wait for the next."""
     if tries % nodes and error.problem.get("status") != 429:
         return 0
-    backoff = 0.05 * 2.0 ** min(tries // nodes, 4) * random.SystemRandom().uniform(0.5, 1)
+    backoff = 0.05 * 2.0 ** min(tries // nodes, 4) * jitter.uniform(0.5, 1)
     return max(backoff, getattr(error, "retry_after", 0.0))
 
 

@@ -6,6 +6,7 @@ import contextvars
 import math
 import os
 import queue
+import random
 import selectors
 import socket
 import sys
@@ -17,6 +18,8 @@ from typing import Any, TypeVar
 
 T = TypeVar("T")
 Coro = Coroutine[Any, Any, T]
+
+jitter = random.Random()  # leaves the sequence of a program that seeds `random` alone
 
 # Unlike epoll and kqueue, these keep no state in the kernel that a forked child would share.
 if sys.platform == "win32":
@@ -42,9 +45,14 @@ class _Selector(_BaseSelector):
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         self.busy.release()
         try:
-            return super().select(timeout)
+            return super().select(timeout and min(timeout, 0.5))  # this timeout stands still during a suspend
         finally:
             self.busy.acquire()
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    def time(self) -> float:
+        return now()
 
 
 class Engine:
@@ -52,7 +60,7 @@ class Engine:
 
     def __init__(self) -> None:
         self.selector = _Selector()
-        self.loop = asyncio.SelectorEventLoop(self.selector)
+        self.loop = _Loop(self.selector)
         self.sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
         self.thread = threading.Thread(target=self._run, name="rollcall", daemon=True)
         self._tasks: set[asyncio.Future[Any]] = set()  # the loop itself keeps only weak references
@@ -146,6 +154,7 @@ def _in_child() -> None:
         for sock in list(_current.sockets):
             sock.close()  # sends nothing, also with TLS
     _current, _starting = None, threading.RLock()
+    jitter.seed()
 
 
 if sys.platform != "win32":
@@ -224,6 +233,6 @@ class Notifier:
         while not condition() and (left := deadline - now()) > 0:
             self._waiters.add(waiter := engine().loop.create_future())
             try:
-                await asyncio.wait([waiter], timeout=min(left, 1))  # timers stand still during a suspend
+                await asyncio.wait([waiter], timeout=left if left < math.inf else None)
             finally:
                 self._waiters.discard(waiter)

@@ -1,4 +1,4 @@
-"""Watches and mailboxes. They use long polls, so a reader that stops holds no resources."""
+"""Watches and mailboxes. They use long polls, so a reader that stops has nothing to close."""
 
 import asyncio
 from collections import deque
@@ -7,7 +7,7 @@ from typing import Any
 
 from ._calls import listed
 from ._cluster import Cluster, Request, escape
-from ._engine import first
+from ._engine import engine, first
 from ._errors import RollcallError, end_cause, fit_reason, log
 from ._keeper import Keeper
 
@@ -22,6 +22,7 @@ class Feed:
         self.cluster = cluster
         self.items: deque[dict[str, Any]] = deque()
         self._closed = False
+        self._fetching: asyncio.Future[None] | None = None
 
     def ended(self) -> bool:
         return self._closed or self.cluster.closed
@@ -32,12 +33,23 @@ class Feed:
     async def fill(self, timeout: float | None) -> bool:
         """Wait for an item. Return False at the end or after the timeout."""
         try:
-            await first(self.cluster.changed.until(self.ended), self.fetch(), timeout=timeout)
+            await first(self._fill(), timeout=timeout)
         except TimeoutError:
             return False
         return not self.ended()
 
+    async def _fill(self) -> None:
+        # A poll outlives a reader's timeout. Otherwise short timeouts would never get past a frozen node.
+        while not self.ready() and not self.ended():
+            if not self._fetching or self._fetching.get_loop() is not engine().loop:
+                self._fetching = engine().spawn(first(self.cluster.changed.until(self.ended), self.fetch()))
+            await asyncio.wait([fetching := self._fetching])
+            if self._fetching is fetching:
+                self._fetching = None
+            fetching.result()
+
     async def fetch(self) -> None:
+        """Make one poll."""
         raise NotImplementedError
 
     async def close(self) -> None:
@@ -67,24 +79,20 @@ class Watch(Feed):
         self._after, self._admitted = after, False
 
     async def fetch(self) -> None:
-        while not self.items:
-            after = self._after
-            wait = 0 if after is None else POLL_WAIT
-            request = Request("GET", "watch", "next", {**self._query, "after": after}, wait=wait)
-            try:
-                page = await self.cluster.poll(request, self._admitted)
-            except RollcallError as error:
-                if error.code != "compacted" or after is None:
-                    raise
-                self._after = None
-                continue
-            if after != self._after:  # another reader was faster
-                continue
-            events = page["events"]
-            if after is None:  # join the parts of the snapshot
-                events = [events[-1] | {"leases": [lease for part in events for lease in part["leases"]]}]
-            self._after, self._admitted = page["next"], True
-            self.items.extend(events)
+        after, wait = self._after, 0 if self._after is None else POLL_WAIT
+        request = Request("GET", "watch", "next", {**self._query, "after": after}, wait=wait)
+        try:
+            page = await self.cluster.poll(request, self._admitted)
+        except RollcallError as error:
+            if error.code != "compacted" or after is None:
+                raise
+            self._after = None
+            return
+        events = page["events"]
+        if after is None:  # join the parts of the snapshot
+            events = [events[-1] | {"leases": [lease for part in events for lease in part["leases"]]}]
+        self._after, self._admitted = page["next"], True
+        self.items.extend(events)
 
 
 class Inbox(Feed):
@@ -106,7 +114,7 @@ class Inbox(Feed):
             self._keeper.check()
 
     async def _read(self) -> None:
-        while not self.items:
+        if not self.items:
             request = Request("GET", f"{self._path}/messages", "next", {"after": self._after}, wait=POLL_WAIT)
             page = await self.cluster.poll(request, admitted=True)
             if page.get("restarted"):
@@ -134,9 +142,13 @@ class Inbox(Feed):
             keeper.check()
         if nack_reason is not None:
             verb, body = "nack", body | {"attempt": message["attempts"] + 1, "reason": fit_reason(nack_reason)}
+        request = Request("POST", f"{self._path}/{verb}", "pending", body=body)
         try:
-            await self.cluster.call(Request("POST", f"{self._path}/{verb}", "pending", body=body))
+            await self.cluster.call(request)
         except RollcallError as error:
-            if not end_cause(error) or keeper.epoch == body["epoch"]:
+            if not (cause := end_cause(error)):
                 raise
-            await self.settle(message, nack_reason)  # the lease was registered again meanwhile
+            if cause not in ("expired", "left") and keeper.epoch == body["epoch"]:
+                raise keeper.loss(cause, f"the cluster has ended it ({cause})") from None
+            del body["epoch"]  # no other process holds the id, and the message has been handled
+            await self.cluster.call(request)

@@ -7,7 +7,6 @@ import inspect
 import math
 import os
 import queue
-import random
 import re
 import sys
 import uuid
@@ -17,7 +16,7 @@ from typing import Any
 from ._calls import listed
 from ._cluster import TRY_TIMEOUT, Cluster, Request, escape, given, millis
 from ._endpoint import parse_ip
-from ._engine import Notifier, engine, first, joined, now, run
+from ._engine import Notifier, engine, first, jitter, joined, now, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
 
 Health = Callable[[], object]
@@ -189,8 +188,8 @@ class Keeper:
             if self._draining and self._drained_epoch != self.epoch:
                 with contextlib.suppress(RollcallError, TimeoutError):  # repeated after the next renewal
                     await first(self.drain(), timeout=self.ttl / 3)
-            due = self.expires - self.ttl * random.SystemRandom().uniform(0.64, 0.7)
-            await self.changed.until(lambda: False, due)
+            due = self.expires - self.ttl * jitter.uniform(0.64, 0.7)
+            await asyncio.sleep(due - now())
             await self.await_health()
             try:
                 await self._renew()
@@ -243,7 +242,9 @@ class Keeper:
         if inspect.iscoroutinefunction(health):
             result: object = health()
         else:
-            result = await joined(engine().in_thread(self, health))
+            # Leases share a running call of one function, unless it may return a coroutine.
+            key = self if self.caller_loop else health if inspect.ismethod(health) else id(health)
+            result = await joined(engine().in_thread(key, health))
         if inspect.isawaitable(result):
             if not self.caller_loop:
                 raise TypeError("a coroutine needs rollcall.aio")

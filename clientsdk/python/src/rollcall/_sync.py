@@ -1,6 +1,7 @@
 """The blocking interface. `aio` mirrors it."""
 
 import contextlib
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from typing import Any, Concatenate, TypeVar
@@ -68,6 +69,9 @@ class _Holder(BaseLease):
 
     def __enter__(self: H) -> H:
         self._enter(threading.current_thread())
+        if self.error:  # the block must not begin
+            run(self._core.exit(None))
+            raise self.error
         return self
 
     def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
@@ -126,4 +130,5 @@ class Client(BaseClient):
         return self
 
     def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        self.close(failure_of(raised))
+        if not sys.is_finalizing():
+            self.close(failure_of(raised))

@@ -81,6 +81,9 @@ class _Holder(BaseLease):
 
     async def __aenter__(self: H) -> H:
         self._enter(asyncio.current_task())
+        if self.error:  # the block must not begin
+            await run_async(self._core.exit(None))
+            raise self.error
         return self
 
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:

@@ -1,0 +1,149 @@
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from harness import TIMEOUT, Exchange, eventually
+
+from rollcall import LockedError, LockLostError
+from rollcall._engine import engine
+
+
+def test_threads_take_turns_with_growing_epochs(client):
+    turns = []
+
+    def work(_):
+        with client.lock("a") as lock:
+            turns.append(lock.epoch)
+            assert [holder.id for holder in client.holders("a")] == [lock.id]
+            turns.append(lock.epoch)
+        assert not lock.held
+
+    with ThreadPoolExecutor(5) as pool:
+        list(pool.map(work, range(15)))
+    assert turns == sorted(turns) and len(set(turns)) == 15
+
+
+@pytest.mark.parametrize("wait", [0, 0.001, 0.1])
+def test_wait_runs_out_only_if_the_lock_is_taken(client, proxied, api, wait):
+    with client.lock("a", wait=wait):
+        with pytest.raises(LockedError):
+            proxied.lock("a", wait=wait)
+        eventually(lambda: api("locks/a")["waiting"] == 0)
+
+
+def test_waiting_for_oneself_raises(client):
+    with client.lock("a", limit=2), client.lock("a", limit=2) as lock:
+        with pytest.raises(RuntimeError, match="itself"):
+            client.lock("a", limit=2, wait=5)
+        with pytest.raises(RuntimeError, match="one with block"), lock:
+            pass
+
+
+@pytest.mark.parametrize("options", [{"ttl": 0}, {"wait": -1}, {"limit": 0}, {"stop_margin": 60}, {"max_hold": 0}])
+def test_bad_options_leave_nothing_behind(client, options):
+    with pytest.raises(ValueError):
+        client.lock("a", **options)
+    eventually(lambda: not client.alive())
+
+
+def test_held_follows_the_clock_while_the_engine_starves(client, skip_time):
+    resume = threading.Event()
+    with pytest.raises(LockLostError, match="no renewal"), client.lock("a", ttl=100) as lock:
+        engine().loop.call_soon_threadsafe(resume.wait, TIMEOUT)
+        skip_time(65)
+        before = lock.held
+        skip_time(10)
+        after = lock.held
+        resume.set()
+        assert before and not after
+
+
+def test_lost_lock_is_renewed_until_its_release_but_stays_lost(client, api, skip_time):
+    with pytest.raises(LockLostError), client.lock("a", ttl=100) as lock:
+        skip_time(80)
+        eventually(lambda: api(f"leases/{lock.id}")["renewals"])
+        assert not lock.held
+    eventually(lambda: not client.holders("a"))
+
+
+def test_block_does_not_begin_after_a_loss(client, skip_time):
+    lock = client.lock("a", ttl=100)
+    skip_time(80)
+    with pytest.raises(LockLostError), lock:
+        pytest.fail("the block has begun")
+    eventually(lambda: not client.holders("a"))
+
+
+def test_duplicate_is_no_renewal(proxy, proxied, api, skip_time):
+    proxy.faults["heartbeat"] = lambda exchange: (exchange.forward(), exchange.relay())
+    with pytest.raises(LockLostError), proxied.lock("a", ttl=40) as lock:
+        skip_time(16)
+        eventually(lambda: api(f"leases/{lock.id}")["seq"] > 1)
+        assert lock._core.expires - engine().loop.time() <= 24
+        skip_time(15)
+
+
+def test_evicted_holder_stops_and_frees_its_slot(client, api, skip_time):
+    with pytest.raises(LockLostError, match="evicted"), client.lock("a", ttl=100) as lock:
+        api(f"leases/{lock.id}", "DELETE", "evict=true")
+        skip_time(40)
+        assert not lock.sleep(TIMEOUT)
+    client.lock("a", wait=TIMEOUT).release()
+
+
+def test_waiter_rejoins_after_expiry_but_not_after_eviction(client, proxy, proxied, api):
+    proxy.faults["heartbeat"] = Exchange.drop
+    with ThreadPoolExecutor() as pool, client.lock("a", ttl=100):
+        waiting = pool.submit(proxied.lock, "a", ttl=0.5)
+        events = client.watch(prefix="a:")
+        next(event for event in events if event.type == "expired")
+        proxy.faults.clear()
+        while not waiting.done():
+            if (event := events.get(0.05)) and event.type == "registered":
+                api(f"leases/{event.id}", "DELETE", "evict=true")
+        assert waiting.exception().code == "evicted"
+
+
+@pytest.mark.parametrize(
+    "options",
+    [{"health": lambda: False}, {"health": lambda: time.sleep(5)}, {"max_hold": 0.01}],
+    ids=["failing check", "hung check", "max_hold"],
+)
+def test_lock_of_hung_work_expires(client, api, options):
+    with pytest.raises(LockLostError), client.lock("a", ttl=0.5, **options) as lock:
+        eventually(lambda: api(f"leases/{lock.id}")["state"] == "expired")
+
+
+def test_recovery_after_the_loss_renews_nothing(client, api, skip_time):
+    called, recovered = threading.Event(), threading.Event()
+    lock = client.lock("a", ttl=100, health=lambda: called.set() or recovered.wait(TIMEOUT))
+    skip_time(40)
+    assert called.wait(TIMEOUT) and lock.held
+    skip_time(40)
+    recovered.set()
+    eventually(lock._core.task.done)
+    lock.release()
+    record = eventually(lambda: api(f"leases/{lock.id}").get("certificate"))
+    assert (lock.error.code, record["last_seq"], record["failed"]) == ("unhealthy", 0, True)
+
+
+def test_short_failure_of_the_check_is_tolerated(client, api, skip_time):
+    results = [True, False]
+    with client.lock("a", ttl=100, health=results.pop) as lock:
+        skip_time(40)
+        eventually(lambda: api(f"leases/{lock.id}")["renewals"])
+        assert not results
+
+
+def test_release_waits_for_min_hold(client):
+    began = time.monotonic()
+    client.lock("a", min_hold=0.2).release()
+    assert time.monotonic() - began >= 0.2
+
+
+def test_close_stops_the_holder_but_leaves_the_release_to_it(client, api):
+    with pytest.raises(LockLostError, match="closed"), client.lock("a", ttl=100) as lock:
+        client.close()
+        assert not lock.held and api("locks/a")["holders"]
+    eventually(lambda: not api("locks/a")["holders"])

@@ -1,0 +1,74 @@
+import pytest
+from harness import Exchange, eventually, python
+
+
+@pytest.mark.parametrize("tls", [False, True])
+def test_forked_child_holds_nothing_and_disturbs_nothing(secured, monkeypatch, tls):
+    if tls:
+        monkeypatch.setenv("ROLLCALL_ADDR", secured.address)
+        monkeypatch.setenv("ROLLCALL_TOKEN", secured.tokens["new"])
+    assert python("""
+        import gc
+        with client, client.register("parent") as lease, client.lock("a") as lock:
+            messages, events = lease.messages(), client.watch()
+            next(events)
+            while not (pool := client._core.endpoints[0]._idle):
+                client.alive()
+            idle = pool.pop()[0]
+            events.get(0.01), messages.get(0.01)
+            if os.fork() == 0:
+                assert idle.sock.fileno() == -1
+                gc.collect()
+                print(lease.held, lock.held, lock.sleep(), list(messages))
+                lock.release()
+                client.register("child")
+                client.send("parent", next(events).id)
+                sys.exit()
+            print(os.wait()[1], next(messages).body, {lock.id, lease.id} <= {i.id for i in client.alive()})
+            rollcall._engine.run(idle.exchange(b"GET /healthz HTTP/1.1\\r\\nHost: localhost\\r\\n\\r\\n"))
+    """) == ["False False False []", "0 child True"]
+
+
+def test_workers_of_a_pool_take_turns():
+    assert python("""
+        import multiprocessing
+        def work(_):
+            with client.lock("a") as lock:
+                return lock.epoch
+        with client.lock("a"):
+            pool = multiprocessing.get_context("fork").Pool(3)
+        with pool:
+            print(len(set(pool.map(work, range(9)))))
+    """) == ["9"]
+
+
+def test_ctrl_c_leaves_the_queue(client):
+    with client.lock("a"):
+        assert python("""
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            events = client.watch()
+            next(events)
+            threading.Thread(target=lambda: (next(events), os.kill(os.getpid(), signal.SIGINT))).start()
+            try:
+                client.lock("a")
+            except KeyboardInterrupt:
+                print(next(events).type)
+        """) == ["left"]
+
+
+def test_exit_leaves_leases_but_releases_no_lock(api):
+    python("client.register('a'); client.lock('b', ttl=100); 1 / 0", status=1)
+    assert "ZeroDivisionError" in eventually(lambda: api("leases/a").get("certificate"))["reason"]
+    assert api("locks/b")["holders"]
+
+
+def test_exit_does_not_wait_for_a_frozen_node(proxy, monkeypatch):
+    monkeypatch.setenv("ROLLCALL_ADDR", proxy.address)
+    proxy.faults["DELETE"] = Exchange.hang
+    python("""
+        rollcall._keeper.LEAVE_WAIT = 0.1
+        def suspended():
+            with client, client.lock("a"), client.register(ttl=1000):
+                yield
+        next(generator := suspended())
+    """)

@@ -1,0 +1,104 @@
+import socket
+import threading
+import time
+
+import pytest
+from harness import TIMEOUT, Exchange, eventually
+
+import rollcall
+
+
+def trickle(exchange):
+    exchange.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 100000\r\n\r\n")
+    while True:
+        exchange.wfile.write(b" ")
+        time.sleep(0.02)
+
+
+def starting_at_first(*addresses):
+    client = rollcall.Client(addresses)
+    client._core._position = 0
+    return client
+
+
+FAULTS = {
+    "frozen": Exchange.hang,
+    "trickle": trickle,
+    "dropped": Exchange.drop,
+    "no leader": lambda exchange: exchange.respond(503, {"code": "no_leader"}, {"Retry-After": 60}),
+    "no node": lambda exchange: exchange.respond(200, ["hello"]),
+    "denied": lambda exchange: exchange.respond(401, {"code": "unauthenticated"}),
+}
+
+
+@pytest.mark.parametrize("fault", FAULTS)
+def test_failover(node, proxy, fault):
+    proxy.faults[""] = FAULTS[fault]
+    with starting_at_first(proxy.address, node) as client:
+        client.register(ttl=0.5, wait=TIMEOUT)
+    eventually(lambda: proxy.seen)
+
+
+def test_reader_with_short_timeouts_gets_past_a_frozen_node(node, proxy):
+    proxy.faults[""] = Exchange.hang
+    with starting_at_first(proxy.address, node) as client:
+        events = client.watch()
+        eventually(lambda: events.get(0))
+
+
+def test_failover_from_hung_dns(node, monkeypatch):
+    real, resume = socket.getaddrinfo, threading.Event()
+
+    def look_up(host, *args, **options):
+        if host == "localhost":
+            resume.wait()
+        return real(host, *args, **options)
+
+    monkeypatch.setattr(socket, "getaddrinfo", look_up)
+    with starting_at_first(node.replace("127.0.0.1", "localhost"), node) as client:
+        client.register(ttl=0.5, wait=TIMEOUT)
+    resume.set()
+
+
+def test_stale_node_is_the_last_resort(node, client, proxy, proxied):
+    client.register("a")
+    proxy.faults[""] = lambda exchange: exchange.respond(200, {"alive": []}, {"Rollcall-Staleness-Ms": 60_000})
+    with starting_at_first(proxy.address, node) as both:
+        assert both.alive() and not proxied.alive()
+
+
+def test_timeout_covers_a_trickled_response(proxy):
+    proxy.faults[""] = trickle
+    with rollcall.Client(proxy.address, timeout=0.1) as client, pytest.raises(rollcall.UnavailableError):
+        client.alive()
+
+
+def test_retries_take_effect_once(proxy, proxied, api):
+    for method in ("PUT", "POST"):
+        proxy.once(method, lambda exchange: (exchange.forward(), exchange.drop()))
+    proxied.register("a")
+    proxied.send("a", 1)
+    assert len(api("leases/a/history")["events"]) == api("mailboxes/a")["pending"] == 1
+
+
+def test_retry_after_is_honored(proxy):
+    proxy.faults[""] = lambda exchange: exchange.respond(429, {"code": "rate_limited"}, {"Retry-After": 5})
+    with rollcall.Client(proxy.address, timeout=0.3) as client, pytest.raises(rollcall.UnavailableError):
+        client.alive()
+    assert len(proxy.seen) <= 1
+
+
+def test_connections_are_reused_and_replaced(proxy, proxied):
+    for _ in range(5):
+        proxied.alive()
+    assert len(set(proxy.seen)) < 5
+    proxy.once("", lambda exchange: (exchange.relay(), exchange.drop()))
+    assert proxied.alive() == proxied.alive() == []
+
+
+@pytest.mark.parametrize("head", [b"Content-Length: 99999999\r\n", b"Transfer-Encoding: chunked\r\n\r\nfffffff", b""])
+def test_responses_are_bounded(proxy, proxied, monkeypatch, head):
+    monkeypatch.setattr(rollcall._http, "MAX_BODY", 1000)
+    proxy.faults[""] = lambda exchange: exchange.wfile.write(b"HTTP/1.1 200 OK\r\n" + head + b"\r\n" + b" " * 2000)
+    with pytest.raises(rollcall.RollcallError, match="longer than"):
+        proxied.alive()
