@@ -102,11 +102,11 @@ export class Contender {
       const { socket } = this.#session;
       const due = socket === this.#socket ? this.ttl / 3 - this.age() : 0;
       if (!socket || due > 0) await this.changed.wait(socket && Math.min(due, clockCheck));
-      else if (!(await unlessAborted(this.mayRenew(), this.#left.signal))) await this.changed.wait(this.ttl / 20);
+      else if (!(await unlessAborted(this.mayRenew(), this.#left.signal))) await this.changed.wait(Math.min(this.ttl / 20, 1000));
       else if (await unlessAborted(this.#renew(socket, failures), this.#left.signal)) failures = 0;
       else {
         if (++failures % 4 === 0) socket.drop('the node does not renew a lock');
-        if (!socket.reason) await this.changed.wait(backoff(failures, this.ttl / 20));
+        if (!socket.reason) await this.changed.wait(backoff(failures, Math.min(this.ttl / 20, 5000)));
       }
     }
   }
