@@ -28,7 +28,7 @@ rm -rf dist
 "${pythons[0]}" -m mypy &
 running=($!)
 for python in "${pythons[@]}"; do
-	PYTHONPATH=$PWD/dist/site "$python" -m pytest --quiet -p no:cacheprovider &
+	PYTHONPATH=$PWD/dist/site "$python" -m pytest --quiet &
 	running+=($!)
 done
 status=0

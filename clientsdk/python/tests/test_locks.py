@@ -102,7 +102,7 @@ def test_waiter_rejoins_after_expiry_but_not_after_eviction(client, proxy, proxi
         while not waiting.done():
             if (event := events.get(0.05)) and event.type == "registered":
                 api(f"leases/{event.id}", "DELETE", "evict=true")
-        assert waiting.exception().code == "evicted"
+        assert waiting.exception().code == "evicted" and not isinstance(waiting.exception(), LockLostError)
 
 
 @pytest.mark.parametrize(

@@ -66,6 +66,8 @@ class Contender(Keeper):
             raise ValueError(f"stop_margin must be positive and at most {self.ttl / 2:g}, which is half of the TTL")
 
     def loss(self, code: str, why: str) -> LeaseLostError:
+        if not self.admitted:  # a loop that stands again after LockLostError must not undo a waiter's eviction
+            return super().loss(code, why)
         return LockLostError(f"lock {self.name} is lost: {why}", code)
 
     def over(self) -> bool:
