@@ -10,6 +10,7 @@ import (
 	"log/slog"
 	"os"
 	"syscall"
+	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
 )
@@ -64,7 +65,9 @@ func drive(ctx context.Context, session bool, role, name string) error {
 func work(state func() (epoch uint64, held bool)) {
 	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
 		if lines.Text() == "pause" {
-			_ = syscall.Tgkill(os.Getpid(), syscall.Gettid(), syscall.SIGSTOP)
+			// Of the goroutines whose timers expire during the pause, the runtime runs the last one first.
+			go func() { _ = syscall.Kill(os.Getpid(), syscall.SIGSTOP) }()
+			time.Sleep(ttl / 2)
 		}
 		at, event := now(), "unheld"
 		epoch, held := state()
