@@ -155,7 +155,7 @@ describe('lead', { concurrency: 6 }, () => {
     const { me } = await setUp(t);
     const names = Array.from({ length: 120 }, (_, i) => `shard-${i}`);
     const holders = await Promise.all(names.map((name) => take(me, {}, name)));
-    const waiters = names.map((name) => me.lead(name, () => name));
+    const waiters = names.map((name) => me.lead(name, () => name, { ttl }));
     await becomes(async () => (await me.count('')).leases, 240);
     await Promise.all(holders.map(({ end }) => end()));
     assert.deepEqual([await Promise.all(waiters), me.errors], [names, []]);
