@@ -29,15 +29,15 @@ type step struct {
 
 // essentials have every kind of fault and of contender, and are part of every run. The first two
 // steps show a missing early stop, so they have no fault that could delay the successor and hide
-// the overlap.
+// the overlap. Python and JavaScript get the shortest fault; the conformance suite lets them expire.
 var essentials = []step{
 	{holder: cutHolder, kind: sdk},
 	{holder: pauseHolder, kind: stubborn, node: killNode, offset: 1},
-	{holder: cutHolder, kind: stubborn, node: pauseNode, offset: 1},
-	{holder: evictHolder, kind: asyncio, node: cutNode, offset: 2},
+	{holder: cutHolder, kind: stubborn, node: cutNode, offset: 2},
 	{holder: killHolder, kind: stubborn, node: killNode},
 	{holder: freezeHolder, kind: graceful, node: pauseNode},
-	{holder: cutHolder, kind: python, node: cutNode},
+	{holder: evictHolder, kind: asyncio, node: cutNode},
+	{holder: evictHolder, kind: python},
 	{holder: evictHolder, kind: javascript},
 }
 
