@@ -44,6 +44,7 @@ COMPOSING   := ROLLCALL_IMAGE=$(IMAGE) $(COMPOSE) -p $(PROJECT) -f deploy/compos
 SECURED     := $(COMPOSING) -f deploy/compose.secured.yaml
 BROWSER_DIR := api/dashboard/browser
 JS_DIR      := clientsdk/js
+GENERATORS  := cmd/rollcall/e2e_test/guides/testdata/generated
 # The modules beside the main one.
 MODULES     := grpcresolver docs/examples/traced internal/tools/interop internal/tools/peers
 
@@ -79,7 +80,7 @@ lint: ## golangci-lint on all modules and build tags (see .golangci.yml), action
 	for module in $(MODULES); do (cd $$module && $(GO) run $(GOLANGCI) run) || exit 1; done
 	$(GO) run $(ACTIONLINT) .github/workflows/*.yml
 	@if command -v shellcheck >/dev/null; then \
-		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh internal/tools/scripts/*.sh; \
+		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh internal/tools/scripts/*.sh clientsdk/python/*.sh; \
 	else \
 		echo 'shellcheck is not installed: the shell scripts were not checked'; test -z "$$CI"; \
 	fi
@@ -171,6 +172,23 @@ failpoints: ## kill at every named failpoint of raftstore (builds with the tag f
 test-js: build $(JS_DIR)/node_modules ## lint and pack the JavaScript client, and test the tarball against real nodes; needs Node.js 20
 	TMPDIR=$(SCRATCH) node $(JS_DIR)/test/run.js
 
+.PHONY: test-python
+test-python: build ## lint the Python client, and test its wheel against real nodes on Python 3.10 and 3.14; needs micromamba (or PYTHONS=) and openssl
+	TMPDIR=$(SCRATCH) clientsdk/python/check.sh $(PYTHONS)
+
+.PHONY: test-conformance
+test-conformance: build $(JS_DIR)/node_modules ## the Go, Python and JavaScript clients under the same faults; needs Python and Node.js 20. TESTFLAGS= go to go test
+	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js cmd/rollcall/e2e_test/conformance/testdata cmd/rollcall/e2e_test/locks/testdata
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 $(TESTFLAGS) ./cmd/rollcall/e2e_test/conformance
+
+.PHONY: test-generated
+test-generated: build $(GENERATORS)/node_modules ## generate Go and TypeScript clients from docs/openapi.yaml, and run them against a node; needs Node.js 20
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -run '^TestGenerated' ./cmd/rollcall/e2e_test/guides
+
+.PHONY: test-guides
+test-guides: build $(JS_DIR)/node_modules ## the code of the guides, on a plain node and a secured cluster; needs Python, Node.js 20, curl, jq and dig
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 16 -run '^TestGuides' ./cmd/rollcall/e2e_test/guides
+
 .PHONY: test-dashboard
 test-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the dashboard's types, then Chromium against real nodes; needs Node.js 20 and chromium (or CHROMIUM=)
 	cd $(BROWSER_DIR) && npm run -s types && TMPDIR=$(SCRATCH) npm -s test
@@ -223,7 +241,7 @@ nemesis: build ## inject faults into real processes under client load; as root. 
 		$(if $(NODES),--nodes $(NODES))
 
 .PHONY: locks
-locks: ## 20 processes contend for a lock for DURATION (2m), under the faults of SEED; as root
+locks: $(JS_DIR)/node_modules ## 20 processes contend for a lock for DURATION (2m), under the faults of SEED; as root, with Python and Node.js 20
 	$(GO) test -tags e2e -count 1 -timeout 24h -v ./cmd/rollcall/e2e_test/locks -args -seed $(SEED) -duration $(or $(DURATION),2m)
 
 .PHONY: powercut
@@ -294,6 +312,10 @@ bench-growth: ## how time and memory of every request grow with ten times the st
 .PHONY: bench-agent
 bench-agent: build ## memory and CPU time of an agent with 100 HTTP checks, also beside 5,000 instances; PACKAGED=1 uses the flags of the packages, and DNS; Linux, two minutes
 	$(GO) test -C internal/tools/interop -run '^$$' -bench '^BenchmarkAgent$$' -benchtime 1x . $(if $(PACKAGED),-packaged)
+
+.PHONY: bench-python
+bench-python: build ## memory and CPU time of a Python process that holds 100 leases; Linux, a minute
+	python3 clientsdk/python/tests/bench.py
 
 .PHONY: bench-traffic
 bench-traffic: build ## requests that fail in deploys, restarts and faults, with rollcall and with Consul; needs consul, traefik, haproxy and iptables; twelve minutes

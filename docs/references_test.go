@@ -12,7 +12,8 @@ import (
 var foreignNames = []string{
 	"EventSource", "readyState", "WebSocket", "Cookie", // browsers
 	"getTicket", "Infinity", "RollcallError", // JavaScript
-	"AbortSignal", "onRetry", "onError", "onMessage", "idleAfter", "watchStatus", "setIdle", "useRoom", "useFriends", "useStatus", "useConnection",
+	"AbortSignal", "signal.throwIfAborted", "onRetry", "onError", "onMessage", "idleAfter", "watchStatus", "setIdle", "useRoom", "useFriends", "useStatus", "useConnection",
+	"False", "RuntimeError", "LeaseLostError", "LockLostError", "UnavailableError", "rollcall.aio.Client", // Python
 	"grpc.WithAuthority", "grpc.WithIdleTimeout", // grpc-go
 	"concurrency.Mutex",         // etcd
 	"NoSync",                    // bbolt

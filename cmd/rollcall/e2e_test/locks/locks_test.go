@@ -33,7 +33,8 @@ type step struct {
 var essentials = []step{
 	{holder: cutHolder, kind: sdk},
 	{holder: pauseHolder, kind: stubborn, node: killNode, offset: 1},
-	{holder: cutHolder, kind: stubborn, node: cutNode, offset: 2},
+	{holder: cutHolder, kind: stubborn, node: pauseNode, offset: 1},
+	{holder: evictHolder, kind: graceful, node: cutNode, offset: 2},
 	{holder: killHolder, kind: stubborn, node: killNode},
 	{holder: freezeHolder, kind: graceful, node: pauseNode},
 	{holder: evictHolder, kind: asyncio, node: cutNode},
