@@ -131,6 +131,29 @@ func TestFollowersKnowOfAFullDiskOfTheLeader(t *testing.T) {
 	})
 }
 
+func TestWaiterLearnsOfItsTurnWhileDisksAreFull(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		sleep(spaceSeen)
+		contend := func(id string) (registry.Result, error) {
+			return c.anyFollower().Do(c.t.Context(), &registry.Contend{Grant: registry.Grant{NS: "default", ID: id, Key: id, TTL: 600_000}, Limit: 1}, func() {})
+		}
+		if result, err := contend("job:a"); err != nil || result.Code != registry.OK {
+			c.t.Fatal(result.Code, err)
+		}
+		for _, r := range c.nodes {
+			r.diskNearlyFull.Store(true)
+		}
+		sleep(spaceSeen)
+		if _, err := contend("job:b"); !errors.Is(err, api.ErrDiskFull) {
+			c.t.Errorf("a new contender: %v", err)
+		}
+		if result, err := contend("job:a"); err != nil || result.Code != registry.Duplicate {
+			c.t.Errorf("a repeated registration: %v, %v", result.Code, err)
+		}
+	})
+}
+
 // TestALeaderWithASlowDiskHandsOver: every proposal waits for the leader's disk, but
 // only for the faster one of two followers. If all disks are slow, the leader stays.
 func TestALeaderWithASlowDiskHandsOver(t *testing.T) {

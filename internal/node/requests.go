@@ -116,14 +116,18 @@ func (n *Node) awaitApplied(ctx context.Context, commit collector.Commit) error 
 // the voters have room on their disks. Renewals, acks and ends of leases go on. The disk
 // of this node alone is no reason: it gets what other nodes accept, too.
 func (n *Node) checkDiskRoom(cmd registry.Command) error {
-	if registry.GrowsState(cmd) && (n.refusing.Load() || n.leaderFull.Load()) && !n.renewsByPing(cmd) {
+	if registry.GrowsState(cmd) && (n.refusing.Load() || n.leaderFull.Load()) && !n.addsNoLease(cmd) {
 		return api.ErrDiskFull
 	}
 	return nil
 }
 
-// renewsByPing reports whether a command is a ping for a lease that this replica has.
-func (n *Node) renewsByPing(cmd registry.Command) bool {
+// addsNoLease reports whether a command pings a lease that this replica has, or repeats the
+// registration of a contender, which is how a waiter on a WebSocket asks for its turn.
+func (n *Node) addsNoLease(cmd registry.Command) bool {
+	if c, ok := cmd.(*registry.Contend); ok {
+		return readReplica(n, func(r *registry.Replica) bool { return r.EpochOf(c.Grant.NS, c.Grant.ID) != 0 })
+	}
 	if job, ok := cmd.(*registry.WriteJob); ok {
 		cmd = &job.Ping
 	}
