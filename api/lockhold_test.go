@@ -75,6 +75,10 @@ func TestAcquireAfterALoss(t *testing.T) {
 				r.Errorf("after %v: %v", time.Since(r.began), err)
 			}
 		}
+		time.Sleep(time.Second)
+		if _, err := r.own.TryAcquire(ctx, "job"); !errors.Is(err, clientsdk.ErrLocked) || !errors.Is(err, clientsdk.ErrLockNotReleased) {
+			r.Errorf("TryAcquire after the margin: %v", err)
+		}
 		if _, err := r.own.Acquire(ctx, "another"); err != nil {
 			r.Error(err)
 		}
@@ -121,6 +125,14 @@ func TestLockHealth(t *testing.T) {
 		r.wantSuccessor(10, 10.3)
 		if cause := context.Cause(lock.Context()); !errors.Is(cause, clientsdk.ErrHealthTimeout) {
 			r.Error(cause)
+		}
+	})
+	withRivals(t, "a check that hangs does not block Close", func(r lockRivals) {
+		hang, cancel := context.WithTimeout(r.Context(), time.Minute)
+		defer cancel()
+		<-r.acquire(clientsdk.LockHealth(func(context.Context) error { <-hang.Done(); return nil })).Context().Done()
+		if _ = r.own.Close(); hang.Err() != nil {
+			r.Error("Close waited for the check")
 		}
 	})
 	withRivals(t, "a short failure is tolerated", func(r lockRivals) {
@@ -178,6 +190,15 @@ func TestLockMinHold(t *testing.T) {
 			r.Error(err)
 		}
 		r.wantSuccessor(30, 30)
+	})
+	withRivals(t, "a panic is not delayed", func(r lockRivals) {
+		defer func() {
+			if v := recover(); v == nil || time.Since(r.began) > 0 {
+				r.Errorf("recovered %v after %v", v, time.Since(r.began))
+			}
+			r.wantSuccessor(30, 30)
+		}()
+		_ = r.own.Lead(r.Context(), "job", func(context.Context, uint64) error { panic("bug") }, hold)
 	})
 	withRivals(t, "Close ends it", func(r lockRivals) {
 		ctx, cancel := context.WithTimeout(r.Context(), time.Second)

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 )
 
 var (
@@ -48,10 +50,12 @@ func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Con
 	}
 	returned := false
 	defer func() {
+		wait := ctx
 		if !returned {
 			lock.lease.noteFailure("the leader's function panicked or ended its goroutine")
+			wait = lock.ctx // finishWork ends it, so the minimum hold does not delay a panic
 		}
-		if !lock.finishWork(ctx) {
+		if !lock.finishWork(wait) {
 			return
 		}
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leadReleaseTimeout)
@@ -229,7 +233,16 @@ func (l *Lock) checkHealth(ctx context.Context) error {
 	}
 	l.checking.Store(true)
 	defer l.checking.Store(false)
-	return l.lease.lock.health(ctx)
+	result := make(chan error, 1)
+	go func() { // Close must not wait for it: the check may be stuck on a mutex of the hung work
+		result <- callback.Run(l.lease.client.log, "LockHealth", func() error { return l.lease.lock.health(ctx) })
+	}()
+	select {
+	case err := <-result:
+		return err
+	case <-l.lease.ctx.Done():
+		return context.Cause(l.lease.ctx)
+	}
 }
 
 // guard ends the lock's context in time. Timers stand still while the machine sleeps, so it

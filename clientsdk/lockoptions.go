@@ -37,7 +37,7 @@ func LockStopMargin(d time.Duration) LockOption { return func(r *lockRequest) { 
 // fails. If that lasts until the stop margin begins, the lock is lost with an *UnwellError.
 //
 // Go cannot kill hung work, so the lease is then left to expire. If the work stops, its release
-// hands the lock on sooner, and counts as a failure.
+// hands the lock on sooner, and counts as a failure. [Client.Close] does not wait for a hung check.
 func LockHealth(check func(context.Context) error) LockOption {
 	return func(r *lockRequest) { r.health = check }
 }

@@ -46,7 +46,7 @@ func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, err
 	if r.health != nil {
 		r.reg.Health = func(ctx context.Context) error { return holder.Load().checkHealth(ctx) }
 	}
-	ctx, stop := c.untilSelfBlocked(ctx, r.name)
+	ctx, stop := c.untilSelfBlocked(ctx, &r)
 	defer stop()
 	err := cmp.Or(c.checkLockNamespace(), checkLockName(r.name), r.checkMargin(r.reg.TTL), r.checkHolds(), context.Cause(ctx))
 	for err == nil {
@@ -89,9 +89,9 @@ func (c *Client) lostLock(name string) *Lock {
 
 // untilSelfBlocked returns a context that ends if the caller would wait behind a lost lock of its
 // own client. Another goroutine may be about to release that lock, so it gets its stop margin.
-func (c *Client) untilSelfBlocked(ctx context.Context, name string) (context.Context, context.CancelFunc) {
-	lost := c.lostLock(name)
-	if lost == nil {
+func (c *Client) untilSelfBlocked(ctx context.Context, r *lockRequest) (context.Context, context.CancelFunc) {
+	lost := c.lostLock(r.name)
+	if lost == nil || r.try {
 		return ctx, func() {}
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
