@@ -1442,7 +1442,9 @@ async function hold(lease, run, options, closed) {
     return result;
   } catch (error) {
     check();
-    if (!lost || error === lost || toError(error).name === "AbortError") throw lost ?? error;
+    if (signal.aborted && (error === signal.reason || toError(error).name === "AbortError")) throw lost ?? error;
+    failure ??= toError(error);
+    if (!lost) throw error;
     throw new RollcallError("lock_lost", `${lost.message}; the function failed: ${toError(error).message}`, { cause: error });
   } finally {
     running = false;

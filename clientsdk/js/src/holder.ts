@@ -49,7 +49,9 @@ export async function hold<T>(lease: Contender, run: (lock: Lock) => T, options:
     return result;
   } catch (error) {
     check();
-    if (!lost || error === lost || toError(error).name === 'AbortError') throw lost ?? error;
+    if (signal.aborted && (error === signal.reason || toError(error).name === 'AbortError')) throw lost ?? error;
+    failure ??= toError(error);
+    if (!lost) throw error;
     throw new RollcallError('lock_lost', `${lost.message}; the function failed: ${toError(error).message}`, { cause: error });
   } finally {
     running = false;

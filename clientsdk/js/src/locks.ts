@@ -13,9 +13,9 @@ export interface LeadOptions {
   limit?: number;
   /** How long the function has to stop before the lease can expire, in ms; a quarter of the TTL by default, and at most half. */
   stopMargin?: number;
-  /** How long to wait for the lock, in ms; for ever by default. With 0 the caller does not join the queue. */
+  /** How long to wait for the lock, in ms; forever by default. With 0 the caller does not join the queue. */
   wait?: number;
-  /** After so many ms the lock is lost, and no longer renewed. */
+  /** After this many ms the lock is lost, and no longer renewed. */
   maxHold?: number;
   /** Runs before each renewal of the holder, and prevents it by returning false, throwing or taking a quarter of the TTL. */
   health?: () => unknown;

@@ -1,4 +1,4 @@
-// What a lock needs to know about the machine. Node.js tells it from 20.16 on, and browsers do not.
+// What a lock needs to know about the machine. Only Node.js 20.16 and later expose it.
 
 interface OS {
   hostname(): string;
@@ -14,7 +14,7 @@ export function hostLabel(): string {
 }
 
 /**
- * Returns a function that tells the ms since this call. The monotonic clock may stand still while the machine sleeps, so the greater of two
+ * Returns a function that measures the ms since this call. The monotonic clock may stand still while the machine sleeps, so the greater of two
  * clocks counts. Without Linux's uptime the second is the wall clock, on which a step forward looks like a sleep.
  */
 export function stopwatch(): () => number {

@@ -5,7 +5,7 @@ import os from 'node:os';
 import { after, describe, test } from 'node:test';
 import WebSocket from 'ws';
 import { backend, becomes, client, namespace, ready } from './fixture.js';
-import { eventually, startCluster, startDev, startProgram } from './nodes.js';
+import { eventually, runCommand, scratch, startCluster, startDev, startProgram } from './nodes.js';
 
 const node = await ready(await startDev());
 const ttl = 120_000; // no test waits for it
@@ -45,6 +45,33 @@ describe('lead', { concurrency: 6 }, () => {
     assert.deepEqual([await Promise.all(waiters), lock.held], [[0, 1, 2], false]);
     await assert.rejects(me.lead('job', never), /the function ran/);
     await becomes(() => me.list(), []);
+  });
+
+  test('an exception is a failure, unless the signal has caused it', async (t) => {
+    const { me } = await setUp(t);
+    const ends = [];
+    await new Promise((watching) => me.watch({ prefix: 'job:' }, ({ certificate }) => (certificate ? ends.push(certificate.failed && certificate.reason) : watching())));
+    for (const run of [never, ({ signal }) => signal.throwIfAborted(), ({ signal }) => once(process, 'never', { signal })]) {
+      const cancel = new AbortController();
+      await assert.rejects(me.lead('job', (lock) => (cancel.abort('enough'), run(lock)), { ttl, signal: cancel.signal }));
+    }
+    await becomes(() => ends, ['the function ran', undefined, undefined]);
+  });
+
+  test('after a restore, a waiter joins again behind the former holder', async (t) => {
+    const [own] = await startCluster();
+    t.after(() => own.kill());
+    const me = await client(t, (await ready(own)).url);
+    const state = () => own.request('GET', '/v1/locks/job');
+    await becomes(async () => (await own.request('GET', '/v1/cluster')).rules_level >= 4, true);
+    await runCommand('cluster', 'backup', `${scratch}/locks.backup`, '--addr', own.url);
+    const { lock, end } = await take(me);
+    const waiter = me.lead('job', ({ epoch }) => epoch > lock.epoch && !lock.held, { ttl });
+    const before = await eventually(async () => (await state()).waiters[0].id);
+    await runCommand('cluster', 'restore', '--yes', `${scratch}/locks.backup`, '--addr', own.url);
+    await becomes(async () => (await state()).waiters.map(({ id }) => id === before), [false]);
+    await Promise.allSettled([end()]);
+    assert(await waiter);
   });
 
   test('limit, wait and signal decide who runs', async (t) => {
