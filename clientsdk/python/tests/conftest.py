@@ -8,7 +8,7 @@ from harness import Proxy, command, fetch, run_node
 
 import rollcall
 
-for name in [name for name in os.environ if name.startswith("ROLLCALL_")]:
+for name in [name for name in os.environ if name.startswith("ROLLCALL_") or name.upper().endswith("_PROXY")]:
     del os.environ[name]
 
 
@@ -28,7 +28,7 @@ def secured(tmp_path_factory):
         (folder / name).write_text(text)
     tokens = {name: command("secret", "show", "admin-token", "--secret-file", folder / name) for name in secrets}
     ca = command("secret", "show", "ca", "--secret-file", folder / "new")
-    with run_node("--secret-file", folder / "both") as address:
+    with run_node("--secret-file", folder / "both", "--allowed-hosts", "node.test") as address:
         yield SimpleNamespace(address=address, tokens=tokens, ca=ca)
 
 

@@ -63,12 +63,12 @@ class Exchange(BaseHTTPRequestHandler):
     disable_nagle_algorithm = True
 
     def serve(self):
-        self.body = self.rfile.read(int(self.headers["Content-Length"]))
+        self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.server.seen.append(self)
         line = f"{self.command} {self.path}"
         next((fault for part, fault in self.server.faults.copy().items() if part in line), Exchange.relay)(self)
 
-    do_GET = do_PUT = do_POST = do_PATCH = do_DELETE = serve
+    do_GET = do_PUT = do_POST = do_PATCH = do_DELETE = do_CONNECT = serve
 
     def forward(self):
         return fetch(self.server.node, self.command, self.path, self.body, dict(self.headers))

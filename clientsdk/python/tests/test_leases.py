@@ -145,3 +145,14 @@ def test_job_runs_without_the_cluster(proxy, caplog):
     proxy.faults[""] = Exchange.drop
     with rollcall.Client(proxy.address, timeout=0.02) as client, client.job("a"):
         assert "not recorded" in caplog.text
+
+
+def test_abandoned_readers_stop_polling_in_an_outage(proxy, proxied, skip_time):
+    streams = [proxied.register(ttl=1000).messages(), proxied.watch()]
+    proxied.send(proxied.alive()[0].id, 1)
+    proxy.faults["GET"] = Exchange.drop
+    assert not any(stream.get(0.01) for stream in streams)
+    skip_time(11)
+    eventually(lambda: all(stream._core._fetching.done() for stream in streams))
+    proxy.faults.clear()
+    assert all(stream.get(TIMEOUT) for stream in streams)

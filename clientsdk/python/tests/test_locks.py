@@ -147,3 +147,50 @@ def test_close_stops_the_holder_but_leaves_the_release_to_it(client, api):
         client.close()
         assert not lock.held and api("locks/a")["holders"]
     eventually(lambda: not api("locks/a")["holders"])
+
+
+def test_generator_that_is_collected_on_the_engine_releases_its_lock(client):
+    def rows():
+        with client.lock("a"):
+            yield
+
+    garbage = [rows()]
+    next(garbage[0])
+    engine().loop.call_soon_threadsafe(garbage.clear)
+    eventually(lambda: not client.holders("a"))
+
+
+def test_min_hold_outlasts_a_failing_check(client, api, skip_time):
+    called = threading.Event()
+    with pytest.raises(KeyboardInterrupt), client.lock("a", min_hold=500, health=lambda: bool(called.set())) as lock:
+        skip_time(40)
+        assert called.wait(TIMEOUT)
+        raise KeyboardInterrupt
+    skip_time(2)
+    eventually(lambda: api(f"leases/{lock.id}")["renewals"])
+
+
+def test_repeated_checks_keep_no_frames(client, skip_time):
+    lock = client.lock("a")
+    skip_time(80)
+    for _ in range(10):
+        with pytest.raises(LockLostError) as raised:
+            lock.check()
+    assert len(raised.traceback) < 10
+
+
+def test_starved_engine_opens_no_connection_per_lock(proxy, proxied, skip_time):
+    locks, loop = [proxied.lock(f"a{n}", ttl=1000) for n in range(12)], engine().loop
+
+    def starve():
+        if locks:
+            time.sleep(0.003)
+            loop.call_soon(starve)
+
+    loop.call_soon_threadsafe(starve)
+    try:
+        skip_time(400)
+        eventually(lambda: all(lock._core.expires - loop.time() > 900 for lock in locks))
+    finally:
+        locks.clear()
+    assert len(set(proxy.seen)) < 10

@@ -72,3 +72,31 @@ def test_exit_does_not_wait_for_a_frozen_node(proxy, monkeypatch):
                 yield
         next(generator := suspended())
     """)
+
+
+def test_gevent_is_refused_also_if_it_patches_late():
+    lines = python("""
+        import logging, socket, time
+        logging.basicConfig(stream=sys.stdout)
+        lease = client.register(ttl=0.5)
+        socket.socket.__module__ = "gevent._socket3"
+        while not lease._core.task.done():
+            time.sleep(0.01)
+        try:
+            client.alive()
+        except RuntimeError as error:
+            print(error)
+    """)
+    assert sum("does not support gevent" in line for line in lines) == 2
+
+
+def test_request_rarely_gives_up_the_gil():
+    (polls,) = python("""
+        import selectors
+        real, calls = selectors.PollSelector.select, []
+        selectors.PollSelector.select = lambda self, timeout: calls.append(timeout) or real(self, timeout)
+        for _ in range(20):
+            client.alive()
+        print(calls.count(0))
+    """)
+    assert int(polls) < 40

@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from ._endpoint import Endpoint
-from ._engine import Notifier, engine, first, jitter, now
+from ._engine import Notifier, engine, first, jitter, now, refuse_greenlets
 from ._errors import RollcallError, UnavailableError, log
 from ._http import Response, TooLargeError
 from ._trust import Credentials, Token
@@ -105,20 +105,21 @@ class Cluster:
         return best.data
 
     async def poll(self, request: Request, admitted: bool) -> dict[str, Any]:
-        """Keep trying through outages. A caller that was admitted before also waits for a new token file."""
-        while True:
-            try:
-                return (await self.send(request, request.wait + TRY_TIMEOUT)).data
-            except RollcallError as error:
-                awaits_token = error.code == "unauthenticated" and self.credentials.token_file
-                may_pass = admitted and (awaits_token or error.code in ("bad_response", "untrusted"))
-                if not isinstance(error, UnavailableError) and not may_pass:
-                    raise
-                self.warn("the cluster is unavailable; retrying", error)
-                await asyncio.sleep(getattr(error, "retry_after", 1))
+        """Return an empty page in an outage. For a caller that was admitted before, an old token file is one too."""
+        try:
+            return (await self.send(request, request.wait + TRY_TIMEOUT)).data
+        except RollcallError as error:
+            awaits_token = error.code == "unauthenticated" and self.credentials.token_file
+            may_pass = admitted and (awaits_token or error.code in ("bad_response", "untrusted"))
+            if not isinstance(error, UnavailableError) and not may_pass:
+                raise
+            self.warn("the cluster is unavailable; retrying", error)
+            await asyncio.sleep(getattr(error, "retry_after", 1))
+            return {}
 
     async def send(self, request: Request, timeout: float) -> Reply:
         """Ask one node after another. A slow try continues beside the next, and the first response counts."""
+        refuse_greenlets()  # gunicorn patches a worker after post_fork
         nodes, deadline, due = len(self.endpoints), now() + timeout, now()
         running: set[asyncio.Future[Reply]] = set()
         failure: RollcallError | None = None

@@ -126,12 +126,12 @@ class Contender(Keeper):
         query = {"epoch": self.epoch, "max_stale_ms": 1000}  # a node that is cut off must not hide a handover
         request = Request("GET", f"{self.path}/lock", "lock_state", query, wait=min(self.ttl / 2, 5))
         while not self._has_turn:
-            self._has_turn = (await self.cluster.poll(request, admitted=True))["lock_state"] == "held"
+            self._has_turn = (await self.cluster.poll(request, admitted=True)).get("lock_state") == "held"
         self.changed.notify()
         await asyncio.Future()  # the renewals continue
 
     async def await_health(self) -> None:
-        if self.admitted and not self.leaving:
+        if self.admitted:
             await super().await_health()
         if self.over() and self._must_expire():
             raise asyncio.CancelledError

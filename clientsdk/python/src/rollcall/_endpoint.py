@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from ._engine import engine, first, joined, now
 from ._errors import RollcallError
 from ._http import Connection, Response
+from ._proxy import route
 from ._trust import TOKEN_LIKE, Credentials, Token, pinned_authority, probing_context, verifying_context
 
 MAX_IDLE = 32  # connections
@@ -42,8 +43,10 @@ class Endpoint:
         self.port = url.port or default_port or (443 if self.tls else 80)
         self._server_name = self.host.partition("%")[0]  # without the zone of an IPv6 address
         self.name = f"[{self._server_name}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
-        self._ip = parse_ip(self.host)
-        self._private = self.tls or self.host == "localhost" or bool(self._ip and self._ip.is_loopback)
+        local = self.host == "localhost" or bool((ip := parse_ip(self.host)) and ip.is_loopback)
+        self._private, self._tunnel = self.tls or local, b""
+        if self.tls and not local:
+            self.host, self.port, self._tunnel = route(self.host, self.port, self.name)
         self._check_private(credentials.token)
         self._credentials = credentials
         self._addresses: list[Any] = []
@@ -107,10 +110,12 @@ class Endpoint:
         for family, *_, address in await self._resolve():
             try:
                 connection = Connection(family)
-                await connection.connect(address, self._server_name, tls)
+                await connection.connect(address, self._server_name, tls, self._tunnel)
                 return connection
             except OSError as error:
                 failure = failure if isinstance(failure, ssl.SSLError) else error
+        if self._tunnel and not isinstance(failure, ssl.SSLError):
+            raise OSError(f"through HTTPS_PROXY: {failure}")
         raise failure
 
     async def _resolve(self) -> list[Any]:
@@ -119,7 +124,7 @@ class Endpoint:
             self._addresses = sorted(socket.getaddrinfo(self.host, self.port, type=socket.SOCK_STREAM))
 
         try:
-            if not self._ip:
+            if not parse_ip(self.host):
                 await first(joined(engine().in_thread(self, look_up)), timeout=LOOKUP_WAIT if self._addresses else None)
             elif not self._addresses:
                 look_up()

@@ -1,5 +1,6 @@
 """The one background thread of a process, whose private event loop does the I/O of all clients."""
 
+import _thread
 import asyncio
 import contextlib
 import contextvars
@@ -14,15 +15,20 @@ import threading
 import time
 import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
-from typing import Any, TypeVar
+from typing import TYPE_CHECKING, Any, TypeVar
 
 T = TypeVar("T")
 Coro = Coroutine[Any, Any, T]
 
+# Each system call gives up the GIL, and getting it back takes about 5 ms per busy thread. So a loop
+# that has tasks to run polls its sockets only once in this many turns.
+POLL_EVERY = 16
+STARVED_SLOTS = 2
+
 jitter = random.Random()  # leaves the sequence of a program that seeds `random` alone
 
 # Unlike epoll and kqueue, these keep no state in the kernel that a forked child would share.
-if sys.platform == "win32":
+if TYPE_CHECKING or not hasattr(selectors, "PollSelector"):  # on Windows, and under eventlet
     _BaseSelector = selectors.SelectSelector
 else:
     _BaseSelector = selectors.PollSelector
@@ -41,8 +47,12 @@ class _Selector(_BaseSelector):
     def __init__(self) -> None:
         super().__init__()
         self.busy = threading.RLock()  # held by the loop's thread, except while it waits
+        self._turns = 0
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
+        self._turns = self._turns + 1 if timeout == 0 else 0
+        if self._turns % POLL_EVERY:
+            return []
         self.busy.release()
         try:
             return super().select(timeout and min(timeout, 0.5))  # this timeout stands still during a suspend
@@ -61,6 +71,7 @@ class Engine:
     def __init__(self) -> None:
         self.selector = _Selector()
         self.loop = _Loop(self.selector)
+        self.slots: weakref.WeakKeyDictionary[Hashable, asyncio.Semaphore] = weakref.WeakKeyDictionary()
         self.sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
         self.thread = threading.Thread(target=self._run, name="rollcall", daemon=True)
         self._tasks: set[asyncio.Future[Any]] = set()  # the loop itself keeps only weak references
@@ -161,13 +172,28 @@ if sys.platform != "win32":
     os.register_at_fork(before=_before_fork, after_in_parent=_in_parent, after_in_child=_in_child)
 
 
+def refuse_greenlets() -> None:
+    """As a greenlet, the engine would starve, and make the whole program look asynchronous to Django and asyncio."""
+    for patched in (socket.socket, _thread.start_new_thread):
+        if (library := patched.__module__.partition(".")[0]) in ("gevent", "eventlet"):
+            raise RuntimeError(f"rollcall does not support {library}: use threads (gunicorn -k gthread) or asyncio")
+
+
+def _submit(work: Coro[T], done: Callable[[asyncio.Future[T]], object]) -> Callable[[], object]:
+    try:
+        refuse_greenlets()
+        if sys.is_finalizing() or threading.current_thread() is engine().thread:
+            raise RuntimeError("rollcall cannot be called from its own thread, or while the interpreter shuts down")
+    except RuntimeError:
+        work.close()
+        raise
+    return engine().submit(work, done)
+
+
 def run(work: Coro[T], timeout: float | None = None) -> T:
     """Run work on the engine and block until it ends. Ctrl-C cancels it, and a timeout raises queue.Empty."""
-    if sys.is_finalizing() or threading.current_thread() is engine().thread:
-        work.close()
-        raise RuntimeError("rollcall cannot be called from its own thread, or while the interpreter shuts down")
     result: queue.SimpleQueue[asyncio.Future[T]] = queue.SimpleQueue()  # safe in signal handlers
-    cancel = engine().submit(work, result.put)
+    cancel = _submit(work, result.put)
     try:
         task = result.get(timeout=timeout)
     except BaseException:
@@ -185,7 +211,7 @@ async def run_async(work: Coro[T]) -> T:
         with contextlib.suppress(RuntimeError):  # the caller's loop is closed
             loop.call_soon_threadsafe(result.put_nowait, task)
 
-    cancel = engine().submit(work, done)
+    cancel = _submit(work, done)
     try:
         task = await result.get()
     except asyncio.CancelledError:
@@ -215,6 +241,24 @@ async def first(*works: Awaitable[T], timeout: float | None = None) -> T:
     finally:
         for task in tasks:
             task.cancel()
+
+
+async def paced(key: Hashable, work: Callable[[], Coro[T]]) -> T:
+    """Run work, but only a few with one key at a time while the loop is starved.
+
+    Otherwise each overdue renewal would open a connection, and the handshakes would make all of them late.
+    """
+    async with engine().slots.setdefault(key, asyncio.Semaphore(STARVED_SLOTS)):
+        task, starved = engine().spawn(work()), True
+        try:
+            while starved and not task.done():
+                began = now()
+                await asyncio.wait([task], timeout=0.002)
+                starved = now() - began > 0.006  # a busy thread adds at least 5 ms
+        except asyncio.CancelledError:
+            task.cancel()
+            raise
+    return await task
 
 
 class Notifier:

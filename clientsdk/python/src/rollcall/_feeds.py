@@ -7,7 +7,7 @@ from typing import Any
 
 from ._calls import listed
 from ._cluster import Cluster, Request, escape
-from ._engine import engine, first
+from ._engine import engine, first, now
 from ._errors import RollcallError, end_cause, fit_reason, log
 from ._keeper import Keeper
 
@@ -49,7 +49,7 @@ class Feed:
             fetching.result()
 
     async def fetch(self) -> None:
-        """Make one poll."""
+        """Make one poll, in bounded time, since its reader may be gone."""
         raise NotImplementedError
 
     async def close(self) -> None:
@@ -82,7 +82,8 @@ class Watch(Feed):
         after, wait = self._after, 0 if self._after is None else POLL_WAIT
         request = Request("GET", "watch", "next", {**self._query, "after": after}, wait=wait)
         try:
-            page = await self.cluster.poll(request, self._admitted)
+            if not (page := await self.cluster.poll(request, self._admitted)):
+                return
         except RollcallError as error:
             if error.code != "compacted" or after is None:
                 raise
@@ -116,7 +117,8 @@ class Inbox(Feed):
     async def _read(self) -> None:
         if not self.items:
             request = Request("GET", f"{self._path}/messages", "next", {"after": self._after}, wait=POLL_WAIT)
-            page = await self.cluster.poll(request, admitted=True)
+            if not (page := await self.cluster.poll(request, admitted=True)):
+                return
             if page.get("restarted"):
                 self._after, self._redelivered = 0, {}
             if (gap := page.get("gap")) and gap["to"] > self._after:
@@ -125,7 +127,7 @@ class Inbox(Feed):
             self._after = max(self._after, page["next"], gap["to"] if gap and not page["messages"] else 0)
             if page["messages"] and not self.items:
                 await asyncio.sleep(0.25)
-        await self._keeper.changed.until(self._keeper.held)
+        await self._keeper.changed.until(self._keeper.held, now() + POLL_WAIT)
 
     def _is_new(self, message: dict[str, Any]) -> bool:
         offset: int = message["offset"]

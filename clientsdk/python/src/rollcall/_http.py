@@ -40,9 +40,13 @@ class Connection:
         engine().sockets.add(self.sock)
         self._buffer = bytearray()
 
-    async def connect(self, address: Any, host: str, tls: ssl.SSLContext | None) -> None:
+    async def connect(self, address: Any, host: str, tls: ssl.SSLContext | None, tunnel: bytes) -> None:
         try:
             await engine().loop.sock_connect(self.sock, address)
+            if tunnel:
+                status, _, _ = await self._ask(tunnel)
+                if status >= 300 or self._buffer:  # early bytes would pass for a response of the verified node
+                    raise ProtocolError(f"no tunnel was opened (status {status})")
             if tls:
                 self.sock = tls.wrap_socket(self.sock, server_hostname=host, do_handshake_on_connect=False)
                 engine().sockets.add(self.sock)
@@ -51,7 +55,8 @@ class Connection:
             self.sock.close()
             raise
 
-    async def exchange(self, request: bytes) -> Response:
+    async def _ask(self, request: bytes) -> tuple[int, str, list[str]]:
+        """Send a request, and return the status, the first line and the header lines of its response."""
         rest = memoryview(request)
         while rest:
             rest = rest[await self._when_ready(self.sock.send, rest, writes=True) :]
@@ -59,6 +64,10 @@ class Connection:
         while status < 200:
             start, *lines = (await self._until(b"\r\n\r\n")).split("\r\n")
             status = int(_match(r"HTTP/1\.[01] ([0-9]{3})(?: .*)?", start))
+        return status, start, lines
+
+    async def exchange(self, request: bytes) -> Response:
+        status, start, lines = await self._ask(request)
         headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
         reusable = start.startswith("HTTP/1.1") and "close" not in headers.get("connection", "").lower()
         if headers.get("transfer-encoding", "").lower() == "chunked":

@@ -16,7 +16,7 @@ from typing import Any
 from ._calls import listed
 from ._cluster import TRY_TIMEOUT, Cluster, Request, escape, given, millis
 from ._endpoint import parse_ip
-from ._engine import Notifier, engine, first, jitter, joined, now, run
+from ._engine import Notifier, engine, first, jitter, joined, now, paced, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
 
 Health = Callable[[], object]
@@ -104,7 +104,8 @@ class Keeper:
 
     def check(self) -> None:
         if self.over():
-            raise self.error or RollcallError(f"{self.id} was released, or belongs to the parent process", "closed")
+            error = self.error or RollcallError(f"{self.id} was released, or belongs to the parent process", "closed")
+            raise error.with_traceback(None)  # or it would keep the frames of every caller
 
     def loss(self, code: str, why: str) -> LeaseLostError:
         return LeaseLostError(f"lease {self.id} is lost: {why}", code)
@@ -192,7 +193,7 @@ class Keeper:
             await asyncio.sleep(due - now())
             await self.await_health()
             try:
-                await self._renew()
+                await paced(self.cluster, self._renew)
             except RollcallError as error:
                 if end_cause(error):
                     raise
@@ -224,7 +225,7 @@ class Keeper:
         await asyncio.sleep(self._shorten(max(min(self.ttl / 12, 1), getattr(error, "retry_after", 0))))
 
     async def await_health(self) -> None:
-        while self.health:
+        while self.health and not self.leaving:
             self.unwell = True
             try:
                 await first(self._check_health(self.health), timeout=self.ttl)
@@ -331,5 +332,5 @@ async def _close_all(some: list[Keeper], failure: str | None) -> None:
 def _leave_at_exit() -> None:
     if own := [keeper for keeper in keepers.copy() if not keeper.inherited()]:
         uncaught = None if hasattr(sys, "ps1") else getattr(sys, "last_value", None)
-        with contextlib.suppress(queue.Empty):
+        with contextlib.suppress(queue.Empty, RuntimeError):
             run(_close_all(own, failure_of(uncaught)), LEAVE_WAIT)

@@ -9,7 +9,7 @@ from typing import Any, Concatenate, TypeVar
 from . import _calls
 from ._base import BaseClient, BaseLease, BaseMessage, BaseStream, P, method
 from ._contender import Contender
-from ._engine import Coro, T, run
+from ._engine import Coro, T, engine, run
 from ._errors import failure_of
 from ._feeds import Feed, Inbox, Watch
 from ._keeper import Keeper, close
@@ -75,7 +75,11 @@ class _Holder(BaseLease):
         return self
 
     def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        if self._can_exit():
+        if not self._can_exit():
+            return
+        if threading.current_thread() is engine().thread:  # the garbage collector closes a generator
+            engine().submit(self._core.exit(raised), lambda _: None)
+        else:
             run(self._core.exit(raised))
 
 

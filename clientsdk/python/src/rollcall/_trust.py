@@ -56,7 +56,6 @@ class Credentials:
     def refresh(self, max_age: float) -> Token:
         """Return the current token. If a file is missing or half written, its last content stays in use."""
         if now() - self._read_at >= max_age:
-            self._read_at = now()
             try:
                 self._read(self.token_file, self._cacert)
                 self._unreadable = False
@@ -64,6 +63,7 @@ class Credentials:
                 if not self._unreadable:
                     log.warning("the client keeps its last credentials: %s", error)
                 self._unreadable = True
+            self._read_at = now()
         return self.token
 
     def _read(self, token_file: Path, cacert: Path) -> None:
@@ -81,8 +81,13 @@ class Credentials:
 
 
 def _read_text(path: Path, limit: int) -> str:
-    with open(path, encoding="ascii", errors="ignore") as file:
-        return file.read(limit).strip()
+    data, fd = b"", os.open(path, os.O_RDONLY)  # open() gives up the GIL twice as often
+    try:
+        while part := os.read(fd, limit - len(data)):
+            data += part
+    finally:
+        os.close(fd)
+    return data.decode("ascii", "ignore").strip()
 
 
 @functools.lru_cache(maxsize=8)
