@@ -2,7 +2,7 @@ import asyncio
 import threading
 
 import pytest
-from harness import eventually
+from harness import TIMEOUT, eventually
 
 from rollcall import LockLostError, aio
 from rollcall._keeper import keepers
@@ -87,3 +87,53 @@ def test_run_stops_the_work_before_the_release(skip_time):
         assert holders
 
     run(test)
+
+
+def test_cancelled_run_waits_for_its_thread():
+    async def test(client):
+        started, resume = threading.Event(), threading.Event()
+
+        async def lead():
+            async with client.lock("a") as lock:
+                assert await lock.run(lambda: 7) == 7
+                with pytest.raises(TypeError):
+                    await lock.run(lead)
+                await lock.run(lambda: started.set() or resume.wait(TIMEOUT))
+
+        task = asyncio.create_task(lead())
+        await asyncio.to_thread(started.wait, TIMEOUT)
+        for _ in range(5):
+            task.cancel()
+            assert await client.holders("a") and not task.done()
+        resume.set()
+        await asyncio.wait([task])
+        assert task.cancelled()
+
+    run(test)
+
+
+def test_misuse_is_reported():
+    async def test(client):
+        with pytest.warns(RuntimeWarning, match="never awaited"):
+            client.lock("a")
+        with pytest.warns(RuntimeWarning, match="reports nothing"):
+            client.job("j")
+        with pytest.raises(TypeError, match="generator"):
+            client.job("j")(lambda: (yield))
+        with pytest.raises(TypeError, match="await"):
+            bool(starting := client.lock("a"))
+        async with starting as lock:
+            with pytest.raises(RuntimeError, match="itself"):
+                await lock.run(client.lock("a", wait=5))
+
+    run(test)
+
+
+def test_either_client_decorates_either_function(client, api):
+    @client.job("a", ttl=60)
+    async def test(awaiting):
+        awaiting.job("b", ttl=60)(lambda: 1 / 0)()
+
+    with pytest.raises(ZeroDivisionError):
+        run(test)
+    assert api("jobs/a")["state"] == api("jobs/b")["state"] == "failed"

@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from harness import TIMEOUT, Exchange, eventually
 
-from rollcall import LockedError, LockLostError
+from rollcall import LockedError, LockLostError, RollcallError
 from rollcall._engine import engine
 
 
@@ -191,6 +191,33 @@ def test_starved_engine_opens_no_connection_per_lock(proxy, proxied, skip_time):
     try:
         skip_time(400)
         eventually(lambda: all(lock._core.expires - loop.time() > 900 for lock in locks))
+        with ThreadPoolExecutor(len(locks)) as pool:
+            list(pool.map(lambda lock: lock.release(), locks))
     finally:
         locks.clear()
     assert len(set(proxy.seen)) < 10
+
+
+@pytest.mark.parametrize("lost", [False, True])
+def test_child_ends_with_its_lock(client, api, skip_time, caplog, lost):
+    lock = client.lock("a", max_hold=60)
+    child = client.register(service="leader", parent=lock)
+    skip_time(40)
+    eventually(lambda: api(f"leases/{child.id}")["renewals"])
+    assert child.held and client.alive("leader")[0].raw["parent"]["id"] == lock.id
+    skip_time(20) if lost else lock.release()
+    eventually(lambda: not client.alive("leader"))
+    assert not child.held and not child.sleep() and caplog.text.count("is lost") == lost
+
+
+def test_unknown_lease_is_not_called_expired(proxy, proxied, skip_time):
+    proxy.faults["heartbeat"] = lambda exchange: exchange.respond(404, {"code": "lease_not_found"})
+    with pytest.raises(LockLostError, match="restore"), proxied.lock("a") as lock:
+        skip_time(40)
+        lock.sleep(TIMEOUT)
+
+
+@pytest.mark.parametrize("options", [{"ttl": "10s"}, {"max_hold": "1h"}, {"ttl": 300_000}])
+def test_errors_name_the_unit(client, options):
+    with pytest.raises((TypeError, RollcallError), match="seconds"):
+        client.lock("a", **options)

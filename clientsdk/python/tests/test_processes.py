@@ -67,6 +67,7 @@ def test_exit_does_not_wait_for_a_frozen_node(proxy, monkeypatch):
     proxy.faults["DELETE"] = Exchange.hang
     python("""
         rollcall._keeper.LEAVE_WAIT = 0.1
+        rollcall._keeper.log.disabled = True
         def suspended():
             with client, client.lock("a"), client.register(ttl=1000):
                 yield
@@ -80,7 +81,7 @@ def test_gevent_is_refused_also_if_it_patches_late():
         logging.basicConfig(stream=sys.stdout)
         lease = client.register(ttl=0.5)
         socket.socket.__module__ = "gevent._socket3"
-        while not lease._core.task.done():
+        while len(rollcall._engine.engine()._tasks) > 0:
             time.sleep(0.01)
         try:
             client.alive()
@@ -100,3 +101,8 @@ def test_request_rarely_gives_up_the_gil():
         print(calls.count(0))
     """)
     assert int(polls) < 40
+
+
+def test_exit_warns_of_an_unreleased_lock():
+    (line,) = python("import logging; logging.basicConfig(stream=sys.stdout); client.lock('a')")
+    assert "lock a was never released" in line and "100 s" in line

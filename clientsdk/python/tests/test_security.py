@@ -54,7 +54,7 @@ def test_token_file_is_reloaded(secured, tmp_path, monkeypatch):
     file.write_text(a)
     with Client(token_file=file) as client:
         file.write_text(b[:30])
-        with pytest.raises(RollcallError, match="forbidden"):
+        with pytest.raises(RollcallError, match=r"forbidden.*--id 'b:\*'"):
             client.lock("b")
         client.lock("a").release()
         file.write_text(b + "\n")

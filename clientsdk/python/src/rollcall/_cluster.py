@@ -56,7 +56,14 @@ def given(values: Mapping[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in values.items() if value is not None}
 
 
+def check_seconds(*durations: object) -> None:
+    for duration in durations:
+        if not isinstance(duration, int | float | None):
+            raise TypeError(f"a duration is a number of seconds, not {duration!r}")
+
+
 def millis(seconds: float | None) -> int | None:
+    check_seconds(seconds)
     return None if seconds is None else round(seconds * 1000)
 
 
@@ -223,6 +230,10 @@ def _decode(endpoint: Endpoint, request: Request, response: Response, token: Tok
         return data
     if response.headers.get("content-type", "").startswith("application/problem+json") and "code" in data:
         code, message = str(data["code"]), f"{data['code']}: {data.get('detail') or data.get('title')}"
+        if data.get("field") == "ttl_ms":
+            message += " (this client takes ttl in seconds)"
+        elif "bound to the ids" in message and (lock := (request.body or {}).get("lock")):
+            message += f" (create one with --id '{lock}:*')"
     else:
         code, message = "bad_response", f"{endpoint.name}: the response ({response.status}) is not from a rollcall node"
         data = {"status": response.status}

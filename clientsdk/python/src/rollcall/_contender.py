@@ -8,8 +8,8 @@ import socket
 from collections.abc import Mapping
 from typing import Any
 
-from ._cluster import Cluster, Request
-from ._engine import engine, first, now
+from ._cluster import Cluster, Request, check_seconds
+from ._engine import first, now
 from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, failure_of, log
 from ._keeper import LEAVE_WAIT, Health, Keeper, keepers
 
@@ -41,6 +41,7 @@ class Contender(Keeper):
     ) -> None:
         if not re.fullmatch(r"[A-Za-z0-9._~:@+|='#-]+", name):
             raise ValueError(f"lock name {name!r}: want letters, digits and ._~:@+|='#-")
+        check_seconds(stop_margin, max_hold, min_hold)
         self.name, self._limit, self._margin = name, limit, stop_margin
         self._min_hold, self._max_hold = min_hold, math.inf if max_hold is None else max_hold
         if not (limit >= 1 and self._max_hold > 0 and 0 <= min_hold <= self._max_hold):
@@ -98,7 +99,6 @@ class Contender(Keeper):
             raise RuntimeError(f"this thread or task has not released lock {self.name}, so it would wait for itself")
         await super().start()
         self._acquired = now()
-        engine().spawn(self._guard())
 
     async def admit(self) -> None:
         def ready() -> bool:  # a waiter whose renewals fail would have to give the lock up at once
@@ -142,11 +142,12 @@ class Contender(Keeper):
         doomed = getattr(self.error, "code", "") in ("unhealthy", "closed")
         return unwell or doomed or now() >= self._acquired + self._max_hold
 
-    async def _guard(self) -> None:
+    async def guard(self) -> None:
         """Wake sleepers at the moment of a loss, and stop the renewals if the lease must expire."""
         while not self.over():
             await self.changed.until(self.over, min(self.expires - self.margin, self._acquired + self._max_hold))
         self.changed.notify()
+        await super().guard()
         await self.changed.until(lambda: self.leaving or self._must_expire(), self._acquired + self._max_hold)
         if self.task and not self.leaving:
             self.task.cancel()
@@ -174,3 +175,5 @@ class Contender(Keeper):
             self.error = self.error or self.loss("closed", "the client is closed")
             self.task.cancel()
             keepers.discard(self)
+        elif not self.over():
+            log.warning("lock %s was never released, and blocks others for its TTL of %g s", self.name, self.ttl)

@@ -71,7 +71,7 @@ class Engine:
     def __init__(self) -> None:
         self.selector = _Selector()
         self.loop = _Loop(self.selector)
-        self.slots: weakref.WeakKeyDictionary[Hashable, asyncio.Semaphore] = weakref.WeakKeyDictionary()
+        self.slots: weakref.WeakValueDictionary[Hashable, asyncio.Semaphore] = weakref.WeakValueDictionary()
         self.sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
         self.thread = threading.Thread(target=self._run, name="rollcall", daemon=True)
         self._tasks: set[asyncio.Future[Any]] = set()  # the loop itself keeps only weak references
@@ -246,7 +246,7 @@ async def first(*works: Awaitable[T], timeout: float | None = None) -> T:
 async def paced(key: Hashable, work: Callable[[], Coro[T]]) -> T:
     """Run work, but only a few with one key at a time while the loop is starved.
 
-    Otherwise each overdue renewal would open a connection, and the handshakes would make all of them late.
+    Otherwise each request of a burst would open a connection, and the handshakes would make all of them late.
     """
     async with engine().slots.setdefault(key, asyncio.Semaphore(STARVED_SLOTS)):
         task, starved = engine().spawn(work()), True

@@ -11,13 +11,16 @@ import re
 import sys
 import uuid
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from ._calls import listed
-from ._cluster import TRY_TIMEOUT, Cluster, Request, escape, given, millis
+from ._cluster import TRY_TIMEOUT, Cluster, Request, check_seconds, escape, given, millis
 from ._endpoint import parse_ip
 from ._engine import Notifier, engine, first, jitter, joined, now, paced, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
+
+if TYPE_CHECKING:
+    from ._base import BaseLease
 
 Health = Callable[[], object]
 
@@ -43,7 +46,8 @@ class Keeper:
 
     The call waits for the cluster and for `health`, for `wait` seconds if that is given. A lease that has
     expired is registered again. While `health` raises, returns False or hangs, it is not renewed.
-    A live id is taken over, unless `exclusive` is set.
+    A live id is taken over, unless `exclusive` is set. With a lock or lease as `parent`, it ends with that,
+    and is never registered again.
     """
 
     # Only the engine calls the coroutines and changes the fields. Any thread may read them.
@@ -59,21 +63,30 @@ class Keeper:
         meta: Mapping[str, str] | None = None,
         tags: Iterable[str] = (),
         owner: str | None = None,
+        parent: "BaseLease | None" = None,
         health: Health | None = None,
         exclusive: bool = False,
         wait: float | None = None,
     ) -> None:
+        check_seconds(ttl, wait)
         if (ttl is not None and not 0 < ttl < math.inf) or (wait is not None and not wait >= 0):
             raise ValueError("ttl must be positive, and wait must not be negative")
         if health is not None and not callable(health):
             raise TypeError("health must be a function")
+        self._parent: Keeper | None = parent._core if parent else None
+        if self._parent:
+            self._parent.check()
+            id, ttl = id or f"{self._parent.id}.{os.urandom(5).hex()}", ttl or self._parent.ttl
         self.cluster, self.health, self.wait = cluster, health, math.inf if wait is None else wait
-        self.id, self.epoch, self.ttl = str(uuid.uuid4()) if id is None else id, 0, ttl or DEFAULT_TTL
+        self.id: str = str(uuid.uuid4()) if id is None else id
+        self.ttl: float = ttl or DEFAULT_TTL
+        self.epoch = 0
         self.body: dict[str, Any] = {"service": service, "ttl_ms": millis(ttl), "owner": owner}
         self.body |= {"meta": dict(meta or {}), "tags": listed(tags), **split_address(address)}
+        self.body["parent"] = parent and {"id": parent.id, "epoch": parent.epoch}
         self.caller: object = None  # the thread or task
         self.caller_loop: asyncio.AbstractEventLoop | None = None  # runs a health check that is a coroutine
-        self.changed = Notifier()
+        self.changed: Notifier = self._parent.changed if self._parent else Notifier()
         self.expires = -math.inf  # the cluster cannot expire the lease before this time
         self.error: Exception | None = None  # why the lease is lost for good
         self.trouble: RollcallError | None = None  # why it is not renewed at present
@@ -97,10 +110,10 @@ class Keeper:
         return self._pid != os.getpid()
 
     def over(self) -> bool:
-        return bool(self.error or self.leaving) or self.inherited()
+        return bool(self.error or self.leaving or (self._parent and self._parent.over())) or self.inherited()
 
     def held(self) -> bool:
-        return now() < self.expires - self.margin and not self.over()
+        return now() < self.expires - self.margin and not self.over() and (not self._parent or self._parent.held())
 
     def check(self) -> None:
         if self.over():
@@ -118,6 +131,15 @@ class Keeper:
         self.task = engine().spawn(self._keep())
         await self.admit()
         self.admitted = True
+        engine().spawn(self.guard())
+
+    async def guard(self) -> None:
+        """Log a loss when it happens, and end a child with its parent."""
+        await self.changed.until(self.over)
+        if self.error:
+            log.warning("%s", self.error)
+        elif self._parent:
+            await self.end(None, 0)
 
     async def admit(self) -> None:
         """Return when the caller may have the lease."""
@@ -144,19 +166,19 @@ class Keeper:
                     if not (cause := end_cause(error)):
                         raise
                     if cause != "expired" or not self.rejoin():
-                        raise self.loss(cause, f"the cluster has ended it ({cause})") from None
+                        unknown = error.code == "lease_not_found"
+                        why = "no longer knows it, as after a restore" if unknown else f"has ended it ({cause})"
+                        raise self.loss(cause, f"the cluster {why}") from None
                     self.expires = -math.inf
                     self.cluster.warn("a lease has expired, and is registered again", self.id)
         except Exception as error:
             self.error = self.error or error
-            if self.admitted and not self.leaving:
-                log.warning("%s", self.error)
         finally:
             self.changed.notify()
 
     def rejoin(self) -> bool:
         """Prepare for another registration after an expiry, or return False if there must be none."""
-        return True
+        return not self._parent
 
     async def _register(self) -> dict[str, Any]:
         path, key, sent = self.path, uuid.uuid4().hex, math.inf
@@ -193,7 +215,7 @@ class Keeper:
             await asyncio.sleep(due - now())
             await self.await_health()
             try:
-                await paced(self.cluster, self._renew)
+                await paced((self.cluster, "renewal"), self._renew)
             except RollcallError as error:
                 if end_cause(error):
                     raise
@@ -292,6 +314,9 @@ class Keeper:
         if delay:
             await asyncio.wait([renewing], timeout=delay)
         renewing.cancel()
+        await paced((self.cluster, "release"), lambda: self._send_release(failure))
+
+    async def _send_release(self, failure: str | None) -> None:
         epoch, timeout = self.epoch, max(self.ttl, TRY_TIMEOUT)
         try:
             if self._key:  # learn the epoch, or else use up the key, so that a late try has no effect

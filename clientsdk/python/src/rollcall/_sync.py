@@ -1,9 +1,8 @@
 """The blocking interface. `aio` mirrors it."""
 
-import contextlib
 import sys
 import threading
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from typing import Any, Concatenate, TypeVar
 
 from . import _calls
@@ -12,6 +11,7 @@ from ._contender import Contender
 from ._engine import Coro, T, engine, run
 from ._errors import failure_of
 from ._feeds import Feed, Inbox, Watch
+from ._job import JobReport
 from ._keeper import Keeper, close
 from ._records import Event, event_of
 
@@ -105,24 +105,13 @@ def _events(watch: Watch) -> Stream[Event]:
     return Stream(watch, event_of)
 
 
-@contextlib.contextmanager
-def _reported(job: _calls.Job) -> Iterator[None]:
-    started = run(job.start())
-    try:
-        yield
-    except BaseException as raised:
-        run(job.finish(started, raised))
-        raise
-    run(job.finish(started, None))
-
-
 class Client(BaseClient):
     """A client of a cluster, which threads and forked processes may share. Durations are seconds."""
 
     register = method(Keeper, Lease._start)
     lock = method(Contender, Lock._start)
     watch = method(Watch, _events)
-    job = method(_calls.Job, _reported)
+    job = method(_calls.Job, JobReport)
     alive = _blocking(_calls.alive)
     online = _blocking(_calls.online)
     holders = _blocking(_calls.holders)

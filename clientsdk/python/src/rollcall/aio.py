@@ -2,7 +2,10 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Generator
+import contextvars
+import inspect
+import warnings
+from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Concatenate, Generic, TypeVar
 
 from . import _calls
@@ -11,12 +14,19 @@ from ._contender import Contender
 from ._engine import Coro, T, run_async
 from ._errors import failure_of
 from ._feeds import Feed, Inbox, Watch
+from ._job import JobReport
 from ._keeper import Keeper, close
 from ._records import Event, event_of
 
 __all__ = ["Client", "Lease", "Lock", "Message", "Stream"]
 
 H = TypeVar("H", bound="_Holder")
+
+_run_by: dict[object, object] = {}  # for each task of `run`, the task that waits for it
+
+
+def _caller() -> object:
+    return _run_by.get(task := asyncio.current_task(), task)
 
 
 def _awaiting(core: Callable[Concatenate[Any, P], Coro[T]]) -> Callable[Concatenate[Any, P], Coro[T]]:
@@ -65,9 +75,14 @@ class _Holder(BaseLease):
     def _start(cls: type[H], keeper: Keeper) -> "_Starting[H]":
         return _Starting(cls(keeper))
 
-    async def run(self, work: Awaitable[T]) -> T:
-        """Await the work. At a final loss, cancel it, wait until it has stopped, and raise the loss."""
-        task, lost = asyncio.ensure_future(work), asyncio.ensure_future(self.sleep())
+    async def run(self, work: Awaitable[T] | Callable[[], T]) -> T:
+        """Await the work. At a final loss, cancel it, wait until it has stopped, and raise the loss.
+
+        A plain function runs in a thread. That cannot be cancelled, so it must watch `held`.
+        """
+        task = asyncio.ensure_future(work if isinstance(work, Awaitable) else self._in_thread(work))
+        lost, _run_by[task] = asyncio.ensure_future(self.sleep()), _caller()
+        task.add_done_callback(lambda _: _run_by.pop(task, None))
         try:
             if not self._core.over():
                 await asyncio.wait([task, lost], return_when=asyncio.FIRST_COMPLETED)
@@ -79,8 +94,23 @@ class _Holder(BaseLease):
             self.check()
         return task.result()
 
+    async def _in_thread(self, function: Callable[[], T]) -> T:
+        def call() -> T:
+            self.check()  # the executor may have had a queue
+            if inspect.iscoroutine(result := function()):
+                result.close()
+                raise TypeError("run needs a coroutine or a plain function: write run(work())")
+            self.check()
+            return result
+
+        future = asyncio.get_running_loop().run_in_executor(None, contextvars.copy_context().run, call)
+        while not future.done():
+            with contextlib.suppress(asyncio.CancelledError):  # `run` passes it on when the thread has ended
+                await asyncio.wait([future])
+        return future.result()
+
     async def __aenter__(self: H) -> H:
-        self._enter(asyncio.current_task())
+        self._enter(_caller())
         if self.error:  # the block must not begin
             await run_async(self._core.exit(None))
             raise self.error
@@ -97,11 +127,18 @@ class _Starting(Generic[H]):
     def __init__(self, holder: H) -> None:
         self._holder = holder
 
+    def __bool__(self) -> bool:
+        raise TypeError("a lease or lock needs await or async with")
+
+    def __del__(self) -> None:
+        if not self._holder._core.caller_loop:
+            warnings.warn(f"lease or lock {self._holder.id} was never awaited", RuntimeWarning, stacklevel=2)
+
     async def _start(self) -> H:
         keeper = self._holder._core
         if keeper.caller_loop:
             raise RuntimeError("a lease or lock serves one with block: ask the client for another")
-        keeper.caller, keeper.caller_loop = asyncio.current_task(), asyncio.get_running_loop()
+        keeper.caller, keeper.caller_loop = _caller(), asyncio.get_running_loop()
         try:
             await run_async(keeper.start())
             return self._holder
@@ -141,24 +178,13 @@ def _events(watch: Watch) -> Stream[Event]:
     return Stream(watch, event_of)
 
 
-@contextlib.asynccontextmanager
-async def _reported(job: _calls.Job) -> AsyncIterator[None]:
-    started = await run_async(job.start())
-    try:
-        yield
-    except BaseException as raised:
-        await run_async(job.finish(started, raised))
-        raise
-    await run_async(job.finish(started, None))
-
-
 class Client(BaseClient):
     """`rollcall.Client` for asyncio. It is not bound to one event loop."""
 
     register = method(Keeper, Lease._start)
     lock = method(Contender, Lock._start)
     watch = method(Watch, _events)
-    job = method(_calls.Job, _reported)
+    job = method(_calls.Job, JobReport)
     alive = _awaiting(_calls.alive)
     online = _awaiting(_calls.online)
     holders = _awaiting(_calls.holders)
