@@ -74,16 +74,19 @@ test: ## the tests of the main module; they need only Go. FULL=1 runs them at fu
 	TMPDIR=$(SCRATCH) GOGC=400 $(GO) test $(PARALLEL) $(call profile,main) $(SLOWEST) ./...
 
 .PHONY: lint
-lint: ## golangci-lint on all modules and build tags (see .golangci.yml), actionlint, and shellcheck if installed
-	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,deploy
-	$(GO) run $(GOLANGCI) run --build-tags failpoint,planted,e2e $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
-	for module in $(MODULES); do (cd $$module && $(GO) run $(GOLANGCI) run) || exit 1; done
-	$(GO) run $(ACTIONLINT) .github/workflows/*.yml
+lint: lint-go ## golangci-lint on all modules and build tags (see .golangci.yml), actionlint, and shellcheck if installed
 	@if command -v shellcheck >/dev/null; then \
 		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh internal/tools/scripts/*.sh clientsdk/python/*.sh; \
 	else \
 		echo 'shellcheck is not installed: the shell scripts were not checked'; test -z "$$CI"; \
 	fi
+
+.PHONY: lint-go
+lint-go:
+	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,deploy
+	$(GO) run $(GOLANGCI) run --build-tags failpoint,planted,e2e $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
+	for module in $(MODULES); do (cd $$module && $(GO) run $(GOLANGCI) run) || exit 1; done
+	$(GO) run $(ACTIONLINT) .github/workflows/*.yml
 
 .PHONY: up
 up: image ## three nodes in containers, and wait until they are healthy
@@ -158,12 +161,10 @@ conditions-virtual:
 
 .PHONY: planted
 planted: ## plant one bug after another; the simulator, the histories and the lock test must catch each (builds with the tag planted)
-	$(GO) vet -tags planted,e2e $(call tagged,planted,*.go)
 	TMPDIR=$(SCRATCH) $(GO) test -tags planted,e2e -timeout 60m -run '^TestPlantedBugsAreCaught$$' $(call tagged,planted,*_test.go)
 
 .PHONY: failpoints
 failpoints: ## kill at every named failpoint of raftstore (builds with the tag failpoint)
-	$(GO) vet -tags failpoint $(call tagged,failpoint,*.go)
 	$(GO) test -tags failpoint -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' $(call tagged,failpoint,*_test.go)
 
 ##@ Tests with other programs, or as root
@@ -365,7 +366,7 @@ pictures: build build-backdate build-chat $(BROWSER_DIR)/node_modules ## take do
 .PHONY: image
 image: ## the container image, without pulling anything; an up-to-date binary is not relinked
 	mkdir -p dist/image/tree/data
-	GOTOOLCHAIN=$(RELEASE_GO) GOOS=linux $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o dist/image/tree/rollcall ./cmd/rollcall
+	GOTOOLCHAIN=$(RELEASE_GO) GOOS=linux $(GO) build -trimpath -gcflags all=-dwarf=false -ldflags '$(LDFLAGS)' -o dist/image/tree/rollcall ./cmd/rollcall
 	docker build --quiet --tag $(IMAGE) --target prebuilt --file Dockerfile dist/image/tree
 
 .PHONY: up-secured
