@@ -51,7 +51,8 @@ var RollcallError = class extends Error {
   }
 };
 function refusal(problem) {
-  return new RollcallError(problem.code, problem.detail, { problem });
+  const message = problem.reason === "no_token" ? "this node requires a token: pass the option token or getTicket to connect" : problem.detail;
+  return new RollcallError(problem.code, message, { problem });
 }
 function hasCode(error, ...codes) {
   return error instanceof RollcallError && codes.includes(error.code);
@@ -431,6 +432,10 @@ var closeTimeout = 1e3;
 var closeNormal = 1e3;
 var closeFailover = 4e3;
 var closeTooBig = 1009;
+function withAdvice(message, url) {
+  if (/self.signed|unable to (verify|get)/.test(message)) return `${message}; set NODE_EXTRA_CA_CERTS to a file with the output of rollcall secret show ca`;
+  return url.startsWith("ws:") && message.endsWith("response: 400") ? `${message}; a secured cluster needs https://` : message;
+}
 var Socket = class {
   /** Resolves with the reason when the socket can no longer be used. */
   ended;
@@ -470,7 +475,7 @@ var Socket = class {
     this.#ws.onmessage = ({ data }) => this.#receive(data);
     this.#ws.onerror = (event) => {
       const hint = this.#unsent ? "cannot connect; is the node running, and is this page's origin in its allowed-origins?" : "the connection failed";
-      this.drop(event.message || hint);
+      this.drop(withAdvice(event.message || hint, url));
     };
     this.#ws.onclose = ({ code, reason }) => {
       if (code === closeTooBig) {
@@ -1094,6 +1099,10 @@ var Lease = class extends Emitter {
         } catch (error) {
           if (isGone(error)) {
             if (this.#parent) this.#parent.#check();
+            else if (error.problem?.field === "parent") {
+              this.#close(this.#epoch === 0 ? error : void 0);
+              break;
+            }
           } else if (this.#epoch === 0) {
             if (!isOwnerFull(error) || !(this.#isMembership || this.#isDevice)) throw error;
             session.emit("retry", this.refusal = error);
@@ -1121,7 +1130,7 @@ var Lease = class extends Emitter {
     const request = {
       op: "register",
       id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#desired.spec.id,
-      parent: parent && { id: parent.id, epoch: parent.epoch },
+      parent: parent ? { id: parent.id, epoch: parent.epoch } : this.#desired.spec.parent,
       idempotency_key: uuid()
     };
     const accept = (grant) => {
@@ -1260,6 +1269,10 @@ var Lease = class extends Emitter {
 // src/machine.ts
 var runtime = globalThis;
 var os = () => runtime.process?.getBuiltinModule?.("os");
+function asyncStorage() {
+  const hooks = runtime.process?.getBuiltinModule?.("async_hooks");
+  return hooks && new hooks.AsyncLocalStorage();
+}
 function hostLabel() {
   return os()?.hostname().replace(/\..*|[^\w-]/g, "").slice(-26) || "host";
 }
@@ -1400,7 +1413,7 @@ function unanswered() {
 
 // src/holder.ts
 async function hold(lease, run, options, closed) {
-  const { stopMargin = lease.ttl / 4, maxHold = Infinity, health, signal: cancel } = options;
+  const { stopMargin = lease.ttl / 4, minHold = 0, maxHold = Infinity, health, signal: cancel } = options;
   const heldFor = stopwatch();
   const stop = new AbortController();
   let running = true;
@@ -1430,6 +1443,13 @@ async function hold(lease, run, options, closed) {
     }
     return !failure && !unwell;
   };
+  const leave = async () => {
+    while (!lost && !lease.ended && !closed.aborted && heldFor() < minHold) {
+      lease.mayRenew = () => Promise.resolve(true);
+      await lease.changed.wait(minHold - heldFor());
+    }
+    lease.leave(failure);
+  };
   const signal = checkedSignal(stop.signal, check);
   void guard();
   try {
@@ -1449,7 +1469,7 @@ async function hold(lease, run, options, closed) {
   } finally {
     running = false;
     stop.abort(new RollcallError("closed", "the lock was released"));
-    lease.leave(failure);
+    await unlessAborted(leave(), cancel).catch(() => void 0);
   }
 }
 async function examine(health, ms) {
@@ -1474,6 +1494,25 @@ function checkedSignal(signal, check) {
     if (signal.aborted) throw signal.reason;
   };
   return Object.defineProperties(signal, { aborted: { get: () => read("aborted") }, reason: { get: () => read("reason") }, throwIfAborted: { value: throwIfAborted } });
+}
+
+// src/nesting.ts
+var occupied = /* @__PURE__ */ new WeakSet();
+var storage;
+var enclosing = () => storage?.getStore()?.filter((slot) => occupied.has(slot)) ?? [];
+async function occupy(slot, run) {
+  storage ??= asyncStorage();
+  occupied.add(slot);
+  try {
+    return await (storage ? storage.run([...enclosing(), slot], run) : run());
+  } finally {
+    occupied.delete(slot);
+  }
+}
+function refuseNested(name, wanted) {
+  const own = enclosing().filter(({ key }) => key === wanted.key);
+  if ([wanted, ...own].every(({ limit }) => own.length < limit)) return;
+  throw new RollcallError("locked", `lead would wait for its own caller, which holds the lock ${name}: locks are not reentrant`);
 }
 
 // src/watch.ts
@@ -1541,6 +1580,8 @@ var Watches = class {
 };
 
 // src/locks.ts
+var durations = ["ttl", "stopMargin", "wait", "minHold", "maxHold"];
+var optionNames = [...durations, "limit", "health", "signal", "address", "port", "meta"];
 var releaseTimeout = 2e3;
 var leaveQueueTimeout = 250;
 var nextPoll = 1e3;
@@ -1549,6 +1590,8 @@ var Locks = class {
   #session;
   #watches;
   #timeout;
+  #scope;
+  // the cluster and the namespace
   #leases = /* @__PURE__ */ new Set();
   // until they are released
   #calls = /* @__PURE__ */ new Set();
@@ -1557,6 +1600,7 @@ var Locks = class {
     this.#session = new Session({ ...options, owner: void 0, ttl: 1e4, eager: true });
     this.#watches = new Watches(this.#session);
     this.#timeout = options.timeout;
+    this.#scope = `${[...options.urls].sort().join()} ${options.ns || "default"}`;
     void this.#session.run();
   }
   /** It is false once a node has refused the session for good, which loses all its locks. */
@@ -1566,9 +1610,11 @@ var Locks = class {
   lead(name, run, options) {
     if (typeof name !== "string" || !/^[\w.~:@+|='#-]{1,90}$/.test(name)) throw new TypeError("the name of a lock must match [A-Za-z0-9._~:@+|='#-]{1,90}");
     if (typeof run !== "function" || typeof (options.health ?? run) !== "function") throw new TypeError("the work of a lock and its health check must be functions");
-    for (const key of ["ttl", "stopMargin", "maxHold", "wait"]) {
+    const unknown = Object.keys(options).find((key) => !optionNames.includes(key));
+    if (unknown) throw new TypeError(`lead has no option ${unknown}: it takes ${optionNames.join(", ")}`);
+    for (const key of durations) {
       const { [key]: ms = 1 } = options;
-      if (typeof ms !== "number" || !(ms > 0 || ms === 0 && key === "wait")) throw new RangeError(`${key} is in ms, and must be positive`);
+      if (typeof ms !== "number" || !(ms > 0 || ms === 0 && (key === "wait" || key === "minHold"))) throw new RangeError(`${key} is in ms, and must be positive`);
     }
     const call2 = this.#lead(name, run, options);
     this.#calls.add(call2);
@@ -1585,6 +1631,8 @@ var Locks = class {
   async #lead(name, run, options) {
     const { ttl, limit, address, port, meta, signal, wait = Infinity } = options;
     const spec = structuredClone({ ttl_ms: ttl, lock_limit: limit, lock_try: wait === 0 || void 0, address, port, meta });
+    const slot = { key: `${this.#scope} ${name}`, limit: Math.max(1, limit || 1) };
+    if (wait === Infinity) refuseNested(name, slot);
     const deadline = performance.now() + (wait || this.#timeout);
     for (; ; ) {
       const lease = new Contender(this.#session, name, spec);
@@ -1596,7 +1644,7 @@ var Locks = class {
       try {
         await this.#awaitTurn(name, lease, options, deadline);
         holds = true;
-        return await hold(lease, run, options, this.#closed.signal);
+        return await hold(lease, (lock) => occupy(slot, () => run(lock)), options, this.#closed.signal);
       } catch (error) {
         if (holds) throw error;
         lease.leave();
@@ -1604,12 +1652,12 @@ var Locks = class {
         if (error !== lease.ended || !hasCode(error, "lease_ended")) throw error;
       } finally {
         signal?.removeEventListener("abort", wake);
-        await within(holds ? releaseTimeout : leaveQueueTimeout, lease.done, () => void 0);
+        await within(holds && lease.ended ? releaseTimeout : leaveQueueTimeout, lease.done, () => void 0);
       }
     }
   }
   /** Resolves when the lease holds the lock, and has enough time left to begin. */
-  async #awaitTurn(name, lease, { limit = 1, stopMargin, signal }, deadline) {
+  async #awaitTurn(name, lease, { limit = 1, stopMargin, signal, wait }, deadline) {
     let unwatch;
     let [isNext, polls, pollAt] = [false, 0, performance.now() + nextPoll];
     const moved = (ahead) => {
@@ -1625,7 +1673,7 @@ var Locks = class {
         const [now, margin, queued] = [performance.now(), stopMargin ?? lease.ttl / 4, lease.epoch > 0 && !lease.hasTurn];
         if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
-        if (now >= deadline) throw queued ? new RollcallError("locked", `the lock ${name} is not free`) : new RollcallError("timeout", `the cluster has not granted the lock ${name} in time`);
+        if (now >= deadline) throw queued ? new RollcallError("locked", `the lock ${name} is not free after ${wait} ms`) : new RollcallError("timeout", `the cluster has not granted the lock ${name} within ${wait || this.#timeout} ms`);
         if (queued) unwatch ??= this.#watchQueue(name, lease.epoch, moved);
         if (queued && now >= pollAt) {
           pollAt = now + (isNext ? backoff(++polls, nextPoll) : slowPoll);
@@ -1643,7 +1691,7 @@ var Locks = class {
     if (this.#watches.full) return void 0;
     let ahead = /* @__PURE__ */ new Set();
     const receive = (event) => {
-      if (event.type === "snapshot") ahead = new Set(event.leases.filter((l) => l.epoch < epoch && l.id.lastIndexOf(":") === name.length).map((l) => l.epoch));
+      if (event.type === "snapshot") ahead = new Set(event.leases.filter((l) => l.epoch < epoch && !l.parent && l.id.lastIndexOf(":") === name.length).map((l) => l.epoch));
       else if (!event.certificate || !ahead.delete(event.certificate.epoch)) return;
       moved(ahead.size);
     };
@@ -2080,7 +2128,7 @@ function settingsFrom(urls, options) {
   if (!(timeout > 0)) throw new RangeError("timeout is in ms, and must be positive");
   if (!(idleAfter > 0)) throw new RangeError("idleAfter is in ms, and must be positive");
   if (status !== void 0) checkStatus(status);
-  const endpoints = [urls].flat().map(sessionURL);
+  const endpoints = (typeof urls === "string" ? urls.split(/,\s*(?=\w+:\/\/)/) : [urls].flat()).map(sessionURL);
   if (endpoints.length === 0) throw new TypeError("connect needs the URL of a node");
   return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, ttl, grace, timeout, status, idleAfter, signal, onRetry };
 }
@@ -2366,9 +2414,11 @@ var Client = class extends Emitter {
     return send(this.#session, this.owner, to, body, options);
   }
   /** Registers an instance of a service, and keeps it alive until it leaves or the client closes. */
-  async register({ ttl, ...registration }) {
+  async register({ ttl, parent, ...registration }) {
     if (this.#session.closed) throw this.#session.closed;
-    const lease = new Lease(this.#session, { ...registration, ttl_ms: ttl });
+    if (parent && !(parent.id && parent.epoch)) throw new TypeError("parent must be the lock that lead passes to its function");
+    const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
+    const lease = new Lease(this.#session, { ...registration, ...child, ttl_ms: ttl });
     this.#leases.add(lease);
     lease.on("closed", () => this.#leases.delete(lease));
     try {

@@ -14,7 +14,7 @@ import type { Socket } from './socket.js';
 import { OwnStatus } from './status.js';
 import { after, within } from './time.js';
 import { Watches } from './watch.js';
-import type { LeaseEvent, LeaseInfo, Meta, Snapshot, Status } from './wire.js';
+import { type LeaseEvent, type LeaseInfo, type Meta, type Snapshot, type Status, uuid } from './wire.js';
 
 export interface ClientEvents {
   state: State;
@@ -34,6 +34,8 @@ export interface Registration {
   meta?: Meta;
   /** In ms; 10,000 by default. */
   ttl?: number;
+  /** A lock with which the lease ends for good. By default the id then begins with the lock's, and the lease has no TTL of its own. */
+  parent?: Pick<Lock, 'id' | 'epoch'>;
 }
 
 export interface ListFilter {
@@ -176,9 +178,11 @@ export class Client extends Emitter<ClientEvents> {
   }
 
   /** Registers an instance of a service, and keeps it alive until it leaves or the client closes. */
-  async register({ ttl, ...registration }: Registration): Promise<Lease> {
+  async register({ ttl, parent, ...registration }: Registration): Promise<Lease> {
     if (this.#session.closed) throw this.#session.closed;
-    const lease = new Lease(this.#session, { ...registration, ttl_ms: ttl });
+    if (parent && !(parent.id && parent.epoch)) throw new TypeError('parent must be the lock that lead passes to its function');
+    const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
+    const lease = new Lease(this.#session, { ...registration, ...child, ttl_ms: ttl });
     this.#leases.add(lease);
     lease.on('closed', () => this.#leases.delete(lease));
     try {

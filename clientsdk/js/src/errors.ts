@@ -16,7 +16,9 @@ export class RollcallError extends Error {
 }
 
 export function refusal(problem: Problem): RollcallError {
-  return new RollcallError(problem.code, problem.detail, { problem });
+  // The node's advice is for the command.
+  const message = problem.reason === 'no_token' ? 'this node requires a token: pass the option token or getTicket to connect' : problem.detail;
+  return new RollcallError(problem.code, message, { problem });
 }
 
 export function hasCode(error: unknown, ...codes: string[]): error is RollcallError {

@@ -2,11 +2,11 @@ import { clockCheck, type Contender } from './contender.js';
 import { RollcallError, toError } from './errors.js';
 import type { LeadOptions, Lock } from './locks.js';
 import { stopwatch } from './machine.js';
-import { within } from './time.js';
+import { unlessAborted, within } from './time.js';
 
 /** Runs the function of a contender that has its turn, tells it when to stop, and leaves when it has ended. */
 export async function hold<T>(lease: Contender, run: (lock: Lock) => T, options: LeadOptions, closed: AbortSignal): Promise<Awaited<T>> {
-  const { stopMargin = lease.ttl / 4, maxHold = Infinity, health, signal: cancel } = options;
+  const { stopMargin = lease.ttl / 4, minHold = 0, maxHold = Infinity, health, signal: cancel } = options;
   const heldFor = stopwatch();
   const stop = new AbortController();
   let running = true;
@@ -38,6 +38,13 @@ export async function hold<T>(lease: Contender, run: (lock: Lock) => T, options:
     }
     return !failure && !unwell;
   };
+  const leave = async () => {
+    while (!lost && !lease.ended && !closed.aborted && heldFor() < minHold) {
+      lease.mayRenew = () => Promise.resolve(true); // no work is left that could hang
+      await lease.changed.wait(minHold - heldFor());
+    }
+    lease.leave(failure);
+  };
 
   const signal = checkedSignal(stop.signal, check);
   void guard();
@@ -56,7 +63,7 @@ export async function hold<T>(lease: Contender, run: (lock: Lock) => T, options:
   } finally {
     running = false;
     stop.abort(new RollcallError('closed', 'the lock was released'));
-    lease.leave(failure);
+    await unlessAborted(leave(), cancel).catch(() => undefined); // it continues in the background
   }
 }
 

@@ -18,6 +18,8 @@ export interface Spec {
   tags?: string[];
   meta?: Meta;
   owner?: string;
+  /** A parent that never registers again, such as a lock. */
+  parent?: { id: string; epoch: number };
   ttl_ms?: number;
   leave_on_close_ms?: number;
   idle?: boolean;
@@ -59,7 +61,7 @@ export interface LeaseEvents {
   message: Message;
   /** The lease has ended without a leave. The end record is missing if the cluster no longer has it. */
   lost: EndRecord | undefined;
-  /** The client no longer keeps the lease: after a leave (without a reason), a takeover or a refusal. */
+  /** The client no longer keeps the lease: after a leave or its parent's end (without a reason), a takeover or a refusal. */
   closed: Error | undefined;
 }
 
@@ -181,6 +183,10 @@ export class Lease extends Emitter<LeaseEvents> {
         } catch (error) {
           if (isGone(error)) {
             if (this.#parent) this.#parent.#check();
+            else if (error.problem?.field === 'parent') {
+              this.#close(this.#epoch === 0 ? error : undefined);
+              break;
+            }
           } else if (this.#epoch === 0) {
             if (!isOwnerFull(error) || !(this.#isMembership || this.#isDevice)) throw error;
             session.emit('retry', (this.refusal = error));
@@ -210,7 +216,7 @@ export class Lease extends Emitter<LeaseEvents> {
     const request = {
       op: 'register',
       id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#desired.spec.id,
-      parent: parent && { id: parent.id, epoch: parent.epoch },
+      parent: parent ? { id: parent.id, epoch: parent.epoch } : this.#desired.spec.parent,
       idempotency_key: uuid(),
     };
     const accept = (grant: Grant) => {

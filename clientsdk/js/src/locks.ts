@@ -1,6 +1,7 @@
 import { Contender } from './contender.js';
 import { hasCode, RollcallError } from './errors.js';
 import { hold } from './holder.js';
+import { occupy, refuseNested } from './nesting.js';
 import { Session, type SessionOptions } from './session.js';
 import { backoff, within } from './time.js';
 import { Watches } from './watch.js';
@@ -17,6 +18,8 @@ export interface LeadOptions {
   wait?: number;
   /** After this many ms the lock is lost, and no longer renewed. */
   maxHold?: number;
+  /** Keeps the lock for at least this many ms, but not beyond `close`. `lead` waits for that, unless `signal` aborts. */
+  minHold?: number;
   /** Runs before each renewal of the holder, and prevents it by returning false, throwing or taking a quarter of the TTL. */
   health?: () => unknown;
   /** Ends the wait, or tells the function to stop. */
@@ -37,6 +40,8 @@ export interface Lock {
   readonly held: boolean;
 }
 
+const durations = ['ttl', 'stopMargin', 'wait', 'minHold', 'maxHold'] as const;
+const optionNames = [...durations, 'limit', 'health', 'signal', 'address', 'port', 'meta'];
 const releaseTimeout = 2000; // then the release continues in the background
 const leaveQueueTimeout = 250;
 const nextPoll = 1000; // of a waiter that is next: the end of a blocked slot has no event
@@ -47,6 +52,7 @@ export class Locks {
   #session: Session;
   #watches: Watches;
   #timeout: number;
+  #scope: string; // the cluster and the namespace
   #leases = new Set<Contender>(); // until they are released
   #calls = new Set<Promise<unknown>>();
   #closed = new AbortController();
@@ -55,6 +61,7 @@ export class Locks {
     this.#session = new Session({ ...options, owner: undefined, ttl: 10_000, eager: true });
     this.#watches = new Watches(this.#session);
     this.#timeout = options.timeout;
+    this.#scope = `${[...options.urls].sort().join()} ${options.ns || 'default'}`;
     void this.#session.run();
   }
 
@@ -66,9 +73,11 @@ export class Locks {
   lead<T>(name: string, run: (lock: Lock) => T, options: LeadOptions): Promise<Awaited<T>> {
     if (typeof name !== 'string' || !/^[\w.~:@+|='#-]{1,90}$/.test(name)) throw new TypeError("the name of a lock must match [A-Za-z0-9._~:@+|='#-]{1,90}");
     if (typeof run !== 'function' || typeof (options.health ?? run) !== 'function') throw new TypeError('the work of a lock and its health check must be functions');
-    for (const key of ['ttl', 'stopMargin', 'maxHold', 'wait'] as const) {
+    const unknown = Object.keys(options).find((key) => !optionNames.includes(key));
+    if (unknown) throw new TypeError(`lead has no option ${unknown}: it takes ${optionNames.join(', ')}`);
+    for (const key of durations) {
       const { [key]: ms = 1 } = options;
-      if (typeof ms !== 'number' || !(ms > 0 || (ms === 0 && key === 'wait'))) throw new RangeError(`${key} is in ms, and must be positive`);
+      if (typeof ms !== 'number' || !(ms > 0 || (ms === 0 && (key === 'wait' || key === 'minHold')))) throw new RangeError(`${key} is in ms, and must be positive`);
     }
     const call = this.#lead(name, run, options);
     this.#calls.add(call);
@@ -87,6 +96,8 @@ export class Locks {
   async #lead<T>(name: string, run: (lock: Lock) => T, options: LeadOptions): Promise<Awaited<T>> {
     const { ttl, limit, address, port, meta, signal, wait = Infinity } = options;
     const spec = structuredClone({ ttl_ms: ttl, lock_limit: limit, lock_try: wait === 0 || undefined, address, port, meta });
+    const slot = { key: `${this.#scope} ${name}`, limit: Math.max(1, limit || 1) };
+    if (wait === Infinity) refuseNested(name, slot);
     const deadline = performance.now() + (wait || this.#timeout);
     for (;;) {
       const lease = new Contender(this.#session, name, spec);
@@ -98,7 +109,7 @@ export class Locks {
       try {
         await this.#awaitTurn(name, lease, options, deadline);
         holds = true;
-        return await hold(lease, run, options, this.#closed.signal);
+        return await hold(lease, (lock) => occupy(slot, () => run(lock)), options, this.#closed.signal);
       } catch (error) {
         if (holds) throw error;
         lease.leave();
@@ -106,13 +117,13 @@ export class Locks {
         if (error !== lease.ended || !hasCode(error, 'lease_ended')) throw error; // a waiter that has expired joins the queue again
       } finally {
         signal?.removeEventListener('abort', wake);
-        await within(holds ? releaseTimeout : leaveQueueTimeout, lease.done, () => undefined);
+        await within(holds && lease.ended ? releaseTimeout : leaveQueueTimeout, lease.done, () => undefined);
       }
     }
   }
 
   /** Resolves when the lease holds the lock, and has enough time left to begin. */
-  async #awaitTurn(name: string, lease: Contender, { limit = 1, stopMargin, signal }: LeadOptions, deadline: number): Promise<void> {
+  async #awaitTurn(name: string, lease: Contender, { limit = 1, stopMargin, signal, wait }: LeadOptions, deadline: number): Promise<void> {
     let unwatch: (() => void) | undefined;
     let [isNext, polls, pollAt] = [false, 0, performance.now() + nextPoll];
     const moved = (ahead: number) => {
@@ -128,7 +139,7 @@ export class Locks {
         const [now, margin, queued] = [performance.now(), stopMargin ?? lease.ttl / 4, lease.epoch > 0 && !lease.hasTurn];
         if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
-        if (now >= deadline) throw queued ? new RollcallError('locked', `the lock ${name} is not free`) : new RollcallError('timeout', `the cluster has not granted the lock ${name} in time`);
+        if (now >= deadline) throw queued ? new RollcallError('locked', `the lock ${name} is not free after ${wait} ms`) : new RollcallError('timeout', `the cluster has not granted the lock ${name} within ${wait || this.#timeout} ms`);
         if (queued) unwatch ??= this.#watchQueue(name, lease.epoch, moved);
         if (queued && now >= pollAt) {
           pollAt = now + (isNext ? backoff(++polls, nextPoll) : slowPoll);
@@ -147,7 +158,7 @@ export class Locks {
     if (this.#watches.full) return undefined;
     let ahead = new Set<number>();
     const receive = (event: Snapshot | LeaseEvent) => {
-      if (event.type === 'snapshot') ahead = new Set(event.leases.filter((l) => l.epoch < epoch && l.id.lastIndexOf(':') === name.length).map((l) => l.epoch));
+      if (event.type === 'snapshot') ahead = new Set(event.leases.filter((l) => l.epoch < epoch && !l.parent && l.id.lastIndexOf(':') === name.length).map((l) => l.epoch));
       else if (!event.certificate || !ahead.delete(event.certificate.epoch)) return;
       moved(ahead.size);
     };

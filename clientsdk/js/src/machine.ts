@@ -5,8 +5,24 @@ interface OS {
   uptime(): number;
 }
 
-const runtime = globalThis as { process?: { platform?: string; getBuiltinModule?(name: 'os'): OS } };
+export interface AsyncStorage<T> {
+  getStore(): T | undefined;
+  run<R>(store: T, f: () => R): R;
+}
+
+interface Modules {
+  os: OS;
+  async_hooks: { AsyncLocalStorage: new <T>() => AsyncStorage<T> };
+}
+
+const runtime = globalThis as { process?: { platform?: string; getBuiltinModule?<Name extends keyof Modules>(name: Name): Modules[Name] } };
 const os = () => runtime.process?.getBuiltinModule?.('os');
+
+/** Returns a variable whose value follows asynchronous calls. */
+export function asyncStorage<T>(): AsyncStorage<T> | undefined {
+  const hooks = runtime.process?.getBuiltinModule?.('async_hooks');
+  return hooks && new hooks.AsyncLocalStorage<T>();
+}
 
 /** Returns the end of the host's name, which is where the names of pods differ. */
 export function hostLabel(): string {

@@ -48,7 +48,7 @@ export function settingsFrom(urls: string | URL | (string | URL)[], options: Con
   if (!(timeout > 0)) throw new RangeError('timeout is in ms, and must be positive');
   if (!(idleAfter > 0)) throw new RangeError('idleAfter is in ms, and must be positive');
   if (status !== undefined) checkStatus(status);
-  const endpoints = [urls].flat().map(sessionURL);
+  const endpoints = (typeof urls === 'string' ? urls.split(/,\s*(?=\w+:\/\/)/) : [urls].flat()).map(sessionURL);
   if (endpoints.length === 0) throw new TypeError('connect needs the URL of a node');
   return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, ttl, grace, timeout, status, idleAfter, signal, onRetry };
 }

@@ -35,6 +35,12 @@ const closeNormal = 1000; // ends leases that leave on close
 const closeFailover = 4000; // does not
 const closeTooBig = 1009;
 
+/** Adds the likely fix to the errors that the package `ws` gets from a secured cluster. */
+function withAdvice(message: string, url: string): string {
+  if (/self.signed|unable to (verify|get)/.test(message)) return `${message}; set NODE_EXTRA_CA_CERTS to a file with the output of rollcall secret show ca`;
+  return url.startsWith('ws:') && message.endsWith('response: 400') ? `${message}; a secured cluster needs https://` : message;
+}
+
 /** One WebSocket session. It matches responses and events with their requests, and never reconnects. */
 export class Socket {
   /** Resolves with the reason when the socket can no longer be used. */
@@ -76,7 +82,7 @@ export class Socket {
     this.#ws.onerror = (event) => {
       // Browsers do not say why a handshake failed.
       const hint = this.#unsent ? "cannot connect; is the node running, and is this page's origin in its allowed-origins?" : 'the connection failed';
-      this.drop((event as ErrorEvent).message || hint);
+      this.drop(withAdvice((event as ErrorEvent).message || hint, url));
     };
     this.#ws.onclose = ({ code, reason }) => {
       if (code === closeTooBig) {

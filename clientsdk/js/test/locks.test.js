@@ -79,7 +79,7 @@ describe('lead', { concurrency: 6 }, () => {
     const cancel = new AbortController();
     const options = { ttl, limit: 2, signal: cancel.signal };
     const holders = [await take(me, options), await take(me, { ...options, wait: 0 })];
-    for (const wait of [0, 500]) await eventually(() => assert.rejects(me.lead('job', never, { ...options, wait }), { code: 'locked' }));
+    for (const wait of [0, 500]) await eventually(() => assert.rejects(me.lead('job', never, { ...options, wait }), { code: 'locked', message: wait ? /after 500 ms/ : /job/ }));
     const waiter = me.lead('job', never, options);
     await queued(1);
     cancel.abort(new Error('enough'));
@@ -89,11 +89,57 @@ describe('lead', { concurrency: 6 }, () => {
     for (const { end } of holders) await end();
   });
 
+  test('lead waits for minHold', async (t) => {
+    const { me } = await setUp(t);
+    const began = performance.now();
+    assert.equal(await me.lead('job', () => 7, { ttl, minHold: 500 }), 7);
+    assert(performance.now() - began > 480); // the uptime has steps of 10 ms
+  });
+
+  test('minHold outlasts a failure and the signal, but not close', async (t) => {
+    const { me, state } = await setUp(t);
+    const cancel = new AbortController();
+    await assert.rejects(me.lead('job', () => (cancel.abort(), never()), { ttl, minHold: ttl, signal: cancel.signal }), /the function ran/);
+    me.network.socket.cut();
+    await becomes(async () => (await state()).holders[0].seq > 0, true);
+    await me.close();
+    await becomes(async () => (await state()).holders, []);
+  });
+
+  test('a child ends with the lock, for good', async (t) => {
+    const { me, evict } = await setUp(t);
+    for (const evicted of [false, true]) {
+      const { lock, end } = await take(me);
+      const child = await me.register({ service: 'web', parent: lock });
+      assert.deepEqual((await me.list({ prefix: `${lock.id}.` }))[0].parent, { id: lock.id, epoch: lock.epoch });
+      await (evicted ? evict(lock) : end());
+      await becomes(() => child.state, 'disconnected');
+      await assert.rejects(me.register({ parent: lock }), { code: 'lease_ended' });
+      await Promise.allSettled([end()]);
+    }
+    await assert.rejects(me.register({ parent: 'job' }), TypeError);
+    assert.deepEqual([await me.list(), me.errors], [[], []]);
+  });
+
+  test('refuses only a call that would wait for its caller', { skip: !process.getBuiltinModule }, async (t) => {
+    const [{ me, ns }, elsewhere] = [await setUp(t), await setUp(t)];
+    const job = (run, limit, by = me) => () => by.lead('job', run, { ttl, limit });
+    const twin = await client(t, node.url, { ns });
+    for (const nested of [job(job(never)), job(job(never, 2)), job(job(never, 1, twin)), job(job(job(never, 2), 2), 2), job(() => me.lead('other', job(never)))]) {
+      await assert.rejects(nested, { code: 'locked', message: /not reentrant/ });
+    }
+    await job(job(() => {}, 2), 2)();
+    await job(job(() => {}, 1, elsewhere.me))();
+    const first = job(() => ({ next: first.then(job(() => 7)) }))();
+    assert.equal(await (await first).next, 7);
+  });
+
   test('refuses bad arguments and tickets', async (t) => {
     const { me } = await setUp(t);
-    for (const args of [['', never], ['job'], ['job', never, { health: true }]]) await assert.rejects(me.lead(...args), TypeError);
-    for (const options of [{ wait: -1 }, { maxHold: NaN }, { stopMargin: null }, { stopMargin: 5001 }]) await assert.rejects(me.lead('job', never, options), RangeError);
+    for (const args of [['', never], ['job'], ['job', never, { health: true }], ['job', never, { min_hold: 1 }]]) await assert.rejects(me.lead(...args), TypeError);
+    for (const options of [{ wait: -1 }, { minHold: '30s' }, { maxHold: NaN }, { stopMargin: null }, { stopMargin: 5001 }]) await assert.rejects(me.lead('job', never, options), { name: 'RangeError', message: / ms/ });
     await assert.rejects(me.lead('job', never, { limit: 1001 }), { code: 'invalid_request' });
+    await assert.rejects(me.lead('job', never, { ttl: 10 }), /ttl_ms/);
     const { ticket } = await backend(node);
     const ann = await client(t, node.url, { getTicket: () => ticket('ann') });
     await assert.rejects(ann.lead('job', never), /a ticket cannot take locks/);
@@ -199,7 +245,9 @@ describe('lead', { concurrency: 6 }, () => {
     }
     const me = await client(t, secured.url, { token, WebSocket: Trusting });
     await assert.rejects(me.lead('other', never), { code: 'forbidden' });
-    const { end } = await take(me, {}, 'scheduler');
+    await assert.rejects(client(t, secured.url, { WebSocket: Trusting }), { code: 'unauthenticated', message: /the option token/ });
+    const { lock, end } = await take(me, {}, 'scheduler');
+    await me.register({ service: 'scheduler', parent: lock });
     const [, example] = /## Locks\s+```js(.*?)```/s.exec(readFileSync('node_modules/@rollcall/client/README.md', 'utf8'));
     const led = new Function('client', 'work', `return (async () => {${example}})()`)(me, () => void me.close());
     await becomes(async () => (await secured.request('GET', '/v1/locks/scheduler')).waiting, 1);

@@ -23,5 +23,6 @@ await room.update({ age: 7 });
 room.close(undefined);
 
 const fenced: number = await me.lead('scheduler', async ({ signal, epoch }) => (await fetch(url, { signal }), epoch), { wait: 0, health: () => true });
+await me.lead('scheduler', (parent) => me.register({ service: 'scheduler', parent }), { minHold: 1000 });
 // @ts-expect-error: read-only
 await me.lead('scheduler', (lock) => (lock.held = fenced > 0));

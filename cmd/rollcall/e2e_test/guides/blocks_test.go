@@ -56,7 +56,7 @@ func (s *site) program(guide, language, with string) string {
 		return python + " -u main.py"
 	case "js":
 		if !strings.HasPrefix(code, "import") {
-			connect, _, _ := strings.Cut(s.code("locks", "js", "connect("), "await client.lead")
+			connect, _, _ := strings.Cut(s.code("locks", "js", "connect("), "const stop")
 			code = connect + code + "\nawait client.close();"
 		}
 		s.write("main.mjs", readApp(s.T, "js")+strings.Replace(code, "token:", "ns: process.env.ROLLCALL_NS, token:", 1))

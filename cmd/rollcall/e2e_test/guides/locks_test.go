@@ -26,6 +26,8 @@ var lockRecipes = map[string]func(*site){
 	"hung-step":  killHungStep,
 	"try":        refuseSecondRun,
 	"hung":       replaceHungLeader,
+	"SIGTERM":    releaseAtSIGTERM,
+	"advice":     adviseOnTLS,
 	"dead":       removeDeadHolder,
 }
 
@@ -78,6 +80,35 @@ db = sqlite3.connect(":memory:")
 db.executescript("CREATE TABLE jobs (id INT, state TEXT, epoch BIGINT); INSERT INTO jobs VALUES (7, NULL, 0)")
 rows = [db.execute(open("fence.sql").read(), {"1": epoch, "2": 7}).rowcount for epoch in (%[1]s, %[2]s, %[1]s, %[2]s)]
 assert rows == [1, 1, 0, 1], rows'`, epochs[0], epochs[1]))
+}
+
+func releaseAtSIGTERM(s *site) {
+	for i, language := range []string{"python", "js"} {
+		program := s.program("locks", language, "SIGTERM")
+		holder := s.start(program)
+		s.awaitTurns(i + 1)
+		waiter := s.start(program)
+		s.awaitLock(".waiting == 1")
+		if w, h := waiter.Stop(timeout), holder.Stop(timeout); w != 0 || h != 0 {
+			s.Errorf("%s: the waiter exits with %d and the holder with %d, want 0", language, w, h)
+		}
+		s.await(s.curl("/v1/events") + fmt.Sprintf(` | jq -e '[.events[] | select(.type == "left" and (.certificate.failed | not))] | length == %d'`, 2*(i+1)))
+	}
+}
+
+func adviseOnTLS(s *site) {
+	if s.admin == "" {
+		return
+	}
+	program := s.program("locks", "js", "lead")
+	for env, advice := range map[string]string{
+		"ROLLCALL_ADDR=${ROLLCALL_ADDR//https/http}": "needs https://",
+		"-u NODE_EXTRA_CA_CERTS":                     "set NODE_EXTRA_CA_CERTS",
+	} {
+		p := s.start("env " + env + " " + program)
+		s.await("grep '^ws.*" + advice + "' log") // a line of onRetry, not the final error
+		p.Stop(timeout)
+	}
 }
 
 func refuseSecondRun(s *site) {
