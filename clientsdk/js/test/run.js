@@ -26,9 +26,12 @@ if (npm(source, 'run', 'bundle') !== readFileSync(join(source, 'dist/rollcall.js
   console.error('clientsdk/js/dist/rollcall.js is out of date: run make js, and commit it');
   process.exit(1);
 }
-await Promise.all([check(source, 'npm', '--silent', 'run', 'lint'), testTarball()]);
+await Promise.all([check(source, 'npm', '--silent', 'run', 'lint'), installTarball()]);
+// Not beside the linter and the compiler: a test that stalls for longer than its TTL fails.
+const tests = readdirSync(project).filter((name) => name.endsWith('.test.js'));
+await check(project, process.execPath, '--test', '--test-reporter=spec', '--test-concurrency=4', '--test-timeout=180000', ...process.argv.slice(2), ...tests);
 
-async function testTarball() {
+async function installTarball() {
   await check(source, 'npm', '--silent', 'run', 'types');
   const tarball = npm(source, 'pack', '--ignore-scripts', '--pack-destination', project).trim();
   writeFileSync(join(project, 'package.json'), '{"type": "module"}');
@@ -37,9 +40,5 @@ async function testTarball() {
   cpSync(join(root, 'api/dashboard/browser/nodes.js'), join(project, 'nodes.js'));
 
   const tsc = join(source, 'node_modules/.bin/tsc');
-  const tests = readdirSync(project).filter((name) => name.endsWith('.test.js'));
-  await Promise.all([
-    check(project, tsc, '--noEmit', '--strict', '--skipDefaultLibCheck', '--module', 'nodenext', '--lib', 'es2022,dom', 'usage.ts', 'react-usage.ts'),
-    check(project, process.execPath, '--test', '--test-reporter=spec', '--test-concurrency=8', '--test-timeout=180000', ...process.argv.slice(2), ...tests),
-  ]);
+  await check(project, tsc, '--noEmit', '--strict', '--skipDefaultLibCheck', '--module', 'nodenext', '--lib', 'es2022,dom', 'usage.ts', 'react-usage.ts');
 }
