@@ -119,6 +119,7 @@ func serveClients(t *testing.T, m *monitor, c *cluster) {
 	const message = "018f4e2c-7b1a-7c3e-9d2f-0a1b2c3d4e5f"
 	c.run(t, "send", "web-1", "hello", "--message-id", message)
 	c.run(t, "mailbox", "nack", "web-1", message)
+	c.run(t, "lock", "scheduler", "--", "true")
 
 	c.run(t, "register", "batch-2", "--service", "batch", "--ttl", "1h")
 	ctx, stop := context.WithCancel(t.Context())
