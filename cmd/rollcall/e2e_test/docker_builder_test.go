@@ -19,6 +19,9 @@ import (
 // builderProxy is the module proxy inside the builder image.
 const builderProxy = "file:///proxy"
 
+// imageFlags are the compiler flags of `make image`. Its cached packages are valid only with them.
+const imageFlags = "-gcflags=all=-dwarf=false"
+
 // importBuilder makes an image that stands in for the official golang image and needs no
 // network. It has the release toolchain, a shell, the modules at builderProxy, and the
 // packages that `make image` compiled.
@@ -37,7 +40,7 @@ func (c *compose) importBuilder() (name string) {
 		files.addPrograms("sh", "grep", "mkdir", "sed"),
 		files.addToolchain(dirs[0]),
 		files.addModules(dirs[1], filepath.Join(c.root, "go.sum")),
-		files.addBuildCache(dirs[2], goLines("list", "-trimpath", "-deps", "-export", "-f", "{{.Export}}", "./cmd/rollcall")),
+		files.addBuildCache(dirs[2], goLines("list", "-trimpath", imageFlags, "-deps", "-export", "-f", "{{.Export}}", "./cmd/rollcall")),
 	)
 	if err != nil {
 		c.t.Fatal(err)
@@ -47,7 +50,7 @@ func (c *compose) importBuilder() (name string) {
 	defer archive.Close()
 	go func() { w.CloseWithError(files.writeTar(w)) }()
 	cmd := exec.Command("docker", "import", "--change", "LABEL builder="+c.project,
-		"--change", "ENV PATH=/usr/local/go/bin:/bin GOCACHE=/cache GOPATH=/go GOTOOLCHAIN=local TMPDIR=/cache", "-", name)
+		"--change", "ENV PATH=/usr/local/go/bin:/bin GOCACHE=/cache GOPATH=/go GOTOOLCHAIN=local TMPDIR=/cache GOFLAGS="+imageFlags, "-", name)
 	cmd.Stdin = archive
 	if out, err := cmd.CombinedOutput(); err != nil {
 		c.t.Fatalf("docker import: %v\n%s", err, out)
