@@ -1,6 +1,8 @@
 package api_test
 
 import (
+	"compress/gzip"
+	"io"
 	"net/http/httptest"
 	"strings"
 	"testing"
@@ -55,6 +57,30 @@ func TestDashboardFilesHaveTypesTagsAndThePolicy(t *testing.T) {
 		if again := get(tt.path, tag); again.Code != 304 || again.Body.Len() > 0 {
 			t.Errorf("%s with its ETag: %d", tt.path, again.Code)
 		}
+	}
+}
+
+func TestScriptsAreCompressedOnRequest(t *testing.T) {
+	_, c := newServer(t)
+	get := func(encodings string) *httptest.ResponseRecorder {
+		w, r := httptest.NewRecorder(), httptest.NewRequest("GET", c.base+"/dashboard/main.js", nil)
+		r.Header.Set("Accept-Encoding", encodings)
+		c.api.Handler().ServeHTTP(w, r)
+		return w
+	}
+	plain := get("")
+	for encodings, want := range map[string]string{"": "", "br": "", "gzip;q=0": "", "deflate, gzip, br": "gzip"} {
+		h := get(encodings).Header()
+		if h.Get("Content-Encoding") != want || h.Get("Vary") != "Accept-Encoding" || (h.Get("Etag") == plain.Header().Get("Etag")) != (want == "") {
+			t.Errorf("Accept-Encoding %q: %v", encodings, h)
+		}
+	}
+	unpacked, err := gzip.NewReader(get("gzip").Body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if body, err := io.ReadAll(unpacked); err != nil || string(body) != plain.Body.String() {
+		t.Errorf("%.40q, %v", body, err)
 	}
 }
 

@@ -4,6 +4,8 @@
 package dashboard
 
 import (
+	"bytes"
+	"compress/gzip"
 	"crypto/sha256"
 	"embed"
 	"encoding/base64"
@@ -54,6 +56,12 @@ func Find(name string) (File, bool) {
 	return f, ok && name != pageName
 }
 
+// FindGzipped is like Find, but the body is compressed. It finds only scripts and style sheets.
+func FindGzipped(name string) (File, bool) {
+	f, ok := gzipped()[name]
+	return f, ok
+}
+
 // SetHeaders sets the headers for caches and for the browser's protections. Browsers ask
 // again at each use of a file, so that they keep no module of an older version.
 func (f File) SetHeaders(h http.Header) {
@@ -77,6 +85,20 @@ var files = sync.OnceValue(func() map[string]File {
 	})
 	if err != nil {
 		panic("read embedded files: " + err.Error()) // they are part of the program
+	}
+	return all
+})
+
+var gzipped = sync.OnceValue(func() map[string]File {
+	all, w := make(map[string]File), gzip.NewWriter(nil)
+	for name, f := range files() {
+		if ext := path.Ext(name); ext == ".js" || ext == ".css" {
+			var body bytes.Buffer
+			w.Reset(&body)
+			_, _ = w.Write(f.Body) // a Buffer does not fail
+			_ = w.Close()
+			all[name] = newFile(name, body.Bytes())
+		}
 	}
 	return all
 })

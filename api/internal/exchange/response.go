@@ -167,6 +167,7 @@ func (r *Request) WriteProblem(p *wire.Problem) {
 	r.hold.Release()
 	r.encoded = codec.Encoded{}
 	delete(r.Header, "Etag")
+	delete(r.Header, "Content-Encoding")
 	describeProblem(r.Header, p)
 	body := ops.EncodeProblem(r.replyHold(), p, func(p *wire.Problem) []byte { return problem.Encode(r.service.Log, p) })
 	r.writeCounted(p.Status, &codec.Encoded{Head: body})

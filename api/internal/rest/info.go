@@ -107,9 +107,16 @@ func (s *Info) GetRoot(_ context.Context, r *exchange.Request) (exchange.Respons
 // GetDashboardFile serves a script, style sheet or font. No file has data of the cluster,
 // so none needs a token.
 func (s *Info) GetDashboardFile(_ context.Context, r *exchange.Request) (exchange.Response, error) {
-	f, ok := dashboard.Find(strings.TrimPrefix(r.HTTP.URL.RawPath, PathDashboard+"/"))
+	name := strings.TrimPrefix(r.HTTP.URL.RawPath, PathDashboard+"/")
+	f, ok := dashboard.Find(name)
 	if !ok {
 		return exchange.Response{}, problem.NothingHere(r.HTTP.URL.RawPath)
+	}
+	r.Header["Vary"] = append([]string{"Accept-Encoding"}, r.Header["Vary"]...)
+	if codec.Preferred(r.HTTP.Header["Accept-Encoding"], "gzip", "identity") == "gzip" {
+		if packed, ok := dashboard.FindGzipped(name); ok {
+			f, r.Header["Content-Encoding"] = packed, []string{"gzip"}
+		}
 	}
 	return answerFile(r, f), nil
 }
