@@ -66,6 +66,7 @@ type keyed struct {
 type certificates struct {
 	lists   [endLists]certificateList
 	made    int // certificates added since old ones were last forgotten
+	removed int // certificates forgotten since the load
 	byEpoch map[uint64]*certificate
 	byKey   map[keyed]*certificate
 }
@@ -155,6 +156,7 @@ func (k *certificates) remove(list *certificateList, c *certificate) {
 	c.previous, c.block = nil, nil
 	list.shares.remove(c)
 	list.count--
+	k.removed++
 	list.detailBytes -= len(c.details)
 	if list.newest[c.identity()] == c {
 		delete(list.newest, c.identity())

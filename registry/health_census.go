@@ -54,10 +54,30 @@ type CensusMark struct {
 	first, dropped uint64
 	leases, events int
 	ends           [endLists]int
+	removedEnds    int
+	droppedAt      int64
 }
 
 // SameReplica reports whether the replica was not replaced between two marks, by a snapshot or a restore.
 func (m CensusMark) SameReplica(other CensusMark) bool { return m.replica == other.replica }
+
+// Continues reports whether every change of a lease since an earlier mark has had an event.
+func (m CensusMark) Continues(earlier CensusMark) bool {
+	return m.SameReplica(earlier) && m.first == earlier.first
+}
+
+// DroppedSince reports whether an event or an end record was dropped since an earlier mark.
+func (m CensusMark) DroppedSince(earlier CensusMark) bool {
+	return m.dropped != earlier.dropped || m.removedEnds != earlier.removedEnds
+}
+
+// BaseAt returns the BaseAt of a Census with this mark.
+func (m CensusMark) BaseAt() int64 {
+	if m.dropped > m.first {
+		return m.droppedAt
+	}
+	return 0
+}
 
 // CensusMark returns the mark that a Census would have now.
 func (r *Replica) CensusMark() CensusMark {
@@ -65,7 +85,7 @@ func (r *Replica) CensusMark() CensusMark {
 	for i := range ends {
 		ends[i] = r.certificates.lists[i].count
 	}
-	return CensusMark{r.version.replica, r.first, r.events.dropped.revision, r.leases.live, r.events.count, ends}
+	return CensusMark{r.version.replica, r.first, r.events.dropped.revision, r.leases.live, r.events.count, ends, r.certificates.removed, r.events.dropped.wall}
 }
 
 // LastWall returns the wall time of the last entry, in Unix milliseconds.
@@ -95,9 +115,7 @@ func (c *Census) Step(r *Replica) (done, restarted bool) {
 func (c *Census) begin(r *Replica) {
 	base, ends := r.events.dropped.revision, c.Ends
 	*c = Census{Mark: r.CensusMark(), Base: base, read: base, Events: c.Events[:0], Leases: c.Leases[:0]}
-	if base > r.first {
-		c.BaseAt = r.events.dropped.wall
-	}
+	c.BaseAt = c.Mark.BaseAt()
 	for i := range c.nextEnd {
 		c.Ends[i], c.nextEnd[i] = ends[i][:0], r.certificates.lists[i].oldest
 	}

@@ -218,7 +218,7 @@ func TestPagesAndFilters(t *testing.T) {
 	}
 }
 
-func TestOnlyChangesOfLeasesNeedANewCensus(t *testing.T) {
+func TestOnlyDroppedRecordsNeedANewCensus(t *testing.T) {
 	w := newWorld(t, registry.Retention{EventMS: hour, CertificateMS: 2 * hour})
 	w.replicate()
 	w.play("up a b; fail b")
@@ -232,7 +232,7 @@ func TestOnlyChangesOfLeasesNeedANewCensus(t *testing.T) {
 		{"1m", false, false},
 		{"dismiss all", true, false},
 		{"1h", true, true},
-		{"drain a", true, true},
+		{"drain a", true, false},
 	} {
 		w.play(step.script)
 		s := w.summarize(last)

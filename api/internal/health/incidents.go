@@ -15,9 +15,9 @@ const lateMS = 500
 
 // addIncidents copies the namespaces of the replay, and gives each service its incidents.
 func (s *Summary) addIncidents() {
-	s.namespaces = make(map[string]*namespace, len(s.replay.namespaces))
-	for name, n := range s.replay.namespaces {
-		s.namespaces[name] = &namespace{name: name, keptSince: n.keptSince, services: n.services, all: slices.Clip(n.all), deaths: n.deaths}
+	s.namespaces = make(map[string]*namespace, len(s.replay.rosters))
+	for name, n := range s.replay.rosters {
+		s.namespaces[name] = &namespace{name: name, listed: n.listed, all: slices.Clip(n.listed), deaths: n.deaths}
 	}
 	charged := make(map[[2]string][]*incident.Incident) // by namespace and service: the open ones first
 	overflows := make(map[string]wire.Time)
@@ -29,21 +29,23 @@ func (s *Summary) addIncidents() {
 			if in.IsOpen() {
 				overflows[in.NS] = in.Since
 			}
-		case n != nil && n.services[k[1]] != nil:
+		case s.replay.knows(in.NS, k[1]):
+			if svc := s.replay.rosters[in.NS].services[k[1]]; svc.isVacant() && charged[k] == nil {
+				n.all = append(n.all, svc)
+			}
 			charged[k] = append(charged[k], in)
 		case in.IsOpen(): // nothing else is known of the service
 			if n == nil {
-				n = &namespace{name: in.NS, keptSince: s.replay.keptSince}
+				n = &namespace{name: in.NS}
 				s.namespaces[in.NS] = n
 			}
 			if charged[k] == nil {
-				n.all = append(n.all, &service{name: k[1], ns: n, born: int64(in.Since)})
+				n.all = append(n.all, &service{name: k[1], born: int64(in.Since)})
 			}
 			charged[k] = append(charged[k], in)
 		}
 	}
 	for _, n := range s.namespaces {
-		n.withIncidents = make(map[string]*service)
 		for _, svc := range n.all {
 			list := charged[[2]string{n.name, svc.name}]
 			if (len(list) == 0 || !list[0].IsOpen()) && s.awaitsIncident(svc, overflows[n.name]) {
@@ -51,7 +53,12 @@ func (s *Summary) addIncidents() {
 				list = slices.Insert(list, 0, &incident.Incident{Since: wire.Time(svc.deaths[len(svc.deaths)-1]), Wanted: 1, Failures: []incident.Failure{died}})
 			}
 			if len(list) > 0 || svc.inTrouble() {
-				n.withIncidents[svc.name] = svc.with(list, s.wall)
+				if n.withIncidents == nil {
+					n.withIncidents = make(map[string]*service)
+				}
+				svc = svc.with(list, s.wall)
+				n.withIncidents[svc.name] = svc
+				s.records += (len(svc.points) + len(svc.ailing)) / copiesPerRecord
 			}
 		}
 	}
@@ -76,10 +83,10 @@ func (s *Summary) awaitsIncident(svc *service, overflowAt wire.Time) bool {
 }
 
 // with returns a copy of the service that has its incidents: the open ones, and then the latest end first.
-func (s service) with(list []*incident.Incident, now int64) *service {
+func (s *service) with(list []*incident.Incident, now int64) *service {
+	s = s.clone()
 	s.needPast()
-	s.past = new(*s.past)
-	s.recent, s.points = slices.Clone(s.recent), s.pointsWith(list, now)
+	s.points = s.pointsWith(list, now)
 	since, alive, least := int64(0), s.counts.Alive > 0, 0
 	for _, in := range slices.Backward(list) {
 		if !in.IsOpen() {
@@ -115,7 +122,7 @@ func (s service) with(list []*incident.Incident, now int64) *service {
 		s.wanted = slices.Insert(s.wanted, missing+i, id)
 		s.wanted = s.wanted[:min(len(s.wanted), maxExamples)]
 	}
-	return &s
+	return s
 }
 
 // noteEnd takes an incident that has ended. One that a person has ended is no recovery.
@@ -167,7 +174,7 @@ func (s *service) pointsWith(list []*incident.Incident, now int64) []point {
 func (s *service) beginning(since int64) int64 {
 	i := sort.Search(len(s.points), func(i int) bool { return s.points[i].at > since })
 	if i == 0 && len(s.points) > 0 {
-		return max(since, min(s.points[0].at, s.ns.keptSince))
+		return max(since, min(s.points[0].at, s.ns.replay.keptSince))
 	}
 	for earliest := since - lateMS; i > 1 && s.points[i-1].at >= earliest && s.points[i-1].alive < s.points[i-2].alive; i-- {
 		since = s.points[i-1].at

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync"
 
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/registry"
@@ -14,21 +15,57 @@ import (
 // clockSlackMS is by how much a wall clock must have stepped back for earlier times to be corrected.
 const clockSlackMS = 2000
 
-// replay has the services as the records of a census show them, without the incidents.
+// replay has the services as a census and the events after it show them, without the incidents. Its
+// summaries share the services, so it changes only drafts, which are copies.
 type replay struct {
-	mark       registry.CensusMark
-	keptSince  int64 // the time after which all events are kept; 0 if none was dropped
-	namespaces map[string]*namespace
-	last       *service // the result of the last lookup
+	census    origin
+	mark      registry.CensusMark
+	revision  uint64 // of the last event
+	records   int    // how many were read
+	wall      int64  // of the last entry
+	offset    int64  // the greatest distance from cluster time to wall time since the census
+	keptSince int64  // the time after which all events are kept; 0 if none was dropped
+
+	mu      sync.Mutex // guards the maps of the rosters against requests
+	rosters map[string]*roster
+	changed []*roster            // those with drafts
+	last    *service             // the draft of the last lookup
+	batch   []registry.KeptEvent // an empty buffer
+}
+
+// origin describes the census from which a replay began.
+type origin struct {
+	mark                registry.CensusMark
+	revision, clusterMS uint64
+	records             int
+	clock               clock
+}
+
+// roster is a namespace of a replay.
+type roster struct {
+	name     string
+	replay   *replay
+	services map[string]*service
+	listed   []*service // by name, without vacant ones; never changed, only replaced
+	drafts   []*service
+	deaths   []int64
+	sorted   int // so many deaths are in order, and shared with summaries
 }
 
 // newReplay takes the services through the records, oldest first.
 func newReplay(c *registry.Census) *replay {
-	r, clock := &replay{mark: c.Mark, namespaces: make(map[string]*namespace)}, newClock(c)
-	if r.keptSince = min(c.BaseAt, c.Wall); len(c.Events) > 0 {
-		clusterMS, wall := c.Events[0].Time()
-		r.keptSince = min(r.keptSince, clock.correct(c.Events[0].Revision, int64(clusterMS), wall))
+	r, clock := &replay{
+		mark: c.Mark, revision: c.Base, records: len(c.Leases) + len(c.Events),
+		wall: c.Wall, offset: c.Wall - int64(c.ClusterMS), rosters: make(map[string]*roster),
+	}, newClock(c)
+	for _, ends := range c.Ends {
+		r.records += 2 * len(ends)
 	}
+	if len(c.Events) > 0 {
+		r.revision = c.Events[len(c.Events)-1].Revision
+	}
+	r.census = origin{c.Mark, r.revision, c.ClusterMS, r.records, clock}
+	r.setKeptSince(c.Events)
 	// A lease that has changed presumably began alive, and had its later state at keptSince.
 	changed := make(map[uint64]bool) // by epoch
 	for i := range c.Leases {
@@ -53,11 +90,19 @@ func newReplay(c *registry.Census) *replay {
 		r.apply(&p.Change, at, true)
 	}
 	catchUp()
-	for _, n := range r.namespaces {
-		sortServices(n.all, func(*service) int64 { return 0 })
-		slices.Sort(n.deaths)
-	}
+	r.publish()
 	return r
+}
+
+// setKeptSince takes a list that begins with the oldest kept event, if there is one.
+func (r *replay) setKeptSince(events []registry.KeptEvent) {
+	if r.keptSince = min(r.mark.BaseAt(), r.wall); len(events) > 0 {
+		clusterMS, wall := events[0].Time()
+		if events[0].Revision <= r.census.revision {
+			wall = r.census.clock.correct(events[0].Revision, int64(clusterMS), wall)
+		}
+		r.keptSince = min(r.keptSince, wall)
+	}
 }
 
 // clock says where the wall clock may have stepped back, by revision.
@@ -108,10 +153,10 @@ func (c clock) correct(revision uint64, clusterMS, wall int64) int64 {
 func (r *replay) apply(ch *registry.Change, at int64, exact bool) {
 	var from, to *service
 	if ch.Before.State != 0 {
-		from = r.service(ch.NS, ch.Before.Service)
+		from = r.draft(ch.NS, ch.Before.Service)
 	}
 	if ch.After.State != 0 {
-		to = r.service(ch.NS, ch.After.Service)
+		to = r.draft(ch.NS, ch.After.Service)
 	}
 	if from == to && ch.Before.Owned == ch.After.Owned && ch.Before.Contends == ch.After.Contends && (ch.Cause == 0 || ch.Before.Pinged == ch.After.Pinged) {
 		from.restate(ch.ID, ch.Before.Traits, ch.After.Traits, at, exact)
@@ -125,21 +170,36 @@ func (r *replay) apply(ch *registry.Change, at int64, exact bool) {
 	}
 }
 
-func (r *replay) service(ns, name string) *service {
+// draft returns a service that may be changed.
+func (r *replay) draft(ns, name string) *service {
 	if s := r.last; s != nil && s.name == name && s.ns.name == ns {
 		return s
 	}
-	n := r.namespaces[ns]
+	n := r.rosters[ns]
 	if n == nil {
-		n = &namespace{name: ns, keptSince: r.keptSince, services: make(map[string]*service)}
-		r.namespaces[ns] = n
+		n = &roster{name: strings.Clone(ns), replay: r, services: make(map[string]*service)}
+		r.rosters[n.name] = n
 	}
-	if r.last = n.services[name]; r.last == nil {
-		name = strings.Clone(name) // close to the other names, for lookups and sorting
-		r.last = &service{name: name, ns: n}
-		n.services[name], n.all = r.last, append(n.all, r.last)
+	switch r.last = n.services[name]; {
+	case r.last == nil:
+		r.last = &service{name: strings.Clone(name), ns: n} // close to the other names, for lookups and sorting
+	case r.last.draft:
+		return r.last
+	default:
+		r.last = r.last.clone()
 	}
+	if len(n.drafts) == 0 {
+		r.changed = append(r.changed, n)
+	}
+	r.last.draft, n.services[r.last.name], n.drafts = true, r.last, append(n.drafts, r.last)
 	return r.last
+}
+
+// knows reports whether the replay has seen a service. Requests may call it.
+func (r *replay) knows(ns, name string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.rosters[ns] != nil && r.rosters[ns].services[name] != nil
 }
 
 // begin counts a new lease.

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"cmp"
 	"slices"
 	"sort"
 
@@ -28,8 +27,8 @@ type Row struct {
 // last entry, whose time comes from the leader's clock.
 func (s *Summary) Window(since, now int64) wire.Window {
 	w := wire.Window{Since: wire.Time(since), Until: wire.Time(max(now, s.wall))}
-	if s.replay.keptSince > since {
-		w.KeptSince = wire.Time(s.replay.keptSince)
+	if s.keptSince > since {
+		w.KeptSince = wire.Time(s.keptSince)
 	}
 	return w
 }
@@ -70,11 +69,10 @@ func (s *Summary) Overview(ns string, w wire.Window, statuses []string, p Page) 
 
 // Availability returns the outages of a service, or false if nothing is known of it.
 func (s *Summary) Availability(ns, name string, w wire.Window) (a wire.Availability, row Row, known bool) {
-	n := s.namespaces[ns]
-	if n == nil || n.services[name] == nil && n.withIncidents[name] == nil {
+	svc := s.find(ns, name)
+	if svc == nil {
 		return a, row, false
 	}
-	svc := cmp.Or(n.withIncidents[name], n.services[name])
 	a = wire.Availability{Window: w, Outages: []wire.Outage{}}
 	for _, o := range slices.Backward(svc.outages(int64(w.Until))) {
 		if o.To != 0 && o.To < w.Since {
@@ -85,6 +83,23 @@ func (s *Summary) Availability(ns, name string, w wire.Window) (a wire.Availabil
 		}
 	}
 	return a, svc.row(w), true
+}
+
+// find returns a service, or nil.
+func (s *Summary) find(ns, name string) *service {
+	n := s.namespaces[ns]
+	if n == nil {
+		return nil
+	}
+	switch i, listed := searchServices(n.listed, name); {
+	case n.withIncidents[name] != nil:
+		return n.withIncidents[name]
+	case listed:
+		return n.listed[i]
+	case s.replay.knows(ns, name):
+		return &service{name: name} // it is vacant
+	}
+	return nil
 }
 
 // outages returns the times of trouble, and the other times without an alive instance, oldest first.
@@ -202,7 +217,7 @@ func (s *service) row(w wire.Window) Row {
 // measure sets the observed time, the time without an alive instance, and the series.
 func (s *service) measure(w wire.Window, h *wire.ServiceHealth) {
 	since, until := int64(w.Since), int64(w.Until)
-	start := max(since, s.ns.keptSince, s.born)
+	start := max(since, int64(w.KeptSince), s.born)
 	if start > until {
 		return
 	}

@@ -25,11 +25,13 @@ const maxExamples = 5
 // and never decrease.
 type service struct {
 	name string
-	ns   *namespace
+	ns   *roster // not for requests
 
 	counts wire.Counts // of its instances
 	guests wire.Counts // of its devices, rooms and lock contenders
 	known  bool        // it has or had an instance
+	draft  bool        // no summary has it
+	shared int32       // so many points belong to a summary, too
 
 	born, now   int64 // the times of its first and of its latest change
 	status      string
@@ -55,7 +57,7 @@ type past struct {
 	wanted []string        // some ids that are missing, critical or held
 	recent []string        // the ids that were in trouble last
 	left   []string        // the ids that left last
-	ailing map[string]bool // the ids that are critical or held
+	ailing map[string]bool // the ids that are critical or held; not for requests
 }
 
 type death struct {
@@ -104,6 +106,18 @@ func (s *service) isJob() bool {
 		return true
 	}
 	return s.name == "" || s.finished && !s.daemon && (s.status != wire.StatusStopped || s.counts.Draining == 0)
+}
+
+// isVacant reports whether the service has only had guests, and all have gone.
+func (s *service) isVacant() bool { return !s.known && !s.isPresent() }
+
+// clone returns a copy that shares the ailing ids, and the points and deaths so far.
+func (s service) clone() *service {
+	if s.shared = int32(len(s.points)); s.past != nil {
+		s.past = new(*s.past)
+		s.recent, s.left = slices.Clone(s.recent), slices.Clone(s.left)
+	}
+	return &s
 }
 
 func (s *service) needPast() {
@@ -176,14 +190,21 @@ func (s *service) settle(exact bool) {
 		s.flippedAt = s.now
 	}
 	switch {
-	case n == 1 && s.past == nil && s.now < s.ns.keptSince:
-		s.points[0] = p
+	case n == 1 && s.past == nil && s.now < s.ns.replay.keptSince:
+		s.replaceLastPoint(p)
 	case n > 0 && s.points[n-1].alive == p.alive && s.points[n-1].trouble == p.trouble:
 	case n > 0 && s.points[n-1].at == p.at && (n == 1 || min(s.points[n-2].alive, p.alive) <= s.points[n-1].alive):
-		s.points[n-1] = p // instances that start or end together; a dip stays
+		s.replaceLastPoint(p) // instances that start or end together; a dip stays
 	default:
 		s.points = append(s.points, p)
 	}
+}
+
+func (s *service) replaceLastPoint(p point) {
+	if len(s.points) == int(s.shared) {
+		s.points, s.shared = slices.Clone(s.points), 0
+	}
+	s.points[len(s.points)-1] = p
 }
 
 // examples returns some ids that need attention.

@@ -1,6 +1,7 @@
 // Package health says how the services of a replica are doing, and how they did. It replays the kept
-// end records and events once, and adds the incidents, which say what is wrong. The resulting Summary
-// serves requests about any namespace and any span of time. docs/reference/http.md has the rules.
+// end records and events once, then follows the new events, and adds the incidents, which say what is
+// wrong. The resulting Summary serves requests about any namespace and any span of time.
+// docs/reference/http.md has the rules.
 package health
 
 import (
@@ -20,7 +21,9 @@ import (
 type Summary struct {
 	records, services int // how many were read
 
-	replay     *replay
+	replay     *replay // which moves on
+	mark       registry.CensusMark
+	keptSince  int64
 	incidents  *ledger.Snapshot
 	wall       int64 // of the last entry
 	namespaces map[string]*namespace
@@ -28,13 +31,11 @@ type Summary struct {
 }
 
 type namespace struct {
-	name      string
-	keptSince int64
-	services  map[string]*service
-	all       []*service // by name
-	deaths    []int64    // in order
+	name   string
+	listed []*service // of its roster
+	all    []*service // the same, and then those that only have incidents
+	deaths []int64    // in order
 
-	// A replay leaves the rest empty.
 	withIncidents map[string]*service // copies of the services that are or were in trouble, with their incidents
 	counts        wire.Counts
 
@@ -52,6 +53,7 @@ const (
 	minPause        = 250 * time.Millisecond
 	pausePerRecord  = 3 * time.Microsecond
 	pausePerService = 10 * time.Microsecond
+	copiesPerRecord = 8 // points or ailing ids that take as long as a record
 )
 
 // Pause returns how long to wait before the next summary, so that summaries take a bounded share
@@ -61,21 +63,19 @@ func (s *Summary) Pause() time.Duration {
 }
 
 // Summarize reads a replica in short steps. It reuses what is still true of last, which may be nil,
-// and returns last if neither the leases nor the incidents have changed.
+// and returns last if neither the leases nor the incidents have changed. Calls that continue from
+// the same summary must not overlap.
 func Summarize(view ledger.View, incidents func() *ledger.Snapshot, last *Summary) *Summary {
-	s := new(Summary)
-	var mark registry.CensusMark
-	view(func(r *registry.Replica, _ time.Duration) { mark, s.wall = r.CensusMark(), r.LastWall() })
-	if last != nil && last.replay.mark == mark {
-		s.replay = last.replay
-	} else {
-		c := evaluator.TakeCensus(view)
-		s.replay, s.wall, s.records = newReplay(c), c.Wall, len(c.Leases)+len(c.Events)
-		for _, ends := range c.Ends {
-			s.records += 2 * len(ends)
-		}
+	var r *replay
+	var read int
+	if last != nil {
+		r, read = last.replay, last.replay.records
 	}
-	if s.incidents = incidents(); last != nil && last.replay == s.replay && last.incidents == s.incidents {
+	if r == nil || !r.follow(view) {
+		r, read = newReplay(evaluator.TakeCensus(view)), 0
+	}
+	s := &Summary{records: r.records - read, replay: r, mark: r.mark, keptSince: r.keptSince, incidents: incidents(), wall: r.wall}
+	if last != nil && last.replay == r && last.mark == s.mark && last.incidents == s.incidents {
 		return last
 	}
 	s.addIncidents()
@@ -96,6 +96,7 @@ func compareNamespaces(a, b *namespace) int {
 // finish sorts the services into their lists.
 func (n *namespace) finish() {
 	var guests []*service
+	n.byName = make([]*service, 0, len(n.all))
 	for _, s := range n.all {
 		s = cmp.Or(n.withIncidents[s.name], s)
 		addCounts(&n.counts, s.counts)
@@ -134,8 +135,16 @@ func (n *namespace) finish() {
 	n.byName = append(n.byName, guests...)
 }
 
+// searchServices finds a name in a list that is sorted by name.
+func searchServices(list []*service, name string) (int, bool) {
+	return slices.BinarySearchFunc(list, name, func(s *service, name string) int { return strings.Compare(s.name, name) })
+}
+
 // sortServices sorts by rank, the highest first, and then by name.
 func sortServices(list []*service, rank func(*service) int64) {
+	if len(list) < 2 {
+		return
+	}
 	type entry struct { // so that a comparison need not load the service
 		rank int64
 		name string
