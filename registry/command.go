@@ -78,6 +78,7 @@ const (
 	kindWriteIncidents
 	kindWriteJob
 	kindPutBan
+	kindJoin
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -144,6 +145,8 @@ func (r *reader) command() Command {
 		return new(Contend).decode(r, kind)
 	case kindGrantBatch:
 		return new(GrantBatch).decode(r, kind)
+	case kindJoin:
+		return new(Join).decode(r, kind)
 	case kindPing:
 		return new(Ping).decode(r, kind)
 	case kindLeaveIdle:

@@ -28,17 +28,21 @@ func (c *GrantBatch) size() int {
 	return n
 }
 
-func (c *GrantBatch) encode(dst []byte) []byte {
-	dst = binary.AppendUvarint(kindGrantBatch.append(dst), uint64(len(c.Grants)))
+func (c *GrantBatch) encode(dst []byte) []byte { return c.appendGrants(kindGrantBatch.append(dst)) }
+
+func (c *GrantBatch) appendGrants(dst []byte) []byte {
+	dst = binary.AppendUvarint(dst, uint64(len(c.Grants)))
 	for i := range c.Grants {
 		dst = c.Grants[i].encode(dst)
 	}
 	return dst
 }
 
-func (*GrantBatch) decode(r *reader, _ commandKind) Command {
+func (*GrantBatch) decode(r *reader, _ commandKind) Command { return new(r.grantBatch()) }
+
+func (r *reader) grantBatch() GrantBatch {
 	const smallestGrant = 11
-	return &GrantBatch{Grants: record.ReadList(&r.Reader, smallestGrant, r.innerGrant)}
+	return GrantBatch{Grants: record.ReadList(&r.Reader, smallestGrant, r.innerGrant)}
 }
 
 func (c *GrantBatch) apply(s *State) Result {

@@ -32,6 +32,10 @@ func drawPeopleCommand(t *rapid.T, s *State) Command {
 		if g := &c.Grants[0]; g.Spec.Owner != "" {
 			g.Choice, g.Spec.Person = choice, Person{Idle: idle, Profile: profile}
 		}
+		if rapid.IntRange(0, 3).Draw(t, "joins") == 0 {
+			room := Grant{NS: "ns", ID: "e", IfAbsent: true, Spec: Spec{Service: someService.Draw(t, "room")}}
+			return &Join{c.Grants[0], GrantBatch{[]Grant{room}}}
+		}
 	case *Patch:
 		c.Person = &PersonPatch{choice, &idle, &profile}
 	case *Renew:

@@ -30,7 +30,7 @@ import (
 //     tokens for backups (see BackupRole); end records give way by namespace and service (see endShares);
 //     tokens that are bound to services (see ServiceTokenRules);
 //     mail is charged to its sender (see SenderRules); WriteIncidents; Spec.Contends; WriteJob; ping keys (see PingRole);
-//     statuses, profiles and bans (see PeopleRules); hidden parents (see AnchorRules);
+//     statuses, profiles and bans (see PeopleRules); hidden parents (see AnchorRules); Join;
 //     a restore blocks the slots of the state that it replaces (see OccupiedSlots).
 const LatestRules = 4
 

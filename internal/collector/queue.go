@@ -91,6 +91,8 @@ func (u *unit) measure() {
 		}
 		if batch, ok := c.(*registry.GrantBatch); ok {
 			u.load.batched += len(batch.Grants) - 1
+		} else if join, ok := c.(*registry.Join); ok {
+			u.load.batched += len(join.Rooms.Grants)
 		}
 		u.load.bytes += registry.CommandSize(c)
 	}
