@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
@@ -182,19 +181,6 @@ func Grant(result *registry.Result) wire.Grant {
 		Pending:          result.Pending,
 		ReplacedEpoch:    result.ReplacedEpoch,
 	}
-}
-
-// EncodeEvent returns an event as JSON without a line break. A [watch.Hub] encodes the
-// events for all watches with it.
-func EncodeEvent(e *registry.Event) []byte {
-	if e.Lease == nil && e.Certificate != nil && e.Before != nil {
-		return encodeEnd(e)
-	}
-	raw, err := codec.EncodeJSONValue(Event(e))
-	if err != nil {
-		panic("encode event: " + err.Error()) // all texts in it were checked when they arrived
-	}
-	return raw
 }
 
 // Event returns an event for clients.

@@ -159,23 +159,27 @@ func (l *Rows) AppendJSON(dst []byte, fields []string, rtts *rtt.Hints) []byte {
 		row.CopyTo(&l.lease)
 		l.shown = mapLease(&l.lease, row.RemainingMS, rtts.Of(row.Epoch))
 		l.shown.Flapping = row.Flapping
-		dst = codec.AppendComma(dst, i)
-		start := len(dst)
-		for j := range columns {
-			if c, profile := &columns[j], l.lease.Spec.Person.Profile; profile != "" && c.name == "profile" {
-				dst = append(append(dst, c.key...), profile...)
-			} else if !c.omitEmpty || !l.value.Field(c.index).IsZero() {
-				dst = l.appendField(append(dst, c.key...), l.pointers[c.index])
-			}
-		}
-		dst[start] = '{'
-		dst = append(dst, '}')
+		dst = l.appendShown(codec.AppendComma(dst, i), columns, &l.lease.Spec)
 	}
 	return dst
 }
 
+// appendShown appends l.shown, with the meta and profile of spec.
+func (l *Rows) appendShown(dst []byte, columns []leaseColumn, spec *registry.Spec) []byte {
+	start := len(dst)
+	for j := range columns {
+		if c, profile := &columns[j], spec.Person.Profile; profile != "" && c.name == "profile" {
+			dst = append(append(dst, c.key...), profile...)
+		} else if !c.omitEmpty || !l.value.Field(c.index).IsZero() {
+			dst = l.appendField(append(dst, c.key...), l.pointers[c.index], spec)
+		}
+	}
+	dst[start] = '{'
+	return append(dst, '}')
+}
+
 // appendField appends a field of l.shown. A type without a case takes the slow path.
-func (l *Rows) appendField(dst []byte, field any) []byte {
+func (l *Rows) appendField(dst []byte, field any, spec *registry.Spec) []byte {
 	switch v := field.(type) {
 	case *string:
 		return AppendString(dst, *v)
@@ -191,12 +195,16 @@ func (l *Rows) appendField(dst []byte, field any) []byte {
 		return appendTime(dst, int64(*v))
 	case **wire.RTT:
 		return appendRTT(dst, *v)
+	case **wire.Parent:
+		if p := *v; p != nil {
+			return append(appendUint(appendText(dst, `{"id":`, p.ID), `,"epoch":`, p.Epoch), '}')
+		}
 	}
-	switch field { // by address, since Meta comes from l.lease
+	switch field { // by address, since Meta comes from spec
 	case &l.shown.Tags:
 		return appendTags(dst, l.shown.Tags)
 	case &l.shown.Meta:
-		return appendMeta(dst, l.lease.Spec.Meta)
+		return appendMeta(dst, spec.Meta)
 	}
 	return appendAny(dst, field)
 }

@@ -41,3 +41,33 @@ func TestEncodedEndsAreJSON(t *testing.T) {
 		}
 	}
 }
+
+func memberEvent() *registry.Event {
+	spec := registry.Spec{
+		Service: "lobby", Owner: "ann", Parent: registry.Parent{ID: "d", Epoch: 8}, Meta: []registry.Pair{{Key: "name", Value: `"Ann" <`}},
+	}
+	return &registry.Event{
+		Revision: 9, Type: registry.EventRegistered, NS: "ns", ID: "d.1", Service: "lobby", Epoch: 9, At: 1_795_000_000_123,
+		Lease: &registry.Lease{NS: "ns", ID: "d.1", Epoch: 9, TTL: 30_000, GrantedAt: 1_795_000_000_000, RenewedAt: 1_795_000_000_100, Spec: spec},
+	}
+}
+
+func TestEncodedChangesAreJSON(t *testing.T) {
+	takeover := memberEvent()
+	takeover.Before, takeover.Certificate = &registry.Lease{Spec: registry.Spec{Owner: "bob"}}, &registry.Certificate{Cause: registry.CauseReplaced}
+	takeover.Lease.Spec.Tags, takeover.Lease.Spec.Person.Profile = odd, `{"a":1}`
+	for _, e := range []*registry.Event{memberEvent(), takeover, {Lease: new(registry.Lease)}, {}} {
+		got := EncodeEvent(e)
+		if want, err := codec.EncodeJSONValue(Event(e)); err != nil || !bytes.Equal(got, want) {
+			t.Errorf("got  %s\nwant %s (%v)", got, want, err)
+		}
+	}
+}
+
+func BenchmarkEncodeEvent(b *testing.B) {
+	e := memberEvent()
+	b.ReportAllocs()
+	for b.Loop() {
+		EncodeEvent(e)
+	}
+}

@@ -2,27 +2,39 @@ package render
 
 import (
 	"bytes"
+	"cmp"
 	"sync"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
-var endBuffers = sync.Pool{New: func() any { return new([]byte) }}
+var eventBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// encodeEnd is EncodeEvent for the end of a lease, of which a mass expiry has thousands per
-// second. It writes the same bytes as encoding/json.
-func encodeEnd(e *registry.Event) []byte {
-	buffer := endBuffers.Get().(*[]byte)
-	defer endBuffers.Put(buffer)
+// EncodeEvent returns an event as JSON without a line break. A [watch.Hub] encodes the
+// events for all watches with it.
+// It writes the same bytes as encoding/json does for Event.
+func EncodeEvent(e *registry.Event) []byte {
+	buffer := eventBuffers.Get().(*[]byte)
+	defer eventBuffers.Put(buffer)
 	b := appendUint((*buffer)[:0], `{"revision":`, e.Revision)
 	b = appendText(b, `,"type":`, e.Type.String())
 	b = appendIdentity(append(b, ','), e.NS, e.ID, e.Service, e.Epoch)
 	b = appendTime(append(b, `,"at":`...), e.At)
-	spec, _ := e.Certificate.Spec()
-	shown := mapCertificate(e.Certificate, &spec)
-	b = appendCertificate(append(b, `,"certificate":`...), &shown, &spec)
-	b = appendOptional(b, `,"owner":`, e.Before.Spec.Owner)
+	if e.Lease != nil {
+		l := NewRows()
+		l.shown = mapLease(e.Lease, remainingAt(e.Lease, e.At), nil)
+		b = l.appendShown(append(b, `,"lease":`...), leaseColumns, &e.Lease.Spec)
+		l.Release()
+	}
+	if e.Certificate != nil {
+		spec, _ := e.Certificate.Spec()
+		shown := mapCertificate(e.Certificate, &spec)
+		b = appendCertificate(append(b, `,"certificate":`...), &shown, &spec)
+	}
+	if l := cmp.Or(e.Lease, e.Before); l != nil {
+		b = appendOptional(b, `,"owner":`, l.Spec.Owner)
+	}
 	b = appendFlag(b, `,"owner_first":true`, e.OwnerFirst)
 	b = appendFlag(b, `,"owner_last":true`, e.OwnerLast)
 	*buffer = append(b, '}')
