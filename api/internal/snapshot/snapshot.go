@@ -63,8 +63,7 @@ func (sn *Snapshot) Next() (*Part, error) {
 	return p, nil
 }
 
-// Take returns the first part of a snapshot that cannot be read again later, or else nil. The caller
-// releases it.
+// Take returns the first part if the snapshot holds it, or else nil. The caller releases it.
 func (sn *Snapshot) Take() (p *Part) {
 	p, sn.held = sn.held, nil
 	return p
@@ -166,12 +165,19 @@ func (s *Reader) Begin(payer budget.Caller, f watch.Filter, asCBOR bool) (*Snaps
 	if err != nil {
 		return nil, err
 	}
-	if sn.Revision, sn.size = p.Revision, len(p.Raw); sn.isLookup() {
+	if sn.Revision, sn.size = p.Revision, len(p.Raw); sn.holds(p.sharedPart) {
 		sn.held, sn.rest = p, p.rest
 	} else {
 		s.Release(p) // Next finds the part in the cache
 	}
 	return sn, nil
+}
+
+// holds reports whether a snapshot keeps its first part. A lookup cannot be read again later, and
+// a short list can then leave in the same write as the response to its watch.
+func (sn *Snapshot) holds(first *sharedPart) bool {
+	const shortList = 16 << 10 // bytes
+	return sn.isLookup() || !first.More && len(first.Raw) <= shortList
 }
 
 // question identifies the filter and the encoding of a snapshot.
@@ -185,8 +191,11 @@ func (sn *Snapshot) question() params.ListKey {
 func (s *Reader) firstPart(sn *Snapshot) (*Part, error) {
 	key := string(sn.question())
 	return s.sharePart(sn, s.waiting, key, func(p *sharedPart) {
-		s.readInTurn(p, sn, func() { delete(s.waiting, key) })
-		if !sn.isLookup() {
+		s.readInTurn(p, sn, func() {
+			delete(s.waiting, key)
+			s.trimKept()
+		})
+		if !sn.holds(p) {
 			s.keepPart(sn.partKey(p.Revision), p)
 		}
 	})
@@ -264,14 +273,18 @@ func (s *Reader) readInTurn(p *sharedPart, sn *Snapshot, begin func()) {
 	p.readAt = time.Now()
 }
 
-// keepPart keeps a part for requests that follow soon, and removes kept parts that are
-// too old or beyond maxKeptPartBytes.
+// keepPart keeps a part for requests that follow soon.
 func (s *Reader) keepPart(key string, p *sharedPart) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.parts[key] = p
 	s.kept = append(s.kept, keptPart{key, p})
 	s.keptBytes += len(p.Raw)
+	s.trimKept()
+}
+
+// trimKept removes the parts that are too old or beyond maxKeptPartBytes. The caller holds mu.
+func (s *Reader) trimKept() {
 	for len(s.kept) > 0 && (s.keptBytes > maxKeptPartBytes || time.Since(s.kept[0].readAt) >= maxPartAge) {
 		old := s.kept[0]
 		s.kept[0] = keptPart{}

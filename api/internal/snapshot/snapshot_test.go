@@ -106,7 +106,7 @@ func TestSnapshotsAreShared(t *testing.T) {
 		if parts := other.readAll(t); len(parts) != 1 || strings.Count(parts[0], `"id":`) != 1 {
 			t.Errorf("one lease: %q", parts)
 		}
-		if held := s.Budgets.Lists.Bytes(); held != 0 || s.keptBytes > 1_000 || len(s.parts) != 1 || len(s.waiting) != 0 {
+		if held := s.Budgets.Lists.Bytes(); held != 0 || s.keptBytes != 0 || len(s.parts) != 0 || len(s.waiting) != 0 {
 			t.Errorf("%d bytes are held, and %d are kept in %d parts", held, s.keptBytes, len(s.parts))
 		}
 	})
