@@ -139,6 +139,7 @@ GET /dashboard/main.js
 ws auth "token":"$text"
 ws register "id":"new","meta":$meta
 ws registrations "leases":$leases
+ws join "id":"new","owner":"new","rooms":[{"suffix":".1","meta":$meta}]
 ws heartbeat "id":"eve","epoch":$eve,"seq":1
 ws heartbeat "id":"gone","epoch":$gone,"seq":1
 ws heartbeats "beats":$beats

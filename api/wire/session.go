@@ -22,6 +22,7 @@ const (
 	OpRegistrations = "registrations"
 	OpLookup        = "lookup"
 	OpList          = "list"
+	OpJoin          = "join" // registers a device and its memberships of rooms
 )
 
 // Values of "op" in the frames that a server sends. OpOK and OpError answer a request; the
@@ -41,8 +42,16 @@ const (
 	MaxInFlight       = 1024      // requests without an answer; at this limit the server stops reading until it has written answers
 	MaxSessionLeases  = 10_000    // leases for which a session is sent messages and told of their end
 	MaxSessionWatches = 100
+	MaxJoinRooms      = 100 // in one OpJoin
 	MaxRID            = 128 // bytes of a rid, if it is a string
 )
+
+// Joined is the response to OpJoin.
+type Joined struct {
+	Grant // of the device
+	// Rooms is in the order of the request. For a repeated request it lists the device's memberships.
+	Rooms []RegisteredLease `json:"rooms"`
+}
 
 // PushedMessage carries a message from the mailbox of a lease that belongs to the session.
 type PushedMessage struct {

@@ -178,6 +178,7 @@ var frameRows = []accessRow{
 	{"ack", `"id":"{id}","ids":["{msg}"]`, holderRoles, ownID, 200},
 	{"nack", `"id":"{id}","ids":["{msg}"]`, holderRoles, ownID, 200},
 	{"watch", `"service":"web"`, allRoles, inNamespace, 200},
+	{"join", `"id":"{id}","owner":"{id}"`, holderRoles, ownID, 200},
 	{"registrations", `"leases":[{"id":"{id}"}]`, holderRoles, ownID, 200},
 	{"lookup", `"ids":["{id}"]`, allRoles, inNamespace, 200},
 	{"list", `"service":"web"`, allRoles, inNamespace, 200},

@@ -42,16 +42,32 @@ type Registration struct {
 // is true when the id was not alive before.
 func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.Members) (grant wire.Grant, created bool, err error) {
 	cmd, lock := f.Grant(s.limitsFor(l.Who)), f.Lock()
-	if err := f.Done(); err != nil {
+	proposed, err := s.admitRegistration(ctx, l, f, cmd, lock)
+	if err != nil {
 		return grant, false, err
+	}
+	result, err := s.commitGrant(ctx, l.Who, cmd, proposed)
+	if err != nil {
+		return grant, false, err
+	}
+	if grant = render.Grant(&result); lock.Name != "" {
+		grant.LockState, err = s.lockStateOf(result.Lease)
+	}
+	return grant, result.Created && result.Code == registry.OK, err
+}
+
+// admitRegistration completes and checks the grant that was read from f, and returns the command for it.
+func (s *Service) admitRegistration(ctx context.Context, l *Registration, f *params.Members, cmd *registry.Grant, lock params.LockRequest) (proposed registry.Command, err error) {
+	if err := f.Done(); err != nil {
+		return nil, err
 	}
 	if l.Admit != nil {
 		if err := l.Admit(); err != nil {
-			return grant, false, err
+			return nil, err
 		}
 	}
 	if lock.Name != "" && l.Who.HasTicket() {
-		return grant, false, s.Access.RefuseTicket(l.Who, access.PermissionRegister, "locks")
+		return nil, s.Access.RefuseTicket(l.Who, access.PermissionRegister, "locks")
 	}
 	if l.MadeID && lock.Name != "" {
 		l.ID = lock.Name + ":" + l.ID
@@ -60,31 +76,30 @@ func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.
 	}
 	cmd.NS, cmd.ID, cmd.Key, cmd.IfAbsent = l.NS, l.ID, l.Key, l.OnlyAbsent
 	if err := s.admitGrant(ctx, l.Who, cmd); err != nil {
-		return grant, false, err
+		return nil, err
 	}
-	var proposed registry.Command = cmd
+	proposed = cmd
 	if lock.Name != "" {
 		if proposed, err = s.contend(ctx, cmd, lock); err != nil {
-			return grant, false, err
+			return nil, err
 		}
 	}
-	if err := s.Access.AuthorizeTakeovers(ctx, l.Who, *cmd); err != nil {
-		return grant, false, err
-	}
+	return proposed, s.Access.AuthorizeTakeovers(ctx, l.Who, *cmd)
+}
+
+// commitGrant commits a command whose result is that of a grant, and returns its refusal as an error.
+func (s *Service) commitGrant(ctx context.Context, who access.Caller, cmd *registry.Grant, proposed registry.Command) (registry.Result, error) {
 	result, err := s.Commit(ctx, proposed)
-	s.Access.AuditGrant(l.Who, cmd, &result, err)
+	s.Access.AuditGrant(who, cmd, &result, err)
 	if err != nil {
-		return grant, false, err
+		return result, err
 	}
 	if err := s.refusedGrant(cmd, &result); err != nil {
-		return grant, false, err
+		return result, err
 	}
-	s.endIfBanned(ctx, l.Who, result.Lease.Epoch)
+	s.endIfBanned(ctx, who, result.Lease.Epoch)
 	s.RTTs.Forget(result.ReplacedEpoch)
-	if grant = render.Grant(&result); lock.Name != "" {
-		grant.LockState, err = s.lockStateOf(result.Lease)
-	}
-	return grant, result.Created && result.Code == registry.OK, err
+	return result, nil
 }
 
 // UpdateLease changes what f, a wire.Patch, names.

@@ -113,22 +113,28 @@ func (s *Service) RegisterLeases(ctx context.Context, l *Registration, f *params
 	var epochs []uint64
 	for i, outcome := range result.Beats {
 		c := &grants[i]
-		done.Leases[i] = wire.RegisteredLease{ID: c.ID}
-		switch outcome.Code {
-		case registry.OK, registry.Duplicate:
-			done.Leases[i].Epoch, done.Leases[i].TTLMS = outcome.Current, int64(outcome.TTL)
-			epochs = append(epochs, outcome.Current)
-			s.Access.AuditGrant(l.Who, c, &registry.Result{Code: outcome.Code, Lease: &registry.Lease{Epoch: outcome.Current}, ReplacedEpoch: s.replacedBy(outcome.Current, c)}, nil)
-		case registry.NoParent, registry.BadParent:
+		if outcome.Code == registry.NoParent || outcome.Code == registry.BadParent {
 			return wire.Registered{}, s.refusedGrant(c, &registry.Result{Code: outcome.Code})
-		default:
-			done.Leases[i].Code = problem.BeatCode(outcome.Code)
+		}
+		if done.Leases[i] = s.recordOutcome(l.Who, c, outcome); done.Leases[i].Code == "" {
+			epochs = append(epochs, outcome.Current)
+		} else {
 			done.Rejected++
-			s.Metrics.CountRefusal(problem.Cause(done.Leases[i].Code))
 		}
 	}
 	s.endIfBanned(ctx, l.Who, epochs...)
 	return done, nil
+}
+
+// recordOutcome audits a grant of a batch or counts its refusal, and returns what the client is told.
+func (s *Service) recordOutcome(who access.Caller, c *registry.Grant, outcome registry.BeatResult) wire.RegisteredLease {
+	if outcome.Code != registry.OK && outcome.Code != registry.Duplicate {
+		code := problem.BeatCode(outcome.Code)
+		s.Metrics.CountRefusal(problem.Cause(code))
+		return wire.RegisteredLease{ID: c.ID, Code: code}
+	}
+	s.Access.AuditGrant(who, c, &registry.Result{Code: outcome.Code, Lease: &registry.Lease{Epoch: outcome.Current}, ReplacedEpoch: s.replacedBy(outcome.Current, c)}, nil)
+	return wire.RegisteredLease{ID: c.ID, Epoch: outcome.Current, TTLMS: int64(outcome.TTL)}
 }
 
 // replacedBy returns the epoch that a grant of a batch took over, or 0.

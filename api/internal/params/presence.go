@@ -1,6 +1,7 @@
 package params
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
@@ -56,6 +57,29 @@ func (f *Members) Grants(limits backend.Limits) []registry.Grant {
 		})
 	}
 	return grants
+}
+
+// Rooms takes the rooms of a join. Each is a body of its own, so that a bad one fails alone.
+func (f *Members) Rooms() (rooms []*Members) {
+	v, _ := f.TakeKind("rooms", codec.List)
+	if len(v.List) > wire.MaxJoinRooms {
+		f.Fail("rooms", "%d rooms: at most %d, so join the others with register", len(v.List), wire.MaxJoinRooms)
+		return nil
+	}
+	for _, item := range v.List {
+		rooms = append(rooms, MembersOf(item))
+	}
+	return rooms
+}
+
+// Membership takes the members of one of Rooms. The device has no epoch yet by which a check could
+// look up its owner, so the grant names that owner.
+func (f *Members) Membership(device *registry.Grant, limits backend.Limits) *registry.Grant {
+	c := f.grantUnder(registry.Parent{ID: device.ID, Epoch: wire.Unknown}, limits)
+	suffix, _ := f.Text("suffix", func(suffix string) string { return IsID(device.ID + suffix) })
+	f.Require("suffix", suffix != "")
+	c.NS, c.ID, c.IfAbsent, c.Spec.Owner = device.NS, device.ID+suffix, true, cmp.Or(c.Spec.Owner, device.Spec.Owner)
+	return c
 }
 
 // metaMerge takes the member merge_meta, in which null removes a key.

@@ -1,6 +1,9 @@
 package session
 
-import "github.com/rollcall/rollcall/api/internal/admission"
+import (
+	"github.com/rollcall/rollcall/api/internal/admission"
+	"github.com/rollcall/rollcall/api/wire"
+)
 
 // arrivalRequests is how many requests of a session pass the admission gate: those with which a
 // client registers, joins its rooms and opens its watches.
@@ -11,21 +14,31 @@ const arrivalRequests = 16
 type arrival struct {
 	requests int
 	last     chan struct{} // closed when the latest of those requests is admitted
+	joined   chan struct{} // closed when the latest join has its response
 }
 
 // admissionTurn is the place of one request in its session's arrival. The zero value does not wait.
 type admissionTurn struct {
 	previous <-chan struct{}
-	admitted chan struct{} // nil after the first arrivalRequests
+	admitted chan struct{}   // nil after the first arrivalRequests
+	join     <-chan struct{} // for which a watch waits, so that it begins with the new memberships
+	done     chan struct{}   // of a join
 }
 
-// nextTurn returns the turn of the next request, for which await must be called.
-func (a *arrival) nextTurn() admissionTurn {
+// nextTurn returns the turn of the next request, for which await and end must be called.
+func (a *arrival) nextTurn(op string) admissionTurn {
 	t := admissionTurn{previous: a.last}
 	if a.requests < arrivalRequests {
 		a.requests++
 		a.last = make(chan struct{})
 		t.admitted = a.last
+	}
+	switch op {
+	case wire.OpJoin:
+		a.joined = make(chan struct{})
+		t.done = a.joined
+	case wire.OpWatch:
+		t.join = a.joined
 	}
 	return t
 }
@@ -39,5 +52,15 @@ func (t admissionTurn) await(gate admission.Gate) {
 	if t.admitted != nil {
 		gate.Wait()
 		close(t.admitted)
+	}
+	if t.join != nil {
+		<-t.join
+	}
+}
+
+// end is called when the request has its response.
+func (t admissionTurn) end() {
+	if t.done != nil {
+		close(t.done)
 	}
 }

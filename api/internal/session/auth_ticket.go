@@ -15,7 +15,7 @@ import (
 // ticketOps are the ops that a session with a ticket may send besides auth and unwatch. Each checks
 // its members against the claims. A batch of heartbeats is left out, because it names no ids.
 var ticketOps = []string{
-	wire.OpRegister, wire.OpRegistrations, wire.OpHeartbeat, wire.OpUpdate, wire.OpLeave,
+	wire.OpRegister, wire.OpRegistrations, wire.OpJoin, wire.OpHeartbeat, wire.OpUpdate, wire.OpLeave,
 	wire.OpSend, wire.OpAck, wire.OpNack, wire.OpWatch, wire.OpLookup, wire.OpList,
 }
 

@@ -45,6 +45,7 @@ var operations = map[string]operation{
 	wire.OpUnwatch:    {access.OpSession, nil}, // it names no namespace
 
 	wire.OpRegistrations: {access.OpRegister, (*session).registerLeases},
+	wire.OpJoin:          {access.OpRegister, (*session).joinRooms},
 	wire.OpLookup:        {access.OpFind, (*session).lookUp},
 	wire.OpList:          {access.OpFind, (*session).listLeases},
 }
@@ -143,11 +144,12 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 		}
 		var admission admissionTurn
 		if q.op != wire.OpHeartbeats {
-			admission = c.arrival.nextTurn()
+			admission = c.arrival.nextTurn(q.op)
 		}
 		c.workers.Add(1)
 		c.server.goroutines.Go(func() {
 			defer c.workers.Done()
+			defer admission.end()
 			admission.await(c.server.Gates.Request)
 			c.answerCall(token, q, op, f, t)
 		})
@@ -348,19 +350,40 @@ func (c *session) registerLeases(ctx context.Context, q *call, f *params.Members
 	if err != nil {
 		return nil, nil, err
 	}
+	return done, c.addGranted(q.ns, done.Leases), nil
+}
+
+// joinRooms grants a device and its memberships, which the session owns from then on.
+func (c *session) joinRooms(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
+	device, leases := takeNewLease(f, q.ns), 1
+	if v := f.Peek("rooms"); v != nil {
+		leases += len(v.List)
+	}
+	device.Who, device.Admit = c.caller, func() error { return c.leases.checkCapacity(leases) }
+	replaced := c.leases.expectTakeover(registry.Identity{NS: q.ns, ID: device.ID})
+	joined, err := c.server.Join(ctx, device, f, func(err error) wire.Code { return c.problemFor(err, q.op).Code })
+	c.leases.requestDone(replaced, err == nil && joined.ReplacedEpoch == replaced)
+	if err != nil {
+		return nil, nil, err
+	}
+	return joined, c.addGranted(q.ns, append([]wire.RegisteredLease{{ID: joined.ID, Epoch: joined.Epoch}}, joined.Rooms...)), nil
+}
+
+// addGranted adds the leases that were not refused to the session. The result makes it their owner.
+func (c *session) addGranted(ns string, leases []wire.RegisteredLease) func() {
 	var added []uint64
-	for _, l := range done.Leases {
-		if id := (registry.Identity{NS: q.ns, ID: l.ID}); l.Code == "" && c.leases.checkLimits() == nil {
+	for _, l := range leases {
+		if id := (registry.Identity{NS: ns, ID: l.ID}); l.Code == "" && c.leases.checkLimits() == nil {
 			c.leases.noteReadEpoch(id, l.Epoch)
 			c.leases.add(l.Epoch, id)
 			added = append(added, l.Epoch)
 		}
 	}
-	return done, func() {
+	return func() {
 		for _, epoch := range added {
 			c.leases.becomeOwner(epoch)
 		}
-	}, nil
+	}
 }
 
 // takeNewLease takes the members that an HTTP registration has in its path and headers.
