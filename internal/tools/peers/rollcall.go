@@ -24,6 +24,7 @@ type rollcall struct {
 	cluster *localcluster.Cluster
 	binary  string // runs `rollcall bench`
 	seq     int    // of the last heartbeats that renewOnce sent
+	hasJoin bool   // the nodes know the op join, which a baseline may not
 }
 
 func startRollcall(ctx context.Context, b *bench) (server, error) {

@@ -270,6 +270,8 @@ func (p *person) noteMembers(frame []byte, marker string) error {
 	}
 }
 
+func (p *person) knowsSelf() bool { return p.known&(1<<(p.number/p.crowd.rooms)) != 0 }
+
 func (p *person) learn(bit uint32) {
 	if p.known != allKnown && p.known|bit == allKnown {
 		p.crowd.informed <- struct{}{}

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"time"
 
@@ -44,7 +45,11 @@ func (r *rollcall) signTokens(ctx context.Context, people []*person) error {
 			if err != nil {
 				return err
 			}
-			s.Close()
+			refusal, err := s.callf(`{"op":"error"`, `{"op":"join","rooms":0,"rid":2}`)
+			if s.Close(); err != nil {
+				return err
+			}
+			r.hasJoin = textBetween(refusal, `"field":"`, `"`) == "rooms"
 		}
 		return nil
 	})
@@ -62,9 +67,43 @@ func (r *rollcall) presentTicket(ctx context.Context, node int, ticket []byte) (
 	return s, nil
 }
 
-// visit sends the frames of connect and join in the JavaScript client, each after the
-// response to the previous one as that client does.
+// visit sends the frames of the JavaScript client's connect with the option rooms, each in a write
+// of its own.
 func (r *rollcall) visit(ctx context.Context, p *person) error {
+	if !r.hasJoin {
+		return r.visitInSteps(ctx, p)
+	}
+	s, err := dialSocket(ctx, r.hosts[p.node], wire.PathSession, wire.SessionJSON)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	err = errors.Join(
+		s.sendf(`{"op":"auth","ticket":"%s","rid":1}`, p.token),
+		s.sendf(`{"ttl_ms":%d,"leave_on_close_ms":3000,"op":"join","idempotency_key":"%s","rooms":[{"service":"%s","meta":{"name":"Person %d"},"suffix":".1"}],"rid":2}`,
+			deviceTTL.Milliseconds(), uuid.NewString(), p.room, p.number),
+		s.sendf(`{"service":"%s","view":"leases","op":"watch","rid":3}`, p.room),
+	)
+	var device, epoch string
+	for listed := false; err == nil && (device == "" || !listed || !p.knowsSelf()); {
+		var frame []byte
+		switch frame, err = s.receive(); {
+		case err != nil:
+		case bytes.HasPrefix(frame, []byte(`{"op":"ok","rid":2,`)):
+			device, epoch = textBetween(frame, `"id":"`, `"`), textBetween(frame, `"epoch":`, `,`)
+		case !bytes.HasPrefix(frame, []byte(sessionOK)):
+			err = noteEvent(p, frame, func() { listed = true })
+		}
+	}
+	if err != nil {
+		return err
+	}
+	p.noteList()
+	return stayInRoom(s, p, device, epoch)
+}
+
+// visitInSteps is visit for a baseline, whose client sends each frame after the response to the previous one.
+func (r *rollcall) visitInSteps(ctx context.Context, p *person) error {
 	s, err := r.presentTicket(ctx, p.node, p.token)
 	if err != nil {
 		return err
@@ -109,15 +148,19 @@ func stayInRoom(s *socket, p *person, device, epoch string) error {
 			timer.Reset(p.crowd.period)
 			continue
 		}
-		switch textBetween(frame, `"type":"`, `"`) {
-		case wire.EventSnapshot:
-			p.noteList()
-		case "registered", wire.EventBookmark:
-		default: // an error, a lost lease, or a member that has left
-			return fmt.Errorf("%w: %s", errAnswer, frame)
-		}
-		if err := p.noteMembers(frame, `"owner":"`+personPrefix); err != nil {
+		if err := noteEvent(p, frame, p.noteList); err != nil {
 			return err
 		}
 	}
+}
+
+func noteEvent(p *person, frame []byte, onSnapshot func()) error {
+	switch textBetween(frame, `"type":"`, `"`) {
+	case wire.EventSnapshot:
+		onSnapshot()
+	case "registered", wire.EventBookmark:
+	default: // an error, a lost lease, or a member that has left
+		return fmt.Errorf("%w: %s", errAnswer, frame)
+	}
+	return p.noteMembers(frame, `"owner":"`+personPrefix)
 }
