@@ -366,6 +366,57 @@ function toMessage({ id, from, body, body_b64, enqueued_at, service }) {
   return { id, from, body, sentAt: new Date(enqueued_at), ...service ? { room: service } : {} };
 }
 
+// src/join.ts
+var skipped = new Error("the membership needs a request of its own");
+var Join = class {
+  #members = [];
+  #behind = /* @__PURE__ */ new Set();
+  // catchUp has failed
+  #spoiled = false;
+  // a room has made the whole frame unacceptable
+  add(member) {
+    this.#members.push(member);
+  }
+  async catchUp(socket) {
+    this.#behind.clear();
+    await Promise.all(this.#members.map(async (member) => member.desired.catchUp?.(socket).catch(() => this.#behind.add(member))));
+  }
+  /** Makes one attempt. request is the lease's own registration. */
+  async send(socket, request, repeated, acceptLease) {
+    if (this.#members.length === 0) return socket.call(request, { accept: acceptLease });
+    const accept = (device) => {
+      acceptLease(device);
+      for (const member of this.#members) {
+        const grant = grantOf(member, device);
+        if (grant) member.accept(grant);
+      }
+    };
+    const rooms = [];
+    let respond;
+    const response = new Promise((resolve) => respond = resolve);
+    const register = (member) => member.desired.register(async (spec) => {
+      rooms.push({ ...spec, suffix: member.suffix });
+      const device = await response.catch((error) => Promise.reject(isTransient(error) ? error : skipped));
+      return grantOf(member, device) ?? Promise.reject(skipped);
+    }, repeated);
+    const registered = this.#members.filter((member) => member.wanted() && !this.#behind.has(member)).map(register);
+    const call2 = (rooms2) => socket.call({ ...request, op: "join", rooms: rooms2 }, { accept }).catch((error) => {
+      if (hasCode(error, "invalid_request") && error.problem?.field === "op") return socket.call(request, { accept });
+      if (rooms2.length === 0 || !hasCode(error, "invalid_request", "too_large")) throw error;
+      this.#spoiled = true;
+      return call2([]);
+    });
+    respond(call2(this.#spoiled ? [] : rooms));
+    await Promise.allSettled([response, ...registered]);
+    return response;
+  }
+};
+function grantOf({ suffix }, { rooms, ...device }) {
+  const id = device.id + suffix;
+  const epoch = rooms?.find((room) => room.id === id)?.epoch;
+  return epoch ? { ...device, id, epoch, revision: epoch, seq: 0 } : void 0;
+}
+
 // src/time.ts
 var maxDelay = 2 ** 31 - 1;
 function after(ms, f) {
@@ -440,6 +491,8 @@ var Socket = class {
   /** Resolves with the reason when the socket can no longer be used. */
   ended;
   reason;
+  /** Called when the handshake is done. */
+  onOpen;
   /** The socket has ended because the node was silent. */
   timedOut = false;
   /** When the last frame arrived. */
@@ -455,7 +508,9 @@ var Socket = class {
   #streams = /* @__PURE__ */ new Map();
   #lastRID = 0;
   #received = 0;
+  #dialedAt = performance.now();
   #openedAt = 0;
+  #held;
   #trips = [];
   #asleepAt = Infinity;
   // unless a timer runs before
@@ -471,6 +526,7 @@ var Socket = class {
       this.#openedAt = performance.now();
       for (const text of this.#unsent ?? []) this.#ws.send(text);
       this.#unsent = void 0;
+      this.onOpen?.();
     };
     this.#ws.onmessage = ({ data }) => this.#receive(data);
     this.#ws.onerror = (event) => {
@@ -488,6 +544,19 @@ var Socket = class {
   /** The shortest of the latest response times, in ms: the longer ones include waits in the node. */
   get roundTrip() {
     return this.#trips.length > 0 ? Math.min(...this.#trips) : 0;
+  }
+  /** An estimate of roundTrip before the first response. TCP, TLS and the upgrade take one each. */
+  get handshakeTrip() {
+    return Math.round((this.#openedAt - this.#dialedAt) / (this.#url.startsWith("wss:") ? 3 : 2));
+  }
+  /** Keeps back all frames but the response to the first request, until release. */
+  hold() {
+    this.#held = [];
+  }
+  release() {
+    const held = this.#held ?? [];
+    this.#held = void 0;
+    for (const frame of held) if (!this.reason) this.#handle(frame);
   }
   /** Sends a request once. If the socket ends first, the error has the code `disconnected`. */
   call(request, { silence = defaultSilence, accept } = {}) {
@@ -604,6 +673,10 @@ var Socket = class {
     } catch (error) {
       return this.drop("the peer does not speak the protocol of rollcall", toError(error));
     }
+    if (this.#held && !("rid" in frame && (frame.rid ?? 1) === 1)) this.#held.push(frame);
+    else this.#handle(frame);
+  }
+  #handle(frame) {
     const call2 = (frame.op === "ok" || frame.op === "error") && this.#calls.get(frame.rid ?? 0);
     if (call2) this.#trips = [...this.#trips, Math.round(performance.now() - Math.max(call2.sentAt, this.#openedAt))].slice(-samples);
     switch (frame.op) {
@@ -748,6 +821,8 @@ var Session = class extends Emitter {
   /** Why the session has ended for good. */
   closed;
   suspended = false;
+  /** The one socket that carries requests before it is admitted; see pipeline. */
+  early;
   #options;
   #socket;
   // the last one that was admitted
@@ -761,6 +836,7 @@ var Session = class extends Emitter {
   #kickedAt;
   // of the last kick that was reported
   #lastFailure;
+  #onEarly;
   #changed = new Notifier();
   constructor(options) {
     super(["change", "wake", "push", "retry"], options.report);
@@ -773,11 +849,15 @@ var Session = class extends Emitter {
   get socket() {
     return !this.closed && this.#socket?.usable() ? this.#socket : void 0;
   }
+  /** The socket that takes requests, if any. */
+  get outlet() {
+    return this.socket ?? (!this.closed && this.early?.usable() ? this.early : void 0);
+  }
   get isOpen() {
     return this.socket !== void 0;
   }
   get roundTrip() {
-    return this.#socket?.roundTrip ?? 0;
+    return this.#socket?.roundTrip ?? this.early?.handshakeTrip ?? 0;
   }
   /** After so many ms without a frame, missed events are history. A device cannot expire sooner. */
   get longGap() {
@@ -803,6 +883,10 @@ var Session = class extends Emitter {
       if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), eager ? eagerPause : silenceFor(ttl)));
     }
   }
+  /** Resolves when the first socket opens. Requests then follow its credential at once, and are retried if it is not admitted. */
+  pipeline() {
+    return new Promise((resolve) => this.#onEarly = resolve);
+  }
   /** Waits for ms, or until the session changes. */
   async pause(ms) {
     if (!this.closed) await this.#changed.wait(ms);
@@ -819,6 +903,7 @@ var Session = class extends Emitter {
       } catch (error) {
         if (hasCode(error, "unauthenticated")) socket.drop(error.message, error);
         else if (!isTransient(error)) throw error;
+        if (socket === this.early && socket !== this.#socket) continue;
         this.emit("retry", this.#lastFailure = error);
         if (hasCode(error, "no_leader", "too_stale") && Date.now() - failing.since > failoverAfter + socket.roundTrip) socket.drop(error.message);
       }
@@ -903,6 +988,11 @@ var Session = class extends Emitter {
     if (this.closed || this.suspended || this.#socket !== former) return;
     const socket = new Socket(WebSocket, url, ns, (push) => this.emit("push", push));
     this.#racing.set(url, socket);
+    socket.onOpen = () => {
+      if (!this.#onEarly || this.early || socket.reason) return;
+      (this.early = socket).hold();
+      this.#onEarly();
+    };
     this.#admit(socket, url, this.#ticket.text).catch((error) => {
       if (this.#racing.get(url) !== socket) return;
       this.#racing.delete(url);
@@ -935,8 +1025,10 @@ var Session = class extends Emitter {
     socket.keepAlive(ttl / 2, usual);
     if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap));
     this.#announce();
+    socket.release();
   }
   #endRace() {
+    if (!this.#socket && (this.closed || this.suspended)) void this.early?.close();
     for (const socket of this.#racing.values()) socket.drop("no longer needed");
     this.#racing.clear();
     this.#timeouts.clear();
@@ -971,7 +1063,8 @@ var Session = class extends Emitter {
     for (; ; ) {
       if (this.closed) throw this.closed;
       signal?.throwIfAborted();
-      if (this.#socket && this.isOpen) return this.#socket;
+      const { outlet } = this;
+      if (outlet) return outlet;
       await this.#changed.wait();
     }
   }
@@ -1017,6 +1110,8 @@ var Lease = class extends Emitter {
   // the reason of a leave as failed
   #changed = new Notifier();
   #writing = false;
+  #registering;
+  // its own request, or its device's join
   #evicted;
   // of a membership, until the client knows why
   #done;
@@ -1114,6 +1209,7 @@ var Lease = class extends Emitter {
     } catch (error) {
       this.#close(toError(error));
     }
+    if (this.#registering) await this.#registering.catch(() => void 0);
     await this.#release();
     if (this.#parent) this.#parent.#children.delete(this);
     for (const unsubscribe of subscriptions) unsubscribe();
@@ -1126,29 +1222,49 @@ var Lease = class extends Emitter {
   /** Registers the lease, or waits for a change if that is not possible yet. */
   async #register() {
     const parent = this.#parent && this.#parent.#grant;
-    if (!this.#session.isOpen || this.#parent && !parent) return this.#changed.wait();
+    if (!this.#session.outlet || this.#registering || this.#parent && !parent) return this.#changed.wait();
     const request = {
       op: "register",
       id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#desired.spec.id,
       parent: parent ? { id: parent.id, epoch: parent.epoch } : this.#desired.spec.parent,
       idempotency_key: uuid()
     };
-    const accept = (grant) => {
-      this.refusal = void 0;
-      this.#grant = grant;
-      this.#id = grant.id;
-      this.#epoch = grant.epoch;
-    };
     this.#due = false;
+    const join = new Join();
+    const members = [];
     let attempts = 0;
-    await this.#session.retry(async (socket) => {
-      await this.#desired.catchUp?.(socket);
+    this.#registering = this.#session.retry(async (socket) => {
+      members.push(...this.#addMemberships(join));
+      if (socket !== this.#session.early) await (this.#desired.catchUp?.(socket) ?? join.catchUp(socket));
       if (this.#closed && attempts === 0) return;
-      await this.#desired.register((spec) => socket.call({ ...spec, ...request }, { accept }), attempts++ > 0);
+      const repeated = attempts++ > 0;
+      await this.#desired.register((spec) => join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant)), repeated);
     });
+    try {
+      await this.#registering;
+    } finally {
+      for (const lease of [this, ...members]) lease.#registering = void 0;
+    }
     if (this.#desired.draining) await this.#session.request({ op: "update", id: this.#id, epoch: this.#epoch, state: "draining" });
     this.#confirm(true);
+    for (const member of members) member.#confirm(true);
     for (const child of this.#children) child.#changed.notify();
+  }
+  /** Adds the memberships that wait for this device to its registration, and returns them. */
+  #addMemberships(join) {
+    const waiting = [...this.#children].filter((child) => child.#isMembership && !(child.#grant || child.#registering || child.#evicted || child.#closed));
+    for (const child of waiting) {
+      child.#registering = this.#registering;
+      child.#due = false;
+      join.add({ suffix: `.${++this.#lastChild}`, desired: child.#desired, wanted: () => !child.#closed, accept: (grant) => child.#accept(grant) });
+    }
+    return waiting;
+  }
+  #accept(grant) {
+    this.refusal = void 0;
+    this.#grant = grant;
+    this.#id = grant.id;
+    this.#epoch = grant.epoch;
   }
   /** Waits until a heartbeat is due, and sends it. */
   async #renew(grant) {
@@ -1159,7 +1275,7 @@ var Lease = class extends Emitter {
     this.#due = false;
     let retries = 0;
     const onRetry = () => {
-      this.#confirm(false);
+      if (this.#grant === grant) this.#confirm(false);
       if (++retries % 4 === 0 && !this.#parent) this.#session.failOver("the node refuses heartbeats");
     };
     try {
@@ -1246,7 +1362,7 @@ var Lease = class extends Emitter {
   #sessionChanged() {
     if (this.#session.closed) this.#close(this.#session.closed);
     else if (!this.#session.isOpen) this.#confirm(false);
-    else this.#check();
+    else if (this.#session.socket !== this.#session.early) this.#check();
   }
   #close(reason) {
     if (this.#closed) return;
@@ -1745,7 +1861,7 @@ var Roster = class {
     if (leases.length === 0) this.#leases.delete(owner);
     const before = this.#people.get(owner);
     const after2 = toPerson(owner, leases);
-    if (fingerprint(before) === fingerprint(after2) || !after2 && owner === this.#member) return [];
+    if (fingerprint(before) === fingerprint(after2) || !after2 && owner === this.#member?.()) return [];
     if (after2) this.#people.set(owner, after2);
     else this.#people.delete(owner);
     this.#sorted = void 0;
@@ -1783,12 +1899,13 @@ var maxFormer = 8;
 var maxDevices = 32;
 var Siblings = class {
   revision = 0;
-  #owner;
-  #self;
+  #host;
   #devices = /* @__PURE__ */ new Map();
-  constructor(owner, device) {
-    this.#owner = owner;
-    this.#self = device;
+  constructor(host) {
+    this.#host = host;
+  }
+  get #self() {
+    return this.#host.device?.id ?? "";
   }
   /** The membership of this device. */
   get own() {
@@ -1803,10 +1920,10 @@ var Siblings = class {
   /** Applies an event of the room, and reports whether it was news about the person. */
   apply(event) {
     const gap = event.type === "snapshot";
-    if (event.revision <= this.revision || !gap && event.owner !== this.#owner) return false;
+    if (event.revision <= this.revision || !gap && event.owner !== this.#host.owner()) return false;
     this.revision = event.revision;
     for (const device of this.#devices.values()) device.alive &&= !gap && device.lease.epoch !== event.epoch;
-    const leases = (gap ? event.leases : event.lease ? [event.lease] : []).filter((lease) => lease.owner === this.#owner && flagOf(lease) === void 0);
+    const leases = (gap ? event.leases : event.lease ? [event.lease] : []).filter((lease) => lease.owner === this.#host.owner() && flagOf(lease) === void 0);
     const own = leases.find((lease) => lease.parent?.id === this.#self) ?? this.own;
     for (const lease of leases) this.#note(lease, own, gap);
     for (const [id, { alive }] of this.#devices) if (!alive && this.#devices.size > maxDevices) this.#devices.delete(id);
@@ -1840,7 +1957,7 @@ var unknownAge = 6e4;
 var lookupTimeout = 1e4;
 var SharedMeta = class extends Desired {
   siblings;
-  #owner;
+  #host;
   #socket;
   // siblings is up to date on this one
   #asked = /* @__PURE__ */ new Map();
@@ -1850,11 +1967,11 @@ var SharedMeta = class extends Desired {
   #doubted = /* @__PURE__ */ new Set();
   // keys of failed requests, which may still take effect
   #accepted = 0;
-  constructor({ session, owner, device }, service, meta) {
+  constructor(host, service, meta) {
     super({ service, meta });
-    this.siblings = new Siblings(owner, device?.id ?? "");
-    this.#owner = owner;
-    this.#socket = session.socket;
+    this.siblings = new Siblings(host);
+    this.#host = host;
+    this.#socket = host.session.outlet;
     this.#ask(meta);
   }
   /** The lease hides a later value of another device, or has the value of a failed request. */
@@ -1870,7 +1987,7 @@ var SharedMeta = class extends Desired {
   async catchUp(socket) {
     if (socket === this.#socket || this.#asked.size + this.#written.size === 0) return;
     try {
-      const query = { op: "list", service: this.spec.service, owner: this.#owner, limit: 1e3 };
+      const query = { op: "list", service: this.spec.service, owner: this.#host.owner(), limit: 1e3 };
       const { alive, revision } = await socket.call(query);
       this.siblings.apply({ type: "snapshot", revision, leases: alive });
       await this.#dropOvertaken(socket);
@@ -2128,9 +2245,11 @@ function settingsFrom(urls, options) {
   if (!(timeout > 0)) throw new RangeError("timeout is in ms, and must be positive");
   if (!(idleAfter > 0)) throw new RangeError("idleAfter is in ms, and must be positive");
   if (status !== void 0) checkStatus(status);
+  const rooms = options.rooms?.map((room) => typeof room === "string" ? { name: room } : { ...room, meta: structuredClone(room.meta) });
+  if (rooms?.some(({ name }) => !name)) throw new TypeError("rooms takes names, or objects with a name");
   const endpoints = (typeof urls === "string" ? urls.split(/,\s*(?=\w+:\/\/)/) : [urls].flat()).map(sessionURL);
   if (endpoints.length === 0) throw new TypeError("connect needs the URL of a node");
-  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, ttl, grace, timeout, status, idleAfter, signal, onRetry };
+  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry };
 }
 function sessionURL(node) {
   let url;
@@ -2187,8 +2306,8 @@ async function send(session, from, to, body, { ttl } = {}) {
     body: JSON.parse(json),
     ttl_ms: ttl
   };
-  const { recipients, skipped } = await session.limit("send", (signal) => session.request(request, { signal }));
-  return recipients === void 0 ? { id: request.id } : { id: request.id, recipients, skipped: skipped ?? 0 };
+  const { recipients, skipped: skipped2 } = await session.limit("send", (signal) => session.request(request, { signal }));
+  return recipients === void 0 ? { id: request.id } : { id: request.id, recipients, skipped: skipped2 ?? 0 };
 }
 
 // src/room.ts
@@ -2287,7 +2406,7 @@ var Room = class extends Emitter {
   /** Sends a message to every device in the room, this one included. */
   async send(body, options) {
     if (this.#closed) throw this.#closed;
-    return send(this.#host.session, this.#host.owner, { room: this.name }, body, options);
+    return send(this.#host.session, this.#host.owner(), { room: this.name }, body, options);
   }
   /** Ends this join. If it was the client's last one of the room, the client leaves. */
   async leave() {
@@ -2336,6 +2455,8 @@ var Client = class extends Emitter {
   #leases = /* @__PURE__ */ new Set();
   #locks;
   #rooms = /* @__PURE__ */ new Map();
+  #initial = /* @__PURE__ */ new Map();
+  // until join takes them over; meta is JSON
   #open = /* @__PURE__ */ new Set();
   // joined or observed
   #state = "connecting";
@@ -2379,7 +2500,9 @@ var Client = class extends Emitter {
         joins.delete(room2);
         inbox.deliver();
       });
-      return [room2, existing && meta];
+      const initial = this.#initial.get(name);
+      initial?.room.close(void 0);
+      return [room2, existing && (!initial || initial.meta !== JSON.stringify(meta)) ? meta : void 0];
     });
     after(0, () => {
       room.handedOver = true;
@@ -2505,14 +2628,15 @@ var Client = class extends Emitter {
   /** @internal */
   async start() {
     const session = this.#session;
-    const { signal, onRetry, idleAfter } = this.#settings;
+    const { signal, onRetry, idleAfter, rooms } = this.#settings;
     const stopTelling = session.on("retry", (error) => onRetry?.(error));
     const arrive = async () => {
       const calledAt = Date.now();
       followPage(session, this.#pageListeners.signal);
       void session.run();
-      await session.retry(() => Promise.resolve());
-      if (this.owner) await this.#registerDevice(calledAt);
+      const admitted = session.retry(() => Promise.resolve());
+      await (rooms && (this.owner || session.tickets) ? Promise.race([admitted, session.pipeline()]) : admitted);
+      if (this.owner || session.early) await this.#registerDevice(calledAt);
     };
     try {
       await session.limit("connect", arrive, signal).finally(stopTelling);
@@ -2535,7 +2659,24 @@ var Client = class extends Emitter {
     device.on("state", () => this.#updateState());
     device.on("closed", (reason) => reason && this.#session.close(reason));
     this.#status = new OwnStatus(this.#session, this.#watches, device);
+    for (const room of this.#settings.rooms ?? []) this.#enterInitial(room);
     await Promise.all([device.registered, status && this.#status.choose(status, calledAt)]);
+  }
+  #enterInitial({ name, meta, people, signal }) {
+    if (signal?.aborted || this.#rooms.has(name)) return;
+    const room = new Room(this.#host, name, { people }, this.#enter(this.#host, name, meta).membership);
+    const leave = () => room.close(void 0);
+    this.#initial.set(name, { room, meta: JSON.stringify(meta ?? {}) });
+    signal?.addEventListener("abort", leave);
+    room.on("closed", () => {
+      this.#initial.delete(name);
+      signal?.removeEventListener("abort", leave);
+      this.#device?.inbox.deliver();
+    });
+    room.joined.catch(() => void 0);
+  }
+  get #host() {
+    return { session: this.#session, watches: this.#watches, device: this.#device, owner: () => this.owner, onProgress: () => this.#updateState() };
   }
   #statusFor(method) {
     if (!this.#status) throw needsOwner(method);
@@ -2548,7 +2689,7 @@ var Client = class extends Emitter {
     const attempt = async (abandoned, [pause, ...pauses] = kickPauses) => {
       abandoned.throwIfAborted();
       let meta;
-      [room, meta] = create({ session, watches: this.#watches, device: this.#device, owner: this.owner, onProgress: () => this.#updateState() });
+      [room, meta] = create(this.#host);
       this.#track(room);
       try {
         await room.joined;

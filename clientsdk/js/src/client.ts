@@ -7,7 +7,7 @@ import { type LeadOptions, type Lock, Locks } from './locks.js';
 import { Membership, type RoomHost } from './membership.js';
 import { type ConnectOptions, type Settings, settingsFrom } from './options.js';
 import { detectIdleness, followPage } from './page.js';
-import { type JoinOptions, Room } from './room.js';
+import { type InitialRoom, type JoinOptions, Room } from './room.js';
 import { type Recipient, send, type SendOptions, type Sent } from './send.js';
 import { Session } from './session.js';
 import type { Socket } from './socket.js';
@@ -87,6 +87,7 @@ export class Client extends Emitter<ClientEvents> {
   #leases = new Set<Lease>();
   #locks: Locks | undefined;
   #rooms = new Map<string, { membership: Membership; joins: Set<Room> }>();
+  #initial = new Map<string, { room: Room; meta: string }>(); // until join takes them over; meta is JSON
   #open = new Set<Room>(); // joined or observed
   #state: State = 'connecting';
   #pageListeners = new AbortController();
@@ -135,7 +136,9 @@ export class Client extends Emitter<ClientEvents> {
         joins.delete(room);
         inbox.deliver();
       });
-      return [room, existing && meta];
+      const initial = this.#initial.get(name);
+      initial?.room.close(undefined);
+      return [room, existing && (!initial || initial.meta !== JSON.stringify(meta)) ? meta : undefined];
     });
     // The room's messages wait until the caller has had the chance to add listeners.
     after(0, () => {
@@ -282,14 +285,15 @@ export class Client extends Emitter<ClientEvents> {
   /** @internal */
   async start(): Promise<void> {
     const session = this.#session;
-    const { signal, onRetry, idleAfter } = this.#settings;
+    const { signal, onRetry, idleAfter, rooms } = this.#settings;
     const stopTelling = session.on('retry', (error) => onRetry?.(error));
     const arrive = async () => {
       const calledAt = Date.now();
       followPage(session, this.#pageListeners.signal);
       void session.run();
-      await session.retry(() => Promise.resolve());
-      if (this.owner) await this.#registerDevice(calledAt);
+      const admitted = session.retry(() => Promise.resolve());
+      await (rooms && (this.owner || session.tickets) ? Promise.race([admitted, session.pipeline()]) : admitted);
+      if (this.owner || session.early) await this.#registerDevice(calledAt);
     };
     try {
       await session.limit('connect', arrive, signal).finally(stopTelling);
@@ -313,7 +317,26 @@ export class Client extends Emitter<ClientEvents> {
     device.on('state', () => this.#updateState());
     device.on('closed', (reason) => reason && this.#session.close(reason));
     this.#status = new OwnStatus(this.#session, this.#watches, device);
+    for (const room of this.#settings.rooms ?? []) this.#enterInitial(room);
     await Promise.all([device.registered, status && this.#status.choose(status, calledAt)]);
+  }
+
+  #enterInitial({ name, meta, people, signal }: InitialRoom): void {
+    if (signal?.aborted || this.#rooms.has(name)) return;
+    const room = new Room(this.#host, name, { people }, this.#enter(this.#host, name, meta).membership);
+    const leave = () => room.close(undefined);
+    this.#initial.set(name, { room, meta: JSON.stringify(meta ?? {}) });
+    signal?.addEventListener('abort', leave);
+    room.on('closed', () => {
+      this.#initial.delete(name);
+      signal?.removeEventListener('abort', leave);
+      this.#device?.inbox.deliver();
+    });
+    room.joined.catch(() => undefined); // join tries again, and gets the reason
+  }
+
+  get #host(): RoomHost {
+    return { session: this.#session, watches: this.#watches, device: this.#device, owner: () => this.owner, onProgress: () => this.#updateState() };
   }
 
   #statusFor(method: string): OwnStatus {
@@ -328,7 +351,7 @@ export class Client extends Emitter<ClientEvents> {
     const attempt = async (abandoned: AbortSignal, [pause, ...pauses] = kickPauses): Promise<Room> => {
       abandoned.throwIfAborted();
       let meta;
-      [room, meta] = create({ session, watches: this.#watches, device: this.#device, owner: this.owner, onProgress: () => this.#updateState() });
+      [room, meta] = create(this.#host);
       this.#track(room);
       try {
         await room.joined;

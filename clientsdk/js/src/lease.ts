@@ -2,6 +2,7 @@ import { type Changes, Desired } from './desired.js';
 import { Emitter, type Listener } from './emitter.js';
 import { hasCode, isGone, isOwnerFull, RollcallError, toError } from './errors.js';
 import { Inbox, type Message, type Router } from './inbox.js';
+import { Join } from './join.js';
 import { type Session, silenceFor } from './session.js';
 import type { Socket } from './socket.js';
 import { backoff, Notifier } from './time.js';
@@ -90,6 +91,7 @@ export class Lease extends Emitter<LeaseEvents> {
   #failure: string | undefined; // the reason of a leave as failed
   #changed = new Notifier();
   #writing = false;
+  #registering: Promise<void> | undefined; // its own request, or its device's join
   #evicted: RollcallError | undefined; // of a membership, until the client knows why
   #done: Promise<void>;
 
@@ -198,6 +200,7 @@ export class Lease extends Emitter<LeaseEvents> {
     } catch (error) {
       this.#close(toError(error));
     }
+    if (this.#registering) await this.#registering.catch(() => undefined);
     await this.#release(); // after a failure too: a child would last as long as its parent
     if (this.#parent) this.#parent.#children.delete(this);
     for (const unsubscribe of subscriptions) unsubscribe();
@@ -212,30 +215,52 @@ export class Lease extends Emitter<LeaseEvents> {
   /** Registers the lease, or waits for a change if that is not possible yet. */
   async #register(): Promise<void> {
     const parent = this.#parent && this.#parent.#grant;
-    if (!this.#session.isOpen || (this.#parent && !parent)) return this.#changed.wait();
+    if (!this.#session.outlet || this.#registering || (this.#parent && !parent)) return this.#changed.wait();
     const request = {
       op: 'register',
       id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#desired.spec.id,
       parent: parent ? { id: parent.id, epoch: parent.epoch } : this.#desired.spec.parent,
       idempotency_key: uuid(),
     };
-    const accept = (grant: Grant) => {
-      this.refusal = undefined;
-      this.#grant = grant;
-      this.#id = grant.id;
-      this.#epoch = grant.epoch;
-    };
     this.#due = false; // a reconnect during the request sets it again
+    const join = new Join();
+    const members: Lease[] = [];
     let attempts = 0;
-    await this.#session.retry(async (socket) => {
-      await this.#desired.catchUp?.(socket);
+    this.#registering = this.#session.retry(async (socket) => {
+      members.push(...this.#addMemberships(join));
+      if (socket !== this.#session.early) await (this.#desired.catchUp?.(socket) ?? join.catchUp(socket));
       // A leave does not abort a request that was sent: only its response says which epoch has to be released.
       if (this.#closed && attempts === 0) return;
-      await this.#desired.register((spec) => socket.call({ ...spec, ...request }, { accept }), attempts++ > 0);
+      const repeated = attempts++ > 0;
+      await this.#desired.register((spec) => join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant)), repeated);
     });
+    try {
+      await this.#registering;
+    } finally {
+      for (const lease of [this, ...members]) lease.#registering = undefined;
+    }
     if (this.#desired.draining) await this.#session.request({ op: 'update', id: this.#id, epoch: this.#epoch, state: 'draining' });
     this.#confirm(true);
+    for (const member of members) member.#confirm(true);
     for (const child of this.#children) child.#changed.notify();
+  }
+
+  /** Adds the memberships that wait for this device to its registration, and returns them. */
+  #addMemberships(join: Join): Lease[] {
+    const waiting = [...this.#children].filter((child) => child.#isMembership && !(child.#grant || child.#registering || child.#evicted || child.#closed));
+    for (const child of waiting) {
+      child.#registering = this.#registering;
+      child.#due = false;
+      join.add({ suffix: `.${++this.#lastChild}`, desired: child.#desired, wanted: () => !child.#closed, accept: (grant) => child.#accept(grant) });
+    }
+    return waiting;
+  }
+
+  #accept(grant: Grant): void {
+    this.refusal = undefined;
+    this.#grant = grant;
+    this.#id = grant.id;
+    this.#epoch = grant.epoch;
   }
 
   /** Waits until a heartbeat is due, and sends it. */
@@ -248,7 +273,7 @@ export class Lease extends Emitter<LeaseEvents> {
     this.#due = false;
     let retries = 0;
     const onRetry = () => {
-      this.#confirm(false);
+      if (this.#grant === grant) this.#confirm(false);
       if (++retries % 4 === 0 && !this.#parent) this.#session.failOver('the node refuses heartbeats');
     };
     try {
@@ -347,7 +372,7 @@ export class Lease extends Emitter<LeaseEvents> {
     else if (!this.#session.isOpen) this.#confirm(false);
     // A proxy may have closed the last socket in the client's name, and only a new seq cancels that leave.
     // Only the socket that renewed a lease last hears of its end. So a child without a TTL needs this heartbeat, too.
-    else this.#check();
+    else if (this.#session.socket !== this.#session.early) this.#check();
   }
 
   #close(reason: Error | undefined): void {

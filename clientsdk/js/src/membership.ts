@@ -14,7 +14,8 @@ export interface RoomHost {
   session: Session;
   watches: Watches;
   device: Lease | undefined;
-  owner: string | undefined;
+  /** A ticket's owner is known before the first response or event. */
+  owner: () => string | undefined;
   /** Called when a view may have become current. */
   onProgress(): void;
 }

@@ -18,18 +18,18 @@ const lookupTimeout = 10_000;
 export class SharedMeta extends Desired {
   readonly siblings: Siblings;
 
-  #owner: string | undefined;
+  #host: RoomHost;
   #socket: Socket | undefined; // siblings is up to date on this one
   #asked = new Map<string, { at: number; known: number }>(); // for each key that waits: when, and the revision of siblings then
   #written = new Map<string, number>(); // the revision of each key's write
   #doubted = new Set<string>(); // keys of failed requests, which may still take effect
   #accepted = 0;
 
-  constructor({ session, owner, device }: RoomHost, service: string, meta: Meta | undefined) {
+  constructor(host: RoomHost, service: string, meta: Meta | undefined) {
     super({ service, meta });
-    this.siblings = new Siblings(owner, device?.id ?? '');
-    this.#owner = owner;
-    this.#socket = session.socket;
+    this.siblings = new Siblings(host);
+    this.#host = host;
+    this.#socket = host.session.outlet;
     this.#ask(meta);
   }
 
@@ -48,7 +48,7 @@ export class SharedMeta extends Desired {
   override async catchUp(socket: Socket): Promise<void> {
     if (socket === this.#socket || this.#asked.size + this.#written.size === 0) return;
     try {
-      const query = { op: 'list', service: this.spec.service, owner: this.#owner, limit: 1000 };
+      const query = { op: 'list', service: this.spec.service, owner: this.#host.owner(), limit: 1000 };
       const { alive, revision } = await socket.call<{ alive: LeaseInfo[]; revision: number }>(query);
       this.siblings.apply({ type: 'snapshot', revision, leases: alive });
       await this.#dropOvertaken(socket);

@@ -1,4 +1,5 @@
 import { RollcallError } from './errors.js';
+import type { InitialRoom } from './room.js';
 import type { WebSocketConstructor } from './socket.js';
 import { checkStatus } from './status.js';
 import type { GetTicket } from './tickets.js';
@@ -17,6 +18,8 @@ export interface ConnectOptions {
   id?: string;
   /** The meta of the device. */
   meta?: Meta;
+  /** Rooms to enter in the same round trip. The first `join` of each takes it over, or reports its refusal. */
+  rooms?: readonly (string | InitialRoom)[];
   /** How long the device outlives its last heartbeat, in ms; 30,000 by default. */
   ttl?: number;
   /** How long the device outlives a closed page, in ms; 3,000 by default, and more on a slow link. A reload must fit into it. */
@@ -48,9 +51,11 @@ export function settingsFrom(urls: string | URL | (string | URL)[], options: Con
   if (!(timeout > 0)) throw new RangeError('timeout is in ms, and must be positive');
   if (!(idleAfter > 0)) throw new RangeError('idleAfter is in ms, and must be positive');
   if (status !== undefined) checkStatus(status);
+  const rooms = options.rooms?.map((room): InitialRoom => (typeof room === 'string' ? { name: room } : { ...room, meta: structuredClone(room.meta) }));
+  if (rooms?.some(({ name }) => !name)) throw new TypeError('rooms takes names, or objects with a name');
   const endpoints = (typeof urls === 'string' ? urls.split(/,\s*(?=\w+:\/\/)/) : [urls].flat()).map(sessionURL);
   if (endpoints.length === 0) throw new TypeError('connect needs the URL of a node');
-  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, ttl, grace, timeout, status, idleAfter, signal, onRetry };
+  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry };
 }
 
 /** Returns the URL of the session endpoint below a node's URL, which may be relative to the page. */

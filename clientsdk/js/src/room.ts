@@ -6,12 +6,20 @@ import { type Membership, type RoomHost, View } from './membership.js';
 import { flagPrefix, type Person } from './roster.js';
 import { send, type SendOptions, type Sent } from './send.js';
 import { after } from './time.js';
-import type { MetaPatch } from './wire.js';
+import type { Meta, MetaPatch } from './wire.js';
 
 export interface JoinOptions {
   /** With false the room has only `count`, which is much cheaper for a crowd. */
   people?: boolean;
   /** Cancels the pending call, which rejects with the signal's reason. It has no effect afterwards. */
+  signal?: AbortSignal;
+}
+
+/** A room that `connect` enters together with the device. */
+export interface InitialRoom extends JoinOptions {
+  name: string;
+  meta?: Meta;
+  /** Leaves the room, unless `join` has taken it over. */
   signal?: AbortSignal;
 }
 
@@ -131,7 +139,7 @@ export class Room extends Emitter<RoomEvents> {
   /** Sends a message to every device in the room, this one included. */
   async send(body: unknown, options?: SendOptions): Promise<Sent> {
     if (this.#closed) throw this.#closed;
-    return send(this.#host.session, this.#host.owner, { room: this.name }, body, options);
+    return send(this.#host.session, this.#host.owner(), { room: this.name }, body, options);
   }
 
   /** Ends this join. If it was the client's last one of the room, the client leaves. */

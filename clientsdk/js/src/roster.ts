@@ -27,10 +27,10 @@ export class Roster {
   #leases = new Map<string, Map<string, Entry>>(); // by owner and id
   #people = new Map<string, Person>();
   #sorted: readonly Person[] | undefined;
-  #member: string | undefined;
+  #member: (() => string | undefined) | undefined;
 
   /** The owner member stays in the roster while the client restores its membership. */
-  constructor(member: string | undefined) {
+  constructor(member?: () => string | undefined) {
     this.#member = member;
   }
 
@@ -69,7 +69,7 @@ export class Roster {
     if (leases.length === 0) this.#leases.delete(owner);
     const before = this.#people.get(owner);
     const after = toPerson(owner, leases);
-    if (fingerprint(before) === fingerprint(after) || (!after && owner === this.#member)) return [];
+    if (fingerprint(before) === fingerprint(after) || (!after && owner === this.#member?.())) return [];
     if (after) this.#people.set(owner, after);
     else this.#people.delete(owner);
     this.#sorted = undefined;

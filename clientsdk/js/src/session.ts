@@ -61,6 +61,8 @@ export class Session extends Emitter<SessionEvents> {
   /** Why the session has ended for good. */
   closed: Error | undefined;
   suspended = false;
+  /** The one socket that carries requests before it is admitted; see pipeline. */
+  early: Socket | undefined;
 
   #options: SessionOptions;
   #socket: Socket | undefined; // the last one that was admitted
@@ -70,6 +72,7 @@ export class Session extends Emitter<SessionEvents> {
   #next: number; // the index of a URL
   #kickedAt: string | undefined; // of the last kick that was reported
   #lastFailure: Error | undefined;
+  #onEarly: (() => void) | undefined;
   #changed = new Notifier();
 
   constructor(options: SessionOptions) {
@@ -85,12 +88,17 @@ export class Session extends Emitter<SessionEvents> {
     return !this.closed && this.#socket?.usable() ? this.#socket : undefined;
   }
 
+  /** The socket that takes requests, if any. */
+  get outlet(): Socket | undefined {
+    return this.socket ?? (!this.closed && this.early?.usable() ? this.early : undefined);
+  }
+
   get isOpen(): boolean {
     return this.socket !== undefined;
   }
 
   get roundTrip(): number {
-    return this.#socket?.roundTrip ?? 0;
+    return this.#socket?.roundTrip ?? this.early?.handshakeTrip ?? 0;
   }
 
   /** After so many ms without a frame, missed events are history. A device cannot expire sooner. */
@@ -120,6 +128,11 @@ export class Session extends Emitter<SessionEvents> {
     }
   }
 
+  /** Resolves when the first socket opens. Requests then follow its credential at once, and are retried if it is not admitted. */
+  pipeline(): Promise<void> {
+    return new Promise((resolve) => (this.#onEarly = resolve));
+  }
+
   /** Waits for ms, or until the session changes. */
   async pause(ms: number): Promise<void> {
     if (!this.closed) await this.#changed.wait(ms);
@@ -137,6 +150,7 @@ export class Session extends Emitter<SessionEvents> {
       } catch (error) {
         if (hasCode(error, 'unauthenticated')) socket.drop(error.message, error);
         else if (!isTransient(error)) throw error;
+        if (socket === this.early && socket !== this.#socket) continue; // #openFailed has the reason
         this.emit('retry', (this.#lastFailure = error));
         if (hasCode(error, 'no_leader', 'too_stale') && Date.now() - failing.since > failoverAfter + socket.roundTrip) socket.drop(error.message);
       }
@@ -232,6 +246,11 @@ export class Session extends Emitter<SessionEvents> {
     if (this.closed || this.suspended || this.#socket !== former) return;
     const socket = new Socket(WebSocket, url, ns, (push) => this.emit('push', push));
     this.#racing.set(url, socket);
+    socket.onOpen = () => {
+      if (!this.#onEarly || this.early || socket.reason) return;
+      (this.early = socket).hold();
+      this.#onEarly();
+    };
     this.#admit(socket, url, this.#ticket.text).catch((error: unknown) => {
       if (this.#racing.get(url) !== socket) return;
       this.#racing.delete(url);
@@ -267,9 +286,11 @@ export class Session extends Emitter<SessionEvents> {
     socket.keepAlive(ttl / 2, usual);
     if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap));
     this.#announce();
+    socket.release();
   }
 
   #endRace(): void {
+    if (!this.#socket && (this.closed || this.suspended)) void this.early?.close(); // it may have registered the device
     for (const socket of this.#racing.values()) socket.drop('no longer needed');
     this.#racing.clear();
     this.#timeouts.clear();
@@ -309,7 +330,8 @@ export class Session extends Emitter<SessionEvents> {
     for (;;) {
       if (this.closed) throw this.closed;
       signal?.throwIfAborted();
-      if (this.#socket && this.isOpen) return this.#socket;
+      const { outlet } = this;
+      if (outlet) return outlet;
       await this.#changed.wait();
     }
   }

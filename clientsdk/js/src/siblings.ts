@@ -1,3 +1,4 @@
+import type { RoomHost } from './membership.js';
 import { flagOf } from './roster.js';
 import type { LeaseEvent, LeaseInfo, Snapshot } from './wire.js';
 
@@ -20,13 +21,15 @@ const maxDevices = 32; // beyond them, those that have left are forgotten
 export class Siblings {
   revision = 0;
 
-  #owner: string | undefined;
-  #self: string;
+  #host: RoomHost;
   #devices = new Map<string, { lease: LeaseInfo; alive: boolean; values: Map<string, Value> }>();
 
-  constructor(owner: string | undefined, device: string) {
-    this.#owner = owner;
-    this.#self = device;
+  constructor(host: RoomHost) {
+    this.#host = host;
+  }
+
+  get #self(): string {
+    return this.#host.device?.id ?? '';
   }
 
   /** The membership of this device. */
@@ -44,10 +47,10 @@ export class Siblings {
   /** Applies an event of the room, and reports whether it was news about the person. */
   apply(event: Snapshot | LeaseEvent): boolean {
     const gap = event.type === 'snapshot';
-    if (event.revision <= this.revision || (!gap && event.owner !== this.#owner)) return false;
+    if (event.revision <= this.revision || (!gap && event.owner !== this.#host.owner())) return false;
     this.revision = event.revision;
     for (const device of this.#devices.values()) device.alive &&= !gap && device.lease.epoch !== event.epoch;
-    const leases = (gap ? event.leases : event.lease ? [event.lease] : []).filter((lease) => lease.owner === this.#owner && flagOf(lease) === undefined);
+    const leases = (gap ? event.leases : event.lease ? [event.lease] : []).filter((lease) => lease.owner === this.#host.owner() && flagOf(lease) === undefined);
     const own = leases.find((lease) => lease.parent?.id === this.#self) ?? this.own;
     for (const lease of leases) this.#note(lease, own, gap);
     for (const [id, { alive }] of this.#devices) if (!alive && this.#devices.size > maxDevices) this.#devices.delete(id);

@@ -46,6 +46,8 @@ export class Socket {
   /** Resolves with the reason when the socket can no longer be used. */
   readonly ended: Promise<RollcallError>;
   reason: RollcallError | undefined;
+  /** Called when the handshake is done. */
+  onOpen: (() => void) | undefined;
   /** The socket has ended because the node was silent. */
   timedOut = false;
   /** When the last frame arrived. */
@@ -61,7 +63,9 @@ export class Socket {
   #streams = new Map<number, Stream>();
   #lastRID = 0;
   #received = 0;
+  #dialedAt = performance.now();
   #openedAt = 0;
+  #held: Frame[] | undefined;
   #trips: number[] = [];
   #asleepAt = Infinity; // unless a timer runs before
   #cancelTick: (() => void) | undefined;
@@ -77,6 +81,7 @@ export class Socket {
       this.#openedAt = performance.now();
       for (const text of this.#unsent ?? []) this.#ws.send(text);
       this.#unsent = undefined;
+      this.onOpen?.();
     };
     this.#ws.onmessage = ({ data }) => this.#receive(data as string);
     this.#ws.onerror = (event) => {
@@ -96,6 +101,22 @@ export class Socket {
   /** The shortest of the latest response times, in ms: the longer ones include waits in the node. */
   get roundTrip(): number {
     return this.#trips.length > 0 ? Math.min(...this.#trips) : 0;
+  }
+
+  /** An estimate of roundTrip before the first response. TCP, TLS and the upgrade take one each. */
+  get handshakeTrip(): number {
+    return Math.round((this.#openedAt - this.#dialedAt) / (this.#url.startsWith('wss:') ? 3 : 2));
+  }
+
+  /** Keeps back all frames but the response to the first request, until release. */
+  hold(): void {
+    this.#held = [];
+  }
+
+  release(): void {
+    const held = this.#held ?? [];
+    this.#held = undefined;
+    for (const frame of held) if (!this.reason) this.#handle(frame);
   }
 
   /** Sends a request once. If the socket ends first, the error has the code `disconnected`. */
@@ -223,6 +244,11 @@ export class Socket {
     } catch (error) {
       return this.drop('the peer does not speak the protocol of rollcall', toError(error));
     }
+    if (this.#held && !('rid' in frame && (frame.rid ?? 1) === 1)) this.#held.push(frame);
+    else this.#handle(frame);
+  }
+
+  #handle(frame: Frame): void {
     const call = (frame.op === 'ok' || frame.op === 'error') && this.#calls.get(frame.rid ?? 0);
     if (call) this.#trips = [...this.#trips, Math.round(performance.now() - Math.max(call.sentAt, this.#openedAt))].slice(-samples);
     switch (frame.op) {

@@ -124,6 +124,8 @@ export interface Grant {
   /** The heartbeat has extended nothing. */
   duplicate?: boolean;
   lock_state?: 'held' | 'waiting';
+  /** Only in the response to `join`. A refused room has no epoch. */
+  rooms?: { id: string; epoch?: number }[];
 }
 
 /** The response to `auth`. A token gets none of the fields. */

@@ -177,6 +177,7 @@ function framesFor(targets) {
     auth: [{ ticket }],
     register: [...joins, { id: member.id }],
     registrations: bodies.registerMany,
+    join: [{ service }, { owner: ANN }, { id: device.id }, { leave_on_close_ms: 0, rooms: [{ suffix: '.1', service }] }],
     heartbeat: [member, device].map((lease) => ({ ...lease, seq: 1000 })), // it would move Ann's mail to this session
     heartbeats: bodies.heartbeats,
     update: [{ ...member, merge_meta: { by: 'Bob' } }],

@@ -108,7 +108,8 @@ describe('React', { concurrency: 3 }, () => {
       const [ann, bob] = await Promise.all([backend.open({ user: 'ann', url: link.url, friends: ['bob'] }, { hydrate: true }), backend.open({ user: 'bob' })]);
       assert.match(ann.html, /connecting/);
       await ann.expectText('p', /^connected ann online bob:online 2 ann bob$/);
-      const before = ann.sent('auth', 'register', 'watch');
+      const before = ann.sent('auth', 'join', 'register', 'watch');
+      assert.deepEqual(before.slice(0, 3), [1, 1, 0]);
 
       for (let i = 0; i < 3; i++) await ann.render({});
       assert.match(await ann.render({ rooms: { a: { name: 'lobby', meta: { page: 'p1' } }, b: { name: 'lobby', meta: { cell: 'c1' } } } }), /ann bob/);
@@ -118,7 +119,7 @@ describe('React', { concurrency: 3 }, () => {
       await bob.page.click('#room');
       await ann.expectText('#a', 'bob+waving');
       await eventually(async () => assert.deepEqual(await ann.page.evaluate('messages'), ['a p2 hello']));
-      assert.deepEqual(ann.sent('auth', 'register', 'watch', 'leave'), [...before, 0]);
+      assert.deepEqual(ann.sent('auth', 'join', 'register', 'watch', 'leave'), [...before, 0]);
       assert.deepEqual(backend.asked.sort(), ['ann', 'bob']);
 
       assert.doesNotMatch(await ann.render({ rooms: { a: { name: 'doc:1' } } }), /waving/);

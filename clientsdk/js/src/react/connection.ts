@@ -2,7 +2,7 @@ import { type Client, connect, type ConnectOptions, type State, type Status } fr
 import { codeOf, retry, until } from './retry.js';
 import { type RoomOptions, SharedRoom } from './room.js';
 
-export interface ConnectionProps extends Omit<ConnectOptions, 'onRetry' | 'signal' | 'timeout'> {
+export interface ConnectionProps extends Omit<ConnectOptions, 'onRetry' | 'rooms' | 'signal' | 'timeout'> {
   url: Parameters<typeof connect>[0];
   /** Identifies the login: another value connects again, and null is logged out. It is not sent. */
   user?: string | number | null;
@@ -99,7 +99,8 @@ export class Connection {
     const { url, idleAfter = defaultIdleAfter, ...options } = this.props;
     const getTicket = options.getTicket && (() => (this.props.getTicket ? this.props.getTicket() : null));
     const onRetry = (error: Error) => signal.aborted || this.#set({ error });
-    const client = await connect(url, { ...options, getTicket, onRetry, idleAfter, status: this.#choice, timeout: Infinity, signal });
+    const rooms = [...this.rooms.values()].flatMap((room) => room.initial() ?? []);
+    const client = await connect(url, { ...options, rooms, getTicket, onRetry, idleAfter, status: this.#choice, timeout: Infinity, signal });
     await until(signal, (done) => {
       this.#choice = undefined;
       this.#set({ state: client.state, error: undefined, owner: client.owner, client });

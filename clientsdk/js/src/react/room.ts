@@ -1,4 +1,4 @@
-import { type Client, type Message, type Meta, type Person, type Profile, RollcallError, type Room } from '@rollcall/client';
+import { type Client, type InitialRoom, type Message, type Meta, type Person, type Profile, RollcallError, type Room } from '@rollcall/client';
 import { codeOf, retry, until } from './retry.js';
 
 export interface RoomOptions {
@@ -45,6 +45,7 @@ export class SharedRoom {
   #onChange: (newError?: Error) => void;
   #running: AbortController | undefined;
   #room: Room | undefined;
+  #initial: { meta: string; cancel: AbortController } | undefined; // meta is JSON
   #sent = new Map<string, string | undefined>(); // the meta; a refused update leaves its keys undefined
 
   constructor(name: string, options: RoomOptions, onChange: (newError?: Error) => void) {
@@ -59,10 +60,19 @@ export class SharedRoom {
     this.#room = undefined;
     this.state = outside;
     const { signal } = (this.#running = new AbortController());
-    if (client) void retry(signal, () => this.#stay(client, signal), (error) => this.#set({ ...outside, error }));
+    // The connection reports why a client has ended.
+    if (client) void retry(signal, () => this.#stay(client, signal), (error) => client.state === 'disconnected' || this.#set({ ...outside, error }));
+  }
+
+  /** Returns what the next client should enter as it connects. A leave or another meta cancels that. */
+  initial(): InitialRoom | undefined {
+    if (this.#options.observe || this.users.size === 0) return undefined;
+    const { cancel } = (this.#initial = { meta: JSON.stringify([...this.#meta()]), cancel: new AbortController() });
+    return { name: this.#name, meta: Object.fromEntries(this.#meta()), people: this.#options.people, signal: cancel.signal };
   }
 
   leave(): void {
+    this.#initial?.cancel.abort();
     this.#room?.leave().catch(() => undefined); // it fails only if the client has closed
     this.setClient(undefined);
   }
@@ -70,6 +80,7 @@ export class SharedRoom {
   /** Applies the users' meta and listeners. */
   sync(): void {
     const room = this.#room;
+    if (!room && this.users.size > 0 && this.#initial?.meta !== JSON.stringify([...this.#meta()])) this.#initial?.cancel.abort();
     if (!room || this.#options.observe) return;
     // Without a listener, messages wait in the mailbox.
     if ([...this.users].some((user) => user.onMessage)) room.on('message', this.#deliver);

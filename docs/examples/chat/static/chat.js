@@ -11,7 +11,7 @@ let me, status;
 
 async function start() {
   const onRetry = (error) => ($('connecting').textContent = `Connecting… ${error.message}`);
-  me = await connect(nodes, { getTicket, onRetry, timeout: Infinity, ttl: 10_000, grace: 5000, idleAfter: 60_000 });
+  me = await connect(nodes, { getTicket, rooms: user.rooms, onRetry, timeout: Infinity, ttl: 10_000, grace: 5000, idleAfter: 60_000 });
   me.on('state', draw);
   me.on('error', (error) => (me.state === 'disconnected' ? showSignIn(error) : showError(error))); // a ban disconnects
   // The cluster keeps the choice, for all of the user's tabs. It says away while all of them are idle.
