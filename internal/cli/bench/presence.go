@@ -60,6 +60,9 @@ func printPresence(p *report, r *loadgen.PresenceResult) {
 	} else if !r.Interrupted {
 		p.printf("%g changes per second %s (p99 within %d ms)\n", r.Rate, cmp.Or(when(r.Holds, "hold"), "DO NOT HOLD"), r.WithinMS)
 	}
+	if r.PeopleLeft == 0 {
+		p.printf("all closed at once and were offline after %.1f s; the slowest read meanwhile took %s\n", r.CloseSeconds, formatMS(r.CloseStallMS))
+	}
 	p.note(int64(r.PeopleLeft), "up to %s people are still online until their TTL has passed\n")
 	p.ending(r.ErrorCodes, 0, r.Interrupted)
 }

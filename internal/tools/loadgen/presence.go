@@ -54,6 +54,9 @@ type PresenceResult struct {
 	Steps       []Churn   `json:"steps,omitempty"`        // of the search, in the order in which they ran
 	HighestRate *float64  `json:"highest_rate,omitempty"` // that held in the search; 0 if none did
 
+	CloseSeconds float64 `json:"close_seconds"`  // from when all people close their sessions until they are offline
+	CloseStallMS float64 `json:"close_stall_ms"` // the slowest read of any node meanwhile
+
 	PeopleLeft  int      `json:"people_left"`         // who may have been online after the cleanup
 	KeyError    string   `json:"key_error,omitempty"` // why the key was not revoked
 	NS          string   `json:"ns"`
@@ -107,8 +110,9 @@ const (
 	spareFiles      = 200              // descriptors that a process needs beside those of sessions
 	maxAway         = time.Second      // from a departure until the same person returns
 	searchStep      = 10 * time.Second // the longest time for which the search tries a rate
-	bisections      = 3                // steps of the search after the first rate that does not hold
-	arrivalFactor   = 4                // an arrival has four round trips, so it may take this many times Within
+	probeEvery      = 10 * time.Millisecond
+	bisections      = 3 // steps of the search after the first rate that does not hold
+	arrivalFactor   = 4 // an arrival has four round trips, so it may take this many times Within
 )
 
 func (c *PresenceConfig) validate() error {
@@ -154,7 +158,9 @@ func (c *PresenceConfig) run(ctx context.Context, r *PresenceResult) error {
 		return err
 	}
 	defer func() {
+		closed, slowest := time.Now(), people.probeReads()
 		r.PeopleLeft = people.disperse()
+		r.CloseSeconds, r.CloseStallMS = time.Since(closed).Seconds(), inMS(slowest())
 		if err := revoke(); err != nil {
 			r.KeyError = err.Error()
 		}

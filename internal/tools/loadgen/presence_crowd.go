@@ -17,20 +17,22 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
 // crowd is the people of one run, and the backend that signs their tickets.
 type crowd struct {
 	*PresenceConfig
-	graph    *graph
-	ledger   *ledger
-	people   []*person
-	key      ed25519.PrivateKey
-	sessions *group
-	stay     context.Context // ends when the people must leave for good
-	dismiss  context.CancelFunc
-	turn     int // the number of trips that were tried; only the schedule uses it
+	graph     *graph
+	ledger    *ledger
+	people    []*person
+	key       ed25519.PrivateKey
+	sessions  *group
+	stay      context.Context // ends when the people must leave for good
+	dismiss   context.CancelFunc
+	allClosed chan struct{} // closed when everybody has sent a close frame after that
+	turn      int           // the number of trips that were tried; only the schedule uses it
 
 	roomEvents, broken, falseExpiries, lateExpiries atomic.Int64
 
@@ -43,6 +45,7 @@ type crowd struct {
 func newCrowd(ctx context.Context, cfg *PresenceConfig) *crowd {
 	g := newGraph(cfg.People, cfg.Follows, cfg.Rooms, cfg.RoomSize)
 	c := &crowd{PresenceConfig: cfg, graph: g, ledger: newLedger(g), sessions: newGroup(context.WithoutCancel(ctx)), codes: map[string]int64{}}
+	c.allClosed = make(chan struct{})
 	c.stay, c.dismiss = context.WithCancel(c.sessions.ctx)
 	_, c.key, _ = ed25519.GenerateKey(nil) // never fails
 	anonymous := cfg.Target
@@ -163,6 +166,7 @@ func (c *crowd) disperse() (left int) {
 	for _, p := range c.people {
 		p.leave()
 	}
+	close(c.allClosed)
 	admin := newConn(c.sessions.ctx, &c.Target, 0)
 	defer admin.close()
 	for batch := range slices.Chunk(c.people, wire.MaxNames) {
@@ -172,6 +176,28 @@ func (c *crowd) disperse() (left int) {
 		gone.Add(int64(len(batch)))
 	}
 	return c.People - int(gone.Load())
+}
+
+// probeReads reads from every node until the people have dispersed. The returned function waits for
+// that, and returns the longest time that a read took.
+func (c *crowd) probeReads() func() time.Duration {
+	var probes sync.WaitGroup
+	slowest := make([]time.Duration, len(c.Endpoints))
+	for i := range slowest {
+		probes.Go(func() {
+			node := newConn(c.sessions.ctx, &c.Target, i)
+			defer node.close()
+			for ok := true; ok; ok = backoff.Sleep(node.ctx, probeEvery) {
+				sent := time.Now()
+				_ = node.callJSON("POST", node.pathOf(wire.PathLookup), []byte(`{"owners":["probe"]}`), new(wire.Found)) // a timeout counts, too
+				slowest[i] = max(slowest[i], time.Since(sent))
+			}
+		})
+	}
+	return func() time.Duration {
+		probes.Wait()
+		return slices.Max(slowest)
+	}
 }
 
 // awaitOffline reports whether all of some people go offline. When thousands leave at once, that

@@ -117,6 +117,9 @@ func (p *person) visit() error {
 	}
 	for {
 		_, frame, err := s.readMessage()
+		if p.crowd.stay.Err() != nil {
+			<-p.crowd.allClosed // reading would spread the closing of all people over seconds
+		}
 		if err == nil {
 			err = p.handle(frame, s.arrived)
 		}
