@@ -204,7 +204,9 @@ func (h *Hub) addToRing(b *batch, ready []Event) sleepers {
 		position := h.ring.dropped + uint64(h.ring.count) - 1
 		enqueue := func(t *topic) {
 			for _, slot := range t.members {
-				h.topics.subscriptions.items[slot].enqueue(position, ready[i].Revision, &w)
+				if s := h.topics.subscriptions.items[slot]; s != nil {
+					s.enqueue(position, ready[i].Revision, &w)
+				}
 			}
 		}
 		enqueue(h.topics.root)
@@ -301,8 +303,8 @@ func (h *Hub) SubscribeFunc(wake func(), f Filter, after uint64) (*Subscription,
 	switch {
 	case h.closed:
 		return nil, ErrClosed
-	case t.subscriptions.len() >= h.cfg.Subscriptions:
-		return nil, fmt.Errorf("%w: %d are open", ErrTooMany, t.subscriptions.len())
+	case t.open >= h.cfg.Subscriptions:
+		return nil, fmt.Errorf("%w: %d are open", ErrTooMany, t.open)
 	case t.names+len(names) > h.cfg.Names:
 		return nil, fmt.Errorf("%w: their filters already name %d ids and owners, and the limit is %d", ErrTooMany, t.names, h.cfg.Names)
 	}

@@ -225,6 +225,32 @@ func TestSubscriptionsAreBounded(t *testing.T) {
 	}
 }
 
+func TestClosedSubscriptionsLeaveASharedTopic(t *testing.T) {
+	s := new(source)
+	h := newTestHub(t, s, Config{Subscriptions: 21})
+	publish(h, s.addEvent("first", nil, lease("web")))
+	h.run()
+	var stays *Subscription
+	for range 20 {
+		stays = subscribe(t, h, Filter{ID: "a"}, 0)
+	}
+	for range 100 {
+		subscribe(t, h, Filter{IDs: []string{"a", "b"}}, s.now()).Close()
+		other := subscribe(t, h, Filter{ID: "c"}, s.now())
+		revisions(t, other)
+		e := s.addEvent("a", nil, lease("web"))
+		publish(h, e)
+		h.run()
+		if ready(other.Wait()) || len(revisions(t, stays)) != 1 {
+			t.Fatalf("revision %d woke the wrong subscriptions", e.Revision)
+		}
+		other.Close()
+	}
+	if n := len(h.topics.subscriptions.items); n > 30 {
+		t.Errorf("%d slots for 21 subscriptions", n)
+	}
+}
+
 // TestTheRingIsBounded: the ring is bounded by number and bytes, and the events that wait
 // for Run by number.
 func TestTheRingIsBounded(t *testing.T) {

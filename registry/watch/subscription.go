@@ -18,7 +18,7 @@ type Subscription struct {
 	cursor uint64   // all events up to this revision were checked
 	queue  []uint64 // positions in the ring of matching events, rising
 	live   bool     // queue has every matching event that the hub has delivered after cursor
-	links  []link   // sorted by topic
+	links  []uint32 // slots of its topics, sorted
 	closed bool
 
 	ready atomic.Bool // see Ready
@@ -60,8 +60,8 @@ func (s *Subscription) Filter() Filter {
 	}
 	s.hub.mu.Lock()
 	names := make([]string, len(s.links))
-	for i, l := range s.links {
-		names[i] = s.hub.topics.bySlot.items[l.topic].text
+	for i, slot := range s.links {
+		names[i] = s.hub.topics.bySlot.items[slot].text
 	}
 	s.hub.mu.Unlock()
 	if slices.Sort(names); s.listed == ofID {

@@ -1,7 +1,6 @@
 package watch
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -35,25 +34,21 @@ type topic struct {
 	condition
 	parent   *topic
 	slot     uint32   // in topics.bySlot
+	closed   uint32   // members that have left, fewer than a quarter
 	members  []uint32 // slots of subscriptions, in no order
 	children map[condition]*topic
 	prefixes map[int]int // number of children of kind ofPrefix, by length
-}
-
-// link is the membership of a subscription in a topic. A subscription has one for each listed
-// name, so links and members are small and have no pointers.
-type link struct {
-	topic uint32 // slot
-	at    uint32 // index in topic.members
 }
 
 // topics indexes the subscriptions of a hub. The hub's lock guards it.
 type topics struct {
 	root          *topic
 	bySlot        slots[topic]
-	subscriptions slots[Subscription]
-	names         int            // listed names of all subscriptions
-	byNamespace   map[string]int // number of topics below each namespace
+	subscriptions slots[Subscription] // nil for one that has left
+	listings      []uint32            // by slot of a subscription: the topics that have it as a member; the slot is free at 0
+	open          int                 // subscriptions that have not left
+	names         int                 // listed names of all subscriptions
+	byNamespace   map[string]int      // number of topics below each namespace
 }
 
 func newTopics() topics {
@@ -66,19 +61,23 @@ func newTopics() topics {
 func (t *topics) join(s *Subscription, names []string) {
 	s.slot, s.base = t.subscriptions.add(s), t.topicOf(&s.filter)
 	if s.listed == ofNothing {
-		s.links = []link{{topic: s.base.slot}}
+		s.links = []uint32{s.base.slot}
 	} else {
-		s.links = make([]link, len(names))
+		s.links = make([]uint32, len(names))
 		for i, name := range names {
-			s.links[i].topic = t.child(s.base, s.filter.NS, condition{s.listed, name}).slot
+			s.links[i] = t.child(s.base, s.filter.NS, condition{s.listed, name}).slot
 		}
-		slices.SortFunc(s.links, func(a, b link) int { return cmp.Compare(a.topic, b.topic) })
+		slices.Sort(s.links)
 		s.links = slices.Compact(s.links)
 		t.names += len(s.links)
 	}
-	for i := range s.links {
-		of := t.bySlot.items[s.links[i].topic]
-		s.links[i].at = uint32(len(of.members))
+	if int(s.slot) == len(t.listings) {
+		t.listings = append(t.listings, 0)
+	}
+	t.listings[s.slot] = uint32(len(s.links))
+	t.open++
+	for _, slot := range s.links {
+		of := t.bySlot.items[slot]
 		of.members = append(of.members, s.slot)
 	}
 }
@@ -126,24 +125,37 @@ func (t *topics) child(parent *topic, ns string, c condition) *topic {
 	return added
 }
 
-// leave removes a subscription. The work does not depend on how many members its topics have.
+// leave removes a subscription. Its topics drop their closed members in batches, because finding a
+// single member would miss the CPU's cache several times for each listed name.
 func (t *topics) leave(s *Subscription) {
-	for _, l := range s.links {
-		of := t.bySlot.items[l.topic]
-		last := len(of.members) - 1
-		moved := of.members[last]
-		of.members[l.at] = moved
-		t.subscriptions.items[moved].linkTo(of).at = l.at
-		if of.members = of.members[:last]; last < cap(of.members)/4 {
-			of.members = slices.Clone(of.members)
+	t.subscriptions.items[s.slot] = nil
+	t.open--
+	for _, slot := range s.links {
+		of := t.bySlot.items[slot]
+		if of.closed++; 4*int(of.closed) >= len(of.members) {
+			t.dropClosed(of)
+			t.prune(of, s.filter.NS)
 		}
-		t.prune(of, s.filter.NS)
 	}
 	if s.listed != ofNothing {
 		t.names -= len(s.links)
 	}
-	t.subscriptions.remove(s.slot)
 	s.links = nil
+}
+
+// dropClosed removes the members of a topic that have left.
+func (t *topics) dropClosed(of *topic) {
+	open := of.members[:0]
+	for _, slot := range of.members {
+		if t.subscriptions.items[slot] != nil {
+			open = append(open, slot)
+		} else if t.listings[slot]--; t.listings[slot] == 0 {
+			t.subscriptions.remove(slot)
+		}
+	}
+	if of.members, of.closed = open, 0; len(open) < cap(open)/4 {
+		of.members = slices.Clone(open)
+	}
 }
 
 // prune removes a topic and its ancestors as far as they are unused.
@@ -166,19 +178,14 @@ func countDown[K comparable](counts map[K]int, key K) {
 	}
 }
 
-// linkTo returns the subscription's link to a topic, or nil.
-func (s *Subscription) linkTo(of *topic) *link {
-	i, found := slices.BinarySearchFunc(s.links, of.slot, func(l link, slot uint32) int { return cmp.Compare(l.topic, slot) })
-	if !found {
-		return nil
-	}
-	return &s.links[i]
-}
-
 // lists tells whether a name is in the list of the subscription's filter.
 func (s *Subscription) lists(name string) bool {
 	of := s.base.children[condition{s.listed, name}]
-	return of != nil && s.linkTo(of) != nil
+	if of == nil {
+		return false
+	}
+	_, found := slices.BinarySearch(s.links, of.slot)
+	return found
 }
 
 // visitMatching visits the topics with members that an event matches, except the root. It may
