@@ -23,6 +23,7 @@ type Gates struct {
 	Upgrade   Gate // the start of a session
 	Auth      Gate // the token or ticket in a session's first frame
 	Request   Gate // each of a session's first requests, except heartbeats
+	Close     Gate // the end of a session that its client has closed
 }
 
 // A step gets a few milliseconds of work at most per CPU and round. The steps that a holder needs before
@@ -32,6 +33,7 @@ var (
 	handshakePace = pace{2, briefRest}
 	upgradePace   = pace{2, briefRest}
 	authPace      = pace{4, briefRest} // faster than upgrades, so that few sessions are without a token
+	closePace     = pace{16, briefRest}
 	requestPace   = pace{16, longRest}
 )
 
@@ -54,7 +56,7 @@ const maxDrain = time.Second
 func New(reg prometheus.Registerer, awaitCommit func(context.Context) error) (*Gates, error) {
 	waiting := prometheus.NewGaugeVec(prometheus.GaugeOpts{
 		Name: "rollcall_admission_waiting",
-		Help: "Arriving clients that wait for CPU time, by step: accept (at most 1 per port; the others are in the kernel's backlog), handshake, upgrade, auth or request.",
+		Help: "Arriving clients that wait for CPU time, by step: accept (at most 1 per port; the others are in the kernel's backlog), handshake, upgrade, auth or request; close counts those that leave.",
 	}, []string{"step"})
 	waits := prometheus.NewHistogramVec(prometheus.HistogramOpts{
 		Name: "rollcall_admission_wait_seconds", Buckets: []float64{.001, .01, .1, 1, 3, 10},
@@ -79,5 +81,6 @@ func New(reg prometheus.Registerer, awaitCommit func(context.Context) error) (*G
 		Upgrade:   sessionGate("upgrade", upgradePace),
 		Auth:      sessionGate("auth", authPace),
 		Request:   sessionGate("request", requestPace),
+		Close:     gate("close", closePace),
 	}, errors.Join(reg.Register(waiting), reg.Register(waits))
 }

@@ -5,9 +5,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/admission"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -18,6 +20,16 @@ const (
 	// A leave that cannot be committed, as during an election, is tried again.
 	departureAttempts   = 20
 	departureRetryAfter = 250 * time.Millisecond
+	// maxLeaving limits the leaves in flight, so that they neither fill the queue of commands nor make
+	// entries that take long to apply.
+	maxLeaving = 128
+	// crowdSize sessions that close within crowdWindow are a crowd. Until crowdGap after its last session
+	// has ended, leaves wait, up to maxCrowdDelay. Otherwise each would be pushed to hundreds of
+	// sessions that are about to end.
+	crowdSize     = 32
+	crowdWindow   = 30 * time.Millisecond
+	crowdGap      = 200 * time.Millisecond
+	maxCrowdDelay = 2 * time.Second
 )
 
 // departures ends leases with leave_on_close_ms after their clients have closed their sessions.
@@ -26,13 +38,17 @@ type departures struct {
 	ctx        context.Context
 	cancel     context.CancelFunc
 	running    sync.WaitGroup
+	leaving    chan struct{} // has an element for each leave in flight
 
-	mu      sync.Mutex // guards the field below, and orders running.Go before running.Wait
+	mu      sync.Mutex // guards the fields below, and orders running.Go before running.Wait
 	waiting int
+	closes  int // since window
+	window  time.Time
+	crowded time.Time // when the latest session of a crowd closed or was admitted
 }
 
 func newDepartures(maxWaiting int) *departures {
-	d := &departures{maxWaiting: maxWaiting}
+	d := &departures{maxWaiting: maxWaiting, leaving: make(chan struct{}, maxLeaving)}
 	d.ctx, d.cancel = context.WithCancel(context.Background())
 	return d
 }
@@ -42,6 +58,35 @@ func (d *departures) stop() {
 	d.cancel()
 	d.mu.Unlock()
 	d.running.Wait()
+}
+
+// admitClose returns when a session that its client has closed may be ended.
+func (d *departures) admitClose(gate admission.Gate) {
+	inCrowd := d.countClose()
+	if gate.Wait(); inCrowd {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		d.crowded = time.Now()
+	}
+}
+
+func (d *departures) countClose() (inCrowd bool) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	now := time.Now()
+	if now.Sub(d.window) > crowdWindow {
+		d.window, d.closes = now, 0
+	}
+	if d.closes++; d.closes >= crowdSize {
+		d.crowded = now
+	}
+	return d.closes >= crowdSize
+}
+
+func (d *departures) isCrowded() bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return time.Since(d.crowded) < crowdGap
 }
 
 // schedule commits a leave after a delay.
@@ -62,22 +107,34 @@ func (d *departures) schedule(s *Server, leave *registry.LeaveIdle, delay time.D
 }
 
 func (d *departures) commit(s *Server, leave *registry.LeaveIdle, delay time.Duration) {
-	timer := time.NewTimer(delay)
-	defer timer.Stop()
 	for range departureAttempts {
-		select {
-		case <-d.ctx.Done():
-			return
-		case <-timer.C:
-		}
-		ctx, cancel := context.WithTimeout(d.ctx, backend.WriteTimeout)
-		_, err := s.Commit(ctx, leave)
-		cancel()
-		if err == nil {
+		if !backoff.Sleep(d.ctx, delay) || d.attempt(func(ctx context.Context) error {
+			_, err := s.Commit(ctx, leave)
+			return err
+		}) == nil {
 			return
 		}
-		timer.Reset(departureRetryAfter)
+		delay = departureRetryAfter
 	}
+}
+
+// attempt calls commit when it is the turn of a leave that is due.
+func (d *departures) attempt(commit func(context.Context) error) error {
+	due := time.Now()
+	select {
+	case d.leaving <- struct{}{}:
+		defer func() { <-d.leaving }()
+	case <-d.ctx.Done():
+		return d.ctx.Err()
+	}
+	for d.isCrowded() && time.Since(due) < maxCrowdDelay {
+		if !backoff.Sleep(d.ctx, crowdGap/4) {
+			return d.ctx.Err()
+		}
+	}
+	ctx, cancel := context.WithTimeout(d.ctx, backend.WriteTimeout)
+	defer cancel()
+	return commit(ctx)
 }
 
 // depart schedules the leaves of a session whose client closed it at that time.

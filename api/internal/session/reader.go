@@ -77,6 +77,9 @@ func (c *session) runReader(kind int, r io.Reader, err error) {
 	c.mu.Lock()
 	departs := reason.departs && c.acceptsRequests() // else the client only follows the node's lead
 	c.mu.Unlock()
+	if departs {
+		c.server.departures.admitClose(c.server.Gates.Close)
+	}
 	c.closeWith(reason)
 	c.writerDone.Wait()
 	if departs {
