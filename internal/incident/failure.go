@@ -120,7 +120,14 @@ func (e *Engine) follow(s *subject, c *Change, before, after Lease, cause string
 		s.healthy.add(1, e.now)
 	}
 	if cause != "" && chargesBefore && e.started {
-		e.fail(s, e.newFailure(c, cause), before, c.Details, had, heardAt)
+		f := e.newFailure(c, cause)
+		if s.incident == nil { // another subject may list it; see overflow
+			f.Text = describeEnd(c, f.At)
+		}
+		e.fail(s, f, before, c.Details, had, heardAt)
+		if i, listed := s.listed[f.ID]; listed && f.Text == "" { // most failures of a mass expiry are only counted
+			s.incident.Failures[i].Text = describeEnd(c, f.At)
+		}
 	}
 	e.followCheck(s, c, before, after, chargesAfter)
 	e.followDeparture(s, c, before, after)
@@ -336,9 +343,10 @@ func (s *subject) listsCritical(id string) bool {
 	return ok && s.incident.Failures[i].Cause == wire.IncidentCritical && s.incident.Failures[i].BackAt == 0
 }
 
+// newFailure returns a failure without its Text.
 func (e *Engine) newFailure(c *Change, cause string) Failure {
 	f := e.failureOf(c.ID, cause, c.Before, &c.Details)
-	f.Text, f.Died = describeEnd(c, f.At), cause == wire.IncidentDied
+	f.Died = cause == wire.IncidentDied
 	f.Result, f.Output = c.Details.Run.Result, lastLines(c.Details.Run.Output)
 	f.WithMachine = c.Details.WithParent && machineOf(c.Details.Parent) != ""
 	return f
