@@ -14,7 +14,8 @@ import (
 type capture struct {
 	index   uint64
 	records []change
-	size    int // bytes of keys and values
+	size    int  // bytes of keys and values
+	isPart  bool // see machine.parts
 	// renewals are the packed renewals at the same index; nil if none were captured.
 	renewals []byte
 	reader   *imageReader // reads the file as of this capture; may be nil
@@ -92,11 +93,13 @@ type captureQueue struct {
 	bytes   int // bytes of the captures that are not being written
 }
 
-func (q *captureQueue) push(c *capture) {
+func (q *captureQueue) push(captures ...*capture) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.list = append(q.list, c)
-	q.bytes += c.size
+	q.list = append(q.list, captures...)
+	for _, c := range captures {
+		q.bytes += c.size
+	}
 }
 
 // takeBatch returns the oldest captures for writing, up to and including the first one
@@ -152,6 +155,18 @@ func (q *captureQueue) size() int {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return q.bytes
+}
+
+// sizeOfParts is size for only the parts of history.
+func (q *captureQueue) sizeOfParts() (bytes int) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, c := range q.list[min(q.writing, len(q.list)):] {
+		if c.isPart {
+			bytes += c.size
+		}
+	}
+	return bytes
 }
 
 // unwritten returns the bytes of all captures, including those that are being written.

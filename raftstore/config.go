@@ -70,7 +70,8 @@ type Config struct {
 	FlushEvery time.Duration
 	// FlushBytes is how many bytes of changes may wait before they are written at once.
 	// If four times as many wait, entries are applied only as fast as the disk takes the
-	// changes. Default 8 MiB.
+	// changes. After a mass expiry, its end records and events may add twelve times as
+	// many. Default 8 MiB.
 	FlushBytes int
 	// SnapshotBytes is how many bytes of log are written before the next snapshot. A
 	// higher value means a longer replay after a restart, a lower one means that

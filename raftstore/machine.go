@@ -21,13 +21,6 @@ import (
 // 110 ms.
 const flushSteps = 8
 
-// An entry that expires massExpiry leases or more is part of a mass expiry, which is over when no
-// other has followed for massExpiryGap.
-const (
-	massExpiry    = 100
-	massExpiryGap = 250 * time.Millisecond
-)
-
 var errReplaying = errors.New("this node is still replaying its log")
 
 // machine is Raft's state machine. It passes entries to the registry's replica, and
@@ -60,6 +53,7 @@ type machine struct {
 	term        uint64 // of the last applied entry
 	broken      error  // the error after which no entry is applied any more
 	lastRestore finishedRestore
+	parts       []*capture // of history; they are queued with the next capture, without which they are inconsistent
 	// replacing is true while a snapshot is being installed. Changes of the old replica
 	// must then not be written to the image of the new one. It may be read without the lock.
 	replacing atomic.Bool
@@ -159,9 +153,7 @@ func (m *machine) applyEntry(l *raft.Log) any {
 	}
 	m.term = l.Term
 	m.applied.Store(l.Index)
-	if m.replica.FlushSize() >= m.flushBytes/flushSteps {
-		m.captureLocked(nil)
-	}
+	m.captureIfLarge()
 	return response
 }
 
@@ -205,9 +197,7 @@ func (m *machine) applyToReplica(at registry.Position, e *registry.Entry) regist
 		apply = m.replica.Apply
 	}
 	out := apply(at, e, m.monotonicNow())
-	if n := len(out.Results); n > 0 && out.Results[n-1].Buried >= massExpiry { // expiries come last
-		m.expiringUntil.Store(int64(m.monotonicNow() + massExpiryGap))
-	}
+	m.noteMassExpiry(out.Events)
 	if m.onApply != nil {
 		m.onApply(out)
 	}
@@ -232,19 +222,11 @@ func (m *machine) stopApplying(err error) error {
 // changes.
 func (m *machine) flushIfLarge() {
 	switch size := m.image.queue.size(); {
-	case size >= 4*m.flushBytes:
+	case size >= 4*m.flushBytes && size-min(m.image.queue.sizeOfParts(), maxHistory*m.flushBytes) >= 4*m.flushBytes:
 		_ = m.flush() // the watchdog has handled the error
 	case size >= m.flushBytes && m.requestFlush != nil:
 		m.requestFlush()
 	}
-}
-
-// postponesFlush tells whether a mass expiry is going on, and its changes may still wait. Its leases
-// are spread over the pages of state.db, so each flush would rewrite nearly all of those pages,
-// with CPU time that the expiries and renewals need. The flush begins a few captures before
-// flushIfLarge would hold up Raft.
-func (m *machine) postponesFlush() bool {
-	return int64(m.monotonicNow()) < m.expiringUntil.Load() && m.image.queue.size() < 7*m.flushBytes/2
 }
 
 // flush writes the changes since the last flush to state.db, except renewals.
@@ -257,7 +239,7 @@ func (m *machine) flush() error {
 // it also queues the packed renewals, and does so even if nothing changed. While the
 // replica is being replaced it queues nothing, and the reader gets an error.
 func (m *machine) captureChanges(r *imageReader) format.FrameHeader {
-	m.mu.Lock()
+	m.lockForCapture()
 	defer m.mu.Unlock()
 	return m.captureLocked(r)
 }
@@ -277,7 +259,7 @@ func (m *machine) captureLocked(r *imageReader) format.FrameHeader {
 // flushIndex is flush, but it stores the replica's index even if only renewals have
 // advanced it. It returns that index.
 func (m *machine) flushIndex() (uint64, error) {
-	m.mu.Lock()
+	m.lockForCapture()
 	index := m.replica.Index()
 	if !m.replacing.Load() { // else a newer state.db is on its way
 		m.queueCapture(nil)
@@ -293,7 +275,8 @@ func (m *machine) queueCapture(r *imageReader) format.FrameHeader {
 		c.renewals = m.replica.Renewals()
 	}
 	m.replica.Flush(c.addChange)
-	m.image.queue.push(c)
+	m.image.queue.push(append(m.parts, c)...)
+	m.parts = nil
 	h := format.FrameHeader{Index: c.index, Term: m.term, ClusterID: m.replica.ClusterID(), Rules: m.replica.Rules()}
 	if r != nil && r.backup {
 		h.Backup = m.newBackupHead()
@@ -385,7 +368,7 @@ func (m *machine) setReplacing(replacing bool) {
 // before any reader can see r.
 func (m *machine) setReplica(r *registry.Replica, index, term uint64, onSet func(revision uint64)) {
 	m.mu.Lock()
-	m.replica, m.term = r, term
+	m.replica, m.term, m.parts = r, term, nil
 	if err := m.updateRules(r); err != nil {
 		_ = m.stopApplying(err) // it stores and reports the error
 	}

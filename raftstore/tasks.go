@@ -24,7 +24,7 @@ const (
 	unmapEvery      = 5 * time.Second
 	retryCutting    = 10 * time.Second
 	repeatInterval  = time.Minute // how long a repeated warning is left out
-	maxPostponed    = 5           // how long a mass expiry may postpone a flush, in multiples of FlushEvery
+	maxPostponed    = 15          // how long a mass expiry may postpone a flush, in multiples of FlushEvery
 )
 
 // flushPeriodically writes changes to state.db every FlushEvery, and at once when more

@@ -215,6 +215,7 @@ func (s *State) forgetCertificates() {
 		}
 	}
 	k.made = 0
+	s.image.dropForgotten()
 }
 
 // forgetWithEarlier drops c and the earlier certificates of its id in the list, so that none of

@@ -250,7 +250,7 @@ func (s *State) logEvent(ev *Event) {
 	encoded := eventRecord(s.entry.record)
 	s.events.add(ev.Revision, encoded)
 	s.core.Sum += digestEvent(ev.Revision, encoded)
-	s.image.bytes += int(encoded.weight())
+	s.image.countHistory(int(encoded.weight()))
 }
 
 // forgetEvents drops the oldest events while the log exceeds a limit for age, number or
@@ -272,6 +272,8 @@ func (s *State) forgetOldestEvent() {
 	s.core.Sum -= digestEvent(old.revision, old.record)
 	if old.revision <= s.events.stored {
 		s.image.recordLost(record.KindEvent, old.revision, stored)
+	} else {
+		s.image.countHistory(-int(old.record.weight()))
 	}
 }
 

@@ -2,6 +2,7 @@ package registry
 
 import (
 	"encoding/binary"
+	"math"
 	"strings"
 
 	"github.com/rollcall/rollcall/registry/internal/record"
@@ -35,6 +36,7 @@ type image struct {
 	choices      map[serviceName]bool    // likewise
 	blocked      map[uint64]*blockedSlot // by epoch; nil for one that the image must delete
 	bytes        int
+	historyBytes int // the part of bytes that FlushHistory can pass
 }
 
 // lostRecord names a record that the durable image has and must delete.
@@ -62,7 +64,7 @@ func (m *image) leaseChanged(l *lease) {
 func (m *image) certificateAdded(c *certificate) {
 	c.marks |= dirty
 	m.certificates = append(m.certificates, c)
-	m.bytes += len(c.NS) + len(c.ID) + len(c.Service) + len(c.key) + len(c.details) + len(c.Reason) + record.Overhead
+	m.countHistory(c.flushSize())
 }
 
 // recordLost notes that the durable image must delete a record, if its marks say that the
@@ -70,7 +72,7 @@ func (m *image) certificateAdded(c *certificate) {
 func (m *image) recordLost(kind record.Kind, epoch uint64, marks mark) {
 	if marks&stored != 0 {
 		m.gone = append(m.gone, lostRecord{kind, epoch})
-		m.bytes += record.Overhead
+		m.countHistory(record.Overhead)
 	}
 }
 
@@ -94,17 +96,12 @@ func (m *image) noteName(list map[serviceName]bool, name serviceName, marks mark
 // passes each change once, so a caller whose transaction fails has to keep the records, or
 // to give up the image.
 func (s *State) Flush(put func(kind Kind, key, value []byte)) {
-	out := flushing{record.NewWriter(s.image.bytes, func(kind record.Kind, key, value []byte) { put(Kind(kind), key, value) }), s}
+	out := s.newFlushing(put)
 	for _, epoch := range s.image.leases {
 		out.putLease(epoch)
 	}
-	for _, c := range s.image.certificates {
-		out.putCertificate(c)
-	}
-	out.putEvents()
-	for _, r := range s.image.gone {
-		out.Put(r.kind, out.appendKey(r.epoch), nil)
-	}
+	out.putHistory(math.MaxInt)
+	s.events.stored = s.core.Revision
 	for name, kept := range s.image.services {
 		out.putService(name, kept)
 	}
@@ -137,6 +134,10 @@ type flushing struct {
 	state *State
 }
 
+func (s *State) newFlushing(put func(kind Kind, key, value []byte)) flushing {
+	return flushing{record.NewWriter(s.image.bytes, func(kind record.Kind, key, value []byte) { put(Kind(kind), key, value) }), s}
+}
+
 func (f *flushing) appendKey(epoch uint64) []byte {
 	return f.Keep(binary.BigEndian.AppendUint64(f.Buffer(), epoch))
 }
@@ -159,17 +160,6 @@ func (f *flushing) putCertificate(c *certificate) {
 	c.marks = stored
 	value := f.Keep(appendCertificateRecord(f.Buffer(), c))
 	f.Put(record.KindCertificate, f.appendKey(c.Revision), value) // keys of revisions are appended, and deleted from the front
-}
-
-// putEvents passes the events that were added since the last Flush and are still kept.
-func (f *flushing) putEvents() {
-	g := &f.state.events
-	for i := g.indexAfter(g.stored); i < g.count; i++ {
-		e := g.at(i)
-		value := f.Keep(append(append(f.Buffer(), record.Version), e.record...))
-		f.Put(record.KindEvent, f.appendKey(e.revision), value)
-	}
-	g.stored = f.state.core.Revision
 }
 
 func (f *flushing) putService(name serviceName, kept bool) {

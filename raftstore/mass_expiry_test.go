@@ -1,0 +1,89 @@
+package raftstore
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+// expireInMass grants and flushes 3,000 leases, and then expires them. It calls check after each entry.
+func expireInMass(t *testing.T, kept uint32, check func(*machine)) *machine {
+	t.Helper()
+	m := newMachine(t)
+	m.flushBytes = 32 << 10
+	m.apply(t, 1, &registry.Serve{Term: 1, ClusterID: "c", Retention: registry.Retention{CertificateMax: kept, EventMax: kept}})
+	var grants []registry.Command
+	for i := range 3000 {
+		grants = append(grants, grant(fmt.Sprint("lease-", i)))
+	}
+	var burials []registry.Burial
+	for _, r := range m.apply(t, 2, grants...).Results {
+		burials = append(burials, registry.Burial{Epoch: r.Lease.Epoch})
+	}
+	must(t, m.flush())
+	for part := range slices.Chunk(burials, massExpiry) {
+		m.apply(t, m.applied.Load()+1, &registry.Expire{Term: 1, Burials: part})
+		check(m)
+	}
+	return m
+}
+
+func checkStored(t *testing.T, m *machine, index uint64) {
+	t.Helper()
+	r := registry.NewReplica("n1")
+	must(t, loadImage(m.image.db, r))
+	if r.Index() != index || index == m.replica.Index() && r.Digest() != m.replica.Digest() {
+		t.Fatalf("state.db has index %d, want %d; digest %x, the replica's %x", r.Index(), index, r.Digest(), m.replica.Digest())
+	}
+}
+
+func TestHistoryOfMassExpiryIsCapturedAfterwardsInParts(t *testing.T) {
+	m := expireInMass(t, 300, func(m *machine) {
+		if m.image.queue.size() > 0 || len(m.parts) > 0 {
+			t.Fatalf("entry %d was captured", m.applied.Load())
+		}
+	})
+	m.start = m.start.Add(-time.Hour)
+	for i := range 15 { // these entries forget events that earlier parts have
+		m.apply(t, m.applied.Load()+1, grant(fmt.Sprint("later-", i)))
+	}
+	if len(m.parts) != 15 {
+		t.Fatalf("%d parts after 15 entries", len(m.parts))
+	}
+	must(t, m.image.writeQueue())
+	checkStored(t, m, 2)
+
+	m.captureChanges(nil)
+	for _, c := range m.image.queue.list {
+		if c.size > 2*m.flushBytes/flushSteps {
+			t.Errorf("one capture has %d bytes", c.size)
+		}
+	}
+	m.flushBytes = m.image.queue.size() / 5
+	m.flushIfLarge() // must not hold up Raft
+	checkStored(t, m, 2)
+	must(t, m.flush())
+	checkStored(t, m, m.applied.Load())
+}
+
+func TestHistoryOfMassExpiryIsBounded(t *testing.T) {
+	m := expireInMass(t, 10_000, func(m *machine) {
+		if size := m.replica.FlushSize(); size > (maxHistory+5)*m.flushBytes {
+			t.Fatalf("%d bytes wait in the replica", size)
+		}
+	})
+	must(t, m.flush())
+	checkStored(t, m, m.applied.Load())
+}
+
+func TestRestoreDropsCapturedParts(t *testing.T) {
+	m := expireInMass(t, 300, func(*machine) {})
+	m.capturePart()
+	m.setReplica(m.newReplica(), 100, 1, nil)
+	if m.queueCapture(nil); m.image.queue.sizeOfParts() > 0 {
+		t.Error("records of the old replica are queued")
+	}
+}
