@@ -26,7 +26,7 @@ const (
 	marginMax  = 100               // milliseconds
 	repeatMS   = 500               // until a burial that did not come back is proposed again
 	wheelMS    = 16                // lease-clock milliseconds of one tick of the wheel
-	tickWork   = 30_000            // most leases that one Tick moves
+	tickWork   = 30_000            // most leases that one Tick moves in a wheel
 	dueWork    = 20_000            // most leases that one Suspects looks at
 	longAgo    = math.MinInt64 / 4 // a time so long ago that it moves no burial
 	tickMS     = LeaseTime(TickEvery / time.Millisecond)
@@ -47,6 +47,8 @@ type Deadlines struct {
 	node    string
 	clock   clock
 	wheel   *wheel.Wheel
+	locks   *wheel.Wheel // has the contenders instead of wheel, so that no mass expiry delays a lock
+	shares  expiryShares
 	at      []*[deadChunk]LeaseTime     // by slot; in cluster time for a pinged lease
 	pings   *btree.BTreeG[pingDeadline] // pinged leases that are not in the wheel
 	leases  leaseOf
@@ -66,7 +68,7 @@ type leaseOf func(slot uint32) (epoch, seq uint64, ttl uint32)
 func newDeadlines(node string, leases leaseOf, g *guard) *Deadlines {
 	return &Deadlines{
 		node: node, wheel: wheel.New(0), leases: leases, role: judgeRole{since: longAgo}, pauses: newPauses(), guard: g,
-		pings: newPingDeadlines(),
+		pings: newPingDeadlines(), locks: wheel.New(0),
 	}
 }
 
@@ -94,7 +96,7 @@ func (d *Deadlines) startLease(slot, ttl uint32) {
 func (d *Deadlines) renewLease(slot, ttl uint32) { *d.deadline(slot) = d.present + LeaseTime(ttl) }
 
 func (d *Deadlines) stopLease(slot uint32) {
-	d.wheel.Cancel(slot)
+	d.wheelOf(slot).Cancel(slot)
 	if d.isPinged(slot) {
 		d.pings.Delete(pingDeadline{*d.deadline(slot), slot})
 	}
@@ -123,9 +125,16 @@ func (d *Deadlines) read(mono time.Duration) LeaseTime {
 	return d.pauses.withoutObstructions(d.clock.read(mono))
 }
 
+func (d *Deadlines) wheelOf(slot uint32) *wheel.Wheel {
+	if d.guard.state.leases.at(slot).marks&contends != 0 {
+		return d.locks
+	}
+	return d.wheel
+}
+
 // scheduleCheck arranges that the lease in slot is checked at a time.
 func (d *Deadlines) scheduleCheck(slot uint32, at LeaseTime) {
-	d.wheel.Schedule(slot, int64((at+wheelMS-1)/wheelMS))
+	d.wheelOf(slot).Schedule(slot, int64((at+wheelMS-1)/wheelMS))
 }
 
 // startLoaded gives a loaded lease a fresh TTL, unless it is pinged. If the clock runs already,
@@ -156,13 +165,15 @@ func (d *Deadlines) tick(mono time.Duration) (stall time.Duration) {
 		d.pauses.noteTickOnTime()
 	}
 	d.scheduleOverduePings()
-	d.wheel.Advance(int64(d.now()/wheelMS), tickWork)
-	for range tickWork {
-		slot, ok := d.wheel.Fired()
-		if !ok {
-			break
+	for _, w := range [...]*wheel.Wheel{d.locks, d.wheel} {
+		w.Advance(int64(d.now()/wheelMS), tickWork)
+		for range tickWork {
+			slot, ok := w.Fired()
+			if !ok {
+				break
+			}
+			d.handleFired(slot)
 		}
-		d.handleFired(slot)
 	}
 	return stall
 }
@@ -175,7 +186,7 @@ func (d *Deadlines) handleFired(slot uint32) {
 	case due > d.now():
 		d.scheduleCheck(slot, due)
 	case d.role.judging:
-		d.wheel.Park(slot)
+		d.park(slot)
 	default:
 		d.scheduleCheck(slot, d.now()+d.recheckAfter(slot, ttl))
 	}

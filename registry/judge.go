@@ -5,6 +5,8 @@ import (
 	"slices"
 	"sort"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/wheel"
 )
 
 // clearlyMS is the difference between two times, in milliseconds, that neither well kept
@@ -39,13 +41,13 @@ func (d *Deadlines) mayJudge(mono time.Duration) bool {
 // listSuspects lists the parked leases that are due. limit does not apply to protected
 // leases, since the guard has to count all that are due. Each lease is checked again after
 // repeatMS, also if the caller drops the list.
-func (d *Deadlines) listSuspects(mono time.Duration, limit int) (list []Suspect) {
+func (d *Deadlines) listSuspects(w *wheel.Wheel, mono time.Duration, limit int) (list []Suspect) {
 	if !d.mayJudge(mono) {
 		return nil
 	}
 	now, delay := d.read(mono), d.commits.delay()
 	for looked := 0; looked < dueWork && limit > 0; looked++ {
-		slot, ok := d.wheel.Parked()
+		slot, ok := w.Parked()
 		if !ok {
 			break
 		}

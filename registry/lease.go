@@ -223,13 +223,14 @@ func (m moment) index() uint64 { return uint64(m >> momentBits) }
 type mark uint8
 
 const (
-	dirty   mark = 1 << iota // it changed since the last Flush
-	stored                   // the image has a record of it
-	drains                   // only for a lease: it is held, and was draining before
-	tied                     // only for a lease: its Spec has ties; see hasTies
-	child                    // only for a lease: it has a parent
-	follows                  // only for a lease: it is a child without a TTL of its own
-	pinged                   // only for a lease: see Spec.Pinged
+	dirty    mark = 1 << iota // it changed since the last Flush
+	stored                    // the image has a record of it
+	drains                    // only for a lease: it is held, and was draining before
+	tied                      // only for a lease: its Spec has ties; see hasTies
+	child                     // only for a lease: it has a parent
+	follows                   // only for a lease: it is a child without a TTL of its own
+	pinged                    // only for a lease: see Spec.Pinged
+	contends                  // only for a lease: it holds a lock or waits for one
 )
 
 // The slab grows by chunks of this size, so that leases are never copied.

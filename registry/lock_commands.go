@@ -69,7 +69,11 @@ func (c *Contend) apply(s *State) Result {
 
 func (s *State) addContender(c *contender) {
 	slot, _ := s.findEpoch(c.epoch)
-	c.protectable = s.leases.at(slot).isProtectable()
+	l := s.leases.at(slot)
+	s.timer.stopLease(slot) // the timer keeps contenders apart
+	l.marks |= contends
+	s.timer.startLease(slot, l.ttl)
+	c.protectable = l.isProtectable()
 	s.locks.enqueue(c)
 	s.core.Sum += c.digest()
 	if planted && s.core.Faults.QueueJumped {

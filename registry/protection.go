@@ -133,7 +133,7 @@ func (g *guard) serviceOf(slot uint32) serviceName {
 // is overdue it has stopped working, and holding it would only stall its lock.
 func (g *guard) protects(slot uint32) bool {
 	l := g.state.leases.at(slot)
-	return len(g.scopes) > 0 && g.scopeOf(g.serviceOf(slot)) != nil && g.state.locks.contenders[l.epoch] == nil && l.isProtectable()
+	return len(g.scopes) > 0 && g.scopeOf(g.serviceOf(slot)) != nil && l.marks&contends == 0 && l.isProtectable()
 }
 
 // isProtectable reports whether a lease can be held, and counts towards a hold. A child is held with

@@ -105,7 +105,13 @@ func (r *Replica) Obstruct(mono time.Duration, obstructed bool) {
 // so call it after every Tick. A caller may drop the list: its leases are suspects again
 // after half a second.
 func (r *Replica) Suspects(mono time.Duration, max int) []Suspect {
-	return r.deadlines.listSuspects(mono, max)
+	contenders := r.SuspectContenders(mono, max)
+	return append(contenders, r.deadlines.listSuspects(r.deadlines.wheel, mono, max-len(contenders))...)
+}
+
+// SuspectContenders is Suspects for only the holders and waiters of locks.
+func (r *Replica) SuspectContenders(mono time.Duration, max int) []Suspect {
+	return r.deadlines.listSuspects(r.deadlines.locks, mono, max)
 }
 
 // Due returns the suspects that the judge buries now, or nil, and those that it holds

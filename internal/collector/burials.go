@@ -10,18 +10,27 @@ import (
 
 // burials holds the judge's decisions (Expire and Hold) that were not sent yet. They
 // must come after the renewals that arrived before them.
-type burials struct {
+type burials struct{ urgent, usual burialQueue }
+
+func (b *burials) isEmpty() bool { return len(b.urgent.commands)+len(b.usual.commands) == 0 }
+func (b *burials) count() int    { return b.urgent.count + b.usual.count }
+
+// takeUpTo applies the limit to each queue, so that neither can starve the other.
+func (b *burials) takeUpTo(limit int, fronts ...*unit) []registry.Command {
+	return append(b.urgent.takeUpTo(limit, fronts...), b.usual.takeUpTo(limit, fronts...)...)
+}
+
+// burialQueue holds decisions in the order in which they were made.
+type burialQueue struct {
 	commands      []registry.Command
 	count         int    // number of leases in commands
 	precedingUnit uint64 // id of the last unit that arrived before the newest decision
 }
 
-func (b *burials) isEmpty() bool { return len(b.commands) == 0 }
-
 // takeUpTo removes and returns commands for at most limit leases, or one command if
 // that has more. It returns none while the front of a queue has a unit that arrived
 // before the burials.
-func (b *burials) takeUpTo(limit int, fronts ...*unit) []registry.Command {
+func (b *burialQueue) takeUpTo(limit int, fronts ...*unit) []registry.Command {
 	for _, u := range fronts {
 		if u != nil && u.id <= b.precedingUnit {
 			return nil
@@ -45,15 +54,24 @@ func (b *burials) takeUpTo(limit int, fronts ...*unit) []registry.Command {
 // that were not buried or held. Bury returns false and does nothing if this node does
 // not lead, or if more than Config.MaxBurials would wait.
 func (c *Collector) Bury(decision registry.Command) bool {
+	return c.queueBurial(&c.burials.usual, decision)
+}
+
+// BuryUrgently is Bury for a decision that does not wait for those of Bury.
+func (c *Collector) BuryUrgently(decision registry.Command) bool {
+	return c.queueBurial(&c.burials.urgent, decision)
+}
+
+func (c *Collector) queueBurial(q *burialQueue, decision registry.Command) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	count := countLeases(decision)
-	if c.closed || !c.attached.leading || c.burials.count+count > c.cfg.MaxBurials {
+	if c.closed || !c.attached.leading || c.burials.count()+count > c.cfg.MaxBurials {
 		return false
 	}
-	c.burials.commands = append(c.burials.commands, decision)
-	c.burials.count += count
-	c.burials.precedingUnit = c.lastID
+	q.commands = append(q.commands, decision)
+	q.count += count
+	q.precedingUnit = c.lastID
 	c.wakeRun()
 	return true
 }
@@ -62,7 +80,7 @@ func (c *Collector) Bury(decision registry.Command) bool {
 func (c *Collector) QueuedBurials() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.burials.count
+	return c.burials.count()
 }
 
 // countLeases returns the number of leases in a decision.
@@ -73,7 +91,7 @@ func countLeases(decision registry.Command) int { return len(registry.BurialsOf(
 // repeats would crowd out new decisions.
 func (c *Collector) WithoutPending(leases []registry.Burial) []registry.Burial {
 	c.mu.Lock()
-	decisions := slices.Clone(c.burials.commands)
+	decisions := slices.Concat(c.burials.urgent.commands, c.burials.usual.commands)
 	for _, f := range c.flights {
 		if f.target == c.attached {
 			decisions = append(decisions, f.decisions...)

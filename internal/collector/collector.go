@@ -100,7 +100,7 @@ type Config struct {
 	MaxBatchCommands int
 	// MaxBatchBurials is how many burials one batch has. Default 200, which keep a
 	// replica with a million leases busy for 3 ms. A single command with more is sent
-	// alone.
+	// alone. A batch may have as many urgent burials in addition.
 	MaxBatchBurials int
 	// MaxBatchBytes is the estimated size of the other commands and renewals by name in
 	// one batch. Default 1 MiB. A single larger command is sent alone.

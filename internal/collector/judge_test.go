@@ -56,6 +56,26 @@ func TestBurialsLeaveInParts(t *testing.T) {
 	})
 }
 
+func TestUrgentBurialsOvertakeOnlyBurials(t *testing.T) {
+	bubble(t, Config{MaxInFlight: 1, MaxBatchBurials: 5, MaxBatchCommands: 1}, func(t *testing.T, b *bench) {
+		h := newHand()
+		b.Attach(h, true)
+		b.await(b.ctx)
+		last := h.next(t)
+		for range 3 {
+			b.Bury(&registry.Expire{Burials: make([]registry.Burial, 5)})
+		}
+		b.do(b.ctx, grant("a"))
+		b.do(b.ctx, grant("b"))
+		b.BuryUrgently(&registry.Expire{Burials: make([]registry.Burial, 1)})
+		for _, want := range []string{"grant-a expire5 ", "grant-b expire1 expire5 ", "expire5 "} {
+			last.commit(1)
+			last = h.next(t)
+			checkShape(t, last, want)
+		}
+	})
+}
+
 func TestBurialsAreDropped(t *testing.T) {
 	one := &registry.Expire{Burials: make([]registry.Burial, 1)}
 	bubble(t, Config{MaxInFlight: 1, MaxBurials: 2}, func(t *testing.T, b *bench) {

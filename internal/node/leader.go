@@ -166,23 +166,24 @@ func (n *Node) tickJudge(lead *leader) {
 	judging := lead != nil && lead.served
 	var (
 		pending registry.Uncommitted
-		busy    bool // the log has enough to do until the next tick, so due leases stay parked
+		queued  int // from maxJudged on, the log has enough to do until the next tick, so only locks are decided
 	)
 	if judging {
-		pending, busy = n.uncommitted(), n.collector.QueuedBurials() >= maxJudged
+		pending, queued = n.uncommitted(), n.collector.QueuedBurials()
 	}
 	var (
-		stall     time.Duration
-		suspects  []registry.Suspect
-		due       decisions
-		checkIn   = checkEvery
-		suspended bool
+		stall                time.Duration
+		suspects, contenders []registry.Suspect
+		due, urgent          decisions
+		checkIn              = checkEvery
+		suspended            bool
 	)
 	n.store.WithWriteLock(func(r *registry.Replica, mono time.Duration) {
 		stall = r.Tick(mono)
 		if judging {
 			suspended = r.ObserveCommits(mono, pending)
-			if !busy {
+			contenders = r.SuspectContenders(mono, min(maxBurials, 3*maxJudged-queued))
+			if queued < maxJudged {
 				suspects = r.Suspects(mono, maxJudged)
 			}
 			due.held, checkIn = r.Held(), checkInterval(r, mono, time.Since(lead.began))
@@ -197,9 +198,11 @@ func (n *Node) tickJudge(lead *leader) {
 	}
 	lead.suspension.observe(n.log, n.metrics.suspended, suspended, pending)
 	n.reportSuspension(suspended, pending)
-	if len(suspects) > 0 {
-		n.decideSuspects(suspects, &due)
+	n.decideSuspects(contenders, &urgent)
+	for _, c := range urgent.commands {
+		n.collector.BuryUrgently(c)
 	}
+	n.decideSuspects(suspects, &due)
 	n.proposeDecisions(lead, &due)
 	n.proposeCheck(lead, checkIn)
 }
@@ -207,6 +210,9 @@ func (n *Node) tickJudge(lead *leader) {
 // decideSuspects decides which suspects are buried and which are held. It looks for
 // their renewals in the collector without the replica's lock: a million may wait there.
 func (n *Node) decideSuspects(suspects []registry.Suspect, due *decisions) {
+	if len(suspects) == 0 {
+		return
+	}
 	n.collector.MarkHeard(suspects)
 	var (
 		expire []*registry.Expire

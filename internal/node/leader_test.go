@@ -201,6 +201,35 @@ func TestMassExpiryIsDecidedAtThePaceOfTheLog(t *testing.T) {
 	})
 }
 
+func TestLockPassesOnDuringMassExpiry(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		r := c.startNode(1, 1)
+		c.awaitReady()
+		propose := func(cmd registry.Command) {
+			if _, _, err := r.collector.Propose(c.t.Context(), cmd); err != nil {
+				c.t.Fatal(err)
+			}
+		}
+		for batch := range 3 * maxJudged / 1000 {
+			grants := make([]registry.Grant, 1000)
+			for i := range grants {
+				grants[i] = registry.Grant{NS: "default", ID: fmt.Sprint(batch, "-", i), TTL: 1000}
+			}
+			propose(&registry.GrantBatch{Grants: grants})
+		}
+		for i, ttl := range []uint32{1100, 1100, 60_000} { // a holder and a waiter fall silent
+			propose(&registry.Contend{Grant: registry.Grant{NS: "default", ID: fmt.Sprint("lock:", i), TTL: ttl}})
+		}
+		c.delayWrites(30 * time.Millisecond)
+		defer c.delayWrites(0)
+		sleep((1100 + 250) * time.Millisecond)
+		holder := readReplica(r.Node, func(r *registry.Replica) string { return r.Lock("default", "lock", 0).Holders[0].ID })
+		if left := readReplica(r.Node, (*registry.Replica).Len); holder != "lock:2" || left < maxJudged {
+			c.t.Errorf("%s holds the lock while %d leases are left", holder, left)
+		}
+	})
+}
+
 // TestDecisionsInParts: the parts have all leases in the order of the judge, and each part
 // repeats what holds for all of them.
 func TestDecisionsInParts(t *testing.T) {

@@ -1,15 +1,16 @@
 package wheel
 
-// node returns the node of an item, and allocates it if there is none yet.
-func (w *Wheel) node(item uint32) *node {
-	for int(item>>chunkBits) >= len(w.nodes) {
-		w.nodes = append(w.nodes, new([chunkSize]node))
-	}
-	return &w.nodes[item>>chunkBits][item%chunkSize]
-}
+// node returns the node of an item that was linked before.
+func (w *Wheel) node(item uint32) *node { return &w.nodes[item>>chunkBits][item%chunkSize] }
 
 // link appends an item to a list. It must not be in another one.
 func (w *Wheel) link(item uint32, to int) {
+	for int(item>>chunkBits) >= len(w.nodes) {
+		w.nodes = append(w.nodes, nil)
+	}
+	if w.nodes[item>>chunkBits] == nil {
+		w.nodes[item>>chunkBits] = new([chunkSize]node)
+	}
 	n, l := w.node(item), &w.lists[to]
 	n.list, n.prev, n.next = uint16(to)+1, l.tail, 0
 	if l.tail == 0 {

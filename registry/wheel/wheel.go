@@ -12,7 +12,8 @@ const (
 
 	firedList  = levels * levelSize
 	parkedList = firedList + 1
-	lists      = parkedList + 1
+	aheadList  = parkedList + 1
+	lists      = aheadList + 1
 
 	chunkBits = 10
 	chunkSize = 1 << chunkBits
@@ -64,7 +65,7 @@ func (w *Wheel) Schedule(item uint32, at int64) {
 
 // Cancel removes an item, whether it is scheduled, fired, parked or not in the wheel.
 func (w *Wheel) Cancel(item uint32) {
-	if int(item>>chunkBits) < len(w.nodes) && w.node(item).list != 0 {
+	if int(item>>chunkBits) < len(w.nodes) && w.nodes[item>>chunkBits] != nil && w.node(item).list != 0 {
 		w.unlink(item)
 	}
 }
@@ -75,11 +76,22 @@ func (w *Wheel) Park(item uint32) {
 	w.link(item, parkedList)
 }
 
+// ParkAhead is Park for an item that is to be taken before all those of Park.
+func (w *Wheel) ParkAhead(item uint32) {
+	w.Cancel(item)
+	w.link(item, aheadList)
+}
+
 // Fired removes and returns the item that fired first.
 func (w *Wheel) Fired() (item uint32, ok bool) { return w.popFirst(firedList) }
 
-// Parked removes and returns the item that was parked first.
-func (w *Wheel) Parked() (item uint32, ok bool) { return w.popFirst(parkedList) }
+// Parked removes and returns the item that was parked first, by ParkAhead or else by Park.
+func (w *Wheel) Parked() (item uint32, ok bool) {
+	if item, ok = w.popFirst(aheadList); ok {
+		return item, true
+	}
+	return w.popFirst(parkedList)
+}
 
 func (w *Wheel) popFirst(from int) (item uint32, ok bool) {
 	head := w.lists[from].head

@@ -1,0 +1,31 @@
+package registry
+
+// expiryShare is how many leases of each service per second expire ahead of the other due leases. So
+// a mass expiry in some services hardly delays the others.
+const expiryShare = 200
+
+// expiryShares counts the leases that fell due in one second of the lease clock.
+type expiryShares struct {
+	second  LeaseTime
+	byGroup map[uint32]int
+}
+
+// take counts a due lease, and reports whether it is within the share of its group.
+func (s *expiryShares) take(group uint32, now LeaseTime) bool {
+	if second := now / 1000; second != s.second || s.byGroup == nil {
+		s.second, s.byGroup = second, make(map[uint32]int)
+	}
+	s.byGroup[group]++
+	return s.byGroup[group] <= expiryShare
+}
+
+// park queues a due lease for Suspects. Protected leases keep their order: the guard would let those
+// that went ahead expire before it has counted the rest.
+func (d *Deadlines) park(slot uint32) {
+	w := d.wheelOf(slot)
+	if w != d.locks && !d.guard.protects(slot) && d.shares.take(d.guard.state.leases.at(slot).group, d.now()) {
+		w.ParkAhead(slot)
+	} else {
+		w.Park(slot)
+	}
+}

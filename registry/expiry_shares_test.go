@@ -1,0 +1,39 @@
+package registry
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+)
+
+func TestMassExpiryDelaysNeitherLocksNorOtherServices(t *testing.T) {
+	c := newTickingBench(t)
+	crowd := make([]Grant, 10*expiryShare)
+	for i := range crowd {
+		crowd[i] = Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 1000, Spec: Spec{Service: "crowd"}}
+	}
+	commands := []Command{
+		&SetRules{Level: LatestRules},
+		&GrantBatch{Grants: crowd},
+		&Grant{NS: "ns", ID: "web", TTL: 1000, Spec: Spec{Service: "web"}},
+		&Contend{Grant: Grant{NS: "ns", ID: "lock:holder", TTL: 1000}},
+		&Contend{Grant: Grant{NS: "ns", ID: "lock:waiter", TTL: 1000}},
+	}
+	c.entry(commands...)
+	for ; c.mono < 1200*ms; c.mono += TickEvery {
+		c.r.Tick(c.mono)
+	}
+	var order []string
+	for _, s := range c.r.Suspects(c.mono, 2*len(crowd)) {
+		_, id, _ := c.r.Holder(s.Epoch)
+		order = append(order, id)
+	}
+	if len(order) != len(crowd)+3 {
+		t.Fatalf("%d suspects", len(order))
+	}
+	for id, want := range map[string]int{"lock:holder": 0, "lock:waiter": 1, "web": 2 + expiryShare} {
+		if got := slices.Index(order, id); got != want {
+			t.Errorf("%s is suspect %d, want %d", id, got, want)
+		}
+	}
+}
