@@ -36,7 +36,7 @@ func where(point string) failingAt {
 		return failingAt{first, []int{1, 2, 3, 4, 5}} // node.json when it is created, complete, in a cluster and at a rules level; the journal
 	case "file-renamed":
 		return failingAt{first, []int{1, 2, 3, 4, 5, 6, 7}} // these, and two databases
-	case "log-append-before", "log-append-inside", "log-append-after":
+	case "log-append-before", "log-append-after": // an append to the journal passes journal-written instead of inside
 		return failingAt{first, []int{1, 2, 4, 5, 6}} // the fourth begins the journal
 	case "stable-store-before", "stable-store-inside", "stable-store-after":
 		return failingAt{first, []int{1, 2, 3}} // the term of the bootstrap, that of the election, and the vote
