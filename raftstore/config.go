@@ -70,7 +70,7 @@ type Config struct {
 	FlushEvery time.Duration
 	// FlushBytes is how many bytes of changes may wait before they are written at once.
 	// If four times as many wait, entries are applied only as fast as the disk takes the
-	// changes. After a mass expiry, its end records and events may add twelve times as
+	// changes. After a mass expiry, its end records and events may add sixteen times as
 	// many. Default 8 MiB.
 	FlushBytes int
 	// SnapshotBytes is how many bytes of log are written before the next snapshot. A

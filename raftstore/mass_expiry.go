@@ -47,9 +47,12 @@ func (m *machine) captureIfLarge() {
 	if size < step || size-history < step && history < maxHistory*m.flushBytes && m.inMassExpiry() {
 		return
 	}
-	if size-history >= m.flushBytes || !m.capturePart() {
-		m.captureLocked(nil)
+	for m.capturePart() {
+		if size-history < m.flushBytes { // else the other changes cannot wait for further entries
+			return
+		}
 	}
+	m.captureLocked(nil)
 }
 
 // capturePart captures a part of a long history, and reports whether another should follow. It gives up
