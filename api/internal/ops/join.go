@@ -51,10 +51,10 @@ func (s *Service) Join(ctx context.Context, l *Registration, f *params.Members, 
 
 // admitMembership checks and charges a room like a request of its own.
 func (s *Service) admitMembership(ctx context.Context, who access.Caller, f *params.Members, c *registry.Grant) error {
-	if err := f.Done(); err != nil {
+	if err := s.Access.Authorize(who, access.OpRegister, c.NS, c.ID); err != nil {
 		return err
 	}
-	if err := s.Access.Authorize(who, access.OpRegister, c.NS, c.ID); err != nil {
+	if err := f.Done(); err != nil {
 		return err
 	}
 	return s.admitGrant(ctx, who, c)
