@@ -23,6 +23,8 @@ const (
 	// maxLeaving limits the leaves in flight, so that they neither fill the queue of commands nor make
 	// entries that take long to apply.
 	maxLeaving = 128
+	// A leave counts for at most leavingFor, so that slow commits do not limit the rate.
+	leavingFor = 100 * time.Millisecond
 	// crowdSize sessions that close within crowdWindow are a crowd. Until crowdGap after its last session
 	// has ended, leaves wait, up to maxCrowdDelay. Otherwise each would be pushed to hundreds of
 	// sessions that are about to end.
@@ -120,10 +122,10 @@ func (d *departures) commit(s *Server, leave *registry.LeaveIdle, delay time.Dur
 
 // attempt calls commit when it is the turn of a leave that is due.
 func (d *departures) attempt(commit func(context.Context) error) error {
-	due := time.Now()
+	due, release := time.Now(), sync.OnceFunc(func() { <-d.leaving })
 	select {
 	case d.leaving <- struct{}{}:
-		defer func() { <-d.leaving }()
+		defer release()
 	case <-d.ctx.Done():
 		return d.ctx.Err()
 	}
@@ -134,6 +136,7 @@ func (d *departures) attempt(commit func(context.Context) error) error {
 	}
 	ctx, cancel := context.WithTimeout(d.ctx, backend.WriteTimeout)
 	defer cancel()
+	defer time.AfterFunc(leavingFor, release).Stop()
 	return commit(ctx)
 }
 

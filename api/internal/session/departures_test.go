@@ -47,7 +47,8 @@ func TestLeavesInFlightAreLimited(t *testing.T) {
 		}
 		synctest.Wait()
 		before := begun.Load()
-		close(committed)
+		defer close(committed)
+		time.Sleep(leavingFor) // the commits are slow
 		if synctest.Wait(); before != maxLeaving || begun.Load() != maxLeaving+1 {
 			t.Errorf("%d leaves began at once, and %d in all", before, begun.Load())
 		}
