@@ -12,7 +12,7 @@ type logPosition struct{ index, term uint64 }
 
 // announceCommits tells the follower as soon as the entries up to the end of a request are
 // committed. Raft would do so only with the next entries or after commitTimeout, and a write
-// through the follower, or a long poll there, would wait that long.
+// through the follower, or a long poll there, would wait that long. A thrifty leader announces nothing.
 //
 // It returns when the log has more entries, whose request carries the commit index, and after
 // repeatAfter at the latest. Only a committed entry of the request's own term counts: a leader that
@@ -22,12 +22,15 @@ func (p *quietPipeline) announceCommits(sent *raft.AppendEntriesRequest) error {
 	last := logPosition{entry.Index, entry.Term}
 	timeout := time.NewTimer(repeatAfter)
 	defer timeout.Stop()
+	if _, stored := p.log.bounds(); stored == last.index { // else the follower is catching up
+		p.pauseIfSurplus()
+	}
 	for p.sentCommitIndex < last.index {
 		changed := p.progress.nextChange()
 		if _, stored := p.log.bounds(); stored > last.index {
 			return nil
 		}
-		if committed := p.progress.lastCommitted(); committed.term == sent.Term && committed.index > p.sentCommitIndex {
+		if committed := p.progress.lastCommitted(); committed.term == sent.Term && committed.index > p.sentCommitIndex && !p.progress.isThrifty() {
 			p.sentCommitIndex = min(committed.index, last.index)
 			notice := &raft.AppendEntriesRequest{
 				RPCHeader: sent.RPCHeader, Term: sent.Term, PrevLogEntry: last.index, PrevLogTerm: last.term, LeaderCommitIndex: p.sentCommitIndex,

@@ -104,7 +104,12 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 		return nil, err
 	}
 	t.log.lagging.remove(id)
-	return &quietPipeline{AppendPipeline: raftfix.DrainPipeline(p, func(f raft.AppendFuture) { t.lease.noteResponse(id, f) }), progress: t.progress, log: t.log}, nil
+	quiet := &quietPipeline{progress: t.progress, log: t.log}
+	quiet.AppendPipeline = raftfix.DrainPipeline(p, func(f raft.AppendFuture) {
+		t.lease.noteResponse(id, f)
+		quiet.noteResponse(f.Request().Entries)
+	})
+	return quiet, nil
 }
 
 // quietPipeline is used by one goroutine only: the one in Raft that replicates to this
@@ -114,6 +119,7 @@ type quietPipeline struct {
 	progress        *progressSignal
 	log             *logStore
 	sentCommitIndex uint64 // the last commit index that was sent
+	surplus         bool   // its last entries were committed without it; progress.mu guards it
 }
 
 // AppendEntries sends a request. It first waits if the request has nothing new or
@@ -140,7 +146,9 @@ func (p *quietPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raf
 type progressSignal struct {
 	mu        sync.Mutex
 	next      notify.Signal
-	committed logPosition // the last entry that the state machine was given
+	committed logPosition   // the last entry that the state machine was given
+	thrifty   bool          // see Store.SetThrifty
+	needed    notify.Signal // ends pauseIfSurplus
 }
 
 // nextChange returns a channel that the next notify closes.

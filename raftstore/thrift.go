@@ -1,0 +1,60 @@
+package raftstore
+
+import (
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// thriftPause is the time between two requests to a follower that the quorum does not need. A
+// commit is that much later when one of the other followers fails or slows down.
+const thriftPause = 20 * time.Millisecond
+
+// SetThrifty tells a leader whether its followers may apply entries up to 50 ms late. If so, it
+// leaves the commit index to the next request, and only the fastest majority gets each entry at
+// once. That saves messages and syncs under a steady flow of small entries.
+func (s *Store) SetThrifty(on bool) {
+	n := s.progress
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.thrifty && !on {
+		n.needed.Broadcast()
+		n.next.Broadcast()
+	}
+	n.thrifty = on
+}
+
+func (n *progressSignal) isThrifty() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.thrifty
+}
+
+// noteResponse records whether the follower has acknowledged entries only after their commit.
+func (p *quietPipeline) noteResponse(entries []*raft.Log) {
+	if len(entries) == 0 {
+		return
+	}
+	n := p.progress
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	surplus := entries[len(entries)-1].Index <= n.committed.index
+	if p.surplus && !surplus {
+		n.needed.Broadcast()
+	}
+	p.surplus = surplus
+}
+
+// pauseIfSurplus lets entries accumulate for a follower that the quorum does not need.
+func (p *quietPipeline) pauseIfSurplus() {
+	n := p.progress
+	n.mu.Lock()
+	pauses, needed := n.thrifty && p.surplus, n.needed.Next()
+	n.mu.Unlock()
+	if pauses {
+		select {
+		case <-needed:
+		case <-time.After(thriftPause):
+		}
+	}
+}
