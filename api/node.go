@@ -26,6 +26,8 @@ type Node interface {
 type (
 	// BeatWaiter receives the results of Node.BeatLater.
 	BeatWaiter backend.BeatWaiter
+	// BackgroundWaiter is the BeatWaiter of a heartbeat that holds up no other request.
+	BackgroundWaiter = backend.BackgroundWaiter
 	// Backup is a copy of a replica, to be read once and closed.
 	Backup backend.Backup
 	// Status is the part of a node's state that the response to every read names.

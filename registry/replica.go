@@ -174,6 +174,15 @@ func (r *Replica) Remaining(slot uint32, mono time.Duration) int64 {
 	return r.deadlines.remainingAt(slot, mono)
 }
 
+// TimeLeft is Remaining for an epoch. It is 0 unless the epoch is live.
+func (r *Replica) TimeLeft(epoch uint64, mono time.Duration) time.Duration {
+	slot, ok := r.findEpoch(epoch)
+	if !ok {
+		return 0
+	}
+	return time.Duration(r.Remaining(slot, mono)) * time.Millisecond
+}
+
 // Version identifies the content of a replica at a moment. Every entry that the replica
 // applies makes a new version, also in a replay. Versions are valid in this process only,
 // and do not keep the replica in memory. No replica has the zero Version.

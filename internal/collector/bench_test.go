@@ -60,7 +60,7 @@ func BenchmarkBeatLater(b *testing.B) {
 			for seq := uint64(1); b.Loop(); seq++ {
 				w.left.Store(int64(pipeline))
 				for i := range pipeline {
-					c.BeatLater(uint64(i)+1, seq, w, 0)
+					c.BeatLater(uint64(i)+1, seq, time.Time{}, w, 0)
 				}
 				<-w.all
 			}

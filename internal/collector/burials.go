@@ -275,7 +275,6 @@ func (c *Collector) ShedsCommands() bool {
 type Stats struct {
 	Singles, GroupBeats, Commands int           // waiting requests, counted like the limits in Config
 	InFlight                      int           // batches in flight to all sinks
-	BeatsPerSecond                float64       // arrival rate of beats
 	Oldest                        time.Duration // see [Collector.OldestInFlight]
 }
 
@@ -286,6 +285,6 @@ func (c *Collector) Stats() Stats {
 	defer c.mu.Unlock()
 	return Stats{
 		Singles: c.waiting.singles, GroupBeats: c.waiting.groups, Commands: c.waiting.commands,
-		InFlight: len(c.flights), BeatsPerSecond: c.rate.perSecond, Oldest: oldest,
+		InFlight: len(c.flights), Oldest: oldest,
 	}
 }

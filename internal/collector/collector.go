@@ -4,10 +4,8 @@
 // With one Raft entry for each heartbeat, the disk would limit the throughput; with
 // batches HTTP does. So everything that a node proposes waits here while earlier
 // batches are on their way, and then leaves together. There is no ticker: a batch
-// leaves as soon as the sink can take another one, with three exceptions. On the leader
-// a small batch waits for the one in flight (see Collector.trails). A few beats wait for
-// more as long as that fills batches (see lingerCredit). And commands that are not urgent
-// wait for the next batch (see Config.MayLinger).
+// leaves as soon as the sink can take another one, unless it is small and more requests
+// are likely to join it (see Collector.departure).
 //
 // There are two queues: renewals, and other commands. A batch has renewals first, then
 // commands in the order of their arrival, then the judge's burials, which never
@@ -68,6 +66,8 @@ type Commit struct {
 // commands is a barrier. It needs an entry of its own as well.
 type Batch struct {
 	Commands []registry.Command
+	// Routine says that the batch is part of a quick succession with nothing but heartbeats.
+	Routine bool
 }
 
 // Sink receives the batches.
@@ -127,13 +127,8 @@ type Config struct {
 	// again whose burials were refused.
 	MaxBurials int
 
-	// LingerBeats is how many beats are sent without waiting for more. Default 16. With
-	// a higher value there are fewer entries (each costs an fdatasync on every node)
-	// and fewer frames to the leader while little happens.
-	LingerBeats int
-	// MaxLinger is how long fewer beats wait for more, at most. Default 20 ms, and half
-	// of that on a follower. While independent clients send little, this time adds to the
-	// latency of their renewals.
+	// MaxLinger scales the longest waits of a small batch for more requests; see
+	// Collector.departure. Default 20 ms.
 	MaxLinger time.Duration
 
 	// MayLinger reports whether a command may wait for the next batch instead of getting its
@@ -157,7 +152,6 @@ func (c *Config) withDefaults() {
 	c.MaxCommands = cmp.Or(c.MaxCommands, 4096)
 	c.MaxCommandBytes = cmp.Or(c.MaxCommandBytes, 16<<20)
 	c.MaxBurials = cmp.Or(c.MaxBurials, 8192)
-	c.LingerBeats = cmp.Or(c.LingerBeats, 16)
 	c.MaxLinger = cmp.Or(c.MaxLinger, 20*time.Millisecond)
 }
 
@@ -168,35 +162,23 @@ type Collector struct {
 	wake   chan struct{} // capacity 1: there may be something to send
 	timers sync.Pool     // of *time.Timer, for Config.Patience
 
-	mu           sync.Mutex // guards the fields below and the waiting units
-	attached     *attachment
-	closed       bool
-	waking       bool // wake has a signal that Run has not received yet
-	pause        pause
-	lastID       uint64
-	waiting      load
-	renewals     queue
-	commands     queue
-	beatUnit     *unit // the unit that single beats join; if nil, the next beat creates one
-	barrier      *unit // the unit that barriers join
-	burials      burials
-	flights      []*flight
-	credit       lingerCredit
-	rate         arrivalRate
-	arrivedBeats int // beats since the last update of rate
-	refusing     bool
-	usualBeats   int // number of beats in the last beatUnit, for the capacity of the next one
+	mu         sync.Mutex // guards the fields below and the waiting units
+	attached   *attachment
+	closed     bool
+	waking     bool      // wake has a signal that Run has not received yet
+	wakesAt    time.Time // when the timer of Run fires; zero if it is not set
+	lastID     uint64
+	waiting    load
+	renewals   queue
+	commands   queue
+	beatUnit   *unit // the unit that single beats join; if nil, the next beat creates one
+	barrier    *unit // the unit that barriers join
+	burials    burials
+	flights    []*flight
+	beatsDue   time.Time // until when all queued beats can wait
+	refusing   bool
+	usualBeats int // number of beats in the last beatUnit, for the capacity of the next one
 }
-
-// pause says why Run waits for its timer, so that new beats do not wake it needlessly.
-type pause uint8
-
-const (
-	noPause    pause = iota
-	lingering        // a few beats wait for more; any other request ends the pause
-	trailing         // a small batch waits for the one in flight
-	backingOff       // the sink has failed; only a new sink ends the pause
-)
 
 // attachment is the state of one sink.
 type attachment struct {
@@ -204,6 +186,8 @@ type attachment struct {
 	leading      bool
 	inFlight     int
 	lastSent     time.Time
+	beatsOnly    int // batches in a row that had only beats, and followed each other closely
+	returning    returning
 	carried      load      // sum of the batches in flight
 	sentRenewals bool      // the last batch had renewals; on a follower the next one has other commands
 	failures     int       // in a row
@@ -245,7 +229,7 @@ func (c *Collector) Run(ctx context.Context) {
 func (c *Collector) Attach(s Sink, leading bool) {
 	c.mu.Lock()
 	c.attached = &attachment{sink: s, leading: leading && s != nil}
-	c.burials, c.pause = burials{}, noPause
+	c.burials = burials{}
 	var frames []*unit
 	for _, q := range []*queue{&c.renewals, &c.commands} {
 		q.forEach(func(u *unit) {
@@ -293,7 +277,7 @@ func (c *Collector) enqueueUnit(u *unit) error {
 	if err := c.checkRoom(u.load); err != nil {
 		return err
 	}
-	c.noteArrival(u.load.beats)
+	c.noteArrival(&u.load, time.Time{})
 	c.appendUnit(u)
 	c.wakeRun()
 	return nil
@@ -343,7 +327,7 @@ func (c *Collector) removeUnit(u *unit) {
 // single beat, so it avoids useless signals: if Run was woken already, if the sink can
 // take no batch, or if Run's timer will wake it early enough.
 func (c *Collector) wakeRun() {
-	if c.waking || !c.canSend() || c.pause == backingOff || c.pause == lingering && c.fewBeatsWait() || c.pause == trailing && c.trails() {
+	if c.waking || !c.canSend() || c.nothingWaits() || !c.wakesAt.IsZero() && !c.departure().Before(c.wakesAt) {
 		return
 	}
 	c.waking = true
@@ -362,13 +346,6 @@ func (c *Collector) canSend() bool {
 	case a.leading || !a.carried.isSmall():
 		return false
 	}
-	// Frames with nothing but beats may all be lingering on the leader. Commands get one more,
-	// which ends that wait.
+	// Commands get one more frame, so that they do not wait for the commit of beats.
 	return a.inFlight < c.cfg.MaxSmallFrames || c.commands.front != nil && a.carried.parts == 0 && a.carried.urgent == 0
-}
-
-// trails reports whether the leader's next batch is small and should wait for the one in flight.
-// The disks write one entry after the other anyway, so more entries would only cost more.
-func (c *Collector) trails() bool {
-	return c.attached.leading && c.attached.inFlight > 0 && c.waiting.isSmall() && c.burials.isEmpty()
 }

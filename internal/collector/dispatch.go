@@ -34,35 +34,31 @@ func (c *Collector) nextBatch(now time.Time) (*flight, time.Duration) {
 	return f, wait
 }
 
+// routineAfter is how many batches make a succession; see Batch.Routine.
+const routineAfter = 8
+
 // fillBatch is the part of nextBatch that needs the lock: it decides whether a batch
 // leaves now, and takes its units from the queues.
 func (c *Collector) fillBatch(now time.Time) (*flight, time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.waking, c.pause = false, noPause
+	c.waking, c.wakesAt = false, time.Time{}
 	if !c.canSend() || c.nothingWaits() {
 		return nil, 0
 	}
-	if rest := c.attached.pausedUntil.Sub(now); rest > 0 {
-		c.pause = backingOff
-		return nil, rest
+	if at := c.departure(); at.After(now) {
+		c.wakesAt = at
+		return nil, at.Sub(now)
 	}
-	if rest := c.cfg.MaxLinger/2 - now.Sub(c.attached.lastSent); rest > 0 && c.trails() {
-		c.pause = trailing
-		return nil, rest
-	}
-	if wait := c.lingerFor(now); wait > 0 {
-		c.pause = lingering
-		return nil, wait
-	}
-	c.rate.addArrivals(c.arrivedBeats, now)
-	c.arrivedBeats = 0
-	c.credit.noteBatch(c.waiting.beats >= c.cfg.LingerBeats)
+	c.attached.returning = returning{}
 	f := &flight{target: c.attached, sent: now}
 	f.units, f.load = c.takeUnits()
 	c.attached.carried.add(f.load)
-	c.attached.lastSent = now
 	f.decisions = c.burials.takeUpTo(c.cfg.MaxBatchBurials, c.renewals.front, c.commands.front)
+	if c.attached.beatsOnly++; f.load.urgent+f.load.parts+len(f.decisions) > 0 || now.Sub(c.attached.lastSent) > c.cfg.MaxLinger {
+		c.attached.beatsOnly = 0
+	}
+	f.batch.Routine, c.attached.lastSent = c.attached.beatsOnly >= routineAfter, now
 	c.attached.inFlight++
 	c.flights = append(c.flights, f)
 	return f, 0
@@ -170,7 +166,9 @@ func (c *Collector) endFlight(f *flight, err error) []*unit {
 	c.flights = slices.Delete(c.flights, i, i+1)
 	f.target.inFlight--
 	f.target.carried.sub(f.load)
-	c.credit.noteResponse(time.Now())
+	if err == nil {
+		c.expectReturns(f, time.Now())
+	}
 	defer c.wakeRun()
 	decided := c.decidedUnits(f, err)
 	for _, u := range decided {
@@ -206,6 +204,7 @@ func (c *Collector) retryUnit(u *unit, err error) bool {
 	if !u.retryable && !errors.Is(err, ErrNotSent) {
 		return false
 	}
+	c.beatsDue = time.Time{} // a retry does not linger
 	c.insertUnit(u)
 	return true
 }

@@ -174,7 +174,7 @@ func (h heard) BeatDone(_ uint64, r registry.BeatResult, at Commit, err error) {
 // later sends a beat with BeatLater. A second result for it would block.
 func (b *bench) later(epoch, seq uint64) <-chan answer {
 	c := make(heard, 2)
-	b.BeatLater(epoch, seq, c, 0)
+	b.BeatLater(epoch, seq, time.Time{}, c, 0)
 	synctest.Wait()
 	return c
 }

@@ -11,14 +11,13 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// earnCredit lets the next batches linger, as after a light load of independent clients.
-func (b *bench) earnCredit() {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.credit.balance = creditMax
+// linger sends a beat that can wait so many milliseconds.
+func (b *bench) linger(ms time.Duration) {
+	b.BeatLater(1, 1, time.Now().Add(ms*time.Millisecond), make(heard, 1), 0)
+	synctest.Wait()
 }
 
-// TestLinger checks when the first batch is sent, if it has credit.
+// TestLinger checks when the first batch is sent.
 func TestLinger(t *testing.T) {
 	for _, test := range []struct {
 		name    string
@@ -26,19 +25,14 @@ func TestLinger(t *testing.T) {
 		call    func(b *bench)
 		want    time.Duration
 	}{
-		{"a beat waits for company", true, func(b *bench) { b.beat(b.ctx, 1, 1) }, 20 * time.Millisecond},
-		{"a small group, too", true, func(b *bench) { b.group(b.ctx, "n", span(1, 15)) }, 20 * time.Millisecond},
-		{"a follower's frame, too", true, func(b *bench) { b.forward(&registry.Renew{Beats: span(1, 15)}) }, 20 * time.Millisecond},
-		{"half as long on a follower", false, func(b *bench) { b.beat(b.ctx, 1, 1) }, 10 * time.Millisecond},
-		{"but no command", false, func(b *bench) { b.do(b.ctx, grant("a")) }, 0},
-		{"sixteen leave at once", true, func(b *bench) {
-			for i := range 16 {
-				b.beat(b.ctx, uint64(i), 1)
-			}
-		}, 0},
-		{"a command does not wait", true, func(b *bench) { b.beat(b.ctx, 1, 1); b.do(b.ctx, grant("a")) }, 0},
-		{"nor a barrier", true, func(b *bench) { b.beat(b.ctx, 1, 1); b.await(b.ctx) }, 0},
-		{"nor a burial", true, func(b *bench) { b.beat(b.ctx, 1, 1); b.Bury(&registry.Expire{}) }, 0},
+		{"a beat leaves at once", true, func(b *bench) { b.beat(b.ctx, 1, 1) }, 0},
+		{"unless it can wait", true, func(b *bench) { b.linger(80) }, 80 * time.Millisecond},
+		{"the earliest counts", false, func(b *bench) { b.linger(80); b.linger(30); b.linger(50) }, 30 * time.Millisecond},
+		{"another beat ends the wait", true, func(b *bench) { b.linger(80); b.beat(b.ctx, 2, 1) }, 0},
+		{"and so does a frame", true, func(b *bench) { b.linger(80); b.forward(&registry.Renew{Beats: span(1, 2)}) }, 0},
+		{"a command does not wait", true, func(b *bench) { b.linger(80); b.do(b.ctx, grant("a")) }, 0},
+		{"nor a barrier", true, func(b *bench) { b.linger(80); b.await(b.ctx) }, 0},
+		{"nor an expiry", true, func(b *bench) { b.linger(80); b.Bury(&registry.Expire{}) }, 0},
 		{"nor a renewal by name", true, func(b *bench) { b.do(b.ctx, &registry.RenewNamed{}) }, 0},
 		{"a command that may linger", true, func(b *bench) { b.do(b.ctx, &registry.Contend{}) }, 5 * time.Millisecond},
 		{"in a frame, too", true, func(b *bench) { b.forward(&registry.Contend{}) }, 5 * time.Millisecond},
@@ -51,7 +45,6 @@ func TestLinger(t *testing.T) {
 			bubble(t, cfg, func(t *testing.T, b *bench) {
 				h := newHand()
 				b.Attach(h, test.leading)
-				b.earnCredit()
 				began := time.Now()
 				test.call(b)
 				if test.want > 0 {
@@ -72,21 +65,6 @@ func usual() Config {
 	var c Config
 	c.withDefaults()
 	return c
-}
-
-// TestLingerEndsWithLeadership: beats that have waited for the time allowed on a
-// follower do not wait longer for a new sink.
-func TestLingerEndsWithLeadership(t *testing.T) {
-	bubble(t, usual(), func(t *testing.T, b *bench) {
-		log, stream := newHand(), newHand()
-		b.Attach(log, true)
-		b.earnCredit()
-		a := b.beat(b.ctx, 1, 1)
-		<-time.After(10 * time.Millisecond)
-		b.Attach(stream, false)
-		stream.next(t).commit(1)
-		checkBeats(t, got(t, a), 1, 1)
-	})
 }
 
 func TestLingeringCommandsLeaveAFollowerABatchForUrgentOnes(t *testing.T) {
@@ -114,107 +92,20 @@ type counting struct {
 	takes   time.Duration
 	mu      sync.Mutex
 	entries int
-	beats   int
+	routine int
 }
 
 func (s *counting) Send(b *Batch, done func([]registry.Result, Commit, error)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.entries++
-	for _, cmd := range b.Commands {
-		if r, ok := cmd.(*registry.Renew); ok {
-			s.beats += r.Beats.Len()
-		}
+	if b.Routine {
+		s.routine++
 	}
 	time.AfterFunc(s.takes, func() { done(echo(b), Commit{}, nil) })
 }
 
-// TestEntriesAtLowRates lets beats arrive at random, at a given rate. If 20 ms bring
-// about sixteen beats, an entry has about as many, and no beat waits longer.
-func TestEntriesAtLowRates(t *testing.T) {
-	for _, test := range []struct {
-		perSecond  int
-		least      float64 // beats per entry
-		entriesMax int     // entries in ten seconds
-	}{
-		{50, 1, 500}, {400, 7, 600}, {1000, 11, 900}, {5000, 11, 4600},
-	} {
-		bubble(t, usual(), func(t *testing.T, b *bench) {
-			sink := &counting{takes: 2 * time.Millisecond}
-			b.Attach(sink, true)
-			b.earnCredit()
-			rnd := rand.New(rand.NewPCG(1, uint64(test.perSecond)))
-			var calls sync.WaitGroup
-			var longest sync.Map
-			for i := range 10 * test.perSecond {
-				<-time.After(time.Duration(rnd.ExpFloat64() / float64(test.perSecond) * float64(time.Second)))
-				calls.Go(func() {
-					began := time.Now()
-					if _, _, err := b.Beat(b.ctx, uint64(i), 1); err != nil {
-						t.Error(err)
-					}
-					if took := time.Since(began); took > 22*time.Millisecond {
-						longest.Store(i, took)
-					}
-				})
-			}
-			calls.Wait()
-			longest.Range(func(i, took any) bool {
-				t.Errorf("%d/s: beat %v took %v", test.perSecond, i, took)
-				return false
-			})
-			mean := float64(sink.beats) / float64(sink.entries)
-			t.Logf("%d/s: %d entries, %.1f beats each", test.perSecond, sink.entries, mean)
-			if mean < test.least || sink.entries > test.entriesMax {
-				t.Errorf("%d/s: %d entries of %.1f beats", test.perSecond, sink.entries, mean)
-			}
-		})
-	}
-}
-
-// TestClosedLoop: clients that wait for each answer before the next request do not wait
-// for each other, if there are more than LingerBeats.
-func TestClosedLoop(t *testing.T) {
-	bubble(t, usual(), func(t *testing.T, b *bench) {
-		sink := &counting{takes: time.Millisecond}
-		b.Attach(sink, true)
-		const clients, each = 64, 500
-		began := time.Now()
-		var calls sync.WaitGroup
-		for i := range clients {
-			calls.Go(func() {
-				for seq := range uint64(each) {
-					_, _, _ = b.Beat(b.ctx, uint64(i), seq+1)
-				}
-			})
-		}
-		calls.Wait()
-		synctest.Wait()
-		if took := time.Since(began); took > each*3*time.Millisecond {
-			t.Errorf("%d beats in a row took %v where an entry takes 1 ms", each, took)
-		}
-	})
-}
-
-func TestRate(t *testing.T) {
-	var r arrivalRate
-	now := time.Unix(1000, 0)
-	for range 1000 {
-		now = now.Add(time.Millisecond)
-		r.addArrivals(5, now)
-	}
-	if r.perSecond < 4900 || r.perSecond > 5100 {
-		t.Errorf("5 a millisecond are %v/s", r.perSecond)
-	}
-	r.addArrivals(5, now) // at the same time as the last call
-	now = now.Add(time.Hour)
-	r.addArrivals(1, now)
-	if got := r.waitFor(16, 20*time.Millisecond); got != 20*time.Millisecond {
-		t.Errorf("after an hour of silence a beat waits %v", got)
-	}
-}
-
-func TestCommandOvertakesLingeringFrames(t *testing.T) {
+func TestCommandOvertakesFramesOfBeats(t *testing.T) {
 	bubble(t, usual(), func(t *testing.T, b *bench) {
 		h := newHand()
 		b.Attach(h, false)
@@ -252,7 +143,8 @@ func TestSmallBatchWaitsForTheEntryInFlight(t *testing.T) {
 		then func(b *bench, first sent)
 		want time.Duration
 	}{
-		{"until it is committed", func(_ *bench, first sent) { first.commit(1) }, time.Millisecond},
+		{"until its client is back", func(b *bench, first sent) { first.commit(1); b.do(b.ctx, grant("c")) }, time.Millisecond},
+		{"or stays away", func(_ *bench, first sent) { first.commit(1) }, time.Millisecond + returnWait + returnStep},
 		{"or slow", func(b *bench, _ sent) { b.do(b.ctx, grant("c")) }, 10 * time.Millisecond},
 		{"or the batch is large", func(b *bench, _ sent) { b.group(b.ctx, "n", span(1, smallCount)) }, time.Millisecond},
 		{"or a lease expires", func(b *bench, _ sent) { b.Bury(&registry.Expire{}) }, time.Millisecond},
@@ -311,30 +203,27 @@ func withTrio(t *testing.T, f func(t *testing.T, c *trio)) {
 	})
 }
 
-// sendIndependently sends beats at random times to random nodes, and waits for the results.
-func (c *trio) sendIndependently(perSecond, seconds int) {
-	rnd := rand.New(rand.NewPCG(1, uint64(perSecond)))
+// sendIndependently sends 1,000 beats in a second, at random times to random nodes, and returns the mean latency.
+func (c *trio) sendIndependently() time.Duration {
+	rnd := rand.New(rand.NewPCG(1, 1))
+	var sum atomic.Int64
 	var calls sync.WaitGroup
-	for i := range perSecond * seconds {
-		time.Sleep(time.Duration(rnd.ExpFloat64() / float64(perSecond) * float64(time.Second)))
-		node := c.nodes[rnd.IntN(len(c.nodes))]
-		calls.Go(func() { _, _, _ = node.Beat(c.ctx, uint64(i), 1) })
+	for i := range 1000 {
+		time.Sleep(time.Duration(rnd.ExpFloat64() * float64(time.Millisecond)))
+		node, began := c.nodes[rnd.IntN(len(c.nodes))], time.Now()
+		calls.Go(func() {
+			_, _, _ = node.Beat(c.ctx, uint64(i), 1)
+			sum.Add(int64(time.Since(began)))
+		})
 	}
 	calls.Wait()
+	return time.Duration(sum.Load()) / 1000
 }
 
 type pauseFunc func(*rand.Rand) time.Duration
 
 func atLeast(d time.Duration) pauseFunc {
 	return func(rnd *rand.Rand) time.Duration { return d + time.Duration(rnd.Int64N(int64(d))) }
-}
-
-// onBusyMachine stalls three of ten pauses for 6 ms on average.
-func onBusyMachine(rnd *rand.Rand) time.Duration {
-	if rnd.IntN(10) < 3 {
-		return time.Duration(rnd.ExpFloat64() * float64(6*time.Millisecond))
-	}
-	return 100 * time.Microsecond
 }
 
 // sendInTurn runs clients that pause after each response, and returns the mean latency.
@@ -356,60 +245,70 @@ func (c *trio) sendInTurn(nodes []*Collector, clients, each int, pause pauseFunc
 	return time.Duration(sum.Load()) / time.Duration(clients*each)
 }
 
-func TestFewClientsRenewAsFastAsTheyRegister(t *testing.T) {
-	brief := atLeast(100 * time.Microsecond)
-	for _, test := range []struct {
-		name     string
-		from, to int // the nodes that get the requests
-		clients  int
-		pause    pauseFunc
-	}{
-		{"one on the leader", 0, 1, 1, brief},
-		{"one on a follower", 1, 2, 1, brief},
-		{"one with long pauses", 1, 2, 1, atLeast(10 * time.Millisecond)},
-		{"eight on the leader", 0, 1, 8, brief},
-		{"eight on a follower", 1, 2, 8, brief},
-		{"eight on all nodes", 0, 3, 8, brief},
-		{"eight far away", 0, 3, 8, atLeast(time.Millisecond)},
-	} {
-		t.Run(test.name, func(t *testing.T) {
+func TestBusyClientsShareEachEntry(t *testing.T) {
+	for name, cmd := range map[string]registry.Command{"beats": &registry.Renew{Beats: span(1, 1)}, "grants": grant("a")} {
+		for clients, longest := range map[int]time.Duration{1: time.Millisecond, 8: 1600 * time.Microsecond, 64: 1600 * time.Microsecond} {
 			withTrio(t, func(t *testing.T, c *trio) {
-				send := func(each int, cmd registry.Command) time.Duration {
-					return c.sendInTurn(c.nodes[test.from:test.to], test.clients, each, test.pause, cmd)
-				}
-				beat, want := &registry.Renew{Beats: span(1, 1)}, send(100, grant("a"))*6/5
-				c.sendIndependently(1000, 1)
-				send(15, beat) // uses up the credit
-				// Enough beats that the first probes, whose cost varies with the scheduler, weigh little.
-				if got := send(1200, beat); got > want {
-					t.Errorf("a beat takes %v, want at most %v", got, want)
+				took := c.sendInTurn(c.nodes, clients, 100, atLeast(200*time.Microsecond), cmd)
+				if took > longest || c.log.entries > 110 || c.frames.Load() > 230 {
+					t.Errorf("100 %s of %d clients took %v each, in %d entries and %d frames", name, clients, took, c.log.entries, c.frames.Load())
 				}
 			})
-		})
+		}
 	}
 }
 
-func TestStallsDoNotMakeFewClientsLinger(t *testing.T) {
+func TestIndependentClientsWaitBrieflyAndShareEntries(t *testing.T) {
 	withTrio(t, func(t *testing.T, c *trio) {
-		want := 2 * c.sendInTurn(c.nodes, 8, 100, onBusyMachine, grant("a"))
-		if got := c.sendInTurn(c.nodes, 8, 600, onBusyMachine, &registry.Renew{Beats: span(1, 1)}); got > want {
-			t.Errorf("a beat takes %v, want at most %v", got, want)
+		if took := c.sendIndependently(); took > 2800*time.Microsecond || c.log.entries > 500 || c.log.routine != c.log.entries-routineAfter {
+			t.Errorf("a beat took %v; %d of %d entries were routine", took, c.log.routine, c.log.entries)
 		}
 	})
 }
 
-func TestIndependentClientsShareEntriesAndFrames(t *testing.T) {
-	for _, test := range []struct{ perSecond, entriesMax, framesMax int }{{240, 45, 100}, {1000, 70, 170}, {4000, 350, 260}} {
-		withTrio(t, func(t *testing.T, c *trio) {
-			c.sendInTurn(c.nodes, 8, 100, atLeast(time.Millisecond), &registry.Renew{Beats: span(1, 1)})
-			c.sendIndependently(test.perSecond, 2)
-			entries, frames := c.log.entries, c.frames.Load()
-			c.sendIndependently(test.perSecond, 2)
-			entries, frames = (c.log.entries-entries)/2, (c.frames.Load()-frames)/2
-			t.Logf("%d/s: %d entries and %d frames per second", test.perSecond, entries, frames)
-			if entries > test.entriesMax || int(frames) > test.framesMax {
-				t.Errorf("%d/s: want at most %d entries and %d frames", test.perSecond, test.entriesMax, test.framesMax)
-			}
-		})
-	}
+func TestCommandsDoNotWaitForHeartbeats(t *testing.T) {
+	withTrio(t, func(t *testing.T, c *trio) {
+		var beats sync.WaitGroup
+		defer beats.Wait()
+		beats.Go(func() { c.sendIndependently() })
+		if took := c.sendInTurn(c.nodes[1:], 1, 1000, atLeast(100*time.Microsecond), grant("a")); took > 1500*time.Microsecond || c.log.routine > 0 {
+			t.Errorf("a grant took %v, and %d entries were routine", took, c.log.routine)
+		}
+	})
+}
+
+func TestSparseBeatsAreNotRoutine(t *testing.T) {
+	withTrio(t, func(t *testing.T, c *trio) {
+		c.sendInTurn(c.nodes, 1, 20, atLeast(time.Second), &registry.Renew{Beats: span(1, 1)})
+		if c.log.routine > 0 {
+			t.Errorf("%d entries were routine", c.log.routine)
+		}
+	})
+}
+
+func TestReadAfterWriteDoesNotWait(t *testing.T) {
+	bubble(t, usual(), func(t *testing.T, b *bench) {
+		h := newHand()
+		b.Attach(h, true)
+		b.do(b.ctx, grant("a"))
+		time.Sleep(time.Millisecond)
+		h.next(t).commit(1)
+		b.await(b.ctx)
+		if len(h) != 1 {
+			t.Error("the barrier waits")
+		}
+	})
+}
+
+func TestRetryDoesNotWaitForLingeringBeats(t *testing.T) {
+	bubble(t, usual(), func(t *testing.T, b *bench) {
+		h, began := newHand(), time.Now()
+		b.Attach(h, false)
+		b.beat(b.ctx, 2, 1)
+		b.linger(80)
+		h.next(t).fail(ErrNotSent)
+		if <-h; time.Since(began) > failurePauseMin {
+			t.Errorf("the retry left after %v", time.Since(began))
+		}
+	})
 }

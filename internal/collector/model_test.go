@@ -464,7 +464,6 @@ func TestModel(t *testing.T) {
 		script := steps().Draw(rt, "script")
 		var err error
 		bubble(t, cfg, func(t *testing.T, b *bench) {
-			b.earnCredit()
 			err = (&model{b: b, cfg: b.cfg, arrived: make(chan *entry, 64)}).run(script)
 		})
 		if err != nil {

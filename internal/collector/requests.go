@@ -31,16 +31,16 @@ func (c *Collector) Beat(ctx context.Context, epoch, seq uint64) (registry.BeatR
 func (c *Collector) joinBeat(epoch, seq uint64) (*unit, int, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.joinBeatLocked(epoch, seq)
+	return c.joinBeatLocked(epoch, seq, time.Time{})
 }
 
 // joinBeatLocked is joinBeat for callers that hold the lock.
-func (c *Collector) joinBeatLocked(epoch, seq uint64) (*unit, int, error) {
+func (c *Collector) joinBeatLocked(epoch, seq uint64, due time.Time) (*unit, int, error) {
 	one := load{beats: 1, singles: 1}
 	if err := c.checkRoom(one); err != nil {
 		return nil, 0, err
 	}
-	c.noteArrival(1)
+	c.noteArrival(&one, due)
 	if c.beatUnit == nil {
 		c.beatUnit = newBeatUnit(c.usualBeats + c.usualBeats/8 + 16)
 		c.appendUnit(c.beatUnit)
@@ -237,19 +237,21 @@ type callback struct {
 // passes the result to w. All these beats in one unit share a timer, which limits the
 // wait of the first one to Config.Patience. So that the others can wait nearly as long,
 // a unit accepts no more beats after an eighth of that time.
-func (c *Collector) BeatLater(epoch, seq uint64, w BeatWaiter, token uint64) {
-	if err := c.joinWithCallback(epoch, seq, w, token); err != nil {
+//
+// Until due, which may be zero, the beat waits for other requests.
+func (c *Collector) BeatLater(epoch, seq uint64, due time.Time, w BeatWaiter, token uint64) {
+	if err := c.joinWithCallback(epoch, seq, due, w, token); err != nil {
 		w.BeatDone(token, registry.BeatResult{}, Commit{}, err)
 	}
 }
 
-func (c *Collector) joinWithCallback(epoch, seq uint64, w BeatWaiter, token uint64) error {
+func (c *Collector) joinWithCallback(epoch, seq uint64, due time.Time, w BeatWaiter, token uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.beatUnitIsOld() {
 		c.beatUnit = nil // the old unit keeps waiting, and this beat begins a new one
 	}
-	u, ticket, err := c.joinBeatLocked(epoch, seq)
+	u, ticket, err := c.joinBeatLocked(epoch, seq, due)
 	if err != nil {
 		return err
 	}

@@ -400,6 +400,7 @@ func (l *ownLog) leaseClock() (now registry.LeaseTime) {
 
 // Send proposes a batch and calls done when it is applied here, or has failed.
 func (l *ownLog) Send(b *collector.Batch, done func([]registry.Result, collector.Commit, error)) {
+	l.store.SetThrifty(b.Routine)
 	proposal := l.proposeCommands(b.Commands)
 	go func() {
 		outcome, err := proposal.Wait()

@@ -34,7 +34,7 @@ func (w *beatBacklog) fill(ctx context.Context) {
 		upTo := w.waiting
 		w.mu.Unlock()
 		for n := upTo - w.collector.Stats().Singles; n > 0; n-- {
-			w.collector.BeatLater(1, 1, w, 0) // there is no such lease
+			w.collector.BeatLater(1, 1, time.Time{}, w, 0) // there is no such lease
 		}
 		sleep(2 * time.Millisecond)
 	}

@@ -173,7 +173,7 @@ func (n *Node) BeatLater(ns, id string, epoch, seq uint64, w api.BeatWaiter, tok
 		return
 	}
 	if n.holdsEpoch(ns, id, epoch) {
-		n.collector.BeatLater(epoch, seq, &laterBeat{n, w, began}, token)
+		n.collector.BeatLater(epoch, seq, n.beatDue(epoch, w, began), &laterBeat{n, w, began}, token)
 		return
 	}
 	if !n.workers.Go(func() {
@@ -183,6 +183,24 @@ func (n *Node) BeatLater(ns, id string, epoch, seq uint64, w api.BeatWaiter, tok
 	}) {
 		w.BeatDone(token, registry.BeatResult{}, 0, errNodeStopped)
 	}
+}
+
+// A background heartbeat waits for other requests for this share of the time that its lease has
+// left, and at most for maxBackgroundWait.
+const (
+	backgroundShare   = 250
+	maxBackgroundWait = 100 * time.Millisecond
+)
+
+// beatDue returns until when a heartbeat may wait for others that share its entry; zero if its
+// client may be waiting for the response.
+func (n *Node) beatDue(epoch uint64, w api.BeatWaiter, now time.Time) (due time.Time) {
+	if _, ok := w.(api.BackgroundWaiter); ok {
+		n.store.View(func(r *registry.Replica, mono time.Duration) {
+			due = now.Add(min(r.TimeLeft(epoch, mono)/backgroundShare, maxBackgroundWait))
+		})
+	}
+	return due
 }
 
 // errNodeStopped answers beats that come after the node has stopped.
@@ -273,6 +291,7 @@ func (n *Node) ReadIndex(ctx context.Context, linearizable bool) (uint64, error)
 		return 0, toAPIError(fmt.Errorf("%w: too many renewals are waiting on %s", collector.ErrOverloaded, n.cfg.NodeID))
 	}
 	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) {
+		n.store.SetThrifty(false) // a follower may wait for this index
 		return n.store.Applied(), nil
 	}
 	index, err := n.collector.Barrier(ctx)

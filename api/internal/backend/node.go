@@ -131,3 +131,7 @@ type Backup struct {
 	io.ReadCloser
 	Info wire.Backup
 }
+
+// BackgroundWaiter marks the BeatWaiter of a heartbeat that holds up no other request. The node
+// may delay such a heartbeat briefly, so that more share an entry.
+type BackgroundWaiter struct{ BeatWaiter }

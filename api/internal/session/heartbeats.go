@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/rollcall/rollcall/api/internal/access"
+	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
@@ -24,6 +25,8 @@ func (c *session) renewLease(q *call) {
 	switch token, ok := c.beginCall(*q); {
 	case ok && len(lapsed) > 0:
 		c.renewWithout(lapsed, *q, token)
+	case ok && c.caller.HasTicket() && !c.isGoSDK && c.wasIdle(): // the Go SDK grades its connection by this round trip
+		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, backend.BackgroundWaiter{BeatWaiter: c}, token)
 	case ok:
 		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, c, token)
 	}

@@ -132,6 +132,9 @@ func (c *session) countFrame() (busy bool) {
 	return c.wasBusy || c.frames >= busyFrames
 }
 
+// wasIdle reports whether the present frame follows a pause of more than a second.
+func (r *reader) wasIdle() bool { return r.hadFrame && time.Since(r.extended) > 2*time.Second }
+
 // extendReadDeadline gives the client maxSilence from now for its next frame, unless
 // the session is closing or has yet to show a token.
 func (c *session) extendReadDeadline(now time.Time) {

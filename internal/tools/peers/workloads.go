@@ -211,7 +211,7 @@ func lightWorkload() *workload {
 	return &workload{
 		name:  "light",
 		title: "A light load",
-		about: "1,000 heartbeats per second at a fixed rate, over 64 connections. rollcall lets such heartbeats wait for each other, which saves syncs.",
+		about: "1,000 heartbeats per second at a fixed rate, over 64 connections.",
 		columns: []column{
 			{"CPU per node, of one core: median (min; max)", formatPercent},
 			{"heartbeats per second", formatCount},
