@@ -366,57 +366,6 @@ function toMessage({ id, from, body, body_b64, enqueued_at, service }) {
   return { id, from, body, sentAt: new Date(enqueued_at), ...service ? { room: service } : {} };
 }
 
-// src/join.ts
-var skipped = new Error("the membership needs a request of its own");
-var Join = class {
-  #members = [];
-  #behind = /* @__PURE__ */ new Set();
-  // catchUp has failed
-  #spoiled = false;
-  // a room has made the whole frame unacceptable
-  add(member) {
-    this.#members.push(member);
-  }
-  async catchUp(socket) {
-    this.#behind.clear();
-    await Promise.all(this.#members.map(async (member) => member.desired.catchUp?.(socket).catch(() => this.#behind.add(member))));
-  }
-  /** Makes one attempt. request is the lease's own registration. */
-  async send(socket, request, repeated, acceptLease) {
-    if (this.#members.length === 0) return socket.call(request, { accept: acceptLease });
-    const accept = (device) => {
-      acceptLease(device);
-      for (const member of this.#members) {
-        const grant = grantOf(member, device);
-        if (grant) member.accept(grant);
-      }
-    };
-    const rooms = [];
-    let respond;
-    const response = new Promise((resolve) => respond = resolve);
-    const register = (member) => member.desired.register(async (spec) => {
-      rooms.push({ ...spec, suffix: member.suffix });
-      const device = await response.catch((error) => Promise.reject(isTransient(error) ? error : skipped));
-      return grantOf(member, device) ?? Promise.reject(skipped);
-    }, repeated);
-    const registered = this.#members.filter((member) => member.wanted() && !this.#behind.has(member)).map(register);
-    const call2 = (rooms2) => socket.call({ ...request, op: "join", rooms: rooms2 }, { accept }).catch((error) => {
-      if (hasCode(error, "invalid_request") && error.problem?.field === "op") return socket.call(request, { accept });
-      if (rooms2.length === 0 || !hasCode(error, "invalid_request", "too_large")) throw error;
-      this.#spoiled = true;
-      return call2([]);
-    });
-    respond(call2(this.#spoiled ? [] : rooms));
-    await Promise.allSettled([response, ...registered]);
-    return response;
-  }
-};
-function grantOf({ suffix }, { rooms, ...device }) {
-  const id = device.id + suffix;
-  const epoch = rooms?.find((room) => room.id === id)?.epoch;
-  return epoch ? { ...device, id, epoch, revision: epoch, seq: 0 } : void 0;
-}
-
 // src/time.ts
 var maxDelay = 2 ** 31 - 1;
 function after(ms, f) {
@@ -471,6 +420,59 @@ var Notifier = class {
     for (const wake of this.#waiters) wake();
   }
 };
+
+// src/join.ts
+var catchUpWait = 1e3;
+var skipped = new Error("the membership needs a request of its own");
+var Join = class {
+  #members = [];
+  #behind = /* @__PURE__ */ new Set();
+  // catchUp has failed, or is late
+  #spoiled = false;
+  // a room has made the whole frame unacceptable
+  add(member) {
+    this.#members.push(member);
+  }
+  async catchUp(socket) {
+    const behind = this.#behind = new Set(this.#members);
+    const tasks = this.#members.map((member) => Promise.resolve(member.desired.catchUp?.(socket)).then(() => behind.delete(member)));
+    await within(catchUpWait + 2 * socket.roundTrip, Promise.allSettled(tasks), () => []);
+  }
+  /** Makes one attempt. request is the lease's own registration. */
+  async send(socket, request, repeated, acceptLease) {
+    if (this.#members.length === 0) return socket.call(request, { accept: acceptLease });
+    const accept = (device) => {
+      acceptLease(device);
+      for (const member of this.#members) {
+        const grant = grantOf(member, device);
+        if (grant) member.accept(grant);
+      }
+    };
+    const rooms = [];
+    let respond;
+    const response = new Promise((resolve) => respond = resolve);
+    const register = (member) => member.desired.register(async (spec) => {
+      rooms.push({ ...spec, suffix: member.suffix });
+      const device = await response.catch((error) => Promise.reject(isTransient(error) ? error : skipped));
+      return grantOf(member, device) ?? Promise.reject(skipped);
+    }, repeated);
+    const registered = this.#members.filter((member) => member.wanted() && !this.#behind.has(member)).map(register);
+    const call2 = (rooms2) => socket.call({ ...request, op: "join", rooms: rooms2 }, { accept }).catch((error) => {
+      if (hasCode(error, "invalid_request") && error.problem?.field === "op") return socket.call(request, { accept });
+      if (rooms2.length === 0 || !hasCode(error, "invalid_request", "too_large")) throw error;
+      this.#spoiled = true;
+      return call2([]);
+    });
+    respond(call2(this.#spoiled ? [] : rooms));
+    await Promise.allSettled([response, ...registered]);
+    return response;
+  }
+};
+function grantOf({ suffix }, { rooms, ...device }) {
+  const id = device.id + suffix;
+  const epoch = rooms?.find((room) => room.id === id)?.epoch;
+  return epoch ? { ...device, id, epoch, revision: epoch, seq: 0 } : void 0;
+}
 
 // src/socket.ts
 var defaultSilence = 8e3;
@@ -836,7 +838,7 @@ var Session = class extends Emitter {
   #kickedAt;
   // of the last kick that was reported
   #lastFailure;
-  #onEarly;
+  #pipeline;
   #changed = new Notifier();
   constructor(options) {
     super(["change", "wake", "push", "retry"], options.report);
@@ -883,9 +885,9 @@ var Session = class extends Emitter {
       if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), eager ? eagerPause : silenceFor(ttl)));
     }
   }
-  /** Resolves when the first socket opens. Requests then follow its credential at once, and are retried if it is not admitted. */
-  pipeline() {
-    return new Promise((resolve) => this.#onEarly = resolve);
+  /** Resolves when a socket opens with a handshakeTrip of at most maxTrip. Requests then follow its credential at once, and are retried if it is not admitted. */
+  pipeline(maxTrip) {
+    return new Promise((resolve) => this.#pipeline = { maxTrip, resolve });
   }
   /** Waits for ms, or until the session changes. */
   async pause(ms) {
@@ -989,9 +991,9 @@ var Session = class extends Emitter {
     const socket = new Socket(WebSocket, url, ns, (push) => this.emit("push", push));
     this.#racing.set(url, socket);
     socket.onOpen = () => {
-      if (!this.#onEarly || this.early || socket.reason) return;
+      if (!this.#pipeline || this.early || this.#socket || socket.reason || socket.handshakeTrip > this.#pipeline.maxTrip) return;
       (this.early = socket).hold();
-      this.#onEarly();
+      this.#pipeline.resolve();
     };
     this.#admit(socket, url, this.#ticket.text).catch((error) => {
       if (this.#racing.get(url) !== socket) return;
@@ -2045,7 +2047,7 @@ var SharedMeta = class extends Desired {
       if ([this.spec.meta, this.siblings.own?.meta].some((meta) => meta?.[key] === other.text)) continue;
       const [time, skew] = await Promise.all([timeOf(socket, other), skewOf(socket, other)]);
       if (skew === void 0) continue;
-      if ((time ? time + skew : Date.now() - unknownAge) < (this.#asked.get(key)?.at ?? 0)) continue;
+      if ((time ? time + skew : Date.now() - unknownAge) < (this.#asked.get(key)?.at ?? Infinity)) continue;
       for (const { changes, shape } of this.writes) if (shape) delete changes.meta?.[key];
       this.#written.set(key, 0);
     }
@@ -2433,6 +2435,8 @@ var Room = class extends Emitter {
 var farewellTimeout = 2e3;
 var kickPauses = [0, 1100, 2e3];
 var reloadTrips = 10;
+var minGrace = 3e3;
+var joinWait = 2e3;
 var pageSize = 1e3;
 var maxUnheard = 100;
 async function connect(urls, options = {}) {
@@ -2457,6 +2461,7 @@ var Client = class extends Emitter {
   #rooms = /* @__PURE__ */ new Map();
   #initial = /* @__PURE__ */ new Map();
   // until join takes them over; meta is JSON
+  #expectsJoins = true;
   #open = /* @__PURE__ */ new Set();
   // joined or observed
   #state = "connecting";
@@ -2628,14 +2633,15 @@ var Client = class extends Emitter {
   /** @internal */
   async start() {
     const session = this.#session;
-    const { signal, onRetry, idleAfter, rooms } = this.#settings;
+    const { signal, onRetry, idleAfter, rooms, grace } = this.#settings;
     const stopTelling = session.on("retry", (error) => onRetry?.(error));
     const arrive = async () => {
       const calledAt = Date.now();
       followPage(session, this.#pageListeners.signal);
       void session.run();
       const admitted = session.retry(() => Promise.resolve());
-      await (rooms && (this.owner || session.tickets) ? Promise.race([admitted, session.pipeline()]) : admitted);
+      const maxTrip = grace === void 0 ? minGrace / reloadTrips : Infinity;
+      await (rooms?.length && (this.owner || session.tickets) ? Promise.race([admitted, session.pipeline(maxTrip)]) : admitted);
       if (this.owner || session.early) await this.#registerDevice(calledAt);
     };
     try {
@@ -2645,6 +2651,11 @@ var Client = class extends Emitter {
       throw hasCode(error, "timeout") && this.#device?.refusal || error;
     }
     if (idleAfter < Infinity) detectIdleness(idleAfter, (idle) => this.#status?.setIdle(idle), this.#pageListeners.signal);
+    const stopExpecting = () => {
+      this.#expectsJoins = false;
+      this.#device?.inbox.deliver();
+    };
+    if (this.#initial.size > 0) this.#pageListeners.signal.addEventListener("abort", after(joinWait + 2 * session.roundTrip, stopExpecting));
     this.#setState("connected");
     const off = session.on("change", () => {
       if (!session.closed) return;
@@ -2653,7 +2664,7 @@ var Client = class extends Emitter {
     });
   }
   async #registerDevice(calledAt) {
-    const { id, owner, meta, ttl, grace = Math.max(3e3, Math.min(reloadTrips * this.#session.roundTrip, 2e4)), status } = this.#settings;
+    const { id, owner, meta, ttl, grace = Math.max(minGrace, Math.min(reloadTrips * this.#session.roundTrip, 2e4)), status } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) });
     device.on("state", () => this.#updateState());
@@ -2727,6 +2738,7 @@ var Client = class extends Emitter {
     const entry = name === void 0 ? void 0 : this.#rooms.get(name);
     const joins = [...entry?.joins ?? []];
     if (joins.some((room) => !room.handedOver)) return void 0;
+    if (name && this.#expectsJoins && this.#initial.has(name) && waiting <= maxUnheard) return void 0;
     const handlers = [...joins.flatMap((room) => room.listeners("message")), ...this.listeners("message")];
     const drop = name !== void 0 && (!entry || waiting > maxUnheard);
     return handlers.length > 0 || drop ? handlers : void 0;

@@ -59,6 +59,8 @@ export interface Count {
 const farewellTimeout = 2000; // for the last acks and leaves
 const kickPauses = [0, 1100, 2000]; // before each new ticket; one from the second of the kick is refused too
 const reloadTrips = 10; // round trips for the page, its ticket, the handshakes, the device and a join
+const minGrace = 3000;
+const joinWait = 2000; // for how long after connect the messages of initial rooms wait for join
 const pageSize = 1000;
 const maxUnheard = 100; // messages that wait before those of rooms without a listener are dropped
 
@@ -88,6 +90,7 @@ export class Client extends Emitter<ClientEvents> {
   #locks: Locks | undefined;
   #rooms = new Map<string, { membership: Membership; joins: Set<Room> }>();
   #initial = new Map<string, { room: Room; meta: string }>(); // until join takes them over; meta is JSON
+  #expectsJoins = true;
   #open = new Set<Room>(); // joined or observed
   #state: State = 'connecting';
   #pageListeners = new AbortController();
@@ -285,14 +288,16 @@ export class Client extends Emitter<ClientEvents> {
   /** @internal */
   async start(): Promise<void> {
     const session = this.#session;
-    const { signal, onRetry, idleAfter, rooms } = this.#settings;
+    const { signal, onRetry, idleAfter, rooms, grace } = this.#settings;
     const stopTelling = session.on('retry', (error) => onRetry?.(error));
     const arrive = async () => {
       const calledAt = Date.now();
       followPage(session, this.#pageListeners.signal);
       void session.run();
       const admitted = session.retry(() => Promise.resolve());
-      await (rooms && (this.owner || session.tickets) ? Promise.race([admitted, session.pipeline()]) : admitted);
+      // A slow handshake may be a queue at the node, so only a measured round trip raises the default grace.
+      const maxTrip = grace === undefined ? minGrace / reloadTrips : Infinity;
+      await (rooms?.length && (this.owner || session.tickets) ? Promise.race([admitted, session.pipeline(maxTrip)]) : admitted);
       if (this.owner || session.early) await this.#registerDevice(calledAt);
     };
     try {
@@ -302,6 +307,11 @@ export class Client extends Emitter<ClientEvents> {
       throw (hasCode(error, 'timeout') && this.#device?.refusal) || error;
     }
     if (idleAfter < Infinity) detectIdleness(idleAfter, (idle) => this.#status?.setIdle(idle), this.#pageListeners.signal);
+    const stopExpecting = () => {
+      this.#expectsJoins = false;
+      this.#device?.inbox.deliver();
+    };
+    if (this.#initial.size > 0) this.#pageListeners.signal.addEventListener('abort', after(joinWait + 2 * session.roundTrip, stopExpecting));
     this.#setState('connected');
     const off = session.on('change', () => {
       if (!session.closed) return;
@@ -311,7 +321,7 @@ export class Client extends Emitter<ClientEvents> {
   }
 
   async #registerDevice(calledAt: number): Promise<void> {
-    const { id, owner, meta, ttl, grace = Math.max(3000, Math.min(reloadTrips * this.#session.roundTrip, 20_000)), status } = this.#settings;
+    const { id, owner, meta, ttl, grace = Math.max(minGrace, Math.min(reloadTrips * this.#session.roundTrip, 20_000)), status } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = (this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) }));
     device.on('state', () => this.#updateState());
@@ -392,6 +402,7 @@ export class Client extends Emitter<ClientEvents> {
     const entry = name === undefined ? undefined : this.#rooms.get(name);
     const joins = [...(entry?.joins ?? [])];
     if (joins.some((room) => !room.handedOver)) return undefined;
+    if (name && this.#expectsJoins && this.#initial.has(name) && waiting <= maxUnheard) return undefined;
     const handlers = [...joins.flatMap((room) => room.listeners('message')), ...this.listeners('message')];
     // A page that only shows who is in a room must not fill its mailbox, or the namespace's quota.
     const drop = name !== undefined && (!entry || waiting > maxUnheard);

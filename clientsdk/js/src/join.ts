@@ -1,6 +1,7 @@
 import type { Desired } from './desired.js';
 import { hasCode, isTransient } from './errors.js';
 import type { Socket } from './socket.js';
+import { within } from './time.js';
 import type { Grant, Request } from './wire.js';
 
 interface Member {
@@ -12,12 +13,13 @@ interface Member {
   accept(grant: Grant): void;
 }
 
+const catchUpWait = 1000; // a slow room must not keep the device and the other rooms away
 const skipped = new Error('the membership needs a request of its own');
 
 /** The attempts to register a lease, together with its memberships if it has any. One that gets no grant here registers by itself. */
 export class Join {
   #members: Member[] = [];
-  #behind = new Set<Member>(); // catchUp has failed
+  #behind = new Set<Member>(); // catchUp has failed, or is late
   #spoiled = false; // a room has made the whole frame unacceptable
 
   add(member: Member): void {
@@ -25,8 +27,9 @@ export class Join {
   }
 
   async catchUp(socket: Socket): Promise<void> {
-    this.#behind.clear();
-    await Promise.all(this.#members.map(async (member) => member.desired.catchUp?.(socket).catch(() => this.#behind.add(member))));
+    const behind = (this.#behind = new Set(this.#members));
+    const tasks = this.#members.map((member) => Promise.resolve(member.desired.catchUp?.(socket)).then(() => behind.delete(member)));
+    await within(catchUpWait + 2 * socket.roundTrip, Promise.allSettled(tasks), () => []);
   }
 
   /** Makes one attempt. request is the lease's own registration. */

@@ -113,7 +113,7 @@ export class SharedMeta extends Desired {
       if ([this.spec.meta, this.siblings.own?.meta].some((meta) => meta?.[key] === other.text)) continue; // it has only adopted this device's value
       const [time, skew] = await Promise.all([timeOf(socket, other), skewOf(socket, other)]);
       if (skew === undefined) continue; // that device has gone, and its value with it
-      if ((time ? time + skew : Date.now() - unknownAge) < (this.#asked.get(key)?.at ?? 0)) continue;
+      if ((time ? time + skew : Date.now() - unknownAge) < (this.#asked.get(key)?.at ?? Infinity)) continue; // a late catchUp may find it written
       for (const { changes, shape } of this.writes) if (shape) delete changes.meta?.[key];
       this.#written.set(key, 0);
     }

@@ -72,7 +72,7 @@ export class Session extends Emitter<SessionEvents> {
   #next: number; // the index of a URL
   #kickedAt: string | undefined; // of the last kick that was reported
   #lastFailure: Error | undefined;
-  #onEarly: (() => void) | undefined;
+  #pipeline: { maxTrip: number; resolve: () => void } | undefined;
   #changed = new Notifier();
 
   constructor(options: SessionOptions) {
@@ -128,9 +128,9 @@ export class Session extends Emitter<SessionEvents> {
     }
   }
 
-  /** Resolves when the first socket opens. Requests then follow its credential at once, and are retried if it is not admitted. */
-  pipeline(): Promise<void> {
-    return new Promise((resolve) => (this.#onEarly = resolve));
+  /** Resolves when a socket opens with a handshakeTrip of at most maxTrip. Requests then follow its credential at once, and are retried if it is not admitted. */
+  pipeline(maxTrip: number): Promise<void> {
+    return new Promise((resolve) => (this.#pipeline = { maxTrip, resolve }));
   }
 
   /** Waits for ms, or until the session changes. */
@@ -247,9 +247,9 @@ export class Session extends Emitter<SessionEvents> {
     const socket = new Socket(WebSocket, url, ns, (push) => this.emit('push', push));
     this.#racing.set(url, socket);
     socket.onOpen = () => {
-      if (!this.#onEarly || this.early || socket.reason) return;
+      if (!this.#pipeline || this.early || this.#socket || socket.reason || socket.handshakeTrip > this.#pipeline.maxTrip) return;
       (this.early = socket).hold();
-      this.#onEarly();
+      this.#pipeline.resolve();
     };
     this.#admit(socket, url, this.#ticket.text).catch((error: unknown) => {
       if (this.#racing.get(url) !== socket) return;

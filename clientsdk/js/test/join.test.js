@@ -36,7 +36,7 @@ describe('connect with rooms', { concurrency: true }, () => {
   test('takes one round trip, and so does a further room', async (t) => {
     const { arrive, leases } = await world(t);
     const network = deaf();
-    const arriving = arrive({ network, rooms: [{ name: 'a', meta: { name: 'Ann' } }, { name: 'b', people: false }] });
+    const arriving = arrive({ network, grace: 3000, rooms: [{ name: 'a', meta: { name: 'Ann' } }, { name: 'b', people: false }] });
     await becomes(leases, ['a', 'b', 'device']);
     assert.equal(ops(network), 'auth join watch');
     network.socket.resume();
@@ -67,7 +67,7 @@ describe('connect with rooms', { concurrency: true }, () => {
   test('a lost response leaves neither a second lease nor a room that was given up', async (t) => {
     const { arrive, leases } = await world(t);
     const [network, b] = [deaf(), new AbortController()];
-    const arriving = arrive({ network, rooms: ['a', { name: 'b', signal: b.signal }] });
+    const arriving = arrive({ network, grace: 3000, rooms: ['a', { name: 'b', signal: b.signal }] });
     await becomes(leases, ['a', 'b', 'device']);
     b.abort();
     network.socket.cut();
@@ -78,7 +78,7 @@ describe('connect with rooms', { concurrency: true }, () => {
 
   test('a second address takes over from a silent one', async (t) => {
     const { arrive, leases } = await world(t);
-    const ann = await arrive({ network: deaf(), rooms: ['a'] }, [node.url, node.url.replace('127.0.0.1', 'localhost')]);
+    const ann = await arrive({ network: deaf(), grace: 3000, rooms: ['a'] }, [node.url, node.url.replace('127.0.0.1', 'localhost')]);
     assert.deepEqual([(await ann.join('a')).count, await leases(), ann.errors], [1, ['a', 'device'], []]);
   });
 
@@ -104,6 +104,62 @@ describe('connect with rooms', { concurrency: true }, () => {
     assert.deepEqual([ops(ann.network), await leases()], ['join', ['a', 'b', 'device']]);
     await a.send('back');
     await becomes(() => bodies, ['back']);
+  });
+
+  test('a room that is slow to catch up comes back after the others', async (t) => {
+    const { arrive, leases, end } = await world(t);
+    const network = new Link();
+    let held = [];
+    network.WebSocket = class extends network.WebSocket {
+      send(text) {
+        const { op, service } = JSON.parse(text);
+        if (held && op === 'list' && service === 'slow') held.push(() => super.send(text));
+        else super.send(text);
+      }
+    };
+    const ann = await arrive({ network });
+    const [, slow] = await Promise.all(['a', 'slow'].map((name) => ann.join(name, { name: 'Ann' })));
+    network.unplug();
+    await end(ann);
+    network.unplugged = false;
+    await becomes(leases, ['a', 'device']);
+    for (const send of held) send();
+    held = undefined;
+    await becomes(leases, ['a', 'device', 'slow']);
+    await becomes(() => [ann.state, slow.people[0]?.meta, ann.errors], ['connected', { name: 'Ann' }, []]);
+  });
+
+  test('messages wait for join, but not for ever', async (t) => {
+    const { arrive, leases } = await world(t);
+    const [sender, network] = [await arrive(), deaf()];
+    const arriving = arrive({ network, rooms: ['a', 'b'], grace: 0 });
+    await becomes(leases, ['a', 'b', 'device', 'device']);
+    for (const room of ['a', 'b']) await sender.send({ room }, room);
+    await sender.send({ owner: 'ann' }, 'direct');
+    network.socket.resume();
+    const ann = await arriving;
+    const all = record(ann, 'message', ({ body }) => body);
+    await new Promise((resolve) => ann.on('message', resolve));
+    const inRoom = record(await ann.join('a'), 'message', ({ body }) => body);
+    await becomes(() => [inRoom, all], [['a'], ['direct', 'a', 'b']]);
+  });
+
+  test('a slow handshake does not set the grace period', async (t) => {
+    const { arrive } = await world(t);
+    const network = new Network();
+    const beforeAdmission = [];
+    network.WebSocket = class extends network.WebSocket {
+      emit(name, ...args) {
+        if (name === 'open' && network.sockets.length === 1) return setTimeout(() => super.emit(name), 1000);
+        if (name === 'message' && JSON.parse(args[0]).rid === 1) beforeAdmission.push(network.sent.at(-1).op);
+        return super.emit(name, ...args);
+      }
+    };
+    const ann = await arrive({ network, rooms: ['a'] });
+    network.socket.cut();
+    await becomes(() => ann.states, ['reconnecting', 'connected']);
+    await arrive({ network, rooms: [] });
+    assert.deepEqual(beforeAdmission, ['auth', 'auth', 'auth']);
   });
 
   test('a node that does not know join gets registrations', async (t) => {
