@@ -2247,8 +2247,9 @@ function settingsFrom(urls, options) {
   if (!(timeout > 0)) throw new RangeError("timeout is in ms, and must be positive");
   if (!(idleAfter > 0)) throw new RangeError("idleAfter is in ms, and must be positive");
   if (status !== void 0) checkStatus(status);
-  const rooms = options.rooms?.map((room) => typeof room === "string" ? { name: room } : { ...room, meta: structuredClone(room.meta) });
-  if (rooms?.some(({ name }) => !name)) throw new TypeError("rooms takes names, or objects with a name");
+  const given = options.rooms ?? [];
+  if (!Array.isArray(options.rooms ?? []) || given.some((room) => !(typeof room === "string" ? room : room?.name))) throw new TypeError("rooms takes an array of names, or of objects with a name");
+  const rooms = given.map((room) => typeof room === "string" ? { name: room } : { ...room, meta: structuredClone(room.meta) });
   const endpoints = (typeof urls === "string" ? urls.split(/,\s*(?=\w+:\/\/)/) : [urls].flat()).map(sessionURL);
   if (endpoints.length === 0) throw new TypeError("connect needs the URL of a node");
   return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry };
@@ -2461,6 +2462,8 @@ var Client = class extends Emitter {
   #rooms = /* @__PURE__ */ new Map();
   #initial = /* @__PURE__ */ new Map();
   // until join takes them over; meta is JSON
+  #refusedMeta = /* @__PURE__ */ new Map();
+  // of initial rooms, until the first join
   #expectsJoins = true;
   #open = /* @__PURE__ */ new Set();
   // joined or observed
@@ -2498,7 +2501,8 @@ var Client = class extends Emitter {
     if (!inbox) throw needsOwner("join");
     const room = await this.#openRoom("join", options, (host) => {
       const existing = this.#rooms.get(name);
-      const { membership, joins } = existing ?? this.#enter(host, name, meta);
+      const { membership, joins } = existing ?? this.#enter(host, name, meta ?? this.#refusedMeta.get(name));
+      this.#refusedMeta.delete(name);
       const room2 = new Room(host, name, options, membership);
       joins.add(room2);
       room2.on("closed", () => {
@@ -2684,7 +2688,7 @@ var Client = class extends Emitter {
       signal?.removeEventListener("abort", leave);
       this.#device?.inbox.deliver();
     });
-    room.joined.catch(() => void 0);
+    room.joined.catch(() => signal?.aborted || this.#rooms.get(name)?.joins.size || this.#refusedMeta.set(name, meta));
   }
   get #host() {
     return { session: this.#session, watches: this.#watches, device: this.#device, owner: () => this.owner, onProgress: () => this.#updateState() };

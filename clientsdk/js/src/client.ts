@@ -90,6 +90,7 @@ export class Client extends Emitter<ClientEvents> {
   #locks: Locks | undefined;
   #rooms = new Map<string, { membership: Membership; joins: Set<Room> }>();
   #initial = new Map<string, { room: Room; meta: string }>(); // until join takes them over; meta is JSON
+  #refusedMeta = new Map<string, Meta | undefined>(); // of initial rooms, until the first join
   #expectsJoins = true;
   #open = new Set<Room>(); // joined or observed
   #state: State = 'connecting';
@@ -132,7 +133,8 @@ export class Client extends Emitter<ClientEvents> {
     if (!inbox) throw needsOwner('join');
     const room = await this.#openRoom('join', options, (host) => {
       const existing = this.#rooms.get(name);
-      const { membership, joins } = existing ?? this.#enter(host, name, meta);
+      const { membership, joins } = existing ?? this.#enter(host, name, meta ?? this.#refusedMeta.get(name));
+      this.#refusedMeta.delete(name);
       const room = new Room(host, name, options, membership);
       joins.add(room);
       room.on('closed', () => {
@@ -342,7 +344,8 @@ export class Client extends Emitter<ClientEvents> {
       signal?.removeEventListener('abort', leave);
       this.#device?.inbox.deliver();
     });
-    room.joined.catch(() => undefined); // join tries again, and gets the reason
+    // join tries again, and gets the reason.
+    room.joined.catch(() => signal?.aborted || this.#rooms.get(name)?.joins.size || this.#refusedMeta.set(name, meta));
   }
 
   get #host(): RoomHost {

@@ -51,8 +51,9 @@ export function settingsFrom(urls: string | URL | (string | URL)[], options: Con
   if (!(timeout > 0)) throw new RangeError('timeout is in ms, and must be positive');
   if (!(idleAfter > 0)) throw new RangeError('idleAfter is in ms, and must be positive');
   if (status !== undefined) checkStatus(status);
-  const rooms = options.rooms?.map((room): InitialRoom => (typeof room === 'string' ? { name: room } : { ...room, meta: structuredClone(room.meta) }));
-  if (rooms?.some(({ name }) => !name)) throw new TypeError('rooms takes names, or objects with a name');
+  const given = options.rooms ?? [];
+  if (!Array.isArray(options.rooms ?? []) || given.some((room) => !(typeof room === 'string' ? room : room?.name))) throw new TypeError('rooms takes an array of names, or of objects with a name');
+  const rooms = given.map((room): InitialRoom => (typeof room === 'string' ? { name: room } : { ...room, meta: structuredClone(room.meta) }));
   const endpoints = (typeof urls === 'string' ? urls.split(/,\s*(?=\w+:\/\/)/) : [urls].flat()).map(sessionURL);
   if (endpoints.length === 0) throw new TypeError('connect needs the URL of a node');
   return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry };

@@ -162,6 +162,16 @@ describe('connect with rooms', { concurrency: true }, () => {
     assert.deepEqual(beforeAdmission, ['auth', 'auth', 'auth']);
   });
 
+  test('a late join reports the refusal of its initial meta', async (t) => {
+    const { arrive } = await world(t);
+    const ann = await arrive({ rooms: [{ name: 'a', meta: { age: 31 } }] });
+    await ann.join('b');
+    await ann.join('c');
+    await assert.rejects(ann.join('a'), /age/);
+    assert.equal((await ann.join('a')).count, 1);
+    for (const rooms of ['a', [null]]) await assert.rejects(arrive({ rooms }), /an array of names/);
+  });
+
   test('a node that does not know join gets registrations', async (t) => {
     const { arrive, leases } = await world(t);
     const network = new Network();
