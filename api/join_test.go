@@ -52,8 +52,11 @@ func TestJoinTakesOneRoundTripAndOneEntry(t *testing.T) {
 			l.send(join)
 			l.send(object{"op": "watch", "rid": "watch", "service": "b"})
 			l.nextFrame().ok(t)
-			wantRooms(t, l.nextFrame(), "ok ok")
-			l.nextFrame().ok(t)
+			joined := l.nextFrame()
+			wantRooms(t, joined, "ok ok")
+			if last := l.nextFrame().ok(t).number(t, "revision"); joined.number(t, "revision") != last {
+				t.Errorf("the response does not cover revision %d: %v", last, joined)
+			}
 			if snapshot := fmt.Sprint(l.nextFrame()); !strings.Contains(snapshot, id+".b") || s.node.at.Index != before+1 {
 				t.Fatalf("after %d entries the room has %s", s.node.at.Index-before, snapshot)
 			}

@@ -46,7 +46,11 @@ func (s *Service) Join(ctx context.Context, l *Registration, f *params.Members, 
 	if result.Code == registry.Duplicate {
 		outcomes = s.membershipsOf(ctx, l.Who, result.Lease)
 	}
-	return wire.Joined{Grant: render.Grant(&result), Rooms: outcomes}, nil
+	joined := wire.Joined{Grant: render.Grant(&result), Rooms: outcomes}
+	for _, room := range outcomes {
+		joined.Revision = max(joined.Revision, room.Epoch) // an epoch is the revision of its grant
+	}
+	return joined, nil
 }
 
 // admitMembership checks and charges a room like a request of its own.
