@@ -10,7 +10,8 @@ func (s *State) FlushHistory(bytes int, put func(kind Kind, key, value []byte)) 
 	return out.putHistory(bytes)
 }
 
-// HistorySize returns the part of FlushSize that end records, events and deletions have.
+// HistorySize returns the bytes of end records, events and deletions in FlushSize. FlushHistory does
+// not reduce it.
 func (s *State) HistorySize() int { return s.image.historyBytes }
 
 func (f *flushing) putHistory(bytes int) (more bool) {

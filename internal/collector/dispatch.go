@@ -34,7 +34,7 @@ func (c *Collector) nextBatch(now time.Time) (*flight, time.Duration) {
 	return f, wait
 }
 
-// routineAfter is how many batches make a succession; see Batch.Routine.
+// routineAfter is the number of batches in a row, with only heartbeats, that sets Batch.Routine.
 const routineAfter = 8
 
 // fillBatch is the part of nextBatch that needs the lock: it decides whether a batch

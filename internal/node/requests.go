@@ -185,8 +185,8 @@ func (n *Node) BeatLater(ns, id string, epoch, seq uint64, w api.BeatWaiter, tok
 	}
 }
 
-// A background heartbeat waits for other requests for this share of the time that its lease has
-// left, and at most for maxBackgroundWait.
+// A background heartbeat waits for other requests for 1/backgroundShare of the time that its lease
+// has left, and at most for maxBackgroundWait.
 const (
 	backgroundShare   = 250
 	maxBackgroundWait = 100 * time.Millisecond
