@@ -355,6 +355,11 @@ func TestAnEarlyElectionIsTold(t *testing.T) {
 	})
 }
 
+// askUnchecked is the part of Transfer that a voter meets if it fails after the checks.
+func (m *member) askUnchecked(to *member) error {
+	return m.transfers.Run(m.raft, raft.ServerID(to.id), to.transport.LocalAddr(), m.elector.timing.transferTimeout(), m.raftStopped)
+}
+
 // TestAFailedTransferLeavesALeaderThatWrites: hashicorp/raft refuses all entries after
 // two transfers to a server that does not answer. So a second transfer to it is not
 // started before the next election.
@@ -367,11 +372,11 @@ func TestAFailedTransferLeavesALeaderThatWrites(t *testing.T) {
 		propose(t, leader.Store, grant("a"))
 		backoff.Sleep(t.Context(), time.Minute) // now Raft waits long between two attempts to reach the server
 		propose(t, leader.Store, grant("b"))
-		if err := leader.Transfer(away.id); err == nil || errors.Is(err, ErrAsked) {
+		if err := leader.askUnchecked(away); err == nil || errors.Is(err, ErrAsked) {
 			t.Errorf("to a node that is cut off: %v", err)
 		}
 		for range 2 {
-			if err := leader.Transfer(away.id); !errors.Is(err, ErrAsked) {
+			if err := leader.askUnchecked(away); !errors.Is(err, ErrAsked) {
 				t.Errorf("to the same once more: %v", err)
 			}
 			backoff.Sleep(t.Context(), time.Second)
@@ -404,7 +409,7 @@ func TestTransferFollowsAFailedOne(t *testing.T) {
 				}
 			}
 		}()
-		if err := leader.Transfer(frozen.id); err == nil {
+		if err := leader.askUnchecked(frozen); err == nil {
 			t.Fatal("a frozen voter took over")
 		}
 		must(t, leader.Transfer(c.other(leader, frozen).id))

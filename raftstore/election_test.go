@@ -189,7 +189,7 @@ func TestLeaderLeaseEndsWithARequestToTakeOver(t *testing.T) {
 		backoff.Sleep(t.Context(), time.Second)
 		name, _, _ := cutID(to.id)
 		c.connect(name, false)
-		if l.Transfer(to.id) == nil {
+		if l.askUnchecked(to) == nil {
 			t.Fatal("a voter that is cut off has taken over")
 		}
 		backoff.Sleep(t.Context(), time.Second)

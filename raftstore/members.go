@@ -2,7 +2,6 @@ package raftstore
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -69,25 +68,6 @@ func (s *Store) DemoteVoter(id string) error {
 // Remove removes a member.
 func (s *Store) Remove(id string) error {
 	return s.awaitFuture("remove server", s.raft.RemoveServer(raft.ServerID(id), 0, changeTimeout))
-}
-
-// ErrAsked is returned by Transfer for a server that was asked earlier in the same term
-// to take over, and did not.
-var ErrAsked = raftfix.ErrAsked
-
-// Transfer hands the leadership over to another voter. It returns nil when this node
-// has stopped leading, and an error if the voter has not taken over within three
-// election timeouts. No voter is asked twice in one term, see ErrAsked.
-func (s *Store) Transfer(to string) error {
-	servers, err := s.Servers()
-	if err != nil {
-		return err
-	}
-	i := slices.IndexFunc(servers, func(m Server) bool { return m.ID == to })
-	if i < 0 {
-		return fmt.Errorf("transfer leadership: the configuration has no server %s", to)
-	}
-	return s.transfers.Run(s.raft, raft.ServerID(to), raft.ServerAddress(servers[i].Addr), s.elector.timing.transferTimeout(), s.raftStopped)
 }
 
 // awaitFuture waits until a future is complete or Raft has stopped.

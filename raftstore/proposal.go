@@ -85,26 +85,24 @@ func classifyProposalError(err error) error {
 	return fmt.Errorf("%w: %w", ErrIndeterminate, err)
 }
 
-// proposals counts the pending proposals, so that Close can wait for them before it
-// stops Raft. Raft never answers a proposal that it has not accepted when it stops.
+// proposals counts the pending proposals, so that Transfer and Close can wait for them.
+// Raft never answers a proposal that it has not accepted when it stops.
 type proposals struct {
-	mu      sync.Mutex
-	closing bool
-	count   int
-	idle    chan struct{} // closed when closing is set and count is 0
+	mu       sync.Mutex
+	count    int
+	refusals []error       // one for each pause in force
+	idle     notify.Signal // count has fallen to 0
 }
 
-func newProposals() *proposals { return &proposals{idle: make(chan struct{})} }
-
-// begin counts one more proposal. It returns false if the store is closing.
-func (p *proposals) begin() bool {
+// begin counts one more proposal, or returns the cause of the latest pause.
+func (p *proposals) begin() error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.closing {
-		return false
+	if n := len(p.refusals); n > 0 {
+		return p.refusals[n-1]
 	}
 	p.count++
-	return true
+	return nil
 }
 
 // hasPending says whether any proposal is pending. If none is, then an entry that is
@@ -118,27 +116,28 @@ func (p *proposals) hasPending() bool {
 func (p *proposals) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.count--
-	p.closeIfIdle()
-}
-
-func (p *proposals) closeIfIdle() {
-	if p.closing && p.count == 0 {
-		close(p.idle)
+	if p.count--; p.count == 0 {
+		p.idle.Broadcast()
 	}
 }
 
-// stop refuses new proposals and waits for the pending ones, for at most the given
-// time.
-func (p *proposals) stop(most time.Duration) {
+// pause refuses new proposals with cause until resume, and waits for the pending ones.
+func (p *proposals) pause(cause error, timeout time.Duration) {
 	p.mu.Lock()
-	if !p.closing {
-		p.closing = true
-		p.closeIfIdle()
-	}
+	p.refusals = append(p.refusals, cause)
+	pending, idle := p.count > 0, p.idle.Next()
 	p.mu.Unlock()
-	select {
-	case <-p.idle:
-	case <-time.After(most):
+	if pending {
+		select {
+		case <-idle:
+		case <-time.After(timeout):
+		}
 	}
+}
+
+// resume ends the oldest pause.
+func (p *proposals) resume() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.refusals = p.refusals[1:]
 }

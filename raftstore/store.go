@@ -71,6 +71,7 @@ type Store struct {
 	arriving      atomic.Int32              // snapshots that are being received or installed
 	reloading     sync.Mutex                // see reloadConfig
 	transfers     raftfix.Transfers
+	acks          appendAcks
 
 	cancel       context.CancelFunc
 	tasks        sync.WaitGroup
@@ -105,7 +106,7 @@ func Open(cfg Config) (*Store, error) {
 func newStore(cfg Config) *Store {
 	d := cfg.Dir
 	s := &Store{
-		cfg: cfg, log: d.log, image: d.image, disk: d.disk, proposals: newProposals(), leaderships: newLeadershipNotifier(), progress: new(progressSignal),
+		cfg: cfg, log: d.log, image: d.image, disk: d.disk, proposals: new(proposals), leaderships: newLeadershipNotifier(), progress: new(progressSignal),
 		flushNow: make(chan struct{}, 1), logGrown: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1),
 		raftStopping: make(chan struct{}), raftStopped: make(chan struct{}),
 	}
@@ -238,8 +239,8 @@ func (s *Store) Propose(data []byte) *Proposal {
 
 // propose hands an entry to Raft, and waits for the result in a new goroutine.
 func (s *Store) propose(l raft.Log) *Proposal {
-	if !s.proposals.begin() {
-		return answeredProposal(fmt.Errorf("%w: %w", ErrNotLeader, ErrClosed))
+	if err := s.proposals.begin(); err != nil {
+		return answeredProposal(fmt.Errorf("%w: %w", ErrNotLeader, err))
 	}
 	p := &Proposal{done: make(chan struct{}), storeClosed: s.raftStopped}
 	p.future = s.raft.ApplyLog(l, s.cfg.EnqueueTimeout)
@@ -347,7 +348,7 @@ func (s *Store) Close() error {
 // close stops the parts in the order in which they depend on each other: proposals,
 // Raft, the background tasks, the directory.
 func (s *Store) close() error {
-	s.proposals.stop(drainTimeout)
+	s.proposals.pause(ErrClosed, drainTimeout)
 	ended := s.raft.Shutdown()
 	// Raft closes the transport only after all of its goroutines have ended, and they may be
 	// waiting for peers that do not answer.

@@ -29,6 +29,7 @@ type quietTransport struct {
 	log      *logStore
 	elector  *elector
 	lease    *leaderLease
+	acks     *appendAcks
 }
 
 // Consumer returns the channel from which Raft reads the requests of other nodes.
@@ -42,7 +43,7 @@ func (t *quietTransport) SetHeartbeatHandler(fastPath func(raft.RPC)) { t.gate.F
 type quietPreVote struct{ quietTransport }
 
 func newQuietTransport(t raft.Transport, s *Store) raft.Transport {
-	quiet := quietTransport{t, s.progress, s.gate, s.log, s.elector, &s.lease}
+	quiet := quietTransport{t, s.progress, s.gate, s.log, s.elector, &s.lease, &s.acks}
 	if _, ok := t.(raft.WithPreVote); ok {
 		return &quietPreVote{quiet}
 	}
@@ -81,7 +82,11 @@ func (t *quietTransport) AppendEntries(id raft.ServerID, target raft.ServerAddre
 	args.LeaderCommitIndex = t.log.limitToSynced(args.LeaderCommitIndex)
 	raftfix.AwaitConfigChange(args)
 	return raftfix.SendParts(args, resp, func(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-		return t.Transport.AppendEntries(id, target, args, resp)
+		err := t.Transport.AppendEntries(id, target, args, resp)
+		if err == nil {
+			t.acks.note(id, args, resp)
+		}
+		return err
 	})
 }
 
@@ -107,6 +112,9 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 	quiet := &quietPipeline{progress: t.progress, log: t.log}
 	quiet.AppendPipeline = raftfix.DrainPipeline(p, func(f raft.AppendFuture) {
 		t.lease.noteResponse(id, f)
+		if f.Error() == nil {
+			t.acks.note(id, f.Request(), f.Response())
+		}
 		quiet.noteResponse(f.Request().Entries)
 	})
 	return quiet, nil

@@ -35,7 +35,7 @@
 //
 //   - StaysInATransfer: after two transfers to a silent voter, the leader refuses all entries (#696).
 //     [Transfers.Run].
-//   - ReportsATransferBeforeItEnds: the next transfer is refused for a while (no issue). [Transfers.Run].
+//   - ReportsATransferBeforeItEnds: the next transfer is refused for a while (no issue). [AfterTransfer].
 //   - StopsReadingAPipeline: after a refusal, the replication to a follower can block for ever (#612).
 //     [DrainPipeline].
 //   - LimitsRequestsOnlyByCount: a request may be too large ever to pass a slow link (no issue).

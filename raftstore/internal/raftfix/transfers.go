@@ -29,7 +29,9 @@ func (t *Transfers) Run(r *raft.Raft, id raft.ServerID, addr raft.ServerAddress,
 	if !t.add(id, r.CurrentTerm()) {
 		return fmt.Errorf("transfer leadership to %s: %w", id, ErrAsked)
 	}
-	err := transfer(r, id, addr, timeout, stopped)
+	err := AfterTransfer(timeout, func() error {
+		return Await("transfer leadership to "+string(id), r.LeadershipTransferToServer(id, addr), stopped)
+	})
 	switch {
 	case err == nil:
 	case WasNeverStarted(err):
@@ -40,12 +42,12 @@ func (t *Transfers) Run(r *raft.Raft, id raft.ServerID, addr raft.ServerAddress,
 	return err
 }
 
-// transfer starts a transfer as soon as Raft has finished the previous one. Raft reports the result
-// of a transfer first, and refuses the next one until its request to the voter has returned.
-func transfer(r *raft.Raft, id raft.ServerID, addr raft.ServerAddress, timeout time.Duration, stopped <-chan struct{}) error {
+// AfterTransfer repeats a request until Raft has finished the previous transfer. Raft reports the
+// result of a transfer first, and refuses requests until its own to the voter has returned.
+func AfterTransfer(timeout time.Duration, request func() error) error {
 	deadline := time.Now().Add(2 * timeout) // Raft waits this long for one transfer
 	for {
-		err := Await("transfer leadership to "+string(id), r.LeadershipTransferToServer(id, addr), stopped)
+		err := request()
 		if !errors.Is(err, raft.ErrLeadershipTransferInProgress) || time.Now().After(deadline) {
 			return err
 		}
