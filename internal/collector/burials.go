@@ -210,57 +210,12 @@ func (c *Collector) eachUnit(f func(*unit)) {
 	}
 }
 
-// OldestInFlight returns how long ago the oldest batch without an answer was sent to
-// the present sink; 0 if there is none.
-func (c *Collector) OldestInFlight() time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, f := range c.flights {
-		if f.target == c.attached {
-			return time.Since(f.sent)
-		}
-	}
-	return 0
-}
-
-// OldestRequest returns the age of the oldest request that is queued, or in flight to the
-// present sink; 0 if there is none.
-func (c *Collector) OldestRequest() time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	now, age := time.Now(), time.Duration(0)
-	include := func(units ...*unit) {
-		for _, u := range units {
-			if u != nil {
-				age = max(age, now.Sub(u.since))
-			}
-		}
-	}
-	include(c.renewals.front, c.commands.front)
-	for _, f := range c.flights {
-		if f.target == c.attached {
-			include(f.units...)
-		}
-	}
-	return age
-}
-
 // HasBacklog says whether more renewals are queued than fit into the next batch.
 func (c *Collector) HasBacklog() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	named := c.waiting.parts - c.waiting.commands
 	return c.renewals.length > 1 && (c.waiting.beats > c.cfg.MaxBatchBeats || named > c.cfg.MaxBatchCommands)
-}
-
-// Refusing says whether renewals are being refused because too many are waiting. After
-// a refusal it stays true until renewals take less than half of their room.
-func (c *Collector) Refusing() bool {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	was := c.refusing
-	c.refusing = was && c.cfg.shedsCommands(c.waiting)
-	return was
 }
 
 // ShedsCommands says whether renewals take half of their room or more. While they do,
@@ -275,16 +230,15 @@ func (c *Collector) ShedsCommands() bool {
 type Stats struct {
 	Singles, GroupBeats, Commands int           // waiting requests, counted like the limits in Config
 	InFlight                      int           // batches in flight to all sinks
-	Oldest                        time.Duration // see [Collector.OldestInFlight]
+	Oldest                        time.Duration // age of the oldest batch in flight to the present sink
 }
 
 // Stats returns the present load, for metrics.
 func (c *Collector) Stats() Stats {
-	oldest := c.OldestInFlight()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return Stats{
 		Singles: c.waiting.singles, GroupBeats: c.waiting.groups, Commands: c.waiting.commands,
-		InFlight: len(c.flights), Oldest: oldest,
+		InFlight: len(c.flights), Oldest: c.oldestInFlight(),
 	}
 }

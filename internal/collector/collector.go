@@ -68,6 +68,8 @@ type Batch struct {
 	Commands []registry.Command
 	// Routine says that the batch is part of a quick succession with nothing but heartbeats.
 	Routine bool
+	// Retryable says that the batch is sent again even after an indeterminate failure.
+	Retryable bool
 }
 
 // Sink receives the batches.
@@ -176,8 +178,7 @@ type Collector struct {
 	burials    burials
 	flights    []*flight
 	beatsDue   time.Time // until when all queued beats can wait
-	refusing   bool
-	usualBeats int // number of beats in the last beatUnit, for the capacity of the next one
+	usualBeats int       // number of beats in the last beatUnit, for the capacity of the next one
 }
 
 // attachment is the state of one sink.
@@ -192,6 +193,10 @@ type attachment struct {
 	sentRenewals bool      // the last batch had renewals; on a follower the next one has other commands
 	failures     int       // in a row
 	pausedUntil  time.Time // until then nothing is sent
+
+	commits     bool      // see Evidence.Commits
+	lapsed      bool      // something has failed since the last call of Evidence
+	lastOutcome time.Time // at first, when the sink was attached
 }
 
 // New returns a collector without a sink. It sends nothing before Run.
@@ -228,7 +233,7 @@ func (c *Collector) Run(ctx context.Context) {
 // the sink changes.
 func (c *Collector) Attach(s Sink, leading bool) {
 	c.mu.Lock()
-	c.attached = &attachment{sink: s, leading: leading && s != nil}
+	c.attached = &attachment{sink: s, leading: leading && s != nil, commits: s != nil, lastOutcome: time.Now()}
 	c.burials = burials{}
 	var frames []*unit
 	for _, q := range []*queue{&c.renewals, &c.commands} {
@@ -297,7 +302,7 @@ func (c *Collector) checkRoom(l load) error {
 	case c.cfg.hasRoom(c.waiting, l):
 		return nil
 	case l.hasRenewals():
-		c.refusing = true
+		c.noteOutcome(c.attached, ErrOverloaded)
 	}
 	return ErrOverloaded
 }

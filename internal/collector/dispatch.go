@@ -54,6 +54,7 @@ func (c *Collector) fillBatch(now time.Time) (*flight, time.Duration) {
 	f := &flight{target: c.attached, sent: now}
 	f.units, f.load = c.takeUnits()
 	c.attached.carried.add(f.load)
+	f.batch.Retryable = f.load.commands == 0
 	f.decisions = c.burials.takeUpTo(c.cfg.MaxBatchBurials, c.renewals.front, c.commands.front)
 	if c.attached.beatsOnly++; f.load.urgent+f.load.parts+len(f.decisions) > 0 || now.Sub(c.attached.lastSent) > c.cfg.MaxLinger {
 		c.attached.beatsOnly = 0
@@ -166,6 +167,7 @@ func (c *Collector) endFlight(f *flight, err error) []*unit {
 	c.flights = slices.Delete(c.flights, i, i+1)
 	f.target.inFlight--
 	f.target.carried.sub(f.load)
+	c.noteOutcome(f.target, err)
 	if err == nil {
 		c.expectReturns(f, time.Now())
 	}

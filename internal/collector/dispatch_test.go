@@ -240,7 +240,7 @@ func TestOldest(t *testing.T) {
 			{func() { second.commit(2) }, 0},
 		} {
 			step.then()
-			if got := b.OldestInFlight(); got != step.want {
+			if got := b.Stats().Oldest; got != step.want {
 				t.Errorf("oldest is %v, want %v", got, step.want)
 			}
 		}

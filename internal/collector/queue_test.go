@@ -204,7 +204,7 @@ func TestRenewalsAreShedLast(t *testing.T) {
 					break
 				}
 			}
-			if b.Refusing() {
+			if !b.Evidence().Commits {
 				refusals++
 			}
 			wrong = s.wrong
@@ -260,11 +260,11 @@ func TestOrderOfShedding(t *testing.T) {
 		check("with half the room", false, true)
 		fill(100)
 		check("with none", true, true)
-		if !b.Refusing() {
+		if b.Evidence().Commits {
 			t.Error("the judge is not told")
 		}
 		s.end()
-		if b.Refusing(); b.Refusing() {
+		if b.Evidence(); !b.Evidence().Commits {
 			t.Error("the judge is not told that it is over")
 		}
 		check("afterwards", false, false)
@@ -306,7 +306,7 @@ func TestAFullRoomForCommandsIsNoneOfRenewals(t *testing.T) {
 }
 
 // TestOverload: commands are refused first, and single beats and groups later, each at
-// its own limit. Refusing returns true at least once.
+// its own limit. Evidence reports the refusal at least once.
 func TestOverload(t *testing.T) {
 	cfg := Config{MaxSingles: 100, MaxGroupBeats: 1000, MaxCommands: 10, MaxCommandBytes: 5000}
 	bubble(t, cfg, func(t *testing.T, b *bench) {
@@ -316,6 +316,10 @@ func TestOverload(t *testing.T) {
 				t.Fatalf("got %v", a.err)
 			}
 		}
+		b.Attach(&straight{}, true)
+		b.mu.Lock()
+		b.attached.pausedUntil = time.Now().Add(time.Millisecond)
+		b.mu.Unlock()
 		overloaded(b.do(b.ctx, &registry.Grant{ID: string(make([]byte, 5000))}))
 		gone, cancel := context.WithCancel(b.ctx)
 		for range 10 {
@@ -325,7 +329,7 @@ func TestOverload(t *testing.T) {
 		for range 49 {
 			b.beat(b.ctx, 1, 1)
 		}
-		if b.Refusing() {
+		if !b.Evidence().Commits {
 			t.Error("no renewal was refused yet")
 		}
 		cancel() // there is room again
@@ -343,13 +347,13 @@ func TestOverload(t *testing.T) {
 		overloaded(b.group(b.ctx, "n", span(1, 1)))
 		overloaded(b.await(b.ctx))
 		for range 2 {
-			if !b.Refusing() {
+			if b.Evidence().Commits {
 				t.Error("renewals are refused, and it does not say so")
 			}
 		}
-		b.Attach(&straight{}, true)
+		overloaded(b.beat(b.ctx, 1, 1))
 		<-time.After(time.Second)
-		if !b.Refusing() || b.Refusing() {
+		if b.Evidence().Commits || !b.Evidence().Commits {
 			t.Error("the refusal since the last call is told once, then it is over")
 		}
 	})

@@ -1,12 +1,14 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
@@ -20,17 +22,46 @@ const (
 	suspensionLogAfter = 5 * time.Second
 )
 
-// uncommitted describes the requests that this leader has not committed yet. See
-// [registry.Replica.ObserveCommits] for their effect on expiry.
-func (n *Node) uncommitted() registry.Uncommitted {
-	return registry.Uncommitted{
-		InFlight: max(n.collector.OldestInFlight(), n.store.DiskWait()),
-		Oldest:   n.collector.OldestRequest(),
-		Refusing: n.collector.Refusing(),
-		Backlog:  n.followers.haveBacklog() || n.mayHideRenewals(),
+// The evidence that a leader can lack, besides its readiness.
+var (
+	errUnreachable = errors.New("fewer than a majority of the voters respond to the leader")
+	errNoCommit    = errors.New("nothing was committed since a renewal or an entry was refused")
+	errSlowCommit  = errors.New("a commit is overdue, or commits are slow while a follower has a backlog or an old release")
+)
 
-		Unreachable: !n.reachedByQuorum(),
+// evidence shows that a leader takes and commits renewals, step by step along their path. Lease
+// time counts only while it is complete, so a fault needs no code of its own to suspend expiry.
+type evidence struct {
+	unready error // nil if this node tells clients and load balancers to use it
+	reached bool  // a majority of the voters can forward renewals to it
+	backlog bool  // followers may hold renewals back for several commits
+	log     collector.Evidence
+}
+
+func (n *Node) gatherEvidence() evidence {
+	return evidence{
+		unready: cmp.Or(n.store.Stuck(), n.whyNotReady(n.raftStatus.Load(), 0, true)), // reached covers the staleness
+		reached: n.reachedByQuorum(),
+		backlog: n.followers.haveBacklog() || n.mayHideRenewals(),
+		log:     n.collector.Evidence(),
 	}
+}
+
+// countTime lets lease time count until the next tick, or suspends it and returns what is missing.
+// The replica knows how long a commit may take, see [registry.Replica.ObserveCommits].
+func (e evidence) countTime(r *registry.Replica, mono time.Duration) (missing error) {
+	switch {
+	case !e.reached:
+		missing = errUnreachable
+	case !e.log.Commits:
+		missing = errNoCommit
+	default:
+		missing = e.unready
+	}
+	if r.ObserveCommits(mono, registry.Uncommitted{Refusing: missing != nil, InFlight: e.log.Awaited, Oldest: e.log.Oldest, Backlog: e.backlog}) {
+		return cmp.Or(missing, errSlowCommit)
+	}
+	return nil
 }
 
 // reachedByQuorum reports whether a majority of the voters can forward renewals to this leader.
@@ -85,26 +116,22 @@ var (
 		Name: "leader_unreachable", Problem: "leads, but too few voters can connect to it, so it has suspended expiry", Grace: suspensionLogAfter, Expiry: time.Second,
 		Cure: "check that its peer port (--raft-addr) accepts connections at its --advertise address, and start the voters that are down, so that another can lead",
 	}
-	errUnreachable = errors.New("fewer than a majority of the voters respond to the leader")
-
 	taskCommits = failing.Task{
 		Name: "commits", Problem: "leads, but cannot commit renewals in time, so it has suspended expiry", Grace: suspensionLogAfter, Expiry: time.Second,
 		Cure: "check the voters' disks and the load, and finish any upgrade",
 	}
-	errCommits = errors.New("commits are stalled, or renewals are queued or refused")
 )
 
 // reportSuspension is called at every tick of a serving leader. Its reports expire when they cease.
-func (n *Node) reportSuspension(suspended bool, cause registry.Uncommitted) {
-	switch {
-	case cause.Unreachable:
-		n.failing.Report(taskUnreachable, errUnreachable)
-	case suspended:
-		n.failing.Report(taskCommits, errCommits)
+func (n *Node) reportSuspension(missing error) {
+	if errors.Is(missing, errUnreachable) {
+		n.failing.Report(taskUnreachable, missing)
+	} else if missing != nil {
+		n.failing.Report(taskCommits, missing)
 	}
 }
 
-// suspension reports the time in which stalled commits suspend expiry. The zero value is ready.
+// suspension reports the time in which expiry is suspended. The zero value is ready.
 type suspension struct {
 	since   time.Time // zero while expiry runs
 	counted time.Time // the metric includes the time up to here
@@ -112,14 +139,14 @@ type suspension struct {
 }
 
 // observe is called at every tick of a serving leader.
-func (s *suspension) observe(log *slog.Logger, seconds prometheus.Counter, suspended bool, cause registry.Uncommitted) {
+func (s *suspension) observe(log *slog.Logger, seconds prometheus.Counter, missing error) {
 	now := time.Now()
 	if !s.since.IsZero() {
 		seconds.Add(now.Sub(s.counted).Seconds())
 	}
 	s.counted = now
 	switch {
-	case !suspended:
+	case missing == nil:
 		if s.logged {
 			log.Info("expiry has resumed", "after", now.Sub(s.since).Round(time.Second))
 		}
@@ -129,6 +156,6 @@ func (s *suspension) observe(log *slog.Logger, seconds prometheus.Counter, suspe
 	case !s.logged && now.Sub(s.since) >= suspensionLogAfter:
 		s.logged = true
 		log.Warn("expiry is suspended because renewals cannot be committed in time: check the voters' disks, the load and this node's peer port, and finish any upgrade",
-			"oldest_proposal", cause.InFlight.Round(time.Millisecond), "overloaded", cause.Refusing, "backlog_or_old_node", cause.Backlog, "unreachable", cause.Unreachable)
+			"reason", missing)
 	}
 }

@@ -165,23 +165,23 @@ func (n *Node) beginService(lead *leader, done serveDone) {
 func (n *Node) tickJudge(lead *leader) {
 	judging := lead != nil && lead.served
 	var (
-		pending registry.Uncommitted
-		queued  int // from maxJudged on, the log has enough to do until the next tick, so only locks are decided
+		proof  evidence
+		queued int // from maxJudged on, the log has enough to do until the next tick, so only locks are decided
 	)
 	if judging {
-		pending, queued = n.uncommitted(), n.collector.QueuedBurials()
+		proof, queued = n.gatherEvidence(), n.collector.QueuedBurials()
 	}
 	var (
 		stall                time.Duration
 		suspects, contenders []registry.Suspect
 		due, urgent          decisions
 		checkIn              = checkEvery
-		suspended            bool
+		missing              error
 	)
 	n.store.WithWriteLock(func(r *registry.Replica, mono time.Duration) {
 		stall = r.Tick(mono)
 		if judging {
-			suspended = r.ObserveCommits(mono, pending)
+			missing = proof.countTime(r, mono)
 			contenders = r.SuspectContenders(mono, min(maxBurials, 3*maxJudged-queued))
 			if queued < maxJudged {
 				suspects = r.Suspects(mono, maxJudged)
@@ -196,14 +196,17 @@ func (n *Node) tickJudge(lead *leader) {
 	if !judging {
 		return
 	}
-	lead.suspension.observe(n.log, n.metrics.suspended, suspended, pending)
-	n.reportSuspension(suspended, pending)
+	lead.suspension.observe(n.log, n.metrics.suspended, missing)
+	n.reportSuspension(missing)
 	n.decideSuspects(contenders, &urgent)
 	for _, c := range urgent.commands {
 		n.collector.BuryUrgently(c)
 	}
 	n.decideSuspects(suspects, &due)
 	n.proposeDecisions(lead, &due)
+	if !proof.log.Commits { // only a commit restores the evidence, and no client may ask for one
+		checkIn = min(checkIn, checkOverdue)
+	}
 	n.proposeCheck(lead, checkIn)
 }
 
