@@ -17,6 +17,9 @@ const (
 	// leaderSilence is the longest time between two frames of the leader before the
 	// link is closed. The leader sends a pulse every 50 ms.
 	leaderSilence = 2 * time.Second
+	// retireSilence replaces leaderSilence for a former leader. It is shorter than the election
+	// timeout, so nothing waits for a leader that was replaced because of its silence.
+	retireSilence = 800 * time.Millisecond
 	// asksMax is how many questions to the leader may wait or be in flight, and
 	// asksAtOnce how many may be in flight. That is less than the leader works on (see
 	// followerQuestions).
@@ -44,11 +47,18 @@ type forwarder struct {
 	turns   chan struct{} // one token for each question in flight
 
 	mu    sync.Mutex
-	last  uint64                // id of the last request
-	calls map[uint64]answerFunc // by id: the requests that wait for their answers
-	asks  int                   // questions that wait or are in flight, at most asksMax
-	ended error                 // why the link ended; nil while it is open
+	last  uint64                 // id of the last request
+	calls map[uint64]pendingCall // by id: the requests that wait for their answers
+	asks  int                    // questions that wait or are in flight, at most asksMax
+	ended error                  // why the link ended; nil while it is open
+	heard time.Time              // when the last frame arrived while it was open
 	reads [readModes]readGate
+}
+
+// pendingCall is a request that waits for its response.
+type pendingCall struct {
+	finish    answerFunc
+	retryable bool // its caller repeats it with the next leader
 }
 
 // answerFunc is called exactly once for each request: with the frame that answers it, or
@@ -59,7 +69,7 @@ var _ collector.Sink = (*forwarder)(nil)
 
 // newForwarder returns the forwarder of a stream that was just dialled.
 func newForwarder(s stream, onPulse onPulse) *forwarder {
-	return &forwarder{stream: s, onPulse: onPulse, calls: make(map[uint64]answerFunc), turns: make(chan struct{}, asksAtOnce)}
+	return &forwarder{stream: s, onPulse: onPulse, heard: time.Now(), calls: make(map[uint64]pendingCall), turns: make(chan struct{}, asksAtOnce)}
 }
 
 // Run reads answers until the stream ends, ctx ends, or the leader is silent for
@@ -81,8 +91,27 @@ func (f *forwarder) Run(ctx context.Context) error {
 	}
 	cancel(err)
 	<-closed
-	f.failCalls(err)
+	f.failCalls(err, func(pendingCall) bool { return true })
 	return err
+}
+
+// retire closes the link to a former leader, once the requests that cannot be repeated have their
+// responses. After a transfer those are on their way, and say whether the request took effect.
+func (f *forwarder) retire() {
+	for f.failCalls(errors.New("the leader has changed"), func(c pendingCall) bool { return c.retryable || time.Since(f.heard) > retireSilence }) > 0 {
+		time.Sleep(registry.TickEvery)
+	}
+	_ = f.stream.Close()
+}
+
+// noteFrame reports whether the link is still open.
+func (f *forwarder) noteFrame() (open bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.ended == nil {
+		f.heard = time.Now()
+	}
+	return f.ended == nil
 }
 
 func (f *forwarder) readFrames(heard func()) error {
@@ -92,6 +121,9 @@ func (f *forwarder) readFrames(heard func()) error {
 			return fmt.Errorf("read from leader: %w", err)
 		}
 		heard()
+		if !f.noteFrame() && typ == framePulse {
+			continue
+		}
 		if err := f.handleFrame(typ, id, payload); err != nil {
 			return fmt.Errorf("frame %d from leader: %w", typ, err)
 		}
@@ -121,24 +153,31 @@ func (f *forwarder) takeCall(id uint64) (answerFunc, bool) {
 	defer f.mu.Unlock()
 	call, ok := f.calls[id]
 	delete(f.calls, id)
-	return call, ok
+	return call.finish, ok
 }
 
-// failCalls ends all requests that still wait for an answer.
-func (f *forwarder) failCalls(cause error) {
+// failCalls refuses further requests, fails the selected ones, and returns how many still wait.
+// selects is called under the lock.
+func (f *forwarder) failCalls(cause error, selects func(pendingCall) bool) (waiting int) {
 	f.mu.Lock()
-	f.ended = cause
-	calls := f.calls
-	f.calls = nil
+	var failed []answerFunc
+	for id, call := range f.calls {
+		if selects(call) {
+			failed = append(failed, call.finish)
+			delete(f.calls, id)
+		}
+	}
+	f.ended, waiting = cause, len(f.calls)
 	f.mu.Unlock()
-	for _, finish := range calls {
+	for _, finish := range failed {
 		_ = finish(0, nil, f.faults.lostAnswerError(fmt.Errorf("the link to the leader broke: %w", cause)))
 	}
+	return waiting
 }
 
 // sendRequest sends a request and returns its id. After an error nothing was sent, and
 // call is never called.
-func (f *forwarder) sendRequest(typ byte, payload []byte, call answerFunc) (id uint64, err error) {
+func (f *forwarder) sendRequest(typ byte, payload []byte, call pendingCall) (id uint64, err error) {
 	if id, err = f.registerCall(call); err != nil {
 		return 0, err
 	}
@@ -159,7 +198,7 @@ func notSent(err error) error {
 	return fmt.Errorf("%w: %w", collector.ErrNotSent, err)
 }
 
-func (f *forwarder) registerCall(call answerFunc) (id uint64, err error) {
+func (f *forwarder) registerCall(call pendingCall) (id uint64, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.ended != nil {
@@ -219,7 +258,7 @@ func indeterminateError(err error) error { return fmt.Errorf("%w: %w", collector
 
 // Send sends a batch of the collector to the leader.
 func (f *forwarder) Send(b *collector.Batch, done func([]registry.Result, collector.Commit, error)) {
-	_, err := f.sendRequest(frameBatch, appendBatch(nil, b.Commands), func(typ byte, payload []byte, err error) error {
+	_, err := f.sendRequest(frameBatch, appendBatch(nil, b.Commands), pendingCall{retryable: b.Retryable, finish: func(typ byte, payload []byte, err error) error {
 		refused, malformed := checkAnswer(frameResults, typ, payload, err)
 		if refused != nil {
 			done(nil, collector.Commit{}, refused)
@@ -232,7 +271,7 @@ func (f *forwarder) Send(b *collector.Batch, done func([]registry.Result, collec
 		}
 		done(results, at, nil)
 		return nil
-	})
+	}})
 	if err != nil {
 		done(nil, collector.Commit{}, err)
 	}
@@ -273,11 +312,11 @@ type reply struct {
 // after ctx has ended is dropped.
 func (f *forwarder) roundTrip(ctx context.Context, typ byte, payload []byte, want byte) ([]byte, error) {
 	answered := make(chan reply, 1)
-	id, err := f.sendRequest(typ, payload, func(typ byte, payload []byte, err error) error {
+	id, err := f.sendRequest(typ, payload, pendingCall{finish: func(typ byte, payload []byte, err error) error {
 		refused, malformed := checkAnswer(want, typ, payload, err)
 		answered <- reply{payload, refused}
 		return malformed
-	})
+	}})
 	if err != nil {
 		return nil, err
 	}
@@ -342,7 +381,7 @@ func (f *forwarder) joinRead(mode byte) *readCall {
 
 // askIndex sends a request, and after its answer the next one if reads have joined it.
 func (f *forwarder) askIndex(mode byte, r *readCall) {
-	_, err := f.sendRequest(frameReadIndex, appendReadIndex(nil, mode), func(typ byte, payload []byte, err error) error {
+	_, err := f.sendRequest(frameReadIndex, appendReadIndex(nil, mode), pendingCall{retryable: true, finish: func(typ byte, payload []byte, err error) error {
 		err, malformed := checkAnswer(frameReadAnswer, typ, payload, err)
 		if err == nil {
 			if r.index, malformed = parseReadAnswer(payload); malformed != nil {
@@ -351,7 +390,7 @@ func (f *forwarder) askIndex(mode byte, r *readCall) {
 		}
 		f.finishRead(mode, r, err)
 		return malformed
-	})
+	}})
 	if err != nil {
 		f.finishRead(mode, r, err)
 	}

@@ -66,7 +66,7 @@ func (n *Node) linkTo(ctx context.Context, leader string) (next string) {
 	return leader
 }
 
-// holdStream opens a stream to the leader and uses it until it ends.
+// holdStream opens a stream to the leader and uses it until it or ctx ends.
 func (n *Node) holdStream(ctx context.Context, leader string) error {
 	addr, ok := n.addresses.Addr(leader)
 	if !ok {
@@ -89,14 +89,14 @@ func (n *Node) holdStream(ctx context.Context, leader string) error {
 		n.leaderFull.Store(false)
 		n.link.CompareAndSwap(link, nil)
 		n.route.dropSink(link)
+		n.workers.Go(link.retire)
 	}()
-	telling, stop := context.WithCancel(ctx)
-	var teller sync.WaitGroup
-	teller.Go(func() { n.reportDisk(telling, link) })
-	teller.Go(func() { n.reportBacklog(telling, link) })
-	defer teller.Wait()
-	defer stop()
-	return link.Run(ctx)
+	ctx, end := context.WithCancelCause(ctx)
+	defer end(nil)
+	n.workers.Go(func() { end(link.Run(n.ctx)) })
+	n.workers.Go(func() { n.reportDisk(ctx, link) })
+	n.reportBacklog(ctx, link)
+	return context.Cause(ctx)
 }
 
 // handlePulse handles a pulse that the leader sent after since, and returns the answer.

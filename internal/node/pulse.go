@@ -290,6 +290,12 @@ func (f *followers) add(one *follower) (left func()) {
 	}
 }
 
+func (f *followers) count() int {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return len(f.each)
+}
+
 // sendPulse queues a pulse for every follower. The caller must not change payload
 // afterwards.
 func (f *followers) sendPulse(payload []byte) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/registry"
@@ -176,8 +177,9 @@ func (n *Node) Status() api.Status {
 // up.
 func (n *Node) replicaStaleness(s *raftStatus) (time.Duration, bool) {
 	if n.serving.Load() != 0 {
-		since, ok := n.contacts.quorumSince(s.voters, n.serverID)
-		return max(0, time.Since(since)), ok
+		if since, ok := n.contacts.quorumSince(s.voters, n.serverID); ok {
+			return max(0, time.Since(since)), true
+		}
 	}
 	return n.freshness.staleness(n.store.Applied())
 }
@@ -311,23 +313,26 @@ func (n *Node) RemoveNode(ctx context.Context, id string) error {
 
 // Transfer hands the leadership to another voter, and returns when this node knows the
 // new leader. If to is not empty, it is the node that is to lead.
-func (n *Node) Transfer(ctx context.Context, to string) error {
+// An election may take longer than a write, so it outlasts request if a quorum has responded meanwhile.
+func (n *Node) Transfer(request context.Context, to string) error {
+	ctx, cancel := context.WithTimeout(n.ctx, transferWithin)
+	defer cancel()
+	began := time.Now()
+	defer context.AfterFunc(request, func() {
+		if s := n.Status(); !s.StalenessKnown || s.Staleness >= time.Since(began) {
+			cancel()
+		}
+	})()
 	before, _ := n.store.Leader()
-	if err := runOrder(ctx, func() error { return n.members.Transfer(ctx, to) }); err != nil {
+	if err := runOrder(ctx, func() error { return n.members.Transfer(ctx, to) }); err != nil && ctx.Err() == nil {
 		return err
 	}
-	tick := time.NewTicker(registry.TickEvery)
-	defer tick.Stop()
-	for {
+	for range backoff.Ticks(ctx, registry.TickEvery) {
 		if s := n.raftStatus.Load(); s != nil && s.leader != "" && (s.leader != before || nodeOf(before) == to) {
 			return nil
 		}
-		select {
-		case <-ctx.Done():
-			return apiError{fmt.Errorf("%s no longer leads, and no other leader is known", nodeOf(before)), api.ErrNoLeader}
-		case <-tick.C:
-		}
 	}
+	return wire.NewProblem(wire.CodeNoLeader, "no voter has taken over yet; rollcall cluster status shows the outcome")
 }
 
 // runOrder carries out an order of an operator. It returns when ctx ends, since Raft does

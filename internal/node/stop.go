@@ -15,7 +15,7 @@ var (
 
 // Bounds of a graceful stop.
 const (
-	transferWithin = 2 * time.Second
+	transferWithin = 4 * time.Second
 	leaveWithin    = 2 * time.Second
 	partWithin     = 5 * time.Second  // to end watches, sessions and loops
 	finishWithin   = 2 * time.Second  // to finish other requests
@@ -47,6 +47,10 @@ func (n *Node) stopGracefully() {
 	if n.store.IsLeader() && n.store.Term() != tried { // elected again meanwhile
 		n.handOver()
 	}
+	// A node that has yet to hear of the new leader must get refusals, not a broken stream.
+	for began := time.Now(); n.store.Term() != tried && n.followers.count() > 0 && time.Since(began) < leaderSilence; {
+		time.Sleep(pulseEvery)
+	}
 }
 
 // Kill makes Run return without a graceful stop. To clients and other nodes it looks like a crash.
@@ -65,15 +69,8 @@ func (n *Node) handOver() {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), transferWithin)
 	defer cancel()
-	done := make(chan error, 1)
-	n.workers.Go(func() { done <- n.members.HandOver(ctx) })
-	select {
-	case err := <-done:
-		if err != nil {
-			n.log.Warn("could not hand over the leadership; the other nodes elect a leader when this one has ended", "error", err)
-		}
-	case <-ctx.Done():
-		n.log.Warn("handing over the leadership took too long; the other nodes elect a leader when this one has ended")
+	if err := runOrder(ctx, func() error { return n.members.HandOver(ctx) }); err != nil {
+		n.log.Warn("could not hand over the leadership; the other nodes elect a leader when this one has ended", "error", err)
 	}
 }
 
