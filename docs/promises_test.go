@@ -28,7 +28,7 @@ var promises = []struct {
 	}},
 	{[]int{3}, "Never early", tests{
 		"registry":              "TestNewLeaderGivesThreeQuarters TestStallIsNotBelieved TestSuspendDoesNotCount",
-		"internal/node":         "TestAnUnreachableLeaderExpiresNoLease",
+		"internal/node":         "TestAnUnreachableLeaderExpiresNoLease TestLeaseTimeStopsWhateverFailsRenewals TestStoppingNodeExpiresNothing",
 		"registry/sim":          "TestSeeds",
 		"cmd/rollcall/e2e_test": "TestLeaderPausedTwice TestRollingRestartUnderLeases",
 	}},

@@ -56,7 +56,7 @@ func (c *cluster) nodesExcept(left *runningNode) (nodes []*runningNode) {
 
 func TestPlannedLeaderChangeFailsNoRequest(t *testing.T) {
 	const ms = time.Millisecond
-	for _, world := range []conditions{{roundTrip: 2 * ms, sync: 5 * ms}, {roundTrip: 80 * ms, sync: 20 * ms}} {
+	for _, world := range []conditions{{roundTrip: 2 * ms, sync: 5 * ms}, {roundTrip: 100 * ms, sync: 5 * ms}, {roundTrip: 2 * ms, sync: 100 * ms}} {
 		t.Run(world.String(), func(t *testing.T) {
 			runInBubble(t, func(c *cluster) {
 				world.apply(c)
