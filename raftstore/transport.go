@@ -80,6 +80,9 @@ func closeTransport(t raft.Transport) error {
 // pipeline, when a leader begins and while a follower lags.
 func (t *quietTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	args.LeaderCommitIndex = t.log.limitToSynced(args.LeaderCommitIndex)
+	if err := t.elector.holdForNonvoter(id, args); err != nil {
+		return err
+	}
 	raftfix.AwaitConfigChange(args)
 	return raftfix.SendParts(args, resp, func(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 		err := t.Transport.AppendEntries(id, target, args, resp)
@@ -109,7 +112,7 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 		return nil, err
 	}
 	t.log.lagging.remove(id)
-	quiet := &quietPipeline{progress: t.progress, log: t.log}
+	quiet := &quietPipeline{follower: id, elector: t.elector, progress: t.progress, log: t.log}
 	quiet.AppendPipeline = raftfix.DrainPipeline(p, func(f raft.AppendFuture) {
 		t.lease.noteResponse(id, f)
 		if f.Error() == nil {
@@ -124,6 +127,8 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 // follower.
 type quietPipeline struct {
 	raft.AppendPipeline
+	follower        raft.ServerID
+	elector         *elector
 	progress        *progressSignal
 	log             *logStore
 	sentCommitIndex uint64 // the last commit index that was sent
@@ -136,6 +141,9 @@ func (p *quietPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raf
 	args.LeaderCommitIndex = p.log.limitToSynced(args.LeaderCommitIndex)
 	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.sentCommitIndex && p.awaitEntries(args.PrevLogEntry) {
 		return nil, nil // Raft ignores the future, and sends the entries next
+	}
+	if err := p.elector.holdForNonvoter(p.follower, args); err != nil {
+		return nil, err
 	}
 	raftfix.AwaitConfigChange(args)
 	p.sentCommitIndex = args.LeaderCommitIndex

@@ -37,8 +37,8 @@
 //
 // The leader adopts every live node that belongs to no cluster, and adds it as a
 // non-voter. Unless it is an edge, it is a spare. A spare that has caught up gets a vote if
-// the cluster grows, or in place of a voter that has stopped. Plan makes all of these
-// decisions.
+// the cluster grows, or in place of a voter that has stopped, until that voter returns. Plan makes
+// all of these decisions.
 //
 // # Names
 //
@@ -212,14 +212,13 @@ type Membership struct {
 	warn      *loglimit.Limiter
 	opened    time.Time
 
-	// removeLock is full while a node is being removed or demoted, so that only one of these at a
-	// time relies on the present quorum.
-	removeLock chan struct{}
+	// changeLock is full while Raft's configuration is being changed, from the view to the commit, so
+	// that an operator's removal and Plan never rely on the same voters.
+	changeLock chan struct{}
 
 	removals        removals
 	arrivals        arrivals
 	votersResponded atomic.Bool // see awaitVoters
-	changing        atomic.Bool // Raft's configuration may have a change that is not committed
 
 	mu    sync.Mutex // guards the field below
 	waits string     // what a node without a cluster waits for, see Waits
@@ -248,7 +247,7 @@ func New(c Config) (*Membership, error) {
 	}
 	m := &Membership{
 		config: c, log: c.Logger, warn: loglimit.New(logInterval, maxLogSubjects), opened: time.Now(),
-		removals: removals{log: c.Removals, unrecorded: make(map[string]bool)}, removeLock: make(chan struct{}, 1),
+		removals: removals{log: c.Removals, unrecorded: make(map[string]bool)}, changeLock: make(chan struct{}, 1),
 	}
 	m.founding = &founding{
 		dir: c.Dir, peers: c.Peers, bootstrap: c.Store.Bootstrap, updateLocal: c.Gossip.Update, processes: c.Gossip.Processes,
@@ -268,7 +267,7 @@ func New(c Config) (*Membership, error) {
 }
 
 func (m *Membership) newReconciler() reconciler {
-	return reconciler{config: &m.config, log: m.log, arrivals: &m.arrivals, removals: &m.removals, demote: m.demote}
+	return reconciler{config: &m.config, log: m.log, arrivals: &m.arrivals, removals: &m.removals, promote: m.promote}
 }
 
 // Run does one round of work in each interval, and whenever gossip reports a change,
@@ -301,7 +300,7 @@ func (m *Membership) runRound(ctx context.Context) {
 	if err := m.names.defendName(ctx); err != nil {
 		m.logRarely(slog.LevelWarn, "another process has the name of this node", "error", err)
 	}
-	if err := m.config.Failing.Track(taskJoin, m.foundOrLead(ctx, processes, servers)); err != nil && ctx.Err() == nil {
+	if err := m.config.Failing.Track(taskJoin, m.foundOrLead(ctx, processes)); err != nil && ctx.Err() == nil {
 		m.logRarely(slog.LevelWarn, "cannot update the membership of this node", "error", err)
 	}
 }
@@ -328,7 +327,7 @@ func (m *Membership) currentView() View {
 
 // foundOrLead helps to found a cluster if this node has none. Otherwise it updates
 // Raft's configuration if this node leads.
-func (m *Membership) foundOrLead(ctx context.Context, processes []gossip.Member, servers []raftstore.Server) error {
+func (m *Membership) foundOrLead(ctx context.Context, processes []gossip.Member) error {
 	if !m.config.Store.IsLeader() {
 		m.reconcile.reset()
 		m.removals.forgetUnrecorded()
@@ -338,8 +337,8 @@ func (m *Membership) foundOrLead(ctx context.Context, processes []gossip.Member,
 	}
 	m.setWaits("")
 	if m.config.Store.IsLeader() {
-		for m.reconcileServers(ctx, processes, servers) {
-			processes, servers = m.refreshAddresses()
+		for more := true; more; {
+			more = m.reconcileServers(ctx)
 		}
 		return nil
 	}
@@ -348,14 +347,20 @@ func (m *Membership) foundOrLead(ctx context.Context, processes []gossip.Member,
 
 // reconcileServers stops the processes of removed nodes, and makes at most one change of Raft's
 // configuration. It returns whether another change may follow at once.
-func (m *Membership) reconcileServers(ctx context.Context, processes []gossip.Member, servers []raftstore.Server) (more bool) {
+func (m *Membership) reconcileServers(ctx context.Context) (more bool) {
+	select {
+	case m.changeLock <- struct{}{}:
+		defer func() { <-m.changeLock }()
+	default:
+		return false
+	}
+	processes, servers := m.refreshAddresses()
 	m.stopRemovedProcesses(ctx, processes, servers)
 	if err := m.config.Failing.Track(taskRemovals, m.removals.flush(ctx)); err != nil && ctx.Err() == nil {
 		m.logRarely(slog.LevelWarn, "a later leader may add a removed node again", "error", err)
 	}
-	m.changing.Store(true)
+	processes, servers = m.refreshAddresses() // the calls above can outlast a term
 	action, err := m.reconcile.runRound(ctx, processes, servers)
-	m.changing.Store(false)
 	if action.Verb == Nothing || ctx.Err() != nil {
 		return false
 	}
@@ -374,18 +379,13 @@ var changeTask = failing.Task{
 	Grace:   30 * time.Second, Expiry: 30 * time.Second,
 }
 
-// demote takes the vote from a server, if the spare and the other voters respond.
-func (m *Membership) demote(ctx context.Context, id string) error {
-	select {
-	case m.removeLock <- struct{}{}:
-		defer func() { <-m.removeLock }()
-	case <-ctx.Done():
-		return ctx.Err()
+// promote gives a spare a vote. If the larger quorum may depend on the spare, it has to append an entry first.
+func (m *Membership) promote(ctx context.Context, a Action) error {
+	voters := countVoters(m.currentView().Servers)
+	if voters >= minVoters && voters%2 == 1 && !m.confirm(ctx, func(v *View) bool { return v.inContact(a.ServerID) }) {
+		return fmt.Errorf("%s does not append entries", a.ServerID)
 	}
-	if !m.confirm(ctx, func(v *View) bool { return v.mayDemote(id) }) {
-		return fmt.Errorf("%w without %s, or its successor does not respond", ErrQuorum, id)
-	}
-	return m.config.Store.DemoteVoter(id)
+	return m.config.Store.AddVoter(a.ServerID, a.Addr)
 }
 
 // foundCluster takes the next step to found a cluster. It does nothing while this node

@@ -175,16 +175,18 @@ const (
 	// contactGrace is how long after its election a leader waits for messages of the
 	// other servers before their silence counts. They need five round trips for the first.
 	contactGrace = 3 * time.Second
+	// confirmTimeout leaves time to refuse an operator's request before its deadline.
+	confirmTimeout = 2 * time.Second
 )
 
 // removeOnLeader removes every server that belongs to the node. If that is the leader
 // itself, it hands over first, and the next leader removes it.
 func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 	select {
-	case m.removeLock <- struct{}{}:
-		defer func() { <-m.removeLock }()
+	case m.changeLock <- struct{}{}:
+		defer func() { <-m.changeLock }()
 	case <-ctx.Done():
-		return fmt.Errorf("another node is being removed: %w", ctx.Err())
+		return fmt.Errorf("another change of members is in progress: %w", ctx.Err())
 	}
 	if !m.config.Store.IsLeader() {
 		return ErrNoLeader
@@ -195,7 +197,11 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 		return fmt.Errorf("%w: %s", ErrUnknownNode, node)
 	}
 	for _, s := range doomed {
-		if s.Voter && !m.confirm(ctx, func(v *View) bool { return v.quorumWithout(s.ID) }) {
+		first := v.planRemoval(s, "")
+		safe := func(v *View) bool {
+			return v.quorumWithout(s.ID) && (first.Verb != Promote || v.inContact(first.ServerID))
+		}
+		if s.Voter && !m.confirm(ctx, safe) {
 			if !m.config.Store.IsLeader() {
 				return ErrNoLeader // the voters respond only to a leader
 			}
@@ -203,6 +209,11 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 		}
 		if s.ID == v.Self {
 			return m.handOverAndRemove(ctx, node)
+		}
+		if first.Verb == Promote {
+			if err := m.config.Store.AddVoter(first.ServerID, first.Addr); err != nil {
+				return fmt.Errorf("%w: promote %s: %w", errLeaderSilent, first.ServerID, err)
+			}
 		}
 		err := m.removals.add(ctx, s.ID) // first, so that the next leader completes the removal
 		if err == nil {
@@ -218,17 +229,20 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 	return nil
 }
 
-// confirm says whether a condition holds if only servers count that respond from now on, because
-// one may have died since its last message. It waits up to successorMaxAge for them.
+// confirm commits an entry, and says whether a condition holds if only the servers count that apply it
+// within confirmTimeout. A server may have died since its last message, and one whose disk hangs still sends messages.
 func (m *Membership) confirm(ctx context.Context, holds func(*View) bool) bool {
-	for began := time.Now(); ; {
-		waited := time.Since(began)
-		v := m.currentView()
-		maps.DeleteFunc(v.Contacts, func(_ string, c Contact) bool { return c.Age >= waited })
+	v := m.currentView()
+	if self := findServer(v.Servers, v.Self); self == nil || m.config.Store.AddVoter(self.ID, self.Addr) != nil { // changes nothing
+		return false
+	}
+	for began, index := time.Now(), m.config.Store.Committed(); ; {
+		v = m.currentView()
+		maps.DeleteFunc(v.Contacts, func(_ string, c Contact) bool { return c.Applied < index })
 		if holds(&v) {
 			return true
 		}
-		if waited > successorMaxAge || !backoff.Sleep(ctx, retryPause) {
+		if time.Since(began) > confirmTimeout || !backoff.Sleep(ctx, retryPause) {
 			return false
 		}
 	}

@@ -140,7 +140,7 @@ func TestARemovalDoesNotWaitForAnotherForEver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld()
 		n1, _, _ := three(t, w)
-		n1.m.removeLock <- struct{}{}
+		n1.m.changeLock <- struct{}{}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := n1.m.RemoveNode(ctx, "n3"); !errors.Is(err, context.DeadlineExceeded) {

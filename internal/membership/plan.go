@@ -36,6 +36,9 @@ type View struct {
 	// RecentlyHandedOver says that this leader handed over a short time ago, and leads
 	// again.
 	RecentlyHandedOver bool
+	// Size is the last odd number of voters that this process has seen, or the number to which it has
+	// begun to grow the cluster; 0 if there is none.
+	Size int
 
 	Expect        int
 	MaxVoters     int
@@ -76,7 +79,7 @@ const replaceAfter = 5 * time.Second
 // Plan decides what to change next; only one thing at a time. It is a pure function of
 // the view.
 func Plan(v View) Action {
-	for _, rule := range []func(*View) Action{planDisk, planUnreached, planReplace, planUnwanted, planAddress, planPromote, planTakeover, planAdd, planDead} {
+	for _, rule := range []func(*View) Action{planDisk, planUnreached, planReplace, planUnwanted, planSurplus, planAddress, planPromote, planTakeover, planAdd, planDead} {
 		if action := rule(&v); action.Verb != Nothing && !v.Deferred[action.ServerID] {
 			return action
 		}
@@ -156,7 +159,7 @@ func planUnwanted(v *View) Action {
 		case s.ID == v.Self:
 			return v.planStepDown(anyDisk, why)
 		default:
-			return Action{Verb: Remove, ServerID: s.ID, Why: why}
+			return v.planRemoval(s, why)
 		}
 	}
 	return Action{}
@@ -226,8 +229,8 @@ func (v *View) hasRival(p gossip.Member) bool {
 }
 
 // planDead removes servers that have been silent for too long. It never leaves fewer
-// voters than the cluster was told to expect: the cluster would no longer be ready, and
-// two voters tolerate no more failures than three with a dead one.
+// voters than the cluster was told to expect, because it would no longer be ready. Nor does it
+// leave two: they tolerate no more failures than three with a dead one, who may yet return.
 //
 // A voter that was stopped gracefully is likely to return, so it stays unless the cluster has
 // a voter too many.
@@ -238,7 +241,7 @@ func planDead(v *View) Action {
 		if s.ID == v.Self || !v.isDead(s.ID) || v.Deferred[s.ID] {
 			continue
 		}
-		if !s.Voter || count > v.Expect && (surplus || !v.hasLeft(s.ID)) && v.quorumWithout(s.ID) {
+		if !s.Voter || count > max(v.Expect, minVoters) && (surplus || !v.hasLeft(s.ID)) && v.quorumWithout(s.ID) {
 			return Action{Verb: Remove, ServerID: s.ID, Why: fmt.Sprintf("it was silent for %v", v.Silent[s.ID].Round(time.Second))}
 		}
 	}

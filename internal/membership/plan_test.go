@@ -78,6 +78,12 @@ func server(id string, votes bool) situation {
 	}
 }
 
+// five adds the voters n8 and n9.
+func five(v *View) {
+	all(here("n8", "a"), server("n8/a", true), here("n9", "a"), server("n9/a", true))(v)
+	v.Size = 5
+}
+
 // process changes what gossip reports about a server.
 func process(id string, f func(*gossip.Member)) situation {
 	return func(v *View) {
@@ -208,13 +214,13 @@ func TestPlan(t *testing.T) {
 			Action{Verb: StepDown, ServerID: "n1/a", To: "n3/a"},
 		},
 
-		{"dead, but as many as expected", silent("n3/a", 2*time.Hour), Action{}},
-		{"dead, and more than expected", all(silent("n3/a", time.Hour), expecting(2)), Action{Verb: Remove, ServerID: "n3/a"}},
-		{"not dead yet", all(silent("n3/a", time.Hour-1), expecting(2)), Action{}},
-		{"left is not dead", all(silent("n3/a", 2*time.Hour), process("n3/a", hasLeft), expecting(2)), Action{}},
-		{"dead, no quorum without", all(silent("n3/a", 2*time.Hour), noContact("n2/a"), expecting(1)), Action{}},
-		{"dead, replaced first", all(silent("n3/a", time.Hour), spare("n4", 0, time.Hour)), Action{Verb: Demote, ServerID: "n3/a"}},
-		{"dead, then removed", all(silent("n3/a", time.Hour), here("n4", "a"), server("n4/a", true)), Action{Verb: Remove, ServerID: "n3/a"}},
+		{"dead, but as many as expected", all(five, expecting(5), silent("n3/a", 2*time.Hour)), Action{}},
+		{"dead, and more than expected", all(five, silent("n3/a", time.Hour)), Action{Verb: Remove, ServerID: "n3/a"}},
+		{"dead, but two would remain", all(silent("n3/a", time.Hour), expecting(1)), Action{}},
+		{"not dead yet", all(five, silent("n3/a", time.Hour-1)), Action{}},
+		{"left is not dead", all(five, silent("n3/a", 2*time.Hour), process("n3/a", hasLeft)), Action{}},
+		{"dead, no quorum without", all(five, silent("n3/a", 2*time.Hour), noContact("n2/a"), noContact("n8/a")), Action{}},
+		{"dead, replaced first", all(silent("n3/a", time.Hour), spare("n4", 0, time.Hour)), Action{Verb: Promote, ServerID: "n4/a", Addr: "n4:1"}},
 		{"a stopped non-voter", all(joined, silent("n4/a", time.Hour), process("n4/a", hasLeft)), Action{Verb: Remove, ServerID: "n4/a"}},
 		{"a dead non-voter", all(joined, silent("n4/a", time.Hour)), Action{Verb: Remove, ServerID: "n4/a"}},
 	}

@@ -31,8 +31,7 @@ type reconciler struct {
 
 	arrivals *arrivals
 	removals *removals
-	// demote takes the vote from a server, if the others confirm that this is safe.
-	demote func(ctx context.Context, id string) error
+	promote  func(context.Context, Action) error // Membership.promote
 
 	lastRound time.Time
 	silent    map[string]time.Duration
@@ -60,6 +59,7 @@ func (r *reconciler) runRound(ctx context.Context, processes []gossip.Member, se
 		r.deferred[cmp.Or(action.To, action.ServerID)] = time.Now().Add(deferFor)
 		return action, err
 	}
+	r.arrivals.size.Store(int64(v.sizeAfter(action)))
 	if action.Verb == StepDown {
 		r.stepDowns.record(time.Now())
 		r.log.Warn("this node has handed over the leadership", "to", action.To, "why", action.Why)
@@ -79,7 +79,7 @@ func (r *reconciler) newView(processes []gossip.Member, servers []raftstore.Serv
 		Committed: r.config.Store.Committed(), Removed: removed, RemovedIsStale: !current, Deferred: make(map[string]bool),
 		RecentlyHandedOver: r.stepDowns.isRecent(time.Now()),
 		Expect:             r.config.Expect, MaxVoters: r.config.MaxVoters, DeadNodeAfter: r.config.DeadNodeAfter,
-		GrowAfter: r.config.GrowAfter, Waiting: r.arrivals.waiting(),
+		GrowAfter: r.config.GrowAfter, Waiting: r.arrivals.waiting(), Size: int(r.arrivals.size.Load()),
 	}
 	for _, s := range servers {
 		v.CannotReachLeader[s.ID] = r.config.CannotReachLeader(s.ID)
@@ -146,9 +146,9 @@ func (r *reconciler) applyAction(ctx context.Context, clusterID string, a Action
 		}
 		return store.AddNonvoter(a.ServerID, a.Addr)
 	case Promote:
-		return store.AddVoter(a.ServerID, a.Addr)
+		return r.promote(ctx, a)
 	case Demote:
-		return r.demote(ctx, a.ServerID)
+		return store.DemoteVoter(a.ServerID)
 	case Readdress:
 		return r.changeAddress(ctx, clusterID, a)
 	case Remove:

@@ -59,7 +59,7 @@ func (m *Membership) othersCanElect() bool {
 			staying++
 		}
 	}
-	return staying > countVoters(v.Servers)/2 && !m.changing.Load()
+	return staying > countVoters(v.Servers)/2 && len(m.changeLock) == 0
 }
 
 // handleRetire tells a stopping voter whether to wait. A node that has just lost or won the
@@ -72,10 +72,9 @@ func (m *Membership) handleRetire(_ context.Context, from peer.Identity, _ []byt
 	}), nil
 }
 
-// hasSuccessor says whether a server is one of several voters that the cluster may have, and a
+// hasSuccessor says whether a server is one of several voters, and either a vote is being moved or a
 // spare that responds is a server, too.
 func (v *View) hasSuccessor(id string, responds func(id string) bool) bool {
-	return isVoter(v.Servers, id) && min(countVoters(v.Servers), v.MaxVoters) > 1 && slices.ContainsFunc(v.spares(), func(p gossip.Member) bool {
-		return findServer(v.Servers, serverID(p)) != nil && responds(serverID(p))
-	})
+	waits := func(p gossip.Member) bool { return v.rank(serverID(p)) >= 0 && responds(serverID(p)) }
+	return isVoter(v.Servers, id) && countVoters(v.Servers) > 1 && (v.hasSurplus() || slices.ContainsFunc(v.spares(), waits))
 }

@@ -21,6 +21,7 @@ type arrivals struct {
 	since map[string]arrival // by server id
 	// bootstrapping lasts from when this node is the only voter until there are as many as expected.
 	bootstrapping bool
+	size          atomic.Int64 // View.Size
 }
 
 type arrival struct {
@@ -32,6 +33,9 @@ type arrival struct {
 // process that arrives during the bootstrap replaces nobody, so it need not wait for GrowAfter.
 func (a *arrivals) update(c *Config, processes []gossip.Member, servers []raftstore.Server) {
 	voters, self := countVoters(servers), c.Dir.Identity().ServerID()
+	if voters%2 == 1 {
+		a.size.Store(int64(voters))
+	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.bootstrapping = voters < c.Expect && (a.bootstrapping || voters == 1 && isVoter(servers, self))
@@ -89,20 +93,17 @@ func (c *catchUp) isBehind(applied, committed uint64, now time.Time) bool {
 	return now.Sub(c.reached) > max(catchUpMax, 2*c.round)
 }
 
-// NeedsVote says whether the cluster needs the vote of this node, which is one of the
-// servers and does not vote yet. It needs the votes of two nodes by which it grows, and the vote
-// of a node that replaces a voter. Such a node should not count as ready before it votes: until
-// then the cluster may not survive the stop of another node.
+// NeedsVote says whether the cluster waits for the vote of this node, which is one of the
+// servers. It needs the votes of two nodes by which it grows, and the vote of a node that replaces
+// a voter, until that voter has lost its own. Such a node should not count as ready: the cluster
+// may not survive the stop of another node.
 func (m *Membership) NeedsVote(servers []raftstore.Server) bool {
 	if m.config.Edge {
 		return false
 	}
-	if !m.votersResponded.Load() {
-		return true
-	}
 	v := View{
 		ClusterID: m.config.Dir.Identity().ClusterID, Servers: servers, Processes: m.config.Gossip.Processes(),
-		Waiting: m.arrivals.waiting(), MaxVoters: m.config.MaxVoters,
+		Waiting: m.arrivals.waiting(), Size: int(m.arrivals.size.Load()), Expect: m.config.Expect, MaxVoters: m.config.MaxVoters,
 		GrowAfter: m.config.GrowAfter - pairWindow, // a growth that is about to begin counts
 		Contacts:  make(map[string]Contact),
 	}
@@ -114,7 +115,10 @@ func (m *Membership) NeedsVote(servers []raftstore.Server) bool {
 			voters++
 		}
 	}
-	return Voters(voters+len(v.spares()), 1, v.voterLimit()) > voters
+	if moving := v.hasSurplus() && voters < countVoters(servers); moving || isVoter(servers, m.config.Dir.Identity().ServerID()) {
+		return moving
+	}
+	return !m.votersResponded.Load() || Voters(voters+len(v.spares()), 1, v.voterLimit()) > voters
 }
 
 // awaitVoters sets votersResponded as soon as this node, as a spare, has reached so many voters

@@ -11,6 +11,8 @@ import (
 )
 
 const (
+	// minVoters is the fewest voters that survive the loss of one.
+	minVoters = 3
 	// takeOverAfter is how long a voter must be silent before a spare gets its vote. Silence
 	// begins when both gossip and the leader have lost the voter.
 	takeOverAfter = 2 * time.Second
@@ -36,19 +38,34 @@ func (v *View) spares() []gossip.Member {
 	return list
 }
 
-// readySpares returns the spares that are servers and have caught up.
+// rank returns the position of a server in Raft's configuration, which lists the servers in the
+// order in which they joined. The first ones that run should vote. A change of vote keeps the order,
+// so every leader knows which voter only stands in for another.
+func (v *View) rank(id string) int {
+	return slices.IndexFunc(v.Servers, func(s raftstore.Server) bool { return s.ID == id })
+}
+
+// hasStandIn says whether a spare ranks before one of the voters.
+func (v *View) hasStandIn(p gossip.Member) bool {
+	rank := v.rank(serverID(p))
+	return rank >= 0 && countVoters(v.Servers[rank:]) > 0
+}
+
+// readySpares returns the spares that are servers and have caught up, by rank.
 func (v *View) readySpares() []gossip.Member {
-	return slices.DeleteFunc(v.spares(), func(p gossip.Member) bool {
+	ready := slices.DeleteFunc(v.spares(), func(p gossip.Member) bool {
 		id := serverID(p)
-		return findServer(v.Servers, id) == nil || !v.caughtUp(id) || v.Behind[id] || v.Deferred[id]
+		return v.rank(id) < 0 || !v.caughtUp(id) || v.Behind[id] || v.Deferred[id]
 	})
+	slices.SortFunc(ready, func(a, b gossip.Member) int { return v.rank(serverID(a)) - v.rank(serverID(b)) })
+	return ready
 }
 
 // asksToGrow says whether a spare was started to enlarge the cluster. A scaling group starts all
 // its machines with one --bootstrap-expect, which the cluster has reached. Without that
 // setting, or with 1, a node says nothing against more voters.
 func (v *View) asksToGrow(p gossip.Member) bool {
-	return p.Expect <= 1 || p.Expect > countVoters(v.Servers)
+	return p.Expect <= 1 && !v.hasStandIn(p) || p.Expect > countVoters(v.Servers)
 }
 
 // grows says whether an odd number of voters is to rise by two.
@@ -67,12 +84,21 @@ func (v *View) grows() bool {
 	})
 }
 
-// voterLimit returns how many voters the cluster may have now. An even number is a step on the
-// way to the next odd one.
+// hasSurplus says whether a vote is being moved: a spare has got one, and a voter has yet to lose one.
+// Any other even number of voters is a step on the way to the next odd one.
+func (v *View) hasSurplus() bool {
+	voters := countVoters(v.Servers)
+	return voters%2 == 0 && voters > max(minVoters, v.Expect, min(v.Size, v.MaxVoters))
+}
+
+// voterLimit returns how many voters the cluster should have at most.
 func (v *View) voterLimit() int {
 	voters := countVoters(v.Servers)
 	if v.grows() {
 		return voters + 2
+	}
+	if v.hasSurplus() {
+		return voters - 1
 	}
 	return min(voters|1, v.MaxVoters)
 }
@@ -99,44 +125,76 @@ func planPromote(v *View) Action {
 	if voters == 1 && len(ready) == 1 && v.Expect != 2 {
 		return Action{} // a second voter without a third only doubles the risk, as after a recovery
 	}
-	first := findServer(v.Servers, serverID(ready[0]))
-	return Action{Verb: Promote, ServerID: first.ID, Addr: first.Addr, Why: "it has caught up"}
+	return v.promotion(ready[0], "it has caught up")
 }
 
-// planTakeover takes the vote from a voter that has stopped, if a spare is ready for it. That
-// leaves an even number of voters, so planPromote follows, under this leader or the next. In the
-// other order, a spare that failed just then would cost the majority.
-//
-// The server stays a member until planDead removes it, and is a spare if it returns.
+func (v *View) promotion(p gossip.Member, why string) Action {
+	return Action{Verb: Promote, ServerID: serverID(p), Addr: findServer(v.Servers, serverID(p)).Addr, Why: why}
+}
+
+// planTakeover begins to move a vote: from a voter that has stopped to a spare, or back to a voter
+// that has returned. planSurplus completes the move, under this leader or the next. In the other
+// order three voters would become two, and the loss of either would be final.
 func planTakeover(v *View) Action {
-	if v.MaxVoters == 1 {
-		return Action{} // no promotion would follow, and two voters are worse than one or three
+	ready, voters := v.readySpares(), countVoters(v.Servers)
+	if len(ready) == 0 || voters < minVoters || voters%2 == 0 {
+		return Action{}
 	}
-	grows := v.grows()
+	if v.hasStandIn(ready[0]) {
+		return v.promotion(ready[0], "it has returned")
+	}
 	available := func(p gossip.Member) bool {
 		waited := v.Waiting[serverID(p)]
-		return (waited >= pairWindow || !v.asksToGrow(p)) && (waited >= pairTimeout || !grows)
+		return (waited >= pairWindow || !v.asksToGrow(p)) && (waited >= pairTimeout || !v.grows())
 	}
-	if !slices.ContainsFunc(v.readySpares(), available) {
+	stopped := firstServer(v.Servers, func(s raftstore.Server) bool {
+		return s.Voter && s.ID != v.Self && (v.hasLeft(s.ID) || v.Silent[s.ID] >= takeOverAfter) && v.majorityWithout(s.ID, v.inContact)
+	})
+	if stopped == nil || !slices.ContainsFunc(ready, available) {
 		return Action{}
 	}
-	var stopped []string
-	for _, s := range v.Servers {
-		if s.Voter && s.ID != v.Self && !v.Deferred[s.ID] && (v.hasLeft(s.ID) || v.Silent[s.ID] >= takeOverAfter) && v.mayDemote(s.ID) {
-			stopped = append(stopped, s.ID)
-		}
-	}
-	if len(stopped) == 0 {
-		return Action{}
-	}
-	longest := slices.MaxFunc(stopped, func(a, b string) int { return cmp.Compare(v.Silent[a], v.Silent[b]) })
-	return Action{Verb: Demote, ServerID: longest, Why: "it has stopped, and another node waits for its vote"}
+	return v.promotion(ready[0], stopped.ID+" has stopped")
 }
 
-// mayDemote says whether a spare is ready, and a majority of the other voters is in contact.
-// Voters that are stopping count, because they wait for their own successors; see Retire.
-func (v *View) mayDemote(id string) bool {
-	return len(v.readySpares()) > 0 && v.majorityWithout(id, v.inContact)
+// planSurplus takes the vote from a voter that has stopped, or else from the last in rank. The server
+// stays a member until planDead removes it. Voters that are stopping count towards the remaining
+// majority, because they wait for their own successors; see Retire.
+func planSurplus(v *View) Action {
+	if !v.hasSurplus() {
+		return Action{}
+	}
+	stopping := func(id string) bool { return id != v.Self && v.hasLeft(id) }
+	id := slices.MaxFunc(v.Servers, func(a, b raftstore.Server) int {
+		return cmp.Or(compareBool(a.Voter, b.Voter), cmp.Compare(v.Silent[a.ID], v.Silent[b.ID]),
+			compareBool(!v.inContact(a.ID), !v.inContact(b.ID)), compareBool(stopping(a.ID), stopping(b.ID)),
+			compareBool(v.hasLeft(a.ID), v.hasLeft(b.ID)), v.rank(a.ID)-v.rank(b.ID))
+	}).ID
+	const why = "another node has taken over its vote"
+	if id != v.Self && v.majorityWithout(id, v.inContact) {
+		return Action{Verb: Demote, ServerID: id, Why: why}
+	}
+	if next, _ := v.successors(anyDisk); id == v.Self && !v.hasLeft(id) && len(next) > 0 { // a stopping leader hands over in Retire
+		return Action{Verb: StepDown, ServerID: id, To: next[0], Why: why}
+	}
+	return Action{}
+}
+
+// planRemoval returns the next step to remove a server. If that would leave two voters, a spare gets
+// a vote first.
+func (v *View) planRemoval(s raftstore.Server, why string) Action {
+	if ready := v.readySpares(); s.Voter && countVoters(v.Servers) == minVoters && len(ready) > 0 {
+		return v.promotion(ready[0], s.ID+" is to be removed")
+	}
+	return Action{Verb: Remove, ServerID: s.ID, Why: why}
+}
+
+// sizeAfter returns View.Size for the rounds after an action. A promotion begins a growth that is due,
+// unless it replaces a stopped voter because the second spare is late.
+func (v *View) sizeAfter(a Action) int {
+	if ready := v.readySpares(); a.Verb == Promote && v.grows() && (len(ready) > 1 || v.hasStandIn(ready[0])) {
+		return v.voterLimit()
+	}
+	return v.Size
 }
 
 func isVoter(servers []raftstore.Server, id string) bool {

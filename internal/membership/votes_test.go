@@ -18,7 +18,7 @@ func TestVotes(t *testing.T) {
 	var (
 		n4      = spare("n4", 3, time.Minute)
 		left    = all(silent("n3/a", 0), process("n3/a", hasLeft))
-		five    = all(here("n8", "a"), server("n8/a", true), here("n9", "a"), server("n9/a", true))
+		fourth  = all(here("n7", "a"), server("n7/a", true))
 		demoted = all(left, func(v *View) { v.Servers[2].Voter = false })
 		promote = Action{Verb: Promote, ServerID: "n4/a", Addr: "n4:1"}
 		demote  = Action{Verb: Demote, ServerID: "n3/a"}
@@ -33,33 +33,44 @@ func TestVotes(t *testing.T) {
 	}{
 		{"no spare", left, Action{}},
 		{"no spare among five", all(five, left), Action{}},
-		{"a voter has left", all(n4, left), demote},
-		{"a voter of five has left", all(five, n4, left), demote},
+		{"a voter has left", all(n4, left), promote},
+		{"a voter of five has left", all(five, n4, left), promote},
 		{"a voter is briefly silent", all(n4, silent("n3/a", takeOverAfter-1)), Action{}},
-		{"a voter is silent", all(n4, silent("n3/a", takeOverAfter)), demote},
+		{"a voter is silent", all(n4, silent("n3/a", takeOverAfter)), promote},
 		{"only gossip has lost a voter", all(n4, process("n3/a", func(p *gossip.Member) { p.Status = gossip.StatusDead })), Action{}},
 		{"the spare is behind", all(n4, left, behind("n4/a")), Action{}},
 		{"the spare is an edge", all(n4, left, process("n4/a", edge)), Action{}},
 		{"the spare is stopping", all(n4, left, stopping("n4/a")), Action{}},
 		{"no majority would remain", all(n4, left, noContact("n2/a")), Action{}},
-		{"the silent voter before the stopping one", all(n4, stopping("n2/a"), silent("n3/a", takeOverAfter)), demote},
-		{"max-voters would allow no promotion", all(n4, left, func(v *View) { v.Expect, v.MaxVoters = 1, 1 }), Action{}},
 		{"the leader keeps its vote", all(n4, stopping("n1/a")), Action{}},
 		{"the spare follows a demotion", all(n4, demoted), promote},
 		{"one spare, one demotion", all(five, n4, demoted, stopping("n2/a")), promote},
 		{"a spare that is behind gets no vote", all(n4, demoted, behind("n4/a")), Action{}},
 
+		{"the demotion follows", all(fourth, left), demote},
+		{"a move is no growth", all(fourth, left, spare("n4", 0, time.Hour)), demote},
+		{"a growth is no move", all(fourth, left, n4, func(v *View) { v.Size = 5 }), promote},
+		{"four that are expected", all(fourth, left, expecting(4)), Action{}},
+		{"the silent voter before the stopping one", all(fourth, stopping("n2/a"), silent("n3/a", takeOverAfter)), demote},
+		{"a new leader has not heard the stopped voter", all(fourth, noContact("n3/a")), demote},
+		{"a new leader has heard nobody", all(fourth, left, noContact("n2/a"), noContact("n7/a")), Action{}},
+		{"a voter has returned", all(spare("n4", 0, 0), fourth, demoted), promote},
+		{"its stand-in loses the vote", fourth, Action{Verb: Demote, ServerID: "n7/a"}},
+		{"a stand-in that leads hands over", all(fourth, returned, func(v *View) { v.Self = "n7/a" }), Action{Verb: StepDown, ServerID: "n7/a", To: "n1/a"}},
+		{"a spare votes before a removal", all(n4, removed("n3/a")), promote},
+		{"a spare votes before a voter becomes an edge", all(n4, process("n3/a", edge)), promote},
+
 		{"replacements", all(n4, spare("n5", 3, time.Minute), spare("n6", 3, time.Minute)), Action{}},
-		{"replacements, and a voter has left", all(n4, spare("n5", 3, time.Minute), left), demote},
+		{"replacements, and a voter has left", all(n4, spare("n5", 3, time.Minute), left), promote},
 		{"two that have stayed", all(spare("n4", 3, time.Hour), spare("n5", 3, 30*time.Minute)), promote},
 		{"one that has stayed", all(spare("n4", 3, time.Hour), spare("n5", 3, time.Minute)), Action{}},
 		{"two that expect five", all(spare("n4", 5, 0), spare("n5", 5, 0)), promote},
 		{"two that only join", all(spare("n4", 0, time.Hour), spare("n5", 0, 2*time.Second)), promote},
 		{"two that join while a voter is away", all(left, spare("n4", 0, time.Second), spare("n5", 0, 0)), promote},
 		{"the first of two waits for the second", all(left, spare("n4", 0, pairWindow-1)), Action{}},
-		{"no second comes", all(left, spare("n4", 0, pairWindow)), demote},
+		{"no second comes", all(left, spare("n4", 0, pairWindow)), promote},
 		{"the second is catching up", all(left, spare("n4", 0, 9*time.Second), spare("n5", 0, 8*time.Second), behind("n5/a")), Action{}},
-		{"the second never does", all(left, spare("n4", 0, pairTimeout), spare("n5", 0, pairTimeout), behind("n5/a")), demote},
+		{"the second never does", all(left, spare("n4", 0, pairTimeout), spare("n5", 0, pairTimeout), behind("n5/a")), promote},
 		{"a voter died just before the second came", all(spare("n4", 0, time.Minute), spare("n5", 0, time.Second/2)), Action{}},
 
 		{"a recorded removal is completed", removed("n3/a"), Action{Verb: Remove, ServerID: "n3/a"}},

@@ -29,7 +29,7 @@ type raftStatus struct {
 	voters     []string // server ids
 	member     bool     // this node is in Raft's configuration
 	voter      bool     // this node is a voter
-	needsVote  bool     // this node does not vote yet, and the cluster needs its vote
+	needsVote  bool     // see membership.Membership.NeedsVote
 	readySpare bool     // this node has been ready without a vote, and stays so while others join or stop
 	founded    bool
 	waits      string // what this node waits for while it belongs to no cluster
@@ -54,6 +54,8 @@ func (n *Node) refreshStatus() {
 	if s.member && !s.voter {
 		s.readySpare = before != nil && before.member && !before.voter && (before.readySpare || n.Status().Ready == nil)
 		s.needsVote = !s.readySpare && n.members.NeedsVote(servers)
+	} else if s.voter && before != nil && before.needsVote {
+		s.needsVote = n.members.NeedsVote(servers)
 	}
 	n.raftStatus.Store(s)
 	if before == nil || before.leader != s.leader {
@@ -308,7 +310,13 @@ func (n *Node) serverStaleness(server string) int64 {
 
 // RemoveNode takes a node out of Raft's configuration.
 func (n *Node) RemoveNode(ctx context.Context, id string) error {
-	return runOrder(ctx, func() error { return n.members.RemoveNode(ctx, id) })
+	// The deadline of a request allows for one commit, and a removal takes up to four.
+	const respondWithin, completeWithin = 5 * time.Second, 30 * time.Second
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), respondWithin)
+	defer cancel()
+	return runOrder(ctx, func() error {
+		return withTimeout(completeWithin, func(ctx context.Context) error { return n.members.RemoveNode(ctx, id) })
+	})
 }
 
 // Transfer hands the leadership to another voter, and returns when this node knows the

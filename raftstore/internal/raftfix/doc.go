@@ -58,6 +58,8 @@
 //   - BootstrapsInTwoWrites: after a crash between them, the node has no cluster and cannot bootstrap
 //     one (no issue). Dir.undoInterruptedFounding.
 //   - HidesTheConfigurationIndex: the Index of GetConfiguration is always 0 (no issue). Store.voteIndex.
+//   - ElectsNobodyBehindANonvoter: if only the demoted server has the entry of its demotion, it neither
+//     campaigns nor votes for the others, who may need its vote. elector.holdForNonvoter.
 //   - TiesTheLeaseToTheTimeout: followers cannot give up on a leader sooner than it steps down (no
 //     issue). elector and [Gate.StartElection]; docs/internals/decisions/0028-elections.md says what
 //     else the library would need.

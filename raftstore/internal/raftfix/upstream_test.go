@@ -319,6 +319,16 @@ func TestUpstreamHidesTheConfigurationIndex(t *testing.T) {
 	})
 }
 
+func TestUpstreamElectsNobodyBehindANonvoter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPlain(t).start(raft.Voter)
+		demotion := &raft.Log{Index: 2, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(members(raft.Nonvoter))}
+		p.call(&raft.AppendEntriesRequest{RPCHeader: headerOf("a"), Term: leaderTerm, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{demotion}})
+		time.Sleep(time.Minute)
+		expectFault(t, p.CurrentTerm() == leaderTerm && !p.votes("b", 10, 1), "elector.holdForNonvoter")
+	})
+}
+
 func TestUpstreamTiesTheLeaseToTheTimeout(t *testing.T) {
 	config := newPlain(t).config
 	must(t, raft.ValidateConfig(config))
