@@ -200,9 +200,9 @@ func TestLeaderLeaseEndsWithARequestToTakeOver(t *testing.T) {
 }
 
 func TestElectionTimeoutFollowsTheMultiplier(t *testing.T) {
-	for multiplier, want := range map[float64]time.Duration{0.5: 500, 1: 1000, 2: 1300, 10: 3700, 50: 15700} {
+	for multiplier, want := range map[float64]time.Duration{0.1: 200, 0.5: 500, 1: 1000, 2: 1300, 10: 3700, 50: 15700} {
 		timing := newTiming(multiplier)
-		if timing.silence != want*time.Millisecond || timing.lease >= timing.unreachable || timing.unreachable >= timing.silence {
+		if timing.silence != want*time.Millisecond || leaseDuration >= timing.unreachable || timing.unreachable > timing.silence {
 			t.Errorf("multiplier %v: %+v", multiplier, timing)
 		}
 	}

@@ -7,16 +7,19 @@ import "time"
 type timing struct {
 	// silence is how long a follower waits for a message of its leader.
 	silence time.Duration
-	// unreachable replaces silence once a connection to the leader has failed. No follower
-	// votes sooner after a message of its leader.
+	// unreachable replaces silence once a connection to the leader has failed.
 	unreachable time.Duration
-	// lease is how long a leader relies on that. The difference allows for the rates of clocks.
-	lease time.Duration
 }
 
+// No setting changes these two, because a leader does not know the settings of its followers. The
+// difference allows for the rates of clocks.
+const (
+	minVoteDelay  = 200 * time.Millisecond // no follower votes sooner after a message of its leader
+	leaseDuration = 150 * time.Millisecond // how long a leader relies on that
+)
+
 func newTiming(multiplier float64) timing {
-	scale := func(d time.Duration) time.Duration { return time.Duration(multiplier * float64(d)) }
-	return timing{silence: ElectionTimeout(multiplier), unreachable: scale(200 * time.Millisecond), lease: scale(150 * time.Millisecond)}
+	return timing{silence: max(ElectionTimeout(multiplier), minVoteDelay), unreachable: time.Duration(max(multiplier, 1) * float64(minVoteDelay))}
 }
 
 // ElectionTimeout returns how long followers wait for a message of their leader before they

@@ -11,7 +11,7 @@ import (
 const maxLeaseServers = 1024
 
 // leaderLease tells a leader that no other one can have been elected. A follower that accepts a
-// request does not vote for timing.unreachable after the request was sent.
+// request does not vote for minVoteDelay after the request was sent.
 type leaderLease struct {
 	mu       sync.Mutex
 	term     uint64
@@ -72,7 +72,7 @@ func (s *Store) HoldsLease(term uint64) bool {
 			continue
 		}
 		voters++
-		if m.ID == s.elector.self || time.Since(l.accepted[raft.ServerID(m.ID)]) <= s.elector.timing.lease {
+		if m.ID == s.elector.self || time.Since(l.accepted[raft.ServerID(m.ID)]) <= leaseDuration {
 			confirmed++
 		}
 	}

@@ -361,9 +361,10 @@ func (n *Node) sendPulse(term uint64) {
 
 // vouchedIndex returns the commit index if it covers every write that was ever
 // acknowledged, else 0. A leader does not know what its predecessor committed until an
-// entry of its own term is committed, which is when it begins to serve.
+// entry of its own term is committed, which is when it begins to serve. Without a quorum it
+// may have a successor long before its own timeout ends.
 func (n *Node) vouchedIndex(term uint64) uint64 {
-	if n.serving.Load() != term {
+	if n.serving.Load() != term || !n.reachedByQuorum() {
 		return 0
 	}
 	return n.store.Committed()

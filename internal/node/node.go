@@ -175,7 +175,7 @@ func (n *Node) openPeerPort() (err error) {
 		Mode:     n.credentials.mode,
 		Identity: func() peer.Identity { return peer.Identity(n.dir.Identity()) },
 		Rules: func() peer.Rules {
-			return peer.Rules{Knows: registry.LatestRules, Follows: n.dir.Rules(), Holds: n.cfg.HoldRules}
+			return peer.Rules{Knows: registry.LatestRules, Follows: n.dir.Rules(), Holds: n.cfg.HoldRules, FixedLease: true}
 		},
 		Failing: &n.failing,
 		Logger:  n.log.With("part", "peer"),

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api"
@@ -276,7 +277,7 @@ func (n *Node) tryReadIndex(ctx context.Context, linearizable bool) (uint64, err
 	if link == nil {
 		return 0, apiError{fmt.Errorf("%s has no connection to a leader", n.cfg.NodeID), api.ErrNoLeader}
 	}
-	index, err := link.ReadIndex(ctx, linearizable)
+	index, err := link.ReadIndex(ctx, linearizable || !n.trustsLease())
 	return index, toAPIError(err)
 }
 
@@ -290,12 +291,21 @@ func (n *Node) ReadIndex(ctx context.Context, linearizable bool) (uint64, error)
 	if n.Crowded() {
 		return 0, toAPIError(fmt.Errorf("%w: too many renewals are waiting on %s", collector.ErrOverloaded, n.cfg.NodeID))
 	}
-	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) {
+	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) && n.trustsLease() {
 		n.store.SetThrifty(false) // a follower may wait for this index
 		return n.store.Applied(), nil
 	}
 	index, err := n.collector.Barrier(ctx)
 	return index, toAPIError(err)
+}
+
+// trustsLease reports whether the leader lease is safe whatever the voters' settings. A voter that
+// has never connected is not this node's leader, and has confirmed no lease to it.
+func (n *Node) trustsLease() bool {
+	return !slices.ContainsFunc(n.raftStatus.Load().voters, func(voter string) bool {
+		rules, said := n.port.RulesOf(voter)
+		return said && !rules.FixedLease
+	})
 }
 
 // Crowded tells whether so many renewals wait that everything else is refused.

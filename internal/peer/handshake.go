@@ -414,6 +414,8 @@ type Rules struct {
 	Knows   uint32 `json:"knows_rules,omitempty"`
 	Follows uint32 `json:"follows_rules,omitempty"`
 	Holds   bool   `json:"holds_rules,omitempty"` // the level must not rise by itself
+	// FixedLease is false in releases whose leader lease, and whose wait before a vote, depend on a setting.
+	FixedLease bool `json:"fixed_lease,omitempty"`
 }
 
 // rulesBook remembers which rules levels other nodes know, from their last hellos.
@@ -441,17 +443,22 @@ func (b *rulesBook) noteRules(from Identity, r Rules) {
 // KnownRules returns the highest rules level that a server's program knows. said is
 // false if that server has not connected since this node started.
 func (p *Port) KnownRules(serverID string) (level uint32, said bool) {
+	r, said := p.RulesOf(serverID)
+	return r.Knows, said
+}
+
+// RulesOf returns the Rules that a server sent when it last connected, if it has.
+func (p *Port) RulesOf(serverID string) (r Rules, said bool) {
 	p.rules.mu.Lock()
 	defer p.rules.mu.Unlock()
-	r, said := p.rules.known[serverID]
-	return r.Knows, said
+	r, said = p.rules.known[serverID]
+	return r, said
 }
 
 // HoldsRules says whether a server held the rules level when it last connected.
 func (p *Port) HoldsRules(serverID string) bool {
-	p.rules.mu.Lock()
-	defer p.rules.mu.Unlock()
-	return p.rules.known[serverID].Holds
+	r, _ := p.RulesOf(serverID)
+	return r.Holds
 }
 
 // rulesMismatch returns why two nodes must not be connected, because the program of one

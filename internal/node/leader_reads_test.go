@@ -1,0 +1,61 @@
+package node
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// startWithSlowLeader starts three voters, of which the leader has a multiplier of 10.
+func (c *cluster) startWithSlowLeader(followers float64) *runningNode {
+	c.startVoters(3, func(host string) Config {
+		if host == testHost(1) {
+			return Config{TimeoutMultiplier: 10}
+		}
+		return Config{TimeoutMultiplier: followers}
+	})
+	if err := c.awaitLeader().Transfer(c.t.Context(), "n1"); err != nil {
+		c.t.Fatal(err)
+	}
+	sleep(time.Second)
+	return c.nodes["n1"]
+}
+
+func TestLeaderReadsAreFreshWithUnequalMultipliers(t *testing.T) {
+	for _, followers := range []float64{0.5, 1, 10} {
+		t.Run(fmt.Sprint(followers), func(t *testing.T) {
+			runInBubble(t, func(c *cluster) {
+				old := c.startWithSlowLeader(followers)
+				c.isolateNode(old)
+				if followers == 10 { // they return with a lower one
+					for _, r := range []*runningNode{c.nodes["n2"], c.nodes["n3"]} {
+						c.crashNode(r)
+						<-r.done
+						c.startNodeAt(r.name, r.host, Config{TimeoutMultiplier: 0.5})
+					}
+				}
+				c.grantLease(c.awaitSuccessor(old), "new", time.Minute)
+				c.mustRequest(old, "GET", "/v1/leases/new?consistency=leader", nil, 503)
+			})
+		})
+	}
+}
+
+func TestAReplacedLeaderDoesNotVouchForItsFollowers(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		old, edge := c.startWithSlowLeader(0.5), c.startNodeAt("n4", testHost(4), Config{Edge: true})
+		c.awaitReady()
+		c.isolateNode(old)
+		c.isolateNode(edge)
+		c.healLink(old, edge)
+		c.grantLease(c.awaitSuccessor(old), "new", time.Minute)
+		sleep(time.Second)
+		c.mustRequest(edge, "GET", "/v1/leases/new?max_stale_ms=1000", nil, 503)
+	})
+}
+
+func (c *cluster) awaitSuccessor(old *runningNode) *runningNode {
+	delete(c.nodes, old.name)
+	defer func() { c.nodes[old.name] = old }()
+	return c.awaitLeader()
+}
