@@ -73,6 +73,7 @@ type Dir struct {
 	// snapshot is the newest snapshot that was found at the start; zero if there was
 	// none.
 	snapshot  raft.SnapshotMeta
+	applied   appliedNote
 	hadGap    bool // see hasReinstallGap
 	closeOnce sync.Once
 	closeErr  error
@@ -253,6 +254,7 @@ func (d *Dir) Close() error {
 
 // close closes the databases first, and releases the lock on the directory last.
 func (d *Dir) close() error {
+	d.applied.file.Close()
 	var errs []error
 	if d.log != nil {
 		errs = append(errs, d.log.close())
@@ -283,7 +285,7 @@ func ensureNodeFile(dir, node string) (nodeFile, error) {
 }
 
 // dataFiles lists all that a data directory may hold besides node.json and temporary files.
-var dataFiles = []string{logName, journalName, imageName, snapshotsName, caughtUpName, originName, securedName}
+var dataFiles = []string{logName, journalName, imageName, snapshotsName, caughtUpName, appliedName, originName, securedName}
 
 // checkEmptyDir refuses a directory that has no node.json but other files.
 func checkEmptyDir(dir string) error {

@@ -58,6 +58,9 @@ type machine struct {
 	// must then not be written to the image of the new one. It may be read without the lock.
 	replacing atomic.Bool
 
+	// replayed is the last entry of Store.replay, until Raft has repeated it; then 0. Used by Raft's goroutine only.
+	replayed uint64
+
 	partialBackup *partialBackup // a backup of which pieces have arrived, or nil; used by Raft's goroutine only
 	// restoreProgress is what other goroutines may know of partialBackup; nil while
 	// there is none.
@@ -97,12 +100,17 @@ func (m *machine) Apply(l *raft.Log) any { return m.ApplyBatch([]*raft.Log{l})[0
 // ApplyBatch applies committed entries in order. The response to a command is
 // a *registry.Outcome, or an error if it could not be applied.
 func (m *machine) ApplyBatch(logs []*raft.Log) []any {
-	if n := len(logs); n > 0 {
+	if n := len(logs); n > 0 && logs[n-1].Index > m.replayed {
 		m.awaitCommit(logs[n-1])
 	}
 	responses := make([]any, len(logs))
 	for i, l := range logs {
-		responses[i] = m.applyLog(l)
+		if l.Index > m.replayed {
+			responses[i] = m.applyLog(l)
+		}
+		if l.Index >= m.replayed {
+			m.replayed = 0
+		}
 	}
 	m.indexWaiters.wake(m.applied.Load())
 	m.revisionWaiters.wake(m.revision.Load())
@@ -300,6 +308,9 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	if m.partialBackup != nil {
 		return nil, errRestoring
 	}
+	if m.replayed != 0 { // Raft would store it under an older index
+		return nil, errReplaying
+	}
 	return m.snapshot(new(imageReader))
 }
 
@@ -368,7 +379,7 @@ func (m *machine) setReplacing(replacing bool) {
 // before any reader can see r.
 func (m *machine) setReplica(r *registry.Replica, index, term uint64, onSet func(revision uint64)) {
 	m.mu.Lock()
-	m.replica, m.term, m.parts = r, term, nil
+	m.replica, m.term, m.parts, m.replayed = r, term, nil, 0
 	if err := m.updateRules(r); err != nil {
 		_ = m.stopApplying(err) // it stores and reports the error
 	}

@@ -126,7 +126,7 @@ func newStore(cfg Config) *Store {
 		node: d.Identity().Node, protect: cfg.Protect, faults: cfg.Faults, start: time.Now(), image: d.image, flushBytes: cfg.FlushBytes,
 		clusterID: func() string { return d.Identity().ClusterID }, saveRules: d.setRules,
 		onApply: cfg.OnApply, onRestore: s.afterRestore, onFatal: s.reportFatal,
-		requestFlush: func() { notify.Wake(s.flushNow) }, onCommitted: s.progress.noteCommitted, hasProposals: s.proposals.hasPending,
+		requestFlush: func() { notify.Wake(s.flushNow) }, hasProposals: s.proposals.hasPending,
 		awaitSynced: s.log.awaitSynced, checkSpace: s.checkFits,
 	}
 	return s
@@ -154,6 +154,7 @@ func (s *Store) start() error {
 	if err := s.loadReplica(); err != nil {
 		return err
 	}
+	s.replay()
 	fsm := raftfix.OrderedFSM{BatchingFSM: s.machine, InstallLock: receiver.installLock, Stopping: s.raftStopping, CheckNewest: s.keeper.checkNewest}
 	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), fsm, s.log, s.stableStore(), s.snapshots, newQuietTransport(s.cfg.Transport, s))
 	if err != nil {
@@ -275,7 +276,7 @@ func (s *Store) AwaitRevision(ctx context.Context, revision uint64) error {
 
 // Applied returns the index up to which this node has applied the log. It includes
 // entries that Raft never gives to the state machine, such as the first entry of each
-// new leader. After a start it begins at the index of the last snapshot.
+// new leader. After a start it begins where Open's replay has ended.
 func (s *Store) Applied() uint64 {
 	applied, committed := s.machine.applied.Load(), s.Committed()
 	if applied >= committed {

@@ -89,6 +89,7 @@ type Node struct {
 	// caughtUpNoted says that caughtUp is written to the data directory, or is being
 	// written. Only the goroutine of runJudge uses it.
 	caughtUpNoted bool
+	hadCaughtUp   bool // before this start
 	leaderReport  leaderReport
 
 	contacts  contacts

@@ -111,17 +111,20 @@ func (n *Node) reportLeader(s *raftStatus) {
 		n.log.Warn("no leader is known: too few voters reach each other, so writes are refused and no lease ends",
 			"for", now.Sub(r.lost).Round(time.Second), "voters", len(s.voters))
 		r.leader, r.warned = "", now
+		n.caughtUp.CompareAndSwap(false, n.hadCaughtUp) // see readCaughtUp
 	}
 }
 
 // readCaughtUp sets caughtUp to what the data directory says, so that a node which
-// starts without its peers still answers from what it had.
+// starts without its peers still answers from what it had. If it may have served newer values
+// before, it first waits for a leader for as long as an election may take.
 func (n *Node) readCaughtUp() error {
 	caughtUp, noted, err := n.store.HadCaughtUp()
 	if err != nil {
 		return err
 	}
-	n.caughtUp.Store(caughtUp)
+	n.caughtUp.Store(caughtUp && n.store.ReplayedAll())
+	n.hadCaughtUp = caughtUp
 	n.caughtUpNoted = noted && caughtUp // a note that is ahead of the state is written again
 	return nil
 }
