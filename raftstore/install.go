@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/chanlock"
@@ -63,6 +64,13 @@ func (in *snapshotReceiver) run(ctx context.Context) {
 		case rpc := <-in.transportRequests:
 			if req, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok && req.SnapshotVersion == raft.SnapshotVersionMax {
 				in.receiving.Go(func() { in.serveSnapshot(ctx, rpc, req) })
+				continue
+			}
+			if in.store.pausesAt(rpc) {
+				in.receiving.Go(func() {
+					backoff.Sleep(ctx, refusalDelay)
+					rpc.Respond(&raft.AppendEntriesResponse{}, ErrNoRoom)
+				})
 				continue
 			}
 			in.store.gate.Forward(ctx, rpc)

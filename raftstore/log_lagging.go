@@ -52,14 +52,16 @@ func (l *laggingFollowers) isEmpty() bool {
 }
 
 // releaseLog unregisters the followers to which this node sends nothing any more: those that
-// were removed, and all of a term in which it has stopped leading.
+// were removed, and all of a term in which it has stopped leading. It also gives up a follower without
+// a vote before the entries that are kept for it take the space for mail.
 func (s *Store) releaseLog() {
 	servers, err := s.Servers()
 	l := &s.log.lagging
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.need, func(id raft.ServerID, need keptLog) bool {
-		removed := err == nil && !slices.ContainsFunc(servers, func(m Server) bool { return m.ID == string(id) })
+		costly := s.log.appended.Load()-need.appended > s.space.diskSize().maxSnapshotThreshold()
+		removed := err == nil && !slices.ContainsFunc(servers, func(m Server) bool { return m.ID == string(id) && (m.Voter || !costly) })
 		return removed || !s.leaderships.leadsIn(need.term)
 	})
 }

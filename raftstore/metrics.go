@@ -76,7 +76,7 @@ func gauges(s *Store) []prometheus.Collector {
 			space, _ := s.StateSpace()
 			return float64(space.Used)
 		}},
-		{"state_capacity_bytes", "Size of the state from which this node's disk makes the cluster refuse mail; +Inf if the free space is unknown.", func() float64 {
+		{"state_capacity_bytes", "Size of the state from which this node's disk makes the cluster refuse mail, if it votes; +Inf if the free space is unknown.", func() float64 {
 			if space, ok := s.StateSpace(); ok {
 				return float64(space.Capacity)
 			}

@@ -68,6 +68,7 @@ type Store struct {
 	space         measuredSpace
 	diskFullSince atomic.Pointer[time.Time] // when the disk became nearly full; nil while it has room
 	stuck         atomic.Pointer[error]     // see Stuck
+	paused        atomic.Bool               // see Paused
 	arriving      atomic.Int32              // snapshots that are being received or installed
 	reloading     sync.Mutex                // see reloadConfig
 	transfers     raftfix.Transfers

@@ -125,6 +125,7 @@ type Contact struct {
 	Age     time.Duration // age of the message
 	Applied uint64        // index that the server had applied when it sent the message
 	Disk    Disk
+	Aside   bool // it has no vote, and too little disk space to get one
 }
 
 // Config configures a Membership.

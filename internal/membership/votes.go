@@ -55,7 +55,7 @@ func (v *View) hasStandIn(p gossip.Member) bool {
 func (v *View) readySpares() []gossip.Member {
 	ready := slices.DeleteFunc(v.spares(), func(p gossip.Member) bool {
 		id := serverID(p)
-		return v.rank(id) < 0 || !v.caughtUp(id) || v.Behind[id] || v.Deferred[id]
+		return v.rank(id) < 0 || !v.caughtUp(id) || v.Behind[id] || v.Contacts[id].Aside || v.Deferred[id]
 	})
 	slices.SortFunc(ready, func(a, b gossip.Member) int { return v.rank(serverID(a)) - v.rank(serverID(b)) })
 	return ready

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/membership"
 )
 
@@ -25,6 +26,7 @@ type diskReport struct {
 	Full   bool       `json:"full"`
 	Slow   bool       `json:"slow"`
 	Fast   bool       `json:"fast"`
+	Aside  bool       `json:"aside,omitempty"` // see lacksSpace
 	Space  *diskSpace `json:"space,omitempty"` // nil from an older node, or if the free space is unknown
 }
 
@@ -54,8 +56,8 @@ type disks struct {
 }
 
 type notedDisk struct {
-	disk membership.Disk
-	at   time.Time
+	diskReport
+	at time.Time
 }
 
 func (d *disks) noteReport(t diskReport) {
@@ -64,7 +66,7 @@ func (d *disks) noteReport(t diskReport) {
 	if d.reports == nil || len(d.reports) >= diskReportsMax {
 		d.reports = make(map[string]notedDisk)
 	}
-	d.reports[t.Server] = notedDisk{t.toDisk(), time.Now()}
+	d.reports[t.Server] = notedDisk{t, time.Now()}
 }
 
 // diskOf returns the state of a server's disk, or DiskUnknown if its last report is
@@ -76,7 +78,14 @@ func (d *disks) diskOf(server string, fresh time.Duration) membership.Disk {
 	if !known || time.Since(t.at) > fresh {
 		return membership.DiskUnknown
 	}
-	return t.disk
+	return t.toDisk()
+}
+
+// standsAside reports whether a server had stepped aside at its last report.
+func (d *disks) standsAside(server string) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.reports[server].Aside
 }
 
 // diskOf returns what this node knows of a server's disk.
@@ -92,7 +101,7 @@ func (n *Node) diskReportAge() time.Duration { return 3 * diskReportEvery * time
 
 // ownDiskReport describes this node's disk.
 func (n *Node) ownDiskReport() diskReport {
-	return diskReport{Server: n.serverID, Full: n.store.FreeSpaceLow(), Slow: n.store.DiskSlowFor() > 0, Fast: n.store.DiskFast(), Space: n.ownSpace()}
+	return diskReport{Server: n.serverID, Full: n.store.FreeSpaceLow(), Slow: n.store.DiskSlowFor() > 0, Fast: n.store.DiskFast(), Aside: n.aside.Load(), Space: n.ownSpace()}
 }
 
 // ownDisk returns the state of this node's disk by which membership decides whether to
@@ -109,15 +118,9 @@ func (n *Node) ownDisk() membership.Disk {
 // reportDisk reports this node's disk to the leader until ctx ends. A leader of the first
 // release refuses such reports, which does no harm.
 func (n *Node) reportDisk(ctx context.Context, link *forwarder) {
-	tick := time.NewTicker(diskReportEvery * time.Duration(n.cfg.calm))
-	defer tick.Stop()
-	for {
+	n.reportDiskOnce(ctx, link)
+	for range backoff.Ticks(ctx, diskReportEvery*time.Duration(n.cfg.calm)) {
 		n.reportDiskOnce(ctx, link)
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// Every node stores all mail, so the smallest disk limits it. Followers report the capacity of
+// Every node stores all mail, so the smallest voter's disk limits it. Followers report the capacity of
 // their disks, and the leader responds with the tightest of all. Reports are seconds old, in which
 // mail could fill a disk. So each node compares the capacities with the present size of its own
 // state, before it passes a message to the leader.
@@ -99,16 +99,17 @@ func (n *Node) stateSize(quick bool) stateSize {
 	return stateSize{space.Used, readReplica(n, func(r *registry.Replica) uint64 { return r.MailTotals().Bytes + r.TombstoneBytes() })}
 }
 
-// knownSpaces yields the space of this node, and that of the servers whose reports still count.
+// knownSpaces yields the space of the voters, as far as their reports still count. Other nodes
+// limit nothing, see lacksSpace.
 func (n *Node) knownSpaces(yield func(*diskSpace) bool) {
-	if own := n.ownSpace(); own != nil && !yield(own) {
+	if own := n.ownSpace(); own != nil && n.isVoter(n.serverID) && !yield(own) {
 		return
 	}
 	g, now := &n.mailGate, time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, s := range g.others {
-		if !now.After(s.until) && !yield(s.space) {
+		if !now.After(s.until) && n.isVoter(s.space.Server) && !yield(s.space) {
 			return
 		}
 	}
@@ -138,7 +139,7 @@ func (n *Node) blocksMail(server string) bool {
 	return server != "" && left <= 0
 }
 
-// checkMailSpace refuses a message unless every disk has space left after the messages that this
+// checkMailSpace refuses a message unless every voter has space left after the messages that this
 // node has admitted before it.
 func (n *Node) checkMailSpace(admitted int64) error {
 	if _, left := n.tightest(n.stateSize(true), ""); left > admitted {

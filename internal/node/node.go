@@ -83,6 +83,7 @@ type Node struct {
 
 	refusing   atomic.Bool // this node leads, and too few voters have room on their disks
 	leaderFull atomic.Bool // the leader says the same in its pulses
+	aside      atomic.Bool // see lacksSpace
 	disks      disks
 	mailGate   mailGate
 	caughtUp   atomic.Bool // the replica was once as new as the leader's
@@ -361,7 +362,7 @@ func (n *Node) contactOf(server string) (membership.Contact, bool) {
 		return membership.Contact{Applied: n.store.Applied(), Disk: n.ownDisk()}, true
 	}
 	got, ok := n.contacts.lastContact(server)
-	return membership.Contact{Age: time.Since(got.sent), Applied: got.applied, Disk: n.diskOf(server)}, ok
+	return membership.Contact{Age: time.Since(got.sent), Applied: got.applied, Disk: n.diskOf(server), Aside: n.disks.standsAside(server)}, ok
 }
 
 // ID returns the node's id, which is its name in the cluster.

@@ -7,7 +7,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore"
 )
 
-// checkRestoreSpace returns raftstore.ErrNoRoom if another node has reported too little free space
+// checkRestoreSpace returns raftstore.ErrNoRoom if another voter has reported too little free space
 // for a backup. That node would stop, because it cannot skip entries of the log.
 func (n *Node) checkRestoreSpace(ctx context.Context, bytes uint64) error {
 	if link := n.link.Load(); link != nil { // in a new cluster, the last response may lack nodes

@@ -61,6 +61,7 @@ func (n *Node) refreshStatus() {
 	if before == nil || before.leader != s.leader {
 		n.leaderChanged(s.leader)
 	}
+	n.setAside(s.member && !s.voter && n.lacksSpace())
 	n.reportLeader(s)
 	n.noteCaughtUp()
 	if p := n.metrics.progress; !p.CaughtUp() && n.Status().StalenessKnown {
@@ -173,7 +174,7 @@ func (n *Node) Status() api.Status {
 		StalenessKnown: known,
 		Ready:          cmp.Or(stuck, n.whyNotReady(s, stale, known)),
 		Stuck:          stuck,
-		NeverCaughtUp:  !n.caughtUp.Load(),
+		NeverCaughtUp:  !n.caughtUp.Load() || n.store.Paused(),
 	}
 }
 
@@ -199,6 +200,8 @@ func (n *Node) whyNotReady(s *raftStatus, stale time.Duration, known bool) error
 		return errors.New("no leader is known: fewer than a majority of the voters reach each other, or the cluster is not bootstrapped yet")
 	case !s.member:
 		return errors.New("this node is not part of the cluster yet")
+	case n.aside.Load():
+		return errAside
 	case s.needsVote:
 		return errors.New("this node does not vote yet, and the cluster may need its vote: it is catching up, " +
 			"cannot reach the Raft ports of the voters, or replaces a voter that is away (rollcall cluster remove removes that voter)")

@@ -1,0 +1,34 @@
+package node
+
+import (
+	"errors"
+
+	"github.com/rollcall/rollcall/internal/lib/failing"
+)
+
+var (
+	errAside  = errors.New("this node has stepped aside, because its disk is too small or too full for the state")
+	taskAside = failing.Task{
+		Name: "disk_space", Problem: "has stepped aside for lack of disk space, so it is not ready and gets no vote",
+		Cure: "free some space there, enlarge its disk to six times the state, or reduce the backlog of mail; it returns by itself",
+	}
+)
+
+// lacksSpace reports whether this node, which has no vote, has to step aside. A disk about as large
+// as a voter's is no reason: the voter limits the mail, and a backlog must not take out all edges.
+func (n *Node) lacksSpace() bool {
+	own, voter := n.ownSpace(), n.tightestSpace()
+	return n.store.Paused() || own != nil && voter != nil && own.Capacity < voter.Capacity/2 && own.leftForMail(n.stateSize(false)) <= 0
+}
+
+// setAside reports when this node steps aside, and when it returns.
+func (n *Node) setAside(aside bool) {
+	switch was := n.aside.Swap(aside); {
+	case aside && !was:
+		n.log.Warn("this node " + taskAside.Problem + ": " + taskAside.Cure)
+		n.failing.Report(taskAside, errAside)
+	case was && !aside:
+		n.log.Info("this node no longer stands aside for lack of disk space")
+		n.failing.Report(taskAside, nil)
+	}
+}

@@ -1,0 +1,74 @@
+package node
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// outgrowNonVoter starts three voters and a fourth node, and sends more mail than its capacity.
+func (c *cluster) outgrowNonVoter(edge bool) *runningNode {
+	c.startThreeNodes()
+	small := c.startNodeAt("n4", testHost(4), Config{Edge: edge})
+	c.awaitReady()
+	small.diskSize.Store(smallDiskSize)
+	sleep(spaceSeen)
+	c.sendLargeMessages(80)
+	sleep(spaceSeen)
+	if got := c.mustRequest(small, "GET", "/readyz", nil, 503); !strings.Contains(string(got.body), "disk") || !small.isFailing("disk_space") {
+		c.t.Errorf("the node says %s and %v", got.body, small.failing.List())
+	}
+	return small
+}
+
+func (c *cluster) sendLargeMessages(count int) {
+	for i := range count {
+		c.mustRequest(c.nodes[testNodeID(1+i%3)], "POST", "/v1/mailboxes/a/messages", largeMessage, 201)
+		sleep(50 * time.Millisecond)
+	}
+}
+
+func TestAnEdgeWithASmallDiskStepsAside(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		edge := c.outgrowNonVoter(true)
+		c.grantLease(edge, "a", time.Hour) // it still works for clients that have no other node
+		if got := c.mailBlockers(edge); len(got) > 0 {
+			c.t.Errorf("%v block mail", got)
+		}
+		c.sendLargeMessages(80)
+		sleep(spaceSeen)
+		if free, _, _ := edge.diskSpace(); free == 0 {
+			c.t.Error("the edge has filled its disk")
+		}
+		c.mustRequest(edge, "GET", "/v1/leases/a", nil, 503)
+		c.mustRequest(edge, "POST", "/v1/mailboxes/b/messages", largeMessage, 503)
+		c.restoreBackup(c.awaitLeader(), "", c.takeBackup(c.awaitLeader()))
+		edge.diskSize.Store(0)
+		c.awaitReady()
+		if c.readLease(edge, "a"); edge.isFailing("disk_space") {
+			c.t.Error("the edge still reports its disk")
+		}
+	})
+}
+
+func TestASpareWithASmallDiskGetsNoVote(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		spare := c.outgrowNonVoter(false)
+		c.killNode(c.awaitLeader())
+		if sleep(time.Minute); spare.isVoter(spare.serverID) {
+			c.t.Fatal("the spare votes")
+		}
+		spare.diskSize.Store(0)
+		if sleep(time.Minute); !spare.isVoter(spare.serverID) {
+			c.t.Error("the spare does not vote after its disk was enlarged")
+		}
+	})
+}
+
+func TestAnEdgeStaysReadyWhileTheVotersAreAsFull(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.outgrowNonVoter(true)
+		c.nodes["n2"].diskSize.Store(smallDiskSize)
+		c.awaitReady()
+	})
+}

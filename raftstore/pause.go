@@ -1,0 +1,40 @@
+package raftstore
+
+import (
+	"slices"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// refusalDelay keeps a leader from sending the same entries many times per second.
+const refusalDelay = time.Second
+
+// Paused reports whether this node has no vote, and refuses entries because they would fill its disk.
+// The leader keeps sending them, so the pause ends when there is space.
+func (s *Store) Paused() bool { return s.paused.Load() }
+
+// pausesAt reports whether this node has to refuse a request, see Paused.
+func (s *Store) pausesAt(rpc raft.RPC) bool {
+	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
+	if !ok || len(req.Entries) == 0 {
+		return false
+	}
+	servers, _ := s.Servers() // without them, it takes the entries
+	s.paused.Store(slices.ContainsFunc(servers, func(m Server) bool { return m.ID == s.elector.self && !m.Voter }) && !s.hasSpaceFor(req.Entries))
+	return s.Paused()
+}
+
+// hasSpaceFor allows for the log and state.db, and for the steps in which both files grow.
+func (s *Store) hasSpaceFor(entries []*raft.Log) bool {
+	bytes := s.image.queue.unwritten()
+	for _, l := range entries {
+		bytes += uint64(len(l.Data) + len(l.Extensions))
+		if len(l.Extensions) > 0 {
+			p, _ := decodePiece(l.Extensions) // the state machine reports an error
+			bytes += p.length
+		}
+	}
+	free, size, err := s.cfg.FreeSpace()
+	return err != nil || free >= 2*bytes+2*diskSize(size).slack()
+}
