@@ -55,6 +55,7 @@ func (e *examination) findings() []finding {
 		out = append(out, e.checkMembers(c)...)
 		out = append(out, checkJoin(c)...)
 		out = append(out, e.checkReceivers(c)...)
+		out = append(out, e.checkSettings(c)...)
 	}
 	out = append(out, e.checkMailLimit()...)
 	out = append(out, e.checkClocks())
@@ -294,14 +295,10 @@ func checkVersions(c *wire.Cluster) finding {
 			nodes[n.Version] = append(nodes[n.Version], n.ID)
 		}
 	}
-	var parts []string
-	for _, v := range slices.Sorted(maps.Keys(nodes)) {
-		parts = append(parts, fmt.Sprintf("%s on %s", v, strings.Join(nodes[v], ", ")))
-	}
 	if len(nodes) > 1 {
-		return finding{verdictWarn, "version", "versions differ: " + strings.Join(parts, "; "), "finish the upgrade, one node at a time"}
+		return finding{verdictWarn, "version", "versions differ: " + listByValue(nodes), "finish the upgrade, one node at a time"}
 	}
-	return finding{verdictOK, "version", strings.Join(parts, ""), ""}
+	return finding{verdictOK, "version", listByValue(nodes), ""}
 }
 
 func checkLag(c *wire.Cluster) finding {

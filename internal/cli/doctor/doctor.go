@@ -203,6 +203,8 @@ type endpointReport struct {
 	cluster   *wire.Cluster // the cluster as the node sees it; nil if it did not say
 	unseen    error         // why cluster is nil
 
+	settings map[string]string // nil if the node did not say
+
 	failing      []wire.FailingTask
 	tasksUnknown error // why the node did not say which tasks fail
 
@@ -243,6 +245,7 @@ func queryEndpoint(ctx context.Context, addr string, r *command.Client) *endpoin
 	v.cluster, _, v.unseen = command.RequestJSON[wire.Cluster](ctx, r, command.Request{Path: wire.PathCluster})
 	if v.cluster != nil {
 		v.queryMetrics(ctx, r)
+		v.querySettings(ctx, r)
 	}
 	return v
 }
