@@ -20,13 +20,17 @@ func (s *Store) pausesAt(rpc raft.RPC) bool {
 	if !ok || len(req.Entries) == 0 {
 		return false
 	}
-	servers, _ := s.Servers() // without them, it takes the entries
-	s.paused.Store(slices.ContainsFunc(servers, func(m Server) bool { return m.ID == s.elector.self && !m.Voter }) && !s.hasSpaceFor(req.Entries))
+	s.paused.Store(s.waitsForSpace(req.Entries))
 	return s.Paused()
 }
 
-// hasSpaceFor allows for the log and state.db, and for the steps in which both files grow.
-func (s *Store) hasSpaceFor(entries []*raft.Log) bool {
+// waitsForSpace reports whether this node has no vote, and no space for its unwritten changes and
+// these entries, in both the log and state.db. Failed writes would stop it.
+func (s *Store) waitsForSpace(entries []*raft.Log) bool {
+	servers, _ := s.Servers() // without them, it writes
+	if !slices.ContainsFunc(servers, func(m Server) bool { return m.ID == s.elector.self && !m.Voter }) {
+		return false
+	}
 	bytes := s.image.queue.unwritten()
 	for _, l := range entries {
 		bytes += uint64(len(l.Data) + len(l.Extensions))
@@ -36,5 +40,5 @@ func (s *Store) hasSpaceFor(entries []*raft.Log) bool {
 		}
 	}
 	free, size, err := s.cfg.FreeSpace()
-	return err != nil || free >= 2*bytes+2*diskSize(size).slack()
+	return err == nil && free < 2*bytes+2*diskSize(size).slack()
 }

@@ -28,7 +28,7 @@ const (
 )
 
 // flushPeriodically writes changes to state.db every FlushEvery, and at once when more
-// than FlushBytes wait. A mass expiry postpones both.
+// than FlushBytes wait. A mass expiry postpones both, and so does a full disk without a vote.
 func (s *Store) flushPeriodically(ctx context.Context) {
 	tick := time.NewTicker(s.cfg.FlushEvery)
 	defer tick.Stop()
@@ -39,7 +39,7 @@ func (s *Store) flushPeriodically(ctx context.Context) {
 		case <-tick.C:
 		case <-s.flushNow:
 		}
-		if time.Since(flushed) < maxPostponed*s.cfg.FlushEvery && s.machine.postponesFlush() {
+		if time.Since(flushed) < maxPostponed*s.cfg.FlushEvery && s.machine.postponesFlush() || s.waitsForSpace(nil) {
 			continue
 		}
 		flushed = time.Now()

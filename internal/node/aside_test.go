@@ -51,6 +51,24 @@ func TestAnEdgeWithASmallDiskStepsAside(t *testing.T) {
 	})
 }
 
+func TestAnEdgeOutlastsACompletelyFullDisk(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		edge := c.startNodeAt("n4", testHost(4), Config{Edge: true})
+		c.awaitReady()
+		sleep(time.Second)
+		c.grantLease(edge, "unwritten", time.Hour)
+		edge.diskSize.Store(1)
+		edge.diskFull.Store(true)
+		c.sendLargeMessages(3)
+		sleep(spaceSeen)
+		c.mustRequest(edge, "GET", "/readyz", nil, 503)
+		edge.diskFull.Store(false)
+		edge.diskSize.Store(0)
+		c.awaitReady()
+	})
+}
+
 func TestASpareWithASmallDiskGetsNoVote(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		spare := c.outgrowNonVoter(false)

@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // startWithSlowLeader starts three voters, of which the leader has a multiplier of 10.
@@ -39,6 +42,43 @@ func TestLeaderReadsAreFreshWithUnequalMultipliers(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestLeaderReadsCommitABarrierBesideAnOlderVoter(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startVoters(3, nil)
+		leader, replaced := c.awaitLeader(), c.anyFollower()
+		expectBarriers := func(want bool) {
+			sleep(3 * time.Second)
+			for _, r := range c.nodes {
+				before := leader.Applied()
+				for range 5 {
+					c.mustRequest(r, "GET", "/v1/services?consistency=leader", nil, 200)
+				}
+				if entries := leader.Applied() - before; (entries >= 5) != want {
+					c.t.Errorf("five reads on %s took %d entries", r.name, entries)
+				}
+			}
+		}
+		expectBarriers(false)
+		c.killNode(replaced)
+		older, err := peer.Open(peer.Config{
+			Network: c.peers.Host(replaced.host), Addr: replaced.raftAddr,
+			Identity: func() peer.Identity { return peer.Identity(replaced.dir.Identity()) },
+			Rules:    func() peer.Rules { return peer.Rules{Knows: registry.LatestRules} },
+		})
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		for _, r := range c.nodes {
+			_ = older.Call(c.t.Context(), r.raftAddr, r.serverID, "hello", nil, nil) // only the handshake matters
+		}
+		older.Close()
+		expectBarriers(true)
+		c.startNodeAt(replaced.name, replaced.host, Config{})
+		c.awaitReady()
+		expectBarriers(false)
+	})
 }
 
 func TestAReplacedLeaderDoesNotVouchForItsFollowers(t *testing.T) {

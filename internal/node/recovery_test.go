@@ -30,7 +30,7 @@ func TestANonVoterIsRecovered(t *testing.T) {
 
 				survivor = c.startNodeAt(name, "10.0.0.8", config)
 				sleep(5 * time.Second)
-				if _, err := survivor.Backup(); err == nil || !strings.Contains(err.Error(), "rollcall cluster recover") {
+				if b, err := survivor.Backup(); err != nil || b.Close() != nil {
 					t.Errorf("a backup after a restart without a quorum: %v", err)
 				}
 				c.killNode(survivor)

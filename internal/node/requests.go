@@ -281,7 +281,7 @@ func (n *Node) tryReadIndex(ctx context.Context, linearizable bool) (uint64, err
 	if link == nil {
 		return 0, apiError{fmt.Errorf("%s has no connection to a leader", n.cfg.NodeID), api.ErrNoLeader}
 	}
-	index, err := link.ReadIndex(ctx, linearizable || !n.trustsLease())
+	index, err := link.ReadIndex(ctx, linearizable || n.scalesLease(n.raftStatus.Load().leader))
 	return index, toAPIError(err)
 }
 
@@ -295,7 +295,8 @@ func (n *Node) ReadIndex(ctx context.Context, linearizable bool) (uint64, error)
 	if n.Crowded() {
 		return 0, toAPIError(fmt.Errorf("%w: too many renewals are waiting on %s", collector.ErrOverloaded, n.cfg.NodeID))
 	}
-	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) && n.trustsLease() {
+	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) &&
+		!slices.ContainsFunc(n.raftStatus.Load().voters, n.scalesLease) {
 		n.store.SetThrifty(false) // a follower may wait for this index
 		return n.store.Applied(), nil
 	}
@@ -303,13 +304,11 @@ func (n *Node) ReadIndex(ctx context.Context, linearizable bool) (uint64, error)
 	return index, toAPIError(err)
 }
 
-// trustsLease reports whether the leader lease is safe whatever the voters' settings. A voter that
-// has never connected is not this node's leader, and has confirmed no lease to it.
-func (n *Node) trustsLease() bool {
-	return !slices.ContainsFunc(n.raftStatus.Load().voters, func(voter string) bool {
-		rules, said := n.port.RulesOf(voter)
-		return said && !rules.FixedLease
-	})
+// scalesLease reports whether a server runs a release whose part in the leader lease depends on its
+// settings. A server that has never connected neither leads this node nor has confirmed its lease.
+func (n *Node) scalesLease(server string) bool {
+	rules, said := n.port.RulesOf(server)
+	return said && !rules.FixedLease
 }
 
 // Crowded tells whether so many renewals wait that everything else is refused.

@@ -237,7 +237,7 @@ func checkDisks(c *wire.Cluster) []finding {
 	case voters-fullVoters <= voters/2:
 		out = append(out, finding{verdictFail, "disk", found + ": grants and messages are refused", "free some space there"})
 	default:
-		out = append(out, finding{verdictWarn, "disk", found, "free some space there: a node with a full disk stops, and if most voters lack space, grants and messages are refused"})
+		out = append(out, finding{verdictWarn, "disk", found, "free some space there: a voter with a full disk stops, and if most voters lack space, grants and messages are refused"})
 	}
 	if len(slow) > 0 {
 		out = append(out, finding{
