@@ -3,6 +3,7 @@ package raftfix
 import (
 	"errors"
 	"fmt"
+	"reflect"
 
 	"github.com/hashicorp/raft"
 )
@@ -13,6 +14,12 @@ var ErrClosed = errors.New("store is closed")
 // Await waits until a future is complete or stopped is closed, because Raft never completes some
 // futures when it stops. Its errors begin with what.
 func Await(what string, f raft.Future, stopped <-chan struct{}) error {
+	// Error also returns when this field's channel is closed, but Raft sets it only for internal futures.
+	if field := reflect.Indirect(reflect.ValueOf(f)).FieldByName("ShutdownCh"); field.CanSet() {
+		abandoned := make(chan struct{})
+		defer close(abandoned)
+		field.Set(reflect.ValueOf(abandoned))
+	}
 	result := make(chan error, 1)
 	go func() { result <- f.Error() }()
 	select {
