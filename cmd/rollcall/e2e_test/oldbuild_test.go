@@ -18,6 +18,7 @@ const (
 	firstRelease  = "459531a"
 	secondRelease = "e59425b"
 	thirdRelease  = "ea832491"
+	fourthRelease = "21cc0280"
 )
 
 // oldBuild builds a commit or tag from the history of this tree. It returns the binary and

@@ -23,7 +23,7 @@ import (
 // node back and forth. No lease ends, what was acknowledged is there, watches have
 // no gap, and the replicas are the same: also while builds are mixed, whoever leads.
 func TestRollingUpgradeUnderClients(t *testing.T) {
-	releases := strings.Fields(cmp.Or(os.Getenv("ROLLCALL_UPGRADE_FROM"), firstRelease+" "+secondRelease+" "+thirdRelease))
+	releases := strings.Fields(cmp.Or(os.Getenv("ROLLCALL_UPGRADE_FROM"), firstRelease+" "+secondRelease+" "+thirdRelease+" "+fourthRelease))
 	for _, from := range releases {
 		oldBuild(t, from) // the compiler saturates the CPUs, so it runs before the parallel tests
 	}
@@ -47,6 +47,10 @@ func upgradeUnderClients(t *testing.T, from string) {
 	c.awaitReady(t, 30*time.Second)
 	c.versions(t, was, c...)
 	u := newUpgrade(t, c)
+	var before wire.Cluster
+	if a := get(c.leader(t).endpoint(), wire.PathCluster, &before); !a.ok() {
+		t.Fatal(a)
+	}
 
 	last := c.leader(t)
 	followers := c.others(last)
@@ -66,7 +70,12 @@ func upgradeUnderClients(t *testing.T, from string) {
 	u.probe(last, "new nodes only")
 	c.awaitRules(t)
 	u.check()
-	u.refuse(followers[0], old)
+	if before.RulesLevel < latestRules {
+		u.refuse(followers[0], old)
+		return
+	}
+	u.replace(followers[0], old)
+	u.probe(followers[0], "a node that went back at the same rules level")
 }
 
 // latestRules is the rules level of this build.
