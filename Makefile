@@ -10,6 +10,7 @@ FUZZJOBS    ?= 1
 E2EJOBS     ?= 4
 SEEDS       ?= 100000
 HOURS       ?= 100
+DRAWS       ?= 4000
 BENCH       ?= .
 RACED       ?= ./...
 BENCHMARKS  ?= dist/benchmarks.txt
@@ -23,6 +24,7 @@ GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
 GOLANGCI    := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
 ACTIONLINT  := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
+RELEASED    := 21cc0280
 ETCD        := v3.7.5
 REDIS       := 8.8.0
 NATS        := v2.15.3
@@ -144,9 +146,10 @@ incident-model: ## incidents, messages, metrics and the overview against a model
 	$(GO) test -count 1 -timeout 60m ./api/internal/scenario_test -run '^TestModel$$' -args -seeds 200
 
 .PHONY: virtual
-virtual: ## whole nodes under faults for HOURS of virtual time; checks the histories for linearizability
+virtual: ## whole nodes under faults for HOURS of virtual time, then DRAWS actions of an operator, each with a fault; checks the histories for linearizability
 	$(GO) test -c -o dist/node.test ./internal/node
-	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test $(HOURS)
+	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test TestVirtualHours $$((($(HOURS) + 1) / 2))
+	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test TestRoutineUnderFaults $$((($(DRAWS) + 19) / 20))
 
 .PHONY: conditions
 conditions: conditions-virtual ## default settings across regions, on slow disks and under pauses: in virtual time, from SEED and with QUIET (1h) without faults; then real processes
@@ -236,10 +239,10 @@ test-peers: ## run each workload of bench-peers briefly, on rollcall and on the 
 	$(GO) test -C internal/tools/peers ./...
 
 .PHONY: nemesis
-nemesis: build ## inject faults into real processes under client load; as root. SEED=, SCENARIOS=kill,pause+delay,all,pairs, DURATION=, NODES=
+nemesis: build $(FROM:%=dist/rollcall-%/rollcall) ## inject faults into real processes under client load; as root. SEED=, SCENARIOS=kill,pause+delay,all,pairs,routine, DURATION=, NODES=, SPARES=, EDGES=, FROM= (a commit to upgrade)
 	$(GO) build -o bin/nemesis ./internal/tools/nemesis
 	bin/nemesis $(if $(SEED),--seed $(SEED)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(DURATION),--duration $(DURATION)) \
-		$(if $(NODES),--nodes $(NODES))
+		$(if $(NODES),--nodes $(NODES)) $(SPARES:%=--spares %) $(EDGES:%=--edges %) $(FROM:%=--upgrade-from dist/rollcall-%/rollcall)
 
 .PHONY: locks
 locks: $(JS_DIR)/node_modules ## 20 processes contend for a lock for DURATION (2m), under the faults of SEED; as root, with Python and Node.js 20
@@ -250,7 +253,7 @@ powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (need
 	ROLLCALL_POWERCUTS=$(CUTS) ROLLCALL_POWERCUT_SEED=$(SEED) $(GO) test -tags e2e -count 1 -timeout 24h -v -run '^TestPowerCut' ./cmd/rollcall/e2e_test
 
 .PHONY: torture
-torture: build ## the long runs of what .ci/run keeps short, as root: SEEDS, HOURS, CUTS, SEED, FUZZTIME; pairs of nemesis faults for DURATION (30m)
+torture: build ## the long runs of what .ci/run keeps short, as root: SEEDS, HOURS, DRAWS, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each
 	$(MAKE) flakes FULL=1
 	$(MAKE) race FULL=1
 	$(MAKE) sim
@@ -261,6 +264,8 @@ torture: build ## the long runs of what .ci/run keeps short, as root: SEEDS, HOU
 	$(MAKE) powercut
 	$(MAKE) locks
 	$(MAKE) nemesis SCENARIOS=pairs DURATION=$(or $(DURATION),30m)
+	$(MAKE) nemesis SCENARIOS=routine DURATION=$(or $(DURATION),30m) FROM=$(RELEASED)
+	$(MAKE) nemesis SCENARIOS=routine DURATION=$(or $(DURATION),30m) FROM=$(RELEASED) SPARES=1 EDGES=1
 	$(MAKE) fuzz
 
 ##@ Benchmarks

@@ -95,7 +95,7 @@ internal/demo: api api/wire clientsdk internal/catalog internal/node internal/pe
 internal/tools/localcluster internal/tools/loadgen/driver:
 internal/tools/lab internal/tools/loadgen: internal/tools/* api/wire
 internal/tools/backdate: raftstore registry
-internal/tools/nemesis: internal/tools/* api/wire clientsdk
+internal/tools/nemesis: internal/tools/* api api/wire clientsdk raftstore
 internal/cli/exit internal/cli/render: api/wire
 internal/cli/flagparse: internal/cli/*
 internal/cli/command: internal/cli/* api/wire clientsdk internal/secret

@@ -66,10 +66,12 @@ func conditionsMatrix() (all []conditions) {
 	return all
 }
 
-// trial is a cluster of three whose clients check the promises while something happens to it.
+// trial is a cluster whose clients check the promises while something happens to it.
 type trial struct {
 	*cluster
-	hosts   []string // of all nodes that the trial may start
+	hosts   []string        // of all nodes that the trial may start
+	ttls    []time.Duration // of the holders; 0 is the default
+	shared  *sharedClients
 	sdks    []*clientsdk.Client
 	holders []*clientsdk.Lease
 	epochs  []uint64 // of the holders at the beginning
@@ -79,16 +81,23 @@ type trial struct {
 }
 
 func runTrial(t *testing.T, in conditions, machines int, event func(*trial)) {
+	runTrialFrom(t, in.seed, machines, func(r *trial) {
+		in.apply(r.cluster)
+		r.startThreeNodes()
+		r.await("three voters", time.Minute, func() bool { return r.awaitLeader().countVoters() == 3 })
+	}, event)
+}
+
+// runTrialFrom runs a trial on the nodes that bootstrap starts.
+func runTrialFrom(t *testing.T, seed uint64, machines int, bootstrap, event func(*trial)) {
 	var shared *sharedClients
 	runInBubble(t, func(c *cluster) {
-		in.apply(c)
 		c.client.Timeout = 5 * time.Second
-		r := &trial{cluster: c}
+		r := &trial{cluster: c, ttls: make([]time.Duration, 3)}
 		for i := 1; i <= machines; i++ {
 			r.hosts = append(r.hosts, testHost(i))
 		}
-		c.startThreeNodes()
-		r.await("three voters", time.Minute, func() bool { return c.awaitLeader().countVoters() == 3 })
+		bootstrap(r)
 
 		ctx, stop := context.WithCancel(c.t.Context())
 		var clients sync.WaitGroup
@@ -96,11 +105,12 @@ func runTrial(t *testing.T, in conditions, machines int, event func(*trial)) {
 		defer stop()
 		defer r.startHolders(ctx)()
 		shared = newSharedClients(c, r.hosts)
+		r.shared = shared
 		shared.speedUp()
 		time.AfterFunc(2*time.Minute, shared.slowDown) // long histories take long to check
-		clients.Go(func() { shared.runClient(ctx, 0, rand.New(rand.NewPCG(in.seed, 0))) })
-		clients.Go(func() { shared.runClient(ctx, 1, rand.New(rand.NewPCG(in.seed, 1))) })
-		clients.Go(func() { r.writeAndRead(ctx, rand.New(rand.NewPCG(in.seed, 2))) })
+		clients.Go(func() { shared.runClient(ctx, 0, rand.New(rand.NewPCG(seed, 0))) })
+		clients.Go(func() { shared.runClient(ctx, 1, rand.New(rand.NewPCG(seed, 1))) })
+		clients.Go(func() { r.writeAndRead(ctx, rand.New(rand.NewPCG(seed, 2))) })
 		sleep(5 * time.Second)
 
 		event(r)
@@ -238,15 +248,15 @@ func (r *trial) stayQuiet() {
 	}
 }
 
-// startHolders registers leases with the default TTL, which SDK clients with default settings renew.
+// startHolders registers leases that SDK clients with default settings renew.
 func (r *trial) startHolders(ctx context.Context) (closeAll func()) {
-	for i := range 3 {
+	for i, ttl := range r.ttls {
 		sdk, err := clientsdk.New(clientsdk.Config{Transport: r.client.Transport, Endpoints: r.hosts})
 		if err != nil {
 			r.t.Fatal(err)
 		}
 		r.sdks = append(r.sdks, sdk)
-		r.holders = append(r.holders, sdk.Start(ctx, clientsdk.Registration{ID: fmt.Sprint("holder-", i)}))
+		r.holders = append(r.holders, sdk.Start(ctx, clientsdk.Registration{ID: fmt.Sprint("holder-", i), TTL: ttl}))
 	}
 	for _, h := range r.holders {
 		for began := time.Now(); !h.Valid() && time.Since(began) < time.Minute; {
@@ -264,7 +274,8 @@ func (r *trial) startHolders(ctx context.Context) (closeAll func()) {
 func (r *trial) checkHolders() {
 	for i, h := range r.holders {
 		if l := r.readCurrent(r.awaitLeader(), h.ID()); l.State != "alive" || l.Epoch != r.epochs[i] {
-			r.t.Errorf("%s was renewed all the time, but is %s with epoch %d instead of %d", h.ID(), l.State, l.Epoch, r.epochs[i])
+			r.t.Errorf("%s was renewed all the time, but is %s with epoch %d instead of %d: %s", h.ID(), l.State, l.Epoch, r.epochs[i],
+				r.retry(r.awaitLeader(), "GET", "/v1/leases/"+h.ID()+"/history", nil).body)
 		}
 	}
 }

@@ -45,6 +45,9 @@ type faultInjector struct {
 	second string // another node, for faults between two
 	pace   int    // factor for how long faults last
 
+	// step continues the operator's action that runs beside the fault; nil if there is none.
+	step func() (struct{}, bool)
+
 	// disksLoseWrites is a planted bug: if all nodes crash, their disks lose the writes of
 	// the last seconds.
 	disksLoseWrites bool
@@ -80,9 +83,21 @@ func (s *faultInjector) injectIfAllowed(name string, do func(*faultInjector)) st
 	return name
 }
 
+// sleep waits, and lets the operator's action continue meanwhile.
+func (s *faultInjector) sleep(d time.Duration) {
+	end := time.Now().Add(d)
+	for s.step != nil && time.Now().Before(end) {
+		if _, more := s.step(); !more {
+			s.step = nil
+		}
+		sleep(min(10*time.Millisecond, time.Until(end)))
+	}
+	sleep(time.Until(end))
+}
+
 // sleepUpTo waits for a random time: how long a fault lasts.
 func (s *faultInjector) sleepUpTo(most time.Duration) {
-	sleep(time.Duration(s.rnd.Int64N(int64(most) * int64(s.pace))))
+	s.sleep(time.Duration(s.rnd.Int64N(int64(most) * int64(s.pace))))
 }
 
 func (s *faultInjector) nodeNamed(name string) *runningNode { return s.c.nodes[name] }
@@ -225,7 +240,7 @@ func (s *faultInjector) slowDisk() {
 func (s *faultInjector) hangDisk() {
 	disk := &s.nodeNamed(s.target).disk
 	disk.close()
-	sleep(time.Duration(1000+s.rnd.IntN(8000)) * time.Millisecond)
+	s.sleep(time.Duration(1000+s.rnd.IntN(8000)) * time.Millisecond)
 	disk.open()
 }
 
@@ -237,7 +252,7 @@ func (s *faultInjector) pauseNode() {
 	s.c.peers.Cut(r.host, clientHost)
 	r.tick.close()
 	r.disk.close()
-	sleep(time.Duration(s.rnd.IntN(9000)) * time.Millisecond)
+	s.sleep(time.Duration(s.rnd.IntN(9000)) * time.Millisecond)
 	r.disk.open()
 	r.tick.open()
 	s.c.peers.Heal(r.host, clientHost)

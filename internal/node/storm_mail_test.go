@@ -257,17 +257,22 @@ func (a *sessionClient) run(ctx context.Context) {
 	}
 }
 
-// openSession opens a session on a node and registers the lease over it.
-func (a *sessionClient) openSession(host string) bool {
-	dial := a.c.peers.Host("10.0.9.8")
+func (c *cluster) dialSessionWithin(host string, timeout time.Duration) (*websocket.Conn, error) {
+	dial := c.peers.Host(clientHost)
 	d := websocket.Dialer{
-		Subprotocols: []string{wire.SessionJSON}, HandshakeTimeout: 2 * time.Second,
+		Subprotocols: []string{wire.SessionJSON}, HandshakeTimeout: timeout,
 		NetDialContext: func(ctx context.Context, _, addr string) (net.Conn, error) { return dial.Dial(ctx, addr) },
 	}
 	ws, resp, err := d.Dial("ws://"+host+":7700/v1/session", nil)
 	if resp != nil {
 		resp.Body.Close()
 	}
+	return ws, err
+}
+
+// openSession opens a session on a node and registers the lease over it.
+func (a *sessionClient) openSession(host string) bool {
+	ws, err := a.c.dialSessionWithin(host, 2*time.Second)
 	if err != nil {
 		return false
 	}

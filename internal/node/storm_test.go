@@ -3,9 +3,11 @@ package node
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -214,12 +216,7 @@ func (p stormPlan) injectFaults(c *cluster) (done []string) {
 	return done
 }
 
-func (c *cluster) nodeNames() (list []string) {
-	for n := range c.nodes {
-		list = append(list, n)
-	}
-	return list
-}
+func (c *cluster) nodeNames() []string { return slices.Sorted(maps.Keys(c.nodes)) }
 
 // restartNodes kills nodes and starts them again.
 func (p stormPlan) restartNodes(c *cluster, rnd *rand.Rand, names ...string) {

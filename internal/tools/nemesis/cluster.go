@@ -3,8 +3,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"math/rand/v2"
+	"slices"
+	"strconv"
 	"sync"
 	"time"
 
@@ -14,29 +17,49 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
-// cluster is the cluster under test. It also picks the node that the next fault hits.
+// cluster is the cluster under test.
 type cluster struct {
 	*localcluster.Cluster
 	hosts  []*lab.Host // of the nodes, in the same order
 	random *rand.Rand
 	caller *caller
+
+	newcomer     *localcluster.Node // runs only during the action add, and is not among the nodes
+	program      string             // the binary under test
+	settingsFile string
 }
 
-func newCluster(l *lab.Lab, program string, seed uint64, ledger *ledger) (s *cluster, err error) {
-	s = &cluster{hosts: l.Hosts, random: rand.New(rand.NewPCG(seed, 0)), caller: newCaller(ledger)}
+// newCluster places voters and spares, then edges, and on the last host the newcomer.
+func newCluster(l *lab.Lab, cfg config, ledger *ledger) (s *cluster, err error) {
+	size, voters := cfg.size(), strconv.Itoa(cfg.nodes)
+	s = &cluster{
+		hosts: l.Hosts[:size], random: rand.New(rand.NewPCG(cfg.seed, 0)), caller: newCaller(ledger),
+		program: cfg.program, settingsFile: l.Hosts[0].Dir + "/rollcall.yaml",
+	}
 	s.Cluster, err = localcluster.New(localcluster.Config{
-		Binary: program, Size: len(l.Hosts),
+		Binary: cmp.Or(cfg.upgradeFrom, cfg.program), Size: len(l.Hosts),
+		Args: []string{"--bootstrap-expect", voters, "--max-voters", voters, "--config", s.settingsFile},
 		Place: func(i int, n *localcluster.Node) {
 			h := l.Hosts[i]
 			n.Process, n.DataDir = h.Process, h.Dir+"/data"
 			n.HTTP, n.Raft, n.Gossip = httpAddr(h), h.Addr+":7701", h.Addr+":7702"
+			if i >= size-cfg.edges && i < size {
+				n.Args = []string{"--edge", "--bootstrap-expect", "0"}
+			}
 		},
 		Get: func(ctx context.Context, n *localcluster.Node, path string, out any) error {
 			return s.caller.getJSON(ctx, "http://"+n.HTTP, path, time.Second, out)
 		},
 	})
-	return s, err
+	if err != nil {
+		return nil, err
+	}
+	s.Nodes, s.newcomer = s.Nodes[:size], s.Nodes[size]
+	s.newcomer.Binary = cfg.program
+	return s, s.writeSettings()
 }
+
+func (s *cluster) nodeOn(h *lab.Host) *localcluster.Node { return s.Nodes[slices.Index(s.hosts, h)] }
 
 func httpAddr(h *lab.Host) string { return h.Addr + ":7700" }
 
@@ -72,16 +95,6 @@ func (s *cluster) findLeader(ctx context.Context) *lab.Host {
 		}
 	}
 	return best
-}
-
-// pickVictim returns the node for the next fault, and a name for it that says whether it
-// leads. In three of five cases it is the leader.
-func (s *cluster) pickVictim(ctx context.Context) (h *lab.Host, name string) {
-	h, leader := s.hosts[s.random.IntN(len(s.hosts))], s.findLeader(ctx)
-	if s.random.IntN(5) < 3 && leader != nil || h == leader {
-		return leader, leader.Name + " (leader)"
-	}
-	return h, h.Name
 }
 
 // highestRevision returns the highest revision that any node knows.

@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,11 +59,12 @@ var faults = []fault{
 }
 
 func findFault(name string) (fault, bool) {
-	i := slices.IndexFunc(faults, func(f fault) bool { return f.name == name })
+	all := slices.Concat(faults, actions)
+	i := slices.IndexFunc(all, func(f fault) bool { return f.name == name })
 	if i < 0 {
 		return fault{}, false
 	}
-	return faults[i], true
+	return all[i], true
 }
 
 // injection collects what the faults of one scenario have done to the cluster.
@@ -71,6 +73,24 @@ type injection struct {
 	down  []*lab.Host // nodes that a fault has stopped or paused
 	undos []lab.Undo
 	err   error
+
+	leader     *lab.Host      // when the scenario began, or when pickVictim last asked
+	victim     *lab.Host      // the last one picked
+	removed    *lab.Host      // by the operator, so it exits with an error
+	afterwards []func() error // complete the actions when the faults are healed
+}
+
+// pickVictim returns the node for the next fault, and a name for it that says whether it
+// leads. In three of five cases it is the leader.
+func (in *injection) pickVictim(ctx context.Context) (h *lab.Host, name string) {
+	ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond) // a paused node must not delay the next fault
+	defer cancel()
+	in.victim, in.leader = in.hosts[in.random.IntN(len(in.hosts))], cmp.Or(in.findLeader(ctx), in.leader)
+	if in.random.IntN(5) < 3 && in.leader != nil || in.victim == in.leader {
+		in.victim = in.leader
+		return in.victim, in.victim.Name + " (leader)"
+	}
+	return in.victim, in.victim.Name
 }
 
 // add records the result of one step of a fault.
@@ -80,8 +100,14 @@ func (in *injection) add(undo lab.Undo, err error) {
 	}
 }
 
-// heal takes all faults back, the last one first.
-func (in *injection) heal() error { return lab.UndoAll(in.undos...)() }
+// heal takes all faults back, the last one first, and then completes the actions.
+func (in *injection) heal() error {
+	err := lab.UndoAll(in.undos...)()
+	for _, complete := range in.afterwards {
+		err = errors.Join(err, complete())
+	}
+	return err
+}
 
 // claim reserves nodes, so that no other fault stops or starts them. It returns those
 // that were not reserved already.
@@ -100,9 +126,15 @@ func (in *injection) stop(end func(*lab.Host), hosts ...*lab.Host) {
 	var ending sync.WaitGroup
 	for _, h := range in.claim(hosts...) {
 		ending.Go(func() { end(h) })
-		in.add(in.Nodes[slices.Index(in.hosts, h)].Start, nil)
+		in.add(in.nodeOn(h).Start, nil)
 	}
 	ending.Wait()
+}
+
+func (in *injection) terminate(h *lab.Host) {
+	if code := h.Stop(30 * time.Second); code != 0 && h != in.removed {
+		in.caller.ledger.addFinding(fell, "%s stopped with exit code %d", h.Name, code)
+	}
 }
 
 func (in *injection) pause(hosts ...*lab.Host) {
@@ -135,11 +167,7 @@ func killAllNodes(_ context.Context, in *injection) string {
 
 func restartNode(ctx context.Context, in *injection) string {
 	h, name := in.pickVictim(ctx)
-	in.stop(func(h *lab.Host) {
-		if code := h.Stop(30 * time.Second); code != 0 {
-			in.caller.ledger.addFinding(fell, "%s stopped with exit code %d", h.Name, code)
-		}
-	}, h)
+	in.stop(in.terminate, h)
 	return "stop " + name
 }
 

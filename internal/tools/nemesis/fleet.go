@@ -182,8 +182,8 @@ type request struct {
 	record       func() *history.Op // begins an operation of the history for each attempt; nil: none
 }
 
-// maxAnswer is how much of an answer's body is read, in bytes.
-const maxAnswer = 8 << 20
+// maxAnswer is how much of an answer's body is read, in bytes. Backups are the largest.
+const maxAnswer = 256 << 20
 
 // caller sends requests to nodes. All clients share it.
 type caller struct {

@@ -13,6 +13,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,13 +22,18 @@ import (
 
 // config holds the flags of the command line.
 type config struct {
-	seed      uint64
-	scenarios string
-	duration  time.Duration // repeat the scenarios for so long; 0: run each scenario once
-	nodes     int
-	program   string
-	report    string // parent directory for the reports of failed runs
+	seed        uint64
+	scenarios   string
+	duration    time.Duration // repeat the scenarios for so long; 0: run each scenario once
+	nodes       int           // voters
+	spares      int
+	edges       int
+	upgradeFrom string // an older binary
+	program     string
+	report      string // parent directory for the reports of failed runs
 }
+
+func (c config) size() int { return c.nodes + c.spares + c.edges }
 
 func main() {
 	cfg, err := parseConfig(os.Args[1:])
@@ -49,9 +55,12 @@ func main() {
 func parseConfig(args []string) (cfg config, err error) {
 	f := flag.NewFlagSet("nemesis", flag.ContinueOnError)
 	f.Uint64Var(&cfg.seed, "seed", 0, "decides what is broken when and for how long; 0: taken from the clock")
-	f.StringVar(&cfg.scenarios, "scenarios", "all", "names separated by commas, kill+delay for two at once, all, or pairs; list describes them")
+	f.StringVar(&cfg.scenarios, "scenarios", "all", "names separated by commas, kill+delay for two at once, all, pairs, or routine; list describes them")
 	f.DurationVar(&cfg.duration, "duration", 0, "repeat all scenarios for so long; 0: run each once")
-	f.IntVar(&cfg.nodes, "nodes", 3, "number of nodes, 3 or 5")
+	f.IntVar(&cfg.nodes, "nodes", 3, "number of voters, 3 or 5")
+	f.IntVar(&cfg.spares, "spares", 0, "number of spares")
+	f.IntVar(&cfg.edges, "edges", 0, "number of edges")
+	f.StringVar(&cfg.upgradeFrom, "upgrade-from", "", "start with this binary, and upgrade each node during a fault before the scenarios")
 	f.StringVar(&cfg.program, "program", "bin/rollcall", "the binary under test")
 	f.StringVar(&cfg.report, "report", "dist/nemesis", "directory for the reports of failed runs")
 	err = f.Parse(args)
@@ -62,7 +71,7 @@ func parseConfig(args []string) (cfg config, err error) {
 }
 
 func printFaults() {
-	for _, f := range faults {
+	for _, f := range slices.Concat(faults, actions) {
 		fmt.Printf("%-10s %s\n", f.name, f.about)
 	}
 }
@@ -74,14 +83,14 @@ func runInLab(ctx context.Context, cfg config, dir string) int {
 		fmt.Fprintln(os.Stderr, "nemesis:", err)
 		return 2
 	}
-	l, err := lab.Open(cfg.nodes, dir)
+	l, err := lab.Open(cfg.size()+1, dir)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "nemesis:", err)
 		return 1
 	}
 	defer l.Close()
 	r := &testRun{cfg: cfg, ledger: newLedger(), scenarios: scenarios, began: time.Now()}
-	if r.cluster, err = newCluster(l, cfg.program, cfg.seed, r.ledger); err != nil {
+	if r.cluster, err = newCluster(l, cfg, r.ledger); err != nil {
 		fmt.Fprintln(os.Stderr, "nemesis:", err)
 		return 1
 	}
@@ -103,7 +112,7 @@ func (s scenario) String() string {
 }
 
 // parseScenarios reads a list of scenarios, separated by commas: names, several names
-// such as kill+delay, and the words all and pairs.
+// such as kill+delay, and the words all, pairs and routine.
 func parseScenarios(text string) (list []scenario, err error) {
 	for _, word := range strings.Split(text, ",") {
 		switch word {
@@ -113,12 +122,14 @@ func parseScenarios(text string) (list []scenario, err error) {
 			}
 		case "pairs":
 			list = append(list, allPairs()...)
+		case "routine":
+			list = append(list, withEachFault(actions...)...)
 		default:
 			var s scenario
 			for _, name := range strings.Split(word, "+") {
 				f, ok := findFault(name)
 				if !ok {
-					return nil, fmt.Errorf("no scenario %q; there are all, pairs, and %s", name, scenario(faults))
+					return nil, fmt.Errorf("no scenario %q; there are all, pairs, routine, and %s", name, scenario(slices.Concat(faults, actions)))
 				}
 				s = append(s, f)
 			}
@@ -126,6 +137,16 @@ func parseScenarios(text string) (list []scenario, err error) {
 		}
 	}
 	return list, nil
+}
+
+// withEachFault returns every combination of one of the actions and a fault, in both orders.
+func withEachFault(actions ...fault) (list []scenario) {
+	for _, a := range actions {
+		for _, f := range faults {
+			list = append(list, scenario{a, f}, scenario{f, a})
+		}
+	}
+	return list
 }
 
 // allPairs returns every combination of two different faults.

@@ -4,6 +4,7 @@ package main
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -11,6 +12,7 @@ import (
 func TestScenariosAreParsed(t *testing.T) {
 	for text, want := range map[string]int{
 		"kill": 1, "kill,pause": 2, "kill+pause": 1, "kill+pause+loss,delay": 2,
+		"kill+handover": 1, "routine": 2 * len(actions) * len(faults),
 		"all": len(faults), "pairs": len(faults) * (len(faults) - 1) / 2, "all,pairs": len(faults) * (len(faults) + 1) / 2,
 	} {
 		list, err := parseScenarios(text)
@@ -34,7 +36,7 @@ func TestEveryFaultIsDescribed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, f := range faults {
+	for _, f := range slices.Concat(faults, actions) {
 		if !strings.Contains(string(page), "`"+f.name+"`") || f.about == "" {
 			t.Errorf("%s is not in docs/internals/testing.md", f.name)
 		}

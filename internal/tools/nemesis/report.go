@@ -112,7 +112,7 @@ func (r *testRun) saveReport(findings []finding) {
 		fmt.Println("the report could not be saved:", err)
 		return
 	}
-	fmt.Printf("logs and findings are in %s; again: make nemesis SEED=%d SCENARIOS=%s\n", to, r.cfg.seed, r.cfg.scenarios)
+	fmt.Printf("logs and findings are in %s; again: bin/nemesis %s --seed %d\n", to, strings.Join(os.Args[1:], " "), r.cfg.seed)
 }
 
 // kind says which promise was broken, or what else went wrong. The numbers are those of

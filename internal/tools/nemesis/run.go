@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -48,7 +49,7 @@ type testRun struct {
 // runAll runs the scenarios and checks. An error says why it could not finish. Broken
 // promises are findings in the ledger, not errors.
 func (r *testRun) runAll(ctx context.Context) error {
-	fmt.Printf("seed %d, %d nodes, %d scenarios\n", r.cfg.seed, r.cfg.nodes, len(r.scenarios))
+	fmt.Printf("seed %d, %d voters, %d spares, %d edges, %d scenarios\n", r.cfg.seed, r.cfg.nodes, r.cfg.spares, r.cfg.edges, len(r.scenarios))
 	if err := r.cluster.Start(); err != nil {
 		return err
 	}
@@ -60,6 +61,11 @@ func (r *testRun) runAll(ctx context.Context) error {
 	defer r.fleet.stop()
 	backoff.Sleep(ctx, steadyTTL/2)
 	r.ledger.takeTally(0)
+	for list := withEachFault(upgrade); len(r.cluster.outdated()) > 0; {
+		if err := r.runScenario(ctx, list[r.cluster.random.IntN(len(list))], ""); err != nil {
+			return err
+		}
+	}
 	if err := r.runRounds(ctx); err != nil {
 		return err
 	}
@@ -108,6 +114,7 @@ func (r *testRun) runScenario(ctx context.Context, s scenario, place string) err
 	lasts := r.pickDuration(s)
 	backoff.Sleep(ctx, lasts)
 	if err := heal(); err != nil {
+		r.ledger.addFinding(stuck, "%s: %v", what, err)
 		return fmt.Errorf("heal %s: %w", s, err)
 	}
 	back, err := r.waitForRecovery(ctx)
@@ -158,13 +165,13 @@ func describeFindings(t *tally) string {
 	return fmt.Sprintf("; %d FINDINGS, the first: %s: %s", len(t.findings), t.findings[0].kind, t.findings[0].text)
 }
 
-// injectFaults injects the faults of a scenario, up to two seconds apart.
+// injectFaults injects the faults of a scenario, up to two seconds apart, and half of them within 250 ms.
 func (r *testRun) injectFaults(ctx context.Context, s scenario) (string, lab.Undo, error) {
 	var all []string
-	in := &injection{cluster: r.cluster}
+	in := &injection{cluster: r.cluster, leader: r.cluster.findLeader(ctx)}
 	for i, f := range s {
 		if i > 0 {
-			backoff.Sleep(ctx, time.Duration(r.cluster.random.Float64()*float64(2*time.Second)))
+			backoff.Sleep(ctx, time.Duration(math.Pow(r.cluster.random.Float64(), 3)*float64(2*time.Second)))
 		}
 		all = append(all, f.inject(ctx, in))
 		if in.err != nil {

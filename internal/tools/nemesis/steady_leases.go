@@ -16,9 +16,11 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/history"
 )
 
-// steadyTTL is the TTL of leases that are always renewed. It is long, because the test
-// keeps the machine busy.
+// steadyTTL is the longest TTL of leases that are always renewed.
 const steadyTTL = 8 * time.Second
+
+// steadyTTLs are given to these leases in turn.
+var steadyTTLs = []time.Duration{steadyTTL, 5 * time.Second, 3 * time.Second}
 
 // rounding is the error of time stamps in whole milliseconds, plus one tick of the
 // judge.
@@ -31,6 +33,7 @@ type holder struct {
 	fleet  *fleet
 	id     string
 	client int
+	ttl    time.Duration
 	life   int
 
 	mu      sync.Mutex // guards what follows
@@ -54,13 +57,13 @@ type proof struct {
 const maxProofs = 64
 
 func newHolder(f *fleet, i int) *holder {
-	return &holder{fleet: f, id: fmt.Sprint("steady-", i), client: f.newClientNumber()}
+	return &holder{fleet: f, id: fmt.Sprint("steady-", i), ttl: steadyTTLs[i%len(steadyTTLs)], client: f.newClientNumber()}
 }
 
 func (h *holder) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		if h.register(ctx) {
-			backoff.Sleep(ctx, rand.N(steadyTTL/3))
+			backoff.Sleep(ctx, rand.N(h.ttl/3))
 			h.renewUntilEnd(ctx)
 		}
 	}
@@ -69,8 +72,8 @@ func (h *holder) run(ctx context.Context) {
 // register registers the lease with a new idempotency key.
 func (h *holder) register(ctx context.Context) bool {
 	h.life++
-	reg := wire.Registration{Service: "steady", TTLMS: steadyTTL.Milliseconds()}
-	g, first, got := h.fleet.grant(ctx, h.client, h.id, fmt.Sprint(h.id, "-", h.life), reg, steadyTTL/6)
+	reg := wire.Registration{Service: "steady", TTLMS: h.ttl.Milliseconds()}
+	g, first, got := h.fleet.grant(ctx, h.client, h.id, fmt.Sprint(h.id, "-", h.life), reg, h.ttl/6)
 	if g == nil {
 		return false
 	}
@@ -98,7 +101,7 @@ func (h *holder) renewUntilEnd(ctx context.Context) {
 			at++
 			backoff.Sleep(ctx, retryEvery)
 		}
-		backoff.Sleep(ctx, steadyTTL/3-time.Since(first))
+		backoff.Sleep(ctx, h.ttl/3-time.Since(first))
 	}
 }
 
@@ -107,7 +110,7 @@ func (h *holder) sendRenewal(ctx context.Context, node string) answer {
 	epoch, seq := h.epoch, h.acked+1
 	h.begun = seq
 	h.mu.Unlock()
-	return h.fleet.ask(ctx, node, h.fleet.heartbeat(h.client, h.id, epoch, seq, steadyTTL/6))
+	return h.fleet.ask(ctx, node, h.fleet.heartbeat(h.client, h.id, epoch, seq, h.ttl/6))
 }
 
 func (h *holder) noteRenewed(first, got time.Time) {
@@ -119,15 +122,11 @@ func (h *holder) noteRenewed(first, got time.Time) {
 	h.proofs = h.proofs[max(0, len(h.proofs)-maxProofs):]
 }
 
-// maxStall is how long this program may stand still during the life of a renewal. After
-// a longer stall the end of a lease proves nothing, because an attempt was not made in
-// time.
-const maxStall = steadyTTL / 6
-
 // reportDeath reports that a lease ended although it was renewed. since is when its
-// last renewal was sent. If this program stood still after that, the end is excused.
-func (f *fleet) reportDeath(since time.Time, format string, args ...any) {
-	if stalled := f.clock.stalledSince(since); stalled > maxStall {
+// last renewal was sent. If this program stood still for a sixth of the TTL after that, the end
+// is excused, because an attempt was not made in time.
+func (f *fleet) reportDeath(since time.Time, ttl time.Duration, format string, args ...any) {
+	if stalled := f.clock.stalledSince(since); stalled > ttl/6 {
 		f.ledger.addExcused(fmt.Sprintf(format, args...) + fmt.Sprintf(" (the driver stood still for %v)", stalled))
 		return
 	}
@@ -140,7 +139,7 @@ func (h *holder) noteDeath(a *answer) {
 	defer h.mu.Unlock()
 	epoch, since := h.epoch, h.sentAt
 	h.epoch = 0
-	h.fleet.reportDeath(since, "lease %s, epoch %d, ended after the acknowledged seq %d, %v after that renewal was sent and %v after it was acknowledged: %s",
+	h.fleet.reportDeath(since, h.ttl, "lease %s, epoch %d, ended after the acknowledged seq %d, %v after that renewal was sent and %v after it was acknowledged: %s",
 		h.id, epoch, h.acked, a.got.Sub(since), a.got.Sub(h.ackedAt), a.describe())
 }
 
@@ -222,6 +221,7 @@ func (r *reader) checkLocal(ctx context.Context, h *holder) {
 type sdkLease struct {
 	fleet   *fleet
 	id      string
+	ttl     time.Duration
 	session bool
 }
 
@@ -229,7 +229,7 @@ type sdkLease struct {
 const sdkLeaseService = "carried"
 
 func newSDKLease(f *fleet, i int) *sdkLease {
-	return &sdkLease{fleet: f, id: fmt.Sprint("carried-", i), session: i%2 == 0}
+	return &sdkLease{fleet: f, id: fmt.Sprint("carried-", i), ttl: steadyTTLs[i%len(steadyTTLs)], session: i%2 == 0}
 }
 
 func (c *sdkLease) run(ctx context.Context) {
@@ -240,7 +240,7 @@ func (c *sdkLease) run(ctx context.Context) {
 	}
 	defer client.Close()
 	l, err := client.Register(ctx, clientsdk.Registration{
-		ID: c.id, Service: sdkLeaseService, TTL: steadyTTL, OnLost: func(e *clientsdk.LostError) { c.noteLost(e) },
+		ID: c.id, Service: sdkLeaseService, TTL: c.ttl, OnLost: func(e *clientsdk.LostError) { c.noteLost(e) },
 	})
 	if err != nil {
 		if ctx.Err() == nil {
@@ -261,5 +261,5 @@ func (c *sdkLease) run(ctx context.Context) {
 }
 
 func (c *sdkLease) noteLost(e *clientsdk.LostError) {
-	c.fleet.reportDeath(time.Now().Add(-2*steadyTTL), "lease %s, which clientsdk renews (session %v), was lost: %v", c.id, c.session, e)
+	c.fleet.reportDeath(time.Now().Add(-2*c.ttl), c.ttl, "lease %s, which clientsdk renews (session %v), was lost: %v", c.id, c.session, e)
 }

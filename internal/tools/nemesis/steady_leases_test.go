@@ -39,7 +39,7 @@ func TestEndAfterAStallIsExcused(t *testing.T) {
 	if !h.register(t.Context()) {
 		t.Fatal("not registered")
 	}
-	f.clock.noteStall(time.Now(), 2*maxStall)
+	f.clock.noteStall(time.Now(), h.ttl/3)
 	h.renewUntilEnd(t.Context())
 	checkFindings(t, f, "buried while the driver stood still")
 	if len(f.ledger.excused) != 1 {

@@ -1,0 +1,173 @@
+package node
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/membership"
+	"github.com/rollcall/rollcall/raftstore"
+)
+
+// actionKind is a part of an operator's routine.
+type actionKind struct {
+	name    string
+	do      func(*action)
+	removes bool // it takes a node out of the cluster
+}
+
+var actionKinds = []actionKind{
+	{name: "restart", do: (*action).restart},
+	{name: "restart with a slow client", do: (*action).restartSlowly},
+	{name: "transfer", do: func(a *action) { a.request("POST", wire.PathTransfer+"?to="+a.subject, nil) }},
+	{name: "transfer to the fault's node", do: func(a *action) { a.request("POST", wire.PathTransfer+"?to="+a.faults.target, nil) }},
+	{name: "addition", do: (*action).add},
+	{name: "removal", do: (*action).remove, removes: true},
+	{name: "backup", do: (*action).backUp},
+	{name: "compaction", do: (*action).compact},
+	{name: "reload", do: (*action).reload},
+}
+
+// action is a coroutine that runs while the fault sleeps, so both can use the cluster without a
+// lock. The fault may end or restart any node whenever the action waits.
+type action struct {
+	*routine
+	rnd     *rand.Rand
+	subject string // the node that it is about
+	via     string // the host that gets its requests
+	delay   time.Duration
+	yield   func(struct{}) bool
+	finish  func() // if set, restores the cluster's shape after the fault
+}
+
+func (a *action) until(done func() bool) {
+	for began := time.Now(); !done() && a.yield(struct{}{}); {
+		if time.Since(began) > time.Minute {
+			a.t.Fatal("the operator's action does not end")
+		}
+	}
+}
+
+func (a *action) sleep(d time.Duration) {
+	began := time.Now()
+	a.until(func() bool { return time.Since(began) >= d })
+}
+
+// call runs a function that blocks, and lets the fault continue meanwhile.
+func (a *action) call(f func()) {
+	var done atomic.Bool
+	go func() { f(); done.Store(true) }()
+	a.until(done.Load)
+}
+
+// request reports whether the request succeeded, which it need not during a fault.
+func (a *action) request(method, path string, body any) (got answer, ok bool) {
+	var err error
+	a.call(func() { got, err = a.sendRequestTo(a.via, method, path, body) })
+	return got, err == nil && got.status/100 == 2
+}
+
+// restart leaves the stopped node in the cluster's list, where the fault expects it.
+func (a *action) restart() {
+	r := a.nodes[a.subject]
+	if r == nil {
+		return
+	}
+	r.stop()
+	a.until(func() bool { return len(r.done) > 0 || a.nodes[r.name] != r })
+	a.sleep(time.Duration(a.rnd.IntN(4000)) * time.Millisecond)
+	if a.nodes[r.name] == r {
+		r.stopAndCheck(a.t)
+		a.start(r.name)
+	}
+}
+
+// restartSlowly prolongs the stop with a session that never reads, and a request whose body never arrives.
+func (a *action) restartSlowly() {
+	if r := a.nodes[a.subject]; r != nil {
+		a.call(func() {
+			if ws, err := a.dialSessionWithin(r.host, time.Second); err == nil {
+				time.AfterFunc(time.Minute, func() { ws.Close() })
+			}
+			if conn, err := a.peers.Host("10.0.9.8").Dial(a.t.Context(), r.host+":7700"); err == nil {
+				fmt.Fprintf(conn, "PUT /v1/leases/slow HTTP/1.1\r\nHost: %s\r\nContent-Type: %s\r\nContent-Length: 9\r\n\r\n", r.host, wire.TypeJSON)
+				time.AfterFunc(time.Minute, func() { conn.Close() })
+			}
+			sleep(10 * time.Millisecond)
+		})
+	}
+	a.restart()
+}
+
+func (a *action) upgrade() {
+	a.outdated = slices.DeleteFunc(a.outdated, func(name string) bool { return name == a.subject })
+	a.restart()
+}
+
+func (a *action) add() {
+	name := testNodeID(a.size() + 1)
+	a.start(name)
+	a.finish = func() {
+		a.awaitHealed()
+		a.completeRemoval(name)
+	}
+}
+
+func (a *action) remove() {
+	a.request("DELETE", wire.PathNodes+"/"+a.subject, nil)
+	a.finish = func() {
+		a.completeRemoval(a.subject)
+		a.start(a.subject)
+	}
+}
+
+// completeRemoval repeats a removal until it is confirmed, waits until the node has exited, and
+// empties its disk.
+func (a *action) completeRemoval(name string) {
+	a.await("the removal of "+name, time.Minute, func() bool {
+		got, _ := a.sendRequest(a.awaitLeader(), "DELETE", wire.PathNodes+"/"+name, nil)
+		return got.status == http.StatusOK || got.status == http.StatusNotFound
+	})
+	r := a.nodes[name]
+	a.await(name+" to exit after its removal", 2*time.Minute, func() bool { return len(r.done) > 0 })
+	if err := <-r.done; !errors.Is(err, membership.ErrRemoved) {
+		a.t.Errorf("%s was removed, and exited with: %v", name, err)
+	}
+	delete(a.nodes, name)
+	a.must(os.Rename(a.dataDir(name), a.t.TempDir()+"/removed"))
+}
+
+func (a *action) backUp() {
+	if got, ok := a.request("GET", wire.PathSnapshot, nil); ok {
+		_, err := raftstore.CheckBackup(bytes.NewReader(got.body), int64(len(got.body)))
+		a.must(err)
+	}
+}
+
+// compact sends mail that soon expires. On a small disk, its free pages are worth a compaction.
+func (a *action) compact() {
+	if r := a.nodes[a.subject]; r != nil {
+		r.diskSize.Store(64 << 20)
+	}
+	bulky := wire.NewMessage{Body: fmt.Appendf(nil, "%q", strings.Repeat("x", 60<<10)), TTLMS: 2000}
+	for range 30 {
+		if _, ok := a.request("POST", "/v1/mailboxes/bulk/messages", bulky); !ok {
+			return
+		}
+	}
+}
+
+func (a *action) reload() {
+	if r := a.nodes[a.subject]; r != nil {
+		r.SetRates(api.Rates{Requests: float64(1000 + a.rnd.IntN(1000)), Unfinished: 100 + a.rnd.IntN(100)})
+	}
+}
