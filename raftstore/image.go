@@ -84,7 +84,12 @@ func (m *image) usage() usage { return usage{size: m.size.Load(), live: m.live.L
 // writeLock and swapLock.
 func (m *image) useFile(db *bolt.DB, mapping int64) {
 	old := m.db
-	m.closingFiles.Go(func() { _ = old.Close() }) // the file was replaced
+	m.closingFiles.Go(func() {
+		for old.Stats().OpenTxN > 0 { // Close would wait on a mutex, which stops the clock of a synctest bubble
+			time.Sleep(20 * time.Millisecond)
+		}
+		_ = old.Close() // the file was replaced
+	})
 	m.db, m.mapping = db, mapping
 	m.measure()
 }
