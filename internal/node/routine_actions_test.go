@@ -29,7 +29,7 @@ var actionKinds = []actionKind{
 	{name: "restart", do: (*action).restart},
 	{name: "restart with a slow client", do: (*action).restartSlowly},
 	{name: "transfer", do: func(a *action) { a.request("POST", wire.PathTransfer+"?to="+a.subject, nil) }},
-	{name: "transfer to the fault's node", do: func(a *action) { a.request("POST", wire.PathTransfer+"?to="+a.faults.target, nil) }},
+	{name: "transfer to the fault's node", do: (*action).transferToTarget},
 	{name: "addition", do: (*action).add},
 	{name: "removal", do: (*action).remove, removes: true},
 	{name: "backup", do: (*action).backUp},
@@ -91,21 +91,33 @@ func (a *action) restart() {
 	}
 }
 
-// restartSlowly prolongs the stop with a session that never reads, and a request whose body never arrives.
+// restartSlowly prolongs the stop with a client that sends requests and reads no response.
 func (a *action) restartSlowly() {
+	const renewal = "POST /v1/leases/slow/heartbeat HTTP/1.1\r\nHost: %s\r\nContent-Type: application/json\r\nContent-Length: 19\r\n\r\n" + `{"epoch":1,"seq":1}`
 	if r := a.nodes[a.subject]; r != nil {
-		a.call(func() {
-			if ws, err := a.dialSessionWithin(r.host, time.Second); err == nil {
-				time.AfterFunc(time.Minute, func() { ws.Close() })
-			}
+		go func() {
 			if conn, err := a.peers.Host("10.0.9.8").Dial(a.t.Context(), r.host+":7700"); err == nil {
-				fmt.Fprintf(conn, "PUT /v1/leases/slow HTTP/1.1\r\nHost: %s\r\nContent-Type: %s\r\nContent-Length: 9\r\n\r\n", r.host, wire.TypeJSON)
 				time.AfterFunc(time.Minute, func() { conn.Close() })
+				fmt.Fprint(conn, strings.Repeat(fmt.Sprintf(renewal, r.host), 3), strings.Repeat("GET /v1/alive HTTP/1.1\r\nHost: "+r.host+"\r\n\r\n", 200))
 			}
-			sleep(10 * time.Millisecond)
-		})
+		}()
 	}
+	a.sleep(100 * time.Millisecond)
 	a.restart()
+}
+
+// transferToTarget keeps the clients on the followers meanwhile. Requests that queue on the leader
+// itself suspend expiry, which would hide a leader that refuses the forwarded ones.
+func (a *action) transferToTarget() {
+	for _, name := range a.nodeNames() {
+		if r := a.nodes[name]; r.store.IsLeader() && a.voters > 1 {
+			a.peers.Cut(clientHost, r.host)
+			a.sleep(50 * time.Millisecond)
+			a.call(func() { _ = r.members.Transfer(r.ctx, a.faults.target) })
+			a.peers.Heal(clientHost, r.host)
+			return
+		}
+	}
 }
 
 func (a *action) upgrade() {
