@@ -9,6 +9,11 @@ import (
 )
 
 func TestLogIsKeptOnlyForAFollowerThatCanUseIt(t *testing.T) {
+	outgrow := func(l *member) {
+		l.space.size.Store(1 << 30)
+		l.log.appended.Add(100 << 20)
+		l.releaseLog()
+	}
 	for name, tc := range map[string]struct {
 		then func(c *cluster, l, f *member)
 		kept bool
@@ -16,6 +21,11 @@ func TestLogIsKeptOnlyForAFollowerThatCanUseIt(t *testing.T) {
 		"on its way":   {func(*cluster, *member, *member) {}, true},
 		"removed":      {func(c *cluster, l, f *member) { must(c.t, l.Remove(f.id)) }, false},
 		"other leader": {func(c *cluster, l, _ *member) { must(c.t, l.Transfer(c.nodes["n2"].id)) }, false},
+		"costly voter": {func(_ *cluster, l, _ *member) { outgrow(l) }, true},
+		"costly non-voter": {func(c *cluster, l, f *member) {
+			must(c.t, l.raft.DemoteVoter(raft.ServerID(f.id), 0, 0).Error())
+			outgrow(l)
+		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
