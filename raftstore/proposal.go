@@ -26,35 +26,27 @@ var (
 
 // Proposal is an entry that was handed to Raft.
 type Proposal struct {
-	future      raft.ApplyFuture
-	done        chan struct{}
-	storeClosed <-chan struct{} // closed when the store is
-	outcome     registry.Outcome
-	err         error
+	future  raft.ApplyFuture
+	done    chan struct{}
+	outcome registry.Outcome
+	err     error
 }
 
 // Wait waits until this node has applied the entry, and returns its outcome. The entry
 // is then on the disks of a majority. The error wraps ErrNotLeader or ErrIndeterminate,
 // and the cause.
 func (p *Proposal) Wait() (registry.Outcome, error) {
-	select {
-	case <-p.done:
-	case <-p.storeClosed:
-	}
-	if !notify.Closed(p.done) {
-		return registry.Outcome{}, fmt.Errorf("%w: %w", ErrIndeterminate, ErrClosed)
-	}
+	<-p.done
 	return p.outcome, p.err
 }
 
-// Done returns a channel that is closed when Wait can return at once. It stays open if
-// the store is closed first.
+// Done returns a channel that is closed when Wait can return at once.
 func (p *Proposal) Done() <-chan struct{} { return p.done }
 
 // awaitResult waits for Raft's answer and stores it in the proposal.
-func (p *Proposal) awaitResult() {
+func (p *Proposal) awaitResult(stopped chan struct{}) {
 	defer close(p.done)
-	if err := p.future.Error(); err != nil {
+	if err := raftfix.Result(p.future, stopped); err != nil {
 		p.err = classifyProposalError(err)
 		return
 	}

@@ -244,11 +244,11 @@ func (s *Store) propose(l raft.Log) *Proposal {
 	if err := s.proposals.begin(); err != nil {
 		return answeredProposal(fmt.Errorf("%w: %w", ErrNotLeader, err))
 	}
-	p := &Proposal{done: make(chan struct{}), storeClosed: s.raftStopped}
+	p := &Proposal{done: make(chan struct{})}
 	p.future = s.raft.ApplyLog(l, s.cfg.EnqueueTimeout)
 	go func() {
 		defer s.proposals.end()
-		p.awaitResult()
+		p.awaitResult(s.raftStopped)
 	}()
 	return p
 }

@@ -13,6 +13,7 @@ func TestAwaitLeavesNoGoroutineWhenRaftDropsAFuture(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg, store := raft.DefaultConfig(), raft.NewInmemStore()
 		cfg.LocalID, cfg.LogOutput = "n1", io.Discard
+		cfg.BatchApplyCh = true
 		_, transport := raft.NewInmemTransport("")
 		r, err := raft.NewRaft(cfg, &raft.MockFSM{}, store, store, raft.NewInmemSnapshotStore(), transport)
 		if err != nil {
@@ -23,9 +24,9 @@ func TestAwaitLeavesNoGoroutineWhenRaftDropsAFuture(t *testing.T) {
 		}
 		stopped := make(chan struct{})
 		close(stopped)
-		for range 64 { // Raft chooses at random between queueing a transfer and refusing it
-			if Await("transfer", r.LeadershipTransfer(), stopped) == nil {
-				t.Fatal("a transfer succeeded after the shutdown")
+		for range 64 { // Raft chooses at random between queueing a request and refusing it
+			if Await("transfer", r.LeadershipTransfer(), stopped) == nil || Result(r.Apply(nil, 0), stopped) == nil {
+				t.Fatal("a request succeeded after the shutdown")
 			}
 		}
 	})

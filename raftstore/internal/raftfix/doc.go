@@ -43,7 +43,7 @@
 //   - ReadsAPeerWithoutItsLock: a change of a server's address is a data race (#681).
 //     [AwaitConfigChange], and also reconciler.changeAddress in internal/membership and
 //     dialledRaft.Write in internal/peer.
-//   - AbandonsFutures: some futures never complete after a shutdown (#498). [Await].
+//   - AbandonsFutures: some futures never complete after a shutdown (#498). [Result].
 //
 // # Corrections in package raftstore
 //

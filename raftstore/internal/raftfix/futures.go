@@ -11,26 +11,27 @@ import (
 // ErrClosed is returned by operations that the shutdown of Raft has ended.
 var ErrClosed = errors.New("store is closed")
 
-// Await waits until a future is complete or stopped is closed, because Raft never completes some
-// futures when it stops. Its errors begin with what.
-func Await(what string, f raft.Future, stopped <-chan struct{}) error {
+// Result waits until a future is complete or stopped is closed, because Raft never completes some
+// futures when it stops.
+func Result(f raft.Future, stopped chan struct{}) error {
 	// Error also returns when this field's channel is closed, but Raft sets it only for internal futures.
+	// A future without the field has failed already.
 	if field := reflect.Indirect(reflect.ValueOf(f)).FieldByName("ShutdownCh"); field.CanSet() {
-		abandoned := make(chan struct{})
-		defer close(abandoned)
-		field.Set(reflect.ValueOf(abandoned))
+		field.Set(reflect.ValueOf(stopped))
 	}
-	result := make(chan error, 1)
-	go func() { result <- f.Error() }()
-	select {
-	case err := <-result:
-		if err != nil {
-			return fmt.Errorf("%s: %w", what, err)
-		}
-		return nil
-	case <-stopped:
-		return fmt.Errorf("%s: %w", what, ErrClosed)
+	err := f.Error()
+	if errors.Is(err, raft.ErrRaftShutdown) {
+		return fmt.Errorf("%w: %w", ErrClosed, err)
 	}
+	return err
+}
+
+// Await is Result with errors that begin with what.
+func Await(what string, f raft.Future, stopped chan struct{}) error {
+	if err := Result(f, stopped); err != nil {
+		return fmt.Errorf("%s: %w", what, err)
+	}
+	return nil
 }
 
 // WasNeverStarted says whether the error means that Raft has not begun the operation

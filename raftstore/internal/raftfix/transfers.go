@@ -25,7 +25,7 @@ type Transfers struct {
 
 // Run transfers the leadership to a voter. timeout is Raft's election timeout, and stopped is closed
 // when Raft has stopped.
-func (t *Transfers) Run(r *raft.Raft, id raft.ServerID, addr raft.ServerAddress, timeout time.Duration, stopped <-chan struct{}) error {
+func (t *Transfers) Run(r *raft.Raft, id raft.ServerID, addr raft.ServerAddress, timeout time.Duration, stopped chan struct{}) error {
 	if !t.add(id, r.CurrentTerm()) {
 		return fmt.Errorf("transfer leadership to %s: %w", id, ErrAsked)
 	}
