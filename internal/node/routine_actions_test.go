@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"os"
-	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -121,7 +120,7 @@ func (a *action) transferToTarget() {
 }
 
 func (a *action) upgrade() {
-	a.outdated = slices.DeleteFunc(a.outdated, func(name string) bool { return name == a.subject })
+	a.installLatest(a.subject)
 	a.restart()
 }
 

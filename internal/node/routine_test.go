@@ -89,8 +89,13 @@ func (o *routine) start(name string) {
 	}
 	if slices.Contains(o.outdated, name) {
 		cfg.Network = olderNetwork{o.peers.Host(testHost(i)), registry.LatestRules - 1}
+		cfg.HoldRules = true // as a leader, it would count itself as upgraded
 	}
 	o.startNodeAt(name, testHost(i), cfg)
+}
+
+func (o *routine) installLatest(node string) {
+	o.outdated = slices.DeleteFunc(o.outdated, func(name string) bool { return name == node })
 }
 
 // draw runs an action and a fault, and checks that the cluster heals.
@@ -122,7 +127,8 @@ func (o *routine) draw() {
 	}
 
 	if loses {
-		o.awaitHealed() // without that node
+		o.awaitHealed()           // without that node
+		o.installLatest(s.target) // the rules level may rise while no server has this name
 		s.startWithEmptyDisk()
 	}
 	if a.finish != nil {
