@@ -316,9 +316,8 @@ func (n *Node) serverStaleness(server string) int64 {
 
 // RemoveNode takes a node out of Raft's configuration.
 func (n *Node) RemoveNode(ctx context.Context, id string) error {
-	// The deadline of a request allows for one commit, and a removal takes up to four.
-	const respondWithin, completeWithin = 5 * time.Second, 30 * time.Second
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), respondWithin)
+	const completeWithin = 30 * time.Second
+	ctx, cancel := n.extendDeadline(ctx)
 	defer cancel()
 	return runOrder(ctx, func() error {
 		return withTimeout(completeWithin, func(ctx context.Context) error { return n.members.RemoveNode(ctx, id) })
@@ -327,16 +326,9 @@ func (n *Node) RemoveNode(ctx context.Context, id string) error {
 
 // Transfer hands the leadership to another voter, and returns when this node knows the
 // new leader. If to is not empty, it is the node that is to lead.
-// An election may take longer than a write, so it outlasts request if a quorum has responded meanwhile.
-func (n *Node) Transfer(request context.Context, to string) error {
-	ctx, cancel := context.WithTimeout(n.ctx, transferWithin)
+func (n *Node) Transfer(ctx context.Context, to string) error {
+	ctx, cancel := n.extendDeadline(ctx)
 	defer cancel()
-	began := time.Now()
-	defer context.AfterFunc(request, func() {
-		if s := n.Status(); !s.StalenessKnown || s.Staleness >= time.Since(began) {
-			cancel()
-		}
-	})()
 	before, _ := n.store.Leader()
 	if err := runOrder(ctx, func() error { return n.members.Transfer(ctx, to) }); err != nil && ctx.Err() == nil {
 		return err
@@ -347,6 +339,20 @@ func (n *Node) Transfer(request context.Context, to string) error {
 		}
 	}
 	return wire.NewProblem(wire.CodeNoLeader, "no voter has taken over yet; rollcall cluster status shows the outcome")
+}
+
+// extendDeadline gives an operator's request the time for several commits or an election, if a quorum
+// responds before its usual deadline. So a minority still refuses it as quickly as any write.
+func (n *Node) extendDeadline(request context.Context) (context.Context, context.CancelFunc) {
+	const orderTimeout = 5 * time.Second
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(request), orderTimeout)
+	began := time.Now()
+	stop := context.AfterFunc(request, func() {
+		if s := n.Status(); !s.StalenessKnown || s.Staleness >= time.Since(began) {
+			cancel()
+		}
+	})
+	return ctx, func() { stop(); cancel() }
 }
 
 // runOrder carries out an order of an operator. It returns when ctx ends, since Raft does
