@@ -28,7 +28,8 @@ const rounding = 50 * time.Millisecond
 
 // holder renews one lease as the API advises: every third of its TTL, with attempts
 // that take at most a sixth of it, and after each failure with the same seq at the next
-// node. Such a lease must never end.
+// node. The next renewal begins on time even if no response has arrived, because a repeated
+// seq does not extend the lease. Such a lease must never end.
 type holder struct {
 	fleet  *fleet
 	id     string
@@ -88,7 +89,10 @@ func (h *holder) register(ctx context.Context) bool {
 func (h *holder) renewUntilEnd(ctx context.Context) {
 	for at := rand.IntN(len(h.fleet.nodes)); ctx.Err() == nil; {
 		first := time.Now()
-		for ctx.Err() == nil {
+		h.mu.Lock()
+		h.begun++
+		h.mu.Unlock()
+		for ctx.Err() == nil && time.Since(first) < h.ttl/3 {
 			a := h.sendRenewal(ctx, h.fleet.nodes[at%len(h.fleet.nodes)])
 			if a.isOK() {
 				h.noteRenewed(first, a.got)
@@ -107,8 +111,7 @@ func (h *holder) renewUntilEnd(ctx context.Context) {
 
 func (h *holder) sendRenewal(ctx context.Context, node string) answer {
 	h.mu.Lock()
-	epoch, seq := h.epoch, h.acked+1
-	h.begun = seq
+	epoch, seq := h.epoch, h.begun
 	h.mu.Unlock()
 	return h.fleet.ask(ctx, node, h.fleet.heartbeat(h.client, h.id, epoch, seq, h.ttl/6))
 }
@@ -116,7 +119,7 @@ func (h *holder) sendRenewal(ctx context.Context, node string) answer {
 func (h *holder) noteRenewed(first, got time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.acked++
+	h.acked = h.begun
 	h.sentAt, h.ackedAt = first, got
 	h.proofs = append(h.proofs, proof{h.acked, got})
 	h.proofs = h.proofs[max(0, len(h.proofs)-maxProofs):]
