@@ -10,7 +10,7 @@ var (
 	errAside  = errors.New("this node has stepped aside, because its disk is too small or too full for the state")
 	taskAside = failing.Task{
 		Name: "disk_space", Problem: "has stepped aside for lack of disk space, so it is not ready and gets no vote",
-		Cure: "free some space there, or enlarge its disk to six times the state; it then returns by itself",
+		Cure: "delete other files from its disk, or enlarge it to six times the state, and the node returns by itself; if the state has shrunk, it can also rejoin with an empty data directory",
 	}
 )
 

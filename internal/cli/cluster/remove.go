@@ -41,10 +41,11 @@ func toleranceNote(ctx context.Context, r *command.Client, id string) string {
 		return ""
 	}
 	var voters, alive uint64
-	votes := false
+	votes, spare := false, false
 	for _, n := range c.Nodes {
 		switch {
 		case n.Role != "leader" && n.Role != "voter":
+			spare = spare || n.Role == "joining" && n.Gossip == "alive"
 		case n.ID == id:
 			votes = true
 		default:
@@ -55,7 +56,7 @@ func toleranceNote(ctx context.Context, r *command.Client, id string) string {
 		}
 	}
 	need := voters/2 + 1
-	if !votes || alive > need {
+	if !votes || alive > need || spare && voters == 2 && alive == 2 {
 		return ""
 	}
 	return fmt.Sprintf("Note: with %d of %s alive and %d needed, the cluster tolerates no failure until another voter starts or joins.\n",

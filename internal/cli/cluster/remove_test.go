@@ -17,6 +17,7 @@ func TestRemoveNotesThatNoFailureIsTolerated(t *testing.T) {
 		"voter leader edge edge":        "1 of 1 voter alive and 1 needed",
 		"voter leader voter voter dead": "3 of 4 voters alive and 3 needed",
 		"dead leader voter voter":       "",
+		"voter leader voter joining":    "",
 		"edge leader":                   "",
 		"":                              "", // the node does not list the members
 	} {

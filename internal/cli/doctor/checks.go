@@ -24,6 +24,7 @@ import (
 const (
 	maxClockSkew   = 2 * time.Second // the header Date, by which clocks are compared, has whole seconds only
 	maxStalenessMS = 1000            // of an answer
+	maxLagMS       = 5000            // for which a node may lack an entry
 	maxLagEntries  = 10_000          // log entries that a node may be behind the newest one
 )
 
@@ -308,7 +309,8 @@ func checkLag(c *wire.Cluster) finding {
 	}
 	var behind []string
 	for _, n := range c.Nodes {
-		if n.Gossip == "alive" && n.Applied+maxLagEntries < newest {
+		stale := n.StalenessMS != nil && *n.StalenessMS > maxLagMS && *n.StalenessMS != wire.Unknown
+		if n.Gossip == "alive" && (n.Applied+maxLagEntries < newest || stale && n.Applied < newest) {
 			behind = append(behind, fmt.Sprintf("%s by %d entries", n.ID, newest-n.Applied))
 		}
 	}
