@@ -117,7 +117,11 @@ func (e *elector) campaignTime() time.Time {
 	if leader, _ := e.store.raft.LeaderWithID(); leader != "" {
 		return deadline
 	}
-	return slices.MaxFunc([]time.Time{deadline, e.store.raft.LastContact().Add(e.timing.silenceAt(e.backoffSteps()))}, time.Time.Compare)
+	wait := e.timing.silenceAt(e.backoffSteps())
+	if e.store.FreeSpaceLow() { // others go first: this node may win their backing, and then fail to store its vote
+		wait += wait / 2
+	}
+	return slices.MaxFunc([]time.Time{deadline, e.store.raft.LastContact().Add(wait)}, time.Time.Compare)
 }
 
 func (e *elector) shouldCampaign() bool {

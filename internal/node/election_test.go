@@ -258,3 +258,24 @@ func TestANodeWithoutALeaderNamesTheVotersThatItCannotReach(t *testing.T) {
 		restart3()
 	})
 }
+
+// The others would back a former leader that cannot store its own vote, and wait for it.
+func TestLeaderWithAFullDiskLeavesTheElectionToOthers(t *testing.T) {
+	for range 5 {
+		runInBubble(t, func(c *cluster) {
+			c.startWithSpares(3, 0)
+			old := c.nodes["n1"]
+			old.diskNearlyFull.Store(true)
+			sleep(6 * time.Second)
+			old.diskFull.Store(true)
+			for old.store.IsLeader() { // Raft steps down when it cannot append a configuration
+				_ = old.store.AddVoter(old.serverID, old.raftAddr)
+			}
+			began := time.Now()
+			if c.leaderOtherThan(old); time.Since(began) > 1500*time.Millisecond {
+				c.t.Errorf("the election took %v", time.Since(began))
+			}
+			c.killNode(old)
+		})
+	}
+}
