@@ -107,6 +107,11 @@ func (t *processTable) setStatus(name, status string) {
 		return
 	}
 	t.changeStatus(p, status)
+	for _, crashed := range t.processes { // it must not represent a node whose next process has left
+		if status == StatusLeft && crashed.Live() && crashed.GossipAddr == p.GossipAddr && crashed.Started < p.Started {
+			t.changeStatus(crashed, StatusDead)
+		}
+	}
 	t.removeOld(time.Now())
 	t.notifyChanged()
 }

@@ -349,18 +349,17 @@ func (m *Membership) foundOrLead(ctx context.Context, processes []gossip.Member)
 // reconcileServers stops the processes of removed nodes, and makes at most one change of Raft's
 // configuration. It returns whether another change may follow at once.
 func (m *Membership) reconcileServers(ctx context.Context) (more bool) {
+	m.stopRemovedProcesses(ctx)
 	select {
 	case m.changeLock <- struct{}{}:
 		defer func() { <-m.changeLock }()
 	default:
 		return false
 	}
-	processes, servers := m.refreshAddresses()
-	m.stopRemovedProcesses(ctx, processes, servers)
 	if err := m.config.Failing.Track(taskRemovals, m.removals.flush(ctx)); err != nil && ctx.Err() == nil {
 		m.logRarely(slog.LevelWarn, "a later leader may add a removed node again", "error", err)
 	}
-	processes, servers = m.refreshAddresses() // the calls above can outlast a term
+	processes, servers := m.refreshAddresses() // the calls above can outlast a term
 	action, err := m.reconcile.runRound(ctx, processes, servers)
 	if action.Verb == Nothing || ctx.Err() != nil {
 		return false

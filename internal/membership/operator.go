@@ -224,8 +224,9 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 		}
 		m.log.Warn("the operator has removed a node", "server", s.ID)
 	}
-	processes, servers := m.refreshAddresses()
-	m.stopRemovedProcesses(ctx, processes, servers)
+	ctx, cancel := context.WithTimeout(ctx, time.Second/2) // the node may hang, and later rounds try again
+	defer cancel()
+	m.stopRemovedProcesses(ctx)
 	return nil
 }
 
@@ -278,7 +279,8 @@ func (m *Membership) handOverAndRemove(ctx context.Context, node string) error {
 // stopRemovedProcesses tells live processes to stop that do not belong to the cluster
 // any more: those that the operator removed, and those whose node has returned as
 // another server.
-func (m *Membership) stopRemovedProcesses(ctx context.Context, processes []gossip.Member, servers []raftstore.Server) {
+func (m *Membership) stopRemovedProcesses(ctx context.Context) {
+	processes, servers := m.refreshAddresses()
 	removed, _ := m.removals.all()
 	own := m.config.Dir.Identity().ClusterID
 	for _, p := range processes {

@@ -184,3 +184,27 @@ func TestRemovalUnderTheWorstConditions(t *testing.T) {
 		c.expectVoters(time.Second, "n1 n2")
 	})
 }
+
+func TestVoterThatStopsRightAfterACrashPassesItsVoteOn(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startWithSpares(3, 1)
+		c.killNode(c.nodes["n2"])
+		c.startMachine(2, 3)
+		c.awaitReady()
+		sleep(500 * time.Millisecond)
+		began := time.Now()
+		c.stopTogether(c.nodes["n2"])
+		if took := time.Since(began); took > 3*time.Second {
+			c.t.Errorf("the stop took %v", took)
+		}
+		c.expectVoters(time.Second, "n1 n3 n4")
+	})
+}
+
+func TestRemovalDoesNotWaitForTheSilentNode(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startWithSpares(3, 0)
+		c.isolateNode(c.nodes["n3"])
+		c.mustRequest(c.nodes["n1"], "DELETE", "/v1/cluster/nodes/n3", nil, 200)
+	})
+}
