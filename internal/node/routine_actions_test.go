@@ -84,6 +84,7 @@ func (a *action) restart() {
 	r.stop()
 	a.until(func() bool { return len(r.done) > 0 || a.nodes[r.name] != r })
 	a.sleep(time.Duration(a.rnd.IntN(4000)) * time.Millisecond)
+	a.until(func() bool { return r.tick.shut == nil }) // a paused machine starts no process
 	if a.nodes[r.name] == r {
 		r.stopAndCheck(a.t)
 		a.start(r.name)
