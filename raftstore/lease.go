@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -15,35 +16,49 @@ const maxLeaseServers = 1024
 type leaderLease struct {
 	mu       sync.Mutex
 	term     uint64
-	accepted map[raft.ServerID]time.Time // when the last request that a follower accepted was sent
+	accepted map[raft.ServerID]acceptance
 	// void is set when a voter was asked to take over. Its election overrides the followers'
 	// refusal, and the request may arrive at any later time.
 	void bool
 }
 
+// acceptance describes the requests that a follower has accepted.
+type acceptance struct {
+	sent  time.Time // when the last one that counts for the lease was sent
+	index uint64    // up to which its log matches the leader's
+}
+
 // enterLocked reports whether term is the latest term in which this node led.
 func (l *leaderLease) enterLocked(term uint64) bool {
 	if term > l.term {
-		l.term, l.accepted, l.void = term, make(map[raft.ServerID]time.Time), false
+		l.term, l.accepted, l.void = term, make(map[raft.ServerID]acceptance), false
 	}
 	return term == l.term
 }
 
-// noteResponse records a follower's response in a pipeline. Heartbeats do not count, because a
-// follower responds to them even while it stores a vote.
-func (l *leaderLease) noteResponse(from raft.ServerID, f raft.AppendFuture) {
-	if f.Error() != nil || !f.Response().Success {
+// noteResponse records a follower's response. sent is zero outside a pipeline: heartbeats do not count
+// for the lease, because a follower responds to them even while it stores a vote.
+func (l *leaderLease) noteResponse(from raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, sent time.Time) {
+	if !resp.Success {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.enterLocked(f.Request().Term) {
+	if !l.enterLocked(req.Term) {
 		return
 	}
 	if len(l.accepted) >= maxLeaseServers {
 		clear(l.accepted)
 	}
-	l.accepted[from] = f.Start()
+	old := l.accepted[from]
+	l.accepted[from] = acceptance{cmp.Or(sent, old.sent), max(old.index, req.PrevLogEntry+uint64(len(req.Entries)))}
+}
+
+// hasStored reports whether a follower has acknowledged an entry in a term.
+func (l *leaderLease) hasStored(id raft.ServerID, term, index uint64) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.term == term && l.accepted[id].index >= index
 }
 
 // giveUp ends the lease for the rest of a term.
@@ -72,7 +87,7 @@ func (s *Store) HoldsLease(term uint64) bool {
 			continue
 		}
 		voters++
-		if m.ID == s.elector.self || time.Since(l.accepted[raft.ServerID(m.ID)]) <= leaseDuration {
+		if m.ID == s.elector.self || time.Since(l.accepted[raft.ServerID(m.ID)].sent) <= leaseDuration {
 			confirmed++
 		}
 	}

@@ -56,11 +56,12 @@ func (l *laggingFollowers) isEmpty() bool {
 // a vote before the entries that are kept for it take the space for mail.
 func (s *Store) releaseLog() {
 	servers, err := s.Servers()
+	space, _ := s.StateSpace()
 	l := &s.log.lagging
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.need, func(id raft.ServerID, need keptLog) bool {
-		costly := s.log.appended.Load()-need.appended > s.space.diskSize().maxSnapshotThreshold()
+		costly := space.Used >= space.Capacity/2 && s.log.appended.Load()-need.appended > s.space.diskSize().maxSnapshotThreshold()
 		removed := err == nil && !slices.ContainsFunc(servers, func(m Server) bool { return m.ID == string(id) && (m.Voter || !costly) })
 		return removed || !s.leaderships.leadsIn(need.term)
 	})

@@ -11,6 +11,7 @@ import (
 func TestLogIsKeptOnlyForAFollowerThatCanUseIt(t *testing.T) {
 	outgrow := func(l *member) {
 		l.space.size.Store(1 << 30)
+		l.space.capacity.Store(0)
 		l.log.appended.Add(100 << 20)
 		l.releaseLog()
 	}

@@ -17,7 +17,7 @@ func (s *Store) Paused() bool { return s.paused.Load() }
 // pausesAt reports whether this node has to refuse a request, see Paused.
 func (s *Store) pausesAt(rpc raft.RPC) bool {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if !ok || len(req.Entries) == 0 {
+	if !ok || len(req.Entries) == 0 && req.Term <= s.Term() { // a new term is a write, too
 		return false
 	}
 	s.paused.Store(s.waitsForSpace(req.Entries))

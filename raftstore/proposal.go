@@ -4,11 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -82,8 +80,7 @@ func classifyProposalError(err error) error {
 type proposals struct {
 	mu       sync.Mutex
 	count    int
-	refusals []error       // one for each pause in force
-	idle     notify.Signal // count has fallen to 0
+	refusals []error // one for each pause in force
 }
 
 // begin counts one more proposal, or returns the cause of the latest pause.
@@ -108,23 +105,14 @@ func (p *proposals) hasPending() bool {
 func (p *proposals) end() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.count--; p.count == 0 {
-		p.idle.Broadcast()
-	}
+	p.count--
 }
 
-// pause refuses new proposals with cause until resume, and waits for the pending ones.
-func (p *proposals) pause(cause error, timeout time.Duration) {
+// pause refuses new proposals with cause until resume.
+func (p *proposals) pause(cause error) {
 	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.refusals = append(p.refusals, cause)
-	pending, idle := p.count > 0, p.idle.Next()
-	p.mu.Unlock()
-	if pending {
-		select {
-		case <-idle:
-		case <-time.After(timeout):
-		}
-	}
 }
 
 // resume ends the oldest pause.

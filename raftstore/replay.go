@@ -44,7 +44,7 @@ func (a *appliedNote) open(d *Dir) (at logPosition, sameBoot bool) {
 		_ = a.file.Truncate(0)
 		return logPosition{}, false
 	}
-	return at, boot == a.boot && a.file != nil
+	return at, boot == a.boot && len(id) > 0 && a.file != nil
 }
 
 func (a *appliedNote) write(at logPosition) {

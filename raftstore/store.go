@@ -72,7 +72,6 @@ type Store struct {
 	arriving      atomic.Int32              // snapshots that are being received or installed
 	reloading     sync.Mutex                // see reloadConfig
 	transfers     raftfix.Transfers
-	acks          appendAcks
 
 	cancel       context.CancelFunc
 	tasks        sync.WaitGroup
@@ -165,7 +164,13 @@ func (s *Store) start() error {
 	s.leaderships.observe(s.raft)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
-	s.cfg.Transport.SetHeartbeatHandler(func(rpc raft.RPC) { s.gate.Heartbeat(ctx, rpc) })
+	s.cfg.Transport.SetHeartbeatHandler(func(rpc raft.RPC) {
+		if s.pausesAt(rpc) {
+			rpc.Respond(&raft.AppendEntriesResponse{}, ErrNoRoom)
+			return
+		}
+		s.gate.Heartbeat(ctx, rpc)
+	})
 	detector := &stuckDetector{store: s, receiver: receiver}
 	for _, task := range []func(context.Context){s.disk.Watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.reclaimSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, s.keeper.run, detector.run, s.elector.run} {
 		s.tasks.Go(func() { task(ctx) })
@@ -350,7 +355,8 @@ func (s *Store) Close() error {
 // close stops the parts in the order in which they depend on each other: proposals,
 // Raft, the background tasks, the directory.
 func (s *Store) close() error {
-	s.proposals.pause(ErrClosed, drainTimeout)
+	s.proposals.pause(ErrClosed)
+	poll(drainTimeout, func() bool { return !s.proposals.hasPending() })
 	ended := s.raft.Shutdown()
 	// Raft closes the transport only after all of its goroutines have ended, and they may be
 	// waiting for peers that do not answer.

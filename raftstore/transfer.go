@@ -4,11 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -33,18 +33,26 @@ func (s *Store) Transfer(to string) error {
 		return fmt.Errorf("transfer leadership: the configuration has no server %s", to)
 	}
 	id, timeout := raft.ServerID(to), s.elector.timing.transferTimeout()
-	var probe registry.Outcome
-	err = raftfix.AfterTransfer(timeout, func() (err error) {
+	if s.transfers.Asked(id, s.Term()) {
+		return fmt.Errorf("transfer leadership to %s: %w", to, ErrAsked)
+	}
+	hangs := func() bool { return s.DiskWait() > s.elector.timing.silence } // no proposal completes, and the leader has to go
+	next := s.raft.LastIndex() + 1
+	err = raftfix.AfterTransfer(timeout, func() error {
 		empty := registry.Entry{Wall: time.Now().UnixMilli(), Proposer: s.cfg.Dir.Identity().Node}
-		probe, err = s.Propose(empty.Append(nil)).Wait()
-		return err
+		probe := s.Propose(empty.Append(nil))
+		if poll(timeout, func() bool { return notify.Closed(probe.done) || hangs() }); notify.Closed(probe.done) {
+			return probe.err
+		}
+		return nil
 	})
 	if err == nil {
-		err = s.awaitStored(id, probe.Index)
+		err = s.awaitStored(id, next)
 	}
 	if err == nil {
+		s.proposals.pause(raft.ErrLeadershipTransferInProgress)
 		defer s.proposals.resume()
-		s.proposals.pause(raft.ErrLeadershipTransferInProgress, timeout)
+		poll(timeout, func() bool { return !s.proposals.hasPending() || hangs() })
 		err = s.awaitStored(id, s.raft.LastIndex())
 	}
 	if err != nil {
@@ -55,35 +63,18 @@ func (s *Store) Transfer(to string) error {
 
 // awaitStored waits until a follower has acknowledged an entry, for one election timeout at most.
 func (s *Store) awaitStored(id raft.ServerID, index uint64) error {
-	for began := time.Now(); s.acks.stored(id) < index; time.Sleep(time.Millisecond) {
-		if time.Since(began) > s.elector.timing.silence {
-			return errors.New("it does not acknowledge new entries")
-		}
+	if !poll(s.elector.timing.silence, func() bool { return s.lease.hasStored(id, s.Term(), index) }) {
+		return errors.New("it does not acknowledge new entries")
 	}
 	return nil
 }
 
-// appendAcks holds the index of the last entry that each follower has acknowledged, which Raft
-// does not reveal. The zero value is ready.
-type appendAcks struct {
-	mu   sync.Mutex
-	last map[raft.ServerID]uint64
-}
-
-func (a *appendAcks) note(from raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) {
-	if !resp.Success || len(req.Entries) == 0 {
-		return
+// poll reports whether a condition comes true in time.
+func poll(timeout time.Duration, holds func() bool) bool {
+	for began := time.Now(); !holds(); time.Sleep(time.Millisecond) {
+		if time.Since(began) >= timeout {
+			return false
+		}
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.last == nil || len(a.last) >= maxLeaseServers {
-		a.last = make(map[raft.ServerID]uint64)
-	}
-	a.last[from] = req.Entries[len(req.Entries)-1].Index
-}
-
-func (a *appendAcks) stored(id raft.ServerID) uint64 {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	return a.last[id]
+	return true
 }

@@ -29,7 +29,6 @@ type quietTransport struct {
 	log      *logStore
 	elector  *elector
 	lease    *leaderLease
-	acks     *appendAcks
 }
 
 // Consumer returns the channel from which Raft reads the requests of other nodes.
@@ -43,7 +42,7 @@ func (t *quietTransport) SetHeartbeatHandler(fastPath func(raft.RPC)) { t.gate.F
 type quietPreVote struct{ quietTransport }
 
 func newQuietTransport(t raft.Transport, s *Store) raft.Transport {
-	quiet := quietTransport{t, s.progress, s.gate, s.log, s.elector, &s.lease, &s.acks}
+	quiet := quietTransport{t, s.progress, s.gate, s.log, s.elector, &s.lease}
 	if _, ok := t.(raft.WithPreVote); ok {
 		return &quietPreVote{quiet}
 	}
@@ -87,7 +86,7 @@ func (t *quietTransport) AppendEntries(id raft.ServerID, target raft.ServerAddre
 	return raftfix.SendParts(args, resp, func(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 		err := t.Transport.AppendEntries(id, target, args, resp)
 		if err == nil {
-			t.acks.note(id, args, resp)
+			t.lease.noteResponse(id, args, resp, time.Time{})
 		}
 		return err
 	})
@@ -114,9 +113,8 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 	t.log.lagging.remove(id)
 	quiet := &quietPipeline{follower: id, elector: t.elector, progress: t.progress, log: t.log}
 	quiet.AppendPipeline = raftfix.DrainPipeline(p, func(f raft.AppendFuture) {
-		t.lease.noteResponse(id, f)
 		if f.Error() == nil {
-			t.acks.note(id, f.Request(), f.Response())
+			t.lease.noteResponse(id, f.Request(), f.Response(), f.Start())
 		}
 		quiet.noteResponse(f.Request().Entries)
 	})

@@ -14,11 +14,12 @@ var (
 	}
 )
 
-// lacksSpace reports whether this node, which has no vote, has to step aside. A disk about as large
-// as a voter's is no reason: the voter limits the mail, and a backlog must not take out all edges.
-func (n *Node) lacksSpace() bool {
-	own, voter := n.ownSpace(), n.tightestSpace()
-	return n.store.Paused() || own != nil && voter != nil && own.Capacity < voter.Capacity/2 && own.leftForMail(n.stateSize(false)) <= 0
+// lacksSpace reports whether a node without a vote has to step aside. A disk about as large as a
+// voter's is no reason: the voter limits the mail, and a backlog must not take out all edges.
+// The leader judges a spare itself, because a spare's first report precedes its knowledge of the voters.
+func (n *Node) lacksSpace(paused bool, space *diskSpace) bool {
+	voter := n.tightestSpace()
+	return paused || space != nil && voter != nil && space.Capacity < voter.Capacity/2 && space.leftForMail(n.stateSize(false)) <= 0
 }
 
 // setAside reports when this node steps aside, and when it returns.

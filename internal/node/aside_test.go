@@ -61,6 +61,7 @@ func TestAnEdgeOutlastsACompletelyFullDisk(t *testing.T) {
 		edge.diskSize.Store(1)
 		edge.diskFull.Store(true)
 		c.sendLargeMessages(3)
+		c.must(c.awaitLeader().Transfer(c.t.Context(), ""))
 		sleep(spaceSeen)
 		c.mustRequest(edge, "GET", "/readyz", nil, 503)
 		edge.diskFull.Store(false)
@@ -88,5 +89,19 @@ func TestAnEdgeStaysReadyWhileTheVotersAreAsFull(t *testing.T) {
 		c.outgrowNonVoter(true)
 		c.nodes["n2"].diskSize.Store(smallDiskSize)
 		c.awaitReady()
+	})
+}
+
+func TestAReplacementWithASmallDiskGetsNoVote(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		c.sendLargeMessages(80)
+		c.stopTogether(c.nodes["n3"])
+		small := func() (free, size uint64, err error) { return smallDiskSize / 2, smallDiskSize, nil }
+		spare := c.startNodeAt("n4", testHost(4), Config{BootstrapExpect: 3, freeSpace: small})
+		if sleep(30 * time.Second); spare.isVoter(spare.serverID) {
+			c.t.Error("the spare votes")
+		}
+		c.sendLargeMessages(2)
 	})
 }

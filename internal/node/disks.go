@@ -26,8 +26,8 @@ type diskReport struct {
 	Full   bool       `json:"full"`
 	Slow   bool       `json:"slow"`
 	Fast   bool       `json:"fast"`
-	Aside  bool       `json:"aside,omitempty"` // see lacksSpace
-	Space  *diskSpace `json:"space,omitempty"` // nil from an older node, or if the free space is unknown
+	Paused bool       `json:"paused,omitempty"` // see lacksSpace
+	Space  *diskSpace `json:"space,omitempty"`  // nil from an older node, or if the free space is unknown
 }
 
 // diskResponse is the leader's response to a diskReport.
@@ -72,20 +72,17 @@ func (d *disks) noteReport(t diskReport) {
 // diskOf returns the state of a server's disk, or DiskUnknown if its last report is
 // older than fresh.
 func (d *disks) diskOf(server string, fresh time.Duration) membership.Disk {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	t, known := d.reports[server]
-	if !known || time.Since(t.at) > fresh {
+	t := d.lastReport(server)
+	if time.Since(t.at) > fresh {
 		return membership.DiskUnknown
 	}
 	return t.toDisk()
 }
 
-// standsAside reports whether a server had stepped aside at its last report.
-func (d *disks) standsAside(server string) bool {
+func (d *disks) lastReport(server string) notedDisk {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.reports[server].Aside
+	return d.reports[server]
 }
 
 // diskOf returns what this node knows of a server's disk.
@@ -101,7 +98,7 @@ func (n *Node) diskReportAge() time.Duration { return 3 * diskReportEvery * time
 
 // ownDiskReport describes this node's disk.
 func (n *Node) ownDiskReport() diskReport {
-	return diskReport{Server: n.serverID, Full: n.store.FreeSpaceLow(), Slow: n.store.DiskSlowFor() > 0, Fast: n.store.DiskFast(), Aside: n.aside.Load(), Space: n.ownSpace()}
+	return diskReport{Server: n.serverID, Full: n.store.FreeSpaceLow(), Slow: n.store.DiskSlowFor() > 0, Fast: n.store.DiskFast(), Paused: n.store.Paused(), Space: n.ownSpace()}
 }
 
 // ownDisk returns the state of this node's disk by which membership decides whether to

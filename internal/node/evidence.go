@@ -22,7 +22,7 @@ const (
 	suspensionLogAfter = 5 * time.Second
 )
 
-// The evidence that a leader can lack, besides its readiness.
+// The evidence that a leader can lack.
 var (
 	errUnreachable = errors.New("fewer than a majority of the voters respond to the leader")
 	errNoCommit    = errors.New("nothing was committed since a renewal or an entry was refused")
@@ -32,15 +32,15 @@ var (
 // evidence shows that a leader takes and commits renewals, step by step along their path. Lease
 // time counts only while it is complete, so a fault needs no code of its own to suspend expiry.
 type evidence struct {
-	unready error // nil if this node tells clients and load balancers to use it
-	reached bool  // a majority of the voters can forward renewals to it
-	backlog bool  // followers may hold renewals back for several commits
+	open    bool // this node takes requests of clients
+	reached bool // a majority of the voters can forward renewals to it
+	backlog bool // followers may hold renewals back for several commits
 	log     collector.Evidence
 }
 
 func (n *Node) gatherEvidence() evidence {
 	return evidence{
-		unready: cmp.Or(n.store.Stuck(), n.whyNotReady(n.raftStatus.Load(), 0, true)), // reached covers the staleness
+		open:    !n.draining.Load(),
 		reached: n.reachedByQuorum(),
 		backlog: n.followers.haveBacklog() || n.mayHideRenewals(),
 		log:     n.collector.Evidence(),
@@ -51,12 +51,12 @@ func (n *Node) gatherEvidence() evidence {
 // The replica knows how long a commit may take, see [registry.Replica.ObserveCommits].
 func (e evidence) countTime(r *registry.Replica, mono time.Duration) (missing error) {
 	switch {
+	case !e.open:
+		missing = errStopping
 	case !e.reached:
 		missing = errUnreachable
 	case !e.log.Commits:
 		missing = errNoCommit
-	default:
-		missing = e.unready
 	}
 	if r.ObserveCommits(mono, registry.Uncommitted{Refusing: missing != nil, InFlight: e.log.Awaited, Oldest: e.log.Oldest, Backlog: e.backlog}) {
 		return cmp.Or(missing, errSlowCommit)

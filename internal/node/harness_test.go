@@ -129,7 +129,10 @@ func (c *cluster) startNodeAt(name, host string, cfg Config) *runningNode {
 		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", name)
 	}
 	r := &runningNode{name: name, host: host, done: make(chan error, 1), conditions: c.conditions}
-	cfg.beforeTick, cfg.freeSpace = func() { r.tick.wait(); c.conditions.awaitRunning(host) }, r.diskSpace
+	cfg.beforeTick = func() { r.tick.wait(); c.conditions.awaitRunning(host) }
+	if cfg.freeSpace == nil {
+		cfg.freeSpace = r.diskSpace
+	}
 	if c.conditions != nil {
 		r.writeDelay.Store(int64(c.conditions.sync))
 	}

@@ -362,7 +362,9 @@ func (n *Node) contactOf(server string) (membership.Contact, bool) {
 		return membership.Contact{Applied: n.store.Applied(), Disk: n.ownDisk()}, true
 	}
 	got, ok := n.contacts.lastContact(server)
-	return membership.Contact{Age: time.Since(got.sent), Applied: got.applied, Disk: n.diskOf(server), Aside: n.disks.standsAside(server)}, ok
+	report := n.disks.lastReport(server)
+	aside := !n.isVoter(server) && n.lacksSpace(report.Paused, report.Space)
+	return membership.Contact{Age: time.Since(got.sent), Applied: got.applied, Disk: n.diskOf(server), Aside: aside}, ok
 }
 
 // ID returns the node's id, which is its name in the cluster.

@@ -61,7 +61,7 @@ func (n *Node) refreshStatus() {
 	if before == nil || before.leader != s.leader {
 		n.leaderChanged(s.leader)
 	}
-	n.setAside(s.member && !s.voter && n.lacksSpace())
+	n.setAside(s.member && !s.voter && n.lacksSpace(n.store.Paused(), n.ownSpace()))
 	n.reportLeader(s)
 	n.noteCaughtUp()
 	if p := n.metrics.progress; !p.CaughtUp() && n.Status().StalenessKnown {
@@ -330,11 +330,17 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	ctx, cancel := n.extendDeadline(ctx)
 	defer cancel()
 	before, _ := n.store.Leader()
-	if err := runOrder(ctx, func() error { return n.members.Transfer(ctx, to) }); err != nil && ctx.Err() == nil {
-		return err
-	}
+	done, confirmed := make(chan error, 1), false
+	n.workers.Go(func() { done <- n.members.Transfer(ctx, to) })
 	for range backoff.Ticks(ctx, registry.TickEvery) {
-		if s := n.raftStatus.Load(); s != nil && s.leader != "" && (s.leader != before || nodeOf(before) == to) {
+		if len(done) > 0 { // a former leader whose disk hangs responds long after the election
+			if err := <-done; err != nil {
+				return toOperatorError(err)
+			}
+			confirmed = true
+		}
+		leader, _ := n.store.Leader()
+		if leader != "" && n.Status().Leader == nodeOf(leader) && (leader != before || confirmed && nodeOf(before) == to) {
 			return nil
 		}
 	}

@@ -117,3 +117,17 @@ func TestTransferToABrokenVoterFailsNoRequest(t *testing.T) {
 		})
 	}
 }
+
+func TestLeaderWithAHungDiskHandsOver(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startWithSpares(3, 0)
+		sleep(4 * time.Second)
+		old := c.awaitLeader()
+		old.disk.close()
+		began := time.Now()
+		c.mustRequest(c.anyFollower(), "POST", wire.PathTransfer, nil, 200)
+		if c.leaderOtherThan(old); time.Since(began) > 1500*time.Millisecond {
+			c.t.Errorf("the transfer took %v", time.Since(began))
+		}
+	})
+}

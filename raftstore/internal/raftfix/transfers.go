@@ -55,6 +55,13 @@ func AfterTransfer(timeout time.Duration, request func() error) error {
 	}
 }
 
+// Asked reports whether Run would return ErrAsked in a term.
+func (t *Transfers) Asked(id raft.ServerID, term uint64) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return term == t.term && t.asked[id]
+}
+
 // add remembers a server. It returns false if the server was asked before in that term.
 func (t *Transfers) add(id raft.ServerID, term uint64) bool {
 	t.mu.Lock()
