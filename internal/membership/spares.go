@@ -115,10 +115,11 @@ func (m *Membership) NeedsVote(servers []raftstore.Server) bool {
 			voters++
 		}
 	}
-	if moving := v.hasSurplus() && voters < countVoters(servers); moving || isVoter(servers, m.config.Dir.Identity().ServerID()) {
-		return moving
+	if isVoter(servers, m.config.Dir.Identity().ServerID()) {
+		return v.hasSurplus() && voters < countVoters(servers)
 	}
-	return !m.votersResponded.Load() || Voters(voters+len(v.spares()), 1, v.voterLimit()) > voters
+	// Only the leader knows whether a fourth voter is a surplus, or the first half of a growth.
+	return !m.votersResponded.Load() || v.hasSurplus() || Voters(voters+len(v.spares()), 1, v.voterLimit()) > voters
 }
 
 // awaitVoters sets votersResponded as soon as this node, as a spare, has reached so many voters

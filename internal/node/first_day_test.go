@@ -69,6 +69,21 @@ func TestEachNodeOfAGrowingClusterBecomesReady(t *testing.T) {
 	})
 }
 
+// Between the two promotions, the second node cannot tell a growth from the move of a vote.
+func TestFifthNodeIsNotReadyBesideFourVoters(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startWithSpares(3, 2)
+		n5 := c.nodes["n5"]
+		servers, err := n5.store.Servers()
+		c.must(err)
+		for _, fourth := range []bool{false, true} {
+			if servers[3].Voter = fourth; n5.members.NeedsVote(servers) != fourth {
+				c.t.Errorf("n4 votes: %t, but n5 waits for a vote: %t", fourth, !fourth)
+			}
+		}
+	})
+}
+
 // TestAReplacementIsReadyWhenItVotes: machines are replaced by ones with new names. If the
 // new ones were ready without a vote, a rollout would stop one voter after the other until
 // the majority is lost.
