@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 func TestLeaderIsElectedAfterADemotionThatReachedNoOtherVoter(t *testing.T) {
@@ -18,5 +20,19 @@ func TestLeaderIsElectedAfterADemotionThatReachedNoOtherVoter(t *testing.T) {
 		}
 		c.stop("n1")
 		c.leader()
+	})
+}
+
+// Raft reads the server's address without its lock to log an error of a pipeline.
+func TestPipelineDropsAHeldRequestWithoutAnError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, "n1", "n2", "n3")
+		c.leader()
+		deposed := c.follower()
+		p := &quietPipeline{follower: "spare", elector: deposed.elector, log: deposed.log}
+		held := &raft.AppendEntriesRequest{Entries: []*raft.Log{{Index: 100, Type: raft.LogNoop}}}
+		if future, err := p.AppendEntries(held, nil); future != nil || err != nil {
+			t.Errorf("got %v, %v", future, err)
+		}
 	})
 }

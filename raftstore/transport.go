@@ -140,8 +140,8 @@ func (p *quietPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raf
 	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.sentCommitIndex && p.awaitEntries(args.PrevLogEntry) {
 		return nil, nil // Raft ignores the future, and sends the entries next
 	}
-	if err := p.elector.holdForNonvoter(p.follower, args); err != nil {
-		return nil, err
+	if p.elector.holdForNonvoter(p.follower, args) != nil {
+		return nil, nil // Raft closes the pipeline by itself, and has a data race when it logs an error
 	}
 	raftfix.AwaitConfigChange(args)
 	p.sentCommitIndex = args.LeaderCommitIndex
