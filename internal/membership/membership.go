@@ -381,8 +381,8 @@ var changeTask = failing.Task{
 
 // promote gives a spare a vote. If the larger quorum may depend on the spare, it has to append an entry first.
 func (m *Membership) promote(ctx context.Context, a Action) error {
-	voters := countVoters(m.currentView().Servers)
-	if voters >= minVoters && voters%2 == 1 && !m.confirm(ctx, func(v *View) bool { return v.inContact(a.ServerID) }) {
+	voters, appends := countVoters(m.currentView().Servers), func(v *View) bool { return v.inContact(a.ServerID) }
+	if voters >= minVoters && voters%2 == 1 && !appends(new(m.confirm(ctx, appends))) {
 		return fmt.Errorf("%s does not append entries", a.ServerID)
 	}
 	return m.config.Store.AddVoter(a.ServerID, a.Addr)

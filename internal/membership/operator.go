@@ -197,11 +197,11 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 		return fmt.Errorf("%w: %s", ErrUnknownNode, node)
 	}
 	for _, s := range doomed {
-		first := v.planRemoval(s, "")
-		safe := func(v *View) bool {
-			return v.quorumWithout(s.ID) && (first.Verb != Promote || v.inContact(first.ServerID))
+		confirmed, planned := v, v.planRemoval(s, "")
+		if s.Voter { // if the planned spare fails the check, another one or none takes its place
+			confirmed = m.confirm(ctx, func(v *View) bool { return v.quorumWithout(s.ID) && v.planRemoval(s, "") == planned })
 		}
-		if s.Voter && !m.confirm(ctx, safe) {
+		if s.Voter && !confirmed.quorumWithout(s.ID) {
 			if !m.config.Store.IsLeader() {
 				return ErrNoLeader // the voters respond only to a leader
 			}
@@ -210,7 +210,7 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 		if s.ID == v.Self {
 			return m.handOverAndRemove(ctx, node)
 		}
-		if first.Verb == Promote {
+		if first := confirmed.planRemoval(s, ""); first.Verb == Promote {
 			if err := m.config.Store.AddVoter(first.ServerID, first.Addr); err != nil {
 				return fmt.Errorf("%w: promote %s: %w", errLeaderSilent, first.ServerID, err)
 			}
@@ -230,21 +230,20 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 	return nil
 }
 
-// confirm commits an entry, and says whether a condition holds if only the servers count that apply it
-// within confirmTimeout. A server may have died since its last message, and one whose disk hangs still sends messages.
-func (m *Membership) confirm(ctx context.Context, holds func(*View) bool) bool {
+// confirm commits an entry, and returns a view in which only the servers that have applied it are in
+// contact. It waits up to confirmTimeout for a view that suffices. A server may have died since its last
+// message, and one whose disk hangs still sends messages.
+func (m *Membership) confirm(ctx context.Context, suffices func(*View) bool) View {
 	v := m.currentView()
 	if self := findServer(v.Servers, v.Self); self == nil || m.config.Store.AddVoter(self.ID, self.Addr) != nil { // changes nothing
-		return false
+		clear(v.Contacts)
+		return v
 	}
 	for began, index := time.Now(), m.config.Store.Committed(); ; {
 		v = m.currentView()
 		maps.DeleteFunc(v.Contacts, func(_ string, c Contact) bool { return c.Applied < index })
-		if holds(&v) {
-			return true
-		}
-		if time.Since(began) > confirmTimeout || !backoff.Sleep(ctx, retryPause) {
-			return false
+		if suffices(&v) || time.Since(began) > confirmTimeout || !backoff.Sleep(ctx, retryPause) {
+			return v
 		}
 	}
 }

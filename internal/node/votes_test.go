@@ -160,6 +160,21 @@ func TestSpareVotesBeforeAVoterIsRemoved(t *testing.T) {
 	})
 }
 
+func TestBrokenSpareDoesNotBlockARemoval(t *testing.T) {
+	for spares, want := range map[int]string{1: "n1 n2 n4", 2: "n1 n2 n5"} { // a broken third voter does no harm
+		t.Run(want, func(t *testing.T) {
+			runInBubble(t, func(c *cluster) {
+				c.startWithSpares(3, spares)
+				c.nodes["n4"].disk.close()
+				defer c.nodes["n4"].disk.open()
+				c.killNode(c.nodes["n3"])
+				c.mustRequest(c.nodes["n1"], "DELETE", "/v1/cluster/nodes/n3", nil, 200)
+				c.expectVoters(time.Second, want)
+			})
+		})
+	}
+}
+
 func TestReplacementIsReadyOnlyWhenTheOldVoterHasLostItsVote(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		conditions{roundTrip: 300 * time.Millisecond}.apply(c)
