@@ -59,7 +59,7 @@ func (n *Node) refreshStatus() {
 	}
 	n.raftStatus.Store(s)
 	if before == nil || before.leader != s.leader {
-		n.leaderChanged(s.leader)
+		notify.Latest(n.newLeader, s.leader)
 	}
 	n.setAside(s.member && !s.voter && n.lacksSpace(n.store.Paused(), n.ownSpace()))
 	n.reportLeader(s)
@@ -142,8 +142,6 @@ func (n *Node) noteCaughtUp() {
 	})
 }
 
-func (n *Node) leaderChanged(leader string) { notify.Latest(n.newLeader, leader) }
-
 func (n *Node) countVoters() int {
 	if s := n.raftStatus.Load(); s != nil {
 		return len(s.voters)
@@ -202,6 +200,8 @@ func (n *Node) whyNotReady(s *raftStatus, stale time.Duration, known bool) error
 		return errors.New("this node is not part of the cluster yet")
 	case n.aside.Load():
 		return errAside
+	case s.needsVote && s.voter:
+		return errors.New("this node replaces a voter that has not lost its vote yet")
 	case s.needsVote:
 		return errors.New("this node does not vote yet, and the cluster may need its vote: it is catching up, " +
 			"cannot reach the Raft ports of the voters, or replaces a voter that is away (rollcall cluster remove removes that voter)")
@@ -339,8 +339,11 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 			}
 			confirmed = true
 		}
-		leader, _ := n.store.Leader()
-		if leader != "" && n.Status().Leader == nodeOf(leader) && (leader != before || confirmed && nodeOf(before) == to) {
+		switch leader, _ := n.store.Leader(); {
+		case leader == "" || n.Status().Leader != nodeOf(leader):
+		case leader != before && to != "" && nodeOf(leader) != to:
+			return wire.NewProblem(wire.CodeNoLeader, fmt.Sprintf("%s was elected instead of %s; repeat the transfer", nodeOf(leader), to))
+		case leader != before || confirmed && nodeOf(leader) == to:
 			return nil
 		}
 	}

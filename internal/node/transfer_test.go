@@ -131,3 +131,15 @@ func TestLeaderWithAHungDiskHandsOver(t *testing.T) {
 		}
 	})
 }
+
+func TestTransferFailsIfAnotherNodeIsElected(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startWithSpares(3, 1)
+		sleep(4 * time.Second)
+		c.isolateNode(c.nodes["n1"])
+		sleep(200 * time.Millisecond)
+		if a := c.mustRequest(c.nodes["n2"], "POST", wire.PathTransfer+"?to=n4", nil, 503); !strings.Contains(string(a.body), "instead of n4") {
+			c.t.Errorf("got %s", a.body)
+		}
+	})
+}
