@@ -41,6 +41,8 @@ type diskSpace struct {
 	Capacity   uint64 `json:"capacity"`
 	Allowance  uint64 `json:"allowance"`
 	MaxRestore uint64 `json:"max_restore"`
+	// StepsAside is false if the server, or the leader that relays its report, runs 21cc0280 or earlier.
+	StepsAside bool `json:"steps_aside,omitempty"`
 }
 
 // stateSize is the size of this node's state in bytes, and the part of it that is mail.
@@ -72,7 +74,7 @@ func (n *Node) ownSpace() *diskSpace {
 	if !ok {
 		return nil
 	}
-	return &diskSpace{Server: n.serverID, Used: s.Used, Capacity: s.Capacity, Allowance: s.Allowance, MaxRestore: s.MaxRestore}
+	return &diskSpace{Server: n.serverID, Used: s.Used, Capacity: s.Capacity, Allowance: s.Allowance, MaxRestore: s.MaxRestore, StepsAside: true}
 }
 
 // noteSpace remembers the space of another server. It ignores nil.
@@ -100,7 +102,7 @@ func (n *Node) stateSize(quick bool) stateSize {
 }
 
 // knownSpaces yields the space of the voters, as far as their reports still count. Other nodes
-// limit nothing, see lacksSpace.
+// limit nothing if they can step aside, see lacksSpace.
 func (n *Node) knownSpaces(yield func(*diskSpace) bool) {
 	if own := n.ownSpace(); own != nil && n.isVoter(n.serverID) && !yield(own) {
 		return
@@ -109,7 +111,7 @@ func (n *Node) knownSpaces(yield func(*diskSpace) bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, s := range g.others {
-		if !now.After(s.until) && n.isVoter(s.space.Server) && !yield(s.space) {
+		if !now.After(s.until) && (n.isVoter(s.space.Server) || !s.space.StepsAside) && !yield(s.space) {
 			return
 		}
 	}
