@@ -126,7 +126,7 @@ var (
 func (n *Node) reportSuspension(missing error) {
 	if errors.Is(missing, errUnreachable) {
 		n.failing.Report(taskUnreachable, missing)
-	} else if missing != nil {
+	} else if missing != nil && !errors.Is(missing, errStopping) {
 		n.failing.Report(taskCommits, missing)
 	}
 }
@@ -153,7 +153,7 @@ func (s *suspension) observe(log *slog.Logger, seconds prometheus.Counter, missi
 		*s = suspension{}
 	case s.since.IsZero():
 		s.since = now
-	case !s.logged && now.Sub(s.since) >= suspensionLogAfter:
+	case !s.logged && !errors.Is(missing, errStopping) && now.Sub(s.since) >= suspensionLogAfter:
 		s.logged = true
 		log.Warn("expiry is suspended because renewals cannot be committed in time: check the voters' disks, the load and this node's peer port, and finish any upgrade",
 			"reason", missing)
