@@ -107,7 +107,7 @@ func (t *processTable) setStatus(name, status string) {
 		return
 	}
 	t.changeStatus(p, status)
-	for _, crashed := range t.processes { // it must not represent a node whose next process has left
+	for _, crashed := range t.processes { // an earlier process at that address would make the node look alive
 		if status == StatusLeft && crashed.Live() && crashed.GossipAddr == p.GossipAddr && crashed.Started < p.Started {
 			t.changeStatus(crashed, StatusDead)
 		}

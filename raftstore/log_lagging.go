@@ -61,9 +61,9 @@ func (s *Store) releaseLog() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.need, func(id raft.ServerID, need keptLog) bool {
+		i := slices.IndexFunc(servers, func(m Server) bool { return m.ID == string(id) })
 		costly := space.Used >= space.Capacity/2 && s.log.appended.Load()-need.appended > s.space.diskSize().maxSnapshotThreshold()
-		removed := err == nil && !slices.ContainsFunc(servers, func(m Server) bool { return m.ID == string(id) && (m.Voter || !costly) })
-		return removed || !s.leaderships.leadsIn(need.term)
+		return err == nil && (i < 0 || costly && !servers[i].Voter) || !s.leaderships.leadsIn(need.term)
 	})
 }
 

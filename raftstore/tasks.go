@@ -28,7 +28,7 @@ const (
 )
 
 // flushPeriodically writes changes to state.db every FlushEvery, and at once when more
-// than FlushBytes wait. A mass expiry postpones both, and so does a full disk without a vote.
+// than FlushBytes wait. A mass expiry postpones both, and so does a non-voter's lack of space.
 func (s *Store) flushPeriodically(ctx context.Context) {
 	tick := time.NewTicker(s.cfg.FlushEvery)
 	defer tick.Stop()

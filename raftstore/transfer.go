@@ -36,7 +36,8 @@ func (s *Store) Transfer(to string) error {
 	if s.transfers.Asked(id, s.Term()) {
 		return fmt.Errorf("transfer leadership to %s: %w", to, ErrAsked)
 	}
-	hangs := func() bool { return s.DiskWait() > s.elector.timing.silence } // no proposal completes, and the leader has to go
+	// A leader whose disk hangs completes no proposal, so it hands over without waiting for them.
+	hangs := func() bool { return s.DiskWait() > s.elector.timing.silence }
 	next := s.raft.LastIndex() + 1
 	err = raftfix.AfterTransfer(timeout, func() error {
 		empty := registry.Entry{Wall: time.Now().UnixMilli(), Proposer: s.cfg.Dir.Identity().Node}

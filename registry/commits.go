@@ -26,7 +26,7 @@ const (
 type Uncommitted struct {
 	InFlight time.Duration // age of the oldest proposal; 0 if there is none
 	Oldest   time.Duration // age of the oldest request, queued or proposed
-	Refusing bool          // the leader refuses renewals, because its queue is full
+	Refusing bool          // the leader cannot show that it takes and commits renewals
 	Backlog  bool          // a follower has queued more renewals than fit into its next batch
 	// Unreachable says that too few followers can forward renewals to the leader.
 	Unreachable bool

@@ -85,7 +85,8 @@ func (v *View) grows() bool {
 }
 
 // hasSurplus says whether a vote is being moved: a spare has got one, and a voter has yet to lose one.
-// Any other even number of voters is a step on the way to the next odd one.
+// Any other even number of voters is a step on the way to the next odd one: two always, and four if five
+// are expected, or were the last size.
 func (v *View) hasSurplus() bool {
 	voters := countVoters(v.Servers)
 	return voters%2 == 0 && voters > max(minVoters, v.Expect, min(v.Size, v.MaxVoters))
@@ -156,9 +157,10 @@ func planTakeover(v *View) Action {
 	return v.promotion(ready[0], stopped.ID+" has stopped")
 }
 
-// planSurplus takes the vote from a voter that has stopped, or else from the last in rank. The server
-// stays a member until planDead removes it. Voters that are stopping count towards the remaining
-// majority, because they wait for their own successors; see Retire.
+// planSurplus takes one vote away. It prefers the voter that is silent longest, then one out of contact,
+// then one that is stopping (the leader last), then the last in rank. The server stays a member until
+// planDead removes it. Voters that are stopping count towards the remaining majority, because they wait
+// for their own successors; see Retire.
 func planSurplus(v *View) Action {
 	if !v.hasSurplus() {
 		return Action{}

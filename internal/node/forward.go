@@ -17,9 +17,9 @@ const (
 	// leaderSilence is the longest time between two frames of the leader before the
 	// link is closed. The leader sends a pulse every 50 ms.
 	leaderSilence = 2 * time.Second
-	// retireSilence replaces leaderSilence for a former leader. It is shorter than the election
-	// timeout, so nothing waits for a leader that was replaced because of its silence.
-	retireSilence = 800 * time.Millisecond
+	// retireWait is how long a former leader may take to respond, from its last frame as the leader. It is
+	// shorter than the election timeout, so nothing waits for a leader that was replaced because of its silence.
+	retireWait = 800 * time.Millisecond
 	// asksMax is how many questions to the leader may wait or be in flight, and
 	// asksAtOnce how many may be in flight. That is less than the leader works on (see
 	// followerQuestions).
@@ -98,7 +98,7 @@ func (f *forwarder) Run(ctx context.Context) error {
 // retire closes the link to a former leader, once the requests that cannot be repeated have their
 // responses. After a transfer those are on their way, and say whether the request took effect.
 func (f *forwarder) retire() {
-	for f.failCalls(errors.New("the leader has changed"), func(c pendingCall) bool { return c.retryable || time.Since(f.heard) > retireSilence }) > 0 {
+	for f.failCalls(errors.New("the leader has changed"), func(c pendingCall) bool { return c.retryable || time.Since(f.heard) > retireWait }) > 0 {
 		time.Sleep(registry.TickEvery)
 	}
 	_ = f.stream.Close()

@@ -115,8 +115,8 @@ func (n *Node) awaitApplied(ctx context.Context, commit collector.Commit) error 
 
 // checkDiskRoom refuses commands that make the state grow while fewer than a majority of
 // the voters have room on their disks. Renewals, acks and ends of leases go on. The disk
-// of this node alone is no reason: it gets what other nodes accept, too. A paused node
-// refuses all commands, because it would never apply them.
+// of one voter is no reason: it gets what other nodes accept, too. A non-voter that has paused
+// its replication refuses all commands, because it would never apply them.
 func (n *Node) checkDiskRoom(cmd registry.Command) error {
 	if n.store.Paused() {
 		return apiError{errAside, api.ErrNoLeader}
