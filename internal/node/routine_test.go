@@ -83,7 +83,7 @@ func (o *routine) start(name string) {
 	var i int
 	_, err := fmt.Sscanf(name, "n%d", &i)
 	o.must(err)
-	cfg := Config{MaxVoters: o.voters, Edge: i > o.voters+o.spares && i <= o.size(), SnapshotBytes: 32 << 10}
+	cfg := Config{Edge: i > o.voters+o.spares && i <= o.size(), SnapshotBytes: 32 << 10}
 	if !cfg.Edge && (i == 1 || o.voters > 1) {
 		cfg.BootstrapExpect = o.voters
 	}
