@@ -20,8 +20,12 @@ func (s *Store) pausesAt(rpc raft.RPC) bool {
 	if !ok || len(req.Entries) == 0 && req.Term <= s.Term() { // a new term is a write, too
 		return false
 	}
-	s.paused.Store(s.waitsForSpace(req.Entries))
-	return s.Paused()
+	paused := s.waitsForSpace(req.Entries)
+	if last := s.refusedLeader.Load(); paused && (last == nil || req.Term > last.Term) {
+		s.refusedLeader.Store(&raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term})
+	}
+	s.paused.Store(paused)
+	return paused
 }
 
 // waitsForSpace reports whether this node has no vote, and no space for its unwritten changes and

@@ -41,7 +41,9 @@ func TestAnEdgeWithASmallDiskStepsAside(t *testing.T) {
 			c.t.Error("the edge has filled its disk")
 		}
 		c.mustRequest(edge, "GET", "/v1/leases/a", nil, 503)
-		c.mustRequest(edge, "POST", "/v1/mailboxes/b/messages", largeMessage, 503)
+		if got := c.mustRequest(edge, "POST", "/v1/mailboxes/b/messages", largeMessage, 503); strings.Contains(string(got.body), "may or may not") {
+			c.t.Errorf("the refusal reads like a timeout: %s", got.body)
+		}
 		c.restoreBackup(c.awaitLeader(), "", c.takeBackup(c.awaitLeader()))
 		edge.diskSize.Store(0)
 		c.awaitReady()
@@ -57,13 +59,16 @@ func TestAnEdgeOutlastsACompletelyFullDisk(t *testing.T) {
 		edge := c.startNodeAt("n4", testHost(4), Config{Edge: true})
 		c.awaitReady()
 		sleep(time.Second)
-		c.grantLease(edge, "unwritten", time.Hour)
+		g := c.grantLease(edge, "unwritten", time.Hour)
 		edge.diskSize.Store(1)
 		edge.diskFull.Store(true)
 		c.sendLargeMessages(3)
 		c.must(c.awaitLeader().Transfer(c.t.Context(), ""))
 		sleep(spaceSeen)
-		c.mustRequest(edge, "GET", "/readyz", nil, 503)
+		if got := c.mustRequest(edge, "GET", "/readyz", nil, 503); !strings.Contains(string(got.body), "disk") {
+			c.t.Errorf("the edge says %s", got.body)
+		}
+		c.renewLease(edge, g.ID, g.Epoch, 1) // through the new leader, whose term it cannot store
 		edge.diskFull.Store(false)
 		edge.diskSize.Store(0)
 		c.awaitReady()
@@ -80,6 +85,16 @@ func TestASpareWithASmallDiskGetsNoVote(t *testing.T) {
 		spare.diskSize.Store(0)
 		if sleep(time.Minute); !spare.isVoter(spare.serverID) {
 			c.t.Error("the spare does not vote after its disk was enlarged")
+		}
+	})
+}
+
+func TestVoterDoesNotWaitForASpareThatStandsAside(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.outgrowNonVoter(false)
+		began := time.Now()
+		if c.stopTogether(c.leaderFirst()[0]); time.Since(began) > retireWithin/2 {
+			c.t.Errorf("the stop took %v", time.Since(began))
 		}
 	})
 }

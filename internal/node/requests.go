@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/raftstore"
@@ -119,7 +120,7 @@ func (n *Node) awaitApplied(ctx context.Context, commit collector.Commit) error 
 // its replication refuses all commands, because it would never apply them.
 func (n *Node) checkDiskRoom(cmd registry.Command) error {
 	if n.store.Paused() {
-		return apiError{errAside, api.ErrNoLeader}
+		return wire.NewProblem(wire.CodeNoLeader, errAside.Error()+"; use another node")
 	}
 	if registry.GrowsState(cmd) && (n.refusing.Load() || n.leaderFull.Load()) && !n.addsNoLease(cmd) {
 		return api.ErrDiskFull
