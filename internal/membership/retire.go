@@ -67,8 +67,8 @@ func (m *Membership) othersCanElect() bool {
 func (m *Membership) handleRetire(_ context.Context, from peer.Identity, _ []byte) (any, error) {
 	v := m.currentView()
 	return !m.config.Store.IsLeader() || v.hasSuccessor(from.ServerID(), func(id string) bool {
-		_, heard := v.Contacts[id]
-		return !heard || v.inContact(id)
+		contact, heard := v.Contacts[id]
+		return !heard || v.inContact(id) && !contact.Aside
 	}), nil
 }
 
