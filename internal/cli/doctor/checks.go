@@ -52,7 +52,7 @@ func (e *examination) findings() []finding {
 		out = append(out, checkRulesLevel(c)...)
 		out = append(out, checkRulesHold(c)...)
 		out = append(out, e.checkVotes(c)...)
-		out = append(out, checkDisks(c)...)
+		out = append(out, e.checkDisks(c)...)
 		out = append(out, e.checkMembers(c)...)
 		out = append(out, checkJoin(c)...)
 		out = append(out, e.checkReceivers(c)...)
@@ -111,14 +111,24 @@ func (v *endpointReport) checkReady() finding {
 	if isFromProxy(v.unready) {
 		return finding{verdictWarn, "ready", fmt.Sprintf("a proxy hides whether %s is ready: %v", v.node, v.unready), command.AskNodes}
 	}
+	if v.standsAside() {
+		return finding{verdictFail, "ready", v.node + " is not ready, because it lacks disk space", "free or enlarge its disk"}
+	}
 	if v.unready != nil {
 		return finding{verdictFail, "ready", fmt.Sprintf("%s is not ready: %v", v.node, v.unready), "read its log. It is ready once it has caught up with a leader. If it replaces a voter, it also needs that vote: rollcall cluster remove frees it at once"}
 	}
 	return finding{verdictOK, "ready", v.node + " is ready", ""}
 }
 
+// standsAside reports whether a node without a vote lacks disk space. v may be nil.
+func (v *endpointReport) standsAside() bool {
+	return v != nil && slices.ContainsFunc(v.failing, func(t wire.FailingTask) bool { return t.Task == "disk_space" })
+}
+
 func (v *endpointReport) checkStaleness() finding {
 	switch {
+	case v.staleness > maxStalenessMS && v.standsAside():
+		return finding{verdictWarn, "staleness", v.node + " has stopped replicating", "free or enlarge its disk"}
 	case v.staleness >= wire.Unknown:
 		return finding{verdictFail, "staleness", v.node + " knows no leader", "check that the other voters run, and that this node reaches their Raft ports"}
 	case v.staleness > maxStalenessMS:
@@ -213,7 +223,7 @@ func (e *examination) checkQuorum(c *wire.Cluster) finding {
 }
 
 // checkDisks names the nodes whose disks are nearly full or slow.
-func checkDisks(c *wire.Cluster) []finding {
+func (e *examination) checkDisks(c *wire.Cluster) []finding {
 	var full, slow []string
 	voters, fullVoters := 0, 0
 	for i := range c.Nodes {
@@ -246,7 +256,7 @@ func checkDisks(c *wire.Cluster) []finding {
 			"check what else uses the disk, or give the node a faster one",
 		})
 	}
-	if len(out) == 0 {
+	if len(out) == 0 && !slices.ContainsFunc(e.reports, (*endpointReport).standsAside) {
 		out = append(out, finding{verdictOK, "disk", "the disks of all nodes have space and are fast enough", ""})
 	}
 	return out

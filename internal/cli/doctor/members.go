@@ -67,7 +67,7 @@ func (e *examination) checkVotes(c *wire.Cluster) (out []finding) {
 		switch n := &c.Nodes[i]; {
 		case n.LostVoterData:
 			emptied = append(emptied, n.ID)
-		case n.Role == "joining" && e.isRunning(n):
+		case n.Role == "joining" && e.isRunning(n) && !e.nodes[n.ID].standsAside():
 			spares = append(spares, n.ID)
 		}
 	}
