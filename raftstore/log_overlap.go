@@ -15,7 +15,7 @@ import (
 // Ongaro's dissertation). Raft believes that the leader has them as soon as StoreLogs returns, so
 // its commit index may be ahead of the truth. Three rules keep that from having any effect:
 //
-//   - The state machine waits for the write before it applies an entry (awaitSynced).
+//   - The state machine waits for the write before it applies an entry or takes a snapshot (awaitSynced).
 //   - Followers and callers get a commit index that ends before the write (limitToSynced).
 //   - The write holds writeLock. So it ends before the node stores a later term, which precedes
 //     every vote and every acknowledgement to another leader.
@@ -27,11 +27,11 @@ type leaderWrite struct {
 	err   error
 }
 
-// mayOverlap reports whether the entries are commands that this node has just created as the
-// leader. Raft acts on the commit of any other entry without the state machine.
+// mayOverlap reports whether the entries are commands or barriers that this node has just created as the
+// leader. A barrier changes nothing, but Raft acts on the commit of any other entry without the state machine.
 func (s *logStore) mayOverlap(logs []*raft.Log) bool {
 	return s.leadsIn != nil && s.leadsIn(logs[0].Term) &&
-		!slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type != raft.LogCommand })
+		!slices.ContainsFunc(logs, func(l *raft.Log) bool { return l.Type != raft.LogCommand && l.Type != raft.LogBarrier })
 }
 
 // overlap adds entries to the log at once, and writes them in a goroutine. That takes over the

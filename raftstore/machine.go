@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -310,6 +311,11 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	}
 	if m.replayed != 0 { // Raft would store it under an older index
 		return nil, errReplaying
+	}
+	if m.awaitSynced != nil { // Raft's index may be that of a barrier which is still being written
+		if err := m.awaitSynced(math.MaxUint64); err != nil {
+			return nil, err
+		}
 	}
 	return m.snapshot(new(imageReader))
 }

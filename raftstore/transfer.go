@@ -8,9 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
-	"github.com/rollcall/rollcall/registry"
 )
 
 // ErrAsked is returned by Transfer for a server that was asked earlier in the same term
@@ -40,10 +38,10 @@ func (s *Store) Transfer(to string) error {
 	hangs := func() bool { return s.DiskWait() > s.elector.timing.silence }
 	next := s.raft.LastIndex() + 1
 	err = raftfix.AfterTransfer(timeout, func() error {
-		empty := registry.Entry{Wall: time.Now().UnixMilli(), Proposer: s.cfg.Dir.Identity().Node}
-		probe := s.Propose(empty.Append(nil))
-		if poll(timeout, func() bool { return notify.Closed(probe.done) || hangs() }); notify.Closed(probe.done) {
-			return probe.err
+		probe := make(chan error, 1) // an entry for the registry would restart its estimate of cluster time
+		go func() { probe <- raftfix.Result(s.raft.Barrier(timeout), s.raftStopped) }()
+		if poll(timeout, func() bool { return len(probe) > 0 || hangs() }); len(probe) > 0 {
+			return <-probe
 		}
 		return nil
 	})

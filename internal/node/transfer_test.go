@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // requestWithoutRetries sends writes and reads to the nodes until finish. Each must succeed.
@@ -140,6 +141,25 @@ func TestTransferFailsIfAnotherNodeIsElected(t *testing.T) {
 		sleep(200 * time.Millisecond)
 		if a := c.mustRequest(c.nodes["n2"], "POST", wire.PathTransfer+"?to=n4", nil, 503); !strings.Contains(string(a.body), "instead of n4") {
 			c.t.Errorf("got %s", a.body)
+		}
+	})
+}
+
+func TestFailedTransferDoesNotSetClusterTimeBack(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startWithSpares(3, 0)
+		n1 := c.nodes["n1"]
+		clusterNow := func() (ms uint64) {
+			n1.store.View(func(r *registry.Replica, mono time.Duration) { ms = r.ClusterNow(mono) })
+			return ms
+		}
+		c.grantLease(n1, "a", time.Hour)
+		sleep(4 * time.Second)
+		c.killNode(c.nodes["n3"])
+		before, began := clusterNow(), time.Now()
+		c.mustRequest(n1, "POST", wire.PathTransfer+"?to=n3", nil, 503)
+		if lost := time.Since(began).Milliseconds() - int64(clusterNow()-before); lost > 20 {
+			c.t.Errorf("cluster time has lost %d ms", lost)
 		}
 	})
 }
