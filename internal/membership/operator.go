@@ -197,20 +197,21 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 		return fmt.Errorf("%w: %s", ErrUnknownNode, node)
 	}
 	for _, s := range doomed {
-		confirmed, planned := v, v.planRemoval(s, "")
-		if s.Voter { // if the planned spare fails the check, another one or none takes its place
-			confirmed = m.confirm(ctx, func(v *View) bool { return v.quorumWithout(s.ID) && v.planRemoval(s, "") == planned })
-		}
-		if s.Voter && !confirmed.quorumWithout(s.ID) {
+		if s.Voter {
+			// A spare should get a vote first. If none confirms in time, the removal does without.
+			needsSpare := s.ID != v.Self && countVoters(v.Servers) == minVoters && len(v.spares()) > 0
+			v = m.confirm(ctx, func(v *View) bool { return v.quorumWithout(s.ID) && (!needsSpare || len(v.readySpares()) > 0) })
 			if !m.config.Store.IsLeader() {
 				return ErrNoLeader // the voters respond only to a leader
 			}
-			return fmt.Errorf("%w without %s", ErrQuorum, s.ID)
+			if !v.quorumWithout(s.ID) {
+				return fmt.Errorf("%w without %s", ErrQuorum, s.ID)
+			}
 		}
 		if s.ID == v.Self {
 			return m.handOverAndRemove(ctx, node)
 		}
-		if first := confirmed.planRemoval(s, ""); first.Verb == Promote {
+		if first := v.planRemoval(s, ""); first.Verb == Promote {
 			if err := m.config.Store.AddVoter(first.ServerID, first.Addr); err != nil {
 				return fmt.Errorf("%w: promote %s: %w", errLeaderSilent, first.ServerID, err)
 			}

@@ -160,6 +160,20 @@ func TestSpareVotesBeforeAVoterIsRemoved(t *testing.T) {
 	})
 }
 
+func TestSpareVotesBeforeTheLeaderIsRemoved(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		conditions{roundTrip: 20 * time.Millisecond, sync: 5 * time.Millisecond}.apply(c)
+		c.startWithSpares(3, 1)
+		n2, began := c.nodes["n2"], time.Now()
+		c.mustRequest(n2, "DELETE", "/v1/cluster/nodes/n1", nil, 200)
+		if took := time.Since(began); took > 1500*time.Millisecond || !n2.isVoter(c.nodes["n4"].serverID) {
+			c.t.Errorf("after %v the voters are %v", took, n2.raftStatus.Load().voters)
+		}
+		c.await("n1 to exit", time.Minute, func() bool { return len(c.nodes["n1"].done) > 0 })
+		delete(c.nodes, "n1")
+	})
+}
+
 func TestBrokenSpareDoesNotBlockARemoval(t *testing.T) {
 	for spares, want := range map[int]string{1: "n1 n2 n4", 2: "n1 n2 n5"} { // a broken third voter does no harm
 		t.Run(want, func(t *testing.T) {
