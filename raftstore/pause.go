@@ -10,6 +10,13 @@ import (
 // refusalDelay keeps a leader from sending the same entries many times per second.
 const refusalDelay = time.Second
 
+// refusedLeader is the latest leader whose request a paused node has refused. Raft may not know it.
+type refusedLeader struct {
+	id, addr string
+	term     uint64
+	heard    time.Time
+}
+
 // Paused reports whether this node has no vote, and refuses entries because they would fill its disk.
 // The leader keeps sending them, so the pause ends when there is space.
 func (s *Store) Paused() bool { return s.paused.Load() }
@@ -21,8 +28,8 @@ func (s *Store) pausesAt(rpc raft.RPC) bool {
 		return false
 	}
 	paused := s.waitsForSpace(req.Entries)
-	if last := s.refusedLeader.Load(); paused && (last == nil || req.Term > last.Term) {
-		s.refusedLeader.Store(&raft.AppendEntriesRequest{RPCHeader: req.RPCHeader, Term: req.Term})
+	if last := s.refusedLeader.Load(); paused && (last == nil || req.Term >= last.term) {
+		s.refusedLeader.Store(&refusedLeader{string(req.ID), string(s.cfg.Transport.DecodePeer(req.Addr)), req.Term, time.Now()})
 	}
 	s.paused.Store(paused)
 	return paused

@@ -72,8 +72,7 @@ type Store struct {
 	arriving      atomic.Int32              // snapshots that are being received or installed
 	reloading     sync.Mutex                // see reloadConfig
 	transfers     raftfix.Transfers
-	// refusedLeader has the sender and term of a request that this node refused while paused; the highest term wins.
-	refusedLeader atomic.Pointer[raft.AppendEntriesRequest]
+	refusedLeader atomic.Pointer[refusedLeader]
 
 	cancel       context.CancelFunc
 	tasks        sync.WaitGroup
@@ -302,8 +301,8 @@ func (s *Store) Committed() uint64 { return s.log.limitToSynced(s.raft.CommitInd
 // Leader returns the server id and the address of the leader that this node knows; both
 // are empty if it knows none, or has given up on it.
 func (s *Store) Leader() (serverID, addr string) {
-	if req := s.refusedLeader.Load(); req != nil && req.Term > s.Term() { // Raft has not seen this term
-		return string(req.ID), string(s.cfg.Transport.DecodePeer(req.Addr))
+	if l := s.refusedLeader.Load(); l != nil && l.term > s.Term() && time.Since(l.heard) < 2*s.elector.timing.raftTimeout() {
+		return l.id, l.addr
 	}
 	if s.elector.lostLeader() {
 		return "", ""

@@ -115,8 +115,12 @@ func (m *Membership) NeedsVote(servers []raftstore.Server) bool {
 			voters++
 		}
 	}
-	if isVoter(servers, m.config.Dir.Identity().ServerID()) {
-		return v.hasSurplus() && voters < countVoters(servers)
+	self, complete := m.config.Dir.Identity().ServerID(), voters == countVoters(servers)
+	if isVoter(servers, self) {
+		return v.hasSurplus() && !complete
+	}
+	if complete && voters == minVoters && v.Waiting[self] >= pairTimeout {
+		v.Processes = nil // the other node of a growth may never be ready
 	}
 	// Only the leader knows whether a fourth voter is a surplus, or the first half of a growth.
 	return !m.votersResponded.Load() || v.hasSurplus() || Voters(voters+len(v.spares()), 1, v.voterLimit()) > voters

@@ -69,6 +69,9 @@ func TestAnEdgeOutlastsACompletelyFullDisk(t *testing.T) {
 			c.t.Errorf("the edge says %s", got.body)
 		}
 		c.renewLease(edge, g.ID, g.Epoch, 1) // through the new leader, whose term it cannot store
+		c.isolateNode(edge)
+		c.await("the edge to give up on the leader", 5*time.Second, func() bool { return edge.Status().Leader == "" })
+		c.reconnectNode(edge)
 		edge.diskFull.Store(false)
 		edge.diskSize.Store(0)
 		c.awaitReady()
@@ -96,6 +99,14 @@ func TestVoterDoesNotWaitForASpareThatStandsAside(t *testing.T) {
 		if c.stopTogether(c.leaderFirst()[0]); time.Since(began) > retireWithin/2 {
 			c.t.Errorf("the stop took %v", time.Since(began))
 		}
+	})
+}
+
+func TestSpareBecomesReadyBesideOneThatStandsAside(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.outgrowNonVoter(false)
+		n5 := c.startNodeAt("n5", testHost(5), Config{})
+		c.await("n5 to be ready", 70*time.Second, func() bool { return n5.Status().Ready == nil })
 	})
 }
 
@@ -132,5 +143,14 @@ func TestDiskReportOfAnOlderReleaseLimitsMail(t *testing.T) {
 		if a := c.mustRequest(follower, "POST", "/v1/mailboxes/a/messages", largeMessage, 503); !strings.Contains(string(a.body), "disk of edge") {
 			c.t.Errorf("got %s", a.body)
 		}
+	})
+}
+
+// A leader of 21cc0280 may report no disk but the edge's own.
+func TestEdgeUnderAnOlderLeaderCountsItsOwnDisk(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		edge := c.outgrowNonVoter(true)
+		c.greetAsOlderRelease(c.awaitLeader(), edge)
+		c.mustRequest(edge, "POST", "/v1/mailboxes/a/messages", largeMessage, 503)
 	})
 }

@@ -62,23 +62,26 @@ func TestLeaderReadsCommitABarrierBesideAnOlderVoter(t *testing.T) {
 		}
 		expectBarriers(false)
 		c.killNode(replaced)
-		older, err := peer.Open(peer.Config{
-			Network: c.peers.Host(replaced.host), Addr: replaced.raftAddr,
-			Identity: func() peer.Identity { return peer.Identity(replaced.dir.Identity()) },
-			Rules:    func() peer.Rules { return peer.Rules{Knows: registry.LatestRules} },
-		})
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		for _, r := range c.nodes {
-			_ = older.Call(c.t.Context(), r.raftAddr, r.serverID, "hello", nil, nil) // only the handshake matters
-		}
-		older.Close()
+		c.greetAsOlderRelease(replaced, c.nodesExcept(replaced)...)
 		expectBarriers(true)
 		c.startNodeAt(replaced.name, replaced.host, Config{})
 		c.awaitReady()
 		expectBarriers(false)
 	})
+}
+
+// greetAsOlderRelease makes other nodes believe that a node runs 21cc0280, until its next handshake.
+func (c *cluster) greetAsOlderRelease(from *runningNode, others ...*runningNode) {
+	older, err := peer.Open(peer.Config{
+		Network: c.peers.Host(from.host), Addr: from.host + ":7799",
+		Identity: func() peer.Identity { return peer.Identity(from.dir.Identity()) },
+		Rules:    func() peer.Rules { return peer.Rules{Knows: registry.LatestRules} },
+	})
+	c.must(err)
+	defer older.Close()
+	for _, r := range others {
+		_ = older.Call(c.t.Context(), r.raftAddr, r.serverID, "hello", nil, nil) // only the handshake matters
+	}
 }
 
 func TestAReplacedLeaderDoesNotVouchForItsFollowers(t *testing.T) {

@@ -104,14 +104,16 @@ func (n *Node) stateSize(quick bool) stateSize {
 // knownSpaces yields the space of the voters, as far as their reports still count. Other nodes
 // limit nothing if they can step aside, see lacksSpace.
 func (n *Node) knownSpaces(yield func(*diskSpace) bool) {
-	if own := n.ownSpace(); own != nil && n.isVoter(n.serverID) && !yield(own) {
+	s := n.raftStatus.Load()
+	limits := s != nil && (s.voter || n.runsOlderRelease(s.leader)) // such a leader may report no other disk
+	if own := n.ownSpace(); own != nil && limits && !yield(own) {
 		return
 	}
 	g, now := &n.mailGate, time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, s := range g.others {
-		if !now.After(s.until) && (n.isVoter(s.space.Server) || !s.space.StepsAside) && !yield(s.space) {
+	for _, o := range g.others {
+		if !now.After(o.until) && (n.isVoter(o.space.Server) || !o.space.StepsAside) && !yield(o.space) {
 			return
 		}
 	}

@@ -282,7 +282,7 @@ func (n *Node) tryReadIndex(ctx context.Context, linearizable bool) (uint64, err
 	if link == nil {
 		return 0, apiError{fmt.Errorf("%s has no connection to a leader", n.cfg.NodeID), api.ErrNoLeader}
 	}
-	index, err := link.ReadIndex(ctx, linearizable || n.scalesLease(n.raftStatus.Load().leader))
+	index, err := link.ReadIndex(ctx, linearizable || n.runsOlderRelease(n.raftStatus.Load().leader))
 	return index, toAPIError(err)
 }
 
@@ -297,7 +297,7 @@ func (n *Node) ReadIndex(ctx context.Context, linearizable bool) (uint64, error)
 		return 0, toAPIError(fmt.Errorf("%w: too many renewals are waiting on %s", collector.ErrOverloaded, n.cfg.NodeID))
 	}
 	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) &&
-		!slices.ContainsFunc(n.raftStatus.Load().voters, n.scalesLease) {
+		!slices.ContainsFunc(n.raftStatus.Load().voters, n.runsOlderRelease) {
 		n.store.SetThrifty(false) // a follower may wait for this index
 		return n.store.Applied(), nil
 	}
@@ -305,9 +305,9 @@ func (n *Node) ReadIndex(ctx context.Context, linearizable bool) (uint64, error)
 	return index, toAPIError(err)
 }
 
-// scalesLease reports whether a server runs a release whose part in the leader lease depends on its
-// settings. A server that has never connected neither leads this node nor has confirmed its lease.
-func (n *Node) scalesLease(server string) bool {
+// runsOlderRelease reports whether a server runs 21cc0280 or earlier, whose part in the leader lease depends
+// on its settings. A server that has never connected neither leads this node nor has confirmed its lease.
+func (n *Node) runsOlderRelease(server string) bool {
 	rules, said := n.port.RulesOf(server)
 	return said && !rules.FixedLease
 }
