@@ -12,6 +12,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -401,7 +402,11 @@ func (r *steadyWork) measureUsage() resourceUsage {
 	runtime.GC() // frees what the first one has found
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	h := resourceUsage{"goroutines": float64(runtime.NumGoroutine()), "heap_bytes": float64(m.HeapAlloc)}
+	// Raft keeps a few connections of each node that has led, with two buffers of 256 KiB each.
+	// Their goroutines count, and their buffers do not.
+	stacks := make([]byte, 4<<20)
+	conns := strings.Count(string(stacks[:runtime.Stack(stacks, true)]), "raft.(*NetworkTransport).handleConn(")
+	h := resourceUsage{"goroutines": float64(runtime.NumGoroutine()), "heap_bytes": float64(m.HeapAlloc) - float64(conns*512<<10)}
 	for _, n := range r.nodes {
 		h["state_db_used_bytes"] += r.usedImageBytes(n)
 		families, err := n.cfg.Registry.Gather()
