@@ -141,7 +141,8 @@ func (p *quietPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raf
 		return nil, nil // Raft ignores the future, and sends the entries next
 	}
 	if p.elector.holdForNonvoter(p.follower, args) != nil {
-		return nil, nil // Raft closes the pipeline by itself, and has a data race when it logs an error
+		// The leadership has ended, so Raft closes the pipeline. It would log an error with a data race.
+		return nil, nil
 	}
 	raftfix.AwaitConfigChange(args)
 	p.sentCommitIndex = args.LeaderCommitIndex

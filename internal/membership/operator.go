@@ -198,7 +198,7 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 	}
 	for _, s := range doomed {
 		if s.Voter {
-			// A spare should get a vote first. If none confirms in time, the removal does without.
+			// A spare should get a vote first. If no spare applies the entry in time, the removal proceeds.
 			needsSpare := s.ID != v.Self && countVoters(v.Servers) == minVoters && len(v.spares()) > 0
 			v = m.confirm(ctx, func(v *View) bool { return v.quorumWithout(s.ID) && (!needsSpare || len(v.readySpares()) > 0) })
 			if !m.config.Store.IsLeader() {

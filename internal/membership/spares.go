@@ -120,7 +120,7 @@ func (m *Membership) NeedsVote(servers []raftstore.Server) bool {
 		return v.hasSurplus() && !complete
 	}
 	if complete && voters == minVoters && v.Waiting[self] >= pairTimeout {
-		v.Processes = nil // the other node of a growth may never be ready
+		v.Processes = nil // stop counting on a growth: its second node may never be ready
 	}
 	// Only the leader knows whether a fourth voter is a surplus, or the first half of a growth.
 	return !m.votersResponded.Load() || v.hasSurplus() || Voters(voters+len(v.spares()), 1, v.voterLimit()) > voters

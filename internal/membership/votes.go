@@ -85,8 +85,8 @@ func (v *View) grows() bool {
 }
 
 // hasSurplus says whether a vote is being moved: a spare has got one, and a voter has yet to lose one.
-// Any other even number of voters is a step on the way to the next odd one: two always, and four if five
-// are expected, or were the last size.
+// Two voters are never a surplus. Nor are four if the leader expects more than three, or the cluster last
+// had five or is growing to five.
 func (v *View) hasSurplus() bool {
 	voters := countVoters(v.Servers)
 	return voters%2 == 0 && voters > max(minVoters, v.Expect, min(v.Size, v.MaxVoters))

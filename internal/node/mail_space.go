@@ -105,7 +105,7 @@ func (n *Node) stateSize(quick bool) stateSize {
 // limit nothing if they can step aside, see lacksSpace.
 func (n *Node) knownSpaces(yield func(*diskSpace) bool) {
 	s := n.raftStatus.Load()
-	limits := s != nil && (s.voter || n.runsOlderRelease(s.leader)) // such a leader may report no other disk
+	limits := s != nil && (s.voter || n.runsOlderRelease(s.leader)) // an older leader may report only this node's disk
 	if own := n.ownSpace(); own != nil && limits && !yield(own) {
 		return
 	}
