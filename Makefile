@@ -46,7 +46,7 @@ COMPOSING   := ROLLCALL_IMAGE=$(IMAGE) $(COMPOSE) -p $(PROJECT) -f deploy/compos
 SECURED     := $(COMPOSING) -f deploy/compose.secured.yaml
 BROWSER_DIR := api/dashboard/browser
 JS_DIR      := clientsdk/js
-GENERATORS  := cmd/rollcall/e2e_test/guides/testdata/generated
+GENERATORS  := tests/guides/testdata/generated
 # The modules beside the main one.
 MODULES     := grpcresolver docs/examples/traced internal/tools/interop internal/tools/peers
 
@@ -113,7 +113,7 @@ test-traced: ## the test of the example docs/examples/traced, which is a module 
 
 .PHONY: test-modules
 test-modules: ## go install, the SDK and the gRPC resolver from outside the checkout, through a local git URL
-	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/modules
+	$(GO) test -tags deploy -count 1 ./tests/modules
 
 .PHONY: cover
 cover: ## run test and test-grpc, print statement coverage per package, and fail below the floors in .ci/cover
@@ -135,7 +135,7 @@ fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOB
 
 .PHONY: e2e
 e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrades; E2EJOBS (4) at once
-	$(GO) test -tags e2e -count 1 -p 1 -parallel $(E2EJOBS) -timeout 20m ./cmd/rollcall/e2e_test/...
+	$(GO) test -tags e2e -count 1 -p 1 -parallel $(E2EJOBS) -timeout 20m ./tests/...
 
 .PHONY: sim
 sim: ## the deterministic simulator, for SEEDS seeds
@@ -153,7 +153,7 @@ virtual: ## whole nodes under faults for HOURS of virtual time, then DRAWS actio
 
 .PHONY: conditions
 conditions: conditions-virtual ## default settings across regions, on slow disks and under pauses: in virtual time, from SEED and with QUIET (1h) without faults; then real processes
-	$(GO) test -tags e2e -count 1 -parallel $(E2EJOBS) -timeout 20m -run '^TestConditions' ./cmd/rollcall/e2e_test
+	$(GO) test -tags e2e -count 1 -parallel $(E2EJOBS) -timeout 20m -run '^TestConditions' ./tests/e2e
 
 # One process for each half of the matrix is faster than one for both, see .ci/virtual.
 .PHONY: conditions-virtual
@@ -182,16 +182,16 @@ test-python: build ## lint the Python client, and test its wheel against real no
 
 .PHONY: test-conformance
 test-conformance: build $(JS_DIR)/node_modules ## the Go, Python and JavaScript clients under the same faults; needs Python and Node.js 20. TESTFLAGS= go to go test
-	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js cmd/rollcall/e2e_test/conformance/testdata cmd/rollcall/e2e_test/locks/testdata
-	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 $(TESTFLAGS) ./cmd/rollcall/e2e_test/conformance
+	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js tests/conformance/testdata tests/locks/testdata
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 $(TESTFLAGS) ./tests/conformance
 
 .PHONY: test-generated
 test-generated: build $(GENERATORS)/node_modules ## generate Go and TypeScript clients from docs/openapi.yaml, and run them against a node; needs Node.js 20
-	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -run '^TestGenerated' ./cmd/rollcall/e2e_test/guides
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -run '^TestGenerated' ./tests/guides
 
 .PHONY: test-guides
 test-guides: build $(JS_DIR)/node_modules ## the code of the guides, on a plain node and a secured cluster; needs Python, Node.js 20, curl, jq and dig
-	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 16 -run '^TestGuides' ./cmd/rollcall/e2e_test/guides
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 16 -run '^TestGuides' ./tests/guides
 
 .PHONY: test-dashboard
 test-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the dashboard's types, then Chromium against real nodes; needs Node.js 20 and chromium (or CHROMIUM=)
@@ -203,7 +203,7 @@ test-presence: build build-chat $(BROWSER_DIR)/node_modules $(JS_DIR)/node_modul
 
 .PHONY: test-clients
 test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers, and the proxies of docs/operating/proxies.md work; as root
-	$(GO) test -tags e2e,clients -count 1 -timeout 10m -v -run '^Test(Integrations|Proxies)' ./cmd/rollcall/e2e_test
+	$(GO) test -tags e2e,clients -count 1 -timeout 10m -v -run '^Test(Integrations|Proxies)' ./tests/e2e
 
 .PHONY: test-consul
 test-consul: build $(PROMETHEUS) ## consul/api's published tests, replays of Spring, Nomad, Ocelot and APISIX, and traffic through agents under faults; needs consul, traefik and haproxy
@@ -220,19 +220,19 @@ interop: build $(PROMETHEUS) ## test-consul and test-grpc, and consul-template a
 
 .PHONY: test-alerts
 test-alerts: build ## the alert rules and the Grafana dashboard's queries, with real Prometheus and Alertmanager; SPEEDUP=1 keeps their durations
-	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 30m -v ./cmd/rollcall/e2e_test/alerts $(if $(SPEEDUP),-args -speedup $(SPEEDUP))
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 30m -v ./tests/alerts $(if $(SPEEDUP),-args -speedup $(SPEEDUP))
 
 .PHONY: test-kubernetes
 test-kubernetes: build ## install the Helm chart into a real control plane, and run its pods as processes; as root
-	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/kubernetes
+	$(GO) test -tags deploy -count 1 ./tests/kubernetes
 
 .PHONY: test-packages
 test-packages: dist ## install, upgrade and remove the .deb and the .rpm in a clean Debian that runs systemd; as root
-	$(GO) test -tags deploy -count 1 ./cmd/rollcall/e2e_test/packages
+	$(GO) test -tags deploy -count 1 ./tests/packages
 
 .PHONY: e2e-docker
 e2e-docker: ## end-to-end tests of three containers; starts a private Docker engine if none is running. TESTFLAGS= go to go test
-	MAKEFLAGS= .ci/with-docker $(GO) test -tags e2e_docker -count 1 -timeout 10m $(TESTFLAGS) ./cmd/rollcall/e2e_test
+	MAKEFLAGS= .ci/with-docker $(GO) test -tags e2e_docker -count 1 -timeout 10m $(TESTFLAGS) ./tests/e2e
 
 .PHONY: test-peers
 test-peers: ## run each workload of bench-peers briefly, on rollcall and on the peers that are in PATH
@@ -246,11 +246,11 @@ nemesis: build $(FROM:%=dist/rollcall-%/rollcall) ## inject faults into real pro
 
 .PHONY: locks
 locks: $(JS_DIR)/node_modules ## 20 processes contend for a lock for DURATION (2m), under the faults of SEED; as root, with Python and Node.js 20
-	$(GO) test -tags e2e -count 1 -timeout 24h -v ./cmd/rollcall/e2e_test/locks -args -seed $(SEED) -duration $(or $(DURATION),2m)
+	$(GO) test -tags e2e -count 1 -timeout 24h -v ./tests/locks -args -seed $(SEED) -duration $(or $(DURATION),2m)
 
 .PHONY: powercut
 powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (needs root and loop devices)
-	ROLLCALL_POWERCUTS=$(CUTS) ROLLCALL_POWERCUT_SEED=$(SEED) $(GO) test -tags e2e -count 1 -timeout 24h -v -run '^TestPowerCut' ./cmd/rollcall/e2e_test
+	ROLLCALL_POWERCUTS=$(CUTS) ROLLCALL_POWERCUT_SEED=$(SEED) $(GO) test -tags e2e -count 1 -timeout 24h -v -run '^TestPowerCut' ./tests/e2e
 
 .PHONY: torture
 torture: build ## the long runs of what .ci/run keeps short, as root: SEEDS, HOURS, DRAWS, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each

@@ -18,24 +18,24 @@ var promises = []struct {
 	tests   tests
 }{
 	{[]int{1}, "Kept", tests{
-		"raftstore":             "TestKilledProcessLosesNothing TestInterruptedVoteElectsNoStaleCandidate TestFailpoints",
-		"cmd/rollcall/e2e_test": "TestKillAllWhileWriting TestPowerCuts TestFailedSyncEndsTheLeader",
+		"raftstore": "TestKilledProcessLosesNothing TestInterruptedVoteElectsNoStaleCandidate TestFailpoints",
+		"tests/e2e": "TestKillAllWhileWriting TestPowerCuts TestFailedSyncEndsTheLeader",
 	}},
 	{[]int{2}, "Once", tests{
-		"registry":              "TestIdempotencyKey TestRenewal",
-		"registry/sim":          "TestSeeds",
-		"cmd/rollcall/e2e_test": "TestLeaderKilledUnderLeases",
+		"registry":     "TestIdempotencyKey TestRenewal",
+		"registry/sim": "TestSeeds",
+		"tests/e2e":    "TestLeaderKilledUnderLeases",
 	}},
 	{[]int{3}, "Never early", tests{
-		"registry":              "TestNewLeaderGivesThreeQuarters TestStallIsNotBelieved TestSuspendDoesNotCount",
-		"internal/node":         "TestAnUnreachableLeaderExpiresNoLease TestLeaseTimeStopsWhateverFailsRenewals TestStoppingNodeExpiresNothing",
-		"registry/sim":          "TestSeeds",
-		"cmd/rollcall/e2e_test": "TestLeaderPausedTwice TestRollingRestartUnderLeases",
+		"registry":      "TestNewLeaderGivesThreeQuarters TestStallIsNotBelieved TestSuspendDoesNotCount",
+		"internal/node": "TestAnUnreachableLeaderExpiresNoLease TestLeaseTimeStopsWhateverFailsRenewals TestStoppingNodeExpiresNothing",
+		"registry/sim":  "TestSeeds",
+		"tests/e2e":     "TestLeaderPausedTwice TestRollingRestartUnderLeases",
 	}},
 	{[]int{4}, "On time", tests{
-		"registry":              "TestManyEndAtOnceInSteps TestStallsDoNotKeepASilentLease",
-		"registry/sim":          "TestSeeds",
-		"cmd/rollcall/e2e_test": "TestThousandsThatFallSilentAtOnceEndOnTime",
+		"registry":     "TestManyEndAtOnceInSteps TestStallsDoNotKeepASilentLease",
+		"registry/sim": "TestSeeds",
+		"tests/e2e":    "TestThousandsThatFallSilentAtOnceEndOnTime",
 	}},
 	{[]int{3, 4}, "while commits are slow", tests{
 		"internal/node": "TestSlowCommitsExpireOnlySilentLeases TestUncommittedRenewalIsNotSilence TestBacklogOnAFollowerSuspendsExpiry",
@@ -46,8 +46,8 @@ var promises = []struct {
 		"internal/node":              "TestPingedLeaseExpiresOnTimeDespiteFaults TestFlappingLeadersDoNotHideADeadJob TestPingedLeaseKeepsItsAgeInASnapshot",
 	}},
 	{[]int{4}, "under mass expiry protection", tests{
-		"registry":              "TestGuardThatNeverTripsChangesNothing TestHoldEndsAfterItsLongest",
-		"cmd/rollcall/e2e_test": "TestMassesAreHeldAndReleased",
+		"registry":  "TestGuardThatNeverTripsChangesNothing TestHoldEndsAfterItsLongest",
+		"tests/e2e": "TestMassesAreHeldAndReleased",
 	}},
 	{[]int{5}, "One holder", tests{
 		"registry":      "TestStateIsTheModel TestBurialIsConditional TestRestartGivesNothingAgain",
@@ -64,49 +64,49 @@ var promises = []struct {
 		"internal/node":  "TestClusterStorm",
 	}},
 	{[]int{8}, "Mail", tests{
-		"registry":              "TestMailIsTheModel TestSendAgainHasOneEffect",
-		"clientsdk":             "TestInboxUnderFaults",
-		"clientsdk/outbox":      "TestWhatWasPutSurvivesACrash",
-		"cmd/rollcall/e2e_test": "TestKillAllWhileSending",
+		"registry":         "TestMailIsTheModel TestSendAgainHasOneEffect",
+		"clientsdk":        "TestInboxUnderFaults",
+		"clientsdk/outbox": "TestWhatWasPutSurvivesACrash",
+		"tests/e2e":        "TestKillAllWhileSending",
 	}},
 	{[]int{9}, "Honest reads", tests{
-		"raftstore":             "TestLeaderLeaseEndsBeforeAFollowerVotes",
-		"internal/node":         "TestConditions TestVirtualHours TestLinearizableReadsAreOfALaterEntry TestOnlyAServingLeaderVouches",
-		"cmd/rollcall/e2e_test": "TestOneNodeOfThreeLeft",
+		"raftstore":     "TestLeaderLeaseEndsBeforeAFollowerVotes",
+		"internal/node": "TestConditions TestVirtualHours TestLinearizableReadsAreOfALaterEntry TestOnlyAServingLeaderVouches",
+		"tests/e2e":     "TestOneNodeOfThreeLeft",
 	}},
 	{[]int{10}, "The same everywhere", tests{
 		"registry":      "TestImageAndLogMakeTheSameState TestReloadedTwinIsTheSame",
 		"internal/node": "TestANodeThatDiffersEnds",
 	}},
 	{[]int{11}, "No amnesia", tests{
-		"raftstore":             "TestDamageIsNeverSilent TestLostTransactionIsNoticed TestEveryByteInUse TestWrongFilesAreRefused",
-		"cmd/rollcall/e2e_test": "TestForeignAndDamagedDataDirectoriesAreRefused",
+		"raftstore": "TestDamageIsNeverSilent TestLostTransactionIsNoticed TestEveryByteInUse TestWrongFilesAreRefused",
+		"tests/e2e": "TestForeignAndDamagedDataDirectoriesAreRefused",
 	}},
 	{[]int{12}, "Gossip decides nothing", tests{
-		"internal/membership":   "TestFreshNodesFoundOneCluster TestAWipedDiskIsAnotherServer",
-		"cmd/rollcall/e2e_test": "TestSecondNodeOfANameHarmsNobody",
+		"internal/membership": "TestFreshNodesFoundOneCluster TestAWipedDiskIsAnotherServer",
+		"tests/e2e":           "TestSecondNodeOfANameHarmsNobody",
 	}},
 	{[]int{13}, "Locks", tests{
-		"registry":                    "TestLockPassesInOrderOnReleaseAndExpiry TestSlotStaysBlockedUnlessItsHolderHasStopped TestStrictestLimitCounts TestRestoreEndsContendersAndBlocksTheirSlots TestRestoreBlocksTheSlotsOfTheReplacedState TestLocksExcludeAndSurviveRestarts",
-		"registry/sim":                "TestSeeds",
-		"api":                         "TestTurnIsNotToldFromAStaleReplica",
-		"clientsdk/rollcalltest":      "TestLeadersTakeTurnsInOrderOfArrival",
-		"cmd/rollcall/e2e_test/locks": "TestOnlyOneHolderRuns",
+		"registry":               "TestLockPassesInOrderOnReleaseAndExpiry TestSlotStaysBlockedUnlessItsHolderHasStopped TestStrictestLimitCounts TestRestoreEndsContendersAndBlocksTheirSlots TestRestoreBlocksTheSlotsOfTheReplacedState TestLocksExcludeAndSurviveRestarts",
+		"registry/sim":           "TestSeeds",
+		"api":                    "TestTurnIsNotToldFromAStaleReplica",
+		"clientsdk/rollcalltest": "TestLeadersTakeTurnsInOrderOfArrival",
+		"tests/locks":            "TestOnlyOneHolderRuns",
 	}},
 	{[]int{13}, "holders stop in time", tests{
-		"api":                         "TestCutOffHolderStopsAMarginBeforeTheNextStarts TestEvictedHolderKeepsItsTimeToStop",
-		"clientsdk/rollcalltest":      "TestLeadReportsALostLock",
-		"internal/cli/supervise":      "TestSIGKILLIsDueBeforeTheExpiry TestGroupDiesWithItsWatchdog",
-		"cmd/rollcall/e2e_test/locks": "TestOnlyOneHolderRuns",
+		"api":                    "TestCutOffHolderStopsAMarginBeforeTheNextStarts TestEvictedHolderKeepsItsTimeToStop",
+		"clientsdk/rollcalltest": "TestLeadReportsALostLock",
+		"internal/cli/supervise": "TestSIGKILLIsDueBeforeTheExpiry TestGroupDiesWithItsWatchdog",
+		"tests/locks":            "TestOnlyOneHolderRuns",
 	}},
 	{nil, "children, owners and their mail", tests{
 		"registry/sim":  "TestSeeds",
 		"internal/node": "TestCascadeSurvivesItsLeader",
 	}},
 	{nil, "backups and restores", tests{
-		"raftstore":             "TestABackupIsCheckedWhole TestARestoreDiesWithItsLeader",
-		"internal/node":         "TestBackupKeepsPresence TestRestoreRevivesNoTicketKey",
-		"cmd/rollcall/e2e_test": "TestBackupUnderLoadIsRestoredTwice",
+		"raftstore":     "TestABackupIsCheckedWhole TestARestoreDiesWithItsLeader",
+		"internal/node": "TestBackupKeepsPresence TestRestoreRevivesNoTicketKey",
+		"tests/e2e":     "TestBackupUnderLoadIsRestoredTwice",
 	}},
 	{nil, "followers catch up, stuck leaders are replaced", tests{
 		"internal/node": "TestFollowerCatchesUpAfterALostResponse TestStuckLeaderFailsItsProbesAndIsReplaced",
@@ -116,11 +116,11 @@ var promises = []struct {
 		"internal/node": "TestFailoverOnAQuietNetwork TestConditions TestAFollowerCannotUnseatTheLeader",
 	}},
 	{nil, "a lost majority", tests{
-		"internal/node":         "TestALostMajorityIsRecovered TestTheLostDoNotComeBack",
-		"cmd/rollcall/e2e_test": "TestAMajorityIsLostForEver",
+		"internal/node": "TestALostMajorityIsRecovered TestTheLostDoNotComeBack",
+		"tests/e2e":     "TestAMajorityIsLostForEver",
 	}},
 	{nil, "growing, shrinking, moving, upgrading", tests{
-		"cmd/rollcall/e2e_test": "TestOperatorsKeepLeasesAlive TestReplacedDiskJoinsAsANewServer TestRollingUpgradeUnderClients",
+		"tests/e2e": "TestOperatorsKeepLeasesAlive TestReplacedDiskJoinsAsANewServer TestRollingUpgradeUnderClients",
 	}},
 	{nil, "only nodes with the secret get in", tests{
 		"internal/secret": "TestDerivedValuesNeverChange",
@@ -128,7 +128,7 @@ var promises = []struct {
 		"gossip":          "TestRollingRestartsEncryptAndRotate",
 	}},
 	{nil, "securing, rotating, leaks, floods", tests{
-		"cmd/rollcall/e2e_test": "TestReleasedClusterBecomesSecured TestSecretIsRotatedUnderClients TestSecretsAndTokensAppearNowhere TestLeasesAreRenewedDuringFloods",
+		"tests/e2e": "TestReleasedClusterBecomesSecured TestSecretIsRotatedUnderClients TestSecretsAndTokensAppearNowhere TestLeasesAreRenewedDuringFloods",
 	}},
 	{nil, "tokens", tests{
 		"internal/node": "TestEveryRouteAgainstEveryToken TestEveryFrameAgainstEveryToken",
@@ -136,19 +136,19 @@ var promises = []struct {
 		"clientsdk":     "TestOnlyAVerifiedNodeGetsTheToken TestTwoRefusalsCostNoLease",
 	}},
 	{nil, "which reader sees which kind of lease", tests{
-		"cmd/rollcall/e2e_test": "TestWhoSeesWhichLease",
+		"tests/e2e": "TestWhoSeesWhichLease",
 	}},
 	{nil, "integrations never say 'nobody' by mistake", tests{
-		"cmd/rollcall/e2e_test": "TestIntegrationsFollowFailovers TestIntegrationsRefuseUntilTheNodeKnows",
-		"internal/node":         "TestConsulChecksExpireAndReviveAcrossAFailover",
+		"tests/e2e":     "TestIntegrationsFollowFailovers TestIntegrationsRefuseUntilTheNodeKnows",
+		"internal/node": "TestConsulChecksExpireAndReviveAcrossAFailover",
 	}},
 	{nil, "an agent keeps machines apart, and outlasts a partition", tests{
 		"internal/agent":         "TestTwoAgentsKeepTheSameIDApart TestAgentServesItsLastViewWithoutTheCluster",
 		"internal/tools/interop": "TestTraefikFollowsAServiceThroughAgents",
 	}},
 	{nil, "overload: renewals are refused last", tests{
-		"internal/node":         "TestRenewalsAreShedLast",
-		"cmd/rollcall/e2e_test": "TestOverload",
+		"internal/node": "TestRenewalsAreShedLast",
+		"tests/e2e":     "TestOverload",
 	}},
 }
 

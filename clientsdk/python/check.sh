@@ -21,7 +21,7 @@ if [ $# = 0 ]; then
 fi
 
 "${pythons[0]}" -m ruff check --quiet
-"${pythons[0]}" -m ruff check --quiet --config pyproject.toml ../../cmd/rollcall/e2e_test
+"${pythons[0]}" -m ruff check --quiet --config pyproject.toml ../../tests
 "${pythons[0]}" -m ruff format --quiet --diff
 rm -rf dist
 "${pythons[0]}" -m pip install --quiet --no-index --no-build-isolation --root-user-action ignore --target dist/site .

@@ -14,7 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 )
 
-// fakeSystemd collects the messages of a notifier. Package e2e_test has a real socket.
+// fakeSystemd collects the messages of a notifier. tests/e2e has a real socket.
 type fakeSystemd struct {
 	*Notifier
 	t        *testing.T

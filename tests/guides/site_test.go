@@ -25,7 +25,7 @@ import (
 const timeout = time.Minute
 
 var (
-	root, _  = filepath.Abs("../../../..")
+	root, _  = filepath.Abs("../..")
 	rollcall = cmp.Or(os.Getenv("ROLLCALL_E2E_BINARY"), root+"/bin/rollcall")
 	python   = cmp.Or(os.Getenv("PYTHON"), "/usr/bin/python3")
 )

@@ -30,7 +30,7 @@ import (
 )
 
 const (
-	root       = "../../../../"
+	root       = "../../"
 	ttl        = wire.DefaultTTL
 	stopMargin = ttl / 4
 	timeout    = time.Minute // of everything that a test waits for

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	root       = "../../../../"
+	root       = "../../"
 	nodes      = 3
 	contenders = 20
 	timeout    = 30 * time.Second // of everything that the test waits for

@@ -5,8 +5,8 @@ import { createConnection } from 'node:net';
 import process from 'node:process';
 import { setTimeout as sleep } from 'node:timers/promises';
 
-import { connect } from '../../../../../clientsdk/js/dist/rollcall.js';
-import WebSocket from '../../../../../clientsdk/js/node_modules/ws/wrapper.mjs';
+import { connect } from '../../../clientsdk/js/dist/rollcall.js';
+import WebSocket from '../../../clientsdk/js/node_modules/ws/wrapper.mjs';
 
 const [name, socket, lock, ...seconds] = process.argv.slice(3);
 const [ttl, windDown, interval] = seconds.map((s) => s * 1000);

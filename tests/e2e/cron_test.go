@@ -41,7 +41,7 @@ var (
 
 func newCronGuide(t *testing.T) *cronGuide {
 	g := &cronGuide{T: t, dir: t.TempDir(), lines: map[string]bool{}, nodes: newCluster(t, 1, 1)}
-	page, err := os.ReadFile("../../../docs/guides/cron.md")
+	page, err := os.ReadFile("../../docs/guides/cron.md")
 	if err != nil {
 		t.Fatal(err)
 	}

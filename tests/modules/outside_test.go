@@ -25,7 +25,7 @@ type outside struct {
 // newOutside publishes the checkout, with its uncommitted changes as the last commit.
 func newOutside(t *testing.T) *outside {
 	t.Helper()
-	root, err := filepath.Abs("../../../..")
+	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
 	}

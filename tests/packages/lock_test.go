@@ -18,7 +18,7 @@ wait`
 // fromLocksGuide returns the code block of the guide that begins with a text.
 func fromLocksGuide(t *testing.T, start string) string {
 	t.Helper()
-	page, err := os.ReadFile("../../../../docs/guides/locks.md")
+	page, err := os.ReadFile("../../docs/guides/locks.md")
 	block := regexp.MustCompile("(?m)^" + regexp.QuoteMeta(start) + "[^`]*").Find(page)
 	if block == nil {
 		t.Fatalf("no block of the guide begins with %q: %v", start, err)

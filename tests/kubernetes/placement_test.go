@@ -73,7 +73,7 @@ func testFewMachines(t *testing.T, k *kubelet) {
 
 // testAdditions installs the manual's example of a sidecar, with a variable and a service account.
 func testAdditions(t *testing.T, k *kubelet) {
-	manual, err := os.ReadFile("../../../../docs/operating/kubernetes.md")
+	manual, err := os.ReadFile("../../docs/operating/kubernetes.md")
 	must(t, err)
 	_, example, _ := strings.Cut(string(manual), "audit log to a sidecar:\n\n```yaml\n")
 	example, _, _ = strings.Cut(example, "```")

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	release = "../../../../dist/release"
+	release = "../../dist/release"
 	config  = "/etc/rollcall/rollcall.yaml"
 	admin   = "export ROLLCALL_TOKEN=$(rollcall secret show admin-token --secret-file /etc/rollcall/cluster.secret); "
 )

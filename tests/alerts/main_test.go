@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	root          = "../../../../"
+	root          = "../../"
 	rollcall      = root + "bin/rollcall"
 	rulesFile     = root + "deploy/monitoring/alerts.yaml"
 	scrapeFile    = root + "deploy/monitoring/prometheus.yml"

@@ -22,8 +22,8 @@ import (
 )
 
 const (
-	chart  = "../../../../deploy/helm/rollcall"
-	binary = "../../../../bin/rollcall"
+	chart  = "../../deploy/helm/rollcall"
+	binary = "../../bin/rollcall"
 	image  = "image.repository=registry.example/rollcall,image.tag=1"
 
 	// timeout bounds each wait. It allows for a machine that is very busy.

@@ -2,8 +2,8 @@
 import process from 'node:process';
 import { createInterface } from 'node:readline';
 
-import { connect, RollcallError } from '../../../../../clientsdk/js/dist/rollcall.js';
-import WebSocket from '../../../../../clientsdk/js/node_modules/ws/wrapper.mjs';
+import { connect, RollcallError } from '../../../clientsdk/js/dist/rollcall.js';
+import WebSocket from '../../../clientsdk/js/node_modules/ws/wrapper.mjs';
 
 function say(event, value = '', at = process.hrtime.bigint()) {
   process.stdout.write(`${at} ${event} ${value}\n`);

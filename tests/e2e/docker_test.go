@@ -30,7 +30,7 @@ type compose struct {
 // is the one that DOCKER_HOST names.
 func newCompose(t *testing.T) *compose {
 	t.Helper()
-	root, err := filepath.Abs("../../..")
+	root, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)
 	}

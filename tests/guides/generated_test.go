@@ -9,7 +9,7 @@ import (
 )
 
 // generated pins the generators, and has a program for each of their clients.
-var generated = root + "/cmd/rollcall/e2e_test/guides/testdata/generated"
+var generated = root + "/tests/guides/testdata/generated"
 
 // generatorCommand returns the command of docs/reference/http.md that runs a generator.
 func (s *site) generatorCommand(name string) string {

@@ -40,7 +40,7 @@ func oldBuild(t *testing.T, from string) (binary, version string) {
 }
 
 // repository is the root of the working tree, from here.
-const repository = "../../.."
+const repository = "../.."
 
 // oldCommit returns the full hash of a commit or tag. If git does not have it, the test
 // fails in CI and where ROLLCALL_UPGRADE_FROM asked for it, and is skipped otherwise.
