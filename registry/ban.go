@@ -29,7 +29,7 @@ type PutBan struct {
 	By   string // id of a token, or ""
 }
 
-func (*PutBan) rules() uint32  { return PeopleRules }
+func (*PutBan) rules() uint32  { return BanRules }
 func (*PutBan) effect() effect { return changesRecords }
 
 func (c *PutBan) size() int {

@@ -124,10 +124,6 @@ func (s *State) endOrphan(slot uint32, parent uint64) {
 	s.endByCommand(slot, how, kind)
 }
 
-// orphanRules is the rules level from which the end record of a parent is kept until its last child
-// has ended.
-const orphanRules = 4
-
 // hasOrphans reports whether children still need the end record of an epoch, see endOrphan.
 func (s *State) hasOrphans(epoch uint64) bool {
 	_, some := s.families.first(kin{parent: epoch})

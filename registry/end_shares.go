@@ -5,10 +5,6 @@ import (
 	"strings"
 )
 
-// endShareRules is the rules level from which a full list of end records drops the record that
-// endShares.victim names, instead of its oldest.
-const endShareRules = 4
-
 // The weights of end records. They are part of the rules.
 const (
 	// endWeight is the weight of a record without its details. With it the weights follow whichever

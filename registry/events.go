@@ -297,7 +297,7 @@ func (s *State) settleEvents() error {
 	last, cluster, wall := g.dropped.revision, uint64(0), g.dropped.wall
 	for _, e := range list {
 		h := e.record.head()
-		if e.revision <= last || h.cluster < cluster || h.wall < wall && s.core.Rules == 0 {
+		if e.revision <= last || h.cluster < cluster || h.wall < wall && s.core.Rules < clockStepRules {
 			return fmt.Errorf("event of revision %d: %w", e.revision, ErrInconsistent)
 		}
 		last, cluster, wall = e.revision, h.cluster, h.wall
@@ -305,7 +305,7 @@ func (s *State) settleEvents() error {
 		s.core.Sum += digestEvent(e.revision, e.record)
 	}
 	s.misload(g)
-	if last > s.core.Revision || cluster > s.core.ClusterMS || wall > s.core.Wall && s.core.Rules == 0 {
+	if last > s.core.Revision || cluster > s.core.ClusterMS || wall > s.core.Wall && s.core.Rules < clockStepRules {
 		return fmt.Errorf("events up to revision %d: %w", last, ErrInconsistent)
 	}
 	g.made, g.added, g.stored = 0, 0, s.core.Revision

@@ -6,9 +6,6 @@ import "strings"
 // that follows it. Clients cannot name it, because of the colon.
 const hiddenPrefix = "consul:"
 
-// AnchorRules is the rules level from which a hidden lease may have a hidden parent.
-const AnchorRules = 4
-
 // AnchoredService is the service of such a parent and its children. They do not count towards the
 // quota of leases, or the records of dead machines would lock out living ones.
 const AnchoredService = "anchored"

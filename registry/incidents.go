@@ -3,13 +3,9 @@ package registry
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/incidents"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
-
-// IncidentRules is the rules level from which WriteIncidents may be proposed.
-const IncidentRules = core.IncidentRules
 
 type (
 	// IncidentKey identifies an IncidentRecord.

@@ -26,7 +26,7 @@ const (
 	jobAll = 1<<iota - 1
 )
 
-func (*WriteJob) rules() uint32 { return IncidentRules }
+func (*WriteJob) rules() uint32 { return JobRules }
 func (c *WriteJob) size() int   { return c.Write.size() + c.Ping.size() }
 
 func (c *WriteJob) effect() effect {

@@ -66,7 +66,7 @@ type Spec struct {
 	Pinged bool
 	// Check is the health check that keeps the lease draining, or zero. It needs PresenceRules.
 	Check CheckResult
-	// Contends marks a contender for a lock, also in its events and its end record. Contend sets it, from IncidentRules on.
+	// Contends marks a contender for a lock, also in its events and its end record. Contend sets it from rules level 4 on.
 	Contends bool
 	// Person is zero without an owner. It needs PeopleRules.
 	Person Person

@@ -72,7 +72,7 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 	if how.measured {
 		age = uint64(how.ageMS)
 	}
-	if s.core.Rules == 0 {
+	if s.core.Rules < renewedAtRules {
 		renewed = 0
 	}
 	c := &certificate{
@@ -99,9 +99,6 @@ type Leave struct {
 	Failed bool
 	Reason string // only with Failed
 }
-
-// FailureRules is the rules level from which a Leave may be Failed.
-const FailureRules = 3
 
 func (c *Leave) rules() uint32 {
 	if c.Failed {

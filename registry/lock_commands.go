@@ -8,8 +8,6 @@ import (
 )
 
 const (
-	// LockRules is the rules level from which Contend may be proposed.
-	LockRules = 3
 	// MaxLockLimit is the most holders that a lock can have. It bounds the work of a handover.
 	MaxLockLimit = 1000
 
@@ -46,7 +44,7 @@ func (*Contend) decode(r *reader, _ commandKind) Command {
 func (c *Contend) apply(s *State) Result {
 	g := c.Grant
 	g.IfAbsent, g.Spec.Service, g.Spec.Parent, g.Spec.OnClose = true, "", Parent{}, OnClose{}
-	g.Spec.Contends = s.core.Rules >= IncidentRules
+	g.Spec.Contends = s.core.Rules >= contenderRules
 	l, limit := s.locks.find(g.NS, LockName(g.ID)), min(max(c.Limit, 1), MaxLockLimit)
 	if slot, alive := s.findID(g.NS, g.ID); c.Try && !alive && !l.hasFreeSlot(limit) {
 		if r, repeated := s.repeatedGrant(&g, slot, false); repeated {

@@ -46,7 +46,7 @@ func (m *model) contend(c *Contend) answer {
 		return m.say(RulesTooOld)
 	}
 	g, who := c.Grant, Identity{c.Grant.NS, c.Grant.ID}
-	g.IfAbsent, g.Spec.Service, g.Spec.Contends = true, "", m.rules >= IncidentRules
+	g.IfAbsent, g.Spec.Service, g.Spec.Contends = true, "", m.rules >= contenderRules
 	repeated := slices.ContainsFunc(m.ended, func(e modelEnd) bool { return g.Key != "" && e.key == g.Key && who == Identity{e.NS, e.ID} })
 	if holders, _, blocked, free := m.lock(who, c.Limit); c.Try && !free && !repeated && m.leases[who] == nil {
 		a := m.say(Locked)

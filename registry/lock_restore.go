@@ -6,9 +6,6 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/core"
 )
 
-// inheritedSlotRules is the rules level from which a restore blocks the slots of the state that it replaces.
-const inheritedSlotRules = 4
-
 // OccupiedSlots are the held and blocked slots of all locks. Their holders may still be working
 // when a backup replaces the state; see Restoration.
 type OccupiedSlots struct {

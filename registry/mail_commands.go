@@ -166,9 +166,6 @@ func (c *Nack) apply(s *State) Result {
 	return newMailResult(s.mail.Nack(c.NS, c.ID, fromMessageIDs(c.Messages), c.Attempt, c.Reason))
 }
 
-// RedeliveryRules is the rules level from which Redeliver may be proposed.
-const RedeliveryRules = 3
-
 // Redeliver records that nacked messages were handed to a reader again, so that an Ack up to
 // an offset ends them. The end of their delay is not enough: a reader that is still busy with
 // later messages would then acknowledge a message that nobody has retried.

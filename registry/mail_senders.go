@@ -4,14 +4,9 @@ import (
 	"cmp"
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
-
-// SenderRules is the rules level from which messages name their senders, and LimitOwnerMail and
-// DeleteMail may be proposed.
-const SenderRules = core.SenderRules
 
 // The prefixes of a sender. Mail without a sender is charged to "".
 const (

@@ -1,13 +1,6 @@
 package registry
 
-import (
-	"encoding/binary"
-
-	"github.com/rollcall/rollcall/registry/internal/core"
-)
-
-// NamespaceRules is the rules level from which LimitNamespaces may be proposed.
-const NamespaceRules = core.NamespaceRules
+import "encoding/binary"
 
 // defaultNamespace is the namespace of requests that name none.
 const defaultNamespace = "default"

@@ -4,13 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
-
-// PeopleRules is the rules level that brings Spec.Person, Choice, PutBan, and free text as the name of
-// an owner or a room.
-const PeopleRules = core.PeopleRules
 
 // Status says whether a person who has a device is available.
 type Status uint8

@@ -7,9 +7,6 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
-// PingRules is the rules level that brings Ping.
-const PingRules = 3
-
 // Ping registers or renews the pinged lease of an id, without an epoch. What it leaves out keeps
 // the value of the live lease, or of the id's newest end record if that is of a pinged lease.
 //

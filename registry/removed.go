@@ -1,13 +1,9 @@
 package registry
 
 import (
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
-
-// RemovalRules is the rules level from which RecordRemoval may be proposed.
-const RemovalRules = core.RemovalRules
 
 // MaxRemovedServers is how many removed servers a cluster remembers; the oldest gives way. It is
 // part of the rules.

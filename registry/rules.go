@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+
+	"github.com/rollcall/rollcall/registry/internal/core"
 )
 
 // LatestRules is the newest rules level that this program knows.
@@ -14,25 +16,60 @@ import (
 // raises the level, and the leader proposes that entry when every server in
 // Raft's configuration knows the level. A change of what an entry does needs a
 // new level.
-//
-//   - Level 0: the rules of the first release.
-//   - Level 1: a new cluster's revisions begin where its SetRules says; the time of
-//     entries may go back (see nextWall); an Ack up to an offset spares messages that
-//     were given back; tombstones do not count against MailLimits.TotalBytes, and
-//     mailboxes do; a mailbox that is forgotten leaves its gap behind; certificates
-//     say when the lease was last renewed.
-//   - Level 2: tokens; quotas of namespaces; the certificate of an eviction names a token;
-//     transactions; leases that drain from their grant on.
-//   - Level 3: Redeliver, after which an Ack up to an offset ends a nacked message;
-//     LimitNamespaces; locks; ticket keys; presence (see PresenceRules); leaves as failed;
-//     critical checks; IndexOrigin; Ping; hidden children (see parentNamespace).
-//   - Level 4: the end record of a parent is kept until its last child has ended; RecordRemoval;
-//     tokens for backups (see BackupRole); end records give way by namespace and service (see endShares);
-//     tokens that are bound to services (see ServiceTokenRules);
-//     mail is charged to its sender (see SenderRules); WriteIncidents; Spec.Contends; WriteJob; ping keys (see PingRole);
-//     statuses, profiles and bans (see PeopleRules); hidden parents (see AnchorRules); Join;
-//     a restore blocks the slots of the state that it replaces (see OccupiedSlots).
 const LatestRules = 4
+
+// The rules level that each feature needs. Nobody may propose a command, or set a field of one, below
+// its level, because a node that does not know the level cannot decode it. Level 0 has the rules of the
+// first release. "Rules levels" in docs/operating/cluster.md is this table for operators. It also lists two
+// features of level 3 that are not part of the state: the journal of raftstore, and reports of a backlog.
+const (
+	firstRevisionRules = 1 // a new cluster's revisions begin at SetRules.FirstRevision
+	clockStepRules     = 1 // the wall time of entries may go back, see nextWall
+	renewedAtRules     = 1 // Certificate.RenewedAt
+	spareNackedRules   = 1 // an Ack up to an offset spares nacked messages
+	mailWeightRules    = 1 // mailboxes count against MailLimits.TotalBytes, and tombstones do not
+	mailGapRules       = 1 // a mailbox that is forgotten leaves its gap behind
+
+	TokenRules = 2 // CreateToken, RevokeToken, SetQuotas and Evict.By
+	TxnRules   = 2 // Txn and Grant.Draining
+
+	RedeliveryRules = 3 // Redeliver, after which an Ack up to an offset ends a nacked message
+	NamespaceRules  = 3 // LimitNamespaces
+	LockRules       = 3 // Contend
+	TicketRules     = 3 // AddTicketKey and RevokeTicketKey
+	PresenceRules   = 3 // Spec.Owner, Parent, OnClose, Pinged and Check, the commands that use them, and Certificate.Spec
+	FailureRules    = 3 // Leave.Failed
+	PingRules       = 3 // Ping
+	originRules     = 3 // the state remembers where its revisions last jumped, see IndexOrigin
+
+	RemovalRules       = 4 // RecordRemoval
+	BackupTokenRules   = 4 // tokens with BackupRole
+	ServiceTokenRules  = 4 // Token.Services, which an earlier release could not enforce
+	SenderRules        = 4 // mail is charged to its sender; LimitOwnerMail and DeleteMail
+	IncidentRules      = 4 // WriteIncidents
+	JobRules           = 4 // WriteJob and ping keys (see PingRole)
+	PeopleRules        = 4 // Spec.Person, Choice, Join, and free text as the name of an owner or a room
+	BanRules           = 4 // PutBan
+	AnchorRules        = 4 // a hidden lease may have a hidden parent
+	contenderRules     = 4 // Contend sets Spec.Contends
+	inheritedSlotRules = 4 // a restore blocks the slots of the state that it replaces, see OccupiedSlots
+	orphanRules        = 4 // the end record of a parent is kept until its last child has ended
+	endShareRules      = 4 // a full list of end records drops routine records first, instead of its oldest
+)
+
+// topicLevels passes the table to the topics, which cannot import this package.
+var topicLevels = core.Levels{
+	SpareNacked: spareNackedRules,
+	MailWeight:  mailWeightRules,
+	MailGaps:    mailGapRules,
+	Senders:     SenderRules,
+	Tokens:      TokenRules,
+	Namespaces:  NamespaceRules,
+	TicketKeys:  TicketRules,
+	Removals:    RemovalRules,
+	Incidents:   IncidentRules,
+	Bans:        BanRules,
+}
 
 // ErrNewerRules is returned for entries and records of a rules level that this
 // program does not know. Only a newer program can read them.
@@ -73,7 +110,7 @@ func (c *SetRules) apply(s *State) Result {
 		s.inferOrigin()
 	}
 	s.core.Rules = max(s.core.Rules, c.Level)
-	if s.core.Rules > 0 && s.core.Revision == 0 && c.FirstRevision > 0 {
+	if s.core.Rules >= firstRevisionRules && s.core.Revision == 0 && c.FirstRevision > 0 {
 		s.beginAt(c.FirstRevision)
 	}
 	return s.unchangedResult(OK)
@@ -117,10 +154,10 @@ const wallStepBack = 1000
 
 // nextWall returns the wall time of an entry. last is the time of the entry before, and next
 // the time on the proposer's clock. If the clocks of two leaders differ a little, the time
-// stands still instead of going back. From rules level 1 on it goes back if they differ by
+// stands still instead of going back. From clockStepRules on it goes back if they differ by
 // more, since one of the clocks is wrong then.
 func nextWall(rules uint32, last, next int64) int64 {
-	if rules >= 1 && last-next > wallStepBack {
+	if rules >= clockStepRules && last-next > wallStepBack {
 		return next
 	}
 	return max(last, next)

@@ -1,8 +1,5 @@
 package registry
 
-// originRules is the rules level from which the state remembers where its revisions last jumped.
-const originRules = 3
-
 // shortening is by how much ShortIndex shrinks a jump of the revisions. That leaves 16 indexes for
 // each millisecond since 1970, which are fewer than 10^14 until the year 2168.
 const shortening = 128

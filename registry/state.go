@@ -91,6 +91,7 @@ func (untimed) remaining(uint32) int64    { return 0 }
 
 func newState() *State {
 	s := &State{idSeed: maphash.MakeSeed(), groups: newGroups(), certificates: newCertificates(), holds: make(map[serviceName]*hold), timer: untimed{}}
+	s.core.Needs = topicLevels
 	s.postings = newIndex(&s.leases, s.groups)
 	s.epochs.Hash = func(slot uint32) uint64 { return hashEpoch(s.leases.at(slot).epoch) }
 	s.ids.Hash = func(slot uint32) uint64 {

@@ -1,13 +1,9 @@
 package registry
 
 import (
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
-
-// TicketRules is the rules level from which AddTicketKey and RevokeTicketKey may be proposed.
-const TicketRules = core.TicketRules
 
 // The limits of ticket keys.
 const (

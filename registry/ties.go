@@ -6,11 +6,6 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
-// PresenceRules is the rules level that brings the ties of a lease (Spec.Owner, Spec.Parent and
-// Spec.OnClose), the commands that use them, and certificates with a Spec. Spec.Pinged and
-// Spec.Check are stored with the ties, and need this level, too.
-const PresenceRules = 3
-
 // Parent names the lease with which a child ends. It is zero for a lease that is no child.
 type Parent struct {
 	ID    string

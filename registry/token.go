@@ -3,14 +3,9 @@ package registry
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
-
-// TokenRules is the rules level that brings tokens, quotas and Evict.By. Nobody may propose
-// any of them below it, since a node that does not know the level cannot decode them.
-const TokenRules = core.TokenRules
 
 // MaxTokens is how many tokens are kept. Revoked and expired ones give way to new ones.
 const MaxTokens = policy.MaxTokens
@@ -21,13 +16,10 @@ const AdminRole = policy.AdminRole
 // BackupRole is the stored role of a reader's token that may also take backups. The API shows it as
 // a reader's, because responses gain no roles. Nobody may propose it below BackupTokenRules: an
 // earlier release would grant it nothing, but would show it under this name.
-const (
-	BackupRole       = "reader+backup"
-	BackupTokenRules = 4
-)
+const BackupRole = "reader+backup"
 
 // The stored roles of ping keys, without and with the right to store output. Ping keys are kept like
-// tokens, so that a restore revives no revoked one. Nobody may propose them below IncidentRules.
+// tokens, so that a restore revives no revoked one. Nobody may propose them below JobRules.
 const (
 	PingRole       = "ping"
 	PingOutputRole = "ping+output"
@@ -35,10 +27,6 @@ const (
 
 // IsPingKey reports whether the token is a ping key, which the API shows apart from tokens.
 func (t *Token) IsPingKey() bool { return t.Role == PingRole || t.Role == PingOutputRole }
-
-// ServiceTokenRules is the rules level that brings Token.Services. An earlier release could not
-// enforce that binding.
-const ServiceTokenRules = 4
 
 // Token is what the cluster knows of a client's token. Its slices are shared and must not
 // be changed. Times are Unix milliseconds.

@@ -7,9 +7,6 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
-// TxnRules is the rules level from which Txn and Grant.Draining may be proposed.
-const TxnRules = 2
-
 // Txn changes several leases at once, if none that its proposer has read changed since. The
 // codes are OK and, without any effect, Superseded (a condition is false), OverQuota and
 // RulesTooOld. A namespace that has room for one lease takes all grants of a Txn.

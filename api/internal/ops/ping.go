@@ -35,7 +35,7 @@ func (s *Service) PingLease(ctx context.Context, who access.Caller, r job.Report
 
 // ReportRun commits what a job says about a run.
 func (s *Service) ReportRun(ctx context.Context, who access.Caller, r job.Report) (*job.Job, registry.Result, error) {
-	level, feature := uint32(registry.IncidentRules), "schedule"
+	level, feature := uint32(registry.JobRules), "schedule"
 	if r.Plain {
 		level, feature = registry.PingRules, "ping"
 	} else if r.Timing.Schedule == nil {
@@ -66,7 +66,7 @@ func (s *Service) ChangeJob(ctx context.Context, who access.Caller, ns, id strin
 			return j, registry.Result{}, err
 		}
 		var command registry.Command = c
-		if !s.followsRules(registry.IncidentRules) {
+		if !s.followsRules(registry.JobRules) {
 			command = &c.Ping
 		}
 		result, err := s.Commit(ctx, command)

@@ -120,7 +120,7 @@ func (s *Incidents) snapshotFor(r *exchange.Request) *ledger.Snapshot {
 
 // beginWrite is prepareWrite, and returns the records.
 func (s *Incidents) beginWrite(ctx context.Context, r *exchange.Request, invalid error, what string) (*ledger.Snapshot, error) {
-	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, invalid, what); err != nil {
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, invalid, registry.IncidentRules, what); err != nil {
 		return nil, err
 	}
 	return s.Incidents.Stored(), nil
@@ -128,11 +128,11 @@ func (s *Incidents) beginWrite(ctx context.Context, r *exchange.Request, invalid
 
 // prepareWrite checks the namespace, the result of decoding the request, and the rules level. It returns
 // when the replica has every write that was acknowledged before the request, by whichever node.
-func prepareWrite(ctx context.Context, s *ops.Service, r *exchange.Request, permission string, invalid error, what string) error {
+func prepareWrite(ctx context.Context, s *ops.Service, r *exchange.Request, permission string, invalid error, level uint32, what string) error {
 	if err := cmp.Or(s.Access.AuthorizeNamespace(r.Caller, permission, r.NS), invalid); err != nil {
 		return err
 	}
-	if err := s.RequireRules(ctx, registry.IncidentRules, what); err != nil {
+	if err := s.RequireRules(ctx, level, what); err != nil {
 		return err
 	}
 	return s.AwaitConsistency(ctx, backend.Linearizable)

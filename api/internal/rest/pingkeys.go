@@ -69,7 +69,7 @@ func (s *PingKeys) PostKey(ctx context.Context, r *exchange.Request) (exchange.R
 	r.Header.Set("Cache-Control", "no-store")
 	f := r.Members()
 	t := f.NewPingKey(r.NS)
-	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageKeys, f.Done(), "ping-key"); err != nil {
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageKeys, f.Done(), registry.JobRules, "ping-key"); err != nil {
 		return exchange.Response{}, err
 	}
 	valid := slices.DeleteFunc(pingKeys(s.Node.View), func(k wire.PingKey) bool { return k.RevokedAt != 0 })
@@ -96,7 +96,7 @@ func (s *PingKeys) GetKeys(_ context.Context, r *exchange.Request) (exchange.Res
 
 // DeleteKey revokes a key. A repeated request gets the same response.
 func (s *PingKeys) DeleteKey(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageKeys, nil, "ping-key"); err != nil {
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageKeys, nil, registry.JobRules, "ping-key"); err != nil {
 		return exchange.Response{}, err
 	}
 	key, err := s.find(r.NS, r.ID)

@@ -210,7 +210,7 @@ func (s *Store) FlushSize() int { return len(s.unflushed) * (record.Overhead + 2
 
 // AppendMeta appends the number of bans.
 func (s *Store) AppendMeta(dst []byte) []byte {
-	if s.core.Rules < core.PeopleRules {
+	if s.core.Rules < s.core.Needs.Bans {
 		return dst
 	}
 	return binary.AppendUvarint(dst, uint64(s.byKey.Len()))
@@ -218,7 +218,7 @@ func (s *Store) AppendMeta(dst []byte) []byte {
 
 // LoadMeta reads what AppendMeta has appended.
 func (s *Store) LoadMeta(r *record.Reader) {
-	if s.core.Rules >= core.PeopleRules {
+	if s.core.Rules >= s.core.Needs.Bans {
 		s.stored = r.Uvarint()
 	}
 }

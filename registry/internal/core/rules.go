@@ -1,12 +1,10 @@
 package core
 
-// The rules levels on which the state of a topic depends. registry.LatestRules describes all levels.
-const (
-	TokenRules     = 2
-	NamespaceRules = 3
-	TicketRules    = 3
-	RemovalRules   = 4
-	SenderRules    = 4
-	IncidentRules  = 4
-	PeopleRules    = 4
-)
+// Levels has the rules level of each feature that a topic implements. The table in registry/rules.go
+// describes the features and has the values.
+type Levels struct {
+	SpareNacked, MailWeight, MailGaps, Senders uint32 // mail
+	Tokens, Namespaces, TicketKeys, Removals   uint32 // policy
+	Incidents                                  uint32
+	Bans                                       uint32
+}

@@ -17,6 +17,7 @@ type State struct {
 	// a record subtracts its old hash and adds the new one.
 	Sum    uint64
 	Faults Faults
+	Needs  Levels // constant
 }
 
 // NextRevision counts one change and returns its revision.

@@ -165,7 +165,7 @@ func (s *Store) FlushSize() int { return s.bytes }
 
 // AppendMeta appends the number of records.
 func (s *Store) AppendMeta(dst []byte) []byte {
-	if s.core.Rules < core.IncidentRules {
+	if s.core.Rules < s.core.Needs.Incidents {
 		return dst
 	}
 	return binary.AppendUvarint(dst, s.count)
@@ -173,7 +173,7 @@ func (s *Store) AppendMeta(dst []byte) []byte {
 
 // LoadMeta reads what AppendMeta has appended.
 func (s *Store) LoadMeta(r *record.Reader) {
-	if s.core.Rules >= core.IncidentRules {
+	if s.core.Rules >= s.core.Needs.Incidents {
 		s.stored = r.Uvarint()
 	}
 }

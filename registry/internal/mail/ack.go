@@ -37,7 +37,7 @@ func (s *Store) Ack(ns, id string, upTo uint64, messages []MessageID) Result {
 // include nacked messages that await their redelivery, except at rules level 0.
 func (s *Store) readUpTo(b *mailbox, offset uint64) []uint32 {
 	slots := b.pending[:s.indexAfter(b.pending, offset)]
-	if s.core.Rules == 0 || len(b.nacked) == 0 {
+	if s.core.Rules < s.core.Needs.SpareNacked || len(b.nacked) == 0 {
 		return slots
 	}
 	return slices.DeleteFunc(slices.Clone(slots), func(slot uint32) bool { return s.at(slot).awaitsRedelivery() })

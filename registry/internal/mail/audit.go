@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
@@ -203,7 +202,7 @@ func auditSenders(s *Store) error {
 	if !maps.Equal(got, want) || len(r.senders.accounts)-len(r.senders.unused) != len(want) {
 		return fmt.Errorf("the accounts are %v, a recount gives %v", got, want)
 	}
-	if weight := r.weight(core.SenderRules); total < weight {
+	if weight := r.weight(); total < weight {
 		return fmt.Errorf("%d bytes are charged, but the mail takes %d", total, weight)
 	}
 	return nil

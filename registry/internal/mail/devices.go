@@ -144,7 +144,7 @@ func (s *Store) copyWaiting(b *mailbox, device uint32, owner string) {
 		if m.marks&original == 0 || s.knows(b, m.id) {
 			continue
 		}
-		if !s.limits.admit(b, uint64(m.size)) || s.weight(s.core.Rules)/catchUpHeadroom >= s.limits.TotalBytes ||
+		if !s.limits.admit(b, uint64(m.size)) || s.usedBytes()/catchUpHeadroom >= s.limits.TotalBytes ||
 			quota != 0 && s.used[b.NS]/catchUpHeadroom >= quota || !backlogs.admit(device, int(m.size)) {
 			break
 		}

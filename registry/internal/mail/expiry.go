@@ -191,7 +191,7 @@ func (s *Store) forgetTombstones() (forgotten int) {
 // tooManyTombstones reports whether the tombstones of all mailboxes take more memory than their
 // share.
 func (s *Store) tooManyTombstones() bool {
-	return s.core.Rules >= 1 && s.tombstoneWeight() > s.limits.TotalBytes/tombstoneShare
+	return s.core.Rules >= s.core.Needs.MailWeight && s.tombstoneWeight() > s.limits.TotalBytes/tombstoneShare
 }
 
 // oldestTombstoneEnd returns when the message of a mailbox's oldest tombstone ended.

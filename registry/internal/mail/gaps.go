@@ -90,7 +90,7 @@ func (g forgottenGap) digest() uint64 {
 
 // keepGap remembers the gap of a mailbox that is about to be forgotten.
 func (s *Store) keepGap(b *mailbox) {
-	if s.core.Rules == 0 || b.forgotten.To == 0 {
+	if s.core.Rules < s.core.Needs.MailGaps || b.forgotten.To == 0 {
 		return
 	}
 	g := forgottenGap{Gap: b.forgotten, name: b.name, revision: b.revision}

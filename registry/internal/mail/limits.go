@@ -70,11 +70,16 @@ const tombstoneShare = 8
 // are neither pending nor dead letters.
 func (r *mailroom) tombstones() int { return r.live - r.deadlines.Len() }
 
-// weight returns the bytes that Limits.TotalBytes limits.
-func (r *mailroom) weight(rules uint32) uint64 {
-	if rules == 0 {
-		return r.bodies + uint64(r.live)*messageOverhead
+// usedBytes returns the bytes that Limits.TotalBytes limits.
+func (s *Store) usedBytes() uint64 {
+	if s.core.Rules < s.core.Needs.MailWeight {
+		return s.bodies + uint64(s.live)*messageOverhead
 	}
+	return s.weight()
+}
+
+// weight returns the bytes of the mailboxes and their messages, without tombstones.
+func (r *mailroom) weight() uint64 {
 	return r.bodies + uint64(r.deadlines.Len())*messageOverhead + uint64(r.occupied)*mailboxOverhead
 }
 
@@ -121,11 +126,11 @@ func (d demand) add(b *mailbox, size int) demand {
 // checkCapacity checks a demand against the limit of all mail and the quota of a namespace. It assumes
 // that freed bytes of that namespace's mail are dropped first.
 func (s *Store) checkCapacity(ns string, d demand, freed uint64) Code {
-	if s.core.Rules == 0 {
+	if s.core.Rules < s.core.Needs.MailWeight {
 		d.mailboxes = 0
 	}
 	switch quota := s.quotas.MailQuota(); {
-	case s.weight(s.core.Rules)-freed+d.bytes+d.mailboxes > s.limits.TotalBytes:
+	case s.usedBytes()-freed+d.bytes+d.mailboxes > s.limits.TotalBytes:
 		return MailboxFull
 	case quota != 0 && s.used[ns]-freed+d.bytes > quota:
 		return OverQuota

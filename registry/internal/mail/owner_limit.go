@@ -108,7 +108,7 @@ type backlogs struct {
 
 func (s *Store) newBacklogs(ns string) backlogs {
 	l := backlogs{store: s, ns: ns, limit: NoOwnerLimit}
-	if s.core.Rules >= core.SenderRules {
+	if s.core.Rules >= s.core.Needs.Senders {
 		l.limit = s.quotas.OwnerMailLimit() / 2
 	}
 	return l

@@ -79,7 +79,7 @@ type Totals struct {
 
 // Totals returns the totals of all mailboxes, in constant time.
 func (s *Store) Totals() Totals {
-	return Totals{s.deadlines.Len() - s.dead, s.dead, s.weight(s.core.Rules), s.limits.TotalBytes}
+	return Totals{s.deadlines.Len() - s.dead, s.dead, s.usedBytes(), s.limits.TotalBytes}
 }
 
 // Undelivered returns how many messages of all mailboxes are pending or dead letters.

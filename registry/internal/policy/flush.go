@@ -3,7 +3,6 @@ package policy
 import (
 	"encoding/binary"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -63,7 +62,7 @@ func (s *Store) FlushSize() int { return s.unflushed.bytes }
 
 // AppendMeta appends all but the tokens and ticket keys, of which it appends the numbers.
 func (s *Store) AppendMeta(dst []byte) []byte {
-	if s.core.Rules < core.TokenRules {
+	if s.core.Rules < s.core.Needs.Tokens {
 		return dst
 	}
 	dst = binary.AppendUvarint(s.Limits.Quotas.Append(dst), uint64(len(s.tokens)))
@@ -71,16 +70,16 @@ func (s *Store) AppendMeta(dst []byte) []byte {
 	for _, f := range s.revokedFirst {
 		dst = binary.AppendVarint(append(dst, f.hash[:]...), f.at)
 	}
-	if s.core.Rules >= core.NamespaceRules {
+	if s.core.Rules >= s.core.Needs.Namespaces {
 		dst = binary.AppendUvarint(dst, uint64(s.Limits.MaxNamespaces))
 	}
-	if s.core.Rules >= core.TicketRules {
+	if s.core.Rules >= s.core.Needs.TicketKeys {
 		dst = binary.AppendVarint(binary.AppendUvarint(dst, uint64(len(s.ticketKeys))), s.keysTrustedFrom)
 	}
-	if s.core.Rules >= core.RemovalRules {
+	if s.core.Rules >= s.core.Needs.Removals {
 		dst = record.AppendStrings(dst, s.removedServers)
 	}
-	if s.core.Rules >= core.SenderRules {
+	if s.core.Rules >= s.core.Needs.Senders {
 		dst = binary.AppendUvarint(dst, s.Limits.OwnerMail)
 	}
 	return dst

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -13,23 +12,23 @@ type counts struct{ tokens, keyRecords uint64 }
 
 // LoadMeta reads what AppendMeta has appended.
 func (s *Store) LoadMeta(r *record.Reader) {
-	if s.core.Rules < core.TokenRules {
+	if s.core.Rules < s.core.Needs.Tokens {
 		return
 	}
 	s.Limits.Quotas, s.expected.tokens, s.trustedFrom = ReadQuotas(r), r.Uvarint(), r.Varint()
 	for range r.Count(len(Token{}.Hash)) {
 		s.revokedFirst = append(s.revokedFirst, revokedFirst{ReadHash(r), r.Varint()})
 	}
-	if s.core.Rules >= core.NamespaceRules {
+	if s.core.Rules >= s.core.Needs.Namespaces {
 		s.Limits.MaxNamespaces = r.Uvarint32()
 	}
-	if s.core.Rules >= core.TicketRules {
+	if s.core.Rules >= s.core.Needs.TicketKeys {
 		s.expected.keyRecords, s.keysTrustedFrom = r.Uvarint(), r.Varint()
 	}
-	if s.core.Rules >= core.RemovalRules {
+	if s.core.Rules >= s.core.Needs.Removals {
 		s.removedServers = r.Texts()
 	}
-	if s.core.Rules >= core.SenderRules {
+	if s.core.Rules >= s.core.Needs.Senders {
 		s.Limits.OwnerMail = r.Uvarint()
 	}
 }

@@ -7,7 +7,7 @@ import (
 )
 
 func TestRevokedFirstTokensAreLimited(t *testing.T) {
-	s := New(&core.State{Rules: core.TokenRules})
+	s := New(&core.State{})
 	s.CreateToken(Token{ID: "admin", Role: AdminRole})
 	inUse := [32]byte{1}
 	for i := range maxRevokedFirst + 1 {
