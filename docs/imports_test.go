@@ -25,9 +25,9 @@ internal/tools/testenv:
 docs api/dashboard:
 api/wire:
 registry/wheel:
-registry/internal/digest registry/internal/record registry/internal/slotset:
+registry/internal/digest registry/internal/ordered registry/internal/record registry/internal/slotset:
 registry/internal/core: registry/internal/record
-registry/internal/mail registry/internal/policy registry/internal/incidents registry/internal/bans: registry/internal/core registry/internal/digest registry/internal/record registry/internal/slotset
+registry/internal/mail registry/internal/policy registry/internal/incidents registry/internal/bans: registry/internal/*
 registry: registry/wheel registry/internal/*
 registry/watch: registry
 registry/sim: registry

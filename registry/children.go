@@ -4,8 +4,7 @@ import (
 	"cmp"
 	"iter"
 
-	"github.com/google/btree"
-
+	"github.com/rollcall/rollcall/registry/internal/ordered"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -24,31 +23,28 @@ func kinOf(l *lease, parent uint64) kin { return kin{parent, record.Bit(l.state 
 // families finds the children of a lease, and those that have yet to follow their parent. It has
 // no records: the leases say which children are left, so every replica continues a cascade alike.
 type families struct {
-	children *btree.BTreeG[kin]
+	children ordered.Set[kin]
 	// unsettled has every parent that has ended and still has children, or whose children are not
 	// all held as it is. It may have others.
-	unsettled *btree.BTreeG[uint64]
+	unsettled ordered.Set[uint64]
 	step      int // cascadeStep
 }
 
 func newFamilies() families {
 	const degree = 32
 	return families{
-		children: btree.NewG(degree, func(a, b kin) bool {
+		children: ordered.New(degree, func(a, b kin) bool {
 			return cmp.Or(cmp.Compare(a.parent, b.parent), cmp.Compare(a.held, b.held), cmp.Compare(a.epoch, b.epoch)) < 0
 		}),
-		unsettled: btree.NewOrderedG[uint64](degree),
+		unsettled: ordered.New(degree, cmp.Less[uint64]),
 		step:      cascadeStep,
 	}
 }
 
 // first returns the first child of a parent from a place on.
-func (f *families) first(from kin) (found kin, ok bool) {
-	f.children.AscendGreaterOrEqual(from, func(k kin) bool {
-		found, ok = k, k.parent == from.parent
-		return false
-	})
-	return found, ok
+func (f *families) first(from kin) (kin, bool) {
+	k, ok := f.children.Ceiling(from)
+	return k, ok && k.parent == from.parent
 }
 
 // unsettle notes that a lease has ended, or was held or released.

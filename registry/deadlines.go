@@ -4,8 +4,7 @@ import (
 	"math"
 	"time"
 
-	"github.com/google/btree"
-
+	"github.com/rollcall/rollcall/registry/internal/ordered"
 	"github.com/rollcall/rollcall/registry/wheel"
 )
 
@@ -49,8 +48,8 @@ type Deadlines struct {
 	wheel   *wheel.Wheel
 	locks   *wheel.Wheel // has the contenders instead of wheel, so that no mass expiry delays a lock
 	shares  expiryShares
-	at      []*[deadChunk]LeaseTime     // by slot; in cluster time for a pinged lease
-	pings   *btree.BTreeG[pingDeadline] // pinged leases that are not in the wheel
+	at      []*[deadChunk]LeaseTime   // by slot; in cluster time for a pinged lease
+	pings   ordered.Set[pingDeadline] // pinged leases that are not in the wheel
 	leases  leaseOf
 	role    judgeRole
 	pauses  pauses

@@ -6,9 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/google/btree"
-
 	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/ordered"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -100,9 +99,9 @@ func (l *lock) promote() []*contender {
 
 // lockTable holds all locks of a State.
 type lockTable struct {
-	byName       *btree.BTreeG[*lock]
+	byName       ordered.Set[*lock]
 	contenders   map[uint64]*contender // by epoch
-	blocked      *btree.BTreeG[*blockedSlot]
+	blocked      ordered.Set[*blockedSlot]
 	blockedIn    map[string]uint32 // number of blocked slots by namespace
 	contendersIn map[string]int    // and of protectable contenders
 }
@@ -110,10 +109,10 @@ type lockTable struct {
 func newLockTable() lockTable {
 	const degree = 16
 	return lockTable{
-		byName: btree.NewG(degree, func(a, b *lock) bool {
+		byName: ordered.New(degree, func(a, b *lock) bool {
 			return cmp.Or(strings.Compare(a.NS, b.NS), strings.Compare(a.ID, b.ID)) < 0
 		}),
-		blocked: btree.NewG(degree, func(a, b *blockedSlot) bool {
+		blocked: ordered.New(degree, func(a, b *blockedSlot) bool {
 			return cmp.Or(cmp.Compare(a.until, b.until), cmp.Compare(a.epoch, b.epoch)) < 0
 		}),
 		contenders:   make(map[uint64]*contender),

@@ -4,9 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 
-	"github.com/google/btree"
-
 	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/ordered"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -29,20 +28,20 @@ type lastSeen struct {
 
 // sightings orders the owners that have a sighting by its age.
 type sightings struct {
-	all                 *btree.BTreeG[*owner]
-	byNamespace         map[string]*btree.BTreeG[*owner]
+	all                 ordered.Set[*owner]
+	byNamespace         map[string]ordered.Set[*owner]
 	maxInNamespace, max int
 }
 
 func newOwnerTable() ownerTable {
 	return ownerTable{
 		byName:    make(map[Identity]*owner),
-		sightings: sightings{newSightingOrder(), make(map[string]*btree.BTreeG[*owner]), maxNamespaceSightings, maxSightings},
+		sightings: sightings{newSightingOrder(), make(map[string]ordered.Set[*owner]), maxNamespaceSightings, maxSightings},
 	}
 }
 
-func newSightingOrder() *btree.BTreeG[*owner] {
-	return btree.NewG(32, func(a, b *owner) bool { return a.seen.revision < b.seen.revision })
+func newSightingOrder() ordered.Set[*owner] {
+	return ordered.New(32, func(a, b *owner) bool { return a.seen.revision < b.seen.revision })
 }
 
 func (o *owner) digest() uint64 {
@@ -71,7 +70,7 @@ func (s *State) noteSighting(device *Lease, cause Cause) {
 	}
 }
 
-func (s *State) forgetOldestSighting(of *btree.BTreeG[*owner]) {
+func (s *State) forgetOldestSighting(of ordered.Set[*owner]) {
 	o, _ := of.Min()
 	s.changeSighting(o, lastSeen{})
 	s.dropIfUnused(o)

@@ -113,13 +113,14 @@ func (s *State) leasesOf(o *owner) (slots []uint32) {
 	for _, device := range o.devices {
 		slot, _ := s.findEpoch(device)
 		slots = append(slots, slot)
-		s.families.children.AscendRange(kin{parent: device}, kin{parent: device + 1}, func(k kin) bool {
+		for k, ok := s.families.first(kin{parent: device}); ok; k, ok = s.families.first(kin{device, k.held, k.epoch + 1}) {
 			if slot, _ := s.findEpoch(k.epoch); left > 0 && s.leases.at(slot).ties().Parent.SameOwner {
 				slots = append(slots, slot)
 			}
-			left--
-			return left > 0
-		})
+			if left--; left <= 0 {
+				break
+			}
+		}
 	}
 	s.owners.steps += len(o.devices) + maxOwnerChildren - left
 	return slots

@@ -1,6 +1,6 @@
 package registry
 
-import "github.com/google/btree"
+import "github.com/rollcall/rollcall/registry/internal/ordered"
 
 // The deadline of a pinged lease is in cluster time, which every replica knows, so that neither a
 // new leader nor a restart gives it a fresh TTL. Cluster time and the judge's time drift apart: a
@@ -16,9 +16,9 @@ type pingDeadline struct {
 	slot uint32
 }
 
-func newPingDeadlines() *btree.BTreeG[pingDeadline] {
+func newPingDeadlines() ordered.Set[pingDeadline] {
 	const degree = 16
-	return btree.NewG(degree, func(a, b pingDeadline) bool { return a.at < b.at || a.at == b.at && a.slot < b.slot })
+	return ordered.New(degree, func(a, b pingDeadline) bool { return a.at < b.at || a.at == b.at && a.slot < b.slot })
 }
 
 func (d *Deadlines) isPinged(slot uint32) bool {

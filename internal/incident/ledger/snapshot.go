@@ -145,9 +145,14 @@ func byKey[T any](a, b entry[T]) int {
 
 // Reader makes snapshots of a replica. It is safe for concurrent use.
 type Reader struct {
-	view View
+	mu sync.Mutex // guards tables
+	// An interface, so that importers do not compile each instance of table again.
+	tables interface{ snapshot() *Snapshot }
+}
 
-	mu            sync.Mutex // guards the rest
+// tables has what a Reader has decoded so far.
+type tables struct {
+	view          View
 	last          *Snapshot
 	cursor        table[Cursor]
 	open, history table[*incident.Incident]
@@ -158,13 +163,19 @@ type Reader struct {
 }
 
 // NewReader returns a reader of a replica.
-func NewReader(view View) *Reader { return &Reader{view: view, last: new(Snapshot)} }
+func NewReader(view View) *Reader {
+	return &Reader{tables: &tables{view: view, last: new(Snapshot)}}
+}
 
 // Read returns the current records. It returns the same snapshot, and a snapshot has the same
 // slices, for as long as their records are the same.
 func (d *Reader) Read() *Snapshot {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	return d.tables.snapshot()
+}
+
+func (d *tables) snapshot() *Snapshot {
 	var mark registry.CensusMark
 	d.view(func(r *registry.Replica, _ time.Duration) {
 		mark = r.CensusMark()
@@ -184,7 +195,7 @@ func (d *Reader) Read() *Snapshot {
 	return d.last
 }
 
-func (d *Reader) update(s Snapshot) *Snapshot {
+func (d *tables) update(s Snapshot) *Snapshot {
 	if d.cursor.decode(byKey) {
 		s.Replicated, s.Cursor, s.rawCursor = false, Cursor{}, ""
 		for _, e := range d.cursor.entries {

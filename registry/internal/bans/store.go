@@ -10,10 +10,9 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/google/btree"
-
 	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/ordered"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -73,7 +72,7 @@ func (k *kept) digest() uint64 { return digest.MixString(0, string(k.record())) 
 // Store is the state of the topic, and a core.Topic. Methods that only read may run concurrently.
 type Store struct {
 	core         *core.State
-	byKey, byAge *btree.BTreeG[*kept]
+	byKey, byAge ordered.Set[*kept]
 	counts       map[Key]int  // by namespace, and by owner
 	sum          uint64       // of the hashes of all bans
 	stored       uint64       // during a load: how many there must be
@@ -84,8 +83,8 @@ type Store struct {
 func New(shared *core.State) *Store {
 	return &Store{
 		core: shared, counts: map[Key]int{}, unflushed: map[Key]bool{},
-		byKey: btree.NewG(32, func(a, b *kept) bool { return a.compare(b.Key) < 0 }),
-		byAge: btree.NewG(32, func(a, b *kept) bool { return cmp.Or(cmp.Compare(a.forgetAt, b.forgetAt), a.compare(b.Key)) < 0 }),
+		byKey: ordered.New(32, func(a, b *kept) bool { return a.compare(b.Key) < 0 }),
+		byAge: ordered.New(32, func(a, b *kept) bool { return cmp.Or(cmp.Compare(a.forgetAt, b.forgetAt), a.compare(b.Key)) < 0 }),
 	}
 }
 
@@ -107,14 +106,17 @@ func (s *Store) From(k Key) iter.Seq[Ban] {
 }
 
 // Of returns the bans of an owner, by room.
-func (s *Store) Of(ns, owner string) (list []Ban) {
+func (s *Store) Of(ns, owner string) []Ban {
 	k := Key{NS: ns, Owner: owner}
-	if n := s.counts[k]; n > 0 {
-		s.byKey.AscendGreaterOrEqual(&kept{Ban: Ban{Key: k}}, func(b *kept) bool {
-			list = append(list, b.Ban)
-			return len(list) < n
-		})
+	n := s.counts[k]
+	if n == 0 {
+		return nil
 	}
+	list := make([]Ban, 0, n)
+	s.byKey.AscendGreaterOrEqual(&kept{Ban: Ban{Key: k}}, func(b *kept) bool {
+		list = append(list, b.Ban)
+		return len(list) < n
+	})
 	return list
 }
 
