@@ -25,6 +25,7 @@ import (
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // timeout bounds each wait for the node. Only a failure takes that long.
@@ -71,7 +72,7 @@ func (s *Server) start() (err error) {
 	}
 	s.t.Cleanup(func() { _ = s.listener.Close() })
 	s.URL = s.listener.shared.url()
-	s.node, err = node.Open(node.Config{
+	s.node, err = node.Open(config.Config{
 		NodeID: "rollcalltest", DataDir: dir, Throwaway: true, Logger: s.log,
 		HTTPListener: s.listener, RaftAddr: anyLoopbackPort, GossipAddr: anyLoopbackPort,
 	})

@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 const anyPort = "127.0.0.1:0"
@@ -69,9 +70,9 @@ type dnsPair struct {
 
 func startDNSPair(t *testing.T, rules ...node.Protection) *dnsPair {
 	log := slog.New(slog.DiscardHandler)
-	n, err := node.Open(node.Config{
+	n, err := node.Open(config.Config{
 		NodeID: "n1", DataDir: t.TempDir(), Throwaway: true, Logger: log, HTTPAddr: anyPort, RaftAddr: anyPort, GossipAddr: anyPort,
-		DNS: node.DNS{Addr: anyPort, Zone: "consul", Namespaces: []string{wire.DefaultNS}}, Consul: node.Consul{Addr: anyPort}, Protection: rules,
+		DNS: config.DNS{Addr: anyPort, Zone: "consul", Namespaces: []string{wire.DefaultNS}}, Consul: config.Consul{Addr: anyPort}, Protection: rules,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -180,7 +181,7 @@ func TestDNSOfAnAgentEqualsThatOfAServer(t *testing.T) {
 
 func TestDNSFallsBackOnHeldInstances(t *testing.T) {
 	t.Parallel()
-	web := node.Protection{NS: wire.DefaultNS, Service: "web", Threshold: 0.01, MinPopulation: 2, MaxHold: time.Hour, Fallback: true}
+	web := config.Protection{NS: wire.DefaultNS, Service: "web", Threshold: 0.01, MinPopulation: 2, MaxHold: time.Hour, Fallback: true}
 	db := web
 	db.Service, db.Fallback = "db", false
 	p := startDNSPair(t, web, db)

@@ -25,6 +25,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
@@ -97,16 +98,16 @@ func awaitSuccess(ts *testscript.TestScript, neg bool, args []string) {
 
 // startNode starts the node of a script. It has no secret if secretMode is empty.
 func startNode(env *testscript.Env, secretMode string) error {
-	scheme, security := "http://", node.Security{}
+	scheme, security := "http://", config.Security{}
 	if secretMode != "" {
-		scheme, security = "https://", node.Security{SecretFile: env.WorkDir + "/cluster.secret", SecretMode: secretMode}
+		scheme, security = "https://", config.Security{SecretFile: env.WorkDir + "/cluster.secret", SecretMode: secretMode}
 		if err := os.WriteFile(security.SecretFile, []byte(secret.New()), 0o600); err != nil {
 			return err
 		}
 	}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	n, err := node.Open(node.Config{
+	n, err := node.Open(config.Config{
 		Registry: registry, NodeID: "dev", DataDir: env.WorkDir + "/.node", Version: "test", Security: security,
 		HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
 	})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
 )
 
@@ -143,13 +144,13 @@ func (c *cluster) openNode(m *member, at addresses) (*node.Node, error) {
 		}
 	}
 	network := &recordingNetwork{}
-	n, err := node.Open(node.Config{
+	n, err := node.Open(config.Config{
 		NodeID: m.id, DataDir: filepath.Join(c.cfg.DataDir, m.id),
 		HTTPAddr: at.http, RaftAddr: at.raft, GossipAddr: at.gossip, Join: join, Network: network,
 		DeadNodeAfter: 365 * 24 * time.Hour, // a killed node stays a member
-		Mail:          node.Mail{MaxAttempts: maxAttempts},
+		Mail:          config.Mail{MaxAttempts: maxAttempts},
 		// The third of the eight sensors that falls silent within a minute is held.
-		Protection: []node.Protection{{Service: "sensor", Threshold: 0.3, MinPopulation: 4}},
+		Protection: []config.Protection{{Service: "sensor", Threshold: 0.3, MinPopulation: 4}},
 		Demo:       true,
 		Version:    c.cfg.Version,
 		Logger:     c.cfg.Logger.With("node", m.id),

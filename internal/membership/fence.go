@@ -17,6 +17,15 @@ var ErrFenced = errors.New("this node has bootstrapped a second cluster and must
 const FenceRemedy = "to rejoin the original cluster, empty this node's data directory and start it with --join naming the other nodes; " +
 	"only if that cluster is gone for good, stop its remaining nodes and start this node once with --bootstrap-expect 1 and without --join, which keeps its data"
 
+// FencedBy describes the peer that has fenced the node with this data directory, or returns "".
+func FencedBy(dataDir string) (string, error) {
+	origin, err := raftstore.ReadOrigin(dataDir)
+	if err != nil || origin.ClusterID == "" { // without a cluster of its own the node can still join
+		return "", err
+	}
+	return origin.FencedBy, nil
+}
+
 // Intent is what a node's settings say about running alone.
 type Intent int
 

@@ -17,6 +17,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
@@ -32,7 +33,7 @@ type securedCluster struct {
 // refusals are not slowed down, since all clients have one address.
 func (c *cluster) startSecuredNodes(n int) *securedCluster {
 	c.t.Helper()
-	cfg := Config{BootstrapExpect: n, Mail: Mail{MaxAttempts: 1}, Rates: api.Rates{Refusals: -1}}
+	cfg := config.Config{BootstrapExpect: n, Mail: config.Mail{MaxAttempts: 1}, Rates: api.Rates{Refusals: -1}}
 	cfg.Security.SecretFile = filepath.Join(c.dir, "cluster.secret")
 	if err := os.WriteFile(cfg.Security.SecretFile, []byte(secret.New()), 0o600); err != nil {
 		c.t.Fatal(err)

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // lateResolver resolves every name to the first test host, from a given time on.
@@ -28,7 +30,7 @@ func TestNodeStartsOnceItsNameResolves(t *testing.T) {
 		if err != nil {
 			c.t.Fatal(err)
 		}
-		n, err := OpenWhenResolved(c.t.Context(), Config{
+		n, err := OpenWhenResolved(c.t.Context(), config.Config{
 			NodeID: "n1", DataDir: c.dataDir("n1"), Advertise: "n1.test", RaftAddr: "n1.test:7701",
 			HTTPListener: listener, Network: host, GossipTransport: c.gossip.Transport(testHost(1) + ":7702"),
 		}, resolver)
@@ -48,11 +50,11 @@ func TestNodeStartsOnceItsNameResolves(t *testing.T) {
 func TestWaitForTheNameIsLoggedAndCanBeCancelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
-		cfg := Config{NodeID: "n1", Advertise: "n1.test", Logger: slog.New(slog.NewTextHandler(&log, nil))}
+		cfg := config.Config{NodeID: "n1", Advertise: "n1.test", Logger: slog.New(slog.NewTextHandler(&log, nil))}
 		resolver := lateResolver{time.Now().Add(time.Hour)}
 		ctx, cancel := context.WithCancel(t.Context())
 		time.AfterFunc(90*time.Second, cancel)
-		if _, err := OpenWhenResolved(ctx, cfg, resolver); !errors.Is(err, ErrConfig) {
+		if _, err := OpenWhenResolved(ctx, cfg, resolver); !errors.Is(err, config.ErrInvalid) {
 			t.Errorf("without a data directory: %v", err)
 		}
 		cfg.DataDir = t.TempDir()

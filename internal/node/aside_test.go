@@ -4,12 +4,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // outgrowNonVoter starts three voters and a fourth node, and sends more mail than its capacity.
 func (c *cluster) outgrowNonVoter(edge bool) *runningNode {
 	c.startThreeNodes()
-	small := c.startNodeAt("n4", testHost(4), Config{Edge: edge})
+	small := c.startNodeAt("n4", testHost(4), config.Config{Edge: edge})
 	c.awaitReady()
 	small.diskSize.Store(smallDiskSize)
 	sleep(spaceSeen)
@@ -56,7 +58,7 @@ func TestAnEdgeWithASmallDiskStepsAside(t *testing.T) {
 func TestAnEdgeOutlastsACompletelyFullDisk(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startThreeNodes()
-		edge := c.startNodeAt("n4", testHost(4), Config{Edge: true})
+		edge := c.startNodeAt("n4", testHost(4), config.Config{Edge: true})
 		c.awaitReady()
 		sleep(time.Second)
 		g := c.grantLease(edge, "unwritten", time.Hour)
@@ -105,7 +107,7 @@ func TestVoterDoesNotWaitForASpareThatStandsAside(t *testing.T) {
 func TestSpareBecomesReadyBesideOneThatStandsAside(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.outgrowNonVoter(false)
-		n5 := c.startNodeAt("n5", testHost(5), Config{})
+		n5 := c.startNodeAt("n5", testHost(5), config.Config{})
 		c.await("n5 to be ready", 70*time.Second, func() bool { return n5.Status().Ready == nil })
 	})
 }
@@ -124,7 +126,7 @@ func TestAReplacementWithASmallDiskGetsNoVote(t *testing.T) {
 		c.sendLargeMessages(80)
 		c.stopTogether(c.nodes["n3"])
 		small := func() (free, size uint64, err error) { return smallDiskSize / 2, smallDiskSize, nil }
-		spare := c.startNodeAt("n4", testHost(4), Config{BootstrapExpect: 3, freeSpace: small})
+		spare := c.startNodeWith("n4", testHost(4), config.Config{BootstrapExpect: 3}, options{freeSpace: small})
 		if sleep(30 * time.Second); spare.isVoter(spare.serverID) {
 			c.t.Error("the spare votes")
 		}

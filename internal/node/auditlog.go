@@ -5,15 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
-	"path/filepath"
-	"strings"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/lib/logqueue"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 const (
@@ -39,7 +37,7 @@ type auditLog struct {
 	file   *auditFile
 }
 
-func openAuditLog(c *Config, tasks *failing.Tasks) (auditLog, error) {
+func openAuditLog(c *config.Config, tasks *failing.Tasks) (auditLog, error) {
 	file := &auditFile{path: c.Security.AuditLog, node: c.NodeID, log: c.Logger, tasks: tasks}
 	a := auditLog{queue: logqueue.New(file), file: file}
 	a.queue.OnResume = func(dropped uint64) {
@@ -48,26 +46,13 @@ func openAuditLog(c *Config, tasks *failing.Tasks) (auditLog, error) {
 	switch {
 	case file.path != "":
 		if err := file.check(); err != nil {
-			return a, fmt.Errorf("%w: audit-log: %w", ErrConfig, err)
+			return a, fmt.Errorf("%w: audit-log: %w", config.ErrInvalid, err)
 		}
 		a.logger = slog.New(auditHandler{slog.NewJSONHandler(a.queue, nil), a.queue}).With("node", c.NodeID)
 	case c.Security.SecretFile != "":
 		a.logger = slog.New(auditHandler{c.Logger.Handler(), a.queue}).With("part", "audit")
 	}
 	return a, nil
-}
-
-// checkAuditPath finds a wrong path without creating the file. The data directory need not
-// exist yet, because the node creates it first.
-func (c *Config) checkAuditPath() error {
-	path := c.Security.AuditLog
-	if info, err := os.Stat(path); err == nil {
-		return requiref(!info.IsDir(), "audit-log %s is a directory: name a file", path)
-	}
-	dir := filepath.Dir(path)
-	_, err := os.Stat(dir)
-	created := strings.HasPrefix(filepath.Clean(c.DataDir)+string(filepath.Separator), dir+string(filepath.Separator))
-	return requiref(created || !errors.Is(err, os.ErrNotExist), "audit-log %s: create the directory %s", path, dir)
 }
 
 // openLogs opens the audit log, and exports how many records each log has dropped.
@@ -88,7 +73,7 @@ func (n *Node) openLogs() (err error) {
 // watchLogs retries a failed audit file, and reports dropped log records, until ctx ends.
 func (n *Node) watchLogs(ctx context.Context) {
 	var reported uint64
-	for range backoff.Ticks(ctx, logCheckEvery*time.Duration(n.cfg.calm)) {
+	for range backoff.Ticks(ctx, logCheckEvery*time.Duration(n.opts.calm)) {
 		n.audit.file.retry()
 		if dropped := n.cfg.LogDropped(); dropped > reported {
 			n.failing.Report(taskLog, fmt.Errorf("standard error has not accepted %d records", dropped))

@@ -19,8 +19,8 @@ const backupQuorumTimeout = 10 * time.Second
 
 func (n *Node) openBackups() error {
 	space := disk.Space
-	if n.cfg.freeSpace != nil {
-		space = func(string) (free, size uint64, err error) { return n.cfg.freeSpace() }
+	if n.opts.freeSpace != nil {
+		space = func(string) (free, size uint64, err error) { return n.opts.freeSpace() }
 	}
 	b := n.cfg.Backups
 	n.backups = backup.NewScheduler(backup.Config{
@@ -51,12 +51,4 @@ func (s backupSource) Copy(ctx context.Context) (io.ReadCloser, raftstore.Backup
 		return nil, raftstore.BackupInfo{}, fmt.Errorf("copy the state within data-dir: %w", err)
 	}
 	return b, b.Info, nil
-}
-
-// checkBackupDir refuses a backup directory that cannot serve its purpose.
-func (c *Config) checkBackupDir() error {
-	if c.Backups.Dir == "" || c.DataDir == "" {
-		return nil
-	}
-	return backup.CheckLocation(c.Backups.Dir, c.DataDir)
 }

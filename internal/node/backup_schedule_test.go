@@ -6,13 +6,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 func TestScheduledBackupsNeedAQuorum(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		shared := t.TempDir()
 		for i := 1; i <= 3; i++ {
-			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, Backups: Backups{Dir: shared, Interval: 9 * time.Second, Keep: 2}})
+			c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, Backups: config.Backups{Dir: shared, Interval: 9 * time.Second, Keep: 2}})
 		}
 		c.awaitReady()
 		filesOf := func(r *runningNode) []string {
@@ -51,22 +53,4 @@ func TestScheduledBackupsNeedAQuorum(t *testing.T) {
 			t.Error("backups did not resume with the quorum")
 		}
 	})
-}
-
-func TestBackupSettingsAreChecked(t *testing.T) {
-	data := filepath.Join(t.TempDir(), "data")
-	for _, c := range []struct {
-		backups Backups
-		want    string
-	}{
-		{Backups{Dir: data + "-backups", Keep: 3}, ""},
-		{Backups{Dir: filepath.Dir(data)}, ""},
-		{Backups{Dir: data}, "inside data-dir"},
-		{Backups{Dir: data + "/../data/backups"}, "inside data-dir"},
-	} {
-		err := CheckConfig(Config{NodeID: "n1", DataDir: data, Backups: c.backups})
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%+v: got %v, want %q", c.backups, err, c.want)
-		}
-	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -235,7 +236,7 @@ func TestARestoreAmidAFailover(t *testing.T) {
 
 // makeForeignBackup returns a backup of another cluster, and the one lease in it.
 func (c *cluster) makeForeignBackup() (backup []byte, theirs wire.Grant) {
-	other := c.startNodeAt("x1", "10.0.5.1", Config{BootstrapExpect: 1, Join: []string{"10.0.5.1:7702"}})
+	other := c.startNodeAt("x1", "10.0.5.1", config.Config{BootstrapExpect: 1, Join: []string{"10.0.5.1:7702"}})
 	c.awaitReady()
 	theirs = c.grantLease(other, "theirs", time.Hour)
 	backup = c.takeBackup(other)
@@ -388,7 +389,7 @@ func TestALostMajorityIsRecovered(t *testing.T) {
 func TestRecoveryIsRefusedWhereItIsNotNeeded(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startThreeNodes()
-		edge := c.startNodeAt("edge", "10.0.0.8", Config{BootstrapExpect: 3, Edge: true})
+		edge := c.startNodeAt("edge", "10.0.0.8", config.Config{BootstrapExpect: 3, Edge: true})
 		c.awaitReady()
 		c.grantLease(edge, "web-1", time.Hour)
 		if _, err := c.openRecovery("n2"); !errors.Is(err, raftstore.ErrInUse) {
@@ -406,10 +407,10 @@ func TestRecoveryIsRefusedWhereItIsNotNeeded(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		c.startNodeAt(stopped.name, stopped.host, Config{BootstrapExpect: 3}) // a refusal changes nothing
+		c.startNodeAt(stopped.name, stopped.host, config.Config{BootstrapExpect: 3}) // a refusal changes nothing
 		c.awaitReady()
 
-		only := c.startNodeAt("x1", "10.0.5.1", Config{BootstrapExpect: 1, Join: []string{"10.0.5.1:7702"}})
+		only := c.startNodeAt("x1", "10.0.5.1", config.Config{BootstrapExpect: 1, Join: []string{"10.0.5.1:7702"}})
 		c.awaitReady()
 		only.stopAndCheck(t)
 		delete(c.nodes, only.name)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // fakeAgent sends the requests of an agent by hand. It does not renew its lease.
@@ -24,7 +25,7 @@ type fakeAgent struct {
 }
 
 // startSingleNode starts a cluster of one node that has reached the latest rules.
-func (c *cluster) startSingleNode(cfg Config) *runningNode {
+func (c *cluster) startSingleNode(cfg config.Config) *runningNode {
 	cfg.BootstrapExpect = 1
 	r := c.startNodeAt(testNodeID(1), testHost(1), cfg)
 	c.awaitReady()
@@ -107,7 +108,7 @@ func after(page wire.Catalog) string { return fmt.Sprint("after=", page.Revision
 
 func TestTheServicesOfAnAgentFollowTheirChecksAndNode(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startSingleNode(Config{})
+		r := c.startSingleNode(config.Config{})
 		a := c.startAgent(r, "m1", time.Hour)
 		state := a.put(200, "", "service/web@m1", serviceRecord("web", "passing"), "service/db@m1", serviceRecord("db", "critical"))
 		if want := []string{"node/m1", "service/db@m1", "service/web@m1"}; !slices.Equal(state.Keys, want) {
@@ -146,7 +147,7 @@ func TestTheServicesOfAnAgentFollowTheirChecksAndNode(t *testing.T) {
 
 func TestAServiceThatWasCriticalForTooLongLeavesAsFailed(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startSingleNode(Config{})
+		r := c.startSingleNode(config.Config{})
 		c.startConsul(r) // its upkeep must leave the records alone
 		a := c.startAgent(r, "m1", time.Hour)
 		record := func(id, output string) string {
@@ -168,7 +169,7 @@ func TestAServiceThatWasCriticalForTooLongLeavesAsFailed(t *testing.T) {
 
 func TestBadNodeUpdatesWriteNothing(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startSingleNode(Config{MaxBody: 4096, Quotas: Quotas{Leases: 8}})
+		r := c.startSingleNode(config.Config{MaxBody: 4096, Quotas: config.Quotas{Leases: 8}})
 		c.startConsul(r).want(`PUT agent/service/register {"ID":"shared@m1","Name":"shared"}`, 200, "")
 		c.grantLease(r, "native@m1", time.Hour)
 		a := c.startAgent(r, "m1", time.Hour)
@@ -218,7 +219,7 @@ func TestBadNodeUpdatesWriteNothing(t *testing.T) {
 
 func TestALateNodeUpdateIsRefused(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startSingleNode(Config{})
+		r := c.startSingleNode(config.Config{})
 		a := c.startAgent(r, "m1", time.Hour)
 		a.put(200, "", "service/web@m1", serviceRecord("web", "critical"))
 		late, before := *a, c.readCatalog(r, "")
@@ -238,7 +239,7 @@ func TestALateNodeUpdateIsRefused(t *testing.T) {
 
 func TestALargeCatalogComesInPages(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startSingleNode(Config{})
+		r := c.startSingleNode(config.Config{})
 		a := c.startAgent(r, "m1", time.Hour)
 		start := c.readCatalog(r, "")
 		var records []string
@@ -276,7 +277,7 @@ func TestALargeCatalogComesInPages(t *testing.T) {
 
 func TestAPollOfTheCatalogWaitsForWhatConcernsIt(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startSingleNode(Config{MaxWatches: 1})
+		r := c.startSingleNode(config.Config{MaxWatches: 1})
 		start := c.readCatalog(r, "")
 		var polling sync.WaitGroup
 		var page wire.Catalog
@@ -351,7 +352,7 @@ func TestNothingOfAnAgentOutlivesItsLease(t *testing.T) {
 
 func TestTheCatalogAPIRespectsTheNodesOfAgents(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startSingleNode(Config{}) // without the Consul port
+		r := c.startSingleNode(config.Config{}) // without the Consul port
 		other := c.startAgent(r, "m2", time.Hour)
 		other.relay("GET status/leader", 200, r.host)
 		other.relay(`PUT catalog/register {"Node":"m1","Address":"h","Service":{"Service":"old"}}`, 200, "true")
@@ -391,7 +392,7 @@ func TestTheCatalogAPIRespectsTheNodesOfAgents(t *testing.T) {
 
 func TestNodesWithoutTheConsulPortDoItsUpkeep(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startSingleNode(Config{})
+		r := c.startSingleNode(config.Config{})
 		server, err := consul.New(consul.Config{Node: r.Node, Access: r.api}) // which never runs
 		if err != nil {
 			t.Fatal(err)
@@ -444,14 +445,14 @@ func TestATokenOfAnAgentWritesOnlyItsNode(t *testing.T) {
 
 func TestInvalidConsulSettingsStopOnlyANodeWithThatPort(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		settings := Consul{Datacenter: "eu west"}
-		r := c.startSingleNode(Config{Consul: settings})
+		settings := config.Consul{Datacenter: "eu west"}
+		r := c.startSingleNode(config.Config{Consul: settings})
 		c.grantLease(r, "web-1", time.Hour)
 		if got := c.mustRequest(r, "GET", wire.PathCatalog, nil, 404); !strings.Contains(string(got.body), "consul-datacenter") {
 			t.Errorf("an agent is told: %s", got.body)
 		}
 		settings.Addr = "127.0.0.1:0"
-		if _, err := Open(Config{NodeID: "n2", DataDir: t.TempDir(), Consul: settings}); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "consul-datacenter") {
+		if _, err := Open(config.Config{NodeID: "n2", DataDir: t.TempDir(), Consul: settings}); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "consul-datacenter") {
 			t.Errorf("with the port: %v", err)
 		}
 	})

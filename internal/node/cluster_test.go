@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -165,7 +166,7 @@ func TestANodeMoves(t *testing.T) {
 		moved := c.anyFollower()
 		moved.stopAndCheck(t)
 		delete(c.nodes, moved.name)
-		again := c.startNodeAt(moved.name, "10.0.1.77", Config{BootstrapExpect: 3})
+		again := c.startNodeAt(moved.name, "10.0.1.77", config.Config{BootstrapExpect: 3})
 		c.awaitReady()
 		g := c.grantLease(again, "web-1", 2*time.Second)
 		c.killNode(c.leaderOtherThan(again))
@@ -197,7 +198,7 @@ func TestADiskIsReplaced(t *testing.T) {
 		if err := os.RemoveAll(filepath.Join(c.dir, lost.name)); err != nil {
 			t.Fatal(err)
 		}
-		fresh := c.startNodeAt(lost.name, lost.host, Config{BootstrapExpect: 3})
+		fresh := c.startNodeAt(lost.name, lost.host, config.Config{BootstrapExpect: 3})
 		c.awaitReady()
 		if fresh.serverID == lost.serverID {
 			t.Error("a wiped node came back as the same Raft server")
@@ -214,7 +215,7 @@ func TestADiskIsReplaced(t *testing.T) {
 func TestFiveFreshNodesFoundOneCluster(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		for _, i := range []int{5, 2, 4, 1, 3} {
-			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, Join: []string{testHost(4) + ":7702", testHost(2) + ":7702"}})
+			c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, Join: []string{testHost(4) + ":7702", testHost(2) + ":7702"}})
 			sleep(time.Duration(i) * 300 * time.Millisecond)
 		}
 		c.awaitReady()
@@ -250,7 +251,7 @@ func TestGracefulStopHandsOver(t *testing.T) {
 func TestAnEdgeForwardsAndNeverVotes(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startThreeNodes()
-		edge := c.startNodeAt("edge", "10.0.0.8", Config{BootstrapExpect: 3, Edge: true})
+		edge := c.startNodeAt("edge", "10.0.0.8", config.Config{BootstrapExpect: 3, Edge: true})
 		c.awaitReady()
 		g := c.grantLease(edge, "web-1", 5*time.Second)
 		c.renewLease(edge, "web-1", g.Epoch, 1)
@@ -276,7 +277,7 @@ func (l *askedListener) Addr() net.Addr {
 // its port is open. It must not serve them before all its parts are open.
 func TestAFollowerThatDialsAnOpeningNode(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		first := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, Join: []string{}})
+		first := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, Join: []string{}})
 		c.awaitReady()
 		follower := peer.Identity{Node: "n9", Incarnation: "0123456789abcdef", ClusterID: first.dir.Identity().ClusterID}
 		c.killNode(first)
@@ -308,7 +309,7 @@ func TestAFollowerThatDialsAnOpeningNode(t *testing.T) {
 			case <-ctx.Done():
 			}
 		}}
-		c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, Join: []string{}, HTTPListener: early})
+		c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, Join: []string{}, HTTPListener: early})
 		c.awaitReady()
 		if dialled == 0 {
 			t.Error("nobody dialled while the node opened")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -234,7 +235,7 @@ func TestSlowCommitsSuspendExpiryDuringAnUpgrade(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		const ttl = 5 * time.Second
 		for i := 1; i <= 3; i++ {
-			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, Network: olderNetwork{c.peers.Host(testHost(i)), 2}})
+			c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, Network: olderNetwork{c.peers.Host(testHost(i)), 2}})
 		}
 		c.awaitReady()
 		defer c.keepAlive(30, ttl)()
@@ -255,8 +256,8 @@ func TestSlowCommitsSuspendExpiryDuringAnUpgrade(t *testing.T) {
 func TestUncommittedRenewalIsNotSilence(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		const ttl = 2 * time.Second
-		r := c.startNodeAt("n1", testHost(1), Config{
-			BootstrapExpect: 1, Protection: []Protection{{Service: "web", Threshold: 0.5, MinPopulation: 2}},
+		r := c.startNodeAt("n1", testHost(1), config.Config{
+			BootstrapExpect: 1, Protection: []config.Protection{{Service: "web", Threshold: 0.5, MinPopulation: 2}},
 		})
 		c.awaitReady()
 		var renewed []wire.Grant

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -173,7 +174,7 @@ func (c *cluster) forgetNode(r *runningNode) (restart func()) {
 	delete(c.nodes, r.name)
 	return func() {
 		r.stopAndCheck(c.t)
-		c.startNodeAt(r.name, r.host, Config{BootstrapExpect: 3})
+		c.startNodeAt(r.name, r.host, config.Config{BootstrapExpect: 3})
 	}
 }
 
@@ -219,7 +220,7 @@ func (r *trial) replaceAll() {
 		join = append(join, host+":7702")
 	}
 	for i := 1; i <= 3; i++ {
-		r.startNodeAt(testNodeID(i+3), testHost(i+3), Config{BootstrapExpect: 3, Join: join})
+		r.startNodeAt(testNodeID(i+3), testHost(i+3), config.Config{BootstrapExpect: 3, Join: join})
 		r.awaitReady()
 		old := r.nodes[testNodeID(i)]
 		led := old.serving.Load()

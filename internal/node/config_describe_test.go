@@ -6,13 +6,14 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 func TestNodeShowsTheSettingsInForce(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startNodeAt("n1", testHost(1), Config{
+		r := c.startNodeAt("n1", testHost(1), config.Config{
 			BootstrapExpect: 1, AllowedHosts: []string{"a.example", "https://me:marker@b.example"},
-			Protection: []Protection{{Service: "marker", Threshold: 0.25}},
+			Protection: []config.Protection{{Service: "marker", Threshold: 0.25}},
 		})
 		c.awaitReady()
 		r.SetRates(api.Rates{OwnerRequests: 7})

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // consulClient calls the Consul API of one node without a port, which virtual time cannot have.
@@ -74,7 +75,7 @@ func TestConsulChecksExpireAndReviveAcrossAFailover(t *testing.T) {
 		sleep(30 * time.Second)
 		c.wantLeaseState("web", "expired")
 
-		restarted := c.startConsul(c.startNodeAt(old.name, old.host, Config{BootstrapExpect: 3}))
+		restarted := c.startConsul(c.startNodeAt(old.name, old.host, config.Config{BootstrapExpect: 3}))
 		c.awaitReady()
 		restarted.want("GET health/service/web?index="+index, 200, "TTL expired")
 		restarted.want("PUT agent/check/pass/service:web", 200, "")

@@ -94,7 +94,7 @@ func (n *Node) diskOf(server string) membership.Disk {
 }
 
 // diskReportAge returns for how long a report counts.
-func (n *Node) diskReportAge() time.Duration { return 3 * diskReportEvery * time.Duration(n.cfg.calm) }
+func (n *Node) diskReportAge() time.Duration { return 3 * diskReportEvery * time.Duration(n.opts.calm) }
 
 // ownDiskReport describes this node's disk.
 func (n *Node) ownDiskReport() diskReport {
@@ -106,7 +106,7 @@ func (n *Node) ownDiskReport() diskReport {
 // had the time to report the same: if all disks fill up or slow down together, another
 // leader would not help.
 func (n *Node) ownDisk() membership.Disk {
-	lasting := (2*diskReportEvery + time.Second) * time.Duration(n.cfg.calm)
+	lasting := (2*diskReportEvery + time.Second) * time.Duration(n.opts.calm)
 	tell := n.ownDiskReport()
 	tell.Full, tell.Slow = n.store.DiskFullFor() > lasting, n.store.DiskSlowFor() > lasting
 	return tell.toDisk()
@@ -116,7 +116,7 @@ func (n *Node) ownDisk() membership.Disk {
 // release refuses such reports, which does no harm.
 func (n *Node) reportDisk(ctx context.Context, link *forwarder) {
 	n.reportDiskOnce(ctx, link)
-	for range backoff.Ticks(ctx, diskReportEvery*time.Duration(n.cfg.calm)) {
+	for range backoff.Ticks(ctx, diskReportEvery*time.Duration(n.opts.calm)) {
 		n.reportDiskOnce(ctx, link)
 	}
 }

@@ -12,15 +12,16 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
 )
 
 // startVoters starts a cluster, and waits until all nodes vote.
-func (c *cluster) startVoters(n int, config func(host string) Config) {
+func (c *cluster) startVoters(n int, configOf func(host string) config.Config) {
 	for i := 1; i <= n; i++ {
-		cfg := Config{}
-		if config != nil {
-			cfg = config(testHost(i))
+		cfg := config.Config{}
+		if configOf != nil {
+			cfg = configOf(testHost(i))
 		}
 		cfg.BootstrapExpect = n
 		c.startNodeAt(testNodeID(i), testHost(i), cfg)
@@ -192,7 +193,9 @@ func TestAnUnreachableLeaderExpiresNoLease(t *testing.T) {
 		t.Run(fmt.Sprint("one voter down: ", oneDown), func(t *testing.T) {
 			runInBubble(t, func(c *cluster) {
 				var closed atomic.Value
-				c.startVoters(3, func(host string) Config { return Config{Network: closablePort{c.peers.Host(host), &closed}} })
+				c.startVoters(3, func(host string) config.Config {
+					return config.Config{Network: closablePort{c.peers.Host(host), &closed}}
+				})
 				leader := c.awaitLeader()
 				if oneDown {
 					c.killNode(c.anyFollower())

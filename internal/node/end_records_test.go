@@ -7,12 +7,13 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // The floods also push out all events of the service, so that only end records know of it.
 func TestDeadServiceOutlastsFloodsOfEnds(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startSingleNode(Config{CertificateMax: 20, EventMax: 20})
+		r := c.startSingleNode(config.Config{CertificateMax: 20, EventMax: 20})
 		sleep(15 * time.Second) // the leader raises the rules level
 		visit := func(ns string, body map[string]any, end string) {
 			var g wire.Grant

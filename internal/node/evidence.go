@@ -89,7 +89,7 @@ func (n *Node) mayHideRenewals() bool {
 // reportBacklog tells the leader whenever this follower has a backlog of renewals, until
 // ctx ends. A leader of an older version refuses the reports and does not need them.
 func (n *Node) reportBacklog(ctx context.Context, link *forwarder) {
-	for range backoff.Ticks(ctx, backlogReportEvery*time.Duration(n.cfg.calm)) {
+	for range backoff.Ticks(ctx, backlogReportEvery*time.Duration(n.opts.calm)) {
 		if !n.collector.HasBacklog() {
 			continue
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // expectFailing checks that the status and the metrics of a node list exactly these tasks.
@@ -40,7 +41,7 @@ func TestFailingBackupsAreListedUntilOneSucceeds(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		obstacle := filepath.Join(c.t.TempDir(), "file")
 		c.must(os.WriteFile(obstacle, nil, 0o600))
-		r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, Backups: Backups{Dir: obstacle + "/backups", Interval: time.Minute, Keep: 2}})
+		r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, Backups: config.Backups{Dir: obstacle + "/backups", Interval: time.Minute, Keep: 2}})
 		c.awaitReady()
 		sleep(time.Minute)
 		c.expectFailing(r, "backup")
@@ -53,7 +54,7 @@ func TestFailingBackupsAreListedUntilOneSucceeds(t *testing.T) {
 func TestFailingAuditLogIsListedAndRetried(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		dir := c.t.TempDir()
-		r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, Security: Security{AuditLog: dir + "/audit"}})
+		r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, Security: config.Security{AuditLog: dir + "/audit"}})
 		c.awaitReady()
 		c.must(os.Rename(dir, dir+"-moved"))
 		c.grantLease(r, "web-1", time.Hour)
@@ -72,7 +73,7 @@ func TestFailingAuditLogIsListedAndRetried(t *testing.T) {
 func TestDroppedLogRecordsAreListedForAWhile(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		var dropped atomic.Uint64
-		r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, LogDropped: dropped.Load})
+		r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, LogDropped: dropped.Load})
 		c.awaitReady()
 		dropped.Add(1)
 		sleep(2 * logCheckEvery)
@@ -84,7 +85,7 @@ func TestDroppedLogRecordsAreListedForAWhile(t *testing.T) {
 
 func TestFailingSnapshotsAreListedUntilOneSucceeds(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1})
+		r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1})
 		c.awaitReady()
 		dir := filepath.Join(r.cfg.DataDir, "snapshots")
 		c.must(os.Rename(dir, dir+"-moved"))

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/gossip/gossiptest"
 	"github.com/rollcall/rollcall/internal/membership"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/raftstore"
 )
@@ -18,7 +19,7 @@ import (
 // grownCluster began as n1 without --join, and then grew by n2 and n3.
 type grownCluster struct {
 	*cluster
-	security Security
+	security config.Security
 }
 
 // runGrown runs f as a subtest for each --secret-mode; "none" means no secret.
@@ -49,14 +50,14 @@ func (c grownCluster) check(err error) {
 	}
 }
 
-func (c grownCluster) newSecret(mode string) Security {
+func (c grownCluster) newSecret(mode string) config.Security {
 	path := filepath.Join(c.t.TempDir(), "secret")
 	c.check(os.WriteFile(path, []byte(secret.New()), 0o600))
-	return Security{SecretFile: path, SecretMode: mode}
+	return config.Security{SecretFile: path, SecretMode: mode}
 }
 
 func (c grownCluster) start(i, expect int, join ...string) *runningNode {
-	return c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: expect, Join: append([]string{}, join...), Security: c.security})
+	return c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: expect, Join: append([]string{}, join...), Security: c.security})
 }
 
 func (c grownCluster) grow(a, b int) {
@@ -107,7 +108,7 @@ func (c grownCluster) reopenFirst(expect int, join ...string) error {
 	host := c.peers.Host(testHost(1))
 	listener, err := host.Listen(testHost(1) + ":7700")
 	c.check(err)
-	n, err := Open(Config{
+	n, err := Open(config.Config{
 		NodeID: "n1", DataDir: c.dataDir("n1"), BootstrapExpect: expect, Join: join, Security: c.security,
 		HTTPListener: listener, Network: host, GossipTransport: gossiptest.NewMemory().Transport(testHost(1) + ":7702"),
 	})
@@ -128,7 +129,7 @@ func (c grownCluster) expectFenced() {
 		c.t.Fatal("the second cluster keeps serving")
 	}
 	for i, err := range []error{stopped, c.reopenFirst(0), c.reopenFirst(0, testHost(2)), c.reopenFirst(1, testHost(2)), c.reopenFirst(3)} {
-		if !errors.Is(err, membership.ErrFenced) || !strings.Contains(err.Error(), FenceRemedy) {
+		if !errors.Is(err, membership.ErrFenced) || !strings.Contains(err.Error(), membership.FenceRemedy) {
 			c.t.Errorf("start %d: %v", i, err)
 		}
 	}
@@ -219,7 +220,7 @@ func TestListedNodeDoesNotBootstrap(t *testing.T) {
 		c.reconnectNode(n1)
 		c.start(1, 0, testHost(2))
 		c.awaitThreeVoters()
-		if by, err := FencedBy(c.dataDir("n1")); by != "" || err != nil {
+		if by, err := membership.FencedBy(c.dataDir("n1")); by != "" || err != nil {
 			t.Errorf("after joining: fenced by %q, %v", by, err)
 		}
 	})
@@ -274,7 +275,7 @@ func TestStraysWithoutTheSecretStopNoNode(t *testing.T) {
 func TestStraysDoNotStopAnotherNodeAtTheAddress(t *testing.T) {
 	runGrown(t, "none", func(t *testing.T, c grownCluster) {
 		c.stop("n1")
-		other := c.startNodeAt("other", testHost(1), Config{Join: []string{}})
+		other := c.startNodeAt("other", testHost(1), config.Config{Join: []string{}})
 		sleep(5 * time.Second)
 		c.grantLease(other, "lock", time.Minute)
 	})
@@ -285,7 +286,7 @@ func TestFirstNodeRejoinsGossipWithoutJoin(t *testing.T) {
 		for _, host := range []string{testHost(1), testHost(7)} {
 			c.stop("n1")
 			sleep(3 * time.Second)
-			c.startNodeAt("n1", host, Config{Join: []string{}, Security: c.security})
+			c.startNodeAt("n1", host, config.Config{Join: []string{}, Security: c.security})
 			sleep(5 * time.Second)
 			for _, r := range c.nodes {
 				view, err := r.clusterView()

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // TestAWrongJoinFoundsNoSecondCluster: a node that was told to join, and not how many
@@ -19,7 +20,7 @@ import (
 // why.
 func TestAWrongJoinFoundsNoSecondCluster(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		lost := c.startNodeAt("n4", testHost(4), Config{Join: []string{testHost(1) + ":7702"}})
+		lost := c.startNodeAt("n4", testHost(4), config.Config{Join: []string{testHost(1) + ":7702"}})
 		sleep(10 * time.Minute)
 		var p wire.Problem
 		c.mustRequest(lost, "GET", "/readyz", nil, 503).decodeInto(t, &p)
@@ -30,7 +31,7 @@ func TestAWrongJoinFoundsNoSecondCluster(t *testing.T) {
 		if id := lost.dir.Identity().ClusterID; id != "" {
 			t.Errorf("it founded cluster %s", id)
 		}
-		c.startNodeAt("n1", testHost(1), Config{Join: []string{}}) // alone, as rollcall dev is
+		c.startNodeAt("n1", testHost(1), config.Config{Join: []string{}}) // alone, as rollcall dev is
 		c.awaitReady()
 		c.grantLease(lost, "web-1", time.Minute)
 		if got, want := lost.dir.Identity().ClusterID, c.nodes["n1"].dir.Identity().ClusterID; got != want {
@@ -40,7 +41,7 @@ func TestAWrongJoinFoundsNoSecondCluster(t *testing.T) {
 			r.stopAndCheck(t)
 			delete(c.nodes, r.name)
 		}
-		c.startNodeAt("n1", testHost(1), Config{}) // with --join, and with the data of a cluster
+		c.startNodeAt("n1", testHost(1), config.Config{}) // with --join, and with the data of a cluster
 		c.awaitReady()
 	})
 }
@@ -50,10 +51,10 @@ func TestAWrongJoinFoundsNoSecondCluster(t *testing.T) {
 func TestEachNodeOfAGrowingClusterBecomesReady(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startNode(1, 1)
-		c.startNodeAt("edge", "10.0.0.8", Config{Edge: true})
+		c.startNodeAt("edge", "10.0.0.8", config.Config{Edge: true})
 		c.awaitReady()
 		for i, voters := range []int{1, 3, 3, 5, 5} {
-			r := c.startNodeAt(testNodeID(i+2), testHost(i+2), Config{})
+			r := c.startNodeAt(testNodeID(i+2), testHost(i+2), config.Config{})
 			c.awaitReady()
 			if votes := r.isVoter(r.serverID); votes != (voters == i+2) {
 				t.Errorf("%s is ready, and votes: %t", r.name, votes)
@@ -92,7 +93,7 @@ func TestAReplacementIsReadyWhenItVotes(t *testing.T) {
 		c.startThreeNodes()
 		c.nodes["n3"].stopAndCheck(t)
 		delete(c.nodes, "n3")
-		heir := c.startNodeAt("n4", testHost(4), Config{})
+		heir := c.startNodeAt("n4", testHost(4), config.Config{})
 		c.await("n4 to say that it waits for a vote", 10*time.Second, func() bool {
 			err := heir.Status().Ready
 			if err == nil {
@@ -145,7 +146,7 @@ func TestALackOfALeaderIsLoggedRarely(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		var log logBuffer
 		logger := slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", "n1")
-		c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 3, Logger: logger})
+		c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 3, Logger: logger})
 		c.startNode(2, 3)
 		c.startNode(3, 3)
 		c.awaitReady()
@@ -175,44 +176,12 @@ func TestALackOfALeaderIsLoggedRarely(t *testing.T) {
 	})
 }
 
-// TestAddressesAreReadAsPeopleWriteThem: lists with spaces, brackets around an IPv6
-// address, and a port where only a host is needed.
-func TestAddressesAreReadAsPeopleWriteThem(t *testing.T) {
-	for _, test := range []struct{ given, want []string }{
-		{[]string{"n1", " n2", "n3:7702 "}, []string{"n1", "n2", "n3:7702"}},
-		{[]string{"n1 n2", ""}, []string{"n1", "n2"}},
-		{[]string{" "}, []string{" "}}, // a node that was told to join nobody founds nothing
-		{nil, nil},
-	} {
-		c := Config{Join: test.given, AllowedHosts: test.given}
-		c.withDefaults()
-		if !slices.Equal(c.Join, test.want) || !slices.Equal(c.AllowedHosts, test.want) {
-			t.Errorf("%q: join %q, allowed hosts %q", test.given, c.Join, c.AllowedHosts)
-		}
-	}
-	for given, want := range map[string]string{
-		"n1.example": "n1.example", "n1.example:7700": "n1.example", " 10.0.0.1:7702": "10.0.0.1",
-		"::1": "::1", "[::1]": "::1", "[::1]:7700": "::1", "": "", "0.0.0.0": "", "[::]:7700": "", ":7700": "",
-	} {
-		c := Config{Advertise: given, DataDir: "x", NodeID: "n1"}
-		c.withDefaults()
-		if err := c.validate(); c.Advertise != want || err != nil {
-			t.Errorf("--advertise %q is %q, want %q; %v", given, c.Advertise, want, err)
-		}
-	}
-	c := Config{Advertise: "http://n1.example/", DataDir: "x", NodeID: "n1"}
-	c.withDefaults()
-	if err := c.validate(); err == nil || !strings.Contains(err.Error(), "want a host name or an IP") {
-		t.Errorf("a URL as --advertise: %v", err)
-	}
-}
-
 // TestWhatIsAnnouncedCanBeReached: a node that listens on all addresses announces one of
-// them, or says how to name one. It warns of what the others cannot reach.
+// them, or says how to name one.
 func TestWhatIsAnnouncedCanBeReached(t *testing.T) {
 	for _, all := range []string{"[::]:0", "0.0.0.0:0", ":0"} {
 		var log logBuffer
-		n, err := Open(Config{
+		n, err := Open(config.Config{
 			NodeID: "n1", DataDir: t.TempDir(), HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: all,
 			Logger: slog.New(slog.NewTextHandler(&log, nil)).With("node", "n1"),
 		})
@@ -232,14 +201,6 @@ func TestWhatIsAnnouncedCanBeReached(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	var log logBuffer
-	c := Config{Advertise: "n1.example:7700", GossipAddr: ":7702", Logger: slog.New(slog.NewTextHandler(&log, nil)).With("node", "n1")}
-	c.withDefaults()
-	c.warnOfAdvertised("n1.example:7700")
-	text := log.take(t)
-	if !strings.Contains(text, "the port in --advertise is not used") || !strings.Contains(text, "setting=raft-addr") || strings.Count(text, "\n") != 2 {
-		t.Errorf("logged:\n%s", text)
-	}
 }
 
 // TestTheLeadershipGoesToTheNodeThatIsNamed, whichever node is asked.
@@ -256,17 +217,4 @@ func TestTheLeadershipGoesToTheNodeThatIsNamed(t *testing.T) {
 		}
 		c.mustRequest(c.nodes["n1"], "POST", wire.PathTransfer+"?to=n9", nil, 404)
 	})
-}
-
-// TestASingleNodeMayJoinItself: it founds its cluster, as one without --join does. A node that
-// is told to join another one does not.
-func TestASingleNodeMayJoinItself(t *testing.T) {
-	for join, want := range map[string]int{
-		"": 1, "n1": 1, "10.0.0.1": 1, "10.0.0.1:7702": 1, "localhost:7702": 1, "n2": 0, "n1,n2": 0, "10.0.0.1:7703": 0,
-	} {
-		c := Config{NodeID: "n1", GossipAddr: "0.0.0.0:7702", Advertise: "10.0.0.1", Join: strings.FieldsFunc(join, func(r rune) bool { return r == ',' })}
-		if c.withDefaults(); c.BootstrapExpect != want {
-			t.Errorf("--join %q: --bootstrap-expect is %d, want %d", join, c.BootstrapExpect, want)
-		}
-	}
 }

@@ -24,6 +24,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/gossip/gossiptest"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer/peertest"
 	"github.com/rollcall/rollcall/raftstore"
 )
@@ -111,10 +112,15 @@ func testNodeID(i int) string { return fmt.Sprintf("n%d", i) }
 
 // startNode starts node i at its usual address. expect is BootstrapExpect.
 func (c *cluster) startNode(i, expect int) *runningNode {
-	return c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: expect})
+	return c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: expect})
 }
 
-func (c *cluster) startNodeAt(name, host string, cfg Config) *runningNode {
+func (c *cluster) startNodeAt(name, host string, cfg config.Config) *runningNode {
+	c.t.Helper()
+	return c.startNodeWith(name, host, cfg, options{})
+}
+
+func (c *cluster) startNodeWith(name, host string, cfg config.Config, opts options) *runningNode {
 	c.t.Helper()
 	cfg.NodeID, cfg.DataDir, cfg.Advertise = name, filepath.Join(c.dir, name), host
 	cfg.RaftAddr, cfg.GossipAddr = host+":7701", host+":7702"
@@ -129,14 +135,14 @@ func (c *cluster) startNodeAt(name, host string, cfg Config) *runningNode {
 		cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelDebug})).With("node", name)
 	}
 	r := &runningNode{name: name, host: host, done: make(chan error, 1), conditions: c.conditions}
-	cfg.beforeTick = func() { r.tick.wait(); c.conditions.awaitRunning(host) }
-	if cfg.freeSpace == nil {
-		cfg.freeSpace = r.diskSpace
+	opts.beforeTick = func() { r.tick.wait(); c.conditions.awaitRunning(host) }
+	if opts.freeSpace == nil {
+		opts.freeSpace = r.diskSpace
 	}
 	if c.conditions != nil {
 		r.writeDelay.Store(int64(c.conditions.sync))
 	}
-	n := c.openNode(host, cfg)
+	n := c.openNode(host, cfg, opts)
 	var ctx context.Context
 	ctx, r.stop = context.WithCancel(context.Background())
 	r.Node = n
@@ -151,7 +157,7 @@ func (c *cluster) startNodeAt(name, host string, cfg Config) *runningNode {
 
 // openNode opens a node. It tries again for a minute while a killed node still holds
 // the files or ports.
-func (c *cluster) openNode(host string, cfg Config) *Node {
+func (c *cluster) openNode(host string, cfg config.Config, opts options) *Node {
 	c.t.Helper()
 	given := cfg.HTTPListener
 	for tries := 0; ; tries++ {
@@ -162,7 +168,7 @@ func (c *cluster) openNode(host string, cfg Config) *Node {
 			}
 			cfg.HTTPListener = listener
 		}
-		n, err := Open(cfg)
+		n, err := open(cfg, opts)
 		if err == nil {
 			return n
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -154,7 +155,7 @@ func TestEveryNodeEvaluatesIncidentsWhileTheRulesLevelIsHeld(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		start := func(level int) {
 			for i := 1; i <= 3; i++ {
-				c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, HoldRules: true, Network: olderNetwork{c.peers.Host(testHost(i)), level}})
+				c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, HoldRules: true, Network: olderNetwork{c.peers.Host(testHost(i)), level}})
 			}
 			c.awaitReady()
 		}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -42,10 +43,10 @@ func BenchmarkBeatsDuringMassDeath(b *testing.B) {
 
 func startLoneNode(b *testing.B, box *postbox, evaluates bool) (n *Node, stop func()) {
 	const anyPort = "127.0.0.1:0"
-	n, err := Open(Config{
+	n, err := open(config.Config{
 		NodeID: "n1", DataDir: b.TempDir(), BootstrapExpect: 1, HTTPAddr: anyPort, RaftAddr: anyPort, GossipAddr: anyPort,
-		Notify: box.specs, notifyTransport: box,
-	})
+		Notify: box.specs,
+	}, options{notifyTransport: box})
 	if err != nil {
 		b.Fatal(err)
 	}

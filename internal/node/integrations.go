@@ -15,38 +15,22 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-func (c *Config) dnsConfig() dns.Config {
-	advertised, _ := netip.ParseAddr(c.Advertise) // a host name gives none
-	return dns.Config{
-		Addr: c.DNS.Addr, Zone: c.DNS.Zone, TTL: c.DNS.TTL, Namespaces: c.DNS.Namespaces, Unready: c.DNS.Unready, UDPSize: c.DNS.UDPSize,
-		ConsulDatacenter: c.Consul.Datacenter, ConsulNamespace: c.Consul.Namespace, ConsulNode: c.Consul.Node,
-		Secured: c.Security.SecretFile != "", Advertise: advertised, Registry: c.Registry, Logger: c.Logger.With("part", "dns"),
-	}
-}
-
-func (c *Config) consulConfig() consul.Config {
-	return consul.Config{
-		Datacenter: c.Consul.Datacenter, Namespace: c.Consul.Namespace, NodeName: c.Consul.Node, ShortIndexes: c.Consul.ShortIndexes,
-		MinTTL: c.MinTTL, MaxTTL: c.MaxTTL, MaxWaiters: c.MaxWatches, Registry: c.Registry, Logger: c.Logger.With("part", "consul"),
-	}
-}
-
 func (n *Node) openDNS() (err error) {
 	if n.cfg.DNS.Addr == "" {
 		return nil
 	}
-	config := n.cfg.dnsConfig()
-	config.Node, config.Failing = n, &n.failing
+	c := n.cfg.DNSConfig()
+	c.Node, c.Failing = n, &n.failing
 	if n.cfg.Consul.Addr != "" {
-		config.ConsulAPI = func() (netip.AddrPort, string) {
+		c.ConsulAPI = func() (netip.AddrPort, string) {
 			bound, _ := netip.ParseAddrPort(n.consul.listener.Addr().String()) // as in boundPort
 			return bound, n.cfg.Advertise
 		}
 	}
-	if n.dns, err = dns.Listen(config); err != nil {
+	if n.dns, err = dns.Listen(c); err != nil {
 		return fmt.Errorf("%w; stop the process that uses it, or choose another --dns-addr", err)
 	}
-	n.log.Info("listening for DNS", "address", n.dns.Addr(), "zone", config.Zone)
+	n.log.Info("listening for DNS", "address", n.dns.Addr(), "zone", c.Zone)
 	return nil
 }
 
@@ -59,20 +43,20 @@ type consulPort struct {
 // openConsul prepares the Consul API, which agents use through the HTTP port, and opens its own
 // port if it has one.
 func (n *Node) openConsul() error {
-	config := n.cfg.consulConfig()
-	config.Node, config.Access, config.NoPort = n, n.api, n.cfg.Consul.Addr == ""
-	config.Failing = &n.failing
-	if err := config.Validate(); err != nil && config.NoPort {
+	c := n.cfg.ConsulConfig()
+	c.Node, c.Access, c.NoPort = n, n.api, n.cfg.Consul.Addr == ""
+	c.Failing = &n.failing
+	if err := c.Validate(); err != nil && c.NoPort {
 		n.failing.Report(taskAgents, err)
 		n.log.Warn("this node serves no agents until its setting is corrected", "error", err)
 		return nil
 	}
-	server, err := consul.New(config)
+	server, err := consul.New(c)
 	if err != nil {
 		return fmt.Errorf("prepare the Consul API: %w", err)
 	}
 	n.consulAPI = server
-	if n.api.ServeAgents(server); config.NoPort {
+	if n.api.ServeAgents(server); c.NoPort {
 		return nil
 	}
 	listener, err := net.Listen("tcp", n.cfg.Consul.Addr)
@@ -80,7 +64,7 @@ func (n *Node) openConsul() error {
 		return fmt.Errorf("listen for the Consul API on %s: %w; stop the process that uses it, or choose another --consul-addr", n.cfg.Consul.Addr, err)
 	}
 	n.consul = &consulPort{
-		listener: n.api.IntegrationListener(listener, n.credentials.listenerConfig()),
+		listener: n.api.IntegrationListener(listener, n.credentials.ListenerConfig()),
 		http:     n.api.IntegrationServer(server),
 	}
 	n.log.Info("listening for the Consul API", "address", listener.Addr().String())

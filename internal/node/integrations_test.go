@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // TestADeposedLeaderKnowsTheAgeOfItsView: for the length of a failover it answers the
@@ -34,9 +36,9 @@ func TestATakenPortOfAnIntegrationIsNamed(t *testing.T) {
 	}
 	defer taken.Close()
 	dir := t.TempDir() // the same for both, so the first must have released it
-	for setting, cfg := range map[string]Config{
-		"--dns-addr":    {DNS: DNS{Addr: taken.Addr().String()}},
-		"--consul-addr": {Consul: Consul{Addr: taken.Addr().String()}},
+	for setting, cfg := range map[string]config.Config{
+		"--dns-addr":    {DNS: config.DNS{Addr: taken.Addr().String()}},
+		"--consul-addr": {Consul: config.Consul{Addr: taken.Addr().String()}},
 	} {
 		cfg.NodeID, cfg.DataDir = "n1", dir
 		cfg.HTTPAddr, cfg.RaftAddr, cfg.GossipAddr = "127.0.0.1:0", "127.0.0.1:0", "127.0.0.1:0"
@@ -48,9 +50,9 @@ func TestATakenPortOfAnIntegrationIsNamed(t *testing.T) {
 
 func TestANodeNamesThePortsThatItBound(t *testing.T) {
 	const free = "127.0.0.1:0"
-	n, err := Open(Config{
+	n, err := Open(config.Config{
 		NodeID: "n1", DataDir: t.TempDir(), HTTPAddr: free, RaftAddr: free, GossipAddr: free, Version: "v9", Demo: true,
-		DNS: DNS{Addr: free, Zone: "example"}, Consul: Consul{Addr: free},
+		DNS: config.DNS{Addr: free, Zone: "example"}, Consul: config.Consul{Addr: free},
 	})
 	if err != nil {
 		t.Fatal(err)

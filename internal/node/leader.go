@@ -50,7 +50,7 @@ type serveDone struct {
 // changes of Raft's leadership. While this node serves as leader, it also proposes to
 // bury the leases that have expired, after the renewals that arrived before.
 func (n *Node) runJudge(ctx context.Context) {
-	tick := time.NewTicker(min(registry.TickEvery*time.Duration(n.cfg.calm), mostCalm))
+	tick := time.NewTicker(min(registry.TickEvery*time.Duration(n.opts.calm), mostCalm))
 	defer tick.Stop()
 	changes := n.store.Leadership()
 	var lead *leader
@@ -68,7 +68,7 @@ func (n *Node) runJudge(ctx context.Context) {
 			n.beginService(lead, done)
 		case due := <-tick.C:
 			n.metrics.starvation.NoteTick(due, idleSince)
-			n.cfg.beforeTick()
+			n.opts.beforeTick()
 			n.tickJudge(lead)
 			n.proposeServe(lead)
 			n.refreshStatus()
@@ -112,7 +112,7 @@ func (n *Node) proposeServe(lead *leader) {
 	commands := []registry.Command{&registry.Serve{
 		Term:      lead.term,
 		ClusterID: n.dir.Identity().ClusterID,
-		Retention: n.cfg.retention(),
+		Retention: n.cfg.Retention(),
 	}}
 	rules := n.store.Rules()
 	if rise := n.nextRules(); rise != nil {
@@ -334,7 +334,7 @@ func holdReason(holds []*registry.Hold) string {
 // sendPulses sends a pulse to every follower while this node leads. It begins before the
 // node serves, since a server must answer pulses before it is made a voter.
 func (n *Node) sendPulses(ctx context.Context) {
-	for range backoff.Ticks(ctx, min(pulseEvery*time.Duration(n.cfg.calm), leaderSilence/4)) {
+	for range backoff.Ticks(ctx, min(pulseEvery*time.Duration(n.opts.calm), leaderSilence/4)) {
 		term := n.leading.Load()
 		n.refusing.Store(term != 0 && n.tooManyDisksFull())
 		if term != 0 {

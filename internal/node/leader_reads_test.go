@@ -5,17 +5,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )
 
 // startWithSlowLeader starts three voters, of which the leader has a multiplier of 10.
 func (c *cluster) startWithSlowLeader(followers float64) *runningNode {
-	c.startVoters(3, func(host string) Config {
+	c.startVoters(3, func(host string) config.Config {
 		if host == testHost(1) {
-			return Config{TimeoutMultiplier: 10}
+			return config.Config{TimeoutMultiplier: 10}
 		}
-		return Config{TimeoutMultiplier: followers}
+		return config.Config{TimeoutMultiplier: followers}
 	})
 	if err := c.awaitLeader().Transfer(c.t.Context(), "n1"); err != nil {
 		c.t.Fatal(err)
@@ -34,7 +35,7 @@ func TestLeaderReadsAreFreshWithUnequalMultipliers(t *testing.T) {
 					for _, r := range []*runningNode{c.nodes["n2"], c.nodes["n3"]} {
 						c.crashNode(r)
 						<-r.done
-						c.startNodeAt(r.name, r.host, Config{TimeoutMultiplier: 0.5})
+						c.startNodeAt(r.name, r.host, config.Config{TimeoutMultiplier: 0.5})
 					}
 				}
 				c.grantLease(c.awaitSuccessor(old), "new", time.Minute)
@@ -64,7 +65,7 @@ func TestLeaderReadsCommitABarrierBesideAnOlderVoter(t *testing.T) {
 		c.killNode(replaced)
 		c.greetAsOlderRelease(replaced, c.nodesExcept(replaced)...)
 		expectBarriers(true)
-		c.startNodeAt(replaced.name, replaced.host, Config{})
+		c.startNodeAt(replaced.name, replaced.host, config.Config{})
 		c.awaitReady()
 		expectBarriers(false)
 	})
@@ -86,7 +87,7 @@ func (c *cluster) greetAsOlderRelease(from *runningNode, others ...*runningNode)
 
 func TestAReplacedLeaderDoesNotVouchForItsFollowers(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		old, edge := c.startWithSlowLeader(0.5), c.startNodeAt("n4", testHost(4), Config{Edge: true})
+		old, edge := c.startWithSlowLeader(0.5), c.startNodeAt("n4", testHost(4), config.Config{Edge: true})
 		c.awaitReady()
 		c.isolateNode(old)
 		c.isolateNode(edge)

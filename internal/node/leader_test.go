@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net"
 	"slices"
 	"strings"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -64,7 +64,7 @@ func TestALeaderIsNotGivenUpForOneThatCannotWin(t *testing.T) {
 		runInBubble(t, func(c *cluster) {
 			closed := new(atomic.Pointer[string])
 			for i := 1; i <= voters; i++ {
-				c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: voters, Network: firewall{c.peers.Host(testHost(i)), closed}})
+				c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: voters, Network: firewall{c.peers.Host(testHost(i)), closed}})
 			}
 			c.awaitReady()
 			if voters == 3 {
@@ -267,9 +267,9 @@ func TestDecisionsInParts(t *testing.T) {
 // end when an operator releases them.
 func TestSilentMassesAreHeld(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		rules := []Protection{{Service: "web", Threshold: 0.05, MinPopulation: 5, MaxHold: time.Hour}}
+		rules := []config.Protection{{Service: "web", Threshold: 0.05, MinPopulation: 5, MaxHold: time.Hour}}
 		for i := 1; i <= 3; i++ {
-			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, Protection: rules})
+			c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, Protection: rules})
 		}
 		c.awaitReady()
 		var epochs []uint64
@@ -323,45 +323,4 @@ func (c *cluster) readHolds(r *runningNode) wire.Protection {
 	var got wire.Cluster
 	c.mustRequest(r, "GET", "/v1/cluster", nil, 200).decodeInto(c.t, &got)
 	return got.Protection
-}
-
-func TestRulesAreChecked(t *testing.T) {
-	good := Protection{NS: "default", Threshold: 0.3, MinPopulation: 10, MaxHold: time.Minute, Window: time.Minute}
-	for name, tt := range map[string]struct {
-		change func(p *Protection)
-		want   string
-	}{
-		"no threshold":  {func(p *Protection) { p.Threshold = 0 }, "threshold 0"},
-		"all":           {func(p *Protection) { p.Threshold = 1 }, "threshold 1"},
-		"not a number":  {func(p *Protection) { p.Threshold = math.NaN() }, "threshold NaN"},
-		"population":    {func(p *Protection) { p.MinPopulation = 1 }, "min_population 1"},
-		"brief hold":    {func(p *Protection) { p.MaxHold = time.Millisecond }, "max_hold 1ms"},
-		"long hold":     {func(p *Protection) { p.MaxHold = 25 * time.Hour }, "max_hold 25h"},
-		"window":        {func(p *Protection) { p.Window = 2 * time.Hour }, "window 2h"},
-		"negative rate": {func(p *Protection) { p.Rate = -1 }, "rate -1"},
-		"no rate":       {func(p *Protection) { p.Rate = math.NaN() }, "rate NaN"},
-		"namespace":     {func(p *Protection) { p.NS = "a b" }, `protection of namespace "a b": namespace: want`},
-		"service":       {func(p *Protection) { p.Service = "a/b" }, `protection of service "a/b" in namespace "default": service: want`},
-	} {
-		t.Run(name, func(t *testing.T) {
-			p := good
-			tt.change(&p)
-			if err := checkProtection("protection", []Protection{p}); err == nil || !strings.Contains(err.Error(), tt.want) {
-				t.Errorf("got %v, want %q", err, tt.want)
-			}
-		})
-	}
-	if err := checkProtection("protection", []Protection{good, good}); err == nil || !strings.Contains(err.Error(), "two rules") {
-		t.Errorf("twice: %v", err)
-	}
-	if err := checkProtection("protection", make([]Protection, maxRules+1)); err == nil || !strings.Contains(err.Error(), "at most 100") {
-		t.Errorf("too many: %v", err)
-	}
-	if err := checkProtection("protection", withRuleDefaults([]Protection{{Threshold: 0.3}})); err != nil {
-		t.Errorf("with defaults: %v", err)
-	}
-	cfg := Config{DataDir: t.TempDir(), Protection: []Protection{{}}}
-	if _, err := Open(cfg); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "threshold 0") {
-		t.Errorf("a node opens: %v", err)
-	}
 }

@@ -8,11 +8,12 @@ import (
 	"github.com/gorilla/websocket"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 func TestOnlyTheHeartbeatOfAnIdlePersonWaits(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		c.startSingleNode(Config{})
+		c.startSingleNode(config.Config{})
 		s := &securedCluster{cluster: c}
 		_, sign := c.addTicketSigner()
 		dialer := websocket.Dialer{NetDialContext: s.dial, Subprotocols: []string{wire.SessionJSON}}

@@ -82,7 +82,7 @@ func (n *Node) holdStream(ctx context.Context, leader string) error {
 		return fmt.Errorf("dial leader: %w", err)
 	}
 	link := newForwarder(stream, n.handlePulse)
-	link.faults = n.cfg.faults
+	link.faults = n.opts.faults
 	n.link.Store(link)
 	n.route.useLink(link)
 	defer func() {

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -84,8 +85,8 @@ func TestReadersSeeTheServicesOfAgentsAsInstances(t *testing.T) {
 func TestTheServicesOfAgentsAreHeldWithTheirMachines(t *testing.T) {
 	for service, want := range map[string]int{catalog.AgentService: 4, "": 4, "web": 0} {
 		runInBubble(t, func(c *cluster) {
-			rule := Protection{Service: service, Threshold: 0.1, MinPopulation: 2}
-			r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, Protection: []Protection{rule}})
+			rule := config.Protection{Service: service, Threshold: 0.1, MinPopulation: 2}
+			r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, Protection: []config.Protection{rule}})
 			c.awaitReady()
 			for i := range 4 {
 				c.grantMachine(fmt.Sprint("m", i), fmt.Sprint("10.1.0.", i), 15*time.Second)

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/membership"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // startMachine starts node i as a scaling group does: with the settings of all others.
@@ -20,7 +21,7 @@ func (c *cluster) startMachine(i, expect int) *runningNode {
 	for j := 1; j <= 6; j++ {
 		join = append(join, testHost(j)+":7702")
 	}
-	return c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: expect, Join: join})
+	return c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: expect, Join: join})
 }
 
 // stopTogether sends SIGTERM to all of the nodes, and waits until they have ended.
@@ -118,7 +119,7 @@ func TestScalingGroupReplacesAllMachinesAtOnce(t *testing.T) {
 func TestRollingRestartMovesNoVote(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startThreeNodes()
-		c.startNodeAt("n4", testHost(4), Config{Edge: true})
+		c.startNodeAt("n4", testHost(4), config.Config{Edge: true})
 		c.awaitReady()
 		for i := 1; i <= 3; i++ {
 			began := time.Now()
@@ -150,7 +151,7 @@ func TestClusterGrowsOnPurpose(t *testing.T) {
 func TestClusterGrowsWhenTwoSparesStay(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		for i := 1; i <= 5; i++ {
-			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, GrowAfter: time.Minute})
+			c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, GrowAfter: time.Minute})
 			if i >= 3 {
 				c.awaitReady()
 			}

@@ -108,7 +108,7 @@ func (n *Node) registerGauges() error {
 		}
 	}
 	expiry := telemetry.Expiry{View: n.View}
-	if own := n.credentials.own; own != nil {
+	if own := n.credentials.Own; own != nil {
 		expiry.Certificate = func() time.Time { return secret.ChainExpiry(own) }
 	}
 	for _, c := range []prometheus.Collector{

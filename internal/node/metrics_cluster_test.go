@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -69,7 +70,7 @@ func voterHealthy(r *runningNode) string { return fmt.Sprintf("voter_healthy{vot
 
 func TestMetricsDescribeASingleNode(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, Version: "1.2\xff"})
+		r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, Version: "1.2\xff"})
 		c.awaitReady()
 		got := c.scrape(r)
 		got.want(c.t, health(1, 1, 0))
@@ -117,7 +118,7 @@ func TestHealthMetricsOfFiveVotersAndAnEdge(t *testing.T) {
 			c.startNode(i, 5)
 		}
 		c.awaitVoters(5)
-		edge := c.startNodeAt("edge", testHost(6), Config{Edge: true})
+		edge := c.startNodeAt("edge", testHost(6), config.Config{Edge: true})
 		c.awaitReady()
 		leader := c.awaitLeader()
 		c.scrape(edge).want(c.t, health(5, absent, absent))
@@ -200,7 +201,7 @@ func TestCommitAgeGrowsOnlyWithoutAMajority(t *testing.T) {
 func TestForeignNodesComeAndGo(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		ours := c.startNode(1, 1)
-		theirs := c.startNodeAt("x1", "10.0.5.1", Config{BootstrapExpect: 1, Join: []string{"10.0.5.1:7702"}})
+		theirs := c.startNodeAt("x1", "10.0.5.1", config.Config{BootstrapExpect: 1, Join: []string{"10.0.5.1:7702"}})
 		c.awaitReady()
 		c.wantOnAll(samples{"foreign_nodes": 0})
 		dial := func() {

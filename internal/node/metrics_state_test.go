@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 func aliveOf(service string) string {
@@ -47,7 +48,7 @@ func TestServiceMetricsFollowInstancesOnEveryNode(t *testing.T) {
 func TestRoomsAndContendersHaveNoSeries(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		start := func() *runningNode {
-			r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, ServiceMetrics: 1})
+			r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, ServiceMetrics: 1})
 			c.awaitReady()
 			return r
 		}
@@ -104,7 +105,7 @@ func TestServiceMetricsAreBoundedOrOff(t *testing.T) {
 			for _, r := range c.nodes {
 				r.stopAndCheck(c.t)
 			}
-			c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, ServiceMetrics: limit})
+			c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, ServiceMetrics: limit})
 			c.awaitReady()
 		}
 		restart(2)
@@ -125,7 +126,7 @@ func TestServiceMetricsAreBoundedOrOff(t *testing.T) {
 func TestMailMetrics(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		const box = "/v1/mailboxes/a"
-		r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, Mail: Mail{MaxAttempts: 1}})
+		r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, Mail: config.Mail{MaxAttempts: 1}})
 		c.awaitReady()
 		var sent wire.Sent
 		for range 3 {
@@ -187,7 +188,7 @@ func TestCertificateMetricFollowsTheChainAndItsReload(t *testing.T) {
 		file := filepath.Join(c.dir, "chain.pem")
 		soon, later, last := time.Now().Add(time.Hour), time.Now().Add(2*time.Hour), time.Now().Add(3*time.Hour)
 		writeChain(c.t, file, later, soon)
-		c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, Security: Security{TLSCert: file, TLSKey: file}})
+		c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, Security: config.Security{TLSCert: file, TLSKey: file}})
 		c.awaitReady()
 		client := (&securedCluster{cluster: c}).newClient(testHost(1), viaNetHTTP)
 		client.transport.TLSClientConfig.InsecureSkipVerify = true

@@ -26,6 +26,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/membership"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/raftstore"
@@ -35,14 +36,15 @@ import (
 
 // Node is one node of a cluster.
 type Node struct {
-	cfg      Config
+	cfg      config.Config
+	opts     options
 	log      *slog.Logger
 	metrics  *metrics
 	serverID string
 	raftAddr string // advertised
 	intent   membership.Intent
 
-	credentials credentials
+	credentials config.Credentials
 	audit       auditLog
 	failing     failing.Tasks // every part reports its background tasks here
 
@@ -106,19 +108,35 @@ type Node struct {
 }
 
 // Open opens a node's files and ports. Nothing is served before Run.
-func Open(cfg Config) (_ *Node, err error) {
-	advertise, intent := cfg.Advertise, bootstrapIntent(cfg)
-	cfg.withDefaults()
-	if err := cfg.validate(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+func Open(cfg config.Config) (*Node, error) { return open(cfg, options{}) }
+
+// options are what a node takes besides its settings.
+type options struct {
+	advertisedIP string // the address of Advertise, if OpenWhenResolved has looked it up
+
+	// Only tests set these.
+	calm            int                                   // factor for the periods of a node's background work, so that hours of virtual time take less work; 1
+	beforeTick      func()                                // called before each tick of the expiry loop, which it may block
+	faults          faults                                // planted bugs
+	freeSpace       func() (free, size uint64, err error) // replaces what the file system says of the disk
+	notifyTransport http.RoundTripper                     // replaces the network for receivers
+}
+
+func open(cfg config.Config, opts options) (_ *Node, err error) {
+	intent := cfg.BootstrapIntent()
+	if err := cfg.Prepare(); err != nil {
+		return nil, err
 	}
-	cfg.warnOfAdvertised(advertise)
-	cfg.warnOfLikelyMistakes()
-	for _, mistake := range cfg.unusableEntries() {
-		cfg.Logger.Warn("an entry of a setting has no effect", "error", mistake)
+	opts.calm = cmp.Or(opts.calm, 1)
+	if opts.beforeTick == nil {
+		opts.beforeTick = func() {}
+	}
+	if cfg.Throwaway {
+		opts.freeSpace = func() (free, size uint64, err error) { return 1 << 40, 1 << 40, nil }
 	}
 	n := &Node{
 		cfg:       cfg,
+		opts:      opts,
 		intent:    intent,
 		log:       cfg.Logger,
 		metrics:   newMetrics(cfg.Registry),
@@ -128,8 +146,8 @@ func Open(cfg Config) (_ *Node, err error) {
 	}
 	n.metrics.services = telemetry.NewServices(n.View, n.readIncidents, cfg.ServiceMetrics)
 	n.metrics.locks = telemetry.NewLocks(n.View, cfg.ServiceMetrics)
-	if n.credentials, err = cfg.loadCredentials(&n.failing); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
+	if n.credentials, err = cfg.LoadCredentials(&n.failing); err != nil {
+		return nil, fmt.Errorf("%w: %w", config.ErrInvalid, err)
 	}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
 	n.stopping = n.ctx.Done()
@@ -139,11 +157,11 @@ func Open(cfg Config) (_ *Node, err error) {
 			err = errors.Join(err, n.closeParts())
 		}
 	}()
-	for _, open := range []func() error{
+	for _, openPart := range []func() error{
 		n.openHTTP, n.openDir, n.openLogs, n.openFence, n.rememberSecured, n.openPeerPort, n.openGossip, n.openHub, n.openStore,
 		n.openMembers, n.openIncidents, n.openReceivers, n.openAPI, n.openDNS, n.openConsul, n.openBackups,
 	} {
-		if err := open(); err != nil {
+		if err := openPart(); err != nil {
 			return nil, err
 		}
 	}
@@ -169,12 +187,19 @@ func (n *Node) openDir() (err error) {
 	return nil
 }
 
+// openFence runs before the node contacts others, so that a fenced node in a restart loop does
+// not disturb them.
+func (n *Node) openFence() (err error) {
+	n.fence, err = membership.OpenFence(n.dir, n.intent)
+	return err
+}
+
 func (n *Node) openPeerPort() (err error) {
 	n.port, err = peer.Open(peer.Config{
 		Network:  n.cfg.Network,
 		Addr:     n.cfg.RaftAddr,
-		Keys:     n.credentials.keys,
-		Mode:     n.credentials.mode,
+		Keys:     n.credentials.Keys,
+		Mode:     n.credentials.Mode,
 		Identity: func() peer.Identity { return peer.Identity(n.dir.Identity()) },
 		Rules: func() peer.Rules {
 			return peer.Rules{Knows: registry.LatestRules, Follows: n.dir.Rules(), Holds: n.cfg.HoldRules, FixedLease: true}
@@ -188,22 +213,18 @@ func (n *Node) openPeerPort() (err error) {
 	return nil
 }
 
-func (n *Node) openGossip() error {
-	host, err := advertisedHost(n.cfg.Advertise, n.port.Addr())
+func (n *Node) openGossip() (err error) {
+	if n.raftAddr, err = n.cfg.AdvertisedAddr(n.port.Addr()); err != nil {
+		return err
+	}
+	httpAddr, err := n.cfg.AdvertisedAddr(n.HTTPAddr())
 	if err != nil {
 		return err
 	}
-	httpHost := n.cfg.Advertise
-	if httpHost == "" {
-		if httpHost, err = advertisedHost("", n.listener.Addr().String()); err != nil {
-			return err
-		}
-	}
-	gossipHost, err := advertisedHost(n.cfg.Advertise, n.cfg.GossipAddr)
+	gossipHost, err := n.cfg.AdvertisedHost(n.cfg.GossipAddr)
 	if err != nil {
 		return err
 	}
-	n.raftAddr = withPort(host, n.port.Addr())
 	role := "voter"
 	if n.cfg.Edge {
 		role = "edge"
@@ -211,16 +232,16 @@ func (n *Node) openGossip() error {
 	id := n.dir.Identity()
 	n.gossip, err = gossip.Open(gossip.Config{
 		Bind:       n.cfg.GossipAddr,
-		Advertise:  cmp.Or(n.cfg.advertisedIP, gossipHost),
+		Advertise:  cmp.Or(n.opts.advertisedIP, gossipHost),
 		Join:       n.cfg.Join,
-		Calm:       n.cfg.calm,
+		Calm:       n.opts.calm,
 		Transport:  n.cfg.GossipTransport,
-		Encryption: n.credentials.gossipEncryption(),
+		Encryption: n.credentials.GossipEncryption(),
 		Failing:    &n.failing,
 		Logger:     n.log.With("part", "gossip"),
 		Local: gossip.Local{
 			Node: id.Node, Incarnation: id.Incarnation, ClusterID: id.ClusterID,
-			HTTPAddr: withPort(httpHost, n.listener.Addr().String()),
+			HTTPAddr: httpAddr,
 			RaftAddr: n.raftAddr,
 			Role:     role, Version: n.cfg.Version, Expect: n.cfg.BootstrapExpect, Fresh: n.dir.Fresh(),
 		},
@@ -250,15 +271,15 @@ func (n *Node) openStore() (err error) {
 		Registerer: n.cfg.Registry,
 		Failing:    &n.failing,
 		Protect:    n.cfg.Protection,
-		Faults:     n.cfg.faults.registry,
-		FreeSpace:  n.cfg.freeSpace,
+		Faults:     n.opts.faults.registry,
+		FreeSpace:  n.opts.freeSpace,
 		OnApply:    n.publishOutcome,
 		OnRestore:  n.publishRestore,
 		OnHung:     n.port.DropRaft,
 		OnFatal:    n.stopWithError,
 
 		SnapshotBytes: uint64(n.cfg.SnapshotBytes),
-		Calm:          n.cfg.calm,
+		Calm:          n.opts.calm,
 		ElectAtOnce:   n.cfg.Throwaway,
 	})
 	if err != nil {
@@ -284,7 +305,7 @@ func (n *Node) openMembers() (err error) {
 		Expect:            n.cfg.BootstrapExpect,
 		Edge:              n.cfg.Edge,
 		Settle:            n.settleTime(),
-		Interval:          membershipEvery * time.Duration(n.cfg.calm),
+		Interval:          membershipEvery * time.Duration(n.opts.calm),
 		MaxVoters:         n.cfg.MaxVoters,
 		DeadNodeAfter:     n.cfg.DeadNodeAfter,
 		GrowAfter:         n.cfg.GrowAfter,
@@ -308,7 +329,7 @@ func (n *Node) openAPI() error {
 			NamespaceWatches: n.cfg.Quotas.Watches, TenantShare: n.cfg.Quotas.TenantShare,
 			OwnerLeases: n.cfg.Owners.Leases, OwnerSessions: n.cfg.Owners.Sessions, OwnerWatches: n.cfg.Owners.Watches,
 		},
-		AllowedHosts:   n.cfg.hostNames(),
+		AllowedHosts:   n.cfg.HostNames(),
 		AllowedOrigins: n.cfg.Security.AllowedOrigins,
 		Access:         n.accessConfig(),
 		Rates:          n.cfg.Rates,
@@ -325,7 +346,7 @@ func (n *Node) openAPI() error {
 		return fmt.Errorf("prepare api: %w", err)
 	}
 	n.api, n.http = server, server.HTTPServer()
-	n.listener = server.ListenerWith(n.listener, n.credentials.listenerConfig())
+	n.listener = server.ListenerWith(n.listener, n.credentials.ListenerConfig())
 	return n.registerGauges()
 }
 

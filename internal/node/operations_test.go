@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/membership"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // leaseHolders are clients that renew their leases all the time. None of the leases may
@@ -147,7 +148,7 @@ func TestGrowsAndShrinksUnderLiveClients(t *testing.T) {
 			w.useAllNodes()
 			sleep(3 * time.Second)
 		}
-		c.startNodeAt("edge", "10.0.0.8", Config{BootstrapExpect: 1, Edge: true})
+		c.startNodeAt("edge", "10.0.0.8", config.Config{BootstrapExpect: 1, Edge: true})
 		c.awaitVoters(5)
 		w.useAllNodes()
 		sleep(3 * time.Second)
@@ -185,7 +186,7 @@ func TestAllAddressesChange(t *testing.T) {
 			w.avoidNode(old)
 			old.stopAndCheck(t)
 			delete(c.nodes, old.name)
-			c.startNodeAt(old.name, fmt.Sprint("10.0.1.", i), Config{BootstrapExpect: 3, Join: newHomes(1)})
+			c.startNodeAt(old.name, fmt.Sprint("10.0.1.", i), config.Config{BootstrapExpect: 3, Join: newHomes(1)})
 			c.awaitVoters(3)
 			w.useAllNodes()
 			sleep(3 * time.Second)
@@ -196,7 +197,7 @@ func TestAllAddressesChange(t *testing.T) {
 			c.killNode(r)
 		}
 		for i := 1; i <= 3; i++ {
-			c.startNodeAt(testNodeID(i), fmt.Sprint("10.0.2.", i), Config{BootstrapExpect: 3, Join: newHomes(2)})
+			c.startNodeAt(testNodeID(i), fmt.Sprint("10.0.2.", i), config.Config{BootstrapExpect: 3, Join: newHomes(2)})
 		}
 		c.awaitVoters(3)
 		c.awaitSameRevision()

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -21,7 +22,7 @@ func TestLeaderSetsTheLimitOfOwnerMail(t *testing.T) {
 		{-1, 4 << 20, registry.NoOwnerMailLimit},
 	} {
 		runInBubble(t, func(c *cluster) {
-			r := c.startSingleNode(Config{Owners: OwnerLimits{MailBytes: tt.setting}, Quotas: Quotas{MailBytes: tt.quota}})
+			r := c.startSingleNode(config.Config{Owners: config.OwnerLimits{MailBytes: tt.setting}, Quotas: config.Quotas{MailBytes: tt.quota}})
 			if got := readReplica(r.Node, func(r *registry.Replica) uint64 { return r.OwnerMailLimit() }); got != tt.want {
 				c.t.Errorf("owner-mail-bytes %d, namespace-mail-bytes %d: the limit is %d, want %d", tt.setting, tt.quota, got, tt.want)
 			}
@@ -31,7 +32,7 @@ func TestLeaderSetsTheLimitOfOwnerMail(t *testing.T) {
 
 func TestOneOwnerCannotFillASmallMailQuota(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startSingleNode(Config{Quotas: Quotas{MailBytes: 200 << 10}})
+		r := c.startSingleNode(config.Config{Quotas: config.Quotas{MailBytes: 200 << 10}})
 		_, sign := c.addTicketSigner()
 		send := func(from, to string) int {
 			body := map[string]string{"body": strings.Repeat("x", 10<<10)}

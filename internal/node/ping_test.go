@@ -5,11 +5,12 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 func (c *cluster) startCalmNodes() {
 	for i := 1; i <= 3; i++ {
-		c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, calm: 20})
+		c.startNodeWith(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3}, options{calm: 20})
 	}
 	c.awaitReady()
 }
@@ -80,7 +81,7 @@ func TestPingedLeaseKeepsItsAgeInASnapshot(t *testing.T) {
 		c.growLog(longLog)
 		counter := &responseLoss{c: c, node: back.name}
 		c.responseLoss.Store(counter)
-		back = c.startNodeAt(back.name, back.host, Config{BootstrapExpect: 3, calm: 20})
+		back = c.startNodeWith(back.name, back.host, config.Config{BootstrapExpect: 3}, options{calm: 20})
 		c.awaitReady()
 		c.mustRequest(c.awaitLeader(), "POST", wire.PathTransfer+"?to="+back.name, nil, 200)
 		if leader := c.awaitLeader(); leader != back || counter.snapshots.Load() == 0 {

@@ -23,7 +23,7 @@ type faults struct {
 
 // plantedBeat answers a renewal wrongly if a fault says so; else it returns false.
 func (n *Node) plantedBeat(ns, id string, epoch, seq uint64) (result registry.BeatResult, revision uint64, wrong bool) {
-	f := &n.cfg.faults
+	f := &n.opts.faults
 	lost := f.DeposedBeats && !n.store.IsLeader() && n.link.Load() == nil
 	if !f.EarlyBeats && !lost || !n.holdsEpoch(ns, id, epoch) {
 		return result, 0, false
@@ -43,7 +43,7 @@ func (n *Node) plantedBeat(ns, id string, epoch, seq uint64) (result registry.Be
 // plantedAck answers an ack wrongly if a fault says so; else it returns false.
 func (n *Node) plantedAck(cmd registry.Command) (result registry.Result, wrong bool) {
 	ack, ok := cmd.(*registry.Ack)
-	if !ok || !n.cfg.faults.EarlyMail {
+	if !ok || !n.opts.faults.EarlyMail {
 		return result, false
 	}
 	n.store.View(func(r *registry.Replica, _ time.Duration) {

@@ -12,6 +12,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -96,7 +97,7 @@ func TestCascadeSurvivesItsLeader(t *testing.T) {
 			ended[e.ID] = true
 		}
 
-		restarted := c.startNodeAt(old.name, old.host, Config{BootstrapExpect: 3})
+		restarted := c.startNodeAt(old.name, old.host, config.Config{BootstrapExpect: 3})
 		c.awaitReady()
 		c.awaitSameRevision()
 		again, _ := c.readEnds(restarted, start, children)
@@ -147,7 +148,7 @@ func (c *cluster) addTicketKey() (id string, accepted func() bool) {
 func TestBackupKeepsPresence(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		const children, hour = 1500, 3_600_000
-		source := c.startNodeAt("x1", "10.0.5.1", Config{BootstrapExpect: 1, Join: []string{"10.0.5.1:7702"}})
+		source := c.startNodeAt("x1", "10.0.5.1", config.Config{BootstrapExpect: 1, Join: []string{"10.0.5.1:7702"}})
 		c.awaitReady()
 		phone := c.register("phone", wire.Registration{Owner: "ann", TTLMS: hour})
 		c.register("phone.1", wire.Registration{Service: "lobby", Parent: &wire.Parent{ID: "phone", Epoch: phone.Epoch}})

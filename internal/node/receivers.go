@@ -8,21 +8,18 @@ import (
 
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
-	"github.com/rollcall/rollcall/internal/incident/notify"
 	"github.com/rollcall/rollcall/internal/incident/receivers"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
-
-// noDashboard is the value of dashboard-url that turns links off.
-const noDashboard = "off"
 
 func (n *Node) openReceivers() error {
 	list, err := receivers.Parse(n.cfg.Notify)
 	if err != nil {
-		return fmt.Errorf("%w: notify: %w", ErrConfig, err)
+		return fmt.Errorf("%w: notify: %w", config.ErrInvalid, err)
 	}
 	n.receivers, err = receivers.NewGroup(receivers.Config{
-		Node: receiverNode{n}, Dashboard: n.dashboard(), Transport: n.cfg.notifyTransport, Failing: &n.failing, Logger: n.log.With("part", "notify"),
+		Node: receiverNode{n}, Dashboard: n.cfg.Dashboard(n.HTTPAddr()), Transport: n.opts.notifyTransport, Failing: &n.failing, Logger: n.log.With("part", "notify"),
 	}, list, n.cfg.Registry)
 	return err
 }
@@ -35,34 +32,6 @@ func (n *Node) SetReceivers(specs []receivers.Spec) error {
 		n.receivers.Replace(list)
 	}
 	return err
-}
-
-// dashboard returns where the links in messages lead.
-func (n *Node) dashboard() notify.Dashboard {
-	if n.cfg.DashboardURL != "" {
-		d, _ := notify.ParseDashboard(n.cfg.DashboardURL) // empty for noDashboard
-		return d
-	}
-	scheme, bound := "http://", n.listener.Addr().String()
-	if n.cfg.Security.ServesTLS() {
-		scheme = "https://"
-	}
-	host, _ := advertisedHost(n.cfg.Advertise, bound) // openGossip has reported an error
-	return notify.DashboardOf(scheme + withPort(host, bound))
-}
-
-func checkNotify(setting string, specs []receivers.Spec) error {
-	if _, err := receivers.Parse(specs); err != nil {
-		return fmt.Errorf("%s: %w", setting, err)
-	}
-	return nil
-}
-
-func checkDashboardURL(setting, text string) error {
-	if _, err := notify.ParseDashboard(text); err != nil && text != "" && text != noDashboard {
-		return fmt.Errorf("%s: %w, or %s", setting, err, noDashboard)
-	}
-	return nil
 }
 
 // receiverNode is a node as its receivers see it.

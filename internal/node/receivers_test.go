@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/incident/receivers"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -35,7 +36,7 @@ func newPostbox(c *cluster, formats ...string) *postbox {
 
 func (p *postbox) start(expect int, names ...string) {
 	for _, name := range names {
-		p.startNodeAt(name, "10.0.0."+name[1:], Config{BootstrapExpect: expect, Notify: p.specs, notifyTransport: p})
+		p.startNodeWith(name, "10.0.0."+name[1:], config.Config{BootstrapExpect: expect, Notify: p.specs}, options{notifyTransport: p})
 	}
 }
 
@@ -213,7 +214,7 @@ func TestReceiversGetNothingBelowTheirRulesLevel(t *testing.T) {
 		p := newPostbox(c, "webhook", "ping")
 		for i := 1; i <= 3; i++ {
 			network := olderNetwork{c.peers.Host(testHost(i)), registry.IncidentRules - 1}
-			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, Notify: p.specs, notifyTransport: p, Network: network})
+			c.startNodeWith(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, Notify: p.specs, Network: network}, options{notifyTransport: p})
 		}
 		c.awaitReady()
 		c.grantLease(c.nodes["n1"], "web-1", time.Second)

@@ -7,16 +7,17 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // TestANonVoterIsRecovered: the majority is lost, and a spare or an edge continues with its
 // state. One voter that still runs is no majority, since the node adds no vote to it.
 func TestANonVoterIsRecovered(t *testing.T) {
-	for name, config := range map[string]Config{"spare": {BootstrapExpect: 3}, "edge": {BootstrapExpect: 3, Edge: true}} {
+	for name, cfg := range map[string]config.Config{"spare": {BootstrapExpect: 3}, "edge": {BootstrapExpect: 3, Edge: true}} {
 		t.Run(name, func(t *testing.T) {
 			runInBubble(t, func(c *cluster) {
 				c.startThreeNodes()
-				survivor := c.startNodeAt(name, "10.0.0.8", config)
+				survivor := c.startNodeAt(name, "10.0.0.8", cfg)
 				c.awaitReady()
 				g := c.grantLease(survivor, "web-1", time.Hour)
 				sleep(5 * time.Second)
@@ -28,7 +29,7 @@ func TestANonVoterIsRecovered(t *testing.T) {
 				}
 				c.killNode(c.nodes["n2"])
 
-				survivor = c.startNodeAt(name, "10.0.0.8", config)
+				survivor = c.startNodeAt(name, "10.0.0.8", cfg)
 				sleep(5 * time.Second)
 				if b, err := survivor.Backup(); err != nil || b.Close() != nil {
 					t.Errorf("a backup after a restart without a quorum: %v", err)
@@ -47,7 +48,7 @@ func TestANonVoterIsRecovered(t *testing.T) {
 					t.Fatal(err)
 				}
 				c.killNode(c.nodes["n3"])
-				survivor = c.startNodeAt(name, "10.0.0.8", config) // serves even if --edge was left in place
+				survivor = c.startNodeAt(name, "10.0.0.8", cfg) // serves even if --edge was left in place
 				c.awaitReady()
 				sleep(time.Minute)
 				c.renewLease(survivor, "web-1", g.Epoch, 1)

@@ -5,6 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // crashAfterWrites crashes a follower that has just served the lease "a" with seq 5, which its
@@ -26,7 +28,7 @@ func (c *cluster) crashAfterWrites() *runningNode {
 func TestACrashedNodeServesWhatItServedBefore(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		r := c.crashAfterWrites()
-		r = c.startNodeAt(r.name, r.host, Config{})
+		r = c.startNodeAt(r.name, r.host, config.Config{})
 		for i := range 100 {
 			if l := c.readLease(r, "a"); l.Seq != 5 {
 				c.t.Fatalf("read %d has seq %d", i, l.Seq)
@@ -44,7 +46,7 @@ func TestAfterAPowerFailureReadsWaitForALeaderButNotForever(t *testing.T) {
 		runInBubble(t, func(c *cluster) {
 			r := c.crashAfterWrites()
 			os.RemoveAll(filepath.Join(r.cfg.DataDir, "applied")) // it is never synced
-			r = c.startNodeAt(r.name, r.host, Config{})
+			r = c.startNodeAt(r.name, r.host, config.Config{})
 			c.mustRequest(r, "GET", "/v1/services", nil, 503)
 			if r.Status().CheckDiscovery(false) == nil {
 				c.t.Error("DNS and the Consul API may respond")

@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/internal/peer/peertest"
 	"github.com/rollcall/rollcall/registry"
@@ -37,7 +38,7 @@ func TestAReturnedNodeCountsAtOnce(t *testing.T) {
 			c.killNode(first)
 			sleep(away)
 			back := time.Now()
-			c.startNodeAt(first.name, first.host, Config{BootstrapExpect: 3})
+			c.startNodeAt(first.name, first.host, config.Config{BootstrapExpect: 3})
 			sleep(500 * time.Millisecond)
 			for _, r := range c.nodes {
 				if r != leader && r.name != first.name {
@@ -220,7 +221,7 @@ func TestANodeCatchesUpOverASlowLink(t *testing.T) {
 		c.killNode(away)
 		c.sendMail(40)
 		last := c.awaitLeader().store.Applied()
-		back := c.startNodeAt(away.name, away.host, Config{
+		back := c.startNodeAt(away.name, away.host, config.Config{
 			BootstrapExpect: 3, Network: &slowLink{Network: c.peers.Host(away.host), perSecond: 2_000_000},
 		})
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -255,7 +256,7 @@ func TestAnElectionDoesNotWaitForASnapshotOnItsWay(t *testing.T) {
 		if err := leader.store.Snapshot(); err != nil {
 			t.Fatal(err)
 		}
-		back := c.startNodeAt(away.name, away.host, Config{
+		back := c.startNodeAt(away.name, away.host, config.Config{
 			BootstrapExpect: 3, Network: &slowLink{Network: c.peers.Host(away.host), perSecond: 1_000_000},
 		})
 		arriving := func() bool {

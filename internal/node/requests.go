@@ -244,7 +244,7 @@ func readReplica[T any](n *Node, get func(*registry.Replica) T) (value T) {
 
 // Await waits until this replica is fresh enough for a read of that consistency.
 func (n *Node) Await(ctx context.Context, level api.Consistency) error {
-	if level == api.Local || n.cfg.faults.readsStale() {
+	if level == api.Local || n.opts.faults.readsStale() {
 		return nil
 	}
 	index, err := n.readIndex(ctx, level == api.Linearizable)

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -44,7 +45,7 @@ func TestANodeAnswersNoReadsUntilItHasCaughtUp(t *testing.T) {
 		c.startNode(2, 3)
 		c.startNode(3, 3)
 		c.awaitReady()
-		c.startNodeAt("edge", "10.0.0.4", Config{Edge: true})
+		c.startNodeAt("edge", "10.0.0.4", config.Config{Edge: true})
 		c.awaitReady()
 		c.grantLease(c.awaitLeader(), "web-1", time.Hour)
 		sleep(time.Second)
@@ -58,7 +59,7 @@ func TestANodeAnswersNoReadsUntilItHasCaughtUp(t *testing.T) {
 			delete(c.nodes, r.name)
 		}
 
-		edge = c.startNodeAt("edge", hosts["edge"], Config{Edge: true})
+		edge = c.startNodeAt("edge", hosts["edge"], config.Config{Edge: true})
 		sleep(time.Second)
 		knows(edge, "an edge that starts without its peers")
 		voter = c.startNode(3, 3)

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -83,7 +84,7 @@ func (o *routine) start(name string) {
 	var i int
 	_, err := fmt.Sscanf(name, "n%d", &i)
 	o.must(err)
-	cfg := Config{Edge: i > o.voters+o.spares && i <= o.size(), SnapshotBytes: 32 << 10}
+	cfg := config.Config{Edge: i > o.voters+o.spares && i <= o.size(), SnapshotBytes: 32 << 10}
 	if !cfg.Edge && (i == 1 || o.voters > 1) {
 		cfg.BootstrapExpect = o.voters
 	}

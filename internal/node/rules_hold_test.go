@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -19,7 +20,7 @@ func TestOneNodeHoldsTheRulesLevelUntilItIsRaised(t *testing.T) {
 			if r := c.nodes[testNodeID(i)]; r != nil {
 				c.stopTogether(r)
 			}
-			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, HoldRules: hold, Network: olderNetwork{c.peers.Host(testHost(i)), level}})
+			c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, HoldRules: hold, Network: olderNetwork{c.peers.Host(testHost(i)), level}})
 		}
 		check := func(level uint32, held *wire.RulesHeld) {
 			t.Helper()
@@ -68,7 +69,7 @@ func TestAHoldOutlastsAReplayOfTheWholeLog(t *testing.T) {
 		const latest = registry.LatestRules
 		start := func(level int) {
 			for i := 1; i <= 3; i++ {
-				c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, HoldRules: true, Network: olderNetwork{c.peers.Host(testHost(i)), level}})
+				c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, HoldRules: true, Network: olderNetwork{c.peers.Host(testHost(i)), level}})
 			}
 		}
 		start(latest - 1)
@@ -96,7 +97,7 @@ func TestAHoldOutlastsAReplayOfTheWholeLog(t *testing.T) {
 
 func TestNewClusterIgnoresAHold(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, HoldRules: true})
+		r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, HoldRules: true})
 		if c.awaitReady(); r.store.Rules() != registry.LatestRules {
 			c.t.Errorf("level %d", r.store.Rules())
 		}

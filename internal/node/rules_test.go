@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -69,8 +70,8 @@ func TestRulesLevelRisesAsFarAsEveryServerAllows(t *testing.T) {
 		}
 		start := func(i, level int) {
 			stop(i)
-			cfg := Config{
-				Edge: i == edge, Quotas: Quotas{Leases: 1}, Logger: slog.New(slog.NewTextHandler(log, nil)),
+			cfg := config.Config{
+				Edge: i == edge, Quotas: config.Quotas{Leases: 1}, Logger: slog.New(slog.NewTextHandler(log, nil)),
 				Network: olderNetwork{c.peers.Host(testHost(i)), level},
 			}
 			if !cfg.Edge {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 type sdkTransport func(*http.Request) (*http.Response, error)
@@ -19,11 +20,11 @@ func (f sdkTransport) RoundTrip(r *http.Request) (*http.Response, error) { retur
 
 // dialAllNodes returns an SDK client with default settings. The caller closes it.
 func (c *cluster) dialAllNodes(transport sdkTransport) *clientsdk.Client {
-	config := clientsdk.Config{Transport: transport}
+	cfg := clientsdk.Config{Transport: transport}
 	for _, r := range c.nodes {
-		config.Endpoints = append(config.Endpoints, r.host)
+		cfg.Endpoints = append(cfg.Endpoints, r.host)
 	}
-	sdk, err := clientsdk.New(config)
+	sdk, err := clientsdk.New(cfg)
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -81,7 +82,7 @@ func TestSDKWatchLeavesAFrozenNode(t *testing.T) {
 func TestSDKLeavesDuringAGrantUnderAnyTTLBounds(t *testing.T) {
 	for _, ttl := range []time.Duration{400 * time.Millisecond, time.Hour} {
 		runInBubble(t, func(c *cluster) {
-			r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, MinTTL: ttl, DefaultTTL: ttl, MaxTTL: ttl})
+			r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, MinTTL: ttl, DefaultTTL: ttl, MaxTTL: ttl})
 			c.awaitReady()
 			var leaving atomic.Bool
 			sdk := c.dialAllNodes(func(r *http.Request) (*http.Response, error) {

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
@@ -17,24 +18,24 @@ func TestSecuredDataDirectoryNeedsItsSecret(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		for _, step := range []struct {
-			security    Security
+			security    config.Security
 			needsSecret bool // afterwards
 		}{
-			{Security{SecretFile: file, SecretMode: "prefer"}, false},
-			{Security{SecretFile: file}, true},
-			{Security{SecretFile: file, SecretMode: "permit"}, true},
-			{Security{AllowNoSecret: true}, false},
+			{config.Security{SecretFile: file, SecretMode: "prefer"}, false},
+			{config.Security{SecretFile: file}, true},
+			{config.Security{SecretFile: file, SecretMode: "permit"}, true},
+			{config.Security{AllowNoSecret: true}, false},
 		} {
-			r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, Security: step.security})
+			r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, Security: step.security})
 			c.awaitReady()
 			r.stopAndCheck(c.t)
 			delete(c.nodes, r.name)
-			plain := Config{NodeID: "n1", DataDir: r.cfg.DataDir}
-			if err := CheckConfig(plain); (err != nil) != step.needsSecret {
+			plain := config.Config{NodeID: "n1", DataDir: r.cfg.DataDir}
+			if err := config.Check(plain); (err != nil) != step.needsSecret {
 				c.t.Fatalf("after %+v: %v", step.security, err)
 			}
 			if step.needsSecret {
-				if _, err := Open(plain); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "--allow-no-secret") {
+				if _, err := Open(plain); !errors.Is(err, config.ErrInvalid) || !strings.Contains(err.Error(), "--allow-no-secret") {
 					c.t.Fatalf("after %+v: %v", step.security, err)
 				}
 			}

@@ -9,35 +9,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/secret"
 )
-
-func TestWrongSecuritySettingsAreNamed(t *testing.T) {
-	for want, cfg := range map[string]Config{
-		"--secret-file":        {Security: Security{SecretMode: "require"}},
-		"permit":               {Security: Security{SecretFile: "f", SecretMode: "on"}},
-		"secret file missing":  {Security: Security{SecretFile: "missing"}},
-		"set both":             {Security: Security{TLSCert: "cert.pem"}},
-		"allowed-origins":      {Security: Security{AllowedOrigins: []string{"*"}}},
-		"limit tokens":         {Rates: api.Rates{Requests: 5}},
-		"namespace-leases":     {Quotas: Quotas{Leases: -1}},
-		"max-namespaces":       {Quotas: Quotas{Namespaces: -1}},
-		"tenant-share":         {Quotas: Quotas{TenantShare: 101}},
-		"namespace-mail-bytes": {Quotas: Quotas{MailBytes: -1}},
-	} {
-		cfg.NodeID, cfg.DataDir = "n1", "data"
-		if err := CheckConfig(cfg); err == nil || !strings.Contains(err.Error(), want) {
-			t.Errorf("want an error with %q, got %v", want, err)
-		}
-	}
-}
 
 func TestQuotasHoldOnEveryNodeAndAfterAFailover(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		for i := 1; i <= 3; i++ {
-			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, Quotas: Quotas{Leases: 1, MailBytes: 200, Namespaces: 1}})
+			c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, Quotas: config.Quotas{Leases: 1, MailBytes: 200, Namespaces: 1}})
 		}
 		c.awaitReady()
 		g := c.grantLease(c.anyFollower(), "web-1", time.Hour)
@@ -58,7 +38,7 @@ func TestQuotasHoldOnEveryNodeAndAfterAFailover(t *testing.T) {
 func TestTheAuditLogGoesOnAfterItsFileWasRenamed(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		path := filepath.Join(c.dataDir("n1"), "audit.log") // the node has yet to create the directory
-		r := c.startNodeAt("n1", testHost(1), Config{BootstrapExpect: 1, Security: Security{AuditLog: path}})
+		r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, Security: config.Security{AuditLog: path}})
 		c.awaitReady()
 		for _, id := range []string{"web-1", "web-2"} {
 			c.grantLease(r, id, time.Hour)
@@ -81,7 +61,7 @@ func TestRecoveryDoesNotTakeSecuredVotersForDead(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		for i := 1; i <= 3; i++ {
-			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, Security: Security{SecretFile: path}})
+			c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, Security: config.Security{SecretFile: path}})
 		}
 		c.awaitReady()
 		stopped := c.anyFollower()

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
@@ -11,8 +12,42 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
+
+// OpenWhenResolved is Open after waiting until the advertised name resolves: the DNS record of a
+// pod appears some time after its start. It reports invalid settings without waiting, and
+// returns ctx.Err() if ctx ends first.
+func OpenWhenResolved(ctx context.Context, cfg config.Config, resolver gossip.Resolver) (n *Node, err error) {
+	full := cfg
+	full.SetDefaults()
+	if err := full.Validate(); err != nil {
+		return nil, fmt.Errorf("%w: %w", config.ErrInvalid, err)
+	}
+	var (
+		port startupPort
+		opts options
+	)
+	defer func() { port.release(n) }()
+	if full.Advertise != "" {
+		if host, _, _ := net.SplitHostPort(full.HTTPAddr); host != full.Advertise {
+			port.open(ctx, cfg)
+		}
+		ip, err := gossip.AwaitAdvertised(ctx, resolver, full.Advertise, full.Logger)
+		if err != nil {
+			return nil, err
+		}
+		// A second lookup could reach a DNS server that still caches the failure.
+		opts.advertisedIP = ip.String()
+		cfg.ReplaceHost(full.Advertise, opts.advertisedIP)
+	}
+	if port.open(ctx, cfg); port.listener != nil {
+		cfg.HTTPListener = port.listener
+	}
+	return open(cfg, opts)
+}
 
 // startupQuiet is how long connections wait for a starting node before they get the responses of
 // Config.StartupHandler. Most starts take less, and a probe's timeout is at least a second.
@@ -27,14 +62,14 @@ type startupPort struct {
 
 // open opens the port, unless it is open or cannot be opened: its address may be the name for
 // which the node waits, and Open reports every other reason.
-func (p *startupPort) open(ctx context.Context, cfg Config) {
+func (p *startupPort) open(ctx context.Context, cfg config.Config) {
 	if p.listener != nil || cfg.StartupHandler == nil || cfg.HTTPListener != nil {
 		return
 	}
-	cfg.withDefaults()
+	cfg.SetDefaults()
 	log := cfg.Logger.With("part", "api")
 	cfg.Logger = slog.New(slog.DiscardHandler) // Open logs the same
-	credentials, err := cfg.loadCredentials(nil)
+	credentials, err := cfg.LoadCredentials(nil)
 	if err != nil {
 		return
 	}
@@ -43,7 +78,7 @@ func (p *startupPort) open(ctx context.Context, cfg Config) {
 		return
 	}
 	p.listener, _ = l.(*net.TCPListener)
-	server, lent := api.StartupServer(&lentListener{TCPListener: p.listener}, credentials.listenerConfig(), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server, lent := api.StartupServer(&lentListener{TCPListener: p.listener}, credentials.ListenerConfig(), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set(wire.HeaderNode, cfg.NodeID)
 		cfg.StartupHandler.ServeHTTP(w, r)
 	}), log)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/collector"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -30,9 +31,9 @@ func (p stormPlan) String() string {
 	return fmt.Sprintf("%d voters, %d edges, seed %d", p.voters, p.edges, p.seed)
 }
 
-func (p stormPlan) nodeConfig(i int) Config {
+func (p stormPlan) nodeConfig(i int) config.Config {
 	expect := min(p.voters, 3)
-	cfg := Config{
+	cfg := config.Config{
 		BootstrapExpect: expect, Edge: i > p.voters, SnapshotBytes: 32 << 10,
 		Join: []string{testHost(1) + ":7702", testHost(2) + ":7702", testHost(3) + ":7702"},
 	}

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // loopBlocker is a log handler that stops Raft's main loop when it changes the configuration.
@@ -26,7 +28,7 @@ func TestStuckLeaderFailsItsProbesAndIsReplaced(t *testing.T) {
 		gates := make(map[string]*gate)
 		for i := 1; i <= 3; i++ {
 			gates[testNodeID(i)] = new(gate)
-			c.startNodeAt(testNodeID(i), testHost(i), Config{BootstrapExpect: 3, Logger: slog.New(loopBlocker{gates[testNodeID(i)]})})
+			c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, Logger: slog.New(loopBlocker{gates[testNodeID(i)]})})
 		}
 		c.awaitReady()
 		stuck, follower := c.awaitLeader(), c.anyFollower()

@@ -4,16 +4,16 @@ import (
 	"context"
 	"testing"
 
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
 func TestAThrowawayNodeIgnoresTheElectionTimeoutAndAFullDisk(t *testing.T) {
 	const anyPort, multiplier = "127.0.0.1:0", 50
-	n, err := Open(Config{
+	n, err := open(config.Config{
 		NodeID: "n1", DataDir: t.TempDir(), HTTPAddr: anyPort, RaftAddr: anyPort, GossipAddr: anyPort,
 		Throwaway: true, TimeoutMultiplier: multiplier,
-		freeSpace: func() (free, size uint64, err error) { return 0, 1 << 30, nil },
-	})
+	}, options{freeSpace: func() (free, size uint64, err error) { return 0, 1 << 30, nil }})
 	if err != nil {
 		t.Fatal(err)
 	}

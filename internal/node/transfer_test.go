@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -62,7 +63,7 @@ func TestPlannedLeaderChangeFailsNoRequest(t *testing.T) {
 			runInBubble(t, func(c *cluster) {
 				world.apply(c)
 				c.startThreeNodes()
-				edge := c.startNodeAt("n4", testHost(4), Config{Edge: true})
+				edge := c.startNodeAt("n4", testHost(4), config.Config{Edge: true})
 				c.awaitReady()
 				finish := c.requestWithoutRetries(c.nodesExcept(nil)...)
 				for range 4 {
@@ -110,7 +111,7 @@ func TestTransferToABrokenVoterFailsNoRequest(t *testing.T) {
 				c.reconnectNode(target)
 				target.disk.open()
 				if c.nodes[target.name] == nil {
-					c.startNodeAt(target.name, target.host, Config{BootstrapExpect: 3})
+					c.startNodeAt(target.name, target.host, config.Config{BootstrapExpect: 3})
 				}
 				sleep(3 * time.Second)
 				c.mustRequest(leader, "POST", wire.PathTransfer+"?to="+target.name, nil, 200)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/tools/history"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	bolt "go.etcd.io/bbolt"
@@ -33,7 +34,7 @@ type virtualRun struct {
 	extraFaults     []fault // in addition to faultKinds
 	duration        time.Duration
 	maxPause        time.Duration // longest time between two faults
-	calm            int           // see Config.calm
+	calm            int           // see options.calm
 	faults          faults
 	disksLoseWrites bool // see faultInjector
 
@@ -63,10 +64,10 @@ func (h *virtualRun) String() string {
 	return fmt.Sprintf("%d voters, %d edges, seed %d", h.voters, h.edges, h.seed)
 }
 
-func (h *virtualRun) nodeConfig(i int) Config {
-	return Config{
-		BootstrapExpect: min(h.voters, 3), Edge: i > h.voters, SnapshotBytes: 32 << 10, calm: h.calm,
-		faults: h.faults, Join: []string{testHost(1) + ":7702", testHost(2) + ":7702", testHost(3) + ":7702"},
+func (h *virtualRun) nodeConfig(i int) config.Config {
+	return config.Config{
+		BootstrapExpect: min(h.voters, 3), Edge: i > h.voters, SnapshotBytes: 32 << 10,
+		Join: []string{testHost(1) + ":7702", testHost(2) + ":7702", testHost(3) + ":7702"},
 	}
 }
 
@@ -169,7 +170,7 @@ func (h *virtualRun) runHours(t *testing.T) (got runSummary, err error) {
 func (h *virtualRun) runUnderFaults(c *cluster) (got runSummary, recorder *history.Recorder) {
 	var hosts []string
 	for i := 1; i <= h.voters+h.edges; i++ {
-		c.startNodeAt(testNodeID(i), testHost(i), h.nodeConfig(i))
+		h.startNode(c, testNodeID(i))
 		hosts = append(hosts, testHost(i))
 	}
 	c.awaitReady()
@@ -219,7 +220,7 @@ func (h *virtualRun) startNode(c *cluster, name string) {
 	if _, err := fmt.Sscanf(name, "n%d", &i); err != nil {
 		c.t.Fatal(err)
 	}
-	c.startNodeAt(name, testHost(i), h.nodeConfig(i))
+	c.startNodeWith(name, testHost(i), h.nodeConfig(i), options{calm: h.calm, faults: h.faults})
 }
 
 // steadyWork repeats the same work on whole nodes that keep little history: it renews
@@ -248,7 +249,7 @@ func TestHoursOfTheSameLeaveNothing(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.client.Timeout, c.readyTimeout = time.Minute, 10*time.Minute
 		for i := 1; i <= 3; i++ {
-			c.startNodeAt(testNodeID(i), testHost(i), steadyConfig())
+			c.startNodeWith(testNodeID(i), testHost(i), steadyConfig(), options{calm: 20})
 		}
 		c.awaitReady()
 		r := &steadyWork{cluster: c, steady: make(map[string]*knownLease)}
@@ -273,10 +274,10 @@ func TestHoursOfTheSameLeaveNothing(t *testing.T) {
 }
 
 // steadyConfig has limits so small that all histories reach them soon.
-func steadyConfig() Config {
-	return Config{
-		BootstrapExpect: 3, SnapshotBytes: 16 << 10, calm: 20,
-		CertificateMax: 100, EventMax: 300, Mail: Mail{Tombstones: 40, Dead: 3},
+func steadyConfig() config.Config {
+	return config.Config{
+		BootstrapExpect: 3, SnapshotBytes: 16 << 10,
+		CertificateMax: 100, EventMax: 300, Mail: config.Mail{Tombstones: 40, Dead: 3},
 	}
 }
 

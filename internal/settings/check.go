@@ -14,7 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
@@ -30,7 +30,7 @@ func CheckConfig(cmd *cobra.Command, s *Server) error {
 	}
 	s.Node.Logger = log
 	s.WarnOfIgnoredSettings(cmd.Flags(), cmd.ErrOrStderr())
-	return exit.WithCode(exit.Usage, errors.Join(node.CheckConfig(s.NodeConfig()), s.CheckProcess()))
+	return exit.WithCode(exit.Usage, errors.Join(config.Check(s.NodeConfig()), s.CheckProcess()))
 }
 
 func printSettings(w io.Writer, flags *pflag.FlagSet) error {
@@ -57,7 +57,7 @@ func settingSource(f *pflag.Flag) string {
 
 // CheckProcess returns a usage error if a setting of the process cannot work.
 func (s *Server) CheckProcess() error {
-	mistakes := []error{CheckDebugAddr(s.DebugAddr), node.CheckListenAddr("monitor-addr", s.MonitorAddr)}
+	mistakes := []error{CheckDebugAddr(s.DebugAddr), config.CheckListenAddr("monitor-addr", s.MonitorAddr)}
 	if s.whenRemoved != "exit" && !s.WaitsWhenRemoved() {
 		mistakes = append(mistakes, fmt.Errorf("when-removed %q: want exit or wait", s.whenRemoved))
 	}

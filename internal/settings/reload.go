@@ -14,7 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/incident/receivers"
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // ErrNoFile is returned by [Reloader.Reload] if the process has no configuration file.
@@ -109,7 +109,7 @@ func (s *Server) checkForReload(dataDir string) (slog.Level, error) {
 	if cfg.DataDir == "" {
 		cfg.DataDir = dataDir
 	}
-	return s.level.Level(), errors.Join(node.CheckStart(cfg), s.CheckProcess())
+	return s.level.Level(), errors.Join(config.CheckStart(cfg), s.CheckProcess())
 }
 
 func (r *Reloader) compare(flags *pflag.FlagSet, file map[string]fileValue) (result Reloaded) {

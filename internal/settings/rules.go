@@ -10,14 +10,14 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // ruleList is the value of the flag --protection: the rules by which leases are
 // held when many fall silent at once. A rule is a list of key=value separated by
 // commas. Semicolons separate rules, and the flag may be repeated. The node
 // checks the values and fills in defaults.
-type ruleList struct{ rules *[]node.Protection }
+type ruleList struct{ rules *[]config.Protection }
 
 var _ pflag.Value = ruleList{}
 
@@ -40,7 +40,7 @@ func (l ruleList) String() string {
 	return strings.Join(rules, ";")
 }
 
-func ruleText(p *node.Protection) string {
+func ruleText(p *config.Protection) string {
 	var words []string
 	add := func(given bool, format string, value any) {
 		if given {
@@ -70,7 +70,7 @@ func (l ruleList) Set(text string) error {
 	return nil
 }
 
-func parseRule(text string) (p node.Protection, err error) {
+func parseRule(text string) (p config.Protection, err error) {
 	seen := make(map[string]bool)
 	for word := range strings.SplitSeq(text, ",") {
 		key, value, ok := strings.Cut(strings.TrimSpace(word), "=")
@@ -91,7 +91,7 @@ func parseRule(text string) (p node.Protection, err error) {
 
 var errUnknownKey = errors.New("want one of namespace, service, threshold, min_population, max_hold, window, rate, fallback")
 
-func setRuleField(p *node.Protection, key, value string) (err error) {
+func setRuleField(p *config.Protection, key, value string) (err error) {
 	switch key {
 	case "namespace", "ns":
 		p.NS = value

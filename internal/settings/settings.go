@@ -16,17 +16,17 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/incident/receivers"
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // Server holds the settings of rollcall server and rollcall dev: the rows of
-// [node.Config.Settings], which the node validates, and the settings of the process.
+// [config.Config.Settings], which the node validates, and the settings of the process.
 //
 // Each setting is a flag, an environment variable and a YAML key with the same name. A flag
 // that is missing on the command line takes its value from the environment, else from the
 // file. Flags have hyphens between words, variables underscores, and keys either.
 type Server struct {
-	Node        node.Config
+	Node        config.Config
 	DebugAddr   string // on which Go profiles are served; empty: not served
 	MonitorAddr string // on which probes and metrics are served in plain HTTP; empty: not served
 	whenRemoved string
@@ -58,7 +58,7 @@ func (s *Server) flags() *pflag.FlagSet {
 	return f
 }
 
-func addFlag(f *pflag.FlagSet, row node.Setting) {
+func addFlag(f *pflag.FlagSet, row config.Setting) {
 	switch p := row.Field.(type) {
 	case *string:
 		f.StringVar(p, row.Name, *p, row.Help)
@@ -74,7 +74,7 @@ func addFlag(f *pflag.FlagSet, row node.Setting) {
 		f.DurationVar(p, row.Name, *p, row.Help)
 	case *[]string:
 		f.StringSliceVar(p, row.Name, *p, row.Help)
-	case *[]node.Protection:
+	case *[]config.Protection:
 		f.Var(ruleList{p}, row.Name, row.Help)
 	case *[]receivers.Spec:
 		f.Var(receiverList{p}, row.Name, row.Help)
@@ -82,18 +82,18 @@ func addFlag(f *pflag.FlagSet, row node.Setting) {
 		panic(fmt.Sprintf("setting %s: no flag for type %T", row.Name, p))
 	}
 	switch row.Form {
-	case node.FormSize:
+	case config.FormSize:
 		flagparse.AcceptSize(f.Lookup(row.Name))
-	case node.FormPercent:
+	case config.FormPercent:
 		flagparse.AcceptPercent(f.Lookup(row.Name))
 	}
 }
 
 // NodeConfig returns the configuration of the node, with ~ expanded in its paths.
-func (s *Server) NodeConfig() node.Config {
+func (s *Server) NodeConfig() config.Config {
 	cfg := s.Node
 	for _, row := range cfg.Settings() {
-		if row.Form == node.FormPath {
+		if row.Form == config.FormPath {
 			path := row.Field.(*string)
 			*path = flagparse.ExpandHome(*path)
 		}

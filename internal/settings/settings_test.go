@@ -14,7 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 type testSettings struct {
@@ -115,7 +115,7 @@ func TestDataDirMayBeginWithTheHomeDirectory(t *testing.T) {
 	home := t.TempDir()
 	t.Chdir(home)
 	t.Setenv("HOME", home)
-	s := Server{Node: node.Config{DataDir: "~/data"}}
+	s := Server{Node: config.Config{DataDir: "~/data"}}
 	if got := s.NodeConfig().DataDir; got != filepath.Join(home, "data") {
 		t.Errorf("~/data is %s", got)
 	}
@@ -152,12 +152,12 @@ func FuzzSettings(f *testing.F) {
 	})
 }
 
-var someRules = []node.Protection{
+var someRules = []config.Protection{
 	{NS: "default", Service: "web", Threshold: 0.3, MinPopulation: 20, MaxHold: 2 * time.Minute, Rate: 5, Fallback: true},
 	{NS: "acme", Threshold: 0.5, Window: 30 * time.Second},
 }
 
-func ruleFlags(rules *[]node.Protection) *pflag.FlagSet {
+func ruleFlags(rules *[]config.Protection) *pflag.FlagSet {
 	f := pflag.NewFlagSet("test", pflag.ContinueOnError)
 	f.Var(ruleList{rules}, "protection", "")
 	f.StringSlice("join", nil, "")
@@ -179,7 +179,7 @@ func TestProtectionRulesFromFlagsVariablesAndFiles(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Setenv("ROLLCALL_PROTECTION", given.variable)
-			var rules []node.Protection
+			var rules []config.Protection
 			f := ruleFlags(&rules)
 			if err := f.Parse(given.flags); err != nil {
 				t.Fatal(err)
@@ -207,7 +207,7 @@ func TestWrongProtectionRulesAreReported(t *testing.T) {
 		"of other keys":  {"join:\n  - {a: b}\n", "join: want a value or a list"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var rules []node.Protection
+			var rules []config.Protection
 			err := apply(ruleFlags(&rules), clitest.WriteFile(t, tt.file))
 			if err == nil || !strings.Contains(err.Error(), tt.want) {
 				t.Errorf("got %v, want %q", err, tt.want)
@@ -220,7 +220,7 @@ func TestWrongProtectionRulesAreReported(t *testing.T) {
 func TestEachLineOfTheLogNamesItsNode(t *testing.T) {
 	for format, want := range map[string]string{"text": " node=n1 ", "json": `"node":"n1"`} {
 		var out strings.Builder
-		s := Server{logLevel: "info", logFormat: format, Node: node.Config{NodeID: "n1"}}
+		s := Server{logLevel: "info", logFormat: format, Node: config.Config{NodeID: "n1"}}
 		log, err := s.NewLogger(&out)
 		if err != nil {
 			t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"os"
 
 	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 // startNode runs a node in this process, so that the example needs no cluster. It does what
@@ -16,9 +17,9 @@ func startNode(ctx context.Context, origins ...string) (url string, stop func() 
 	if err != nil {
 		return "", nil, err
 	}
-	n, err := node.Open(node.Config{
+	n, err := node.Open(config.Config{
 		NodeID: "chat", DataDir: dir, Throwaway: true, HTTPAddr: anyPort, RaftAddr: anyPort, GossipAddr: anyPort,
-		Security: node.Security{AllowedOrigins: origins},
+		Security: config.Security{AllowedOrigins: origins},
 	})
 	if err != nil {
 		return "", nil, errors.Join(err, os.RemoveAll(dir))

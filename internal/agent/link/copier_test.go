@@ -12,11 +12,11 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 func TestOnlyChangesAreCopied(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "web", "api")
 		sleep(2 * repairEvery)
 		a.sent(anyRequest)
@@ -37,7 +37,7 @@ func TestOnlyChangesAreCopied(t *testing.T) {
 }
 
 func TestBatchesFitTheBodyLimit(t *testing.T) {
-	inCluster(t, 1, node.Config{MaxBody: 8 << 10}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{MaxBody: 8 << 10}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("a")
 		for i := range 30 {
 			id := fmt.Sprint("web", i)
@@ -55,7 +55,7 @@ func TestBatchesFitTheBodyLimit(t *testing.T) {
 }
 
 func TestQuotaDelaysNoOtherChange(t *testing.T) {
-	inCluster(t, 1, node.Config{Quotas: node.Quotas{Leases: 5}}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{Quotas: config.Quotas{Leases: 5}}, func(t *testing.T, c *cluster) {
 		other := c.grant("other")
 		c.grant("fifth")
 		a := c.startAgent("a", "api", "web")
@@ -82,7 +82,7 @@ func TestQuotaDelaysNoOtherChange(t *testing.T) {
 }
 
 func TestRefusedFailureRemovesTheService(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "api", "web")
 		a.intercept(refuse(wire.CodeInvalidRequest, func(r request) bool { return strings.Contains(r.body, catalog.Critical) }))
 		a.set("web", catalog.Critical)
@@ -98,7 +98,7 @@ func TestRefusedFailureRemovesTheService(t *testing.T) {
 }
 
 func TestLeaseExpiresIfAFailureCannotBeCopied(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "web")
 		a.intercept(refuse(wire.CodeInternal, request.isCopy))
 		a.set("new", catalog.Critical) // harms nobody
@@ -114,7 +114,7 @@ func TestLeaseExpiresIfAFailureCannotBeCopied(t *testing.T) {
 }
 
 func TestChangesByOthersAreRepaired(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "web", "api")
 		must(c.admin.Evict(t.Context(), "web@a"))
 		c.awaitState("web@a", "alive", 2*repairEvery)
@@ -157,7 +157,7 @@ func TestChangesByOthersAreRepaired(t *testing.T) {
 }
 
 func TestOutageDoesNotStopRenewals(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "web")
 		a.intercept(refuse(wire.CodeNoLeader, anyRequest))
 		a.set("web", catalog.Critical)
@@ -171,7 +171,7 @@ func TestOutageDoesNotStopRenewals(t *testing.T) {
 }
 
 func TestLeaseExpiresWhileACopyHangs(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "web")
 		sleep(2 * repairEvery)
 		a.intercept(func(r request) error {
@@ -189,7 +189,7 @@ func TestLeaseExpiresWhileACopyHangs(t *testing.T) {
 }
 
 func TestRemovalEndsARefusal(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "web")
 		sleep(2 * repairEvery)
 		a.intercept(refuse(wire.CodeInvalidRequest, func(r request) bool { return strings.Contains(r.body, catalog.Warning) }))
@@ -203,7 +203,7 @@ func TestRemovalEndsARefusal(t *testing.T) {
 }
 
 func TestFailedServiceCannotBeUndrained(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "web")
 		a.set("web", catalog.Critical)
 		a.flush()

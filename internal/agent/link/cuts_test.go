@@ -11,7 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 func (a *agent) disconnect() (heal func()) {
@@ -50,7 +50,7 @@ func eachCut(t *testing.T, f func(t *testing.T, c *cluster, cut func(*agent) fun
 	for name, cut := range kindsOfCuts {
 		for _, keep := range []time.Duration{0, time.Hour} {
 			t.Run(fmt.Sprint(name, keep), func(t *testing.T) {
-				inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) { f(t, c, cut, keep) })
+				inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) { f(t, c, cut, keep) })
 			})
 		}
 	}
@@ -107,7 +107,7 @@ func TestOnlyExpiriesWaitAfterACut(t *testing.T) {
 }
 
 func TestOwnServicesWinOverTheView(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("m1", "a", "b", "drained").serve(0)
 		must(c.admin.Patch(t.Context(), "drained@m1", wire.Patch{Epoch: c.epoch("drained@m1"), State: new("draining")}))
 		sleep(time.Second)
@@ -127,9 +127,9 @@ func TestHeldInstancesAreServedWhenNoneIsAlive(t *testing.T) {
 		true:  {"b d", "b c:critical d", "a b:critical c:critical d:critical"},
 		false: {"", "b:warning c:warning:critical d:warning", "a b:warning c:warning:critical d:warning"},
 	} {
-		rule := node.Protection{Service: catalog.AgentService, Threshold: 0.1, MinPopulation: 2, Fallback: fallback}
+		rule := config.Protection{Service: catalog.AgentService, Threshold: 0.1, MinPopulation: 2, Fallback: fallback}
 		t.Run(fmt.Sprint(fallback), func(t *testing.T) {
-			inCluster(t, 1, node.Config{Protection: []node.Protection{rule}}, func(t *testing.T, c *cluster) {
+			inCluster(t, 1, config.Config{Protection: []config.Protection{rule}}, func(t *testing.T, c *cluster) {
 				a, b := c.newAgent("m1", "a").serve(0), c.newAgent("m2", "b", "d").serve(0)
 				b.set("c", catalog.Critical)
 				b.flush()
@@ -147,7 +147,7 @@ func TestHeldInstancesAreServedWhenNoneIsAlive(t *testing.T) {
 }
 
 func TestAStoppingAgentFailsBlockedQueries(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("m1", "a").serve(0)
 		watched := a.watch()
 		a.kill()
@@ -159,7 +159,7 @@ func TestAStoppingAgentFailsBlockedQueries(t *testing.T) {
 }
 
 func TestAShortCutDelaysNoLongTTL(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("m1").serve(0)
 		c.grantWeb("n", time.Minute)
 		a.want(45*time.Second, "", "n")
@@ -171,7 +171,7 @@ func TestAShortCutDelaysNoLongTTL(t *testing.T) {
 }
 
 func TestAnIndexFromBeforeARestartHidesNoChange(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("m1", "a").serve(0)
 		a.disconnect()
 		for i := range 12 {
@@ -192,7 +192,7 @@ func TestAnIndexFromBeforeARestartHidesNoChange(t *testing.T) {
 }
 
 func TestAnAgentNeverServesItsDrainedService(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("m1", "d").serve(time.Hour)
 		must(c.admin.Patch(t.Context(), "d@m1", wire.Patch{Epoch: c.epoch("d@m1"), State: new("draining")}))
 		sleep(time.Second)
@@ -215,8 +215,8 @@ func TestAnAgentNeverServesItsDrainedService(t *testing.T) {
 }
 
 func TestListsOfChecksFallBackOnHeldInstances(t *testing.T) {
-	rule := node.Protection{Service: "web", Threshold: 0.1, MinPopulation: 2, Fallback: true}
-	inCluster(t, 1, node.Config{Protection: []node.Protection{rule}}, func(t *testing.T, c *cluster) {
+	rule := config.Protection{Service: "web", Threshold: 0.1, MinPopulation: 2, Fallback: true}
+	inCluster(t, 1, config.Config{Protection: []config.Protection{rule}}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("m1").serve(0)
 		c.grantWeb("x", testTTL)
 		c.grantWeb("y", 2*testTTL)
@@ -233,8 +233,8 @@ func TestListsOfChecksFallBackOnHeldInstances(t *testing.T) {
 }
 
 func TestTheEndOfAHoldReachesAgents(t *testing.T) {
-	rule := node.Protection{Service: catalog.AgentService, Threshold: 0.1, MinPopulation: 2}
-	inCluster(t, 1, node.Config{Protection: []node.Protection{rule}}, func(t *testing.T, c *cluster) {
+	rule := config.Protection{Service: catalog.AgentService, Threshold: 0.1, MinPopulation: 2}
+	inCluster(t, 1, config.Config{Protection: []config.Protection{rule}}, func(t *testing.T, c *cluster) {
 		a, b := c.startAgent("m1"), c.startAgent("m2", "b")
 		isHeld := func() bool { return locked(a, func() bool { return a.leases["b@m2"].HeldReason != "" }) }
 		heal := b.partition()

@@ -13,13 +13,13 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 func isPoll(r request) bool { return strings.Contains(r.query, "max_stale_ms") }
 
 func TestContactIsTruthful(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a")
 		a.sent(anyRequest)
 		for range 60 {
@@ -47,7 +47,7 @@ func TestContactIsTruthful(t *testing.T) {
 }
 
 func TestFollowerLeavesANodeThatIsCutOff(t *testing.T) {
-	inCluster(t, 3, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 3, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("a", "web")
 		a.config.TTL = 15 * time.Second
 		a.start().awaitReady(5 * time.Second)
@@ -75,7 +75,7 @@ func TestFollowerLeavesANodeThatIsCutOff(t *testing.T) {
 }
 
 func TestPagesAreAppliedTogether(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a")
 		a.intercept(refuse(wire.CodeOverloaded, isPoll))
 		sleep(2 * pollWait)
@@ -114,7 +114,7 @@ func TestPagesAreAppliedTogether(t *testing.T) {
 }
 
 func TestCatchUpSharesOnlyLaterRequests(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a")
 		isRound := func(r request) bool { return strings.Contains(r.query, "consistency") }
 		sleep(time.Second)
@@ -151,7 +151,7 @@ func TestCatchUpSharesOnlyLaterRequests(t *testing.T) {
 }
 
 func TestRelayReturnsAfterApply(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a")
 		a.intercept(func(r request) error {
 			if isPoll(r) {
@@ -173,7 +173,7 @@ func TestRelayReturnsAfterApply(t *testing.T) {
 }
 
 func TestBusyCatalogIsPolledAtALimitedPace(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a")
 		a.sent(anyRequest)
 		for i := range 100 {
@@ -188,9 +188,9 @@ func TestBusyCatalogIsPolledAtALimitedPace(t *testing.T) {
 }
 
 func TestAgentBeyondTheWatchLimitKeepsContact(t *testing.T) {
-	for name, config := range map[string]node.Config{"node": {MaxWatches: 1}, "namespace": {Quotas: node.Quotas{Watches: 1}}} {
+	for name, cfg := range map[string]config.Config{"node": {MaxWatches: 1}, "namespace": {Quotas: config.Quotas{Watches: 1}}} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, 1, config, func(t *testing.T, c *cluster) {
+			inCluster(t, 1, cfg, func(t *testing.T, c *cluster) {
 				a, b := c.startAgent("a"), c.startAgent("b")
 				a.sent(anyRequest)
 				b.sent(anyRequest)
@@ -214,7 +214,7 @@ func TestAgentBeyondTheWatchLimitKeepsContact(t *testing.T) {
 }
 
 func TestFaultSaysWhyThereIsNoContact(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "web")
 		heal := a.partition()
 		sleep(time.Minute)

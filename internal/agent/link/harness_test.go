@@ -24,6 +24,7 @@ import (
 	"github.com/rollcall/rollcall/gossip/gossiptest"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer/peertest"
 )
 
@@ -40,21 +41,21 @@ type cluster struct {
 	agents int
 }
 
-func inCluster(t *testing.T, size int, config node.Config, f func(t *testing.T, c *cluster)) {
+func inCluster(t *testing.T, size int, cfg config.Config, f func(t *testing.T, c *cluster)) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { sleep(time.Minute) }) // memberlist ends its last probes by time
 		c := &cluster{t: t, peers: peertest.NewMemory(), gossip: gossiptest.NewMemory()}
 		for i := range size {
 			c.hosts = append(c.hosts, fmt.Sprint("10.0.0.", i+1))
-			config.Join = append(config.Join, c.hosts[i]+":7702")
+			cfg.Join = append(cfg.Join, c.hosts[i]+":7702")
 		}
 		for i, host := range c.hosts {
-			config.NodeID, config.DataDir, config.Throwaway, config.BootstrapExpect = fmt.Sprint("n", i+1), t.TempDir(), true, size
-			config.Advertise, config.RaftAddr, config.GossipAddr = host, host+":7701", host+":7702"
-			config.Network, config.GossipTransport = c.peers.Host(host), c.gossip.Transport(config.GossipAddr)
-			config.HTTPListener = must(config.Network.Listen(host + ":7700"))
-			n := must(node.Open(config))
+			cfg.NodeID, cfg.DataDir, cfg.Throwaway, cfg.BootstrapExpect = fmt.Sprint("n", i+1), t.TempDir(), true, size
+			cfg.Advertise, cfg.RaftAddr, cfg.GossipAddr = host, host+":7701", host+":7702"
+			cfg.Network, cfg.GossipTransport = c.peers.Host(host), c.gossip.Transport(cfg.GossipAddr)
+			cfg.HTTPListener = must(cfg.Network.Listen(host + ":7700"))
+			n := must(node.Open(cfg))
 			ctx, stop := context.WithCancel(context.Background())
 			done := make(chan error)
 			go func() { done <- n.Run(ctx) }()

@@ -8,13 +8,13 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 const testKeep = 30 * time.Second
 
 func TestADeadMachineStaysAsCritical(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		b, a := c.newAgent("m2", "b").serve(testKeep), c.newAgent("m1").serve(0)
 		watched := a.watch()
 		a.want(2*testKeep, "", "b")
@@ -39,7 +39,7 @@ func TestADeadMachineStaysAsCritical(t *testing.T) {
 func TestAMachineReturnsWithoutTheServicesThatItLost(t *testing.T) {
 	for _, keep := range []time.Duration{0, testKeep, time.Hour} {
 		t.Run(keep.String(), func(t *testing.T) {
-			inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+			inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 				b, a := c.newAgent("m2", "b", "lost").serve(testKeep), c.newAgent("m1").serve(0)
 				epoch := c.epoch("lost@m2")
 				b.kill()
@@ -55,7 +55,7 @@ func TestAMachineReturnsWithoutTheServicesThatItLost(t *testing.T) {
 }
 
 func TestKeepDeadChangesWithARestartThatNobodyNotices(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		b, a := c.newAgent("m2", "b").serve(0), c.newAgent("m1").serve(0)
 		watched := a.watch()
 		for _, keep := range []time.Duration{time.Hour, time.Hour, 0, time.Hour, testKeep} {
@@ -70,7 +70,7 @@ func TestKeepDeadChangesWithARestartThatNobodyNotices(t *testing.T) {
 }
 
 func TestAStoppedMachineIsNotKept(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		b, a := c.newAgent("m2", "b").serve(time.Hour), c.newAgent("m1").serve(0)
 		watched := a.watch()
 		b.stop()
@@ -80,7 +80,7 @@ func TestAStoppedMachineIsNotKept(t *testing.T) {
 }
 
 func TestOperatorsRemoveADeadMachine(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		b, d, a := c.newAgent("m2", "b").serve(time.Hour), c.newAgent("m3", "d").serve(time.Hour), c.newAgent("m1").serve(0)
 		put := func(path, body string, status int, want string) {
 			t.Helper()
@@ -101,7 +101,7 @@ func TestOperatorsRemoveADeadMachine(t *testing.T) {
 }
 
 func TestDeadMachinesUseNoQuota(t *testing.T) {
-	inCluster(t, 1, node.Config{Quotas: node.Quotas{Leases: 8}}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{Quotas: config.Quotas{Leases: 8}}, func(t *testing.T, c *cluster) {
 		for i := range 4 {
 			a := c.newAgent(fmt.Sprint("m", i), "a", "b", "c").serve(time.Hour)
 			a.flush()
@@ -112,8 +112,8 @@ func TestDeadMachinesUseNoQuota(t *testing.T) {
 }
 
 func TestAHoldThatOutlastsKeepDeadLeavesNoLeaseBehind(t *testing.T) {
-	rule := node.Protection{Service: catalog.AgentService, Threshold: 0.1, MinPopulation: 2}
-	inCluster(t, 1, node.Config{Protection: []node.Protection{rule}}, func(t *testing.T, c *cluster) {
+	rule := config.Protection{Service: catalog.AgentService, Threshold: 0.1, MinPopulation: 2}
+	inCluster(t, 1, config.Config{Protection: []config.Protection{rule}}, func(t *testing.T, c *cluster) {
 		b, a := c.newAgent("m2", "b", "gone").serve(testKeep), c.newAgent("m1").serve(0)
 		heal := b.disconnect()
 		sleep(testKeep + 2*testTTL)

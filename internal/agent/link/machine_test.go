@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/registry"
 )
 
 func TestStopLeavesAndKillExpires(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a, b := c.startAgent("a", "web"), c.startAgent("b", "web")
 		if s := a.Stats(); !s.Connected || !s.InSync || s.Failures != 0 || !b.sees("web@a") {
 			t.Errorf("%+v; b sees a's service: %v", s, b.sees("web@a"))
@@ -31,7 +31,7 @@ func TestStopLeavesAndKillExpires(t *testing.T) {
 }
 
 func TestStopDuringPartitionIsBounded(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a")
 		defer a.partition()()
 		began := time.Now()
@@ -42,7 +42,7 @@ func TestStopDuringPartitionIsBounded(t *testing.T) {
 }
 
 func TestRestartContinuesTheEpoch(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "web", "old")
 		epoch := c.epoch("web@a")
 		must(c.admin.Drain(t.Context(), "web@a", epoch))
@@ -57,7 +57,7 @@ func TestRestartContinuesTheEpoch(t *testing.T) {
 }
 
 func TestRestartWithAClockThatWentBack(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "old")
 		a.kill()
 		ahead := wire.NodeUpdate{Epoch: c.epoch("agent:a"), Seq: uint64(time.Now().Add(time.Hour).UnixMilli())}
@@ -70,7 +70,7 @@ func TestRestartWithAClockThatWentBack(t *testing.T) {
 }
 
 func TestSecondAgentIsRefused(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		first := c.startAgent("a", "web")
 		epoch := c.epoch("web@a")
 		stranger, clone := c.newAgent("a"), c.newAgent("a")
@@ -89,7 +89,7 @@ func TestSecondAgentIsRefused(t *testing.T) {
 }
 
 func TestPerfectClonesDoNotShareAName(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		first := c.startAgent("a", "web")
 		sleep(time.Second)
 		first.successor("api").start().awaitReady(time.Second)
@@ -102,9 +102,9 @@ func TestPerfectClonesDoNotShareAName(t *testing.T) {
 
 func TestAgentWithoutDirOutwaitsItsPredecessor(t *testing.T) {
 	hold := []registry.Protection{{NS: wire.DefaultNS, Threshold: 0.1, MinPopulation: 2, MaxHold: time.Hour, Window: time.Minute}}
-	for name, config := range map[string]node.Config{"expired": {}, "held": {Protection: hold}} {
+	for name, cfg := range map[string]config.Config{"expired": {}, "held": {Protection: hold}} {
 		t.Run(name, func(t *testing.T) {
-			inCluster(t, 1, config, func(t *testing.T, c *cluster) {
+			inCluster(t, 1, cfg, func(t *testing.T, c *cluster) {
 				a, b := c.startAgent("a", "old"), c.startAgent("b")
 				a.kill()
 				b.kill()
@@ -117,7 +117,7 @@ func TestAgentWithoutDirOutwaitsItsPredecessor(t *testing.T) {
 }
 
 func TestRefusalsAtTheStartSayWhatToDo(t *testing.T) {
-	inCluster(t, 1, node.Config{Consul: node.Consul{Node: "Shared"}}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{Consul: config.Consul{Node: "Shared"}}, func(t *testing.T, c *cluster) {
 		const create = "rollcall token create --role service --ns default --id agent:a"
 		for _, tc := range []struct {
 			want   string
@@ -141,7 +141,7 @@ func TestRefusalsAtTheStartSayWhatToDo(t *testing.T) {
 }
 
 func TestAgentComesBack(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("a", "web")
 		heal := a.partition()
 		a.start()
@@ -180,7 +180,7 @@ func TestAgentComesBack(t *testing.T) {
 }
 
 func TestAgentComesBackAfterARestore(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "old")
 		backup, _, err := c.admin.Do(t.Context(), http.MethodGet, wire.PathCluster+"/snapshot", nil, nil, nil)
 		if err != nil {
@@ -196,7 +196,7 @@ func TestAgentComesBackAfterARestore(t *testing.T) {
 }
 
 func TestLateHeartbeatOfThePredecessorIsNoOtherAgent(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "old")
 		a.kill()
 		next := a.successor("web")
@@ -212,7 +212,7 @@ func TestLateHeartbeatOfThePredecessorIsNoOtherAgent(t *testing.T) {
 }
 
 func TestRestartWithAnotherTTL(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("a", "web")
 		a.config.TTL = time.Hour
 		a.start().awaitReady(time.Second)
@@ -226,7 +226,7 @@ func TestRestartWithAnotherTTL(t *testing.T) {
 }
 
 func TestAgentWaitsForTheEndOfAnUpgrade(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.newAgent("a", "web")
 		a.intercept(refuse(wire.CodeNotFound, anyRequest))
 		a.start()
@@ -248,7 +248,7 @@ func TestAgentWaitsForTheEndOfAnUpgrade(t *testing.T) {
 }
 
 func TestLeaseOutlastsANewAddressAndARestart(t *testing.T) {
-	inCluster(t, 1, node.Config{}, func(t *testing.T, c *cluster) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a", "web")
 		epoch := c.epoch("agent:a")
 		a.SetAddress("192.0.2.7")

@@ -17,7 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/disk"
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/membership"
 )
 
 // Up to these limits a check finds nothing wrong.
@@ -370,13 +370,13 @@ func checkDataDir(dir string) []finding {
 }
 
 func checkFence(dir string) []finding {
-	switch by, err := node.FencedBy(dir); {
+	switch by, err := membership.FencedBy(dir); {
 	case errors.Is(err, os.ErrPermission):
 		return []finding{{verdictWarn, "data", err.Error(), "run rollcall doctor as the user that runs the node"}}
 	case err != nil:
 		return []finding{{verdictFail, "data", err.Error(), ""}}
 	case by != "":
-		return []finding{{verdictFail, "data", fmt.Sprintf("%s holds a second cluster, so its node refuses to start: %s lists that node", dir, by), node.FenceRemedy}}
+		return []finding{{verdictFail, "data", fmt.Sprintf("%s holds a second cluster, so its node refuses to start: %s lists that node", dir, by), membership.FenceRemedy}}
 	}
 	return nil
 }

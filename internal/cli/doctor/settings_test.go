@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 )
 
 func TestDoctorWarnsOfUnequalSettings(t *testing.T) {
@@ -31,7 +31,7 @@ func TestDoctorWarnsOfUnequalSettings(t *testing.T) {
 
 func TestDoctorComparesTheSettingsThatHelpWantsEqual(t *testing.T) {
 	compared := slices.Concat(leaderSettings, requestSettings, []string{"notify"})
-	for _, s := range new(node.Config).Settings() {
+	for _, s := range new(config.Config).Settings() {
 		if i := slices.Index(compared, s.Name); i >= 0 {
 			compared = slices.Delete(compared, i, i+1)
 		} else if strings.Contains(s.Help, "the same on") {

@@ -19,14 +19,15 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/query"
 	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
 // startRotatingNode starts a node with two secrets and a certificate for localhost that
 // expires tomorrow.
-func startRotatingNode(t *testing.T) (addr string, s node.Security) {
+func startRotatingNode(t *testing.T) (addr string, s config.Security) {
 	dir := t.TempDir()
-	s = node.Security{SecretFile: dir + "/secret", TLSCert: dir + "/cert", TLSKey: dir + "/key"}
+	s = config.Security{SecretFile: dir + "/secret", TLSCert: dir + "/cert", TLSKey: dir + "/key"}
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))
 	template := &x509.Certificate{DNSNames: []string{"localhost"}, NotBefore: time.Now().Add(-day), NotAfter: time.Now().Add(day)}
 	certDER, certErr := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
@@ -38,7 +39,7 @@ func startRotatingNode(t *testing.T) (addr string, s node.Security) {
 	); err != nil {
 		t.Fatal(err)
 	}
-	n, err := node.Open(node.Config{
+	n, err := node.Open(config.Config{
 		NodeID: "n1", DataDir: dir + "/data", Security: s, HTTPAddr: "127.0.0.1:0", RaftAddr: "127.0.0.1:0", GossipAddr: "127.0.0.1:0",
 	})
 	if err != nil {

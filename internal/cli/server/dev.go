@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/settings"
 )
 
@@ -23,7 +24,7 @@ import (
 const anyLoopbackPort = "127.0.0.1:0"
 
 func newDevCmd(version string) *cobra.Command {
-	s := settings.Server{Node: node.Config{Version: version}}
+	s := settings.Server{Node: config.Config{Version: version}}
 	cmd := &cobra.Command{
 		Use:   "dev",
 		Short: "Run a single local node for development",
@@ -98,7 +99,7 @@ func runInDirectory(cmd *cobra.Command, dir, temporaryPrefix string, run func(di
 }
 
 // printBanner says that the node is ready, and which commands to try first.
-func printBanner(w io.Writer, addr string, cfg *node.Config) {
+func printBanner(w io.Writer, addr string, cfg *config.Config) {
 	endpoint := command.LocalEndpoint(addr)
 	if cfg.Security.ServesTLS() {
 		endpoint = command.WithHTTPS(endpoint)

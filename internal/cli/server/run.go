@@ -13,13 +13,14 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/service"
 	"github.com/rollcall/rollcall/internal/settings"
 )
 
 // runNode runs a node, its reloads and the reports to its supervisors, until the context of cmd is
 // done. It calls ready when the node is ready.
-func runNode(cmd *cobra.Command, s *settings.Server, cfg node.Config, hangups <-chan os.Signal, ready func(*node.Node)) (err error) {
+func runNode(cmd *cobra.Command, s *settings.Server, cfg config.Config, hangups <-chan os.Signal, ready func(*node.Node)) (err error) {
 	log, state := cfg.Logger, service.NewState()
 	systemd := service.NewNotifier(state, log)
 	defer func() { systemd.Stopping(err) }()
@@ -56,7 +57,7 @@ func runNode(cmd *cobra.Command, s *settings.Server, cfg node.Config, hangups <-
 }
 
 // serveNode opens a node and runs it until ctx is done or the node fails.
-func serveNode(ctx context.Context, cfg node.Config, debugAddr string, state *service.State, reloads *reloader, ready func(*node.Node)) error {
+func serveNode(ctx context.Context, cfg config.Config, debugAddr string, state *service.State, reloads *reloader, ready func(*node.Node)) error {
 	warnOfOpenPorts(cfg.Logger, &cfg)
 	profiles, err := listenForProfiles(debugAddr)
 	if err != nil {
@@ -72,7 +73,7 @@ func serveNode(ctx context.Context, cfg node.Config, debugAddr string, state *se
 	if errors.Is(err, context.Canceled) {
 		return nil
 	}
-	if errors.Is(err, node.ErrConfig) {
+	if errors.Is(err, config.ErrInvalid) {
 		return exit.WithCode(exit.Usage, err)
 	}
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/settings"
 )
 
@@ -21,7 +22,7 @@ func Commands(version string) []*cobra.Command {
 }
 
 func newServerCmd(version string) *cobra.Command {
-	s := settings.Server{Node: node.Config{Version: version}}
+	s := settings.Server{Node: config.Config{Version: version}}
 	cmd := &cobra.Command{
 		Use:   "server",
 		Short: "Run a node of a cluster",
@@ -66,7 +67,7 @@ func runServer(cmd *cobra.Command, s *settings.Server, hangups <-chan os.Signal)
 
 // warnOfOpenPorts logs a warning for every port that other machines can reach,
 // unless the node requires encryption and authentication.
-func warnOfOpenPorts(log *slog.Logger, cfg *node.Config) {
+func warnOfOpenPorts(log *slog.Logger, cfg *config.Config) {
 	switch {
 	case cfg.Security.Required():
 		return

@@ -1,4 +1,6 @@
-package node
+// Package config holds the settings of a node: their defaults, their validation, and the addresses
+// and credentials that follow from them. It opens no port and writes no file.
+package config
 
 import (
 	"cmp"
@@ -12,7 +14,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/hashicorp/go-sockaddr"
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -21,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -35,7 +37,7 @@ type Config struct {
 	GossipAddr string // host:port to bind for gossip, TCP and UDP
 
 	// Advertise is the host name or IP by which other nodes reach this one; the
-	// ports are those that were bound. See advertisedHost if it is empty.
+	// ports are those that were bound. See AdvertisedHost if it is empty.
 	Advertise string
 	Join      []string // other nodes, as host or host:port of gossip; resolved again at every attempt
 
@@ -115,7 +117,7 @@ type Config struct {
 	Logger     *slog.Logger         // must not block; nothing is logged if nil
 	LogDropped func() uint64        // counts the records that Logger has dropped; may be nil
 	Registry   *prometheus.Registry // for metrics; a new one if nil
-	// StartupHandler serves the HTTP port while OpenWhenResolved waits and loads; may be nil.
+	// StartupHandler serves the HTTP port while node.OpenWhenResolved waits and loads; may be nil.
 	StartupHandler http.Handler
 
 	// Network and GossipTransport replace TCP and UDP in tests. HTTPListener
@@ -123,16 +125,6 @@ type Config struct {
 	Network         peer.Network
 	GossipTransport memberlist.NodeAwareTransport
 	HTTPListener    net.Listener
-
-	advertisedIP string // the address of Advertise, if OpenWhenResolved has looked it up
-
-	// Only tests set these.
-	calm       int                                   // factor for the periods of a node's background work, so that hours of virtual time take less work; 1
-	beforeTick func()                                // called before each tick of the judge, which it may block
-	faults     faults                                // planted bugs
-	freeSpace  func() (free, size uint64, err error) // replaces what the file system says of the disk
-
-	notifyTransport http.RoundTripper // replaces the network for receivers
 }
 
 // Backups holds the settings of scheduled backups.
@@ -205,12 +197,28 @@ type Consul struct {
 	ShortIndexes bool   // keeps its indexes below 10^14
 }
 
-// ErrConfig is returned for an invalid configuration, joined with one error for each
+// ErrInvalid is returned for an invalid configuration, joined with one error for each
 // mistake.
-var ErrConfig = errors.New("configuration")
+var ErrInvalid = errors.New("configuration")
 
-// withDefaults fills in the default of each setting, and the fields that are no settings.
-func (c *Config) withDefaults() {
+// Prepare fills in the defaults and validates the settings. It logs a warning for each value
+// that is valid but probably not what was meant.
+func (c *Config) Prepare() error {
+	advertise := c.Advertise
+	c.SetDefaults()
+	if err := c.Validate(); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	c.warnOfAdvertised(advertise)
+	c.warnOfLikelyMistakes()
+	for _, mistake := range c.unusableEntries() {
+		c.Logger.Warn("an entry of a setting has no effect", "error", mistake)
+	}
+	return nil
+}
+
+// SetDefaults fills in the default of each setting, and the fields that are no settings.
+func (c *Config) SetDefaults() {
 	for _, s := range c.Settings() {
 		s.SetDefault()
 	}
@@ -219,13 +227,6 @@ func (c *Config) withDefaults() {
 		c.BootstrapExpect = 1
 	}
 	c.Protection = withRuleDefaults(c.Protection)
-	c.calm = cmp.Or(c.calm, 1)
-	if c.beforeTick == nil {
-		c.beforeTick = func() {}
-	}
-	if c.Throwaway {
-		c.freeSpace = func() (free, size uint64, err error) { return 1 << 40, 1 << 40, nil }
-	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -272,28 +273,6 @@ func withRuleDefaults(rules []registry.Protection) []registry.Protection {
 	return rules
 }
 
-// retention returns how much history every replica keeps while this node leads.
-func (c *Config) retention() registry.Retention {
-	m := &c.Mail
-	return registry.Retention{
-		CertificateMS:  uint64(c.CertificateAge.Milliseconds()),
-		CertificateMax: uint32(c.CertificateMax),
-		EventMS:        uint64(c.EventAge.Milliseconds()),
-		EventMax:       uint32(c.EventMax),
-		EventBytes:     uint64(c.EventBytes),
-		Mail: registry.MailLimits{
-			Messages:    uint32(m.Messages),
-			Bytes:       uint64(m.Bytes),
-			TotalBytes:  uint64(m.TotalBytes),
-			MaxAttempts: uint32(m.MaxAttempts),
-			TombstoneMS: uint64(m.TombstoneAge.Milliseconds()),
-			Tombstones:  uint32(m.Tombstones),
-			Dead:        uint32(m.Dead),
-			DeadMS:      uint64(m.DeadAge.Milliseconds()),
-		},
-	}
-}
-
 // splitHosts returns the hosts of a list, whose elements may have spaces around and between
 // them: "n1, n2" is split at the comma only.
 func splitHosts(list []string) []string {
@@ -309,54 +288,11 @@ func splitHosts(list []string) []string {
 	return hosts
 }
 
-// splitAdvertised returns the host of an advertised address, which may have brackets and a
-// port. An address that stands for all addresses, such as 0.0.0.0, reaches nobody: the host
-// is then empty, as if none was set.
-func splitAdvertised(addr string) (host, port string) {
-	addr = strings.TrimSpace(addr)
-	host, port, err := net.SplitHostPort(addr)
-	if _, notNumber := strconv.ParseUint(port, 10, 16); err != nil || port != "" && notNumber != nil {
-		host, port = addr, ""
-		if inner, ok := strings.CutPrefix(addr, "["); ok {
-			host = strings.TrimSuffix(inner, "]")
-		}
-	}
-	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
-		host = ""
-	}
-	return host, port
-}
+// ServesTLS tells whether the HTTP port speaks TLS.
+func (s *Security) ServesTLS() bool { return s.SecretFile != "" || s.TLSCert != "" }
 
-func isLoopback(host string) bool {
-	ip := net.ParseIP(host)
-	return host == "localhost" || ip != nil && ip.IsLoopback()
-}
-
-// advertisedHost returns the host by which other nodes reach this one.
-func advertisedHost(configured, bound string) (string, error) {
-	if configured != "" {
-		return configured, nil
-	}
-	host, _, err := net.SplitHostPort(bound)
-	if err != nil {
-		return "", fmt.Errorf("split bound address: %w", err)
-	}
-	ip := net.ParseIP(host)
-	if host != "" && (ip == nil || !ip.IsUnspecified()) {
-		return host, nil
-	}
-	private, err := sockaddr.GetPrivateIP()
-	if err != nil || private == "" {
-		return "", fmt.Errorf("no private address found for %s: name the address by which other nodes reach this one with --advertise", bound)
-	}
-	return private, nil
-}
-
-// withPort joins the advertised host with the port that was bound.
-func withPort(host, bound string) string {
-	_, port, err := net.SplitHostPort(bound)
-	if err != nil {
-		return host
-	}
-	return net.JoinHostPort(host, port)
+// Required tells whether all ports refuse plain text and callers without credentials.
+func (s *Security) Required() bool {
+	mode, err := secret.ParseMode(s.SecretMode)
+	return s.SecretFile != "" && err == nil && !mode.AcceptsPlain()
 }

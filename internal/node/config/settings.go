@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"cmp"
@@ -26,7 +26,7 @@ const maxRate = 1e9
 
 // Settings is the table of settings: name, field of c, default, help text and valid values.
 // The flag, the environment variable, the YAML key and the line of --check-config all follow
-// from a row. Rules that span several settings are in validate.
+// from a row. Rules that span several settings are in Validate.
 func (c *Config) Settings() []Setting {
 	hostname, _ := os.Hostname() // without one, node-id must be set
 	kept, mail, security, quotas := registry.DefaultRetention(), &c.Mail, &c.Security, &c.Quotas
@@ -35,9 +35,9 @@ func (c *Config) Settings() []Setting {
 		// The node and its cluster.
 		row("node-id", &c.NodeID, hostname, "name of this node, unique in the cluster: [A-Za-z0-9._-]{1,64}", checkNodeID),
 		row("data-dir", &c.DataDir, "", "directory for this node's log and state; created if missing", checkDataDir).as(FormPath),
-		row("http-addr", &c.HTTPAddr, "127.0.0.1:7700", "address to listen on for HTTP clients", requireHostPort),
-		row("raft-addr", &c.RaftAddr, "127.0.0.1:7701", "address to listen on for Raft traffic from other nodes", requireHostPort),
-		row("gossip-addr", &c.GossipAddr, "127.0.0.1:7702", "address to listen on for gossip, TCP and UDP", requireHostPort),
+		row("http-addr", &c.HTTPAddr, "127.0.0.1:7700", "address to listen on for HTTP clients", CheckListenAddr),
+		row("raft-addr", &c.RaftAddr, "127.0.0.1:7701", "address to listen on for Raft traffic from other nodes", CheckListenAddr),
+		row("gossip-addr", &c.GossipAddr, "127.0.0.1:7702", "address to listen on for gossip, TCP and UDP", CheckListenAddr),
 		row("advertise", &c.Advertise, "", "host name or IP at which other nodes reach this node (default: the bound address, or the first private IP)", checkAdvertise),
 		row("join", &c.Join, nil, "gossip addresses of other nodes, as host or host:port, separated by commas or spaces; may include this node; resolved again on every attempt").ofNames(),
 		row("bootstrap-expect", &c.BootstrapExpect, 0, "number of new nodes that must see each other before they bootstrap a cluster (default 1; if --join names other nodes, the node only joins)",
@@ -141,7 +141,7 @@ func (c *Config) Settings() []Setting {
 		row("dns-namespaces", &c.DNS.Namespaces, nil, "namespaces that DNS exposes without a token; required with a secret (default: all)").ofNames(),
 		row("dns-unready", &c.DNS.Unready, dns.UnreadyOmit, "how DNS lists draining and held instances: omit or last"),
 		row("dns-udp-size", &c.DNS.UDPSize, dns.DefaultUDPSize, "maximum size of a DNS response over UDP, in bytes").as(FormSize),
-		row("consul-addr", &c.Consul.Addr, "", "address to listen on for a subset of the Consul HTTP API, such as 127.0.0.1:8500; off unless set", requireHostPort),
+		row("consul-addr", &c.Consul.Addr, "", "address to listen on for a subset of the Consul HTTP API, such as 127.0.0.1:8500; off unless set", CheckListenAddr),
 		row("consul-datacenter", &c.Consul.Datacenter, consul.DefaultDatacenter, "datacenter that the Consul API reports"),
 		row("consul-namespace", &c.Consul.Namespace, wire.DefaultNS, "namespace whose leases the Consul API exposes"),
 		row("consul-node", &c.Consul.Node, consul.DefaultNodeName, "catalog node under which the Consul API lists instances; use the same on all nodes"),
@@ -149,9 +149,9 @@ func (c *Config) Settings() []Setting {
 	}
 }
 
-// validate checks each setting by its row, and then the rules that span several settings.
+// Validate checks each setting by its row, and then the rules that span several settings.
 // The defaults must be in place.
-func (c *Config) validate() error {
+func (c *Config) Validate() error {
 	var mistakes []error
 	for _, s := range c.Settings() {
 		mistakes = append(mistakes, s.check())
@@ -172,10 +172,10 @@ func (c *Config) validate() error {
 		requiref(secured || c.Quotas.TenantShare%100 == 0, "tenant-share tells tenants apart by their tokens, which need --secret-file"),
 	)
 	if c.DNS.Addr != "" {
-		mistakes = append(mistakes, c.dnsConfig().Validate())
+		mistakes = append(mistakes, c.DNSConfig().Validate())
 	}
 	if c.Consul.Addr != "" {
-		mistakes = append(mistakes, c.consulConfig().Validate())
+		mistakes = append(mistakes, c.ConsulConfig().Validate())
 	}
 	return errors.Join(mistakes...)
 }

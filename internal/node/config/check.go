@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"errors"
@@ -7,6 +7,8 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"os"
+	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
@@ -14,8 +16,12 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/backup"
+	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/internal/lib/fdlimit"
 	"github.com/rollcall/rollcall/internal/secret"
+	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -26,18 +32,29 @@ var (
 	placeholder = regexp.MustCompile(`\$[{(A-Za-z_]|\{\{`)
 )
 
-// CheckConfig returns what [Open] would say against the settings, and the entries of lists
+// Check returns what node.Open would say against the settings, and the entries of lists
 // that can never work. It logs the same warnings, opens no port and writes no file.
-func CheckConfig(c Config) error {
+func Check(c Config) error {
 	advertise := c.Advertise
-	c.withDefaults()
+	c.SetDefaults()
 	c.warnOfAdvertised(advertise)
 	c.warnOfLikelyMistakes()
-	err := c.validate()
+	err := c.Validate()
 	if err == nil {
-		_, err = c.loadCredentials(nil)
+		_, err = c.LoadCredentials(nil)
 	}
 	return errors.Join(append(c.unusableEntries(), c.checkAuditPath(), err)...)
+}
+
+// CheckStart returns what node.Open would say against the settings. Unlike [Check] it accepts
+// all that Open only warns of.
+func CheckStart(c Config) error {
+	c.SetDefaults()
+	if err := c.Validate(); err != nil {
+		return err
+	}
+	_, err := c.LoadCredentials(nil)
+	return errors.Join(err, c.checkAuditPath())
 }
 
 // requiref returns nil if ok is true, else an error with that text.
@@ -48,8 +65,8 @@ func requiref(ok bool, format string, args ...any) error {
 	return fmt.Errorf(format, args...)
 }
 
-// requireHostPort checks an address to listen on. An empty address turns its port off.
-func requireHostPort(setting, addr string) error {
+// CheckListenAddr checks an address to listen on. An empty address turns its port off.
+func CheckListenAddr(setting, addr string) error {
 	if addr == "" {
 		return nil
 	}
@@ -239,4 +256,50 @@ func (c *Config) warnOfLikelyMistakes() {
 func portOf(addr string) string {
 	_, port, _ := net.SplitHostPort(addr)
 	return port
+}
+
+func checkNotify(setting string, specs []receivers.Spec) error {
+	if _, err := receivers.Parse(specs); err != nil {
+		return fmt.Errorf("%s: %w", setting, err)
+	}
+	return nil
+}
+
+func checkDashboardURL(setting, text string) error {
+	if _, err := notify.ParseDashboard(text); err != nil && text != "" && text != noDashboard {
+		return fmt.Errorf("%s: %w, or %s", setting, err, noDashboard)
+	}
+	return nil
+}
+
+// checkBackupDir refuses a backup directory that cannot serve its purpose.
+func (c *Config) checkBackupDir() error {
+	if c.Backups.Dir == "" || c.DataDir == "" {
+		return nil
+	}
+	return backup.CheckLocation(c.Backups.Dir, c.DataDir)
+}
+
+// checkSecretIsKept refuses to serve the data of a secured node without a secret.
+func (c *Config) checkSecretIsKept() error {
+	if c.Security.SecretFile != "" || c.Security.AllowNoSecret {
+		return nil
+	}
+	// A directory that cannot be read cannot be opened either, and is reported then.
+	secured, _ := raftstore.IsSecured(c.DataDir)
+	return requiref(!secured, "the data in %s belongs to a secured cluster, but this node has no secret: name it with --secret-file, "+
+		"or start once with --allow-no-secret to serve the data to everybody", c.DataDir)
+}
+
+// checkAuditPath finds a wrong path without creating the file. The data directory need not
+// exist yet, because the node creates it first.
+func (c *Config) checkAuditPath() error {
+	path := c.Security.AuditLog
+	if info, err := os.Stat(path); err == nil {
+		return requiref(!info.IsDir(), "audit-log %s is a directory: name a file", path)
+	}
+	dir := filepath.Dir(path)
+	_, err := os.Stat(dir)
+	created := strings.HasPrefix(filepath.Clean(c.DataDir)+string(filepath.Separator), dir+string(filepath.Separator))
+	return requiref(created || !errors.Is(err, os.ErrNotExist), "audit-log %s: create the directory %s", path, dir)
 }

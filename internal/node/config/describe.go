@@ -1,4 +1,4 @@
-package node
+package config
 
 import (
 	"fmt"
@@ -11,19 +11,9 @@ import (
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
-// describeSettings returns the settings in force. They end up in bug reports, so they have
+// Describe fills in the defaults and returns the settings. They end up in bug reports, so they have
 // neither credentials nor the names of services.
-func (n *Node) describeSettings() (settings []wire.Setting) {
-	c := n.cfg
-	if rates := n.reloadedRates.Load(); rates != nil {
-		c.Rates = *rates
-	}
-	if specs := n.reloadedNotify.Load(); specs != nil {
-		c.Notify = *specs
-	}
-	if origins := n.reloadedOrigins.Load(); origins != nil {
-		c.Security.AllowedOrigins = *origins
-	}
+func (c *Config) Describe() (settings []wire.Setting) {
 	for _, s := range c.Settings() {
 		s.SetDefault()
 		settings = append(settings, wire.Setting{Name: s.Name, Value: secret.Redact(formatSetting(s.Field))})

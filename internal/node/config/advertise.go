@@ -1,0 +1,97 @@
+package config
+
+import (
+	"fmt"
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/hashicorp/go-sockaddr"
+	"github.com/rollcall/rollcall/internal/incident/notify"
+)
+
+// splitAdvertised returns the host of an advertised address, which may have brackets and a
+// port. An address that stands for all addresses, such as 0.0.0.0, reaches nobody: the host
+// is then empty, as if none was set.
+func splitAdvertised(addr string) (host, port string) {
+	addr = strings.TrimSpace(addr)
+	host, port, err := net.SplitHostPort(addr)
+	if _, notNumber := strconv.ParseUint(port, 10, 16); err != nil || port != "" && notNumber != nil {
+		host, port = addr, ""
+		if inner, ok := strings.CutPrefix(addr, "["); ok {
+			host = strings.TrimSuffix(inner, "]")
+		}
+	}
+	if ip := net.ParseIP(host); ip != nil && ip.IsUnspecified() {
+		host = ""
+	}
+	return host, port
+}
+
+func isLoopback(host string) bool {
+	ip := net.ParseIP(host)
+	return host == "localhost" || ip != nil && ip.IsLoopback()
+}
+
+// AdvertisedHost returns the host by which other nodes reach a port that is bound to that address.
+func (c *Config) AdvertisedHost(bound string) (string, error) {
+	if c.Advertise != "" {
+		return c.Advertise, nil
+	}
+	host, _, err := net.SplitHostPort(bound)
+	if err != nil {
+		return "", fmt.Errorf("split bound address: %w", err)
+	}
+	ip := net.ParseIP(host)
+	if host != "" && (ip == nil || !ip.IsUnspecified()) {
+		return host, nil
+	}
+	private, err := sockaddr.GetPrivateIP()
+	if err != nil || private == "" {
+		return "", fmt.Errorf("no private address found for %s: name the address by which other nodes reach this one with --advertise", bound)
+	}
+	return private, nil
+}
+
+// AdvertisedAddr joins the advertised host with the port that was bound.
+func (c *Config) AdvertisedAddr(bound string) (string, error) {
+	host, err := c.AdvertisedHost(bound)
+	if err != nil {
+		return "", err
+	}
+	if _, port, err := net.SplitHostPort(bound); err == nil {
+		return net.JoinHostPort(host, port), nil
+	}
+	return host, nil
+}
+
+// ReplaceHost puts an IP address in place of a host name in the addresses to listen on.
+func (c *Config) ReplaceHost(name, ip string) {
+	for _, addr := range []*string{&c.HTTPAddr, &c.RaftAddr, &c.GossipAddr, &c.DNS.Addr, &c.Consul.Addr} {
+		if host, port, err := net.SplitHostPort(*addr); err == nil && host == name {
+			*addr = net.JoinHostPort(ip, port)
+		}
+	}
+}
+
+// HostNames returns the names by which clients may call this node.
+func (c *Config) HostNames() []string {
+	return append([]string{c.Advertise, c.NodeID}, c.AllowedHosts...)
+}
+
+// noDashboard is the value of dashboard-url that turns links off.
+const noDashboard = "off"
+
+// Dashboard returns where the links in messages lead, if the HTTP port is bound to that address.
+func (c *Config) Dashboard(bound string) notify.Dashboard {
+	if c.DashboardURL != "" {
+		d, _ := notify.ParseDashboard(c.DashboardURL) // empty for noDashboard
+		return d
+	}
+	scheme := "http://"
+	if c.Security.ServesTLS() {
+		scheme = "https://"
+	}
+	addr, _ := c.AdvertisedAddr(bound) // a node without an address does not start
+	return notify.DashboardOf(scheme + addr)
+}
