@@ -314,7 +314,7 @@ func TestBadInputIsRefusedInPlainText(t *testing.T) {
 	n.want("GET catalog/services", 200, `{"web":["prod"]}`)
 }
 
-// Whatever is registered can be read, and leaves the upkeep nothing to change.
+// Whatever is registered can be read with any filter, and leaves the upkeep nothing to change.
 func FuzzRegistration(f *testing.F) {
 	f.Add(strings.TrimPrefix(registerWeb, register), "Checks.Status == passing")
 	f.Add(`{"Name":"web","ID":"a b","Checks":[{"TTL":2000000000},{"TTL":"1s","DeregisterCriticalServiceAfter":"1s"}]}`, `"/" in Node`)
@@ -324,7 +324,11 @@ func FuzzRegistration(f *testing.F) {
 			t.Fatalf("%d %s", w.Code, w.Body)
 		}
 		n.want("GET health/state/any", 200)
-		n.send("GET health/service/web?filter=" + url.QueryEscape(filter))
+		for _, path := range []string{"health/service/web", "health/state/any", "catalog/services", "agent/services"} {
+			if w := n.send("GET " + path + "?filter=" + url.QueryEscape(filter)); w.Code != 200 && w.Code != 400 {
+				t.Errorf("%s: %d %s", path, w.Code, w.Body)
+			}
+		}
 		before := n.replica.Index()
 		if err := n.settleRecords(t.Context(), n.mirror.takeMarked()); err != nil || n.replica.Index() != before {
 			t.Fatalf("the upkeep changed a new registration: %v", err)

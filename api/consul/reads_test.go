@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"reflect"
 	"regexp"
 	"strconv"
 	"strings"
@@ -99,10 +98,10 @@ func TestAFilterSeesOnlyWhatHasChanged(t *testing.T) {
 	n.want(query, 200)
 	evaluated := 0
 	for _, kept := range n.answers.selections.byKey {
-		test := kept.value.filter.test
-		kept.value.filter.test = func(key, value reflect.Value) bool {
+		matches := kept.value.filter.Matches
+		kept.value.filter.Matches = func(row any) bool {
 			evaluated++
-			return test(key, value)
+			return matches(row)
 		}
 	}
 	n.grant("7", "db", 80)
@@ -269,25 +268,6 @@ func TestAServiceBlocksOnItsHash(t *testing.T) {
 		time.AfterFunc(time.Second, func() { n.grant("b", "web", 80) })
 		time.AfterFunc(time.Minute, func() { n.grant("a", "web", 81) })
 		n.want("GET agent/service/a?hash="+hash, 200, `"Port":81`)
-	})
-}
-
-// No filter makes the evaluator panic, whose reflection follows what the client wrote.
-func FuzzFilter(f *testing.F) {
-	for _, seed := range []string{
-		`not Checks.Status == critical or "a" in Service.Meta`, `any Service.Meta as k, v { k matches "a" and v is empty }`,
-		`all Checks as c { c.ServiceTags.0 != a }`, `"/Service/TaggedAddresses/lan/Port" == 1 and Service.Connect is not nil`,
-	} {
-		f.Add(seed)
-	}
-	f.Fuzz(func(t *testing.T, filter string) {
-		n := newTestNode(t)
-		n.want(registerWeb, 200)
-		for _, path := range []string{"health/service/web", "health/state/any", "catalog/services", "agent/services"} {
-			if w := n.send("GET " + path + "?filter=" + url.QueryEscape(filter)); w.Code != 200 && w.Code != 400 {
-				t.Errorf("%s: %d %s", path, w.Code, w.Body)
-			}
-		}
 	})
 }
 

@@ -6,6 +6,8 @@ import (
 	"reflect"
 	"slices"
 	"time"
+
+	"github.com/rollcall/rollcall/api/consul/internal/filter"
 )
 
 // rowsOf returns the rows that an answer has of an instance before ?filter applies.
@@ -15,15 +17,15 @@ type rowsOf[T any] func(*request, *view, *instance) []T
 type rowSource interface {
 	rowType() reflect.Type
 	// match returns the numbers of the rows that pass the filter.
-	match(*request, *view, *instance, *filter) []int
+	match(*request, *view, *instance, filter.Filter) []int
 }
 
 func (rowsOf[T]) rowType() reflect.Type { return reflect.TypeFor[T]() }
 
-func (of rowsOf[T]) match(r *request, v *view, in *instance, f *filter) (passed []int) {
+func (of rowsOf[T]) match(r *request, v *view, in *instance, f filter.Filter) (passed []int) {
 	rows := of(r, v, in)
 	for i := range rows {
-		if f.matches(&rows[i]) {
+		if f.Matches(&rows[i]) {
 			passed = append(passed, i)
 		}
 	}
@@ -46,7 +48,7 @@ func (of rowsOf[T]) list(r *request, v *view) []T {
 // selection is what the filter of one query has matched, so that it needs to see only instances that
 // are newer. It never changes, and keeps no instance from being collected.
 type selection struct {
-	filter  *filter
+	filter  filter.Filter
 	matches []match // in the order of the journal
 	stamp   uint64  // the last of the journal that it has seen
 	seen    uint64  // the index of the topic at that time
@@ -63,7 +65,7 @@ type match struct {
 
 const matchBytes = 16
 
-func (s *selection) size() int { return s.filter.size + cap(s.matches)*matchBytes }
+func (s *selection) size() int { return s.filter.Size + cap(s.matches)*matchBytes }
 
 // isCurrent tells whether the selection is right for a topic that has an index, and for a client
 // that has seen the index after. Of an index that it has not given, it cannot know whether

@@ -1,9 +1,8 @@
-package consul
+package filter
 
 import (
 	"fmt"
 	"math/rand/v2"
-	"net/url"
 	"reflect"
 	"runtime"
 	"strings"
@@ -14,8 +13,22 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
-func compileFilter(text string) (*filter, error) {
-	return (&request{params: url.Values{"filter": {text}}}).parseFilter(reflect.TypeFor[serviceEntry]())
+// serviceEntry has the shape of a row of /v1/health/service.
+type serviceEntry struct {
+	Node    catalog.Node
+	Service catalog.Service
+	Checks  []healthCheck
+}
+
+type healthCheck struct {
+	Status      string
+	ServiceTags []string
+	Definition  struct{}
+	catalog.Indexes
+}
+
+func compileFilter(text string) (Filter, error) {
+	return Parse(text, reflect.TypeFor[serviceEntry](), ZeroFields{reflect.TypeFor[catalog.Service](): {"Connect": struct{ Native bool }{}}})
 }
 
 type filterMaker struct{ *rand.Rand }
@@ -92,7 +105,7 @@ func TestFiltersAgreeWithBexpr(t *testing.T) {
 		for range 20 {
 			row := m.entry()
 			if want, err := theirs.Evaluate(row); err == nil {
-				if compared++; ours.matches(&row) != want {
+				if compared++; ours.Matches(&row) != want {
 					t.Errorf("%s is %v for %+v", text, !want, row)
 				}
 			}
@@ -117,8 +130,29 @@ func TestTheSizeOfAFilterCoversItsPatterns(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if taken := heap() - before; taken > f.size {
-			t.Errorf("%.20s takes %d bytes, but counts as %d", pattern, taken, f.size)
+		if taken := heap() - before; taken > f.Size {
+			t.Errorf("%.20s takes %d bytes, but counts as %d", pattern, taken, f.Size)
 		}
+		runtime.KeepAlive(f.Matches)
 	}
+}
+
+// No filter makes the evaluator panic, whose reflection follows what the client wrote.
+func FuzzFilter(f *testing.F) {
+	for _, seed := range []string{
+		`not Checks.Status == critical or "a" in Service.Meta`, `any Service.Meta as k, v { k matches "a" and v is empty }`,
+		`all Checks as c { c.ServiceTags.0 != a }`, `"/Service/TaggedAddresses/lan/Port" == 1 and Service.Connect is not nil`,
+	} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(_ *testing.T, text string) {
+		compiled, err := compileFilter(text)
+		if err != nil {
+			return
+		}
+		m := filterMaker{rand.New(rand.NewPCG(1, 2))}
+		for range 10 {
+			compiled.Matches(new(m.entry()))
+		}
+	})
 }
