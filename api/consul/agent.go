@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/consul/internal/definition"
 	"github.com/rollcall/rollcall/api/internal/origin"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -120,62 +121,37 @@ func (a *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 type FileService struct {
 	ID       string
 	CheckIDs []string
-	reg      *registration
+	reg      *definition.Registration
 }
 
 // ParseFileService parses a service that is written like the body of /v1/agent/service/register.
 func ParseFileService(body []byte) (*FileService, error) {
-	var d serviceDefinition
-	d.Weights = catalog.DefaultWeights // in Consul's files, unlike in its API, each weight has a default
-	if err := decodeFile(body, &d); err != nil {
-		return nil, err
-	}
-	d.Weights.Passing = cmp.Or(d.Weights.Passing, 1)
-	reg, err := checkRules{onAgent: true}.parseService(&d)
+	reg, err := definition.ParseFileService(body)
 	if err != nil {
 		return nil, err
 	}
-	f := &FileService{ID: reg.service.ID, reg: reg}
-	for i, c := range reg.checks {
-		reg.checks[i].FromFile, f.CheckIDs = true, append(f.CheckIDs, c.ID)
+	f := &FileService{ID: reg.Service.ID, reg: reg}
+	for i, c := range reg.Checks {
+		reg.Checks[i].FromFile, f.CheckIDs = true, append(f.CheckIDs, c.ID)
 	}
 	return f, nil
 }
 
 // ParseFileCheck parses a check that is written like the body of /v1/agent/check/register.
 func ParseFileCheck(body []byte) (c catalog.Check, serviceID string, err error) {
-	var d checkDefinition
-	if err := decodeFile(body, &d); err != nil {
-		return c, "", err
-	}
-	if d.CheckID = cmp.Or(d.ID, d.CheckID, d.Name); d.CheckID == "" {
-		return c, "", errors.New("the check has neither a name nor an id: give it one")
-	}
-	d.Name = cmp.Or(d.Name, d.CheckID)
-	c, err = checkRules{onAgent: true}.parseCheck(d)
-	c.FromFile = true
-	return c, d.ServiceID, cmp.Or(err, checkTenancy(d.Namespace, d.Partition))
-}
-
-// decodeFile decodes a part of a file. An error about a key has the method Path.
-func decodeFile(body []byte, into any) error {
-	_, err := decodeJSON(body, into, true)
-	if wrong, ok := errors.AsType[*keyError](err); ok && wrong.unknown {
-		wrong.text = fmt.Sprintf("unknown key %.64q: correct its spelling or its indentation, or remove it", wrong.path[len(wrong.path)-1])
-	}
-	return err
+	return definition.ParseFileCheck(body)
 }
 
 // AddCheck adds a check that ParseFileCheck has returned.
 func (f *FileService) AddCheck(c catalog.Check) {
-	f.reg.checks, f.CheckIDs = append(f.reg.checks, c), append(f.CheckIDs, c.ID)
+	f.reg.Checks, f.CheckIDs = append(f.reg.Checks, c), append(f.CheckIDs, c.ID)
 }
 
 // ApplyTo makes a record agree with the file. Checks that programs have added to the service stay.
 // TTLs keep running, since reading a file says nothing about the service's health.
 func (f *FileService) ApplyTo(e *catalog.Edit, node string) {
 	takesOver := e.Record == nil || !e.Record.FromFile
-	f.reg.applyTo(e, node, takesOver)
+	putRegistration(e, f.reg, node, takesOver)
 	e.Record.Checks = slices.DeleteFunc(e.Record.Checks, func(c catalog.Check) bool { return c.FromFile && !slices.Contains(f.CheckIDs, c.ID) })
 	e.Record.FromFile, e.Restart = true, nil
 }

@@ -7,85 +7,10 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/consul/internal/definition"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
-
-// catalogCheck is a check as clients register it under /v1/catalog.
-type catalogCheck struct {
-	Node, CheckID, Name, Status, Notes, Output, ServiceID, Type string
-
-	ID, ServiceName, ServiceTags, Interval, Timeout, ExposedPort, Definition ignoredValue
-	Namespace, Partition, PeerName, CreateIndex, ModifyIndex                 ignoredValue
-}
-
-// A misspelled ServiceID would make it a check of the whole node, and a misspelled Status critical.
-func (catalogCheck) isComplete(given func(string) bool, _ bool) bool {
-	return given("Status") && given("ServiceID")
-}
-
-// catalogServiceDefinition is a service as clients register it under /v1/catalog.
-type catalogServiceDefinition struct {
-	plainService
-	serviceFields
-}
-
-// plainService lets a struct embed a service without hiding its field Service.
-type plainService = catalog.Service
-
-// catalogDeregistration is the body of /v1/catalog/deregister.
-type catalogDeregistration struct {
-	Node, Datacenter, Namespace, Partition, ServiceID, CheckID string
-	Address, PeerName, Token, WriteRequest                     ignoredValue
-}
-
-// With a misspelled ServiceID the request would remove the whole node.
-func (catalogDeregistration) isComplete(given func(string) bool, _ bool) bool {
-	return given("ServiceID") || given("CheckID")
-}
-
-// catalogRegistration is the body of /v1/catalog/register.
-type catalogRegistration struct {
-	ID, Node, Address, Datacenter, Partition                           string
-	TaggedAddresses, NodeMeta                                          map[string]string
-	Locality                                                           catalog.Locality
-	SkipNodeUpdate                                                     bool
-	Service                                                            *catalogServiceDefinition
-	Check                                                              *catalogCheck
-	Checks                                                             []catalogCheck
-	Namespace, PeerName, Token, WriteRequest, CreateIndex, ModifyIndex ignoredValue
-}
-
-// validate checks a registration, fills in its defaults, and moves Check to Checks.
-func (b *catalogRegistration) validate() error {
-	switch {
-	case !catalog.IsText(b.Node, maxName):
-		return badRequest("Must provide node: a name of at most %d bytes", maxName)
-	case !isAddress(b.Address) && (b.Address != "" || !b.SkipNodeUpdate):
-		return badRequest("Must provide address if SkipNodeUpdate is not set: a host that clients can reach")
-	case len(b.NodeMeta) > maxMeta:
-		return badRequest("Invalid NodeMeta: want at most %d pairs", maxMeta)
-	}
-	if b.Check != nil {
-		b.Checks = append(b.Checks, *b.Check)
-	}
-	for _, d := range b.Checks {
-		if d.Node != "" && !strings.EqualFold(d.Node, b.Node) {
-			return badRequest("Invalid check: its node %q is not the node %q of the registration", d.Node, b.Node)
-		}
-		if err := validateCheck(new(d.check())); err != nil {
-			return err
-		}
-	}
-	if b.Service == nil {
-		return nil
-	}
-	return normalizeService(&b.Service.plainService)
-}
-
-func (d catalogCheck) check() catalog.Check {
-	return catalog.Check{ID: cmp.Or(d.CheckID, d.Name), Name: d.Name, Status: d.Status, Notes: d.Notes, Output: catalog.CutOutput(d.Output), Type: d.Type}
-}
 
 // onNode returns how records name a node. Names ignore case, and a node keeps its first spelling.
 func (s *Server) onNode(name string) string {
@@ -118,11 +43,11 @@ func (s *Server) findNodeName(name string) (stored string) {
 }
 
 func (s *Server) registerInCatalog(r *request) error {
-	var body catalogRegistration
-	if err := s.decodeBody(r, &body); err != nil {
+	var body definition.CatalogRegistration
+	if err := s.rules.Decode(r.body, &body, r.warn); err != nil {
 		return err
 	}
-	if err := cmp.Or(body.validate(), s.checkScope(body.Datacenter, "", body.Partition)); err != nil {
+	if err := cmp.Or(body.Validate(), s.checkScope(body.Datacenter, "", body.Partition)); err != nil {
 		return err
 	}
 	if err := s.admitWrite(r, api.PermissionRegister, anyID); err != nil {
@@ -135,13 +60,13 @@ func (s *Server) registerInCatalog(r *request) error {
 }
 
 // prepareCatalogUpdates returns the updates of a registration, the node's first.
-func (s *Server) prepareCatalogUpdates(b *catalogRegistration) ([]*update, error) {
+func (s *Server) prepareCatalogUpdates(b *definition.CatalogRegistration) ([]*update, error) {
 	onNode := s.onNode(b.Node)
 	node := s.beginUpdate(catalog.NodeKey(onNode))
 	if err := node.checkOwner(); err != nil {
 		return nil, err
 	}
-	b.putNode(&node.Edit, onNode)
+	putNode(&node.Edit, onNode, b)
 	updates := []*update{node}
 	updateOf := func(key string) *update {
 		i := slices.IndexFunc(updates, func(u *update) bool { return u.key == key })
@@ -153,12 +78,12 @@ func (s *Server) prepareCatalogUpdates(b *catalogRegistration) ([]*update, error
 	}
 	if b.Service != nil {
 		u := updateOf(catalog.ServiceKey(onNode, b.Service.ID))
-		if putService(&u.Edit, onNode, &b.Service.plainService); onNode == "" {
+		if putService(&u.Edit, onNode, b.Service.Plain()); onNode == "" {
 			u.Record.Host = b.Address
 		}
 	}
 	for _, d := range b.Checks {
-		c, target := d.check(), node
+		c, target := d.Check(), node
 		if d.ServiceID != "" {
 			target = updateOf(catalog.ServiceKey(onNode, d.ServiceID))
 		}
@@ -187,7 +112,7 @@ func (s *Server) prepareCatalogUpdates(b *catalogRegistration) ([]*update, error
 	return updates, nil
 }
 
-func (b *catalogRegistration) putNode(e *catalog.Edit, onNode string) {
+func putNode(e *catalog.Edit, onNode string, b *definition.CatalogRegistration) {
 	if e.Record == nil && onNode == "" {
 		e.Record = &catalog.Record{Node: defaultSharedNode.Node}
 	}
@@ -198,8 +123,8 @@ func (b *catalogRegistration) putNode(e *catalog.Edit, onNode string) {
 }
 
 func (s *Server) deregisterFromCatalog(r *request) error {
-	var body catalogDeregistration
-	if err := s.decodeBody(r, &body); err != nil {
+	var body definition.CatalogDeregistration
+	if err := s.rules.Decode(r.body, &body, r.warn); err != nil {
 		return err
 	}
 	if body.Node == "" {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/consul/internal/definition"
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
@@ -14,16 +15,12 @@ func unknownCheck(id string) error {
 }
 
 func (s *Server) registerCheck(r *request) error {
-	var d checkDefinition
-	if err := s.decodeBody(r, &d); err != nil {
+	var d definition.Check
+	if err := s.rules.Decode(r.body, &d, r.warn); err != nil {
 		return err
 	}
-	if d.Name == "" {
-		return badRequest("Missing check name")
-	}
-	d.CheckID = cmp.Or(d.ID, d.CheckID, d.Name)
-	c, err := s.checkRules().parseCheck(d)
-	if err := cmp.Or(err, checkTenancy(d.Namespace, d.Partition)); err != nil {
+	c, err := s.rules.ParseCheck(d)
+	if err != nil {
 		return err
 	}
 	key := catalog.CheckPrefix + catalog.LeaseID(c.ID)
@@ -96,10 +93,10 @@ func (s *Server) reportWithNote(status string) handler {
 
 func (s *Server) updateCheck(r *request) error {
 	var body struct{ Status, Output string }
-	if err := s.decodeBody(r, &body); err != nil {
+	if err := s.rules.Decode(r.body, &body, r.warn); err != nil {
 		return err
 	}
-	if err := validateStatus(body.Status); err != nil {
+	if err := definition.ValidateStatus(body.Status); err != nil {
 		return err
 	}
 	return s.reportStatus(r, body.Status, body.Output)

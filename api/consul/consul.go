@@ -2,7 +2,7 @@
 // written from the public documentation of that API; docs/reference/consul.md lists the subset.
 //
 //	request.go, routes.go    admit a request and find its handler
-//	definitions.go           parses and checks what clients register
+//	internal/definition      decodes and validates what clients register
 //	register.go, checks.go   writes, each a change of one record (package catalog)
 //	update.go                commits a record together with its leases
 //	upkeep.go                updates records when time has passed or a lease has changed
@@ -11,7 +11,7 @@
 //	instances.go, view.go    what the mirror derives from records and leases
 //	parts.go                 the parts of the mirror that small answers need
 //	query.go, answers.go     blocking queries and shared answers
-//	filter.go, selection.go  filters, and what each has matched
+//	filter.go, selection.go  apply filters (internal/filter), and keep what each has matched
 //	reads.go, shapes.go      what the answers contain
 //	agent.go, reads_own.go   the same API in `rollcall agent`, whose parts are internal
 //
@@ -32,6 +32,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/consul/internal/definition"
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
@@ -114,6 +115,7 @@ type Server struct {
 	self     string        // how records name the node of /v1/agent: "" unless this is an agent
 	store    catalog.Store // has the records of that node
 	agent    *AgentConfig  // nil unless this is an agent
+	rules    definition.Rules
 	mirror   *mirror
 	answers  *answers
 	budgets  budget.Set     // unless Config.Access has them
@@ -156,6 +158,7 @@ func newServer(c Config) (*Server, error) {
 		raft: new(raftCache), outputs: new(deferredOutputs), sizes: new(recordSizes),
 		waiters: make(chan struct{}, cmp.Or(c.MaxWaiters, api.DefaultWatches)), writers: make(chan struct{}, maxWriters),
 	}
+	s.rules = definition.Rules{OnAgent: c.Node == nil, MinTTL: c.MinTTL, MaxTTL: c.MaxTTL}
 	s.mirror = newMirror(&s.cfg)
 	s.answers = newAnswers(s.mirror.onAgent())
 	var err error

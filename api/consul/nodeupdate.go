@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/consul/internal/definition"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -61,7 +62,7 @@ func (s *Server) UpdateNode(hr *http.Request, ns, node string, given wire.NodeUp
 	}
 	n := &nodeUpdate{cfg: s.cfg, name: node, machine: registry.Parent{ID: catalog.MachineID(node), Epoch: given.Epoch}, seq: given.Seq}
 	n.cfg.Namespace = ns
-	if n.records, err = parseNodeRecords(node, given.Records); err != nil {
+	if n.records, err = definition.ParseNodeRecords(node, given.Records); err != nil {
 		return wire.NodeState{}, err
 	}
 	hr = hr.Clone(hr.Context())

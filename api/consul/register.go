@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/consul/internal/definition"
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
@@ -15,27 +16,27 @@ func unknownService(id string) error {
 }
 
 func (s *Server) registerService(r *request) error {
-	var body serviceDefinition
-	if err := s.decodeBody(r, &body); err != nil {
+	var body definition.Service
+	if err := s.rules.Decode(r.body, &body, r.warn); err != nil {
 		return err
 	}
 	replace, err := r.flag("replace-existing-checks")
 	if err != nil {
 		return err
 	}
-	reg, err := s.checkRules().parseService(&body)
+	reg, err := s.rules.ParseService(&body)
 	if err != nil {
 		return err
 	}
-	if reg.skipped {
+	if reg.Skipped {
 		r.warn("checks without a TTL are ignored")
 	}
 	key := catalog.ServiceKey(s.self, body.ID)
-	if err := s.admitRegistration(r, key, body.ID, reg.checks...); err != nil {
+	if err := s.admitRegistration(r, key, body.ID, reg.Checks...); err != nil {
 		return err
 	}
 	return s.editRecord(r, s.store.Put, key, func(e *catalog.Edit) error {
-		reg.applyTo(e, s.self, replace)
+		putRegistration(e, reg, s.self, replace)
 		if body.Address == "" && s.agent == nil {
 			e.Record.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
 		}
@@ -43,17 +44,17 @@ func (s *Server) registerService(r *request) error {
 	})
 }
 
-// applyTo puts the service and its checks into a record. replace removes all other checks but
-// maintenance.
-func (reg *registration) applyTo(e *catalog.Edit, onNode string, replace bool) {
-	putService(e, onNode, reg.service)
-	for _, c := range reg.checks {
+// putRegistration puts a service and its checks into a record. replace removes all other checks
+// but maintenance.
+func putRegistration(e *catalog.Edit, reg *definition.Registration, onNode string, replace bool) {
+	putService(e, onNode, reg.Service)
+	for _, c := range reg.Checks {
 		e.Record.PutCheck(c)
 		e.Restart = append(e.Restart, c.ID)
 	}
 	if replace {
 		e.Record.Checks = slices.DeleteFunc(e.Record.Checks, func(c catalog.Check) bool {
-			return !slices.Contains(e.Restart, c.ID) && c.ID != catalog.MaintenancePrefix+reg.service.ID
+			return !slices.Contains(e.Restart, c.ID) && c.ID != catalog.MaintenancePrefix+reg.Service.ID
 		})
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/consul/internal/definition"
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/wire"
@@ -91,16 +92,7 @@ func (s *Server) checkScope(datacenter, namespace, partition string) error {
 	if datacenter != "" && !strings.EqualFold(datacenter, s.cfg.Datacenter) {
 		return &refusal{http.StatusInternalServerError, "No path to datacenter", wire.CodeNotFound}
 	}
-	return checkTenancy(namespace, partition)
-}
-
-func checkTenancy(namespace, partition string) error {
-	for _, name := range []string{namespace, partition} {
-		if name != "" && name != "default" {
-			return badRequest("Invalid namespace or partition %q: leave it out; the setting consul-namespace selects the leases", name)
-		}
-	}
-	return nil
+	return definition.CheckTenancy(namespace, partition)
 }
 
 // explainError returns the answer to an error. Clients retry on 500, and recognize the first

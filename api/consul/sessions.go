@@ -3,69 +3,33 @@ package consul
 import (
 	"cmp"
 	"net/http"
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/google/uuid"
+
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
-const (
-	minSessionTTL    = 10 * time.Second
-	maxSessionTTL    = 24 * time.Hour
-	defaultLockDelay = 15 * time.Second
-)
-
-func validateSession(s *catalog.Session) error {
-	ttl, err := time.ParseDuration(cmp.Or(s.TTL, "0"))
-	switch {
-	case err != nil || ttl != 0 && (ttl < minSessionTTL || ttl > maxSessionTTL):
-		return badRequest("Invalid Session TTL %q: want %v to %v", s.TTL, minSessionTTL, maxSessionTTL)
-	case s.Behavior != "release" && s.Behavior != "delete":
-		return badRequest("Invalid Behavior setting %q: want release or delete", s.Behavior)
-	case len(s.ServiceChecks) > 0 || slices.ContainsFunc(s.NodeChecks, func(id string) bool { return id != serfHealth }):
-		return badRequest("Invalid checks: a session cannot depend on a check: give it a TTL")
-	}
-	return nil
-}
-
 func (s *Server) createSession(r *request) error {
-	var body struct {
-		catalog.Session
-		Checks []string // the older name of NodeChecks
-
-		Namespace, Partition ignoredValue
-	}
-	body.LockDelay = catalog.Duration(defaultLockDelay)
-	if err := s.decodeBody(r, &body); err != nil {
+	session, err := s.rules.ParseSession(r.body, r.warn)
+	if err != nil {
 		return err
 	}
-	if body.NodeChecks == nil && body.Checks == nil {
-		body.NodeChecks = []string{serfHealth}
-	}
-	body.NodeChecks = listOrEmpty(append(body.NodeChecks, body.Checks...))
-	if body.LockDelay > 0 && body.LockDelay < 1000 { // Consul takes a small number for seconds
-		body.LockDelay *= catalog.Duration(time.Second)
-	}
-	body.ID, body.Node, body.Behavior = uuid.NewString(), cmp.Or(body.Node, r.relayingNode(), s.cfg.NodeName), cmp.Or(body.Behavior, "release")
-	if err := validateSession(&body.Session); err != nil {
+	session.ID, session.Node = uuid.NewString(), cmp.Or(session.Node, r.relayingNode(), s.cfg.NodeName)
+	if err := s.admitWrite(r, api.PermissionRegister, s.idOfSession(session)); err != nil {
 		return err
 	}
-	if err := s.admitWrite(r, api.PermissionRegister, s.idOfSession(&body.Session)); err != nil {
-		return err
-	}
-	err := s.putRecord(r.Context(), catalog.SessionPrefix+body.ID, func(u *update) error {
-		if u.Record = (&catalog.Record{Session: &body.Session}); s.onNode(body.Node) == "" {
+	err = s.putRecord(r.Context(), catalog.SessionPrefix+session.ID, func(u *update) error {
+		if u.Record = (&catalog.Record{Session: session}); s.onNode(session.Node) == "" {
 			return nil
 		}
-		return u.tieToAgent(body.Node)
+		return u.tieToAgent(session.Node)
 	})
 	if err != nil {
 		return err
 	}
-	return s.writeJSON(r, map[string]string{"ID": body.ID})
+	return s.writeJSON(r, map[string]string{"ID": session.ID})
 }
 
 // idOfSession returns the id that a token must cover to write a session: that of its agent, or

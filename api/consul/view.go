@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+
+	"github.com/rollcall/rollcall/api/consul/internal/definition"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -15,7 +17,7 @@ import (
 )
 
 const (
-	serfHealth    = "serfHealth" // the check that clients expect every agent's node to have
+	serfHealth    = definition.SerfHealth
 	sharedAddress = "127.0.0.1"
 )
 
@@ -172,7 +174,7 @@ func (in *instance) noteHold(l *registry.Lease) {
 
 // describeLease returns a lease as an instance with one check, or nil if it offers no service.
 func describeLease(l *registry.Lease) *instance {
-	if l == nil || !fitsPath(l.Spec.Service) || !params.Discoverable(l.Spec.Service) || l.Spec.Address == "" {
+	if l == nil || !definition.FitsPath(l.Spec.Service) || !params.Discoverable(l.Spec.Service) || l.Spec.Address == "" {
 		return nil
 	}
 	host, port := wire.SplitAddress(l.Spec.Address, l.Spec.Port)

@@ -1,4 +1,4 @@
-package consul
+package definition
 
 import (
 	"bytes"
@@ -15,15 +15,15 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// decodeBody decodes the body, if there is one. An agent refuses unknown keys, as Consul does. The
-// shared node ignores the harmless ones, and says so in a header.
-func (s *Server) decodeBody(r *request, into any) error {
-	ignored, err := decodeJSON(r.body, into, s.agent != nil)
+// Decode decodes the body of a request, if there is one. An agent refuses unknown keys, as Consul
+// does. The shared node ignores the harmless ones, and reports one of them to warn.
+func (rules Rules) Decode(body []byte, into any, warn func(text string)) error {
+	ignored, err := decodeJSON(body, into, rules.OnAgent)
 	if ignored != "" {
-		r.warn(fmt.Sprintf("the unknown key %.64s is ignored", ignored))
+		warn(fmt.Sprintf("the unknown key %.64s is ignored", ignored))
 	}
 	if err != nil {
-		return badRequest("Request decode failed: %v", err)
+		return invalid("Request decode failed: %v", err)
 	}
 	return nil
 }
@@ -52,6 +52,8 @@ func decodeJSON(data []byte, into any, strict bool) (ignored string, err error) 
 	})
 	if p, ok := errors.AsType[*wire.Problem](err); ok {
 		err = errors.New(p.Detail)
+	} else if _, ok := errors.AsType[*json.UnmarshalTypeError](err); ok { // name the API, not this package
+		err = errors.New(strings.ReplaceAll(err.Error(), "definition.", "consul."))
 	}
 	return ignored, err
 }

@@ -1,4 +1,4 @@
-package consul
+package definition
 
 import (
 	"encoding/json"

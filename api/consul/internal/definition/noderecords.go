@@ -1,4 +1,4 @@
-package consul
+package definition
 
 import (
 	"cmp"
@@ -20,8 +20,8 @@ const maxNodeChecks = 64
 // maxSentRecord is the size in bytes of a record before the fields that servers ignore are removed.
 const maxSentRecord = 2 * catalog.MaxRecordBytes
 
-// parseNodeRecords checks the records that the agent of a node sends. nil removes a record.
-func parseNodeRecords(node string, given map[string]json.RawMessage) (map[string]*catalog.Record, error) {
+// ParseNodeRecords checks the records that the agent of a node sends. nil removes a record.
+func ParseNodeRecords(node string, given map[string]json.RawMessage) (map[string]*catalog.Record, error) {
 	if len(given) > wire.MaxNodeRecords {
 		return nil, problem.Invalid("records", "records: want at most %d", wire.MaxNodeRecords)
 	}
@@ -93,7 +93,7 @@ func normalizeCopiedChecks(checks []catalog.Check, most int) error {
 		if err := validateCheck(c); err != nil {
 			return err
 		}
-		if c.ID == serfHealth || slices.ContainsFunc(checks[:i], func(other catalog.Check) bool { return other.ID == c.ID }) {
+		if c.ID == SerfHealth || slices.ContainsFunc(checks[:i], func(other catalog.Check) bool { return other.ID == c.ID }) {
 			return fmt.Errorf("the check ID %q is reserved or repeated", c.ID)
 		}
 	}
