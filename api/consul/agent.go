@@ -1,13 +1,9 @@
 package consul
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
-	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -17,9 +13,6 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 )
-
-// statusWithin is how long an agent waits for the cluster to name its leader or peers.
-const statusWithin = 2 * time.Second
 
 // LocalStore has the records of an agent's node.
 type LocalStore interface {
@@ -44,7 +37,7 @@ type Link interface {
 	Relay(ctx context.Context, r wire.Relay) (wire.RelayResult, error)
 }
 
-// AgentConfig configures the Server of an agent.
+// AgentConfig configures an Agent.
 type AgentConfig struct {
 	Name  string // of the agent's node
 	Local LocalStore
@@ -63,9 +56,10 @@ type AgentConfig struct {
 
 // Agent is the http.Handler of the Consul API of `rollcall agent`.
 type Agent struct {
-	server *Server
-	gate   origin.Gate
-	mux    *http.ServeMux // has the routes that are relayed; the server gets all others
+	*frontend
+	own   *AgentConfig
+	gate  origin.Gate
+	outer *http.ServeMux // has /v1/agent/reload, which is an unknown path for methods other than PUT
 }
 
 // NewAgent returns the API of an agent, which needs no Config.Node. Its owner has to call Run.
@@ -74,36 +68,32 @@ func NewAgent(c Config, own AgentConfig) (*Agent, error) {
 		return nil, errors.New("consul: an agent needs Access, Name, Local and Link")
 	}
 	c.Node, c.ShortIndexes = nil, true
-	s, err := newServer(c)
+	f, err := newFrontend(c)
 	if err != nil {
 		return nil, err
 	}
-	s.cluster, s.self, s.store, s.agent = linkedCluster{own.Link}, own.Name, own.Local, &own
-	s.mirror.own = ownRecords{node: own.Name, published: own.Published}
-	s.mirror.guard = cutGuard{lastCut: own.LastCut, ttl: own.TTL, added: make(chan struct{}, 1)}
-	s.mux = s.newMux()
-	a := &Agent{server: s, gate: origin.NewGate(own.Hosts), mux: http.NewServeMux()}
-	a.mux.Handle("/", s)
-	for _, pattern := range []string{"PUT /v1/catalog/register", "PUT /v1/catalog/deregister", "PUT /v1/agent/force-leave/", "PUT /v1/session/create", "PUT /v1/session/renew/", "PUT /v1/session/destroy/"} {
-		a.mux.Handle(pattern, s.handlerOf(func(r *request) error { return s.serveWrite(r, s.relayWrite) }))
-	}
-	a.mux.Handle("GET /v1/status/leader", s.handlerOf(s.relayLeader))
-	a.mux.Handle("GET /v1/status/peers", s.handlerOf(s.relayStatus))
+	a := &Agent{frontend: f, own: &own, gate: origin.NewGate(own.Hosts), outer: http.NewServeMux()}
+	a.backend, a.cluster, a.self, a.store = a, linkedCluster{own.Link}, own.Name, own.Local
+	a.rules = definition.Rules{OnAgent: true}
+	a.mirror.own = ownRecords{node: own.Name, published: own.Published}
+	a.mirror.guard = cutGuard{lastCut: own.LastCut, ttl: own.TTL, added: make(chan struct{}, 1)}
+	a.mux = a.newMux()
+	a.outer.Handle("/", a.mux)
 	if own.Reload != nil {
-		a.mux.Handle("PUT /v1/agent/reload", s.handlerOf(s.reload))
+		a.outer.Handle("PUT /v1/agent/reload", a.handlerOf(a.reload))
 	}
 	return a, nil
 }
 
 // Run follows the catalog until ctx ends. Then blocking queries fail. Call it once.
 func (a *Agent) Run(ctx context.Context) {
-	m, link := a.server.mirror, a.server.agent.Link
+	m, link := a.mirror, a.own.Link
 	var running sync.WaitGroup
 	running.Go(func() { link.Follow(ctx, m.applyCatalog) })
 	running.Go(func() { m.followOwn(ctx) })
 	running.Go(func() { m.releaseWithheld(ctx, link) })
 	<-ctx.Done()
-	close(a.server.stopped)
+	close(a.stopped)
 	running.Wait()
 }
 
@@ -111,121 +101,18 @@ func (a *Agent) Run(ctx context.Context) {
 func (a *Agent) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	if p := a.gate.Refuse(r); p != nil {
-		a.server.ServeRefusal(w, r, p)
+		a.writeProblem(w, r, p)
 		return
 	}
-	a.mux.ServeHTTP(w, r)
+	a.outer.ServeHTTP(w, r)
 }
 
-// FileService is a service of an agent's file.
-type FileService struct {
-	ID       string
-	CheckIDs []string
-	reg      *definition.Registration
-}
-
-// ParseFileService parses a service that is written like the body of /v1/agent/service/register.
-func ParseFileService(body []byte) (*FileService, error) {
-	reg, err := definition.ParseFileService(body)
-	if err != nil {
-		return nil, err
-	}
-	f := &FileService{ID: reg.Service.ID, reg: reg}
-	for i, c := range reg.Checks {
-		reg.Checks[i].FromFile, f.CheckIDs = true, append(f.CheckIDs, c.ID)
-	}
-	return f, nil
-}
-
-// ParseFileCheck parses a check that is written like the body of /v1/agent/check/register.
-func ParseFileCheck(body []byte) (c catalog.Check, serviceID string, err error) {
-	return definition.ParseFileCheck(body)
-}
-
-// AddCheck adds a check that ParseFileCheck has returned.
-func (f *FileService) AddCheck(c catalog.Check) {
-	f.reg.Checks, f.CheckIDs = append(f.reg.Checks, c), append(f.CheckIDs, c.ID)
-}
-
-// ApplyTo makes a record agree with the file. Checks that programs have added to the service stay.
-// TTLs keep running, since reading a file says nothing about the service's health.
-func (f *FileService) ApplyTo(e *catalog.Edit, node string) {
-	takesOver := e.Record == nil || !e.Record.FromFile
-	putRegistration(e, f.reg, node, takesOver)
-	e.Record.Checks = slices.DeleteFunc(e.Record.Checks, func(c catalog.Check) bool { return c.FromFile && !slices.Contains(f.CheckIDs, c.ID) })
-	e.Record.FromFile, e.Restart = true, nil
-}
-
-func (s *Server) reload(r *request) error {
-	if err := s.authorize(r, api.PermissionRegister, anyID); err != nil {
+func (a *Agent) reload(r *request) error {
+	if err := a.authorize(r, api.PermissionRegister, anyID); err != nil {
 		return err
 	}
-	if err := s.agent.Reload(); err != nil {
+	if err := a.own.Reload(); err != nil {
 		return refuse(http.StatusInternalServerError, "Failed to reload: %v", err)
 	}
 	return nil
-}
-
-func (s *Server) relayWrite(r *request) error {
-	if err := s.authorize(r, api.PermissionRegister, anyID); err != nil {
-		return err
-	}
-	return s.relay(r.Context(), r)
-}
-
-// relayLeader names no leader while the cluster is out of reach. It must not fail then: the health
-// endpoint of a Spring service asks for the leader, and the service would turn critical.
-func (s *Server) relayLeader(r *request) error {
-	if leader, _, _ := s.agent.Link.Contact(); leader && s.relayStatus(r) == nil {
-		return nil
-	}
-	return s.writeJSON(r, "")
-}
-
-func (s *Server) relayStatus(r *request) error {
-	ctx, cancel := context.WithTimeout(r.Context(), statusWithin)
-	defer cancel()
-	return s.relay(ctx, r)
-}
-
-// relay lets the cluster answer a request, with the agent's token.
-func (s *Server) relay(ctx context.Context, r *request) error {
-	path := *r.URL
-	r.params.Del("token")
-	path.RawQuery = r.params.Encode()
-	res, err := s.agent.Link.Relay(ctx, wire.Relay{Method: r.Method, Path: path.RequestURI(), Body: string(r.body), Node: s.self})
-	if _, refused := errors.AsType[*wire.Problem](err); err != nil && !refused {
-		err = fmt.Errorf("%w: %w", api.ErrNoLeader, err)
-	}
-	if err != nil {
-		return err
-	}
-	if res.Status == http.StatusForbidden && strings.HasPrefix(path.Path, "/v1/catalog/") && !strings.Contains(res.Body, "is bound to the services") {
-		return refuse(res.Status, "Permission denied: writes under /v1/catalog need an agent whose token was created with --id '*'. "+
-			"Register under /v1/agent instead, or send the request to the Consul port of a server")
-	}
-	if res.Status >= http.StatusBadRequest {
-		return refuse(res.Status, "%s", res.Body)
-	}
-	r.write(res.Status, cmp.Or(res.ContentType, plainText), []byte(res.Body))
-	return nil
-}
-
-// linkedCluster is the cluster as an agent sees it.
-type linkedCluster struct{ link Link }
-
-func (c linkedCluster) Await(ctx context.Context, level api.Consistency) error {
-	if err := c.link.CatchUp(ctx, level == api.Linearizable); err != nil {
-		return fmt.Errorf("%w: %w", api.ErrNoLeader, err)
-	}
-	return nil
-}
-
-func (c linkedCluster) Status() api.Status {
-	leader, staleness, known := c.link.Contact()
-	status := api.Status{Staleness: staleness, StalenessKnown: known, NeverCaughtUp: !known}
-	if leader {
-		status.Leader = "known" // an agent does not learn its name
-	}
-	return status
 }

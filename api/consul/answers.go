@@ -71,12 +71,14 @@ func (c *answers) inTurn(r *request, f func() error) error {
 	}
 }
 
-// watchQuery returns the position of a query's answer, for a client that has seen the index after.
-func (s *Server) watchQuery(r *request, q query, after uint64) (position, error) {
-	if s.readsOwn(q) {
-		snapshot := s.agent.Local.Snapshot()
-		return position{index: snapshot.Version, moved: snapshot.Changed}, nil
-	}
+// mirrorSource is the source of the queries that read the mirror.
+type mirrorSource struct{ *frontend }
+
+func (s mirrorSource) check(status api.Status, empty bool) error {
+	return s.backend.checkMirror(status, empty)
+}
+
+func (s mirrorSource) watch(r *request, q query, after uint64) (position, error) {
 	if q.byListing { // whatever it selects: the client may go on to read instances that do not match
 		return s.mirror.watchTopic(topicNames), nil
 	}
@@ -101,48 +103,8 @@ func (s *Server) watchQuery(r *request, q query, after uint64) (position, error)
 	return at, nil
 }
 
-var errOverdrawn = errors.New("the caller has to wait for its budget again")
-
-// shareAnswer returns a kept answer that is not older than a position, or else renders and keeps one.
-func (s *Server) shareAnswer(r *request, q query, at position) (a *answer, kept bool, err error) {
-	key, outputs := r.cacheKey(at.era), s.outputs.countChanges()
-	lookUp := func() bool {
-		a = s.answers.bodies.get(key)
-		kept = a != nil && a.index >= at.index && (!q.deferred || a.outputs >= outputs)
-		return kept
-	}
-	if lookUp() {
-		return a, true, nil
-	}
-	if err := s.holdOf(r).Reserve(r.Context(), budget.Page); err != nil {
-		return nil, false, err
-	}
-	err = s.answers.inTurn(r, func() (err error) {
-		if lookUp() {
-			return nil
-		}
-		if r.hold.IsOverdrawn() { // by the answers that were rendered meanwhile
-			return errOverdrawn
-		}
-		if a, err = s.renderAnswer(r, q, a); err == nil {
-			a.outputs = outputs
-			s.answers.bodies.put(key, a, len(a.body))
-			r.hold.ForceShared(len(a.body), a)
-		}
-		return err
-	})
-	if errors.Is(err, errOverdrawn) {
-		r.hold.Release()
-		return s.shareAnswer(r, q, at)
-	}
-	return a, kept, err
-}
-
-// renderAnswer returns a new answer. old is an outdated one to the same request, or nil.
-func (s *Server) renderAnswer(r *request, q query, old *answer) (*answer, error) {
+func (s mirrorSource) render(r *request, q query, old *answer) (*answer, error) {
 	switch {
-	case s.readsOwn(q):
-		return s.renderView(r, q, s.viewOwn())
 	case q.rows != nil && r.isFiltered():
 		return s.renderSelection(r, q, old)
 	case q.byListing && len(r.nodeMeta()) > 0:
@@ -151,10 +113,47 @@ func (s *Server) renderAnswer(r *request, q query, old *answer) (*answer, error)
 	return s.renderView(r, q, s.mirror.viewTopic(r, q))
 }
 
-func (s *Server) renderView(r *request, q query, v *view) (*answer, error) {
+var errOverdrawn = errors.New("the caller has to wait for its budget again")
+
+// shareAnswer returns a kept answer that is not older than a position, or else renders and keeps one.
+func (f *frontend) shareAnswer(r *request, q query, at position) (a *answer, kept bool, err error) {
+	key, outputs := r.cacheKey(at.era), f.outputs.countChanges()
+	lookUp := func() bool {
+		a = f.answers.bodies.get(key)
+		kept = a != nil && a.index >= at.index && (!q.deferred || a.outputs >= outputs)
+		return kept
+	}
+	if lookUp() {
+		return a, true, nil
+	}
+	if err := f.holdOf(r).Reserve(r.Context(), budget.Page); err != nil {
+		return nil, false, err
+	}
+	err = f.answers.inTurn(r, func() (err error) {
+		if lookUp() {
+			return nil
+		}
+		if r.hold.IsOverdrawn() { // by the answers that were rendered meanwhile
+			return errOverdrawn
+		}
+		if a, err = q.source.render(r, q, a); err == nil {
+			a.outputs = outputs
+			f.answers.bodies.put(key, a, len(a.body))
+			r.hold.ForceShared(len(a.body), a)
+		}
+		return err
+	})
+	if errors.Is(err, errOverdrawn) {
+		r.hold.Release()
+		return f.shareAnswer(r, q, at)
+	}
+	return a, kept, err
+}
+
+func (f *frontend) renderView(r *request, q query, v *view) (*answer, error) {
 	if q.deferred {
-		s.outputs.showIn(v.instances)
-		s.outputs.showIn(v.hosts)
+		f.outputs.showIn(v.instances)
+		f.outputs.showIn(v.hosts)
 	}
 	res, err := q.render(r, v)
 	if err != nil {

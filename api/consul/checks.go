@@ -14,25 +14,23 @@ func unknownCheck(id string) error {
 	return refuse(http.StatusNotFound, "Unknown check ID %q. Ensure that the check ID is passed, not the check name.", id)
 }
 
-func (s *Server) registerCheck(r *request) error {
+func (f *frontend) registerCheck(r *request) error {
 	var d definition.Check
-	if err := s.rules.Decode(r.body, &d, r.warn); err != nil {
+	if err := f.rules.Decode(r.body, &d, r.warn); err != nil {
 		return err
 	}
-	c, err := s.rules.ParseCheck(d)
+	c, err := f.rules.ParseCheck(d)
 	if err != nil {
 		return err
 	}
-	key := catalog.CheckPrefix + catalog.LeaseID(c.ID)
+	key := f.backend.keyOfCheck(c.ID)
 	if d.ServiceID != "" {
-		key = catalog.ServiceKey(s.self, d.ServiceID)
-	} else if s.agent != nil {
-		key = catalog.NodeKey(s.self)
+		key = catalog.ServiceKey(f.self, d.ServiceID)
 	}
-	if err := s.admitRegistration(r, key, d.ServiceID, c); err != nil {
+	if err := f.admitRegistration(r, key, d.ServiceID, c); err != nil {
 		return err
 	}
-	return s.editRecord(r, s.store.Put, key, func(e *catalog.Edit) error {
+	return f.backend.editRecord(r, f.store.Put, key, func(e *catalog.Edit) error {
 		if e.Record == nil && d.ServiceID != "" {
 			return unknownService(d.ServiceID)
 		}
@@ -44,21 +42,21 @@ func (s *Server) registerCheck(r *request) error {
 
 // admitRegistration admits the registration of a record with checks. A check with the default
 // ID of another service's check would keep that service out, so the token must cover it, too.
-func (s *Server) admitRegistration(r *request, key, serviceID string, checks ...catalog.Check) error {
+func (f *frontend) admitRegistration(r *request, key, serviceID string, checks ...catalog.Check) error {
 	for _, c := range checks {
 		if other, ok := strings.CutPrefix(c.ID, "service:"); ok && !strings.HasPrefix(other+":", serviceID+":") {
-			if err := s.authorize(r, api.PermissionRegister, catalog.LeaseID(other)); err != nil {
+			if err := f.authorize(r, api.PermissionRegister, catalog.LeaseID(other)); err != nil {
 				return err
 			}
 		}
 	}
-	return s.admitWrite(r, api.PermissionRegister, catalog.IDOfKey(key))
+	return f.admitWrite(r, api.PermissionRegister, catalog.IDOfKey(key))
 }
 
 // admitCheckWrite admits a write to the check that the path names, and returns the key of its record.
-func (s *Server) admitCheckWrite(r *request, permission string) (key string, err error) {
-	err = s.admitWriteOn(r, permission, func() (string, bool) {
-		key = s.store.FindCheckKey(r.name)
+func (f *frontend) admitCheckWrite(r *request, permission string) (key string, err error) {
+	err = f.admitWriteOn(r, permission, func() (string, bool) {
+		key = f.store.FindCheckKey(r.name)
 		return catalog.IDOfKey(key), key != ""
 	})
 	if err == nil && key == "" {
@@ -67,12 +65,12 @@ func (s *Server) admitCheckWrite(r *request, permission string) (key string, err
 	return key, err
 }
 
-func (s *Server) deregisterCheck(r *request) error {
-	key, err := s.admitCheckWrite(r, api.PermissionLeave)
+func (f *frontend) deregisterCheck(r *request) error {
+	key, err := f.admitCheckWrite(r, api.PermissionLeave)
 	if err != nil {
 		return err
 	}
-	return s.editRecord(r, s.store.Update, key, removeCheck(key, r.name))
+	return f.backend.editRecord(r, f.store.Update, key, removeCheck(key, r.name))
 }
 
 // removeCheck returns the change that removes a check from the record with a key.
@@ -87,30 +85,30 @@ func removeCheck(key, id string) func(*catalog.Edit) error {
 	}
 }
 
-func (s *Server) reportWithNote(status string) handler {
-	return func(r *request) error { return s.reportStatus(r, status, r.params.Get("note")) }
+func (f *frontend) reportWithNote(status string) handler {
+	return func(r *request) error { return f.reportStatus(r, status, r.params.Get("note")) }
 }
 
-func (s *Server) updateCheck(r *request) error {
+func (f *frontend) updateCheck(r *request) error {
 	var body struct{ Status, Output string }
-	if err := s.rules.Decode(r.body, &body, r.warn); err != nil {
+	if err := f.rules.Decode(r.body, &body, r.warn); err != nil {
 		return err
 	}
 	if err := definition.ValidateStatus(body.Status); err != nil {
 		return err
 	}
-	return s.reportStatus(r, body.Status, body.Output)
+	return f.reportStatus(r, body.Status, body.Output)
 }
 
 // reportStatus sets the status of a TTL check and restarts its TTL. If status and output stay the
 // same, that is one renewal and nothing else.
-func (s *Server) reportStatus(r *request, status, output string) error {
-	key, err := s.admitCheckWrite(r, api.PermissionRenew)
+func (f *frontend) reportStatus(r *request, status, output string) error {
+	key, err := f.admitCheckWrite(r, api.PermissionRenew)
 	if err != nil {
 		return err
 	}
 	var first *catalog.Check // as the first attempt found it
-	return s.editRecord(r, s.store.Update, key, func(e *catalog.Edit) error {
+	return f.backend.editRecord(r, f.store.Update, key, func(e *catalog.Edit) error {
 		c := e.Record.FindCheck(r.name)
 		switch {
 		case c == nil:

@@ -2,8 +2,6 @@ package consul
 
 import (
 	"context"
-	"net"
-	"strconv"
 	"sync"
 	"time"
 
@@ -40,7 +38,7 @@ type raftCache struct {
 
 // viewRaft returns the Raft addresses as they were at most raftKeptFor ago.
 func (s *Server) viewRaft(ctx context.Context) (raftView, error) {
-	c := s.raft
+	c := &s.raft
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if leader := s.cluster.Status().Leader; leader != c.leader || !time.Now().Before(c.until) {
@@ -86,19 +84,19 @@ func (s *Server) getPeers(r *request) error {
 	return s.writeStatus(r, listOrEmpty(v.peers))
 }
 
-// getDatacenters needs no token either, as in Consul. On a server it blocks for a caller who may read.
+// getDatacenters needs no token either, as in Consul. It blocks for a caller who may read.
 func (s *Server) getDatacenters(r *request) error {
 	names := []string{s.cfg.Datacenter}
-	if s.agent == nil && r.params.Has("index") && s.authorize(r, api.PermissionFind, anyID) == nil {
+	if r.params.Has("index") && s.authorize(r, api.PermissionFind, anyID) == nil {
 		return s.serveQuery(r, query{topic: topicNothing, render: func(*request, *view) (result, error) { return result{value: names}, nil }})
 	}
 	return s.writeStatus(r, names)
 }
 
-// writeStatus answers anybody. The port of a server adds the headers of a query, with an index that
+// writeStatus answers anybody. The Consul port adds the headers of a query, with an index that
 // no service moves.
 func (s *Server) writeStatus(r *request, value any) error {
-	if s.agent == nil && !s.cfg.NoPort {
+	if !s.cfg.NoPort {
 		r.setReadHeaders(s.mirror.watchTopic(topicNothing).index, s.cluster.Status(), "stale", false)
 	}
 	return s.writeJSON(r, value)
@@ -113,17 +111,17 @@ func memberOf(n catalog.Node, isServer bool) member {
 }
 
 // getMembers lists the agents, and on a server also the servers.
-func (s *Server) getMembers(r *request) error {
-	if err := s.authorize(r, api.PermissionReadCluster, anyID); err != nil {
+func (f *frontend) getMembers(r *request) error {
+	if err := f.authorize(r, api.PermissionReadCluster, anyID); err != nil {
 		return err
 	}
-	members, err := s.listFirstMembers(r.Context())
+	members, err := f.backend.listFirstMembers(r.Context())
 	if err != nil {
 		return err
 	}
-	v := s.mirror.viewTopic(r, query{topic: topicNodes})
+	v := f.mirror.viewTopic(r, query{topic: topicNodes})
 	for _, host := range v.hosts {
-		if n := host.node; n != nil && n.byAgent && n.shown.Node != s.self && !r.params.Has("wan") {
+		if n := host.node; n != nil && n.byAgent && n.shown.Node != f.self && !r.params.Has("wan") {
 			agent := memberOf(n.shown, false)
 			if n.dead {
 				agent.Status = memberStatus["dead"]
@@ -131,23 +129,6 @@ func (s *Server) getMembers(r *request) error {
 			members = append(members, agent)
 		}
 	}
-	r.setReadHeaders(v.index, s.cluster.Status(), "stale", false)
-	return s.writeJSON(r, listOrEmpty(members))
-}
-
-// listFirstMembers returns the servers, or on an agent that agent.
-func (s *Server) listFirstMembers(ctx context.Context) (members []member, err error) {
-	if s.agent != nil {
-		return []member{memberOf(s.viewOwn().ownNode(), false)}, nil
-	}
-	ctx, cancel := context.WithTimeout(ctx, writeWithin)
-	defer cancel()
-	c, err := s.node.Cluster(ctx)
-	for _, n := range c.Nodes {
-		host, portText, _ := net.SplitHostPort(n.GossipAddr) // a node without gossip has neither
-		port, _ := strconv.ParseUint(portText, 10, 16)
-		tags := map[string]string{"dc": s.cfg.Datacenter, "role": "consul"}
-		members = append(members, member{Name: n.ID, Addr: host, Port: uint16(port), Tags: tags, Status: memberStatus[n.Gossip]})
-	}
-	return members, err
+	r.setReadHeaders(v.index, f.cluster.Status(), "stale", false)
+	return f.writeJSON(r, listOrEmpty(members))
 }

@@ -1,6 +1,9 @@
 // Package consul serves a subset of the HashiCorp Consul HTTP API from the registry. It is
 // written from the public documentation of that API; docs/reference/consul.md lists the subset.
 //
+//	frontend.go              what Server and Agent share, and the interface behind which they differ
+//	server_backend.go        that interface on a server
+//	agent_backend.go         that interface in `rollcall agent`, whose other parts are internal
 //	request.go, routes.go    admit a request and find its handler
 //	internal/definition      decodes and validates what clients register
 //	register.go, checks.go   writes, each a change of one record (package catalog)
@@ -13,14 +16,14 @@
 //	query.go, answers.go     blocking queries and shared answers
 //	filter.go, selection.go  apply filters (internal/filter), and keep what each has matched
 //	reads.go, shapes.go      what the answers contain
-//	agent.go, reads_own.go   the same API in `rollcall agent`, whose parts are internal
+//	reads_own.go             the reads under /v1/agent
+//	agent*.go                an agent's configuration, its file, and the requests that it relays
 //
 // On a server all state is in leases of the registry, so every node can take every request.
 // The package opens no port, and its goroutines belong to [Server.Run].
 package consul
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,7 +36,6 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/consul/internal/definition"
-	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -56,12 +58,6 @@ type Node interface {
 	AwaitRevision(ctx context.Context, revision uint64) error
 	Status() api.Status
 	Cluster(ctx context.Context) (wire.Cluster, error)
-}
-
-// cluster tells how fresh the mirror is, and makes it fresher.
-type cluster interface {
-	Await(ctx context.Context, level api.Consistency) error
-	Status() api.Status
 }
 
 // Access admits requests. An *api.Server is one.
@@ -109,25 +105,10 @@ func (c Config) Validate() error {
 
 // Server is the http.Handler of the Consul API.
 type Server struct {
-	cfg      Config
-	node     Node          // nil on an agent
-	cluster  cluster       // the node, or an agent's link
-	self     string        // how records name the node of /v1/agent: "" unless this is an agent
-	store    catalog.Store // has the records of that node
-	agent    *AgentConfig  // nil unless this is an agent
-	rules    definition.Rules
-	mirror   *mirror
-	answers  *answers
-	budgets  budget.Set     // unless Config.Access has them
-	bodies   *budget.Budget // of writes
-	raft     *raftCache
-	outputs  *deferredOutputs
-	refusals *refusals
-	sizes    *recordSizes
-	mux      *http.ServeMux
-	waiters  chan struct{} // has an element for each query that blocks
-	writers  chan struct{} // has an element for each write under way
-	stopped  chan struct{} // closed when the context of Run has ended
+	*frontend
+	node  Node
+	raft  raftCache
+	sizes recordSizes
 }
 
 // New returns a server. Its owner has to call Run.
@@ -135,35 +116,15 @@ func New(c Config) (*Server, error) {
 	if c.Node == nil || c.Access == nil {
 		return nil, errors.New("consul: Config needs Node and Access")
 	}
-	s, err := newServer(c)
+	f, err := newFrontend(c)
 	if err != nil {
 		return nil, err
 	}
-	s.node, s.cluster, s.store = c.Node, c.Node, sharedStore{s}
+	s := &Server{frontend: f, node: c.Node}
+	s.backend, s.cluster, s.store = s, c.Node, sharedStore{s}
+	s.rules = definition.Rules{MinTTL: s.cfg.MinTTL, MaxTTL: s.cfg.MaxTTL}
 	s.mux = s.newMux()
 	return s, nil
-}
-
-// newServer makes the parts that servers and agents share.
-func newServer(c Config) (*Server, error) {
-	if err := c.Validate(); err != nil {
-		return nil, err
-	}
-	c.Datacenter, c.NodeName = cmp.Or(c.Datacenter, DefaultDatacenter), cmp.Or(c.NodeName, DefaultNodeName)
-	c.Namespace = cmp.Or(c.Namespace, wire.DefaultNS)
-	c.MinTTL, c.MaxTTL = cmp.Or(c.MinTTL, wire.MinTTL), cmp.Or(c.MaxTTL, wire.MaxTTL)
-	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
-	s := &Server{
-		cfg: c, stopped: make(chan struct{}), budgets: budget.NewSet(), bodies: budget.New("request bodies", 64<<20),
-		raft: new(raftCache), outputs: new(deferredOutputs), sizes: new(recordSizes),
-		waiters: make(chan struct{}, cmp.Or(c.MaxWaiters, api.DefaultWatches)), writers: make(chan struct{}, maxWriters),
-	}
-	s.rules = definition.Rules{OnAgent: c.Node == nil, MinTTL: c.MinTTL, MaxTTL: c.MaxTTL}
-	s.mirror = newMirror(&s.cfg)
-	s.answers = newAnswers(s.mirror.onAgent())
-	var err error
-	s.refusals, err = newRefusals(&s.cfg)
-	return s, err
 }
 
 // Run follows the registry and keeps registrations up to date until ctx ends. Then blocking

@@ -6,31 +6,31 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/rollcall/rollcall/api/internal/backend"
+	apibackend "github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
 // View returns the agent's view of the catalog, for its DNS server.
-func (a *Agent) View() backend.View { return dnsView{a.server.mirror, a.server.cluster} }
+func (a *Agent) View() apibackend.View { return dnsView{a.mirror, a.cluster} }
 
 // SetDNSAddr names the IP address and port of that server in /v1/agent/self. Call it before ServeHTTP.
-func (a *Agent) SetDNSAddr(addr string) { a.server.cfg.dnsAddr = addr }
+func (a *Agent) SetDNSAddr(addr string) { a.cfg.dnsAddr = addr }
 
-// dnsView is the mirror as a backend.View. Versions are the indexes of topics.
+// dnsView is the mirror as a apibackend.View. Versions are the indexes of topics.
 type dnsView struct {
 	m       *mirror
 	cluster cluster
 }
 
-func (v dnsView) Status() backend.Status { return backend.Status(v.cluster.Status()) }
+func (v dnsView) Status() apibackend.Status { return apibackend.Status(v.cluster.Status()) }
 
-func (v dnsView) Service(name string) (instances iter.Seq[backend.Instance], version uint64) {
+func (v dnsView) Service(name string) (instances iter.Seq[apibackend.Instance], version uint64) {
 	t, exists := serviceTopic(name), false
 	if v.m.read(func() { exists, version = len(v.m.services[t]) > 0, v.m.indexOf(t) }); !exists {
 		return nil, version
 	}
-	return func(yield func(backend.Instance) bool) {
+	return func(yield func(apibackend.Instance) bool) {
 		var all []*instance
 		v.m.read(func() { all = slices.Collect(maps.Values(v.m.services[t])) })
 		for _, in := range all {
@@ -42,12 +42,12 @@ func (v dnsView) Service(name string) (instances iter.Seq[backend.Instance], ver
 }
 
 // forDNS describes an instance as a server's DNS does, which reads its lease.
-func (in *instance) forDNS() (shown backend.Instance, listed bool) {
+func (in *instance) forDNS() (shown apibackend.Instance, listed bool) {
 	host, checks := in.host, in.checks
 	if in.node != nil {
 		host, checks = in.node.shown.Address, slices.Concat(checks, in.node.checks)
 	}
-	shown = backend.Instance{Spec: in.service.LeaseSpec(host), Weight: in.service.Weights.Passing, Fallback: in.fallback}
+	shown = apibackend.Instance{Spec: in.service.LeaseSpec(host), Weight: in.service.Weights.Passing, Fallback: in.fallback}
 	if in.native { // the marker must not displace it
 		shown.Spec.Meta = []registry.Pair{{Key: "weight", Value: in.service.Meta["weight"]}}
 	}

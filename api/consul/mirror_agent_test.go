@@ -36,7 +36,7 @@ func runFedAgent(t *testing.T, f func(*fedAgent)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		a.Server = agent.server
+		a.Server = &Server{frontend: agent.frontend} // for the helpers of testNode
 		f(a)
 	})
 }

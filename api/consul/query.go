@@ -22,15 +22,10 @@ const (
 	answerWithin   = 30 * time.Second      // after the wait
 	askLeaderFor   = 500 * time.Millisecond
 	unknownContact = 24 * time.Hour // X-Consul-LastContact until a restarted node has met a leader
-
-	// A short index that is ahead by more than maxLead does not come from a node that is merely
-	// quicker, so waiting for it would hide all changes. Its query waits for foreignWait at most.
-	// On an agent that holds for any lead, because the index may count another process's own changes.
-	maxLead     = 100_000
-	foreignWait = time.Second
+	foreignWait    = time.Second    // the longest wait for a foreign index; see backend.isForeign
 )
 
-// query is a route that answers from the mirror, and may block.
+// query is a route that answers from a source, and may block.
 type query struct {
 	topic     topic                          // "" for the service that the path names
 	byID      bool                           // the path names one instance
@@ -40,6 +35,17 @@ type query struct {
 	byListing bool                           // the answer has only the names and tags of the rows
 	part      func(*mirror, *request, *view) // copies what render needs of the topic; nil for all of it
 	render    func(*request, *view) (result, error)
+	source    source // set by the handler
+}
+
+// source has the data of queries: the mirror, or an agent's own records.
+type source interface {
+	// check returns an error if the data is too stale for a response; see backend.checkMirror.
+	check(status api.Status, empty bool) error
+	// watch returns the position of a query's answer, for a client that has seen the index after.
+	watch(r *request, q query, after uint64) (position, error)
+	// render returns a new answer. old is an outdated one to the same request, or nil.
+	render(r *request, q query, old *answer) (*answer, error)
 }
 
 // result is an answer before it is encoded.
@@ -59,70 +65,69 @@ type readOptions struct {
 	maxStale          time.Duration
 }
 
-func (s *Server) readsOwn(q query) bool { return q.own && s.agent != nil }
+var errStaleAndConsistent = badRequest("Cannot specify ?stale with ?consistent")
 
-func (s *Server) serveQuery(r *request, q query) error {
-	if err := s.authorize(r, api.PermissionFind, anyID); err != nil {
-		return err
-	}
-	if s.readsOwn(q) {
-		r.params.Del("index") // as in Consul, these have none
-	}
-	o, err := s.parseReadOptions(r)
-	if err != nil {
-		return err
-	}
+// serveQuery answers a query from the mirror.
+func (f *frontend) serveQuery(r *request, q query) error {
+	q.source = mirrorSource{f}
 	if q.topic == "" {
 		q.topic = serviceTopic(r.name)
 	} else if q.topic == topicNames && (r.isFiltered() || len(r.nodeMeta()) > 0) {
 		q.topic = topicAll
 	}
-	if o.after > 0 || o.hash != "" {
-		if err := s.blockQuery(r, q, o); err != nil {
-			return err
-		}
-	}
-	r.hold.Release()
-	var consistency string
-	if !s.readsOwn(q) {
-		if consistency, err = s.awaitConsistency(r, o); err != nil {
-			return err
-		}
-	}
-	status := s.cluster.Status()
-	a, kept, err := s.findAnswer(r, q, o.after, status)
+	o, err := f.admitQuery(r, q)
 	if err != nil {
 		return err
 	}
-	if err := s.countAnswer(r, a); err != nil {
+	consistency, err := f.awaitConsistency(r, o)
+	if err != nil {
 		return err
 	}
-	if a.hash != "" {
-		r.w.Header().Set("X-Consul-ContentHash", a.hash)
+	status := f.cluster.Status()
+	a, kept, err := f.findAnswer(r, q, o.after, status)
+	if err == nil {
+		err = f.countAnswer(r, a)
 	}
-	if s.agent != nil && consistency == "stale" && !o.stale {
-		status.Leader = "" // none has answered, although the link may not have noticed that yet
+	if err != nil {
+		return err
 	}
-	if !s.readsOwn(q) {
-		r.setReadHeaders(a.index, status, consistency, kept)
+	if consistency == "stale" && !o.stale {
+		status = f.backend.statusAfterFallback(status)
 	}
-	r.write(a.status, a.contentType, a.body)
+	r.setReadHeaders(a.index, status, consistency, kept)
+	r.writeAnswer(a)
 	return nil
 }
 
-// parseReadOptions reads the options. An agent refuses all that Consul refuses; servers ignore some.
-func (s *Server) parseReadOptions(r *request) (o readOptions, err error) {
-	strict := s.agent != nil
+// admitQuery authorizes a query, parses its options, and blocks if they ask for that.
+func (f *frontend) admitQuery(r *request, q query) (o readOptions, err error) {
+	if err := f.authorize(r, api.PermissionFind, anyID); err != nil {
+		return o, err
+	}
+	if err := f.backend.checkReadOptions(r.params); err != nil {
+		return o, err
+	}
+	if o, err = f.parseReadOptions(r); err == nil && (o.after > 0 || o.hash != "") {
+		err = f.blockQuery(r, q, o)
+	}
+	r.hold.Release()
+	return o, err
+}
+
+func (r *request) writeAnswer(a *answer) {
+	if a.hash != "" {
+		r.w.Header().Set("X-Consul-ContentHash", a.hash)
+	}
+	r.write(a.status, a.contentType, a.body)
+}
+
+// parseReadOptions reads the options. It ignores an invalid ?max_stale.
+func (f *frontend) parseReadOptions(r *request) (o readOptions, err error) {
 	o.hash, o.stale, o.consistent = r.params.Get("hash"), r.params.Has("stale"), r.params.Has("consistent")
-	if o.maxStale, err = time.ParseDuration(cmp.Or(r.params.Get("max_stale"), "0")); err != nil && strict {
-		return o, badRequest("Invalid max_stale value %q", r.params.Get("max_stale"))
+	if o.consistent && o.stale {
+		return o, errStaleAndConsistent
 	}
-	switch {
-	case o.consistent && (o.stale || strict && o.maxStale > 0):
-		return o, badRequest("Cannot specify ?stale with ?consistent")
-	case o.consistent && strict && r.params.Has("cached"):
-		return o, badRequest("Cannot specify ?cached with ?consistent")
-	}
+	o.maxStale, _ = time.ParseDuration(cmp.Or(r.params.Get("max_stale"), "0"))
 	o.stale = o.stale || o.maxStale > 0
 	if o.wait, err = time.ParseDuration(cmp.Or(r.params.Get("wait"), "0")); err != nil {
 		return o, badRequest("Invalid wait time")
@@ -134,7 +139,7 @@ func (s *Server) parseReadOptions(r *request) (o readOptions, err error) {
 		switch {
 		case err != nil || !(rounded >= 1e14):
 			return o, badRequest("Invalid index")
-		case !s.cfg.ShortIndexes:
+		case !f.cfg.ShortIndexes:
 			return o, badRequest("Invalid index: the client has rounded it. Start the servers with --consul-short-indexes, or let the client use rollcall agent")
 		}
 		o.after = 1e14 // it is from before the indexes were short
@@ -148,9 +153,9 @@ func (s *Server) parseReadOptions(r *request) (o readOptions, err error) {
 }
 
 // blockQuery waits until the answer to a query is another than the client has, or the wait is over.
-func (s *Server) blockQuery(r *request, q query, o readOptions) error {
+func (f *frontend) blockQuery(r *request, q query, o readOptions) error {
 	// A query that would be refused after the wait is refused at once.
-	a, _, err := s.findAnswer(r, q, o.after, s.cluster.Status())
+	a, _, err := f.findAnswer(r, q, o.after, f.cluster.Status())
 	if err != nil {
 		return err
 	}
@@ -160,38 +165,38 @@ func (s *Server) blockQuery(r *request, q query, o readOptions) error {
 	if o.hash != "" && a.hash != o.hash || o.hash == "" && a.index > o.after {
 		return nil
 	}
-	if err := s.holdShare(r, "blocking queries", cap(s.waiters)); err != nil {
+	if err := f.holdShare(r, "blocking queries", cap(f.waiters)); err != nil {
 		return err
 	}
 	select {
-	case s.waiters <- struct{}{}:
-		defer func() { <-s.waiters }()
+	case f.waiters <- struct{}{}:
+		defer func() { <-f.waiters }()
 	default:
-		return fmt.Errorf("%w: %d queries block on this node", api.ErrOverloaded, cap(s.waiters))
+		return fmt.Errorf("%w: %d queries block on this node", api.ErrOverloaded, cap(f.waiters))
 	}
-	if s.agent != nil && o.after > a.index || s.cfg.ShortIndexes && o.after > s.mirror.watchTopic(topicNothing).newest+maxLead {
+	if f.backend.isForeign(o.after, a.index) {
 		o.wait = min(o.wait, foreignWait)
 	}
 	// These fail only for a connection that is closed or has no deadlines.
 	control, end := http.NewResponseController(r.w), time.Now().Add(o.wait+answerWithin)
 	_, _ = control.SetReadDeadline(end), control.SetWriteDeadline(end)
-	if err := s.awaitChange(r, q, o); err != nil {
+	if err := f.awaitChange(r, q, o); err != nil {
 		return err
 	}
 	_ = control.SetWriteDeadline(time.Now().Add(answerWithin))
-	return s.authorize(r, api.PermissionFind, anyID) // the token may have been revoked
+	return f.authorize(r, api.PermissionFind, anyID) // the token may have been revoked
 }
 
-func (s *Server) awaitChange(r *request, q query, o readOptions) error {
+func (f *frontend) awaitChange(r *request, q query, o readOptions) error {
 	timeout := time.NewTimer(o.wait)
 	defer timeout.Stop()
 	for {
-		at, err := s.watchQuery(r, q, o.after)
+		at, err := q.source.watch(r, q, o.after)
 		if err != nil || o.hash == "" && at.index > o.after {
 			return err
 		}
 		if o.hash != "" {
-			if a, _, err := s.shareAnswer(r, q, at); err != nil || a.hash != o.hash {
+			if a, _, err := f.shareAnswer(r, q, at); err != nil || a.hash != o.hash {
 				return err
 			}
 		}
@@ -202,7 +207,7 @@ func (s *Server) awaitChange(r *request, q query, o readOptions) error {
 			return r.Context().Err()
 		case <-timeout.C:
 			return nil
-		case <-s.stopped: // a response would make the client read more, from a closed port
+		case <-f.stopped: // a response would make the client read more, from a closed port
 			return refuse(http.StatusInternalServerError, "Shutting down: repeat the query")
 		}
 	}
@@ -210,23 +215,26 @@ func (s *Server) awaitChange(r *request, q query, o readOptions) error {
 
 // awaitConsistency makes the mirror as fresh as the request asks, and returns the name of what
 // it reached. A default read falls back to the mirror as it is when no leader answers.
-func (s *Server) awaitConsistency(r *request, o readOptions) (string, error) {
-	status := s.cluster.Status()
+func (f *frontend) awaitConsistency(r *request, o readOptions) (string, error) {
+	status := f.cluster.Status()
 	if o.consistent || o.maxStale > 0 && (!status.StalenessKnown || status.Staleness > o.maxStale) {
 		ctx, cancel := context.WithTimeout(r.Context(), writeWithin)
 		defer cancel()
 		if o.consistent {
-			return "consistent", s.cluster.Await(ctx, api.Linearizable)
+			return "consistent", f.cluster.Await(ctx, api.Linearizable)
 		}
-		return "leader", s.catchUp(ctx)
+		return "leader", f.catchUp(ctx)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), askLeaderFor)
 	defer cancel()
-	if o.stale || status.Leader == "" || s.catchUp(ctx) != nil {
+	if o.stale || status.Leader == "" || f.catchUp(ctx) != nil {
 		return "stale", nil
 	}
 	return "leader", nil
 }
+
+// catchUp returns when the replica has every write that was acknowledged before the call.
+func (f *frontend) catchUp(ctx context.Context) error { return f.cluster.Await(ctx, api.Leader) }
 
 // setReadHeaders describes an answer. kept says that it comes from the cache.
 func (r *request) setReadHeaders(index uint64, status api.Status, consistency string, kept bool) {
@@ -251,25 +259,21 @@ func (r *request) setReadHeaders(index uint64, status api.Status, consistency st
 	}
 }
 
-// findAnswer returns the current answer to a query, if a node with that status may give it. An agent
-// gives any that it has, because its clients have no other to ask.
-func (s *Server) findAnswer(r *request, q query, after uint64, status api.Status) (a *answer, kept bool, err error) {
-	if err := status.CheckDiscovery(false); err != nil && !s.readsOwn(q) {
-		if s.agent != nil {
-			err = fmt.Errorf("%w: this agent has not reached the cluster yet; its log says why", api.ErrTooStale)
-		}
+// findAnswer returns the current answer to a query, if a node with that status may give it.
+func (f *frontend) findAnswer(r *request, q query, after uint64, status api.Status) (a *answer, kept bool, err error) {
+	if err := q.source.check(status, false); err != nil {
 		return nil, false, err
 	}
-	at, err := s.watchQuery(r, q, after)
+	at, err := q.source.watch(r, q, after)
 	if err != nil {
 		return nil, false, err
 	}
-	if a, kept, err = s.shareAnswer(r, q, at); err != nil || s.agent != nil {
+	if a, kept, err = f.shareAnswer(r, q, at); err != nil {
 		return a, kept, err
 	}
 	// A list of all services says "nobody" about each service that it lacks.
 	listsAll := q.topic == topicNames || q.topic == topicAll && !q.byID
-	return a, kept, status.CheckDiscovery(a.empty || listsAll)
+	return a, kept, q.source.check(status, a.empty || listsAll)
 }
 
 func (r *request) wantsText() bool {

@@ -115,16 +115,20 @@ func causeOf(err error) error {
 
 // ServeRefusal answers a request that the caller has refused for its Host or Origin.
 func (s *Server) ServeRefusal(w http.ResponseWriter, r *http.Request, p *wire.Problem) {
-	s.writeError(&request{Request: r, w: w}, &refusal{status: p.Status, text: p.Detail, code: p.Code})
+	s.writeProblem(w, r, p)
 }
 
-func (s *Server) writeError(r *request, err error) {
+func (f *frontend) writeProblem(w http.ResponseWriter, r *http.Request, p *wire.Problem) {
+	f.writeError(&request{Request: r, w: w}, &refusal{status: p.Status, text: p.Detail, code: p.Code})
+}
+
+func (f *frontend) writeError(r *request, err error) {
 	status, text := explainError(err)
 	text = problem.Shorten(text)
 	if r.hold.Release(); status == http.StatusTooManyRequests {
 		r.w.Header().Set("Retry-After", "1")
 	}
-	s.refusals.record(r.Request, err, status, text)
+	f.refusals.record(r.Request, err, status, text)
 	r.write(status, plainText, []byte(text))
 }
 

@@ -2,7 +2,6 @@ package consul
 
 import (
 	"cmp"
-	"net"
 	"net/http"
 	"slices"
 
@@ -15,30 +14,30 @@ func unknownService(id string) error {
 	return refuse(http.StatusNotFound, "Unknown service ID %q. Ensure that the service ID is passed, not the service name.", id)
 }
 
-func (s *Server) registerService(r *request) error {
+func (f *frontend) registerService(r *request) error {
 	var body definition.Service
-	if err := s.rules.Decode(r.body, &body, r.warn); err != nil {
+	if err := f.rules.Decode(r.body, &body, r.warn); err != nil {
 		return err
 	}
 	replace, err := r.flag("replace-existing-checks")
 	if err != nil {
 		return err
 	}
-	reg, err := s.rules.ParseService(&body)
+	reg, err := f.rules.ParseService(&body)
 	if err != nil {
 		return err
 	}
 	if reg.Skipped {
 		r.warn("checks without a TTL are ignored")
 	}
-	key := catalog.ServiceKey(s.self, body.ID)
-	if err := s.admitRegistration(r, key, body.ID, reg.Checks...); err != nil {
+	key := catalog.ServiceKey(f.self, body.ID)
+	if err := f.admitRegistration(r, key, body.ID, reg.Checks...); err != nil {
 		return err
 	}
-	return s.editRecord(r, s.store.Put, key, func(e *catalog.Edit) error {
-		putRegistration(e, reg, s.self, replace)
-		if body.Address == "" && s.agent == nil {
-			e.Record.Host, _, _ = net.SplitHostPort(r.RemoteAddr)
+	return f.backend.editRecord(r, f.store.Put, key, func(e *catalog.Edit) error {
+		putRegistration(e, reg, f.self, replace)
+		if body.Address == "" {
+			e.Record.Host = f.backend.defaultHost(r)
 		}
 		return nil
 	})
@@ -65,13 +64,13 @@ func putService(e *catalog.Edit, onNode string, s *catalog.Service) {
 	e.Record.OnNode, e.Record.Service, e.Record.Host, e.Record.FromFile = onNode, s, "", false
 }
 
-func (s *Server) deregisterService(r *request) error {
-	key := catalog.ServiceKey(s.self, r.name)
-	if err := s.admitWrite(r, api.PermissionLeave, catalog.IDOfKey(key)); err != nil {
+func (f *frontend) deregisterService(r *request) error {
+	key := catalog.ServiceKey(f.self, r.name)
+	if err := f.admitWrite(r, api.PermissionLeave, catalog.IDOfKey(key)); err != nil {
 		return err
 	}
 	found := false
-	err := s.editRecord(r, s.store.Update, key, func(e *catalog.Edit) error {
+	err := f.backend.editRecord(r, f.store.Update, key, func(e *catalog.Edit) error {
 		found, e.Record = found || e.Record != nil, nil
 		return nil
 	})
@@ -81,16 +80,8 @@ func (s *Server) deregisterService(r *request) error {
 	return err
 }
 
-func (s *Server) setServiceMaintenance(r *request) error {
-	return s.setMaintenance(r, catalog.ServiceKey(s.self, r.name))
-}
-
-func (s *Server) setNodeMaintenance(r *request) error {
-	if s.agent == nil {
-		return refuse(http.StatusNotImplemented, "All clients of a server share one node: use /v1/agent/service/maintenance "+
-			"for each service, or run `rollcall agent` on the machine and send this request to it")
-	}
-	return s.setMaintenance(r, catalog.NodeKey(s.self))
+func (f *frontend) setServiceMaintenance(r *request) error {
+	return f.setMaintenance(r, catalog.ServiceKey(f.self, r.name))
 }
 
 func nodeMaintenance(reason string) catalog.Check {
@@ -98,7 +89,7 @@ func nodeMaintenance(reason string) catalog.Check {
 }
 
 // setMaintenance adds a critical check to the record of a service or a node, or removes it.
-func (s *Server) setMaintenance(r *request, key string) error {
+func (f *frontend) setMaintenance(r *request, key string) error {
 	if r.params.Get("enable") == "" {
 		return badRequest("Missing value for enable")
 	}
@@ -106,11 +97,11 @@ func (s *Server) setMaintenance(r *request, key string) error {
 	if err != nil {
 		return err
 	}
-	if err := s.admitWrite(r, api.PermissionRenew, catalog.IDOfKey(key)); err != nil {
+	if err := f.admitWrite(r, api.PermissionRenew, catalog.IDOfKey(key)); err != nil {
 		return err
 	}
 	reason := cmp.Or(catalog.CutOutput(r.params.Get("reason")), "No reason was given")
-	return s.editRecord(r, s.store.Update, key, func(e *catalog.Edit) error {
+	return f.backend.editRecord(r, f.store.Update, key, func(e *catalog.Edit) error {
 		if e.Record == nil {
 			return unknownService(r.name)
 		}

@@ -62,18 +62,18 @@ func badRequest(format string, args ...any) error {
 }
 
 // ServeHTTP answers one request. The caller checks Host and Origin.
-func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (f *frontend) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
-	s.mux.ServeHTTP(w, r)
+	f.mux.ServeHTTP(w, r)
 }
 
-func (s *Server) handlerOf(serve handler) http.HandlerFunc {
+func (f *frontend) handlerOf(serve handler) http.HandlerFunc {
 	return func(w http.ResponseWriter, hr *http.Request) {
 		r := &request{Request: hr, w: w, params: hr.URL.Query(), name: hr.PathValue("name")}
 		defer r.dropShare()
 		defer r.hold.Release()
 		defer r.stream.Release()
-		err := s.checkScope(r.params.Get("dc"), r.params.Get("ns"), r.params.Get("partition"))
+		err := f.checkScope(r.params.Get("dc"), r.params.Get("ns"), r.params.Get("partition"))
 		if err == nil && r.name == "" && strings.HasSuffix(r.Pattern, "}") {
 			err = badRequest("Missing name or ID at the end of the path")
 		}
@@ -82,14 +82,14 @@ func (s *Server) handlerOf(serve handler) http.HandlerFunc {
 		}
 		if err != nil {
 			r.Request = hr // its context ends only if the client hangs up
-			s.writeError(r, err)
+			f.writeError(r, err)
 		}
 	}
 }
 
 // checkScope refuses a request for another datacenter, namespace or partition.
-func (s *Server) checkScope(datacenter, namespace, partition string) error {
-	if datacenter != "" && !strings.EqualFold(datacenter, s.cfg.Datacenter) {
+func (f *frontend) checkScope(datacenter, namespace, partition string) error {
+	if datacenter != "" && !strings.EqualFold(datacenter, f.cfg.Datacenter) {
 		return &refusal{http.StatusInternalServerError, "No path to datacenter", wire.CodeNotFound}
 	}
 	return definition.CheckTenancy(namespace, partition)
@@ -134,42 +134,41 @@ func (r *request) token() string {
 	return token
 }
 
-func (s *Server) authorize(r *request, permission, id string) (err error) {
-	r.tokenID, err = s.cfg.Access.AuthorizeRequest(r.Context(), r.Request, r.token(), permission, s.cfg.Namespace, id)
+func (f *frontend) authorize(r *request, permission, id string) (err error) {
+	r.tokenID, err = f.cfg.Access.AuthorizeRequest(r.Context(), r.Request, r.token(), permission, f.cfg.Namespace, id)
 	return err
 }
 
-// admitWrite authorizes a write, and lets the replica catch up for it. An agent has the truth
-// about its node, and needs no leader.
-func (s *Server) admitWrite(r *request, permission, id string) error {
-	if err := s.authorize(r, permission, id); err != nil {
+// admitWrite authorizes a write, and lets the store catch up for it.
+func (f *frontend) admitWrite(r *request, permission, id string) error {
+	if err := f.authorize(r, permission, id); err != nil {
 		return err
 	}
-	if err := s.holdShare(r, "Consul writes in flight", maxWriters); err != nil || s.agent != nil {
+	if err := f.holdShare(r, "Consul writes in flight", maxWriters); err != nil {
 		return err
 	}
-	return s.catchUp(r.Context())
+	return f.backend.prepareWrite(r.Context())
 }
 
 // admitWriteOn is admitWrite for an id that has to be looked up in the replica. If it is not
 // found, any valid token may learn that.
-func (s *Server) admitWriteOn(r *request, permission string, lookUp func() (id string, found bool)) error {
+func (f *frontend) admitWriteOn(r *request, permission string, lookUp func() (id string, found bool)) error {
 	before, foundBefore := lookUp()
 	first := permission
 	if !foundBefore {
 		first = api.PermissionFind
 	}
-	if err := s.admitWrite(r, first, before); err != nil {
+	if err := f.admitWrite(r, first, before); err != nil {
 		return err
 	}
 	if id, found := lookUp(); found && (!foundBefore || id != before) {
-		return s.authorize(r, permission, id)
+		return f.authorize(r, permission, id)
 	}
 	return nil
 }
 
 // serveWrite reads the body, and calls serve with a deadline.
-func (s *Server) serveWrite(r *request, serve handler) (err error) {
+func (f *frontend) serveWrite(r *request, serve handler) (err error) {
 	// Any page can make a browser send a GET, which has no Origin.
 	fromBrowser := r.Header.Get("Sec-Fetch-Site") != "" || strings.HasPrefix(r.UserAgent(), "Mozilla/")
 	if r.Method == http.MethodHead || r.Method == http.MethodGet && fromBrowser {
@@ -177,7 +176,7 @@ func (s *Server) serveWrite(r *request, serve handler) (err error) {
 		return refuse(http.StatusMethodNotAllowed, "Method %s not allowed: use PUT", r.Method)
 	}
 	if r.ContentLength < 0 || r.ContentLength > budget.Small { // by address, since the token is checked later
-		hold := s.bodies.For(budget.Caller{Address: access.ClientAddress(r.RemoteAddr)})
+		hold := f.bodies.For(budget.Caller{Address: access.ClientAddress(r.RemoteAddr)})
 		defer hold.Release()
 		if err := hold.Reserve(r.Context(), catalog.MaxRecordBytes); err != nil {
 			return err
@@ -190,8 +189,8 @@ func (s *Server) serveWrite(r *request, serve handler) (err error) {
 		return badRequest("Request decode failed: %v", err)
 	}
 	select {
-	case s.writers <- struct{}{}:
-		defer func() { <-s.writers }()
+	case f.writers <- struct{}{}:
+		defer func() { <-f.writers }()
 	default:
 		return fmt.Errorf("%w: %d writes are in progress", api.ErrOverloaded, maxWriters)
 	}
@@ -226,10 +225,10 @@ func (r *request) encodeJSON(value any) ([]byte, error) {
 	return json.Marshal(value)
 }
 
-func (s *Server) writeJSON(r *request, value any) error {
+func (f *frontend) writeJSON(r *request, value any) error {
 	body, err := r.encodeJSON(value)
 	if err == nil && len(body) > budget.Small {
-		err = s.holdOf(r).Settle(r.Context(), len(body), nil)
+		err = f.holdOf(r).Settle(r.Context(), len(body), nil)
 	}
 	if err == nil {
 		r.write(http.StatusOK, "application/json", body)

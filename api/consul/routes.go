@@ -7,52 +7,43 @@ import (
 )
 
 // newMux returns the table of routes. The rest of a path is one name, which may have slashes.
-func (s *Server) newMux() *http.ServeMux {
+func (f *frontend) newMux() *http.ServeMux {
 	mux := http.NewServeMux()
 	for path, q := range queries {
-		mux.Handle("GET /v1/"+path, s.handlerOf(func(r *request) error { return s.serveQuery(r, q) }))
+		mux.Handle("GET /v1/"+path, f.handlerOf(f.backend.queryHandler(q)))
 	}
-	for path, serve := range map[string]handler{
-		"status/leader":       s.getLeader,
-		"status/peers":        s.getPeers,
-		"agent/members":       s.getMembers,
-		"catalog/datacenters": s.getDatacenters,
-	} {
-		mux.Handle("GET /v1/"+path, s.handlerOf(serve))
-	}
+	mux.Handle("GET /v1/agent/members", f.handlerOf(f.getMembers))
 	for _, route := range []struct {
 		path    string
 		serve   handler
 		alsoGet bool // old clients, such as python-consul, send GET
 	}{
-		{"agent/service/register", s.registerService, false},
-		{"agent/service/deregister/{name...}", s.deregisterService, true},
-		{"agent/service/maintenance/{name...}", s.setServiceMaintenance, false},
-		{"agent/maintenance", s.setNodeMaintenance, false},
-		{"agent/force-leave/{name...}", s.forceLeave, false},
-		{"agent/check/register", s.registerCheck, false},
-		{"agent/check/deregister/{name...}", s.deregisterCheck, true},
-		{"agent/check/pass/{name...}", s.reportWithNote(catalog.Passing), true},
-		{"agent/check/warn/{name...}", s.reportWithNote(catalog.Warning), true},
-		{"agent/check/fail/{name...}", s.reportWithNote(catalog.Critical), true},
-		{"agent/check/update/{name...}", s.updateCheck, false},
-		{"catalog/register", s.registerInCatalog, false},
-		{"catalog/deregister", s.deregisterFromCatalog, false},
-		{"session/create", s.createSession, false},
-		{"session/renew/{name...}", s.renewSession, false},
-		{"session/destroy/{name...}", s.destroySession, false},
+		{"agent/service/register", f.registerService, false},
+		{"agent/service/deregister/{name...}", f.deregisterService, true},
+		{"agent/service/maintenance/{name...}", f.setServiceMaintenance, false},
+		{"agent/check/register", f.registerCheck, false},
+		{"agent/check/deregister/{name...}", f.deregisterCheck, true},
+		{"agent/check/pass/{name...}", f.reportWithNote(catalog.Passing), true},
+		{"agent/check/warn/{name...}", f.reportWithNote(catalog.Warning), true},
+		{"agent/check/fail/{name...}", f.reportWithNote(catalog.Critical), true},
+		{"agent/check/update/{name...}", f.updateCheck, false},
 	} {
-		h := s.handlerOf(func(r *request) error { return s.serveWrite(r, route.serve) })
+		h := f.writeHandlerOf(route.serve)
 		mux.Handle("PUT /v1/"+route.path, h)
 		if route.alsoGet {
 			mux.Handle("GET /v1/"+route.path, h)
 		}
 	}
-	noStore := s.handlerOf(func(*request) error { return refuse(http.StatusNotImplemented, "rollcall has no key-value store") })
+	f.backend.addRoutes(mux)
+	noStore := f.handlerOf(func(*request) error { return refuse(http.StatusNotImplemented, "rollcall has no key-value store") })
 	mux.Handle("PUT /v1/kv/", noStore)
 	mux.Handle("DELETE /v1/kv/", noStore)
-	mux.Handle(otherRoutes, s.handlerOf(func(r *request) error { return refuseRoute(mux, r) }))
+	mux.Handle(otherRoutes, f.handlerOf(func(r *request) error { return refuseRoute(mux, r) }))
 	return mux
+}
+
+func (f *frontend) writeHandlerOf(serve handler) http.HandlerFunc {
+	return f.handlerOf(func(r *request) error { return f.serveWrite(r, serve) })
 }
 
 // queries are the routes that answer from the mirror, or from an agent's own records.

@@ -99,16 +99,16 @@ func (m *mirror) carryOver(t topic, old, next *selection) (kept, fresh []*instan
 
 // refreshSelection brings the selection of a query up to date, and also returns a view without
 // instances, and the instance of each match. The caller has the turn for filters.
-func (s *Server) refreshSelection(r *request, q query, after uint64) (next *selection, v *view, kept []*instance, err error) {
+func (f *frontend) refreshSelection(r *request, q query, after uint64) (next *selection, v *view, kept []*instance, err error) {
 	var (
-		m     = s.mirror
+		m     = f.mirror
 		key   = r.cacheKey(0)
 		old   *selection
 		fresh []*instance
 	)
 	m.read(func() {
 		key.era = m.era
-		old, v = s.answers.selections.get(key), m.newView(q.topic)
+		old, v = f.answers.selections.get(key), m.newView(q.topic)
 		next = &selection{stamp: m.journal.last, seen: v.index, index: v.index}
 		if q.byListing {
 			next.index = m.indexOf(topicNames)
@@ -134,7 +134,7 @@ func (s *Server) refreshSelection(r *request, q query, after uint64) (next *sele
 	if old != nil && !q.byListing && next.digest == old.digest && after <= old.index {
 		next.index = old.index
 	}
-	s.answers.selections.put(key, next, next.size())
+	f.answers.selections.put(key, next, next.size())
 	return next, v, kept, nil
 }
 
@@ -165,8 +165,8 @@ func (s *selection) summarize(seed maphash.Seed, instances []*instance, byListin
 
 // renderSelection renders what the filter of a query matches. The index of a listing often moves
 // while its body stays the same, so it reuses the body of old, which may be nil.
-func (s *Server) renderSelection(r *request, q query, old *answer) (*answer, error) {
-	selected, v, instances, err := s.refreshSelection(r, q, 0)
+func (f *frontend) renderSelection(r *request, q query, old *answer) (*answer, error) {
+	selected, v, instances, err := f.refreshSelection(r, q, 0)
 	if err != nil {
 		return nil, err
 	}
@@ -187,7 +187,7 @@ func (s *Server) renderSelection(r *request, q query, old *answer) (*answer, err
 		}
 	}
 	v.sort()
-	a, err := s.renderView(r, q, v)
+	a, err := f.renderView(r, q, v)
 	if err == nil {
 		a.digest = selected.digest
 	}

@@ -14,8 +14,8 @@ type shareLimiter interface {
 
 // holdShare counts an authorized request against its tenant's share of a pool, until the
 // request ends. A request is counted once.
-func (s *Server) holdShare(r *request, name string, size int) (err error) {
-	if limiter, ok := s.cfg.Access.(shareLimiter); ok && r.releaseShare == nil {
+func (f *frontend) holdShare(r *request, name string, size int) (err error) {
+	if limiter, ok := f.cfg.Access.(shareLimiter); ok && r.releaseShare == nil {
 		r.releaseShare, err = limiter.AcquireShare(r.tokenID, name, size)
 	}
 	return err
@@ -33,17 +33,17 @@ type responseLimiter interface {
 }
 
 // budgetsOf returns the budgets and the caller of an authorized request. An agent has its own budgets.
-func (s *Server) budgetsOf(r *request) (budget.Set, budget.Caller) {
-	if limiter, ok := s.cfg.Access.(responseLimiter); ok {
+func (f *frontend) budgetsOf(r *request) (budget.Set, budget.Caller) {
+	if limiter, ok := f.cfg.Access.(responseLimiter); ok {
 		return limiter.ResponseBudgets(r.Request, r.tokenID)
 	}
-	return s.budgets, budget.Caller{Address: access.ClientAddress(r.RemoteAddr)}
+	return f.budgets, budget.Caller{Address: access.ClientAddress(r.RemoteAddr)}
 }
 
 // holdOf returns the hold for the response to an authorized request.
-func (s *Server) holdOf(r *request) *budget.Hold {
+func (f *frontend) holdOf(r *request) *budget.Hold {
 	if r.hold.IsEmpty() {
-		budgets, who := s.budgetsOf(r)
+		budgets, who := f.budgetsOf(r)
 		r.hold = budgets.Lists.For(who)
 	}
 	return &r.hold
@@ -51,15 +51,15 @@ func (s *Server) holdOf(r *request) *budget.Hold {
 
 // countAnswer charges a response to the caller. Its body counts once for all requests that share it,
 // and each HTTP/2 stream counts on its own.
-func (s *Server) countAnswer(r *request, a *answer) error {
+func (f *frontend) countAnswer(r *request, a *answer) error {
 	if len(a.body) <= budget.Small {
 		r.hold.Release() // it may have a reservation
 		return nil
 	}
-	if err := s.holdOf(r).Settle(r.Context(), len(a.body), a); err != nil || r.ProtoMajor != 2 {
+	if err := f.holdOf(r).Settle(r.Context(), len(a.body), a); err != nil || r.ProtoMajor != 2 {
 		return err
 	}
-	budgets, who := s.budgetsOf(r)
+	budgets, who := f.budgetsOf(r)
 	r.stream = budgets.Streams.For(who)
 	return r.stream.Settle(r.Context(), budget.Stream, nil)
 }

@@ -2,47 +2,12 @@ package consul
 
 import (
 	"context"
-	"fmt"
-	"time"
 
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
-// flushWithin is how long a write to an agent waits for the cluster.
-const flushWithin = time.Second
-
 // editFunc is Put or Update of a catalog.Store.
 type editFunc func(ctx context.Context, key string, change func(*catalog.Edit) error) error
-
-// editRecord changes a record of the node that /v1/agent describes. An agent then waits briefly for
-// the cluster, so that the client finds its change in the catalog. The write succeeds in any case,
-// because the agent keeps trying.
-func (s *Server) editRecord(r *request, edit editFunc, key string, change func(*catalog.Edit) error) error {
-	if s.agent == nil {
-		return edit(r.Context(), key, change)
-	}
-	changed := false
-	err := edit(r.Context(), key, func(e *catalog.Edit) error {
-		err := change(e)
-		changed = !e.Record.EqualButOutput(e.Stored)
-		return err
-	})
-	if changed {
-		s.mirror.syncOwn()
-	}
-	if leader, _, _ := s.agent.Link.Contact(); err != nil || leader && !changed {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), flushWithin)
-	defer cancel()
-	if err := s.agent.Link.Flush(ctx); err != nil {
-		if ctx.Err() != nil {
-			err = fmt.Errorf("no response within %v", flushWithin)
-		}
-		r.warn("the agent has the change, but the cluster has not accepted it: " + err.Error())
-	}
-	return nil
-}
 
 // sharedStore has the records of the shared node, which are in the registry.
 type sharedStore struct{ *Server }

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/registry"
@@ -409,8 +408,5 @@ func (s *Server) findCheckKey(onNode, id string) (key string) {
 	})
 	return key
 }
-
-// catchUp returns when the replica has every write that was acknowledged before the call.
-func (s *Server) catchUp(ctx context.Context) error { return s.cluster.Await(ctx, api.Leader) }
 
 func drains(l *registry.Lease) bool { return catalog.Drains(l) }

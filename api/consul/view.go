@@ -201,7 +201,7 @@ type view struct {
 	cfg       *Config
 	index     uint64
 	shared    catalog.Node
-	self      *node               // on an agent, in a view of its own records
+	own       ownNode
 	instances []*instance         // sorted by node and id
 	hosts     []*instance         // sorted by node, and oldest first
 	records   []*storedRecord     // sessions, oldest first
@@ -210,7 +210,9 @@ type view struct {
 }
 
 func (m *mirror) newView(t topic) *view {
-	return &view{cfg: m.cfg, index: m.indexOf(t), shared: m.shared}
+	v := &view{cfg: m.cfg, index: m.indexOf(t), shared: m.shared}
+	v.own = ownNode{shown: &v.shared, isServer: true, maintenanceStatus: catalog.Critical}
+	return v
 }
 
 func (m *mirror) viewTopic(r *request, q query) (v *view) {
@@ -247,22 +249,6 @@ func (m *mirror) copyTopic(t topic, v *view) {
 	default:
 		v.instances = slices.Collect(maps.Values(m.services[t]))
 	}
-}
-
-// viewOwn returns a view of an agent's own records, which needs nothing of the cluster.
-func (s *Server) viewOwn() *view {
-	snapshot := s.agent.Local.Snapshot()
-	own := snapshot.Records[catalog.NodeKey(s.self)]
-	v := &view{cfg: &s.cfg, index: snapshot.Version}
-	v.self = &node{shown: s.cfg.showNode(s.self, own.Node, catalog.Indexes{}), checks: own.Checks, byAgent: true}
-	v.hosts = []*instance{v.self.asHost()}
-	for _, r := range snapshot.Records {
-		if r.Service != nil {
-			v.instances = append(v.instances, &instance{service: *r.Service, checks: r.Checks, node: v.self})
-		}
-	}
-	v.sort()
-	return v
 }
 
 func (v *view) sort() {
