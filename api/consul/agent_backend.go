@@ -133,19 +133,19 @@ func (a *Agent) describeSelf(snapshot catalog.Snapshot) *node {
 }
 
 // ownSource is the source of the queries that read an agent's own records. It needs no cluster.
-type ownSource struct{ *Agent }
+type ownSource struct{ agent *Agent }
 
 func (ownSource) check(api.Status, bool) error { return nil }
 
 func (s ownSource) watch(*request, query, uint64) (position, error) {
-	snapshot := s.own.Local.Snapshot()
+	snapshot := s.agent.own.Local.Snapshot()
 	return position{index: snapshot.Version, moved: snapshot.Changed}, nil
 }
 
 func (s ownSource) render(r *request, q query, _ *answer) (*answer, error) {
-	snapshot := s.own.Local.Snapshot()
-	self := s.describeSelf(snapshot)
-	v := &view{cfg: &s.cfg, index: snapshot.Version, hosts: []*instance{self.asHost()}}
+	snapshot := s.agent.own.Local.Snapshot()
+	self := s.agent.describeSelf(snapshot)
+	v := &view{cfg: &s.agent.cfg, index: snapshot.Version, hosts: []*instance{self.asHost()}}
 	v.own = ownNode{shown: &self.shown, checks: self.checks, maintenanceStatus: "maintenance"}
 	for _, record := range snapshot.Records {
 		if record.Service != nil && (!q.byID || record.Service.ID == r.name) {
@@ -153,7 +153,7 @@ func (s ownSource) render(r *request, q query, _ *answer) (*answer, error) {
 		}
 	}
 	v.sort()
-	return s.renderView(r, q, v)
+	return s.agent.renderView(r, q, v)
 }
 
 // linkedCluster is the cluster as an agent sees it.

@@ -72,26 +72,26 @@ func (c *answers) inTurn(r *request, f func() error) error {
 }
 
 // mirrorSource is the source of the queries that read the mirror.
-type mirrorSource struct{ *frontend }
+type mirrorSource struct{ f *frontend }
 
 func (s mirrorSource) check(status api.Status, empty bool) error {
-	return s.backend.checkMirror(status, empty)
+	return s.f.backend.checkMirror(status, empty)
 }
 
 func (s mirrorSource) watch(r *request, q query, after uint64) (position, error) {
 	if q.byListing { // whatever it selects: the client may go on to read instances that do not match
-		return s.mirror.watchTopic(topicNames), nil
+		return s.f.mirror.watchTopic(topicNames), nil
 	}
-	at := s.mirror.watchTopic(q.topic)
+	at := s.f.mirror.watchTopic(q.topic)
 	if q.rows == nil || !r.isFiltered() {
 		return at, nil
 	}
 	key := r.cacheKey(at.era)
-	selected := s.answers.selections.get(key)
+	selected := s.f.answers.selections.get(key)
 	if !selected.isCurrent(at.index, after) {
-		err := s.answers.inTurn(r, func() (err error) {
-			if selected = s.answers.selections.get(key); !selected.isCurrent(at.index, after) {
-				selected, _, _, err = s.refreshSelection(r, q, after)
+		err := s.f.answers.inTurn(r, func() (err error) {
+			if selected = s.f.answers.selections.get(key); !selected.isCurrent(at.index, after) {
+				selected, _, _, err = s.f.refreshSelection(r, q, after)
 			}
 			return err
 		})
@@ -106,11 +106,11 @@ func (s mirrorSource) watch(r *request, q query, after uint64) (position, error)
 func (s mirrorSource) render(r *request, q query, old *answer) (*answer, error) {
 	switch {
 	case q.rows != nil && r.isFiltered():
-		return s.renderSelection(r, q, old)
+		return s.f.renderSelection(r, q, old)
 	case q.byListing && len(r.nodeMeta()) > 0:
 		q.topic, q.part = topicNames, (*mirror).copyInstances
 	}
-	return s.renderView(r, q, s.mirror.viewTopic(r, q))
+	return s.f.renderView(r, q, s.f.mirror.viewTopic(r, q))
 }
 
 var errOverdrawn = errors.New("the caller has to wait for its budget again")

@@ -1,9 +1,9 @@
 package consul
 
 import (
-	"cmp"
 	"context"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -75,7 +75,8 @@ func (g *cutGuard) due() (due []wire.CatalogEntry) {
 			due = append(due, w.CatalogEntry)
 		}
 	}
-	slices.SortFunc(due, func(a, b wire.CatalogEntry) int { return cmp.Compare(a.Revision, b.Revision) })
+	// slices.SortFunc would compile a copy of the sort for this one type.
+	sort.Slice(due, func(i, j int) bool { return due[i].Revision < due[j].Revision })
 	return due
 }
 
