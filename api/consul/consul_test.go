@@ -298,6 +298,7 @@ func TestBadInputIsRefusedInPlainText(t *testing.T) {
 	n.want(register+`{`, 400, "Request decode failed")
 	n.want(register+`{}`, 400, "Missing service name")
 	n.want(register+`{"Name":"b","Port":70000}`, 400)
+	n.want(register+`{"Name":"b","Check":1}`, 400, "serviceDefinition.Check of type consul.checkDefinition")
 	n.want(register+`{"Name":"b","Address":"0.0.0.0"}`, 400)
 	n.want(register+`{"Name":"b","Check":{"HTTP":"/"}}`, 400, "does not probe")
 	n.want(register+`{"Name":"b","Check":{"TTL":"1ms"}}`, 400, "TTL must be")
