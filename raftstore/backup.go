@@ -5,8 +5,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
-	"os"
-	"path/filepath"
 	"time"
 
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
@@ -60,7 +58,7 @@ func newBackupInfo(h format.FrameHeader) BackupInfo {
 type Backup struct {
 	io.Reader
 	Info BackupInfo
-	file spool
+	file durable.Spool
 }
 
 // Close removes the file with the copy.
@@ -80,7 +78,7 @@ func (s *Store) Backup() (*Backup, error) {
 	}
 	defer snapshot.Release()
 	snapshot.checkSpace = s.checkRoom
-	f, err := newSpool(s.cfg.Dir.path)
+	f, err := durable.NewSpool(s.cfg.Dir.path)
 	if err != nil {
 		return nil, fmt.Errorf("backup: %w", err)
 	}
@@ -208,34 +206,9 @@ func loadStoredRecord(r *registry.Replica, bucket string, key, stored []byte) er
 	return r.Load(kind, key, value)
 }
 
-// spoolPattern is the name pattern of temporary files in the data directory. They hold
-// backups that are being sent or received, and are useless after the process has ended.
-const spoolPattern = "spool-*" + durable.TempSuffix
-
 // ErrNoRoom is returned when the disk has too little free space for the operation.
 // Nothing was changed.
 var ErrNoRoom = errors.New("not enough free disk space")
-
-// spool is a temporary file that Close removes.
-type spool struct{ *os.File }
-
-func newSpool(dir string) (spool, error) {
-	f, err := os.CreateTemp(dir, spoolPattern)
-	return spool{f}, err
-}
-
-// Close closes and removes the file.
-func (s spool) Close() error { return errors.Join(s.File.Close(), os.Remove(s.Name())) }
-
-// removeSpools removes temporary files that an earlier process left behind when it
-// crashed.
-func removeSpools(dir string) error {
-	names, err := filepath.Glob(filepath.Join(dir, spoolPattern))
-	for _, name := range names {
-		err = errors.Join(err, os.Remove(name))
-	}
-	return err
-}
 
 // checkRoom returns ErrNoRoom if less than 5 % of the disk would stay free after
 // writing so many bytes to the data directory.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -38,14 +39,6 @@ func upload(t testing.TB, s *Store, stream []byte) *Upload {
 // proposer proposes pieces directly on this member, which must be the leader.
 func (m *member) proposer() Proposer {
 	return func(_ context.Context, piece []byte) (registry.Outcome, error) { return m.ProposePiece(piece).Wait() }
-}
-
-// spools returns how many temporary files are in a data directory.
-func spools(t testing.TB, dir string) int {
-	t.Helper()
-	names, err := filepath.Glob(filepath.Join(dir, spoolPattern))
-	must(t, err)
-	return len(names)
 }
 
 func TestOnlyAKnownLackOfSpaceRefusesBackups(t *testing.T) {
@@ -126,7 +119,7 @@ func TestABackupBecomesTheStateOfAll(t *testing.T) {
 		must(t, l.AddNonvoter(n4.id, "n4"))
 		c.same()
 		for name := range c.nodes {
-			if n := spools(t, c.path(name)); n > 0 {
+			if n := storetest.Spools(t, c.path(name)); n > 0 {
 				t.Errorf("%s keeps %d spools", name, n)
 			}
 		}
@@ -252,8 +245,8 @@ func TestABackupIsCheckedWhole(t *testing.T) {
 	if _, err := s.Upload(bytes.NewReader(snapshot)); !errors.Is(err, ErrBackup) {
 		t.Fatalf("a snapshot of Raft's: %v", err)
 	}
-	if _, after := digest(s); after != before || spools(t, path) != 0 {
-		t.Fatalf("something was changed, or left: %d spools", spools(t, path))
+	if _, after := digest(s); after != before || storetest.Spools(t, path) != 0 {
+		t.Fatalf("something was changed, or left: %d spools", storetest.Spools(t, path))
 	}
 	got, err := CheckBackup(bytes.NewReader(stream), int64(len(stream)))
 	if err != nil || got != info {

@@ -54,8 +54,8 @@ func (s *Store) HadCaughtUp() (caughtUp, noted bool, err error) {
 // voteIndex returns the index of the oldest stored configuration in which this node votes.
 // Raft does not tell: the Index of its GetConfiguration is always 0 (raft 1.8.0).
 func (s *Store) voteIndex() (index uint64, found bool) {
-	own, snapshot := raft.ServerID(s.cfg.Dir.Identity().ServerID()), s.cfg.Dir.snapshot
-	votes := func(m raft.Server) bool { return m.ID == own && m.Suffrage == raft.Voter }
+	snapshot := s.cfg.Dir.snapshot
+	votes := func(m raft.Server) bool { return m.ID == s.self && m.Suffrage == raft.Voter }
 	if slices.ContainsFunc(snapshot.Configuration.Servers, votes) {
 		return snapshot.ConfigurationIndex, true
 	}

@@ -71,7 +71,7 @@ func (c *cluster) open(name string) *member {
 	c.t.Helper()
 	d, err := OpenDir(c.path(name), name)
 	must(c.t, err)
-	d.log.wantsJournal.Store(true)
+	d.log.WantJournal(true)
 	_, transport := raft.NewInmemTransport(raft.ServerAddress(name))
 	m := &member{id: d.Identity().ServerID(), transport: transport}
 	m.Store, err = Open(Config{
@@ -260,7 +260,7 @@ func TestInstallationCutShort(t *testing.T) {
 		putBack()
 		d, err := OpenDir(c.path("n3"), "n3")
 		must(t, err)
-		if first, last := d.log.bounds(); last != 0 {
+		if first, last := d.log.Bounds(); last != 0 {
 			t.Fatalf("entries %d to %d were left beside the snapshot", first, last)
 		}
 		must(t, d.Close())
@@ -357,7 +357,7 @@ func TestAnEarlyElectionIsTold(t *testing.T) {
 
 // askUnchecked is the part of Transfer that a voter meets if it fails after the checks.
 func (m *member) askUnchecked(to *member) error {
-	return m.transfers.Run(m.raft, raft.ServerID(to.id), to.transport.LocalAddr(), m.elector.timing.transferTimeout(), m.raftStopped)
+	return m.transfers.Run(m.raft, raft.ServerID(to.id), to.transport.LocalAddr(), m.timing.TransferTimeout(), m.raftStopped)
 }
 
 // TestAFailedTransferLeavesALeaderThatWrites: hashicorp/raft refuses all entries after

@@ -9,6 +9,7 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
@@ -51,7 +52,7 @@ func (m *image) noteChanges(batch []*capture, head format.StateHead) {
 
 // imageCompaction is a compaction of state.db.
 type imageCompaction struct {
-	compaction
+	boltfile.Compaction
 	image  *image
 	source *bolt.DB // the file that is copied; a snapshot may replace it meanwhile
 }
@@ -59,9 +60,9 @@ type imageCompaction struct {
 // compact replaces state.db with a packed copy. Only one call may run at a time.
 func (m *image) compact(ctx context.Context, checkSpace func(bytes uint64) error) (err error) {
 	reader, check := new(imageReader), &imageCheck{owner: m.owner}
-	c := &imageCompaction{image: m, compaction: compaction{
-		op: "compact image", path: m.path, checkSpace: checkSpace, visit: check.visit, finish: check.finish,
-		interrupted: func() error { return cmp.Or(ctx.Err(), reader.interrupted()) },
+	c := &imageCompaction{image: m, Compaction: boltfile.Compaction{
+		Op: "compact image", Path: m.path, CheckSpace: checkSpace, Visit: check.visit, Finish: check.finish,
+		Interrupted: func() error { return cmp.Or(ctx.Err(), reader.interrupted()) },
 	}}
 	m.writeLock.Lock()
 	c.source, m.changed = m.db, make(changedRecords)
@@ -69,20 +70,20 @@ func (m *image) compact(ctx context.Context, checkSpace func(bytes uint64) error
 	m.writeLock.Unlock()
 	defer func() {
 		c.takeChanged(nil)
-		err = errors.Join(err, c.close())
+		err = errors.Join(err, c.Close())
 	}()
 
 	tx, err := reader.startCopy()
 	if err == nil {
-		err = c.copyFrom(tx)
+		err = c.CopyFrom(tx)
 	}
 	if err := errors.Join(err, reader.release()); err != nil {
 		return err
 	}
-	if err := c.openCopy(); err != nil {
+	if err := c.OpenCopy(); err != nil {
 		return err
 	}
-	if err := c.catchUp(func() (int, error) { return c.copyChanged(c.takeChanged(make(changedRecords))) }); err != nil {
+	if err := c.CatchUp(func() (int, error) { return c.copyChanged(c.takeChanged(make(changedRecords))) }); err != nil {
 		return err
 	}
 	return c.swap()
@@ -100,7 +101,7 @@ func (c *imageCompaction) takeChanged(next changedRecords) changedRecords {
 // copyChanged brings some records of the copy up to date.
 func (c *imageCompaction) copyChanged(changed changedRecords) (bytes int, err error) {
 	if len(changed) > maxChangedRecords {
-		return 0, errOvertaken
+		return 0, boltfile.ErrOvertaken
 	}
 	for names := slices.SortedFunc(maps.Keys(changed), recordName.compare); len(names) > 0; {
 		copied, size, err := c.copySome(names)
@@ -112,7 +113,7 @@ func (c *imageCompaction) copyChanged(changed changedRecords) (bytes int, err er
 	return bytes, nil
 }
 
-// copySome copies the first of some records, up to catchUpBytes, in one transaction.
+// copySome copies the first of some records, up to boltfile.CatchUpBytes, in one transaction.
 func (c *imageCompaction) copySome(names []recordName) (copied, bytes int, err error) {
 	from, err := c.image.beginRead()
 	if err != nil {
@@ -122,15 +123,15 @@ func (c *imageCompaction) copySome(names []recordName) (copied, bytes int, err e
 	if from.DB() != c.source {
 		return 0, 0, errReplaced
 	}
-	err = c.db.Update(func(to *bolt.Tx) error {
-		for ; copied < len(names) && bytes < catchUpBytes; copied++ {
+	err = c.DB.Update(func(to *bolt.Tx) error {
+		for ; copied < len(names) && bytes < boltfile.CatchUpBytes; copied++ {
 			size, err := copyRecord(from, to, names[copied])
 			if err != nil {
 				return err
 			}
 			bytes += size
 		}
-		return c.interrupted()
+		return c.Interrupted()
 	})
 	return copied, bytes, err
 }
@@ -157,12 +158,12 @@ func (c *imageCompaction) swap() error {
 	if m.db != c.source {
 		return errReplaced
 	}
-	if err := c.replace(m.disk.WriteInBackground, func() (int, error) { return c.copyChanged(m.changed) }); err != nil {
+	if err := c.Replace(m.disk.WriteInBackground, func() (int, error) { return c.copyChanged(m.changed) }); err != nil {
 		return err
 	}
 	m.swapLock.Lock()
 	defer m.swapLock.Unlock()
-	m.useFile(c.db, c.mapping)
-	c.db = nil
+	m.useFile(c.DB, c.Mapping)
+	c.DB = nil
 	return nil
 }

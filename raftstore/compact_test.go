@@ -10,7 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -57,7 +58,7 @@ func TestCompactionKeepsWhatIsWrittenMeanwhile(t *testing.T) {
 				return s.Snapshot() // also replaces the packed renewals
 			}))
 			afterCrash(t, s).machine.hasBody(t, 3, true)
-			must(t, s.log.compact(t.Context(), func(uint64) error {
+			must(t, s.log.Compact(t.Context(), func(uint64) error {
 				sendBacklog(t, s, 2000, 2000+backlog)
 				must(t, s.log.Set([]byte("value"), []byte("new")))
 				propose(t, s, send(4)) // only in the journal
@@ -71,8 +72,8 @@ func TestCompactionKeepsWhatIsWrittenMeanwhile(t *testing.T) {
 			if value, _ := again.log.Get([]byte("value")); string(value) != "new" {
 				t.Errorf("Raft's value is %q", value)
 			}
-			if s.log.db.NoSync || s.image.db.NoSync {
-				t.Error("a compacted database is not synced")
+			if s.image.db.NoSync {
+				t.Error("the compacted state.db is not synced")
 			}
 		})
 	}
@@ -94,7 +95,7 @@ func TestCompactionsBesideWritersAndReaders(t *testing.T) {
 		})
 		fits := func(uint64) error { return nil }
 		for running := true; running; {
-			if err := errors.Join(s.image.compact(t.Context(), fits), s.log.compact(t.Context(), fits)); err != nil {
+			if err := errors.Join(s.image.compact(t.Context(), fits), s.log.Compact(t.Context(), fits)); err != nil {
 				t.Error(err)
 			}
 			select {
@@ -111,40 +112,18 @@ func TestCompactionsBesideWritersAndReaders(t *testing.T) {
 	})
 }
 
-func TestLogCompactionYieldsToDeletions(t *testing.T) {
-	other := large(5, 1)
-	other.Term++
-	for name, change := range map[string]func(*logStore) error{
-		"front":    func(s *logStore) error { return s.DeleteRange(1, 2) },
-		"back":     func(s *logStore) error { return s.DeleteRange(4, 5) },
-		"all":      func(s *logStore) error { return s.DeleteRange(1, 5) },
-		"conflict": func(s *logStore) error { return errors.Join(s.DeleteRange(5, 5), s.StoreLogs([]*raft.Log{other})) },
-	} {
-		dir := t.TempDir()
-		s := openDir(t, dir).log
-		for i := range uint64(5) {
-			must(t, s.StoreLog(large(i+1, 1)))
-		}
-		if err := s.compact(t.Context(), func(uint64) error { return change(s) }); !errors.Is(err, errOvertaken) || spools(t, dir) != 0 {
-			t.Errorf("%s: %v, and %d spools are left", name, err, spools(t, dir))
-		}
-		must(t, s.compact(t.Context(), func(uint64) error { return nil }))
-		must(t, VerifyLog(dir))
-	}
-}
-
 func TestANodeOutlivesTheDeletionOfACompactedCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		path := t.TempDir()
 		s := openSingle(t, path)
 		s.disk.Inject(func(op string) error {
 			if strings.HasPrefix(op, "compact") {
-				return removeSpools(path)
+				return durable.RemoveSpools(path)
 			}
 			return nil
 		})
 		fits := func(uint64) error { return nil }
-		for _, err := range []error{s.image.compact(t.Context(), fits), s.log.compact(t.Context(), fits)} {
+		for _, err := range []error{s.image.compact(t.Context(), fits), s.log.Compact(t.Context(), fits)} {
 			if !errors.Is(err, os.ErrNotExist) {
 				t.Errorf("the compaction ended with %v", err)
 			}
@@ -164,7 +143,7 @@ func TestCompactionDoesNotUndoAnInstalledSnapshot(t *testing.T) {
 	var stream sink
 	must(t, snapshot.writeTo(&stream))
 	err = m.image.compact(t.Context(), func(uint64) error { return m.restoreSnapshot(&stream, 0) })
-	if !errors.Is(err, errReplaced) || spools(t, filepath.Dir(m.image.path)) != 0 {
+	if !errors.Is(err, errReplaced) || storetest.Spools(t, filepath.Dir(m.image.path)) != 0 {
 		t.Errorf("the compaction ended with %v", err)
 	}
 	m.hasBody(t, 1, true)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/raftstore/internal/election"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 	"github.com/rollcall/rollcall/raftstore/internal/raftlogger"
@@ -107,6 +108,10 @@ func (c *Config) fillDefaults() error {
 	return nil
 }
 
+// ElectionTimeout returns how long followers wait for a message of their leader before they
+// elect another one: 1 s. A multiplier below 1 scales all of that time, and a higher one 300 ms of it.
+func ElectionTimeout(multiplier float64) time.Duration { return election.Timeout(multiplier) }
+
 // idlePeriod returns the period of a background task, multiplied by Calm.
 func (c *Config) idlePeriod(period time.Duration) time.Duration {
 	return period * time.Duration(c.Calm)
@@ -123,10 +128,9 @@ const (
 // raftConfig returns Raft's configuration. docs/internals/benchmarks.md shows what these values
 // achieve.
 func (c *Config) raftConfig() *raft.Config {
-	t := newTiming(c.Multiplier)
 	r := raft.DefaultConfig()
 	r.LocalID = raft.ServerID(c.Dir.Identity().ServerID())
-	r.HeartbeatTimeout, r.ElectionTimeout, r.LeaderLeaseTimeout = t.raftTimeout(), t.candidacyAt(0), t.raftTimeout()
+	election.NewTiming(c.Multiplier).Configure(r)
 	r.CommitTimeout = c.idlePeriod(commitTimeout)
 	r.BatchApplyCh = true
 	r.MaxAppendEntries = batchEntries

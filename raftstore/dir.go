@@ -14,7 +14,6 @@ import (
 	"sync"
 
 	"github.com/hashicorp/raft"
-	bolt "go.etcd.io/bbolt"
 
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
@@ -22,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
@@ -57,8 +57,8 @@ func newIncarnation() string {
 // Names of files in a data directory.
 const (
 	nodeName      = "node.json"
-	logName       = "raft.db"
-	journalName   = "raft.journal"
+	logName       = raftlog.FileName
+	journalName   = raftlog.JournalName
 	imageName     = "state.db"
 	snapshotsName = "snapshots"
 )
@@ -68,7 +68,7 @@ type Dir struct {
 	path  string
 	lock  io.Closer
 	disk  *watchdog.Watchdog
-	log   *logStore
+	log   *raftlog.Store
 	image *image
 	// snapshot is the newest snapshot that was found at the start; zero if there was
 	// none.
@@ -179,12 +179,16 @@ func (d *Dir) Rules() uint32 {
 	return d.node.Rules
 }
 
+// journalRules is the rules level from which there is a journal. Releases that would
+// overlook the journal refuse a directory of this level.
+const journalRules = 3
+
 // setRules stores durably the rules level of the state, so that a program that does not
 // know this level refuses the directory. A journal exists only while the stored level is at
 // least journalRules.
 func (d *Dir) setRules(level uint32) error {
 	if level < journalRules {
-		if err := d.log.removeJournal(); err != nil {
+		if err := d.log.RemoveJournal(); err != nil {
 			return err
 		}
 	}
@@ -192,7 +196,7 @@ func (d *Dir) setRules(level uint32) error {
 		f.Format, f.Rules = nodeFormatRules, level
 		return nil
 	})
-	d.log.wantsJournal.Store(d.Rules() >= journalRules)
+	d.log.WantJournal(d.Rules() >= journalRules)
 	return err
 }
 
@@ -241,7 +245,7 @@ func (d *Dir) writeFile(name string, content []byte) error {
 // Fresh says whether the directory has no Raft state: the node has neither founded nor
 // joined a cluster.
 func (d *Dir) Fresh() bool {
-	_, last := d.log.bounds()
+	_, last := d.log.Bounds()
 	term, _ := d.log.GetUint64([]byte(raftfix.KeyCurrentTerm))
 	return last == 0 && term == 0 && d.snapshot.Index == 0
 }
@@ -257,7 +261,7 @@ func (d *Dir) close() error {
 	d.applied.file.Close()
 	var errs []error
 	if d.log != nil {
-		errs = append(errs, d.log.close())
+		errs = append(errs, d.log.Close())
 	}
 	if d.image != nil {
 		errs = append(errs, d.image.close(), restoreOwner(d.path))
@@ -324,13 +328,10 @@ func completeDir(dir string, f *nodeFile) error {
 // was done before.
 func creationSteps(dir string, f *nodeFile) []func() error {
 	return []func() error{
-		func() error {
-			h := format.LogHead{FileOwner: f.owner()}
-			return createDB(filepath.Join(dir, logName), h.Encode(), logBucket)
-		},
+		func() error { return raftlog.Create(dir, f.owner()) },
 		func() error {
 			h := format.StateHead{FileOwner: f.owner()}
-			return createDB(filepath.Join(dir, imageName), h.Encode(), format.RenewalsBucket)
+			return boltfile.Create(filepath.Join(dir, imageName), h.Encode(), format.RenewalsBucket)
 		},
 		func() error { return durable.MakeDir(filepath.Join(dir, snapshotsName)) },
 		func() error {
@@ -338,38 +339,4 @@ func creationSteps(dir string, f *nodeFile) []func() error {
 			return f.write(dir)
 		},
 	}
-}
-
-// createDB creates a database with a head record and one empty bucket, unless the file
-// exists.
-func createDB(path string, head []byte, bucket string) error {
-	if _, err := os.Stat(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	temp := path + durable.TempSuffix
-	if err := os.Remove(temp); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	db, err := boltfile.Open(temp, 0)
-	if err != nil {
-		return err
-	}
-	err = db.Update(func(tx *bolt.Tx) error { return initDB(tx, head, bucket) })
-	if err := errors.Join(err, db.Close()); err != nil {
-		return err
-	}
-	failpoint.At("database", "made")
-	return durable.Rename(temp, path)
-}
-
-func initDB(tx *bolt.Tx, head []byte, bucket string) error {
-	b, err := tx.CreateBucket([]byte(format.HeadBucket))
-	if err != nil {
-		return err
-	}
-	if err := b.Put(format.HeadKey, head); err != nil {
-		return err
-	}
-	_, err = tx.CreateBucket([]byte(bucket))
-	return err
 }

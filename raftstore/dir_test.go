@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -20,7 +21,7 @@ func made(t testing.TB) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "data")
 	d := openDir(t, path)
-	must(t, d.log.StoreLogs(commands(1, 50)))
+	must(t, d.log.StoreLogs(storetest.Commands(1, 50)))
 	must(t, d.Close())
 	return path
 }
@@ -74,9 +75,9 @@ func TestFirstStartSurvivesCrashes(t *testing.T) {
 		if d.Identity().Incarnation != f.Incarnation {
 			t.Errorf("after %d steps: another incarnation", steps)
 		}
-		must(t, d.log.StoreLogs(commands(1, 5)))
+		must(t, d.log.StoreLogs(storetest.Commands(1, 5)))
 		must(t, d.Close())
-		checkLog(t, openDir(t, path).log, 1, 5)
+		storetest.CheckLog(t, openDir(t, path).log, 1, 5)
 	}
 }
 

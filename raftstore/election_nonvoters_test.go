@@ -27,9 +27,10 @@ func TestLeaderIsElectedAfterADemotionThatReachedNoOtherVoter(t *testing.T) {
 func TestPipelineDropsAHeldRequestWithoutAnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t, "n1", "n2", "n3")
-		c.leader()
-		deposed := c.follower()
-		p := &quietPipeline{follower: "spare", elector: deposed.elector, log: deposed.log}
+		peer, deposed := c.leader(), c.follower()
+		p, err := deposed.raftTransport().AppendEntriesPipeline("spare", peer.transport.LocalAddr())
+		must(t, err)
+		defer p.Close()
 		held := &raft.AppendEntriesRequest{Entries: []*raft.Log{{Index: 100, Type: raft.LogNoop}}}
 		if future, err := p.AppendEntries(held, nil); future != nil || err != nil {
 			t.Errorf("got %v, %v", future, err)

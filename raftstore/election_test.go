@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/internal/election"
 )
 
 func (f *scriptedFollower) wait(d time.Duration) { backoff.Sleep(f.t.Context(), d) }
@@ -175,7 +176,7 @@ func TestLeaderLeaseEndsBeforeAFollowerVotes(t *testing.T) {
 		}
 		name, _, _ := cutID(l.id)
 		c.connect(name, false)
-		backoff.Sleep(t.Context(), l.elector.timing.unreachable-time.Millisecond)
+		backoff.Sleep(t.Context(), l.timing.Unreachable-time.Millisecond)
 		if !l.IsLeader() || l.HoldsLease(l.Term()) {
 			t.Error("a leader that is cut off keeps its lease")
 		}
@@ -201,8 +202,8 @@ func TestLeaderLeaseEndsWithARequestToTakeOver(t *testing.T) {
 
 func TestElectionTimeoutFollowsTheMultiplier(t *testing.T) {
 	for multiplier, want := range map[float64]time.Duration{0.1: 200, 0.5: 500, 1: 1000, 2: 1300, 10: 3700, 50: 15700} {
-		timing := newTiming(multiplier)
-		if timing.silence != want*time.Millisecond || leaseDuration >= timing.unreachable || timing.unreachable > timing.silence {
+		timing := election.NewTiming(multiplier)
+		if timing.Silence != want*time.Millisecond || election.LeaseDuration >= timing.Unreachable || timing.Unreachable > timing.Silence {
 			t.Errorf("multiplier %v: %+v", multiplier, timing)
 		}
 	}

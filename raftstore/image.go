@@ -70,14 +70,16 @@ func (m *image) setHead(h format.StateHead) {
 // measure updates size and live. The caller holds writeLock.
 func (m *image) measure() {
 	_ = m.db.View(func(tx *bolt.Tx) error { // fails only if the file is closed
-		u := usageOf(tx)
-		m.size.Store(u.size)
-		m.live.Store(u.live)
+		u := boltfile.UsageOf(tx)
+		m.size.Store(u.Size)
+		m.live.Store(u.Live)
 		return nil
 	})
 }
 
-func (m *image) usage() usage { return usage{size: m.size.Load(), live: m.live.Load()} }
+func (m *image) usage() boltfile.Usage {
+	return boltfile.Usage{Size: m.size.Load(), Live: m.live.Load()}
+}
 
 // useFile replaces the open database after another file has taken its name. The old file is closed
 // when its last reader ends. That may be a backup, and nothing here waits for it. The caller holds

@@ -156,7 +156,7 @@ func (in *snapshotReceiver) saveSnapshot(r *receivedSnapshot, source io.Reader) 
 		return err
 	}
 	defer kept.Close()
-	image, err := newSpool(s.cfg.Dir.path)
+	image, err := durable.NewSpool(s.cfg.Dir.path)
 	if err != nil {
 		return err
 	}
@@ -229,7 +229,7 @@ func (in *snapshotReceiver) installing() *receivedSnapshot {
 // supersedeLog is called when the state of a snapshot is in place, before Raft deletes its log.
 func (in *snapshotReceiver) supersedeLog() {
 	if r := in.installing(); r != nil {
-		in.store.log.supersede(r.request.LastLogIndex)
+		in.store.log.Supersede(r.request.LastLogIndex)
 	}
 }
 

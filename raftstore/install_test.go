@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
@@ -125,7 +126,7 @@ func TestAnElectionDoesNotWaitForASnapshot(t *testing.T) {
 			t.Error("a part of a snapshot was installed")
 		}
 		synctest.Wait()
-		if n := spools(t, follower.cfg.Dir.path); n > 0 {
+		if n := storetest.Spools(t, follower.cfg.Dir.path); n > 0 {
 			t.Errorf("%d files of it are left", n)
 		}
 		c.same()
@@ -149,7 +150,7 @@ func TestASnapshotOfThePastIsSkipped(t *testing.T) {
 		c.same()
 
 		follower := c.other(l)
-		_, before := follower.log.bounds()
+		_, before := follower.log.Bounds()
 		_, late := raft.NewInmemTransportWithTimeout("late", time.Hour)
 		late.Connect(follower.transport.LocalAddr(), follower.transport)
 		var response raft.InstallSnapshotResponse
@@ -161,7 +162,7 @@ func TestASnapshotOfThePastIsSkipped(t *testing.T) {
 		if err != nil || !response.Success {
 			t.Errorf("got %+v, %v: a leader would send the snapshot again", response, err)
 		}
-		if _, last := follower.log.bounds(); last < before || follower.restored.Load() > 0 {
+		if _, last := follower.log.Bounds(); last < before || follower.restored.Load() > 0 {
 			t.Fatalf("the log ends with entry %d, before with %d; %d snapshots were installed", last, before, follower.restored.Load())
 		}
 		c.same()

@@ -84,7 +84,7 @@ func compactForEver(s *Store) {
 	ctx := context.Background()
 	for backoff.Sleep(ctx, 10*time.Millisecond) {
 		if err := errors.Join(s.reportCompaction(imageName, s.compact(imageName, func() error { return s.image.compact(ctx, s.checkFits) })),
-			s.reportCompaction(logName, s.compact(logName, func() error { return s.log.compact(ctx, s.checkFits) }))); err != nil {
+			s.reportCompaction(logName, s.compact(logName, func() error { return s.log.Compact(ctx, s.checkFits) }))); err != nil {
 			fmt.Println("error", err)
 		}
 	}

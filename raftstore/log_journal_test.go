@@ -12,7 +12,10 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -28,23 +31,25 @@ func crashedWithJournal(t *testing.T) string {
 	path := t.TempDir()
 	d := openDir(t, path)
 	must(t, d.setRules(journalRules))
-	must(t, errors.Join(d.log.StoreLogs(commands(1, 5)), d.log.StoreLogs(commands(6, 8)), d.log.StoreLogs(commands(9, 9))))
-	if len(d.log.journaled) != 4 {
-		t.Fatalf("the journal has %d entries", len(d.log.journaled))
-	}
+	must(t, errors.Join(d.log.StoreLogs(storetest.Commands(1, 5)), d.log.StoreLogs(storetest.Commands(6, 8)), d.log.StoreLogs(storetest.Commands(9, 9))))
 	must(t, d.Close())
+	inDB := raftlog.NewCheck(d.node.owner(), 0)
+	must(t, boltfile.Verify(filepath.Join(path, logName), inDB.Visit, inDB.Finish))
+	if inDB.Head.Last != 5 {
+		t.Fatalf("raft.db ends at entry %d", inDB.Head.Last)
+	}
 	return path
 }
 
 func TestJournalIsPartOfTheLog(t *testing.T) {
 	path := crashedWithJournal(t)
 	d := openDir(t, path)
-	checkLog(t, d.log, 1, 9)
+	storetest.CheckLog(t, d.log, 1, 9)
 	for i := uint64(10); i <= 600; i++ { // fills the journal twice
-		must(t, d.log.StoreLogs(commands(i, i)))
+		must(t, d.log.StoreLogs(storetest.Commands(i, i)))
 	}
 	must(t, d.Close())
-	checkLog(t, openDir(t, path).log, 1, 600)
+	storetest.CheckLog(t, openDir(t, path).log, 1, 600)
 }
 
 func TestDamagedJournalIsRefused(t *testing.T) {
@@ -97,24 +102,24 @@ func TestRunningNodeReplacesADeletedJournal(t *testing.T) {
 func TestReplacedJournalLosesNoEntries(t *testing.T) {
 	path := crashedWithJournal(t)
 	d := openDir(t, path)
-	must(t, d.log.StoreLogs(commands(10, 10)))
+	must(t, d.log.StoreLogs(storetest.Commands(10, 10)))
 	file := filepath.Join(path, journalName)
 	stale, err := os.ReadFile(file)
-	must(t, errors.Join(err, d.log.StoreLogs(commands(11, 11))))
-	if lost, err := d.log.abandonLostJournal(); lost || err != nil {
+	must(t, errors.Join(err, d.log.StoreLogs(storetest.Commands(11, 11))))
+	if lost, err := d.log.AbandonLostJournal(); lost || err != nil {
 		t.Fatalf("a sound journal is lost: %v, %v", lost, err)
 	}
 	must(t, durable.ReplaceFile(file, stale))
-	_, err = d.log.abandonLostJournal()
+	_, err = d.log.AbandonLostJournal()
 	must(t, errors.Join(err, d.Close()))
-	checkLog(t, openDir(t, path).log, 1, 11)
+	storetest.CheckLog(t, openDir(t, path).log, 1, 11)
 }
 
 func TestLogOlderThanItsJournalIsRefused(t *testing.T) {
 	path := crashedWithJournal(t)
 	putBack := copyOf(t, path, logName)
 	d := openDir(t, path)
-	must(t, errors.Join(d.log.StoreLogs(commands(10, 10)), d.log.StoreLogs(commands(11, 11)), d.Close()))
+	must(t, errors.Join(d.log.StoreLogs(storetest.Commands(10, 10)), d.log.StoreLogs(storetest.Commands(11, 11)), d.Close()))
 	putBack()
 	_, err := OpenDir(path, "n1")
 	refused(t, err, logName)
@@ -124,12 +129,12 @@ func TestOlderReleasesNeverMeetAJournal(t *testing.T) {
 	path := crashedWithJournal(t)
 	d := openDir(t, path)
 	must(t, d.setRules(journalRules-1)) // as when an older backup is restored
-	must(t, errors.Join(d.log.StoreLogs(commands(10, 10)), d.log.StoreLogs(commands(11, 11))))
+	must(t, errors.Join(d.log.StoreLogs(storetest.Commands(10, 10)), d.log.StoreLogs(storetest.Commands(11, 11))))
 	if hasJournal(path) {
 		t.Fatal("there is a journal below its rules level")
 	}
 	must(t, d.Close())
-	checkLog(t, openDir(t, path).log, 1, 11)
+	storetest.CheckLog(t, openDir(t, path).log, 1, 11)
 }
 
 func TestCleanStopRemovesTheJournal(t *testing.T) {

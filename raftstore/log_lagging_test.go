@@ -9,10 +9,10 @@ import (
 )
 
 func TestLogIsKeptOnlyForAFollowerThatCanUseIt(t *testing.T) {
-	outgrow := func(l *member) {
-		l.space.size.Store(1 << 30)
+	outgrow := func(c *cluster, l *member) {
+		sendBacklog(c.t, l.Store, 0, 25) // more than a sixteenth of the disk
+		l.space.size.Store(16 << 20)
 		l.space.capacity.Store(0)
-		l.log.appended.Add(100 << 20)
 		l.releaseLog()
 	}
 	for name, tc := range map[string]struct {
@@ -22,10 +22,10 @@ func TestLogIsKeptOnlyForAFollowerThatCanUseIt(t *testing.T) {
 		"on its way":   {func(*cluster, *member, *member) {}, true},
 		"removed":      {func(c *cluster, l, f *member) { must(c.t, l.Remove(f.id)) }, false},
 		"other leader": {func(c *cluster, l, _ *member) { must(c.t, l.Transfer(c.nodes["n2"].id)) }, false},
-		"costly voter": {func(_ *cluster, l, _ *member) { outgrow(l) }, true},
+		"costly voter": {func(c *cluster, l, _ *member) { outgrow(c, l) }, true},
 		"costly non-voter": {func(c *cluster, l, f *member) {
 			must(c.t, l.raft.DemoteVoter(raft.ServerID(f.id), 0, 0).Error())
-			outgrow(l)
+			outgrow(c, l)
 		}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -34,13 +34,13 @@ func TestLogIsKeptOnlyForAFollowerThatCanUseIt(t *testing.T) {
 				l, f := c.leader(), c.nodes["n3"]
 				fill(t, l.Store, 3)
 				c.stop("n3")
-				l.log.lagging.add(raft.ServerID(f.id), keptLog{index: l.Applied(), term: l.Term()})
+				l.log.KeepFor(raft.ServerID(f.id), l.Applied(), l.Term())
 				tc.then(c, l, f)
 				fill(t, c.leader().Store, 5)
 				c.same()
 				trail(t, l.Store, 1)
 				must(t, l.Snapshot())
-				if n := l.log.entryCount(); (n > 1) != tc.kept {
+				if n := l.log.EntryCount(); (n > 1) != tc.kept {
 					t.Errorf("%d entries are kept", n)
 				}
 			})
@@ -55,7 +55,7 @@ func TestLogIsNotKeptForAFollowerThatIsDown(t *testing.T) {
 		l := c.leader().Store
 		fill(t, l, 5)
 		must(t, l.Snapshot())
-		if n := l.log.entryCount(); n > 1 {
+		if n := l.log.EntryCount(); n > 1 {
 			t.Errorf("%d entries are kept", n)
 		}
 	})

@@ -119,8 +119,8 @@ func (m *machine) ApplyBatch(logs []*raft.Log) []any {
 	return responses
 }
 
-// awaitCommit waits until an entry that Raft considers committed really is, see leaderWrite. If
-// the disk fails first, nothing is applied any more.
+// awaitCommit waits until an entry that Raft considers committed really is, see package raftlog.
+// If the disk fails first, nothing is applied any more.
 func (m *machine) awaitCommit(l *raft.Log) {
 	if m.awaitSynced != nil {
 		if err := m.awaitSynced(l.Index); err != nil {

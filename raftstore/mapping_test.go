@@ -1,20 +1,15 @@
 package raftstore
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"runtime"
-	"strings"
 	"sync"
 	"testing"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
-	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -87,7 +82,7 @@ func TestMappingLeavesRoom(t *testing.T) {
 	}
 	check := func(dir, name string) {
 		t.Helper()
-		if got := int64(mapped(t, filepath.Join(filepath.Base(filepath.Dir(dir)), filepath.Base(dir), name), "Size:")) << 10; got < boltfile.RoomyMapping {
+		if got := int64(storetest.Mapped(t, filepath.Join(filepath.Base(filepath.Dir(dir)), filepath.Base(dir), name), "Size:")) << 10; got < boltfile.RoomyMapping {
 			t.Errorf("the kernel has mapped %d bytes of %s", got, name)
 		}
 	}
@@ -122,55 +117,6 @@ func TestSizeIsKnownAtTheStart(t *testing.T) {
 	if got := m.image.size.Load(); got < snapshot.header.Length {
 		t.Errorf("an installed snapshot of %d bytes is said to have %d", snapshot.header.Length, got)
 	}
-}
-
-// mapped returns a figure of /proc/self/smaps for the files whose names end in path, in kilobytes.
-func mapped(t *testing.T, path, field string) (kb int) {
-	t.Helper()
-	f, err := os.Open("/proc/self/smaps")
-	must(t, err)
-	defer f.Close()
-	ours := false
-	for lines := bufio.NewScanner(f); lines.Scan(); {
-		line := lines.Text()
-		if fields := strings.Fields(line); strings.Contains(fields[0], "-") {
-			ours = strings.HasSuffix(line, path)
-		} else if ours && fields[0] == field {
-			n := 0
-			_, err := fmt.Sscanf(fields[1], "%d", &n)
-			must(t, err)
-			kb += n
-		}
-	}
-	return kb
-}
-
-// TestReadPagesAreLetGo: pages that were read no longer count as memory of this process
-// after unmap, and can still be read.
-func TestReadPagesAreLetGo(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skip("pages are let go on Linux only")
-	}
-	dir := t.TempDir()
-	s := openLog(t, dir)
-	const entries, pieces = 50, 16
-	for i := range uint64(entries) {
-		must(t, s.StoreLog(large(i+1, pieces)))
-	}
-	read := func() {
-		s.cache = logWindow{}
-		for i := range uint64(entries) {
-			must(t, s.GetLog(i+1, new(raft.Log)))
-		}
-	}
-	read()
-	before := mapped(t, logName, "Rss:")
-	must(t, s.unmap())
-	after := mapped(t, logName, "Rss:")
-	if before < entries*pieces*format.LogPiece/1000/2 || after > before/10 {
-		t.Errorf("%d kB were mapped after reading, %d after letting go", before, after)
-	}
-	read()
 }
 
 type writerFunc func([]byte) (int, error)

@@ -39,12 +39,12 @@ func serversOf(c raft.Configuration) (list []Server) {
 // fails on a node that has any Raft state.
 func (s *Store) Bootstrap(addr string) error {
 	f := s.raft.BootstrapCluster(raft.Configuration{Servers: []raft.Server{{
-		ID: raft.ServerID(s.cfg.Dir.Identity().ServerID()), Address: raft.ServerAddress(addr),
+		ID: s.self, Address: raft.ServerAddress(addr),
 	}}})
 	if err := s.awaitFuture("bootstrap", f); err != nil || !s.cfg.ElectAtOnce {
 		return err
 	}
-	s.elector.skipFirstTimeout()
+	s.elector.SkipFirstTimeout()
 	return nil
 }
 

@@ -86,10 +86,10 @@ func gauges(s *Store) []prometheus.Collector {
 			return float64(s.image.count.Load())
 		}},
 		{"log_entries", "Entries in the Raft log.", func() float64 {
-			return float64(s.log.entryCount())
+			return float64(s.log.EntryCount())
 		}},
 		{"log_appended_bytes", "Bytes appended to the Raft log since the start, and those beyond the last snapshot then.", func() float64 {
-			return float64(s.log.appended.Load())
+			return float64(s.log.Appended())
 		}},
 		{"disk_full", "1 while the disk of the data directory is nearly full (less than 5 % free), else 0.", func() float64 {
 			if s.FreeSpaceLow() {

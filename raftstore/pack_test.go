@@ -2,17 +2,11 @@ package raftstore
 
 import (
 	"bytes"
-	"io"
 	"os"
 	"path/filepath"
-	"runtime"
 	"testing"
 	"testing/synctest"
 
-	bolt "go.etcd.io/bbolt"
-
-	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
-	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -52,24 +46,4 @@ func TestCopiesHaveNoAcknowledgedBodies(t *testing.T) {
 			}
 		}
 	})
-}
-
-func TestACopyDoesNotMapTheWholeFile(t *testing.T) {
-	if runtime.GOOS != "linux" {
-		t.Skip("pages are released on Linux only")
-	}
-	s := openLog(t, t.TempDir())
-	for i := range uint64(4 * boltfile.MinUnmapStep / (16 * format.LogPiece)) {
-		must(t, s.StoreLog(large(i+1, 16)))
-	}
-	must(t, s.unmap())
-	must(t, s.view(func(tx *bolt.Tx) error {
-		c, err := boltfile.Pack(tx, t.Context().Err)
-		must(t, err)
-		_, err = c.WriteTo(io.Discard)
-		if kb := mapped(t, logName, "Rss:"); c.Size() < 3*boltfile.MinUnmapStep || kb > 2*boltfile.MinUnmapStep>>10 {
-			t.Errorf("%d kB are mapped after a copy of %d bytes", kb, c.Size())
-		}
-		return err
-	}))
 }

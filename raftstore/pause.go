@@ -39,7 +39,7 @@ func (s *Store) pausesAt(rpc raft.RPC) bool {
 // these entries, in both the log and state.db. Failed writes would stop it.
 func (s *Store) waitsForSpace(entries []*raft.Log) bool {
 	servers, _ := s.Servers() // without them, it writes
-	if !slices.ContainsFunc(servers, func(m Server) bool { return m.ID == s.elector.self && !m.Voter }) {
+	if !slices.ContainsFunc(servers, func(m Server) bool { return m.ID == string(s.self) && !m.Voter }) {
 		return false
 	}
 	bytes := s.image.queue.unwritten()

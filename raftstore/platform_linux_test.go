@@ -69,7 +69,7 @@ func TestSnapshotsResumeQuietlyAfterDescriptorsRanOut(t *testing.T) {
 			must(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &before))
 			must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &syscall.Rlimit{Max: before.Max}))
 			defer func() { must(t, syscall.Setrlimit(syscall.RLIMIT_NOFILE, &before)) }()
-			s.log.appended.Add(1 << 20)
+			sendBacklog(t, s, 0, 3) // more than SnapshotBytes
 			write(55)
 		}()
 		write(15)

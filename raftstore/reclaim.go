@@ -7,15 +7,16 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"time"
 
-	bolt "go.etcd.io/bbolt"
+	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/lib/notify"
-	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 )
 
 const (
@@ -23,7 +24,6 @@ const (
 	// log frees and fills most of its file between any two snapshots.
 	logReuseWithin  = 10 * time.Minute
 	retryCompaction = time.Minute
-	pieceOverhead   = 16 + format.PieceKeyLen // bytes that a page needs for a piece of the log, beside the piece
 )
 
 var compactionTask = failing.Task{
@@ -39,39 +39,16 @@ var overtakenTask = failing.Task{
 	Cure: "give the node a faster disk, or write less for a while",
 }
 
-// usage is the size of a database, and the part of it that is not free pages, in bytes.
-type usage struct{ size, live uint64 }
-
-// usageOf returns the usage of the database of a transaction.
-func usageOf(tx *bolt.Tx) usage {
-	stats, size := tx.DB().Stats(), uint64(tx.Size())
-	free := uint64(stats.FreePageN+stats.PendingPageN) * uint64(tx.DB().Info().PageSize)
-	return usage{size: size, live: subOrZero(size, free)}
-}
-
-// reclaimable returns the bytes of the free pages if a compaction is worth its cost, and else 0.
-// It is if it frees more than it copies, or an eighth of that when space is short.
-func (u usage) reclaimable(slack uint64, short bool) uint64 {
-	cost := u.live
-	if short {
-		cost /= 8
-	}
-	if free := subOrZero(u.size, u.live); free > max(cost, slack) {
-		return free
-	}
-	return 0
-}
-
 // reclaimSpace returns the space of deleted records and entries to the file system.
 func (s *Store) reclaimSpace(ctx context.Context) {
 	if runtime.GOOS == "windows" { // an open file cannot be replaced
 		return
 	}
-	period, appended := s.cfg.idlePeriod(spaceCheckEvery), s.log.appended.Load()
+	period, appended := s.cfg.idlePeriod(spaceCheckEvery), s.log.Appended()
 	warnings := loglimit.New(repeatInterval, 1)
 	for backoff.Sleep(ctx, period) {
 		before := appended
-		appended = s.log.appended.Load()
+		appended = s.log.Appended()
 		err := s.reclaimOnce(ctx, (appended-before)*uint64(logReuseWithin/period))
 		if err == nil || ctx.Err() != nil {
 			continue
@@ -91,36 +68,36 @@ func (s *Store) reclaimOnce(ctx context.Context, logReuse uint64) error {
 	space, known := s.StateSpace()
 	slack := s.space.diskSize().slack()
 	var inImage, inLog error
-	if s.image.usage().reclaimable(slack, known && space.Used >= space.Capacity) > 0 {
+	if s.image.usage().Reclaimable(slack, known && space.Used >= space.Capacity) > 0 {
 		inImage = s.compact(imageName, func() error { return s.image.compact(ctx, s.checkFits) })
 	}
 	if s.snapshotFreesSpace() {
 		notify.Wake(s.logGrown)
 	}
-	log, short := s.log.usage(), s.FreeSpaceLow()
-	if free := log.reclaimable(slack, short); free > logReuse || free > 0 && (short || log.size > logCopies*s.snapshotThreshold()) {
-		inLog = s.compact(logName, func() error { return s.log.compact(ctx, s.checkFits) })
+	log, short := s.log.Usage(), s.FreeSpaceLow()
+	if free := log.Reclaimable(slack, short); free > logReuse || free > 0 && (short || log.Size > logCopies*s.snapshotThreshold()) {
+		inLog = s.compact(logName, func() error { return s.log.Compact(ctx, s.checkFits) })
 	}
 	return errors.Join(s.reportCompaction(imageName, inImage), s.reportCompaction(logName, inLog))
 }
 
 // reportCompaction reports the result of compact, and returns it unless the next attempt may follow at once.
 func (s *Store) reportCompaction(name string, err error) error {
-	if errors.Is(err, errOvertaken) {
+	if errors.Is(err, boltfile.ErrOvertaken) {
 		s.cfg.Failing.Report(overtakenTask.For(name), err)
 		return nil
 	}
 	return s.cfg.Failing.Track(compactionTask.For(name), err)
 }
 
-// compact runs the compaction of a file, and records its result. It returns errOvertaken for
+// compact runs the compaction of a file, and records its result. It returns boltfile.ErrOvertaken for
 // every attempt that a change of the file has ended.
 func (s *Store) compact(name string, run func() error) error {
 	started := time.Now()
 	err := run()
-	if errors.Is(err, errOvertaken) || errors.Is(err, errReplaced) || errors.Is(err, errOutgrown) {
+	if errors.Is(err, boltfile.ErrOvertaken) || errors.Is(err, errReplaced) || errors.Is(err, errOutgrown) {
 		s.cfg.Logger.Debug("a compaction was abandoned", "file", name, "error", err)
-		return errOvertaken
+		return boltfile.ErrOvertaken
 	}
 	s.metrics.observeCompaction(name, err)
 	if err != nil {
@@ -140,7 +117,20 @@ func (s *Store) snapshotFreesSpace() bool {
 		return false
 	}
 	s.releaseLog()
-	return s.log.lagging.isEmpty()
+	return !s.log.KeepsEntries()
+}
+
+// releaseLog stops keeping entries for the followers to which this node sends nothing any more: those
+// that were removed, and all of a term in which it has stopped leading. It also gives up a follower
+// without a vote before the entries that are kept for it take the space for mail.
+func (s *Store) releaseLog() {
+	servers, err := s.Servers()
+	space, _ := s.StateSpace()
+	s.log.ReleaseFunc(func(id raft.ServerID, term, grown uint64) bool {
+		i := slices.IndexFunc(servers, func(m Server) bool { return m.ID == string(id) })
+		costly := space.Used >= space.Capacity/2 && grown > s.space.diskSize().maxSnapshotThreshold()
+		return err == nil && (i < 0 || costly && !servers[i].Voter) || !s.leaderships.leadsIn(term)
+	})
 }
 
 // snapshotIsOversized reports whether the state has shrunk to less than half of the snapshot. A
@@ -157,29 +147,6 @@ func (s *Store) trailingBytes() uint64 {
 		bytes = min(bytes, s.image.live.Load()/2)
 	}
 	return max(bytes, s.space.diskSize().slack())
-}
-
-// entriesWithin returns how many of the newest entries, at most limit and at least one, fit into so
-// many bytes of raft.db.
-func (s *logStore) entriesWithin(limit, bytes uint64) uint64 {
-	if s.usage().live <= bytes {
-		return limit
-	}
-	var entries, size uint64
-	_ = s.view(func(tx *bolt.Tx) error { // fails only if the log is closed
-		c := tx.Bucket([]byte(logBucket)).Cursor()
-		for key, piece := c.Last(); key != nil && entries < limit; key, piece = c.Prev() {
-			if size += uint64(len(piece) + pieceOverhead); size > bytes {
-				return nil
-			}
-			if len(key) < format.PieceKeyLen {
-				entries++
-			}
-		}
-		entries = limit
-		return nil
-	})
-	return max(entries, 1)
 }
 
 // removeOldSnapshots removes all snapshots but the newest: those that an earlier release has kept,

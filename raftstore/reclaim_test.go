@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 )
 
 const testDiskSize = 64 << 20
@@ -44,7 +45,21 @@ func (d *smallDisk) used() uint64 {
 		return 0
 	}
 	_, copies := sizeOfCopies(s.cfg.Dir.path)
-	return s.image.size.Load() + s.log.usage().size + copies
+	return s.image.size.Load() + s.log.Usage().Size + copies
+}
+
+// watchLogFile returns a function that reports whether raft.db has been replaced since the call.
+func watchLogFile(t *testing.T, s *Store) (replaced func() bool) {
+	path := filepath.Join(s.cfg.Dir.path, logName)
+	f, err := os.Open(path) // stays open, so that no later file gets its inode
+	must(t, err)
+	t.Cleanup(func() { f.Close() })
+	return func() bool {
+		before, err1 := f.Stat()
+		now, err2 := os.Stat(path)
+		must(t, errors.Join(err1, err2))
+		return !os.SameFile(before, now)
+	}
 }
 
 func TestSpaceReturnsAfterABacklog(t *testing.T) {
@@ -68,9 +83,9 @@ func TestSpaceReturnsAfterABacklog(t *testing.T) {
 				t.Errorf("%s: %v, %v", name, info, err)
 			}
 		}
-		image, log, snapshot := s.image.db, s.log.db, s.keeper.current().id
+		image, logReplaced, snapshot := s.image.db, watchLogFile(t, s), s.keeper.current().id
 		backoff.Sleep(t.Context(), time.Hour)
-		if s.image.db != image || s.log.db != log || s.keeper.current().id != snapshot {
+		if s.image.db != image || logReplaced() || s.keeper.current().id != snapshot {
 			t.Error("the store continues to compact")
 		}
 		afterCrash(t, s).machine.hasBody(t, 1, true)
@@ -108,13 +123,13 @@ func TestABusyLogKeepsItsFreePages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var disk smallDisk
 		s := disk.open(t, t.TempDir())
-		log := s.log.db
+		logReplaced := watchLogFile(t, s)
 		for n := range 300 {
 			propose(t, s, sendBacklog(t, s, n, n+1)...)
 			backoff.Sleep(t.Context(), time.Second)
 		}
-		if first, _ := s.log.bounds(); first == 1 || s.log.db != log {
-			t.Errorf("the log begins at %d; compacted: %v", first, s.log.db != log)
+		if first, _ := s.log.Bounds(); first == 1 || logReplaced() {
+			t.Errorf("the log begins at %d; compacted: %v", first, logReplaced())
 		}
 	})
 }
@@ -124,15 +139,15 @@ func TestALogThatIsKeptForAFollowerLeavesMailNoAllowance(t *testing.T) {
 		var disk smallDisk
 		s := disk.open(t, t.TempDir())
 		follower := raft.ServerID(s.cfg.Dir.Identity().ServerID()) // any member will do
-		s.log.lagging.add(follower, keptLog{index: 2, term: s.Term()})
+		s.log.KeepFor(follower, 2, s.Term())
 		for n := range 300 {
 			propose(t, s, sendBacklog(t, s, n, n+1)...)
 		}
 		backoff.Sleep(t.Context(), time.Minute)
 		if space, _ := s.StateSpace(); space.Allowance != 0 {
-			t.Errorf("with a log of %d bytes: %+v", s.log.usage().live, space)
+			t.Errorf("with a log of %d bytes: %+v", s.log.Usage().Live, space)
 		}
-		s.log.lagging.remove(follower)
+		s.log.Release(follower)
 		backoff.Sleep(t.Context(), time.Minute)
 		if space, _ := s.StateSpace(); space.Allowance == 0 || disk.used() > 6<<20 {
 			t.Errorf("%d bytes are in use after the follower has caught up: %+v", disk.used(), space)
@@ -173,12 +188,12 @@ func TestACompactionThatWritesKeepOvertakingIsListed(t *testing.T) {
 			return disk.tasks.List()
 		}
 		for range overtakenTask.Grace / time.Minute {
-			if list := attempt(errOvertaken); len(list) != 0 {
+			if list := attempt(boltfile.ErrOvertaken); len(list) != 0 {
 				t.Fatalf("in a burst, failing are %+v", list)
 			}
 			backoff.Sleep(t.Context(), time.Minute)
 		}
-		if list := attempt(errOvertaken); len(list) != 1 || list[0].Cure != overtakenTask.Cure {
+		if list := attempt(boltfile.ErrOvertaken); len(list) != 1 || list[0].Cure != overtakenTask.Cure {
 			t.Errorf("failing are %+v", list)
 		}
 		if list := attempt(nil); len(list) != 0 {

@@ -133,7 +133,7 @@ func (r *Recovery) replayLog() error {
 	snapshot := r.dir.snapshot
 	r.info.Index, r.info.Term = snapshot.Index, snapshot.Term
 	configuration := snapshot.Configuration
-	_, last := r.dir.log.bounds()
+	_, last := r.dir.log.Bounds()
 	for index := snapshot.Index + 1; index <= last; index++ {
 		var l raft.Log
 		if err := r.dir.log.GetLog(index, &l); err != nil {
@@ -248,5 +248,5 @@ func (r *Recovery) Close() error {
 		r.machine.dropPartialBackup()
 		err = r.machine.image.close()
 	}
-	return errors.Join(err, removeSpools(r.dir.path), r.dir.Close())
+	return errors.Join(err, durable.RemoveSpools(r.dir.path), r.dir.Close())
 }

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -145,7 +147,7 @@ func TestRecoveryIsRefused(t *testing.T) {
 	r, err := OpenRecovery(path)
 	must(t, err)
 	must(t, r.Close())
-	if n := spools(t, path); n != 0 {
+	if n := storetest.Spools(t, path); n != 0 {
 		t.Errorf("%d files are left", n)
 	}
 	must(t, os.Truncate(filepath.Join(path, logName), 0))

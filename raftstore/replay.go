@@ -16,6 +16,9 @@ import (
 
 const appliedName = "applied"
 
+// logPosition is the index and the term of an entry.
+type logPosition struct{ index, term uint64 }
+
 // appliedNote is the file with the position of the last applied entry. It is never synced, so it
 // may be outdated after the machine has restarted. Even then it names a committed entry.
 type appliedNote struct {
@@ -71,11 +74,11 @@ func (s *Store) replay() {
 			m.replica.Tick(m.monotonicNow()) // or a long replay would count as a stall
 		}
 	}
-	if _, last := s.log.bounds(); !exact && s.log.skipInternalEntries(m.applied.Load(), last) < last {
+	if _, last := s.log.Bounds(); !exact && s.log.SkipInternalEntries(m.applied.Load(), last) < last {
 		note.doubtful = last
 	}
 	m.onCommitted = func(at logPosition) {
-		s.progress.noteCommitted(at)
+		s.progress.NoteCommitted(at.index, at.term)
 		note.write(at)
 	}
 }

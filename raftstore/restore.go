@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 	"github.com/rollcall/rollcall/registry"
@@ -114,7 +115,7 @@ type Upload struct {
 	// error, the restore ends and nothing is changed. May be nil.
 	BeforeCommit func(context.Context) error
 
-	file spool
+	file durable.Spool
 	sum  uint32
 }
 
@@ -125,7 +126,7 @@ func (u *Upload) Close() error { return u.file.Close() }
 // not change the state. The error is ErrBackup, ErrTooLarge, ErrNoRoom, or that of the
 // reader.
 func (s *Store) Upload(r io.Reader) (*Upload, error) {
-	f, err := newSpool(s.cfg.Dir.path)
+	f, err := durable.NewSpool(s.cfg.Dir.path)
 	if err != nil {
 		return nil, fmt.Errorf("receive backup: %w", err)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -27,7 +28,7 @@ func (e *RefusedError) Error() string { return "the backup was not restored: " +
 type partialBackup struct {
 	id   restoreID
 	term uint64 // of all pieces; a leader of a later term does not continue the restore
-	file spool
+	file durable.Spool
 	size uint64
 	sum  hash.Hash32
 }
@@ -105,7 +106,7 @@ func (m *machine) handlePiece(l *raft.Log, image uint64) (refused any, err error
 func (m *machine) appendChunk(p *piece, term uint64) (refused any, err error) {
 	if p.offset == 0 {
 		m.dropPartialBackup()
-		file, err := newSpool(m.image.dir())
+		file, err := durable.NewSpool(m.image.dir())
 		if err != nil {
 			return nil, err
 		}

@@ -7,6 +7,8 @@ import (
 	"os"
 	"path"
 	"sync/atomic"
+
+	"github.com/rollcall/rollcall/raftstore/internal/durable"
 )
 
 const (
@@ -108,16 +110,16 @@ func subOrZero(a, b uint64) uint64 { return a - min(a, b) }
 func (s *Store) measureFiles() (log, copies uint64) {
 	snapshot, copies := sizeOfCopies(s.cfg.Dir.path)
 	s.space.snapshot.Store(snapshot)
-	u := s.log.usage()
-	s.space.logOvergrown.Store(u.live > logCopies*max(s.snapshotThreshold(), s.space.diskSize().slack()))
-	return u.size, copies
+	u := s.log.Usage()
+	s.space.logOvergrown.Store(u.Live > logCopies*max(s.snapshotThreshold(), s.space.diskSize().slack()))
+	return u.Size, copies
 }
 
 // sizeOfCopies returns the size of the snapshot in a data directory, and the size of all snapshots
 // and spools together, finished or not. Files that cannot be measured count as another program's.
 func sizeOfCopies(dir string) (snapshot, all uint64) {
 	files := os.DirFS(dir)
-	for _, pattern := range []string{snapshotsName + "/*/state.bin", spoolPattern} {
+	for _, pattern := range []string{snapshotsName + "/*/state.bin", durable.SpoolPattern} {
 		names, _ := fs.Glob(files, pattern) // fails only for a malformed pattern
 		for _, name := range names {
 			info, err := fs.Stat(files, name)

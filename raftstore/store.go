@@ -17,7 +17,9 @@
 // registry does. It does not know the network, because the caller passes in a
 // raft.Transport, nor which nodes should be members, which package membership decides.
 //
-// Package internal/raftfix lists where the store corrects the behaviour of hashicorp/raft.
+// Its parts are under internal: raftlog keeps the log, election decides when to elect a leader,
+// replication paces the requests to followers, and raftfix lists where the store corrects the
+// behaviour of hashicorp/raft.
 package raftstore
 
 import (
@@ -32,7 +34,10 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/raftstore/internal/election"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
+	"github.com/rollcall/rollcall/raftstore/internal/replication"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -48,16 +53,17 @@ type Store struct {
 	cfg       Config
 	raft      *raft.Raft
 	gate      *raftfix.Gate
-	elector   *elector
-	lease     leaderLease
+	self      raft.ServerID
+	timing    election.Timing
+	elector   *election.Elector
 	snapshots checkedSnapshots
 	keeper    *snapshotKeeper
-	log       *logStore
+	log       *raftlog.Store
 	image     *image
 	disk      *watchdog.Watchdog
 	machine   *machine
 	metrics   *metrics
-	progress  *progressSignal
+	progress  *replication.Progress
 
 	proposals     *proposals
 	leaderships   *leadershipNotifier
@@ -107,28 +113,32 @@ func Open(cfg Config) (*Store, error) {
 func newStore(cfg Config) *Store {
 	d := cfg.Dir
 	s := &Store{
-		cfg: cfg, log: d.log, image: d.image, disk: d.disk, proposals: new(proposals), leaderships: newLeadershipNotifier(), progress: new(progressSignal),
+		cfg: cfg, log: d.log, image: d.image, disk: d.disk, proposals: new(proposals), leaderships: newLeadershipNotifier(), progress: new(replication.Progress),
+		self: raft.ServerID(d.Identity().ServerID()), timing: election.NewTiming(cfg.Multiplier),
 		flushNow: make(chan struct{}, 1), logGrown: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1),
 		raftStopping: make(chan struct{}), raftStopped: make(chan struct{}),
 	}
-	s.elector = newElector(s)
-	s.gate = raftfix.NewGate(s.elector, s.log.contains)
+	s.elector = election.New(election.Config{
+		Self: s.self, Timing: s.timing, Node: s, Transport: cfg.Transport, Logger: cfg.Logger, Failing: cfg.Failing,
+		LeadsIn: s.leaderships.leadsIn, VoteFloor: s.log.VoteFloor, MeanWrite: s.disk.MeanWrite, ReloadConfig: s.reloadConfig,
+	})
+	s.gate = raftfix.NewGate(s.elector, s.log.Contains)
 	s.metrics = newMetrics(s)
 	s.disk.OnHung, s.disk.OnFatal, s.disk.Observe = cfg.OnHung, s.reportFatal, s.metrics.observeDiskCall
 	s.disk.Stuck = s.Stuck
 	s.disk.Interval = cfg.idlePeriod(watchdog.CheckEvery)
-	s.log.leadsIn = s.leaderships.leadsIn
-	s.log.onAppend = s.progress.notify
-	s.log.onGrown = func() {
+	s.log.LeadsIn = s.leaderships.leadsIn
+	s.log.OnAppend = s.progress.Notify
+	s.log.OnGrown = func() {
 		notify.Wake(s.logGrown)
-		s.progress.notify() // the heartbeat that a follower waits for can carry the entries
+		s.progress.Notify() // the heartbeat that a follower waits for can carry the entries
 	}
 	s.machine = &machine{
 		node: d.Identity().Node, protect: cfg.Protect, faults: cfg.Faults, start: time.Now(), image: d.image, flushBytes: cfg.FlushBytes,
 		clusterID: func() string { return d.Identity().ClusterID }, saveRules: d.setRules,
 		onApply: cfg.OnApply, onRestore: s.afterRestore, onFatal: s.reportFatal,
 		requestFlush: func() { notify.Wake(s.flushNow) }, hasProposals: s.proposals.hasPending,
-		awaitSynced: s.log.awaitSynced, checkSpace: s.checkFits,
+		awaitSynced: s.log.AwaitSynced, checkSpace: s.checkFits,
 	}
 	return s
 }
@@ -157,11 +167,12 @@ func (s *Store) start() error {
 	}
 	s.replay()
 	fsm := raftfix.OrderedFSM{BatchingFSM: s.machine, InstallLock: receiver.installLock, Stopping: s.raftStopping, CheckNewest: s.keeper.checkNewest}
-	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), fsm, s.log, s.stableStore(), s.snapshots, newQuietTransport(s.cfg.Transport, s))
+	s.raft, err = raft.NewRaft(s.cfg.raftConfig(), fsm, s.log, s.stableStore(), s.snapshots, s.raftTransport())
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	s.gate.Attach(s.raft)
+	s.elector.Attach(s.raft, s.gate)
 	s.leaderships.observe(s.raft)
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
@@ -173,14 +184,20 @@ func (s *Store) start() error {
 		s.gate.Heartbeat(ctx, rpc)
 	})
 	detector := &stuckDetector{store: s, receiver: receiver}
-	for _, task := range []func(context.Context){s.disk.Watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.reclaimSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, s.keeper.run, detector.run, s.elector.run} {
+	for _, task := range []func(context.Context){s.disk.Watch, s.flushPeriodically, s.snapshotWhenLogGrows, s.wakeIndexWaiters, s.watchDiskSpace, s.reclaimSpace, s.unmapPeriodically, s.abandonStalledRestores, receiver.run, s.keeper.run, detector.run, s.elector.Run} {
 		s.tasks.Go(func() { task(ctx) })
 	}
 	return nil
 }
 
+func (s *Store) raftTransport() raft.Transport {
+	return replication.NewTransport(s.cfg.Transport, replication.Config{
+		Log: s.log, CachedBytes: raftlog.WindowBytes, Elector: s.elector, Gate: s.gate, Progress: s.progress,
+	})
+}
+
 func (s *Store) stableStore() raft.StableStore {
-	return &raftfix.StableStore{StableStore: s.log, SetAll: s.log.setAll, Disk: s.disk, Stopping: s.raftStopping}
+	return &raftfix.StableStore{StableStore: s.log, SetAll: s.log.SetAll, Disk: s.disk, Stopping: s.raftStopping}
 }
 
 // loadReplica fills the replica from state.db. If a crash interrupted the installation
@@ -289,22 +306,22 @@ func (s *Store) Applied() uint64 {
 	if applied >= committed {
 		return applied
 	}
-	return s.log.skipInternalEntries(applied, committed)
+	return s.log.SkipInternalEntries(applied, committed)
 }
 
 // Rules returns the rules level that this node's replica follows.
 func (s *Store) Rules() uint32 { return s.machine.rules.Load() }
 
 // Committed returns the highest index that this node knows to be committed.
-func (s *Store) Committed() uint64 { return s.log.limitToSynced(s.raft.CommitIndex()) }
+func (s *Store) Committed() uint64 { return s.log.LimitToSynced(s.raft.CommitIndex()) }
 
 // Leader returns the server id and the address of the leader that this node knows; both
 // are empty if it knows none, or has given up on it.
 func (s *Store) Leader() (serverID, addr string) {
-	if l := s.refusedLeader.Load(); l != nil && l.term > s.Term() && time.Since(l.heard) < 2*s.elector.timing.raftTimeout() {
+	if l := s.refusedLeader.Load(); l != nil && l.term > s.Term() && time.Since(l.heard) < 2*s.timing.RaftTimeout() {
 		return l.id, l.addr
 	}
-	if s.elector.lostLeader() {
+	if s.elector.LostLeader() {
 		return "", ""
 	}
 	a, id := s.raft.LeaderWithID()
@@ -316,6 +333,19 @@ func (s *Store) Term() uint64 { return s.raft.CurrentTerm() }
 
 // IsLeader says whether this node believes that it is the leader.
 func (s *Store) IsLeader() bool { return s.raft.State() == raft.Leader }
+
+// HoldsLease reports whether this node leads in a term, and a majority has confirmed that so
+// recently that there can be no other leader. With round trips above 100 ms it is often false.
+func (s *Store) HoldsLease(term uint64) bool { return s.elector.HoldsLease(term) }
+
+// NoteUnreachable tells the store that a connection to a server could not be opened. If that is the
+// leader, and no message of it follows within 200 ms, this node gives up on it.
+func (s *Store) NoteUnreachable(serverID string) { s.elector.NoteUnreachable(raft.ServerID(serverID)) }
+
+// SetThrifty tells a leader whether its followers may apply entries up to 50 ms late. If so, it
+// leaves the commit index to the next request, and only the fastest majority gets each entry at
+// once. That saves messages and syncs under a steady flow of small entries.
+func (s *Store) SetThrifty(on bool) { s.progress.SetThrifty(on) }
 
 // Leadership returns the channel on which this node's changes of leadership arrive, in
 // order. A newer change replaces one that was not received yet. The channel has one
@@ -364,7 +394,7 @@ func (s *Store) close() error {
 	ended := s.raft.Shutdown()
 	// Raft closes the transport only after all of its goroutines have ended, and they may be
 	// waiting for peers that do not answer.
-	err := closeTransport(s.cfg.Transport)
+	err := replication.Close(s.cfg.Transport)
 	close(s.raftStopping)
 	err = errors.Join(err, ended.Error())
 	close(s.raftStopped)
@@ -372,7 +402,7 @@ func (s *Store) close() error {
 	s.tasks.Wait()
 	s.metrics.unregister()
 	s.machine.dropPartialBackup()
-	if moved := s.log.removeJournal(); !watchdog.IsNoSpace(moved) { // a journal that stays is read at the next start
+	if moved := s.log.RemoveJournal(); !watchdog.IsNoSpace(moved) { // a journal that stays is read at the next start
 		err = errors.Join(err, moved)
 	}
 	return errors.Join(err, s.machine.flush(), s.cfg.Dir.Close())

@@ -216,7 +216,7 @@ func TestLogIsCutByBytes(t *testing.T) {
 			propose(t, s, renewAt(epoch, i))
 		}
 		must(t, s.Snapshot())
-		first, last := s.log.bounds()
+		first, last := s.log.Bounds()
 		if first < minTrailing/2 || last-first > 2*minTrailing {
 			t.Fatalf("log is %d to %d", first, last)
 		}

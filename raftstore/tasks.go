@@ -61,7 +61,7 @@ func (s *Store) wakeIndexWaiters(ctx context.Context) {
 }
 
 func (s *Store) checkJournal() {
-	lost, err := s.log.abandonLostJournal()
+	lost, err := s.log.AbandonLostJournal()
 	s.cfg.Failing.Report(taskJournal, err)
 	switch {
 	case err != nil:
@@ -113,7 +113,7 @@ func (s *Store) updateDiskSpace(free, size uint64) {
 // leases.
 func (s *Store) unmapPeriodically(ctx context.Context) {
 	for range backoff.Ticks(ctx, s.cfg.idlePeriod(unmapEvery)) {
-		if err := errors.Join(s.log.unmap(), s.image.unmap()); err != nil {
+		if err := errors.Join(s.log.Unmap(), s.image.unmap()); err != nil {
 			s.cfg.Logger.Debug("cannot release the memory of the databases", "error", err)
 		}
 	}
@@ -147,7 +147,7 @@ func (s *Store) snapshotWhenLogGrows(ctx context.Context) {
 			return
 		case <-s.logGrown:
 		}
-		size, last := s.log.appended.Load(), s.raft.LastIndex()
+		size, last := s.log.Appended(), s.raft.LastIndex()
 		if size-base < s.snapshotThreshold() && !s.snapshotFreesSpace() {
 			continue
 		}
@@ -167,7 +167,7 @@ func (s *Store) snapshotWhenLogGrows(ctx context.Context) {
 // snapshotAndCutLog takes a snapshot and keeps half of the entries since the last one
 // in the log, so that a follower that lags by less needs no snapshot.
 func (s *Store) snapshotAndCutLog(entries uint64) error {
-	trailing := s.log.entriesWithin(max(minTrailing, entries/2), s.trailingBytes())
+	trailing := s.log.EntriesWithin(max(minTrailing, entries/2), s.trailingBytes())
 	if err := s.reloadConfig(func(c *raft.ReloadableConfig) { c.TrailingLogs = trailing }); err != nil {
 		return err
 	}

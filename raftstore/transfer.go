@@ -30,12 +30,12 @@ func (s *Store) Transfer(to string) error {
 	if i < 0 {
 		return fmt.Errorf("transfer leadership: the configuration has no server %s", to)
 	}
-	id, timeout := raft.ServerID(to), s.elector.timing.transferTimeout()
+	id, timeout := raft.ServerID(to), s.timing.TransferTimeout()
 	if s.transfers.Asked(id, s.Term()) {
 		return fmt.Errorf("transfer leadership to %s: %w", to, ErrAsked)
 	}
 	// A leader whose disk hangs completes no proposal, so it hands over without waiting for them.
-	hangs := func() bool { return s.DiskWait() > s.elector.timing.silence }
+	hangs := func() bool { return s.DiskWait() > s.timing.Silence }
 	next := s.raft.LastIndex() + 1
 	err = raftfix.AfterTransfer(timeout, func() error {
 		probe := make(chan error, 1) // an entry for the registry would restart its estimate of cluster time
@@ -62,7 +62,7 @@ func (s *Store) Transfer(to string) error {
 
 // awaitStored waits until a follower has acknowledged an entry, for one election timeout at most.
 func (s *Store) awaitStored(id raft.ServerID, index uint64) error {
-	if !poll(s.elector.timing.silence, func() bool { return s.lease.hasStored(id, s.Term(), index) }) {
+	if !poll(s.timing.Silence, func() bool { return s.elector.HasStored(id, s.Term(), index) }) {
 		return errors.New("it does not acknowledge new entries")
 	}
 	return nil

@@ -7,9 +7,13 @@ import (
 	"path/filepath"
 	"sync"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
+	"github.com/rollcall/rollcall/raftstore/internal/journal"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 )
 
 // ErrInUse is returned by OpenDir when another process holds the directory.
@@ -69,7 +73,7 @@ func (d *Dir) openFiles() error {
 		return err
 	}
 	d.snapshot = snapshot
-	logs := &logCheck{owner: d.node.owner(), internalEntries: make(map[uint64]struct{}), snapshot: snapshot.Index}
+	logs := raftlog.NewCheck(d.node.owner(), snapshot.Index)
 	state := &imageCheck{owner: d.node.owner()}
 	if err := d.verifyDBs(logs, state); err != nil {
 		return err
@@ -100,10 +104,10 @@ func checkPresent(path string) error {
 }
 
 // verifyDBs verifies both databases at the same time.
-func (d *Dir) verifyDBs(logs *logCheck, state *imageCheck) error {
+func (d *Dir) verifyDBs(logs *raftlog.Check, state *imageCheck) error {
 	var inLog, inImage error
 	var checks sync.WaitGroup
-	checks.Go(func() { inLog = boltfile.Verify(filepath.Join(d.path, logName), logs.visit, logs.finish) })
+	checks.Go(func() { inLog = boltfile.Verify(filepath.Join(d.path, logName), logs.Visit, logs.Finish) })
 	checks.Go(func() { inImage = boltfile.Verify(filepath.Join(d.path, imageName), state.visit, state.finish) })
 	checks.Wait()
 	if inLog != nil {
@@ -112,17 +116,34 @@ func (d *Dir) verifyDBs(logs *logCheck, state *imageCheck) error {
 	if inImage != nil {
 		return nameDamagedFile(d.path, imageName, inImage)
 	}
-	return logs.readJournal(d.path)
+	return verifyJournal(d.path, logs)
+}
+
+// verifyJournal verifies the journal, if raft.db has one, and adds its entries to logs.
+func verifyJournal(dir string, logs *raftlog.Check) error {
+	if logs.Head.JournalGeneration() == 0 {
+		return nil
+	}
+	if err := checkPresent(filepath.Join(dir, journalName)); err != nil {
+		return err
+	}
+	switch err := logs.ReadJournal(dir); {
+	case errors.Is(err, journal.ErrNewer):
+		return newDamageError(filepath.Join(dir, logName), "older than "+journalName, nil)
+	case err != nil:
+		return nameDamagedFile(dir, journalName, err)
+	}
+	return nil
 }
 
 // openDBs removes temporary files, opens both databases, and repairs what a crash has
 // left half done.
-func (d *Dir) openDBs(logs *logCheck, state *imageCheck) error {
+func (d *Dir) openDBs(logs *raftlog.Check, state *imageCheck) error {
 	path := filepath.Join(d.path, imageName)
 	if err := os.Remove(path + durable.TempSuffix); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err // the file is left from an installation that was interrupted
 	}
-	if err := removeSpools(d.path); err != nil {
+	if err := durable.RemoveSpools(d.path); err != nil {
 		return err
 	}
 	err := boltfile.CatchPanic(func() error {
@@ -130,7 +151,7 @@ func (d *Dir) openDBs(logs *logCheck, state *imageCheck) error {
 		if err != nil {
 			return fmt.Errorf("open %s: %w", logName, err)
 		}
-		d.log = newLogStore(logDB, logs, d.disk)
+		d.log = raftlog.New(logDB, logs, d.disk)
 		stateDB, mapping, err := boltfile.OpenGrowable(path)
 		if err != nil {
 			return fmt.Errorf("open %s: %w", imageName, err)
@@ -141,14 +162,14 @@ func (d *Dir) openDBs(logs *logCheck, state *imageCheck) error {
 	if err != nil {
 		return err
 	}
-	if err := d.log.reopenJournal(); err != nil {
+	if err := d.log.ReopenJournal(); err != nil {
 		return fmt.Errorf("open %s: %w", journalName, err)
 	}
 	if err := d.undoInterruptedFounding(); err != nil {
 		return err
 	}
 	if d.hadGap {
-		return d.log.dropAfterGap()
+		return d.log.DropAfterGap()
 	}
 	return d.dropSupersededLog(logs)
 }
@@ -158,7 +179,7 @@ func (d *Dir) openDBs(logs *logCheck, state *imageCheck) error {
 // it has a cluster, and refuses to found one. Removing the term is safe: no leader was
 // elected in it, and no vote was given.
 func (d *Dir) undoInterruptedFounding() error {
-	if d.snapshot.Index > 0 || !d.log.foundingInterrupted() {
+	if d.snapshot.Index > 0 || !d.log.BootstrapInterrupted() {
 		return nil
 	}
 	return d.log.Set([]byte(raftfix.KeyCurrentTerm), nil)
@@ -166,9 +187,9 @@ func (d *Dir) undoInterruptedFounding() error {
 
 // dropSupersededLog completes the installation of a snapshot. A crash interrupted it
 // before Raft could remove the entries that the snapshot replaces.
-func (d *Dir) dropSupersededLog(logs *logCheck) error {
-	if logs.isSuperseded(d.snapshot) {
-		return d.log.DeleteRange(logs.head.First, logs.head.Last)
+func (d *Dir) dropSupersededLog(logs *raftlog.Check) error {
+	if logs.IsSuperseded(d.snapshot) {
+		return d.log.DeleteRange(logs.Head.First, logs.Head.Last)
 	}
 	return nil
 }
@@ -179,25 +200,45 @@ func (d *Dir) dropSupersededLog(logs *logCheck) error {
 //
 // An image that is older than the newest snapshot is no damage. A crash interrupted the
 // installation of that snapshot, and Open completes it.
-func (d *Dir) checkConsistent(logs *logCheck, state *imageCheck) error {
+func (d *Dir) checkConsistent(logs *raftlog.Check, state *imageCheck) error {
 	dir, s := d.path, d.snapshot
-	last := max(logs.head.Last, s.Index)
-	if logs.isSuperseded(s) {
+	last := max(logs.Head.Last, s.Index)
+	if logs.IsSuperseded(s) {
 		last = s.Index
 	}
 	switch {
-	case logs.head.First > s.Index+1 && !d.hadGap:
+	case logs.Head.First > s.Index+1 && !d.hadGap:
 		return newDamageError(filepath.Join(dir, snapshotsName), fmt.Sprintf(
-			"a snapshot is missing: the log begins at entry %d, the newest snapshot ends at %d", logs.head.First, s.Index), nil)
-	case state.head.Index > last && logs.head.JournalGeneration() != 0:
+			"a snapshot is missing: the log begins at entry %d, the newest snapshot ends at %d", logs.Head.First, s.Index), nil)
+	case state.head.Index > last && logs.Head.JournalGeneration() != 0:
 		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
 			"this file or %s is older than %s: the log ends at entry %d, not at %d or later", journalName, imageName, last, state.head.Index), nil)
 	case state.head.Index > last:
 		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
 			"older than %s: it ends at entry %d, not at %d or later", imageName, last, state.head.Index), nil)
-	case logs.currentTerm() < s.Term:
+	case logs.CurrentTerm() < s.Term:
 		return newDamageError(filepath.Join(dir, logName), fmt.Sprintf(
-			"older than the newest snapshot: its term is %d, not %d or later", logs.currentTerm(), s.Term), nil)
+			"older than the newest snapshot: its term is %d, not %d or later", logs.CurrentTerm(), s.Term), nil)
 	}
 	return nil
+}
+
+// hasReinstallGap recognizes the directory of a follower that, under an earlier release,
+// installed the same snapshot twice and so lost the entries between that snapshot and its
+// log. The leader can send them again.
+//
+// A deleted snapshot leaves a gap, too, but with a state.db that is newer than the
+// remaining snapshot. That directory is refused.
+func hasReinstallGap(dir string, logs *raftlog.Check, state *imageCheck, s raft.SnapshotMeta) bool {
+	if logs.Head.First <= s.Index+1 || state.head.Index > s.Index || len(s.Configuration.Servers) < 2 {
+		return false
+	}
+	entries, err := os.ReadDir(filepath.Join(dir, snapshotsName))
+	copies := 0
+	for _, e := range entries {
+		if term, index, ok := parseSnapshotName(e.Name()); ok && term == s.Term && index == s.Index {
+			copies++
+		}
+	}
+	return err == nil && copies > 1
 }

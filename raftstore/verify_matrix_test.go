@@ -20,6 +20,8 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/raftstore/pages"
 )
 
@@ -83,8 +85,8 @@ func (m *matrix) verify(file []byte) error {
 		c := &imageCheck{owner: own}
 		return errors.Join(pages.Verify(r, r.Size(), c.visit), c.finish())
 	}
-	c := &logCheck{owner: own, internalEntries: make(map[uint64]struct{})}
-	return errors.Join(pages.Verify(r, r.Size(), c.visit), c.finish())
+	c := raftlog.NewCheck(own, 0)
+	return errors.Join(pages.Verify(r, r.Size(), c.Visit), c.Finish())
 }
 
 func (m *matrix) incarnation() string {
@@ -239,7 +241,7 @@ func small(t testing.TB) string {
 	d := openDir(t, path)
 	var logs []*raft.Log
 	for i := uint64(1); i <= 5; i++ {
-		l := command(i, 1)
+		l := storetest.Command(i, 1)
 		l.Data = bytes.Repeat([]byte{byte(i)}, 2500)
 		logs = append(logs, l)
 	}
@@ -260,8 +262,8 @@ func small(t testing.TB) string {
 }
 
 // putBig appends an entry of several pieces.
-func putBig(s *logStore) error {
-	l := command(6, 1)
+func putBig(s *raftlog.Store) error {
+	l := storetest.Command(6, 1)
 	l.Data = bytes.Repeat([]byte("big"), 3000)
 	return s.StoreLog(l)
 }
@@ -323,9 +325,9 @@ func TestEveryPageInUse(t *testing.T) {
 func rewrite(t *testing.T, path string) {
 	t.Helper()
 	d := openDir(t, path)
-	_, last := d.log.bounds()
+	_, last := d.log.Bounds()
 	must(t, d.log.DeleteRange(last-200, last))
-	must(t, d.log.StoreLogs(commands(last-200, last+50)))
+	must(t, d.log.StoreLogs(storetest.Commands(last-200, last+50)))
 	for round := range uint64(4) {
 		d.image.queue.push(someCapture(500+round, round+2))
 		must(t, d.image.writeQueue())

@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
+	"github.com/rollcall/rollcall/raftstore/internal/raftlog"
 )
 
 // VerifyState verifies state.db in a data directory, and changes nothing. Its errors are those of
@@ -43,4 +44,20 @@ func whileStopped(dir string, f func() error) error {
 		return err
 	}
 	return errors.Join(f(), lock.Close())
+}
+
+// VerifyLog verifies raft.db and its journal in a data directory, and changes nothing. It returns
+// a *DamageError as OpenDir does, or ErrInUse if a running node prevents a verdict.
+func VerifyLog(dir string) error { return verifyOffline(dir, verifyLog) }
+
+func verifyLog(dir string) error {
+	f, err := readNodeFile(dir)
+	if err != nil {
+		return err
+	}
+	logs := raftlog.NewCheck(f.owner(), 0)
+	if err := boltfile.Verify(filepath.Join(dir, logName), logs.Visit, logs.Finish); err != nil {
+		return nameDamagedFile(dir, logName, err)
+	}
+	return verifyJournal(dir, logs)
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/raftstore/pages"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -34,7 +35,7 @@ func busy(t testing.TB) string {
 	d := openDir(t, path)
 	var logs []*raft.Log
 	for i := uint64(1); i <= 600; i++ {
-		l := command(i, 1+i/10)
+		l := storetest.Command(i, 1+i/10)
 		if i%100 == 0 {
 			l.Data = bytes.Repeat([]byte("long "), 2000)
 		}
@@ -67,7 +68,7 @@ func someCapture(index, round uint64) *capture {
 func content(d *Dir) (map[string]string, error) {
 	all := make(map[string]string)
 	err := boltfile.CatchPanic(func() error {
-		first, last := d.log.bounds()
+		first, last := d.log.Bounds()
 		for i := first; i <= last && i > 0; i++ {
 			var l raft.Log
 			if err := d.log.GetLog(i, &l); err != nil {
@@ -75,7 +76,7 @@ func content(d *Dir) (map[string]string, error) {
 			}
 			all[fmt.Sprint("log ", i)] = fmt.Sprint(l.Type, l.Term, l.AppendedAt.UnixNano(), string(l.Data))
 		}
-		all["stable"] = fmt.Sprint(d.log.head.Stable)
+		all["stable"] = fmt.Sprint(d.log.Head().Stable)
 		return d.image.db.View(func(tx *bolt.Tx) error { return dump(tx, all) })
 	})
 	return all, err

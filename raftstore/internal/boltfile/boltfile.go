@@ -1,5 +1,5 @@
-// Package boltfile opens, verifies and copies bbolt files, and manages their memory mappings. It does
-// not interpret their records.
+// Package boltfile creates, opens, verifies, copies and compacts bbolt files, and manages their memory
+// mappings. It does not interpret their records.
 package boltfile
 
 import (

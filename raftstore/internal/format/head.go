@@ -1,7 +1,9 @@
 package format
 
 import (
+	"bytes"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -136,3 +138,19 @@ func (h *LogHead) SetJournalGeneration(generation uint64) {
 
 // JournalOwner returns the owner as the journal stores it.
 func (o FileOwner) JournalOwner() string { return string(o.append(nil)) }
+
+// DecodeOwnedHead decodes the head of a file, and checks that it is the only one and
+// that this node owns the file.
+func DecodeOwnedHead[H interface{ Owner() FileOwner }](key, value []byte, found bool, own FileOwner, decode func([]byte) (H, error)) (bool, H, error) {
+	h, err := decode(value)
+	switch {
+	case err != nil:
+		return false, h, err
+	case found || !bytes.Equal(key, HeadKey):
+		return false, h, errors.New("there is more than one head record")
+	case h.Owner() != own:
+		m := h.Owner()
+		return false, h, fmt.Errorf("it belongs to node %s/%s, not to %s/%s", m.Node, m.Incarnation, own.Node, own.Incarnation)
+	}
+	return true, h, nil
+}

@@ -45,23 +45,23 @@
 //     dialledRaft.Write in internal/peer.
 //   - AbandonsFutures: some futures never complete after a shutdown (#498). [Result].
 //
-// # Corrections in package raftstore
+// # Corrections in raftstore and its other parts
 //
 // These need the state of the log store or of the node.
 //
 //   - RemembersTheLogThatASnapshotReplaced: a follower with a longer, conflicting log rejects every
-//     append after a snapshot (#697). logStore.supersede.
+//     append after a snapshot (#697). raftlog.Store.Supersede.
 //   - RemembersTruncatedEntries: if an append fails after a truncation, Raft is wrong about the end
-//     of its log (#163). logStore.truncated stops the node.
+//     of its log (#163). raftlog.Store.truncated stops the node.
 //   - LeadsWithAHungDisk: a leader that cannot write keeps sending heartbeats (#503). Package watchdog,
 //     and stuckDetector for other hangs.
 //   - BootstrapsInTwoWrites: after a crash between them, the node has no cluster and cannot bootstrap
 //     one (no issue). Dir.undoInterruptedFounding.
 //   - HidesTheConfigurationIndex: the Index of GetConfiguration is always 0 (no issue). Store.voteIndex.
 //   - ElectsNobodyBehindANonvoter: if only the demoted server has the entry of its demotion, it neither
-//     campaigns nor votes for the others, who may need its vote. elector.holdForNonvoter.
+//     campaigns nor votes for the others, who may need its vote. Elector.HoldForNonvoter.
 //   - TiesTheLeaseToTheTimeout: followers cannot give up on a leader sooner than it steps down (no
-//     issue). elector and [Gate.StartElection]; docs/internals/decisions/0028-elections.md says what
+//     issue). Package election and [Gate.StartElection]; docs/internals/decisions/0028-elections.md says what
 //     else the library would need.
 //
 // What the store only adds to Raft is not listed: fewer messages in an idle cluster, the log that is

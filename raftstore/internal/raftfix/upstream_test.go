@@ -271,7 +271,7 @@ func TestUpstreamRemembersTheLogThatASnapshotReplaced(t *testing.T) {
 		p := newPlain(t).follow()
 		p.mustAppend(1, 2, 20, 1, 0)
 		p.install(10)
-		expectFault(t, !p.append(2, 11, 12, 2, 10), "logStore.supersede")
+		expectFault(t, !p.append(2, 11, 12, 2, 10), "raftlog.Store.Supersede")
 	})
 }
 
@@ -283,7 +283,7 @@ func TestUpstreamRemembersTruncatedEntries(t *testing.T) {
 		if p.append(1, 6, 7, 2, 0) {
 			t.Fatal("entries were accepted that are not stored")
 		}
-		expectFault(t, p.disk.GetLog(p.LastIndex(), new(raft.Log)) != nil, "the stop for logStore.truncated")
+		expectFault(t, p.disk.GetLog(p.LastIndex(), new(raft.Log)) != nil, "the stop for raftlog.Store.truncated")
 	})
 }
 
@@ -325,7 +325,7 @@ func TestUpstreamElectsNobodyBehindANonvoter(t *testing.T) {
 		demotion := &raft.Log{Index: 2, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(members(raft.Nonvoter))}
 		p.call(&raft.AppendEntriesRequest{RPCHeader: headerOf("a"), Term: leaderTerm, PrevLogEntry: 1, PrevLogTerm: 1, Entries: []*raft.Log{demotion}})
 		time.Sleep(time.Minute)
-		expectFault(t, p.CurrentTerm() == leaderTerm && !p.votes("b", 10, 1), "elector.holdForNonvoter")
+		expectFault(t, p.CurrentTerm() == leaderTerm && !p.votes("b", 10, 1), "Elector.HoldForNonvoter")
 	})
 }
 

@@ -1,4 +1,4 @@
-package raftstore
+package raftlog
 
 import (
 	"encoding/binary"
@@ -11,7 +11,6 @@ import (
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 
-	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 	"github.com/rollcall/rollcall/raftstore/internal/failpoint"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
@@ -23,58 +22,11 @@ import (
 // are only in the journal and in memory, until the next transaction of raft.db takes them along.
 // See docs/internals/decisions/0027-a-journal-before-the-log.md.
 
-// journalRules is the rules level from which there is a journal. Releases that would
-// overlook the journal refuse a directory of this level.
-const journalRules = 3
-
-// readJournal verifies the journal, and adds its entries to those that were found in raft.db.
-func (c *logCheck) readJournal(dir string) error {
-	generation := c.head.JournalGeneration()
-	if generation == 0 {
-		return nil
-	}
-	path := filepath.Join(dir, journalName)
-	if err := checkPresent(path); err != nil {
-		return err
-	}
-	content, err := os.ReadFile(path)
-	if err != nil {
-		return nameDamagedFile(dir, journalName, err)
-	}
-	batches, err := journal.Read(content, c.owner.JournalOwner(), generation)
-	if errors.Is(err, journal.ErrNewer) {
-		return newDamageError(filepath.Join(dir, logName), "older than "+journalName, nil)
-	}
-	for i := 0; err == nil && i < len(batches); i++ {
-		err = c.visitBatch(batches[i])
-	}
-	if err != nil {
-		return nameDamagedFile(dir, journalName, err)
-	}
-	return nil
-}
-
-// VerifyLog verifies raft.db and its journal in a data directory, and changes nothing. It returns
-// a *DamageError as OpenDir does, or ErrInUse if a running node prevents a verdict.
-func VerifyLog(dir string) error { return verifyOffline(dir, verifyLog) }
-
-func verifyLog(dir string) error {
-	f, err := readNodeFile(dir)
-	if err != nil {
-		return err
-	}
-	logs := &logCheck{owner: f.owner(), internalEntries: make(map[uint64]struct{})}
-	if err := boltfile.Verify(filepath.Join(dir, logName), logs.visit, logs.finish); err != nil {
-		return nameDamagedFile(dir, logName, err)
-	}
-	return logs.readJournal(dir)
-}
-
 // journalBatch encodes the records of one append for the journal, or returns nil if they must go
 // to raft.db. They need no indexes, because they continue the log, and their checksums cover the
 // index. The caller holds writeLock.
-func (s *logStore) journalBatch(records [][]byte) []byte {
-	continues := s.entryCount() > 0 && !s.truncated && s.supersededBy.Load() == 0
+func (s *Store) journalBatch(records [][]byte) []byte {
+	continues := s.EntryCount() > 0 && !s.truncated && s.supersededBy.Load() == 0
 	failed := s.unsynced.Load() != nil // and a later leaderWrite must not take its place
 	if !continues || failed || s.journal == nil || !s.journal.Fits(sizeOf(records)+len(records)*binary.MaxVarintLen32) {
 		return nil
@@ -86,36 +38,27 @@ func (s *logStore) journalBatch(records [][]byte) []byte {
 	return s.batch
 }
 
-func (c *logCheck) visitBatch(batch []byte) error {
-	for r := format.NewReader(batch); r.Len() > 0; {
-		record := r.TakeBytes(r.Uvarint())
-		if err := c.visitRecord(record); err != nil {
-			return err
-		}
-		c.journaled = append(c.journaled, record)
-		c.head.Last++
-	}
-	return nil
-}
+func (s *Store) journalPath() string { return filepath.Join(s.dir, JournalName) }
 
-func (s *logStore) journalPath() string { return filepath.Join(s.dir, journalName) }
-
-// reopenJournal opens the journal that a crash has left, if there is one.
-func (s *logStore) reopenJournal() (err error) {
+// ReopenJournal opens the journal that a crash has left, if there is one.
+func (s *Store) ReopenJournal() (err error) {
 	if s.head.JournalGeneration() != 0 {
 		s.journal, err = journal.Reopen(s.journalPath(), s.head.JournalOwner())
 	}
 	return err
 }
 
+// WantJournal sets whether the next append to raft.db creates a journal, if there is none.
+func (s *Store) WantJournal(wanted bool) { s.wantsJournal.Store(wanted) }
+
 // createJournal creates the journal if one is wanted. It is in use once the next transaction has
 // given it a generation. On a full disk the log does without. The caller holds writeLock.
-func (s *logStore) createJournal(owner format.FileOwner) error {
+func (s *Store) createJournal(owner format.FileOwner) error {
 	if s.journal != nil || !s.wantsJournal.Load() {
 		return nil
 	}
 	return s.disk.Write("create journal", func() error {
-		// A process that was killed in removeJournal may have left its transaction in the page
+		// A process that was killed in RemoveJournal may have left its transaction in the page
 		// cache. Until that is on disk, the old journal must stay.
 		if err := s.db.Sync(); err != nil {
 			return err
@@ -133,8 +76,8 @@ func (s *logStore) createJournal(owner format.FileOwner) error {
 	})
 }
 
-// removeJournal moves the journal's entries to raft.db, and removes the file.
-func (s *logStore) removeJournal() error {
+// RemoveJournal moves the journal's entries to raft.db, and removes the file.
+func (s *Store) RemoveJournal() error {
 	s.wantsJournal.Store(false)
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
@@ -142,7 +85,7 @@ func (s *logStore) removeJournal() error {
 		return nil
 	}
 	if err := errors.Join(s.closeJournal(), s.drainJournal()); err != nil {
-		return fmt.Errorf("move %s to %s: %w", journalName, logName, err)
+		return fmt.Errorf("move %s to %s: %w", JournalName, FileName, err)
 	}
 	if err := os.Remove(s.journalPath()); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -150,9 +93,9 @@ func (s *logStore) removeJournal() error {
 	return nil
 }
 
-// abandonLostJournal moves the entries to raft.db if somebody has deleted or replaced the journal,
+// AbandonLostJournal moves the entries to raft.db if somebody has deleted or replaced the journal,
 // which a start after a crash would need. The next append creates a new one.
-func (s *logStore) abandonLostJournal() (lost bool, err error) {
+func (s *Store) AbandonLostJournal() (lost bool, err error) {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
 	open := s.journal
@@ -168,7 +111,7 @@ func (s *logStore) abandonLostJournal() (lost bool, err error) {
 }
 
 // closeJournal closes the file, if it is open. The caller holds writeLock.
-func (s *logStore) closeJournal() (err error) {
+func (s *Store) closeJournal() (err error) {
 	if s.journal != nil {
 		err = s.journal.Close()
 	}
@@ -177,13 +120,13 @@ func (s *logStore) closeJournal() (err error) {
 }
 
 // drainJournal moves the journal's entries to raft.db. The caller holds writeLock.
-func (s *logStore) drainJournal() error {
-	head := s.currentHead()
+func (s *Store) drainJournal() error {
+	head := s.Head()
 	return s.commit("log append", &head, func(*bolt.Tx) error { return nil })
 }
 
 // writeJournal returns when a batch is on disk. The caller holds writeLock.
-func (s *logStore) writeJournal(batch []byte) error {
+func (s *Store) writeJournal(batch []byte) error {
 	return s.disk.Write("log append", func() error {
 		if err := s.journal.Append(batch); err != nil {
 			return err
@@ -197,7 +140,7 @@ func (s *logStore) writeJournal(batch []byte) error {
 }
 
 // addJournaled extends the log by records that raft.db does not have.
-func (s *logStore) addJournaled(records [][]byte) {
+func (s *Store) addJournaled(records [][]byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.journaled = append(s.journaled, records...)
@@ -206,10 +149,10 @@ func (s *logStore) addJournaled(records [][]byte) {
 
 // firstJournaled returns the index of the first entry that raft.db does not have. The caller
 // holds mu or writeLock.
-func (s *logStore) firstJournaled() uint64 { return s.head.Last + 1 - uint64(len(s.journaled)) }
+func (s *Store) firstJournaled() uint64 { return s.head.Last + 1 - uint64(len(s.journaled)) }
 
 // readJournaled reads an entry if raft.db does not have it.
-func (s *logStore) readJournaled(index uint64, l *raft.Log) (found bool, err error) {
+func (s *Store) readJournaled(index uint64, l *raft.Log) (found bool, err error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	first := s.firstJournaled()

@@ -1,4 +1,4 @@
-package raftstore
+package replication
 
 import (
 	"time"
@@ -10,11 +10,9 @@ import (
 // commit is that much later when one of the other followers fails or slows down.
 const thriftPause = 20 * time.Millisecond
 
-// SetThrifty tells a leader whether its followers may apply entries up to 50 ms late. If so, it
-// leaves the commit index to the next request, and only the fastest majority gets each entry at
-// once. That saves messages and syncs under a steady flow of small entries.
-func (s *Store) SetThrifty(on bool) {
-	n := s.progress
+// SetThrifty sets whether the leader is thrifty. A thrifty leader announces no commits, and pauses
+// between its requests to the followers that the quorum does not need.
+func (n *Progress) SetThrifty(on bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if n.thrifty && !on {
@@ -24,7 +22,7 @@ func (s *Store) SetThrifty(on bool) {
 	n.thrifty = on
 }
 
-func (n *progressSignal) isThrifty() bool {
+func (n *Progress) isThrifty() bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.thrifty
@@ -35,7 +33,7 @@ func (p *quietPipeline) noteResponse(entries []*raft.Log) {
 	if len(entries) == 0 {
 		return
 	}
-	n := p.progress
+	n := p.Progress
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	surplus := entries[len(entries)-1].Index <= n.committed.index
@@ -47,7 +45,7 @@ func (p *quietPipeline) noteResponse(entries []*raft.Log) {
 
 // pauseIfSurplus lets entries accumulate for a follower that the quorum does not need.
 func (p *quietPipeline) pauseIfSurplus() {
-	n := p.progress
+	n := p.Progress
 	n.mu.Lock()
 	pauses, needed := n.thrifty && p.surplus, n.needed.Next()
 	n.mu.Unlock()

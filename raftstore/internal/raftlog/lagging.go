@@ -1,8 +1,7 @@
-package raftstore
+package raftlog
 
 import (
 	"maps"
-	"slices"
 	"sync"
 
 	"github.com/hashicorp/raft"
@@ -28,43 +27,40 @@ type keptLog struct {
 	appended uint64 // bytes that had been appended to the log by then
 }
 
-// add registers a follower that is being sent a snapshot.
-func (l *laggingFollowers) add(id raft.ServerID, need keptLog) {
+// KeepFor keeps the entries from index on for a follower, to which this node sends the snapshot that
+// ends at index. term is the term in which it sends the snapshot.
+func (s *Store) KeepFor(id raft.ServerID, index, term uint64) {
+	l := &s.lagging
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.need == nil {
 		l.need = make(map[raft.ServerID]keptLog)
 	}
-	l.need[id] = need
+	l.need[id] = keptLog{index: index, term: term, appended: s.appended.Load()}
 }
 
-// remove unregisters a follower that has caught up, or that needs another snapshot anyway.
-func (l *laggingFollowers) remove(id raft.ServerID) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.need, id)
+// Release ends KeepFor for a follower that has caught up, or that needs another snapshot anyway.
+func (s *Store) Release(id raft.ServerID) {
+	s.lagging.mu.Lock()
+	defer s.lagging.mu.Unlock()
+	delete(s.lagging.need, id)
 }
 
-func (l *laggingFollowers) isEmpty() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.need) == 0
-}
-
-// releaseLog unregisters the followers to which this node sends nothing any more: those that
-// were removed, and all of a term in which it has stopped leading. It also gives up a follower without
-// a vote before the entries that are kept for it take the space for mail.
-func (s *Store) releaseLog() {
-	servers, err := s.Servers()
-	space, _ := s.StateSpace()
-	l := &s.log.lagging
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	maps.DeleteFunc(l.need, func(id raft.ServerID, need keptLog) bool {
-		i := slices.IndexFunc(servers, func(m Server) bool { return m.ID == string(id) })
-		costly := space.Used >= space.Capacity/2 && s.log.appended.Load()-need.appended > s.space.diskSize().maxSnapshotThreshold()
-		return err == nil && (i < 0 || costly && !servers[i].Voter) || !s.leaderships.leadsIn(need.term)
+// ReleaseFunc releases each follower for which release returns true. release gets the term that was
+// passed to KeepFor, and the bytes that were appended since then.
+func (s *Store) ReleaseFunc(release func(id raft.ServerID, term, grown uint64) bool) {
+	s.lagging.mu.Lock()
+	defer s.lagging.mu.Unlock()
+	maps.DeleteFunc(s.lagging.need, func(id raft.ServerID, need keptLog) bool {
+		return release(id, need.term, s.appended.Load()-need.appended)
 	})
+}
+
+// KeepsEntries reports whether entries are kept for any follower.
+func (s *Store) KeepsEntries() bool {
+	s.lagging.mu.Lock()
+	defer s.lagging.mu.Unlock()
+	return len(s.lagging.need) > 0
 }
 
 // removable returns up to which entry, at most high, the log may be cut. It gives up

@@ -1,9 +1,11 @@
-package raftstore
+package election
 
 import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/rollcall/rollcall/internal/lib/failing"
 )
@@ -21,25 +23,25 @@ var (
 )
 
 // reportPreVote records whether a voter responded to a request for a pre-vote.
-func (e *elector) reportPreVote(voter string, err error) {
-	node, _, _ := strings.Cut(voter, "/")
-	e.store.cfg.Failing.Report(taskPreVote.For(node), err)
+func (e *Elector) reportPreVote(voter raft.ServerID, err error) {
+	node, _, _ := strings.Cut(string(voter), "/")
+	e.cfg.Failing.Report(taskPreVote.For(node), err)
 }
 
 // forgetPreVotes is called when a leader has appeared.
-func (e *elector) forgetPreVotes() {
-	servers, _ := e.store.Servers() // without them the reports expire
+func (e *Elector) forgetPreVotes() {
+	servers, _ := e.servers() // without them the reports expire
 	for _, m := range servers {
 		e.reportPreVote(m.ID, nil)
 	}
 }
 
 // reportElections records whether three elections or more have followed each other closely.
-func (e *elector) reportElections() {
+func (e *Elector) reportElections() {
 	var err error
 	if e.backoffSteps() >= 2 {
 		err = fmt.Errorf("%d elections since a leader last stayed for %v; a write to this node's log takes %v on average",
-			e.store.Term()-e.settledTerm.Load(), settleTimeouts*e.timing.silence, e.store.disk.MeanWrite().Round(time.Millisecond))
+			e.raft.CurrentTerm()-e.settledTerm.Load(), settleTimeouts*e.cfg.Timing.Silence, e.cfg.MeanWrite().Round(time.Millisecond))
 	}
-	e.store.cfg.Failing.Report(taskElections, err)
+	e.cfg.Failing.Report(taskElections, err)
 }

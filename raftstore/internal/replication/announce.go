@@ -1,4 +1,4 @@
-package raftstore
+package replication
 
 import (
 	"fmt"
@@ -6,9 +6,6 @@ import (
 
 	"github.com/hashicorp/raft"
 )
-
-// logPosition is the index and the term of an entry.
-type logPosition struct{ index, term uint64 }
 
 // announceCommits tells the follower as soon as the entries up to the end of a request are
 // committed. Raft would do so only with the next entries or after commitTimeout, and a write
@@ -19,18 +16,18 @@ type logPosition struct{ index, term uint64 }
 // was deposed may apply entries of its successor, which say nothing about its own.
 func (p *quietPipeline) announceCommits(sent *raft.AppendEntriesRequest) error {
 	entry := sent.Entries[len(sent.Entries)-1]
-	last := logPosition{entry.Index, entry.Term}
+	last := position{entry.Index, entry.Term}
 	timeout := time.NewTimer(repeatAfter)
 	defer timeout.Stop()
-	if _, stored := p.log.bounds(); stored == last.index { // else the follower is catching up
+	if _, stored := p.Log.Bounds(); stored == last.index { // else the follower is catching up
 		p.pauseIfSurplus()
 	}
 	for p.sentCommitIndex < last.index {
-		changed := p.progress.nextChange()
-		if _, stored := p.log.bounds(); stored > last.index {
+		changed := p.Progress.nextChange()
+		if _, stored := p.Log.Bounds(); stored > last.index {
 			return nil
 		}
-		if committed := p.progress.lastCommitted(); committed.term == sent.Term && committed.index > p.sentCommitIndex && !p.progress.isThrifty() {
+		if committed := p.Progress.lastCommitted(); committed.term == sent.Term && committed.index > p.sentCommitIndex && !p.Progress.isThrifty() {
 			p.sentCommitIndex = min(committed.index, last.index)
 			notice := &raft.AppendEntriesRequest{
 				RPCHeader: sent.RPCHeader, Term: sent.Term, PrevLogEntry: last.index, PrevLogTerm: last.term, LeaderCommitIndex: p.sentCommitIndex,
@@ -52,28 +49,14 @@ func (p *quietPipeline) announceCommits(sent *raft.AppendEntriesRequest) error {
 // awaitEntries waits until an entry is logged or applied, for repeatAfter at most. It reports
 // whether the log has entries after the one at index sent.
 func (p *quietPipeline) awaitEntries(sent uint64) bool {
-	changed := p.progress.nextChange()
-	if _, stored := p.log.bounds(); stored > sent {
+	changed := p.Progress.nextChange()
+	if _, stored := p.Log.Bounds(); stored > sent {
 		return true
 	}
 	select {
 	case <-changed:
 	case <-time.After(repeatAfter):
 	}
-	_, stored := p.log.bounds()
+	_, stored := p.Log.Bounds()
 	return stored > sent
-}
-
-// noteCommitted records that the state machine has been given an entry, and wakes the waiting goroutines.
-func (n *progressSignal) noteCommitted(at logPosition) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.committed = at
-	n.next.Broadcast()
-}
-
-func (n *progressSignal) lastCommitted() logPosition {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.committed
 }

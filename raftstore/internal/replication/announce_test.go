@@ -1,4 +1,4 @@
-package raftstore
+package replication
 
 import (
 	"fmt"
@@ -7,8 +7,6 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
-
-	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
 // recordingPipeline describes each request without entries, with the time at which it was sent.
@@ -27,29 +25,30 @@ func (p *recordingPipeline) AppendEntries(r *raft.AppendEntriesRequest, _ *raft.
 
 // The leader of term 3 sends the entries 11 and 12. One thing happens in each millisecond.
 func TestCommitsAreAnnouncedAtOnce(t *testing.T) {
-	appended := logPosition{}
+	appended := position{}
 	for name, tt := range map[string]struct {
-		events  []logPosition
+		events  []position
 		notices string
 		took    time.Duration
 	}{
-		"one by one":             {[]logPosition{{11, 3}, {12, 3}}, "1ms: term 3, after 12/3, commit 11; 2ms: term 3, after 12/3, commit 12; ", 2 * time.Millisecond},
-		"no further than sent":   {[]logPosition{{13, 3}}, "1ms: term 3, after 12/3, commit 12; ", time.Millisecond},
-		"not for a later leader": {[]logPosition{{12, 4}}, "", repeatAfter},
-		"not before new entries": {[]logPosition{appended, {12, 3}}, "", time.Millisecond},
+		"one by one":             {[]position{{11, 3}, {12, 3}}, "1ms: term 3, after 12/3, commit 11; 2ms: term 3, after 12/3, commit 12; ", 2 * time.Millisecond},
+		"no further than sent":   {[]position{{13, 3}}, "1ms: term 3, after 12/3, commit 12; ", time.Millisecond},
+		"not for a later leader": {[]position{{12, 4}}, "", repeatAfter},
+		"not before new entries": {[]position{appended, {12, 3}}, "", time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				log := &logStore{head: format.LogHead{First: 1, Last: 12}}
-				progress, to := new(progressSignal), &recordingPipeline{began: time.Now()}
-				p := &quietPipeline{AppendPipeline: to, progress: progress, log: log}
+				log := new(syncedLog)
+				log.last.Store(12)
+				progress, to := new(Progress), &recordingPipeline{began: time.Now()}
+				p := &quietPipeline{AppendPipeline: to, Config: Config{Log: log, Elector: votersOnly{}, Progress: progress}}
 				for i, event := range tt.events {
 					time.AfterFunc(time.Duration(i+1)*time.Millisecond, func() {
 						if event == appended {
-							log.addJournaled([][]byte{nil})
-							progress.notify()
+							log.last.Add(1)
+							progress.Notify()
 						} else {
-							progress.noteCommitted(event)
+							progress.NoteCommitted(event.index, event.term)
 						}
 					})
 				}

@@ -1,4 +1,9 @@
-package raftstore
+// Package raftlog keeps Raft's log, term and vote on disk, in raft.db and raft.journal.
+//
+// An entry is durable when StoreLogs returns, except on a leader, which writes its own entries
+// while it sends them: see [Store.AwaitSynced]. A crash at any point, even during a compaction,
+// leaves a log without gaps, and [Check] finds every entry that is damaged or missing.
+package raftlog
 
 import (
 	"errors"
@@ -18,6 +23,12 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
 
+// The names of the log's files in a data directory.
+const (
+	FileName    = "raft.db"
+	JournalName = "raft.journal"
+)
+
 const logBucket = "log"
 
 var (
@@ -25,11 +36,16 @@ var (
 	errMiddle = errors.New("entries in the middle of the log cannot be deleted")
 )
 
-// logStore keeps Raft's log in bbolt, under sequential keys, and its newest entries in a
+// Store keeps Raft's log in bbolt, under sequential keys, and its newest entries in a
 // journal. Each record has a checksum, and a head record says which entries must be there.
 //
 // It implements raft.LogStore, raft.MonotonicLogStore and raft.StableStore.
-type logStore struct {
+type Store struct {
+	// The owner may set these before Raft starts.
+	LeadsIn  func(term uint64) bool // reports whether this node is the leader of a term
+	OnAppend func()                 // called before entries are stored
+	OnGrown  func()                 // called after Appended grew
+
 	dir  string // the data directory
 	disk *watchdog.Watchdog
 
@@ -41,79 +57,87 @@ type logStore struct {
 	// truncated is set from a deletion of the last entry until the next append. Raft
 	// believes in the deleted entries until then. writeLock guards it.
 	truncated bool
-	// supersededBy is the index of the snapshot that replaces all entries, or 0; see supersede.
+	// supersededBy is the index of the snapshot that replaces all entries, or 0; see Supersede.
 	supersededBy atomic.Uint64
 
 	wantsJournal atomic.Bool
 	journal      *journal.Writer             // nil if there is none; writeLock guards it
 	batch        []byte                      // buffer for the journal; writeLock guards it
-	leadsIn      func(term uint64) bool      // reports whether this node is the leader of a term; may be nil
 	unsynced     atomic.Pointer[leaderWrite] // a write that is running or has failed, or nil
 
 	mu              sync.RWMutex   // guards the fields below; never held during I/O
 	head            format.LogHead // as it is on disk, but Last includes the journal
 	journaled       [][]byte       // the records of the last entries, which raft.db does not have
-	cache           logWindow
+	cache           window
 	internalEntries map[uint64]struct{} // no-op and barrier entries, which Raft never gives to the state machine
 
 	lagging laggingFollowers
 
-	// appended counts the bytes of all records that this process has stored, and of
-	// those that it found after the last snapshot when it started.
-	appended atomic.Uint64
-	onGrown  func() // called after appended grew; may be nil
-	onAppend func() // called before entries are stored; may be nil
+	appended atomic.Uint64 // see Appended
 }
 
 var (
-	_ raft.LogStore          = (*logStore)(nil)
-	_ raft.MonotonicLogStore = (*logStore)(nil)
-	_ raft.StableStore       = (*logStore)(nil)
+	_ raft.LogStore          = (*Store)(nil)
+	_ raft.MonotonicLogStore = (*Store)(nil)
+	_ raft.StableStore       = (*Store)(nil)
 )
 
-func newLogStore(db *bolt.DB, found *logCheck, disk *watchdog.Watchdog) *logStore {
-	s := &logStore{dir: filepath.Dir(db.Path()), db: db, disk: disk, writeLock: chanlock.New(), head: found.head, journaled: found.journaled, internalEntries: found.internalEntries}
+// Create creates an empty log in a data directory, unless raft.db exists.
+func Create(dir string, owner format.FileOwner) error {
+	head := format.LogHead{FileOwner: owner}
+	return boltfile.Create(filepath.Join(dir, FileName), head.Encode(), logBucket)
+}
+
+// New returns the log in db, which has passed a check. The store closes db. Call ReopenJournal
+// before the first write.
+func New(db *bolt.DB, found *Check, disk *watchdog.Watchdog) *Store {
+	s := &Store{dir: filepath.Dir(db.Path()), db: db, disk: disk, writeLock: chanlock.New(), head: found.Head, journaled: found.journaled, internalEntries: found.internalEntries}
 	s.appended.Store(found.bytes)
 	return s
 }
 
 // IsMonotonic tells Raft that the log must have no gaps. So after Raft has installed a
 // snapshot, it removes all entries instead of leaving a gap.
-func (s *logStore) IsMonotonic() bool { return true }
+func (s *Store) IsMonotonic() bool { return true }
 
 // FirstIndex returns the index of the first entry, 0 for an empty log.
-func (s *logStore) FirstIndex() (uint64, error) {
-	first, _ := s.bounds()
+func (s *Store) FirstIndex() (uint64, error) {
+	first, _ := s.Bounds()
 	return first, nil
 }
 
 // LastIndex returns the index of the last entry, 0 for an empty log.
-func (s *logStore) LastIndex() (uint64, error) {
-	_, last := s.bounds()
+func (s *Store) LastIndex() (uint64, error) {
+	_, last := s.Bounds()
 	return last, nil
 }
 
-func (s *logStore) bounds() (first, last uint64) {
+// Bounds returns the indexes of the first and the last entry; both are 0 for an empty log.
+func (s *Store) Bounds() (first, last uint64) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.head.First, s.head.Last
 }
 
-// entryCount returns the number of entries in the log.
-func (s *logStore) entryCount() uint64 {
-	first, last := s.bounds()
+// EntryCount returns the number of entries in the log.
+func (s *Store) EntryCount() uint64 {
+	first, last := s.Bounds()
 	if first == 0 {
 		return 0
 	}
 	return last - first + 1
 }
 
+// Appended returns the bytes of all records that this process has stored, and of those that it
+// found after the last snapshot when it started.
+func (s *Store) Appended() uint64 { return s.appended.Load() }
+
 // GetLog reads one entry, or returns raft.ErrLogNotFound.
-func (s *logStore) GetLog(index uint64, l *raft.Log) error {
+func (s *Store) GetLog(index uint64, l *raft.Log) error {
 	if s.readCached(index, l) {
 		return nil
 	}
-	if first, last := s.bounds(); index < first || index > last || index == 0 {
+	if first, last := s.Bounds(); index < first || index > last || index == 0 {
 		return raft.ErrLogNotFound
 	}
 	found, err := s.readJournaled(index, l)
@@ -132,27 +156,27 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	return err
 }
 
-// contains reports whether the log has a valid entry at index.
-func (s *logStore) contains(index uint64) bool {
-	first, last := s.bounds()
+// Contains reports whether the log has a valid entry at index.
+func (s *Store) Contains(index uint64) bool {
+	first, last := s.Bounds()
 	return first != 0 && first <= index && index <= last && s.supersededBy.Load() == 0
 }
 
-// supersede notes that an installed snapshot, which ends at index, replaces the log.
+// Supersede notes that an installed snapshot, which ends at index, replaces the log.
 //
 // Raft deletes the log next, but keeps its last index in memory. If that is not below the
 // snapshot's, Raft looks for the deleted entries and rejects every append (see also
 // hashicorp/raft#697). So such a log stays readable until the next append replaces it. Its
 // entries from index on conflict with every leader's, so they are never applied. After a
-// restart, dropSupersededLog recognizes the log by its entry at index.
-func (s *logStore) supersede(index uint64) {
-	if _, last := s.bounds(); last < index {
+// restart, Check.IsSuperseded recognizes the log by its entry at index.
+func (s *Store) Supersede(index uint64) {
+	if _, last := s.Bounds(); last < index {
 		index = 0
 	}
 	s.supersededBy.Store(index)
 }
 
-func (s *logStore) readCached(index uint64, l *raft.Log) bool {
+func (s *Store) readCached(index uint64, l *raft.Log) bool {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.cache.get(index, l)
@@ -168,16 +192,16 @@ func readLog(tx *bolt.Tx, index uint64, l *raft.Log) (found bool, err error) {
 }
 
 // StoreLog stores one entry.
-func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
+func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs appends entries. It returns when they are on disk, except on a leader, see overlap.
 // The entries must continue the log without a gap; an empty log may begin at any index.
-func (s *logStore) StoreLogs(logs []*raft.Log) error {
+func (s *Store) StoreLogs(logs []*raft.Log) error {
 	if len(logs) == 0 {
 		return nil
 	}
-	if s.onAppend != nil {
-		s.onAppend()
+	if s.OnAppend != nil {
+		s.OnAppend()
 	}
 	records := encodeLogs(logs)
 	s.writeLock.Lock()
@@ -204,7 +228,7 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 }
 
 // appendToDB appends records to raft.db. The caller holds writeLock.
-func (s *logStore) appendToDB(head *format.LogHead, first uint64, records [][]byte) error {
+func (s *Store) appendToDB(head *format.LogHead, first uint64, records [][]byte) error {
 	if err := s.createJournal(head.FileOwner); err != nil {
 		return err
 	}
@@ -219,7 +243,7 @@ func (s *logStore) appendToDB(head *format.LogHead, first uint64, records [][]by
 	})
 	if err != nil {
 		if s.truncated { // only a restart makes Raft read the end of its log again
-			s.disk.ReportFatal(fmt.Errorf("%w: log append: %w", ErrDisk, err))
+			s.disk.ReportFatal(fmt.Errorf("%w: log append: %w", watchdog.ErrDisk, err))
 		}
 		return err
 	}
@@ -232,8 +256,8 @@ func (s *logStore) appendToDB(head *format.LogHead, first uint64, records [][]by
 }
 
 // headAfter returns the head that the log will have after the entries were appended.
-func (s *logStore) headAfter(logs []*raft.Log) (format.LogHead, error) {
-	head := s.currentHead()
+func (s *Store) headAfter(logs []*raft.Log) (format.LogHead, error) {
+	head := s.Head()
 	next := head.Last + 1
 	if snapshot := s.supersededBy.Load(); snapshot != 0 {
 		next = snapshot + 1
@@ -279,7 +303,7 @@ func putLogs(tx *bolt.Tx, first uint64, records [][]byte) error {
 }
 
 // entriesStored updates the memory after entries were appended.
-func (s *logStore) entriesStored(logs []*raft.Log, records [][]byte) {
+func (s *Store) entriesStored(logs []*raft.Log, records [][]byte) {
 	s.mu.Lock()
 	for _, l := range logs {
 		s.cache.push(l)
@@ -287,22 +311,22 @@ func (s *logStore) entriesStored(logs []*raft.Log, records [][]byte) {
 	}
 	s.mu.Unlock()
 	s.appended.Add(uint64(sizeOf(records)))
-	if s.onGrown != nil {
-		s.onGrown()
+	if s.OnGrown != nil {
+		s.OnGrown()
 	}
 }
 
 // rememberInternalEntry remembers the entry if it is of a type that Raft never gives to
 // the state machine.
-func (s *logStore) rememberInternalEntry(index uint64, t raft.LogType) {
+func (s *Store) rememberInternalEntry(index uint64, t raft.LogType) {
 	if t == raft.LogNoop || t == raft.LogBarrier {
 		s.internalEntries[index] = struct{}{}
 	}
 }
 
-// skipInternalEntries returns the highest index, at most limit, up to which only
+// SkipInternalEntries returns the highest index, at most limit, up to which only
 // internal entries follow after applied.
-func (s *logStore) skipInternalEntries(applied, limit uint64) uint64 {
+func (s *Store) SkipInternalEntries(applied, limit uint64) uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	for applied < limit {
@@ -316,7 +340,7 @@ func (s *logStore) skipInternalEntries(applied, limit uint64) uint64 {
 
 // commit runs one transaction, which first takes over the entries of the journal. It makes head
 // the current one when the transaction is on disk. The caller holds writeLock.
-func (s *logStore) commit(op string, head *format.LogHead, change func(*bolt.Tx) error) error {
+func (s *Store) commit(op string, head *format.LogHead, change func(*bolt.Tx) error) error {
 	var generation uint64
 	if s.journal != nil {
 		generation = head.JournalGeneration() + 1
@@ -346,17 +370,18 @@ func (s *logStore) commit(op string, head *format.LogHead, change func(*bolt.Tx)
 	return nil
 }
 
-func (s *logStore) currentHead() format.LogHead {
+// Head returns the head of raft.db, whose Last includes the journal. The caller must not change its map.
+func (s *Store) Head() format.LogHead {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return s.head
 }
 
-// unmap releases the memory of the pages that were read.
-func (s *logStore) unmap() error { return s.view(boltfile.Unmap) }
+// Unmap releases the memory of the pages that were read.
+func (s *Store) Unmap() error { return s.view(boltfile.Unmap) }
 
 // view runs a read transaction on the present file.
-func (s *logStore) view(f func(*bolt.Tx) error) error {
+func (s *Store) view(f func(*bolt.Tx) error) error {
 	s.swapLock.RLock()
 	tx, err := s.db.Begin(false)
 	s.swapLock.RUnlock()
@@ -367,16 +392,17 @@ func (s *logStore) view(f func(*bolt.Tx) error) error {
 	return f(tx)
 }
 
-// usage returns the usage of raft.db; zero if it is closed.
-func (s *logStore) usage() (u usage) {
+// Usage returns the usage of raft.db; zero if it is closed.
+func (s *Store) Usage() (u boltfile.Usage) {
 	_ = s.view(func(tx *bolt.Tx) error {
-		u = usageOf(tx)
+		u = boltfile.UsageOf(tx)
 		return nil
 	})
 	return u
 }
 
-func (s *logStore) close() error {
+// Close waits for a running write, and closes the files. The journal stays, see RemoveJournal.
+func (s *Store) Close() error {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
 	return errors.Join(s.closeJournal(), s.db.Close())

@@ -1,4 +1,4 @@
-package raftstore
+package raftlog
 
 import (
 	"bytes"
@@ -7,125 +7,122 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/hashicorp/raft"
+	"go.uber.org/goleak"
 
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/raftstore/internal/watchdog"
 )
-
-func command(index, term uint64) *raft.Log {
-	return &raft.Log{
-		Index: index, Term: term, Type: raft.LogCommand, Data: someData(index),
-		AppendedAt: time.Unix(1_700_000_000, int64(index)),
-	}
-}
-
-// someData returns data of such a length that the record is short, or fills one or two
-// pieces exactly, or nearly.
-func someData(index uint64) []byte {
-	data := fmt.Appendf(nil, "data of %d", index)
-	if record := []int{format.LogPiece - 1, format.LogPiece, 2 * format.LogPiece, 2*format.LogPiece + 1}; index%16 < 4 {
-		data = append(data, make([]byte, record[index%16]-format.LogRecordOverhead-len(data))...)
-	}
-	return data
-}
-
-func commands(from, to uint64) []*raft.Log {
-	var list []*raft.Log
-	for i := from; i <= to; i++ {
-		list = append(list, command(i, 1+i/10))
-	}
-	return list
-}
 
 // logExpectations lists what hashicorp/raft expects of a log store (log.go, and its
 // callers). Each row runs on a store that is then closed and opened again, and must
 // have the same content.
 var logExpectations = []struct {
 	expect      string
-	do          func(*logStore) error
+	do          func(*Store) error
 	first, last uint64
 	fails       bool
 }{
-	{expect: "an empty log has index 0 at both ends", do: func(*logStore) error { return nil }},
+	{expect: "an empty log has index 0 at both ends", do: func(*Store) error { return nil }},
 	{
 		expect: "entries are stored in batches", first: 1, last: 20,
-		do: func(s *logStore) error {
-			return errors.Join(s.StoreLogs(commands(1, 5)), s.StoreLog(command(6, 1)), s.StoreLogs(commands(7, 20)))
+		do: func(s *Store) error {
+			return errors.Join(s.StoreLogs(storetest.Commands(1, 5)), s.StoreLog(storetest.Command(6, 1)), s.StoreLogs(storetest.Commands(7, 20)))
 		},
 	},
-	{expect: "no entries are no error", do: func(s *logStore) error { return s.StoreLogs(nil) }},
+	{expect: "no entries are no error", do: func(s *Store) error { return s.StoreLogs(nil) }},
 	{
 		expect: "an empty log may begin anywhere (after a snapshot)", first: 100, last: 110,
-		do: func(s *logStore) error { return s.StoreLogs(commands(100, 110)) },
+		do: func(s *Store) error { return s.StoreLogs(storetest.Commands(100, 110)) },
 	},
 	{
 		expect: "a gap is refused (MonotonicLogStore)", first: 1, last: 3, fails: true,
-		do: func(s *logStore) error { return errors.Join(s.StoreLogs(commands(1, 3)), s.StoreLog(command(5, 1))) },
+		do: func(s *Store) error {
+			return errors.Join(s.StoreLogs(storetest.Commands(1, 3)), s.StoreLog(storetest.Command(5, 1)))
+		},
 	},
 	{
 		expect: "a gap within a batch is refused as a whole", first: 1, last: 3, fails: true,
-		do: func(s *logStore) error {
-			return errors.Join(s.StoreLogs(commands(1, 3)), s.StoreLogs([]*raft.Log{command(4, 1), command(6, 1)}))
+		do: func(s *Store) error {
+			return errors.Join(s.StoreLogs(storetest.Commands(1, 3)), s.StoreLogs([]*raft.Log{storetest.Command(4, 1), storetest.Command(6, 1)}))
 		},
 	},
 	{
 		expect: "an entry is not overwritten: Raft deletes it first", first: 1, last: 3, fails: true,
-		do: func(s *logStore) error { return errors.Join(s.StoreLogs(commands(1, 3)), s.StoreLog(command(3, 9))) },
+		do: func(s *Store) error {
+			return errors.Join(s.StoreLogs(storetest.Commands(1, 3)), s.StoreLog(storetest.Command(3, 9)))
+		},
 	},
 	{
 		expect: "the front is cut after a snapshot", first: 2001, last: 3000,
-		do: func(s *logStore) error {
-			return errors.Join(s.StoreLogs(commands(1, 3000)), s.DeleteRange(1, 2000))
+		do: func(s *Store) error {
+			return errors.Join(s.StoreLogs(storetest.Commands(1, 3000)), s.DeleteRange(1, 2000))
 		},
 	},
 	{
 		expect: "the end is cut where it conflicts, and written anew", first: 1, last: 8,
-		do: func(s *logStore) error {
-			return errors.Join(s.StoreLogs(commands(1, 20)), s.DeleteRange(6, 20), s.StoreLogs(commands(6, 8)))
+		do: func(s *Store) error {
+			return errors.Join(s.StoreLogs(storetest.Commands(1, 20)), s.DeleteRange(6, 20), s.StoreLogs(storetest.Commands(6, 8)))
 		},
 	},
 	{
 		expect: "everything is cut after an installation, and the log goes on elsewhere", first: 51, last: 60,
-		do: func(s *logStore) error {
-			return errors.Join(s.StoreLogs(commands(1, 20)), s.DeleteRange(1, 20), s.StoreLogs(commands(51, 60)))
+		do: func(s *Store) error {
+			return errors.Join(s.StoreLogs(storetest.Commands(1, 20)), s.DeleteRange(1, 20), s.StoreLogs(storetest.Commands(51, 60)))
 		},
 	},
 	{
 		expect: "a range beyond the ends is what it covers", first: 11, last: 20,
-		do: func(s *logStore) error { return errors.Join(s.StoreLogs(commands(5, 20)), s.DeleteRange(1, 10)) },
+		do: func(s *Store) error { return errors.Join(s.StoreLogs(storetest.Commands(5, 20)), s.DeleteRange(1, 10)) },
 	},
 	{
 		expect: "a range that covers nothing is no error", first: 5, last: 9,
-		do: func(s *logStore) error {
-			return errors.Join(s.StoreLogs(commands(5, 9)), s.DeleteRange(1, 4), s.DeleteRange(10, 20), s.DeleteRange(7, 6))
+		do: func(s *Store) error {
+			return errors.Join(s.StoreLogs(storetest.Commands(5, 9)), s.DeleteRange(1, 4), s.DeleteRange(10, 20), s.DeleteRange(7, 6))
 		},
 	},
 	{
 		expect: "a hole is refused", first: 1, last: 9, fails: true,
-		do: func(s *logStore) error { return errors.Join(s.StoreLogs(commands(1, 9)), s.DeleteRange(4, 6)) },
+		do: func(s *Store) error { return errors.Join(s.StoreLogs(storetest.Commands(1, 9)), s.DeleteRange(4, 6)) },
 	},
 }
 
-// openLog opens only raft.db, without the checks of OpenDir that the files belong
-// together.
-func openLog(t testing.TB, dir string) *logStore {
+var testOwner = format.FileOwner{Node: "n1", Incarnation: "x"}
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func must(t testing.TB, err error) {
 	t.Helper()
-	path := filepath.Join(dir, logName)
-	head := format.LogHead{FileOwner: format.FileOwner{Node: "n1", Incarnation: "x"}}
-	must(t, createDB(path, head.Encode(), logBucket))
-	check := &logCheck{owner: head.FileOwner, internalEntries: make(map[uint64]struct{})}
-	must(t, boltfile.Verify(path, check.visit, check.finish))
-	must(t, check.readJournal(dir))
-	db, err := boltfile.Open(path, 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// verified verifies the log in a directory, with its journal.
+func verified(t testing.TB, dir string) *Check {
+	t.Helper()
+	check := NewCheck(testOwner, 0)
+	must(t, boltfile.Verify(filepath.Join(dir, FileName), check.Visit, check.Finish))
+	if check.Head.JournalGeneration() != 0 {
+		must(t, check.ReadJournal(dir))
+	}
+	return check
+}
+
+// openLog opens the log in a directory, and creates it if necessary.
+func openLog(t testing.TB, dir string) *Store {
+	t.Helper()
+	must(t, Create(dir, testOwner))
+	check := verified(t, dir)
+	db, _, err := boltfile.OpenGrowable(filepath.Join(dir, FileName))
 	must(t, err)
-	s := newLogStore(db, check, watchdog.New())
-	t.Cleanup(func() { _ = s.close() })
-	must(t, s.reopenJournal())
-	s.wantsJournal.Store(true)
+	s := New(db, check, watchdog.New())
+	t.Cleanup(func() { _ = s.Close() })
+	must(t, s.ReopenJournal())
+	s.WantJournal(true)
 	return s
 }
 
@@ -137,43 +134,16 @@ func TestLogStoreDoesWhatRaftExpects(t *testing.T) {
 			if err := e.do(s); (err != nil) != e.fails {
 				t.Fatalf("error %v, want one: %v", err, e.fails)
 			}
-			checkLog(t, s, e.first, e.last)
-			must(t, s.close())
-			checkLog(t, openLog(t, path), e.first, e.last)
+			storetest.CheckLog(t, s, e.first, e.last)
+			must(t, s.Close())
+			storetest.CheckLog(t, openLog(t, path), e.first, e.last)
 		})
-	}
-}
-
-// checkLog checks the bounds and every entry, and that there is no other one.
-func checkLog(t *testing.T, s *logStore, first, last uint64) {
-	t.Helper()
-	f, err1 := s.FirstIndex()
-	l, err2 := s.LastIndex()
-	if err := errors.Join(err1, err2); err != nil || f != first || l != last {
-		t.Fatalf("log is %d to %d (%v), want %d to %d", f, l, err, first, last)
-	}
-	for i := first; i <= last && i > 0; i++ {
-		var got raft.Log
-		must(t, s.GetLog(i, &got))
-		want := command(i, 1+i/10)
-		if got.Index != i || got.Type != want.Type || !bytes.Equal(got.Data, want.Data) || !got.AppendedAt.Equal(want.AppendedAt) {
-			t.Fatalf("entry %d is %+v", i, got)
-		}
-	}
-	for _, i := range []uint64{0, first - 1, last + 1} {
-		if i >= first && i <= last && last > 0 {
-			continue
-		}
-		if err := s.GetLog(i, new(raft.Log)); !errors.Is(err, raft.ErrLogNotFound) || err != raft.ErrLogNotFound {
-			t.Fatalf("entry %d: %v, want raft.ErrLogNotFound itself", i, err)
-		}
 	}
 }
 
 func TestStableStoreDoesWhatRaftExpects(t *testing.T) {
 	path := t.TempDir()
-	d := openDir(t, path)
-	s := d.log
+	s := openLog(t, path)
 	if v, err := s.Get([]byte("none")); err != nil || len(v) != 0 {
 		t.Fatalf("a key never set: %q, %v", v, err)
 	}
@@ -183,10 +153,10 @@ func TestStableStoreDoesWhatRaftExpects(t *testing.T) {
 	must(t, s.Set([]byte("LastVoteCand"), []byte("n2")))
 	must(t, s.Set([]byte("LastVoteCand"), []byte("n3")))
 	must(t, s.SetUint64([]byte("CurrentTerm"), 7))
-	must(t, s.StoreLogs(commands(1, 3)))
-	must(t, d.Close())
+	must(t, s.StoreLogs(storetest.Commands(1, 3)))
+	must(t, s.Close())
 
-	s = openDir(t, path).log
+	s = openLog(t, path)
 	if v, _ := s.Get([]byte("LastVoteCand")); string(v) != "n3" {
 		t.Fatalf("vote is %q", v)
 	}
@@ -210,12 +180,12 @@ func TestLogStoreLikeModel(t *testing.T) {
 			for range 60 {
 				switch rng.IntN(20) {
 				case 0, 1:
-					must(t, s.close())
+					must(t, s.Close())
 					s = openLog(t, path)
 				case 2:
-					must(t, s.removeJournal())
+					must(t, s.RemoveJournal())
 				}
-				s.leadsIn = func(uint64) bool { return rng.IntN(2) == 0 }
+				s.LeadsIn = func(uint64) bool { return rng.IntN(2) == 0 }
 				randomStep(t, rng, s, model)
 				compareLogs(t, s, model)
 			}
@@ -223,14 +193,14 @@ func TestLogStoreLikeModel(t *testing.T) {
 	}
 }
 
-func randomStep(t *testing.T, rng *rand.Rand, s *logStore, model *raft.InmemStore) {
+func randomStep(t *testing.T, rng *rand.Rand, s *Store, model *raft.InmemStore) {
 	first, _ := model.FirstIndex()
 	last, _ := model.LastIndex()
 	n := uint64(1 + rng.IntN(40))
 	var low, high uint64
 	switch rng.IntN(4) {
 	case 0, 1:
-		logs := commands(last+1, last+n)
+		logs := storetest.Commands(last+1, last+n)
 		must(t, errors.Join(s.StoreLogs(logs), model.StoreLogs(logs)))
 		return
 	case 2:
@@ -244,14 +214,14 @@ func randomStep(t *testing.T, rng *rand.Rand, s *logStore, model *raft.InmemStor
 	must(t, errors.Join(s.DeleteRange(low, high), model.DeleteRange(low, high)))
 }
 
-func compareLogs(t *testing.T, s *logStore, model *raft.InmemStore) {
+func compareLogs(t *testing.T, s *Store, model *raft.InmemStore) {
 	t.Helper()
 	first, _ := model.FirstIndex()
 	last, _ := model.LastIndex()
 	if first > last {
 		first, last = 0, 0 // this is how the model reports an empty log
 	}
-	if f, l := s.bounds(); f != first || l != last {
+	if f, l := s.Bounds(); f != first || l != last {
 		t.Fatalf("log is %d to %d, the model's %d to %d", f, l, first, last)
 	}
 	for i := first; i <= last && i > 0; i++ {
@@ -264,7 +234,7 @@ func compareLogs(t *testing.T, s *logStore, model *raft.InmemStore) {
 }
 
 func TestLogWindowAllocatesOnce(t *testing.T) {
-	var w logWindow
+	var w window
 	var entry, got raft.Log
 	allocations := testing.AllocsPerRun(10, func() {
 		for range 3 * windowEntries {
@@ -279,26 +249,26 @@ func TestLogWindowAllocatesOnce(t *testing.T) {
 }
 
 func TestLogWindowIsBounded(t *testing.T) {
-	var w logWindow
+	var w window
 	for i := uint64(1); i <= 3*windowEntries; i++ {
-		w.push(command(i, 1))
+		w.push(storetest.Command(i, 1))
 	}
 	if len(w.entries) > windowEntries {
 		t.Fatalf("%d entries", len(w.entries))
 	}
 	for i := range uint64(windowEntries) { // the pieces of a restore have their bytes in the extensions
-		w.push(&raft.Log{Index: 3*windowEntries + 1 + i, Extensions: make([]byte, pieceBytes)})
+		w.push(&raft.Log{Index: 3*windowEntries + 1 + i, Extensions: make([]byte, 128<<10)})
 	}
 	held := 0
 	for _, l := range w.entries {
 		held += len(l.Data) + len(l.Extensions)
 	}
-	if held > windowBytes {
+	if held > WindowBytes {
 		t.Fatalf("the window holds %d bytes of pieces", held)
 	}
-	big := &raft.Log{Index: 4*windowEntries + 1, Data: make([]byte, windowBytes)}
+	big := &raft.Log{Index: 4*windowEntries + 1, Data: make([]byte, WindowBytes)}
 	w.push(big)
-	if len(w.entries) != 1 || w.bytes > windowBytes {
+	if len(w.entries) != 1 || w.bytes > WindowBytes {
 		t.Fatalf("%d entries of %d bytes beside one that fills the window", len(w.entries), w.bytes)
 	}
 	var got raft.Log
@@ -309,7 +279,7 @@ func TestLogWindowIsBounded(t *testing.T) {
 
 // TestReadsFromDisk reads entries that are no longer in the window.
 func TestReadsFromDisk(t *testing.T) {
-	d := openDir(t, t.TempDir())
-	must(t, d.log.StoreLogs(commands(1, windowEntries+50)))
-	checkLog(t, d.log, 1, windowEntries+50)
+	s := openLog(t, t.TempDir())
+	must(t, s.StoreLogs(storetest.Commands(1, windowEntries+50)))
+	storetest.CheckLog(t, s, 1, windowEntries+50)
 }

@@ -1,18 +1,47 @@
-package raftstore
+// Package replication decides when a leader's requests leave for its followers. It wraps the
+// transport that Raft sends through.
+//
+// New entries and commits go out at once, unless the leader is thrifty, and requests with nothing new
+// wait. No follower gets a commit index beyond the entries on the leader's own disk.
+package replication
 
 import (
 	"io"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
-	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 )
 
 // repeatAfter is how long a heartbeat that tells the follower nothing new may wait.
 const repeatAfter = 40 * time.Millisecond
+
+// Log is this node's log, see raftlog.Store.
+type Log interface {
+	Bounds() (first, last uint64)
+	LimitToSynced(index uint64) uint64
+	KeepFor(id raft.ServerID, index, term uint64)
+	Release(id raft.ServerID)
+}
+
+// Elector sends the requests for votes and keeps the leader's lease, see election.Elector.
+type Elector interface {
+	RequestVote(raft.ServerID, raft.ServerAddress, *raft.RequestVoteRequest, *raft.RequestVoteResponse) error
+	RequestPreVote(raft.ServerID, raft.ServerAddress, *raft.RequestPreVoteRequest, *raft.RequestPreVoteResponse) error
+	HoldForNonvoter(raft.ServerID, *raft.AppendEntriesRequest) error
+	NoteResponse(from raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, sent time.Time)
+	GiveUpLease()
+}
+
+// Config holds the parts of the node that the transport works with.
+type Config struct {
+	Log         Log
+	CachedBytes int // how much of its end the log keeps in memory; a larger request ends a pipeline
+	Elector     Elector
+	Gate        *raftfix.Gate // passes on the requests of other nodes
+	Progress    *Progress
+}
 
 // quietTransport delays Raft's messages that contain nothing new. Every commitTimeout
 // Raft tells each follower which entries are committed, even if it told the same
@@ -24,51 +53,49 @@ const repeatAfter = 40 * time.Millisecond
 // answers it for the follower, because the answers tell a leader that it still leads.
 type quietTransport struct {
 	raft.Transport
-	progress *progressSignal
-	gate     *raftfix.Gate // passes on the requests of other nodes
-	log      *logStore
-	elector  *elector
-	lease    *leaderLease
+	Config
 }
 
 // Consumer returns the channel from which Raft reads the requests of other nodes.
-func (t *quietTransport) Consumer() <-chan raft.RPC { return t.gate.Consumer() }
+func (t *quietTransport) Consumer() <-chan raft.RPC { return t.Gate.Consumer() }
 
 // SetHeartbeatHandler leaves it to the gate which heartbeats bypass Raft's main loop.
-func (t *quietTransport) SetHeartbeatHandler(fastPath func(raft.RPC)) { t.gate.FastPath = fastPath }
+func (t *quietTransport) SetHeartbeatHandler(fastPath func(raft.RPC)) { t.Gate.FastPath = fastPath }
 
 // quietPreVote is a quietTransport for a transport that supports pre-votes. Raft
 // detects the support by a type assertion.
 type quietPreVote struct{ quietTransport }
 
-func newQuietTransport(t raft.Transport, s *Store) raft.Transport {
-	quiet := quietTransport{t, s.progress, s.gate, s.log, s.elector, &s.lease}
+// NewTransport returns the transport for Raft, which sends through t.
+func NewTransport(t raft.Transport, cfg Config) raft.Transport {
+	quiet := quietTransport{t, cfg}
 	if _, ok := t.(raft.WithPreVote); ok {
 		return &quietPreVote{quiet}
 	}
 	return &quiet
 }
 
-// RequestVote asks for a vote, see elector.requestVote.
+// RequestVote leaves the request to the elector, which repeats it.
 func (t *quietTransport) RequestVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return t.elector.requestVote(id, target, args, resp)
+	return t.Elector.RequestVote(id, target, args, resp)
 }
 
-// RequestPreVote asks for a pre-vote until it is granted, see elector.pollVoter.
+// RequestPreVote leaves the request to the elector, which repeats it.
 func (t *quietPreVote) RequestPreVote(id raft.ServerID, target raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	return t.elector.pollForRaft(id, target, args, resp)
+	return t.Elector.RequestPreVote(id, target, args, resp)
 }
 
 // TimeoutNow asks a voter to take over, which ends this leader's lease.
 func (t *quietTransport) TimeoutNow(id raft.ServerID, target raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
-	t.lease.giveUp(t.elector.store.Term())
+	t.Elector.GiveUpLease()
 	return t.Transport.TimeoutNow(id, target, args, resp)
 }
 
 // Close closes the transport. Raft calls it when it stops.
-func (t *quietTransport) Close() error { return closeTransport(t.Transport) }
+func (t *quietTransport) Close() error { return Close(t.Transport) }
 
-func closeTransport(t raft.Transport) error {
+// Close closes a transport if it has a Close method.
+func Close(t raft.Transport) error {
 	if c, ok := t.(raft.WithClose); ok {
 		return c.Close()
 	}
@@ -78,15 +105,15 @@ func closeTransport(t raft.Transport) error {
 // AppendEntries sends a request and waits for its answer. Raft uses it, and no
 // pipeline, when a leader begins and while a follower lags.
 func (t *quietTransport) AppendEntries(id raft.ServerID, target raft.ServerAddress, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	args.LeaderCommitIndex = t.log.limitToSynced(args.LeaderCommitIndex)
-	if err := t.elector.holdForNonvoter(id, args); err != nil {
+	args.LeaderCommitIndex = t.Log.LimitToSynced(args.LeaderCommitIndex)
+	if err := t.Elector.HoldForNonvoter(id, args); err != nil {
 		return err
 	}
 	raftfix.AwaitConfigChange(args)
 	return raftfix.SendParts(args, resp, func(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 		err := t.Transport.AppendEntries(id, target, args, resp)
 		if err == nil {
-			t.lease.noteResponse(id, args, resp, time.Time{})
+			t.Elector.NoteResponse(id, args, resp, time.Time{})
 		}
 		return err
 	})
@@ -95,10 +122,10 @@ func (t *quietTransport) AppendEntries(id raft.ServerID, target raft.ServerAddre
 // InstallSnapshot sends a snapshot. The entries after it stay in the log until the
 // follower has caught up.
 func (t *quietTransport) InstallSnapshot(id raft.ServerID, target raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
-	t.log.lagging.add(id, keptLog{index: args.LastLogIndex, term: args.Term, appended: t.log.appended.Load()})
+	t.Log.KeepFor(id, args.LastLogIndex, args.Term)
 	err := t.Transport.InstallSnapshot(id, target, args, resp, data)
 	if err != nil {
-		t.log.lagging.remove(id) // the next attempt sends the newest snapshot
+		t.Log.Release(id) // the next attempt sends the newest snapshot
 	}
 	return err
 }
@@ -110,11 +137,11 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 	if err != nil {
 		return nil, err
 	}
-	t.log.lagging.remove(id)
-	quiet := &quietPipeline{follower: id, elector: t.elector, progress: t.progress, log: t.log}
+	t.Log.Release(id)
+	quiet := &quietPipeline{Config: t.Config, follower: id}
 	quiet.AppendPipeline = raftfix.DrainPipeline(p, func(f raft.AppendFuture) {
 		if f.Error() == nil {
-			t.lease.noteResponse(id, f.Request(), f.Response(), f.Start())
+			t.Elector.NoteResponse(id, f.Request(), f.Response(), f.Start())
 		}
 		quiet.noteResponse(f.Request().Entries)
 	})
@@ -125,28 +152,26 @@ func (t *quietTransport) AppendEntriesPipeline(id raft.ServerID, target raft.Ser
 // follower.
 type quietPipeline struct {
 	raft.AppendPipeline
+	Config
 	follower        raft.ServerID
-	elector         *elector
-	progress        *progressSignal
-	log             *logStore
 	sentCommitIndex uint64 // the last commit index that was sent
-	surplus         bool   // its last entries were committed without it; progress.mu guards it
+	surplus         bool   // its last entries were committed without it; Progress.mu guards it
 }
 
 // AppendEntries sends a request. It first waits if the request has nothing new or
 // changes the configuration. Afterwards it announces the commit of the entries.
 func (p *quietPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
-	args.LeaderCommitIndex = p.log.limitToSynced(args.LeaderCommitIndex)
+	args.LeaderCommitIndex = p.Log.LimitToSynced(args.LeaderCommitIndex)
 	if len(args.Entries) == 0 && args.LeaderCommitIndex == p.sentCommitIndex && p.awaitEntries(args.PrevLogEntry) {
 		return nil, nil // Raft ignores the future, and sends the entries next
 	}
-	if p.elector.holdForNonvoter(p.follower, args) != nil {
+	if p.Elector.HoldForNonvoter(p.follower, args) != nil {
 		// The leadership has ended, so Raft closes the pipeline. It would log an error with a data race.
 		return nil, nil
 	}
 	raftfix.AwaitConfigChange(args)
 	p.sentCommitIndex = args.LeaderCommitIndex
-	if err := raftfix.TruncateToPart(args, windowBytes); err != nil {
+	if err := raftfix.TruncateToPart(args, p.CachedBytes); err != nil {
 		return nil, err
 	}
 	future, err := p.AppendPipeline.AppendEntries(args, resp)
@@ -154,29 +179,4 @@ func (p *quietPipeline) AppendEntries(args *raft.AppendEntriesRequest, resp *raf
 		err = p.announceCommits(args)
 	}
 	return future, err
-}
-
-// progressSignal wakes the goroutines that hold back a heartbeat until there is news
-// for the follower.
-type progressSignal struct {
-	mu        sync.Mutex
-	next      notify.Signal
-	committed logPosition   // the last entry that the state machine was given
-	thrifty   bool          // see Store.SetThrifty
-	needed    notify.Signal // ends pauseIfSurplus
-}
-
-// nextChange returns a channel that the next notify closes.
-func (n *progressSignal) nextChange() <-chan struct{} {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.next.Next()
-}
-
-// notify wakes all waiting goroutines. It runs for every batch of entries, so it does
-// nothing if none waits.
-func (n *progressSignal) notify() {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.next.Broadcast()
 }

@@ -1,6 +1,7 @@
-package raftstore
+package replication
 
 import (
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,6 +10,21 @@ import (
 
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 )
+
+// syncedLog is a log whose entries are all on disk.
+type syncedLog struct {
+	Log
+	last atomic.Uint64
+}
+
+func (l *syncedLog) Bounds() (first, last uint64) { return 1, l.last.Load() }
+
+func (l *syncedLog) LimitToSynced(index uint64) uint64 { return index }
+
+// votersOnly is the elector of a cluster in which every server votes.
+type votersOnly struct{ Elector }
+
+func (votersOnly) HoldForNonvoter(raft.ServerID, *raft.AppendEntriesRequest) error { return nil }
 
 // sentPipeline records what was sent, and when.
 type sentPipeline struct {
@@ -26,8 +42,8 @@ func (p *sentPipeline) AppendEntries(*raft.AppendEntriesRequest, *raft.AppendEnt
 // waits until Raft has finished with it.
 func TestOnlyNewsIsSentAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, to := new(progressSignal), new(sentPipeline)
-		p := &quietPipeline{AppendPipeline: to, progress: n, log: new(logStore)}
+		n, to, log := new(Progress), new(sentPipeline), new(syncedLog)
+		p := &quietPipeline{AppendPipeline: to, Config: Config{Log: log, Elector: votersOnly{}, Progress: n}}
 		send := func(commit uint64, want time.Duration, entries ...*raft.Log) {
 			t.Helper()
 			began := time.Now()
@@ -44,12 +60,12 @@ func TestOnlyNewsIsSentAtOnce(t *testing.T) {
 		send(7, 0, command)
 		send(7, raftfix.ConfigChangeDelay, command, change)
 		send(8, 0)
-		n.notify() // a signal that no goroutine waited for
-		time.AfterFunc(10*time.Millisecond, n.notify)
+		n.Notify() // a signal that no goroutine waited for
+		time.AfterFunc(10*time.Millisecond, n.Notify)
 		send(8, 10*time.Millisecond)
 		send(8, repeatAfter)
 		began := time.Now()
-		time.AfterFunc(time.Millisecond, func() { p.log.addJournaled([][]byte{nil}); n.notify() })
+		time.AfterFunc(time.Millisecond, func() { log.last.Add(1); n.Notify() })
 		for range 2 { // new entries replace a repetition, whether they come during its wait or before
 			if _, err := p.AppendEntries(&raft.AppendEntriesRequest{LeaderCommitIndex: 8}, nil); err != nil {
 				t.Fatal(err)
@@ -65,53 +81,11 @@ func TestOnlyNewsIsSentAtOnce(t *testing.T) {
 // pre-votes.
 func TestPreVotesGoThrough(t *testing.T) {
 	_, memory := raft.NewInmemTransport("a")
-	if _, ok := newQuietTransport(memory, new(Store)).(raft.WithPreVote); !ok {
+	if _, ok := NewTransport(memory, Config{}).(raft.WithPreVote); !ok {
 		t.Error("a transport with pre-votes has lost them")
 	}
 	type bare struct{ raft.Transport }
-	if _, ok := newQuietTransport(bare{memory}, new(Store)).(raft.WithPreVote); ok {
+	if _, ok := NewTransport(bare{memory}, Config{}).(raft.WithPreVote); ok {
 		t.Error("a transport without pre-votes has got them")
-	}
-}
-
-// TestTheLogIsKeptBehindASnapshotOnItsWay: otherwise a follower behind a slow link
-// would get one snapshot after the other.
-func TestTheLogIsKeptBehindASnapshotOnItsWay(t *testing.T) {
-	log := openDir(t, t.TempDir()).log
-	must(t, log.StoreLogs(commands(1, 100)))
-	cut := func(high, wantFirst uint64) {
-		t.Helper()
-		must(t, log.DeleteRange(1, high))
-		if first, _ := log.bounds(); first != wantFirst {
-			t.Errorf("cut up to %d, the log begins at %d, want %d", high, first, wantFirst)
-		}
-	}
-	_, memory := raft.NewInmemTransport("a")
-	_, other := raft.NewInmemTransport("b")
-	memory.Connect("b", other)
-	transport := newQuietTransport(memory, &Store{log: log})
-	refuse := func() {
-		rpc := <-other.Consumer()
-		rpc.Respond(&raft.InstallSnapshotResponse{}, nil)
-	}
-	send := func(index uint64) {
-		go refuse()
-		must(t, transport.InstallSnapshot("b", "b", &raft.InstallSnapshotRequest{LastLogIndex: index}, new(raft.InstallSnapshotResponse), nil))
-	}
-	cut(10, 11)
-	send(40)
-	cut(60, 40)
-	cut(70, 40)
-	pipeline, err := transport.AppendEntriesPipeline("b", "b") // the follower has caught up
-	must(t, err)
-	must(t, pipeline.Close())
-	cut(70, 71)
-	send(75)
-	log.appended.Add(keptForLaggards + 1)
-	cut(90, 91)
-	send(95)
-	must(t, log.DeleteRange(1, 100)) // this node has installed a snapshot itself
-	if log.entryCount() > 0 {
-		t.Errorf("%d entries are left", log.entryCount())
 	}
 }

@@ -1,4 +1,4 @@
-package raftstore
+package election
 
 import (
 	"cmp"
@@ -11,9 +11,9 @@ import (
 // maxLeaseServers bounds the followers that a leader remembers, since members come and go.
 const maxLeaseServers = 1024
 
-// leaderLease tells a leader that no other one can have been elected. A follower that accepts a
+// lease tells a leader that no other one can have been elected. A follower that accepts a
 // request does not vote for minVoteDelay after the request was sent.
-type leaderLease struct {
+type lease struct {
 	mu       sync.Mutex
 	term     uint64
 	accepted map[raft.ServerID]acceptance
@@ -29,19 +29,20 @@ type acceptance struct {
 }
 
 // enterLocked reports whether term is the latest term in which this node led.
-func (l *leaderLease) enterLocked(term uint64) bool {
+func (l *lease) enterLocked(term uint64) bool {
 	if term > l.term {
 		l.term, l.accepted, l.void = term, make(map[raft.ServerID]acceptance), false
 	}
 	return term == l.term
 }
 
-// noteResponse records a follower's response. sent is zero outside a pipeline: heartbeats do not count
+// NoteResponse records a follower's response. sent is zero outside a pipeline: heartbeats do not count
 // for the lease, because a follower responds to them even while it stores a vote.
-func (l *leaderLease) noteResponse(from raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, sent time.Time) {
+func (e *Elector) NoteResponse(from raft.ServerID, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, sent time.Time) {
 	if !resp.Success {
 		return
 	}
+	l := &e.lease
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.enterLocked(req.Term) {
@@ -54,28 +55,30 @@ func (l *leaderLease) noteResponse(from raft.ServerID, req *raft.AppendEntriesRe
 	l.accepted[from] = acceptance{cmp.Or(sent, old.sent), max(old.index, req.PrevLogEntry+uint64(len(req.Entries)))}
 }
 
-// hasStored reports whether a follower has acknowledged an entry in a term.
-func (l *leaderLease) hasStored(id raft.ServerID, term, index uint64) bool {
+// HasStored reports whether a follower has acknowledged an entry in a term.
+func (e *Elector) HasStored(id raft.ServerID, term, index uint64) bool {
+	l := &e.lease
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.term == term && l.accepted[id].index >= index
 }
 
-// giveUp ends the lease for the rest of a term.
-func (l *leaderLease) giveUp(term uint64) {
+// GiveUpLease ends the lease for the rest of the current term.
+func (e *Elector) GiveUpLease() {
+	l, term := &e.lease, e.raft.CurrentTerm()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.void = l.enterLocked(term) || l.void
 }
 
-// HoldsLease reports whether this node leads in a term, and a majority has confirmed that so
-// recently that there can be no other leader. With round trips above 100 ms it is often false.
-func (s *Store) HoldsLease(term uint64) bool {
-	servers, err := s.Servers()
-	if err != nil || !s.leaderships.leadsIn(term) {
+// HoldsLease reports whether this node leads in a term, and a majority has accepted a request that
+// it sent within LeaseDuration.
+func (e *Elector) HoldsLease(term uint64) bool {
+	servers, err := e.servers()
+	if err != nil || !e.cfg.LeadsIn(term) {
 		return false
 	}
-	l := &s.lease
+	l := &e.lease
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !l.enterLocked(term) || l.void {
@@ -83,11 +86,11 @@ func (s *Store) HoldsLease(term uint64) bool {
 	}
 	voters, confirmed := 0, 0
 	for _, m := range servers {
-		if !m.Voter {
+		if m.Suffrage != raft.Voter {
 			continue
 		}
 		voters++
-		if m.ID == s.elector.self || time.Since(l.accepted[raft.ServerID(m.ID)].sent) <= leaseDuration {
+		if m.ID == e.cfg.Self || time.Since(l.accepted[m.ID].sent) <= LeaseDuration {
 			confirmed++
 		}
 	}

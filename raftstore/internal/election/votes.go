@@ -1,4 +1,4 @@
-package raftstore
+package election
 
 import (
 	"bytes"
@@ -19,7 +19,7 @@ type backing struct {
 }
 
 // backs reports whether this node supports a candidate's pre-vote, which may be its own.
-func (e *elector) backs(req *raft.RequestPreVoteRequest) bool {
+func (e *Elector) backs(req *raft.RequestPreVoteRequest) bool {
 	_, heard := e.leaderDeadline()
 	b := &e.backing
 	b.mu.Lock()
@@ -29,12 +29,12 @@ func (e *elector) backs(req *raft.RequestPreVoteRequest) bool {
 	}
 	switch old := b.candidate; {
 	case old != nil && old.Term > req.Term: // the candidate has to learn of the later term
-	case e.store.raft.State() == raft.Candidate && e.store.Term() >= req.Term: // this node runs in that term
+	case e.raft.State() == raft.Candidate && e.raft.CurrentTerm() >= req.Term: // this node runs in that term
 		return false
 	case old == nil || old.Term < req.Term:
 		b.candidate, b.since = req, time.Now()
-	case bytes.Equal(old.ID, req.ID) || time.Since(b.since) >= e.timing.candidacyAt(0):
-	case string(req.ID) != e.self && outranks(req, old):
+	case bytes.Equal(old.ID, req.ID) || time.Since(b.since) >= e.cfg.Timing.candidacyAt(0):
+	case raft.ServerID(req.ID) != e.cfg.Self && outranks(req, old):
 		b.candidate = req
 	default:
 		return false
@@ -49,13 +49,12 @@ func outranks(a, b *raft.RequestPreVoteRequest) bool {
 
 // PreVote responds to a pre-vote. Raft compares the terms and the logs; the elector decides
 // whether there is a leader, and which candidate this node backs.
-func (e *elector) PreVote(req *raft.RequestPreVoteRequest, ask func(raft.RequestPreVoteRequest) raft.RPCResponse) raft.RPCResponse {
-	s := e.store
-	if !e.lostLeader() {
-		return raft.RPCResponse{Response: &raft.RequestPreVoteResponse{Term: s.Term()}}
+func (e *Elector) PreVote(req *raft.RequestPreVoteRequest, ask func(raft.RequestPreVoteRequest) raft.RPCResponse) raft.RPCResponse {
+	if !e.LostLeader() {
+		return raft.RPCResponse{Response: &raft.RequestPreVoteResponse{Term: e.raft.CurrentTerm()}}
 	}
-	corrected := s.log.voteFloor().restrictPreVote(*req)
-	if leader, _ := s.raft.LeaderWithID(); leader != "" {
+	corrected := e.cfg.VoteFloor().RestrictPreVote(*req)
+	if leader, _ := e.raft.LeaderWithID(); leader != "" {
 		corrected.Addr = []byte(leader) // the only candidate to which Raft grants a pre-vote while it has a leader
 	}
 	response := ask(*corrected)
@@ -66,12 +65,11 @@ func (e *elector) PreVote(req *raft.RequestPreVoteRequest, ask func(raft.Request
 }
 
 // Vote responds to a request for a vote, see PreVote.
-func (e *elector) Vote(req *raft.RequestVoteRequest, ask func(raft.RequestVoteRequest) raft.RPCResponse) raft.RPCResponse {
-	s := e.store
-	if !req.LeadershipTransfer && !e.lostLeader() {
-		return raft.RPCResponse{Response: &raft.RequestVoteResponse{Term: s.Term()}}
+func (e *Elector) Vote(req *raft.RequestVoteRequest, ask func(raft.RequestVoteRequest) raft.RPCResponse) raft.RPCResponse {
+	if !req.LeadershipTransfer && !e.LostLeader() {
+		return raft.RPCResponse{Response: &raft.RequestVoteResponse{Term: e.raft.CurrentTerm()}}
 	}
-	corrected := s.log.voteFloor().restrictVote(*req)
+	corrected := e.cfg.VoteFloor().RestrictVote(*req)
 	corrected.LeadershipTransfer = true // makes Raft disregard its leader
 	return ask(*corrected)
 }

@@ -1,4 +1,4 @@
-package raftstore
+package raftlog
 
 import (
 	"fmt"
@@ -16,8 +16,8 @@ const deleteChunk = 1024
 
 // DeleteRange deletes the entries from low to high, which must include the first or the
 // last entry of the log. At the front it keeps entries that a lagging follower needs.
-func (s *logStore) DeleteRange(low, high uint64) error {
-	first, last := s.bounds()
+func (s *Store) DeleteRange(low, high uint64) error {
+	first, last := s.Bounds()
 	low, high = max(low, first), min(high, last)
 	switch {
 	case last == 0 || low > high || s.supersededBy.Load() != 0:
@@ -33,7 +33,7 @@ func (s *logStore) DeleteRange(low, high uint64) error {
 }
 
 // clear deletes all entries up to high, the last one.
-func (s *logStore) clear(high uint64) error {
+func (s *Store) clear(high uint64) error {
 	if done, err := s.tryClear(high); done || err != nil {
 		return err
 	}
@@ -42,10 +42,10 @@ func (s *logStore) clear(high uint64) error {
 
 // tryClear removes every entry. It returns false, and does nothing, if high is no
 // longer the last entry.
-func (s *logStore) tryClear(high uint64) (done bool, err error) {
+func (s *Store) tryClear(high uint64) (done bool, err error) {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
-	head := s.currentHead()
+	head := s.Head()
 	if head.Last != high {
 		return false, nil
 	}
@@ -67,10 +67,10 @@ func emptyLog(tx *bolt.Tx) error {
 }
 
 // cutBack deletes the entries from low to the end.
-func (s *logStore) cutBack(low uint64) error {
+func (s *Store) cutBack(low uint64) error {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
-	head := s.currentHead()
+	head := s.Head()
 	high := head.Last
 	head.Last = low - 1
 	err := s.commit("log cut", &head, func(tx *bolt.Tx) error {
@@ -86,7 +86,7 @@ func (s *logStore) cutBack(low uint64) error {
 }
 
 // cutFront deletes the entries up to high, in several transactions.
-func (s *logStore) cutFront(high uint64) error {
+func (s *Store) cutFront(high uint64) error {
 	for {
 		done, err := s.cutFrontChunk(high)
 		if err != nil {
@@ -100,10 +100,10 @@ func (s *logStore) cutFront(high uint64) error {
 
 // cutFrontChunk deletes up to deleteChunk pieces at the front. done says whether the
 // log now begins after high.
-func (s *logStore) cutFrontChunk(high uint64) (done bool, err error) {
+func (s *Store) cutFrontChunk(high uint64) (done bool, err error) {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
-	head := s.currentHead()
+	head := s.Head()
 	if head.Last <= high || head.First > high { // the log has changed in between
 		return true, nil
 	}
@@ -119,7 +119,7 @@ func (s *logStore) cutFrontChunk(high uint64) (done bool, err error) {
 }
 
 // forgetFrom removes the entries from low to the end from memory.
-func (s *logStore) forgetFrom(low uint64) {
+func (s *Store) forgetFrom(low uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cache.cutBack(low)
@@ -127,9 +127,35 @@ func (s *logStore) forgetFrom(low uint64) {
 }
 
 // forgetBefore removes the entries before first from memory.
-func (s *logStore) forgetBefore(first uint64) {
+func (s *Store) forgetBefore(first uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.cache.cutFront(first)
 	maps.DeleteFunc(s.internalEntries, func(i uint64, _ struct{}) bool { return i < first })
+}
+
+// pieceOverhead is how many bytes a page needs for a piece of the log, beside the piece.
+const pieceOverhead = 16 + format.PieceKeyLen
+
+// EntriesWithin returns how many of the newest entries, at most limit and at least one, fit into so
+// many bytes of raft.db.
+func (s *Store) EntriesWithin(limit, bytes uint64) uint64 {
+	if s.Usage().Live <= bytes {
+		return limit
+	}
+	var entries, size uint64
+	_ = s.view(func(tx *bolt.Tx) error { // fails only if the log is closed
+		c := tx.Bucket([]byte(logBucket)).Cursor()
+		for key, piece := c.Last(); key != nil && entries < limit; key, piece = c.Prev() {
+			if size += uint64(len(piece) + pieceOverhead); size > bytes {
+				return nil
+			}
+			if len(key) < format.PieceKeyLen {
+				entries++
+			}
+		}
+		entries = limit
+		return nil
+	})
+	return max(entries, 1)
 }

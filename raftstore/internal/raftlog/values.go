@@ -1,4 +1,4 @@
-package raftstore
+package raftlog
 
 import (
 	"bytes"
@@ -15,15 +15,15 @@ import (
 )
 
 // Set stores one of Raft's own values, see format.LogHead.Stable.
-func (s *logStore) Set(key, value []byte) error {
-	return s.setAll(map[string][]byte{string(key): bytes.Clone(value)})
+func (s *Store) Set(key, value []byte) error {
+	return s.SetAll(map[string][]byte{string(key): bytes.Clone(value)})
 }
 
-// setAll stores values in one transaction.
-func (s *logStore) setAll(values map[string][]byte) error {
+// SetAll stores values in one transaction.
+func (s *Store) SetAll(values map[string][]byte) error {
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
-	head := s.currentHead()
+	head := s.Head()
 	head.Stable = maps.Clone(head.Stable)
 	maps.Copy(head.Stable, values)
 	err := s.commit("stable store", &head, func(*bolt.Tx) error { return nil })
@@ -34,7 +34,7 @@ func (s *logStore) setAll(values map[string][]byte) error {
 }
 
 // Get returns one of Raft's own values, empty if it was never set.
-func (s *logStore) Get(key []byte) ([]byte, error) {
+func (s *Store) Get(key []byte) ([]byte, error) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	return append([]byte(nil), s.head.Stable[string(key)]...), nil
@@ -42,7 +42,7 @@ func (s *logStore) Get(key []byte) ([]byte, error) {
 
 // SetUint64 stores a number. It writes nothing if the number is stored already, because
 // Raft stores its term again at every start.
-func (s *logStore) SetUint64(key []byte, v uint64) error {
+func (s *Store) SetUint64(key []byte, v uint64) error {
 	if old, err := s.GetUint64(key); err == nil && old == v {
 		return nil
 	}
@@ -50,7 +50,7 @@ func (s *logStore) SetUint64(key []byte, v uint64) error {
 }
 
 // GetUint64 returns a number, 0 if it was never set.
-func (s *logStore) GetUint64(key []byte) (uint64, error) {
+func (s *Store) GetUint64(key []byte) (uint64, error) {
 	b, _ := s.Get(key)
 	switch len(b) {
 	case 0:
@@ -61,10 +61,9 @@ func (s *logStore) GetUint64(key []byte) (uint64, error) {
 	return 0, fmt.Errorf("%s is not a number: %w", key, format.ErrCorrupt)
 }
 
-// foundingInterrupted says whether Raft has stored the term of a founding, and nothing
-// else.
-func (s *logStore) foundingInterrupted() bool {
-	head := s.currentHead()
+// BootstrapInterrupted reports whether Raft has stored the term of a bootstrap, and nothing else.
+func (s *Store) BootstrapInterrupted() bool {
+	head := s.Head()
 	term, err := s.GetUint64([]byte(raftfix.KeyCurrentTerm))
 	return head.Last == 0 && len(head.Stable) == 1 && term == 1 && err == nil
 }

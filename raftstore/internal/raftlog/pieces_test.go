@@ -1,4 +1,4 @@
-package raftstore
+package raftlog
 
 import (
 	"fmt"
@@ -10,17 +10,8 @@ import (
 
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
+	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 )
-
-// large returns an entry that fills so many pieces and a few bytes more.
-func large(index uint64, pieces int) *raft.Log {
-	l := command(index, 1)
-	l.Data = make([]byte, pieces*format.LogPiece)
-	for i := range l.Data {
-		l.Data[i] = byte(i % 251)
-	}
-	return l
-}
 
 // TestALostPieceIsNoticed: if any piece of an entry is missing, the directory is
 // refused at the next start, and the entry cannot be read.
@@ -29,17 +20,17 @@ func TestALostPieceIsNoticed(t *testing.T) {
 		t.Run(fmt.Sprint(piece), func(t *testing.T) {
 			dir := t.TempDir()
 			s := openLog(t, dir)
-			must(t, s.StoreLogs([]*raft.Log{command(4, 1), large(5, 3), command(6, 1)}))
+			must(t, s.StoreLogs([]*raft.Log{storetest.Command(4, 1), storetest.Large(5, 3), storetest.Command(6, 1)}))
 			must(t, s.db.Update(func(tx *bolt.Tx) error {
 				return tx.Bucket([]byte(logBucket)).Delete(format.PieceKey(5, piece))
 			}))
-			s.cache = logWindow{}
+			s.cache = window{}
 			if err := s.GetLog(5, new(raft.Log)); err == nil {
 				t.Error("an entry without a piece was read")
 			}
-			must(t, s.close())
-			check := &logCheck{owner: s.head.FileOwner, internalEntries: make(map[uint64]struct{})}
-			if err := boltfile.Verify(filepath.Join(dir, logName), check.visit, check.finish); err == nil {
+			must(t, s.Close())
+			check := NewCheck(testOwner, 0)
+			if err := boltfile.Verify(filepath.Join(dir, FileName), check.Visit, check.Finish); err == nil {
 				t.Error("a log without a piece was opened")
 			}
 		})
@@ -52,7 +43,7 @@ func TestCuttingIsBoundedByPieces(t *testing.T) {
 	s := openLog(t, t.TempDir())
 	const entries, pieces = 60, 40
 	for i := range uint64(entries) {
-		must(t, s.StoreLog(large(i+1, pieces)))
+		must(t, s.StoreLog(storetest.Large(i+1, pieces)))
 	}
 	done, err := s.cutFrontChunk(entries - 1)
 	must(t, err)
@@ -76,7 +67,7 @@ func TestLargeEntriesAreWrittenOnce(t *testing.T) {
 	const entries, pieces = 50, 16
 	before := pageBytes(s)
 	for i := range uint64(entries) {
-		must(t, s.StoreLog(large(i+1, pieces)))
+		must(t, s.StoreLog(storetest.Large(i+1, pieces)))
 	}
 	written := pageBytes(s) - before
 	if most := int64(entries * pieces * format.LogPiece * 3 / 2); written > most {
@@ -84,7 +75,7 @@ func TestLargeEntriesAreWrittenOnce(t *testing.T) {
 	}
 }
 
-func pageBytes(s *logStore) int64 {
+func pageBytes(s *Store) int64 {
 	stats := s.db.Stats().TxStats
 	return stats.GetPageAlloc()
 }

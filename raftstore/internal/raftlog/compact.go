@@ -1,4 +1,4 @@
-package raftstore
+package raftlog
 
 import (
 	"bytes"
@@ -8,44 +8,45 @@ import (
 
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 )
 
-// logCompaction is a compaction of raft.db. It follows appends and changes of the head, and gives
+// compaction is a compaction of raft.db. It follows appends and changes of the head, and gives
 // up if entries are deleted meanwhile. The head is copied unchanged, so the journal continues the
 // copy as it continued the original.
-type logCompaction struct {
-	compaction
-	log *logStore
+type compaction struct {
+	boltfile.Compaction
+	log *Store
 }
 
-// compact replaces raft.db with a packed copy. Only one call may run at a time.
-func (s *logStore) compact(ctx context.Context, checkSpace func(bytes uint64) error) (err error) {
-	check := &logCheck{owner: s.currentHead().FileOwner, internalEntries: make(map[uint64]struct{})}
-	c := &logCompaction{log: s, compaction: compaction{
-		op: "compact log", path: filepath.Join(s.dir, logName), interrupted: ctx.Err, checkSpace: checkSpace, visit: check.visit, finish: check.finish,
+// Compact replaces raft.db with a packed copy. Only one call may run at a time.
+func (s *Store) Compact(ctx context.Context, checkSpace func(bytes uint64) error) (err error) {
+	check := NewCheck(s.Head().FileOwner, 0)
+	c := &compaction{log: s, Compaction: boltfile.Compaction{
+		Op: "compact log", Path: filepath.Join(s.dir, FileName), Interrupted: ctx.Err, CheckSpace: checkSpace, Visit: check.Visit, Finish: check.Finish,
 	}}
-	defer func() { err = errors.Join(err, c.close()) }()
-	if err := s.view(c.copyFrom); err != nil {
+	defer func() { err = errors.Join(err, c.Close()) }()
+	if err := s.view(c.CopyFrom); err != nil {
 		return err
 	}
-	if err := c.openCopy(); err != nil {
+	if err := c.OpenCopy(); err != nil {
 		return err
 	}
-	if err := c.catchUp(c.copyAppended); err != nil {
+	if err := c.CatchUp(c.copyAppended); err != nil {
 		return err
 	}
 	return c.swap()
 }
 
 // copyAppended brings the copy up to date.
-func (c *logCompaction) copyAppended() (size int, err error) {
+func (c *compaction) copyAppended() (size int, err error) {
 	err = c.log.view(func(from *bolt.Tx) error {
 		for more := true; more; {
-			err := c.db.Update(func(to *bolt.Tx) error {
+			err := c.DB.Update(func(to *bolt.Tx) error {
 				n, err := appendMissing(from, to)
-				size, more = size+n, n >= catchUpBytes
-				return errors.Join(err, c.interrupted())
+				size, more = size+n, n >= boltfile.CatchUpBytes
+				return errors.Join(err, c.Interrupted())
 			})
 			if err != nil {
 				return err
@@ -57,7 +58,7 @@ func (c *logCompaction) copyAppended() (size int, err error) {
 }
 
 // appendMissing copies the head, and the entries that follow the last one of the copy, up to
-// catchUpBytes.
+// boltfile.CatchUpBytes.
 func appendMissing(from, to *bolt.Tx) (size int, err error) {
 	head, err := format.DecodeLogHead(from.Bucket([]byte(format.HeadBucket)).Get(format.HeadKey))
 	if err != nil {
@@ -70,10 +71,10 @@ func appendMissing(from, to *bolt.Tx) (size int, err error) {
 	// Raft's logs that agree in one entry agree in all before it.
 	source := from.Bucket([]byte(logBucket))
 	if head.First != copied.First || !bytes.Equal(format.GetLog(source, copied.Last), format.GetLog(to.Bucket([]byte(logBucket)), copied.Last)) {
-		return 0, errOvertaken
+		return 0, boltfile.ErrOvertaken
 	}
 	var records [][]byte
-	for i := copied.Last + 1; i <= head.Last && size < catchUpBytes; i++ {
+	for i := copied.Last + 1; i <= head.Last && size < boltfile.CatchUpBytes; i++ {
 		record := format.GetLog(source, i)
 		records, size = append(records, record), size+len(record)
 	}
@@ -84,16 +85,16 @@ func appendMissing(from, to *bolt.Tx) (size int, err error) {
 	return size, to.Bucket([]byte(format.HeadBucket)).Put(format.HeadKey, head.Encode())
 }
 
-// swap puts the copy in the place of raft.db, and leaves the old file for close.
-func (c *logCompaction) swap() error {
+// swap puts the copy in the place of raft.db, and leaves the old file for Close.
+func (c *compaction) swap() error {
 	s := c.log
 	s.writeLock.Lock()
 	defer s.writeLock.Unlock()
-	if err := c.replace(s.disk.Write, c.copyAppended); err != nil {
+	if err := c.Replace(s.disk.Write, c.copyAppended); err != nil {
 		return err
 	}
 	s.swapLock.Lock()
 	defer s.swapLock.Unlock()
-	s.db, c.db = c.db, s.db
+	s.db, c.DB = c.DB, s.db
 	return nil
 }

@@ -1,4 +1,4 @@
-package raftstore
+package raftlog
 
 import (
 	"github.com/hashicorp/raft"
@@ -10,18 +10,19 @@ import (
 // Keeping them in memory saves reading and decoding them.
 const (
 	windowEntries = 1024
-	windowBytes   = 16 << 20
+	// WindowBytes bounds the data and extensions of the entries that stay in memory.
+	WindowBytes = 16 << 20
 )
 
-// logWindow holds the newest entries of the log, without a gap. It is bounded by their
+// window holds the newest entries of the log, without a gap. It is bounded by their
 // number and by the bytes of their data and extensions.
-type logWindow struct {
+type window struct {
 	entries []raft.Log // a part of room
 	room    []raft.Log // allocated once, so that its size does not depend on when the log was cut
 	bytes   int
 }
 
-func (w *logWindow) get(index uint64, l *raft.Log) bool {
+func (w *window) get(index uint64, l *raft.Log) bool {
 	if len(w.entries) == 0 || index < w.entries[0].Index {
 		return false
 	}
@@ -34,19 +35,19 @@ func (w *logWindow) get(index uint64, l *raft.Log) bool {
 }
 
 // push adds the next entry, and removes old ones if there are too many.
-func (w *logWindow) push(l *raft.Log) {
+func (w *window) push(l *raft.Log) {
 	if len(w.entries) == cap(w.entries) {
 		w.moveToFront()
 	}
 	w.entries = append(w.entries, *l)
 	w.bytes += format.PayloadSize(l)
-	for len(w.entries) > windowEntries || (w.bytes > windowBytes && len(w.entries) > 1) {
+	for len(w.entries) > windowEntries || (w.bytes > WindowBytes && len(w.entries) > 1) {
 		w.dropOldest()
 	}
 }
 
 // moveToFront moves the entries to the beginning of their array, which makes room behind them.
-func (w *logWindow) moveToFront() {
+func (w *window) moveToFront() {
 	if w.room == nil {
 		w.room = make([]raft.Log, windowEntries+windowEntries/4)
 	}
@@ -55,14 +56,14 @@ func (w *logWindow) moveToFront() {
 }
 
 // dropOldest removes the oldest entry.
-func (w *logWindow) dropOldest() {
+func (w *window) dropOldest() {
 	w.bytes -= format.PayloadSize(&w.entries[0])
 	w.entries[0] = raft.Log{} // so that its data can be freed
 	w.entries = w.entries[1:]
 }
 
 // cutBack removes the entries from low to the end.
-func (w *logWindow) cutBack(low uint64) {
+func (w *window) cutBack(low uint64) {
 	for n := len(w.entries); n > 0 && w.entries[n-1].Index >= low; n-- {
 		w.bytes -= format.PayloadSize(&w.entries[n-1])
 		w.entries[n-1] = raft.Log{}
@@ -71,7 +72,7 @@ func (w *logWindow) cutBack(low uint64) {
 }
 
 // cutFront removes the entries before first.
-func (w *logWindow) cutFront(first uint64) {
+func (w *window) cutFront(first uint64) {
 	for len(w.entries) > 0 && w.entries[0].Index < first {
 		w.dropOldest()
 	}
