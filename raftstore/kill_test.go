@@ -148,7 +148,7 @@ func (a *acknowledged) hear(line string) bool {
 func TestKilledProcessLosesNothing(t *testing.T) {
 	path := t.TempDir()
 	acknowledged := &acknowledged{make(map[string]uint64), make(map[int]bool)}
-	for round := range 20 {
+	for round := 0; round < 20; round += stride(3) {
 		runAndKill(t, path, time.Duration(1+round*round)*time.Millisecond, round > 15, acknowledged)
 		synctest.Test(t, func(t *testing.T) { checkSurvived(t, path, acknowledged) })
 		if t.Failed() {

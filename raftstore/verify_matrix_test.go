@@ -269,19 +269,21 @@ func putBig(s *raftlog.Store) error {
 }
 
 // TestEveryByteInUse flips one bit in every byte of every used page in a small raft.db
-// and state.db, and some bits in the unused parts.
+// and state.db, and some bits in the unused parts. A short run samples the long values.
 func TestEveryByteInUse(t *testing.T) {
-	path := small(t)
+	path, step := small(t), stride(11)
 	for _, name := range []string{logName, imageName} {
 		m := newMatrix(t, path, name)
 		inUse := make([]bool, len(m.sound))
 		for _, r := range regions(t, m.sound) {
 			for at := r.from; at < r.to; at++ {
-				m.flip(r, at)
+				if r.to-r.from <= metaSize || at%step == 0 {
+					m.flip(r, at)
+				}
 				inUse[at] = true
 			}
 		}
-		for at := 5; at < len(m.sound); at += 97 {
+		for at := 5; at < len(m.sound); at += 97 * step {
 			if !inUse[at] {
 				m.flip(region{place: "unused"}, at)
 			}
@@ -291,7 +293,7 @@ func TestEveryByteInUse(t *testing.T) {
 				t.Errorf("%s: no %s", name, kind)
 			}
 		}
-		m.done(10_000)
+		m.done(10_000 / step)
 	}
 }
 
@@ -301,13 +303,13 @@ func TestEveryByteInUse(t *testing.T) {
 // from two transactions ago is left out. It takes the file back to the state before the
 // last transaction, and nothing in the file shows that.)
 func TestEveryPageInUse(t *testing.T) {
-	path := busy(t)
+	path, step := busy(t), stride(7)
 	for _, name := range []string{logName, imageName} {
 		older := newMatrix(t, path, name).sound
 		rewrite(t, path)
 		m := newMatrix(t, path, name)
 		for i, r := range regions(t, m.sound) {
-			if r.from == r.to {
+			if r.from == r.to || i%step != 0 {
 				continue
 			}
 			if i%5 == 0 || strings.HasPrefix(r.place, "branch") || strings.HasPrefix(r.place, "meta") {
@@ -316,8 +318,8 @@ func TestEveryPageInUse(t *testing.T) {
 				m.flip(r, r.to-1)
 			}
 		}
-		m.pages(older)
-		m.done(1_000)
+		m.pages(older, step)
+		m.done(1_000 / step)
 	}
 }
 
@@ -335,12 +337,15 @@ func rewrite(t *testing.T, path string) {
 	must(t, d.Close())
 }
 
-// pages damages whole pages.
-func (m *matrix) pages(older []byte) {
+// pages damages both meta pages, and one in step of the other pages.
+func (m *matrix) pages(older []byte, step int) {
 	m.t.Helper()
 	used, size := usedPages(m.t, m.sound, len(m.sound))
 	used = append([]uint64{0, 1}, used...)
 	for i, page := range used {
+		if page > 1 && i%step != 0 {
+			continue
+		}
 		at := int(page) * size
 		other := int(used[(i+1)%len(used)]) * size
 		for what, with := range map[string][]byte{

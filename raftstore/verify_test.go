@@ -94,7 +94,7 @@ func dump(tx *bolt.Tx, all map[string]string) error {
 // TestDamageIsNeverSilent damages one file in one place at a time. The directory must
 // then be refused, or still have the same content.
 func TestDamageIsNeverSilent(t *testing.T) {
-	path := busy(t)
+	path, step := busy(t), stride(5)
 	d := openDir(t, path)
 	want, err := content(d)
 	must(t, err)
@@ -106,7 +106,10 @@ func TestDamageIsNeverSilent(t *testing.T) {
 		f, err := os.OpenFile(filepath.Join(path, name), os.O_RDWR, 0)
 		must(t, err)
 		defer f.Close()
-		for _, h := range harms(t, sound) {
+		for i, h := range harms(t, sound) {
+			if i%step != 0 {
+				continue
+			}
 			must(t, h.do(f, sound))
 			if check(t, path, name, h.name, want) {
 				refusals++
@@ -116,7 +119,7 @@ func TestDamageIsNeverSilent(t *testing.T) {
 			must(t, h.undo(f, sound))
 		}
 		t.Logf("%s: %d refused, %d without effect", name, refusals, harmless)
-		if refusals < 100 {
+		if refusals < 100/step {
 			t.Errorf("%s: only %d of the harms were refused: they do not hit", name, refusals)
 		}
 	}
