@@ -21,6 +21,7 @@ func TestLogCompactionYieldsToDeletions(t *testing.T) {
 	} {
 		dir := t.TempDir()
 		s := openLog(t, dir)
+		s.WantJournal(false) // the copy must contain the entries that are deleted
 		for i := range uint64(5) {
 			must(t, s.StoreLog(storetest.Large(i+1, 1)))
 		}

@@ -65,9 +65,7 @@ func CheckLog(t *testing.T, s raft.LogStore, first, last uint64) {
 	}
 	for i := first; i <= last && i > 0; i++ {
 		var got raft.Log
-		if err := s.GetLog(i, &got); err != nil {
-			t.Fatal(err)
-		}
+		must(t, s.GetLog(i, &got))
 		want := Command(i, 1+i/10)
 		if got.Index != i || got.Type != want.Type || !bytes.Equal(got.Data, want.Data) || !got.AppendedAt.Equal(want.AppendedAt) {
 			t.Fatalf("entry %d is %+v", i, got)
@@ -87,9 +85,7 @@ func CheckLog(t *testing.T, s raft.LogStore, first, last uint64) {
 func Mapped(t *testing.T, path, field string) (kb int) {
 	t.Helper()
 	f, err := os.Open("/proc/self/smaps")
-	if err != nil {
-		t.Fatal(err)
-	}
+	must(t, err)
 	defer f.Close()
 	ours := false
 	for lines := bufio.NewScanner(f); lines.Scan(); {
@@ -98,9 +94,8 @@ func Mapped(t *testing.T, path, field string) (kb int) {
 			ours = strings.HasSuffix(line, path)
 		} else if ours && fields[0] == field {
 			n := 0
-			if _, err := fmt.Sscanf(fields[1], "%d", &n); err != nil {
-				t.Fatal(err)
-			}
+			_, err := fmt.Sscanf(fields[1], "%d", &n)
+			must(t, err)
 			kb += n
 		}
 	}
@@ -111,8 +106,13 @@ func Mapped(t *testing.T, path, field string) (kb int) {
 func Spools(t testing.TB, dir string) int {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(dir, durable.SpoolPattern))
+	must(t, err)
+	return len(names)
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return len(names)
 }
