@@ -107,8 +107,8 @@ func (c Config) Validate() error {
 type Server struct {
 	*frontend
 	node  Node
-	raft  raftCache
-	sizes recordSizes
+	raft  *raftCache
+	sizes *recordSizes
 }
 
 // New returns a server. Its owner has to call Run.
@@ -120,7 +120,7 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{frontend: f, node: c.Node}
+	s := &Server{frontend: f, node: c.Node, raft: new(raftCache), sizes: new(recordSizes)}
 	s.backend, s.cluster, s.store = s, c.Node, sharedStore{s}
 	s.rules = definition.Rules{MinTTL: s.cfg.MinTTL, MaxTTL: s.cfg.MaxTTL}
 	s.mux = s.newMux()
