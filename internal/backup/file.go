@@ -8,9 +8,18 @@ import (
 	"io"
 	"os"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/raftstore"
 )
+
+// Describe returns the header of a backup as the API shows it.
+func Describe(b raftstore.BackupInfo) wire.Backup {
+	return wire.Backup{
+		ClusterID: b.ClusterID, Node: b.Node, MadeAt: wire.Time(b.Made.UnixMilli()),
+		Revision: b.Revision, Leases: b.Leases, Messages: b.Messages, Bytes: b.Bytes,
+	}
+}
 
 // Saved describes a file that Save has written.
 type Saved struct {

@@ -138,10 +138,10 @@ func TestAReplacementWithASmallDiskGetsNoVote(t *testing.T) {
 func TestDiskReportOfAnOlderReleaseLimitsMail(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startThreeNodes()
-		_, err := c.awaitLeader().noteDiskReport([]byte(`{"server":"edge/a","space":{"server":"edge/a","used":2,"capacity":1}}`))
+		_, err := c.awaitLeader().space.HandleReport([]byte(`{"server":"edge/a","space":{"server":"edge/a","used":2,"capacity":1}}`))
 		c.must(err)
 		follower := c.anyFollower()
-		follower.reportDiskOnce(c.t.Context(), follower.link.Load())
+		follower.space.ReportOnce(c.t.Context(), follower.uplink.Link())
 		if a := c.mustRequest(follower, "POST", "/v1/mailboxes/a/messages", largeMessage, 503); !strings.Contains(string(a.body), "disk of edge") {
 			c.t.Errorf("got %s", a.body)
 		}

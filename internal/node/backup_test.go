@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/node/recovery"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -309,8 +310,8 @@ func TestAMinorityMakesBackupsAndRestoresNone(t *testing.T) {
 
 func (c *cluster) dataDir(name string) string { return filepath.Join(c.dir, name) }
 
-func (c *cluster) openRecovery(name string) (*Recovery, error) {
-	return OpenRecovery(c.t.Context(), c.dataDir(name), c.peers.Host("10.0.9.8"))
+func (c *cluster) openRecovery(name string) (*recovery.Recovery, error) {
+	return recovery.Open(c.t.Context(), c.dataDir(name), c.peers.Host("10.0.9.8"))
 }
 
 // TestALostMajorityIsRecovered: one of three disks is left. Its node serves alone, and
@@ -403,7 +404,7 @@ func TestRecoveryIsRefusedWhereItIsNotNeeded(t *testing.T) {
 		c.killNode(edge)
 		c.killNode(stopped)
 		for _, name := range []string{stopped.name, "edge"} {
-			if _, err := c.openRecovery(name); !errors.Is(err, ErrNotRecovered) {
+			if _, err := c.openRecovery(name); !errors.Is(err, recovery.ErrNotRecovered) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
@@ -414,7 +415,7 @@ func TestRecoveryIsRefusedWhereItIsNotNeeded(t *testing.T) {
 		c.awaitReady()
 		only.stopAndCheck(t)
 		delete(c.nodes, only.name)
-		if _, err := c.openRecovery("x1"); !errors.Is(err, ErrNotRecovered) {
+		if _, err := c.openRecovery("x1"); !errors.Is(err, recovery.ErrNotRecovered) {
 			t.Errorf("the only voter: %v", err)
 		}
 	})

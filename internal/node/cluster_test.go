@@ -11,7 +11,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/node/forward"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -301,7 +303,7 @@ func TestAFollowerThatDialsAnOpeningNode(t *testing.T) {
 				return
 			}
 			defer stream.Close()
-			_ = stream.Write(frameBatch, 1, appendBatch(nil, nil))
+			forward.NewLink(stream, nil).Send(new(collector.Batch), func([]registry.Result, collector.Commit, error) {})
 			ctx, cancel := context.WithTimeout(c.t.Context(), quorumTimeout)
 			defer cancel()
 			select {

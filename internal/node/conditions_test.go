@@ -149,7 +149,7 @@ func (c *cluster) awaitService(after uint64, limit time.Duration) time.Duration 
 	c.t.Helper()
 	return c.await("a new leader", limit, func() bool {
 		for _, r := range c.nodes {
-			if r.serving.Load() > after {
+			if r.terms.Serving() > after {
 				return true
 			}
 		}
@@ -223,7 +223,7 @@ func (r *trial) replaceAll() {
 		r.startNodeAt(testNodeID(i+3), testHost(i+3), config.Config{BootstrapExpect: 3, Join: join})
 		r.awaitReady()
 		old := r.nodes[testNodeID(i)]
-		led := old.serving.Load()
+		led := old.terms.Serving()
 		r.stopNode(old)
 		r.t.Logf("a leader serves after %v", r.awaitService(led, recoverWithin))
 		old.stopAndCheck(r.t)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/pulse"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -109,23 +110,28 @@ func TestFollowersKnowOfAFullDiskOfTheLeader(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startThreeNodes()
 		follower := c.anyFollower()
-		pulse := func(spaceLow uint64) {
-			if _, err := follower.handlePulse(pulse{Term: follower.store.Term(), SpaceLow: spaceLow}.pack(), time.Time{}); err != nil {
+		sendPulse := func(spaceLow uint64) {
+			if _, err := follower.pulses.Handle(pulse.Message{Term: follower.store.Term(), SpaceLow: spaceLow}.Pack(), time.Time{}); err != nil {
 				c.t.Fatal(err)
 			}
 		}
+		admit := func(cmd registry.Command) error {
+			reserved, err := follower.space.Admit(cmd)
+			follower.space.Release(reserved)
+			return err
+		}
 		for _, cmd := range []registry.Command{&registry.Grant{}, &registry.Send{}, &registry.Requeue{}} {
-			pulse(1)
-			if err := follower.checkDiskRoom(cmd); !errors.Is(err, api.ErrOverloaded) {
+			sendPulse(1)
+			if err := admit(cmd); !errors.Is(err, api.ErrOverloaded) {
 				c.t.Errorf("%T with a full disk of the leader: %v", cmd, err)
 			}
-			pulse(0)
-			if err := follower.checkDiskRoom(cmd); err != nil {
+			sendPulse(0)
+			if err := admit(cmd); err != nil {
 				c.t.Errorf("%T with room: %v", cmd, err)
 			}
 		}
-		pulse(1)
-		if err := follower.checkDiskRoom(&registry.Leave{}); err != nil {
+		sendPulse(1)
+		if err := admit(&registry.Leave{}); err != nil {
 			c.t.Errorf("a leave: %v", err)
 		}
 	})

@@ -100,7 +100,7 @@ func TestAFollowerCannotUnseatTheLeader(t *testing.T) {
 					sleep(time.Second)
 					c.awaitReady()
 				}
-				if leader.serving.Load() != term {
+				if leader.terms.Serving() != term {
 					c.t.Errorf("the term went from %d to %d", term, leader.store.Term())
 				}
 			})
@@ -214,7 +214,7 @@ func TestAnUnreachableLeaderExpiresNoLease(t *testing.T) {
 				sleep(2 * time.Second)
 				closed.Store(leader.host)
 				sleep(4 * time.Second)
-				if handedOver := leader.serving.Load() == 0; handedOver == oneDown {
+				if handedOver := leader.terms.Serving() == 0; handedOver == oneDown {
 					c.t.Errorf("handed over: %t", handedOver)
 				}
 				sleep(20 * time.Second)

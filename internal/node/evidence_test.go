@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/collector"
+	"github.com/rollcall/rollcall/internal/node/leader"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -28,7 +29,7 @@ func (l brokenLog) Send(b *collector.Batch, done func([]registry.Result, collect
 }
 
 func (r *runningNode) breakLog(err error, length time.Duration) {
-	r.route.useOwnLog(brokenLog{newOwnLog(r.name, r.store), err, time.Now().Add(length)})
+	r.route.UseOwnLog(brokenLog{leader.NewLog(r.name, r.store), err, time.Now().Add(length)})
 }
 
 func TestLeaseTimeStopsWhateverFailsRenewals(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -25,6 +26,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/gossip/gossiptest"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/node/leader"
 	"github.com/rollcall/rollcall/internal/peer/peertest"
 	"github.com/rollcall/rollcall/raftstore"
 )
@@ -62,6 +64,10 @@ type runningNode struct {
 	diskFull       atomic.Bool   // nothing is free: writes fail
 	writeDelay     atomic.Int64  // how long each sync of the log, the term or a vote takes, in nanoseconds
 }
+
+func (r *runningNode) countVoters() int { return len(r.voters()) }
+
+func (r *runningNode) isVoter(server string) bool { return slices.Contains(r.voters(), server) }
 
 // diskSpace returns the free space that the node sees.
 func (r *runningNode) diskSpace() (free, size uint64, err error) {
@@ -103,6 +109,12 @@ func runInBubble(t *testing.T, f func(c *cluster)) {
 }
 
 const clientHost = "10.0.9.9"
+
+// Tests name a variable leader, which hides the package.
+const (
+	checkEvery = leader.CheckEvery
+	maxJudged  = leader.MaxSuspects
+)
 
 // sleep waits for a time that is virtual in a bubble.
 func sleep(d time.Duration) { <-time.After(d) }
@@ -279,7 +291,7 @@ func (c *cluster) awaitLeader() *runningNode {
 	c.t.Helper()
 	for began := time.Now(); time.Since(began) < c.readyTimeout; sleep(10 * time.Millisecond) {
 		for _, r := range c.nodes {
-			if r.serving.Load() != 0 && r.store.IsLeader() {
+			if r.terms.Serving() != 0 && r.store.IsLeader() {
 				return r
 			}
 		}

@@ -9,10 +9,12 @@ import (
 	"net/netip"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/failing"
 )
 
 func (n *Node) openDNS() (err error) {
@@ -38,6 +40,10 @@ func (n *Node) openDNS() (err error) {
 type consulPort struct {
 	listener net.Listener
 	http     *http.Server
+}
+
+var taskAgents = failing.Task{
+	Name: "agents", Problem: "serves no agents", Cure: "correct the setting, and restart the node",
 }
 
 // openConsul prepares the Consul API, which agents use through the HTTP port, and opens its own
@@ -80,6 +86,20 @@ func (n *Node) describeNode(info *wire.NodeInfo) {
 	if n.consul != nil {
 		info.Consul = &wire.ConsulInfo{Port: boundPort(n.consul.listener.Addr().String())}
 	}
+}
+
+// describeFailing returns the background tasks that keep failing, or nil.
+func (n *Node) describeFailing() *[]wire.FailingTask {
+	var tasks []wire.FailingTask
+	for _, f := range n.failing.List() {
+		tasks = append(tasks, wire.FailingTask{
+			Task: f.Name, Subject: f.Subject, Problem: f.Problem, Cause: f.Cause, Cure: f.Cure, SinceMS: time.Since(f.First).Milliseconds(),
+		})
+	}
+	if tasks == nil {
+		return nil
+	}
+	return &tasks
 }
 
 func boundPort(address string) int {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/peer"
 )
 
 // startMachine starts node i as a scaling group does: with the settings of all others.
@@ -45,7 +46,7 @@ func (c *cluster) must(err error) {
 func (c *cluster) voterNames() string {
 	var names []string
 	for _, id := range c.awaitLeader().raftStatus.Load().voters {
-		names = append(names, nodeOf(id))
+		names = append(names, peer.NodeOf(id))
 	}
 	slices.Sort(names)
 	return strings.Join(names, " ")

@@ -3,7 +3,6 @@ package node
 import (
 	"fmt"
 	"regexp"
-	"sync/atomic"
 	"time"
 
 	gometrics "github.com/hashicorp/go-metrics"
@@ -19,33 +18,20 @@ import (
 
 // metrics are the metrics of package node itself.
 type metrics struct {
-	elections prometheus.Counter
-	stalls    prometheus.Histogram
-	lateness  prometheus.Histogram
-	buried    prometheus.Counter
-	holds     prometheus.Counter
-	suspended prometheus.Counter
+	lateness prometheus.Histogram
+	buried   prometheus.Counter
+	holds    prometheus.Counter
 
-	progress     *telemetry.Progress
-	starvation   *telemetry.Starvation
-	services     *telemetry.Services
-	locks        *telemetry.Locks
-	servingSince atomic.Pointer[time.Time] // set before Node.serving
+	progress   *telemetry.Progress
+	starvation *telemetry.Starvation
+	services   *telemetry.Services
+	locks      *telemetry.Locks
 }
 
 func newMetrics(reg prometheus.Registerer) *metrics {
 	m := &metrics{
 		progress:   telemetry.NewProgress(),
 		starvation: new(telemetry.Starvation),
-		elections: prometheus.NewCounter(prometheus.CounterOpts{
-			Name: "rollcall_elections_won_total",
-			Help: "How often this node became Raft leader.",
-		}),
-		stalls: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name:    "rollcall_judge_stall_seconds",
-			Help:    "Pauses of this process of 400 ms or more, after which a leader delays expiry.",
-			Buckets: []float64{.4, .6, 1, 2, 5, 10, 30, 60, 300},
-		}),
 		lateness: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "rollcall_burial_lateness_seconds",
 			Help:    "How long after its TTL a lease expired, as measured by the leader that expired it.",
@@ -60,11 +46,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 		Name: "rollcall_holds_total",
 		Help: "Holds that began, as this node applied them: too many leases of a scope fell silent at once.",
 	})
-	m.suspended = prometheus.NewCounter(prometheus.CounterOpts{
-		Name: "rollcall_expiry_suspended_seconds_total",
-		Help: "Time in which this node, as leader, suspended expiry because commits stalled or renewals were refused.",
-	})
-	reg.MustRegister(m.elections, m.stalls, m.lateness, m.buried, m.holds, m.suspended)
+	reg.MustRegister(m.lateness, m.buried, m.holds)
 	return m
 }
 
@@ -77,7 +59,7 @@ func (n *Node) registerGauges() error {
 		{"leases", "Live leases in this node's replica.", func() float64 { return float64(n.countLeases()) }},
 		{"leases_held", "Leases past their TTL that are held instead of expired, in this node's replica.", func() float64 { return float64(n.countHeld()) }},
 		{"revision", "Revision of this node's replica.", func() float64 { return float64(n.currentRevision()) }},
-		{"serving", "1 while this node serves as leader and runs the expiry loop, else 0.", func() float64 { return boolValue(n.serving.Load() != 0) }},
+		{"serving", "1 while this node serves as leader and runs the expiry loop, else 0.", func() float64 { return boolValue(n.terms.Serving() != 0) }},
 		{"expiry_suspended", "1 while this node serves as leader but expires no lease because of a stall or overload, else 0.", func() float64 {
 			suspended, _ := n.expiryStatus()
 			return boolValue(suspended)
@@ -137,25 +119,12 @@ func (n *Node) countLeases() int { return readReplica(n, (*registry.Replica).Len
 
 func (n *Node) countHeld() int { return readReplica(n, (*registry.Replica).Held) }
 
-func (n *Node) currentRevision() uint64 { return readReplica(n, (*registry.Replica).Revision) }
-
 func (n *Node) stalenessSeconds() float64 {
 	s := n.Status()
 	if !s.StalenessKnown {
 		return -1
 	}
 	return s.Staleness.Seconds()
-}
-
-// countUnseenVoters returns how many voters gossip does not see as alive.
-func (n *Node) countUnseenVoters() float64 {
-	count := 0
-	for _, m := range n.gossip.Members() {
-		if !m.Live() && n.isVoter(serverOf(&m)) {
-			count++
-		}
-	}
-	return float64(count)
 }
 
 // publishOutcome publishes the events of an applied entry and updates the metrics. It

@@ -16,6 +16,6 @@ func (*Node) plantedBeat(_, _ string, _, _ uint64) (result registry.BeatResult, 
 
 func (*Node) plantedAck(registry.Command) (result registry.Result, wrong bool) { return result, false }
 
-func (*faults) lostAnswerError(err error) error { return indeterminateError(err) }
+func (*faults) lostError() func(error) error { return nil }
 
 func (*faults) readsStale() bool { return false }

@@ -24,7 +24,7 @@ type faults struct {
 // plantedBeat answers a renewal wrongly if a fault says so; else it returns false.
 func (n *Node) plantedBeat(ns, id string, epoch, seq uint64) (result registry.BeatResult, revision uint64, wrong bool) {
 	f := &n.opts.faults
-	lost := f.DeposedBeats && !n.store.IsLeader() && n.link.Load() == nil
+	lost := f.DeposedBeats && !n.store.IsLeader() && n.uplink.Link() == nil
 	if !f.EarlyBeats && !lost || !n.holdsEpoch(ns, id, epoch) {
 		return result, 0, false
 	}
@@ -54,12 +54,12 @@ func (n *Node) plantedAck(cmd registry.Command) (result registry.Result, wrong b
 	return result, n.workers.Go(func() { _, _, _ = n.collector.Propose(n.ctx, cmd) })
 }
 
-// lostAnswerError returns the error of a request whose answer was lost: it may have taken effect.
-func (f *faults) lostAnswerError(err error) error {
+// lostError returns the value for forward.UplinkConfig.LostError.
+func (f *faults) lostError() func(error) error {
 	if f.RepeatsCommands {
-		return collector.ErrNotSent
+		return func(error) error { return collector.ErrNotSent }
 	}
-	return indeterminateError(err)
+	return nil
 }
 
 func (f *faults) readsStale() bool { return f.StaleReads }

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -39,7 +40,9 @@ type receiverNode struct{ *Node }
 
 func (r receiverNode) Stored() *ledger.Snapshot { return r.incidents.Stored() }
 
-func (r receiverNode) Leading() (uint64, time.Time) { return r.serving.Load(), r.evaluator.CurrentAt() }
+func (r receiverNode) Leading() (uint64, time.Time) {
+	return r.terms.Serving(), r.evaluator.CurrentAt()
+}
 
 func (r receiverNode) Commit(ctx context.Context, c registry.Command) (registry.Result, error) {
 	return r.commit(ctx, c)
@@ -59,7 +62,7 @@ func (r receiverNode) Standing() receivers.Standing {
 		switch {
 		case id == r.serverID:
 		case !slices.ContainsFunc(processes, func(m gossip.Member) bool { return m.Live() && serverOf(&m) == id }):
-			s.Unreached = append(s.Unreached, nodeOf(id))
+			s.Unreached = append(s.Unreached, peer.NodeOf(id))
 		case id < r.serverID:
 			s.First = false
 		}

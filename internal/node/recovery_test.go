@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/node/recovery"
 )
 
 // TestANonVoterIsRecovered: the majority is lost, and a spare or an edge continues with its
@@ -24,7 +25,7 @@ func TestANonVoterIsRecovered(t *testing.T) {
 				survivor.stopAndCheck(t)
 				delete(c.nodes, name)
 				c.killNode(c.nodes["n1"])
-				if _, err := c.openRecovery(name); !errors.Is(err, ErrNotRecovered) || !strings.Contains(err.Error(), "n2, n3; they are a majority") {
+				if _, err := c.openRecovery(name); !errors.Is(err, recovery.ErrNotRecovered) || !strings.Contains(err.Error(), "n2, n3; they are a majority") {
 					t.Fatalf("with two voters of three: %v", err)
 				}
 				c.killNode(c.nodes["n2"])

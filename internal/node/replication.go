@@ -2,10 +2,13 @@ package node
 
 import (
 	"errors"
+	"io"
 	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/peer"
 )
 
 // Bounds of a request that is repeated until its peer is back.
@@ -106,4 +109,25 @@ func (r *replication) answersHeartbeats(id raft.ServerID) bool {
 	defer r.mu.Unlock()
 	last, known := r.last[id]
 	return known && time.Since(last) < r.patience
+}
+
+// Attempts cease without a success when the follower is gone, or another node leads.
+var taskSendSnapshot = failing.Task{
+	Name: "snapshot_send", Problem: "cannot send its snapshot to a follower, which does not catch up", Grace: 10 * time.Second, Expiry: 2 * time.Minute,
+	Cure: "check the disk and the log of the named node, and the network between the two",
+}
+
+// reportingTransport is Raft's transport that reports whether snapshots arrive.
+type reportingTransport struct {
+	*replication
+	tasks *failing.Tasks
+}
+
+// InstallSnapshot sends a snapshot. A follower that is down is no failure of this node.
+func (t reportingTransport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	err := t.replication.InstallSnapshot(id, at, args, resp, data)
+	if err == nil || t.answersHeartbeats(id) {
+		t.tasks.Report(taskSendSnapshot.For(peer.NodeOf(string(id))), err)
+	}
+	return err
 }

@@ -4,16 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api"
-	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/collector"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
-	"github.com/rollcall/rollcall/registry/watch"
 )
 
 // quorumTimeout is how long a request waits for a quorum. So a node without one refuses
@@ -23,15 +18,11 @@ const quorumTimeout = 1900 * time.Millisecond
 // Do commits one command and returns when this node has applied it. It calls taken as
 // soon as the command has its place in the queue: a later command comes after it.
 func (n *Node) Do(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, error) {
-	if err := n.checkDiskRoom(cmd); err != nil {
+	reserved, err := n.space.Admit(cmd)
+	if err != nil {
 		return registry.Result{}, err
 	}
-	if size := mailSize(cmd); size > 0 {
-		defer n.mailGate.admitted.Add(-size)
-		if err := n.checkMailSpace(n.mailGate.admitted.Add(size) - size); err != nil {
-			return registry.Result{}, err
-		}
-	}
+	defer n.space.Release(reserved)
 	if result, wrong := n.plantedAck(cmd); wrong {
 		taken()
 		return result, nil
@@ -41,6 +32,10 @@ func (n *Node) Do(ctx context.Context, cmd registry.Command, taken func()) (regi
 		return result, toAPIError(err)
 	}
 	return result, n.awaitApplied(ctx, commit)
+}
+
+func (n *Node) commit(ctx context.Context, c registry.Command) (registry.Result, error) {
+	return n.Do(ctx, c, func() {})
 }
 
 // joinsLongQueue reports whether a command joins the queue of a lock behind other waiters. It can
@@ -112,33 +107,6 @@ func (n *Node) awaitApplied(ctx context.Context, commit collector.Commit) error 
 		return fmt.Errorf("%w: committed at index %d, but this node has not applied it in time", api.ErrNoLeader, commit.Index)
 	}
 	return nil
-}
-
-// checkDiskRoom refuses commands that make the state grow while fewer than a majority of
-// the voters have room on their disks. Renewals, acks and ends of leases go on. The disk
-// of one voter is no reason: it gets what other nodes accept, too. A non-voter that has paused
-// its replication refuses all commands, because it would never apply them.
-func (n *Node) checkDiskRoom(cmd registry.Command) error {
-	if n.store.Paused() {
-		return wire.NewProblem(wire.CodeNoLeader, errAside.Error()+"; use another node")
-	}
-	if registry.GrowsState(cmd) && (n.refusing.Load() || n.leaderFull.Load()) && !n.addsNoLease(cmd) {
-		return api.ErrDiskFull
-	}
-	return nil
-}
-
-// addsNoLease reports whether a command pings a lease that this replica has, or repeats the
-// registration of a contender, which is how a waiter on a WebSocket asks for its turn.
-func (n *Node) addsNoLease(cmd registry.Command) bool {
-	if c, ok := cmd.(*registry.Contend); ok {
-		return readReplica(n, func(r *registry.Replica) bool { return r.EpochOf(c.Grant.NS, c.Grant.ID) != 0 })
-	}
-	if job, ok := cmd.(*registry.WriteJob); ok {
-		cmd = &job.Ping
-	}
-	c, ok := cmd.(*registry.Ping)
-	return ok && readReplica(n, func(r *registry.Replica) bool { return r.IsPinged(c.NS, c.ID) })
 }
 
 // toAPIError maps errors of the collector to those of the API.
@@ -233,126 +201,5 @@ func (l *laterBeat) BeatDone(token uint64, r registry.BeatResult, at collector.C
 	}
 }
 
-// View calls f with this node's replica, under a read lock. f must not keep r.
-func (n *Node) View(f func(r *registry.Replica, mono time.Duration)) { n.store.View(f) }
-
-// readReplica returns what get reads from the replica under the read lock.
-func readReplica[T any](n *Node, get func(*registry.Replica) T) (value T) {
-	n.store.View(func(r *registry.Replica, _ time.Duration) { value = get(r) })
-	return value
-}
-
-// Await waits until this replica is fresh enough for a read of that consistency.
-func (n *Node) Await(ctx context.Context, level api.Consistency) error {
-	if level == api.Local || n.opts.faults.readsStale() {
-		return nil
-	}
-	index, err := n.readIndex(ctx, level == api.Linearizable)
-	if err != nil {
-		return err
-	}
-	switch err := n.store.AwaitIndex(ctx, index); {
-	case errors.Is(err, raftstore.ErrTooMany):
-		return fmt.Errorf("%w: %w", api.ErrOverloaded, err)
-	case err != nil:
-		return fmt.Errorf("%w: this node did not reach the leader's index %d in time", api.ErrNoLeader, index)
-	}
-	return nil
-}
-
-// readIndex returns the index that this replica must have applied before it answers a
-// read. It asks the leader, which may be this node, until ctx ends.
-func (n *Node) readIndex(ctx context.Context, linearizable bool) (uint64, error) {
-	for {
-		index, err := n.tryReadIndex(ctx, linearizable)
-		if err == nil || errors.Is(err, api.ErrOverloaded) {
-			return index, err
-		}
-		if !backoff.Sleep(ctx, 10*time.Millisecond) {
-			return 0, err
-		}
-	}
-}
-
-func (n *Node) tryReadIndex(ctx context.Context, linearizable bool) (uint64, error) {
-	if n.store.IsLeader() {
-		return n.ReadIndex(ctx, linearizable)
-	}
-	link := n.link.Load()
-	if link == nil {
-		return 0, apiError{fmt.Errorf("%s has no connection to a leader", n.cfg.NodeID), api.ErrNoLeader}
-	}
-	index, err := link.ReadIndex(ctx, linearizable || n.runsOlderRelease(n.raftStatus.Load().leader))
-	return index, toAPIError(err)
-}
-
-// ReadIndex returns the leader's read index: what it has applied, if it works and holds the leader
-// lease. Otherwise, and with linearizable, it is the index of an entry that was proposed after the call.
-func (n *Node) ReadIndex(ctx context.Context, linearizable bool) (uint64, error) {
-	term := n.serving.Load()
-	if term == 0 {
-		return 0, apiError{fmt.Errorf("%s does not serve as leader", n.cfg.NodeID), api.ErrNoLeader}
-	}
-	if n.Crowded() {
-		return 0, toAPIError(fmt.Errorf("%w: too many renewals are waiting on %s", collector.ErrOverloaded, n.cfg.NodeID))
-	}
-	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) &&
-		!slices.ContainsFunc(n.raftStatus.Load().voters, n.runsOlderRelease) {
-		n.store.SetThrifty(false) // a follower may wait for this index
-		return n.store.Applied(), nil
-	}
-	index, err := n.collector.Barrier(ctx)
-	return index, toAPIError(err)
-}
-
-// runsOlderRelease reports whether a server runs 21cc0280 or earlier, whose part in the leader lease depends
-// on its settings. A server that has never connected neither leads this node nor has confirmed its lease.
-func (n *Node) runsOlderRelease(server string) bool {
-	rules, said := n.port.RulesOf(server)
-	return said && !rules.FixedLease
-}
-
 // Crowded tells whether so many renewals wait that everything else is refused.
 func (n *Node) Crowded() bool { return n.collector.ShedsCommands() }
-
-// AwaitRevision waits until this replica has applied that revision.
-func (n *Node) AwaitRevision(ctx context.Context, revision uint64) error {
-	switch err := n.store.AwaitRevision(ctx, revision); {
-	case errors.Is(err, raftstore.ErrTooMany):
-		return fmt.Errorf("%w: %w", api.ErrOverloaded, err)
-	case err != nil:
-		return fmt.Errorf("%w: revision %d has not been applied here", api.ErrTooStale, revision)
-	}
-	return nil
-}
-
-// openHub opens the hub, which reads from the store after Run only.
-func (n *Node) openHub() (err error) {
-	c := api.HubLimits(n.cfg.MaxWatches, n.cfg.MaxSessions)
-	c.Encode, c.Log, c.Sift, c.Revision = api.EncodeEvent, n.eventsAfter, n.siftEvents, n.currentRevision
-	if n.hub, err = watch.New(c); err != nil {
-		return fmt.Errorf("prepare watches: %w", err)
-	}
-	return nil
-}
-
-// Hub returns the hub, which publishes the events that this replica applies.
-func (n *Node) Hub() *watch.Hub { return n.hub }
-
-func (n *Node) eventsAfter(after uint64, limit int) (events []registry.Event, oldest uint64, kept bool) {
-	n.store.View(func(r *registry.Replica, _ time.Duration) {
-		events, kept = r.EventsAfter(after, limit)
-		oldest = r.OldestEvent()
-	})
-	return events, oldest, kept
-}
-
-func (n *Node) siftEvents(sv *registry.Sieve, after uint64, limit int) (events []registry.Event, upTo uint64, kept bool) {
-	n.store.View(func(r *registry.Replica, _ time.Duration) { events, upTo, kept = r.SiftEvents(sv, after, limit) })
-	return events, upTo, kept
-}
-
-// Record returns a message's body, or the reason of its last nack.
-func (n *Node) Record(kind registry.Kind, key []byte) ([]byte, bool, error) {
-	return n.store.Record(kind, key)
-}

@@ -234,33 +234,6 @@ func TestLinearizableReadsAreOfALaterEntry(t *testing.T) {
 	})
 }
 
-// TestOnlyAServingLeaderVouches: a new leader may not know yet everything that was
-// committed and acknowledged before.
-func TestOnlyAServingLeaderVouches(t *testing.T) {
-	runInBubble(t, func(c *cluster) {
-		c.startThreeNodes()
-		leader := c.awaitLeader()
-		term := leader.serving.Load()
-		if got := leader.vouchedIndex(term); got == 0 || got != leader.store.Committed() {
-			c.t.Errorf("the leader vouches for %d", got)
-		}
-		if got := leader.vouchedIndex(term + 1); got != 0 {
-			c.t.Errorf("elected again and not serving yet, it vouches for %d", got)
-		}
-		f := c.anyFollower()
-		c.isolateNode(f)
-		sleep(2 * leaderSilence) // until the pulses have stopped
-		f.freshness = freshness{}
-		p := pulse{Term: term, N: 1}
-		if _, err := f.handlePulse(p.pack(), time.Now()); err != nil {
-			c.t.Fatal(err)
-		}
-		if stale, known := f.freshness.staleness(f.store.Applied()); known {
-			c.t.Errorf("a leader that vouches for nothing made the view %v old", stale)
-		}
-	})
-}
-
 // TestOrdersWithoutAQuorum: operators get an answer within 2 s even without a quorum.
 func TestOrdersWithoutAQuorum(t *testing.T) {
 	runInBubble(t, func(c *cluster) {

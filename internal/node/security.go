@@ -6,7 +6,6 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/secret"
-	"github.com/rollcall/rollcall/registry"
 )
 
 // accessConfig returns which clients the API admits, and where it records what they did.
@@ -26,7 +25,7 @@ func (n *Node) accessConfig() api.AccessConfig {
 	if own := n.credentials.Own; own != nil {
 		access.CertificateExpiry = func() time.Time { return secret.Expiry(own) }
 	}
-	access.Audit = n.audit.logger
+	access.Audit = n.audit.Logger()
 	return access
 }
 
@@ -43,22 +42,4 @@ func (n *Node) rememberSecured() error {
 		return fmt.Errorf("record in the data directory whether it needs a secret: %w", err)
 	}
 	return nil
-}
-
-// nextQuotas returns the commands that put this leader's quotas in force, as far as they are
-// not in force yet and the rules level has them.
-func (n *Node) nextQuotas(rules uint32) (commands []registry.Command) {
-	want := registry.Quotas{Leases: uint32(n.cfg.Quotas.Leases), MailBytes: uint64(n.cfg.Quotas.MailBytes)}
-	n.View(func(r *registry.Replica, _ time.Duration) {
-		if rules >= registry.TokenRules && r.Quotas() != want {
-			commands = append(commands, &registry.SetQuotas{Quotas: want})
-		}
-		if limit := uint32(n.cfg.Quotas.Namespaces); rules >= registry.NamespaceRules && r.MaxNamespaces() != limit {
-			commands = append(commands, &registry.LimitNamespaces{Max: limit})
-		}
-		if limit := n.cfg.OwnerMailLimit(); rules >= registry.SenderRules && r.OwnerMailLimit() != limit {
-			commands = append(commands, &registry.LimitOwnerMail{Bytes: limit})
-		}
-	})
-	return commands
 }

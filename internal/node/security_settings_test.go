@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/node/recovery"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
@@ -67,7 +68,7 @@ func TestRecoveryDoesNotTakeSecuredVotersForDead(t *testing.T) {
 		stopped := c.anyFollower()
 		sleep(time.Second)
 		c.killNode(stopped)
-		if _, err := c.openRecovery(stopped.name); !errors.Is(err, ErrNotRecovered) || !strings.Contains(err.Error(), "these voters respond") {
+		if _, err := c.openRecovery(stopped.name); !errors.Is(err, recovery.ErrNotRecovered) || !strings.Contains(err.Error(), "these voters respond") {
 			c.t.Errorf("recovery beside a living majority: %v", err)
 		}
 	})

@@ -5,16 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api"
-	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/internal/lib/notify"
-	"github.com/rollcall/rollcall/internal/membership"
-	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/node/space"
+	"github.com/rollcall/rollcall/internal/peer"
 )
 
 // maxReadyStaleness is how old the replica of a ready node may be.
@@ -36,6 +32,23 @@ type raftStatus struct {
 	readError  error
 }
 
+// voters returns the server ids of the voters.
+func (n *Node) voters() []string {
+	if s := n.raftStatus.Load(); s != nil {
+		return s.voters
+	}
+	return nil
+}
+
+// knownLeader returns the server id of the leader, or "".
+func (n *Node) knownLeader() string {
+	if s := n.raftStatus.Load(); s != nil {
+		return s.leader
+	}
+	return ""
+}
+
+// refreshStatus runs in the expiry loop.
 func (n *Node) refreshStatus() {
 	s := &raftStatus{waits: n.members.Waits()}
 	s.leader, _ = n.store.Leader()
@@ -59,30 +72,18 @@ func (n *Node) refreshStatus() {
 	}
 	n.raftStatus.Store(s)
 	if before == nil || before.leader != s.leader {
-		notify.Latest(n.newLeader, s.leader)
+		n.uplink.SetLeader(s.leader)
 	}
-	n.setAside(s.member && !s.voter && n.lacksSpace(n.store.Paused(), n.ownSpace()))
+	n.space.UpdateAside(s.member && !s.voter)
 	n.reportLeader(s)
 	n.noteCaughtUp()
 	if p := n.metrics.progress; !p.CaughtUp() && n.Status().StalenessKnown {
 		p.NoteCaughtUp()
 	}
-	n.noteOwnFreshness(s)
+	n.pulses.NoteOwnFreshness()
 }
 
-// noteOwnFreshness records on a leader what pulses record on its followers, so that it knows
-// the age of its replica after it is deposed.
-func (n *Node) noteOwnFreshness(s *raftStatus) {
-	if n.serving.Load() == 0 {
-		return
-	}
-	if since, ok := n.contacts.quorumSince(s.voters, n.serverID); ok {
-		n.freshness.noteCommit(since, n.store.Committed())
-	}
-}
-
-// leaderReport is what the log said last about the leader. Only the goroutine of runJudge
-// uses it.
+// leaderReport is what the log said last about the leader. Only refreshStatus uses it.
 type leaderReport struct {
 	leader string    // server id of the leader that was named last; empty after a warning
 	lost   time.Time // since when no leader is known; zero while one is
@@ -103,7 +104,7 @@ func (n *Node) reportLeader(s *raftStatus) {
 	case s.waits != "" || !s.member: // membership logs what this node waits for
 	case s.leader != "":
 		if r.leader != s.leader {
-			n.log.Info("the cluster has a leader", "leader", nodeOf(s.leader))
+			n.log.Info("the cluster has a leader", "leader", peer.NodeOf(s.leader))
 		}
 		*r = leaderReport{leader: s.leader}
 	case r.lost.IsZero():
@@ -130,6 +131,11 @@ func (n *Node) readCaughtUp() error {
 	return nil
 }
 
+var taskCaughtUp = failing.Task{
+	Name: "caught_up", Problem: "could not record that it has caught up, so after a start without its peers it serves no reads",
+	Cure: "check the free space and the permissions of its data directory, and restart the node",
+}
+
 // noteCaughtUp writes caughtUp to the data directory, once.
 func (n *Node) noteCaughtUp() {
 	if n.caughtUpNoted || !n.Status().StalenessKnown {
@@ -142,50 +148,25 @@ func (n *Node) noteCaughtUp() {
 	})
 }
 
-func (n *Node) countVoters() int {
-	if s := n.raftStatus.Load(); s != nil {
-		return len(s.voters)
-	}
-	return 0
-}
-
-// nodeOf returns the node id of a server id ("n1/0123456789abcdef").
-func nodeOf(serverID string) string {
-	name, _, _ := strings.Cut(serverID, "/")
-	return name
-}
-
 // Status returns what the headers of every answer say about this node.
 func (n *Node) Status() api.Status {
 	s := n.raftStatus.Load()
 	if s == nil {
 		return api.Status{Ready: errors.New("this node is starting"), NeverCaughtUp: !n.caughtUp.Load()}
 	}
-	stale, known := n.replicaStaleness(s)
+	stale, known := n.pulses.Staleness()
 	if known && !n.caughtUp.Load() {
 		n.caughtUp.Store(true)
 	}
 	stuck := n.store.Stuck()
 	return api.Status{
-		Leader:         nodeOf(s.leader),
+		Leader:         peer.NodeOf(s.leader),
 		Staleness:      stale,
 		StalenessKnown: known,
 		Ready:          cmp.Or(stuck, n.whyNotReady(s, stale, known)),
 		Stuck:          stuck,
 		NeverCaughtUp:  !n.caughtUp.Load() || n.store.Paused(),
 	}
-}
-
-// replicaStaleness returns how old this replica is at most: on the leader the time since a
-// quorum answered it, on a follower the age of the last pulse with which it has caught
-// up.
-func (n *Node) replicaStaleness(s *raftStatus) (time.Duration, bool) {
-	if n.serving.Load() != 0 {
-		if since, ok := n.contacts.quorumSince(s.voters, n.serverID); ok {
-			return max(0, time.Since(since)), true
-		}
-	}
-	return n.freshness.staleness(n.store.Applied())
 }
 
 func (n *Node) whyNotReady(s *raftStatus, stale time.Duration, known bool) error {
@@ -198,8 +179,8 @@ func (n *Node) whyNotReady(s *raftStatus, stale time.Duration, known bool) error
 		return errors.New("no leader is known: fewer than a majority of the voters reach each other, or the cluster is not bootstrapped yet")
 	case !s.member:
 		return errors.New("this node is not part of the cluster yet")
-	case n.aside.Load():
-		return errAside
+	case n.space.IsAside():
+		return space.ErrAside
 	case s.needsVote && s.voter:
 		return errors.New("this node replaces a voter that has not lost its vote yet")
 	case s.needsVote:
@@ -207,7 +188,7 @@ func (n *Node) whyNotReady(s *raftStatus, stale time.Duration, known bool) error
 			"cannot reach the Raft ports of the voters, or replaces a voter that is away (rollcall cluster remove removes that voter)")
 	case !s.founded && len(s.voters) < n.cfg.BootstrapExpect:
 		return fmt.Errorf("only %d of %d expected voters have joined and vote", len(s.voters), n.cfg.BootstrapExpect)
-	case s.leader == n.serverID && n.serving.Load() == 0:
+	case s.leader == n.serverID && n.terms.Serving() == 0:
 		return errors.New("this node was just elected and does not serve yet")
 	case !known || stale > maxReadyStaleness:
 		return errors.New("this node has not caught up with the leader")
@@ -215,199 +196,21 @@ func (n *Node) whyNotReady(s *raftStatus, stale time.Duration, known bool) error
 	return nil
 }
 
-func (n *Node) isVoter(server string) bool {
-	s := n.raftStatus.Load()
-	return s != nil && slices.Contains(s.voters, server)
-}
-
-// askCluster is the question by which a follower gets the leader's view of the cluster.
-const askCluster = "cluster"
-
-// askLeaderFor is how long this node waits for the leader's answer to a question that it
-// can also answer by itself, less well.
-const askLeaderFor = time.Second
-
-// Cluster returns the cluster as the leader sees it, or as this node sees it if the leader
-// does not answer.
-func (n *Node) Cluster(ctx context.Context) (wire.Cluster, error) {
-	if link := n.link.Load(); link != nil {
-		asking, cancel := context.WithTimeout(ctx, askLeaderFor)
-		defer cancel()
-		var c wire.Cluster
-		if err := link.Ask(asking, askCluster, nil, &c); err == nil {
-			for i := range c.Nodes {
-				if c.Nodes[i].StalenessMS == nil { // the leader is of the first release
-					c.Nodes[i].StalenessMS = new(int64(wire.Unknown))
-				}
-			}
-			return c, nil
-		}
-	}
-	return n.clusterView()
-}
-
-// clusterView returns the cluster as this node sees it.
-func (n *Node) clusterView() (wire.Cluster, error) {
-	leader, _ := n.store.Leader()
-	c := wire.Cluster{
-		ClusterID:  n.dir.Identity().ClusterID,
-		Leader:     nodeOf(leader),
-		Term:       n.store.Term(),
-		RulesLevel: n.store.Rules(),
-		Nodes:      []wire.Node{},
-	}
-	n.store.View(func(r *registry.Replica, mono time.Duration) {
-		c.Revision, c.Protection = r.Revision(), toWireProtection(r.Holds(r.ClusterNow(mono)))
-	})
-	if n.serving.Load() != 0 {
-		c.RulesBlocked, c.RulesHeld = n.blockedRules(), n.heldRules()
-	}
-	nodes, err := n.members.Nodes(leader)
-	for _, v := range nodes {
-		applied, since := n.serverProgress(v.ServerID)
-		disk := n.diskOf(v.ServerID)
-		c.Nodes = append(c.Nodes, wire.Node{
-			ID: v.ID, HTTPAddr: v.HTTPAddr, RaftAddr: v.RaftAddr, GossipAddr: v.GossipAddr,
-			Role: v.Role, Gossip: v.Gossip, Version: v.Version, BootstrapsAlone: v.BootstrapsAlone, LostVoterData: v.LostVoterData,
-			Applied: applied, LastContactMS: since, DiskFull: disk == membership.DiskFull, DiskSlow: disk == membership.DiskSlow,
-			BlocksMail: n.blocksMail(v.ServerID), StalenessMS: new(n.serverStaleness(v.ServerID)),
-		})
-	}
-	return c, err
-}
-
-// toWireProtection returns the leases that are held, for the API.
-func toWireProtection(holds []registry.HoldStatus) wire.Protection {
-	p := wire.Protection{Active: len(holds) > 0}
-	for _, h := range holds {
-		p.Holds = append(p.Holds, wire.Held{
-			NS: h.NS, Service: h.Service, Held: h.Held, Reason: h.Reason, SinceMS: int64(h.SinceMS), EndsMS: int64(h.EndsMS),
-		})
-	}
-	return p
-}
-
-// serverProgress returns how far a server has applied the log, and how many milliseconds ago
-// it last answered. Only the leader knows that of other servers.
-func (n *Node) serverProgress(server string) (applied uint64, since int64) {
-	if server == n.serverID {
-		return n.store.Applied(), 0
-	}
-	if got, ok := n.contacts.lastContact(server); ok && n.leading.Load() != 0 {
-		return got.applied, time.Since(got.sent).Milliseconds()
-	}
-	return 0, wire.Unknown
-}
-
-// serverStaleness returns how old the replica of a server may be, in milliseconds. Only the
-// leader knows that of other servers, from their answers to its pulses.
-func (n *Node) serverStaleness(server string) int64 {
-	if server == n.serverID {
-		if s := n.Status(); s.StalenessKnown {
-			return s.Staleness.Milliseconds()
-		}
-	} else if got, ok := n.contacts.lastContact(server); ok && n.leading.Load() != 0 {
-		if stale, known := got.freshness.staleness(got.applied); known {
-			return stale.Milliseconds()
-		}
-	}
-	return wire.Unknown
-}
-
-// RemoveNode takes a node out of Raft's configuration.
-func (n *Node) RemoveNode(ctx context.Context, id string) error {
-	const completeWithin = 30 * time.Second
-	ctx, cancel := n.extendDeadline(ctx)
-	defer cancel()
-	return runOrder(ctx, func() error {
-		return withTimeout(completeWithin, func(ctx context.Context) error { return n.members.RemoveNode(ctx, id) })
-	})
-}
-
-// Transfer hands the leadership to another voter, and returns when this node knows the
-// new leader. If to is not empty, it is the node that is to lead.
-func (n *Node) Transfer(ctx context.Context, to string) error {
-	ctx, cancel := n.extendDeadline(ctx)
-	defer cancel()
-	before, _ := n.store.Leader()
-	done, confirmed := make(chan error, 1), false
-	n.workers.Go(func() { done <- n.members.Transfer(ctx, to) })
-	for range backoff.Ticks(ctx, registry.TickEvery) {
-		if len(done) > 0 { // a former leader whose disk hangs responds long after the election
-			if err := <-done; err != nil {
-				return toOperatorError(err)
-			}
-			confirmed = true
-		}
-		switch leader, _ := n.store.Leader(); {
-		case leader == "" || n.Status().Leader != nodeOf(leader):
-		case leader != before && to != "" && nodeOf(leader) != to:
-			return wire.NewProblem(wire.CodeNoLeader, fmt.Sprintf("%s was elected instead of %s; repeat the transfer", nodeOf(leader), to))
-		case leader != before || confirmed && nodeOf(leader) == to:
+// Ready waits until the node would answer /readyz with 200.
+func (n *Node) Ready(ctx context.Context) error {
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		err := n.Status().Ready
+		if err == nil {
 			return nil
 		}
-	}
-	return wire.NewProblem(wire.CodeNoLeader, "no voter has taken over yet; rollcall cluster status shows the outcome")
-}
-
-// extendDeadline gives an operator's request the time for several commits or an election, if a quorum
-// responds before its usual deadline. So a minority still refuses it as quickly as any write.
-func (n *Node) extendDeadline(request context.Context) (context.Context, context.CancelFunc) {
-	const orderTimeout = 5 * time.Second
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(request), orderTimeout)
-	began := time.Now()
-	stop := context.AfterFunc(request, func() {
-		if s := n.Status(); !s.StalenessKnown || s.Staleness >= time.Since(began) {
-			cancel()
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("not ready: %w", err)
+		case <-n.stopping:
+			return context.Cause(n.ctx)
+		case <-tick.C:
 		}
-	})
-	return ctx, func() { stop(); cancel() }
-}
-
-// runOrder carries out an order of an operator. It returns when ctx ends, since Raft does
-// not answer while a disk hangs; the order may still take effect then.
-func runOrder(ctx context.Context, do func() error) error {
-	done := make(chan error, 1)
-	go func() { done <- do() }() // ends with the store, if not before
-	select {
-	case err := <-done:
-		return toOperatorError(err)
-	case <-ctx.Done():
-		return fmt.Errorf("%w: the request may still take effect: %w", api.ErrNoLeader, context.Cause(ctx))
 	}
-}
-
-// toOperatorError maps errors of membership to those of the API.
-func toOperatorError(err error) error {
-	kept, isKept := errors.AsType[*membership.StillLeadingError](err)
-	switch {
-	case err == nil:
-		return nil
-	case isKept:
-		return wire.NewProblem(wire.CodeNoLeader, kept.Error())
-	case errors.Is(err, membership.ErrUnknownNode):
-		return fmt.Errorf("%w: %w", api.ErrUnknownNode, err)
-	case errors.Is(err, membership.ErrNoLeader):
-		return apiError{err, api.ErrNoLeader}
-	default:
-		return fmt.Errorf("%w: %w", api.ErrRefused, err)
-	}
-}
-
-// Ask answers a question of a follower.
-func (n *Node) Ask(ctx context.Context, method string, body []byte) (any, error) {
-	switch method {
-	case askCluster:
-		return n.clusterView()
-	case askDisk:
-		return n.noteDiskReport(body)
-	case askBacklog:
-		n.followers.noteBacklog()
-		return struct{}{}, nil
-	case askRaiseRules:
-		return n.raiseRulesOnLeader(ctx)
-	case askPiece:
-		return n.answerPiece(ctx, body)
-	}
-	return nil, fmt.Errorf("unknown request %q: the node that sent it may run a newer version", method)
 }

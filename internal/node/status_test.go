@@ -2,7 +2,6 @@ package node
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -34,19 +33,5 @@ func TestClusterHasTheStalenessOfEachNode(t *testing.T) {
 		check(leader, away, 10_000, 11_000)
 		check(away, away, 10_000, 12_000)
 		check(away, leader, wire.Unknown, wire.Unknown)
-	})
-}
-
-func TestAFollowerThatAnswersButDoesNotApplyIsStale(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var c contacts
-		for committed := range uint64(200) {
-			c.noteAck("n2", pulseAck{N: c.nextPulse(1, committed), Term: 1, Applied: min(committed, 20)})
-			sleep(pulseEvery)
-		}
-		got, _ := c.lastContact("n2")
-		if stale, known := got.freshness.staleness(got.applied); !known || stale != 180*pulseEvery {
-			t.Errorf("staleness %v, known %v", stale, known)
-		}
 	})
 }

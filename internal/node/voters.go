@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/peer"
 )
 
 // countMissingVoters returns how many voters there are, and how many of them gossip does not
@@ -17,7 +18,7 @@ func (n *Node) countMissingVoters() wire.Voters {
 		return wire.Voters{}
 	}
 	v, processes := wire.Voters{Total: len(status.voters)}, n.gossip.Processes()
-	settled := n.serving.Load() != 0 && status.leader == n.serverID && time.Since(*n.metrics.servingSince.Load()) > healthyStaleness
+	settled := n.terms.Serving() != 0 && status.leader == n.serverID && n.terms.ServedFor() > healthyStaleness
 	for _, id := range status.voters {
 		live := slices.ContainsFunc(processes, func(m gossip.Member) bool { return m.Live() && serverOf(&m) == id })
 		if id != n.serverID && (!live || settled && n.serverStaleness(id) > healthyStaleness.Milliseconds()) {
@@ -34,9 +35,43 @@ func (n *Node) reachedVoters() map[string]bool {
 	reached := map[string]bool{}
 	if status := n.raftStatus.Load(); status != nil {
 		for _, id := range status.voters {
-			got, heard := n.contacts.lastContact(id)
-			reached[nodeOf(id)] = reached[nodeOf(id)] || id == n.serverID || heard && time.Since(got.sent) < maxSilence
+			got, heard := n.pulses.Contact(id)
+			reached[peer.NodeOf(id)] = reached[peer.NodeOf(id)] || id == n.serverID || heard && time.Since(got.Sent) < maxSilence
 		}
 	}
 	return reached
+}
+
+// healthyStaleness is how old the replica of a healthy voter may be. It covers a voter that is
+// silent as well as one that responds but cannot keep up.
+const healthyStaleness = 3 * time.Second
+
+// voterHealth returns how many voters are healthy and which, as the serving leader sees them.
+// If two incarnations of a node vote, its name is healthy only if both are.
+func (n *Node) voterHealth(voters []string) (healthy int, byName map[string]bool) {
+	members := n.gossip.Members()
+	byName = make(map[string]bool, len(voters))
+	for _, id := range voters {
+		left := slices.ContainsFunc(members, func(m gossip.Member) bool { return m.Status == gossip.StatusLeft && serverOf(&m) == id })
+		ok := id == n.serverID || !left && n.serverStaleness(id) <= healthyStaleness.Milliseconds()
+		if ok {
+			healthy++
+		}
+		other, seen := byName[peer.NodeOf(id)]
+		byName[peer.NodeOf(id)] = ok && (other || !seen)
+	}
+	return healthy, byName
+}
+
+func serverOf(m *gossip.Member) string { return m.Node + "/" + m.Incarnation }
+
+// countUnseenVoters returns how many voters gossip does not see as alive.
+func (n *Node) countUnseenVoters() float64 {
+	count := 0
+	for _, m := range n.gossip.Members() {
+		if !m.Live() && slices.Contains(n.voters(), serverOf(&m)) {
+			count++
+		}
+	}
+	return float64(count)
 }

@@ -24,6 +24,12 @@ type Identity struct {
 // ServerID returns the node's id in Raft's configuration, such as "n1/0123456789abcdef".
 func (i Identity) ServerID() string { return i.Node + "/" + i.Incarnation }
 
+// NodeOf returns the node id in a server id.
+func NodeOf(serverID string) string {
+	node, _, _ := strings.Cut(serverID, "/")
+	return node
+}
+
 // identityMax bounds each part of an identity, in bytes.
 const identityMax = 128
 

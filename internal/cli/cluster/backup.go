@@ -18,7 +18,6 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/inherited"
-	"github.com/rollcall/rollcall/internal/node"
 )
 
 // standardStream is the file name that means standard input or standard output.
@@ -109,7 +108,7 @@ func (c *backupCommand) saveToFile(cmd *cobra.Command, r *command.Client, name s
 	if saved.Newer != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "Warning: %v.\n", saved.Newer)
 	}
-	return c.printBackupSummary(cmd, new(node.DescribeBackup(saved.BackupInfo)))
+	return c.printBackupSummary(cmd, new(backup.Describe(saved.BackupInfo)))
 }
 
 // openStream opens a destination that a verified file cannot replace: standard output, another

@@ -16,7 +16,6 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/inherited"
-	"github.com/rollcall/rollcall/internal/node"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -120,7 +119,7 @@ func (in *input) verify(ctx context.Context) (wire.Backup, error) {
 	if err != nil {
 		return wire.Backup{}, fmt.Errorf("%s: %w", in.name, err)
 	}
-	return node.DescribeBackup(info), nil
+	return backup.Describe(info), nil
 }
 
 // prepareUpload describes the backup, and returns the function that opens it for each try of a
@@ -141,7 +140,7 @@ func (in *input) prepareUpload(ctx context.Context) (b wire.Backup, open func() 
 		return b, nil, fmt.Errorf("%s: %w", in.name, err)
 	}
 	var last *streamBody
-	return node.DescribeBackup(info), func() (io.Reader, error) {
+	return backup.Describe(info), func() (io.Reader, error) {
 		if last != nil && !last.state.CompareAndSwap(bodyUnread, bodyAbandoned) {
 			return nil, fmt.Errorf("%s cannot be read again for another node: repeat the command", in.name)
 		}

@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
-	"github.com/rollcall/rollcall/internal/node"
+	"github.com/rollcall/rollcall/internal/node/recovery"
 )
 
 // recoverCommand is rollcall cluster recover. It works on the data directory of a
@@ -58,7 +58,7 @@ func (c *recoverCommand) recoverNode(cmd *cobra.Command) (err error) {
 	if c.dataDir == "" {
 		return exit.Usagef("--data-dir is not set: name the data directory of the node that is to become the only voter")
 	}
-	r, err := node.OpenRecovery(cmd.Context(), c.dataDir, nil)
+	r, err := recovery.Open(cmd.Context(), c.dataDir, nil)
 	if err != nil {
 		return err
 	}
@@ -78,7 +78,7 @@ func (c *recoverCommand) recoverNode(cmd *cobra.Command) (err error) {
 }
 
 // describeRecovery prints what the node has, and what may be lost.
-func describeRecovery(w io.Writer, r *node.Recovery) {
+func describeRecovery(w io.Writer, r *recovery.Recovery) {
 	had := r.Info()
 	last := "unknown"
 	if !had.LastEntry.IsZero() {

@@ -1,0 +1,105 @@
+package node
+
+import (
+	"context"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/membership"
+	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// askCluster is the question by which a follower gets the leader's view of the cluster.
+const askCluster = "cluster"
+
+// askLeaderFor is how long this node waits for the leader's answer to a question that it
+// can also answer by itself, less well.
+const askLeaderFor = time.Second
+
+// Cluster returns the cluster as the leader sees it, or as this node sees it if the leader
+// does not answer.
+func (n *Node) Cluster(ctx context.Context) (wire.Cluster, error) {
+	if link := n.uplink.Link(); link != nil {
+		asking, cancel := context.WithTimeout(ctx, askLeaderFor)
+		defer cancel()
+		var c wire.Cluster
+		if err := link.Ask(asking, askCluster, nil, &c); err == nil {
+			for i := range c.Nodes {
+				if c.Nodes[i].StalenessMS == nil { // the leader is of the first release
+					c.Nodes[i].StalenessMS = new(int64(wire.Unknown))
+				}
+			}
+			return c, nil
+		}
+	}
+	return n.clusterView()
+}
+
+// clusterView returns the cluster as this node sees it.
+func (n *Node) clusterView() (wire.Cluster, error) {
+	leader, _ := n.store.Leader()
+	c := wire.Cluster{
+		ClusterID:  n.dir.Identity().ClusterID,
+		Leader:     peer.NodeOf(leader),
+		Term:       n.store.Term(),
+		RulesLevel: n.store.Rules(),
+		Nodes:      []wire.Node{},
+	}
+	n.store.View(func(r *registry.Replica, mono time.Duration) {
+		c.Revision, c.Protection = r.Revision(), toWireProtection(r.Holds(r.ClusterNow(mono)))
+	})
+	if n.terms.Serving() != 0 {
+		c.RulesBlocked, c.RulesHeld = n.leader.BlockedRules(), n.leader.HeldRules()
+	}
+	nodes, err := n.members.Nodes(leader)
+	for _, v := range nodes {
+		applied, since := n.serverProgress(v.ServerID)
+		disk := n.space.Disk(v.ServerID)
+		c.Nodes = append(c.Nodes, wire.Node{
+			ID: v.ID, HTTPAddr: v.HTTPAddr, RaftAddr: v.RaftAddr, GossipAddr: v.GossipAddr,
+			Role: v.Role, Gossip: v.Gossip, Version: v.Version, BootstrapsAlone: v.BootstrapsAlone, LostVoterData: v.LostVoterData,
+			Applied: applied, LastContactMS: since, DiskFull: disk == membership.DiskFull, DiskSlow: disk == membership.DiskSlow,
+			BlocksMail: n.space.BlocksMail(v.ServerID), StalenessMS: new(n.serverStaleness(v.ServerID)),
+		})
+	}
+	return c, err
+}
+
+// toWireProtection returns the leases that are held, for the API.
+func toWireProtection(holds []registry.HoldStatus) wire.Protection {
+	p := wire.Protection{Active: len(holds) > 0}
+	for _, h := range holds {
+		p.Holds = append(p.Holds, wire.Held{
+			NS: h.NS, Service: h.Service, Held: h.Held, Reason: h.Reason, SinceMS: int64(h.SinceMS), EndsMS: int64(h.EndsMS),
+		})
+	}
+	return p
+}
+
+// serverProgress returns how far a server has applied the log, and how many milliseconds ago
+// it last answered. Only the leader knows that of other servers.
+func (n *Node) serverProgress(server string) (applied uint64, since int64) {
+	if server == n.serverID {
+		return n.store.Applied(), 0
+	}
+	if got, ok := n.pulses.Contact(server); ok && n.terms.Leading() != 0 {
+		return got.Applied, time.Since(got.Sent).Milliseconds()
+	}
+	return 0, wire.Unknown
+}
+
+// serverStaleness returns how old the replica of a server may be, in milliseconds. Only the
+// leader knows that of other servers, from their answers to its pulses.
+func (n *Node) serverStaleness(server string) int64 {
+	if server == n.serverID {
+		if s := n.Status(); s.StalenessKnown {
+			return s.Staleness.Milliseconds()
+		}
+	} else if got, ok := n.pulses.Contact(server); ok && n.terms.Leading() != 0 {
+		if stale, known := got.Staleness(); known {
+			return stale.Milliseconds()
+		}
+	}
+	return wire.Unknown
+}

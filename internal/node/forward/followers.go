@@ -1,0 +1,59 @@
+package forward
+
+import (
+	"sync"
+	"time"
+)
+
+// Followers are the nodes that have a stream to this one. The zero value is ready.
+type Followers struct {
+	mu   sync.Mutex
+	each map[*follower]struct{}
+
+	backlogUntil time.Time // when the newest report of a backlog expires
+}
+
+func (fs *Followers) add(one *follower) (left func()) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	if fs.each == nil {
+		fs.each = make(map[*follower]struct{})
+	}
+	fs.each[one] = struct{}{}
+	return func() {
+		fs.mu.Lock()
+		defer fs.mu.Unlock()
+		delete(fs.each, one)
+	}
+}
+
+// Count returns how many followers have a stream.
+func (fs *Followers) Count() int {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return len(fs.each)
+}
+
+// SendPulse queues a pulse for every follower. The caller must not change payload
+// afterwards.
+func (fs *Followers) SendPulse(payload []byte) {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	for one := range fs.each {
+		one.queuePulse(payload)
+	}
+}
+
+// NoteBacklog handles the query AskBacklog.
+func (fs *Followers) NoteBacklog() {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	fs.backlogUntil = time.Now().Add(backlogReportLife)
+}
+
+// HaveBacklog reports whether a follower has recently reported a backlog of renewals.
+func (fs *Followers) HaveBacklog() bool {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return time.Now().Before(fs.backlogUntil)
+}

@@ -1,0 +1,140 @@
+package leader
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Bounds of the expiry loop. The rules of expiry are in package registry.
+const (
+	MaxSuspects = 2_000 // leases that are looked at in one tick
+	maxBurials  = 200   // expiries in one log entry: about 6 kB, and 3 ms to apply
+)
+
+func (l *Loop) tick(ctx context.Context, lead *tenure) {
+	judging := lead != nil && lead.served
+	var (
+		proof  evidence
+		queued int // from MaxSuspects on, the log has enough to do until the next tick, so only locks are decided
+	)
+	if judging {
+		proof, queued = l.gatherEvidence(), l.cfg.Collector.QueuedBurials()
+	}
+	var (
+		stall                time.Duration
+		suspects, contenders []registry.Suspect
+		due, urgent          decisions
+		checkIn              = CheckEvery
+		missing              error
+	)
+	l.cfg.Store.WithWriteLock(func(r *registry.Replica, mono time.Duration) {
+		stall = r.Tick(mono)
+		if judging {
+			missing = proof.countTime(r, mono)
+			contenders = r.SuspectContenders(mono, min(maxBurials, 3*MaxSuspects-queued))
+			if queued < MaxSuspects {
+				suspects = r.Suspects(mono, MaxSuspects)
+			}
+			due.held, checkIn = r.Held(), checkInterval(r, mono, time.Since(lead.began))
+		}
+	})
+	if stall > 0 {
+		l.metrics.stalls.Observe(stall.Seconds())
+		l.cfg.Logger.Warn("this process was not running for a while; that time does not count against any lease", "stall", stall)
+	}
+	if !judging {
+		return
+	}
+	lead.suspension.observe(l.cfg.Logger, l.metrics.suspended, missing)
+	l.reportSuspension(missing)
+	l.decideSuspects(contenders, &urgent)
+	for _, c := range urgent.commands {
+		l.cfg.Collector.BuryUrgently(c)
+	}
+	l.decideSuspects(suspects, &due)
+	l.proposeDecisions(lead, &due)
+	if !proof.log.Commits { // only a commit restores the evidence, and no client may ask for one
+		checkIn = min(checkIn, checkOverdue)
+	}
+	l.proposeCheck(ctx, lead, checkIn)
+}
+
+// decideSuspects decides which suspects are buried and which are held. It looks for
+// their renewals in the collector without the replica's lock: a million may wait there.
+func (l *Loop) decideSuspects(suspects []registry.Suspect, due *decisions) {
+	if len(suspects) == 0 {
+		return
+	}
+	l.cfg.Collector.MarkHeard(suspects)
+	var (
+		expire []*registry.Expire
+		hold   []*registry.Hold
+	)
+	l.cfg.Store.WithWriteLock(func(r *registry.Replica, mono time.Duration) {
+		var all *registry.Expire
+		all, hold = r.Due(mono, MaxSuspects, suspects)
+		expire = r.SplitByStall(all)
+	})
+	for _, x := range expire {
+		x.Burials = l.cfg.Collector.WithoutPending(x.Burials)
+	}
+	for _, h := range hold {
+		h.Burials = l.cfg.Collector.WithoutPending(h.Burials)
+	}
+	due.commands, due.reason, due.holding = splitDecisions(expire, hold), holdReason(hold), len(hold) > 0
+}
+
+// decisions are the commands that the leader proposes at one tick.
+type decisions struct {
+	commands []registry.Command
+	reason   string // why the first of them holds leases
+	held     int    // number of leases that were held before
+	holding  bool   // the commands hold more leases
+}
+
+// splitDecisions splits burials and holds into commands of at most maxBurials leases:
+// a larger entry would delay readers and the next tick while it is applied.
+func splitDecisions(bury []*registry.Expire, hold []*registry.Hold) (commands []registry.Command) {
+	for _, whole := range bury {
+		for part := range slices.Chunk(whole.Burials, maxBurials) {
+			e := *whole
+			e.Burials = part
+			commands = append(commands, &e)
+		}
+	}
+	for _, whole := range hold {
+		for part := range slices.Chunk(whole.Burials, maxBurials) {
+			h := *whole
+			h.Burials = part
+			commands = append(commands, &h)
+		}
+	}
+	return commands
+}
+
+// proposeDecisions hands the decisions to the collector, and logs when leases begin to
+// be held and when none is held any more.
+func (l *Loop) proposeDecisions(lead *tenure, d *decisions) {
+	for _, c := range d.commands {
+		l.cfg.Collector.Bury(c)
+	}
+	switch holding := d.holding || d.held > 0; {
+	case holding && !lead.holding:
+		l.cfg.Logger.Warn("too many leases fell silent at once: they are held instead of ended", "reason", d.reason, "held", d.held)
+		lead.holding = true
+	case !holding && lead.holding:
+		l.cfg.Logger.Info("no lease is held any longer")
+		lead.holding = false
+	}
+}
+
+// holdReason returns the reason of the first hold, "" if it began before this node led.
+func holdReason(holds []*registry.Hold) string {
+	if len(holds) == 0 {
+		return ""
+	}
+	return holds[0].Reason
+}

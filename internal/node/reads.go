@@ -1,0 +1,120 @@
+package node
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/collector"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/raftstore"
+	"github.com/rollcall/rollcall/registry"
+	"github.com/rollcall/rollcall/registry/watch"
+)
+
+// Await waits until this replica is fresh enough for a read of that consistency.
+func (n *Node) Await(ctx context.Context, level api.Consistency) error {
+	if level == api.Local || n.opts.faults.readsStale() {
+		return nil
+	}
+	index, err := n.readIndex(ctx, level == api.Linearizable)
+	if err != nil {
+		return err
+	}
+	switch err := n.store.AwaitIndex(ctx, index); {
+	case errors.Is(err, raftstore.ErrTooMany):
+		return fmt.Errorf("%w: %w", api.ErrOverloaded, err)
+	case err != nil:
+		return fmt.Errorf("%w: this node did not reach the leader's index %d in time", api.ErrNoLeader, index)
+	}
+	return nil
+}
+
+// readIndex returns the index that this replica must have applied before it answers a
+// read. It asks the leader, which may be this node, until ctx ends.
+func (n *Node) readIndex(ctx context.Context, linearizable bool) (uint64, error) {
+	for {
+		index, err := n.tryReadIndex(ctx, linearizable)
+		if err == nil || errors.Is(err, api.ErrOverloaded) {
+			return index, err
+		}
+		if !backoff.Sleep(ctx, 10*time.Millisecond) {
+			return 0, err
+		}
+	}
+}
+
+func (n *Node) tryReadIndex(ctx context.Context, linearizable bool) (uint64, error) {
+	if n.store.IsLeader() {
+		return n.leaderReadIndex(ctx, linearizable)
+	}
+	link := n.uplink.Link()
+	if link == nil {
+		return 0, apiError{fmt.Errorf("%s has no connection to a leader", n.cfg.NodeID), api.ErrNoLeader}
+	}
+	index, err := link.ReadIndex(ctx, linearizable || n.runsOlderRelease(n.knownLeader()))
+	return index, toAPIError(err)
+}
+
+// leaderReadIndex returns the leader's read index: what it has applied, if it works and holds the leader
+// lease. Otherwise, and with linearizable, it is the index of an entry that was proposed after the call.
+func (n *Node) leaderReadIndex(ctx context.Context, linearizable bool) (uint64, error) {
+	term := n.terms.Serving()
+	if term == 0 {
+		return 0, apiError{fmt.Errorf("%s does not serve as leader", n.cfg.NodeID), api.ErrNoLeader}
+	}
+	if n.Crowded() {
+		return 0, toAPIError(fmt.Errorf("%w: too many renewals are waiting on %s", collector.ErrOverloaded, n.cfg.NodeID))
+	}
+	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) &&
+		!slices.ContainsFunc(n.voters(), n.runsOlderRelease) {
+		n.store.SetThrifty(false) // a follower may wait for this index
+		return n.store.Applied(), nil
+	}
+	index, err := n.collector.Barrier(ctx)
+	return index, toAPIError(err)
+}
+
+// runsOlderRelease reports whether a server runs 21cc0280 or earlier, whose part in the leader lease depends
+// on its settings. A server that has never connected neither leads this node nor has confirmed its lease.
+func (n *Node) runsOlderRelease(server string) bool {
+	rules, said := n.port.RulesOf(server)
+	return said && !rules.FixedLease
+}
+
+// AwaitRevision waits until this replica has applied that revision.
+func (n *Node) AwaitRevision(ctx context.Context, revision uint64) error {
+	switch err := n.store.AwaitRevision(ctx, revision); {
+	case errors.Is(err, raftstore.ErrTooMany):
+		return fmt.Errorf("%w: %w", api.ErrOverloaded, err)
+	case err != nil:
+		return fmt.Errorf("%w: revision %d has not been applied here", api.ErrTooStale, revision)
+	}
+	return nil
+}
+
+// Hub returns the hub, which publishes the events that this replica applies.
+func (n *Node) Hub() *watch.Hub { return n.hub }
+
+func (n *Node) eventsAfter(after uint64, limit int) (events []registry.Event, oldest uint64, kept bool) {
+	n.store.View(func(r *registry.Replica, _ time.Duration) {
+		events, kept = r.EventsAfter(after, limit)
+		oldest = r.OldestEvent()
+	})
+	return events, oldest, kept
+}
+
+func (n *Node) siftEvents(sv *registry.Sieve, after uint64, limit int) (events []registry.Event, upTo uint64, kept bool) {
+	n.store.View(func(r *registry.Replica, _ time.Duration) { events, upTo, kept = r.SiftEvents(sv, after, limit) })
+	return events, upTo, kept
+}
+
+// Record returns a message's body, or the reason of its last nack.
+func (n *Node) Record(kind registry.Kind, key []byte) ([]byte, bool, error) {
+	return n.store.Record(kind, key)
+}
+
+func (n *Node) currentRevision() uint64 { return readReplica(n, (*registry.Replica).Revision) }

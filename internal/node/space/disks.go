@@ -1,0 +1,166 @@
+package space
+
+import (
+	"context"
+	"encoding/json"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/membership"
+)
+
+// Every follower reports to its leader whether its disk has room, and how fast it is. So
+// the leader knows which voter could lead when its own disk is nearly full or slow, and
+// whether enough voters have room for commands that make the state grow.
+
+// AskDisk is the query by which a follower reports.
+const AskDisk = "disk"
+
+const (
+	diskReportEvery = 5 * time.Second // as often as the store measures
+	diskReportsMax  = 1024            // servers that are remembered
+)
+
+// Asker sends queries to the leader.
+type Asker interface {
+	Ask(ctx context.Context, method string, req, resp any) error
+}
+
+// diskReport describes the disk of a node.
+type diskReport struct {
+	Server string     `json:"server"`
+	Full   bool       `json:"full"`
+	Slow   bool       `json:"slow"`
+	Fast   bool       `json:"fast"`
+	Paused bool       `json:"paused,omitempty"` // see lacksSpace
+	Space  *diskSpace `json:"space,omitempty"`  // nil from an older node, or if the free space is unknown
+}
+
+// diskResponse is the leader's response to a diskReport.
+type diskResponse struct {
+	Tightest *diskSpace `json:"tightest,omitempty"` // the disk with the least space for mail
+	Fullest  *diskSpace `json:"fullest,omitempty"`  // the disk with the least space for a restore
+}
+
+// toDisk returns the report as membership needs it.
+func (r diskReport) toDisk() membership.Disk {
+	switch {
+	case r.Full:
+		return membership.DiskFull
+	case r.Slow:
+		return membership.DiskSlow
+	case r.Fast:
+		return membership.DiskFast
+	}
+	return membership.DiskHasRoom
+}
+
+// disks holds the last report of each follower. The zero value is ready.
+type disks struct {
+	mu      sync.Mutex
+	reports map[string]notedDisk // by server id
+}
+
+type notedDisk struct {
+	diskReport
+	at time.Time
+}
+
+func (d *disks) noteReport(r diskReport) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.reports == nil || len(d.reports) >= diskReportsMax {
+		d.reports = make(map[string]notedDisk)
+	}
+	d.reports[r.Server] = notedDisk{r, time.Now()}
+}
+
+// diskOf returns the state of a server's disk, or DiskUnknown if its last report is
+// older than fresh.
+func (d *disks) diskOf(server string, fresh time.Duration) membership.Disk {
+	r := d.lastReport(server)
+	if time.Since(r.at) > fresh {
+		return membership.DiskUnknown
+	}
+	return r.toDisk()
+}
+
+func (d *disks) lastReport(server string) notedDisk {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.reports[server]
+}
+
+// Disk returns what this node knows of a server's disk.
+func (t *Tracker) Disk(server string) membership.Disk {
+	if server == t.cfg.ServerID {
+		return t.ownDiskReport().toDisk()
+	}
+	return t.disks.diskOf(server, t.diskReportAge())
+}
+
+// diskReportAge returns for how long a report counts.
+func (t *Tracker) diskReportAge() time.Duration {
+	return 3 * diskReportEvery * time.Duration(t.cfg.Calm)
+}
+
+// ownDiskReport describes this node's disk.
+func (t *Tracker) ownDiskReport() diskReport {
+	return diskReport{Server: t.cfg.ServerID, Full: t.cfg.Store.FreeSpaceLow(), Slow: t.cfg.Store.DiskSlowFor() > 0, Fast: t.cfg.Store.DiskFast(), Paused: t.cfg.Store.Paused(), Space: t.ownSpace()}
+}
+
+// OwnDisk returns the state of this node's disk by which membership decides whether to
+// hand over the leadership. A full or slow disk counts only after the other nodes have
+// had the time to report the same: if all disks fill up or slow down together, another
+// leader would not help.
+func (t *Tracker) OwnDisk() membership.Disk {
+	lasting := (2*diskReportEvery + time.Second) * time.Duration(t.cfg.Calm)
+	tell := t.ownDiskReport()
+	tell.Full, tell.Slow = t.cfg.Store.DiskFullFor() > lasting, t.cfg.Store.DiskSlowFor() > lasting
+	return tell.toDisk()
+}
+
+// Report reports this node's disk to the leader until ctx ends. A leader of the first
+// release refuses such reports, which does no harm.
+func (t *Tracker) Report(ctx context.Context, link Asker) {
+	t.ReportOnce(ctx, link)
+	for range backoff.Ticks(ctx, diskReportEvery*time.Duration(t.cfg.Calm)) {
+		t.ReportOnce(ctx, link)
+	}
+}
+
+// ReportOnce sends one report, and remembers the disks in the response.
+func (t *Tracker) ReportOnce(ctx context.Context, link Asker) {
+	var response diskResponse
+	if err := link.Ask(ctx, AskDisk, t.ownDiskReport(), &response); err != nil && ctx.Err() == nil {
+		t.cfg.Logger.Debug("could not report this node's disk to the leader", "error", err)
+	}
+	t.noteSpace(response.Tightest)
+	t.noteSpace(response.Fullest)
+}
+
+// HandleReport handles the query AskDisk.
+func (t *Tracker) HandleReport(body []byte) (any, error) {
+	var r diskReport
+	if err := json.Unmarshal(body, &r); err != nil {
+		return nil, err
+	}
+	t.disks.noteReport(r)
+	t.noteSpace(r.Space)
+	return diskResponse{Tightest: t.tightestSpace(), Fullest: t.fullestSpace()}, nil
+}
+
+// tooManyDisksFull says that fewer than a majority of the voters have room on their
+// disks. Commands that make the state grow have to be refused then, or in the end nothing
+// could be committed. Only the leader can tell. A voter that is down does not count as
+// full, or every restart beside one nearly full disk would be an outage.
+func (t *Tracker) tooManyDisksFull() bool {
+	voters, full := t.cfg.Voters(), 0
+	for _, voter := range voters {
+		if t.Disk(voter) == membership.DiskFull {
+			full++
+		}
+	}
+	return full > 0 && 2*full >= len(voters)
+}
