@@ -78,7 +78,7 @@ func TestAlertmanagerHearsOfChildrenThatStayDead(t *testing.T) {
 		w.start()
 		w.killMachine("n1", "web", "db")
 		w.expectFiring(time.Minute, machine)
-		w.locked(func() { w.checkContains(w.alerts[machine].Annotations["summary"], "With it: db@n1, web@n1") })
+		w.checkContains(w.mock.Annotation(machine, "summary"), "With it: db@n1, web@n1")
 		_ = w.stop()
 		w.start()
 		w.expectFiring(time.Minute, machine)

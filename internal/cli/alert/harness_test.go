@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"iter"
-	"maps"
-	"mime"
 	"net/http"
 	"net/url"
 	"slices"
@@ -18,29 +16,23 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/incident/notify/notifytest"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/webhook"
 )
 
 const Slack, Ntfy, Alertmanager = notify.Slack, notify.Ntfy, notify.Alertmanager
 
-type postedAlert struct {
-	Labels, Annotations map[string]string
-	StartsAt, EndsAt    time.Time
-}
-
 // world is a cluster, a notifier with its state file, and a receiver, in virtual time.
 type world struct {
 	*testing.T
 	Notifier
 	stop func() error // ends the notifier, and returns its error
+	mock *notifytest.Receiver
 
 	mu sync.Mutex // protects all that follows
 
@@ -56,24 +48,17 @@ type world struct {
 	file    []byte
 	diskErr error
 	log     strings.Builder
-
-	status     int // of the receiver's responses; 0 accepts, and -1 never responds
-	retryAfter string
-	attempts   int
-	acceptedAt time.Time
-	messages   []string               // title and lines, separated by line feeds
-	alerts     map[string]postedAlert // as Alertmanager has them, by labels
 }
 
 func inWorld(t *testing.T, format notify.Format, test func(w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, live: map[string]wire.Lease{}, alerts: map[string]postedAlert{}, stop: func() error { return nil }}
+		w := &world{T: t, live: map[string]wire.Lease{}, mock: notifytest.New(t, string(format)), stop: func() error { return nil }}
 		endpoint, _ := format.Endpoint(&url.URL{Scheme: "http", Host: "receiver.example", Path: "/hush/"})
 		w.Notifier = Notifier{
 			Rules: Rules{On: []string{"died", "critical"}, Grace: 30 * time.Second},
 			Receiver: notify.Receiver{
-				Format: format, Target: &webhook.Target{URL: endpoint, Transport: w}, NS: wire.DefaultNS,
+				Format: format, Target: &webhook.Target{URL: endpoint, Transport: w.mock}, NS: wire.DefaultNS,
 				GroupWait: 3 * time.Second, Timeout: 30 * time.Second, RetryPause: time.Second, Grace: 30 * time.Second,
 				Advice: "check --post",
 			},
@@ -136,9 +121,11 @@ func (w *world) start() {
 
 // kill ends the notifier without its last message and its last save.
 func (w *world) kill() {
-	w.locked(func() { w.diskErr, w.status = io.EOF, http.StatusBadGateway })
+	w.locked(func() { w.diskErr = io.EOF })
+	w.mock.Respond(http.StatusBadGateway, "")
 	_ = w.stop()
-	w.diskErr, w.status = nil, 0
+	w.diskErr = nil
+	w.mock.Respond(0, "")
 }
 
 func (w *world) watch(ctx context.Context, after *uint64) iter.Seq2[clientsdk.Change, error] {
@@ -248,110 +235,30 @@ func numbered(format string, n int) (ids []string) {
 	return ids
 }
 
-func (w *world) respond(status int, retryAfter string) {
-	w.locked(func() { w.status, w.retryAfter, w.attempts = status, retryAfter, 0 })
-}
-
-// RoundTrip is the receiver. It fails the test if a request breaks a documented rule.
-func (w *world) RoundTrip(r *http.Request) (*http.Response, error) {
-	body, _ := io.ReadAll(r.Body)
-	response := &http.Response{Header: http.Header{}, Body: http.NoBody}
-	w.locked(func() {
-		w.attempts++
-		response.Header.Set("Retry-After", w.retryAfter)
-		if response.StatusCode = cmp.Or(w.status, http.StatusOK); w.status == 0 {
-			map[notify.Format]func(*http.Request, []byte){Slack: w.acceptSlack, Ntfy: w.acceptNtfy, Alertmanager: w.acceptAlerts}[w.Receiver.Format](r, body)
-			w.acceptedAt = time.Now()
-		}
-	})
-	if response.StatusCode < 0 {
-		<-r.Context().Done()
-		return nil, r.Context().Err()
-	}
-	return response, nil
-}
-
-func (w *world) acceptSlack(r *http.Request, body []byte) {
-	var m struct {
-		Text   string
-		Mrkdwn *bool
-	}
-	err := json.Unmarshal(body, &m)
-	bare := strings.NewReplacer("&amp;", "", "&lt;", "", "&gt;", "").Replace(m.Text)
-	if err != nil || r.Header.Get("Content-Type") != "application/json" || m.Text == "" || utf8.RuneCountInString(m.Text) > 4000 ||
-		strings.ContainsAny(bare, "&<>") || m.Mrkdwn == nil || *m.Mrkdwn || time.Since(w.acceptedAt) < time.Second {
-		w.Errorf("Slack refuses, garbles or throttles %s", body)
-	}
-	w.messages = append(w.messages, m.Text)
-}
-
-func (w *world) acceptNtfy(r *http.Request, body []byte) {
-	raw := r.Header.Get("Title")
-	title, err := new(mime.WordDecoder).DecodeHeader(raw)
-	if err != nil || len(title) > 1024 || strings.ContainsFunc(raw, func(r rune) bool { return r > unicode.MaxASCII || r < ' ' }) ||
-		r.URL.Path != "/hush" || len(body) >= 4096 || len(body) == 0 || !utf8.Valid(body) {
-		w.Errorf("ntfy refuses or attaches %q: %q", raw, body)
-	}
-	w.messages = append(w.messages, title+" ["+r.Header.Get("Priority")+"]\n"+string(body))
-}
-
-func (w *world) acceptAlerts(r *http.Request, body []byte) {
-	var posted []postedAlert
-	if err := json.Unmarshal(body, &posted); err != nil || r.URL.Path != "/hush/api/v2/alerts" || r.Header.Get("Content-Type") != "application/json" {
-		w.Errorf("Alertmanager refuses %s: %v", r.URL, err)
-	}
-	for _, a := range posted {
-		var words []string
-		for _, name := range slices.Sorted(maps.Keys(a.Labels)) {
-			if words = append(words, a.Labels[name]); a.Labels[name] == "" {
-				w.Errorf("the label %s=%q is invalid", name, a.Labels[name])
-			}
-		}
-		labels := strings.Join(words, " ")
-		if a.StartsAt.IsZero() || a.EndsAt.Before(a.StartsAt) {
-			w.Errorf("%s lasts from %v to %v", labels, a.StartsAt, a.EndsAt)
-		}
-		if old := w.alerts[labels]; old.StartsAt.Equal(a.StartsAt) && old.EndsAt.Before(time.Now()) && a.EndsAt.After(time.Now()) {
-			w.Errorf("%s ran out at %v, before it was sent again", labels, old.EndsAt)
-		}
-		w.alerts[labels] = a
-	}
+// pass lets time pass, and waits until the notifier is idle.
+func (w *world) pass(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
 }
 
 // take lets time pass, and returns the messages since the last call.
-func (w *world) take(d time.Duration) (messages []string) {
-	time.Sleep(d)
-	synctest.Wait()
-	w.locked(func() { messages, w.messages = w.messages, nil })
-	return messages
+func (w *world) take(d time.Duration) []string {
+	w.pass(d)
+	return w.mock.Take()
 }
 
-// expect is take, and compares the titles.
+// expect lets time pass, and compares the titles of the messages since the last call.
 func (w *world) expect(d time.Duration, want ...string) (text string) {
 	w.Helper()
-	messages := w.take(d)
-	var titles []string
-	for _, m := range messages {
-		title, _, _ := strings.Cut(m, "\n")
-		titles = append(titles, strings.TrimPrefix(title, "rollcall: "))
-	}
-	clitest.CheckLines(w.T, titles, want...)
-	return strings.Join(messages, "\n")
+	w.pass(d)
+	return w.mock.Expect(want...)
 }
 
 // expectFiring lets time pass, and compares the label values of what Alertmanager has firing.
 func (w *world) expectFiring(d time.Duration, want ...string) {
 	w.Helper()
 	w.take(d)
-	var got []string
-	w.locked(func() {
-		for labels, a := range w.alerts {
-			if a.EndsAt.After(time.Now()) {
-				got = append(got, labels)
-			}
-		}
-	})
-	clitest.CheckLines(w.T, slices.Sorted(slices.Values(got)), want...)
+	w.mock.ExpectFiring(want...)
 }
 
 func (w *world) checkContains(text string, parts ...string) {

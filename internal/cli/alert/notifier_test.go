@@ -71,16 +71,16 @@ func TestRetries(t *testing.T) {
 			inWorld(t, Slack, func(w *world) {
 				w.register("a-1", "b-1")
 				w.start()
-				w.respond(c.status, c.retryAfter)
+				w.mock.Respond(c.status, c.retryAfter)
 				w.end(crash, "a-1")
 				w.expect(10 * time.Minute)
 				w.end(crash, "b-1")
 				w.register("a-1")
 				w.expect(10 * time.Minute)
-				if w.attempts != c.attempts || strings.Contains(w.log.String(), "hush") {
-					w.Errorf("%d attempts, want %d:\n%s", w.attempts, c.attempts, &w.log)
+				if w.mock.Attempts != c.attempts || strings.Contains(w.log.String(), "hush") {
+					w.Errorf("%d attempts, want %d:\n%s", w.mock.Attempts, c.attempts, &w.log)
 				}
-				w.respond(0, "")
+				w.mock.Respond(0, "")
 				w.checkContains(w.expect(5*time.Minute, "2 instances of 2 services died, a-1 is back"), c.text)
 			})
 		})
@@ -91,8 +91,8 @@ func TestALimitOnTries(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		w.Receiver.Tries = 3
 		w.put(wire.Lease{ID: "a-1"})
-		for status, want := range map[int]string{500: "failed 3 times", 410: "failed once: receiver.example responded with 410 Gone; check --post"} {
-			w.respond(status, "")
+		for status, want := range map[int]string{500: "failed 3 times", 410: "failed once: receiver.example responded with 410 Gone: no way to /***/; check --post"} {
+			w.mock.Respond(status, "")
 			w.start()
 			w.end(crash, "a-1")
 			w.expect(time.Minute)
@@ -101,7 +101,7 @@ func TestALimitOnTries(t *testing.T) {
 		w.Receiver.SkipFailed = true
 		w.start()
 		w.expect(soon)
-		w.respond(0, "")
+		w.mock.Respond(0, "")
 		w.register("a-1")
 		w.expect(2*time.Minute, "a-1 is back")
 	})
@@ -157,7 +157,7 @@ func TestAlertmanagerKeepsAlertsUntilTheyEnd(t *testing.T) {
 		w.start()
 		w.end(crash, "web-1")
 		w.expectFiring(20*time.Minute, died)
-		w.locked(func() { clear(w.alerts) }) // Alertmanager restarts
+		w.mock.ForgetAlerts() // Alertmanager restarts
 		w.expectFiring(time.Minute, died)
 		w.kill()
 		w.outage = errors.New("connection refused")
@@ -166,7 +166,7 @@ func TestAlertmanagerKeepsAlertsUntilTheyEnd(t *testing.T) {
 		w.locked(func() { w.outage = nil })
 		w.register("web-2")
 		w.expectFiring(w.Rules.Grace + soon)
-		w.checkContains(w.alerts[died].Annotations["outcome"], "service web has recovered")
+		w.checkContains(w.mock.Annotation(died, "outcome"), "service web has recovered")
 
 		w.register("web-1") // shares its labels with the incident that has ended
 		w.end(crash, "web-1")
@@ -178,11 +178,11 @@ func TestAlertmanagerHearsOfAQuickRestart(t *testing.T) {
 	inWorld(t, Alertmanager, func(w *world) {
 		w.register("web-1")
 		w.start()
-		w.respond(http.StatusBadGateway, "")
+		w.mock.Respond(http.StatusBadGateway, "")
 		w.end(crash, "web-1")
 		w.register("web-1")
 		w.expectFiring(time.Minute)
-		w.respond(0, "")
+		w.mock.Respond(0, "")
 		w.expectFiring(40*time.Second, "RollcallInstanceDied web-1 default web critical") // past a group_wait of 30 s
 		w.expectFiring(2 * soon)
 	})

@@ -15,13 +15,13 @@ func TestAlertmanagerKeepsAlertsUntilTheyEnd(t *testing.T) {
 		w.register("web-1")
 		w.crash("web-1")
 		w.expectFiring(10*time.Minute, web1Died)
-		clear(w.alerts) // Alertmanager restarts
+		w.mock.ForgetAlerts() // Alertmanager restarts
 		w.silence("web", time.Hour)
 		w.restart()
 		w.expectFiring(10*time.Minute, web1Died)
 		w.register("web-2")
 		w.expectFiring(30*time.Second + soon)
-		w.checkContains(w.alerts[web1Died].Annotations["outcome"], "service web has recovered")
+		w.checkContains(w.mock.Annotation(web1Died, "outcome"), "service web has recovered")
 	})
 }
 
@@ -29,11 +29,11 @@ func TestAlertmanagerHearsOfAQuickRestart(t *testing.T) {
 	for _, failover := range []bool{false, true} {
 		inWorld(t, Alertmanager, func(w *world) {
 			w.register("web-1")
-			w.status = http.StatusBadGateway
+			w.mock.Respond(http.StatusBadGateway, "")
 			w.crash("web-1")
 			w.register("web-1")
 			w.expectFiring(time.Minute)
-			w.status = 0
+			w.mock.Respond(0, "")
 			if w.expectFiring(20*time.Second, web1Died); failover {
 				w.restart()
 			}
@@ -54,7 +54,7 @@ func TestAnOpenIncidentAlwaysHasAnAlert(t *testing.T) {
 		w.expectFiring(time.Minute, web1Died)
 		w.register("web-1")
 		w.expectFiring(10*time.Minute, web1Died)
-		w.checkContains(w.alerts[web1Died].Annotations["summary"], "web-1 is back after 1m", "2 of 3")
+		w.checkContains(w.mock.Annotation(web1Died, "summary"), "web-1 is back after 1m", "2 of 3")
 		w.register("web-4")
 		w.expectFiring(time.Minute)
 	})
@@ -84,7 +84,7 @@ func TestAMachineStandsForDeathsButNotForChecks(t *testing.T) {
 		w.expectFiring(time.Minute, check)
 		w.killMachine("n1", "pg@n1", "db@n1")
 		w.expectFiring(time.Minute, check, machine)
-		w.checkContains(w.alerts[machine].Annotations["summary"], "With it: db@n1, pg@n1")
+		w.checkContains(w.mock.Annotation(machine, "summary"), "With it: db@n1, pg@n1")
 		w.register("agent:n1", "pg@n1")
 		w.expectFiring(20*time.Second, machine)
 		w.restart()

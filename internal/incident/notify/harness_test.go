@@ -4,21 +4,17 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"io"
 	"maps"
-	"mime"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
-	"unicode"
-	"unicode/utf8"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/notify/notifytest"
 	"github.com/rollcall/rollcall/internal/webhook"
 )
 
@@ -39,25 +35,17 @@ type world struct {
 	stored []byte
 	err    error // of the last Tick that had one
 	log    strings.Builder
-
-	status     int // of the receiver's responses; 0 accepts, and -1 never responds
-	retryAfter string
-	attempts   int
-	acceptedAt time.Time
-	messages   []string               // title and lines, separated by line feeds
-	alerts     map[string]postedAlert // as Alertmanager has them, by labels
-	bodies     []webhookBody
-	keys       []string
+	mock   *notifytest.Receiver
 }
 
 func inWorld(t *testing.T, format Format, test func(w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, ns: wire.DefaultNS, engine: incident.New(incident.Config{Grace: incident.DefaultGrace})}
-		w.leases, w.open, w.alerts = map[string]incident.Lease{}, map[uint64]*incident.Incident{}, map[string]postedAlert{}
+		w.leases, w.open, w.mock = map[string]incident.Lease{}, map[uint64]*incident.Incident{}, notifytest.New(t, string(format))
 		endpoint, _ := format.Endpoint(&url.URL{Scheme: "http", Host: "receiver.example", Path: "/hush/"})
 		w.Receiver = Receiver{
-			Format: format, Target: &webhook.Target{URL: endpoint, Transport: w},
+			Format: format, Target: &webhook.Target{URL: endpoint, Transport: w.mock},
 			GroupWait: 3 * time.Second, Grace: incident.DefaultGrace, Timeout: 30 * time.Second, RetryPause: time.Second,
 		}
 		w.advance()
@@ -153,76 +141,12 @@ func numbered(format string, n int) (ids []string) {
 	return ids
 }
 
-// RoundTrip is the receiver. It fails the test if a request breaks a documented rule.
-func (w *world) RoundTrip(r *http.Request) (*http.Response, error) {
-	if w.attempts++; w.status < 0 {
-		<-r.Context().Done()
-		return nil, r.Context().Err()
+// body decodes the webhook's message i.
+func (w *world) body(i int) (b webhookBody) {
+	if err := json.Unmarshal(w.mock.Bodies[i], &b); err != nil {
+		w.Fatal(err)
 	}
-	if body, _ := io.ReadAll(r.Body); w.status == 0 {
-		accept := map[Format]func(*http.Request, []byte){Slack: w.acceptSlack, Ntfy: w.acceptNtfy, Alertmanager: w.acceptAlerts, Webhook: w.acceptJSON}
-		accept[w.Receiver.Format](r, body)
-		w.acceptedAt = time.Now()
-	}
-	return &http.Response{
-		StatusCode: cmp.Or(w.status, http.StatusOK), Header: http.Header{"Retry-After": {w.retryAfter}},
-		Body: io.NopCloser(strings.NewReader("no way to " + r.URL.Path)),
-	}, nil
-}
-
-func (w *world) acceptJSON(r *http.Request, data []byte) {
-	var body webhookBody
-	if err := json.Unmarshal(data, &body); err != nil {
-		w.Error(err)
-	}
-	w.messages, w.bodies, w.keys = append(w.messages, body.Title+"\n"+body.Text), append(w.bodies, body), append(w.keys, r.Header.Get("Idempotency-Key"))
-}
-
-func (w *world) acceptSlack(r *http.Request, body []byte) {
-	var m struct {
-		Text   string
-		Mrkdwn *bool
-	}
-	err := json.Unmarshal(body, &m)
-	bare := strings.NewReplacer("&amp;", "", "&lt;", "", "&gt;", "").Replace(m.Text)
-	if err != nil || r.Header.Get("Content-Type") != "application/json" || m.Text == "" || utf8.RuneCountInString(m.Text) > 4000 ||
-		strings.ContainsAny(bare, "&<>") || m.Mrkdwn == nil || *m.Mrkdwn || time.Since(w.acceptedAt) < time.Second {
-		w.Errorf("Slack refuses, garbles or throttles %s", body)
-	}
-	w.messages = append(w.messages, m.Text)
-}
-
-func (w *world) acceptNtfy(r *http.Request, body []byte) {
-	raw := r.Header.Get("Title")
-	title, err := new(mime.WordDecoder).DecodeHeader(raw)
-	if err != nil || len(title) > 1024 || strings.ContainsFunc(raw, func(r rune) bool { return r > unicode.MaxASCII || r < ' ' }) ||
-		r.URL.Path != "/hush" || len(body) >= 4096 || len(body) == 0 || !utf8.Valid(body) {
-		w.Errorf("ntfy refuses or attaches %q: %q", raw, body)
-	}
-	w.messages = append(w.messages, title+" ["+r.Header.Get("Priority")+"]\n"+string(body))
-}
-
-func (w *world) acceptAlerts(r *http.Request, body []byte) {
-	var posted []postedAlert
-	if err := json.Unmarshal(body, &posted); err != nil || r.URL.Path != "/hush/api/v2/alerts" || r.Header.Get("Content-Type") != "application/json" {
-		w.Errorf("Alertmanager refuses %s: %v", r.URL, err)
-	}
-	for _, a := range posted {
-		var words []string
-		for _, name := range slices.Sorted(maps.Keys(a.Labels)) {
-			if words = append(words, a.Labels[name]); !labelName.MatchString(name) || a.Labels[name] == "" {
-				w.Errorf("the label %s=%q is invalid", name, a.Labels[name])
-			}
-		}
-		labels := strings.Join(words, " ")
-		if a.StartsAt.IsZero() || a.EndsAt.Before(a.StartsAt) {
-			w.Errorf("%s lasts from %v to %v", labels, a.StartsAt, a.EndsAt)
-		}
-		if old := w.alerts[labels]; old.StartsAt.Equal(a.StartsAt) && old.EndsAt.Before(time.Now()) && a.EndsAt.After(time.Now()) {
-			w.Errorf("%s ran out at %v, before it was sent again", labels, old.EndsAt)
-		}
-		w.alerts[labels] = a
-	}
+	return b
 }
 
 // take lets time pass.
@@ -236,30 +160,14 @@ func (w *world) take(d time.Duration) {
 func (w *world) expect(d time.Duration, want ...string) (text string) {
 	w.Helper()
 	w.take(d)
-	var titles []string
-	for _, m := range w.messages {
-		title, _, _ := strings.Cut(m, "\n")
-		titles = append(titles, strings.TrimPrefix(title, "rollcall: "))
-	}
-	if text, w.messages = strings.Join(w.messages, "\n"), nil; !slices.Equal(titles, want) {
-		w.Errorf("want the titles %q, got:\n%s", want, text)
-	}
-	return text
+	return w.mock.Expect(want...)
 }
 
 // expectFiring lets time pass, and compares the label values of what Alertmanager has firing.
 func (w *world) expectFiring(d time.Duration, want ...string) {
 	w.Helper()
 	w.take(d)
-	var got []string
-	for labels, a := range w.alerts {
-		if a.EndsAt.After(time.Now()) {
-			got = append(got, labels)
-		}
-	}
-	if slices.Sort(got); !slices.Equal(got, want) {
-		w.Errorf("firing: %q, want %q", got, want)
-	}
+	w.mock.ExpectFiring(want...)
 }
 
 func (w *world) checkContains(text string, parts ...string) {

@@ -84,7 +84,7 @@ func TestAMassDeathIsOneMessage(t *testing.T) {
 			w.take(250 * time.Millisecond)
 		}
 		w.checkContains(w.expect(time.Minute, "too many alerts to list, 1000 instances died"), "99000 more")
-		if b := w.bodies[0]; len(b.Incidents) != maxAttached || b.Omitted != 901 {
+		if b := w.body(0); len(b.Incidents) != maxAttached || b.Omitted != 901 {
 			t.Errorf("%d incidents, and %d omitted", len(b.Incidents), b.Omitted)
 		}
 	})
@@ -147,7 +147,7 @@ func TestClientsTextStaysText(t *testing.T) {
 			w.register(ids...)
 			w.change(incident.Absent, incident.Failed, incident.Details{Quote: hostile + strings.Repeat("&é", 200)}, ids...)
 			w.take(soon)
-			w.checkContains(fmt.Sprint(w.messages), "[rollcall shop site=Zürich: 300 instances of 300 services died", want, "more lines]")
+			w.checkContains(fmt.Sprint(w.mock.Messages), "[rollcall shop site=Zürich: 300 instances of 300 services died", want, "more lines]")
 		})
 	}
 }

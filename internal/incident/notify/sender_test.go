@@ -16,7 +16,7 @@ func TestANewReceiverHearsOnlyOfOpenIncidents(t *testing.T) {
 		w.crash("a-1", "b-1", "b-2")
 		w.register("a-1", "b-1")
 		w.take(time.Minute)
-		w.stored, w.messages = nil, nil
+		w.stored, w.mock.Messages = nil, nil
 		w.restart()
 		w.expect(time.Minute, "b-2 died")
 		w.restart()
@@ -35,8 +35,8 @@ func TestASuccessorRepeatsTheMessageInFlightWithItsKey(t *testing.T) {
 		w.expect(soon, "a-1 died")
 		w.register("a-1")
 		w.expect(soon, "a-1 is back")
-		if w.keys[0] != w.keys[1] || w.keys[1] == w.keys[2] || w.bodies[2].Incidents[0].Step <= w.bodies[1].Incidents[0].Step {
-			t.Errorf("%q %+v", w.keys, w.bodies)
+		if w.mock.Keys[0] != w.mock.Keys[1] || w.mock.Keys[1] == w.mock.Keys[2] || w.body(2).Incidents[0].Step <= w.body(1).Incidents[0].Step {
+			t.Errorf("%q %s", w.mock.Keys, w.mock.Bodies)
 		}
 	})
 }
@@ -56,16 +56,16 @@ func TestRetries(t *testing.T) {
 	} {
 		inWorld(t, Slack, func(w *world) {
 			w.register("a-1", "b-1")
-			w.status, w.retryAfter = c.status, c.retryAfter
+			w.mock.Respond(c.status, c.retryAfter)
 			w.crash("a-1")
 			w.expect(10 * time.Minute)
 			w.crash("b-1")
 			w.register("a-1")
 			w.expect(10 * time.Minute)
-			if log := w.log.String(); w.attempts != c.attempts || strings.Contains(log, "hush") || !strings.Contains(log, c.log) {
-				w.Errorf("%d attempts, want %d:\n%s", w.attempts, c.attempts, log)
+			if log := w.log.String(); w.mock.Attempts != c.attempts || strings.Contains(log, "hush") || !strings.Contains(log, c.log) {
+				w.Errorf("%d attempts, want %d:\n%s", w.mock.Attempts, c.attempts, log)
 			}
-			w.status = 0
+			w.mock.Respond(0, "")
 			w.checkContains(w.expect(5*time.Minute, "2 instances of 2 services died, a-1 is back"), c.text)
 		})
 	}
@@ -73,14 +73,15 @@ func TestRetries(t *testing.T) {
 
 func TestALimitOnTries(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
-		w.Receiver.Tries, w.Receiver.Advice, w.status = 3, "check --post", http.StatusGone
+		w.Receiver.Tries, w.Receiver.Advice = 3, "check --post"
+		w.mock.Respond(http.StatusGone, "")
 		w.register("a-1")
 		w.crash("a-1")
 		w.expect(soon)
 		w.checkContains(fmt.Sprint(w.err), "failed once: receiver.example responded with 410 Gone", "; check --post")
 		w.Receiver.SkipFailed = true
 		w.expect(time.Minute)
-		w.status = 0
+		w.mock.Respond(0, "")
 		w.register("a-1")
 		w.expect(2*time.Minute, "a-1 is back")
 	})
