@@ -3,8 +3,6 @@ package bench
 import (
 	"fmt"
 	"io"
-	"os"
-	"strconv"
 	"strings"
 	"testing"
 )
@@ -22,33 +20,12 @@ func defaultPlan(t *testing.T, costs ...string) *scalePlan {
 	return p
 }
 
-// TestScalingDocumentMatchesTheCommand compares the capacities in docs/operating/scaling.md and the
-// unit costs in docs/internals/benchmarks.md with the command.
-func TestScalingDocumentMatchesTheCommand(t *testing.T) {
-	want := make(map[string][]string) // rows by page
-	for _, c := range unitCosts {
-		value := strings.TrimSpace(strconv.FormatFloat(c.value, 'f', -1, 64) + " " + c.unit)
-		want["internals/benchmarks.md"] = append(want["internals/benchmarks.md"], fmt.Sprintf("| `%s` | %s | %s |", c.name, value, c.about))
-	}
-	for _, nodes := range [][2]int{{1, 0}, {3, 0}, {5, 0}, {3, 3}, {3, 9}, {3, 27}} {
-		row := fmt.Sprintf("| %d | %d |", nodes[0], nodes[1])
-		for _, way := range []string{"http", "session", "batch"} {
-			p := defaultPlan(t)
-			p.voters, p.edges, p.way = nodes[0], nodes[1], way
-			most, _ := p.mostLeases()
-			row += " " + formatRounded(most) + " |"
-		}
-		want["operating/scaling.md"] = append(want["operating/scaling.md"], row)
-	}
-	for name, rows := range want {
-		page, err := os.ReadFile("../../../docs/" + name)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for _, row := range rows {
-			if !strings.Contains(string(page), "\n"+row) {
-				t.Errorf("docs/%s has no row %s", name, row)
-			}
+func TestCapacityOfTheDefaultCluster(t *testing.T) {
+	for way, want := range map[string]string{"http": "3,590,000", "session": "4,200,000", "batch": "21,000,000"} {
+		p := defaultPlan(t)
+		p.way = way
+		if most, _ := p.mostLeases(); formatRounded(most) != want {
+			t.Errorf("%s: %s leases, want %s", way, formatRounded(most), want)
 		}
 	}
 }

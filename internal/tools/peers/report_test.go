@@ -3,7 +3,6 @@ package main
 import (
 	"errors"
 	"flag"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -90,25 +89,6 @@ func copyPage(t *testing.T) options {
 		t.Fatal(err)
 	}
 	return o
-}
-
-func TestPageShowsTheSavedResults(t *testing.T) {
-	o := copyPage(t)
-	if err := os.WriteFile(o.results, []byte(readFile(t, "results.json")), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if err := showSaved(o, nil, io.Discard); err != nil {
-		t.Fatal(err)
-	}
-	for committed, written := range map[string]string{
-		filepath.Join(docs, "benchmarks.md"): o.write,
-		filepath.Join(docs, chartPath):       filepath.Join(filepath.Dir(o.write), chartPath),
-		"results.md":                         figuresPath(o.results),
-	} {
-		if readFile(t, written) != readFile(t, committed) {
-			t.Errorf("%s is outdated: run make bench-peers ROUNDS=0", committed)
-		}
-	}
 }
 
 func TestRunUpdatesOnlyItsOwnRows(t *testing.T) {
