@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 	"go.uber.org/goleak"
@@ -21,6 +22,8 @@ import (
 
 // TestMain fails when a goroutine outlives the servers that began it.
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+var eventually = testenv.Poller{Interval: time.Millisecond}.Eventually
 
 // node is a whole cluster in one struct: it applies every command to a real
 // replica at once, on a clock that the test moves.

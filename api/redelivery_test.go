@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -70,13 +71,11 @@ func TestPushThatTheSDKDiscardsIsNoRedelivery(t *testing.T) {
 	}
 	sent := into[wire.Sent](c.do("POST", "/v1/mailboxes/a/messages", `{"body":1}`).is(201))
 	awaitPush := func(after int) (count int) { // a session that reconnects gets more pushes
-		for deadline := time.Now().Add(time.Minute); count <= after; time.Sleep(5 * time.Millisecond) {
-			if time.Now().After(deadline) {
-				t.Fatalf("no push after the first %d", after)
-			}
+		testenv.Eventually(t, time.Minute, fmt.Sprint("a push after the first ", after), func() bool {
 			_, metric, _ := strings.Cut(string(c.do("GET", "/metrics", "").body), "\nrollcall_session_messages_total ")
 			_, _ = fmt.Sscan(metric, &count)
-		}
+			return count > after
+		})
 		return count
 	}
 	ack := func() int {

@@ -473,7 +473,7 @@ func TestBodiesHaveRoom(t *testing.T) {
 		for range n {
 			held = append(held, c.unfinished(path, most, most-1))
 		}
-		eventually(t, func() bool {
+		eventually(t, 10*time.Second, "the budget is used up", func() bool {
 			held = append(held, c.unfinished(path, most, most-1)) // should one have come too late
 			return c.do("POST", path, small).StatusCode == 503
 		})
@@ -501,7 +501,7 @@ func TestBodiesHaveRoom(t *testing.T) {
 	for _, conn := range held {
 		conn.Close()
 	}
-	eventually(t, func() bool {
+	eventually(t, 10*time.Second, "the budgets are free again", func() bool {
 		return c.do("POST", "/v1/heartbeats", beats).StatusCode == 400 && c.do("POST", leases, lease).StatusCode == 400
 	})
 	c.do("POST", leases, "", chunks(`{"meta":{"a":"`+strings.Repeat("x", 300)+`"}}`)).is(201)
@@ -517,7 +517,7 @@ func TestSilentConnectionsTakeNoRoom(t *testing.T) {
 			c.unfinished(path, wire.MaxBody-1, 100)
 		}
 	}
-	eventually(t, func() bool {
+	eventually(t, 10*time.Second, "201 requests are in flight", func() bool {
 		return strings.Contains(string(c.do("GET", "/metrics", "").body), "rollcall_http_requests_in_flight 201")
 	})
 	c.do("PUT", "/v1/leases/b", fmt.Sprintf(`{"meta":{"a":%q}}`, strings.Repeat("x", 500)), header("X-Unknown", strings.Repeat("x", 3000))).is(201)

@@ -186,14 +186,3 @@ func (l *testSession) expectClose(code int) {
 		}
 	}
 }
-
-// eventually waits until ok returns true, and fails after 10 s.
-func eventually(t testing.TB, ok func() bool) {
-	t.Helper()
-	for end := time.Now().Add(10 * time.Second); !ok(); {
-		if time.Now().After(end) {
-			t.Fatal("the condition did not become true within 10 s")
-		}
-		<-time.After(time.Millisecond)
-	}
-}

@@ -9,11 +9,14 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // The agent's gRPC checks are tested here, because the main module does not depend on grpc-go.
@@ -26,7 +29,7 @@ func TestAgentChecksGRPCServers(t *testing.T) {
 	plain, bare := serveHealth(t, statuses), serveHealth(t, nil)
 	secure := serveHealth(t, statuses, grpc.Creds(credentials.NewServerTLSFromCert(&web.TLS.Certificates[0])))
 
-	agent, err := startCluster(t, buildRollcall(t), false).NewAgent("m1")
+	agent, err := newCluster(t, clustertest.Build(t, "..")).Start().NewAgent("m1")
 	must(t, err)
 	must(t, cmp.Or(agent.Start(), agent.WaitReady(t.Context())))
 	const unverified = `,"GRPCUseTLS":true,"TLSSkipVerify":true`
@@ -78,7 +81,7 @@ func serveHealth(t *testing.T, statuses *health.Server, options ...grpc.ServerOp
 
 func awaitCheck(t *testing.T, agent, service, status, output string) {
 	t.Helper()
-	awaitSuccess(t, func() error {
+	retry(t, time.Minute, func() error {
 		res, err := http.Get("http://" + agent + "/v1/health/checks/" + service)
 		must(t, err)
 		defer res.Body.Close()

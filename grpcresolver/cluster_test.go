@@ -19,6 +19,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // startServer returns the port of a gRPC server. It runs until the test ends, so only the
@@ -62,7 +63,7 @@ func awaitServers(t *testing.T, conns []*grpc.ClientConn, want ...int) {
 	t.Helper()
 	slices.Sort(want)
 	for _, conn := range conns {
-		awaitSuccess(t, func() error {
+		retry(t, time.Minute, func() error {
 			got, err := callServers(conn)
 			if err == nil && !slices.Equal(got, want) {
 				return fmt.Errorf("ports %v answered, want %v", got, want)
@@ -74,7 +75,7 @@ func awaitServers(t *testing.T, conns []*grpc.ClientConn, want ...int) {
 
 func awaitCallError(t *testing.T, conn *grpc.ClientConn, want string) {
 	t.Helper()
-	awaitSuccess(t, func() error {
+	retry(t, time.Minute, func() error {
 		if _, err := callServers(conn); err == nil || !strings.Contains(err.Error(), want) {
 			return fmt.Errorf("%s: error %v, want %q", conn.Target(), err, want)
 		}
@@ -100,7 +101,7 @@ func keepCalling(t *testing.T, conn *grpc.ClientConn) (stop func()) {
 
 func grantLease(t *testing.T, client *clientsdk.Client, id string, port int, tag string, ttl time.Duration) (epoch uint64) {
 	registration := wire.Registration{Service: "web", Address: "127.0.0.1", Port: port, Tags: []string{tag}, TTLMS: ttl.Milliseconds()}
-	awaitSuccess(t, func() error {
+	retry(t, time.Minute, func() error {
 		grant, err := client.Grant(t.Context(), id, registration, clientsdk.GrantOptions{})
 		if err == nil {
 			epoch = grant.Epoch
@@ -111,7 +112,7 @@ func grantLease(t *testing.T, client *clientsdk.Client, id string, port int, tag
 }
 
 func drainLease(t *testing.T, client *clientsdk.Client, id string, epoch uint64) {
-	awaitSuccess(t, func() error {
+	retry(t, time.Minute, func() error {
 		_, err := client.Drain(t.Context(), id, epoch)
 		return err
 	})
@@ -138,22 +139,23 @@ func followLifeOfInstance(t *testing.T, when string, client *clientsdk.Client, c
 }
 
 func TestClientsFollowServiceThroughKillOfLeader(t *testing.T) {
-	binary := buildRollcall(t)
-	t.Run("open", func(t *testing.T) { followService(t, startCluster(t, binary, false)) })
-	t.Run("secured", func(t *testing.T) { followService(t, startCluster(t, binary, true)) })
+	binary := clustertest.Build(t, "..")
+	t.Run("open", func(t *testing.T) { followService(t, newCluster(t, binary).Start()) })
+	t.Run("secured", func(t *testing.T) { followService(t, newCluster(t, binary).Secure().Start()) })
 }
 
-func followService(t *testing.T, c *testCluster) {
+func followService(t *testing.T, c *clustertest.Cluster) {
 	const target, noServers = "rollcall:///web?ns=shop&tag=eu", "no children to pick from"
-	admin, reader := c.config, c.config
+	config := clientsdk.Config{Endpoints: c.Addrs(), Token: c.AdminToken}
+	admin, reader := config, config
 	admin.Namespace = "shop"
 	client, err := clientsdk.New(admin)
 	must(t, err)
 	defer client.Close()
-	c.awaitLeader(client)
+	awaitLeader(t, c, client)
 	if admin.Token != "" {
-		reader.Token = createReaderToken(t, c.config)
-		checkUnknownToken(t, c.config)
+		reader.Token = createReaderToken(t, config)
+		checkUnknownToken(t, config)
 	}
 	var conns []*grpc.ClientConn // several, because watches spread over the nodes
 	for range 6 {
@@ -170,7 +172,7 @@ func followService(t *testing.T, c *testCluster) {
 	stopCalling := keepCalling(t, busy)
 
 	followLifeOfInstance(t, "under one leader", client, conns, steady)
-	c.awaitLeader(client).Kill()
+	awaitLeader(t, c, client).Kill()
 	followLifeOfInstance(t, "from the kill of the leader", client, conns, steady)
 
 	// Without any node, old channels keep their addresses and a new one says what is wrong.
@@ -180,7 +182,7 @@ func followService(t *testing.T, c *testCluster) {
 	late := openChannel(t, reader, target)
 	awaitCallError(t, late, "rollcall: resolve web")
 	awaitServers(t, conns, steady)
-	must(t, c.Start())
+	c.Start()
 	followLifeOfInstance(t, "from the restart of all nodes", client, append(conns, late), steady)
 
 	stopCalling()
@@ -193,7 +195,7 @@ func createReaderToken(t *testing.T, admin clientsdk.Config) string {
 	must(t, err)
 	defer client.Close()
 	var created wire.CreatedToken
-	awaitSuccess(t, func() error {
+	retry(t, time.Minute, func() error {
 		created, err = client.CreateToken(t.Context(), wire.NewToken{Role: "reader"})
 		return err
 	})

@@ -24,6 +24,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -71,15 +72,6 @@ func isAlive(t *testing.T, client *clientsdk.Client, id string) bool {
 	return slices.ContainsFunc(page.Alive, func(l wire.Lease) bool { return l.ID == id })
 }
 
-func await(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
-
 func TestParallelServersShareNothing(t *testing.T) {
 	for range 4 {
 		t.Run("", func(t *testing.T) {
@@ -112,7 +104,7 @@ func TestExpireReachesTheHolder(t *testing.T) {
 
 			s.Expire("web-1")
 
-			await(t, "the holder registers again", func() bool { return lease.Epoch() > first })
+			testenv.Eventually(t, 30*time.Second, "the holder registers again", func() bool { return lease.Epoch() > first })
 			if e := <-lost; !errors.Is(e, clientsdk.ErrExpired) {
 				t.Errorf("lost with %v, want an expiry", e)
 			}
@@ -176,10 +168,10 @@ func TestDisconnectExpiresOnlyThatClientsLeases(t *testing.T) {
 			if _, err := cut.Alive(t.Context(), clientsdk.Query{}); !clientsdk.IsUnreachable(err) {
 				t.Errorf("a read while disconnected: %v", err)
 			}
-			await(t, "the lease expires", func() bool { return !isAlive(t, other, "cut") })
+			testenv.Eventually(t, 30*time.Second, "the lease expires", func() bool { return !isAlive(t, other, "cut") })
 
 			s.Reconnect(cut)
-			await(t, "the lease is back", func() bool { return isAlive(t, other, "cut") })
+			testenv.Eventually(t, 30*time.Second, "the lease is back", func() bool { return isAlive(t, other, "cut") })
 		})
 	}
 }

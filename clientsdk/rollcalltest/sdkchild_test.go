@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // must returns a function that fails the test if err is set, and else returns v.
@@ -24,15 +25,6 @@ func must[T any](v T, err error) func(*testing.T) T {
 			t.Fatal(err)
 		}
 		return v
-	}
-}
-
-func until(t *testing.T, what string, ok func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !ok(); time.Sleep(5 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain until %s", what)
-		}
 	}
 }
 
@@ -67,7 +59,7 @@ func renewEpoch(t *testing.T, s *rollcalltest.Server, l *clientsdk.Lease) {
 	t.Helper()
 	old := l.Epoch()
 	s.Expire(l.ID())
-	until(t, "the lease has a new epoch", func() bool { return l.Epoch() > old })
+	testenv.Eventually(t, 30*time.Second, "the lease has a new epoch", func() bool { return l.Epoch() > old })
 }
 
 func TestChildrenReturnWithTheirParent(t *testing.T) {
@@ -88,7 +80,7 @@ func TestChildrenReturnWithTheirParent(t *testing.T) {
 
 	renewEpoch(t, s, gateway)
 	var alive map[string]wire.Lease
-	until(t, "the children are back", func() bool {
+	testenv.Eventually(t, 30*time.Second, "the children are back", func() bool {
 		alive = childrenOf(t, c, gateway)
 		return len(alive) == len(regs)-2 && alive[drained.ID()].State == "draining" && last.Epoch() != 0
 	})
@@ -157,7 +149,7 @@ func TestChildWaitsForAQuotaToReturn(t *testing.T) {
 		t.Fatalf("over the quota, the child has epoch %d and error %v", child.Epoch(), child.Err())
 	}
 	must(0, others[0].Leave(ctx))(t)
-	until(t, "the child is back", func() bool { return child.Epoch() != 0 })
+	testenv.Eventually(t, 30*time.Second, "the child is back", func() bool { return child.Epoch() != 0 })
 }
 
 // lossyTransport loses the responses to batches of registrations while lose is set.
@@ -189,14 +181,14 @@ func TestLostResponseLeavesNoChildBehind(t *testing.T) {
 		_, err := gateway.AddChildren(ctx, sensors(3))
 		failed <- err
 	}()
-	until(t, "the batch was sent twice", func() bool { return transport.lost.Load() >= 2 })
+	testenv.Eventually(t, 30*time.Second, "the batch was sent twice", func() bool { return transport.lost.Load() >= 2 })
 	cancel()
 	if err := <-failed; !errors.Is(err, context.Canceled) || !clientsdk.IsUnreachable(err) {
 		t.Errorf("error %v, want the end of the context and the last failure", err)
 	}
 	transport.lose.Store(false)
 
-	until(t, "the children are released", func() bool { return len(childrenOf(t, c, gateway)) == 0 })
+	testenv.Eventually(t, 30*time.Second, "the children are released", func() bool { return len(childrenOf(t, c, gateway)) == 0 })
 	if events := must(c.History(t.Context(), "sensor#0", 0))(t); len(events) != 2 {
 		t.Errorf("%d events, want one registration and one leave", len(events))
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestOwnersAndRoomsTakeAnyName(t *testing.T) {
@@ -89,7 +90,7 @@ func TestNewEpochRepeatsIdleButNoChoice(t *testing.T) {
 	old := child.Epoch()
 	s.Expire(device.ID())
 	_, _ = device.Update(ctx, wire.Patch{Idle: new(true)}) // its failure saves the wait for a heartbeat
-	until(t, "the child is back", func() bool { return child.Epoch() > old })
+	testenv.Eventually(t, 30*time.Second, "the child is back", func() bool { return child.Epoch() > old })
 	for _, id := range []string{device.ID(), child.ID()} {
 		if l := must(c.Lease(ctx, id))(t); !l.Idle || l.Status != wire.StatusBusy || choices.Load() != 0 {
 			t.Errorf("%+v, after %d repeated choices", l, choices.Load())

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // ann has every character that a URL must escape.
@@ -120,7 +121,7 @@ func TestLeaveOnClose(t *testing.T) {
 	}
 	keep(t, c, reg)
 	c.Close()
-	until(t, "the lease has left", func() bool { return must(observer.Lease(t.Context(), "tab"))(t).State == "left" })
+	testenv.Eventually(t, 30*time.Second, "the lease has left", func() bool { return must(observer.Lease(t.Context(), "tab"))(t).State == "left" })
 }
 
 func TestSendToOwnerAndService(t *testing.T) {

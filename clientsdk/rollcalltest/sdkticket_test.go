@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // addTicketKey registers a new key, and returns its id and its private part.
@@ -54,7 +55,7 @@ func TestClientOutlivesTheKeyOfItsTicket(t *testing.T) {
 	if p := bob(); !p.Online {
 		t.Errorf("followed %+v", p)
 	}
-	until(t, "the device and its membership are back", func() bool {
+	testenv.Eventually(t, 30*time.Second, "the device and its membership are back", func() bool {
 		return device.Epoch() > epoch && len(childrenOf(t, admin, device)) == 1
 	})
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 	"github.com/rollcall/rollcall/internal/agent/state"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func configOf(t *testing.T, server *rollcalltest.Server, node string) Config {
@@ -92,11 +93,7 @@ func (r *running) want(request string, status int, text string) {
 
 func (r *running) await(request string, status int, text string) {
 	r.t.Helper()
-	for end := time.Now().Add(time.Minute); r.try(request, status, text) != nil; time.Sleep(20 * time.Millisecond) {
-		if time.Now().After(end) {
-			r.want(request, status, text)
-		}
-	}
+	testenv.Retry(r.t, time.Minute, func() error { return r.try(request, status, text) })
 }
 
 const noInstances = "\n[]"

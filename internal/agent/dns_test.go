@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/node"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 const anyPort = "127.0.0.1:0"
@@ -52,13 +53,12 @@ func resolve(t *testing.T, network, addr, query string) string {
 
 func awaitDNS(t *testing.T, addr, query, want string) {
 	t.Helper()
-	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		if got := resolve(t, "udp", addr, query); strings.Contains(got, want) {
-			return
-		} else if time.Now().After(end) {
-			t.Fatalf("%s: got %s\nwant %s", query, got, want)
+	testenv.Retry(t, time.Minute, func() error {
+		if got := resolve(t, "udp", addr, query); !strings.Contains(got, want) {
+			return fmt.Errorf("%s: got %s\nwant %s", query, got, want)
 		}
-	}
+		return nil
+	})
 }
 
 // dnsPair is a server and an agent that both serve DNS.

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/demo"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 const patience = time.Minute
@@ -218,17 +219,15 @@ func (v visitor) control(path, want string) {
 }
 
 // await reads a path until its answer contains want, and returns that answer.
-func (v visitor) await(path, want string) string {
+func (v visitor) await(path, want string) (got string) {
 	v.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(50 * time.Millisecond) {
-		got := v.send("GET", path, "", "")
-		if strings.Contains(got, want) {
-			return got
+	testenv.Poller{Interval: 50 * time.Millisecond}.Retry(v, patience, func() error {
+		if got = v.send("GET", path, "", ""); !strings.Contains(got, want) {
+			return fmt.Errorf("%s: got %s, want %s", path, got, want)
 		}
-		if time.Now().After(deadline) {
-			v.Fatalf("%s: got %s, want %s", path, got, want)
-		}
-	}
+		return nil
+	})
+	return got
 }
 
 func (v visitor) decode(path string, out any) {

@@ -15,30 +15,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // cluster is three nodes, and the job under which Prometheus scrapes them.
 type cluster struct {
-	*localcluster.Cluster
+	*clustertest.Cluster
 	job     string
 	targets []string
-	token   string // of an admin; empty without a secret
 }
 
-func (c *cluster) secured() bool { return c.token != "" }
+func (c *cluster) secured() bool { return c.AdminToken != "" }
 
 func newCluster(t *testing.T, job string, args ...string) *cluster {
 	t.Helper()
-	nodes, err := localcluster.New(localcluster.Config{Binary: rollcall, Dir: t.TempDir(), Size: 3, Args: args})
-	check(t, err)
-	t.Cleanup(func() {
-		nodes.Close()
-		if t.Failed() {
-			t.Logf("%s:\n%s", job, nodes.Logs())
-		}
-	})
-	return &cluster{Cluster: nodes, job: job}
+	return &cluster{Cluster: clustertest.New(t, localcluster.Config{Binary: rollcall, Size: 3, Args: args}), job: job}
 }
 
 // startCluster starts nodes that are scraped at their monitor ports.
@@ -46,10 +38,10 @@ func startCluster(t *testing.T, job string) *cluster {
 	t.Helper()
 	c := newCluster(t, job)
 	for _, n := range c.Nodes {
-		addr := reserveAddr(t, &c.Ports)
+		addr := clustertest.Addr(t)
 		n.Args, c.targets = append(n.Args, "--monitor-addr", addr), append(c.targets, addr)
 	}
-	check(t, c.Start())
+	c.Start()
 	return c
 }
 
@@ -57,20 +49,11 @@ func startCluster(t *testing.T, job string) *cluster {
 // that has metrics of its own. It writes the files that Prometheus needs into dir.
 func startSecuredCluster(t *testing.T, job, dir string) *cluster {
 	t.Helper()
-	secret := filepath.Join(dir, "cluster.secret")
-	write(t, secret, output(t, localcluster.Command(rollcall, "secret", "new")))
-	show := func(what string) string {
-		return output(t, localcluster.Command(rollcall, "secret", "show", what, "--secret-file", secret))
-	}
 	certificate := writeCertificate(t, dir)
-	c := newCluster(t, job, "--secret-file", secret, "--tls-cert", certificate, "--tls-key", certificate,
+	c := newCluster(t, job, "--tls-cert", certificate, "--tls-key", certificate,
 		"--backup-dir", t.TempDir(), "--backup-interval", "1m", "--max-attempts", "1")
-	c.token = show("admin-token")
-	for _, n := range c.Nodes {
-		c.targets = append(c.targets, n.HTTP)
-	}
-	check(t, c.Start())
-	write(t, filepath.Join(dir, "ca.pem"), show("ca"))
+	c.targets = c.Secure().Start().Addrs()
+	write(t, filepath.Join(dir, "ca.pem"), c.CA)
 	write(t, filepath.Join(dir, "reader.token"), c.run(t, "token", "create", "--role", "reader", "--expires", "90d"))
 	return c
 }
@@ -91,21 +74,10 @@ func writeCertificate(t *testing.T, dir string) (path string) {
 	return path
 }
 
-func reserveAddr(t *testing.T, ports *localcluster.Ports) string {
-	t.Helper()
-	port, err := ports.Reserve()
-	check(t, err)
-	return localcluster.Loopback(port)
-}
-
 // command returns a client command for the cluster.
 func (c *cluster) command(args ...string) *exec.Cmd {
-	var addrs []string
-	for _, n := range c.Nodes {
-		addrs = append(addrs, n.HTTP)
-	}
 	cmd := localcluster.Command(rollcall, args...)
-	cmd.Env = append(cmd.Env, "ROLLCALL_ADDR="+strings.Join(addrs, ","), "ROLLCALL_TOKEN="+c.token)
+	cmd.Env = append(cmd.Env, "ROLLCALL_ADDR="+strings.Join(c.Addrs(), ","), "ROLLCALL_TOKEN="+c.AdminToken)
 	return cmd
 }
 

@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"regexp"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // Node n2 is cut off, and keeps showing a holder. Node n1 restarts before the lock flaps.
@@ -40,5 +42,5 @@ func TestLockQueriesOfTheManual(t *testing.T) {
 	check(t, err)
 	cases := filepath.Join(t.TempDir(), "cases.yaml")
 	check(t, os.WriteFile(cases, fmt.Appendf(nil, lockCases, rules, queries[1], queries[2]), 0o600))
-	output(t, exec.Command(findProgram(t, "promtool"), "test", "rules", cases))
+	clustertest.Output(t, exec.Command(findProgram(t, "promtool"), "test", "rules", cases))
 }

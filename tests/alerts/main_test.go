@@ -5,7 +5,6 @@
 package alerts_test
 
 import (
-	"bytes"
 	"context"
 	"flag"
 	"os"
@@ -17,7 +16,7 @@ import (
 	"github.com/prometheus/common/model"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 const (
@@ -91,29 +90,9 @@ func findProgram(t *testing.T, names ...string) string {
 	return ""
 }
 
-// output runs a command that must succeed, and returns its standard output.
-func output(t *testing.T, cmd *exec.Cmd) string {
-	t.Helper()
-	var stderr bytes.Buffer
-	cmd.Stderr = &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%s: %v\n%s%s", cmd, err, out, &stderr)
-	}
-	return string(bytes.TrimSpace(out))
-}
-
 // eventually repeats a probe until it succeeds. It allows for the slowest alert that a
 // test waits for, and for a busy machine.
 func eventually(t *testing.T, probe func(context.Context) error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), scaled(10*time.Minute)+time.Minute)
-	defer cancel()
-	check(t, localcluster.Poll(ctx, nil, func(ctx context.Context) error {
-		err := probe(ctx)
-		if err != nil {
-			time.Sleep(250 * time.Millisecond) // these waits are long, and queries cost CPU
-		}
-		return err
-	}))
+	clustertest.Await(t, scaled(10*time.Minute)+time.Minute, probe)
 }

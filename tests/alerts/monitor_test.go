@@ -20,7 +20,7 @@ import (
 	"github.com/prometheus/common/model"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // monitor is a Prometheus, its Alertmanager, and the webhook that the latter notifies.
@@ -39,12 +39,10 @@ receivers: [{name: test, webhook_configs: [{url: %q, send_resolved: true}]}]
 // startMonitor monitors the clusters. dir has the files that the scrape configuration names.
 func startMonitor(t *testing.T, dir string, clusters ...*cluster) *monitor {
 	t.Helper()
-	var ports localcluster.Ports
-	t.Cleanup(ports.Release)
-	m := &monitor{prometheus: reserveAddr(t, &ports), received: make(map[string][]string)}
+	m := &monitor{prometheus: clustertest.Addr(t), received: make(map[string][]string)}
 	webhook := httptest.NewServer(m)
 	t.Cleanup(webhook.Close)
-	alertmanager := reserveAddr(t, &ports)
+	alertmanager := clustertest.Addr(t)
 
 	write(t, filepath.Join(dir, "alertmanager.yml"), fmt.Sprintf(alertmanagerConfig, webhook.URL))
 	write(t, filepath.Join(dir, "alerts.yaml"), readScaled(t, rulesFile))
@@ -83,16 +81,11 @@ func scrapeConfig(t *testing.T, alertmanager string, clusters []*cluster) string
 func startServer(t *testing.T, dir, addr, program string, args ...string) {
 	t.Helper()
 	name := filepath.Base(program)
-	p := &localcluster.Process{Name: name, LogFile: filepath.Join(dir, name+".log")}
+	p := clustertest.NewProcess(t, name)
+	p.LogFile = filepath.Join(dir, name+".log") // a test searches dir for secrets
 	cmd := exec.Command(program, append(args, "--web.listen-address="+addr)...)
 	cmd.Dir = dir
 	check(t, p.Start(cmd))
-	t.Cleanup(func() {
-		p.Kill()
-		if t.Failed() {
-			t.Logf("the end of the log of %s:\n%s", name, p.LogTail())
-		}
-	})
 	eventually(t, func(ctx context.Context) error {
 		check(t, p.ExitError())
 		var status struct{}

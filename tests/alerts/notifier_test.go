@@ -15,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
@@ -53,23 +54,19 @@ func TestWatchNotifiesAlertmanager(t *testing.T) {
 		}
 	}
 
-	c, err := localcluster.New(localcluster.Config{Binary: rollcall, Dir: dir, Size: 1})
-	check(t, err)
-	t.Cleanup(c.Close)
-	check(t, c.Start())
+	c := clustertest.New(t, localcluster.Config{Binary: rollcall, Size: 1}).Start()
 	eventually(t, c.WaitReady)
-	alertmanager := reserveAddr(t, &c.Ports)
+	alertmanager := clustertest.Addr(t)
 	write(t, filepath.Join(dir, "alertmanager.yml"), fmt.Sprintf(groupingConfig, webhook.URL))
 	startServer(t, dir, alertmanager, findProgram(t, "prometheus-alertmanager", "alertmanager"),
 		"--config.file=alertmanager.yml", "--storage.path=alertmanager", "--cluster.listen-address=")
 
-	watch := &localcluster.Process{Name: "watch", LogFile: filepath.Join(dir, "watch.log")}
+	watch := clustertest.NewProcess(t, "watch")
 	startWatch := func() {
 		check(t, watch.Start(localcluster.Command(rollcall, "watch", "--addr", c.Nodes[0].HTTP, "--post", "http://"+alertmanager,
 			"--format", "alertmanager", "--label", "cluster=shop", "--state", filepath.Join(dir, "state"), "--group-wait", "6s", "--grace", "1s")))
 	}
 	startWatch()
-	t.Cleanup(watch.Kill)
 	eventually(t, func(context.Context) error {
 		if log := watch.LogTail(); !strings.Contains(log, "watching") {
 			return fmt.Errorf("the watch has not begun:\n%s", log)

@@ -23,6 +23,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
@@ -82,11 +83,9 @@ func awaitText(t *testing.T, want string, text func() string) {
 }
 
 // startNotifying starts an Alertmanager, and returns it with a cluster that has not started.
-func startNotifying(t *testing.T, dir string, size int, config string) (c *localcluster.Cluster, alertmanager string) {
-	c, err := localcluster.New(localcluster.Config{Binary: rollcall, Dir: dir, Size: size, Args: []string{"--config", filepath.Join(dir, "rollcall.yaml"), "--log-level", "debug"}})
-	check(t, err)
-	t.Cleanup(c.Close)
-	alertmanager = reserveAddr(t, &c.Ports)
+func startNotifying(t *testing.T, dir string, size int, config string) (c *clustertest.Cluster, alertmanager string) {
+	c = clustertest.New(t, localcluster.Config{Binary: rollcall, Dir: dir, Size: size, Args: []string{"--config", filepath.Join(dir, "rollcall.yaml"), "--log-level", "debug"}})
+	alertmanager = clustertest.Addr(t)
 	write(t, filepath.Join(dir, "alertmanager.yml"), config)
 	startServer(t, dir, alertmanager, findProgram(t, "prometheus-alertmanager", "alertmanager"),
 		"--config.file=alertmanager.yml", "--storage.path=alertmanager", "--cluster.listen-address=")
@@ -94,19 +93,18 @@ func startNotifying(t *testing.T, dir string, size int, config string) (c *local
 }
 
 // startInstance holds a lease of the service web. Its program ends with the pipe that it reads.
-func startInstance(t *testing.T, c *localcluster.Cluster, id string) *localcluster.Process {
+func startInstance(t *testing.T, c *clustertest.Cluster, id string) *localcluster.Process {
 	addr := "--addr=" + strings.Join(c.Endpoints(), ",")
-	p := &localcluster.Process{Name: id, LogFile: filepath.Join(t.TempDir(), "log")}
 	cmd := localcluster.Command(rollcall, "run", addr, "--id", id, "--service", "web", "--ttl", "2s", "--", "cat")
 	input, err := cmd.StdinPipe()
 	check(t, err)
-	check(t, p.Start(cmd))
-	t.Cleanup(func() { p.Kill(); input.Close() })
+	t.Cleanup(func() { input.Close() })
+	p := clustertest.StartProcess(t, id, cmd)
 	awaitAlive(t, c, id, true)
 	return p
 }
 
-func awaitAlive(t *testing.T, c *localcluster.Cluster, id string, want bool) {
+func awaitAlive(t *testing.T, c *clustertest.Cluster, id string, want bool) {
 	t.Helper()
 	awaitText(t, fmt.Sprint(want), func() string {
 		out, _ := localcluster.Command(rollcall, "alive", "--addr", c.Nodes[0].HTTP, "web").Output() // it fails if nobody is
@@ -140,7 +138,7 @@ threading.Event().wait()
 
 // startMailServer returns the two addresses, and a function that reads all mail. The processes that
 // the test starts trust its certificate.
-func startMailServer(t *testing.T, ports *localcluster.Ports) (startTLS, implicitTLS string, mail func() string) {
+func startMailServer(t *testing.T) (startTLS, implicitTLS string, mail func() string) {
 	dir, donor := t.TempDir(), httptest.NewTLSServer(nil)
 	donor.Close()
 	key, err := x509.MarshalPKCS8PrivateKey(donor.TLS.Certificates[0].PrivateKey)
@@ -150,11 +148,9 @@ func startMailServer(t *testing.T, ports *localcluster.Ports) (startTLS, implici
 		string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))
 	t.Setenv("SSL_CERT_FILE", certificate)
 
-	startTLS, implicitTLS = reserveAddr(t, ports), reserveAddr(t, ports)
+	startTLS, implicitTLS = clustertest.Addr(t), clustertest.Addr(t)
 	port := func(addr string) string { return strings.TrimPrefix(addr, "127.0.0.1:") }
-	p := &localcluster.Process{Name: "aiosmtpd", LogFile: filepath.Join(dir, "log")}
-	check(t, p.Start(exec.Command("/usr/bin/python3", "-c", mailServer, port(startTLS), port(implicitTLS), certificate, hush)))
-	t.Cleanup(p.Kill)
+	p := clustertest.StartProcess(t, "aiosmtpd", exec.Command("/usr/bin/python3", "-c", mailServer, port(startTLS), port(implicitTLS), certificate, hush))
 	mail = func() string { return read(t, p.LogFile) }
 	awaitText(t, "listening", func() string { check(t, p.ExitError()); return mail() }) // it needs python3-aiosmtpd
 	return startTLS, implicitTLS, mail
@@ -165,7 +161,7 @@ func startMailServer(t *testing.T, ports *localcluster.Ports) (startTLS, implici
 func TestTheClusterNotifiesDespiteAFailover(t *testing.T) {
 	dir, box := t.TempDir(), newInbox(t)
 	c, alertmanager := startNotifying(t, dir, 3, fmt.Sprintf(groupingConfig, box.URL+"/hook"))
-	startTLS, implicitTLS, mail := startMailServer(t, &c.Ports)
+	startTLS, implicitTLS, mail := startMailServer(t)
 	config, headers := filepath.Join(dir, "rollcall.yaml"), filepath.Join(t.TempDir(), "headers")
 	write(t, headers, "Authorization: Bearer "+hush)
 	settings := fmt.Sprintf(`notify:
@@ -174,7 +170,7 @@ func TestTheClusterNotifiesDespiteAFailover(t *testing.T) {
   - {slack: "%[4]s/services/%[1]s", header-file: %[5]s}
 `, hush, alertmanager, startTLS, box.URL, headers)
 	write(t, config, settings)
-	check(t, c.Start())
+	c.Start()
 	eventually(t, c.WaitReady)
 
 	instance := startInstance(t, c, "web-1")
@@ -212,7 +208,7 @@ func TestTheClusterNotifiesDespiteAFailover(t *testing.T) {
 	}
 	texts := readBundle(t, bundle)
 	texts["--test-notify"] = string(wrong)
-	texts["--check-config"] = output(t, localcluster.Command(rollcall, "server", "--config", config, "--data-dir", t.TempDir(), "--check-config"))
+	texts["--check-config"] = clustertest.Output(t, localcluster.Command(rollcall, "server", "--config", config, "--data-dir", t.TempDir(), "--check-config"))
 	c.Close()
 	check(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error { // data directories and logs
 		if err == nil && entry.Type().IsRegular() && path != config {
@@ -260,7 +256,7 @@ func TestTheRecommendedRouteReportsASecondShortAlert(t *testing.T) {
 	dir, box := t.TempDir(), newInbox(t)
 	c, alertmanager := startNotifying(t, dir, 1, fmt.Sprintf(twoRoutes, box.URL))
 	write(t, filepath.Join(dir, "rollcall.yaml"), "notify: alertmanager=http://"+alertmanager+",min-firing=4s")
-	check(t, c.Start())
+	c.Start()
 	eventually(t, c.WaitReady)
 	first, second := startInstance(t, c, "web-1"), startInstance(t, c, "web-2")
 	first.Kill()

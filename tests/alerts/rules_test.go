@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 const runbookURL = "https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#"
@@ -33,8 +35,8 @@ func readRules(t *testing.T) (rules []rule) {
 func TestRulesPassPromtool(t *testing.T) {
 	t.Parallel()
 	promtool := findProgram(t, "promtool")
-	output(t, exec.Command(promtool, "check", "rules", "--lint-fatal", rulesFile))
-	output(t, exec.Command(promtool, append([]string{"test", "rules"}, ruleTestFiles...)...))
+	clustertest.Output(t, exec.Command(promtool, "check", "rules", "--lint-fatal", rulesFile))
+	clustertest.Output(t, exec.Command(promtool, append([]string{"test", "rules"}, ruleTestFiles...)...))
 }
 
 func TestEveryAlertHasACaseThatFiresAndOneThatDoesNot(t *testing.T) {

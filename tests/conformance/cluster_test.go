@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
@@ -27,7 +28,7 @@ const (
 
 // cluster is shared by all trials with the same nodeFault.
 type cluster struct {
-	*localcluster.Cluster
+	*clustertest.Cluster
 	victim  int               // the index of the node that fails
 	admin   *clientsdk.Client // uses no proxy, and no node that fails
 	unready sync.WaitGroup    // the trials that are not ready for the fault
@@ -44,10 +45,7 @@ func startClusters(t *testing.T) map[nodeFault]*cluster {
 		if fault == noFault {
 			size = 1 // idle nodes cost more CPU time than the drivers do
 		}
-		c.Cluster, err = localcluster.New(localcluster.Config{Binary: rollcall, Dir: t.TempDir(), Size: size})
-		must(t, err)
-		t.Cleanup(c.Close)
-		must(t, c.Start())
+		c.Cluster = clustertest.New(t, localcluster.Config{Binary: rollcall, Size: size}).Start()
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
@@ -65,12 +63,7 @@ func startClusters(t *testing.T) map[nodeFault]*cluster {
 		c.admin, err = clientsdk.New(clientsdk.Config{Endpoints: endpoints})
 		must(t, err)
 		c.strike = sync.OnceValue(func() error { return c.inject(t.Context(), fault) })
-		t.Cleanup(func() {
-			c.admin.Close()
-			if t.Failed() {
-				t.Log(c.Logs())
-			}
-		})
+		t.Cleanup(func() { c.admin.Close() })
 	}
 	return clusters
 }

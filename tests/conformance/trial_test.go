@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // interval is how often a driver is asked whether it holds, and how often a condition is checked.
@@ -112,11 +113,7 @@ func (t *trial) filterResponse(e exchange) bool {
 
 func (t *trial) await(what string, condition func() bool) {
 	t.Helper()
-	for began := now(); !condition(); time.Sleep(interval) {
-		if now()-began > timeout {
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
+	testenv.Poller{Interval: interval}.Eventually(t, timeout, what, condition)
 }
 
 // awaitOutput returns the driver's first event that matches.

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // TestScheduledBackupRestoresIntoANewCluster loses all nodes. Their successors have the same
@@ -75,13 +75,7 @@ func TestScheduledBackupRestoresIntoANewCluster(t *testing.T) {
 
 func TestBundleHasNoSecretsOrNames(t *testing.T) {
 	t.Parallel()
-	var ports localcluster.Ports
-	t.Cleanup(ports.Release)
-	port, err := ports.Reserve()
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, debugAddr := newSecret(t), localcluster.Loopback(port)
+	s, debugAddr := newSecret(t), clustertest.Addr(t)
 	c := newCluster(t, 3, 3)
 	c.useSecret(t, s)
 	c[0].args = append(c[0].args, "--debug-addr", debugAddr)

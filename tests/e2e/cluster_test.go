@@ -15,20 +15,9 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
-
-// freePort reserves a port on loopback, for TCP and UDP, until the test ends.
-func freePort(t *testing.T) int {
-	t.Helper()
-	ports := new(localcluster.Ports)
-	t.Cleanup(ports.Release)
-	port, err := ports.Reserve()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return port
-}
 
 // process is one node. Its data and addresses outlive the process.
 type process struct {
@@ -49,19 +38,10 @@ type process struct {
 
 func newProcess(t *testing.T, id string, args ...string) *process {
 	t.Helper()
-	root := t.TempDir()
-	p := &process{t: t, id: id, dir: filepath.Join(root, id), args: args}
-	p.child = &localcluster.Process{Name: id, LogFile: filepath.Join(root, "log")}
-	for _, addr := range []*string{&p.http, &p.raft, &p.goss} {
-		*addr = localcluster.Loopback(freePort(t))
+	return &process{
+		t: t, id: id, dir: filepath.Join(t.TempDir(), id), args: args,
+		http: clustertest.Addr(t), raft: clustertest.Addr(t), goss: clustertest.Addr(t), child: clustertest.NewProcess(t, id),
 	}
-	t.Cleanup(func() {
-		p.kill()
-		if t.Failed() {
-			p.showLog()
-		}
-	})
-	return p
 }
 
 func (p *process) endpoint() string {
@@ -74,11 +54,6 @@ func (p *process) endpoint() string {
 func (p *process) log() string {
 	text, _ := os.ReadFile(p.child.LogFile)
 	return string(text)
-}
-
-func (p *process) showLog() {
-	lines := strings.Split(strings.TrimSpace(p.log()), "\n")
-	p.t.Logf("the last of %s's log:\n%s", p.id, strings.Join(lines[max(0, len(lines)-25):], "\n"))
 }
 
 // start runs the node; it may be called again after its end.

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -212,19 +213,13 @@ func TestScheduleNeedsNoZoneFiles(t *testing.T) {
 	if _, err := run(".", "cp", rollcall, root); err != nil {
 		t.Fatal(err)
 	}
-	c, err := localcluster.New(localcluster.Config{Binary: "/rollcall", Dir: t.TempDir(), Size: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer c.Close()
+	c := clustertest.New(t, localcluster.Config{Binary: "/rollcall", Size: 1})
 	c.Nodes[0].DataDir = "/data"
 	c.Nodes[0].Launch = func(cmd *exec.Cmd) error {
 		cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Chroot: root, Pdeathsig: syscall.SIGKILL}
 		return cmd.Start()
 	}
-	if err := c.Start(); err != nil {
-		t.Fatal(err)
-	}
+	c.Start()
 	var j wire.Job
 	eventually(t, 30*time.Second, "the schedule is accepted", func() bool {
 		return ask("POST", c.Endpoints()[0], wire.PathJobs+"/backup/runs?schedule=@daily&tz=Asia/Kathmandu", nil, &j, time.Second).ok()

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // TestIntegrationsFollowFailovers kills the leader before each change, and leaves it dead
@@ -136,7 +137,7 @@ func TestIntegrationsServeASecuredCluster(t *testing.T) {
 	s.writeFile("ca.pem", secret.caPEM)
 	s.writeFile("reader.token", reader.Token)
 	p := s.cluster[0]
-	if _, a := register(p.endpoint(), "hidden?ns=shop", wire.Registration{Service: "web", Address: "127.0.0.1", Port: freePort(t), TTLMS: 3_600_000}); !a.ok() {
+	if _, a := register(p.endpoint(), "hidden?ns=shop", wire.Registration{Service: "web", Address: "127.0.0.1", Port: clustertest.Port(t), TTLMS: 3_600_000}); !a.ok() {
 		t.Fatalf("register in shop: %s", a)
 	}
 

@@ -18,6 +18,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // consumer is a client of an integration.
@@ -69,7 +71,7 @@ func (s *site) scrapeJob(name, url, job string) consumer {
 }
 
 func (s *site) startPrometheus(config string) consumer {
-	addr := freeAddr(s.t)
+	addr := clustertest.Addr(s.t)
 	s.startDaemon("prometheus", "--config.file", config, "--web.listen-address", addr, "--storage.tsdb.path", "tsdb")
 	return s.scrapeJob("Prometheus", "http://"+addr, "web")
 }
@@ -97,7 +99,7 @@ var vmagentJob = regexp.MustCompile(`job_name: (\w+) # with (\S+)`)
 func (s *site) startVMAgent(config string) (jobs []consumer, url string) {
 	storage := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	s.t.Cleanup(storage.Close)
-	addr := freeAddr(s.t)
+	addr := clustertest.Addr(s.t)
 	program := []string{
 		"vmagent", "-promscrape.config", config, "-httpListenAddr", addr,
 		"-remoteWrite.url", storage.URL, "-remoteWrite.tmpDataPath", "queue",

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // siteName is the host name that has the addresses of all nodes, as in the snippets.
@@ -37,10 +38,10 @@ type site struct {
 func newSite(t *testing.T) *site {
 	t.Helper()
 	needs(t, "prometheus", "promtool", "vmagent", "dig", "haproxy", "unshare", "mount")
-	port := freePort(t)
+	port := clustertest.Port(t)
 	s := &site{
 		cluster: newCluster(t, 3, 3), t: t, dir: t.TempDir(),
-		httpPort: strconv.Itoa(port), consulPort: strconv.Itoa(freePort(t)), proxy: freeAddr(t),
+		httpPort: strconv.Itoa(port), consulPort: strconv.Itoa(clustertest.Port(t)), proxy: clustertest.Addr(t),
 	}
 	for i, p := range s.cluster {
 		// resolv.conf cannot name a port, so the addresses keep the tests apart on port 53.
@@ -49,8 +50,6 @@ func newSite(t *testing.T) *site {
 	}
 	return s
 }
-
-func freeAddr(t *testing.T) string { return fmt.Sprintf("127.0.0.1:%d", freePort(t)) }
 
 func (p *process) host() string {
 	host, _, _ := net.SplitHostPort(p.http)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // must runs a client command that has to succeed.
@@ -181,7 +182,7 @@ func (c cluster) voters(t *testing.T, n int) {
 // move gives a stopped node new addresses.
 func (p *process) move() {
 	for _, addr := range []*string{&p.http, &p.raft, &p.goss} {
-		*addr = fmt.Sprintf("127.0.0.1:%d", freePort(p.t))
+		*addr = clustertest.Addr(p.t)
 	}
 }
 

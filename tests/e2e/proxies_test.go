@@ -18,6 +18,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // TestProxiesCarryTheFourJobs runs the configurations of docs/operating/proxies.md. Each proxy has a
@@ -37,7 +38,7 @@ func TestProxiesCarryTheFourJobs(t *testing.T) {
 		}
 		ports := make([]int, len(proxyPrograms))
 		for i := range ports {
-			ports[i] = freePort(t)
+			ports[i] = clustertest.Port(t)
 			hosts = append(hosts, fmt.Sprint("https://localhost:", ports[i]))
 		}
 		for _, p := range c {
@@ -81,7 +82,7 @@ func TestProxiesLogNoPingKey(t *testing.T) {
 	t.Cleanup(node.Close)
 	addr := node.Listener.Addr().String()
 	for _, program := range proxyPrograms {
-		proxy := program.start(t, cluster{{http: addr}, {http: addr}, {http: addr}}, freePort(t), "", "token")
+		proxy := program.start(t, cluster{{http: addr}, {http: addr}, {http: addr}}, clustertest.Port(t), "", "token")
 		for _, method := range []string{"GET", "POST"} {
 			ask(method, proxy.url, "/ping/rcp_pk234567abcd_hidden/backup", nil, nil, patience)
 		}
@@ -157,7 +158,7 @@ func (j proxyJobs) findAService() {
 	j.start("run", "--service", "web", "--id", "web-1", "--address", "192.0.2.1:80", "--", "sleep", "600")
 	j.await("web-1", "alive", "web")
 
-	dir, agent := j.t.TempDir(), freeAddr(j.t)
+	dir, agent := j.t.TempDir(), clustertest.Addr(j.t)
 	writePrivateFile(j.t, filepath.Join(dir, "services.yaml"), "services: [{name: db, port: 5432}]")
 	j.start("agent", "--node", "m1", "--consul-addr", agent, "--data-dir", filepath.Join(dir, "data"), "--services", filepath.Join(dir, "services.yaml"))
 	j.await("5432", "alive", "db")

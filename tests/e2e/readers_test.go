@@ -18,7 +18,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // whoSeesWhat has an x where a reader shows or counts a kind of lease. leaseKinds explains the
@@ -256,9 +256,7 @@ func (s *readerSite) startNotifier() *alertSink {
 	for _, k := range leaseKinds {
 		args = append(args, "--min-instances", k.name+"=2")
 	}
-	notifier := &localcluster.Process{Name: "notifier", LogFile: s.t.TempDir() + "/log"}
-	s.check(notifier.Start(cluster{s.node}.clientCommand(args...)))
-	s.t.Cleanup(notifier.Kill)
+	clustertest.StartProcess(s.t, "notifier", cluster{s.node}.clientCommand(args...))
 	eventually(s.t, patience, "the notifier misses a service", func() bool { return sink.has("service", "absent") })
 	return sink
 }

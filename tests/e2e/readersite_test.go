@@ -20,6 +20,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
@@ -65,7 +66,7 @@ type readerSite struct {
 
 func newReaderSite(t *testing.T) *readerSite {
 	s := &readerSite{
-		t: t, dnsAddr: localcluster.Loopback(freePort(t)), consulAddr: localcluster.Loopback(freePort(t)),
+		t: t, dnsAddr: clustertest.Addr(t), consulAddr: clustertest.Addr(t),
 		agents: map[string]*localcluster.Agent{}, ids: map[string]string{}, seen: map[string]bool{},
 	}
 	c := newCluster(t, 1, 1)
@@ -179,14 +180,12 @@ func (s *readerSite) signTicket(ns, owner string) string {
 }
 
 func (s *readerSite) startAgent(ns string, ttl time.Duration) {
-	dir := s.t.TempDir()
 	a := &localcluster.Agent{
-		Process: &localcluster.Process{Name: "agent in " + ns, LogFile: filepath.Join(dir, "log")},
-		Node:    "m1", Binary: rollcall, DataDir: filepath.Join(dir, "data"), Endpoints: []string{s.node.endpoint()},
-		Consul: localcluster.Loopback(freePort(s.t)), Args: []string{"--ns", ns, "--ttl", ttl.String()},
+		Process: clustertest.NewProcess(s.t, "agent in "+ns),
+		Node:    "m1", Binary: rollcall, DataDir: filepath.Join(s.t.TempDir(), "data"), Endpoints: []string{s.node.endpoint()},
+		Consul: clustertest.Addr(s.t), Args: []string{"--ns", ns, "--ttl", ttl.String()},
 	}
 	s.check(a.Start())
-	s.t.Cleanup(a.Kill)
 	ctx, cancel := context.WithTimeout(s.t.Context(), patience)
 	defer cancel()
 	s.check(a.WaitReady(ctx))

@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // unit is a node as the package runs it, with the test in the role of systemd.
@@ -28,7 +28,7 @@ type unit struct {
 
 func newUnit(t *testing.T, p *process) *unit {
 	t.Helper()
-	addr := localcluster.Loopback(freePort(t))
+	addr := clustertest.Addr(t)
 	name := "@rollcall-e2e-" + addr // abstract, and as unique as the port
 	socket, err := net.ListenPacket("unixgram", name)
 	if err != nil {

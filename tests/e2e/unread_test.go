@@ -24,7 +24,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 const (
@@ -36,7 +36,7 @@ const (
 // requests for the largest responses, on every route, without reading any.
 func TestUnreadResponsesHurtNoOtherTenant(t *testing.T) {
 	s, c := newSecret(t), newCluster(t, 1, 1)
-	p, consul := c[0], localcluster.Loopback(freePort(t))
+	p, consul := c[0], clustertest.Addr(t)
 	c.useSecret(t, s)
 	p.args, p.env = append(p.args, "--consul-addr", consul, "--consul-namespace", "chat"), []string{"ROLLCALL_SECRET_FILE=" + s.path}
 	p.startWithin(unreadMemory)

@@ -6,22 +6,11 @@ import (
 	"context"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-// eventually polls until the condition holds, and fails the test after limit.
-func eventually(t *testing.T, limit time.Duration, what string, condition func() bool) time.Duration {
-	t.Helper()
-	started := time.Now()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !condition() {
-		if time.Since(started) > limit {
-			t.Fatalf("not within %v: %s", limit, what)
-		}
-		<-tick.C
-	}
-	return time.Since(started)
-}
+var eventually = testenv.Poller{Interval: 20 * time.Millisecond}.Eventually
 
 // throughout checks that the condition holds for as long as that.
 func throughout(t *testing.T, span time.Duration, what string, condition func() bool) {

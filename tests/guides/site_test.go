@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -35,7 +36,7 @@ type site struct {
 	*testing.T
 	dir     string
 	ns      string
-	cluster *localcluster.Cluster
+	cluster *clustertest.Cluster
 	urls    []string
 	dnsPort string // of the first node
 	admin   string // a token; empty on a plain node
@@ -44,22 +45,18 @@ type site struct {
 
 func newSite(t *testing.T, secured bool) *site {
 	s := &site{T: t, dir: t.TempDir(), ns: "default"}
-	config, scheme := localcluster.Config{Binary: rollcall, Dir: s.dir, Size: 1}, "http://"
+	size, scheme := 1, "http://"
 	if secured {
-		s.admin = s.run(`umask 077; rollcall secret new >secret; rollcall secret show ca --secret-file secret >ca.pem
-			rollcall secret show admin-token --secret-file secret`)
-		config.Size, config.Args, scheme = 3, []string{"--secret-file", s.dir + "/secret"}, "https://"
+		size, scheme = 3, "https://"
 	}
-	var err error
-	s.cluster, err = localcluster.New(config)
-	check(t, err)
-	t.Cleanup(s.cluster.Close)
-	port, err := s.cluster.Ports.Reserve()
-	check(t, err)
-	s.dnsPort = strconv.Itoa(port)
+	s.cluster, s.dnsPort = clustertest.New(t, localcluster.Config{Binary: rollcall, Dir: s.dir, Size: size}), strconv.Itoa(clustertest.Port(t))
+	if secured {
+		s.admin = s.cluster.Secure().AdminToken
+		s.write("ca.pem", s.cluster.CA+"\n")
+	}
 	first := s.cluster.Nodes[0]
 	first.Args = append(first.Args, "--dns-addr", "127.0.0.1:"+s.dnsPort, "--dns-namespaces", "default")
-	check(t, s.cluster.Start())
+	s.cluster.Start()
 	for _, node := range s.cluster.Nodes {
 		s.urls = append(s.urls, scheme+node.HTTP)
 	}
@@ -138,15 +135,13 @@ func (s *site) run(script string) string {
 // await repeats a script until it succeeds.
 func (s *site) await(script string) (out string) {
 	s.Helper()
-	ctx, cancel := context.WithTimeout(s.Context(), timeout)
-	defer cancel()
-	check(s.T, localcluster.Poll(ctx, s.cluster.Processes(), func(context.Context) (err error) {
+	clustertest.Await(s.T, timeout, func(context.Context) (err error) {
 		start := time.Now()
 		if out, err = s.execute(script); err != nil {
-			time.Sleep(200*time.Millisecond + time.Since(start)) // attempts start processes, so a busy machine gets fewer
+			time.Sleep(time.Since(start)) // attempts start processes, so a busy machine gets fewer
 		}
 		return err
-	}))
+	}, s.cluster.Processes()...)
 	return out
 }
 

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/rollcall/rollcall/internal/secret"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/lab"
 )
 
@@ -84,7 +85,7 @@ func testRoll(t *testing.T, k *kubelet) {
 	// The quota keeps the evicted pod from returning.
 	must(t, k.api.call("POST", inNamespace(r.namespace, "resourcequotas"), `{"metadata": {"name": "no-pods"}, "spec": {"hard": {"pods": "0"}}}`, nil))
 	must(t, k.api.call("PATCH", inNamespace(r.namespace, "resourcequotas/no-pods/status"), `{"status": {"hard": {"pods": "0"}, "used": {"pods": "0"}}}`, nil))
-	await(t, func(context.Context) error { return evict("rollcall-2", "") })
+	clustertest.Await(t, timeout, func(context.Context) error { return evict("rollcall-2", "") })
 	wantRefusal(t, evict("rollcall-1", "?dryRun=All"), "disruption budget")
 	must(t, k.api.call("DELETE", inNamespace(r.namespace, "resourcequotas/no-pods"), "", nil))
 	r.awaitPods(3, pods[2])
@@ -108,7 +109,7 @@ func testScale(t *testing.T, k *kubelet) {
 	r.awaitVoters(5)
 
 	wantRefusal(t, r.apply("replicas=3"), "cannot lower replicas")
-	await(t, func(ctx context.Context) (err error) {
+	clustertest.Await(t, timeout, func(ctx context.Context) (err error) {
 		for _, s := range pods[3:] {
 			if removal := r.client.RemoveNode(ctx, s.pod.Metadata.Name); s.ready.Load() {
 				err = errors.Join(err, errors.New("a removed node is still ready"), removal)
@@ -116,7 +117,7 @@ func testScale(t *testing.T, k *kubelet) {
 		}
 		return err
 	})
-	await(t, func(context.Context) error { return r.apply("replicas=3,spread.keepApart=false") })
+	clustertest.Await(t, timeout, func(context.Context) error { return r.apply("replicas=3,spread.keepApart=false") })
 	r.awaitPods(3)
 	r.awaitVoters(3)
 
@@ -173,7 +174,7 @@ func testBackups(t *testing.T, k *kubelet) {
 		pods = r.awaitPods(3, s)
 	}
 	var saved []string
-	await(t, func(context.Context) error {
+	clustertest.Await(t, timeout, func(context.Context) error {
 		log, err := os.ReadFile(pods[0].host.LogFile)
 		if saved = regexp.MustCompile(`"saved a backup".*"(/backups/[^"]+)"`).FindStringSubmatch(string(log)); saved == nil {
 			return errors.Join(errors.New("the first pod has saved no backup"), err)

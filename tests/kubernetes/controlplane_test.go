@@ -21,6 +21,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/lab"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
@@ -51,10 +52,7 @@ func startControlPlane(t *testing.T) *controlPlane {
 	t.Setenv("HOME", labDir) // for the caches of helm and kubectl
 
 	start := func(program string, args ...string) *localcluster.Process {
-		p := &localcluster.Process{Name: program, LogFile: path(program + ".log")}
-		must(t, p.Start(exec.Command(program, args...)))
-		t.Cleanup(p.Kill)
-		return p
+		return clustertest.StartProcess(t, program, exec.Command(program, args...))
 	}
 	etcd := start("etcd", "--data-dir", path("etcd"))
 	server := start("kube-apiserver", "--etcd-servers=http://127.0.0.1:2379", "--cert-dir="+labDir, "--bind-address=127.0.0.1",
@@ -63,7 +61,7 @@ func startControlPlane(t *testing.T) *controlPlane {
 		"--service-account-signing-key-file="+path("accounts.key"), "--disable-admission-plugins=TaintNodesByCondition")
 	roots := x509.NewCertPool()
 	api := &controlPlane{&http.Client{Timeout: timeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}}}
-	await(t, func(context.Context) error {
+	clustertest.Await(t, timeout, func(context.Context) error {
 		if certificates, err := os.ReadFile(path("apiserver.crt")); !roots.AppendCertsFromPEM(certificates) {
 			return fmt.Errorf("the API server has no certificate: %w", err)
 		}

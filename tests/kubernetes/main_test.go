@@ -18,7 +18,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/tools/lab"
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 const (
@@ -77,18 +76,4 @@ func run(program string, args ...string) (string, error) {
 		return "", fmt.Errorf("%s: %w: %s", cmd, err, &stderr)
 	}
 	return string(out), nil
-}
-
-// await repeats probe until it succeeds, and fails if one of the processes exits before.
-func await(t *testing.T, probe func(context.Context) error, processes ...*localcluster.Process) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
-	defer cancel()
-	must(t, localcluster.Poll(ctx, processes, func(ctx context.Context) error {
-		err := probe(ctx)
-		if err != nil {
-			time.Sleep(200 * time.Millisecond) // the control plane is expensive to ask
-		}
-		return err
-	}))
 }

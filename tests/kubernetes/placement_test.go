@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 func countMachines(pods []*sandbox) int {
@@ -29,7 +31,7 @@ func testDrain(t *testing.T, k *kubelet) {
 	r.kubectl("taint", "node", machine, "node.kubernetes.io/unschedulable:NoSchedule") // as the node controller does after a cordon
 	r.kubectl("drain", machine, "--pod-selector", "drain=this")
 	var placed string
-	await(t, func(context.Context) (err error) {
+	clustertest.Await(t, timeout, func(context.Context) (err error) {
 		placed, err = run("kubectl", "-n", r.namespace, "get", "pod", "rollcall-0", "-o", "jsonpath={.spec.nodeName}{.status.conditions[0].reason}")
 		if err == nil && (placed == "" || strings.HasPrefix(placed, machine)) {
 			return fmt.Errorf("the scheduler has not seen the new pod: %q", placed)
@@ -94,7 +96,7 @@ serviceAccount: {create: true, annotations: {example.com/role: backups}}`), 0o60
 		t.Errorf("the variable is missing (%v):\n%s", err, settings)
 	}
 	r.rollcall(pod, "token", "create", "--role", "reader")
-	await(t, func(context.Context) error {
+	clustertest.Await(t, timeout, func(context.Context) error {
 		if log, err := os.ReadFile(filepath.Join(pod.host.Dir, "audit/audit.log")); !strings.Contains(string(log), "token_create") {
 			return fmt.Errorf("the volume has the audit log %q: %w", log, err)
 		}

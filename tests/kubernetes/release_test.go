@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // release is an installation of the chart, in a namespace of its own that enforces the restricted profile.
@@ -65,7 +66,7 @@ func (r *release) pods() []*sandbox { return r.kubelet.running(r.namespace) }
 // awaitPods waits until exactly n pods run, all of them ready, and none of them one of the old ones.
 func (r *release) awaitPods(n int, old ...*sandbox) (pods []*sandbox) {
 	r.t.Helper()
-	await(r.t, func(context.Context) error {
+	clustertest.Await(r.t, timeout, func(context.Context) error {
 		if pods = r.pods(); len(pods) != n {
 			return fmt.Errorf("%d pods run, want %d", len(pods), n)
 		}
@@ -97,7 +98,7 @@ func (r *release) connect(n int) []*sandbox {
 // rollcall runs a command in a pod as the admin, until it succeeds.
 func (r *release) rollcall(s *sandbox, args ...string) (out string) {
 	r.t.Helper()
-	await(r.t, func(context.Context) (err error) {
+	clustertest.Await(r.t, timeout, func(context.Context) (err error) {
 		out, err = s.exec(r.token, append(args, "--token-file", "/dev/stdin")...)
 		return err
 	})
@@ -107,7 +108,7 @@ func (r *release) rollcall(s *sandbox, args ...string) (out string) {
 // awaitVoters waits until the cluster has exactly n live voters, each at its pod's address, and returns its id.
 func (r *release) awaitVoters(n int) (id string) {
 	r.t.Helper()
-	await(r.t, func(ctx context.Context) error {
+	clustertest.Await(r.t, timeout, func(ctx context.Context) error {
 		status, err := r.client.Cluster(ctx)
 		if err != nil {
 			return err
@@ -150,7 +151,7 @@ func (r *release) startLoad() (check func()) {
 		stop()
 		writer.Wait()
 		alive := map[string]uint64{}
-		await(t, func(ctx context.Context) error {
+		clustertest.Await(t, timeout, func(ctx context.Context) error {
 			for l, err := range r.client.AliveAll(ctx, clientsdk.Query{}, clientsdk.Linearizable) {
 				if err != nil {
 					return err

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/lab"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
@@ -40,7 +41,7 @@ var openLab = sync.OnceValues(func() (*lab.Lab, error) { return lab.Open(nodes+c
 type contest struct {
 	t          *testing.T
 	hosts      []*lab.Host // first those of the nodes
-	cluster    *localcluster.Cluster
+	cluster    *clustertest.Cluster
 	client     *clientsdk.Client
 	fence      *fence
 	contenders map[string]*contender
@@ -99,10 +100,21 @@ func startContest(t *testing.T, binary, self string) *contest {
 		}
 		h.LogFile = filepath.Join(dir, h.Name+".log")
 	}
+	c.cluster = clustertest.New(t, localcluster.Config{
+		Binary: binary, Dir: dir, Size: nodes,
+		Place: func(i int, n *localcluster.Node) {
+			h := c.hosts[i]
+			n.Process, n.HTTP, n.Raft, n.Gossip = h.Process, h.Addr+":7700", h.Addr+":7701", h.Addr+":7702"
+		},
+	})
 	ctx, stop := context.WithCancel(t.Context())
 	c.stop = stop
 	t.Cleanup(c.close)
-	c.startCluster(binary, dir)
+	c.cluster.Start()
+	c.awaitCluster()
+	c.client, err = clientsdk.New(clientsdk.Config{Endpoints: c.cluster.Endpoints()})
+	c.must(err)
+	t.Cleanup(func() { c.client.Close() })
 	for i, h := range c.hosts[nodes:] {
 		args := kinds[(nodes+i)%len(kinds)].arguments(binary, self, h.Name, c.fence.socket)
 		// Each node is the first choice of a third of the contenders.
@@ -119,23 +131,6 @@ func startContest(t *testing.T, binary, self string) *contest {
 		})
 	}
 	return c
-}
-
-func (c *contest) startCluster(binary, dir string) {
-	var err error
-	c.cluster, err = localcluster.New(localcluster.Config{
-		Binary: binary, Dir: dir, Size: nodes,
-		Place: func(i int, n *localcluster.Node) {
-			h := c.hosts[i]
-			n.Process, n.HTTP, n.Raft, n.Gossip = h.Process, h.Addr+":7700", h.Addr+":7701", h.Addr+":7702"
-		},
-	})
-	c.must(err)
-	c.must(c.cluster.Start())
-	c.awaitCluster()
-	c.client, err = clientsdk.New(clientsdk.Config{Endpoints: c.cluster.Endpoints()})
-	c.must(err)
-	c.t.Cleanup(func() { c.client.Close() })
 }
 
 // runOnce runs the program until it exits, and sends it SIGTERM when ctx ends.
@@ -197,9 +192,6 @@ func (c *contest) close() {
 		for _, pid := range h.PIDs() {
 			_ = syscall.Kill(pid, syscall.SIGKILL)
 		}
-	}
-	if c.t.Failed() && c.cluster != nil {
-		c.t.Log(c.cluster.Logs())
 	}
 }
 

@@ -6,7 +6,6 @@
 package modules_test
 
 import (
-	"context"
 	"io"
 	"net/http"
 	"os"
@@ -16,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
@@ -122,19 +122,8 @@ func (o *outside) selectedVersion(dir, path string) string {
 
 func startNode(t *testing.T, binary string) (url string) {
 	t.Helper()
-	cluster, err := localcluster.New(localcluster.Config{Binary: binary, Dir: t.TempDir(), Size: 1})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(cluster.Close)
-	if err := cluster.Start(); err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	if err := cluster.WaitReady(ctx); err != nil {
-		t.Fatal(err)
-	}
+	cluster := clustertest.New(t, localcluster.Config{Binary: binary, Size: 1}).Start()
+	clustertest.Await(t, time.Minute, cluster.WaitReady)
 	return cluster.Endpoints()[0]
 }
 

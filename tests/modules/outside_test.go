@@ -3,12 +3,11 @@
 package modules_test
 
 import (
-	"bytes"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
@@ -57,13 +56,8 @@ func newOutside(t *testing.T) *outside {
 func (o *outside) run(dir, name string, args ...string) string {
 	o.t.Helper()
 	cmd := localcluster.Command(name, args...)
-	var stderr bytes.Buffer
-	cmd.Dir, cmd.Env, cmd.Stderr = dir, append(cmd.Env, o.env...), &stderr
-	out, err := cmd.Output()
-	if err != nil {
-		o.t.Fatalf("%s %s: %v\n%s%s", name, strings.Join(args, " "), err, out, &stderr)
-	}
-	return strings.TrimSpace(string(out))
+	cmd.Dir, cmd.Env = dir, append(cmd.Env, o.env...)
+	return clustertest.Output(o.t, cmd)
 }
 
 func (o *outside) git(args ...string) string {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // startInstance registers a server that responds with its id.
@@ -31,21 +32,18 @@ func startInstance(t *testing.T, client *clientsdk.Client, id string) (*httptest
 // awaitResponders waits until exactly these instances share the requests. No request may fail.
 func awaitResponders(t *testing.T, web *http.Client, want ...string) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+	testenv.Retry(t, time.Minute, func() error {
 		var out strings.Builder
 		for range 12 {
 			if err := call(web, &out); err != nil {
 				t.Fatal(err)
 			}
 		}
-		got := slices.Compact(slices.Sorted(strings.FieldsSeq(out.String())))
-		if slices.Equal(got, want) {
-			return
+		if got := slices.Compact(slices.Sorted(strings.FieldsSeq(out.String()))); !slices.Equal(got, want) {
+			return fmt.Errorf("%v respond, want %v", got, want)
 		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%v respond, want %v", got, want)
-		}
-	}
+		return nil
+	})
 }
 
 func TestAHangingInstanceLeavesTimeForARetry(t *testing.T) {

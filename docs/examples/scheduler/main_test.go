@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path/filepath"
 	"testing"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // start runs a scheduler until the test ends. The channel gets its result.
@@ -44,11 +46,7 @@ func awaitLeader(t *testing.T, client *clientsdk.Client, after uint64) wire.Leas
 // awaitRun waits until the job has run with that epoch, which makes the store refuse the one before.
 func awaitRun(t *testing.T, db store, epoch uint64) {
 	t.Helper()
-	for deadline := time.Now().Add(time.Minute); !errors.Is(db.recordRun(epoch-1), errStale); time.Sleep(10 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("the store still accepts epochs below %d", epoch)
-		}
-	}
+	testenv.Eventually(t, time.Minute, fmt.Sprint("the store refuses epochs below ", epoch), func() bool { return errors.Is(db.recordRun(epoch-1), errStale) })
 }
 
 func TestTheStandbyTakesOverFromALeaderThatIsCutOff(t *testing.T) {

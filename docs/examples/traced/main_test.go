@@ -7,8 +7,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -17,28 +15,16 @@ import (
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/internal/secret"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // startNode starts a secured node that logs requests, and returns the configuration of an admin.
 func startNode(t *testing.T) (*localcluster.Node, clientsdk.Config) {
-	dir, text := t.TempDir(), []byte(secret.New())
-	binary, secretFile := filepath.Join(dir, "rollcall"), filepath.Join(dir, "secret")
-	if out, err := exec.Command("go", "build", "-C", "../../..", "-o", binary, "./cmd/rollcall").CombinedOutput(); err != nil {
-		t.Fatalf("build rollcall: %v\n%s", err, out)
-	}
-	keys, err := secret.Parse(text)
-	check(t, err)
-	check(t, os.WriteFile(secretFile, text, 0o600))
-	cluster, err := localcluster.New(localcluster.Config{
-		Binary: binary, Dir: dir, Size: 1, Args: []string{"--secret-file", secretFile, "--log-level", "debug", "--log-format", "json"},
-	})
-	check(t, err)
-	t.Cleanup(cluster.Close)
-	check(t, cluster.Start())
-	node := cluster.Nodes[0]
-	return node, clientsdk.Config{Endpoints: []string{node.HTTP}, Token: keys.AdminTokens()[0].Text()}
+	c := clustertest.New(t, localcluster.Config{
+		Binary: clustertest.Build(t, "../../.."), Size: 1, Args: []string{"--log-level", "debug", "--log-format", "json"},
+	}).Secure().Start()
+	return c.Nodes[0], clientsdk.Config{Endpoints: c.Addrs(), Token: c.AdminToken}
 }
 
 func check(t *testing.T, err error) {

@@ -26,6 +26,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer/peertest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 const testTTL = 6 * time.Second
@@ -372,12 +373,4 @@ func must[T any](v T, err error) T {
 
 func sleep(d time.Duration) { <-time.After(d) }
 
-// eventually waits in virtual time.
-func eventually(t *testing.T, within time.Duration, what string, done func() bool) {
-	t.Helper()
-	for end := time.Now().Add(within); !done(); sleep(100 * time.Millisecond) {
-		if time.Now().After(end) {
-			t.Fatalf("not within %v: %s", within, what)
-		}
-	}
-}
+var eventually = testenv.Poller{Interval: 100 * time.Millisecond}.Eventually

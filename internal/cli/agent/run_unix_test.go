@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestSignals(t *testing.T) {
@@ -24,15 +25,14 @@ func TestSignals(t *testing.T) {
 		go func() { code <- cli.Exec(append(args, dir, "--log-format", "json"), io.Discard, t.Output()) }()
 		return code
 	}
-	await := func(id string) *wire.Lease {
+	await := func(id string) (l *wire.Lease) {
 		t.Helper()
-		for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-			if l, err := client.Lease(t.Context(), id); err == nil && l.Certificate == nil {
-				return l
-			}
-		}
-		t.Fatalf("%s is not alive", id)
-		return nil
+		testenv.Eventually(t, time.Minute, id+" is alive", func() bool {
+			var err error
+			l, err = client.Lease(t.Context(), id)
+			return err == nil && l.Certificate == nil
+		})
+		return l
 	}
 	send := func(s syscall.Signal, services string) {
 		t.Helper()

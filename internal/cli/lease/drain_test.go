@@ -2,6 +2,7 @@ package lease
 
 import (
 	"bufio"
+	"fmt"
 	"io"
 	"os"
 	"strings"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestSignalIsPassedOnWithoutTheCluster(t *testing.T) {
@@ -50,11 +52,10 @@ func TestLeaseDrainsIfTheClusterReturnsDuringTheWait(t *testing.T) {
 		lines.Scan()
 	}
 	server.Reconnect(client)
-	for end := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
-		if got, err := client.Lease(t.Context(), "web-1"); err == nil && got.State == "draining" {
-			return
-		} else if time.Now().After(end) {
-			t.Fatalf("got %+v, %v", got, err)
+	testenv.Retry(t, time.Minute, func() error {
+		if got, err := client.Lease(t.Context(), "web-1"); err != nil || got.State != "draining" {
+			return fmt.Errorf("got %+v, %v", got, err)
 		}
-	}
+		return nil
+	})
 }

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"crypto/rand"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -17,6 +18,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/secret"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // inProcess is rollcall dev, running in the process of the test.
@@ -47,17 +49,16 @@ func startInProcess(t *testing.T, args ...string) *inProcess {
 	return p
 }
 
-func (p *inProcess) awaitLog(pattern string) []string {
+func (p *inProcess) awaitLog(pattern string) (match []string) {
 	p.t.Helper()
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+	testenv.Retry(p.t, time.Minute, func() error {
 		text, _ := os.ReadFile(p.log)
-		if match := regexp.MustCompile(pattern).FindStringSubmatch(string(text)); match != nil {
-			return match
+		if match = regexp.MustCompile(pattern).FindStringSubmatch(string(text)); match == nil {
+			return fmt.Errorf("no %q in\n%s", pattern, text)
 		}
-		if time.Now().After(deadline) {
-			p.t.Fatalf("no %q in\n%s", pattern, text)
-		}
-	}
+		return nil
+	})
+	return match
 }
 
 func (p *inProcess) checkMetric(want string) {

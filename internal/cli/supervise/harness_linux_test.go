@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // The test binary also is the holder and its watchdog.
@@ -125,7 +127,7 @@ func (s *site) launch(cmd *exec.Cmd) {
 	cmd.Dir, cmd.Env = s.dir, s.env
 	s.check(cmd.Start())
 	s.Cleanup(func() {
-		s.until("the session has ended", func() (empty bool) {
+		testenv.Eventually(s, 30*time.Second, "the session has ended", func() (empty bool) {
 			empty = true
 			entries, _ := os.ReadDir("/proc")
 			for _, entry := range entries {
@@ -141,20 +143,11 @@ func (s *site) launch(cmd *exec.Cmd) {
 	})
 }
 
-func (s *site) until(what string, done func() bool) {
-	s.Helper()
-	for deadline := time.Now().Add(30 * time.Second); !done(); time.Sleep(groupPoll) {
-		if time.Now().After(deadline) {
-			s.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
-
 // read waits until a file has a complete line, and returns its text.
 func (s *site) read(name string) string {
 	s.Helper()
 	var text []byte
-	s.until("the file "+name+" is written", func() bool {
+	testenv.Eventually(s, 30*time.Second, "the file "+name+" is written", func() bool {
 		text, _ = os.ReadFile(s.path(name))
 		return strings.HasSuffix(string(text), "\n")
 	})
@@ -199,14 +192,14 @@ func (s *site) isDead(name string) bool {
 func (s *site) awaitDead(names ...string) {
 	s.Helper()
 	for _, name := range names {
-		s.until(name+" is dead", func() bool { return s.isDead(name) })
+		testenv.Eventually(s, 30*time.Second, name+" is dead", func() bool { return s.isDead(name) })
 	}
 }
 
 func (s *site) awaitSuspended(names ...string) {
 	s.Helper()
 	for _, name := range names {
-		s.until(name+" is suspended", func() bool {
+		testenv.Eventually(s, 30*time.Second, name+" is suspended", func() bool {
 			stat := statOf(s.pid(name))
 			return stat != nil && stat[0] == "T"
 		})

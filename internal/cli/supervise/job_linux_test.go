@@ -9,6 +9,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
@@ -72,13 +73,13 @@ func (c *console) hasTerminal(name string) bool {
 
 func (c *console) awaitTerminal(name string) {
 	c.Helper()
-	c.until(name+" has the terminal", func() bool { return c.hasTerminal(name) })
+	testenv.Eventually(c, 30*time.Second, name+" has the terminal", func() bool { return c.hasTerminal(name) })
 }
 
 // awaitPrompt returns when the shell, which leads the session, has the terminal.
 func (c *console) awaitPrompt() {
 	c.Helper()
-	c.until("the shell has the terminal", func() bool {
+	testenv.Eventually(c, 30*time.Second, "the shell has the terminal", func() bool {
 		stat := statOf(c.pid("holder"))
 		return stat == nil || stat[3] == stat[5]
 	})
@@ -149,7 +150,7 @@ func TestSuspendedJobIsStoppedInTime(t *testing.T) {
 	for name, line := range ways {
 		t.Run(name, func(t *testing.T) {
 			c := newSite(t, short, sleeper).shell(line)
-			c.until("sleep runs", func() bool {
+			testenv.Eventually(c, 30*time.Second, "sleep runs", func() bool {
 				name, _ := os.ReadFile("/proc/" + strconv.Itoa(c.pid("command")) + "/comm")
 				return string(name) == "sleep\n"
 			})

@@ -9,6 +9,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestGroupGetsSIGTERMAndThenSIGKILL(t *testing.T) {
@@ -88,7 +90,7 @@ wait`)
 	s.start("exec hold sh job")
 	s.read("ready")
 	s.check(syscall.Kill(s.pid("holder"), syscall.SIGTERM))
-	s.until("the command is reaped", func() bool { return statOf(s.pid("command")) == nil })
+	testenv.Eventually(s, 30*time.Second, "the command is reaped", func() bool { return statOf(s.pid("command")) == nil })
 	s.check(syscall.Kill(s.pid("holder"), syscall.SIGUSR1)) // it arrives after a second SIGTERM would
 	s.read("result")
 	s.want("got", "TERM")

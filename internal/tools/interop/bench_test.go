@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 const (
@@ -29,7 +31,7 @@ func BenchmarkAgent(b *testing.B) {
 	var flags []string
 	if *packaged {
 		flags, _ = readPackagedFlags(b)
-		flags = append(flags, "--dns-addr", reserveAddr(b))
+		flags = append(flags, "--dns-addr", clustertest.Addr(b))
 	}
 	c := startCluster(b, layout{size: 1})
 	m, target := machineOf(c.startAgent(c.newAgent("m1", flags...))), startApp(b)
@@ -43,7 +45,7 @@ func BenchmarkAgent(b *testing.B) {
 	b.Run("alone", func(b *testing.B) { measureAgent(b, m, target, idle) })
 
 	c.fillCatalog()
-	waitFor(b, func() error {
+	retry(b, patience, func() error {
 		var entries []struct{}
 		if m.get(b, "/v1/health/service/remote0", &entries); len(entries) < benchInstances/100 {
 			return fmt.Errorf("the agent has %d instances of remote0", len(entries))

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
@@ -37,7 +38,7 @@ type cable struct {
 }
 
 func startCable(t testing.TB, target string) *cable {
-	c := &cable{t: t, addr: reserveAddr(t), target: target, intact: make(chan struct{})}
+	c := &cable{t: t, addr: clustertest.Addr(t), target: target, intact: make(chan struct{})}
 	t.Cleanup(c.copies.Wait)
 	c.restore()
 	return c

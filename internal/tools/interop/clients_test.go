@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 const consulTemplate = "github.com/hashicorp/consul-template@v0.41.1"
@@ -68,7 +70,7 @@ func (c *client) history() []view {
 // waitForServers returns the time since which the client has exactly these servers.
 func (c *client) waitForServers(t testing.TB, servers string) (since time.Time) {
 	t.Helper()
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		views := c.history()
 		if len(views) == 0 {
 			return fmt.Errorf("%s has no configuration", c.name)
@@ -114,7 +116,7 @@ func (c *cluster) copySnippet(n *node, name string) (dir string) {
 	}
 	if c.secured {
 		text = strings.ReplaceAll(securedLine.ReplaceAllString(text, "$1$2"), "READER_TOKEN", c.readerToken)
-		check(c.t, os.WriteFile(filepath.Join(dir, "ca.pem"), []byte(c.ca), 0o600))
+		check(c.t, os.WriteFile(filepath.Join(dir, "ca.pem"), []byte(c.local.CA), 0o600))
 	}
 	check(c.t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 	return dir
@@ -124,7 +126,7 @@ func (c *cluster) startConsulTemplate(n *node) *client {
 	const snippet = "consul-template.hcl"
 	started := &client{name: snippet + " at " + n.ID}
 	dir := c.copySnippet(n, snippet)
-	startProcess(c.t, started.name, newCommand(dir, filepath.Join(programDir(c.t), "consul-template"), "-config", snippet))
+	clustertest.StartProcess(c.t, started.name, newCommand(dir, filepath.Join(programDir(c.t), "consul-template"), "-config", snippet))
 	started.poll(c.t, 5*time.Millisecond, func() (servers []string, err error) {
 		text, err := os.ReadFile(filepath.Join(dir, "upstream.conf"))
 		for _, match := range upstreamLine.FindAllSubmatch(text, -1) {

@@ -1,7 +1,6 @@
 package interop
 
 import (
-	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
@@ -15,6 +14,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
@@ -37,38 +37,30 @@ type layout struct {
 type cluster struct {
 	layout
 	t      testing.TB
-	local  *localcluster.Cluster
-	dir    string
+	local  *clustertest.Cluster
 	nodes  []*node
 	client *http.Client
 	scheme string
 
-	ca, adminToken, readerToken string
+	readerToken string
 }
 
 func startCluster(t testing.TB, l layout) *cluster {
-	c := &cluster{layout: l, t: t, dir: t.TempDir(), client: &http.Client{Timeout: patience}, scheme: "http"}
-	cfg := localcluster.Config{Binary: findRollcall(t), Dir: c.dir, Size: l.size, Args: []string{"--log-level", "warn"}}
+	c := &cluster{layout: l, t: t, client: &http.Client{Timeout: patience}, scheme: "http"}
+	c.local = clustertest.New(t, localcluster.Config{Binary: findRollcall(t), Size: l.size, Args: []string{"--log-level", "warn"}})
 	if c.secured {
-		c.createSecret()
-		cfg.Args = append(cfg.Args, "--secret-file", filepath.Join(c.dir, "secret"))
+		roots := x509.NewCertPool()
+		roots.AppendCertsFromPEM([]byte(c.local.Secure().CA))
+		c.scheme, c.client.Transport = "https", &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	}
-	local, err := localcluster.New(cfg)
-	check(t, err)
-	c.local = local
-	t.Cleanup(func() {
-		if local.Close(); t.Failed() {
-			t.Log(local.Logs())
-		}
-	})
-	for _, n := range local.Nodes {
+	for _, n := range c.local.Nodes {
 		added := &node{Node: n}
 		if c.sharedNode {
-			added.consul = reserveAddr(t)
+			added.consul = clustertest.Addr(t)
 			n.Args = append(n.Args, "--consul-addr", added.consul)
 		}
 		if !c.secured {
-			added.dns = reserveAddr(t)
+			added.dns = clustertest.Addr(t)
 			n.Args = append(n.Args, "--dns-addr", added.dns, "--dns-zone", "consul.")
 		}
 		if c.prepare != nil {
@@ -76,7 +68,7 @@ func startCluster(t testing.TB, l layout) *cluster {
 		}
 		c.nodes = append(c.nodes, added)
 	}
-	check(t, local.Start())
+	c.local.Start()
 	for _, n := range c.nodes {
 		c.call(n, "GET", "/readyz", "", nil)
 	}
@@ -97,7 +89,7 @@ func (c *cluster) newAgent(name string, args ...string) *localcluster.Agent {
 	agent, err := c.local.NewAgent(name, append([]string{"--advertise", "127.0.0.1"}, args...)...)
 	check(c.t, err)
 	if c.secured {
-		file := filepath.Join(c.dir, name+".token")
+		file := filepath.Join(c.t.TempDir(), "token")
 		check(c.t, os.WriteFile(file, []byte(c.createToken(`{"role":"service","ids":["agent:`+name+`"]}`)), 0o600))
 		agent.Args = append(agent.Args, "--token-file", file)
 		for i, n := range c.nodes {
@@ -110,37 +102,21 @@ func (c *cluster) newAgent(name string, args ...string) *localcluster.Agent {
 // startAgent returns when the agent's node is in the catalog.
 func (c *cluster) startAgent(agent *localcluster.Agent) *localcluster.Agent {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
-	defer cancel()
 	check(c.t, agent.Start())
-	check(c.t, agent.WaitReady(ctx))
+	clustertest.Await(c.t, patience, agent.WaitReady, agent.Process)
 	return agent
-}
-
-func (c *cluster) createSecret() {
-	run := func(args ...string) string {
-		output, err := newCommand(c.dir, findRollcall(c.t), args...).Output()
-		check(c.t, err)
-		return strings.TrimSpace(string(output))
-	}
-	check(c.t, os.WriteFile(filepath.Join(c.dir, "secret"), []byte(run("secret", "new")), 0o600))
-	c.ca = run("secret", "show", "ca", "--secret-file", "secret")
-	c.adminToken = run("secret", "show", "admin-token", "--secret-file", "secret")
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM([]byte(c.ca))
-	c.scheme, c.client.Transport = "https", &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 }
 
 // call repeats a request to the HTTP API until it succeeds, and decodes the answer unless that
 // is nil.
 func (c *cluster) call(n *node, method, path, body string, answer any) {
 	c.t.Helper()
-	waitFor(c.t, func() error {
+	retry(c.t, patience, func() error {
 		request, err := http.NewRequest(method, c.scheme+"://"+n.HTTP+path, strings.NewReader(body))
 		check(c.t, err)
 		request.Header.Set("Content-Type", "application/json")
 		if c.secured {
-			request.Header.Set("Authorization", "Bearer "+c.adminToken)
+			request.Header.Set("Authorization", "Bearer "+c.local.AdminToken)
 		}
 		response, err := c.client.Do(request)
 		if err != nil {
@@ -160,7 +136,7 @@ func (c *cluster) call(n *node, method, path, body string, answer any) {
 
 // makeLeader returns when n leads.
 func (c *cluster) makeLeader(n *node) {
-	waitFor(c.t, func() error {
+	retry(c.t, patience, func() error {
 		var status struct{ Leader string }
 		if c.call(n, "GET", "/v1/cluster", "", &status); status.Leader == n.ID {
 			return nil
@@ -184,12 +160,4 @@ func readPackagedFlags(t testing.TB) (flags []string, ttl time.Duration) {
 	ttl, err := time.ParseDuration(flags[at+1])
 	check(t, err)
 	return flags, ttl
-}
-
-// waitReady waits until all nodes of an open cluster are ready and agree on the leader.
-func (c *cluster) waitReady(t testing.TB) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	check(t, c.local.WaitReady(ctx))
 }

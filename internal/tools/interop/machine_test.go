@@ -87,7 +87,7 @@ func (m *machine) get(t testing.TB, path string, out any) http.Header {
 // It returns them in that order.
 func (m *machine) waitForNodes(t testing.TB, path string, want ...string) (entries []api.ServiceEntry) {
 	t.Helper()
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		entries = nil
 		m.get(t, path, &entries)
 		slices.SortFunc(entries, func(a, b api.ServiceEntry) int { return strings.Compare(a.Node.Node, b.Node.Node) })

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // patience bounds every wait. The tests report times and assert none.
@@ -28,29 +28,7 @@ func readFile(t testing.TB, path string) string {
 	return string(text)
 }
 
-// waitFor calls try until it returns nil.
-func waitFor(t testing.TB, try func() error) {
-	t.Helper()
-	deadline := time.Now().Add(patience)
-	pause := 10 * time.Millisecond
-	for err := try(); err != nil; err = try() {
-		if time.Now().After(deadline) {
-			t.Fatalf("after %s: %v", patience, err)
-		}
-		time.Sleep(pause)
-		pause = min(2*pause, 200*time.Millisecond)
-	}
-}
-
-// reserveAddr returns an address on loopback that stays reserved until the test ends.
-func reserveAddr(t testing.TB) string {
-	t.Helper()
-	var ports localcluster.Ports
-	port, err := ports.Reserve()
-	check(t, err)
-	t.Cleanup(ports.Release)
-	return localcluster.Loopback(port)
-}
+var retry = testenv.Poller{Interval: 10 * time.Millisecond, MaxInterval: 200 * time.Millisecond}.Retry
 
 // programDir is where the clients are built. It is kept, so that the next run links nothing.
 func programDir(t testing.TB) string {
@@ -86,23 +64,4 @@ func newCommand(dir, program string, args ...string) *exec.Cmd {
 	cmd := exec.Command(program, args...)
 	cmd.Dir, cmd.Env = dir, []string{"HOME=" + dir}
 	return cmd
-}
-
-// startProcess runs cmd until the test ends.
-func startProcess(t testing.TB, name string, cmd *exec.Cmd) *localcluster.Process {
-	t.Helper()
-	p := newProcess(t, name)
-	check(t, p.Start(cmd))
-	return p
-}
-
-// newProcess prepares a process that ends with the test. A test that fails shows the end of its log.
-func newProcess(t testing.TB, name string) *localcluster.Process {
-	p := &localcluster.Process{Name: name, LogFile: filepath.Join(t.TempDir(), "log")}
-	t.Cleanup(func() {
-		if p.Kill(); t.Failed() {
-			t.Logf("log of %s:\n%s", name, p.LogTail())
-		}
-	})
-	return p
 }

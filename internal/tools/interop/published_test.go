@@ -93,7 +93,7 @@ func (p published) run(t *testing.T, dir string, isolated []string) {
 	var output []byte
 	var err error
 	says := func(text string) bool { return strings.Contains(string(output), text) }
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		words := append(slices.Clone(isolated), filepath.Join(dir, program), "-test.v", "-test.timeout=3m", "-test.run=^"+name+"$")
 		cmd := exec.Command(words[0], words[1:]...)
 		cmd.Env = []string{

@@ -96,7 +96,7 @@ func (a *apisix) waitForChange(t *testing.T) {
 
 func (a *apisix) waitForUpstream(t *testing.T, want ...string) {
 	t.Helper()
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		a.waitForChange(t)
 		for path := range a.indexes {
 			a.indexes[path] = luaIndex(t, a.get(t, path, nil))

@@ -173,7 +173,7 @@ func (s *site) replayNomad(t *testing.T) {
 	var datacenters []string // a client looks for servers
 	s.m2.get(t, "/v1/catalog/datacenters", &datacenters)
 	check(t, sameElements("datacenters", datacenters, []string{"dc1"}))
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		var servers []api.CatalogService
 		s.m2.get(t, "/v1/catalog/service/nomad?dc=dc1&near=_agent&stale=&tag=rpc&wait=2000ms", &servers)
 		var addrs []string

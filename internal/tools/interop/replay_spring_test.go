@@ -34,7 +34,7 @@ func (s *site) replaySpring(t *testing.T) {
 	s.m1.put(t, "/v1/agent/service/register", springRegistration("shop", first))
 	s.m2.put(t, "/v1/agent/service/register?token=", spring4Registration("shop", second))
 
-	waitFor(t, func() error { // the catalog watch
+	retry(t, patience, func() error { // the catalog watch
 		var services map[string][]string
 		next := indexOf(t, s.m1.get(t, fmt.Sprint("/v1/catalog/services?wait=2s&index=", index), &services))
 		if services["shop"] == nil || next <= index {
@@ -57,7 +57,7 @@ func (s *site) replaySpring(t *testing.T) {
 	// The actuator takes one instance out of service and back.
 	s.m1.put(t, "/v1/agent/service/maintenance/shop-8080?enable=true", "")
 	s.waitForDNS(t, "shop", second)
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		var checks []api.HealthCheck
 		s.m1.get(t, "/v1/health/checks/shop", &checks)
 		if !slices.ContainsFunc(checks, func(c api.HealthCheck) bool {

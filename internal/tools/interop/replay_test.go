@@ -12,6 +12,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -58,13 +59,13 @@ func startRollcallSite(t *testing.T) *site {
 // startConsulSite runs a server as m1 and a client as m2.
 func startConsulSite(t *testing.T) *site {
 	testenv.NeedPrograms(t, "consul")
-	s := &site{dns: reserveAddr(t), isConsul: true}
-	gossip := reserveAddr(t)
+	s := &site{dns: clustertest.Addr(t), isConsul: true}
+	gossip := clustertest.Addr(t)
 	s.m1 = startConsul(t, "m1", map[string]any{"server": true, "bootstrap": true, "performance": map[string]int{"raft_multiplier": 1}},
 		map[string]int{"serf_lan": portOf(gossip), "dns": portOf(s.dns)})
 	s.m2 = startConsul(t, "m2", map[string]any{"retry_join": []string{gossip}, "retry_interval": "200ms"},
-		map[string]int{"serf_lan": portOf(reserveAddr(t)), "dns": -1})
-	waitFor(t, func() error {
+		map[string]int{"serf_lan": portOf(clustertest.Addr(t)), "dns": -1})
+	retry(t, patience, func() error {
 		text, err := fetch("http://"+s.m2.addr+"/v1/catalog/nodes", "")
 		var nodes []struct{}
 		if err == nil && (json.Unmarshal([]byte(text), &nodes) != nil || len(nodes) != 2) {
@@ -84,13 +85,13 @@ func startConsul(t *testing.T, name string, config map[string]any, ports map[str
 
 // prepareConsul returns a machine and a function that starts its Consul, with the same data each time.
 func prepareConsul(t testing.TB, name string, config map[string]any, ports map[string]int) (*machine, func()) {
-	dir, addr := t.TempDir(), reserveAddr(t)
-	ports["http"], ports["server"], ports["serf_wan"] = portOf(addr), portOf(reserveAddr(t)), -1
+	dir, addr := t.TempDir(), clustertest.Addr(t)
+	ports["http"], ports["server"], ports["serf_wan"] = portOf(addr), portOf(clustertest.Addr(t)), -1
 	config["ports"], config["disable_update_check"] = ports, true
 	text, err := json.Marshal(config)
 	check(t, err)
 	check(t, os.WriteFile(filepath.Join(dir, "config.json"), text, 0o600))
-	p := newProcess(t, "consul "+name)
+	p := clustertest.NewProcess(t, "consul "+name)
 	return &machine{name, addr, p}, func() {
 		check(t, p.Start(newCommand(dir, "consul", "agent", "-node", name, "-data-dir", "data", "-config-file", "config.json")))
 	}
@@ -107,7 +108,7 @@ func (s *site) resolver() *net.Resolver {
 // waitForDNS waits until the SRV records of a service have the ports of exactly these apps.
 func (s *site) waitForDNS(t *testing.T, service string, apps ...*app) {
 	t.Helper()
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		_, records, err := s.resolver().LookupSRV(t.Context(), "", "", service+".service.consul.")
 		if failure, ok := errors.AsType[*net.DNSError](err); err != nil && !(ok && failure.IsNotFound) {
 			return err

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -22,14 +23,14 @@ type traefik struct {
 // startTraefik runs Traefik in dir, and reads its servers at the given interval. providers is that
 // section of its static configuration.
 func startTraefik(t testing.TB, name, dir, providers string, interval time.Duration) *traefik {
-	started := &traefik{client: client{name: name}, web: reserveAddr(t), api: reserveAddr(t)}
+	started := &traefik{client: client{name: name}, web: clustertest.Addr(t), api: clustertest.Addr(t)}
 	config := providers + fmt.Sprintf(`
 global: {checkNewVersion: false, sendAnonymousUsage: false}
 api: {insecure: true, dashboard: false}
 entryPoints: {web: {address: %q}, traefik: {address: %q}}
 `, started.web, started.api)
 	check(t, os.WriteFile(filepath.Join(dir, "static.yml"), []byte(config), 0o600))
-	startProcess(t, name, newCommand(dir, "traefik", "--configFile", "static.yml"))
+	clustertest.StartProcess(t, name, newCommand(dir, "traefik", "--configFile", "static.yml"))
 	started.poll(t, interval, started.readServers)
 	return started
 }
@@ -69,7 +70,7 @@ func (tr *traefik) waitForApps(t *testing.T, apps ...*app) {
 	}
 	slices.Sort(want)
 	tr.waitForServers(t, strings.Join(want, " "))
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		var reached []string
 		for range 2 * len(apps) {
 			addr, err := fetch("http://"+tr.web, "web")
@@ -154,7 +155,7 @@ func TestTraefikKeepsItsServersInAPartition(t *testing.T) {
 
 	network.cut(dropped)
 	m1.waitForNodes(t, "/v1/health/service/web", "m1")
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		header := m2.get(t, query, nil)
 		if header.Get("X-Consul-KnownLeader") != "false" || header.Get("X-Consul-LastContact") == "0" {
 			return fmt.Errorf("the view of m2 is not marked as stale: %v", header)
@@ -171,7 +172,7 @@ func TestTraefikKeepsItsServersInAPartition(t *testing.T) {
 	m1.waitForNodes(t, query, "m1", "m2", "m2")
 	proxy.waitForApps(t, first, second, third)
 	proxy.checkKept(t, before, first)
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		if header := m2.get(t, query, nil); header.Get("X-Consul-KnownLeader") != "true" {
 			return fmt.Errorf("the view of m2 is still marked as stale: %v", header)
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -110,7 +111,7 @@ func startConsulFleet(t testing.TB, uplink *veth) *fleet {
 	f := &fleet{network: uplink}
 	var join []string
 	for range 3 {
-		join = append(join, fmt.Sprint(serversIP, ":", portOf(reserveAddr(t))))
+		join = append(join, fmt.Sprint(serversIP, ":", portOf(clustertest.Addr(t))))
 	}
 	for i, gossip := range join {
 		m, launch := prepareConsul(t, fmt.Sprint("n", i+1), map[string]any{
@@ -122,10 +123,10 @@ func startConsulFleet(t testing.TB, uplink *veth) *fleet {
 		f.servers = append(f.servers, consulDaemon(m, launch))
 	}
 	for _, name := range []string{"m1", "m2"} {
-		dns := reserveAddr(t)
+		dns := clustertest.Addr(t)
 		m, launch := prepareConsul(t, name,
 			map[string]any{"bind_addr": hostsIP, "retry_join": join, "retry_interval": "1s", "leave_on_terminate": false},
-			map[string]int{"serf_lan": portOf(reserveAddr(t)), "dns": portOf(dns)})
+			map[string]int{"serf_lan": portOf(clustertest.Addr(t)), "dns": portOf(dns)})
 		f.hosts = append(f.hosts, &host{machine: m, agent: consulDaemon(m, launch), dns: dns})
 	}
 	// With stale reads, Traefik can miss a change that its watch has announced.
@@ -137,7 +138,7 @@ func startConsulFleet(t testing.TB, uplink *veth) *fleet {
 func consulDaemon(m *machine, launch func()) daemon {
 	return daemon{m.process, syscall.SIGTERM, func(t testing.TB) {
 		launch()
-		waitFor(t, func() error {
+		retry(t, patience, func() error {
 			text, err := fetch("http://"+m.addr+"/v1/operator/autopilot/health", "")
 			var health struct{ FailureTolerance int }
 			if err == nil && (json.Unmarshal([]byte(text), &health) != nil || health.FailureTolerance == 0) {

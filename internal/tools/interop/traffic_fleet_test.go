@@ -16,6 +16,7 @@ import (
 
 	"github.com/hashicorp/consul/api"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -71,7 +72,7 @@ func startRollcallFleet(t testing.TB, c *cluster, between network) *fleet {
 	for _, n := range c.nodes {
 		f.servers = append(f.servers, daemon{n.Process, syscall.SIGTERM, func(t testing.TB) {
 			check(t, n.Start())
-			c.waitReady(t)
+			clustertest.Await(t, patience, c.local.WaitReady)
 		}})
 	}
 	flags, _ := readPackagedFlags(t)
@@ -80,7 +81,7 @@ func startRollcallFleet(t testing.TB, c *cluster, between network) *fleet {
 		f.network = c.connectByCables(agents...)
 	}
 	for _, agent := range agents {
-		h := &host{machine: machineOf(agent), dns: reserveAddr(t)}
+		h := &host{machine: machineOf(agent), dns: clustertest.Addr(t)}
 		agent.Args = append(agent.Args, "--dns-addr", h.dns)
 		h.agent = daemon{agent.Process, syscall.SIGUSR2, func(testing.TB) { c.startAgent(agent) }}
 		f.hosts = append(f.hosts, h)
@@ -122,11 +123,11 @@ func readRecipe(t testing.TB, name string, pairs ...string) string {
 
 // startHAProxy changes the recipe as the manual says for an agent, and returns the proxy's address.
 func startHAProxy(t testing.TB, dns string) string {
-	dir, addr := t.TempDir(), reserveAddr(t)
+	dir, addr := t.TempDir(), clustertest.Addr(t)
 	config := readRecipe(t, "haproxy.cfg", ":8080", addr, "service.rollcall", "service.consul")
 	config = nameserverLines.ReplaceAllString(config, "    nameserver agent "+dns+"\n")
 	check(t, os.WriteFile(filepath.Join(dir, "haproxy.cfg"), []byte(config), 0o600))
-	startProcess(t, "HAProxy", newCommand(dir, "haproxy", "-db", "-n", "1000", "-f", "haproxy.cfg"))
+	clustertest.StartProcess(t, "HAProxy", newCommand(dir, "haproxy", "-db", "-n", "1000", "-f", "haproxy.cfg"))
 	return addr
 }
 

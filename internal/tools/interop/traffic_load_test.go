@@ -68,7 +68,7 @@ func (l *load) since(began time.Time) []*request {
 // waitForApps waits until the latest requests since began have succeeded at exactly these addresses.
 func (l *load) waitForApps(t testing.TB, began time.Time, want []string) {
 	t.Helper()
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		requests := l.since(began)
 		if len(requests) < recentRequests {
 			return fmt.Errorf("%s got only %d requests", l.proxy, len(requests))

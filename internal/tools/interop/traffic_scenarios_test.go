@@ -12,6 +12,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // scenario is an event that should fail no request. It ends with both hosts in traffic.
@@ -69,13 +71,13 @@ func TestMain(m *testing.M) {
 func (f *fleet) stopWithDrainWait(t testing.TB, wait string) {
 	self, err := os.Executable()
 	check(t, err)
-	addr := reserveAddr(t)
+	addr := clustertest.Addr(t)
 	cmd := newCommand(t.TempDir(), findRollcall(t), "run", "--addr", strings.Join(f.endpoints, ","), "--service", "web",
 		"--tag", "traefik.enable=true", "--address", addr, "--check", "http://"+addr, "--drain-wait", wait, "--", self)
 	cmd.Env = append(cmd.Env, appVariable+"="+addr)
 	_, err = cmd.StdinPipe()
 	check(t, err)
-	run := startProcess(t, "rollcall run", cmd)
+	run := clustertest.StartProcess(t, "rollcall run", cmd)
 	f.waitForTraffic(t, f.instances(addr)...)
 	run.Signal(syscall.SIGTERM)
 	waitForExit(t, run)

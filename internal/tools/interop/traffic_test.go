@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -74,16 +75,16 @@ type prometheus string
 
 func startPrometheus(t *testing.T, m *machine) prometheus {
 	testenv.NeedPrograms(t, "prometheus")
-	dir, addr := t.TempDir(), reserveAddr(t)
+	dir, addr := t.TempDir(), clustertest.Addr(t)
 	check(t, os.WriteFile(filepath.Join(dir, "prometheus.yml"), fmt.Appendf(nil, `
 scrape_configs:
   - job_name: web
     scrape_interval: 1s
     consul_sd_configs: [{server: %q, services: [web], refresh_interval: 1s}]
 `, m.addr), 0o600))
-	process := startProcess(t, "Prometheus", newCommand(dir, "prometheus",
+	process := clustertest.StartProcess(t, "Prometheus", newCommand(dir, "prometheus",
 		"--config.file", "prometheus.yml", "--storage.tsdb.path", "data", "--web.listen-address", addr))
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		if err := process.ExitError(); err != nil {
 			testenv.Missing(t, "a Prometheus with consul_sd_configs, as make test-consul installs: %v", err)
 		}
@@ -97,7 +98,7 @@ scrape_configs:
 func (p prometheus) waitForSeries(t *testing.T, format string, args ...any) {
 	t.Helper()
 	query := fmt.Sprintf(format, args...)
-	waitFor(t, func() error {
+	retry(t, patience, func() error {
 		text, err := fetch("http://"+string(p)+"/api/v1/query?query="+url.QueryEscape(query), "")
 		if err == nil && !strings.Contains(text, `"metric"`) {
 			return fmt.Errorf("the query %s has no result", query)

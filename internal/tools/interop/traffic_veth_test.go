@@ -9,6 +9,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // The addresses of the two ends of a veth.
@@ -27,8 +29,8 @@ func startVeth(t testing.TB) *veth {
 	if interfaces, err := net.Interfaces(); err != nil || len(interfaces) == 0 || interfaces[0].Flags&net.FlagUp != 0 {
 		t.Skip("it changes the firewall, so it needs a new network namespace: run make bench-traffic")
 	}
-	holder := startProcess(t, "the servers' namespace", exec.Command("unshare", "--net", "sh", "-c", "echo ready; exec sleep infinity"))
-	waitFor(t, func() error {
+	holder := clustertest.StartProcess(t, "the servers' namespace", exec.Command("unshare", "--net", "sh", "-c", "echo ready; exec sleep infinity"))
+	retry(t, patience, func() error {
 		if holder.LogTail() != "ready" {
 			return errors.New("unshare has created no namespace")
 		}

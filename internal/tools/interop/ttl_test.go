@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 var (
@@ -54,7 +55,7 @@ func TestPackagedTTLOutlastsFailovers(t *testing.T) {
 				time.Sleep(ttl * 3 / 2)
 				victim.Signal(syscall.SIGCONT)
 			}
-			c.waitReady(t)
+			clustertest.Await(t, patience, c.local.WaitReady)
 			before := epochs
 			epochs = c.readMachineEpochs()
 			for id, epoch := range before {

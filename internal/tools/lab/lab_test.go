@@ -54,14 +54,10 @@ func startListener(t *testing.T, h *Host) {
 	if err := h.Start(exec.Command("/usr/bin/env", listenerVariable+"="+h.Addr+":9000", self)); err != nil {
 		t.Fatal(err)
 	}
-	for began := time.Now(); ; {
-		if _, err = callResult(h.Addr, "hello"); err == nil {
-			return
-		}
-		if time.Since(began) > 5*time.Second {
-			t.Fatalf("%s does not listen: %v", h.Name, err)
-		}
-	}
+	testenv.Retry(t, 5*time.Second, func() error {
+		_, err := callResult(h.Addr, "hello")
+		return err
+	})
 }
 
 // reaches says whether the process of one host can reach that of another.
@@ -78,15 +74,12 @@ func reaches(t *testing.T, from, to *Host) bool {
 // again.
 func waitUntilReachable(t *testing.T, from, to *Host) {
 	t.Helper()
-	for began := time.Now(); ; {
-		answer, err := callResult(from.Addr, "dial "+to.Addr)
-		if err == nil && !strings.HasPrefix(answer, "error") {
-			return
+	testenv.Retry(t, 10*time.Second, func() error {
+		if answer, err := callResult(from.Addr, "dial "+to.Addr); err != nil || strings.HasPrefix(answer, "error") {
+			return fmt.Errorf("%s does not reach %s again: %q, %v", from.Name, to.Name, answer, err)
 		}
-		if time.Since(began) > 10*time.Second {
-			t.Fatalf("%s does not reach %s again: %q, %v", from.Name, to.Name, answer, err)
-		}
-	}
+		return nil
+	})
 }
 
 func undoFault(t *testing.T, undo Undo) {

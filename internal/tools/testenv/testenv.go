@@ -4,7 +4,8 @@
 //
 // A test that does not apply to a platform or a build mode calls t.Skip itself.
 //
-// The package also decides how long the long tests run, see [Full].
+// The package also decides how long the long tests run, see [Full], and has the one way in
+// which tests wait for a condition, see [Poller].
 package testenv
 
 import (

@@ -5,6 +5,8 @@ import (
 	"os"
 	"runtime"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // recorder notes how a test would have ended.
@@ -53,5 +55,28 @@ func TestFullLengthInCIOrOnRequest(t *testing.T) {
 		if want := tt.want && !testing.Short(); Full() != want {
 			t.Errorf("CI=%q FULL=%q: got %v, want %v", tt.ci, tt.full, Full(), want)
 		}
+	}
+}
+
+func TestPollerReturnsTheDelayOrFailsAfterTheTimeout(t *testing.T) {
+	for _, tt := range []struct {
+		maxInterval, trueAfter time.Duration
+		want                   string
+	}{
+		{0, 0, "0s"},
+		{0, 2500 * time.Millisecond, "3s"},
+		{4 * time.Second, 8 * time.Second, "11s"},
+		{0, time.Hour, "fail: not within 10s: it holds"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			r, p, began := &recorder{TB: t}, Poller{time.Second, tt.maxInterval}, time.Now()
+			go func() {
+				r.outcome = p.Eventually(r, 10*time.Second, "it holds", func() bool { return time.Since(began) >= tt.trueAfter }).String()
+			}()
+			time.Sleep(time.Minute)
+			if synctest.Wait(); r.outcome != tt.want {
+				t.Errorf("%+v, true after %v: got %q, want %q", p, tt.trueAfter, r.outcome, tt.want)
+			}
+		})
 	}
 }
