@@ -100,14 +100,21 @@ func TestOperatorsRemoveADeadMachine(t *testing.T) {
 	})
 }
 
+// The records of four machines, each with three services, are more than the quota of 8.
 func TestDeadMachinesUseNoQuota(t *testing.T) {
 	inCluster(t, 1, config.Config{Quotas: config.Quotas{Leases: 8}}, func(t *testing.T, c *cluster) {
 		for i := range 4 {
 			a := c.newAgent(fmt.Sprint("m", i), "a", "b", "c").serve(time.Hour)
-			a.flush()
+			if err := a.Flush(t.Context()); err != nil {
+				t.Fatalf("beside %d dead machines, a new one cannot register: %v", i, err)
+			}
 			a.kill()
 			sleep(testTTL + time.Second)
 		}
+		live := c.newAgent("m4", "d").serve(time.Hour)
+		live.flush()
+		live.want(time.Second, "passing", "d")
+		live.want(0, "", strings.Repeat("a:critical b:critical c:critical ", 4)+"d")
 	})
 }
 
