@@ -139,19 +139,19 @@ func (g *guardedServer) auditLines(key, value string) (lines []object) {
 
 // lagBehind makes the node apply these commands only when it is asked to catch up.
 func (n *node) lagBehind(commands ...registry.Command) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	n.unapplied = commands
 }
 
 func (n *node) failAwait(err error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	n.await = err
 }
 
 func (n *node) countAwaits() int {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	return len(n.seen)
 }

@@ -87,9 +87,9 @@ func TestAuditWithoutSecretNamesTheAddress(t *testing.T) {
 func TestIndeterminateLeaseChangesAreAudited(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		token, epoch := g.addRole(wire.RoleGateway), g.addLease("a")
-		g.node.mu.Lock()
+		g.node.Mu.Lock()
 		g.node.fail = api.ErrNoLeader
-		g.node.mu.Unlock()
+		g.node.Mu.Unlock()
 		g.do("PUT", "/v1/leases/new", "", showing(token)).is(503)
 		g.do("PUT", "/v1/leases/a", "", showing(token), header("If-None-Match", "*")).is(503)
 		g.do("PUT", "/v1/leases/a", "", showing(token)).is(503)

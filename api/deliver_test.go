@@ -29,7 +29,7 @@ func TestMessageWaitsForAnOwner(t *testing.T) {
 	n, c := newDeliveryServer(t)
 	message := `{"id":"` + firstUUID + `","from":"bob","body":"hi"}`
 	first := into[wire.Delivered](c.do("POST", mailToAnn, message).is(201))
-	if first != (wire.Delivered{ID: firstUUID, Revision: n.revision()}) {
+	if first != (wire.Delivered{ID: firstUUID, Revision: n.Revision()}) {
 		t.Errorf("delivered %+v", first)
 	}
 	if list := into[wire.MailboxesPage](c.do("GET", "/v1/mailboxes", "").is(200)); list.Waiting != 1 || len(list.Mailboxes) != 0 {
@@ -73,7 +73,7 @@ func TestSessionSendsToOwnersAndServices(t *testing.T) {
 		n, c := newDeliveryServer(t)
 		n.grantDevice("a", "ann", "lobby")
 		l := c.openSession(protocol)
-		l.request("heartbeat", object{"id": "a", "epoch": n.revision(), "seq": 1}).ok(t)
+		l.request("heartbeat", object{"id": "a", "epoch": n.Revision(), "seq": 1}).ok(t)
 		for member, name := range map[string]string{"owner": "ann", "service": "lobby"} {
 			if got := l.request("send", object{member: name, "body": 1}).ok(t); got.number(t, "recipients") != 1 {
 				t.Errorf("delivered %v", got)

@@ -159,9 +159,9 @@ func TestTargetsOfAnotherReplicaAreNotServed(t *testing.T) {
 	n, c := newServer(t)
 	c.register("a", webAt("a"))
 	c.expectTargets("", "a:80")
-	n.mu.Lock()
-	n.replica = registry.NewReplica("n1")
-	n.mu.Unlock()
+	n.Mu.Lock()
+	n.Replica = registry.NewReplica("n1")
+	n.Mu.Unlock()
 	c.expectTargets("", "")
 }
 

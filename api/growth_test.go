@@ -2,9 +2,6 @@ package api_test
 
 import (
 	"fmt"
-	"maps"
-	"net/http"
-	"net/http/httptest"
 	"os"
 	"runtime"
 	"slices"
@@ -13,85 +10,11 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/tools/routetest"
 )
 
-// growthRequests has every kind of request, each with a small response. See world.prepare for their
-// form. Requests before a "; " prepare the last one, and their responses set $epoch and $id. A
-// request with "!" may have to renew the summary of all services; see docs/operating/scaling.md.
-var growthRequests = strings.Split(strings.TrimSpace(`
-GET /v1/leases/pay-1
-GET /v1/leases/pay-0
-GET /v1/leases/pay-1/history
-GET /v1/owners/ann
-POST /v1/lookup {"ids":["pay-1"],"owners":["ann"]}
-GET /v1/alive?limit=2
-GET /v1/alive?service=pay
-GET /v1/alive?service=web&limit=2
-GET /v1/alive?service=web&tag=rare
-GET /v1/alive?prefix=pay-
-GET /v1/alive?state=draining
-GET /v1/alive?flapping=true
-GET /v1/alive?service=pay&at_revision=$old
-GET /v1/services?limit=1
-GET /v1/watch?service=pay
-GET /v1/watch?service=pay&after=$old&wait_ms=0
-GET /v1/watch?ns=quiet&after=$old&wait_ms=0
-GET /v1/watch?id=pay-1&after=$old&wait_ms=0
-GET /v1/watch?tag=rare&after=$old&wait_ms=0
-GET /v1/watch?prefix=pay-&after=$old&wait_ms=0
-POST /v1/watch {"owner":["ann","bob"],"view":"owners","after":$old,"wait_ms":0}
-POST /v1/watch {"service":"pay","view":"count","after":$old,"wait_ms":0}
-GET /v1/events?limit=2
-GET /v1/events?service=pay
-GET /v1/events?id=pay-1
-GET /v1/events?type=died
-GET /v1/events?ns=quiet
-GET /v1/instances?service=pay&since=2026-01-01T00:00:00Z
-GET /v1/instances?ns=quiet&since=2026-01-01T00:00:00Z
-GET /v1/instances?service=web&limit=2
-GET /v1/search?q=pay-1
-GET /v1/search?ns=quiet&q=pay-1
-!GET /v1/overview?limit=2
-!GET /v1/availability?service=pay
-!GET /v1/namespaces?limit=2
-!cold GET /v1/overview?limit=2
-GET /v1/incidents?state=all&limit=2
-GET /v1/incidents/1
-GET /v1/bans?limit=1
-GET /v1/silences
-GET /v1/expectations
-GET /v1/silent
-cold GET /v1/silent
-GET /v1/mailboxes?limit=1
-cold GET /v1/mailboxes?limit=1
-GET /v1/mail?limit=1
-cold GET /v1/mail?limit=1
-GET /v1/sd/prometheus?service=pay
-GET /v1/sd/traefik?tag=rare
-GET /v1/catalog?ns=quiet
-GET /v1/catalog?ns=quiet&after=$old
-GET /v1/leases/a-lock:1/lock?epoch=$holder
-GET /v1/locks/a-lock
-GET /v1/locks?limit=1
-GET /v1/mailboxes/pay-1
-GET /v1/mailboxes/pay-1/messages
-GET /v1/mailboxes/pay-1/messages/$letter
-GET /v1/mailboxes/pay-1/dead
-GET /v1/session
-GET /v1/node
-GET /v1/node/settings
-GET /v1/cluster
-GET /v1/tokens
-GET /v1/ticket-keys
-GET /v1/access
-GET /v1/access/unsecured
-GET /healthz
-GET /readyz
-GET /metrics
-GET /openapi.yaml
-GET /
-GET /dashboard/main.js
+// integrationRequests are the growth lines of package routetest for DNS and the Consul API.
+var integrationRequests = strings.Split(strings.TrimSpace(`
 dns pay.service.rollcall.
 dns rare.web.service.rollcall.
 dns absent.service.rollcall.
@@ -108,77 +31,12 @@ consul GET /v1/agent/service/pay-1
 consul GET /v1/session/info/$session?pretty=$n
 consul PUT /v1/agent/service/register {"Name":"app","Port":$n,"Check":{"TTL":"1m"}}
 consul PUT /v1/agent/check/pass/service:app
-PUT /v1/leases/new-$n {"service":"web"}
-PUT /v1/leases/new?ns=new$n {}
-POST /v1/leases {"service":"web"}
-POST /v1/registrations {"leases":[{"id":"batch-$n"}]}
-PUT /v1/leases/b-lock:$n {"lock":"b-lock"}
-POST /v1/leases/web-2/heartbeat {"epoch":$web,"seq":$n}
-POST /v1/heartbeats {"beats":[[$web,$n]]}
-POST /v1/leases/job/ping
-POST /v1/jobs/backup/runs?schedule=@daily {"output":"done"}
-GET /v1/jobs
-GET /v1/jobs/backup
-POST /v1/jobs/backup/resume; POST /v1/jobs/backup/pause
-POST /v1/jobs/backup/pause; POST /v1/jobs/backup/resume
-POST /v1/jobs/once/runs; DELETE /v1/jobs/once
-GET /ping/$ping/nas
-GET /ping/$ping/nas/start
-POST /ping/$ping/nas done
-POST /ping/$ping/nas/0 done
-GET /v1/ping-keys
-POST /v1/ping-keys {"jobs":["nas"]}
-POST /v1/ping-keys {"jobs":["nas"]}; DELETE /v1/ping-keys/$id
-PATCH /v1/leases/web-2 {"epoch":$web,"port":$n}
-PUT /v1/leases/brief {"service":"web"}; DELETE /v1/leases/brief?epoch=$epoch
-POST /v1/mailboxes/box/messages {"body":1}
-POST /v1/owners/ann/messages {"body":1}
-POST /v1/services/pay/messages {"body":1}
-POST /v1/mailboxes/box/messages {"body":1}; POST /v1/mailboxes/box/ack {"ids":["$id"]}
-POST /v1/mailboxes/box/messages {"body":1}; POST /v1/mailboxes/box/nack {"ids":["$id"]}
-POST /v1/mailboxes/box/messages {"body":1}; `+strings.Repeat(`POST /v1/mailboxes/box/nack {"ids":["$id"]}; `, 5)+`POST /v1/mailboxes/box/dead/$id/requeue
-PUT /v1/catalog/nodes/m1 {"epoch":$agent,"records":{"node/m1":{"Node":{"Address":"h$n"}}}}
-POST /v1/catalog/relay {"method":"GET","path":"/v1/status/leader"}
-POST /v1/mailboxes/box/messages {"body":1}; DELETE /v1/mail?mailbox=box
-POST /v1/incidents/1/dismiss
-POST /v1/silences {"name":"pay","for_ms":60000}
-POST /v1/silences {"name":"web","for_ms":60000}; DELETE /v1/silences?name=web
-POST /v1/expectations {"expectations":[{"subject":{"kind":"service","name":"pay"},"min":$n}]}
-POST /v1/expectations {"expectations":[{"subject":{"kind":"lock","name":"a-lock"}}]}; DELETE /v1/expectations?kind=lock&name=a-lock
-POST /v1/bans {"owner":"ann"}
-POST /v1/bans {"owner":"ann","room":"pay","until":"`+time.Now().AddDate(0, 0, 1).Format(time.RFC3339)+`"}; DELETE /v1/bans?owner=ann&room=pay
-POST /v1/cluster/release
-POST /v1/tokens {"role":"admin"}
-POST /v1/tokens {"role":"admin"}; DELETE /v1/tokens/$id
-POST /v1/ticket-keys?ns=keys$n {"public_key":$key}
-POST /v1/ticket-keys {"public_key":$key}; DELETE /v1/ticket-keys/$id
 `), "\n")
 
 // requestName returns the request that is measured, without its mark.
 func requestName(line string) string {
 	steps := strings.Split(strings.TrimPrefix(line, "!"), "; ")
 	return steps[len(steps)-1]
-}
-
-func TestGrowthCoversEveryRoute(t *testing.T) {
-	mux, missing := http.NewServeMux(), map[string]bool{}
-	for _, route := range api.Routes() {
-		pattern := route.Method + " " + route.Path
-		mux.Handle(pattern, http.NotFoundHandler())
-		missing[pattern] = true
-	}
-	// These reach Raft instead of the replica, or carry the whole state.
-	for _, line := range slices.Concat(growthRequests, []string{
-		"DELETE /v1/cluster/nodes/n2", "POST /v1/cluster/transfer", "POST /v1/cluster/raise-rules", "GET /v1/cluster/snapshot", "POST /v1/cluster/restore",
-	}) {
-		if parts := strings.Fields(requestName(line)); parts[1][0] == '/' {
-			_, pattern := mux.Handler(httptest.NewRequest(parts[0], parts[1], nil))
-			delete(missing, pattern)
-		}
-	}
-	if len(missing) > 0 {
-		t.Errorf("growthRequests lacks %q", slices.Sorted(maps.Keys(missing)))
-	}
 }
 
 // cost is what a request takes, in nanoseconds and bytes.
@@ -233,7 +91,7 @@ func TestARequestAllocatesNoMoreInALargerState(t *testing.T) {
 	defer closeSmall()
 	large, closeLarge := newWorld(t, 4400, dimensions[:6]...)
 	defer closeLarge()
-	for _, line := range growthRequests {
+	for _, line := range append(routetest.Requests(t, "growth"), integrationRequests...) {
 		if line[0] == '!' {
 			continue
 		}
@@ -252,13 +110,14 @@ func BenchmarkGrowth(b *testing.B) {
 	if testing.Short() {
 		items, rounds, grown = 10, 1, dimensions[6:]
 	}
+	requests := append(routetest.Requests(b, "growth"), integrationRequests...)
 	for b.Loop() {
-		head, rows, worst := "request", make([]string, len(growthRequests)), make([]cost, len(growthRequests))
+		head, rows, worst := "request", make([]string, len(requests)), make([]cost, len(requests))
 		for _, d := range grown {
 			head += "\t" + d.name
 			small, closeSmall := newWorld(b, items, d)
 			large, closeLarge := newWorld(b, 10*items, d)
-			for i, line := range growthRequests {
+			for i, line := range requests {
 				base, c := compareCosts(small, large, line, rounds)
 				rows[i] += fmt.Sprintf("\t%.1f %.1f", c.time/base.time, c.allocated/max(1, base.allocated))
 				if factor := c.response / base.response; factor < 0.9 || factor > 1.1 {
@@ -271,7 +130,7 @@ func BenchmarkGrowth(b *testing.B) {
 		}
 		table := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 		fmt.Fprintf(table, "\n%s\tat most\tthe first\n", head)
-		for i, line := range growthRequests {
+		for i, line := range requests {
 			fmt.Fprintf(table, "%.60s%s\t%.0f µs, %.0f KB\t%.1f ms\n", requestName(line), rows[i], worst[i].time/1000, worst[i].allocated/1000, worst[i].first/1e6)
 		}
 		if !testing.Short() {

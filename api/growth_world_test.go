@@ -43,7 +43,7 @@ var dimensions = []dimension{
 	{"watches", func(w *world, i int) {
 		filter := [...]watch.Filter{{Service: fmt.Sprint("s", i)}, {Prefix: fmt.Sprint("p", i)}, {Owners: []string{fmt.Sprint("o", i)}}}[i%3]
 		if filter.NS = "default"; i%2 == 0 { // a hub takes 65,536
-			_, err := w.hub.Subscribe(filter, w.revision())
+			_, err := w.hub.Subscribe(filter, w.Revision())
 			w.check(err)
 		}
 	}},
@@ -127,8 +127,9 @@ func newWorld(t testing.TB, n int, grown ...dimension) (w *world, closeWorld fun
 	w.send(`consul PUT /v1/catalog/register {"Node":"db","Address":"10.9.9.9","Service":{"Service":"db"}}`)
 	w.values["session"] = w.send(`consul PUT /v1/session/create {}`).field("ID")
 	w.values["ping"] = w.send(`POST /v1/ping-keys {"jobs":["nas"],"keep_output":true}`).field("key")
+	w.values["tomorrow"] = time.Now().AddDate(0, 0, 1).Format(time.RFC3339)
 	w.evaluate()
-	w.values["old"] = w.revision()
+	w.values["old"] = w.Revision()
 	for _, d := range grown {
 		for i := range n {
 			d.add(w, i)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
@@ -28,10 +29,8 @@ var eventually = testenv.Poller{Interval: time.Millisecond}.Eventually
 // node is a whole cluster in one struct: it applies every command to a real
 // replica at once, on a clock that the test moves.
 type node struct {
-	mu      sync.Mutex
-	replica *registry.Replica
-	at      registry.Position
-	mono    time.Duration
+	*replicatest.Store // its Mu also guards the fields below
+	mono               time.Duration
 
 	fail    error // what every write answers with
 	await   error // what Await answers with
@@ -63,15 +62,14 @@ type node struct {
 
 func newNode() *node {
 	n := &node{
-		replica: registry.NewReplica("n1"),
-		at:      registry.Position{Term: 1},
-		status:  api.Status{Leader: "n1", Staleness: 3 * time.Millisecond, StalenessKnown: true},
+		Store:  replicatest.New(),
+		status: api.Status{Leader: "n1", Staleness: 3 * time.Millisecond, StalenessKnown: true},
 		members: wire.Cluster{ClusterID: "c1", Leader: "n1", Term: 1, Nodes: []wire.Node{
 			{ID: "n1", HTTPAddr: "127.0.0.1:7700", Role: "leader", Gossip: "alive"},
 		}},
 	}
 	hub, err := watch.New(watch.Config{
-		Encode: api.EncodeEvent, Revision: n.revision,
+		Encode: api.EncodeEvent, Revision: n.Revision,
 		Sift: func(sv *registry.Sieve, after uint64, limit int) (events []registry.Event, upTo uint64, kept bool) {
 			n.View(func(r *registry.Replica, _ time.Duration) { events, upTo, kept = r.SiftEvents(sv, after, limit) })
 			return events, upTo, kept
@@ -87,38 +85,35 @@ func newNode() *node {
 	if err != nil {
 		panic(err)
 	}
-	n.hub = hub
-	n.replica.Lead(1)
+	n.hub, n.Applied, n.Mono = hub, hub.Publish, func() time.Duration { return n.mono }
+	n.Replica.Lead(1)
 	n.apply(&registry.Serve{Term: 1, ClusterID: "c1"})
 	return n
 }
 
 const wallStart = 1_795_000_000_000 // in 2026
 
+// apply applies commands in one entry. The caller holds Mu, unless nothing else runs.
 func (n *node) apply(commands ...registry.Command) registry.Outcome {
-	n.at.Index++
-	e := registry.Entry{Wall: wallStart + n.mono.Milliseconds(), Proposer: "n1", Commands: commands}
-	out := n.replica.Apply(n.at, &e, n.mono)
-	n.hub.Publish(&out)
-	return out
+	return n.ApplyLocked(registry.Entry{Wall: wallStart + n.mono.Milliseconds(), Commands: commands})
 }
 
 // do applies one command.
 func (n *node) do(cmd registry.Command) registry.Result {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	return n.apply(cmd).Results[0]
 }
 
 // advance lets time pass, and buries who falls silent.
 func (n *node) advance(d time.Duration) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	const tick = 20 * time.Millisecond
 	for end := n.mono + d; n.mono < end; {
 		n.mono += tick
-		n.replica.Tick(n.mono)
-		if due, _ := n.replica.Due(n.mono, 100, n.replica.Suspects(n.mono, 100)); due != nil {
+		n.Replica.Tick(n.mono)
+		if due, _ := n.Replica.Due(n.mono, 100, n.Replica.Suspects(n.mono, 100)); due != nil {
 			n.apply(due)
 		}
 	}
@@ -126,18 +121,10 @@ func (n *node) advance(d time.Duration) {
 
 // pass lets cluster time pass, and whatever is overdue by then happen.
 func (n *node) pass(d time.Duration) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.at.Index++
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	n.mono += d
-	e := registry.Entry{Wall: wallStart, Advance: uint32(d.Milliseconds()), Proposer: "n1", Commands: []registry.Command{&registry.Check{}}}
-	out := n.replica.Apply(n.at, &e, n.mono)
-	n.hub.Publish(&out)
-}
-
-func (n *node) revision() (revision uint64) {
-	n.View(func(r *registry.Replica, _ time.Duration) { revision = r.Revision() })
-	return revision
+	n.ApplyLocked(registry.Entry{Wall: wallStart, Advance: uint32(d.Milliseconds()), Commands: []registry.Command{&registry.Check{}}})
 }
 
 // run delivers events until the test ends.
@@ -157,8 +144,8 @@ func (n *node) Do(ctx context.Context, cmd registry.Command, taken func()) (regi
 	if ctx.Value(http.ServerContextKey) == nil {
 		n.unbrought.Add(1)
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	if n.panics {
 		panic("on purpose")
 	}
@@ -181,34 +168,28 @@ func (n *node) BeatLater(ns, id string, epoch, seq uint64, w api.BeatWaiter, tok
 }
 
 func (n *node) Beat(_ context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	if n.fail != nil {
 		return registry.BeatResult{}, 0, n.fail
 	}
 	out := n.apply(&registry.RenewNamed{NS: ns, ID: id, Epoch: epoch, Seq: seq})
-	return out.Results[0].Beats[0], n.replica.Revision(), nil
+	return out.Results[0].Beats[0], n.Replica.Revision(), nil
 }
 
 func (n *node) Beats(_ context.Context, ns string, beats registry.Beats) ([]registry.BeatResult, uint64, error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	if n.fail != nil {
 		return nil, 0, n.fail
 	}
 	out := n.apply(&registry.Renew{NS: ns, Beats: beats})
-	return out.Results[0].Beats, n.replica.Revision(), nil
-}
-
-func (n *node) View(f func(*registry.Replica, time.Duration)) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	f(n.replica, n.mono)
+	return out.Results[0].Beats, n.Replica.Revision(), nil
 }
 
 func (n *node) Await(ctx context.Context, level api.Consistency) error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	if _, bounded := ctx.Deadline(); !bounded {
 		return errors.New("a wait without an end")
 	}
@@ -222,28 +203,28 @@ func (n *node) Await(ctx context.Context, level api.Consistency) error {
 
 // crowd says whether renewals leave no room for anything else.
 func (n *node) crowd(crowded bool) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	n.crowded = crowded
 }
 
 // becomes says what the node is from now on.
 func (n *node) becomes(status api.Status) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	n.status = status
 }
 
 func (n *node) Crowded() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	return n.crowded
 }
 
 func (n *node) AwaitRevision(_ context.Context, revision uint64) error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if n.replica.Revision() < revision {
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
+	if n.Replica.Revision() < revision {
 		return cmp.Or(n.waiting, context.DeadlineExceeded)
 	}
 	return nil
@@ -251,8 +232,8 @@ func (n *node) AwaitRevision(_ context.Context, revision uint64) error {
 
 func (n *node) Record(kind registry.Kind, key []byte) ([]byte, bool, error) {
 	n.records.Add(1)
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	if n.missing > 0 {
 		n.missing--
 		if n.onMissing != nil {
@@ -260,15 +241,15 @@ func (n *node) Record(kind registry.Kind, key []byte) ([]byte, bool, error) {
 		}
 		return nil, false, nil
 	}
-	record, ok := n.replica.Record(kind, key)
+	record, ok := n.Replica.Record(kind, key)
 	return record, ok, nil
 }
 
 func (n *node) Hub() *watch.Hub { return n.hub }
 
 func (n *node) Status() api.Status {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	return n.status
 }
 

@@ -63,7 +63,7 @@ func (s stage) put(id, state string) {
 	case "critical":
 		s.apply(&registry.Patch{NS: "default", ID: id, Epoch: epoch, State: new(registry.Draining), Check: &registry.CheckResult{Critical: true, Output: "disk full"}})
 	case "updated":
-		s.apply(&registry.Patch{NS: "default", ID: id, Epoch: epoch, Address: new(fmt.Sprint("host-", s.revision()))})
+		s.apply(&registry.Patch{NS: "default", ID: id, Epoch: epoch, Address: new(fmt.Sprint("host-", s.Revision()))})
 	default:
 		to, _ := registry.ParseLeaseState(state)
 		s.apply(&registry.Patch{NS: "default", ID: id, Epoch: epoch, State: &to})

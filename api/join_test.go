@@ -45,7 +45,7 @@ func testJoins(t *testing.T, c api.Config, test func(*testing.T, *ticketServer))
 func TestJoinTakesOneRoundTripAndOneEntry(t *testing.T) {
 	for _, protocol := range []string{wire.SessionJSON, wire.SessionCBOR} {
 		testJoins(t, api.Config{}, func(t *testing.T, s *ticketServer) {
-			l, id, before := s.openSession(protocol), wire.TicketPrefix("ann")+"d", s.node.at.Index
+			l, id, before := s.openSession(protocol), wire.TicketPrefix("ann")+"d", s.node.Replica.Index()
 			join := joinOf(id, "a", "b")
 			join["op"], join["rid"] = "join", "join"
 			l.send(object{"op": "auth", "rid": "auth", "ticket": s.sign("ann", joining("*"))})
@@ -57,8 +57,8 @@ func TestJoinTakesOneRoundTripAndOneEntry(t *testing.T) {
 			if last := l.nextFrame().ok(t).number(t, "revision"); joined.number(t, "revision") != last {
 				t.Errorf("the response does not cover revision %d: %v", last, joined)
 			}
-			if snapshot := fmt.Sprint(l.nextFrame()); !strings.Contains(snapshot, id+".b") || s.node.at.Index != before+1 {
-				t.Fatalf("after %d entries the room has %s", s.node.at.Index-before, snapshot)
+			if snapshot := fmt.Sprint(l.nextFrame()); !strings.Contains(snapshot, id+".b") || s.node.Replica.Index() != before+1 {
+				t.Fatalf("after %d entries the room has %s", s.node.Replica.Index()-before, snapshot)
 			}
 			s.ban(wire.Ban{Owner: "ann", Room: "a"})
 			if lost := l.nextPushed(wire.OpLost); lost["id"] != id+".a" {

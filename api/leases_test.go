@@ -224,7 +224,7 @@ func TestAHeldLeaseSaysThatItWasDraining(t *testing.T) {
 	a, b := n.grantFor("default", "a", 10_000), n.grantFor("default", "b", 10_000)
 	c.do("PATCH", "/v1/leases/a", fmt.Sprintf(`{"epoch":%d,"state":"draining"}`, a)).is(200)
 	n.holdLeases(a, b)
-	past := fmt.Sprint("/v1/alive?at_revision=", n.revision())
+	past := fmt.Sprint("/v1/alive?at_revision=", n.Revision())
 	check := func(path string, want int) {
 		t.Helper()
 		for media, member := range map[string]string{wire.TypeJSON: `"was_draining":true`, wire.TypeCBOR: "was_draining\xf5"} {

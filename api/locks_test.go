@@ -97,7 +97,7 @@ func TestTurnIsNotToldFromAStaleReplica(t *testing.T) {
 	n.await, n.unapplied = nil, []registry.Command{&registry.Evict{NS: "default", ID: "job:a"}}
 	c.do("GET", turnPath(holder, 0), "").refuses(wire.CodeLeaseEnded)
 	n.unapplied = []registry.Command{next}
-	c.do("GET", turnPath(wire.Grant{ID: "job:b", Epoch: n.revision() + 1}, 0), "").is(200)
+	c.do("GET", turnPath(wire.Grant{ID: "job:b", Epoch: n.Revision() + 1}, 0), "").is(200)
 }
 
 func TestLocksAreListedInPages(t *testing.T) {
@@ -135,9 +135,9 @@ func TestInvalidLockRequestsNameTheField(t *testing.T) {
 
 func TestLocksAreNotProposedBelowTheirRulesLevel(t *testing.T) {
 	n, c := newServer(t)
-	before := n.at.Index
+	before := n.Replica.Index()
 	c.do("PUT", "/v1/leases/job:a", `{"lock":"job"}`).invalid("lock")
-	if n.at.Index != before {
+	if n.Replica.Index() != before {
 		t.Error("an entry was committed that older nodes cannot decode")
 	}
 }

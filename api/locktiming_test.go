@@ -26,11 +26,9 @@ func (n *node) keepTime(t *testing.T) {
 			case <-t.Context().Done():
 			}
 			n.advance(registry.TickEvery)
-			n.mu.Lock()
-			n.at.Index++
-			out := n.replica.Apply(n.at, &registry.Entry{Advance: uint32(registry.TickEvery.Milliseconds())}, n.mono)
-			n.hub.Publish(&out)
-			n.mu.Unlock()
+			n.Mu.Lock()
+			n.ApplyLocked(registry.Entry{Advance: uint32(registry.TickEvery.Milliseconds())})
+			n.Mu.Unlock()
 		}
 	}()
 }

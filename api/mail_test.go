@@ -229,7 +229,7 @@ func TestALongPollHearsEveryBell(t *testing.T) {
 	go func() { pages <- c.read(boxOfA + "/messages?wait_ms=300000") }()
 	for range 20 { // by one of these it waits
 		c.do("GET", boxOfA, "").is(200)
-		n.hub.Reset(n.revision())
+		n.hub.Reset(n.Revision())
 	}
 	c.mail("a", `{"body":1}`)
 	if page := <-pages; offsets(page) != "1" {
@@ -258,9 +258,9 @@ func TestAReaderOfAnEarlierClusterBeginsAnew(t *testing.T) {
 	if page := <-pages; offsets(page) != "1" || !page.Restarted {
 		t.Errorf("after a wait %+v", page)
 	}
-	n.mu.Lock()
+	n.Mu.Lock()
 	n.await = api.ErrNoLeader
-	n.mu.Unlock()
+	n.Mu.Unlock()
 	if page := c.read(boxOfA + "/messages?after=9"); len(page.Messages) != 0 || page.Next != 9 || page.Restarted {
 		t.Errorf("of a node that may lag behind %+v", page)
 	}
@@ -489,10 +489,10 @@ func TestAPageIsOfOneMoment(t *testing.T) {
 	for range 3 {
 		c.mail("a", `{"body":1}`)
 	}
-	n.mu.Lock()
+	n.Mu.Lock()
 	n.missing = 1
 	n.onMissing = func() { n.apply(&registry.Ack{NS: "default", ID: "a", UpTo: 2}) }
-	n.mu.Unlock()
+	n.Mu.Unlock()
 	if got := offsets(c.read(boxOfA + "/messages")); got != "3" {
 		t.Errorf("read %s after an ack up to 2, want 3", got)
 	}

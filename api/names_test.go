@@ -166,7 +166,7 @@ func TestStatusFieldsOfALease(t *testing.T) {
 		s.wantName("busy", `
 			status GET /v1/alive
 			status GET /v1/alive?fields=status,idle,profile
-			status GET /v1/alive?at_revision=`+fmt.Sprint(s.node.revision())+`
+			status GET /v1/alive?at_revision=`+fmt.Sprint(s.node.Revision())+`
 			status GET /v1/owners/ann
 			status POST /v1/watch {"owner":"ann","view":"status"}`)
 	})

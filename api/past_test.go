@@ -251,11 +251,9 @@ func TestFlapping(t *testing.T) {
 	}
 	tag := c.do("GET", "/v1/alive", "").Header.Get("Etag")
 	for range 60 {
-		n.mu.Lock()
-		n.at.Index++
-		e := registry.Entry{Wall: wallStart, Proposer: "n1", Advance: 600_000, Commands: []registry.Command{&registry.Check{}}}
-		n.replica.Apply(n.at, &e, n.mono)
-		n.mu.Unlock()
+		n.Mu.Lock()
+		n.ApplyLocked(registry.Entry{Wall: wallStart, Advance: 600_000, Commands: []registry.Command{&registry.Check{}}})
+		n.Mu.Unlock()
 	}
 	if page := c.alive("?flapping=true"); page.Count != 0 {
 		t.Errorf("after ten hours: %+v", page)

@@ -47,9 +47,9 @@ func TestBatchRenewsOnlyTheIDsOfItsToken(t *testing.T) {
 		g.dialSession(token).request(wire.OpHeartbeats, object{"beats": [][]uint64{{foreign, 1}}}).refused(t, wire.CodeForbidden, "")
 
 		g.node.lagBehind(&registry.Grant{NS: wire.DefaultNS, ID: "db-2", TTL: 1000})
-		renewWith(g.node.revision() + 1).is(403)
+		renewWith(g.node.Revision() + 1).is(403)
 		g.node.lagBehind(&registry.Grant{NS: wire.DefaultNS, ID: "web-2", TTL: 1000})
-		if got := into[wire.HeartbeatsResult](renewWith(g.node.revision() + 1).is(200)); got.Accepted != 2 {
+		if got := into[wire.HeartbeatsResult](renewWith(g.node.Revision() + 1).is(200)); got.Accepted != 2 {
 			t.Errorf("with a lease that the node had yet to apply: %+v", got)
 		}
 		got := into[wire.HeartbeatsResult](renewWith(999).is(200))

@@ -10,7 +10,7 @@ import (
 func TestOnePollReachesThePresentBesideABusyNamespace(t *testing.T) {
 	const busy = 6000 // more than the ring of the hub has
 	n, c := newServer(t)
-	start := n.revision()
+	start := n.Revision()
 	for i := range busy {
 		if n.grantFor("busy", fmt.Sprint("b", i), 60_000); i%200 == 0 {
 			n.grantFor("default", fmt.Sprint("q", i), 60_000)
@@ -21,8 +21,8 @@ func TestOnePollReachesThePresentBesideABusyNamespace(t *testing.T) {
 	}
 	for query, want := range map[string]int{"wait_ms=0": 30, "wait_ms=30000": 30, "wait_ms=0&ns=empty": 0, "wait_ms=0&id=q0": 1, "wait_ms=0&prefix=q": 30} {
 		page := poll(query, start)
-		if len(page.Events) != want || page.Next != n.revision() {
-			t.Errorf("%s: %d events up to %d, want %d up to %d", query, len(page.Events), page.Next, want, n.revision())
+		if len(page.Events) != want || page.Next != n.Revision() {
+			t.Errorf("%s: %d events up to %d, want %d up to %d", query, len(page.Events), page.Next, want, n.Revision())
 		}
 		for i, e := range page.Events {
 			if e.ID != fmt.Sprint("q", 200*i) {

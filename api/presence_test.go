@@ -243,8 +243,8 @@ func TestRetryOfAFailedHeartbeatPreventsTheLeave(t *testing.T) {
 		s := c.openJSONSession()
 		epoch := s.request("register", object{"id": "tab", "leave_on_close_ms": 2000}).ok(t).number(t, "epoch")
 		failWith := func(err error) {
-			n.mu.Lock()
-			defer n.mu.Unlock()
+			n.Mu.Lock()
+			defer n.Mu.Unlock()
 			n.fail = err
 		}
 		failWith(api.ErrNoLeader)

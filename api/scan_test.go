@@ -70,8 +70,8 @@ func TestSilentListsLeasesPastHalfTheirTTL(t *testing.T) {
 func TestNoRequestShortensThePauseAfterAScan(t *testing.T) {
 	testGuarded(t, tokensOptional, func(t *testing.T, g *guardedServer) {
 		g.listSilent("")
-		for _, query := range []string{fmt.Sprint("min_revision=", g.node.revision()+1), "consistency=leader", "max_stale_ms=50"} {
-			scanned, revision := time.Now(), fmt.Sprint(g.node.revision())
+		for _, query := range []string{fmt.Sprint("min_revision=", g.node.Revision()+1), "consistency=leader", "max_stale_ms=50"} {
+			scanned, revision := time.Now(), fmt.Sprint(g.node.Revision())
 			g.node.grantFor("default", "a", 10_000)
 			time.Sleep(100 * time.Millisecond)
 			shared := g.do("GET", "/v1/silent?ns=other", "").is(200)

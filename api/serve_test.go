@@ -207,7 +207,7 @@ func TestReleaseOfTheHeld(t *testing.T) {
 	for i := range 3 {
 		grants = append(grants, into[wire.Grant](c.do("PUT", fmt.Sprintf("/v1/leases/w%d", i), `{"service":"web"}`).is(201)))
 	}
-	hold := &registry.Hold{Term: n.at.Term, NS: "default", Service: "web", Reason: "3 of 3", MaxMS: 60_000}
+	hold := &registry.Hold{Term: n.Term, NS: "default", Service: "web", Reason: "3 of 3", MaxMS: 60_000}
 	for _, g := range grants {
 		hold.Burials = append(hold.Burials, registry.Burial{Epoch: g.Epoch})
 	}
@@ -223,7 +223,7 @@ func TestReleaseOfTheHeld(t *testing.T) {
 		want  int
 	}{{"?service=db", 0}, {"?ns=other", 0}, {"?service=web", 3}, {"", 3}} {
 		got := into[wire.Released](c.do("POST", "/v1/cluster/release"+tt.query, "").is(200))
-		if got.Released != tt.want || got.Revision != n.revision() {
+		if got.Released != tt.want || got.Revision != n.Revision() {
 			t.Errorf("%q released %+v", tt.query, got)
 		}
 	}

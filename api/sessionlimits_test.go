@@ -137,7 +137,7 @@ func TestSessionDisconnectsClientThatNeverReads(t *testing.T) {
 		l.register("a")
 		for range 1000 {
 			n.do(&registry.Send{
-				NS: "default", ID: "a", Message: registry.MessageID{byte(n.revision()), byte(n.revision() >> 8)}, TTL: 1e9,
+				NS: "default", ID: "a", Message: registry.MessageID{byte(n.Revision()), byte(n.Revision() >> 8)}, TTL: 1e9,
 				Body: registry.Body{Binary: true, Data: make([]byte, 10<<10)},
 			})
 		}

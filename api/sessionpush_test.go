@@ -269,9 +269,9 @@ func TestLostLeasesAfterCompaction(t *testing.T) {
 	c.mail(last, `{"body":"the last lease of the batch is the session's"}`)
 	l.pushedOffsets(last, 1)
 	l.request("register", object{"id": "one-more"}).refused(t, wire.CodeOverloaded, "")
-	n.mu.Lock()
+	n.Mu.Lock()
 	n.apply(evictions...)
-	n.mu.Unlock()
+	n.Mu.Unlock()
 	seen := map[any]bool{}
 	for range leases {
 		seen[l.nextPushed(wire.OpLost)["id"]] = true

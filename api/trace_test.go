@@ -22,8 +22,8 @@ const (
 var traced = header("traceparent", "00-"+traceID+"-"+spanID+"-01")
 
 func (n *node) failWrites(err error) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	n.fail = err
 }
 

@@ -10,7 +10,6 @@ import (
 	"maps"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"os"
 	"runtime"
 	"slices"
@@ -28,114 +27,19 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/routetest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
-// unreadRequests has, for every route and operation of a session, the requests with the largest
-// response: "[sse|cbor] METHOD PATH [BODY]" or "ws OP [MEMBERS]". See newHeavyServer for the state.
-// Each that has a body is also sent with the heavyBodies.
-var unreadRequests = strings.Split(strings.TrimSpace(`
-PUT /v1/leases/new {"meta":$meta}
-POST /v1/leases {"meta":$meta}
-GET /v1/leases/eve
-PATCH /v1/leases/eve {"epoch":$eve,"port":81}
-DELETE /v1/leases/gone?epoch=$gone
-POST /v1/leases/gone/heartbeat {"epoch":$gone,"seq":1}
-POST /v1/leases/job/ping
-POST /v1/heartbeats {"beats":$beats}
-POST /v1/registrations {"leases":$leases}
-GET /v1/owners/eve
-cbor GET /v1/owners/eve
-POST /v1/lookup {"ids":$ids}
-GET /v1/alive?limit=1000&service=eve
-GET /v1/alive?limit=$n&service=eve
-GET /v1/alive?limit=1000&service=eve&at_revision=$full
-GET /v1/leases/eve/history?limit=1000
-GET /v1/overview?limit=1000
-GET /v1/availability?service=eve
-GET /v1/namespaces?limit=1000
-GET /v1/instances?limit=1000
-GET /v1/events?limit=1000
-GET /v1/search?q=e&limit=1000
-GET /v1/watch?service=eve
-GET /v1/watch?service=eve&after=$empty
-sse GET /v1/watch?prefix=$prefix
-sse GET /v1/watch?service=eve&after=$empty
-sse POST /v1/watch {"id":$ids}
-GET /v1/services?limit=1000
-GET /v1/incidents?state=all&limit=1000
-GET /v1/incidents/1
-POST /v1/incidents/1/dismiss {"reason":"$text"}
-GET /v1/silences
-POST /v1/silences {"name":"eve","for_ms":1000,"reason":"$text"}
-DELETE /v1/silences?name=eve
-POST /v1/expectations {"expectations":$expectations}
-GET /v1/expectations
-DELETE /v1/expectations?kind=lock&name=lock
-POST /v1/jobs/nas/runs {"output":"$text"}
-GET /v1/jobs?limit=1000
-GET /v1/jobs/nas
-POST /v1/jobs/nas/pause
-POST /v1/jobs/nas/resume
-DELETE /v1/jobs/nas
-GET /ping/$ping/nas
-GET /ping/$ping/nas/start
-POST /ping/$ping/nas $text
-POST /ping/$ping/nas/log $text
-POST /v1/ping-keys {"jobs":["nas"]}
-GET /v1/ping-keys
-DELETE /v1/ping-keys/aaaaaaaa
-GET /v1/silent
-GET /v1/sd/prometheus
-GET /v1/sd/traefik
-GET /v1/catalog
-GET /v1/catalog?after=$empty
-PUT /v1/catalog/nodes/m1 {"epoch":1,"records":{"node/m1":{"Checks":$objects}}}
-POST /v1/catalog/relay {"method":"PUT","path":"/v1/catalog/register","body":"$text"}
-GET /v1/leases/lock:1/lock?epoch=1
-GET /v1/locks/lock?limit=1000
-GET /v1/locks?limit=1000
-POST /v1/mailboxes/box/messages {"body":"$text"}
-POST /v1/owners/ann/messages {"body":"$text"}
-POST /v1/services/none/messages {"body":"$text"}
-GET /v1/mailboxes/eve/messages?limit=1000
-GET /v1/mailboxes/eve/messages/$uuid
-POST /v1/mailboxes/eve/ack {"ids":$uuids}
-POST /v1/mailboxes/eve/nack {"ids":$uuids}
-GET /v1/mailboxes/gone/dead?limit=1000
-POST /v1/mailboxes/gone/dead/$uuid/requeue
-GET /v1/mailboxes/eve
-GET /v1/mailboxes?limit=1000
-GET /v1/mail?limit=1000
-DELETE /v1/mail?mailbox=box
-GET /v1/session
-GET /v1/node
-GET /v1/node/settings
-GET /v1/cluster
-DELETE /v1/cluster/nodes/n2
-POST /v1/cluster/transfer
-POST /v1/cluster/raise-rules
-POST /v1/cluster/release
-GET /v1/cluster/snapshot
-POST /v1/cluster/restore
-POST /v1/tokens {"role":"reader"}
-GET /v1/tokens
-DELETE /v1/tokens/aaaaaaaa
-POST /v1/ticket-keys {"public_key":"$text"}
-GET /v1/ticket-keys
-DELETE /v1/ticket-keys/aaaaaaaa
-POST /v1/bans {"owner":"ann","reason":"$text"}
-GET /v1/bans?limit=1000
-DELETE /v1/bans?owner=ann
-GET /v1/access
-GET /v1/access/unsecured
-GET /healthz
-GET /readyz
-GET /metrics
-GET /openapi.yaml
-GET /
-GET /dashboard/main.js
+// unreadRequests returns, for every route and operation of a session, the requests with the largest
+// response. Each that has a body is also sent with the heavyBodies.
+func unreadRequests(t *testing.T) []string {
+	return append(routetest.Requests(t, "unread"), unreadFrames...)
+}
+
+// unreadFrames have the form "ws OP [MEMBERS]". See newHeavyServer for the state.
+var unreadFrames = strings.Split(strings.TrimSpace(`
 ws auth "token":"$text"
 ws register "id":"new","meta":$meta
 ws registrations "leases":$leases
@@ -177,24 +81,11 @@ func parseUnread(line string) (r unreadRequest) {
 }
 
 func TestUnreadRequestsCoverEveryRouteAndOperation(t *testing.T) {
-	mux, missing := http.NewServeMux(), map[string]bool{}
-	for _, route := range api.Routes() {
-		mux.Handle(route.Method+" "+route.Path, http.NotFoundHandler())
-		missing[route.Method+" "+route.Path] = true
-	}
+	requests := unreadRequests(t) // it checks the routes
 	for _, op := range api.SessionOps() {
-		missing["ws "+op] = true
-	}
-	for _, line := range unreadRequests {
-		if r := parseUnread(line); r.method == "ws" {
-			delete(missing, "ws "+r.target)
-		} else {
-			_, pattern := mux.Handler(httptest.NewRequest(r.method, r.target, nil))
-			delete(missing, pattern)
+		if !slices.ContainsFunc(requests, func(line string) bool { return strings.HasPrefix(line, "ws "+op+" ") }) {
+			t.Errorf("add a line for %s to unreadFrames", op)
 		}
-	}
-	if len(missing) > 0 {
-		t.Errorf("unreadRequests lacks %q", slices.Sorted(maps.Keys(missing)))
 	}
 }
 
@@ -241,7 +132,7 @@ func newHeavyServer(g *guardedServer, n int) *heavyServer {
 		}
 	}
 	g.node.do(&registry.Leave{NS: "default", ID: "gone", Epoch: gone})
-	s.values["empty"], spec.Service, spec.Owner = g.node.revision(), "eve", "eve"
+	s.values["empty"], spec.Service, spec.Owner = g.node.Revision(), "eve", "eve"
 	for i := range n - 1 {
 		g.node.do(new(grant(fmt.Sprintf("e%03d", i))))
 	}
@@ -253,7 +144,7 @@ func newHeavyServer(g *guardedServer, n int) *heavyServer {
 	metaText, _ := json.Marshal(meta)
 	uuid := func(i int) string { return fmt.Sprintf("00000000-0000-4000-8000-%012d", i) }
 	maps.Copy(s.values, map[string]any{
-		"eve": eve, "gone": gone, "full": g.node.revision(), "meta": string(metaText), "text": strings.Repeat("t", 60_000), "uuid": uuid(1),
+		"eve": eve, "gone": gone, "full": g.node.Revision(), "meta": string(metaText), "text": strings.Repeat("t", 60_000), "uuid": uuid(1),
 		"ids":          jsonList(n-1, func(i int) string { return fmt.Sprintf(`"e%03d"`, i) }),
 		"expectations": jsonList(2*n, func(i int) string { return fmt.Sprintf(`{"subject":{"kind":"job","name":"%0128d"}}`, i) }),
 		"uuids":        jsonList(1000, func(i int) string { return `"` + uuid(i) + `"` }),
@@ -315,7 +206,7 @@ func TestUnreadResponsesTakeBoundedMemory(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		s := newHeavyServer(g, 1000)
 		other := showing(g.addToken(registry.Token{Role: wire.RoleService, Namespaces: []string{"shop"}, IDs: []string{"*"}}))
-		for n, line := range unreadRequests {
+		for n, line := range unreadRequests(t) {
 			if n%4 != 0 && !testenv.Full() {
 				continue
 			}
@@ -352,7 +243,7 @@ func TestHeavyBodiesAreCheapToRefuse(t *testing.T) {
 	const mostAllocated, mostResponse = 96 << 20, 2 << 10
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		s, seen := newHeavyServer(g, 1), map[string]bool{}
-		for _, line := range unreadRequests {
+		for _, line := range unreadRequests(t) {
 			r := parseUnread(line)
 			if r.body == "" || seen[r.method+r.target] {
 				continue
@@ -457,8 +348,8 @@ func TestPushesResumeWhenTheBudgetIsFree(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		s := newHeavyServer(g, 4)
 		l := g.dialSession(showing(s.abuser))
-		l.request("watch", object{"service": "eve", "after": g.node.revision()}).ok(t)
-		stream := g.watch(fmt.Sprint("?service=eve&after=", g.node.revision()), showing(s.abuser))
+		l.request("watch", object{"service": "eve", "after": g.node.Revision()}).ok(t)
+		stream := g.watch(fmt.Sprint("?service=eve&after=", g.node.Revision()), showing(s.abuser))
 		var writers sync.WaitGroup
 		var conns []net.Conn
 		for range 200 {
@@ -581,7 +472,7 @@ func TestReceivedFramesCountWithTheirOwnSize(t *testing.T) {
 func TestStreamKeepsAliveWhileItsEventsWait(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		s := newHeavyServer(g, 1)
-		stream := g.watch(fmt.Sprint("?service=eve&after=", g.node.revision()), showing(s.abuser), header(wire.HeaderKeepalive, "true"))
+		stream := g.watch(fmt.Sprint("?service=eve&after=", g.node.Revision()), showing(s.abuser), header(wire.HeaderKeepalive, "true"))
 		stream.next()
 		payer := budget.Caller{Token: s.abuser.ID}
 		full := g.api.Budgets().Replies.For(payer)

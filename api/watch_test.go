@@ -128,8 +128,8 @@ func TestStreamFilters(t *testing.T) {
 
 // limitEvents makes the registry keep only so many events.
 func (n *node) limitEvents(events uint32) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
 	n.apply(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{EventMax: events}})
 }
 

@@ -279,8 +279,8 @@ func TestCountsAreCoalesced(t *testing.T) {
 		n.leaveOwned("brief", brief)
 		second.expect(t, "count 101 2", "count 100 1")
 		n.grantOwned("elsewhere", "bob", "")
-		if e := first.expect(t, "bookmark "); e.Revision != n.revision() {
-			t.Errorf("bookmark at %d of %d", e.Revision, n.revision())
+		if e := first.expect(t, "bookmark "); e.Revision != n.Revision() {
+			t.Errorf("bookmark at %d of %d", e.Revision, n.Revision())
 		}
 	})
 }
@@ -303,10 +303,10 @@ func TestLongPollWaitsForAnotherCount(t *testing.T) {
 				t.Errorf("%s after %v, want %d events after %v up to %d", r.body, time.Since(start), events, took, next)
 			}
 		}
-		check(2000, 0, 2*time.Second, n.revision())
+		check(2000, 0, 2*time.Second, n.Revision())
 		n.grantOwned("b", "bob", "lobby")
-		check(2000, 1, 250*time.Millisecond, n.revision())
-		check(100, 1, 0, n.revision())
+		check(2000, 1, 250*time.Millisecond, n.Revision())
+		check(100, 1, 0, n.Revision())
 	})
 }
 

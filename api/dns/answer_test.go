@@ -294,7 +294,7 @@ func TestOnlyIrregularNamesRenewTheDirectory(t *testing.T) {
 func TestAServiceThatRestartsDuringAQueryIsFoundAgain(t *testing.T) {
 	f := startServer(t, Config{})
 	f.register("default", "Web", "10.0.0.1")
-	irregular := f.replica.IrregularServices("default") // the first half of a query
+	irregular := f.Replica.IrregularServices("default") // the first half of a query
 	f.apply(&registry.Evict{NS: "default", ID: "Web@10.0.0.1"})
 	f.server.source.(*catalog).findDirectory("default", irregular) // the second half
 	f.register("default", "Web", "10.0.0.1")

@@ -12,6 +12,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -24,14 +25,13 @@ type fixture struct {
 	t      testing.TB
 	server *Server
 
-	mu      sync.Mutex
-	replica *registry.Replica
-	status  api.Status
+	*replicatest.Store // its Mu also guards status
+	status             api.Status
 }
 
 func startServer(t testing.TB, cfg Config) *fixture {
 	t.Helper()
-	f := &fixture{t: t, replica: registry.NewReplica("n1"), status: api.Status{StalenessKnown: true}}
+	f := &fixture{t: t, Store: replicatest.New(), status: api.Status{StalenessKnown: true}}
 	cfg.Addr, cfg.Node = "127.0.0.1:0", f
 	var err error
 	if f.server, err = Listen(cfg); err != nil {
@@ -43,29 +43,20 @@ func startServer(t testing.TB, cfg Config) *fixture {
 	return f
 }
 
-func (f *fixture) View(view func(*registry.Replica, time.Duration)) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	view(f.replica, 0)
-}
-
 func (f *fixture) Status() api.Status {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	f.Mu.Lock()
+	defer f.Mu.Unlock()
 	return f.status
 }
 
 func (f *fixture) setStatus(status api.Status) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
+	f.Mu.Lock()
+	defer f.Mu.Unlock()
 	f.status = status
 }
 
 func (f *fixture) apply(c registry.Command) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	at := registry.Position{Index: f.replica.Index() + 1, Term: 1}
-	if code := f.replica.Apply(at, &registry.Entry{Commands: []registry.Command{c}}, 0).Results[0].Code; code != registry.OK {
+	if code := f.Apply(c).Results[0].Code; code != registry.OK {
 		f.t.Fatalf("%+v: code %v", c, code)
 	}
 }
@@ -83,7 +74,7 @@ func (f *fixture) registerMany(service string, count int) {
 }
 
 func (f *fixture) drain(id string) {
-	lease, _ := f.replica.Lease("default", id)
+	lease, _ := f.Replica.Lease("default", id)
 	f.apply(&registry.Patch{NS: "default", ID: id, Epoch: lease.Epoch, State: new(registry.Draining)})
 }
 

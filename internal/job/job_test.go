@@ -1,47 +1,34 @@
 package job
 
 import (
-	"context"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
-	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 )
 
-type replica struct {
-	*registry.Replica
-	mu   sync.Mutex
-	wall int64
-}
+type replica struct{ *replicatest.Store }
 
 func newReplica() *replica {
-	r := &replica{Replica: registry.NewReplica("n1"), wall: someDay.UnixMilli()}
+	r := &replica{replicatest.New()}
+	r.Wall = someDay.UnixMilli()
 	r.apply(0, &registry.Serve{Term: 1, ClusterID: "c"})
 	r.apply(0, &registry.SetRules{Level: registry.LatestRules})
 	return r
 }
 
-func (r *replica) view(f func(*registry.Replica, time.Duration)) { f(r.Replica, 0) }
-
-func (r *replica) apply(afterMS uint32, c registry.Command) registry.Result {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.wall += int64(afterMS)
-	e := registry.Entry{Wall: r.wall, Advance: afterMS, Proposer: "n1", Commands: []registry.Command{c}}
-	return r.Apply(registry.Position{Index: r.Index() + 1, Term: 1}, &e, 0).Results[0]
+func (r *replica) apply(afterMS int64, c registry.Command) registry.Result {
+	return r.Advance(afterMS, c).Results[0]
 }
 
-func (r *replica) sweeper() *Sweeper {
-	return &Sweeper{View: r.view, Commit: func(_ context.Context, c registry.Command) (registry.Result, error) { return r.apply(0, c), nil }}
-}
+func (r *replica) sweeper() *Sweeper { return &Sweeper{View: r.View, Commit: r.Commit} }
 
 func (r *replica) plan(t testing.TB, id string, report Report) registry.Command {
-	j := Load(r.view, "a", id)
+	j := Load(r.View, "a", id)
 	report.Ping = registry.Ping{NS: "a", ID: id, DefaultTTL: 3_600_000}
 	if err := j.Report(report, wire.MaxPingTTL); err != nil {
 		t.Fatal(err)
@@ -78,7 +65,7 @@ func TestSweeperReportsMoreJobsThanOneSweepTakes(t *testing.T) {
 		}
 		r.apply(250, &registry.Check{})
 	}
-	if list := List(r.view, "a", "", ""); len(list) != jobs || list[jobs-1].State != wire.JobLate {
+	if list := List(r.View, "a", "", ""); len(list) != jobs || list[jobs-1].State != wire.JobLate {
 		t.Errorf("%d jobs, the last %+v", len(list), list[len(list)-1])
 	}
 }
@@ -91,7 +78,7 @@ func BenchmarkFullNamespace(b *testing.B) {
 	for range maxRuns {
 		r.apply(1, r.plan(b, "0", report))
 	}
-	full := Load(r.view, "a", "0").basis.stored
+	full := Load(r.View, "a", "0").basis.stored
 	for i := 1; i < MaxJobsPerNS; i++ {
 		key, _ := ledger.JobKeys(registry.Identity{NS: "a", ID: strconv.Itoa(i)})
 		write := registry.WriteIncidents{Records: []registry.IncidentRecord{{Key: key, Value: full}}}
@@ -103,7 +90,7 @@ func BenchmarkFullNamespace(b *testing.B) {
 	for name, step := range map[string]func(){
 		"plain ping": func() { r.apply(1, r.plan(b, "plain", Report{Plain: true})) },
 		"report":     func() { r.apply(1, r.plan(b, "0", report)) },
-		"list":       func() { List(r.view, "a", "", "") },
+		"list":       func() { List(r.View, "a", "", "") },
 		"sweep":      sweep,
 	} {
 		b.Run(name, func(b *testing.B) {

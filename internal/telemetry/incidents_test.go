@@ -33,9 +33,9 @@ func TestServiceKeepsItsSeriesWhileItsIncidentIsOpen(t *testing.T) {
 		want(t, n.services, "service_down ns", "web 1")
 		want(t, n.services, "service_expired_total ns", "web 1")
 
-		n.mu.Lock()
+		n.Mu.Lock()
 		n.records = nil
-		n.mu.Unlock()
+		n.Mu.Unlock()
 		n.idle(time.Second)
 		want(t, n.services, "service_down ns")
 	})
@@ -52,7 +52,7 @@ func BenchmarkScrapeWithAllIncidents(b *testing.B) {
 	}
 	for name, s := range map[string]*ledger.Snapshot{"none": {}, "all": n.incidents()} {
 		read := Incidents(func() *ledger.Snapshot { return s })
-		services, reg := NewServices(n.view, n.incidents, 500), prometheus.NewRegistry()
+		services, reg := NewServices(n.View, n.incidents, 500), prometheus.NewRegistry()
 		services.refresh()
 		services.incidents = read
 		reg.MustRegister(services, read)

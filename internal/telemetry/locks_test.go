@@ -10,8 +10,8 @@ import (
 )
 
 func (n *testNode) contend(ns, id string, limit uint32) (release func()) {
-	epoch := n.apply(&registry.Contend{Grant: registry.Grant{NS: ns, ID: id, TTL: 10_000}, Limit: limit}).Results[0].Lease.Epoch
-	return func() { n.apply(&registry.Leave{NS: ns, ID: id, Epoch: epoch}) }
+	epoch := n.Apply(&registry.Contend{Grant: registry.Grant{NS: ns, ID: id, TTL: 10_000}, Limit: limit}).Results[0].Lease.Epoch
+	return func() { n.Apply(&registry.Leave{NS: ns, ID: id, Epoch: epoch}) }
 }
 
 func TestLockKeepsItsCountBetweenTurns(t *testing.T) {
@@ -42,7 +42,7 @@ func TestHoldersAreFewAndHaveNoRandomLabels(t *testing.T) {
 	}
 	want(t, n.locks, "lock_held_by", "a job ns 2", "b job ns 1", "unknown job ns 2")
 	want(t, n.locks, "lock_holders", "job ns 6")
-	if lines := gather(t, NewLocks(n.view, -1)); lines != nil {
+	if lines := gather(t, NewLocks(n.View, -1)); lines != nil {
 		t.Errorf("switched off: %q", lines)
 	}
 }
@@ -63,7 +63,7 @@ func TestFloodOfLockNamesDisplacesNoRegularLock(t *testing.T) {
 		for _, id := range []string{"z:a", "y:a", "x:a"} {
 			n.contend("ns", id, 1)
 		}
-		n.apply(&registry.Evict{NS: "ns", ID: "z:a"})
+		n.Apply(&registry.Evict{NS: "ns", ID: "z:a"})
 		want(t, n.locks, "lock_holders", "cron ns 0", "leader ns 1", "order-0 ns 0", "order-1 ns 0", "own other 1")
 		want(t, n.locks, "locks_unlisted", "3")
 		n.idle(briefLock)

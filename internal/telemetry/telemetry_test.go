@@ -13,63 +13,50 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 )
 
 // testNode applies entries to a replica and reports them, as a node does.
 type testNode struct {
-	mu       sync.RWMutex
-	replica  *registry.Replica
-	index    uint64
-	services *Services
-	locks    *Locks
-	records  []*incident.Incident
+	*replicatest.Store // its Mu also guards records
+	services           *Services
+	locks              *Locks
+	records            []*incident.Incident
 }
 
 func newTestNode(limit int) *testNode {
-	n := &testNode{replica: registry.NewReplica("n1")}
-	n.services = NewServices(n.view, n.incidents, limit)
-	n.locks = NewLocks(n.view, limit)
-	n.apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 1}, &registry.Serve{Term: 1, ClusterID: "c"})
+	n := &testNode{Store: replicatest.New()}
+	n.Clock, n.Applied = time.Now, func(out *registry.Outcome) {
+		n.services.Observe(out.Events, true)
+		n.locks.Observe(out.Acquired, true)
+	}
+	n.services = NewServices(n.View, n.incidents, limit)
+	n.locks = NewLocks(n.View, limit)
+	n.Apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 1}, &registry.Serve{Term: 1, ClusterID: "c"})
 	n.services.refresh()
 	n.locks.refresh()
 	return n
 }
 
-func (n *testNode) view(f func(*registry.Replica, time.Duration)) {
-	n.mu.RLock()
-	defer n.mu.RUnlock()
-	f(n.replica, 0)
-}
-
 func (n *testNode) incidents() *ledger.Snapshot {
-	n.mu.RLock()
-	defer n.mu.RUnlock()
+	n.Mu.RLock()
+	defer n.Mu.RUnlock()
 	return ledger.NewSnapshot(n.records, ledger.DefaultRetention, 0)
 }
 
-func (n *testNode) apply(commands ...registry.Command) registry.Outcome {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.index++
-	out := n.replica.Apply(registry.Position{Index: n.index, Term: 1}, &registry.Entry{Wall: time.Now().UnixMilli(), Commands: commands}, 0)
-	n.services.Observe(out.Events, true)
-	n.locks.Observe(out.Acquired, true)
-	return out
-}
-
 func (n *testNode) grant(id, service string) (epoch uint64) {
-	return n.apply(&registry.Grant{NS: "ns", ID: id, TTL: 10_000, Spec: registry.Spec{Service: service}}).Results[0].Lease.Epoch
+	return n.Apply(&registry.Grant{NS: "ns", ID: id, TTL: 10_000, Spec: registry.Spec{Service: service}}).Results[0].Lease.Epoch
 }
 
 func (n *testNode) expire(epoch uint64) {
-	n.apply(&registry.Expire{Term: 1, Burials: []registry.Burial{{Epoch: epoch}}})
+	n.Apply(&registry.Expire{Term: 1, Burials: []registry.Burial{{Epoch: epoch}}})
 }
 
 // idle lets time pass, commits an entry, and waits for the next refresh.
 func (n *testNode) idle(d time.Duration) {
 	<-time.After(d)
-	n.apply(&registry.Check{})
+	n.Apply(&registry.Check{})
 	<-time.After(refreshEvery)
 	synctest.Wait()
 }
@@ -143,10 +130,10 @@ func TestLiveServiceTakesThePlaceOfOneThatLeft(t *testing.T) {
 			n.expire(n.grant("1", "crashed"))
 			for _, job := range []string{"job-1", "job-2"} {
 				<-time.After(time.Second)
-				n.apply(&registry.Leave{NS: "ns", ID: job, Epoch: n.grant(job, job)})
+				n.Apply(&registry.Leave{NS: "ns", ID: job, Epoch: n.grant(job, job)})
 			}
 			if restart {
-				n.services = NewServices(n.view, n.incidents, 3)
+				n.services = NewServices(n.View, n.incidents, 3)
 			}
 			go n.services.Run(t.Context())
 			n.grant("2", "web")
@@ -169,7 +156,7 @@ func TestALeaseThatChangesItsServiceOrDrainsIsNotAlive(t *testing.T) {
 	n.grant("1", "old")
 	epoch := n.grant("1", "new")
 	n.grant("2", "new")
-	n.apply(&registry.Patch{NS: "ns", ID: "1", Epoch: epoch, State: new(registry.Draining)})
+	n.Apply(&registry.Patch{NS: "ns", ID: "1", Epoch: epoch, State: new(registry.Draining)})
 	want(t, n.services, "service_alive ns", "new 1", "old 0")
 	want(t, n.services, "service_expired_total ns", "new 0", "old 0")
 }
@@ -208,7 +195,7 @@ func TestExpiredTokensCrowdOutNoValidOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, start := newTestNode(0), time.Now()
 		for i := 1; i <= 300; i++ {
-			n.apply(&registry.CreateToken{Token: registry.Token{ID: fmt.Sprintf("%03d", i), ExpiresAt: start.Add(time.Duration(i) * time.Second).UnixMilli()}})
+			n.Apply(&registry.CreateToken{Token: registry.Token{ID: fmt.Sprintf("%03d", i), ExpiresAt: start.Add(time.Duration(i) * time.Second).UnixMilli()}})
 		}
 		wantIDs := func(first, last int64) {
 			t.Helper()
@@ -216,7 +203,7 @@ func TestExpiredTokensCrowdOutNoValidOnes(t *testing.T) {
 			for i := first; i <= last; i++ {
 				lines = append(lines, fmt.Sprintf("%03d %d", i, start.Unix()+i))
 			}
-			want(t, Expiry{View: n.view}, "token_expiry_timestamp_seconds", lines...)
+			want(t, Expiry{View: n.View}, "token_expiry_timestamp_seconds", lines...)
 		}
 		wantIDs(1, 100)
 		<-time.After(150 * time.Second)
@@ -237,8 +224,8 @@ func TestToleranceIsNeverNegative(t *testing.T) {
 
 func TestMailReportsTheLimitInForce(t *testing.T) {
 	n := newTestNode(0)
-	n.apply(&registry.Serve{Term: 1, ClusterID: "c", Retention: registry.Retention{Mail: registry.MailLimits{TotalBytes: 1000}}})
-	want(t, Mail(n.view), "mail_limit_bytes", "1000")
+	n.Apply(&registry.Serve{Term: 1, ClusterID: "c", Retention: registry.Retention{Mail: registry.MailLimits{TotalBytes: 1000}}})
+	want(t, Mail(n.View), "mail_limit_bytes", "1000")
 }
 
 func TestCommitAgeIgnoresTheLeadersClockOnceCaughtUp(t *testing.T) {
@@ -248,9 +235,9 @@ func TestCommitAgeIgnoresTheLeadersClockOnceCaughtUp(t *testing.T) {
 		p := NewProgress()
 		p.NoteApplied()
 		<-time.After(time.Second)
-		before := p.CommitAge(n.view)
+		before := p.CommitAge(n.View)
 		p.NoteCaughtUp()
-		if after := p.CommitAge(n.view); before != time.Hour+time.Second || after != time.Second {
+		if after := p.CommitAge(n.View); before != time.Hour+time.Second || after != time.Second {
 			t.Errorf("ages %v and %v, want 1h0m1s and 1s", before, after)
 		}
 	})
@@ -285,21 +272,21 @@ func BenchmarkServices(b *testing.B) {
 	})
 	b.Run("refill-under-lock", func(b *testing.B) {
 		for b.Loop() {
-			n.replica.LiveServices()
+			n.Replica.LiveServices()
 		}
 	})
 	b.Run("reload-under-lock", func(b *testing.B) {
 		for b.Loop() {
-			n.replica.AppendEndedInstances(n.replica.LiveServices())
+			n.Replica.AppendEndedInstances(n.Replica.LiveServices())
 		}
 	})
 }
 
 func TestFailuresAreCountedApartFromExpiries(t *testing.T) {
 	n := newTestNode(3)
-	n.apply(&registry.Leave{NS: "ns", ID: "1", Epoch: n.grant("1", "crashes"), Failed: true})
-	n.apply(&registry.Leave{NS: "ns", ID: "2", Epoch: n.grant("2", "stops")})
-	n.apply(&registry.Ping{NS: "ns", ID: "3", TTL: 1000, Service: new("job"), Failed: true}) // its first ping
+	n.Apply(&registry.Leave{NS: "ns", ID: "1", Epoch: n.grant("1", "crashes"), Failed: true})
+	n.Apply(&registry.Leave{NS: "ns", ID: "2", Epoch: n.grant("2", "stops")})
+	n.Apply(&registry.Ping{NS: "ns", ID: "3", TTL: 1000, Service: new("job"), Failed: true}) // its first ping
 	want(t, n.services, "service_failed_total ns", "crashes 1", "job 1", "stops 0")
 	want(t, n.services, "service_expired_total ns", "crashes 0", "job 0", "stops 0")
 }

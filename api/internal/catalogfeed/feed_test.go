@@ -8,49 +8,42 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
 type fakeNode struct {
-	mu      sync.Mutex
-	replica *registry.Replica
-	index   uint64
+	*replicatest.Store
 	applied notify.Signal
-	views   int
+	views   atomic.Int64
 }
 
 func newFakeNode(keptEvents uint32) *fakeNode {
-	n := &fakeNode{replica: registry.NewReplica("n1")}
+	n := &fakeNode{Store: replicatest.New()}
+	n.Applied = func(*registry.Outcome) { n.applied.Broadcast() }
 	n.apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 1000}, &registry.Serve{Term: 1, Retention: registry.Retention{EventMax: keptEvents}})
 	return n
 }
 
-func (n *fakeNode) apply(commands ...registry.Command) (revision uint64) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.index++
-	defer n.applied.Broadcast()
-	return n.replica.Apply(registry.Position{Term: 1, Index: n.index}, &registry.Entry{Commands: commands}, 0).Revision
-}
+func (n *fakeNode) apply(commands ...registry.Command) uint64 { return n.Apply(commands...).Revision }
 
 func (n *fakeNode) View(f func(*registry.Replica, time.Duration)) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.views++
-	f(n.replica, 0)
+	n.views.Add(1)
+	n.Store.View(f)
 }
 
 func (n *fakeNode) AwaitRevision(ctx context.Context, revision uint64) error {
-	n.mu.Lock()
-	reached, next := n.replica.Revision() >= revision, n.applied.Next()
-	n.mu.Unlock()
+	n.Mu.Lock()
+	reached, next := n.Replica.Revision() >= revision, n.applied.Next()
+	n.Mu.Unlock()
 	if !reached {
 		select {
 		case <-next:
@@ -160,8 +153,8 @@ func TestAgentsThatComeFromAnotherNodeShareOneReadOfTheLog(t *testing.T) {
 			t.Fatalf("%+v, %v", page, err)
 		}
 	}
-	if n.views > 100+25 {
-		t.Errorf("%d views of the replica", n.views)
+	if n.views.Load() > 100+25 {
+		t.Errorf("%d views of the replica", n.views.Load())
 	}
 }
 
@@ -181,8 +174,8 @@ func TestAgentsShareTheReadOfAPageThatHasNotBegun(t *testing.T) {
 			}
 		})
 	}
-	if agents.Wait(); n.views != 2 { // of the records and of the leases
-		t.Errorf("%d views of the replica", n.views)
+	if agents.Wait(); n.views.Load() != 2 { // of the records and of the leases
+		t.Errorf("%d views of the replica", n.views.Load())
 	}
 	revision := n.apply(offer("shop", 100, "10.0.0.1"))
 	if page := feed.List("shop", Cursor{}); len(page.Entries) != 101 || page.Revision != revision || len(feed.listings.waiting) > 0 {

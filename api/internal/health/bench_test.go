@@ -53,7 +53,7 @@ func BenchmarkSummarize(b *testing.B) {
 			for b.Loop() {
 				Summarize(func(f func(*registry.Replica, time.Duration)) {
 					began := time.Now()
-					w.view(f)
+					w.View(f)
 					views = append(views, time.Since(began))
 				}, w.incidents.Snapshot, nil)
 			}
@@ -64,13 +64,13 @@ func BenchmarkSummarize(b *testing.B) {
 		b.Run(fmt.Sprintf("services=%d/incidents", services), func(b *testing.B) { // only they have changed
 			w, s := fleet()
 			for b.Loop() {
-				Summarize(w.view, func() *ledger.Snapshot { return new(*s.incidents) }, s)
+				Summarize(w.View, func() *ledger.Snapshot { return new(*s.incidents) }, s)
 			}
 		})
 		b.Run(fmt.Sprintf("services=%d/page", services), func(b *testing.B) {
 			w, s := fleet()
 			for b.Loop() {
-				o, _ := s.Overview("default", s.Window(w.now-hour, w.now), nil, Page{Limit: wire.DefaultLimit})
+				o, _ := s.Overview("default", s.Window(w.Wall-hour, w.Wall), nil, Page{Limit: wire.DefaultLimit})
 				if live(o.Counts) != leases || o.Deaths != leases/3 {
 					b.Fatalf("%+v", o)
 				}

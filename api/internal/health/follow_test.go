@@ -18,7 +18,7 @@ func (w *world) playRandom(rng *rand.Rand) {
 	pick := func(words string) string { list := strings.Fields(words); return list[rng.IntN(len(list))] }
 	id, service := fmt.Sprint("i", rng.IntN(8)), randomServices[rng.IntN(len(randomServices))]
 	verb := pick(map[string]string{"": "run device", "api": "run", "cron": "ping", "room": "device", "web": "up up unready device"}[service])
-	if l, lives := w.Lease("default", id); lives && l.Spec.Pinged {
+	if l, lives := w.Replica.Lease("default", id); lives && l.Spec.Pinged {
 		verb = pick("leave fail expire")
 	} else if lives {
 		verb = pick("leave leave fail expire drain critical pass hold " + verb)
@@ -50,17 +50,17 @@ func TestFollowedSummaryEqualsACensusAndNeverChanges(t *testing.T) {
 		w.replicate()
 		last := w.summarize(nil)
 		for range 50 {
-			then, said := w.now, responses(last, w.now)
+			then, said := w.Wall, responses(last, w.Wall)
 			for range 1 + rng.IntN(4) {
 				w.playRandom(rng)
 			}
 			during := make(chan string)
 			go func() { during <- responses(last, then) }()
-			s := Summarize(w.view, func() *ledger.Snapshot { return new(*w.incidents.Snapshot()) }, last) // never last itself
+			s := Summarize(w.View, func() *ledger.Snapshot { return new(*w.incidents.Snapshot()) }, last) // never last itself
 			if <-during != said || responses(last, then) != said {
 				t.Fatalf("seed %d: a summary has changed from\n%sto\n%s", seed, said, responses(last, then))
 			}
-			if got, want := responses(s, w.now), responses(w.summarize(nil), w.now); got != want {
+			if got, want := responses(s, w.Wall), responses(w.summarize(nil), w.Wall); got != want {
 				t.Fatalf("seed %d:\n%swant\n%s", seed, got, want)
 			}
 			if s.replay == last.replay {
@@ -83,16 +83,16 @@ func TestLargeReplicaForgetsAfterABoundedDelay(t *testing.T) {
 		w := newWorld(t, registry.Retention{EventMax: records, CertificateMax: 1})
 		w.play("up old/a; leave a; 1m")
 		w.pushOut(records)
-		s := Summarize(w.view, noIncidents, nil)
+		s := Summarize(w.View, noIncidents, nil)
 		w.play("device room/b; leave b; device room/b; leave b; up new/c; fail c")
-		s = Summarize(w.view, noIncidents, s)
-		census := Summarize(w.view, noIncidents, nil)
+		s = Summarize(w.View, noIncidents, s)
+		census := Summarize(w.View, noIncidents, nil)
 		if s.find("default", "old") == nil || census.find("default", "old") != nil || s.Window(0, 0) != census.Window(0, 0) {
 			t.Fatalf("%s: want the same window as a census, and a service that it lacks", name)
 		}
 		for range 3 {
 			delay(w)
-			s = Summarize(w.view, noIncidents, s)
+			s = Summarize(w.View, noIncidents, s)
 		}
 		if s.find("default", "old") != nil {
 			t.Errorf("%s: the service outlasts its records", name)
@@ -104,10 +104,10 @@ func TestSummaryCatchesUpWithManyEvents(t *testing.T) {
 	for _, keep := range []uint32{0, 100} {
 		w := newWorld(t, registry.Retention{EventMax: keep})
 		w.pushOut(recordsPerSecond)
-		last := Summarize(w.view, noIncidents, nil)
+		last := Summarize(w.View, noIncidents, nil)
 		w.pushOut(eventsPerView + 1)
-		if o, _ := Summarize(w.view, noIncidents, last).Overview("busy", wire.Window{}, nil, Page{}); o.Counts.Alive != w.Len() {
-			t.Errorf("a log of %d: %d of %d leases", keep, o.Counts.Alive, w.Len())
+		if o, _ := Summarize(w.View, noIncidents, last).Overview("busy", wire.Window{}, nil, Page{}); o.Counts.Alive != w.Replica.Len() {
+			t.Errorf("a log of %d: %d of %d leases", keep, o.Counts.Alive, w.Replica.Len())
 		}
 	}
 }
@@ -115,10 +115,10 @@ func TestSummaryCatchesUpWithManyEvents(t *testing.T) {
 func TestDeathsAreCountedWhenTheClockWavers(t *testing.T) {
 	w := newWorld(t, registry.Retention{})
 	w.play("up a api/b; 1m; fail a")
-	last, died := w.summarize(nil), w.now
+	last, died := w.summarize(nil), w.Wall
 	w.play("-1500ms; fail b")
 	for _, s := range []*Summary{w.summarize(last), last} {
-		if o, _ := s.Overview("default", s.Window(died, w.now), nil, Page{}); o.Deaths != 1 || int64(o.Window.Until) != died {
+		if o, _ := s.Overview("default", s.Window(died, w.Wall), nil, Page{}); o.Deaths != 1 || int64(o.Window.Until) != died {
 			t.Errorf("%+v", o)
 		}
 	}

@@ -39,8 +39,8 @@ func newGrown(t testing.TB, script string, n int) *world {
 // firstScreen computes the overview and the namespaces after a change.
 func (w *world) firstScreen(last *Summary) *Summary {
 	w.play("1ms; drain a; 1ms; pass a")
-	s := Summarize(w.view, noIncidents, last)
-	window := s.Window(w.now-hour, w.now)
+	s := Summarize(w.View, noIncidents, last)
+	window := s.Window(w.Wall-hour, w.Wall)
 	s.Overview("default", window, nil, Page{Limit: wire.DefaultLimit})
 	s.Namespaces(window, nil, Page{Limit: 20})
 	return s

@@ -152,7 +152,7 @@ func TestAvailabilityCountsObservedTime(t *testing.T) {
 			a, row := w.availability("web", c.span)
 			got := fmt.Sprintf("%d/%d", row.DownMS/minute, row.ObservedMS/minute)
 			for _, o := range a.Outages {
-				got += fmt.Sprintf(" %d+%d(%d>%d,%d)", (w.now-int64(o.From))/minute, o.DownMS/minute, o.Before, o.Fewest, o.Deaths)
+				got += fmt.Sprintf(" %d+%d(%d>%d,%d)", (w.Wall-int64(o.From))/minute, o.DownMS/minute, o.Before, o.Fewest, o.Deaths)
 			}
 			if got != c.want {
 				t.Errorf("%s, want %s", got, c.want)
@@ -200,7 +200,7 @@ func TestPagesAndFilters(t *testing.T) {
 	w.play("up" + ids("s#/s#", 6) + "; 1h; fail s4; 1s; fail s5 s1; up s1/s1; leave s2; 2s")
 	w.pushOut(1)
 	s := w.summarize(nil)
-	window := s.Window(w.now-hour, w.now)
+	window := s.Window(w.Wall-hour, w.Wall)
 	for want, page := range map[string]func() (wire.Overview, []Row){
 		"s5 down 0-1, s4 down 0-1": func() (wire.Overview, []Row) { return s.Overview("default", window, nil, Page{0, 2}) },
 		"s1 recovered 1, s0 ok 1":  func() (wire.Overview, []Row) { return s.Overview("default", window, nil, Page{3, 2}) },
@@ -247,7 +247,7 @@ func TestDeadJobOutlastsItsRecords(t *testing.T) {
 	w := newWorld(t, registry.Retention{EventMS: hour, CertificateMS: hour})
 	w.replicate()
 	w.play("ping cron/a; 1h; expire a")
-	died := wire.Time(w.now)
+	died := wire.Time(w.Wall)
 	w.play("48h")
 	a, row := w.availability("cron", hour)
 	if describe([]Row{row}) != "cron down 0-1" || row.StatusSince != died || row.DownMS != hour || !slices.Equal(row.Examples, []string{"a"}) {
@@ -287,8 +287,8 @@ func TestOutageBeginsWithTheDeathThoughItsIncidentIsLate(t *testing.T) {
 	w.play("up a b; 1h; fail a; 1m")
 	late := w.incidents.Snapshot().Open[0].Clone()
 	late.Since += 20
-	s := Summarize(w.view, func() *ledger.Snapshot { return &ledger.Snapshot{Open: []*incident.Incident{late}} }, nil)
-	a, _, _ := s.Availability("default", "web", s.Window(0, w.now))
+	s := Summarize(w.View, func() *ledger.Snapshot { return &ledger.Snapshot{Open: []*incident.Incident{late}} }, nil)
+	a, _, _ := s.Availability("default", "web", s.Window(0, w.Wall))
 	if want := (wire.Outage{From: late.Since - 20, Before: 2, Fewest: 1, Deaths: 1}); len(a.Outages) != 1 || a.Outages[0] != want {
 		t.Errorf("%+v, want %+v", a.Outages, want)
 	}

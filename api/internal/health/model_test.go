@@ -26,7 +26,7 @@ type model struct {
 func (m *model) count(w *world, service string) {
 	m.counts = wire.Counts{}
 	for i := range modelIDs {
-		switch l, _ := w.Lease("default", fmt.Sprint(service, i)); {
+		switch l, _ := w.Replica.Lease("default", fmt.Sprint(service, i)); {
 		case l.State == registry.Alive:
 			m.counts.Alive++
 		case l.State == registry.Held:
@@ -49,11 +49,11 @@ func (m *model) step(w *world, rng *rand.Rand, service string) {
 		verbs = verbs[:4]
 	}
 	verb := verbs[rng.IntN(len(verbs))]
-	switch _, lives := w.Lease("default", id); {
+	switch _, lives := w.Replica.Lease("default", id); {
 	case !lives:
 		verb = birth
 	case verb == "fail" || verb == "evict" || verb == "expire":
-		m.deaths = append(m.deaths, w.now)
+		m.deaths = append(m.deaths, w.Wall)
 	}
 	w.apply(w.command(verb, service+"/"+id))
 	m.count(w, service)
@@ -80,7 +80,7 @@ func TestAgainstANaiveReplay(t *testing.T) {
 		span := 1 + rng.IntN(150) // minutes, so that an interval of the series is whole seconds
 		o, rows := w.overview(int64(span) * minute)
 		for _, row := range rows {
-			want := models[row.Service].health(w.now, span, o.Window)
+			want := models[row.Service].health(w.Wall, span, o.Window)
 			open := slices.ContainsFunc(w.incidents.Snapshot().Open, func(in *incident.Incident) bool { return in.Service == row.Service })
 			if trouble := row.Status == wire.StatusDown || row.Status == wire.StatusDegraded; trouble != (open || row.Counts.Held > 0) {
 				t.Errorf("seed %d, %s is %s, and has an open incident: %v", seed, row.Service, row.Status, open)
@@ -91,8 +91,8 @@ func TestAgainstANaiveReplay(t *testing.T) {
 				t.Errorf("seed %d, %s:\n got %+v\nwant %+v", seed, row.Service, got, want)
 			}
 		}
-		if live(o.Counts) != w.Len() {
-			t.Errorf("seed %d: %+v of %d leases", seed, o.Counts, w.Len())
+		if live(o.Counts) != w.Replica.Len() {
+			t.Errorf("seed %d: %+v of %d leases", seed, o.Counts, w.Replica.Len())
 		}
 	}
 }
@@ -133,7 +133,7 @@ func TestSummariesRunBesideAWriter(t *testing.T) {
 			s := Summarize(func(f func(*registry.Replica, time.Duration)) {
 				mu.RLock()
 				defer mu.RUnlock()
-				w.view(f)
+				w.View(f)
 			}, noIncidents, nil)
 			if o, _ := s.Overview("default", s.Window(0, 0), nil, Page{Limit: 1}); live(o.Counts) != 0 {
 				t.Errorf("%+v between two entries", o.Counts)
@@ -163,15 +163,15 @@ func TestCountsAreExactWhileLeasesChange(t *testing.T) {
 		s := Summarize(func(f func(*registry.Replica, time.Duration)) {
 			for range 100 {
 				id, verb := fmt.Sprint("w", rng.IntN(leases)), []string{"up", "drain", "leave"}[rng.IntN(3)]
-				if _, lives := w.Lease("default", id); lives || verb == "up" {
+				if _, lives := w.Replica.Lease("default", id); lives || verb == "up" {
 					w.apply(w.command(verb, id))
 				}
 			}
-			c := w.Services("default", "", 1)[0]
+			c := w.Replica.Services("default", "", 1)[0]
 			want, views = wire.Service{Alive: c.Alive, Draining: c.Draining}, views+1
-			w.view(f)
+			w.View(f)
 		}, noIncidents, nil)
-		o, _ := s.Overview("default", s.Window(0, w.now), nil, Page{})
+		o, _ := s.Overview("default", s.Window(0, w.Wall), nil, Page{})
 		if o.Counts != (wire.Counts{Alive: want.Alive, Draining: want.Draining}) || views < 4 {
 			t.Errorf("%d events: %+v after %d views, want %+v", events, o.Counts, views, want)
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -22,16 +23,16 @@ const (
 // world is a replica with a clock.
 type world struct {
 	testing.TB
-	*registry.Replica
-	now       int64
+	*replicatest.Store
 	incidents *evaluator.Source
 	leader    *evaluator.Leader // nil if the incidents are not replicated
 }
 
 func newWorld(t testing.TB, keep registry.Retention) *world {
-	w := &world{TB: t, Replica: registry.NewReplica("n1"), now: dawn}
+	w := &world{TB: t, Store: replicatest.New()}
+	w.Wall = dawn
 	w.apply(&registry.Serve{Term: 1, ClusterID: "c", Retention: keep}, &registry.SetRules{Level: registry.LatestRules, FirstRevision: registry.FirstRevision(dawn)})
-	w.incidents = evaluator.NewSource(w.view, 0)
+	w.incidents = evaluator.NewSource(w.View, 0)
 	return w
 }
 
@@ -47,19 +48,15 @@ func (w *world) replicate() {
 }
 
 func (w *world) summarize(last *Summary) *Summary {
-	return Summarize(w.view, w.incidents.Snapshot, last)
+	return Summarize(w.View, w.incidents.Snapshot, last)
 }
 
 // noIncidents is for tests of the replay alone.
 func noIncidents() *ledger.Snapshot { return new(ledger.Snapshot) }
 
-func (w *world) view(f func(*registry.Replica, time.Duration)) { f(w.Replica, 0) }
-
 func (w *world) commit(advance int64, commands ...registry.Command) {
 	w.Helper()
-	w.now += advance
-	e := registry.Entry{Wall: w.now, Advance: uint32(advance), Proposer: "n1", Commands: commands}
-	for i, r := range w.Apply(registry.Position{Index: w.Index() + 1, Term: 1}, &e, 0).Results {
+	for i, r := range w.Advance(advance, commands...).Results {
 		if r.Code != registry.OK {
 			w.Fatalf("%+v: %v", commands[i], r.Code)
 		}
@@ -80,13 +77,13 @@ func (w *world) play(script string) {
 	for step := range strings.SplitSeq(script, ";") {
 		words := strings.Fields(step)
 		if d, err := time.ParseDuration(words[0]); err == nil && d < 0 {
-			w.now += d.Milliseconds() // the wall clock steps back
+			w.Wall += d.Milliseconds() // the wall clock steps back
 			w.apply()
 		} else if err == nil {
 			w.wait(d.Milliseconds())
 		} else if words[0] == "restore" { // an hour after the backup
-			w.now += 60 * minute
-			w.Restart(registry.Restoration{At: registry.Position{Index: w.Index() + 1, Term: 1}, Revision: w.Revision() + 1000, Wall: w.now, ClusterID: "c"})
+			w.Wall += 60 * minute
+			w.Replica.Restart(registry.Restoration{At: registry.Position{Index: w.Replica.Index() + 1, Term: 1}, Revision: w.Revision() + 1000, Wall: w.Wall, ClusterID: "c"})
 			w.apply(&registry.Serve{Term: 1, ClusterID: "c"})
 		}
 		for _, id := range words[1:] {
@@ -104,10 +101,10 @@ func (w *world) command(verb, name string) registry.Command {
 	if !found {
 		service, id = "web", name
 	}
-	l, _ := w.Lease("default", id)
+	l, _ := w.Replica.Lease("default", id)
 	grant := &registry.Grant{NS: "default", ID: id, TTL: ttl, Spec: registry.Spec{Service: service}}
 	patch := &registry.Patch{NS: "default", ID: id, Epoch: l.Epoch, State: new(registry.Draining)}
-	burials := []registry.Burial{{Epoch: l.Epoch, Seq: l.Seq, AgeMS: uint32(min(ttl, w.now-l.RenewedAt))}}
+	burials := []registry.Burial{{Epoch: l.Epoch, Seq: l.Seq, AgeMS: uint32(min(ttl, w.Wall-l.RenewedAt))}}
 	switch verb {
 	case "up":
 		grant.Spec.Address, grant.Spec.Tags, grant.Spec.Meta = "10.0.0.1", []string{"a", "b"}, []registry.Pair{{Key: "k", Value: "v"}}
@@ -117,16 +114,16 @@ func (w *world) command(verb, name string) registry.Command {
 	case "device":
 		grant.Spec.Owner = "ann"
 	case "child":
-		parent, _ := w.Lease("default", "hub")
+		parent, _ := w.Replica.Lease("default", "hub")
 		grant.Spec.Parent = registry.Parent{ID: "hub", Epoch: parent.Epoch}
 	case "unready":
 		grant.Draining, grant.Spec.Check = true, registry.CheckResult{Critical: true}
 	case "contend":
 		return &registry.Contend{Grant: *grant, Limit: 1}
 	case "dismiss":
-		return ledger.Dismiss(wire.Dismissal{At: wire.Time(w.now)}, w.incidents.Snapshot().Open...)
+		return ledger.Dismiss(wire.Dismissal{At: wire.Time(w.Wall)}, w.incidents.Snapshot().Open...)
 	case "expect": // "service/web" needs two instances
-		return ledger.Declare("default", []wire.Expectation{{Subject: wire.Subject{Kind: service, Name: id}, Min: 2, CreatedAt: wire.Time(w.now)}}, nil)
+		return ledger.Declare("default", []wire.Expectation{{Subject: wire.Subject{Kind: service, Name: id}, Min: 2, CreatedAt: wire.Time(w.Wall)}}, nil)
 	case "beat":
 		return &registry.Renew{NS: "default", Beats: registry.Beats(nil).Append(l.Epoch, l.Seq+1)}
 	case "leave", "fail":
@@ -160,13 +157,13 @@ func (w *world) pushOut(events int) {
 
 func (w *world) overview(spanMS int64) (wire.Overview, []Row) {
 	s := w.summarize(nil)
-	return s.Overview("default", s.Window(w.now-spanMS, w.now), nil, Page{Limit: wire.MaxLimit})
+	return s.Overview("default", s.Window(w.Wall-spanMS, w.Wall), nil, Page{Limit: wire.MaxLimit})
 }
 
 func (w *world) availability(service string, spanMS int64) (wire.Availability, Row) {
 	w.Helper()
 	s := w.summarize(nil)
-	a, row, known := s.Availability("default", service, s.Window(w.now-spanMS, w.now))
+	a, row, known := s.Availability("default", service, s.Window(w.Wall-spanMS, w.Wall))
 	if !known {
 		w.Fatalf("%q is not known", service)
 	}

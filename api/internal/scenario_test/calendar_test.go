@@ -25,10 +25,10 @@ func newCalendar(t *testing.T) calendar {
 
 // elect replaces the leader after a time without one, in which cluster time stands still.
 func (c calendar) elect(outageMS int64) {
-	c.Depose()
-	c.term, c.now, c.sender = c.term+1, c.now+outageMS, nil
-	c.Lead(c.term)
-	c.apply(&registry.Serve{Term: c.term, ClusterID: "c"})
+	c.Replica.Depose()
+	c.Term, c.Wall, c.sender = c.Term+1, c.Wall+outageMS, nil
+	c.Replica.Lead(c.Term)
+	c.apply(&registry.Serve{Term: c.Term, ClusterID: "c"})
 	c.failOver()
 	c.deliver(c.snapshot())
 }
@@ -38,10 +38,10 @@ func (c calendar) step(ms, ticked int64) {
 	c.pass(ms - ticked)
 	for range ticked / 100 {
 		c.mono += 100 * time.Millisecond
-		c.Tick(c.mono)
+		c.Replica.Tick(c.mono)
 	}
 	c.commit(ticked)
-	if expire, _ := c.Due(c.mono, 100, c.Suspects(c.mono, 100)); expire != nil {
+	if expire, _ := c.Replica.Due(c.mono, 100, c.Replica.Suspects(c.mono, 100)); expire != nil {
 		c.apply(expire)
 	}
 	c.deliver(c.snapshot())
@@ -49,11 +49,11 @@ func (c calendar) step(ms, ticked int64) {
 
 // until advances to a time, the first and the last seconds one by one, and returns the new messages.
 func (c calendar) until(at int64) string {
-	for began := c.now; c.now < at; {
-		if far := min(at-c.now-10*second, 30*minute); far > 0 && c.now-began >= 10*second {
+	for began := c.Wall; c.Wall < at; {
+		if far := min(at-c.Wall-10*second, 30*minute); far > 0 && c.Wall-began >= 10*second {
 			c.step(far, min(far, 10*second))
 		} else {
-			c.step(min(second, at-c.now), min(second, at-c.now))
+			c.step(min(second, at-c.Wall), min(second, at-c.Wall))
 		}
 	}
 	texts := strings.Join(c.texts, "\n")
@@ -118,10 +118,10 @@ func TestYearOfAWeekdayJob(t *testing.T) {
 				allowed = failoverGrace
 			}
 			quietUntil(deadline)
-			for c.now < deadline+lost+allowed {
+			for c.Wall < deadline+lost+allowed {
 				c.step(second, second)
 			}
-			hears(c.now, want)
+			hears(c.Wall, want)
 			lost, down = 0, true
 		}
 		send := func(r job.Report) {
@@ -146,16 +146,16 @@ func TestYearOfAWeekdayJob(t *testing.T) {
 			if fate == wire.RunHung || random.IntN(4) > 0 { // or else it is short, and its start is lost
 				send(job.Report{RunReport: wire.RunReport{ID: id, Start: true}})
 				if fate == wire.RunHung {
-					overdue(c.now+longest, "has not finished after 2h")
+					overdue(c.Wall+longest, "has not finished after 2h")
 					continue
 				}
-				quietUntil(c.now + random.Int64N(longest/second)*second)
+				quietUntil(c.Wall + random.Int64N(longest/second)*second)
 			}
 			send(job.Report{RunReport: wire.RunReport{ID: id, Output: "day " + id}, Ping: registry.Ping{Failed: fate == wire.RunFailed}})
 			if fate == wire.RunFailed {
-				hears(c.now, "\n> day "+id)
+				hears(c.Wall, "\n> day "+id)
 			} else if down {
-				hears(c.now+second, "backup is back")
+				hears(c.Wall+second, "backup is back")
 			}
 			down = fate == wire.RunFailed
 		}

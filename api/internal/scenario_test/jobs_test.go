@@ -28,7 +28,7 @@ func (c calendar) play(script string) {
 		r, x := parseReport(verb, strings.Fields(rest))
 		check := func(ok bool, got any) {
 			if !ok {
-				c.Fatalf("step %d (%s) at %v: got %v", i+1, step, wire.Time(c.now).Time(), got)
+				c.Fatalf("step %d (%s) at %v: got %v", i+1, step, wire.Time(c.Wall).Time(), got)
 			}
 		}
 		switch verb {
@@ -47,9 +47,9 @@ func (c calendar) play(script string) {
 		case "leave", "evict":
 			c.act(verb, "backup")
 		case "dismiss":
-			c.apply(ledger.Dismiss(wire.Dismissal{At: wire.Time(c.now)}, c.snapshot().Open...))
+			c.apply(ledger.Dismiss(wire.Dismissal{At: wire.Time(c.Wall)}, c.snapshot().Open...))
 		case "says":
-			texts := c.until(c.now + 10*second)
+			texts := c.until(c.Wall + 10*second)
 			check(strings.Contains(strings.ReplaceAll(texts, "\n", " "), rest), texts)
 		case "is":
 			got := "gone"
@@ -62,7 +62,7 @@ func (c calendar) play(script string) {
 			check(got == rest, got)
 		default:
 			d, err := time.ParseDuration(verb)
-			texts := c.until(c.now + d.Milliseconds())
+			texts := c.until(c.Wall + d.Milliseconds())
 			check(err == nil && texts == "", texts)
 		}
 	}

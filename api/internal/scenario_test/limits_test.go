@@ -116,7 +116,7 @@ func TestPruningSparesARepeatedDismissal(t *testing.T) {
 	seen := p.snapshot().Open
 	p.playAll("fail web-2")
 	p.apply(ledger.Dismiss(wire.Dismissal{}, seen...)) // too late
-	prune := p.source.Stored().Prune(time.Hour, wire.Time(p.now))
+	prune := p.source.Stored().Prune(time.Hour, wire.Time(p.Wall))
 	p.apply(ledger.Dismiss(wire.Dismissal{}, p.source.Stored().Open...))
 	p.commit(0, prune)
 	p.playAll("1s; open:")

@@ -49,18 +49,18 @@ type checker struct {
 
 func (c *checker) run() {
 	var leaderlessUntil int64
-	for c.now < dawn+60*minute {
-		c.advance(c.now > dawn+minute && c.now < dawn+30*minute)
-		if c.now == dawn+47*minute {
+	for c.Wall < dawn+60*minute {
+		c.advance(c.Wall > dawn+minute && c.Wall < dawn+30*minute)
+		if c.Wall == dawn+47*minute {
 			c.repair()
 		}
 		if c.random.IntN(150) == 0 {
 			c.note("failover")
 			c.failOver()
 			c.inbox.sender = nil
-			c.lossy, leaderlessUntil = c.random.IntN(3) == 0, c.now+c.random.Int64N(20*second)
+			c.lossy, leaderlessUntil = c.random.IntN(3) == 0, c.Wall+c.random.Int64N(20*second)
 		}
-		if c.now < leaderlessUntil {
+		if c.Wall < leaderlessUntil {
 			continue
 		}
 		s := c.snapshot()
@@ -68,7 +68,7 @@ func (c *checker) run() {
 			c.inbox.deliver(s)
 			c.checkMessages()
 		}
-		if (c.now-dawn)%(30*second) == 0 {
+		if (c.Wall-dawn)%(30*second) == 0 {
 			c.checkAgreement(s)
 		}
 	}
@@ -86,7 +86,7 @@ func (c *checker) fail(about wire.Subject, format string, args ...any) {
 	log := slices.DeleteFunc(slices.Clone(c.log), func(line string) bool {
 		return !strings.Contains(line, about.Name) && !strings.Contains(line, "failover")
 	})
-	c.Fatalf("%s\n%5d s  %s", strings.Join(log[max(0, len(log)-40):], "\n"), (c.now-dawn)/second, fmt.Sprintf(format, args...))
+	c.Fatalf("%s\n%5d s  %s", strings.Join(log[max(0, len(log)-40):], "\n"), (c.Wall-dawn)/second, fmt.Sprintf(format, args...))
 }
 
 func (c *checker) check(s *ledger.Snapshot) {
@@ -151,10 +151,10 @@ func (c *checker) healthyAt(t *thing, at int64) (ids []string) {
 
 // checkReported checks that an outage beyond the grace has an open incident that was told.
 func (c *checker) checkReported(t *thing, open *incident.Incident) {
-	outage := t.shortAt != 0 && t.excuseAt < t.shortAt && c.now > t.shortAt+ttl+grace
-	outage = outage && !slices.ContainsFunc(t.mishaps, func(m *mishap) bool { return c.now <= m.seenAt }) // a dead instance still counts
-	outage = outage || slices.ContainsFunc(t.mishaps, func(m *mishap) bool { return !m.over && c.now > m.seenAt })
-	silenced := c.now < c.silencedUntil[t.Name]
+	outage := t.shortAt != 0 && t.excuseAt < t.shortAt && c.Wall > t.shortAt+ttl+grace
+	outage = outage && !slices.ContainsFunc(t.mishaps, func(m *mishap) bool { return c.Wall <= m.seenAt }) // a dead instance still counts
+	outage = outage || slices.ContainsFunc(t.mishaps, func(m *mishap) bool { return !m.over && c.Wall > m.seenAt })
+	silenced := c.Wall < c.silencedUntil[t.Name]
 	switch {
 	case outage && open == nil:
 		c.fail(t.Subject, "%s has an outage, but no incident", t.Name)

@@ -48,7 +48,7 @@ func (b *inbox) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // deliver does what the leader does for a receiver. Without a sender it starts from the committed state.
 func (b *inbox) deliver(s *ledger.Snapshot) {
-	time.Sleep(time.Until(time.UnixMilli(b.now)))
+	time.Sleep(time.Until(time.UnixMilli(b.Wall)))
 	if b.sender == nil {
 		state := notify.NewState(s.Cursor.Step)
 		if stored := s.Receivers["inbox"]; stored != nil {
@@ -106,7 +106,7 @@ const messageDelay = 100 * second
 // checkAgreement compares the dashboard's overview, the metrics and the messages.
 func (c *checker) checkAgreement(s *ledger.Snapshot) {
 	summary := health.Summarize(c.View, c.source.Snapshot, nil)
-	_, rows := summary.Overview(ns, summary.Window(c.now-60*minute, c.now), nil, health.Page{Limit: wire.MaxLimit})
+	_, rows := summary.Overview(ns, summary.Window(c.Wall-60*minute, c.Wall), nil, health.Page{Limit: wire.MaxLimit})
 	open, down := c.scrape()
 	if open != len(s.Open) {
 		c.Fatalf("the metrics count %d open incidents of %d", open, len(s.Open))
@@ -131,13 +131,13 @@ func (c *checker) checkAgreement(s *ledger.Snapshot) {
 		switch {
 		case in.IsOpen() && in.Reported != 0 && !in.Silenced && !heard:
 			if c.owedSince[in.ID] == 0 {
-				c.owedSince[in.ID] = c.now
-			} else if c.now > c.owedSince[in.ID]+messageDelay {
+				c.owedSince[in.ID] = c.Wall
+			} else if c.Wall > c.owedSince[in.ID]+messageDelay {
 				c.fail(in.Subject, "no message says that %s", in.Summary())
 			}
 		case heard && in.IsOpen() && told.Outcome != "":
 			c.fail(in.Subject, "a message has ended an open incident: %s", told.Summary)
-		case heard && !in.IsOpen() && told.Outcome != in.Outcome && c.now > in.Memo.FailedAt+dawn+messageDelay:
+		case heard && !in.IsOpen() && told.Outcome != in.Outcome && c.Wall > in.Memo.FailedAt+dawn+messageDelay:
 			c.fail(in.Subject, "no message says that %s", in.Summary())
 		}
 	}

@@ -52,7 +52,7 @@ func (p *player) play(step string) {
 	switch verb {
 	case "open:", "ended:", "news:":
 		if got := strings.Join(p.observe(verb), ", "); got != rest {
-			p.Fatalf("after %v, %s\n got %q\nwant %q", time.Duration(p.now-dawn)*time.Millisecond, verb, got, rest)
+			p.Fatalf("after %v, %s\n got %q\nwant %q", time.Duration(p.Wall-dawn)*time.Millisecond, verb, got, rest)
 		}
 	case "expect":
 		p.expect(parseExpectation(args))
@@ -63,10 +63,10 @@ func (p *player) play(step string) {
 		p.silence(args[0], args[1], d.Milliseconds())
 	case "clock":
 		d, _ := time.ParseDuration(args[0])
-		p.now += d.Milliseconds()
+		p.Wall += d.Milliseconds()
 		p.apply()
 	case "dismiss":
-		p.apply(ledger.Dismiss(wire.Dismissal{Author: "ann", At: wire.Time(p.now)}, p.snapshot().Open...))
+		p.apply(ledger.Dismiss(wire.Dismissal{Author: "ann", At: wire.Time(p.Wall)}, p.snapshot().Open...))
 	case "on":
 		for _, id := range args[1:] {
 			p.register(id, p.childOf(args[0], serviceOf(id)))

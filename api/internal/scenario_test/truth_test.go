@@ -102,7 +102,7 @@ func newTruth(w *world, seed uint64) *truth {
 	add(wire.SubjectJob, "report", 1)
 	add(wire.SubjectInstance, "worker", 1)
 	add(wire.SubjectLock, "leader", 2)
-	if pay := add(wire.SubjectService, "pay", 3); w.Rules() >= registry.IncidentRules {
+	if pay := add(wire.SubjectService, "pay", 3); w.Replica.Rules() >= registry.IncidentRules {
 		pay.minimum = 2
 		w.expect(wire.Expectation{Subject: pay.Subject, Min: pay.minimum})
 	}
@@ -110,21 +110,21 @@ func newTruth(w *world, seed uint64) *truth {
 }
 
 func (g *truth) note(format string, args ...any) {
-	g.log = append(g.log, fmt.Sprintf("%5d s  ", (g.now-dawn)/second)+fmt.Sprintf(format, args...))
+	g.log = append(g.log, fmt.Sprintf("%5d s  ", (g.Wall-dawn)/second)+fmt.Sprintf(format, args...))
 }
 
 func (g *truth) after(least, most int, do func()) {
-	g.later = append(g.later, plan{g.now + int64(least+g.random.IntN(most-least+1))*second, do})
+	g.later = append(g.later, plan{g.Wall + int64(least+g.random.IntN(most-least+1))*second, do})
 }
 
 func (g *truth) setHealthy(p *proc, healthy bool) {
 	if healthy && !p.isHealthy() {
-		p.healthy = append(p.healthy, span{from: g.now})
+		p.healthy = append(p.healthy, span{from: g.Wall})
 		for _, m := range p.of.mishaps { // a restart before the expiry is no outage
-			m.over = m.over || len(p.of.healthy()) >= p.of.wanted(m) || m.id == p.id && g.now < m.seenAt
+			m.over = m.over || len(p.of.healthy()) >= p.of.wanted(m) || m.id == p.id && g.Wall < m.seenAt
 		}
 	} else if !healthy && p.isHealthy() {
-		p.healthy[len(p.healthy)-1].to = g.now
+		p.healthy[len(p.healthy)-1].to = g.Wall
 	}
 }
 
@@ -180,7 +180,7 @@ func (g *truth) stop(p *proc) {
 func (g *truth) advance(eventful bool) {
 	g.pass(second)
 	for i := 0; i < len(g.later); i++ {
-		if next := g.later[i]; next.at <= g.now {
+		if next := g.later[i]; next.at <= g.Wall {
 			g.later, i = slices.Delete(g.later, i, i+1), i-1
 			next.do()
 		}
@@ -193,14 +193,14 @@ func (g *truth) advance(eventful bool) {
 		if healthy >= t.minimum {
 			t.shortAt = 0
 		} else if t.shortAt == 0 {
-			t.shortAt = g.now
+			t.shortAt = g.Wall
 		}
 	}
 }
 
 func (g *truth) happen(t *thing) {
 	healthy, scalable := t.healthy(), t.Kind == wire.SubjectService && !t.busy
-	declares := g.Rules() >= registry.IncidentRules
+	declares := g.Replica.Rules() >= registry.IncidentRules
 	switch dice := g.random.IntN(20); {
 	case dice < 3 && scalable:
 		t.busy = true
@@ -214,7 +214,7 @@ func (g *truth) happen(t *thing) {
 		ms := int64(20+g.random.IntN(300)) * second
 		g.note("%s is silenced for %d s", t.Name, ms/second)
 		g.silence(wire.MatchAny, t.Name, ms)
-		g.silencedUntil[t.Name] = g.now + ms
+		g.silencedUntil[t.Name] = g.Wall + ms
 	case dice == 8 && declares:
 		g.dismiss(t)
 	case len(healthy) == 0:
@@ -246,7 +246,7 @@ func (g *truth) deploy(t *thing, old []*proc) {
 }
 
 func (g *truth) addMishap(t *thing, p *proc, delay int64) {
-	m := &mishap{id: p.id, at: g.now, seenAt: g.now + delay, had: len(t.healthy())}
+	m := &mishap{id: p.id, at: g.Wall, seenAt: g.Wall + delay, had: len(t.healthy())}
 	m.over, t.mishaps = m.had-1 >= t.wanted(m), append(t.mishaps, m)
 }
 
@@ -283,11 +283,11 @@ func (g *truth) dismiss(t *thing) {
 	for _, in := range g.snapshot().Open {
 		if in.Subject == t.Subject {
 			g.note("%s is dismissed", t.Name)
-			g.apply(ledger.Dismiss(wire.Dismissal{At: wire.Time(g.now)}, in))
+			g.apply(ledger.Dismiss(wire.Dismissal{At: wire.Time(g.Wall)}, in))
 			g.snapshot()
-			t.excuseAt = g.now
+			t.excuseAt = g.Wall
 			for _, m := range t.mishaps {
-				m.over = m.over || m.seenAt <= g.now
+				m.over = m.over || m.seenAt <= g.Wall
 			}
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -29,9 +30,7 @@ const (
 // world is a replica with a clock and a leader.
 type world struct {
 	testing.TB
-	*registry.Replica
-	now    int64
-	term   uint64
+	*replicatest.Store
 	mono   time.Duration    // stays 0 unless the replica itself expires leases
 	silent map[string]int64 // by id: when a lease that is going to expire was last heard from
 
@@ -45,13 +44,12 @@ type world struct {
 }
 
 func newWorld(t testing.TB, level uint32, keep registry.Retention) *world {
-	w := &world{TB: t, Replica: registry.NewReplica("n1"), now: dawn, term: 1, silent: map[string]int64{}}
+	w := &world{TB: t, Store: replicatest.New(), silent: map[string]int64{}}
+	w.Wall, w.Mono = dawn, func() time.Duration { return w.mono }
 	w.apply(&registry.Serve{Term: 1, ClusterID: "c", Retention: keep}, &registry.SetRules{Level: level, FirstRevision: registry.FirstRevision(dawn)})
 	w.failOver()
 	return w
 }
-
-func (w *world) View(f func(*registry.Replica, time.Duration)) { f(w.Replica, w.mono) }
 
 // failOver replaces the leader by one that has only the replica. Below level 4 that is a restart of the node.
 func (w *world) failOver() {
@@ -75,9 +73,7 @@ func (w *world) newLeader(source *evaluator.Source) *evaluator.Leader {
 }
 
 func (w *world) commit(advance int64, commands ...registry.Command) []registry.Result {
-	w.now += advance
-	e := registry.Entry{Wall: w.now, Advance: uint32(advance), Proposer: "n1", Commands: commands}
-	return w.Apply(registry.Position{Index: w.Index() + 1, Term: w.term}, &e, w.mono).Results
+	return w.Advance(advance, commands...).Results
 }
 
 func (w *world) apply(commands ...registry.Command) {
@@ -91,18 +87,18 @@ func (w *world) apply(commands ...registry.Command) {
 
 // pass lets time pass, and expires the leases that have been silent for their TTL. The leader does nothing meanwhile.
 func (w *world) pass(ms int64) {
-	for end := w.now + ms; w.now < end; {
-		next := min(end, w.now+5*minute)
+	for end := w.Wall + ms; w.Wall < end; {
+		next := min(end, w.Wall+5*minute)
 		for id, heard := range w.silent {
-			if l, alive := w.Lease(ns, id); alive {
+			if l, alive := w.Replica.Lease(ns, id); alive {
 				next = min(next, heard+int64(l.TTL))
 			}
 		}
-		w.commit(next - w.now)
+		w.commit(next - w.Wall)
 		for _, id := range slices.Sorted(maps.Keys(w.silent)) {
-			if l, alive := w.Lease(ns, id); !alive {
+			if l, alive := w.Replica.Lease(ns, id); !alive {
 				delete(w.silent, id)
-			} else if age := w.now - w.silent[id]; age >= int64(l.TTL) {
+			} else if age := w.Wall - w.silent[id]; age >= int64(l.TTL) {
 				delete(w.silent, id)
 				w.apply(&registry.Expire{Term: 1, Burials: []registry.Burial{{Epoch: l.Epoch, Seq: l.Seq, AgeMS: uint32(age)}}})
 			}
@@ -126,24 +122,24 @@ func (w *world) grant(id string, c registry.Command) {
 	w.Helper()
 	delete(w.silent, id)
 	w.apply(c)
-	l, _ := w.Lease(ns, id)
+	l, _ := w.Replica.Lease(ns, id)
 	w.apply(&registry.Renew{NS: ns, Beats: registry.Beats(nil).Append(l.Epoch, 1)})
 }
 
 // childOf returns the spec of an instance that the agent of a machine registers.
 func (w *world) childOf(machine, service string) registry.Spec {
-	agent, _ := w.Lease(ns, "agent:"+machine)
+	agent, _ := w.Replica.Lease(ns, "agent:"+machine)
 	return registry.Spec{Service: service, Parent: registry.Parent{ID: agent.ID, Epoch: agent.Epoch}}
 }
 
 // act does something to the lease of an id.
 func (w *world) act(verb, id string) {
 	w.Helper()
-	l, _ := w.Lease(ns, id)
+	l, _ := w.Replica.Lease(ns, id)
 	patch := &registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, State: new(registry.Draining), Check: &registry.CheckResult{}}
 	switch verb {
 	case "kill":
-		w.silent[id] = w.now
+		w.silent[id] = w.Wall
 	case "leave", "fail":
 		w.apply(&registry.Leave{NS: ns, ID: id, Epoch: l.Epoch, Failed: verb == "fail"})
 	case "evict":
@@ -160,17 +156,17 @@ func (w *world) act(verb, id string) {
 		w.grant(id, &registry.Contend{Grant: registry.Grant{NS: ns, ID: id, TTL: ttl}, Limit: 1})
 	case "ping", "ping-fail":
 		w.apply(&registry.Ping{NS: ns, ID: id, TTL: 60 * minute, Service: new("cron"), Failed: verb == "ping-fail"})
-		w.silent[id] = w.now
+		w.silent[id] = w.Wall
 	default:
 		w.Fatalf("unknown verb %q", verb)
 	}
 }
 
 func (w *world) silence(match, name string, ms int64) {
-	w.apply(ledger.Silence(wire.Silence{NS: ns, Match: match, Name: name, CreatedAt: wire.Time(w.now), Until: wire.Time(w.now + ms)}))
+	w.apply(ledger.Silence(wire.Silence{NS: ns, Match: match, Name: name, CreatedAt: wire.Time(w.Wall), Until: wire.Time(w.Wall + ms)}))
 }
 
 func (w *world) expect(x wire.Expectation) {
-	x.CreatedAt = wire.Time(w.now)
+	x.CreatedAt = wire.Time(w.Wall)
 	w.apply(ledger.Declare(ns, []wire.Expectation{x}, nil))
 }

@@ -4,11 +4,11 @@ package backendtest
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )
@@ -18,13 +18,9 @@ import (
 // other command fails with ErrNoLeader.
 type Node struct {
 	backend.Node // nil: the other methods panic
+	*replicatest.Store
 
-	Replica *registry.Replica
-	Mono    func() time.Duration // the process clock; always 0 by default
-	Wall    int64                // of the next entry, in Unix milliseconds
-	Events  *watch.Hub
-
-	mu sync.RWMutex // guards the contents of Replica
+	Events *watch.Hub
 }
 
 // Epoch is the epoch and the revision of every lease that Do grants.
@@ -32,14 +28,11 @@ const Epoch = 1_700_000_000_000
 
 // New returns a node with so many leases from Grant.
 func New(leases int) *Node {
-	n := &Node{Replica: registry.NewReplica("n1"), Mono: func() time.Duration { return 0 }, Wall: 1_795_000_000_000}
+	n := &Node{Store: replicatest.New()}
 	n.Events, _ = watch.New(watch.Config{ // fails only without these functions
-		Encode: render.EncodeEvent,
-		Revision: func() (revision uint64) {
-			n.View(func(r *registry.Replica, _ time.Duration) { revision = r.Revision() })
-			return revision
-		},
-		Log: func(uint64, int) ([]registry.Event, uint64, bool) { return nil, 0, true },
+		Encode:   render.EncodeEvent,
+		Revision: n.Revision,
+		Log:      func(uint64, int) ([]registry.Event, uint64, bool) { return nil, 0, true },
 	})
 	for i := range leases {
 		n.Apply(Grant(i))
@@ -59,25 +52,14 @@ func Grant(i int) *registry.Grant {
 	return g
 }
 
-// Apply applies commands to the replica, in one entry.
-func (n *Node) Apply(commands ...registry.Command) registry.Outcome {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	e := registry.Entry{Wall: n.Wall, Proposer: "n1", Commands: commands}
-	return n.Replica.Apply(registry.Position{Index: n.Replica.Index() + 1, Term: 1}, &e, n.Mono())
-}
-
 // Rows returns the leases that match a query.
 func (n *Node) Rows(q registry.Query) (rows []registry.Row) {
 	n.View(func(r *registry.Replica, mono time.Duration) { rows, _ = r.Rows(q, mono, nil) })
 	return rows
 }
 
-func (n *Node) View(f func(*registry.Replica, time.Duration)) {
-	n.mu.RLock()
-	defer n.mu.RUnlock()
-	f(n.Replica, n.Mono())
-}
+// View hides that of the nil backend.Node.
+func (n *Node) View(f func(*registry.Replica, time.Duration)) { n.Store.View(f) }
 
 func (n *Node) Record(kind registry.Kind, key []byte) ([]byte, bool, error) {
 	record, known := n.Replica.Record(kind, key)
