@@ -1,6 +1,9 @@
 package registry
 
-import "github.com/rollcall/rollcall/registry/internal/core"
+import (
+	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/leases"
+)
 
 // Entry is the content of one Raft log entry: commands that are applied in order and
 // share one time.
@@ -28,7 +31,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	s.stampEntry(at, e)
 	out := Outcome{Index: at.Index, Results: s.entry.makeResults(len(e.Commands))}
 	for i, c := range e.Commands {
-		s.entry.moment = newMoment(at.Index, i)
+		s.entry.moment = leases.NewMoment(at.Index, i)
 		out.Results[i] = s.applyCommand(c)
 	}
 	s.cascade()
@@ -36,7 +39,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	s.forgetCertificates()
 	s.forgetSightings()
 	s.forgetEvents()
-	s.forgetHolds()
+	s.holds.EndEntry()
 	s.unblockSlots()
 	for _, t := range s.topics {
 		t.EndEntry(before)
@@ -93,9 +96,9 @@ func (s *State) emitEvent(kind EventType, before, l *Lease, c *Certificate) {
 // deadEpochResult says why an epoch of an id is not live: a newer epoch holds the id,
 // the epoch ended, or nothing is known about it.
 func (s *State) deadEpochResult(ns, id string, epoch uint64) Result {
-	if slot, ok := s.findID(ns, id); ok && s.leases.at(slot).epoch > epoch {
+	if slot, ok := s.leases.FindID(ns, id); ok && s.leases.At(slot).Epoch > epoch {
 		r := s.unchangedResult(Superseded)
-		r.CurrentEpoch = s.leases.at(slot).epoch
+		r.CurrentEpoch = s.leases.At(slot).Epoch
 		return r
 	}
 	if c := s.endedCertificate(ns, id, epoch); c != nil {

@@ -294,7 +294,7 @@ func BenchmarkTick(b *testing.B) {
 			mono += TickEvery
 			l.deadlines.present = l.Clock(mono)
 			for range max(1, len(l.epochs)/500) {
-				slot, _ := l.findEpoch(l.epochs[random.IntN(len(l.epochs))])
+				slot, _ := l.leases.FindEpoch(l.epochs[random.IntN(len(l.epochs))])
 				l.deadlines.renewLease(slot, 10_000)
 			}
 			l.Tick(mono)

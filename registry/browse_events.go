@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"sort"
+
+	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
 // decodeWeight is the cost of decoding an event, in events whose head is read.
@@ -54,7 +56,7 @@ func (q *EventSelection) newSieve() *Sieve {
 	sv := NewSieve(Interest{NS: q.NS})
 	sv.requireIfSet(byID, q.ID)
 	if q.Service != nil {
-		sv.require(byService, *q.Service)
+		sv.require(leases.ByService, *q.Service)
 	}
 	var types []string
 	for _, t := range q.Types {

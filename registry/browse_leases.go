@@ -1,6 +1,10 @@
 package registry
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/leases"
+)
 
 // browseStep is how many leases, end records, events or locks one step of a scan for people reads.
 const browseStep = 1024
@@ -9,7 +13,7 @@ const browseStep = 1024
 // is cheap to copy and may be kept.
 type Brief struct {
 	NS, ID, Service string
-	details         details
+	details         leases.Details
 	EndedAt         int64 // Unix milliseconds; 0 for a live lease
 	Port            uint16
 	Standing
@@ -29,7 +33,7 @@ func (b *Brief) Spec(spec *Spec) {
 	if b.details == "" {
 		*spec = Spec{Tags: spec.Tags[:0], Meta: spec.Meta[:0]}
 	} else {
-		b.details.unpack(spec)
+		spec.unpack(b.details)
 	}
 	spec.Service, spec.Port = b.Service, b.Port
 }
@@ -49,13 +53,13 @@ func (q *Selection) newSieve(rules uint32) *Sieve {
 	}
 	sv := NewSieve(Interest{NS: q.NS})
 	if q.Service != nil {
-		sv.require(byService, *q.Service)
+		sv.require(leases.ByService, *q.Service)
 	}
-	sv.requireIfSet(byOwner, q.Owner)
-	sv.requireIfSet(byParent, q.Parent)
+	sv.requireIfSet(leases.ByOwner, q.Owner)
+	sv.requireIfSet(leases.ByParent, q.Parent)
 	if rules >= PresenceRules { // else an end record has no tags, but may lead to a lease that has
 		for _, tag := range q.Tags {
-			sv.require(byTag, tag)
+			sv.require(leases.ByTag, tag)
 		}
 	}
 	return sv
@@ -97,15 +101,15 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 	keep := func(b *Brief, isChild bool) {
 		if sc.selects(b) {
 			if isChild {
-				b.Parent = s.selectedStanding(sc, b.NS, b.details.ties().Parent.ID)
+				b.Parent = s.selectedStanding(sc, b.NS, b.details.Ties().Parent.ID)
 			}
 			found = append(found, *b)
 		}
 	}
-	keepLease := func(l *lease) {
-		if g := s.groups.at(l.group); sc.selectsGroup(g.ns.name, g.service) {
+	keepLease := func(l *leases.Lease) {
+		if g := s.leases.Group(l.Group); sc.selectsGroup(g.NS(), g.Service) {
 			b := s.briefOfLease(l, &sc.spec)
-			keep(&b, l.marks&child != 0)
+			keep(&b, l.IsChild())
 		}
 	}
 	if sc.phase != inEnds {
@@ -121,11 +125,11 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 		if sc.brief = c.brief(); c.Revision <= sc.began && sc.WantsEnd != nil && !sc.WantsEnd(&sc.brief) {
 			return
 		}
-		slot, lives := s.findID(c.NS, c.ID)
+		slot, lives := s.leases.FindID(c.NS, c.ID)
 		switch {
-		case lives && s.leases.at(slot).epoch <= sc.began, s.certificates.newest(c.NS, c.ID) != c:
+		case lives && s.leases.At(slot).Epoch <= sc.began, s.certificates.newest(c.NS, c.ID) != c:
 		case lives: // it may have come too late to be seen among the leases
-			keepLease(s.leases.at(slot))
+			keepLease(s.leases.At(slot))
 		default:
 			keep(&sc.brief, isChild)
 		}
@@ -134,30 +138,30 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 }
 
 // stepLeases visits the next live leases that may be selected.
-func (s *State) stepLeases(sc *IDScan, visit func(*lease)) (more bool) {
+func (s *State) stepLeases(sc *IDScan, visit func(*leases.Lease)) (more bool) {
 	q := Query{NS: sc.NS, Owner: sc.Owner, Parent: sc.Parent, Tags: sc.Tags}
 	if sc.Service != nil {
 		q.Service = *sc.Service
 	}
-	hash, _ := s.postings.smallestSet(&q) // every set is sorted by id, so it may differ between steps
-	end := uint32(len(s.leases.chunks) * chunkSize)
+	set, _ := q.smallestSet(&s.leases) // every set is sorted by id, so it may differ between steps
+	end := uint32(s.leases.Slots())
 	if sc.phase == notBegun {
-		if sc.began, sc.phase = s.core.Revision, inIndex; sc.NS == "" || s.postings.counts[hash] > max(browseStep, end/slabFraction) {
+		if sc.began, sc.phase = s.core.Revision, inIndex; sc.NS == "" || s.leases.Count(set) > max(browseStep, int(end/slabFraction)) {
 			sc.phase = inSlab
 		}
 	}
 	if sc.phase == inSlab {
 		for next := min(sc.slot+browseStep, end); sc.slot < next; sc.slot++ {
-			if l := s.leases.at(sc.slot); l.epoch != 0 {
+			if l := s.leases.At(sc.slot); l.Epoch != 0 {
 				visit(l)
 			}
 		}
 		return sc.slot < end
 	}
 	left := browseStep
-	s.postings.visitFrom(hash, sc.after, true, func(slot uint32, id string) bool {
+	s.leases.Visit(set, sc.after, true, func(slot uint32, id string) bool {
 		if more = left <= 0 && id != sc.after; !more { // namespaces with the same hash may share an id
-			visit(s.leases.at(slot))
+			visit(s.leases.At(slot))
 			sc.after, left = id, left-1
 		}
 		return !more
@@ -167,7 +171,7 @@ func (s *State) stepLeases(sc *IDScan, visit func(*lease)) (more bool) {
 
 // IDCount returns the number of live leases and kept end records, which no IDScan of an unchanging
 // state exceeds.
-func (s *State) IDCount() int { return s.leases.live + len(s.certificates.byEpoch) }
+func (s *State) IDCount() int { return s.leases.Len() + len(s.certificates.byEpoch) }
 
 func (sc *IDScan) selectsGroup(ns, service string) bool {
 	return (sc.NS == "" || ns == sc.NS) && (sc.Service == nil || service == *sc.Service)
@@ -188,8 +192,8 @@ func (sc *IDScan) selects(b *Brief) bool {
 
 func (s *State) selectedStanding(sc *IDScan, ns, id string) Standing {
 	var b Brief
-	if slot, lives := s.findID(ns, id); lives {
-		b = s.briefOfLease(s.leases.at(slot), &sc.spec)
+	if slot, lives := s.leases.FindID(ns, id); lives {
+		b = s.briefOfLease(s.leases.At(slot), &sc.spec)
 	} else if c := s.certificates.newest(ns, id); c != nil {
 		b = c.brief()
 	}
@@ -199,10 +203,10 @@ func (s *State) selectedStanding(sc *IDScan, ns, id string) Standing {
 	return b.Standing
 }
 
-func (s *State) briefOfLease(l *lease, scratch *Spec) Brief {
-	g := s.groups.at(l.group)
-	b := Brief{NS: g.ns.name, ID: l.packed.id(), Service: g.service, details: l.packed.details(), Port: l.port, Standing: Standing{State: l.state}}
-	if l.state == Draining {
+func (s *State) briefOfLease(l *leases.Lease, scratch *Spec) Brief {
+	g := s.leases.Group(l.Group)
+	b := Brief{NS: g.NS(), ID: l.ID(), Service: g.Service, details: l.Packed.Details(), Port: l.Port, Standing: Standing{State: LeaseState(l.State)}}
+	if l.State == leases.Draining {
 		b.Spec(scratch)
 		b.Critical = scratch.Check.Critical
 	}
@@ -263,7 +267,7 @@ func (s *State) ChildCount(l *Lease) int {
 	if _, some := s.families.first(kin{parent: l.Epoch}); !some {
 		return 0
 	}
-	return int(s.postings.counts[s.postings.hash(byParent, l.NS, l.ID, "")])
+	return s.leases.Count(s.leases.SetOf(leases.ByParent, l.NS, l.ID, ""))
 }
 
 // ScanLockNames appends the next locks after one, by namespace and name, to found. It appends none

@@ -39,7 +39,9 @@ type certificate struct {
 	Certificate
 	key   string // idempotency key of the ended epoch
 	ended uint64 // cluster time
-	marks mark
+
+	dirty  bool // the next Flush writes it
+	stored bool // the durable image has it
 
 	previous, next *certificate // in its list
 	block          *endBlock
@@ -104,7 +106,7 @@ func (k *certificates) newest(ns, id string) (newest *certificate) {
 
 // add appends the certificate of the lease that ended last.
 func (k *certificates) add(c *certificate) {
-	list, ties := &k.lists[plainEnds], c.details.ties()
+	list, ties := &k.lists[plainEnds], c.details.Ties()
 	if ties.IsChild() {
 		list = &k.lists[childEnds]
 	} else if ties.Pinged {
@@ -252,8 +254,10 @@ func (s *State) forgetPingedBefore(c *certificate) {
 func (s *State) forgetCertificate(list *certificateList, c *certificate) {
 	s.certificates.remove(list, c)
 	s.core.Sum -= digestCertificate(c)
-	s.image.recordLost(record.KindCertificate, c.Revision, c.marks)
-	c.marks = 0
+	if c.stored {
+		s.image.recordLost(record.KindCertificate, c.Revision)
+	}
+	c.dirty, c.stored = false, false
 }
 
 // Certificate returns the newest certificate of an id that is kept.

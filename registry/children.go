@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"iter"
 
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/ordered"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
@@ -18,7 +19,9 @@ type kin struct {
 	epoch  uint64
 }
 
-func kinOf(l *lease, parent uint64) kin { return kin{parent, record.Bit(l.state == Held, 1), l.epoch} }
+func kinOf(l *leases.Lease, parent uint64) kin {
+	return kin{parent, record.Bit(l.State == leases.Held, 1), l.Epoch}
+}
 
 // families finds the children of a lease, and those that have yet to follow their parent. It has
 // no records: the leases say which children are left, so every replica continues a cascade alike.
@@ -54,12 +57,12 @@ func (f *families) unsettle(epoch uint64) {
 	}
 }
 
-func (s *State) addChild(l *lease, parent uint64) {
+func (s *State) addChild(l *leases.Lease, parent uint64) {
 	s.families.children.ReplaceOrInsert(kinOf(l, parent))
 	if planted && s.core.Faults.CascadeNotResumed {
 		return
 	}
-	if slot, alive := s.findEpoch(parent); !alive || (s.leases.at(slot).state == Held) != (l.state == Held) {
+	if slot, alive := s.leases.FindEpoch(parent); !alive || (s.leases.At(slot).State == leases.Held) != (l.State == leases.Held) {
 		s.families.unsettled.ReplaceOrInsert(parent)
 	}
 }
@@ -81,26 +84,26 @@ func (s *State) cascade() {
 
 // settleChild ends, holds or releases one child of a parent. It returns false if none needs that.
 func (s *State) settleChild(parent uint64) bool {
-	parentSlot, alive := s.findEpoch(parent)
-	held := alive && s.leases.at(parentSlot).state == Held
+	parentSlot, alive := s.leases.FindEpoch(parent)
+	held := alive && s.leases.At(parentSlot).State == leases.Held
 	from := kin{parent: parent, held: record.Bit(alive && !held, 1)}
 	k, some := s.families.first(from)
 	if !some || alive && k.held != from.held {
 		return false
 	}
-	slot, _ := s.findEpoch(k.epoch)
+	slot, _ := s.leases.FindEpoch(k.epoch)
 	if !alive {
 		s.endOrphan(slot, parent)
 		return true
 	}
-	l := s.leases.at(slot)
+	l := s.leases.At(slot)
 	s.families.children.Delete(k)
 	s.core.NextRevision()
 	if held {
-		s.setLeaseState(slot, Held, l.state, EventHeld)
+		s.setLeaseState(slot, leases.Held, l.State, EventHeld)
 	} else {
-		s.setLeaseState(slot, l.resumes(), 0, EventReleased)
-		s.timer.renewLease(slot, l.ttl) // its holder gets the time to renew it, too
+		s.setLeaseState(slot, l.Resumes(), 0, EventReleased)
+		s.timer.renewLease(slot, l.TTL) // its holder gets the time to renew it, too
 	}
 	s.families.children.ReplaceOrInsert(kinOf(l, parent))
 	return true
@@ -143,7 +146,7 @@ func (s *State) Cascading() bool {
 func (s *State) Children(epoch uint64) iter.Seq[Lease] {
 	return func(yield func(Lease) bool) {
 		s.families.children.AscendRange(kin{parent: epoch}, kin{parent: epoch + 1}, func(k kin) bool {
-			slot, _ := s.findEpoch(k.epoch)
+			slot, _ := s.leases.FindEpoch(k.epoch)
 			return yield(s.leaseCopy(slot))
 		})
 	}
@@ -154,46 +157,28 @@ func (s *State) WhyNotLive(ns, id string, epoch uint64) Result {
 	return s.deadEpochResult(ns, id, epoch)
 }
 
-// parentOf returns the slot of the parent of a lease, if it has a live one.
-func (s *State) parentOf(l *lease) (slot uint32, ok bool) {
-	if l.marks&child == 0 {
-		return 0, false
-	}
-	return s.findEpoch(l.ties().Parent.Epoch)
-}
-
-// timedBy returns the slot whose deadline applies to a lease: its own, or that of its parent.
-func (s *State) timedBy(slot uint32) uint32 {
-	if l := s.leases.at(slot); l.marks&follows != 0 {
-		if parent, alive := s.parentOf(l); alive {
-			return parent
-		}
-	}
-	return slot
-}
-
 // renewedAt returns the time of the last renewal. Those of its parent count for a child without a TTL.
-func (s *State) renewedAt(l *lease) int64 {
-	if l.marks&follows == 0 {
-		return l.renewed
+func (s *State) renewedAt(l *leases.Lease) int64 {
+	if !l.FollowsParent() {
+		return l.Renewed
 	}
-	parent := l.ties().Parent.Epoch
-	if slot, alive := s.findEpoch(parent); alive {
-		return max(l.renewed, s.leases.at(slot).renewed)
+	parent := l.Ties().Parent.Epoch
+	if slot, alive := s.leases.FindEpoch(parent); alive {
+		return max(l.Renewed, s.leases.At(slot).Renewed)
 	}
 	if c := s.certificates.byEpoch[parent]; c != nil {
-		return max(l.renewed, c.RenewedAt)
+		return max(l.Renewed, c.RenewedAt)
 	}
-	return l.renewed
+	return l.Renewed
 }
 
 // sharesHold reports whether a child must not expire by its own TTL, because its parent is held or
 // may be about to be.
 func (d *Deadlines) sharesHold(slot uint32, now LeaseTime) bool {
 	s := d.guard.state
-	parent, alive := s.parentOf(s.leases.at(slot))
+	parent, alive := s.leases.ParentOf(s.leases.At(slot))
 	if planted && d.faults.ChildIgnoresHold {
 		return false
 	}
-	return alive && (s.leases.at(slot).state == Held || s.leases.at(parent).state == Held || d.guard.protects(parent) && *d.deadline(parent) <= now)
+	return alive && (s.leases.At(slot).State == leases.Held || s.leases.At(parent).State == leases.Held || d.guard.protects(parent) && *d.deadline(parent) <= now)
 }

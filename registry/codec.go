@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -93,43 +94,25 @@ func (r *reader) err() error {
 	return r.Err()
 }
 
-func (r *reader) pairs() []Pair {
-	return record.ReadList(&r.Reader, 2, func() Pair { return Pair{Key: r.Text(), Value: r.Text()} })
-}
+func (r *reader) pairs() []Pair { return asPairs(leases.ReadPairs(&r.Reader)) }
 
-func (r *reader) origin() (from origin) {
-	if from.key = r.Text(); from.key != "" {
-		from.replaced = r.Uvarint()
-	}
-	return from
-}
-
-func appendOrigin(dst []byte, from origin) []byte {
-	dst = record.AppendString(dst, from.key)
-	if from.key != "" {
-		dst = binary.AppendUvarint(dst, from.replaced)
-	}
-	return dst
-}
-
-func appendPairs(dst []byte, list []Pair) []byte {
-	dst = binary.AppendUvarint(dst, uint64(len(list)))
-	for _, p := range list {
-		dst = record.AppendString(record.AppendString(dst, p.Key), p.Value)
-	}
-	return dst
-}
+func appendPairs(dst []byte, list []Pair) []byte { return leases.AppendPairs(dst, fromPairs(list)) }
 
 // specTies is added to the port of an encoded Spec if ties follow its other fields.
 const specTies = 1 << 16
 
 func appendSpec(dst []byte, s *Spec) []byte {
-	port := uint64(s.Port)
-	if s.hasTies() {
+	port, tied := uint64(s.Port), s.hasTies()
+	if tied {
 		port += specTies
 	}
 	dst = binary.AppendUvarint(record.AppendString(record.AppendString(dst, s.Service), s.Address), port)
-	return appendTies(appendPairs(record.AppendStrings(dst, s.Tags), s.Meta), s)
+	dst = appendPairs(record.AppendStrings(dst, s.Tags), s.Meta)
+	if tied {
+		ties := s.ties()
+		dst = ties.Append(dst)
+	}
+	return dst
 }
 
 func (r *reader) spec() Spec {
@@ -139,16 +122,8 @@ func (r *reader) spec() Spec {
 	if port >= 2*specTies {
 		r.Fail()
 	} else if port >= specTies {
-		r.ties(&s)
-	}
-	return s
-}
-
-// details reads the rest of its data as the details of a lease.
-func (r *reader) details() Spec {
-	s := Spec{Address: r.Text(), Tags: r.Texts(), Meta: r.pairs()}
-	if r.Len() > 0 {
-		r.ties(&s)
+		ties := leases.ReadTies(&r.Reader)
+		s.setTies(&ties)
 	}
 	return s
 }
@@ -222,12 +197,12 @@ func (r *reader) certificate() Certificate {
 		c.EvictedBy = r.Text()
 	}
 	if hasSpec {
-		port, inner := r.Uvarint16(), newReader(r.Bytes())
-		spec := inner.details()
-		if spec.Port = port; inner.err() != nil {
+		port, inner := r.Uvarint16(), record.NewReader(r.Bytes())
+		content := leases.ReadDetails(&inner)
+		if inner.Err() != nil {
 			r.Fail()
 		}
-		c.setSpec(&spec)
+		c.details, c.port = content.Details(), port
 	}
 	if c.Failed {
 		c.Reason = r.Text()

@@ -81,7 +81,7 @@ func (r *Replica) noteRetries(e *Entry, out *Outcome) {
 			if result.Beats[j].Code != Duplicate {
 				continue
 			}
-			if slot, alive := r.findEpoch(renewedEpoch(e.Commands[i], j)); alive && r.leases.at(slot).marks&follows == 0 {
+			if slot, alive := r.leases.FindEpoch(renewedEpoch(e.Commands[i], j)); alive && !r.leases.At(slot).FollowsParent() {
 				_, _, ttl := d.leases(slot)
 				d.scheduleCheck(slot, d.present+LeaseTime(ttl)+2*delay)
 			}

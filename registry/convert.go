@@ -3,6 +3,7 @@ package registry
 import (
 	"unsafe"
 
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 )
@@ -30,4 +31,13 @@ func asIdentities(list []mail.Identity) []Identity {
 
 func fromMessageIDs(list []MessageID) []mail.MessageID {
 	return unsafe.Slice((*mail.MessageID)(unsafe.SliceData(list)), len(list))
+}
+
+// asPairs and fromPairs keep the capacity, so that unpacking can reuse a slice.
+func asPairs(list []leases.Pair) []Pair {
+	return unsafe.Slice((*Pair)(unsafe.SliceData(list)), cap(list))[:len(list)]
+}
+
+func fromPairs(list []Pair) []leases.Pair {
+	return unsafe.Slice((*leases.Pair)(unsafe.SliceData(list)), cap(list))[:len(list)]
 }

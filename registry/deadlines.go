@@ -87,7 +87,7 @@ func (d *Deadlines) startLease(slot, ttl uint32) {
 	if at := d.deadline(slot); !(planted && d.faults.SlotInherits) || *at == 0 {
 		*at = d.present + LeaseTime(ttl)
 	}
-	if d.guard.state.leases.at(slot).marks&follows == 0 || planted && d.faults.ChildExpiresAlone {
+	if !d.guard.state.leases.At(slot).FollowsParent() || planted && d.faults.ChildExpiresAlone {
 		d.scheduleCheck(slot, *d.deadline(slot)+margin(ttl))
 	}
 }
@@ -114,7 +114,7 @@ func (d *Deadlines) remainingFrom(slot uint32, now LeaseTime) int64 {
 	if int(slot>>deadBits) >= len(d.at) {
 		return 0
 	}
-	return int64(d.deadlineAt(d.guard.state.timedBy(slot), now) - now)
+	return int64(d.deadlineAt(d.guard.state.leases.TimedBy(slot), now) - now)
 }
 
 // now returns the judge's time at the last tick, and read the time at mono.
@@ -125,7 +125,7 @@ func (d *Deadlines) read(mono time.Duration) LeaseTime {
 }
 
 func (d *Deadlines) wheelOf(slot uint32) *wheel.Wheel {
-	if d.guard.state.leases.at(slot).marks&contends != 0 {
+	if d.guard.state.leases.At(slot).IsContender() {
 		return d.locks
 	}
 	return d.wheel

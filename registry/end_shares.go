@@ -3,6 +3,8 @@ package registry
 import (
 	binheap "container/heap"
 	"strings"
+
+	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
 // The weights of end records. They are part of the rules.
@@ -51,9 +53,9 @@ const visits = ":"
 
 // queueName returns the service of an end record, or visits for a device, a membership, a lease
 // whose id can be that of a contender, and a clean end without a service.
-func (c *certificate) queueName(ties *Spec) string {
+func (c *certificate) queueName(ties *leases.Ties) string {
 	switch {
-	case ties.Owner != "", ties.IsChild() && !c.details.isInstance():
+	case ties.Owner != "", ties.IsChild() && !c.details.IsInstance():
 		return visits
 	case c.Service == "" && (!c.Died() || !ties.Pinged && strings.Contains(c.ID, ":")):
 		return visits

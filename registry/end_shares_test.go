@@ -165,7 +165,7 @@ func TestEndRecordsGiveWayAsInTheModel(t *testing.T) {
 			e := weighedEnd{
 				ns: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "ns"), id: fmt.Sprint(rapid.IntRange(0, 9).Draw(rt, "id")),
 				queue: spec.Service, epoch: b.r.core.Revision + 1, died: rapid.Bool().Draw(rt, "died"),
-				size: uint64(endWeight + len(appendDetails(nil, &spec))),
+				size: uint64(endWeight + len(new(spec.content()).Details())),
 			}
 			if spec.Owner != "" {
 				e.queue = visits

@@ -3,6 +3,7 @@ package registry
 import (
 	"encoding/binary"
 
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -50,8 +51,8 @@ type eventHead struct {
 }
 
 func (e eventRecord) head() eventHead {
-	c := cutter(e)
-	h := eventHead{cluster: c.uvarint(), wall: c.varint(), ns: c.string(), id: c.string()}
+	c := record.Cutter(e)
+	h := eventHead{cluster: c.Uvarint(), wall: c.Varint(), ns: c.Text(), id: c.Text()}
 	if h.kind = EventType(c[0]); c[1]&eventPresence != 0 {
 		h.calm, h.failed = c[2]&presenceCalm != 0, c[2]&presenceFailed != 0
 	}
@@ -200,7 +201,7 @@ func (r *reader) eventLease(ev *Event, spec Spec) *Lease {
 	l.Epoch, l.Revision = ev.Revision-r.Uvarint(), ev.Revision-r.Uvarint()
 	l.Seq, l.TTL, l.Renewals, l.Missed = r.Uvarint(), r.Uvarint32(), r.Uvarint(), r.Uvarint()
 	l.GrantedAt, l.RenewedAt = ev.At-r.Varint(), ev.At-r.Varint()
-	if !l.State.lives(l.Resumes) {
+	if !leases.ValidState(leases.State(l.State), leases.State(l.Resumes)) {
 		r.Fail()
 	}
 	return l

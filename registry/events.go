@@ -271,7 +271,7 @@ func (s *State) forgetOldestEvent() {
 	s.events.forgetOldest()
 	s.core.Sum -= digestEvent(old.revision, old.record)
 	if old.revision <= s.events.stored {
-		s.image.recordLost(record.KindEvent, old.revision, stored)
+		s.image.recordLost(record.KindEvent, old.revision)
 	} else {
 		s.image.countHistory(-int(old.record.weight()))
 	}

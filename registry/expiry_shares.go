@@ -23,7 +23,7 @@ func (s *expiryShares) take(group uint32, now LeaseTime) bool {
 // that went ahead expire before it has counted the rest.
 func (d *Deadlines) park(slot uint32) {
 	w := d.wheelOf(slot)
-	if w != d.locks && !d.guard.protects(slot) && d.shares.take(d.guard.state.leases.at(slot).group, d.now()) {
+	if w != d.locks && !d.guard.protects(slot) && d.shares.take(d.guard.state.leases.At(slot).Group, d.now()) {
 		w.ParkAhead(slot)
 	} else {
 		w.Park(slot)

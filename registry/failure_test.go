@@ -99,8 +99,8 @@ func TestCheckLastsWhileTheLeaseDrains(t *testing.T) {
 		{new(Draining), &critical, "draining a", critical},
 	} {
 		events := b.wantEvents(step.events, &Patch{NS: "ns", ID: "a", Epoch: epoch, State: step.state, Check: step.check})
-		slot, _ := b.r.findEpoch(epoch)
-		if got := b.r.leases.at(slot).ties().Check; got != step.want {
+		slot, _ := b.r.leases.FindEpoch(epoch)
+		if got := CheckResult(b.r.leases.At(slot).Ties().Check); got != step.want {
 			t.Errorf("step %d: the ties have the check %+v", i, got)
 		}
 		reload()

@@ -68,7 +68,7 @@ func (s *State) Flapping(ns, id string, now uint64) bool {
 	if s.events.flaps == 0 {
 		return false
 	}
-	i := s.events.newestOf(s.hashID(ns, id), ns, id)
+	i := s.events.newestOf(s.leases.HashID(ns, id), ns, id)
 	if i < 0 {
 		return false
 	}

@@ -85,7 +85,7 @@ func (r *Replica) CensusMark() CensusMark {
 	for i := range ends {
 		ends[i] = r.certificates.lists[i].count
 	}
-	return CensusMark{r.version.replica, r.first, r.events.dropped.revision, r.leases.live, r.events.count, ends, r.certificates.removed, r.events.dropped.wall}
+	return CensusMark{r.version.replica, r.first, r.events.dropped.revision, r.leases.Len(), r.events.count, ends, r.certificates.removed, r.events.dropped.wall}
 }
 
 // LastWall returns the wall time of the last entry, in Unix milliseconds.
@@ -154,11 +154,11 @@ func (c *Census) copyLeases(s *State) (more bool) {
 	if c.nextSlot == 0 {
 		c.settled = len(c.Events)
 	}
-	end := len(s.leases.chunks) * chunkSize
+	end := s.leases.Slots()
 	for to := min(c.nextSlot+leaseScanStep, end); c.nextSlot < to; c.nextSlot++ {
-		if l := s.leases.at(uint32(c.nextSlot)); l.epoch != 0 && l.revision <= c.Base {
-			traits := l.packed.details().traits(l.state, l.port, l.marks&tied != 0)
-			c.Leases = append(c.Leases, BaseLease{l.packed.id(), l.epoch, l.granted, c.serviceOf(s, l.group), traits, l.revision != l.epoch})
+		if l := s.leases.At(uint32(c.nextSlot)); l.Epoch != 0 && l.Revision <= c.Base {
+			traits := packedTraits(l.Packed.Details(), LeaseState(l.State), l.Port, l.HasTies())
+			c.Leases = append(c.Leases, BaseLease{l.ID(), l.Epoch, l.Granted, c.serviceOf(s, l.Group), traits, l.Revision != l.Epoch})
 		}
 	}
 	return c.nextSlot < end
@@ -168,11 +168,11 @@ func (c *Census) copyLeases(s *State) (more bool) {
 // Base cannot have been reused.
 func (c *Census) serviceOf(s *State, number uint32) uint32 {
 	if int(number) >= len(c.groups) {
-		c.groups = append(c.groups, make([]uint32, len(s.groups.list)-len(c.groups))...)
+		c.groups = append(c.groups, make([]uint32, len(s.leases.Groups())-len(c.groups))...)
 	}
 	if c.groups[number] == 0 {
-		g := s.groups.at(number)
-		c.Services = append(c.Services, ServiceName{g.ns.name, g.service})
+		g := s.leases.Group(number)
+		c.Services = append(c.Services, ServiceName{g.NS(), g.Service})
 		c.groups[number] = uint32(len(c.Services))
 	}
 	return c.groups[number] - 1

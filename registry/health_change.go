@@ -1,5 +1,10 @@
 package registry
 
+import (
+	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
+
 // Traits has the facts about a lease on which the health of its service depends.
 type Traits struct {
 	State     LeaseState // 0 for no lease
@@ -10,17 +15,17 @@ type Traits struct {
 	Addressed bool // it has an address or a port
 }
 
-func traitsOf(state LeaseState, addressed bool, ties *Spec) Traits {
+func traitsOf(state LeaseState, addressed bool, ties *leases.Ties) Traits {
 	return Traits{state, ties.Check.Critical, ties.Pinged, ties.Owner != "", ties.Contends, addressed}
 }
 
-// traits returns the traits of a lease with these details, which may be empty.
-func (d details) traits(state LeaseState, port uint16, hasTies bool) Traits {
-	var ties Spec
+// packedTraits returns the traits of a lease with these details, which may be empty.
+func packedTraits(d leases.Details, state LeaseState, port uint16, hasTies bool) Traits {
+	var ties leases.Ties
 	if hasTies {
-		ties = d.ties()
+		ties = d.Ties()
 	}
-	return traitsOf(state, port != 0 || d != "" && d[0] != 0, &ties)
+	return traitsOf(state, port != 0 || d.HasAddress(), &ties)
 }
 
 // Outline is the part of a lease that a Change has.
@@ -54,8 +59,8 @@ type KeptEvent struct {
 
 // Time returns the cluster time and the wall time of the event.
 func (e KeptEvent) Time() (clusterMS uint64, wall int64) {
-	c := cutter(e.record)
-	return c.uvarint(), c.varint()
+	c := record.Cutter(e.record)
+	return c.Uvarint(), c.Varint()
 }
 
 // Event returns the whole event.
@@ -79,72 +84,65 @@ func (s *State) AppendKeptEvents(dst []KeptEvent, after uint64) (_ []KeptEvent, 
 
 // Read overwrites ch with the event. Unlike eventRecord.decode, it does not allocate.
 func (e KeptEvent) Read(ch *Change) {
-	c := cutter(e.record)
-	c.uvarint()
-	*ch = Change{Revision: e.Revision, At: c.varint(), NS: c.string(), ID: c.string()}
+	c := record.Cutter(e.record)
+	c.Uvarint()
+	*ch = Change{Revision: e.Revision, At: c.Varint(), NS: c.Text(), ID: c.Text()}
 	kind, carried := EventType(c[0]), c[1]
 	var presence byte
 	if c = c[2:]; carried&eventPresence != 0 {
 		presence, c = c[0], c[1:]
 	}
 	if presence&presenceSeen != 0 {
-		c.varint()
+		c.Varint()
 	}
 	if carried&eventLease != 0 {
-		c.outlineSpec(&ch.After)
-		c.outlineLease(ch, &ch.After)
+		outlineSpec(&c, &ch.After)
+		outlineLease(&c, ch, &ch.After)
 	}
 	if carried&eventSameSpec != 0 {
 		ch.Before = ch.After
 	} else if carried&eventBefore != 0 {
-		c.outlineSpec(&ch.Before)
+		outlineSpec(&c, &ch.Before)
 	}
 	if carried&eventBefore != 0 {
-		c.outlineLease(ch, &ch.Before)
+		outlineLease(&c, ch, &ch.Before)
 	}
 	if carried&eventCertificate != 0 {
-		c.string() // the judge
-		c.uvarint()
-		ch.Cause, ch.SilentMS = kind.cause(), c.uvarint()
+		c.Text() // the judge
+		c.Uvarint()
+		ch.Cause, ch.SilentMS = kind.cause(), c.Uvarint()
 		ch.Died = (&Certificate{Cause: ch.Cause, Failed: presence&presenceFailed != 0}).Died()
 	}
 }
 
 // outlineSpec reads what appendSpec wrote.
-func (c *cutter) outlineSpec(b *Outline) {
-	b.Service = c.string()
-	address, port := c.string(), c.uvarint()
-	for n := c.uvarint(); n > 0; n-- {
-		c.string()
+func outlineSpec(c *record.Cutter, b *Outline) {
+	b.Service = c.Text()
+	address, port := c.Text(), c.Uvarint()
+	for n := c.Uvarint(); n > 0; n-- {
+		c.Text()
 	}
-	for n := 2 * c.uvarint(); n > 0; n-- {
-		c.string()
+	for n := 2 * c.Uvarint(); n > 0; n-- {
+		c.Text()
 	}
-	var ties Spec
+	var ties leases.Ties
 	if port >= specTies {
-		c.cutTies(&ties)
+		ties = leases.CutTies(c)
 	}
 	b.Traits = traitsOf(0, address != "" || port%specTies != 0, &ties)
 }
 
-// cutTies reads ties that are followed by something else.
-func (c *cutter) cutTies(ties *Spec) {
-	c.ties(ties)
-	var buffer [128]byte
-	*c = (*c)[len(appendTies(buffer[:0], ties)):]
-}
-
 // outlineLease reads what Event.appendLease wrote.
-func (c *cutter) outlineLease(ch *Change, b *Outline) {
+func outlineLease(c *record.Cutter, ch *Change, b *Outline) {
 	b.State, *c = LeaseState((*c)[0]&0xf), (*c)[1:]
-	c.string()
-	b.Epoch, b.Revision = ch.Revision-c.uvarint(), ch.Revision-c.uvarint()
-	ch.Renewed = c.uvarint() > 0
-	c.uvarint() // the TTL, and the renewals that came and were missed
-	c.uvarint()
-	c.uvarint()
-	b.GrantedAt = ch.At - c.varint()
-	c.varint()
+	c.Text()
+	b.Epoch, b.Revision = ch.Revision-c.Uvarint(), ch.Revision-c.Uvarint()
+	ch.Renewed = c.Uvarint() > 0
+	c.Uvarint() // the TTL, and the renewals that came and were missed
+	c.Uvarint()
+	c.Uvarint()
+	b.GrantedAt = ch.At - c.Varint()
+	c.Varint()
 }
 
 // KeptEnd refers to an end record. It may be used without the replica's lock.
@@ -170,7 +168,7 @@ func (e KeptEnd) Read(ch *Change) {
 	granted -= int64(min(c.LastSeq-c.Missed, 1<<30)) * int64(c.TTL/3)
 	*ch = Change{
 		Revision: c.Revision, NS: c.NS, ID: c.ID, At: c.At,
-		Before: Outline{c.details.traits(Alive, c.port, c.details != ""), c.Service, c.Epoch, c.Epoch, granted},
+		Before: Outline{packedTraits(c.details, Alive, c.port, c.details != ""), c.Service, c.Epoch, c.Epoch, granted},
 		Cause:  c.Cause, Died: c.Died(), Renewed: c.LastSeq > 0, SilentMS: c.LastRenewalAgeMS,
 	}
 }

@@ -12,7 +12,7 @@ func outlineOf(l *Lease) Outline {
 	if l == nil {
 		return Outline{}
 	}
-	return Outline{traitsOf(l.State, l.Spec.Address != "" || l.Spec.Port != 0, &l.Spec), l.Spec.Service, l.Epoch, l.Revision, l.GrantedAt}
+	return Outline{traitsOf(l.State, l.Spec.Address != "" || l.Spec.Port != 0, new(l.Spec.ties())), l.Spec.Service, l.Epoch, l.Revision, l.GrantedAt}
 }
 
 // drawTiedCommand returns a command whose event has the parts that rules level 3 adds.

@@ -9,6 +9,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/rollcall/rollcall/registry/internal/hold"
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 )
 
@@ -103,28 +105,15 @@ func (b *bench) check() {
 
 // audit checks the invariants of a state.
 func audit(s *State) error {
-	if sum := s.recount(); sum != s.core.Sum {
+	sum, err := leases.Audit(&s.leases)
+	if err != nil {
+		return err
+	}
+	if sum += s.recount(); sum != s.core.Sum {
 		return fmt.Errorf("digest sum is %x, a recount gives %x", s.core.Sum, sum)
 	}
-	postings := 0
-	s.postings.ascend(func(posting, string) bool { return false }, func(posting) bool { postings++; return true })
-	counted := 0
-	for _, n := range s.postings.counts {
-		counted += int(n)
-	}
-	if postings != counted {
-		return fmt.Errorf("%d postings, %d counted", postings, counted)
-	}
-	in, held, inNS := 0, 0, 0
-	for _, g := range s.groups.list {
-		in += int(g.leases)
-		held += int(g.held)
-	}
-	for _, n := range s.groups.namespaces {
-		inNS += int(n.leases)
-	}
-	if in != s.Len() || inNS != in || held != s.Held() {
-		return fmt.Errorf("%d leases, %d in groups, %d in namespaces; %d held, %d in groups", s.Len(), in, inNS, s.Held(), held)
+	if held := s.leases.CountHeld(); held != s.Held() {
+		return fmt.Errorf("%d held, %d in groups", s.Held(), held)
 	}
 	if err := auditEvents(&s.events); err != nil {
 		return err
@@ -172,9 +161,19 @@ func auditEvents(g *eventLog) error {
 	return nil
 }
 
-// recount computes the digest's sum from the whole state.
+// holdsOf returns the holds by scope.
+func holdsOf(s *State) map[serviceName]*hold.Hold {
+	byScope := make(map[serviceName]*hold.Hold)
+	for _, h := range s.holds.All() {
+		byScope[serviceName{h.NS, h.Service}] = h
+	}
+	return byScope
+}
+
+var consulMarker = Pair(leases.ConsulMarker)
+
+// recount computes the digest's sum from the whole state, except for the leases.
 func (s *State) recount() (sum uint64) {
-	s.leases.each(func(_ uint32, l *lease) { sum += s.digestLease(l) + l.digestBeats() })
 	for _, list := range s.certificates.lists {
 		for c := list.oldest; c != nil; c = c.next {
 			sum += digestCertificate(c)
@@ -184,9 +183,7 @@ func (s *State) recount() (sum uint64) {
 	for _, o := range s.owners.byName {
 		sum += o.digestChoice()
 	}
-	for _, h := range s.holds {
-		sum += digestHold(h)
-	}
+	sum += s.holds.Digest()
 	for i := range s.events.count {
 		e := s.events.at(i)
 		sum += digestEvent(e.revision, e.record)

@@ -14,7 +14,7 @@ const AnchoredService = "anchored"
 // to the lease of an agent, which clients see, or else to a hidden one that outlives it.
 func (s *State) parentNamespace(ns string, p *Parent) string {
 	if isHidden(ns) && s.core.Rules >= AnchorRules {
-		if slot, alive := s.findID(ns, p.ID); alive && s.leases.at(slot).epoch == p.Epoch {
+		if slot, alive := s.leases.FindID(ns, p.ID); alive && s.leases.At(slot).Epoch == p.Epoch {
 			return ns
 		}
 	}

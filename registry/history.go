@@ -6,6 +6,8 @@ import (
 	"sort"
 	"strings"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
 // event returns a kept event.
@@ -123,8 +125,8 @@ type PageAt struct {
 func NewPageAt(q Query, revision uint64) *PageAt {
 	q.Flapping = nil
 	sv := NewSieve(Interest{NS: q.NS, Service: q.Service, Prefix: q.Prefix, Tags: q.Tags})
-	sv.requireIfSet(byOwner, q.Owner)
-	sv.requireIfSet(byParent, q.Parent)
+	sv.requireIfSet(leases.ByOwner, q.Owner)
+	sv.requireIfSet(leases.ByParent, q.Parent)
 	return &PageAt{query: q, sieve: sv, revision: revision, read: revision}
 }
 
@@ -148,13 +150,14 @@ func (r *Replica) StepRowsAt(at *PageAt, mono time.Duration, rows []Row) (_ []Ro
 		row.RemainingMS, row.Flapping = r.deadlines.remainingFrom(slot, now), r.Flapping(row.NS, row.ID(), cluster)
 	}
 	p.addFormer = func(l *Lease) {
-		if slot, lives := r.findEpoch(l.Epoch); lives {
+		if slot, lives := r.leases.FindEpoch(l.Epoch); lives {
 			p.addLease(slot)
 		} else {
 			rows = append(rows, Row{NS: l.NS, Epoch: l.Epoch, GrantedAt: l.GrantedAt, RenewedAt: l.GrantedAt})
 		}
 		row := &rows[len(rows)-1]
-		row.said, row.Service, row.Port = pack(l.ID, origin{}, &l.Spec), l.Spec.Service, l.Spec.Port
+		content := l.Spec.content()
+		row.said, row.Service, row.Port = leases.Pack(l.ID, leases.Origin{}, &content), l.Spec.Service, l.Spec.Port
 		row.State, row.Resumes, row.HeldReason, row.TTL, row.Revision = l.State, l.Resumes, l.HeldReason, l.TTL, l.Revision
 	}
 	page, done, kept = r.stepAt(at, p)
@@ -180,9 +183,9 @@ func (s *State) stepAt(at *PageAt, p *past) (page Page, done, kept bool) {
 	at.keepLeast()
 	p.state, p.query, p.budget, p.changed = s, &at.query, candidatesMax, p.hasChanged
 	p.since, p.former, p.horizon = since, at.former, at.horizon
-	if hash, some := s.postings.smallestSet(&at.query); some {
+	if set, some := at.query.smallestSet(&s.leases); some {
 		start, beyond := at.query.pageStart()
-		s.postings.visitFrom(hash, start, beyond, p.visitLease)
+		s.leases.Visit(set, start, beyond, p.visitLease)
 	}
 	p.listOtherFormer()
 	return p.page, true, true

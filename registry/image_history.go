@@ -47,7 +47,7 @@ func (m *image) countHistory(bytes int) {
 
 // dropForgotten releases the oldest unflushed end records as far as they were forgotten.
 func (m *image) dropForgotten() {
-	for len(m.certificates) > 0 && m.certificates[0].marks&dirty == 0 {
+	for len(m.certificates) > 0 && !m.certificates[0].dirty {
 		m.countHistory(-m.certificates[0].flushSize())
 		m.certificates[0], m.certificates = nil, m.certificates[1:]
 	}

@@ -74,8 +74,8 @@ func (c *WriteJob) apply(s *State) Result {
 
 // EpochOf returns the epoch of an id's live lease, or 0.
 func (s *State) EpochOf(ns, id string) uint64 {
-	if slot, alive := s.findID(ns, id); alive {
-		return s.leases.at(slot).epoch
+	if slot, alive := s.leases.FindID(ns, id); alive {
+		return s.leases.At(slot).Epoch
 	}
 	return 0
 }
@@ -83,7 +83,7 @@ func (s *State) EpochOf(ns, id string) uint64 {
 // PingedIDs returns the ids of a namespace that have a pinged lease, or the end record of one that died.
 // They are in no order, and may be repeated.
 func (s *State) PingedIDs(ns string) (ids []string) {
-	for epoch := range s.pingedAt {
+	for epoch := range s.leases.Pings() {
 		if in, id, _ := s.Holder(epoch); in == ns {
 			ids = append(ids, id)
 		}

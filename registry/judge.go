@@ -73,7 +73,7 @@ func (d *Deadlines) decideSuspects(mono time.Duration, suspects []Suspect, s *ju
 	}
 	s.now, s.expire.Term = d.read(mono), d.role.term
 	for _, suspect := range suspects {
-		if slot, alive := d.guard.state.findEpoch(suspect.Epoch); alive {
+		if slot, alive := d.guard.state.leases.FindEpoch(suspect.Epoch); alive {
 			d.decideSuspect(slot, suspect, s)
 		}
 	}
@@ -165,7 +165,7 @@ func (d *Deadlines) lastRenewal(slot uint32) LeaseTime {
 // process began. So if the difference of the wall times is clearly longer, that is used.
 func (d *Deadlines) silentFor(slot uint32, s *judgement) LeaseTime {
 	counted := max(0, s.now-d.lastRenewal(slot))
-	stamped := LeaseTime(s.wall - d.guard.state.leases.at(slot).renewed)
+	stamped := LeaseTime(s.wall - d.guard.state.leases.At(slot).Renewed)
 	if stamped > counted+clearlyMS {
 		return stamped
 	}

@@ -3,7 +3,8 @@ package registry
 import (
 	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/internal/lib/ticketid"
+	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
 // LeaseState is the state of a live lease, or of an id whose lease has ended.
@@ -11,12 +12,12 @@ type LeaseState uint8
 
 // The states of a live lease, then those of an id whose lease has ended.
 const (
-	Alive LeaseState = iota + 1
-	Draining
-	Held // past its TTL, but the cluster does not bury it now
-	Left
-	Expired
-	Evicted
+	Alive    = LeaseState(leases.Alive)
+	Draining = LeaseState(leases.Draining)
+	Held     = LeaseState(leases.Held) // past its TTL, but the cluster does not bury it now
+	Left     = Held + 1
+	Expired  = Held + 2
+	Evicted  = Held + 3
 )
 
 var stateNames = [...]string{"", "alive", "draining", "held", "left", "expired", "evicted"}
@@ -29,18 +30,6 @@ func nameOf[T ~uint8](names []string, v T) string {
 		return names[v]
 	}
 	return ""
-}
-
-// lives tells whether s is a possible state of a live lease that resumes another state when
-// it is renewed (0 for none).
-func (s LeaseState) lives(resumes LeaseState) bool {
-	switch s {
-	case Alive, Draining:
-		return resumes == 0
-	case Held:
-		return resumes == Alive || resumes == Draining
-	}
-	return false
 }
 
 // ParseLeaseState returns the state of that name.
@@ -70,6 +59,22 @@ type Spec struct {
 	Contends bool
 	// Person is zero without an owner. It needs PeopleRules.
 	Person Person
+}
+
+// content returns the fields of s that the lease table packs. It shares the slices of s.
+func (s *Spec) content() leases.Content {
+	return leases.Content{Address: s.Address, Port: s.Port, Tags: s.Tags, Meta: fromPairs(s.Meta), Ties: s.ties()}
+}
+
+// unpack sets all fields except Service and Port, and reuses the slices of s.
+func (s *Spec) unpack(d leases.Details) {
+	address, tags, meta, encoded := d.Unpack(s.Tags, fromPairs(s.Meta))
+	s.Address, s.Tags, s.Meta = address, tags, asPairs(meta)
+	var ties leases.Ties
+	if encoded != "" {
+		ties = leases.CutTies(&encoded)
+	}
+	s.setTies(&ties)
 }
 
 // CheckResult is the result of a health check.
@@ -102,6 +107,10 @@ type Lease struct {
 
 // drains tells whether the holder drains the lease, also while it is held.
 func (l *Lease) drains() bool { return l.State == Draining || l.Resumes == Draining }
+
+// ByTicket reports whether the lease is a ticket's: it has an owner, and an id that the tickets of
+// this owner may write. Such a lease is no target of discovery, and no part of a Protection.
+func (l *Lease) ByTicket() bool { return ticketid.Matches(l.ID, l.Spec.Owner) }
 
 // Cause says why a lease ended.
 type Cause uint8
@@ -141,7 +150,7 @@ type Certificate struct {
 	Failed       bool   // with CauseLeft: the holder left because it had failed
 	Reason       string // with Failed: what the holder said about it
 
-	details details // "" below PresenceRules
+	details leases.Details // "" below PresenceRules
 	port    uint16
 }
 
@@ -155,137 +164,12 @@ func (c *Certificate) Spec() (spec Spec, known bool) {
 	if c.details == "" {
 		return spec, false
 	}
-	c.details.unpack(&spec)
+	spec.unpack(c.details)
 	spec.Service, spec.Port = c.Service, c.port
 	return spec, true
 }
 
 func (c *Certificate) setSpec(spec *Spec) {
-	c.details, c.port = details(appendDetails(nil, spec)), spec.Port
-}
-
-// lease is one live lease in the slab. It has 88 bytes and a single pointer, so that a
-// million leases cost the garbage collector little. The fields that a renewal uses come
-// first. Missed seqs are not kept, since they are seq - renewals.
-type lease struct {
-	epoch    uint64 // 0: the slot is free
-	seq      uint64
-	renewals uint64
-	renewed  int64 // Unix milliseconds
-	born     moment
-	ttl      uint32 // milliseconds; in a free slot, the next free one
-	group    uint32 // namespace and service
-	box      mail.Link
-	port     uint16
-	state    LeaseState
-	marks    mark
-	packed   packed
-	granted  int64  // Unix milliseconds
-	revision uint64 // of the last change other than a renewal
-}
-
-// resumes returns the state of a held lease after a renewal, which is its state before it
-// was held. It is 0 for a lease that is not held.
-func (l *lease) resumes() LeaseState {
-	switch {
-	case l.state != Held:
-		return 0
-	case l.marks&drains != 0:
-		return Draining
-	}
-	return Alive
-}
-
-// setState sets the state of a lease. resumes is used with Held only.
-func (l *lease) setState(state, resumes LeaseState) {
-	l.state = state
-	l.marks &^= drains
-	if state == Held && resumes == Draining {
-		l.marks |= drains
-	}
-}
-
-// moment is the place of a command in the log: the index of its entry and its number
-// within the entry. A lease keeps the moment of its grant. So a replay ignores an earlier
-// beat with the same epoch, which a client guessed before the epoch was given.
-type moment uint64
-
-const momentBits = 20
-
-func newMoment(index uint64, command int) moment {
-	return moment(index<<momentBits | uint64(min(command, 1<<momentBits-1)))
-}
-
-func (m moment) index() uint64 { return uint64(m >> momentBits) }
-
-// mark is a set of bits that say what the durable image has of a lease, a certificate, a
-// service or a hold.
-type mark uint8
-
-const (
-	dirty    mark = 1 << iota // it changed since the last Flush
-	stored                    // the image has a record of it
-	drains                    // only for a lease: it is held, and was draining before
-	tied                      // only for a lease: its Spec has ties; see hasTies
-	child                     // only for a lease: it has a parent
-	follows                   // only for a lease: it is a child without a TTL of its own
-	pinged                    // only for a lease: see Spec.Pinged
-	contends                  // only for a lease: it holds a lock or waits for one
-)
-
-// The slab grows by chunks of this size, so that leases are never copied.
-const (
-	chunkBits = 8
-	chunkSize = 1 << chunkBits
-)
-
-// slab holds the live leases. A slot is the place of a lease in it, and is reused after the
-// lease has ended.
-type slab struct {
-	chunks []*[chunkSize]lease
-	free   uint32 // first free slot + 1, 0 for none
-	live   int
-}
-
-func (s *slab) at(slot uint32) *lease {
-	return &s.chunks[slot>>chunkBits][slot%chunkSize]
-}
-
-// takeSlot returns a free slot, whose lease is zero.
-func (s *slab) takeSlot() uint32 {
-	if s.free == 0 {
-		s.grow()
-	}
-	slot := s.free - 1
-	l := s.at(slot)
-	s.free = l.ttl
-	*l = lease{}
-	s.live++
-	return slot
-}
-
-func (s *slab) releaseSlot(slot uint32) {
-	*s.at(slot) = lease{ttl: s.free}
-	s.free = slot + 1
-	s.live--
-}
-
-func (s *slab) grow() {
-	base := uint32(len(s.chunks)) << chunkBits
-	s.chunks = append(s.chunks, new([chunkSize]lease))
-	for i := uint32(chunkSize); i > 0; i-- {
-		s.at(base + i - 1).ttl = s.free
-		s.free = base + i
-	}
-}
-
-// each calls f with every live lease, by slot.
-func (s *slab) each(f func(slot uint32, l *lease)) {
-	for c, chunk := range s.chunks {
-		for i := range chunk {
-			if l := &chunk[i]; l.epoch != 0 {
-				f(uint32(c)<<chunkBits|uint32(i), l)
-			}
-		}
-	}
+	content := spec.content()
+	c.details, c.port = content.Details(), spec.Port
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -93,7 +94,7 @@ func (c *Grant) apply(s *State) Result { return s.grantLease(c, true) }
 
 // grantLease creates a lease, or takes over the live lease of the id.
 func (s *State) grantLease(c *Grant, checkQuota bool) Result {
-	old, alive := s.findID(c.NS, c.ID)
+	old, alive := s.leases.FindID(c.NS, c.ID)
 	if c.Key != "" {
 		if r, known := s.repeatedGrant(c, old, alive); known {
 			return r
@@ -123,7 +124,7 @@ func (s *State) grantLease(c *Grant, checkQuota bool) Result {
 // takeOver ends the live lease of the id and grants a new one, in one event.
 func (s *State) takeOver(c *Grant, old uint32) Result {
 	s.core.NextRevision()
-	before, ended := s.endLease(old, ending{cause: CauseReplaced, keepsMail: s.leases.at(old).ties().Owner == c.Spec.Owner})
+	before, ended := s.endLease(old, ending{cause: CauseReplaced, keepsMail: s.leases.At(old).Ties().Owner == c.Spec.Owner})
 	epoch := s.core.Revision
 	if planted && s.core.Faults.EpochReuse {
 		epoch = ended.Epoch
@@ -136,12 +137,12 @@ func (s *State) takeOver(c *Grant, old uint32) Result {
 // completeGrant completes the result of a Grant that made a lease.
 func (s *State) completeGrant(r Result) Result {
 	r.Revision, r.RemainingMS = s.core.Revision, int64(r.Lease.TTL)
-	if s.timedBy(r.Lease.Slot) != r.Lease.Slot {
+	if s.leases.TimedBy(r.Lease.Slot) != r.Lease.Slot {
 		r.RemainingMS = s.timer.remaining(r.Lease.Slot)
 	}
-	l := s.leases.at(r.Lease.Slot)
-	s.mail.Welcome(l.box, r.Lease.NS, r.Lease.ID, r.Lease.Spec.deviceOwner())
-	r.Pending = int(s.mail.Pending(l.box))
+	l := s.leases.At(r.Lease.Slot)
+	s.mail.Welcome(l.Box, r.Lease.NS, r.Lease.ID, r.Lease.Spec.deviceOwner())
+	r.Pending = int(s.mail.Pending(l.Box))
 	return r
 }
 
@@ -149,9 +150,9 @@ func (s *State) completeGrant(r Result) Result {
 // the first Grant is live, the answer has the revision and the replaced epoch of that one.
 func (s *State) repeatedGrant(c *Grant, slot uint32, alive bool) (Result, bool) {
 	if alive {
-		if from := s.leases.at(slot).packed.origin(); from.key == c.Key {
+		if from := s.leases.At(slot).Packed.Origin(); from.Key == c.Key {
 			r := s.presentLease(Duplicate, slot)
-			r.Revision, r.ReplacedEpoch = r.Lease.Epoch, from.replaced
+			r.Revision, r.ReplacedEpoch = r.Lease.Epoch, from.Replaced
 			return r, true
 		}
 	}
@@ -167,59 +168,27 @@ func (s *State) presentLease(code Code, slot uint32) Result {
 	r := s.unchangedResult(code)
 	r.Lease = new(s.leaseCopy(slot))
 	r.RemainingMS = s.timer.remaining(slot)
-	r.Pending = int(s.mail.Pending(s.leases.at(slot).box))
+	r.Pending = int(s.mail.Pending(s.leases.At(slot).Box))
 	return r
 }
 
-// addLease adds a new lease to the slab and to every index. replaced is the epoch that it
+// addLease adds a new lease to every table. replaced is the epoch that it
 // took over, or 0.
 func (s *State) addLease(c *Grant, epoch, replaced uint64) *Lease {
-	state := Alive
+	state := leases.Alive
 	if c.Draining && s.core.Rules >= TxnRules {
-		state = Draining
+		state = leases.Draining
 	}
 	if c.Spec.Owner != "" { // so c is the copy from resolveTies
 		c.Spec.Person.Status = s.statusOfNew(c)
 	}
-	slot := s.leases.takeSlot()
-	*s.leases.at(slot) = lease{
-		packed: pack(c.ID, origin{c.Key, replaced}, &c.Spec), epoch: epoch, granted: s.core.Wall, renewed: s.core.Wall,
-		revision: s.core.Revision, born: s.entry.moment, ttl: c.TTL, marks: c.Spec.tieMarks(),
-		port: c.Spec.Port, state: state, box: s.mail.LinkFor(c.NS, c.ID),
-	}
-	if c.Spec.Pinged {
-		s.pingedAt[epoch] = s.core.ClusterMS
-	}
-	s.groups.countLease(c.NS, c.Spec.Service, s.leases.at(slot))
-	s.indexLease(slot)
-	s.indexTies(s.leases.at(slot))
-	s.postings.addLease(slot)
-	s.markLeaseChanged(slot)
+	slot := s.leases.Add(&leases.Grant{
+		NS: c.NS, Service: c.Spec.Service, ID: c.ID, Origin: leases.Origin{Key: c.Key, Replaced: replaced}, Content: c.Spec.content(),
+		Epoch: epoch, TTL: c.TTL, State: state, Born: s.entry.moment, Box: s.mail.LinkFor(c.NS, c.ID),
+	})
+	s.indexTies(s.leases.At(slot))
 	s.timer.startLease(slot, c.TTL)
 	return new(s.leaseCopy(slot))
-}
-
-// indexLease makes the lease in a slot findable by its epoch and its id, and adds it to the
-// digest.
-func (s *State) indexLease(slot uint32) {
-	l := s.leases.at(slot)
-	s.epochs.Insert(hashEpoch(l.epoch), slot)
-	s.ids.Insert(s.ids.Hash(slot), slot)
-	s.core.Sum += s.digestLease(l) + l.digestBeats()
-}
-
-// markLeaseChanged notes that a lease changed with the current revision.
-func (s *State) markLeaseChanged(slot uint32) {
-	l := s.leases.at(slot)
-	s.markGroupChanged(l.group)
-	s.image.leaseChanged(l)
-}
-
-// markGroupChanged notes that a group changed with the current revision.
-func (s *State) markGroupChanged(number uint32) {
-	g := s.groups.at(number)
-	g.revision = s.core.Revision
-	s.image.groupChanged(g)
 }
 
 // Patch changes those fields of a live lease that are not nil.
@@ -366,8 +335,8 @@ func (c *Patch) apply(s *State) Result {
 // applyToLease changes some fields of a live lease. That is one event, or none if nothing
 // changes.
 func (c *Patch) applyToLease(s *State) Result {
-	slot, alive := s.findID(c.NS, c.ID)
-	if !alive || s.leases.at(slot).epoch != c.Epoch {
+	slot, alive := s.leases.FindID(c.NS, c.ID)
+	if !alive || s.leases.At(slot).Epoch != c.Epoch {
 		return s.deadEpochResult(c.NS, c.ID, c.Epoch)
 	}
 	before := s.leaseCopy(slot)
@@ -437,19 +406,8 @@ func (s *Spec) equal(o *Spec) bool {
 		s.Person == o.Person
 }
 
-// rewriteLease replaces the lease in a slot by a changed one, in every index, too.
+// rewriteLease replaces the lease in a slot by a changed one.
 func (s *State) rewriteLease(slot uint32, to *Lease) {
-	l := s.leases.at(slot)
-	s.core.Sum -= s.digestLease(l)
-	s.postings.removeLease(slot)
-	s.groups.changeCount(l, l.state, -1) // not moveLease: the meta of a child decides whether it is an instance
-	l.packed = pack(to.ID, l.packed.origin(), &to.Spec)
-	l.marks = l.marks&^tied | to.Spec.tieMarks()
-	l.setState(to.State, to.Resumes)
-	s.groups.changeCount(l, l.state, 1)
-	l.port, l.ttl, l.revision = to.Spec.Port, to.TTL, s.core.Revision
-	s.postings.addLease(slot)
-	s.core.Sum += s.digestLease(l)
-	s.markLeaseChanged(slot)
-	s.updateContender(l.epoch)
+	s.leases.Rewrite(slot, &leases.Update{Content: to.Spec.content(), TTL: to.TTL, State: leases.State(to.State), Resumes: leases.State(to.Resumes)})
+	s.updateContender(to.Epoch)
 }

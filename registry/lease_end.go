@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -31,7 +32,7 @@ func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
 		s.noteSighting(before, how.cause)
 	}
 	if !how.keepsMail {
-		s.mail.AbandonCopies(s.leases.at(slot).box)
+		s.mail.AbandonCopies(s.leases.At(slot).Box)
 	}
 	s.removeLease(slot)
 	s.endContender(&c.Certificate)
@@ -43,30 +44,26 @@ func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
 	return before, &c.Certificate
 }
 
-// removeLease removes a lease from the slab and from every index. It undoes addLease.
+// removeLease removes a lease from every table. It undoes addLease.
 func (s *State) removeLease(slot uint32) {
-	l := s.leases.at(slot)
+	l := s.leases.At(slot)
 	s.timer.stopLease(slot)
-	s.markGroupChanged(l.group)
-	s.image.recordLost(record.KindLease, l.epoch, l.marks)
-	s.core.Sum -= s.digestLease(l) + l.digestBeats()
-	delete(s.pingedAt, l.epoch)
-	s.postings.removeLease(slot)
+	if l.IsStored() {
+		s.image.recordLost(record.KindLease, l.Epoch)
+	}
 	s.unindexTies(l)
-	s.families.unsettle(l.epoch)
-	s.epochs.Remove(hashEpoch(l.epoch), slot)
-	s.ids.Remove(s.ids.Hash(slot), slot)
-	name, held := s.groups.at(l.group).name(), l.state == Held
-	s.groups.uncountLease(l)
-	s.leases.releaseSlot(slot)
+	s.families.unsettle(l.Epoch)
+	g := s.leases.Group(l.Group)
+	ns, service, held := g.NS(), g.Service, l.State == leases.Held
+	s.leases.Remove(slot)
 	if held {
-		s.dropEmptyHolds(name)
+		s.holds.DropEmpty(ns, service)
 	}
 }
 
 func (s *State) newCertificate(slot uint32, how ending) *certificate {
-	l := s.leases.at(slot)
-	g := s.groups.at(l.group)
+	l := s.leases.At(slot)
+	g := s.leases.Group(l.Group)
 	renewed := s.renewedAt(l)
 	age := uint64(max(0, s.core.Wall-renewed))
 	if how.measured {
@@ -77,16 +74,16 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 	}
 	c := &certificate{
 		Certificate: Certificate{
-			NS: g.ns.name, ID: l.packed.id(), Service: g.service, Epoch: l.epoch, Cause: how.cause,
-			At: s.core.Wall, Revision: s.core.Revision, Judge: s.entry.proposer, Term: s.core.Term, LastSeq: l.seq,
-			LastRenewalAgeMS: age, TTL: l.ttl, OverdueMS: uint64(how.overdueMS), Missed: l.missed(),
+			NS: g.NS(), ID: l.ID(), Service: g.Service, Epoch: l.Epoch, Cause: how.cause,
+			At: s.core.Wall, Revision: s.core.Revision, Judge: s.entry.proposer, Term: s.core.Term, LastSeq: l.Seq,
+			LastRenewalAgeMS: age, TTL: l.TTL, OverdueMS: uint64(how.overdueMS), Missed: l.Missed(),
 			JudgeStallMS: how.stallMS, RenewedAt: renewed, EvictedBy: how.evictedBy, WithParent: how.withParent,
 			Failed: how.failed, Reason: how.reason,
 		},
-		key: l.packed.origin().key, ended: s.core.ClusterMS,
+		key: l.Packed.Origin().Key, ended: s.core.ClusterMS,
 	}
 	if s.core.Rules >= PresenceRules {
-		c.details, c.port = l.packed.details(), l.port
+		c.details, c.port = l.Packed.Details(), l.Port
 	}
 	return c
 }
@@ -133,8 +130,8 @@ func (*Leave) decode(r *reader, kind commandKind) Command {
 // apply ends a lease for its holder. A repeated Leave gets the same certificate. So does
 // one that frees the blocked slot of a lock.
 func (c *Leave) apply(s *State) Result {
-	slot, alive := s.findID(c.NS, c.ID)
-	if alive && (s.leases.at(slot).epoch == c.Epoch || planted && s.core.Faults.OldEpochLeaves) {
+	slot, alive := s.leases.FindID(c.NS, c.ID)
+	if alive && (s.leases.At(slot).Epoch == c.Epoch || planted && s.core.Faults.OldEpochLeaves) {
 		how := ending{cause: CauseLeft, failed: c.Failed}
 		if c.Failed {
 			how.reason = c.Reason
@@ -178,7 +175,7 @@ func (*Evict) decode(r *reader, kind commandKind) Command {
 
 // apply ends the live lease of an id. A repeated Evict gets the same certificate.
 func (c *Evict) apply(s *State) Result {
-	if slot, alive := s.findID(c.NS, c.ID); alive {
+	if slot, alive := s.leases.FindID(c.NS, c.ID); alive {
 		how := ending{cause: CauseEvicted}
 		if s.core.Rules >= TokenRules {
 			how.evictedBy = c.By
@@ -288,39 +285,39 @@ func (s *State) eachBurial(c *Expire, f func(Burial)) {
 //go:noinline
 func (s *State) prefetchBurials(next []Burial) (read uint64) {
 	var (
-		leases [fetchAhead]*lease
+		live   [fetchAhead]*leases.Lease
 		hashes [fetchAhead]uint64
 	)
 	for _, b := range next {
-		read ^= uint64(s.epochs.Prefetch(hashEpoch(b.Epoch)))
+		read ^= uint64(s.leases.PrefetchEpoch(b.Epoch))
 	}
 	for _, b := range next {
-		if c := s.epochs.Prefetch(hashEpoch(b.Epoch)); c != 0 {
-			l := s.leases.at(c - 1)
-			read ^= l.epoch ^ l.revision
+		if c := s.leases.PrefetchEpoch(b.Epoch); c != 0 {
+			l := s.leases.At(c - 1)
+			read ^= l.Epoch ^ l.Revision
 		}
 	}
-	found := leases[:0]
+	found := live[:0]
 	for _, b := range next {
-		if slot, alive := s.findEpoch(b.Epoch); alive {
-			found = append(found, s.leases.at(slot))
+		if slot, alive := s.leases.FindEpoch(b.Epoch); alive {
+			found = append(found, s.leases.At(slot))
 		}
 	}
 	for _, l := range found {
-		read ^= uint64(l.packed[0] ^ l.packed[len(l.packed)-1])
+		read ^= uint64(l.Packed[0] ^ l.Packed[len(l.Packed)-1])
 	}
 	for i, l := range found {
-		hashes[i] = s.hashID(s.groups.at(l.group).ns.name, l.packed.id())
+		hashes[i] = s.leases.HashID(s.leases.Group(l.Group).NS(), l.ID())
 	}
 	for _, hash := range hashes[:len(found)] {
-		read ^= uint64(s.ids.Prefetch(hash) ^ s.events.newest.Prefetch(hash))
+		read ^= uint64(s.leases.PrefetchID(hash) ^ s.events.newest.Prefetch(hash))
 	}
 	return read
 }
 
 func (s *State) buryLease(b Burial, stallMS uint32) bool {
-	slot, alive := s.findEpoch(b.Epoch)
-	if !alive || s.leases.at(slot).seq != b.Seq && !(planted && s.core.Faults.BurialWithoutSeq) {
+	slot, alive := s.leases.FindEpoch(b.Epoch)
+	if !alive || s.leases.At(slot).Seq != b.Seq && !(planted && s.core.Faults.BurialWithoutSeq) {
 		return false
 	}
 	s.core.NextRevision()

@@ -5,28 +5,9 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
-
-// Limits of a hold, which no command can exceed.
-const (
-	holdMaxMS = 7 * 24 * 60 * 60 * 1000 // for its length, and for its rest
-	reasonMax = 256                     // bytes
-)
-
-// hold says that too many leases of a scope fell silent at once, so that overdue leases are
-// Held instead of buried. It lasts as long as leases are held, but at most until ends.
-// After a hold has reached ends or was released, no lease of the scope is held again until
-// rests.
-//
-// A scope is a service or, with service "", a namespace without those of its services that
-// have a hold of their own.
-type hold struct {
-	serviceName
-	reason             string
-	since, ends, rests uint64 // cluster milliseconds
-	marks              mark
-}
 
 // HoldStatus is one hold under which leases are held now.
 type HoldStatus struct {
@@ -41,11 +22,11 @@ type HoldStatus struct {
 // service, as of a cluster time (see ClusterNow).
 func (s *State) Holds(now uint64) []HoldStatus {
 	var list []HoldStatus
-	for name, h := range s.holds {
-		if held := s.heldUnder(name); held > 0 {
+	for _, h := range s.holds.All() {
+		if held := s.holds.HeldUnder(h); held > 0 {
 			list = append(list, HoldStatus{
-				NS: h.ns, Service: h.service, Held: held, Reason: h.reason,
-				SinceMS: now - min(now, h.since), EndsMS: h.ends - min(h.ends, now),
+				NS: h.NS, Service: h.Service, Held: held, Reason: h.Reason,
+				SinceMS: now - min(now, h.Since), EndsMS: h.Ends - min(h.Ends, now),
 			})
 		}
 	}
@@ -57,90 +38,21 @@ func (s *State) Holds(now uint64) []HoldStatus {
 
 // Held returns the number of held leases, without children.
 func (s *State) Held() (count int) {
-	if len(s.holds) == 0 {
+	if s.holds.Len() == 0 {
 		return 0
 	}
-	for _, n := range s.groups.namespaces {
-		count += int(n.held)
-	}
-	return count
+	return s.leases.CountHeld()
 }
 
-// heldUnder returns the number of leases under the hold of a scope.
-func (s *State) heldUnder(name serviceName) int {
-	held := s.groups.heldIn(name)
-	if name.service != "" {
-		return held
+func (s *State) heldReason(l *leases.Lease) string {
+	if parent, alive := s.leases.ParentOf(l); alive {
+		l = s.leases.At(parent)
 	}
-	for other := range s.holds {
-		if other.ns == name.ns && other.service != "" {
-			held -= s.groups.heldIn(other)
-		}
-	}
-	return held
-}
-
-// holdOf returns the hold that applies to the leases of a service, or nil: its own, or that
-// of its namespace.
-func (s *State) holdOf(name serviceName) *hold {
-	if h := s.holds[name]; h != nil {
-		return h
-	}
-	return s.holds[serviceName{ns: name.ns}]
-}
-
-func (s *State) heldReason(l *lease) string {
-	if parent, alive := s.parentOf(l); alive {
-		l = s.leases.at(parent)
-	}
-	if h := s.holdOf(s.groups.at(l.group).name()); h != nil {
-		return h.reason
+	g := s.leases.Group(l.Group)
+	if h := s.holds.Of(g.NS(), g.Service); h != nil {
+		return h.Reason
 	}
 	return ""
-}
-
-// hasEnded tells whether a hold has ended and rests.
-func (h *hold) hasEnded(clusterMS uint64) bool { return clusterMS >= h.ends }
-
-// dropEmptyHolds removes the holds of a service and of its namespace if no lease is held
-// under them any more. They ended before their time, so the scope does not rest and a new
-// hold may begin at once.
-func (s *State) dropEmptyHolds(name serviceName) {
-	for _, scope := range [...]serviceName{name, {ns: name.ns}} {
-		h := s.holds[scope]
-		if h == nil || h.hasEnded(s.core.ClusterMS) {
-			continue
-		}
-		if s.groups.heldIn(scope) == 0 {
-			s.dropHold(h)
-		}
-	}
-}
-
-// forgetHolds removes the holds whose rest is over.
-func (s *State) forgetHolds() {
-	for name, h := range s.holds {
-		if s.core.ClusterMS < h.rests {
-			continue
-		}
-		if s.groups.heldIn(name) == 0 {
-			s.dropHold(h)
-		}
-	}
-}
-
-func (s *State) putHold(h *hold) {
-	s.holds[h.serviceName] = h
-	s.core.Sum += digestHold(h)
-	if h.marks&stored == 0 {
-		s.image.holdChanged(h)
-	}
-}
-
-func (s *State) dropHold(h *hold) {
-	delete(s.holds, h.serviceName)
-	s.core.Sum -= digestHold(h)
-	s.image.holdChanged(h)
 }
 
 // Hold keeps overdue leases from being buried, because too many leases of their scope
@@ -196,54 +108,41 @@ func (c *Hold) apply(s *State) Result {
 }
 
 func (s *State) holdLease(c *Hold, b Burial) bool {
-	slot, alive := s.findEpoch(b.Epoch)
+	slot, alive := s.leases.FindEpoch(b.Epoch)
 	if !alive || s.locks.contenders[b.Epoch] != nil {
 		return false
 	}
-	l := s.leases.at(slot)
-	name := s.groups.at(l.group).name()
-	if l.seq != b.Seq || l.state == Held || l.marks&(child|pinged) != 0 || name.ns != c.NS || c.Service != "" && name.service != c.Service {
+	l := s.leases.At(slot)
+	g := s.leases.Group(l.Group)
+	if l.Seq != b.Seq || l.State == leases.Held || l.IsChild() || l.IsPinged() || g.NS() != c.NS || c.Service != "" && g.Service != c.Service {
 		return false
 	}
-	if h := s.holdOf(name); h == nil {
-		s.beginHold(c)
-	} else if h.hasEnded(s.core.ClusterMS) {
+	if h := s.holds.Of(g.NS(), g.Service); h == nil {
+		s.holds.Begin(c.NS, c.Service, c.Reason, c.MaxMS, c.RestMS)
+		s.entry.begun++
+	} else if h.HasEnded(s.core.ClusterMS) {
 		return false
 	}
 	s.core.NextRevision()
-	s.setLeaseState(slot, Held, l.state, EventHeld)
+	s.setLeaseState(slot, leases.Held, l.State, EventHeld)
 	return true
-}
-
-func (s *State) beginHold(c *Hold) {
-	ends := s.core.ClusterMS + min(c.MaxMS, holdMaxMS)
-	s.putHold(&hold{
-		serviceName: serviceName{c.NS, c.Service}, reason: c.Reason[:min(len(c.Reason), reasonMax)],
-		since: s.core.ClusterMS, ends: ends, rests: ends + min(c.RestMS, holdMaxMS),
-	})
-	s.entry.begun++
 }
 
 // releaseLease gives a held lease that was renewed its former state, with a revision and an
 // event of its own.
 func (s *State) releaseLease(slot uint32) {
-	l := s.leases.at(slot)
+	l := s.leases.At(slot)
 	s.core.NextRevision()
-	s.setLeaseState(slot, l.resumes(), 0, EventReleased)
-	s.dropEmptyHolds(s.groups.at(l.group).name())
+	s.setLeaseState(slot, l.Resumes(), 0, EventReleased)
+	g := s.leases.Group(l.Group)
+	s.holds.DropEmpty(g.NS(), g.Service)
 }
 
 // setLeaseState changes the state of a lease with the current revision, and adds the event.
-func (s *State) setLeaseState(slot uint32, to, resumes LeaseState, kind EventType) {
-	l, before := s.leases.at(slot), new(s.leaseCopy(slot))
-	s.core.Sum -= s.digestLease(l)
-	s.groups.moveLease(l, to)
-	s.postings.moveLease(slot, to)
-	s.families.unsettle(l.epoch)
-	l.setState(to, resumes)
-	l.revision = s.core.Revision
-	s.core.Sum += s.digestLease(l)
-	s.markLeaseChanged(slot)
+func (s *State) setLeaseState(slot uint32, to, resumes leases.State, kind EventType) {
+	l, before := s.leases.At(slot), new(s.leaseCopy(slot))
+	s.leases.SetState(slot, to, resumes)
+	s.families.unsettle(l.Epoch)
 	s.emitEvent(kind, before, new(s.leaseCopy(slot)), nil)
 }
 
@@ -269,38 +168,9 @@ func (*Release) decode(r *reader, _ commandKind) Command {
 
 // apply ends the holds of a namespace or of one service. Their rest begins.
 func (c *Release) apply(s *State) Result {
-	scope := serviceName{c.NS, c.Service}
-	held := s.groups.heldIn(scope)
-	if held > 0 && s.holds[scope] == nil {
-		s.splitHold(scope)
-	}
-	for name, h := range s.holds {
-		if name == scope || c.Service == "" && name.ns == c.NS {
-			s.endHold(h)
-		}
-	}
+	held := s.leases.HeldIn(c.NS, c.Service)
+	s.holds.Release(c.NS, c.Service)
 	r := s.unchangedResult(OK)
 	r.Buried = held
 	return r
-}
-
-// splitHold gives a service a copy of the hold of its namespace, so that it can be ended
-// alone.
-func (s *State) splitHold(name serviceName) {
-	if h := s.holdOf(name); h != nil {
-		own := *h
-		own.serviceName, own.marks = name, 0
-		s.putHold(&own)
-	}
-}
-
-func (s *State) endHold(h *hold) {
-	if h.hasEnded(s.core.ClusterMS) {
-		return
-	}
-	rest := h.rests - h.ends
-	s.core.Sum -= digestHold(h)
-	h.ends, h.rests = s.core.ClusterMS, s.core.ClusterMS+rest
-	s.core.Sum += digestHold(h)
-	s.image.holdChanged(h)
 }

@@ -3,6 +3,8 @@ package registry
 import (
 	"reflect"
 	"testing"
+
+	"github.com/rollcall/rollcall/registry/internal/hold"
 )
 
 // holdBench grants leases and holds some of them.
@@ -74,7 +76,7 @@ func TestHoldHoldsAndARenewalReleases(t *testing.T) {
 	if r.Beats[0].Code != OK || r.Revision != before+2 || ev2.Type != EventReleased || ev2.Lease.State != Alive || ev2.Lease.HeldReason != "" || ev2.Lease.Seq != 1 {
 		t.Fatalf("released: %+v, %+v", r, ev2)
 	}
-	if w.r.Holds(w.r.core.ClusterMS) != nil || len(w.r.holds) != 0 {
+	if w.r.Holds(w.r.core.ClusterMS) != nil || len(holdsOf(w.r.State)) != 0 {
 		t.Error("a hold of nobody is remembered")
 	}
 	w.check()
@@ -126,7 +128,7 @@ func TestHeldLeasesEndAsOthersDo(t *testing.T) {
 			if _, ev := w.applyOne(end.command(w.epochs["a"])); ev == nil || ev.Type != end.event {
 				t.Fatalf("event %+v", ev)
 			}
-			if w.r.Held() != 0 || len(w.r.holds) != 0 {
+			if w.r.Held() != 0 || len(holdsOf(w.r.State)) != 0 {
 				t.Errorf("holds %+v", w.r.Holds(w.r.core.ClusterMS))
 			}
 			w.check()
@@ -195,8 +197,8 @@ func TestReleaseEndsAHoldThatRests(t *testing.T) {
 	if got := w.r.Holds(w.r.core.ClusterMS); len(got) != 1 || got[0].EndsMS != 0 {
 		t.Errorf("holds: %+v", got)
 	}
-	if again, _ := w.applyOne(&Release{"ns", "web"}); again.Buried != 2 || w.r.holds[serviceName{"ns", "web"}].rests != 46_000 {
-		t.Errorf("again: %+v, %+v", again, w.r.holds)
+	if again, _ := w.applyOne(&Release{"ns", "web"}); again.Buried != 2 || holdsOf(w.r.State)[serviceName{"ns", "web"}].Rests != 46_000 {
+		t.Errorf("again: %+v, %+v", again, holdsOf(w.r.State))
 	}
 	w.applyOne(&Expire{Term: 1, Burials: []Burial{{Epoch: w.epochs["a"]}}})
 	w.renewLease("b")
@@ -204,8 +206,8 @@ func TestReleaseEndsAHoldThatRests(t *testing.T) {
 		t.Error("held while the scope rests")
 	}
 	w.passTime(30)
-	if len(w.r.holds) != 0 || w.holdLeases("web", "c") != 1 {
-		t.Errorf("not held after the rest: %+v", w.r.holds)
+	if len(holdsOf(w.r.State)) != 0 || w.holdLeases("web", "c") != 1 {
+		t.Errorf("not held after the rest: %+v", holdsOf(w.r.State))
 	}
 }
 
@@ -235,10 +237,10 @@ func TestReleaseOfOneServiceOfAHeldNamespace(t *testing.T) {
 	w.renewLease("d")
 	w.renewLease("e")
 	w.renewLease("a")
-	if h := w.r.holds; len(h) != 1 || h[serviceName{"ns", "web"}] == nil {
+	if h := holdsOf(w.r.State); len(h) != 1 || h[serviceName{"ns", "web"}] == nil {
 		t.Errorf("holds: %+v", h)
 	}
-	if r, _ := w.applyOne(&Release{"ns", "nothing"}); r.Code != OK || r.Buried != 0 || len(w.r.holds) != 1 {
+	if r, _ := w.applyOne(&Release{"ns", "nothing"}); r.Code != OK || r.Buried != 0 || len(holdsOf(w.r.State)) != 1 {
 		t.Errorf("of a service that is not held: %+v", r)
 	}
 	w.check()
@@ -267,8 +269,8 @@ func TestHoldIsBounded(t *testing.T) {
 		Term: 1, NS: "ns", Reason: string(make([]byte, 1000)), MaxMS: 1 << 63, RestMS: 1 << 63,
 		Burials: []Burial{{Epoch: w.epochs["a"]}},
 	})
-	h := w.r.holds[serviceName{ns: "ns"}]
-	if len(h.reason) != reasonMax || h.ends-h.since != holdMaxMS || h.rests-h.ends != holdMaxMS {
+	h := holdsOf(w.r.State)[serviceName{ns: "ns"}]
+	if len(h.Reason) != hold.MaxReason || h.Ends-h.Since != hold.MaxMS || h.Rests-h.Ends != hold.MaxMS {
 		t.Errorf("%+v", h)
 	}
 }

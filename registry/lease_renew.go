@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"math"
 
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -59,7 +60,7 @@ func (c *Renew) apply(s *State) Result {
 	if !s.entry.unheard {
 		r.Beats = s.entry.makeBeatResults(c.Beats.Len())
 	}
-	in := s.onlyNamespace(c.NS)
+	in := namespaceFilter{table: &s.leases, ns: c.NS}
 	for i := range c.Beats.Len() {
 		if i%fetchAhead == 0 {
 			s.prefetchBeats(c.Beats[i*BeatSize:])
@@ -75,11 +76,11 @@ func (c *Renew) apply(s *State) Result {
 // renewBeat applies beat i of a batch.
 func (s *State) renewBeat(c *Renew, i int, in *namespaceFilter) BeatResult {
 	epoch, seq := c.Beats.At(i)
-	slot, alive := s.findEpoch(epoch)
+	slot, alive := s.leases.FindEpoch(epoch)
 	switch {
 	case !alive:
 		return s.deadEpochBeat(c.NS, epoch)
-	case !in.includes(s.leases.at(slot).group):
+	case !in.includes(s.leases.At(slot).Group):
 		return BeatResult{Code: NotFound}
 	}
 	return s.applyBeat(slot, seq)
@@ -97,12 +98,12 @@ func (s *State) prefetchBeats(next Beats) (read uint64) {
 	var cells [fetchAhead]uint32
 	for i := range min(fetchAhead, next.Len()) {
 		epoch, _ := next.At(i)
-		cells[i] = s.epochs.Prefetch(hashEpoch(epoch))
+		cells[i] = s.leases.PrefetchEpoch(epoch)
 	}
 	for _, c := range cells {
 		if c != 0 {
-			l := s.leases.at(c - 1)
-			read ^= l.epoch ^ uint64(l.state) // these are usually on two cache lines
+			l := s.leases.At(c - 1)
+			read ^= l.Epoch ^ uint64(l.State) // these are usually on two cache lines
 		}
 	}
 	return read
@@ -111,14 +112,10 @@ func (s *State) prefetchBeats(next Beats) (read uint64) {
 // namespaceFilter tells which groups belong to a namespace. It remembers its last answer,
 // since most beats of a batch are of the same group as the beat before.
 type namespaceFilter struct {
-	groups *groups
+	table  *leases.Table
 	ns     string
 	last   uint32 // the group of the last question + 1, 0 for none
 	inside bool   // the last answer
-}
-
-func (s *State) onlyNamespace(ns string) namespaceFilter {
-	return namespaceFilter{groups: s.groups, ns: ns}
 }
 
 // includes tells whether a group belongs to the namespace; "" includes all.
@@ -127,53 +124,44 @@ func (r *namespaceFilter) includes(group uint32) bool {
 		return true
 	}
 	if r.last != group+1 {
-		r.last, r.inside = group+1, r.groups.at(group).ns.name == r.ns
+		r.last, r.inside = group+1, r.table.Group(group).NS() == r.ns
 	}
 	return r.inside
 }
 
 // applyBeat applies one heartbeat to a live lease.
 func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
-	l := s.leases.at(slot)
+	l := s.leases.At(slot)
 	switch {
-	case l.born > s.entry.moment: // only in a replay
+	case l.Born > s.entry.moment: // only in a replay
 		return BeatResult{Code: NotFound}
-	case l.marks&pinged != 0:
+	case l.IsPinged():
 		return BeatResult{Code: NeedsPing}
-	case seq > l.seq && seq-l.seq <= MaxJump:
-		s.recordRenewal(l, seq)
-		s.timer.renewLease(slot, l.ttl)
-		if l.state == Held && !s.entry.again && l.marks&child == 0 {
+	case seq > l.Seq && seq-l.Seq <= MaxJump:
+		s.leases.Renew(l, seq, s.entry.wall)
+		s.timer.renewLease(slot, l.TTL)
+		if l.State == leases.Held && !s.entry.again && !l.IsChild() {
 			s.releaseLease(slot)
 		}
-		return BeatResult{TTL: l.ttl, RemainingMS: l.ttl, Pending: s.mail.Pending(l.box)}
-	case seq > l.seq:
-		return s.beatWithoutEffect(Jump, slot, l.seq)
-	case seq == l.seq && seq > 0:
+		return BeatResult{TTL: l.TTL, RemainingMS: l.TTL, Pending: s.mail.Pending(l.Box)}
+	case seq > l.Seq:
+		return s.beatWithoutEffect(Jump, slot, l.Seq)
+	case seq == l.Seq && seq > 0:
 		if planted && s.core.Faults.DuplicateExtends {
-			s.timer.renewLease(slot, l.ttl)
+			s.timer.renewLease(slot, l.TTL)
 		}
 		return s.beatWithoutEffect(Duplicate, slot, 0)
 	case planted && s.core.Faults.StaleSeqAccepted && seq > 0:
-		s.timer.renewLease(slot, l.ttl)
-		return BeatResult{TTL: l.ttl, RemainingMS: l.ttl}
+		s.timer.renewLease(slot, l.TTL)
+		return BeatResult{TTL: l.TTL, RemainingMS: l.TTL}
 	}
-	return s.beatWithoutEffect(StaleSequence, slot, l.seq)
+	return s.beatWithoutEffect(StaleSequence, slot, l.Seq)
 }
 
 // beatWithoutEffect returns the result of a beat that did not renew its live lease.
 func (s *State) beatWithoutEffect(code Code, slot uint32, current uint64) BeatResult {
-	l := s.leases.at(slot)
-	return BeatResult{Code: code, TTL: l.ttl, RemainingMS: s.remainingMS(slot), Pending: s.mail.Pending(l.box), Current: current}
-}
-
-// recordRenewal updates a lease that is renewed. That makes no event and no revision.
-func (s *State) recordRenewal(l *lease, seq uint64) {
-	s.core.Sum -= l.digestBeats()
-	l.seq = seq
-	l.renewals++
-	l.renewed = s.entry.wall
-	s.core.Sum += l.digestBeats()
+	l := s.leases.At(slot)
+	return BeatResult{Code: code, TTL: l.TTL, RemainingMS: s.remainingMS(slot), Pending: s.mail.Pending(l.Box), Current: current}
 }
 
 // remainingMS returns the remaining time of a lease for a BeatResult.
@@ -188,8 +176,8 @@ func (s *State) deadEpochBeat(ns string, epoch uint64) BeatResult {
 	if c == nil || ns != "" && c.NS != ns {
 		return BeatResult{Code: NotFound}
 	}
-	if slot, ok := s.findID(c.NS, c.ID); ok {
-		return BeatResult{Code: Superseded, Current: s.leases.at(slot).epoch}
+	if slot, ok := s.leases.FindID(c.NS, c.ID); ok {
+		return BeatResult{Code: Superseded, Current: s.leases.At(slot).Epoch}
 	}
 	return BeatResult{Code: Ended}
 }
@@ -216,8 +204,8 @@ func (*RenewNamed) decode(r *reader, _ commandKind) Command {
 
 // apply renews the lease of one id, if the epoch is that of the lease.
 func (c *RenewNamed) apply(s *State) Result {
-	slot, alive := s.findID(c.NS, c.ID)
-	if !alive || s.leases.at(slot).epoch != c.Epoch {
+	slot, alive := s.leases.FindID(c.NS, c.ID)
+	if !alive || s.leases.At(slot).Epoch != c.Epoch {
 		r := s.deadEpochResult(c.NS, c.ID, c.Epoch)
 		r.Beats = []BeatResult{{Code: r.Code, Current: r.CurrentEpoch}}
 		return r

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
 // Query selects live leases. All its conditions must be true.
@@ -44,19 +46,48 @@ type ServiceCount struct {
 	Tickets               int    // how many of the leases are those of tickets
 }
 
+// Services counts the leases of each service of a namespace, by name: of those whose
+// names come after one, at most limit. Leases without a service are not counted.
+func (s *State) Services(ns, after string, limit int) (list []ServiceCount) {
+	s.leases.VisitServices(ns, after, func(number uint32) bool {
+		if len(list) >= limit {
+			return false
+		}
+		g := s.leases.Group(number)
+		list = append(list, ServiceCount{
+			Service: g.Service, Alive: int(g.ByState[Alive]), Draining: int(g.ByState[Draining]),
+			Held: int(g.ByState[Held]), Revision: g.Revision, Owners: s.owners.countInGroup(number), Tickets: int(g.Tickets),
+		})
+		return true
+	})
+	return list
+}
+
+// NamespaceIgnoringCase returns the namespace with leases that has this name in any case,
+// or "". The exact spelling wins, then the first in byte order.
+func (s *State) NamespaceIgnoringCase(name string) string {
+	return s.leases.NamespaceIgnoringCase(name)
+}
+
+// IrregularServices returns the version of those service names of a namespace that have a capital
+// or a dot, for which DNS needs a directory. Names that only tickets use do not count. It is 0 if
+// there are none. No other version recurs in a process, even if the same names return, so a caller
+// may read the names later than their version.
+func (s *State) IrregularServices(ns string) uint64 { return s.leases.IrregularServices(ns) }
+
 // candidatesMax is how many leases are checked for one page.
 const candidatesMax = 20_000
 
 // List answers a query. It reads the leases of that attribute of the query which the fewest
 // leases have.
 func (s *State) List(q Query) Page {
-	hash, some := s.postings.smallestSet(&q)
+	set, some := q.smallestSet(&s.leases)
 	if !some {
 		return Page{}
 	}
 	l := listing{state: s, query: &q, budget: candidatesMax}
 	l.addLease = l.addCopy
-	l.visitPostings(hash)
+	l.visitPostings(set)
 	return l.page
 }
 
@@ -68,33 +99,34 @@ func (q *Query) pageStart() (id string, beyond bool) {
 	return q.After, true
 }
 
-// smallestSet returns the hash of that attribute of the query which the fewest leases have.
+// smallestSet returns the set of that attribute of the query which the fewest leases have.
 // some is false if no lease has it, so that nothing can match.
-func (x *index) smallestSet(q *Query) (best uint32, some bool) {
-	best = x.hash(byNamespace, q.NS, "", "")
-	least := x.counts[best]
-	consider := func(h uint32) {
-		if n := x.counts[h]; n < least {
-			best, least = h, n
+func (q *Query) smallestSet(t *leases.Table) (best leases.Set, some bool) {
+	best = t.SetOf(leases.ByNamespace, q.NS, "", "")
+	least := t.Count(best)
+	consider := func(kind leases.Attribute, key, value string) {
+		set := t.SetOf(kind, q.NS, key, value)
+		if n := t.Count(set); n < least {
+			best, least = set, n
 		}
 	}
 	if q.Service != "" {
-		consider(x.hash(byService, q.NS, q.Service, ""))
+		consider(leases.ByService, q.Service, "")
 	}
 	if q.Owner != "" {
-		consider(x.hash(byOwner, q.NS, q.Owner, ""))
+		consider(leases.ByOwner, q.Owner, "")
 	}
 	if q.Parent != "" {
-		consider(x.hash(byParent, q.NS, q.Parent, ""))
+		consider(leases.ByParent, q.Parent, "")
 	}
 	if len(q.States) > 0 && !slices.Contains(q.States, Alive) {
-		consider(x.hash(byUnready, q.NS, "", ""))
+		consider(leases.ByUnready, "", "")
 	}
 	for _, tag := range q.Tags {
-		consider(x.hash(byTag, q.NS, tag, ""))
+		consider(leases.ByTag, tag, "")
 	}
 	for _, p := range q.Meta {
-		consider(x.hash(byMeta, q.NS, p.Key, p.Value))
+		consider(leases.ByMeta, p.Key, p.Value)
 	}
 	return best, least > 0
 }
@@ -114,13 +146,13 @@ type listing struct {
 	changed func(ns, id string) bool
 }
 
-// visitPostings visits the leases with that hash, beginning at the start of the page.
-func (l *listing) visitPostings(hash uint32) {
+// visitPostings visits the leases of a set, beginning at the start of the page.
+func (l *listing) visitPostings(set leases.Set) {
 	if wanted := l.query.Flapping; wanted != nil && *wanted && l.state.events.flaps == 0 {
 		return // no lease can match, which is the usual answer to dashboards
 	}
 	start, beyond := l.query.pageStart()
-	l.state.postings.visitFrom(hash, start, beyond, l.visitLease)
+	l.state.leases.Visit(set, start, beyond, l.visitLease)
 	if l.page.More && l.page.Next != l.listed {
 		l.stopInScope()
 	}
@@ -130,9 +162,9 @@ func (l *listing) visitPostings(hash uint32) {
 // The caller may not be allowed to see the id of any other.
 func (l *listing) stopInScope() {
 	scope := listing{state: l.state, query: &Query{NS: l.query.NS, Service: l.query.Service, Owner: l.query.Owner}}
-	hash, _ := l.state.postings.smallestSet(scope.query)
+	set, _ := scope.query.smallestSet(&l.state.leases)
 	l.page.More, l.page.Next, l.budget = false, "", 1
-	l.state.postings.visitFrom(hash, l.last, true, func(slot uint32, id string) bool {
+	l.state.leases.Visit(set, l.last, true, func(slot uint32, id string) bool {
 		if !scope.matches(slot) {
 			return strings.HasPrefix(id, l.query.Prefix)
 		}
@@ -184,28 +216,28 @@ func (l *listing) addCopy(slot uint32) {
 }
 
 func (l *listing) matches(slot uint32) bool {
-	q, e := l.query, l.state.leases.at(slot)
-	g := l.state.groups.at(e.group)
-	if g.ns.name != q.NS || q.Service != "" && g.service != q.Service {
+	q, e := l.query, l.state.leases.At(slot)
+	g := l.state.leases.Group(e.Group)
+	if g.NS() != q.NS || q.Service != "" && g.Service != q.Service {
 		return false
 	}
-	if len(q.States) > 0 && !slices.Contains(q.States, e.state) {
+	if len(q.States) > 0 && !slices.Contains(q.States, LeaseState(e.State)) {
 		return false
 	}
-	if q.Owner != "" && !e.packed.details().has(byOwner, q.Owner, "") || q.Parent != "" && !e.packed.details().has(byParent, q.Parent, "") {
+	if q.Owner != "" && !e.Packed.Details().Has(leases.ByOwner, q.Owner, "") || q.Parent != "" && !e.Packed.Details().Has(leases.ByParent, q.Parent, "") {
 		return false
 	}
 	for _, tag := range q.Tags {
-		if !e.packed.details().has(byTag, tag, "") {
+		if !e.Packed.Details().Has(leases.ByTag, tag, "") {
 			return false
 		}
 	}
 	for _, p := range q.Meta {
-		if !e.packed.details().has(byMeta, p.Key, p.Value) {
+		if !e.Packed.Details().Has(leases.ByMeta, p.Key, p.Value) {
 			return false
 		}
 	}
-	id := e.packed.id()
+	id := e.ID()
 	if q.Flapping != nil && l.state.Flapping(q.NS, id, q.Now) != *q.Flapping {
 		return false
 	}
@@ -219,7 +251,7 @@ func (l *listing) matches(slot uint32) bool {
 type Row struct {
 	NS, Service string
 	HeldReason  string // with Held
-	said        packed
+	said        leases.Packed
 	Epoch, Seq  uint64
 	Renewals    uint64
 	Missed      uint64
@@ -235,14 +267,17 @@ type Row struct {
 }
 
 // ID returns the id of the lease.
-func (r *Row) ID() string { return r.said.id() }
+func (r *Row) ID() string { return r.said.ID() }
+
+// ByTicket is Lease.ByTicket for a row. It unpacks nothing.
+func (r *Row) ByTicket() bool { return r.said.ByTicket() }
 
 // Size returns about how many bytes the id, address, tags and meta have together.
 func (r *Row) Size() int { return len(r.said) }
 
 // Spec writes what the holder registered to spec, and reuses its slices.
 func (r *Row) Spec(spec *Spec) {
-	r.said.unpack(spec)
+	spec.unpack(r.said.Details())
 	spec.Service, spec.Port = r.Service, r.Port
 }
 
@@ -264,7 +299,7 @@ func (r *Row) CopyTo(l *Lease) {
 // the Page. It sets Query.Now to the cluster time at mono.
 func (r *Replica) Rows(q Query, mono time.Duration, rows []Row) ([]Row, Page) {
 	q.Now = r.ClusterNow(mono)
-	hash, some := r.postings.smallestSet(&q)
+	set, some := q.smallestSet(&r.leases)
 	if !some {
 		return rows, Page{}
 	}
@@ -277,19 +312,19 @@ func (r *Replica) Rows(q Query, mono time.Duration, rows []Row) ([]Row, Page) {
 		row.RemainingMS = r.deadlines.remainingFrom(slot, now)
 		row.Flapping = r.Flapping(row.NS, row.ID(), q.Now)
 	}
-	l.visitPostings(hash)
+	l.visitPostings(set)
 	return rows, l.page
 }
 
 // fillRow fills in a row, except for the hints of this node.
 func (s *State) fillRow(row *Row, slot uint32) {
-	l := s.leases.at(slot)
-	g := s.groups.at(l.group)
-	row.NS, row.Service, row.said = g.ns.name, g.service, l.packed
-	row.Epoch, row.Seq, row.Renewals, row.Missed, row.Revision = l.epoch, l.seq, l.renewals, l.missed(), l.revision
-	row.GrantedAt, row.RenewedAt = l.granted, s.renewedAt(l)
-	row.TTL, row.Port, row.State = l.ttl, l.port, l.state
-	if l.state == Held {
-		row.HeldReason, row.Resumes = s.heldReason(l), l.resumes()
+	l := s.leases.At(slot)
+	g := s.leases.Group(l.Group)
+	row.NS, row.Service, row.said = g.NS(), g.Service, l.Packed
+	row.Epoch, row.Seq, row.Renewals, row.Missed, row.Revision = l.Epoch, l.Seq, l.Renewals, l.Missed(), l.Revision
+	row.GrantedAt, row.RenewedAt = l.Granted, s.renewedAt(l)
+	row.TTL, row.Port, row.State = l.TTL, l.Port, LeaseState(l.State)
+	if l.State == leases.Held {
+		row.HeldReason, row.Resumes = s.heldReason(l), LeaseState(l.Resumes())
 	}
 }

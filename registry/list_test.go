@@ -224,8 +224,8 @@ func TestAListByStateReadsOnlyLeasesThatAreNotAlive(t *testing.T) {
 	w := newHoldBench(t)
 	wantRead := func(want uint32) {
 		t.Helper()
-		hash, _ := w.r.postings.smallestSet(&Query{NS: "ns", States: []LeaseState{Draining, Held}})
-		if got := w.r.postings.counts[hash]; got != want {
+		set, _ := (&Query{NS: "ns", States: []LeaseState{Draining, Held}}).smallestSet(&w.r.leases)
+		if got := uint32(w.r.leases.Count(set)); got != want {
 			t.Errorf("it reads %d leases, want %d", got, want)
 		}
 		w.check()
@@ -255,9 +255,7 @@ func TestNamesWithCapitalsAreForgottenWithTheirLeases(t *testing.T) {
 		}
 		b.entry(&Evict{NS: want, ID: "a"})
 	}
-	if len(b.r.groups.spellings) > 0 {
-		t.Errorf("still kept: %v", b.r.groups.spellings)
-	}
+	b.check() // no spelling is kept
 }
 
 // The set of a tag has leases of other services and owners, whose ids the caller may not see.

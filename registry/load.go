@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -17,13 +18,11 @@ var ErrInconsistent = record.ErrInconsistent
 // replay is what a load needs in addition to the state: records that can be used only when
 // all are there, and how far renewals were replayed.
 type replay struct {
-	meta         bool                   // the record of the state was loaded
-	services     map[serviceName]uint64 // revisions
+	meta         bool // the record of the state was loaded
 	certificates []*certificate
 	events       []loggedEvent
 	contenders   []*contender
 	kept         uint64 // how many events the image must have
-	entered      int    // leases that can be found by epoch and id
 	from         uint64 // index of the packed renewals
 	at           uint64 // index up to which renewals are applied
 	wall         int64  // of the entry at
@@ -79,25 +78,19 @@ func (s *State) loadNamed(rawKey []byte, r *reader) error {
 	if strings.HasPrefix(key, blockedPrefix) {
 		return s.loadBlockedSlot(key, r)
 	}
-	if name, ok := cutName(key, seenPrefix); ok {
-		return s.loadSighting(name.ns, name.service, r)
+	if ns, owner, ok := record.CutNamedKey(key, seenPrefix); ok {
+		return s.loadSighting(ns, owner, r)
 	}
-	if name, ok := cutName(key, choicePrefix); ok {
-		return s.loadChoice(name.ns, name.service, r)
+	if ns, owner, ok := record.CutNamedKey(key, choicePrefix); ok {
+		return s.loadChoice(ns, owner, r)
 	}
-	if name, ok := cutName(key, holdPrefix); ok {
-		s.putHold(r.holdRecord(name))
-		return r.err()
+	if known, err := s.holds.Load(key, r.Reader); known {
+		return err
 	}
-	service, ok := cutName(key, servicePrefix)
-	if !ok {
-		return s.loadTopicRecord(record.KindMeta, rawKey, r)
+	if known, err := s.leases.LoadGroup(key, r.Reader); known {
+		return err
 	}
-	if s.replay.services == nil {
-		s.replay.services = make(map[serviceName]uint64)
-	}
-	s.replay.services[service] = r.Uvarint()
-	return r.err()
+	return s.loadTopicRecord(record.KindMeta, rawKey, r)
 }
 
 func (s *State) loadCertificate(revision uint64, r *reader) error {
@@ -120,20 +113,19 @@ func (s *State) loadCertificate(revision uint64, r *reader) error {
 // together. The error is [ErrInconsistent].
 func (s *State) Loaded() error {
 	for _, step := range [...]func() error{
-		s.settleMeta, s.settleLeases, s.settleServices, s.settleHolds, s.settleCertificates, s.settleEvents, s.settleTopics,
+		s.settleMeta, s.settleLeases, s.settleHolds, s.settleCertificates, s.settleEvents, s.settleTopics,
 		s.settleLocks, s.settleSightings,
 	} {
 		if err := step(); err != nil {
 			return fmt.Errorf("finish load: %w", err)
 		}
 	}
-	s.replay.services, s.replay.certificates, s.replay.events = nil, nil, nil
-	s.replay.entered = 0
+	s.replay.certificates, s.replay.events = nil, nil
 	return nil
 }
 
 func (s *State) settleMeta() error {
-	records := s.leases.live + len(s.replay.services) + len(s.holds) + len(s.replay.certificates) + len(s.replay.events)
+	records := s.leases.LoadedRecords() + s.holds.Len() + len(s.replay.certificates) + len(s.replay.events)
 	if !s.replay.meta && records > 0 {
 		return fmt.Errorf("the meta record is missing: %w", ErrInconsistent)
 	}
@@ -144,40 +136,20 @@ func (s *State) settleMeta() error {
 }
 
 func (s *State) settleLeases() error {
-	err := s.enterLoaded()
-	s.leases.each(func(_ uint32, l *lease) {
-		if l.epoch > s.core.Revision || l.revision > s.core.Revision || l.revision < l.epoch || l.born.index() > s.core.Index {
-			err = fmt.Errorf("the lease of epoch %d is newer than revision %d: %w", l.epoch, s.core.Revision, ErrInconsistent)
-		}
-	})
-	if err == nil {
-		s.postings.addAllLeases()
-		s.leases.each(func(_ uint32, l *lease) { s.indexTies(l) })
+	if err := s.leases.Loaded(); err != nil {
+		return err
 	}
-	return err
-}
-
-func (s *State) settleServices() error {
-	for name, revision := range s.replay.services {
-		number, ok := s.groups.find(name.ns, name.service)
-		if !ok || revision > s.core.Revision {
-			return fmt.Errorf("service %q: %w", name.service, ErrInconsistent)
-		}
-		g := s.groups.at(number)
-		g.revision, g.marks = revision, stored
-	}
+	s.leases.Each(func(_ uint32, l *leases.Lease) { s.indexTies(l) })
 	return nil
 }
 
 func (s *State) settleHolds() error {
-	for name, h := range s.holds {
-		if h.since > h.ends || h.ends > h.rests || h.since > s.core.ClusterMS {
-			return fmt.Errorf("hold of %q %q: %w", name.ns, name.service, ErrInconsistent)
-		}
+	if err := s.holds.Loaded(); err != nil {
+		return err
 	}
-	for i := range s.groups.list {
-		if g := s.groups.at(uint32(i)); g.held > 0 && s.holdOf(g.name()) == nil {
-			return fmt.Errorf("service %q has held leases but no hold: %w", g.service, ErrInconsistent)
+	for _, g := range s.leases.Groups() {
+		if g.Held > 0 && s.holds.Of(g.NS(), g.Service) == nil {
+			return fmt.Errorf("service %q has held leases but no hold: %w", g.Service, ErrInconsistent)
 		}
 	}
 	return nil
@@ -187,7 +159,7 @@ func (s *State) settleCertificates() error {
 	list := s.replay.certificates
 	slices.SortFunc(list, func(a, b *certificate) int { return cmp.Compare(a.Revision, b.Revision) })
 	for i, c := range list {
-		_, alive := s.findEpoch(c.Epoch)
+		_, alive := s.leases.FindEpoch(c.Epoch)
 		if alive || c.Revision > s.core.Revision || c.ended > s.core.ClusterMS || i > 0 && list[i-1].Revision == c.Revision {
 			return fmt.Errorf("end record of epoch %d: %w", c.Epoch, ErrInconsistent)
 		}
@@ -199,57 +171,18 @@ func (s *State) settleCertificates() error {
 }
 
 func (s *State) loadLease(epoch uint64, r *reader) error {
-	v := r.leaseRecord()
+	v := leases.ReadRecord(&r.Reader)
+	var limit uint32
+	if r.Len() > 0 {
+		limit = r.lockLimit()
+	}
 	if err := r.err(); err != nil {
 		return err
 	}
-	if epoch == 0 {
-		return fmt.Errorf("a lease has epoch 0: %w", ErrInconsistent)
+	if limit > 0 {
+		s.replay.contenders = append(s.replay.contenders, &contender{epoch: epoch, limit: limit})
 	}
-	slot := s.leases.takeSlot()
-	*s.leases.at(slot) = lease{
-		packed: pack(v.id, v.from, &v.spec), epoch: epoch, granted: v.granted, renewed: v.granted,
-		revision: v.revision, born: v.born, ttl: v.ttl, port: v.spec.Port, marks: stored | v.spec.tieMarks(),
-	}
-	s.leases.at(slot).setState(v.state, v.resumes)
-	if v.spec.Pinged {
-		s.loadPingRecord(s.leases.at(slot), v.ping)
-	}
-	s.groups.countLease(v.ns, v.service, s.leases.at(slot))
-	if v.lockLimit > 0 {
-		s.replay.contenders = append(s.replay.contenders, &contender{epoch: epoch, limit: v.lockLimit, revision: v.revision})
-	}
-	return nil
-}
-
-// enterLoaded makes the loaded leases findable by epoch and id. It does so for all at once,
-// since tables that grow would read each lease several times.
-func (s *State) enterLoaded() (err error) {
-	if s.replay.entered == s.leases.live {
-		return nil
-	}
-	if s.replay.entered > 0 {
-		return fmt.Errorf("a lease was loaded after the renewals: %w", ErrInconsistent)
-	}
-	s.replay.entered = s.leases.live
-	s.epochs.Reserve(s.leases.live)
-	s.ids.Reserve(s.leases.live)
-	s.leases.each(func(slot uint32, l *lease) {
-		if err == nil {
-			err = s.enterOne(slot, l)
-		}
-	})
-	return err
-}
-
-func (s *State) enterOne(slot uint32, l *lease) error {
-	_, known := s.findEpoch(l.epoch)
-	_, taken := s.findID(s.groups.at(l.group).ns.name, l.packed.id())
-	if known || taken {
-		return fmt.Errorf("duplicate epoch or id in the lease of epoch %d: %w", l.epoch, ErrInconsistent)
-	}
-	s.indexLease(slot)
-	return nil
+	return s.leases.Load(epoch, &v)
 }
 
 // renewalSize is about the size of one packed renewal.
@@ -264,7 +197,7 @@ const renewalsRules = 2
 // them in one transaction with a Flush, or after a Flush of the same index, since packed
 // renewals must not be newer than the image.
 func (s *State) Renewals() []byte {
-	dst := make([]byte, 0, 32+s.leases.live*renewalSize)
+	dst := make([]byte, 0, 32+s.leases.Len()*renewalSize)
 	if s.core.Rules == 0 {
 		dst = append(dst, record.Version)
 	} else {
@@ -272,21 +205,13 @@ func (s *State) Renewals() []byte {
 	}
 	dst = binary.AppendUvarint(dst, s.core.Index)
 	dst = binary.AppendVarint(dst, s.core.Wall)
-	s.leases.each(func(_ uint32, l *lease) {
-		if l.renewals > 0 && l.marks&pinged == 0 {
-			dst = binary.AppendUvarint(dst, l.epoch)
-			dst = binary.AppendUvarint(dst, l.seq)
-			dst = binary.AppendUvarint(dst, l.missed())
-			dst = binary.AppendVarint(dst, s.core.Wall-l.renewed)
-		}
-	})
-	return dst
+	return s.leases.AppendRenewals(dst)
 }
 
 // LoadRenewals loads packed renewals. Call it after the last Load. Epochs that ended between
 // the renewals and the image are ignored. Errors are [ErrMalformed] or [ErrInconsistent].
 func (s *State) LoadRenewals(packed []byte) error {
-	if err := s.enterLoaded(); err != nil {
+	if err := s.leases.EnterLoaded(); err != nil {
 		return fmt.Errorf("load renewals: %w", err)
 	}
 	r := newReader(packed)
@@ -298,29 +223,12 @@ func (s *State) LoadRenewals(packed []byte) error {
 		return fmt.Errorf("load renewals: version: %w", ErrMalformed)
 	}
 	from, wall := r.Uvarint(), r.Varint()
-	for r.Len() > 0 {
-		s.loadRenewal(&r, wall)
-	}
+	s.leases.LoadRenewals(&r.Reader, wall)
 	if err := r.err(); err != nil {
 		return fmt.Errorf("load renewals: %w", err)
 	}
 	s.replay.from, s.replay.at, s.replay.wall = from, from, wall
 	return nil
-}
-
-func (s *State) loadRenewal(r *reader, wall int64) {
-	epoch, seq, missed, age := r.Uvarint(), r.Uvarint(), r.Uvarint(), r.Varint()
-	if missed >= seq {
-		r.Fail()
-	}
-	slot, alive := s.findEpoch(epoch)
-	if r.Failed() || !alive || planted && s.core.Faults.CheckpointIgnored {
-		return
-	}
-	l := s.leases.at(slot)
-	s.core.Sum -= l.digestBeats()
-	l.seq, l.renewals, l.renewed = seq, seq-missed, wall-age
-	s.core.Sum += l.digestBeats()
 }
 
 // ReplayFrom returns the index after which a loaded state needs the log. It is the index of
@@ -341,7 +249,7 @@ func (s *State) replayEntry(at Position, e *Entry) Outcome {
 		out.Events, _ = s.EventsAfter(s.core.Revision-1, 1)
 	}
 	for i, c := range e.Commands {
-		s.entry.moment = newMoment(at.Index, i)
+		s.entry.moment = leases.NewMoment(at.Index, i)
 		switch c := c.(type) {
 		case nil, *Check:
 		case *SetRules:
@@ -402,7 +310,6 @@ func (s *State) restart(c Restoration) {
 	s.dissolveLocks()
 	s.inheritSlots(c.Slots)
 	s.forgetAllEvents()
-	s.capBirthMoments()
 	for _, t := range s.topics {
 		t.Restored()
 	}
@@ -410,11 +317,7 @@ func (s *State) restart(c Restoration) {
 		s.policy.Merge(&c.Policy.snapshot)
 		s.bans.Merge(c.Policy.bans)
 	}
-	for number := range s.groups.list {
-		if s.groups.at(uint32(number)).leases > 0 {
-			s.markGroupChanged(uint32(number))
-		}
-	}
+	s.leases.Restored()
 }
 
 // forgetAllEvents empties the event log, which then begins after the current revision.
@@ -425,16 +328,4 @@ func (s *State) forgetAllEvents() {
 	}
 	g.dropped, g.stored = dropped{s.core.Revision, s.core.Wall}, s.core.Revision
 	g.made, g.added = 0, 0
-}
-
-// capBirthMoments changes leases whose grant has a later index than the state, because they
-// come from a cluster with a longer log.
-func (s *State) capBirthMoments() {
-	now := newMoment(s.core.Index, 0)
-	s.leases.each(func(_ uint32, l *lease) {
-		if l.born > now {
-			l.born = now
-			s.image.leaseChanged(l)
-		}
-	})
 }

@@ -205,7 +205,7 @@ func (s *State) Lock(ns, name string, waiters int) LockStatus {
 	l := s.locks.find(ns, name)
 	status := LockStatus{Name: name, Version: l.version >> 11, Waiting: l.waiters.Len()}
 	lease := func(c *contender) Lease {
-		slot, _ := s.findEpoch(c.epoch)
+		slot, _ := s.leases.FindEpoch(c.epoch)
 		return s.leaseCopy(slot)
 	}
 	for _, c := range l.holders {
@@ -255,7 +255,7 @@ func (s *State) Locks(ns, after string, yield func(LockSummary) bool) {
 // holder, Locked for a waiter, and NoLock for a lease that contends for nothing. Otherwise the
 // result says why the epoch is not live.
 func (s *State) Turn(ns, id string, epoch uint64) Result {
-	if slot, alive := s.findID(ns, id); !alive || s.leases.at(slot).epoch != epoch {
+	if slot, alive := s.leases.FindID(ns, id); !alive || s.leases.At(slot).Epoch != epoch {
 		return s.deadEpochResult(ns, id, epoch)
 	}
 	switch c := s.locks.contenders[epoch]; {

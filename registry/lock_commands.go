@@ -46,7 +46,7 @@ func (c *Contend) apply(s *State) Result {
 	g.IfAbsent, g.Spec.Service, g.Spec.Parent, g.Spec.OnClose = true, "", Parent{}, OnClose{}
 	g.Spec.Contends = s.core.Rules >= contenderRules
 	l, limit := s.locks.find(g.NS, LockName(g.ID)), min(max(c.Limit, 1), MaxLockLimit)
-	if slot, alive := s.findID(g.NS, g.ID); c.Try && !alive && !l.hasFreeSlot(limit) {
+	if slot, alive := s.leases.FindID(g.NS, g.ID); c.Try && !alive && !l.hasFreeSlot(limit) {
 		if r, repeated := s.repeatedGrant(&g, slot, false); repeated {
 			return r
 		}
@@ -54,7 +54,7 @@ func (c *Contend) apply(s *State) Result {
 			b := l.blocked[0]
 			return Result{Code: Locked, Revision: s.core.Revision, CurrentEpoch: b.epoch, RemainingMS: int64(b.until - min(b.until, s.core.ClusterMS))}
 		}
-		slot, _ = s.findEpoch(l.holders[0].epoch)
+		slot, _ = s.leases.FindEpoch(l.holders[0].epoch)
 		return s.presentLease(Locked, slot)
 	}
 	r := s.grantLease(&g, true)
@@ -66,12 +66,12 @@ func (c *Contend) apply(s *State) Result {
 }
 
 func (s *State) addContender(c *contender) {
-	slot, _ := s.findEpoch(c.epoch)
-	l := s.leases.at(slot)
+	slot, _ := s.leases.FindEpoch(c.epoch)
+	l := s.leases.At(slot)
 	s.timer.stopLease(slot) // the timer keeps contenders apart
-	l.marks |= contends
-	s.timer.startLease(slot, l.ttl)
-	c.protectable = l.isProtectable()
+	l.MarkContender()
+	s.timer.startLease(slot, l.TTL)
+	c.protectable = l.IsProtectable()
 	s.locks.enqueue(c)
 	s.core.Sum += c.digest()
 	if planted && s.core.Faults.QueueJumped {

@@ -78,7 +78,7 @@ func (s *State) settleLocks() error {
 	slices.SortFunc(loaded, func(a, b *contender) int { return cmp.Compare(a.epoch, b.epoch) })
 	for _, c := range loaded {
 		ns, id, _ := s.Holder(c.epoch)
-		c.lock = s.locks.find(ns, LockName(id))
+		c.lock, c.revision = s.locks.find(ns, LockName(id)), s.leases.Live(c.epoch).Revision
 		s.addContender(c)
 	}
 	s.locks.byName.Ascend(func(l *lock) bool {
@@ -87,4 +87,12 @@ func (s *State) settleLocks() error {
 	})
 	s.replay.contenders = nil
 	return nil
+}
+
+// appendLimit appends the end of a lease's record: its limit, if it is a contender.
+func (t *lockTable) appendLimit(dst []byte, epoch uint64) []byte {
+	if c := t.contenders[epoch]; c != nil {
+		dst = binary.AppendUvarint(dst, uint64(c.limit))
+	}
+	return dst
 }

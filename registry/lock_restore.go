@@ -17,9 +17,9 @@ func (s *State) OccupiedSlots() *OccupiedSlots {
 	var slots []blockedSlot
 	s.locks.byName.Ascend(func(l *lock) bool {
 		for _, c := range l.holders {
-			slot, _ := s.findEpoch(c.epoch)
-			lease := s.leases.at(slot)
-			slots = append(slots, blockedSlot{Identity: Identity{l.NS, lease.packed.id()}, epoch: c.epoch, limit: c.limit, until: blockingTime(lease.ttl)})
+			slot, _ := s.leases.FindEpoch(c.epoch)
+			lease := s.leases.At(slot)
+			slots = append(slots, blockedSlot{Identity: Identity{l.NS, lease.ID()}, epoch: c.epoch, limit: c.limit, until: blockingTime(lease.TTL)})
 		}
 		for _, b := range l.blocked {
 			slots = append(slots, blockedSlot{Identity: b.Identity, epoch: b.epoch, limit: b.limit, until: b.until - min(b.until, s.core.ClusterMS)})
@@ -71,14 +71,14 @@ func (s *State) dissolveLocks() {
 			s.removeBlockedSlot(b)
 		}
 		for _, c := range l.queue() {
-			slot, _ := s.findEpoch(c.epoch)
-			lease := s.leases.at(slot)
-			if longest = max(longest, lease.ttl); c.waits == nil {
-				slots = append(slots, &blockedSlot{Identity: Identity{l.NS, lease.packed.id()}, epoch: c.epoch, limit: c.limit})
+			slot, _ := s.leases.FindEpoch(c.epoch)
+			lease := s.leases.At(slot)
+			if longest = max(longest, lease.TTL); c.waits == nil {
+				slots = append(slots, &blockedSlot{Identity: Identity{l.NS, lease.ID()}, epoch: c.epoch, limit: c.limit})
 			}
 			s.locks.dequeue(c)
 			s.core.Sum -= c.digest()
-			s.mail.AbandonCopies(s.leases.at(slot).box)
+			s.mail.AbandonCopies(s.leases.At(slot).Box)
 			s.removeLease(slot)
 		}
 		for _, b := range slots {

@@ -222,7 +222,7 @@ func TestContendersAreNeverHeld(t *testing.T) {
 	b.r.Protect([]Protection{{NS: "ns", Window: time.Minute}})
 	holder, plain := b.contend(1, "a"), b.grant("plain")
 	for epoch, want := range map[uint64]bool{holder: false, plain: true} {
-		slot, _ := b.r.findEpoch(epoch)
+		slot, _ := b.r.leases.FindEpoch(epoch)
 		r, _ := b.applyOne(&Hold{Term: 1, NS: "ns", MaxMS: 60_000, Burials: []Burial{{Epoch: epoch}}})
 		if b.r.deadlines.guard.protects(slot) != want || (r.Buried == 1) != want {
 			t.Errorf("epoch %d: held %d, want %v", epoch, r.Buried, want)

@@ -107,13 +107,13 @@ func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
 	if epoch == 0 {
 		return Result{}, false
 	}
-	slot, alive := s.findID(ns, id)
-	if alive && s.leases.at(slot).epoch == epoch {
+	slot, alive := s.leases.FindID(ns, id)
+	if alive && s.leases.At(slot).Epoch == epoch {
 		return Result{}, false
 	}
 	if alive {
 		r := s.unchangedResult(Superseded)
-		r.CurrentEpoch = s.leases.at(slot).epoch
+		r.CurrentEpoch = s.leases.At(slot).Epoch
 		return r, true
 	}
 	c := s.endedCertificate(ns, id, epoch)

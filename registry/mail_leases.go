@@ -1,17 +1,22 @@
 package registry
 
-import "github.com/rollcall/rollcall/registry/internal/mail"
+import (
+	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/internal/mail"
+)
 
 // mailView is what package mail sees of the state. It implements mail.Leases and mail.Quotas.
 type mailView struct{ state *State }
 
-func (v mailView) Find(ns, id string) (uint32, bool) { return v.state.findID(ns, id) }
-func (v mailView) ID(slot uint32) string             { return v.state.leases.at(slot).packed.id() }
-func (v mailView) Link(slot uint32) *mail.Link       { return &v.state.leases.at(slot).box }
+func (v mailView) Find(ns, id string) (uint32, bool) { return v.state.leases.FindID(ns, id) }
+func (v mailView) ID(slot uint32) string             { return v.state.leases.At(slot).ID() }
+func (v mailView) Link(slot uint32) *mail.Link       { return &v.state.leases.At(slot).Box }
 
 func (v mailView) DeviceOwner(slot uint32) string {
-	ties := v.state.leases.at(slot).ties()
-	return ties.deviceOwner()
+	if ties := v.state.leases.At(slot).Ties(); ties.IsDevice() {
+		return ties.Owner
+	}
+	return ""
 }
 
 // deviceOwner returns the owner if the lease is a device, and otherwise "".
@@ -23,15 +28,15 @@ func (s *Spec) deviceOwner() string {
 }
 
 func (v mailView) TicketOwner(slot uint32) (string, bool) {
-	if l := v.state.leases.at(slot); l.byTicket() {
-		return l.ties().Owner, true
+	if l := v.state.leases.At(slot); l.ByTicket() {
+		return l.Ties().Owner, true
 	}
 	return "", false
 }
 
 func (v mailView) AppendDevices(slots []uint32, ns, owner string) []uint32 {
 	for _, epoch := range v.state.owners.find(ns, owner).devices {
-		slot, _ := v.state.findEpoch(epoch)
+		slot, _ := v.state.leases.FindEpoch(epoch)
 		slots = append(slots, slot)
 	}
 	return slots
@@ -41,7 +46,7 @@ func (v mailView) AppendDevices(slots []uint32, ns, owner string) []uint32 {
 // else the lease itself.
 func (v mailView) Members(ns, service string) (slots []uint32, scanned int, ok bool) {
 	s := v.state
-	group, ok := s.groups.find(ns, service)
+	group, ok := s.leases.FindGroup(ns, service)
 	if !ok || service == "" {
 		return nil, 0, true
 	}
@@ -51,15 +56,15 @@ func (v mailView) Members(ns, service string) (slots []uint32, scanned int, ok b
 	}
 	scanned = count.Leases // not the visits: collisions of hashes differ between replicas
 	people, seen := count.Owners, make(map[uint32]bool, count.Leases)
-	s.postings.visitFrom(s.postings.hash(byService, ns, service, ""), "", false, func(slot uint32, _ string) bool {
-		if s.leases.at(slot).group != group { // another attribute with the same hash
+	s.leases.Visit(s.leases.SetOf(leases.ByService, ns, service, ""), "", false, func(slot uint32, _ string) bool {
+		if s.leases.At(slot).Group != group { // another attribute with the same hash
 			return true
 		}
-		spec, alive := s.leases.at(slot).ties(), true
+		spec, alive := s.leases.At(slot).Ties(), true
 		if spec.Owner == "" {
 			people++
 		} else if !spec.IsDevice() {
-			slot, alive = s.findEpoch(spec.Parent.Epoch)
+			slot, alive = s.leases.FindEpoch(spec.Parent.Epoch)
 		}
 		if alive && !seen[slot] {
 			seen[slot] = true

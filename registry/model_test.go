@@ -436,8 +436,8 @@ func compare(t *rapid.T, out Outcome, want answer) {
 
 func compareHolds(t *rapid.T, s *State, m *model) {
 	got := make(map[serviceName]*modelHold)
-	for name, h := range s.holds {
-		got[name] = &modelHold{h.reason, h.since, h.ends, h.rests}
+	for name, h := range holdsOf(s) {
+		got[name] = &modelHold{h.Reason, h.Since, h.Ends, h.Rests}
 	}
 	if !reflect.DeepEqual(got, m.holds) {
 		t.Fatalf("holds %+v, want %+v", got, m.holds)

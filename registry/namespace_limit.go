@@ -44,26 +44,26 @@ func (s *State) AdmitsNamespace(ns string) bool { return !s.overNamespaceLimit(n
 // too many.
 func (s *State) overNamespaceLimit(ns string) bool {
 	limit := s.policy.Limits.MaxNamespaces
-	if limit == 0 || s.groups.namespaces[ns] != nil || s.mail.UsesNamespace(ns) || s.locks.blockedIn[ns] > 0 || !s.isAdHoc(ns) {
+	if limit == 0 || s.leases.HasNamespace(ns) || s.mail.UsesNamespace(ns) || s.locks.blockedIn[ns] > 0 || !s.isAdHoc(ns) {
 		return false
 	}
 	withMail, n := s.mail.Namespaces()
-	if len(s.groups.namespaces)+n+len(s.locks.blockedIn) < int(limit) {
+	if s.leases.CountNamespaces()+n+len(s.locks.blockedIn) < int(limit) {
 		return false // so that only a cluster near its limit has to count
 	}
 	var open uint32
-	for name := range s.groups.namespaces {
+	s.leases.EachNamespace(func(name string) {
 		if s.isAdHoc(name) {
 			open++
 		}
-	}
+	})
 	for name := range withMail {
-		if s.isAdHoc(name) && s.groups.namespaces[name] == nil {
+		if s.isAdHoc(name) && !s.leases.HasNamespace(name) {
 			open++
 		}
 	}
 	for name := range s.locks.blockedIn {
-		if s.isAdHoc(name) && s.groups.namespaces[name] == nil && !s.mail.UsesNamespace(name) {
+		if s.isAdHoc(name) && !s.leases.HasNamespace(name) && !s.mail.UsesNamespace(name) {
 			open++
 		}
 	}

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 )
 
@@ -23,8 +24,10 @@ type owner struct {
 type ownerTable struct {
 	byName    map[Identity]*owner
 	sightings sightings
-	unsettled []*owner // during an entry: their status may have to change
-	steps     int      // during an entry: leases that leasesOf has visited
+	inGroup   []map[*owner]uint32 // by the number of a group: its leases by owner
+	online    map[string]int      // by namespace: owners with a device
+	unsettled []*owner            // during an entry: their status may have to change
+	steps     int                 // during an entry: leases that leasesOf has visited
 }
 
 // nobody stands for an unknown owner. It is never changed.
@@ -36,6 +39,14 @@ func (t *ownerTable) find(ns, name string) *owner {
 		return o
 	}
 	return nobody
+}
+
+// countInGroup returns how many distinct owners the leases of a group have.
+func (t *ownerTable) countInGroup(group uint32) int {
+	if int(group) >= len(t.inGroup) {
+		return 0
+	}
+	return len(t.inGroup[group])
 }
 
 // ensure returns an owner, which it adds if it is unknown.
@@ -55,33 +66,43 @@ func (s *State) dropIfUnused(o *owner) {
 	}
 }
 
-func (s *State) addOwned(l *lease, ties *Spec) {
-	g := s.groups.at(l.group)
-	o := s.owners.ensure(g.ns.name, ties.Owner)
+func (s *State) addOwned(l *leases.Lease, ties *leases.Ties) {
+	g := s.leases.Group(l.Group)
+	o := s.owners.ensure(g.NS(), ties.Owner)
 	o.leases++
-	if g.owners == nil {
-		g.owners = make(map[*owner]uint32)
+	t := &s.owners
+	if missing := int(l.Group) + 1 - len(t.inGroup); missing > 0 {
+		t.inGroup = append(t.inGroup, make([]map[*owner]uint32, missing)...)
 	}
-	g.owners[o]++
+	if t.inGroup[l.Group] == nil {
+		t.inGroup[l.Group] = make(map[*owner]uint32)
+	}
+	t.inGroup[l.Group][o]++
 	if ties.IsDevice() {
-		i, _ := slices.BinarySearch(o.devices, l.epoch)
-		if o.devices = slices.Insert(o.devices, i, l.epoch); len(o.devices) == 1 {
-			g.ns.online++
+		i, _ := slices.BinarySearch(o.devices, l.Epoch)
+		if o.devices = slices.Insert(o.devices, i, l.Epoch); len(o.devices) == 1 {
+			t.online[o.NS]++
 		}
 	}
 }
 
-func (s *State) removeOwned(l *lease, ties *Spec) {
-	g := s.groups.at(l.group)
-	o := s.owners.find(g.ns.name, ties.Owner)
+func (s *State) removeOwned(l *leases.Lease, ties *leases.Ties) {
+	g := s.leases.Group(l.Group)
+	o := s.owners.find(g.NS(), ties.Owner)
 	o.leases--
-	if g.owners[o]--; g.owners[o] == 0 {
-		delete(g.owners, o)
+	t := &s.owners
+	inGroup := t.inGroup[l.Group]
+	if inGroup[o]--; inGroup[o] == 0 {
+		if delete(inGroup, o); len(inGroup) == 0 {
+			t.inGroup[l.Group] = nil
+		}
 	}
-	if i, isDevice := slices.BinarySearch(o.devices, l.epoch); isDevice {
+	if i, isDevice := slices.BinarySearch(o.devices, l.Epoch); isDevice {
 		if o.devices = slices.Delete(o.devices, i, i+1); len(o.devices) == 0 {
 			o.devices = nil
-			g.ns.online--
+			if t.online[o.NS]--; t.online[o.NS] == 0 {
+				delete(t.online, o.NS)
+			}
 		} else {
 			s.owners.unsettled = append(s.owners.unsettled, o)
 		}
@@ -95,9 +116,9 @@ func (s *State) overOwnerLimit(c *Grant) bool {
 	if c.Spec.Owner == "" {
 		return false
 	}
-	var old Spec
-	if slot, alive := s.findID(c.NS, c.ID); alive {
-		old = s.leases.at(slot).ties()
+	var old leases.Ties
+	if slot, alive := s.leases.FindID(c.NS, c.ID); alive {
+		old = s.leases.At(slot).Ties()
 	}
 	o, same := s.owners.find(c.NS, c.Spec.Owner), old.Owner == c.Spec.Owner
 	return c.OwnerLimit > 0 && o.leases >= int(c.OwnerLimit) && !same ||
@@ -138,7 +159,7 @@ type Presence struct {
 func (s *State) Presence(ns, name string) Presence {
 	o := s.owners.find(ns, name)
 	if len(o.devices) > 0 {
-		if status := s.personAt(o.devices[0]).Status; status != StatusInvisible {
+		if status := s.statusAt(o.devices[0]); status != StatusInvisible {
 			return Presence{Online: true, Status: status}
 		}
 	}
@@ -152,7 +173,7 @@ func (s *State) OwnerLeases(ns, name string) int { return s.owners.find(ns, name
 func (s *State) Devices(ns, name string) []Lease {
 	var devices []Lease
 	for _, epoch := range s.owners.find(ns, name).devices {
-		slot, _ := s.findEpoch(epoch)
+		slot, _ := s.leases.FindEpoch(epoch)
 		devices = append(devices, s.leaseCopy(slot))
 	}
 	return devices
@@ -165,12 +186,10 @@ type Count struct{ Leases, Owners int }
 // service "" it counts the leases of the namespace, and the owners that are online.
 func (s *State) Count(ns, service string) Count {
 	if service == "" {
-		if n := s.groups.namespaces[ns]; n != nil {
-			return Count{int(n.leases), int(n.online)}
-		}
-	} else if number, ok := s.groups.find(ns, service); ok {
-		g := s.groups.at(number)
-		return Count{int(g.leases), len(g.owners)}
+		return Count{int(s.leases.TallyOf(ns, "").Leases), s.owners.online[ns]}
+	}
+	if number, ok := s.leases.FindGroup(ns, service); ok {
+		return Count{int(s.leases.Group(number).Leases), s.owners.countInGroup(number)}
 	}
 	return Count{}
 }

@@ -72,20 +72,19 @@ func (s *State) changeChoice(o *owner, to choice) {
 	if o.choice == to {
 		return
 	}
-	s.image.noteName(s.image.choices, serviceName{o.NS, o.ID}, mark(record.Bit(o.choice != choice{}, byte(stored))))
+	s.image.choices.Note(o.NS, o.ID, o.choice != choice{})
 	s.core.Sum -= o.digestChoice()
 	o.choice = to
 	s.core.Sum += o.digestChoice()
 }
 
 func (f *flushing) putChoices() {
-	for name, kept := range f.state.image.choices {
-		if c := f.state.owners.find(name.ns, name.service).choice; c != (choice{}) {
-			f.Put(record.KindMeta, appendNamedKey(nil, choicePrefix, name), c.record())
-		} else if kept {
-			f.Put(record.KindMeta, appendNamedKey(nil, choicePrefix, name), nil)
+	f.state.image.choices.Flush(f.Writer, choicePrefix, func(ns, name string) []byte {
+		if c := f.state.owners.find(ns, name).choice; c != (choice{}) {
+			return c.record()
 		}
-	}
+		return nil
+	})
 }
 
 func (s *State) loadChoice(ns, name string, r *reader) error {

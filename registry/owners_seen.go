@@ -36,6 +36,7 @@ type sightings struct {
 func newOwnerTable() ownerTable {
 	return ownerTable{
 		byName:    make(map[Identity]*owner),
+		online:    make(map[string]int),
 		sightings: sightings{newSightingOrder(), make(map[string]ordered.Set[*owner]), maxNamespaceSightings, maxSightings},
 	}
 }
@@ -89,7 +90,7 @@ func (s *State) forgetSightings() {
 
 // changeSighting is setSighting for a change that the durable image lacks.
 func (s *State) changeSighting(o *owner, to lastSeen) {
-	s.image.noteName(s.image.sightings, serviceName{o.NS, o.ID}, mark(record.Bit(o.seen.revision != 0, byte(stored))))
+	s.image.sightings.Note(o.NS, o.ID, o.seen.revision != 0)
 	s.setSighting(o, to)
 }
 
@@ -115,14 +116,12 @@ func (s *State) setSighting(o *owner, to lastSeen) {
 }
 
 func (f *flushing) putSightings() {
-	for name, kept := range f.state.image.sightings {
-		if seen := f.state.owners.find(name.ns, name.service).seen; seen.revision != 0 {
-			value := binary.AppendVarint(record.AppendUvarints([]byte{record.Version}, seen.revision, seen.cluster), seen.wall)
-			f.Put(record.KindMeta, appendNamedKey(nil, seenPrefix, name), value)
-		} else if kept {
-			f.Put(record.KindMeta, appendNamedKey(nil, seenPrefix, name), nil)
+	f.state.image.sightings.Flush(f.Writer, seenPrefix, func(ns, name string) []byte {
+		if seen := f.state.owners.find(ns, name).seen; seen.revision != 0 {
+			return binary.AppendVarint(record.AppendUvarints([]byte{record.Version}, seen.revision, seen.cluster), seen.wall)
 		}
-	}
+		return nil
+	})
 }
 
 func (s *State) loadSighting(ns, name string, r *reader) error {

@@ -3,8 +3,6 @@ package registry
 import (
 	"cmp"
 	"slices"
-
-	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // Status says whether a person who has a device is available.
@@ -37,10 +35,6 @@ type Person struct {
 	Profile string // JSON
 }
 
-func (p *Person) append(dst []byte) []byte {
-	return record.AppendString(append(dst, byte(p.Status), record.Bit(p.Idle, 1)), p.Profile)
-}
-
 // mergeStatus returns the status of a person from their choice and their devices.
 func mergeStatus(chosen Status, allIdle bool) Status {
 	if chosen == StatusOnline && allIdle {
@@ -49,9 +43,9 @@ func mergeStatus(chosen Status, allIdle bool) Status {
 	return chosen
 }
 
-func (s *State) personAt(device uint64) Person {
-	slot, _ := s.findEpoch(device)
-	return s.leases.at(slot).ties().Person
+// statusAt returns the status of a live device.
+func (s *State) statusAt(device uint64) Status {
+	return Status(s.leases.Live(device).Ties().Person.Status)
 }
 
 // statusOfNew applies the choice of a Grant with an owner, and returns the first status of its lease.
@@ -62,7 +56,7 @@ func (s *State) statusOfNew(c *Grant) Status {
 		return mergeStatus(o.choice.status, c.Spec.Person.Idle)
 	}
 	s.owners.unsettled = append(s.owners.unsettled, o)
-	return s.personAt(o.devices[0]).Status
+	return s.statusAt(o.devices[0])
 }
 
 // settleStatuses runs after the commands of an entry, for the owners whose devices came or went.
@@ -78,14 +72,14 @@ func (s *State) settleStatus(o *owner) {
 	if len(o.devices) == 0 {
 		return
 	}
-	active := slices.ContainsFunc(o.devices, func(device uint64) bool { return !s.personAt(device).Idle })
+	active := slices.ContainsFunc(o.devices, func(device uint64) bool { return !s.leases.Live(device).Ties().Person.Idle })
 	status := mergeStatus(o.choice.status, !active)
-	if status == s.personAt(o.devices[0]).Status {
+	if status == s.statusAt(o.devices[0]) {
 		return
 	}
 	// The leases keep the order of their revisions, by which clients merge their meta.
 	slots := s.leasesOf(o)
-	slices.SortFunc(slots, func(a, b uint32) int { return cmp.Compare(s.leases.at(a).revision, s.leases.at(b).revision) })
+	slices.SortFunc(slots, func(a, b uint32) int { return cmp.Compare(s.leases.At(a).Revision, s.leases.At(b).Revision) })
 	for _, slot := range slots {
 		before := s.leaseCopy(slot)
 		after := before
@@ -111,10 +105,10 @@ const (
 func (s *State) leasesOf(o *owner) (slots []uint32) {
 	left := maxOwnerChildren
 	for _, device := range o.devices {
-		slot, _ := s.findEpoch(device)
+		slot, _ := s.leases.FindEpoch(device)
 		slots = append(slots, slot)
 		for k, ok := s.families.first(kin{parent: device}); ok; k, ok = s.families.first(kin{device, k.held, k.epoch + 1}) {
-			if slot, _ := s.findEpoch(k.epoch); left > 0 && s.leases.at(slot).ties().Parent.SameOwner {
+			if slot, _ := s.leases.FindEpoch(k.epoch); left > 0 && s.leases.At(slot).Ties().Parent.SameOwner {
 				slots = append(slots, slot)
 			}
 			if left--; left <= 0 {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/ticketid"
 	"github.com/rollcall/rollcall/registry/internal/bans"
+	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
 func newPeopleBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: PeopleRules}) }
@@ -66,7 +67,7 @@ func TestStatusFollowsFromChoicesAndDevices(t *testing.T) {
 			kept, _ := s.AppendKeptEvents(make([]KeptEvent, 0, 100), before)
 			for i, ev := range logged {
 				var short Change
-				if kept[i].Read(&short); ev.Before != nil && short.Before.Epoch != ev.Before.Epoch || len(kept[i].record.appendKeys(nil, byService)) == 0 {
+				if kept[i].Read(&short); ev.Before != nil && short.Before.Epoch != ev.Before.Epoch || len(kept[i].record.appendKeys(nil, leases.ByService)) == 0 {
 					rt.Fatalf("%+v is outlined as %+v", ev, short)
 				}
 				came, went, changed := ev.Followed()

@@ -111,7 +111,7 @@ func (c *Ping) apply(s *State) Result { return c.applyAndEnd(s, c.Failed) }
 
 // applyAndEnd applies the ping, and then ends the lease if ends is set.
 func (c *Ping) applyAndEnd(s *State, ends bool) Result {
-	slot, alive := s.findID(c.NS, c.ID)
+	slot, alive := s.leases.FindID(c.NS, c.ID)
 	var last Lease
 	if !alive {
 		last = s.lastPinged(c.NS, c.ID)
@@ -129,7 +129,8 @@ func (c *Ping) applyAndEnd(s *State, ends bool) Result {
 		r = s.grantLease(g, !ends) // a lease that ends at once takes nothing of the quota
 	default:
 		if !ends {
-			s.renewPinged(slot)
+			s.leases.Ping(s.leases.At(slot), s.entry.wall)
+			s.restartPinged(slot)
 		}
 		s.updatePinged(slot, g)
 		r = s.presentLease(OK, slot)
@@ -152,23 +153,10 @@ func (s *State) lastPinged(ns, id string) Lease {
 
 // PingedService returns the service that a Ping of an id keeps if it names none.
 func (s *State) PingedService(ns, id string) string {
-	if slot, alive := s.findID(ns, id); alive {
-		return s.groups.at(s.leases.at(slot).group).service
+	if slot, alive := s.leases.FindID(ns, id); alive {
+		return s.leases.Group(s.leases.At(slot).Group).Service
 	}
 	return s.lastPinged(ns, id).Spec.Service
-}
-
-// renewPinged counts a ping as the next seq, so that an Expire that was decided before it has no
-// effect. It makes no event and no revision. Unlike a heartbeat it is not replayed, but changes the
-// record of the lease.
-func (s *State) renewPinged(slot uint32) {
-	l := s.leases.at(slot)
-	s.core.Sum -= s.digestLease(l)
-	s.pingedAt[l.epoch] = s.core.ClusterMS
-	s.core.Sum += s.digestLease(l)
-	s.recordRenewal(l, l.seq+1)
-	s.image.leaseChanged(l)
-	s.restartPinged(slot)
 }
 
 // updatePinged gives a pinged lease the Spec and the TTL of g. That is one event, or none if
@@ -189,32 +177,14 @@ func (s *State) updatePinged(slot uint32, g *Grant) {
 // restartPinged tells the timer that the last ping or the TTL of a lease has changed.
 func (s *State) restartPinged(slot uint32) {
 	s.timer.stopLease(slot)
-	s.timer.startLease(slot, s.leases.at(slot).ttl)
+	s.timer.startLease(slot, s.leases.At(slot).TTL)
 }
 
 // HasPinged reports whether any live lease is pinged.
-func (s *State) HasPinged() bool { return len(s.pingedAt) > 0 }
+func (s *State) HasPinged() bool { return len(s.leases.Pings()) > 0 }
 
 // IsPinged reports whether the live lease of an id is pinged.
 func (s *State) IsPinged(ns, id string) bool {
-	slot, alive := s.findID(ns, id)
-	return alive && s.leases.at(slot).marks&pinged != 0
-}
-
-// pingRecord is the end of a pinged lease's record: the fields that pings change.
-type pingRecord struct {
-	clusterMS uint64
-	seq       uint64
-	wall      int64
-}
-
-func (s *State) appendPingRecord(dst []byte, l *lease) []byte {
-	return binary.AppendVarint(record.AppendUvarints(dst, s.pingedAt[l.epoch], l.seq), l.renewed)
-}
-
-func (r *reader) pingRecord() pingRecord { return pingRecord{r.Uvarint(), r.Uvarint(), r.Varint()} }
-
-func (s *State) loadPingRecord(l *lease, p pingRecord) {
-	s.pingedAt[l.epoch] = p.clusterMS
-	l.seq, l.renewals, l.renewed = p.seq, p.seq, p.wall
+	slot, alive := s.leases.FindID(ns, id)
+	return alive && s.leases.At(slot).IsPinged()
 }

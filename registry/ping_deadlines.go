@@ -22,12 +22,12 @@ func newPingDeadlines() ordered.Set[pingDeadline] {
 }
 
 func (d *Deadlines) isPinged(slot uint32) bool {
-	return d.guard.state.leases.at(slot).marks&pinged != 0
+	return d.guard.state.leases.At(slot).IsPinged()
 }
 
 func (d *Deadlines) startPinged(slot, ttl uint32) {
 	s := d.guard.state
-	at := LeaseTime(s.pingedAt[s.leases.at(slot).epoch]) + LeaseTime(ttl)
+	at := LeaseTime(s.leases.Pings()[s.leases.At(slot).Epoch]) + LeaseTime(ttl)
 	*d.deadline(slot) = at
 	d.pings.ReplaceOrInsert(pingDeadline{at, slot})
 }

@@ -348,8 +348,8 @@ func TestPingsSurviveRestarts(t *testing.T) {
 			rt.Fatal(err)
 		}
 		for _, r := range []*Replica{b.r, again} {
-			if r.deadlines.pings.Len() != len(b.r.pingedAt) {
-				rt.Fatalf("%d deadlines of %d pinged leases", r.deadlines.pings.Len(), len(b.r.pingedAt))
+			if r.deadlines.pings.Len() != len(b.r.leases.Pings()) {
+				rt.Fatalf("%d deadlines of %d pinged leases", r.deadlines.pings.Len(), len(b.r.leases.Pings()))
 			}
 		}
 	})

@@ -4,6 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/rollcall/rollcall/registry/internal/hold"
+	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
 // Protection is a rule by which the leases of a scope are held instead of buried. It applies
@@ -32,6 +35,8 @@ const fallbackNote = "; served while no instance is alive"
 // restAfterHold returns for how long no lease is held after a hold that reached MaxHold or was
 // released. In that time its leases are buried, and then count as silent for a Window.
 func (p *Protection) restAfterHold() time.Duration { return max(p.MaxHold, 2*p.Window) }
+
+type serviceName struct{ ns, service string }
 
 func (p *Protection) scope() serviceName { return serviceName{p.NS, p.Service} }
 
@@ -81,7 +86,7 @@ func (s *scope) reason() string {
 	}
 	reason := fmt.Sprintf("%d of %d leases of %s fell silent within %v", s.silent, s.population, whose, s.Window.Round(time.Millisecond))
 	if s.Fallback {
-		return reason[:min(len(reason), reasonMax-len(fallbackNote))] + fallbackNote
+		return reason[:min(len(reason), hold.MaxReason-len(fallbackNote))] + fallbackNote
 	}
 	return reason
 }
@@ -125,23 +130,18 @@ func (g *guard) scopeOf(name serviceName) *scope {
 }
 
 func (g *guard) serviceOf(slot uint32) serviceName {
-	s := g.state
-	return s.groups.at(s.leases.at(slot).group).name()
+	group := g.state.leases.Group(g.state.leases.At(slot).Group)
+	return serviceName{group.NS(), group.Service}
 }
 
 // protects tells whether a lease belongs to a protected scope. A contender never does: once it
 // is overdue it has stopped working, and holding it would only stall its lock.
 func (g *guard) protects(slot uint32) bool {
-	l := g.state.leases.at(slot)
-	return len(g.scopes) > 0 && g.scopeOf(g.serviceOf(slot)) != nil && l.marks&contends == 0 && l.isProtectable()
+	l := g.state.leases.At(slot)
+	return len(g.scopes) > 0 && g.scopeOf(g.serviceOf(slot)) != nil && !l.IsContender() && l.IsProtectable()
 }
 
-// isProtectable reports whether a lease can be held, and counts towards a hold. A child is held with
-// its parent instead. Pinged jobs that run at the same hour also die together. The leases of tickets
-// would let any visitor begin or prevent a hold.
-func (l *lease) isProtectable() bool { return l.marks&(child|pinged) == 0 && !l.byTicket() }
-
-// isProtectable is lease.isProtectable for a copy.
+// isProtectable is leases.Lease.IsProtectable for a copy.
 func (l *Lease) isProtectable() bool { return !l.Spec.IsChild() && !l.Spec.Pinged && !l.ByTicket() }
 
 // decisionPending tells whether an earlier decision has not been applied yet. Until then the
@@ -155,7 +155,7 @@ func (g *guard) awaitDecision(epoch uint64, now LeaseTime) { g.awaited, g.since 
 // countSilent counts the silent leases of every scope that has due leases.
 func (g *guard) countSilent(now LeaseTime, clusterMS uint64) {
 	for _, slot := range g.due {
-		if s := g.scopeOf(g.serviceOf(slot)); g.state.leases.at(slot).state != Held {
+		if s := g.scopeOf(g.serviceOf(slot)); g.state.leases.At(slot).State != leases.Held {
 			s.due++
 		}
 	}
@@ -178,15 +178,16 @@ func (g *guard) countScope(s *scope, now LeaseTime, clusterMS uint64) {
 // countLeases returns how many protectable leases a scope has, and how many of them are held. The
 // scope of a namespace does not include services that have a scope of their own, nor contenders.
 func (g *guard) countLeases(s *scope) (living, held int) {
-	living, held = g.state.groups.protectedIn(s.scope())
+	all := g.state.leases.TallyOf(s.NS, s.Service)
+	living, held = int(all.Protected), int(all.HeldProtected)
 	if s.Service != "" {
 		return living, held
 	}
 	living -= g.state.locks.contendersIn[s.NS]
 	for name := range g.scopes {
 		if name.ns == s.NS && name.service != "" {
-			l, h := g.state.groups.protectedIn(name)
-			living, held = living-l, held-h
+			own := g.state.leases.TallyOf(name.ns, name.service)
+			living, held = living-int(own.Protected), held-int(own.HeldProtected)
 		}
 	}
 	return living, held
@@ -195,9 +196,9 @@ func (g *guard) countLeases(s *scope) (living, held int) {
 // decide decides about one due lease, after countSilent.
 func (g *guard) decide(slot uint32, clusterMS uint64) verdict {
 	name := g.serviceOf(slot)
-	s, h := g.scopeOf(name), g.state.holdOf(name)
-	switch held := g.state.leases.at(slot).state == Held; {
-	case h != nil && h.hasEnded(clusterMS), !s.tripped:
+	s, h := g.scopeOf(name), g.state.holds.Of(name.ns, name.service)
+	switch held := g.state.leases.At(slot).State == leases.Held; {
+	case h != nil && h.HasEnded(clusterMS), !s.tripped:
 		return buries
 	case !held:
 		return holds

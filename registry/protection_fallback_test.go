@@ -5,10 +5,11 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry/internal/hold"
 )
 
 func TestFallbackMarksHeldLeasesAndTheirChildren(t *testing.T) {
-	for _, service := range []string{"web", strings.Repeat("s", reasonMax-30)} {
+	for _, service := range []string{"web", strings.Repeat("s", hold.MaxReason-30)} {
 		for _, fallback := range []bool{false, true} {
 			rule := third
 			rule.Service, rule.MinPopulation, rule.Fallback = service, 2, fallback

@@ -243,8 +243,8 @@ func TestRenewedLeasesAreReleasedAndLeaveTheCount(t *testing.T) {
 	f.setSilent(9, 10, false)
 	f.runFor(time.Second)
 	f.checkCounts(40, 30, 10)
-	if len(f.r.holds) != 0 {
-		t.Errorf("holds %+v", f.r.holds)
+	if len(holdsOf(f.r.State)) != 0 {
+		t.Errorf("holds %+v", holdsOf(f.r.State))
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
 // Replica is one node's copy of the state, together with the node's own judge. It has no
@@ -22,8 +23,8 @@ type Replica struct {
 func NewReplica(node string) *Replica {
 	s := newState()
 	d := newDeadlines(node, func(slot uint32) (epoch, seq uint64, ttl uint32) {
-		l := s.leases.at(slot)
-		return l.epoch, l.seq, l.ttl
+		l := s.leases.At(slot)
+		return l.Epoch, l.Seq, l.TTL
 	}, newGuard(s))
 	s.timer = d
 	return &Replica{State: s, deadlines: d, version: Version{replica: new(byte)}}
@@ -71,7 +72,7 @@ func (r *Replica) Loaded() error {
 	if err := r.State.Loaded(); err != nil {
 		return fmt.Errorf("replica: %w", err)
 	}
-	r.leases.each(func(slot uint32, l *lease) { r.deadlines.startLoaded(slot, l.ttl) })
+	r.leases.Each(func(slot uint32, l *leases.Lease) { r.deadlines.startLoaded(slot, l.TTL) })
 	r.applied, r.deadlines.lastEntry = r.deadlines.clock.now, r.deadlines.now()
 	return nil
 }
@@ -147,7 +148,7 @@ func (r *Replica) SplitByStall(x *Expire) (parts []*Expire) {
 	byStall := make(map[uint32]*Expire)
 	var last *Expire
 	for _, b := range x.Burials {
-		slot, _ := r.findEpoch(b.Epoch)
+		slot, _ := r.leases.FindEpoch(b.Epoch)
 		stall := r.deadlines.stallOf(slot)
 		if last = byStall[stall]; last == nil {
 			last = &Expire{Term: x.Term, StallMS: stall}
@@ -176,7 +177,7 @@ func (r *Replica) Remaining(slot uint32, mono time.Duration) int64 {
 
 // TimeLeft is Remaining for an epoch. It is 0 unless the epoch is live.
 func (r *Replica) TimeLeft(epoch uint64, mono time.Duration) time.Duration {
-	slot, ok := r.findEpoch(epoch)
+	slot, ok := r.leases.FindEpoch(epoch)
 	if !ok {
 		return 0
 	}

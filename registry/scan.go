@@ -1,6 +1,10 @@
 package registry
 
-import "time"
+import (
+	"time"
+
+	"github.com/rollcall/rollcall/registry/internal/leases"
+)
 
 // Scans read all leases or mailboxes in steps, so that the owner of a replica can apply
 // entries in between. They need no index, which every renewal or message would have to
@@ -22,15 +26,15 @@ type SilentLease struct {
 // ScanSilent appends the silent leases of one step to found, except for held ones and children
 // that need no heartbeats. It returns the position after the step, and whether another step follows.
 func (r *Replica) ScanSilent(from int, mono time.Duration, found []SilentLease) (_ []SilentLease, next int, more bool) {
-	end, now := len(r.leases.chunks)*chunkSize, r.deadlines.read(mono)
+	end, now := r.leases.Slots(), r.deadlines.read(mono)
 	next = min(from+leaseScanStep, end)
 	for slot := uint32(from); slot < uint32(next); slot++ {
-		l := r.leases.at(slot)
-		if l.epoch == 0 || l.state == Held || l.marks&follows != 0 {
+		l := r.leases.At(slot)
+		if l.Epoch == 0 || l.State == leases.Held || l.FollowsParent() {
 			continue
 		}
-		if remaining := r.deadlines.remainingFrom(slot, now); remaining < 0 || 2*remaining < int64(l.ttl) && l.marks&pinged == 0 {
-			found = append(found, SilentLease{r.groups.at(l.group).ns.name, l.packed.id(), l.epoch, l.ttl, remaining})
+		if remaining := r.deadlines.remainingFrom(slot, now); remaining < 0 || 2*remaining < int64(l.TTL) && !l.IsPinged() {
+			found = append(found, SilentLease{r.leases.Group(l.Group).NS(), l.ID(), l.Epoch, l.TTL, remaining})
 		}
 	}
 	return found, next, next < end

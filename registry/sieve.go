@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 
 	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // Sieve lets a reader skip the events and end records that it does not want. All that it wants
@@ -24,7 +26,7 @@ type Sieve struct {
 
 // sieveCondition asks for one of some values of an attribute.
 type sieveCondition struct {
-	kind attribute
+	kind leases.Attribute
 	keys []uint32 // sorted
 }
 
@@ -40,22 +42,22 @@ type Interest struct {
 func NewSieve(in Interest) *Sieve {
 	sv := &Sieve{ns: in.NS, prefix: in.Prefix}
 	sv.require(byID, in.IDs...)
-	sv.require(byOwner, in.Owners...)
-	sv.requireIfSet(byService, in.Service)
+	sv.require(leases.ByOwner, in.Owners...)
+	sv.requireIfSet(leases.ByService, in.Service)
 	for _, tag := range in.Tags {
-		sv.require(byTag, tag)
+		sv.require(leases.ByTag, tag)
 	}
 	if n := len(in.Prefix); n > 0 {
 		sv.require(byPrefix, in.Prefix[:1<<(bits.Len(uint(n))-1)])
 	}
 	if len(sv.conditions) == 0 { // every key includes the namespace
-		sv.require(byNamespace, "")
+		sv.require(leases.ByNamespace, "")
 	}
 	return sv
 }
 
 // require adds the condition that an attribute has one of the values, unless there are none.
-func (sv *Sieve) require(kind attribute, values ...string) {
+func (sv *Sieve) require(kind leases.Attribute, values ...string) {
 	if len(values) == 0 {
 		return
 	}
@@ -67,7 +69,7 @@ func (sv *Sieve) require(kind attribute, values ...string) {
 	sv.conditions = append(sv.conditions, sieveCondition{kind, keys})
 }
 
-func (sv *Sieve) requireIfSet(kind attribute, value string) {
+func (sv *Sieve) requireIfSet(kind leases.Attribute, value string) {
 	if value != "" {
 		sv.require(kind, value)
 	}
@@ -79,6 +81,15 @@ var nameSeed = maphash.MakeSeed()
 func sieveKey(ns, value string) uint32 {
 	return uint32(digest.Mix(maphash.String(nameSeed, ns), maphash.String(nameSeed, value)))
 }
+
+// The attributes that a Sieve has beside those of the lease table.
+const (
+	byID     = leases.LastAttribute + 1 + iota
+	byPrefix // the first 1, 2, 4, 8 and so on bytes of the id
+	byType   // of the event
+
+	lastAttribute = byType
+)
 
 // Values of byType, beside the names of event types.
 const (
@@ -103,7 +114,7 @@ const blockSize = eventChunk
 
 // block is a run of events or end records.
 type block interface {
-	appendKeys(dst []uint32, kind attribute) []uint32
+	appendKeys(dst []uint32, kind leases.Attribute) []uint32
 }
 
 // rulesOut reports whether no record of a full block passes. work is in records that were read.
@@ -142,21 +153,21 @@ func (sv *Sieve) passes(e eventRecord) bool {
 }
 
 // appendKeys appends the keys of an attribute, for the lease before the event and after it.
-func (e eventRecord) appendKeys(dst []uint32, kind attribute) []uint32 {
-	c := cutter(e)
-	c.uvarint()
-	c.varint()
-	ns, id := c.string(), c.string()
-	add := func(of attribute, value string) {
+func (e eventRecord) appendKeys(dst []uint32, kind leases.Attribute) []uint32 {
+	c := record.Cutter(e)
+	c.Uvarint()
+	c.Varint()
+	ns, id := c.Text(), c.Text()
+	add := func(of leases.Attribute, value string) {
 		if of == kind {
 			dst = append(dst, sieveKey(ns, value))
 		}
 	}
-	add(byNamespace, "")
+	add(leases.ByNamespace, "")
 	for n := 1; n <= len(id) && kind == byPrefix; n *= 2 {
 		add(byPrefix, id[:n])
 	}
-	if add(byID, id); kind == byNamespace || kind == byID || kind == byPrefix {
+	if add(byID, id); kind == leases.ByNamespace || kind == byID || kind == byPrefix {
 		return dst
 	}
 	t, carried := EventType(c[0]), c[1]
@@ -168,38 +179,37 @@ func (e eventRecord) appendKeys(dst []uint32, kind attribute) []uint32 {
 		add(byType, typeDied)
 	}
 	if presence&presenceSeen != 0 {
-		c.varint()
+		c.Varint()
 	}
-	if c.specAttributes(add); carried&(eventLease|eventBefore|eventSameSpec) == eventLease|eventBefore {
-		c.outlineLease(new(Change), new(Outline))
-		c.specAttributes(add)
+	if specAttributes(&c, add); carried&(eventLease|eventBefore|eventSameSpec) == eventLease|eventBefore {
+		outlineLease(&c, new(Change), new(Outline))
+		specAttributes(&c, add)
 	}
 	return dst
 }
 
 // specAttributes reads what appendSpec wrote.
-func (c *cutter) specAttributes(add func(attribute, string)) {
-	add(byService, c.string())
-	c.string()
-	port := c.uvarint()
-	for n := c.uvarint(); n > 0; n-- {
-		add(byTag, c.string())
+func specAttributes(c *record.Cutter, add func(leases.Attribute, string)) {
+	add(leases.ByService, c.Text())
+	c.Text()
+	port := c.Uvarint()
+	for n := c.Uvarint(); n > 0; n-- {
+		add(leases.ByTag, c.Text())
 	}
-	for n := 2 * c.uvarint(); n > 0; n-- {
-		c.string()
+	for n := 2 * c.Uvarint(); n > 0; n-- {
+		c.Text()
 	}
 	if port < specTies {
 		return
 	}
-	var ties Spec
-	c.cutTies(&ties)
-	add(byOwner, ties.Owner)
-	if add(byParent, ties.Parent.ID); ties.Check.Critical {
+	ties := leases.CutTies(c)
+	add(leases.ByOwner, ties.Owner)
+	if add(leases.ByParent, ties.Parent.ID); ties.Check.Critical {
 		add(byType, typeCritical)
 	}
 }
 
-func (b *eventBlock) appendKeys(dst []uint32, kind attribute) []uint32 {
+func (b *eventBlock) appendKeys(dst []uint32, kind leases.Attribute) []uint32 {
 	for i := range b.events {
 		if e := b.events[i].record; e != "" { // else it is forgotten
 			dst = e.appendKeys(dst, kind)
@@ -209,22 +219,22 @@ func (b *eventBlock) appendKeys(dst []uint32, kind attribute) []uint32 {
 }
 
 // appendKeys knows no byPrefix, for which no reader of end records asks.
-func (b *endBlock) appendKeys(dst []uint32, kind attribute) []uint32 {
+func (b *endBlock) appendKeys(dst []uint32, kind leases.Attribute) []uint32 {
 	for c := b.last; c != nil && c.block == b; c = c.previous {
-		add := func(of attribute, value, _ string) bool {
+		add := func(of leases.Attribute, value, _ string) bool {
 			if of == kind {
 				dst = append(dst, sieveKey(c.NS, value))
 			}
 			return true
 		}
-		add(byNamespace, "", "")
+		add(leases.ByNamespace, "", "")
 		add(byID, c.ID, "")
-		add(byService, c.Service, "")
+		add(leases.ByService, c.Service, "")
 		if add(byType, c.Cause.eventType().String(), ""); c.Died() {
 			add(byType, typeDied, "")
 		}
-		if c.details != "" && (kind == byTag || kind == byOwner || kind == byParent) {
-			c.details.attributes(add)
+		if c.details != "" && (kind == leases.ByTag || kind == leases.ByOwner || kind == leases.ByParent) {
+			c.details.Attributes(add)
 		}
 	}
 	return dst

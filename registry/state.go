@@ -1,16 +1,15 @@
 package registry
 
 import (
-	"hash/maphash"
-
 	"github.com/rollcall/rollcall/registry/internal/bans"
 	"github.com/rollcall/rollcall/registry/internal/core"
 	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/hold"
 	"github.com/rollcall/rollcall/registry/internal/incidents"
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 	"github.com/rollcall/rollcall/registry/internal/record"
-	"github.com/rollcall/rollcall/registry/internal/slotset"
 )
 
 // State is the replicated state: live leases, certificates, the newest events, mailboxes,
@@ -25,15 +24,9 @@ type State struct {
 	check     checkpoint // of the last Check
 	unserved  bool       // restored, and no Serve since
 
-	leases       slab
-	epochs       slotset.Table // live leases by epoch
-	ids          slotset.Table // live leases by namespace and id
-	idSeed       maphash.Seed
-	pingedAt     map[uint64]uint64 // by epoch: cluster time of the last ping of each live pinged lease
-	groups       *groups
-	postings     *index
+	leases       leases.Table
 	certificates *certificates
-	holds        map[serviceName]*hold
+	holds        *hold.Table
 	events       eventLog
 	locks        lockTable
 	families     families
@@ -57,7 +50,7 @@ type checkpoint struct{ index, digest uint64 }
 // entryContext is what the commands of one entry share while it is applied.
 type entryContext struct {
 	proposer string
-	moment   moment
+	moment   leases.Moment
 	wall     int64 // wall time for renewals; in a replay it differs from core.Wall
 	again    bool  // the entry is replayed: only renewals have an effect
 	unheard  bool  // nobody needs the results of beats
@@ -90,18 +83,13 @@ func (untimed) stopLease(uint32)          {}
 func (untimed) remaining(uint32) int64    { return 0 }
 
 func newState() *State {
-	s := &State{idSeed: maphash.MakeSeed(), groups: newGroups(), certificates: newCertificates(), holds: make(map[serviceName]*hold), timer: untimed{}}
+	s := &State{certificates: newCertificates(), timer: untimed{}}
 	s.core.Needs = topicLevels
-	s.postings = newIndex(&s.leases, s.groups)
-	s.epochs.Hash = func(slot uint32) uint64 { return hashEpoch(s.leases.at(slot).epoch) }
-	s.ids.Hash = func(slot uint32) uint64 {
-		l := s.leases.at(slot)
-		return s.hashID(s.groups.at(l.group).ns.name, l.packed.id())
-	}
-	s.events.init(s.hashID)
+	s.leases.Init(&s.core)
+	s.holds = hold.New(&s.core, &s.leases)
+	s.events.init(s.leases.HashID)
 	s.locks, s.families, s.owners = newLockTable(), newFamilies(), newOwnerTable()
 	s.initTopics()
-	s.pingedAt = make(map[uint64]uint64)
 	s.image.init()
 	s.setRetention(Retention{})
 	return s
@@ -121,11 +109,11 @@ func (s *State) ClusterID() string { return s.clusterID }
 func (s *State) Now() (clusterMS uint64, wall int64) { return s.core.ClusterMS, s.core.Wall }
 
 // Len returns the number of live leases.
-func (s *State) Len() int { return s.leases.live }
+func (s *State) Len() int { return s.leases.Len() }
 
 // Lease returns the live lease of an id.
 func (s *State) Lease(ns, id string) (Lease, bool) {
-	slot, ok := s.findID(ns, id)
+	slot, ok := s.leases.FindID(ns, id)
 	if !ok {
 		return Lease{}, false
 	}
@@ -134,68 +122,42 @@ func (s *State) Lease(ns, id string) (Lease, bool) {
 
 // Holder returns the id that holds a live epoch. It does not allocate.
 func (s *State) Holder(epoch uint64) (ns, id string, ok bool) {
-	slot, ok := s.findEpoch(epoch)
+	slot, ok := s.leases.FindEpoch(epoch)
 	if !ok {
 		return "", "", false
 	}
-	l := s.leases.at(slot)
-	return s.groups.at(l.group).ns.name, l.packed.id(), true
+	l := s.leases.At(slot)
+	return s.leases.Group(l.Group).NS(), l.ID(), true
 }
 
 // ServiceOf returns the service of a live epoch, or "".
 func (s *State) ServiceOf(epoch uint64) string {
-	slot, ok := s.findEpoch(epoch)
+	slot, ok := s.leases.FindEpoch(epoch)
 	if !ok {
 		return ""
 	}
-	return s.groups.at(s.leases.at(slot).group).service
+	return s.leases.Group(s.leases.At(slot).Group).Service
 }
 
 // LastCheck returns the index of the last applied Check, and the digest at that index.
 func (s *State) LastCheck() (index, digest uint64) { return s.check.index, s.check.digest }
 
-func hashEpoch(epoch uint64) uint64 { return digest.Mix(epoch, digest.SeedC) }
-
-func (s *State) hashID(ns, id string) uint64 {
-	return digest.Mix(maphash.String(s.idSeed, ns), maphash.String(s.idSeed, id))
-}
-
-// findEpoch returns the slot of a live epoch.
-func (s *State) findEpoch(epoch uint64) (uint32, bool) {
-	if epoch == 0 {
-		return 0, false
-	}
-	// Not Find, since every heartbeat comes here.
-	return s.epochs.Finder(hashEpoch(epoch))(func(slot uint32) bool { return s.leases.at(slot).epoch == epoch })
-}
-
-// findID returns the slot of the lease that holds an id.
-func (s *State) findID(ns, id string) (uint32, bool) {
-	return s.ids.Find(s.hashID(ns, id), func(slot uint32) bool {
-		l := s.leases.at(slot)
-		return l.packed.id() == id && s.groups.at(l.group).ns.name == ns
-	})
-}
-
 // leaseCopy returns a copy of a live lease.
 func (s *State) leaseCopy(slot uint32) Lease {
-	l := s.leases.at(slot)
-	g := s.groups.at(l.group)
+	l := s.leases.At(slot)
+	g := s.leases.Group(l.Group)
 	v := Lease{
-		NS: g.ns.name, ID: l.packed.id(), State: l.state, Epoch: l.epoch, Seq: l.seq, TTL: l.ttl,
-		GrantedAt: l.granted, RenewedAt: s.renewedAt(l), Renewals: l.renewals, Missed: l.missed(),
-		Revision: l.revision, Slot: slot,
+		NS: g.NS(), ID: l.ID(), State: LeaseState(l.State), Epoch: l.Epoch, Seq: l.Seq, TTL: l.TTL,
+		GrantedAt: l.Granted, RenewedAt: s.renewedAt(l), Renewals: l.Renewals, Missed: l.Missed(),
+		Revision: l.Revision, Slot: slot,
 	}
-	l.packed.unpack(&v.Spec)
-	v.Spec.Service, v.Spec.Port = g.service, l.port
-	if l.state == Held {
-		v.HeldReason, v.Resumes = s.heldReason(l), l.resumes()
+	v.Spec.unpack(l.Packed.Details())
+	v.Spec.Service, v.Spec.Port = g.Service, l.Port
+	if l.State == leases.Held {
+		v.HeldReason, v.Resumes = s.heldReason(l), LeaseState(l.Resumes())
 	}
 	return v
 }
-
-// missed returns how many seqs up to the last one never came.
-func (l *lease) missed() uint64 { return l.seq - l.renewals }
 
 // The digest is a sum of hashes, one for each live lease, certificate, hold, kept event,
 // message, mailbox, token, contender, blocked slot and sighting. So a change has to hash only what
@@ -241,23 +203,6 @@ func (s *State) Digest() uint64 {
 	return h
 }
 
-// digestBeats hashes the fields of a lease that renewals change.
-func (l *lease) digestBeats() uint64 {
-	return digest.Mix(digest.Mix(l.epoch, l.seq), digest.Mix(l.renewals, uint64(l.renewed)))
-}
-
-// digestLease hashes the other fields of a live lease.
-func (s *State) digestLease(l *lease) uint64 {
-	g := s.groups.at(l.group)
-	h := digest.MixString(digest.MixString(l.epoch, g.ns.name), g.service)
-	h = digest.MixString(h, string(l.packed))
-	h = digest.Mix(digest.Mix(h, uint64(l.granted)), l.revision)
-	if l.marks&pinged != 0 {
-		h = digest.Mix(h, s.pingedAt[l.epoch])
-	}
-	return digest.Mix(h, uint64(l.ttl)<<32|uint64(l.port)<<8|uint64(l.resumes())<<4|uint64(l.state))
-}
-
 func digestCertificate(c *certificate) uint64 {
 	h := digest.MixString(digest.MixString(digest.MixString(c.Epoch, c.NS), c.ID), c.Service)
 	h = digest.MixString(digest.MixString(h, c.Judge), c.key)
@@ -280,11 +225,6 @@ func digestCertificate(c *certificate) uint64 {
 		h = digest.MixString(h, c.Reason)
 	}
 	return h
-}
-
-func digestHold(h *hold) uint64 {
-	d := digest.MixString(digest.MixString(h.since, h.ns), h.service)
-	return digest.Mix(digest.Mix(digest.MixString(d, h.reason), h.ends), h.rests)
 }
 
 func digestEvent(revision uint64, record eventRecord) uint64 {

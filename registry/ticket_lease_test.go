@@ -53,8 +53,8 @@ func TestHeldLeasesOfTicketsExpireAndCountForNothing(t *testing.T) {
 	}
 	f.runFor(2 * time.Second)
 	f.checkCounts(80, 81, 0)
-	if len(f.r.holds) != 0 {
-		t.Errorf("the hold remains: %v", f.r.holds)
+	if len(holdsOf(f.r.State)) != 0 {
+		t.Errorf("the hold remains: %v", holdsOf(f.r.State))
 	}
 }
 

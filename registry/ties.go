@@ -1,8 +1,7 @@
 package registry
 
 import (
-	"encoding/binary"
-
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -32,49 +31,18 @@ func (s *Spec) hasTies() bool {
 	return s.Owner != "" || s.IsChild() || s.OnClose.Leaves || s.Pinged || s.Check.Critical || s.Contends || s.Person != Person{}
 }
 
-// tieMarks returns the marks by which a live lease tells its ties without being unpacked.
-func (s *Spec) tieMarks() mark {
-	return mark(record.Bit(s.hasTies(), byte(tied)) | record.Bit(s.IsChild(), byte(child)) |
-		record.Bit(s.IsChild() && !s.Parent.OwnTTL, byte(follows)) | record.Bit(s.Pinged, byte(pinged)))
+func (s *Spec) ties() leases.Ties {
+	return leases.Ties{
+		Owner: s.Owner, Parent: leases.Parent(s.Parent), OnClose: leases.OnClose(s.OnClose),
+		Pinged: s.Pinged, Contends: s.Contends, Check: leases.Check(s.Check),
+		Person: leases.Person{Status: uint8(s.Person.Status), Idle: s.Person.Idle, Profile: s.Person.Profile},
+	}
 }
 
-// Bits that begin the encoded ties. They are a uvarint.
-const (
-	tieParent = 1 << iota
-	tieOwnTTL
-	tieSameOwner
-	tieLeaves
-	tiePinged
-	tieCritical
-	tieContends
-	tiePerson
-
-	tieAll = 1<<iota - 1
-)
-
-// appendTies appends nothing for a Spec without ties, which keeps its encoding of earlier levels.
-func appendTies(dst []byte, s *Spec) []byte {
-	if !s.hasTies() {
-		return dst
-	}
-	dst = binary.AppendUvarint(dst, uint64(record.Bit(s.IsChild(), tieParent)|record.Bit(s.Parent.OwnTTL, tieOwnTTL)|
-		record.Bit(s.Parent.SameOwner, tieSameOwner)|record.Bit(s.OnClose.Leaves, tieLeaves)|
-		record.Bit(s.Pinged, tiePinged)|record.Bit(s.Check.Critical, tieCritical)|record.Bit(s.Contends, tieContends)|
-		record.Bit(s.Person != Person{}, tiePerson)))
-	dst = record.AppendString(dst, s.Owner)
-	if s.IsChild() {
-		dst = binary.AppendUvarint(record.AppendString(dst, s.Parent.ID), s.Parent.Epoch)
-	}
-	if s.OnClose.Leaves {
-		dst = binary.AppendUvarint(dst, uint64(s.OnClose.GraceMS))
-	}
-	if s.Check.Critical {
-		dst = record.AppendString(dst, s.Check.Output)
-	}
-	if s.Person != (Person{}) {
-		dst = s.Person.append(dst)
-	}
-	return dst
+func (s *Spec) setTies(t *leases.Ties) {
+	s.Owner, s.Parent, s.OnClose = t.Owner, Parent(t.Parent), OnClose(t.OnClose)
+	s.Pinged, s.Contends, s.Check = t.Pinged, t.Contends, CheckResult(t.Check)
+	s.Person = Person{Status: Status(t.Person.Status), Idle: t.Person.Idle, Profile: t.Person.Profile}
 }
 
 func tiesSize(s *Spec) int {
@@ -84,93 +52,24 @@ func tiesSize(s *Spec) int {
 	return len(s.Owner) + len(s.Parent.ID) + len(s.Check.Output) + len(s.Person.Profile) + 32
 }
 
-func (r *reader) ties(s *Spec) {
-	bits := r.Uvarint()
-	s.Owner = r.Text()
-	if bits&tieParent != 0 {
-		s.Parent = Parent{r.Text(), r.Uvarint(), bits&tieOwnTTL != 0, bits&tieSameOwner != 0}
-	}
-	if bits&tieLeaves != 0 {
-		s.OnClose = OnClose{true, r.Uvarint32()}
-	}
-	s.Pinged, s.Contends = bits&tiePinged != 0, bits&tieContends != 0
-	if bits&tieCritical != 0 {
-		s.Check = CheckResult{true, r.Text()}
-	}
-	if bits&tiePerson != 0 {
-		s.Person = Person{Status(r.Byte()), r.Flags(1) != 0, r.Text()}
-	}
-	if bits > tieAll || !s.hasTies() || s.IsChild() != (bits&tieParent != 0) {
-		r.Fail()
-	}
-}
-
-// ties reads the end of a packed string, which may be empty.
-func (c cutter) ties(s *Spec) {
-	s.Owner, s.Parent, s.OnClose, s.Pinged, s.Check, s.Contends, s.Person = "", Parent{}, OnClose{}, false, CheckResult{}, false, Person{}
-	if len(c) == 0 {
-		return
-	}
-	bits := byte(c.uvarint())
-	s.Owner = c.string()
-	if bits&tieParent != 0 {
-		s.Parent = Parent{c.string(), c.uvarint(), bits&tieOwnTTL != 0, bits&tieSameOwner != 0}
-	}
-	if bits&tieLeaves != 0 {
-		s.OnClose = OnClose{true, uint32(c.uvarint())}
-	}
-	s.Pinged, s.Contends = bits&tiePinged != 0, bits&tieContends != 0
-	if bits&tieCritical != 0 {
-		s.Check = CheckResult{true, c.string()}
-	}
-	if bits&tiePerson != 0 {
-		s.Person.Status, s.Person.Idle, c = Status(c[0]), c[1] != 0, c[2:]
-		s.Person.Profile = c.string()
-	}
-}
-
-// ties returns a Spec that has only the ties of the lease. It does not allocate.
-func (l *lease) ties() Spec {
-	if l.marks&tied == 0 {
-		return Spec{}
-	}
-	return l.packed.details().ties()
-}
-
-func (d details) ties() (s Spec) {
-	if d == "" {
-		return s
-	}
-	c := cutter(d)
-	c.string()
-	for n := c.uvarint(); n > 0; n-- {
-		c.string()
-	}
-	for n := 2 * c.uvarint(); n > 0; n-- {
-		c.string()
-	}
-	c.ties(&s)
-	return s
-}
-
 // resolveTies returns a Grant with what it inherits from its parent, or the code of a refusal.
 func (s *State) resolveTies(c Grant) (*Grant, Code) {
 	if p := &c.Spec.Parent; c.Spec.IsChild() {
-		slot, alive := s.findID(s.parentNamespace(c.NS, p), p.ID)
-		if !alive || s.leases.at(slot).epoch != p.Epoch && !(planted && s.core.Faults.OldParentAccepted) {
+		slot, alive := s.leases.FindID(s.parentNamespace(c.NS, p), p.ID)
+		if !alive || s.leases.At(slot).Epoch != p.Epoch && !(planted && s.core.Faults.OldParentAccepted) {
 			return nil, NoParent
 		}
-		parent := s.leases.at(slot)
-		if parent.marks&(child|pinged) != 0 || p.ID == c.ID {
+		parent := s.leases.At(slot)
+		if parent.IsChild() || parent.IsPinged() || p.ID == c.ID {
 			return nil, BadParent
 		}
-		owner := parent.ties().Owner
+		owner := parent.Ties().Owner
 		if c.Spec.Owner == "" {
 			c.Spec.Owner = owner
 		}
 		p.OwnTTL, p.SameOwner = c.TTL != 0, owner != "" && owner == c.Spec.Owner
 		if !p.OwnTTL {
-			c.TTL = parent.ttl
+			c.TTL = parent.TTL
 		}
 	}
 	if s.overOwnerLimit(&c) {
@@ -180,8 +79,8 @@ func (s *State) resolveTies(c Grant) (*Grant, Code) {
 }
 
 // indexTies adds a lease to the tables of children and owners, and unindexTies removes it.
-func (s *State) indexTies(l *lease) {
-	ties := l.ties()
+func (s *State) indexTies(l *leases.Lease) {
+	ties := l.Ties()
 	if ties.IsChild() {
 		s.addChild(l, ties.Parent.Epoch)
 	}
@@ -190,8 +89,8 @@ func (s *State) indexTies(l *lease) {
 	}
 }
 
-func (s *State) unindexTies(l *lease) {
-	ties := l.ties()
+func (s *State) unindexTies(l *leases.Lease) {
+	ties := l.Ties()
 	if ties.IsChild() {
 		s.families.children.Delete(kinOf(l, ties.Parent.Epoch))
 	}
@@ -223,21 +122,21 @@ func (*LeaveIdle) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *LeaveIdle) apply(s *State) Result {
-	slot, alive := s.findID(c.Leave.NS, c.Leave.ID)
-	if !alive || s.leases.at(slot).epoch != c.Leave.Epoch {
+	slot, alive := s.leases.FindID(c.Leave.NS, c.Leave.ID)
+	if !alive || s.leases.At(slot).Epoch != c.Leave.Epoch {
 		return s.deadEpochResult(c.Leave.NS, c.Leave.ID, c.Leave.Epoch)
 	}
-	if l := s.leases.at(slot); l.seq > c.Seq && !(planted && s.core.Faults.CloseIgnoresSeq) || !c.Always && !l.ties().OnClose.Leaves {
-		return Result{Code: StaleSequence, Revision: s.core.Revision, CurrentSeq: l.seq}
+	if l := s.leases.At(slot); l.Seq > c.Seq && !(planted && s.core.Faults.CloseIgnoresSeq) || !c.Always && !l.Ties().OnClose.Leaves {
+		return Result{Code: StaleSequence, Revision: s.core.Revision, CurrentSeq: l.Seq}
 	}
 	return s.endByCommand(slot, ending{cause: CauseLeft}, EventLeft)
 }
 
 // OnCloseOf returns Spec.OnClose of a live epoch.
 func (s *State) OnCloseOf(epoch uint64) OnClose {
-	slot, alive := s.findEpoch(epoch)
+	slot, alive := s.leases.FindEpoch(epoch)
 	if !alive {
 		return OnClose{}
 	}
-	return s.leases.at(slot).ties().OnClose
+	return OnClose(s.leases.At(slot).Ties().OnClose)
 }

@@ -1,64 +1,34 @@
 package registry
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/leases"
+)
 
 // This file has the figures for monitoring. They are derived from the state: none is persisted
 // or part of the digest.
-
-// consulMarker is in the meta of a service that was registered through the Consul API. It tells
-// the services of an agent, which are children of its machine, from room memberships.
-var consulMarker = Pair{Key: "registered-by", Value: "consul"}
 
 // IsInstance reports whether the lease is an instance of a service: it has a service and no owner,
 // and is no child unless an agent registered it. The devices and room memberships of presence are
 // not instances.
 func (s *Spec) IsInstance() bool {
-	return s.Service != "" && s.Owner == "" && (!s.IsChild() || slices.Contains(s.Meta, consulMarker))
-}
-
-// isInstance is Spec.IsInstance for a lease that has a service. It does not allocate.
-func (d details) isInstance() bool {
-	ties := d.ties()
-	return ties.Owner == "" && (!ties.IsChild() || d.has(byMeta, consulMarker.Key, consulMarker.Value))
-}
-
-// instanceTally counts the instances of a group.
-type instanceTally struct {
-	all, alive uint32
-	first      uint64 // the lowest epoch that was counted
-}
-
-// countInstance adds to the tally of a lease's group if the lease is an instance.
-func (g *groups) countInstance(l *lease, state LeaseState, more int32) {
-	e := g.at(l.group)
-	if e.service == "" || l.marks&tied != 0 && !l.packed.details().isInstance() {
-		return
-	}
-	t := &e.instances
-	g.withInstances -= int(min(t.all, 1))
-	t.all += uint32(more)
-	g.withInstances += int(min(t.all, 1))
-	if state == Alive {
-		t.alive += uint32(more)
-	}
-	if t.first == 0 || l.epoch < t.first {
-		t.first = l.epoch
-	}
+	return s.Service != "" && s.Owner == "" && (!s.IsChild() || slices.Contains(s.Meta, Pair(leases.ConsulMarker)))
 }
 
 // Instances returns how many instances of a service are in the state Alive, and how many it
 // has in any state.
 func (s *State) Instances(ns, service string) (alive, all int) {
-	number, ok := s.groups.find(ns, service)
+	number, ok := s.leases.FindGroup(ns, service)
 	if !ok {
 		return 0, 0
 	}
-	t := s.groups.at(number).instances
-	return int(t.alive), int(t.all)
+	t := s.leases.Group(number).Instances
+	return int(t.Alive), int(t.All)
 }
 
 // CountLiveServices returns how many services of all namespaces have an instance.
-func (s *State) CountLiveServices() int { return s.groups.withInstances }
+func (s *State) CountLiveServices() int { return s.leases.CountWithInstances() }
 
 // ServiceTrace is evidence that a service has or had an instance.
 type ServiceTrace struct {
@@ -72,10 +42,11 @@ type ServiceTrace struct {
 // LiveServices returns a trace of every service that has an instance, in no particular order.
 // Its epoch is the lowest that this replica has seen since the service last had no lease.
 func (s *State) LiveServices() []ServiceTrace {
-	list := make([]ServiceTrace, 0, s.groups.withInstances)
-	for i := range s.groups.list {
-		if g := &s.groups.list[i]; g.instances.all > 0 {
-			list = append(list, ServiceTrace{g.ns.name, g.service, g.instances.first, s.core.Wall, false, false})
+	list := make([]ServiceTrace, 0, s.leases.CountWithInstances())
+	groups := s.leases.Groups()
+	for i := range groups {
+		if g := &groups[i]; g.Instances.All > 0 {
+			list = append(list, ServiceTrace{g.NS(), g.Service, g.Instances.First, s.core.Wall, false, false})
 		}
 	}
 	return list
@@ -87,7 +58,7 @@ func (s *State) AppendEndedInstances(list []ServiceTrace) []ServiceTrace {
 		ended := &s.certificates.lists[i]
 		list = slices.Grow(list, ended.count)
 		for c := ended.oldest; c != nil; c = c.next {
-			if c.Service != "" && c.details.isInstance() {
+			if c.Service != "" && c.details.IsInstance() {
 				list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At, c.Cause == CauseExpired, c.Failed})
 			}
 		}

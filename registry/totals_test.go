@@ -6,13 +6,14 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // auditTotals compares the figures for monitoring with a recount.
 func auditTotals(s *State) error {
 	want, got := map[serviceName][2]int{}, map[serviceName][2]int{}
-	s.leases.each(func(slot uint32, _ *lease) {
+	s.leases.Each(func(slot uint32, _ *leases.Lease) {
 		if l := s.leaseCopy(slot); l.Spec.IsInstance() {
 			name := serviceName{l.NS, l.Spec.Service}
 			want[name] = [2]int{want[name][0] + int(record.Bit(l.State == Alive, 1)), want[name][1] + 1}

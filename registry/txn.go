@@ -72,8 +72,8 @@ func (*Txn) decode(r *reader, _ commandKind) Command {
 func (c *Txn) apply(s *State) Result {
 	for _, want := range c.If {
 		var revision uint64
-		if slot, alive := s.findID(want.NS, want.ID); alive {
-			revision = s.leases.at(slot).revision
+		if slot, alive := s.leases.FindID(want.NS, want.ID); alive {
+			revision = s.leases.At(slot).Revision
 		}
 		if revision != want.Revision {
 			return s.unchangedResult(Superseded)
@@ -81,7 +81,7 @@ func (c *Txn) apply(s *State) Result {
 	}
 	for _, step := range c.Then {
 		if g, ok := step.(*Grant); ok && s.overLeaseQuota(g.NS) {
-			if _, alive := s.findID(g.NS, g.ID); !alive {
+			if _, alive := s.leases.FindID(g.NS, g.ID); !alive {
 				return s.unchangedResult(OverQuota)
 			}
 		}

@@ -1,4 +1,4 @@
-package registry
+package leases
 
 import (
 	"slices"
@@ -25,27 +25,23 @@ func (s spellings) remove(name string) {
 	}
 }
 
-// NamespaceIgnoringCase returns the namespace with leases that has this name in any case,
-// or "". The exact spelling wins, then the first in byte order.
-func (s *State) NamespaceIgnoringCase(name string) string {
+// NamespaceIgnoringCase implements the method of registry.State.
+func (g *groups) NamespaceIgnoringCase(name string) string {
 	lower := strings.ToLower(name)
-	switch others := s.groups.spellings[lower]; {
-	case s.groups.namespaces[name] != nil:
+	switch others := g.spellings[lower]; {
+	case g.namespaces[name] != nil:
 		return name
 	case len(others) > 0:
 		return others[0]
-	case s.groups.namespaces[lower] != nil:
+	case g.namespaces[lower] != nil:
 		return lower
 	}
 	return ""
 }
 
-// IrregularServices returns the version of those service names of a namespace that have a capital
-// or a dot, for which DNS needs a directory. Names that only tickets use do not count. It is 0 if
-// there are none. No other version recurs in a process, even if the same names return, so a caller
-// may read the names later than their version.
-func (s *State) IrregularServices(ns string) uint64 {
-	if n := s.groups.namespaces[ns]; n != nil && n.irregular.count > 0 {
+// IrregularServices implements the method of registry.State.
+func (g *groups) IrregularServices(ns string) uint64 {
+	if n := g.namespaces[ns]; n != nil && n.irregular.count > 0 {
 		return n.irregular.version
 	}
 	return 0

@@ -1,0 +1,138 @@
+package leases
+
+import "github.com/rollcall/rollcall/registry/internal/mail"
+
+// State is the state of a live lease. See registry.LeaseState.
+type State uint8
+
+// The states.
+const (
+	Alive State = iota + 1
+	Draining
+	Held
+)
+
+// ValidState reports whether a live lease can have a state, and resume another one when it is
+// renewed (0 for none).
+func ValidState(state, resumes State) bool {
+	switch state {
+	case Alive, Draining:
+		return resumes == 0
+	case Held:
+		return resumes == Alive || resumes == Draining
+	}
+	return false
+}
+
+// Lease is one live lease. Only the Table writes its fields, except for Box, which belongs to package mail.
+//
+// It has 88 bytes and a single pointer, so that a million leases cost the garbage collector little.
+// The fields that a renewal uses come first.
+type Lease struct {
+	Epoch    uint64 // 0: the slot is free
+	Seq      uint64
+	Renewals uint64
+	Renewed  int64 // Unix milliseconds
+	Born     Moment
+	TTL      uint32 // milliseconds; in a free slot, the next free one
+	Group    uint32 // namespace and service
+	Box      mail.Link
+	Port     uint16
+	State    State
+	marks    mark
+	Packed   Packed
+	Granted  int64  // Unix milliseconds
+	Revision uint64 // of the last change other than a renewal
+}
+
+// mark is a set of bits. Most of them repeat the ties of a lease, so that hot paths need not unpack it.
+type mark uint8
+
+const (
+	dirty  mark = 1 << iota // it changed since the last Flush
+	stored                  // the store has a record of it
+	drains                  // it is held, and was draining before
+	tied
+	child
+	follows
+	pinged
+	contends
+)
+
+// ID returns the id that the lease holds.
+func (l *Lease) ID() string { return l.Packed.ID() }
+
+// Missed returns how many seqs up to the last one never came.
+func (l *Lease) Missed() uint64 { return l.Seq - l.Renewals }
+
+// IsStored reports whether the store has a record of the lease.
+func (l *Lease) IsStored() bool { return l.marks&stored != 0 }
+
+// HasTies reports whether Ties returns any.
+func (l *Lease) HasTies() bool { return l.marks&tied != 0 }
+
+// IsChild reports whether the lease has a parent.
+func (l *Lease) IsChild() bool { return l.marks&child != 0 }
+
+// FollowsParent reports whether the lease is a child without a TTL of its own.
+func (l *Lease) FollowsParent() bool { return l.marks&follows != 0 }
+
+// IsPinged reports whether the lease is renewed by pings.
+func (l *Lease) IsPinged() bool { return l.marks&pinged != 0 }
+
+// IsContender reports whether the lease holds a lock or waits for one.
+func (l *Lease) IsContender() bool { return l.marks&contends != 0 }
+
+// MarkContender makes IsContender true. The mark is in no record and in no digest.
+func (l *Lease) MarkContender() { l.marks |= contends }
+
+// ByTicket reports whether the lease is a ticket's. See registry.Lease.ByTicket.
+func (l *Lease) ByTicket() bool { return l.HasTies() && l.Packed.ByTicket() }
+
+// IsProtectable reports whether a lease can be held, and counts towards a hold. A child is held with
+// its parent instead. Pinged jobs that run at the same hour also die together. The leases of tickets
+// would let any visitor begin or prevent a hold.
+func (l *Lease) IsProtectable() bool { return l.marks&(child|pinged) == 0 && !l.ByTicket() }
+
+// Ties returns the ties of the lease. It does not allocate.
+func (l *Lease) Ties() Ties {
+	if !l.HasTies() {
+		return Ties{}
+	}
+	return l.Packed.Details().Ties()
+}
+
+// Resumes returns the state of a held lease after a renewal, which is its state before it
+// was held. It is 0 for a lease that is not held.
+func (l *Lease) Resumes() State {
+	switch {
+	case l.State != Held:
+		return 0
+	case l.marks&drains != 0:
+		return Draining
+	}
+	return Alive
+}
+
+// setState sets the state of a lease. resumes is used with Held only.
+func (l *Lease) setState(state, resumes State) {
+	l.State = state
+	l.marks &^= drains
+	if state == Held && resumes == Draining {
+		l.marks |= drains
+	}
+}
+
+// Moment is the place of a command in the log: the index of its entry and its number
+// within the entry. A lease keeps the moment of its grant. So a replay ignores an earlier
+// beat with the same epoch, which a client guessed before the epoch was given.
+type Moment uint64
+
+const momentBits = 20
+
+// NewMoment returns the moment of a command of the entry at an index.
+func NewMoment(index uint64, command int) Moment {
+	return Moment(index<<momentBits | uint64(min(command, 1<<momentBits-1)))
+}
+
+func (m Moment) index() uint64 { return uint64(m >> momentBits) }

@@ -1,0 +1,233 @@
+// Package leases is the table of live leases. It finds a lease by its epoch or its id, lists leases
+// by attribute, and counts them by namespace and service.
+//
+// Every change goes through a method of [Table], which updates the indexes, the counts, the digest
+// and the list of unflushed records together. Package registry decides which changes happen, and
+// emits their events. Methods that only read may run concurrently.
+package leases
+
+import (
+	"hash/maphash"
+
+	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/internal/slotset"
+)
+
+// Table holds the live leases. Call Init before any other method, and do not copy it afterwards.
+type Table struct {
+	core *core.State
+	slab
+	groups
+	epochs   slotset.Table
+	ids      slotset.Table // by namespace and id
+	idSeed   maphash.Seed
+	index    index
+	pingedAt map[uint64]uint64 // by epoch: cluster time of the last ping of each pinged lease
+
+	unflushed unflushed
+	loading   loading
+}
+
+// Init prepares an empty table. Its owner holds it by value, which saves each heartbeat a pointer to follow.
+func (t *Table) Init(shared *core.State) {
+	*t = Table{core: shared, groups: newGroups(), idSeed: maphash.MakeSeed(), pingedAt: make(map[uint64]uint64)}
+	t.index.init(&t.slab, &t.groups)
+	t.epochs.Hash = func(slot uint32) uint64 { return hashEpoch(t.At(slot).Epoch) }
+	t.ids.Hash = func(slot uint32) uint64 {
+		l := t.At(slot)
+		return t.HashID(t.Group(l.Group).NS(), l.ID())
+	}
+}
+
+func hashEpoch(epoch uint64) uint64 { return digest.Mix(epoch, digest.SeedC) }
+
+// HashID returns the hash of an id. It is valid for this table only.
+func (t *Table) HashID(ns, id string) uint64 {
+	return digest.Mix(maphash.String(t.idSeed, ns), maphash.String(t.idSeed, id))
+}
+
+// FindEpoch returns the slot of a live epoch.
+func (t *Table) FindEpoch(epoch uint64) (uint32, bool) {
+	if epoch == 0 {
+		return 0, false
+	}
+	// Not Find, since every heartbeat comes here.
+	return t.epochs.Finder(hashEpoch(epoch))(func(slot uint32) bool { return t.At(slot).Epoch == epoch })
+}
+
+// FindID returns the slot of the lease that holds an id.
+func (t *Table) FindID(ns, id string) (uint32, bool) {
+	return t.ids.Find(t.HashID(ns, id), func(slot uint32) bool {
+		l := t.At(slot)
+		return l.ID() == id && t.Group(l.Group).NS() == ns
+	})
+}
+
+// Live returns the lease of an epoch that is known to be live.
+func (t *Table) Live(epoch uint64) *Lease {
+	slot, _ := t.FindEpoch(epoch)
+	return t.At(slot)
+}
+
+// PrefetchEpoch reads the cell at which FindEpoch begins. It returns the slot in that cell plus one,
+// or 0 if the cell is free.
+func (t *Table) PrefetchEpoch(epoch uint64) uint32 { return t.epochs.Prefetch(hashEpoch(epoch)) }
+
+// PrefetchID is PrefetchEpoch for a result of HashID.
+func (t *Table) PrefetchID(hash uint64) uint32 { return t.ids.Prefetch(hash) }
+
+// ParentOf returns the slot of the parent of a lease, if it has a live one.
+func (t *Table) ParentOf(l *Lease) (slot uint32, ok bool) {
+	if !l.IsChild() {
+		return 0, false
+	}
+	return t.FindEpoch(l.Ties().Parent.Epoch)
+}
+
+// TimedBy returns the slot whose deadline applies to a lease: its own, or its parent's.
+func (t *Table) TimedBy(slot uint32) uint32 {
+	if l := t.At(slot); l.FollowsParent() {
+		if parent, alive := t.ParentOf(l); alive {
+			return parent
+		}
+	}
+	return slot
+}
+
+// Pings returns the cluster time of the last ping of each pinged lease, by epoch. The caller must not
+// change the map.
+func (t *Table) Pings() map[uint64]uint64 { return t.pingedAt }
+
+// Grant describes a new lease.
+type Grant struct {
+	NS, Service, ID string
+	Origin          Origin
+	Content         Content
+	Epoch           uint64
+	TTL             uint32 // milliseconds
+	State           State
+	Born            Moment
+	Box             mail.Link
+}
+
+// Add adds a lease with the current revision and time, and returns its slot. Neither its epoch nor
+// its id may be live.
+func (t *Table) Add(g *Grant) uint32 {
+	slot, l := t.place(g)
+	l.Granted, l.Renewed, l.Revision = t.core.Wall, t.core.Wall, t.core.Revision
+	if l.IsPinged() {
+		t.pingedAt[l.Epoch] = t.core.ClusterMS
+	}
+	t.countLease(g.NS, g.Service, l)
+	t.enter(slot)
+	t.index.addLease(slot)
+	t.markChanged(l)
+	return slot
+}
+
+// place puts a lease into a free slot.
+func (t *Table) place(g *Grant) (uint32, *Lease) {
+	slot := t.takeSlot()
+	l := t.At(slot)
+	*l = Lease{
+		Packed: Pack(g.ID, g.Origin, &g.Content), Epoch: g.Epoch, Born: g.Born, TTL: g.TTL,
+		marks: g.Content.Ties.marks(), Port: g.Content.Port, State: g.State, Box: g.Box,
+	}
+	return slot, l
+}
+
+// enter makes the lease in a slot findable by its epoch and its id, and adds it to the digest.
+func (t *Table) enter(slot uint32) {
+	l := t.At(slot)
+	t.epochs.Insert(hashEpoch(l.Epoch), slot)
+	t.ids.Insert(t.ids.Hash(slot), slot)
+	t.core.Sum += t.digest(l) + l.digestBeats()
+}
+
+// Remove removes a lease with the current revision. If the lease IsStored, the caller has to delete
+// its record.
+func (t *Table) Remove(slot uint32) {
+	l := t.At(slot)
+	t.markGroupChanged(t.Group(l.Group))
+	t.core.Sum -= t.digest(l) + l.digestBeats()
+	delete(t.pingedAt, l.Epoch)
+	t.index.removeLease(slot)
+	t.epochs.Remove(hashEpoch(l.Epoch), slot)
+	t.ids.Remove(t.ids.Hash(slot), slot)
+	t.uncountLease(l)
+	t.releaseSlot(slot)
+}
+
+// Update has the new values of a lease. Content must keep its owner and its parent.
+type Update struct {
+	Content Content
+	TTL     uint32
+	State   State
+	Resumes State // with Held
+}
+
+// Rewrite changes a lease with the current revision.
+func (t *Table) Rewrite(slot uint32, to *Update) {
+	l := t.At(slot)
+	t.core.Sum -= t.digest(l)
+	t.index.removeLease(slot)
+	t.changeCount(l, l.State, -1) // not moveLease: the meta of a child decides whether it is an instance
+	l.Packed = Pack(l.ID(), l.Packed.Origin(), &to.Content)
+	l.marks = l.marks&^tied | to.Content.Ties.marks()
+	l.setState(to.State, to.Resumes)
+	t.changeCount(l, l.State, 1)
+	l.Port, l.TTL, l.Revision = to.Content.Port, to.TTL, t.core.Revision
+	t.index.addLease(slot)
+	t.core.Sum += t.digest(l)
+	t.markChanged(l)
+}
+
+// SetState holds or releases a lease with the current revision. resumes is used with Held only.
+func (t *Table) SetState(slot uint32, to, resumes State) {
+	l := t.At(slot)
+	t.core.Sum -= t.digest(l)
+	t.moveLease(l, to)
+	t.index.moveLease(slot, to)
+	l.setState(to, resumes)
+	l.Revision = t.core.Revision
+	t.core.Sum += t.digest(l)
+	t.markChanged(l)
+}
+
+// Renew records a heartbeat. It takes no revision and changes no record; see AppendRenewals.
+func (t *Table) Renew(l *Lease, seq uint64, wall int64) {
+	t.core.Sum -= l.digestBeats()
+	l.Seq = seq
+	l.Renewals++
+	l.Renewed = wall
+	t.core.Sum += l.digestBeats()
+}
+
+// Ping renews a pinged lease. It counts as the next seq, so that an expiry that was decided before it
+// has no effect. Unlike a heartbeat it is not replayed, but changes the record of the lease.
+func (t *Table) Ping(l *Lease, wall int64) {
+	t.core.Sum -= t.digest(l)
+	t.pingedAt[l.Epoch] = t.core.ClusterMS
+	t.core.Sum += t.digest(l)
+	t.Renew(l, l.Seq+1, wall)
+	t.unflushed.noteLease(l)
+}
+
+// digestBeats hashes the fields of a lease that renewals change.
+func (l *Lease) digestBeats() uint64 {
+	return digest.Mix(digest.Mix(l.Epoch, l.Seq), digest.Mix(l.Renewals, uint64(l.Renewed)))
+}
+
+// digest hashes the other fields of a lease.
+func (t *Table) digest(l *Lease) uint64 {
+	g := t.Group(l.Group)
+	h := digest.MixString(digest.MixString(l.Epoch, g.NS()), g.Service)
+	h = digest.MixString(h, string(l.Packed))
+	h = digest.Mix(digest.Mix(h, uint64(l.Granted)), l.Revision)
+	if l.IsPinged() {
+		h = digest.Mix(h, t.pingedAt[l.Epoch])
+	}
+	return digest.Mix(h, uint64(l.TTL)<<32|uint64(l.Port)<<8|uint64(l.Resumes())<<4|uint64(l.State))
+}
