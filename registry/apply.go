@@ -36,11 +36,11 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	}
 	s.cascade()
 	s.settleStatuses()
-	s.forgetCertificates()
-	s.forgetSightings()
+	s.certificates.forgetOld(&s.kept)
+	s.owners.ForgetSightings(forgetFloor)
 	s.forgetEvents()
 	s.holds.EndEntry()
-	s.unblockSlots()
+	s.locks.EndEntry()
 	for _, t := range s.topics {
 		t.EndEntry(before)
 	}
@@ -48,8 +48,8 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 	out.Events, s.entry.events = s.entry.events, nil
 	out.Holds, s.entry.begun = s.entry.begun, 0
 	out.Mail = asIdentities(s.mail.TakeNotified())
-	out.Locks, s.entry.locks = s.entry.locks, nil
-	out.Acquired, s.entry.acquired = s.entry.acquired, nil
+	changed, acquired := s.locks.TakeChanges()
+	out.Locks, out.Acquired = asLockIdentities(changed), asLockIdentities(acquired)
 	return out
 }
 
@@ -101,21 +101,12 @@ func (s *State) deadEpochResult(ns, id string, epoch uint64) Result {
 		r.CurrentEpoch = s.leases.At(slot).Epoch
 		return r
 	}
-	if c := s.endedCertificate(ns, id, epoch); c != nil {
+	if c := s.certificates.ofEpoch(ns, id, epoch); c != nil {
 		r := s.unchangedResult(Ended)
 		r.Certificate = &c.Certificate
 		return r
 	}
 	return s.unchangedResult(NotFound)
-}
-
-// endedCertificate returns the kept certificate of an epoch of that id, or nil.
-func (s *State) endedCertificate(ns, id string, epoch uint64) *certificate {
-	c := s.certificates.byEpoch[epoch]
-	if c == nil || c.NS != ns || c.ID != id {
-		return nil
-	}
-	return c
 }
 
 // Reuse gives the memory of an outcome's results to later entries. The caller must

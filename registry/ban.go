@@ -48,7 +48,7 @@ func (c *PutBan) apply(s *State) Result {
 	b, found := s.bans.Get(c.Ban.Key)
 	before := b
 	switch {
-	case s.owners.steps > ownerSteps:
+	case s.entry.ownerSteps > ownerSteps:
 		return s.unchangedResult(Busy)
 	case c.Lift && !found:
 		return s.unchangedResult(NotFound)
@@ -65,7 +65,7 @@ func (c *PutBan) apply(s *State) Result {
 	if b == before { // a retry spares the leases of newer tickets
 		return s.unchangedResult(OK)
 	}
-	for _, slot := range s.leasesOf(s.owners.find(b.NS, b.Owner)) {
+	for _, slot := range s.leasesOf(s.owners.Find(b.NS, b.Owner)) {
 		// The children of a device follow it.
 		if l := s.leaseCopy(slot); l.ByTicket() && (b.Room == "" && l.Spec.IsDevice() || b.Room != "" && l.Spec.Service == b.Room) {
 			s.endByCommand(slot, ending{cause: CauseEvicted, evictedBy: c.By}, EventEvicted)

@@ -88,7 +88,7 @@ type EventScan struct {
 // ScanEvents does one step of a scan, and reports whether another step follows.
 func (s *State) ScanEvents(sc *EventScan) (more bool) {
 	if sc.logDone {
-		return s.stepEnds(&sc.ends, sc.visitEnd)
+		return s.certificates.stepEnds(&sc.ends, sc.visitEnd)
 	}
 	if sc.ends.sieve == nil {
 		sc.ends.sieve = sc.newSieve()

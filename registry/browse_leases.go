@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/internal/locks"
 )
 
 // browseStep is how many leases, end records, events or locks one step of a scan for people reads.
@@ -118,7 +119,7 @@ func (s *State) ScanIDs(sc *IDScan, found []Brief) (_ []Brief, more bool) {
 		}
 		return found, true
 	}
-	more = s.stepEnds(&sc.ends, func(c *certificate, isChild bool) {
+	more = s.certificates.stepEnds(&sc.ends, func(c *certificate, isChild bool) {
 		if !sc.selectsGroup(c.NS, c.Service) {
 			return
 		}
@@ -234,8 +235,7 @@ type endScan struct {
 
 // stepEnds visits the next end records. If the record at which it stopped was forgotten, it skips
 // those that it has visited of that list.
-func (s *State) stepEnds(sc *endScan, visit func(c *certificate, isChild bool)) (more bool) {
-	k := s.certificates
+func (k *certificates) stepEnds(sc *endScan, visit func(c *certificate, isChild bool)) (more bool) {
 	c := k.byEpoch[sc.next]
 	if c == nil {
 		c = k.lists[sc.list].oldest
@@ -264,7 +264,7 @@ func (s *State) stepEnds(sc *endScan, visit func(c *certificate, isChild bool)) 
 // ChildCount returns how many live children a lease has. It reads the count of the index, so that
 // it takes no longer for a parent of thousands.
 func (s *State) ChildCount(l *Lease) int {
-	if _, some := s.families.first(kin{parent: l.Epoch}); !some {
+	if !s.families.hasChildren(l.Epoch) {
 		return 0
 	}
 	return s.leases.Count(s.leases.SetOf(leases.ByParent, l.NS, l.ID, ""))
@@ -274,9 +274,9 @@ func (s *State) ChildCount(l *Lease) int {
 // after the last lock.
 func (s *State) ScanLockNames(after Identity, found []Identity) []Identity {
 	left := browseStep
-	s.locks.byName.AscendGreaterOrEqual(&lock{Identity: after}, func(l *lock) bool {
-		if l.Identity != after {
-			found, left = append(found, l.Identity), left-1
+	s.locks.Ascend(after.NS, after.ID, func(l *locks.Lock) bool {
+		if name := Identity(l.Identity); name != after {
+			found, left = append(found, name), left-1
 		}
 		return left > 0
 	})

@@ -2,8 +2,12 @@ package registry
 
 import (
 	"cmp"
+	"fmt"
+	"slices"
 
-	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -64,13 +68,19 @@ type keyed struct {
 	key string
 }
 
-// certificates holds the kept certificates.
+// certificates holds the kept end records, and keeps them in the digest and in the durable image. It has
+// no package of its own, because results point into its records to a Certificate.
 type certificates struct {
+	core     *core.State
+	families *families // children need the end record of their parent, see endOrphan
+	image    *image
+
 	lists   [endLists]certificateList
 	made    int // certificates added since old ones were last forgotten
 	removed int // certificates forgotten since the load
 	byEpoch map[uint64]*certificate
 	byKey   map[keyed]*certificate
+	loading []*certificate
 }
 
 // certificateList is a list of certificates, oldest first.
@@ -82,8 +92,8 @@ type certificateList struct {
 	shares       endShares
 }
 
-func newCertificates() *certificates {
-	k := &certificates{byEpoch: make(map[uint64]*certificate), byKey: make(map[keyed]*certificate)}
+func newCertificates(shared *core.State, f *families, unflushed *image) *certificates {
+	k := &certificates{core: shared, families: f, image: unflushed, byEpoch: make(map[uint64]*certificate), byKey: make(map[keyed]*certificate)}
 	for i := range k.lists {
 		k.lists[i].newest = make(map[Identity]*certificate)
 		k.lists[i].shares.namespaces = make(map[string]*endShare)
@@ -93,6 +103,39 @@ func newCertificates() *certificates {
 
 func (c *certificate) identity() Identity { return Identity{c.NS, c.ID} }
 func (c *certificate) keyed() keyed       { return keyed{c.identity(), c.key} }
+
+func (c *certificate) digest() uint64 {
+	h := digest.MixString(digest.MixString(digest.MixString(c.Epoch, c.NS), c.ID), c.Service)
+	h = digest.MixString(digest.MixString(h, c.Judge), c.key)
+	for _, v := range [...]uint64{
+		c.Revision, uint64(c.At), uint64(c.Cause), c.Term, c.LastSeq, c.LastRenewalAgeMS,
+		uint64(c.TTL), c.OverdueMS, c.Missed, uint64(c.JudgeStallMS), c.ended,
+	} {
+		h = digest.Mix(h, v)
+	}
+	if c.RenewedAt != 0 {
+		h = digest.Mix(h, uint64(c.RenewedAt))
+	}
+	if c.EvictedBy != "" {
+		h = digest.MixString(h, c.EvictedBy)
+	}
+	if c.details != "" {
+		h = digest.Mix(digest.MixString(h, string(c.details)), uint64(c.port)<<1|uint64(record.Bit(c.WithParent, 1)))
+	}
+	if c.Failed {
+		h = digest.MixString(h, c.Reason)
+	}
+	return h
+}
+
+// ofEpoch returns the kept certificate of an epoch of that id, or nil.
+func (k *certificates) ofEpoch(ns, id string, epoch uint64) *certificate {
+	c := k.byEpoch[epoch]
+	if c == nil || c.NS != ns || c.ID != id {
+		return nil
+	}
+	return c
+}
 
 // newest returns the newest certificate of an id, or nil.
 func (k *certificates) newest(ns, id string) (newest *certificate) {
@@ -106,6 +149,13 @@ func (k *certificates) newest(ns, id string) (newest *certificate) {
 
 // add appends the certificate of the lease that ended last.
 func (k *certificates) add(c *certificate) {
+	k.insert(c)
+	k.image.certificateAdded(c)
+}
+
+// insert is add for a certificate that need not be flushed.
+func (k *certificates) insert(c *certificate) {
+	k.core.Sum += c.digest()
 	list, ties := &k.lists[plainEnds], c.details.Ties()
 	if ties.IsChild() {
 		list = &k.lists[childEnds]
@@ -169,30 +219,9 @@ func (k *certificates) remove(list *certificateList, c *certificate) {
 	}
 }
 
-// DefaultRetention returns the limits that hold until a Serve sets others.
-func DefaultRetention() Retention { return Retention{}.withDefaults() }
-
-// withDefaults returns r with the defaults in place.
-func (r Retention) withDefaults() Retention {
-	r.CertificateMS = cmp.Or(r.CertificateMS, defaultCertificateMS)
-	r.CertificateMax = cmp.Or(r.CertificateMax, defaultCertificateMax)
-	r.EventMS = cmp.Or(r.EventMS, defaultEventMS)
-	r.EventMax = cmp.Or(r.EventMax, defaultEventMax)
-	r.EventBytes = cmp.Or(r.EventBytes, defaultEventBytes)
-	r.Mail = MailLimits(mail.Limits(r.Mail).WithDefaults())
-	return r
-}
-
-// setRetention sets the limits of what is kept.
-func (s *State) setRetention(r Retention) {
-	s.retention, s.kept = r, r.withDefaults()
-	s.mail.SetLimits(mail.Limits(r.Mail))
-}
-
-// forgetCertificates drops certificates that are too old, too many or too large, in bounded steps.
+// forgetOld drops certificates that are too old, too many or too large, in bounded steps.
 // A step also drops the earlier certificates of its id.
-func (s *State) forgetCertificates() {
-	k, keep := s.certificates, &s.kept
+func (k *certificates) forgetOld(keep *Retention) {
 	for i := range k.lists {
 		list, age := &k.lists[i], keep.CertificateMS
 		if i == pingedEnds {
@@ -200,36 +229,36 @@ func (s *State) forgetCertificates() {
 		}
 		for steps := forgetFloor + 2*k.made; steps > 0 && list.oldest != nil; steps-- {
 			old := list.oldest
-			if s.core.ClusterMS-old.ended <= age {
+			if k.core.ClusterMS-old.ended <= age {
 				if list.count <= int(keep.CertificateMax) && list.detailBytes <= maxDetailBytes {
 					break
 				}
-				if s.core.Rules >= endShareRules {
+				if k.core.Rules >= endShareRules {
 					old = list.shares.victim()
 				}
 			}
-			if !s.forgetWithEarlier(list, old) {
+			if !k.forgetWithEarlier(list, old) {
 				break // skipping it could make it the newest end record of its id again
 			}
 			if i != pingedEnds {
-				s.forgetPingedBefore(old)
+				k.forgetPingedBefore(old)
 			}
 		}
 	}
 	k.made = 0
-	s.image.dropForgotten()
+	k.image.dropForgotten()
 }
 
 // forgetWithEarlier drops c and the earlier certificates of its id in the list, so that none of
 // them becomes the id's newest end again. If children still need one, it drops none and returns false.
-func (s *State) forgetWithEarlier(list *certificateList, c *certificate) bool {
-	for old := c; old != nil; old = s.certificates.before(old) {
-		if s.hasOrphans(old.Epoch) {
+func (k *certificates) forgetWithEarlier(list *certificateList, c *certificate) bool {
+	for old := c; old != nil; old = k.before(old) {
+		if k.core.Rules >= orphanRules && k.families.hasChildren(old.Epoch) {
 			return false
 		}
 	}
-	for old := c; old != nil; old = s.certificates.before(old) {
-		s.forgetCertificate(list, old)
+	for old := c; old != nil; old = k.before(old) {
+		k.forget(list, old)
 	}
 	return true
 }
@@ -244,20 +273,52 @@ func (k *certificates) before(c *certificate) *certificate {
 
 // forgetPingedBefore drops the certificates of an id's pinged leases if c came after them all.
 // Otherwise an old death of the job would become the id's newest end again.
-func (s *State) forgetPingedBefore(c *certificate) {
-	list := &s.certificates.lists[pingedEnds]
-	for old := list.newest[c.identity()]; old != nil && old.Revision < c.Revision; old = s.certificates.before(old) {
-		s.forgetCertificate(list, old)
+func (k *certificates) forgetPingedBefore(c *certificate) {
+	list := &k.lists[pingedEnds]
+	for old := list.newest[c.identity()]; old != nil && old.Revision < c.Revision; old = k.before(old) {
+		k.forget(list, old)
 	}
 }
 
-func (s *State) forgetCertificate(list *certificateList, c *certificate) {
-	s.certificates.remove(list, c)
-	s.core.Sum -= digestCertificate(c)
+func (k *certificates) forget(list *certificateList, c *certificate) {
+	k.remove(list, c)
+	k.core.Sum -= c.digest()
 	if c.stored {
-		s.image.recordLost(record.KindCertificate, c.Revision)
+		k.image.recordLost(record.KindCertificate, c.Revision)
 	}
 	c.dirty, c.stored = false, false
+}
+
+// load adds the record of a revision. It is in no list before loaded.
+func (k *certificates) load(revision uint64, r *reader) error {
+	c := r.certificateRecord()
+	if err := r.err(); err != nil {
+		return err
+	}
+	switch revision {
+	case c.Revision:
+	case c.Epoch:
+		return fmt.Errorf("end record of epoch %d has the key format of an older, unsupported build: %w", c.Epoch, ErrInconsistent)
+	default:
+		return fmt.Errorf("end record of epoch %d: %w", c.Epoch, ErrInconsistent)
+	}
+	k.loading = append(k.loading, c)
+	return nil
+}
+
+// loaded ends a load, after that of the leases.
+func (k *certificates) loaded(live *leases.Table) error {
+	list := k.loading
+	slices.SortFunc(list, func(a, b *certificate) int { return cmp.Compare(a.Revision, b.Revision) })
+	for i, c := range list {
+		_, alive := live.FindEpoch(c.Epoch)
+		if alive || c.Revision > k.core.Revision || c.ended > k.core.ClusterMS || i > 0 && list[i-1].Revision == c.Revision {
+			return fmt.Errorf("end record of epoch %d: %w", c.Epoch, ErrInconsistent)
+		}
+		k.insert(c)
+	}
+	k.made, k.loading = 0, nil
+	return nil
 }
 
 // Certificate returns the newest certificate of an id that is kept.

@@ -50,9 +50,14 @@ func (f *families) first(from kin) (kin, bool) {
 	return k, ok && k.parent == from.parent
 }
 
+func (f *families) hasChildren(parent uint64) bool {
+	_, some := f.first(kin{parent: parent})
+	return some
+}
+
 // unsettle notes that a lease has ended, or was held or released.
 func (f *families) unsettle(epoch uint64) {
-	if _, some := f.first(kin{parent: epoch}); some {
+	if f.hasChildren(epoch) {
 		f.unsettled.ReplaceOrInsert(epoch)
 	}
 }
@@ -121,12 +126,6 @@ func (s *State) endOrphan(slot uint32, parent uint64) {
 		how.failed, how.reason = c.Failed, c.Reason
 	}
 	s.endByCommand(slot, how, kind)
-}
-
-// hasOrphans reports whether children still need the end record of an epoch, see endOrphan.
-func (s *State) hasOrphans(epoch uint64) bool {
-	_, some := s.families.first(kin{parent: epoch})
-	return some && s.core.Rules >= orphanRules
 }
 
 // LimitCascade replaces the steps of cascades and of mail, so that a small simulation has long cascades.

@@ -4,6 +4,7 @@ import (
 	"unsafe"
 
 	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/internal/locks"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/policy"
 )
@@ -26,6 +27,10 @@ func asTicketKeys(list []policy.TicketKey) []TicketKey {
 }
 
 func asIdentities(list []mail.Identity) []Identity {
+	return unsafe.Slice((*Identity)(unsafe.SliceData(list)), len(list))
+}
+
+func asLockIdentities(list []locks.Identity) []Identity {
 	return unsafe.Slice((*Identity)(unsafe.SliceData(list)), len(list))
 }
 

@@ -7,6 +7,10 @@
 // knows how much time a lease has left by this node's lease clock, and which leases a
 // serving leader may propose to bury. A [Replica] is both.
 //
+// The live leases, the holds, the locks and the owners are tables, each in a package under internal.
+// A table keeps its indexes, its share of the digest and its records up to date. This package
+// decides what a command changes in them, and emits the events.
+//
 // Mail and the policy (tokens, ticket keys, quotas) are topics: each has a package under
 // internal with its own state, and implements core.Topic. This package declares their
 // commands and exported types, and passes the work on.

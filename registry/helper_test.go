@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/registry/internal/hold"
 	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/internal/locks"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 )
 
@@ -109,16 +110,17 @@ func audit(s *State) error {
 	if err != nil {
 		return err
 	}
-	if sum += s.recount(); sum != s.core.Sum {
+	ofLocks, err := locks.Audit(s.locks)
+	if err != nil {
+		return err
+	}
+	if sum += ofLocks + s.recount(); sum != s.core.Sum {
 		return fmt.Errorf("digest sum is %x, a recount gives %x", s.core.Sum, sum)
 	}
 	if held := s.leases.CountHeld(); held != s.Held() {
 		return fmt.Errorf("%d held, %d in groups", s.Held(), held)
 	}
 	if err := auditEvents(&s.events); err != nil {
-		return err
-	}
-	if err := auditLocks(s); err != nil {
 		return err
 	}
 	if err := auditTotals(s); err != nil {
@@ -172,17 +174,14 @@ func holdsOf(s *State) map[serviceName]*hold.Hold {
 
 var consulMarker = Pair(leases.ConsulMarker)
 
-// recount computes the digest's sum from the whole state, except for the leases.
+// recount computes the digest's sum from the whole state, except for the leases and locks.
 func (s *State) recount() (sum uint64) {
 	for _, list := range s.certificates.lists {
 		for c := list.oldest; c != nil; c = c.next {
-			sum += digestCertificate(c)
+			sum += c.digest()
 		}
 	}
-	s.owners.sightings.all.Ascend(func(o *owner) bool { sum += o.digest(); return true })
-	for _, o := range s.owners.byName {
-		sum += o.digestChoice()
-	}
+	sum += s.owners.Digest()
 	sum += s.holds.Digest()
 	for i := range s.events.count {
 		e := s.events.at(i)
@@ -191,10 +190,6 @@ func (s *State) recount() (sum uint64) {
 	for _, t := range s.topics {
 		sum += t.Digest()
 	}
-	for _, c := range s.locks.contenders {
-		sum += c.digest()
-	}
-	s.locks.blocked.Ascend(func(b *blockedSlot) bool { sum += b.digest(); return true })
 	return sum
 }
 

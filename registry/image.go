@@ -22,26 +22,18 @@ const (
 	KindReason      = Kind(record.KindReason) // of the last nack, by BodyKey
 )
 
-// image lists the records that changed since the last Flush and that the durable image
-// therefore lacks, so that a Flush needs no scan. It grows until the next Flush; see
-// FlushSize. A lease that was granted and ended in between is only in certificates.
+// image lists the end records and deletions that the durable image lacks, so that a Flush needs no
+// scan. It grows until the next Flush; see FlushSize. The other tables list their own changes.
 type image struct {
-	certificates       []*certificate
-	gone               []lostRecord
-	sightings, choices record.Changes
-	blocked            map[uint64]*blockedSlot // by epoch; nil for one that the image must delete
-	bytes              int
-	historyBytes       int // the part of bytes that FlushHistory can pass
+	certificates []*certificate
+	gone         []lostRecord
+	bytes        int // of these and of the unflushed events
 }
 
 // lostRecord names a record that the durable image has and must delete.
 type lostRecord struct {
 	kind  record.Kind
 	epoch uint64 // of an event and a certificate: the revision
-}
-
-func (m *image) init() {
-	m.blocked = make(map[uint64]*blockedSlot)
 }
 
 func (m *image) certificateAdded(c *certificate) {
@@ -63,7 +55,7 @@ func (m *image) recordLost(kind record.Kind, epoch uint64) {
 // to give up the image.
 func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 	out := s.newFlushing(put)
-	s.leases.Flush(out.Writer, s.locks.appendLimit)
+	s.leases.Flush(out.Writer, s.locks.AppendLimit)
 	out.putHistory(math.MaxInt)
 	s.events.stored = s.core.Revision
 	s.leases.FlushGroups(out.Writer)
@@ -71,17 +63,15 @@ func (s *State) Flush(put func(kind Kind, key, value []byte)) {
 	for _, t := range s.topics {
 		t.Flush(out.Writer)
 	}
-	out.putBlockedSlots()
-	out.putSightings()
-	out.putChoices()
+	s.locks.Flush(out.Writer)
+	s.owners.Flush(out.Writer)
 	out.Put(record.KindMeta, []byte(metaKey), s.appendMeta(nil))
 	s.image = image{}
-	s.image.init()
 }
 
 // FlushSize returns about how many bytes Flush would pass now.
 func (s *State) FlushSize() int {
-	size := s.image.bytes + s.leases.FlushSize() + s.holds.FlushSize() + s.image.sightings.Size() + s.image.choices.Size()
+	size := s.image.bytes + s.leases.FlushSize() + s.holds.FlushSize() + s.locks.FlushSize() + s.owners.FlushSize()
 	for _, t := range s.topics {
 		size += t.FlushSize()
 	}

@@ -12,7 +12,7 @@ func (s *State) FlushHistory(bytes int, put func(kind Kind, key, value []byte)) 
 
 // HistorySize returns the bytes of end records, events and deletions in FlushSize. FlushHistory does
 // not reduce it.
-func (s *State) HistorySize() int { return s.image.historyBytes }
+func (s *State) HistorySize() int { return s.image.bytes }
 
 func (f *flushing) putHistory(bytes int) (more bool) {
 	m, g := &f.state.image, &f.state.events
@@ -40,9 +40,7 @@ func (c *certificate) flushSize() int {
 // countHistory adds the bytes of a record, or subtracts those of one that was forgotten before it was
 // flushed. The size stays positive, because the revision has to be written in any case.
 func (m *image) countHistory(bytes int) {
-	bytes = max(bytes, 1-m.historyBytes)
-	m.bytes += bytes
-	m.historyBytes += bytes
+	m.bytes = max(1, m.bytes+bytes)
 }
 
 // dropForgotten releases the oldest unflushed end records as far as they were forgotten.

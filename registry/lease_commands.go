@@ -319,15 +319,15 @@ func (*Patch) decode(r *reader, _ commandKind) Command {
 }
 
 func (c *Patch) apply(s *State) Result {
-	if c.Person != nil && s.owners.steps > ownerSteps {
+	if c.Person != nil && s.entry.ownerSteps > ownerSteps {
 		return s.unchangedResult(Busy)
 	}
 	r := c.applyToLease(s)
 	if c.Person == nil || r.Code != OK || r.Lease.Spec.Owner == "" {
 		return r
 	}
-	o := s.owners.find(c.NS, r.Lease.Spec.Owner)
-	s.choose(o, c.ID, c.Person.Choice)
+	o := s.owners.Find(c.NS, r.Lease.Spec.Owner)
+	c.Person.Choice.store(s.owners, o, c.ID)
 	s.settleStatus(o)
 	return s.presentLease(OK, r.Lease.Slot)
 }
@@ -409,5 +409,5 @@ func (s *Spec) equal(o *Spec) bool {
 // rewriteLease replaces the lease in a slot by a changed one.
 func (s *State) rewriteLease(slot uint32, to *Lease) {
 	s.leases.Rewrite(slot, &leases.Update{Content: to.Spec.content(), TTL: to.TTL, State: leases.State(to.State), Resumes: leases.State(to.Resumes)})
-	s.updateContender(to.Epoch)
+	s.locks.Touch(to.Epoch)
 }

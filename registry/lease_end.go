@@ -38,8 +38,6 @@ func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
 	s.endContender(&c.Certificate)
 	if !(planted && s.core.Faults.CertificateForgotten) {
 		s.certificates.add(c)
-		s.core.Sum += digestCertificate(c)
-		s.image.certificateAdded(c)
 	}
 	return before, &c.Certificate
 }
@@ -138,8 +136,8 @@ func (c *Leave) apply(s *State) Result {
 		}
 		return s.endByCommand(slot, how, EventLeft)
 	}
-	freed := s.releaseBlockedSlot(c)
-	switch old := s.endedCertificate(c.NS, c.ID, c.Epoch); {
+	freed := !s.entry.inTxn && s.locks.Release(c.NS, c.ID, c.Epoch) // a former holder that leaves has stopped
+	switch old := s.certificates.ofEpoch(c.NS, c.ID, c.Epoch); {
 	case old != nil && freed:
 		return Result{Revision: s.core.Revision, Certificate: &old.Certificate}
 	case old != nil && old.Cause == CauseLeft:

@@ -109,7 +109,7 @@ func (c *Hold) apply(s *State) Result {
 
 func (s *State) holdLease(c *Hold, b Burial) bool {
 	slot, alive := s.leases.FindEpoch(b.Epoch)
-	if !alive || s.locks.contenders[b.Epoch] != nil {
+	if !alive || s.locks.Contender(b.Epoch) != nil {
 		return false
 	}
 	l := s.leases.At(slot)

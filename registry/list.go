@@ -56,7 +56,7 @@ func (s *State) Services(ns, after string, limit int) (list []ServiceCount) {
 		g := s.leases.Group(number)
 		list = append(list, ServiceCount{
 			Service: g.Service, Alive: int(g.ByState[Alive]), Draining: int(g.ByState[Draining]),
-			Held: int(g.ByState[Held]), Revision: g.Revision, Owners: s.owners.countInGroup(number), Tickets: int(g.Tickets),
+			Held: int(g.ByState[Held]), Revision: g.Revision, Owners: s.owners.InGroup(number), Tickets: int(g.Tickets),
 		})
 		return true
 	})

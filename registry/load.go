@@ -1,13 +1,11 @@
 package registry
 
 import (
-	"cmp"
 	"encoding/binary"
 	"fmt"
-	"slices"
-	"strings"
 
 	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/internal/locks"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -18,15 +16,13 @@ var ErrInconsistent = record.ErrInconsistent
 // replay is what a load needs in addition to the state: records that can be used only when
 // all are there, and how far renewals were replayed.
 type replay struct {
-	meta         bool // the record of the state was loaded
-	certificates []*certificate
-	events       []loggedEvent
-	contenders   []*contender
-	kept         uint64 // how many events the image must have
-	from         uint64 // index of the packed renewals
-	at           uint64 // index up to which renewals are applied
-	wall         int64  // of the entry at
-	rules        uint32 // level at the entry at
+	meta   bool // the record of the state was loaded
+	events []loggedEvent
+	kept   uint64 // how many events the image must have
+	from   uint64 // index of the packed renewals
+	at     uint64 // index up to which renewals are applied
+	wall   int64  // of the entry at
+	rules  uint32 // level at the entry at
 }
 
 // Load adds one record of a durable image to an empty state. The records may come in any
@@ -56,7 +52,7 @@ func (s *State) loadRecord(kind record.Kind, key []byte, r *reader) error {
 		}
 	case record.KindCertificate:
 		if len(key) == 8 {
-			return s.loadCertificate(binary.BigEndian.Uint64(key), r)
+			return s.certificates.load(binary.BigEndian.Uint64(key), r)
 		}
 	case record.KindEvent:
 		if len(key) == 8 {
@@ -75,14 +71,11 @@ func (s *State) loadNamed(rawKey []byte, r *reader) error {
 		s.loadMeta(r)
 		return r.err()
 	}
-	if strings.HasPrefix(key, blockedPrefix) {
-		return s.loadBlockedSlot(key, r)
+	if known, err := s.locks.Load(key, r.Reader); known {
+		return err
 	}
-	if ns, owner, ok := record.CutNamedKey(key, seenPrefix); ok {
-		return s.loadSighting(ns, owner, r)
-	}
-	if ns, owner, ok := record.CutNamedKey(key, choicePrefix); ok {
-		return s.loadChoice(ns, owner, r)
+	if known, err := s.owners.Load(key, r.Reader); known {
+		return err
 	}
 	if known, err := s.holds.Load(key, r.Reader); known {
 		return err
@@ -93,39 +86,29 @@ func (s *State) loadNamed(rawKey []byte, r *reader) error {
 	return s.loadTopicRecord(record.KindMeta, rawKey, r)
 }
 
-func (s *State) loadCertificate(revision uint64, r *reader) error {
-	c := r.certificateRecord()
-	if err := r.err(); err != nil {
-		return err
-	}
-	switch revision {
-	case c.Revision:
-	case c.Epoch:
-		return fmt.Errorf("end record of epoch %d has the key format of an older, unsupported build: %w", c.Epoch, ErrInconsistent)
-	default:
-		return fmt.Errorf("end record of epoch %d: %w", c.Epoch, ErrInconsistent)
-	}
-	s.replay.certificates = append(s.replay.certificates, c)
-	return nil
-}
-
 // Loaded ends a load: it builds the indexes and checks that the records belong
 // together. The error is [ErrInconsistent].
 func (s *State) Loaded() error {
 	for _, step := range [...]func() error{
-		s.settleMeta, s.settleLeases, s.settleHolds, s.settleCertificates, s.settleEvents, s.settleTopics,
-		s.settleLocks, s.settleSightings,
+		s.settleMeta,
+		s.settleLeases,
+		s.settleHolds,
+		func() error { return s.certificates.loaded(&s.leases) },
+		s.settleEvents,
+		s.settleTopics,
+		func() error { return s.locks.Loaded(s.markContender) },
+		s.owners.Loaded,
 	} {
 		if err := step(); err != nil {
 			return fmt.Errorf("finish load: %w", err)
 		}
 	}
-	s.replay.certificates, s.replay.events = nil, nil
+	s.replay.events = nil
 	return nil
 }
 
 func (s *State) settleMeta() error {
-	records := s.leases.LoadedRecords() + s.holds.Len() + len(s.replay.certificates) + len(s.replay.events)
+	records := s.leases.LoadedRecords() + s.holds.Len() + len(s.certificates.loading) + len(s.replay.events)
 	if !s.replay.meta && records > 0 {
 		return fmt.Errorf("the meta record is missing: %w", ErrInconsistent)
 	}
@@ -155,32 +138,17 @@ func (s *State) settleHolds() error {
 	return nil
 }
 
-func (s *State) settleCertificates() error {
-	list := s.replay.certificates
-	slices.SortFunc(list, func(a, b *certificate) int { return cmp.Compare(a.Revision, b.Revision) })
-	for i, c := range list {
-		_, alive := s.leases.FindEpoch(c.Epoch)
-		if alive || c.Revision > s.core.Revision || c.ended > s.core.ClusterMS || i > 0 && list[i-1].Revision == c.Revision {
-			return fmt.Errorf("end record of epoch %d: %w", c.Epoch, ErrInconsistent)
-		}
-		s.certificates.add(c)
-		s.core.Sum += digestCertificate(c)
-	}
-	s.certificates.made = 0
-	return nil
-}
-
 func (s *State) loadLease(epoch uint64, r *reader) error {
 	v := leases.ReadRecord(&r.Reader)
 	var limit uint32
 	if r.Len() > 0 {
-		limit = r.lockLimit()
+		limit = locks.ReadLimit(&r.Reader)
 	}
 	if err := r.err(); err != nil {
 		return err
 	}
 	if limit > 0 {
-		s.replay.contenders = append(s.replay.contenders, &contender{epoch: epoch, limit: limit})
+		s.locks.LoadContender(epoch, limit)
 	}
 	return s.leases.Load(epoch, &v)
 }
@@ -307,8 +275,14 @@ func (s *State) restart(c Restoration) {
 	}
 	s.check, s.unserved = checkpoint{}, true
 	s.replay.from, s.replay.at, s.replay.wall, s.replay.rules = s.core.Index, s.core.Index, s.core.Wall, s.core.Rules
-	s.dissolveLocks()
-	s.inheritSlots(c.Slots)
+	s.locks.Dissolve(func(epoch uint64) {
+		slot, _ := s.leases.FindEpoch(epoch)
+		s.mail.AbandonCopies(s.leases.At(slot).Box)
+		s.removeLease(slot)
+	})
+	if c.Slots != nil && s.core.Rules >= inheritedSlotRules {
+		s.locks.Inherit(c.Slots.slots)
+	}
 	s.forgetAllEvents()
 	for _, t := range s.topics {
 		t.Restored()

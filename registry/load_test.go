@@ -101,7 +101,7 @@ func TestAnyStateRestarts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again.Revision() != max(floor, r.Revision()+1) || again.Len() != r.Len()-len(r.locks.contenders) || again.Index() != at.Index {
+		if again.Revision() != max(floor, r.Revision()+1) || again.Len() != r.Len()-r.locks.CountContenders() || again.Index() != at.Index {
 			t.Fatalf("revision %d of %d, %d leases of %d", again.Revision(), r.Revision(), again.Len(), r.Len())
 		}
 		if err := audit(again.State); err != nil {

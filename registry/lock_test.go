@@ -11,35 +11,6 @@ import (
 	"pgregory.net/rapid"
 )
 
-// auditLocks checks that the lock table agrees with the leases, and that no lock is stuck or
-// overfull.
-func auditLocks(s *State) (err error) {
-	contenders, blocked := 0, 0
-	s.locks.byName.Ascend(func(l *lock) bool {
-		contenders, blocked = contenders+len(l.holders)+l.waiters.Len(), blocked+len(l.blocked)
-		switch {
-		case l.occupied() == 0 || len(l.holders) > 0 && l.occupied() > int(l.capacity(MaxLockLimit)):
-			err = fmt.Errorf("lock %v has %d occupied slots", l.Identity, l.occupied())
-		case len(l.promote()) > 0:
-			err = fmt.Errorf("lock %v had a free slot and a waiter", l.Identity)
-		}
-		return err == nil
-	})
-	for epoch, c := range s.locks.contenders {
-		if ns, id, _ := s.Holder(epoch); c.lock.Identity != (Identity{ns, LockName(id)}) {
-			err = fmt.Errorf("epoch %d of %q is in the queue of %v", epoch, id, c.lock.Identity)
-		}
-	}
-	counted := 0
-	for _, n := range s.locks.blockedIn {
-		counted += int(n)
-	}
-	if err == nil && (contenders != len(s.locks.contenders) || blocked != s.locks.blocked.Len() || blocked != counted) {
-		err = fmt.Errorf("the locks have %d contenders and %d blocked slots, which the indexes contradict", contenders, blocked)
-	}
-	return err
-}
-
 func newLockBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: LockRules}) }
 
 func newContend(suffix string, limit uint32) *Contend {
@@ -103,7 +74,7 @@ func TestLockPassesInOrderOnReleaseAndExpiry(t *testing.T) {
 	b.entry(&Expire{Term: 1, Burials: []Burial{{Epoch: first + 1}}})
 	b.wantLock("x | |")
 	b.entry(&Leave{NS: "ns", ID: "job:x", Epoch: first + 2})
-	if l := b.r.Lock("ns", "job", 1); l.Version != 0 || b.r.locks.byName.Len() != 0 {
+	if l := b.r.Lock("ns", "job", 1); l.Version != 0 || b.r.locks.Len() != 0 {
 		t.Errorf("a free lock is kept: %+v", l)
 	}
 }

@@ -1,5 +1,7 @@
 package registry
 
+import "github.com/rollcall/rollcall/registry/internal/locks"
+
 // LockUsage counts the slots and waiters of a lock, for metrics.
 type LockUsage struct {
 	Holders, Waiters, Blocked int
@@ -12,17 +14,17 @@ func (u *LockUsage) InUse() bool { return u.Holders+u.Blocked > 0 }
 // LockUsage returns the counts of a lock, and the ids of at most that many holders. Unlike Lock,
 // it copies no lease.
 func (s *State) LockUsage(name Identity, holders int) LockUsage {
-	l := s.locks.find(name.NS, name.ID)
-	u := LockUsage{Holders: len(l.holders), Waiters: l.waiters.Len(), Blocked: len(l.blocked)}
-	for _, c := range l.holders[:min(holders, len(l.holders))] {
-		_, id, _ := s.Holder(c.epoch)
+	l := s.locks.Find(name.NS, name.ID)
+	u := LockUsage{Holders: len(l.Holders), Waiters: l.Waiting(), Blocked: len(l.Blocked)}
+	for _, c := range l.Holders[:min(holders, len(l.Holders))] {
+		_, id, _ := s.Holder(c.Epoch)
 		u.FirstHolders = append(u.FirstHolders, id)
 	}
 	return u
 }
 
 // CountLocks returns the number of locks in use.
-func (s *State) CountLocks() int { return s.locks.byName.Len() }
+func (s *State) CountLocks() int { return s.locks.Len() }
 
 // LockTrace names a lock in use.
 type LockTrace struct {
@@ -32,17 +34,17 @@ type LockTrace struct {
 
 // LocksInUse returns the locks of the wanted namespaces. It skips any other namespace in one step.
 func (s *State) LocksInUse(wanted func(ns string) bool) (found []LockTrace) {
-	for next := new(lock); next != nil; {
+	for next := new(Identity); next != nil; {
 		from := next
 		next = nil
-		s.locks.byName.AscendGreaterOrEqual(from, func(l *lock) bool {
+		s.locks.Ascend(from.NS, from.ID, func(l *locks.Lock) bool {
 			switch {
 			case !wanted(l.NS):
-				next = &lock{Identity: Identity{NS: l.NS + "\x00"}}
-			case len(l.holders) > 0:
-				found = append(found, LockTrace{l.Identity, l.holders[0].epoch})
+				next = &Identity{NS: l.NS + "\x00"}
+			case len(l.Holders) > 0:
+				found = append(found, LockTrace{Identity(l.Identity), l.Holders[0].Epoch})
 			default:
-				found = append(found, LockTrace{l.Identity, l.blocked[0].epoch})
+				found = append(found, LockTrace{Identity(l.Identity), l.Blocked[0].Epoch})
 			}
 			return next == nil
 		})

@@ -116,7 +116,7 @@ func (s *State) checkEpoch(ns, id string, epoch uint64) (Result, bool) {
 		r.CurrentEpoch = s.leases.At(slot).Epoch
 		return r, true
 	}
-	c := s.endedCertificate(ns, id, epoch)
+	c := s.certificates.ofEpoch(ns, id, epoch)
 	if c == nil {
 		c = s.certificates.newest(ns, id)
 	}

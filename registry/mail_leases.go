@@ -35,7 +35,7 @@ func (v mailView) TicketOwner(slot uint32) (string, bool) {
 }
 
 func (v mailView) AppendDevices(slots []uint32, ns, owner string) []uint32 {
-	for _, epoch := range v.state.owners.find(ns, owner).devices {
+	for _, epoch := range v.state.owners.Find(ns, owner).Devices {
 		slot, _ := v.state.leases.FindEpoch(epoch)
 		slots = append(slots, slot)
 	}

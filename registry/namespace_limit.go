@@ -43,12 +43,12 @@ func (s *State) AdmitsNamespace(ns string) bool { return !s.overNamespaceLimit(n
 // overNamespaceLimit reports whether a lease or message in ns would open one ad hoc namespace
 // too many.
 func (s *State) overNamespaceLimit(ns string) bool {
-	limit := s.policy.Limits.MaxNamespaces
-	if limit == 0 || s.leases.HasNamespace(ns) || s.mail.UsesNamespace(ns) || s.locks.blockedIn[ns] > 0 || !s.isAdHoc(ns) {
+	limit, blocked := s.policy.Limits.MaxNamespaces, s.locks.BlockedByNamespace()
+	if limit == 0 || s.leases.HasNamespace(ns) || s.mail.UsesNamespace(ns) || blocked[ns] > 0 || !s.isAdHoc(ns) {
 		return false
 	}
 	withMail, n := s.mail.Namespaces()
-	if s.leases.CountNamespaces()+n+len(s.locks.blockedIn) < int(limit) {
+	if s.leases.CountNamespaces()+n+len(blocked) < int(limit) {
 		return false // so that only a cluster near its limit has to count
 	}
 	var open uint32
@@ -62,7 +62,7 @@ func (s *State) overNamespaceLimit(ns string) bool {
 			open++
 		}
 	}
-	for name := range s.locks.blockedIn {
+	for name := range blocked {
 		if s.isAdHoc(name) && !s.leases.HasNamespace(name) && !s.mail.UsesNamespace(name) {
 			open++
 		}

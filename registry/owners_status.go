@@ -3,6 +3,8 @@ package registry
 import (
 	"cmp"
 	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/owners"
 )
 
 // Status says whether a person who has a device is available.
@@ -50,31 +52,31 @@ func (s *State) statusAt(device uint64) Status {
 
 // statusOfNew applies the choice of a Grant with an owner, and returns the first status of its lease.
 func (s *State) statusOfNew(c *Grant) Status {
-	o := s.owners.ensure(c.NS, c.Spec.Owner)
-	s.choose(o, c.ID, c.Choice)
-	if len(o.devices) == 0 {
-		return mergeStatus(o.choice.status, c.Spec.Person.Idle)
+	o := s.owners.Ensure(c.NS, c.Spec.Owner)
+	c.Choice.store(s.owners, o, c.ID)
+	if len(o.Devices) == 0 {
+		return mergeStatus(Status(o.Chosen()), c.Spec.Person.Idle)
 	}
-	s.owners.unsettled = append(s.owners.unsettled, o)
-	return s.statusAt(o.devices[0])
+	s.owners.Unsettle(o)
+	return s.statusAt(o.Devices[0])
 }
 
 // settleStatuses runs after the commands of an entry, for the owners whose devices came or went.
 func (s *State) settleStatuses() {
-	for _, o := range s.owners.unsettled {
+	for _, o := range s.owners.TakeUnsettled() {
 		s.settleStatus(o)
 	}
-	s.owners.unsettled, s.owners.steps = nil, 0
+	s.entry.ownerSteps = 0
 }
 
 // settleStatus writes an owner's status to its leases if it has changed, with an event for each.
-func (s *State) settleStatus(o *owner) {
-	if len(o.devices) == 0 {
+func (s *State) settleStatus(o *owners.Owner) {
+	if len(o.Devices) == 0 {
 		return
 	}
-	active := slices.ContainsFunc(o.devices, func(device uint64) bool { return !s.leases.Live(device).Ties().Person.Idle })
-	status := mergeStatus(o.choice.status, !active)
-	if status == s.statusAt(o.devices[0]) {
+	active := slices.ContainsFunc(o.Devices, func(device uint64) bool { return !s.leases.Live(device).Ties().Person.Idle })
+	status := mergeStatus(Status(o.Chosen()), !active)
+	if status == s.statusAt(o.Devices[0]) {
 		return
 	}
 	// The leases keep the order of their revisions, by which clients merge their meta.
@@ -85,7 +87,7 @@ func (s *State) settleStatus(o *owner) {
 		after := before
 		after.Spec.Person.Status = status
 		s.core.NextRevision()
-		if status == StatusInvisible && before.Epoch == o.devices[0] {
+		if status == StatusInvisible && before.Epoch == o.Devices[0] {
 			s.noteSighting(&before, CauseLeft)
 		}
 		s.rewriteLease(slot, &after)
@@ -102,9 +104,9 @@ const (
 )
 
 // leasesOf returns the slots of an owner's devices, and of their children that have the same owner.
-func (s *State) leasesOf(o *owner) (slots []uint32) {
+func (s *State) leasesOf(o *owners.Owner) (slots []uint32) {
 	left := maxOwnerChildren
-	for _, device := range o.devices {
+	for _, device := range o.Devices {
 		slot, _ := s.leases.FindEpoch(device)
 		slots = append(slots, slot)
 		for k, ok := s.families.first(kin{parent: device}); ok; k, ok = s.families.first(kin{device, k.held, k.epoch + 1}) {
@@ -116,7 +118,7 @@ func (s *State) leasesOf(o *owner) (slots []uint32) {
 			}
 		}
 	}
-	s.owners.steps += len(o.devices) + maxOwnerChildren - left
+	s.entry.ownerSteps += len(o.Devices) + maxOwnerChildren - left
 	return slots
 }
 

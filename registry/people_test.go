@@ -90,7 +90,7 @@ func TestStatusFollowsFromChoicesAndDevices(t *testing.T) {
 					allIdle = allIdle && device.Spec.Person.Idle
 				}
 				for _, l := range s.List(Query{NS: "ns", Owner: owner, Limit: 100}).Leases {
-					if want := mergeStatus(s.owners.find("ns", owner).choice.status, allIdle); l.Spec.Person.Status != want {
+					if want := mergeStatus(Status(s.owners.Find("ns", owner).Chosen()), allIdle); l.Spec.Person.Status != want {
 						rt.Fatalf("%+v, want %v", l, want)
 					}
 				}
@@ -129,13 +129,13 @@ func TestStatusKeepsTheOrderOfRevisions(t *testing.T) {
 
 func TestChoiceIsForgottenWithLastSeen(t *testing.T) {
 	b := newPeopleBench(t)
-	b.r.owners.sightings.max = 1
+	b.r.owners.LimitSightings(1000, 1)
 	b.entry(choosing(b.mustGrant(deviceOf("ann", "a")), Choice{Status: StatusBusy}), &Evict{NS: "ns", ID: "a"})
 	b.entry(deviceOf("bob", "b"), &Evict{NS: "ns", ID: "b"})
 	b.check()
 	b.reload()
-	if len(b.r.owners.byName) != 1 {
-		t.Errorf("kept %v", b.r.owners.byName)
+	if b.r.owners.Len() != 1 {
+		t.Errorf("kept %d owners", b.r.owners.Len())
 	}
 }
 

@@ -114,7 +114,7 @@ func (c *Ping) applyAndEnd(s *State, ends bool) Result {
 	slot, alive := s.leases.FindID(c.NS, c.ID)
 	var last Lease
 	if !alive {
-		last = s.lastPinged(c.NS, c.ID)
+		last = s.certificates.lastPinged(c.NS, c.ID)
 	} else if last = s.leaseCopy(slot); !last.Spec.Pinged {
 		return s.presentLease(Taken, slot)
 	}
@@ -142,8 +142,8 @@ func (c *Ping) applyAndEnd(s *State, ends bool) Result {
 }
 
 // lastPinged returns the Spec and the TTL of an id's newest end record, if that is of a pinged lease.
-func (s *State) lastPinged(ns, id string) Lease {
-	if c := s.certificates.newest(ns, id); c != nil {
+func (k *certificates) lastPinged(ns, id string) Lease {
+	if c := k.newest(ns, id); c != nil {
 		if spec, _ := c.Spec(); spec.Pinged {
 			return Lease{Spec: spec, TTL: c.TTL}
 		}
@@ -156,7 +156,7 @@ func (s *State) PingedService(ns, id string) string {
 	if slot, alive := s.leases.FindID(ns, id); alive {
 		return s.leases.Group(s.leases.At(slot).Group).Service
 	}
-	return s.lastPinged(ns, id).Spec.Service
+	return s.certificates.lastPinged(ns, id).Spec.Service
 }
 
 // updatePinged gives a pinged lease the Spec and the TTL of g. That is one event, or none if

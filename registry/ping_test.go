@@ -167,7 +167,7 @@ func TestEndRecordOfAJobIsKeptLonger(t *testing.T) {
 			b.commit(&Grant{NS: "busy", ID: "a", TTL: 1000}, &Evict{NS: "busy", ID: "a"})
 		}
 		b.follow(want - time.Minute)
-		if traces := b.r.AppendEndedInstances(nil); len(traces) != 1 || b.r.lastPinged("ns", "job").Spec.Service != "cron" {
+		if traces := b.r.AppendEndedInstances(nil); len(traces) != 1 || b.r.certificates.lastPinged("ns", "job").Spec.Service != "cron" {
 			t.Errorf("certificate-age %v: the job is forgotten before %v: %+v", age, want, traces)
 		}
 		b.follow(2 * time.Minute)
@@ -201,11 +201,11 @@ func TestScanOfEndsContinuesAfterAForgottenJob(t *testing.T) {
 	}
 	sc, visits := endScan{list: pingedEnds}, 0
 	visit := func(*certificate, bool) { visits++ }
-	b.r.stepEnds(&sc, visit)
+	b.r.certificates.stepEnds(&sc, visit)
 	next := fmt.Sprint(browseStep)
 	b.commit(&Grant{NS: "ns", ID: next, TTL: 1000}, &Evict{NS: "ns", ID: next})
 	b.follow(25 * time.Hour)
-	for b.r.stepEnds(&sc, visit) {
+	for b.r.certificates.stepEnds(&sc, visit) {
 	}
 	if visits != browseStep+1 {
 		t.Errorf("%d visits of %d end records", visits, browseStep+1)

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/rollcall/rollcall/registry/internal/owners"
 )
 
 func newPresenceBench(t testing.TB) *bench { return newBenchAt(t, &SetRules{Level: PresenceRules}) }
@@ -244,7 +246,7 @@ func TestDeviceBehindAGatewayWasLastSeenWithIt(t *testing.T) {
 func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 	b := newPresenceBench(t)
 	b.entry(&Serve{Term: 1, ClusterID: "c", Retention: Retention{CertificateMax: 3}})
-	b.r.owners.sightings.maxInNamespace, b.r.owners.sightings.max = 2, 4
+	b.r.owners.LimitSightings(2, 4)
 	visit := func(ns, owner string) {
 		b.entry(&Grant{NS: ns, ID: owner, TTL: 1000, Spec: Spec{Owner: owner}}, &Evict{NS: ns, ID: owner})
 	}
@@ -261,15 +263,15 @@ func TestLastSeenAndEndRecordsHaveLimitsOfTheirOwn(t *testing.T) {
 		t.Errorf("flags have pushed out an end record, are not limited, or flap")
 	}
 	if !seen("quiet", "ann") || seen("busy", "a") || !seen("busy", "b") {
-		t.Errorf("the limit of a namespace: %v", b.r.owners.byName)
+		t.Errorf("the limit of a namespace: %d owners", b.r.owners.Len())
 	}
 	visit("third", "a")
 	if visit("fourth", "a"); seen("quiet", "ann") {
 		t.Error("the limit of all namespaces does not hold")
 	}
-	b.r.core.ClusterMS += sightingMS - 1000
-	if b.entry(); !seen("fourth", "a") || seen("third", "a") || len(b.r.owners.byName) != 2 {
-		t.Errorf("after 30 days: %v", b.r.owners.byName)
+	b.r.core.ClusterMS += owners.SightingMS - 1000
+	if b.entry(); !seen("fourth", "a") || seen("third", "a") || b.r.owners.Len() != 2 {
+		t.Errorf("after 30 days: %d owners", b.r.owners.Len())
 	}
 	b.reload()
 }

@@ -49,5 +49,5 @@ func (s *State) overLeaseQuota(ns string) bool {
 	if planted && s.core.Faults.QuotaIgnoresSlots {
 		return uint32(leases) >= quota
 	}
-	return uint32(leases)+s.locks.blockedIn[ns] >= quota
+	return uint32(leases)+s.locks.BlockedByNamespace()[ns] >= quota
 }

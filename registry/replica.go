@@ -216,7 +216,7 @@ func (r *Replica) ClusterNow(mono time.Duration) uint64 {
 // over, or the state is Cascading, so that an entry should be committed.
 func (r *Replica) Overdue(mono time.Duration) bool {
 	now := r.ClusterNow(mono)
-	return r.locks.due(now) != nil || r.Cascading() || slices.ContainsFunc(r.topics, func(t core.Topic) bool { return t.Overdue(now) })
+	return r.locks.Overdue(now) || r.Cascading() || slices.ContainsFunc(r.topics, func(t core.Topic) bool { return t.Overdue(now) })
 }
 
 // WallNow estimates the time on the leader's wall clock, in Unix milliseconds.

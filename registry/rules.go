@@ -57,7 +57,7 @@ const (
 	endShareRules      = 4 // a full list of end records drops routine records first, instead of its oldest
 )
 
-// topicLevels passes the table to the topics, which cannot import this package.
+// topicLevels passes the table to the packages under internal, which cannot import this package.
 var topicLevels = core.Levels{
 	SpareNacked: spareNackedRules,
 	MailWeight:  mailWeightRules,
@@ -69,6 +69,7 @@ var topicLevels = core.Levels{
 	Removals:    RemovalRules,
 	Incidents:   IncidentRules,
 	Bans:        BanRules,
+	Locks:       LockRules,
 }
 
 // ErrNewerRules is returned for entries and records of a rules level that this

@@ -1,8 +1,10 @@
 package registry
 
 import (
+	"cmp"
 	"encoding/binary"
 
+	"github.com/rollcall/rollcall/registry/internal/mail"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
@@ -93,4 +95,24 @@ func (r *reader) retention() Retention {
 			Tombstones: r.Uvarint32(), TombstoneMS: r.Uvarint(), Dead: r.Uvarint32(), DeadMS: r.Uvarint(), Idle: r.Uvarint32(),
 		},
 	}
+}
+
+// DefaultRetention returns the limits that hold until a Serve sets others.
+func DefaultRetention() Retention { return Retention{}.withDefaults() }
+
+// withDefaults returns r with the defaults in place.
+func (r Retention) withDefaults() Retention {
+	r.CertificateMS = cmp.Or(r.CertificateMS, defaultCertificateMS)
+	r.CertificateMax = cmp.Or(r.CertificateMax, defaultCertificateMax)
+	r.EventMS = cmp.Or(r.EventMS, defaultEventMS)
+	r.EventMax = cmp.Or(r.EventMax, defaultEventMax)
+	r.EventBytes = cmp.Or(r.EventBytes, defaultEventBytes)
+	r.Mail = MailLimits(mail.Limits(r.Mail).WithDefaults())
+	return r
+}
+
+// setRetention sets the limits of what is kept.
+func (s *State) setRetention(r Retention) {
+	s.retention, s.kept = r, r.withDefaults()
+	s.mail.SetLimits(mail.Limits(r.Mail))
 }

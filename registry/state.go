@@ -7,9 +7,10 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/hold"
 	"github.com/rollcall/rollcall/registry/internal/incidents"
 	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/internal/locks"
 	"github.com/rollcall/rollcall/registry/internal/mail"
+	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/internal/policy"
-	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
 // State is the replicated state: live leases, certificates, the newest events, mailboxes,
@@ -28,9 +29,9 @@ type State struct {
 	certificates *certificates
 	holds        *hold.Table
 	events       eventLog
-	locks        lockTable
+	locks        *locks.Table
 	families     families
-	owners       ownerTable
+	owners       *owners.Table
 
 	mail      *mail.Store
 	policy    *policy.Store
@@ -57,9 +58,9 @@ type entryContext struct {
 	inTxn    bool  // the command is a step of a Txn, so a Leave does not come from the holder
 	begun    int   // holds that began
 	events   []Event
-	record   []byte     // buffer for the record of an event
-	locks    []Identity // see Outcome.Locks
-	acquired []Identity // see Outcome.Acquired
+	record   []byte // buffer for the record of an event
+
+	ownerSteps int // leases that leasesOf has visited
 
 	results []Result // memory to reuse, see Replica.Reuse
 	beats   []BeatResult
@@ -83,14 +84,14 @@ func (untimed) stopLease(uint32)          {}
 func (untimed) remaining(uint32) int64    { return 0 }
 
 func newState() *State {
-	s := &State{certificates: newCertificates(), timer: untimed{}}
+	s := &State{timer: untimed{}}
 	s.core.Needs = topicLevels
 	s.leases.Init(&s.core)
 	s.holds = hold.New(&s.core, &s.leases)
 	s.events.init(s.leases.HashID)
-	s.locks, s.families, s.owners = newLockTable(), newFamilies(), newOwnerTable()
+	s.locks, s.families, s.owners = locks.New(&s.core, &s.leases, blockingTime), newFamilies(), owners.New(&s.core)
+	s.certificates = newCertificates(&s.core, &s.families, &s.image)
 	s.initTopics()
-	s.image.init()
 	s.setRetention(Retention{})
 	return s
 }
@@ -199,30 +200,6 @@ func (s *State) Digest() uint64 {
 	}
 	for _, v := range s.retention.values() {
 		h = digest.Mix(h, v)
-	}
-	return h
-}
-
-func digestCertificate(c *certificate) uint64 {
-	h := digest.MixString(digest.MixString(digest.MixString(c.Epoch, c.NS), c.ID), c.Service)
-	h = digest.MixString(digest.MixString(h, c.Judge), c.key)
-	for _, v := range [...]uint64{
-		c.Revision, uint64(c.At), uint64(c.Cause), c.Term, c.LastSeq, c.LastRenewalAgeMS,
-		uint64(c.TTL), c.OverdueMS, c.Missed, uint64(c.JudgeStallMS), c.ended,
-	} {
-		h = digest.Mix(h, v)
-	}
-	if c.RenewedAt != 0 {
-		h = digest.Mix(h, uint64(c.RenewedAt))
-	}
-	if c.EvictedBy != "" {
-		h = digest.MixString(h, c.EvictedBy)
-	}
-	if c.details != "" {
-		h = digest.Mix(digest.MixString(h, string(c.details)), uint64(c.port)<<1|uint64(record.Bit(c.WithParent, 1)))
-	}
-	if c.Failed {
-		h = digest.MixString(h, c.Reason)
 	}
 	return h
 }

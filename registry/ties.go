@@ -85,7 +85,7 @@ func (s *State) indexTies(l *leases.Lease) {
 		s.addChild(l, ties.Parent.Epoch)
 	}
 	if ties.Owner != "" {
-		s.addOwned(l, &ties)
+		s.owners.AddLease(s.leases.Group(l.Group).NS(), l, &ties)
 	}
 }
 
@@ -95,7 +95,7 @@ func (s *State) unindexTies(l *leases.Lease) {
 		s.families.children.Delete(kinOf(l, ties.Parent.Epoch))
 	}
 	if ties.Owner != "" {
-		s.removeOwned(l, &ties)
+		s.owners.RemoveLease(s.leases.Group(l.Group).NS(), l, &ties)
 	}
 }
 

@@ -1,0 +1,107 @@
+package owners
+
+import (
+	"github.com/rollcall/rollcall/registry/internal/digest"
+	"github.com/rollcall/rollcall/registry/internal/ordered"
+)
+
+// The limits of sightings. They are part of the rules. The oldest sighting gives way.
+const (
+	SightingMS            = 30 * 24 * 60 * 60 * 1000 // cluster time
+	maxNamespaceSightings = 1_000_000
+	maxSightings          = 4_000_000
+)
+
+// lastSeen is a sighting: it says when an owner was last heard from, as of the last end of one of its devices.
+type lastSeen struct {
+	revision uint64 // of that end; 0 if there is no sighting
+	cluster  uint64 // time of that end
+	wall     int64
+}
+
+// sightings orders the owners that have a sighting by its age.
+type sightings struct {
+	all                 ordered.Set[*Owner]
+	byNamespace         map[string]ordered.Set[*Owner]
+	maxInNamespace, max int
+}
+
+func newSightingOrder() ordered.Set[*Owner] {
+	return ordered.New(32, func(a, b *Owner) bool { return a.seen.revision < b.seen.revision })
+}
+
+// LimitSightings replaces the limits of one namespace and of all. It is for tests.
+func (t *Table) LimitSightings(inNamespace, all int) {
+	t.sightings.maxInNamespace, t.sightings.max = inNamespace, all
+}
+
+// LastSeen returns when the owner was last heard from, in Unix milliseconds, or 0 if that is not known.
+func (o *Owner) LastSeen() int64 { return o.seen.wall }
+
+func (o *Owner) digestSighting() uint64 {
+	return digest.Mix(digest.Mix(digest.MixString(digest.MixString(o.seen.revision, o.ns), o.name), o.seen.cluster), uint64(o.seen.wall))
+}
+
+// Sight records with the current revision that an owner was heard from at a wall time. A later time
+// that is already known stays.
+func (t *Table) Sight(o *Owner, wall int64) {
+	if o.seen.wall <= t.core.Wall { // else it comes from a clock that was wrong
+		wall = max(wall, o.seen.wall)
+	}
+	t.sight(o, wall)
+}
+
+// SightInvisible is Sight for an invisible owner, whose LastSeen must not change.
+func (t *Table) SightInvisible(o *Owner) { t.sight(o, o.seen.wall) }
+
+func (t *Table) sight(o *Owner, wall int64) {
+	t.changeSighting(o, lastSeen{t.core.Revision, t.core.ClusterMS, wall})
+	if own := t.sightings.byNamespace[o.ns]; own.Len() > t.sightings.maxInNamespace {
+		t.forgetOldest(own)
+	} else if t.sightings.all.Len() > t.sightings.max {
+		t.forgetOldest(t.sightings.all)
+	}
+}
+
+// ForgetSightings drops the sightings that are too old, but at most that many.
+func (t *Table) ForgetSightings(most int) {
+	for range most {
+		if o, some := t.sightings.all.Min(); !some || t.core.ClusterMS-o.seen.cluster <= SightingMS {
+			return
+		}
+		t.forgetOldest(t.sightings.all)
+	}
+}
+
+func (t *Table) forgetOldest(of ordered.Set[*Owner]) {
+	o, _ := of.Min()
+	t.changeSighting(o, lastSeen{})
+	t.dropIfUnused(o)
+}
+
+// changeSighting is setSighting for a change that has to be flushed.
+func (t *Table) changeSighting(o *Owner, to lastSeen) {
+	t.unflushedSightings.Note(o.ns, o.name, o.seen.revision != 0)
+	t.setSighting(o, to)
+}
+
+func (t *Table) setSighting(o *Owner, to lastSeen) {
+	s := &t.sightings
+	own := s.byNamespace[o.ns]
+	if own == nil {
+		own = newSightingOrder()
+		s.byNamespace[o.ns] = own
+	}
+	if o.seen.revision != 0 {
+		t.core.Sum -= o.digestSighting()
+		s.all.Delete(o)
+		own.Delete(o)
+	}
+	if o.seen = to; to.revision != 0 {
+		t.core.Sum += o.digestSighting()
+		s.all.ReplaceOrInsert(o)
+		own.ReplaceOrInsert(o)
+	} else if own.Len() == 0 {
+		delete(s.byNamespace, o.ns)
+	}
+}

@@ -1,0 +1,140 @@
+// Package owners keeps the people who own leases: their devices, when they were last seen, and the
+// status that they have chosen.
+//
+// An owner exists while it has a live lease or a sighting. Its leases and devices follow from the lease
+// table, and are added again after a load. The [Table] keeps sightings and choices in the digest and in
+// the persisted state. Methods that only read may run concurrently.
+package owners
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/registry/internal/core"
+	"github.com/rollcall/rollcall/registry/internal/leases"
+	"github.com/rollcall/rollcall/registry/internal/ordered"
+	"github.com/rollcall/rollcall/registry/internal/record"
+)
+
+// Owner is a person who has live leases, or whose last sighting is kept. Only the Table writes its fields.
+type Owner struct {
+	Leases   int
+	Devices  []uint64 // epochs, rising
+	ns, name string
+	seen     lastSeen
+	choice   choice
+}
+
+type identity struct{ ns, name string }
+
+// Table holds the owners of all namespaces.
+type Table struct {
+	core      *core.State
+	byName    map[identity]*Owner
+	inGroup   []map[*Owner]uint32 // by the number of a group of leases: how many each owner has
+	online    map[string]int      // by namespace: owners with a device
+	sightings sightings
+	unsettled []*Owner
+
+	unflushedSightings, unflushedChoices record.Changes
+}
+
+// New returns an empty table.
+func New(shared *core.State) *Table {
+	return &Table{
+		core: shared, byName: make(map[identity]*Owner), online: make(map[string]int),
+		sightings: sightings{newSightingOrder(), make(map[string]ordered.Set[*Owner]), maxNamespaceSightings, maxSightings},
+	}
+}
+
+// nobody stands for an unknown owner. It is never changed.
+var nobody = new(Owner)
+
+// Len returns the number of owners.
+func (t *Table) Len() int { return len(t.byName) }
+
+// Find returns an owner. For an unknown one it returns a zero Owner, which is only for reading.
+func (t *Table) Find(ns, name string) *Owner {
+	if o := t.byName[identity{ns, name}]; o != nil {
+		return o
+	}
+	return nobody
+}
+
+// Ensure returns an owner, which it adds if it is unknown. The caller then has to add a lease of it.
+func (t *Table) Ensure(ns, name string) *Owner {
+	o := t.byName[identity{ns, name}]
+	if o == nil {
+		o = &Owner{ns: ns, name: strings.Clone(name)} // name may be part of a large packed string
+		t.byName[identity{o.ns, o.name}] = o
+	}
+	return o
+}
+
+func (t *Table) dropIfUnused(o *Owner) {
+	if o.Leases == 0 && o.seen.revision == 0 {
+		t.changeChoice(o, choice{})
+		delete(t.byName, identity{o.ns, o.name})
+	}
+}
+
+// Online returns how many owners of a namespace have a device.
+func (t *Table) Online(ns string) int { return t.online[ns] }
+
+// InGroup returns how many distinct owners the leases of a group have.
+func (t *Table) InGroup(group uint32) int {
+	if int(group) >= len(t.inGroup) {
+		return 0
+	}
+	return len(t.inGroup[group])
+}
+
+// AddLease counts a lease of a namespace whose ties have an owner.
+func (t *Table) AddLease(ns string, l *leases.Lease, ties *leases.Ties) {
+	o := t.Ensure(ns, ties.Owner)
+	o.Leases++
+	for int(l.Group) >= len(t.inGroup) {
+		t.inGroup = append(t.inGroup, nil)
+	}
+	if t.inGroup[l.Group] == nil {
+		t.inGroup[l.Group] = make(map[*Owner]uint32)
+	}
+	t.inGroup[l.Group][o]++
+	if ties.IsDevice() {
+		i, _ := slices.BinarySearch(o.Devices, l.Epoch)
+		if o.Devices = slices.Insert(o.Devices, i, l.Epoch); len(o.Devices) == 1 {
+			t.online[ns]++
+		}
+	}
+}
+
+// RemoveLease undoes AddLease. An owner who loses one of several devices becomes unsettled.
+func (t *Table) RemoveLease(ns string, l *leases.Lease, ties *leases.Ties) {
+	o, inGroup := t.Find(ns, ties.Owner), t.inGroup[l.Group]
+	o.Leases--
+	if inGroup[o]--; inGroup[o] == 0 {
+		if delete(inGroup, o); len(inGroup) == 0 {
+			t.inGroup[l.Group] = nil
+		}
+	}
+	if i, isDevice := slices.BinarySearch(o.Devices, l.Epoch); isDevice {
+		if o.Devices = slices.Delete(o.Devices, i, i+1); len(o.Devices) > 0 {
+			t.Unsettle(o)
+		} else {
+			o.Devices = nil
+			if t.online[ns]--; t.online[ns] == 0 {
+				delete(t.online, ns)
+			}
+		}
+	}
+	t.dropIfUnused(o)
+}
+
+// Unsettle notes that the status of an owner may have to change.
+func (t *Table) Unsettle(o *Owner) { t.unsettled = append(t.unsettled, o) }
+
+// TakeUnsettled returns the owners that became unsettled since the last call, possibly more than once.
+func (t *Table) TakeUnsettled() (list []*Owner) {
+	list, t.unsettled = t.unsettled, nil
+	return list
+}
