@@ -65,9 +65,11 @@ type runningNode struct {
 	writeDelay     atomic.Int64  // how long each sync of the log, the term or a vote takes, in nanoseconds
 }
 
-func (r *runningNode) countVoters() int { return len(r.voters()) }
+func (r *runningNode) countVoters() int { return len(r.raftStatus.voters()) }
 
-func (r *runningNode) isVoter(server string) bool { return slices.Contains(r.voters(), server) }
+func (r *runningNode) isVoter(server string) bool {
+	return slices.Contains(r.raftStatus.voters(), server)
+}
 
 // diskSpace returns the free space that the node sees.
 func (r *runningNode) diskSpace() (free, size uint64, err error) {

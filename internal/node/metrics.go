@@ -57,7 +57,7 @@ func (n *Node) registerGauges() error {
 		read       func() float64
 	}{
 		{"leases", "Live leases in this node's replica.", func() float64 { return float64(n.countLeases()) }},
-		{"leases_held", "Leases past their TTL that are held instead of expired, in this node's replica.", func() float64 { return float64(n.countHeld()) }},
+		{"leases_held", "Leases past their TTL that are held instead of expired, in this node's replica.", func() float64 { return float64(readReplica(n, (*registry.Replica).Held)) }},
 		{"revision", "Revision of this node's replica.", func() float64 { return float64(n.currentRevision()) }},
 		{"serving", "1 while this node serves as leader and runs the expiry loop, else 0.", func() float64 { return boolValue(n.terms.Serving() != 0) }},
 		{"expiry_suspended", "1 while this node serves as leader but expires no lease because of a stall or overload, else 0.", func() float64 {
@@ -116,8 +116,6 @@ func (n *Node) expiryStatus() (suspended bool, delay time.Duration) {
 }
 
 func (n *Node) countLeases() int { return readReplica(n, (*registry.Replica).Len) }
-
-func (n *Node) countHeld() int { return readReplica(n, (*registry.Replica).Held) }
 
 func (n *Node) stalenessSeconds() float64 {
 	s := n.Status()

@@ -1,6 +1,6 @@
-// Package node is one running rollcall node. It opens, connects and closes the parts:
-// the replicated store, membership, gossip, the peer port and the API. A node that leads
-// proposes commands itself; others forward them to the leader.
+// Package node is one running rollcall node. It opens, connects and closes the parts: the replicated
+// store, membership, gossip, the peer port, the API, and the packages in this folder. A node that
+// leads proposes commands itself; others forward them to the leader.
 package node
 
 import (
@@ -80,17 +80,12 @@ type Node struct {
 	backups     *backups.Manager
 	scheduler   *backup.Scheduler
 
-	terms      leader.Terms
-	followers  forward.Followers
-	draining   atomic.Bool // stopping: not ready any more
-	raftStatus atomic.Pointer[raftStatus]
-
-	caughtUp atomic.Bool // the replica was once as new as the leader's
-	// caughtUpNoted says that caughtUp is written to the data directory, or is being
-	// written. Only refreshStatus uses it.
-	caughtUpNoted bool
-	hadCaughtUp   bool // before this start
-	leaderReport  leaderReport
+	terms        leader.Terms
+	followers    forward.Followers
+	draining     atomic.Bool // stopping: not ready any more
+	raftStatus   latestStatus
+	caughtUp     caughtUp
+	leaderReport leaderReport
 
 	ctx      context.Context // ends when the node stops; its cause says why
 	cancel   context.CancelCauseFunc

@@ -202,7 +202,7 @@ func (n *Node) openStore() (err error) {
 	if err != nil {
 		return errors.Join(err, transport.Close())
 	}
-	return n.readCaughtUp()
+	return n.caughtUp.load(n.store)
 }
 
 // openForwarding opens the parts through which commands reach the leader.
@@ -212,8 +212,8 @@ func (n *Node) openForwarding() error {
 	n.space = space.New(space.Config{
 		ServerID:         n.serverID,
 		Store:            n.store,
-		Voters:           n.voters,
-		Leader:           n.knownLeader,
+		Voters:           n.raftStatus.voters,
+		Leader:           n.raftStatus.leader,
 		RunsOlderRelease: n.runsOlderRelease,
 		Calm:             n.opts.calm,
 		Failing:          &n.failing,
@@ -225,7 +225,7 @@ func (n *Node) openForwarding() error {
 		Store:      n.store,
 		Terms:      &n.terms,
 		Space:      n.space,
-		Voters:     n.voters,
+		Voters:     n.raftStatus.voters,
 		LastCheck:  n.lastCheck,
 		Send:       n.followers.SendPulse,
 		OnDiverged: n.stopDiverged,
@@ -266,7 +266,7 @@ func (n *Node) openLeader() error {
 		Collector:       n.collector,
 		Route:           n.route,
 		Peers:           n.port,
-		Voters:          n.voters,
+		Voters:          n.raftStatus.voters,
 		IsFounded:       n.isFounded,
 		IsStopping:      n.draining.Load,
 		ReachedByQuorum: n.pulses.ReachedByQuorum,

@@ -55,7 +55,7 @@ func (n *Node) tryReadIndex(ctx context.Context, linearizable bool) (uint64, err
 	if link == nil {
 		return 0, apiError{fmt.Errorf("%s has no connection to a leader", n.cfg.NodeID), api.ErrNoLeader}
 	}
-	index, err := link.ReadIndex(ctx, linearizable || n.runsOlderRelease(n.knownLeader()))
+	index, err := link.ReadIndex(ctx, linearizable || n.runsOlderRelease(n.raftStatus.leader()))
 	return index, toAPIError(err)
 }
 
@@ -70,7 +70,7 @@ func (n *Node) leaderReadIndex(ctx context.Context, linearizable bool) (uint64, 
 		return 0, toAPIError(fmt.Errorf("%w: too many renewals are waiting on %s", collector.ErrOverloaded, n.cfg.NodeID))
 	}
 	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) &&
-		!slices.ContainsFunc(n.voters(), n.runsOlderRelease) {
+		!slices.ContainsFunc(n.raftStatus.voters(), n.runsOlderRelease) {
 		n.store.SetThrifty(false) // a follower may wait for this index
 		return n.store.Applied(), nil
 	}

@@ -106,7 +106,7 @@ func (n *Node) Kill() { n.cancel(errStopped) }
 
 // handOver transfers the leadership to another voter, if there is one.
 func (n *Node) handOver() {
-	if len(n.voters()) < 2 {
+	if len(n.raftStatus.voters()) < 2 {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), transferWithin)

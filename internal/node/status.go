@@ -18,36 +18,6 @@ const maxReadyStaleness = 2 * time.Second
 
 var errStopping = errors.New("this node is stopping")
 
-// raftStatus is what Raft knows of the cluster and of this node's part in it. It is read
-// at every tick, so that requests need not ask Raft.
-type raftStatus struct {
-	leader     string   // server id, or empty
-	voters     []string // server ids
-	member     bool     // this node is in Raft's configuration
-	voter      bool     // this node is a voter
-	needsVote  bool     // see membership.Membership.NeedsVote
-	readySpare bool     // this node has been ready without a vote, and stays so while others join or stop
-	founded    bool
-	waits      string // what this node waits for while it belongs to no cluster
-	readError  error
-}
-
-// voters returns the server ids of the voters.
-func (n *Node) voters() []string {
-	if s := n.raftStatus.Load(); s != nil {
-		return s.voters
-	}
-	return nil
-}
-
-// knownLeader returns the server id of the leader, or "".
-func (n *Node) knownLeader() string {
-	if s := n.raftStatus.Load(); s != nil {
-		return s.leader
-	}
-	return ""
-}
-
 // refreshStatus runs in the expiry loop.
 func (n *Node) refreshStatus() {
 	s := &raftStatus{waits: n.members.Waits()}
@@ -75,60 +45,14 @@ func (n *Node) refreshStatus() {
 		n.uplink.SetLeader(s.leader)
 	}
 	n.space.UpdateAside(s.member && !s.voter)
-	n.reportLeader(s)
-	n.noteCaughtUp()
+	if n.leaderReport.observe(n.log, s, n.electionTimeout()) {
+		n.caughtUp.stopWaiting()
+	}
+	n.saveCaughtUp()
 	if p := n.metrics.progress; !p.CaughtUp() && n.Status().StalenessKnown {
 		p.NoteCaughtUp()
 	}
 	n.pulses.NoteOwnFreshness()
-}
-
-// leaderReport is what the log said last about the leader. Only refreshStatus uses it.
-type leaderReport struct {
-	leader string    // server id of the leader that was named last; empty after a warning
-	lost   time.Time // since when no leader is known; zero while one is
-	warned time.Time // when the last warning was logged
-}
-
-// A lack of a leader is logged when it has lasted for longer than an election does, and
-// then once per leaderlessInterval.
-const (
-	leaderlessElections = 3 // election time-outs
-	leaderlessInterval  = time.Minute
-)
-
-// reportLeader logs who leads when that changes, and that nobody does when that lasts.
-func (n *Node) reportLeader(s *raftStatus) {
-	r, now := &n.leaderReport, time.Now()
-	switch {
-	case s.waits != "" || !s.member: // membership logs what this node waits for
-	case s.leader != "":
-		if r.leader != s.leader {
-			n.log.Info("the cluster has a leader", "leader", peer.NodeOf(s.leader))
-		}
-		*r = leaderReport{leader: s.leader}
-	case r.lost.IsZero():
-		r.lost = now
-	case now.Sub(r.lost) >= leaderlessElections*n.electionTimeout() && now.Sub(r.warned) >= leaderlessInterval:
-		n.log.Warn("no leader is known: too few voters reach each other, so writes are refused and no lease ends",
-			"for", now.Sub(r.lost).Round(time.Second), "voters", len(s.voters))
-		r.leader, r.warned = "", now
-		n.caughtUp.CompareAndSwap(false, n.hadCaughtUp) // see readCaughtUp
-	}
-}
-
-// readCaughtUp sets caughtUp to what the data directory says, so that a node which
-// starts without its peers still answers from what it had. If it may have served newer values
-// before, it first waits for a leader for as long as an election may take.
-func (n *Node) readCaughtUp() error {
-	caughtUp, noted, err := n.store.HadCaughtUp()
-	if err != nil {
-		return err
-	}
-	n.caughtUp.Store(caughtUp && n.store.ReplayedAll())
-	n.hadCaughtUp = caughtUp
-	n.caughtUpNoted = noted && caughtUp // a note that is ahead of the state is written again
-	return nil
 }
 
 var taskCaughtUp = failing.Task{
@@ -136,12 +60,12 @@ var taskCaughtUp = failing.Task{
 	Cure: "check the free space and the permissions of its data directory, and restart the node",
 }
 
-// noteCaughtUp writes caughtUp to the data directory, once.
-func (n *Node) noteCaughtUp() {
-	if n.caughtUpNoted || !n.Status().StalenessKnown {
+// saveCaughtUp writes to the data directory that this node has caught up, once.
+func (n *Node) saveCaughtUp() {
+	if n.caughtUp.saved || !n.Status().StalenessKnown {
 		return
 	}
-	n.caughtUpNoted = n.workers.Go(func() {
+	n.caughtUp.saved = n.workers.Go(func() {
 		if err := n.failing.Track(taskCaughtUp, n.store.NoteCaughtUp()); err != nil {
 			n.log.Warn("could not record that this node has caught up: after a start without its peers it will serve no reads", "error", err)
 		}
@@ -152,11 +76,11 @@ func (n *Node) noteCaughtUp() {
 func (n *Node) Status() api.Status {
 	s := n.raftStatus.Load()
 	if s == nil {
-		return api.Status{Ready: errors.New("this node is starting"), NeverCaughtUp: !n.caughtUp.Load()}
+		return api.Status{Ready: errors.New("this node is starting"), NeverCaughtUp: !n.caughtUp.reached.Load()}
 	}
 	stale, known := n.pulses.Staleness()
-	if known && !n.caughtUp.Load() {
-		n.caughtUp.Store(true)
+	if known && !n.caughtUp.reached.Load() {
+		n.caughtUp.reached.Store(true)
 	}
 	stuck := n.store.Stuck()
 	return api.Status{
@@ -165,7 +89,7 @@ func (n *Node) Status() api.Status {
 		StalenessKnown: known,
 		Ready:          cmp.Or(stuck, n.whyNotReady(s, stale, known)),
 		Stuck:          stuck,
-		NeverCaughtUp:  !n.caughtUp.Load() || n.store.Paused(),
+		NeverCaughtUp:  !n.caughtUp.reached.Load() || n.store.Paused(),
 	}
 }
 

@@ -69,7 +69,7 @@ func serverOf(m *gossip.Member) string { return m.Node + "/" + m.Incarnation }
 func (n *Node) countUnseenVoters() float64 {
 	count := 0
 	for _, m := range n.gossip.Members() {
-		if !m.Live() && slices.Contains(n.voters(), serverOf(&m)) {
+		if !m.Live() && slices.Contains(n.raftStatus.voters(), serverOf(&m)) {
 			count++
 		}
 	}

@@ -49,7 +49,7 @@ func (m *Manager) proposeOwnPiece(ctx context.Context, piece []byte) (registry.O
 	return registry.Outcome{}, fmt.Errorf("%w: the piece was not applied in time", raftstore.ErrIndeterminate)
 }
 
-// pieceAnswer is the leader's answer to a piece.
+// pieceAnswer is the leader's response to a piece.
 type pieceAnswer struct {
 	Index, Revision uint64
 	Failure         pieceFailure

@@ -115,7 +115,7 @@ func notRestoredError(why string) error {
 }
 
 // foreignBackupError refuses a backup of another cluster. A second attempt gets it, too,
-// if the first one succeeded and its answer was lost.
+// if the first one succeeded and its response was lost.
 func foreignBackupError(backup, own string, revision uint64) error {
 	p := wire.NewProblem(wire.CodeInvalidRequest, fmt.Sprintf(
 		"the backup is of cluster %q, but this is cluster %q, which has changes up to revision %d, possibly from an earlier restore of this backup; nothing was changed. "+

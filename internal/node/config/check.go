@@ -80,7 +80,7 @@ func CheckListenAddr(setting, addr string) error {
 	return requireHost(setting, addr, host)
 }
 
-// maxRules is the largest number of protection rules. The judge looks at all of
+// maxRules is the largest number of protection rules. The leader looks at all of
 // them for every due lease of a protected namespace.
 const maxRules = 100
 

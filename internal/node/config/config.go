@@ -185,7 +185,7 @@ type DNS struct {
 	TTL        time.Duration // of records
 	Namespaces []string      // that are served; if empty, all, but a node with a secret must name them
 	Unready    string        // omit or last: what becomes of draining and held instances
-	UDPSize    int           // largest answer over UDP, in bytes
+	UDPSize    int           // largest response over UDP, in bytes
 }
 
 // Consul holds the settings of the Consul API.

@@ -8,7 +8,7 @@ import "time"
 // minute finds a minute of pulses in its buffers.
 
 // OnPulse handles a pulse that was sent after the time since, zero if unknown. It returns
-// the answer, nil for none; an error ends the stream.
+// the response, nil for none; an error ends the stream.
 type OnPulse func(payload []byte, since time.Time) (ack []byte, err error)
 
 // ackTimes keeps when the newest acks of one stream were sent. Their ids begin at 1.

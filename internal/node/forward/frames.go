@@ -10,17 +10,17 @@ import (
 )
 
 // Types of the frames between a follower and its leader. Every request has an id, which
-// its answer repeats; answers come in any order. The numbers are part of the protocol
+// its response repeats; responses come in any order. The numbers are part of the protocol
 // between versions and never change.
 const (
 	frameBatch     byte = iota + 1 // follower: commands for one entry → results or refused
 	frameResults                   // leader: what the commands did
-	frameRefused                   // leader: why there is no answer of the expected kind
-	framePulse                     // leader: unasked, opaque here; its id is that of the newest ack received, 0 for none
-	framePulseAck                  // follower: the answer to a pulse, opaque here; ids count up from 1
-	frameReadIndex                 // follower: at which index is a read fresh? → read answer or refused
+	frameRefused                   // leader: why there is no response of the expected kind
+	framePulse                     // leader: unsolicited, opaque here; its id is that of the newest ack received, 0 for none
+	framePulseAck                  // follower: the response to a pulse, opaque here; ids count up from 1
+	frameReadIndex                 // follower: at which index is a read fresh? → read response or refused
 	frameReadAnswer
-	frameAsk // follower: a question by name, JSON → answer or refused
+	frameAsk // follower: a query by name, JSON → response or refused
 	frameAnswer
 )
 
@@ -94,7 +94,7 @@ func appendRefused(b []byte, err error) []byte {
 	return append(append(b, cause), err.Error()...)
 }
 
-// parseRefused returns the error that the leader answered (refused), or an error if the
+// parseRefused returns the error that the leader sent (refused), or an error if the
 // frame is malformed.
 func parseRefused(b []byte) (refused, err error) {
 	if len(b) < 1 || b[0] < causeNotSent || b[0] > causeFailed {
@@ -137,7 +137,7 @@ func parseReadAnswer(b []byte) (index uint64, err error) {
 	return binary.BigEndian.Uint64(b), nil
 }
 
-// appendAsk encodes a question. The method has at most 255 bytes.
+// appendAsk encodes a query. The method has at most 255 bytes.
 func appendAsk(b []byte, method string, body []byte) []byte {
 	b = append(append(b, byte(len(method))), method...)
 	return append(b, body...)

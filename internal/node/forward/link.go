@@ -23,7 +23,7 @@ const (
 	// retireWait is how long a former leader may take to respond, from its last frame as the leader. It is
 	// shorter than the election timeout, so nothing waits for a leader that was replaced because of its silence.
 	retireWait = 800 * time.Millisecond
-	// asksMax is how many questions to the leader may wait or be in flight, and
+	// asksMax is how many queries to the leader may wait or be in flight, and
 	// asksAtOnce how many may be in flight. That is less than the leader works on (see
 	// followerQuestions).
 	asksMax, asksAtOnce = 256, 32
@@ -41,18 +41,18 @@ type Stream interface {
 }
 
 // Link is the follower's end of the stream to its leader. It is the sink of the
-// collector's batches, and carries the questions that only the leader can answer.
+// collector's batches, and carries the queries that only the leader can handle.
 type Link struct {
 	stream  Stream
 	onPulse OnPulse
 	acks    ackTimes          // of Run's goroutine
 	lost    func(error) error // makes the error of a request whose response was lost
-	turns   chan struct{}     // one token for each question in flight
+	turns   chan struct{}     // one token for each query in flight
 
 	mu    sync.Mutex
 	last  uint64                 // id of the last request
-	calls map[uint64]pendingCall // by id: the requests that wait for their answers
-	asks  int                    // questions that wait or are in flight, at most asksMax
+	calls map[uint64]pendingCall // by id: the requests that wait for their responses
+	asks  int                    // queries that wait or are in flight, at most asksMax
 	ended error                  // why the link ended; nil while it is open
 	heard time.Time              // when the last frame arrived while it was open
 	reads [readModes]readGate
@@ -64,8 +64,8 @@ type pendingCall struct {
 	retryable bool // its caller repeats it with the next leader
 }
 
-// answerFunc is called exactly once for each request: with the frame that answers it, or
-// with the reason why no answer will come. It returns an error for a malformed frame.
+// answerFunc is called exactly once for each request: with the frame that responds to it, or
+// with the reason why no response will come. It returns an error for a malformed frame.
 type answerFunc func(typ byte, payload []byte, err error) error
 
 var _ collector.Sink = (*Link)(nil)
@@ -75,9 +75,9 @@ func NewLink(s Stream, onPulse OnPulse) *Link {
 	return &Link{stream: s, onPulse: onPulse, lost: indeterminateError, heard: time.Now(), calls: make(map[uint64]pendingCall), turns: make(chan struct{}, asksAtOnce)}
 }
 
-// Run reads answers until the stream ends, ctx ends, or the leader is silent for
+// Run reads responses until the stream ends, ctx ends, or the leader is silent for
 // LeaderSilence. Then it closes the stream. Nobody knows whether the requests without an
-// answer took effect.
+// response took effect.
 func (l *Link) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -212,7 +212,7 @@ func (l *Link) registerCall(call pendingCall) (id uint64, err error) {
 	return l.last, nil
 }
 
-// awaitTurn waits until a question may be sent. The caller calls done after the answer.
+// awaitTurn waits until a query may be sent. The caller calls done after the response.
 func (l *Link) awaitTurn(ctx context.Context) (done func(), err error) {
 	l.mu.Lock()
 	full := l.asks >= asksMax
@@ -280,7 +280,7 @@ func (l *Link) Send(b *collector.Batch, done func([]registry.Result, collector.C
 	}
 }
 
-// Ask calls a method of the leader. req is sent as JSON, and the answer is decoded into
+// Ask calls a method of the leader. req is sent as JSON, and the response is decoded into
 // resp unless that is nil.
 func (l *Link) Ask(ctx context.Context, method string, req, resp any) error {
 	if len(method) > 255 {
@@ -305,13 +305,13 @@ func (l *Link) Ask(ctx context.Context, method string, req, resp any) error {
 	return nil
 }
 
-// reply is the answer to one request.
+// reply is the response to one request.
 type reply struct {
 	payload []byte
 	err     error
 }
 
-// roundTrip sends one frame and waits for its answer, of type want. An answer that comes
+// roundTrip sends one frame and waits for its response, of type want. A response that comes
 // after ctx has ended is dropped.
 func (l *Link) roundTrip(ctx context.Context, typ byte, payload []byte, want byte) ([]byte, error) {
 	answered := make(chan reply, 1)
@@ -336,7 +336,7 @@ func (l *Link) roundTrip(ctx context.Context, typ byte, payload []byte, want byt
 // never one that was sent before the read began.
 type readGate struct {
 	busy int       // requests in flight, at most readsInFlight
-	next *readCall // the request that is sent when one of them is answered
+	next *readCall // the request that is sent when one of them has its response
 }
 
 // readCall is one request, which any number of reads wait for.
@@ -347,7 +347,7 @@ type readCall struct {
 }
 
 // ReadIndex returns the index up to which this replica must have applied the log before
-// it answers a read that begins now. The leader says so by itself, or, with linearizable,
+// it serves a read that begins now. The leader says so by itself, or, with linearizable,
 // after a quorum has confirmed that it leads.
 func (l *Link) ReadIndex(ctx context.Context, linearizable bool) (uint64, error) {
 	mode := readLeader
@@ -382,7 +382,7 @@ func (l *Link) joinRead(mode byte) *readCall {
 	return r
 }
 
-// askIndex sends a request, and after its answer the next one if reads have joined it.
+// askIndex sends a request, and after its response the next one if reads have joined it.
 func (l *Link) askIndex(mode byte, r *readCall) {
 	_, err := l.sendRequest(frameReadIndex, appendReadIndex(nil, mode), pendingCall{retryable: true, finish: func(typ byte, payload []byte, err error) error {
 		err, malformed := checkAnswer(frameReadAnswer, typ, payload, err)

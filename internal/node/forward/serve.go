@@ -20,10 +20,10 @@ const (
 	// followerReads is the same for read indexes, of which followers ask for four at a
 	// time.
 	followerReads = 8
-	// followerQuestions is how many questions of one follower may be in progress. More
+	// followerQuestions is how many queries of one follower may be in progress. More
 	// are refused, so that its batches do not wait behind them.
 	followerQuestions = 64
-	// questionTimeout bounds the work on one question.
+	// questionTimeout bounds the work on one query.
 	questionTimeout = 10 * time.Second
 )
 
@@ -46,7 +46,7 @@ type follower struct {
 
 	pulses    chan []byte   // the newest pulse, until it is written
 	acked     atomic.Uint64 // id of the newest ack of a pulse
-	batches   chan struct{} // one token for each batch in progress; reads and questions are the same
+	batches   chan struct{} // one token for each batch in progress; reads and queries are the same
 	reads     chan struct{}
 	questions chan struct{}
 	work      sync.WaitGroup
@@ -189,7 +189,7 @@ func (f *follower) handleAsk(ctx context.Context, id uint64, payload []byte) err
 	})
 }
 
-// answerAside computes and sends an answer in a goroutine.
+// answerAside computes and sends a response in a goroutine.
 func (f *follower) answerAside(ctx context.Context, id uint64, tokens chan struct{}, work func(context.Context) (byte, []byte, error)) error {
 	return f.startWork(ctx, tokens, func() {
 		bounded, cancel := context.WithTimeout(ctx, questionTimeout)

@@ -62,7 +62,7 @@ func (l *Loop) tick(ctx context.Context, lead *tenure) {
 	l.proposeCheck(ctx, lead, checkIn)
 }
 
-// decideSuspects decides which suspects are buried and which are held. It looks for
+// decideSuspects decides which suspects expire and which are held. It looks for
 // their renewals in the collector without the replica's lock: a million may wait there.
 func (l *Loop) decideSuspects(suspects []registry.Suspect, due *decisions) {
 	if len(suspects) == 0 {
@@ -95,7 +95,7 @@ type decisions struct {
 	holding  bool   // the commands hold more leases
 }
 
-// splitDecisions splits burials and holds into commands of at most maxBurials leases:
+// splitDecisions splits expiries and holds into commands of at most maxBurials leases:
 // a larger entry would delay readers and the next tick while it is applied.
 func splitDecisions(bury []*registry.Expire, hold []*registry.Hold) (commands []registry.Command) {
 	for _, whole := range bury {

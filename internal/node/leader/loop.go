@@ -151,7 +151,7 @@ func (l *Loop) stopLeading(lead *tenure) {
 }
 
 // proposeServe proposes the Serve command with which a term of service begins, once the
-// cluster was founded before or has the expected number of voters.
+// cluster was bootstrapped before or has the expected number of voters.
 func (l *Loop) proposeServe(ctx context.Context, lead *tenure) {
 	if lead == nil || lead.served || lead.proposing || !l.mayServe() {
 		return

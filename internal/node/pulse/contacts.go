@@ -8,8 +8,8 @@ import (
 
 // Contact is the last response of one server to a pulse.
 type Contact struct {
-	n          uint64    // number of the newest pulse when the answer arrived
-	Sent       time.Time // when the pulse that it answers was sent
+	n          uint64    // number of the newest pulse when the response arrived
+	Sent       time.Time // when the pulse that it responds to was sent
 	Applied    uint64
 	checkIndex uint64
 	digest     uint64
@@ -19,7 +19,7 @@ type Contact struct {
 // Staleness returns how old the server's replica is at most, or false if that is unknown.
 func (c Contact) Staleness() (time.Duration, bool) { return c.freshness.staleness(c.Applied) }
 
-// contacts holds the last answer of each server in the present term.
+// contacts holds the last response of each server in the present term.
 type contacts struct {
 	mu        sync.Mutex
 	n         uint64
@@ -31,7 +31,7 @@ type contacts struct {
 }
 
 // nextPulse returns the number of a new pulse. The first one of a term forgets the
-// answers of the term before.
+// responses of the term before.
 func (c *contacts) nextPulse(term, committed uint64) uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -68,8 +68,8 @@ func (c *contacts) lastContact(server string) (Contact, bool) {
 	return got, ok
 }
 
-// isSilent says that more than that many pulses were sent since a server's last answer
-// arrived. Time would say less: after a pause of this process every answer is old.
+// isSilent says that more than that many pulses were sent since a server's last response
+// arrived. Time would say less: after a pause of this process every response is old.
 func (c *contacts) isSilent(server string, pulses uint64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -81,9 +81,9 @@ func (c *contacts) isSilent(server string, pulses uint64) bool {
 }
 
 // quorumSince returns the latest time at which a majority of the voters is known to have
-// followed this leader. A voter that answered a pulse did so after the pulse was sent,
+// followed this leader. A voter that responded to a pulse did so after the pulse was sent,
 // and the leader itself counts as of now. It returns false while no majority has
-// answered.
+// responded.
 func (c *contacts) quorumSince(voters []string, self string) (time.Time, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

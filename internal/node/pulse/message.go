@@ -12,10 +12,10 @@ type Message struct {
 	Committed      uint64 // 0 from a leader that does not serve yet: it may lack what was acknowledged before
 	CheckIndex     uint64 // index of the Check at which MajorityDigest was taken; 0: none yet
 	MajorityDigest uint64
-	SpaceLow       uint64 // 1: too few voters have room on their disks, so commands that make the state grow are refused
+	SpaceLow       uint64 // 1: too few voters have free space, so commands that make the state grow are refused
 }
 
-// pulseAck is a follower's answer to a pulse.
+// pulseAck is a follower's response to a pulse.
 type pulseAck struct {
 	N, Term, Applied, CheckIndex, Digest uint64
 }

@@ -20,7 +20,7 @@ import (
 // because this node cannot do it. Nothing was changed.
 var ErrNotRecovered = errors.New("not recovered")
 
-// probeWithin is how long another voter has to answer.
+// probeWithin is how long another voter has to respond.
 const probeWithin = 3 * time.Second
 
 // methodProbe is the name of a call that no node has. A node that says so is alive.
@@ -32,7 +32,7 @@ type Recovery struct {
 	*raftstore.Recovery
 	Votes   bool     // false for a spare or an edge
 	Voters  []string // node ids of all voters, including this one if it votes
-	Answers []string // node ids of the other voters that answered
+	Answers []string // node ids of the other voters that responded
 }
 
 // Open reads the data directory of a stopped node and asks the other voters

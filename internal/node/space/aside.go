@@ -16,7 +16,7 @@ var taskAside = failing.Task{
 
 // lacksSpace reports whether a node without a vote has to step aside. A disk about as large as a
 // voter's is no reason: the voter limits the mail, and a backlog must not take out all edges.
-// The leader judges a spare itself, because a spare's first report precedes its knowledge of the voters.
+// The leader decides for a spare itself, because a spare's first report precedes its knowledge of the voters.
 func (t *Tracker) lacksSpace(paused bool, space *diskSpace) bool {
 	voter := t.tightestSpace()
 	return paused || space != nil && voter != nil && space.Capacity < voter.Capacity/2 && space.leftForMail(t.stateSize(false)) <= 0

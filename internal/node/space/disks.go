@@ -10,9 +10,9 @@ import (
 	"github.com/rollcall/rollcall/internal/membership"
 )
 
-// Every follower reports to its leader whether its disk has room, and how fast it is. So
+// Every follower reports to its leader whether its disk has free space, and how fast it is. So
 // the leader knows which voter could lead when its own disk is nearly full or slow, and
-// whether enough voters have room for commands that make the state grow.
+// whether enough voters have free space for commands that make the state grow.
 
 // AskDisk is the query by which a follower reports.
 const AskDisk = "disk"
@@ -151,7 +151,7 @@ func (t *Tracker) HandleReport(body []byte) (any, error) {
 	return diskResponse{Tightest: t.tightestSpace(), Fullest: t.fullestSpace()}, nil
 }
 
-// tooManyDisksFull says that fewer than a majority of the voters have room on their
+// tooManyDisksFull says that fewer than a majority of the voters have free space on their
 // disks. Commands that make the state grow have to be refused then, or in the end nothing
 // could be committed. Only the leader can tell. A voter that is down does not count as
 // full, or every restart beside one nearly full disk would be an outage.

@@ -68,7 +68,7 @@ func (t *Tracker) Release(reserved int64) {
 }
 
 // checkDiskRoom refuses commands that make the state grow while fewer than a majority of
-// the voters have room on their disks. Renewals, acks and ends of leases go on. The disk
+// the voters have free space. Renewals, acks and ends of leases continue. The disk
 // of one voter is no reason: it gets what other nodes accept, too. A non-voter that has paused
 // its replication refuses all commands, because it would never apply them.
 func (t *Tracker) checkDiskRoom(cmd registry.Command) error {
