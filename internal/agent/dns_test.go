@@ -68,7 +68,7 @@ type dnsPair struct {
 	serverDNS      string
 }
 
-func startDNSPair(t *testing.T, rules ...node.Protection) *dnsPair {
+func startDNSPair(t *testing.T, rules ...config.Protection) *dnsPair {
 	log := slog.New(slog.DiscardHandler)
 	n, err := node.Open(config.Config{
 		NodeID: "n1", DataDir: t.TempDir(), Throwaway: true, Logger: log, HTTPAddr: anyPort, RaftAddr: anyPort, GossipAddr: anyPort,
