@@ -88,9 +88,18 @@ func TestRetriedHeartbeatGivesAChildNoDeadline(t *testing.T) {
 	r, _ := c.applyOne(&Grant{NS: "ns", ID: "child", Spec: Spec{Parent: parent}})
 	c.beat(r.Lease.Epoch, 1)
 	c.r.ObserveCommits(c.mono, Uncommitted{Oldest: time.Second})
-	c.beat(r.Lease.Epoch, 1)
+	if code := c.beat(r.Lease.Epoch, 1).Code; code != Duplicate {
+		t.Fatalf("the retry has the code %v, want Duplicate", code)
+	}
 	for seq := range uint64(20) {
 		c.beat(parent.Epoch, seq+1)
-		c.runFor(500 * ms)
+		for range 500 * ms / TickEvery {
+			if x := c.tick(); x != nil {
+				t.Fatalf("at %v, while the parent renews, %+v is due; the child has the epoch %d", c.mono, x.Burials, r.Lease.Epoch)
+			}
+		}
+	}
+	if _, x := c.runUntilDue(time.Minute); len(x.Burials) != 1 || x.Burials[0].Epoch != parent.Epoch {
+		t.Errorf("after the parent fell silent, %+v is due, want only its epoch %d", x.Burials, parent.Epoch)
 	}
 }

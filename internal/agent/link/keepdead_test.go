@@ -103,18 +103,19 @@ func TestOperatorsRemoveADeadMachine(t *testing.T) {
 // The records of four machines, each with three services, are more than the quota of 8.
 func TestDeadMachinesUseNoQuota(t *testing.T) {
 	inCluster(t, 1, config.Config{Quotas: config.Quotas{Leases: 8}}, func(t *testing.T, c *cluster) {
-		for i := range 4 {
-			a := c.newAgent(fmt.Sprint("m", i), "a", "b", "c").serve(time.Hour)
-			if err := a.Flush(t.Context()); err != nil {
-				t.Fatalf("beside %d dead machines, a new one cannot register: %v", i, err)
+		for dead := range 4 {
+			a := c.newAgent(fmt.Sprint("m", dead), "a", "b", "c").startServing(time.Hour)
+			sleep(2 * testTTL)
+			for _, id := range []string{"a", "b", "c"} {
+				if state := c.state(id + "@" + a.config.Node); state != "alive" {
+					t.Fatalf("beside %d dead machines, the service %s has the state %q, want alive", dead, id, state)
+				}
 			}
+			a.flush()
+			a.want(0, "", strings.Repeat("a:critical b:critical c:critical ", dead)+"a b c")
 			a.kill()
 			sleep(testTTL + time.Second)
 		}
-		live := c.newAgent("m4", "d").serve(time.Hour)
-		live.flush()
-		live.want(time.Second, "passing", "d")
-		live.want(0, "", strings.Repeat("a:critical b:critical c:critical ", 4)+"d")
 	})
 }
 

@@ -30,13 +30,19 @@ func (*reader) AuthorizeRequest(context.Context, *http.Request, string, string, 
 // serve starts the agent with its API, and waits until it is ready.
 func (a *agent) serve(keepDead time.Duration) *reader {
 	a.c.t.Helper()
+	r := a.startServing(keepDead)
+	r.awaitReady(2 * testTTL)
+	return r
+}
+
+func (a *agent) startServing(keepDead time.Duration) *reader {
 	r := &reader{agent: a}
 	a.config.KeepDead = keepDead
 	a.Link = must(New(a.config))
 	r.api = must(consul.NewAgent(consul.Config{Access: r}, consul.AgentConfig{
 		Name: a.config.Node, Local: r, Link: a.Link, Published: a.config.Published, LastCut: a.LastCut, TTL: a.config.TTL,
 	}))
-	a.run(r.api.Run).awaitReady(2 * testTTL)
+	a.run(r.api.Run)
 	return r
 }
 
