@@ -330,8 +330,8 @@ func FuzzRegistration(f *testing.F) {
 				t.Errorf("%s: %d %s", path, w.Code, w.Body)
 			}
 		}
-		before := n.replica.Index()
-		if err := n.settleRecords(t.Context(), n.mirror.takeMarked()); err != nil || n.replica.Index() != before {
+		before := n.Replica.Index()
+		if err := n.settleRecords(t.Context(), n.mirror.takeMarked()); err != nil || n.Replica.Index() != before {
 			t.Fatalf("the upkeep changed a new registration: %v", err)
 		}
 	})

@@ -27,10 +27,7 @@ func (n *testNode) wantCheck(id, want string) {
 
 // advance lets cluster time pass, and waits for the upkeep.
 func (n *testNode) advance(d time.Duration) {
-	n.mu.Lock()
-	e := &registry.Entry{Wall: time.Now().UnixMilli(), Advance: uint32(d.Milliseconds())}
-	n.replica.Apply(registry.Position{Index: n.replica.Index() + 1, Term: 1}, e, 0)
-	n.mu.Unlock()
+	n.Advance(d.Milliseconds())
 	time.Sleep(3 * upkeepEvery)
 	synctest.Wait()
 }
@@ -106,7 +103,7 @@ func TestDeregistrationAfterACriticalCheckIsAFailure(t *testing.T) {
 
 func TestCriticalCheckIsAPlainDrainDuringAnUpgrade(t *testing.T) {
 	n := newTestNode(t)
-	n.replica = registry.NewReplica("n1")
+	n.Replica = registry.NewReplica("n1")
 	n.apply(&registry.SetRules{Level: registry.PresenceRules - 1, FirstRevision: 100})
 	n.want(registerWeb, 200)
 	n.want(passWeb, 200)

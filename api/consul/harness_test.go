@@ -5,7 +5,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -25,14 +25,14 @@ type testNode struct {
 	*Server
 	t *testing.T
 
-	mu      sync.Mutex
-	replica *registry.Replica
-	status  api.Status
-	behind  time.Duration // of the wall time of entries
+	*replicatest.Store
+	status api.Status
+	behind time.Duration // of the wall time of entries
 }
 
 func newTestNode(t *testing.T) *testNode {
-	n := &testNode{t: t, replica: registry.NewReplica("n1"), status: api.Status{Leader: "n1", StalenessKnown: true}}
+	n := &testNode{t: t, Store: replicatest.New(), status: api.Status{Leader: "n1", StalenessKnown: true}}
+	n.Clock = func() time.Time { return time.Now().Add(-n.behind) }
 	n.apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 100})
 	var err error
 	if n.Server, err = New(Config{Node: n, Access: n, MaxWaiters: 2}); err != nil {
@@ -50,12 +50,7 @@ func runNode(t *testing.T, f func(*testNode)) {
 	})
 }
 
-func (n *testNode) apply(cmd registry.Command) registry.Result {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	e := &registry.Entry{Wall: time.Now().Add(-n.behind).UnixMilli(), Commands: []registry.Command{cmd}}
-	return n.replica.Apply(registry.Position{Index: n.replica.Index() + 1, Term: 1}, e, 0).Results[0]
-}
+func (n *testNode) apply(cmd registry.Command) registry.Result { return n.Apply(cmd).Results[0] }
 
 func (n *testNode) Do(_ context.Context, cmd registry.Command, _ func()) (registry.Result, error) {
 	return n.apply(cmd), nil
@@ -64,12 +59,6 @@ func (n *testNode) Do(_ context.Context, cmd registry.Command, _ func()) (regist
 func (n *testNode) Beat(_ context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error) {
 	r := n.apply(&registry.RenewNamed{NS: ns, ID: id, Epoch: epoch, Seq: seq})
 	return r.Beats[0], r.Revision, nil
-}
-
-func (n *testNode) View(f func(*registry.Replica, time.Duration)) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	f(n.replica, 0)
 }
 
 func (n *testNode) AwaitRevision(ctx context.Context, _ uint64) error {

@@ -310,7 +310,7 @@ func TestNodesThatDifferInCaseStayApart(t *testing.T) {
 // The children of a machine end over several entries, so a lease may outlast its record.
 func TestAServiceOfADeadMachineDoesNotComeBack(t *testing.T) {
 	n := newTestNode(t)
-	n.replica.LimitCascade(1)
+	n.Replica.LimitCascade(1)
 	machine := n.apply(&registry.Grant{NS: wire.DefaultNS, ID: catalog.MachineID("m"), TTL: 10_000, Spec: registry.Spec{Service: catalog.AgentService}})
 	for _, name := range []string{"old", "web"} { // the new name brings a lease that is younger than its record
 		service := webRecord("m")

@@ -175,7 +175,7 @@ func TestNodeNamesIgnoreCase(t *testing.T) {
 func TestNodesFromBeforeAnUpgradeAreFoundInAnyCase(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newTestNode(t)
-		n.replica = registry.NewReplica("n1")
+		n.Replica = registry.NewReplica("n1")
 		n.apply(&registry.SetRules{Level: registry.PresenceRules - 1, FirstRevision: 100})
 		go n.Run(t.Context())
 		n.want(`PUT catalog/register {"Node":"Ext1","Address":"h","Service":{"Service":"db"}}`, 200)
@@ -280,7 +280,7 @@ func TestDeregistrationEndsADrain(t *testing.T) {
 // Older nodes would remove what they do not know, and the two upkeeps would never rest.
 func TestRecordsStayAsOlderNodesWriteThemDuringAnUpgrade(t *testing.T) {
 	n := newTestNode(t)
-	n.replica = registry.NewReplica("n1")
+	n.Replica = registry.NewReplica("n1")
 	n.apply(&registry.SetRules{Level: registry.PresenceRules - 1, FirstRevision: 100})
 	n.want(registerWeb, 200)
 	n.want(passWeb, 200)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/replicatest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -26,7 +27,7 @@ func BenchmarkFilteredQueries(b *testing.B) {
 		{"service", "health/service/web", `"team-%d" in Service.Tags and not Checks.Status == critical`},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			n := &testNode{replica: registry.NewReplica("n1"), status: api.Status{Leader: "n1", StalenessKnown: true}}
+			n := &testNode{Store: replicatest.New(), status: api.Status{Leader: "n1", StalenessKnown: true}}
 			n.apply(&registry.SetRules{Level: registry.LatestRules, FirstRevision: 100})
 			n.Server, _ = New(Config{Node: n, Access: n})
 			grant := func(i int, port uint16) {

@@ -14,6 +14,7 @@ import (
 
 // TestEveryRouteAgainstEveryToken checks each cell of routeRows on each way into a node.
 func TestEveryRouteAgainstEveryToken(t *testing.T) {
+	rows := routeRows(t)
 	for _, way := range []string{viaLoop, viaNetHTTP, viaHTTP2} {
 		t.Run(way, func(t *testing.T) {
 			runInBubble(t, func(c *cluster) {
@@ -23,7 +24,7 @@ func TestEveryRouteAgainstEveryToken(t *testing.T) {
 					if way == viaLoop && route.Loop == 0 {
 						continue
 					}
-					for _, row := range rowsOf(routeRows, route.Method+" "+route.Path) {
+					for _, row := range rowsOf(rows, route.Method+" "+route.Path) {
 						f.checkRow(row, func(token string) answer {
 							if way == viaLoop {
 								f.enterLoop(client)
@@ -83,7 +84,7 @@ func TestEpochOfAnotherLeaseGivesNoAccess(t *testing.T) {
 				}
 			}
 			for _, way := range []string{viaLoop, viaNetHTTP} {
-				check(routeRows, func(request, body string) answer { return f.newClient(testHost(1), way).send(token, request, body) })
+				check(routeRows(c.t), func(request, body string) answer { return f.newClient(testHost(1), way).send(token, request, body) })
 			}
 			conn, _ := f.openSession(testHost(1), viaHandshake, token)
 			check(frameRows, func(op, members string) answer {

@@ -5,6 +5,7 @@ import (
 	"go/parser"
 	"go/token"
 	"net/http"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/routetest"
 )
 
 // The tables in this file say who may do what. They are written from docs/operating/security.md and
@@ -51,115 +53,31 @@ const (
 	adminRole     = "admin"
 )
 
-// routeRows has at least one row for each route. Where a request would change the cluster
-// for good, it names something that does not exist, and the status says so.
-var routeRows = []accessRow{
-	{"PUT /v1/leases/{id}?ns=shop", `{"service":"web"}`, holderRoles, ownID, 200},
-	{"POST /v1/leases?ns=shop", `{"service":"web"}`, holderRoles, everyID, 201},
-	{"PUT /v1/leases/{id}?ns=shop", `{"owner":"ann"}`, holderRoles, everyID, 200},
-	{"GET /v1/leases/{id}?ns=shop", "", allRoles, inNamespace, 200},
-	{"PATCH /v1/leases/{id}?ns=shop", `{"epoch":{epoch},"port":80}`, holderRoles, ownID, 200},
-	{"PATCH /v1/leases/{id}?ns=shop", `{"epoch":{epoch},"state":"draining"}`, writerRoles, ownID, 200},
-	{"PATCH /v1/leases/{id}?ns=shop", `{"epoch":{epoch},"state":"draining","port":80}`, holderRoles, ownID, 200},
-	{"DELETE /v1/leases/{id}?ns=shop&epoch={epoch}", "", holderRoles, ownID, 200},
-	{"DELETE /v1/leases/{id}?ns=shop&evict=true", "", operatorRoles, ownID, 200},
-	{"POST /v1/leases/{id}/heartbeat?ns=shop", `{"epoch":{epoch},"seq":1}`, holderRoles, ownID, 200},
-	{"POST /v1/leases/{id}/ping?ns=shop", "", holderRoles, ownID, 409}, // the lease was registered with an epoch
-	{"POST /v1/heartbeats?ns=shop", `{"beats":[[{epoch},1]]}`, gatewayRoles, ownID, 200},
-	{"POST /v1/registrations?ns=shop", `{"leases":[{"id":"{id}"}]}`, holderRoles, ownID, 200},
-
-	{"GET /v1/owners/{id}?ns=shop", "", allRoles, inNamespace, 200},
-	{"POST /v1/lookup?ns=shop", `{"ids":["{id}"]}`, allRoles, inNamespace, 200},
-	{"GET /v1/alive?ns=shop", "", allRoles, inNamespace, 200},
-	{"GET /v1/leases/{id}/history?ns=shop", "", allRoles, inNamespace, 200},
-	{"GET /v1/watch?ns=shop&after=0&wait_ms=0", "", allRoles, inNamespace, 200},
-	{"POST /v1/watch?ns=shop", `{"after":0,"wait_ms":0}`, allRoles, inNamespace, 200},
-	{"GET /v1/services?ns=shop", "", allRoles, inNamespace, 200},
-	{"GET /v1/overview?ns=shop", "", allRoles, inNamespace, 200},
-	{"GET /v1/availability?ns=shop&service=unknown", "", allRoles, inNamespace, 404},
-	{"GET /v1/namespaces", "", allRoles, anyBinding, 200},
-	{"GET /v1/instances?ns=shop", "", allRoles, inNamespace, 200},
-	{"GET /v1/events?ns=shop", "", allRoles, inNamespace, 200},
-	{"GET /v1/search?ns=shop&q=web", "", allRoles, inNamespace, 200},
-	{"GET /v1/silent?ns=shop", "", allRoles, inNamespace, 200},
-	{"GET /v1/sd/prometheus?ns=shop", "", allRoles, inNamespace, 200},
-	{"GET /v1/sd/traefik?ns=shop", "", allRoles, inNamespace, 200},
-
-	{"GET /v1/incidents?ns=shop", "", allRoles, inNamespace, 200},
-	{"GET /v1/incidents/{id}?ns=shop", "", allRoles, inNamespace, 404},
-	{"POST /v1/incidents/{id}/dismiss?ns=shop", "", operatorRoles, everyID, 404},
-	{"GET /v1/silences?ns=shop", "", allRoles, inNamespace, 200},
-	{"POST /v1/silences?ns=shop", `{"name":"{id}","for_ms":1000}`, operatorRoles, everyID, 200},
-	{"DELETE /v1/silences?ns=shop&name=none", "", operatorRoles, everyID, 404},
-	{"GET /v1/bans?ns=shop", "", banningRoles, everyID, 200},
-	{"POST /v1/bans?ns=shop", `{"owner":"troll"}`, banningRoles, everyID, 200},
-	{"DELETE /v1/bans?ns=shop&owner=none", "", banningRoles, everyID, 404},
-	{"GET /v1/expectations?ns=shop", "", allRoles, inNamespace, 200},
-	{"POST /v1/expectations?ns=shop", `{"expectations":[]}`, operatorRoles, everyID, 200},
-	{"DELETE /v1/expectations?ns=shop&kind=lock&name=none", "", operatorRoles, everyID, 404},
-
-	{"GET /v1/jobs?ns=shop", "", allRoles, inNamespace, 200},
-	{"GET /v1/jobs/{id}?ns=shop", "", allRoles, inNamespace, 404},
-	{"POST /v1/jobs/{id}/runs?ns=shop", `{"start":true}`, holderRoles, ownID, 409}, // as for a ping
-	{"POST /v1/jobs/{id}/pause?ns=shop", "", operatorRoles, everyID, 404},
-	{"POST /v1/jobs/{id}/resume?ns=shop", "", operatorRoles, everyID, 404},
-	{"DELETE /v1/jobs/{id}?ns=shop", "", operatorRoles, everyID, 404},
-	{"POST /v1/ping-keys?ns=shop", `{"jobs":["{id}"]}`, adminRole, everyID, 201},
-	{"GET /v1/ping-keys?ns=shop", "", adminRole, everyID, 200},
-	{"DELETE /v1/ping-keys/{id}?ns=shop", "", adminRole, everyID, 404},
-	{"GET /ping/{key}/{id}", "", allRoles, withoutToken, 404}, // no token makes up for a wrong key
-	{"POST /ping/{key}/{id}", "", allRoles, withoutToken, 404},
-	{"GET /ping/{key}/{id}/{signal}", "", allRoles, withoutToken, 404},
-	{"POST /ping/{key}/{id}/{signal}", "", allRoles, withoutToken, 404},
-
-	{"GET /v1/catalog?ns=shop", "", allRoles, inNamespace, 200},
-	{"PUT /v1/catalog/nodes/{id}?ns=shop", `{"epoch":{epoch}}`, holderRoles, everyID, 404}, // no bound token covers agent:web-1
-	{"POST /v1/catalog/relay?ns=shop", `{"method":"GET","path":"/v1/status/leader"}`, allRoles, inNamespace, 200},
-
-	{"GET /v1/leases/{id}/lock?ns=shop&epoch={epoch}", "", allRoles, inNamespace, 400}, // the lease contends for no lock
-	{"GET /v1/locks/{id}?ns=shop", "", allRoles, inNamespace, 200},
-	{"GET /v1/locks?ns=shop", "", allRoles, inNamespace, 200},
-
-	{"POST /v1/mailboxes/{id}/messages?ns=shop", `{"body":1}`, holderRoles, inNamespace, 201},
-	{"POST /v1/mailboxes/{id}/messages?ns=shop", `{"body":1,"from":"web-2"}`, holderRoles, ownID, 201},
-	{"POST /v1/owners/{id}/messages?ns=shop", `{"body":1}`, holderRoles, inNamespace, 201},
-	{"POST /v1/services/{id}/messages?ns=shop", `{"body":1,"from":"web-2"}`, holderRoles, ownID, 201},
-	{"GET /v1/mailboxes/{id}/messages?ns=shop&wait_ms=0", "", holderRoles, ownID, 200},
-	{"GET /v1/mailboxes/{id}/messages/{msg}?ns=shop", "", holderRoles, ownID, 200},
-	{"POST /v1/mailboxes/{id}/ack?ns=shop", `{"ids":["{msg}"]}`, holderRoles, ownID, 200},
-	{"POST /v1/mailboxes/{id}/nack?ns=shop", `{"ids":["{msg}"]}`, holderRoles, ownID, 200},
-	{"GET /v1/mailboxes/{id}/dead?ns=shop", "", holderRoles, ownID, 200},
-	{"POST /v1/mailboxes/{id}/dead/{msg}/requeue?ns=shop", "", holderRoles, ownID, 201},
-	{"GET /v1/mailboxes/{id}?ns=shop", "", writerRoles, ownID, 200},
-	{"GET /v1/mailboxes?ns=shop", "", writerRoles, inNamespace, 200}, // lists only the ids of the token
-	{"GET /v1/mail?ns=shop", "", operatorRoles, everyID, 200},
-	{"DELETE /v1/mail?ns=shop&owner=ann", "", operatorRoles, everyID, 200},
-
-	{"GET /v1/node", "", allRoles, anyBinding, 200},
-	{"GET /v1/node/settings", "", operatorRoles, allNamespaces, 200},
-	{"GET /v1/cluster", "", operatorRoles, anyBinding, 200},
-	{"DELETE /v1/cluster/nodes/{id}", "", adminRole, wholeCluster, 404},
-	{"POST /v1/cluster/transfer?to=nobody", "", adminRole, wholeCluster, 404},
-	{"POST /v1/cluster/raise-rules", "", adminRole, wholeCluster, 200},
-	{"POST /v1/cluster/release?ns=shop", "", operatorRoles, everyID, 200},
-	{"GET " + wire.PathSnapshot, "", adminRole, wholeCluster, 200},
-	{"POST " + wire.PathRestore, `{}`, adminRole, wholeCluster, 415},
-
-	{"POST /v1/tokens", `{"role":"admin"}`, adminRole, wholeCluster, 201},
-	{"GET /v1/tokens", "", adminRole, wholeCluster, 200},
-	{"DELETE /v1/tokens/{id}", "", adminRole, wholeCluster, 200},
-	{"POST /v1/ticket-keys?ns=shop", `{}`, adminRole, everyID, 400},
-	{"GET /v1/ticket-keys?ns=shop", "", adminRole, everyID, 200},
-	{"DELETE /v1/ticket-keys/{id}", "", adminRole, everyIDSomewhere, 404}, // as for the key of a foreign namespace
-	{"GET /v1/access", "", allRoles, anyBinding, 200},
-	{"GET /v1/access/unsecured", "", operatorRoles, allNamespaces, 200},
-
-	{"GET /metrics", "", allRoles, allNamespaces, 200},
-	{"GET /healthz", "", allRoles, withoutToken, 200},
-	{"GET /readyz", "", allRoles, withoutToken, 200},
-	{"GET /openapi.yaml", "", allRoles, withoutToken, 200},
-	{"GET /dashboard/{file}", "", allRoles, withoutToken, 200},
-	{"GET /", "", allRoles, withoutToken, 200},
+// routeRows returns the access lines of package routetest, which has at least one for each route.
+func routeRows(t testing.TB) (rows []accessRow) {
+	t.Helper()
+	roles := map[string]string{
+		"allRoles": allRoles, "holderRoles": holderRoles, "gatewayRoles": gatewayRoles, "operatorRoles": operatorRoles,
+		"banningRoles": banningRoles, "writerRoles": writerRoles, "adminRole": adminRole,
+	}
+	scopes := map[string]accessScope{
+		"withoutToken": withoutToken, "anyBinding": anyBinding, "inNamespace": inNamespace, "ownID": ownID,
+		"everyID": everyID, "everyIDSomewhere": everyIDSomewhere, "allNamespaces": allNamespaces, "wholeCluster": wholeCluster,
+	}
+	form := regexp.MustCompile(`^(\S+ \S+) ?(.*) => (\w+) (\w+) (\d+)$`)
+	for _, line := range routetest.Requests(t, "access") {
+		m := form.FindStringSubmatch(line)
+		if m == nil {
+			t.Fatalf("access %s: want REQUEST [BODY] => ROLES SCOPE STATUS", line)
+		}
+		scope, known := scopes[m[4]]
+		if !known || roles[m[3]] == "" {
+			t.Fatalf("access %s: unknown roles or scope", line)
+		}
+		status, _ := strconv.Atoi(m[5]) // the pattern admits only digits
+		rows = append(rows, accessRow{m[1], m[2], roles[m[3]], scope, status})
+	}
+	return rows
 }
 
 // frameRows has at least one row for each operation of a session. Every cell opens a
@@ -306,12 +224,9 @@ func rowsOf(table []accessRow, name string) []accessRow {
 }
 
 func TestEveryRouteAndOperationHasAnAccessRow(t *testing.T) {
-	used := 0
+	routes, used := routeRows(t), 0
 	for _, route := range api.Routes() {
-		rows := rowsOf(routeRows, route.Method+" "+route.Path)
-		if used += len(rows); len(rows) == 0 && route.Path != wire.PathSession {
-			t.Errorf("add a row for %s %s to routeRows", route.Method, route.Path)
-		}
+		used += len(rowsOf(routes, route.Method+" "+route.Path))
 	}
 	for _, op := range clientOperations(t) {
 		rows := rowsOf(frameRows, op)
@@ -319,7 +234,7 @@ func TestEveryRouteAndOperationHasAnAccessRow(t *testing.T) {
 			t.Errorf("add a row for %s to frameRows", op)
 		}
 	}
-	if all := len(routeRows) + len(frameRows); used != all {
+	if all := len(routes) + len(frameRows); used != all {
 		t.Errorf("%d rows name no route or operation", all-used)
 	}
 }

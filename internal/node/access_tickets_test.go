@@ -23,7 +23,7 @@ func TestEveryRequestAgainstEveryTicket(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		f := newTicketFixture(c)
 		client := f.newClient(testHost(1), viaNetHTTP)
-		for _, row := range withRefused(ticketRouteRows, routeRows) {
+		for _, row := range withRefused(ticketRouteRows, routeRows(c.t)) {
 			f.checkRow(row, func(ticket string) answer { return client.send(ticket, f.fill(row.request), f.fill(row.body)) })
 		}
 		for _, row := range withRefused(ticketFrameRows, frameRows) {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // outgrowNonVoter starts three voters and a fourth node, and sends more mail than its capacity.
@@ -72,7 +73,7 @@ func TestAnEdgeOutlastsACompletelyFullDisk(t *testing.T) {
 		}
 		c.renewLease(edge, g.ID, g.Epoch, 1) // through the new leader, whose term it cannot store
 		c.isolateNode(edge)
-		c.await("the edge to give up on the leader", 5*time.Second, func() bool { return edge.Status().Leader == "" })
+		testenv.Eventually(c.t, 5*time.Second, "the edge to give up on the leader", func() bool { return edge.Status().Leader == "" })
 		c.reconnectNode(edge)
 		edge.diskFull.Store(false)
 		edge.diskSize.Store(0)
@@ -108,7 +109,7 @@ func TestSpareBecomesReadyBesideOneThatStandsAside(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.outgrowNonVoter(false)
 		n5 := c.startNodeAt("n5", testHost(5), config.Config{})
-		c.await("n5 to be ready", 70*time.Second, func() bool { return n5.Status().Ready == nil })
+		testenv.Eventually(c.t, 70*time.Second, "n5 to be ready", func() bool { return n5.Status().Ready == nil })
 	})
 }
 

@@ -85,7 +85,7 @@ func runTrial(t *testing.T, in conditions, machines int, event func(*trial)) {
 	runTrialFrom(t, in.seed, machines, func(r *trial) {
 		in.apply(r.cluster)
 		r.startThreeNodes()
-		r.await("three voters", time.Minute, func() bool { return r.awaitLeader().countVoters() == 3 })
+		testenv.Eventually(r.t, time.Minute, "three voters", func() bool { return r.awaitLeader().countVoters() == 3 })
 	}, event)
 }
 
@@ -132,22 +132,10 @@ func runTrialFrom(t *testing.T, seed uint64, machines int, bootstrap, event func
 	}
 }
 
-// await returns how long it took until done was true.
-func (c *cluster) await(what string, limit time.Duration, done func() bool) time.Duration {
-	c.t.Helper()
-	began := time.Now()
-	for ; !done(); sleep(10 * time.Millisecond) {
-		if time.Since(began) > limit {
-			c.t.Fatalf("waited %v for %s", limit, what)
-		}
-	}
-	return time.Since(began)
-}
-
 // awaitService returns how long it took until a leader of a later term served.
 func (c *cluster) awaitService(after uint64, limit time.Duration) time.Duration {
 	c.t.Helper()
-	return c.await("a new leader", limit, func() bool {
+	return testenv.Eventually(c.t, limit, "a new leader", func() bool {
 		for _, r := range c.nodes {
 			if r.terms.Serving() > after {
 				return true
@@ -228,7 +216,7 @@ func (r *trial) replaceAll() {
 		r.t.Logf("a leader serves after %v", r.awaitService(led, recoverWithin))
 		old.stopAndCheck(r.t)
 	}
-	r.await("the new machines to be the voters", time.Minute, func() bool {
+	testenv.Eventually(r.t, time.Minute, "the new machines to be the voters", func() bool {
 		l := r.awaitLeader()
 		for _, n := range r.nodes {
 			if !l.isVoter(n.serverID) {
@@ -312,7 +300,7 @@ func (r *trial) checkLock(ctx context.Context) {
 // checkExpiry makes sure that the holders have not survived because expiry is suspended.
 func (r *trial) checkExpiry() {
 	r.retry(r.awaitLeader(), "PUT", "/v1/leases/silent", wire.Registration{})
-	r.await("a silent lease to expire", 25*time.Second, func() bool {
+	testenv.Eventually(r.t, 25*time.Second, "a silent lease to expire", func() bool {
 		sleep(time.Second)
 		return r.readCurrent(r.awaitLeader(), "silent").State == "expired"
 	})

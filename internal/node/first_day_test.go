@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // TestAWrongJoinFoundsNoSecondCluster: a node that was told to join, and not how many
@@ -94,7 +95,7 @@ func TestAReplacementIsReadyWhenItVotes(t *testing.T) {
 		c.nodes["n3"].stopAndCheck(t)
 		delete(c.nodes, "n3")
 		heir := c.startNodeAt("n4", testHost(4), config.Config{})
-		c.await("n4 to say that it waits for a vote", 10*time.Second, func() bool {
+		testenv.Eventually(c.t, 10*time.Second, "n4 to say that it waits for a vote", func() bool {
 			err := heir.Status().Ready
 			if err == nil {
 				t.Fatal("n4 is ready, and has never waited for the vote of n3")

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // startMachine starts node i as a scaling group does: with the settings of all others.
@@ -225,7 +226,7 @@ func TestVotesMoveUnderTheWorstConditions(t *testing.T) {
 			c.t.Error("the leader has changed, though all disks are equally slow")
 		}
 		c.killNode(old)
-		c.await("a spare to replace the leader", 30*time.Second, func() bool {
+		testenv.Eventually(c.t, 30*time.Second, "a spare to replace the leader", func() bool {
 			l := c.awaitLeader()
 			return !l.isVoter(old.serverID) && l.countVoters() == 3
 		})
@@ -236,6 +237,6 @@ func TestVotesMoveUnderTheWorstConditions(t *testing.T) {
 			}
 		}
 		c.stopTogether(rest...)
-		c.await("the last votes to move", 30*time.Second, func() bool { return c.voterNames() == "n4 n5 n6" })
+		testenv.Eventually(c.t, 30*time.Second, "the last votes to move", func() bool { return c.voterNames() == "n4 n5 n6" })
 	})
 }

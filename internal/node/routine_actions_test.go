@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/membership"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -145,12 +146,12 @@ func (a *action) remove() {
 // completeRemoval repeats a removal until it is confirmed, waits until the node has exited, and
 // empties its disk.
 func (a *action) completeRemoval(name string) {
-	a.await("the removal of "+name, time.Minute, func() bool {
+	testenv.Eventually(a.t, time.Minute, "the removal of "+name, func() bool {
 		got, _ := a.sendRequest(a.awaitLeader(), "DELETE", wire.PathNodes+"/"+name, nil)
 		return got.status == http.StatusOK || got.status == http.StatusNotFound
 	})
 	r := a.nodes[name]
-	a.await(name+" to exit after its removal", 2*time.Minute, func() bool { return len(r.done) > 0 })
+	testenv.Eventually(a.t, 2*time.Minute, name+" to exit after its removal", func() bool { return len(r.done) > 0 })
 	if err := <-r.done; !errors.Is(err, membership.ErrRemoved) {
 		a.t.Errorf("%s was removed, and exited with: %v", name, err)
 	}

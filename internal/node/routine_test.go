@@ -138,10 +138,10 @@ func (o *routine) draw() {
 	o.awaitHealed()
 	o.awaitVoters(o.voters)
 	if !loses && !kind.removes {
-		o.await("the votes to return to "+voters, time.Minute, func() bool { return o.voterNames() == voters })
+		testenv.Eventually(o.t, time.Minute, "the votes to return to "+voters, func() bool { return o.voterNames() == voters })
 	}
 	if len(o.outdated) == 0 {
-		o.await("the latest rules level", time.Minute, func() bool { return o.awaitLeader().store.Rules() == registry.LatestRules })
+		testenv.Eventually(o.t, time.Minute, "the latest rules level", func() bool { return o.awaitLeader().store.Rules() == registry.LatestRules })
 	}
 	sleep(shortestTTL)
 	o.checkHolders()
@@ -151,7 +151,7 @@ func (o *routine) draw() {
 func (o *routine) awaitHealed() {
 	for _, name := range o.nodeNames() {
 		r := o.nodes[name]
-		o.await("a write through "+name, time.Minute, func() bool {
+		testenv.Eventually(o.t, time.Minute, "a write through "+name, func() bool {
 			a, err := o.sendRequest(r, "PUT", "/v1/leases/probe", nil)
 			return err == nil && a.status/100 == 2
 		})

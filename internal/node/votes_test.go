@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/membership"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // startWithSpares starts the voters n1, n2 and so on, and then the spares. n1 leads.
@@ -25,7 +26,7 @@ func (c *cluster) startWithSpares(voters, spares int) {
 // before it sends the change to others.
 func (c *cluster) awaitVoterCount(r *runningNode, want int) {
 	c.t.Helper()
-	for began := time.Now(); time.Since(began) < 30*time.Second; sleep(time.Millisecond) {
+	testenv.Poller{Interval: time.Millisecond}.Eventually(c.t, 30*time.Second, fmt.Sprint(r.name, " has ", want, " voters"), func() bool {
 		servers, err := r.store.Servers()
 		c.must(err)
 		voters := 0
@@ -34,11 +35,8 @@ func (c *cluster) awaitVoterCount(r *runningNode, want int) {
 				voters++
 			}
 		}
-		if voters == want {
-			return
-		}
-	}
-	c.t.Fatalf("%s never had %d voters", r.name, want)
+		return voters == want
+	})
 }
 
 func TestRestartBesideAHungDiskNeedsNoRecovery(t *testing.T) {
@@ -169,7 +167,7 @@ func TestSpareVotesBeforeTheLeaderIsRemoved(t *testing.T) {
 		if took := time.Since(began); took > 1500*time.Millisecond || !n2.isVoter(c.nodes["n4"].serverID) {
 			c.t.Errorf("after %v the voters are %v", took, n2.raftStatus.Load().voters)
 		}
-		c.await("n1 to exit", time.Minute, func() bool { return len(c.nodes["n1"].done) > 0 })
+		testenv.Eventually(c.t, time.Minute, "n1 to exit", func() bool { return len(c.nodes["n1"].done) > 0 })
 		delete(c.nodes, "n1")
 	})
 }
