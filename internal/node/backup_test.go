@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -488,6 +489,38 @@ func TestOnlyVoterRecoversFromADamagedSnapshot(t *testing.T) {
 		c.awaitReady()
 		if l := c.readLease(r, "after"); l.State != "alive" || l.Epoch != g.Epoch {
 			t.Errorf("after the recovery: %+v", l)
+		}
+	})
+}
+
+func TestLeaderThatLosesItsQuorumRestoresNothing(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		leader := c.awaitLeader()
+		backup := c.takeBackup(leader)
+		c.grantLease(leader, "later", time.Hour)
+		c.isolateNode(leader)
+		c.client.Timeout = 5 * time.Minute
+		c.checkRefused(leader, backup, 503, "")
+		c.reconnectNode(leader)
+		c.awaitReady()
+		c.awaitSameRevision()
+		c.readLease(leader, "later")
+	})
+}
+
+func TestResponseSaysWhyAPieceWasNotApplied(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		const piece = `"AAAA"`
+		for r, want := range map[*runningNode]string{c.anyFollower(): "not_leader", c.awaitLeader(): "refused"} {
+			got, err := r.backups.HandlePiece(c.t.Context(), []byte(piece))
+			if err != nil || !strings.Contains(fmt.Sprintf("%+v", got), "Failure:"+want) {
+				c.t.Errorf("%s: got %+v, %v, want %s", r.name, got, err, want)
+			}
+		}
+		if _, err := c.awaitLeader().backups.HandlePiece(c.t.Context(), []byte("{")); err == nil {
+			c.t.Error("a malformed piece was accepted")
 		}
 	})
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"encoding/json"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/node/audit"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/node/recovery"
 	"github.com/rollcall/rollcall/internal/secret"
@@ -72,4 +74,21 @@ func TestRecoveryDoesNotTakeSecuredVotersForDead(t *testing.T) {
 			c.t.Errorf("recovery beside a living majority: %v", err)
 		}
 	})
+}
+
+func TestAuditLogNeedsItsDirectoryAndKeepsGroups(t *testing.T) {
+	cfg := audit.Config{Path: filepath.Join(t.TempDir(), "logs", "audit.log"), Node: "n1", Logger: slog.New(slog.DiscardHandler)}
+	if _, err := audit.Open(cfg); !errors.Is(err, os.ErrNotExist) {
+		t.Errorf("without a directory: %v", err)
+	}
+	cfg.Path = filepath.Join(t.TempDir(), "audit.log")
+	log, err := audit.Open(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	log.Logger().WithGroup("lease").Info("audit", "id", "web-1")
+	log.Flush()
+	if record, err := os.ReadFile(cfg.Path); err != nil || !strings.Contains(string(record), `"node":"n1","lease":{"id":"web-1"}`) {
+		t.Errorf("got %s, %v", record, err)
+	}
 }
