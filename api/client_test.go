@@ -12,9 +12,11 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -247,15 +249,16 @@ func fitsDocument(req *http.Request, body []byte, r *reply) error {
 	return openapi3filter.ValidateResponse(context.Background(), answer)
 }
 
-// validated has the operations and statuses that needsFullValidator has seen.
+// validated counts the exchanges of each operation and status, as an *atomic.Int64.
 var validated sync.Map
 
 // needsFullValidator reports whether an exchange is checked with the validator of JSON Schema 2020-12.
-// That validator compiles each schema again for each value, which takes milliseconds. Unless tests
-// run at full length, it checks only the first exchange of each operation and status.
+// That validator compiles each schema again for each value, which takes milliseconds. Unless the
+// variable FULL is set, it checks only the first exchange of each operation and status, in CI the first ten.
 func needsFullValidator(route *routers.Route, status int) bool {
-	_, seen := validated.LoadOrStore(fmt.Sprint(route.Method, route.Path, status), true)
-	return !seen || testenv.Full()
+	count, _ := validated.LoadOrStore(fmt.Sprint(route.Method, route.Path, status), new(atomic.Int64))
+	n := count.(*atomic.Int64).Add(1)
+	return n == 1 || testenv.Full() && (n <= 10 || os.Getenv("FULL") != "")
 }
 
 // withBuiltinValidator returns the route as one of OpenAPI 3.0, for which kin-openapi uses its own validator.

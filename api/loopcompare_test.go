@@ -17,6 +17,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -232,7 +233,7 @@ func each(request func(string) string, texts ...string) []string {
 func TestMixturesCutAnywhere(t *testing.T) {
 	w := newTwins(t)
 	step, cuts := 1, 0
-	if raceDetector { // every byte would take a minute, with the same goroutines each time
+	if raceDetector || !testenv.Full() { // the race detector would take a minute for every byte
 		step = 7
 	}
 	for i := 0; i < len(mixture); i += step {

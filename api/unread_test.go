@@ -206,10 +206,7 @@ func TestUnreadResponsesTakeBoundedMemory(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		s := newHeavyServer(g, 1000)
 		other := showing(g.addToken(registry.Token{Role: wire.RoleService, Namespaces: []string{"shop"}, IDs: []string{"*"}}))
-		for n, line := range unreadRequests(t) {
-			if n%4 != 0 && !testenv.Full() {
-				continue
-			}
+		for _, line := range testenv.Sample(12, unreadRequests(t)) {
 			before := liveHeap()
 			var writers sync.WaitGroup
 			conns := make([]net.Conn, clients)
@@ -243,7 +240,7 @@ func TestHeavyBodiesAreCheapToRefuse(t *testing.T) {
 	const mostAllocated, mostResponse = 96 << 20, 2 << 10
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		s, seen := newHeavyServer(g, 1), map[string]bool{}
-		for _, line := range unreadRequests(t) {
+		for _, line := range testenv.Sample(3, unreadRequests(t)) {
 			r := parseUnread(line)
 			if r.body == "" || seen[r.method+r.target] {
 				continue

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestLeaveEndsTheLeaseNow(t *testing.T) {
@@ -126,7 +128,7 @@ func midGrant(t *testing.T, f func(t *testing.T, b *bench, l *Lease, stop contex
 	for stage, reach := range stages {
 		for way, fault := range ways {
 			for _, exclusive := range []bool{false, true} {
-				if exclusive && testing.Short() {
+				if exclusive && !testenv.Full() {
 					continue
 				}
 				t.Run(fmt.Sprintf("%s, %s, exclusive %v", stage, way, exclusive), func(t *testing.T) {

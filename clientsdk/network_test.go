@@ -21,6 +21,7 @@ import (
 
 	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // These tests use real connections on loopback, and no virtual time, but for one.
@@ -340,9 +341,9 @@ func contend(t *testing.T, b *bench, s *sessions, chance *rand.Rand) {
 	}
 }
 
-// seeds returns n, or a quarter of it with -short.
+// seeds returns n, or a quarter of it unless tests run at full length.
 func seeds(n uint64) uint64 {
-	if testing.Short() {
+	if !testenv.Full() {
 		return n / 4
 	}
 	return n

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestRegisterKeepsAliveForHours(t *testing.T) {
@@ -104,7 +105,7 @@ func TestRegisterOutlastsEverythingElse(t *testing.T) {
 		"empty":     {func(n *modelNode) { n.script = slices.Repeat([]answer{{200, struct{}{}}}, 1e5) }, clearScript},
 	}
 	outage := 3 * time.Hour
-	if testing.Short() {
+	if !testenv.Full() {
 		outage = 15 * time.Minute
 	}
 	for name, fault := range faults {

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"runtime"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // fillMail sends n messages to each of some mailboxes, in entries of a thousand.
@@ -30,7 +32,7 @@ func fillMail(t testing.TB, r *Replica, mailboxes, n, size int) {
 // A million pending messages of 200 bytes take at most 100 MB of live heap, since their
 // bodies are in the image only.
 func TestMessagesAreSmall(t *testing.T) {
-	if testing.Short() || raceDetector {
+	if !testenv.Full() || raceDetector {
 		t.Skip("a million messages")
 	}
 	r := NewReplica("n1")

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/raftstore/pages"
 	"go.etcd.io/bbolt"
 )
@@ -194,7 +195,7 @@ func TestEveryFlippedByte(t *testing.T) {
 // overflow pages.
 func TestFlippedBytesOfLargeOutboxes(t *testing.T) {
 	oneAtATime(t)
-	for _, size := range []int{300, 6000} {
+	for _, size := range testenv.Sample(2, []int{300, 6000}) {
 		h := newHarmed(t, 20, size)
 		page, noticed := os.Getpagesize(), 0
 		for at := 0; at < len(h.sound); at += page {

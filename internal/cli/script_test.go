@@ -83,9 +83,9 @@ func awaitSuccess(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
 		ts.Fatalf("usage: await command [argument...]")
 	}
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(30 * time.Second); ; <-tick.C {
+	// Each attempt starts a process, so the pauses grow.
+	deadline := time.Now().Add(30 * time.Second)
+	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 200*time.Millisecond) {
 		err := ts.Exec(args[0], args[1:]...)
 		if err == nil {
 			return
@@ -93,6 +93,7 @@ func awaitSuccess(ts *testscript.TestScript, neg bool, args []string) {
 		if time.Now().After(deadline) {
 			ts.Fatalf("waited 30 s: %v", err)
 		}
+		time.Sleep(pause)
 	}
 }
 

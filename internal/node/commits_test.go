@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -92,7 +93,7 @@ func TestSlowCommitsExpireOnlySilentLeases(t *testing.T) {
 		{1, 410 * ms, 10 * time.Second},
 		{1, 1500 * ms, 30 * time.Second},
 	} {
-		if testing.Short() && tt.write != 410*ms {
+		if !testenv.Full() && tt.write != 410*ms {
 			continue
 		}
 		t.Run(fmt.Sprintf("%d nodes, %v", tt.nodes, tt.write), func(t *testing.T) {

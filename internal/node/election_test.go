@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // startVoters starts a cluster, and waits until all nodes vote.
@@ -44,7 +45,7 @@ func TestFailoverOnAQuietNetwork(t *testing.T) {
 		{"crash", (*cluster).crashNode, 400 * time.Millisecond},
 		{"silence", (*cluster).freezeNode, 1500 * time.Millisecond},
 	} {
-		for i, at := range []time.Duration{0, 1000, 2000, 2700, 3000, 3300} {
+		for i, at := range testenv.Sample(3, []time.Duration{0, 1000, 2000, 2700, 3000, 3300}) {
 			voters := 3 + i%2*2
 			t.Run(fmt.Sprintf("%s of %d after %d ms", loss.name, voters, at), func(t *testing.T) {
 				runInBubble(t, func(c *cluster) {

@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/secret"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -25,7 +26,7 @@ type grownCluster struct {
 // runGrown runs f as a subtest for each --secret-mode; "none" means no secret.
 func runGrown(t *testing.T, modes string, f func(t *testing.T, c grownCluster)) {
 	list := strings.Fields(modes)
-	if testing.Short() {
+	if !testenv.Full() {
 		list = list[len(list)-1:]
 	}
 	for _, mode := range list {

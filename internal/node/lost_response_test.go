@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -144,7 +145,7 @@ func (r *runningNode) proposeEmpty(entries int) {
 // majority without the leader, and that its data directory opens.
 func TestFollowerCatchesUpAfterALostResponse(t *testing.T) {
 	window := int32(lossWindow)
-	if testing.Short() {
+	if !testenv.Full() {
 		window = 1
 	}
 	for _, how := range catchUps {

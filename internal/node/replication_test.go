@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/internal/peer/peertest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -27,7 +28,7 @@ import (
 // to a node that is back. If another node failed in that time, there would be no majority.
 func TestAReturnedNodeCountsAtOnce(t *testing.T) {
 	absences := []time.Duration{20 * time.Second, 23 * time.Second, 26 * time.Second, 29 * time.Second}
-	if testing.Short() {
+	if !testenv.Full() {
 		absences = absences[:1]
 	}
 	for _, away := range absences {

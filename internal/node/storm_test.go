@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -60,7 +61,7 @@ func TestClusterStorm(t *testing.T) {
 		{seed: 3, voters: 5, clients: 8, duration: 25 * time.Second},
 		{seed: 4, voters: 1, edges: 1, clients: 6, duration: 20 * time.Second},
 	}
-	if testing.Short() {
+	if !testenv.Full() {
 		plans = plans[1:2] // it has voters and an edge
 	}
 	for _, p := range append(plans, requestedStorms(t)...) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -58,7 +59,7 @@ func (c *cluster) nodesExcept(left *runningNode) (nodes []*runningNode) {
 
 func TestPlannedLeaderChangeFailsNoRequest(t *testing.T) {
 	const ms = time.Millisecond
-	for _, world := range []conditions{{roundTrip: 2 * ms, sync: 5 * ms}, {roundTrip: 100 * ms, sync: 5 * ms}, {roundTrip: 2 * ms, sync: 100 * ms}} {
+	for _, world := range testenv.Sample(3, []conditions{{roundTrip: 100 * ms, sync: 5 * ms}, {roundTrip: 2 * ms, sync: 5 * ms}, {roundTrip: 2 * ms, sync: 100 * ms}}) {
 		t.Run(world.String(), func(t *testing.T) {
 			runInBubble(t, func(c *cluster) {
 				world.apply(c)

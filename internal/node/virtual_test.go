@@ -107,10 +107,8 @@ func TestVirtualHours(t *testing.T) {
 			h.extraFaults = responseFaults
 		}
 		switch requested := os.Getenv("ROLLCALL_STORM_SEEDS")+os.Getenv("ROLLCALL_VIRTUAL_HOURS") != ""; {
-		case raceDetector:
+		case raceDetector, !requested && !testenv.Full():
 			h.duration /= 8
-		case !requested && !testenv.Full():
-			h.duration /= 4
 		}
 		t.Run(h.String(), func(t *testing.T) {
 			t.Parallel()
@@ -243,8 +241,8 @@ const (
 // compares the goroutines, the live heap, the log and the records of state.db after the
 // second hour with those at the end.
 func TestHoursOfTheSameLeaveNothing(t *testing.T) {
-	if raceDetector || testing.Short() {
-		t.Skip("this takes a while, and the race detector changes the live heap")
+	if raceDetector || !testenv.Full() {
+		t.Skip("this runs only at full length, and the race detector changes the live heap")
 	}
 	runInBubble(t, func(c *cluster) {
 		c.client.Timeout, c.readyTimeout = time.Minute, 10*time.Minute

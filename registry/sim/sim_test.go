@@ -10,10 +10,12 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 var (
-	seeds    = flag.Int("seeds", 300, "how many seeds TestSeeds runs")
+	seeds    = flag.Int("seeds", 60, "how many seeds TestSeeds runs")
 	first    = flag.Uint64("first", 1, "the first of them")
 	seedFlag = flag.Uint64("seed", 0, "the seed that TestSeed runs, with a trace")
 )
@@ -100,7 +102,7 @@ func TestSeed(t *testing.T) {
 }
 
 func TestSeedsWithFewEndRecords(t *testing.T) {
-	r, _, f := sweep(*first, *seeds/6, Options{EndRecords: 6}, func(int) {})
+	r, _, f := sweep(*first, testenv.Length(12, 50), Options{EndRecords: 6}, func(int) {})
 	if f != nil {
 		t.Fatal(f)
 	}

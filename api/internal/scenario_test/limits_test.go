@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -174,7 +175,7 @@ func TestMassDeathIsOneMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPlayer(t, "")
 		inbox := newInbox(p.world)
-		deaths := p.crowd(ns, 100_000, func(i int) string { return []string{"", "web", fmt.Sprint("s", i%500)}[i%3] })
+		deaths := p.crowd(ns, testenv.Length(10_000, 100_000), func(i int) string { return []string{"", "web", fmt.Sprint("s", i%500)}[i%3] })
 		inbox.deliver(p.snapshot())
 		for i, x := range deaths {
 			if p.commit(50, x); i%5 == 0 {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"pgregory.net/rapid"
 )
 
@@ -21,6 +22,9 @@ import (
 // outage, in which twenty requests got no answer. When they were tried at every place
 // up to the end, the machine ran out of memory before there was a verdict.
 func TestMailboxHistoryOfAnOutageIsDecided(t *testing.T) {
+	if !testenv.Full() {
+		t.Skip("this runs only at full length")
+	}
 	ops := readHistory(t, "outage.txt", parseMailbox)
 	p := partitions(nil, map[string][]*Op{"box": ops})[0]
 	if got := decide(p.model, p.ops, time.Now().Add(2*time.Minute)); got != porcupine.Ok {

@@ -22,6 +22,22 @@ func CI() bool { return os.Getenv("CI") != "" }
 // with -short. Otherwise a long test runs fewer seeds, hours or table rows of the same kinds.
 func Full() bool { return (CI() || os.Getenv("FULL") != "") && !testing.Short() }
 
+// Length returns full if tests run at full length, else short.
+func Length(short, full int) int {
+	if Full() {
+		return full
+	}
+	return short
+}
+
+// Sample returns all rows if tests run at full length, else the first of every n.
+func Sample[Row any](n int, rows []Row) (sample []Row) {
+	for i := 0; i < len(rows); i += Length(n, 1) {
+		sample = append(sample, rows[i])
+	}
+	return sample
+}
+
 // Missing skips the test, or fails it in CI. The arguments name what the test needs.
 func Missing(t testing.TB, format string, args ...any) {
 	t.Helper()
