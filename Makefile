@@ -21,10 +21,11 @@ SEED        ?= 1
 PLATFORMS   ?= linux_amd64 linux_arm64 linux_armv7 darwin_arm64 windows_amd64
 VULNDB      ?= golang.org/x/vulndb@v0.0.0-20261105234957-e22db6528018
 GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
-GOLANGCI    := github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.15.0
-ACTIONLINT  := github.com/rhysd/actionlint/cmd/actionlint@v1.7.12
+GOLANGCI    := 2.12.2
+ACTIONLINT  := 1.7.12
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
-RELEASED    := 21cc0280
+RELEASES    := 459531a e59425b ea832491 21cc0280
+RELEASED    := $(lastword $(RELEASES))
 ETCD        := v3.7.5
 REDIS       := 8.8.0
 NATS        := v2.15.3
@@ -50,6 +51,10 @@ GENERATORS  := tests/guides/testdata/generated
 # The modules beside the main one.
 MODULES     := grpcresolver docs/examples/traced internal/tools/interop internal/tools/peers
 
+# .ci/run sets these to the programs of conda-forge, which saves their compilation.
+RUN_GOLANGCI   ?= $(GO) run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v$(GOLANGCI)
+RUN_ACTIONLINT ?= $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v$(ACTIONLINT)
+
 # $(call tagged,TAG,FILES) lists the packages in which files of that pattern depend on a build tag.
 tagged = $(sort $(dir $(shell grep -rlE --include='$(2)' '^//go:build .*$(1)' .)))
 # $(call profile,NAME) are the flags with which go test writes dist/NAME.cover, if COVER is set.
@@ -70,10 +75,11 @@ help:
 build: ## the binary, in bin/
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/rollcall ./cmd/rollcall
 
+# make lint runs go vet, which would otherwise analyze every dependency here.
 .PHONY: test
 test: ## the tests of the main module; they need only Go. FULL=1 runs them at full length, COVER=1 records coverage
 	@mkdir -p dist
-	TMPDIR=$(SCRATCH) GOGC=400 $(GO) test $(PARALLEL) $(call profile,main) $(SLOWEST) ./...
+	TMPDIR=$(SCRATCH) GOGC=400 $(GO) test -vet=off $(PARALLEL) $(call profile,main) $(SLOWEST) ./...
 
 .PHONY: lint
 lint: lint-go ## golangci-lint on all modules and build tags (see .golangci.yml), actionlint, and shellcheck if installed
@@ -85,10 +91,10 @@ lint: lint-go ## golangci-lint on all modules and build tags (see .golangci.yml)
 
 .PHONY: lint-go
 lint-go:
-	$(GO) run $(GOLANGCI) run --build-tags e2e,e2e_docker,clients,deploy
-	$(GO) run $(GOLANGCI) run --build-tags failpoint,planted,e2e $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
-	for module in $(MODULES); do (cd $$module && $(GO) run $(GOLANGCI) run) || exit 1; done
-	$(GO) run $(ACTIONLINT) .github/workflows/*.yml
+	$(RUN_GOLANGCI) run --build-tags e2e,e2e_docker,clients,deploy
+	$(RUN_GOLANGCI) run --build-tags failpoint,planted,e2e $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
+	for module in $(MODULES); do (cd $$module && $(RUN_GOLANGCI) run) || exit 1; done
+	$(RUN_ACTIONLINT) .github/workflows/*.yml
 
 .PHONY: up
 up: image ## three nodes in containers, and wait until they are healthy
@@ -124,6 +130,10 @@ cover: ## run test and test-grpc, print statement coverage per package, and fail
 race: ## the tests under the race detector; RACED= selects packages, SHORT=1 runs fewer repetitions
 	TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' .ci/race -vet=off -timeout 30m $(if $(SHORT),-short) $(RACED)
 
+.PHONY: race-concurrent
+race-concurrent: ## the race detector on the tests that have concurrency, as .ci/run selects them
+	@.ci/concurrent | while read -r selection; do $(MAKE) race SHORT=1 RACED="$$selection" </dev/null || exit 1; done
+
 .PHONY: flakes
 flakes: ## repeat the tests, shuffled and beside busy loops: ROUNDS (5), BUSY (one per CPU), TESTS (./...; also flags of go test)
 	TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' .ci/flakes $(or $(ROUNDS),5) $(or $(BUSY),$(CPUS)) $(PARALLEL) $(or $(TESTS),./...)
@@ -135,7 +145,7 @@ fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOB
 
 .PHONY: e2e
 e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrades; E2EJOBS (4) at once
-	$(GO) test -tags e2e -count 1 -p 1 -parallel $(E2EJOBS) -timeout 20m ./tests/...
+	$(GO) test -tags e2e -count 1 -p 1 -parallel $(E2EJOBS) -timeout 20m $(TESTFLAGS) ./tests/...
 
 .PHONY: sim
 sim: ## the deterministic simulator, for SEEDS seeds
@@ -162,13 +172,14 @@ conditions-virtual:
 	printf '%s\n' true false | TMPDIR=$(SCRATCH) GOGC=400 GOMAXPROCS=1 xargs -P 2 -I PAUSES dist/conditions.test -test.timeout 2h $(TESTFLAGS) \
 		-test.run '^TestConditions$$/pauses=PAUSES' -conditions -conditions-seed $(SEED) -quiet $(or $(QUIET),1h)
 
+# These two and the linter set both tags, so that they compile the same packages.
 .PHONY: planted
 planted: ## plant one bug after another; the simulator, the histories and the lock test must catch each (builds with the tag planted)
-	TMPDIR=$(SCRATCH) $(GO) test -tags planted,e2e -timeout 60m -run '^TestPlantedBugsAreCaught$$' $(call tagged,planted,*_test.go)
+	TMPDIR=$(SCRATCH) $(GO) test -tags failpoint,planted,e2e -timeout 60m -run '^TestPlantedBugsAreCaught$$' $(call tagged,planted,*_test.go)
 
 .PHONY: failpoints
 failpoints: ## kill at every named failpoint of raftstore (builds with the tag failpoint)
-	$(GO) test -tags failpoint -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' $(call tagged,failpoint,*_test.go)
+	$(GO) test -tags failpoint,planted -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' $(call tagged,failpoint,*_test.go)
 
 ##@ Tests with other programs, or as root
 
@@ -253,7 +264,9 @@ powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (need
 	ROLLCALL_POWERCUTS=$(CUTS) ROLLCALL_POWERCUT_SEED=$(SEED) $(GO) test -tags e2e -count 1 -timeout 24h -v -run '^TestPowerCut' ./tests/e2e
 
 .PHONY: torture
-torture: build ## the long runs of what .ci/run keeps short, as root: SEEDS, HOURS, DRAWS, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each
+torture: build ## the other platforms, and the long runs of what .ci/run keeps short, as root: SEEDS, HOURS, DRAWS, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each
+	$(MAKE) dist PLATFORMS=all
+	$(MAKE) -o dist vulncheck
 	$(MAKE) flakes FULL=1
 	$(MAKE) race FULL=1
 	$(MAKE) sim
@@ -352,6 +365,10 @@ soak: build ## three processes under a mixed load for DURATION (1h); fails if a 
 js: $(JS_DIR)/node_modules ## build the JavaScript client into clientsdk/js/dist/rollcall.js, which is committed
 	cd $(JS_DIR) && npm run -s build
 
+.PHONY: platforms
+platforms: ## type-check the program and the SDK for every platform of a release
+	$(GO) test -tags deploy -count 1 ./tests/platforms
+
 .PHONY: wasm
 wasm: ## compile the Go client for browsers
 	GOOS=js GOARCH=wasm $(GO) build ./clientsdk
@@ -391,18 +408,21 @@ vulncheck: dist ## govulncheck on the release binaries, with a pinned copy of th
 
 # What the targets above need.
 
-.PHONY: scratch
-scratch:
-	@echo $(SCRATCH)
+# make -s print-NAME prints a variable.
+print-%:
+	@echo $($*)
 
 %/node_modules: %/package-lock.json
 	cd $* && npm ci && touch node_modules
 
+.PHONY: old-releases
+old-releases: $(RELEASES:%=dist/rollcall-%/rollcall)
+
+# With -trimpath, a package that is the same in two commits is compiled once.
 dist/rollcall-%/rollcall:
 	git cat-file -e '$*^{commit}'
-	rm -rf dist/baseline && mkdir -p dist/baseline && git archive $* | tar -x -C dist/baseline
-	$(GO) build -C dist/baseline -buildvcs=false -ldflags '-s -w -X main.version=$*' -o '$(CURDIR)/$@' ./cmd/rollcall
-	rm -rf dist/baseline
+	source=$$(mktemp -d) && trap 'rm -rf "$${source:?}"' EXIT && git archive $* | tar -x -C "$$source" && \
+		$(GO) build -C "$$source" -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$*' -o '$(CURDIR)/$@' ./cmd/rollcall
 
 # Without micromamba, bin/peers takes the Redis in PATH if it is new enough.
 dist/redis-%/bin/redis-server:

@@ -14,7 +14,6 @@ import (
 	"github.com/hashicorp/raft"
 	"go.uber.org/goleak"
 
-	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -41,14 +40,6 @@ func must(t testing.TB, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-}
-
-// stride returns n, so that a long test runs only one in n of its cases, or 1 at full length.
-func stride(n int) int {
-	if testenv.Full() {
-		return 1
-	}
-	return n
 }
 
 // refused checks that err is a DamageError that names the file and a remedy.

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -148,7 +149,7 @@ func (a *acknowledged) hear(line string) bool {
 func TestKilledProcessLosesNothing(t *testing.T) {
 	path := t.TempDir()
 	acknowledged := &acknowledged{make(map[string]uint64), make(map[int]bool)}
-	for round := 0; round < 20; round += stride(3) {
+	for round := 0; round < 20; round += testenv.Length(3, 1) {
 		runAndKill(t, path, time.Duration(1+round*round)*time.Millisecond, round > 15, acknowledged)
 		synctest.Test(t, func(t *testing.T) { checkSurvived(t, path, acknowledged) })
 		if t.Failed() {

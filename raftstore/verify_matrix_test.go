@@ -17,6 +17,7 @@ import (
 	bolt "go.etcd.io/bbolt"
 	"pgregory.net/rapid"
 
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
@@ -271,7 +272,7 @@ func putBig(s *raftlog.Store) error {
 // TestEveryByteInUse flips one bit in every byte of every used page in a small raft.db
 // and state.db, and some bits in the unused parts. A short run samples the long values.
 func TestEveryByteInUse(t *testing.T) {
-	path, step := small(t), stride(11)
+	path, step := small(t), testenv.Length(11, 1)
 	for _, name := range []string{logName, imageName} {
 		m := newMatrix(t, path, name)
 		inUse := make([]bool, len(m.sound))
@@ -303,7 +304,7 @@ func TestEveryByteInUse(t *testing.T) {
 // from two transactions ago is left out. It takes the file back to the state before the
 // last transaction, and nothing in the file shows that.)
 func TestEveryPageInUse(t *testing.T) {
-	path, step := busy(t), stride(7)
+	path, step := busy(t), testenv.Length(7, 1)
 	for _, name := range []string{logName, imageName} {
 		older := newMatrix(t, path, name).sound
 		rewrite(t, path)

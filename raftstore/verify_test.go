@@ -19,6 +19,7 @@ import (
 	"github.com/hashicorp/raft"
 	bolt "go.etcd.io/bbolt"
 
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/format"
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
@@ -94,7 +95,7 @@ func dump(tx *bolt.Tx, all map[string]string) error {
 // TestDamageIsNeverSilent damages one file in one place at a time. The directory must
 // then be refused, or still have the same content.
 func TestDamageIsNeverSilent(t *testing.T) {
-	path, step := busy(t), stride(5)
+	path, step := busy(t), testenv.Length(5, 1)
 	d := openDir(t, path)
 	want, err := content(d)
 	must(t, err)

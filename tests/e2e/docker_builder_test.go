@@ -28,7 +28,7 @@ const imageFlags = "-gcflags=all=-dwarf=false"
 func (c *compose) importBuilder() (name string) {
 	c.t.Helper()
 	name = c.project + ":builder"
-	toolchain := "GOTOOLCHAIN=" + c.make("--silent", "--eval", "release-go: ; @echo $(RELEASE_GO)", "release-go")
+	toolchain := "GOTOOLCHAIN=" + c.make("--silent", "print-RELEASE_GO")
 	goLines := func(args ...string) []string {
 		return strings.Split(c.run("env", append([]string{toolchain, "CGO_ENABLED=0", "go"}, args...)...), "\n")
 	}

@@ -25,17 +25,16 @@ const (
 // the version that it reports.
 func oldBuild(t *testing.T, from string) (binary, version string) {
 	t.Helper()
-	commit := oldCommit(t, from)
-	version = "old-" + commit[:12]
-	binary = filepath.Join(filepath.Dir(rollcall), version)
-	if _, err := os.Stat(binary); err == nil { // an earlier test has built it
-		return binary, version
+	version = oldCommit(t, from)[:8]
+	if strings.HasPrefix(version, from) {
+		version = from // as make old-releases names it
 	}
-	source := t.TempDir()
-	archive := filepath.Join(source, "source.tar")
-	mustRun(t, repository, "git", "archive", "--output", archive, commit)
-	mustRun(t, source, "tar", "-xf", archive)
-	mustRun(t, source, "go", "build", "-ldflags", "-s -w -X main.version="+version, "-o", binary, "./cmd/rollcall")
+	target := "dist/rollcall-" + version + "/rollcall"
+	mustRun(t, repository, "make", target)
+	binary, err := filepath.Abs(filepath.Join(repository, target))
+	if err != nil {
+		t.Fatal(err)
+	}
 	return binary, version
 }
 
