@@ -28,14 +28,19 @@ registry/wheel:
 registry/internal/digest registry/internal/ordered registry/internal/record registry/internal/slotset:
 registry/internal/core: registry/internal/record
 registry/internal/mail registry/internal/policy registry/internal/incidents registry/internal/bans: registry/internal/*
+registry/internal/hold registry/internal/leases: registry/internal/*
+registry/internal/locks registry/internal/owners: registry/internal/*
 registry: registry/wheel registry/internal/*
 registry/watch: registry
-registry/sim: registry
+registry/sim internal/tools/replicatest: registry
 raftstore/pages:
 raftstore/internal/journal raftstore/internal/failpoint raftstore/internal/chanlock raftstore/internal/raftlogger:
 raftstore/internal/watchdog raftstore/internal/durable: raftstore/internal/failpoint
 raftstore/internal/format: registry
 raftstore/internal/boltfile raftstore/internal/raftfix: raftstore/pages raftstore/internal/*
+raftstore/internal/replication raftstore/internal/storetest: raftstore/internal/*
+raftstore/internal/raftlog: raftstore/internal/*
+raftstore/internal/election: raftstore/internal/*
 raftstore: registry raftstore/pages raftstore/internal/*
 gossip/gossiptest internal/peer/peertest:
 gossip: gossip/gossiptest
@@ -45,7 +50,7 @@ clientsdk/js:
 clientsdk/outbox: clientsdk api/wire raftstore/pages clientsdk/internal/callback
 internal/catalog: api/wire registry
 internal/incident: api/wire registry internal/catalog
-internal/webhook:
+internal/webhook internal/incident/notify/notifytest:
 internal/incident/notify: api/wire internal/catalog internal/incident internal/webhook
 internal/incident/ledger: api/wire registry internal/incident
 internal/incident/receivers: api/wire registry internal/incident internal/incident/* internal/webhook
@@ -55,7 +60,7 @@ api/internal/backend api/internal/pagecache: api/wire registry registry/watch
 api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
 api/internal/admission:
 api/internal/render: api/internal/* api/wire registry registry/watch
-api/internal/problem api/internal/backend/backendtest: api/internal/* api/wire registry registry/watch
+api/internal/problem api/internal/backend/backendtest: api/internal/* api/wire registry registry/watch internal/tools/replicatest
 api/internal/budget: api/internal/*
 api/internal/params api/internal/metrics: internal/job api/internal/* api/wire registry registry/watch internal/catalog
 api/internal/ticket: api/internal/* api/wire
@@ -71,18 +76,25 @@ api/internal/instances: api/internal/* api/wire registry
 api/internal/search: api/internal/* api/wire registry
 api/internal/rest api/internal/discovery api/internal/stream api/internal/session api/internal/loop: internal/job api/internal/* api/wire api/dashboard docs registry registry/watch internal/incident internal/incident/*
 api: api/internal/* api/wire registry registry/watch internal/catalog internal/incident internal/incident/*
-api/dns api/consul: api api/internal/* api/wire registry internal/catalog
+internal/tools/routetest: api
+api/consul/internal/filter api/consul/internal/definition: api/internal/* api/wire internal/catalog
+api/dns api/consul: api api/consul/internal/* api/internal/* api/wire registry internal/catalog
 internal/secret: api/wire
 internal/peer: internal/secret
 internal/collector: registry
 internal/membership: gossip raftstore internal/peer
 internal/tools/history: api/wire
-internal/backup: raftstore
+internal/backup: api/wire raftstore
 internal/telemetry: api/wire registry internal/incident internal/incident/*
 api/internal/scenario_test:
 internal/service: api api/wire internal/secret
-internal/node: api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
-clientsdk/rollcalltest: api/wire clientsdk internal/node registry
+internal/node/audit internal/node/pulse: registry
+internal/node/forward internal/node/leader internal/node/recovery: api/wire raftstore registry internal/collector internal/peer
+internal/node/space: api api/wire raftstore registry internal/membership internal/peer
+internal/node/backups: api api/wire raftstore registry internal/backup internal/collector internal/node/forward internal/node/space
+internal/node/config: api api/consul api/dns api/wire gossip raftstore registry internal/backup internal/incident/* internal/membership internal/peer internal/secret
+internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
+clientsdk/rollcalltest: api/wire clientsdk internal/node internal/node/config registry
 internal/agent/probe: clientsdk internal/catalog
 internal/agent/state: internal/agent/probe internal/catalog
 internal/agent/link: api/wire clientsdk internal/catalog
@@ -90,9 +102,10 @@ internal/agent/servicefile:
 internal/agent: internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog
 clientsdk/balancer: clientsdk api/wire
 docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
-docs/examples/chat: api/wire clientsdk clientsdk/js internal/node
-internal/demo: api api/wire clientsdk internal/catalog internal/node internal/peer
+docs/examples/chat: api/wire clientsdk clientsdk/js internal/node internal/node/config
+internal/demo: api api/wire clientsdk internal/catalog internal/node internal/node/config internal/peer
 internal/tools/localcluster internal/tools/loadgen/driver:
+internal/tools/clustertest: internal/tools/localcluster
 internal/tools/lab internal/tools/loadgen: internal/tools/* api/wire
 internal/tools/backdate: raftstore registry
 internal/tools/nemesis: internal/tools/* api api/wire clientsdk raftstore
@@ -102,13 +115,13 @@ internal/cli/command: internal/cli/* api/wire clientsdk internal/secret
 internal/cli/clitest: internal/cli/* internal/tools/testenv
 internal/cli/supervise:
 internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
-internal/settings: internal/incident/receivers internal/cli/* internal/node internal/secret api
+internal/settings: internal/incident/receivers internal/cli/* internal/node/config internal/secret api
 internal/cli/lease internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog
 internal/cli/incidents: internal/cli/* api/wire internal/catalog internal/incident
-internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node internal/secret internal/backup raftstore
+internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore
 internal/cli/bench: internal/cli/* internal/tools/loadgen
-internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/node internal/secret internal/backup internal/settings
-internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/settings internal/membership internal/secret internal/service
+internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/membership internal/secret internal/backup internal/settings
+internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/node/config internal/settings internal/membership internal/secret internal/service
 internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/link internal/catalog internal/service internal/settings
 internal/cli: internal/cli/* clientsdk internal/settings
 internal/tools/manual: internal/cli

@@ -70,9 +70,10 @@ var promises = []struct {
 		"tests/e2e":        "TestKillAllWhileSending",
 	}},
 	{[]int{9}, "Honest reads", tests{
-		"raftstore":     "TestLeaderLeaseEndsBeforeAFollowerVotes",
-		"internal/node": "TestConditions TestVirtualHours TestLinearizableReadsAreOfALaterEntry TestOnlyAServingLeaderVouches",
-		"tests/e2e":     "TestOneNodeOfThreeLeft",
+		"raftstore":           "TestLeaderLeaseEndsBeforeAFollowerVotes",
+		"internal/node":       "TestConditions TestVirtualHours TestLinearizableReadsAreOfALaterEntry",
+		"internal/node/pulse": "TestOnlyAServingLeaderVouches",
+		"tests/e2e":           "TestOneNodeOfThreeLeft",
 	}},
 	{[]int{10}, "The same everywhere", tests{
 		"registry":      "TestImageAndLogMakeTheSameState TestReloadedTwinIsTheSame",
