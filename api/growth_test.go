@@ -13,7 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/routetest"
 )
 
-// integrationRequests are the growth lines of package routetest for DNS and the Consul API.
+// integrationRequests are the growth requests for DNS and the Consul API, in the format of package routetest.
 var integrationRequests = strings.Split(strings.TrimSpace(`
 dns pay.service.rollcall.
 dns rare.web.service.rollcall.

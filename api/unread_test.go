@@ -206,7 +206,13 @@ func TestUnreadResponsesTakeBoundedMemory(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
 		s := newHeavyServer(g, 1000)
 		other := showing(g.addToken(registry.Token{Role: wire.RoleService, Namespaces: []string{"shop"}, IDs: []string{"*"}}))
-		for _, line := range testenv.Sample(12, unreadRequests(t)) {
+		tried := map[string]bool{} // methods and encodings
+		for n, line := range unreadRequests(t) {
+			kind, _, _ := strings.Cut(line, " ")
+			if tried[kind] && n%testenv.Length(21, 1) != 0 {
+				continue
+			}
+			tried[kind] = true
 			before := liveHeap()
 			var writers sync.WaitGroup
 			conns := make([]net.Conn, clients)

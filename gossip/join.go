@@ -7,13 +7,13 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
-	"slices"
 	"strconv"
 	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 )
 
 // How often this node tries to join others.
@@ -204,7 +204,7 @@ func lookupIPs(ctx context.Context, r Resolver, host string) ([]netip.Addr, erro
 	if len(ips) == 0 {
 		return nil, fmt.Errorf("%q has no address", host)
 	}
-	slices.SortStableFunc(ips, func(a, b netip.Addr) int { return a.BitLen() - b.BitLen() })
+	sorting.StableFunc(ips, func(a, b netip.Addr) int { return a.BitLen() - b.BitLen() })
 	return ips, nil
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 )
 
 // The statuses of a member.
@@ -141,7 +142,7 @@ func (t *processTable) removeOld(now time.Time) {
 			gone = append(gone, p)
 		}
 	}
-	slices.SortFunc(gone, func(a, b *process) int { return b.Since.Compare(a.Since) })
+	sorting.Func(gone, func(a, b *process) int { return b.Since.Compare(a.Since) })
 	for i, p := range gone {
 		if i >= maxGone || now.Sub(p.Since) > forgetAfter || t.currentProcess(p.Node) != p {
 			delete(t.processes, p.name)
@@ -183,7 +184,7 @@ func (t *processTable) members() []Member {
 	for _, p := range best {
 		list = append(list, p.Member)
 	}
-	slices.SortFunc(list, func(a, b Member) int { return cmp.Compare(a.Node, b.Node) })
+	sorting.Func(list, func(a, b Member) int { return cmp.Compare(a.Node, b.Node) })
 	return list
 }
 
@@ -191,7 +192,7 @@ func (t *processTable) members() []Member {
 // leaving. Those that died last come first.
 func (t *processTable) deadAddrs(self string, limit int) []string {
 	members := t.members()
-	slices.SortFunc(members, func(a, b Member) int { return b.Since.Compare(a.Since) })
+	sorting.Func(members, func(a, b Member) int { return b.Since.Compare(a.Since) })
 	var addrs []string
 	for i := range members {
 		if m := &members[i]; m.Status == StatusDead && m.Node != self && len(addrs) < limit {
@@ -265,12 +266,12 @@ func (t *processTable) findConflicts(self process, now time.Time) []Conflict {
 			list = append(list, newConflict(node, processes))
 		}
 	}
-	slices.SortFunc(list, func(a, b Conflict) int { return cmp.Compare(a.Node, b.Node) })
+	sorting.Func(list, func(a, b Conflict) int { return cmp.Compare(a.Node, b.Node) })
 	return list
 }
 
 func newConflict(node string, processes []process) Conflict {
-	slices.SortFunc(processes, func(a, b process) int { return cmp.Compare(b.Started, a.Started) })
+	sorting.Func(processes, func(a, b process) int { return cmp.Compare(b.Started, a.Started) })
 	c := Conflict{Node: node}
 	seen := map[string]bool{}
 	for _, p := range processes {

@@ -306,7 +306,7 @@ func (k *certificates) load(revision uint64, r *reader) error {
 	return nil
 }
 
-// loaded ends a load, after that of the leases.
+// loaded ends a load. Call it after leases.Table.Loaded.
 func (k *certificates) loaded(live *leases.Table) error {
 	list := k.loading
 	slices.SortFunc(list, func(a, b *certificate) int { return cmp.Compare(a.Revision, b.Revision) })

@@ -25,7 +25,7 @@ const (
 // has the same.
 type endShares struct {
 	namespaces map[string]*endShare
-	heaviest   weightHeap[*endShare]
+	heaviest   weightHeap // of *endShare
 }
 
 // endShare has the end records of one namespace in one list.
@@ -33,7 +33,7 @@ type endShare struct {
 	rank
 	ns       string
 	queues   map[string]*endQueue // by queueName
-	heaviest weightHeap[*endQueue]
+	heaviest weightHeap           // of *endQueue
 }
 
 // endQueue has the end records of one service, or the visits of a namespace. Its records are routine
@@ -65,7 +65,9 @@ func (c *certificate) queueName(ties *leases.Ties) string {
 
 // victim returns the oldest record of the heaviest queue of the heaviest namespace. The list must
 // not be empty.
-func (e *endShares) victim() *certificate { return e.heaviest[0].heaviest[0].oldest }
+func (e *endShares) victim() *certificate {
+	return e.heaviest[0].(*endShare).heaviest[0].(*endQueue).oldest
+}
 
 // add appends the newest record of the list to the queue of that name.
 func (e *endShares) add(c *certificate, name string) {
@@ -123,7 +125,7 @@ func (e *endShares) reweigh(q *endQueue, c *certificate, more int) {
 		binheap.Remove(&e.heaviest, share.index)
 		delete(e.namespaces, share.ns)
 	} else {
-		share.since = share.heaviest[0].since
+		share.since = share.heaviest[0].ranking().since
 		binheap.Fix(&e.heaviest, share.index)
 	}
 }
@@ -145,27 +147,29 @@ type rank struct {
 func (r *rank) ranking() *rank { return r }
 
 // weightHeap is a heap.Interface that has the heaviest element first.
-type weightHeap[T interface{ ranking() *rank }] []T
+type weightHeap []ranked
 
-func (h weightHeap[T]) Len() int { return len(h) }
+type ranked interface{ ranking() *rank }
 
-func (h weightHeap[T]) Less(i, j int) bool {
+func (h weightHeap) Len() int { return len(h) }
+
+func (h weightHeap) Less(i, j int) bool {
 	a, b := h[i].ranking(), h[j].ranking()
 	return a.weight > b.weight || a.weight == b.weight && a.since < b.since
 }
 
-func (h weightHeap[T]) Swap(i, j int) {
+func (h weightHeap) Swap(i, j int) {
 	h[i], h[j] = h[j], h[i]
 	h[i].ranking().index, h[j].ranking().index = i, j
 }
 
-func (h *weightHeap[T]) Push(element any) {
-	added, _ := element.(T)
+func (h *weightHeap) Push(element any) {
+	added, _ := element.(ranked)
 	added.ranking().index = len(*h)
 	*h = append(*h, added)
 }
 
-func (h *weightHeap[T]) Pop() any {
+func (h *weightHeap) Pop() any {
 	last := len(*h) - 1
 	clear((*h)[last:])
 	*h = (*h)[:last]

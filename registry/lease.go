@@ -12,12 +12,12 @@ type LeaseState uint8
 
 // The states of a live lease, then those of an id whose lease has ended.
 const (
-	Alive    = LeaseState(leases.Alive)
-	Draining = LeaseState(leases.Draining)
-	Held     = LeaseState(leases.Held) // past its TTL, but the cluster does not bury it now
-	Left     = Held + 1
-	Expired  = Held + 2
-	Evicted  = Held + 3
+	Alive    LeaseState = LeaseState(leases.Alive)
+	Draining LeaseState = LeaseState(leases.Draining)
+	Held     LeaseState = LeaseState(leases.Held) // past its TTL, but the cluster does not expire it now
+	Left     LeaseState = Held + 1
+	Expired  LeaseState = Held + 2
+	Evicted  LeaseState = Held + 3
 )
 
 var stateNames = [...]string{"", "alive", "draining", "held", "left", "expired", "evicted"}

@@ -7,7 +7,7 @@ import (
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
 
-// MaxLockLimit is the most holders that a lock can have. It bounds the work of a handover.
+// MaxLockLimit is the most holders that a lock can have, 1,000. It bounds the work of a handover.
 const MaxLockLimit = locks.MaxLimit
 
 // Contend grants a lease that joins the queue of the lock LockName(Grant.ID). It never takes
@@ -65,10 +65,9 @@ func (c *Contend) apply(s *State) Result {
 // lease again.
 func (s *State) markContender(epoch uint64) {
 	slot, _ := s.leases.FindEpoch(epoch)
-	l := s.leases.At(slot)
 	s.timer.stopLease(slot)
-	l.MarkContender()
-	s.timer.startLease(slot, l.TTL)
+	s.leases.MarkContender(slot)
+	s.timer.startLease(slot, s.leases.At(slot).TTL)
 }
 
 // endContender takes a lease that has ended out of its lock, if it has one. A holder has

@@ -109,17 +109,25 @@ func (s *State) leasesOf(o *owners.Owner) (slots []uint32) {
 	for _, device := range o.Devices {
 		slot, _ := s.leases.FindEpoch(device)
 		slots = append(slots, slot)
-		for k, ok := s.families.first(kin{parent: device}); ok; k, ok = s.families.first(kin{device, k.held, k.epoch + 1}) {
-			if slot, _ := s.leases.FindEpoch(k.epoch); left > 0 && s.leases.At(slot).Ties().Parent.SameOwner {
-				slots = append(slots, slot)
-			}
-			if left--; left <= 0 {
-				break
-			}
+		if s.families.hasChildren(device) { // the scan allocates
+			slots, left = s.appendOwnChildren(slots, device, left)
 		}
 	}
 	s.entry.ownerSteps += len(o.Devices) + maxOwnerChildren - left
 	return slots
+}
+
+// appendOwnChildren appends the slots of a device's children that have the same owner. It looks at no
+// more than left children, and returns how many it may still look at.
+func (s *State) appendOwnChildren(slots []uint32, device uint64, left int) ([]uint32, int) {
+	s.families.children.AscendRange(kin{parent: device}, kin{parent: device + 1}, func(k kin) bool {
+		if slot, _ := s.leases.FindEpoch(k.epoch); left > 0 && s.leases.At(slot).Ties().Parent.SameOwner {
+			slots = append(slots, slot)
+		}
+		left--
+		return left > 0
+	})
+	return slots, left
 }
 
 // Followed says how an event looks to followers, to whom an invisible owner is offline. came: the

@@ -28,7 +28,8 @@ func (s *Spec) IsDevice() bool { return s.Owner != "" && !s.Parent.SameOwner }
 func (s *Spec) IsChild() bool { return s.Parent.Epoch != 0 }
 
 func (s *Spec) hasTies() bool {
-	return s.Owner != "" || s.IsChild() || s.OnClose.Leaves || s.Pinged || s.Check.Critical || s.Contends || s.Person != Person{}
+	t := s.ties()
+	return t.Any()
 }
 
 func (s *Spec) ties() leases.Ties {
@@ -46,10 +47,8 @@ func (s *Spec) setTies(t *leases.Ties) {
 }
 
 func tiesSize(s *Spec) int {
-	if !s.hasTies() {
-		return 0
-	}
-	return len(s.Owner) + len(s.Parent.ID) + len(s.Check.Output) + len(s.Person.Profile) + 32
+	t := s.ties()
+	return t.Size()
 }
 
 // resolveTies returns a Grant with what it inherits from its parent, or the code of a refusal.

@@ -117,7 +117,7 @@ func (*Agent) checkMirror(status api.Status, _ bool) error {
 	return nil
 }
 
-// isForeign holds for any lead, because the index may count another process's own changes.
+// isForeign treats every index above the current one as foreign, because it may count another process's own changes.
 func (*Agent) isForeign(after, current uint64) bool { return after > current }
 
 // statusAfterFallback names no leader: none has responded, although the link may not have noticed yet.

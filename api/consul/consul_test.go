@@ -317,7 +317,12 @@ func TestBadInputIsRefusedInPlainText(t *testing.T) {
 
 // Whatever is registered can be read with any filter, and leaves the upkeep nothing to change.
 func FuzzRegistration(f *testing.F) {
-	f.Add(strings.TrimPrefix(registerWeb, register), "Checks.Status == passing")
+	for _, filter := range []string{
+		"Checks.Status == passing", `not Checks.Status == critical or "a" in Service.Meta`, `any Service.Meta as k, v { k matches "a" and v is empty }`,
+		`all Checks as c { c.ServiceTags.0 != a }`, `"/Service/TaggedAddresses/lan/Port" == 1 and Service.Connect is not nil`,
+	} {
+		f.Add(strings.TrimPrefix(registerWeb, register), filter)
+	}
 	f.Add(`{"Name":"web","ID":"a b","Checks":[{"TTL":2000000000},{"TTL":"1s","DeregisterCriticalServiceAfter":"1s"}]}`, `"/" in Node`)
 	f.Fuzz(func(t *testing.T, body, filter string) {
 		n := newTestNode(t)

@@ -17,7 +17,7 @@ func (a *Agent) View() apibackend.View { return dnsView{a.mirror, a.cluster} }
 // SetDNSAddr names the IP address and port of that server in /v1/agent/self. Call it before ServeHTTP.
 func (a *Agent) SetDNSAddr(addr string) { a.cfg.dnsAddr = addr }
 
-// dnsView is the mirror as a apibackend.View. Versions are the indexes of topics.
+// dnsView is the mirror as an apibackend.View. Versions are the indexes of topics.
 type dnsView struct {
 	m       *mirror
 	cluster cluster

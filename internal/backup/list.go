@@ -3,9 +3,9 @@ package backup
 import (
 	"os"
 	"path/filepath"
-	"slices"
 
 	"github.com/rollcall/rollcall/internal/lib/disk"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -34,6 +34,6 @@ func List(dir string) (files []File, others int, err error) {
 			others++
 		}
 	}
-	slices.SortStableFunc(files, func(a, b File) int { return b.Made.Compare(a.Made) })
+	sorting.StableFunc(files, func(a, b File) int { return b.Made.Compare(a.Made) })
 	return files, others, nil
 }

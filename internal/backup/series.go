@@ -8,12 +8,12 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/disk"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -82,7 +82,7 @@ func (s series) list() (listing, error) {
 			}
 		}
 	}
-	slices.SortFunc(l.members, func(a, b member) int { return cmp.Compare(a.number, b.number) })
+	sorting.Func(l.members, func(a, b member) int { return cmp.Compare(a.number, b.number) })
 	return l, nil
 }
 

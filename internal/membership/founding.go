@@ -8,11 +8,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
 )
@@ -115,7 +115,7 @@ func (f *founding) eligibleNodes(seen []gossip.Member) []gossip.Member {
 			others = append(others, p)
 		}
 	}
-	slices.SortFunc(others, func(a, b gossip.Member) int {
+	sorting.Func(others, func(a, b gossip.Member) int {
 		return compareNames(a.Node, a.Incarnation, b.Node, b.Incarnation)
 	})
 	return others

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
+	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -56,12 +58,12 @@ func (v *View) successors(diskOK func(Disk) bool) (ids, unfit []string) {
 			continue
 		}
 		if why := v.unfitReason(s.ID, diskOK); why != "" {
-			unfit = append(unfit, nodeName(s.ID)+" "+why)
+			unfit = append(unfit, peer.NodeOf(s.ID)+" "+why)
 		} else {
 			ids = append(ids, s.ID)
 		}
 	}
-	slices.SortFunc(ids, func(a, b string) int {
+	sorting.Func(ids, func(a, b string) int {
 		x, y := v.Contacts[a], v.Contacts[b]
 		return cmp.Or(cmp.Compare(max(x.Disk, DiskFast), max(y.Disk, DiskFast)), cmp.Compare(y.Applied, x.Applied), cmp.Compare(a, b))
 	})
@@ -252,10 +254,10 @@ func (m *Membership) askToLead(ctx context.Context, ids, unfit []string) error {
 			m.log.Info("leadership handed over", "to", id)
 			return nil
 		case errors.Is(err, raftstore.ErrAsked):
-			unfit = append(unfit, nodeName(id)+" was asked earlier in this term and did not take over; the next election permits another attempt")
+			unfit = append(unfit, peer.NodeOf(id)+" was asked earlier in this term and did not take over; the next election permits another attempt")
 		default:
 			m.log.Warn("a voter did not take over the leadership", "server", id, "error", err)
-			unfit = append(unfit, nodeName(id)+" did not take over in time")
+			unfit = append(unfit, peer.NodeOf(id)+" did not take over in time")
 		}
 		if ctx.Err() != nil {
 			break
@@ -265,5 +267,5 @@ func (m *Membership) askToLead(ctx context.Context, ids, unfit []string) error {
 }
 
 func (m *Membership) newStillLeadingError(unfit []string) error {
-	return &StillLeadingError{nodeName(m.config.Dir.Identity().ServerID()) + " remains the leader: " + strings.Join(unfit, ", ")}
+	return &StillLeadingError{peer.NodeOf(m.config.Dir.Identity().ServerID()) + " remains the leader: " + strings.Join(unfit, ", ")}
 }

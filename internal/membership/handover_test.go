@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/peer"
 )
 
 // TestSuccessors: a successor must answer, have nearly caught up with the leader, and
@@ -117,7 +118,7 @@ func TestTransferToANamedNode(t *testing.T) {
 			if err := n3.m.Transfer(t.Context(), to); err != nil {
 				t.Errorf("to %s: %v", to, err)
 			}
-			if leader, _ := (fakeStore{n1}).Leader(); nodeName(leader) != to {
+			if leader, _ := (fakeStore{n1}).Leader(); peer.NodeOf(leader) != to {
 				t.Errorf("%s leads, not %s", leader, to)
 			}
 		}

@@ -150,7 +150,7 @@ func (w *whole) voters() string {
 	var voters []string
 	for _, s := range servers {
 		if s.Voter {
-			voters = append(voters, nodeName(s.ID)+"@"+s.Addr)
+			voters = append(voters, peer.NodeOf(s.ID)+"@"+s.Addr)
 		}
 	}
 	slices.Sort(voters)

@@ -364,7 +364,7 @@ func (m *Membership) reconcileServers(ctx context.Context) (more bool) {
 	if action.Verb == Nothing || ctx.Err() != nil {
 		return false
 	}
-	m.config.Failing.Report(changeTask.For(nodeName(action.ServerID)), err)
+	m.config.Failing.Report(changeTask.For(peer.NodeOf(action.ServerID)), err)
 	if err != nil {
 		m.logRarely(slog.LevelWarn, "cannot change raft's configuration",
 			"verb", action.Verb, "server", action.ServerID, "addr", action.Addr, "error", err)

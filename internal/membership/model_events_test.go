@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/peer"
 )
 
 // event is a step of the model.
@@ -70,7 +71,7 @@ func (m *model) view(o outlook) View {
 	}
 	for i := range m.processes(o.lost, o.removed).all {
 		id := o.serverID(i)
-		here(nodeName(id), id[len(id)-1:])(&v)
+		here(peer.NodeOf(id), id[len(id)-1:])(&v)
 		process(id, func(p *gossip.Member) { p.Expect = m.voters })(&v)
 		if v.Waiting[id] = time.Minute; o.growthDue {
 			v.Waiting[id] = v.GrowAfter

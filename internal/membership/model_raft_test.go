@@ -14,7 +14,7 @@ import (
 //     log is not behind its own, whether or not it knows either of them as a voter (Gate.knownVoter).
 //   - An election is one step, because a candidate without a majority of pre-votes changes nothing.
 //   - A leader appends an empty entry first, and changes the configuration only when all is committed.
-//   - A non-voter gets such entries only after their commit (elector.holdForNonvoter).
+//   - A non-voter gets such entries only after their commit (election.Elector.HoldForNonvoter).
 //
 // Other entries are left out. They only decide which of several voters with the same term and
 // configuration wins, and the model tries each.

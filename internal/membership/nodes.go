@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync/atomic"
 
 	"github.com/hashicorp/raft"
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
 )
@@ -21,12 +21,6 @@ const roleEdge = "edge"
 func serverID(p gossip.Member) string { return p.Node + "/" + p.Incarnation }
 
 func memberNode(p gossip.Member) string { return p.Node }
-
-// nodeName returns the node name in a server id.
-func nodeName(serverID string) string {
-	node, _, _ := strings.Cut(serverID, "/")
-	return node
-}
 
 // currentProcesses returns the current process for each key. If several processes have
 // the same key, it is a live one before a dead one, and then the one that started last.
@@ -107,7 +101,7 @@ func (m *Membership) Nodes(leader string) ([]NodeView, error) {
 func listNodes(processes []gossip.Member, servers []raftstore.Server, clusterID string, removed map[string]bool, leader string) []NodeView {
 	views := make(map[string]NodeView)
 	for _, s := range servers {
-		views[nodeName(s.ID)] = NodeView{ID: nodeName(s.ID), ServerID: s.ID, RaftAddr: s.Addr, Gossip: gossip.StatusDead, Role: RoleJoining}
+		views[peer.NodeOf(s.ID)] = NodeView{ID: peer.NodeOf(s.ID), ServerID: s.ID, RaftAddr: s.Addr, Gossip: gossip.StatusDead, Role: RoleJoining}
 	}
 	// A node of another cluster must not stand in for the member whose name it has. A node without
 	// a cluster lists them all, which leads an operator to the cluster that it waits for.
@@ -126,7 +120,7 @@ func listNodes(processes []gossip.Member, servers []raftstore.Server, clusterID 
 		view.LostVoterData = slices.ContainsFunc(serversOfNode(servers, view.ID), func(s raftstore.Server) bool { return s.Voter && s.ID != view.ServerID })
 		list = append(list, view)
 	}
-	slices.SortFunc(list, func(a, b NodeView) int { return cmp.Compare(a.ID, b.ID) })
+	sorting.Func(list, func(a, b NodeView) int { return cmp.Compare(a.ID, b.ID) })
 	return list
 }
 

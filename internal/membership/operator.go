@@ -252,7 +252,7 @@ func (m *Membership) confirm(ctx context.Context, suffices func(*View) bool) Vie
 func serversOfNode(servers []raftstore.Server, node string) []raftstore.Server {
 	var list []raftstore.Server
 	for _, s := range servers {
-		if nodeName(s.ID) == node {
+		if peer.NodeOf(s.ID) == node {
 			list = append(list, s)
 		}
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
+	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -116,7 +118,7 @@ func (v *View) newcomers() []gossip.Member {
 			list = append(list, p)
 		}
 	}
-	slices.SortFunc(list, func(a, b gossip.Member) int {
+	sorting.Func(list, func(a, b gossip.Member) int {
 		return compareNames(a.Node, a.Incarnation, b.Node, b.Incarnation)
 	})
 	return list
@@ -126,7 +128,7 @@ func (v *View) newcomers() []gossip.Member {
 // another incarnation; nil if there is none.
 func (v *View) otherIncarnation(p gossip.Member) *raftstore.Server {
 	return firstServer(v.Servers, func(s raftstore.Server) bool {
-		return nodeName(s.ID) == p.Node && s.ID != serverID(p)
+		return peer.NodeOf(s.ID) == p.Node && s.ID != serverID(p)
 	})
 }
 

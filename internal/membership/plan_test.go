@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -73,7 +74,7 @@ func here(name, incarnation string) situation {
 // server adds a server in contact that has caught up.
 func server(id string, votes bool) situation {
 	return func(v *View) {
-		v.Servers = append(v.Servers, raftstore.Server{ID: id, Addr: nodeName(id) + ":1", Voter: votes})
+		v.Servers = append(v.Servers, raftstore.Server{ID: id, Addr: peer.NodeOf(id) + ":1", Voter: votes})
 		v.Contacts[id] = Contact{Age: time.Second, Applied: v.Committed - 100}
 	}
 }

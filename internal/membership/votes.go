@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/raftstore"
 )
 
@@ -32,7 +33,7 @@ func (v *View) spares() []gossip.Member {
 			list = append(list, p)
 		}
 	}
-	slices.SortFunc(list, func(a, b gossip.Member) int {
+	sorting.Func(list, func(a, b gossip.Member) int {
 		return cmp.Or(cmp.Compare(v.Waiting[serverID(b)], v.Waiting[serverID(a)]), strings.Compare(serverID(a), serverID(b)))
 	})
 	return list
@@ -57,7 +58,7 @@ func (v *View) readySpares() []gossip.Member {
 		id := serverID(p)
 		return v.rank(id) < 0 || !v.caughtUp(id) || v.Behind[id] || v.Contacts[id].Aside || v.Deferred[id]
 	})
-	slices.SortFunc(ready, func(a, b gossip.Member) int { return v.rank(serverID(a)) - v.rank(serverID(b)) })
+	sorting.Func(ready, func(a, b gossip.Member) int { return v.rank(serverID(a)) - v.rank(serverID(b)) })
 	return ready
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // TestEveryRouteAgainstEveryToken checks each cell of routeRows on each way into a node.
@@ -202,7 +203,7 @@ func (f *accessFixture) describeState() string {
 // refused, which must change nothing, then with the others.
 func (f *accessFixture) checkRow(row accessRow, send func(token string) answer) {
 	f.rows++
-	if testing.Short() && f.rows%5 != 1 {
+	if !testenv.Full() && f.rows%5 != 1 {
 		return
 	}
 	f.prepare(row)

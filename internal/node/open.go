@@ -205,7 +205,8 @@ func (n *Node) openStore() (err error) {
 	return n.caughtUp.load(n.store)
 }
 
-// openForwarding opens the parts through which commands reach the leader.
+// openForwarding opens the collector, the link to the leader, and the pulses and disk reports that
+// travel over it.
 func (n *Node) openForwarding() error {
 	n.collector = collector.New(collector.Config{Patience: quorumTimeout, MayLinger: n.joinsLongQueue})
 	n.route = forward.NewRoute(n.collector)

@@ -2,11 +2,11 @@ package telemetry
 
 import (
 	"cmp"
-	"slices"
 	"sort"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -45,7 +45,7 @@ func (e Expiry) Collect(ch chan<- prometheus.Metric) {
 
 // nearest returns the tokens that expired last and those that expire next. It sorts its argument.
 func nearest(tokens []registry.TokenExpiry, now time.Time) []registry.TokenExpiry {
-	slices.SortFunc(tokens, func(a, b registry.TokenExpiry) int {
+	sorting.Func(tokens, func(a, b registry.TokenExpiry) int {
 		return cmp.Or(cmp.Compare(a.At, b.At), cmp.Compare(a.ID, b.ID))
 	})
 	firstAfter := func(t time.Time) int {

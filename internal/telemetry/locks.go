@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -120,7 +121,7 @@ func (l *Locks) refresh() {
 		found = r.LocksInUse(l.hasPlace)
 		l.queued = slices.ContainsFunc(found, func(t registry.LockTrace) bool { return l.listed[t.Name] == nil })
 	})
-	slices.SortFunc(found, func(a, b registry.LockTrace) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	sorting.Func(found, func(a, b registry.LockTrace) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for _, t := range found {

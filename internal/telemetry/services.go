@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -166,7 +167,7 @@ func (s *Services) refresh() {
 			found, s.reload = r.AppendEndedInstances(found), false
 		}
 	})
-	slices.SortFunc(found, func(a, b registry.ServiceTrace) int { return cmp.Compare(a.Epoch, b.Epoch) })
+	sorting.Func(found, func(a, b registry.ServiceTrace) int { return cmp.Compare(a.Epoch, b.Epoch) })
 	found = slices.DeleteFunc(found, func(t registry.ServiceTrace) bool { return isOld(t.Seen, now) })
 	for part := range slices.Chunk(append(troubled, found...), lookupsPerLock) {
 		s.mu.Lock()
@@ -224,7 +225,7 @@ func (s *Services) makePlaces(r *registry.Replica, now int64) {
 			}
 		}
 	}
-	slices.SortFunc(left, func(a, b *series) int { return cmp.Compare(a.seen, b.seen) })
+	sorting.Func(left, func(a, b *series) int { return cmp.Compare(a.seen, b.seen) })
 	for _, one := range left[:min(len(left), max(0, missing))] {
 		delete(s.listed, one.serviceName)
 	}

@@ -102,7 +102,7 @@ func TestSeed(t *testing.T) {
 }
 
 func TestSeedsWithFewEndRecords(t *testing.T) {
-	r, _, f := sweep(*first, testenv.Length(12, 50), Options{EndRecords: 6}, func(int) {})
+	r, _, f := sweep(*first, max(*seeds/6, testenv.Length(12, 50)), Options{EndRecords: 6}, func(int) {})
 	if f != nil {
 		t.Fatal(f)
 	}

@@ -5,13 +5,13 @@ import (
 	"context"
 	"maps"
 	"net/netip"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/trace"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 )
 
 const (
@@ -150,7 +150,7 @@ func (l *clientList) list(now time.Time) (clients []wire.UnsecuredClient, trunca
 		c.ID = problem.RedactTokens(c.ID)
 		clients = append(clients, *c)
 	}
-	slices.SortFunc(clients, func(a, b wire.UnsecuredClient) int {
+	sorting.Func(clients, func(a, b wire.UnsecuredClient) int {
 		return cmp.Or(cmp.Compare(b.LastAt, a.LastAt), cmp.Compare(a.Address, b.Address), cmp.Compare(a.TokenID, b.TokenID))
 	})
 	return clients, truncated

@@ -3,7 +3,6 @@ package rest
 import (
 	"cmp"
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -39,7 +39,7 @@ func scanMailUsage(node backend.Node) (all mailUsage, pause time.Duration) {
 
 // keepLargest sorts rows by falling size, and returns the first wire.MaxLimit of each namespace.
 func keepLargest(rows []registry.MailUsage) (largest []registry.MailUsage) {
-	slices.SortFunc(rows, func(a, b registry.MailUsage) int {
+	sorting.Func(rows, func(a, b registry.MailUsage) int {
 		if a.Bytes != b.Bytes {
 			return cmp.Compare(b.Bytes, a.Bytes)
 		}

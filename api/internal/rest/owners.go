@@ -2,7 +2,6 @@ package rest
 
 import (
 	"context"
-	"slices"
 	"strings"
 	"time"
 
@@ -10,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -31,7 +31,7 @@ func (s *Lists) GetOwner(_ context.Context, r *exchange.Request) (exchange.Respo
 			owner.Devices = append(owner.Devices, s.ShowLive(&device, replica, mono))
 		}
 	})
-	slices.SortFunc(owner.Devices, func(a, b wire.Lease) int { return strings.Compare(a.ID, b.ID) })
+	sorting.Func(owner.Devices, func(a, b wire.Lease) int { return strings.Compare(a.ID, b.ID) })
 	return exchange.OK(owner), nil
 }
 

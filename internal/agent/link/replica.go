@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 )
 
 const (
@@ -172,7 +173,7 @@ func (r *replica) plan(records map[string]*catalog.Record) (changes, retries []c
 		}
 		return 2
 	}
-	slices.SortFunc(changes, func(a, b change) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.key, b.key)) })
+	sorting.Func(changes, func(a, b change) int { return cmp.Or(rank(a)-rank(b), cmp.Compare(a.key, b.key)) })
 	return changes, retries
 }
 

@@ -11,12 +11,12 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/disk"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 )
 
 // The data directory has a file for the definition of each record, and one for the states of all checks.
@@ -142,7 +142,7 @@ func (d *directory) readRecords() (records []storedRecord, err error) {
 			return nil, err
 		}
 	}
-	slices.SortFunc(records, func(a, b storedRecord) int { return cmp.Compare(a.serial, b.serial) })
+	sorting.Func(records, func(a, b storedRecord) int { return cmp.Compare(a.serial, b.serial) })
 	return records, nil
 }
 

@@ -9,10 +9,10 @@ import (
 	"fmt"
 	"io"
 	"regexp"
-	"slices"
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/internal/secret"
 )
 
@@ -84,8 +84,8 @@ func redactString(quoted []byte) []byte {
 // write writes a compressed tar archive that unpacks into one directory.
 func (a *archive) write(w io.Writer) error {
 	m := &a.manifest
-	slices.SortFunc(m.Files, func(a, b bundleFile) int { return cmp.Compare(a.Name, b.Name) })
-	slices.SortFunc(m.Missing, func(a, b missingFile) int { return cmp.Compare(a.Name, b.Name) })
+	sorting.Func(m.Files, func(a, b bundleFile) int { return cmp.Compare(a.Name, b.Name) })
+	sorting.Func(m.Missing, func(a, b missingFile) int { return cmp.Compare(a.Name, b.Name) })
 	index, err := json.MarshalIndent(m, "", "  ")
 	if err != nil {
 		return err

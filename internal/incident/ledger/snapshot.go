@@ -11,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -51,7 +52,7 @@ func NewSnapshot(records []*incident.Incident, retention time.Duration, now wire
 			s.history = append(s.history, entry[*incident.Incident]{value: in})
 		}
 	}
-	slices.SortFunc(s.history, func(a, b entry[*incident.Incident]) int { return compareEnds(a.value, b.value) })
+	sorting.Func(s.history, func(a, b entry[*incident.Incident]) int { return compareEnds(a.value, b.value) })
 	s.history = slices.DeleteFunc(s.history, newHistoryLimit(retention, now).exceeds)
 	s.arrange()
 	return s
@@ -82,7 +83,7 @@ func (s *Snapshot) arrange() {
 			s.Open = append(s.Open, in)
 		}
 	}
-	slices.SortFunc(s.Open, incident.CompareGravity)
+	sorting.Func(s.Open, incident.CompareGravity)
 	for _, e := range s.history {
 		s.Ended = append(s.Ended, e.value)
 	}
@@ -126,7 +127,7 @@ func (t *table[T]) decode(compare func(a, b entry[T]) int) bool {
 			runtime.Gosched() // renewals go first
 		}
 	}
-	slices.SortFunc(entries, compare)
+	sorting.Func(entries, compare)
 	t.entries, t.raw = entries, nil
 	return true
 }

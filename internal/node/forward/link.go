@@ -76,7 +76,7 @@ func NewLink(s Stream, onPulse OnPulse) *Link {
 }
 
 // Run reads responses until the stream ends, ctx ends, or the leader is silent for
-// LeaderSilence. Then it closes the stream. Nobody knows whether the requests without an
+// LeaderSilence. Then it closes the stream. Nobody knows whether the requests without a
 // response took effect.
 func (l *Link) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)

@@ -94,9 +94,9 @@ func (u *Uplink) linkTo(ctx context.Context, leader string) (next string) {
 	return leader
 }
 
-// holdStream opens a stream to the leader and uses it until it or ctx ends. The stream stays open
-// for outstanding responses after that, but no longer than running lasts.
-func (u *Uplink) holdStream(running, ctx context.Context, leader string) error {
+// holdStream opens a stream to the leader and uses it until it or ctx ends. The stream then
+// stays open for outstanding responses, at most until nodeCtx ends.
+func (u *Uplink) holdStream(nodeCtx, ctx context.Context, leader string) error {
 	stream, err := u.cfg.Dial(ctx, leader)
 	if err != nil {
 		return err
@@ -115,7 +115,7 @@ func (u *Uplink) holdStream(running, ctx context.Context, leader string) error {
 	}()
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	u.cfg.Go(func() { end(link.Run(running)) })
+	u.cfg.Go(func() { end(link.Run(nodeCtx)) })
 	u.cfg.Go(func() { u.cfg.OnLink(ctx, link) })
 	u.reportBacklog(ctx, link)
 	return context.Cause(ctx)

@@ -58,7 +58,7 @@ type Config struct {
 	LeadsIn   func(term uint64) bool   // reports whether this node leads, and was elected in that term
 	VoteFloor func() raftlog.VoteFloor // returns the end of the shortest log that may get this node's vote
 	MeanWrite func() time.Duration     // how long a write to the log takes on average
-	// ReloadConfig changes the configuration of the running Raft, which the node changes, too.
+	// ReloadConfig changes Raft's configuration. The store serializes it with its own changes.
 	ReloadConfig func(change func(*raft.ReloadableConfig)) error
 }
 

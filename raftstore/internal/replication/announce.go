@@ -8,7 +8,7 @@ import (
 )
 
 // announceCommits tells the follower as soon as the entries up to the end of a request are
-// committed. Raft would do so only with the next entries or after commitTimeout, and a write
+// committed. Raft would do so only with the next entries or after CommitTimeout, and a write
 // through the follower, or a long poll there, would wait that long. A thrifty leader announces nothing.
 //
 // It returns when the log has more entries, whose request carries the commit index, and after

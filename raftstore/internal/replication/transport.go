@@ -43,7 +43,7 @@ type Config struct {
 	Progress    *Progress
 }
 
-// quietTransport delays Raft's messages that contain nothing new. Every commitTimeout
+// quietTransport delays Raft's messages that contain nothing new. Every CommitTimeout
 // Raft tells each follower which entries are committed, even if it told the same
 // before. These 150 messages a second take a fifth of a processor core in an idle
 // cluster.

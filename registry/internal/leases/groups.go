@@ -231,6 +231,7 @@ func (g *groups) EachNamespace(f func(ns string)) {
 // visit returns false. So it never visits the group without a service.
 func (g *groups) VisitServices(ns, after string, visit func(number uint32) bool) {
 	if n := g.namespaces[ns]; n != nil {
-		n.byName.ascend(g.beforeService(after), func(p posting) bool { return g.serviceOf(p) == after || visit(p.slot()) })
+		// No name lies between after and this one.
+		n.byName.ascend(g.beforeService(after+"\x00"), func(p posting) bool { return visit(p.slot()) })
 	}
 }

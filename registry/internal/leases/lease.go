@@ -83,8 +83,8 @@ func (l *Lease) IsPinged() bool { return l.marks&pinged != 0 }
 // IsContender reports whether the lease holds a lock or waits for one.
 func (l *Lease) IsContender() bool { return l.marks&contends != 0 }
 
-// MarkContender makes IsContender true. The mark is in no record and in no digest.
-func (l *Lease) MarkContender() { l.marks |= contends }
+// MarkContender makes IsContender true for the lease in a slot. The mark is in no record and in no digest.
+func (t *Table) MarkContender(slot uint32) { t.At(slot).marks |= contends }
 
 // ByTicket reports whether the lease is a ticket's. See registry.Lease.ByTicket.
 func (l *Lease) ByTicket() bool { return l.HasTies() && l.Packed.ByTicket() }

@@ -25,7 +25,7 @@ func (s spellings) remove(name string) {
 	}
 }
 
-// NamespaceIgnoringCase implements the method of registry.State.
+// NamespaceIgnoringCase returns the namespace that has this name in any case, or "".
 func (g *groups) NamespaceIgnoringCase(name string) string {
 	lower := strings.ToLower(name)
 	switch others := g.spellings[lower]; {
@@ -39,7 +39,8 @@ func (g *groups) NamespaceIgnoringCase(name string) string {
 	return ""
 }
 
-// IrregularServices implements the method of registry.State.
+// IrregularServices returns the version of the service names that have a capital or a dot, or 0 if
+// the namespace has none.
 func (g *groups) IrregularServices(ns string) uint64 {
 	if n := g.namespaces[ns]; n != nil && n.irregular.count > 0 {
 		return n.irregular.version

@@ -49,7 +49,7 @@ func (c *Content) Details() Details { return Details(c.appendDetails(nil)) }
 
 // size returns about how many bytes appendDetails appends.
 func (c *Content) size() int {
-	n := len(c.Address) + c.Ties.size()
+	n := len(c.Address) + c.Ties.Size()
 	for _, tag := range c.Tags {
 		n += len(tag) + 2
 	}
@@ -129,8 +129,8 @@ func (p Packed) Details() Details {
 // ByTicket reports whether the lease has an owner, and an id that the tickets of this owner may write.
 func (p Packed) ByTicket() bool { return ticketid.Matches(p.ID(), p.Details().Ties().Owner) }
 
-// Unpack returns the address, and the tags and the meta in the memory of the given slices. The
-// encoded ties are empty or for CutTies.
+// Unpack returns the address, and the tags and the meta in the memory of the given slices.
+// ties is empty if the lease has none; otherwise pass it to CutTies.
 func (d Details) Unpack(tags []string, meta []Pair) (address string, _ []string, _ []Pair, ties record.Cutter) {
 	c := record.Cutter(d)
 	address = c.Text()

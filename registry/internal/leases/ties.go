@@ -51,12 +51,13 @@ func (t *Ties) IsChild() bool { return t.Parent.Epoch != 0 }
 // IsDevice reports whether the lease keeps its owner online.
 func (t *Ties) IsDevice() bool { return t.Owner != "" && !t.Parent.SameOwner }
 
-func (t *Ties) any() bool {
+// Any reports whether the lease has a tie.
+func (t *Ties) Any() bool {
 	return t.Owner != "" || t.IsChild() || t.OnClose.Leaves || t.Pinged || t.Check.Critical || t.Contends || t.Person != Person{}
 }
 
 func (t *Ties) marks() mark {
-	return mark(record.Bit(t.any(), byte(tied)) | record.Bit(t.IsChild(), byte(child)) |
+	return mark(record.Bit(t.Any(), byte(tied)) | record.Bit(t.IsChild(), byte(child)) |
 		record.Bit(t.IsChild() && !t.Parent.OwnTTL, byte(follows)) | record.Bit(t.Pinged, byte(pinged)))
 }
 
@@ -74,9 +75,9 @@ const (
 	tieAll = 1<<iota - 1
 )
 
-// size returns about how many bytes Append appends.
-func (t *Ties) size() int {
-	if !t.any() {
+// Size returns about how many bytes Append appends.
+func (t *Ties) Size() int {
+	if !t.Any() {
 		return 0
 	}
 	return len(t.Owner) + len(t.Parent.ID) + len(t.Check.Output) + len(t.Person.Profile) + 32
@@ -84,7 +85,7 @@ func (t *Ties) size() int {
 
 // Append appends the encoded ties, or nothing if there are none.
 func (t *Ties) Append(dst []byte) []byte {
-	if !t.any() {
+	if !t.Any() {
 		return dst
 	}
 	dst = binary.AppendUvarint(dst, uint64(record.Bit(t.IsChild(), tieParent)|record.Bit(t.Parent.OwnTTL, tieOwnTTL)|
@@ -124,7 +125,7 @@ func ReadTies(r *record.Reader) (t Ties) {
 	if bits&tiePerson != 0 {
 		t.Person = Person{Status: r.Byte(), Idle: r.Flags(1) != 0, Profile: r.Text()}
 	}
-	if bits > tieAll || !t.any() || t.IsChild() != (bits&tieParent != 0) {
+	if bits > tieAll || !t.Any() || t.IsChild() != (bits&tieParent != 0) {
 		r.Fail()
 	}
 	return t

@@ -94,8 +94,8 @@ func (t *Table) Load(key string, r record.Reader) (bool, error) {
 	return true, nil
 }
 
-// Loaded ends a load, after that of the leases: it rebuilds the queues, and calls mark with the epoch of
-// each contender.
+// Loaded ends a load: it rebuilds the queues, and calls mark with the epoch of each contender.
+// Call it after leases.Table.Loaded.
 func (t *Table) Loaded(mark func(epoch uint64)) error {
 	if t.core.Rules < t.core.Needs.Locks && len(t.loaded)+t.blocked.Len() > 0 {
 		return fmt.Errorf("locks at rules level %d: %w", t.core.Rules, record.ErrInconsistent)

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+
+	"github.com/rollcall/rollcall/internal/lib/sorting"
 )
 
 // The limits of ticket keys. They are part of the rules.
@@ -77,7 +79,7 @@ func (s *Store) TicketKeys(ns string) []TicketKey { return s.ticketKeys[ns] }
 // AllTicketKeys returns the keys of all namespaces, oldest first.
 func (s *Store) AllTicketKeys() []TicketKey {
 	all := slices.Concat(slices.Collect(maps.Values(s.ticketKeys))...)
-	slices.SortFunc(all, func(a, b TicketKey) int {
+	sorting.Func(all, func(a, b TicketKey) int {
 		return cmp.Or(cmp.Compare(a.CreatedAt, b.CreatedAt), cmp.Compare(a.NS, b.NS), cmp.Compare(a.ID, b.ID))
 	})
 	return all

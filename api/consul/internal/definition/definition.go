@@ -1,6 +1,6 @@
 // Package definition decodes and validates what clients of the Consul API register: services,
 // checks, nodes and sessions. It has no state and does no I/O. Its errors are worded for the client.
-// Those about a request to the Consul API match catalog.ErrInvalid.
+// Errors about a request to the Consul API match catalog.ErrInvalid.
 package definition
 
 import (
