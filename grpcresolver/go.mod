@@ -3,7 +3,7 @@ module github.com/rollcall/rollcall/grpcresolver
 go 1.26.0
 
 require (
-	github.com/rollcall/rollcall v0.0.0-20261228043550-5d6ee05f49aa
+	github.com/rollcall/rollcall v0.0.0-20261231020751-df22f2605cba
 	go.uber.org/goleak v1.3.0
 	google.golang.org/grpc v1.85.0
 )
