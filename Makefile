@@ -274,6 +274,7 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) conditions
 	$(MAKE) planted
 	$(MAKE) failpoints
+	$(MAKE) e2e FULL=1
 	$(MAKE) powercut
 	$(MAKE) locks
 	$(MAKE) nemesis SCENARIOS=pairs DURATION=$(or $(DURATION),30m)

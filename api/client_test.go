@@ -12,7 +12,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
-	"os"
 	"strconv"
 	"strings"
 	"sync"
@@ -258,7 +257,7 @@ var validated sync.Map
 func needsFullValidator(route *routers.Route, status int) bool {
 	count, _ := validated.LoadOrStore(fmt.Sprint(route.Method, route.Path, status), new(atomic.Int64))
 	n := count.(*atomic.Int64).Add(1)
-	return n == 1 || testenv.Full() && (n <= 10 || os.Getenv("FULL") != "")
+	return n == 1 || testenv.Full() && n <= 10 || testenv.Exhaustive()
 }
 
 // withBuiltinValidator returns the route as one of OpenAPI 3.0, for which kin-openapi uses its own validator.

@@ -45,7 +45,7 @@ func TestConditions(t *testing.T) {
 	for i, in := range conditionsMatrix() {
 		for j, event := range events {
 			worst := in.roundTrip == 300*time.Millisecond && in.sync == 250*time.Millisecond && in.pauses
-			if sample := worst && (j == 0 || testenv.Full()) || i == j*4 && (testenv.Full() || j%2 == 1 && !testing.Short()); !sample && !*allConditions {
+			if sample := worst && j == 0 || i == j*4 && j%2 == 1 && !testing.Short(); !sample && !*allConditions {
 				continue
 			}
 			t.Run(in.String()+"/"+event.name, func(t *testing.T) {

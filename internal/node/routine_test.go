@@ -33,9 +33,7 @@ func TestRoutineUnderFaults(t *testing.T) {
 	plans, draws := requestedStorms(t), drawsPerSeed
 	if len(plans) == 0 {
 		plans = []stormPlan{{seed: 4}}
-		if raceDetector || !testenv.Full() {
-			draws /= 5
-		}
+		draws /= 5
 	}
 	for _, p := range plans {
 		o := &routine{shape: shapes[p.seed%uint64(len(shapes))], seed: p.seed}

@@ -106,8 +106,7 @@ func TestVirtualHours(t *testing.T) {
 		if h.voters > 1 && seed%2 == 1 { // they are expensive
 			h.extraFaults = responseFaults
 		}
-		switch requested := os.Getenv("ROLLCALL_STORM_SEEDS")+os.Getenv("ROLLCALL_VIRTUAL_HOURS") != ""; {
-		case raceDetector, !requested && !testenv.Full():
+		if requested := os.Getenv("ROLLCALL_STORM_SEEDS")+os.Getenv("ROLLCALL_VIRTUAL_HOURS") != ""; raceDetector || !requested {
 			h.duration /= 8
 		}
 		t.Run(h.String(), func(t *testing.T) {

@@ -94,6 +94,7 @@ func grantMany(t *testing.T, endpoints []string, n int, ttl time.Duration) map[s
 func TestOneNodeOfThreeLeft(t *testing.T) {
 	for _, who := range []string{"a follower", "the leader"} {
 		t.Run(who, func(t *testing.T) {
+			t.Parallel() // only with the other case
 			c := startCluster(t, 3)
 			left := c.leader(t)
 			if who == "a follower" {

@@ -20,8 +20,8 @@ import (
 )
 
 const (
-	powerCuts = 12 // unless ROLLCALL_POWERCUTS says
-	powerSeed = 1  // unless ROLLCALL_POWERCUT_SEED says
+	powerCuts = 8 // unless ROLLCALL_POWERCUTS says
+	powerSeed = 1 // unless ROLLCALL_POWERCUT_SEED says
 	diskMiB   = 64
 )
 

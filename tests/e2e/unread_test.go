@@ -25,6 +25,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 const (
@@ -53,8 +54,12 @@ func TestUnreadResponsesHurtNoOtherTenant(t *testing.T) {
 	working.Go(func() { workBeside(ctx, t, p, neighbor) })
 
 	u := &unreader{t: t, tls: trustCA(t, s.caPEM)}
-	for _, credential := range []string{ticket, token} {
-		for _, route := range api.Routes() {
+	for i, credential := range []string{ticket, token} {
+		for j, route := range api.Routes() {
+			// TestUnreadResponsesTakeBoundedMemory in package api tries every route in CI.
+			if (i+j)%3 != 0 && route.Path != wire.PathLookup && !testenv.Exhaustive() {
+				continue
+			}
 			path := strings.NewReplacer("{id}", "eve", "{msg}", "00000000-0000-4000-8000-000000000000", "{file}", "main.js").Replace(route.Path)
 			bodies := []string{""}
 			if route.Body != 0 {

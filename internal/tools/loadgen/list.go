@@ -106,7 +106,7 @@ func (c *ListConfig) listPath() string {
 	return wire.PathAlive + query
 }
 
-func (r *ListResult) setRuns(runs []ListResult) { r.Runs = runs }
+func (r *ListResult) setRuns(runs []ListResult) { r.Runs = runs } //nolint:unused // a generic function calls it
 
 // Failed returns an error if a list was wrong, or if there was none.
 func (r *ListResult) Failed() error {

@@ -87,7 +87,7 @@ func (c *StormConfig) validate() error {
 	)
 }
 
-func (r *StormResult) setRuns(runs []StormResult) { r.Runs = runs }
+func (r *StormResult) setRuns(runs []StormResult) { r.Runs = runs } //nolint:unused // a generic function calls it
 
 // Failed returns an error if a lease died that had to live, or lived on after it had to
 // die.
