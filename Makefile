@@ -127,12 +127,12 @@ cover: ## run test and test-grpc, print statement coverage per package, and fail
 	GO='$(GO)' .ci/cover dist/main.cover dist/grpc.cover
 
 .PHONY: race
-race: ## the tests under the race detector; RACED= selects packages, SHORT=1 runs fewer repetitions
+race: ## the tests under the race detector, which needs a C compiler; RACED= selects packages, SHORT=1 runs fewer repetitions
 	TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' .ci/race -vet=off -timeout 30m $(if $(SHORT),-short) $(RACED)
 
 .PHONY: race-concurrent
 race-concurrent: ## the race detector on the tests that have concurrency, as .ci/run selects them
-	@.ci/concurrent | while read -r selection; do $(MAKE) race SHORT=1 RACED="$$selection" </dev/null || exit 1; done
+	@selections=$$(.ci/concurrent) && printf '%s\n' "$$selections" | while read -r selection; do $(MAKE) race SHORT=1 RACED="$$selection" </dev/null || exit 1; done
 
 .PHONY: flakes
 flakes: ## repeat the tests, shuffled and beside busy loops: ROUNDS (5), BUSY (one per CPU), TESTS (./...; also flags of go test)

@@ -29,6 +29,7 @@ func TestEveryPlatformTypeChecks(t *testing.T) {
 	if len(targets) == 0 {
 		t.Fatal(".goreleaser.yaml has no targets")
 	}
+	targets = append(targets, []string{"", "freebsd", "amd64"}) // not released, but go install builds it
 	c := checker{files: token.NewFileSet(), parsed: make(map[string]*ast.File)}
 	for _, target := range targets {
 		goos, goarch := target[1], target[2]
