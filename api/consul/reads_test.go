@@ -187,9 +187,9 @@ func TestShortIndexes(t *testing.T) {
 		n.want(registerWeb, 200)
 		var last uint64
 		for restore := range int64(3) {
-			n.View(func(r *registry.Replica, _ time.Duration) {
-				r.Restart(registry.Restoration{At: registry.Position{Index: r.Index() + 1, Term: 1}, Revision: registry.FirstRevision(1.8e12 + restore*1e11)})
-			})
+			n.Mu.Lock()
+			n.Replica.Restart(registry.Restoration{At: registry.Position{Index: n.Replica.Index() + 1, Term: 1}, Revision: registry.FirstRevision(1.8e12 + restore*1e11)})
+			n.Mu.Unlock()
 			n.grant(fmt.Sprint(restore), "web", 80)
 			w := n.send("GET health/service/web")
 			index := number(w.Header().Get("X-Consul-Index"))
