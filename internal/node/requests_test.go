@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -322,6 +323,19 @@ func TestARemovedNodeEnds(t *testing.T) {
 			c.startNode(i, 3)
 		}
 		c.awaitReady()
+		// A leader stops only the processes that gossip shows in its cluster. A node that misses
+		// that news after the bootstrap gets it with the next exchange of the full state.
+		testenv.Eventually(c.t, 2*time.Minute, "all nodes to see each other in the cluster", func() bool {
+			seen := 0
+			for _, r := range c.nodes {
+				for _, p := range r.gossip.Processes() {
+					if p.Live() && p.ClusterID != "" {
+						seen++
+					}
+				}
+			}
+			return seen == 5*5
+		})
 		g := c.grantLease(c.awaitLeader(), "web-1", 10*time.Second)
 		for seq, pick := range []func() *runningNode{c.anyFollower, c.awaitLeader} {
 			gone, by := pick(), c.anyFollower()
