@@ -75,7 +75,7 @@ help:
 build: ## the binary, in bin/
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/rollcall ./cmd/rollcall
 
-# make lint runs go vet, which would otherwise analyze every dependency here.
+# -vet=off saves an analysis of every dependency; make lint runs go vet.
 .PHONY: test
 test: ## the tests of the main module; they need only Go. FULL=1 runs them at full length, COVER=1 records coverage
 	@mkdir -p dist
@@ -172,7 +172,7 @@ conditions-virtual:
 	printf '%s\n' true false | TMPDIR=$(SCRATCH) GOGC=400 GOMAXPROCS=1 xargs -P 2 -I PAUSES dist/conditions.test -test.timeout 2h $(TESTFLAGS) \
 		-test.run '^TestConditions$$/pauses=PAUSES' -conditions -conditions-seed $(SEED) -quiet $(or $(QUIET),1h)
 
-# These two and the linter set both tags, so that they compile the same packages.
+# The targets planted, failpoints and lint-go set both build tags, so that they share compiled packages.
 .PHONY: planted
 planted: ## plant one bug after another; the simulator, the histories and the lock test must catch each (builds with the tag planted)
 	TMPDIR=$(SCRATCH) $(GO) test -tags failpoint,planted,e2e -timeout 60m -run '^TestPlantedBugsAreCaught$$' $(call tagged,planted,*_test.go)
