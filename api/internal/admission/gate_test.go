@@ -118,17 +118,26 @@ func TestAnIdleGateHasNoRounds(t *testing.T) {
 	})
 }
 
+// A single round can be short: the scheduler is only roughly fair, and the runtime's monitor may poll
+// the network before the caller sleeps. So the test judges the median round.
 func TestARoundLetsReadyGoroutinesRun(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-	const goroutines = 1000
-	var ran atomic.Int32
-	for range goroutines {
-		go ran.Add(1)
+	const goroutines, rounds = 1000, 15
+	var counts []int32
+	for range rounds {
+		var ran atomic.Int32
+		var all sync.WaitGroup
+		for range goroutines {
+			all.Go(func() { ran.Add(1) })
+		}
+		if err := awaitPoller(); err != nil {
+			t.Fatal(err)
+		}
+		counts = append(counts, ran.Load())
+		all.Wait()
 	}
-	if err := awaitPoller(); err != nil {
-		t.Fatal(err)
-	}
-	if ran.Load() < goroutines/2 { // the scheduler is only roughly fair
-		t.Errorf("%d of %d goroutines have run", ran.Load(), goroutines)
+	slices.Sort(counts)
+	if counts[rounds/2] < goroutines/2 {
+		t.Errorf("of %d ready goroutines, these numbers ran in a round: %v", goroutines, counts)
 	}
 }
