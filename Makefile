@@ -11,6 +11,7 @@ E2EJOBS     ?= 4
 SEEDS       ?= 100000
 HOURS       ?= 100
 DRAWS       ?= 4000
+MODELS      ?= 200
 BENCH       ?= .
 RACED       ?= ./...
 BENCHMARKS  ?= dist/benchmarks.txt
@@ -118,7 +119,7 @@ test-traced: ## the test of the example docs/examples/traced, which is a module 
 	$(GO) test -C docs/examples/traced -count 1 .
 
 .PHONY: test-modules
-test-modules: ## go install, the SDK and the gRPC resolver from outside the checkout, through a local git URL
+test-modules: ## go install, the SDK and the gRPC resolver from outside the checkout, through a local git URL; FULL=1 also tags a release
 	$(GO) test -tags deploy -count 1 ./tests/modules
 
 .PHONY: cover
@@ -152,8 +153,8 @@ sim: ## the deterministic simulator, for SEEDS seeds
 	$(GO) test -count 1 -timeout 60m ./registry/sim -run '^TestSeeds$$' -args -seeds $(SEEDS)
 
 .PHONY: incident-model
-incident-model: ## incidents, messages, metrics and the overview against a model, for 200 seeds
-	$(GO) test -count 1 -timeout 60m ./api/internal/scenario_test -run '^TestModel$$' -args -seeds 200
+incident-model: ## incidents, messages, metrics and the overview against a model, for MODELS (200) seeds
+	$(GO) test -count 1 -timeout 60m ./api/internal/scenario_test -run '^TestModel$$' -args -seeds $(MODELS)
 
 .PHONY: virtual
 virtual: ## whole nodes under faults for HOURS of virtual time, then DRAWS actions of an operator, each with a fault; checks the histories for linearizability
@@ -264,12 +265,13 @@ powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (need
 	ROLLCALL_POWERCUTS=$(CUTS) ROLLCALL_POWERCUT_SEED=$(SEED) $(GO) test -tags e2e -count 1 -timeout 24h -v -run '^TestPowerCut' ./tests/e2e
 
 .PHONY: torture
-torture: build ## the other platforms, and the long runs of what .ci/run keeps short, as root: SEEDS, HOURS, DRAWS, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each
+torture: build ## the other platforms, and the long runs of what .ci/run keeps short, as root: ROUNDS, SEEDS, MODELS, HOURS, DRAWS, QUIET, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each
 	$(MAKE) dist PLATFORMS=all
 	$(MAKE) -o dist vulncheck
+	$(MAKE) test-modules FULL=1
 	$(MAKE) flakes FULL=1
 	$(MAKE) race FULL=1
-	$(MAKE) sim
+	$(MAKE) sim incident-model
 	$(MAKE) virtual
 	$(MAKE) conditions
 	$(MAKE) planted
