@@ -119,7 +119,7 @@ test-traced: ## the test of the example docs/examples/traced, which is a module 
 	$(GO) test -C docs/examples/traced -count 1 .
 
 .PHONY: test-modules
-test-modules: ## go install, the SDK and the gRPC resolver from outside the checkout, through a local git URL; FULL=1 also tags a release
+test-modules: ## go install, the SDK and the gRPC resolver from outside the checkout, through a local git URL
 	$(GO) test -tags deploy -count 1 ./tests/modules
 
 .PHONY: cover
@@ -268,7 +268,6 @@ powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (need
 torture: build ## the other platforms, and the long runs of what .ci/run keeps short, as root: ROUNDS, SEEDS, MODELS, HOURS, DRAWS, QUIET, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each
 	$(MAKE) dist PLATFORMS=all
 	$(MAKE) -o dist vulncheck
-	$(MAKE) test-modules FULL=1
 	$(MAKE) flakes FULL=1
 	$(MAKE) race FULL=1
 	$(MAKE) sim incident-model

@@ -449,7 +449,7 @@ func (m *model) run(script []step) error {
 	return m.wrong
 }
 
-func TestModel(t *testing.T) {
+func TestCollectorMatchesItsModel(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		cfg := Config{
 			MaxInFlight:      rapid.IntRange(1, 3).Draw(rt, "in flight"),

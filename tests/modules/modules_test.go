@@ -17,7 +17,6 @@ import (
 
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
-	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 const (
@@ -44,9 +43,6 @@ func TestUntaggedCommit(t *testing.T) {
 
 // TestRelease tags the modules in the order of a release.
 func TestRelease(t *testing.T) {
-	if !testenv.Exhaustive() {
-		t.Skip("this compiles the project once more; set FULL=1")
-	}
 	t.Parallel()
 	needTools(t)
 	o := newOutside(t)

@@ -63,7 +63,7 @@ func TestStallShowsInOpenLoopLatency(t *testing.T) {
 func TestResultHoldsMediansOfRuns(t *testing.T) {
 	cluster := newFakeCluster()
 	got, err := Run(t.Context(), Config{
-		Target: Target{Endpoints: []string{serve(t, cluster)}}, Leases: 20, Workers: 2, Duration: 50 * time.Millisecond, Runs: 3,
+		Target: Target{Endpoints: []string{serve(t, cluster)}}, Leases: 20, Workers: 2, Duration: 300 * time.Millisecond, Runs: 3,
 	})
 	if err != nil || len(got.Runs) != 3 || len(cluster.seqs) != 0 {
 		t.Fatalf("result %+v, %v, %d leases left", got, err, len(cluster.seqs))

@@ -179,7 +179,7 @@ func TestBatchRunFillsItsBatches(t *testing.T) {
 			cluster := newFakeCluster()
 			got, err := Run(t.Context(), Config{
 				Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeBatch, Codec: codec,
-				Leases: 250, Workers: 64, Batch: 100, Duration: 50 * time.Millisecond, Keep: true,
+				Leases: 250, Workers: 64, Batch: 100, Duration: 300 * time.Millisecond, Keep: true,
 			})
 			if err != nil {
 				t.Fatal(err)
@@ -258,7 +258,7 @@ func TestDeadEndpointIsLeftForALivingOne(t *testing.T) {
 	cluster := newFakeCluster()
 	dead := httptest.NewServer(cluster)
 	dead.Close()
-	got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{dead.URL, serve(t, cluster)}}, Leases: 8, Workers: 4, Duration: 50 * time.Millisecond})
+	got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{dead.URL, serve(t, cluster)}}, Leases: 8, Workers: 4, Duration: 300 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}

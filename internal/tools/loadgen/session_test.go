@@ -206,7 +206,7 @@ func TestSessionRunRenewsOverWebSockets(t *testing.T) {
 func TestSessionReconnects(t *testing.T) {
 	cluster := &fakeSessions{fakeCluster: newFakeCluster(), limit: 20}
 	got, err := Run(t.Context(), Config{
-		Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeSession, Pipeline: 4, Leases: 8, Workers: 1, Duration: 200 * time.Millisecond,
+		Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeSession, Pipeline: 4, Leases: 8, Workers: 1, Duration: time.Second,
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -245,7 +245,7 @@ func TestRefusedSessionIsReported(t *testing.T) {
 	}
 	dead := serve(t, http.NotFoundHandler())
 	got, err := Run(t.Context(), Config{
-		Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeSession, Leases: 2, Workers: 1, Duration: 50 * time.Millisecond,
+		Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeSession, Leases: 2, Workers: 1, Duration: 300 * time.Millisecond,
 	})
 	if err != nil || got.Renewals != 0 || got.ErrorCodes["overloaded"] == 0 || got.Failed() == nil {
 		t.Errorf("result %+v, %v", got, err)
