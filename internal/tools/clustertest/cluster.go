@@ -5,6 +5,7 @@ package clustertest
 
 import (
 	"context"
+	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -34,9 +35,22 @@ func New(t testing.TB, cfg localcluster.Config) *Cluster {
 	t.Cleanup(func() {
 		if c.Close(); t.Failed() {
 			t.Log(c.Logs())
+			logs, _ := filepath.Glob(filepath.Join(cfg.Dir, "*.log")) // the pattern is valid
+			keepLogs(t, logs...)
 		}
 	})
 	return &Cluster{Cluster: c, t: t}
+}
+
+// keepLogs copies files to a new directory, which go test -artifacts keeps.
+func keepLogs(t testing.TB, files ...string) {
+	dir, err := os.MkdirTemp(t.ArtifactDir(), "logs")
+	check(t, err)
+	for _, file := range files {
+		if text, err := os.ReadFile(file); err == nil { // a process that never started has no log
+			check(t, os.WriteFile(filepath.Join(dir, filepath.Base(file)), text, 0o600))
+		}
+	}
 }
 
 // Secure gives the nodes a new cluster secret. They then serve only HTTPS, which WaitReady and
@@ -85,12 +99,13 @@ func Await(t testing.TB, timeout time.Duration, probe func(context.Context) erro
 
 // NewProcess prepares a process and starts nothing.
 func NewProcess(t testing.TB, name string) *localcluster.Process {
-	p := &localcluster.Process{Name: name, LogFile: filepath.Join(t.TempDir(), "log")}
+	p := &localcluster.Process{Name: name, LogFile: filepath.Join(t.TempDir(), url.PathEscape(name)+".log")}
 	t.Cleanup(func() {
 		if p.Kill(); t.Failed() {
 			log, _ := os.ReadFile(p.LogFile) // there is none before the first start
 			lines := strings.Split(strings.TrimSpace(string(log)), "\n")
 			t.Logf("the end of the log of %s:\n%s", name, strings.Join(lines[max(0, len(lines)-25):], "\n"))
+			keepLogs(t, p.LogFile)
 		}
 	})
 	return p
