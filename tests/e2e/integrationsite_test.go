@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
 	"time"
 
@@ -114,18 +113,9 @@ func (s *site) isolate(program ...string) *exec.Cmd {
 // startDaemon runs a program until the test ends.
 func (s *site) startDaemon(program ...string) {
 	s.t.Helper()
-	var log strings.Builder
-	cmd := s.isolate(program...)
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = &log, &log, &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
+	if err := clustertest.NewProcess(s.t, program[0]).Start(s.isolate(program...)); err != nil {
 		s.t.Fatal(err)
 	}
-	s.t.Cleanup(func() {
-		_ = cmd.Wait() // the end of the test's context has killed it
-		if s.t.Failed() {
-			s.t.Logf("the last of %s's log:\n%s", program[0], log.String()[max(0, log.Len()-4_000):])
-		}
-	})
 }
 
 // addInstance starts and registers an instance of web, and returns its epoch. The instance

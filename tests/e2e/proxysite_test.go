@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // proxyProgram says how to run a proxy with the blocks of docs/operating/proxies.md.
@@ -142,27 +144,21 @@ func (r runningProxy) command(ns string, args ...string) *exec.Cmd {
 // startProgram runs a program until the test ends, and returns a function that reads its output.
 func startProgram(t *testing.T, cmd *exec.Cmd) (output func() string) {
 	t.Helper()
-	log, err := os.OpenFile(filepath.Join(t.TempDir(), "log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
-	if err != nil {
-		t.Fatal(err)
+	p := clustertest.NewProcess(t, filepath.Base(cmd.Path))
+	p.Launch = func(cmd *exec.Cmd) error {
+		cmd.SysProcAttr.Pdeathsig = syscall.SIGTERM // SIGKILL would orphan the workers of nginx
+		return cmd.Start()
 	}
-	defer log.Close()
-	cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = log, log, &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGTERM}
-	if err := cmd.Start(); err != nil {
+	if err := p.Start(cmd); err != nil {
 		t.Fatal(err)
-	}
-	output = func() string {
-		text, _ := os.ReadFile(log.Name())
-		return string(text)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM)
 		kill := time.AfterFunc(2*time.Second, func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
 		defer kill.Stop()
-		_ = cmd.Wait()
-		if text := output(); t.Failed() {
-			t.Logf("the last of the output of %s:\n%s", cmd, text[max(0, len(text)-2_000):])
-		}
+		p.Stop(time.Minute)
 	})
-	return output
+	return func() string {
+		text, _ := os.ReadFile(p.LogFile)
+		return string(text)
+	}
 }
