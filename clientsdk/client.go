@@ -73,7 +73,7 @@ func New(config Config) (*Client, error) {
 	c := &Client{
 		config:    config,
 		endpoints: newRotation(newNodeList(credentials.endpoints)),
-		clock:     clock{boot: sinceBoot},
+		clock:     newClock(),
 		meter:     newMeter(config.Warning, config.Critical),
 		log:       config.Logger,
 

@@ -11,7 +11,6 @@ import (
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 )
@@ -117,7 +116,6 @@ func inBubble(t *testing.T, handle streams, f func(t *testing.T, c *Client)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.clock.boot = func() (d time.Duration) { return 0 }
 		f(t, c)
 		_ = c.Close()
 	})

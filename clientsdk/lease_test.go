@@ -213,9 +213,17 @@ func TestClockTakesTheGreater(t *testing.T) {
 	})
 }
 
-func TestSinceBootRuns(t *testing.T) {
-	before := sinceBoot()
-	if before < 0 || sinceBoot() < before {
-		t.Errorf("boot clock ran from %v to %v", before, sinceBoot())
+func TestBootClockRunsOnlyInRealTime(t *testing.T) {
+	c := newClock()
+	before := c.boot()
+	time.Sleep(20 * time.Millisecond)
+	if after := c.boot(); before < 0 || after <= before {
+		t.Errorf("boot clock ran from %v to %v", before, after)
 	}
+	synctest.Test(t, func(t *testing.T) {
+		c := newClock()
+		if got := c.since(c.now()); got != 0 {
+			t.Errorf("%v passed in a bubble whose time stood still", got)
+		}
+	})
 }
