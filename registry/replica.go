@@ -184,6 +184,20 @@ func (r *Replica) TimeLeft(epoch uint64, mono time.Duration) time.Duration {
 	return time.Duration(r.Remaining(slot, mono)) * time.Millisecond
 }
 
+// RoutineTTL returns the TTL of a lease if its renewal with that seq is in no hurry, else 0. That takes
+// a new seq, more than half of the TTL left, and a lease that does not contend for a lock.
+func (r *Replica) RoutineTTL(epoch, seq uint64, mono time.Duration) time.Duration {
+	slot, ok := r.leases.FindEpoch(epoch)
+	if !ok {
+		return 0
+	}
+	l := r.leases.At(slot)
+	if seq <= l.Seq || l.IsContender() || r.Remaining(slot, mono) <= int64(l.TTL/2) {
+		return 0
+	}
+	return time.Duration(l.TTL) * time.Millisecond
+}
+
 // Version identifies the content of a replica at a moment. Every entry that the replica
 // applies makes a new version, also in a replay. Versions are valid in this process only,
 // and do not keep the replica in memory. No replica has the zero Version.

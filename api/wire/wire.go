@@ -149,7 +149,13 @@ type Renewed struct {
 	Pending          int    `json:"pending"`
 	Duplicate        bool   `json:"duplicate"`
 	Revision         uint64 `json:"revision"`
+	WaitedMS         int64  `json:"waited_ms,omitempty"` // see HeaderBackground
 }
+
+// A heartbeat may set HeaderBackground to "true" if nobody waits for its response. The node may then
+// delay it by up to a thirtieth of the TTL, so that many renewals share one commit, and reports that
+// time as Renewed.WaitedMS. It is a header because older nodes refuse unknown fields.
+const HeaderBackground = "Rollcall-Background"
 
 // Heartbeats is the body of POST /v1/heartbeats: up to MaxBeats heartbeats, each a pair of
 // epoch and seq.

@@ -68,6 +68,8 @@ type Batch struct {
 	Commands []registry.Command
 	// Routine says that the batch is part of a quick succession with nothing but heartbeats.
 	Routine bool
+	// Background says that the batch has only beats that can wait for another Handover.
+	Background bool
 	// Retryable says that the batch is sent again even after an indeterminate failure.
 	Retryable bool
 }
@@ -177,7 +179,7 @@ type Collector struct {
 	barrier    *unit // the unit that barriers join
 	burials    burials
 	flights    []*flight
-	beatsDue   time.Time // until when all queued beats can wait
+	beatsDue   time.Time // until when all queued beats can wait, or could; zero if the first could not
 	usualBeats int       // number of beats in the last beatUnit, for the capacity of the next one
 }
 
@@ -187,7 +189,8 @@ type attachment struct {
 	leading      bool
 	inFlight     int
 	lastSent     time.Time
-	beatsOnly    int // batches in a row that had only beats, and followed each other closely
+	lastTook     time.Duration // to commit a batch
+	beatsOnly    int           // batches in a row that had only beats, and followed each other closely
 	returning    returning
 	carried      load      // sum of the batches in flight
 	sentRenewals bool      // the last batch had renewals; on a follower the next one has other commands
@@ -276,13 +279,13 @@ func refuseUnits(units []*unit, err error) {
 	}
 }
 
-// enqueueUnit adds a new unit to its queue, or refuses it if there is no room. The
-// caller holds the lock.
-func (c *Collector) enqueueUnit(u *unit) error {
+// enqueueUnit adds a new unit to its queue, or refuses it if there is no room. Its beats
+// can wait until due. The caller holds the lock.
+func (c *Collector) enqueueUnit(u *unit, due time.Time) error {
 	if err := c.checkRoom(u.load); err != nil {
 		return err
 	}
-	c.noteArrival(&u.load, time.Time{})
+	c.noteArrival(&u.load, due)
 	c.appendUnit(u)
 	c.wakeRun()
 	return nil

@@ -52,9 +52,10 @@ func (c *Collector) fillBatch(now time.Time) (*flight, time.Duration) {
 	}
 	c.attached.returning = returning{}
 	f := &flight{target: c.attached, sent: now}
-	f.units, f.load = c.takeUnits()
+	f.units, f.load = c.takeUnits(now)
 	c.attached.carried.add(f.load)
 	f.batch.Retryable = f.load.commands == 0
+	f.batch.Background = f.load.urgent+f.load.parts == 0 && c.beatsDue.After(now)
 	f.decisions = c.burials.takeUpTo(c.cfg.MaxBatchBurials, c.renewals.front, c.commands.front)
 	if c.attached.beatsOnly++; f.load.urgent+f.load.parts+len(f.decisions) > 0 || now.Sub(c.attached.lastSent) > c.cfg.MaxLinger {
 		c.attached.beatsOnly = 0
@@ -85,12 +86,13 @@ func (c *Collector) nextQueues() []*queue {
 
 // takeUnits removes as many units from the queues as fit into one batch, renewals
 // first.
-func (c *Collector) takeUnits() (units []*unit, sum load) {
+func (c *Collector) takeUnits(now time.Time) (units []*unit, sum load) {
 	for _, q := range c.nextQueues() {
 		for u := q.front; u != nil && (len(units) == 0 || c.cfg.fits(sum, u)); u = q.front {
 			if u == c.beatUnit {
 				c.usualBeats = u.verified.Len()
 			}
+			u.since = c.overdueSince(u, now)
 			c.removeUnit(u)
 			u.dropAbandoned()
 			sum.add(u.load)
@@ -169,7 +171,9 @@ func (c *Collector) endFlight(f *flight, err error) []*unit {
 	f.target.carried.sub(f.load)
 	c.noteOutcome(f.target, err)
 	if err == nil {
-		c.expectReturns(f, time.Now())
+		now := time.Now()
+		f.target.lastTook = now.Sub(f.sent)
+		c.expectReturns(f, now)
 	}
 	defer c.wakeRun()
 	decided := c.decidedUnits(f, err)

@@ -1,6 +1,10 @@
 package collector
 
-import "time"
+import (
+	"time"
+
+	"github.com/rollcall/rollcall/registry"
+)
 
 // Evidence is what a collector can show of its sink's ability to commit renewals.
 type Evidence struct {
@@ -9,7 +13,7 @@ type Evidence struct {
 	Commits bool
 	// Awaited is for how long the next commit has been due; 0 if no request waits.
 	Awaited time.Duration
-	// Oldest is the age of the oldest request, queued or in flight.
+	// Oldest is the age of the oldest request, queued or in flight, without the time for which it chose to wait.
 	Oldest time.Duration
 }
 
@@ -21,10 +25,11 @@ func (c *Collector) Evidence() Evidence {
 	a := c.attached
 	e := Evidence{Commits: a.commits && !a.lapsed, Awaited: c.oldestInFlight()}
 	a.lapsed = false
+	now := time.Now()
 	include := func(units ...*unit) {
 		for _, u := range units {
 			if u != nil {
-				e.Oldest = max(e.Oldest, time.Since(u.since))
+				e.Oldest = max(e.Oldest, now.Sub(c.overdueSince(u, now)))
 			}
 		}
 	}
@@ -38,6 +43,13 @@ func (c *Collector) Evidence() Evidence {
 		}
 	}
 	return e
+}
+
+// CommitsQuickly reports whether the sink committed its last batch in less than registry.StallAfter.
+func (c *Collector) CommitsQuickly() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.attached.commits && c.attached.lastTook < registry.StallAfter
 }
 
 // noteOutcome records the outcome of a batch, or the refusal of a renewal.

@@ -202,7 +202,7 @@ func (b *bench) await(ctx context.Context) <-chan answer {
 
 func (b *bench) forward(commands ...registry.Command) <-chan answer {
 	c := make(chan answer, 2)
-	b.ProposeFrame(commands, func(r []registry.Result, commit Commit, err error) {
+	b.ProposeFrame(Batch{Commands: commands}, func(r []registry.Result, commit Commit, err error) {
 		a := answer{commit: commit, err: err}
 		for _, one := range r {
 			a.beats = append(a.beats, one.Beats...)

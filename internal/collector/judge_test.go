@@ -164,7 +164,7 @@ func full(t testing.TB, beats int) *Collector {
 	c := New(Config{})
 	c.Attach(newHand(), true)
 	for first := 1; first < beats; first += 10_000 {
-		c.ProposeFrame([]registry.Command{&registry.Renew{Beats: span(uint64(first), 10_000)}}, func(_ []registry.Result, _ Commit, err error) {
+		c.ProposeFrame(Batch{Commands: []registry.Command{&registry.Renew{Beats: span(uint64(first), 10_000)}}}, func(_ []registry.Result, _ Commit, err error) {
 			t.Errorf("a frame was answered: %v", err)
 		})
 	}

@@ -2,6 +2,10 @@ package collector
 
 import "time"
 
+// Handover is how long before they are due a follower sends beats that can wait, and how long the
+// leader then keeps them. So the beats that are due at the same time on all nodes share one entry.
+const Handover = 16 * time.Millisecond
+
 // departure returns when the next batch may leave, unless more requests arrive. An entry costs a
 // sync on every node, so a small batch waits for requests that can share it.
 func (c *Collector) departure() time.Time {
@@ -23,6 +27,21 @@ func later(a, b time.Time) time.Time {
 	return b
 }
 
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
+}
+
+// overdueSince returns since when a queued unit has waited for another reason than its own leave to linger.
+func (c *Collector) overdueSince(u *unit, now time.Time) time.Time {
+	if u.queue != &c.renewals {
+		return u.since
+	}
+	return later(u.since, earlier(c.beatsDue, now))
+}
+
 // lingersUntil returns until when every queued request can wait. Commands linger on a follower
 // only while it has a batch in flight, which keeps its other batches free for urgent ones.
 func (c *Collector) lingersUntil() time.Time {
@@ -30,18 +49,26 @@ func (c *Collector) lingersUntil() time.Time {
 	if c.waiting.urgent > 0 || command != nil && !c.attached.leading && c.attached.inFlight == 0 {
 		return time.Time{}
 	}
+	due := c.beatsDue
+	if !c.attached.leading && !due.IsZero() {
+		due = due.Add(-Handover)
+	}
 	if command != nil {
-		if until := command.since.Add(c.cfg.MaxLinger / 4); c.renewals.front == nil || until.Before(c.beatsDue) {
+		if until := command.since.Add(c.cfg.MaxLinger / 4); c.renewals.front == nil || until.Before(due) {
 			return until
 		}
 	}
-	return c.beatsDue
+	return due
 }
 
 // noteArrival counts requests that are about to be queued. Their beats can wait until due.
 func (c *Collector) noteArrival(l *load, due time.Time) {
-	if l.hasRenewals() && (c.renewals.front == nil || due.Before(c.beatsDue)) {
+	switch {
+	case !l.hasRenewals():
+	case c.renewals.front == nil:
 		c.beatsDue = due
+	case due.Before(c.beatsDue):
+		c.beatsDue = earlier(c.beatsDue, later(due, time.Now()))
 	}
 	c.attached.returning.beats -= l.beats
 	c.attached.returning.parts -= l.parts

@@ -27,7 +27,7 @@ func TestLinger(t *testing.T) {
 	}{
 		{"a beat leaves at once", true, func(b *bench) { b.beat(b.ctx, 1, 1) }, 0},
 		{"unless it can wait", true, func(b *bench) { b.linger(80) }, 80 * time.Millisecond},
-		{"the earliest counts", false, func(b *bench) { b.linger(80); b.linger(30); b.linger(50) }, 30 * time.Millisecond},
+		{"the earliest counts", false, func(b *bench) { b.linger(80); b.linger(30); b.linger(50) }, 30*time.Millisecond - Handover},
 		{"another beat ends the wait", true, func(b *bench) { b.linger(80); b.beat(b.ctx, 2, 1) }, 0},
 		{"and so does a frame", true, func(b *bench) { b.linger(80); b.forward(&registry.Renew{Beats: span(1, 2)}) }, 0},
 		{"a command does not wait", true, func(b *bench) { b.linger(80); b.do(b.ctx, grant("a")) }, 0},
@@ -177,7 +177,7 @@ func (l link) Send(b *Batch, done func([]registry.Result, Commit, error)) {
 	const hop = 100 * time.Microsecond
 	l.frames.Add(1)
 	time.AfterFunc(hop, func() {
-		l.leader.ProposeFrame(b.Commands, func(r []registry.Result, at Commit, err error) {
+		l.leader.ProposeFrame(*b, func(r []registry.Result, at Commit, err error) {
 			time.AfterFunc(hop, func() { done(r, at, err) })
 		})
 	})

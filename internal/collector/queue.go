@@ -15,7 +15,7 @@ type unit struct {
 	queue      *queue // nil while the unit is in flight and after it was answered
 	prev, next *unit
 	id         uint64    // ascending in the order of arrival
-	since      time.Time // when its first request arrived
+	since      time.Time // when its first request arrived; once it was sent, see Collector.overdueSince
 	load       load      // its share of Collector.waiting
 
 	trusted  bool               // the unit begins with a Renew of NS "" …

@@ -78,7 +78,7 @@ func (c *Collector) Propose(ctx context.Context, cmd registry.Command) (registry
 func (c *Collector) ProposeInOrder(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, Commit, error) {
 	u := c.newCommandUnit(cmd)
 	c.mu.Lock()
-	err := c.enqueueUnit(u)
+	err := c.enqueueUnit(u, time.Time{})
 	c.mu.Unlock()
 	if err != nil {
 		return registry.Result{}, Commit{}, err
@@ -118,7 +118,7 @@ func (c *Collector) joinBarrier() (*unit, error) {
 		return c.barrier, nil
 	}
 	u := newUnit()
-	if err := c.enqueueUnit(u); err != nil {
+	if err := c.enqueueUnit(u, time.Time{}); err != nil {
 		return nil, err
 	}
 	c.barrier = u
@@ -130,10 +130,14 @@ func (c *Collector) joinBarrier() (*unit, error) {
 // each command, or ErrOverloaded, or ErrNotSent if this node does not lead and nothing
 // was proposed, or another error of the sink. The collector never retries a frame,
 // because the follower does.
-func (c *Collector) ProposeFrame(commands []registry.Command, done func([]registry.Result, Commit, error)) {
-	u := c.newCommandUnit(commands...)
+func (c *Collector) ProposeFrame(b Batch, done func([]registry.Result, Commit, error)) {
+	u := c.newCommandUnit(b.Commands...)
 	u.reply, u.retryable = done, false
-	if err := c.enqueueFrame(u); err != nil {
+	var due time.Time
+	if b.Background {
+		due = time.Now().Add(Handover)
+	}
+	if err := c.enqueueFrame(u, due); err != nil {
 		done(nil, Commit{}, err)
 	}
 }
@@ -148,13 +152,13 @@ func (c *Collector) newCommandUnit(commands ...registry.Command) *unit {
 	return u
 }
 
-func (c *Collector) enqueueFrame(u *unit) error {
+func (c *Collector) enqueueFrame(u *unit, due time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if !c.attached.leading {
 		return fmt.Errorf("%w: this node is not the leader", ErrNotSent)
 	}
-	return c.enqueueUnit(u)
+	return c.enqueueUnit(u, due)
 }
 
 // awaitDone returns nil when done is closed, or the reason why the caller must stop

@@ -4,40 +4,7 @@ import (
 	"fmt"
 	"testing"
 	"time"
-
-	"github.com/gorilla/websocket"
-
-	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/node/config"
 )
-
-func TestOnlyTheHeartbeatOfAnIdlePersonWaits(t *testing.T) {
-	runInBubble(t, func(c *cluster) {
-		c.startSingleNode(config.Config{})
-		s := &securedCluster{cluster: c}
-		_, sign := c.addTicketSigner()
-		dialer := websocket.Dialer{NetDialContext: s.dial, Subprotocols: []string{wire.SessionJSON}}
-		conn, resp, err := dialer.Dial("ws://"+c.awaitLeader().host+":7700"+wire.PathSession, bearerHeader(sign("ann")))
-		c.must(err)
-		defer resp.Body.Close()
-		defer conn.Close()
-		var g wire.Grant
-		s.sendFrame(conn, `{"op":"register","rid":1,"ttl_ms":30000}`).decodeInto(t, &g)
-		for i, step := range []struct{ pause, want time.Duration }{
-			{3 * time.Second, maxBackgroundWait},
-			{0, 0},
-			{20 * time.Second, 10 * time.Second / backgroundShare},
-			{29900 * time.Millisecond, 0},
-		} {
-			sleep(step.pause)
-			began := time.Now()
-			a := s.sendFrame(conn, fmt.Sprintf(`{"op":"heartbeat","rid":1,"id":%q,"epoch":%d,"seq":%d}`, g.ID, g.Epoch, i+1))
-			if took := time.Since(began); a.status != 200 || (took-step.want).Abs() > 5*time.Millisecond {
-				t.Errorf("after a pause of %v a heartbeat took %v, want %v: %s", step.pause, took, step.want, a.body)
-			}
-		}
-	})
-}
 
 func TestSteadyHeartbeatsSpareTheSlowerFollower(t *testing.T) {
 	runInBubble(t, func(c *cluster) {

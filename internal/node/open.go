@@ -236,6 +236,7 @@ func (n *Node) openForwarding() error {
 		ServerID:  n.serverID,
 		Route:     n.route,
 		Dial:      n.dialLeader,
+		IsOlder:   n.runsOlderRelease,
 		OnPulse:   n.pulses.Handle,
 		OnLink:    func(ctx context.Context, link *forward.Link) { n.space.Report(ctx, link) },
 		OnUnlink:  func() { n.space.SetLeaderRefuses(false) },

@@ -147,7 +147,14 @@ func (n *Node) BeatLater(ns, id string, epoch, seq uint64, w api.BeatWaiter, tok
 		return
 	}
 	if n.holdsEpoch(ns, id, epoch) {
-		n.collector.BeatLater(epoch, seq, n.beatDue(epoch, w, began), &laterBeat{n, w, began}, token)
+		later, due := &laterBeat{node: n, to: w, began: began}, time.Time{}
+		if background, ok := w.(api.BackgroundWaiter); ok {
+			later.to, later.wait = background.BeatWaiter, n.backgroundWait(epoch, seq)
+		}
+		if later.wait > 0 {
+			due = began.Add(later.wait)
+		}
+		n.collector.BeatLater(epoch, seq, due, later, token)
 		return
 	}
 	if !n.workers.Go(func() {
@@ -159,24 +166,6 @@ func (n *Node) BeatLater(ns, id string, epoch, seq uint64, w api.BeatWaiter, tok
 	}
 }
 
-// A background heartbeat waits for other requests for 1/backgroundShare of the time that its lease
-// has left, and at most for maxBackgroundWait.
-const (
-	backgroundShare   = 250
-	maxBackgroundWait = 100 * time.Millisecond
-)
-
-// beatDue returns until when a heartbeat may wait for others that share its entry; zero if its
-// client may be waiting for the response.
-func (n *Node) beatDue(epoch uint64, w api.BeatWaiter, now time.Time) (due time.Time) {
-	if _, ok := w.(api.BackgroundWaiter); ok {
-		n.store.View(func(r *registry.Replica, mono time.Duration) {
-			due = now.Add(min(r.TimeLeft(epoch, mono)/backgroundShare, maxBackgroundWait))
-		})
-	}
-	return due
-}
-
 // errNodeStopped answers beats that come after the node has stopped.
 var errNodeStopped = fmt.Errorf("%w: this node has stopped", api.ErrNoLeader)
 
@@ -185,10 +174,21 @@ type laterBeat struct {
 	node  *Node
 	to    api.BeatWaiter
 	began time.Time
+	wait  time.Duration // the longest time for which the beat waits on purpose
+}
+
+// waitObserver is an optional interface, see api.BackgroundWaiter.
+type waitObserver interface {
+	BeatWaited(token uint64, d time.Duration)
 }
 
 // BeatDone is called by the collector, and does not block.
 func (l *laterBeat) BeatDone(token uint64, r registry.BeatResult, at collector.Commit, err error) {
+	if l.wait > 0 {
+		if o, ok := l.to.(waitObserver); ok {
+			o.BeatWaited(token, min(l.wait, time.Since(l.began)))
+		}
+	}
 	if err != nil || r.Code == registry.OK || r.Code == registry.Duplicate {
 		l.to.BeatDone(token, r, at.Revision, toAPIError(err))
 		return

@@ -19,7 +19,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/notify"
-	"github.com/rollcall/rollcall/registry"
 )
 
 // Loop serves an HTTP/1.1 connection (RFC 9112) on which only heartbeats, registrations
@@ -49,10 +48,7 @@ type Loop struct {
 
 	access access.Cached // what is known of the last token
 
-	answered chan struct{} // of capacity 1: BeatDone has set the three fields below
-	result   registry.BeatResult
-	revision uint64
-	err      error
+	beat ops.PendingBeat
 
 	waits    waits
 	now      time.Time // when the last answer was ready
@@ -77,7 +73,7 @@ var idleLoops = sync.Pool{New: func() any { return new(Loop) }}
 // releases it.
 func (s *Server) newLoop(c *conns.Conn) *Loop {
 	l := idleLoops.Get().(*Loop)
-	l.conn, l.server, l.now, l.answered = c, s, time.Now(), make(chan struct{}, 1)
+	l.conn, l.server, l.now = c, s, time.Now()
 	s.Pool.TrackConn(c)
 	return l
 }
@@ -256,8 +252,7 @@ func (l *Loop) perform(dst []byte) (status int, body []byte, err error) {
 	return l.performWrite(dst)
 }
 
-// renewLease gives the beat to the node and waits for BeatDone, which the node calls
-// within 2 s.
+// renewLease gives the beat to the node and waits for its result.
 func (l *Loop) renewLease(dst []byte) (int, []byte, error) {
 	b, err := params.DecodeBeat(l.asked.body, codec.JSON)
 	if err == nil {
@@ -266,19 +261,12 @@ func (l *Loop) renewLease(dst []byte) (int, []byte, error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	l.server.Node.BeatLater(l.ns, l.id, b.Epoch, b.Seq, l, 0)
-	<-l.answered
-	renewed, err := l.server.FinishBeat(l.ns, l.id, b, l.result, l.revision, l.err)
+	b.Background = l.asked.background
+	renewed, err := l.server.Renew(l.ns, l.id, b, &l.beat)
 	if err != nil {
 		return 0, nil, err
 	}
 	return http.StatusOK, render.AppendRenewed(dst, &renewed), nil
-}
-
-// BeatDone implements backend.BeatWaiter.
-func (l *Loop) BeatDone(_ uint64, r registry.BeatResult, revision uint64, err error) {
-	l.result, l.revision, l.err = r, revision, err
-	l.answered <- struct{}{} // never blocks: only one beat is under way
 }
 
 // answerRequest answers the request that was read. It returns hot when the loop goes on.
@@ -290,9 +278,10 @@ func (l *Loop) answerRequest() verdict {
 	s, route, start := l.server, &l.server.routes[l.asked.kind], time.Now()
 	s.Metrics.InFlight.Inc()
 	l.access.Who.Trace = l.asked.trace
+	l.beat.Waited = 0
 	status, code := l.prepareAnswer(route)
 	s.Metrics.InFlight.Dec()
-	route.Metrics.Observe(status, l.now.Sub(start))
+	route.Metrics.Observe(status, l.now.Sub(start)-l.beat.Waited)
 	if s.LogsRequest(l.asked.trace) {
 		s.LogRequest(l.asked.trace, ops.Outcome{
 			RequestID: string(l.requestID), Route: route.Method + " " + route.Path, NS: l.ns, ID: l.id, Status: status, Code: code, Took: l.now.Sub(start),

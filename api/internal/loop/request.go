@@ -69,6 +69,7 @@ type hotRequest struct {
 	authorization   []byte // nil without the header
 	trace           trace.Parent
 	body            []byte
+	background      bool
 	size            int // of all of it
 
 	length                    int // of the body; 0 before it is known
@@ -158,7 +159,7 @@ func (q *hotRequest) readHeader(line []byte) bool {
 }
 
 // longestField is the length of the longest name in readField.
-const longestField = len("x-forwarded-proto")
+const longestField = len(wire.HeaderBackground)
 
 // readField reads a header. It returns false for a header, or a value, that a loop does not
 // know. Headers that the API ignores may be repeated.
@@ -193,6 +194,8 @@ func (q *hotRequest) readField(name, value []byte) bool {
 			q.trace = trace.Parent{} // as trace.Of does with two
 		}
 		return true
+	case "rollcall-background":
+		return markSeen(&q.background) && string(value) == "true"
 	case "connection":
 		return bytes.EqualFold(value, []byte("keep-alive"))
 	case "user-agent", "accept-encoding", "accept-language", "tracestate", "baggage",

@@ -13,6 +13,42 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
+// PendingBeat is the backend.BeatWaiter of a caller that has one heartbeat in flight at a time.
+// The zero value is ready.
+type PendingBeat struct {
+	Waited time.Duration // how long the node delayed the heartbeat on purpose
+
+	done     chan struct{} // capacity 1: BeatDone has set the fields below
+	result   registry.BeatResult
+	revision uint64
+	err      error
+}
+
+// BeatWaited is called by the node, see backend.BackgroundWaiter.
+func (p *PendingBeat) BeatWaited(_ uint64, d time.Duration) { p.Waited = d }
+
+// BeatDone implements backend.BeatWaiter.
+func (p *PendingBeat) BeatDone(_ uint64, r registry.BeatResult, revision uint64, err error) {
+	p.result, p.revision, p.err = r, revision, err
+	p.done <- struct{}{}
+}
+
+// Renew renews one lease, and returns within 2 s. p.Waited must be zero.
+func (s *Service) Renew(ns, id string, b params.Beat, p *PendingBeat) (wire.Renewed, error) {
+	if p.done == nil {
+		p.done = make(chan struct{}, 1)
+	}
+	var w backend.BeatWaiter = p
+	if b.Background {
+		w = backend.BackgroundWaiter{BeatWaiter: p}
+	}
+	s.Node.BeatLater(ns, id, b.Epoch, b.Seq, w, 0)
+	<-p.done
+	renewed, err := s.FinishBeat(ns, id, b, p.result, p.revision, p.err)
+	renewed.WaitedMS = p.Waited.Milliseconds()
+	return renewed, err
+}
+
 // FinishBeat counts a heartbeat and turns the node's result into an answer or a problem.
 func (s *Service) FinishBeat(ns, id string, b params.Beat, result registry.BeatResult, revision uint64, err error) (wire.Renewed, error) {
 	if s.CountBeat(ns, b, result.Code, err) {

@@ -14,6 +14,7 @@ import (
 type Beat struct {
 	Epoch, Seq uint64
 	RTT        float64 // milliseconds; negative when the client sent none
+	Background bool    // see wire.HeaderBackground
 }
 
 // maxRTT is the longest round-trip time that a client may report, in milliseconds.
@@ -49,6 +50,13 @@ func (f *Members) Beat() Beat {
 		}
 		b.RTT = math.Abs(ms) // -0 becomes 0
 	}
+	return b
+}
+
+// FrameBeat is Beat for a frame of a session, which has a member in place of wire.HeaderBackground.
+func (f *Members) FrameBeat() Beat {
+	b := f.Beat()
+	b.Background = f.flag("background")
 	return b
 }
 

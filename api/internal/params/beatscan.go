@@ -272,7 +272,7 @@ func (f *frameScan) finish() (BeatFrame, bool) {
 }
 
 // ScanBeatFrame reads {"op":"heartbeat","rid":N,"id":"…","epoch":N,"seq":N}, in
-// any order, with or without "ns" and "rtt_ms".
+// any order, with or without "ns", "rtt_ms" and "background":true.
 func ScanBeatFrame(payload []byte) (BeatFrame, bool) {
 	s, f := scanner{data: payload}, frameScan{BeatFrame: BeatFrame{Beat: Beat{RTT: -1}}}
 	ok := s.next('{') && s.frameMember(&f)
@@ -298,6 +298,11 @@ func (s *scanner) frameMember(f *frameScan) (ok bool) {
 		return f.setID(s.text())
 	case f.NS == "" && s.name(`"ns"`):
 		return f.setNS(s.text())
+	case !f.Beat.Background && s.name(`"background"`):
+		s.space()
+		f.Beat.Background = bytes.HasPrefix(s.data[s.at:], []byte("true"))
+		s.at += len("true")
+		return f.Beat.Background
 	}
 	return s.beatMember(&f.Beat)
 }

@@ -55,12 +55,15 @@ func AppendRenewed(dst []byte, a *wire.Renewed) []byte {
 	dst = append(dst, `,"duplicate":`...)
 	dst = strconv.AppendBool(dst, a.Duplicate)
 	dst = appendUint(dst, `,"revision":`, a.Revision)
+	if a.WaitedMS != 0 {
+		dst = appendInt(dst, `,"waited_ms":`, a.WaitedMS)
+	}
 	return append(dst, "}\n"...)
 }
 
 // AppendRenewedCBOR is AppendRenewed for CBOR.
 func AppendRenewedCBOR(dst []byte, a *wire.Renewed) []byte {
-	dst = codec.AppendCBORHead(dst, codec.CBORMap, 9)
+	dst = codec.AppendCBORHead(dst, codec.CBORMap, 9+min(uint64(a.WaitedMS), 1))
 	dst = codec.AppendCBORText(codec.AppendCBORText(dst, "id"), a.ID)
 	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "epoch"), codec.CBORUint, a.Epoch)
 	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "seq"), codec.CBORUint, a.Seq)
@@ -69,7 +72,11 @@ func AppendRenewedCBOR(dst []byte, a *wire.Renewed) []byte {
 	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "heartbeat_every_ms"), codec.CBORUint, uint64(a.HeartbeatEveryMS))
 	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "pending"), codec.CBORUint, uint64(a.Pending))
 	dst = codec.AppendCBORBool(codec.AppendCBORText(dst, "duplicate"), a.Duplicate)
-	return codec.AppendCBORHead(codec.AppendCBORText(dst, "revision"), codec.CBORUint, a.Revision)
+	dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "revision"), codec.CBORUint, a.Revision)
+	if a.WaitedMS != 0 {
+		dst = codec.AppendCBORHead(codec.AppendCBORText(dst, "waited_ms"), codec.CBORUint, uint64(a.WaitedMS))
+	}
+	return dst
 }
 
 // AppendBatch appends the answer to a batch as JSON.

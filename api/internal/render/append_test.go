@@ -14,6 +14,7 @@ import (
 
 func TestAppendedAnswersAreJSON(t *testing.T) {
 	renewed := wire.Renewed{ID: "a:b~1", Epoch: wire.Unknown, Seq: 2, TTLMS: 3, ExpiresInMS: 4, HeartbeatEveryMS: 5, Pending: 6, Duplicate: true, Revision: 7}
+	waited := wire.Renewed{WaitedMS: 250}
 	batch := wire.HeartbeatsResult{
 		Accepted: 1, Duplicates: 2, Revision: 3, Pending: [][2]uint64{{4, 5}, {6, 7}},
 		Rejected: []wire.RejectedBeat{{Epoch: 8, Seq: 9, Code: wire.CodeLeaseEnded}, {Epoch: 10, Seq: 11, Code: wire.CodeStaleSequence, CurrentSeq: 12}},
@@ -22,7 +23,7 @@ func TestAppendedAnswersAreJSON(t *testing.T) {
 	for _, test := range []struct {
 		got  []byte
 		want any
-	}{{AppendRenewed(nil, &renewed), renewed}, {AppendBatch(nil, &batch), batch}, {AppendBatch(nil, &empty), empty}} {
+	}{{AppendRenewed(nil, &renewed), renewed}, {AppendRenewed(nil, &waited), waited}, {AppendBatch(nil, &batch), batch}, {AppendBatch(nil, &empty), empty}} {
 		want, err := codec.EncodeJSON(test.want)
 		if err != nil || !bytes.Equal(test.got, want) {
 			t.Errorf("got %s want %s %v", test.got, want, err)
@@ -32,8 +33,8 @@ func TestAppendedAnswersAreJSON(t *testing.T) {
 
 // TestAppendedAnswersAreCBOR: what is appended by hand is what the library says.
 func TestAppendedAnswersAreCBOR(t *testing.T) {
-	for _, duplicate := range []bool{false, true} {
-		a := wire.Renewed{ID: "a:b~1", Epoch: wire.Unknown, Seq: 24, TTLMS: 300, ExpiresInMS: 70_000, HeartbeatEveryMS: 5, Duplicate: duplicate, Revision: 7}
+	for i, duplicate := range []bool{false, true} {
+		a := wire.Renewed{ID: "a:b~1", Epoch: wire.Unknown, Seq: 24, TTLMS: 300, ExpiresInMS: 70_000, HeartbeatEveryMS: 5, Duplicate: duplicate, Revision: 7, WaitedMS: 250 * int64(i)}
 		want, err := codec.EncodeCBOR(a)
 		if got := AppendRenewedCBOR(nil, &a); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("got %x want %x %v", got, want, err)

@@ -140,8 +140,7 @@ func (s *Leases) PostHeartbeat(ctx context.Context, r *exchange.Request) (exchan
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	result, revision, err := s.Node.Beat(ctx, r.NS, r.ID, b.Epoch, b.Seq)
-	renewed, err := s.FinishBeat(r.NS, r.ID, b, result, revision, err)
+	renewed, err := s.renewLease(ctx, r, b)
 	if err != nil {
 		return exchange.Response{}, err
 	}
@@ -150,6 +149,16 @@ func (s *Leases) PostHeartbeat(ctx context.Context, r *exchange.Request) (exchan
 	}
 	r.Scratch = render.AppendRenewed(r.Scratch[:0], &renewed)
 	return exchange.Response{Status: http.StatusOK, Raw: r.Scratch}, nil
+}
+
+func (s *Leases) renewLease(ctx context.Context, r *exchange.Request, b params.Beat) (wire.Renewed, error) {
+	if b.Background = r.HTTP.Header.Get(wire.HeaderBackground) == "true"; b.Background {
+		var pending ops.PendingBeat
+		defer func() { r.Start = r.Start.Add(pending.Waited) }() // the wait is no latency
+		return s.Renew(r.NS, r.ID, b, &pending)
+	}
+	result, revision, err := s.Node.Beat(ctx, r.NS, r.ID, b.Epoch, b.Seq)
+	return s.FinishBeat(r.NS, r.ID, b, result, revision, err)
 }
 
 // PostHeartbeats renews many leases of one namespace.

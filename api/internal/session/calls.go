@@ -2,6 +2,7 @@ package session
 
 import (
 	"slices"
+	"time"
 
 	"github.com/rollcall/rollcall/api/internal/params"
 )
@@ -11,8 +12,9 @@ type call struct {
 	rid    rid
 	op     string
 	weight int
-	ns, id string      // of the lease or mailbox that the request names
-	beat   params.Beat // only of a heartbeat
+	ns, id string        // of the lease or mailbox that the request names
+	beat   params.Beat   // only of a heartbeat
+	waited time.Duration // see session.BeatWaited
 }
 
 // calls holds the requests in flight of one session, and the rids that its requests and

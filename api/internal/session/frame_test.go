@@ -15,6 +15,7 @@ var frameSeeds = []string{
 	`{"op":"heartbeat","rid":0,"id":"a","epoch":1,"seq":1}`, `{"op":"heartbeat","rid":"1","id":"a","epoch":1,"seq":1}`, `{"op":"heartbeats","rid":1,"beats":[[1,2]]}`,
 	`{"op":"heartbeat","rid":1,"id":"\u0061","epoch":1,"seq":1}`, `{"op":"heartbeat","rid":1,"id":"a","id":"a","epoch":1,"seq":1}`, `{"op":"heartbeat","rid":1,"id":"a","ns":"","epoch":1,"seq":1}`,
 	`{"id" "epoch":5,"seq":1,"op":"heartbeat","rid":1,"id":"x"}`, `{"op" "rid":7,"op":"heartbeat","id":"x","epoch":5,"seq":1}`,
+	`{"op":"heartbeat","rid":1,"id":"a","epoch":1,"seq":1,"background": true}`, `{"op":"heartbeat","background":false,"rid":1,"id":"a","epoch":1,"seq":1}`, `{"background":tr`,
 	`{"op":"register","rid":1,"id":"a"}`, `{"op":"send","rid":1.5,"to":"a","body":[1,{"x":null}]}`, `{"op":"watch","rid":"w","tag":"v2"}`, `{"op":"unwatch","rid":-1,"watch":"w"}`,
 	`{"op":"ack","rid":1,"id":"a","up_to":1}`, `{"op":"leave","rid":1,"id":"a","epoch":1}`, `{"rid":1,"rid":2}`, `[]`, ``, "\xa2\x62op\x65watch\x63rid\x01",
 }
@@ -72,7 +73,7 @@ func checkScannedFrame(t *testing.T, format *frameFormat, payload []byte, scanne
 	f := params.MembersOf(v)
 	r, _ := takeRID(f, "rid")
 	op, _ := f.TakeKind("op", codec.Text)
-	general := params.BeatFrame{RID: r.n, NS: f.NamespaceOr(""), ID: f.LeaseID("id"), Beat: f.Beat()}
+	general := params.BeatFrame{RID: r.n, NS: f.NamespaceOr(""), ID: f.LeaseID("id"), Beat: f.FrameBeat()}
 	if err := f.Done(); err != nil || op.Text != wire.OpHeartbeat || general != scanned || r != (rid{kind: codec.Number, n: r.n}) {
 		t.Fatalf("%q: scanned %+v, decoded %+v, %v", payload, scanned, general, err)
 	}

@@ -2,6 +2,7 @@ package session
 
 import (
 	"context"
+	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
@@ -25,7 +26,7 @@ func (c *session) renewLease(q *call) {
 	switch token, ok := c.beginCall(*q); {
 	case ok && len(lapsed) > 0:
 		c.renewWithout(lapsed, *q, token)
-	case ok && c.caller.HasTicket() && !c.isGoSDK && c.wasIdle(): // the Go SDK grades its connection by this round trip
+	case ok && (q.beat.Background || c.caller.HasTicket() && !c.isGoSDK && c.wasIdle()): // older Go SDKs take a wait for a slow link
 		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, backend.BackgroundWaiter{BeatWaiter: c}, token)
 	case ok:
 		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, c, token)
@@ -35,12 +36,21 @@ func (c *session) renewLease(q *call) {
 // renewDecoded is renewLease for a heartbeat that scanHeartbeat did not recognize.
 func (c *session) renewDecoded(q *call, f *params.Members) {
 	q.id = f.LeaseID("id")
-	q.beat = f.Beat()
+	q.beat = f.FrameBeat()
 	if err := f.Done(); err != nil {
 		c.sendError(q, err)
 		return
 	}
 	c.renewLease(q)
+}
+
+// BeatWaited is called by the node, see backend.BackgroundWaiter.
+func (c *session) BeatWaited(token uint64, d time.Duration) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if q := &c.calls.slots[token]; q.beat.Background {
+		q.waited = d
+	}
 }
 
 // BeatDone answers a heartbeat. The node calls it, and it must not wait for the node,
@@ -74,6 +84,7 @@ func (c *session) refuseBeat(q call, r registry.BeatResult) {
 // yet, it will.
 func (c *session) answerRenewed(q *call, r *registry.BeatResult, revision uint64) {
 	renewed := render.Renewed(q.id, q.beat.Epoch, q.beat.Seq, r, revision)
+	renewed.WaitedMS = q.waited.Milliseconds()
 	// The functions are called by name, and not through c.format, so that these two
 	// arrays stay on the stack.
 	var body, frame [512]byte

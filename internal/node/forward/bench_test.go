@@ -104,11 +104,11 @@ func frames(b *testing.B, f func(b *testing.B, n int)) {
 func BenchmarkEncodeBatchFrame(b *testing.B) {
 	frames(b, func(b *testing.B, n int) {
 		commands, _ := forwarded(n)
-		frame := appendBatch(nil, commands)
+		frame := appendBatch(nil, collector.Batch{Commands: commands})
 		b.SetBytes(int64(len(frame)))
 		b.ReportAllocs()
 		for b.Loop() {
-			frame = appendBatch(frame[:0], commands)
+			frame = appendBatch(frame[:0], collector.Batch{Commands: commands})
 		}
 	})
 }
@@ -117,7 +117,7 @@ func BenchmarkEncodeBatchFrame(b *testing.B) {
 func BenchmarkDecodeBatchFrame(b *testing.B) {
 	frames(b, func(b *testing.B, n int) {
 		commands, _ := forwarded(n)
-		frame := appendBatch(nil, commands)
+		frame := appendBatch(nil, collector.Batch{Commands: commands})
 		b.SetBytes(int64(len(frame)))
 		b.ReportAllocs()
 		for b.Loop() {
@@ -161,13 +161,13 @@ func BenchmarkDecodeResultsFrame(b *testing.B) {
 func TestFramesTakeNoMemoryForABeat(t *testing.T) {
 	for _, n := range []int{1, 8000} {
 		commands, results := forwarded(n)
-		batch, answer := appendBatch(nil, commands), appendResults(nil, results, collector.Commit{})
+		batch, answer := appendBatch(nil, collector.Batch{Commands: commands}), appendResults(nil, results, collector.Commit{})
 		for _, c := range []struct {
 			what string
 			most float64
 			f    func()
 		}{
-			{"encoding a batch", 0, func() { batch = appendBatch(batch[:0], commands) }},
+			{"encoding a batch", 0, func() { batch = appendBatch(batch[:0], collector.Batch{Commands: commands}) }},
 			{"decoding a batch", 2, func() { _, _ = parseBatch(batch) }},
 			{"encoding results", 0, func() { answer = appendResults(answer[:0], results, collector.Commit{}) }},
 			{"decoding results", 2, func() { _, _, _ = parseResults(answer) }},

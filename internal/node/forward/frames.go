@@ -24,8 +24,11 @@ const (
 	frameAnswer
 )
 
-// batchBarrier marks a batch without commands, which gets a log entry all the same.
-const batchBarrier byte = 1
+// Kinds of batches, besides 0.
+const (
+	batchBarrier    byte = 1 // has no commands, and gets a log entry all the same
+	batchBackground byte = 2 // see collector.Batch.Background; 21cc0280 and earlier refuse it
+)
 
 // Causes of a frameRefused.
 const (
@@ -38,28 +41,31 @@ const (
 // ErrFrame is returned for a malformed frame.
 var ErrFrame = errors.New("malformed frame")
 
-func appendBatch(b []byte, commands []registry.Command) []byte {
-	if len(commands) == 0 {
+func appendBatch(b []byte, batch collector.Batch) []byte {
+	switch {
+	case len(batch.Commands) == 0:
 		return append(b, batchBarrier)
+	case batch.Background:
+		return registry.AppendCommands(append(b, batchBackground), batch.Commands)
 	}
-	return registry.AppendCommands(append(b, 0), commands)
+	return registry.AppendCommands(append(b, 0), batch.Commands)
 }
 
-func parseBatch(b []byte) ([]registry.Command, error) {
+func parseBatch(b []byte) (collector.Batch, error) {
 	switch {
 	case len(b) == 1 && b[0] == batchBarrier:
-		return nil, nil
-	case len(b) < 2 || b[0] != 0:
-		return nil, fmt.Errorf("%w: batch", ErrFrame)
+		return collector.Batch{}, nil
+	case len(b) < 2 || b[0] != 0 && b[0] != batchBackground:
+		return collector.Batch{}, fmt.Errorf("%w: batch", ErrFrame)
 	}
 	commands, err := registry.DecodeCommands(b[1:])
 	if err == nil && len(commands) == 0 {
 		err = errors.New("no commands")
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: batch: %w", ErrFrame, err)
+		return collector.Batch{}, fmt.Errorf("%w: batch: %w", ErrFrame, err)
 	}
-	return commands, nil
+	return collector.Batch{Commands: commands, Background: b[0] == batchBackground}, nil
 }
 
 func appendResults(b []byte, results []registry.Result, at collector.Commit) []byte {

@@ -95,8 +95,8 @@ func (b *manualBackend) serve(ctx context.Context, from string, s Stream) error 
 	return b.Serve(ctx, from, s, Backend{Propose: b.Propose, ReadIndex: b.ReadIndex, Ask: b.Ask, PulseAck: b.PulseAck})
 }
 
-func (b *manualBackend) Propose(c []registry.Command, done func([]registry.Result, collector.Commit, error)) {
-	b.batches <- manualBatch{c, done}
+func (b *manualBackend) Propose(batch collector.Batch, done func([]registry.Result, collector.Commit, error)) {
+	b.batches <- manualBatch{batch.Commands, done}
 }
 
 func (b *manualBackend) PulseAck(from string, payload []byte) { b.acks <- from + " " + string(payload) }

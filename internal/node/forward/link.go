@@ -45,6 +45,7 @@ type Stream interface {
 type Link struct {
 	stream  Stream
 	onPulse OnPulse
+	toOlder bool              // the leader does not know batchBackground
 	acks    ackTimes          // of Run's goroutine
 	lost    func(error) error // makes the error of a request whose response was lost
 	turns   chan struct{}     // one token for each query in flight
@@ -261,7 +262,8 @@ func indeterminateError(err error) error { return fmt.Errorf("%w: %w", collector
 
 // Send sends a batch of the collector to the leader.
 func (l *Link) Send(b *collector.Batch, done func([]registry.Result, collector.Commit, error)) {
-	_, err := l.sendRequest(frameBatch, appendBatch(nil, b.Commands), pendingCall{retryable: b.Retryable, finish: func(typ byte, payload []byte, err error) error {
+	frame := appendBatch(nil, collector.Batch{Commands: b.Commands, Background: b.Background && !l.toOlder})
+	_, err := l.sendRequest(frameBatch, frame, pendingCall{retryable: b.Retryable, finish: func(typ byte, payload []byte, err error) error {
 		refused, malformed := checkAnswer(frameResults, typ, payload, err)
 		if refused != nil {
 			done(nil, collector.Commit{}, refused)

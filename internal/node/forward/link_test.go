@@ -369,7 +369,7 @@ func TestMalformed(t *testing.T) {
 		"empty batch":    {frameBatch, 1, nil},
 		"barrier and":    {frameBatch, 1, []byte{batchBarrier, 0}},
 		"no commands":    {frameBatch, 1, registry.AppendCommands([]byte{0}, nil)},
-		"torn commands":  {frameBatch, 1, appendBatch(nil, []registry.Command{&registry.Check{}})[:4]},
+		"torn commands":  {frameBatch, 1, appendBatch(nil, collector.Batch{Commands: []registry.Command{&registry.Check{}}})[:4]},
 		"mode":           {frameReadIndex, 1, []byte{readModes}},
 		"no mode":        {frameReadIndex, 1, nil},
 		"method":         {frameAsk, 1, []byte{5, 'x'}},
@@ -432,8 +432,9 @@ func TestStrayAnswer(t *testing.T) {
 // accept must be the same after parsing and encoding.
 func FuzzFrames(f *testing.F) {
 	renew := &registry.Renew{NS: "n", Beats: registry.Beats(nil).Append(1, 2)}
-	f.Add(frameBatch, appendBatch(nil, []registry.Command{renew}))
-	f.Add(frameBatch, appendBatch(nil, nil))
+	f.Add(frameBatch, appendBatch(nil, collector.Batch{Commands: []registry.Command{renew}}))
+	f.Add(frameBatch, appendBatch(nil, collector.Batch{Commands: []registry.Command{renew}, Background: true}))
+	f.Add(frameBatch, appendBatch(nil, collector.Batch{}))
 	f.Add(frameResults, appendResults(nil, []registry.Result{{Revision: 3, Beats: make([]registry.BeatResult, 2)}}, collector.Commit{Index: 1, Revision: 2}))
 	f.Add(frameRefused, appendRefused(nil, collector.ErrOverloaded))
 	f.Add(frameReadIndex, appendReadIndex(nil, readLinearizable))
@@ -457,8 +458,8 @@ func FuzzFrames(f *testing.F) {
 func reencode(typ byte, b []byte) ([]byte, error) {
 	switch typ {
 	case frameBatch:
-		commands, err := parseBatch(b)
-		return appendBatch(nil, commands), err
+		batch, err := parseBatch(b)
+		return appendBatch(nil, batch), err
 	case frameResults:
 		results, at, err := parseResults(b)
 		return appendResults(nil, results, at), err

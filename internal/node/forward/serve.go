@@ -30,7 +30,7 @@ const (
 // Backend handles the requests of followers.
 type Backend struct {
 	// Propose proposes a follower's batch; done is called exactly once.
-	Propose   func(commands []registry.Command, done func([]registry.Result, collector.Commit, error))
+	Propose   func(b collector.Batch, done func([]registry.Result, collector.Commit, error))
 	ReadIndex func(ctx context.Context, linearizable bool) (uint64, error)
 	// Ask handles a query by name; the response travels as JSON.
 	Ask func(ctx context.Context, method string, body []byte) (any, error)
@@ -130,7 +130,7 @@ type outcome struct {
 }
 
 func (f *follower) handleBatch(ctx context.Context, id uint64, payload []byte) error {
-	commands, err := parseBatch(payload)
+	batch, err := parseBatch(payload)
 	if err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (f *follower) handleBatch(ctx context.Context, id uint64, payload []byte) e
 	if err != nil {
 		return err
 	}
-	f.backend.Propose(commands, func(results []registry.Result, at collector.Commit, err error) {
+	f.backend.Propose(batch, func(results []registry.Result, at collector.Commit, err error) {
 		proposed <- outcome{results, at, err}
 	})
 	return nil

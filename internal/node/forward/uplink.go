@@ -24,6 +24,7 @@ type UplinkConfig struct {
 	ServerID string
 	Route    *Route
 	Dial     func(ctx context.Context, leader string) (Stream, error)
+	IsOlder  func(leader string) bool // it runs 21cc0280 or earlier; is called after Dial
 	OnPulse  OnPulse
 	OnLink   func(ctx context.Context, link *Link) // runs in a goroutine for each link; ctx ends with its use
 	OnUnlink func()                                // is called when a link goes out of use
@@ -102,6 +103,7 @@ func (u *Uplink) holdStream(nodeCtx, ctx context.Context, leader string) error {
 		return err
 	}
 	link := NewLink(stream, u.cfg.OnPulse)
+	link.toOlder = u.cfg.IsOlder(leader)
 	if u.cfg.LostError != nil {
 		link.lost = u.cfg.LostError
 	}

@@ -1,0 +1,40 @@
+package node
+
+import (
+	"time"
+
+	"github.com/rollcall/rollcall/internal/collector"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// Background renewals wait for the end of a round, and then share one entry. Rounds end at multiples
+// of their length in cluster time, on which the nodes agree without a message. The lengths are powers
+// of two, so the end of a long round also ends the shorter ones.
+const (
+	shortestRound = 32 * time.Millisecond
+	longestRound  = 512 * time.Millisecond
+
+	// waitsPerTTL limits the wait to the jitter that the SDKs leave out of their interval when they ask for it.
+	waitsPerTTL = 30
+)
+
+// backgroundWait returns how long a renewal may wait if its client does not wait for the response.
+func (n *Node) backgroundWait(epoch, seq uint64) (wait time.Duration) {
+	if n.collector.CommitsQuickly() { // else the wait could make the request time out
+		n.store.View(func(r *registry.Replica, mono time.Duration) {
+			wait = untilRoundEnds(time.Duration(r.ClusterNow(mono))*time.Millisecond, r.RoutineTTL(epoch, seq, mono)/waitsPerTTL)
+		})
+	}
+	return wait
+}
+
+// untilRoundEnds returns the wait in the longest round whose waits never exceed limit, or 0 if there is
+// none. A renewal that could not reach the leader before the round ends waits for the next one.
+func untilRoundEnds(now, limit time.Duration) time.Duration {
+	for round := longestRound; round >= shortestRound; round /= 2 {
+		if longest := round + collector.Handover; longest <= limit {
+			return longest - (now+collector.Handover)%round
+		}
+	}
+	return 0
+}
