@@ -33,6 +33,7 @@ func smallSizes() sizes {
 		connections: 16, pipelines: 4, depth: 10, leases: 64, batched: 64, batch: 16,
 		writers: 8, listed: 50, listers: 4, watchers: 12, changeEvery: 10 * time.Millisecond,
 		silentLeases: 100, silentTTL: 4 * time.Second, memoryLeases: 200, settle: 10 * time.Millisecond, writesBeforeKill: 4,
+		keptLeases: 6, arrivals: 30 * time.Millisecond, window: 100 * time.Millisecond,
 		fewContenders: 3, manyContenders: 12,
 		rooms: 2, joiners: 8, idlePeriod: 200 * time.Millisecond,
 	}
@@ -112,7 +113,7 @@ func checkPeer(ctx context.Context, t *testing.T, b *bench, w *workload, p *peer
 // findZeros returns an error for every entry of a peer without a figure above 0.
 func (r *run) findZeros(p *peer) (all error) {
 	w := r.workload
-	mayBeZero := slices.Contains([]string{"memory", "storm", "light", "idle"}, w.name) // and a lease may end a little early
+	mayBeZero := slices.Contains([]string{"memory", "storm", "ordinary", "idle"}, w.name) // and a lease may end a little early
 	for _, e := range w.entries {
 		if got := r.result.Samples[e.label]; e.peer == p && (len(got) != 1 || !(got[0][0] > 0) && !mayBeZero) {
 			all = errors.Join(all, fmt.Errorf("%s: %s: samples %v", w.name, e.label, got))

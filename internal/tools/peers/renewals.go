@@ -45,23 +45,7 @@ func measureRenewals[S system](leaderOnly bool, open renewerOpener[S, driver.Cli
 		if err != nil {
 			return nil, err
 		}
-		return b.measureClients(ctx, s, b.size.connections, 0, openNth)
-	})
-}
-
-// measureLightly measures connections that send heartbeats at the rate of a light load.
-func measureLightly[S system](leaderOnly bool, open renewerOpener[S, driver.Client]) measurement {
-	return on(func(ctx context.Context, b *bench, s S) (sample, error) {
-		openNth, err := shareLeases(ctx, b, s, leaderOnly, b.size.leases, b.size.pipelines, open)
-		if err != nil {
-			return nil, err
-		}
-		rates, err := b.measureClients(ctx, s, b.size.pipelines, lightRate, openNth)
-		if err != nil {
-			return nil, err
-		}
-		rate, cost := rates[0], rates[3]
-		return sample{rate * cost / 1e6 / float64(len(s.nodes())) * 100, rate, rates[1], cost}, nil
+		return b.measureClients(ctx, s, b.size.connections, openNth)
 	})
 }
 
@@ -75,7 +59,7 @@ func measureAlone[S system](clients int, open renewerOpener[S, driver.Client]) m
 		if err != nil {
 			return nil, err
 		}
-		beats, err := half.measureClients(ctx, s, clients, 0, openNth)
+		beats, err := half.measureClients(ctx, s, clients, openNth)
 		if err != nil {
 			return nil, err
 		}

@@ -154,7 +154,7 @@ func (r *run) measurePeer(ctx context.Context, b bench, p *peer) (err error) {
 	return nil
 }
 
-// checkWrites fails if a system is ready but refuses writes, as on a nearly full disk.
+// checkWrites fails if a system is ready but refuses writes, as on a nearly full disk. It leaves no lease.
 func checkWrites(ctx context.Context, s server) error {
 	writable, ok := s.(system)
 	if !ok {
@@ -162,7 +162,18 @@ func checkWrites(ctx context.Context, s server) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	err := waitReady(ctx, s, func(ctx context.Context) error { return grantOnce(ctx, writable, 0, leaseID("probe", 0)) })
+	err := waitReady(ctx, s, func(ctx context.Context) error {
+		w, err := writable.openWriter(ctx, 0)
+		if err != nil {
+			return err
+		}
+		defer w.Close()
+		l, err := w.grant(ctx, leaseID("probe", 0), longTTL)
+		if err != nil {
+			return err
+		}
+		return w.end(ctx, l)
+	})
 	if err != nil {
 		return fmt.Errorf("it refuses writes: %w", err)
 	}

@@ -169,6 +169,10 @@ type sizes struct {
 	settle           time.Duration // wait after they were granted
 	writesBeforeKill int           // acknowledged writes after which the leader is killed
 
+	keptLeases int           // the most leases of an ordinary installation
+	arrivals   time.Duration // over which their clients start
+	window     time.Duration // in which their cost is measured, after settle
+
 	fewContenders, manyContenders int // for one lock
 
 	rooms      int           // of roomSize people each
@@ -182,6 +186,7 @@ func fullSizes() sizes {
 		connections: 512, pipelines: 64, depth: 100, leases: 2048, batched: 16_000, batch: 1000,
 		writers: 64, listed: 1000, listers: 32, watchers: 500, changeEvery: 50 * time.Millisecond,
 		silentLeases: 10_000, silentTTL: 5 * time.Second, memoryLeases: 100_000, settle: 5 * time.Second, writesBeforeKill: 16,
+		keptLeases: 1000, arrivals: ordinaryTTL / 3, window: 20 * time.Second,
 		fewContenders: 50, manyContenders: 1000,
 		rooms: 300, joiners: 256, idlePeriod: 25 * time.Second,
 	}
@@ -190,11 +195,11 @@ func fullSizes() sizes {
 // longTTL is the TTL of leases that must not end during a run.
 const longTTL = 10 * time.Minute
 
-// measureClients measures clients of a server for the duration of the bench. rate is in
-// requests per second; 0 lets each client send as soon as it has its response.
-func (b *bench) measureClients(ctx context.Context, s server, clients int, rate float64, open clientOpener) (sample, error) {
+// measureClients measures clients of a server for the duration of the bench. Each
+// client sends as soon as it has its response.
+func (b *bench) measureClients(ctx context.Context, s server, clients int, open clientOpener) (sample, error) {
 	return rateSample(driver.MeasureClients(ctx, driver.Load{
-		Connections: clients, Duration: b.duration, Rate: rate, ProcessorTime: cpuTimeOf(s),
+		Connections: clients, Duration: b.duration, ProcessorTime: cpuTimeOf(s),
 	}, open))
 }
 

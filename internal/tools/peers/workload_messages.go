@@ -67,7 +67,7 @@ func measureMessages[S mailServer](open func(s S, ctx context.Context, node int)
 		for i := range names {
 			names[i] = "box-" + strconv.Itoa(i)
 		}
-		got, err := b.measureClients(ctx, s, b.size.writers, 0, func(ctx context.Context, n int) (driver.Client, error) {
+		got, err := b.measureClients(ctx, s, b.size.writers, func(ctx context.Context, n int) (driver.Client, error) {
 			c, err := open(s, ctx, n%clusterSize)
 			box := n
 			return client{func(ctx context.Context) error {

@@ -17,6 +17,9 @@ type peer struct {
 	start func(context.Context, *bench) (server, error)
 }
 
+// afresh returns a copy of the peer. An entry with it gets servers of its own.
+func (p peer) afresh() *peer { return &p }
+
 var (
 	machinePeer  = &peer{"machine", startYardsticks}
 	rollcallPeer = &peer{"rollcall", startRollcall}
@@ -61,7 +64,7 @@ type column struct {
 // workloads returns all workloads in the order in which they are done.
 func workloads() []*workload {
 	return []*workload{
-		yardstickWorkload(), singleWorkload(), renewWorkload(), bulkWorkload(), lightWorkload(), grantWorkload(), listWorkload(),
+		yardstickWorkload(), singleWorkload(), renewWorkload(), bulkWorkload(), ordinaryWorkload(), grantWorkload(), listWorkload(),
 		messageWorkload(), presenceWorkload(), idleWorkload(),
 		watchWorkload(), silenceWorkload(), memoryWorkload(), failoverWorkload(), lockWorkload(),
 	}
@@ -202,31 +205,6 @@ func (b *bench) benchFlags(mode string) []string {
 	}
 }
 
-// lightRate is the heartbeats per second of a light load.
-const lightRate = 1000
-
-// lightWorkload measures what a few heartbeats per second cost.
-func lightWorkload() *workload {
-	const ours, theirs = "rollcall, HTTP", "Redis, PEXPIRE and WAITAOF"
-	return &workload{
-		name:  "light",
-		title: "A light load",
-		about: "1,000 heartbeats per second at a fixed rate, over 64 connections.",
-		columns: []column{
-			{"CPU per node, of one core: median (min; max)", formatPercent},
-			{"heartbeats per second", formatCount},
-			{"p50", formatMillis},
-			{"server CPU per operation", formatMicros},
-		},
-		entries: []*entry{
-			{rollcallPeer, ours, meansMajority, measureLightly(false, (*rollcall).openHeartbeats)},
-			{etcdPeer, "etcd, streams to the leader", meansEtcdBeat, measureLightly(true, oneInFlight((*etcd).openKeepAlive))},
-			{redisPeer, theirs, meansMajority, measureLightly(true, redisRenewer(waitAOF, 1))},
-		},
-		ratios: []ratio{{work: "1,000 heartbeats per second, p50", ours: ours, theirs: theirs, peer: "Redis", column: 2, lowerWins: true}},
-	}
-}
-
 func grantWorkload() *workload {
 	const ours, ofEtcd, ofRedis = "rollcall, PUT over HTTP", "etcd, LeaseGrant and Put to the leader", "Redis, SET with PX and WAITAOF"
 	grants := func(leaderOnly bool) measurement {
@@ -258,7 +236,7 @@ func (b *bench) measureGrants(ctx context.Context, s system, clients int, leader
 		return nil, err
 	}
 	class := "grant" + strconv.Itoa(clients)
-	return b.measureClients(ctx, s, clients, 0, func(ctx context.Context, n int) (driver.Client, error) {
+	return b.measureClients(ctx, s, clients, func(ctx context.Context, n int) (driver.Client, error) {
 		w, err := s.openWriter(ctx, chooseNode(s, leader, n, leaderOnly))
 		if err != nil {
 			return nil, err
@@ -293,7 +271,7 @@ func measureLists(how consistency) func(context.Context, *bench, system) (sample
 		if err := b.grantListed(ctx, s); err != nil {
 			return nil, err
 		}
-		return b.measureClients(ctx, s, b.size.listers, 0, func(ctx context.Context, n int) (driver.Client, error) {
+		return b.measureClients(ctx, s, b.size.listers, func(ctx context.Context, n int) (driver.Client, error) {
 			return s.openLister(ctx, n%len(s.nodes()), "list", how, b.size.listed)
 		})
 	}

@@ -30,7 +30,7 @@ func yardstickWorkload() *workload {
 
 func measureEmptyHTTP(ctx context.Context, b *bench, y *yardsticks) (sample, error) {
 	heartbeat := []byte(`{"epoch":4711,"seq":1}`)
-	return b.measureClients(ctx, y, b.size.connections, 0, func(ctx context.Context, n int) (driver.Client, error) {
+	return b.measureClients(ctx, y, b.size.connections, func(ctx context.Context, n int) (driver.Client, error) {
 		c, err := dialHTTP(ctx, y.httpAddr)
 		if err != nil {
 			return nil, err
