@@ -73,11 +73,16 @@ func presenceWorkload() *workload {
 }
 
 func idleWorkload() *workload {
+	const plain = "rollcall, session, plain leases, background heartbeats"
+	measurePlain := on(func(ctx context.Context, b *bench, r *rollcall) (sample, error) {
+		return measureIdle(ctx, b, &plainLeases{rollcall: r})
+	})
 	return &workload{
 		name:  "idle",
 		title: "People stay in rooms",
 		about: "The same people arrive evenly over 25 s, which spreads their timers, and are measured for the next 25 s. " +
-			"In that time each sends one heartbeat to rollcall and responds to its pings, or responds to one ping of Centrifugo, which also refreshes their presence once.",
+			"In that time each sends one heartbeat to rollcall and responds to its pings, or responds to one ping of Centrifugo, which also refreshes their presence once. " +
+			"With plain leases a session has no ticket: it registers one lease without an owner in the room's service, and watches that service.",
 		columns: []column{
 			{"CPU of all servers, of one core: median (min; max)", formatPercent},
 			{"heartbeats per second", formatCount},
@@ -85,10 +90,12 @@ func idleWorkload() *workload {
 		},
 		entries: []*entry{
 			{rollcallPeer, oursInRooms, meansMajority, on(measureIdle)},
+			{rollcallPeer.afresh(), plain, meansMajority, measurePlain},
 			{centrifugoPeer, theirsInRooms, meansCentrifugo, on(measureIdle)},
 		},
 		ratios: []ratio{
 			{work: "CPU for idle people", ours: oursInRooms, theirs: theirsInRooms, peer: "Centrifugo*", lowerWins: true},
+			{work: "CPU for idle sessions with plain leases", ours: plain, theirs: theirsInRooms, peer: "Centrifugo*", lowerWins: true},
 		},
 	}
 }

@@ -16,7 +16,8 @@ import (
 )
 
 const (
-	chatNS = "chat"
+	chatNS      = "chat"
+	ownerMarker = `"owner":"` + personPrefix
 
 	// deviceTTL makes the JavaScript client send a heartbeat every 25 s.
 	deviceTTL = 75 * time.Second
@@ -92,14 +93,14 @@ func (r *rollcall) visit(ctx context.Context, p *person) error {
 		case bytes.HasPrefix(frame, []byte(`{"op":"ok","rid":2,`)):
 			device, epoch = textBetween(frame, `"id":"`, `"`), textBetween(frame, `"epoch":`, `,`)
 		case !bytes.HasPrefix(frame, []byte(sessionOK)):
-			err = noteEvent(p, frame, func() { listed = true })
+			err = noteEvent(p, frame, ownerMarker, func() { listed = true })
 		}
 	}
 	if err != nil {
 		return err
 	}
 	p.noteList()
-	return stayInRoom(s, p, device, epoch)
+	return stayInRoom(s, p, ownerMarker, leaseMembers(device, epoch))
 }
 
 // visitInSteps is visit for a baseline, whose client sends each frame after the response to the previous one.
@@ -123,17 +124,59 @@ func (r *rollcall) visitInSteps(ctx context.Context, p *person) error {
 	if _, err := s.callf(sessionOK, `{"service":"%s","view":"leases","op":"watch","rid":4}`, p.room); err != nil {
 		return err
 	}
-	return stayInRoom(s, p, device, epoch)
+	return stayInRoom(s, p, ownerMarker, leaseMembers(device, epoch))
 }
 
-// stayInRoom reads the events of a room. It sends a heartbeat one period after each response.
-func stayInRoom(s *socket, p *person, device, epoch string) error {
+// plainLeases is a chatServer whose sessions have no ticket, so their heartbeats must ask to wait.
+type plainLeases struct {
+	*rollcall
+	ask string // the member with which a heartbeat asks; empty for a baseline that refuses it
+}
+
+// signTokens needs no tokens. It finds out whether heartbeats may ask, which an SDK does once per connection.
+func (r *plainLeases) signTokens(ctx context.Context, _ []*person) error {
+	s, err := dialSocket(ctx, r.hosts[0], wire.PathSession, wire.SessionJSON)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	const ask = `,"background":true`
+	refusal, err := s.callf(`{"op":"error"`, `{"op":"heartbeat","id":"unknown","epoch":1,"seq":1%s,"rid":1}`, ask)
+	if textBetween(refusal, `"field":"`, `"`) != "background" {
+		r.ask = ask
+	}
+	return err
+}
+
+func (r *plainLeases) visit(ctx context.Context, p *person) error {
+	s, err := dialSocket(ctx, r.hosts[p.node], wire.PathSession, wire.SessionJSON)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+	grant, err := s.callf(sessionOK, `{"op":"register","id":"%s","service":"%s","meta":{"name":"Person %d"},"ttl_ms":%d,"rid":1}`,
+		p.name, p.room, p.number, deviceTTL.Milliseconds())
+	if err != nil {
+		return err
+	}
+	members := leaseMembers(p.name, textBetween(grant, `"epoch":`, `,`)) + r.ask
+	if _, err := s.callf(sessionOK, `{"service":"%s","view":"leases","op":"watch","rid":2}`, p.room); err != nil {
+		return err
+	}
+	return stayInRoom(s, p, `"id":"`+personPrefix, members)
+}
+
+func leaseMembers(id, epoch string) string { return `"id":"` + id + `","epoch":` + epoch }
+
+// stayInRoom reads the events of a room, in which marker precedes a person's number. It sends a heartbeat
+// with the given members one period after each response.
+func stayInRoom(s *socket, p *person, marker, members string) error {
 	next := make(chan int, 1) // the seq of the next heartbeat; it also hands the sending side of s to the timer
 	seq := 1
 	next <- seq
 	timer := time.AfterFunc(p.crowd.period, func() {
 		seq := <-next
-		_ = s.sendf(`{"op":"heartbeat","id":"%s","epoch":%s,"seq":%d,"rid":%d}`, device, epoch, seq, 4+seq) // receive notices a broken connection
+		_ = s.sendf(`{"op":"heartbeat",%s,"seq":%d,"rid":%d}`, members, seq, 4+seq) // receive notices a broken connection
 	})
 	defer timer.Stop()
 	for {
@@ -148,13 +191,13 @@ func stayInRoom(s *socket, p *person, device, epoch string) error {
 			timer.Reset(p.crowd.period)
 			continue
 		}
-		if err := noteEvent(p, frame, p.noteList); err != nil {
+		if err := noteEvent(p, frame, marker, p.noteList); err != nil {
 			return err
 		}
 	}
 }
 
-func noteEvent(p *person, frame []byte, onSnapshot func()) error {
+func noteEvent(p *person, frame []byte, marker string, onSnapshot func()) error {
 	switch textBetween(frame, `"type":"`, `"`) {
 	case wire.EventSnapshot:
 		onSnapshot()
@@ -162,5 +205,5 @@ func noteEvent(p *person, frame []byte, onSnapshot func()) error {
 	default: // an error, a lost lease, or a member that has left
 		return fmt.Errorf("%w: %s", errAnswer, frame)
 	}
-	return p.noteMembers(frame, `"owner":"`+personPrefix)
+	return p.noteMembers(frame, marker)
 }

@@ -2,13 +2,18 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
+	"net/http"
+	"net/http/httptest"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
@@ -47,5 +52,38 @@ func TestJoinsCountUntilEverybodyKnowsTheRoom(t *testing.T) {
 				t.Errorf("person %d named last: %v (%v), want 40 joins in 1.01 s or %v", last, got, err, want)
 			}
 		})
+	}
+}
+
+func TestPlainHeartbeatsAskToWaitUnlessTheNodeRefusesThat(t *testing.T) {
+	for refusal, want := range map[string]bool{`"code":"not_found"`: true, `"code":"invalid_request","field":"background"`: false} {
+		heartbeat := make(chan string, 1)
+		node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			conn, err := new(websocket.Upgrader).Upgrade(w, r, nil)
+			if err != nil {
+				return
+			}
+			defer conn.Close()
+			for _, frame, err := conn.ReadMessage(); err == nil; _, frame, err = conn.ReadMessage() {
+				response := `{"op":"ok","epoch":7,"rid":1}`
+				if strings.Contains(string(frame), `"id":"unknown"`) {
+					response = `{"op":"error",` + refusal + `}`
+				} else if strings.Contains(string(frame), `"op":"heartbeat"`) {
+					heartbeat <- string(frame)
+					return
+				}
+				_ = conn.WriteMessage(websocket.TextMessage, []byte(response))
+			}
+		}))
+		defer node.Close()
+		plain := &plainLeases{rollcall: &rollcall{group: group{hosts: []string{node.Listener.Addr().String()}}}}
+		if err := plain.signTokens(t.Context(), nil); err != nil {
+			t.Fatal(err)
+		}
+		err := plain.visit(t.Context(), &person{crowd: &crowd{period: time.Millisecond}, name: "person-0"})
+		close(heartbeat)
+		if got := <-heartbeat; !json.Valid([]byte(got)) || strings.Contains(got, `"background":true`) != want {
+			t.Errorf("after %s: heartbeat %q (%v)", refusal, got, err)
+		}
 	}
 }
