@@ -31,6 +31,7 @@ ETCD        := v3.7.5
 REDIS       := 8.8.0
 NATS        := v2.15.3
 CENTRIFUGO  := v6.9.1
+CONSUL      := 1.7.3
 # Debian builds Prometheus without consul_sd_configs.
 PROMETHEUS  := dist/prometheus-2.34.0/bin
 # The toolchain of releases and images: the newest patch release of the Go version in go.mod.
@@ -298,12 +299,13 @@ server_etcd       := dist/etcd-$(ETCD)/etcd
 server_redis      := dist/redis-$(REDIS)/bin/redis-server
 server_nats       := dist/nats-$(NATS)/nats-server
 server_centrifugo := dist/centrifugo-$(CENTRIFUGO)/centrifugo $(server_redis)
+server_consul     := dist/consul-$(CONSUL)/bin/consul
 comma             := ,
-SERVERS           := $(if $(filter 0,$(ROUNDS)),,$(foreach peer,$(or $(subst $(comma), ,$(PEERS)),etcd redis nats centrifugo),$(server_$(peer))))
+SERVERS           := $(if $(filter 0,$(ROUNDS)),,$(foreach peer,$(or $(subst $(comma), ,$(PEERS)),etcd redis nats centrifugo consul),$(server_$(peer))))
 BASELINE_BINARY   := $(if $(BASELINE),$(or $(realpath $(BASELINE)),dist/rollcall-$(shell git rev-parse --short '$(BASELINE)^{commit}')/rollcall))
 
 .PHONY: bench-peers
-bench-peers: build $(SERVERS) $(BASELINE_BINARY) ## rollcall against etcd, Redis, NATS and Centrifugo; updates docs/internals/benchmarks.md. PEERS=, WORKS=, ROUNDS=, DURATION=, PORTS=, BASELINE=, SYNC_DELAY=
+bench-peers: build $(SERVERS) $(BASELINE_BINARY) ## rollcall against etcd, Redis, NATS, Centrifugo and Consul; updates docs/internals/benchmarks.md. PEERS=, WORKS=, ROUNDS=, DURATION=, PORTS=, BASELINE=, SYNC_DELAY=
 	$(GO) build -C internal/tools/peers -o ../../../bin/peers .
 	for server in $(SERVERS); do PATH='$(CURDIR)'/$${server%/*}:$$PATH; done; \
 	bin/peers --write docs/internals/benchmarks.md $(if $(PEERS),--peers $(PEERS)) $(if $(WORKS),--works $(WORKS)) \
@@ -430,6 +432,10 @@ dist/rollcall-%/rollcall:
 dist/redis-%/bin/redis-server:
 	if command -v micromamba >/dev/null; then micromamba create -qy -p '$(CURDIR)/dist/redis-$*' --override-channels -c conda-forge redis-server=$*; \
 	else echo 'Install micromamba, which gets Redis $* from conda-forge, or put redis-server 8 into PATH.'; fi
+
+dist/consul-%/bin/consul:
+	if command -v micromamba >/dev/null; then micromamba create -qy -p '$(CURDIR)/dist/consul-$*' --override-channels -c conda-forge consul=$*; \
+	else echo 'Install micromamba, which gets Consul $* from conda-forge, or put consul into PATH.'; fi
 
 dist/prometheus-%/bin:
 	if command -v micromamba >/dev/null; then micromamba create -qy -p '$(CURDIR)/$(@D)' --override-channels -c conda-forge prometheus=$*; \

@@ -70,7 +70,11 @@ func dial(ctx context.Context, host string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &boundConn{nc, context.AfterFunc(ctx, func() { nc.Close() })}, nil
+	return bind(ctx, nc), nil
+}
+
+func bind(ctx context.Context, nc net.Conn) net.Conn {
+	return &boundConn{nc, context.AfterFunc(ctx, func() { nc.Close() })}
 }
 
 func (c *boundConn) Close() error {

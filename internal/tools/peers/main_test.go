@@ -74,7 +74,7 @@ func TestEveryWorkloadRuns(t *testing.T) {
 	}
 }
 
-// installedPeers returns the systems that the test can run. CI must have etcd and Redis; it
+// installedPeers returns the systems that the test can run. CI must have etcd, Redis and Consul; it
 // does not build the other servers.
 func installedPeers(t *testing.T, o options) (names []string) {
 	for _, name := range peerNames {
@@ -85,7 +85,7 @@ func installedPeers(t *testing.T, o options) (names []string) {
 		switch err := p.check(t.Context()); {
 		case err == nil:
 			names = append(names, name)
-		case testenv.CI() && (name == "etcd" || name == "redis"):
+		case testenv.CI() && (name == "etcd" || name == "redis" || name == "consul"):
 			t.Error(err)
 		default:
 			t.Logf("skipped: %v", err)
@@ -135,7 +135,7 @@ func TestOptionsSelectEntries(t *testing.T) {
 
 func TestUnknownOptionsAreRefused(t *testing.T) {
 	for _, args := range []string{
-		"--peers consul", "--works nothing", "--rounds -1", "--rounds 101", "--duration 0s", "--duration 11m",
+		"--peers zookeeper", "--works nothing", "--rounds -1", "--rounds 101", "--duration 0s", "--duration 11m",
 		"--sync-delay -1ms", "--sync-delay 1s", "--ports 0", "--ports 65530", "--nothing", "word",
 	} {
 		if _, err := parseOptions(strings.Fields(args), io.Discard); !errors.Is(err, errUsage) {

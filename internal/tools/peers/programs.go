@@ -36,6 +36,7 @@ func programs(o options) map[string]program {
 		"redis":      {"Redis", "redis-server", "--version", "8", "put Redis 8 into PATH; make bench-peers installs it if micromamba is there"},
 		"nats":       {"NATS", "nats-server", "--version", "2.15", "make bench-peers builds it"},
 		"centrifugo": {"Centrifugo", "centrifugo", "version", "6.9", "make bench-peers builds it; it also needs Redis"},
+		"consul":     {"Consul", "consul", "version", "1.7", "put Consul into PATH; make bench-peers installs it if micromamba is there"},
 	}
 }
 

@@ -27,7 +27,10 @@ type rollcall struct {
 	hasJoin bool   // the nodes know the op join, which a baseline may not
 }
 
-func startRollcall(ctx context.Context, b *bench) (server, error) {
+func startRollcall(ctx context.Context, b *bench) (server, error) { return startRollcallWith(ctx, b) }
+
+// startRollcallWith gives the first node further arguments.
+func startRollcallWith(ctx context.Context, b *bench, args ...string) (*rollcall, error) {
 	r := &rollcall{binary: b.driver}
 	dir, err := b.place.newDir("rollcall")
 	if err != nil {
@@ -38,6 +41,7 @@ func startRollcall(ctx context.Context, b *bench) (server, error) {
 		Place: func(i int, n *localcluster.Node) {
 			n.HTTP, n.Raft, n.Gossip = b.place.port(3*i), b.place.port(3*i+1), b.place.port(3*i+2)
 			r.hosts, r.processes = append(r.hosts, n.HTTP), append(r.processes, n.Process)
+			n.Args, args = args, nil
 		},
 	})
 	if err == nil {

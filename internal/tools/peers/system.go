@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	portsNeeded = 9                // three nodes of rollcall need three ports each; the other systems need fewer
+	portsNeeded = 11               // three for each node of rollcall, and two for lookups; the other systems need fewer
 	readyWithin = 15 * time.Second // a system must serve within this time after its start
 )
 

@@ -28,7 +28,7 @@ var (
 )
 
 // peerNames are the names that --peers takes. The machine itself is always measured.
-var peerNames = []string{"rollcall", "etcd", "redis", "nats", "centrifugo"}
+var peerNames = []string{"rollcall", "etcd", "redis", "nats", "centrifugo", "consul"}
 
 // workload is something that every peer is made to do. It becomes one table.
 type workload struct {
@@ -65,7 +65,7 @@ type column struct {
 func workloads() []*workload {
 	return []*workload{
 		yardstickWorkload(), singleWorkload(), renewWorkload(), bulkWorkload(), ordinaryWorkload(), grantWorkload(), listWorkload(),
-		messageWorkload(), presenceWorkload(), idleWorkload(),
+		lookupWorkload(), messageWorkload(), presenceWorkload(), idleWorkload(),
 		watchWorkload(), silenceWorkload(), memoryWorkload(), failoverWorkload(), lockWorkload(),
 	}
 }
@@ -116,11 +116,12 @@ func percentile(h *driver.Histogram, p float64) float64 {
 
 func inMillis(d time.Duration) float64 { return float64(d) / float64(time.Millisecond) }
 
-// What an acknowledged write means.
+// What a response means.
 const (
 	meansMajority = "on the disks of a majority"
 	meansEtcdBeat = "only in the leader's memory"
 	meansReplica  = "on the primary's disk, and received by a replica"
+	meansLocal    = "the queried node's local state"
 )
 
 // singleWorkload measures how long a heartbeat takes on a cluster that has nothing else to do.
@@ -258,10 +259,10 @@ func listWorkload() *workload {
 			"This favours rollcall, so it has no ratio: nothing changes, which lets a node reuse its last response, and the driver decodes only the responses of the others.",
 		columns: rateColumns(),
 		entries: []*entry{
-			{rollcallPeer, "rollcall, HTTP, local", "the queried node's local state", on(measureLists(local))},
+			{rollcallPeer, "rollcall, HTTP, local", meansLocal, on(measureLists(local))},
 			{rollcallPeer, "rollcall, HTTP, linearizable", "confirmed by a majority", on(measureLists(linearizable))},
 			{etcdPeer, "etcd, Range, linearizable", "confirmed by a majority", on(measureLists(linearizable))},
-			{redisPeer, "Redis, SCAN and MGET", "the queried node's local state; not a snapshot", on(measureLists(local))},
+			{redisPeer, "Redis, SCAN and MGET", meansLocal + "; not a snapshot", on(measureLists(local))},
 		},
 	}
 }
