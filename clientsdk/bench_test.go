@@ -59,7 +59,7 @@ func BenchmarkKeeperBeat(b *testing.B) {
 	k := newKeeper(l)
 	b.ReportAllocs()
 	for seq := uint64(1); b.Loop(); seq++ {
-		if err := k.tryBeat(b.Context(), &beat{seq: seq}); err != nil {
+		if err := k.tryBeat(b.Context(), &beat{seq: seq}, 0); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -23,6 +23,7 @@ type Client struct {
 	// waiting sends the requests that a node may answer late: long polls, streams and
 	// backups. It has its own connections, so that heartbeats never wait for a free one.
 	waiting   *http.Client
+	delayed   semaphore         // limits the HTTP heartbeats that nodes may delay
 	owned     []*http.Transport // the transports that New made; none if Config.Transport is set
 	endpoints *rotation
 	monitors  map[*url.URL]*nodeMonitor // one for each endpoint
@@ -72,6 +73,7 @@ func New(config Config) (*Client, error) {
 	config.Token = "" // so that printing the client does not show it
 	c := &Client{
 		config:    config,
+		delayed:   make(semaphore, config.backgroundConns()),
 		endpoints: newRotation(newNodeList(credentials.endpoints)),
 		clock:     newClock(),
 		meter:     newMeter(config.Warning, config.Critical),

@@ -29,6 +29,8 @@ type cluster struct {
 	terse    bool          // answers to batches of heartbeats do not contain current seqs
 	skew     time.Duration // how far the cluster's time is ahead of the client's
 
+	wait time.Duration // for which the nodes delay a heartbeat that allows it
+
 	onEnd    func(*wire.Certificate)
 	mail     map[string]*modelMailbox
 	sent     chan struct{} // closed and replaced when a mailbox has changed
@@ -62,6 +64,7 @@ type hit struct {
 	node, method, path, key string
 	at                      time.Time
 	body                    string
+	background              bool
 }
 
 type modelLease struct {
@@ -95,14 +98,20 @@ func (c *cluster) RoundTrip(req *http.Request) (*http.Response, error) {
 	if c.seen != nil && !check {
 		c.seen(req)
 	}
+	background := req.Header.Get(wire.HeaderBackground) == "true"
 	c.mu.Lock()
-	n := *c.nodes[node]
 	c.hits = append(c.hits, hit{
 		node: node, method: req.Method, path: req.URL.Path, at: time.Now(),
-		body: string(body), key: req.Header.Get(headerKey),
+		body: string(body), key: req.Header.Get(headerKey), background: background,
 	})
 	c.mu.Unlock()
 	ctx := req.Context()
+	wait := c.waitOf(background)
+	if wait > 0 && !backoff.Sleep(ctx, wait) {
+		return nil, ctx.Err()
+	}
+	var n modelNode
+	c.node(node, func(now *modelNode) { n = *now })
 	if n.down {
 		return nil, &net.OpError{Op: "dial", Err: errors.New("connection refused")}
 	}
@@ -123,11 +132,28 @@ func (c *cluster) RoundTrip(req *http.Request) (*http.Response, error) {
 	if !check && c.loses(node) {
 		return nil, io.ErrUnexpectedEOF
 	}
-	res := a.response(req, node)
+	res := a.after(wait).response(req, node)
 	if strings.HasPrefix(req.URL.Path, wire.PathMailboxes) {
 		c.with(func(c *cluster) { res.Header.Set(wire.HeaderRevision, strconv.FormatUint(c.revision, 10)) })
 	}
 	return res, nil
+}
+
+// waitOf returns for how long a node delays a request.
+func (c *cluster) waitOf(background bool) (wait time.Duration) {
+	if background {
+		c.with(func(c *cluster) { wait = c.wait })
+	}
+	return wait
+}
+
+// after adds the node's wait to the answer to a heartbeat.
+func (a answer) after(wait time.Duration) answer {
+	if renewed, ok := a.body.(wire.Renewed); ok && wait > 0 {
+		renewed.WaitedMS = wait.Milliseconds()
+		a.body = renewed
+	}
+	return a
 }
 
 func readBody(req *http.Request) []byte {

@@ -106,13 +106,14 @@ type Config struct {
 	// MaxConns is the limit of connections to one node for requests that are answered at
 	// once (default 256). Further requests wait. Each connection takes one file descriptor
 	// on both sides. Watches, long polls and backups are not counted: each has a connection
-	// of its own, so they never delay a heartbeat.
+	// of its own, so they never delay a heartbeat. Renewals that wait for a shared commit take
+	// at most an eighth of the connections, and at most 16.
 	MaxConns int
 
 	// RequestTimeout is how long one try may take, from sending the request to the last
 	// byte of the answer. The default is 6 s, which is more than the 5 s that a node waits
 	// for a revision. A heartbeat goes to the next endpoint sooner, usually after T/6. A
-	// long poll may take longer by the time that it asks the node to wait (wait_ms).
+	// long poll or a scheduled heartbeat may take longer by the time that it lets the node wait.
 	RequestTimeout time.Duration
 
 	// Retry says how often a call is tried. It does not apply to the renewals and

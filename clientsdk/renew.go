@@ -29,15 +29,20 @@ func (k *keeper) renewLease(ctx context.Context) error {
 	k.drainAgain(ctx)
 	next := k.nextHeartbeat()
 	for {
-		if err := k.awaitHeartbeatTime(ctx, next); err != nil {
+		routine, err := k.awaitHeartbeatTime(ctx, next)
+		if err != nil {
 			return err
 		}
 		if err := k.awaitHealthy(ctx); err != nil {
 			return err
 		}
 		k.leaveDisconnected()
-		began := time.Now()
-		err := k.sendHeartbeat(ctx)
+		var background time.Duration
+		if routine && k.lease.Status().State == Connected && !k.hasSlept() {
+			background = k.pace.longestWait()
+		}
+		began := time.Now().Add(background) // see pace.routineInterval
+		err = k.sendHeartbeat(ctx, background)
 		if _, gone := errors.AsType[*LostError](err); gone {
 			return err
 		}
@@ -55,9 +60,9 @@ func (k *keeper) nextAfter(ctx context.Context, err error, taken time.Duration) 
 	switch {
 	case err != nil:
 		k.setState(Reconnecting, err)
-		return heartbeatTime{k.client.clock.now(), k.beforeStop(max(k.pace.pauseAfterFailure(valid, taken), k.pauseAskedBy(err)))}
+		return heartbeatTime{from: k.client.clock.now(), after: k.beforeStop(max(k.pace.pauseAfterFailure(valid, taken), k.pauseAskedBy(err)))}
 	case !valid: // it was renewed, but too long ago to count
-		return heartbeatTime{k.client.clock.now(), k.pace.pauseBefore(1)}
+		return heartbeatTime{from: k.client.clock.now(), after: k.pace.pauseBefore(1)}
 	}
 	k.setConnected()
 	k.drainAgain(ctx)
@@ -76,37 +81,49 @@ func (k *keeper) pauseAskedBy(err error) time.Duration {
 // heartbeatTime is the time of the next heartbeat: the time after from, by the client's
 // clock, which also counts while the machine sleeps.
 type heartbeatTime struct {
-	from  instant
-	after time.Duration
+	from    instant
+	after   time.Duration
+	routine bool // the heartbeat is in no hurry, so the node may delay it
 }
 
-// sooner returns the earlier of a and now + d.
+// sooner returns the earlier of a and now + d. The result is never routine.
 func (a heartbeatTime) sooner(c clock, d time.Duration) heartbeatTime {
 	if a.after-c.since(a.from) <= d {
-		return a
+		return heartbeatTime{from: a.from, after: a.after}
 	}
-	return heartbeatTime{c.now(), d}
+	return heartbeatTime{from: c.now(), after: d}
 }
 
 // nextHeartbeat returns the time of the next heartbeat after one that was acknowledged.
 func (k *keeper) nextHeartbeat() heartbeatTime {
-	return heartbeatTime{k.lease.currentHold().base, k.pace.interval()}
+	base := k.lease.currentHold().base
+	if k.lease.lock.name != "" {
+		return heartbeatTime{from: base, after: k.pace.interval()}
+	}
+	after := k.pace.routineInterval()
+	return heartbeatTime{from: base, after: after, routine: k.client.clock.since(base) < after}
+}
+
+// hasSlept reports whether the machine has slept since the last renewal.
+func (k *keeper) hasSlept() bool {
+	return k.client.clock.slept(k.lease.currentHold().base) > k.pace.clockCheck()
 }
 
 // awaitHeartbeatTime waits until the next heartbeat is due or has to be sent early. Timers
 // stand still while the machine sleeps, so it reads the clock now and then. It returns a
 // *LostError if the session reports that the lease has ended. If that report has no
 // certificate, it returns nil, and the answer to the heartbeat gives the reason.
-func (k *keeper) awaitHeartbeatTime(ctx context.Context, next heartbeatTime) error {
+// routine is true if a routine heartbeat is due, and is neither early nor late.
+func (k *keeper) awaitHeartbeatTime(ctx context.Context, next heartbeatTime) (routine bool, _ error) {
 	if ctx.Err() != nil {
-		return context.Cause(ctx)
+		return false, context.Cause(ctx)
 	}
 	timer := time.NewTimer(k.pace.clockCheck())
 	defer timer.Stop()
 	for {
 		left := next.after - k.client.clock.since(next.from)
 		if left <= 0 {
-			return nil
+			return next.routine && -left < k.pace.clockCheck(), nil
 		}
 		timer.Reset(min(left, k.pace.clockCheck()))
 		select {
@@ -115,32 +132,32 @@ func (k *keeper) awaitHeartbeatTime(ctx context.Context, next heartbeatTime) err
 			k.takeOutcome(o)
 			switch {
 			case lostBy(o.err, "", 0) != nil:
-				return nil // the next heartbeat finds out whether this epoch has ended
+				return false, nil // the next heartbeat finds out whether this epoch has ended
 			case o.err == nil && k.lease.Valid() && k.lease.Status().State != Connected:
 				k.setConnected()
 				next = k.nextHeartbeat()
 			}
 		case <-k.lease.renewNow:
-			return nil
+			return false, nil
 		case <-k.newLink:
 			next = next.sooner(k.client.clock, rand.N(k.pace.clockCheck()))
 		case gone := <-k.lost:
 			switch {
 			case gone.Epoch != k.watchedEpoch:
 			case gone.Certificate == nil:
-				return nil
+				return false, nil
 			default:
-				return gone
+				return false, gone
 			}
 		case <-ctx.Done():
-			return context.Cause(ctx)
+			return false, context.Cause(ctx)
 		}
 	}
 }
 
 // sendHeartbeat renews the lease with the next seq. It makes up to three tries, each at
-// another endpoint.
-func (k *keeper) sendHeartbeat(ctx context.Context) (err error) {
+// another endpoint. The node may delay the first try by up to background.
+func (k *keeper) sendHeartbeat(ctx context.Context, background time.Duration) (err error) {
 	k.seq++
 	b := &beat{seq: k.seq}
 	began := time.Now()
@@ -148,8 +165,8 @@ func (k *keeper) sendHeartbeat(ctx context.Context) (err error) {
 		if err := k.wait(ctx, &b.operation, k.beforeStop(max(k.pace.pauseBefore(n)-time.Since(began), k.pauseAskedBy(err)))); err != nil || b.answered {
 			return err
 		}
-		began = time.Now()
-		if err = k.tryBeat(ctx, b); err == nil || ctx.Err() != nil {
+		began = time.Now().Add(background) // see pace.routineInterval
+		if err = k.tryBeat(ctx, b, background); err == nil || ctx.Err() != nil {
 			return err
 		}
 		if gone := lostBy(err, k.lease.ID(), k.lease.currentHold().epoch); gone != nil {
@@ -159,12 +176,16 @@ func (k *keeper) sendHeartbeat(ctx context.Context) (err error) {
 		if k.skipSeq(err) {
 			b = &beat{seq: k.seq}
 		}
+		if background > 0 && k.leavesOnClose && errors.Is(err, errLinkBroken) {
+			began = time.Time{} // no pause, because cancelLeave waits for the end of this heartbeat
+		}
+		background = 0
 	}
 	return err
 }
 
-// tryBeat makes one try of a heartbeat.
-func (k *keeper) tryBeat(ctx context.Context, b *beat) error {
+// tryBeat makes one try of a heartbeat, which the node may delay by up to background.
+func (k *keeper) tryBeat(ctx context.Context, b *beat, background time.Duration) error {
 	h := k.lease.currentHold()
 	body := wire.Heartbeat{Epoch: h.epoch, Seq: b.seq}
 	if k.rtt > 0 {
@@ -175,10 +196,11 @@ func (k *keeper) tryBeat(ctx context.Context, b *beat) error {
 	c.limit = min(k.pace.ttl, k.client.config.RequestTimeout)
 	left := k.lease.Remaining()
 	c.patience = k.beforeStop(min(k.pace.patience(k.trips, left), c.limit))
-	if k.client.clock.slept(h.base) > k.pace.clockCheck() {
+	if k.hasSlept() {
 		// Little of T may be left, and the connection may have broken in the meantime.
 		c.patience = min(c.patience, max(left/2, k.pace.clockCheck()))
 	}
+	c.background, c.patience, c.limit = background, c.patience+background, c.limit+background
 	if err := c.setBody(body); err != nil {
 		return err
 	}
@@ -263,8 +285,16 @@ const (
 // pace computes the timing of a lease from its TTL.
 type pace struct{ ttl time.Duration }
 
-// interval returns how long after an acknowledged heartbeat the next one is due.
+// interval returns how long after an acknowledged heartbeat of a lock's contender the next one is due.
 func (p pace) interval() time.Duration { return backoff.Jitter(p.ttl/3, 10) }
+
+// routineInterval is interval for a heartbeat that the node may delay. The wait takes the place of the
+// upper jitter. Timeouts and retries count from the end of the longest wait, so the lease survives
+// the same outages.
+func (p pace) routineInterval() time.Duration { return p.ttl/3 - rand.N(p.ttl/30+1) }
+
+// longestWait returns how long a node may delay a routine heartbeat.
+func (p pace) longestWait() time.Duration { return min(p.ttl/30, maxBackgroundWait) }
 
 // clockCheck returns how often a lease that waits for its next heartbeat reads the clock.
 // It has to, because timers do not count the time in which the machine sleeps.

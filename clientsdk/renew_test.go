@@ -25,8 +25,8 @@ func TestRegisterKeepsAliveForHours(t *testing.T) {
 			t.Fatalf("after six quiet hours: valid %v, epoch %d (was %d), %v", l.Valid(), l.Epoch(), epoch, l.Status())
 		}
 		beats := len(b.record("POST"))
-		if want := int(6 * time.Hour / (testTTL / 3)); beats < want*98/100 || beats > want*102/100 {
-			t.Errorf("%d heartbeats in six hours, want about %d, one every T/3", beats, want)
+		if want := int(6 * time.Hour / (testTTL / 3 * 95 / 100)); beats < want*98/100 || beats > want*102/100 {
+			t.Errorf("%d heartbeats in six hours, want about %d, one every T/3 less a twentieth", beats, want)
 		}
 	})
 }
@@ -39,17 +39,17 @@ func TestHeartbeatsAreJittered(t *testing.T) {
 		early, late := 0, 0
 		for i := range beats[1:] {
 			gap := beats[i+1].at.Sub(beats[i].at)
-			if gap < testTTL/3*9/10 || gap > testTTL/3*11/10+time.Millisecond {
-				t.Fatalf("gap of %v, want T/3 give or take a tenth", gap)
+			if gap < testTTL/3*9/10 || gap > testTTL/3 {
+				t.Fatalf("gap of %v, want T/3, or up to a tenth less", gap)
 			}
-			if gap < testTTL/3 {
+			if gap < testTTL/3*95/100 {
 				early++
 			} else {
 				late++
 			}
 		}
 		if early < 30 || late < 30 {
-			t.Errorf("%d gaps below T/3 and %d above, want both", early, late)
+			t.Errorf("%d short gaps and %d long ones, want both", early, late)
 		}
 	})
 }

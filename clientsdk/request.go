@@ -132,6 +132,11 @@ func (c *Client) tryNextNode(ctx context.Context, endpoints *rotation, k call, o
 	if r, asked, err := c.askSession(ctx, endpoints, k, out); asked {
 		return r, err
 	}
+	if k.background > 0 && c.delayed.tryAcquire() {
+		defer c.delayed.release()
+	} else {
+		k.background = 0
+	}
 	endpoint, position := endpoints.current()
 	defer c.limitPatience(&k, endpoint, func() { c.avoidSlowNode(endpoint, endpoints, position, k.patience) })()
 	r, err := c.tryNode(ctx, endpoint, k)
@@ -255,6 +260,10 @@ type call struct {
 
 	quotaIsFinal bool // the call is not repeated after CodeQuotaExceeded
 
+	// background is the longest time for which the node may delay this heartbeat; limit and patience
+	// include it. 0 means that the node must not delay it.
+	background time.Duration
+
 	// remake makes the body for a further try, or returns why there must be none. nil means
 	// that the body stays the same.
 	remake func() ([]byte, error)
@@ -293,8 +302,8 @@ type reply struct {
 	from   *url.URL // the endpoint
 	header http.Header
 	body   []byte
-	sent   instant // just before the request was sent
-	rtt    time.Duration
+	sent   instant       // just before the request was sent
+	rtt    time.Duration // without the wait of a background heartbeat
 }
 
 // tryNode sends a call to one endpoint, once. The error is a *wire.Problem, a *StatusError,
@@ -315,6 +324,7 @@ func (c *Client) tryNode(ctx context.Context, endpoint *url.URL, k call) (reply,
 	r := reply{from: endpoint, sent: c.clock.now()}
 	status, err := c.roundTrip(over, req, &r)
 	r.rtt = time.Since(r.sent.at)
+	r.rtt -= k.waited(r)
 	switch {
 	case ctx.Err() != nil && err != nil:
 		return r, context.Cause(ctx)
@@ -349,7 +359,7 @@ func (c *Client) superviseCall(ctx context.Context, endpoint *url.URL, k call) (
 		unmonitor := c.monitorForFailover(endpoint)
 		return ctx, func() { unmonitor(); release() }
 	}
-	doubt := time.AfterFunc(slowAfter, func() { c.checkIfQuiet(endpoint, slowAfter) })
+	doubt := time.AfterFunc(slowAfter+k.background, func() { c.checkIfQuiet(endpoint, slowAfter) })
 	return ctx, func() { doubt.Stop(); release() }
 }
 
@@ -408,6 +418,9 @@ func (c *Client) newRequest(ctx context.Context, endpoint *url.URL, k call) (*ht
 	req.Header.Set("Accept", cmp.Or(k.accept, wire.TypeJSON))
 	if k.body != nil {
 		req.Header.Set("Content-Type", cmp.Or(k.media, wire.TypeJSON))
+	}
+	if k.background > 0 {
+		req.Header.Set(wire.HeaderBackground, "true")
 	}
 	if err := c.tickets.await(ctx); err != nil {
 		return nil, err

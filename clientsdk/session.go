@@ -237,11 +237,17 @@ func (c *Client) tryLink(ctx context.Context, l *link, k call) (reply, error) {
 	bounded, cancel := context.WithTimeout(ctx, c.limitOf(k))
 	defer cancel()
 	c.session.renewQuietLeases(k)
-	doubt := time.AfterFunc(slowAfter, func() { c.checkIfQuiet(l.endpoint, slowAfter) })
+	if k.background > 0 && !l.isOlder.Load() && l.delayed.tryAcquire() {
+		defer l.delayed.release()
+	} else {
+		k.background = 0
+	}
+	doubt := time.AfterFunc(slowAfter+k.background, func() { c.checkIfQuiet(l.endpoint, slowAfter) })
 	defer doubt.Stop()
 	r := reply{sent: c.clock.now()}
 	answer, err := l.sendRequest(bounded, func(rid uint64) []byte { return c.frameOf(k, rid) })
 	r.body, r.rtt = answer.frame, time.Since(r.sent.at)
+	r.rtt -= k.waited(r)
 	switch {
 	case ctx.Err() != nil && err != nil:
 		return r, context.Cause(ctx)
@@ -249,6 +255,11 @@ func (c *Client) tryLink(ctx context.Context, l *link, k call) (reply, error) {
 		err = &NoAnswerError{Endpoint: l.endpoint.Host, Err: err}
 	case answer.op == wire.OpError:
 		err = problemIn(l.endpoint, answer.frame)
+	}
+	if k.background > 0 && refusesBackground(err) {
+		l.isOlder.Store(true)
+		doubt.Stop()
+		return c.tryLink(ctx, l, k)
 	}
 	c.meter.addTry(r.rtt, isFailure(err))
 	c.noteOutcome(l.endpoint, r.sent.at, nil, err)

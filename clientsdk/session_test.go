@@ -45,7 +45,7 @@ func TestSessionCarriesWhatItCan(t *testing.T) {
 		key = key[strings.Index(key, `"idempotency_key":"`)+len(`"idempotency_key":"`):][:26]
 		for op, want := range map[string]string{
 			wire.OpRegister:  `{"op":"register","rid":1,"id":"web-1","idempotency_key":"` + key + `","if_none_match":"*","service":"web","ttl_ms":12000}`,
-			wire.OpHeartbeat: `"id":"web-1","epoch":` + fmt.Sprint(epoch) + `,"seq":`,
+			wire.OpHeartbeat: `"id":"web-1","background":true,"epoch":` + fmt.Sprint(epoch) + `,"seq":`,
 			wire.OpUpdate:    `"id":"web-1","epoch":` + fmt.Sprint(epoch) + `,"tags":["v2"]}`,
 			wire.OpSend:      `"to":"web-1","id":"00000000-0000-4000-8000-000000000001","body":7}`,
 			wire.OpNack:      `"id":"web-1","epoch":` + fmt.Sprint(epoch) + `,"ids":["00000000-0000-4000-8000-000000000001"],"reason":"no"}`,

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/url"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/gorilla/websocket"
@@ -42,6 +43,9 @@ type link struct {
 	conn     *batchedConn
 	out      chan []byte
 
+	delayed semaphore   // limits the heartbeats that the node may delay
+	isOlder atomic.Bool // the node has refused a background heartbeat
+
 	leaving chan struct{} // closed when the link takes no more requests
 	broken  chan struct{} // closed when the connection has ended
 
@@ -61,6 +65,7 @@ type linkAnswer struct {
 func newLink(endpoint *url.URL, ws *websocket.Conn, conn *batchedConn) *link {
 	return &link{
 		endpoint: endpoint, ws: ws, conn: conn, out: make(chan []byte, linkQueue),
+		delayed: make(semaphore, maxBackgroundFrames),
 		leaving: make(chan struct{}), broken: make(chan struct{}), waits: map[uint64]chan<- linkAnswer{},
 	}
 }
@@ -258,13 +263,15 @@ type requestHeader struct {
 	Service string `json:"service,omitempty"`
 	Key     string `json:"idempotency_key,omitempty"`
 	IfNone  string `json:"if_none_match,omitempty"`
+
+	Background bool `json:"background,omitempty"` // see wire.HeaderBackground
 }
 
 // frameOf returns the frame that sends a call over a session.
 func (c *Client) frameOf(k call, rid uint64) []byte {
 	h := requestHeader{
 		Op: k.op, RID: rid, NS: c.config.Namespace, ID: k.about, To: k.to.id, Owner: k.to.owner, Service: k.to.service,
-		Key: k.header.Get(headerKey), IfNone: k.header.Get(headerIfNone),
+		Key: k.header.Get(headerKey), IfNone: k.header.Get(headerIfNone), Background: k.background > 0,
 	}
 	frame, _ := json.Marshal(h) // never fails
 	body := k.body

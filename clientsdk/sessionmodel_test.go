@@ -35,6 +35,7 @@ type sessions struct {
 	deaf   bool // receives frames and does not answer them
 	closed bool // refuses connections
 	noPush bool
+	older  bool          // refuses the field background
 	lag    time.Duration // delay of each answer
 }
 
@@ -219,7 +220,13 @@ func (l *modelLine) read() {
 		var h requestHeader
 		_ = json.Unmarshal(text, &h)
 		l.s.with(func() { l.s.frames = append(l.s.frames, frameHit{l.node, h.Op, string(text), time.Now()}) })
-		if !l.s.flag(&l.s.deaf) {
+		switch wait := l.s.cluster.waitOf(h.Background); {
+		case l.s.flag(&l.s.deaf):
+		case h.Background && l.s.flag(&l.s.older):
+			l.out <- frameBack(h.RID, answer{400, &wire.Problem{Code: wire.CodeInvalidRequest, Field: "background"}})
+		case wait > 0:
+			time.AfterFunc(wait, func() { l.serve(&h, text) })
+		default:
 			l.serve(&h, text)
 		}
 	}
@@ -252,6 +259,7 @@ func (l *modelLine) serve(h *requestHeader, text []byte) {
 		}
 	}
 	a, _ := l.s.cluster.answer(l.node, req, text)
+	a = a.after(l.s.cluster.waitOf(h.Background))
 	l.claim(a.body)
 	var lag time.Duration
 	l.s.with(func() { lag = l.s.lag })

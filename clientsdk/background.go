@@ -1,0 +1,62 @@
+package clientsdk
+
+import (
+	"encoding/json"
+	"errors"
+	"runtime"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// A scheduled heartbeat lets the node delay it, so that many renewals share a commit. See
+// wire.HeaderBackground.
+const (
+	maxBackgroundWait   = 528 * time.Millisecond // no node waits longer, whatever the TTL
+	maxBackgroundConns  = 16
+	maxBackgroundFrames = wire.MaxInFlight / 4 // so that the node keeps reading the other requests of a session
+)
+
+// backgroundConns returns how many HTTP heartbeats of a client may wait at the same time. Each
+// holds a connection.
+func (c Config) backgroundConns() int {
+	switch {
+	case runtime.GOOS == "js": // the CORS policy of older nodes does not allow the header
+		return 0
+	case c.Transport != nil: // by default, package http keeps two idle connections to a host
+		return 1
+	}
+	return min(c.MaxConns/8, maxBackgroundConns)
+}
+
+// semaphore has one element for each slot that is taken.
+type semaphore chan struct{}
+
+func (s semaphore) tryAcquire() bool {
+	select {
+	case s <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
+func (s semaphore) release() { <-s }
+
+// waited returns the part of a round trip for which the node delayed the call on purpose.
+func (k *call) waited(r reply) time.Duration {
+	var renewed struct {
+		WaitedMS int64 `json:"waited_ms"`
+	}
+	if k.background == 0 || json.Unmarshal(r.body, &renewed) != nil {
+		return 0
+	}
+	return min(max(time.Duration(renewed.WaitedMS)*time.Millisecond, 0), r.rtt)
+}
+
+// refusesBackground reports whether err comes from a node that is too old to know
+// requestHeader.Background.
+func refusesBackground(err error) bool {
+	p, ok := errors.AsType[*wire.Problem](err)
+	return ok && p.Code == wire.CodeInvalidRequest && p.Field == "background"
+}

@@ -1,0 +1,293 @@
+package clientsdk
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/notify"
+)
+
+// testWait is the longest wait of a lease with testTTL.
+const testWait = testTTL / 30
+
+// asked returns for each heartbeat so far whether it let the node wait. s may be nil.
+func (b *bench) asked(s *sessions) (list []bool) {
+	if s != nil {
+		for _, f := range s.heard(wire.OpHeartbeat) {
+			list = append(list, strings.Contains(f.text, `"background":true`))
+		}
+		return list
+	}
+	for _, h := range b.record("POST") {
+		list = append(list, h.background)
+	}
+	return list
+}
+
+// overBoth runs f over HTTP, where s is nil, and over a session.
+func overBoth(t *testing.T, f func(t *testing.T, b *bench, s *sessions)) {
+	t.Run("http", func(t *testing.T) { bubble(t, func(t *testing.T, b *bench) { f(t, b, nil) }) })
+	t.Run("session", func(t *testing.T) { inSession(t, f) })
+}
+
+func TestWaitIsNoSlowLink(t *testing.T) {
+	for _, trip := range []time.Duration{40 * time.Millisecond, slowAfter - time.Millisecond} {
+		overBoth(t, func(t *testing.T, b *bench, s *sessions) {
+			b.with(func(c *cluster) { c.wait = testWait })
+			b.all(func(n *modelNode) { n.lag = trip })
+			if s != nil {
+				s.with(func() { s.lag = trip })
+			}
+			l := b.register(t, nil)
+			pass(10 * time.Minute)
+			if asked := b.asked(s); len(asked) < 150 || slices.Contains(asked, false) {
+				t.Errorf("heartbeats that let the node wait: %v", asked)
+			}
+			for _, q := range []Quality{l.Quality(), b.client.Quality()} {
+				if q.Mean != trip || q.P95 != trip || q.Jitter != 0 || q.Failures != 0 {
+					t.Errorf("with a round trip of %v: %+v", trip, q)
+				}
+			}
+			if told := slices.Compact(b.lease("web-1").rtt); !slices.Equal(told, []float64{float64(trip.Milliseconds())}) {
+				t.Errorf("with a round trip of %v, rtt_ms is %v", trip, told)
+			}
+			if checks := b.record("HEAD"); len(checks) > 0 {
+				t.Errorf("%d checks of nodes", len(checks))
+			}
+			if got, latest := l.Deadline(), b.lease("web-1").deadline.Add(-testWait); got.After(latest) {
+				t.Errorf("the lease is valid until %v, want at most %v", got, latest)
+			}
+		})
+	}
+}
+
+func TestTimeoutsGrowByTheWait(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		const trip = testTTL/6 - time.Millisecond
+		b.client.config.RequestTimeout = testTTL / 6
+		b.with(func(c *cluster) { c.wait = testWait })
+		b.all(func(n *modelNode) { n.lag = trip })
+		l := b.register(t, nil)
+		pass(time.Minute)
+		if q := l.Quality(); q.Failures != 0 || q.P95 != trip {
+			t.Errorf("%+v", q)
+		}
+	})
+}
+
+func TestReportedWaitIsClampedToTheRoundTrip(t *testing.T) {
+	for waited, want := range map[int64]time.Duration{5000: 0, -5000: 40 * time.Millisecond} {
+		bubble(t, func(t *testing.T, b *bench) {
+			l := b.register(t, nil)
+			renewed := wire.Renewed{Epoch: l.Epoch(), TTLMS: testTTL.Milliseconds(), WaitedMS: waited}
+			b.all(func(n *modelNode) { n.lag, n.script = 40*time.Millisecond, []answer{{200, renewed}} })
+			pass(testTTL / 2)
+			if q := l.Quality(); q.Samples != 2 || q.Mean != want/2 {
+				t.Errorf("waited_ms %d: %+v", waited, q)
+			}
+		})
+	}
+}
+
+// The worst outage begins just before a heartbeat takes effect. It invalidates the lease if it lasts
+// beyond the last try before the deadline. The limits are those of a lease that never waits, and
+// renews after pace.interval.
+func TestWaitShortensNoSurvivableOutage(t *testing.T) {
+	const pause, twoPauses = testTTL / 48, testTTL/48 + testTTL/24 // the shortest, see pace.pauseBefore
+	for name, c := range map[string]struct {
+		fault modelNode
+		want  time.Duration
+	}{
+		"silent":    {modelNode{silent: true}, 3*testTTL/6 + pause},
+		"no leader": {modelNode{noLeader: true}, 2*(testTTL/4*9/10) + twoPauses},
+	} {
+		for _, wait := range []time.Duration{0, testWait} {
+			shortest := testTTL
+			for range seeds(400) {
+				shortest = min(shortest, survivableOutage(t, c.fault, wait))
+			}
+			if t.Logf("%s, wait %v: %v", name, wait, shortest); shortest < c.want {
+				t.Errorf("%s, wait %v: an outage of %v invalidates a lease, want at least %v", name, wait, shortest, c.want)
+			}
+		}
+	}
+}
+
+func survivableOutage(t *testing.T, fault modelNode, wait time.Duration) (outage time.Duration) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.wait = wait
+		fail := func() { b.all(func(n *modelNode) { *n = fault }) }
+		var first sync.Once
+		b.seen = func(req *http.Request) {
+			if req.Method != http.MethodPost {
+				return
+			}
+			if wait == 0 {
+				fail()
+			} else {
+				first.Do(func() { time.AfterFunc(wait-1, fail) })
+			}
+		}
+		b.register(t, nil)
+		pass(testTTL - 1)
+		tries := b.record("POST")
+		outage = tries[len(tries)-1].at.Sub(tries[0].at) - wait
+	})
+	return outage
+}
+
+func TestOnlyScheduledHeartbeatsWait(t *testing.T) {
+	for name, c := range map[string]struct {
+		event func(*bench, *Lease)
+		want  []bool
+	}{
+		"retry": {func(b *bench, _ *Lease) {
+			b.all(func(n *modelNode) { n.noLeader = true })
+			pass(testTTL / 2)
+			b.all(func(n *modelNode) { n.noLeader = false })
+		}, []bool{true, false, false, false, true}},
+		"on demand":   {func(_ *bench, l *Lease) { notify.Wake(l.renewNow) }, []bool{false, true}},
+		"short sleep": {func(b *bench, _ *Lease) { b.suspend(testTTL / 10) }, []bool{false, true}},
+		"long sleep":  {func(b *bench, _ *Lease) { b.suspend(testTTL / 2) }, []bool{false, true}},
+		"Heartbeat": {func(b *bench, l *Lease) {
+			_, _ = b.client.Heartbeat(background(), l.ID(), wire.Heartbeat{Epoch: l.Epoch()})
+		}, []bool{false, true}},
+	} {
+		bubble(t, func(t *testing.T, b *bench) {
+			c.event(b, b.register(t, nil))
+			pass(testTTL)
+			if got := b.asked(nil); len(got) < len(c.want) || !slices.Equal(got[:len(c.want)], c.want) {
+				t.Errorf("%s: heartbeats that let the node wait: %v, want %v first", name, got, c.want)
+			}
+		})
+	}
+}
+
+func TestHeartbeatThatFollowsALateResponseDoesNotWait(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.all(func(n *modelNode) { n.lag = testTTL/3 + time.Millisecond })
+		b.register(t, nil)
+		pass(time.Minute)
+		if got := b.asked(nil); len(got) == 0 || slices.Contains(got, true) {
+			t.Errorf("heartbeats that let the node wait: %v", got)
+		}
+	})
+}
+
+func TestHeartbeatAfterAFailedHealthCheckDoesNotWait(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		checks := 0
+		b.register(t, func(r *Registration) {
+			r.Health = func(context.Context) error {
+				if checks++; checks == 2 {
+					return errSick
+				}
+				return nil
+			}
+		})
+		pass(testTTL * 3 / 4)
+		if got := b.asked(nil); !slices.Equal(got, []bool{false, true}) {
+			t.Errorf("heartbeats that let the node wait: %v", got)
+		}
+	})
+}
+
+func TestContenderDoesNotWait(t *testing.T) {
+	overBoth(t, func(t *testing.T, b *bench, s *sessions) {
+		b.client.start(t.Context(), Registration{ID: "a", TTL: testTTL}, lockRequest{name: "l"})
+		pass(time.Minute)
+		if got := b.asked(s); len(got) == 0 || slices.Contains(got, true) {
+			t.Errorf("heartbeats that let the node wait: %v", got)
+		}
+	})
+}
+
+func TestFirstHeartbeatOnANewLinkDoesNotWait(t *testing.T) {
+	inSession(t, func(t *testing.T, b *bench, s *sessions) {
+		b.register(t, nil)
+		_ = s.last().ws.NetConn().Close()
+		pass(testTTL / 2)
+		if got := b.asked(s); !slices.Equal(got, []bool{false, true}) {
+			t.Errorf("heartbeats that let the node wait: %v", got)
+		}
+	})
+}
+
+func TestLinkThatBreaksDuringTheWaitCancelsTheLeaveAtOnce(t *testing.T) {
+	inSession(t, func(t *testing.T, b *bench, s *sessions) {
+		b.register(t, func(r *Registration) { r.LeaveOnClose = 100 * time.Millisecond })
+		s.with(func() { s.deaf = true })
+		pass(testTTL / 3)
+		s.with(func() { s.deaf = false })
+		_ = s.last().ws.NetConn().Close()
+		pass(time.Millisecond)
+		if seq := b.lease("web-1").seq; seq < 2 {
+			t.Errorf("the cluster has seq %d, want one that the link has not carried", seq)
+		}
+	})
+}
+
+func TestSessionOfAnOlderNodeRenewsWithoutTheWait(t *testing.T) {
+	inSession(t, func(t *testing.T, b *bench, s *sessions) {
+		var lines syncBuffer
+		b.client.log = slog.New(slog.NewTextHandler(&lines, nil))
+		s.with(func() { s.older = true })
+		states := new(journal[Status])
+		l := b.register(t, func(r *Registration) { r.OnState = states.add })
+		pass(time.Minute)
+		frames := s.heard(wire.OpHeartbeat)
+		if got := b.asked(s); !got[0] || slices.Contains(got[1:], true) {
+			t.Errorf("heartbeats that let the node wait: %v", got)
+		}
+		if again := frames[1]; !again.at.Equal(frames[0].at) || !strings.Contains(again.text, `"seq":1}`) {
+			t.Errorf("%+v follows %+v", again, frames[0])
+		}
+		if got := statesOf(states.all()); !slices.Equal(got, []State{Connecting, Connected}) || lines.String() != "" {
+			t.Errorf("states %v, log %q", got, lines.String())
+		}
+		if q := b.client.Quality(); q.Failures+l.Quality().Failures != 0 || q.Samples != len(frames) || b.overHTTP() != 0 || s.last().node != "n1" {
+			t.Errorf("%+v, %d requests over HTTP, session at %s", q, b.overHTTP(), s.last().node)
+		}
+
+		s.with(func() { s.older = false })
+		_ = s.last().ws.NetConn().Close()
+		pass(testTTL)
+		if got := b.asked(s); !got[len(got)-1] {
+			t.Error("heartbeats do not wait after an upgrade")
+		}
+	})
+}
+
+func TestWaitingHeartbeatsAreBounded(t *testing.T) {
+	overBoth(t, func(t *testing.T, b *bench, s *sessions) {
+		b.with(func(c *cluster) { c.wait = testWait })
+		want := maxBackgroundFrames
+		if s == nil {
+			want = 1 // the client has a Config.Transport
+		}
+		for i := range want + 10 {
+			b.register(t, func(r *Registration) { r.ID = fmt.Sprint("l", i) })
+		}
+		for round := range 2 {
+			before := len(b.asked(s))
+			pass(testTTL / 3)
+			asked := slices.DeleteFunc(b.asked(s)[before:], func(asked bool) bool { return !asked })
+			if len(asked) < want || round == 0 && len(asked) > want {
+				t.Errorf("round %d: %d heartbeats wait, want %d", round, len(asked), want)
+			}
+		}
+	})
+	for conns, want := range map[int]int{0: 16, 1: 0, 16: 2, 10_000: 16} {
+		if got := cap(dialReal(t, Config{MaxConns: conns}).delayed); got != want {
+			t.Errorf("with MaxConns %d, %d heartbeats may wait, want %d", conns, got, want)
+		}
+	}
+}
