@@ -341,7 +341,7 @@ func TestLeadershipIsToldWithItsTerm(t *testing.T) {
 func TestAnEarlyElectionIsTold(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := openSingle(t, t.TempDir())
-		late := newLeadershipNotifier()
+		late := newLeadershipNotifier(nil)
 		late.observe(s.raft)
 		select {
 		case got := <-late.ch:

@@ -53,6 +53,8 @@ type Config struct {
 	// replaced the old one. Like OnApply it runs under the write lock. The events
 	// between the two replicas were skipped, and the new replica has no leader yet.
 	OnRestore func(revision uint64)
+	// OnLeader is called when Raft has lost a leader or learned of one. It must not block.
+	OnLeader func()
 	// OnHung is called with true when Raft has waited 2 s for the disk or is stuck (see
 	// Store.Stuck), and with false when it continues. In between the node must drop its
 	// Raft traffic, so that the others elect another leader.

@@ -21,10 +21,12 @@ type leadershipNotifier struct {
 	mu      sync.Mutex
 	current Leadership
 	ch      chan Leadership
+
+	onLeader func() // Config.OnLeader
 }
 
-func newLeadershipNotifier() *leadershipNotifier {
-	return &leadershipNotifier{ch: make(chan Leadership, 1)}
+func newLeadershipNotifier(onLeader func()) *leadershipNotifier {
+	return &leadershipNotifier{ch: make(chan Leadership, 1), onLeader: onLeader}
 }
 
 // observe registers for all changes of r's leadership, and reports a change that came
@@ -51,6 +53,8 @@ func (l *leadershipNotifier) observer(r *raft.Raft) *raft.Observer {
 	return raft.NewObserver(nil, false, func(o *raft.Observation) bool {
 		if state, ok := o.Data.(raft.RaftState); ok {
 			l.set(state == raft.Leader, r.CurrentTerm())
+		} else if _, ok := o.Data.(raft.LeaderObservation); ok && l.onLeader != nil {
+			l.onLeader()
 		}
 		return false
 	})

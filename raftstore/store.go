@@ -113,7 +113,7 @@ func Open(cfg Config) (*Store, error) {
 func newStore(cfg Config) *Store {
 	d := cfg.Dir
 	s := &Store{
-		cfg: cfg, log: d.log, image: d.image, disk: d.disk, proposals: new(proposals), leaderships: newLeadershipNotifier(), progress: new(replication.Progress),
+		cfg: cfg, log: d.log, image: d.image, disk: d.disk, proposals: new(proposals), leaderships: newLeadershipNotifier(cfg.OnLeader), progress: new(replication.Progress),
 		self: raft.ServerID(d.Identity().ServerID()), timing: election.NewTiming(cfg.Multiplier),
 		flushNow: make(chan struct{}, 1), logGrown: make(chan struct{}, 1), spaceFreed: make(chan struct{}, 1),
 		raftStopping: make(chan struct{}), raftStopped: make(chan struct{}),
@@ -336,7 +336,13 @@ func (s *Store) IsLeader() bool { return s.raft.State() == raft.Leader }
 
 // HoldsLease reports whether this node leads in a term, and a majority has confirmed that so
 // recently that there can be no other leader. With round trips above 100 ms it is often false.
-func (s *Store) HoldsLease(term uint64) bool { return s.elector.HoldsLease(term) }
+func (s *Store) HoldsLease(term uint64) bool {
+	holds := s.elector.HoldsLease(term)
+	if !holds {
+		s.progress.Hurry()
+	}
+	return holds
+}
 
 // NoteUnreachable tells the store that a connection to a server could not be opened. If that is the
 // leader, and no message of it follows within 200 ms, this node gives up on it.

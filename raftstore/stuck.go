@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // Raft sends and answers heartbeats outside its main loop. A leader whose loop or state
@@ -46,7 +48,8 @@ type stuckDetector struct {
 // run offers Raft's main loop one empty request per check, which Raft refuses silently.
 func (d *stuckDetector) run(ctx context.Context) {
 	s := d.store
-	tick := time.NewTicker(time.Duration(float64(stuckCheckEvery) * max(float64(s.cfg.Calm), s.cfg.Multiplier)))
+	every := time.Duration(float64(stuckCheckEvery) * max(float64(s.cfg.Calm), s.cfg.Multiplier))
+	tick := time.NewTimer(backoff.UntilTick(time.Now(), every))
 	defer tick.Stop()
 	for probe := s.gate.Probe(); ; {
 		select {
@@ -54,7 +57,8 @@ func (d *stuckDetector) run(ctx context.Context) {
 			return
 		case probe <- raft.RPC{RespChan: make(chan raft.RPCResponse, 1)}:
 			probe = nil
-		case <-tick.C:
+		case at := <-tick.C:
+			tick.Reset(backoff.UntilTick(at, every))
 			d.report(d.check(probe == nil))
 			probe = s.gate.Probe()
 		}

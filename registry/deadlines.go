@@ -59,6 +59,7 @@ type Deadlines struct {
 	faults  Faults
 
 	lastEntry LeaseTime // when the entry that set the cluster time was applied
+	busyUntil LeaseTime // a check is scheduled shortly before this time, so the holder may not rest
 }
 
 // leaseOf tells which lease a slot holds.
@@ -88,7 +89,7 @@ func (d *Deadlines) startLease(slot, ttl uint32) {
 		*at = d.present + LeaseTime(ttl)
 	}
 	if !d.guard.state.leases.At(slot).FollowsParent() || planted && d.faults.ChildExpiresAlone {
-		d.scheduleCheck(slot, *d.deadline(slot)+margin(ttl))
+		d.scheduleExpiry(slot, *d.deadline(slot)+margin(ttl))
 	}
 }
 
@@ -134,14 +135,17 @@ func (d *Deadlines) wheelOf(slot uint32) *wheel.Wheel {
 // scheduleCheck arranges that the lease in slot is checked at a time.
 func (d *Deadlines) scheduleCheck(slot uint32, at LeaseTime) {
 	d.wheelOf(slot).Schedule(slot, int64((at+wheelMS-1)/wheelMS))
+	if d.role.judging && at <= d.now()+noticeMS {
+		d.busyUntil = max(d.busyUntil, at+wheelMS)
+	}
 }
 
 // startLoaded gives a loaded lease a fresh TTL, unless it is pinged. If the clock runs already,
-// up to TickCap may have passed since its last tick, which is added.
+// it may be ahead of its last tick by the most that a tick counts, which is added.
 func (d *Deadlines) startLoaded(slot, ttl uint32) {
 	d.present = d.now()
 	if d.clock.begun {
-		d.present += LeaseTime(TickCap / time.Millisecond)
+		d.present += LeaseTime(d.clock.limit() / time.Millisecond)
 	}
 	if planted && d.faults.LoadExpired {
 		d.present -= LeaseTime(ttl)
@@ -183,7 +187,7 @@ func (d *Deadlines) handleFired(slot uint32) {
 	_, _, ttl := d.leases(slot)
 	switch due := d.burialTime(slot, ttl); {
 	case due > d.now():
-		d.scheduleCheck(slot, due)
+		d.scheduleExpiry(slot, due)
 	case d.role.judging:
 		d.park(slot)
 	default:
@@ -231,9 +235,15 @@ type clock struct {
 	last   time.Duration // monotonic, of the last tick
 	begun  bool
 	onTime bool // the last tick
+
+	rest      time.Duration // by how much the next tick comes later than usual, see Replica.Rest
+	waryUntil time.Duration // monotonic; a tick was late, so the holder may not rest until then
 }
 
-// tick advances the clock by the time since the last tick, at most TickCap. If this tick
+// limit returns the most by which the next tick advances the clock.
+func (c *clock) limit() time.Duration { return TickCap + c.rest }
+
+// tick advances the clock by the time since the last tick, at most its limit. If this tick
 // was so late that it counts as a stall, tick returns by how much.
 func (c *clock) tick(mono time.Duration, uncapped bool) (stall time.Duration) {
 	if !c.begun {
@@ -242,29 +252,33 @@ func (c *clock) tick(mono time.Duration, uncapped bool) (stall time.Duration) {
 	}
 	elapsed := max(0, mono-c.last)
 	c.last += elapsed
-	counted := min(elapsed, TickCap)
+	counted := min(elapsed, c.limit())
 	if uncapped {
 		counted = elapsed
 	}
 	c.part += counted
 	c.now += LeaseTime(c.part / time.Millisecond)
 	c.part %= time.Millisecond
-	c.onTime = elapsed <= TickCap
-	if late := elapsed - TickEvery; late >= StallAfter {
+	c.onTime = elapsed <= c.limit()
+	late := elapsed - TickEvery - c.rest
+	if c.rest = 0; late >= waryAfter {
+		c.waryUntil = mono + waryFor
+	}
+	if late >= StallAfter {
 		return late
 	}
 	return 0
 }
 
-// read returns the clock at mono: the last tick and the time since, at most TickCap.
+// read returns the clock at mono: the last tick and the time since, at most its limit.
 func (c *clock) read(mono time.Duration) LeaseTime {
 	if !c.begun {
 		return c.now
 	}
-	since := min(max(0, mono-c.last), TickCap)
+	since := min(max(0, mono-c.last), c.limit())
 	return c.now + LeaseTime((c.part+since)/time.Millisecond)
 }
 
 // behind tells whether a tick is overdue. Until it comes, it is unknown how long the
 // process did not run.
-func (c *clock) behind(mono time.Duration) bool { return !c.begun || mono-c.last > TickCap }
+func (c *clock) behind(mono time.Duration) bool { return !c.begun || mono-c.last > c.limit() }

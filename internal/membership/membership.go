@@ -61,6 +61,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/peer"
@@ -278,12 +279,13 @@ func (m *Membership) Run(ctx context.Context) {
 	defer callers.Wait()
 	callers.Go(func() { rejoiner{&m.config}.run(ctx) })
 	callers.Go(func() { m.awaitVoters(ctx) })
-	ticker := time.NewTicker(m.config.Interval)
-	defer ticker.Stop()
+	tick := time.NewTimer(backoff.UntilTick(time.Now(), m.config.Interval))
+	defer tick.Stop()
 	for ctx.Err() == nil {
 		m.runRound(ctx)
 		select {
-		case <-ticker.C:
+		case at := <-tick.C:
+			tick.Reset(backoff.UntilTick(at, m.config.Interval))
 		case <-m.config.Gossip.Changed():
 		case <-ctx.Done():
 		}

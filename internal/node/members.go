@@ -6,6 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/rollcall/rollcall/internal/membership"
+	"github.com/rollcall/rollcall/internal/node/pulse"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -48,7 +49,7 @@ func (n *Node) settleTime() time.Duration {
 
 // unreachedPulses is how many pulses in a row a voter that answers Raft may leave
 // unanswered: those of 2.5 s.
-const unreachedPulses = 50
+const unreachedPulses = uint64(2500 * time.Millisecond / pulse.Every)
 
 // cannotReachLeader tells membership that a server answers Raft but has no stream to this leader:
 // it cannot connect.

@@ -129,6 +129,9 @@ func (n *Node) stalenessSeconds() float64 {
 // runs under the replica's lock.
 func (n *Node) publishOutcome(o registry.Outcome) {
 	n.hub.Publish(&o)
+	if len(o.Events) > 0 { // a short TTL may have begun, or the end of many children
+		n.activity.Note()
+	}
 	n.metrics.countOutcome(&o)
 	n.metrics.progress.NoteApplied()
 	n.metrics.services.Observe(o.Events, n.metrics.progress.CaughtUp())

@@ -68,6 +68,7 @@ type Node struct {
 	pulses      *pulse.Monitor
 	uplink      *forward.Uplink
 	leader      *leader.Loop
+	activity    *leader.Activity
 	members     *membership.Membership
 	incidents   *evaluator.Source
 	evaluator   *evaluator.Leader

@@ -50,6 +50,8 @@ func open(cfg config.Config, opts options) (_ *Node, err error) {
 		intent:  intent,
 		log:     cfg.Logger,
 		metrics: newMetrics(cfg.Registry),
+
+		activity: leader.NewActivity(),
 	}
 	n.metrics.services = telemetry.NewServices(n.View, n.readIncidents, cfg.ServiceMetrics)
 	n.metrics.locks = telemetry.NewLocks(n.View, cfg.ServiceMetrics)
@@ -192,6 +194,7 @@ func (n *Node) openStore() (err error) {
 		FreeSpace:  n.opts.freeSpace,
 		OnApply:    n.publishOutcome,
 		OnRestore:  n.publishRestore,
+		OnLeader:   n.activity.Note,
 		OnHung:     n.port.DropRaft,
 		OnFatal:    n.stopWithError,
 
@@ -263,6 +266,7 @@ func (n *Node) openLeader() error {
 		HoldRules:       n.cfg.HoldRules,
 		Calm:            n.opts.calm,
 		Terms:           &n.terms,
+		Activity:        n.activity,
 		Dir:             n.dir,
 		Store:           n.store,
 		Collector:       n.collector,
@@ -273,6 +277,7 @@ func (n *Node) openLeader() error {
 		IsStopping:      n.draining.Load,
 		ReachedByQuorum: n.pulses.ReachedByQuorum,
 		HasBacklog:      n.followers.HaveBacklog,
+		IsSettled:       func() bool { return n.Status().Ready == nil },
 		BeforeTick: func(due, idleSince time.Time) {
 			n.metrics.starvation.NoteTick(due, idleSince)
 			n.opts.beforeTick()

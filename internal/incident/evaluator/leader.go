@@ -85,15 +85,8 @@ func (l *Leader) CurrentAt() time.Time {
 
 // Run works until ctx ends.
 func (l *Leader) Run(ctx context.Context) {
-	ticker := time.NewTicker(tickEvery)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-			l.Tick(ctx)
-		}
+	for range backoff.Ticks(ctx, tickEvery) {
+		l.Tick(ctx)
 	}
 }
 

@@ -70,21 +70,34 @@ func Wait(ctx context.Context, d time.Duration) error {
 // ends first.
 func Sleep(ctx context.Context, d time.Duration) bool { return Wait(ctx, d) == nil }
 
-// Ticks yields once per period until ctx ends. Like a time.Ticker, it drops the ticks that a slow
-// loop misses.
+// Ticks yields once per period until ctx ends, at the times that UntilTick chooses. Like a
+// time.Ticker, it drops the ticks that a slow loop misses.
 func Ticks(ctx context.Context, period time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) {
-		ticker := time.NewTicker(period)
-		defer ticker.Stop()
+		timer := time.NewTimer(UntilTick(time.Now(), period))
+		defer timer.Stop()
 		for {
 			select {
 			case <-ctx.Done():
 				return
-			case at := <-ticker.C:
+			case at := <-timer.C:
 				if !yield(at) {
 					return
 				}
+				timer.Reset(UntilTick(at, period))
 			}
 		}
 	}
+}
+
+// UntilTick returns the time from now until the tick that follows the one at last.
+//
+// Waking an idle process costs far more than the work of most loops. So periods below a second end at
+// their multiples on the wall clock, and such loops wake up together. A step of that clock shortens one period.
+func UntilTick(last time.Time, period time.Duration) time.Duration {
+	if period >= time.Second {
+		return time.Until(last) + period
+	}
+	early := period / 16 // a tick that is up to this early counts as on time
+	return time.Until(last) + early + period - time.Duration(last.Add(early).UnixNano())%period
 }

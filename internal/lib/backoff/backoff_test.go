@@ -85,3 +85,22 @@ func TestTicksEndWithTheContextOrTheLoop(t *testing.T) {
 		}
 	})
 }
+
+func TestShortTicksCoincide(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const ms = time.Millisecond
+		start := time.Now() // a whole second
+		time.Sleep(37 * ms)
+		var got []time.Duration
+		for range Ticks(t.Context(), 100*ms) {
+			if got = append(got, time.Since(start)); len(got) == 2 {
+				time.Sleep(350 * ms)
+			} else if len(got) == 4 {
+				break
+			}
+		}
+		if want := []time.Duration{100 * ms, 200 * ms, 550 * ms, 600 * ms}; !slices.Equal(got, want) {
+			t.Errorf("ticks at %v, want %v", got, want)
+		}
+	})
+}

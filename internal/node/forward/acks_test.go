@@ -6,12 +6,19 @@ import (
 	"time"
 )
 
-// TestAPulseIsAsOldAsItIs: the age of a pulse must be right even if the follower did not run
-// while the pulse was in a buffer, or the leader did not run before it sent the pulse.
-func TestAPulseIsAsOldAsItIs(t *testing.T) {
+// The age of a pulse must not be understated even if the follower did not run while the pulse
+// was in a buffer, or the leader did not run before it sent the pulse.
+func TestStalenessIncludesPulseDelay(t *testing.T) {
+	checkPulseAges(t, false, 70*time.Millisecond, 100*time.Millisecond)
+	checkPulseAges(t, true, 0, 0)
+}
+
+// checkPulseAges expects a follower to know so much of a pause of 70 ms, and of a long one, between its ack and the next pulse.
+func checkPulseAges(t *testing.T, toOlder bool, ofShort, ofLong time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		near, far := newMemStreams()
 		leader := newManualBackend()
+		leader.toOlder = toOlder
 		var since []time.Time
 		resume := make(chan struct{}, 8)
 		f := NewLink(near, func(_ []byte, at time.Time) ([]byte, error) {
@@ -24,14 +31,16 @@ func TestAPulseIsAsOldAsItIs(t *testing.T) {
 		go func() { ended <- leader.serve(t.Context(), "n2/00", far) }()
 		synctest.Wait()
 		pulse := func() {
-			leader.SendPulse([]byte("p"))
+			leader.SendPulse([]byte("p"), time.Now())
 			synctest.Wait()
 		}
 		began := time.Now()
 		resume <- struct{}{}
 		pulse() // the leader has no ack yet, so the age is unknown
 		resume <- struct{}{}
+		time.Sleep(70 * time.Millisecond)
 		pulse()
+		late := time.Now().Add(ofLong)
 		for range 3 { // the follower stands still for 1.5 s
 			time.Sleep(500 * time.Millisecond)
 			pulse()
@@ -42,7 +51,7 @@ func TestAPulseIsAsOldAsItIs(t *testing.T) {
 		synctest.Wait()
 		resume <- struct{}{}
 		pulse()
-		want := []time.Time{{}, began, began, began, began, time.Now()}
+		want := []time.Time{{}, began.Add(ofShort), late, late, late, time.Now()}
 		if len(since) != len(want) {
 			t.Fatalf("%d pulses came, want %d", len(since), len(want))
 		}

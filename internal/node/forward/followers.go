@@ -34,13 +34,13 @@ func (fs *Followers) Count() int {
 	return len(fs.each)
 }
 
-// SendPulse queues a pulse for every follower. The caller must not change payload
-// afterwards.
-func (fs *Followers) SendPulse(payload []byte) {
+// SendPulse queues a pulse, which was made after at, for every follower. The caller must not
+// change payload afterwards.
+func (fs *Followers) SendPulse(payload []byte, at time.Time) {
 	fs.mu.Lock()
 	defer fs.mu.Unlock()
 	for one := range fs.each {
-		one.queuePulse(payload)
+		one.queuePulse(queuedPulse{payload, at})
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/registry"
@@ -22,6 +23,7 @@ const (
 	frameReadAnswer
 	frameAsk // follower: a query by name, JSON → response or refused
 	frameAnswer
+	frameTimedPulse // leader: framePulse after a prefix, see appendTimedPulse; 21cc0280 and earlier refuse it
 )
 
 // Kinds of batches, besides 0.
@@ -116,6 +118,21 @@ func parseRefused(b []byte) (refused, err error) {
 		return fmt.Errorf("%w: the leader says: %s", collector.ErrNoLeader, detail), nil
 	}
 	return fmt.Errorf("the leader says: %s", detail), nil
+}
+
+// maxAfterAck is the time between two pulses. A leader that was paused for longer may have been replaced.
+const maxAfterAck = 100 * time.Millisecond
+
+// appendTimedPulse encodes a pulse that was made afterAck after the arrival of the ack that its frame names.
+func appendTimedPulse(b []byte, afterAck time.Duration, pulse []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(b, uint64(afterAck)), pulse...)
+}
+
+func parseTimedPulse(b []byte) (afterAck time.Duration, pulse []byte, err error) {
+	if len(b) < 8 {
+		return 0, nil, fmt.Errorf("%w: pulse", ErrFrame)
+	}
+	return min(time.Duration(binary.BigEndian.Uint64(b)), maxAfterAck), b[8:], nil
 }
 
 // Modes of a read index: vouched for by the leader alone, or by a quorum.

@@ -18,7 +18,7 @@ import (
 
 const (
 	// LeaderSilence is the longest time between two frames of the leader before the
-	// link is closed. The leader sends a pulse every 50 ms.
+	// link is closed. The leader sends a pulse every 100 ms.
 	LeaderSilence = 2 * time.Second
 	// retireWait is how long a former leader may take to respond, from its last frame as the leader. It is
 	// shorter than the election timeout, so nothing waits for a leader that was replaced because of its silence.
@@ -125,7 +125,7 @@ func (l *Link) readFrames(heard func()) error {
 			return fmt.Errorf("read from leader: %w", err)
 		}
 		heard()
-		if !l.noteFrame() && typ == framePulse {
+		if !l.noteFrame() && (typ == framePulse || typ == frameTimedPulse) {
 			continue
 		}
 		if err := l.handleFrame(typ, id, payload); err != nil {
@@ -137,11 +137,13 @@ func (l *Link) readFrames(heard func()) error {
 func (l *Link) handleFrame(typ byte, id uint64, payload []byte) error {
 	switch typ {
 	case framePulse:
-		ack, err := l.onPulse(payload, l.acks.sentAt(id))
-		if err != nil || ack == nil {
+		return l.handlePulse(id, 0, payload)
+	case frameTimedPulse:
+		afterAck, pulse, err := parseTimedPulse(payload)
+		if err != nil {
 			return err
 		}
-		return l.stream.Write(framePulseAck, l.acks.nextID(), ack)
+		return l.handlePulse(id, afterAck, pulse)
 	case frameResults, frameReadAnswer, frameAnswer, frameRefused:
 		if finish, ok := l.takeCall(id); ok { // else its caller has left
 			return finish(typ, payload, nil)
@@ -149,6 +151,18 @@ func (l *Link) handleFrame(typ byte, id uint64, payload []byte) error {
 		return nil
 	}
 	return ErrFrame
+}
+
+func (l *Link) handlePulse(ackID uint64, afterAck time.Duration, pulse []byte) error {
+	since := l.acks.sentAt(ackID)
+	if !since.IsZero() {
+		since = since.Add(afterAck)
+	}
+	ack, err := l.onPulse(pulse, since)
+	if err != nil || ack == nil {
+		return err
+	}
+	return l.stream.Write(framePulseAck, l.acks.nextID(), ack)
 }
 
 // takeCall removes and returns the answerFunc of a request: only one caller gets it.

@@ -104,7 +104,7 @@ func TestForwardSilence(t *testing.T) {
 	linkBubble(t, func(t *testing.T, l *linkedPair) {
 		for range 3 {
 			<-time.After(LeaderSilence - time.Millisecond)
-			l.leader.SendPulse([]byte("here"))
+			l.leader.SendPulse([]byte("here"), time.Now())
 			mustReceive(t, l.leader.acks)
 		}
 		batch := l.sendBatch()
@@ -117,11 +117,11 @@ func TestForwardSilence(t *testing.T) {
 
 func TestForwardPulses(t *testing.T) {
 	linkBubble(t, func(t *testing.T, l *linkedPair) {
-		l.leader.SendPulse([]byte("one"))
+		l.leader.SendPulse([]byte("one"), time.Now())
 		if got := mustReceive(t, l.leader.acks); got != "n2/00 ack one" {
 			t.Errorf("got %q", got)
 		}
-		l.leader.SendPulse(nil) // malformed: the follower ends the stream
+		l.leader.SendPulse(nil, time.Now()) // malformed: the follower ends the stream
 		synctest.Wait()
 		if err := mustReceive(t, l.sendBatch()).err; !errors.Is(err, collector.ErrNotSent) || !errors.Is(err, ErrFrame) {
 			t.Errorf("got %v", err)
@@ -137,17 +137,17 @@ func TestForwardPulses(t *testing.T) {
 // TestPulseWaitsForNobody: a follower that does not read delays no other follower. When it
 // reads again, it gets the newest pulse.
 func TestPulseWaitsForNobody(t *testing.T) {
-	f := &follower{pulses: make(chan []byte, 1)}
+	f := &follower{pulses: make(chan queuedPulse, 1)}
 	var all Followers
 	left := all.add(f)
 	for i := range 10 {
-		all.SendPulse([]byte{byte(i)})
+		all.SendPulse([]byte{byte(i)}, time.Now())
 	}
-	if got := <-f.pulses; got[0] != 9 {
+	if got := (<-f.pulses).payload; got[0] != 9 {
 		t.Errorf("got pulse %d", got[0])
 	}
 	left()
-	all.SendPulse([]byte{10})
+	all.SendPulse([]byte{10}, time.Now())
 	if len(f.pulses) != 0 {
 		t.Error("a follower that has left got a pulse")
 	}
@@ -232,7 +232,7 @@ func TestAskGivenUp(t *testing.T) {
 		}
 		close(release)
 		synctest.Wait() // the late answer is dropped
-		l.leader.SendPulse([]byte("x"))
+		l.leader.SendPulse([]byte("x"), time.Now())
 		mustReceive(t, l.leader.acks)
 	})
 }

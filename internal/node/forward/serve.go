@@ -36,6 +36,8 @@ type Backend struct {
 	Ask func(ctx context.Context, method string, body []byte) (any, error)
 	// PulseAck handles a follower's response to a pulse.
 	PulseAck func(from string, payload []byte)
+	// ToOlder says that the follower runs 21cc0280 or earlier.
+	ToOlder bool
 }
 
 // follower is the leader's end of one follower's stream.
@@ -44,9 +46,9 @@ type follower struct {
 	stream  Stream
 	backend Backend
 
-	pulses    chan []byte   // the newest pulse, until it is written
-	acked     atomic.Uint64 // id of the newest ack of a pulse
-	batches   chan struct{} // one token for each batch in progress; reads and queries are the same
+	pulses    chan queuedPulse            // the newest pulse, until it is written
+	acked     atomic.Pointer[receivedAck] // the newest; nil before the first
+	batches   chan struct{}               // one token for each batch in progress; reads and queries are the same
 	reads     chan struct{}
 	questions chan struct{}
 	work      sync.WaitGroup
@@ -58,7 +60,7 @@ type follower struct {
 func (fs *Followers) Serve(ctx context.Context, from string, s Stream, b Backend) error {
 	f := &follower{
 		from: from, stream: s, backend: b,
-		pulses:    make(chan []byte, 1),
+		pulses:    make(chan queuedPulse, 1),
 		batches:   make(chan struct{}, followerBatches),
 		reads:     make(chan struct{}, followerReads),
 		questions: make(chan struct{}, followerQuestions),
@@ -100,7 +102,7 @@ func (f *follower) handleFrame(ctx context.Context, typ byte, id uint64, payload
 	case frameAsk:
 		return f.handleAsk(ctx, id, payload)
 	case framePulseAck:
-		f.acked.Store(id)
+		f.acked.Store(&receivedAck{id, time.Now()})
 		f.backend.PulseAck(f.from, payload)
 		return nil
 	}
@@ -216,15 +218,22 @@ func (f *follower) writeFrame(typ byte, id uint64, payload []byte) {
 
 // queuePulse queues a pulse in place of one that was not sent yet. One goroutine may
 // call it at a time.
-func (f *follower) queuePulse(payload []byte) { notify.Latest(f.pulses, payload) }
+func (f *follower) queuePulse(p queuedPulse) { notify.Latest(f.pulses, p) }
 
 func (f *follower) sendPulses(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case payload := <-f.pulses:
-			f.writeFrame(framePulse, f.acked.Load(), payload)
+		case p := <-f.pulses:
+			switch ack := f.acked.Load(); {
+			case ack == nil:
+				f.writeFrame(framePulse, 0, p.payload)
+			case f.backend.ToOlder:
+				f.writeFrame(framePulse, ack.id, p.payload)
+			default:
+				f.writeFrame(frameTimedPulse, ack.id, appendTimedPulse(nil, p.at.Sub(ack.at), p.payload))
+			}
 		}
 	}
 }

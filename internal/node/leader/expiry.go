@@ -14,7 +14,8 @@ const (
 	maxBurials  = 200   // expiries in one log entry: about 6 kB, and 3 ms to apply
 )
 
-func (l *Loop) tick(ctx context.Context, lead *tenure) {
+// tick does the work of one tick. It reports whether the loop may rest, which takes mayRest.
+func (l *Loop) tick(ctx context.Context, lead *tenure, mayRest bool) (rests bool) {
 	judging := lead != nil && lead.served
 	var (
 		proof  evidence
@@ -40,13 +41,15 @@ func (l *Loop) tick(ctx context.Context, lead *tenure) {
 			}
 			due.held, checkIn = r.Held(), checkInterval(r, mono, time.Since(lead.began))
 		}
+		busy := len(suspects)+len(contenders)+queued > 0 || proof.log.Oldest >= registry.TickEvery
+		rests = mayRest && !busy && r.Rest(mono)
 	})
 	if stall > 0 {
 		l.metrics.stalls.Observe(stall.Seconds())
 		l.cfg.Logger.Warn("this process was not running for a while; that time does not count against any lease", "stall", stall)
 	}
 	if !judging {
-		return
+		return rests
 	}
 	lead.suspension.observe(l.cfg.Logger, l.metrics.suspended, missing)
 	l.reportSuspension(missing)
@@ -60,6 +63,7 @@ func (l *Loop) tick(ctx context.Context, lead *tenure) {
 		checkIn = min(checkIn, checkOverdue)
 	}
 	l.proposeCheck(ctx, lead, checkIn)
+	return rests
 }
 
 // decideSuspects decides which suspects expire and which are held. It looks for

@@ -10,13 +10,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rollcall/rollcall/internal/collector"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/raftstore"
 	"github.com/rollcall/rollcall/registry"
 )
-
-// mostCalm is the longest time between ticks in tests. It is less than registry.TickCap.
-const mostCalm = 100 * time.Millisecond
 
 // Peers tells what other servers said about rules levels when they last connected.
 type Peers interface {
@@ -41,6 +39,7 @@ type Config struct {
 	Calm      int // factor for the time between ticks
 
 	Terms     *Terms
+	Activity  *Activity
 	Dir       *raftstore.Dir
 	Store     *raftstore.Store
 	Collector *collector.Collector
@@ -52,6 +51,7 @@ type Config struct {
 	IsStopping      func() bool     // the node takes no more requests
 	ReachedByQuorum func() bool     // a majority of the voters can forward renewals
 	HasBacklog      func() bool     // a follower has reported a backlog of renewals
+	IsSettled       func() bool     // the node is ready, so that Refresh has nothing to wait for
 
 	// Run calls BeforeTick with the time at which the tick was due and the time since which it has
 	// been idle. It calls Refresh after each tick and each change of leadership.
@@ -98,12 +98,14 @@ type serveDone struct {
 
 // Run advances the lease clock of this replica at every tick, and follows the changes of Raft's
 // leadership. While this node serves as leader, it also proposes the expiry of leases, after the
-// renewals that arrived before.
+// renewals that arrived before. While nothing happens or falls due, it rests between fewer ticks.
 func (l *Loop) Run(ctx context.Context) {
-	tick := time.NewTicker(min(registry.TickEvery*time.Duration(l.cfg.Calm), mostCalm))
+	every := min(registry.TickEvery*time.Duration(l.cfg.Calm), registry.RestEvery)
+	tick := time.NewTimer(every)
 	defer tick.Stop()
 	changes := l.cfg.Store.Leadership()
 	var lead *tenure
+	var wake <-chan struct{} // nil unless the loop rests
 	for {
 		idleSince := time.Now()
 		select {
@@ -116,11 +118,20 @@ func (l *Loop) Run(ctx context.Context) {
 			l.proposeServe(ctx, lead)
 		case done := <-l.serveDone:
 			l.beginService(lead, done)
+		case <-wake:
+			wake = nil
+			tick.Reset(backoff.UntilTick(time.Now(), every))
 		case due := <-tick.C:
 			l.cfg.BeforeTick(due, idleSince)
-			l.tick(ctx, lead)
+			quiet := !l.cfg.Activity.take()
+			rests := l.tick(ctx, lead, quiet && l.cfg.IsSettled())
 			l.proposeServe(ctx, lead)
 			l.cfg.Refresh()
+			period := every
+			if wake = nil; rests {
+				period, wake = registry.RestEvery, l.cfg.Activity.noted
+			}
+			tick.Reset(backoff.UntilTick(due, period))
 		}
 	}
 }

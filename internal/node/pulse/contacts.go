@@ -23,7 +23,7 @@ func (c Contact) Staleness() (time.Duration, bool) { return c.freshness.stalenes
 type contacts struct {
 	mu        sync.Mutex
 	n         uint64
-	sent      [64]time.Time // by pulse number, a ring of 3.2 s
+	sent      [64]time.Time // by pulse number, a ring of 6.4 s
 	committed [64]uint64    // likewise: Message.Committed
 	term      uint64
 	from      uint64             // the last pulse of the term before

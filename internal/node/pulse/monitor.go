@@ -13,7 +13,7 @@ import (
 )
 
 // Every is how often the leader sends its followers a pulse of 48 bytes.
-const Every = 50 * time.Millisecond
+const Every = 100 * time.Millisecond
 
 // Store is a node's Raft log.
 type Store interface {
@@ -41,10 +41,10 @@ type Config struct {
 	Store      Store
 	Terms      Terms
 	Space      Space
-	Voters     func() []string                   // server ids
-	LastCheck  func() (index, digest uint64)     // see registry.Replica.LastCheck
-	Send       func(payload []byte)              // queues a pulse for every follower
-	OnDiverged func(index, own, majority uint64) // this replica's digest differs from the majority's
+	Voters     func() []string                    // server ids
+	LastCheck  func() (index, digest uint64)      // see registry.Replica.LastCheck
+	Send       func(payload []byte, at time.Time) // queues a pulse, which was made after at, for every follower
+	OnDiverged func(index, own, majority uint64)  // this replica's digest differs from the majority's
 	Logger     *slog.Logger
 }
 
@@ -71,6 +71,7 @@ func (m *Monitor) Run(ctx context.Context) {
 }
 
 func (m *Monitor) send(term uint64, spaceLow bool) {
+	began := time.Now()
 	p := Message{Term: term, Committed: m.vouchedIndex(term)}
 	p.N = m.contacts.nextPulse(term, p.Committed)
 	if spaceLow {
@@ -82,7 +83,7 @@ func (m *Monitor) send(term uint64, spaceLow bool) {
 			m.compareDigest(index, digest)
 		}
 	}
-	m.cfg.Send(p.Pack())
+	m.cfg.Send(p.Pack(), began)
 }
 
 // vouchedIndex returns the commit index if it covers every write that was ever

@@ -46,7 +46,7 @@ func (p *quietPipeline) announceCommits(sent *raft.AppendEntriesRequest) error {
 	return nil
 }
 
-// awaitEntries waits until an entry is logged or applied, for repeatAfter at most. It reports
+// awaitEntries waits until an entry is logged or applied, or a repetition is due. It reports
 // whether the log has entries after the one at index sent.
 func (p *quietPipeline) awaitEntries(sent uint64) bool {
 	changed := p.Progress.nextChange()
@@ -55,7 +55,7 @@ func (p *quietPipeline) awaitEntries(sent uint64) bool {
 	}
 	select {
 	case <-changed:
-	case <-time.After(repeatAfter):
+	case <-time.After(p.Progress.untilRepeat()):
 	}
 	_, stored := p.Log.Bounds()
 	return stored > sent

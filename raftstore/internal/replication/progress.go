@@ -2,7 +2,9 @@ package replication
 
 import (
 	"sync"
+	"time"
 
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -17,6 +19,7 @@ type Progress struct {
 	committed position      // the last entry that the state machine was given
 	thrifty   bool          // see SetThrifty
 	needed    notify.Signal // ends pauseIfSurplus
+	hurried   time.Time     // of the last call of Hurry
 }
 
 // nextChange returns a channel that the next Notify closes.
@@ -46,4 +49,21 @@ func (n *Progress) lastCommitted() position {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.committed
+}
+
+// Hurry makes an idle leader repeat its requests more often for a while.
+func (n *Progress) Hurry() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.hurried = time.Now()
+}
+
+// untilRepeat returns how long a request with nothing new may wait.
+func (n *Progress) untilRepeat() time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if time.Since(n.hurried) < hurryFor {
+		return repeatAfter
+	}
+	return backoff.UntilTick(time.Now(), idleRepeat)
 }

@@ -14,8 +14,13 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 )
 
-// repeatAfter is how long a heartbeat that tells the follower nothing new may wait.
-const repeatAfter = 40 * time.Millisecond
+// A heartbeat that tells the follower nothing new waits for idleRepeat at most. That keeps the leader's
+// lease up to a round trip of 50 ms. After Progress.Hurry it waits for repeatAfter, which allows 100 ms.
+const (
+	idleRepeat  = 100 * time.Millisecond
+	repeatAfter = 40 * time.Millisecond
+	hurryFor    = time.Minute
+)
 
 // Log is this node's log, see raftlog.Store.
 type Log interface {
@@ -49,7 +54,7 @@ type Config struct {
 // cluster.
 //
 // quietTransport holds such a message back until an entry is logged or applied, but for
-// repeatAfter at most. It drops the message only if new entries follow at once, and never
+// idleRepeat at most. It drops the message only if new entries follow at once, and never
 // answers it for the follower, because the answers tell a leader that it still leads.
 type quietTransport struct {
 	raft.Transport

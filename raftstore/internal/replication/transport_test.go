@@ -56,6 +56,8 @@ func TestOnlyNewsIsSentAtOnce(t *testing.T) {
 		}
 		command, change := &raft.Log{Type: raft.LogCommand}, &raft.Log{Type: raft.LogConfiguration}
 		send(7, 0)
+		send(7, idleRepeat)
+		n.Hurry()
 		send(7, repeatAfter)
 		send(7, 0, command)
 		send(7, raftfix.ConfigChangeDelay, command, change)
@@ -71,7 +73,7 @@ func TestOnlyNewsIsSentAtOnce(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if took := time.Since(began); len(to.sent) != 7 || took != time.Millisecond {
+		if took := time.Since(began); len(to.sent) != 8 || took != time.Millisecond {
 			t.Errorf("%d were sent, and the last two took %v", len(to.sent), took)
 		}
 	})

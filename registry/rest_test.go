@@ -1,0 +1,74 @@
+package registry
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// tickOrRest is tick after a rest, if the replica allows one.
+func (c *tickingBench) tickOrRest() *Expire {
+	if c.r.Rest(c.mono) {
+		c.mono += RestEvery - TickEvery
+	}
+	return c.tick()
+}
+
+func TestRestDelaysNoExpiry(t *testing.T) {
+	for ttl := uint32(3000); ttl < 3100; ttl += 7 {
+		for _, pinged := range []bool{false, true} {
+			c := newTickingBench(t)
+			c.applyOne(&SetRules{Level: LatestRules})
+			want := time.Duration(ttl) * ms
+			if pinged {
+				c.applyOne(&Ping{NS: "ns", ID: "a", TTL: ttl})
+			} else {
+				c.hold("a", ttl)
+			}
+			ticks := 1
+			for ; c.tickOrRest() == nil && c.mono < time.Minute; ticks++ {
+			}
+			c.checkBetween(c.mono, want+100*ms, slack-TickEvery)
+			if ticks > 50 {
+				t.Errorf("%d ticks in %v", ticks, c.mono)
+			}
+		}
+	}
+}
+
+func TestRenewedLeasesDoNotEndARest(t *testing.T) {
+	c := newTickingBench(t)
+	var epochs []uint64
+	for i := range 30 {
+		epochs = append(epochs, c.hold(fmt.Sprint(i), 10_000))
+	}
+	for i := range 600 {
+		c.beat(epochs[i%30], uint64(i+1))
+		if x := c.tickOrRest(); x != nil {
+			t.Fatalf("at %v due: %+v", c.mono, x.Burials)
+		}
+	}
+	if c.mono != time.Minute || c.r.Clock(c.mono) != 60_000 {
+		t.Errorf("600 ticks took %v, of which %d ms counted", c.mono, c.r.Clock(c.mono))
+	}
+}
+
+func TestALateTickAfterARest(t *testing.T) {
+	for _, test := range []struct {
+		late, stall time.Duration
+		counted     LeaseTime
+		restsAgain  bool
+	}{{40 * ms, 0, 140, true}, {90 * ms, 0, 190, false}, {390 * ms, 0, 200, false}, {time.Second, time.Second, 200, false}} {
+		c := newTickingBench(t)
+		if !c.r.Rest(0) {
+			t.Fatal("an empty replica does not rest")
+		}
+		c.mono = RestEvery + test.late
+		if stall := c.r.Tick(c.mono); stall != test.stall || c.r.Clock(c.mono) != test.counted || c.r.Rest(c.mono) != test.restsAgain {
+			t.Errorf("%+v: a stall of %v, and %d ms counted", test, stall, c.r.Clock(c.mono))
+		}
+		if c.runFor(waryFor + TickEvery); !c.r.Rest(c.mono) {
+			t.Errorf("%+v: no rest after %v", test, c.mono)
+		}
+	}
+}
