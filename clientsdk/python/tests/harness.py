@@ -66,6 +66,7 @@ class Exchange(BaseHTTPRequestHandler):
         self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.server.seen.append(self)
         line = f"{self.command} {self.path}"
+        self.server.requests.append((line, self.headers))
         next((fault for part, fault in self.server.faults.copy().items() if part in line), Exchange.relay)(self)
 
     do_GET = do_PUT = do_POST = do_PATCH = do_DELETE = do_CONNECT = serve
@@ -101,7 +102,7 @@ class Proxy(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Exchange)
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_side=True)
-        self.node, self.faults, self.seen = node, {}, []
+        self.node, self.faults, self.seen, self.requests = node, {}, [], []
         self.address = f"127.0.0.1:{self.server_port}"
         threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
 

@@ -7,7 +7,7 @@ import math
 import re
 import ssl
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
@@ -35,8 +35,14 @@ class Request:
     body: Mapping[str, Any] | None = None
     headers: dict[str, str] = field(default_factory=dict)
     wait: float = 0  # of a long poll
-    hedge: float = 1  # after this long, plus the wait, the next node is asked too
+    background: float = 0  # how long the node may delay the first try of a renewal
+    hedge: float = 1  # after this long, plus `longest_wait`, the next node is asked too
     shorten: Callable[[float], float] = float  # applied to each delay before a further try
+
+    @property
+    def longest_wait(self) -> float:
+        """How long a healthy node may hold the request on purpose."""
+        return self.wait + self.background
 
 
 class Reply(NamedTuple):
@@ -136,10 +142,11 @@ class Cluster:
                 if now() >= due:
                     if tries:
                         self._skip(position)
+                        request = replace(request, background=0)
                     position, asked = self._position, now()
                     latest = engine().spawn(self._try(self._at(position), request))
                     running.add(latest)
-                    due = now() + request.wait + request.shorten(request.hedge * (1 + tries // nodes))
+                    due = now() + request.longest_wait + request.shorten(request.hedge * (1 + tries // nodes))
                     tries += 1
                 if not running:
                     await asyncio.sleep(min(due, deadline) - now())
@@ -162,7 +169,7 @@ class Cluster:
             self._skip(position)
             raise failure or UnavailableError(f"{self._at(position).name}: no response in {timeout:g} s", "unreachable")
         except asyncio.CancelledError:
-            if now() - asked > request.wait + 0.1:  # or a caller with a short timeout would stay at a frozen node
+            if now() - asked > request.longest_wait + 0.1:  # or an impatient caller would stay at a frozen node
                 self._skip(position)
             raise
         finally:
@@ -183,10 +190,11 @@ class Cluster:
         query = given({"ns": self.namespace, "wait_ms": millis(request.wait) or None, **request.query})
         target = f"/v1/{request.path}?{urlencode(query, doseq=True, quote_via=quote)}"
         body = b"" if request.body is None else json.dumps(request.body, ensure_ascii=False, allow_nan=False).encode()
+        headers = request.headers | ({"Rollcall-Background": "true"} if request.background else {})
         token, sent = self.credentials.refresh(1), now()
         try:
-            exchange = endpoint.request(request.method, target, request.headers, body, token)
-            response = await first(exchange, timeout=request.wait + TRY_TIMEOUT)
+            exchange = endpoint.request(request.method, target, headers, body, token)
+            response = await first(exchange, timeout=request.longest_wait + TRY_TIMEOUT)
             return Reply(_decode(endpoint, request, response, token), sent, _number(response, "rollcall-staleness-ms"))
         except OSError as error:
             raise _explain(endpoint, error) from None

@@ -24,6 +24,8 @@ class Contender(Keeper):
     returns False or hangs, it is not renewed. A release waits until it has been held for `min_hold`.
     """
 
+    background_share = 0
+
     def __init__(
         self,
         cluster: Cluster,

@@ -24,6 +24,7 @@ Coro = Coroutine[Any, Any, T]
 # that has tasks to run polls its sockets only once in this many turns.
 POLL_EVERY = 16
 STARVED_SLOTS = 2
+STARVED_AFTER = 0.006  # for a sleep of 2 ms, to which a busy thread adds at least 5 ms
 
 jitter = random.Random()  # leaves the sequence of a program that seeds `random` alone
 
@@ -72,6 +73,9 @@ class Engine:
         self.selector = _Selector()
         self.loop = _Loop(self.selector)
         self.slots: weakref.WeakValueDictionary[Hashable, asyncio.Semaphore] = weakref.WeakValueDictionary()
+        self.starved = True  # as `paced` last measured it
+        # The leases of each client whose renewals may be waiting at a node. A forked child starts with none.
+        self.waiting: weakref.WeakKeyDictionary[object, set[object]] = weakref.WeakKeyDictionary()
         self.sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
         self.thread = threading.Thread(target=self._run, name="rollcall", daemon=True)
         self._tasks: set[asyncio.Future[Any]] = set()  # the loop itself keeps only weak references
@@ -249,12 +253,16 @@ async def paced(key: Hashable, work: Callable[[], Coro[T]]) -> T:
     Otherwise each request of a burst would open a connection, and the handshakes would make all of them late.
     """
     async with engine().slots.setdefault(key, asyncio.Semaphore(STARVED_SLOTS)):
-        task, starved = engine().spawn(work()), True
+        task = engine().spawn(work())
         try:
-            while starved and not task.done():
+            while True:
                 began = now()
                 await asyncio.wait([task], timeout=0.002)
-                starved = now() - began > 0.006  # a busy thread adds at least 5 ms
+                if task.done():
+                    break
+                engine().starved = now() - began > STARVED_AFTER
+                if not engine().starved:
+                    break
         except asyncio.CancelledError:
             task.cancel()
             raise

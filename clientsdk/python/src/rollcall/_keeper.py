@@ -15,8 +15,8 @@ from typing import TYPE_CHECKING, Any
 
 from ._calls import listed
 from ._cluster import TRY_TIMEOUT, Cluster, Request, check_seconds, escape, given, millis
-from ._endpoint import parse_ip
-from ._engine import Notifier, engine, first, jitter, joined, now, paced, run
+from ._endpoint import MAX_IDLE, parse_ip
+from ._engine import STARVED_SLOTS, Notifier, engine, first, jitter, joined, now, paced, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
 
 if TYPE_CHECKING:
@@ -27,6 +27,9 @@ Health = Callable[[], object]
 DEFAULT_TTL = 10.0
 LEAVE_WAIT = 2.0  # how long a caller waits for a release, which then continues in the background
 ABANDON_WAIT = 0.5  # the same for a caller that has stopped waiting for its lease
+
+MAX_BACKGROUND_WAIT = 0.528  # the longest that a node delays a renewal, so that it shares a commit
+MAX_WAITING = MAX_IDLE // 2  # background renewals of one client, each of which occupies a connection
 
 keepers: set["Keeper"] = set()  # all that are not released, also those inherited through a fork
 
@@ -51,6 +54,8 @@ class Keeper:
     """
 
     # Only the engine calls the coroutines and changes the fields. Any thread may read them.
+
+    background_share = 1 / 30  # of the TTL: a node may delay a renewal by this much, so it is sent that much earlier
 
     def __init__(
         self,
@@ -97,6 +102,7 @@ class Keeper:
         self._exclusive, self._pid, self._seq = exclusive, os.getpid(), 0
         self._key = ""  # of a registration whose result is unknown
         self._draining, self._drained_epoch = False, 0
+        self._retrying = False  # the last renewal has not extended the lease
 
     @property
     def path(self) -> str:
@@ -211,7 +217,7 @@ class Keeper:
             if self._draining and self._drained_epoch != self.epoch:
                 with contextlib.suppress(RollcallError, TimeoutError):  # repeated after the next renewal
                     await first(self.drain(), timeout=self.ttl / 3)
-            due = self.expires - self.ttl * jitter.uniform(0.64, 0.7)
+            due = self.expires - self.ttl * jitter.uniform(0.64 + self.background_share, 0.7)
             await asyncio.sleep(due - now())
             await self.await_health()
             try:
@@ -222,18 +228,31 @@ class Keeper:
                 self._seq = error.problem.get("current_seq", self._seq)
                 await self._pause_after("a lease is not renewed; retrying", error)
 
+    def _may_wait(self, waiting: int) -> bool:
+        """Report whether this renewal may wait beside so many others. One that does not wait also ends their wait."""
+        limit = STARVED_SLOTS - 1 if engine().starved else MAX_WAITING  # waiting renewals must leave `paced` a slot
+        return waiting < limit and not self._retrying and self.expires - now() > self.ttl * 2 / 3
+
     async def _renew(self) -> None:
         self._seq += 1
         body, hedge = {"epoch": self.epoch, "seq": self._seq}, min(self.ttl / 6, 2)
         request = Request("POST", f"{self.path}/heartbeat", "duplicate", {}, body, hedge=hedge, shorten=self._shorten)
-        reply = await self.cluster.send(request, min(self.ttl, TRY_TIMEOUT))
+        waiting = engine().waiting.setdefault(self.cluster, set())
+        if self.background_share and self._may_wait(len(waiting)):
+            request.background = min(self.ttl * self.background_share, MAX_BACKGROUND_WAIT)
+            waiting.add(self)
+        self._retrying = True
+        try:
+            reply = await self.cluster.send(request, min(self.ttl, TRY_TIMEOUT) + request.background)
+        finally:
+            waiting.discard(self)
         if reply.data["duplicate"] or (reply.data.get("epoch"), reply.data.get("seq")) != (self.epoch, self._seq):
             await asyncio.sleep(min(self.ttl / 100, 1))  # nothing was extended, so the next seq is due
         else:
             self.extend(reply.sent)
 
     def extend(self, sent: float) -> None:
-        self.expires, self.trouble = sent + self.ttl, None
+        self.expires, self.trouble, self._retrying = sent + self.ttl, None, False
         self.changed.notify()
 
     def _shorten(self, delay: float) -> float:
