@@ -499,6 +499,8 @@ var Socket = class {
   timedOut = false;
   /** When the last frame arrived. */
   heardAt = Date.now();
+  /** False once the node has refused `background`, as older versions do. */
+  takesBackground = true;
   #ws;
   #url;
   #ns;
@@ -594,6 +596,16 @@ var Socket = class {
       this.#calls.delete(rid);
     });
   }
+  /** Sends a heartbeat that the node may delay by up to maxWait ms, so that it shares a commit with others. */
+  async callInBackground(request, maxWait, silence = defaultSilence) {
+    try {
+      return await this.call({ ...request, background: true }, { silence: Math.max(silence, silentTrips * this.roundTrip) + maxWait });
+    } catch (error) {
+      if (!hasCode(error, "invalid_request") || error.problem?.field !== "background") throw error;
+      this.takesBackground = false;
+      return this.call(request, { silence });
+    }
+  }
   /** Delivers the events of a watch. It resolves when signal aborts, and rejects when the watch fails. */
   async watch(query, deliver, signal, onOpen) {
     const opened = this.call({ ...query, op: "watch" }, { accept: onOpen });
@@ -680,7 +692,10 @@ var Socket = class {
   }
   #handle(frame) {
     const call2 = (frame.op === "ok" || frame.op === "error") && this.#calls.get(frame.rid ?? 0);
-    if (call2) this.#trips = [...this.#trips, Math.round(performance.now() - Math.max(call2.sentAt, this.#openedAt))].slice(-samples);
+    if (call2) {
+      const trip = performance.now() - Math.max(call2.sentAt, this.#openedAt) - (frame.op === "ok" && frame.waited_ms || 0);
+      this.#trips = [...this.#trips, Math.max(0, Math.round(trip))].slice(-samples);
+    }
     switch (frame.op) {
       case "ok":
         this.#calls.get(frame.rid)?.resolve(frame);
@@ -1075,6 +1090,8 @@ var Session = class extends Emitter {
 // src/lease.ts
 var maxReason2 = 256;
 var maxQuotaPause = 2e3;
+var waitsPerTTL = 30;
+var longestWait = 528;
 function fitReason(reason) {
   return String(reason).slice(0, maxReason2).replace(/\p{Surrogate}/gu, "");
 }
@@ -1105,8 +1122,10 @@ var Lease = class extends Emitter {
   // the last registration or heartbeat succeeded, on the current socket
   #due = false;
   // a heartbeat should be sent at once
+  #renewedOn;
+  // the socket of the last heartbeat, if that succeeded
   #state = "connecting";
-  #closed = false;
+  #closing = new AbortController();
   #reason;
   #failure;
   // the reason of a leave as failed
@@ -1171,6 +1190,9 @@ var Lease = class extends Emitter {
   async finish(socket) {
     await this.inbox.finish(socket);
     if (!this.#isDevice) await socket.call({ op: "leave", id: this.#id, epoch: this.#epoch });
+  }
+  get #closed() {
+    return this.#closing.signal.aborted;
   }
   get #isMembership() {
     return this.#parent !== void 0 && !this.#desired.spec.ttl_ms;
@@ -1271,23 +1293,35 @@ var Lease = class extends Emitter {
   /** Waits until a heartbeat is due, and sends it. */
   async #renew(grant) {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
-    const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms));
+    const maxWait = this.#renewedOn?.takesBackground ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
+    const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms) - maxWait);
     if (!this.#due) await this.#changed.wait(this.#isMembership ? Infinity : delay);
     if (this.#closed || this.#grant !== grant) return;
+    const routineOn = this.#due ? void 0 : this.#renewedOn;
     this.#due = false;
+    this.#renewedOn = void 0;
     let retries = 0;
+    const request = { op: "heartbeat", id, epoch, seq: grant.seq + 1 };
+    const silence = this.#parent ? void 0 : silenceFor(ttl_ms);
+    const attempt = async (socket) => {
+      const mayWait = socket === routineOn && socket.takesBackground && retries === 0;
+      const renewed = await (mayWait ? socket.callInBackground(request, maxWait, silence) : socket.call(request, { silence }));
+      this.#renewedOn = socket;
+      return renewed;
+    };
     const onRetry = () => {
       if (this.#grant === grant) this.#confirm(false);
       if (++retries % 4 === 0 && !this.#parent) this.#session.failOver("the node refuses heartbeats");
     };
     try {
-      const silence = this.#parent ? void 0 : silenceFor(ttl_ms);
-      const renewed = await this.#session.request({ op: "heartbeat", id, epoch, seq: grant.seq + 1 }, { silence, onRetry });
+      const { signal } = this.#closing;
+      const renewed = await unlessAborted(this.#session.retry(attempt, { signal, onRetry }), signal);
       if (this.#grant !== grant) return;
       this.#grant = renewed;
       this.#confirm(true);
     } catch (error) {
       if (isGone(error)) return this.#lose(epoch, error.problem?.certificate, error.code === "superseded");
+      if (this.#closed) return;
       if (!hasCode(error, "stale_sequence")) throw error;
       grant.seq = error.problem?.current_seq ?? grant.seq + 1;
       this.#due = true;
@@ -1368,7 +1402,7 @@ var Lease = class extends Emitter {
   }
   #close(reason) {
     if (this.#closed) return;
-    this.#closed = true;
+    this.#closing.abort();
     this.#reason = reason;
     void this.inbox.close();
     this.#confirm(false);

@@ -5,7 +5,7 @@ import { Inbox, type Message, type Router } from './inbox.js';
 import { Join } from './join.js';
 import { type Session, silenceFor } from './session.js';
 import type { Socket } from './socket.js';
-import { backoff, Notifier } from './time.js';
+import { backoff, Notifier, unlessAborted } from './time.js';
 import { type EndRecord, type Grant, type Meta, type MetaPatch, type Push, uuid } from './wire.js';
 
 export type State = 'disconnected' | 'connecting' | 'connected' | 'reconnecting';
@@ -42,6 +42,8 @@ export interface LeaveOptions {
 
 const maxReason = 256;
 const maxQuotaPause = 2000; // between the registrations of an owner with too many leases
+const waitsPerTTL = 30; // a node delays a background heartbeat by at most TTL / waitsPerTTL,
+const longestWait = 528; // and by at most so many ms
 
 /** @internal Returns a text that fits into a frame and has no half of a surrogate pair, which a node refuses. */
 export function fitReason(reason: unknown): string {
@@ -85,8 +87,9 @@ export class Lease extends Emitter<LeaseEvents> {
   #grant: Grant | undefined; // the last response, while the lease is believed to be alive
   #confirmed = false; // the last registration or heartbeat succeeded, on the current socket
   #due = false; // a heartbeat should be sent at once
+  #renewedOn: Socket | undefined; // the socket of the last heartbeat, if that succeeded
   #state: State = 'connecting';
-  #closed = false;
+  #closing = new AbortController();
   #reason: Error | undefined;
   #failure: string | undefined; // the reason of a leave as failed
   #changed = new Notifier();
@@ -157,6 +160,10 @@ export class Lease extends Emitter<LeaseEvents> {
   async finish(socket: Socket): Promise<void> {
     await this.inbox.finish(socket);
     if (!this.#isDevice) await socket.call({ op: 'leave', id: this.#id, epoch: this.#epoch });
+  }
+
+  get #closed(): boolean {
+    return this.#closing.signal.aborted;
   }
 
   get #isMembership(): boolean {
@@ -266,24 +273,37 @@ export class Lease extends Emitter<LeaseEvents> {
   /** Waits until a heartbeat is due, and sends it. */
   async #renew(grant: Grant): Promise<void> {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
+    // A heartbeat that may wait in the node is sent earlier by as much. The first on a socket never waits: it may have to cancel a leave on close.
+    const maxWait = this.#renewedOn?.takesBackground ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
     // A repeated request extends nothing, so its response may show less than the whole TTL.
-    const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms));
+    const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms) - maxWait);
     if (!this.#due) await this.#changed.wait(this.#isMembership ? Infinity : delay);
     if (this.#closed || this.#grant !== grant) return;
+    const routineOn = this.#due ? undefined : this.#renewedOn;
     this.#due = false;
+    this.#renewedOn = undefined;
     let retries = 0;
+    const request = { op: 'heartbeat', id, epoch, seq: grant.seq + 1 };
+    const silence = this.#parent ? undefined : silenceFor(ttl_ms);
+    const attempt = async (socket: Socket) => {
+      const mayWait = socket === routineOn && socket.takesBackground && retries === 0;
+      const renewed = await (mayWait ? socket.callInBackground<Grant>(request, maxWait, silence) : socket.call<Grant>(request, { silence }));
+      this.#renewedOn = socket;
+      return renewed;
+    };
     const onRetry = () => {
       if (this.#grant === grant) this.#confirm(false);
       if (++retries % 4 === 0 && !this.#parent) this.#session.failOver('the node refuses heartbeats');
     };
     try {
-      const silence = this.#parent ? undefined : silenceFor(ttl_ms);
-      const renewed = await this.#session.request<Grant>({ op: 'heartbeat', id, epoch, seq: grant.seq + 1 }, { silence, onRetry });
+      const { signal } = this.#closing; // a leave must not wait for the response
+      const renewed = await unlessAborted(this.#session.retry(attempt, { signal, onRetry }), signal);
       if (this.#grant !== grant) return;
       this.#grant = renewed;
       this.#confirm(true);
     } catch (error) {
       if (isGone(error)) return this.#lose(epoch, error.problem?.certificate, error.code === 'superseded');
+      if (this.#closed) return;
       if (!hasCode(error, 'stale_sequence')) throw error;
       grant.seq = error.problem?.current_seq ?? grant.seq + 1;
       this.#due = true;
@@ -377,7 +397,7 @@ export class Lease extends Emitter<LeaseEvents> {
 
   #close(reason: Error | undefined): void {
     if (this.#closed) return;
-    this.#closed = true;
+    this.#closing.abort();
     this.#reason = reason;
     void this.inbox.close();
     this.#confirm(false);

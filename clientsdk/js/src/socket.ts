@@ -1,4 +1,4 @@
-import { refusal, RollcallError, toError } from './errors.js';
+import { hasCode, refusal, RollcallError, toError } from './errors.js';
 import { after, within } from './time.js';
 import type { Frame, Push, Request, WatchEvent } from './wire.js';
 
@@ -52,6 +52,8 @@ export class Socket {
   timedOut = false;
   /** When the last frame arrived. */
   heardAt = Date.now();
+  /** False once the node has refused `background`, as older versions do. */
+  takesBackground = true;
 
   #ws: WebSocket & { terminate?: () => void };
   #url: string;
@@ -154,6 +156,17 @@ export class Socket {
     });
   }
 
+  /** Sends a heartbeat that the node may delay by up to maxWait ms, so that it shares a commit with others. */
+  async callInBackground<T>(request: Request, maxWait: number, silence = defaultSilence): Promise<T> {
+    try {
+      return await this.call<T>({ ...request, background: true }, { silence: Math.max(silence, silentTrips * this.roundTrip) + maxWait });
+    } catch (error) {
+      if (!hasCode(error, 'invalid_request') || error.problem?.field !== 'background') throw error;
+      this.takesBackground = false;
+      return this.call<T>(request, { silence });
+    }
+  }
+
   /** Delivers the events of a watch. It resolves when signal aborts, and rejects when the watch fails. */
   async watch(query: object, deliver: (event: WatchEvent) => void, signal: AbortSignal, onOpen?: () => void): Promise<void> {
     const opened = this.call({ ...query, op: 'watch' }, { accept: onOpen });
@@ -250,7 +263,10 @@ export class Socket {
 
   #handle(frame: Frame): void {
     const call = (frame.op === 'ok' || frame.op === 'error') && this.#calls.get(frame.rid ?? 0);
-    if (call) this.#trips = [...this.#trips, Math.round(performance.now() - Math.max(call.sentAt, this.#openedAt))].slice(-samples);
+    if (call) {
+      const trip = performance.now() - Math.max(call.sentAt, this.#openedAt) - ((frame.op === 'ok' && frame.waited_ms) || 0);
+      this.#trips = [...this.#trips, Math.max(0, Math.round(trip))].slice(-samples);
+    }
     switch (frame.op) {
       case 'ok':
         this.#calls.get(frame.rid)?.resolve(frame);

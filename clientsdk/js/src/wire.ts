@@ -156,7 +156,7 @@ export type Push =
 
 export type Frame =
   | Push
-  | { op: 'ok'; rid: number }
+  | { op: 'ok'; rid: number; waited_ms?: number }
   | ({ op: 'error'; rid: number | null } & Problem)
   | { op: 'event'; rid: number; event: WatchEvent }
   | { op: 'draining' };
