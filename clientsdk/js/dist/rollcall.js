@@ -474,6 +474,70 @@ function grantOf({ suffix }, { rooms, ...device }) {
   return epoch ? { ...device, id, epoch, revision: epoch, seq: 0 } : void 0;
 }
 
+// src/handshake.ts
+var turns = 8;
+var storageKey = "rollcall.node";
+var queues = /* @__PURE__ */ new Map();
+var Handshake = class {
+  #url;
+  #queue;
+  #lastInLine;
+  // the value of queue.admitted by which this socket must have had its turn
+  #opened = false;
+  #timers = /* @__PURE__ */ new Set();
+  constructor(url) {
+    this.#url = url;
+    this.#queue = queues.get(url) ?? { pending: 0, admitted: 0 };
+    queues.set(url, this.#queue);
+    this.#lastInLine = this.#queue.admitted + 2 * this.#queue.pending++;
+  }
+  noteOpen() {
+    this.#opened = true;
+  }
+  /**
+   * Calls f when the node has shown no progress for ms, unless the handshake ends first. The result cancels the call.
+   * The time passes in steps, so a process that is too busy to read its sockets does not blame the node.
+   */
+  afterSilence(ms, f) {
+    const steps = typeof document !== "undefined" && document.hidden ? 1 : turns;
+    let cancelStep;
+    const step = (left, progress) => {
+      cancelStep = after(ms / steps, () => {
+        if (this.#progress !== progress) step(Math.max(1, steps - 1), this.#progress);
+        else if (left > 1) step(left - 1, progress);
+        else f();
+      });
+    };
+    const cancel = () => cancelStep();
+    step(steps, this.#progress);
+    this.#timers.add(cancel);
+    return cancel;
+  }
+  /** It must be called once. */
+  end(admitted) {
+    for (const cancel of this.#timers) cancel();
+    if (admitted) this.#queue.admitted++;
+    if (--this.#queue.pending === 0) queues.delete(this.#url);
+  }
+  /** Grows when the socket opens, and when the node admits a socket that may be ahead of it. */
+  get #progress() {
+    return Number(this.#opened) + Math.min(this.#queue.admitted, this.#lastInLine);
+  }
+};
+function recallNode() {
+  try {
+    return typeof document === "undefined" ? void 0 : sessionStorage.getItem(storageKey);
+  } catch {
+    return void 0;
+  }
+}
+function rememberNode(url) {
+  try {
+    if (typeof document !== "undefined") sessionStorage.setItem(storageKey, url);
+  } catch {
+  }
+}
+
 // src/socket.ts
 var defaultSilence = 8e3;
 var stall = 1500;
@@ -495,8 +559,6 @@ var Socket = class {
   reason;
   /** Called when the handshake is done. */
   onOpen;
-  /** The socket has ended because the node was silent. */
-  timedOut = false;
   /** When the last frame arrived. */
   heardAt = Date.now();
   /** False once the node has refused `background`, as older versions do. */
@@ -571,12 +633,8 @@ var Socket = class {
       const [received, due] = [this.#received, performance.now() + ms];
       cancel = after(ms, () => {
         if (this.#received !== received) expectFrame(silence);
-        else if (this.#openedAt > due - ms) expectFrame(Math.max(0, this.#openedAt + silence - performance.now()));
         else if (performance.now() > due + stall) expectFrame(catchUp);
-        else {
-          this.timedOut = true;
-          this.drop(`no response for ${silence} ms`);
-        }
+        else this.drop(`no response for ${silence} ms`);
       });
     };
     return new Promise((resolve, reject) => {
@@ -816,9 +874,11 @@ function followClaim(ticket, self) {
 }
 
 // src/session.ts
+var minGrace = 3e3;
 var stableAfter = 5e3;
-var firstStagger = 400;
+var minStagger = 400;
 var laterStagger = 1500;
+var maxStagger = 5e3;
 var eagerPause = 500;
 var growth = [1, 1, 1, 2, 1, 4];
 var firstGrowth = [1, 2, 4];
@@ -829,6 +889,13 @@ var minSleep = 3e3;
 var failoverAfter = 1500;
 function silenceFor(ttl) {
   return Math.min(Math.max(ttl / 4, 1e3), 5e3);
+}
+function timeToSpare({ urls, ttl, grace = minGrace, eager }, recalled) {
+  if (eager) return 0;
+  if (recalled === null) return Infinity;
+  if (recalled && urls.includes(recalled)) return ttl / 6;
+  const loadTime = performance.now() < grace ? performance.now() : 0;
+  return (grace - loadTime) / 2;
 }
 var Session = class extends Emitter {
   report;
@@ -850,6 +917,8 @@ var Session = class extends Emitter {
   #ticket;
   #next;
   // the index of a URL
+  #firstStagger;
+  // until a socket has been admitted
   #kickedAt;
   // of the last kick that was reported
   #lastFailure;
@@ -858,7 +927,10 @@ var Session = class extends Emitter {
   constructor(options) {
     super(["change", "wake", "push", "retry"], options.report);
     this.#options = options;
-    this.#next = Math.floor(Math.random() * options.urls.length);
+    const recalled = recallNode();
+    const index = options.urls.indexOf(recalled ?? "");
+    this.#next = index >= 0 ? index : Math.floor(Math.random() * options.urls.length);
+    this.#firstStagger = Math.max(minStagger, Math.min(timeToSpare(options, recalled), options.timeout / 6, maxStagger));
     this.report = options.report;
     this.tickets = options.getTicket && new Tickets(options.getTicket, this);
   }
@@ -1005,31 +1077,44 @@ var Session = class extends Emitter {
     if (this.closed || this.suspended || this.#socket !== former) return;
     const socket = new Socket(WebSocket, url, ns, (push) => this.emit("push", push));
     this.#racing.set(url, socket);
+    const handshake = new Handshake(url);
     socket.onOpen = () => {
+      handshake.noteOpen();
       if (!this.#pipeline || this.early || this.#socket || socket.reason || socket.handshakeTrip > this.#pipeline.maxTrip) return;
       (this.early = socket).hold();
       this.#pipeline.resolve();
     };
-    this.#admit(socket, url, this.#ticket.text).catch((error) => {
+    this.#admit(socket, url, handshake, this.#ticket.text).catch((error) => {
       if (this.#racing.get(url) !== socket) return;
       this.#racing.delete(url);
-      if (socket.timedOut) this.#timeouts.set(url, (this.#timeouts.get(url) ?? 0) + 1);
       socket.drop(toError(error).message);
       this.#openFailed(toError(error));
       this.#changed.notify();
     });
-    await this.pause(former ? (eager ? firstStagger : laterStagger) + 4 * former.roundTrip : firstStagger);
+    const stagger = former ? (eager ? minStagger : laterStagger) + 4 * former.roundTrip : this.#firstStagger * this.#racing.size;
+    const cancel = handshake.afterSilence(stagger, () => this.#changed.notify());
+    await this.pause(Infinity);
+    cancel();
   }
   /** Presents the credential, and makes the socket the session's unless another was faster. */
-  async #admit(socket, url, ticket) {
-    const { urls, token, ttl, owner } = this.#options;
+  async #admit(socket, url, handshake, ticket) {
+    const { urls, token, ttl, owner, eager } = this.#options;
     const usual = Math.max(2e3, silenceFor(ttl));
     const factors = this.#socket ? growth : firstGrowth;
-    const silence = Math.max(usual, 6 * (this.#socket?.roundTrip ?? unknownTrip)) * factors[(this.#timeouts.get(url) ?? 0) % factors.length];
+    const timeouts = this.#timeouts.get(url) ?? 0;
+    const silence = Math.max(usual, 6 * (this.#socket?.roundTrip ?? unknownTrip)) * factors[timeouts % factors.length];
+    handshake.afterSilence(silence, () => {
+      this.#timeouts.set(url, timeouts + 1);
+      socket.drop(`no response for ${silence} ms`);
+    });
     let admission = {};
-    if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, silence);
-    else if (token) admission = await socket.call({ op: "auth", token }, { silence });
-    else await socket.probe(silence);
+    try {
+      if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, Infinity);
+      else if (token) admission = await socket.call({ op: "auth", token }, { silence: Infinity });
+      else await socket.probe(Infinity);
+    } finally {
+      handshake.end(!socket.reason);
+    }
     if (socket.reason) throw socket.reason;
     const first = this.admission ??= admission;
     if (admission.owner !== first.owner || admission.ns !== first.ns) {
@@ -1039,6 +1124,7 @@ var Session = class extends Emitter {
     this.#endRace();
     this.#next = urls.indexOf(url) + 1;
     this.#socket = socket;
+    if (urls.length > 1 && !eager) rememberNode(url);
     socket.keepAlive(ttl / 2, usual);
     if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap));
     this.#announce();
@@ -1293,7 +1379,7 @@ var Lease = class extends Emitter {
   /** Waits until a heartbeat is due, and sends it. */
   async #renew(grant) {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
-    const maxWait = this.#renewedOn?.takesBackground ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
+    const maxWait = this.#session.socket?.takesBackground ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
     const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms) - maxWait);
     if (!this.#due) await this.#changed.wait(this.#isMembership ? Infinity : delay);
     if (this.#closed || this.#grant !== grant) return;
@@ -2470,7 +2556,6 @@ var Room = class extends Emitter {
 var farewellTimeout = 2e3;
 var kickPauses = [0, 1100, 2e3];
 var reloadTrips = 10;
-var minGrace = 3e3;
 var joinWait = 2e3;
 var pageSize = 1e3;
 var maxUnheard = 100;

@@ -9,7 +9,7 @@ import { type ConnectOptions, type Settings, settingsFrom } from './options.js';
 import { detectIdleness, followPage } from './page.js';
 import { type InitialRoom, type JoinOptions, Room } from './room.js';
 import { type Recipient, send, type SendOptions, type Sent } from './send.js';
-import { Session } from './session.js';
+import { minGrace, Session } from './session.js';
 import type { Socket } from './socket.js';
 import { OwnStatus } from './status.js';
 import { after, within } from './time.js';
@@ -59,7 +59,6 @@ export interface Count {
 const farewellTimeout = 2000; // for the last acks and leaves
 const kickPauses = [0, 1100, 2000]; // before each new ticket; one from the second of the kick is refused too
 const reloadTrips = 10; // round trips for the page, its ticket, the handshakes, the device and a join
-const minGrace = 3000;
 const joinWait = 2000; // for how long after connect the messages of initial rooms wait for join
 const pageSize = 1000;
 const maxUnheard = 100; // messages that wait before those of rooms without a listener are dropped

@@ -274,7 +274,7 @@ export class Lease extends Emitter<LeaseEvents> {
   async #renew(grant: Grant): Promise<void> {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
     // A heartbeat that may wait in the node is sent earlier by as much. The first on a socket never waits: it may have to cancel a leave on close.
-    const maxWait = this.#renewedOn?.takesBackground ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
+    const maxWait = this.#session.socket?.takesBackground ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
     // A repeated request extends nothing, so its response may show less than the whole TTL.
     const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms) - maxWait);
     if (!this.#due) await this.#changed.wait(this.#isMembership ? Infinity : delay);

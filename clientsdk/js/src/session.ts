@@ -1,5 +1,6 @@
 import { Emitter, type Report } from './emitter.js';
 import { hasCode, isKick, isTransient, RollcallError, toError } from './errors.js';
+import { Handshake, recallNode, rememberNode } from './handshake.js';
 import { type CallOptions, Socket, type WebSocketConstructor } from './socket.js';
 import { type GetTicket, Tickets } from './tickets.js';
 import { backoff, Notifier, unlessAborted, within } from './time.js';
@@ -13,6 +14,7 @@ export interface SessionOptions {
   ns: string | undefined;
   owner: string | undefined;
   ttl: number;
+  grace?: number | undefined;
   timeout: number;
   report: Report;
   /** Reconnects with short pauses, because an outage of seconds costs a lock. */
@@ -35,9 +37,11 @@ export interface RetryOptions {
   onRetry?: () => void;
 }
 
+export const minGrace = 3000;
 const stableAfter = 5000; // a socket that lasted this long resets the back-off
-const firstStagger = 400; // until the next node is tried too: a reload must fit into the grace period
+const minStagger = 400; // the silence after which the next node is tried too
 const laterStagger = 1500; // when a node fails, all its clients arrive at the others at once
+const maxStagger = 5000;
 const eagerPause = 500;
 const growth = [1, 1, 1, 2, 1, 4]; // of the deadline of a node's handshakes; the short ones notice soon that an outage is over
 const firstGrowth = [1, 2, 4]; // the same while no lease is at stake
@@ -50,6 +54,16 @@ const failoverAfter = 1500; // a node that has found no leader for this long may
 /** Returns how long a node may stay silent, so that a lease with this TTL has time to fail over. */
 export function silenceFor(ttl: number): number {
   return Math.min(Math.max(ttl / 4, 1000), 5000);
+}
+
+/** Returns how long a new session can wait for a silent node before the device of the tab's previous page, if any, may end. */
+function timeToSpare({ urls, ttl, grace = minGrace, eager }: SessionOptions, recalled: string | null | undefined): number {
+  if (eager) return 0;
+  if (recalled === null) return Infinity;
+  // The grace period runs on the node that the previous page had. While that node is silent, only the TTL ends the device.
+  if (recalled && urls.includes(recalled)) return ttl / 6;
+  const loadTime = performance.now() < grace ? performance.now() : 0; // an older page is in no reload
+  return (grace - loadTime) / 2;
 }
 
 /** Keeps one admitted socket open to any of the nodes, and retries requests across sockets. */
@@ -70,6 +84,7 @@ export class Session extends Emitter<SessionEvents> {
   #timeouts = new Map<string, number>(); // of handshakes since the last admission, by URL
   #ticket: { text: string | undefined; until: number } | undefined;
   #next: number; // the index of a URL
+  #firstStagger: number; // until a socket has been admitted
   #kickedAt: string | undefined; // of the last kick that was reported
   #lastFailure: Error | undefined;
   #pipeline: { maxTrip: number; resolve: () => void } | undefined;
@@ -78,7 +93,10 @@ export class Session extends Emitter<SessionEvents> {
   constructor(options: SessionOptions) {
     super(['change', 'wake', 'push', 'retry'], options.report);
     this.#options = options;
-    this.#next = Math.floor(Math.random() * options.urls.length);
+    const recalled = recallNode();
+    const index = options.urls.indexOf(recalled ?? '');
+    this.#next = index >= 0 ? index : Math.floor(Math.random() * options.urls.length);
+    this.#firstStagger = Math.max(minStagger, Math.min(timeToSpare(options, recalled), options.timeout / 6, maxStagger));
     this.report = options.report;
     this.tickets = options.getTicket && new Tickets(options.getTicket, this);
   }
@@ -246,33 +264,47 @@ export class Session extends Emitter<SessionEvents> {
     if (this.closed || this.suspended || this.#socket !== former) return;
     const socket = new Socket(WebSocket, url, ns, (push) => this.emit('push', push));
     this.#racing.set(url, socket);
+    const handshake = new Handshake(url);
     socket.onOpen = () => {
+      handshake.noteOpen();
       if (!this.#pipeline || this.early || this.#socket || socket.reason || socket.handshakeTrip > this.#pipeline.maxTrip) return;
       (this.early = socket).hold();
       this.#pipeline.resolve();
     };
-    this.#admit(socket, url, this.#ticket.text).catch((error: unknown) => {
+    this.#admit(socket, url, handshake, this.#ticket.text).catch((error: unknown) => {
       if (this.#racing.get(url) !== socket) return;
       this.#racing.delete(url);
-      if (socket.timedOut) this.#timeouts.set(url, (this.#timeouts.get(url) ?? 0) + 1);
       socket.drop(toError(error).message);
       this.#openFailed(toError(error));
       this.#changed.notify();
     });
-    await this.pause(former ? (eager ? firstStagger : laterStagger) + 4 * former.roundTrip : firstStagger);
+    // Several nodes are more likely slow than silent.
+    const stagger = former ? (eager ? minStagger : laterStagger) + 4 * former.roundTrip : this.#firstStagger * this.#racing.size;
+    const cancel = handshake.afterSilence(stagger, () => this.#changed.notify());
+    await this.pause(Infinity);
+    cancel();
   }
 
   /** Presents the credential, and makes the socket the session's unless another was faster. */
-  async #admit(socket: Socket, url: string, ticket: string | undefined): Promise<void> {
-    const { urls, token, ttl, owner } = this.#options;
+  async #admit(socket: Socket, url: string, handshake: Handshake, ticket: string | undefined): Promise<void> {
+    const { urls, token, ttl, owner, eager } = this.#options;
     const usual = Math.max(2000, silenceFor(ttl));
     // TCP, TLS and the upgrade take three round trips or more.
     const factors = this.#socket ? growth : firstGrowth;
-    const silence = Math.max(usual, 6 * (this.#socket?.roundTrip ?? unknownTrip)) * (factors[(this.#timeouts.get(url) ?? 0) % factors.length] as number);
+    const timeouts = this.#timeouts.get(url) ?? 0;
+    const silence = Math.max(usual, 6 * (this.#socket?.roundTrip ?? unknownTrip)) * (factors[timeouts % factors.length] as number);
+    handshake.afterSilence(silence, () => {
+      this.#timeouts.set(url, timeouts + 1);
+      socket.drop(`no response for ${silence} ms`);
+    });
     let admission: Admission = {};
-    if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, silence);
-    else if (token) admission = await socket.call({ op: 'auth', token }, { silence });
-    else await socket.probe(silence);
+    try {
+      if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, Infinity);
+      else if (token) admission = await socket.call({ op: 'auth', token }, { silence: Infinity });
+      else await socket.probe(Infinity);
+    } finally {
+      handshake.end(!socket.reason);
+    }
     if (socket.reason) throw socket.reason;
 
     const first = (this.admission ??= admission);
@@ -283,6 +315,7 @@ export class Session extends Emitter<SessionEvents> {
     this.#endRace();
     this.#next = urls.indexOf(url) + 1;
     this.#socket = socket;
+    if (urls.length > 1 && !eager) rememberNode(url);
     socket.keepAlive(ttl / 2, usual);
     if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap));
     this.#announce();

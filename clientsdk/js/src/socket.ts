@@ -48,8 +48,6 @@ export class Socket {
   reason: RollcallError | undefined;
   /** Called when the handshake is done. */
   onOpen: (() => void) | undefined;
-  /** The socket has ended because the node was silent. */
-  timedOut = false;
   /** When the last frame arrived. */
   heardAt = Date.now();
   /** False once the node has refused `background`, as older versions do. */
@@ -130,12 +128,8 @@ export class Socket {
       const [received, due] = [this.#received, performance.now() + ms];
       cancel = after(ms, () => {
         if (this.#received !== received) expectFrame(silence);
-        else if (this.#openedAt > due - ms) expectFrame(Math.max(0, this.#openedAt + silence - performance.now()));
         else if (performance.now() > due + stall) expectFrame(catchUp);
-        else {
-          this.timedOut = true;
-          this.drop(`no response for ${silence} ms`);
-        }
+        else this.drop(`no response for ${silence} ms`);
       });
     };
     return new Promise<T>((resolve, reject) => {

@@ -1,0 +1,82 @@
+// A silent node and a slow one look the same to a single socket. This file holds the other evidence that a client has.
+
+import { after } from './time.js';
+
+interface Queue {
+  pending: number;
+  admitted: number;
+}
+
+const turns = 8; // of the event loop, which TCP, TLS, the upgrade and the credential may need
+const storageKey = 'rollcall.node';
+const queues = new Map<string, Queue>(); // by URL, while any client of this process has a pending handshake
+
+/** One socket's way from the dial to its admission. */
+export class Handshake {
+  #url: string;
+  #queue: Queue;
+  #lastInLine: number; // the value of queue.admitted by which this socket must have had its turn
+  #opened = false;
+  #timers = new Set<() => void>();
+
+  constructor(url: string) {
+    this.#url = url;
+    this.#queue = queues.get(url) ?? { pending: 0, admitted: 0 };
+    queues.set(url, this.#queue);
+    // A busy node admits the oldest and the newest client in turn.
+    this.#lastInLine = this.#queue.admitted + 2 * this.#queue.pending++;
+  }
+
+  noteOpen(): void {
+    this.#opened = true;
+  }
+
+  /**
+   * Calls f when the node has shown no progress for ms, unless the handshake ends first. The result cancels the call.
+   * The time passes in steps, so a process that is too busy to read its sockets does not blame the node.
+   */
+  afterSilence(ms: number, f: () => void): () => void {
+    const steps = typeof document !== 'undefined' && document.hidden ? 1 : turns; // a hidden tab runs one timer per second
+    let cancelStep: () => void;
+    const step = (left: number, progress: number) => {
+      cancelStep = after(ms / steps, () => {
+        if (this.#progress !== progress) step(Math.max(1, steps - 1), this.#progress);
+        else if (left > 1) step(left - 1, progress);
+        else f();
+      });
+    };
+    const cancel = () => cancelStep();
+    step(steps, this.#progress);
+    this.#timers.add(cancel);
+    return cancel;
+  }
+
+  /** It must be called once. */
+  end(admitted: boolean): void {
+    for (const cancel of this.#timers) cancel();
+    if (admitted) this.#queue.admitted++;
+    if (--this.#queue.pending === 0) queues.delete(this.#url);
+  }
+
+  /** Grows when the socket opens, and when the node admits a socket that may be ahead of it. */
+  get #progress(): number {
+    return Number(this.#opened) + Math.min(this.#queue.admitted, this.#lastInLine);
+  }
+}
+
+/** Returns the URL of the node that this tab used last, null in a new tab, or undefined if that cannot be known. */
+export function recallNode(): string | null | undefined {
+  try {
+    return typeof document === 'undefined' ? undefined : sessionStorage.getItem(storageKey);
+  } catch {
+    return undefined; // the browser blocks storage
+  }
+}
+
+export function rememberNode(url: string): void {
+  try {
+    if (typeof document !== 'undefined') sessionStorage.setItem(storageKey, url);
+  } catch {
+    // The storage is blocked or full.
+  }
+}

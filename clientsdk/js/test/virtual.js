@@ -1,0 +1,118 @@
+// Programs and fake nodes in virtual time. A run depends only on SEED.
+
+import { createHash, randomInt } from 'node:crypto';
+import { readFileSync } from 'node:fs';
+import { setImmediate as settle } from 'node:timers/promises';
+
+export const seed = process.env.SEED ?? process.env.RAPID_SEED ?? randomInt(1e9);
+
+const source = readFileSync(new URL(import.meta.resolve('@rollcall/client')), 'utf8').replace(/^export \{[^}]*\};/m, 'return connect;');
+const load = new Function('setTimeout', 'clearTimeout', 'performance', 'Date', 'Math', 'document', 'sessionStorage', source);
+
+/** A node that admits one socket per handshake ms, the oldest and the newest in turn. */
+class FakeNode {
+  handshake = 1;
+  silent = false;
+  /** Returns the fields of the response to a heartbeat, which waited_ms delays. */
+  onHeartbeat = () => ({});
+  #world;
+  #queue = [];
+  #turn = 0;
+  #busy = false;
+
+  constructor(world, url) {
+    this.#world = world;
+    this.url = url;
+  }
+
+  accept(open) {
+    if (!this.silent) this.#queue.push(open);
+    if (!this.#busy) this.#admitNext();
+  }
+
+  #admitNext() {
+    const open = this.#turn++ % 2 ? this.#queue.pop() : this.#queue.shift();
+    this.#busy = open !== undefined;
+    if (open) this.#world.after(this.handshake, () => (open(), this.#admitNext()));
+  }
+
+  respond(frame) {
+    const { ttl } = this.#world;
+    const grant = { op: 'ok', id: 'lease', epoch: 1, seq: frame.seq ?? 0, ttl_ms: ttl, expires_in_ms: ttl, heartbeat_every_ms: ttl / 3 };
+    return { ...grant, ...(frame.op === 'heartbeat' && this.onHeartbeat(frame)), rid: frame.rid };
+  }
+}
+
+export class World {
+  now = 0;
+  ttl = 30_000;
+  /** The sockets that were dialed, and the frames that were sent, each with its time `at`. */
+  sockets = [];
+  frames = [];
+  nodes = ['a', 'b', 'c'].map((name) => new FakeNode(this, `ws://${name}.test`));
+  #events = []; // the next one is last
+  #draws = 0;
+
+  random = () => createHash('sha256').update(`${seed} ${this.#draws++}`).digest().readUInt32BE() / 2 ** 32;
+
+  after(ms, f) {
+    const event = { at: this.now + ms, f };
+    this.#events.splice(this.#events.findLastIndex(({ at }) => at > event.at) + 1, 0, event);
+    return event;
+  }
+
+  sleep(ms) {
+    return this.run(new Promise((resolve) => this.after(ms, resolve)));
+  }
+
+  /** Lets time pass until promise has settled. */
+  async run(promise) {
+    let settled = false;
+    promise.finally(() => (settled = true)).catch(() => {});
+    for (await settle(); !settled; await settle()) {
+      const { at, f } = this.#events.pop();
+      this.now = at;
+      f?.();
+    }
+    return promise;
+  }
+
+  /** Returns the function connect of a new copy of the client. With a tab, which is a Map, it runs in a page. A turn of its event loop takes turn ms. */
+  program({ tab, turn = 1, age = 0 } = {}) {
+    const world = this;
+    const began = this.now - age;
+    const later = (ms, f) => this.after(Math.ceil((this.now + Math.max(1, ms)) / turn) * turn - this.now, f);
+    class WebSocket {
+      at = world.now;
+
+      constructor(url) {
+        world.sockets.push(this);
+        this.node = world.nodes.find((node) => url.startsWith(node.url));
+        later(turn, () => this.node.accept(() => later(2 * turn, () => this.closed || this.onopen())));
+      }
+
+      send(text) {
+        const frame = JSON.parse(text);
+        world.frames.push({ ...frame, at: world.now });
+        if (this.node.silent) return;
+        const response = this.node.respond(frame);
+        later(response.waited_ms ?? 0, () => this.onmessage({ data: JSON.stringify(response) }));
+      }
+
+      close() {
+        this.closed = true;
+        later(0, () => this.onclose({ code: 1006, reason: '' }));
+      }
+    }
+    const connect = load(
+      (f, ms) => later(ms, f),
+      (event) => (event.f = undefined),
+      { now: () => this.now - began },
+      { now: () => this.now },
+      Object.create(Math, { random: { value: this.random } }),
+      tab && { hidden: false },
+      tab && { getItem: (key) => tab.get(key) ?? null, setItem: (key, value) => tab.set(key, value) },
+    );
+    return (options) => connect(this.nodes.map(({ url }) => url), { WebSocket, owner: 'ann', ttl: this.ttl, ...options });
+  }
+}
