@@ -476,8 +476,15 @@ function grantOf({ suffix }, { rooms, ...device }) {
 
 // src/handshake.ts
 var turns = 8;
+var dialsPerTurn = 100;
 var storageKey = "rollcall.node";
 var queues = /* @__PURE__ */ new Map();
+var dials = 0;
+var lastTurn = Promise.resolve();
+function whenMayDial() {
+  if (++dials % dialsPerTurn === 0) lastTurn = lastTurn.then(() => new Promise((resolve) => after(0, resolve)));
+  return lastTurn;
+}
 var Handshake = class {
   #url;
   #queue;
@@ -1073,6 +1080,7 @@ var Session = class extends Emitter {
     const url = urls[this.#next++ % urls.length];
     if (this.#racing.size === new Set(urls).size) return this.#changed.wait();
     if (this.#racing.has(url)) return this.#dialNext(former);
+    await whenMayDial();
     if (!this.#ticket || Date.now() > this.#ticket.until) this.#ticket = { text: await this.tickets?.current(), until: Date.now() + ticketReuse };
     if (this.closed || this.suspended || this.#socket !== former) return;
     const socket = new Socket(WebSocket, url, ns, (push) => this.emit("push", push));

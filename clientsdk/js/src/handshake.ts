@@ -8,8 +8,18 @@ interface Queue {
 }
 
 const turns = 8; // of the event loop, which TCP, TLS, the upgrade and the credential may need
+const dialsPerTurn = 100;
 const storageKey = 'rollcall.node';
 const queues = new Map<string, Queue>(); // by URL, while any client of this process has a pending handshake
+
+let dials = 0;
+let lastTurn = Promise.resolve();
+
+/** Spreads the dials of a process over turns of its event loop. Thousands at once would block it until the nodes give up on their TLS. */
+export function whenMayDial(): Promise<void> {
+  if (++dials % dialsPerTurn === 0) lastTurn = lastTurn.then(() => new Promise((resolve) => after(0, resolve)));
+  return lastTurn;
+}
 
 /** One socket's way from the dial to its admission. */
 export class Handshake {

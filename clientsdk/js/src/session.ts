@@ -1,6 +1,6 @@
 import { Emitter, type Report } from './emitter.js';
 import { hasCode, isKick, isTransient, RollcallError, toError } from './errors.js';
-import { Handshake, recallNode, rememberNode } from './handshake.js';
+import { Handshake, recallNode, rememberNode, whenMayDial } from './handshake.js';
 import { type CallOptions, Socket, type WebSocketConstructor } from './socket.js';
 import { type GetTicket, Tickets } from './tickets.js';
 import { backoff, Notifier, unlessAborted, within } from './time.js';
@@ -260,6 +260,7 @@ export class Session extends Emitter<SessionEvents> {
     const url = urls[this.#next++ % urls.length] as string;
     if (this.#racing.size === new Set(urls).size) return this.#changed.wait();
     if (this.#racing.has(url)) return this.#dialNext(former);
+    await whenMayDial();
     if (!this.#ticket || Date.now() > this.#ticket.until) this.#ticket = { text: await this.tickets?.current(), until: Date.now() + ticketReuse };
     if (this.closed || this.suspended || this.#socket !== former) return;
     const socket = new Socket(WebSocket, url, ns, (push) => this.emit('push', push));

@@ -31,6 +31,12 @@ describe(`racing the nodes (SEED=${seed})`, () => {
     assert.equal(await socketsPerClient(world, [world.program({ turn: 2500 })]), 1);
   });
 
+  test('a process dials at most 100 sockets in a turn of its event loop', async () => {
+    const world = new World();
+    await socketsPerClient(world, Array(size).fill(world.program()));
+    assert(world.sockets[100].at > world.sockets[0].at);
+  });
+
   test('the clients of a process wait while a slow node admits the others', async () => {
     const world = new World();
     slowDown(world, 20_000);
