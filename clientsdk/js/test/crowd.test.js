@@ -65,6 +65,16 @@ describe(`racing the nodes (SEED=${seed})`, () => {
     assert.equal(await socketsPerClient(world, [world.program()]), 1);
   });
 
+  test('a handshake that timed out gets more time', async () => {
+    const world = new World();
+    const me = await world.run(world.program()({ timeout: 120_000 }));
+    for (const node of world.nodes) node.accept = (open) => world.after(7000, open);
+    world.sockets[0].close();
+    await world.sleep(10);
+    await world.run(me.register({}));
+    assert(world.sockets.length > 1 + world.nodes.length);
+  });
+
   test('a reload returns to its node, and never meets the silent one', async () => {
     const world = new World();
     const tab = new Map();

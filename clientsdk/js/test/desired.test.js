@@ -65,19 +65,6 @@ describe('the desired state', { concurrency: true }, () => {
     assert.equal(ann.network.sockets.length, 1);
   });
 
-  test('a handshake that timed out gets more time', async (t) => {
-    const { arrive } = await world(t);
-    let delay = 0;
-    const ann = await arrive('ann', { network: new Link(() => delay), ttl: 8000 });
-    // The first deadline follows the shortest recent response, so wait for a quick one.
-    for (let asked = 0; Date.now() - asked > 300; await ann.list({ owner: 'ann' })) asked = Date.now();
-    delay = 1100;
-    ann.network.socket.cut();
-    await ann.list({ owner: 'ann' });
-    assert(ann.network.sockets.length > 2);
-    delay = 0;
-  });
-
   test('a signal cancels connect and join, and onRetry hears why they wait', async (t) => {
     const { arrive, wake } = await world(t);
     const cancel = new AbortController();
