@@ -16,13 +16,24 @@ const (
 
 	// waitsPerTTL limits the wait to the jitter that the SDKs leave out of their interval when they ask for it.
 	waitsPerTTL = 30
+	// maxUnreportedWait applies if the client does not learn of the wait, and takes it for a slow link.
+	maxUnreportedWait = 100 * time.Millisecond
 )
 
+// waitObserver is an optional interface, see api.BackgroundWaiter.
+type waitObserver interface {
+	BeatWaited(token uint64, d time.Duration)
+}
+
 // backgroundWait returns how long a renewal may wait if its client does not wait for the response.
-func (n *Node) backgroundWait(epoch, seq uint64) (wait time.Duration) {
+func (n *Node) backgroundWait(epoch, seq uint64, reported bool) (wait time.Duration) {
 	if n.collector.CommitsQuickly() { // else the wait could make the request time out
 		n.store.View(func(r *registry.Replica, mono time.Duration) {
-			wait = untilRoundEnds(time.Duration(r.ClusterNow(mono))*time.Millisecond, r.RoutineTTL(epoch, seq, mono)/waitsPerTTL)
+			limit := r.RoutineTTL(epoch, seq, mono) / waitsPerTTL
+			if !reported {
+				limit = min(limit, maxUnreportedWait)
+			}
+			wait = untilRoundEnds(time.Duration(r.ClusterNow(mono))*time.Millisecond, limit)
 		})
 	}
 	return wait

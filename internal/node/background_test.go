@@ -148,17 +148,20 @@ func TestWhichHeartbeatsOfASessionWait(t *testing.T) {
 			waits, reports bool
 		}{
 			{pause: 10 * time.Second, waits: true},
+			{pause: 3 * time.Second, waits: true},
+			{pause: 3 * time.Second, waits: true},
 			{},
 			{more: `,"background":true`, waits: true, reports: true},
 			{more: `,"b\u0061ckground":true`, waits: true, reports: true}, // the general decoder reads it
 			{more: `,"background":false`},
+			{pause: 3 * time.Second}, // this client asks when it wants to wait
 			{pause: 16 * time.Second, more: `,"background":true`},
 		} {
 			sleep(step.pause)
 			began := time.Now()
 			var got wire.Renewed
 			s.sendFrame(conn, fmt.Sprintf(`{"op":"heartbeat","rid":1,"id":%q,"epoch":%d,"seq":%d%s}`, g.ID, g.Epoch, i+1, step.more)).decodeInto(t, &got)
-			if took := time.Since(began); got.Seq != uint64(i+1) || (took > 10*time.Millisecond) != step.waits || took > 540*time.Millisecond || (got.WaitedMS > 0) != step.reports {
+			if took := time.Since(began); got.Seq != uint64(i+1) || (took > 10*time.Millisecond) != step.waits || took > 100*time.Millisecond && !step.reports || (got.WaitedMS > 0) != step.reports {
 				t.Errorf("%+v took %v: %+v", step, took, got)
 			}
 		}

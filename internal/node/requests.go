@@ -149,7 +149,8 @@ func (n *Node) BeatLater(ns, id string, epoch, seq uint64, w api.BeatWaiter, tok
 	if n.holdsEpoch(ns, id, epoch) {
 		later, due := &laterBeat{node: n, to: w, began: began}, time.Time{}
 		if background, ok := w.(api.BackgroundWaiter); ok {
-			later.to, later.wait = background.BeatWaiter, n.backgroundWait(epoch, seq)
+			later.observer, _ = background.BeatWaiter.(waitObserver)
+			later.wait = n.backgroundWait(epoch, seq, later.observer != nil)
 		}
 		if later.wait > 0 {
 			due = began.Add(later.wait)
@@ -174,20 +175,15 @@ type laterBeat struct {
 	node  *Node
 	to    api.BeatWaiter
 	began time.Time
-	wait  time.Duration // the longest time for which the beat waits on purpose
-}
 
-// waitObserver is an optional interface, see api.BackgroundWaiter.
-type waitObserver interface {
-	BeatWaited(token uint64, d time.Duration)
+	wait     time.Duration // the longest time for which the beat waits on purpose
+	observer waitObserver  // may be nil
 }
 
 // BeatDone is called by the collector, and does not block.
 func (l *laterBeat) BeatDone(token uint64, r registry.BeatResult, at collector.Commit, err error) {
-	if l.wait > 0 {
-		if o, ok := l.to.(waitObserver); ok {
-			o.BeatWaited(token, min(l.wait, time.Since(l.began)))
-		}
+	if l.observer != nil {
+		l.observer.BeatWaited(token, min(l.wait, time.Since(l.began)))
 	}
 	if err != nil || r.Code == registry.OK || r.Code == registry.Duplicate {
 		l.to.BeatDone(token, r, at.Revision, toAPIError(err))

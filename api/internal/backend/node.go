@@ -135,4 +135,5 @@ type Backup struct {
 // BackgroundWaiter marks the BeatWaiter of a heartbeat that holds up no other request. The node
 // may delay such a heartbeat, so that more share an entry. If the BeatWaiter has a method
 // BeatWaited(token uint64, d time.Duration), the node reports the delay to it before BeatDone.
+// Otherwise the delay is at most 100 ms.
 type BackgroundWaiter struct{ BeatWaiter }

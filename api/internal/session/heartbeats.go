@@ -26,11 +26,21 @@ func (c *session) renewLease(q *call) {
 	switch token, ok := c.beginCall(*q); {
 	case ok && len(lapsed) > 0:
 		c.renewWithout(lapsed, *q, token)
-	case ok && (q.beat.Background || c.caller.HasTicket() && !c.isGoSDK && c.wasIdle()): // older Go SDKs take a wait for a slow link
-		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, backend.BackgroundWaiter{BeatWaiter: c}, token)
 	case ok:
-		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, c, token)
+		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, c.waiterOf(q.beat), token)
 	}
+}
+
+// waiterOf returns the waiter of a heartbeat, which tells the node whether the heartbeat may wait.
+func (c *session) waiterOf(b params.Beat) backend.BeatWaiter {
+	switch {
+	case b.Background:
+		c.choosesWaits = true
+		return backend.BackgroundWaiter{BeatWaiter: c}
+	case c.caller.HasTicket() && !c.choosesWaits && c.wasIdle():
+		return backend.BackgroundWaiter{BeatWaiter: struct{ backend.BeatWaiter }{c}} // without BeatWaited
+	}
+	return c
 }
 
 // renewDecoded is renewLease for a heartbeat that scanHeartbeat did not recognize.
@@ -48,9 +58,7 @@ func (c *session) renewDecoded(q *call, f *params.Members) {
 func (c *session) BeatWaited(token uint64, d time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if q := &c.calls.slots[token]; q.beat.Background {
-		q.waited = d
-	}
+	c.calls.slots[token].waited = d
 }
 
 // BeatDone answers a heartbeat. The node calls it, and it must not wait for the node,

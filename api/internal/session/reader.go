@@ -28,8 +28,11 @@ type reader struct {
 	frames   int32         // since extended
 	wasBusy  bool          // there were busyFrames before extended
 	hadFrame bool
-	arrival  arrival
-	limited  io.LimitedReader // here, so that it is not allocated for each frame
+
+	choosesWaits bool // its heartbeats wait only if they ask to, even under a ticket
+
+	arrival arrival
+	limited io.LimitedReader // here, so that it is not allocated for each frame
 }
 
 // busyFrames is how many frames within a second keep the reader on its goroutine.
