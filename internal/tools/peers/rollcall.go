@@ -25,6 +25,7 @@ type rollcall struct {
 	binary  string // runs `rollcall bench`
 	seq     int    // of the last heartbeats that renewOnce sent
 	hasJoin bool   // the nodes know the op join, which a baseline may not
+	ask     string // the member with which a session's heartbeat asks to wait; empty for a baseline that refuses it
 }
 
 func startRollcall(ctx context.Context, b *bench) (server, error) { return startRollcallWith(ctx, b) }

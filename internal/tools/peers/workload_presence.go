@@ -73,7 +73,7 @@ func presenceWorkload() *workload {
 }
 
 func idleWorkload() *workload {
-	const plain = "rollcall, session, plain leases, background heartbeats"
+	const plain = "rollcall, session, plain leases"
 	measurePlain := on(func(ctx context.Context, b *bench, r *rollcall) (sample, error) {
 		return measureIdle(ctx, b, &plainLeases{rollcall: r})
 	})
@@ -81,7 +81,7 @@ func idleWorkload() *workload {
 		name:  "idle",
 		title: "People stay in rooms",
 		about: "The same people arrive evenly over 25 s, which spreads their timers, and are measured for the next 25 s. " +
-			"In that time each sends one heartbeat to rollcall and responds to its pings, or responds to one ping of Centrifugo, which also refreshes their presence once. " +
+			"In that time each sends one background heartbeat to rollcall and responds to its pings, or responds to one ping of Centrifugo, which also refreshes their presence once. " +
 			"With plain leases a session has no ticket: it registers one lease without an owner in the room's service, and watches that service.",
 		columns: []column{
 			{"CPU of all servers, of one core: median (min; max)", formatPercent},

@@ -52,7 +52,7 @@ func (r *rollcall) signTokens(ctx context.Context, people []*person) error {
 			}
 			r.hasJoin = textBetween(refusal, `"field":"`, `"`) == "rooms"
 		}
-		return nil
+		return r.probeBackground(ctx)
 	})
 }
 
@@ -100,7 +100,7 @@ func (r *rollcall) visit(ctx context.Context, p *person) error {
 		return err
 	}
 	p.noteList()
-	return stayInRoom(s, p, ownerMarker, leaseMembers(device, epoch))
+	return stayInRoom(s, p, ownerMarker, r.beatMembers(device, epoch))
 }
 
 // visitInSteps is visit for a baseline, whose client sends each frame after the response to the previous one.
@@ -124,17 +124,11 @@ func (r *rollcall) visitInSteps(ctx context.Context, p *person) error {
 	if _, err := s.callf(sessionOK, `{"service":"%s","view":"leases","op":"watch","rid":4}`, p.room); err != nil {
 		return err
 	}
-	return stayInRoom(s, p, ownerMarker, leaseMembers(device, epoch))
+	return stayInRoom(s, p, ownerMarker, r.beatMembers(device, epoch))
 }
 
-// plainLeases is a chatServer whose sessions have no ticket, so their heartbeats must ask to wait.
-type plainLeases struct {
-	*rollcall
-	ask string // the member with which a heartbeat asks; empty for a baseline that refuses it
-}
-
-// signTokens needs no tokens. It finds out whether heartbeats may ask, which an SDK does once per connection.
-func (r *plainLeases) signTokens(ctx context.Context, _ []*person) error {
+// probeBackground finds out whether heartbeats may ask to wait, which an SDK does once per connection.
+func (r *rollcall) probeBackground(ctx context.Context) error {
 	s, err := dialSocket(ctx, r.hosts[0], wire.PathSession, wire.SessionJSON)
 	if err != nil {
 		return err
@@ -148,6 +142,13 @@ func (r *plainLeases) signTokens(ctx context.Context, _ []*person) error {
 	return err
 }
 
+// plainLeases is a chatServer whose sessions have no ticket.
+type plainLeases struct{ *rollcall }
+
+func (r *plainLeases) signTokens(ctx context.Context, _ []*person) error {
+	return r.probeBackground(ctx)
+}
+
 func (r *plainLeases) visit(ctx context.Context, p *person) error {
 	s, err := dialSocket(ctx, r.hosts[p.node], wire.PathSession, wire.SessionJSON)
 	if err != nil {
@@ -159,14 +160,16 @@ func (r *plainLeases) visit(ctx context.Context, p *person) error {
 	if err != nil {
 		return err
 	}
-	members := leaseMembers(p.name, textBetween(grant, `"epoch":`, `,`)) + r.ask
+	members := r.beatMembers(p.name, textBetween(grant, `"epoch":`, `,`))
 	if _, err := s.callf(sessionOK, `{"service":"%s","view":"leases","op":"watch","rid":2}`, p.room); err != nil {
 		return err
 	}
 	return stayInRoom(s, p, `"id":"`+personPrefix, members)
 }
 
-func leaseMembers(id, epoch string) string { return `"id":"` + id + `","epoch":` + epoch }
+func (r *rollcall) beatMembers(id, epoch string) string {
+	return `"id":"` + id + `","epoch":` + epoch + r.ask
+}
 
 // stayInRoom reads the events of a room, in which marker precedes a person's number. It sends a heartbeat
 // with the given members one period after each response.
