@@ -101,7 +101,7 @@ const (
 	probeTimeout     = 200 * time.Millisecond
 	suspicionMult    = 3
 	suspicionMaxMult = 3
-	gossipInterval   = 100 * time.Millisecond
+	gossipInterval   = 200 * time.Millisecond
 	pushPullInterval = 15 * time.Second
 	gossipToTheDead  = 30 * time.Second
 	streamTimeout    = 3 * time.Second
@@ -124,6 +124,7 @@ func memberlistConfig(name string, c *Config) *memberlist.Config {
 	m.DeadNodeReclaimTime = deadNodeReclaim
 	m.AwarenessMaxMultiplier = awarenessMax
 	m.RequireNodeNames = true
+	m.EnableCompression = false // it allocates 64 KiB for each small packet
 	m.DisableTcpPings = false
 	m.MetricLabels = c.MetricLabels
 	if c.Transport != nil {

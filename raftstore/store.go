@@ -336,6 +336,7 @@ func (s *Store) IsLeader() bool { return s.raft.State() == raft.Leader }
 
 // HoldsLease reports whether this node leads in a term, and a majority has confirmed that so
 // recently that there can be no other leader. With round trips above 100 ms it is often false.
+// An idle leader keeps its lease only for a minute after a call that returned false.
 func (s *Store) HoldsLease(term uint64) bool {
 	holds := s.elector.HoldsLease(term)
 	if !holds {
@@ -398,6 +399,7 @@ func (s *Store) close() error {
 	s.proposals.pause(ErrClosed)
 	poll(drainTimeout, func() bool { return !s.proposals.hasPending() })
 	ended := s.raft.Shutdown()
+	s.progress.Notify() // ends the wait of idle pipelines
 	// Raft closes the transport only after all of its goroutines have ended, and they may be
 	// waiting for peers that do not answer.
 	err := replication.Close(s.cfg.Transport)

@@ -15,9 +15,9 @@ import (
 //
 // The limits count checks, not time, so that a pause of the whole process counts once.
 const (
-	stuckCheckEvery  = 250 * time.Millisecond
-	loopStuckChecks  = 12
-	applyStuckChecks = 40 // a snapshot of a large state holds the replica's lock for a while
+	stuckCheckEvery  = 200 * time.Millisecond
+	loopStuckChecks  = 15
+	applyStuckChecks = 50 // a snapshot of a large state holds the replica's lock for a while
 )
 
 var (
@@ -48,7 +48,7 @@ type stuckDetector struct {
 // run offers Raft's main loop one empty request per check, which Raft refuses silently.
 func (d *stuckDetector) run(ctx context.Context) {
 	s := d.store
-	every := time.Duration(float64(stuckCheckEvery) * max(float64(s.cfg.Calm), s.cfg.Multiplier))
+	every := s.cfg.idlePeriod(stuckCheckEvery)
 	tick := time.NewTimer(backoff.UntilTick(time.Now(), every))
 	defer tick.Stop()
 	for probe := s.gate.Probe(); ; {
@@ -83,10 +83,10 @@ func (d *stuckDetector) check(probeTaken bool) error {
 		d.applyIdle = 0
 	}
 	d.writes, d.applied = writes, applied
-	switch {
-	case d.loopIdle >= loopStuckChecks:
+	switch scale := max(1, s.cfg.Multiplier/float64(s.cfg.Calm)); {
+	case float64(d.loopIdle) >= scale*loopStuckChecks:
 		return errLoopStuck
-	case d.applyIdle >= applyStuckChecks:
+	case float64(d.applyIdle) >= scale*applyStuckChecks:
 		return errApplyStuck
 	}
 	return nil

@@ -30,13 +30,14 @@ const (
 // flushPeriodically writes changes to state.db every FlushEvery, and at once when more
 // than FlushBytes wait. A mass expiry postpones both, and so does a non-voter's lack of space.
 func (s *Store) flushPeriodically(ctx context.Context) {
-	tick := time.NewTicker(s.cfg.FlushEvery)
+	tick := time.NewTimer(s.cfg.FlushEvery)
 	defer tick.Stop()
 	for flushed := time.Now(); ; {
 		select {
 		case <-ctx.Done():
 			return
-		case <-tick.C:
+		case at := <-tick.C:
+			tick.Reset(backoff.UntilTick(at, s.cfg.FlushEvery))
 		case <-s.flushNow:
 		}
 		if time.Since(flushed) < maxPostponed*s.cfg.FlushEvery && s.machine.postponesFlush() || s.waitsForSpace(nil) {

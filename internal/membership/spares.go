@@ -130,7 +130,7 @@ func (m *Membership) NeedsVote(servers []raftstore.Server) bool {
 // that one more may stop. Gossip takes seconds to miss a voter that was killed just before this
 // node started.
 func (m *Membership) awaitVoters(ctx context.Context) {
-	for !m.config.Edge && backoff.Sleep(ctx, backoff.UntilTick(time.Now(), m.config.Interval)) {
+	for !m.config.Edge && backoff.AwaitTick(ctx, m.config.Interval) {
 		servers, err := m.config.Store.Servers()
 		if self := findServer(servers, m.config.Dir.Identity().ServerID()); err != nil || self == nil || self.Voter {
 			continue

@@ -103,3 +103,18 @@ func (c *cluster) awaitSuccessor(old *runningNode) *runningNode {
 	defer func() { c.nodes[old.name] = old }()
 	return c.awaitLeader()
 }
+
+func TestLeaderReadsOfAnIdleClusterCostOneBarrier(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		leader := c.awaitLeader()
+		before := leader.Applied()
+		for range 200 {
+			sleep(37 * time.Millisecond)
+			c.mustRequest(leader, "GET", "/v1/services?consistency=leader", nil, 200)
+		}
+		if entries := leader.Applied() - before; entries > 3 { // the leader commits a Check every 10 s
+			t.Errorf("200 reads took %d entries", entries)
+		}
+	})
+}

@@ -18,7 +18,7 @@ func (n *Node) Probe(ctx context.Context) {
 	n.Status()
 	n.collector.Stats()
 	n.gossip.Members()
-	for n.raftStatus.Load() == before && backoff.Sleep(ctx, probePoll) {
+	for n.raftStatus.Load() == before && backoff.AwaitTick(ctx, probePoll) {
 	}
 }
 

@@ -84,7 +84,7 @@ func (s *State) Observe(ctx context.Context, n Node) {
 	s.update(func() { s.node = n })
 	defer s.update(func() { s.node, s.idle = nil, errStopping })
 	go s.probe(ctx, n) // not awaited, because a deadlocked node never returns from Probe
-	for backoff.Sleep(ctx, checkInterval) {
+	for backoff.AwaitTick(ctx, checkInterval) {
 		installing := n.Installing()
 		s.update(func() {
 			s.blocked++
@@ -99,7 +99,7 @@ func (s *State) Observe(ctx context.Context, n Node) {
 // probe resets the counts of Observe whenever the node shows progress.
 func (s *State) probe(ctx context.Context, n Node) {
 	var before uint64
-	for ok := true; ok; ok = backoff.Sleep(ctx, checkInterval) {
+	for ok := true; ok; ok = backoff.AwaitTick(ctx, checkInterval) {
 		n.Probe(ctx)
 		applied := n.Applied()
 		s.update(func() {

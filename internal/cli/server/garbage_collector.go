@@ -7,6 +7,8 @@ import (
 	"runtime/debug"
 	"runtime/metrics"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // By default Go's garbage collector runs when the heap has doubled since the last
@@ -40,8 +42,6 @@ func tuneGarbageCollector(ctx context.Context) {
 	if os.Getenv("GOGC") != "" {
 		return
 	}
-	tick := time.NewTicker(gcTuneInterval)
-	defer tick.Stop()
 	set, gcShare, calm, before := 100, 0.0, 0, readGCSample()
 	for {
 		now := readGCSample()
@@ -58,9 +58,7 @@ func tuneGarbageCollector(ctx context.Context) {
 			set = want
 		}
 		before = now
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !backoff.AwaitTick(ctx, gcTuneInterval) {
 			return
 		}
 	}

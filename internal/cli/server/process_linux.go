@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"time"
 	_ "unsafe" // for go:linkname
+
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // portOwner returns the process that holds a local port, such as
@@ -75,8 +77,11 @@ func inodeOwner(inode string) string {
 // highest rate again.
 const monitorSleep = 9 * time.Millisecond
 
-// slowSchedulerMonitor makes the monitor thread of the Go runtime poll less often.
-// Until ctx is done it keeps one of the scheduler's processors in a system call,
+// busyCPU is the CPU time per second from which slowSchedulerMonitor saves more than its own wake-ups cost.
+const busyCPU = 50 * time.Millisecond
+
+// slowSchedulerMonitor makes the monitor thread of the Go runtime poll less often, until ctx is done.
+// While the process is busy it keeps one of the scheduler's processors in a system call,
 // and raises GOMAXPROCS by one to make up for it.
 //
 // The monitor sleeps while no processor is in use. The next system call wakes it,
@@ -92,13 +97,33 @@ func slowSchedulerMonitor(ctx context.Context) {
 	if runtime.GOMAXPROCS(0) < runtime.NumCPU() {
 		return
 	}
+	for before := cpuTime(); backoff.AwaitTick(ctx, time.Second); before = cpuTime() {
+		if cpuTime()-before >= busyCPU {
+			holdProcessor(ctx)
+		}
+	}
+}
+
+// holdProcessor returns when ctx is done, or the process is no longer busy.
+func holdProcessor(ctx context.Context) {
 	runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) + 1)
 	defer func() { runtime.GOMAXPROCS(runtime.GOMAXPROCS(0) - 1) }()
-	for ctx.Err() == nil {
-		nap := syscall.NsecToTimespec(monitorSleep.Nanoseconds())
-		_ = syscall.Nanosleep(&nap, nil) // a signal may end it early, which does no harm
-		goyield()                        // else the monitor would preempt this goroutine as a long-running one
+	for busy := true; busy && ctx.Err() == nil; {
+		before := cpuTime()
+		for n := time.Second / monitorSleep; n > 0 && ctx.Err() == nil; n-- {
+			nap := syscall.NsecToTimespec(monitorSleep.Nanoseconds())
+			_ = syscall.Nanosleep(&nap, nil) // a signal may end it early, which does no harm
+			goyield()                        // else the monitor would preempt this goroutine as a long-running one
+		}
+		busy = cpuTime()-before >= busyCPU
 	}
+}
+
+// cpuTime returns the CPU time that this process has used.
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &usage) // it fails only for invalid arguments
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // goyield is runtime.Gosched, except that it wakes no other thread to look for work. The

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestSlowSchedulerMonitorRestoresGOMAXPROCS: it raises GOMAXPROCS only while it runs.
+// TestSlowSchedulerMonitorRestoresGOMAXPROCS: it raises GOMAXPROCS only while it runs, and the process is busy.
 func TestSlowSchedulerMonitorRestoresGOMAXPROCS(t *testing.T) {
 	before := runtime.GOMAXPROCS(0)
 	if before < runtime.NumCPU() {

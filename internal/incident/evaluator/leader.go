@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	tickEvery = 250 * time.Millisecond
+	tickEvery = 200 * time.Millisecond
 
 	// A cursor is committed without a changed incident once it is so far behind. Until then the next
 	// leader would only evaluate the same events again.

@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	tickEvery       = 250 * time.Millisecond
+	tickEvery       = 200 * time.Millisecond
 	superviseEvery  = 5 * time.Second
 	rulesLevelGrace = 10 * time.Second // the level of a new cluster is set after its first election
 )

@@ -101,7 +101,7 @@ func (w *worker) clearFailure() {
 
 func (w *worker) run(ctx context.Context, all []*worker) {
 	defer w.clearFailure()
-	for backoff.Sleep(ctx, backoff.UntilTick(time.Now(), tickEvery)) {
+	for backoff.AwaitTick(ctx, tickEvery) {
 		term, currentAt := w.Node.Leading()
 		if term != w.term {
 			w.term, w.sender, w.seen = term, nil, nil

@@ -90,14 +90,21 @@ func Ticks(ctx context.Context, period time.Duration) iter.Seq[time.Time] {
 	}
 }
 
+// AwaitTick is Sleep until a tick that is about one period away, see UntilTick.
+func AwaitTick(ctx context.Context, period time.Duration) bool {
+	return Sleep(ctx, UntilTick(time.Now(), period))
+}
+
+// tickGrid divides the wall clock into the moments at which background loops wake up.
+const tickGrid = 100 * time.Millisecond
+
 // UntilTick returns the time from now until the tick that follows the one at last.
 //
-// Waking an idle process costs far more than the work of most loops. So periods below a second end at
-// their multiples on the wall clock, and such loops wake up together. A step of that clock shortens one period.
+// Waking an idle process costs far more than the work of most loops, so they wake up together: a tick
+// is brought forward to a multiple of tickGrid, or of the period if that is shorter. A step of the
+// wall clock only shortens one period.
 func UntilTick(last time.Time, period time.Duration) time.Duration {
-	if period >= time.Second {
-		return time.Until(last) + period
-	}
-	early := period / 16 // a tick that is up to this early counts as on time
-	return time.Until(last) + early + period - time.Duration(last.Add(early).UnixNano())%period
+	grid := min(period, tickGrid)
+	next := last.Add(period + grid/16) // the last tick may have been a little early
+	return time.Until(next) - time.Duration(next.UnixNano())%grid
 }

@@ -15,8 +15,8 @@ const AskBacklog = "backlog"
 
 const (
 	relinkAfter        = 50 * time.Millisecond // the pause before a node dials a leader again
-	backlogReportEvery = 250 * time.Millisecond
-	backlogReportLife  = 4 * backlogReportEvery
+	backlogReportEvery = 200 * time.Millisecond
+	backlogReportLife  = 5 * backlogReportEvery
 )
 
 // UplinkConfig configures an Uplink. All fields but LostError are required.

@@ -14,10 +14,10 @@ import (
 	"github.com/rollcall/rollcall/raftstore/internal/raftfix"
 )
 
-// A heartbeat that tells the follower nothing new waits for idleRepeat at most. That keeps the leader's
-// lease up to a round trip of 50 ms. After Progress.Hurry it waits for repeatAfter, which allows 100 ms.
+// A heartbeat that tells the follower nothing new waits for idleRepeat at most, which lets the leader's lease
+// lapse. After Progress.Hurry it waits for repeatAfter, which keeps the lease up to a round trip of 100 ms.
 const (
-	idleRepeat  = 100 * time.Millisecond
+	idleRepeat  = 200 * time.Millisecond
 	repeatAfter = 40 * time.Millisecond
 	hurryFor    = time.Minute
 )
