@@ -51,7 +51,7 @@ func TestRestingNodesFollowATransferAtOnce(t *testing.T) {
 		for i := range 6 {
 			sleep(11*time.Second + time.Duration(i)*13*time.Millisecond)
 			nodes := c.leaderFirst()
-			c.must(nodes[0].Transfer(t.Context(), nodes[1].name))
+			c.must(nodes[0].Transfer(c.t.Context(), nodes[1].name))
 			sleep(21 * time.Millisecond)
 			if got := nodes[2].Status().Leader; got != nodes[1].name {
 				t.Errorf("21 ms after a transfer to %s, %s follows %q", nodes[1].name, nodes[2].name, got)
