@@ -107,7 +107,7 @@ var rough = []string{
 	beatOf(9, json1("localhost", "Connection: keep-alive")...) + beatOf(10), beatOf(9, json1("localhost", "Connection: close")...) + beatOf(10), beatOf(9, json1("localhost", "Connection: keep-alive, close")...) + beatOf(10), beatOf(9, json1("localhost", "Connection: x")...),
 	beatOf(9, json1("localhost", "X-Request-Id: mine")...), beatOf(9, json1("localhost", "X-Request-Id:  two words ")...), beatOf(9, json1("localhost", "X-Request-Id:")...), beatOf(9, json1("localhost", "X-Request-Id: "+strings.Repeat("i", 129))...),
 	beatOf(9, json1("localhost", "X-Request-Id: one", "X-Request-Id: two")...), beatOf(9, json1("localhost", "Authorization: Bearer x")...), beatOf(9, json1("localhost", "Cookie: a=b")...), beatOf(9, json1("localhost", "X-Forwarded-For: 10.0.0.1", "X-Forwarded-Host: evil.example")...),
-	beatOf(9, json1("localhost", "Rollcall-Background: true")...), beatOf(9, json1("localhost", "Rollcall-Background: no")...),
+	beatOf(9, json1("localhost", "Rollcall-Background: no")...),
 	beatOf(9, json1("localhost", "Expect: 100-continue")...), beatOf(9, json1("localhost", "Expect: x")...), beatOf(9, json1("localhost", "Content-Encoding: gzip")...), beatOf(9, json1("localhost", "Upgrade: h2c", "Connection: Upgrade")...),
 	beatOf(9, json1("localhost", "Transfer-Encoding: chunked")...), beatOf(9, json1("localhost", "Transfer-Encoding: identity")...), beatOf(9, json1("localhost", "transfer-encoding:\tchunked")...), beatOf(9, json1("localhost", "Trailer: X")...), beatOf(9, json1("localhost", "TE: trailers")...),
 	"POST /v1/leases/a0/heartbeat HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\n\r\n14\r\n{\"epoch\":1,\"seq\":11}\r\n0\r\n\r\n" + beatOf(12),

@@ -336,13 +336,10 @@ func (s *Store) IsLeader() bool { return s.raft.State() == raft.Leader }
 
 // HoldsLease reports whether this node leads in a term, and a majority has confirmed that so
 // recently that there can be no other leader. With round trips above 100 ms it is often false.
-// An idle leader keeps its lease only for a minute after a call that returned false.
+// An idle leader keeps its lease only for a minute after a call.
 func (s *Store) HoldsLease(term uint64) bool {
-	holds := s.elector.HoldsLease(term)
-	if !holds {
-		s.progress.Hurry()
-	}
-	return holds
+	s.progress.Hurry()
+	return s.elector.HoldsLease(term)
 }
 
 // NoteUnreachable tells the store that a connection to a server could not be opened. If that is the

@@ -57,8 +57,8 @@ func (d *stuckDetector) run(ctx context.Context) {
 			return
 		case probe <- raft.RPC{RespChan: make(chan raft.RPCResponse, 1)}:
 			probe = nil
-		case at := <-tick.C:
-			tick.Reset(backoff.UntilTick(at, every))
+		case <-tick.C:
+			tick.Reset(backoff.UntilTick(time.Now(), every))
 			d.report(d.check(probe == nil))
 			probe = s.gate.Probe()
 		}

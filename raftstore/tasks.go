@@ -36,8 +36,8 @@ func (s *Store) flushPeriodically(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case at := <-tick.C:
-			tick.Reset(backoff.UntilTick(at, s.cfg.FlushEvery))
+		case <-tick.C:
+			tick.Reset(backoff.UntilTick(time.Now(), s.cfg.FlushEvery))
 		case <-s.flushNow:
 		}
 		if time.Since(flushed) < maxPostponed*s.cfg.FlushEvery && s.machine.postponesFlush() || s.waitsForSpace(nil) {

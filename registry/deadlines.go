@@ -13,7 +13,7 @@ const (
 	// TickEvery is how often the holder of a Replica calls Tick.
 	TickEvery = 20 * time.Millisecond
 	// TickCap is the most by which one tick advances the lease clock, so that
-	// time in which the process did not run does not count against clients.
+	// time in which the process did not run does not count against clients. A rest adds to it.
 	TickCap = 120 * time.Millisecond
 	// StallAfter is how late a tick has to be to count as a stall of the judge.
 	StallAfter = 400 * time.Millisecond

@@ -89,7 +89,7 @@ func (r *Replica) Serving() (term uint64, ok bool) {
 	return r.deadlines.role.term, r.deadlines.role.judging
 }
 
-// Tick advances the lease clock and the wheel. Call it every TickEvery. If it comes late by
+// Tick advances the lease clock and the wheel. Call it every TickEvery, or see Rest. If it comes late by
 // StallAfter or more, it returns by how much, else 0.
 func (r *Replica) Tick(mono time.Duration) (stall time.Duration) { return r.deadlines.tick(mono) }
 

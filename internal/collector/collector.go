@@ -60,6 +60,9 @@ var (
 type Commit struct {
 	Index    uint64 // Raft index of the entry
 	Revision uint64 // revision of the registry after the entry
+
+	// WaitEnded is when a single beat ceased to wait by choice. It is zero if no beat of its batch did.
+	WaitEnded time.Time
 }
 
 // Batch is the content of one log entry: renewals first, burials last. A batch without

@@ -92,7 +92,7 @@ func (c *Collector) takeUnits(now time.Time) (units []*unit, sum load) {
 			if u == c.beatUnit {
 				c.usualBeats = u.verified.Len()
 			}
-			u.since = c.overdueSince(u, now)
+			u.since, u.waitEnded = c.overdueSince(u, now), earlier(c.beatsDue, now.Add(c.attached.handover()))
 			c.removeUnit(u)
 			u.dropAbandoned()
 			sum.add(u.load)

@@ -75,7 +75,7 @@ func TestOrder(t *testing.T) {
 			t.Errorf("renewal by name: %+v", r)
 		}
 		for id, c := range map[string]<-chan answer{"a": a, "g": g} {
-			if r := got(t, c); r.result.Lease.ID != id || r.commit != (Commit{2, 2}) {
+			if r := got(t, c); r.result.Lease.ID != id || r.commit != (Commit{Index: 2, Revision: 2}) {
 				t.Errorf("grant %s: %+v", id, r)
 			}
 		}

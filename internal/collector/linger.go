@@ -6,6 +6,14 @@ import "time"
 // leader then keeps them. So the beats that are due at the same time on all nodes share one entry.
 const Handover = 16 * time.Millisecond
 
+// handover returns how long beats that can wait still do so after they were sent.
+func (a *attachment) handover() time.Duration {
+	if a.leading {
+		return 0
+	}
+	return Handover
+}
+
 // departure returns when the next batch may leave, unless more requests arrive. An entry costs a
 // sync on every node, so a small batch waits for requests that can share it.
 func (c *Collector) departure() time.Time {
@@ -34,7 +42,7 @@ func earlier(a, b time.Time) time.Time {
 	return b
 }
 
-// overdueSince returns since when a queued unit has waited for another reason than its own leave to linger.
+// overdueSince returns since when a queued unit has been waiting, without the time for which its beats chose to wait.
 func (c *Collector) overdueSince(u *unit, now time.Time) time.Time {
 	if u.queue != &c.renewals {
 		return u.since
@@ -49,10 +57,7 @@ func (c *Collector) lingersUntil() time.Time {
 	if c.waiting.urgent > 0 || command != nil && !c.attached.leading && c.attached.inFlight == 0 {
 		return time.Time{}
 	}
-	due := c.beatsDue
-	if !c.attached.leading && !due.IsZero() {
-		due = due.Add(-Handover)
-	}
+	due := c.beatsDue.Add(-c.attached.handover())
 	if command != nil {
 		if until := command.since.Add(c.cfg.MaxLinger / 4); c.renewals.front == nil || until.Before(due) {
 			return until

@@ -16,6 +16,7 @@ type unit struct {
 	prev, next *unit
 	id         uint64    // ascending in the order of arrival
 	since      time.Time // when its first request arrived; once it was sent, see Collector.overdueSince
+	waitEnded  time.Time // see Commit.WaitEnded
 	load       load      // its share of Collector.waiting
 
 	trusted  bool               // the unit begins with a Renew of NS "" …
@@ -160,7 +161,7 @@ func (u *unit) beatResult(ticket int) (registry.BeatResult, Commit, error) {
 	if u.tickets != nil {
 		ticket, _ = slices.BinarySearch(u.tickets, ticket)
 	}
-	return u.results[0].Beats[ticket], u.commit, nil
+	return u.results[0].Beats[ticket], Commit{Index: u.commit.Index, Revision: u.commit.Revision, WaitEnded: u.waitEnded}, nil
 }
 
 // answer gives the outcome to all callers that wait for the unit.

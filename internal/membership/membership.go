@@ -284,8 +284,8 @@ func (m *Membership) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		m.runRound(ctx)
 		select {
-		case at := <-tick.C:
-			tick.Reset(backoff.UntilTick(at, m.config.Interval))
+		case <-tick.C:
+			tick.Reset(backoff.UntilTick(time.Now(), m.config.Interval))
 		case <-m.config.Gossip.Changed():
 		case <-ctx.Done():
 		}

@@ -16,7 +16,7 @@ import (
 // renewInBackground sends a heartbeat that may wait. It returns the response and the round trip.
 func (c *cluster) renewInBackground(r *runningNode, g wire.Grant, seq uint64, header ...string) (got wire.Renewed, took time.Duration) {
 	began := time.Now()
-	a, err := c.sendRequestTo(r.host, "POST", "/v1/leases/"+g.ID+"/heartbeat", wire.Heartbeat{Epoch: g.Epoch, Seq: seq}, append(header, wire.HeaderBackground, "true")...)
+	a, err := c.sendRequestTo(r.host, "POST", "/v1/leases/"+g.ID+"/heartbeat", wire.Heartbeat{Epoch: g.Epoch, Seq: seq}, append(header, wire.HeaderBackground, "True")...)
 	if err != nil || a.status != 200 {
 		c.t.Errorf("heartbeat %d of %s: %v %s", seq, g.ID, err, a.body)
 		return got, 0
@@ -100,10 +100,21 @@ func TestOnlyRoutineRenewalsWait(t *testing.T) {
 			t.Errorf("a renewal that did not ask took %v: %+v", time.Since(began), got)
 		}
 
+		c.delayWrites(100 * time.Millisecond)
+		for seq := uint64(5); seq < 10; seq++ {
+			var other sync.WaitGroup
+			other.Go(func() { time.Sleep(time.Millisecond); c.renewLease(via, holder.ID, holder.Epoch, seq) })
+			if got, took := c.renewInBackground(via, g, seq); got.WaitedMS > 1 || took > 250*time.Millisecond {
+				t.Errorf("another heartbeat ended the wait after 1 ms, but it took %v, and reports a wait of %d ms", took, got.WaitedMS)
+			}
+			other.Wait()
+			sleep(time.Second)
+		}
+
 		c.delayWrites(500 * time.Millisecond)
-		c.renewLease(via, g.ID, g.Epoch, 5)
+		c.renewLease(via, g.ID, g.Epoch, 10)
 		sleep(time.Second)
-		if got, _ := c.renewInBackground(via, g, 6); got.WaitedMS != 0 {
+		if got, _ := c.renewInBackground(via, g, 11); got.WaitedMS != 0 {
 			t.Errorf("a renewal waited %d ms although commits are slow", got.WaitedMS)
 		}
 	})

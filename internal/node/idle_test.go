@@ -31,6 +31,16 @@ func TestIdleNodesRestAndStayFresh(t *testing.T) {
 	})
 }
 
+func TestReadsWithATightMaxStaleWaitForThePulse(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		for i := range 60 {
+			sleep(17 * time.Millisecond)
+			c.mustRequest(c.nodes[testNodeID(1+i%3)], "GET", "/v1/services?max_stale_ms=55", nil, 200)
+		}
+	})
+}
+
 func TestAnIdleLeaderExpiresOnTime(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startThreeNodes()

@@ -108,13 +108,15 @@ func TestLeaderReadsOfAnIdleClusterCostOneBarrier(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startThreeNodes()
 		leader := c.awaitLeader()
-		before := leader.Applied()
-		for range 200 {
-			sleep(37 * time.Millisecond)
+		barriers := 0
+		for range 300 {
+			sleep(470 * time.Millisecond)
+			before := leader.Applied()
 			c.mustRequest(leader, "GET", "/v1/services?consistency=leader", nil, 200)
+			barriers += int(leader.Applied() - before)
 		}
-		if entries := leader.Applied() - before; entries > 3 { // the leader commits a Check every 10 s
-			t.Errorf("200 reads took %d entries", entries)
+		if barriers > 2 { // one read may coincide with a Check
+			t.Errorf("300 reads took %d entries", barriers)
 		}
 	})
 }

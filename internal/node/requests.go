@@ -183,7 +183,7 @@ type laterBeat struct {
 // BeatDone is called by the collector, and does not block.
 func (l *laterBeat) BeatDone(token uint64, r registry.BeatResult, at collector.Commit, err error) {
 	if l.observer != nil {
-		l.observer.BeatWaited(token, min(l.wait, time.Since(l.began)))
+		l.observer.BeatWaited(token, max(0, min(l.wait, at.WaitEnded.Sub(l.began), time.Since(l.began))))
 	}
 	if err != nil || r.Code == registry.OK || r.Code == registry.Duplicate {
 		l.to.BeatDone(token, r, at.Revision, toAPIError(err))

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -83,12 +84,35 @@ func (r *Request) awaitReplica() error {
 	if err := r.service.AwaitRevision(r.HTTP.Context(), r.Reading.MinRevision); err != nil {
 		return err
 	}
+	r.awaitPulse()
 	if err := r.CheckStaleness(); err != nil {
 		return err
 	}
 	err := r.service.Access.RecheckCaller(r.Caller)
 	r.Refused = err != nil
 	return err
+}
+
+// The staleness of a healthy node grows to 100 ms, and falls with the leader's next pulse. A read that allows
+// less than pulsedStaleness waits for that pulse, unless its limit is one that no node could keep.
+const (
+	leastKeptStaleness = 50  // ms
+	pulsedStaleness    = 250 // ms
+	pulsePoll          = 5 * time.Millisecond
+	pulseWait          = 120 * time.Millisecond
+)
+
+func (r *Request) awaitPulse() {
+	limit := r.Reading.MaxStaleMS
+	if limit < leastKeptStaleness || limit >= pulsedStaleness || r.Reading.Level == backend.Linearizable {
+		return
+	}
+	for range pulseWait / pulsePoll {
+		stale := ops.StalenessOf(r.service.Node.Status())
+		if stale < limit || stale >= pulsedStaleness || !backoff.Sleep(r.HTTP.Context(), pulsePoll) {
+			return
+		}
+	}
 }
 
 // needsCaughtUp tells whether backend.ErrNeverCaughtUp refuses a read. It does not when a leader

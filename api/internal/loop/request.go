@@ -195,7 +195,7 @@ func (q *hotRequest) readField(name, value []byte) bool {
 		}
 		return true
 	case "rollcall-background":
-		return markSeen(&q.background) && string(value) == "true"
+		return markSeen(&q.background) && bytes.EqualFold(value, []byte("true"))
 	case "connection":
 		return bytes.EqualFold(value, []byte("keep-alive"))
 	case "user-agent", "accept-encoding", "accept-language", "tracestate", "baggage",

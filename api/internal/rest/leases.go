@@ -6,6 +6,7 @@ import (
 	"context"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/exchange"
@@ -152,7 +153,7 @@ func (s *Leases) PostHeartbeat(ctx context.Context, r *exchange.Request) (exchan
 }
 
 func (s *Leases) renewLease(ctx context.Context, r *exchange.Request, b params.Beat) (wire.Renewed, error) {
-	if b.Background = r.HTTP.Header.Get(wire.HeaderBackground) == "true"; b.Background {
+	if b.Background = strings.EqualFold(r.HTTP.Header.Get(wire.HeaderBackground), "true"); b.Background {
 		var pending ops.PendingBeat
 		defer func() { r.Start = r.Start.Add(pending.Waited) }() // the wait is no latency
 		return s.Renew(r.NS, r.ID, b, &pending)

@@ -81,10 +81,10 @@ func Ticks(ctx context.Context, period time.Duration) iter.Seq[time.Time] {
 			case <-ctx.Done():
 				return
 			case at := <-timer.C:
+				timer.Reset(UntilTick(time.Now(), period))
 				if !yield(at) {
 					return
 				}
-				timer.Reset(UntilTick(at, period))
 			}
 		}
 	}
@@ -98,7 +98,7 @@ func AwaitTick(ctx context.Context, period time.Duration) bool {
 // tickGrid divides the wall clock into the moments at which background loops wake up.
 const tickGrid = 100 * time.Millisecond
 
-// UntilTick returns the time from now until the tick that follows the one at last.
+// UntilTick returns the time from now until the tick that follows the one that was received at last.
 //
 // Waking an idle process costs far more than the work of most loops, so they wake up together: a tick
 // is brought forward to a multiple of tickGrid, or of the period if that is shorter. A step of the

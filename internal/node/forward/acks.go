@@ -11,7 +11,7 @@ import "time"
 // the response, nil for none; an error ends the stream.
 type OnPulse func(payload []byte, since time.Time) (ack []byte, err error)
 
-// queuedPulse is a pulse that was made after a time.
+// queuedPulse is a pulse, and a time before its content was read.
 type queuedPulse struct {
 	payload []byte
 	at      time.Time

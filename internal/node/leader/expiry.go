@@ -14,7 +14,7 @@ const (
 	maxBurials  = 200   // expiries in one log entry: about 6 kB, and 3 ms to apply
 )
 
-// tick does the work of one tick. It reports whether the loop may rest, which takes mayRest.
+// tick does the work of one tick. It reports whether the loop rests next, which it does only with mayRest.
 func (l *Loop) tick(ctx context.Context, lead *tenure, mayRest bool) (rests bool) {
 	judging := lead != nil && lead.served
 	var (

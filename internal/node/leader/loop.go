@@ -123,7 +123,7 @@ func (l *Loop) Run(ctx context.Context) {
 			tick.Reset(backoff.UntilTick(time.Now(), every))
 		case due := <-tick.C:
 			l.cfg.BeforeTick(due, idleSince)
-			quiet := !l.cfg.Activity.take()
+			began, quiet := time.Now(), !l.cfg.Activity.take()
 			rests := l.tick(ctx, lead, quiet && l.cfg.IsSettled())
 			l.proposeServe(ctx, lead)
 			l.cfg.Refresh()
@@ -131,7 +131,7 @@ func (l *Loop) Run(ctx context.Context) {
 			if wake = nil; rests {
 				period, wake = registry.RestEvery, l.cfg.Activity.noted
 			}
-			tick.Reset(backoff.UntilTick(due, period))
+			tick.Reset(backoff.UntilTick(began, period))
 		}
 	}
 }

@@ -147,9 +147,10 @@ func (m *Monitor) IsSilent(server string, pulses uint64) bool {
 // ReachedByQuorum reports whether a majority of the voters can forward renewals to this leader.
 // Raft's commits do not show that, because they use only connections that the leader opens.
 func (m *Monitor) ReachedByQuorum() bool {
+	const mayMiss = uint64(registry.StallAfter/Every) - 1 // the next pulse leaves StallAfter after the last one with a response
 	voters, reaching := m.cfg.Voters(), 0
 	for _, v := range voters {
-		if v == m.cfg.ServerID || !m.contacts.isSilent(v, uint64(registry.StallAfter/Every)) {
+		if v == m.cfg.ServerID || !m.contacts.isSilent(v, mayMiss) {
 			reaching++
 		}
 	}
