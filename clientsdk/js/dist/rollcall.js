@@ -504,13 +504,15 @@ var Handshake = class {
   /**
    * Calls f when the node has shown no progress for ms, unless the handshake ends first. The result cancels the call.
    * The time passes in steps, so a process that is too busy to read its sockets does not blame the node.
+   * Progress counts only during the first extendFor ms.
    */
-  afterSilence(ms, f) {
+  afterSilence(ms, f, extendFor = Infinity) {
+    const until = performance.now() + extendFor;
     const steps = typeof document !== "undefined" && document.hidden ? 1 : turns;
     let cancelStep;
     const step = (left, progress) => {
       cancelStep = after(ms / steps, () => {
-        if (this.#progress !== progress) step(Math.max(1, steps - 1), this.#progress);
+        if (this.#progress !== progress && performance.now() < until) step(Math.max(1, steps - 1), this.#progress);
         else if (left > 1) step(left - 1, progress);
         else f();
       });
@@ -531,6 +533,11 @@ var Handshake = class {
     return Number(this.#opened) + Math.min(this.#queue.admitted, this.#lastInLine);
   }
 };
+function mayBeReload() {
+  if (typeof document === "undefined") return false;
+  const [navigation] = performance.getEntriesByType?.("navigation") ?? [];
+  return recallNode() !== null || navigation?.type !== "navigate";
+}
 function recallNode() {
   try {
     return typeof document === "undefined" ? void 0 : sessionStorage.getItem(storageKey);
@@ -885,7 +892,8 @@ var minGrace = 3e3;
 var stableAfter = 5e3;
 var minStagger = 400;
 var laterStagger = 1500;
-var maxStagger = 5e3;
+var newTabStagger = 4e3;
+var extensionsPerTTL = 10;
 var eagerPause = 500;
 var growth = [1, 1, 1, 2, 1, 4];
 var firstGrowth = [1, 2, 4];
@@ -896,13 +904,6 @@ var minSleep = 3e3;
 var failoverAfter = 1500;
 function silenceFor(ttl) {
   return Math.min(Math.max(ttl / 4, 1e3), 5e3);
-}
-function timeToSpare({ urls, ttl, grace = minGrace, eager }, recalled) {
-  if (eager) return 0;
-  if (recalled === null) return Infinity;
-  if (recalled && urls.includes(recalled)) return ttl / 6;
-  const loadTime = performance.now() < grace ? performance.now() : 0;
-  return (grace - loadTime) / 2;
 }
 var Session = class extends Emitter {
   report;
@@ -924,8 +925,7 @@ var Session = class extends Emitter {
   #ticket;
   #next;
   // the index of a URL
-  #firstStagger;
-  // until a socket has been admitted
+  #mayBeReload = mayBeReload();
   #kickedAt;
   // of the last kick that was reported
   #lastFailure;
@@ -934,10 +934,8 @@ var Session = class extends Emitter {
   constructor(options) {
     super(["change", "wake", "push", "retry"], options.report);
     this.#options = options;
-    const recalled = recallNode();
-    const index = options.urls.indexOf(recalled ?? "");
+    const index = options.urls.indexOf(recallNode() ?? "");
     this.#next = index >= 0 ? index : Math.floor(Math.random() * options.urls.length);
-    this.#firstStagger = Math.max(minStagger, Math.min(timeToSpare(options, recalled), options.timeout / 6, maxStagger));
     this.report = options.report;
     this.tickets = options.getTicket && new Tickets(options.getTicket, this);
   }
@@ -1076,7 +1074,7 @@ var Session = class extends Emitter {
   }
   /** Adds the next node to the race, and gives it a head start. former is the socket that the race replaces. */
   async #dialNext(former) {
-    const { WebSocket, urls, ns, eager } = this.#options;
+    const { WebSocket, urls, ns } = this.#options;
     const url = urls[this.#next++ % urls.length];
     if (this.#racing.size === new Set(urls).size) return this.#changed.wait();
     if (this.#racing.has(url)) return this.#dialNext(former);
@@ -1099,10 +1097,21 @@ var Session = class extends Emitter {
       this.#openFailed(toError(error));
       this.#changed.notify();
     });
-    const stagger = former ? (eager ? minStagger : laterStagger) + 4 * former.roundTrip : this.#firstStagger * this.#racing.size;
-    const cancel = handshake.afterSilence(stagger, () => this.#changed.notify());
-    await this.pause(Infinity);
+    const { silence, limit } = this.#headStart(former);
+    const cancel = handshake.afterSilence(silence, () => this.#changed.notify());
+    await this.pause(Math.max(silence, limit));
     cancel();
+  }
+  /** The next node is dialed when the last one has shown no progress for silence ms, or at the latest after limit ms, if that is more. */
+  #headStart(former) {
+    const { ttl, grace = minGrace, timeout, eager } = this.#options;
+    if (eager) return { silence: minStagger + 4 * (former?.roundTrip ?? 0), limit: 0 };
+    if (former) return { silence: laterStagger + 4 * former.roundTrip, limit: ttl / extensionsPerTTL };
+    const clamp = (ms) => Math.max(minStagger, Math.min(ms, timeout / 6, newTabStagger));
+    if (this.#mayBeReload) return { silence: clamp((grace - performance.now()) / 2), limit: 0 };
+    const loadTime = performance.now() < grace ? performance.now() : 0;
+    const first = clamp(typeof document === "undefined" ? (grace - loadTime) / 2 : Infinity);
+    return { silence: first * this.#racing.size, limit: Infinity };
   }
   /** Presents the credential, and makes the socket the session's unless another was faster. */
   async #admit(socket, url, handshake, ticket) {
@@ -1111,10 +1120,11 @@ var Session = class extends Emitter {
     const factors = this.#socket ? growth : firstGrowth;
     const timeouts = this.#timeouts.get(url) ?? 0;
     const silence = Math.max(usual, 6 * (this.#socket?.roundTrip ?? unknownTrip)) * factors[timeouts % factors.length];
-    handshake.afterSilence(silence, () => {
+    const giveUp = () => {
       this.#timeouts.set(url, timeouts + 1);
       socket.drop(`no response for ${silence} ms`);
-    });
+    };
+    handshake.afterSilence(silence, giveUp, eager ? 0 : this.#socket ? ttl / extensionsPerTTL : Infinity);
     let admission = {};
     try {
       if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, Infinity);
@@ -1389,9 +1399,10 @@ var Lease = class extends Emitter {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
     const maxWait = this.#session.socket?.takesBackground ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
     const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms) - maxWait);
+    const lateAt = Date.now() + delay + maxWait;
     if (!this.#due) await this.#changed.wait(this.#isMembership ? Infinity : delay);
     if (this.#closed || this.#grant !== grant) return;
-    const routineOn = this.#due ? void 0 : this.#renewedOn;
+    const routineOn = this.#due || Date.now() > lateAt ? void 0 : this.#renewedOn;
     this.#due = false;
     this.#renewedOn = void 0;
     let retries = 0;

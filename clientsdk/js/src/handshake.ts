@@ -44,13 +44,15 @@ export class Handshake {
   /**
    * Calls f when the node has shown no progress for ms, unless the handshake ends first. The result cancels the call.
    * The time passes in steps, so a process that is too busy to read its sockets does not blame the node.
+   * Progress counts only during the first extendFor ms.
    */
-  afterSilence(ms: number, f: () => void): () => void {
+  afterSilence(ms: number, f: () => void, extendFor = Infinity): () => void {
+    const until = performance.now() + extendFor;
     const steps = typeof document !== 'undefined' && document.hidden ? 1 : turns; // a hidden tab runs one timer per second
     let cancelStep: () => void;
     const step = (left: number, progress: number) => {
       cancelStep = after(ms / steps, () => {
-        if (this.#progress !== progress) step(Math.max(1, steps - 1), this.#progress);
+        if (this.#progress !== progress && performance.now() < until) step(Math.max(1, steps - 1), this.#progress);
         else if (left > 1) step(left - 1, progress);
         else f();
       });
@@ -74,7 +76,14 @@ export class Handshake {
   }
 }
 
-/** Returns the URL of the node that this tab used last, null in a new tab, or undefined if that cannot be known. */
+/** Reports whether this is a page that may have replaced another, whose device is then in its grace period. */
+export function mayBeReload(): boolean {
+  if (typeof document === 'undefined') return false;
+  const [navigation] = (performance.getEntriesByType?.('navigation') ?? []) as PerformanceNavigationTiming[];
+  return recallNode() !== null || navigation?.type !== 'navigate';
+}
+
+/** Returns the URL of the node that this tab used last, null if none is stored, or undefined if that cannot be known. */
 export function recallNode(): string | null | undefined {
   try {
     return typeof document === 'undefined' ? undefined : sessionStorage.getItem(storageKey);

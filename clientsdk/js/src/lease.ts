@@ -277,9 +277,10 @@ export class Lease extends Emitter<LeaseEvents> {
     const maxWait = this.#session.socket?.takesBackground ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
     // A repeated request extends nothing, so its response may show less than the whole TTL.
     const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms) - maxWait);
+    const lateAt = Date.now() + delay + maxWait;
     if (!this.#due) await this.#changed.wait(this.#isMembership ? Infinity : delay);
     if (this.#closed || this.#grant !== grant) return;
-    const routineOn = this.#due ? undefined : this.#renewedOn;
+    const routineOn = this.#due || Date.now() > lateAt ? undefined : this.#renewedOn;
     this.#due = false;
     this.#renewedOn = undefined;
     let retries = 0;

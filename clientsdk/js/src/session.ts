@@ -1,6 +1,6 @@
 import { Emitter, type Report } from './emitter.js';
 import { hasCode, isKick, isTransient, RollcallError, toError } from './errors.js';
-import { Handshake, recallNode, rememberNode, whenMayDial } from './handshake.js';
+import { Handshake, mayBeReload, recallNode, rememberNode, whenMayDial } from './handshake.js';
 import { type CallOptions, Socket, type WebSocketConstructor } from './socket.js';
 import { type GetTicket, Tickets } from './tickets.js';
 import { backoff, Notifier, unlessAborted, within } from './time.js';
@@ -41,7 +41,8 @@ export const minGrace = 3000;
 const stableAfter = 5000; // a socket that lasted this long resets the back-off
 const minStagger = 400; // the silence after which the next node is tried too
 const laterStagger = 1500; // when a node fails, all its clients arrive at the others at once
-const maxStagger = 5000;
+const newTabStagger = 4000; // a crowd that the nodes admit within 7 s opens under 1.5 sockets per tab
+const extensionsPerTTL = 10; // signs of progress extend a reconnect's waits by at most TTL / extensionsPerTTL
 const eagerPause = 500;
 const growth = [1, 1, 1, 2, 1, 4]; // of the deadline of a node's handshakes; the short ones notice soon that an outage is over
 const firstGrowth = [1, 2, 4]; // the same while no lease is at stake
@@ -54,16 +55,6 @@ const failoverAfter = 1500; // a node that has found no leader for this long may
 /** Returns how long a node may stay silent, so that a lease with this TTL has time to fail over. */
 export function silenceFor(ttl: number): number {
   return Math.min(Math.max(ttl / 4, 1000), 5000);
-}
-
-/** Returns how long a new session can wait for a silent node before the device of the tab's previous page, if any, may end. */
-function timeToSpare({ urls, ttl, grace = minGrace, eager }: SessionOptions, recalled: string | null | undefined): number {
-  if (eager) return 0;
-  if (recalled === null) return Infinity;
-  // The grace period runs on the node that the previous page had. While that node is silent, only the TTL ends the device.
-  if (recalled && urls.includes(recalled)) return ttl / 6;
-  const loadTime = performance.now() < grace ? performance.now() : 0; // an older page is in no reload
-  return (grace - loadTime) / 2;
 }
 
 /** Keeps one admitted socket open to any of the nodes, and retries requests across sockets. */
@@ -84,7 +75,7 @@ export class Session extends Emitter<SessionEvents> {
   #timeouts = new Map<string, number>(); // of handshakes since the last admission, by URL
   #ticket: { text: string | undefined; until: number } | undefined;
   #next: number; // the index of a URL
-  #firstStagger: number; // until a socket has been admitted
+  #mayBeReload = mayBeReload();
   #kickedAt: string | undefined; // of the last kick that was reported
   #lastFailure: Error | undefined;
   #pipeline: { maxTrip: number; resolve: () => void } | undefined;
@@ -93,10 +84,8 @@ export class Session extends Emitter<SessionEvents> {
   constructor(options: SessionOptions) {
     super(['change', 'wake', 'push', 'retry'], options.report);
     this.#options = options;
-    const recalled = recallNode();
-    const index = options.urls.indexOf(recalled ?? '');
+    const index = options.urls.indexOf(recallNode() ?? '');
     this.#next = index >= 0 ? index : Math.floor(Math.random() * options.urls.length);
-    this.#firstStagger = Math.max(minStagger, Math.min(timeToSpare(options, recalled), options.timeout / 6, maxStagger));
     this.report = options.report;
     this.tickets = options.getTicket && new Tickets(options.getTicket, this);
   }
@@ -256,7 +245,7 @@ export class Session extends Emitter<SessionEvents> {
 
   /** Adds the next node to the race, and gives it a head start. former is the socket that the race replaces. */
   async #dialNext(former: Socket | undefined): Promise<void> {
-    const { WebSocket, urls, ns, eager } = this.#options;
+    const { WebSocket, urls, ns } = this.#options;
     const url = urls[this.#next++ % urls.length] as string;
     if (this.#racing.size === new Set(urls).size) return this.#changed.wait();
     if (this.#racing.has(url)) return this.#dialNext(former);
@@ -279,11 +268,24 @@ export class Session extends Emitter<SessionEvents> {
       this.#openFailed(toError(error));
       this.#changed.notify();
     });
-    // Several nodes are more likely slow than silent.
-    const stagger = former ? (eager ? minStagger : laterStagger) + 4 * former.roundTrip : this.#firstStagger * this.#racing.size;
-    const cancel = handshake.afterSilence(stagger, () => this.#changed.notify());
-    await this.pause(Infinity);
+    const { silence, limit } = this.#headStart(former);
+    const cancel = handshake.afterSilence(silence, () => this.#changed.notify());
+    await this.pause(Math.max(silence, limit));
     cancel();
+  }
+
+  /** The next node is dialed when the last one has shown no progress for silence ms, or at the latest after limit ms, if that is more. */
+  #headStart(former: Socket | undefined): { silence: number; limit: number } {
+    const { ttl, grace = minGrace, timeout, eager } = this.#options;
+    if (eager) return { silence: minStagger + 4 * (former?.roundTrip ?? 0), limit: 0 };
+    if (former) return { silence: laterStagger + 4 * former.roundTrip, limit: ttl / extensionsPerTTL };
+    const clamp = (ms: number) => Math.max(minStagger, Math.min(ms, timeout / 6, newTabStagger));
+    // Even a node that is slow to admit this page has seen the previous one close, and ends its device after the grace period.
+    if (this.#mayBeReload) return { silence: clamp((grace - performance.now()) / 2), limit: 0 };
+    const loadTime = performance.now() < grace ? performance.now() : 0; // a program may have been restarted
+    const first = clamp(typeof document === 'undefined' ? (grace - loadTime) / 2 : Infinity);
+    // Several nodes are more likely slow than silent.
+    return { silence: first * this.#racing.size, limit: Infinity };
   }
 
   /** Presents the credential, and makes the socket the session's unless another was faster. */
@@ -294,10 +296,11 @@ export class Session extends Emitter<SessionEvents> {
     const factors = this.#socket ? growth : firstGrowth;
     const timeouts = this.#timeouts.get(url) ?? 0;
     const silence = Math.max(usual, 6 * (this.#socket?.roundTrip ?? unknownTrip)) * (factors[timeouts % factors.length] as number);
-    handshake.afterSilence(silence, () => {
+    const giveUp = () => {
       this.#timeouts.set(url, timeouts + 1);
       socket.drop(`no response for ${silence} ms`);
-    });
+    };
+    handshake.afterSilence(silence, giveUp, eager ? 0 : this.#socket ? ttl / extensionsPerTTL : Infinity);
     let admission: Admission = {};
     try {
       if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, Infinity);

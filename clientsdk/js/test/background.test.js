@@ -39,6 +39,15 @@ describe(`background renewals (SEED=${seed})`, () => {
     assert.equal(await until(6), '1 2? 2 3? 4 5?');
   });
 
+  test('do not ask when their timer fires late', async () => {
+    const { world, until } = await arrive(9000);
+    await until(2);
+    const after = world.after.bind(world);
+    const delays = [400];
+    world.after = (ms, f) => after(ms === 2700 ? ms + (delays.pop() ?? 0) : ms, f);
+    assert.equal(await until(4), '1 2? 3 4?');
+  });
+
   test('ask an older node once, and its refusal is no failure', async () => {
     const refusal = { op: 'error', code: 'invalid_request', field: 'background' };
     const { world, until, beats, states } = await arrive(9000, ({ background }) => background && refusal);

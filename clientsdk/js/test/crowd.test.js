@@ -43,15 +43,51 @@ describe(`racing the nodes (SEED=${seed})`, () => {
     assert.equal(await socketsPerClient(world, Array(size).fill(world.program())), 1);
   });
 
-  test('separate pages wait for slow nodes, also when all reload', async () => {
+  test('new tabs wait for slow nodes', async () => {
     const world = new World();
-    const tabs = times(size, () => new Map());
     slowDown(world, 7000);
-    for (const visit of ['first', 'reload']) {
-      const sockets = await socketsPerClient(world, tabs.map((tab) => world.program({ tab })));
-      assert(sockets <= 1.5, `${visit}: ${sockets}`);
-      await world.sleep(5000);
-    }
+    const sockets = await socketsPerClient(world, times(size, () => world.program({ tab: new Map() })));
+    assert(sockets <= 1.5, `${sockets}`);
+  });
+
+  test('a new tab passes a silent node within 4.5 s', async () => {
+    const world = new World();
+    assert((await besideSilentNode(world, world.program({ tab: new Map() }))) < 4500);
+  });
+
+  test('the clients of a dead node pass a slow one within a third of the TTL', async () => {
+    const world = Object.assign(new World(), { ttl: 9000 });
+    const clients = await world.run(Promise.all(Array(size).fill(world.program()).map((connect) => connect())));
+    const [dead, slow] = world.nodes;
+    dead.silent = true;
+    slow.handshake = 400;
+    for (const socket of world.sockets) if (socket.node === dead) socket.close();
+    await world.sleep(world.ttl / 3);
+    assert.equal(clients.filter(({ state }) => state !== 'connected').length, 0);
+  });
+
+  test('admissions of other clients do not keep a lost handshake of a reconnect alive', async () => {
+    const world = Object.assign(new World(), { ttl: 9000 });
+    world.nodes.length = 1;
+    await world.run(Promise.all(Array(size).fill(world.program()).map((connect) => connect())));
+    world.nodes[0].handshake = 400;
+    for (const socket of world.sockets.splice(0)) socket.close();
+    await world.sleep(world.ttl / 2);
+    assert(world.sockets.length > size);
+  });
+
+  test('a lock does not wait while a slow node admits the other clients', async () => {
+    const world = new World();
+    const connect = world.program();
+    const me = await world.run(connect());
+    slowDown(world, 15_000);
+    for (let i = 0; i < size; i++) connect();
+    await world.sleep(100);
+    world.sockets.length = 0;
+    for (const node of world.nodes) node.accept = () => {}; // the lock never gets its turn
+    me.lead('job', () => {}).catch(() => {});
+    await world.sleep(850);
+    assert(world.sockets.length > 1);
   });
 
   test('a socket that has opened gets more time for its credential', async () => {
@@ -82,18 +118,29 @@ describe(`racing the nodes (SEED=${seed})`, () => {
     for (let reload = 0; reload < 20; reload++) assert.equal(await socketsPerClient(world, [world.program({ tab })]), 1);
   });
 
-  test('a reload whose own node is silent connects before the old device can expire', async () => {
-    const world = Object.assign(new World(), { ttl: 6000 });
-    const tab = new Map();
-    await world.run(world.program({ tab })());
-    assert((await besideSilentNode(world, world.program({ tab }))) < world.ttl / 4);
-  });
+  for (const [fault, inject] of Object.entries({
+    'is silent': (node) => (node.silent = true),
+    'is slow': (node) => (node.handshake = 4000),
+    'opens the socket late and then hangs': (node, world) => Object.assign(node, { silent: true, accept: (open) => world.after(1300, open) }),
+  })) {
+    test(`a reload connects within the grace period if its node ${fault}, and the next is silent`, async () => {
+      const world = new World();
+      const tab = new Map();
+      await world.run(world.program({ tab })());
+      const [{ node }] = world.sockets;
+      inject(node, world);
+      world.nodes[(world.nodes.indexOf(node) + 1) % world.nodes.length].silent = true;
+      const began = world.now;
+      await world.run(world.program({ tab })());
+      assert(world.now - began < 3000);
+    });
+  }
 
   for (const [age, grace] of [[0, 3000], [2000, 3000], [0, 1000]]) {
     test(`a reload that knows no node connects within a grace period of ${grace} ms, after loading for ${age} ms`, async () => {
-      for (const tab of [undefined, new Map([['rollcall.node', 'ws://retired.test']])]) {
+      for (const tab of [undefined, new Map(), new Map([['rollcall.node', 'ws://retired.test']])]) {
         const world = new World();
-        assert(age + (await besideSilentNode(world, world.program({ tab, age }), { grace })) < grace);
+        assert(age + (await besideSilentNode(world, world.program({ tab, age, navigation: 'reload' }), { grace })) < grace);
       }
     });
   }

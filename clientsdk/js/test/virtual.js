@@ -77,8 +77,8 @@ export class World {
     return promise;
   }
 
-  /** Returns the function connect of a new copy of the client. With a tab, which is a Map, it runs in a page. A turn of its event loop takes turn ms. */
-  program({ tab, turn = 1, age = 0 } = {}) {
+  /** Returns the function connect of a new copy of the client. With a tab, which is a Map, it runs in a page, reached by this type of navigation. A turn of its event loop takes turn ms. */
+  program({ tab, turn = 1, age = 0, navigation = 'navigate' } = {}) {
     const world = this;
     const began = this.now - age;
     const later = (ms, f) => this.after(Math.ceil((this.now + Math.max(1, ms)) / turn) * turn - this.now, f);
@@ -107,7 +107,7 @@ export class World {
     const connect = load(
       (f, ms) => later(ms, f),
       (event) => (event.f = undefined),
-      { now: () => this.now - began },
+      { now: () => this.now - began, getEntriesByType: () => [{ type: navigation }] },
       { now: () => this.now },
       Object.create(Math, { random: { value: this.random } }),
       tab && { hidden: false },
