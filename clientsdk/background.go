@@ -3,6 +3,7 @@ package clientsdk
 import (
 	"encoding/json"
 	"errors"
+	"net/http"
 	"runtime"
 	"time"
 
@@ -13,20 +14,22 @@ import (
 // wire.HeaderBackground.
 const (
 	maxBackgroundWait   = 528 * time.Millisecond // no node waits longer, whatever the TTL
-	maxBackgroundConns  = 16
+	maxBackgroundConns  = 64
 	maxBackgroundFrames = wire.MaxInFlight / 4 // so that the node keeps reading the other requests of a session
 )
 
 // backgroundConns returns how many HTTP heartbeats of a client may wait at the same time. Each
-// holds a connection.
+// holds a connection, and three quarters of the connections stay free for other requests.
 func (c Config) backgroundConns() int {
-	switch {
+	switch t, _ := c.Transport.(*http.Transport); {
 	case runtime.GOOS == "js": // the CORS policy of older nodes does not allow the header
 		return 0
+	case t != nil && t.MaxConnsPerHost > 0:
+		return min(t.MaxConnsPerHost/4, 1)
 	case c.Transport != nil: // by default, package http keeps two idle connections to a host
 		return 1
 	}
-	return min(c.MaxConns/8, maxBackgroundConns)
+	return min(c.MaxConns/4, maxBackgroundConns)
 }
 
 // semaphore has one element for each slot that is taken.

@@ -285,9 +285,17 @@ func TestWaitingHeartbeatsAreBounded(t *testing.T) {
 			}
 		}
 	})
-	for conns, want := range map[int]int{0: 16, 1: 0, 16: 2, 10_000: 16} {
+	for conns, want := range map[int]int{0: 64, 1: 0, 16: 4, 10_000: 64} {
 		if got := cap(dialReal(t, Config{MaxConns: conns}).delayed); got != want {
 			t.Errorf("with MaxConns %d, %d heartbeats may wait, want %d", conns, got, want)
+		}
+	}
+}
+
+func TestWaitingHeartbeatLeavesATransportMostOfItsConnections(t *testing.T) {
+	for conns, want := range map[int]int{0: 1, 1: 0, 3: 0, 4: 1, 1000: 1} {
+		if got := cap(dialReal(t, Config{Transport: &http.Transport{MaxConnsPerHost: conns}}).delayed); got != want {
+			t.Errorf("with MaxConnsPerHost %d, %d heartbeats may wait, want %d", conns, got, want)
 		}
 	}
 }

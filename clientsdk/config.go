@@ -107,7 +107,7 @@ type Config struct {
 	// once (default 256). Further requests wait. Each connection takes one file descriptor
 	// on both sides. Watches, long polls and backups are not counted: each has a connection
 	// of its own, so they never delay a heartbeat. Renewals that wait for a shared commit take
-	// at most an eighth of the connections, and at most 16.
+	// at most a quarter of the connections, and at most 64.
 	MaxConns int
 
 	// RequestTimeout is how long one try may take, from sending the request to the last

@@ -99,11 +99,13 @@ def test_retry_does_not_ask(proxy, proxied, skip_time, failure):
     assert asked(proxy)[: retried + 1] == [True, *[False] * (retried - 1), True]
 
 
-@pytest.mark.parametrize(("starved_after", "limit"), [(math.inf, 16), (-1, 1)], ids=["idle", "starved"])
+@pytest.mark.parametrize(
+    ("starved_after", "limit"), [(math.inf, 64), (-1, 1), (-1, 2)], ids=["idle", "starved", "newly starved"]
+)
 def test_waiting_renewals_are_bounded_and_delay_nothing(proxy, proxied, frozen, monkeypatch, starved_after, limit):
     monkeypatch.setattr(rollcall._engine, "STARVED_AFTER", starved_after)
+    leases = [proxied.register(ttl=TTL) for _ in range(limit + 10)]
     monkeypatch.setattr(rollcall._engine.engine(), "starved", limit == 1)
-    leases = [proxied.register(ttl=TTL) for _ in range(40)]
     proxy.faults["heartbeat"] = hold_if_asked
     advance(frozen, DUE)
     eventually(lambda: len(asked(proxy)) == len(leases))

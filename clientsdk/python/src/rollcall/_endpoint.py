@@ -14,7 +14,7 @@ from ._http import Connection, Response
 from ._proxy import route
 from ._trust import TOKEN_LIKE, Credentials, Token, pinned_authority, probing_context, verifying_context
 
-MAX_IDLE = 32  # connections
+MAX_IDLE = 80  # connections
 MAX_IDLE_TIME = 30.0
 LOOKUP_WAIT = 0.05  # for a new result of DNS, if there is an earlier one
 

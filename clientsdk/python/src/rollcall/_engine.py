@@ -247,10 +247,11 @@ async def first(*works: Awaitable[T], timeout: float | None = None) -> T:
             task.cancel()
 
 
-async def paced(key: Hashable, work: Callable[[], Coro[T]]) -> T:
+async def paced(key: Hashable, work: Callable[[], Coro[T]], waits: Callable[[], bool] = lambda: False) -> T:
     """Run work, but only a few with one key at a time while the loop is starved.
 
     Otherwise each request of a burst would open a connection, and the handshakes would make all of them late.
+    Work that `waits` at a node gives up its slot after one measurement, so that nothing queues behind it.
     """
     async with engine().slots.setdefault(key, asyncio.Semaphore(STARVED_SLOTS)):
         task = engine().spawn(work())
@@ -261,7 +262,7 @@ async def paced(key: Hashable, work: Callable[[], Coro[T]]) -> T:
                 if task.done():
                     break
                 engine().starved = now() - began > STARVED_AFTER
-                if not engine().starved:
+                if not engine().starved or waits():
                     break
         except asyncio.CancelledError:
             task.cancel()

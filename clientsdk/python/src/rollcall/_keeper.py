@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from ._calls import listed
 from ._cluster import TRY_TIMEOUT, Cluster, Request, check_seconds, escape, given, millis
 from ._endpoint import MAX_IDLE, parse_ip
-from ._engine import STARVED_SLOTS, Notifier, engine, first, jitter, joined, now, paced, run
+from ._engine import Notifier, engine, first, jitter, joined, now, paced, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
 
 if TYPE_CHECKING:
@@ -29,7 +29,7 @@ LEAVE_WAIT = 2.0  # how long a caller waits for a release, which then continues 
 ABANDON_WAIT = 0.5  # the same for a caller that has stopped waiting for its lease
 
 MAX_BACKGROUND_WAIT = 0.528  # the longest that a node delays a renewal, so that it shares a commit
-MAX_WAITING = MAX_IDLE // 2  # background renewals of one client, each of which occupies a connection
+MAX_WAITING = MAX_IDLE - 16  # background renewals of one client, each of which occupies a connection
 
 keepers: set["Keeper"] = set()  # all that are not released, also those inherited through a fork
 
@@ -221,7 +221,7 @@ class Keeper:
             await asyncio.sleep(due - now())
             await self.await_health()
             try:
-                await paced((self.cluster, "renewal"), self._renew)
+                await paced((self.cluster, "renewal"), self._renew, lambda: self in engine().waiting[self.cluster])
             except RollcallError as error:
                 if end_cause(error):
                     raise
@@ -230,7 +230,7 @@ class Keeper:
 
     def _may_wait(self, waiting: int) -> bool:
         """Report whether this renewal may wait beside so many others. One that does not wait also ends their wait."""
-        limit = STARVED_SLOTS - 1 if engine().starved else MAX_WAITING  # waiting renewals must leave `paced` a slot
+        limit = 1 if engine().starved else MAX_WAITING  # each may need a handshake, which `paced` does not hold back
         return waiting < limit and not self._retrying and self.expires - now() > self.ttl * 2 / 3
 
     async def _renew(self) -> None:
