@@ -2,6 +2,8 @@
 
 import asyncio
 import math
+import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import TIMEOUT, Exchange, eventually
@@ -114,6 +116,23 @@ def test_waiting_renewals_are_bounded_and_delay_nothing(proxy, proxied, frozen, 
     for lease in leases:
         lease.leave()
     eventually(lambda: not proxied.alive())
+
+
+def test_starved_renewals_wait_on_spare_connections(proxy, proxied, frozen, monkeypatch):
+    monkeypatch.setattr(rollcall._engine, "STARVED_AFTER", -1)
+    monkeypatch.setattr(rollcall._engine.engine(), "starved", True)
+    together = threading.Barrier(10, timeout=TIMEOUT)
+    proxy.faults["PUT"] = lambda exchange: (together.wait(), exchange.relay())
+    with ThreadPoolExecutor(10) as pool:
+        leases = list(pool.map(lambda _: proxied.register(ttl=TTL), range(10)))
+    for lease in leases[5:]:
+        lease.leave()
+    proxy.faults["heartbeat"] = hold_if_asked
+    advance(frozen, DUE)
+    eventually(lambda: len(asked(proxy)) >= 5)
+    assert all(asked(proxy)[:5])
+    for lease in leases[:5]:
+        lease.leave()
 
 
 @pytest.mark.parametrize(("seconds", "stays"), [(0.6, True), (0.7, False)])

@@ -12,7 +12,7 @@ def test_forked_child_holds_nothing_and_disturbs_nothing(secured, monkeypatch, t
         with client, client.register("parent") as lease, client.lock("a") as lock:
             messages, events = lease.messages(), client.watch()
             next(events)
-            while not (pool := client._core.endpoints[0]._idle):
+            while not (pool := client._core.endpoints[0].idle):
                 client.alive()
             idle = pool.pop()[0]
             events.get(0.01), messages.get(0.01)

@@ -181,6 +181,9 @@ class Cluster:
     def _at(self, position: int) -> Endpoint:
         return self.endpoints[position % len(self.endpoints)]
 
+    def idle_connections(self) -> int:
+        return len(self._at(self._position).idle)
+
     def _skip(self, position: int) -> None:
         if position == self._position:  # requests that fail together move on by one node
             self._at(position).reset()

@@ -52,7 +52,7 @@ class Endpoint:
         self._addresses: list[Any] = []
         self._turn = 0  # selects among the addresses of a name
         self._pinned: dict[bytes, bytes] = {}  # the CA certificate for the current pin
-        self._idle: list[tuple[Connection, bytes, float]] = []  # with the pin that verified it, and its last use
+        self.idle: list[tuple[Connection, bytes, float]] = []  # with the pin that verified it, and its last use
 
     def _check_private(self, token: Token) -> None:
         if token.pin and not self._private:
@@ -62,8 +62,8 @@ class Endpoint:
     def reset(self) -> None:
         """Close the idle connections, and move on to the next address of the name."""
         self._turn += 1
-        while self._idle:
-            self._idle.pop()[0].sock.close()
+        while self.idle:
+            self.idle.pop()[0].sock.close()
 
     async def request(self, method: str, target: str, headers: dict[str, str], body: bytes, token: Token) -> Response:
         self._check_private(token)
@@ -74,8 +74,8 @@ class Endpoint:
             headers["Authorization"] = f"Bearer {token.text}"
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         request = f"{method} {self.path}{target} HTTP/1.1\r\n{head}\r\n".encode() + body
-        while self._idle:
-            connection, pin, used = self._idle.pop()
+        while self.idle:
+            connection, pin, used = self.idle.pop()
             if pin == token.pin and now() - used < MAX_IDLE_TIME and connection.sock.fileno() >= 0:
                 with contextlib.suppress(ConnectionError, ssl.SSLError):  # the node may have closed it meanwhile
                     return await self._exchange(connection, request, pin)
@@ -89,8 +89,8 @@ class Endpoint:
         try:
             return (response := await connection.exchange(request))
         finally:
-            if response and response.reusable and turn == self._turn and len(self._idle) < MAX_IDLE:
-                self._idle.append((connection, pin, now()))
+            if response and response.reusable and turn == self._turn and len(self.idle) < MAX_IDLE:
+                self.idle.append((connection, pin, now()))
             else:
                 connection.sock.close()
 

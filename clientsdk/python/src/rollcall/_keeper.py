@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from ._calls import listed
 from ._cluster import TRY_TIMEOUT, Cluster, Request, check_seconds, escape, given, millis
 from ._endpoint import MAX_IDLE, parse_ip
-from ._engine import Notifier, engine, first, jitter, joined, now, paced, run
+from ._engine import STARVED_SLOTS, Notifier, engine, first, jitter, joined, now, paced, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
 
 if TYPE_CHECKING:
@@ -230,7 +230,8 @@ class Keeper:
 
     def _may_wait(self, waiting: int) -> bool:
         """Report whether this renewal may wait beside so many others. One that does not wait also ends their wait."""
-        limit = 1 if engine().starved else MAX_WAITING  # each may need a handshake, which `paced` does not hold back
+        # A starved loop has no time for the handshakes that would replace the connections of waiting renewals.
+        limit = 1 if engine().starved and self.cluster.idle_connections() <= STARVED_SLOTS else MAX_WAITING
         return waiting < limit and not self._retrying and self.expires - now() > self.ttl * 2 / 3
 
     async def _renew(self) -> None:
