@@ -38,6 +38,7 @@ func TestLogIsKeptOnlyForAFollowerThatCanUseIt(t *testing.T) {
 				tc.then(c, l, f)
 				fill(t, c.leader().Store, 5)
 				c.same()
+				time.Sleep(time.Millisecond) // a snapshot in the background would get the same name, and keep more entries
 				trail(t, l.Store, 1)
 				must(t, l.Snapshot())
 				if n := l.log.EntryCount(); (n > 1) != tc.kept {

@@ -292,9 +292,7 @@ func missingSnapshotIsRefused(t *testing.T) {
 // trail sets how many entries a snapshot leaves in the log.
 func trail(t *testing.T, s *Store, n uint64) {
 	t.Helper()
-	rc := s.raft.ReloadableConfig()
-	rc.TrailingLogs = n
-	must(t, s.raft.ReloadConfig(rc))
+	must(t, s.reloadConfig(func(c *raft.ReloadableConfig) { c.TrailingLogs = n }))
 }
 
 // TestOlderImageIsMended puts back a state.db from before the newest snapshot. A crash

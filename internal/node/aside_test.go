@@ -38,7 +38,10 @@ func TestAnEdgeWithASmallDiskStepsAside(t *testing.T) {
 		if got := c.mailBlockers(edge); len(got) > 0 {
 			c.t.Errorf("%v block mail", got)
 		}
-		c.sendLargeMessages(80)
+		for range 40 { // the fake disk fills by three times each flush, which must fit into the node's margin
+			c.sendLargeMessages(2)
+			sleep(time.Second)
+		}
 		sleep(spaceSeen)
 		if free, _, _ := edge.diskSpace(); free == 0 {
 			c.t.Error("the edge has filled its disk")
