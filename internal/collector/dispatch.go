@@ -92,7 +92,10 @@ func (c *Collector) takeUnits(now time.Time) (units []*unit, sum load) {
 			if u == c.beatUnit {
 				c.usualBeats = u.verified.Len()
 			}
-			u.since, u.waitEnded = c.overdueSince(u, now), earlier(c.beatsDue, now.Add(c.attached.handover()))
+			if u.waitEnded.IsZero() { // else this is a retry
+				u.waitEnded = earlier(c.beatsDue, now.Add(c.attached.handover()))
+			}
+			u.since = c.overdueSince(u, now)
 			c.removeUnit(u)
 			u.dropAbandoned()
 			sum.add(u.load)

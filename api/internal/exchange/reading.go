@@ -84,7 +84,6 @@ func (r *Request) awaitReplica() error {
 	if err := r.service.AwaitRevision(r.HTTP.Context(), r.Reading.MinRevision); err != nil {
 		return err
 	}
-	r.awaitPulse()
 	if err := r.CheckStaleness(); err != nil {
 		return err
 	}
@@ -132,6 +131,7 @@ func (r *Request) CheckPoll(over bool) error {
 
 // CheckStaleness refuses a read for which the replica is too stale.
 func (r *Request) CheckStaleness() error {
+	r.awaitPulse()
 	rd := &r.Reading
 	rd.noteStatus(r.service.Node.Status(), r.Start)
 	if r.needsCaughtUp(&rd.Status) {
