@@ -77,8 +77,13 @@ func inodeOwner(inode string) string {
 // highest rate again.
 const monitorSleep = 9 * time.Millisecond
 
-// busyCPU is the CPU time per second from which slowSchedulerMonitor saves more than its own wake-ups cost.
-const busyCPU = 50 * time.Millisecond
+// A process is busy from when it uses busyCPU within busyCheckEvery, until it uses less than idleCPU
+// in a second. Below that, slowSchedulerMonitor would save less than its own wake-ups cost.
+const (
+	busyCheckEvery = 100 * time.Millisecond
+	busyCPU        = 15 * time.Millisecond
+	idleCPU        = 50 * time.Millisecond
+)
 
 // slowSchedulerMonitor makes the monitor thread of the Go runtime poll less often, until ctx is done.
 // While the process is busy it keeps one of the scheduler's processors in a system call,
@@ -97,7 +102,7 @@ func slowSchedulerMonitor(ctx context.Context) {
 	if runtime.GOMAXPROCS(0) < runtime.NumCPU() {
 		return
 	}
-	for before := cpuTime(); backoff.AwaitTick(ctx, time.Second); before = cpuTime() {
+	for before := cpuTime(); backoff.AwaitTick(ctx, busyCheckEvery); before = cpuTime() {
 		if cpuTime()-before >= busyCPU {
 			holdProcessor(ctx)
 		}
@@ -115,7 +120,7 @@ func holdProcessor(ctx context.Context) {
 			_ = syscall.Nanosleep(&nap, nil) // a signal may end it early, which does no harm
 			goyield()                        // else the monitor would preempt this goroutine as a long-running one
 		}
-		busy = cpuTime()-before >= busyCPU
+		busy = cpuTime()-before >= idleCPU
 	}
 }
 
