@@ -13,7 +13,7 @@ const (
 	// TickEvery is how often the holder of a Replica calls Tick.
 	TickEvery = 20 * time.Millisecond
 	// TickCap is the most by which one tick advances the lease clock, so that
-	// time in which the process did not run does not count against clients. A rest adds to it.
+	// time in which the process did not run does not count against clients. Replica.Rest raises it for one tick.
 	TickCap = 120 * time.Millisecond
 	// StallAfter is how late a tick has to be to count as a stall of the judge.
 	StallAfter = 400 * time.Millisecond
@@ -59,7 +59,7 @@ type Deadlines struct {
 	faults  Faults
 
 	lastEntry LeaseTime // when the entry that set the cluster time was applied
-	busyUntil LeaseTime // a check is scheduled shortly before this time, so the holder may not rest
+	busyUntil LeaseTime // a check is scheduled shortly before this time, so Replica.Rest returns false until then
 }
 
 // leaseOf tells which lease a slot holds.
@@ -237,7 +237,7 @@ type clock struct {
 	onTime bool // the last tick
 
 	rest      time.Duration // by how much the next tick comes later than usual, see Replica.Rest
-	waryUntil time.Duration // monotonic; a tick was late, so the holder may not rest until then
+	waryUntil time.Duration // monotonic; a tick was late, so Replica.Rest returns false until then
 }
 
 // limit returns the most by which the next tick advances the clock.

@@ -184,8 +184,8 @@ func (r *Replica) TimeLeft(epoch uint64, mono time.Duration) time.Duration {
 	return time.Duration(r.Remaining(slot, mono)) * time.Millisecond
 }
 
-// RoutineTTL returns the TTL of a lease if its renewal with that seq is in no hurry, else 0. That takes
-// a new seq, more than half of the TTL left, and a lease that does not contend for a lock.
+// RoutineTTL returns the TTL of a lease if its renewal with that seq may wait, else 0. A renewal may wait
+// if its seq is new, more than half of the TTL is left, and the lease does not contend for a lock.
 func (r *Replica) RoutineTTL(epoch, seq uint64, mono time.Duration) time.Duration {
 	slot, ok := r.leases.FindEpoch(epoch)
 	if !ok {

@@ -11,7 +11,7 @@ const (
 	// maxRestingLeases keeps the work of one tick short.
 	maxRestingLeases = 20_000
 
-	// After a tick that was waryAfter late there is no rest for waryFor, so that a starved process measures its pauses closely.
+	// A tick that is late by waryAfter prevents rests for waryFor, so that a starved process measures its pauses closely.
 	waryAfter = 50 * time.Millisecond
 	waryFor   = 10 * time.Second
 )

@@ -6,7 +6,7 @@ import "time"
 // leader then keeps them. So the beats that are due at the same time on all nodes share one entry.
 const Handover = 16 * time.Millisecond
 
-// handover returns how long beats that can wait still do so after they were sent.
+// handover returns how long the leader may hold a background batch after this node has sent it.
 func (a *attachment) handover() time.Duration {
 	if a.leading {
 		return 0

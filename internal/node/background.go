@@ -16,7 +16,7 @@ const (
 
 	// waitsPerTTL limits the wait to the jitter that the SDKs leave out of their interval when they ask for it.
 	waitsPerTTL = 30
-	// maxUnreportedWait applies if the client does not learn of the wait, and takes it for a slow link.
+	// maxUnreportedWait applies if the client does not learn of the wait, and would mistake it for a slow link.
 	maxUnreportedWait = 100 * time.Millisecond
 )
 

@@ -92,8 +92,8 @@ func (r *Request) awaitReplica() error {
 	return err
 }
 
-// The staleness of a healthy node grows to 100 ms, and falls with the leader's next pulse. A read that allows
-// less than pulsedStaleness waits for that pulse, unless its limit is one that no node could keep.
+// The staleness of a healthy node grows to 100 ms, and falls with the leader's next pulse. A read whose
+// max_stale_ms lies between leastKeptStaleness and pulsedStaleness waits for that pulse instead of failing.
 const (
 	leastKeptStaleness = 50  // ms
 	pulsedStaleness    = 250 // ms

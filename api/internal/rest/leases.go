@@ -155,7 +155,7 @@ func (s *Leases) PostHeartbeat(ctx context.Context, r *exchange.Request) (exchan
 func (s *Leases) renewLease(ctx context.Context, r *exchange.Request, b params.Beat) (wire.Renewed, error) {
 	if b.Background = strings.EqualFold(r.HTTP.Header.Get(wire.HeaderBackground), "true"); b.Background {
 		var pending ops.PendingBeat
-		defer func() { r.Start = r.Start.Add(pending.Waited) }() // the wait is no latency
+		defer func() { r.Start = r.Start.Add(pending.Waited) }() // metrics and logs leave the wait out
 		return s.Renew(r.NS, r.ID, b, &pending)
 	}
 	result, revision, err := s.Node.Beat(ctx, r.NS, r.ID, b.Epoch, b.Seq)

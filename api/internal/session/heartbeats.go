@@ -38,7 +38,7 @@ func (c *session) waiterOf(b params.Beat) backend.BeatWaiter {
 		c.choosesWaits = true
 		return backend.BackgroundWaiter{BeatWaiter: c}
 	case c.caller.HasTicket() && !c.choosesWaits && c.wasIdle():
-		return backend.BackgroundWaiter{BeatWaiter: struct{ backend.BeatWaiter }{c}} // without BeatWaited
+		return backend.BackgroundWaiter{BeatWaiter: struct{ backend.BeatWaiter }{c}} // hides BeatWaited, which keeps the wait short and unreported
 	}
 	return c
 }
