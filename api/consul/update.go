@@ -174,7 +174,10 @@ func (u *update) planServiceLease() {
 	if r != nil {
 		r.OperatorDrain = byOperator && u.rules >= registry.PresenceRules
 	}
-	if r == nil || main.Expired {
+	if r != nil && l == nil && (u.Stored == nil || u.Stored.Failure == "") {
+		r.Failure = "" // only a lease can fail, so this round grants one, and the next round of UpdateNode ends it
+	}
+	if r == nil || main.Expired || r.Failure != "" {
 		if u.Stored != nil && catalog.IsMarked(l) {
 			u.endLease(u.public())
 		}
@@ -297,6 +300,8 @@ func (u *update) endLease(id registry.Identity) {
 	leave := &registry.Leave{NS: l.NS, ID: l.ID, Epoch: l.Epoch}
 	if u.overdue && l.Spec.Check.Critical {
 		leave.Failed, leave.Reason = true, "deregistered, because its check was critical for too long"
+	} else if u.Record != nil && u.Record.Failure != "" {
+		leave.Failed, leave.Reason = true, u.Record.Failure
 	}
 	u.txn.Then = append(u.txn.Then, leave)
 }

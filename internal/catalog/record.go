@@ -65,6 +65,9 @@ type Record struct {
 	// KeepDead, in the record of an agent's node, is how long the node and its services stay in the
 	// catalog after the agent's lease has ended.
 	KeepDead time.Duration `json:",omitempty"`
+	// Failure, in the record of an agent's service, says why the service has died. Its lease ends as
+	// failed with that reason, even if it had none yet.
+	Failure string `json:",omitempty"`
 	// FromFile says that an agent has the service from a file. It never leaves the agent.
 	FromFile bool `json:",omitempty"`
 	// OutputDue is the cluster time until which changes of the output on the lease have used up

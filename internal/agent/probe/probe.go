@@ -1,5 +1,6 @@
-// Package probe runs the HTTP, TCP and gRPC checks of an agent as Consul does.
-// It never connects to a link-local address or to the metadata service of a cloud.
+// Package probe runs the health checks of an agent as Consul does, and those of `rollcall run` and
+// `rollcall lock` by the same rules. An agent never connects to a link-local address or to the
+// metadata service of a cloud.
 package probe
 
 import (
@@ -103,10 +104,9 @@ func (n Network) runHTTP(ctx context.Context, p *catalog.Probe, timeout time.Dur
 		}
 	}
 	method := cmp.Or(p.Method, http.MethodGet)
-	res, err := clientsdk.HTTPProbe{
-		URL: p.HTTP, Method: method, Header: header, Body: p.Body,
-		FollowRedirects: !p.DisableRedirects, Timeout: timeout, TLS: config, Dial: n.dialAllowed,
-	}.Fetch(ctx)
+	request := httpProbe(p, timeout)
+	request.Header, request.TLS, request.Dial = header, config, n.dialAllowed
+	res, err := request.Fetch(ctx)
 	status := catalog.Critical
 	switch {
 	case res.StatusCode == 0: // otherwise the status counts, even if the body breaks off
@@ -122,6 +122,10 @@ func (n Network) runHTTP(ctx context.Context, p *catalog.Probe, timeout time.Dur
 		keep = min(keep, p.OutputMaxSize)
 	}
 	return Result{status, head + res.Body[len(res.Body)-keep:]}
+}
+
+func httpProbe(p *catalog.Probe, timeout time.Duration) clientsdk.HTTPProbe {
+	return clientsdk.HTTPProbe{URL: p.HTTP, Method: p.Method, Body: p.Body, FollowRedirects: !p.DisableRedirects, Timeout: timeout}
 }
 
 // hidePassword keeps the password of a URL out of the output, which every reader of the catalog sees.
