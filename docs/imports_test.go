@@ -93,13 +93,14 @@ internal/node/forward internal/node/leader internal/node/recovery: api/wire raft
 internal/node/space: api api/wire raftstore registry internal/membership internal/peer
 internal/node/backups: api api/wire raftstore registry internal/backup internal/collector internal/node/forward internal/node/space
 internal/node/config: api api/consul api/dns api/wire gossip raftstore registry internal/backup internal/incident/* internal/membership internal/peer internal/secret
-internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
+internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
 clientsdk/rollcalltest: api/wire clientsdk internal/node internal/node/config registry
+internal/catalog/ownhost:
 internal/agent/probe: clientsdk internal/catalog
 internal/agent/state: internal/agent/probe internal/catalog
 internal/agent/link: api/wire clientsdk internal/catalog
 internal/agent/servicefile:
-internal/agent: internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog
+internal/agent: internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost
 clientsdk/balancer: clientsdk api/wire
 docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
 docs/examples/chat: api/wire clientsdk clientsdk/js internal/node internal/node/config

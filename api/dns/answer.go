@@ -39,31 +39,51 @@ const (
 
 // answerPacket returns the answer to a packet, or nil if the packet is not a query. Two
 // servers that answered answers could keep each other busy for ever.
-func (s *Server) answerPacket(packet []byte, over transport) []byte {
+//
+// If the answer has to wait for a recursor, it returns later instead, which the caller must call
+// in another goroutine.
+func (s *Server) answerPacket(packet []byte, over transport) (answer []byte, later func(send func(answer []byte))) {
 	const responseBit = 0x80
 	if len(packet) < headerSize || packet[2]&responseBit != 0 {
-		return nil
+		return nil, nil
 	}
 	began := time.Now()
 	var query, reply dns.Msg
 	if err := query.Unpack(packet); err != nil {
 		reply.MsgHdr = dns.MsgHdr{Id: binary.BigEndian.Uint16(packet), Response: true, Rcode: dns.RcodeFormatError}
-	} else {
-		s.answerQuery(&reply, &query, over)
+		return s.packReply(&reply, dns.MinMsgSize, over, began), nil
 	}
+	size := s.answerQuery(&reply, &query, over)
+	lookups := s.startLookups(&reply)
+	if !s.recursors.admitWaiter(lookups) {
+		s.addLookups(&reply, lookups)
+		return s.packReply(&reply, size, over, began), nil
+	}
+	return nil, func(send func([]byte)) {
+		defer func() { <-s.recursors.waiters }()
+		s.recursors.await(lookups)
+		s.addLookups(&reply, lookups)
+		send(s.packReply(&reply, size, over, began))
+	}
+}
+
+// packReply returns nil if the reply cannot be encoded.
+func (s *Server) packReply(reply *dns.Msg, size int, over transport, began time.Time) []byte {
+	truncateReply(reply, size, over)
 	packed, err := reply.Pack()
 	if err != nil {
 		s.logFailure("cannot encode a DNS response", err)
 		return nil
 	}
-	s.metrics.countAnswer(&reply, over, time.Since(began))
+	s.metrics.countAnswer(reply, over, time.Since(began))
 	return packed
 }
 
-func (s *Server) answerQuery(reply, query *dns.Msg, over transport) {
+// answerQuery fills in the reply, and returns how many bytes it may have.
+func (s *Server) answerQuery(reply, query *dns.Msg, over transport) (size int) {
 	reply.SetReply(query)
 	opt := query.IsEdns0()
-	size := dns.MinMsgSize
+	size = dns.MinMsgSize
 	if over == overTCP {
 		size = dns.MaxMsgSize
 	} else if opt != nil {
@@ -87,7 +107,7 @@ func (s *Server) answerQuery(reply, query *dns.Msg, over transport) {
 	if opt != nil {
 		reply.SetEdns0(uint16(s.cfg.UDPSize), opt.Do())
 	}
-	truncateReply(reply, size, over)
+	return size
 }
 
 // isWellFormed tells whether a query has one whole question and at most one OPT record.

@@ -202,12 +202,14 @@ func TestOddQueriesGetTheirResponseCodes(t *testing.T) {
 	packet := packQuery(t, newQuery("rollcall SOA"))
 	for n := headerSize; n < len(packet); n++ {
 		var reply dns.Msg
-		if err := reply.Unpack(f.server.answerPacket(packet[:n], overUDP)); err != nil || reply.Rcode != dns.RcodeFormatError {
+		answer, _ := f.server.answerPacket(packet[:n], overUDP)
+		if err := reply.Unpack(answer); err != nil || reply.Rcode != dns.RcodeFormatError {
 			t.Errorf("the first %d bytes of a query: code %d, %v", n, reply.Rcode, err)
 		}
 	}
-	for _, noQuery := range [][]byte{nil, packet[:headerSize-1], f.server.answerPacket(packet, overUDP)} {
-		if f.server.answerPacket(noQuery, overUDP) != nil {
+	response, _ := f.server.answerPacket(packet, overUDP)
+	for _, noQuery := range [][]byte{nil, packet[:headerSize-1], response} {
+		if answer, _ := f.server.answerPacket(noQuery, overUDP); answer != nil {
 			t.Errorf("%x was answered", noQuery)
 		}
 	}

@@ -1,7 +1,8 @@
 // Package dns answers DNS queries for the services of the registry, over UDP and TCP.
 //
-// The server is authoritative for one zone and reads the local replica, or an agent's view. It never
-// recurses and sends no query of its own. docs/reference/dns.md lists the names and the answers.
+// The server is authoritative for one zone and reads the local replica, or an agent's view. It recurses
+// for no client, and only looks up the targets of its own records, if it has recursors.
+// docs/reference/dns.md lists the names and the answers.
 package dns
 
 import (
@@ -73,6 +74,9 @@ type Config struct {
 	// Advertise is the address in the NS record if Addr names all interfaces; loopback
 	// when it is not set.
 	Advertise netip.Addr
+	// Recursors are asked in this order for the addresses of the host names outside the zone to
+	// which CNAME and SRV records point. Each is an IP address with or without a port.
+	Recursors []string
 
 	// The names of the Consul API, with its defaults. Names of nodes, and names with the
 	// datacenter, are looked up in ConsulNamespace.
@@ -117,7 +121,8 @@ func (c Config) Validate() error {
 	case c.Addr != "" && c.Secured && len(c.Namespaces) == 0:
 		return errors.New("dns-addr with a secret needs dns-namespaces: a DNS query has no token, so name the namespaces that anybody may read")
 	}
-	return validateNamespaces(c.Namespaces)
+	_, err := parseRecursors(c.Recursors)
+	return cmp.Or(err, validateNamespaces(c.Namespaces))
 }
 
 func validateNamespaces(namespaces []string) error {

@@ -42,6 +42,9 @@ type Server struct {
 	metrics  *metrics
 	logLimit *loglimit.Limiter
 
+	recursors   *recursors
+	stopLookups context.CancelFunc
+
 	udp       *net.UDPConn
 	tcp       *net.TCPListener
 	connSlots chan struct{} // one element for each goroutine of a connection
@@ -70,12 +73,19 @@ func Listen(cfg Config) (*Server, error) {
 		cfg.Logger.Warn("DNS names without a datacenter, such as web.service.consul, mean the namespace default: "+
 			"to make them mean --consul-namespace, set --dns-namespaces without default", "consul_namespace", cfg.ConsulNamespace)
 	}
-	return &Server{
+	s := &Server{
 		cfg: cfg, naming: names, self: self,
 		source: newSource(cfg, self), metrics: newMetrics(cfg.Registry), logLimit: loglimit.New(time.Minute, 8),
 		udp: udp, tcp: tcp, conns: make(map[net.Conn]time.Time),
 		connSlots: make(chan struct{}, maxConnections), tcpSlots: make(chan struct{}, workers),
-	}, nil
+	}
+	s.recursors = &recursors{
+		logFailure: s.logFailure, lookups: make(map[dns.Question]*lookup),
+		exchanges: make(chan struct{}, maxExchanges), waiters: make(chan struct{}, maxWaiters),
+	}
+	s.recursors.addrs, _ = parseRecursors(cfg.Recursors) // they are valid
+	s.recursors.ctx, s.stopLookups = context.WithCancel(context.Background())
+	return s, nil
 }
 
 // openPorts tries again with port 0, because a port that is free for TCP may be taken for UDP.
@@ -129,15 +139,17 @@ func (s *Server) Run(ctx context.Context) {
 	defer context.AfterFunc(ctx, s.Close)()
 	var running sync.WaitGroup
 	for range workers {
-		running.Go(s.serveUDP)
+		running.Go(func() { s.serveUDP(&running) })
 	}
 	s.acceptConnections(&running)
 	s.closeConnections()
 	running.Wait()
+	s.recursors.running.Wait()
 }
 
 // Close closes the ports, which ends Run. It may be called without Run, and more than once.
 func (s *Server) Close() {
+	s.stopLookups()
 	_ = s.udp.Close()
 	_ = s.tcp.Close()
 }
@@ -148,7 +160,7 @@ var taskUDP = failing.Task{
 	Cure: "check the network interface of its --dns-addr and the memory of its machine, and restart the node",
 }
 
-func (s *Server) serveUDP() {
+func (s *Server) serveUDP(running *sync.WaitGroup) {
 	packet := make([]byte, dns.MaxMsgSize)
 	for {
 		n, session, err := dns.ReadFromSessionUDP(s.udp, packet)
@@ -161,11 +173,20 @@ func (s *Server) serveUDP() {
 			time.Sleep(retryPause)
 			continue
 		}
-		if answer := s.answerPacket(packet[:min(n, maxQuerySize)], overUDP); answer != nil {
-			if _, err := dns.WriteToSessionUDP(s.udp, answer, session); err != nil && !errors.Is(err, net.ErrClosed) {
-				s.logFailure("cannot send a DNS response", err)
-			}
+		if answer, later := s.answerPacket(packet[:min(n, maxQuerySize)], overUDP); later != nil {
+			running.Go(func() { later(func(answer []byte) { s.sendUDP(answer, session) }) })
+		} else {
+			s.sendUDP(answer, session)
 		}
+	}
+}
+
+func (s *Server) sendUDP(answer []byte, session *dns.SessionUDP) {
+	if answer == nil {
+		return
+	}
+	if _, err := dns.WriteToSessionUDP(s.udp, answer, session); err != nil && !errors.Is(err, net.ErrClosed) {
+		s.logFailure("cannot send a DNS response", err)
 	}
 }
 
@@ -194,6 +215,16 @@ func (s *Server) acceptConnections(running *sync.WaitGroup) {
 
 func (s *Server) serveConnection(conn net.Conn) {
 	framed := dns.Conn{Conn: conn}
+	send := func(answer []byte) { // with one write, so that answers do not mix
+		conn.SetDeadline(time.Now().Add(tcpTimeout))
+		if answer == nil {
+			conn.Close()
+		} else if _, err := framed.Write(answer); err != nil {
+			conn.Close()
+		}
+	}
+	var waiting sync.WaitGroup
+	defer waiting.Wait()
 	packet := make([]byte, maxQuerySize)
 	for {
 		conn.SetDeadline(time.Now().Add(tcpTimeout))
@@ -203,14 +234,12 @@ func (s *Server) serveConnection(conn net.Conn) {
 		}
 		s.markUsed(conn)
 		s.tcpSlots <- struct{}{}
-		answer := s.answerPacket(packet[:n], overTCP)
+		answer, later := s.answerPacket(packet[:n], overTCP)
 		<-s.tcpSlots
-		if answer == nil {
-			return
-		}
-		conn.SetDeadline(time.Now().Add(tcpTimeout))
-		if _, err := framed.Write(answer); err != nil {
-			return
+		if later != nil { // the next queries may overtake it (RFC 7766)
+			waiting.Go(func() { later(send) })
+		} else {
+			send(answer)
 		}
 	}
 }

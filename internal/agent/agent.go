@@ -54,7 +54,7 @@ type Config struct {
 	Token      string   // that clients must send
 	Hosts      []string // under which clients may reach the port
 
-	DNS dns.Config // its Addr, Zone and TTL; off without an Addr
+	DNS dns.Config // its Addr, Zone, TTL and Recursors; off without an Addr
 
 	Logger *slog.Logger
 }
@@ -200,7 +200,7 @@ func (a *Agent) Run(ctx context.Context) error {
 
 func (a *Agent) routes() http.Handler {
 	mux := http.NewServeMux()
-	mux.Handle("/", a.api)
+	mux.Handle("/", a.namesInDNS().Admit(a.api))
 	mux.Handle("GET "+wire.PathMetrics, a.metrics.handler())
 	mux.HandleFunc("GET "+wire.PathHealth, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET "+wire.PathReady, func(w http.ResponseWriter, _ *http.Request) {

@@ -1,12 +1,15 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/netip"
 	"time"
 
 	"github.com/rollcall/rollcall/api/dns"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog/ownhost"
 )
 
 // viewWithin is how long queries wait in the socket after a start, so that they get records instead
@@ -32,6 +35,14 @@ func (a *Agent) openDNS() (err error) {
 	a.api.SetDNSAddr(a.dns.Addr())
 	a.cfg.Logger.Info("listening for DNS", "address", a.dns.Addr(), "zone", c.Zone)
 	return nil
+}
+
+// namesInDNS returns the names under which DNS hands out the agent's port.
+func (a *Agent) namesInDNS() ownhost.Names {
+	return ownhost.Names{
+		Zone: a.cfg.DNS.Zone, Datacenter: a.cfg.Datacenter, Namespace: cmp.Or(a.cfg.Namespace, wire.DefaultNS), Node: a.cfg.Node,
+		Advertised: func() string { return *a.address.Load() },
+	}
 }
 
 // serveDNS serves until stop is called. It outlasts the other parts, because the programs of the

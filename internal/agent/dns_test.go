@@ -245,3 +245,38 @@ func TestDNSWithoutTheCluster(t *testing.T) {
 		t.Errorf("on a busy port: %v", err)
 	}
 }
+
+func TestTheConsulPortAcceptsItsOwnNamesInDNS(t *testing.T) {
+	t.Parallel()
+	p := startDNSPair(t)
+	cfg := configOf(t, rollcalltest.New(t), "m2")
+	cfg.DNS.Addr, cfg.DNS.Zone = anyPort, "Corp.Internal."
+	agent, server, other := "http://"+p.Addr(), p.consul, "http://"+start(t, cfg).Addr()
+	for host, ports := range map[string][]string{
+		"consul.service.consul:8500":       {agent, server, other},
+		"Consul.service.DC1.consul.":       {agent, server, other},
+		"consul.service.dc1.dc.consul":     {agent, server, other},
+		"consul.service.default.ns.consul": {agent, server, other},
+		"7f000001.addr.consul":             {agent, server, other},
+		"0a000001.addr.dc1.consul":         {agent, other},
+		"m1.node.consul":                   {agent},
+		"rollcall.node.dc1.consul":         {server},
+		"m2.node.corp.internal":            {other},
+		"consul.service.corp.internal":     {other},
+
+		"web.service.consul": nil, "consul.service.dc2.consul": nil, "0a000002.addr.consul": nil, "consul.service.consul.example.com": nil, "consul": nil,
+	} {
+		for _, port := range []string{agent, server, other, p.native} {
+			req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, port+"/v1/agent/services", nil)
+			req.Host, req.Close = host, true
+			res, err := http.DefaultClient.Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			res.Body.Close()
+			if (res.StatusCode != http.StatusForbidden) != slices.Contains(ports, port) {
+				t.Errorf("Host %s at %s: %s; want it accepted at %v", host, port, res.Status, ports)
+			}
+		}
+	}
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/consul"
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog/ownhost"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 )
 
@@ -73,6 +74,11 @@ func (n *Node) openConsul() error {
 		listener: n.api.IntegrationListener(listener, n.credentials.ListenerConfig()),
 		http:     n.api.IntegrationServer(server),
 	}
+	names := ownhost.Names{Datacenter: c.Datacenter, Namespace: c.Namespace, Node: c.NodeName, Advertised: func() string { return n.cfg.Advertise }}
+	if n.dns != nil {
+		names.Zone = n.cfg.DNS.Zone
+	}
+	n.consul.http.Handler = names.Admit(n.consul.http.Handler)
 	n.log.Info("listening for the Consul API", "address", listener.Addr().String())
 	return nil
 }

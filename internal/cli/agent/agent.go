@@ -70,6 +70,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.StringVar(&o.DNS.Addr, "dns-addr", "", "address to listen on for DNS queries, UDP and TCP, such as 127.0.0.1:8600; off unless set")
 	f.StringVar(&o.DNS.Zone, "dns-zone", "consul", "zone of the DNS names")
 	f.DurationVar(&o.DNS.TTL, "dns-ttl", 0, "how long resolvers may cache a response")
+	f.StringSliceVar(&o.DNS.Recursors, "dns-recursors", nil, "resolvers, as IP or IP:port, that DNS asks for the addresses of instances that have a host name")
 	f.BoolVar(&o.insecure, "insecure", false, "serve DNS, or the Consul API without --consul-token-file, on a non-loopback address")
 	f.StringSliceVar(&o.Hosts, "allowed-hosts", nil, "other names under which clients reach the agent, separated by commas")
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")

@@ -186,6 +186,7 @@ type DNS struct {
 	Namespaces []string      // that are served; if empty, all, but a node with a secret must name them
 	Unready    string        // omit or last: what becomes of draining and held instances
 	UDPSize    int           // largest response over UDP, in bytes
+	Recursors  []string      // resolve the host names in its records; if empty, clients do
 }
 
 // Consul holds the settings of the Consul API.

@@ -63,7 +63,7 @@ func (c *Config) OwnerMailLimit() uint64 {
 func (c *Config) DNSConfig() dns.Config {
 	advertised, _ := netip.ParseAddr(c.Advertise) // a host name gives none
 	return dns.Config{
-		Addr: c.DNS.Addr, Zone: c.DNS.Zone, TTL: c.DNS.TTL, Namespaces: c.DNS.Namespaces, Unready: c.DNS.Unready, UDPSize: c.DNS.UDPSize,
+		Addr: c.DNS.Addr, Zone: c.DNS.Zone, TTL: c.DNS.TTL, Namespaces: c.DNS.Namespaces, Unready: c.DNS.Unready, UDPSize: c.DNS.UDPSize, Recursors: c.DNS.Recursors,
 		ConsulDatacenter: c.Consul.Datacenter, ConsulNamespace: c.Consul.Namespace, ConsulNode: c.Consul.Node,
 		Secured: c.Security.SecretFile != "", Advertise: advertised, Registry: c.Registry, Logger: c.Logger.With("part", "dns"),
 	}
