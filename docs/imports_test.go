@@ -121,7 +121,7 @@ internal/cli/lease internal/cli/query internal/cli/mail: internal/webhook intern
 internal/cli/incidents: internal/cli/* api/wire internal/catalog internal/incident
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore
 internal/cli/bench: internal/cli/* internal/tools/loadgen
-internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/membership internal/secret internal/backup internal/settings
+internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/catalog internal/membership internal/secret internal/backup internal/settings
 internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/node/config internal/settings internal/membership internal/secret internal/service
 internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/link internal/catalog internal/service internal/settings
 internal/cli: internal/cli/* clientsdk internal/settings

@@ -48,6 +48,9 @@ type AgentConfig struct {
 	// Published returns the records as the cluster shall have them. Unless it is nil, queries show
 	// these in place of the cluster's copies.
 	Published func() catalog.Snapshot
+	// Refused returns the records that the cluster refuses, by key, and a channel that is closed when
+	// these may have changed. Unless it is nil, queries show the cluster's copies of those.
+	Refused func() (map[string]error, <-chan struct{})
 	// LastCut returns when the agent was last cut off from the cluster. Unless it is nil, instances
 	// that have expired stay listed for one TTL after that.
 	LastCut func() (from, to time.Time)
@@ -75,7 +78,7 @@ func NewAgent(c Config, own AgentConfig) (*Agent, error) {
 	a := &Agent{frontend: f, own: &own, gate: origin.NewGate(own.Hosts), outer: http.NewServeMux()}
 	a.backend, a.cluster, a.self, a.store = a, linkedCluster{own.Link}, own.Name, own.Local
 	a.rules = definition.Rules{OnAgent: true}
-	a.mirror.own = ownRecords{node: own.Name, published: own.Published}
+	a.mirror.own = ownRecords{node: own.Name, published: own.Published, readRefused: own.Refused}
 	a.mirror.guard = cutGuard{lastCut: own.LastCut, ttl: own.TTL, added: make(chan struct{}, 1)}
 	a.mux = a.newMux()
 	a.outer.Handle("/", a.mux)
@@ -111,6 +114,7 @@ func (a *Agent) reload(r *request) error {
 	if err := a.authorize(r, api.PermissionRegister, anyID); err != nil {
 		return err
 	}
+	defer a.mirror.syncOwn()
 	if err := a.own.Reload(); err != nil {
 		return refuse(http.StatusInternalServerError, "Failed to reload: %v", err)
 	}

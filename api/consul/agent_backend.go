@@ -58,6 +58,7 @@ func (a *Agent) editRecord(r *request, edit editFunc, key string, change func(*c
 	ctx, cancel := context.WithTimeout(r.Context(), flushWithin)
 	defer cancel()
 	if err := a.own.Link.Flush(ctx); err != nil {
+		a.mirror.syncOwn() // the record may be refused
 		if ctx.Err() != nil {
 			err = fmt.Errorf("no response within %v", flushWithin)
 		}

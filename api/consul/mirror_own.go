@@ -2,57 +2,70 @@ package consul
 
 import (
 	"context"
+	"maps"
 	"slices"
 
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 // ownRecords are the published records of an agent's node. The mirror shows them in place of the
-// cluster's copies, which may be late or gone. Only an operator's drain comes from the cluster.
+// cluster's copies, which may be late or gone. Only an operator's drain comes from the cluster,
+// and its copy of a record that it refuses.
 type ownRecords struct {
 	node      string
 	published func() catalog.Snapshot // nil on a server
 	// copied says that the cluster has had the node. Until then an operator's drains are not known.
 	copied bool
 	catalog.Snapshot
+
+	readRefused    func() (map[string]error, <-chan struct{}) // may be nil
+	refused        map[string]error
+	refusedChanged <-chan struct{}
 }
 
 func (o *ownRecords) isNode(name string) bool { return o.published != nil && name == o.node }
 
+func (o *ownRecords) isRefused(key string) bool { return o.refused[key] != nil }
+
 // followOwn applies the changes of the agent's records until ctx ends.
 func (m *mirror) followOwn(ctx context.Context) {
 	for ctx.Err() == nil {
+		changed, refused := m.syncOwn()
 		select {
-		case <-m.syncOwn():
+		case <-changed:
+		case <-refused:
 		case <-ctx.Done():
 		}
 	}
 }
 
-// syncOwn applies the agent's current records, and returns a channel that is closed when they change.
-func (m *mirror) syncOwn() (changed <-chan struct{}) {
+// syncOwn applies the agent's current records, and returns channels that are closed when they or
+// the refusals change.
+func (m *mirror) syncOwn() (changed, refused <-chan struct{}) {
 	m.change(func() {
 		m.applyOwn()
-		changed = m.own.Changed
+		changed, refused = m.own.Changed, m.own.refusedChanged
 	})
-	return changed
+	return changed, refused
 }
 
 func (m *mirror) applyOwn() {
 	if m.own.published == nil {
 		return
 	}
-	before := m.own.Snapshot
-	m.own.Snapshot = m.own.published()
+	before := m.own
+	if m.own.Snapshot = m.own.published(); m.own.readRefused != nil {
+		m.own.refused, m.own.refusedChanged = m.own.readRefused()
+	}
 	if m.own.copied = m.own.copied || m.records[catalog.NodeKey(m.own.node)] != nil; !m.own.copied {
 		m.own.Version, m.own.Records = 0, nil
 	}
-	if m.own.Version == before.Version {
+	if m.own.Version == before.Version && maps.EqualFunc(m.own.refused, before.refused, func(_, _ error) bool { return true }) {
 		return
 	}
 	m.refreshNode(m.own.node)
 	for key, r := range m.own.Records {
-		if r.Service != nil && r != before.Records[key] {
+		if r.Service != nil && (r != before.Records[key] || m.own.isRefused(key) != before.isRefused(key)) {
 			m.listOnNode(m.own.node, key)
 			m.refreshService(key)
 		}
@@ -73,6 +86,8 @@ func (m *mirror) shownRecord(key string) *storedRecord {
 		return stored
 	case own == nil:
 		return nil
+	case m.own.isRefused(key) && (stored == nil || !own.IsCritical()): // a failure counts also without the cluster
+		return stored
 	}
 	r := *own
 	if stored == nil {

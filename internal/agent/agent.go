@@ -42,6 +42,7 @@ type Config struct {
 	Transports []http.RoundTripper
 	Namespace  string
 	Datacenter string
+	Version    string // of the program
 
 	Node, Address string // name and address of the catalog node; without an address it follows that of the machine
 	Meta          map[string]string
@@ -102,7 +103,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 		}
 	}()
 	a.link, err = link.New(link.Config{
-		Client: cfg.Client, Namespace: cfg.Namespace, Node: cfg.Node, Address: cfg.Address, Datacenter: cfg.Datacenter,
+		Client: cfg.Client, Namespace: cfg.Namespace, Node: cfg.Node, Address: cfg.Address, Datacenter: cfg.Datacenter, Version: cfg.Version,
 		Dir: cfg.Dir, TTL: cfg.TTL, KeepDead: cfg.KeepDead, Published: a.store.Published, Logger: cfg.Logger,
 	})
 	if err != nil {
@@ -117,12 +118,12 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 		},
 		consul.AgentConfig{
 			Name: cfg.Node, Local: a.store, Link: a.link, Hosts: append([]string{cfg.Node, hostname, cfg.Address}, cfg.Hosts...),
-			Reload: a.Reload, Published: a.store.Published, LastCut: a.link.LastCut, TTL: cfg.TTL,
+			Reload: a.Reload, Published: a.store.Published, Refused: a.link.Refused, LastCut: a.link.LastCut, TTL: cfg.TTL,
 		})
 	if err != nil {
 		return nil, err
 	}
-	if err := a.Reload(); err != nil {
+	if err := a.loadServices(); err != nil {
 		return nil, err
 	}
 	if err := a.openDNS(); err != nil {

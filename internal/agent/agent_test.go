@@ -277,7 +277,7 @@ func TestReloadHidesNoFailure(t *testing.T) {
 		reload := func(check string) {
 			t.Helper()
 			err := os.WriteFile(filepath.Join(dir, "db.yaml"), []byte("service: {name: db, check: {ttl: 10s, status: passing, id: "+check+"}}"), 0o600)
-			if err := errors.Join(err, a.Reload()); err != nil {
+			if err := errors.Join(err, a.loadServices()); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -5,8 +5,10 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/rollcall/rollcall/api/consul"
+	"github.com/rollcall/rollcall/internal/agent/link"
 	"github.com/rollcall/rollcall/internal/agent/servicefile"
 	"github.com/rollcall/rollcall/internal/agent/state"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -41,9 +43,38 @@ func CheckServices(path, node string) (count int, warnings []string, err error) 
 	return len(f.services), f.warnings, tryServices(f, node, nil)
 }
 
-// Reload makes the services that came from files agree with the files. If a file has a mistake, it
+// reloadWithin is how long a reload waits for the cluster.
+const reloadWithin = 3 * time.Second
+
+// Reload loads the files again, and logs the result. It also fails if the cluster refuses one of
+// their services, but not if the cluster is out of reach.
+func (a *Agent) Reload() error {
+	if err := a.loadServices(); err != nil {
+		a.cfg.Logger.Error("could not reload the services; correct the file, and reload again", "error", err)
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), reloadWithin)
+	defer cancel()
+	a.link.RetryRefused()
+	all, _ := errors.AsType[link.Refusals](a.link.Flush(ctx))
+	refused := link.Refusals{}
+	for key, r := range a.store.Snapshot().Records {
+		if all[key] != nil && (r.FromFile || slices.ContainsFunc(r.Checks, func(c catalog.Check) bool { return c.FromFile })) {
+			refused[key] = all[key]
+		}
+	}
+	if len(refused) > 0 {
+		err := fmt.Errorf("%w; %s. The other changes are applied", refused, catalog.AdviceRefused)
+		a.cfg.Logger.Error("reloaded only a part of the services", "error", err)
+		return err
+	}
+	a.cfg.Logger.Info("reloaded the services")
+	return nil
+}
+
+// loadServices makes the services that came from files agree with the files. If a file has a mistake, it
 // changes nothing. It takes no context, so that nobody can stop it halfway.
-func (a *Agent) Reload() (err error) {
+func (a *Agent) loadServices() (err error) {
 	a.reloads.Lock()
 	defer a.reloads.Unlock()
 	defer func() { a.metrics.noteReload(err) }()

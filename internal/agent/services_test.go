@@ -26,7 +26,7 @@ func loadFile(t *testing.T, name, content string) (string, error) {
 	defer store.Close()
 	var log bytes.Buffer
 	a := &Agent{cfg: Config{Node: "m1", Services: dir, Logger: slog.New(slog.NewTextHandler(&log, nil))}, store: store, metrics: newMetrics(store, nil)}
-	err = a.Reload()
+	err = a.loadServices()
 	return log.String(), err
 }
 

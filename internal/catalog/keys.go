@@ -25,6 +25,16 @@ func IsRecordNS(ns string) bool { return strings.HasPrefix(ns, RecordNS("")) }
 // AgentService is the service of the leases that agents hold for their machines.
 const AgentService = "rollcall-agent"
 
+// Keys in the meta of the lease that an agent holds.
+const (
+	MetaVersion = "version"
+	MetaRefused = "refused"  // "COUNT: ID (REASON), …"; missing if the cluster refuses no record
+	MetaProblem = "problem." // and the name of a part of the agent
+)
+
+// AdviceRefused says what to do about a service that the cluster refuses.
+const AdviceRefused = "give the agent a token with a --service for each of its services, free the quota or the id that the reason names, or remove the service"
+
 // MachineID returns the id of the lease that the agent of a node holds.
 func MachineID(node string) string { return "agent:" + strings.ToLower(node) }
 

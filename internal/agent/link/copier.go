@@ -44,12 +44,14 @@ func (r Refusals) Unwrap() []error { return slices.Collect(maps.Values(r)) }
 type copier struct {
 	config Config
 	log    *logger
+	meta   *meta         // gets the refusals
 	wake   chan struct{} // there is something to repair
 	copied chan struct{} // closed after the first copy
 
 	mu       sync.Mutex        // guards the fields below
 	changes  map[string]uint64 // by key, the last revision at which the catalog showed a change
 	relisted bool              // changes may have been missed
+	retry    bool              // the refused records are due
 	version  uint64            // of the last snapshot that was copied
 	revision uint64            // includes that copy
 	refused  Refusals          // of that copy; never changed, only replaced
@@ -61,9 +63,9 @@ type copier struct {
 	attempted   notify.Signal
 }
 
-func newCopier(config Config, log *logger) *copier {
+func newCopier(config Config, log *logger, meta *meta) *copier {
 	return &copier{
-		config: config, log: log, wake: make(chan struct{}, 1), copied: make(chan struct{}),
+		config: config, log: log, meta: meta, wake: make(chan struct{}, 1), copied: make(chan struct{}),
 		changes: map[string]uint64{}, err: errNoLease,
 	}
 }
@@ -156,7 +158,11 @@ func (c *copier) passDoubts(r *replica) (repair bool) {
 	for key, revision := range c.changes {
 		repair = r.doubt(key, revision) || repair
 	}
-	c.relisted = false
+	if c.retry {
+		clear(r.refused)
+		c.version = 0
+	}
+	c.relisted, c.retry = false, false
 	clear(c.changes)
 	return repair
 }
@@ -180,6 +186,7 @@ func (c *copier) report(snapshot catalog.Snapshot, r *replica, err error) {
 	r.failures = 0
 	if err == nil {
 		c.version, c.revision, c.refused = snapshot.Version, r.revision, r.refusals()
+		c.meta.set(catalog.MetaRefused, c.refused.summary())
 		if !c.hasCopied() {
 			close(c.copied)
 		}
@@ -227,9 +234,10 @@ func (c *copier) flush(ctx context.Context) (uint64, Refusals, error) {
 	for {
 		c.mu.Lock()
 		version, revision, refused, err, next := c.version, c.revision, c.refused, c.err, c.attempted.Next()
+		retry := c.retry
 		c.mu.Unlock()
 		switch {
-		case version >= wanted:
+		case version >= wanted && !retry:
 			return revision, refused, nil
 		case err != nil:
 			return 0, nil, err

@@ -27,6 +27,7 @@ type Config struct {
 	Namespace string            // of the Client, for messages; "" is the default namespace
 
 	Node, Address, Datacenter string
+	Version                   string // of the program
 	// Dir keeps what a restarted agent needs to continue its lease. Only one process may use it at
 	// a time. With "", a restarted agent waits until its old lease has expired.
 	Dir string
@@ -48,6 +49,7 @@ type Link struct {
 	copier   *copier
 	follower *follower
 	cuts     cuts
+	meta     meta
 	ready    chan struct{}
 }
 
@@ -69,8 +71,11 @@ func New(config Config) (*Link, error) {
 	}
 	log := &logger{cmp.Or(config.Logger, slog.New(slog.DiscardHandler)), loglimit.New(time.Minute, 256)}
 	l := &Link{config: config, log: log, ready: make(chan struct{})}
-	l.copier = newCopier(config, log)
-	l.machine = newMachine(config, log, &l.cuts, l.copier.checkWithdrawals)
+	l.meta.changed = make(chan struct{}, 1)
+	l.meta.set(metaAddress, config.Address)
+	l.meta.set(catalog.MetaVersion, config.Version)
+	l.copier = newCopier(config, log, &l.meta)
+	l.machine = newMachine(config, log, &l.cuts, l.copier)
 	l.follower = newFollower(config.Client, log, &l.cuts, l.copier.observe)
 	return l, nil
 }
@@ -180,9 +185,28 @@ func (l *Link) explain(err error) error {
 func (l *Link) Ready() <-chan struct{} { return l.ready }
 
 // SetAddress changes the address in the meta of the machine lease.
-func (l *Link) SetAddress(address string) {
-	l.machine.address.Store(&address)
-	notify.Wake(l.machine.moved)
+func (l *Link) SetAddress(address string) { l.meta.set(metaAddress, address) }
+
+// SetProblem shows a standing problem of a part of the agent, such as "docker", in the meta of the
+// machine lease, where rollcall doctor finds it. An empty text clears it. Each change of the text
+// is an event for all agents, so it must have no time or counter of attempts.
+func (l *Link) SetProblem(part, text string) { l.meta.set(catalog.MetaProblem+part, text) }
+
+// Refused returns the records that the cluster refuses, and a channel that is closed when these
+// may have changed. The caller must not change the map.
+func (l *Link) Refused() (map[string]error, <-chan struct{}) {
+	l.copier.mu.Lock()
+	defer l.copier.mu.Unlock()
+	return l.copier.refused, l.copier.attempted.Next()
+}
+
+// RetryRefused has the refused records sent again without their pause. Flush waits for that.
+func (l *Link) RetryRefused() {
+	l.copier.mu.Lock()
+	defer l.copier.mu.Unlock()
+	if l.copier.retry = len(l.copier.refused) > 0; l.copier.retry {
+		notify.Wake(l.copier.wake)
+	}
 }
 
 // Fault returns why Contact reports no leader, or nil if it reports one.

@@ -24,8 +24,6 @@ import (
 const (
 	seedFile   = "lease"
 	leaveLimit = 3 * time.Second
-
-	metaAddress = "address"
 )
 
 // ErrRestart, as the cause with which the context of Run ends, keeps the lease for the next process.
@@ -47,15 +45,14 @@ type machine struct {
 	seed   string // of the current or next epoch; only hold uses it
 	origin string // the address in the key, which outlasts a change of the address
 
-	address atomic.Pointer[string]
-	moved   chan struct{} // address has changed
+	meta   *meta
+	copied <-chan struct{} // is closed when meta has the refusals
 
 	lease atomic.Pointer[clientsdk.Lease] // the last one that was held
 }
 
-func newMachine(config Config, log *logger, cuts *cuts, health func(renewalFailed bool) error) *machine {
-	m := &machine{config: config, log: log, cuts: cuts, id: catalog.MachineID(config.Node), health: health, origin: config.Address, moved: make(chan struct{}, 1)}
-	m.address.Store(&config.Address)
+func newMachine(config Config, log *logger, cuts *cuts, copier *copier) *machine {
+	m := &machine{config: config, log: log, cuts: cuts, id: catalog.MachineID(config.Node), health: copier.checkWithdrawals, origin: config.Address, meta: copier.meta, copied: copier.copied}
 	if config.Dir != "" {
 		seed, _ := textfile.Read(filepath.Join(config.Dir, seedFile), 1<<10) // without it, the old lease has to expire
 		lines := strings.Split(string(seed), "\n")
@@ -71,8 +68,7 @@ func newMachine(config Config, log *logger, cuts *cuts, health func(renewalFaile
 func (m *machine) hold(ctx context.Context, work func(ctx context.Context, epoch uint64) error) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	address := *m.address.Load()
-	lease, err := m.acquire(ctx, address)
+	lease, err := m.acquire(ctx)
 	if err != nil {
 		return err
 	}
@@ -81,7 +77,11 @@ func (m *machine) hold(ctx context.Context, work func(ctx context.Context, epoch
 		<-lease.Done()
 		end(lease.Err())
 	})
-	running.Go(func() { m.showAddress(ctx, lease, address) })
+	running.Go(func() {
+		if await(ctx, m.copied) {
+			m.showMeta(ctx, lease)
+		}
+	})
 	running.Go(func() { m.cuts.watchLease(ctx, lease) })
 	m.lease.Store(lease)
 	if epoch := lease.Epoch(); epoch != 0 {
@@ -100,22 +100,6 @@ func (m *machine) hold(ctx context.Context, work func(ctx context.Context, epoch
 	return err
 }
 
-// showAddress keeps the address in the meta of a lease up to date, until ctx ends.
-func (m *machine) showAddress(ctx context.Context, lease *clientsdk.Lease, shown string) {
-	for failures := 0; ctx.Err() == nil; {
-		address := *m.address.Load()
-		if address == shown && failures == 0 {
-			await(ctx, m.moved)
-		} else if _, err := lease.Update(ctx, clientsdk.MergeMeta(map[string]string{metaAddress: address})); err != nil {
-			failures++ // the copier logs why writes fail
-			backoff.Sleep(ctx, retryPause(failures, m.config.TTL))
-		} else {
-			shown, failures = address, 0
-			m.saveSeed()
-		}
-	}
-}
-
 func (m *machine) leave(ctx context.Context, lease *clientsdk.Lease) {
 	if errors.Is(context.Cause(ctx), ErrRestart) {
 		return
@@ -128,14 +112,14 @@ func (m *machine) leave(ctx context.Context, lease *clientsdk.Lease) {
 }
 
 // acquire returns the lease once it is held. It is renewed until ctx ends.
-func (m *machine) acquire(ctx context.Context, address string) (*clientsdk.Lease, error) {
+func (m *machine) acquire(ctx context.Context) (*clientsdk.Lease, error) {
 	if m.seed == "" {
 		m.newSeed()
 	}
 	for fresh := false; ; {
 		lease := m.config.Client.Start(ctx, clientsdk.Registration{
 			ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Key: m.key(), Health: m.checkHealth,
-			Meta: map[string]string{metaAddress: address},
+			Meta: m.meta.get(),
 		})
 		err := m.awaitGrant(lease)
 		switch {
@@ -233,7 +217,7 @@ func (m *machine) saveSeed() {
 		return
 	}
 	err := disk.WriteFile(filepath.Join(m.config.Dir, seedFile), func(f *os.File) error {
-		_, err := f.WriteString(m.seed + "\n" + m.origin + "\n" + *m.address.Load())
+		_, err := f.WriteString(m.seed + "\n" + m.origin + "\n" + m.meta.get()[metaAddress])
 		return err
 	}, nil)
 	if err != nil {

@@ -39,6 +39,7 @@ type options struct {
 	agent.Config
 	tokenFile, logFormat  string
 	insecure, checkConfig bool
+	reload                bool
 }
 
 // Commands returns the top-level commands of this package.
@@ -75,6 +76,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.StringSliceVar(&o.Hosts, "allowed-hosts", nil, "other names under which clients reach the agent, separated by commas")
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")
 	f.BoolVar(&o.checkConfig, "check-config", false, "validate the flags and the services, and exit")
+	f.BoolVar(&o.reload, "reload", false, "have the agent at --consul-addr read its services again, and exit with the result")
 	command.RefuseEmpty(cmd, "node", "advertise", "services", "data-dir", "consul-addr", "consul-token-file", "dns-zone")
 	return []*cobra.Command{cmd, newForceLeaveCmd()}
 }
@@ -94,6 +96,10 @@ func (o *options) run(cmd *cobra.Command) error {
 		fmt.Fprintf(cmd.OutOrStdout(), "node %s, %s from files\n", o.Node, render.Count(uint64(count), "service"))
 		return nil
 	}
+	if o.reload {
+		return o.requestReload(cmd.Context())
+	}
+	o.Version, _, _ = strings.Cut(cmd.Root().Version, " ")
 	return o.runWithLog(cmd)
 }
 

@@ -1,6 +1,8 @@
 package agent
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 
@@ -49,5 +51,22 @@ func TestCheckConfigCountsTheServices(t *testing.T) {
 		"--consul-addr", ":8500", "--consul-token-file", clitest.WriteFile(t, "sesame\n"))
 	if want := "node m1, 2 services from files\n"; out != want {
 		t.Errorf("got %q, want %q", out, want)
+	}
+}
+
+func TestReloadFlagReturnsTheAgentsResult(t *testing.T) {
+	status := http.StatusOK
+	agent := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if got := r.Method + " " + r.URL.Path + " " + r.Header.Get("X-Consul-Token"); got != "PUT /v1/agent/reload s3cret" {
+			t.Errorf("the request is %s", got)
+		}
+		http.Error(w, "the cluster refuses db", status)
+	}))
+	defer agent.Close()
+	args := []string{"agent", "--reload", "--node", "m1", "--consul-addr", agent.Listener.Addr().String(), "--consul-token-file", clitest.WriteFile(t, "s3cret")}
+	cli.Run(t, 0, args...)
+	status = http.StatusInternalServerError
+	if _, complaint := cli.Run(t, 1, args...); !strings.Contains(complaint, "the cluster refuses db") {
+		t.Errorf("it says %q", complaint)
 	}
 }

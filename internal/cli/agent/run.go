@@ -103,10 +103,8 @@ func (o *options) handleSignals(ctx context.Context, a *agent.Agent, signals <-c
 		case s := <-signals:
 			if s != syscall.SIGHUP {
 				stop(link.ErrRestart)
-			} else if err := a.Reload(); err != nil {
-				o.Logger.Error("could not reload the services; correct the file, and reload again", "error", err)
 			} else {
-				o.Logger.Info("reloaded the services")
+				_ = a.Reload() // it logs its result
 			}
 		}
 	}

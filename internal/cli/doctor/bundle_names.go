@@ -17,8 +17,17 @@ import (
 
 const hiddenName = "(hidden)"
 
-// removeNames hides the clients that findings would name.
+// removeNames hides the clients, agents and services that findings would name.
 func (e *examination) removeNames() {
+	for i := range e.agents {
+		a := &e.agents[i]
+		a.name = "an agent"
+		for _, text := range []*string{&a.refused, &a.problems} {
+			if *text != "" {
+				*text = hiddenName
+			}
+		}
+	}
 	for _, v := range e.reports {
 		for _, clients := range [][]wire.UnsecuredClient{v.unsecured.Clients, v.unsecured.OldPins} {
 			for i := range clients {

@@ -59,6 +59,7 @@ func (e *examination) findings() []finding {
 		out = append(out, e.checkSettings(c)...)
 	}
 	out = append(out, e.checkMailLimit()...)
+	out = append(out, e.checkAgents()...)
 	out = append(out, e.checkClocks())
 	return e.putCauseFirst(append(out, e.checkSecurity()...))
 }

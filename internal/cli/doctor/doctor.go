@@ -78,6 +78,7 @@ func (c *doctorCommand) examineCluster(cmd *cobra.Command, _ []string) error {
 	if err != nil {
 		return err
 	}
+	e.agentsUnlisted = c.queryAgents(ctx, e)
 	var local []finding
 	if c.dataDir != "" {
 		local = checkDataDir(c.dataDir)
@@ -192,6 +193,7 @@ type endpointReport struct {
 	addr     string
 	knownAs  string // id of the node, if the user did not name this endpoint but other nodes did
 	node     string // id of the node that answered
+	version  string // of that node; "" if it did not say
 	err      error  // set if no node answered
 	starting error  // set if the process responds, but its node does not run yet
 	unready  error  // why the node is not ready; nil if it is
@@ -272,6 +274,10 @@ type examination struct {
 	reports []*endpointReport
 	nodes   map[string]*endpointReport // by node id
 	refused map[string]bool            // by node id: it answers, but TLS or the token fails
+
+	agents         []agentReport
+	agentsUnlisted error // why agents is incomplete
+	moreNamespaces bool  // there are namespaces whose agents were not listed
 }
 
 func newExamination() *examination {

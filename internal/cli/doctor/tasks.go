@@ -14,6 +14,9 @@ import (
 // queryTasks asks a node which of its background tasks keep failing.
 func (v *endpointReport) queryTasks(ctx context.Context, r *command.Client) {
 	info, _, err := command.RequestJSON[wire.NodeInfo](ctx, r, command.Request{Path: wire.PathNode})
+	if err == nil {
+		v.version = info.Version
+	}
 	switch {
 	case err == nil && info.Failing != nil:
 		v.failing = *info.Failing

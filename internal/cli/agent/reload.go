@@ -1,0 +1,40 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/internal/cli/command"
+)
+
+const (
+	reloadTimeout   = time.Minute
+	maxReloadResult = 64 << 10
+)
+
+// requestReload has the agent at --consul-addr read its files. Unlike a signal, it returns the result.
+func (o *options) requestReload(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, reloadTimeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodPut, command.LocalEndpoint(o.ConsulAddr)+"/v1/agent/reload", nil)
+	if err != nil {
+		return err
+	}
+	req.Host = "localhost" // --consul-addr may have a name that --allowed-hosts lacks
+	req.Header.Set("X-Consul-Token", o.Token)
+	res, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req) // no proxy, no redirects
+	if err != nil {
+		return fmt.Errorf("no agent responds at %s: start it, or give its --consul-addr: %w", o.ConsulAddr, err)
+	}
+	defer res.Body.Close()
+	if res.StatusCode == http.StatusOK {
+		return nil
+	}
+	text, _ := io.ReadAll(io.LimitReader(res.Body, maxReloadResult)) // the status says enough without it
+	return errors.New(res.Status + ": " + strings.TrimSpace(string(text)))
+}

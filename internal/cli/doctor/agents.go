@@ -1,0 +1,133 @@
+package doctor
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/render"
+)
+
+const (
+	maxAgentNamespaces = 100
+	maxAgents          = 20_000
+	namedAgents        = 5 // in one finding
+)
+
+// agentReport is what the lease of an agent says about it.
+type agentReport struct{ name, version, refused, problems string }
+
+// queryAgents lists the agents in the namespaces that the token covers. It returns an error if
+// the list is incomplete.
+func (c *doctorCommand) queryAgents(ctx context.Context, e *examination) error {
+	i := slices.IndexFunc(e.reports, func(v *endpointReport) bool { return v.err == nil && v.leader != "" })
+	if i < 0 {
+		return nil
+	}
+	r, err := c.openEndpoint(e.reports[i].addr)
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	namespaces := []string{c.NS}
+	// An old node or a proxy may refuse this route.
+	if all, _, err := command.RequestJSON[wire.Namespaces](ctx, r, command.Request{Path: wire.PathNamespaces, Query: url.Values{"limit": {strconv.Itoa(maxAgentNamespaces)}}}); err == nil {
+		for _, n := range all.Namespaces {
+			if n.NS != c.NS {
+				namespaces = append(namespaces, n.NS)
+			}
+		}
+		e.moreNamespaces = all.Total > len(all.Namespaces)
+	}
+	for _, ns := range namespaces {
+		query := url.Values{"ns": {ns}, "service": {catalog.AgentService}, "fields": {"id,meta"}, "limit": {strconv.Itoa(wire.MaxLimit)}}
+		for more := true; more; {
+			if len(e.agents) >= maxAgents {
+				return fmt.Errorf("doctor examines only the first %d", maxAgents)
+			}
+			page, _, err := command.RequestJSON[wire.AlivePage](ctx, r, command.Request{Path: wire.PathAlive, Query: query})
+			if clientsdk.CodeOf(err) == wire.CodeNotFound { // an endpoint without the route serves no agents
+				return nil
+			} else if err != nil {
+				return err
+			}
+			for _, l := range page.Alive {
+				e.agents = append(e.agents, describeAgent(ns, l))
+			}
+			query.Set("cursor", page.NextCursor)
+			more = page.NextCursor != ""
+		}
+	}
+	return nil
+}
+
+func describeAgent(ns string, l wire.Lease) agentReport {
+	a := agentReport{name: l.ID, version: l.Meta[catalog.MetaVersion], refused: l.Meta[catalog.MetaRefused]}
+	if ns != wire.DefaultNS {
+		a.name += " in " + ns
+	}
+	var problems []string
+	for _, key := range slices.Sorted(maps.Keys(l.Meta)) {
+		if part, ok := strings.CutPrefix(key, catalog.MetaProblem); ok {
+			problems = append(problems, part+": "+l.Meta[key])
+		}
+	}
+	a.problems = strings.Join(problems, ", ")
+	return a
+}
+
+// checkAgents names the agents with refusals, with other problems, and with a version that no node has.
+func (e *examination) checkAgents() (out []finding) {
+	const listAll = "rollcall alive " + catalog.AgentService + " -o json lists all"
+	versions := map[string]bool{}
+	for _, v := range e.nodes {
+		if v.version != "" {
+			versions[v.version] = true
+		}
+	}
+	var refused, troubled, other []string
+	for _, a := range e.agents {
+		if a.refused != "" {
+			refused = append(refused, a.name+", "+a.refused)
+		}
+		if a.problems != "" {
+			troubled = append(troubled, a.name+", "+a.problems)
+		}
+		if a.version == "" {
+			other = append(other, a.name+", too old to report it")
+		} else if len(versions) > 0 && !versions[a.version] {
+			other = append(other, a.name+", "+a.version)
+		}
+	}
+	warn := func(agents []string, found, do string) {
+		if len(agents) == 0 {
+			return
+		}
+		found = fmt.Sprintf(found, render.Count(uint64(len(agents)), "agent")) + ": " + strings.Join(agents[:min(len(agents), namedAgents)], "; ")
+		if len(agents) > namedAgents {
+			found, do = fmt.Sprintf("%s; and %d more", found, len(agents)-namedAgents), do+"; "+listAll
+		}
+		out = append(out, finding{verdictWarn, "agents", found, do})
+	}
+	warn(refused, "the cluster refuses services of %s", catalog.AdviceRefused)
+	warn(troubled, "a problem is reported by %s", "read the agent's log on that machine")
+	warn(other, "the nodes' version differs from the version of %s", "install the nodes' version on those machines, and restart their agents")
+	switch found := render.Count(uint64(len(e.agents)), "agent") + " without refusals or problems"; {
+	case e.agentsUnlisted != nil:
+		out = append(out, finding{verdictWarn, "agents", "not all agents were examined: " + e.agentsUnlisted.Error(), listAll})
+	case len(out) > 0 || len(e.agents) == 0:
+	case e.moreNamespaces:
+		out = append(out, finding{verdictOK, "agents", fmt.Sprintf("%s in the first %d namespaces; --ns adds another", found, maxAgentNamespaces), ""})
+	default:
+		out = append(out, finding{verdictOK, "agents", found, ""})
+	}
+	return out
+}
