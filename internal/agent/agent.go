@@ -50,6 +50,7 @@ type Config struct {
 	KeepDead      time.Duration // see link.Config; may be 0
 	Dir           string
 	Services      string // a file or a directory
+	ScriptChecks  bool   // lets its checks run commands
 
 	ConsulAddr string
 	Token      string   // that clients must send
@@ -72,6 +73,8 @@ type Agent struct {
 	address  atomic.Pointer[string] // of the machine, which may move
 	locator  *locator               // nil if the address is given
 
+	commands commandList
+
 	reloads    sync.Mutex // guards mayBeEmpty
 	mayBeEmpty []string   // the service files that have been empty since the start; nil before it
 }
@@ -88,11 +91,16 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	}
 	a.cfg = cfg
 	a.address.Store(&cfg.Address)
+	f, err := readServices(cfg.Services, cfg.ScriptChecks) // the store probes while it opens
+	if err != nil {
+		return nil, err
+	}
+	a.commands.set(f.commands)
 	// The port comes first, so that a pass that is sent while the store opens waits instead of failing.
 	if a.listener, err = net.Listen("tcp", cfg.ConsulAddr); err != nil {
 		return nil, fmt.Errorf("listen for the Consul API on %s: %w; stop the process that uses it, or choose another --consul-addr", cfg.ConsulAddr, err)
 	}
-	a.store, err = state.Open(state.Config{Dir: cfg.Dir, Node: cfg.Node, Address: cfg.Address, Meta: cfg.Meta, Logger: cfg.Logger})
+	a.store, err = state.Open(state.Config{Dir: cfg.Dir, Node: cfg.Node, Address: cfg.Address, Meta: cfg.Meta, Logger: cfg.Logger, MayRun: a.commands.contains})
 	if err != nil {
 		a.listener.Close()
 		return nil, err

@@ -24,6 +24,7 @@ type fileService struct {
 type files struct {
 	services []fileService
 	checks   []fileCheck // of the node
+	commands [][]string  // of all checks
 	warnings []string
 	empty    []string // names of files
 }
@@ -35,12 +36,12 @@ type fileCheck struct {
 }
 
 // CheckServices reads and validates the services of a file or a directory, and counts them.
-func CheckServices(path, node string) (count int, warnings []string, err error) {
-	f, err := readServices(path)
+func CheckServices(cfg Config) (count int, warnings []string, err error) {
+	f, err := readServices(cfg.Services, cfg.ScriptChecks)
 	if err != nil {
 		return 0, nil, err
 	}
-	return len(f.services), f.warnings, tryServices(f, node, nil)
+	return len(f.services), f.warnings, tryServices(f, cfg.Node, nil)
 }
 
 // reloadWithin is how long a reload waits for the cluster.
@@ -78,7 +79,7 @@ func (a *Agent) loadServices() (err error) {
 	a.reloads.Lock()
 	defer a.reloads.Unlock()
 	defer func() { a.metrics.noteReload(err) }()
-	f, err := readServices(a.cfg.Services)
+	f, err := readServices(a.cfg.Services, a.cfg.ScriptChecks)
 	if err != nil {
 		return err
 	}
@@ -94,10 +95,12 @@ func (a *Agent) loadServices() (err error) {
 	if err := tryServices(f, a.cfg.Node, a.store.Snapshot().Records); err != nil {
 		return err
 	}
+	a.commands.add(f.commands) // the old ones may run until their checks are replaced
+	defer a.commands.set(f.commands)
 	return applyServices(f, a.cfg.Node, a.store)
 }
 
-func readServices(path string) (f files, err error) {
+func readServices(path string, scriptChecks bool) (f files, err error) {
 	if path == "" {
 		return f, nil
 	}
@@ -149,7 +152,8 @@ func readServices(path string) (f files, err error) {
 			mistakes = append(mistakes, fmt.Errorf("%s: service_id is %q: want the id of a service in these files", c.place, c.serviceID))
 		}
 	}
-	return f, errors.Join(mistakes...)
+	f.commands, err = f.findCommands(scriptChecks)
+	return f, errors.Join(append(mistakes, err)...)
 }
 
 // locateMistake puts the file and the line in front of an error.

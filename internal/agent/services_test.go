@@ -43,15 +43,15 @@ func TestConsulsFilesLoadAsWindowsSavesThem(t *testing.T) {
 	}
 }
 
-func TestScriptChecksAreRefusedWithTheirLine(t *testing.T) {
+func TestScriptChecksWithoutTheFlagAreRefusedWithTheirLine(t *testing.T) {
 	for name, content := range map[string]string{
-		"one.yaml":    "service:\n  name: a\n  check: {args: [x]}",
-		"both.yaml":   "service:\n  check: {ttl: 1s}\n  checks: [{args: [x]}]\n  name: a",
+		"one.yaml":    "service:\n\n  name: a\n  check: {args: [x], interval: 1s}",
+		"both.yaml":   "service:\n\n  check: {ttl: 1s}\n  checks: [{script_args: [x], interval: 1s}]\n  name: a",
 		"second.json": `{"service": {"name": "a", "checks": [` + "\n" + `{"ttl": "1s"},` + "\n" + `{"script": "x"}]}}`,
-		"second.hcl":  "service { name = \"a\"\ncheck { ttl = \"1s\" }\ncheck { args = [\"x\"] } }",
-		"beside.hcl":  "enable_script_checks = true\n\ncheck { name = \"c\", args = [\"x\"] }",
+		"second.hcl":  "\n\nservice { name = \"a\"\ncheck { ttl = \"1s\" }\ncheck { args = [\"x\"], interval = \"1s\" } }",
+		"beside.hcl":  "enable_local_script_checks = true\n\ncheck { name = \"c\", args = [\"x\"], interval = \"1s\" }",
 	} {
-		if _, err := loadFile(t, name, content); err == nil || !strings.Contains(err.Error(), name+":3: Invalid check: rollcall runs no script") {
+		if _, err := loadFile(t, name, content); err == nil || !strings.Contains(err.Error(), name+":3: ") || !strings.Contains(err.Error(), "--enable-local-script-checks") {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}

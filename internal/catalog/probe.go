@@ -1,6 +1,6 @@
 package catalog
 
-// Probe says how an agent finds out the status of a check. It has one of HTTP, TCP and GRPC.
+// Probe says how an agent finds out the status of a check. It has one of HTTP, TCP, GRPC and Args.
 type Probe struct {
 	HTTP             string              `json:",omitempty"` // a URL
 	Method, Body     string              `json:",omitempty"`
@@ -13,6 +13,10 @@ type Probe struct {
 	GRPC       string `json:",omitempty"` // host:port, or host:port/service
 	GRPCUseTLS bool   `json:",omitempty"`
 
+	// Args is a command, which only an agent's files may have. Keep the name: it lets the key Args of
+	// a check's definition hide this field from the decoder of requests.
+	Args []string `json:",omitempty"`
+
 	TLSServerName string `json:",omitempty"`
 	TLSSkipVerify bool   `json:",omitempty"`
 
@@ -24,6 +28,8 @@ type Probe struct {
 // CheckType returns the Type of a check with this probe.
 func (p *Probe) CheckType() string {
 	switch {
+	case len(p.Args) > 0:
+		return "script"
 	case p.TCP != "":
 		return "tcp"
 	case p.GRPC != "":

@@ -32,6 +32,12 @@ type Result struct{ Status, Output string }
 
 // Validate returns an error if p cannot be run, or names a refused address.
 func Validate(p *catalog.Probe) error {
+	if len(p.Args) > 0 {
+		if p.Args[0] == "" || p.HTTP+p.TCP+p.GRPC != "" {
+			return errors.New("want args that begin with a program, and no http, tcp or grpc beside them")
+		}
+		return nil
+	}
 	host, err := targetHost(p)
 	if err != nil {
 		return err

@@ -200,12 +200,17 @@ func (s *Store) runProbes(ctx context.Context, m *monitor, c catalog.Check) {
 	}
 }
 
-// probeOnce runs a probe. It repeats one that failed long after its timeout, because then it was
+// probeOnce runs a probe. It repeats a network probe that failed long after its timeout, because then it was
 // the agent that did not run.
 func (s *Store) probeOnce(ctx context.Context, c catalog.Check) (result probe.Result) {
 	for range 2 {
 		if !s.pacer.wait(ctx) {
 			return probe.Result{Status: catalog.Critical}
+		}
+		if s.refuses(c.Probe) {
+			return probe.Result{Status: catalog.Critical, Output: "The command was not run, because no file of --services has it any more: deregister the check"}
+		} else if len(c.Probe.Args) > 0 {
+			return s.commands.Run(ctx, c.Probe, c.Timeout)
 		}
 		began := time.Now()
 		result = s.cfg.Network.Run(ctx, c.Probe, c.Timeout)
@@ -214,6 +219,11 @@ func (s *Store) probeOnce(ctx context.Context, c catalog.Check) (result probe.Re
 		}
 	}
 	return result
+}
+
+// refuses reports whether p has a command that must not run.
+func (s *Store) refuses(p *catalog.Probe) bool {
+	return len(p.Args) > 0 && (s.cfg.MayRun == nil || !s.cfg.MayRun(p.Args))
 }
 
 // pacer limits the rate of probes, also when all are due at once or checks are replaced quickly. A

@@ -160,7 +160,8 @@ func restoreState(c *catalog.Check, states map[string]checkState) {
 
 // confirmProbes probes the checks that were not known to be critical, so that their status is
 // neither old nor critical for a moment without a reason. If the states are recent, a target
-// that is slow to respond keeps its status until its first regular probe.
+// that is slow to respond keeps its status until its first regular probe. So does a command that
+// the files are about to replace.
 func (s *Store) confirmProbes(states map[string]checkState, recent bool) {
 	limit := confirmWithin
 	if recent {
@@ -171,7 +172,7 @@ func (s *Store) confirmProbes(states map[string]checkState, recent bool) {
 	var probing sync.WaitGroup
 	s.mu.Lock()
 	for id, m := range s.monitors {
-		if c := m.check; c.Probe != nil && states[id].Status != catalog.Critical {
+		if c := m.check; c.Probe != nil && states[id].Status != catalog.Critical && (!recent || !s.refuses(c.Probe)) {
 			probing.Go(func() {
 				result := s.probeOnce(ctx, c)
 				if c.Status, c.Output = result.Status, result.Output; c.Status == catalog.Critical && ctx.Err() != nil {

@@ -32,6 +32,8 @@ type Config struct {
 	Meta    map[string]string
 	Logger  *slog.Logger  // the default discards
 	Network probe.Network // the default is the network of the machine
+	// MayRun reports whether a check may run a command. Without it none may.
+	MayRun func(args []string) bool
 }
 
 // Store has the records of one node. Its methods may be called concurrently.
@@ -41,6 +43,7 @@ type Store struct {
 	node     atomic.Pointer[catalog.Node]
 	warnings *loglimit.Limiter
 	pacer    pacer
+	commands probe.Commands
 	closing  chan struct{}
 	running  sync.WaitGroup // Run and the probes
 

@@ -64,6 +64,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.DurationVar(&o.TTL, "ttl", defaultTTL, "how long the services stay listed after the machine has fallen silent")
 	f.DurationVar(&o.KeepDead, "keep-dead", 0, "how long the machine then stays in the Consul catalog as critical, so that Prometheus keeps its targets")
 	f.StringVar(&o.Services, "services", "", "YAML, JSON or HCL file with services to register, or a directory of such files")
+	f.BoolVar(&o.ScriptChecks, "enable-local-script-checks", false, "let checks in the files of --services run commands")
 	f.StringVar(&o.Dir, "data-dir", "", "directory that keeps the registrations (default: ~/.local/state/rollcall/agent/NS/NODE)")
 	f.StringVar(&o.ConsulAddr, "consul-addr", "127.0.0.1:8500", "address of the Consul API")
 	f.StringVar(&o.Datacenter, "consul-datacenter", consul.DefaultDatacenter, "the datacenter, as the servers name it")
@@ -85,7 +86,7 @@ func (o *options) run(cmd *cobra.Command) error {
 	if err := o.complete(); err != nil {
 		return exit.WithCode(exit.Usage, err)
 	}
-	count, warnings, err := agent.CheckServices(o.Services, o.Node)
+	count, warnings, err := agent.CheckServices(o.Config)
 	if err != nil {
 		return exit.WithCode(exit.Usage, err)
 	}

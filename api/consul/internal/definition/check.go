@@ -20,9 +20,10 @@ type checkDefinition struct {
 	catalog.Probe
 	GRPCUseTLS looseBool
 
+	Args, ScriptArgs []string // a command; only in files
+
 	// The kinds of checks that are refused.
 	UDP, H2PING, Script, DockerContainerID, OSService, AliasNode, AliasService string
-	Args, ScriptArgs                                                           []string
 
 	Namespace, Partition                                     string
 	Output, Token, Shell, H2PingUseTLS, ProxyHTTP, ProxyGRPC ignoredValue
@@ -51,12 +52,15 @@ func (t *checkTTL) UnmarshalJSON(data []byte) error {
 	return (*catalog.Duration)(t).UnmarshalJSON(data)
 }
 
+const commandAdvice = "put the command as args into a file of --services, and start the agent with --enable-local-script-checks"
+
+func (d checkDefinition) hasCommand() bool { return len(d.Args)+len(d.ScriptArgs) > 0 }
+
 // unsupported returns why no agent runs the check, or "".
 func (d checkDefinition) unsupported() string {
 	switch {
-	case cmp.Or(d.Script, d.DockerContainerID) != "" || len(d.Args)+len(d.ScriptArgs) > 0:
-		return "rollcall runs no script or Docker checks, because any client could run commands with them: " +
-			"run the command yourself, and report its result to a TTL check"
+	case cmp.Or(d.Script, d.DockerContainerID) != "":
+		return "rollcall runs no script through a shell, and no Docker checks: " + commandAdvice
 	case d.H2PING != "":
 		return "rollcall has no H2PING checks: use a TCP check on that port, or an HTTP or TTL check"
 	case cmp.Or(d.UDP, d.OSService) != "":
@@ -68,7 +72,9 @@ func (d checkDefinition) unsupported() string {
 }
 
 // probes tells whether the agent would have to find out the status by itself.
-func (d checkDefinition) probes() bool { return cmp.Or(d.HTTP, d.TCP, d.GRPC, d.unsupported()) != "" }
+func (d checkDefinition) probes() bool {
+	return d.hasCommand() || cmp.Or(d.HTTP, d.TCP, d.GRPC, d.unsupported()) != ""
+}
 
 func (d checkDefinition) isEmpty() bool {
 	probes := d.probes()
@@ -81,6 +87,10 @@ func (rules Rules) complain(d checkDefinition) string {
 	switch ttl := time.Duration(d.TTL); {
 	case d.unsupported() != "":
 		return d.unsupported()
+	case d.hasCommand() && !rules.inFile:
+		return "rollcall runs no script checks from its API, because any client could run commands with them: " + commandAdvice
+	case len(d.Args) > 0 && len(d.ScriptArgs) > 0:
+		return "Args and ScriptArgs cannot both be specified"
 	case !rules.OnAgent && d.probes():
 		return "a server does not probe services: run `rollcall agent` on the service's machine and register there, " +
 			"or register a check with only a TTL, and pass it"
@@ -90,7 +100,7 @@ func (rules Rules) complain(d checkDefinition) string {
 	case d.Interval > 0 && ttl > 0:
 		return "Interval and TTL cannot both be specified"
 	case d.probes() && d.Interval <= 0:
-		return "Interval must be > 0 for HTTP, TCP and gRPC checks"
+		return "Interval must be > 0 for HTTP, TCP, gRPC and script checks"
 	case !d.probes() && ttl <= 0:
 		return "TTL must be > 0 for TTL checks"
 	case d.OutputMaxSize < 0:
@@ -120,6 +130,8 @@ func (rules Rules) parseCheck(d checkDefinition) (catalog.Check, error) {
 		return c, invalid("Invalid check ID: %s", pathRule)
 	case c.ID == SerfHealth || c.ID == catalog.NodeMaintenance || strings.HasPrefix(c.ID, catalog.MaintenancePrefix):
 		return c, invalid("Invalid check: the ID %q is reserved", c.ID)
+	case d.hasCommand():
+		c.Type, d.Probe.Args = "script", slices.Concat(d.Args, d.ScriptArgs)
 	case d.HTTP != "":
 		c.Type, d.TCP, d.GRPC = "http", "", ""
 	case d.TCP != "":

@@ -39,6 +39,7 @@ type (
 type Rules struct {
 	// OnAgent allows HTTP, TCP and gRPC checks and any TTL, and refuses unknown keys.
 	OnAgent bool
+	inFile  bool // allows commands, too
 	// MinTTL and MaxTTL limit checks on the shared node, where each TTL check has a lease.
 	MinTTL, MaxTTL time.Duration
 }

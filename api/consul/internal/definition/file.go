@@ -8,6 +8,8 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
+var fileRules = Rules{OnAgent: true, inFile: true}
+
 // ParseFileService parses a service of an agent's file.
 func ParseFileService(body []byte) (*Registration, error) {
 	var d serviceDefinition
@@ -16,7 +18,7 @@ func ParseFileService(body []byte) (*Registration, error) {
 		return nil, err
 	}
 	d.Weights.Passing = cmp.Or(d.Weights.Passing, 1)
-	return Rules{OnAgent: true}.ParseService(&d)
+	return fileRules.ParseService(&d)
 }
 
 // ParseFileCheck parses a check of an agent's file. Unlike in the API, it needs no name if it has an ID.
@@ -28,7 +30,7 @@ func ParseFileCheck(body []byte) (c catalog.Check, serviceID string, err error) 
 	if d.Name = cmp.Or(d.Name, d.ID, d.CheckID); d.Name == "" {
 		return c, "", errors.New("the check has neither a name nor an id: give it one")
 	}
-	c, err = Rules{OnAgent: true}.ParseCheck(d)
+	c, err = fileRules.ParseCheck(d)
 	c.FromFile = true
 	return c, d.ServiceID, err
 }

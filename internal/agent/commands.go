@@ -1,0 +1,58 @@
+package agent
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+// findCommands returns the commands of the checks in the files. Unless they are enabled, each is a mistake.
+func (f files) findCommands(enabled bool) (commands [][]string, err error) {
+	add := func(place string, checks ...catalog.Check) {
+		for _, c := range checks {
+			switch {
+			case c.Probe == nil || len(c.Probe.Args) == 0:
+			case enabled:
+				commands = append(commands, c.Probe.Args)
+			default:
+				err = errors.Join(err, fmt.Errorf("%s: the check %q runs a command: start the agent with --enable-local-script-checks", place, c.ID))
+			}
+		}
+	}
+	for _, s := range f.services {
+		var e catalog.Edit
+		s.ApplyTo(&e, "")
+		add(s.place, e.Record.Checks...)
+	}
+	for _, c := range f.checks {
+		add(c.place, c.Check)
+	}
+	return commands, err
+}
+
+// commandList has the commands of the files. No other runs, whatever the data directory has.
+type commandList struct {
+	mu   sync.Mutex
+	list [][]string
+}
+
+func (c *commandList) add(list [][]string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.list = slices.Concat(c.list, list)
+}
+
+func (c *commandList) set(list [][]string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.list = list
+}
+
+func (c *commandList) contains(args []string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(c.list, func(listed []string) bool { return slices.Equal(listed, args) })
+}
