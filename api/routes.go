@@ -256,6 +256,18 @@ func (s *Server) routeTable() []Route {
 			Query: []string{params.NS, params.Match, params.Name}, handle: s.incidents.DeleteSilence,
 		},
 		{
+			Method: http.MethodGet, Path: wire.PathDrains, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness), handle: s.incidents.GetDrains,
+		},
+		{
+			Method: http.MethodPut, Path: wire.PathDrains + slashID, operation: access.OpManageIncidents, Kind: Write,
+			Query: inNS, Body: optionalBody, id: params.IsID, handle: s.incidents.PutDrain,
+		},
+		{
+			Method: http.MethodDelete, Path: wire.PathDrains + slashID, operation: access.OpManageIncidents, Kind: Write,
+			Query: inNS, id: params.IsID, handle: s.incidents.DeleteDrain,
+		},
+		{
 			Method: http.MethodGet, Path: wire.PathExpectations, operation: access.OpFind, Kind: Read,
 			Query: slices.Concat(inNS, freshness), handle: s.incidents.GetExpectations,
 		},

@@ -41,8 +41,9 @@ const forgetFloor = 1000
 // certificate is a kept Certificate, with the fields by which it is found and forgotten.
 type certificate struct {
 	Certificate
-	key   string // idempotency key of the ended epoch
-	ended uint64 // cluster time
+	key     string // idempotency key of the ended epoch
+	ended   uint64 // cluster time
+	drained bool   // see Grant.Continues
 
 	dirty  bool // the next Flush writes it
 	stored bool // the durable image has it
@@ -124,6 +125,9 @@ func (c *certificate) digest() uint64 {
 	}
 	if c.Failed {
 		h = digest.MixString(h, c.Reason)
+	}
+	if c.drained {
+		h = digest.Mix(h, 1)
 	}
 	return h
 }

@@ -159,9 +159,12 @@ func (s *State) loadMeta(r *reader) {
 
 func appendCertificateRecord(dst []byte, c *certificate) []byte {
 	dst = record.AppendString(append(dst, record.Version), c.key)
-	return appendCertificate(binary.AppendUvarint(dst, c.ended), &c.Certificate)
+	if dst = appendCertificate(binary.AppendUvarint(dst, c.ended), &c.Certificate); c.drained {
+		dst = append(dst, 1)
+	}
+	return dst
 }
 
 func (r *reader) certificateRecord() *certificate {
-	return &certificate{key: r.Text(), ended: r.Uvarint(), Certificate: r.certificate(), stored: true}
+	return &certificate{key: r.Text(), ended: r.Uvarint(), Certificate: r.certificate(), drained: r.Len() > 0 && r.Flags(1) != 0, stored: true}
 }

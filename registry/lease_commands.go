@@ -23,6 +23,9 @@ type Grant struct {
 	OwnerLimit uint32
 	// Choice sets the status of the owner. It needs PeopleRules.
 	Choice *Choice
+	// Continues is an earlier epoch of the same holder. If that one ended drained, the new lease
+	// begins drained. It needs DrainRules.
+	Continues uint64
 }
 
 // Bits among the fields of a Grant.
@@ -30,9 +33,13 @@ const (
 	grantIfAbsent = 1 << iota
 	grantOwnerLimit
 	grantChoice
+	grantContinues
 )
 
 func (c *Grant) rules() uint32 {
+	if c.Continues != 0 {
+		return DrainRules
+	}
 	if c.Choice != nil || c.Spec.Person != (Person{}) {
 		return PeopleRules
 	}
@@ -44,7 +51,7 @@ func (c *Grant) rules() uint32 {
 
 func (*Grant) effect() effect { return growsState }
 func (c *Grant) size() int {
-	return namedSize(c.NS, c.ID) + len(c.Key) + specSize(&c.Spec) + choiceSize
+	return namedSize(c.NS, c.ID) + len(c.Key) + specSize(&c.Spec) + choiceSize + binary.MaxVarintLen64
 }
 
 func (c *Grant) encode(dst []byte) []byte {
@@ -56,12 +63,15 @@ func (c *Grant) encode(dst []byte) []byte {
 	dst = appendSpec(dst, &c.Spec)
 	dst = binary.AppendUvarint(dst, uint64(c.TTL))
 	dst = record.AppendString(append(dst, record.Bit(c.IfAbsent, grantIfAbsent)|record.Bit(c.OwnerLimit > 0, grantOwnerLimit)|
-		record.Bit(c.Choice != nil, grantChoice)), c.Key)
+		record.Bit(c.Choice != nil, grantChoice)|record.Bit(c.Continues != 0, grantContinues)), c.Key)
 	if c.OwnerLimit > 0 {
 		dst = binary.AppendUvarint(dst, uint64(c.OwnerLimit))
 	}
 	if c.Choice != nil {
 		dst = c.Choice.append(dst)
+	}
+	if c.Continues != 0 {
+		dst = binary.AppendUvarint(dst, c.Continues)
 	}
 	return dst
 }
@@ -70,13 +80,16 @@ func (*Grant) decode(r *reader, kind commandKind) Command { return new(r.grant(k
 
 func (r *reader) grant(kind commandKind) Grant {
 	c := Grant{NS: r.Text(), ID: r.Text(), Spec: r.spec(), TTL: r.Uvarint32(), Draining: kind == kindGrantDraining}
-	bits := r.Flags(grantIfAbsent | grantOwnerLimit | grantChoice)
+	bits := r.Flags(grantIfAbsent | grantOwnerLimit | grantChoice | grantContinues)
 	c.IfAbsent, c.Key = bits&grantIfAbsent != 0, r.Text()
 	if bits&grantOwnerLimit != 0 {
 		c.OwnerLimit = r.Uvarint32()
 	}
 	if bits&grantChoice != 0 {
 		c.Choice = r.choice()
+	}
+	if bits&grantContinues != 0 {
+		c.Continues = r.Uvarint()
 	}
 	return c
 }
@@ -182,8 +195,12 @@ func (s *State) addLease(c *Grant, epoch, replaced uint64) *Lease {
 	if c.Spec.Owner != "" { // so c is the copy from resolveTies
 		c.Spec.Person.Status = s.statusOfNew(c)
 	}
+	content := c.Spec.content()
+	if s.inheritsDrain(c) {
+		state, content.Ties.Check = leases.Draining, leases.Check{}
+	}
 	slot := s.leases.Add(&leases.Grant{
-		NS: c.NS, Service: c.Spec.Service, ID: c.ID, Origin: leases.Origin{Key: c.Key, Replaced: replaced}, Content: c.Spec.content(),
+		NS: c.NS, Service: c.Spec.Service, ID: c.ID, Origin: leases.Origin{Key: c.Key, Replaced: replaced}, Content: content,
 		Epoch: epoch, TTL: c.TTL, State: state, Born: s.entry.moment, Box: s.mail.LinkFor(c.NS, c.ID),
 	})
 	s.indexTies(s.leases.At(slot))
@@ -202,7 +219,7 @@ type Patch struct {
 	Meta    *[]Pair
 	Merge   *MetaMerge // applied after Meta; it needs PresenceRules
 	// Check sets Spec.Check, or clears it if it is not critical. It needs PresenceRules. A lease
-	// that stops draining loses its check in any case.
+	// that stops draining loses its check in any case. See resolveDrain for how it acts with State.
 	Check  *CheckResult
 	Person *PersonPatch // it needs PeopleRules
 }
@@ -340,7 +357,9 @@ func (c *Patch) applyToLease(s *State) Result {
 		return s.deadEpochResult(c.NS, c.ID, c.Epoch)
 	}
 	before := s.leaseCopy(slot)
-	after := c.patched(before)
+	resolved := *c
+	resolved.State, resolved.Check = s.resolveDrain(c, &before)
+	after := resolved.patched(before)
 	if c.Merge != nil && len(after.Spec.Meta) > MaxMetaPairs {
 		return s.unchangedResult(TooMuchMeta)
 	}

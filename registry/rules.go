@@ -16,7 +16,7 @@ import (
 // raises the level, and the leader proposes that entry when every server in
 // Raft's configuration knows the level. A change of what an entry does needs a
 // new level.
-const LatestRules = 4
+const LatestRules = 5
 
 // The rules level that each feature needs. Nobody may propose a command, or set a field of one, below
 // its level, because a node that does not know the level cannot decode it. Level 0 has the rules of the
@@ -55,6 +55,8 @@ const (
 	inheritedSlotRules = 4 // a restore blocks the slots of the state that it replaces, see OccupiedSlots
 	orphanRules        = 4 // the end record of a parent is kept until its last child has ended
 	endShareRules      = 4 // a full list of end records drops routine records first, instead of its oldest
+
+	DrainRules = 5 // Grant.Continues, kept drains, and a Patch that reports a check; see drain.go
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.

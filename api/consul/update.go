@@ -202,7 +202,11 @@ func (u *update) planServiceLease() {
 
 // isDrainedByOperator tells whether an operator drains the service, whose lease is l or nil. The
 // end record knows of a drain that came too late for the record, or that ended with an agent's lease.
-func (u *update) isDrainedByOperator(l *registry.Lease) bool {
+func (u *update) isDrainedByOperator(l *registry.Lease) (drained bool) {
+	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) { drained = r.KeepsDrain(u.cfg.Namespace, u.public().ID) })
+	if drained {
+		return true
+	}
 	if l == nil {
 		end := u.readEnd(u.public())
 		if spec, known := end.Spec(); known && (u.Stored != nil || end.WithParent) {
@@ -286,7 +290,7 @@ func (u *update) ensureLease(g *registry.Grant, renew bool) {
 	patch := &registry.Patch{
 		NS: l.NS, ID: l.ID, Epoch: l.Epoch, State: &state, Address: &to.Address, Port: &to.Port, Tags: &to.Tags, Meta: &to.Meta,
 	}
-	if l.Spec.Check != to.Check { // never below registry.PresenceRules
+	if l.Spec.Check.Critical || to.Check.Critical { // never below registry.PresenceRules
 		patch.Check = &to.Check
 	}
 	u.txn.Then = append(u.txn.Then, patch)

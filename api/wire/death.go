@@ -1,11 +1,14 @@
 package wire
 
-// CheckCritical is the status of a check that takes its instance out of service.
-const CheckCritical = "critical"
+// The statuses of a Check.
+const (
+	CheckCritical = "critical" // it takes its instance out of service
+	CheckPassing  = "passing"  // only in requests
+)
 
-// Check is the result of the health check that keeps a lease draining.
+// Check is the result of a health check. A lease shows it while it keeps the lease draining.
 type Check struct {
-	Status string `json:"status"`           // CheckCritical
+	Status string `json:"status"`
 	Output string `json:"output,omitempty"` // at most MaxReason bytes
 }
 

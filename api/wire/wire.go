@@ -114,6 +114,10 @@ type Registration struct {
 
 	Choice *StatusChoice `json:"choice,omitempty"` // only with an owner
 	Idle   bool          `json:"idle,omitempty"`   // nobody is using the device
+
+	// Continues is the holder's last epoch. If that lease was drained, so is the new one.
+	Continues uint64 `json:"continues,omitempty"`
+	Check     *Check `json:"check,omitempty"` // see Patch.Check
 }
 
 // Grant is the answer to a registration.
@@ -295,6 +299,10 @@ type Patch struct {
 
 	Choice *StatusChoice `json:"choice,omitempty"` // only with an owner
 	Idle   *bool         `json:"idle,omitempty"`
+
+	// Check reports a health check. The lease drains from a critical one until a passing one, which
+	// does not undo a drain by State.
+	Check *Check `json:"check,omitempty"`
 }
 
 // AlivePage is one page of GET /v1/alive.

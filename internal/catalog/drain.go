@@ -64,7 +64,7 @@ func CompleteDrain(replica *registry.Replica, p *registry.Patch) {
 		planned := r.InMaintenance() || r.OnNode != "" && node.FindCheck(NodeMaintenance) != nil
 		p.State, p.Check = new(registry.Draining), &registry.CheckResult{Critical: !planned}
 		if l.Spec.Check.Critical {
-			p.Check = nil
+			p.Check = &l.Spec.Check
 		}
 	}
 }

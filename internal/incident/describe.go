@@ -67,6 +67,8 @@ func describeEnd(c *Change, at wire.Time) string {
 		return withQuote(fmt.Sprintf("%s failed at %s", who, when), d.Quote)
 	case c.End == Evicted:
 		return fmt.Sprintf("%s was evicted by an operator at %s", who, when)
+	case c.Before.State == Critical:
+		return withQuote(fmt.Sprintf("%s expired at %s, while its check was critical", who, when), d.Quote)
 	case c.Before.Pinged:
 		return fmt.Sprintf("%s expired at %s, after %s without a ping", who, when, words.Milliseconds(d.SilentMS))
 	}

@@ -10,7 +10,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -128,8 +127,8 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 		}
 	}
 	asked := patch.State
-	if asked != nil {
-		s.Node.View(func(replica *registry.Replica, _ time.Duration) { catalog.CompleteDrain(replica, patch) })
+	if err := s.admitDrain(ctx, patch); err != nil {
+		return wire.Lease{}, err
 	}
 	result, err := s.CommitFor(ctx, patch, ns, id, patch.Epoch)
 	if asked != nil {

@@ -36,7 +36,12 @@ func (s *Service) admitGrant(ctx context.Context, who access.Caller, c *registry
 	if err := s.admitPerson(ctx, who, c); err != nil {
 		return err
 	}
+	if c.Continues != 0 && !s.followsRules(registry.DrainRules) {
+		c.Continues = 0 // the end record does not know of a drain either
+	}
 	switch {
+	case c.Spec.Check.Critical:
+		return s.RequireRules(ctx, registry.DrainRules, params.Check)
 	case c.Spec.IsChild():
 		return s.RequireRules(ctx, registry.PresenceRules, params.Parent)
 	case c.Spec.Owner != "":

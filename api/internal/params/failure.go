@@ -6,12 +6,14 @@ import (
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // The names of a failure, as query parameters and as members of a frame.
 const (
 	Failed = "failed"
 	Reason = "reason"
+	Check  = "check"
 )
 
 // Failure reads whether a holder reports a failure, and why.
@@ -40,3 +42,19 @@ func (f *Members) Failure() (failed bool, reason string) {
 
 // fitReason refuses no text, because the failure would go unreported.
 func fitReason(text string) string { return strings.TrimSpace(wire.FitReason(text)) }
+
+// check takes the result of a health check, or returns nil.
+func (f *Members) check() (result *registry.CheckResult) {
+	if v, found := f.TakeKind(Check, codec.Object); found {
+		f.nested(Check, v, func(inner *Members) {
+			status, _ := inner.Text("status", IsAnything)
+			output, _ := inner.TakeKind("output", codec.Text)
+			if result = new(registry.CheckResult); status == wire.CheckCritical {
+				result.Critical, result.Output = true, fitReason(output.Text)
+			} else if status != wire.CheckPassing {
+				inner.Fail("status", "want critical or passing")
+			}
+		})
+	}
+	return result
+}

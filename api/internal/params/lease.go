@@ -34,6 +34,10 @@ func (f *Members) grantUnder(parent registry.Parent, limits backend.Limits) *reg
 	if p := f.person(); p != nil {
 		cmd.Choice, cmd.Spec.Person.Idle = p.Choice, p.Idle != nil && *p.Idle
 	}
+	cmd.Continues, _ = f.integer("continues", 0, wire.Unknown)
+	if check := f.check(); check != nil {
+		cmd.Draining, cmd.Spec.Check = check.Critical, *check
+	}
 	valid := f.Problem == nil
 	if ttl, ok := f.integer("ttl_ms", uint64(milliseconds(limits.MinTTL)), uint64(milliseconds(limits.MaxTTL))); ok {
 		cmd.TTL = uint32(ttl)
@@ -52,6 +56,9 @@ func (f *Members) Patch(ns, id string) *registry.Patch {
 	p.Tags = optional(f.tags("tags"))
 	p.Meta = optional(f.meta())
 	p.Person = f.person()
+	if p.Check = f.check(); p.Check != nil && p.State != nil {
+		f.Fail(Check, "state is also given: want one of them")
+	}
 	if p.Merge = f.metaMerge(); p.Merge != nil && p.Meta != nil {
 		f.Fail("merge_meta", "meta is also given: want one of them")
 	}

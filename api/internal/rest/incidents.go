@@ -20,7 +20,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// Incidents serves the routes of incidents, silences and expectations.
+// Incidents serves the routes of incidents, silences, expectations and kept drains.
 type Incidents struct{ *ops.Service }
 
 // GetIncidents lists the incidents of a namespace.

@@ -25,6 +25,7 @@ const (
 	silenceTable
 	receiverTable
 	jobTable // package job reads and writes it
+	_        // registry.DrainTable
 )
 
 // The limits of what people declare.
@@ -108,6 +109,15 @@ func Silence(s wire.Silence) *registry.WriteIncidents {
 // Unsilence returns the command that deletes a silence.
 func Unsilence(ns, match, name string) *registry.WriteIncidents {
 	return &registry.WriteIncidents{Records: []record{newRecord(silenceTable, ns, match+"/"+name, nil)}}
+}
+
+// KeepDrain returns the command that keeps the drain of an id, or deletes it if d is nil. Drains have
+// the limits of silences.
+func KeepDrain(ns, id string, d *wire.Drain) *registry.WriteIncidents {
+	if d == nil {
+		return &registry.WriteIncidents{Records: []record{newRecord(registry.DrainTable, ns, id, nil)}}
+	}
+	return &registry.WriteIncidents{Records: []record{newRecord(registry.DrainTable, ns, id, d)}, Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS}
 }
 
 // dismissal covers only the failures that its author could see.

@@ -1,5 +1,5 @@
 // Package incidents is the topic of the registry that keeps incidents, expectations, silences and what
-// belongs to them. It does not read its records: their meaning and their limits are the writer's, so
+// belongs to them. It does not read the values of its records: their meaning and their limits are the writer's, so
 // both can change without a new rules level. None of its changes takes a revision.
 package incidents
 

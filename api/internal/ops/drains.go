@@ -1,0 +1,58 @@
+package ops
+
+import (
+	"context"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// admitDrain checks and completes the state or the check of a patch.
+func (s *Service) admitDrain(ctx context.Context, p *registry.Patch) error {
+	if p.State == nil && p.Check == nil {
+		return nil
+	}
+	var (
+		l    registry.Lease
+		kept bool
+	)
+	read := func(r *registry.Replica, _ time.Duration) {
+		l, _ = r.Lease(p.NS, p.ID)
+		kept = r.KeepsDrain(p.NS, p.ID) && p.State != nil && *p.State == registry.Alive
+	}
+	if s.Node.View(read); kept { // another node may just have deleted it
+		if err := s.AwaitConsistency(ctx, backend.Linearizable); err != nil {
+			return err
+		}
+		s.Node.View(read)
+	}
+	switch {
+	case kept:
+		return problem.Invalid(params.State, "%s has a kept drain: an operator ends it with rollcall drain --undo", p.ID)
+	case p.Check != nil && catalog.IsMarked(&l):
+		return problem.Invalid(params.Check, "%s was registered through the Consul API: report its checks there", p.ID)
+	case p.Check != nil:
+		return s.RequireRules(ctx, registry.DrainRules, params.Check)
+	}
+	s.Node.View(func(r *registry.Replica, _ time.Duration) { catalog.CompleteDrain(r, p) })
+	return nil
+}
+
+// SetState drains the live lease of an id, or ends its drain. It does nothing if there is none.
+func (s *Service) SetState(ctx context.Context, ns, id string, state registry.LeaseState) error {
+	p := &registry.Patch{NS: ns, ID: id, State: &state}
+	s.Node.View(func(r *registry.Replica, _ time.Duration) {
+		l, _ := r.Lease(ns, id)
+		p.Epoch = l.Epoch
+		catalog.CompleteDrain(r, p)
+	})
+	if p.Epoch == 0 {
+		return nil
+	}
+	_, err := s.Commit(ctx, p)
+	return err
+}

@@ -1,0 +1,53 @@
+package registry
+
+// A lease drains for one of two reasons. It is critical if its check has failed, and its holder ends
+// that by reporting a pass. It is drained if somebody asked for it, which no check undoes, and which
+// may outlast the lease. This file has those rules, which apply from DrainRules on.
+
+// DrainTable is the table of kept drains among the records of WriteIncidents. Their names are ids.
+// While an id has a record, its leases are drained, unless they are pinged or contend for a lock.
+const DrainTable uint8 = 9
+
+// KeepsDrain reports whether an id has a kept drain.
+func (s *State) KeepsDrain(ns, id string) bool {
+	return s.core.Rules >= DrainRules && s.incidents.Get(IncidentKey{Table: DrainTable, NS: ns, Name: id}) != ""
+}
+
+func (s *State) mustDrain(ns, id string, spec *Spec) bool {
+	return !spec.Pinged && !spec.Contends && s.KeepsDrain(ns, id)
+}
+
+func (l *Lease) isDrained() bool { return l.drains() && !l.Spec.Check.Critical }
+
+// inheritsDrain reports whether a new lease begins drained. The lease that it replaces has ended by now.
+func (s *State) inheritsDrain(c *Grant) bool {
+	if c.Continues != 0 {
+		if earlier := s.certificates.ofEpoch(c.NS, c.ID, c.Continues); earlier != nil && earlier.drained {
+			return true
+		}
+	}
+	return s.mustDrain(c.NS, c.ID, &c.Spec)
+}
+
+// resolveDrain returns the state and the check that a patch gives the lease l; nil keeps a value.
+// A patch with both is taken as it is, because the Consul API derives them from its records.
+func (s *State) resolveDrain(c *Patch, l *Lease) (*LeaseState, *CheckResult) {
+	state, check := c.State, c.Check
+	switch {
+	case s.core.Rules < DrainRules, (state == nil) == (check == nil):
+	case check != nil && l.isDrained():
+		check = nil
+	case check != nil && check.Critical:
+		state = new(Draining)
+	case check != nil:
+		state = new(Alive)
+	case *state == Draining:
+		check = &CheckResult{}
+	case l.Spec.Check.Critical:
+		state = nil
+	}
+	if state != nil && *state == Alive && s.mustDrain(l.NS, l.ID, &l.Spec) {
+		state, check = new(Draining), &CheckResult{}
+	}
+	return state, check
+}
