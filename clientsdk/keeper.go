@@ -32,6 +32,7 @@ type keeper struct {
 	request  *grantRequest   // the registration that has no answer yet; nil if there is none
 	grantCtx context.Context // context for registrations: after keepLease has ended, they may still be answered
 
+	continues     uint64        // the epoch that the next registration names; 0 if an older node has refused that
 	seq           uint64        // the last seq that was sent in this epoch
 	rtt           time.Duration // round trip of the last acknowledged heartbeat; 0 if there was none
 	losses        int           // how often in a row the id was lost to another process
@@ -50,6 +51,7 @@ func newKeeper(l *Lease) *keeper {
 		gate:        &healthGate{client: l.client, check: l.reg.Health},
 		pace:        pace{ttl: l.reg.expectedTTL()},
 		healthLimit: l.reg.HealthTimeout,
+		continues:   l.reg.Continues,
 		lost:        make(chan *LostError, 1),
 		newLink:     make(chan struct{}, 1),
 	}
@@ -319,6 +321,9 @@ func (k *keeper) dropRequest() {
 func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	reg := k.lease.currentRegistration()
 	reg.Address = k.client.orOwnAddress(ctx, reg.Address, reg.Port, k.endpoints)
+	if reg.ChooseAddress != nil && reg.Address != "" {
+		reg.Address = reg.ChooseAddress(ctx, reg.Address)
+	}
 	id := k.lease.ID()
 	c := grantCall(id, GrantOptions{Key: in.key, Exclusive: reg.Exclusive || k.onlyIfFree})
 	c.direct, in.tried = in.tried, true
@@ -326,6 +331,7 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	c.patience = min(k.pace.registerTry(), c.limit)
 	body, lock := reg.toWire(), &k.lease.lock
 	body.Lock, body.LockLimit, body.LockTry = lock.name, lock.limit, lock.try
+	body.Continues = k.continues
 	if k.lease.currentHold().epoch == 0 {
 		body.Choice = k.lease.choice.toWire(k.client.clock)
 	}
@@ -355,7 +361,7 @@ func (k *keeper) takeGrant(g *wire.Grant, sent instant) {
 	k.lease.applyGrant(g, sent)
 	k.watchEpochEnd(g.Epoch)
 	k.pace.ttl = k.lease.TTL()
-	k.seq, k.rtt = g.Seq, 0
+	k.continues, k.seq, k.rtt = g.Epoch, g.Seq, 0
 	k.onlyIfFree = false
 	k.drain = k.lease.wasDrained()
 	if k.client.clock.since(sent) < k.pace.ttl/3 {
@@ -369,6 +375,9 @@ func (k *keeper) takeGrant(g *wire.Grant, sent instant) {
 func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ error) {
 	gone := lostBy(err, k.lease.ID(), 0)
 	switch p, _ := errors.AsType[*wire.Problem](err); {
+	case k.continues != 0 && IsInvalid(err) && p.Field == "continues":
+		k.continues = 0
+		return true, nil
 	case gone != nil && p.Field == "parent":
 		k.dropRequest()
 		return false, err

@@ -228,6 +228,8 @@ export class Lease extends Emitter<LeaseEvents> {
       id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#desired.spec.id,
       parent: parent ? { id: parent.id, epoch: parent.epoch } : this.#desired.spec.parent,
       idempotency_key: uuid(),
+      // The cluster drains the new lease if an operator had drained the last one. People are not drained.
+      continues: this.#parent || this.#isDevice ? undefined : this.#epoch || undefined,
     };
     this.#due = false; // a reconnect during the request sets it again
     const join = new Join();
@@ -239,7 +241,13 @@ export class Lease extends Emitter<LeaseEvents> {
       // A leave does not abort a request that was sent: only its response says which epoch has to be released.
       if (this.#closed && attempts === 0) return;
       const repeated = attempts++ > 0;
-      await this.#desired.register((spec) => join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant)), repeated);
+      const send = (spec: object): Promise<Grant> =>
+        join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant)).catch((error: unknown) => {
+          if (!request.continues || !hasCode(error, 'invalid_request') || error.problem?.field !== 'continues') throw error;
+          request.continues = undefined; // an older node
+          return send(spec);
+        });
+      await this.#desired.register(send, repeated);
     });
     try {
       await this.#registering;

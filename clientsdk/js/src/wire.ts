@@ -46,7 +46,7 @@ export interface LeaseInfo {
   revision: number;
   owner?: string;
   parent?: { id: string; epoch: number };
-  /** The critical Consul check that keeps the lease draining. */
+  /** The critical check that keeps the lease draining. */
   check?: { status: 'critical'; output?: string };
   pinged?: boolean;
   /** The owner's status, unless it is `online`. */

@@ -43,6 +43,7 @@ type machine struct {
 	id     string
 	health func(renewalFailed bool) error
 	seed   string // of the current or next epoch; only hold uses it
+	epoch  uint64 // the last one that this process has held; only hold uses it
 	origin string // the address in the key, which outlasts a change of the address
 
 	meta   *meta
@@ -85,6 +86,7 @@ func (m *machine) hold(ctx context.Context, work func(ctx context.Context, epoch
 	running.Go(func() { m.cuts.watchLease(ctx, lease) })
 	m.lease.Store(lease)
 	if epoch := lease.Epoch(); epoch != 0 {
+		m.epoch = epoch
 		m.log.Info("the agent holds the lease of its machine", "id", m.id, "epoch", epoch)
 		err = work(ctx, epoch)
 	} else {
@@ -118,7 +120,7 @@ func (m *machine) acquire(ctx context.Context) (*clientsdk.Lease, error) {
 	}
 	for fresh := false; ; {
 		lease := m.config.Client.Start(ctx, clientsdk.Registration{
-			ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Key: m.key(), Health: m.checkHealth,
+			ID: m.id, Service: catalog.AgentService, TTL: m.config.TTL, Exclusive: true, Key: m.key(), Continues: m.epoch, Health: m.checkHealth,
 			Meta: m.meta.get(),
 		})
 		err := m.awaitGrant(lease)

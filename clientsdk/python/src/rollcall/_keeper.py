@@ -189,16 +189,20 @@ class Keeper:
     async def _register(self) -> dict[str, Any]:
         path, key, sent = self.path, uuid.uuid4().hex, math.inf
         headers = {"Idempotency-Key": key} | ({"If-None-Match": "*"} if self._exclusive else {})
+        continues = self.epoch or None  # the cluster drains the new lease if an operator had drained that one
         while True:
             await self.await_health()
             try:
-                body = given(self.body)
+                body = given(self.body | {"continues": continues})
                 if body.get("port") and "address" not in body:
                     body["address"] = await self.cluster.own_address()
                 self._key, sent = key, min(sent, now())  # a retry gets the first try's grant, which is not extended
                 request = Request("PUT", path, "epoch", {}, body, headers, hedge=min(self.ttl / 3, 1))
                 grant = (await self.cluster.send(request, TRY_TIMEOUT)).data
             except RollcallError as error:
+                if continues and error.problem.get("field") == "continues":  # an older node
+                    continues = None
+                    continue
                 refused = not isinstance(error, UnavailableError)
                 if refused and (not self.epoch or end_cause(error) or error.code == "id_taken"):
                     self._key = ""
