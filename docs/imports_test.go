@@ -96,11 +96,12 @@ internal/node/config: api api/consul api/dns api/wire gossip raftstore registry 
 internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
 clientsdk/rollcalltest: api/wire clientsdk internal/node internal/node/config registry
 internal/catalog/ownhost:
+internal/advertise: api/wire clientsdk
 internal/agent/probe: clientsdk internal/catalog
 internal/agent/state: internal/agent/probe internal/catalog
 internal/agent/link: api/wire clientsdk internal/catalog
 internal/agent/servicefile:
-internal/agent: internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost
+internal/agent: internal/advertise internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost
 clientsdk/balancer: clientsdk api/wire
 docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
 docs/examples/chat: api/wire clientsdk clientsdk/js internal/node internal/node/config
@@ -117,7 +118,8 @@ internal/cli/clitest: internal/cli/* internal/tools/testenv
 internal/cli/supervise:
 internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
 internal/settings: internal/incident/receivers internal/cli/* internal/node/config internal/secret api
-internal/cli/lease internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog
+internal/cli/lease: internal/advertise internal/agent/probe internal/cli/* api/wire clientsdk internal/catalog
+internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog
 internal/cli/incidents: internal/cli/* api/wire internal/catalog internal/incident
 internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk internal/node/recovery internal/secret internal/backup raftstore
 internal/cli/bench: internal/cli/* internal/tools/loadgen

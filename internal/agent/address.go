@@ -5,17 +5,14 @@ import (
 	"context"
 	"errors"
 	"net"
-	"net/http"
 	"net/netip"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/hashicorp/go-sockaddr"
-
-	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/advertise"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
@@ -75,8 +72,7 @@ func (l *locator) find(ctx context.Context, client *clientsdk.Client) (string, e
 		}
 	}
 	if l.confined = loopback.IsValid() && !spansMachines(ctx, client); !l.confined {
-		private, _ := sockaddr.GetPrivateIP() // "" after an error
-		l.current, _ = netip.ParseAddr(private)
+		l.current = advertise.PrivateAddress()
 	}
 	if l.current = cmp.Or(l.current, loopback); !l.current.IsValid() {
 		return "", errors.New("found no address of this machine: name the one by which others reach it with --advertise")
@@ -155,20 +151,10 @@ func sourceAddress(ctx context.Context, target netip.Addr) netip.Addr {
 func spansMachines(ctx context.Context, client *clientsdk.Client) bool {
 	ctx, cancel := context.WithTimeout(ctx, askClusterWithin)
 	defer cancel()
-	var cluster wire.Cluster
 	for began := time.Now(); ; {
-		_, _, err := client.Do(ctx, http.MethodGet, wire.PathCluster, nil, nil, &cluster)
-		if err == nil {
-			break
-		}
+		confined, err := advertise.IsConfined(ctx, client)
 		if !clientsdk.IsRetryable(err) || time.Since(began) > findAddressWithin || !backoff.Sleep(ctx, findAddressWithin/20) {
-			return true
+			return !confined
 		}
 	}
-	for _, n := range cluster.Nodes {
-		if addr, err := netip.ParseAddrPort(n.RaftAddr); n.RaftAddr != "" && (err != nil || !addr.Addr().IsLoopback()) {
-			return true
-		}
-	}
-	return false
 }

@@ -88,7 +88,7 @@ type heldLease interface {
 // runGuarded runs CMD so that it and its descendants have ended before the lease can expire, and
 // stops them when lost is closed. The checks apply while CMD itself runs.
 func (c *child) runGuarded(ctx context.Context, lease heldLease, lost <-chan struct{}, checks *startupChecks, env []string) (supervise.Result, error) {
-	stopChecks := checks.start()
+	stopChecks := checks.start(lease.TTL())
 	defer stopChecks()
 	stopNotice := func() bool { return false }
 	result, err := c.runAndJudge(ctx, func() (supervise.Result, error) {

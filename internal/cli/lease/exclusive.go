@@ -26,7 +26,9 @@ func (c *runCommand) checkGuardFlags(cmd *cobra.Command) error {
 		return exit.Usagef("--linger needs --exclusive and --stop-when-lost; otherwise run does not stop what CMD leaves behind")
 	case f.Changed("start-timeout") && (!c.guarded() || len(c.checks) == 0):
 		return exit.Usagef("--start-timeout needs --check, --exclusive and --stop-when-lost")
-	case f.Changed("stop-timeout") && !c.startsFirst():
+	case c.startFirst && c.guarded():
+		return exit.Usagef("--start-first does not go with --exclusive and --stop-when-lost: CMD may run only while it holds the lease")
+	case f.Changed("stop-timeout") && (c.guarded() || len(c.checks) == 0):
 		return exit.Usagef("--stop-timeout needs --check; with --exclusive and --stop-when-lost, CMD keeps the lease until it exits")
 	case c.stopTimeout < 0:
 		return exit.Usagef("--stop-timeout must be 0 or more")

@@ -1,5 +1,5 @@
 // Package lease holds the commands that change leases: run, lock, register, heartbeat, ping,
-// leave, drain, meta and evict.
+// leave, drain, drains, meta and evict.
 package lease
 
 import (
@@ -26,7 +26,7 @@ import (
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newRunCmd(), newLockCmd(), newRegisterCmd(), newHeartbeatCmd(), newPingCmd(), newLeaveCmd(), newDrainCmd(), newMetaCmd(), newEvictCmd()}
+	return []*cobra.Command{newRunCmd(), newLockCmd(), newRegisterCmd(), newHeartbeatCmd(), newPingCmd(), newLeaveCmd(), newDrainCmd(), newDrainsCmd(), newMetaCmd(), newEvictCmd()}
 }
 
 // registerCommand is rollcall register.
@@ -203,11 +203,10 @@ func fetchLiveLease(ctx context.Context, r *command.Client, id string) (*wire.Le
 	return l, nil
 }
 
-// changeCommand is rollcall leave, evict or drain.
+// changeCommand is rollcall leave or evict.
 type changeCommand struct {
 	command.Remote
 	epoch  uint64
-	undo   bool
 	failed bool
 	reason string
 }
@@ -329,27 +328,6 @@ func (c *changeCommand) endLease(cmd *cobra.Command, r *command.Client, id strin
 		return err
 	}
 	return c.Printf(cmd.OutOrStdout(), body, "%s has ended: %s%s.\n%s", end.ID, render.Cause(end), c.IfWide(", epoch %d, revision %d", end.Epoch, end.Revision), lockNote(end))
-}
-
-func newDrainCmd() *cobra.Command {
-	var c changeCommand
-	cmd := c.Bind(&cobra.Command{Use: "drain ID", Short: "Mark a lease as draining: it stays alive, but clients should send it no new work"}, c.withEpoch(c.drainLease))
-	cmd.Flags().Uint64Var(&c.epoch, "epoch", 0, epochUsage)
-	cmd.Flags().BoolVar(&c.undo, "undo", false, "mark the lease as alive again")
-	return cmd
-}
-
-func (c *changeCommand) drainLease(cmd *cobra.Command, r *command.Client, args []string) error {
-	state := "draining"
-	if c.undo {
-		state = "alive"
-	}
-	patch := wire.Patch{Epoch: c.epoch, State: &state}
-	l, body, err := command.RequestJSON[wire.Lease](cmd.Context(), r, command.Request{Method: "PATCH", Path: command.LeasePath(args[0], ""), Body: patch})
-	if err != nil {
-		return err
-	}
-	return c.Printf(cmd.OutOrStdout(), body, "%s is %s%s.\n", l.ID, l.State, c.IfWide(": epoch %d, revision %d", l.Epoch, l.Revision))
 }
 
 // splitAddress parses HOST:PORT, HOST or :PORT. An IPv6 address may have brackets, and must

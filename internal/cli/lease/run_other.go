@@ -15,3 +15,5 @@ var forwardedSignals = []os.Signal{os.Interrupt}
 func inForeground() bool { return true }
 
 func signalName(s syscall.Signal) string { return s.String() }
+
+func reapUntil(int) (status syscall.WaitStatus, reaped bool) { return status, false }

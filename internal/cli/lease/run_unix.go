@@ -4,6 +4,7 @@ package lease
 
 import (
 	"cmp"
+	"errors"
 	"os"
 	"syscall"
 
@@ -29,3 +30,13 @@ func inForeground() bool {
 
 // signalName returns a name such as SIGKILL.
 func signalName(s syscall.Signal) string { return cmp.Or(unix.SignalName(s), "unnamed") }
+
+// reapUntil reaps all children until pid has ended, if this process is PID 1.
+func reapUntil(pid int) (status syscall.WaitStatus, reaped bool) {
+	for os.Getpid() == 1 {
+		if ended, err := syscall.Wait4(-1, &status, 0, nil); ended == pid || err != nil && !errors.Is(err, syscall.EINTR) {
+			return status, ended == pid
+		}
+	}
+	return status, false
+}

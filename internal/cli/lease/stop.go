@@ -19,10 +19,18 @@ const stopPoll = 500 * time.Millisecond
 // gracefulStop keeps the lease of a command that was asked to stop, and fails its checks while it
 // finishes its work. The lease drains meanwhile, so that it gets no new work.
 type gracefulStop struct {
-	probe    clientsdk.Probe
+	checks   *checker
+	reporter checkReporter
+	client   *clientsdk.Client
 	timeout  time.Duration
 	drain    *drainer
 	stopping atomic.Bool
+}
+
+func newGracefulStop(checks *checker, client *clientsdk.Client, drain *drainer, timeout time.Duration) *gracefulStop {
+	reporter := checkReporter{results: make(chan error, 1), errOut: drain.errOut}
+	checks.observe = reporter.observe
+	return &gracefulStop{checks: checks, reporter: reporter, client: client, timeout: timeout, drain: drain}
 }
 
 // health is the lease's Registration.Health.
@@ -30,19 +38,21 @@ func (s *gracefulStop) health(ctx context.Context) error {
 	if s.stopping.Load() || s.drain.renewing.Load() {
 		return nil
 	}
-	return s.probe(ctx)
+	return s.checks.health(ctx)
 }
 
-// watch takes SIGQUIT, and the closing of interrupted, as requests to stop, until done is called.
+// watch reports the checks until done is called. It takes SIGQUIT, and the closing of interrupted, as requests to stop.
 func (s *gracefulStop) watch(interrupted <-chan struct{}, lease *clientsdk.Lease) (done func()) {
 	quit := make(chan os.Signal, 1)
 	signal.Notify(quit, syscall.SIGQUIT)
 	ctx, cancel := context.WithCancel(context.Background())
 	var watcher sync.WaitGroup
 	watcher.Go(func() { s.follow(ctx, lease, interrupted, quit) })
+	watcher.Go(func() { s.reporter.run(ctx, lease, s.stopping.Load) })
 	return func() {
 		signal.Stop(quit)
 		cancel()
+		s.checks.stop()
 		watcher.Wait()
 	}
 }
@@ -69,17 +79,24 @@ func (s *gracefulStop) follow(ctx context.Context, lease *clientsdk.Lease, inter
 			continue
 		}
 		// The command may also live on after the signal, and pass its checks again.
-		if failed := s.probe(ctx) != nil || s.drain.begun.Load(); failed != drained && ctx.Err() == nil {
-			state := "alive"
-			if failed {
-				state = "draining"
-			}
-			attempt, cancel := context.WithTimeout(ctx, leaveTimeout)
-			if _, err := lease.Update(attempt, wire.Patch{State: &state}); err == nil {
-				drained = failed
-			}
-			cancel()
+		if failed := s.checks.run() != nil || s.drain.begun.Load(); failed != drained && ctx.Err() == nil && s.setDrained(ctx, lease, failed) {
+			drained = failed
 		}
 		poll = time.After(stopPoll)
 	}
+}
+
+// setDrained reports whether it has changed the lease. It leaves an operator's drain alone, so that it never undoes one.
+func (s *gracefulStop) setDrained(ctx context.Context, lease *clientsdk.Lease, drained bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	state := "alive"
+	if drained {
+		state = "draining"
+		if l, err := s.client.Lease(ctx, lease.ID()); err == nil && l.State == state && l.Check == nil {
+			return false
+		}
+	}
+	_, err := lease.Update(ctx, wire.Patch{State: &state})
+	return err == nil
 }

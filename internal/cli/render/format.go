@@ -69,6 +69,8 @@ func Cause(c *wire.Certificate) string {
 		return "it failed: " + Printable(strings.TrimSuffix(c.Reason, "."))
 	case c.Failed:
 		return "it failed, and gave no reason"
+	case c.Cause == "expired" && c.Check != nil && !c.WithParent:
+		return "it expired while its check was critical"
 	case MissedPing(c):
 		return "it missed its ping and expired"
 	}

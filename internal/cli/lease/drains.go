@@ -1,0 +1,115 @@
+package lease
+
+import (
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/render"
+)
+
+// drainCommand is rollcall drain.
+type drainCommand struct {
+	changeCommand
+	note       command.Note
+	undo, keep bool
+}
+
+func newDrainCmd() *cobra.Command {
+	var c drainCommand
+	cmd := c.Bind(&cobra.Command{
+		Use:   "drain ID",
+		Short: "Mark a lease as draining: it stays alive, but clients should send it no new work",
+		Long: `Take an instance out of traffic, or with the id agent:NODE a whole machine. The drain outlasts a network cut, and ends
+with --undo or when the holder restarts. With --keep it also outlasts restarts, and rollcall drains lists it.`,
+		Example: "  rollcall drain web-1\n  rollcall drain agent:db1 --keep --reason 'new disks'\n  rollcall drain agent:db1 --undo",
+	}, c.run, &c.note)
+	cmd.Flags().Uint64Var(&c.epoch, "epoch", 0, epochUsage)
+	cmd.Flags().BoolVar(&c.undo, "undo", false, "mark the lease as alive again, and end a kept drain")
+	cmd.Flags().BoolVar(&c.keep, "keep", false, "drain every lease of this id until --undo, also after a restart")
+	return cmd
+}
+
+func (c *drainCommand) run(cmd *cobra.Command, r *command.Client, args []string) error {
+	switch f := cmd.Flags(); {
+	case c.keep && (c.undo || f.Changed("epoch")):
+		return exit.Usagef("--keep does not go with --undo or --epoch")
+	case c.keep:
+		return c.keepDrain(cmd, r, args[0])
+	case f.Changed("reason") || f.Changed("author"):
+		return exit.Usagef("--reason and --author need --keep")
+	}
+	// The holder's own token may undo a plain drain, but not a kept one.
+	err := c.withEpoch(c.setState)(cmd, r, args)
+	if err == nil || !c.undo || cmd.Flags().Changed("epoch") {
+		return err
+	}
+	kept, _, listErr := command.RequestJSON[wire.Drains](cmd.Context(), r, command.Request{Path: wire.PathDrains, Query: url.Values{"consistency": {"leader"}}})
+	if listErr != nil || !slices.ContainsFunc(kept.Drains, func(d wire.Drain) bool { return d.ID == args[0] }) {
+		return err
+	}
+	body, _, err := r.Call(cmd.Context(), command.Request{Method: http.MethodDelete, Path: wire.PathDrains + "/" + url.PathEscape(args[0])})
+	if err != nil {
+		return err
+	}
+	return c.Printf(cmd.OutOrStdout(), body, "The kept drain of %s has ended.\n", args[0])
+}
+
+func (c *drainCommand) setState(cmd *cobra.Command, r *command.Client, args []string) error {
+	state := "draining"
+	if c.undo {
+		state = "alive"
+	}
+	patch := wire.Patch{Epoch: c.epoch, State: &state}
+	l, body, err := command.RequestJSON[wire.Lease](cmd.Context(), r, command.Request{Method: "PATCH", Path: command.LeasePath(args[0], ""), Body: patch})
+	if err != nil {
+		return err
+	}
+	if l.Check != nil {
+		defer cmd.PrintErrf("rollcall: %s keeps draining until its check passes\n", l.ID)
+	}
+	return c.Printf(cmd.OutOrStdout(), body, "%s is %s%s.\n", l.ID, l.State, c.IfWide(": epoch %d, revision %d", l.Epoch, l.Revision))
+}
+
+func (c *drainCommand) keepDrain(cmd *cobra.Command, r *command.Client, id string) error {
+	body, _, err := r.Call(cmd.Context(), command.Request{
+		Method: http.MethodPut, Path: wire.PathDrains + "/" + url.PathEscape(id), Body: wire.Drain{Reason: c.note.Reason, Author: c.note.Author},
+	})
+	if err != nil {
+		return err
+	}
+	if l, _ := fetchLiveLease(cmd.Context(), r, id); l == nil {
+		defer cmd.PrintErrf("rollcall: the cluster knows no lease %s: check the id, which is agent:NODE for a machine\n", id)
+	}
+	return c.Printf(cmd.OutOrStdout(), body, "%s is drained until rollcall drain %s --undo%s.\n", id, command.ShellWord(id), command.NSFlag(c.NS))
+}
+
+func newDrainsCmd() *cobra.Command {
+	var (
+		c           command.Remote
+		consistency command.Consistency
+	)
+	return c.Bind(&cobra.Command{Use: "drains", Short: "List the drains that were set with --keep"}, func(cmd *cobra.Command, r *command.Client, _ []string) error {
+		list, body, err := command.RequestJSON[wire.Drains](cmd.Context(), r, command.Request{Path: wire.PathDrains, Query: consistency.Query()})
+		if err != nil {
+			return err
+		}
+		if len(list.Drains) == 0 {
+			return c.Printf(cmd.OutOrStdout(), body, "Namespace %s has no kept drains.\n", c.NS)
+		}
+		return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, _ bool) error {
+			t := render.NewTable(w, "ID", "SINCE (UTC)", "AUTHOR", "REASON")
+			for _, d := range list.Drains {
+				t.AddRow(d.ID, d.CreatedAt.Time().Format(time.DateTime), d.Author, d.Reason)
+			}
+			return t.Print()
+		})
+	}, &consistency)
+}

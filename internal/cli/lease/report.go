@@ -1,0 +1,90 @@
+package lease
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/lib/notify"
+)
+
+// checkReporter tells the cluster the results of the checks, so that the lease drains while they fail.
+type checkReporter struct {
+	results chan error // of capacity 1
+	errOut  io.Writer
+}
+
+// observe takes a result. It is for one goroutine at a time.
+func (r checkReporter) observe(err error) { notify.Latest(r.results, err) }
+
+// run reports until ctx ends. It repeats every failure, because an operator's drain may have hidden the
+// last one. Those of a command that is stopping are expected, and are left out.
+func (r checkReporter) run(ctx context.Context, lease *clientsdk.Lease, isStopping func() bool) {
+	for mayBeCritical, warned := false, false; ; {
+		var failure error
+		select {
+		case <-ctx.Done():
+			return
+		case failure = <-r.results:
+		}
+		check := wire.Check{Status: wire.CheckPassing}
+		if failure != nil {
+			check = criticalCheck(failure.Error())
+		}
+		if failure == nil && !mayBeCritical || failure != nil && (!lease.Valid() || isStopping()) {
+			continue
+		}
+		attempt, cancel := context.WithTimeout(ctx, leaveTimeout)
+		_, err := lease.Update(attempt, wire.Patch{Check: &check})
+		cancel()
+		refused := clientsdk.IsInvalid(err)
+		if refused && !warned {
+			warned = true
+			fmt.Fprintln(r.errOut, "rollcall: the cluster is too old to drain a lease whose check fails, so it gets traffic until it expires")
+		}
+		mayBeCritical = !refused && (failure != nil || err != nil)
+	}
+}
+
+func criticalCheck(output string) wire.Check {
+	return wire.Check{Status: wire.CheckCritical, Output: wire.FitReason(strings.ReplaceAll(output, "\n", "; "))}
+}
+
+// endWithoutLease reports the end of a command that never had a lease.
+func (c *runCommand) endWithoutLease(r *command.Client, reg clientsdk.Registration) {
+	if len(c.checks) > 0 {
+		fmt.Fprintln(c.errOut, "rollcall: the command ended before a check succeeded, so it had no lease")
+	}
+	if c.failure == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
+	defer cancel()
+	if err := c.recordFailure(ctx, r, reg); err != nil {
+		fmt.Fprintf(c.errOut, "rollcall: the failure of the command could not be recorded: %v\n", err)
+	}
+}
+
+// recordFailure makes an end record. Only a lease can fail, so it
+// registers one that gets no traffic. It does not take the id from a predecessor that still runs.
+func (c *runCommand) recordFailure(ctx context.Context, r *command.Client, reg clientsdk.Registration) error {
+	lease := wire.Registration{
+		Service: reg.Service, Tags: reg.Tags, Meta: reg.Meta, Owner: reg.Owner, Parent: reg.Parent,
+		TTLMS: command.CeilMilliseconds(reg.TTL), Check: new(criticalCheck("the command ended before it was registered")),
+	}
+	g, err := r.Grant(ctx, reg.ID, lease, clientsdk.GrantOptions{Key: rand.Text(), Exclusive: true})
+	if err != nil {
+		return err
+	}
+	query := url.Values{"epoch": {strconv.FormatUint(g.Epoch, 10)}, "failed": {"true"}, "reason": {wire.FitReason(c.failure)}}
+	_, _, err = r.Call(ctx, command.Request{Method: http.MethodDelete, Path: command.LeasePath(g.ID, ""), Query: query})
+	return err
+}
