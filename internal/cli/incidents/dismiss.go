@@ -2,10 +2,10 @@ package incidents
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"os"
 	"os/user"
 	"slices"
@@ -35,6 +35,12 @@ func (n *note) AddFlags(cmd *cobra.Command) {
 	})
 }
 
+func (n *note) dismiss(ctx context.Context, r *command.Client, id string) (*wire.Incident, []byte, error) {
+	return command.RequestJSON[wire.Incident](ctx, r, command.Request{
+		Method: http.MethodPost, Path: wire.PathIncidents + "/" + id + "/dismiss", Body: wire.NewDismissal{Reason: n.reason, Author: n.author},
+	})
+}
+
 // dismissCommand is rollcall incidents dismiss.
 type dismissCommand struct {
 	command.Remote
@@ -49,7 +55,7 @@ func newDismissCmd() *cobra.Command {
 	cmd := c.Bind(&cobra.Command{
 		Use:   "dismiss [ID...]",
 		Short: "End incidents whose subjects will not recover",
-		Long: `End open incidents, for example when a machine is gone for good. Dismissing a machine also dismisses the incidents
+		Long: `End open incidents, for example after a service was scaled down. Dismissing a machine also dismisses the incidents
 of the services that died with it. A new failure opens a new incident. A broken expectation opens none unless it gets worse,
 or breaks again; rollcall expect --delete removes it. With --all, the command asks for confirmation.`,
 		Example:           "  rollcall incidents dismiss 12 13 --reason 'scaled down'\n  rollcall incidents dismiss --all --service web --yes",
@@ -79,10 +85,7 @@ func (c *dismissCommand) run(cmd *cobra.Command, r *command.Client, ids []string
 		return c.Printf(cmd.OutOrStdout(), nil, "There is no open incident to dismiss.\n")
 	}
 	for i := 0; i < len(ids); i++ {
-		id := ids[i]
-		in, body, err := command.RequestJSON[wire.Incident](cmd.Context(), r, command.Request{
-			Method: http.MethodPost, Path: wire.PathIncidents + "/" + id + "/dismiss", Body: wire.NewDismissal{Reason: c.reason, Author: c.author},
-		})
+		in, body, err := c.dismiss(cmd.Context(), r, ids[i])
 		if err != nil {
 			return err
 		}
@@ -100,7 +103,7 @@ func (c *dismissCommand) run(cmd *cobra.Command, r *command.Client, ids []string
 
 // appendDependents appends the open incidents that lack only instances which died with a machine.
 func appendDependents(cmd *cobra.Command, r *command.Client, ids []string, machine string) ([]string, error) {
-	list, err := fetchIncidents(cmd.Context(), r, url.Values{"consistency": {"leader"}}, 0, io.Discard)
+	list, err := fetchIncidents(cmd.Context(), r, fromLeader(), 0, io.Discard)
 	if err != nil {
 		return nil, err
 	}
@@ -117,7 +120,7 @@ func appendDependents(cmd *cobra.Command, r *command.Client, ids []string, machi
 // confirmAll returns the IDs of the open incidents, once the user has agreed. Those that open
 // meanwhile are not among them.
 func (c *dismissCommand) confirmAll(cmd *cobra.Command, r *command.Client) (ids []string, _ error) {
-	query, whose := url.Values{"consistency": {"leader"}}, "namespace "+c.NS
+	query, whose := fromLeader(), "namespace "+c.NS
 	if c.service != "" {
 		query.Set("service", c.service)
 		whose = fmt.Sprintf("service %s in %s", c.service, whose)

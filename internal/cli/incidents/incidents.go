@@ -1,5 +1,5 @@
 // Package incidents has the commands that list and dismiss incidents, silence them, declare what
-// is expected, and manage jobs.
+// is expected, manage jobs, and retire machines.
 package incidents
 
 import (
@@ -22,7 +22,7 @@ import (
 
 // Commands returns the commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newIncidentsCmd(), newSilenceCmd(), newExpectCmd(), newJobsCmd()}
+	return []*cobra.Command{newIncidentsCmd(), newSilenceCmd(), newExpectCmd(), newJobsCmd(), newRetireCmd()}
 }
 
 // listCommand is rollcall incidents.
