@@ -38,6 +38,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/session"
 	"github.com/rollcall/rollcall/api/internal/snapshot"
 	"github.com/rollcall/rollcall/api/internal/stream"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 )
 
@@ -126,6 +127,9 @@ func New(c Config) (*Server, error) {
 		discovery: discovery.New(service),
 		watches:   &stream.Server{Service: service, Snapshots: snapshots, Feeds: feeds},
 		sessions:  session.New(service, snapshots, feeds),
+	}
+	if local, ok := c.Node.(interface{ LocalCluster() (wire.Cluster, error) }); ok {
+		s.catalog.LocalCluster = local.LocalCluster
 	}
 	s.gate.SetOrigins(c.AllowedOrigins)
 	looped := make(map[hotKind]loop.Route)

@@ -327,6 +327,10 @@ func (s *Server) routeTable() []Route {
 			Method: http.MethodPut, Path: wire.PathCatalogNodes + slashID, operation: access.OpRegister, Kind: Write,
 			Query: inNS, Body: requiredBody, bodyFits: wire.MaxCatalogBody, id: params.IsName, leaseOf: catalog.MachineID, handle: s.catalog.PutNode,
 		},
+		{
+			Method: http.MethodGet, Path: wire.PathCatalogServers, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness), handle: s.catalog.GetServers,
+		},
 		{ // the Consul API checks the permission for the request that is relayed
 			Method: http.MethodPost, Path: wire.PathCatalogRelay, operation: access.OpFind, Kind: Write,
 			Query: inNS, Body: requiredBody, bodyFits: wire.MaxCatalogBody, handle: s.catalog.PostRelay,

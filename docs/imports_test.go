@@ -99,6 +99,7 @@ internal/catalog/ownhost:
 internal/advertise: api/wire clientsdk
 internal/agent/probe: clientsdk internal/catalog
 internal/agent/state: internal/agent/probe internal/catalog
+internal/agent/failover: api/wire clientsdk
 internal/agent/link: api/wire clientsdk internal/catalog
 internal/agent/servicefile:
 internal/agent: internal/advertise internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost
@@ -125,7 +126,7 @@ internal/cli/access internal/cli/cluster: internal/cli/* api/wire clientsdk inte
 internal/cli/bench: internal/cli/* internal/tools/loadgen
 internal/cli/doctor: internal/cli/* api/wire clientsdk raftstore internal/catalog internal/membership internal/secret internal/backup internal/settings
 internal/cli/server: internal/cli/* api clientsdk internal/demo internal/node internal/node/config internal/settings internal/membership internal/secret internal/service
-internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/link internal/catalog internal/service internal/settings
+internal/cli/agent: internal/cli/* api/consul api/wire internal/agent internal/agent/failover internal/agent/link internal/catalog internal/service internal/settings
 internal/cli: internal/cli/* clientsdk internal/settings
 internal/tools/manual: internal/cli
 cmd/rollcall: internal/cli

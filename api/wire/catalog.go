@@ -4,9 +4,10 @@ import "encoding/json"
 
 // Paths of the routes that agents use.
 const (
-	PathCatalog      = "/v1/catalog"
-	PathCatalogNodes = "/v1/catalog/nodes"
-	PathCatalogRelay = "/v1/catalog/relay"
+	PathCatalog        = "/v1/catalog"
+	PathCatalogNodes   = "/v1/catalog/nodes"
+	PathCatalogServers = "/v1/catalog/servers"
+	PathCatalogRelay   = "/v1/catalog/relay"
 )
 
 // Limits of what an agent sends.
@@ -17,6 +18,19 @@ const (
 	// MaxNodeRecords is how many records a node may have, and a NodeUpdate may name.
 	MaxNodeRecords = 2048
 )
+
+// MaxCatalogServers is how many servers CatalogServers names.
+const MaxCatalogServers = 16
+
+// CatalogServers is the response to GET /v1/catalog/servers.
+type CatalogServers struct {
+	ClusterID string   `json:"cluster_id"`
+	Servers   []string `json:"servers"` // HOST:PORT of the nodes that run; voters first
+	// LocalAddr and RemoteAddr are the ends of the request's connection as the node sees them. They
+	// tell a client whether a proxy is in between.
+	LocalAddr  string `json:"local_addr"`
+	RemoteAddr string `json:"remote_addr"`
+}
 
 // Catalog is a page of GET /v1/catalog.
 //

@@ -33,11 +33,11 @@ func (n *Node) Cluster(ctx context.Context) (wire.Cluster, error) {
 			return c, nil
 		}
 	}
-	return n.clusterView()
+	return n.LocalCluster()
 }
 
-// clusterView returns the cluster as this node sees it.
-func (n *Node) clusterView() (wire.Cluster, error) {
+// LocalCluster returns the cluster as this node sees it.
+func (n *Node) LocalCluster() (wire.Cluster, error) {
 	leader, _ := n.store.Leader()
 	c := wire.Cluster{
 		ClusterID:  n.dir.Identity().ClusterID,

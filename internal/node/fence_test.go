@@ -290,7 +290,7 @@ func TestFirstNodeRejoinsGossipWithoutJoin(t *testing.T) {
 			c.startNodeAt("n1", host, config.Config{Join: []string{}, Security: c.security})
 			sleep(5 * time.Second)
 			for _, r := range c.nodes {
-				view, err := r.clusterView()
+				view, err := r.LocalCluster()
 				c.check(err)
 				for _, n := range view.Nodes {
 					if n.Gossip != gossip.StatusAlive || n.BootstrapsAlone != (n.ID == "n1") {

@@ -56,7 +56,7 @@ func (n *Node) serveFollower(from peer.Identity, stream *peer.Stream) {
 func (n *Node) handleQuery(ctx context.Context, method string, body []byte) (any, error) {
 	switch method {
 	case askCluster:
-		return n.clusterView()
+		return n.LocalCluster()
 	case space.AskDisk:
 		return n.space.HandleReport(body)
 	case forward.AskBacklog:

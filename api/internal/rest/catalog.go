@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"net"
 	"net/http"
 	"sync"
 
@@ -30,6 +31,8 @@ type Catalog struct {
 	*ops.Service
 	Feed   *catalogfeed.Feed
 	Consul ConsulAPI // nil if the node serves no agents
+	// LocalCluster describes the cluster without asking the leader, which may hang. It may be nil.
+	LocalCluster func() (wire.Cluster, error)
 
 	encoding sync.Mutex // held while a full page is encoded, so that a crowd of agents takes one processor
 }
@@ -122,6 +125,31 @@ func (s *Catalog) pollChanges(ctx context.Context, r *exchange.Request) (page wi
 		return page, err
 	}
 	return page, err
+}
+
+// GetServers names the nodes that an agent may use when its own addresses fail.
+func (s *Catalog) GetServers(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	describe := s.LocalCluster
+	if describe == nil {
+		describe = func() (wire.Cluster, error) { return s.Node.Cluster(ctx) }
+	}
+	cluster, err := describe()
+	var voters, others []string
+	for _, n := range cluster.Nodes {
+		switch {
+		case n.HTTPAddr == "" || n.Gossip == "dead" || n.Gossip == "left":
+		case n.Role == "leader" || n.Role == "voter":
+			voters = append(voters, n.HTTPAddr)
+		default:
+			others = append(others, n.HTTPAddr)
+		}
+	}
+	all := append(append([]string{}, voters...), others...)
+	found := wire.CatalogServers{ClusterID: cluster.ClusterID, Servers: all[:min(len(all), wire.MaxCatalogServers)], RemoteAddr: r.HTTP.RemoteAddr}
+	if local, ok := r.HTTP.Context().Value(http.LocalAddrContextKey).(net.Addr); ok {
+		found.LocalAddr = local.String()
+	}
+	return respondJSON(found, err)
 }
 
 // PutNode writes the records of an agent's node.

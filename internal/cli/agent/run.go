@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/internal/agent"
+	"github.com/rollcall/rollcall/internal/agent/failover"
 	"github.com/rollcall/rollcall/internal/agent/link"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
@@ -60,7 +61,10 @@ func (o *options) runAgent(ctx context.Context) error {
 
 	config := o.ClientConfig()
 	config.Logger = o.Logger
+	servers := failover.New(failover.Config{Client: config, Dir: o.Dir, TTL: o.TTL, Logger: o.Logger})
+	defer servers.Close()
 	config.WrapTransport = func(t http.RoundTripper) http.RoundTripper {
+		t = servers.Wrap(t)
 		o.Transports = append(o.Transports, t)
 		return t
 	}
@@ -79,6 +83,7 @@ func (o *options) runAgent(ctx context.Context) error {
 	defer running.Wait()
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
+	running.Go(func() { servers.Run(ctx) })
 	running.Go(func() { announceStart(ctx, a) })
 	running.Go(func() { o.handleSignals(ctx, a, signals, stop) })
 	return a.Run(ctx)
