@@ -102,6 +102,7 @@ internal/agent/state: internal/agent/probe internal/catalog
 internal/agent/failover: api/wire clientsdk
 internal/agent/link: api/wire clientsdk internal/catalog
 internal/agent/servicefile:
+internal/agent/docker: api/consul internal/agent/state internal/catalog
 internal/agent: internal/advertise internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost
 clientsdk/balancer: clientsdk api/wire
 docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*

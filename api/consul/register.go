@@ -58,9 +58,11 @@ func putRegistration(e *catalog.Edit, reg *definition.Registration, onNode strin
 	}
 }
 
-// putService sets the service of a record, which keeps its checks.
+// putService sets the service of a record, which keeps its checks unless it was a container's.
 func putService(e *catalog.Edit, onNode string, s *catalog.Service) {
-	e.Record = cmp.Or(e.Record, &catalog.Record{})
+	if e.Record == nil || e.Record.Container != nil {
+		e.Record = &catalog.Record{}
+	}
 	e.Record.OnNode, e.Record.Service, e.Record.Host, e.Record.FromFile = onNode, s, "", false
 }
 

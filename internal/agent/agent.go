@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/api/dns"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/agent/docker"
 	"github.com/rollcall/rollcall/internal/agent/link"
 	"github.com/rollcall/rollcall/internal/agent/state"
 )
@@ -34,7 +35,7 @@ const (
 	finishWithin   = 2 * time.Second // for requests that are under way at the end
 )
 
-// Config configures an Agent. Only Transports, Address, Meta, Services, Token, Hosts and DNS may be empty.
+// Config configures an Agent. Only Transports, Address, Meta, Services, Token, Hosts, Docker and DNS may be empty.
 type Config struct {
 	Client    *clientsdk.Client
 	Endpoints []string // of the Client; needed without an Address
@@ -51,6 +52,7 @@ type Config struct {
 	Dir           string
 	Services      string // a file or a directory
 	ScriptChecks  bool   // lets its checks run commands
+	Docker        docker.Options
 
 	ConsulAddr string
 	Token      string   // that clients must send
@@ -69,6 +71,7 @@ type Agent struct {
 	api      *consul.Agent
 	metrics  *metrics
 	listener net.Listener
+	docker   *docker.Watcher        // nil if it is off
 	dns      *dns.Server            // nil if it is off
 	address  atomic.Pointer[string] // of the machine, which may move
 	locator  *locator               // nil if the address is given
@@ -134,6 +137,9 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	if err := a.loadServices(); err != nil {
 		return nil, err
 	}
+	if err := a.openDocker(ctx); err != nil {
+		return nil, err
+	}
 	if err := a.openDNS(); err != nil {
 		return nil, err
 	}
@@ -184,6 +190,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	)
 	running.Go(func() { a.store.Run(ctx) })
 	running.Go(func() { a.api.Run(ctx) })
+	if a.docker != nil {
+		running.Go(func() { a.docker.Run(ctx) })
+	}
 	if a.locator != nil {
 		running.Go(func() { a.locator.follow(ctx, a.move) })
 	}

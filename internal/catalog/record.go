@@ -70,9 +70,20 @@ type Record struct {
 	Failure string `json:",omitempty"`
 	// FromFile says that an agent has the service from a file. It never leaves the agent.
 	FromFile bool `json:",omitempty"`
+	// Container is set if an agent has the service from Docker. It never leaves the agent.
+	Container *Container `json:",omitempty"`
 	// OutputDue is the cluster time until which changes of the output on the lease have used up
 	// their allowance; see leaseCheck.
 	OutputDue uint64 `json:",omitempty"`
+}
+
+// Container is what a restarted agent needs to tell how a run of a container has ended.
+type Container struct {
+	ID         string
+	Started    int64 // in Unix nanoseconds; it identifies the run
+	StopSignal int
+	AutoRemove bool `json:",omitempty"`
+	Stopping   bool `json:",omitempty"` // it has got its StopSignal
 }
 
 // Check is a check in a record.

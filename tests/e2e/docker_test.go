@@ -21,7 +21,7 @@ var published = []string{"http://127.0.0.1:7700", "http://127.0.0.1:7710", "http
 // compose is the cluster of deploy/compose.yaml under a project of this
 // process's own.
 type compose struct {
-	t       *testing.T
+	t       testing.TB
 	root    string
 	project string
 }

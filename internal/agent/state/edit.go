@@ -121,7 +121,7 @@ func (s *Store) normalize(d *draft) error {
 	case d.Record.Service == nil || d.key != catalog.ServiceKey(s.cfg.Node, d.Record.Service.ID):
 		return fmt.Errorf("%q is neither the node of this agent nor one of its services", d.key)
 	default:
-		d.Record = &catalog.Record{Service: d.Record.Service, Checks: d.Record.Checks, Failure: d.Record.Failure, FromFile: d.Record.FromFile}
+		d.Record = &catalog.Record{Service: d.Record.Service, Checks: d.Record.Checks, Failure: d.Record.Failure, FromFile: d.Record.FromFile, Container: d.Record.Container}
 	}
 	d.Record.OnNode = s.cfg.Node
 	for i := range d.Record.Checks {

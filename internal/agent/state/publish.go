@@ -43,7 +43,7 @@ func publicRecord(r *catalog.Record) *catalog.Record {
 		return nil
 	}
 	r = copyChecks(r)
-	r.ByAgent, r.FromFile = true, false
+	r.ByAgent, r.FromFile, r.Container = true, false, nil
 	for i := range r.Checks {
 		c := &r.Checks[i]
 		c.Probe, c.TTL, c.Expired, c.OutputMaxSize, c.FromFile = nil, 0, false, 0, false // DeregisterAfter tells the servers why a service is removed

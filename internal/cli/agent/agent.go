@@ -3,12 +3,14 @@ package agent
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -65,6 +67,9 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.DurationVar(&o.KeepDead, "keep-dead", 0, "how long the machine then stays in the Consul catalog as critical, so that Prometheus keeps its targets")
 	f.StringVar(&o.Services, "services", "", "YAML, JSON or HCL file with services to register, or a directory of such files")
 	f.BoolVar(&o.ScriptChecks, "enable-local-script-checks", false, "let checks in the files of --services run commands")
+	f.BoolVar(&o.Docker.Enabled, "docker", false, "register the containers that have the label rollcall.service; DOCKER_HOST names the engine")
+	f.StringArrayVar(&o.Docker.Projects, "docker-project", nil, "also register all containers of this Compose project; repeatable; implies --docker")
+	f.BoolVar(&o.Docker.Published, "docker-published", false, "register the ports that containers publish on this machine, instead of their own addresses; implies --docker")
 	f.StringVar(&o.Dir, "data-dir", "", "directory that keeps the registrations (default: ~/.local/state/rollcall/agent/NS/NODE)")
 	f.StringVar(&o.ConsulAddr, "consul-addr", "127.0.0.1:8500", "address of the Consul API")
 	f.StringVar(&o.Datacenter, "consul-datacenter", consul.DefaultDatacenter, "the datacenter, as the servers name it")
@@ -113,6 +118,7 @@ var (
 func (o *options) complete() error {
 	hostname, _ := os.Hostname() // "" after an error, which is refused below
 	o.Node, o.Namespace = strings.ToLower(cmp.Or(o.Node, hostname)), o.NS
+	o.Docker.Enabled = o.Docker.Enabled || o.Docker.Published || len(o.Docker.Projects) > 0
 	o.Services = flagparse.ExpandHome(o.Services)
 	ip, notIP := netip.ParseAddr(o.Address)
 	_, port, _ := net.SplitHostPort(o.ConsulAddr)
@@ -128,6 +134,8 @@ func (o *options) complete() error {
 		return fmt.Errorf("--keep-dead %v: want %v to %.0fh, or 0 to remove a dead machine at once", o.KeepDead, catalog.MinKeepDead, catalog.MaxKeepDead.Hours())
 	case len(o.Meta) > maxMeta:
 		return fmt.Errorf("--node-meta has %d pairs: give at most %d", len(o.Meta), maxMeta)
+	case slices.Contains(o.Docker.Projects, ""):
+		return errors.New("--docker-project is empty: give it a name that `docker compose ls` shows")
 	case badPort != nil:
 		return fmt.Errorf("--consul-addr %q: want HOST:PORT", o.ConsulAddr)
 	case !settings.IsLoopback(o.ConsulAddr) && o.tokenFile == "" && !o.insecure:

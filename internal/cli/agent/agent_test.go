@@ -29,6 +29,7 @@ func TestWrongFlagsSayWhatToDo(t *testing.T) {
 		"--dns-addr :8600":              "add --insecure",
 		"--dns-zone a..b":               "--dns-zone",
 		"--dns-ttl 10ms":                "whole seconds",
+		"--docker-project=":             "docker compose ls",
 		"--log-format xml":              "text or json",
 		"--services missing.yaml":       "missing.yaml",
 		"--consul-token-file no.token":  "no.token",

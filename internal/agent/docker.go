@@ -1,0 +1,49 @@
+package agent
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"github.com/rollcall/rollcall/internal/agent/docker"
+)
+
+// openDocker registers the containers that run now, or removes all containers if Docker is off.
+func (a *Agent) openDocker(ctx context.Context) (err error) {
+	if !a.cfg.Docker.Enabled {
+		docker.Forget(a.store)
+		return nil
+	}
+	with := promauto.With(a.metrics.registry)
+	connected := with.NewGauge(prometheus.GaugeOpts{Name: metricPrefix + "docker_connected", Help: "1 while the agent can read from Docker."})
+	refused := with.NewGauge(prometheus.GaugeOpts{Name: metricPrefix + "docker_refused", Help: "Containers that the agent cannot register."})
+	connected.Set(1)
+	a.docker, err = docker.New(docker.Config{
+		Options: a.cfg.Docker, Node: a.cfg.Node, Store: a.store, Flush: a.link.Flush, Logger: a.cfg.Logger,
+		Address: func() string { return *a.address.Load() },
+		Report: func(s docker.Status) {
+			connected.Set(oneIf(!s.Down))
+			refused.Set(float64(len(s.Refused)))
+			a.link.SetProblem("docker", describeDocker(s))
+		},
+	})
+	if err != nil {
+		return err
+	}
+	return a.docker.Start(ctx)
+}
+
+// describeDocker returns the most urgent problem, or "".
+func describeDocker(s docker.Status) string {
+	switch {
+	case s.Down:
+		return "cannot read from Docker, so changes of containers go unnoticed"
+	case len(s.Refused) > 1:
+		return fmt.Sprintf("cannot register %d containers, among them %s", len(s.Refused), s.Refused[0])
+	case len(s.Refused) == 1:
+		return "cannot register " + s.Refused[0]
+	}
+	return ""
+}

@@ -1,0 +1,182 @@
+package docker
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/consul"
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+const (
+	composeProject  = "com.docker.compose.project"
+	defaultInterval = "5s" // of a label's check
+
+	sigKill, sigTerm, sigRealTime = 9, 15, 34
+)
+
+var plainLabels = []string{"enable", "service", "port", "tags", "network", "check.http", "check.tcp", "check.interval", "check.timeout"}
+
+// selects tells whether a container is to be registered.
+func (w *Watcher) selects(id string, labels map[string]string) bool {
+	enable, given := labels["rollcall.enable"]
+	if on, err := strconv.ParseBool(enable); err == nil && !on || labels["com.docker.compose.oneoff"] == "True" {
+		return false
+	}
+	isAgent := strings.Contains(w.mounts, "/"+id+"/hostname ")
+	return given || labels["rollcall.service"] != "" || slices.Contains(w.cfg.Projects, labels[composeProject]) && !isAgent
+}
+
+// endpoint is where a container is reached. An empty address is that of the node.
+type endpoint struct {
+	address string
+	port    uint16
+	own     string // the container's own host and port, which checks use; "" without a port
+}
+
+// define returns the record that the labels of a container describe. Its checks have FromFile set,
+// which tells them from those of the API.
+func define(name string, labels map[string]string, at endpoint) (*catalog.Record, error) {
+	meta := map[string]string{}
+	for _, label := range slices.Sorted(maps.Keys(labels)) {
+		key, ours := strings.CutPrefix(label, "rollcall.")
+		if metaKey, isMeta := strings.CutPrefix(label, "rollcall.meta."); isMeta {
+			meta[metaKey] = labels[label]
+		} else if ours && !slices.Contains(plainLabels, key) {
+			return nil, fmt.Errorf("unknown label %.64q: after the prefix, want meta.KEY, %s", label, strings.Join(plainLabels, ", "))
+		} else if _, err := strconv.ParseBool(labels[label]); ours && err != nil && (key == "enable" || key == "check.tcp") {
+			return nil, fmt.Errorf("%s is %.64q: want true or false", label, labels[label])
+		}
+	}
+	checks := []map[string]any{}
+	if path, given := labels["rollcall.check.http"]; given {
+		if !strings.HasPrefix(path, "/") { // images have labels, too, and must not choose the host
+			return nil, fmt.Errorf("rollcall.check.http is %.64q: want a path, such as /health", path)
+		}
+		checks = append(checks, map[string]any{"HTTP": "http://" + at.own + path, "DisableRedirects": true})
+	}
+	if on, _ := strconv.ParseBool(labels["rollcall.check.tcp"]); on {
+		checks = append(checks, map[string]any{"TCP": at.own})
+	}
+	for _, c := range checks {
+		if at.own == "" {
+			return nil, errors.New("its check needs a port: add the label rollcall.port")
+		}
+		c["Interval"], c["Timeout"] = cmp.Or(labels["rollcall.check.interval"], defaultInterval), cmp.Or(labels["rollcall.check.timeout"], "0s")
+	}
+	body, _ := json.Marshal(map[string]any{ // cannot fail for these types
+		"ID": name, "Name": cmp.Or(labels["rollcall.service"], labels["com.docker.compose.service"], name),
+		"Address": at.address, "Port": at.port, "Meta": meta, "Checks": checks,
+		"Tags": strings.Fields(strings.ReplaceAll(labels["rollcall.tags"], ",", " ")),
+	})
+	service, err := consul.ParseFileService(body)
+	if err != nil {
+		return nil, err
+	}
+	var e catalog.Edit
+	service.ApplyTo(&e, "")
+	return &catalog.Record{Service: e.Record.Service, Checks: e.Record.Checks}, nil
+}
+
+// locate returns the endpoint of c. host is the container whose network it uses, usually c itself.
+func (w *Watcher) locate(c, host *container) (at endpoint, err error) {
+	if at.port, err = choosePort(c); err != nil {
+		return at, err
+	}
+	onHost := host.HostConfig.NetworkMode == "host"
+	if !onHost {
+		if at.address, err = chooseAddress(c.Config.Labels, host); err != nil {
+			return at, err
+		}
+	}
+	if at.port != 0 {
+		at.own = net.JoinHostPort(cmp.Or(at.address, w.cfg.Address()), fmt.Sprint(at.port))
+	}
+	if !w.cfg.Published || onHost {
+		return at, nil
+	}
+	bindings := host.NetworkSettings.Ports[fmt.Sprint(at.port, "/tcp")]
+	if len(bindings) == 0 {
+		return at, errors.New("--docker-published needs a published TCP port: publish one, choose it with rollcall.port, or set rollcall.enable=false")
+	}
+	if at.address, at.port = bindings[0].HostIP, parsePort(bindings[0].HostPort); net.ParseIP(at.address).IsUnspecified() {
+		at.address = ""
+	}
+	return at, nil
+}
+
+// choosePort returns the port of the label, else the only exposed TCP port, else the only published one, else 0.
+func choosePort(c *container) (uint16, error) {
+	if text, given := c.Config.Labels["rollcall.port"]; given {
+		if port := parsePort(text); port != 0 {
+			return port, nil
+		}
+		return 0, fmt.Errorf("rollcall.port is %.64q: want a number from 1 to 65535", text)
+	}
+	ports := slices.DeleteFunc(slices.Collect(maps.Keys(c.Config.ExposedPorts)), func(p string) bool { return !strings.HasSuffix(p, "/tcp") })
+	if len(ports) > 1 {
+		ports = slices.DeleteFunc(ports, func(p string) bool { return len(c.NetworkSettings.Ports[p]) == 0 })
+	}
+	if len(ports) != 1 {
+		return 0, nil
+	}
+	return parsePort(strings.TrimSuffix(ports[0], "/tcp")), nil
+}
+
+// parsePort returns 0 if text is no port.
+func parsePort(text string) uint16 {
+	if port, err := strconv.ParseUint(text, 10, 16); err == nil {
+		return uint16(port)
+	}
+	return 0
+}
+
+// chooseAddress returns the address in the network of the label, else in the first network in which
+// this machine has an interface, else in the first one.
+func chooseAddress(labels map[string]string, c *container) (first string, err error) {
+	wanted := labels["rollcall.network"]
+	var local []net.Addr
+	if len(c.NetworkSettings.Networks) > 1 {
+		local, _ = net.InterfaceAddrs() // without them the name decides
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.NetworkSettings.Networks)) {
+		n := c.NetworkSettings.Networks[name]
+		address := cmp.Or(n.IPAddress, n.GlobalIPv6Address)
+		if wanted != "" && name != wanted && name != labels[composeProject]+"_"+wanted {
+			continue
+		}
+		if slices.ContainsFunc(local, func(a net.Addr) bool {
+			subnet, ok := a.(*net.IPNet)
+			return ok && subnet.Contains(net.ParseIP(address))
+		}) {
+			return address, nil
+		}
+		first = cmp.Or(first, address)
+	}
+	if first == "" {
+		return "", errors.New("it has no address: connect it to a network, or correct the label rollcall.network")
+	}
+	return first, nil
+}
+
+// linuxSignals has the names of the signals from 1. The agent's own system may number them otherwise.
+var linuxSignals = strings.Fields(`HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP
+	TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS`)
+
+// parseSignal returns the number of a STOPSIGNAL, such as SIGQUIT, 3 or SIGRTMIN+3. The default is SIGTERM.
+func parseSignal(text string) int {
+	name := strings.TrimPrefix(strings.ToUpper(text), "SIG")
+	offset, realTime := strings.CutPrefix(name, "RTMIN")
+	number, _ := strconv.Atoi(offset) // 0 for a name
+	if realTime {
+		number += sigRealTime
+	}
+	return cmp.Or(number, slices.Index(linuxSignals, name)+1, sigTerm)
+}
