@@ -151,7 +151,7 @@ class Confirmation extends Modal {
     const { verb } = ACTIONS[action];
     const effect = {
       drain: 'It keeps running and keeps its lease, but DNS and clients that pick alive instances skip it. You can put it back. ' +
-        'The drain ends with the lease: if it restarts or expires and registers again, it is back in service.',
+        'If it restarts, it is back in service; rollcall drain --keep prevents that.',
       undo: 'It counts as alive again, and clients send it new work.',
       evict: 'Its lease ends at once, which counts as a death. This does not stop its program, which may register again. ' +
         'A drain keeps work away while this lease lasts; to keep it away for good, stop the program.',
