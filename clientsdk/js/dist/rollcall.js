@@ -1355,7 +1355,9 @@ var Lease = class extends Emitter {
       op: "register",
       id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#desired.spec.id,
       parent: parent ? { id: parent.id, epoch: parent.epoch } : this.#desired.spec.parent,
-      idempotency_key: uuid()
+      idempotency_key: uuid(),
+      // The cluster drains the new lease if an operator had drained the last one. People are not drained.
+      continues: this.#parent || this.#isDevice ? void 0 : this.#epoch || void 0
     };
     this.#due = false;
     const join = new Join();
@@ -1366,7 +1368,12 @@ var Lease = class extends Emitter {
       if (socket !== this.#session.early) await (this.#desired.catchUp?.(socket) ?? join.catchUp(socket));
       if (this.#closed && attempts === 0) return;
       const repeated = attempts++ > 0;
-      await this.#desired.register((spec) => join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant)), repeated);
+      const send2 = (spec) => join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant)).catch((error) => {
+        if (!request.continues || !hasCode(error, "invalid_request") || error.problem?.field !== "continues") throw error;
+        request.continues = void 0;
+        return send2(spec);
+      });
+      await this.#desired.register(send2, repeated);
     });
     try {
       await this.#registering;
