@@ -30,21 +30,17 @@ func (s *State) inheritsDrain(c *Grant) bool {
 }
 
 // resolveDrain returns the state and the check that a patch gives the lease l; nil keeps a value.
-// A patch with both is taken as it is, because the Consul API derives them from its records.
+// A check without a state is the holder's report.
 func (s *State) resolveDrain(c *Patch, l *Lease) (*LeaseState, *CheckResult) {
 	state, check := c.State, c.Check
 	switch {
-	case s.core.Rules < DrainRules, (state == nil) == (check == nil):
-	case check != nil && l.isDrained():
+	case s.core.Rules < DrainRules || state != nil || check == nil:
+	case l.isDrained():
 		check = nil
-	case check != nil && check.Critical:
+	case check.Critical:
 		state = new(Draining)
-	case check != nil:
+	default:
 		state = new(Alive)
-	case *state == Draining:
-		check = &CheckResult{}
-	case l.Spec.Check.Critical:
-		state = nil
 	}
 	if state != nil && *state == Alive && s.mustDrain(l.NS, l.ID, &l.Spec) {
 		state, check = new(Draining), &CheckResult{}

@@ -247,9 +247,6 @@ func drawCommand(t *rapid.T, revision uint64) Command {
 			NS: ns, ID: id, Spec: someSpec.Draw(t, "spec"), TTL: rapid.Uint32Range(500, 3000).Draw(t, "ttl"),
 			IfAbsent: rapid.Bool().Draw(t, "if absent"), Key: someKey.Draw(t, "key"),
 		}
-		if rapid.IntRange(0, 3).Draw(t, "continues") == 3 {
-			g.Continues, g.Draining = drawEpoch(t, revision), rapid.Bool().Draw(t, "draining")
-		}
 		if rapid.IntRange(0, 2).Draw(t, "contends") == 0 { // the ids have no colon, so they share the lock ""
 			return &Contend{Grant: g, Limit: rapid.Uint32Range(1, 3).Draw(t, "limit"), Try: rapid.Bool().Draw(t, "try")}
 		}
@@ -354,6 +351,11 @@ func drawEntry(t *rapid.T, revision uint64) Entry {
 		}
 		if rapid.IntRange(0, 3).Draw(t, "fails") == 3 {
 			e.Commands = append(e.Commands, drawFailures(t, revision)...)
+		}
+		if rapid.IntRange(0, 3).Draw(t, "drains") == 3 {
+			e.Commands = append(e.Commands, &Grant{
+				NS: someNS.Draw(t, "ns"), ID: someID.Draw(t, "id"), TTL: 1000, Draining: rapid.Bool().Draw(t, "draining"), Continues: drawEpoch(t, revision),
+			})
 		}
 		if rapid.Bool().Draw(t, "of mail") {
 			e.Commands = append(e.Commands, drawMailCommand(t, rapid.SampledFrom([]uint64{0, 0, revision}).Draw(t, "mail epoch")))

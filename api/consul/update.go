@@ -290,7 +290,7 @@ func (u *update) ensureLease(g *registry.Grant, renew bool) {
 	patch := &registry.Patch{
 		NS: l.NS, ID: l.ID, Epoch: l.Epoch, State: &state, Address: &to.Address, Port: &to.Port, Tags: &to.Tags, Meta: &to.Meta,
 	}
-	if l.Spec.Check.Critical || to.Check.Critical { // never below registry.PresenceRules
+	if l.Spec.Check != to.Check { // never below registry.PresenceRules
 		patch.Check = &to.Check
 	}
 	u.txn.Then = append(u.txn.Then, patch)

@@ -39,10 +39,17 @@ func WithDrainMark(meta []registry.Pair) []registry.Pair {
 	return meta
 }
 
-// CompleteDrain adds to a patch of the state what the lease of a registered service needs. A drain
-// gets its mark. The end of a drain leaves the lease draining while a check is critical.
+// CompleteDrain makes a patch of the state agree with the checks of the lease. A drain hides a critical
+// check, and marks a registered service. The end of a drain leaves the lease draining while a check is critical.
 func CompleteDrain(replica *registry.Replica, p *registry.Patch) {
 	l, alive := replica.Lease(p.NS, p.ID)
+	if p.State != nil && !IsMarked(&l) && replica.Rules() >= registry.DrainRules {
+		if *p.State == registry.Draining {
+			p.Check = &registry.CheckResult{}
+		} else if l.Spec.Check.Critical {
+			p.State = nil
+		}
+	}
 	if p.State == nil || p.Meta != nil || !alive || !IsMarked(&l) || replica.Rules() < registry.PresenceRules {
 		return
 	}
@@ -64,7 +71,7 @@ func CompleteDrain(replica *registry.Replica, p *registry.Patch) {
 		planned := r.InMaintenance() || r.OnNode != "" && node.FindCheck(NodeMaintenance) != nil
 		p.State, p.Check = new(registry.Draining), &registry.CheckResult{Critical: !planned}
 		if l.Spec.Check.Critical {
-			p.Check = &l.Spec.Check
+			p.Check = nil
 		}
 	}
 }

@@ -22,16 +22,17 @@ func (s *Service) admitDrain(ctx context.Context, p *registry.Patch) error {
 	)
 	read := func(r *registry.Replica, _ time.Duration) {
 		l, _ = r.Lease(p.NS, p.ID)
-		kept = r.KeepsDrain(p.NS, p.ID) && p.State != nil && *p.State == registry.Alive
+		kept = r.KeepsDrain(p.NS, p.ID)
 	}
-	if s.Node.View(read); kept { // another node may just have deleted it
+	undoes := p.State != nil && *p.State == registry.Alive
+	if s.Node.View(read); undoes && (kept || l.Spec.Check.Critical) { // another node may just have changed that
 		if err := s.AwaitConsistency(ctx, backend.Linearizable); err != nil {
 			return err
 		}
 		s.Node.View(read)
 	}
 	switch {
-	case kept:
+	case undoes && kept:
 		return problem.Invalid(params.State, "%s has a kept drain: an operator ends it with rollcall drain --undo", p.ID)
 	case p.Check != nil && catalog.IsMarked(&l):
 		return problem.Invalid(params.Check, "%s was registered through the Consul API: report its checks there", p.ID)

@@ -113,6 +113,19 @@ describe('a bad network', { concurrency: true }, () => {
     await becomes(async () => [await bob.list({ service: 'other' }), ann.errors], [[], []]);
   });
 
+  test("an operator's drain outlasts a cut", async (t) => {
+    const ns = namespace();
+    const [bob, ann] = [await client(t, node.url, { ns }), await client(t, node.url, { ns })];
+    const service = await ann.register({ id: 'web-1', service: 'web', ttl: 2000 });
+    const body = JSON.stringify({ epoch: service.epoch, state: 'draining' });
+    await fetch(`${node.url}/v1/leases/web-1?ns=${ns}`, { method: 'PATCH', headers: { 'Content-Type': 'application/json' }, body });
+    const states = async () => (await bob.list({ service: 'web' })).map(({ state }) => state);
+    ann.network.down = true;
+    await becomes(states, []);
+    ann.network.down = false;
+    await becomes(states, ['draining']);
+  });
+
   test('a join that times out leaves no member behind', async (t) => {
     const ns = namespace();
     const ann = await eventually(() => client(t, node.url, { ns, owner: 'ann', ttl: 600_000, timeout: 1000 }));

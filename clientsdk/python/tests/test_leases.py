@@ -48,6 +48,16 @@ def test_expired_lease_returns_drained_and_settles_its_mail(proxy, proxied, api)
     assert lease.epoch > epoch and api("mailboxes/a")["pending"] == 0
 
 
+def test_operators_drain_outlasts_an_expiry(proxy, proxied, api):
+    lease = proxied.register("a", ttl=2)
+    epoch = lease.epoch
+    api("leases/a", "PATCH", body={"epoch": epoch, "state": "draining"})
+    proxy.faults["heartbeat"] = Exchange.drop
+    eventually(lambda: api("leases/a")["state"] == "expired")
+    proxy.faults.clear()
+    eventually(lambda: lease.epoch > epoch and api("leases/a")["state"] == "draining")
+
+
 @pytest.mark.parametrize(("cause", "action"), [("evicted", ("DELETE", "evict=true")), ("replaced", ("PUT",))])
 def test_eviction_and_takeover_are_final(client, api, skip_time, cause, action):
     lease = client.register("a", ttl=100)

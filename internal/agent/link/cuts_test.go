@@ -243,3 +243,24 @@ func TestTheEndOfAHoldReachesAgents(t *testing.T) {
 		eventually(t, testTTL, "its end", func() bool { return !isHeld() })
 	})
 }
+
+func TestDrainsOutlastACut(t *testing.T) {
+	eachCut(t, func(t *testing.T, c *cluster, cut func(*agent) func(), keep time.Duration) {
+		machine, service := c.newAgent("m1", "a").serve(keep), c.newAgent("m2", "b", "c").serve(keep)
+		sleep(time.Second)
+		for _, id := range []string{"agent:m1", "b@m2"} {
+			must(c.admin.Drain(c.t.Context(), id, c.epoch(id)))
+		}
+		for range 2 {
+			healMachine, healService := cut(machine.agent), cut(service.agent)
+			c.awaitState("a@m1", "", 2*testTTL)
+			c.awaitState("b@m2", "", 2*testTTL)
+			healMachine()
+			healService()
+			sleep(2 * testTTL)
+			for id, want := range map[string]string{"agent:m1": "draining", "a@m1": "draining", "b@m2": "draining", "c@m2": "alive"} {
+				c.awaitState(id, want, time.Second)
+			}
+		}
+	})
+}

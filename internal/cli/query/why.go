@@ -218,11 +218,8 @@ func explainEnd(c *wire.Certificate, wide bool) []string {
 		}
 		return lines
 	}
-	if c.Check != nil && c.Cause != "expired" { // else the first line says it
-		lines = append(lines, "Its check was "+c.Check.Status+".")
-	}
 	if c.Check != nil {
-		lines = append(lines, explainOutput(c.Check)...)
+		lines = append(append(lines, "Its check was "+c.Check.Status+"."), explainOutput(c.Check)...)
 	}
 	if c.EvictedBy != "" {
 		lines = append(lines, "It was evicted with token "+c.EvictedBy+".")

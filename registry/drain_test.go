@@ -1,0 +1,90 @@
+package registry
+
+import (
+	"strings"
+	"testing"
+)
+
+// Each script is a list of steps on one id, with the state that the last step leaves.
+func TestDrainsAndChecks(t *testing.T) {
+	for script, want := range map[string]string{
+		"grant fail":                            "critical",
+		"grant fail pass":                       "alive",
+		"grant fail drain":                      "drained",
+		"grant drain fail":                      "drained",
+		"grant drain fail pass":                 "drained",
+		"grant fail drain undo":                 "alive",
+		"grant drain expire continue":           "drained",
+		"grant drain expire reload continue":    "drained",
+		"grant drain hold expire continue":      "drained",
+		"grant drain continue":                  "drained",
+		"grant drain continue expire continue":  "drained",
+		"grant drain continue undo continue":    "alive",
+		"grant drain expire grant":              "alive",
+		"grant fail expire continue":            "alive",
+		"keep grant":                            "drained",
+		"keep grant expire reload grant":        "drained",
+		"keep grant undo":                       "drained",
+		"keep grant fail pass":                  "drained",
+		"keep sick":                             "drained",
+		"grant fail keep pass":                  "drained",
+		"keep grant forget undo":                "alive",
+		"keep grant expire forget grant":        "alive",
+		"keep ping":                             "alive",
+		"keep contend":                          "alive",
+		"old grant drain expire raise continue": "alive",
+		"old keep grant":                        "alive",
+	} {
+		t.Run(script, func(t *testing.T) {
+			level := uint32(DrainRules)
+			if strings.HasPrefix(script, "old") {
+				level--
+			}
+			b := newBenchAt(t, &SetRules{Level: level})
+			var last Lease
+			key := IncidentKey{Table: DrainTable, NS: "ns", Name: "a"}
+			for step := range strings.FieldsSeq(strings.TrimPrefix(script, "old")) {
+				grant, burials := Grant{NS: "ns", ID: "a", TTL: 1000}, []Burial{{Epoch: last.Epoch}}
+				patch := func(state *LeaseState, check *CheckResult) Command {
+					return &Patch{NS: "ns", ID: "a", Epoch: last.Epoch, State: state, Check: check}
+				}
+				command := map[string]Command{
+					"grant":    &grant,
+					"continue": &Grant{NS: "ns", ID: "a", TTL: 1000, Continues: last.Epoch},
+					"sick":     &Grant{NS: "ns", ID: "a", TTL: 1000, Draining: true, Spec: Spec{Check: CheckResult{Critical: true}}},
+					"ping":     &Ping{NS: "ns", ID: "a", TTL: 1000},
+					"contend":  &Contend{Grant: grant, Limit: 1},
+					"drain":    patch(new(Draining), &CheckResult{}),
+					"undo":     patch(new(Alive), nil),
+					"fail":     patch(nil, &CheckResult{Critical: true, Output: "503"}),
+					"pass":     patch(nil, &CheckResult{}),
+					"hold":     &Hold{Term: 1, Reason: "many", Burials: burials},
+					"expire":   &Expire{Term: 1, Burials: burials},
+					"keep":     &WriteIncidents{Records: []IncidentRecord{{Key: key, Value: "{}"}}},
+					"forget":   &WriteIncidents{Records: []IncidentRecord{{Key: key}}},
+					"raise":    &SetRules{Level: DrainRules},
+				}[step]
+				if step == "reload" {
+					b.reload()
+					b.entry(&Serve{Term: 1, ClusterID: "c"})
+					continue
+				}
+				b.wantCode(OK, command)
+				l, alive := b.r.Lease("ns", "a")
+				if alive {
+					last = l
+				}
+				if step == "expire" && alive || step == "hold" && l.State != Held {
+					t.Fatalf("%s had no effect", step)
+				}
+			}
+			got := last.State.String()
+			if last.State == Draining {
+				got = map[bool]string{true: "critical", false: "drained"}[last.Spec.Check.Critical]
+			}
+			if got != want {
+				t.Errorf("the lease is %s, want %s", got, want)
+			}
+		})
+	}
+}
