@@ -58,7 +58,7 @@ func TestDrainsAndChecks(t *testing.T) {
 					"undo":     patch(new(Alive), nil),
 					"fail":     patch(nil, &CheckResult{Critical: true, Output: "503"}),
 					"pass":     patch(nil, &CheckResult{}),
-					"hold":     &Hold{Term: 1, Reason: "many", Burials: burials},
+					"hold":     &Hold{Term: 1, NS: "ns", Reason: "many", Burials: burials},
 					"expire":   &Expire{Term: 1, Burials: burials},
 					"keep":     &WriteIncidents{Records: []IncidentRecord{{Key: key, Value: "{}"}}},
 					"forget":   &WriteIncidents{Records: []IncidentRecord{{Key: key}}},
