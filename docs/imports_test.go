@@ -49,6 +49,7 @@ clientsdk: api/wire clientsdk/internal/callback
 clientsdk/js:
 clientsdk/outbox: clientsdk api/wire raftstore/pages clientsdk/internal/callback
 internal/catalog: api/wire registry
+internal/catalog/ownhost:
 internal/incident: api/wire registry internal/catalog
 internal/webhook internal/incident/notify/notifytest:
 internal/incident/notify: api/wire internal/catalog internal/incident internal/webhook
@@ -95,7 +96,6 @@ internal/node/backups: api api/wire raftstore registry internal/backup internal/
 internal/node/config: api api/consul api/dns api/wire gossip raftstore registry internal/backup internal/incident/* internal/membership internal/peer internal/secret
 internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*
 clientsdk/rollcalltest: api/wire clientsdk internal/node internal/node/config registry
-internal/catalog/ownhost:
 internal/advertise: api/wire clientsdk
 internal/agent/probe: clientsdk internal/catalog
 internal/agent/state: internal/agent/probe internal/catalog
