@@ -1,13 +1,10 @@
 package incidents
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io"
 	"net/http"
-	"os"
-	"os/user"
 	"slices"
 	"strconv"
 
@@ -20,24 +17,9 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
-// note holds the flags that say who makes a change, and why.
-type note struct{ reason, author string }
-
-// AddFlags adds --reason and --author.
-func (n *note) AddFlags(cmd *cobra.Command) {
-	cmd.Flags().StringVar(&n.reason, "reason", "", "why, for others to read")
-	cmd.Flags().StringVar(&n.author, "author", "", "who; your user name unless set. With a token, the author is always the token's name")
-	command.AddPreRun(cmd, func(*cobra.Command) error {
-		if u, err := user.Current(); err == nil && n.author == "" {
-			n.author = words.Line(cmp.Or(os.Getenv("SUDO_USER"), u.Username), wire.MaxAuthor)
-		}
-		return nil
-	})
-}
-
-func (n *note) dismiss(ctx context.Context, r *command.Client, id string) (*wire.Incident, []byte, error) {
+func dismiss(ctx context.Context, r *command.Client, id string, n command.Note) (*wire.Incident, []byte, error) {
 	return command.RequestJSON[wire.Incident](ctx, r, command.Request{
-		Method: http.MethodPost, Path: wire.PathIncidents + "/" + id + "/dismiss", Body: wire.NewDismissal{Reason: n.reason, Author: n.author},
+		Method: http.MethodPost, Path: wire.PathIncidents + "/" + id + "/dismiss", Body: wire.NewDismissal{Reason: n.Reason, Author: n.Author},
 	})
 }
 
@@ -45,7 +27,7 @@ func (n *note) dismiss(ctx context.Context, r *command.Client, id string) (*wire
 type dismissCommand struct {
 	command.Remote
 	command.Confirmation
-	note
+	note    command.Note
 	all     bool
 	service string
 }
@@ -85,7 +67,7 @@ func (c *dismissCommand) run(cmd *cobra.Command, r *command.Client, ids []string
 		return c.Printf(cmd.OutOrStdout(), nil, "There is no open incident to dismiss.\n")
 	}
 	for i := 0; i < len(ids); i++ {
-		in, body, err := c.dismiss(cmd.Context(), r, ids[i])
+		in, body, err := dismiss(cmd.Context(), r, ids[i], c.note)
 		if err != nil {
 			return err
 		}

@@ -32,7 +32,7 @@ const (
 // retireCommand is rollcall retire.
 type retireCommand struct {
 	command.Remote
-	note
+	note command.Note
 }
 
 // retirement is one run of that command. Its exported fields are what -o json prints.
@@ -46,7 +46,7 @@ type retirement struct {
 	Open         []openIncident  `json:"open"`
 
 	client   *command.Client
-	note     note
+	note     command.Note
 	warnings io.Writer
 	hadLease bool     // the cluster has its lease or an end record
 	lines    []string // what has been done
@@ -238,7 +238,7 @@ func (t *retirement) dismissIncidents(ctx context.Context) error {
 			t.say("Incident %d of %s %s stays open: %s.", in.ID, in.Subject.Kind, in.Subject.Name, why)
 			continue
 		}
-		ended, _, err := t.note.dismiss(ctx, t.client, strconv.FormatUint(in.ID, 10))
+		ended, _, err := dismiss(ctx, t.client, strconv.FormatUint(in.ID, 10), t.note)
 		if err != nil {
 			return err
 		}

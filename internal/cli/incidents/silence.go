@@ -23,7 +23,7 @@ var matchFlags = []string{wire.MatchID, wire.MatchService, wire.MatchMachine, wi
 type silenceCommand struct {
 	command.Remote
 	command.Consistency
-	note
+	note   command.Note
 	length time.Duration
 	end    bool
 }
@@ -58,7 +58,7 @@ func (c *silenceCommand) run(cmd *cobra.Command, r *command.Client, names []stri
 		}
 	}
 	switch {
-	case len(names) == 0 && !timed && !c.end && c.reason == "":
+	case len(names) == 0 && !timed && !c.end && c.note.Reason == "":
 		return c.list(cmd, r)
 	case len(names) != 1:
 		return exit.Usagef("silence wants exactly one of NAME, --id, --service, --machine and --tag")
@@ -71,7 +71,7 @@ func (c *silenceCommand) run(cmd *cobra.Command, r *command.Client, names []stri
 	}
 	s, body, err := command.RequestJSON[wire.Silence](cmd.Context(), r, command.Request{
 		Method: http.MethodPost, Path: wire.PathSilences,
-		Body: wire.NewSilence{Match: match, Name: names[0], ForMS: c.length.Milliseconds(), Reason: c.reason, Author: c.author},
+		Body: wire.NewSilence{Match: match, Name: names[0], ForMS: c.length.Milliseconds(), Reason: c.note.Reason, Author: c.note.Author},
 	})
 	if err != nil {
 		return err
