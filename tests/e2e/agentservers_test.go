@@ -60,9 +60,14 @@ func TestAgentOutlivesItsOnlyAddress(t *testing.T) {
 	}
 
 	t.Log("the cluster refuses a service that the token does not cover")
-	writePrivateFile(t, services, "services: [{name: web}, {name: db}]")
-	if out, code := outputOf(localcluster.Command(rollcall, "agent", "--reload", "--node", "m1", "--consul-addr", a.Consul)); code != 1 || !strings.Contains(out, "db@m1") {
-		t.Errorf("the reload exits with %d: %s", code, out)
+	for _, step := range [][2]string{{"service: {id: web, name: db}", "web@m1"}, {"services: [{name: web}, {name: db}]", "db@m1"}} {
+		writePrivateFile(t, services, step[0])
+		if out, code := outputOf(localcluster.Command(rollcall, "agent", "--reload", "--node", "m1", "--consul-addr", a.Consul)); code != 1 || !strings.Contains(out, step[1]) {
+			t.Errorf("the reload exits with %d: %s", code, out)
+		}
+		if names := download(t, "http://"+a.Consul+"/v1/catalog/services"); !strings.Contains(names, `"web"`) || strings.Contains(names, `"db"`) {
+			t.Errorf("the agent lists %s, want what the cluster has", names)
+		}
 	}
 	eventually(t, time.Minute, "doctor names the service", func() bool {
 		out, _ := c.command("doctor")

@@ -168,7 +168,8 @@ func (c *cluster) serveOtherCluster(host string) *atomic.Int32 {
 		w.Header().Set(wire.HeaderLeader, "x1")
 		_ = json.NewEncoder(w).Encode(wire.CatalogServers{ClusterID: "other"})
 	})}
-	go server.Serve(must(c.peers.Host(host).Listen(host + ":7700")))
+	listener := must(c.peers.Host(host).Listen(host + ":7700"))
+	go func() { _ = server.Serve(listener) }()
 	c.t.Cleanup(func() { server.Close() })
 	return &used
 }
