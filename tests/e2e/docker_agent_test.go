@@ -169,8 +169,11 @@ func BenchmarkContainerChange(b *testing.B) {
 		for _, step := range []struct {
 			command, event string
 			instances      int
-		}{{"start", "start", 1}, {"stop", "kill", 0}, {"start", "start", 1}, {"kill", "die", 0}} {
+		}{{"start", "start", 1}, {"stop", "kill", 0}, {"start", "start", 1}, {"kill", "die", 0}, {"start", "start", 1}, {"crash", "die", 0}} {
 			began, cmd := time.Now(), exec.Command("docker", step.command, name)
+			if step.command == "crash" {
+				cmd = exec.Command("docker", "exec", "--detach", name, "wget", "http://127.0.0.1/crash")
+			}
 			if err := cmd.Start(); err != nil {
 				b.Fatal(err)
 			}
@@ -183,8 +186,9 @@ func BenchmarkContainerChange(b *testing.B) {
 				return time.Now()
 			}
 			inDNS, inCluster := await(func() int { return len(e.lookUp("timed")) }), await(func() int { return e.countAlive("timed") })
-			if err := cmd.Wait(); err != nil {
-				b.Fatal(err)
+			_ = cmd.Wait() // it has had its effect
+			if step.instances == 0 {
+				e.run("docker", "wait", name)
 			}
 			at, err := strconv.ParseInt(e.run("docker", "events", "--format", "{{.TimeNano}}", "--filter", "container="+name, "--filter", "event="+step.event,
 				"--since", began.Format(time.RFC3339Nano), "--until", time.Now().Format(time.RFC3339Nano)), 10, 64)

@@ -40,8 +40,10 @@ func TestLabelsDescribeTheService(t *testing.T) {
 		{labels: web, container: `{"HostConfig": {"NetworkMode": "container:owner"}}`, want: "web 172.18.0.9:80"},
 		{labels: web, container: local, want: "web 127.0.0.2:80"},
 		{labels: project + "rollcall.network=back", container: networks, want: "api 198.51.100.2:80"},
-		{labels: web + " rollcall.network=a rollcall.check.http=/up?x rollcall.check.interval=2s rollcall.check.timeout=1s", container: networks,
-			want: "web 2001:db8::2:80 [] map[] http://[2001:db8::2]:80/up?x 2s 1s"},
+		{
+			labels: web + " rollcall.network=a rollcall.check.http=/up?x rollcall.check.interval=2s rollcall.check.timeout=1s", container: networks,
+			want: "web 2001:db8::2:80 [] map[] http://[2001:db8::2]:80/up?x 2s 1s",
+		},
 		{labels: web + " rollcall.network=none", want: "!correct the label rollcall.network"},
 		{labels: web + " rollcall.port=70000", want: "!want a number"},
 		{labels: web + " rollcall.prot=80", want: `!unknown label "rollcall.prot"`},

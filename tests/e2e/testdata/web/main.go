@@ -3,7 +3,6 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
 	"log"
 	"net/http"
@@ -25,7 +24,7 @@ func main() {
 	var sick atomic.Bool
 	http.HandleFunc("/sick", func(http.ResponseWriter, *http.Request) { sick.Store(true) })
 	http.HandleFunc("/well", func(http.ResponseWriter, *http.Request) { sick.Store(false) })
-	http.HandleFunc("/grow", func(w http.ResponseWriter, _ *http.Request) { w.Write(bytes.Repeat([]byte{1}, 256<<20)) })
+	http.HandleFunc("/crash", func(http.ResponseWriter, *http.Request) { os.Exit(3) })
 	http.HandleFunc("/", func(w http.ResponseWriter, _ *http.Request) {
 		if sick.Load() {
 			w.WriteHeader(http.StatusServiceUnavailable)
