@@ -30,6 +30,7 @@ func TestDrainsAndChecks(t *testing.T) {
 		"grant fail keep pass":                  "drained",
 		"keep grant forget undo":                "alive",
 		"keep grant expire forget grant":        "alive",
+		"keep grant expire forget continue":     "alive",
 		"keep ping":                             "alive",
 		"keep contend":                          "alive",
 		"old grant drain expire raise continue": "alive",

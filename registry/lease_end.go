@@ -28,7 +28,7 @@ type ending struct {
 func (s *State) endLease(slot uint32, how ending) (*Lease, *Certificate) {
 	before := new(s.leaseCopy(slot))
 	c := s.newCertificate(slot, how)
-	c.drained = s.core.Rules >= DrainRules && before.isDrained()
+	c.drained = s.core.Rules >= DrainRules && before.isDrained() && !s.KeepsDrain(before.NS, before.ID) // a kept drain ends with its record
 	if before.Spec.IsDevice() {
 		s.noteSighting(before, how.cause)
 	}

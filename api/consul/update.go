@@ -170,7 +170,9 @@ func (u *update) planCommands() error {
 
 func (u *update) planServiceLease() {
 	r, l := u.Record, u.readLease(u.public())
-	main, byOperator := r.MainCheck(), u.isDrainedByOperator(l)
+	var kept bool
+	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) { kept = r.KeepsDrain(u.cfg.Namespace, u.public().ID) })
+	main, byOperator := r.MainCheck(), kept || u.isDrainedByOperator(l)
 	if r != nil {
 		r.OperatorDrain = byOperator && u.rules >= registry.PresenceRules
 	}
@@ -190,7 +192,7 @@ func (u *update) planServiceLease() {
 	r.Drained = (r.IsCritical() || node.IsCritical()) && byOperator == r.OperatorDrain
 	g := u.newGrant(u.public(), r.Service.LeaseSpec(host), main.TTL)
 	if r.OperatorDrain {
-		g.Spec.Meta = catalog.WithDrainMark(g.Spec.Meta)
+		g.Spec.Meta = catalog.WithDrainMark(g.Spec.Meta, kept)
 	}
 	g.Draining, g.Spec.Check = byOperator || r.Drained, u.leaseCheck(l, node)
 	if !catalog.IsMarked(l) || main.ID != u.Stored.MainCheck().ID {
@@ -202,11 +204,7 @@ func (u *update) planServiceLease() {
 
 // isDrainedByOperator tells whether an operator drains the service, whose lease is l or nil. The
 // end record knows of a drain that came too late for the record, or that ended with an agent's lease.
-func (u *update) isDrainedByOperator(l *registry.Lease) (drained bool) {
-	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) { drained = r.KeepsDrain(u.cfg.Namespace, u.public().ID) })
-	if drained {
-		return true
-	}
+func (u *update) isDrainedByOperator(l *registry.Lease) bool {
 	if l == nil {
 		end := u.readEnd(u.public())
 		if spec, known := end.Spec(); known && (u.Stored != nil || end.WithParent) {

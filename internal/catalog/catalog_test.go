@@ -28,9 +28,9 @@ func TestDrainMarkFitsIntoFullMeta(t *testing.T) {
 	if HasDrainMark(meta) {
 		t.Error("the meta of a service counts as a drain")
 	}
-	marked := WithDrainMark(meta)
+	marked := WithDrainMark(meta, false)
 	sorted := slices.IsSortedFunc(marked, func(a, b registry.Pair) int { return strings.Compare(a.Key, b.Key) })
-	if !HasDrainMark(marked) || len(marked) != wire.MaxMetaPairs || !sorted || !slices.Equal(WithDrainMark(marked), marked) {
+	if !HasDrainMark(marked) || len(marked) != wire.MaxMetaPairs || !sorted || !slices.Equal(WithDrainMark(marked, false), marked) {
 		t.Errorf("meta: %v", marked)
 	}
 }

@@ -13,6 +13,9 @@ import (
 // older nodes would remove it.
 var drainMark = registry.Pair{Key: "drained-by", Value: "operator"}
 
+// keptMark replaces drainMark while the drain is kept, so that an end record does not outlast that.
+var keptMark = registry.Pair{Key: drainMark.Key, Value: "operator, kept"}
+
 // Drains tells whether a lease drains, also while it is held. l may be nil.
 func Drains(l *registry.Lease) bool {
 	return l != nil && (l.State == registry.Draining || l.Resumes == registry.Draining)
@@ -23,7 +26,7 @@ func (r *Record) IsDrainedByOperator(l *registry.Lease) bool {
 	if !IsMarked(l) {
 		return r.OperatorDrain
 	}
-	return Drains(l) && (!r.Drained || HasDrainMark(l.Spec.Meta))
+	return Drains(l) && (!r.Drained || HasDrainMark(l.Spec.Meta) || slices.Contains(l.Spec.Meta, keptMark))
 }
 
 // HasDrainMark tells whether the meta of a service's lease says that an operator drains it.
@@ -32,9 +35,12 @@ func HasDrainMark(meta []registry.Pair) bool {
 }
 
 // WithDrainMark returns sorted meta with the mark of an operator's drain, which may displace a pair.
-func WithDrainMark(meta []registry.Pair) []registry.Pair {
+func WithDrainMark(meta []registry.Pair, kept bool) []registry.Pair {
 	others := slices.DeleteFunc(slices.Clone(meta), func(p registry.Pair) bool { return p.Key == drainMark.Key || p == marker })
 	meta = append(others[:min(len(others), wire.MaxMetaPairs-2)], marker, drainMark)
+	if kept {
+		meta[len(meta)-1] = keptMark
+	}
 	slices.SortFunc(meta, func(a, b registry.Pair) int { return strings.Compare(a.Key, b.Key) })
 	return meta
 }
@@ -62,7 +68,7 @@ func CompleteDrain(replica *registry.Replica, p *registry.Patch) {
 		return
 	}
 	if *p.State == registry.Draining {
-		p.Meta, p.Check = new(WithDrainMark(l.Spec.Meta)), &registry.CheckResult{}
+		p.Meta, p.Check = new(WithDrainMark(l.Spec.Meta, replica.KeepsDrain(p.NS, p.ID))), &registry.CheckResult{}
 		return
 	}
 	p.Meta = new(r.Service.LeaseSpec("").Meta)

@@ -100,9 +100,14 @@ func (t *retirement) say(format string, args ...any) {
 	t.lines = append(t.lines, render.Printable(fmt.Sprintf(format, args...)))
 }
 
-// owns reports whether an id is that of the machine's agent, or of one of its instances.
-func (t *retirement) owns(id string) bool {
-	return id == catalog.MachineID(t.Machine) || strings.HasSuffix(id, "@"+t.Machine)
+// owns reports whether an id is that of the machine's agent, or of one of its instances. Another program
+// may hold an id of the same form.
+func (t *retirement) owns(ctx context.Context, id string) bool {
+	if id != catalog.MachineID(t.Machine) && !strings.HasSuffix(id, "@"+t.Machine) {
+		return false
+	}
+	l, err := fetch[wire.Lease](ctx, t.client, command.LeasePath(id, ""), fromLeader(), io.Discard)
+	return err != nil || l.Certificate != nil || l.Parent != nil && l.Parent.ID == catalog.MachineID(t.Machine)
 }
 
 func fromLeader() url.Values { return url.Values{"consistency": {"leader"}} }
@@ -147,7 +152,7 @@ func (t *retirement) endLease(ctx context.Context) error {
 		Method: http.MethodDelete, Path: command.LeasePath(l.ID, ""), Query: url.Values{"epoch": {strconv.FormatUint(l.Epoch, 10)}},
 	})
 	if t.EndedLease = err == nil; t.EndedLease {
-		t.say("Ended the lease %s, which was late.", l.ID)
+		t.say("Ended the lease %s, which was past its TTL.", l.ID)
 	} else if now, _, again := t.readAgent(ctx, t.Machine); now == nil && again == nil { // it has expired meanwhile
 		return nil
 	}
@@ -177,7 +182,7 @@ func (t *retirement) deleteExpectations(ctx context.Context) error {
 		return err
 	}
 	for _, x := range list.Expectations {
-		if s := x.Subject; s.Kind == wire.SubjectMachine && strings.EqualFold(s.Name, t.Machine) || s.Kind == wire.SubjectInstance && t.owns(s.Name) {
+		if s := x.Subject; s.Kind == wire.SubjectMachine && strings.EqualFold(s.Name, t.Machine) || s.Kind == wire.SubjectInstance && t.owns(ctx, s.Name) {
 			_, _, err := t.client.Call(ctx, command.Request{Method: http.MethodDelete, Path: wire.PathExpectations, Query: url.Values{"kind": {s.Kind}, "name": {s.Name}}})
 			if unlessNotFound(err) != nil {
 				return err
@@ -195,7 +200,7 @@ func (t *retirement) endDrains(ctx context.Context) error {
 		return unlessNotFound(err) // an older cluster keeps none
 	}
 	for _, d := range list.Drains {
-		if t.owns(d.ID) {
+		if t.owns(ctx, d.ID) {
 			_, _, err := t.client.Call(ctx, command.Request{Method: http.MethodDelete, Path: wire.PathDrains + "/" + url.PathEscape(d.ID)})
 			if unlessNotFound(err) != nil {
 				return err

@@ -18,7 +18,7 @@ var errCheckPending = errors.New("it has no response yet")
 type checker struct {
 	probe   clientsdk.Probe
 	timeout time.Duration
-	strict  bool        // each renewal needs a pass of its own; otherwise the last result counts while a probe runs
+	strict  bool        // it guards a lock, so each renewal needs a pass of its own
 	observe func(error) // gets each result at once
 
 	ctx     context.Context
@@ -38,11 +38,12 @@ func newChecker(p clientsdk.Probe, limit time.Duration) *checker {
 	return c
 }
 
-// health is a Registration.Health.
+// health is a Registration.Health. If it cannot await a probe, it returns the last result. A pass
+// counts for at most one more renewal that way, so a probe that hangs stops the renewals.
 func (c *checker) health(ctx context.Context) error {
-	late := len(c.results) > 0
-	if late {
-		c.last, c.pending = <-c.results, false
+	lastCounts := !c.strict && !c.pending
+	if len(c.results) > 0 {
+		c.last, c.pending, lastCounts = <-c.results, false, true
 	}
 	if !c.pending {
 		c.pending = true
@@ -53,9 +54,13 @@ func (c *checker) health(ctx context.Context) error {
 	case c.last = <-c.results:
 		c.pending = false
 	case <-time.After(time.Until(deadline) * 3 / 4):
-		if c.strict && !late {
+		if !lastCounts {
 			return clientsdk.ErrHealthTimeout
 		}
+	}
+	if c.ctx.Err() != nil && !c.strict { // the lease is about to leave, and must be neither registered nor reported as unhealthy
+		<-ctx.Done()
+		return ctx.Err()
 	}
 	return c.last
 }

@@ -31,3 +31,22 @@ func TestALockNeedsAPassForEachRenewal(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyAPassKeepsAnInstanceRegistered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		takes := make(chan time.Duration, 2)
+		takes <- 0
+		takes <- time.Hour
+		c := newChecker(func(ctx context.Context) error { return backoff.Wait(ctx, <-takes) }, time.Minute)
+		for i, passes := range []bool{true, true, false, false} {
+			if i == 3 { // the command ends while the probe hangs
+				time.AfterFunc(time.Second, c.stop)
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+			if err := c.health(ctx); (err == nil) != passes {
+				t.Errorf("call %d: %v", i, err)
+			}
+			cancel()
+		}
+	})
+}

@@ -86,7 +86,7 @@ func (s *gracefulStop) follow(ctx context.Context, lease *clientsdk.Lease, inter
 	}
 }
 
-// setDrained reports whether it has changed the lease. It leaves an operator's drain alone, so that it never undoes one.
+// setDrained reports whether the state is settled. It does not adopt an operator's drain, which it would undo later.
 func (s *gracefulStop) setDrained(ctx context.Context, lease *clientsdk.Lease, drained bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
@@ -98,5 +98,5 @@ func (s *gracefulStop) setDrained(ctx context.Context, lease *clientsdk.Lease, d
 		}
 	}
 	_, err := lease.Update(ctx, wire.Patch{State: &state})
-	return err == nil
+	return err == nil || clientsdk.IsInvalid(err) // the drain is kept
 }
