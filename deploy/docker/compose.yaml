@@ -22,6 +22,8 @@ services:
     image: ${ROLLCALL_IMAGE:-rollcall:local}
     command: agent --addr rollcall --node docker --data-dir /data --docker-project ${COMPOSE_PROJECT_NAME:-docker}
       --consul-addr :8500 --dns-addr :8600 --allowed-hosts agent --insecure
+    depends_on: [rollcall] # so that it stops first, and can leave
+    labels: [rollcall.enable=false]
     environment: ["ROLLCALL_HTTP_ADDR=:8500"] # where the image's health check asks
     group_add: ["${DOCKER_GID:-0}"]
     volumes: ["${DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock"]

@@ -82,8 +82,8 @@ type Container struct {
 	ID         string
 	Started    int64 // in Unix nanoseconds; it identifies the run
 	StopSignal int
-	AutoRemove bool `json:",omitempty"`
-	Stopping   bool `json:",omitempty"` // it has got its StopSignal
+	AutoRemove bool  `json:",omitempty"`
+	StoppingAt int64 `json:",omitempty"` // when it got its StopSignal, or 0
 }
 
 // Check is a check in a record.

@@ -54,6 +54,7 @@ type container struct {
 		Labels       map[string]string
 		ExposedPorts map[string]struct{}
 		StopSignal   string
+		StopTimeout  int // in seconds; negative for none
 	}
 	HostConfig struct {
 		NetworkMode string

@@ -79,7 +79,7 @@ func (b *bench) startAgent() error {
 		Address: func() string { return "192.0.2.1" }, Report: func(s Status) { b.locked(func() { b.status = s }) },
 	})
 	b.must(err)
-	w.engine.transport, w.mounts = b, "1 2 8:1 /var/lib/docker/containers/agent/hostname /etc/hostname rw"
+	w.engine.transport = b
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	b.store, b.stop = store, func() { cancel(); running.Wait(); b.must(store.Close()) }

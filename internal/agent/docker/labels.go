@@ -25,13 +25,12 @@ const (
 var plainLabels = []string{"enable", "service", "port", "tags", "network", "check.http", "check.tcp", "check.interval", "check.timeout"}
 
 // selects tells whether a container is to be registered.
-func (w *Watcher) selects(id string, labels map[string]string) bool {
+func (w *Watcher) selects(labels map[string]string) bool {
 	enable, given := labels["rollcall.enable"]
 	if on, err := strconv.ParseBool(enable); err == nil && !on || labels["com.docker.compose.oneoff"] == "True" {
 		return false
 	}
-	isAgent := strings.Contains(w.mounts, "/"+id+"/hostname ")
-	return given || labels["rollcall.service"] != "" || slices.Contains(w.cfg.Projects, labels[composeProject]) && !isAgent
+	return given || labels["rollcall.service"] != "" || slices.Contains(w.cfg.Projects, labels[composeProject])
 }
 
 // endpoint is where a container is reached. An empty address is that of the node.
@@ -99,6 +98,9 @@ func (w *Watcher) locate(c, host *container) (at endpoint, err error) {
 	if at.port != 0 {
 		at.own = net.JoinHostPort(cmp.Or(at.address, w.cfg.Address()), fmt.Sprint(at.port))
 	}
+	if w.cfg.Published && len(c.Config.ExposedPorts) == 0 && at.port == 0 { // a worker, which nobody has to reach
+		return endpoint{}, nil
+	}
 	if !w.cfg.Published || onHost {
 		return at, nil
 	}
@@ -160,8 +162,10 @@ func chooseAddress(labels map[string]string, c *container) (first string, err er
 		}
 		first = cmp.Or(first, address)
 	}
-	if first == "" {
-		return "", errors.New("it has no address: connect it to a network, or correct the label rollcall.network")
+	if first == "" && wanted != "" {
+		return "", fmt.Errorf("it has no address in the network %.64q: connect it, or correct the label rollcall.network", wanted)
+	} else if first == "" {
+		return "", errors.New("it has no address: connect it to a network")
 	}
 	return first, nil
 }

@@ -18,15 +18,14 @@ func TestLabelsDescribeTheService(t *testing.T) {
 		onHost    = `{"HostConfig": {"NetworkMode": "host"}}`
 	)
 	for _, c := range []struct {
-		id, container, labels string
-		published             bool
-		want                  string // the start of the service, or after "!" a part of the refusal
+		container, labels string
+		published         bool
+		want              string // the start of the service, or after "!" a part of the refusal
 	}{
 		{labels: "rollcall.port=80"},
 		{labels: "com.docker.compose.project=other"},
 		{labels: project + "rollcall.enable=false"},
 		{labels: project + web + " com.docker.compose.oneoff=True"},
-		{labels: project, id: "agent"},
 		{labels: project, want: "api 172.18.0.2:80"},
 		{labels: "rollcall.enable=true", want: "a 172.18.0.2:80"},
 		{labels: project + web + " rollcall.port=90 rollcall.tags=x,y rollcall.meta.v=1", want: "web 172.18.0.2:90 [x y] map[v:1]"},
@@ -35,6 +34,7 @@ func TestLabelsDescribeTheService(t *testing.T) {
 		{labels: web, container: published, want: "web 172.18.0.2:81"},
 		{labels: web + " rollcall.check.tcp=true", container: published, published: true, want: "web :8081 [] map[] 172.18.0.2:81 5s 0s"},
 		{labels: web, container: onOneIP, published: true, want: "web 192.0.2.7:8080"},
+		{labels: web, container: `{"Config": {"ExposedPorts": null}}`, published: true, want: "web :0"},
 		{labels: web, published: true, want: "!needs a published TCP port"},
 		{labels: web + " rollcall.check.tcp=1", container: onHost, published: true, want: "web :80 [] map[] 192.0.2.1:80"},
 		{labels: web, container: `{"HostConfig": {"NetworkMode": "container:owner"}}`, want: "web 172.18.0.9:80"},
@@ -58,15 +58,12 @@ func TestLabelsDescribeTheService(t *testing.T) {
 			b.stop()
 			b.options.Published = c.published
 			b.must(b.startAgent())
-			if c.id == "" {
-				c.id = "a"
-			}
 			b.create("owner", `{"NetworkSettings": {"Networks": {"shop_default": {"IPAddress": "172.18.0.9"}}}}`)
-			b.create(c.id, c.container, strings.Fields(c.labels)...)
-			b.play(c.id, "start")
+			b.create("a", c.container, strings.Fields(c.labels)...)
+			b.play("a", "start")
 			got := strings.Join(b.status.Refused, "")
 			part, refused := strings.CutPrefix(c.want, "!")
-			r := b.record(c.id)
+			r := b.record("a")
 			if r != nil {
 				got = fmt.Sprintf("%s %s:%d %v %v", r.Service.Service, r.Service.Address, r.Service.Port, r.Service.Tags, r.Service.Meta)
 				if check := r.Checks[0]; check.Probe != nil {

@@ -18,6 +18,8 @@ const (
 	// holdAtMost is how long a restarted container waits for the cluster to learn of its crash.
 	holdAtMost = 5 * time.Second
 	maxDeaths  = 256 // that wait for the cluster; their records count as services
+	// stopAtMost is how long a container may outlive its own stop timeout. docker stop can have a longer one.
+	stopAtMost = 10 * time.Minute
 	// An oom event explains an exit if it is at most oomBefore earlier, or oomAfter later.
 	oomBefore, oomAfter = 2 * time.Second, 250 * time.Millisecond
 
@@ -49,7 +51,7 @@ func (w *Watcher) handle(ctx context.Context, e event) (err error) {
 	if e.Type == "network" {
 		id = attributes["container"]
 	}
-	if w.runs[id] == nil && (e.Type == "network" || !w.selects(id, attributes)) {
+	if w.runs[id] == nil && (e.Type == "network" || !w.selects(attributes)) {
 		return nil
 	}
 	r := w.track(id)
@@ -61,7 +63,7 @@ func (w *Watcher) handle(ctx context.Context, e event) (err error) {
 		}
 		signal, _ := strconv.Atoi(attributes["signal"])
 		if r.killed = r.killed || signal == sigKill; signal == r.StopSignal {
-			r.Stopping = true
+			r.StoppingAt = e.TimeNano
 			w.drain(r, "The container is stopping")
 		}
 	case e.Action == "die":
@@ -75,7 +77,7 @@ func (w *Watcher) handle(ctx context.Context, e event) (err error) {
 // explainExit returns the failure that a die event shows, or "" for a clean leave.
 func (w *Watcher) explainExit(ctx context.Context, r *run, die event) string {
 	code, _ := strconv.Atoi(die.Actor.Attributes["exitCode"])
-	if code == 0 || r.Stopping || !w.synced && r.Started == 0 { // the last is history that the agent never knew
+	if code == 0 || r.StoppingAt != 0 || !w.synced && r.Started == 0 { // the last is history that the agent never knew
 		return ""
 	}
 	if r.killed {
@@ -107,7 +109,7 @@ func (w *Watcher) endUnseen(ctx context.Context, r *run) error {
 		return err
 	}
 	failure := ""
-	if code := c.State.ExitCode; r.Started != 0 && !r.Stopping && code != 0 && code != exitBySignal+r.StopSignal {
+	if code := c.State.ExitCode; r.Started != 0 && r.StoppingAt == 0 && code != 0 && code != exitBySignal+r.StopSignal {
 		failure = describeExit(code, c.State.OOMKilled)
 	}
 	w.end(r, strings.TrimPrefix(c.Name, "/"), c.Config.Labels, failure)
@@ -117,8 +119,8 @@ func (w *Watcher) endUnseen(ctx context.Context, r *run) error {
 // end forgets a run. With a failure, its record stays until the cluster has it.
 func (w *Watcher) end(r *run, name string, labels map[string]string, failure string) {
 	delete(w.runs, r.ID)
-	if failure == "" || len(w.deaths) >= maxDeaths {
-		w.withdraw(r)
+	if failure == "" || len(w.ends) >= maxDeaths {
+		w.leave(r)
 		return
 	}
 	w.cfg.Logger.Warn("a container has died", "container", name, "reason", failure)
@@ -133,7 +135,7 @@ func (w *Watcher) end(r *run, name string, labels map[string]string, failure str
 	// The check is for servers that do not know Failure.
 	checks := []catalog.Check{healthCheck(dead.Service.ID, catalog.Critical, failure)}
 	if w.put(r, catalog.Record{Service: dead.Service, Checks: checks, Failure: failure}) == nil {
-		w.deaths[r.key] = time.Now()
+		w.hold(r.key)
 	}
 }
 
@@ -151,8 +153,11 @@ func (w *Watcher) refresh(ctx context.Context, r *run, at int64) error {
 		return nil
 	}
 	if r.Started != 0 && r.Started != started { // nothing says how the earlier run has ended
-		w.withdraw(r)
-		r.Stopping, r.killed = false, false
+		w.leave(r)
+		r.StoppingAt, r.killed = 0, false
+	}
+	if at-r.StoppingAt > int64(stopAtMost+time.Duration(c.Config.StopTimeout)*time.Second) && c.Config.StopTimeout >= 0 { // it has ignored the signal
+		r.StoppingAt = 0
 	}
 	r.Started = started
 	host := c
@@ -185,7 +190,7 @@ func (w *Watcher) register(r *run, name string, c, host *container) error {
 	health, old, key := c.State.Health, w.recordOf(r), catalog.ServiceKey(w.cfg.Node, name)
 	probed := len(record.Checks) > 0
 	switch {
-	case r.Stopping:
+	case r.StoppingAt != 0:
 		return nil
 	case w.isHeld(key):
 		r.awaits = key
@@ -212,14 +217,19 @@ func (w *Watcher) register(r *run, name string, c, host *container) error {
 	if err := w.put(r, *record); err != nil {
 		return err
 	}
-	if delete(w.deaths, key); old == nil && at.port == 0 {
+	if delete(w.ends, key); old == nil && at.port == 0 {
 		w.cfg.Logger.Info("registered a container without a port; the label rollcall.port gives it one", "container", name)
 	}
 	return nil
 }
 
-// isHeld tells whether a record must stay a little longer, so that the cluster learns of its death.
-func (w *Watcher) isHeld(key string) bool { return time.Since(w.deaths[key]) < holdAtMost }
+// hold notes the end of a run. Each gets a time of its own, by which settle tells them apart.
+func (w *Watcher) hold(key string) {
+	w.ends[key] = slices.MaxFunc([]time.Time{time.Now(), w.ends[key].Add(1)}, time.Time.Compare)
+}
+
+// isHeld tells whether a key must stay as it is a little longer, so that the cluster learns of the end of its run.
+func (w *Watcher) isHeld(key string) bool { return time.Since(w.ends[key]) < holdAtMost }
 
 func healthCheck(name, status, output string) catalog.Check {
 	return catalog.Check{ID: "docker:" + name, Name: "Docker container", Type: "docker", Status: status, Output: output, FromFile: true}
@@ -276,6 +286,15 @@ func (w *Watcher) put(r *run, record catalog.Record) error {
 		r.key = key
 	}
 	return err
+}
+
+// leave ends the record of a run. The next run waits until the cluster knows that, or its first check
+// would look like a failure of this one.
+func (w *Watcher) leave(r *run) {
+	if r.key != "" && len(w.ends) < maxDeaths/2 {
+		w.hold(r.key)
+	}
+	w.withdraw(r)
 }
 
 func (w *Watcher) withdraw(r *run) {

@@ -12,7 +12,6 @@ import (
 	"io/fs"
 	"log/slog"
 	"maps"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -56,11 +55,10 @@ type Status struct {
 type Watcher struct {
 	cfg    Config
 	engine *engine
-	mounts string // of this process; they name the agent's own container
 	status Status
 
 	runs   map[string]*run      // by the id of the container
-	deaths map[string]time.Time // by key, since when a record has a Failure that the cluster may lack
+	ends   map[string]time.Time // by key, since when the cluster may lack the end of a run
 	cursor int64                // the events up to this time are handled
 	synced bool                 // the events from before the agent's start are handled
 }
@@ -71,11 +69,10 @@ func New(cfg Config) (*Watcher, error) {
 	if err != nil {
 		return nil, err
 	}
-	mounts, _ := os.ReadFile("/proc/self/mountinfo") // Linux only
-	w := &Watcher{cfg: cfg, engine: e, mounts: string(mounts), runs: map[string]*run{}, deaths: map[string]time.Time{}}
+	w := &Watcher{cfg: cfg, engine: e, runs: map[string]*run{}, ends: map[string]time.Time{}}
 	for key, r := range cfg.Store.Snapshot().Records {
 		if r.Container != nil && r.Failure != "" {
-			w.deaths[key] = time.Now()
+			w.ends[key] = time.Now()
 		} else if r.Container != nil {
 			w.runs[r.Container.ID] = &run{Container: *r.Container, key: key}
 		}
@@ -146,8 +143,8 @@ func (w *Watcher) Run(ctx context.Context) {
 		due.Reset(retryAfter)
 	}
 	for {
-		if flushing == nil && len(w.deaths) > 0 {
-			flushing = maps.Clone(w.deaths)
+		if flushing == nil && len(w.ends) > 0 {
+			flushing = maps.Clone(w.ends)
 			running.Go(func() { flushed <- w.flush(ctx) })
 		}
 		var err error
@@ -186,14 +183,22 @@ func (w *Watcher) sync(ctx context.Context) error {
 	if err := w.engine.get(ctx, "/containers/json", &listed); err != nil {
 		return err
 	}
-	listed = slices.DeleteFunc(listed, func(c summary) bool { return !isRunning(c.State) || !w.selects(c.ID, c.Labels) })
+	listed = slices.DeleteFunc(listed, func(c summary) bool { return !isRunning(c.State) || !w.selects(c.Labels) })
 	// The list precedes now. So if it lacks a known run, no later event says how that run has ended.
 	now, missing := w.engine.now(), maps.Clone(w.runs)
-	events, failure := w.engine.past(ctx, min(w.cursor+1, now), now)
+	events, lost := w.engine.past(ctx, min(w.cursor+1, now), now)
+	var failure error
 	for _, e := range events {
 		failure = cmp.Or(failure, w.handle(ctx, e))
 	}
-	w.cursor, w.synced = now, true
+	if lost != nil { // the next sync needs the remaining events
+		return lost
+	}
+	// The engine's clock may be a little ahead of now. Beyond that, it was set back.
+	if w.cursor++; w.cursor < now || w.cursor > now+int64(2*maxSkew) {
+		w.cursor = now
+	}
+	w.synced = true
 	for _, c := range listed {
 		delete(missing, c.ID)
 	}
@@ -222,8 +227,8 @@ func (w *Watcher) flush(ctx context.Context) bool {
 // settle removes the records of deaths that the cluster has, and registers the runs that waited for that.
 func (w *Watcher) settle(ctx context.Context, deaths map[string]time.Time, flushed bool) (err error) {
 	for key, since := range deaths {
-		if flushed && w.deaths[key].Equal(since) {
-			delete(w.deaths, key)
+		if flushed && w.ends[key].Equal(since) {
+			delete(w.ends, key)
 			remove(w.cfg.Store, key, func(r *catalog.Record) bool { return r.Failure != "" })
 		}
 	}

@@ -246,3 +246,30 @@ func TestCheckOfALabelReplacesTheHealthCheck(t *testing.T) {
 		b.expect(2*syncEvery, "a passing")
 	})
 }
+
+func TestAContainerThatIgnoresItsStopSignalReturns(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		b.create("a", "", web)
+		b.play("a", "start, kill=15")
+		b.expect(stopAtMost-syncEvery, "a draining")
+		b.expect(3*syncEvery, "a passing")
+		b.play("a", "die=4")
+		b.expect(time.Second, "", "a: exit code 4")
+	})
+}
+
+// Otherwise the cluster would see a healthy instance turn critical, which is an incident at once.
+func TestARestartIsPublishedAsALeaveAndAStart(t *testing.T) {
+	inBubble(t, func(b *bench) {
+		b.create("a", "", web, "rollcall.check.tcp=true")
+		b.play("a", "start")
+		b.expect(time.Second, "a critical()")
+		b.stop()
+		b.play("a", "kill=15 die=143 start")
+		b.must(b.startAgent())
+		if got := b.describe(); got != "" {
+			t.Errorf("the first records to be published are %q", got)
+		}
+		b.expect(time.Second, "a critical()")
+	})
+}
