@@ -142,7 +142,7 @@ func (r *recursors) start(q dns.Question) *lookup {
 	return l
 }
 
-const lookupFailed = "cannot look up the host name of an instance or a node"
+const lookupFailed = "a recursor could not look up the host name of an instance or a node"
 
 // resolve returns the addresses from the first recursor that responds, without the CNAMEs before them.
 func (r *recursors) resolve(q dns.Question) []dns.RR {

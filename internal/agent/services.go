@@ -60,7 +60,7 @@ func (a *Agent) Reload() error {
 	all, _ := errors.AsType[link.Refusals](a.link.Flush(ctx))
 	refused := link.Refusals{}
 	for key, r := range a.store.Snapshot().Records {
-		if all[key] != nil && (r.FromFile || slices.ContainsFunc(r.Checks, func(c catalog.Check) bool { return c.FromFile })) {
+		if all[key] != nil && r.Container == nil && (r.FromFile || slices.ContainsFunc(r.Checks, func(c catalog.Check) bool { return c.FromFile })) {
 			refused[key] = all[key]
 		}
 	}

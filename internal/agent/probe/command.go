@@ -75,7 +75,7 @@ func runCommand(ctx context.Context, p *catalog.Probe, timeout time.Duration) Re
 		return slices.Contains(withheld, strings.ToUpper(name))
 	})
 	if err := cmd.Start(); err != nil {
-		return Result{catalog.Critical, fmt.Sprint("Cannot start the command: ", cmp.Or(errors.Unwrap(err), err))}
+		return Result{catalog.Critical, fmt.Sprintf("Cannot start the command: %v (%s)", cmp.Or(errors.Unwrap(err), err), p.Args[0])}
 	}
 	err := cmd.Wait()
 	_ = killGroup(cmd.Process) // fails if nothing is left

@@ -29,8 +29,8 @@ func TestTheExitCodeOfACommandIsItsStatus(t *testing.T) {
 		shell("cat; echo $ROLLCALL_TOKEN$PGHOST"):            {catalog.Passing, "db\n"},
 		shell(`printf 'a\377b'`):                             {catalog.Passing, "ab"},
 		{Args: []string{"echo", "$PGHOST; *"}}:               {catalog.Passing, "$PGHOST; *\n"},
-		{Args: []string{"/no/such", "secret"}}:               {catalog.Critical, "Cannot start the command: no such file or directory"},
-		{Args: []string{"no-such-program"}}:                  {catalog.Critical, "Cannot start the command: executable file not found in $PATH"},
+		{Args: []string{"/no/such", "secret"}}:               {catalog.Critical, "Cannot start the command: no such file or directory (/no/such)"},
+		{Args: []string{"no-such-program"}}:                  {catalog.Critical, "Cannot start the command: executable file not found in $PATH (no-such-program)"},
 		{Args: []string{"echo", "123456"}, OutputMaxSize: 3}: {catalog.Passing, "56\n"},
 	} {
 		if got := new(Commands).Run(t.Context(), p, 0); got != want {

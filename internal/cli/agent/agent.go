@@ -67,7 +67,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.DurationVar(&o.KeepDead, "keep-dead", 0, "how long the machine then stays in the Consul catalog as critical, so that Prometheus keeps its targets")
 	f.StringVar(&o.Services, "services", "", "YAML, JSON or HCL file with services to register, or a directory of such files")
 	f.BoolVar(&o.ScriptChecks, "enable-local-script-checks", false, "let checks in the files of --services run commands")
-	f.BoolVar(&o.Docker.Enabled, "docker", false, "register the containers that have the label rollcall.service; DOCKER_HOST names the engine")
+	f.BoolVar(&o.Docker.Enabled, "docker", false, "register the containers that have the label rollcall.service or rollcall.enable=true; DOCKER_HOST names the engine")
 	f.StringArrayVar(&o.Docker.Projects, "docker-project", nil, "also register all containers of this Compose project; repeatable; implies --docker")
 	f.BoolVar(&o.Docker.Published, "docker-published", false, "register the ports that containers publish on this machine, instead of their own addresses; implies --docker")
 	f.StringVar(&o.Dir, "data-dir", "", "directory that keeps the registrations (default: ~/.local/state/rollcall/agent/NS/NODE)")

@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
+	"strconv"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/cli/command"
@@ -29,12 +32,25 @@ func (o *options) requestReload(ctx context.Context) error {
 	req.Header.Set("X-Consul-Token", o.Token)
 	res, err := (&http.Transport{DisableKeepAlives: true}).RoundTrip(req) // no proxy, no redirects
 	if err != nil {
-		return fmt.Errorf("no agent responds at %s: start it, or give its --consul-addr: %w", o.ConsulAddr, err)
+		return hangUpUnit(fmt.Errorf("no agent responds at %s: start it, or give its --consul-addr: %w", o.ConsulAddr, err))
 	}
 	defer res.Body.Close()
 	if res.StatusCode == http.StatusOK {
 		return nil
 	}
 	text, _ := io.ReadAll(io.LimitReader(res.Body, maxReloadResult)) // the status says enough without it
-	return errors.New(res.Status + ": " + strings.TrimSpace(string(text)))
+	if res.StatusCode == http.StatusInternalServerError {            // the reload itself has failed
+		return errors.New(strings.TrimSpace(string(text)))
+	}
+	return hangUpUnit(errors.New(res.Status + ": " + strings.TrimSpace(string(text))))
+}
+
+// hangUpUnit reloads the agent by a signal if systemd names its process, and otherwise returns cause.
+// An override may have given the agent another port or token than this command has.
+func hangUpUnit(cause error) error {
+	pid, _ := strconv.Atoi(os.Getenv("MAINPID"))
+	if agent, err := os.FindProcess(pid); pid > 0 && err == nil {
+		return agent.Signal(syscall.SIGHUP)
+	}
+	return cause
 }
