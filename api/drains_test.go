@@ -33,8 +33,13 @@ func TestChecksAndDrainsDoNotUndoEachOther(t *testing.T) {
 			}
 		}
 		for _, step := range [][2]string{
-			{fail, "draining 503"}, {undo, "draining 503"}, {pass, "alive"},
-			{fail, "draining 503"}, {drain, "draining"}, {pass, "draining"}, {undo, "alive"},
+			{fail, "draining 503"},
+			{undo, "draining 503"},
+			{pass, "alive"},
+			{fail, "draining 503"},
+			{drain, "draining"},
+			{pass, "draining"},
+			{undo, "alive"},
 		} {
 			patch(step[0]).is(200)
 			wantState(step[0], step[1])

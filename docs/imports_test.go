@@ -115,7 +115,7 @@ internal/tools/backdate: raftstore registry
 internal/tools/nemesis: internal/tools/* api api/wire clientsdk raftstore
 internal/cli/exit internal/cli/render: api/wire
 internal/cli/flagparse: internal/cli/*
-internal/cli/command: internal/cli/* api/wire clientsdk internal/secret
+internal/cli/command: internal/cli/* api/wire clientsdk internal/catalog internal/secret
 internal/cli/clitest: internal/cli/* internal/tools/testenv
 internal/cli/supervise:
 internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*

@@ -20,6 +20,15 @@ const (
 	Idle           // draining by choice, or held: neither healthy nor failed
 )
 
+// Drained returns the state of a lease of that service while it drains by choice. A drained machine is
+// still there, and its instances are judged by themselves.
+func Drained(service string) State {
+	if service == catalog.AgentService {
+		return Healthy
+	}
+	return Idle
+}
+
 // Lease is what the rules need of every lease.
 type Lease struct {
 	State     State

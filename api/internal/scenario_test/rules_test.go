@@ -74,6 +74,9 @@ func TestRules(t *testing.T) {
 		"a restart that dies before its check passes":     `up web-1 web-2 web-3; 1m; starting web-1; 5s; kill web-1; 1h; open: service web died 2/3`,
 		"an instance is replaced before its machine expires": `
 			agent db1; on db1 web-1; 1m; kill agent:db1; 2s; up web-2; 1m; open: machine db1 died 0/1`,
+		"a drained machine is there": `
+			agent db1; expect machine db1; 1m; drain agent:db1; 1h; news:
+			kill agent:db1; 1m; open: machine db1 died 0/1; agent db1; drain agent:db1; 5s; open:`,
 		"orderly takeovers are no crash loop":      `up app; 1m; drain app; up app; 1m; drain app; up app; 1m; drain app; up app; 1m; news:`,
 		"a draining holder holds its lock":         `contend cron:a; expect lock cron; 1m; drain cron:a; 1h; news:`,
 		"devices and clean stops are no incidents": `device chat-1; up web-1; 1m; kill chat-1; leave web-1; 1h; news:`,

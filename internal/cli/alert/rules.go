@@ -53,6 +53,8 @@ func (r *Rules) leaseOf(l *wire.Lease) incident.Lease {
 		seen.State = incident.Healthy
 	} else if l.Check != nil && r.alertsOn(wire.IncidentCritical, l.Owner) {
 		seen.State = incident.Critical
+	} else if l.State == "draining" && l.Check == nil {
+		seen.State = incident.Drained(l.Service)
 	}
 	return seen
 }

@@ -45,14 +45,16 @@ func (c *checker) health(ctx context.Context) error {
 	if len(c.results) > 0 {
 		c.last, c.pending, lastCounts = <-c.results, false, true
 	}
-	if !c.pending {
-		c.pending = true
-		go func() { c.results <- c.run() }()
+	isSlow := c.pending
+	if !isSlow {
+		c.begin()
 	}
 	deadline, _ := ctx.Deadline()
 	select {
 	case c.last = <-c.results:
-		c.pending = false
+		if c.pending = false; isSlow && c.last == nil { // so that the next call need not wait
+			c.begin()
+		}
 	case <-time.After(time.Until(deadline) * 3 / 4):
 		if !lastCounts {
 			return clientsdk.ErrHealthTimeout
@@ -63,6 +65,11 @@ func (c *checker) health(ctx context.Context) error {
 		return ctx.Err()
 	}
 	return c.last
+}
+
+func (c *checker) begin() {
+	c.pending = true
+	go func() { c.results <- c.run() }()
 }
 
 // run probes once.

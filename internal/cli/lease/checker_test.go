@@ -18,6 +18,7 @@ func TestALockNeedsAPassForEachRenewal(t *testing.T) {
 		for _, d := range []time.Duration{0, 2500 * time.Millisecond, time.Hour, 0} {
 			takes <- d
 		}
+		close(takes)
 		c := newChecker(func(ctx context.Context) error { return backoff.Wait(ctx, <-takes) }, 4*time.Second)
 		c.strict = true
 		defer c.stop()
@@ -37,6 +38,7 @@ func TestOnlyAPassKeepsAnInstanceRegistered(t *testing.T) {
 		takes := make(chan time.Duration, 2)
 		takes <- 0
 		takes <- time.Hour
+		close(takes)
 		c := newChecker(func(ctx context.Context) error { return backoff.Wait(ctx, <-takes) }, time.Minute)
 		for i, passes := range []bool{true, true, false, false} {
 			if i == 3 { // the command ends while the probe hangs

@@ -1,6 +1,8 @@
 package lease
 
 import (
+	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/url"
@@ -10,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
@@ -48,6 +51,9 @@ func (c *drainCommand) run(cmd *cobra.Command, r *command.Client, args []string)
 	}
 	// The holder's own token may undo a plain drain, but not a kept one.
 	err := c.withEpoch(c.setState)(cmd, r, args)
+	if exit.Code(err) == exit.NotAlive && !c.undo {
+		return fmt.Errorf("%w; with --keep, the drain applies when it registers", err)
+	}
 	if err == nil || !c.undo || cmd.Flags().Changed("epoch") {
 		return err
 	}
@@ -74,6 +80,8 @@ func (c *drainCommand) setState(cmd *cobra.Command, r *command.Client, args []st
 	}
 	if l.Check != nil {
 		defer cmd.PrintErrf("rollcall: %s keeps draining until its check passes\n", l.ID)
+	} else if c.undo && l.State != state {
+		defer cmd.PrintErrf("rollcall: %s may have another reason to drain: see rollcall why %s\n", l.ID, command.ShellWord(l.ID)+command.NSFlag(c.NS))
 	}
 	return c.Printf(cmd.OutOrStdout(), body, "%s is %s%s.\n", l.ID, l.State, c.IfWide(": epoch %d, revision %d", l.Epoch, l.Revision))
 }
@@ -83,12 +91,19 @@ func (c *drainCommand) keepDrain(cmd *cobra.Command, r *command.Client, id strin
 		Method: http.MethodPut, Path: wire.PathDrains + "/" + url.PathEscape(id), Body: wire.Drain{Reason: c.note.Reason, Author: c.note.Author},
 	})
 	if err != nil {
-		return err
+		return explainOlderNode(err)
 	}
 	if l, _ := fetchLiveLease(cmd.Context(), r, id); l == nil {
 		defer cmd.PrintErrf("rollcall: the cluster knows no lease %s: check the id, which is agent:NODE for a machine\n", id)
 	}
 	return c.Printf(cmd.OutOrStdout(), body, "%s is drained until rollcall drain %s --undo%s.\n", id, command.ShellWord(id), command.NSFlag(c.NS))
+}
+
+func explainOlderNode(err error) error {
+	if clientsdk.CodeOf(err) == wire.CodeNotFound {
+		return errors.New("this node is too old for kept drains: upgrade all nodes of the cluster")
+	}
+	return err
 }
 
 func newDrainsCmd() *cobra.Command {
@@ -99,7 +114,7 @@ func newDrainsCmd() *cobra.Command {
 	return c.Bind(&cobra.Command{Use: "drains", Short: "List the drains that were set with --keep"}, func(cmd *cobra.Command, r *command.Client, _ []string) error {
 		list, body, err := command.RequestJSON[wire.Drains](cmd.Context(), r, command.Request{Path: wire.PathDrains, Query: consistency.Query()})
 		if err != nil {
-			return err
+			return explainOlderNode(err)
 		}
 		if len(list.Drains) == 0 {
 			return c.Printf(cmd.OutOrStdout(), body, "Namespace %s has no kept drains.\n", c.NS)

@@ -28,7 +28,7 @@ func (r checkReporter) observe(err error) { notify.Latest(r.results, err) }
 // run reports until ctx ends. It repeats every failure, because an operator's drain may have hidden the
 // last one. Those of a command that is stopping are expected, and are left out.
 func (r checkReporter) run(ctx context.Context, lease *clientsdk.Lease, isStopping func() bool) {
-	for mayBeCritical, warned := false, false; ; {
+	for mayBeCritical, warned, last := false, false, ""; ; {
 		var failure error
 		select {
 		case <-ctx.Done():
@@ -38,6 +38,10 @@ func (r checkReporter) run(ctx context.Context, lease *clientsdk.Lease, isStoppi
 		check := wire.Check{Status: wire.CheckPassing}
 		if failure != nil {
 			check = criticalCheck(failure.Error())
+			if lease.TTL() == 0 && last != "" && last != check.Output { // the SDK reports only the first failure
+				fmt.Fprintln(r.errOut, "rollcall: not registered yet:", check.Output)
+			}
+			last = check.Output
 		}
 		if failure == nil && !mayBeCritical || failure != nil && (!lease.Valid() || isStopping()) {
 			continue

@@ -47,7 +47,7 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 		return header, c.Print(w, body, func(w io.Writer, wide bool) error {
 			l, err := command.DecodeResponse[wire.Lease](body)
 			if err == nil {
-				printExplanation(w, l, append(explainLock(ctx, r, l), explainJob(r.JobOf(ctx, l))...), c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
+				printExplanation(w, l, slices.Concat(r.ExplainDrain(ctx, l), explainLock(ctx, r, l), explainJob(r.JobOf(ctx, l))), c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
 			}
 			return err
 		})

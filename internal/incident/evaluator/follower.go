@@ -171,6 +171,8 @@ func leaseOf(o *registry.Outline) incident.Lease {
 		l.State = incident.Critical
 	case o.State == registry.Alive:
 		l.State = incident.Healthy
+	case o.State == registry.Draining:
+		l.State = incident.Drained(o.Service)
 	}
 	return l
 }
