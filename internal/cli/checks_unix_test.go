@@ -39,7 +39,7 @@ var checkSituations = []struct {
 	{name: "slow", pages: [3]string{"slow", "slow", "slow"}, run: [3]string{"in", "in", "in"}},
 	{name: "redirects", pages: [3]string{"to-200", "to-503", "to-200"}, run: [3]string{"in", "503 Service Unavailable", "in"}},
 	{name: "sick", pages: [3]string{"200", "503", "200"}, run: [3]string{"in", "503 Service Unavailable", "in"}},
-	{name: "hangs", pages: [3]string{"200", "hang", "200"}, run: [3]string{"in", "no response within 10s", "in"}, agent: [3]string{1: "Timeout"}},
+	{name: "hangs", pages: [3]string{"200", "hang", "200"}, run: [3]string{"in", "no response within 9s", "in"}, agent: [3]string{1: "Timeout"}},
 	{name: "hangs-up", pages: [3]string{"200", "abort", "200"}, run: [3]string{"in", "EOF", "in"}},
 	{name: "overloaded", pages: [3]string{"200", "429", "200"}, run: [3]string{"in", "429 Too Many Requests", "in"}, agent: [3]string{1: "in"}},
 	{name: "starts-late", pages: [3]string{"503", "503", "200"}, run: [3]string{"out", "out", "in"}},

@@ -18,7 +18,7 @@ var errCheckPending = errors.New("it has no response yet")
 type checker struct {
 	probe   clientsdk.Probe
 	timeout time.Duration
-	strict  bool        // it guards a lock, so each renewal needs a pass of its own
+	strict  bool        // it guards a lock, so each renewal needs a pass that no renewal has used
 	observe func(error) // gets each result at once
 
 	ctx     context.Context

@@ -133,7 +133,8 @@ func (c *runCommand) runChildUnderLease(ctx context.Context, r *command.Client, 
 	}
 	var stop *gracefulStop
 	if registration.Health != nil && !c.guarded() {
-		stop = newGracefulStop(newChecker(registration.Health, cmp.Or(c.ttl, wire.DefaultTTL)), r.Client, drain, c.stopTimeout)
+		limit := cmp.Or(c.ttl, wire.DefaultTTL) * 9 / 10 // so that a probe which hangs is reported before the lease expires
+		stop = newGracefulStop(newChecker(registration.Health, limit), r.Client, drain, c.stopTimeout)
 		registration.Health = stop.health
 	}
 	host, _ := netip.ParseAddr(registration.Address)
@@ -233,11 +234,12 @@ func (c *runCommand) reportLeaseStates(lease *clientsdk.Lease, granted chan<- st
 			fmt.Fprintf(c.errOut, "rollcall: %s is registered at %s: TTL %s\n", lease.ID(), strings.Join(c.Addr, ","), lease.TTL())
 		case s.State == clientsdk.Connected:
 			fmt.Fprintf(c.errOut, "rollcall: %s is connected again\n", lease.ID())
+		case errors.Is(s.Err, clientsdk.ErrLeft):
 		case s.State == clientsdk.Disconnected && epoch == 0 && !c.startsFirst():
 			// CMD was not started. awaitGrant returns the error, so it is not printed here, too.
 		case s.State == clientsdk.Disconnected && epoch == 0:
 			fmt.Fprintf(c.errOut, "rollcall: not registered yet: %v\n", s.Err)
-		case s.Err != nil && !errors.Is(s.Err, clientsdk.ErrLeft):
+		case s.Err != nil:
 			fmt.Fprintf(c.errOut, "rollcall: %s: %v\n", s.State, s.Err)
 		}
 	}
