@@ -195,7 +195,11 @@ func (u *update) planServiceLease() {
 		g.Spec.Meta = catalog.WithDrainMark(g.Spec.Meta, kept)
 	}
 	g.Draining, g.Spec.Check = byOperator || r.Drained, u.leaseCheck(l, node)
-	if !catalog.IsMarked(l) || main.ID != u.Stored.MainCheck().ID {
+	restarted := u.Stored != nil && u.Stored.Run != 0 && r.Run != u.Stored.Run
+	if restarted && catalog.IsMarked(l) {
+		u.endLease(u.public())
+	}
+	if restarted || !catalog.IsMarked(l) || main.ID != u.Stored.MainCheck().ID {
 		u.txn.Then = append(u.txn.Then, g)
 		return
 	}

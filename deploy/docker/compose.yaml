@@ -21,7 +21,7 @@ services:
   agent: # containers reach it at agent:8500 (Consul API) and agent:8600 (DNS)
     image: ${ROLLCALL_IMAGE:-rollcall:local}
     command: agent --addr rollcall --node docker --data-dir /data --docker-project ${COMPOSE_PROJECT_NAME:-docker}
-      --consul-addr :8500 --dns-addr :8600 --allowed-hosts agent --insecure
+      --consul-addr :8500 --dns-addr :8600 --advertise agent --insecure
     depends_on: [rollcall] # so that it stops first, and can leave
     labels: [rollcall.enable=false]
     environment: ["ROLLCALL_HTTP_ADDR=:8500"] # where the image's health check asks

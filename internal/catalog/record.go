@@ -68,6 +68,9 @@ type Record struct {
 	// Failure, in the record of an agent's service, says why the service has died. Its lease ends as
 	// failed with that reason, even if it had none yet.
 	Failure string `json:",omitempty"`
+	// Run tells the runs of a container apart. Each gets a lease of its own, even if the cluster has
+	// missed the stop between them, so that a slow start is no failure of a healthy instance.
+	Run int64 `json:",omitempty"`
 	// FromFile says that an agent has the service from a file. It never leaves the agent.
 	FromFile bool `json:",omitempty"`
 	// Container is set if an agent has the service from Docker. It never leaves the agent.

@@ -119,8 +119,8 @@ func (w *Watcher) endUnseen(ctx context.Context, r *run) error {
 // end forgets a run. With a failure, its record stays until the cluster has it.
 func (w *Watcher) end(r *run, name string, labels map[string]string, failure string) {
 	delete(w.runs, r.ID)
-	if failure == "" || len(w.ends) >= maxDeaths {
-		w.leave(r)
+	if failure == "" || len(w.deaths) >= maxDeaths {
+		w.withdraw(r)
 		return
 	}
 	w.cfg.Logger.Warn("a container has died", "container", name, "reason", failure)
@@ -135,7 +135,7 @@ func (w *Watcher) end(r *run, name string, labels map[string]string, failure str
 	// The check is for servers that do not know Failure.
 	checks := []catalog.Check{healthCheck(dead.Service.ID, catalog.Critical, failure)}
 	if w.put(r, catalog.Record{Service: dead.Service, Checks: checks, Failure: failure}) == nil {
-		w.hold(r.key)
+		w.deaths[r.key] = time.Now()
 	}
 }
 
@@ -153,7 +153,7 @@ func (w *Watcher) refresh(ctx context.Context, r *run, at int64) error {
 		return nil
 	}
 	if r.Started != 0 && r.Started != started { // nothing says how the earlier run has ended
-		w.leave(r)
+		w.withdraw(r)
 		r.StoppingAt, r.killed = 0, false
 	}
 	if at-r.StoppingAt > int64(stopAtMost+time.Duration(c.Config.StopTimeout)*time.Second) && c.Config.StopTimeout >= 0 { // it has ignored the signal
@@ -217,19 +217,14 @@ func (w *Watcher) register(r *run, name string, c, host *container) error {
 	if err := w.put(r, *record); err != nil {
 		return err
 	}
-	if delete(w.ends, key); old == nil && at.port == 0 {
+	if delete(w.deaths, key); old == nil && at.port == 0 {
 		w.cfg.Logger.Info("registered a container without a port; the label rollcall.port gives it one", "container", name)
 	}
 	return nil
 }
 
-// hold notes the end of a run. Each gets a time of its own, by which settle tells them apart.
-func (w *Watcher) hold(key string) {
-	w.ends[key] = slices.MaxFunc([]time.Time{time.Now(), w.ends[key].Add(1)}, time.Time.Compare)
-}
-
-// isHeld tells whether a key must stay as it is a little longer, so that the cluster learns of the end of its run.
-func (w *Watcher) isHeld(key string) bool { return time.Since(w.ends[key]) < holdAtMost }
+// isHeld tells whether a record must stay a little longer, so that the cluster learns of its death.
+func (w *Watcher) isHeld(key string) bool { return time.Since(w.deaths[key]) < holdAtMost }
 
 func healthCheck(name, status, output string) catalog.Check {
 	return catalog.Check{ID: "docker:" + name, Name: "Docker container", Type: "docker", Status: status, Output: output, FromFile: true}
@@ -286,15 +281,6 @@ func (w *Watcher) put(r *run, record catalog.Record) error {
 		r.key = key
 	}
 	return err
-}
-
-// leave ends the record of a run. The next run waits until the cluster knows that, or its first check
-// would look like a failure of this one.
-func (w *Watcher) leave(r *run) {
-	if r.key != "" && len(w.ends) < maxDeaths/2 {
-		w.hold(r.key)
-	}
-	w.withdraw(r)
 }
 
 func (w *Watcher) withdraw(r *run) {

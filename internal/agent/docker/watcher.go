@@ -58,7 +58,7 @@ type Watcher struct {
 	status Status
 
 	runs   map[string]*run      // by the id of the container
-	ends   map[string]time.Time // by key, since when the cluster may lack the end of a run
+	deaths map[string]time.Time // by key, since when a record has a Failure that the cluster may lack
 	cursor int64                // the events up to this time are handled
 	synced bool                 // the events from before the agent's start are handled
 }
@@ -69,10 +69,10 @@ func New(cfg Config) (*Watcher, error) {
 	if err != nil {
 		return nil, err
 	}
-	w := &Watcher{cfg: cfg, engine: e, runs: map[string]*run{}, ends: map[string]time.Time{}}
+	w := &Watcher{cfg: cfg, engine: e, runs: map[string]*run{}, deaths: map[string]time.Time{}}
 	for key, r := range cfg.Store.Snapshot().Records {
 		if r.Container != nil && r.Failure != "" {
-			w.ends[key] = time.Now()
+			w.deaths[key] = time.Now()
 		} else if r.Container != nil {
 			w.runs[r.Container.ID] = &run{Container: *r.Container, key: key}
 		}
@@ -143,8 +143,8 @@ func (w *Watcher) Run(ctx context.Context) {
 		due.Reset(retryAfter)
 	}
 	for {
-		if flushing == nil && len(w.ends) > 0 {
-			flushing = maps.Clone(w.ends)
+		if flushing == nil && len(w.deaths) > 0 {
+			flushing = maps.Clone(w.deaths)
 			running.Go(func() { flushed <- w.flush(ctx) })
 		}
 		var err error
@@ -227,8 +227,8 @@ func (w *Watcher) flush(ctx context.Context) bool {
 // settle removes the records of deaths that the cluster has, and registers the runs that waited for that.
 func (w *Watcher) settle(ctx context.Context, deaths map[string]time.Time, flushed bool) (err error) {
 	for key, since := range deaths {
-		if flushed && w.ends[key].Equal(since) {
-			delete(w.ends, key)
+		if flushed && w.deaths[key].Equal(since) {
+			delete(w.deaths, key)
 			remove(w.cfg.Store, key, func(r *catalog.Record) bool { return r.Failure != "" })
 		}
 	}

@@ -257,19 +257,3 @@ func TestAContainerThatIgnoresItsStopSignalReturns(t *testing.T) {
 		b.expect(time.Second, "", "a: exit code 4")
 	})
 }
-
-// Otherwise the cluster would see a healthy instance turn critical, which is an incident at once.
-func TestARestartIsPublishedAsALeaveAndAStart(t *testing.T) {
-	inBubble(t, func(b *bench) {
-		b.create("a", "", web, "rollcall.check.tcp=true")
-		b.play("a", "start")
-		b.expect(time.Second, "a critical()")
-		b.stop()
-		b.play("a", "kill=15 die=143 start")
-		b.must(b.startAgent())
-		if got := b.describe(); got != "" {
-			t.Errorf("the first records to be published are %q", got)
-		}
-		b.expect(time.Second, "a critical()")
-	})
-}

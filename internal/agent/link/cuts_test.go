@@ -264,3 +264,23 @@ func TestDrainsOutlastACut(t *testing.T) {
 		}
 	})
 }
+
+func TestEachRunOfAContainerGetsItsOwnLease(t *testing.T) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
+		a, key := c.startAgent("m1"), catalog.ServiceKey("m1", "web")
+		for _, r := range []catalog.Record{{Run: 1}, {Run: 2, Checks: []catalog.Check{{ID: "up", Status: catalog.Critical}}}, {Run: 2, Failure: "exit code 3"}} {
+			r.Service = &catalog.Service{ID: "web", Service: "web"}
+			a.put(key, &r)
+			a.flush()
+		}
+		var history []string
+		for _, e := range must(c.admin.History(c.t.Context(), "web@m1", 0, clientsdk.Linearizable)) {
+			if history = append(history, e.Type); e.Certificate != nil && e.Certificate.Failed {
+				history = append(history, e.Certificate.Reason)
+			}
+		}
+		if got, want := strings.Join(history, ", "), "left, exit code 3, registered, left, registered"; got != want {
+			t.Errorf("the history, newest first, is %q, want %q", got, want)
+		}
+	})
+}

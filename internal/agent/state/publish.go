@@ -43,6 +43,9 @@ func publicRecord(r *catalog.Record) *catalog.Record {
 		return nil
 	}
 	r = copyChecks(r)
+	if r.Container != nil {
+		r.Run = r.Container.Started
+	}
 	r.ByAgent, r.FromFile, r.Container = true, false, nil
 	for i := range r.Checks {
 		c := &r.Checks[i]

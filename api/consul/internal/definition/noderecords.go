@@ -58,7 +58,7 @@ func parseNodeRecord(node, key string, data []byte) (*catalog.Record, error) {
 	case (r.Service == nil) == (r.Node == nil):
 		err = errors.New("want either a Service or a Node")
 	case r.Service != nil:
-		r.Failure, err = wire.FitReason(given.Failure), normalizeService(r.Service)
+		r.Failure, r.Run, err = wire.FitReason(given.Failure), given.Run, normalizeService(r.Service)
 		wantKey, mostChecks = catalog.ServiceKey(node, r.Service.ID), catalog.MaxChecks
 	case !isAddress(r.Node.Address) || len(r.Node.Meta) > maxMeta:
 		err = fmt.Errorf("want an address that clients can reach, and at most %d pairs of meta", maxMeta)
