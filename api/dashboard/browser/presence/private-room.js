@@ -84,6 +84,7 @@ function bodiesFor({ member, device, ownID, joins, filters, views }, id) {
     ackMessages: [{ epoch, up_to: 1 }],
     nackMessages: [{ epoch, ids: [randomUUID()] }],
     requeueMessage: [{}],
+    keepDrain: [{}],
     dismissIncident: [{}],
     setSilence: [{ name: member.id, for_ms: 1000 }],
     declareExpectations: [{ expectations: [], prune: true }],
