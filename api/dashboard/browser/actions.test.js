@@ -12,7 +12,7 @@ test('drain, undo and evict ask first, and never touch a newer lease', async (t)
   await tab.visit('#/lease/pay-1', /^pay-1 is alive/);
 
   await tab.button('Drain…').click();
-  await tab.expectText('dialog', /^Drain pay-1\? Namespace default, service pay .* The drain ends with the lease: .* It is the last alive instance of pay\./);
+  await tab.expectText('dialog', /^Drain pay-1\? Namespace default, service pay .* If it restarts, it is back in service; .* It is the last alive instance of pay\./);
   await tab.expectAccessible();
   await tab.page.keyboard.press('Enter'); // Cancel has the focus.
   await tab.expectText('button:focus', 'Drain…');
