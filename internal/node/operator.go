@@ -31,13 +31,13 @@ func (n *Node) raiseRules(ctx context.Context) (uint32, error) {
 		raised leader.RaisedRules
 		err    error
 	)
+	id, _ := n.store.Leader()
 	if link := n.uplink.Link(); link == nil {
 		raised, err = n.leader.RaiseRules(ctx)
-	} else if err = link.Ask(ctx, leader.AskRaiseRules, nil, &raised); err != nil {
-		id, _ := n.store.Leader()
-		if level, said := n.port.KnownRules(id); said && level < registry.LatestRules {
-			raised.Blockers = []string{peer.NodeOf(id)} // it does not know the query
-		}
+	} else if level, said := n.port.KnownRules(id); said && level < registry.LatestRules {
+		raised.Blockers = []string{peer.NodeOf(id)} // it would take its own level for the latest
+	} else {
+		err = link.Ask(ctx, leader.AskRaiseRules, nil, &raised)
 	}
 	if len(raised.Blockers) > 0 {
 		return 0, wire.NewProblem(wire.CodeInvalidRequest, fmt.Sprintf("the rules level cannot rise while nodes have an older or unknown version (%s): "+
