@@ -13,7 +13,8 @@ import (
 // older nodes would remove it.
 var drainMark = registry.Pair{Key: "drained-by", Value: "operator"}
 
-// keptMark replaces drainMark while the drain is kept, so that an end record does not outlast that.
+// keptMark replaces drainMark while the drain is kept. A new lease inherits drainMark from the end record,
+// but not keptMark, so the operator can undo a kept drain while the service has no lease.
 var keptMark = registry.Pair{Key: drainMark.Key, Value: "operator, kept"}
 
 // Drains tells whether a lease drains, also while it is held. l may be nil.

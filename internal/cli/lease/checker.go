@@ -26,7 +26,7 @@ type checker struct {
 	running sync.Mutex // held while a probe runs
 	results chan error
 
-	// Only health uses these, which the SDK never calls twice at once.
+	// Only health uses these fields. The SDK never calls it concurrently.
 	pending bool
 	last    error
 }
@@ -38,8 +38,8 @@ func newChecker(p clientsdk.Probe, limit time.Duration) *checker {
 	return c
 }
 
-// health is a Registration.Health. If it cannot await a probe, it returns the last result. A pass
-// counts for at most one more renewal that way, so a probe that hangs stops the renewals.
+// health is a Registration.Health. If the probe outlasts the call, health returns the previous result.
+// It reuses a pass for at most one renewal, so a probe that hangs stops the renewals.
 func (c *checker) health(ctx context.Context) error {
 	lastCounts := !c.strict && !c.pending
 	if len(c.results) > 0 {

@@ -22,11 +22,11 @@ type checkReporter struct {
 	errOut  io.Writer
 }
 
-// observe takes a result. It is for one goroutine at a time.
+// observe takes a result. Calls must not be concurrent.
 func (r checkReporter) observe(err error) { notify.Latest(r.results, err) }
 
-// run reports until ctx ends. It repeats every failure, because an operator's drain may have hidden the
-// last one. Those of a command that is stopping are expected, and are left out.
+// run reports until ctx ends. It reports every failure, because an operator's drain clears the check of
+// the lease. It skips the failures of a command that is stopping.
 func (r checkReporter) run(ctx context.Context, lease *clientsdk.Lease, isStopping func() bool) {
 	for mayBeCritical, warned, last := false, false, ""; ; {
 		var failure error
@@ -77,8 +77,8 @@ func (c *runCommand) endWithoutLease(r *command.Client, reg clientsdk.Registrati
 	}
 }
 
-// recordFailure makes an end record. Only a lease can fail, so it
-// registers one that gets no traffic. It does not take the id from a predecessor that still runs.
+// recordFailure registers a critical lease, which gets no traffic, and ends it as failed. It does not
+// take the id from a predecessor that still runs.
 func (c *runCommand) recordFailure(ctx context.Context, r *command.Client, reg clientsdk.Registration) error {
 	lease := wire.Registration{
 		Service: reg.Service, Tags: reg.Tags, Meta: reg.Meta, Owner: reg.Owner, Parent: reg.Parent,

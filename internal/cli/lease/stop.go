@@ -86,7 +86,8 @@ func (s *gracefulStop) follow(ctx context.Context, lease *clientsdk.Lease, inter
 	}
 }
 
-// setDrained reports whether the state is settled. It does not adopt an operator's drain, which it would undo later.
+// setDrained drains the lease or ends its drain, and returns false if the caller should try again. It also
+// returns false for a lease that an operator has drained, so that the caller does not undo that drain later.
 func (s *gracefulStop) setDrained(ctx context.Context, lease *clientsdk.Lease, drained bool) bool {
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
@@ -98,5 +99,5 @@ func (s *gracefulStop) setDrained(ctx context.Context, lease *clientsdk.Lease, d
 		}
 	}
 	_, err := lease.Update(ctx, wire.Patch{State: &state})
-	return err == nil || clientsdk.IsInvalid(err) // the drain is kept
+	return err == nil || clientsdk.IsInvalid(err) // the cluster refuses to end a kept drain
 }
