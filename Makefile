@@ -91,7 +91,10 @@ lint: lint-go ## golangci-lint on all modules and build tags (see .golangci.yml)
 		echo 'shellcheck is not installed: the shell scripts were not checked'; test -z "$$CI"; \
 	fi
 
+# Cached findings hold absolute paths, so checkouts cannot share a cache: the exclusions of
+# .golangci.yml would look for their lines in another directory.
 .PHONY: lint-go
+lint-go: export GOLANGCI_LINT_CACHE := $(CURDIR)/dist/golangci-lint
 lint-go:
 	$(RUN_GOLANGCI) run --build-tags e2e,e2e_docker,clients,deploy
 	$(RUN_GOLANGCI) run --build-tags failpoint,planted,e2e $(sort $(call tagged,failpoint,*.go) $(call tagged,planted,*.go))
