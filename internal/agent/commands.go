@@ -33,7 +33,7 @@ func (f files) findCommands(enabled bool) (commands [][]string, err error) {
 	return commands, err
 }
 
-// commandList has the commands of the files. No other runs, whatever the data directory has.
+// commandList has the commands of the files. The agent runs no other command, even if its data directory has one.
 type commandList struct {
 	mu   sync.Mutex
 	list [][]string

@@ -77,7 +77,7 @@ func (w *Watcher) handle(ctx context.Context, e event) (err error) {
 // explainExit returns the failure that a die event shows, or "" for a clean leave.
 func (w *Watcher) explainExit(ctx context.Context, r *run, die event) string {
 	code, _ := strconv.Atoi(die.Actor.Attributes["exitCode"])
-	if code == 0 || r.StoppingAt != 0 || !w.synced && r.Started == 0 { // the last is history that the agent never knew
+	if code == 0 || r.StoppingAt != 0 || !w.synced && r.Started == 0 { // the last case is a run that ended before the agent knew of it
 		return ""
 	}
 	if r.killed {
@@ -203,7 +203,7 @@ func (w *Watcher) register(r *run, name string, c, host *container) error {
 				p.Status = catalog.Passing
 			}
 		}
-	case health.Status == "starting" && old == nil: // likewise
+	case health.Status == "starting" && old == nil: // a critical record would open an incident
 		return nil
 	case health.Status == "starting" && old.IsCritical(): // an engine with live-restore has started its checks over
 		return nil

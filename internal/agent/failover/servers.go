@@ -180,7 +180,7 @@ func (s *Servers) check(ctx context.Context, suspected bool) (found bool) {
 			clusterLives = true
 		}
 	}
-	if foreign != nil && !clusterLives && ctx.Err() == nil { // the cluster was built anew
+	if foreign != nil && !clusterLives && ctx.Err() == nil { // a new cluster has replaced the known one
 		s.use(*foreign, true)
 		return true
 	}
@@ -279,8 +279,8 @@ func (s *Servers) use(r report, suspected bool) {
 	}
 }
 
-// learn takes the servers of a report, if the agent reaches that server without a proxy. Others may
-// not be meant for it then. A tunnel has the same loopback address at both ends, but another source.
+// learn takes the servers of a report, if the agent reaches that server without a proxy. Behind a proxy, the
+// agent may not be meant to reach the nodes. A tunnel has the same loopback address at both ends, but another source.
 func (s *Servers) learn(r report) {
 	sameMachine := r.remote.Addr().IsLoopback()
 	direct := r.remote.IsValid() && r.remote == parseSocket(r.LocalAddr) && (!sameMachine || r.local == parseSocket(r.RemoteAddr))
