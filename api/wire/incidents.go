@@ -30,6 +30,18 @@ const (
 	OutcomeWithdrawn = "withdrawn" // the broken Expectation was deleted, or the node was removed
 )
 
+// The severities of an Incident.
+const (
+	SeverityCritical = "critical" // an outage has outlasted its grace
+	SeverityWarning  = "warning"
+)
+
+// The sources of an Incident that is not about the health of its subject.
+const (
+	SourceReceiver    = "receiver"    // a receiver of notifications fails; the kind is SubjectNode
+	SourceCertificate = "certificate" // a checked certificate expires soon; the kind is SubjectInstance
+)
+
 // Subject is what an incident or an expectation is about.
 type Subject struct {
 	Kind string `json:"kind"`
@@ -44,6 +56,13 @@ type Incident struct {
 	Service string  `json:"service,omitempty"` // the subject, or the service that it belongs to
 	Cause   string  `json:"cause"`             // of its beginning; it never changes
 	Summary string  `json:"summary"`           // one sentence: what is wrong, or how it ended
+
+	// Severity is SeverityCritical during an outage, and after the end of an incident that had one.
+	Severity string `json:"severity,omitempty"`
+	Source   string `json:"source,omitempty"`
+	// Machines and Tags are those of the instances that the subject lacks, and in an outage also of the others.
+	Machines []string `json:"machines,omitempty"`
+	Tags     []string `json:"tags,omitempty"`
 
 	Since   Time   `json:"since"`
 	EndedAt Time   `json:"ended_at,omitempty"`

@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -43,13 +44,16 @@ func (e *Engine) Adopt(in *Incident, lacking int) {
 	}
 	in = in.Clone()
 	m := &in.Memo
-	m.Floor, m.Undeclared = s.count(), s.expected == nil
-	if m.Began, m.FailedAt, m.Had, m.Worst = e.now, e.now, s.healthy.now+lacking, lacking; in.Wanted > 0 {
+	if m.Floor, m.FailedAt, m.Had, m.Worst = s.count(), e.now, s.healthy.now+lacking, lacking; in.Wanted > 0 {
 		m.Had = min(m.Had, in.Wanted)
 	}
 	for i := range in.Failures {
 		in.Failures[i].isNews = in.Failures[i].Reported == 0
+		in.Lacks.push(in.Failures[i].member(), e.now)
 	}
+	in.Healthy, in.Declared = s.count(), s.minimum() > 0
+	in.Wanted = cmp.Or(s.minimum(), in.Wanted)
+	in.inferOutage()
 	e.attach(s, in)
 	e.changed[in.ID] = in
 }

@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -51,6 +52,8 @@ func describeEnd(c *Change, at wire.Time) string {
 	d := &c.Details
 	who, when := describeInstance(c.ID, c.Before.Service, d), at.Time().Format(time.DateTime)+" UTC"
 	switch {
+	case c.End == Left:
+		return fmt.Sprintf("%s was stopped at %s, just after its return", who, when)
 	case c.End == Replaced:
 		return fmt.Sprintf("%s keeps restarting: it registered again without having left, most recently at %s", who, when)
 	case d.WithParent && d.Parent != "":
@@ -80,7 +83,12 @@ func describeCritical(id string, a *criticalCheck) string {
 }
 
 // Title names the subject, as in "machine db1".
-func (in *Incident) Title() string { return in.Subject.Kind + " " + in.Subject.Name }
+func (in *Incident) Title() string {
+	if in.Finding.Source == wire.SourceCertificate {
+		return "certificate of " + in.Subject.Name
+	}
+	return cmp.Or(in.Finding.Source, in.Subject.Kind) + " " + in.Subject.Name
+}
 
 // Summary says in one sentence what is wrong, or how the incident ended and how long it lasted. It begins
 // with Title. In an open incident, what precedes the first ": " can stand alone as a headline.
@@ -101,6 +109,8 @@ func (in *Incident) describeTrouble() string {
 	switch kind := in.Subject.Kind; {
 	case in.Cause == wire.IncidentOverflow:
 		return "has too many open incidents: this one stands for " + words.Count(len(in.Failures)+in.Unlisted, "more failure")
+	case in.Finding.Source != "" && in.Healthy == 0:
+		return in.Finding.Text
 	case kind == wire.SubjectService && in.Healthy < in.Wanted:
 		state := "degraded"
 		if in.Healthy == 0 {
@@ -115,7 +125,7 @@ func (in *Incident) describeTrouble() string {
 		return "is degraded: " + latest.ID + " failed its check"
 	case in.Healthy >= in.Wanted && in.IsFlapping():
 		return "is flapping"
-	case in.Healthy >= in.Wanted || in.Memo.Finished:
+	case in.Healthy >= in.Wanted || in.Memo.Ending != "":
 		return "is recovering"
 	case kind == wire.SubjectNode:
 		return "of the cluster is unreachable"
@@ -123,7 +133,7 @@ func (in *Incident) describeTrouble() string {
 		return "is late"
 	case latest.Result == wire.RunHung:
 		return "is hung"
-	case latest.Cause == wire.IncidentMissing || latest.BackAt != 0 || in.Memo.WasWell: // it came back, and has left since
+	case latest.Cause == wire.IncidentMissing || latest.BackAt != 0: // it came back, and has left since
 		return "is missing"
 	case latest.Cause == wire.IncidentCritical:
 		return "failed its check"
@@ -149,6 +159,10 @@ func (in *Incident) describeOutcome() string {
 		return "ran again and stopped cleanly"
 	case in.Outcome != wire.OutcomeRecovered: // from a later version
 		return "has ended"
+	case in.Finding.Source == wire.SourceCertificate:
+		return "was renewed or removed"
+	case in.Finding.Source != "":
+		return "has stopped failing"
 	case kind == wire.SubjectService:
 		return "has recovered with " + words.Count(in.Healthy, "healthy instance")
 	case kind == wire.SubjectLock:

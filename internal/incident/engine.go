@@ -18,10 +18,6 @@ const (
 	DefaultMaxOpenPer = 1_000
 )
 
-// ReservedOpen is how many incidents a namespace may open even when others have used up Config.MaxOpen.
-// All such incidents together are at most as many again.
-const ReservedOpen = 20
-
 // Config has the settings of an Engine. Zero means the default, except for Grace.
 type Config struct {
 	// Grace is how long a new instance may be critical, an expectation may be broken, and a
@@ -32,7 +28,10 @@ type Config struct {
 	// MaxListedAll, unless it is 0, limits them in all open incidents. Beyond it, each lists one.
 	MaxListedAll int
 	// MaxOpen and MaxOpenPer limit the open incidents of undeclared subjects, in all and per namespace.
+	// Subjects that are down may open as many again beside the others.
 	MaxOpen, MaxOpenPer int
+	// Members, unless it is nil, returns some of the present instances of a subject, or else its last one.
+	Members func(ns string, about wire.Subject) []Member
 }
 
 // Progress is what an Engine must remember besides its incidents.
@@ -58,8 +57,8 @@ type Engine struct {
 	agentsHeard recent[int64]    // when the agents that have expired were last heard from
 	silences    silences
 
-	open      map[string]int // the number of records of undeclared subjects, by namespace
-	allOpen   int
+	open      map[string]usage // by namespace
+	allOpen   usage
 	allListed int                  // failures
 	changed   map[uint64]*Incident // since the last Take; nil for a hidden record that was dropped
 	// postponed has the subjects whose records have changed only in their counts. They wait for a step with free
@@ -77,8 +76,9 @@ type subject struct {
 
 	expected   *wire.Expectation
 	declaredAt int64
-	isOverdue  bool      // a shortage at the first evaluation gets no grace
-	departed   []Failure // see followDeparture
+	isOverdue  bool // a shortage at the first evaluation gets no grace
+	lacks      Lacks
+	finding    *Found
 
 	incident         *Incident
 	listed           map[string]int // by id: the index in incident.Failures
@@ -88,8 +88,9 @@ type subject struct {
 	due         int64 // of its next timer; 0 for none
 	isDirty     bool
 	isPostponed bool
-	hasNews     bool // an unlisted failure has yet to be stamped
-	hasFallen   bool // likewise, a new low
+	hasNews     bool  // an unlisted failure has yet to be stamped
+	hidesOutage bool  // likewise, a subject that is down, in an overflow
+	counted     usage // see account
 }
 
 // criticalCheck is an instance whose check is critical.
@@ -104,20 +105,22 @@ type criticalCheck struct {
 func New(cfg Config) *Engine {
 	cfg.MaxListed = cmp.Or(cfg.MaxListed, DefaultMaxListed)
 	cfg.MaxOpen, cfg.MaxOpenPer = cmp.Or(cfg.MaxOpen, DefaultMaxOpen), cmp.Or(cfg.MaxOpenPer, DefaultMaxOpenPer)
-	return &Engine{cfg: cfg, now: 1, subjects: map[key]*subject{}, open: map[string]int{}, changed: map[uint64]*Incident{}}
+	return &Engine{cfg: cfg, now: 1, subjects: map[key]*subject{}, open: map[string]usage{}, changed: map[uint64]*Incident{}}
 }
 
 // Restore adds a stored record, open or ended. Call it before the replay, so that the engine follows
 // the record's subject.
 func (e *Engine) Restore(in *Incident) {
-	s := e.subject(keyOf(in.NS, in.Subject))
+	s := e.subject(in.key())
 	if !in.IsOpen() {
 		if in.Memo.FailedAt > s.previous.FailedAt {
 			s.previous, s.previousFailures = in.Memo, in.Failures
 		}
 		return
 	}
-	e.attach(s, in.Clone())
+	if e.attach(s, in.Clone()); in.Finding.Source != "" { // it stands until SetFindings says otherwise
+		s.setFinding(&Found{Finding: in.Finding, Subject: in.Subject, Member: Member{Service: in.Service}}, e.now)
+	}
 }
 
 // Start ends the replay of the past. The engine opens and ends incidents from then on.
@@ -129,6 +132,10 @@ func (e *Engine) Start(p Progress) {
 				heap.Push(&e.timers, timer{due, s, id})
 			}
 		}
+		if in := s.incident; in != nil && len(in.Lacks.Absent) > 0 { // the replay may have missed some
+			s.lacks = in.Lacks
+		}
+		e.account(s)
 		e.touch(s)
 	}
 }
@@ -249,7 +256,7 @@ func (e *Engine) Withdraw(ns string, about wire.Subject) {
 
 // Dismiss ends an open incident, unless it has had more failures than the given record, and reports whether it did.
 func (e *Engine) Dismiss(in *Incident, d wire.Dismissal) bool {
-	s := e.subjects[keyOf(in.NS, in.Subject)]
+	s := e.subjects[in.key()]
 	if s == nil || s.incident == nil || s.incident.ID != in.ID || s.incident.Hidden || s.incident.Memo.Count > in.Memo.Count {
 		return false
 	}
@@ -257,7 +264,7 @@ func (e *Engine) Dismiss(in *Incident, d wire.Dismissal) bool {
 	e.end(s, wire.OutcomeDismissed)
 	if s.count() < s.minimum() && s.expected.CreatedAt <= d.At { // a hidden record keeps the shortage from opening the next incident
 		mute := e.begin(s, wire.IncidentMissing)
-		mute.Hidden, mute.Wanted, mute.Memo.Floor = true, s.minimum(), s.count()
+		mute.Hidden, mute.Healthy, mute.Wanted, mute.Memo.Floor = true, s.count(), s.minimum(), s.count()
 	}
 	e.touch(s)
 	return true
@@ -328,9 +335,13 @@ type timer struct {
 // timers is a heap.
 type timers []timer
 
-func (t timers) Len() int           { return len(t) }
-func (t timers) Less(i, j int) bool { return t[i].due < t[j].due }
-func (t timers) Swap(i, j int)      { t[i], t[j] = t[j], t[i] }
+func (t timers) Len() int      { return len(t) }
+func (t timers) Swap(i, j int) { t[i], t[j] = t[j], t[i] }
+
+// Less puts a critical check before the shortage that it has caused.
+func (t timers) Less(i, j int) bool {
+	return t[i].due < t[j].due || t[i].due == t[j].due && t[i].id != "" && t[j].id == ""
+}
 
 func (t *timers) Push(x any) {
 	if next, ok := x.(timer); ok {

@@ -46,7 +46,7 @@ func (s *subject) tolerance() int {
 
 // wanted returns with how many healthy instances the subject of an incident has recovered.
 func (s *subject) wanted() int {
-	if s.minimum() > 0 || s.kind != wire.SubjectService {
+	if s.minimum() > 0 || s.kind != wire.SubjectService || s.incident == nil {
 		return max(s.minimum(), 1)
 	}
 	return max(s.incident.Memo.Had, 1)
@@ -83,24 +83,26 @@ func (e *Engine) evaluate(s *subject) {
 	if e.subjects[s.key] != s {
 		return
 	}
-	e.checkShortage(s)
+	e.showFinding(s)
+	fallen := e.checkShortage(s)
 	if in := s.incident; in != nil {
 		if in.Hidden && in.Memo.Count > s.tolerance() {
-			in.Memo.Floor = min(in.Memo.Floor, s.count())
 			e.reveal(in)
+			fallen = e.checkShortage(s) // a job has no grace
 		}
 		if healthy, wanted := s.count(), s.wanted(); in.Healthy != healthy || in.Wanted != wanted || in.Declared != (s.minimum() > 0) {
 			in.Healthy, in.Wanted, in.Declared = healthy, wanted, s.minimum() > 0
 			e.postpone(s)
 		}
 		e.confirmReturns(s)
-		e.report(s)
+		e.report(s, fallen, e.checkCrashLoop(s))
 		if outcome, at := e.nextEnd(s); outcome != "" && at <= e.now {
 			e.end(s, outcome)
-		} else if outcome != "" {
+		} else if e.checkRecovery(s); outcome != "" {
 			e.wake(s, at)
 		}
 	}
+	e.account(s)
 	s.isOverdue = false
 	e.forgetIfIdle(s)
 }
@@ -140,32 +142,38 @@ func (e *Engine) nextEnd(s *subject) (outcome string, at int64) {
 		return "", 0
 	case m.Count == 0 && s.minimum() == 0:
 		return wire.OutcomeWithdrawn, e.now
-	case m.Finished && len(s.critical) > 0:
+	case m.Ending != "" && len(s.critical) > 0:
 		return "", 0
-	case m.Finished && m.Paused:
-		return wire.OutcomePaused, m.FailedAt + settleMS
-	case m.Finished && in.Subject.Kind == wire.SubjectJob:
-		return wire.OutcomeRetired, m.FailedAt + settleMS
-	case m.Finished:
-		return wire.OutcomeFinished, m.FailedAt + holdMS(in)
+	case m.Ending == wire.OutcomeFinished:
+		return m.Ending, m.FailedAt + holdMS(in)
+	case m.Ending != "":
+		return m.Ending, m.FailedAt + settleMS
 	case !s.hasEnough():
 		return "", 0
 	}
-	since, hold := s.reachedAt(s.wanted()), holdMS(in)
-	switch {
-	case in.Hidden && m.Count == 0:
-		return wire.OutcomeRecovered, since + settleMS
-	case in.Hidden && in.Subject.Kind != wire.SubjectJob:
-		hold = flapHoldMS // so that the failures of a crash loop add up
-	}
-	at = max(since, m.FailedAt) + hold
-	if !allHealthy(in) { // others stand in for the failed ones
-		at = max(at, since+e.graceMS(s), m.GhostsEnd)
-	}
-	if at <= e.now && e.hasCriticalFailure(s) {
+	if at = e.recoveryDue(s, s.wanted(), holdMS(in)); at <= e.now && e.hasCriticalFailure(s) {
 		return "", 0
 	}
 	return wire.OutcomeRecovered, at
+}
+
+// recoveryDue returns when a count of at least n, which the subject has now, becomes evidence. hold is
+// how long it must last at least.
+func (e *Engine) recoveryDue(s *subject, n int, hold int64) int64 {
+	in := s.incident
+	m, since := &in.Memo, s.reachedAt(n)
+	switch {
+	case in.Hidden && m.Count == 0:
+		return since + settleMS
+	case in.Hidden && in.Subject.Kind != wire.SubjectJob:
+		hold = flapHoldMS // so that the failures of a crash loop add up
+	}
+	at := max(since, m.FailedAt) + hold
+	if allHealthy(in) {
+		return at
+	}
+	// Others stand in for the failed ones. Those that died with them count as healthy for another TTL.
+	return max(at, since+e.graceMS(s), m.FailedAt+min(m.TTLMS, flapHoldMS)+settleMS)
 }
 
 // allHealthy reports whether every id that failed is known to be healthy again.
@@ -181,7 +189,7 @@ func allHealthy(in *Incident) bool {
 // hasCriticalFailure reports whether a check that failed during the incident is still critical.
 func (e *Engine) hasCriticalFailure(s *subject) bool {
 	for id, a := range s.critical {
-		if s.incident.Memo.Began <= a.due && a.due <= e.now || s.listsCritical(id) {
+		if s.incident.Since <= e.wall(a.due) && a.due <= e.now || s.listsCritical(id) {
 			return true
 		}
 	}
@@ -191,7 +199,7 @@ func (e *Engine) hasCriticalFailure(s *subject) bool {
 // forgetOldRounds ends a series of failures after a quiet time.
 func (e *Engine) forgetOldRounds(m *memo) {
 	if e.now-m.FailedAt > flapMemoryMS {
-		m.Rounds, m.Worst, m.Lows = 0, 0, 0
+		m.Rounds, m.Worst = 0, 0
 	}
 }
 
@@ -199,47 +207,44 @@ func (e *Engine) forgetOldRounds(m *memo) {
 func (e *Engine) begin(s *subject, cause string) *Incident {
 	e.progress.LastID++
 	in := &Incident{ID: e.progress.LastID, NS: s.ns, Subject: wire.Subject{Kind: s.kind, Name: s.name}, Cause: cause, Since: e.wall(e.now)}
-	in.Memo = memo{Began: e.now, FailedAt: s.previous.FailedAt, Rounds: s.previous.Rounds, SeriesAt: s.previous.SeriesAt, Undeclared: s.expected == nil}
+	in.Lacks, in.Memo = s.lacks, memo{FailedAt: s.previous.FailedAt, Rounds: s.previous.Rounds, SeriesAt: s.previous.SeriesAt}
 	e.forgetOldRounds(&in.Memo)
 	if machine := machineOf(s.name); s.kind == wire.SubjectInstance && machine != "" {
 		in.Subject = wire.Subject{Kind: wire.SubjectMachine, Name: machine}
 	} else if s.kind == wire.SubjectService {
 		in.Service = s.name
-	} else if len(s.departed) > 0 {
-		in.Service = s.departed[0].Service
+	} else if len(s.lacks.Absent) > 0 {
+		in.Service = s.lacks.Absent[0].Service
 	}
 	e.attach(s, in)
+	e.showFinding(s)
 	e.changed[in.ID] = in
 	return in
+}
+
+// reveal makes an incident of a hidden record.
+func (e *Engine) reveal(in *Incident) {
+	if e.changed[in.ID] = in; in.Hidden {
+		in.Hidden = false
+		for i := range in.Failures {
+			in.Failures[i].isNews = in.Failures[i].BackAt == 0
+		}
+	}
 }
 
 func (e *Engine) attach(s *subject, in *Incident) {
 	s.incident = in
 	s.index()
 	e.allListed += len(in.Failures)
-	e.countOpen(in, 1)
-}
-
-func (e *Engine) countOpen(in *Incident, delta int) {
-	if !in.Memo.Undeclared {
-		return
-	}
-	if e.allOpen, e.open[in.NS] = e.allOpen+delta, e.open[in.NS]+delta; e.open[in.NS] == 0 {
-		delete(e.open, in.NS)
-	}
-}
-
-// hasCapacity reports whether an undeclared subject may open an incident.
-func (e *Engine) hasCapacity(ns string) bool {
-	return e.open[ns] < e.cfg.MaxOpenPer && (e.allOpen < e.cfg.MaxOpen || e.open[ns] < ReservedOpen && e.allOpen < 2*e.cfg.MaxOpen)
+	e.account(s)
 }
 
 // drop removes the record of a subject without a trace.
 func (e *Engine) drop(s *subject) {
 	e.changed[s.incident.ID] = nil
 	e.allListed -= len(s.incident.Failures)
-	e.countOpen(s.incident, -1)
 	s.incident, s.listed, s.hasNews = nil, nil, false
+	e.account(s)
 }
 
 // end ends the record of a subject. A hidden one leaves no trace.
@@ -255,14 +260,16 @@ func (e *Engine) end(s *subject, outcome string) {
 	} else {
 		in.Memo.Had = 0
 	}
+	e.endOutage(in, outcome, in.EndedAt)
+	in.Lacks.Absent = nil
 	s.previous, s.previousFailures, e.changed[in.ID] = in.Memo, in.Failures, in
 }
 
 // forgetIfIdle deletes a subject about which nothing needs to be remembered.
 func (e *Engine) forgetIfIdle(s *subject) {
 	switch {
-	case s.incident != nil || s.expected != nil || len(s.critical) > 0 || s.isDirty:
-	case s.kind != wire.SubjectInstance && s.healthy.now+s.others > 0:
+	case s.incident != nil || s.expected != nil && s.finding == nil || len(s.critical) > 0 || s.isDirty:
+	case s.kind != wire.SubjectInstance && s.finding == nil && s.healthy.now+s.others > 0:
 	case s.previous.Rounds > 0 && e.now <= s.previous.FailedAt+flapMemoryMS:
 		e.wake(s, s.previous.FailedAt+flapMemoryMS+1)
 	default:

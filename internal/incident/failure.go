@@ -45,15 +45,18 @@ func (e *Engine) Apply(c *Change) {
 		e.follow(e.subject(from), c, c.Before, c.After, cause, !byName, !byName)
 		return
 	}
+	if from == to && !wasMember && !isMember && c.Before.State == c.After.State {
+		return
+	}
 	if wasMember {
 		e.follow(e.subject(from), c, c.Before, Lease{}, cause, !byName, false)
 	} else if from != (key{}) && c.Before.State == Healthy {
-		e.countOther(from, -1)
+		e.followOther(e.subject(from), c, c.Before, Lease{})
 	}
 	if isMember {
 		e.follow(e.subject(to), c, Lease{}, c.After, "", false, !byName)
 	} else if to != (key{}) && c.After.State == Healthy {
-		e.countOther(to, 1)
+		e.followOther(e.subject(to), c, Lease{}, c.After)
 	}
 }
 
@@ -91,10 +94,15 @@ func (e *Engine) lastHeard(c *Change) int64 {
 	return heardAt
 }
 
-func (e *Engine) countOther(k key, delta int) {
-	s := e.subject(k)
-	if s.others += delta; delta > 0 {
-		s.othersRoseAt = e.now
+// followOther counts a machine or a job that joins or leaves the healthy leases of a service.
+func (e *Engine) followOther(s *subject, c *Change, before, after Lease) {
+	if after.State == Healthy {
+		s.others, s.othersRoseAt = s.others+1, e.now
+	} else {
+		s.others--
+	}
+	if s.minimum() > 0 {
+		e.followAbsence(s, c, before, after, false)
 	}
 	e.touch(s)
 }
@@ -119,26 +127,41 @@ func (e *Engine) follow(s *subject, c *Change, before, after Lease, cause string
 	case isHealthy && !wasHealthy:
 		s.healthy.add(1, e.now)
 	}
+	if cause == "" && e.abortsRepair(s, c) {
+		cause = wire.IncidentMissing
+	}
 	if cause != "" && chargesBefore && e.started {
 		f := e.newFailure(c, cause)
 		if s.incident == nil { // another subject may list it; see overflow
 			f.Text = describeEnd(c, f.At)
 		}
-		e.fail(s, f, before, c.Details, had, heardAt)
+		e.fail(s, f, before, c.End, c.Details.TTLMS, had, heardAt)
 		if i, listed := s.listed[f.ID]; listed && f.Text == "" { // most failures of a mass expiry are only counted
 			s.incident.Failures[i].Text = describeEnd(c, f.At)
 		}
 	}
 	e.followCheck(s, c, before, after, chargesAfter)
-	e.followDeparture(s, c, before, after)
+	e.followAbsence(s, c, before, after, cause != "")
 	if e.started && s.incident != nil {
 		e.followReturn(s, c, after)
 	}
 	e.touch(s)
 }
 
-// followCheck notes a critical check. It is a failure at once if the instance was healthy, and
-// otherwise after the grace, because a check is critical until it has passed once.
+// finishes reports whether the clean leave of a subject's last instance is the end of its work. Instances of a
+// service that serve an address, or are drained first, were stopped instead.
+func (s *subject) finishes(c *Change) bool {
+	return s.kind != wire.SubjectService || !c.Before.Addressed && c.Before.State == Healthy
+}
+
+// abortsRepair reports whether a change stops the last instance of a service within the grace after its return.
+func (e *Engine) abortsRepair(s *subject, c *Change) bool {
+	return c.End == Left && s.incident == nil && s.count()+s.minimum() == 0 && !s.finishes(c) &&
+		s.previous.Had > 0 && e.now < s.previous.FailedAt+e.graceMS(s) && s.failedBefore(c.ID)
+}
+
+// followCheck notes a critical check. It is a failure at once if the instance was healthy, unless a grace is
+// declared. Otherwise it is one after the grace, because a check is critical until it has passed once.
 func (e *Engine) followCheck(s *subject, c *Change, before, after Lease, charges bool) {
 	if after.State != Critical {
 		delete(s.critical, c.ID)
@@ -159,10 +182,10 @@ func (e *Engine) followCheck(s *subject, c *Change, before, after Lease, charges
 		a.had = s.healthy.now + 1
 	}
 	s.critical[id] = a
-	switch turned := before.State == Healthy && c.End == NotEnded; {
+	switch turned := before.State == Healthy && c.End == NotEnded && (s.expected == nil || s.expected.GraceMS == 0); {
 	case turned && e.started:
 		a.due = e.now
-		e.fail(s, e.newCritical(id, a), after, a.details, a.had, e.now)
+		e.fail(s, e.newCritical(id, a), after, NotEnded, a.details.TTLMS, a.had, e.now)
 	case turned:
 		a.due = e.now - 1 // Start must not take it for one whose grace is just over
 	case e.started:
@@ -172,7 +195,13 @@ func (e *Engine) followCheck(s *subject, c *Change, before, after Lease, charges
 
 // failCritical ends the grace of an instance that has not been healthy.
 func (e *Engine) failCritical(s *subject, id string, a *criticalCheck) {
-	e.fail(s, e.newCritical(id, a), a.lease, a.details, max(a.had, s.healthy.now), e.now)
+	f := e.newCritical(id, a)
+	e.fail(s, f, a.lease, NotEnded, a.details.TTLMS, max(a.had, s.healthy.now), e.now)
+	s.lacks.push(f.member(), e.now)
+	e.keepLacks(s)
+	if in := s.incident; in != nil && s.count() == 0 && in.Memo.LowSince == 0 { // one grace is enough
+		in.Memo.LowSince = max(s.healthy.changedAt(), e.now-e.graceMS(s))
+	}
 	e.touch(s)
 }
 
@@ -189,22 +218,33 @@ func (e *Engine) followReturn(s *subject, c *Change, after Lease) {
 			e.changed[in.ID] = in
 		}
 	}
+	wasWell := c.Before.State == Healthy || c.Before.State == Idle && s.healthy.changedAt() > in.Memo.FailedAt
 	switch {
 	case s.hasEnough():
-		in.Memo.WasWell, in.Memo.Finished = true, false
-	case c.End == Left && c.Before.State != Critical && after.State == Absent && in.Memo.WasWell && s.wanted() == 1 && s.minimum() == 0:
-		in.Memo.Finished, in.Memo.Paused = true, c.Details.Paused
+		in.Memo.Ending = ""
+	case c.End == Left && after.State == Absent && wasWell && s.finishes(c) && s.wanted() == 1 && s.minimum() == 0:
+		in.Memo.Ending = endingOf(in, c.Details.Paused)
 	}
 	if in.Memo != before {
 		e.changed[in.ID] = in
 	}
 }
 
+func endingOf(in *Incident, paused bool) string {
+	switch {
+	case paused:
+		return wire.OutcomePaused
+	case in.Subject.Kind == wire.SubjectJob:
+		return wire.OutcomeRetired
+	}
+	return wire.OutcomeFinished
+}
+
 // fail adds a failure to the incident of a subject, which had that many healthy members when the
 // failed one was last heard from.
-func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardAt int64) {
-	if s.incident == nil && s.expected == nil && !e.hasCapacity(s.ns) {
-		e.overflow(s.ns, f)
+func (e *Engine) fail(s *subject, f Failure, l Lease, end End, ttlMS int64, had int, heardAt int64) {
+	if s.incident == nil && !e.hasCapacity(s, end) {
+		e.overflow(s, f)
 		return
 	}
 	if s.incident == nil {
@@ -213,7 +253,7 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardA
 	in := s.incident
 	m := &in.Memo
 	if in.Hidden && m.Count == 0 { // the incident begins with this failure, unless it is tolerated
-		in.Cause, in.Since, m.Began, in.Hidden = f.Cause, f.At, e.now, s.tolerance() > 0
+		in.Cause, in.Since, in.Hidden = f.Cause, f.At, s.tolerance() > 0
 	}
 	if heardAt < s.previous.FailedAt { // the last recovery counted this ghost
 		had = max(had, s.previous.Had)
@@ -234,18 +274,12 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardA
 	if f.Cause == wire.IncidentCrashLoop {
 		f.isNews, m.Rounds = f.isNews && !in.IsFlapping() || !repeats || in.Reported == 0, max(m.Rounds, flapRounds)
 	}
-	m.Count, m.Worst, m.FailedAt, m.WasWell, m.Finished = m.Count+1, max(m.Worst, lacking), e.now, false, false
-	m.GhostsEnd = max(m.GhostsEnd, e.now+min(d.TTLMS, flapHoldMS)+settleMS)
+	m.Count, m.Worst, m.FailedAt, m.TTLMS, m.Ending = m.Count+1, max(m.Worst, lacking), e.now, max(m.TTLMS, ttlMS), ""
+	m.Unheard = m.Unheard || m.Count == 1
 	e.list(s, f)
-	if i, ok := s.listed[f.ID]; ok {
-		f = in.Failures[i]
-	}
-	if f.isNews && !in.Hidden && (m.Count == 1 || s.count() < m.Floor) { // the news of the failure covers this low
-		m.Floor = s.count()
-	}
 	if s.kind == wire.SubjectInstance {
 		if in.Service = f.Service; l.Pinged && in.Subject.Kind == wire.SubjectInstance {
-			in.Subject.Kind, m.PeriodMS = wire.SubjectJob, d.TTLMS
+			in.Subject.Kind = wire.SubjectJob
 		}
 	}
 }
@@ -254,8 +288,12 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, d Details, had int, heardA
 // failures began, as in a crash loop with changing ids.
 func (s *subject) continuesSeries(id string, l Lease) bool {
 	_, listed := s.listed[id]
-	return listed || s.kind == wire.SubjectInstance || l.GrantedAt == 0 || l.GrantedAt >= s.incident.Memo.SeriesAt ||
-		slices.ContainsFunc(s.previousFailures[:min(len(s.previousFailures), maxSearched)], func(f Failure) bool { return f.ID == id })
+	return listed || s.kind == wire.SubjectInstance || l.GrantedAt == 0 || l.GrantedAt >= s.incident.Memo.SeriesAt || s.failedBefore(id)
+}
+
+// failedBefore reports whether the last incident of the subject lists an id.
+func (s *subject) failedBefore(id string) bool {
+	return slices.ContainsFunc(s.previousFailures[:min(len(s.previousFailures), maxSearched)], func(f Failure) bool { return f.ID == id })
 }
 
 // failsAgain reports whether a failed id has not been healthy for a moment since its last failure.
@@ -294,34 +332,12 @@ func (e *Engine) list(s *subject, f Failure) {
 
 func (e *Engine) countUnlisted(s *subject, f *Failure) {
 	in := s.incident
-	loud := e.silences.ofFailure(in.NS, f) <= e.wall(e.now)
+	loud := e.silences.ofMember(in.NS, f.member()) <= e.wall(e.now)
 	if in.Unlisted++; in.Unlisted == 1 || loud && !in.Memo.Loud || in.Hidden {
 		in.Memo.Loud, e.changed[in.ID] = in.Memo.Loud || loud, in
 	}
 	s.hasNews = s.hasNews || loud && f.isNews
 	e.postpone(s)
-}
-
-// overflow counts a failure for which no incident can be opened, and lists the latest ones.
-func (e *Engine) overflow(ns string, f Failure) {
-	foreign := e.open[ns] == 0 && e.allOpen >= 2*e.cfg.MaxOpen // there is no space even for this record
-	if foreign {
-		ns = wire.DefaultNS
-	}
-	s := e.subject(key{ns, wire.SubjectNamespace, ns})
-	if s.incident == nil {
-		e.begin(s, wire.IncidentOverflow)
-	}
-	if e.touch(s); foreign {
-		e.countUnlisted(s, &Failure{isNews: true})
-		return
-	}
-	if _, ok := s.listed[f.ID]; !ok && len(s.incident.Failures) >= DefaultMaxListed {
-		e.unlist(s, 0)
-		s.incident.Unlisted++
-	}
-	f.isNews = true
-	e.list(s, f)
 }
 
 func (e *Engine) unlist(s *subject, i int) {
@@ -359,12 +375,9 @@ func (e *Engine) newCritical(id string, a *criticalCheck) Failure {
 }
 
 func (e *Engine) failureOf(id, cause string, l Lease, d *Details) Failure {
-	f := wire.Failure{ID: strings.Clone(id), Cause: cause, At: e.wall(e.now), Count: 1, Service: strings.Clone(l.Service), Machine: machineOf(d.Parent)}
-	size := 0
-	for _, tag := range d.Tags {
-		if size += len(tag); size <= maxTagBytes {
-			f.Tags = append(f.Tags, tag)
-		}
-	}
+	m := NewMember(id, l.Service, d.Parent, d.Tags)
+	f := wire.Failure{ID: m.ID, Cause: cause, At: e.wall(e.now), Count: 1, Service: m.Service, Machine: m.Machine, Tags: m.Tags}
 	return Failure{Failure: f, Child: d.Parent != "" && f.Machine == ""}
 }
+
+func (f *Failure) member() Member { return Member{f.ID, f.Service, f.Machine, f.Tags} }

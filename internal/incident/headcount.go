@@ -86,3 +86,23 @@ func (h *headcount) reachedAt(n int) (since int64) {
 	}
 	return since
 }
+
+// changedAt returns when the count last changed, or 0.
+func (h *headcount) changedAt() int64 {
+	if len(h.points) == 0 {
+		return 0
+	}
+	return h.points[len(h.points)-1].at
+}
+
+// unsteadySince returns since when the count has not been at least n for a time in a row. It must be below n now.
+func (h *headcount) unsteadySince(n int, steadyMS int64) (since int64) {
+	for _, p := range slices.Backward(h.points) {
+		if p.n < n {
+			since = p.at
+		} else if since-p.at >= steadyMS {
+			break
+		}
+	}
+	return since
+}

@@ -33,6 +33,12 @@ type Incident struct {
 	Failures []Failure `json:"failures,omitempty"`
 	Unlisted int       `json:"unlisted,omitempty"`
 
+	Outage  Outage  `json:"outage,omitzero"` // the latest
+	Lacks   Lacks   `json:"lacks,omitzero"`
+	Finding Finding `json:"finding,omitzero"`
+	// IsOutage marks the result of OutageView.
+	IsOutage bool `json:"-"`
+
 	// Hidden marks a record that is no incident to anybody: its failures are tolerated so far, or
 	// its shortage is within the grace or was dismissed.
 	Hidden   bool `json:"hidden,omitempty"`
@@ -70,35 +76,23 @@ type Failure struct {
 }
 
 // memo has the fields that only the rules need. Its times are those of the engine's clock, except SeriesAt.
-//
-// A ghost is an instance that has died, but whose lease has not expired yet. A new low is a count of
-// healthy instances below every count that the receivers know of.
 type memo struct {
-	Began int64 `json:"began"`
-	Count int   `json:"count,omitempty"` // of the failures
+	Count    int    `json:"count,omitempty"`     // of the failures
+	FailedAt int64  `json:"failed_at,omitempty"` // the latest failure, or the end
+	TTLMS    int64  `json:"period_ms,omitempty"` // the longest of a failed lease
+	Loud     bool   `json:"loud,omitempty"`      // an unlisted failure matched no silence
+	Ending   string `json:"ending,omitempty"`    // the outcome, if the only instance has run again and left cleanly
 
 	Had     int   `json:"had,omitempty"`      // the most healthy instances at a time when a failed one was last heard from
 	HeardAt int64 `json:"heard_at,omitempty"` // that time
 
-	FailedAt  int64 `json:"failed_at,omitempty"`  // the latest failure, or the end
-	GhostsEnd int64 `json:"ghosts_end,omitempty"` // until then, instances that died with the failed ones may still count as healthy
-	PeriodMS  int64 `json:"period_ms,omitempty"`  // the TTL of a job
-
-	Floor    int   `json:"floor,omitempty"`     // a count below Floor is a new low
+	Floor    int   `json:"floor,omitempty"`     // a count below Floor begins an outage, or worsens it
 	LowSince int64 `json:"low_since,omitempty"` // when the count fell below Floor; 0 if it has not
+	Unheard  bool  `json:"unheard,omitempty"`   // the count has fallen since the incident's latest bad news
 
 	Rounds   int       `json:"rounds,omitempty"`    // the length of the current series of failures, which decides flapping
 	SeriesAt wire.Time `json:"series_at,omitempty"` // when that series began
-	Lows     int       `json:"lows,omitempty"`      // the new lows that were reported while the subject was flapping
 	Worst    int       `json:"worst,omitempty"`     // the most instances that the subject lacked during the series
-
-	WasWell    bool `json:"was_well,omitempty"`   // the subject has had enough instances since the latest failure
-	Finished   bool `json:"finished,omitempty"`   // after that, its only instance left cleanly
-	Paused     bool `json:"paused,omitempty"`     // it left because its job was paused
-	Loud       bool `json:"loud,omitempty"`       // an unlisted failure matched no silence
-	Short      bool `json:"short,omitempty"`      // a new low was reported
-	Undeclared bool `json:"undeclared,omitempty"` // the record counts towards the limits
-	Muted      bool `json:"muted,omitempty"`      // the incident has been silenced
 }
 
 // IsOpen reports whether the incident has not ended.
@@ -108,7 +102,24 @@ func (in *Incident) IsOpen() bool { return in.Outcome == "" }
 func (in *Incident) IsFlapping() bool { return in.Memo.Rounds >= flapRounds }
 
 // IsDown reports whether the subject has no healthy instance.
-func (in *Incident) IsDown() bool { return in.Healthy == 0 && in.Cause != wire.IncidentOverflow }
+func (in *Incident) IsDown() bool {
+	return in.Healthy == 0 && in.Cause != wire.IncidentOverflow && in.Finding.Source == ""
+}
+
+// Severity returns wire.Incident.Severity.
+func (in *Incident) Severity() string {
+	if o := &in.Outage; o.Since != 0 && !in.Finding.Warning && (in.IsOutage || !in.IsOpen() || o.IsOpen() && in.isShort()) {
+		return wire.SeverityCritical
+	}
+	return wire.SeverityWarning
+}
+
+func (in *Incident) isShort() bool { return in.Healthy == 0 || in.Declared && in.Healthy < in.Wanted }
+
+// IsGrave reports whether the incident is critical, or will be after the grace because its subject is down.
+func (in *Incident) IsGrave() bool {
+	return in.Severity() == wire.SeverityCritical || in.IsOpen() && in.IsDown() && (in.Declared || in.Subject.Kind != wire.SubjectLock)
+}
 
 // LastFailure returns the time of the latest listed failure, or else Since.
 func (in *Incident) LastFailure() wire.Time {
@@ -122,7 +133,7 @@ func (in *Incident) LastFailure() wire.Time {
 // Clone returns a copy that shares only what never changes.
 func (in *Incident) Clone() *Incident {
 	c := *in
-	c.Failures = slices.Clone(in.Failures)
+	c.Failures, c.Lacks.Absent = slices.Clone(in.Failures), slices.Clone(in.Lacks.Absent)
 	return &c
 }
 
@@ -132,6 +143,7 @@ func (in *Incident) Wire() wire.Incident {
 		ID: in.ID, NS: in.NS, Subject: in.Subject, Service: in.Service, Cause: in.Cause, Summary: in.Summary(),
 		Since: in.Since, EndedAt: in.EndedAt, Outcome: in.Outcome, Healthy: in.Healthy, Wanted: in.Wanted,
 		Unlisted: in.Unlisted, Flapping: in.IsFlapping(), Silenced: in.Silenced, Dismissal: in.Dismissal,
+		Severity: in.Severity(), Source: in.Finding.Source, Machines: in.Lacks.Names.Machines, Tags: in.Lacks.Names.Tags,
 	}
 	for i := range in.Failures {
 		w.Failures = append(w.Failures, in.Failures[i].Failure)
@@ -144,16 +156,19 @@ var Kinds = [...]string{
 	wire.SubjectNamespace, wire.SubjectNode, wire.SubjectMachine, wire.SubjectService, wire.SubjectLock, wire.SubjectJob, wire.SubjectInstance,
 }
 
-// CompareGravity orders open incidents, the gravest first: silenced ones last, subjects that are down
-// before degraded ones, then by kind, and then the newest first.
+// CompareGravity orders open incidents, the gravest first: silenced ones last, then by IsGrave, subjects
+// that are down before degraded ones, then by kind, and then the newest first.
 func CompareGravity(a, b *Incident) int {
 	rank := func(in *Incident) int {
 		r := slices.Index(Kinds[:], in.Subject.Kind)
 		if in.Healthy > 0 {
 			r += len(Kinds)
 		}
-		if in.Silenced {
+		if !in.IsGrave() {
 			r += 2 * len(Kinds)
+		}
+		if in.Silenced {
+			r += 4 * len(Kinds)
 		}
 		return r
 	}

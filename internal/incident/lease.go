@@ -35,6 +35,7 @@ type Lease struct {
 	Service   string
 	Pinged    bool
 	Contends  bool // for a lock; see IsContender
+	Addressed bool // it has an address or a port, so it serves until it is stopped
 	GrantedAt wire.Time
 }
 
@@ -51,8 +52,8 @@ const (
 	Evicted
 )
 
-// Details describe a lease that has died, was replaced or is critical. Other changes need them only so
-// that the silence of a lease that drains or leaves covers a broken expectation.
+// Details describe a lease that has died, was replaced or is critical. Other changes need them only if
+// Engine.Follows says so.
 type Details struct {
 	Address    string
 	Port       int
@@ -108,6 +109,13 @@ func keyOf(ns string, s wire.Subject) key {
 		return key{ns, wire.SubjectInstance, s.Name}
 	}
 	return key{ns, s.Kind, s.Name}
+}
+
+func (in *Incident) key() key {
+	if in.Finding.Source != "" {
+		return key{in.NS, in.Finding.Source, in.Subject.Name}
+	}
+	return keyOf(in.NS, in.Subject)
 }
 
 // LeaseID returns the id of a machine, a job or an instance, and "" for other subjects.

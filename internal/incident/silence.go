@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -24,13 +25,13 @@ func (ss silences) until(ns, match, name string) wire.Time {
 	return until
 }
 
-func (ss silences) ofFailure(ns string, f *Failure) wire.Time {
+func (ss silences) ofMember(ns string, m Member) wire.Time {
 	if len(ss) == 0 {
 		return 0
 	}
-	until := max(ss.until(ns, wire.MatchID, f.ID), ss.until(ns, wire.MatchService, f.Service),
-		ss.until(ns, wire.MatchMachine, f.Machine), ss.until(ns, wire.MatchMachine, machineOf(f.ID)))
-	for _, tag := range f.Tags {
+	until := max(ss.until(ns, wire.MatchID, m.ID), ss.until(ns, wire.MatchService, m.Service),
+		ss.until(ns, wire.MatchMachine, m.Machine), ss.until(ns, wire.MatchMachine, machineOf(m.ID)))
+	for _, tag := range m.Tags {
 		until = max(until, ss.until(ns, wire.MatchTag, tag))
 	}
 	return until
@@ -71,25 +72,64 @@ func (e *Engine) isSilent(s *subject, until wire.Time) bool {
 	return left > 0
 }
 
-// report stamps the bad news of an incident, unless it is silenced. What is still wrong when a
-// silence ends is news then. An incident is silenced if its subject is, or all that it lacks.
-func (e *Engine) report(s *subject) {
+// report stamps the bad news of an incident, unless it is silenced. What is still wrong when a silence ends is
+// news then. fallen says that the subject has a new low, and looping that it has an outage by checkCrashLoop.
+func (e *Engine) report(s *subject, fallen, looping bool) {
 	in := s.incident
 	if in.Hidden {
 		return
 	}
+	m, o, before := &in.Memo, &in.Outage, in.Outage
 	wholly := e.isSilent(s, e.silences.ofSubject(in))
-	wrong := !s.hasEnough() && !in.Memo.Finished || in.Cause == wire.IncidentOverflow
-	news, quiet, loud := false, 0, 0
+	wrong := !s.hasEnough() && m.Ending == "" || in.Cause == wire.IncidentOverflow
+	if wrong && in.IsFlapping() {
+		e.recallUntold(s, fallen)
+	}
+	news, quiet, loud := e.reportFailures(s, wholly, wrong)
+	silenced := wholly || quiet && !loud
+
+	fallen, s.hidesOutage = fallen || s.hidesOutage, false
+	if lasts := o.IsOpen() && m.Floor < s.required() && s.count() < s.required(); lasts || fallen || looping {
+		wasSilenced := o.Silenced
+		if o.Silenced = wholly || e.lacksOnlySilenced(s); !o.Silenced && (fallen || wasSilenced || o.Reported == 0) {
+			o.Reported, o.Worsened, news = cmp.Or(o.Reported, e.step()), e.step(), news || m.Unheard && (fallen || lasts)
+		}
+		silenced = wholly || o.Silenced && !loud
+	}
+	if news || wrong && !silenced && (in.Silenced || in.Reported == 0) {
+		in.Reported, in.Worsened, m.Unheard, e.changed[in.ID] = cmp.Or(in.Reported, e.step()), e.step(), false, in
+	}
+	if silenced != in.Silenced || *o != before {
+		in.Silenced, e.changed[in.ID] = silenced, in
+	}
+}
+
+// recallUntold makes news of the failures that flapping has kept back, at a new low or after FlapHold.
+func (e *Engine) recallUntold(s *subject, fallen bool) {
+	if due := s.incident.Memo.FailedAt + flapHoldMS; due > e.now && !fallen {
+		e.wake(s, due)
+		return
+	}
+	for i := range s.incident.Failures {
+		if f := &s.incident.Failures[i]; f.Untold && f.HealthySince == 0 {
+			f.isNews, f.Untold, e.changed[s.incident.ID] = true, false, s.incident
+		}
+	}
+}
+
+// reportFailures stamps the failures that are news. It also says whether the subject has failures with and without a silence.
+func (e *Engine) reportFailures(s *subject, wholly, wrong bool) (news, quiet, loud bool) {
+	in := s.incident
 	if e.changed[in.ID] != nil { // or else the news waits with the postponed record
 		news, s.hasNews = s.hasNews && !wholly, false
 	}
+	loud = in.Memo.Loud
 	for i := range in.Failures {
 		f := &in.Failures[i]
 		if f.BackAt != 0 && !f.isNews {
 			continue
 		}
-		silent := wholly || e.isSilent(s, e.silences.ofFailure(in.NS, f))
+		silent := wholly || e.isSilent(s, e.silences.ofMember(in.NS, f.member()))
 		stillWrong := wrong && f.HealthySince == 0 || s.critical[f.ID] != nil
 		if !silent && (f.isNews || f.Silenced && stillWrong) {
 			f.Reported, f.Overdue, news = e.step(), !f.isNews, true
@@ -97,30 +137,23 @@ func (e *Engine) report(s *subject) {
 		if f.isNews = false; silent != f.Silenced {
 			f.Silenced, e.changed[in.ID] = silent, in
 		}
-		if silent {
-			quiet++
+		quiet, loud = quiet || silent, loud || !silent
+	}
+	return news, quiet, loud
+}
+
+// lacksOnlySilenced reports whether silences cover all that a subject lacks, apart from instances within their grace.
+func (e *Engine) lacksOnlySilenced(s *subject) (covered bool) {
+	count := s.count()
+	for _, a := range s.lacks.Absent {
+		count += 1 + a.More
+		if e.isSilent(s, e.silences.ofMember(s.ns, a.Member)) {
+			covered = true
+		} else if due := a.Since + e.outageGraceMS(s); due > e.now {
+			e.wake(s, due)
 		} else {
-			loud++
+			return false
 		}
 	}
-	for i := range s.departed {
-		if e.isSilent(s, e.silences.ofFailure(in.NS, &s.departed[i])) {
-			quiet++
-		}
-	}
-	if s.hasFallen && !wholly && (quiet == 0 || s.count()+quiet+loud < s.wanted()) {
-		in.Memo.Short, news = true, true
-	}
-	s.hasFallen = false
-	explained := !in.Memo.Loud && (!in.Memo.Short || s.count()+quiet >= s.wanted())
-	silenced := wholly || quiet > 0 && loud == 0 && explained
-	unheard := in.Silenced || in.Reported == 0
-	if news || !silenced && unheard && (wrong || in.Worsened == 0 && !in.Memo.Muted) {
-		if in.Worsened, e.changed[in.ID] = e.step(), in; in.Reported == 0 {
-			in.Reported = in.Worsened
-		}
-	}
-	if silenced != in.Silenced {
-		in.Silenced, in.Memo.Muted, e.changed[in.ID] = silenced, true, in
-	}
+	return covered && count >= s.required()
 }

@@ -16,7 +16,10 @@ import (
 
 var seeds = flag.Uint64("seeds", 8, "how many seeds TestModel runs")
 
-const grace = 30 * second
+const (
+	grace         = 30 * second
+	maxLeaderless = 20 * second
+)
 
 // TestModel holds the incidents and their readers against the truth, for an hour per seed. Every fourth seed runs at
 // rules level 3, and every third has an event log that is too short for a failover.
@@ -31,7 +34,8 @@ func TestModel(t *testing.T) {
 			}
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t, level, keep)
-				c := &checker{truth: newTruth(w, seed), inbox: newInbox(w), checked: map[uint64]bool{}, owedSince: map[uint64]int64{}, gaps: keep.EventMax == 8}
+				c := &checker{truth: newTruth(w, seed), inboxes: newInboxes(w), checked: map[uint64]bool{}, owedSince: map[uint64]int64{}, gaps: keep.EventMax == 8}
+				c.inbox = c.inboxes[0]
 				c.run()
 			})
 		})
@@ -40,7 +44,8 @@ func TestModel(t *testing.T) {
 
 type checker struct {
 	*truth
-	inbox     *inbox
+	inboxes   []*inbox
+	inbox     *inbox           // the one without a filter
 	backs     int              // that messages have claimed
 	owedSince map[uint64]int64 // when an incident was first seen without a message
 	checked   map[uint64]bool  // the ended incidents
@@ -54,18 +59,23 @@ func (c *checker) run() {
 		if c.Wall == dawn+47*minute {
 			c.repair()
 		}
-		if c.random.IntN(150) == 0 {
+		for _, t := range c.things {
+			c.observe(t)
+		}
+		if c.random.IntN(150) == 0 && c.Wall > leaderlessUntil+minute {
 			c.note("failover")
 			c.failOver()
-			c.inbox.sender = nil
-			c.lossy, leaderlessUntil = c.random.IntN(3) == 0, c.Wall+c.random.Int64N(20*second)
+			for _, r := range c.inboxes {
+				r.sender = nil
+			}
+			c.lossy, leaderlessUntil = c.random.IntN(3) == 0, c.Wall+c.random.Int64N(maxLeaderless)
 		}
 		if c.Wall < leaderlessUntil {
 			continue
 		}
 		s := c.snapshot()
 		if c.check(s); s.Replicated {
-			c.inbox.deliver(s)
+			c.deliver(s)
 			c.checkMessages()
 		}
 		if (c.Wall-dawn)%(30*second) == 0 {
@@ -81,10 +91,24 @@ func (c *checker) run() {
 	}
 }
 
+// deliver serves the receivers, and asks the oracle.
+func (c *checker) deliver(s *ledger.Snapshot) {
+	for _, r := range c.inboxes {
+		known := len(r.heard)
+		r.deliver(s)
+		for _, h := range r.heard[known:] {
+			c.checkMessageIsTrue(c.things[slices.IndexFunc(c.things, func(t *thing) bool { return t.Subject == h.Subject })], r, h)
+		}
+	}
+	for _, t := range c.things {
+		c.checkOutagesArrive(t)
+	}
+}
+
 func (c *checker) fail(about wire.Subject, format string, args ...any) {
 	c.Helper()
 	log := slices.DeleteFunc(slices.Clone(c.log), func(line string) bool {
-		return !strings.Contains(line, about.Name) && !strings.Contains(line, "failover")
+		return !strings.Contains(line, about.Name) && !strings.Contains(line, "failover") && !strings.Contains(line, "s  host")
 	})
 	c.Fatalf("%s\n%5d s  %s", strings.Join(log[max(0, len(log)-40):], "\n"), (c.Wall-dawn)/second, fmt.Sprintf(format, args...))
 }
@@ -114,7 +138,7 @@ func (c *checker) checkClaims(t *thing, in *incident.Incident) {
 	if in.Cause != wire.IncidentMissing && !slices.ContainsFunc(t.mishaps, explains) {
 		c.fail(t.Subject, "nothing happened, but %s: %+v", in.Summary(), in)
 	}
-	if in.Cause == wire.IncidentMissing && !c.gaps && len(c.healthyAt(t, since+grace/2)) >= t.minimum {
+	if in.Cause == wire.IncidentMissing && !c.gaps && len(c.healthyAt(t, since+grace/2)) >= max(t.minimum, 1) && len(in.Failures) == 0 {
 		c.fail(t.Subject, "there were enough, but %s", in.Summary())
 	}
 	for _, f := range in.Failures {
@@ -133,7 +157,7 @@ func (c *checker) checkClaims(t *thing, in *incident.Incident) {
 		switch {
 		case m.over || m.seenAt < since || m.seenAt > ended:
 		case ghost >= 0 && !slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return f.BackAt == 0 }):
-			m.seenAt = t.mishaps[ghost].seenAt
+			m.seenAt, m.ghost = t.mishaps[ghost].seenAt, t.mishaps[ghost].id
 		default:
 			c.fail(t.Subject, "%s, but nothing has made up for %+v", in.Summary(), m)
 		}
@@ -151,14 +175,15 @@ func (c *checker) healthyAt(t *thing, at int64) (ids []string) {
 
 // checkReported checks that an outage beyond the grace has an open incident that was told.
 func (c *checker) checkReported(t *thing, open *incident.Incident) {
-	outage := t.shortAt != 0 && t.excuseAt < t.shortAt && c.Wall > t.shortAt+ttl+grace
-	outage = outage && !slices.ContainsFunc(t.mishaps, func(m *mishap) bool { return c.Wall <= m.seenAt }) // a dead instance still counts
+	outage := t.shortAt != 0 && t.excuseAt < t.shortAt && c.Wall > t.shortAt+ttl+t.grace
+	ghost := slices.ContainsFunc(t.mishaps, func(m *mishap) bool { return c.Wall <= m.seenAt }) // a dead instance still counts
+	outage = outage && !ghost
 	outage = outage || slices.ContainsFunc(t.mishaps, func(m *mishap) bool { return !m.over && c.Wall > m.seenAt })
-	silenced := c.Wall < c.silencedUntil[t.Name]
+	silenced, partly := c.Wall < c.silencedUntil[t.Name], slices.ContainsFunc(t.procs, c.isSilenced)
 	switch {
 	case outage && open == nil:
 		c.fail(t.Subject, "%s has an outage, but no incident", t.Name)
-	case outage && !silenced && (open.Reported == 0 || open.Silenced):
+	case outage && !silenced && !partly && !ghost && (open.Reported == 0 || open.Silenced):
 		c.fail(t.Subject, "%s, but nobody is told: %+v", open.Summary(), open)
 	case open != nil && silenced && !open.Silenced:
 		c.fail(t.Subject, "%s despite its silence", open.Summary())

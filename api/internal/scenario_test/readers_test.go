@@ -3,6 +3,7 @@ package scenario
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -24,12 +25,59 @@ import (
 // inbox is a webhook that remembers what it was told. It needs a synctest bubble.
 type inbox struct {
 	*world
+	name      string
+	filter    notify.Filter
+	delay     int64 // how long a message may take
 	sender    *notify.Sender
 	texts     []string
 	incidents map[uint64]wire.Incident
+	heard     []heard
 }
 
-func newInbox(w *world) *inbox { return &inbox{world: w, incidents: map[uint64]wire.Incident{}} }
+// heard is an incident in a message.
+type heard struct {
+	wire.Incident
+	at  int64
+	old bool // the receiver knew that it was critical, and takes warnings too
+}
+
+func newInbox(w *world) *inbox {
+	return &inbox{world: w, name: "inbox", delay: 80 * second, incidents: map[uint64]wire.Incident{}}
+}
+
+// newInboxes returns a receiver of everything, one of all outages, and some with filters. Those get so few
+// messages that the limit of one per minute does not delay them.
+func newInboxes(w *world) []*inbox {
+	list := []*inbox{newInbox(w)}
+	for _, f := range []notify.Filter{
+		{Critical: true},
+		{Tags: []string{"team-pay"}},
+		{Tags: []string{"team-cache"}, Critical: true},
+		{Tags: []string{"team-solo"}, Critical: true},
+		{Machines: []string{"host1"}, Services: []string{"pair"}, Critical: true},
+		{IDs: []string{"worker"}, Critical: true},
+		{Kinds: []string{wire.SubjectMachine}, Machines: []string{"db1"}},
+	} {
+		b := newInbox(w)
+		if b.name, b.filter = fmt.Sprint(f), f; len(f.Tags)+len(f.Machines)+len(f.IDs) > 0 {
+			b.delay = 20 * second
+		}
+		list = append(list, b)
+	}
+	return list
+}
+
+// names reports whether the filter names a thing during an outage.
+func (b *inbox) names(t *thing, o *outage) bool {
+	f := &b.filter
+	ranOn := func(machine string) bool {
+		return t.Name == machine || slices.ContainsFunc(t.procs, func(p *proc) bool {
+			return p.machine == machine && p.wasHealthy(o.from) && !p.wasHealthy(o.from+t.grace+ttl)
+		})
+	}
+	has := func(list []string, value string) bool { return list == nil || slices.Contains(list, value) }
+	return has(f.Tags, "team-"+t.Name) && has(f.IDs, t.Name) && has(f.Services, t.Name) && has(f.Kinds, t.Kind) && (f.Machines == nil || slices.ContainsFunc(f.Machines, ranOn))
+}
 
 func (b *inbox) RoundTrip(r *http.Request) (*http.Response, error) {
 	var body struct {
@@ -41,6 +89,7 @@ func (b *inbox) RoundTrip(r *http.Request) (*http.Response, error) {
 	}
 	b.texts = append(b.texts, body.Text)
 	for _, in := range body.Incidents {
+		b.heard = append(b.heard, heard{in, b.Wall, b.incidents[in.ID].Severity == wire.SeverityCritical && !b.filter.Critical})
 		b.incidents[in.ID] = in
 	}
 	return &http.Response{StatusCode: http.StatusNoContent, Body: http.NoBody}, nil
@@ -51,14 +100,14 @@ func (b *inbox) deliver(s *ledger.Snapshot) {
 	time.Sleep(time.Until(time.UnixMilli(b.Wall)))
 	if b.sender == nil {
 		state := notify.NewState(s.Cursor.Step)
-		if stored := s.Receivers["inbox"]; stored != nil {
+		if stored := s.Receivers[b.name]; stored != nil {
 			state = notify.State{}
 			if err := json.Unmarshal(stored, &state); err != nil {
 				b.Fatal(err)
 			}
 		}
 		target := &webhook.Target{URL: &url.URL{Scheme: "http", Host: "inbox.example"}, Transport: b}
-		b.sender = notify.NewSender(&notify.Receiver{Format: notify.Webhook, Target: target, GroupWait: 3 * time.Second, Timeout: time.Second}, state, func(string, ...any) {})
+		b.sender = notify.NewSender(&notify.Receiver{Format: notify.Webhook, Target: target, Filter: b.filter, GroupWait: 3 * time.Second, Timeout: time.Second}, state, func(string, ...any) {})
 		b.commitState()
 	}
 	if changed, _ := b.sender.Tick(b.Context(), notify.Input{Step: s.Cursor.Step, Open: s.Open, Ended: s.Ended}); changed {
@@ -68,7 +117,7 @@ func (b *inbox) deliver(s *ledger.Snapshot) {
 
 func (b *inbox) commitState() {
 	state, _ := json.Marshal(b.sender.State())
-	b.apply(b.source.Stored().SetReceiver("inbox", state))
+	b.apply(b.source.Stored().SetReceiver(b.name, state))
 }
 
 var saysBack = regexp.MustCompile(`(?m)^(\S+) (\(.*\) )?(is back|passes its check)`)

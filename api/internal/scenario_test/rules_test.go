@@ -62,7 +62,7 @@ func TestRules(t *testing.T) {
 			up web-1; 1m; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s
 			news: web-1 died, web-1 back, service web recovered, web-1 died, web-1 back, service web recovered, web-1 died
 			fail web-1; 29s; news:; 2s; news: web-1 died
-			up web-1; 5s; fail web-1; 59s; news:; 2s; news: web-1 died`,
+			up web-1; 5s; fail web-1; 29s; news:; 2s; news: web-1 died`,
 		"the first death of another instance is always told": `
 			up web-1 web-2; 1m; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s; fail web-1; 5s; up web-1; 5s
 			news: web-1 died, web-1 back, service web recovered, web-1 died, web-1 back, service web recovered, web-1 died

@@ -18,7 +18,7 @@ import (
 // player runs a script. Semicolons or line ends separate its steps:
 //
 //	30s                       time passes
-//	up web-1 web-2            register, in the service before the dash; also starting (critical), device and on MACHINE
+//	up web-1 web-2            register, in the service before the dash; also starting (critical), server (with a port), device and on MACHINE
 //	agent db1                 start the agent of a machine
 //	kill web-1                see world.act for more verbs
 //	expect service web min=3  also tolerate= and grace=; withdraw service web
@@ -27,9 +27,10 @@ import (
 //	dismiss                   all open incidents
 //	open: A, B                the open incidents with their causes, and healthy/wanted; ended: has the others
 //	news: A, B                what has been stamped since the last such step
+//	paged: A, B               likewise, of outages
 type player struct {
 	*world
-	told incident.Step
+	told, paged incident.Step
 }
 
 func steps(script string) (list []string) {
@@ -50,7 +51,7 @@ func (p *player) play(step string) {
 		return
 	}
 	switch verb {
-	case "open:", "ended:", "news:":
+	case "open:", "ended:", "news:", "paged:":
 		if got := strings.Join(p.observe(verb), ", "); got != rest {
 			p.Fatalf("after %v, %s\n got %q\nwant %q", time.Duration(p.Wall-dawn)*time.Millisecond, verb, got, rest)
 		}
@@ -92,6 +93,8 @@ func (p *player) playVerb(verb, id string) {
 	case "up":
 	case "starting":
 		spec.Check.Critical = true
+	case "server":
+		spec.Port = 80
 	case "device":
 		spec.Owner = "ann"
 	case "agent":
@@ -125,6 +128,9 @@ func (p *player) observe(what string) (list []string) {
 	s := p.snapshot()
 	ended := slices.Clone(s.Ended)
 	slices.Reverse(ended)
+	if what == "paged:" {
+		return p.observeOutages(slices.Concat(ended, s.Open))
+	}
 	if what != "news:" {
 		for _, in := range map[string][]*incident.Incident{"open:": s.Open, "ended:": ended}[what] {
 			state := fmt.Sprintf("%s %d/%d", in.Cause, in.Healthy, in.Wanted)
@@ -157,6 +163,21 @@ func (p *player) observe(what string) (list []string) {
 		if isNews(in.Ended) && in.Reported != 0 {
 			list = append(list, fmt.Sprint(in.Title(), " ", in.Outcome))
 		}
+	}
+	return list
+}
+
+func (p *player) observeOutages(incidents []*incident.Incident) (list []string) {
+	paged := p.paged
+	for _, in := range incidents {
+		o := &in.Outage
+		if o.Worsened > paged {
+			list = append(list, in.Title())
+		}
+		if o.Ended > paged && o.Reported != 0 {
+			list = append(list, in.Title()+" "+o.Outcome)
+		}
+		p.paged = max(p.paged, o.Worsened, o.Ended)
 	}
 	return list
 }

@@ -21,18 +21,25 @@ type truth struct {
 	log    []string
 	lastID int
 
-	silencedUntil map[string]int64 // by the name of a subject
+	silencedUntil map[string]int64 // by the name of a subject, an instance or a machine
 }
+
+// hosts is the number of machines that run the services, and never fail.
+const hosts = 3
 
 // thing is a subject as it really is.
 type thing struct {
 	wire.Subject
 	calm    bool // it is only ever deployed and scaled
 	minimum int  // as declared
-	busy    bool // a deploy is under way
+	grace   int64
+	busy    bool // a deploy or the autoscaler is at work
 
 	procs    []*proc
 	mishaps  []*mishap
+	outages  []*outage
+	lastLost *proc // unless one has turned healthy since
+	gainedAt int64
 	shortAt  int64 // since when it has been below its minimum
 	excuseAt int64 // of the last dismissal
 }
@@ -41,6 +48,7 @@ type thing struct {
 type proc struct {
 	of      *thing
 	id      string
+	machine string
 	running bool
 	healthy []span
 }
@@ -51,9 +59,11 @@ type span struct{ from, to int64 } // to is 0 while it lasts
 type mishap struct {
 	id       string
 	at       int64
-	seenAt   int64 // when the cluster can know of it
-	had      int   // healthy instances just before
-	over     bool  // the thing has had enough since, or it was dismissed
+	seenAt   int64  // when the cluster can know of it
+	had      int    // healthy instances just before
+	silent   bool   // it was killed, and has yet to expire
+	over     bool   // the thing has had enough since, or it was dismissed
+	ghost    string // the dead instance that a recovery has counted
 	toldBack bool
 }
 
@@ -86,14 +96,21 @@ func (t *thing) wanted(m *mishap) int {
 func newTruth(w *world, seed uint64) *truth {
 	g := &truth{world: w, random: rand.New(rand.NewPCG(seed, 41)), silencedUntil: map[string]int64{}}
 	add := func(kind, name string, size int) *thing {
-		t := &thing{Subject: wire.Subject{Kind: kind, Name: name}}
+		t := &thing{Subject: wire.Subject{Kind: kind, Name: name}, grace: grace}
+		if kind == wire.SubjectJob {
+			t.grace = 0
+		}
 		g.things = append(g.things, t)
 		for range size {
 			g.start(t, "", 0)
 		}
 		return t
 	}
+	for i := range hosts {
+		g.register(catalog.MachineID(fmt.Sprint("host", i)), registry.Spec{Service: catalog.AgentService})
+	}
 	add(wire.SubjectService, "calm", 3).calm = true
+	add(wire.SubjectService, "pair", 2)
 	add(wire.SubjectService, "web", 4)
 	add(wire.SubjectService, "solo", 1)
 	add(wire.SubjectMachine, "db1", 1)
@@ -102,10 +119,15 @@ func newTruth(w *world, seed uint64) *truth {
 	add(wire.SubjectJob, "report", 1)
 	add(wire.SubjectInstance, "worker", 1)
 	add(wire.SubjectLock, "leader", 2)
-	if pay := add(wire.SubjectService, "pay", 3); w.Replica.Rules() >= registry.IncidentRules {
-		pay.minimum = 2
-		w.expect(wire.Expectation{Subject: pay.Subject, Min: pay.minimum})
+	declare := func(t *thing, minimum int, graceMS int64) {
+		if w.Replica.Rules() >= registry.IncidentRules {
+			t.minimum, t.grace = minimum, max(grace, graceMS)
+			w.expect(wire.Expectation{Subject: t.Subject, Min: minimum, GraceMS: graceMS})
+		}
 	}
+	declare(add(wire.SubjectService, "pay", 3), 2, 0)
+	declare(add(wire.SubjectService, "cache", 2), 1, minute)
+	declare(add(wire.SubjectLock, "timer", 1), 1, 0)
 	return g
 }
 
@@ -119,12 +141,14 @@ func (g *truth) after(least, most int, do func()) {
 
 func (g *truth) setHealthy(p *proc, healthy bool) {
 	if healthy && !p.isHealthy() {
-		p.healthy = append(p.healthy, span{from: g.Wall})
+		p.healthy, p.of.lastLost, p.of.gainedAt = append(p.healthy, span{from: g.Wall}), nil, g.Wall
 		for _, m := range p.of.mishaps { // a restart before the expiry is no outage
-			m.over = m.over || len(p.of.healthy()) >= p.of.wanted(m) || m.id == p.id && g.Wall < m.seenAt
+			m.over = m.over || len(p.of.healthy()) >= p.of.wanted(m) || (m.id == p.id || m.ghost == p.id) && g.Wall < m.seenAt
 		}
 	} else if !healthy && p.isHealthy() {
-		p.healthy[len(p.healthy)-1].to = g.Wall
+		if p.healthy[len(p.healthy)-1].to = g.Wall; p.of.gainedAt < g.Wall {
+			p.of.lastLost = p
+		}
 	}
 }
 
@@ -138,12 +162,15 @@ func (g *truth) start(t *thing, id string, warmUp int) *proc {
 		id = fmt.Sprintf("%s:host%d-abcdefghij", t.Name, g.lastID)
 	case t.Kind != wire.SubjectService:
 		id = t.Name
-	case id == "":
+	case id == "" || slices.ContainsFunc(t.procs, func(p *proc) bool { return p.id == id && p.running }):
 		id = fmt.Sprint(t.Name, "-", g.lastID)
 	}
 	p := &proc{of: t, id: id, running: true}
 	t.procs = append(t.procs, p)
-	g.note("%s starts", id)
+	if t.Kind == wire.SubjectService {
+		p.machine = fmt.Sprint("host", g.lastID%hosts)
+	}
+	g.note("%s starts %s", id, p.machine)
 	switch t.Kind {
 	case wire.SubjectLock:
 		g.act("contend", id)
@@ -152,8 +179,12 @@ func (g *truth) start(t *thing, id string, warmUp int) *proc {
 		delete(g.silent, id) // it keeps its schedule
 	case wire.SubjectMachine:
 		g.register(id, registry.Spec{Service: catalog.AgentService})
+	case wire.SubjectInstance:
+		g.register(id, registry.Spec{})
 	default:
-		g.register(id, registry.Spec{Service: serviceOf(id), Check: registry.CheckResult{Critical: warmUp > 0}})
+		spec := g.childOf(p.machine, t.Name)
+		spec.Port, spec.Tags, spec.Check.Critical = 80, []string{"team-" + t.Name}, warmUp > 0
+		g.register(id, spec)
 	}
 	if g.setHealthy(p, warmUp == 0); warmUp > 0 {
 		g.after(warmUp, warmUp, func() { g.change(p, "pass") })
@@ -185,7 +216,7 @@ func (g *truth) advance(eventful bool) {
 			next.do()
 		}
 	}
-	if eventful && g.random.IntN(12) == 0 {
+	if eventful && g.random.IntN(8) == 0 {
 		g.happen(g.things[g.random.IntN(len(g.things))])
 	}
 	for _, t := range g.things {
@@ -201,7 +232,7 @@ func (g *truth) advance(eventful bool) {
 func (g *truth) happen(t *thing) {
 	healthy, scalable := t.healthy(), t.Kind == wire.SubjectService && !t.busy
 	declares := g.Replica.Rules() >= registry.IncidentRules
-	switch dice := g.random.IntN(20); {
+	switch dice := g.random.IntN(24); {
 	case dice < 3 && scalable:
 		t.busy = true
 		g.deploy(t, healthy)
@@ -209,12 +240,14 @@ func (g *truth) happen(t *thing) {
 		g.start(t, "", g.random.IntN(20))
 	case dice < 7 && scalable && len(healthy) > 1:
 		g.stop(healthy[0])
+	case dice == 20 && scalable:
+		t.busy = true
+		g.scaleDown(t)
 	case t.calm:
+	case dice > 20 && t.Kind == wire.SubjectService && declares && len(healthy) > 0:
+		g.maintain(t, healthy)
 	case dice == 7 && declares:
-		ms := int64(20+g.random.IntN(300)) * second
-		g.note("%s is silenced for %d s", t.Name, ms/second)
-		g.silence(wire.MatchAny, t.Name, ms)
-		g.silencedUntil[t.Name] = g.Wall + ms
+		g.silenceName(t.Name)
 	case dice == 8 && declares:
 		g.dismiss(t)
 	case len(healthy) == 0:
@@ -226,6 +259,35 @@ func (g *truth) happen(t *thing) {
 		for _, p := range healthy[g.random.IntN(len(healthy)):] {
 			g.after(0, 3, func() { g.crash(t, p) })
 		}
+	}
+}
+
+func (g *truth) silenceName(name string) {
+	ms := int64(20+g.random.IntN(300)) * second
+	g.note("%s is silenced for %d s", name, ms/second)
+	g.silence(wire.MatchAny, name, ms)
+	g.silencedUntil[name] = g.Wall + ms
+}
+
+// maintain silences an instance or its machine, and lets its check fail. Sometimes the others shut down meanwhile.
+func (g *truth) maintain(t *thing, healthy []*proc) {
+	g.silenceName([]string{healthy[0].id, healthy[0].machine}[g.random.IntN(2)])
+	g.failCheck(t, healthy[0])
+	if g.random.IntN(2) == 0 {
+		for _, p := range healthy[1:] {
+			g.after(0, 1, func() { g.stop(p) })
+			g.after(10, 200, func() { g.start(t, "", 0) })
+		}
+	}
+}
+
+// scaleDown stops one instance after another, as an autoscaler does in the evening.
+func (g *truth) scaleDown(t *thing) {
+	if healthy := t.healthy(); len(healthy) > max(t.minimum, 1) {
+		g.stop(healthy[0])
+		g.after(35, 60, func() { g.scaleDown(t) })
+	} else {
+		t.busy = false
 	}
 }
 
@@ -246,12 +308,15 @@ func (g *truth) deploy(t *thing, old []*proc) {
 }
 
 func (g *truth) addMishap(t *thing, p *proc, delay int64) {
-	m := &mishap{id: p.id, at: g.Wall, seenAt: g.Wall + delay, had: len(t.healthy())}
+	m := &mishap{id: p.id, at: g.Wall, seenAt: g.Wall + delay, had: len(t.healthy()), silent: delay == ttl}
 	m.over, t.mishaps = m.had-1 >= t.wanted(m), append(t.mishaps, m)
 }
 
 func (g *truth) failCheck(t *thing, p *proc) {
 	g.addMishap(t, p, 0)
+	if m := t.mishaps[len(t.mishaps)-1]; t.grace > grace { // it may count later, or never
+		m.seenAt, m.over = m.at+t.grace, true
+	}
 	g.change(p, "critical")
 	g.after(1, 200, func() {
 		if g.random.IntN(2) == 0 {
@@ -264,7 +329,7 @@ func (g *truth) failCheck(t *thing, p *proc) {
 }
 
 func (g *truth) crash(t *thing, p *proc) {
-	if !p.isHealthy() {
+	if !p.isHealthy() || t.gainedAt == g.Wall { // the oracle looks once per second
 		return
 	}
 	verb, delay := []string{"kill", "kill", "fail", "evict"}[g.random.IntN(4)], int64(0)
@@ -276,7 +341,19 @@ func (g *truth) crash(t *thing, p *proc) {
 	g.addMishap(t, p, delay)
 	g.change(p, verb)
 	id := []string{"", p.id}[g.random.IntN(2)]
-	g.after(1, []int{15, 120, 900}[g.random.IntN(3)], func() { g.start(t, id, 0) })
+	restart := func() { g.after(1, []int{15, 120, 900}[g.random.IntN(3)], func() { g.start(t, id, 0) }) }
+	if t.Kind != wire.SubjectService || g.random.IntN(3) > 0 {
+		restart()
+		return
+	}
+	g.after(12, 60, func() { // an aborted deploy
+		next := g.start(t, id, 0)
+		g.after(2, 5, func() {
+			t.mishaps = append(t.mishaps, &mishap{id: next.id, at: g.Wall, seenAt: g.Wall, over: true})
+			g.change(next, "leave")
+			restart()
+		})
+	})
 }
 
 func (g *truth) dismiss(t *thing) {
@@ -296,7 +373,7 @@ func (g *truth) dismiss(t *thing) {
 // repair gives every service more instances than it ever had.
 func (g *truth) repair() {
 	for _, t := range g.things {
-		most := t.minimum
+		most := max(t.minimum, 1)
 		for _, m := range t.mishaps {
 			most = max(most, t.wanted(m))
 		}

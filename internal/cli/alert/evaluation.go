@@ -183,8 +183,10 @@ func (v *evaluation) passTime() {
 		if after == 0 || in.Declared && in.Healthy < in.Wanted || in.Healthy >= in.Wanted && in.Cause != wire.IncidentOverflow {
 			continue
 		}
-		// A weekly job cannot be back before its next run.
-		age := time.Since(in.LastFailure().Time()) - time.Duration(in.Memo.PeriodMS)*time.Millisecond
+		age := time.Since(in.LastFailure().Time())
+		if in.Subject.Kind == wire.SubjectJob { // a weekly job cannot be back before its next run
+			age -= time.Duration(in.Memo.TTLMS) * time.Millisecond
+		}
 		if age >= after && !slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return v.leases[f.ID].State == incident.Critical }) {
 			v.end(in, notify.OutcomeForgotten)
 		}
@@ -208,7 +210,7 @@ func (v *evaluation) followPeople(ended []wire.Incident) {
 	}
 	for i := range ended {
 		switch w, in := &ended[i], bySubject[ended[i].Subject]; {
-		case in == nil || w.EndedAt < in.LastFailure():
+		case in == nil || w.Source != "" || w.EndedAt < in.LastFailure():
 		case w.Dismissal != nil:
 			v.engine.Dismiss(in, *w.Dismissal)
 		case w.Outcome == wire.OutcomeWithdrawn && in.Cause == wire.IncidentMissing && !in.Declared:

@@ -42,7 +42,7 @@ const ownerSeparator = "/"
 // leaseOf returns a lease as the engine is to see it. The leases of tickets form a service of their
 // own for each owner, so that visitors stand in for no instance.
 func (r *Rules) leaseOf(l *wire.Lease) incident.Lease {
-	seen := incident.Lease{State: incident.Idle, Service: url.PathEscape(l.Service), Pinged: l.Pinged, GrantedAt: l.GrantedAt}
+	seen := incident.Lease{State: incident.Idle, Service: url.PathEscape(l.Service), Pinged: l.Pinged, Addressed: l.Address != "" || l.Port != 0, GrantedAt: l.GrantedAt}
 	switch byTicket := ticketid.Matches(l.ID, l.Owner); {
 	case l.Owner != "" && !r.Owned && (byTicket || r.Minimums[l.Service] == 0):
 		return incident.Lease{}
@@ -171,7 +171,7 @@ func (r *Rules) endOf(c *wire.Certificate) incident.End {
 // adoptable returns the part of a cluster's incident that the watch would have seen before its listing,
 // or nil. Later failures come as events.
 func (r *Rules) adoptable(w wire.Incident, l *listing) *adoption {
-	if w.Subject.Kind == wire.SubjectNode || w.Cause == wire.IncidentOverflow {
+	if w.Subject.Kind == wire.SubjectNode || w.Source != "" || w.Cause == wire.IncidentOverflow {
 		return nil
 	}
 	w.Failures = slices.DeleteFunc(slices.Clone(w.Failures), func(f wire.Failure) bool {

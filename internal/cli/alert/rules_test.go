@@ -120,9 +120,9 @@ func TestAPodThatSoonCrashesIsNoReplacement(t *testing.T) {
 			w.end(expiry, id)
 			time.Sleep(time.Minute)
 		}
-		w.expect(0, "web-0 died", "web-1 died", "web-2 died", "web-3 died")
+		w.expect(0, "web-0 died", "web-1 died", "web-2 died", "web-3 died", "web-4 died")
 		w.register("web-5")
-		w.expect(incident.FlapHold+soon, "web-4 died", "web has recovered")
+		w.expect(incident.FlapHold+soon, "web has recovered")
 	})
 }
 
@@ -257,15 +257,15 @@ func TestCrashLoopsDoNotFlood(t *testing.T) {
 					w.put(lease(i))
 					time.Sleep(30 * time.Second)
 					w.end(crash, lease(i).ID)
-					time.Sleep(30 * time.Second)
+					time.Sleep(soon - time.Second)
 				}
 				w.put(lease(30))
 				messages := w.take(incident.FlapHold - time.Second)
-				if len(messages) != 7 {
-					w.Fatalf("want died, back, died, back, died, and the deaths that outlasted the grace and twice that; got %q", messages)
+				if len(messages) != 5 {
+					w.Fatalf("want died, back, died, back, died; got %q", messages)
 				}
 				w.checkContains(messages[4], "it is flapping")
-				w.checkContains(fmt.Sprint(w.take(soon)), "after 2")
+				w.checkContains(fmt.Sprint(w.take(soon)), "after 1")
 			})
 		})
 	}

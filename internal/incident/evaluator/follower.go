@@ -22,6 +22,8 @@ const (
 	stepSize = 100
 	// batchSize is how many events are read under one lock.
 	batchSize = 8192
+	// maxMembers is how many present instances of a service give their names to its outage.
+	maxMembers = 100
 )
 
 // errLost says that a follower has to start over from the stored records.
@@ -51,7 +53,7 @@ func (f *follower) cursor(r incident.Result) ledger.Cursor {
 // rebuild makes a new engine from stored records and from all that the replica still knows of the
 // past. It evaluates what came after the cursor, and calls started just before.
 func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started func()) error {
-	f.engine, f.applied = incident.New(incident.Config{Grace: incident.DefaultGrace}), new(ledger.Snapshot)
+	f.engine, f.applied = incident.New(incident.Config{Grace: incident.DefaultGrace, Members: f.membersOf}), new(ledger.Snapshot)
 	for _, in := range slices.Concat(stored.Ended, stored.Records) {
 		f.engine.Restore(in)
 	}
@@ -148,8 +150,8 @@ func (f *follower) feed(p *Past) error {
 		if c.Before.State != incident.Absent {
 			c.End = endOf(&p.Change)
 		}
-		departs := c.Before.State == incident.Healthy && c.After.State != incident.Healthy && len(f.applied.Expectations) > 0
-		if c.End > incident.Left || c.After.State == incident.Critical || departs || c.End == incident.Left && c.Before.Pinged {
+		departs := c.Before.State == incident.Healthy && c.After.State != incident.Healthy || c.End == incident.Left
+		if c.End > incident.Left || c.After.State == incident.Critical || c.End == incident.Left && c.Before.Pinged || departs && f.engine.Follows(&c) {
 			c.Details = f.detailsOf(p, c.End)
 		}
 		if c.Before.State != incident.Absent || c.After.State != incident.Absent {
@@ -163,7 +165,7 @@ func (f *follower) feed(p *Past) error {
 }
 
 func leaseOf(o *registry.Outline) incident.Lease {
-	l := incident.Lease{State: incident.Idle, Service: o.Service, Pinged: o.Pinged, Contends: o.Contends, GrantedAt: wire.Time(o.GrantedAt)}
+	l := incident.Lease{State: incident.Idle, Service: o.Service, Pinged: o.Pinged, Contends: o.Contends, Addressed: o.Addressed, GrantedAt: wire.Time(o.GrantedAt)}
 	switch {
 	case o.State == 0 || o.Owned:
 		return incident.Lease{}
@@ -220,6 +222,27 @@ func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
 		}
 	}
 	return d
+}
+
+// membersOf implements incident.Config.Members.
+func (f *follower) membersOf(ns string, about wire.Subject) (members []incident.Member) {
+	add := func(id string, spec *registry.Spec) {
+		members = append(members, incident.NewMember(id, spec.Service, spec.Parent.ID, spec.Tags))
+	}
+	f.view(func(r *registry.Replica, _ time.Duration) {
+		id := incident.LeaseID(about)
+		if about.Kind == wire.SubjectService {
+			for _, l := range r.List(registry.Query{NS: ns, Service: about.Name, Limit: maxMembers}).Leases {
+				add(l.ID, &l.Spec)
+			}
+		} else if l, alive := r.Lease(ns, id); alive {
+			add(id, &l.Spec)
+		} else if ended, known := r.Certificate(ns, id); known {
+			spec, _ := ended.Spec()
+			add(id, &spec)
+		}
+	})
+	return members
 }
 
 func (f *follower) stateOf(ns, id string) (state incident.State) {

@@ -8,7 +8,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// The limits of the history. The oldest incidents give way.
+// The limits of the history. The oldest warnings give way, and then the oldest of the others.
 const (
 	DefaultRetention = 90 * 24 * time.Hour
 
@@ -26,15 +26,28 @@ const maxPruned = 1000
 
 type usage struct{ count, bytes int }
 
-// historyLimit goes through the history, the latest end first.
+// recentHistory is for how long an ended warning ranks with the critical incidents, so that receivers hear of its end.
+const recentHistory = 24 * time.Hour
+
+// excess returns the entries of a history, the latest end first, that are beyond its limits.
+func excess(history []entry[*incident.Incident], retention time.Duration, now wire.Time) (beyond []entry[*incident.Incident]) {
+	limit := historyLimit{oldest: now - wire.Time(retention.Milliseconds()), perNS: map[string]usage{}}
+	for _, first := range [...]bool{true, false} {
+		for _, e := range history {
+			keeps := e.value.Severity() == wire.SeverityCritical || e.value.EndedAt > now-wire.Time(recentHistory.Milliseconds())
+			if keeps == first && limit.exceeds(e) {
+				beyond = append(beyond, e)
+			}
+		}
+	}
+	return beyond
+}
+
+// historyLimit counts the entries that stay.
 type historyLimit struct {
 	oldest wire.Time
 	all    usage
 	perNS  map[string]usage
-}
-
-func newHistoryLimit(retention time.Duration, now wire.Time) *historyLimit {
-	return &historyLimit{oldest: now - wire.Time(retention.Milliseconds()), perNS: map[string]usage{}}
 }
 
 func (h *historyLimit) exceeds(e entry[*incident.Incident]) bool {
@@ -55,9 +68,8 @@ func (h *historyLimit) exceeds(e entry[*incident.Incident]) bool {
 // silences that are over, and dismissals that the leader has carried out.
 func (s *Snapshot) Prune(retention time.Duration, now wire.Time) *registry.WriteIncidents {
 	c := new(registry.WriteIncidents)
-	limit := newHistoryLimit(retention, now)
-	for _, e := range s.history {
-		if limit.exceeds(e) && len(c.Records) < maxPruned {
+	for _, e := range excess(s.history, retention, now) {
+		if len(c.Records) < maxPruned {
 			c.Records = append(c.Records, record{Key: e.Key})
 		}
 	}

@@ -53,7 +53,11 @@ func NewSnapshot(records []*incident.Incident, retention time.Duration, now wire
 		}
 	}
 	sorting.Func(s.history, func(a, b entry[*incident.Incident]) int { return compareEnds(a.value, b.value) })
-	s.history = slices.DeleteFunc(s.history, newHistoryLimit(retention, now).exceeds)
+	beyond := map[*incident.Incident]bool{}
+	for _, e := range excess(s.history, retention, now) {
+		beyond[e.value] = true
+	}
+	s.history = slices.DeleteFunc(s.history, func(e entry[*incident.Incident]) bool { return beyond[e.value] })
 	s.arrange()
 	return s
 }

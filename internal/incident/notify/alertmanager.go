@@ -37,6 +37,7 @@ var alertNames = map[Kind]string{
 	kindOverflow: "RollcallTooManyAlerts", kindVoter: "RollcallVoterLost", kindMissing: "RollcallMissing",
 	kindBelow: "RollcallTooFewInstances", kindEmpty: "RollcallNoInstances",
 	kindDied: "RollcallInstanceDied", kindCritical: "RollcallCheckCritical",
+	kindReceiver: "RollcallReceiverFailing", kindCertificate: "RollcallCertificateExpiring",
 }
 
 // labelName matches the names that every version of Alertmanager accepts.
@@ -148,7 +149,7 @@ func (s *Sender) inherits(a *alert) bool {
 // unless they are resolved sooner. It is for a sender that may be the last one for a while.
 func (r *Receiver) Prolong(ctx context.Context, in Input, d time.Duration) error {
 	s, now := NewSender(r, State{Step: in.Step, Settled: in.Step}, nil), time.Now()
-	return r.deliver(ctx, s.alertmanagerRequests(s.nextBoard(r.Filter.choose(in, in.Step), now), now.Add(d)))
+	return r.deliver(ctx, s.alertmanagerRequests(s.nextBoard(r.choose(in, in.Step), now), now.Add(d)))
 }
 
 // alertmanagerRequests returns the posts of a board, whose firing alerts are valid until a time.
@@ -169,7 +170,7 @@ func (s *Sender) alertmanagerRequests(b board, until time.Time) (requests []requ
 		if e.output != "" {
 			p.Annotations["description"] = e.output
 		}
-		if e.kind == Gap {
+		if e.kind == Gap || e.warning {
 			p.Labels["severity"] = "warning"
 		}
 		maps.Copy(p.Labels, s.Labels)

@@ -16,6 +16,7 @@ const returnGrace = time.Minute
 type identity struct {
 	kind Kind
 	place
+	warning bool
 }
 
 // alert is what Alertmanager hears of a failure, a subject or a notice.
@@ -44,12 +45,16 @@ func (s *Sender) wantedAlerts(incidents []*incident.Incident, next *board, now t
 		}
 	}
 	for _, n := range s.state.Notices {
-		add(&alert{identity: identity{n.Kind, place{ns: s.NS, id: n.ID}}, noPage: true, text: n.Text, outcome: n.Outcome, over: n.Over, unheard: !n.Told})
+		add(&alert{identity: identity{kind: n.Kind, place: place{ns: s.NS, id: n.ID}}, noPage: true, text: n.Text, outcome: n.Outcome, over: n.Over, unheard: !n.Told})
 	}
 	for _, in := range incidents {
 		alerts := s.failureAlerts(in)
-		for _, a := range append(alerts, s.subjectAlerts(in, len(alerts) == 0, next, now)...) {
-			if !a.over || a.ended > s.state.Settled {
+		warning := in.Severity() == wire.SeverityWarning && (s.BySeverity || in.Finding.Warning)
+		if !warning || len(alerts) == 0 {
+			alerts = append(alerts, s.subjectAlerts(in, len(alerts) == 0, next, now)...)
+		}
+		for _, a := range alerts {
+			if a.warning = warning; !a.over || a.ended > s.state.Settled {
 				add(a)
 			}
 		}
@@ -59,9 +64,9 @@ func (s *Sender) wantedAlerts(incidents []*incident.Incident, next *board, now t
 }
 
 // failureAlerts returns the alerts of the reported failures. While the incident is open, the last one
-// to return keeps firing.
+// to return keeps firing. The outage of a service or a lock is one alert, whoever has failed.
 func (s *Sender) failureAlerts(in *incident.Incident) (alerts []*alert) {
-	if in.Cause == wire.IncidentOverflow {
+	if in.Cause == wire.IncidentOverflow || in.IsOutage && isGroup(in) {
 		return nil
 	}
 	var last *incident.Failure
@@ -116,6 +121,8 @@ func (s *Sender) subjectAlerts(in *incident.Incident, alone bool, next *board, n
 	switch {
 	case in.Cause == wire.IncidentOverflow:
 		a.kind = kindOverflow
+	case in.Finding.Source != "":
+		a.kind = Kind(in.Finding.Source)
 	case in.Subject.Kind == wire.SubjectNode:
 		a.kind = kindVoter
 	case service:
@@ -151,14 +158,14 @@ func (s *Sender) isFiring(id identity) bool {
 // foldAlerts lets the alert of a machine stand for the deaths of its services. One that stays dead after
 // the machine has returned gets an alert of its own, and keeps it if the machine dies again.
 func (s *Sender) foldAlerts(wanted map[identity]*alert, next *board, now time.Time) {
-	parents := map[place]*alert{}
+	parents := map[identity]*alert{}
 	for _, a := range wanted {
 		if a.kind == kindDied && a.parent == "" {
-			parents[place{ns: a.ns, id: a.id}] = a
+			parents[identity{place: place{ns: a.ns, id: a.id}, warning: a.warning}] = a
 		}
 	}
 	for id, a := range wanted {
-		parent := parents[place{ns: a.ns, id: a.parent}]
+		parent := parents[identity{place: place{ns: a.ns, id: a.parent}, warning: a.warning}]
 		if parent == nil || parent.diedAt > a.diedAt || s.isFiring(id) {
 			continue
 		}

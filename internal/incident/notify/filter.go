@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -11,10 +12,16 @@ import (
 // Filter chooses incidents. Every list that is not empty must have a match.
 type Filter struct {
 	Namespaces, Services, Kinds []string // of the incident
-	Machines, Tags, Causes      []string // of one of its listed failures, or of its subject
+	IDs, Machines, Tags, Causes []string // of one of its listed failures, or of its subject
+
+	Critical bool // only outages
 }
 
 func allows(list []string, value string) bool { return len(list) == 0 || slices.Contains(list, value) }
+
+func allowsOne(list, values []string) bool {
+	return len(list) == 0 || slices.ContainsFunc(values, func(value string) bool { return slices.Contains(list, value) })
+}
 
 // AllowsNodes reports whether the receiver hears of the cluster's own voters.
 func (f *Filter) AllowsNodes() bool {
@@ -30,24 +37,40 @@ func (f *Filter) apply(in *incident.Incident) *incident.Incident {
 		return in
 	case !allows(f.Services, in.Service) || !allows(f.Kinds, in.Subject.Kind):
 		return nil
-	case f.matches(in, &wire.Failure{Cause: in.Cause}) && (len(f.Causes) == 0 || in.Cause == wire.IncidentMissing):
+	case f.matches(in, &wire.Failure{ID: incident.LeaseID(in.Subject), Cause: in.Cause}) && f.allowsWhole(in):
 		return in
 	}
 	narrow := *in
-	narrow.Failures, narrow.Worsened = nil, 0
+	narrow.Failures, narrow.Unlisted, narrow.Reported, narrow.Worsened = nil, 0, 0, 0
 	for _, failure := range in.Failures {
 		if failure.Reported != 0 && (f.matches(in, &failure.Failure) || f.matchesEarlier(in, failure)) {
-			narrow.Failures, narrow.Worsened = append(narrow.Failures, failure), max(narrow.Worsened, failure.Reported)
+			narrow.Failures, narrow.Reported = append(narrow.Failures, failure), in.Reported
+			narrow.Worsened = max(narrow.Worsened, failure.Reported)
 		}
 	}
-	switch len(narrow.Failures) {
-	case 0:
-		return nil
-	case len(in.Failures):
+	switch named := f.names(in) && f.allowsWhole(in); {
+	case len(narrow.Failures) == len(in.Failures) && (named || len(in.Failures) > 0):
 		return in
+	case named && len(narrow.Failures) == 0 && in.Unlisted > 0:
+		narrow.Reported, narrow.Worsened = in.Reported, in.Worsened
+	case named:
+		narrow.Reported, narrow.Worsened = cmp.Or(narrow.Reported, in.Outage.Reported), max(narrow.Worsened, in.Outage.Worsened)
 	}
-	narrow.Unlisted = 0
+	if narrow.Reported == 0 {
+		return nil
+	}
 	return &narrow
+}
+
+// allowsWhole reports whether Causes admits the subject as a whole, and not only single failures.
+func (f *Filter) allowsWhole(in *incident.Incident) bool {
+	return len(f.Causes) == 0 || slices.Contains(f.Causes, in.Cause) && (in.Cause == wire.IncidentMissing || in.IsOutage || in.Finding.Source != "")
+}
+
+// names reports whether the filter names instances of the subject.
+func (f *Filter) names(in *incident.Incident) bool {
+	n := &in.Lacks.Names
+	return allowsOne(f.IDs, append([]string{incident.LeaseID(in.Subject)}, n.IDs...)) && allowsOne(f.Tags, n.Tags) && f.allowsMachine(in, n.Machines...)
 }
 
 // matchesEarlier keeps a failure whose cause has changed, so that its alert does not end.
@@ -58,27 +81,14 @@ func (f *Filter) matchesEarlier(in *incident.Incident, failure incident.Failure)
 }
 
 func (f *Filter) matches(in *incident.Incident, failure *wire.Failure) bool {
-	machine := failure.Machine
-	if in.Subject.Kind == wire.SubjectMachine {
-		machine = in.Subject.Name
-	}
-	return allows(f.Causes, failure.Cause) &&
-		(len(f.Machines) == 0 || slices.ContainsFunc(f.Machines, func(name string) bool { return strings.EqualFold(name, machine) })) &&
-		(len(f.Tags) == 0 || slices.ContainsFunc(failure.Tags, func(tag string) bool { return slices.Contains(f.Tags, tag) }))
+	return allows(f.Causes, failure.Cause) && allows(f.IDs, failure.ID) && allowsOne(f.Tags, failure.Tags) && f.allowsMachine(in, failure.Machine)
 }
 
-// choose returns the open incidents that match, and those that have ended after a step. One that was
-// only just dismissed has no stamp yet, and counts as open.
-func (f *Filter) choose(input Input, after incident.Step) (chosen []*incident.Incident) {
-	for _, list := range [][]*incident.Incident{input.Open, input.Ended} {
-		for _, in := range list {
-			if in.Ended != 0 && in.Ended <= after {
-				break
-			}
-			if in = f.apply(in); in != nil {
-				chosen = append(chosen, in)
-			}
-		}
+func (f *Filter) allowsMachine(in *incident.Incident, machines ...string) bool {
+	if in.Subject.Kind == wire.SubjectMachine {
+		machines = []string{in.Subject.Name}
 	}
-	return chosen
+	return len(f.Machines) == 0 || slices.ContainsFunc(f.Machines, func(name string) bool {
+		return slices.ContainsFunc(machines, func(machine string) bool { return strings.EqualFold(name, machine) })
+	})
 }

@@ -80,9 +80,9 @@ func slackRequest(m message) request {
 
 func ntfyRequest(m message) request {
 	title, priority, tag := m.title, "default", "white_check_mark"
-	if m.trouble {
+	if m.trouble && !m.warning {
 		priority, tag = "high", "rotating_light"
-	} else if m.untracked {
+	} else if m.trouble || m.untracked {
 		tag = "warning"
 	}
 	// ntfy decodes RFC 2047 in headers, so a title that only looks encoded needs encoding too.
@@ -92,6 +92,9 @@ func ntfyRequest(m message) request {
 	header := http.Header{"Content-Type": {"text/plain; charset=utf-8"}, "Title": {title}, "Priority": {priority}, "Tags": {tag}}
 	if m.link != "" {
 		header.Set("Click", m.link)
+	}
+	if m.quiet { // ntfy prefers this name to a Priority from the receiver's own headers
+		header.Set("X-Priority", "low")
 	}
 	return request{header: header, body: []byte(fitLines(m.lines, maxMessage))}
 }
@@ -111,6 +114,7 @@ type webhookBody struct {
 	Title     string            `json:"title"`
 	Text      string            `json:"text"`
 	Link      string            `json:"link,omitempty"`
+	Quiet     bool              `json:"quiet,omitempty"`
 	Labels    map[string]string `json:"labels,omitempty"`
 	Incidents []webhookIncident `json:"incidents"`
 	Omitted   int               `json:"omitted,omitempty"`
@@ -123,7 +127,7 @@ type webhookIncident struct {
 
 // webhookRequest attaches the incidents to a message. identity is the same whenever the message is repeated.
 func webhookRequest(m message, body webhookBody, incidents []*incident.Incident, identity string) request {
-	body.Title, body.Text, body.Link = m.title, fitLines(m.lines, maxMessage), m.link
+	body.Title, body.Text, body.Link, body.Quiet = m.title, fitLines(m.lines, maxMessage), m.link, m.quiet
 	body.Incidents, body.Omitted = []webhookIncident{}, max(0, len(incidents)-maxAttached)
 	for _, in := range incidents[:len(incidents)-body.Omitted] {
 		body.Incidents = append(body.Incidents, webhookIncident{in.Wire(), latestStamp(in)})

@@ -37,6 +37,8 @@ type message struct {
 	lines     []string
 	link      string // to the dashboard; may be empty
 	trouble   bool   // something has begun or worsened
+	warning   bool   // and the receiver is to see that none of it is critical
+	quiet     bool   // it is good news, which is to make no sound
 	untracked bool   // something has ended without a recovery
 }
 
@@ -49,6 +51,7 @@ const (
 	topicGap
 	topicOverflow
 	topicVoter
+	topicDown
 	topicBelow
 	topicEmpty
 	topicMissing
@@ -59,6 +62,8 @@ const (
 	topicLoop
 	topicCritical
 	topicFailing
+	topicReceiver
+	topicCertificate
 	topicTest
 
 	topicMajority // the first that is about an end
@@ -67,6 +72,8 @@ const (
 	topicRecovered
 	topicHeld
 	topicBack
+	topicReceiving
+	topicRenewed
 	topicFinished
 	topicRetired
 
@@ -79,34 +86,39 @@ const (
 // phrases has the words of a topic for one subject and for several, and what those are unless they
 // are instances or services.
 var phrases = map[topic]struct{ one, many, noun string }{
-	topicNoMajority: {"has lost the majority", "have lost the majority", "voters"},
-	topicBlind:      {one: "cannot follow the cluster"},
-	topicGap:        {one: "events were missed"},
-	topicOverflow:   {one: "too many alerts to list"},
-	topicVoter:      {"is unreachable", "are unreachable", "voters"},
-	topicBelow:      {one: "is below its minimum", many: "are below their minimum"},
-	topicEmpty:      {one: "is out of service", many: "are out of service"},
-	topicMissing:    {one: "is missing", many: "are missing"},
-	topicDied:       {one: "died", many: "died"},
-	topicRunFailed:  {"failed", "failed", "jobs"},
-	topicRunHung:    {"is hung", "are hung", "jobs"},
-	topicRunMissed:  {"is late", "are late", "jobs"},
-	topicLoop:       {one: "keeps restarting", many: "keep restarting"},
-	topicCritical:   {one: "is critical", many: "are critical"},
-	topicFailing:    {one: "is failing", many: "are failing"},
-	topicTest:       {one: "test message"},
-	topicMajority:   {"has a majority again", "have a majority again", "voters"},
-	topicSighted:    {one: "the cluster is back"},
-	topicMinimum:    {one: "is back at its minimum", many: "are back at their minimum"},
-	topicRecovered:  {one: "has recovered", many: "have recovered"},
-	topicHeld:       {"is held", "are held", "locks"},
-	topicBack:       {one: "is back", many: "are back"},
-	topicFinished:   {one: "has finished", many: "have finished"},
-	topicRetired:    {one: "was retired", many: "were retired"},
-	topicDismissed:  {"was dismissed", "were dismissed", "incidents"},
-	topicPaused:     {"was paused", "were paused", "jobs"},
-	topicWithdrawn:  {one: "is no longer expected", many: "are no longer expected"},
-	topicForgotten:  {one: "is no longer tracked", many: "are no longer tracked"},
+	topicNoMajority:  {"has lost the majority", "have lost the majority", "voters"},
+	topicBlind:       {one: "cannot follow the cluster"},
+	topicGap:         {one: "events were missed"},
+	topicOverflow:    {one: "too many alerts to list"},
+	topicVoter:       {"is unreachable", "are unreachable", "voters"},
+	topicDown:        {one: "is down", many: "are down"},
+	topicBelow:       {one: "is below its minimum", many: "are below their minimum"},
+	topicEmpty:       {one: "is out of service", many: "are out of service"},
+	topicMissing:     {one: "is missing", many: "are missing"},
+	topicDied:        {one: "died", many: "died"},
+	topicRunFailed:   {"failed", "failed", "jobs"},
+	topicRunHung:     {"is hung", "are hung", "jobs"},
+	topicRunMissed:   {"is late", "are late", "jobs"},
+	topicLoop:        {one: "keeps restarting", many: "keep restarting"},
+	topicCritical:    {one: "is critical", many: "are critical"},
+	topicFailing:     {one: "is failing", many: "are failing"},
+	topicReceiver:    {"is missing messages", "are missing messages", "receivers"},
+	topicCertificate: {one: "needs a new certificate", many: "need new certificates"},
+	topicTest:        {one: "test message"},
+	topicMajority:    {"has a majority again", "have a majority again", "voters"},
+	topicSighted:     {one: "the cluster is back"},
+	topicMinimum:     {one: "is back at its minimum", many: "are back at their minimum"},
+	topicRecovered:   {one: "has recovered", many: "have recovered"},
+	topicHeld:        {"is held", "are held", "locks"},
+	topicBack:        {one: "is back", many: "are back"},
+	topicReceiving:   {"is no longer missing messages", "are no longer missing messages", "receivers"},
+	topicRenewed:     {one: "no longer needs a new certificate", many: "no longer need new certificates"},
+	topicFinished:    {one: "has finished", many: "have finished"},
+	topicRetired:     {one: "was retired", many: "were retired"},
+	topicDismissed:   {"was dismissed", "were dismissed", "incidents"},
+	topicPaused:      {"was paused", "were paused", "jobs"},
+	topicWithdrawn:   {one: "is no longer expected", many: "are no longer expected"},
+	topicForgotten:   {one: "is no longer tracked", many: "are no longer tracked"},
 }
 
 func (t topic) ends() bool { return t >= topicMajority }
@@ -119,6 +131,7 @@ func (r *Receiver) compose(items []*item) (m message) {
 	slices.SortStableFunc(items, func(a, b *item) int {
 		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.ns, b.ns), cmp.Compare(a.service, b.service), cmp.Compare(a.id, b.id))
 	})
+	critical := slices.ContainsFunc(items, func(it *item) bool { return !it.warning && !it.topic.ends() })
 	items = foldItems(items)
 	quoted := 0
 	for _, it := range items {
@@ -143,6 +156,7 @@ func (r *Receiver) compose(items []*item) (m message) {
 			}
 		}
 	}
+	m.warning, m.quiet = r.BySeverity && m.trouble && !critical, r.Resolved == ResolvedQuiet && !m.trouble
 	m.link = r.Dashboard.linkAll(items)
 	r.entitle(&m, strings.Join(headlines, ", "))
 	return m
@@ -151,6 +165,7 @@ func (r *Receiver) compose(items []*item) (m message) {
 // composeReminder lists open incidents.
 func (r *Receiver) composeReminder(open []*incident.Incident, now time.Time) message {
 	m := message{ns: open[0].NS, trouble: true}
+	m.warning = r.BySeverity && !slices.ContainsFunc(open, func(in *incident.Incident) bool { return in.Severity() == wire.SeverityCritical })
 	if slices.ContainsFunc(open, func(in *incident.Incident) bool { return in.NS != m.ns }) {
 		m.ns = ""
 	}
@@ -179,6 +194,11 @@ func (r *Receiver) entitle(m *message, headline string) {
 	origin := "rollcall"
 	if m.ns != wire.DefaultNS {
 		origin += " " + m.ns
+	}
+	if m.warning {
+		origin += " " + wire.SeverityWarning
+	} else if r.BySeverity && m.trouble {
+		origin += " " + wire.SeverityCritical
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Labels)) {
 		origin += " " + name + "=" + r.Labels[name]

@@ -47,6 +47,8 @@ type item struct {
 	more     int    // the unlisted failures that it stands for
 	parent   string // see parentOf
 	noPage   bool   // the id is no lease
+	grave    bool   // see incident.Incident.IsGrave
+	warning  bool   // its severity
 	children []*item
 }
 
@@ -93,13 +95,20 @@ func (s *State) badNews(in *incident.Incident) (items []*item) {
 	if len(items) > 0 && s.isBad(in.Reported, false) {
 		items[len(items)-1].more = in.Unlisted
 	}
-	if short := whole.topic == topicBelow || whole.topic == topicEmpty; len(items) == 0 || short && in.Ended == 0 && in.Healthy < in.Wanted {
+	if short := whole.topic == topicBelow || whole.topic == topicEmpty || in.IsOutage && in.Subject.Kind == wire.SubjectService; len(items) == 0 || short && in.Ended == 0 && in.Healthy < in.Wanted {
 		items = append(items, whole)
 	}
 	return items
 }
 
-var failureTopics = map[string]topic{wire.IncidentDied: topicDied, wire.IncidentCritical: topicCritical, wire.IncidentCrashLoop: topicLoop}
+var failureTopics = map[string]topic{
+	wire.IncidentDied: topicDied, wire.IncidentCritical: topicCritical, wire.IncidentCrashLoop: topicLoop, wire.IncidentMissing: topicMissing,
+}
+
+// findingTopics has the topics of the beginning and the end, by source.
+var findingTopics = map[string][2]topic{
+	wire.SourceReceiver: {topicReceiver, topicReceiving}, wire.SourceCertificate: {topicCertificate, topicRenewed},
+}
 
 var runTopics = map[string]topic{wire.RunFailed: topicRunFailed, wire.RunHung: topicRunHung, wire.RunMissed: topicRunMissed}
 
@@ -108,6 +117,8 @@ func troubleOf(in *incident.Incident) topic {
 	switch kind := in.Subject.Kind; {
 	case in.Cause == wire.IncidentOverflow:
 		return topicOverflow
+	case in.Finding.Source != "":
+		return cmp.Or(findingTopics[in.Finding.Source][0], topicFailing)
 	case kind == wire.SubjectNode:
 		return topicVoter
 	case kind == wire.SubjectService && in.Declared && in.Healthy == 0 && in.Wanted > 1:
@@ -116,6 +127,8 @@ func troubleOf(in *incident.Incident) topic {
 		return topicBelow
 	case in.Cause == wire.IncidentMissing:
 		return topicMissing
+	case in.Outage.Worsened == in.Worsened && (in.Healthy == 0 || in.IsOutage):
+		return topicDown
 	}
 	return topicFailing
 }
@@ -166,6 +179,8 @@ func outcomeOf(in *incident.Incident) topic {
 		return topicFinished
 	case in.Outcome != wire.OutcomeRecovered:
 		return topicForgotten
+	case in.Finding.Source != "":
+		return cmp.Or(findingTopics[in.Finding.Source][1], topicRecovered)
 	case kind == wire.SubjectService && in.Declared:
 		return topicMinimum
 	case kind == wire.SubjectService:
@@ -205,10 +220,14 @@ func describeLock(in *incident.Incident) string {
 // describeSubject says what is wrong with a subject, or what was.
 func describeSubject(in *incident.Incident) string {
 	switch {
-	case !in.IsOpen() && in.Cause == wire.IncidentMissing && in.Subject.Kind == wire.SubjectService:
+	case !in.IsOpen() && in.Finding.Source != "":
+		return in.Title() + " " + in.Finding.Text
+	case !in.IsOpen() && (in.Cause == wire.IncidentMissing || in.IsOutage && in.Declared) && in.Subject.Kind == wire.SubjectService:
 		return in.Title() + " was below its minimum"
 	case !in.IsOpen() && in.Cause == wire.IncidentMissing:
 		return in.Title() + " was missing"
+	case !in.IsOpen() && in.IsOutage:
+		return in.Title() + " was down"
 	case !in.IsOpen():
 		return in.Title() + " had failures"
 	case in.Cause == wire.IncidentOverflow && len(in.Failures) > 0:
@@ -250,22 +269,26 @@ var noticeTopics = map[Kind][2]topic{
 func (s *State) news(ns string, incidents []*incident.Incident) (items []*item) {
 	for _, n := range s.Notices {
 		if !n.Told {
-			items = append(items, &item{topic: noticeTopics[n.Kind][0], place: place{ns: ns, id: n.ID}, noPage: true, text: n.Text})
+			items = append(items, &item{topic: noticeTopics[n.Kind][0], place: place{ns: ns, id: n.ID}, noPage: true, grave: true, text: n.Text})
 		}
 		if n.Outcome != "" {
 			items = append(items, &item{topic: noticeTopics[n.Kind][1], place: place{ns: ns, id: n.ID}, noPage: true, text: n.Outcome})
 		}
 	}
 	type subject struct {
-		ns string
+		ns, source string
 		wire.Subject
 	}
 	open := map[subject]bool{} // the end of an earlier incident would be the last word about these
 	for _, in := range incidents {
-		k := subject{in.NS, in.Subject}
-		if items = append(items, s.badNews(in)...); !open[k] {
-			items = append(items, s.goodNews(in)...)
+		k, own := subject{in.NS, in.Finding.Source, in.Subject}, s.badNews(in)
+		if !open[k] {
+			own = append(own, s.goodNews(in)...)
 		}
+		for _, it := range own {
+			it.grave, it.warning = in.IsGrave(), in.Severity() == wire.SeverityWarning
+		}
+		items = append(items, own...)
 		open[k] = open[k] || in.IsOpen()
 	}
 	return items

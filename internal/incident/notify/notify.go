@@ -9,6 +9,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/webhook"
 )
@@ -19,6 +20,7 @@ const OutcomeForgotten = "forgotten"
 
 // Receiver says where messages go, and how.
 type Receiver struct {
+	Name   string // of a node's receiver; it is no secret
 	Format Format
 	Target *webhook.Target // unless the format is Email
 	Mailer Mailer          // for Email
@@ -27,6 +29,9 @@ type Receiver struct {
 	NS        string            // of notices; may be empty
 	Labels    map[string]string // added to every alert, or to the title of every message
 	Dashboard Dashboard
+	// BySeverity lets labels and priorities follow the severity, and makes news of a warning that turns critical.
+	BySeverity bool
+	Resolved   Resolved
 
 	GroupWait time.Duration // news is sent when there has been no more for this long
 	Remind    time.Duration // between reminders of open incidents; 0 sends none
@@ -44,6 +49,16 @@ type Receiver struct {
 	// permanent refusal. Both may be empty.
 	TimeoutName, Advice string
 }
+
+// Resolved says how people get good news. The zero value is like ResolvedSend.
+type Resolved string
+
+// The ways.
+const (
+	ResolvedSend  Resolved = "send"
+	ResolvedQuiet Resolved = "quiet" // without a sound
+	ResolvedOff   Resolved = "off"
+)
 
 // Mailer sends e-mail.
 type Mailer interface {
@@ -105,12 +120,14 @@ const (
 )
 
 const (
-	kindTest     Kind = "test"
-	kindOverflow Kind = "overflow"
-	kindVoter    Kind = "voter"
-	kindMissing  Kind = "missing" // an expected machine, instance or lock
-	kindBelow    Kind = "below"   // a service has fewer instances than its minimum
-	kindEmpty    Kind = "empty"   // it has none, and its minimum is above 1
-	kindDied     Kind = "died"
-	kindCritical Kind = "critical"
+	kindTest        Kind = "test"
+	kindOverflow    Kind = "overflow"
+	kindVoter       Kind = "voter"
+	kindReceiver    Kind = wire.SourceReceiver
+	kindCertificate Kind = wire.SourceCertificate
+	kindMissing     Kind = "missing" // an expected machine, instance or lock
+	kindBelow       Kind = "below"   // a service has fewer instances than its minimum
+	kindEmpty       Kind = "empty"   // it has none, and its minimum is above 1
+	kindDied        Kind = "died"
+	kindCritical    Kind = "critical"
 )

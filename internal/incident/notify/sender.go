@@ -141,7 +141,7 @@ func (s *Sender) look(input Input, now time.Time) bool {
 		return false
 	}
 	s.looked, s.lookedAt, s.openSince = true, input.Step, time.Time{}
-	for _, in := range s.Filter.choose(input, s.state.Step) {
+	for _, in := range s.choose(input, s.state.Step) {
 		if stamp := latestStamp(in); stamp > s.latest && s.state.hasNews(in) {
 			s.latest = stamp
 			s.noteNews(now)
@@ -202,9 +202,14 @@ type delivery struct {
 }
 
 func (s *Sender) prepare(input Input, now time.Time) (d delivery) {
-	chosen := s.Filter.choose(input, min(s.state.Step, s.state.Settled))
+	chosen := s.choose(input, min(s.state.Step, s.state.Settled))
 	about := slices.DeleteFunc(slices.Clone(chosen), func(in *incident.Incident) bool { return !s.state.hasNews(in) })
-	m := s.compose(s.state.news(s.NS, about))
+	items := s.state.news(s.NS, about)
+	if s.Resolved == ResolvedOff {
+		items = slices.DeleteFunc(items, func(it *item) bool { return it.topic.ends() })
+		about = slices.DeleteFunc(about, func(in *incident.Incident) bool { return !s.state.isBad(in.Worsened, in.Silenced) })
+	}
+	m := s.compose(items)
 	if s.Format == Alertmanager {
 		d.board, d.headline = s.nextBoard(chosen, now), m.headline
 		d.requests = s.alertmanagerRequests(d.board, now.Add(validFor))

@@ -44,8 +44,11 @@ var (
 	options = map[string][]notify.Format{
 		"name": formats, "header-file": posts, "label": alerts, "group-wait": alerts, "remind": people,
 		"namespace": alerts, "service": alerts, "machine": alerts, "tag": alerts, "cause": alerts, "kind": alerts,
+		"id": alerts, "severity": alerts, "by-severity": alerts, "resolved": people,
 		"from": {notify.Email}, "to": {notify.Email}, "min-firing": {notify.Alertmanager}, "every": {ping},
 	}
+
+	laterKeys = []string{"id", "severity", "by-severity", "resolved"}
 
 	causes = []string{wire.IncidentDied, wire.IncidentCritical, wire.IncidentCrashLoop, wire.IncidentMissing}
 	kinds  = []string{wire.SubjectMachine, wire.SubjectService, wire.SubjectLock, wire.SubjectJob, wire.SubjectInstance, wire.SubjectNode}
@@ -93,7 +96,6 @@ func Describe(specs []Spec, detailed bool) string {
 
 // Receiver is a spec whose values are checked, and whose files are read.
 type Receiver struct {
-	Name string // of its state in the cluster; it is no secret
 	notify.Receiver
 
 	every   time.Duration // between two pings
@@ -149,19 +151,26 @@ func (s Spec) parse() (*Receiver, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := &Receiver{Name: cmp.Or(s.one("name"), string(format))}
+	r := new(Receiver)
 	r.Receiver = notify.Receiver{
-		Format: format, Timeout: attemptTimeout, RetryPause: time.Second,
+		Name: cmp.Or(s.one("name"), string(format)), Format: format, Timeout: attemptTimeout, RetryPause: time.Second,
+		BySeverity: s.one("by-severity") == "true", Resolved: notify.Resolved(s.one("resolved")),
 		Filter: notify.Filter{
 			Namespaces: s.all("namespace"), Services: s.all("service"), Kinds: s.all("kind"),
-			Machines: s.all("machine"), Tags: s.all("tag"), Causes: s.all("cause"),
+			IDs: s.all("id"), Machines: s.all("machine"), Tags: s.all("tag"), Causes: s.all("cause"),
+			Critical: s.one("severity") != "" && !slices.Contains(s.all("severity"), wire.SeverityWarning),
 		},
 	}
 	r.Labels, err = notify.ParseLabels(s.all("label"))
 	if !validName.MatchString(r.Name) {
 		err = errors.Join(err, errors.New("name: want [A-Za-z0-9._-]{1,64}"))
 	}
+	if r.Resolved == notify.ResolvedQuiet && format != notify.Ntfy && format != notify.Webhook {
+		err = errors.Join(err, fmt.Errorf("resolved: %s has no quiet messages: use send or off", format))
+	}
 	err = errors.Join(err, s.checkChoice("cause", causes), s.checkChoice("kind", kinds),
+		s.checkChoice("severity", []string{wire.SeverityCritical, wire.SeverityWarning}), s.checkChoice("by-severity", []string{"true", "false"}),
+		s.checkChoice("resolved", []string{string(notify.ResolvedSend), string(notify.ResolvedQuiet), string(notify.ResolvedOff)}),
 		s.duration("remind", &r.Remind, defaultRemind, time.Minute, 30*24*time.Hour),
 		s.duration("group-wait", &r.GroupWait, defaultGroupWait, time.Second, time.Minute),
 		s.duration("min-firing", &r.MinFiring, notify.DefaultMinFiring, time.Second, time.Hour),
@@ -172,7 +181,15 @@ func (s Spec) parse() (*Receiver, error) {
 	if err := s.openAddress(r); err != nil {
 		return nil, fmt.Errorf("%s: %w", format, err)
 	}
-	r.public = fmt.Sprint(r.Name, format, r.Host(), r.Filter, r.Labels, r.Remind, r.GroupWait, r.MinFiring, r.every, s.all("to"))
+	// As in 21cc0280 unless a later key is set, so that the voters agree during an upgrade.
+	f := &r.Filter
+	filter := struct{ a, b, c, d, e, f []string }{f.Namespaces, f.Services, f.Kinds, f.Machines, f.Tags, f.Causes}
+	r.public = fmt.Sprint(r.Name, format, r.Host(), filter, r.Labels, r.Remind, r.GroupWait, r.MinFiring, r.every, s.all("to"))
+	for _, key := range laterKeys {
+		if values := s.all(key); values != nil {
+			r.public += fmt.Sprint(key, values)
+		}
+	}
 	return r, nil
 }
 

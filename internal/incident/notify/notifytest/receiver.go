@@ -158,7 +158,7 @@ func (r *Receiver) acceptNtfy(req *http.Request, body []byte) {
 		req.URL.Path != "/hush" || len(body) >= 4096 || len(body) == 0 || !utf8.Valid(body) {
 		r.t.Errorf("ntfy refuses or attaches %q: %q", raw, body)
 	}
-	r.Messages = append(r.Messages, title+" ["+req.Header.Get("Priority")+"]\n"+string(body))
+	r.Messages = append(r.Messages, title+" ["+cmp.Or(req.Header.Get("X-Priority"), req.Header.Get("Priority"))+"]\n"+string(body))
 }
 
 var labelName = regexp.MustCompile(`^[a-zA-Z][a-zA-Z0-9_]*$`)

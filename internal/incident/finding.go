@@ -1,0 +1,56 @@
+package incident
+
+import "github.com/rollcall/rollcall/api/wire"
+
+// Finding is a condition that its source states, and that no count of leases shows.
+type Finding struct {
+	Source  string `json:"source"`            // see wire.Incident.Source
+	Text    string `json:"text"`              // what is wrong, after the name of the subject
+	Warning bool   `json:"warning,omitempty"` // or else it is critical
+}
+
+// Found is a finding with its subject. Member is for silences and filters.
+type Found struct {
+	Finding
+	NS      string
+	Subject wire.Subject
+	Member  Member
+}
+
+// SetFindings replaces all findings of a source. Call it after Start. Each finding is a subject of its own, which
+// is expected, and missing for as long as the finding stands.
+func (e *Engine) SetFindings(source string, list []Found) {
+	stands := make(map[*subject]bool, len(list))
+	for _, f := range list {
+		s := e.subject(key{f.NS, source, f.Subject.Name})
+		if stands[s] = true; s.finding == nil || s.finding.Finding != f.Finding || s.count() > 0 {
+			s.setFinding(&f, e.now)
+			s.lacks.push(f.Member, e.now)
+			e.touch(s)
+		}
+	}
+	for _, s := range e.sortedSubjects(func(s *subject) bool { return s.finding != nil && s.kind == source && !stands[s] }) {
+		s.setHealthy(true, e.now)
+		e.touch(s)
+	}
+}
+
+func (s *subject) setFinding(f *Found, now int64) {
+	s.finding, s.expected = f, &wire.Expectation{Min: 1}
+	s.setHealthy(false, now)
+}
+
+// showFinding copies the finding of a subject to its record. A warning that turns critical is a new low.
+func (e *Engine) showFinding(s *subject) {
+	in, f := s.incident, s.finding
+	if in == nil || f == nil || in.Finding == f.Finding {
+		return
+	}
+	if in.Finding.Warning && !f.Warning {
+		in.Memo.Floor, in.Memo.Unheard = 1, true
+	} else if f.Warning && in.Outage.Reported != 0 && !in.Finding.Warning { // those who were paged must hear of the end
+		e.end(s, wire.OutcomeRecovered)
+		return
+	}
+	in.Subject, in.Service, in.Cause, in.Finding, e.changed[in.ID] = f.Subject, f.Member.Service, wire.IncidentCritical, f.Finding, in
+}

@@ -1,0 +1,117 @@
+package notify
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+)
+
+func TestAPhoneHearsOnlyOfOutages(t *testing.T) {
+	inWorld(t, Ntfy, func(w *world) {
+		w.Receiver.Filter.Critical, w.Receiver.Remind = true, time.Hour
+		w.register("web-1", "web-2", "lone")
+		w.crash("web-1", "lone")
+		w.expect(20 * time.Second)
+		w.register("lone")
+		w.expect(2 * time.Hour)
+		w.crash("web-2")
+		w.expect(30 * time.Second)
+		w.checkContains(w.expect(soon, "web is down, 2 instances of web died [high]"), "exit code 7", "0 of 2")
+		w.expect(time.Hour, "reminder: service web is down: 0 of 2 instances healthy [high]")
+		w.restart()
+		w.register("web-3")
+		w.checkContains(w.expect(3*time.Hour, "web has recovered [default]"), "with 1 healthy instance after 1h")
+		w.register("web-4")
+		w.expect(time.Hour)
+	})
+}
+
+func TestPrioritiesFollowTheSeverityOnlyByOption(t *testing.T) {
+	for option, want := range map[bool][]string{
+		false: {"lone died [high]"},
+		true:  {"rollcall warning: lone died [default]", "rollcall critical: lone is down [high]"},
+	} {
+		inWorld(t, Ntfy, func(w *world) {
+			w.Receiver.BySeverity = option
+			w.register("lone")
+			w.crash("lone")
+			w.expect(time.Hour, want...)
+		})
+	}
+}
+
+func TestLabelsFollowTheSeverityOnlyByOption(t *testing.T) {
+	const warning, outage = "RollcallInstanceDied web-1 default web warning", "RollcallTooFewInstances default web critical"
+	for _, c := range []struct {
+		bySeverity, critical bool
+		first, later         []string
+	}{
+		{first: []string{web1Died}, later: []string{web1Died}},
+		{bySeverity: true, first: []string{warning}, later: []string{warning, outage}},
+		{critical: true, later: []string{outage}},
+	} {
+		inWorld(t, Alertmanager, func(w *world) {
+			w.Receiver.BySeverity, w.Receiver.Filter.Critical = c.bySeverity, c.critical
+			w.register("web-1")
+			w.crash("web-1")
+			w.expectFiring(soon, c.first...)
+			w.expectFiring(time.Minute, c.later...)
+			w.restart()
+			w.expectFiring(10*time.Minute, c.later...)
+			w.register("web-1")
+			w.expectFiring(time.Minute)
+		})
+	}
+}
+
+func TestGoodNewsIsQuietOrOff(t *testing.T) {
+	for resolved, want := range map[Resolved][]string{ResolvedQuiet: {"lone is back [low]"}, ResolvedOff: nil} {
+		inWorld(t, Ntfy, func(w *world) {
+			w.Receiver.Resolved = resolved
+			w.Receiver.Target.Header = map[string][]string{"Priority": {"max"}}
+			w.register("lone")
+			w.crash("lone")
+			w.expect(time.Minute, "lone died [max]")
+			w.register("lone")
+			w.expect(time.Minute, want...)
+		})
+	}
+}
+
+func TestFindings(t *testing.T) {
+	certificate := incident.Found{
+		Finding: incident.Finding{Source: wire.SourceCertificate, Text: "expires tomorrow", Warning: true}, NS: wire.DefaultNS,
+		Subject: wire.Subject{Kind: wire.SubjectInstance, Name: "web@n1"}, Member: incident.NewMember("web@n1", "web", "agent:n1", []string{"eu"}),
+	}
+	chat := incident.Found{
+		Finding: incident.Finding{Source: wire.SourceReceiver, Text: "fails: 404"}, NS: wire.DefaultNS, Subject: wire.Subject{Kind: wire.SubjectNode, Name: "chat"},
+	}
+	for name, c := range map[string]struct {
+		filter     Filter
+		begin, end string
+	}{
+		"all":   {Filter{}, "chat is missing messages, web@n1 needs a new certificate", "chat is no longer missing messages, web@n1 no longer needs a new certificate"},
+		"phone": {Filter{Critical: true}, "chat is missing messages", "chat is no longer missing messages"},
+		"chat":  {Filter{}, "web@n1 needs a new certificate", "web@n1 no longer needs a new certificate"},
+		"eu":    {Filter{Tags: []string{"eu"}}, "web@n1 needs a new certificate", "web@n1 no longer needs a new certificate"},
+	} {
+		inWorld(t, Slack, func(w *world) {
+			w.Receiver.Name, w.Receiver.Filter = name, c.filter
+			w.register("web@n1")
+			for range 2 {
+				w.engine.SetFindings(wire.SourceCertificate, []incident.Found{certificate})
+				w.engine.SetFindings(wire.SourceReceiver, []incident.Found{chat})
+				w.take(time.Minute)
+			}
+			if text := w.expect(time.Hour, c.begin); name == "all" && !strings.Contains(text, "receiver chat fails: 404\ncertificate of web@n1 expires tomorrow") {
+				t.Error(text)
+			}
+			w.engine.SetFindings(wire.SourceCertificate, nil)
+			w.engine.SetFindings(wire.SourceReceiver, nil)
+			w.expect(time.Minute, c.end)
+		})
+	}
+}
