@@ -166,6 +166,9 @@ func describeIncident(in *wire.Incident) string {
 	var b strings.Builder
 	line := func(format string, args ...any) { fmt.Fprintln(&b, render.Printable(fmt.Sprintf(format, args...))) }
 	line("Incident %d (%s): %s.", in.ID, stateOf(in), in.Summary)
+	if in.Severity != "" { // older nodes have none
+		line("  Its severity is %s.", in.Severity)
+	}
 	line("  It began at %s.", render.Time(in.Since))
 	if in.Outcome != "" {
 		line("  It ended at %s.", render.Time(in.EndedAt))
