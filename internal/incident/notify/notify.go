@@ -66,6 +66,11 @@ type Mailer interface {
 	Send(ctx context.Context, subject, body string) error
 }
 
+// PartialError says that a message was accepted, but not for all of its recipients. It is not sent again.
+type PartialError struct{ Reason string }
+
+func (e *PartialError) Error() string { return e.Reason }
+
 // Host returns the part of the receiver's address that is no secret.
 func (r *Receiver) Host() string {
 	if r.Format == Email {
