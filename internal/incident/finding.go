@@ -7,6 +7,7 @@ type Finding struct {
 	Source  string `json:"source"`            // see wire.Incident.Source
 	Text    string `json:"text"`              // what is wrong, after the name of the subject
 	Warning bool   `json:"warning,omitempty"` // or else it is critical
+	Partial bool   `json:"partial,omitempty"` // the receiver reaches some of its recipients
 }
 
 // Found is a finding with its subject. Member is for silences and filters.

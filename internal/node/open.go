@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/backup"
 	"github.com/rollcall/rollcall/internal/collector"
+	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/membership"
@@ -293,7 +294,10 @@ func (n *Node) openLeader() error {
 
 func (n *Node) openIncidents() error {
 	n.incidents = evaluator.NewSource(n.View, n.cfg.IncidentRetention)
-	n.evaluator = evaluator.NewLeader(evaluator.Config{Source: n.incidents, Term: n.terms.Serving, Commit: n.commit, Voters: n.reachedVoters, Failing: &n.failing})
+	n.evaluator = evaluator.NewLeader(evaluator.Config{
+		Source: n.incidents, Term: n.terms.Serving, Commit: n.commit, Voters: n.reachedVoters, Failing: &n.failing,
+		Receivers: func() map[string]incident.Finding { return n.receivers.Troubles() },
+	})
 	return nil
 }
 

@@ -192,6 +192,54 @@ func TestPingsStopWhileAReceiverKeepsFailing(t *testing.T) {
 	})
 }
 
+func TestOthersHearOfABrokenReceiverOnceDespiteFailovers(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		p := newPostbox(c, "webhook", "slack", "ntfy")
+		p.specs[2] = append(p.specs[2], [2]string{"severity", "critical"})
+		p.respond("slack", http.StatusBadGateway)
+		p.start(3, "n1", "n2", "n3")
+		c.awaitReady()
+		c.grantLease(c.awaitLeader(), "web-1", time.Second)
+		p.expect(20*time.Second, "web-1 died")
+		p.expect(25*time.Second, "slack is missing messages")
+		if posts := p.take("ntfy"); len(posts) != 1 || strings.Contains(posts[0], "slack") {
+			c.t.Errorf("after a short failure, the phone got %q", posts)
+		}
+		p.expect(5*time.Minute, "slack is missing messages")
+		if posts := p.take("ntfy"); len(posts) != 1 || !strings.Contains(posts[0], "receiver slack is failing: slack responded with 502") || strings.Contains(posts[0], "hush") {
+			c.t.Errorf("the phone got %q", posts)
+		}
+		if err := c.awaitLeader().Transfer(c.t.Context(), ""); err != nil {
+			c.t.Fatal(err)
+		}
+		p.expect(6 * time.Minute)
+
+		p.respond("slack", 0)
+		p.expect(70*time.Second, "slack is no longer missing messages")
+		if posts := p.take("slack"); len(posts) != 1 || strings.Contains(posts[0], "receiver") || len(p.take("ntfy")) != 1 {
+			c.t.Errorf("the repaired receiver got %q", posts)
+		}
+	})
+}
+
+func TestAReceiverThatRefusesIsCriticalUntilItIsRemoved(t *testing.T) {
+	for _, format := range []string{"slack", "ping"} {
+		runInBubble(t, func(c *cluster) {
+			p := newPostbox(c, "webhook", format)
+			p.specs[0] = append(p.specs[0], [2]string{"severity", "critical"}, [2]string{"kind", "node"})
+			p.respond(format, http.StatusNotFound)
+			p.start(1, "n1")
+			c.awaitReady()
+			c.grantLease(c.nodes["n1"], "web-1", time.Second)
+			p.expect(45*time.Second, format+" is missing messages")
+			if err := c.nodes["n1"].SetReceivers(p.specs[:1]); err != nil {
+				c.t.Fatal(err)
+			}
+			p.expect(10*time.Second, format+" is no longer missing messages")
+		})
+	}
+}
+
 func TestOldStatesOfOtherReceiversAreDeleted(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		n := c.startNode(1, 1)

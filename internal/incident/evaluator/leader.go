@@ -48,8 +48,10 @@ type Config struct {
 	// Commit returns when the node has applied the command.
 	Commit func(context.Context, registry.Command) (registry.Result, error)
 	// Voters returns the node ids of the voters, and whether the leader reaches each. It may be nil.
-	Voters  func() map[string]bool
-	Failing *failing.Tasks
+	Voters func() map[string]bool
+	// Receivers returns what is wrong with the receivers, by name. It may be nil.
+	Receivers func() map[string]incident.Finding
+	Failing   *failing.Tasks
 }
 
 // Leader evaluates the incidents and commits them, while its node leads a cluster at registry.IncidentRules.
@@ -62,6 +64,7 @@ type Leader struct {
 	follower *follower        // nil until it is rebuilt
 	stored   *ledger.Snapshot // after the last commit
 	voters   map[string]bool
+	troubles map[string]incident.Finding
 	jobs     job.Sweeper
 	prunedAt time.Time
 }
@@ -138,6 +141,7 @@ func (l *Leader) evaluate(ctx context.Context) error {
 		return err
 	}
 	l.watchVoters()
+	l.watchReceivers(fresh)
 	for _, in := range f.applied.Records {
 		if d, ok := f.applied.DismissalOf(in); ok && f.engine.Dismiss(in, d) {
 			if err := f.advance(f.engine.Now(), f.wall); err != nil {
@@ -174,6 +178,23 @@ func (l *Leader) watchVoters() {
 		}
 	}
 	l.voters = voters
+}
+
+// watchReceivers passes on the troubles of the receivers.
+func (l *Leader) watchReceivers(fresh bool) {
+	if l.cfg.Receivers == nil {
+		return
+	}
+	troubles := l.cfg.Receivers()
+	if !fresh && maps.Equal(troubles, l.troubles) {
+		return
+	}
+	var found []incident.Found
+	for _, name := range slices.Sorted(maps.Keys(troubles)) {
+		found = append(found, incident.Found{Finding: troubles[name], NS: wire.DefaultNS, Subject: wire.Subject{Kind: wire.SubjectNode, Name: name}})
+	}
+	l.follower.engine.SetFindings(wire.SourceReceiver, found)
+	l.troubles = troubles
 }
 
 // commitStep commits a step. It repeats a command whose fate is unknown, since the engine

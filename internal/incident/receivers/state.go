@@ -25,6 +25,7 @@ const (
 type record struct {
 	notify.State
 	SavedAt time.Time `json:"saved_at"`
+	Trouble trouble   `json:"trouble,omitzero"`
 }
 
 // stateOf returns the state of a receiver, if it has one that is valid. One that is ahead of the
@@ -37,7 +38,7 @@ func stateOf(stored *ledger.Snapshot, name string) (r record, ok bool) {
 // save commits the sender's state, unless a later leader has got further, or a restore has made it
 // void. It reports whether that is done.
 func (w *worker) save(ctx context.Context) bool {
-	stored, next := w.Node.Stored(), record{w.sender.State(), time.Now().UTC()}
+	stored, next := w.Node.Stored(), record{w.sender.State(), time.Now().UTC(), w.trouble}
 	if old, ok := stateOf(stored, w.Name); ok && old.Step > next.Step || !stored.Continues(w.seen) {
 		return true
 	}

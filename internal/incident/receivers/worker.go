@@ -49,6 +49,10 @@ type worker struct {
 	savedAt time.Time        // zero while the sender's state needs a commit
 	pingAt  time.Time
 
+	tried   bool  // in this term
+	result  error // of the last attempt
+	trouble trouble
+
 	notices *notify.Sender // of the node's lost majority
 	lostAt  time.Time      // since when it has had no leader; zero while it has one
 	hadLead bool           // it has had a leader since the alerts were last prolonged
@@ -80,7 +84,8 @@ func (w *worker) newSender(state notify.State) *notify.Sender {
 
 // report takes the result of an attempt.
 func (w *worker) report(err error) {
-	if err == nil {
+	w.tried, w.result = true, err
+	if _, partial := errors.AsType[*notify.PartialError](err); err == nil || partial {
 		w.attempts.WithLabelValues(w.Name, "sent").Inc()
 		w.clearFailure()
 		return
@@ -104,21 +109,22 @@ func (w *worker) run(ctx context.Context, all []*worker) {
 	for backoff.AwaitTick(ctx, tickEvery) {
 		term, currentAt := w.Node.Leading()
 		if term != w.term {
-			w.term, w.sender, w.seen = term, nil, nil
+			w.term, w.sender, w.seen, w.pingAt, w.tried, w.result = term, nil, nil, time.Time{}, false, nil
 			w.clearFailure()
 		}
-		switch {
-		case w.Format == ping:
+		if w.Format == ping {
 			w.ping(ctx, currentAt, all)
-			continue
-		case !currentAt.IsZero():
+		}
+		if !currentAt.IsZero() {
 			w.lead(ctx)
 		}
-		w.watchMajority(ctx)
+		if w.Format != ping {
+			w.watchMajority(ctx)
+		}
 	}
 }
 
-// lead tells the receiver about the incidents.
+// lead tells the receiver about the incidents, unless it takes pings, and stores its state.
 func (w *worker) lead(ctx context.Context) {
 	stored := w.Node.Stored()
 	if w.sender != nil && !stored.Continues(w.seen) {
@@ -130,12 +136,15 @@ func (w *worker) lead(ctx context.Context) {
 		if !ok {
 			r = record{State: notify.NewState(stored.Cursor.Step)}
 		}
-		w.sender, w.savedAt = w.newSender(r.State), r.SavedAt
+		w.sender, w.savedAt, w.trouble = w.newSender(r.State), r.SavedAt, r.Trouble
 		w.saveIfDue(ctx)
 	}
-	if changed, _ := w.sender.Tick(ctx, inputOf(stored)); changed { // there is no error without a limit on tries
-		w.savedAt = time.Time{}
+	if w.Format != ping {
+		if changed, _ := w.sender.Tick(ctx, inputOf(stored)); changed { // there is no error without a limit on tries
+			w.savedAt = time.Time{}
+		}
 	}
+	w.judge()
 	w.saveIfDue(ctx)
 }
 

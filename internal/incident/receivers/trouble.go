@@ -1,0 +1,56 @@
+package receivers
+
+import (
+	"errors"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/internal/webhook"
+)
+
+const (
+	// A receiver that has failed for pingGrace is a warning. It is critical after brokenAfter, or if it refuses messages.
+	brokenAfter = 5 * time.Minute
+	maxReason   = 300 // bytes
+)
+
+// trouble is what is wrong with a receiver. It is stored, so that its incident outlasts a failover.
+type trouble struct {
+	incident.Finding
+	Settings uint32 `json:"settings"` // the receiver's fingerprint
+}
+
+// Troubles returns what is wrong with the receivers, by name.
+func (g *Group) Troubles() map[string]incident.Finding {
+	stored, found := g.Node.Stored(), map[string]incident.Finding{}
+	for _, r := range *g.list.Load() {
+		// Other settings may have other recipients, and only the next message would show that.
+		if state, _ := stateOf(stored, r.Name); state.Trouble.Text != "" && (!state.Trouble.Partial || state.Trouble.Settings == fingerprint([]*Receiver{r})) {
+			found[r.Name] = state.Trouble.Finding
+		}
+	}
+	return found
+}
+
+// judge updates the trouble after the attempts of a tick.
+func (w *worker) judge() {
+	old, since := w.trouble, w.failingSince.Load()
+	partial, isPartial := errors.AsType[*notify.PartialError](w.result)
+	switch {
+	case since != nil && time.Since(*since) >= pingGrace:
+		refusal, refused := errors.AsType[*webhook.Refusal](w.result)
+		broken := refused && refusal.Permanent() || time.Since(*since) >= brokenAfter || old.Text != "" && !old.Warning
+		w.trouble = trouble{Finding: incident.Finding{Source: wire.SourceReceiver, Text: "is failing: " + words.Line(w.result.Error(), maxReason), Warning: !broken}}
+	case isPartial:
+		text := "misses recipients: " + words.Line(partial.Reason, maxReason)
+		w.trouble = trouble{incident.Finding{Source: wire.SourceReceiver, Text: text, Warning: true, Partial: true}, fingerprint([]*Receiver{&w.Receiver})}
+	case since == nil && (w.tried || !old.Partial && !w.sender.HasNews()):
+		w.trouble = trouble{}
+	}
+	if w.trouble != old {
+		w.savedAt = time.Time{}
+	}
+}
