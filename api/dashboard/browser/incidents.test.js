@@ -20,11 +20,14 @@ test('the overview lists the open incidents, the gravest first, and names a dead
   await node.request('POST', '/v1/leases/backup/ping?ttl=25h&exit=7');
   await registerAndFail(node, 'leader:a', 'panic', { service: '', lock: 'leader' });
   await registerAndFail(node, 'lonely', 'panic', { service: '' });
-  await tab.expectText(HEADS, /^Machine db1 is dead Lock leader has no holder Job backup has failed Instance lonely is dead Service web is degraded$/);
+  await tab.expectText(HEADS, /^Machine db1 is dead Job backup has failed Instance lonely is dead Lock leader has no holder Service web is degraded$/);
   assert.equal(await page.locator('h1').innerText(), 'Machine db1 is dead; 4 more incidents');
   assert.equal(await page.title(), 'Machine db1 is dead; 4 more incidents · Alive · rollcall');
-  const web = await tab.expectText('[data-severity=degraded]', /2 of 3 instances healthy, since \S+.* web-1 .*was evicted by an operator at/);
+  const web = await tab.expectText('[data-shape=degraded]:last-child', /2 of 3 instances healthy, since \S+.* web-1 .*was evicted by an operator at/);
   assert.doesNotMatch(web, /UTC/);
+
+  await tab.expectText('.incident [data-severity=critical]', /critical/); // A job has no grace.
+  assert.match(web, /\bwarning\b/);
 
   await page.getByText(/^It took down instances of (postgres and redis|redis and postgres)$/).press('Enter');
   await tab.expectText('.incident .incident', /Service postgres is down .* postgres-db1 died with its parent agent:db1/);
@@ -74,7 +77,7 @@ test('an incident is silenced, heard again and dismissed, by keyboard', async (t
   await tab.expectText('h1', /^1 alive; 1 incident is silenced$/);
   assert.equal(await page.title(), 'Alive · rollcall');
   assert.notEqual(await icon(), alarming);
-  await tab.expectText('[data-severity=silenced]', /^Service web is down .* silenced/);
+  await tab.expectText('[data-shape=silenced]', /^Service web is down .* silenced/);
   await tab.expectText('button:focus', 'Silence…');
   const [{ match, name, author, reason, until, created_at: created }] = (await node.request('GET', '/v1/silences')).silences;
   assert.deepEqual([match, name, author, reason, Date.parse(until) - Date.parse(created)], ['tag', 'eu', 'ann', 'new disks', 8 * 3_600_000]);
@@ -182,4 +185,31 @@ test('only an operator of all ids may silence and dismiss, and signs as the toke
   await tab.button('Dismiss').click();
   await tab.visit('#/incidents?show=ended', /^1 ended/);
   await tab.expectText('.incident', 'was dismissed by ann');
+});
+
+test('a failing receiver and an expiring certificate pass for no voter or dead instance', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  const { page } = tab;
+  await register(node, 'web-1');
+  const common = { cause: 'critical', severity: 'warning', since: new Date().toISOString(), healthy: 0, wanted: 1 };
+  const incidents = [
+    { ...common, id: 1, source: 'receiver', subject: { kind: 'node', name: 'slack' }, summary: 'receiver slack is failing: 404 Not Found' },
+    { ...common, id: 2, source: 'certificate', subject: { kind: 'instance', name: 'web-1' }, service: 'web', summary: 'certificate of web-1 expires soon: on 2030-01-01' },
+  ];
+  await page.route('**/v1/incidents?*ns=default*', (route) => route.fulfill({ json: { incidents, total: 2, open: 2, replicated: true } }));
+  await page.route('**/v1/incidents/1?*', (route) => route.fulfill({ json: incidents[0] }));
+  await tab.visit('#/', /^Receiver slack is failing; 1 more incident$/);
+  await tab.expectText('[data-shape=degraded] .incident-head', /^Receiver slack is failing 404 Not Found, since .* warning Certificate of web-1 expires soon on 2030-01-01, /);
+  await tab.expectAccessible();
+  await tab.visit('#/lease/web-1', /^web-1 is alive$/);
+  await tab.expectText('.incident h2', /^Certificate of web-1 expires soon$/);
+  for (const route of ['#/?ns=empty', '#/']) {
+    await tab.visit(route, /./);
+    await tab.expectText('.warning', /^Alerts may not arrive: Receiver slack is failing\.$/);
+  }
+  await page.locator('.warning a').click();
+  assert.doesNotMatch(await tab.expectText('.incident-page', /Receiver slack: 404 Not Found/), /Failures|missing/);
+  assert.equal(await page.locator('.incident-page .lead a').count(), 0);
+  await page.unrouteAll({ behavior: 'wait' });
 });

@@ -9,8 +9,9 @@ import { announce, html, nothing, redrawAndFocus, render } from './ui.js';
 import { withoutIsolates } from './visible.js';
 import { HOUR_MS, formatCount, formatDuration } from './words.js';
 
-/** @import { Incident, Silence } from './incident.js' */
+/** @import { Failure, Incident, Silence } from './incident.js' */
 /** @typedef {Pick<Silence, 'match' | 'name'>} Scope */
+/** @typedef {Scope & {partial?: boolean}} Offer partial says that it may leave a part of the incident unsilenced */
 
 /**
  * @typedef {object} Form
@@ -112,7 +113,7 @@ const signature = () => html`<label>Reason <input name="reason" maxlength=${MAX_
 export function incidentActions(incident, replicated, folded = []) {
   if (incident.outcome || !mayAct()) return nothing;
   const scopes = scopesOf(incident);
-  const about = `${kindName(incident.subject)} ${incident.subject.name}`;
+  const about = `${kindName(incident)} ${incident.subject.name}`;
   return html`<div class="actions incident-actions">
     ${scopes.length ? formButton('Silence…', about, () => silenceForm(scopes), replicated) : nothing}
     ${formButton('Dismiss…', about, () => dismissForm(incident, folded), replicated)}
@@ -135,30 +136,37 @@ export const endSilenceButton = (silence) => formButton('End…', scopeWords(sil
 /**
  * Returns the silences that would cover an incident or some of its failures, that of the subject first.
  * @param {Incident} incident
- * @returns {Scope[]}
+ * @returns {Offer[]}
  */
-function scopesOf({ subject, failures = [] }) {
+function scopesOf({ subject, service, machines = [], tags = [], failures = [], unlisted, healthy, wanted }) {
   const { kind, name } = subject;
   if (kind === 'namespace') return [];
   const own = kind === 'machine' || kind === 'service' ? kind : leaseId(subject) ? 'id' : 'any';
-  const names = {
-    machine: failures.map(({ machine }) => machine),
-    service: failures.map(({ service }) => service),
-    id: failures.map(({ id }) => id).filter((id) => id !== leaseId(subject)),
-    tag: failures.flatMap(({ tags }) => tags ?? []),
-  };
-  const others = Object.entries(names).flatMap(([match, all]) =>
-    [...new Set(all)].filter((other) => other && (match !== own || other !== name)).map((other) => ({ match, name: other })));
-  return /** @type {Scope[]} */ ([{ match: own, name }, ...others]);
+  const lacking = failures.filter(({ back_at: back }) => !back);
+  const explained = lacking.length > 0 && !unlisted && healthy + lacking.length >= wanted;
+  /** @type {(match: Scope['match'], ofIncident: (string | undefined)[], namesOf: (failure: Failure) => (string | undefined)[]) => Offer[]} */
+  const offers = (match, ofIncident, namesOf) => [...new Set([...failures.flatMap(namesOf), ...ofIncident])].flatMap((other) => {
+    if (!other || (match === own && other === name) || (match === 'id' && other === leaseId(subject))) return [];
+    const covers = (match === 'service' && other === service) || (explained && lacking.every((failure) => namesOf(failure).includes(other)));
+    return { match, name: other, partial: !covers };
+  });
+  return [
+    { match: own, name },
+    ...offers('machine', machines, (failure) => [failure.machine]),
+    ...offers('service', [service], (failure) => [failure.service]),
+    ...offers('id', [], (failure) => [failure.id]),
+    ...offers('tag', tags, (failure) => failure.tags ?? []),
+  ];
 }
 
 /**
- * @param {Scope[]} scopes to choose from; without any, the user enters one
+ * @param {Offer[]} scopes to choose from; without any, the user enters one
  * @returns {Form}
  */
 function silenceForm(scopes) {
   const what = scopes.length
-    ? html`<label>Silence <select name="scope">${scopes.map((scope, index) => html`<option value=${index}>${scopeWords(scope)}</option>`)}</select></label>`
+    ? html`<label>Silence <select name="scope">${scopes.map((scope, index) =>
+      html`<option value=${index}>${scope.partial ? 'in part: ' : ''}${scopeWords(scope)}</option>`)}</select></label>`
     : html`<label>Silence <select name="match">${Object.entries(MATCH_NAMES).map(([match, words]) => html`<option value=${match}>${words}</option>`)}</select></label>
       <label>Name <input name="name" required autocomplete="off" autocapitalize="off" spellcheck="false"></label>`;
   return {
@@ -170,8 +178,10 @@ function silenceForm(scopes) {
         ${DURATIONS_MS.map((ms) => html`<option value=${ms} ?selected=${ms === DEFAULT_DURATION_MS}>${formatDuration(ms)}</option>`)}
       </select></label>
       ${signature()}`,
-    send: ({ scope, match, name, duration, reason, author }, ns) =>
-      request('v1/silences', { method: 'POST', query: { ns }, body: { ...(scopes[Number(scope)] ?? { match, name }), for_ms: Number(duration), reason, author } }),
+    send: ({ scope, duration, reason, author, ...entered }, ns) => {
+      const { match, name } = scopes[Number(scope)] ?? entered;
+      return request('v1/silences', { method: 'POST', query: { ns }, body: { match, name, for_ms: Number(duration), reason, author } });
+    },
     done: 'The silence is in force.',
   };
 }
@@ -181,9 +191,9 @@ function silenceForm(scopes) {
  * @param {Incident[]} folded
  * @returns {Form}
  */
-function dismissForm({ id, subject }, folded) {
+function dismissForm({ id, subject, source }, folded) {
   return {
-    title: `Dismiss the incident of ${subject.kind} ${shortName(subject.name)}?`,
+    title: `Dismiss the incident of ${kindName({ subject, source }).toLowerCase()} ${shortName(subject.name)}?`,
     verb: 'Dismiss',
     content: html`<p>The incident ends for good, although nothing has recovered. A new failure opens a new one. For a pause, silence it instead.</p>
       ${signature()}

@@ -2,7 +2,7 @@
 
 import { now } from './api.js';
 import { incidentActions } from './incident-actions.js';
-import { failureWords, foldIncidents, kindName, shortName, statement, subjectAddress } from './incident-words.js';
+import { failureWords, foldIncidents, isGrave, kindName, shortName, statement, subjectAddress } from './incident-words.js';
 import { checkOutput } from './lease-facts.js';
 import { shortenNames } from './names.js';
 import { href } from './router.js';
@@ -25,7 +25,7 @@ const SHAPES = {
 };
 
 /** @param {Incident} incident */
-export const severity = ({ outcome, silenced, healthy }) => (outcome ? 'ended' : silenced ? 'silenced' : healthy ? 'degraded' : 'down');
+export const shapeOf = (incident) => (incident.outcome ? 'ended' : incident.silenced ? 'silenced' : isGrave(incident) ? 'down' : 'degraded');
 
 /**
  * @param {Incident[]} incidents the open ones first
@@ -50,10 +50,10 @@ export function incidentList(incidents, replicated, limit = Infinity, total = in
 function entry({ incident, folded }, replicated) {
   const { id, subject } = incident;
   const { predicate, details } = statement(incident, currentTrouble() !== null);
-  return html`<li class="incident" data-incident=${id} data-severity=${severity(incident)}>
-    <svg class="state-icon" width="18" height="18" aria-hidden="true">${SHAPES[severity(incident)]}</svg>
+  return html`<li class="incident" data-incident=${id} data-shape=${shapeOf(incident)}>
+    <svg class="state-icon" width="18" height="18" aria-hidden="true">${SHAPES[shapeOf(incident)]}</svg>
     <div class="incident-head">
-      <h2><a href=${href('incidents', String(id))} title=${subject.name}>${kindName(subject)} ${shortName(subject.name)} ${predicate}</a></h2>
+      <h2><a href=${href('incidents', String(id))} title=${subject.name}>${kindName(incident)} ${shortName(subject.name)} ${predicate}</a></h2>
       <p class="soft">${details ? `${details}, ` : ''}${periodWords(incident)} ${incidentMarks(incident)}</p>
     </div>
     ${incidentActions(incident, replicated, folded)}
@@ -75,8 +75,9 @@ export function periodWords({ since, ended_at: end }) {
 }
 
 /** @param {Incident} incident */
-export function incidentMarks({ flapping, silenced, outcome }) {
-  return html`${flapping ? html`<span class="lease-tag">flapping</span>` : nothing}
+export function incidentMarks({ severity, flapping, silenced, outcome }) {
+  return html`${severity ? html`<span class="lease-tag" data-severity=${silenced || outcome ? nothing : severity}>${severity}</span>` : nothing}
+    ${flapping ? html`<span class="lease-tag">flapping</span>` : nothing}
     ${silenced && !outcome ? html`<a class="lease-tag" href=${href('incidents', '', undefined, { show: 'silences' })}>silenced</a>` : nothing}`;
 }
 
@@ -116,5 +117,6 @@ function foldedList(folded, replicated) {
   </details>`;
 }
 
-/** @param {Incident['subject']} subject */
-export const subjectLink = (subject) => html`${kindName(subject)} <a href=${subjectAddress(subject)}>${subject.name}</a>`;
+/** @param {Pick<Incident, 'subject' | 'source'>} incident */
+export const subjectLink = ({ subject, source }) =>
+  html`${kindName({ subject, source })} ${source === 'receiver' ? subject.name : html`<a href=${subjectAddress(subject)}>${subject.name}</a>`}`;

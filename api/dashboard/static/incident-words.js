@@ -13,8 +13,17 @@ const MAX_NAME = 32;
 /** @param {string} name */
 export const shortName = (name) => shortenNames([name], MAX_NAME).get(name) ?? name;
 
-/** @param {Subject} subject */
-export const kindName = ({ kind }) => kind[0].toUpperCase() + kind.slice(1);
+/**
+ * Returns the words before the name of the subject, as the summary has them.
+ * @param {Pick<Incident, 'subject' | 'source'>} incident
+ */
+export const kindName = ({ subject, source }) => (source === 'certificate' ? 'certificate of' : source ?? subject.kind).replace(/^./, (letter) => letter.toUpperCase());
+
+/**
+ * Tells whether an incident is critical, or will be after the grace. The node lists these first. An older node gives no severity.
+ * @param {Incident} incident
+ */
+export const isGrave = ({ subject, severity, healthy, source }) => severity === 'critical' || (!healthy && !source && !(severity && subject.kind === 'lock'));
 
 /**
  * Returns the id of a subject's lease, or '' if the subject is not one lease.
@@ -36,8 +45,8 @@ export function subjectAddress(subject) {
  * @param {Incident} incident
  * @param {boolean} past whether the page is stale
  */
-export function statement({ subject: { kind, name }, summary, outcome }, past) {
-  const said = summary.slice(`${kind} ${name} `.length);
+export function statement({ subject, source, summary, outcome }, past) {
+  const said = summary.slice(`${kindName({ subject, source })} ${subject.name} `.length);
   if (outcome) return { predicate: said.replace(/ after \S+$/, ''), details: '' }; // The page formats the duration.
   const [predicate, ...details] = said.split(': ');
   return { predicate: past ? predicate.replace(/\bis\b/, 'was').replace(/\bhas\b/, 'had') : predicate, details: details.join(': ') };
@@ -48,7 +57,7 @@ export function statement({ subject: { kind, name }, summary, outcome }, past) {
  * @param {Incident} incident
  * @param {boolean} past
  */
-export const shortSentence = (incident, past) => `${kindName(incident.subject)} ${shortName(incident.subject.name)} ${statement(incident, past).predicate}`;
+export const shortSentence = (incident, past) => `${kindName(incident)} ${shortName(incident.subject.name)} ${statement(incident, past).predicate}`;
 
 /**
  * Returns the text of a failure without its id and service, with its time in the chosen zone, and the client's words quoted.
@@ -102,6 +111,6 @@ export function incidentAlarm({ incidents, total }, past) {
   return {
     sentence: shortSentence(first.incident, past),
     others: more ? `; ${formatCount(more, 'more incident')}` : '',
-    down: !first.incident.healthy,
+    down: isGrave(first.incident),
   };
 }

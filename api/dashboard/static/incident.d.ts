@@ -28,6 +28,10 @@ export interface Incident {
   service?: string;
   cause: string;
   summary: string;
+  severity?: 'critical' | 'warning';
+  source?: string;
+  machines?: string[];
+  tags?: string[];
   since: string;
   ended_at?: string;
   outcome?: string;

@@ -2,7 +2,7 @@
 
 import { now, request } from './api.js';
 import { NOT_REPLICATED, endSilenceButton, incidentActions, mayAct, newSilenceButton, scopeWords } from './incident-actions.js';
-import { dismissalReason, failureList, incidentList, incidentMarks, periodWords, severity, subjectLink } from './incident-list.js';
+import { dismissalReason, failureList, incidentList, incidentMarks, periodWords, shapeOf, subjectLink } from './incident-list.js';
 import { shortSentence, statement } from './incident-words.js';
 import { limitSentences, scheduleWords } from './job-words.js';
 import { pageLinks, pageOffset } from './paging.js';
@@ -122,7 +122,7 @@ function expectationRow(expectation) {
   const ofJob = subject.kind === 'job' && html`must run ${expectation.schedule ? 'on the schedule' : ''} ${scheduleWords(expectation)}`;
   const ofService = min ? `needs ${formatCount(min, 'healthy instance')}` : 'has no minimum';
   return html`<li>
-    <b>${subjectLink(subject)}</b>
+    <b>${subjectLink(expectation)}</b>
     <span>${ofJob || (subject.kind === 'service' ? ofService : subject.kind === 'lock' ? 'must be held' : 'must be there')}</span>
     <span class="soft">${tolerate ? `Tolerates ${formatCount(tolerate, 'failure')} in a row.` : ''}
       ${ofJob ? limitSentences(expectation) : grace ? `May be missing for ${formatDuration(grace)}.` : ''} Declared at ${formatMoment(created)}.</span>
@@ -154,15 +154,15 @@ function openIncident({ id, ns }, signal) {
  * @param {boolean} replicated
  */
 function incidentPage(incident, replicated) {
-  const { id, subject, failures } = incident;
+  const { id, subject, source, failures } = incident;
   const past = currentTrouble() !== null;
   const { details } = statement(incident, past);
-  const title = html`<span class=${severity(incident) === 'down' && !past ? 'end' : ''}>${shortSentence(incident, past)}</span>`;
+  const title = html`<span class=${shapeOf(incident) === 'down' && !past ? 'end' : ''}>${shortSentence(incident, past)}</span>`;
   return html`<div class="incident-page">
     <p class="note crumbs"><a href=${href('incidents')}>Incidents</a> / ${id}</p>
-    ${viewHead(title, html`${subjectLink(subject)}: ${details ? `${details}, ` : ''}${periodWords(incident)}. ${incidentMarks(incident)}`)}
+    ${viewHead(title, html`${subjectLink(incident)}: ${details ? `${details}, ` : ''}${periodWords(incident)}. ${incidentMarks(incident)}`)}
     ${incidentActions(incident, replicated)}${dismissalReason(incident)}
-    <h2>Failures</h2>
-    ${failures?.length ? failureList(incident) : html`<p class="soft">Nothing has died. The incident opened because an expected ${subject.kind} was missing.</p>`}
+    ${source ? nothing : html`<h2>Failures</h2>
+      ${failures?.length ? failureList(incident) : html`<p class="soft">Nothing has died. The incident opened because an expected ${subject.kind} was missing.</p>`}`}
   </div>`;
 }

@@ -3,6 +3,8 @@
 import { leaseActions, readContention } from './actions.js';
 import { now, poll, request } from './api.js';
 import { chooseDemoClient } from './demo.js';
+import { incidentList } from './incident-list.js';
+import { leaseId } from './incident-words.js';
 import { checkOutput, leaseFacts } from './lease-facts.js';
 import { certificateDetails, eventList, lifeLength, livesLine, livesOf } from './lives.js';
 import { pageLinks, pageOffset } from './paging.js';
@@ -13,10 +15,12 @@ import { lookupSnippets } from './snippets.js';
 import { fitSpan, spanPicker, spanStart, spanWords } from './span.js';
 import { may, unknownSince } from './store.js';
 import { pollView } from './sync.js';
+import { INCIDENTS_PER_PAGE } from './title.js';
 import { html, nothing, redraw, reducedMotion, svg } from './ui.js';
 import { endOf, formatCount, formatDuration, formatMoment, isDeath, joinWords, shortHoldReason, stateOfLease } from './words.js';
 
 /** @import { Instances } from './browse.js' */
+/** @import { Incidents } from './incident.js' */
 /** @import { Life } from './lives.js' */
 /** @import { Route } from './router.js' */
 /** @import { Certificate, Lease } from './wire.js' */
@@ -40,6 +44,7 @@ export function openLease(route, signal) {
   chooseDemoClient(route.id);
   pollView(signal, 'news of this instance', () => view.readLease().then(() => view.lease.failure), 1000);
   poll(signal, 2000, () => view.readRelated());
+  poll(signal, 2000, () => view.readIncidents());
   return () => view.render();
 }
 
@@ -54,6 +59,8 @@ class LeaseView {
   children = new Reading();
   /** @type {Reading<import('./actions.js').Contention | null>} */
   lock = new Reading();
+  /** @type {Reading<Incidents[]>} The open ones of the id, and those of its service, or of the namespace if that is not known. */
+  incidents = new Reading();
   /** @type {number[]} The times between heartbeats, as far as this view saw them. */
   intervals = [];
   /** @type {number | null} The revision of the open event; null until the user chooses. */
@@ -82,7 +89,7 @@ class LeaseView {
     const lease = await this.lease.update(request(path, { query: { ns }, signal }));
     if (this.lease.error && !this.lease.failure) this.retryAt = now() + UNKNOWN_RETRY_MS;
     if (!lease) return;
-    if (!before) this.readRelated();
+    if (!before) Promise.all([this.readRelated(), this.readIncidents()]);
     if (before?.epoch !== lease.epoch) this.intervals = [];
     else if (lease.renewals > before.renewals) {
       const elapsed = Date.parse(lease.renewed_at) - Date.parse(before.renewed_at);
@@ -106,9 +113,25 @@ class LeaseView {
     redraw();
   }
 
+  async readIncidents() {
+    const { id, ns, signal, lease } = this;
+    if (lease.error?.status === 400) return;
+    const filters = [{ subject: id }, { service: lease.value?.service }];
+    await this.incidents.update(Promise.all(filters.map((filter) => request('v1/incidents', { query: { ns, limit: INCIDENTS_PER_PAGE, ...filter }, signal }))));
+  }
+
+  /** Lists the open incidents of the id, and those in which it has failed or may have. An alert's link leads here. */
+  renderIncidents() {
+    const pages = this.incidents.value ?? [];
+    const all = new Map(pages.flatMap(({ incidents }) => incidents).map((incident) => [incident.id, incident]));
+    const own = [...all.values()].filter(({ subject, service, failures, unlisted }) =>
+      leaseId(subject) === this.id || failures?.some(({ id }) => id === this.id) || (unlisted && service && service === this.lease.value?.service));
+    return html`<div class="lease-incidents">${incidentList(own, pages[0]?.replicated)}</div>`;
+  }
+
   render() {
     const { value: lease, error } = this.lease;
-    if (error?.notFound) return notFoundView(this.id, this.ns);
+    if (error?.notFound) return html`${notFoundView(this.id, this.ns)}${this.renderIncidents()}`;
     if (!lease) return waitingView(this.id, error);
     const { certificate, service } = lease;
     const lives = livesOf(this.history.value?.events ?? [], lease);
@@ -120,8 +143,9 @@ class LeaseView {
     const truncated = !this.history.value || Boolean(this.history.value.next_cursor);
     const keptSince = truncated ? Infinity : Date.parse(this.children.value?.window.kept_since ?? '') || 0;
     const flaps = flapSentences(lives, route, certificate ? 'Before that it' : 'It');
+    const incidents = this.renderIncidents();
     return html`<p class="crumbs soft"><a href=${href('alive')}>Alive</a> / <a href=${href('service', service)}>${service || 'no service'}</a></p>
-      ${certificate ? goneHead(certificate, lives, current, flaps) : livingHead(lease, state, left, flaps)}
+      ${certificate ? goneHead(certificate, lives, current, flaps, incidents) : [livingHead(lease, state, left, flaps), incidents]}
       <div class="lease-lives">
         ${spanPicker(route)} ${livesLine(lives, route, { state: certificate ? null : state, left, unknownFrom, keptSince })}
       </div>
@@ -214,8 +238,9 @@ function livingHead(lease, state, left, flaps) {
  * @param {Life[]} lives
  * @param {boolean} current
  * @param {string} flaps
+ * @param {unknown} incidents
  */
-function goneHead(certificate, lives, current, flaps) {
+function goneHead(certificate, lives, current, flaps, incidents) {
   /** @type {Record<string, string>} */
   const verbs = { expired: certificate.pinged ? 'missed its ping' : 'went silent', failed: 'has failed', left: 'has left', evicted: 'was evicted' };
   const gone = formatDuration(Math.max(0, now() - Date.parse(certificate.at)));
@@ -224,6 +249,7 @@ function goneHead(certificate, lives, current, flaps) {
   return html`<div class="gone-head">
     <h1>${certificate.id} ${certificate.with_parent ? 'ended with its parent' : verbs[endOf(certificate)] ?? 'is gone'}</h1>
     <p class="lead">${absence} ${flaps}</p>
+    ${incidents}
     <div class="opened">${certificateDetails(certificate)}</div>
   </div>`;
 }

@@ -9,13 +9,13 @@ import { Reading, refusalOf } from './parts.js';
 import { href, withParams } from './router.js';
 import { keyHelp, selection } from './selection.js';
 import { fitSpan, spanPicker, spanStart, spanWords } from './span.js';
-import { currentTrouble, shownState } from './store.js';
+import { currentTrouble, shownState, store } from './store.js';
 import { serviceStrip } from './strip.js';
 import {
-  STATUS_NAMES, deathAnnouncer, elsewhereSentence, liveTotal, serviceName, serviceTotal, serviceWords, statusWords, summary, warnings,
+  STATUS_NAMES, deathAnnouncer, elsewhereSentence, liveTotal, receiverWarnings, serviceName, serviceTotal, serviceWords, statusWords, summary, warnings,
 } from './summary.js';
 import { pollView } from './sync.js';
-import { readHealth } from './title.js';
+import { INCIDENTS_PER_PAGE, readHealth } from './title.js';
 import { html, isPhone, nothing, repeat } from './ui.js';
 import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
 
@@ -50,6 +50,10 @@ export function openOverview(route, signal) {
   pollView(signal, 'summary of the services', (turn) => refusalOf(view.read(turn)));
   poll(signal, NAMESPACES_EVERY_MS, (turn) => view.namespaces.update(request('v1/namespaces', { query: { ns: route.ns, limit: 20 }, signal: turn })));
   poll(signal, SILENCES_EVERY_MS, (turn) => view.silences.update(request('v1/silences', { query: { ns: route.ns }, signal: turn })));
+  const bound = store.access?.token?.namespaces;
+  if (route.ns !== 'default' && (!bound?.length || bound.includes('default'))) {
+    poll(signal, NAMESPACES_EVERY_MS, (turn) => view.ofDefault.update(request('v1/incidents', { query: { ns: 'default', limit: INCIDENTS_PER_PAGE }, signal: turn })));
+  }
   return () => view.render();
 }
 
@@ -58,6 +62,8 @@ class OverviewView {
   namespaces = new Reading();
   /** @type {Reading<{silences: Silence[]}>} */
   silences = new Reading();
+  /** @type {Reading<Incidents>} Receivers serve every namespace, but have their incidents in the default one. */
+  ofDefault = new Reading();
   /**
    * The words come from the first page, whichever is listed. ids has all instances of a small namespace.
    * @type {{first: Overview, open: Incidents, listed: Overview, ids: Instance[] | null} | null}
@@ -103,10 +109,11 @@ class OverviewView {
     if (currentTrouble() && !(this.#shown && (serviceTotal(this.#shown.first) || this.#shown.open.total))) return html`<h1>Who is alive is not known</h1>`;
     if (!this.#shown) return html`<h1 class="soft">Reading who is alive…</h1>`;
     const { first, open, listed, ids } = this.#shown;
-    if (!serviceTotal(first) && !open.total) return this.#emptyView(first);
+    const alerts = [warnings(first, this.namespaces), receiverWarnings(this.ofDefault.value ?? open)];
+    if (!serviceTotal(first) && !open.total) return this.#emptyView(alerts);
     const { window } = listed;
     const route = this.#fitted;
-    const head = html`${summary(first, open, this.silences.value?.silences.length ?? 0, spanWords(route))}${warnings(first, this.namespaces)}
+    const head = html`${summary(first, open, this.silences.value?.silences.length ?? 0, spanWords(route))}${alerts}
       ${incidentList(open.incidents, open.replicated, maxIncidents(), open.total)}`;
     if (!serviceTotal(first)) return head;
     const total = this.status ? listed.statuses[this.status] : serviceTotal(listed);
@@ -119,12 +126,12 @@ class OverviewView {
       ${pageLinks(route, total, PAGE_SIZE)}${filtered ? legend() : nothing}${keyHelp()}`;
   }
 
-  /** @param {Overview} overview */
-  #emptyView(overview) {
+  /** @param {unknown} alerts */
+  #emptyView(alerts) {
     const { ns, params } = this.route;
     const others = this.namespaces.value?.namespaces.filter((other) => other.ns !== ns) ?? [];
     const title = others.length ? `Nobody is registered in ${ns}` : 'Nobody is registered yet';
-    return html`${connectView(title, undefined, elsewhereSentence(others), warnings(overview, this.namespaces))}
+    return html`${connectView(title, undefined, elsewhereSentence(others), alerts)}
       ${params.has('span') ? html`<p class="note caveat">Nobody was alive ${spanWords(this.route)}.</p>${spanPicker(this.route)}` : nothing}`;
   }
 }
@@ -159,7 +166,7 @@ function statusFilter(overview, chosen) {
  */
 function serviceList({ services, window }, ids, { incidents }) {
   // The first incident of a service is silenced only if all are.
-  const isSilenced = (/** @type {string} */ name) => incidents.find(({ service }) => service === name)?.silenced ?? false;
+  const isSilenced = (/** @type {string} */ name) => incidents.find(({ service, source }) => service === name && !source)?.silenced ?? false;
   const entries = services.map((health) => ({ health, lines: ids ? linesOf(health, ids) : health.instances ?? [] }));
   // Services of one status keep their places, so that lines do not move under the pointer.
   if (ids) entries.sort(({ health: a }, { health: b }) => STATUSES.indexOf(a.status) - STATUSES.indexOf(b.status) || byId.compare(a.service, b.service));

@@ -2,7 +2,7 @@
 // screen reader is told.
 
 import { now } from './api.js';
-import { incidentAlarm, shortName } from './incident-words.js';
+import { incidentAlarm, shortName, shortSentence } from './incident-words.js';
 import { href, withParams } from './router.js';
 import { currentTrouble, store, unknownSince } from './store.js';
 import { announce, html, nothing } from './ui.js';
@@ -135,6 +135,10 @@ export function warnings({ voters: { total, missing } }, namespaces) {
     : nothing}
     ${namespaces.error?.status ? html`<p class="soft caveat">The other namespaces could not be read. Trying again.</p>` : nothing}`;
 }
+
+/** @param {Incidents} open of the default namespace */
+export const receiverWarnings = ({ incidents }) => incidents.filter(({ source, silenced }) => source === 'receiver' && !silenced).map((incident) =>
+  html`<p class="warning">Alerts may not arrive: <a href=${href('incidents', String(incident.id), 'default')}>${shortSentence(incident, currentTrouble() !== null)}.</a></p>`);
 
 /**
  * Returns "down for 12 min" or "recovered at 10:16:00".

@@ -96,7 +96,7 @@ function healthAlarm() {
   const alarm = open && incidentAlarm(open, false);
   if (alarm) return [alarm.sentence + alarm.others, alarm.down ? 'down' : 'degraded'];
   // A lost voter concerns every namespace, but has an incident only in the default one, and only after the grace.
-  const missing = open?.incidents.some(({ subject }) => subject.kind === 'node') ? 0 : overview?.voters.missing;
+  const missing = open?.incidents.some(({ subject, source }) => subject.kind === 'node' && !source) ? 0 : overview?.voters.missing;
   return missing ? [`${formatCount(missing, 'voter')} missing`, 'degraded'] : ['', 'calm'];
 }
 
