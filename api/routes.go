@@ -245,7 +245,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathSilences, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness), handle: s.incidents.GetSilences,
+			Query: slices.Concat(inNS, freshness, []string{params.Planned}), handle: s.incidents.GetSilences,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathSilences, operation: access.OpManageIncidents, Kind: Write,
@@ -253,7 +253,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodDelete, Path: wire.PathSilences, operation: access.OpManageIncidents, Kind: Write,
-			Query: []string{params.NS, params.Match, params.Name}, handle: s.incidents.DeleteSilence,
+			Query: slices.Concat(inNS, params.OfSilence), handle: s.incidents.DeleteSilence,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathDrains, operation: access.OpFind, Kind: Read,

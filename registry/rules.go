@@ -56,7 +56,8 @@ const (
 	orphanRules        = 4 // the end record of a parent is kept until its last child has ended
 	endShareRules      = 4 // a full list of end records drops routine records first, instead of its oldest
 
-	DrainRules = 5 // Grant.Continues, kept drains, and a Patch that reports a check; see drain.go
+	DrainRules          = 5 // Grant.Continues, kept drains, and a Patch that reports a check; see drain.go
+	PlannedSilenceRules = 5 // silences that start later or recur, which an earlier release would take to be in force
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.

@@ -25,6 +25,9 @@ const (
 	MaxGrace    = 30 * 24 * time.Hour
 	MaxMinimum  = 1_000_000
 	MaxTolerate = 1000
+
+	// MaxSilenceLead is how far ahead a silence may begin, and how far apart its windows may be.
+	MaxSilenceLead = 366 * 24 * time.Hour
 )
 
 // Incidents is a page of incidents: the open ones, the gravest first, and then the ended ones, the latest first.
@@ -42,16 +45,20 @@ type NewDismissal struct {
 	Author string `json:"author,omitempty"` // ignored if the request has a token
 }
 
-// NewSilence is the request that sets a silence, or replaces the one with the same Match and Name.
+// NewSilence is the request that sets a silence, or replaces the one with the same Match, Name, From and Schedule.
 type NewSilence struct {
 	Match  string `json:"match,omitempty"` // MatchAny if empty
 	Name   string `json:"name"`
 	ForMS  int64  `json:"for_ms"`
 	Reason string `json:"reason,omitempty"`
 	Author string `json:"author,omitempty"` // ignored if the request has a token
+
+	From     Time   `json:"from,omitempty"`     // when it begins; now if 0
+	Schedule string `json:"schedule,omitempty"` // in place of From, a cron expression: it recurs, each time for ForMS
+	TZ       string `json:"tz,omitempty"`       // of the schedule; UTC if empty
 }
 
-// Silences lists the silences of a namespace that are in force.
+// Silences lists the silences of a namespace that are in force, and on request the planned ones.
 type Silences struct {
 	Silences []Silence `json:"silences"`
 }

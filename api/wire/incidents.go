@@ -139,7 +139,8 @@ const (
 	MatchTag     = "tag"
 )
 
-// Silence keeps incidents from being reported until a time. NS, Match and Name identify it.
+// Silence keeps incidents from being reported until a time. NS, Match and Name identify it, together
+// with Schedule, or else with From.
 type Silence struct {
 	NS        string `json:"ns"`
 	Match     string `json:"match"`
@@ -148,4 +149,10 @@ type Silence struct {
 	Until     Time   `json:"until"`
 	Author    string `json:"author,omitempty"`
 	Reason    string `json:"reason,omitempty"`
+
+	// From is when a planned silence begins. With a Schedule, From and Until are those of the current window, or else of the next.
+	From     Time   `json:"from,omitempty"`
+	Schedule string `json:"schedule,omitempty"` // a cron expression: when each window begins
+	TZ       string `json:"tz,omitempty"`       // of the schedule
+	ForMS    int64  `json:"for_ms,omitempty"`   // the length of each window
 }

@@ -15,6 +15,9 @@ import (
 // maxEarly is how long before its time a run may come, because the job's clock is ahead.
 const maxEarly = 5 * time.Minute
 
+// useTTL ends an error with advice that applies only to jobs.
+const useTTL = "; for an interval, use ttl"
+
 // crontab reads expressions as Vixie cron and cronie do, and also L, W and #.
 var crontab = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor |
 	cron.DowOrDom | cron.StepWildcard | cron.LenientSteps | cron.StrictDays | cron.DomL | cron.DomW | cron.DowNth | cron.DowLast)
@@ -46,7 +49,7 @@ func parseSchedule(text string, zone *time.Location) (*schedule, error) {
 	}
 	clock, ok := parsed.(*cron.SpecSchedule)
 	if !ok {
-		return nil, errors.New(want + "; for an interval, use ttl")
+		return nil, errors.New(want + useTTL)
 	}
 	if slices.ContainsFunc(fields, func(field string) bool { return strings.Trim(field, ",") == "" }) {
 		return nil, errors.New(want)

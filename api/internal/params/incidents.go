@@ -3,6 +3,7 @@ package params
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/job"
 )
 
 // The names of query parameters and members about incidents.
@@ -21,7 +23,12 @@ const (
 	Match        = "match"
 	Name         = "name"
 	Expectations = "expectations"
+	Planned      = "planned"
+	silenceFrom  = "from"
 )
+
+// OfSilence lists the query parameters that Query.Silence reads.
+var OfSilence = []string{Match, Name, silenceFrom, jobSchedule}
 
 const (
 	wantKind  = "want service, machine, instance, job or lock"
@@ -73,21 +80,45 @@ func (f *Members) Note() (reason, author string) {
 	return reason, author
 }
 
-// NewSilence takes the members of a wire.NewSilence, and returns it without its times.
-func (f *Members) NewSilence() (s wire.Silence, length time.Duration) {
+// NewSilence takes the members of a wire.NewSilence, and returns it without its end.
+func (f *Members) NewSilence(now wire.Time) (s wire.Silence, length time.Duration) {
 	match, _ := f.Text(Match, IsAnything)
 	s.Match = cmp.Or(match, wire.MatchAny)
 	s.Name = silenceName(s.Match, f.nameFor(Match, silenceNames[s.Match], wantMatch))
 	ms, found := f.integer("for_ms", uint64(wire.MinSilence.Milliseconds()), uint64(wire.MaxSilence.Milliseconds()))
 	f.Require("for_ms", found)
 	s.Reason, s.Author = f.Note()
+	schedule, recurs := f.Text(jobSchedule, isTimingText)
+	s.TZ, _ = f.Text(jobTZ, isTimingText)
+	const unset = math.MinInt64
+	switch from := wire.Time(f.time(silenceFrom, unset)); {
+	case recurs && from != unset:
+		f.Fail(silenceFrom, "a silence starts at a time or on a schedule, but not both")
+	case recurs:
+		s.Schedule, s.TZ, s.ForMS = singleSpaced(schedule), cmp.Or(s.TZ, "UTC"), int64(ms)
+		if field, err := job.CheckWindows(s, now.Time()); err != nil {
+			f.Fail(field, "%v", err)
+		}
+	case s.TZ != "":
+		f.Fail(jobTZ, "only a schedule has a time zone: leave it out")
+	case from == unset:
+	case from+wire.Time(ms) <= now:
+		f.Fail(silenceFrom, "the silence would be over already: check the date and the time zone")
+	case from > now+wire.Time(wire.MaxSilenceLead.Milliseconds()):
+		f.Fail(silenceFrom, "want a time within the next 366 days")
+	default:
+		s.From = from
+	}
 	return s, time.Duration(ms) * time.Millisecond
 }
 
-// Silence returns what identifies a silence in its namespace.
-func (q *Query) Silence() (match, name string) {
-	match = cmp.Or(q.Values.Get(Match), wire.MatchAny)
-	return match, silenceName(match, q.nameFor(Match, silenceNames[match], wantMatch))
+// Silence returns what identifies a silence.
+func (q *Query) Silence(ns string) wire.Silence {
+	match := cmp.Or(q.Values.Get(Match), wire.MatchAny)
+	return wire.Silence{
+		NS: ns, Match: match, Name: silenceName(match, q.nameFor(Match, silenceNames[match], wantMatch)),
+		From: wire.Time(q.Time(silenceFrom, 0)), Schedule: singleSpaced(q.Text(jobSchedule, isTimingText)),
+	}
 }
 
 func silenceName(match, name string) string {

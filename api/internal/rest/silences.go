@@ -1,58 +1,100 @@
 package rest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
+	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident/calendar"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/job"
+	"github.com/rollcall/rollcall/registry"
 )
 
-// GetSilences lists the silences that are in force.
+// GetSilences lists the silences that are in force, one for each match and name, or all with the planned ones.
 func (s *Incidents) GetSilences(_ context.Context, r *exchange.Request) (exchange.Response, error) {
-	return exchange.OK(wire.Silences{Silences: s.silencesOf(s.Incidents.Stored(), r.NS)}), nil
+	planned, now := r.Query.Yes(params.Planned), s.now()
+	if err := r.Query.Err(); err != nil {
+		return exchange.Response{}, err
+	}
+	list := windowsOf(s.Incidents.Stored(), now, func(s wire.Silence) bool { return s.NS == r.NS })
+	if !planned {
+		list = calendar.Begun(list, now)
+	}
+	return exchange.OK(wire.Silences{Silences: list}), nil
 }
 
-// PostSilence sets a silence, or replaces the one with the same match and name.
+// PostSilence sets a silence, or replaces the one with the same match, name, and start or schedule.
 func (s *Incidents) PostSilence(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	f := r.Members()
-	silence, length := f.NewSilence()
-	if _, err := s.beginWrite(ctx, r, f.Done(), "silence"); err != nil {
+	silence, length := f.NewSilence(s.now())
+	level, what := uint32(registry.IncidentRules), "silence"
+	if silence.From != 0 || silence.Schedule != "" {
+		level, what = registry.PlannedSilenceRules, "a planned silence"
+	}
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, f.Done(), level, what); err != nil {
 		return exchange.Response{}, err
 	}
 	silence.NS, silence.Author, silence.CreatedAt = r.NS, authorOf(r, silence.Author), s.now()
-	silence.Until = silence.CreatedAt + wire.Time(length.Milliseconds())
+	silence.Until = cmp.Or(silence.From, silence.CreatedAt) + wire.Time(length.Milliseconds())
+	silence = job.Window(silence, silence.CreatedAt)
 	err := s.commit(ctx, ledger.Silence(silence), "silences")
-	r.Audit("silence", err, "ns", r.NS, "subject", silence.Match+" "+silence.Name, "for_ms", length.Milliseconds())
+	r.Audit("silence", err, append(auditSilence(silence), "for_ms", length.Milliseconds())...)
 	return exchange.OK(silence), err
 }
 
-// DeleteSilence ends a silence early, and returns it as it was.
+// DeleteSilence deletes the plan that the query names. Without one, it ends all that is in force for a match
+// and a name; a recurring silence then resumes with its next window. It returns the silence as it was.
 func (s *Incidents) DeleteSilence(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	match, name := r.Query.Silence()
-	stored, err := s.beginWrite(ctx, r, r.Query.Err(), "silence")
-	if err != nil {
+	named := r.Query.Silence(r.NS)
+	isPlan := named.From != 0 || named.Schedule != ""
+	if _, err := s.beginWrite(ctx, r, r.Query.Err(), "silence"); err != nil {
 		return exchange.Response{}, err
 	}
-	list := s.silencesOf(stored, r.NS)
-	i := slices.IndexFunc(list, func(s wire.Silence) bool { return s.Match == match && s.Name == name })
-	if i < 0 {
-		return exchange.Response{}, wire.NewProblem(wire.CodeNotFound,
-			fmt.Sprintf("namespace %s has no silence with the match %s and the name %s: rollcall silence lists them", r.NS, match, problem.Quote(name)))
+	for { // again if another change was committed first; ctx has a deadline
+		stored, now := s.Incidents.Stored(), s.now()
+		list := windowsOf(stored, now, func(s wire.Silence) bool { return s.NS == r.NS && s.Match == named.Match && s.Name == named.Name })
+		list = slices.DeleteFunc(list, func(w wire.Silence) bool {
+			return isPlan && ledger.SilenceKey(w) != ledger.SilenceKey(named) || !isPlan && w.From > now
+		})
+		if len(list) == 0 {
+			return exchange.Response{}, wire.NewProblem(wire.CodeNotFound, fmt.Sprintf(
+				"namespace %s has no such silence with the match %s and the name %s: rollcall silence lists them", r.NS, named.Match, problem.Quote(named.Name)))
+		}
+		resumeAt := now + 1
+		if isPlan {
+			resumeAt = 0
+		}
+		result, err := s.Commit(ctx, stored.Unsilence(list, resumeAt))
+		if err != nil || result.Code != registry.Superseded {
+			r.Audit("silence_end", err, auditSilence(named)...)
+			return exchange.OK(slices.MaxFunc(list, func(a, b wire.Silence) int { return cmp.Compare(a.Until, b.Until) })), err
+		}
 	}
-	err = s.commit(ctx, ledger.Unsilence(r.NS, match, name), "silences")
-	r.Audit("silence_end", err, "ns", r.NS, "subject", match+" "+name)
-	return exchange.OK(list[i]), err
 }
 
-func (s *Incidents) silencesOf(stored *ledger.Snapshot, ns string) []wire.Silence {
-	list, now := []wire.Silence{}, s.now()
-	for _, silence := range stored.Silences {
-		if silence.NS == ns && silence.Until > now {
-			list = append(list, silence)
+func auditSilence(s wire.Silence) []any {
+	attrs := []any{"ns", s.NS, "subject", s.Match + " " + s.Name}
+	if s.Schedule != "" {
+		return append(attrs, "schedule", s.Schedule)
+	} else if s.From != 0 {
+		return append(attrs, "from", s.From.Time())
+	}
+	return attrs
+}
+
+// windowsOf returns some of the silences that are not over, each with its current or next window.
+func windowsOf(stored *ledger.Snapshot, now wire.Time, keep func(wire.Silence) bool) []wire.Silence {
+	list := []wire.Silence{}
+	for _, s := range stored.Silences {
+		if keep(s) && (s.Until > now || s.Schedule != "") {
+			list = append(list, job.Window(s, now))
 		}
 	}
 	return list

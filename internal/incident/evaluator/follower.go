@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/calendar"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/registry"
@@ -37,7 +38,8 @@ type follower struct {
 	keep     func(incident.Result) error
 
 	engine   *incident.Engine
-	started  bool // the engine has had its replay
+	silences calendar.Calendar // empty until started
+	started  bool              // the engine has had its replay
 	mark     registry.CensusMark
 	revision uint64    // of the last event that the engine has got
 	wall     wire.Time // at the engine's time
@@ -62,10 +64,11 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 	f.engine.Advance(0, wire.Time(offset), 0)
 	f.declare(stored, wire.Time(census.Wall), func(string, string) incident.State { return incident.Absent })
 	f.mark, f.revision = census.Mark, from.Revision
-	f.started = false
+	f.started, f.silences = false, calendar.Calendar{}
 	start := func() {
 		f.started = true
 		f.engine.Advance(from.Now, wire.Time(from.Now+offset), 0)
+		f.silences.Set(f.engine, stored.Silences, wire.Time(f.engine.Now()+offset))
 		f.engine.Start(from.Progress)
 		started()
 	}
@@ -106,7 +109,11 @@ func (f *follower) catchUp() error {
 		}
 		f.engine.Advance(f.engine.Now(), wire.Time(f.engine.Now()+offset), stepSize) // the wall clock may have stepped
 		// Read after the events, so that it has every silence that came before them.
-		f.declare(f.declared(), wire.Time(now+offset), f.stateOf)
+		declared := f.declared()
+		if !sameSlice(declared.Silences, f.applied.Silences) {
+			f.silences.Set(f.engine, declared.Silences, wire.Time(f.engine.Now()+offset))
+		}
+		f.declare(declared, wire.Time(now+offset), f.stateOf)
 		var p Past
 		for _, e := range f.batch {
 			if err := f.feed(p.readEvent(e)); err != nil {
@@ -130,7 +137,7 @@ func (f *follower) flush() error {
 }
 
 func (f *follower) advance(now int64, wall wire.Time) error {
-	for !f.engine.Advance(now, wall, stepSize) {
+	for !f.silences.Advance(f.engine, now, wall, stepSize) {
 		if err := f.keep(f.engine.Take(stepSize)); err != nil {
 			return err
 		}
@@ -253,11 +260,8 @@ func (f *follower) stateOf(ns, id string) (state incident.State) {
 	return state
 }
 
-// declare passes on the expectations and silences that have changed.
+// declare passes on the expectations that have changed.
 func (f *follower) declare(s *ledger.Snapshot, now wire.Time, stateOf func(ns, id string) incident.State) {
-	if !sameSlice(s.Silences, f.applied.Silences) {
-		f.engine.SetSilences(s.Silences)
-	}
 	if !sameSlice(s.Expectations, f.applied.Expectations) {
 		stays := make(map[wire.Expectation]bool, len(f.applied.Expectations))
 		for _, x := range f.applied.Expectations {

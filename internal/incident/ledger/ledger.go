@@ -6,6 +6,7 @@ package ledger
 import (
 	"cmp"
 	"encoding/json"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -99,16 +100,37 @@ func Declare(ns string, set []wire.Expectation, deleted []wire.Subject) *registr
 	return c
 }
 
-// Silence returns the command that sets a silence.
+// SilenceKey returns the same value for silences that replace each other.
+func SilenceKey(s wire.Silence) registry.IncidentKey {
+	name := s.Match + "/" + s.Name
+	if s.Schedule != "" {
+		name += "\nschedule " + s.Schedule
+	} else if s.From != 0 {
+		name += "\nfrom " + strconv.FormatInt(int64(s.From), 10)
+	}
+	return registry.IncidentKey{Table: silenceTable, NS: s.NS, Name: name}
+}
+
+// Silence returns the command that sets a silence. One with a start or a schedule needs registry.PlannedSilenceRules.
 func Silence(s wire.Silence) *registry.WriteIncidents {
 	return &registry.WriteIncidents{
-		Records: []record{newRecord(silenceTable, s.NS, s.Match+"/"+s.Name, s)}, Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS,
+		Records: []record{newRecord(silenceTable, s.NS, SilenceKey(s).Name, s)}, Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS,
 	}
 }
 
-// Unsilence returns the command that deletes a silence.
-func Unsilence(ns, match, name string) *registry.WriteIncidents {
-	return &registry.WriteIncidents{Records: []record{newRecord(silenceTable, ns, match+"/"+name, nil)}}
+// Unsilence returns the command that deletes silences. Unless resumeAt is 0, a recurring one only loses the windows
+// that begin before then. It is refused with Superseded if such a one has changed since the snapshot.
+func (s *Snapshot) Unsilence(list []wire.Silence, resumeAt wire.Time) *registry.WriteIncidents {
+	c := new(registry.WriteIncidents)
+	for _, silence := range list {
+		r := record{Key: SilenceKey(silence)}
+		if i := slices.IndexFunc(s.silences, func(e entry[wire.Silence]) bool { return e.Key == r.Key }); i >= 0 && silence.Schedule != "" && resumeAt != 0 {
+			silence.From, silence.Until = resumeAt, resumeAt
+			c.If, r = append(c.If, s.silences[i].record), newRecord(silenceTable, r.NS, r.Name, silence)
+		}
+		c.Records = append(c.Records, r)
+	}
+	return c
 }
 
 // KeepDrain returns the command that keeps the drain of an id, or deletes it if d is nil. Drains have

@@ -74,7 +74,7 @@ func (s *Snapshot) Prune(retention time.Duration, now wire.Time) *registry.Write
 		}
 	}
 	for _, e := range s.silences {
-		if e.value.Until <= now && len(c.Records) < maxPruned { // unless somebody has just extended it
+		if e.value.Until <= now && e.value.Schedule == "" && len(c.Records) < maxPruned { // unless somebody has just extended it
 			c.If, c.Records = append(c.If, e.record), append(c.Records, record{Key: e.Key})
 		}
 	}

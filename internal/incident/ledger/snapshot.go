@@ -28,7 +28,7 @@ type Snapshot struct {
 	Ended []*incident.Incident // the latest end first; one without the stamp Ended was only just dismissed
 
 	Expectations []wire.Expectation         // by namespace and subject
-	Silences     []wire.Silence             // by namespace and name; some may be over
+	Silences     []wire.Silence             // by namespace and name; some may be over, or planned: see package calendar
 	Receivers    map[string]json.RawMessage // see SetReceiver
 
 	// Records has the open incidents as they are stored: with hidden ones, and those that were only just dismissed.
