@@ -31,6 +31,9 @@ func (n *Node) SetReceivers(specs []receivers.Spec) error {
 	if err == nil {
 		n.reloadedNotify.Store(&specs)
 		n.receivers.Replace(list)
+		for _, warning := range receivers.Warnings(specs) {
+			n.log.Warn(warning)
+		}
 	}
 	return err
 }

@@ -117,13 +117,16 @@ func itemsOf(n *yaml.Node) []*yaml.Node {
 }
 
 // TestReceivers sends a test message to each receiver, and prints the results. It starts no node.
-func (s *Server) TestReceivers(ctx context.Context, out io.Writer) error {
+func (s *Server) TestReceivers(ctx context.Context, out, errOut io.Writer) error {
 	list, err := receivers.Parse(s.Node.Notify)
 	if err != nil {
 		return exit.Usagef("notify: %w", err)
 	}
 	if len(list) == 0 {
 		return exit.Usagef("there is no receiver to test: name the node's file with --config, or a receiver with --notify")
+	}
+	for _, warning := range receivers.Warnings(s.Node.Notify) {
+		fmt.Fprintln(errOut, "warning:", warning)
 	}
 	for _, r := range list {
 		if failure := r.SendTest(ctx, s.Node.NodeID); failure != nil {

@@ -117,8 +117,8 @@ func (r *Refusal) Permanent() bool {
 }
 
 // Post makes one attempt. It uses no http.Client, which would quote the URL in errors, and would
-// follow a redirect with a GET that has lost the body.
-func (t *Target) Post(ctx context.Context, header http.Header, body []byte) error {
+// follow a redirect with a GET that has lost the body. secrets are those in the body.
+func (t *Target) Post(ctx context.Context, header http.Header, body []byte, secrets ...string) error {
 	request, err := http.NewRequestWithContext(ctx, http.MethodPost, "", bytes.NewReader(body))
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func (t *Target) Post(ctx context.Context, header http.Header, body []byte) erro
 	}
 	refusal := &Refusal{Host: t.URL.Host, Status: response.StatusCode, RetryAfter: parseRetryAfter(response.Header.Get("Retry-After"))}
 	if !strings.HasPrefix(response.Header.Get("Content-Type"), "text/html") { // the page of a proxy only repeats the status
-		refusal.Reason = Redact(string(reason), t.secrets()...)
+		refusal.Reason = Redact(string(reason), append(t.secrets(), secrets...)...)
 	}
 	return refusal
 }

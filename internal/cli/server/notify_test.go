@@ -20,6 +20,14 @@ func TestMistakesInReceiversQuoteNoSecret(t *testing.T) {
 		"slack=https://a.example/hush,servce=web":                      `slack takes no key "servce"`,
 		"slack=https://a.example/hush,cause=dead":                      "cause: want one of died",
 		"slack=https://a.example/hush,remind=1s":                       "remind: want a duration from 1m",
+		"webhook=http://a,template=https://a/hush":                     "want discord, teams",
+		"webhook=http://a,template=telegram":                           "chat id",
+		"webhook=http://a,template=pagerduty":                          "secret=@FILE",
+		"webhook=http://a,template=pagerduty,secret=hush,remind=1h":    "no reminders",
+		"webhook=http://a,template=teams,resolved=quiet":               "no quiet messages",
+		"webhook=http://a,template=discord,max-text=5000":              "from 200 to 3500",
+		"webhook=http://a,secret=hush":                                 "only for a template",
+		"email=smtp://u:hush@a,from=a@b,to=c@d,helo=a b":               "helo: want a host name",
 		"slack=@no/such.url":                                           "no/such.url",
 		"[slack=http://a/hush, slack=http://b/hush]":                   "receiver 2: another receiver is named slack",
 		"email=smtp://u:hush@a.example":                                "want a sender",
@@ -64,5 +72,65 @@ notify:
 	rollcall.Run(t, exit.Done, "dev", "--test-notify")
 	if first, second := <-posts, <-posts; !strings.HasPrefix(first, "/topic  This is a test") || second != "/ping  " {
 		t.Errorf("%q %q", first, second)
+	}
+}
+
+func TestMistakesInTemplatesSayWhere(t *testing.T) {
+	for template, want := range map[string]string{
+		"{\n\"text\": ${text}}":                    "line 2: invalid character '$'",
+		"{\n\n\"text\": \"${txt}\"}":               "line 3: ${txt}: want",
+		`{"text": "${text|md}"}`:                   "line 1: ${text|md}: want",
+		`{"text": "${text"}`:                       "line 1: ${text: want",
+		"[{\"$if\":\n\"silent\", \"then\": 1}]":    `line 2: "silent": want`,
+		"[{\"$if\": \"quiet\",\n\"than\": 1}]":     `line 2: "than": want`,
+		`[{"$if": "quiet", "then": "${nothing}"}]`: "${nothing}",
+	} {
+		if _, errOut := checkFile(t, exit.Usage, "notify: webhook=https://a.example,template=@"+clitest.WriteFile(t, template)); !strings.Contains(errOut, want) {
+			t.Errorf("%s: want %q, got %s", template, want, errOut)
+		}
+	}
+}
+
+func TestATemplateGetsItsValuesAndKeepsItsSecret(t *testing.T) {
+	posts := make(chan string, 1)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		posts <- string(body)
+		http.Error(w, string(body), http.StatusBadRequest)
+	}))
+	defer server.Close()
+	template := clitest.WriteFile(t, `{"auth": "${secret}", "chat": "${to}", "id": 12345678901234567890, "quiet": {"$if": "quiet", "then": true}, "text": "${title}!"}`)
+	receiver := "webhook=" + server.URL + `,label=a="b",to=-7,template=@` + template + ",secret="
+	out, errOut := rollcall.Run(t, exit.Failed, "server", "--test-notify", "--notify", receiver+"@"+clitest.WriteFile(t, "hush\n"))
+	if post := <-posts; post != `{"auth":"hush","chat":"-7","id":12345678901234567890,"text":"rollcall a=\"b\": test message!"}` || strings.Contains(out+errOut, "hush") {
+		t.Errorf("%s%s%s", out, errOut, post)
+	}
+	if out, errOut := checkFile(t, 0, "notify: "+receiver+"hush"); strings.Contains(out+errOut, "hush") {
+		t.Error(out, errOut)
+	}
+}
+
+func TestFiltersThatNeverMatchAreWarnings(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer server.Close()
+	for filter, want := range map[string]string{
+		`service: "postgres, redis"`:                  "service=postgres, redis matches nothing: a value is one exact name; for several, write a list",
+		`id: "web-*"`:                                 "id=web-* matches nothing",
+		`tag: "a, b"`:                                 "tag=a, b matches nothing",
+		`machine: "db1 slack=https://a/hush"`:         "machine=(hidden) matches nothing",
+		`kind: [node, service], service: web`:         "kind=node matches nothing together with this service",
+		`kind: node, namespace: shop`:                 "kind=node matches nothing together with this namespace",
+		`kind: machine, service: web`:                 "kind=machine matches nothing",
+		`kind: node, namespace: [shop, default]`:      "",
+		`service: [a, b], id: "a@b", tag: "Zürich 1"`: "",
+	} {
+		config := `notify: {slack: "` + server.URL + `", ` + filter + "}"
+		_, checked := checkFile(t, 0, config)
+		_, tested := rollcall.Run(t, exit.Done, "server", "--config", clitest.WriteFile(t, config), "--test-notify")
+		for _, errOut := range []string{checked, tested} {
+			if !strings.Contains(errOut, want) || want == "" && strings.Contains(errOut, "matches nothing") {
+				t.Errorf("%s: want %q, got %s", filter, want, errOut)
+			}
+		}
 	}
 }

@@ -53,7 +53,7 @@ func addTestNotify(cmd *cobra.Command, s *settings.Server) {
 	test, run := cmd.Flags().Bool("test-notify", false, "send a test message to each receiver in these settings, and exit"), cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if *test {
-			return s.TestReceivers(cmd.Context(), cmd.OutOrStdout())
+			return s.TestReceivers(cmd.Context(), cmd.OutOrStdout(), cmd.ErrOrStderr())
 		}
 		return run(cmd, args)
 	}

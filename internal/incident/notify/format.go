@@ -1,6 +1,7 @@
 package notify
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
@@ -50,6 +51,9 @@ type request struct {
 	subject string
 	header  http.Header
 	body    []byte
+
+	secret   string // a part of the body that no error may quote
+	accepted func() // is called after a success, unless it is nil
 }
 
 func jsonRequest(v any) request {
@@ -61,21 +65,18 @@ func jsonRequest(v any) request {
 // which ntfy makes an attachment. It leaves capacity for a title in a push notification.
 const maxMessage = 3500
 
-// slackEscaper escapes Slack's three control characters, which disarms <!channel> and links. A
-// word joiner disarms the bare mentions that compatible servers expand.
-var slackEscaper = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;",
-	"@channel", "@\u2060channel", "@here", "@\u2060here", "@everyone", "@\u2060everyone", "@all", "@\u2060all")
+// mentions puts a word joiner into the bare mentions that chat servers expand.
+var mentions = []string{"@channel", "@\u2060channel", "@here", "@\u2060here", "@everyone", "@\u2060everyone", "@all", "@\u2060all"}
+
+// slackEscaper escapes the three control characters of Slack and HTML, which disarms <!channel> and links.
+var slackEscaper = strings.NewReplacer(append([]string{"&", "&amp;", "<", "&lt;", ">", "&gt;"}, mentions...)...)
 
 func slackRequest(m message) request {
-	lines := append([]string{m.title}, m.lines...)
-	for i := range lines {
-		lines[i] = slackEscaper.Replace(lines[i])
-	}
-	link := ""
+	title, link := slackEscaper.Replace(m.title)+"\n", ""
 	if m.link != "" {
 		link = "\n" + slackEscaper.Replace(m.link)
 	}
-	return jsonRequest(map[string]any{"text": fitLines(lines, maxMessage-len(link)) + link, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false})
+	return jsonRequest(map[string]any{"text": title + m.fit(maxMessage-len(title)-len(link), slackEscaper) + link, "mrkdwn": false, "unfurl_links": false, "unfurl_media": false})
 }
 
 func ntfyRequest(m message) request {
@@ -96,7 +97,7 @@ func ntfyRequest(m message) request {
 	if m.quiet { // ntfy prefers this name to a Priority from the receiver's own headers
 		header.Set("X-Priority", "low")
 	}
-	return request{header: header, body: []byte(fitLines(m.lines, maxMessage))}
+	return request{header: header, body: []byte(m.fit(maxMessage, verbatim))}
 }
 
 const (
@@ -105,7 +106,7 @@ const (
 )
 
 func mailRequest(m message) request {
-	return request{subject: m.title, body: []byte(strings.TrimSpace(fitLines(m.lines, maxMail)+"\n\n"+m.link) + "\n")}
+	return request{subject: m.title, body: []byte(strings.TrimSpace(m.fit(maxMail, verbatim)+"\n\n"+m.link) + "\n")}
 }
 
 // webhookBody is documented in docs/reference/receivers.md.
@@ -126,13 +127,16 @@ type webhookIncident struct {
 }
 
 // webhookRequest attaches the incidents to a message. identity is the same whenever the message is repeated.
-func webhookRequest(m message, body webhookBody, incidents []*incident.Incident, identity string) request {
-	body.Title, body.Text, body.Link, body.Quiet = m.title, fitLines(m.lines, maxMessage), m.link, m.quiet
+func (r *Receiver) webhookRequest(m message, body webhookBody, incidents []*incident.Incident, identity string) request {
+	body.Title, body.Text, body.Link, body.Quiet = m.title, m.fit(cmp.Or(r.MaxText, maxMessage), verbatim), m.link, m.quiet
 	body.Incidents, body.Omitted = []webhookIncident{}, max(0, len(incidents)-maxAttached)
 	for _, in := range incidents[:len(incidents)-body.Omitted] {
 		body.Incidents = append(body.Incidents, webhookIncident{in.Wire(), latestStamp(in)})
 	}
 	q, sum := jsonRequest(body), sha256.Sum256([]byte(identity))
+	if r.Template != nil {
+		q = r.templateRequest(m, "", "")
+	}
 	q.header.Set("Idempotency-Key", `"`+hex.EncodeToString(sum[:16])+`"`)
 	return q
 }

@@ -35,11 +35,14 @@ type message struct {
 	headline  string
 	title     string // the headline with its origin
 	lines     []string
-	link      string // to the dashboard; may be empty
-	trouble   bool   // something has begun or worsened
-	warning   bool   // and the receiver is to see that none of it is critical
-	quiet     bool   // it is good news, which is to make no sound
-	untracked bool   // something has ended without a recovery
+	grave     map[string]bool // has all lines, and says which are about grave items
+	lists     []nameList      // stand in for lines that do not fit
+	severity  string          // of the gravest trouble; empty without any
+	link      string          // to the dashboard; may be empty
+	trouble   bool            // something has begun or worsened
+	warning   bool            // and the receiver is to see that none of it is critical
+	quiet     bool            // it is good news, which is to make no sound
+	untracked bool            // something has ended without a recovery
 }
 
 // topic is one sort of news. Messages have them in this order.
@@ -132,6 +135,7 @@ func (r *Receiver) compose(items []*item) (m message) {
 		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.ns, b.ns), cmp.Compare(a.service, b.service), cmp.Compare(a.id, b.id))
 	})
 	critical := slices.ContainsFunc(items, func(it *item) bool { return !it.warning && !it.topic.ends() })
+	all := slices.Clone(items)
 	items = foldItems(items)
 	quoted := 0
 	for _, it := range items {
@@ -143,41 +147,44 @@ func (r *Receiver) compose(items []*item) (m message) {
 		m.ns = items[0].ns
 	}
 	var headlines []string
-	said := map[string]bool{}
+	m.grave, m.lists = map[string]bool{}, m.listNames(all)
 	for _, ofTopic := range runs(items, func(a, b *item) bool { return a.topic == b.topic }) {
 		t := ofTopic[0].topic
 		headlines = append(headlines, headline(ofTopic)+dependents(ofTopic))
 		m.trouble, m.untracked = m.trouble || !t.ends(), m.untracked || t >= topicDismissed
 		for _, ofService := range runs(ofTopic, func(a, b *item) bool { return a.ns == b.ns && a.service == b.service }) {
 			for _, line := range linesOf(ofService) {
-				if line = m.qualify(ofService[0].ns, line); !said[line] {
-					said[line], m.lines = true, append(m.lines, line)
+				line = m.qualify(ofService[0].ns, line)
+				if _, said := m.grave[line]; !said {
+					m.grave[line], m.lines = slices.ContainsFunc(ofService, func(it *item) bool { return it.grave }), append(m.lines, line)
 				}
 			}
 		}
 	}
-	m.warning, m.quiet = r.BySeverity && m.trouble && !critical, r.Resolved == ResolvedQuiet && !m.trouble
+	m.quiet = r.Resolved == ResolvedQuiet && !m.trouble
 	m.link = r.Dashboard.linkAll(items)
-	r.entitle(&m, strings.Join(headlines, ", "))
+	r.entitle(&m, strings.Join(headlines, ", "), critical)
 	return m
 }
 
-// composeReminder lists open incidents.
+// composeReminder lists open incidents, which have the gravest first.
 func (r *Receiver) composeReminder(open []*incident.Incident, now time.Time) message {
 	m := message{ns: open[0].NS, trouble: true}
-	m.warning = r.BySeverity && !slices.ContainsFunc(open, func(in *incident.Incident) bool { return in.Severity() == wire.SeverityCritical })
+	critical := slices.ContainsFunc(open, func(in *incident.Incident) bool { return in.Severity() == wire.SeverityCritical })
 	if slices.ContainsFunc(open, func(in *incident.Incident) bool { return in.NS != m.ns }) {
 		m.ns = ""
 	}
+	m.lists = []nameList{{heading: "Still open"}}
 	for _, in := range open {
+		m.lists[0].names = append(m.lists[0].names, m.qualify(in.NS, in.Subject.Name))
 		age := words.Milliseconds(max(0, now.Sub(in.Since.Time()).Milliseconds()))
 		m.lines = append(m.lines, m.qualify(in.NS, in.Summary()+" (open for "+age+")"))
 	}
 	m.link = r.Dashboard.link(place{ns: open[0].NS})
 	if len(open) == 1 {
-		r.entitle(&m, "reminder: "+open[0].Summary())
+		r.entitle(&m, "reminder: "+open[0].Summary(), critical)
 	} else {
-		r.entitle(&m, fmt.Sprintf("reminder: %d incidents are still open", len(open)))
+		r.entitle(&m, fmt.Sprintf("reminder: %d incidents are still open", len(open)), critical)
 	}
 	return m
 }
@@ -190,15 +197,18 @@ func (m *message) qualify(ns, line string) string {
 	return "[" + ns + "] " + line
 }
 
-func (r *Receiver) entitle(m *message, headline string) {
+func (r *Receiver) entitle(m *message, headline string, critical bool) {
+	if critical {
+		m.severity = wire.SeverityCritical
+	} else if m.trouble {
+		m.severity, m.warning = wire.SeverityWarning, r.BySeverity
+	}
 	origin := "rollcall"
 	if m.ns != wire.DefaultNS {
 		origin += " " + m.ns
 	}
-	if m.warning {
-		origin += " " + wire.SeverityWarning
-	} else if r.BySeverity && m.trouble {
-		origin += " " + wire.SeverityCritical
+	if r.BySeverity && m.trouble {
+		origin += " " + m.severity
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Labels)) {
 		origin += " " + name + "=" + r.Labels[name]
@@ -241,9 +251,7 @@ func foldItems(items []*item) []*item {
 func dependents(items []*item) string {
 	n := 0
 	for _, it := range items {
-		for _, child := range it.children {
-			n += 1 + child.more
-		}
+		n += countOf(it.children)
 	}
 	if n == 0 {
 		return ""
@@ -283,12 +291,8 @@ func headline(items []*item) string {
 
 // linesOf describes the items of one topic and one service.
 func linesOf(items []*item) (lines []string) {
-	more := 0
-	for _, it := range items {
-		more += it.more
-	}
-	if len(items)+more > maxLines {
-		lines = []string{headline(items) + ": " + listIDs(idsOf(items), more, maxNames), "For example, " + items[0].describe()}
+	if count := countOf(items); count > maxLines {
+		lines = []string{headline(items) + ": " + listIDs(idsOf(items), count-len(items), maxNames), "For example, " + items[0].describe()}
 	} else {
 		for _, it := range items {
 			lines = append(lines, it.describe())
@@ -298,6 +302,14 @@ func linesOf(items []*item) (lines []string) {
 		lines = append(lines, context)
 	}
 	return lines
+}
+
+// countOf counts items, and the unlisted failures that they stand for.
+func countOf(items []*item) (n int) {
+	for _, it := range items {
+		n += 1 + it.more
+	}
+	return n
 }
 
 func (it *item) describe() string { return withChildren(it.text, idsOf(it.children)) }
@@ -325,16 +337,4 @@ func listIDs(ids []string, more, limit int) string {
 		text += fmt.Sprintf(" and %d more", more)
 	}
 	return text
-}
-
-// fitLines joins as many whole lines as fit into limit bytes, and says how many it left out.
-func fitLines(lines []string, limit int) string {
-	const reserve = len("\n… and 1000000 more lines")
-	size := 0
-	for i, line := range lines {
-		if size += len(line) + 1; size > limit-reserve {
-			return strings.Join(append(lines[:i:i], "… and "+words.Count(len(lines)-i, "more line")), "\n")
-		}
-	}
-	return strings.Join(lines, "\n")
 }

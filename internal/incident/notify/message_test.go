@@ -143,11 +143,11 @@ func TestClientsTextStaysText(t *testing.T) {
 	} {
 		inWorld(t, format, func(w *world) {
 			w.ns, w.Receiver.Labels = "shop", map[string]string{"site": "Zürich"}
-			ids := numbered("s%03d-"+strings.Repeat("x", 120), 300)
+			ids := numbered("s%03d-"+strings.Repeat("x", 120), 15)
 			w.register(ids...)
 			w.change(incident.Absent, incident.Failed, incident.Details{Quote: hostile + strings.Repeat("&é", 200)}, ids...)
 			w.take(soon)
-			w.checkContains(fmt.Sprint(w.mock.Messages), "[rollcall shop site=Zürich: 300 instances of 300 services died", want, "more lines]")
+			w.checkContains(fmt.Sprint(w.mock.Messages), "[rollcall shop site=Zürich: 15 instances of 15 services died", want, "more lines]")
 		})
 	}
 }

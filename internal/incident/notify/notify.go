@@ -25,6 +25,9 @@ type Receiver struct {
 	Target *webhook.Target // unless the format is Email
 	Mailer Mailer          // for Email
 
+	Template *Template // of a Webhook; nil sends rollcall's own body
+	MaxText  int       // bytes of the text of a Webhook; 0 means the default
+
 	Filter    Filter
 	NS        string            // of notices; may be empty
 	Labels    map[string]string // added to every alert, or to the title of every message

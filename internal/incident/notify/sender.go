@@ -39,6 +39,7 @@ type Sender struct {
 	state     State
 	inherited State // at the start
 	board     board
+	accepted  map[event]bool // by a pager, since the state last advanced
 
 	// What the last look at the incidents has found.
 	looked    bool
@@ -141,7 +142,7 @@ func (s *Sender) look(input Input, now time.Time) bool {
 		return false
 	}
 	s.looked, s.lookedAt, s.openSince = true, input.Step, time.Time{}
-	for _, in := range s.choose(input, s.state.Step) {
+	for _, in := range s.views(input, s.state.Step) {
 		if stamp := latestStamp(in); stamp > s.latest && s.state.hasNews(in) {
 			s.latest = stamp
 			s.noteNews(now)
@@ -199,9 +200,14 @@ type delivery struct {
 	headline string // for the log; empty if nothing is new
 	reminds  bool   // it has all open incidents
 	board    board
+
+	unfinished bool // further requests must follow before the state advances
 }
 
 func (s *Sender) prepare(input Input, now time.Time) (d delivery) {
+	if s.Template.PerIncident() {
+		return s.prepareEvents(input)
+	}
 	chosen := s.choose(input, min(s.state.Step, s.state.Settled))
 	about := slices.DeleteFunc(slices.Clone(chosen), func(in *incident.Incident) bool { return !s.state.hasNews(in) })
 	items := s.state.news(s.NS, about)
@@ -227,8 +233,8 @@ func (s *Sender) prepare(input Input, now time.Time) (d delivery) {
 	case len(about) == 0:
 		body.Type, identity = "notice", fmt.Sprint(s.firstNews.UnixNano(), m.lines)
 	}
-	if d.headline = m.headline; s.terse {
-		m.lines, m.link, about = []string{"The receiver refused the details. The dashboard has them"}, "", nil
+	if d.headline, m = m.headline, s.abridge(m); s.terse {
+		about = nil
 	}
 	switch s.Format {
 	case Slack:
@@ -238,27 +244,45 @@ func (s *Sender) prepare(input Input, now time.Time) (d delivery) {
 	case Email:
 		d.requests = []request{mailRequest(m)}
 	default:
-		d.requests = []request{webhookRequest(m, body, about, identity)}
+		d.requests = []request{s.webhookRequest(m, body, about, identity)}
 	}
 	return d
+}
+
+// abridge leaves only the title of a message whose content the receiver has refused.
+func (s *Sender) abridge(m message) message {
+	if s.terse {
+		m.lines, m.link = []string{"The receiver refused the details. The dashboard has them"}, ""
+	}
+	return m
 }
 
 // send makes one attempt, and reports whether the state must be stored.
 func (s *Sender) send(ctx context.Context, input Input, now time.Time) (changed bool, err error) {
 	d := s.prepare(input, now)
-	if err = s.deliver(ctx, d.requests); ctx.Err() != nil && err != nil {
+	err = s.deliver(ctx, d.requests)
+	_, partial := errors.AsType[*PartialError](err)
+	if ctx.Err() != nil && err != nil && !partial {
 		return false, nil
 	}
 	if s.Report != nil && (len(d.requests) > 0 || s.failures > 0) {
 		s.Report(err)
 	}
-	if err != nil {
+	if partial {
+		s.logf("sent to %s: %s; but %v", s.Host(), d.headline, err)
+	} else if err != nil {
 		if giveUp := s.noteFailure(err); giveUp == nil || !s.SkipFailed {
 			return false, giveUp
 		}
 		s.logf("the message is skipped: %v", err)
 	} else if d.headline != "" {
 		s.logf("sent to %s: %s", s.Host(), d.headline)
+	}
+	if s.failures, s.terse = 0, false; s.Template.PerIncident() {
+		if s.notBefore = time.Now().Add(time.Duration(len(d.requests)) * eventSpacing); d.unfinished {
+			return false, nil
+		}
+		s.accepted, d.requests = nil, nil // events do not count as messages
 	}
 	changed = s.HasNews() || d.reminds || d.board.held != s.board.held || s.board.alerts == nil && s.state.Settled < s.state.Step
 	s.board, s.state.ToldAt = d.board, d.board.toldAt
@@ -269,7 +293,7 @@ func (s *Sender) send(ctx context.Context, input Input, now time.Time) (changed 
 	for i := range s.state.Notices {
 		s.state.Notices[i].Told = true
 	}
-	s.firstNews, s.lastNews, s.failures, s.terse, s.sentAt = time.Time{}, time.Time{}, 0, false, now
+	s.firstNews, s.lastNews, s.sentAt = time.Time{}, time.Time{}, now
 	if len(d.requests) > 0 {
 		if s.repaidAt.Before(now) {
 			s.repaidAt = now
@@ -292,9 +316,9 @@ func (r *Receiver) deliver(ctx context.Context, requests []request) (err error) 
 		if r.Format == Email {
 			err = r.Mailer.Send(attempt, q.subject, string(q.body))
 		} else {
-			err = r.Target.Post(attempt, q.header, q.body)
+			err = r.Target.Post(attempt, q.header, q.body, q.secret)
 		}
-		if err != nil && attempt.Err() != nil && ctx.Err() == nil {
+		if _, partial := errors.AsType[*PartialError](err); err != nil && !partial && attempt.Err() != nil && ctx.Err() == nil {
 			err = fmt.Errorf("%s took longer than %s %s", r.Host(), cmp.Or(r.TimeoutName, "the timeout of"), r.Timeout)
 		}
 		cancel()
@@ -302,6 +326,8 @@ func (r *Receiver) deliver(ctx context.Context, requests []request) (err error) 
 			return fmt.Errorf("%w; %s", err, r.Advice)
 		} else if err != nil {
 			return err
+		} else if q.accepted != nil {
+			q.accepted()
 		}
 	}
 	return nil

@@ -8,12 +8,17 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/textproto"
 	"net/url"
+	"regexp"
 	"strconv"
 	"strings"
 
 	"github.com/wneessen/go-mail"
+	"github.com/wneessen/go-mail/smtp"
 
+	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/webhook"
 )
 
@@ -24,9 +29,12 @@ const (
 	plainText   = "smtp+plain"
 
 	maxRecipients = 50
+	maxRefused    = 120 // bytes of the addresses in an error
 )
 
 var mailPorts = map[string]string{startTLS: "587", implicitTLS: "465", plainText: "25"}
+
+var validHelo = regexp.MustCompile(`^([\w.-]{0,253}|\[[\w.:]{1,50}\])$`)
 
 // mailer sends each message over a connection of its own.
 type mailer struct {
@@ -34,9 +42,10 @@ type mailer struct {
 	port   int
 	from   string
 	to     []string
+	helo   string // the name in the greeting; empty for the host's
 }
 
-func newMailer(address, from string, to []string) (*mailer, error) {
+func newMailer(address, from, helo string, to []string) (*mailer, error) {
 	text, err := webhook.ReadURL(address)
 	if err != nil {
 		return nil, err
@@ -52,10 +61,12 @@ func newMailer(address, from string, to []string) (*mailer, error) {
 		return nil, errors.New("want a port from 1 to 65535")
 	case server.Scheme == plainText && server.User != nil:
 		return nil, errors.New("smtp+plain would send the password unencrypted: use smtp or smtps")
+	case !validHelo.MatchString(helo):
+		return nil, errors.New("helo: want a host name such as rollcall.example.com, or an address such as [192.0.2.1]")
 	case from == "" || len(to) == 0 || len(to) > maxRecipients:
 		return nil, fmt.Errorf("want a sender and 1 to %d recipients, as in from=rollcall@example.com,to=ops@example.com", maxRecipients)
 	}
-	m := &mailer{server, int(port), from, to}
+	m := &mailer{server, int(port), from, to, helo}
 	_, err = m.newMessage()
 	return m, err
 }
@@ -69,15 +80,22 @@ func (m *mailer) newMessage() (*mail.Msg, error) {
 }
 
 // Send makes one attempt. Its errors have the server's response, without the password.
+//
+// It returns a *notify.PartialError if the server takes the message for some recipients only. A temporary
+// refusal counts too: a retry would make the others wait, or repeat the message to them.
 func (m *mailer) Send(ctx context.Context, subject, body string) error {
 	err := m.send(ctx, subject, body)
-	if err == nil {
-		return nil
+	if _, partial := errors.AsType[*notify.PartialError](err); partial || err == nil {
+		return err
 	}
+	return fmt.Errorf("mail to %s: %s", m.Host(), m.redact(err))
+}
+
+func (m *mailer) redact(err error) string {
 	password, _ := m.server.User.Password()
 	encoded := base64.StdEncoding.EncodeToString
 	plain := "\x00" + m.server.User.Username() + "\x00" + password
-	return fmt.Errorf("mail to %s: %s", m.Host(), webhook.Redact(err.Error(), password, encoded([]byte(password)), encoded([]byte(plain))))
+	return webhook.Redact(err.Error(), password, encoded([]byte(password)), encoded([]byte(plain)))
 }
 
 func (m *mailer) send(ctx context.Context, subject, body string) error {
@@ -92,7 +110,7 @@ func (m *mailer) send(ctx context.Context, subject, body string) error {
 	// cannot dial an IPv6 address.
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	options := []mail.Option{mail.WithPort(m.port), mail.WithTimeout(attemptTimeout), mail.WithoutRset(), mail.WithDialContextFunc(
+	options := []mail.Option{mail.WithPort(m.port), mail.WithTimeout(attemptTimeout), mail.WithDialContextFunc(
 		func(dialing context.Context, network, _ string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(dialing, network, net.JoinHostPort(m.server.Hostname(), strconv.Itoa(m.port)))
 			if err != nil {
@@ -107,6 +125,9 @@ func (m *mailer) send(ctx context.Context, subject, body string) error {
 	if m.server.Scheme != startTLS {
 		options = append(options, mail.WithTLSPolicy(mail.NoTLS))
 	}
+	if m.helo != "" {
+		options = append(options, mail.WithHELO(m.helo))
+	}
 	if user := m.server.User; user != nil {
 		password, _ := user.Password()
 		options = append(options, mail.WithUsername(user.Username()), mail.WithPassword(password),
@@ -120,7 +141,41 @@ func (m *mailer) send(ctx context.Context, subject, body string) error {
 	if err != nil {
 		return err
 	}
-	err = client.SendWithSMTPClient(session, message)
+	err = m.submit(session, message)
 	_ = client.CloseWithSMTPClient(session) // a message that was accepted must not be sent again
 	return err
+}
+
+// submit sends a message to the recipients that the server accepts. The library would give up if it refuses one.
+func (m *mailer) submit(session *smtp.Client, message *mail.Msg) error {
+	from, _ := message.GetSender(false) // newMessage has checked the addresses
+	to, _ := message.GetRecipients()
+	if err := session.Mail(from); err != nil {
+		return fmt.Errorf("refused the sender %s: %w", from, err)
+	}
+	var refused []string
+	var reason error // of the first refusal
+	for _, address := range to {
+		err := session.Rcpt(address)
+		if _, ok := errors.AsType[*textproto.Error](err); ok {
+			refused, reason = append(refused, strings.Trim(address, "<>")), cmp.Or(reason, err)
+		} else if err != nil {
+			return err
+		}
+	}
+	names := words.Line(strings.Join(refused, ", "), maxRefused)
+	if len(refused) == len(to) {
+		return fmt.Errorf("refused %s: %w", names, reason)
+	}
+	data, err := session.Data()
+	if err == nil {
+		_, err = message.WriteTo(data)
+	}
+	if err == nil {
+		err = data.Close()
+	}
+	if err != nil || reason == nil {
+		return err
+	}
+	return &notify.PartialError{Reason: fmt.Sprintf("%s refused %s: %s", m.Host(), names, m.redact(reason))}
 }

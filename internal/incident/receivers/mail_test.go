@@ -1,14 +1,17 @@
 package receivers
 
 import (
+	"errors"
 	"net"
 	"net/textproto"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/incident/notify"
 )
 
 // serveSMTP accepts one connection, and returns its address and then all that the client has sent.
-// It offers no STARTTLS, and refuses recipients whose names begin with "nobody".
+// It offers no STARTTLS, and refuses recipients whose names begin with "nobody" or "full".
 func serveSMTP(t *testing.T) (address string, transcript func() string) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -40,6 +43,8 @@ func serveSMTP(t *testing.T) (address string, transcript func() string) {
 				reply = "221 bye"
 			case strings.HasPrefix(line, "RCPT TO:<nobody"):
 				reply = "550 no such user"
+			case strings.HasPrefix(line, "RCPT TO:<full"):
+				reply = "452 try later"
 			}
 		}
 	}()
@@ -48,7 +53,7 @@ func serveSMTP(t *testing.T) (address string, transcript func() string) {
 
 func sendMail(t *testing.T, url, to string) error {
 	t.Helper()
-	m, err := newMailer(url, "rollcall@example.com", []string{to})
+	m, err := newMailer(url, "rollcall@example.com", "", []string{to})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -73,7 +78,7 @@ func TestMailKeepsTextAsText(t *testing.T) {
 
 func TestMailRefusalHasTheReason(t *testing.T) {
 	address, _ := serveSMTP(t)
-	if err := sendMail(t, "smtp+plain://"+address, "nobody@example.com"); err == nil || !strings.Contains(err.Error(), "no such user") {
+	if err := sendMail(t, "smtp+plain://"+address, "nobody@example.com"); err == nil || !strings.Contains(err.Error(), "no such user") || errors.As(err, new(*notify.PartialError)) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -85,5 +90,23 @@ func TestMailPasswordNeedsTLS(t *testing.T) {
 		if got := transcript(); err == nil || strings.Contains(err.Error(), "hush") || strings.Contains(got, "AUTH") || strings.Contains(got, "MAIL FROM") {
 			t.Errorf("%s: got %v, and the server got %q", scheme, err, got)
 		}
+	}
+}
+
+func TestARefusedMailboxDoesNotStopTheRest(t *testing.T) {
+	address, transcript := serveSMTP(t)
+	list, err := Parse([]Spec{{
+		{"email", "smtp+plain://" + address}, {"from", "rollcall@example.com"}, {"helo", "n1.example.com"},
+		{"to", "Ann <nobody@example.com>"}, {"to", "ops@example.com"}, {"to", "full@example.com"},
+	}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	partial, ok := errors.AsType[*notify.PartialError](list[0].SendTest(t.Context(), "n1"))
+	if !ok || !strings.Contains(partial.Reason, "refused nobody@example.com, full@example.com: 550") || !strings.Contains(partial.Reason, "no such user") {
+		t.Errorf("got %v", partial)
+	}
+	if got := transcript(); !strings.HasPrefix(got, "EHLO n1.example.com\n") || !strings.Contains(got, "This is a test") {
+		t.Errorf("the server got:\n%s", got)
 	}
 }

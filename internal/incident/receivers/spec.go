@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -25,6 +26,8 @@ const (
 	defaultGroupWait = 3 * time.Second
 	defaultPingEvery = time.Minute
 	attemptTimeout   = 20 * time.Second
+
+	minText, maxText = 200, 64 << 10 // the range of max-text
 
 	// ping is no format of messages: its URL gets an empty post while alerting works.
 	ping notify.Format = "ping"
@@ -45,10 +48,12 @@ var (
 		"name": formats, "header-file": posts, "label": alerts, "group-wait": alerts, "remind": people,
 		"namespace": alerts, "service": alerts, "machine": alerts, "tag": alerts, "cause": alerts, "kind": alerts,
 		"id": alerts, "severity": alerts, "by-severity": alerts, "resolved": people,
-		"from": {notify.Email}, "to": {notify.Email}, "min-firing": {notify.Alertmanager}, "every": {ping},
+		"from": {notify.Email}, "to": {notify.Email, notify.Webhook}, "helo": {notify.Email}, "min-firing": {notify.Alertmanager}, "every": {ping},
+		"template": {notify.Webhook}, "secret": {notify.Webhook}, "max-text": {notify.Webhook},
 	}
 
-	laterKeys = []string{"id", "severity", "by-severity", "resolved"}
+	// laterKeys lacks secret, and helo, which may differ between nodes.
+	laterKeys = []string{"id", "severity", "by-severity", "resolved", "template", "max-text"}
 
 	causes = []string{wire.IncidentDied, wire.IncidentCritical, wire.IncidentCrashLoop, wire.IncidentMissing}
 	kinds  = []string{wire.SubjectMachine, wire.SubjectService, wire.SubjectLock, wire.SubjectJob, wire.SubjectInstance, wire.SubjectNode}
@@ -84,7 +89,7 @@ func Describe(specs []Spec, detailed bool) string {
 			switch isURL := slices.Contains(formats, notify.Format(key)); {
 			case !isURL && options[key] == nil:
 				key, value = "(unknown)", "(hidden)"
-			case !detailed && key != "name", isURL && !strings.HasPrefix(value, "@"), strings.Contains(value, "://"):
+			case !detailed && key != "name", (isURL || key == "secret") && !strings.HasPrefix(value, "@"), strings.Contains(value, "://"):
 				value = "(hidden)"
 			}
 			pairs = append(pairs, key+"="+value)
@@ -178,7 +183,7 @@ func (s Spec) parse() (*Receiver, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := s.openAddress(r); err != nil {
+	if err := cmp.Or(s.openAddress(r), s.openTemplate(r)); err != nil {
 		return nil, fmt.Errorf("%s: %w", format, err)
 	}
 	// As in 21cc0280 unless a later key is set, so that the voters agree during an upgrade.
@@ -196,11 +201,11 @@ func (s Spec) parse() (*Receiver, error) {
 func (s Spec) openAddress(r *Receiver) (err error) {
 	address := s.one(string(r.Format))
 	if r.Format == notify.Email {
-		m, err := newMailer(address, s.one("from"), s.all("to"))
+		m, err := newMailer(address, s.one("from"), s.one("helo"), s.all("to"))
 		if err != nil {
 			return err
 		}
-		r.Mailer, r.private = m, m.server.String()+" "+m.from
+		r.Mailer, r.private = m, m.server.String()+" "+m.from+" "+m.helo
 		return nil
 	}
 	target := &webhook.Target{Transport: http.DefaultTransport}
@@ -216,6 +221,38 @@ func (s Spec) openAddress(r *Receiver) (err error) {
 		}
 	}
 	r.Target, r.private = target, fmt.Sprint(target.URL, target.Header)
+	return nil
+}
+
+// openTemplate reads the template of a webhook with its values, and checks the keys that depend on it.
+func (s Spec) openTemplate(r *Receiver) (err error) {
+	t := new(notify.Template)
+	if name := s.one("template"); name != "" {
+		if t, err = notify.ReadTemplate(name); err != nil {
+			return fmt.Errorf("template: %w", err)
+		}
+		if t.Secret, err = webhook.ReadURL(s.one("secret")); err != nil {
+			return fmt.Errorf("secret: %w", err)
+		}
+		r.Template, t.To, r.private = t, s.one("to"), r.private+t.Source+t.Secret
+	}
+	r.MaxText, _ = strconv.Atoi(s.one("max-text")) // out of range after an error
+	switch most := cmp.Or(t.MaxText, maxText); {
+	case s.one("max-text") != "" && (r.MaxText < minText || r.MaxText > most):
+		return fmt.Errorf("max-text: want a number of bytes from %d to %d", minText, most)
+	case t.Uses["to"] && len(s.all("to")) != 1:
+		return errors.New("the template needs one value for to, such as Telegram's chat id")
+	case t.Uses["secret"] && t.Secret == "":
+		return errors.New("the template needs a secret, such as PagerDuty's routing key: give it as secret=@FILE")
+	case r.Format == notify.Webhook && !t.Uses["to"] && s.one("to") != "", !t.Uses["secret"] && s.one("secret") != "":
+		return errors.New("to and secret are only for a template with ${to} or ${secret}")
+	case r.Template != nil && r.Resolved == notify.ResolvedQuiet && !t.Uses["quiet"]:
+		return errors.New("resolved: the template has no quiet messages: use send or off")
+	case t.PerIncident() && r.Remind != 0 && s.one("remind") != "":
+		return errors.New("remind: a template with ${key} gets no reminders: use the pager's escalation")
+	case t.PerIncident():
+		r.Remind = 0
+	}
 	return nil
 }
 

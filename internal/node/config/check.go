@@ -237,6 +237,9 @@ func (c *Config) unusableEntries() (mistakes []error) {
 
 // warnOfLikelyMistakes logs values that are valid, but probably not what was meant.
 func (c *Config) warnOfLikelyMistakes() {
+	for _, warning := range receivers.Warnings(c.Notify) {
+		c.Logger.Warn(warning)
+	}
 	for _, entry := range c.Join {
 		if port := portOf(entry); port != "" && port != portOf(c.GossipAddr) && (port == portOf(c.HTTPAddr) || port == portOf(c.RaftAddr)) {
 			c.Logger.Warn("--join needs the gossip port of the other node, and this looks like its HTTP or Raft port", "join", entry)

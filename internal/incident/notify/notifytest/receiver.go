@@ -34,7 +34,9 @@ type Receiver struct {
 	status     int
 	retryAfter string
 	acceptedAt time.Time
-	alerts     map[string]alert // as Alertmanager has them, by their label values
+	alerts     map[string]alert  // as Alertmanager has them, by their label values
+	pages      map[string]string // the titles of PagerDuty's open alerts, by their keys
+	eventTimes []time.Time       // of its events of the last minute
 }
 
 // alert is an element of a request to Alertmanager.
@@ -43,9 +45,9 @@ type alert struct {
 	StartsAt, EndsAt    time.Time
 }
 
-// New returns a receiver for a format of package notify, whose own tests import this package.
+// New returns a receiver for a format or a shipped template of package notify, whose own tests import this package.
 func New(t testing.TB, format string) *Receiver {
-	return &Receiver{t: t, format: format, alerts: map[string]alert{}}
+	return &Receiver{t: t, format: format, alerts: map[string]alert{}, pages: map[string]string{}}
 }
 
 // Respond sets the status of all further responses: 0 accepts, and -1 never responds.
@@ -117,7 +119,10 @@ func (r *Receiver) RoundTrip(req *http.Request) (*http.Response, error) {
 		Body: io.NopCloser(strings.NewReader("no way to " + req.URL.Path)),
 	}
 	if r.Attempts++; r.status == 0 {
-		accept := map[string]func(*http.Request, []byte){"slack": r.acceptSlack, "ntfy": r.acceptNtfy, "alertmanager": r.acceptAlerts, "webhook": r.acceptJSON}
+		accept := map[string]func(*http.Request, []byte){
+			"slack": r.acceptSlack, "ntfy": r.acceptNtfy, "alertmanager": r.acceptAlerts, "webhook": r.acceptJSON,
+			"discord": r.acceptDiscord, "teams": r.acceptTeams, "telegram": r.acceptTelegram, "pagerduty": r.acceptEvent,
+		}
 		accept[r.format](req, body)
 		r.acceptedAt = time.Now()
 	}
