@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/incident/calendar"
 	"github.com/rollcall/rollcall/internal/incident/notify"
 )
 
@@ -48,6 +49,7 @@ type evaluation struct {
 	backlog  uint64           // see listing
 	leases   map[string]incident.Lease
 	silences []wire.Silence
+	calendar calendar.Calendar
 	outcomes map[uint64]string // by ID: for incidents that were ended as if dismissed, until the next step
 }
 
@@ -72,7 +74,7 @@ func (v *evaluation) wallAt(clock int64) wire.Time {
 	return wire.Time(time.Now().UnixMilli() - (v.present() - clock))
 }
 
-func (v *evaluation) advance(to int64) { v.engine.Advance(to, v.wallAt(to), 0) }
+func (v *evaluation) advance(to int64) { v.calendar.Advance(v.engine, to, v.wallAt(to), 0) }
 
 // start makes a new engine from the incidents so far and a listing.
 func (v *evaluation) start(l *listing) {
@@ -87,6 +89,7 @@ func (v *evaluation) start(l *listing) {
 		from = v.clockAt(l.backlogAt)
 	}
 	v.engine = incident.New(incident.Config{Grace: v.Grace, MaxListed: maxAlerts, MaxListedAll: maxAlerts, MaxOpen: maxAlerts, MaxOpenPer: maxAlerts})
+	v.calendar = calendar.Calendar{}
 	for _, in := range slices.Concat(v.input.Ended, v.input.Open) {
 		if v.migrated == nil || !in.IsOpen() {
 			v.engine.Restore(in)
@@ -165,7 +168,7 @@ func (v *evaluation) apply(e *wire.Event) {
 func (v *evaluation) setSilences(list []wire.Silence) {
 	if v.engine != nil && !slices.Equal(list, v.silences) {
 		v.silences = list
-		v.engine.SetSilences(list)
+		v.calendar.Set(v.engine, list, v.wallAt(v.present())) // the list lacks the windows before the present
 	}
 }
 

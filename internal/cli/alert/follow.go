@@ -163,14 +163,21 @@ func (f follower) readSnapshot(ctx context.Context, l *listing) error {
 
 // readIncidents adds what the cluster itself knows. Older nodes know nothing of it.
 func (f follower) readIncidents(ctx context.Context, l *listing, adopt bool) {
-	var body wire.Silences
-	err := f.Get(ctx, wire.PathSilences, nil, &body)
+	body, err := f.listSilences(ctx)
 	if l.silences = body.Silences; err == nil && adopt {
 		l.open, err = f.listIncidents(ctx, url.Values{"state": {wire.IncidentsOpen}})
 	}
 	if err != nil && !clientsdk.IsNotFound(err) && ctx.Err() == nil {
 		f.logf("starts without the cluster's incidents and silences: %v", err)
 	}
+}
+
+// listSilences includes the planned ones, so that they begin on time. An older node refuses to list them.
+func (n *Notifier) listSilences(ctx context.Context) (body wire.Silences, err error) {
+	if err = n.Get(ctx, wire.PathSilences, url.Values{"planned": {"true"}}, &body); clientsdk.IsInvalid(err) {
+		err = n.Get(ctx, wire.PathSilences, nil, &body)
+	}
+	return body, err
 }
 
 func (n *Notifier) listIncidents(ctx context.Context, query url.Values) (list []wire.Incident, err error) {
@@ -198,8 +205,7 @@ func (n *Notifier) probeCluster(ctx context.Context, since wire.Time, results ch
 	for skip := 0; ; skip-- {
 		p := probe{err: n.Probe(ctx)}
 		if p.err == nil && skip <= 0 {
-			var silences wire.Silences
-			err := n.Get(ctx, wire.PathSilences, nil, &silences)
+			silences, err := n.listSilences(ctx)
 			if err == nil {
 				p.silences = &silences
 				p.ended, err = n.listIncidents(ctx, url.Values{"state": {wire.IncidentsEnded}, "since": {since.Time().Format(time.RFC3339Nano)}})

@@ -45,6 +45,8 @@ type world struct {
 	incidents []wire.Incident // nil for a cluster that has no such route
 	silences  []wire.Silence
 
+	knowsNoPlans bool
+
 	file    []byte
 	diskErr error
 	log     strings.Builder
@@ -96,7 +98,11 @@ func (w *world) get(_ context.Context, path string, query url.Values, body any) 
 		if w.incidents == nil {
 			err = wire.NewProblem(wire.CodeNotFound, path)
 		} else if silences, ok := body.(*wire.Silences); ok && path == wire.PathSilences {
-			silences.Silences = w.silences
+			if w.knowsNoPlans && query.Has("planned") {
+				err = wire.NewProblem(wire.CodeInvalidRequest, "planned")
+			} else {
+				silences.Silences = w.silences
+			}
 		} else if page, ok := body.(*wire.Incidents); ok && path == wire.PathIncidents {
 			since, _ := time.Parse(time.RFC3339, query.Get("since"))
 			offset, _ := strconv.Atoi(query.Get("offset"))

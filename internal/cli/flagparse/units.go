@@ -96,6 +96,19 @@ func PastTime(flag, text string, now time.Time) (time.Time, error) {
 	return at, nil
 }
 
+// FutureTime parses the value of a flag: a time, which is read in zone unless it has an offset, or a duration after now.
+func FutureTime(flag, text string, now time.Time, zone *time.Location) (time.Time, error) {
+	if ahead, err := Duration(text); err == nil && ahead >= 0 {
+		return now.Add(ahead).Truncate(time.Second), nil
+	}
+	for _, layout := range [...]string{time.RFC3339, time.DateTime, "2006-01-02 15:04"} {
+		if at, err := time.ParseInLocation(layout, text, zone); err == nil && at.Unix() > 0 {
+			return at, nil
+		}
+	}
+	return time.Time{}, exit.Usagef("%s %q: want a time such as '2027-01-03 02:00' or 2027-01-03T02:00:00Z, or a duration such as 3h for in three hours", flag, text)
+}
+
 // sizeWithUnit excludes 1,5GB and 65.536, whose separators mean different things in
 // different countries.
 var sizeWithUnit = regexp.MustCompile(`^[0-9.]+ ?[A-Za-z]+$`)

@@ -1,18 +1,23 @@
 package incidents
 
 import (
+	"cmp"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
@@ -23,9 +28,11 @@ var matchFlags = []string{wire.MatchID, wire.MatchService, wire.MatchMachine, wi
 type silenceCommand struct {
 	command.Remote
 	command.Consistency
-	note   command.Note
-	length time.Duration
-	end    bool
+	note               command.Note
+	length             time.Duration
+	end                bool
+	planned            bool
+	from, schedule, tz string
 }
 
 func newSilenceCmd() *cobra.Command {
@@ -35,18 +42,27 @@ func newSilenceCmd() *cobra.Command {
 		Short: "Keep incidents from being reported for a while, or list the silences",
 		Long: `Keep the incidents of NAME from being reported for a time. NAME is an id, a service, a machine, a lock or a node;
 --id, --service, --machine and --tag match only one kind of name. The incidents still open and are listed, and what is still
-wrong when the silence ends is reported then. Silencing a name again replaces its silence. Without a name, list the silences.`,
-		Example:    "  rollcall silence db1 --for 2h --reason 'new disks'\n  rollcall silence --tag staging --for 7d\n  rollcall silence\n  rollcall silence db1 --end",
+wrong when the silence ends is reported then. Silencing a name again replaces its silence. Without a name, list the silences.
+
+With --from the silence starts later, and with --schedule it recurs. Such plans replace only one with the same --from or
+--schedule. --end ends what is in force and keeps the plans; with --from, --schedule or --planned it deletes plans.`,
+		Example: "  rollcall silence db1 --for 2h --reason 'new disks'\n  rollcall silence --tag staging --for 7d\n" +
+			"  rollcall silence db1 --from '2027-01-03 02:00' --for 2h\n  rollcall silence db1 --schedule '0 2 * * sun' --tz Europe/Berlin --for 2h\n" +
+			"  rollcall silence\n  rollcall silence db1 --end",
 		SuggestFor: []string{"mute", "snooze", "unsilence"},
 	}, c.run, &c.note, &c.Consistency)
 	f := cmd.Flags()
 	f.DurationVar(&c.length, "for", 0, "how long the silence lasts, at most 30d")
 	f.BoolVar(&c.end, "end", false, "end the silence now")
+	f.StringVar(&c.from, "from", "", "when the silence starts: '2027-01-03 02:00', 2027-01-03T02:00:00Z, or 3h for in three hours")
+	f.StringVar(&c.schedule, "schedule", "", "when the silence recurs: a cron expression in quotes, or @daily and the like")
+	f.StringVar(&c.tz, "tz", "", "time zone of --schedule or --from, such as Europe/Berlin (default: UTC)")
+	f.BoolVar(&c.planned, "planned", false, "with --end, delete all plans of the name; with -o json, also list the plans")
 	f.String(wire.MatchID, "", "silence this id")
 	f.String(wire.MatchService, "", "silence this service")
 	f.String(wire.MatchMachine, "", "silence this machine and the services of its agent")
 	f.String(wire.MatchTag, "", "silence the instances with this tag")
-	command.RefuseEmpty(cmd, matchFlags...)
+	command.RefuseEmpty(cmd, append([]string{"from", "schedule", "tz"}, matchFlags...)...)
 	return cmd
 }
 
@@ -58,25 +74,52 @@ func (c *silenceCommand) run(cmd *cobra.Command, r *command.Client, names []stri
 		}
 	}
 	switch {
-	case len(names) == 0 && !timed && !c.end && c.note.Reason == "":
+	case len(names) == 0 && !timed && !c.end && c.note.Reason+c.from+c.schedule+c.tz == "":
 		return c.list(cmd, r)
 	case len(names) != 1:
 		return exit.Usagef("silence wants exactly one of NAME, --id, --service, --machine and --tag")
 	case timed == c.end:
 		return exit.Usagef("silence wants either --for, such as --for 2h, or --end; without a name it lists the silences")
-	case c.end:
-		return c.endEarly(cmd, r, match, names[0])
-	case c.length < wire.MinSilence || c.length > wire.MaxSilence:
+	case timed && (c.length < wire.MinSilence || c.length > wire.MaxSilence):
 		return exit.Usagef("--for %s: want 1s to 30d", render.Duration(c.length))
+	case c.from != "" && c.schedule != "":
+		return exit.Usagef("--from and --schedule exclude each other")
+	case c.from+c.schedule == "" && (c.tz != "" || c.planned && timed):
+		return exit.Usagef("a planned silence wants --from or --schedule")
 	}
-	s, body, err := command.RequestJSON[wire.Silence](cmd.Context(), r, command.Request{
-		Method: http.MethodPost, Path: wire.PathSilences,
-		Body: wire.NewSilence{Match: match, Name: names[0], ForMS: c.length.Milliseconds(), Reason: c.note.Reason, Author: c.note.Author},
-	})
-	if err != nil {
+	want := &wire.NewSilence{Match: match, Name: names[0], ForMS: c.length.Milliseconds(), Reason: c.note.Reason, Author: c.note.Author}
+	if err := c.readPlan(want); err != nil {
 		return err
 	}
-	text := fmt.Sprintf("Silenced %s until %s.\n", describeSilence(s), render.Minute(s.Until))
+	if c.end {
+		return c.endEarly(cmd, r, want)
+	}
+	return c.set(cmd, r, want)
+}
+
+// readPlan adds --from, --schedule and --tz to a request.
+func (c *silenceCommand) readPlan(s *wire.NewSilence) error {
+	if c.from == "" {
+		s.Schedule, s.TZ = cmp.Or(strings.Join(strings.Fields(c.schedule), " "), c.schedule), c.tz
+		return nil
+	}
+	zone, err := time.LoadLocation(c.tz)
+	if err != nil {
+		return exit.Usagef("--tz %q: want the name of a time zone, such as Europe/Berlin or UTC", c.tz)
+	}
+	from, err := flagparse.FutureTime("--from", c.from, time.Now(), zone)
+	s.From = wire.Time(from.UnixMilli())
+	return err
+}
+
+func (c *silenceCommand) set(cmd *cobra.Command, r *command.Client, want *wire.NewSilence) error {
+	s, body, err := command.RequestJSON[wire.Silence](cmd.Context(), r, command.Request{Method: http.MethodPost, Path: wire.PathSilences, Body: want})
+	if clientsdk.IsInvalid(err) && strings.Contains(err.Error(), "is not a field") {
+		return fmt.Errorf("the node is too old for planned silences, so nothing is silenced: upgrade it: %w", err)
+	} else if err != nil {
+		return err
+	}
+	text := "Silenced " + describeTimes(s) + ".\n"
 	switch found, err := findMatches(cmd.Context(), r, s); {
 	case err != nil:
 		defer fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the silence is set, but what it matches is unknown: %v\n", err)
@@ -92,40 +135,117 @@ func describeSilence(s *wire.Silence) string {
 	return render.Printable(strings.TrimPrefix(s.Match+" "+s.Name, wire.MatchAny+" "))
 }
 
+func describeTimes(s *wire.Silence) string {
+	text := "until " + render.Minute(s.Until)
+	if isPlan(*s) {
+		text = "from " + render.Minute(s.From) + " " + text
+	}
+	if s.Schedule != "" {
+		text += render.Printable(fmt.Sprintf(", and then on the schedule %s (%s)", s.Schedule, s.TZ))
+	}
+	return describeSilence(s) + " " + text
+}
+
+// describePlan returns the flags that set a planned silence.
+func describePlan(s *wire.Silence) string {
+	if s.Schedule != "" {
+		return fmt.Sprintf("--schedule '%s' --tz %s --for %s", s.Schedule, s.TZ, render.Duration(time.Duration(s.ForMS)*time.Millisecond))
+	}
+	return fmt.Sprintf("--from %s --for %s", s.From.Time().Format(time.RFC3339Nano), render.Duration(s.Until.Time().Sub(s.From.Time())))
+}
+
+// fetchSilences returns the silences in force, and all with the planned ones. An older node has no others.
+func fetchSilences(ctx context.Context, r *command.Client, query url.Values, warnings io.Writer) (inForce, all *wire.Silences, err error) {
+	if inForce, err = fetch[wire.Silences](ctx, r, wire.PathSilences, query, warnings); err != nil {
+		return nil, nil, err
+	}
+	query.Set("planned", "true")
+	if all, err = fetch[wire.Silences](ctx, r, wire.PathSilences, query, io.Discard); clientsdk.IsInvalid(err) {
+		return inForce, inForce, nil
+	}
+	return inForce, all, err
+}
+
 func (c *silenceCommand) list(cmd *cobra.Command, r *command.Client) error {
-	list, err := fetch[wire.Silences](cmd.Context(), r, wire.PathSilences, c.Query(), cmd.ErrOrStderr())
+	inForce, all, err := fetchSilences(cmd.Context(), r, c.Query(), cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
-	if len(list.Silences) == 0 {
+	list := inForce
+	if c.planned {
+		list = all
+	}
+	if len(all.Silences) == 0 {
 		return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no silences.\n", c.NS)
 	}
 	return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, _ bool) error {
 		t := render.NewTable(w, "NAME", "MATCH", "UNTIL (UTC)", "AUTHOR", "REASON")
-		for _, s := range list.Silences {
+		for _, s := range inForce.Silences {
 			t.AddRow(s.Name, s.Match, s.Until.Time().Format(time.DateTime), s.Author, s.Reason)
+		}
+		if len(inForce.Silences) == 0 {
+			fmt.Fprintln(w, "No silence is in force.")
+		} else if err := t.Print(); err != nil || !slices.ContainsFunc(all.Silences, isPlan) {
+			return err
+		}
+		fmt.Fprintln(w)
+		t = render.NewTable(w, "PLANNED", "MATCH", "FROM (UTC)", "PLAN", "AUTHOR", "REASON")
+		for _, s := range all.Silences {
+			if isPlan(s) {
+				t.AddRow(s.Name, s.Match, s.From.Time().Format(time.DateTime), describePlan(&s), s.Author, s.Reason)
+			}
 		}
 		return t.Print()
 	})
 }
 
-// endEarly ends the silences of a name. For wire.MatchAny it ends them whatever they match.
-func (c *silenceCommand) endEarly(cmd *cobra.Command, r *command.Client, match, name string) error {
-	list, err := fetch[wire.Silences](cmd.Context(), r, wire.PathSilences, url.Values{"consistency": {"leader"}}, io.Discard)
+func isPlan(s wire.Silence) bool { return s.From != 0 }
+
+// endEarly ends the silences of a name that are in force, or deletes the plans that the flags name. For
+// wire.MatchAny it does so whatever they match.
+func (c *silenceCommand) endEarly(cmd *cobra.Command, r *command.Client, want *wire.NewSilence) error {
+	inForce, all, err := fetchSilences(cmd.Context(), r, url.Values{"consistency": {"leader"}}, io.Discard)
 	if err != nil {
 		return err
 	}
-	result := exit.NotAlivef("namespace %s has no silence of %s: rollcall silence lists them", c.NS, describeSilence(&wire.Silence{Match: match, Name: name}))
-	for _, s := range list.Silences {
-		named := s.Name == name || s.Match == wire.MatchMachine && strings.EqualFold(s.Name, name)
-		if !named || match != wire.MatchAny && match != s.Match {
+	isOther := func(s wire.Silence) bool {
+		named := s.Name == want.Name || s.Match == wire.MatchMachine && strings.EqualFold(s.Name, want.Name)
+		return !named || want.Match != wire.MatchAny && want.Match != s.Match
+	}
+	ofPlans, list := c.planned || want.From != 0 || want.Schedule != "", inForce.Silences
+	if ofPlans {
+		list = all.Silences
+	}
+	result := exit.NotAlivef("namespace %s has no silence of %s to end: rollcall silence lists them, and --end --planned deletes the planned ones",
+		c.NS, describeSilence(&wire.Silence{Match: want.Match, Name: want.Name}))
+	for _, s := range list {
+		query, text := url.Values{"match": {s.Match}, "name": {s.Name}}, "Ended the silence of "+describeSilence(&s)
+		switch {
+		case isOther(s), ofPlans && !isPlan(s), want.Schedule != "" && s.Schedule != want.Schedule, want.From != 0 && (s.From != want.From || s.Schedule != ""):
 			continue
+		case ofPlans:
+			query["from"], query["schedule"] = []string{s.From.Time().Format(time.RFC3339Nano)}, []string{s.Schedule}
+			text = "Deleted the planned silence of " + describeSilence(&s) + ": " + render.Printable(describePlan(&s))
 		}
-		body, _, err := r.Call(cmd.Context(), command.Request{Method: http.MethodDelete, Path: wire.PathSilences, Query: url.Values{"match": {s.Match}, "name": {s.Name}}})
+		body, _, err := r.Call(cmd.Context(), command.Request{Method: http.MethodDelete, Path: wire.PathSilences, Query: query})
 		if err != nil {
 			return err
 		}
-		result = c.Printf(cmd.OutOrStdout(), body, "Ended the silence of %s.\n", describeSilence(&s))
+		result = c.Printf(cmd.OutOrStdout(), body, "%s.\n", text)
 	}
-	return result
+	if result != nil || c.WantsJSON() {
+		return result
+	}
+	if _, all, err = fetchSilences(cmd.Context(), r, url.Values{"consistency": {"leader"}}, io.Discard); err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: which silences remain is unknown: %v\n", err)
+		return nil
+	}
+	for _, s := range slices.DeleteFunc(all.Silences, isOther) {
+		state := "in force"
+		if isPlan(s) {
+			state = "planned"
+		}
+		fmt.Fprintf(cmd.OutOrStdout(), "Still %s: %s.\n", state, describeTimes(&s))
+	}
+	return nil
 }
