@@ -32,7 +32,7 @@ func (n *Node) SetReceivers(specs []receivers.Spec) error {
 		n.reloadedNotify.Store(&specs)
 		n.receivers.Replace(list)
 		for _, warning := range receivers.Warnings(specs) {
-			n.log.Warn(warning)
+			n.log.With("part", "notify").Warn(warning)
 		}
 	}
 	return err

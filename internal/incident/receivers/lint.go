@@ -20,7 +20,7 @@ var namePatterns = map[string]*regexp.Regexp{
 func Warnings(specs []Spec) (warnings []string) {
 	for i, s := range specs {
 		warn := func(format string, args ...any) {
-			warnings = append(warnings, fmt.Sprintf("notify: receiver %d: ", i+1)+fmt.Sprintf(format, args...))
+			warnings = append(warnings, fmt.Sprintf("receiver %d: ", i+1)+fmt.Sprintf(format, args...))
 		}
 		for _, pair := range s {
 			if pattern := namePatterns[pair[0]]; pattern != nil && !pattern.MatchString(pair[1]) {

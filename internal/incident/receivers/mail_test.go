@@ -96,8 +96,12 @@ func TestMailPasswordNeedsTLS(t *testing.T) {
 func TestARefusedMailboxDoesNotStopTheRest(t *testing.T) {
 	address, transcript := serveSMTP(t)
 	list, err := Parse([]Spec{{
-		{"email", "smtp+plain://" + address}, {"from", "rollcall@example.com"}, {"helo", "n1.example.com"},
-		{"to", "Ann <nobody@example.com>"}, {"to", "ops@example.com"}, {"to", "full@example.com"},
+		{"email", "smtp+plain://" + address},
+		{"from", "rollcall@example.com"},
+		{"helo", "n1.example.com"},
+		{"to", "Ann <nobody@example.com>"},
+		{"to", "ops@example.com"},
+		{"to", "full@example.com"},
 	}})
 	if err != nil {
 		t.Fatal(err)

@@ -238,7 +238,7 @@ func (c *Config) unusableEntries() (mistakes []error) {
 // warnOfLikelyMistakes logs values that are valid, but probably not what was meant.
 func (c *Config) warnOfLikelyMistakes() {
 	for _, warning := range receivers.Warnings(c.Notify) {
-		c.Logger.Warn(warning)
+		c.Logger.With("part", "notify").Warn(warning)
 	}
 	for _, entry := range c.Join {
 		if port := portOf(entry); port != "" && port != portOf(c.GossipAddr) && (port == portOf(c.HTTPAddr) || port == portOf(c.RaftAddr)) {
