@@ -119,6 +119,12 @@ from aiosmtpd.controller import Controller
 from aiosmtpd.smtp import AuthResult
 
 class Handler:
+    async def handle_RCPT(self, server, session, envelope, address, options):
+        if address.startswith("gone@"):
+            return "550 no such mailbox"
+        envelope.rcpt_tos.append(address)
+        return "250 OK"
+
     async def handle_DATA(self, server, session, envelope):
         if not session.authenticated:
             return "530 who are you"
@@ -166,7 +172,7 @@ func TestTheClusterNotifiesDespiteAFailover(t *testing.T) {
 	write(t, headers, "Authorization: Bearer "+hush)
 	settings := fmt.Sprintf(`notify:
   - alertmanager: http://me:%[1]s@%[2]s
-  - {email: "smtp://me:%[1]s@%[3]s", from: rollcall@example.com, to: [ann@example.com, bob@example.com]}
+  - {email: "smtp://me:%[1]s@%[3]s", from: rollcall@example.com, to: [ann@example.com, bob@example.com], service: web}
   - {slack: "%[4]s/services/%[1]s", header-file: %[5]s}
 `, hush, alertmanager, startTLS, box.URL, headers)
 	write(t, config, settings)
@@ -221,6 +227,26 @@ func TestTheClusterNotifiesDespiteAFailover(t *testing.T) {
 			t.Errorf("%s has a secret", name)
 		}
 	}
+}
+
+func TestADeletedMailboxIsAnIncidentUntilItIsRemoved(t *testing.T) {
+	server, _, mail := startMailServer(t)
+	dir := t.TempDir()
+	config, receiver := filepath.Join(dir, "rollcall.yaml"), "notify: email=smtp://me:"+hush+"@"+server+",group-wait=1s,from=rollcall@example.com,to=ann@example.com"
+	write(t, config, receiver+",to=gone@example.com")
+	c := clustertest.New(t, localcluster.Config{Binary: rollcall, Dir: dir, Size: 1, Args: []string{"--config", config}})
+	c.Start()
+	eventually(t, c.WaitReady)
+	startInstance(t, c, "web-1").Kill()
+	awaitText(t, "Subject: rollcall: web-1 died", mail)
+	awaitText(t, "Subject: rollcall: email is missing messages", mail)
+	awaitText(t, "refused gone@example.com: 550", func() string {
+		return clustertest.Output(t, localcluster.Command(rollcall, "incidents", "--addr", c.Nodes[0].HTTP, "-o", "json"))
+	})
+
+	write(t, config, receiver)
+	c.Nodes[0].Signal(syscall.SIGHUP)
+	awaitText(t, "Subject: rollcall: email is no longer missing messages", mail)
 }
 
 func readBundle(t *testing.T, path string) map[string]string {
