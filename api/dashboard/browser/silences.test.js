@@ -1,4 +1,6 @@
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { createServer } from 'node:http';
 import { test } from 'node:test';
 import { loseMachine, register, registerAndFail } from './clients.js';
 import { openTab } from './fixture.js';
@@ -30,7 +32,6 @@ async function silenceFrom(tab, link, headline) {
   const entry = page.locator('.incident', { has: page.getByRole('link', { name: headline }) });
   const button = entry.getByRole('button', { name: 'Silence…' }).first();
   const box = await button.boundingBox();
-  if (process.env.SHOTS) await page.screenshot({ path: `${process.env.SHOTS}/${headline}.png` });
   assert.ok(box && box.y + box.height <= PHONE.height, `${link} has the button at ${box?.y} px`);
   await button.click();
   await tab.button('Silence').click();
@@ -77,4 +78,50 @@ test('the form marks the silences that leave a part of an outage', async (t) => 
   await tab.page.locator('[name=scope]').selectOption('the tag prod');
   await tab.button('Silence').click();
   await tab.expectText('.incident', 'silenced');
+});
+
+test('a receiver that refuses its messages is silenced from the overview', async (t) => {
+  const receiver = createServer((_, response) => response.writeHead(404).end()).listen(0, '127.0.0.1');
+  t.after(() => receiver.close());
+  await once(receiver, 'listening');
+  const node = await startDev('--notify', `webhook=http://127.0.0.1:${/** @type {import('node:net').AddressInfo} */ (receiver.address()).port}`);
+  const tab = await openTab(t, node);
+  await registerAndFail(node, 'web-1', 'panic');
+  await tab.visit('#/', /./);
+  await tab.expectText('.warning', /^Alerts may not arrive: Receiver webhook is failing\.$/);
+  await silenceFrom(tab, '#/', 'Receiver webhook is failing');
+  assert.equal(await tab.page.locator('.warning').count(), 0);
+});
+
+test('a planned silence is set in the zone of the page, and never passes for one in force', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  const { page } = tab;
+  const day = new Date(Date.now() + 3 * 86_400_000).toISOString().slice(0, 10);
+  await tab.visit('#/incidents?show=silences', /^No silences$/);
+  for (const [label, value] of [['Start', `${day}T05:30`], ['Schedule', `30 5 ${Number(day.slice(8))} * *`]]) {
+    await tab.button('New silence…').click();
+    await page.getByLabel('Name', { exact: true }).fill('db1');
+    await page.getByLabel(label, { exact: true }).fill(value);
+    await tab.expectAccessible();
+    await tab.button('Silence').click();
+  }
+  await tab.expectText('h1', /^No silences in force, 2 planned$/);
+  const { silences } = await node.request('GET', '/v1/silences?planned=true');
+  assert.deepEqual(silences.map((/** @type {{from: string}} */ { from }) => Date.parse(from)), [Date.parse(day), Date.parse(day)]);
+  assert.doesNotMatch(await tab.expectText('.declarations', `planned starts at 05:30:00 on ${day}, for 2 h recurs on the schedule 30 5`), /until|left|End…/);
+
+  const anHourAgo = new Date(Date.now() - 3_600_000);
+  await node.request('POST', '/v1/silences', { name: 'db1', schedule: `${anHourAgo.getUTCMinutes()} ${anHourAgo.getUTCHours()} * * *`, for_ms: 7_200_000 });
+  await tab.expectText('h1', /^1 silence in force, 2 planned$/);
+  await tab.expectText('.declarations li:first-child', /until .* left\) recurs on the schedule .* UTC, for 2 h .* End… Remove…$/);
+  await tab.expectAccessible();
+  await tab.button('End…').click();
+  await tab.button('End silence').click();
+  for (const planned of [3, 2, 1]) {
+    await tab.expectText('h1', `No silences in force, ${planned} planned`);
+    await tab.button('Remove…').first().click();
+    await tab.button('Remove').click();
+  }
+  await tab.expectText('h1', /^No silences$/);
 });

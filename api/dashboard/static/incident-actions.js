@@ -1,13 +1,14 @@
 // Silencing and dismissing incidents, and ending silences, each in a dialog.
 
-import { request } from './api.js';
+import { now, request } from './api.js';
+import { parseMinute } from './events-time.js';
 import { kindName, leaseId, shortName } from './incident-words.js';
 import { Modal } from './modal.js';
 import { refusalOf } from './parts.js';
 import { may, store } from './store.js';
 import { announce, html, nothing, redrawAndFocus, render } from './ui.js';
 import { withoutIsolates } from './visible.js';
-import { HOUR_MS, formatCount, formatDuration } from './words.js';
+import { HOUR_MS, formatCount, formatDuration, usesUTC } from './words.js';
 
 /** @import { Failure, Incident, Silence } from './incident.js' */
 /** @typedef {Pick<Silence, 'match' | 'name'>} Scope */
@@ -127,9 +128,19 @@ export const newSilenceButton = (replicated) => formButton('New silence…', '',
 export const endSilenceButton = (silence) => formButton('End…', scopeWords(silence), () => ({
   title: `End the silence of ${scopeWords(silence)}?`,
   verb: 'End silence',
-  content: html`<p>Whatever is still wrong is reported at once.</p>`,
-  send: (_, ns) => request('v1/silences', { method: 'DELETE', query: { ns, match: silence.match, name: silence.name } }),
+  content: html`<p>Whatever is still wrong is reported at once. ${silence.schedule ? 'The silence returns with its next window.' : ''}</p>`,
+  send: (_, ns) => request('v1/silences', { method: 'DELETE', query: { ns, match: silence.match, name: silence.name, from: silence.schedule ? '' : silence.from } }),
   done: 'The silence has ended.',
+  removes: true,
+}), true);
+
+/** @param {Silence} silence one that recurs, or has not begun */
+export const removePlanButton = ({ match, name, from, schedule }) => formButton('Remove…', scopeWords({ match, name }), () => ({
+  title: `Remove the planned silence of ${scopeWords({ match, name })}?`,
+  verb: 'Remove',
+  content: html`<p>${schedule ? 'It ends if it is in force, and does not return.' : 'It will not begin.'}</p>`,
+  send: (_, ns) => request('v1/silences', { method: 'DELETE', query: { ns, match, name, ...(schedule ? { schedule } : { from }) } }),
+  done: 'The planned silence was removed.',
   removes: true,
 }), true);
 
@@ -164,11 +175,15 @@ function scopesOf({ subject, service, machines = [], tags = [], failures = [], u
  * @returns {Form}
  */
 function silenceForm(scopes) {
+  const zone = usesUTC() ? 'UTC' : Intl.DateTimeFormat().resolvedOptions().timeZone;
   const what = scopes.length
     ? html`<label>Silence <select name="scope">${scopes.map((scope, index) =>
       html`<option value=${index}>${scope.partial ? 'in part: ' : ''}${scopeWords(scope)}</option>`)}</select></label>`
     : html`<label>Silence <select name="match">${Object.entries(MATCH_NAMES).map(([match, words]) => html`<option value=${match}>${words}</option>`)}</select></label>
-      <label>Name <input name="name" required autocomplete="off" autocapitalize="off" spellcheck="false"></label>`;
+      <label>Name <input name="name" required autocomplete="off" autocapitalize="off" spellcheck="false"></label>
+      <p class="soft">It starts now, unless you give a start or a cron schedule, in ${zone}.</p>
+      <label>Start <input name="start" type="datetime-local"></label>
+      <label>Schedule <input name="schedule" placeholder="0 2 * * sun" autocomplete="off" autocapitalize="off" spellcheck="false"></label>`;
   return {
     title: 'Silence alerts',
     verb: 'Silence',
@@ -178,11 +193,13 @@ function silenceForm(scopes) {
         ${DURATIONS_MS.map((ms) => html`<option value=${ms} ?selected=${ms === DEFAULT_DURATION_MS}>${formatDuration(ms)}</option>`)}
       </select></label>
       ${signature()}`,
-    send: ({ scope, duration, reason, author, ...entered }, ns) => {
+    send: ({ scope, duration, start, schedule, reason, author, ...entered }, ns) => {
       const { match, name } = scopes[Number(scope)] ?? entered;
-      return request('v1/silences', { method: 'POST', query: { ns }, body: { match, name, for_ms: Number(duration), reason, author } });
+      // A time that the zone skips goes as it is, and the node refuses it.
+      const plan = { ...(start && { from: new Date(parseMinute(start, now())).toJSON() ?? start }), ...(schedule && { schedule, tz: zone }) };
+      return request('v1/silences', { method: 'POST', query: { ns }, body: { match, name, ...plan, for_ms: Number(duration), reason, author } });
     },
-    done: 'The silence is in force.',
+    done: scopes.length ? 'The silence is in force.' : 'The silence is set.',
   };
 }
 

@@ -55,7 +55,11 @@ export interface Silence {
   match: 'any' | 'id' | 'service' | 'machine' | 'tag';
   name: string;
   created_at: string;
+  from?: string;
   until: string;
+  schedule?: string;
+  tz?: string;
+  for_ms?: number;
   author?: string;
   reason?: string;
 }

@@ -1,7 +1,7 @@
 // The view Incidents: the open and the ended ones, the silences, the expectations, and the page of one incident.
 
 import { now, request } from './api.js';
-import { NOT_REPLICATED, endSilenceButton, incidentActions, mayAct, newSilenceButton, scopeWords } from './incident-actions.js';
+import { NOT_REPLICATED, endSilenceButton, incidentActions, mayAct, newSilenceButton, removePlanButton, scopeWords } from './incident-actions.js';
 import { dismissalReason, failureList, incidentList, incidentMarks, periodWords, shapeOf, subjectLink } from './incident-list.js';
 import { shortSentence, statement } from './incident-words.js';
 import { limitSentences, scheduleWords } from './job-words.js';
@@ -16,7 +16,7 @@ import { formatCount, formatDuration, formatMoment, formatRoughly, quote } from 
 
 /** @import { Expectation, Incident, Incidents, Silence } from './incident.js' */
 /** @import { Route } from './router.js' */
-/** @typedef {{total: number, replicated: boolean, list: () => unknown}} Listing */
+/** @typedef {{total: number, planned?: number, replicated: boolean, list: () => unknown}} Listing */
 
 /**
  * @typedef {object} Tab
@@ -38,7 +38,12 @@ const TABS = {
   },
   silences: {
     label: 'Silences', noun: 'silence', lead: 'A silence holds back the alerts about an id, a service, a machine or a tag until it ends.',
-    read: async (route, signal) => table(route, (await request('v1/silences', { query: { ns: route.ns }, signal })).silences, silenceRow),
+    read: async (route, signal) => {
+      /** @type {{silences: Silence[]}} */
+      const { silences } = await request('v1/silences', { query: { ns: route.ns, planned: 'true' }, signal });
+      const planned = silences.filter(isPlanned).sort((a, b) => Date.parse(a.from ?? '') - Date.parse(b.from ?? ''));
+      return { ...table(route, [...silences.filter((silence) => !isPlanned(silence)), ...planned], silenceRow), planned: planned.length };
+    },
   },
   expectations: {
     label: 'Expectations', noun: 'expectation', lead: 'An incident opens when something that is expected is missing, even if nothing has died.',
@@ -63,7 +68,9 @@ export function openIncidents(route, signal) {
   });
   return () => {
     const { value, error } = reading;
-    const title = value && (value.total ? formatCount(value.total, noun) : `No ${noun}${currentTrouble() ? ' is known' : 's'}`);
+    const { total = 0, planned = 0 } = value ?? {};
+    const counted = total > planned ? formatCount(total - planned, noun) : `No ${noun}${currentTrouble() ? ' is known' : 's'}`;
+    const title = planned ? `${counted} in force, ${planned} planned` : counted;
     return html`${value ? viewHead(service ? `${title} of ${service}` : title, lead) : waitingView('Incidents', error)}
       <div class="section-bar">
         <div class="spans" role="group" aria-label="List">
@@ -101,18 +108,25 @@ const listing = ({ incidents, total, replicated }) => ({ total, list: () => inci
 function table(route, all, row) {
   const page = all.slice(pageOffset(route, PAGE_SIZE)).slice(0, PAGE_SIZE);
   /** @param {Silence | Expectation} item */
-  const key = (item) => ('subject' in item ? `${item.subject.kind} ${item.subject.name}` : scopeWords(item));
+  const key = (item) => ('subject' in item ? `${item.subject.kind} ${item.subject.name}` : `${scopeWords(item)} ${item.schedule ?? item.from}`);
   return { total: all.length, list: () => (page.length ? html`<ul class="declarations">${repeat(page, key, row)}</ul>` : nothing) };
 }
 
 /** @param {Silence} silence */
+const isPlanned = ({ from = '' }) => Date.parse(from) > now();
+
+/** @param {Silence} silence */
 function silenceRow(silence) {
-  const { until, created_at: created, author, reason } = silence;
+  const { from = '', until, schedule, for_ms: length = 0, created_at: created, author, reason } = silence;
+  const planned = isPlanned(silence);
   return html`<li>
     <b>${scopeWords(silence).replace(/^./, (letter) => letter.toUpperCase())}</b>
-    <span>until ${formatMoment(until)} <span class="soft">(${formatRoughly(Date.parse(until) - now())} left)</span></span>
+    <span>${planned
+      ? html`<span class="lease-tag">planned</span> starts at ${formatMoment(from)}, for ${formatDuration(Date.parse(until) - Date.parse(from))}`
+      : html`until ${formatMoment(until)} <span class="soft">(${formatRoughly(Date.parse(until) - now())} left)</span>`}
+      ${schedule ? html`<br>recurs on the schedule ${scheduleWords(silence)}${planned ? '' : `, for ${formatDuration(length)}`}` : nothing}</span>
     <span class="soft">Set at ${formatMoment(created)}${author ? ` by ${quote(author)}` : ''}${reason ? `: ${quote(reason)}` : ''}</span>
-    ${mayAct() ? endSilenceButton(silence) : nothing}
+    ${mayAct() ? html`<div class="actions">${planned ? nothing : endSilenceButton(silence)}${planned || schedule ? removePlanButton(silence) : nothing}</div>` : nothing}
   </li>`;
 }
 
