@@ -115,7 +115,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	}()
 	a.link, err = link.New(link.Config{
 		Client: cfg.Client, Namespace: cfg.Namespace, Node: cfg.Node, Address: cfg.Address, Datacenter: cfg.Datacenter, Version: cfg.Version,
-		Dir: cfg.Dir, TTL: cfg.TTL, KeepDead: cfg.KeepDead, Published: a.store.Published, Logger: cfg.Logger,
+		Dir: cfg.Dir, TTL: cfg.TTL, KeepDead: cfg.KeepDead, Published: a.store.Published, Findings: a.store.Findings, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return nil, err

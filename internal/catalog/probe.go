@@ -19,6 +19,8 @@ type Probe struct {
 
 	TLSServerName string `json:",omitempty"`
 	TLSSkipVerify bool   `json:",omitempty"`
+	// TLSWarnDays is how long before its expiry a certificate opens an incident; 0 is never.
+	TLSWarnDays int `json:",omitempty"`
 
 	// How many results in a row change the status; 0 is as 1.
 	SuccessBeforePassing, FailuresBeforeWarning, FailuresBeforeCritical int `json:",omitempty"`

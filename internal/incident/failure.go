@@ -33,6 +33,12 @@ func (e *Engine) Apply(c *Change) {
 
 	// A failure is charged to the id itself if nobody can replace it, or if it is expected.
 	single := e.subjects[own]
+	if single != nil && c.Before.staysCritical && single.critical[c.ID] != nil {
+		c.Before.State = Critical
+	}
+	if single != nil && c.After.staysCritical && single.listsCritical(c.ID) {
+		c.After.State = Critical
+	}
 	byName := single != nil && single.expected != nil
 	if single == nil && (cause != "" && !wasMember || c.After.State == Critical && !isMember) {
 		single = e.subject(own)

@@ -1,6 +1,10 @@
 package incident
 
-import "github.com/rollcall/rollcall/api/wire"
+import (
+	"reflect"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
 
 // Finding is a condition that its source states, and that no count of leases shows.
 type Finding struct {
@@ -24,9 +28,11 @@ func (e *Engine) SetFindings(source string, list []Found) {
 	stands := make(map[*subject]bool, len(list))
 	for _, f := range list {
 		s := e.subject(key{f.NS, source, f.Subject.Name})
-		if stands[s] = true; s.finding == nil || s.finding.Finding != f.Finding || s.count() > 0 {
+		if stands[s] = true; !reflect.DeepEqual(s.finding, &f) || s.count() > 0 {
 			s.setFinding(&f, e.now)
+			s.lacks = Lacks{} // the tags may have changed
 			s.lacks.push(f.Member, e.now)
+			e.keepLacks(s)
 			e.touch(s)
 		}
 	}

@@ -37,6 +37,15 @@ type Lease struct {
 	Contends  bool // for a lock; see IsContender
 	Addressed bool // it has an address or a port, so it serves until it is stopped
 	GrantedAt wire.Time
+	// staysCritical marks a drained or held machine with a failed check. That begins no failure, and ends none.
+	staysCritical bool
+}
+
+// FailCheck notes that the agent of a machine reports a failed check, for which its lease does not drain.
+func (l *Lease) FailCheck(alive bool) {
+	if l.staysCritical = !alive; alive {
+		l.State = Critical
+	}
 }
 
 // End says how a lease ended.

@@ -20,6 +20,7 @@ import (
 //	30s                       time passes
 //	up web-1 web-2            register, in the service before the dash; also starting (critical), server (with a port), device and on MACHINE
 //	agent db1                 start the agent of a machine
+//	says db1 disk pg-1        its meta has a failed check, or certificates; returns registers it with that meta
 //	kill web-1                see world.act for more verbs
 //	expect service web min=3  also tolerate= and grace=; withdraw service web
 //	silence any db1 2h
@@ -68,6 +69,8 @@ func (p *player) play(step string) {
 		p.apply()
 	case "dismiss":
 		p.apply(ledger.Dismiss(wire.Dismissal{Author: "ann", At: wire.Time(p.Wall)}, p.snapshot().Open...))
+	case "says", "returns":
+		p.playAgent(verb, args[0], args[1:])
 	case "on":
 		for _, id := range args[1:] {
 			p.register(id, p.childOf(args[0], serviceOf(id)))
@@ -170,6 +173,9 @@ func (p *player) observe(what string) (list []string) {
 func (p *player) observeOutages(incidents []*incident.Incident) (list []string) {
 	paged := p.paged
 	for _, in := range incidents {
+		if in.Finding.Warning {
+			continue
+		}
 		o := &in.Outage
 		if o.Worsened > paged {
 			list = append(list, in.Title())

@@ -85,6 +85,7 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 			repaired = time.Now()
 		}
 		snapshot := c.config.Published()
+		c.copyFindings()
 		err := r.update(ctx, snapshot.Records)
 		switch {
 		case ctx.Err() != nil:
@@ -112,6 +113,14 @@ func (c *copier) run(ctx context.Context, epoch uint64) error {
 		case <-repair:
 		case <-time.After(time.Until(next)):
 		case <-ctx.Done():
+		}
+	}
+}
+
+func (c *copier) copyFindings() {
+	if c.config.Findings != nil {
+		for key, value := range c.config.Findings() {
+			c.meta.set(key, value)
 		}
 	}
 }

@@ -38,7 +38,10 @@ type Config struct {
 	// Published returns the records as the cluster shall have them. A record that has not changed
 	// keeps its pointer.
 	Published func() catalog.Snapshot
-	Logger    *slog.Logger
+	// Findings returns pairs for the meta of the machine lease, where "" removes one. Snapshot.Changed
+	// also announces their changes.
+	Findings func() map[string]string
+	Logger   *slog.Logger
 }
 
 // Link is the connection of an agent to the cluster. Run and Follow must both be running.
@@ -75,6 +78,7 @@ func New(config Config) (*Link, error) {
 	l.meta.set(metaAddress, config.Address)
 	l.meta.set(catalog.MetaVersion, config.Version)
 	l.copier = newCopier(config, log, &l.meta)
+	l.copier.copyFindings() // a lease that began without them would end their incidents
 	l.machine = newMachine(config, log, &l.cuts, l.copier)
 	l.follower = newFollower(config.Client, log, &l.cuts, l.copier.observe)
 	return l, nil

@@ -69,7 +69,8 @@ func (m *machine) showMeta(ctx context.Context, lease *clientsdk.Lease) {
 		}
 		shown, failures = maps.Clone(wanted), 0
 		for key, value := range updated.Meta {
-			if wanted[key] == "" && (key == catalog.MetaRefused || strings.HasPrefix(key, catalog.MetaProblem)) {
+			ours := key == catalog.MetaRefused || key == catalog.MetaFailedChecks || strings.HasPrefix(key, catalog.MetaProblem) || strings.HasPrefix(key, catalog.MetaCertificates)
+			if wanted[key] == "" && ours {
 				shown[key] = value
 			}
 		}

@@ -3,6 +3,7 @@ package probe
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"fmt"
 	"net"
 	"net/netip"
@@ -52,6 +53,8 @@ type Network struct {
 	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	// Dial connects to an IP address and a port.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
+
+	onHandshake func(tls.ConnectionState) error
 }
 
 // dialAllowed resolves the name itself and dials the addresses that it has checked, so that a

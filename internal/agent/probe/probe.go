@@ -32,6 +32,9 @@ type Result struct{ Status, Output string }
 
 // Validate returns an error if p cannot be run, or names a refused address.
 func Validate(p *catalog.Probe) error {
+	if p.TLSWarnDays < 0 || p.TLSWarnDays > 0 && p.HTTP == "" && !p.TCPUseTLS && !p.GRPCUseTLS {
+		return errors.New("TLSWarnDays needs a positive number, and HTTP, TCPUseTLS or GRPCUseTLS")
+	}
 	if len(p.Args) > 0 {
 		if p.Args[0] == "" || p.HTTP+p.TCP+p.GRPC != "" {
 			return errors.New("want args that begin with a program, and no http, tcp or grpc beside them")
@@ -72,7 +75,7 @@ func targetHost(p *catalog.Probe) (string, error) {
 // Run probes once. A timeout of 0 is DefaultTimeout.
 func (n Network) Run(ctx context.Context, p *catalog.Probe, timeout time.Duration) Result {
 	timeout = cmp.Or(timeout, DefaultTimeout)
-	config := &tls.Config{ServerName: p.TLSServerName, InsecureSkipVerify: p.TLSSkipVerify}
+	config := &tls.Config{ServerName: p.TLSServerName, InsecureSkipVerify: p.TLSSkipVerify, VerifyConnection: n.onHandshake}
 	var r Result
 	switch {
 	case p.TCP != "":

@@ -208,7 +208,7 @@ func findServices(root *yaml.Node) (services []Service, skipped []*yaml.Node, er
 
 // The keys whose values are not text, without case and underscores.
 var (
-	numberKeys = []string{"port", "passing", "warning", "successbeforepassing", "failuresbeforewarning", "failuresbeforecritical", "outputmaxsize"}
+	numberKeys = []string{"port", "passing", "warning", "successbeforepassing", "failuresbeforewarning", "failuresbeforecritical", "outputmaxsize", "tlswarndays"}
 	switchKeys = []string{"enabletagoverride", "tlsskipverify", "disableredirects", "tcpusetls", "grpcusetls", "default"}
 	switches   = map[string]string{"true": "true", "yes": "true", "on": "true", "false": "false", "no": "false", "off": "false"}
 )

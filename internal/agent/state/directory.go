@@ -47,6 +47,9 @@ type checkState struct {
 	Output  string        `json:",omitempty"`
 	Expired bool          `json:",omitempty"`
 	Left    time.Duration `json:",omitempty"` // of the TTL, when the file was saved
+
+	Failure     string    `json:",omitempty"` // as in monitor
+	Certificate time.Time `json:",omitzero"`  // likewise
 }
 
 // directory is a locked data directory.

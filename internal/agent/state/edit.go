@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"time"
 
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/disk"
@@ -23,6 +24,7 @@ type draft struct {
 	catalog.Edit
 	key        string
 	definition []byte // of Record
+	reports    bool   // Restart has checks that have reported a result, and not ones that were registered
 }
 
 // Update changes or removes a record. The change counts even if the disk fails.
@@ -32,6 +34,7 @@ func (s *Store) Update(ctx context.Context, key string, change func(*catalog.Edi
 		if err != nil {
 			return err
 		}
+		d.reports = true
 		redefined, err := s.commit(d)
 		if redefined {
 			s.diskMu.Lock()
@@ -161,6 +164,11 @@ func (s *Store) commit(d *draft) (redefined bool, err error) {
 	}
 	redefined = !bytes.Equal(d.definition, s.definitions[d.key])
 	s.setRecord(d.key, d.Record, d.Restart)
+	for _, id := range d.Restart {
+		if m := s.monitors[id]; m != nil && d.reports {
+			s.noteResult(m, m.check.Status, time.Time{})
+		}
+	}
 	if redefined {
 		s.setDefinition(d.key, d.definition)
 	}

@@ -35,6 +35,10 @@ type monitor struct {
 	relog           alarm  // for a change that the log has not taken
 	streak          probe.Streak
 	stopProbe       context.CancelFunc // nil while no goroutine probes
+
+	hasResult   bool      // since the agent started; until then the status critical is no failure
+	failure     string    // see Store.Findings; it stays the same until the check stops being critical
+	certificate time.Time // its expiry, while that is within Probe.TLSWarnDays
 }
 
 // alarm is a deadline with its timer.
@@ -79,7 +83,11 @@ func (s *Store) monitorCheck(key string, c catalog.Check, restart bool) {
 	}
 	old, now := m.check, time.Now()
 	m.check = c
+	if c.Status != catalog.Critical {
+		m.failure = ""
+	}
 	switch {
+	case c.Expired && !m.hasResult: // the alarm waits for its first result
 	case !c.HasTimer():
 		m.expiry.set(time.Time{})
 	case restart || c.TTL != old.TTL || old.Expired:
@@ -138,6 +146,12 @@ func (s *Store) startMonitor(m *monitor) {
 		c.Expire()
 		c.Output = catalog.CutOutput(c.Output)
 		s.setCheck(m, c)
+		if due := s.pacer.epoch.Add(c.TTL); !m.hasResult && time.Now().Before(due) { // it may have passed while the agent was down
+			m.expiry.set(due)
+			s.startMonitor(m)
+		} else {
+			s.noteResult(m, c.Status, time.Time{})
+		}
 	})
 	s.startAlarm(&m.relog, func() {
 		s.logStatus(m)
@@ -186,10 +200,11 @@ func (s *Store) runProbes(ctx context.Context, m *monitor, c catalog.Check) {
 	// The second wait is random, too, so that checks that were registered together spread out.
 	wait, next := rand.N(firstProbeWithin), MinInterval+rand.N(c.Interval-MinInterval+1)
 	for ; backoff.Sleep(ctx, wait); wait, next = s.pacer.align(next, c.Interval), c.Interval {
-		result := s.probeOnce(ctx, c)
+		result, certificate := s.probeOnce(ctx, c)
 		s.mu.Lock()
 		if ctx.Err() == nil { // otherwise the check was replaced, which happens under the lock
 			s.probes++
+			s.noteResult(m, result.Status, certificate)
 			if status := m.streak.Add(c.Probe, result.Status); status != "" {
 				now := m.check
 				now.Status, now.Output = status, result.Output
@@ -202,23 +217,23 @@ func (s *Store) runProbes(ctx context.Context, m *monitor, c catalog.Check) {
 
 // probeOnce runs a probe. It repeats a network probe that failed long after its timeout, because then it was
 // the agent that did not run.
-func (s *Store) probeOnce(ctx context.Context, c catalog.Check) (result probe.Result) {
+func (s *Store) probeOnce(ctx context.Context, c catalog.Check) (result probe.Result, certificate time.Time) {
 	for range 2 {
 		if !s.pacer.wait(ctx) {
-			return probe.Result{Status: catalog.Critical}
+			return probe.Result{Status: catalog.Critical}, time.Time{}
 		}
 		if s.refuses(c.Probe) {
-			return probe.Result{Status: catalog.Critical, Output: "The command was not run, because no file of --services has it any more: deregister the check"}
+			return probe.Result{Status: catalog.Critical, Output: "The command was not run, because no file of --services has it any more: deregister the check"}, time.Time{}
 		} else if len(c.Probe.Args) > 0 {
-			return s.commands.Run(ctx, c.Probe, c.Timeout)
+			return s.commands.Run(ctx, c.Probe, c.Timeout), time.Time{}
 		}
 		began := time.Now()
-		result = s.cfg.Network.Run(ctx, c.Probe, c.Timeout)
+		result, certificate = s.cfg.Network.RunWithExpiry(ctx, c.Probe, c.Timeout)
 		if result.Status != catalog.Critical || time.Since(began)-cmp.Or(c.Timeout, probe.DefaultTimeout) <= stallAfter {
 			break
 		}
 	}
-	return result
+	return result, certificate
 }
 
 // refuses reports whether p has a command that must not run.

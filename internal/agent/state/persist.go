@@ -80,7 +80,7 @@ func (s *Store) collectStates(whole bool) map[string]checkState {
 		if !isMonitored(m.check) {
 			continue
 		}
-		state := checkState{Status: m.check.Status, Expired: m.check.Expired}
+		state := checkState{Status: m.check.Status, Expired: m.check.Expired, Failure: m.failure, Certificate: m.certificate}
 		if whole {
 			state.Output = m.check.Output
 		} else if m.check.Probe == nil {
@@ -131,6 +131,9 @@ func (s *Store) restore() error {
 	if s.definitions[s.nodeKey] == nil {
 		s.setDefinition(s.nodeKey, encodeDefinition(s.local.records[s.nodeKey]))
 	}
+	for id, m := range s.monitors {
+		m.failure, m.certificate = states[id].Failure, states[id].Certificate
+	}
 	s.confirmProbes(states, states != nil && age <= briefStop)
 	for id, m := range s.monitors {
 		if c := m.check; c.HasTimer() {
@@ -142,6 +145,9 @@ func (s *Store) restore() error {
 			} else if time.Until(m.expiry.at) <= 0 { // a pass may be waiting for the probes to end
 				m.expiry.set(time.Now().Add(stallGrace))
 			}
+		}
+		if m.check.Expired { // it has one TTL for its first result
+			m.expiry.set(began.Add(m.check.TTL))
 		}
 	}
 	for _, key := range slices.Collect(maps.Keys(s.deferred)) {
@@ -174,7 +180,7 @@ func (s *Store) confirmProbes(states map[string]checkState, recent bool) {
 	for id, m := range s.monitors {
 		if c := m.check; c.Probe != nil && states[id].Status != catalog.Critical && (!recent || !s.refuses(c.Probe)) {
 			probing.Go(func() {
-				result := s.probeOnce(ctx, c)
+				result, certificate := s.probeOnce(ctx, c)
 				if c.Status, c.Output = result.Status, result.Output; c.Status == catalog.Critical && ctx.Err() != nil {
 					if recent {
 						return
@@ -186,6 +192,7 @@ func (s *Store) confirmProbes(states map[string]checkState, recent bool) {
 				s.probes++
 				if ctx.Err() == nil {
 					m.streak.Add(c.Probe, c.Status)
+					s.noteResult(m, c.Status, certificate)
 				}
 				s.setCheck(m, c)
 			})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/ticketid"
 )
@@ -56,7 +57,18 @@ func (r *Rules) leaseOf(l *wire.Lease) incident.Lease {
 	} else if l.State == "draining" && l.Check == nil {
 		seen.State = incident.Drained(l.Service)
 	}
+	if failedChecks(l) != "" && r.alertsOn(wire.IncidentCritical, l.Owner) {
+		seen.FailCheck(l.State == stateAlive)
+	}
 	return seen
+}
+
+// failedChecks returns what the lease of an agent says of the checks of its machine.
+func failedChecks(l *wire.Lease) string {
+	if l.Service != catalog.AgentService {
+		return ""
+	}
+	return l.Meta[catalog.MetaFailedChecks]
 }
 
 // dropOwners gives an incident the service that its leases really have.
@@ -74,7 +86,7 @@ func realService(seen string) string {
 }
 
 func detailsOf(l *wire.Lease) incident.Details {
-	d := incident.Details{Address: l.Address, Port: l.Port, Tags: l.Tags, TTLMS: l.TTLMS}
+	d := incident.Details{Address: l.Address, Port: l.Port, Tags: l.Tags, TTLMS: l.TTLMS, Quote: failedChecks(l)}
 	if l.Parent != nil {
 		d.Parent = l.Parent.ID
 	}

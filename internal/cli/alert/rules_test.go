@@ -306,6 +306,25 @@ func TestCriticalChecks(t *testing.T) {
 	})
 }
 
+func TestAFailedCheckOfAMachine(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		machine := wire.Lease{ID: "agent:db1", Service: "rollcall-agent"}
+		failing := machine
+		failing.Meta = map[string]string{"checks.failed": "disk: 98% full"}
+		w.put(machine)
+		w.put(wire.Lease{ID: "web-1", Service: "web", Meta: failing.Meta})
+		w.start()
+		w.expect(time.Minute)
+		w.put(failing)
+		w.checkContains(w.expect(soon, "agent:db1 is critical"), "has a critical check: disk: 98% full")
+		failing.State = "draining"
+		w.put(failing)
+		w.expect(time.Minute)
+		w.put(machine)
+		w.expect(soon, "agent:db1 is back")
+	})
+}
+
 func TestMinimumOfInstances(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		w.Rules.Minimums = map[string]int{"web": 2, "pay": 1}

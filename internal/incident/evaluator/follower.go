@@ -45,6 +45,7 @@ type follower struct {
 	wall     wire.Time // at the engine's time
 	applied  *ledger.Snapshot
 	batch    []registry.KeptEvent
+	agents   agents
 }
 
 // cursor returns the position of the engine after a step.
@@ -60,6 +61,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 		f.engine.Restore(in)
 	}
 	census := TakeCensus(f.view)
+	f.agents = newAgents(census)
 	offset := census.Wall - int64(census.ClusterMS)
 	f.engine.Advance(0, wire.Time(offset), 0)
 	f.declare(stored, wire.Time(census.Wall), func(string, string) incident.State { return incident.Absent })
@@ -70,6 +72,7 @@ func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started 
 		f.engine.Advance(from.Now, wire.Time(from.Now+offset), 0)
 		f.silences.Set(f.engine, stored.Silences, wire.Time(f.engine.Now()+offset))
 		f.engine.Start(from.Progress)
+		f.stateCertificates(from.Now)
 		started()
 	}
 	for p := range PastOf(census) {
@@ -121,7 +124,9 @@ func (f *follower) catchUp() error {
 			}
 		}
 		if len(f.batch) < batchSize {
-			return f.advance(now, wire.Time(now+offset))
+			err := f.advance(now, wire.Time(now+offset))
+			f.stateCertificates(now)
+			return err
 		}
 	}
 }
@@ -157,9 +162,11 @@ func (f *follower) feed(p *Past) error {
 		if c.Before.State != incident.Absent {
 			c.End = endOf(&p.Change)
 		}
+		failedChecks := f.followAgent(p, &c)
 		departs := c.Before.State == incident.Healthy && c.After.State != incident.Healthy || c.End == incident.Left
 		if c.End > incident.Left || c.After.State == incident.Critical || c.End == incident.Left && c.Before.Pinged || departs && f.engine.Follows(&c) {
 			c.Details = f.detailsOf(p, c.End)
+			c.Details.Quote = cmp.Or(c.Details.Quote, failedChecks)
 		}
 		if c.Before.State != incident.Absent || c.After.State != incident.Absent {
 			f.engine.Apply(&c)
@@ -256,6 +263,9 @@ func (f *follower) stateOf(ns, id string) (state incident.State) {
 	f.view(func(r *registry.Replica, _ time.Duration) {
 		l, _ := r.Lease(ns, id)
 		state = leaseOf(&registry.Outline{Traits: registry.Traits{State: l.State, Critical: l.Spec.Check.Critical, Owned: l.Spec.Owner != ""}}).State
+		if l.State == registry.Alive && readAgent(&l.Spec).failedChecks != "" {
+			state = incident.Critical
+		}
 	})
 	return state
 }
