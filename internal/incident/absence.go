@@ -84,9 +84,6 @@ func (l *Lacks) push(m Member, now int64) {
 	if l.index(m.ID) >= 0 {
 		return
 	}
-	if len(l.Absent) == 0 {
-		l.Names = Names{}
-	}
 	l.Names.add(m)
 	i := slices.IndexFunc(l.Absent, func(a absence) bool { return a.Machine == m.Machine })
 	if len(l.Absent) < maxNamed || i < 0 && len(l.Absent) < maxAbsences {
@@ -102,9 +99,12 @@ func (l *Lacks) push(m Member, now int64) {
 	a.Tags = slices.DeleteFunc(slices.Clone(a.Tags), func(tag string) bool { return !slices.Contains(m.Tags, tag) })
 }
 
-// pop lets an arrival take its own place, or else that of the latest absence.
-func (l *Lacks) pop(id string) {
+// pop lets an arrival take its own place, or else one on its machine, or else that of the latest absence.
+func (l *Lacks) pop(id, machine string) {
 	i := l.index(id)
+	if i < 0 && machine != "" {
+		i = slices.IndexFunc(l.Absent, func(a absence) bool { return a.Machine == machine })
+	}
 	if i < 0 {
 		i = len(l.Absent) - 1
 	}
@@ -117,8 +117,13 @@ func (l *Lacks) pop(id string) {
 
 // Follows reports whether the engine needs the Details of a change that is no failure.
 func (e *Engine) Follows(c *Change) bool {
+	was, is := c.Before.State == Healthy, c.After.State == Healthy
+	if is && !was {
+		group, _ := groupOf(c.NS, c.ID, c.After)
+		return e.subjects[group] != nil && len(e.subjects[group].lacks.Absent) > 1
+	}
 	group, _ := groupOf(c.NS, c.ID, c.Before)
-	return e.subjects[group].isWatched() || e.subjects[key{c.NS, wire.SubjectInstance, c.ID}].isWatched()
+	return (was && !is || c.End == Left) && (e.subjects[group].isWatched() || e.subjects[key{c.NS, wire.SubjectInstance, c.ID}].isWatched())
 }
 
 // isWatched reports whether a departure can matter to the subject, which may be nil.
@@ -132,11 +137,14 @@ func (e *Engine) followAbsence(s *subject, c *Change, before, after Lease, faile
 	case !s.isWatched():
 		s.lacks = Lacks{}
 	case is && !was:
-		s.lacks.pop(c.ID)
+		s.lacks.pop(c.ID, machineOf(c.Details.Parent))
 		e.keepLacks(s)
 	case !is && (was || failed):
 		if was && s.count()+1 >= s.wanted() { // it had enough, so it does not miss those that went long before
 			s.lacks.Absent = slices.DeleteFunc(s.lacks.Absent, func(a absence) bool { return a.Since+e.graceMS(s) < e.now })
+		}
+		if len(s.lacks.Absent) == 0 && (s.incident == nil || !s.incident.Outage.IsOpen()) {
+			s.lacks.Names = Names{}
 		}
 		s.lacks.push(NewMember(c.ID, before.Service, c.Details.Parent, c.Details.Tags), e.now)
 		e.keepLacks(s)

@@ -134,6 +134,8 @@ func (e *Engine) Start(p Progress) {
 		}
 		if in := s.incident; in != nil && len(in.Lacks.Absent) > 0 { // the replay may have missed some
 			s.lacks = in.Lacks
+		} else if in != nil && in.Lacks.Names.IDs != nil {
+			s.lacks.Names = in.Lacks.Names
 		}
 		e.account(s)
 		e.touch(s)

@@ -145,6 +145,9 @@ func (e *Engine) follow(s *subject, c *Change, before, after Lease, cause string
 		if i, listed := s.listed[f.ID]; listed && f.Text == "" { // most failures of a mass expiry are only counted
 			s.incident.Failures[i].Text = describeEnd(c, f.At)
 		}
+		if a := s.critical[c.ID]; a != nil && a.had > 0 {
+			e.backdateLow(s)
+		}
 	}
 	e.followCheck(s, c, before, after, chargesAfter)
 	e.followAbsence(s, c, before, after, cause != "")
@@ -154,13 +157,16 @@ func (e *Engine) follow(s *subject, c *Change, before, after Lease, cause string
 	e.touch(s)
 }
 
-// finishes reports whether the clean leave of a subject's last instance is the end of its work. Instances of a
-// service that serve an address, or are drained first, were stopped instead.
+// finishes reports whether the clean leave of a subject's last instance is the end of its work. An instance
+// that serves an address, or that a service drains first, was stopped instead.
 func (s *subject) finishes(c *Change) bool {
-	return s.kind != wire.SubjectService || !c.Before.Addressed && c.Before.State == Healthy
+	if s.kind == wire.SubjectService {
+		return !c.Before.Addressed && c.Before.State == Healthy
+	}
+	return !c.Before.Addressed || SubjectOf(c.ID, c.Before).Kind != wire.SubjectInstance
 }
 
-// abortsRepair reports whether a change stops the last instance of a service within the grace after its return.
+// abortsRepair reports whether a change stops the last instance of a subject within the grace after its return.
 func (e *Engine) abortsRepair(s *subject, c *Change) bool {
 	return c.End == Left && s.incident == nil && s.count()+s.minimum() == 0 && !s.finishes(c) &&
 		s.previous.Had > 0 && e.now < s.previous.FailedAt+e.graceMS(s) && s.failedBefore(c.ID)
@@ -205,10 +211,15 @@ func (e *Engine) failCritical(s *subject, id string, a *criticalCheck) {
 	e.fail(s, f, a.lease, NotEnded, a.details.TTLMS, max(a.had, s.healthy.now), e.now)
 	s.lacks.push(f.member(), e.now)
 	e.keepLacks(s)
-	if in := s.incident; in != nil && s.count() == 0 && in.Memo.LowSince == 0 { // one grace is enough
+	e.backdateLow(s)
+	e.touch(s)
+}
+
+// backdateLow lets the time for which a check has been critical count towards the grace of the outage.
+func (e *Engine) backdateLow(s *subject) {
+	if in := s.incident; in != nil && s.count() == 0 && in.Memo.LowSince == 0 && !in.Outage.IsOpen() {
 		in.Memo.LowSince = max(s.healthy.changedAt(), e.now-e.graceMS(s))
 	}
-	e.touch(s)
 }
 
 // followReturn collects the evidence for a recovery.
@@ -228,7 +239,7 @@ func (e *Engine) followReturn(s *subject, c *Change, after Lease) {
 	switch {
 	case s.hasEnough():
 		in.Memo.Ending = ""
-	case c.End == Left && after.State == Absent && wasWell && s.finishes(c) && s.wanted() == 1 && s.minimum() == 0:
+	case c.End == Left && after.State == Absent && wasWell && s.finishes(c) && s.wanted() == 1 && s.minimum() == 0 && len(s.critical) == 0:
 		in.Memo.Ending = endingOf(in, c.Details.Paused)
 	}
 	if in.Memo != before {

@@ -142,10 +142,14 @@ func (e *Engine) checkRecovery(s *subject) {
 	case !in.Outage.IsOpen() || s.count() < required || in.Memo.Ending != "" || in.Cause == wire.IncidentOverflow:
 	case required == 0:
 		e.endOutage(in, wire.OutcomeWithdrawn, e.wall(e.now))
-	case e.recoveryDue(s, required, hold) > e.now:
-		e.wake(s, e.recoveryDue(s, required, hold))
 	default:
-		e.endOutage(in, wire.OutcomeRecovered, e.wall(s.reachedAt(required)))
+		since := s.reachedAt(required)
+		proven := since + max(hold, e.graceMS(s), min(in.Memo.TTLMS, flapHoldMS)+settleMS) // however often spare instances fail
+		if due := min(e.recoveryDue(s, required, hold), proven); due > e.now {
+			e.wake(s, due)
+		} else {
+			e.endOutage(in, wire.OutcomeRecovered, e.wall(since))
+		}
 	}
 }
 
@@ -172,7 +176,7 @@ func (in *Incident) OutageView() *Incident {
 		v.Dismissal = nil
 	}
 	for _, f := range in.Failures {
-		if !f.Silenced && (f.BackAt == 0 || !o.IsOpen() && f.BackAt >= o.Since) {
+		if (!f.Silenced || f.Reported != 0) && (f.BackAt == 0 || !o.IsOpen() && f.BackAt >= o.Since) {
 			f.Reported, f.Returned = o.Worsened, 0
 			v.Failures = append(v.Failures, f)
 		}

@@ -143,8 +143,8 @@ func (e *Engine) reportFailures(s *subject, wholly, wrong bool) (news, quiet, lo
 }
 
 // lacksOnlySilenced reports whether silences cover all that a subject lacks, apart from instances within their grace.
-func (e *Engine) lacksOnlySilenced(s *subject) (covered bool) {
-	count := s.count()
+func (e *Engine) lacksOnlySilenced(s *subject) bool {
+	count, covered := s.count(), s.incident.Outage.Silenced
 	for _, a := range s.lacks.Absent {
 		count += 1 + a.More
 		if e.isSilent(s, e.silences.ofMember(s.ns, a.Member)) {
@@ -155,5 +155,17 @@ func (e *Engine) lacksOnlySilenced(s *subject) (covered bool) {
 			return false
 		}
 	}
-	return covered && count >= s.required()
+	return covered && count >= s.required() && !e.loopsAloud(s)
+}
+
+// loopsAloud reports whether instances without a silence keep a subject flapping. Each of their absences may
+// be within the grace.
+func (e *Engine) loopsAloud(s *subject) bool {
+	failures := 0
+	for _, f := range s.incident.Failures {
+		if !f.Silenced && int64(e.wall(e.now)-f.At) < flapHoldMS {
+			failures += f.Count
+		}
+	}
+	return s.incident.IsFlapping() && failures >= flapRounds
 }

@@ -129,7 +129,7 @@ export const endSilenceButton = (silence) => formButton('End…', scopeWords(sil
   title: `End the silence of ${scopeWords(silence)}?`,
   verb: 'End silence',
   content: html`<p>Whatever is still wrong is reported at once. ${silence.schedule ? 'The silence returns with its next window.' : ''}</p>`,
-  send: (_, ns) => request('v1/silences', { method: 'DELETE', query: { ns, match: silence.match, name: silence.name, from: silence.schedule ? '' : silence.from } }),
+  send: (_, ns) => request('v1/silences', { method: 'DELETE', query: { ns, match: silence.match, name: silence.name } }),
   done: 'The silence has ended.',
   removes: true,
 }), true);

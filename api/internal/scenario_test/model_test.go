@@ -86,6 +86,13 @@ func (c *checker) run() {
 	if len(s.Open) > 0 {
 		c.fail(s.Open[0].Subject, "all is well, but %s", s.Open[0].Summary())
 	}
+	for _, r := range c.inboxes {
+		for _, told := range r.incidents {
+			if told.Outcome == "" {
+				c.fail(told.Subject, "all is well, but the last thing that %s has heard is that %s", r.name, told.Summary)
+			}
+		}
+	}
 	if len(s.Ended) < 5 || s.Replicated && c.backs == 0 {
 		c.Fatalf("only %d incidents happened, and %d ids were said to be back", len(s.Ended), c.backs)
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
@@ -40,14 +41,20 @@ func TestOutages(t *testing.T) {
 		"nor does one under the same id": `
 			server web-1; 1m; fail web-1; 1m; server web-1; 2s; news: web-1 died, web-1 back, service web recovered; paged: service web, service web recovered
 			leave web-1; 1s; news: web-1 missing; 30s; paged: service web`,
-		"nor a worker that is drained":  `up web-1; 1m; fail web-1; 1m; up web-2; 2s; drain web-2; leave web-2; 1h; open: service web died 0/1`,
-		"a later stop is a clean one":   `server web-1; 1m; fail web-1; 1m; server web-1; 32s; leave web-1; 1h; open:`,
-		"a batch run in a service ends": `up etl-1; 1m; fail etl-1; 1m; up etl-2; 2s; leave etl-2; 2s; ended: service etl finished after 1m2s`,
+		"nor a worker that is drained":    `up web-1; 1m; fail web-1; 1m; up web-2; 2s; drain web-2; leave web-2; 1h; open: service web died 0/1`,
+		"nor a lone server":               `server app; 1m; fail app; 1m; paged: instance app; server app; 2s; paged: instance app recovered; leave app; 31s; paged: instance app`,
+		"nor a run beside a failed check": `up web-1; 1m; critical web-1; 5s; up web-2; 2s; leave web-2; 31s; paged: service web`,
+		"a later stop is a clean one":     `server web-1; 1m; fail web-1; 1m; server web-1; 32s; leave web-1; 1h; open:`,
+		"a batch run in a service ends":   `up etl-1; 1m; fail etl-1; 1m; up etl-2; 2s; leave etl-2; 2s; ended: service etl finished after 1m2s`,
 
 		"a declared grace covers a check": `
 			up web-1; expect service web min=1 grace=2m; 1m;` + strings.Repeat("critical web-1; 3s; pass web-1; 3s; ", 4) + `news:; open:
 			critical web-1; 119s; news:; paged:; 2s; news: web-1 critical; paged: service web`,
-		"also without a minimum": `up web-1; expect service web grace=2m; 1m; critical web-1; 119s; news:; 2s; news: web-1 critical; paged: service web`,
+		"also without a minimum":                 `up web-1; expect service web grace=2m; 1m; critical web-1; 119s; news:; 2s; news: web-1 critical; paged: service web`,
+		"a death does not begin the grace again": `up web-1; expect service web grace=2m; 1m; critical web-1; 110s; fail web-1; 9s; paged:; 2s; paged: service web`,
+		"a spare in a crash loop prolongs no outage": `
+			up web-1 web-2 web-3; expect service web min=2; 1m; fail web-1 web-2 web-3; 1m; paged: service web
+			up web-1 web-2;` + strings.Repeat("5s; up web-3; fail web-3; ", 7) + `1s; paged: service web recovered`,
 		"flapping delays no outage": `up web-1; 1m;` + strings.Repeat(restart, 5) + `paged:;` +
 			strings.Repeat("fail web-1; 29s; paged:; 2s; paged: service web; up web-1; 11s; paged: service web recovered; ", 4),
 		"a crash loop is an outage": `up web-1; 1m;` + strings.Repeat("fail web-1; 3s; up web-1; 3s; ", 5) + `paged:;` +
@@ -66,6 +73,12 @@ func TestOutages(t *testing.T) {
 		"nor one that went just before": `
 			agent db1 db2; on db1 pg-1; on db2 pg-2; expect service pg min=1; 1m; silence machine db1 2h
 			leave pg-2; 5s; leave pg-1; 31s; paged: service pg`,
+		"nor one whose place an arrival on the silenced machine seems to take": `
+			agent db1 db2; on db1 pg-1; on db2 pg-2; expect service pg min=2; 1m; silence machine db1 2h
+			leave pg-1; 1m; leave pg-2; 10s; on db1 pg-3; 19s; paged:; 2s; paged: service pg`,
+		"nor a crash loop": `
+			up web-1 web-2; expect service web min=2; 1m; silence id web-1 2h; leave web-1; 1m;` +
+			strings.Repeat("fail web-2; 25s; up web-2; 10s; ", 20) + `paged: service web`,
 		"an old scale-down does not break a silence": `
 			up web-1 web-2; expect service web min=1; 1m; leave web-2; 1h; silence id web-1 1h; leave web-1; 59m; paged:; 2m; paged: service web`,
 		"nor does a quick restart": `
@@ -120,6 +133,34 @@ func TestFiltersSeeMoreThanIsListed(t *testing.T) {
 				}
 			})
 		}
+	}
+}
+
+func TestAFilteredReceiverThatWasPagedHearsTheEnd(t *testing.T) {
+	const pair = "agent m1 m2; on m1 web-1; on m2 web-2; "
+	onM1 := notify.Filter{Machines: []string{"m1"}, Critical: true}
+	for script, f := range map[string]notify.Filter{
+		pair + "expect service web min=3; 1m; leave web-2; 3s; on m2 web-2; 1m; on m2 web-3":       onM1,
+		pair + "expect service web min=3; 1m; failover; 10s; on m2 web-3":                          onM1,
+		"up web-1 web-2; 5s; critical web-1; fail web-2; 1m; silence service web 1h; 5s; up web-2": {Causes: []string{wire.IncidentDied}, Critical: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := newPlayer(t, "")
+			b := newInbox(p.world)
+			b.filter = f
+			for _, step := range steps(script + "; 1m") {
+				if d, err := time.ParseDuration(step); err == nil {
+					b.listen(int(d.Seconds()))
+				} else if step == "failover" {
+					p.failOver()
+				} else {
+					p.play(step)
+				}
+			}
+			if len(b.heard) != 2 || b.heard[1].Outcome != wire.OutcomeRecovered {
+				t.Errorf("%s: %q", script, b.texts)
+			}
+		})
 	}
 }
 

@@ -163,8 +163,7 @@ func (f *follower) feed(p *Past) error {
 			c.End = endOf(&p.Change)
 		}
 		failedChecks := f.followAgent(p, &c)
-		departs := c.Before.State == incident.Healthy && c.After.State != incident.Healthy || c.End == incident.Left
-		if c.End > incident.Left || c.After.State == incident.Critical || c.End == incident.Left && c.Before.Pinged || departs && f.engine.Follows(&c) {
+		if c.End > incident.Left || c.After.State == incident.Critical || c.End == incident.Left && c.Before.Pinged || f.engine.Follows(&c) {
 			c.Details = f.detailsOf(p, c.End)
 			c.Details.Quote = cmp.Or(c.Details.Quote, failedChecks)
 		}

@@ -34,7 +34,7 @@ func (m *message) listNames(items []*item) (lists []nameList) {
 		for _, ofService := range runs(alike, func(a, b *item) bool { return a.service == b.service }) {
 			if first := ofService[0]; phrases[first.topic].many == "" {
 				list.heading = m.qualify(first.ns, words.Line(first.text, maxQuote))
-			} else if count := countOf(ofService); count > maxLines && first.service != "" && first.service != catalog.AgentService {
+			} else if count := countOf(ofService); count > maxNames && first.service != "" && first.service != catalog.AgentService {
 				list.names = append(list.names, fmt.Sprintf("%d of %s", count, first.service))
 			} else if countOf(alike) > 1 {
 				list.names = append(list.names, idsOf(ofService)...)

@@ -27,6 +27,16 @@ func TestALongMessageLosesDetailsBeforeNames(t *testing.T) {
 	}
 }
 
+func TestALongMessageNamesTheInstancesOfOneService(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		failed := slices.Concat(numbered("a%03d-1", 60), numbered("web-%d", 7))
+		w.register(failed...)
+		w.crash(failed...)
+		w.take(soon)
+		w.checkContains(strings.Join(w.mock.Take(), ""), failed...)
+	})
+}
+
 func TestTheNamesOfWarningsGiveWayBeforeThoseOfOutages(t *testing.T) {
 	inWorld(t, Webhook, func(w *world) {
 		w.Receiver.MaxText = 300

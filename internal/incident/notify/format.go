@@ -127,16 +127,18 @@ type webhookIncident struct {
 }
 
 // webhookRequest attaches the incidents to a message. identity is the same whenever the message is repeated.
-func (r *Receiver) webhookRequest(m message, body webhookBody, incidents []*incident.Incident, identity string) request {
-	body.Title, body.Text, body.Link, body.Quiet = m.title, m.fit(cmp.Or(r.MaxText, maxMessage), verbatim), m.link, m.quiet
-	body.Incidents, body.Omitted = []webhookIncident{}, max(0, len(incidents)-maxAttached)
-	for _, in := range incidents[:len(incidents)-body.Omitted] {
-		body.Incidents = append(body.Incidents, webhookIncident{in.Wire(), latestStamp(in)})
-	}
-	q, sum := jsonRequest(body), sha256.Sum256([]byte(identity))
+func (r *Receiver) webhookRequest(m message, body webhookBody, incidents []*incident.Incident, identity string) (q request) {
 	if r.Template != nil {
 		q = r.templateRequest(m, "", "")
+	} else {
+		body.Title, body.Text, body.Link, body.Quiet = m.title, m.fit(cmp.Or(r.MaxText, maxMessage), verbatim), m.link, m.quiet
+		body.Incidents, body.Omitted = []webhookIncident{}, max(0, len(incidents)-maxAttached)
+		for _, in := range incidents[:len(incidents)-body.Omitted] {
+			body.Incidents = append(body.Incidents, webhookIncident{in.Wire(), latestStamp(in)})
+		}
+		q = jsonRequest(body)
 	}
+	sum := sha256.Sum256([]byte(identity))
 	q.header.Set("Idempotency-Key", `"`+hex.EncodeToString(sum[:16])+`"`)
 	return q
 }

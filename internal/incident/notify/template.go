@@ -25,7 +25,7 @@ var (
 	valueNames  = []string{"title", "text", "link", "severity", "resolved", "quiet", "to", "secret", "key", "subject"}
 	// escapers has the suffixes of placeholders. Without one, the title and the text get plainEscaper.
 	escapers     = map[string]*strings.Replacer{"": verbatim, "html": slackEscaper, "code": strings.NewReplacer("`", "'")}
-	plainEscaper = strings.NewReplacer(append([]string{"://", ":\u2060//", "{{", "{\u2060{"}, mentions...)...)
+	plainEscaper = strings.NewReplacer(append([]string{"://", ":\u2060//", "{{", "{\u2060{\u2060"}, mentions...)...)
 )
 
 // Template is the body of a webhook: a JSON document with placeholders in its strings. They are replaced

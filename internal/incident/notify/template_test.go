@@ -32,7 +32,7 @@ func withVendor(t *testing.T, vendor string, test func(w *world)) {
 }
 
 func TestChatsAcceptAnyNumberOfAlerts(t *testing.T) {
-	const hostile = "@everyone <b>\"x\"</b> ``` [a](http://e.example) {{DATE(1)}} ${secret} \\ Zürich 日本語 😀"
+	const hostile = "@everyone <b>\"x\"</b> ``` [a](http://e.example) {{DATE(1)}} {{{DATE(1)}} ${secret} \\ Zürich 日本語 😀"
 	for _, vendor := range chats {
 		for n, dashboard := range map[int]Dashboard{1: "", 20: "https://r.example/", 1000: Dashboard("https://r.example/" + strings.Repeat("x", 480) + "/")} {
 			withVendor(t, vendor, func(w *world) {

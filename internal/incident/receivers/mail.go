@@ -30,6 +30,7 @@ const (
 
 	maxRecipients = 50
 	maxRefused    = 120 // bytes of the addresses in an error
+	mailboxFull   = 452 // the reply is temporary, but that can last for days
 )
 
 var mailPorts = map[string]string{startTLS: "587", implicitTLS: "465", plainText: "25"}
@@ -81,8 +82,7 @@ func (m *mailer) newMessage() (*mail.Msg, error) {
 
 // Send makes one attempt. Its errors have the server's response, without the password.
 //
-// It returns a *notify.PartialError if the server takes the message for some recipients only. A temporary
-// refusal counts too: a retry would make the others wait, or repeat the message to them.
+// It returns a *notify.PartialError if the server takes the message for some recipients only.
 func (m *mailer) Send(ctx context.Context, subject, body string) error {
 	err := m.send(ctx, subject, body)
 	if _, partial := errors.AsType[*notify.PartialError](err); partial || err == nil {
@@ -157,10 +157,10 @@ func (m *mailer) submit(session *smtp.Client, message *mail.Msg) error {
 	var reason error // of the first refusal
 	for _, address := range to {
 		err := session.Rcpt(address)
-		if _, ok := errors.AsType[*textproto.Error](err); ok {
+		if reply, ok := errors.AsType[*textproto.Error](err); ok && (reply.Code >= 500 || reply.Code == mailboxFull) {
 			refused, reason = append(refused, strings.Trim(address, "<>")), cmp.Or(reason, err)
-		} else if err != nil {
-			return err
+		} else if err != nil { // greylisting passes, so all get the message at a later attempt
+			return fmt.Errorf("recipient %s: %w", address, err)
 		}
 	}
 	names := words.Line(strings.Join(refused, ", "), maxRefused)

@@ -11,7 +11,7 @@ import (
 )
 
 // serveSMTP accepts one connection, and returns its address and then all that the client has sent.
-// It offers no STARTTLS, and refuses recipients whose names begin with "nobody" or "full".
+// It offers no STARTTLS, and refuses recipients whose names begin with "nobody", "full" or "grey".
 func serveSMTP(t *testing.T) (address string, transcript func() string) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -45,6 +45,8 @@ func serveSMTP(t *testing.T) (address string, transcript func() string) {
 				reply = "550 no such user"
 			case strings.HasPrefix(line, "RCPT TO:<full"):
 				reply = "452 try later"
+			case strings.HasPrefix(line, "RCPT TO:<grey"):
+				reply = "450 greylisted"
 			}
 		}
 	}()
@@ -112,5 +114,17 @@ func TestARefusedMailboxDoesNotStopTheRest(t *testing.T) {
 	}
 	if got := transcript(); !strings.HasPrefix(got, "EHLO n1.example.com\n") || !strings.Contains(got, "This is a test") {
 		t.Errorf("the server got:\n%s", got)
+	}
+}
+
+func TestAGreylistedRecipientLosesNoMail(t *testing.T) {
+	address, transcript := serveSMTP(t)
+	m, err := newMailer("smtp+plain://"+address, "rollcall@example.com", "", []string{"ops@example.com", "grey@example.com"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	err = m.Send(t.Context(), "web-1 died", "exit code 7")
+	if err == nil || errors.As(err, new(*notify.PartialError)) || strings.Contains(transcript(), "DATA") {
+		t.Errorf("want a failure that is retried, got %v", err)
 	}
 }
