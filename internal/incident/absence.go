@@ -140,11 +140,11 @@ func (e *Engine) followAbsence(s *subject, c *Change, before, after Lease, faile
 		s.lacks.pop(c.ID, machineOf(c.Details.Parent))
 		e.keepLacks(s)
 	case !is && (was || failed):
-		if was && s.count()+1 >= s.wanted() { // it had enough, so it does not miss those that went long before
-			s.lacks.Absent = slices.DeleteFunc(s.lacks.Absent, func(a absence) bool { return a.Since+e.graceMS(s) < e.now })
-		}
 		if len(s.lacks.Absent) == 0 && (s.incident == nil || !s.incident.Outage.IsOpen()) {
 			s.lacks.Names = Names{}
+		}
+		if was && s.count()+1 >= s.wanted() { // it had enough, so it does not miss those that went long before
+			s.lacks.Absent = slices.DeleteFunc(s.lacks.Absent, func(a absence) bool { return a.Since+e.graceMS(s) < e.now })
 		}
 		s.lacks.push(NewMember(c.ID, before.Service, c.Details.Parent, c.Details.Tags), e.now)
 		e.keepLacks(s)

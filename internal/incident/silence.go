@@ -92,7 +92,8 @@ func (e *Engine) report(s *subject, fallen, looping bool) {
 	if lasts := o.IsOpen() && m.Floor < s.required() && s.count() < s.required(); lasts || fallen || looping {
 		wasSilenced := o.Silenced
 		if o.Silenced = wholly || e.lacksOnlySilenced(s); !o.Silenced && (fallen || wasSilenced || o.Reported == 0) {
-			o.Reported, o.Worsened, news = cmp.Or(o.Reported, e.step()), e.step(), news || m.Unheard && (fallen || lasts)
+			o.Reported, o.Worsened = cmp.Or(o.Reported, e.step()), e.step()
+			news = news || m.Unheard && (fallen || lasts) && !in.Finding.Warning // a warning that comes and goes is told once
 		}
 		silenced = wholly || o.Silenced && !loud
 	}

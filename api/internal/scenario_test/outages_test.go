@@ -141,6 +141,7 @@ func TestAFilteredReceiverThatWasPagedHearsTheEnd(t *testing.T) {
 	onM1 := notify.Filter{Machines: []string{"m1"}, Critical: true}
 	for script, f := range map[string]notify.Filter{
 		pair + "expect service web min=3; 1m; leave web-2; 3s; on m2 web-2; 1m; on m2 web-3":       onM1,
+		pair + "expect service web min=1; 1m; leave web-1; 1m; leave web-2; 1m; on m2 web-3":       onM1,
 		pair + "expect service web min=3; 1m; failover; 10s; on m2 web-3":                          onM1,
 		"up web-1 web-2; 5s; critical web-1; fail web-2; 1m; silence service web 1h; 5s; up web-2": {Causes: []string{wire.IncidentDied}, Critical: true},
 	} {

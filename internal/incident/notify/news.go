@@ -95,7 +95,8 @@ func (s *State) badNews(in *incident.Incident) (items []*item) {
 	if len(items) > 0 && s.isBad(in.Reported, false) {
 		items[len(items)-1].more = in.Unlisted
 	}
-	if short := whole.topic == topicBelow || whole.topic == topicEmpty || in.IsOutage && in.Subject.Kind == wire.SubjectService; len(items) == 0 || short && in.Ended == 0 && in.Healthy < in.Wanted {
+	short := (whole.topic == topicBelow || whole.topic == topicEmpty) && in.Healthy < in.Wanted
+	if len(items) == 0 || in.Ended == 0 && (short || in.IsOutage && in.Subject.Kind == wire.SubjectService) {
 		items = append(items, whole)
 	}
 	return items

@@ -115,3 +115,33 @@ func TestFindings(t *testing.T) {
 		})
 	}
 }
+
+func TestCertificatesThatAlternateFloodNobody(t *testing.T) {
+	expiring := []incident.Found{{
+		Finding: incident.Finding{Source: wire.SourceCertificate, Text: "expires tomorrow", Warning: true}, NS: wire.DefaultNS,
+		Subject: wire.Subject{Kind: wire.SubjectInstance, Name: "web"},
+	}}
+	inWorld(t, Slack, func(w *world) {
+		for range 20 {
+			w.engine.SetFindings(wire.SourceCertificate, expiring)
+			w.take(time.Minute)
+			w.engine.SetFindings(wire.SourceCertificate, nil)
+			w.take(time.Minute)
+		}
+		const begins, ends = "web needs a new certificate", "web no longer needs a new certificate"
+		w.expect(time.Hour, begins, ends, begins, ends, begins, ends)
+	})
+}
+
+func TestThePageOfACrashLoopNamesItsService(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.Receiver.Filter.Critical = true
+		for range 10 {
+			w.register("web-1")
+			w.take(5 * time.Second)
+			w.crash("web-1")
+			w.take(time.Second)
+		}
+		w.expect(soon, "web is down, web-1 died")
+	})
+}
