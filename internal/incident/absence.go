@@ -140,11 +140,15 @@ func (e *Engine) followAbsence(s *subject, c *Change, before, after Lease, faile
 		s.lacks.pop(c.ID, machineOf(c.Details.Parent))
 		e.keepLacks(s)
 	case !is && (was || failed):
-		if len(s.lacks.Absent) == 0 && (s.incident == nil || !s.incident.Outage.IsOpen()) {
-			s.lacks.Names = Names{}
+		var tags []string // those of instances that nothing has replaced still describe the subject
+		if len(s.lacks.Absent) > 0 {
+			tags = s.lacks.Names.Tags
 		}
 		if was && s.count()+1 >= s.wanted() { // it had enough, so it does not miss those that went long before
 			s.lacks.Absent = slices.DeleteFunc(s.lacks.Absent, func(a absence) bool { return a.Since+e.graceMS(s) < e.now })
+		}
+		if len(s.lacks.Absent) == 0 && (s.incident == nil || s.incident.Outage.Since == 0) { // or else a receiver awaits the end
+			s.lacks.Names = Names{Tags: tags}
 		}
 		s.lacks.push(NewMember(c.ID, before.Service, c.Details.Parent, c.Details.Tags), e.now)
 		e.keepLacks(s)

@@ -239,7 +239,7 @@ func (e *Engine) followReturn(s *subject, c *Change, after Lease) {
 	switch {
 	case s.hasEnough():
 		in.Memo.Ending = ""
-	case c.End == Left && after.State == Absent && wasWell && s.finishes(c) && s.wanted() == 1 && s.minimum() == 0 && len(s.critical) == 0:
+	case c.End == Left && after.State == Absent && wasWell && s.finishes(c) && s.wanted() == 1 && s.minimum() == 0 && !e.hasCriticalFailure(s):
 		in.Memo.Ending = endingOf(in, c.Details.Paused)
 	}
 	if in.Memo != before {

@@ -145,28 +145,41 @@ func (e *Engine) reportFailures(s *subject, wholly, wrong bool) (news, quiet, lo
 
 // lacksOnlySilenced reports whether silences cover all that a subject lacks, apart from instances within their grace.
 func (e *Engine) lacksOnlySilenced(s *subject) bool {
-	count, covered := s.count(), s.incident.Outage.Silenced
+	count, loud, covered := s.count(), 0, s.incident.Outage.Silenced
 	for _, a := range s.lacks.Absent {
 		count += 1 + a.More
 		if e.isSilent(s, e.silences.ofMember(s.ns, a.Member)) {
 			covered = true
 		} else if due := a.Since + e.outageGraceMS(s); due > e.now {
+			loud += 1 + a.More
 			e.wake(s, due)
 		} else {
 			return false
 		}
 	}
-	return covered && count >= s.required() && !e.loopsAloud(s)
+	return covered && count >= s.required() && !e.loopsAloud(s, loud)
 }
 
-// loopsAloud reports whether instances without a silence keep a subject flapping. Each of their absences may
-// be within the grace.
-func (e *Engine) loopsAloud(s *subject) bool {
+// loopsAloud reports whether instances without a silence keep a subject unsteady for the grace, although each
+// of their absences is shorter. loud is how many of them are absent now.
+func (e *Engine) loopsAloud(s *subject, loud int) bool {
 	failures := 0
 	for _, f := range s.incident.Failures {
 		if !f.Silenced && int64(e.wall(e.now)-f.At) < flapHoldMS {
 			failures += f.Count
 		}
 	}
-	return s.incident.IsFlapping() && failures >= flapRounds
+	switch o := &s.incident.Outage; {
+	case !s.incident.IsFlapping() || failures < flapRounds:
+		return false
+	case o.Reported != 0 && !o.Silenced:
+		return true
+	case loud == 0:
+		return false
+	}
+	due := s.healthy.unsteadySince(s.healthy.now+min(loud, s.required()-s.count()), steadyMS) + e.graceMS(s)
+	if due > e.now {
+		e.wake(s, due)
+	}
+	return due <= e.now
 }

@@ -41,11 +41,12 @@ func TestOutages(t *testing.T) {
 		"nor does one under the same id": `
 			server web-1; 1m; fail web-1; 1m; server web-1; 2s; news: web-1 died, web-1 back, service web recovered; paged: service web, service web recovered
 			leave web-1; 1s; news: web-1 missing; 30s; paged: service web`,
-		"nor a worker that is drained":    `up web-1; 1m; fail web-1; 1m; up web-2; 2s; drain web-2; leave web-2; 1h; open: service web died 0/1`,
-		"nor a lone server":               `server app; 1m; fail app; 1m; paged: instance app; server app; 2s; paged: instance app recovered; leave app; 31s; paged: instance app`,
-		"nor a run beside a failed check": `up web-1; 1m; critical web-1; 5s; up web-2; 2s; leave web-2; 31s; paged: service web`,
-		"a later stop is a clean one":     `server web-1; 1m; fail web-1; 1m; server web-1; 32s; leave web-1; 1h; open:`,
-		"a batch run in a service ends":   `up etl-1; 1m; fail etl-1; 1m; up etl-2; 2s; leave etl-2; 2s; ended: service etl finished after 1m2s`,
+		"nor a worker that is drained":                 `up web-1; 1m; fail web-1; 1m; up web-2; 2s; drain web-2; leave web-2; 1h; open: service web died 0/1`,
+		"nor a lone server":                            `server app; 1m; fail app; 1m; paged: instance app; server app; 2s; paged: instance app recovered; leave app; 31s; paged: instance app`,
+		"nor a run beside a failed check":              `up web-1; 1m; critical web-1; 5s; up web-2; 2s; leave web-2; 31s; paged: service web`,
+		"a later stop is a clean one":                  `server web-1; 1m; fail web-1; 1m; server web-1; 32s; leave web-1; 1h; open:`,
+		"a batch run ends beside one that is starting": `up etl-1; 1m; fail etl-1; 1m; up etl-2; starting etl-3; 5s; leave etl-2; 2s; leave etl-3; 1m; open:`,
+		"a batch run in a service ends":                `up etl-1; 1m; fail etl-1; 1m; up etl-2; 2s; leave etl-2; 2s; ended: service etl finished after 1m2s`,
 
 		"a declared grace covers a check": `
 			up web-1; expect service web min=1 grace=2m; 1m;` + strings.Repeat("critical web-1; 3s; pass web-1; 3s; ", 4) + `news:; open:
@@ -78,7 +79,10 @@ func TestOutages(t *testing.T) {
 			leave pg-1; 1m; leave pg-2; 10s; on db1 pg-3; 19s; paged:; 2s; paged: service pg`,
 		"nor a crash loop": `
 			up web-1 web-2; expect service web min=2; 1m; silence id web-1 2h; leave web-1; 1m;` +
-			strings.Repeat("fail web-2; 25s; up web-2; 10s; ", 20) + `paged: service web`,
+			strings.Repeat("fail web-2; 25s; up web-2; 2s; ", 20) + `paged: service web`,
+		"rare restarts break no silence": `
+			up web-1 web-2; expect service web min=2; 1m; silence id web-1 4h; leave web-1; 1m;` +
+			strings.Repeat("fail web-2; 3s; up web-2; 15m; ", 6) + `paged:`,
 		"an old scale-down does not break a silence": `
 			up web-1 web-2; expect service web min=1; 1m; leave web-2; 1h; silence id web-1 1h; leave web-1; 59m; paged:; 2m; paged: service web`,
 		"nor does a quick restart": `
@@ -138,11 +142,13 @@ func TestFiltersSeeMoreThanIsListed(t *testing.T) {
 
 func TestAFilteredReceiverThatWasPagedHearsTheEnd(t *testing.T) {
 	const pair = "agent m1 m2; on m1 web-1; on m2 web-2; "
+	flapped := pair + "expect service web min=2; 1m;" + strings.Repeat("fail web-2; 3s; on m2 web-2; 1m;", 3)
 	onM1 := notify.Filter{Machines: []string{"m1"}, Critical: true}
 	for script, f := range map[string]notify.Filter{
 		pair + "expect service web min=3; 1m; leave web-2; 3s; on m2 web-2; 1m; on m2 web-3":       onM1,
-		pair + "expect service web min=1; 1m; leave web-1; 1m; leave web-2; 1m; on m2 web-3":       onM1,
+		"up web-1 web-2; expect service web min=1; 1m; leave web-1; 1m; leave web-2; 1m; up web-3": {Tags: []string{"tag-web-1"}},
 		pair + "expect service web min=3; 1m; failover; 10s; on m2 web-3":                          onM1,
+		flapped + "fail web-2; 1m; on m2 web-2; 10s; on m2 web-3; 1s; leave web-3":                 onM1,
 		"up web-1 web-2; 5s; critical web-1; fail web-2; 1m; silence service web 1h; 5s; up web-2": {Causes: []string{wire.IncidentDied}, Critical: true},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -162,6 +168,13 @@ func TestAFilteredReceiverThatWasPagedHearsTheEnd(t *testing.T) {
 				t.Errorf("%s: %q", script, b.texts)
 			}
 		})
+	}
+}
+
+func TestAnOutageDoesNotNameAMachineThatItsServiceLeftLongBefore(t *testing.T) {
+	p := newPlayer(t, "agent m1 m2; on m1 web-1; on m2 web-2; expect service web min=1; 1m; leave web-1; 1h; fail web-2; 1m")
+	if got := p.snapshot().Open[0].Wire().Machines; !slices.Equal(got, []string{"m2"}) {
+		t.Errorf("got the machines %q", got)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/wneessen/go-mail"
 	"github.com/wneessen/go-mail/smtp"
@@ -31,6 +32,8 @@ const (
 	maxRecipients = 50
 	maxRefused    = 120 // bytes of the addresses in an error
 	mailboxFull   = 452 // the reply is temporary, but that can last for days
+
+	maxGreylisting = 10 * time.Minute
 )
 
 var mailPorts = map[string]string{startTLS: "587", implicitTLS: "465", plainText: "25"}
@@ -44,6 +47,8 @@ type mailer struct {
 	from   string
 	to     []string
 	helo   string // the name in the greeting; empty for the host's
+
+	deferred map[string]time.Time // since when the server has put off a recipient
 }
 
 func newMailer(address, from, helo string, to []string) (*mailer, error) {
@@ -67,7 +72,7 @@ func newMailer(address, from, helo string, to []string) (*mailer, error) {
 	case from == "" || len(to) == 0 || len(to) > maxRecipients:
 		return nil, fmt.Errorf("want a sender and 1 to %d recipients, as in from=rollcall@example.com,to=ops@example.com", maxRecipients)
 	}
-	m := &mailer{server, int(port), from, to, helo}
+	m := &mailer{server, int(port), from, to, helo, map[string]time.Time{}}
 	_, err = m.newMessage()
 	return m, err
 }
@@ -146,6 +151,17 @@ func (m *mailer) send(ctx context.Context, subject, body string) error {
 	return err
 }
 
+// waitsFor reports whether a refusal may be greylisting, for which the other recipients wait.
+func (m *mailer) waitsFor(address string, code int) bool {
+	if code >= 500 || code == mailboxFull {
+		return false
+	}
+	if m.deferred[address].IsZero() {
+		m.deferred[address] = time.Now()
+	}
+	return time.Since(m.deferred[address]) < maxGreylisting
+}
+
 // submit sends a message to the recipients that the server accepts. The library would give up if it refuses one.
 func (m *mailer) submit(session *smtp.Client, message *mail.Msg) error {
 	from, _ := message.GetSender(false) // newMessage has checked the addresses
@@ -157,10 +173,12 @@ func (m *mailer) submit(session *smtp.Client, message *mail.Msg) error {
 	var reason error // of the first refusal
 	for _, address := range to {
 		err := session.Rcpt(address)
-		if reply, ok := errors.AsType[*textproto.Error](err); ok && (reply.Code >= 500 || reply.Code == mailboxFull) {
+		if reply, ok := errors.AsType[*textproto.Error](err); ok && !m.waitsFor(address, reply.Code) {
 			refused, reason = append(refused, strings.Trim(address, "<>")), cmp.Or(reason, err)
 		} else if err != nil { // greylisting passes, so all get the message at a later attempt
 			return fmt.Errorf("recipient %s: %w", address, err)
+		} else {
+			delete(m.deferred, address)
 		}
 	}
 	names := words.Line(strings.Join(refused, ", "), maxRefused)

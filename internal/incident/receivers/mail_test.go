@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"net/textproto"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -126,5 +127,16 @@ func TestAGreylistedRecipientLosesNoMail(t *testing.T) {
 	err = m.Send(t.Context(), "web-1 died", "exit code 7")
 	if err == nil || errors.As(err, new(*notify.PartialError)) || strings.Contains(transcript(), "DATA") {
 		t.Errorf("want a failure that is retried, got %v", err)
+	}
+
+	for recipient, since := range m.deferred {
+		m.deferred[recipient] = since.Add(-maxGreylisting)
+	}
+	address, transcript = serveSMTP(t)
+	_, port, _ := net.SplitHostPort(address)
+	m.port, _ = strconv.Atoi(port)
+	err = m.Send(t.Context(), "web-1 died", "exit code 7")
+	if !errors.As(err, new(*notify.PartialError)) || !strings.Contains(transcript(), "DATA") {
+		t.Errorf("want the others to get the message in the end, got %v", err)
 	}
 }
