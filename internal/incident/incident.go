@@ -108,7 +108,7 @@ func (in *Incident) IsDown() bool {
 
 // Severity returns wire.Incident.Severity.
 func (in *Incident) Severity() string {
-	if o := &in.Outage; o.Since != 0 && !in.Finding.Warning && (in.IsOutage || !in.IsOpen() || o.IsOpen() && in.isShort()) {
+	if o := &in.Outage; o.Since != 0 && !in.Finding.Warning && (in.IsOutage || !in.IsOpen() || o.IsOpen() && (in.isShort() || in.IsFlapping())) {
 		return wire.SeverityCritical
 	}
 	return wire.SeverityWarning

@@ -139,7 +139,7 @@ func (e *Engine) beginOutage(s *subject, since int64) {
 func (e *Engine) checkRecovery(s *subject) {
 	in, required, hold := s.incident, s.required(), min(holdMS(s.incident), steadyMS)
 	switch {
-	case !in.Outage.IsOpen() || s.count() < required || in.Memo.Ending != "" || in.Cause == wire.IncidentOverflow:
+	case !in.Outage.IsOpen() || s.count() < required || in.Memo.Ending != "" || in.Cause == wire.IncidentOverflow || in.Finding.Warning:
 	case required == 0:
 		e.endOutage(in, wire.OutcomeWithdrawn, e.wall(e.now))
 	default:

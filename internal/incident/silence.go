@@ -88,12 +88,11 @@ func (e *Engine) report(s *subject, fallen, looping bool) {
 	news, quiet, loud := e.reportFailures(s, wholly, wrong)
 	silenced := wholly || quiet && !loud
 
-	fallen, s.hidesOutage = fallen || s.hidesOutage, false
+	fallen, s.hidesOutage = fallen && !in.Finding.Warning || s.hidesOutage, false // a warning that comes and goes is told once
 	if lasts := o.IsOpen() && m.Floor < s.required() && s.count() < s.required(); lasts || fallen || looping {
 		wasSilenced := o.Silenced
 		if o.Silenced = wholly || e.lacksOnlySilenced(s); !o.Silenced && (fallen || wasSilenced || o.Reported == 0) {
-			o.Reported, o.Worsened = cmp.Or(o.Reported, e.step()), e.step()
-			news = news || m.Unheard && (fallen || lasts) && !in.Finding.Warning // a warning that comes and goes is told once
+			o.Reported, o.Worsened, news = cmp.Or(o.Reported, e.step()), e.step(), news || m.Unheard && (fallen || lasts)
 		}
 		silenced = wholly || o.Silenced && !loud
 	}

@@ -95,7 +95,7 @@ func ntfyRequest(m message) request {
 		header.Set("Click", m.link)
 	}
 	if m.quiet { // ntfy prefers this name to a Priority from the receiver's own headers
-		header.Set("X-Priority", "low")
+		header["X-Priority"], header["Priority"] = []string{"low"}, []string{"low"}
 	}
 	return request{header: header, body: []byte(m.fit(maxMessage, verbatim))}
 }

@@ -128,10 +128,12 @@ func troubleOf(in *incident.Incident) topic {
 		return topicBelow
 	case in.Cause == wire.IncidentMissing:
 		return topicMissing
-	case in.Outage.Worsened == in.Worsened && (in.Healthy == 0 || in.IsOutage):
-		return topicDown
+	case in.Outage.Worsened != in.Worsened || in.Severity() != wire.SeverityCritical && in.Healthy > 0:
+		return topicFailing
+	case !isGroup(in) && len(in.Failures) == 1 && in.Failures[0].Cause == wire.IncidentCritical:
+		return topicCritical
 	}
-	return topicFailing
+	return topicDown
 }
 
 // goodNews returns the items about what has returned or ended.
@@ -204,7 +206,7 @@ func describeFailure(in *incident.Incident, f *incident.Failure) string {
 	if f.Overdue {
 		text = "Still wrong after its silence: " + text
 	}
-	if in.IsFlapping() && in.Ended == 0 {
+	if in.IsFlapping() && in.Ended == 0 && !in.IsOutage {
 		text += "; it is flapping, so it counts as back when it has been stable for " + words.Duration(incident.FlapHold)
 	}
 	return text

@@ -122,13 +122,14 @@ func TestCertificatesThatAlternateFloodNobody(t *testing.T) {
 		Subject: wire.Subject{Kind: wire.SubjectInstance, Name: "web"},
 	}}
 	inWorld(t, Slack, func(w *world) {
+		w.Receiver.BySeverity = true
 		for range 20 {
 			w.engine.SetFindings(wire.SourceCertificate, expiring)
 			w.take(time.Minute)
 			w.engine.SetFindings(wire.SourceCertificate, nil)
 			w.take(time.Minute)
 		}
-		const begins, ends = "web needs a new certificate", "web no longer needs a new certificate"
+		const begins, ends = "rollcall warning: web needs a new certificate", "web no longer needs a new certificate"
 		w.expect(time.Hour, begins, ends, begins, ends, begins, ends)
 	})
 }
@@ -143,5 +144,24 @@ func TestThePageOfACrashLoopNamesItsService(t *testing.T) {
 			w.take(time.Second)
 		}
 		w.expect(soon, "web is down, web-1 died")
+	})
+}
+
+func TestTheChatHearsWhatMakesAnOutage(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		w.Receiver.BySeverity = true
+		w.register("lone")
+		w.turnCritical("lone")
+		w.expect(time.Minute, "rollcall warning: lone is critical", "rollcall critical: lone is critical")
+		for i := range 10 {
+			w.register("web-1")
+			w.take(5 * time.Second)
+			if i == 4 {
+				w.mock.Take() // the first deaths
+			}
+			w.crash("web-1")
+			w.take(time.Second)
+		}
+		w.expect(soon, "rollcall critical: web is down")
 	})
 }
