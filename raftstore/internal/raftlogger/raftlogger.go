@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 )
 
@@ -210,7 +211,7 @@ func reportsClosedConnection(args []any) bool {
 
 func isClosedConnection(err error) bool {
 	return errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) ||
-		errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET)
+		errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, raft.ErrTransportShutdown)
 }
 
 // Repeated messages are left out. For a peer that is away, Raft logs seven errors a

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/go-hclog"
+	"github.com/hashicorp/raft"
 )
 
 func TestRaftLogsThroughSlog(t *testing.T) {
@@ -46,6 +47,7 @@ func TestAPeerThatGoesIsNoError(t *testing.T) {
 		want hclog.Level
 	}{
 		{"failed to decode incoming command", gone, hclog.Debug},
+		{"failed to decode incoming command", raft.ErrTransportShutdown, hclog.Debug},
 		{"failed to flush response", io.ErrClosedPipe, hclog.Debug},
 		{"failed to decode incoming command", errors.New("unknown rpc type 9"), hclog.Error},
 		{"failed to read state file", io.ErrUnexpectedEOF, hclog.Error},
