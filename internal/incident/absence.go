@@ -115,7 +115,8 @@ func (l *Lacks) pop(id, machine string) {
 	}
 }
 
-// Follows reports whether the engine needs the Details of a change that is no failure.
+// Follows reports whether the engine needs the Details of a change that is no failure: a departure from a
+// watched subject, or an arrival that could replace one of several absences.
 func (e *Engine) Follows(c *Change) bool {
 	was, is := c.Before.State == Healthy, c.After.State == Healthy
 	if is && !was {
@@ -140,14 +141,15 @@ func (e *Engine) followAbsence(s *subject, c *Change, before, after Lease, faile
 		s.lacks.pop(c.ID, machineOf(c.Details.Parent))
 		e.keepLacks(s)
 	case !is && (was || failed):
-		var tags []string // those of instances that nothing has replaced still describe the subject
+		var tags []string // the subject keeps the tags of instances that nothing has replaced
 		if len(s.lacks.Absent) > 0 {
 			tags = s.lacks.Names.Tags
 		}
 		if was && s.count()+1 >= s.wanted() { // it had enough, so it does not miss those that went long before
 			s.lacks.Absent = slices.DeleteFunc(s.lacks.Absent, func(a absence) bool { return a.Since+e.graceMS(s) < e.now })
 		}
-		if len(s.lacks.Absent) == 0 && (s.incident == nil || s.incident.Outage.Since == 0) { // or else a receiver awaits the end
+		// An incident that has had an outage keeps its names, so that the filters that matched it also match its end.
+		if len(s.lacks.Absent) == 0 && (s.incident == nil || s.incident.Outage.Since == 0) {
 			s.lacks.Names = Names{Tags: tags}
 		}
 		s.lacks.push(NewMember(c.ID, before.Service, c.Details.Parent, c.Details.Tags), e.now)

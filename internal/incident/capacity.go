@@ -12,7 +12,7 @@ const (
 	maxFailedLocks = 20
 )
 
-// usage counts the records of undeclared subjects. The minor ones cannot become critical as they are.
+// usage counts the records of undeclared subjects. A record is minor if its subject is a lock, or has a healthy instance.
 type usage struct{ all, minor, locks int }
 
 func (u usage) plus(v usage, times int) usage {

@@ -25,7 +25,7 @@ func (s *Store) noteResult(m *monitor, status string, certificate time.Time) {
 
 // Findings returns the pairs that the lease of the machine shall have in its meta, empty ones included.
 //
-// A critical check of the machine becomes a failure only outside maintenance, and while no service reports it.
+// A critical check of the machine becomes a failure only outside maintenance, and only if the machine has no services.
 func (s *Store) Findings() map[string]string {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -47,7 +47,7 @@ wrong when the silence ends is reported then. Silencing a name again replaces it
 With --from the silence starts later, and with --schedule it recurs. Such plans replace only one with the same --from or
 --schedule. --end ends what is in force and keeps the plans; with --from, --schedule or --planned it deletes plans.`,
 		Example: "  rollcall silence db1 --for 2h --reason 'new disks'\n  rollcall silence --tag staging --for 7d\n" +
-			"  rollcall silence db1 --from '2027-01-03 02:00' --for 2h\n  rollcall silence db1 --schedule '0 2 * * sun' --tz Europe/Berlin --for 2h\n" +
+			"  rollcall silence db1 --from 8h --for 2h\n  rollcall silence db1 --schedule '0 2 * * sun' --tz Europe/Berlin --for 2h\n" +
 			"  rollcall silence\n  rollcall silence db1 --end",
 		SuggestFor: []string{"mute", "snooze", "unsilence"},
 	}, c.run, &c.note, &c.Consistency)

@@ -30,7 +30,7 @@ func (r *Receiver) choose(input Input, after incident.Step) (chosen []*incident.
 // cannot change its severity.
 func (r *Receiver) viewsOf(in *incident.Incident) (views [2]*incident.Incident) {
 	switch {
-	case in.Finding.Source == wire.SourceReceiver && in.Subject.Name == r.Name && !in.Finding.Partial: // it could hear of that only afterwards
+	case in.Finding.Source == wire.SourceReceiver && in.Subject.Name == r.Name && !in.Finding.Partial: // a failing receiver would hear of its own failure only after its recovery
 	case r.Filter.Critical:
 		views[0] = in.OutageView()
 	case !r.BySeverity:

@@ -27,7 +27,7 @@ type trouble struct {
 func (g *Group) Troubles() map[string]incident.Finding {
 	stored, found := g.Node.Stored(), map[string]incident.Finding{}
 	for _, r := range *g.list.Load() {
-		// Other settings may have other recipients, and only the next message would show that.
+		// A change of the settings ends the trouble about refused recipients, since it may have removed them.
 		if state, _ := stateOf(stored, r.Name); state.Trouble.Text != "" && (!state.Trouble.Partial || state.Trouble.Settings == fingerprint([]*Receiver{r})) {
 			found[r.Name] = state.Trouble.Finding
 		}
@@ -35,7 +35,7 @@ func (g *Group) Troubles() map[string]incident.Finding {
 	return found
 }
 
-// judge updates the trouble after the attempts of a tick.
+// judge updates the trouble after the attempts of a tick. A trouble from an earlier term stays until the next attempt, if one is due.
 func (w *worker) judge() {
 	old, since := w.trouble, w.failingSince.Load()
 	partial, isPartial := errors.AsType[*notify.PartialError](w.result)

@@ -26,7 +26,7 @@ const (
 	// prolongFor is how long Alertmanager then keeps the open alerts, which nobody repeats.
 	prolongFor = 6 * time.Hour
 
-	// The pings stop when a receiver has failed for pingGrace, or the incidents are that old.
+	// A receiver that has failed for pingGrace gets an incident. The pings stop then, or when the incidents are that old.
 	pingGrace = 30 * time.Second
 	pingRetry = 5 * time.Second
 )
