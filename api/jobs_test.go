@@ -96,8 +96,8 @@ func TestJobsAreFilteredAndPaged(t *testing.T) {
 func TestInvalidRequestsAboutJobsNameTheField(t *testing.T) {
 	testIncidents(t, func(t *testing.T, g *guardedServer) {
 		for field, queries := range map[string]string{
-			"schedule": "schedule=daily schedule=61+*+*+*+* schedule=*+*+*+*+*+* schedule=0+0+30+2+* schedule=@every+1h schedule=@reboot schedule=@daily&ttl=1h " +
-				"schedule=@monthly&grace=10d schedule=" + strings.Repeat("1,", 128) + "1+*+*+*+*",
+			"schedule": "schedule=nightly schedule=61+*+*+*+* schedule=*+*+*+*+*+* schedule=0+0+30+2+* schedule=@every+1h schedule=@reboot schedule=@daily&ttl=1h " +
+				"schedule=0+0+31W+2+* schedule=" + strings.Repeat("1,", 128) + "1+*+*+*+*",
 			"tz": "tz=Mars/Olympus tz=Local tz=../UTC", "grace": "grace=soon grace=41d", "max_duration": "max_duration=-1h", "ttl": "ttl=40d&grace=1h",
 		} {
 			for query := range strings.FieldsSeq(queries) {
@@ -105,8 +105,8 @@ func TestInvalidRequestsAboutJobsNameTheField(t *testing.T) {
 				g.report(query, "").invalid(field)
 			}
 		}
-		if p := g.ping("schedule=@yearly").refuses(wire.CodeInvalidRequest); !strings.Contains(p.Detail, "--max-ping-ttl") {
-			t.Errorf("a yearly schedule: %s", p.Detail)
+		if p := g.ping("ttl=40d&grace=1h").refuses(wire.CodeInvalidRequest); !strings.Contains(p.Detail, "--max-ping-ttl") {
+			t.Errorf("a long TTL: %s", p.Detail)
 		}
 		for body, field := range map[string]string{
 			`{"id":"` + strings.Repeat("a", 65) + `"}`: "id", `{"duration_ms":-1}`: "duration_ms",
@@ -116,7 +116,7 @@ func TestInvalidRequestsAboutJobsNameTheField(t *testing.T) {
 		}
 		g.report("exit=1", `{"start":true}`).invalid("start")
 		for rest, field := range map[string]string{
-			`"job"},"schedule":"@yearly"`: "schedule", `"job"},"schedule":"@daily","ttl_ms":1000`: "schedule", `"job"},"tz":"Berlin"`: "tz", `"lock"},"ttl_ms":1000`: "subject",
+			`"job"},"schedule":"@reboot"`: "schedule", `"job"},"schedule":"@daily","ttl_ms":1000`: "schedule", `"job"},"tz":"Berlin"`: "tz", `"lock"},"ttl_ms":1000`: "subject",
 		} {
 			g.do("POST", wire.PathExpectations, `{"expectations":[{"subject":{"name":"job","kind":`+rest+`}]}`).invalid("expectations[0]." + field)
 		}

@@ -15,12 +15,20 @@ import (
 // maxEarly is how long before its time a run may come, because the job's clock is ahead.
 const maxEarly = 5 * time.Minute
 
+const (
+	// searchYears is the longest gap that a schedule can have: that of a 29 February on a given weekday.
+	searchYears = 40
+	// never is longer than any gap.
+	never = (searchYears + 1) * 366 * 24 * time.Hour
+)
+
 // useTTL ends an error with advice that applies only to jobs.
 const useTTL = "; for an interval, use ttl"
 
 // crontab reads expressions as Vixie cron and cronie do, and also L, W and #.
 var crontab = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month | cron.Dow | cron.Descriptor |
-	cron.DowOrDom | cron.StepWildcard | cron.LenientSteps | cron.StrictDays | cron.DomL | cron.DomW | cron.DowNth | cron.DowLast)
+	cron.DowOrDom | cron.StepWildcard | cron.LenientSteps | cron.StrictDays | cron.DomL | cron.DomW | cron.DowNth | cron.DowLast).
+	WithMaxSearchYears(searchYears)
 
 // schedule is a cron expression in a time zone.
 type schedule struct {
@@ -65,8 +73,10 @@ func (s *schedule) offset(t time.Time) time.Duration {
 
 // next returns the time of the first run after t. It follows cron(8), which the library does not: when
 // the clocks go forward, a fixed time that they skip runs at once, and when they go back, it runs only once.
+// If no run comes, the result is t plus never.
 func (s *schedule) next(t time.Time) time.Time {
-	for period := t; ; {
+	limit := t.Add(never)
+	for period := t; period.Before(limit); { // the clocks may skip every run
 		start, end := period.In(s.zone).ZoneBounds()
 		offset := s.offset(period)
 		if last := start.Add(-time.Second); s.fixed && !start.IsZero() {
@@ -74,7 +84,11 @@ func (s *schedule) next(t time.Time) time.Time {
 				t = repeatedUntil
 			}
 		}
-		run := s.clock.Next(t.UTC().Add(offset)).Add(-offset)
+		reading := s.clock.Next(t.UTC().Add(offset))
+		if reading.IsZero() {
+			break
+		}
+		run := reading.Add(-offset)
 		if end.IsZero() || run.Before(end) {
 			return run
 		}
@@ -89,6 +103,7 @@ func (s *schedule) next(t time.Time) time.Time {
 		}
 		period, t = end, end.Add(-time.Second)
 	}
+	return limit
 }
 
 // onTime returns the time of the coming run if t is slightly early for it, and otherwise t. Slightly
@@ -99,21 +114,4 @@ func (s *schedule) onTime(t time.Time) time.Time {
 		return coming
 	}
 	return t
-}
-
-// gapBeyond returns a gap between two runs that exceeds a limit, or 0 if the coming years have none.
-func (s *schedule) gapBeyond(limit time.Duration, now time.Time) time.Duration {
-	const steps, never = 200, 100 * 365 * 24 * time.Hour
-	run := s.clock.Next(now.UTC())
-	for range steps {
-		after := s.clock.Next(run)
-		if run.IsZero() || after.IsZero() {
-			return never
-		}
-		if gap := after.Sub(run); gap > limit {
-			return gap
-		}
-		run = s.clock.Prev(run.Add(limit + time.Second))
-	}
-	return 0
 }

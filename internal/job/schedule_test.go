@@ -37,9 +37,16 @@ func TestRunsFollowCron(t *testing.T) {
 		{"0 0 13 * fri", "", "2027-01-08T00:00+0000 2027-01-13T00:00+0000 2027-01-15T00:00+0000"},
 		{"0 0 */2 * fri", "", "2027-01-01T00:00+0000 2027-01-15T00:00+0000"},
 		{"05 04 * * 6-7", "", "2027-01-02T04:05+0000 2027-01-03T04:05+0000 2027-01-09T04:05+0000"},
+		{"0 3 1 */3 *", "Europe/Berlin", "2027-01-01T03:00+0100 2027-04-01T03:00+0200 2027-07-01T03:00+0200"},
+		{"@yearly", "Europe/Berlin", "2027-01-01T00:00+0100 2028-01-01T00:00+0100"},
+		{"0 0 29 2 *", "Europe/Berlin", "2092-02-29T00:00+0100 2096-02-29T00:00+0100 2104-02-29T00:00+0100"},
+		{"0 0 * 2 mon#5", "Europe/Berlin", "2027-01-01T00:00+0100 2044-02-29T00:00+0100 2072-02-29T00:00+0100 2112-02-29T00:00+0100"},
 		{"*/60 0 L * *", "Asia/Kathmandu", "2028-01-31T00:00+0545 2028-02-29T00:00+0545"},
 	} {
 		s, times := mustParse(t, c.schedule, c.zone), strings.Fields(c.times)
+		if _, err := CheckTiming(wire.Timing{Schedule: c.schedule, TZ: c.zone}, wire.MaxPingTTL, someDay); err != nil {
+			t.Errorf("%s: %v", c.schedule, err)
+		}
 		for i, want := range times[1:] {
 			from, _ := time.Parse(layout, times[i])
 			if got := s.next(from).In(s.zone).Format(layout); got != want {
@@ -54,21 +61,20 @@ var someDay = time.Date(2027, time.January, 1, 0, 0, 0, 0, time.UTC)
 func TestBadTimingIsRefused(t *testing.T) {
 	const day = 24 * 60 * 60_000
 	for timing, want := range map[wire.Timing]string{
-		{Schedule: "@yearly"}:                     "366 days between two runs and a grace of 1h exceed the longest TTL of 40 days",
-		{Schedule: "0 0 31 * *"}:                  "59 days",
-		{Schedule: "* * * 1-10 *"}:                "61",
-		{Schedule: "@monthly", GraceMS: 10 * day}: "31 days",
-		{TTLMS: 40 * day, GraceMS: day}:           "40 days between",
-		{Schedule: "0 0 30 2 *"}:                  "five time fields",
-		{Schedule: "0 0 3 * * *"}:                 "five time fields",
-		{Schedule: ", * * * *"}:                   "five time fields",
-		{TZ: "right/Europe/Berlin"}:               "Europe/Berlin",
-		{Schedule: "@reboot"}:                     "five time fields",
-		{Schedule: "@every 1h"}:                   "use ttl",
-		{Schedule: "TZ=UTC @daily"}:               "with tz",
-		{Schedule: "@daily", TTLMS: day}:          "not both",
-		{Schedule: "@daily", TZ: "Local"}:         "Europe/Berlin",
-		{Schedule: "@daily", TZ: "CEST"}:          "Europe/Berlin",
+		{Schedule: "0 0 31W 2 *"}:                        "never fires",
+		{Schedule: "0 0 */31 * mon#2"}:                   "never fires",
+		{Schedule: "* 2 * 3 sun#L", TZ: "Europe/Berlin"}: "never fires",
+		{TTLMS: 40 * day, GraceMS: day}:                  "40 days between",
+		{Schedule: "0 0 30 2 *"}:                         "five time fields",
+		{Schedule: "0 0 3 * * *"}:                        "five time fields",
+		{Schedule: ", * * * *"}:                          "five time fields",
+		{TZ: "right/Europe/Berlin"}:                      "Europe/Berlin",
+		{Schedule: "@reboot"}:                            "five time fields",
+		{Schedule: "@every 1h"}:                          "use ttl",
+		{Schedule: "TZ=UTC @daily"}:                      "with tz",
+		{Schedule: "@daily", TTLMS: day}:                 "not both",
+		{Schedule: "@daily", TZ: "Local"}:                "Europe/Berlin",
+		{Schedule: "@daily", TZ: "CEST"}:                 "Europe/Berlin",
 	} {
 		if _, err := CheckTiming(timing, wire.MaxPingTTL, someDay); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: got %v, want %q", timing, err, want)
@@ -82,10 +88,10 @@ func FuzzAcceptedScheduleHasANextRun(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string, hours uint16) {
 		now := someDay.Add(time.Duration(hours) * time.Hour)
-		if _, err := CheckTiming(wire.Timing{Schedule: text}, wire.MaxPingTTL, someDay); err != nil || text == "" {
+		if _, err := CheckTiming(wire.Timing{Schedule: text, TZ: "Europe/Berlin"}, wire.MaxPingTTL, someDay); err != nil || text == "" {
 			return
 		}
-		if gap := mustParse(t, text, "Europe/Berlin").next(now).Sub(now); gap <= 0 || gap > 2*wire.MaxPingTTL {
+		if gap := mustParse(t, text, "Europe/Berlin").next(now).Sub(now); gap <= 0 || gap >= never {
 			t.Errorf("the run after %v is %v away", now, gap)
 		}
 	})

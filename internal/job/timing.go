@@ -43,8 +43,7 @@ func effective(declared, own wire.Timing) wire.Timing {
 	return t
 }
 
-// CheckTiming returns the field of a timing that is invalid, and why. The lease of the job must
-// need no longer TTL than maxTTL.
+// CheckTiming returns the field of a timing that is invalid, and why. maxTTL limits a TTL with its grace.
 func CheckTiming(t wire.Timing, maxTTL time.Duration, now time.Time) (field string, _ error) {
 	zone, err := parseZone(t.TZ)
 	if err != nil {
@@ -53,18 +52,17 @@ func CheckTiming(t wire.Timing, maxTTL time.Duration, now time.Time) (field stri
 	if t.Schedule != "" && t.TTLMS != 0 {
 		return "schedule", errors.New("a job has a schedule or a ttl, but not both")
 	}
-	field, gap := "ttl", time.Duration(t.TTLMS)*time.Millisecond
-	grace := time.Duration(effective(t, wire.Timing{}).GraceMS) * time.Millisecond
 	if t.Schedule != "" {
 		s, err := parseSchedule(t.Schedule, zone)
 		if err != nil {
 			return "schedule", err
 		}
-		field, gap = "schedule", s.gapBeyond(maxTTL-grace, now)
-	}
-	if gap+grace > maxTTL {
-		return field, fmt.Errorf("%s between two runs and a grace of %s exceed the longest TTL of %s (this node's --max-ping-ttl): "+
-			"let the job ping more often, also when it has nothing to do", inDays(gap), inDays(grace), inDays(maxTTL))
+		if s.next(now).Sub(now) >= never {
+			return "schedule", errors.New("it never fires: want a day that its months have, and a time that the clocks do not skip")
+		}
+	} else if ttl, grace := time.Duration(t.TTLMS)*time.Millisecond, time.Duration(t.GraceMS)*time.Millisecond; ttl+grace > maxTTL {
+		return "ttl", fmt.Errorf("%s between two runs and a grace of %s exceed the longest TTL of %s (this node's --max-ping-ttl): "+
+			"give the job a schedule, or let it ping more often", inDays(ttl), inDays(grace), inDays(maxTTL))
 	}
 	return "", nil
 }

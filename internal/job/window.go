@@ -18,7 +18,7 @@ func CheckWindows(s wire.Silence, now time.Time) (field string, _ error) {
 	if err != nil {
 		return "schedule", errors.New(strings.TrimSuffix(err.Error(), useTTL))
 	}
-	if times.gapBeyond(wire.MaxSilenceLead, now) != 0 {
+	if times.next(times.next(now)).Sub(now) > 2*wire.MaxSilenceLead {
 		return "schedule", errors.New("want one that fires at least once a year")
 	}
 	return "", nil

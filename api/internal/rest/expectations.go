@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
@@ -18,6 +19,9 @@ func (s *Incidents) GetExpectations(_ context.Context, r *exchange.Request) (exc
 
 // PostExpectations sets expectations in one command. An unchanged one keeps its CreatedAt, and so its grace.
 func (s *Incidents) PostExpectations(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	if err := s.Access.AuthorizeNamespace(r.Caller, access.PermissionManageIncidents, r.NS); err != nil { // before the costly validation
+		return exchange.Response{}, err
+	}
 	f := r.Members()
 	d := f.Declaration(r.NS, ledger.MaxExpectationsPerNS, s.Limits)
 	stored, err := s.beginWrite(ctx, r, f.Done(), "expect")
