@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/job"
+	"github.com/rollcall/rollcall/registry"
 )
 
 func (c *client) job(id string) wire.Job {
@@ -30,6 +31,20 @@ func TestPingTurnsAScheduleIntoATTL(t *testing.T) {
 				t.Errorf("tz=%s: TTL %d, %+v", zone, l.TTLMS, j)
 			}
 			g.do("DELETE", "/v1/jobs/job", "").is(200)
+		}
+	})
+}
+
+func TestZoneOfACalendarEventReplacesTZ(t *testing.T) {
+	testIncidents(t, func(t *testing.T, g *guardedServer) {
+		g.node.do(&registry.SetRules{Level: registry.LatestRules})
+		g.ping("schedule=Thu+02:30+Asia/Tokyo&tz=Europe/Berlin").is(201)
+		if j := g.job("job"); j.Schedule != "Thu 02:30 Asia/Tokyo" || j.TZ != "Asia/Tokyo" || j.DueAt.Time().Format("Mon 15:04") != "Wed 17:30" {
+			t.Errorf("pinged: %+v", j)
+		}
+		d := into[wire.Declared](g.do("POST", wire.PathExpectations, `{"expectations":[{"subject":{"kind":"job","name":"job"},"schedule":"daily UTC","tz":"Asia/Tokyo"}]}`).is(200))
+		if d.Expectations[0].TZ != "UTC" {
+			t.Errorf("declared: %+v", d)
 		}
 	})
 }

@@ -52,7 +52,7 @@ func TestPingParameters(t *testing.T) {
 	for field, queries := range map[string][]string{
 		"ttl":     {"ttl=", "ttl=0", "ttl=-1h", "ttl=soon", "ttl=41d", "ttl=50d", "ttl=99999999999999999999"},
 		"service": {"service=a/b"}, "address": {"address=%00"}, "port": {"port=65536"}, "tag": {"tag=%00"}, "meta.": {tooMuchMeta.String()},
-		"exit": {"exit=", "exit=$?", "exit=1&failed=true"}, "failed": {"failed=yes"}, "reason": {"reason=why"},
+		"exit": {"exit=", "exit=$?", "exit=killed", "exit=term", "exit=SIG", "exit=RTMIN+31", "exit=1&failed=true"}, "failed": {"failed=yes"}, "reason": {"reason=why"},
 	} {
 		for _, query := range queries {
 			c.ping(query).invalid(field)
@@ -64,6 +64,7 @@ func TestPingReportsFailures(t *testing.T) {
 	c := newPingServer(t)
 	for query, reason := range map[string]string{
 		"failed=true": "", "failed=true&reason=disk+full": "disk full", "exit=7": "exit code 7", "exit=-1&reason=oh": "exit code -1: oh",
+		"exit=TERM&reason=timeout": "killed by signal 15 (SIGTERM): timeout", "exit=SIGSYS": "killed by signal 31 (SIGSYS)", "exit=RTMIN+3": "killed by signal 37 (SIGRTMIN+3)",
 		"failed=true&reason=" + strings.Repeat("x", 2*wire.MaxReason): strings.Repeat("x", wire.MaxReason),
 	} {
 		if gone := into[wire.Gone](c.ping(query).is(200)); !gone.Certificate.Failed || gone.Certificate.Reason != reason || !gone.Certificate.Pinged {

@@ -33,6 +33,8 @@ func TestEverySignalByEveryMethod(t *testing.T) {
 				{"/log", "200 OK", "failed 4"},
 				{"", "200 OK", "ok 5"},
 				{"/255", "200 OK", "failed 6 exit code 255"},
+				{"/KILL", "200 OK", "failed 7 killed by signal 9 (SIGKILL)"},
+				{"/RTMIN+0", "200 OK", "failed 8 killed by signal 34 (SIGRTMIN+0)"},
 			} {
 				r := g.do(method, url+step[0], "")
 				if r.Status != step[1] || method != "HEAD" && string(r.body) != step[1][4:] || r.Header.Get("Ping-Body-Limit") == "" {

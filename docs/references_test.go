@@ -15,6 +15,7 @@ var foreignNames = []string{
 	"AbortSignal", "signal.throwIfAborted", "onRetry", "onError", "onMessage", "idleAfter", "watchStatus", "setIdle", "useRoom", "useFriends", "useStatus", "useConnection",
 	"False", "RuntimeError", "LeaseLostError", "LockLostError", "UnavailableError", "rollcall.aio.Client", // Python
 	"grpc.WithAuthority", "grpc.WithIdleTimeout", // grpc-go
+	"OnCalendar", "RandomizedDelaySec", "AccuracySec", "friL", // systemd, cron
 	"concurrency.Mutex",         // etcd
 	"NoSync",                    // bbolt
 	"VerifyLeader",              // hashicorp/raft

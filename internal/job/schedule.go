@@ -3,6 +3,7 @@ package job
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -22,6 +23,8 @@ const (
 	never = (searchYears + 1) * 366 * 24 * time.Hour
 )
 
+const wantSchedule = "want the five time fields of a crontab, such as 30 2 * * 1-5, a word such as @daily, or a systemd calendar event, such as Mon..Fri 02:30"
+
 // useTTL ends an error with advice that applies only to jobs.
 const useTTL = "; for an interval, use ttl"
 
@@ -30,11 +33,23 @@ var crontab = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month
 	cron.DowOrDom | cron.StepWildcard | cron.LenientSteps | cron.StrictDays | cron.DomL | cron.DomW | cron.DowNth | cron.DowLast).
 	WithMaxSearchYears(searchYears)
 
-// schedule is a cron expression in a time zone.
+// lastWeekday matches 5L and friL, which the library knows as 5#L and fri#L.
+var lastWeekday = regexp.MustCompile(`(?i)(^|,)(\d+|[a-z]{3})L\b`)
+
+// IsNewForm reports whether nodes below rules level 5 cannot read a schedule: a calendar event of systemd, or 5L.
+func IsNewForm(schedule string) bool {
+	fields := strings.Fields(schedule)
+	return isOnCalendar(fields) || len(fields) == 5 && lastWeekday.MatchString(fields[4])
+}
+
+// schedule is a cron expression or a calendar event in a time zone.
 type schedule struct {
 	clock *cron.SpecSchedule // takes and returns the readings of a local clock, as if they were UTC
 	zone  *time.Location
-	fixed bool // it names its minutes and hours
+
+	catchesUp      bool // a time that the clocks skip runs right after the change
+	skipsRepeated  bool // a time that the clocks repeat runs only the first time
+	avoidsRepeated bool // and is not expected then either
 }
 
 func parseZone(name string) (*time.Location, error) {
@@ -46,24 +61,27 @@ func parseZone(name string) (*time.Location, error) {
 }
 
 func parseSchedule(text string, zone *time.Location) (*schedule, error) {
-	const want = "want the five time fields of a crontab, such as 30 2 * * 1-5, or @hourly, @daily, @weekly or @monthly"
 	fields := strings.Fields(text)
 	if len(fields) == 0 || strings.Contains(text, "=") {
-		return nil, errors.New(want + "; name the time zone with tz")
+		return nil, errors.New(wantSchedule + "; name the time zone with tz")
 	}
+	if isOnCalendar(fields) {
+		return parseOnCalendar(fields, zone)
+	}
+	fields[len(fields)-1] = lastWeekday.ReplaceAllString(fields[len(fields)-1], "$1$2#L")
 	parsed, err := crontab.Parse("TZ=UTC " + strings.Join(fields, " "))
 	if err != nil {
-		return nil, fmt.Errorf("%w; %s", err, want)
+		return nil, fmt.Errorf("%w; %s", err, wantSchedule)
 	}
 	clock, ok := parsed.(*cron.SpecSchedule)
 	if !ok {
-		return nil, errors.New(want + useTTL)
+		return nil, errors.New(wantSchedule + useTTL)
 	}
 	if slices.ContainsFunc(fields, func(field string) bool { return strings.Trim(field, ",") == "" }) {
-		return nil, errors.New(want)
+		return nil, errors.New(wantSchedule)
 	}
 	wild := fields[0] == "@hourly" || len(fields) > 1 && (fields[0][0] == '*' || fields[1][0] == '*')
-	return &schedule{clock: clock, zone: zone, fixed: !wild}, nil
+	return &schedule{clock: clock, zone: zone, catchesUp: !wild, skipsRepeated: !wild}, nil
 }
 
 func (s *schedule) offset(t time.Time) time.Duration {
@@ -71,15 +89,14 @@ func (s *schedule) offset(t time.Time) time.Duration {
 	return time.Duration(seconds) * time.Second
 }
 
-// next returns the time of the first run after t. It follows cron(8), which the library does not: when
-// the clocks go forward, a fixed time that they skip runs at once, and when they go back, it runs only once.
-// If no run comes, the result is t plus never.
+// next returns the time of the first run after t. When the clocks change, it follows cron(8) or
+// systemd, which the library does not. If no run comes, the result is t plus never.
 func (s *schedule) next(t time.Time) time.Time {
 	limit := t.Add(never)
 	for period := t; period.Before(limit); { // the clocks may skip every run
 		start, end := period.In(s.zone).ZoneBounds()
 		offset := s.offset(period)
-		if last := start.Add(-time.Second); s.fixed && !start.IsZero() {
+		if last := start.Add(-time.Second); s.skipsRepeated && !start.IsZero() {
 			if repeatedUntil := last.Add(s.offset(last) - offset); t.Before(repeatedUntil) {
 				t = repeatedUntil
 			}
@@ -89,6 +106,9 @@ func (s *schedule) next(t time.Time) time.Time {
 			break
 		}
 		run := reading.Add(-offset)
+		if s.avoidsRepeated && run.Before(end) && !run.Before(end.Add(s.offset(end)-offset)) {
+			run = end
+		}
 		if end.IsZero() || run.Before(end) {
 			return run
 		}
@@ -98,7 +118,7 @@ func (s *schedule) next(t time.Time) time.Time {
 				return run
 			}
 		}
-		if s.fixed && run.Before(end.Add(s.offset(end)-offset)) {
+		if s.catchesUp && run.Before(end.Add(s.offset(end)-offset)) {
 			return end
 		}
 		period, t = end, end.Add(-time.Second)

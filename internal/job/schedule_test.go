@@ -41,6 +41,8 @@ func TestRunsFollowCron(t *testing.T) {
 		{"@yearly", "Europe/Berlin", "2027-01-01T00:00+0100 2028-01-01T00:00+0100"},
 		{"0 0 29 2 *", "Europe/Berlin", "2092-02-29T00:00+0100 2096-02-29T00:00+0100 2104-02-29T00:00+0100"},
 		{"0 0 * 2 mon#5", "Europe/Berlin", "2027-01-01T00:00+0100 2044-02-29T00:00+0100 2072-02-29T00:00+0100 2112-02-29T00:00+0100"},
+		{"0 0 * * 5L", "", "2027-01-01T00:00+0000 2027-01-29T00:00+0000 2027-02-26T00:00+0000"},
+		{"0 0 1 * friL,7l", "", "2027-01-01T00:00+0000 2027-01-29T00:00+0000 2027-01-31T00:00+0000 2027-02-01T00:00+0000"},
 		{"*/60 0 L * *", "Asia/Kathmandu", "2028-01-31T00:00+0545 2028-02-29T00:00+0545"},
 	} {
 		s, times := mustParse(t, c.schedule, c.zone), strings.Fields(c.times)
@@ -86,13 +88,15 @@ func FuzzAcceptedScheduleHasANextRun(f *testing.F) {
 	for _, text := range []string{"30 2 * * 1-5", "@monthly", "*/7 1,2 LW * ?", "0 0 * * fri#2"} {
 		f.Add(text, uint16(2065))
 	}
-	f.Fuzz(func(t *testing.T, text string, hours uint16) {
-		now := someDay.Add(time.Duration(hours) * time.Hour)
-		if _, err := CheckTiming(wire.Timing{Schedule: text, TZ: "Europe/Berlin"}, wire.MaxPingTTL, someDay); err != nil || text == "" {
-			return
-		}
-		if gap := mustParse(t, text, "Europe/Berlin").next(now).Sub(now); gap <= 0 || gap >= never {
-			t.Errorf("the run after %v is %v away", now, gap)
-		}
-	})
+	f.Fuzz(checkNextRun)
+}
+
+func checkNextRun(t *testing.T, text string, hours uint16) {
+	now := someDay.Add(time.Duration(hours) * time.Hour)
+	if _, err := CheckTiming(wire.Timing{Schedule: text, TZ: "Europe/Berlin"}, wire.MaxPingTTL, someDay); err != nil || text == "" {
+		return
+	}
+	if gap := mustParse(t, text, "Europe/Berlin").next(now).Sub(now); gap <= 0 || gap >= never {
+		t.Errorf("the run after %v is %v away", now, gap)
+	}
 }

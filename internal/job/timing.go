@@ -38,7 +38,7 @@ func effective(declared, own wire.Timing) wire.Timing {
 	if t.Schedule == "" {
 		t.TZ, t.TTLMS = "", cmp.Or(t.TTLMS, wire.DefaultPingTTL.Milliseconds())
 	} else {
-		t.TZ, t.GraceMS = cmp.Or(t.TZ, own.TZ, "UTC"), cmp.Or(t.GraceMS, wire.DefaultJobGrace.Milliseconds())
+		t.TZ, t.GraceMS = cmp.Or(ZoneOf(t.Schedule), t.TZ, own.TZ, "UTC"), cmp.Or(t.GraceMS, wire.DefaultJobGrace.Milliseconds())
 	}
 	return t
 }

@@ -133,7 +133,7 @@ func (g *cronGuide) awaitAlert(pattern string) {
 }
 
 func TestCronGuide(t *testing.T) {
-	testenv.NeedPrograms(t, "curl", "borgmatic")
+	testenv.NeedPrograms(t, "curl", "borgmatic", "systemd-analyze")
 	t.Parallel()
 	g := newCronGuide(t)
 	const failedRun = `\} \[failed exit code 3, timed true: no space left on device`
@@ -144,6 +144,7 @@ func TestCronGuide(t *testing.T) {
 	g.lines["rollcall jobs"] = true
 
 	g.runOnThreeMachines()
+	g.runAfterSystemdService()
 	g.gives(g.line("leases/report/ping"), 0, "report", `failed \{0 3 \* \* \* Europe/Berlin .*exit code 3`)
 	g.gives(g.line("ping cleanup"), 3, "cleanup", `failed \{ +93600000 .*exit code 3, timed false: \]$`)
 	g.gives(g.line("expect job"), 0, "nas", `waiting \{0 1 \* \* \* Europe/Berlin 0 3600000 14400000\}$`)
@@ -203,6 +204,21 @@ func (g *cronGuide) runOnThreeMachines() {
 	}
 	g.gives(line+" && test $(wc -l <ran) = 1", 0, "invoices", `\} \[failed exit code 3, timed true: \]$`)
 	g.awaitAlert("invoices failed at")
+}
+
+// runAfterSystemdService checks the unit, and runs its ExecStopPost with the variables that systemd sets.
+func (g *cronGuide) runAfterSystemdService() {
+	unit := g.line("ExecStopPost")
+	writePrivateFile(g.T, g.dir+"/sync.service", unit)
+	if out := g.sh(0, "systemd-analyze verify ./sync.service 2>&1"); strings.Contains(out, "ExecStopPost") {
+		g.Error(out)
+	}
+	_, line, _ := strings.Cut(strings.ReplaceAll(unit, "$$", "$"), "ExecStopPost=-")
+	g.gives("SERVICE_RESULT=success EXIT_STATUS=0 "+line, 0, "sync", `ok \{Mon..Fri 02:30 `)
+	g.gives("SERVICE_RESULT=timeout EXIT_STATUS=TERM "+line, 0, "sync", `\} \[failed killed by signal 15 \(SIGTERM\): timeout`)
+	g.gives("SERVICE_RESULT=resources "+line, 0, "sync", `\} \[failed exit code 1: resources`)
+	g.sh(2, "rollcall ping sync --exit ''")
+	g.sh(2, "rollcall ping sync --exit killed")
 }
 
 // Like the image, the node's root directory has nothing but the binary.

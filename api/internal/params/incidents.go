@@ -95,7 +95,7 @@ func (f *Members) NewSilence(now wire.Time) (s wire.Silence, length time.Duratio
 	case recurs && from != unset:
 		f.Fail(silenceFrom, "a silence starts at a time or on a schedule, but not both")
 	case recurs:
-		s.Schedule, s.TZ, s.ForMS = singleSpaced(schedule), cmp.Or(s.TZ, "UTC"), int64(ms)
+		s.Schedule, s.TZ, s.ForMS = singleSpaced(schedule), cmp.Or(job.ZoneOf(schedule), s.TZ, "UTC"), int64(ms)
 		if field, err := job.CheckWindows(s, now.Time()); err != nil {
 			f.Fail(field, "%v", err)
 		}

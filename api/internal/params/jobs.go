@@ -1,6 +1,7 @@
 package params
 
 import (
+	"cmp"
 	"strconv"
 	"strings"
 	"time"
@@ -101,6 +102,7 @@ func (f *Members) timing(x *wire.Expectation, limits backend.Limits) {
 		if field, err := job.CheckTiming(x.Timing(), limits.MaxPingTTL, time.Now()); err != nil {
 			f.Fail(field, "%v", err)
 		}
+		x.TZ = cmp.Or(job.ZoneOf(x.Schedule), x.TZ)
 	} else if x.Timing() != (wire.Timing{GraceMS: x.GraceMS}) {
 		f.Fail(Subject, "only a job has a schedule, a time zone, a TTL or a longest duration")
 	}
@@ -125,8 +127,10 @@ func (q *Query) KeyedPing(ns, id, signal string, limits backend.Limits) (r job.R
 	case "", "start", "log", "fail":
 		r.Start, r.Log, r.Ping.Failed = signal == "start", signal == "log", signal == "fail"
 	default:
-		if code, err := strconv.ParseUint(signal, 10, 8); err != nil {
-			q.Fail("signal", "%s after the job: want start, fail, log, or an exit code from 0 to 255", problem.Quote(signal))
+		if killed := words.KilledBy(signal); killed != "" {
+			r.Ping.Failed, r.Ping.Reason = true, killed
+		} else if code, err := strconv.ParseUint(signal, 10, 8); err != nil {
+			q.Fail("signal", "%s after the job: want start, fail, log, an exit code from 0 to 255, or a signal such as TERM", problem.Quote(signal))
 		} else if code != 0 {
 			r.Ping.Failed, r.Ping.Reason = true, "exit code "+strconv.FormatUint(code, 10)
 		}

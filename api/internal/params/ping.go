@@ -1,6 +1,7 @@
 package params
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -13,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/internal/lib/duration"
+	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -111,13 +113,14 @@ func (q *Query) outcome() (failed bool, reason string) {
 	if !there {
 		return q.Failure()
 	}
+	killed := words.KilledBy(text)
 	switch code, err := strconv.ParseInt(text, 10, 64); {
 	case q.Values.Has(Failed):
 		q.Fail(pingExit, "exit and failed are both given: want one of them")
-	case err != nil:
-		q.Fail(pingExit, "exit %s: want the job's exit code, such as 0 or 1; a shell replaces $? only outside single quotes", problem.Quote(text))
-	case code != 0:
-		return true, fitReason(strings.TrimSuffix(fmt.Sprintf("exit code %d: %s", code, q.Values.Get(Reason)), ": "))
+	case err != nil && killed == "":
+		q.Fail(pingExit, "exit %s: want the job's exit code, such as 0 or 1, or a signal such as TERM; a shell replaces $? only outside single quotes", problem.Quote(text))
+	case code != 0 || killed != "":
+		return true, fitReason(strings.TrimSuffix(cmp.Or(killed, fmt.Sprint("exit code ", code))+": "+q.Values.Get(Reason), ": "))
 	}
 	return false, ""
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 	"os"
 	"os/exec"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -18,15 +19,17 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
+	jobs "github.com/rollcall/rollcall/internal/job"
+	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 // pingCommand is rollcall ping.
 type pingCommand struct {
 	command.Remote
 	child
-	ping     clientsdk.PingOptions
-	exitCode int
-	wait     time.Duration
+	ping   clientsdk.PingOptions
+	status string
+	wait   time.Duration
 
 	start, keepOutput, once bool
 }
@@ -69,10 +72,10 @@ not run unless the cluster responds within --wait.`,
 	f.StringArrayVar(&c.ping.Tags, "tag", nil, "tag of the lease; may be repeated")
 	f.StringToStringVar(&c.ping.Meta, "meta", nil, "metadata of the lease, KEY=VALUE; KEY= removes a key; may be repeated")
 	f.BoolVar(&c.ping.Failed, "failed", false, "report that the job has failed")
-	f.IntVar(&c.exitCode, "exit", 0, "exit code of the job; any but 0 reports a failure")
+	f.StringVar(&c.status, "exit", "", "exit code of the job, or the signal that killed it, such as TERM; any but 0 reports a failure")
 	f.StringVar(&c.ping.Reason, "reason", "", "why the job has failed; with --exit or CMD, it is used only after a failure")
 	f.DurationVar(&c.wait, "wait", 30*time.Second, "how long to retry while the cluster is unavailable; with --once, "+render.Duration(onceWait)+" unless set")
-	f.StringVar(&c.ping.Schedule, "schedule", "", "when the job runs, in place of --ttl: a cron expression in quotes, or @daily and the like")
+	f.StringVar(&c.ping.Schedule, "schedule", "", "when the job runs, in place of --ttl: a cron expression in quotes, @daily and the like, or a systemd timer's OnCalendar")
 	f.StringVar(&c.ping.TZ, "tz", "", "time zone of the schedule, such as Europe/Berlin (default: this machine's)")
 	f.DurationVar(&c.ping.Grace, "grace", 0, "how late a run may be (default: as before, or "+render.Duration(wire.DefaultJobGrace)+" with a schedule)")
 	f.DurationVar(&c.ping.MaxDuration, "max-duration", 0, "report a run that takes longer as hung, without stopping it (default: as before, or the grace)")
@@ -94,7 +97,7 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 	if c.once && !cmd.Flags().Changed("wait") {
 		c.wait = onceWait
 	}
-	if c.ping.Schedule != "" && c.ping.TZ == "" {
+	if c.ping.Schedule != "" && c.ping.TZ == "" && jobs.ZoneOf(c.ping.Schedule) == "" {
 		if c.ping.TZ = localZone("/etc", time.Now()); c.ping.TZ == "" {
 			fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: the name of this machine's time zone is unknown, so the schedule may be read as UTC: add --tz, such as --tz Europe/Berlin")
 		} else if differsFromSystem("/etc", c.ping.TZ, time.Now()) {
@@ -113,8 +116,12 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 		}
 		return c.Printf(cmd.OutOrStdout(), started, "%s has started. Its next ping ends the run.\n", id)
 	}
-	if c.exitCode != 0 {
-		c.fail(fmt.Sprint("exit code ", c.exitCode))
+	if killed := words.KilledBy(c.status); killed != "" {
+		c.fail(killed)
+	} else if code, err := strconv.ParseInt(c.status, 0, 64); err != nil && cmd.Flags().Changed("exit") {
+		return exit.Usagef("--exit %q: want an exit code, such as 0 or 1, or a signal such as TERM", c.status)
+	} else if code != 0 {
+		c.fail(fmt.Sprint("exit code ", code))
 	}
 	l, err := c.send(cmd.Context(), id)
 	switch w := cmd.OutOrStdout(); {
