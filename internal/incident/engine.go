@@ -72,6 +72,8 @@ type subject struct {
 	healthy      headcount
 	others       int // healthy machines and jobs that have this service
 	othersRoseAt int64
+	jobs         int                       // those of the others that are jobs
+	registered   bool                      // the service has registered instances, or has lost them in its incident; no job can stand in for them
 	critical     map[string]*criticalCheck // by id: the critical instances whose failures are charged to this subject
 
 	expected   *wire.Expectation
@@ -118,6 +120,7 @@ func (e *Engine) Restore(in *Incident) {
 		}
 		return
 	}
+	s.registered = s.registered || in.Memo.Registered
 	if e.attach(s, in.Clone()); in.Finding.Source != "" { // it stands until SetFindings says otherwise
 		s.setFinding(&Found{Finding: in.Finding, Subject: in.Subject, Member: Member{Service: in.Service}}, e.now)
 	}
@@ -137,6 +140,7 @@ func (e *Engine) Start(p Progress) {
 		} else if in != nil && in.Lacks.Names.IDs != nil {
 			s.lacks.Names = in.Lacks.Names
 		}
+		s.forgetRegistered()
 		e.account(s)
 		e.touch(s)
 	}

@@ -22,11 +22,22 @@ const (
 )
 
 // count returns the number of healthy instances that wanted is compared with.
-func (s *subject) count() int {
-	if s.minimum() > 0 {
-		return s.healthy.now + s.others
+func (s *subject) count() int { return s.healthy.now + s.countedOthers() }
+
+// countedOthers returns how many machines and pinged leases count towards the minimum.
+func (s *subject) countedOthers() int {
+	switch {
+	case s.minimum() == 0:
+		return 0
+	case s.registered:
+		return s.others - s.jobs
 	}
-	return s.healthy.now
+	return s.others
+}
+
+// forgetRegistered lets a service move from registrations to pings.
+func (s *subject) forgetRegistered() {
+	s.registered = s.registered && (s.healthy.now > 0 || s.incident != nil)
 }
 
 // minimum returns the declared minimum, or 0.
@@ -56,8 +67,8 @@ func (s *subject) hasEnough() bool { return s.count() >= s.wanted() }
 
 // reachedAt returns since when count has been at least n, which it must be now.
 func (s *subject) reachedAt(n int) int64 {
-	if s.minimum() > 0 && s.others > 0 {
-		return max(s.healthy.reachedAt(n-s.others), s.othersRoseAt)
+	if others := s.countedOthers(); others > 0 {
+		return max(s.healthy.reachedAt(n-others), s.othersRoseAt)
 	}
 	return s.healthy.reachedAt(n)
 }
@@ -104,6 +115,7 @@ func (e *Engine) evaluate(s *subject) {
 	}
 	e.account(s)
 	s.isOverdue = false
+	s.forgetRegistered()
 	e.forgetIfIdle(s)
 }
 

@@ -51,7 +51,7 @@ func (e *Engine) Apply(c *Change) {
 		e.follow(e.subject(from), c, c.Before, c.After, cause, !byName, !byName)
 		return
 	}
-	if from == to && !wasMember && !isMember && c.Before.State == c.After.State {
+	if from == to && !wasMember && !isMember && c.Before.State == c.After.State && c.Before.isJob() == c.After.isJob() {
 		return
 	}
 	if wasMember {
@@ -107,7 +107,12 @@ func (e *Engine) followOther(s *subject, c *Change, before, after Lease) {
 	} else {
 		s.others--
 	}
-	if s.minimum() > 0 {
+	if after.isJob() {
+		s.jobs++
+	} else if before.isJob() {
+		s.jobs--
+	}
+	if s.minimum() > 0 && (!s.registered || !before.isJob() && !after.isJob()) {
 		e.followAbsence(s, c, before, after, false)
 	}
 	e.touch(s)
@@ -116,6 +121,7 @@ func (e *Engine) followOther(s *subject, c *Change, before, after Lease) {
 // follow applies a change to one subject, to which the lease belonged as before, and belongs as
 // after. The two flags say whether its failures are charged to this subject.
 func (e *Engine) follow(s *subject, c *Change, before, after Lease, cause string, chargesBefore, chargesAfter bool) {
+	s.registered = s.kind == wire.SubjectService
 	heardAt := e.lastHeard(c)
 	had := s.healthy.at(heardAt)
 	if a := s.critical[c.ID]; a != nil {

@@ -90,6 +90,8 @@ type memo struct {
 	LowSince int64 `json:"low_since,omitempty"` // when the count fell below Floor; 0 if it has not
 	Unheard  bool  `json:"unheard,omitempty"`   // the count has fallen since the incident's latest bad news
 
+	Registered bool `json:"registered,omitempty"` // see subject.registered
+
 	Rounds   int       `json:"rounds,omitempty"`    // the length of the current series of failures, which decides flapping
 	SeriesAt wire.Time `json:"series_at,omitempty"` // when that series began
 	Worst    int       `json:"worst,omitempty"`     // the most instances that the subject lacked during the series

@@ -41,6 +41,9 @@ type Lease struct {
 	staysCritical bool
 }
 
+// isJob reports whether the lease is pinged, and not listed in discovery.
+func (l *Lease) isJob() bool { return l.Pinged && !l.Addressed }
+
 // FailCheck notes that the agent of a machine reports a failed check, for which its lease does not drain.
 func (l *Lease) FailCheck(alive bool) {
 	if l.staysCritical = !alive; alive {

@@ -49,6 +49,7 @@ func (e *Engine) checkShortage(s *subject) (fallen bool) {
 		return false
 	}
 	m, before := &in.Memo, in.Memo
+	m.Registered = s.registered && s.minimum() > 0
 	m.Unheard = m.Unheard || count < in.Healthy || in.Wanted < s.minimum()
 	if in.Wanted < s.minimum() || m.Count > 0 && !in.Outage.IsOpen() {
 		m.Floor = required

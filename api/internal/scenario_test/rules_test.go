@@ -27,8 +27,15 @@ func TestRules(t *testing.T) {
 			leave report; 72h; open: job backup died 0/1
 			ping backup; 2s; news: backup back, job backup recovered`,
 		"a job that fails again is not back": `ping-fail backup; 1m; news: backup died; ping-fail backup; 1m; ping-fail backup; 1m; news:; open: job backup died 0/1`,
-		"a job is retired":                   `ping backup; 61m; ping backup; leave backup; 2s; news: backup died, job backup retired`,
-		"a short run is a recovery":          `up sync; fail sync; 1m; up sync; 200ms; leave sync; 2s; news: sync died, instance sync finished`,
+		"a job stands in for no instance": `
+			up cron-1; ping backup; expect service cron min=1; 1m; leave cron-1; 31s; news: service cron missing
+			ping report; 25m; open: service cron missing 0/1; up cron-2; 1m; news: service cron recovered`,
+		"a service may consist of pings": `ping backup report; expect service cron min=2; 5m; open:; leave report; 31s; open: service cron missing 1/2`,
+		"a service may move to pings": `
+			up cron-1; ping backup; expect service cron min=1; 1m; leave cron-1; 31s; open: service cron missing 0/1
+			withdraw service cron; 1s; expect service cron min=1; 1m; open:`,
+		"a job is retired":          `ping backup; 61m; ping backup; leave backup; 2s; news: backup died, job backup retired`,
+		"a short run is a recovery": `up sync; fail sync; 1m; up sync; 200ms; leave sync; 2s; news: sync died, instance sync finished`,
 		"a critical instance dies with its machine": `
 			agent db1; on db1 pg-1; 1m; critical pg-1; 1m; news: pg-1 critical
 			kill agent:db1; 11s; news: agent:db1 died, pg-1 died; open: machine db1 died 0/1, service pg critical 0/1`,
