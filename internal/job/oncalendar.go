@@ -25,6 +25,8 @@ var (
 	weekdays = []string{"monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"}
 	// calendarEvent matches "WEEKDAYS YEAR-MONTH-DAY HOUR:MINUTE:SECOND " with a space after each part that is there.
 	calendarEvent = regexp.MustCompile(`^(?:([a-z]\S*) )?(?:(?:([^ :~-]+)-)?([^ :~-]+)([~-])([^ :]+) )?(?:([^ :]+):([^ :]+)(?::(\S+))? )?$`)
+	// oneWeek matches the days of the month that cron can combine with a weekday, by # or L.
+	oneWeek = regexp.MustCompile(`^(|.\*|-0?1\.\.0?7|-0?8\.\.14|-15\.\.21|-22\.\.28|-29\.\.31|~0?7/1|~0?1\.\.0?7)$`)
 	// calendarRange matches FIRST..LAST/STEP.
 	calendarRange = regexp.MustCompile(`^(\d{1,4})(?:\.\.(\d{1,4}))?(?:/0*([1-9]\d?))?$`)
 )
@@ -87,6 +89,9 @@ func parseOnCalendar(fields []string, zone *time.Location) (_ *schedule, err err
 		}
 	} else {
 		clock.Dom = read("day", cmp.Or(day, "*"), 1, 31, false)
+	}
+	if clock.Dow != 0 && bits.OnesCount64(clock.Dow) < 7 && !oneWeek.MatchString(m[4]+day) {
+		refuse("day", day, "* beside a weekday, or one week of the month as in Mon *-*-1..7 or Fri *-*~07/1")
 	}
 	clock.Hour, clock.Minute = read("hour", cmp.Or(hour, "0"), 0, 23, false), read("minute", cmp.Or(minute, "0"), 0, 59, false)
 	if name != "" {

@@ -17,7 +17,7 @@ import (
 var calendarForms = []string{
 	"minutely", "hourly", "daily", "weekly", "monthly", "quarterly", "semiannually", "yearly", "annually", "DAILY utc",
 	"Mon..Fri 02:30", "Sat-Sun", "monday,Wed..THURSDAY, 6,18:00:00", "*:0/20", "*:30", "0/2:00", "02:00", "02,03:10,50", "3:0:0.0",
-	"*-*~01", "*-02~03", "*-*~1..7/2", "*-2~*", "*-*~1 *:21", "Fri *-*~07/1 18:00", "Mon *-*-1..7 4:00", "Fri *-*-13", "02-29", "*-1/3-1/10",
+	"*-*~01", "*-02~03", "*-*~1..7/2", "*-2~*", "*-*~1 *:21", "Fri *-*~07/1 18:00", "Mon *-*-1..7 4:00", "Sun *-*-29..31", "02-29", "*-1/3-1/10",
 	"weekly Pacific/Auckland", "*-*-* 02:30:00 America/New_York",
 }
 
@@ -33,8 +33,8 @@ func drawCalendarEvent(r *rand.Rand) string {
 		}[r.IntN(6)]
 	}
 	pick := func(texts ...string) string { return texts[r.IntN(len(texts))] }
-	return strings.TrimSpace(pick("", "", "Sun ", "Mon..Fri ", "Tue,Fri-Sun ") +
-		pick("", "*-*-* ", "*-"+list(1, 12)+"-"+list(1, 28)+" ", "*-"+list(1, 28)+" ", "*-*~"+pick("1", "7/1", "9/4", "2..20/3", "3,5")+" ") +
+	weekdays := pick("Sun ", "Mon..Fri ", "Tue,Fri-Sun ") + pick("", "*-*-* ", "*-"+list(1, 12)+"-8..14 ", "*-*~07/1 ")
+	return strings.TrimSpace(pick("", weekdays, weekdays, "*-"+list(1, 12)+"-"+list(1, 28)+" ", "*-"+list(1, 28)+" ", "*-*~"+pick("1", "7/1", "9/4", "2..20/3", "3,5")+" ") +
 		list(0, pickHour(r)) + ":" + list(0, 59) + pick("", ":00") + pick("", "", "", " UTC", " Europe/London"))
 }
 
@@ -82,7 +82,7 @@ func TestRunsFollowSystemd(t *testing.T) {
 func TestRefusalOfACalendarEventNamesThePart(t *testing.T) {
 	for event, want := range map[string]string{
 		"*:*:0/10": `second "0/10"`, "03:00:30": `second "30"`, "2027-*-01": `year "2027"`, "*-13-01": `month "13"`,
-		"*-*-32": `day "32"`, "*-*~29": `day from the end "29"`, "24:00": `hour "24"`, "5..3:00": `hour "5..3"`, "*:*/5": `minute "*/5"`,
+		"Fri *-*-13": `day "13"`, "*-*-32": `day "32"`, "*-*~29": `day from the end "29"`, "24:00": `hour "24"`, "5..3:00": `hour "5..3"`, "*:*/5": `minute "*/5"`,
 		"*:0/0": `minute "0/0"`, "Sun..Tue": `weekday "Sun..Tue"`, "nightly": "five time fields", "0 3 * *": "five time fields",
 		"daily CEST": `time zone "CEST"`, "daily Local": `time zone "Local"`, "02-30": "never fires", "Sun 03~7/1 02:30 Europe/Berlin": "never fires",
 	} {
