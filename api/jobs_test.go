@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/registry"
@@ -126,6 +127,7 @@ func TestInvalidRequestsAboutJobsNameTheField(t *testing.T) {
 		for body, field := range map[string]string{
 			`{"id":"` + strings.Repeat("a", 65) + `"}`: "id", `{"duration_ms":-1}`: "duration_ms",
 			`{"start":true,"once":true}`: "once", `{"id":"a","start":true,"once":true}`: "once",
+			`{"retry_failed":true}`: "retry_failed", `{"heartbeat":true}`: "heartbeat", `{"id":"a","heartbeat":true,"once":true}`: "heartbeat",
 		} {
 			g.report("", body).invalid(field)
 		}
@@ -158,7 +160,7 @@ func TestJobsOfANamespaceAreLimited(t *testing.T) {
 		for i := range job.MaxJobsPerNS {
 			j := job.Load(g.node.View, "default", fmt.Sprint(i))
 			j.Pause()
-			g.node.do(j.Command())
+			g.node.do(j.Command(0))
 		}
 		g.report("", "").refuses(wire.CodeQuotaExceeded)
 		g.ping("").is(201)
@@ -166,5 +168,77 @@ func TestJobsOfANamespaceAreLimited(t *testing.T) {
 		g.do("POST", "/v1/jobs/0/runs", "").is(200)
 		g.do("POST", wire.PathExpectations, `{"expectations":[{"subject":{"kind":"job","name":"job"}}]}`).is(200)
 		g.report("", "").is(200)
+	})
+}
+
+func TestOnlyTheServiceOfAJobMayUseItsID(t *testing.T) {
+	const declare = `{"expectations":[{"subject":{"kind":"job","name":"job"},"service":"db"}]}`
+	for name, requests := range map[string][][2]string{
+		"healthy":             {{pingPath + "?service=db&schedule=@daily"}},
+		"failed":              {{pingPath + "?service=db&schedule=@daily&exit=1"}},
+		"failed, and plain":   {{pingPath + "?service=db&exit=1"}},
+		"paused":              {{pingPath + "?service=db"}, {"/v1/jobs/job/pause"}},
+		"declared":            {{wire.PathExpectations, declare}},
+		"declared over pings": {{pingPath + "?service=web"}, {wire.PathExpectations, declare}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
+				g.node.do(&registry.SetRules{Level: registry.LatestRules})
+				bound := func(service string) option {
+					return showing(g.addToken(registry.Token{Role: wire.RoleService, IDs: []string{"*"}, Services: []string{service}}))
+				}
+				web, admin := bound("web"), showing(g.first)
+				for _, r := range requests {
+					if got := g.do("POST", r[0], r[1], admin); got.StatusCode >= 300 {
+						t.Fatalf("%s: %s", r[0], got.body)
+					}
+				}
+				for _, query := range []string{"", "service=", "service=web", "service=web&exit=1"} {
+					g.ping(query, web).refuses(wire.CodeForbidden)
+					g.do("POST", "/v1/jobs/job/runs?"+query, "", web).refuses(wire.CodeForbidden)
+				}
+				g.do("PUT", "/v1/leases/job", `{"service":"web"}`, web).refuses(wire.CodeForbidden)
+				if got := g.do("PUT", "/v1/leases/job", "", web, header("If-None-Match", "*")); got.StatusCode < 400 {
+					t.Errorf("a registration of an absent id: %s", got.Status)
+				}
+				g.do("POST", "/v1/jobs/job/runs?exit=1", "", bound("db")).is(200)
+				g.do("DELETE", "/v1/jobs/job", "", admin).is(200)
+				g.ping("service=web", web).is(201)
+			})
+		})
+	}
+}
+
+func TestOptionsOfJobsNeedRulesLevel5(t *testing.T) {
+	testIncidents(t, func(t *testing.T, g *guardedServer) {
+		for _, refused := range []bool{true, false} {
+			for _, r := range [][2]string{
+				{pingPath + "?await_retry=true"}, {pingPath + "?schedule=daily"}, {pingPath + "?schedule=0+0+*+*+5L"}, {"/v1/jobs/job/runs", `{"id":"a","heartbeat":true}`},
+				{wire.PathExpectations, `"service":"db"`}, {wire.PathExpectations, `"tags":["a"]`}, {wire.PathExpectations, `"await_retry":true`}, {wire.PathExpectations, `"schedule":"daily"`},
+			} {
+				if r[0] == wire.PathExpectations {
+					r[1] = `{"expectations":[{"subject":{"kind":"job","name":"job"},` + r[1] + `}]}`
+				}
+				if got := g.do("POST", r[0], r[1]); strings.Contains(string(got.body), "needs rules level 5") != refused || got.StatusCode >= 300 != refused {
+					t.Errorf("%v: %s", r, got.body)
+				}
+			}
+			g.node.do(&registry.SetRules{Level: registry.JobOptionRules})
+		}
+	})
+}
+
+func TestPingOfAFailureThatAwaitsARetry(t *testing.T) {
+	testIncidents(t, func(t *testing.T, g *guardedServer) {
+		g.node.do(&registry.SetRules{Level: registry.LatestRules})
+		g.ping("grace=1h&await_retry=true&exit=1").is(201)
+		if j := g.job("job"); j.RetryUntil != wallStart+3_600_000 || j.LastRun.Result != wire.RunFailed {
+			t.Errorf("the job is %+v", j)
+		}
+		for _, query := range []string{"exit=2", "exit=3&await_retry=true"} {
+			if gone := into[wire.Gone](g.ping(query).is(200)); gone.Certificate.Reason != "exit code 2" {
+				t.Errorf("%s: %+v", query, gone.Certificate)
+			}
+		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
@@ -27,7 +28,7 @@ func TestEverySignalByEveryMethod(t *testing.T) {
 				{"?create=1", "201 Created", "ok 1"},
 				{"/start" + rid, "200 OK", "running 2"},
 				{"/log", "200 OK", "running 2"},
-				{"/0", "200 OK", "running 3"}, // another run
+				{"/0?rid=another", "200 OK", "ok 3"},
 				{rid, "200 OK", "ok 3"},
 				{"/fail?create=1&unknown=1", "200 OK", "failed 4"},
 				{"/log", "200 OK", "failed 4"},
@@ -182,5 +183,44 @@ func TestPingKeysAreLimited(t *testing.T) {
 		fill("shop", 4000)
 		g.addPingKey(body)
 		g.do("POST", "/v1/ping-keys?ns=lab", body).refuses(wire.CodeQuotaExceeded)
+	})
+}
+
+func TestPingKeyCannotStandInForAnInstance(t *testing.T) {
+	testIncidents(t, func(t *testing.T, g *guardedServer) {
+		url := "/ping/" + g.addPingKey(`{"jobs":["db-*"]}`).Key + "/"
+		g.node.kill("default", "db-1", "")
+		g.node.evaluate()
+		g.node.kill("default", "db-2", "db")
+		g.do("POST", wire.PathExpectations, `{"expectations":[{"subject":{"kind":"instance","name":"db-3"}}]}`).is(200)
+		for _, id := range []string{"db-1", "db-2", "db-3"} {
+			g.do("GET", url+id+"?create=1", "").refuses(wire.CodeNotFound)
+		}
+		g.node.do(&registry.Serve{Term: 1, ClusterID: "c1", Retention: registry.Retention{CertificateMS: 1000}})
+		g.node.pass(time.Minute)
+		g.do("GET", "/v1/leases/db-1", "").is(404) // only its incident is left
+		g.do("GET", url+"db-1?create=1", "").refuses(wire.CodeNotFound)
+		g.do("POST", wire.PathExpectations, `{"expectations":[{"subject":{"kind":"job","name":"db-1"}}]}`).is(200)
+		g.do("GET", url+"db-1", "").is(200)
+	})
+}
+
+func TestPingKeyGivesItsJobsAServiceAndTags(t *testing.T) {
+	testIncidents(t, func(t *testing.T, g *guardedServer) {
+		const body = `{"jobs":["*"],"service":"nas","tags":["storage"]}`
+		g.do("POST", wire.PathPingKeys, body).invalid("service")
+		g.node.do(&registry.SetRules{Level: registry.JobOptionRules})
+		key := g.addPingKey(body)
+		g.ping("service=db").is(201)
+		for id, want := range map[string]string{"new": "nas [storage]", "job": "db [storage]"} {
+			g.do("GET", "/ping/"+key.Key+"/"+id+"/fail?create=1", "")
+			g.node.evaluate()
+			if in := g.incidents("?service=" + strings.Fields(want)[0]).Incidents; len(in) != 1 || fmt.Sprint(in[0].Service, " ", in[0].Failures[0].Tags) != want {
+				t.Errorf("%s: %+v, want %s", id, in, want)
+			}
+		}
+		if key.Service != "nas" || len(key.Tags) != 1 {
+			t.Errorf("the key is shown as %+v", key)
+		}
 	})
 }

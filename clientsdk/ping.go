@@ -28,6 +28,9 @@ type PingOptions struct {
 	TZ          string        // time zone of Schedule, such as Europe/Berlin; UTC for a new job
 	Grace       time.Duration // how late a run may be; wire.DefaultJobGrace for a new job with a Schedule
 	MaxDuration time.Duration // how long a run may take after its start; Grace for a new job
+
+	// AwaitRetry reports a failure only if no retry has succeeded when the grace ends. It applies to this run alone.
+	AwaitRetry bool
 }
 
 // Ping registers or renews the lease of a job that runs now and then, without an epoch. It
@@ -75,6 +78,7 @@ func (o *PingOptions) values() url.Values {
 	set("tz", o.TZ, o.TZ != "")
 	set("grace", o.Grace.String(), o.Grace != 0)
 	set("max_duration", o.MaxDuration.String(), o.MaxDuration != 0)
+	set("await_retry", "true", o.AwaitRetry)
 	set("service", o.Service, o.Service != "")
 	set("address", o.Address, o.Address != "")
 	set("port", strconv.Itoa(o.Port), o.Port != 0)

@@ -66,7 +66,7 @@ api/internal/problem api/internal/backend/backendtest: api/internal/* api/wire r
 api/internal/budget: api/internal/*
 api/internal/params api/internal/metrics: internal/job api/internal/* api/wire registry registry/watch internal/catalog
 api/internal/ticket: api/internal/* api/wire
-api/internal/access api/internal/origin: api/internal/* api/wire registry registry/watch internal/catalog
+api/internal/access api/internal/origin: internal/job api/internal/* api/wire registry registry/watch internal/catalog
 api/internal/conns: api/internal/* api/wire
 api/internal/longlived: api/internal/* api/wire
 api/internal/ops: internal/job api/internal/* api/wire registry registry/watch internal/catalog internal/incident internal/incident/*

@@ -38,7 +38,7 @@ type Token struct {
 	ExpiresAt       int64    // 0: never
 	CreatedBy       string   // id of a token, or ""
 	RevokedAt       int64    // 0: it was not revoked
-	Services        []string // a further binding; empty: all
+	Services        []string // a further binding; empty: all. Of a ping key: the service, and then the tags, for its jobs
 }
 
 // IsBound reports whether the token is bound to namespaces, ids or services.

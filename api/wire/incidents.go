@@ -40,6 +40,7 @@ const (
 const (
 	SourceReceiver    = "receiver"    // a receiver of notifications fails; the kind is SubjectNode
 	SourceCertificate = "certificate" // a checked certificate expires soon; the kind is SubjectInstance
+	SourceJob         = "job"         // a job is overdue, and a registered lease has its id; the kind is SubjectJob
 )
 
 // Subject is what an incident or an expectation is about.
@@ -123,6 +124,12 @@ type Expectation struct {
 	TZ            string `json:"tz,omitempty"`
 	TTLMS         int64  `json:"ttl_ms,omitempty"`
 	MaxDurationMS int64  `json:"max_duration_ms,omitempty"`
+
+	// Only a job has these. They override its pings too.
+	Service string    `json:"service,omitempty"`
+	Tags    *[]string `json:"tags,omitempty"`
+	// AwaitRetry reports a failed run only if no retry has succeeded when the grace ends.
+	AwaitRetry bool `json:"await_retry,omitempty"`
 }
 
 // Timing returns what the expectation of a job says about its runs.

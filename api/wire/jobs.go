@@ -16,6 +16,10 @@ const (
 	MaxRunOutput = 4096
 	// PingKeyPrefix begins the text of a ping key.
 	PingKeyPrefix = "rcp_"
+
+	// RunHeartbeatEvery is the time between two heartbeats of a run. After RunHeartbeatTimeout without one, it is hung.
+	RunHeartbeatEvery   = 10 * time.Second
+	RunHeartbeatTimeout = 40 * time.Second
 )
 
 // The results of a Run.
@@ -24,8 +28,8 @@ const (
 	RunOK      = "ok"
 	RunFailed  = "failed"
 	RunMissed  = "missed"  // stands for all runs that were missed in a row
-	RunHung    = "hung"    // it did not end in time
-	RunUnknown = "unknown" // it has no id, and a later run ended first
+	RunHung    = "hung"    // it did not end in time, or its heartbeats stopped
+	RunUnknown = "unknown" // a later run ended first
 	RunLog     = "log"     // no run, but output that arrived between runs
 )
 
@@ -53,15 +57,17 @@ type Timing struct {
 
 // Job is an id that pings, or is declared to.
 type Job struct {
-	NS      string `json:"ns"`
-	ID      string `json:"id"`
-	Service string `json:"service,omitempty"`
-	State   string `json:"state"` // a failed, hung or late job stays so until a run succeeds
+	NS      string   `json:"ns"`
+	ID      string   `json:"id"`
+	Service string   `json:"service,omitempty"`
+	Tags    []string `json:"tags,omitempty"`
+	State   string   `json:"state"` // a failed, hung or late job stays so until a run succeeds
 	Timing
 	Declared bool `json:"declared,omitempty"`
 
 	DueAt        Time  `json:"due_at,omitempty"`        // of the next run, or of the first one that a late job has missed
 	RunningSince Time  `json:"running_since,omitempty"` // the start of its oldest run in progress
+	RetryUntil   Time  `json:"retry_until,omitempty"`   // a run has failed, which is reported unless a retry starts by then, and succeeds
 	LastRun      *Run  `json:"last_run,omitempty"`      // the latest that succeeded, failed or hung, without its output
 	Runs         []Run `json:"runs,omitempty"`          // newest first; only from GET /v1/jobs/{id}
 }
@@ -94,6 +100,11 @@ type RunReport struct {
 	// Once refuses a start with CodeIDTaken if another run was started with Once for the same time of the
 	// schedule, or if one is in progress. It needs an ID.
 	Once bool `json:"once,omitempty"`
+	// RetryFailed, with Once, grants the run again if it has reported a failure.
+	RetryFailed bool `json:"retry_failed,omitempty"`
+	// Heartbeat says that the run with this ID is in progress, and promises to say so every RunHeartbeatEvery. It
+	// starts a run that is not known.
+	Heartbeat bool `json:"heartbeat,omitempty"`
 	// FiredAt, with Once, is when cron started the job, by the job's clock. With it, a delayed request claims the right run.
 	FiredAt    Time   `json:"fired_at,omitempty"`
 	Host       string `json:"host,omitempty"`
@@ -106,6 +117,10 @@ type NewPingKey struct {
 	Name       string   `json:"name,omitempty"`
 	Jobs       []string `json:"jobs"`                  // ids, or prefixes that end in *
 	KeepOutput bool     `json:"keep_output,omitempty"` // the bodies of its pings are stored
+
+	// The key gives these to the jobs that have none.
+	Service string   `json:"service,omitempty"`
+	Tags    []string `json:"tags,omitempty"`
 }
 
 // PingKey describes a credential for PathPing.

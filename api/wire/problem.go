@@ -55,6 +55,7 @@ type Problem struct {
 	LimitBytes     int64        `json:"limit_bytes,omitempty"`
 	Reason         string       `json:"reason,omitempty"` // why a caller is not admitted, such as ReasonExpiredToken
 	Ban            *Ban         `json:"ban,omitempty"`    // the kick or ban that refuses a ticket
+	Result         string       `json:"result,omitempty"` // of the Run that has the claim, unless it started after RunReport.FiredAt
 }
 
 // Holder describes the lease that holds an id, in the answer to a registration with

@@ -50,7 +50,7 @@ func lastLines(output string) string {
 
 func describeEnd(c *Change, at wire.Time) string {
 	d := &c.Details
-	who, when := describeInstance(c.ID, c.Before.Service, d), at.Time().Format(time.DateTime)+" UTC"
+	who, when := describeInstance(c.ID, c.Before.Service, d), cmp.Or(d.Run.EndedAt, at).Time().Format(time.DateTime)+" UTC"
 	switch {
 	case c.End == Left:
 		return fmt.Sprintf("%s was stopped at %s, just after its return", who, when)
@@ -161,6 +161,8 @@ func (in *Incident) describeOutcome() string {
 		return "has ended"
 	case in.Finding.Source == wire.SourceCertificate:
 		return "was renewed or removed"
+	case in.Finding.Source == wire.SourceJob:
+		return "is no longer blocked"
 	case in.Finding.Source != "":
 		return "has stopped failing"
 	case kind == wire.SubjectService:

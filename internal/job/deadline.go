@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -12,6 +13,8 @@ import (
 
 const (
 	minTTLMS = 1000
+	// earlyMS is how long before the deadline the TTL of a lease may end. The expiry has as much margin.
+	earlyMS = 250
 	// maxDriftMS is how far cluster time, which stands still in an outage, may fall behind a schedule before a
 	// deadline is corrected.
 	maxDriftMS = 60_000
@@ -20,7 +23,12 @@ const (
 	repeatMissMS = 60 * 60_000
 )
 
-func (j *Job) timing() wire.Timing { return effective(*cmp.Or(j.Declared, &wire.Timing{}), j.Own) }
+func (j *Job) timing() wire.Timing {
+	if ttl, grace := wire.DefaultPingTTL.Milliseconds(), wire.DefaultJobGrace.Milliseconds(); j.Keyed && j.Declared == nil && j.Own == (wire.Timing{TTLMS: ttl}) {
+		return wire.Timing{TTLMS: ttl - grace, GraceMS: grace} // as at healthchecks.io
+	}
+	return effective(*cmp.Or(j.Declared, &wire.Timing{}), j.Own)
+}
 
 // retime changes the timing, and creates the job if it does not exist.
 func (j *Job) retime(declared *wire.Timing, own wire.Timing) {
@@ -29,6 +37,9 @@ func (j *Job) retime(declared *wire.Timing, own wire.Timing) {
 	if t := j.timing(); !j.exists || t.Schedule != before.Schedule || t.TZ != before.TZ || t.TTLMS != before.TTLMS {
 		if j.Due += wire.Time(t.TTLMS - before.TTLMS); t.TTLMS == 0 || before.TTLMS == 0 || j.Due <= j.now { // or else the last run still counts
 			j.Due = j.dueAfter(j.now)
+		}
+		if last := j.newest((*run).hasEnded); last != nil && t.Schedule != "" { // it may have been early for the coming run
+			j.Due = max(j.Due, j.dueAfterEarlyRun(last.EndedAt))
 		}
 		j.exists, j.Misses = true, 0
 	}
@@ -87,28 +98,44 @@ func (j *Job) deadline() wire.Time {
 		return 0
 	case running != nil:
 		return j.hangsAt(running)
-	case j.Misses > j.tolerate:
+	case j.Misses > j.declaration.Tolerate:
 		return max(j.Due+j.grace(), j.MissedAt+repeatMissMS)
 	}
 	return j.Due + j.grace()
 }
 
-// arm turns the deadline into cluster time, and into the TTL of the lease.
-func (j *Job) arm() {
-	deadline := j.deadline()
+// arm turns the deadline into cluster time, and makes the lease agree with the record. capMS is its longest TTL.
+func (j *Job) arm(capMS int64) {
+	deadline, l := j.deadline(), j.labels()
 	expires := j.clusterMS + int64(deadline-j.now)
 	behind := j.timing().Schedule != "" && j.Due > j.now && deadline > j.now && j.Expires > expires+maxDriftMS
-	if deadline != j.Deadline || behind {
+	moved := deadline != j.Deadline || behind
+	if moved {
 		j.Deadline, j.Expires, j.TTL = deadline, expires, asTTL(expires-j.clusterMS)
-		if j.Leased && j.ping == nil {
-			j.ping = j.newPing()
-		}
+	}
+	relabeled := l.Service != j.leaseLabels.Service || !slices.Equal(l.Tags, j.leaseLabels.Tags)
+	if j.Leased && j.ping == nil && (moved || relabeled || j.renewAt(capMS) <= j.clusterMS) {
+		j.ping = j.newPing()
 	}
 	if j.ping != nil {
+		j.ping.Service, j.ping.Tags = &l.Service, &l.Tags
 		if j.Leased = !j.ping.Failed && !j.leaves; j.Leased {
-			j.ping.TTL = asTTL(j.Expires - j.clusterMS)
+			j.ping.TTL = asTTL(min(j.Expires-j.clusterMS, capMS))
 		}
 	}
+}
+
+// leaseCap returns the longest TTL of a lease, which must outlast a few sweeps.
+func leaseCap(maxTTL time.Duration) int64 {
+	return max(cmp.Or(maxTTL, wire.MaxPingTTL).Milliseconds(), 4*sweepEveryMS)
+}
+
+// renewAt returns the cluster time at which the lease must be renewed, because it would end before the deadline.
+func (j *Job) renewAt(capMS int64) int64 {
+	if !j.Leased || j.leaseEnds+earlyMS >= j.Expires {
+		return math.MaxInt64
+	}
+	return j.leaseEnds - capMS/2
 }
 
 func asTTL(ms int64) uint32 { return uint32(min(max(ms, minTTLMS), math.MaxUint32)) }
@@ -116,6 +143,7 @@ func asTTL(ms int64) uint32 { return uint32(min(max(ms, minTTLMS), math.MaxUint3
 // giveUp records that the deadline passed at a time, and returns the run that is hung or missed.
 func (j *Job) giveUp(at wire.Time) (found *run) {
 	passed := max(at, j.Deadline) // cluster time has decided, whatever the wall clock says
+	j.RetryUntil = 0
 	for _, r := range j.Runs {
 		if r.isRunning() && j.hangsAt(r) <= passed {
 			j.State, found, r.Result, r.EndedAt = wire.JobHung, r, wire.RunHung, at
@@ -141,15 +169,16 @@ func (j *Job) giveUp(at wire.Time) (found *run) {
 	return found
 }
 
-// expire does for a job without a lease what the expiry of its lease would do.
-func (j *Job) expire() {
-	if j.foreign { // something else runs under its id
-		j.Due, j.Runs = j.dueAfter(j.now), nil
-		return
-	}
-	run := j.giveUp(j.now)
-	j.ping, run.Revision = j.newPing(), j.revision+1
-	j.ping.Failed, j.ping.Reason = true, run.Reason
+// raise reports a bad run by ending the lease as failed. The job need not have a lease.
+func (j *Job) raise(bad *run) {
+	j.ping, j.RetryUntil, bad.Revision = j.newPing(), 0, j.revision+1
+	j.State = map[string]string{wire.RunFailed: wire.JobFailed, wire.RunHung: wire.JobHung, wire.RunMissed: wire.JobLate}[bad.Result]
+	j.ping.Failed, j.ping.Reason = true, bad.Reason
+}
+
+// isDisplaced reports whether the job is overdue, and has no lease to show it because a registration has its id.
+func (j *Job) isDisplaced() bool {
+	return j.recorded && j.foreign && !j.IsPaused() && j.deadline() == j.Deadline && j.Expires <= j.clusterMS
 }
 
 // format returns a time as the job's own clock shows it.

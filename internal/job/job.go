@@ -22,23 +22,26 @@ const (
 
 // basis is the part of the replica that a change of a job depends on.
 type basis struct {
-	stored, expectation string
-	epoch               uint64 // 0 without a live lease
+	stored, expectation, heartbeats string
+	epoch                           uint64 // 0 without a live lease
 }
 
 func readBasis(r *registry.Replica, who registry.Identity) basis {
-	record, expectation := ledger.JobKeys(who)
-	return basis{r.IncidentValue(record), r.IncidentValue(expectation), r.EpochOf(who.NS, who.ID)}
+	record, expectation, heartbeats := ledger.JobKeys(who)
+	return basis{r.IncidentValue(record), r.IncidentValue(expectation), r.IncidentValue(heartbeats), r.EpochOf(who.NS, who.ID)}
 }
 
 // Job is one job at one moment, with the changes that were made to it since. It need not exist.
 type Job struct {
 	record
-	who      registry.Identity
-	basis    basis
-	tolerate int
-	service  string
-	foreign  bool // the id has a lease that is not pinged
+	who         registry.Identity
+	basis       basis
+	declaration wire.Expectation // zero unless it is declared
+	foreign     bool             // the id has a lease that is not pinged
+	isInstance  bool             // see IsInstance
+
+	leaseLabels labels // of the pinged lease, or else of its end record
+	leaseEnds   int64  // cluster time
 
 	now       wire.Time // by the leader's clock
 	clusterMS int64
@@ -57,48 +60,55 @@ func Load(view ledger.View, ns, id string) *Job {
 	j := &Job{who: registry.Identity{NS: ns, ID: id}}
 	var lease registry.Lease
 	var end registry.Certificate
-	var remainingMS int64
 	view(func(r *registry.Replica, mono time.Duration) {
-		j.basis, j.revision, j.service = readBasis(r, j.who), r.Revision(), r.PingedService(ns, id)
+		j.basis, j.revision = readBasis(r, j.who), r.Revision()
 		j.now, j.clusterMS = wire.Time(r.WallNow(mono)), int64(r.ClusterNow(mono))
 		if lease, _ = r.Lease(ns, id); lease.Spec.Pinged {
-			remainingMS = r.Remaining(lease.Slot, mono)
+			j.leaseEnds = j.clusterMS + r.Remaining(lease.Slot, mono)
+		} else if lease.Epoch == 0 {
+			end, _ = r.Certificate(ns, id)
+			lease.Spec, _ = end.Spec()
 		}
-		end, _ = r.Certificate(ns, id)
 	})
-	j.foreign = lease.Epoch != 0 && !lease.Spec.Pinged
+	leased, ended := lease.Epoch != 0 && lease.Spec.Pinged, lease.Epoch == 0 && lease.Spec.Pinged
+	if j.foreign = lease.Epoch != 0 && !leased; lease.Spec.Pinged {
+		j.leaseLabels = labels{lease.Spec.Service, lease.Spec.Tags}
+	}
 	j.record, j.recorded = decode(j.basis.stored)
-	switch spec, _ := end.Spec(); {
+	j.decodeHeartbeats(j.basis.heartbeats)
+	switch {
 	case j.recorded:
 		j.exists = true
-	case lease.Spec.Pinged:
+	case leased:
 		j.infer(lease.TTL, lease.RenewedAt, true)
-		j.Expires = j.clusterMS + remainingMS
-	case spec.Pinged && end.Died() && !j.foreign:
+		j.Expires = j.leaseEnds
+	case ended && end.Died():
 		j.infer(end.TTL, end.RenewedAt, !end.Failed || end.RenewedAt < end.At)
 	default:
 		j.State = wire.JobWaiting
 	}
-	ended := j.Leased && !lease.Spec.Pinged
-	j.Leased = lease.Spec.Pinged
 	var x wire.Expectation
 	declared := j.basis.expectation != "" && json.Unmarshal([]byte(j.basis.expectation), &x) == nil && x.Subject.Kind == wire.SubjectJob
-	j.tolerate = x.Tolerate
+	ended, j.Leased = ended && j.Leased, leased
+	if declared {
+		j.declaration = x
+	}
 	if ended {
 		j.followEnd(&end, declared)
 	}
+	j.Labels = cmp.Or(j.Labels, new(j.leaseLabels))
 	switch {
 	case declared:
-		j.recorded = true
+		j.recorded, j.DeclaredLabels = true, labels{x.Service, *cmp.Or(x.Tags, new([]string))}
 		j.retime(new(x.Timing()), j.Own)
-	case j.foreign:
-		j.forget()
 	case j.Declared != nil && j.Heard: // it is still watched, like any job that has pinged
+		j.Labels, j.DeclaredLabels, j.Keyed = new(j.labels()), labels{}, false
 		j.retime(nil, j.timing())
 	case j.Declared != nil:
 		j.leave()
 		j.forget()
 	}
+	j.isInstance = !j.exists && (j.basis.expectation != "" || end.Died())
 	return j
 }
 
@@ -132,7 +142,9 @@ func (j *Job) followEnd(end *registry.Certificate, declared bool) {
 	j.Deadline = 0 // so that arm computes Expires again
 }
 
-func (j *Job) forget() { j.record, j.exists, j.recorded = record{State: wire.JobWaiting}, false, false }
+func (j *Job) forget() {
+	j.record, j.exists, j.recorded = record{State: wire.JobWaiting, Labels: new(j.leaseLabels)}, false, false
+}
 
 // leave ends the lease cleanly, and with it the job's incident.
 func (j *Job) leave() {
@@ -153,6 +165,12 @@ func (j *Job) inTrouble() bool {
 // Exists reports whether the job has pinged or is declared, and was not retired since.
 func (j *Job) Exists() bool { return j.exists }
 
+// IsInstance reports whether the id is no job, but an instance or a machine that is expected or has died.
+func (j *Job) IsInstance() bool { return j.isInstance }
+
+// Service returns the service of the job. If there is no job, it is the service that a ping would inherit.
+func (j *Job) Service() string { return j.labels().Service }
+
 // IsPlain reports whether the job has no record, and needs none.
 func (j *Job) IsPlain() bool { return !j.recorded && j.basis.stored == "" }
 
@@ -162,7 +180,7 @@ func (j *Job) IsPaused() bool { return j.State == wire.JobPaused }
 // Pause stops watching the job until Resume.
 func (j *Job) Pause() {
 	j.leave()
-	j.recorded, j.State = true, wire.JobPaused
+	j.recorded, j.State, j.RetryUntil = true, wire.JobPaused, 0
 }
 
 // Resume waits for the next run of a paused job.
@@ -185,11 +203,12 @@ func (j *Job) Retire() {
 	j.undeclare = true
 }
 
-// Command returns the command that commits the changes, or nil if there are none. Call it once.
-func (j *Job) Command() *registry.WriteJob {
-	key, expectation := ledger.JobKeys(j.who)
+// Command returns the command that commits the changes, or nil if there are none. Call it once. maxTTL
+// caps the TTL of the lease.
+func (j *Job) Command(maxTTL time.Duration) *registry.WriteJob {
+	key, expectation, heartbeats := ledger.JobKeys(j.who)
 	c := &registry.WriteJob{Write: registry.WriteIncidents{
-		If:    []registry.IncidentRecord{{Key: key, Value: j.basis.stored}, {Key: expectation, Value: j.basis.expectation}},
+		If:    []registry.IncidentRecord{{Key: heartbeats, Value: j.basis.heartbeats}},
 		Limit: MaxJobs, LimitPerNS: MaxJobsPerNS,
 	}}
 	if j.Declared != nil {
@@ -197,17 +216,26 @@ func (j *Job) Command() *registry.WriteJob {
 	}
 	value := ""
 	if j.recorded {
-		j.arm()
+		j.arm(leaseCap(maxTTL))
 		j.trim()
 		value = j.encode()
 	}
+	if value != j.basis.stored || j.recorded && j.ping != nil {
+		c.IfEpoch = &j.basis.epoch
+	}
 	if value != j.basis.stored {
-		c.IfEpoch, c.Write.Records = &j.basis.epoch, []registry.IncidentRecord{{Key: key, Value: value}}
+		c.Write.Records = []registry.IncidentRecord{{Key: key, Value: value}}
 	}
 	if j.undeclare {
 		c.Write.Records = append(c.Write.Records, registry.IncidentRecord{Key: expectation})
 	}
 	c.Ping, c.Pings, c.Leaves = *cmp.Or(j.ping, j.newPing()), j.ping != nil, j.leaves
+	if c.Pings || c.Write.Records != nil { // or else it is a heartbeat, which stays small
+		c.Write.If = append(c.Write.If, registry.IncidentRecord{Key: key, Value: j.basis.stored}, registry.IncidentRecord{Key: expectation, Value: j.basis.expectation})
+	}
+	if value := j.encodeHeartbeats(); value != j.basis.heartbeats {
+		c.Write.Records = append(c.Write.Records, registry.IncidentRecord{Key: heartbeats, Value: value})
+	}
 	if !c.Pings && c.Write.Records == nil {
 		return nil
 	}

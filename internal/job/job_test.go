@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
@@ -33,7 +34,7 @@ func (r *replica) plan(t testing.TB, id string, report Report) registry.Command 
 	if err := j.Report(report, wire.MaxPingTTL); err != nil {
 		t.Fatal(err)
 	}
-	return j.Command()
+	return j.Command(0)
 }
 
 func declare(id string) registry.Command {
@@ -70,6 +71,38 @@ func TestSweeperReportsMoreJobsThanOneSweepTakes(t *testing.T) {
 	}
 }
 
+func TestLeaderRenewsALeaseThatIsCapped(t *testing.T) {
+	const maxTTL = 8 * time.Second
+	r := newReplica()
+	j := Load(r.View, "a", "job")
+	if err := j.Report(Report{Ping: registry.Ping{NS: "a", ID: "job"}, Timing: TimingChange{Schedule: new("@yearly")}}, maxTTL); err != nil {
+		t.Fatal(err)
+	}
+	r.apply(0, j.Command(maxTTL))
+	s := r.sweeper()
+	s.MaxTTL = maxTTL
+	for range 60 {
+		_, err := s.Sweep(t.Context())
+		r.apply(sweepEveryMS, &registry.Check{})
+		if l, _ := r.Replica.Lease("a", "job"); err != nil || l.TTL != 8000 || r.Wall-l.RenewedAt > 6000 || l.Seq > 16 {
+			t.Fatalf("at %d: %+v, %v", r.Wall, l, err)
+		}
+	}
+}
+
+func TestHeartbeatIsSmallAndMakesNoEvent(t *testing.T) {
+	r := newReplica()
+	r.apply(0, r.plan(t, "job", Report{RunReport: wire.RunReport{ID: "a", Start: true, Output: strings.Repeat("x", wire.MaxRunOutput)}}))
+	before := r.Replica.Revision()
+	for range 3 {
+		r.apply(10_000, &registry.Check{})
+		c := r.plan(t, "job", Report{RunReport: wire.RunReport{ID: "a", Start: true, Heartbeat: true}})
+		if size := registry.CommandSize(c); r.apply(0, c).Code != registry.OK || size > 512 || r.Replica.Revision() != before {
+			t.Errorf("%d bytes, and %d events", size, r.Replica.Revision()-before)
+		}
+	}
+}
+
 // BenchmarkFullNamespace has MaxJobsPerNS jobs, each with all its runs and their output.
 func BenchmarkFullNamespace(b *testing.B) {
 	r := newReplica()
@@ -80,7 +113,7 @@ func BenchmarkFullNamespace(b *testing.B) {
 	}
 	full := Load(r.View, "a", "0").basis.stored
 	for i := 1; i < MaxJobsPerNS; i++ {
-		key, _ := ledger.JobKeys(registry.Identity{NS: "a", ID: strconv.Itoa(i)})
+		key, _, _ := ledger.JobKeys(registry.Identity{NS: "a", ID: strconv.Itoa(i)})
 		write := registry.WriteIncidents{Records: []registry.IncidentRecord{{Key: key, Value: full}}}
 		r.apply(0, &registry.WriteJob{Write: write, Ping: registry.Ping{NS: "a", ID: key.Name, TTL: 1e9}, Pings: true})
 	}

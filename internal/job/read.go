@@ -24,14 +24,19 @@ func (j *Job) RunOf(end *registry.Certificate) wire.Run {
 
 // Wire returns the job as the API shows it.
 func (j *Job) Wire(withRuns bool) wire.Job {
-	w := wire.Job{NS: j.who.NS, ID: j.who.ID, Service: j.service, State: j.State, Timing: j.timing(), Declared: j.Declared != nil}
+	w := wire.Job{
+		NS: j.who.NS, ID: j.who.ID, Service: j.Service(), Tags: j.labels().Tags, State: j.State, Timing: j.timing(), Declared: j.Declared != nil, RetryUntil: j.RetryUntil,
+	}
+	if j.isDisplaced() && !j.inTrouble() {
+		w.State = wire.JobLate
+	}
 	if missed := j.newest(func(r *run) bool { return r.Result == wire.RunMissed }); missed != nil && j.State == wire.JobLate {
 		w.DueAt = missed.StartedAt
 	} else if !j.IsPaused() {
 		w.DueAt = j.Due
 	}
 	if running := j.oldestRunning(); running != nil {
-		if w.RunningSince = running.StartedAt; !j.inTrouble() && !j.IsPaused() {
+		if w.RunningSince = running.StartedAt; w.State == wire.JobOK || w.State == wire.JobWaiting {
 			w.State = wire.JobRunning
 		}
 	}
@@ -62,14 +67,10 @@ func List(view ledger.View, ns, service, prefix string) []wire.Job {
 	slices.Sort(ids)
 	byState := make([][]wire.Job, len(stateOrder))
 	for _, id := range slices.Compact(ids) {
-		wanted := strings.HasPrefix(id, prefix)
-		if wanted && service != "" {
-			view(func(r *registry.Replica, _ time.Duration) { wanted = r.PingedService(ns, id) == service })
-		}
-		if !wanted {
+		if !strings.HasPrefix(id, prefix) {
 			continue
 		}
-		if j := Load(view, ns, id); j.exists {
+		if j := Load(view, ns, id); j.exists && (service == "" || j.Service() == service) {
 			w := j.Wire(false)
 			rank := max(0, slices.Index(stateOrder, w.State))
 			byState[rank] = append(byState[rank], w)

@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"encoding/json"
 	"regexp"
 	"slices"
@@ -21,6 +22,10 @@ const (
 type record struct {
 	Own      wire.Timing  `json:"own"`                // from its pings
 	Declared *wire.Timing `json:"declared,omitempty"` // from its expectation
+	Keyed    bool         `json:"keyed,omitempty"`    // its first ping came with a ping key
+
+	Labels         *labels `json:"labels,omitempty"` // from its pings; 21cc0280 left them to the lease
+	DeclaredLabels labels  `json:"declared_labels,omitzero"`
 
 	State  string `json:"state"`            // never wire.JobRunning
 	Heard  bool   `json:"heard,omitempty"`  // it has pinged at least once
@@ -35,6 +40,8 @@ type record struct {
 	Expires int64  `json:"expires,omitempty"`
 	TTL     uint32 `json:"ttl,omitempty"`
 
+	RetryUntil wire.Time `json:"retry_until,omitempty"` // a failed attempt is reported then, unless a retry is in progress
+
 	// The latest start with Once has taken all runs of the schedule Claimed that are due before ClaimedUntil.
 	Claimed      string    `json:"claimed,omitempty"`
 	ClaimedUntil wire.Time `json:"claimed_until,omitempty"`
@@ -47,11 +54,36 @@ type run struct {
 	// Revision finds the end record that the run has caused: it is the job's first at or after this revision.
 	Revision    uint64 `json:"revision,omitempty"`
 	OutputBytes int    `json:"output_bytes,omitempty"` // only in the stored form
+
+	GraceEnd wire.Time `json:"grace_end,omitempty"` // until then, its failure awaits a retry
+	// StateBefore is set if it is hung because its heartbeats have stopped. It is the state that the job had.
+	StateBefore string `json:"state_before,omitempty"`
+	heardAt     int64  // the cluster time of its last heartbeat, or 0
+}
+
+// labels say whose job it is.
+type labels struct {
+	Service string   `json:"service,omitempty"`
+	Tags    []string `json:"tags,omitempty"`
+}
+
+// labels returns the job's own labels, overridden by the declared ones.
+func (r *record) labels() labels {
+	l := labels{cmp.Or(r.DeclaredLabels.Service, r.Labels.Service), r.DeclaredLabels.Tags}
+	if len(l.Tags) == 0 {
+		l.Tags = r.Labels.Tags
+	}
+	return l
 }
 
 func (r *run) isRunning() bool { return r.Result == wire.RunRunning }
 
 func (r *run) hasEnded() bool { return r.Result == wire.RunOK || r.Result == wire.RunFailed }
+
+// hasVerdict reports whether the run says something about the health of its job.
+func (r *run) hasVerdict() bool {
+	return r.hasEnded() || r.Result == wire.RunHung || r.Result == wire.RunMissed
+}
 
 func (r *run) onHost() string {
 	if r.Host == "" {

@@ -14,8 +14,6 @@ const (
 	retryMS = 10 * 60_000
 	// restartMS is the same for the start of a run that has no id.
 	restartMS = 30_000
-	// fireSlackMS is how far a job's clock may be behind its scheduler's, which can be on another machine.
-	fireSlackMS = 10_000
 )
 
 // Report is the start, the end or some output of one run.
@@ -25,12 +23,20 @@ type Report struct {
 	Timing TimingChange
 	Log    bool // it only adds output
 	Plain  bool // by itself it gives the job no record
+	Keyed  bool // it came with a ping key
+	// AwaitRetry reports a failure of this run only if no retry has succeeded when the grace ends.
+	AwaitRetry bool
 }
 
 // Report applies a report. Its error is a *wire.Problem. maxTTL limits a changed timing.
 func (j *Job) Report(r Report, maxTTL time.Duration) error {
 	if j.recorded = j.recorded || !r.Plain; !j.recorded || j.foreign { // the registry refuses the ping of a foreign lease
 		j.ping, j.leaves = &r.Ping, false
+		return nil
+	}
+	run := j.runFor(&r)
+	if r.Heartbeat && run != nil { // the parameters of an old run must not undo those of a newer one
+		j.beat(run)
 		return nil
 	}
 	own := r.Timing.applyTo(j.Own, int64(r.Ping.TTL))
@@ -42,9 +48,10 @@ func (j *Job) Report(r Report, maxTTL time.Duration) error {
 			return invalid(field, err.Error())
 		}
 	}
+	j.Keyed, j.Heard = j.Keyed || r.Keyed && !j.Heard, true
 	j.retime(j.Declared, own)
-	j.Heard, j.service = true, *cmp.Or(r.Ping.Service, &j.service)
-	switch run := j.runFor(&r); {
+	j.Labels = &labels{*cmp.Or(r.Ping.Service, &j.Labels.Service), *cmp.Or(r.Ping.Tags, &j.Labels.Tags)}
+	switch {
 	case r.Log:
 		j.log(&r, run)
 	case r.Start:
@@ -65,8 +72,12 @@ func invalid(field, detail string) error {
 func (j *Job) runFor(r *Report) *run {
 	return j.newest(func(known *run) bool {
 		switch {
-		case known.ID != r.ID:
-			return false
+		case known.ID != r.ID: // a report without an id is about the run in progress, unless that one speaks for itself
+			return r.ID == "" && !r.Start && known.isRunning() && known.heardAt == 0
+		case r.Heartbeat:
+			return true
+		case known.Result == wire.RunUnknown:
+			return r.ID != "" && !r.Start
 		case known.isRunning():
 			return r.ID != "" || !r.Start || j.now-known.StartedAt < restartMS
 		case known.Result == wire.RunHung:
@@ -95,46 +106,22 @@ func (j *Job) start(r *Report, known *run) error {
 		return nil
 	}
 	if r.Once {
-		if err := j.claim(r.FiredAt); err != nil {
+		if err := j.claim(r.FiredAt, r.RetryFailed && known == nil); err != nil {
 			return err
 		}
 	}
-	if j.Misses = 0; j.runLimit() > 0 || !j.Leased && j.oldestRunning() == nil {
-		j.Due = j.dueAfterRun(j.now)
+	idle, run := j.oldestRunning() == nil, j.add(wire.Run{ID: r.ID, Result: wire.RunRunning, Host: r.Host, StartedAt: j.now})
+	if run.addOutput(r.Output); r.Heartbeat { // its start was lost
+		run.StartedAt, run.heardAt = j.now-wire.Time(r.DurationMS), j.clusterMS
 	}
-	j.add(wire.Run{ID: r.ID, Result: wire.RunRunning, Host: r.Host, StartedAt: j.now}).addOutput(r.Output)
+	j.allowRetry(r, run, run.StartedAt)
+	if j.Misses = 0; j.runLimit() > 0 || !j.Leased && idle {
+		j.Due = j.dueAfterRun(run.StartedAt)
+	}
 	if !j.inTrouble() && !j.IsPaused() { // a start is no recovery
 		j.ping, j.leaves = &r.Ping, false
 	}
 	return nil
-}
-
-// claim takes the run that cron fired at a time, or with 0 the current run, unless another machine has it
-// or is still at work. It prefers the job's own schedule, so that a declaration cannot stop runs.
-func (j *Job) claim(firedAt wire.Time) error {
-	t := j.timing()
-	if j.Own.Schedule != "" {
-		t.Schedule, t.TZ = j.Own.Schedule, cmp.Or(j.Own.TZ, t.TZ)
-	}
-	s := scheduleOf(t)
-	if s == nil {
-		return invalid("once", "the job needs a schedule, which says what counts as the same run")
-	}
-	at := s.onTime(j.now.Time())
-	if firedAt != 0 {
-		at = min(firedAt+fireSlackMS, j.now+wire.Time(maxEarly.Milliseconds())).Time()
-	}
-	until := wire.Time(s.next(at).UnixMilli())
-	taken := until == j.ClaimedUntil || t.Schedule == j.Claimed && at.Before(j.ClaimedUntil.Time())
-	if !taken && j.newest(func(r *run) bool { return r.isRunning() && j.hangsAt(r) > j.now }) == nil {
-		j.Claimed, j.ClaimedUntil = t.Schedule, until
-		return nil
-	}
-	detail := j.who.ID + " was already started"
-	if other := j.newest(func(r *run) bool { return r.ID != "" && r.StartedAt != 0 }); other != nil {
-		detail += " at " + j.format(other.StartedAt) + other.onHost()
-	}
-	return wire.NewProblem(wire.CodeIDTaken, detail)
 }
 
 func (j *Job) end(r *Report, run *run) {
@@ -148,11 +135,13 @@ func (j *Job) end(r *Report, run *run) {
 	reported := r.ID != "" && r.Ping.Failed && run != nil && run.Result == wire.RunHung && j.State == wire.JobHung
 	if run == nil || run.hasEnded() && run.Result != result {
 		run = j.add(wire.Run{ID: r.ID, Host: r.Host})
+		j.allowRetry(r, run, j.now-wire.Time(r.DurationMS))
 		if j.Due = j.dueAfterRun(j.now - wire.Time(r.DurationMS)); r.DurationMS > 0 {
 			run.StartedAt = j.now - wire.Time(r.DurationMS)
 		}
 	}
 	if !run.hasEnded() && run.StartedAt != 0 {
+		j.allowRetry(r, run, run.StartedAt)
 		run.DurationMS = cmp.Or(r.DurationMS, max(1, int64(j.now-run.StartedAt)))
 		run.StartedAt = min(run.StartedAt, j.now-wire.Time(run.DurationMS)) // the start may have been delayed
 	}
@@ -161,7 +150,7 @@ func (j *Job) end(r *Report, run *run) {
 		run.addOutput(r.Output)
 	}
 	for _, earlier := range j.Runs[slices.Index(j.Runs, run):] {
-		if earlier.isRunning() && (earlier.ID == "" || j.runLimit() == 0) {
+		if earlier.isRunning() { // it was probably killed; if not, its heartbeat or its result corrects this
 			earlier.Result = wire.RunUnknown
 		}
 	}
@@ -170,7 +159,13 @@ func (j *Job) end(r *Report, run *run) {
 		j.State = state
 		return
 	}
-	j.ping = &r.Ping
+	if r.Ping.Failed && !j.IsPaused() && j.awaitsRetry(run) {
+		if r.Ping.Failed, r.Ping.Reason = false, ""; !j.inTrouble() {
+			j.ping = &r.Ping
+		}
+		return
+	}
+	j.ping, j.RetryUntil = &r.Ping, 0
 	if j.leaves = j.IsPaused(); j.leaves {
 		r.Ping.Failed, r.Ping.Reason = false, ""
 	} else if j.State = state; r.Ping.Failed {

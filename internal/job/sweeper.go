@@ -4,11 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"runtime"
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -19,20 +19,26 @@ const (
 	maxSwept     = 128 // jobs that one sweep commits, side by side
 )
 
-// Sweeper works for one term of a leader. It stores new declarations and the expiries of leases, and
-// reports the missed and hung runs of jobs that have no lease to expire. Its times are cluster time.
+// Sweeper works for one term of a leader. It stores new declarations and the expiries of leases, renews capped
+// leases, and reports the bad runs that no expiry reports. Its times are cluster time.
 type Sweeper struct {
 	View   ledger.View
 	Commit func(context.Context, registry.Command) (registry.Result, error)
+	MaxTTL time.Duration // of leases; wire.MaxPingTTL if it is 0
+
+	// Displaced has the overdue jobs whose ids a registration has taken, as of the last complete sweep.
+	Displaced []wire.Job
 
 	since, next int64 // of the first and the next sweep
+	resumed     int64 // after the last stall
 	known       map[registry.Identity]swept
 }
 
 // swept says until when a job needs nothing, unless its basis changes.
 type swept struct {
 	basis
-	until int64
+	until     int64
+	displaced *wire.Job
 }
 
 // Sweep commits what is due, and returns how many jobs it has tried to commit.
@@ -40,13 +46,15 @@ func (s *Sweeper) Sweep(ctx context.Context) (int, error) {
 	var now int64
 	s.View(func(r *registry.Replica, mono time.Duration) { now = int64(r.ClusterNow(mono)) })
 	if s.known == nil || now < s.next-sweepEveryMS { // a restore takes cluster time back
-		s.since, s.known = now, nil
+		s.since, s.resumed, s.known = now, now, nil
 	} else if now < s.next {
 		return 0, nil
+	} else if now > s.next+sweepRetryMS {
+		s.resumed = now
 	}
-	commands := s.collect(now)
-	if len(commands) < maxSwept {
-		s.next = now + sweepEveryMS
+	commands, displaced := s.collect(now)
+	if s.next = now; len(commands) < maxSwept {
+		s.next, s.Displaced = now+sweepEveryMS, displaced
 	}
 	errs := make([]error, len(commands))
 	var commits sync.WaitGroup
@@ -62,7 +70,7 @@ func (s *Sweeper) Sweep(ctx context.Context) (int, error) {
 	return len(commands), cmp.Or(errs...)
 }
 
-func (s *Sweeper) collect(now int64) (commands []*registry.WriteJob) {
+func (s *Sweeper) collect(now int64) (commands []*registry.WriteJob, displaced []wire.Job) {
 	known := make(map[registry.Identity]swept, len(s.known))
 	for _, who := range ledger.JobIDs(s.View) {
 		if _, done := known[who]; done {
@@ -71,21 +79,43 @@ func (s *Sweeper) collect(now int64) (commands []*registry.WriteJob) {
 		var current basis
 		s.View(func(r *registry.Replica, _ time.Duration) { current = readBasis(r, who) })
 		last := s.known[who]
-		if known[who] = last; last.basis == current && now < last.until || len(commands) == maxSwept {
-			continue
-		}
-		j, until := Load(s.View, who.NS, who.ID), int64(math.MaxInt64)
-		if j.recorded && !j.Leased && !j.IsPaused() && j.deadline() == j.Deadline {
-			if until = int64(registry.PingExpiry(registry.LeaseTime(j.Expires), registry.LeaseTime(s.since), j.TTL)); until <= now {
-				j.expire()
+		if (last.basis != current || now >= last.until) && len(commands) < maxSwept {
+			j := Load(s.View, who.NS, who.ID)
+			if last = (swept{basis: j.basis, until: s.examine(j)}); j.isDisplaced() {
+				last.displaced = new(j.Wire(false))
 			}
+			if c := j.Command(s.MaxTTL); c != nil {
+				commands, last.until = append(commands, c), now+min(sweepRetryMS, leaseCap(s.MaxTTL)/4)
+			}
+			runtime.Gosched() // renewals go first
 		}
-		if c := j.Command(); c != nil {
-			commands, until = append(commands, c), now+sweepRetryMS
+		if known[who] = last; last.displaced != nil {
+			displaced = append(displaced, *last.displaced)
 		}
-		known[who] = swept{j.basis, until}
-		runtime.Gosched() // renewals go first
 	}
 	s.known = known
-	return commands
+	return commands, displaced
+}
+
+// examine reports the bad runs of a job, and returns until when it needs nothing else.
+func (s *Sweeper) examine(j *Job) (until int64) {
+	until = j.renewAt(leaseCap(s.MaxTTL))
+	hasPassed := func(deadline, since int64, ttl uint32) bool { // like a pinged lease, a job gets some time after a failover
+		at := int64(registry.PingExpiry(registry.LeaseTime(deadline), registry.LeaseTime(since), ttl))
+		if at > j.clusterMS {
+			until = min(until, at)
+		}
+		return at <= j.clusterMS
+	}
+	if j.foreign || !j.recorded {
+		hasPassed(j.Expires, 0, 0) // it may be displaced from then on
+		return until
+	}
+	timeout := wire.RunHeartbeatTimeout.Milliseconds()
+	j.giveUpSilent(func(heardAt int64) bool { return hasPassed(heardAt+timeout, s.resumed, asTTL(timeout)) })
+	j.giveUpRetry(func(at int64) bool { return hasPassed(at, s.since, asTTL(int64(j.grace()))) })
+	if j.ping == nil && !j.Leased && !j.IsPaused() && j.deadline() == j.Deadline && hasPassed(j.Expires, s.since, j.TTL) {
+		j.raise(j.giveUp(j.now))
+	}
+	return until
 }

@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -124,39 +126,46 @@ func (g *Guard) AuthorizeEviction(ctx context.Context, who Caller, ns, id string
 	return g.authorizeHolder(who, PermissionEvict, ns, id)
 }
 
-// authorizeHolder checks the service of the live lease of an id. The replica must have caught up.
+// authorizeHolder checks the service of the live lease of an id, or else of its job. The replica must have caught up.
 func (g *Guard) authorizeHolder(who Caller, permission, ns, id string) error {
 	var l registry.Lease
-	g.node.View(func(r *registry.Replica, _ time.Duration) { l, _ = r.Lease(ns, id) })
+	if g.node.View(func(r *registry.Replica, _ time.Duration) { l, _ = r.Lease(ns, id) }); l.Epoch == 0 || l.Spec.Pinged {
+		if j := job.Load(g.node.View, ns, id); j.Exists() {
+			l.Spec.Service = j.Service()
+		}
+	}
 	return g.AuthorizeService(who, permission, ns, id, l.Spec.Service)
 }
 
-// AuthorizeTakeovers refuses registrations that would take over a lease in a foreign service.
-func (g *Guard) AuthorizeTakeovers(ctx context.Context, who Caller, grants ...registry.Grant) error {
-	if !who.BoundToServices() || !slices.ContainsFunc(grants, func(c registry.Grant) bool { return !c.IfAbsent }) {
+// AuthorizeTakeovers refuses registrations that would take over a lease or the id of a job in a foreign service.
+func (g *Guard) AuthorizeTakeovers(ctx context.Context, who Caller, grants ...registry.Grant) (err error) {
+	if !who.BoundToServices() {
 		return nil
 	}
-	err := g.catchUp(ctx)
+	if slices.ContainsFunc(grants, func(c registry.Grant) bool { return !c.IfAbsent }) {
+		err = g.catchUp(ctx)
+	}
 	for i := 0; err == nil && i < len(grants); i++ {
-		err = g.authorizeHolder(who, PermissionRegister, grants[i].NS, grants[i].ID)
+		c, taken := &grants[i], false // the registry refuses it
+		if g.node.View(func(r *registry.Replica, _ time.Duration) { taken = c.IfAbsent && r.EpochOf(c.NS, c.ID) != 0 }); !taken {
+			err = g.authorizeHolder(who, PermissionRegister, c.NS, c.ID)
+		}
 	}
 	return err
 }
 
-// AuthorizePing refuses a ping that names a foreign service, would keep one, or would replace a lease
-// in one. It makes the ping name the service that it has checked, which another request could change
-// before the ping is applied.
-func (g *Guard) AuthorizePing(ctx context.Context, who Caller, c *registry.Ping) error {
+// AuthorizePing refuses a ping that names a foreign service, would keep one, or is for a job or a lease in one.
+// The replica must have caught up. A job without a record gets a ping that names the checked service, which another
+// request could change before the ping is applied.
+func (g *Guard) AuthorizePing(who Caller, c *registry.Ping, j *job.Job) error {
 	if !who.BoundToServices() {
 		return nil
 	}
-	if err := g.catchUp(ctx); err != nil {
-		return err
+	service := cmp.Or(c.Service, new(j.Service()))
+	if j.IsPlain() {
+		c.Service = service
 	}
-	if c.Service == nil {
-		g.node.View(func(r *registry.Replica, _ time.Duration) { c.Service = new(r.PingedService(c.NS, c.ID)) })
-	}
-	if err := g.AuthorizeService(who, PermissionRegister, c.NS, c.ID, *c.Service); err != nil {
+	if err := g.AuthorizeService(who, PermissionRegister, c.NS, c.ID, *service); err != nil {
 		return err
 	}
 	return g.authorizeHolder(who, PermissionRegister, c.NS, c.ID)

@@ -18,10 +18,18 @@ import (
 // PingLease commits a ping, and returns the lease as a read would show it: a wire.Lease, or after
 // a failure and for a paused job a wire.Gone. created is true if the ping made the id alive.
 func (s *Service) PingLease(ctx context.Context, who access.Caller, r job.Report) (lease any, created bool, err error) {
-	r.Plain = r.Timing == job.TimingChange{}
+	r.Plain = r.Timing == job.TimingChange{} && !r.AwaitRetry
 	_, result, err := s.ReportRun(ctx, who, r)
 	if err != nil {
 		return nil, false, err
+	}
+	if result.Lease == nil && result.Certificate == nil { // a job that is down awaits a retry
+		result.Certificate = &registry.Certificate{NS: r.Ping.NS, ID: r.Ping.ID, Cause: registry.CauseLeft, Failed: true}
+		s.Node.View(func(replica *registry.Replica, _ time.Duration) {
+			if last, kept := replica.Certificate(r.Ping.NS, r.Ping.ID); kept {
+				result.Certificate = &last
+			}
+		})
 	}
 	if result.Lease == nil {
 		return render.Gone(result.Certificate), false, nil
@@ -35,33 +43,34 @@ func (s *Service) PingLease(ctx context.Context, who access.Caller, r job.Report
 
 // ReportRun commits what a job says about a run.
 func (s *Service) ReportRun(ctx context.Context, who access.Caller, r job.Report) (*job.Job, registry.Result, error) {
-	level, feature := uint32(registry.JobRules), "schedule"
-	if r.Plain {
-		level, feature = registry.PingRules, "ping"
-	} else if r.Timing.Schedule == nil {
-		feature = "run"
-	}
+	level, feature := params.RulesOfReport(&r)
 	if err := s.RequireRules(ctx, level, feature); err != nil {
 		return nil, registry.Result{}, err
 	}
-	if err := s.Access.AuthorizePing(ctx, who, &r.Ping); err != nil {
-		return nil, registry.Result{}, err
-	}
-	return s.ChangeJob(ctx, who, r.Ping.NS, r.Ping.ID, func(j *job.Job) error { return j.Report(r, s.Limits.MaxPingTTL) })
+	return s.ChangeJob(ctx, who, r.Ping.NS, r.Ping.ID, func(j *job.Job) error {
+		r := r
+		if err := s.Access.AuthorizePing(who, &r.Ping, j); err != nil {
+			return err
+		}
+		return j.Report(r, s.Limits.MaxPingTTL)
+	})
 }
 
 // ChangeJob commits a change of a job. It starts over when another write was first, until ctx ends.
 func (s *Service) ChangeJob(ctx context.Context, who access.Caller, ns, id string, change func(*job.Job) error) (*job.Job, registry.Result, error) {
 	for caughtUp := false; ctx.Err() == nil; caughtUp = true {
 		j := job.Load(s.Node.View, ns, id)
-		err := change(j)
-		if !caughtUp && (err != nil || !j.IsPlain()) { // a refusal and a deadline need the present
+		var err error
+		if caughtUp || !who.BoundToServices() {
+			err = change(j)
+		}
+		if !caughtUp && (err != nil || !j.IsPlain() || who.BoundToServices()) { // a refusal, a deadline and a permission need the present
 			if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {
 				return nil, registry.Result{}, err
 			}
 			continue
 		}
-		c := j.Command()
+		c := j.Command(s.Limits.MaxPingTTL)
 		if err != nil || c == nil {
 			return j, registry.Result{}, err
 		}

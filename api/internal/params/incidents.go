@@ -195,9 +195,6 @@ func (f *Members) Declaration(ns string, limit int, limits backend.Limits) (d wi
 	d = wire.Declaration{Expectations: make([]wire.Expectation, len(v.List)), Prune: prune.Text == "true"}
 	seen := make(map[wire.Subject]bool, len(v.List))
 	for i, item := range v.List {
-		if f.Problem != nil { // it takes milliseconds to find that a schedule never fires
-			break
-		}
 		f.nested(fmt.Sprintf("%s[%d]", Expectations, i), item, func(inner *Members) {
 			x := inner.expectation(ns)
 			inner.timing(&x, limits)

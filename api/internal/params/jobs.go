@@ -20,6 +20,9 @@ const (
 	// a token at the cut is still recognized.
 	MaxReadOutput = 2 * wire.MaxRunOutput
 
+	heartbeat   = "heartbeat"
+	retryFailed = "retry_failed"
+
 	maxSchedule = 256
 	maxRunID    = 64
 	maxHost     = 64
@@ -68,7 +71,8 @@ func RunOutput(text string) string {
 
 // RunReport takes the members of a wire.RunReport. failed is the outcome in the query.
 func (f *Members) RunReport(failed bool) wire.RunReport {
-	r := wire.RunReport{Start: f.flag("start"), Once: f.flag("once")}
+	r := wire.RunReport{Once: f.flag("once"), RetryFailed: f.flag(retryFailed), Heartbeat: f.flag(heartbeat)}
+	r.Start = f.flag("start") || r.Heartbeat
 	r.ID, _ = f.Text(ID, isRunID)
 	output, _ := f.Text("output", IsAnything)
 	host, _ := f.Text("host", IsAnything)
@@ -83,10 +87,41 @@ func (f *Members) RunReport(failed bool) wire.RunReport {
 	switch {
 	case r.Once && (!r.Start || r.ID == ""):
 		f.Fail("once", "needs start, and an id by which a retry is recognized")
+	case r.RetryFailed && !r.Once:
+		f.Fail(retryFailed, "needs once; without that, nothing keeps a retry from running")
+	case r.Heartbeat && (r.ID == "" || r.Once || failed):
+		f.Fail(heartbeat, "needs the id of its run, and excludes once, exit and failed")
 	case r.Start && failed:
 		f.Fail("start", "a run fails at its end: leave out start, or exit and failed")
 	}
 	return r
+}
+
+// RulesOfReport returns the rules level that a report needs, and the parameter that needs it.
+func RulesOfReport(r *job.Report) (level uint32, name string) {
+	switch {
+	case r.Plain:
+		return registry.PingRules, "ping"
+	case r.Heartbeat:
+		return registry.JobOptionRules, heartbeat
+	case r.AwaitRetry:
+		return registry.JobOptionRules, jobAwaitRetry
+	case r.Timing.Schedule == nil:
+		return registry.JobRules, "run"
+	case job.IsNewForm(*r.Timing.Schedule):
+		return registry.JobOptionRules, jobSchedule
+	}
+	return registry.JobRules, jobSchedule
+}
+
+// RulesOfDeclaration returns the same for expectations.
+func RulesOfDeclaration(list []wire.Expectation) (level uint32, name string) {
+	for _, x := range list {
+		if x.Service != "" || x.Tags != nil || x.AwaitRetry || job.IsNewForm(x.Schedule) {
+			return registry.JobOptionRules, "the declaration of " + x.Subject.Name
+		}
+	}
+	return registry.IncidentRules, "expect"
 }
 
 // timing takes the members of an expectation that only a job has.
@@ -98,13 +133,16 @@ func (f *Members) timing(x *wire.Expectation, limits backend.Limits) {
 	schedule, _ := f.Text(jobSchedule, isTimingText)
 	x.TZ, _ = f.Text(jobTZ, isTimingText)
 	x.Schedule, x.TTLMS, x.MaxDurationMS = singleSpaced(schedule), span("ttl_ms"), span("max_duration_ms")
+	x.Service, _ = f.Text(Service, IsService)
+	tags, _ := f.tags("tags")
+	x.Tags, x.AwaitRetry = optional(tags, len(tags) > 0), f.flag(jobAwaitRetry)
 	if x.Subject.Kind == wire.SubjectJob {
 		if field, err := job.CheckTiming(x.Timing(), limits.MaxPingTTL, time.Now()); err != nil {
 			f.Fail(field, "%v", err)
 		}
 		x.TZ = cmp.Or(job.ZoneOf(x.Schedule), x.TZ)
-	} else if x.Timing() != (wire.Timing{GraceMS: x.GraceMS}) {
-		f.Fail(Subject, "only a job has a schedule, a time zone, a TTL or a longest duration")
+	} else if x.Timing() != (wire.Timing{GraceMS: x.GraceMS}) || x.Service != "" || x.Tags != nil || x.AwaitRetry {
+		f.Fail(Subject, "only a job has a schedule, a time zone, a TTL, a longest duration, a service, tags or retries")
 	}
 }
 
@@ -117,12 +155,16 @@ func (f *Members) NewPingKey(ns string) registry.Token {
 	if f.flag("keep_output") {
 		t.Role = registry.PingOutputRole
 	}
+	service, _ := f.Text(Service, IsService)
+	if tags, _ := f.tags("tags"); service != "" || len(tags) > 0 {
+		t.Services = append([]string{service}, tags...)
+	}
 	return t
 }
 
 // KeyedPing reads a ping in the form of healthchecks.io. signal is the part of the path after the job.
 func (q *Query) KeyedPing(ns, id, signal string, limits backend.Limits) (r job.Report, create bool) {
-	r.Ping, r.ID = *new(Query).Ping(ns, id, limits), q.Text("rid", isRunID)
+	r.Ping, r.ID, r.Keyed = *new(Query).Ping(ns, id, limits), q.Text("rid", isRunID), true
 	switch signal {
 	case "", "start", "log", "fail":
 		r.Start, r.Log, r.Ping.Failed = signal == "start", signal == "log", signal == "fail"

@@ -29,10 +29,11 @@ const (
 	jobTZ          = "tz"
 	jobGrace       = "grace"
 	jobMaxDuration = "max_duration"
+	jobAwaitRetry  = "await_retry"
 )
 
 // OfPing lists the query parameters that Query.Report reads.
-var OfPing = []string{pingTTL, Service, pingAddress, pingPort, Tag, Meta, Failed, Reason, pingExit, jobSchedule, jobTZ, jobGrace, jobMaxDuration}
+var OfPing = []string{pingTTL, Service, pingAddress, pingPort, Tag, Meta, Failed, Reason, pingExit, jobSchedule, jobTZ, jobGrace, jobMaxDuration, jobAwaitRetry}
 
 // Report reads the parameters of a ping, with those of the job's timing.
 func (q *Query) Report(ns, id string, limits backend.Limits) job.Report {
@@ -42,7 +43,7 @@ func (q *Query) Report(ns, id string, limits backend.Limits) job.Report {
 		}
 		return new(int64(q.pingDuration(name, limits)))
 	}
-	r := job.Report{Ping: *q.Ping(ns, id, limits), Timing: job.TimingChange{
+	r := job.Report{Ping: *q.Ping(ns, id, limits), AwaitRetry: q.Values.Get(jobAwaitRetry) != "false" && q.Yes(jobAwaitRetry), Timing: job.TimingChange{
 		Schedule: optional(singleSpaced(q.Text(jobSchedule, isTimingText)), q.Values.Has(jobSchedule)),
 		TZ:       optional(q.Text(jobTZ, isTimingText), q.Values.Has(jobTZ)),
 		GraceMS:  span(jobGrace), MaxDurationMS: span(jobMaxDuration),

@@ -3,6 +3,7 @@ package rest
 import (
 	"context"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/rollcall/rollcall/api/internal/access"
@@ -24,11 +25,12 @@ func (s *Incidents) PostExpectations(ctx context.Context, r *exchange.Request) (
 	}
 	f := r.Members()
 	d := f.Declaration(r.NS, ledger.MaxExpectationsPerNS, s.Limits)
-	stored, err := s.beginWrite(ctx, r, f.Done(), "expect")
+	level, feature := params.RulesOfDeclaration(d.Expectations)
+	err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, f.Done(), level, feature)
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	before, others := expectationsOf(stored, r.NS), map[wire.Subject]wire.Expectation{}
+	before, others := expectationsOf(s.Incidents.Stored(), r.NS), map[wire.Subject]wire.Expectation{}
 	for _, x := range before {
 		others[params.StoredSubject(x.Subject)] = x
 	}
@@ -37,7 +39,7 @@ func (s *Incidents) PostExpectations(ctx context.Context, r *exchange.Request) (
 	for i := range d.Expectations {
 		x := &d.Expectations[i]
 		key := params.StoredSubject(x.Subject)
-		if x.CreatedAt = others[key].CreatedAt; *x != others[key] {
+		if x.CreatedAt = others[key].CreatedAt; !reflect.DeepEqual(*x, others[key]) {
 			x.CreatedAt, changed = now, append(changed, x.Subject)
 		}
 		delete(others, key)

@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -48,14 +49,20 @@ func (s *PingKeys) Ping(ctx context.Context, r *exchange.Request) (exchange.Resp
 	response := exchange.Response{Media: "text/plain; charset=utf-8"}
 	_, _, err = s.ChangeJob(ctx, r.Caller, r.NS, r.ID, func(j *job.Job) error {
 		response.Status = exchange.GrantStatus(create && !j.Exists())
-		report := report
 		switch {
 		case j.Exists():
 		case !create && !slices.Contains(key.IDs, r.ID):
 			return noJob(r, "declare it with rollcall expect job, or add ?create=1")
-		case int64(report.Ping.DefaultTTL) == wire.DefaultPingTTL.Milliseconds(): // as at healthchecks.io, its last hour is the grace
-			grace := wire.DefaultJobGrace.Milliseconds()
-			report.Ping.TTL, report.Timing.GraceMS = report.Ping.DefaultTTL-uint32(grace), &grace
+		case j.IsInstance() || s.hasIncident(r.NS, r.ID):
+			return noJob(r, "the id belongs to an instance or a machine; ping another id, or declare this one with rollcall expect job")
+		}
+		report, has := report, j.Wire(false)
+		service, tags := labelsOf(&key.Token)
+		if service != "" && (has.Service == "" || !j.Exists()) {
+			report.Ping.Service = &service
+		}
+		if len(tags) > 0 && (len(has.Tags) == 0 || !j.Exists()) {
+			report.Ping.Tags = &tags
 		}
 		return j.Report(report, s.Limits.MaxPingTTL)
 	})
@@ -64,12 +71,30 @@ func (s *PingKeys) Ping(ctx context.Context, r *exchange.Request) (exchange.Resp
 	return response, err
 }
 
+// hasIncident reports whether an id is down as an instance or a machine, which can outlast its end record.
+func (s *PingKeys) hasIncident(ns, id string) bool {
+	return slices.ContainsFunc(s.Incidents.Stored().Open, func(in *incident.Incident) bool {
+		return in.NS == ns && in.Subject.Kind != wire.SubjectJob && incident.LeaseID(in.Subject) == id
+	})
+}
+
+// labelsOf returns what a key gives its jobs.
+func labelsOf(key *registry.Token) (service string, tags []string) {
+	if len(key.Services) == 0 {
+		return "", nil
+	}
+	return key.Services[0], key.Services[1:]
+}
+
 // PostKey creates a key. Only this response has its text.
 func (s *PingKeys) PostKey(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	r.Header.Set("Cache-Control", "no-store")
 	f := r.Members()
-	t := f.NewPingKey(r.NS)
-	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageKeys, f.Done(), registry.JobRules, "ping-key"); err != nil {
+	t, level, feature := f.NewPingKey(r.NS), uint32(registry.JobRules), "ping-key"
+	if t.Services != nil {
+		level, feature = registry.JobOptionRules, params.Service
+	}
+	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageKeys, f.Done(), level, feature); err != nil {
 		return exchange.Response{}, err
 	}
 	valid := slices.DeleteFunc(pingKeys(s.Node.View), func(k wire.PingKey) bool { return k.RevokedAt != 0 })
@@ -133,9 +158,10 @@ func pingKeys(view func(func(*registry.Replica, time.Duration))) []wire.PingKey 
 	keys := []wire.PingKey{}
 	for _, t := range tokens {
 		if t.IsPingKey() {
+			service, tags := labelsOf(&t)
 			keys = append(keys, wire.PingKey{
 				ID: t.ID, NS: t.Namespaces[0], CreatedAt: wire.Time(t.CreatedAt), RevokedAt: wire.Time(t.RevokedAt),
-				NewPingKey: wire.NewPingKey{Name: t.Name, Jobs: t.IDs, KeepOutput: t.Role == registry.PingOutputRole},
+				NewPingKey: wire.NewPingKey{Name: t.Name, Jobs: t.IDs, KeepOutput: t.Role == registry.PingOutputRole, Service: service, Tags: tags},
 			})
 		}
 	}

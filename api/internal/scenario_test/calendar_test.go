@@ -66,7 +66,7 @@ func (c calendar) load() *job.Job { return job.Load(c.View, ns, "backup") }
 func (c calendar) change(change func(*job.Job)) {
 	j := c.load()
 	change(j)
-	if command := j.Command(); command != nil {
+	if command := j.Command(wire.MaxPingTTL); command != nil {
 		c.apply(command)
 	}
 }
@@ -77,8 +77,8 @@ func (c calendar) report(r job.Report) (err error) {
 	return err
 }
 
-// The job's clock is up to a minute wrong, a fifth of its runs go wrong, and leaders change at any time, also
-// just before a deadline.
+// The job's clock is up to a minute wrong, a third of its runs go wrong, and leaders change at any time, also
+// just before a deadline. A yearly job beside it misses its second run.
 func TestYearOfAWeekdayJob(t *testing.T) {
 	const (
 		grace, longest = 15 * minute, 120 * minute
@@ -89,6 +89,11 @@ func TestYearOfAWeekdayJob(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, random := newCalendar(t), rand.New(rand.NewPCG(1, 42))
 		c.expect(wire.Expectation{Subject: wire.Subject{Kind: wire.SubjectJob, Name: "backup"}, Schedule: "30 2 * * 1-5", TZ: "Europe/Berlin", GraceMS: grace, MaxDurationMS: longest})
+		audit := job.Load(c.View, ns, "audit")
+		if err := audit.Report(job.Report{Ping: registry.Ping{NS: ns, ID: "audit"}, Timing: job.TimingChange{Schedule: new("0 6 13 11 *"), TZ: new("Europe/Berlin")}}, 0); err != nil {
+			t.Fatal(err)
+		}
+		c.apply(audit.Command(wire.MaxPingTTL))
 		var lost int64 // time without a leader since the deadline was set
 		seen, down := map[string]int{}, false
 		quietUntil := func(at int64) {
@@ -133,17 +138,49 @@ func TestYearOfAWeekdayJob(t *testing.T) {
 		for day := range 366 {
 			due := time.Date(2026, time.November, 19+day, 2, 30, 0, 0, berlin)
 			mayFailOver(due.UnixMilli() - 4*60*minute - random.Int64N(600)*minute)
+			if due.Month() == time.November && due.Day() == 13 {
+				quietUntil(due.UnixMilli() + 270*minute)
+				if texts := c.until(c.Wall + 2*minute); !strings.Contains(texts, "audit missed the run that was due at 2027-11-13 06:00:00 CET") {
+					t.Fatalf("the yearly job: %q", texts)
+				}
+				audit = job.Load(c.View, ns, "audit")
+				audit.Retire()
+				c.apply(audit.Command(0))
+				c.until(c.Wall + minute)
+				seen["yearly"]++
+			}
 			if due.Weekday() == time.Saturday || due.Weekday() == time.Sunday {
 				continue
 			}
-			fate := map[int]string{0: wire.RunMissed, 1: wire.RunFailed, 2: wire.RunHung}[min(day, 1)*random.IntN(15)]
+			fate := map[int]string{0: wire.RunMissed, 1: wire.RunFailed, 2: wire.RunHung, 3: "killed", 4: "killed and retried", 5: "failed and retried"}[min(day, 1)*random.IntN(18)]
 			if seen[fate]++; fate == wire.RunMissed {
 				overdue(due.UnixMilli()+grace, "missed the run that was due at "+due.Format(time.DateTime+" MST"))
 				continue
 			}
 			quietUntil(due.UnixMilli() + (random.Int64N(121)-60)*second)
 			id := strconv.Itoa(day)
-			if fate == wire.RunHung || random.IntN(4) > 0 { // or else it is short, and its start is lost
+			switch attempt := id + "-first"; {
+			case fate == "killed":
+				for range 1 + random.IntN(30) {
+					quietUntil(c.Wall + 10*second)
+					send(job.Report{RunReport: wire.RunReport{ID: id, Start: true, Heartbeat: true}})
+				}
+				killed := c.Wall
+				for c.Wall < killed+30*second {
+					quietUntil(c.Wall + 10*second)
+				}
+				hears(killed+50*second, "has sent no heartbeat")
+				down = true
+				continue
+			case fate == "killed and retried":
+				send(job.Report{RunReport: wire.RunReport{ID: attempt, Start: true}})
+				quietUntil(c.Wall + random.Int64N(60)*minute)
+				send(job.Report{RunReport: wire.RunReport{ID: id, Start: true}})
+			case fate == "failed and retried":
+				send(job.Report{RunReport: wire.RunReport{ID: attempt}, Ping: registry.Ping{Failed: true}, AwaitRetry: true})
+				mayFailOver(c.Wall + minute)
+				quietUntil(c.Wall + random.Int64N(12)*minute)
+			case fate == wire.RunHung || random.IntN(4) > 0: // or else it is short, and its start is lost
 				send(job.Report{RunReport: wire.RunReport{ID: id, Start: true}})
 				if fate == wire.RunHung {
 					overdue(c.Wall+longest, "has not finished after 2h")
@@ -159,7 +196,7 @@ func TestYearOfAWeekdayJob(t *testing.T) {
 			}
 			down = fate == wire.RunFailed
 		}
-		if t.Log(seen); len(seen) != 5 {
+		if t.Log(seen); len(seen) != 9 {
 			t.Error("the year lacks a kind of run")
 		}
 	})

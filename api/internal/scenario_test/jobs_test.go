@@ -1,6 +1,7 @@
 package scenario
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -9,17 +10,25 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/job"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // play runs a script about the job backup, from 12:00 UTC on a Wednesday. Only "says" may bring a message.
 //
 //	90m                       time passes
 //	ok, fail, start, log      a report, with id=, out=, took=, ttl=, cron=, tz=, grace= and max=; _ is a space
+//	                          and service=, tag= and await
+//	beats 5m                  a heartbeat at once and every 10 s, with id=
+//	silent 30s                time passes second by second
+//	key                       a success with a ping key
 //	plain                     a ping that gives the job no record
-//	wins, loses               a start with once, which cron fired at= that time of the first day
+//	wins, loses               a start with once, which cron fired at= that time of the first day, and retry
 //	outage 1h                 a time without a leader
+//	stall 1m                  a time in which the leader does nothing
 //	declare                   with the same options, and tolerate=; undeclare
 //	says TEXT                 a message within 10 s
+//	register                  a registration takes the id; leave ends it
+//	has SERVICE TAG...        the job has them, and so has its lease or end record
 //	is STATE RESULT...        its state and its runs, newest first; "is gone"
 func (c calendar) play(script string) {
 	c.until(time.Date(2026, time.November, 18, 12, 0, 0, 0, time.UTC).UnixMilli())
@@ -32,9 +41,33 @@ func (c calendar) play(script string) {
 			}
 		}
 		switch verb {
-		case "ok", "fail", "start", "log", "plain", "wins", "loses":
+		case "ok", "fail", "start", "log", "plain", "key", "wins", "loses":
 			err := c.report(r)
 			check((err != nil) == (verb == "loses"), err)
+		case "beats", "silent":
+			d, _ := time.ParseDuration(strings.Fields(rest)[0])
+			for s := range d/time.Second + 1 {
+				if s > 0 {
+					texts := c.until(c.Wall + second)
+					check(texts == "", texts)
+				}
+				if r.Heartbeat && s%10 == 0 {
+					check(c.report(r) == nil, "a refusal")
+				}
+			}
+		case "register":
+			c.apply(&registry.Grant{NS: ns, ID: "backup", TTL: 1000 * 60 * minute})
+		case "has":
+			j := c.load().Wire(false)
+			l, alive := c.Replica.Lease(ns, "backup")
+			if end, _ := c.Replica.Certificate(ns, "backup"); !alive {
+				l.Spec, _ = end.Spec()
+			}
+			got := strings.Join(slices.Concat([]string{j.Service}, j.Tags, []string{l.Spec.Service}, l.Spec.Tags), " ")
+			check(got == rest+" "+rest, got)
+		case "stall":
+			d, _ := time.ParseDuration(rest)
+			c.step(d.Milliseconds(), 0)
 		case "outage":
 			d, _ := time.ParseDuration(rest)
 			c.elect(d.Milliseconds())
@@ -71,13 +104,22 @@ func (c calendar) play(script string) {
 func parseReport(verb string, options []string) (r job.Report, x wire.Expectation) {
 	x = parseExpectation(append([]string{wire.SubjectJob, "backup"}, options...))
 	r.Once = verb == "wins" || verb == "loses"
-	r.Start, r.Log, r.Plain, r.Ping.Failed = verb == "start" || r.Once, verb == "log", verb == "plain", verb == "fail"
+	r.Heartbeat, r.Keyed = verb == "beats", verb == "key"
+	r.Start, r.Log, r.Plain, r.Ping.Failed = verb == "start" || r.Once || r.Heartbeat, verb == "log", verb == "plain", verb == "fail"
 	for _, option := range options {
 		name, value, _ := strings.Cut(strings.ReplaceAll(option, "_", " "), "=")
 		d, _ := time.ParseDuration(value)
 		switch ms := d.Milliseconds(); name {
 		case "id":
 			r.ID = value
+		case "service":
+			r.Ping.Service, x.Service = &value, value
+		case "tag":
+			r.Ping.Tags, x.Tags = &[]string{value}, &[]string{value}
+		case "await":
+			r.AwaitRetry, x.AwaitRetry = true, true
+		case "retry":
+			r.RetryFailed = true
 		case "out":
 			r.Output = value
 		case "took":
@@ -117,8 +159,7 @@ func TestJobs(t *testing.T) {
 		"a start does not extend a TTL":                     `ok ttl=1h; 50m; start; 10m; says has not finished after 10m`,
 		"the TTL returns after a run":                       `plain ttl=5h; start max=1m; plain; 5h; says missed`,
 		"starts alone keep no job alive":                    `start cron=*_*_*_*_* grace=30m;` + strings.Repeat("1m; start;", 29) + `1m; says has not finished`,
-		"a later success hides no hung run":                 `start cron=*/5_*_*_*_* max=8m id=a; 5m; start id=b; ok id=b; 3m; says started at 2026-11-18 12:00:00; is hung ok hung`,
-		"unless the runs have no ids":                       `start cron=*/5_*_*_*_* max=8m; 5m; start; start; ok; 30m; is ok ok unknown`,
+		"a success ends the runs before it":                 `start cron=*/5_*_*_*_* max=8m; 5m; start; start; ok; 30m; is ok ok unknown`,
 		"retries make one run":                              `start id=a; start id=a; fail id=a; fail id=a; start id=a; says failed; is failed failed`,
 		"a delayed success clears no later failure":         `ok id=a; fail id=b; says failed; ok id=a; 5m; is failed failed ok`,
 		"a run whose start was lost":                        `ok cron=@hourly; 116m; ok id=a took=56m; 64m; says due at 2026-11-18 14:00`,
@@ -126,17 +167,52 @@ func TestJobs(t *testing.T) {
 		"a hung run that fails is one failure":              `start cron=@daily max=1h id=a; 1h; says has not finished; 6h; fail id=a; 1h; is failed failed`,
 		"a log is no run":                                   `ok ttl=1h; 30m; log out=a; log out=b; 30m; says missed; is late missed log ok`,
 
-		"one machine wins":                   `wins cron=@hourly id=a; wins id=a; loses id=b; ok id=a; 10m; loses id=c; 49m; wins id=d; fail id=d; says failed; 2m; loses id=e; is failed failed ok`,
-		"runs do not overlap":                `wins cron=@hourly max=90m id=a; 1h; loses id=b; 30m; says has not finished; 30m; wins id=c`,
-		"a ping by hand takes no run":        `58m; ok cron=@hourly; 2m; wins id=a`,
-		"a paused job still runs once":       `ok cron=@hourly; pause; wins id=a; loses id=b; 2h; wins id=c; ok id=c; resume; 1h; is waiting ok unknown ok`,
-		"a delayed claim is for its own run": `wins cron=*/5_*_*_*_* id=a; ok id=a; 4m; loses id=b at=12h; 1m; loses id=c at=12h; wins id=d at=12h5m`,
-		"a wrong clock takes no future run":  `wins cron=@hourly id=a at=100h; ok id=a; 1h; wins id=b at=13h`,
-		"machines in two zones":              `wins cron=0_13_*_*_* tz=Europe/Berlin id=a; ok id=a; 1h; loses tz=UTC id=b; 23h; wins tz=Europe/Berlin id=c`,
-		"a new schedule has new runs":        `wins cron=@monthly id=a; ok id=a; 1h; wins cron=@hourly id=b`,
-		"a declaration stops no run":         `declare cron=@daily; wins cron=@hourly id=a; ok id=a; 1h; wins id=b; ok id=b; declare ttl=2h; 1h; wins id=c; 1h; loses id=d`,
-		"a trial of the line takes no run":   `58m; wins cron=@hourly id=a at=12h58m; ok id=a; 2m; wins id=b at=13h`,
-		"once needs a schedule":              `loses id=a ttl=1h`,
+		"a killed run does not outlive its retry":         `start cron=@daily max=2h id=a; 10m; start id=b; ok id=b; 5h; is ok ok unknown`,
+		"nor does it hide missed runs":                    `start ttl=10m max=2h id=a; 1m; start id=b; ok id=b; 10m; says missed`,
+		"a failure ends it too":                           `start cron=@daily max=2h id=a; start id=b; fail id=b; says failed; 5h; is failed failed unknown`,
+		"a result without an id ends the run in progress": `start cron=@daily id=a; 1m; ok; 5h; is ok ok; fail id=a; says failed`,
+		"an overtaken run can still fail":                 `start cron=@daily id=a; start id=b; ok id=b; 1m; fail id=a; says failed; is failed ok failed`,
+
+		"a killed run is hung within a minute":          `start cron=@daily max=2h id=a; beats 5m id=a; silent 39s; says has sent no heartbeat for 4; 5h; is hung hung`,
+		"also without a lease":                          `fail cron=@daily; says failed; 12h; beats 1m id=a; silent 39s; says no heartbeat`,
+		"a heartbeat stands in for a lost start":        `ok cron=@daily max=1h; beats 0s id=a took=59m; beats 1m id=a; says has not finished after 1h`,
+		"heartbeats do not extend the longest duration": `start cron=@daily max=2m id=a; beats 2m id=a; says has not finished; beats 2m id=a; is hung hung`,
+		"a network cut is over with the next heartbeat": `beats 0s cron=@daily id=a; silent 39s; says no heartbeat; 5m; beats 0s id=a; says is back; beats 2m id=a; is running running; ok id=a; 5h; is ok ok`,
+		"which is no recovery from a failure":           `fail cron=@daily; says failed; 5h; beats 0s id=a; silent 39s; says no heartbeat; beats 2m id=a; is failed running failed`,
+		"a late result corrects the record":             `beats 0s cron=@daily id=a; silent 39s; says no heartbeat; 5m; ok id=a; says is back; is ok ok`,
+		"a delayed heartbeat starts no run":             `beats 0s cron=@daily id=a; ok id=a; 1h; beats 0s id=a; silent 2m; is ok ok`,
+		"a failover leaves time for the next heartbeat": `beats 0s cron=@daily id=a; silent 35s; outage 1m; silent 25s; beats 1m id=a; is running running`,
+		"so does a stall":                               `beats 0s cron=@daily id=a; stall 50s; silent 20s; beats 1m id=a; is running running`,
+		"a quick retry leaves a killed run unreported":  `beats 0s cron=@daily id=a; start id=b; ok id=b; silent 2m; is ok ok unknown`,
+		"a later success hides no run that hangs":       `beats 0s cron=*/5_*_*_*_* max=3m id=a; ok; beats 3m id=a; says has not finished; is hung ok hung`,
+		"a paused job is not reported":                  `ok cron=@daily; pause; beats 0s id=a; silent 2m; is paused hung ok`,
+
+		"a retry within the grace is no alert":             `ok cron=@daily; 12h; start await id=a; fail await id=a; 50m; is ok failed ok; start await id=b; ok id=b; 20h`,
+		"the last attempt is reported when it ends":        `declare cron=@daily await; 12h10m; fail out=one; 30m; fail out=two; 20m; says > two; 10h; is failed failed failed`,
+		"a retry in progress may finish":                   `declare cron=@daily await max=2h; 12h; fail; 50m; start; 1h; ok; 10h; is ok ok failed`,
+		"if it fails, that is reported at once":            `declare cron=@daily await max=2h; 12h; fail; 50m; start; 1h; fail; says failed`,
+		"a missed day is not tolerated":                    `declare cron=@daily await; 13h; says missed`,
+		"a first run has its grace too":                    `fail cron=@daily grace=5m await; 5m; says failed`,
+		"a frequent job has one grace for all attempts":    `declare cron=*_*_*_*_* grace=5m await;` + strings.Repeat("fail; 1m;", 5) + `says failed`,
+		"without a grace, a retry has the rest of the TTL": `ok ttl=1h; 20m; fail await; 40m; says failed`,
+		"a killed attempt awaits its retry":                `declare cron=@daily await; 12h; beats 0s id=a; silent 2m; 58m; says no heartbeat`,
+		"the attempts of a day are one tolerated failure":  `declare cron=@daily await tolerate=1; 12h; fail; fail; 24h; fail; 10m; ok; 10h`,
+		"a pause ends the wait for a retry":                `fail cron=@daily await; pause; 5h; resume; 5h`,
+
+		"a failed run is repeated only on request": `wins cron=@daily id=a; fail id=a; says failed; loses id=b; wins id=c retry; loses id=d retry; ok id=c; says is back; loses id=e retry`,
+		"a claim outlasts the heartbeats":          `wins cron=*/5_*_*_*_* max=20m id=a; beats 0s id=a; silent 39s; says no heartbeat; loses id=b retry; 10m; loses id=c; 10m; wins id=d`,
+		"but not a result":                         `wins cron=*/5_*_*_*_* max=20m id=a; beats 0s id=a; silent 39s; says no heartbeat; ok id=b; says is back; 5m; wins id=c`,
+		"one machine wins":                         `wins cron=@hourly id=a; wins id=a; loses id=b; ok id=a; 10m; loses id=c; 49m; wins id=d; fail id=d; says failed; 2m; loses id=e; is failed failed ok`,
+		"runs do not overlap":                      `wins cron=@hourly max=90m id=a; 1h; loses id=b; 30m; says has not finished; 30m; wins id=c`,
+		"a ping by hand takes no run":              `58m; ok cron=@hourly; 2m; wins id=a`,
+		"a paused job still runs once":             `ok cron=@hourly; pause; wins id=a; loses id=b; 2h; wins id=c; ok id=c; resume; 1h; is waiting ok unknown ok`,
+		"a delayed claim is for its own run":       `wins cron=*/5_*_*_*_* id=a; ok id=a; 4m; loses id=b at=12h; 1m; loses id=c at=12h; wins id=d at=12h5m`,
+		"a wrong clock takes no future run":        `wins cron=@hourly id=a at=100h; ok id=a; 1h; wins id=b at=13h`,
+		"machines in two zones":                    `wins cron=0_13_*_*_* tz=Europe/Berlin id=a; ok id=a; 1h; loses tz=UTC id=b; 23h; wins tz=Europe/Berlin id=c`,
+		"a new schedule has new runs":              `wins cron=@monthly id=a; ok id=a; 1h; wins cron=@hourly id=b`,
+		"a declaration stops no run":               `declare cron=@daily; wins cron=@hourly id=a; ok id=a; 1h; wins id=b; ok id=b; declare ttl=2h; 1h; wins id=c; 1h; loses id=d`,
+		"a trial of the line takes no run":         `58m; wins cron=@hourly id=a at=12h58m; ok id=a; 2m; wins id=b at=13h`,
+		"once needs a schedule":                    `loses id=a ttl=1h`,
 
 		"a job that has never run":                `declare cron=@daily grace=5m; is waiting; 12h5m; says due at 2026-11-19 00:00; 23h59m50s; says due at 2026-11-20 00:00; 5m; undeclare; says retired; is gone; 48h`,
 		"a declaration overrides the pings":       `plain ttl=73h; declare cron=@daily; 12h; plain ttl=73h; 25h; says missed`,
@@ -147,6 +223,20 @@ func TestJobs(t *testing.T) {
 		"failures are tolerated":                  `plain ttl=1h; declare tolerate=2; fail; 50m; fail; 50m; plain; 1m; fail; 50m; fail; 50m; fail; says failed`,
 		"so are missed runs":                      `plain ttl=1h; declare tolerate=2; 1h; 1h; 1h; says missed`,
 		"a weekend is no missed run":              `ok cron=0_12_*_*_1-5; declare tolerate=1; 24h; ok; 97h; says due at 2026-11-23 12:00`,
+
+		"a quarterly job": `ok cron=0_0_1_1,4,7,10_*; 1045h; says missed the run that was due at 2027-01-01`,
+
+		"a job without a lease has its service and tags": `declare cron=@hourly service=db tag=a; 2h; says backup (db) missed; has db a`,
+		"a declaration overrides them":                   `plain service=cron tag=b; declare service=db; 5s; has db b; plain service=cron; has db b; undeclare; 5s; has db b`,
+		"in either order":                                `declare service=db; 5s; plain service=cron tag=b; has db b; declare; 5s; has cron b`,
+		"they outlast the end record":                    `fail cron=@yearly service=db tag=a; says failed; 1000h; ok; has db a`,
+		"a key's job has an hour of grace":               `key; start; 1h; says has not finished`,
+		"until it is declared":                           `key; declare ttl=2h; 2h; says missed`,
+		"also if it is declared first":                   `declare ttl=2h; key; 2h; says missed`,
+		"an early ping counts for a later declaration":   `58m; plain; declare cron=@hourly grace=5m; 67m; says due at 2026-11-18 14:00`,
+		"a registration does not delete a job":           `ok cron=@hourly; register; 5s; is ok ok; leave; 119m55s; says missed`,
+		"however short it is":                            `ok cron=@hourly; register; leave; 2h; says missed`,
+		"nor does it hide a late one":                    `ok cron=@hourly; register; 2h; says a registered lease has taken its id; is late ok; outage 5s; 1h; retire; says no longer blocked`,
 
 		"a pause ends the incident":                   `fail cron=@hourly; says failed; 110s; pause; says job backup was paused; 10h; fail; ok; 10h; is paused ok failed failed; resume; 117m50s; says missed`,
 		"a plain job is paused":                       `plain ttl=1h; pause; 5h; plain; 5h; resume; 1h; says missed`,

@@ -50,8 +50,9 @@ type Config struct {
 	// Voters returns the node ids of the voters, and whether the leader reaches each. It may be nil.
 	Voters func() map[string]bool
 	// Receivers returns what is wrong with the receivers, by name. It may be nil.
-	Receivers func() map[string]incident.Finding
-	Failing   *failing.Tasks
+	Receivers  func() map[string]incident.Finding
+	Failing    *failing.Tasks
+	MaxPingTTL time.Duration // see job.Sweeper
 }
 
 // Leader evaluates the incidents and commits them, while its node leads a cluster at registry.IncidentRules.
@@ -60,13 +61,14 @@ type Leader struct {
 	current atomic.Pointer[progress]
 
 	// Only the goroutine of Run uses the rest.
-	term     uint64
-	follower *follower        // nil until it is rebuilt
-	stored   *ledger.Snapshot // after the last commit
-	voters   map[string]bool
-	troubles map[string]incident.Finding
-	jobs     job.Sweeper
-	prunedAt time.Time
+	term      uint64
+	follower  *follower        // nil until it is rebuilt
+	stored    *ledger.Snapshot // after the last commit
+	voters    map[string]bool
+	troubles  map[string]incident.Finding
+	jobs      job.Sweeper
+	displaced []wire.Job
+	prunedAt  time.Time
 }
 
 type progress struct {
@@ -96,7 +98,7 @@ func (l *Leader) Run(ctx context.Context) {
 // Tick evaluates what has happened since the last call.
 func (l *Leader) Tick(ctx context.Context) {
 	if term := l.cfg.Term(); term != l.term {
-		l.term, l.follower, l.jobs = term, nil, job.Sweeper{View: l.cfg.Source.view, Commit: l.cfg.Commit}
+		l.term, l.follower, l.jobs = term, nil, job.Sweeper{View: l.cfg.Source.view, Commit: l.cfg.Commit, MaxTTL: l.cfg.MaxPingTTL}
 	} else if l.follower != nil && l.cfg.Source.records.Read().Cursor != l.stored.Cursor {
 		l.follower = nil
 	}
@@ -142,6 +144,7 @@ func (l *Leader) evaluate(ctx context.Context) error {
 	}
 	l.watchVoters()
 	l.watchReceivers(fresh)
+	l.watchJobs(fresh)
 	for _, in := range f.applied.Records {
 		if d, ok := f.applied.DismissalOf(in); ok && f.engine.Dismiss(in, d) {
 			if err := f.advance(f.engine.Now(), f.wall); err != nil {
@@ -195,6 +198,21 @@ func (l *Leader) watchReceivers(fresh bool) {
 	}
 	l.follower.engine.SetFindings(wire.SourceReceiver, found)
 	l.troubles = troubles
+}
+
+// watchJobs passes on the jobs that cannot report, since a registration has their id.
+func (l *Leader) watchJobs(fresh bool) {
+	if !fresh && sameSlice(l.displaced, l.jobs.Displaced) {
+		return
+	}
+	l.displaced = l.jobs.Displaced
+	finding := incident.Finding{Source: wire.SourceJob, Text: "is late: a registered lease has taken its id, so its pings are refused; end that lease, or retire the job"}
+	var found []incident.Found
+	for _, j := range l.displaced {
+		about := wire.Subject{Kind: wire.SubjectJob, Name: j.ID}
+		found = append(found, incident.Found{Finding: finding, NS: j.NS, Subject: about, Member: incident.NewMember(j.ID, j.Service, "", j.Tags)})
+	}
+	l.follower.engine.SetFindings(wire.SourceJob, found)
 }
 
 // commitStep commits a step. It repeats a command whose fate is unknown, since the engine

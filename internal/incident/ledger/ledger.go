@@ -25,8 +25,9 @@ const (
 	expectationTable
 	silenceTable
 	receiverTable
-	jobTable // package job reads and writes it
-	_        // registry.DrainTable
+	jobTable       // package job reads and writes it
+	_              // registry.DrainTable
+	heartbeatTable // of package job too
 )
 
 // The limits of what people declare.
@@ -67,13 +68,14 @@ func expectationName(s wire.Subject) string {
 	return s.Kind + "/" + s.Name
 }
 
-// JobKeys returns the keys of a job's record and of its expectation.
-func JobKeys(who registry.Identity) (job, expectation registry.IncidentKey) {
-	name := expectationName(wire.Subject{Kind: wire.SubjectJob, Name: who.ID})
-	return registry.IncidentKey{Table: jobTable, NS: who.NS, Name: who.ID}, registry.IncidentKey{Table: expectationTable, NS: who.NS, Name: name}
+// JobKeys returns the keys of a job's record, of its expectation, and of the heartbeats of its runs.
+func JobKeys(who registry.Identity) (job, expectation, heartbeats registry.IncidentKey) {
+	job = registry.IncidentKey{Table: jobTable, NS: who.NS, Name: who.ID}
+	expectation = registry.IncidentKey{Table: expectationTable, NS: who.NS, Name: expectationName(wire.Subject{Kind: wire.SubjectJob, Name: who.ID})}
+	return job, expectation, registry.IncidentKey{Table: heartbeatTable, NS: who.NS, Name: who.ID}
 }
 
-// JobIDs returns the ids that have a record under one of JobKeys. They are in no order, and may be repeated.
+// JobIDs returns the ids that have the record of a job, or an expectation. They are in no order, and may be repeated.
 func JobIDs(view View) (ids []registry.Identity) {
 	for _, table := range [...]uint8{jobTable, expectationTable} {
 		var records []record

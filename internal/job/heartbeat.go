@@ -1,0 +1,70 @@
+package job
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+// The time of each run's last heartbeat is stored apart from the job's record. So a heartbeat writes
+// a few bytes, and makes no event.
+
+func (r *record) encodeHeartbeats() string {
+	heard := map[string]int64{}
+	for _, run := range r.Runs {
+		if run.isRunning() && run.heardAt != 0 {
+			heard[run.ID] = run.heardAt
+		}
+	}
+	if len(heard) == 0 {
+		return ""
+	}
+	text, _ := json.Marshal(heard) // never fails
+	return string(text)
+}
+
+func (r *record) decodeHeartbeats(value string) {
+	var heard map[string]int64
+	if value != "" && json.Unmarshal([]byte(value), &heard) == nil {
+		for _, run := range r.Runs {
+			run.heardAt = heard[run.ID]
+		}
+	}
+}
+
+// isSilent reports whether a run is hung only because its heartbeats have stopped, so that it may still be at work.
+func (j *Job) isSilent(r *run) bool {
+	return r.Result == wire.RunHung && r.StateBefore != "" && j.hangsAt(r) > j.now
+}
+
+// beat notes that a run is in progress, and corrects a record that has given it up.
+func (j *Job) beat(r *run) {
+	silent := j.isSilent(r)
+	if silent && j.State == wire.JobHung && r == j.newest((*run).hasVerdict) {
+		if j.State = r.StateBefore; !j.inTrouble() {
+			j.ping = j.newPing()
+		}
+	}
+	if silent || r.Result == wire.RunUnknown {
+		r.Result, r.Reason, r.EndedAt, r.Revision, r.StateBefore = wire.RunRunning, "", 0, 0, ""
+	}
+	r.heardAt = j.clusterMS
+}
+
+// giveUpSilent records the runs whose heartbeats have stopped as hung.
+func (j *Job) giveUpSilent(hasExpired func(heardAt int64) bool) {
+	before := j.State
+	for _, r := range slices.Backward(j.Runs) {
+		if !r.isRunning() || r.heardAt == 0 || !hasExpired(r.heardAt) {
+			continue
+		}
+		r.Result, r.EndedAt, r.StateBefore = wire.RunHung, j.now, before
+		r.Reason = fmt.Sprintf("started at %s%s, and has sent no heartbeat for %s", j.format(r.StartedAt), r.onHost(), words.Milliseconds(j.clusterMS-r.heardAt))
+		if !j.IsPaused() && !j.awaitsRetry(r) {
+			j.raise(r)
+		}
+	}
+}
