@@ -51,6 +51,8 @@ func newPingKeyCreateCmd() *cobra.Command {
 		return c.Printf(cmd.OutOrStdout(), body, "%s\n", created.Key)
 	})
 	cmd.Flags().StringVar(&key.Name, "name", "", "description of the key, shown by ping-key list")
+	cmd.Flags().StringVar(&key.Service, "service", "", "service for the key's jobs, unless they have one")
+	cmd.Flags().StringArrayVar(&key.Tags, "tag", nil, "tag for the key's jobs, unless they have tags; may be repeated")
 	cmd.Flags().BoolVar(&key.KeepOutput, "keep-output", false, "store the end of each ping's body as the output of its run, and quote it in alerts")
 	return cmd
 }

@@ -42,11 +42,12 @@ func newExpectation(kind, name string) wire.Expectation {
 type expectCommand struct {
 	command.Remote
 	command.Consistency
-	minimum, tolerate       int
-	grace, ttl, maxDuration time.Duration
-	schedule, tz            string
-	file                    string
-	prune, remove           bool
+	minimum, tolerate         int
+	grace, ttl, maxDuration   time.Duration
+	schedule, tz, service     string
+	tags                      []string
+	file                      string
+	prune, remove, awaitRetry bool
 }
 
 func newExpectCmd() *cobra.Command {
@@ -70,6 +71,8 @@ A job must run on its --schedule, or within its --ttl, even if it has never run.
       schedule: "0 3 * * 1-5"
       tz: Europe/Berlin
       max_duration: 2h
+      service: db
+      tags: [team-storage]
       tolerate: 1`,
 		Example: "  rollcall expect service web --min 3 --grace 2m\n  rollcall expect machine db1 db2\n  rollcall expect lock cron --delete\n  rollcall expect -f expected.yaml --prune",
 		Args:    cobra.ArbitraryArgs,
@@ -88,17 +91,20 @@ A job must run on its --schedule, or within its --ttl, even if it has never run.
 	f.StringVar(&c.tz, "tz", "", "time zone of the schedule, such as Europe/Berlin (default: as its pings say, or UTC)")
 	f.DurationVar(&c.ttl, "ttl", 0, "longest time between two runs of a job, in place of --schedule")
 	f.DurationVar(&c.maxDuration, "max-duration", 0, "how long a run of a job may take (default: as its pings say, or the grace)")
+	f.StringVar(&c.service, "service", "", "service of a job, for filters and tokens (default: as its pings say)")
+	f.StringArrayVar(&c.tags, "tag", nil, "tag of a job; may be repeated (default: as its pings say)")
+	f.BoolVar(&c.awaitRetry, "await-retry", false, "alert of a job's failure only if no retry has succeeded when the grace ends")
 	f.BoolVar(&c.remove, "delete", false, "delete the expectations of these names")
 	f.StringVarP(&c.file, "file", "f", "", "declare the expectations in this file; - is standard input")
 	f.BoolVar(&c.prune, "prune", false, "with --file: delete the namespace's other expectations")
-	command.RefuseEmpty(cmd, "file", "schedule", "tz")
+	command.RefuseEmpty(cmd, "file", "schedule", "tz", "service")
 	return cmd
 }
 
 func (c *expectCommand) run(cmd *cobra.Command, r *command.Client, args []string) error {
 	given := cmd.Flags().Changed
-	timed := given("schedule") || given("tz") || given("ttl") || given("max-duration")
-	tuned := timed || given("min") || given("tolerate") || given("grace")
+	ofJob := slices.ContainsFunc([]string{"schedule", "tz", "ttl", "max-duration", "service", "tag", "await-retry"}, given)
+	tuned := ofJob || given("min") || given("tolerate") || given("grace")
 	switch {
 	case c.file != "" && (len(args) > 0 || tuned || c.remove):
 		return exit.Usagef("--file excludes arguments, --delete, and values such as --min and --grace")
@@ -116,8 +122,8 @@ func (c *expectCommand) run(cmd *cobra.Command, r *command.Client, args []string
 		return exit.Usagef("expect wants service, machine, id, job or lock, and then names, such as: rollcall expect service web --min 3")
 	case c.remove && tuned:
 		return exit.Usagef("--delete excludes values such as --min and --grace")
-	case timed && args[0] != wire.SubjectJob:
-		return exit.Usagef("--schedule, --tz, --ttl and --max-duration apply only to a job")
+	case ofJob && args[0] != wire.SubjectJob:
+		return exit.Usagef("--schedule, --tz, --ttl, --max-duration, --service, --tag and --await-retry apply only to a job")
 	case c.grace < 0 || c.grace > wire.MaxGrace:
 		return exit.Usagef("--grace %s: want 0s to 30d", render.Duration(c.grace))
 	}
@@ -125,6 +131,9 @@ func (c *expectCommand) run(cmd *cobra.Command, r *command.Client, args []string
 	for _, name := range args[1:] {
 		x := newExpectation(args[0], name)
 		x.Schedule, x.TZ, x.TTLMS, x.MaxDurationMS = c.schedule, c.tz, command.CeilMilliseconds(c.ttl), command.CeilMilliseconds(c.maxDuration)
+		if x.Service, x.AwaitRetry = c.service, c.awaitRetry; len(c.tags) > 0 {
+			x.Tags = &c.tags
+		}
 		if x.Tolerate, x.GraceMS = c.tolerate, command.CeilMilliseconds(c.grace); given("min") {
 			x.Min = c.minimum
 		}

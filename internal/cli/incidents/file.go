@@ -96,7 +96,7 @@ func parseItems(text []byte) (items []*yaml.Node, _ error) {
 }
 
 // The keys of an expectation. The second line has those of its JSON.
-var itemKeys = append(slices.Clone(kinds), "min", "tolerate", "grace", "schedule", "tz", "ttl", "max_duration",
+var itemKeys = append(slices.Clone(kinds), "min", "tolerate", "grace", "schedule", "tz", "ttl", "max_duration", "tags", "await_retry",
 	"subject", "grace_ms", "ttl_ms", "max_duration_ms", "ns", "created_at")
 
 func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
@@ -127,6 +127,18 @@ func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
 			if x.TZ = value.Value; x.TZ == "" {
 				err = errorAt(value, "tz: want one time zone, such as Europe/Berlin")
 			}
+		case wire.SubjectService: // of a job, or else the subject
+			if x.Service = value.Value; x.Service == "" {
+				err = errorAt(value, "service: want one name; give each name an item of its own")
+			}
+		case "tags":
+			if value.Decode(&x.Tags) != nil {
+				err = errorAt(value, "tags: want a list, such as [team-a, prod]")
+			}
+		case "await_retry":
+			if value.Decode(&x.AwaitRetry) != nil {
+				err = errorAt(value, "await_retry: want true or false")
+			}
 		case "ns":
 			x.NS = value.Value
 		case "created_at":
@@ -148,6 +160,10 @@ func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
 		}
 		return err
 	})
+	if x.Service != "" && x.Subject.Kind != wire.SubjectJob {
+		named := newExpectation(wire.SubjectService, x.Service)
+		subjects, x.Subject, x.Service, defaultMin = subjects+1, named.Subject, "", named.Min
+	}
 	if x.Min, x.Tolerate = int(minimum), int(tolerate); minimum < 0 {
 		x.Min = defaultMin
 	}

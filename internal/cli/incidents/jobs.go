@@ -112,6 +112,9 @@ func (c *jobsCommand) show(cmd *cobra.Command, r *command.Client, args []string)
 	}
 	var b strings.Builder
 	_ = printJobs(&b, *job) // a Builder does not fail
+	if job.RetryUntil != 0 {
+		fmt.Fprintf(&b, "\nA failed run awaits its retry until %s.\n", render.Minute(job.RetryUntil))
+	}
 	if len(job.Runs) > 0 {
 		b.WriteString("\n")
 	}

@@ -31,7 +31,7 @@ type pingCommand struct {
 	status string
 	wait   time.Duration
 
-	start, keepOutput, once bool
+	start, keepOutput, once, retryFailed, heartbeat bool
 }
 
 func newPingCmd() *cobra.Command {
@@ -46,15 +46,15 @@ With CMD, run it and then report its outcome; nothing is printed unless that fai
 down. The exit code is CMD's, 128 + the signal that killed CMD, 127 if CMD is not found, or 126 if it cannot be executed.
 No ping is sent for a CMD that was asked to stop.
 
-With CMD, each of --schedule, --tz, --grace, --max-duration, --start, --keep-output and --once also records the run's
-start, host and duration for rollcall jobs. Such a run has failed if it is asked to stop.
+With CMD, each of --schedule, --tz, --grace, --max-duration, --start, --heartbeat, --await-retry, --keep-output and --once
+also records the run's start, host and duration for rollcall jobs. Such a run has failed if it is asked to stop.
 
 With --once, only the first machine to ask runs CMD for each time of the schedule, and the others exit with 0. CMD does
-not run unless the cluster responds within --wait.`,
+not run unless the cluster responds within --wait. A run that has failed is repeated only with --retry-failed.`,
 		Example: "  rollcall ping backup --ttl 25h --service cron\n" +
 			"  rollcall ping backup --failed --reason 'disk full'\n" +
 			"  rollcall ping backup --ttl 25h --service cron -- ./backup.sh\n" +
-			"  rollcall ping backup --schedule '0 3 * * 1-5' --max-duration 2h --keep-output -- ./backup.sh",
+			"  rollcall ping backup --schedule '0 3 * * 1-5' --max-duration 2h --heartbeat --keep-output -- ./backup.sh",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if dash := cmd.ArgsLenAtDash(); dash == 1 && len(args) > 1 || dash <= 0 && len(args) == 1 {
 				return nil
@@ -74,7 +74,7 @@ not run unless the cluster responds within --wait.`,
 	f.BoolVar(&c.ping.Failed, "failed", false, "report that the job has failed")
 	f.StringVar(&c.status, "exit", "", "exit code of the job, or the signal that killed it, such as TERM; any but 0 reports a failure")
 	f.StringVar(&c.ping.Reason, "reason", "", "why the job has failed; with --exit or CMD, it is used only after a failure")
-	f.DurationVar(&c.wait, "wait", 30*time.Second, "how long to retry while the cluster is unavailable; with --once, "+render.Duration(onceWait)+" unless set")
+	f.DurationVar(&c.wait, "wait", 30*time.Second, "how long to retry while the cluster is unavailable; with --once or --heartbeat, "+render.Duration(longWait)+" unless set")
 	f.StringVar(&c.ping.Schedule, "schedule", "", "when the job runs, in place of --ttl: a cron expression in quotes, @daily and the like, or a systemd timer's OnCalendar")
 	f.StringVar(&c.ping.TZ, "tz", "", "time zone of the schedule, such as Europe/Berlin (default: this machine's)")
 	f.DurationVar(&c.ping.Grace, "grace", 0, "how late a run may be (default: as before, or "+render.Duration(wire.DefaultJobGrace)+" with a schedule)")
@@ -82,6 +82,9 @@ not run unless the cluster responds within --wait.`,
 	f.BoolVar(&c.start, "start", false, "report the start of a run; without CMD, the next ping ends it")
 	f.BoolVar(&c.keepOutput, "keep-output", false, "store the end of CMD's output in the cluster, and quote it in alerts")
 	f.BoolVar(&c.once, "once", false, "run CMD on only one of the machines that have this line; needs a schedule")
+	f.BoolVar(&c.retryFailed, "retry-failed", false, "with --once: run CMD again for the same time of the schedule if it has reported a failure")
+	f.BoolVar(&c.heartbeat, "heartbeat", false, "send heartbeats while CMD runs, so that a killed run or a dead machine is reported within a minute")
+	f.BoolVar(&c.ping.AwaitRetry, "await-retry", false, "alert of a failure only if no retry has succeeded when the grace ends")
 	command.RefuseEmpty(cmd, "schedule", "tz")
 	return cmd
 }
@@ -94,8 +97,8 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 	if c.ping.Address, c.ping.Port, err = splitAddress(c.ping.Address); err != nil {
 		return err
 	}
-	if c.once && !cmd.Flags().Changed("wait") {
-		c.wait = onceWait
+	if (c.once || c.heartbeat) && !cmd.Flags().Changed("wait") {
+		c.wait = longWait
 	}
 	if c.ping.Schedule != "" && c.ping.TZ == "" && jobs.ZoneOf(c.ping.Schedule) == "" {
 		if c.ping.TZ = localZone("/etc", time.Now()); c.ping.TZ == "" {
@@ -131,6 +134,8 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 		return render.PrintJSON(w, l)
 	case l.Certificate != nil && !l.Certificate.Failed:
 		fmt.Fprintf(w, "%s is paused. To watch it again: rollcall jobs resume %s\n", l.ID, command.ShellWord(l.ID))
+	case c.ping.Failed && l.Certificate == nil:
+		fmt.Fprintf(w, "%s has failed. That is reported unless a retry succeeds within the grace.\n", l.ID)
 	case l.Certificate != nil:
 		fmt.Fprintf(w, "%s has failed%s. It is dead until its next ping.\n", l.ID, c.IfWide(": epoch %d", l.Epoch))
 	default:
@@ -147,8 +152,10 @@ func (c *pingCommand) checkFlags(cmd *cobra.Command, hasJob bool) error {
 		return exit.Usagef("--reason explains a failure: add --failed or --exit")
 	case c.start && (hasExit || c.ping.Failed):
 		return exit.Usagef("--start excludes --failed and --exit: report the end with another ping")
-	case !hasJob && (c.once || c.keepOutput):
-		return exit.Usagef("--once and --keep-output need a command: add -- CMD")
+	case !hasJob && (c.once || c.keepOutput || c.heartbeat):
+		return exit.Usagef("--once, --heartbeat and --keep-output need a command: add -- CMD")
+	case c.retryFailed && !c.once:
+		return exit.Usagef("--retry-failed needs --once; without that, every retry runs")
 	case c.ping.TTL < 0:
 		return exit.Usagef("--ttl %v: want more than 0", c.ping.TTL)
 	case c.wait <= 0:

@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"math"
 	"os"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -19,13 +19,15 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
-// onceWait is the default of --wait with --once. It outlasts the reboot of a node.
-const onceWait = 5 * time.Minute
+// longWait is the default of --wait with --once or --heartbeat. It outlasts the reboot of a node.
+const longWait = 5 * time.Minute
 
 func (c *pingCommand) recordsRun() bool {
-	return c.start || c.keepOutput || c.once || c.ping.Schedule != "" || c.ping.TZ != "" || c.ping.Grace != 0 || c.ping.MaxDuration != 0
+	return c.start || c.keepOutput || c.once || c.heartbeat || c.ping.AwaitRetry ||
+		c.ping.Schedule != "" || c.ping.TZ != "" || c.ping.Grace != 0 || c.ping.MaxDuration != 0
 }
 
 // recordJob is runJob for a run whose start and end are recorded.
@@ -59,7 +61,7 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 	if code := clientsdk.CodeOf(lost); code == wire.CodeInvalidRequest || code == wire.CodeNotFound || code == wire.CodeQuotaExceeded {
 		// A mistyped schedule or an older cluster must not hide a failure.
 		fmt.Fprintf(c.errOut, "rollcall: the run of %s was refused, so only its outcome is sent: %v\n", id, lost)
-		c.wait, c.ping.Schedule, c.ping.TZ, c.ping.Grace, c.ping.MaxDuration = wait, "", "", 0, 0
+		c.wait, c.ping.Schedule, c.ping.TZ, c.ping.Grace, c.ping.MaxDuration, c.ping.AwaitRetry = wait, "", "", 0, 0, false
 		_, lost = c.send(ctx, id)
 	}
 	if lost != nil {
@@ -70,31 +72,60 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 
 // claim asks the cluster whether this machine is the one to run CMD.
 func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ error) {
-	_, err := c.report(cmd.Context(), id, c.wait, wire.RunReport{ID: runID, Start: true, Once: true})
+	start := wire.RunReport{ID: runID, Start: true, Once: true, RetryFailed: c.retryFailed, FiredAt: wire.Time(time.Now().UnixMilli())}
+	_, err := c.report(cmd.Context(), id, c.wait, start)
+	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Field == "retry_failed" { // an older node must not cost the first attempt
+		start.RetryFailed = false
+		_, err = c.report(cmd.Context(), id, c.wait, start)
+	}
+	p, _ := errors.AsType[*wire.Problem](err)
 	switch {
 	case err == nil:
 		return true, nil
 	case !clientsdk.IsTaken(err):
 		return false, fmt.Errorf("%s was not run, because --once could not claim the run: %w", id, err)
+	case p.Result == wire.RunFailed:
+		fmt.Fprintf(c.errOut, "rollcall: %s, and has failed; it is not run again without --retry-failed\n", render.Printable(p.Detail))
+	case p.Result == wire.RunHung:
+		fmt.Fprintf(c.errOut, "rollcall: %s, and is hung; it is not run again, since it may still be at work\n", render.Printable(p.Detail))
 	case render.IsTerminal(cmd.ErrOrStderr()): // cron would mail it
-		fmt.Fprintf(c.errOut, "rollcall: %s; leave out --once to run it anyway\n", render.Printable(strings.TrimPrefix(err.Error(), string(wire.CodeIDTaken)+": ")))
+		fmt.Fprintf(c.errOut, "rollcall: %s; leave out --once to run it anyway\n", render.Printable(p.Detail))
 	}
 	return false, nil
+}
+
+// accompany reports the start of a run unless it was claimed, and then its heartbeats, until ctx ends.
+func (c *pingCommand) accompany(ctx context.Context, id, runID string, began time.Time) {
+	if !c.once { // a refusal is printed when the end gets it too
+		wait := time.Duration(math.MaxInt64)
+		if c.heartbeat { // which knows how late it is
+			wait = wire.RunHeartbeatEvery
+		}
+		if _, err := c.report(ctx, id, wait, wire.RunReport{ID: runID, Start: true}); !c.heartbeat || clientsdk.CodeOf(err) == wire.CodeInvalidRequest {
+			return
+		}
+	}
+	for next := time.Now(); c.heartbeat && backoff.Sleep(ctx, time.Until(next)); {
+		next = time.Now().Add(wire.RunHeartbeatEvery)
+		beat := wire.RunReport{ID: runID, Heartbeat: true, DurationMS: time.Since(began).Milliseconds()}
+		if _, err := c.report(ctx, id, wire.RunHeartbeatTimeout, beat); clientsdk.CodeOf(err) == wire.CodeInvalidRequest {
+			fmt.Fprintf(c.errOut, "rollcall: %s runs without heartbeats: %v\n", id, err)
+			return
+		}
+	}
 }
 
 // measure runs CMD while it reports the start, and notes the outcome in run and c.ping. Its
 // error has the exit code.
 func (c *pingCommand) measure(ctx context.Context, id string, run *wire.RunReport, output *tee) error {
 	running, cancel := context.WithCancel(ctx)
-	var starting sync.WaitGroup
-	if !c.once { // a refusal is printed when the end gets it too
-		starting.Go(func() { _, _ = c.report(running, id, math.MaxInt64, wire.RunReport{ID: run.ID, Start: true}) })
-	}
+	var reporting sync.WaitGroup
 	began := time.Now()
+	reporting.Go(func() { c.accompany(running, id, run.ID, began) })
 	result, err := c.execute(ctx, id, output.stdout, output.stderr)
 	run.DurationMS = command.CeilMilliseconds(time.Since(began))
 	cancel()
-	starting.Wait()
+	reporting.Wait()
 
 	var lost error
 	run.Output, lost = output.drain(ctx)

@@ -111,11 +111,22 @@ func (c *runCommand) runHoldingLease(cmd *cobra.Command, args []string) error {
 	if registration.Parent, err = c.findParent(cmd.Context(), r); err != nil {
 		return err
 	}
+	c.warnIfJob(cmd.Context(), r)
 	code, err := c.runChildUnderLease(cmd.Context(), r, registration)
 	if err != nil {
 		return err
 	}
 	return &exit.Error{Code: code}
+}
+
+// warnIfJob says that the lease takes the id of a job. It never delays a command that starts first.
+func (c *runCommand) warnIfJob(ctx context.Context, r *command.Client) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	if c.id != "" && !c.startsFirst() && !c.exclusive && r.JobOf(ctx, &wire.Lease{ID: c.id, Pinged: true}).ID != "" {
+		fmt.Fprintf(c.errOut, "rollcall: %s is a job: its pings are refused while this lease lives, and if it has only a TTL, it is not watched until its next ping; "+
+			"to report a run, use rollcall ping %s -- CMD\n", c.id, command.ShellWord(c.id))
+	}
 }
 
 // runChildUnderLease runs the command while it holds a lease, and returns the
