@@ -144,6 +144,7 @@ func TestCronGuide(t *testing.T) {
 	g.lines["rollcall jobs"] = true
 
 	g.runOnThreeMachines()
+	g.gives(g.line("--await-retry"), 3, "import", `waiting \{@daily .*\[failed exit code 3`)
 	g.runAfterSystemdService()
 	g.gives(g.line("leases/report/ping"), 0, "report", `failed \{0 3 \* \* \* Europe/Berlin .*exit code 3`)
 	g.gives(g.line("ping cleanup"), 3, "cleanup", `failed \{ +93600000 .*exit code 3, timed false: \]$`)
