@@ -127,7 +127,7 @@ func TestInvalidRequestsAboutJobsNameTheField(t *testing.T) {
 		for body, field := range map[string]string{
 			`{"id":"` + strings.Repeat("a", 65) + `"}`: "id", `{"duration_ms":-1}`: "duration_ms",
 			`{"start":true,"once":true}`: "once", `{"id":"a","start":true,"once":true}`: "once",
-			`{"retry_failed":true}`: "retry_failed", `{"heartbeat":true}`: "heartbeat", `{"id":"a","heartbeat":true,"once":true}`: "heartbeat",
+			`{"retry_failed":true}`: "retry_failed", `{"heartbeat":true}`: "heartbeat",
 		} {
 			g.report("", body).invalid(field)
 		}

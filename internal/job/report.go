@@ -35,7 +35,7 @@ func (j *Job) Report(r Report, maxTTL time.Duration) error {
 		return nil
 	}
 	run := j.runFor(&r)
-	if r.Heartbeat && run != nil { // the parameters of an old run must not undo those of a newer one
+	if r.Heartbeat && run != nil && (!r.Once || run.isRunning()) { // the parameters of an old run must not undo those of a newer one
 		j.beat(run)
 		return nil
 	}
@@ -111,7 +111,7 @@ func (j *Job) start(r *Report, known *run) error {
 		}
 	}
 	idle, run := j.oldestRunning() == nil, j.add(wire.Run{ID: r.ID, Result: wire.RunRunning, Host: r.Host, StartedAt: j.now})
-	if run.addOutput(r.Output); r.Heartbeat { // its start was lost
+	if run.addOutput(r.Output); r.Heartbeat { // earlier ones may have been lost
 		run.StartedAt, run.heardAt = j.now-wire.Time(r.DurationMS), j.clusterMS
 	}
 	j.allowRetry(r, run, run.StartedAt)

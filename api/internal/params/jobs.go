@@ -89,8 +89,8 @@ func (f *Members) RunReport(failed bool) wire.RunReport {
 		f.Fail("once", "needs start, and an id by which a retry is recognized")
 	case r.RetryFailed && !r.Once:
 		f.Fail(retryFailed, "needs once; without that, nothing keeps a retry from running")
-	case r.Heartbeat && (r.ID == "" || r.Once || failed):
-		f.Fail(heartbeat, "needs the id of its run, and excludes once, exit and failed")
+	case r.Heartbeat && (r.ID == "" || failed):
+		f.Fail(heartbeat, "needs the id of its run, and excludes exit and failed")
 	case r.Start && failed:
 		f.Fail("start", "a run fails at its end: leave out start, or exit and failed")
 	}

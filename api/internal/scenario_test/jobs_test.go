@@ -22,7 +22,7 @@ import (
 //	silent 30s                time passes second by second
 //	key                       a success with a ping key
 //	plain                     a ping that gives the job no record
-//	wins, loses               a start with once, which cron fired at= that time of the first day, and retry
+//	wins, loses               a start with once, which cron fired at= that time of the first day, retry and beating
 //	outage 1h                 a time without a leader
 //	stall 1m                  a time in which the leader does nothing
 //	declare                   with the same options, and tolerate=; undeclare
@@ -118,6 +118,8 @@ func parseReport(verb string, options []string) (r job.Report, x wire.Expectatio
 			r.Ping.Tags, x.Tags = &[]string{value}, &[]string{value}
 		case "await":
 			r.AwaitRetry, x.AwaitRetry = true, true
+		case "beating":
+			r.Heartbeat = true
 		case "retry":
 			r.RetryFailed = true
 		case "out":
@@ -200,7 +202,7 @@ func TestJobs(t *testing.T) {
 		"a pause ends the wait for a retry":                `fail cron=@daily await; pause; 5h; resume; 5h`,
 
 		"a failed run is repeated only on request": `wins cron=@daily id=a; fail id=a; says failed; loses id=b; wins id=c retry; loses id=d retry; ok id=c; says is back; loses id=e retry`,
-		"a claim outlasts the heartbeats":          `wins cron=*/5_*_*_*_* max=20m id=a; beats 0s id=a; silent 39s; says no heartbeat; loses id=b retry; 10m; loses id=c; 10m; wins id=d`,
+		"a claim outlasts the heartbeats":          `wins cron=*/5_*_*_*_* max=20m id=a beating; silent 39s; says no heartbeat; loses id=a beating; loses id=b retry; 10m; loses id=c; 10m; wins id=d`,
 		"but not a result":                         `wins cron=*/5_*_*_*_* max=20m id=a; beats 0s id=a; silent 39s; says no heartbeat; ok id=b; says is back; 5m; wins id=c`,
 		"one machine wins":                         `wins cron=@hourly id=a; wins id=a; loses id=b; ok id=a; 10m; loses id=c; 49m; wins id=d; fail id=d; says failed; 2m; loses id=e; is failed failed ok`,
 		"runs do not overlap":                      `wins cron=@hourly max=90m id=a; 1h; loses id=b; 30m; says has not finished; 30m; wins id=c`,

@@ -72,10 +72,10 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 
 // claim asks the cluster whether this machine is the one to run CMD.
 func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ error) {
-	start := wire.RunReport{ID: runID, Start: true, Once: true, RetryFailed: c.retryFailed, FiredAt: wire.Time(time.Now().UnixMilli())}
+	start := wire.RunReport{ID: runID, Start: true, Once: true, RetryFailed: c.retryFailed, Heartbeat: c.heartbeat, FiredAt: wire.Time(time.Now().UnixMilli())}
 	_, err := c.report(cmd.Context(), id, c.wait, start)
-	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Field == "retry_failed" { // an older node must not cost the first attempt
-		start.RetryFailed = false
+	if clientsdk.CodeOf(err) == wire.CodeInvalidRequest && (c.retryFailed || c.heartbeat) { // an older cluster must not cost the run
+		start.RetryFailed, start.Heartbeat = false, false
 		_, err = c.report(cmd.Context(), id, c.wait, start)
 	}
 	p, _ := errors.AsType[*wire.Problem](err)
@@ -94,24 +94,20 @@ func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ e
 	return false, nil
 }
 
-// accompany reports the start of a run unless it was claimed, and then its heartbeats, until ctx ends.
+// accompany sends the heartbeats of a run until ctx ends, or else reports its start unless it was claimed.
 func (c *pingCommand) accompany(ctx context.Context, id, runID string, began time.Time) {
-	if !c.once { // a refusal is printed when the end gets it too
-		wait := time.Duration(math.MaxInt64)
-		if c.heartbeat { // which knows how late it is
-			wait = wire.RunHeartbeatEvery
+	for c.heartbeat {
+		next, beat := time.Now().Add(wire.RunHeartbeatEvery), wire.RunReport{ID: runID, Heartbeat: true, DurationMS: time.Since(began).Milliseconds()}
+		if _, err := c.report(ctx, id, wire.RunHeartbeatTimeout, beat); clientsdk.CodeOf(err) == wire.CodeInvalidRequest {
+			fmt.Fprintf(c.errOut, "rollcall: %s runs without heartbeats: %v\n", id, err)
+			break
 		}
-		if _, err := c.report(ctx, id, wait, wire.RunReport{ID: runID, Start: true}); !c.heartbeat || clientsdk.CodeOf(err) == wire.CodeInvalidRequest {
+		if !backoff.Sleep(ctx, time.Until(next)) {
 			return
 		}
 	}
-	for next := time.Now(); c.heartbeat && backoff.Sleep(ctx, time.Until(next)); {
-		next = time.Now().Add(wire.RunHeartbeatEvery)
-		beat := wire.RunReport{ID: runID, Heartbeat: true, DurationMS: time.Since(began).Milliseconds()}
-		if _, err := c.report(ctx, id, wire.RunHeartbeatTimeout, beat); clientsdk.CodeOf(err) == wire.CodeInvalidRequest {
-			fmt.Fprintf(c.errOut, "rollcall: %s runs without heartbeats: %v\n", id, err)
-			return
-		}
+	if !c.once { // a refusal is printed when the end gets it too
+		_, _ = c.report(ctx, id, math.MaxInt64, wire.RunReport{ID: runID, Start: true})
 	}
 }
 
