@@ -60,14 +60,14 @@ func describeEnd(c *Change, at wire.Time) string {
 		return fmt.Sprintf("%s died with its parent %s at %s", who, d.Parent, when)
 	case d.Run.Result == wire.RunMissed, d.Run.Result == wire.RunHung:
 		return who + " " + words.Line(d.Run.Reason, maxQuote)
-	case c.End == Failed:
+	case c.End == Failed, d.Run.Result == wire.RunFailed:
 		if d.Run.Host != "" {
 			when += " on " + words.Line(d.Run.Host, maxQuote)
 		}
 		if d.Run.DurationMS > 0 {
 			when += ", after " + words.Milliseconds(d.Run.DurationMS)
 		}
-		return withQuote(fmt.Sprintf("%s failed at %s", who, when), d.Quote)
+		return withQuote(fmt.Sprintf("%s failed at %s", who, when), cmp.Or(d.Quote, d.Run.Reason))
 	case c.End == Evicted:
 		return fmt.Sprintf("%s was evicted by an operator at %s", who, when)
 	case c.Before.State == Critical:

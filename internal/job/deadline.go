@@ -23,11 +23,16 @@ const (
 	repeatMissMS = 60 * 60_000
 )
 
+// stateAfter has the state of a job by the result of a bad run.
+var stateAfter = map[string]string{wire.RunFailed: wire.JobFailed, wire.RunHung: wire.JobHung, wire.RunMissed: wire.JobLate}
+
 func (j *Job) timing() wire.Timing {
-	if ttl, grace := wire.DefaultPingTTL.Milliseconds(), wire.DefaultJobGrace.Milliseconds(); j.Keyed && j.Declared == nil && j.Own == (wire.Timing{TTLMS: ttl}) {
-		return wire.Timing{TTLMS: ttl - grace, GraceMS: grace} // as at healthchecks.io
+	declared, own := *cmp.Or(j.Declared, &wire.Timing{}), j.Own
+	if j.Keyed && declared.Schedule == "" && declared.TTLMS == 0 && own == (wire.Timing{TTLMS: wire.DefaultPingTTL.Milliseconds()}) {
+		own.GraceMS = wire.DefaultJobGrace.Milliseconds() // as at healthchecks.io, the last hour is the grace
+		own.TTLMS -= own.GraceMS
 	}
-	return effective(*cmp.Or(j.Declared, &wire.Timing{}), j.Own)
+	return effective(declared, own)
 }
 
 // retime changes the timing, and creates the job if it does not exist.
@@ -97,7 +102,7 @@ func (j *Job) deadline() wire.Time {
 	case j.IsPaused():
 		return 0
 	case running != nil:
-		return j.hangsAt(running)
+		return max(j.hangsAt(running), running.GraceEnd)
 	case j.Misses > j.declaration.Tolerate:
 		return max(j.Due+j.grace(), j.MissedAt+repeatMissMS)
 	}
@@ -140,13 +145,13 @@ func (j *Job) renewAt(capMS int64) int64 {
 
 func asTTL(ms int64) uint32 { return uint32(min(max(ms, minTTLMS), math.MaxUint32)) }
 
-// giveUp records that the deadline passed at a time, and returns the run that is hung or missed.
+// giveUp records that the deadline passed at a time, and returns the run that is hung or missed, or has awaited its retry.
 func (j *Job) giveUp(at wire.Time) (found *run) {
 	passed := max(at, j.Deadline) // cluster time has decided, whatever the wall clock says
-	j.RetryUntil = 0
+	found, j.RetryUntil = j.failedAttempt(), 0
 	for _, r := range j.Runs {
 		if r.isRunning() && j.hangsAt(r) <= passed {
-			j.State, found, r.Result, r.EndedAt = wire.JobHung, r, wire.RunHung, at
+			found, r.Result, r.EndedAt = r, wire.RunHung, at
 			r.Reason = fmt.Sprintf("started at %s%s, and has not finished after %s", j.format(r.StartedAt), r.onHost(), words.Milliseconds(int64(cmp.Or(j.runLimit(), at-r.StartedAt))))
 		}
 	}
@@ -154,9 +159,10 @@ func (j *Job) giveUp(at wire.Time) (found *run) {
 		if len(j.Runs) == 0 || j.Runs[0].Result != wire.RunMissed {
 			j.add(wire.Run{Result: wire.RunMissed, StartedAt: j.Due})
 		}
-		j.State, j.Misses, j.MissedAt, found = wire.JobLate, j.Misses+1, at, j.Runs[0]
+		j.Misses, j.MissedAt, found = j.Misses+1, at, j.Runs[0]
 		found.EndedAt, found.Reason = at, "missed the run that was due at "+j.format(j.Due)
 	}
+	j.State = stateAfter[found.Result]
 	switch next := j.dueAfter(at - j.grace()); {
 	case found.Result == wire.RunHung && j.runLimit() > 0 && j.Due > at:
 	case found.Result == wire.RunHung:
@@ -172,8 +178,7 @@ func (j *Job) giveUp(at wire.Time) (found *run) {
 // raise reports a bad run by ending the lease as failed. The job need not have a lease.
 func (j *Job) raise(bad *run) {
 	j.ping, j.RetryUntil, bad.Revision = j.newPing(), 0, j.revision+1
-	j.State = map[string]string{wire.RunFailed: wire.JobFailed, wire.RunHung: wire.JobHung, wire.RunMissed: wire.JobLate}[bad.Result]
-	j.ping.Failed, j.ping.Reason = true, bad.Reason
+	j.State, j.ping.Failed, j.ping.Reason = stateAfter[bad.Result], true, bad.Reason
 }
 
 // isDisplaced reports whether the job is overdue, and has no lease to show it because a registration has its id.

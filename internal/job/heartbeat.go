@@ -1,6 +1,7 @@
 package job
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -43,8 +44,8 @@ func (j *Job) isSilent(r *run) bool {
 // beat notes that a run is in progress, and corrects a record that has given it up.
 func (j *Job) beat(r *run) {
 	silent := j.isSilent(r)
-	if silent && j.State == wire.JobHung && r == j.newest((*run).hasVerdict) {
-		if j.State = r.StateBefore; !j.inTrouble() {
+	if silent && j.inTrouble() && r.StateBefore != wire.JobPaused && r == j.newest((*run).hasEndedOrHung) { // no run was due meanwhile either
+		if j.State, j.Misses = r.StateBefore, 0; !j.inTrouble() {
 			j.ping = j.newPing()
 		}
 	}
@@ -56,12 +57,16 @@ func (j *Job) beat(r *run) {
 
 // giveUpSilent records the runs whose heartbeats have stopped as hung.
 func (j *Job) giveUpSilent(hasExpired func(heardAt int64) bool) {
-	before := j.State
 	for _, r := range slices.Backward(j.Runs) {
 		if !r.isRunning() || r.heardAt == 0 || !hasExpired(r.heardAt) {
 			continue
 		}
-		r.Result, r.EndedAt, r.StateBefore = wire.RunHung, j.now, before
+		if r.StateBefore = j.State; j.State == wire.JobHung {
+			r.StateBefore = cmp.Or(cmp.Or(j.newest((*run).hasEndedOrHung), r).StateBefore, j.State)
+		}
+		if r.Result, r.EndedAt = wire.RunHung, j.now; j.Due <= j.now {
+			j.Due = j.dueAfter(j.now)
+		}
 		r.Reason = fmt.Sprintf("started at %s%s, and has sent no heartbeat for %s", j.format(r.StartedAt), r.onHost(), words.Milliseconds(j.clusterMS-r.heardAt))
 		if !j.IsPaused() && !j.awaitsRetry(r) {
 			j.raise(r)

@@ -39,6 +39,7 @@ type Job struct {
 	declaration wire.Expectation // zero unless it is declared
 	foreign     bool             // the id has a lease that is not pinged
 	isInstance  bool             // see IsInstance
+	wasForeign  bool             // its last lease was not pinged
 
 	leaseLabels labels // of the pinged lease, or else of its end record
 	leaseEnds   int64  // cluster time
@@ -74,6 +75,7 @@ func Load(view ledger.View, ns, id string) *Job {
 	if j.foreign = lease.Epoch != 0 && !leased; lease.Spec.Pinged {
 		j.leaseLabels = labels{lease.Spec.Service, lease.Spec.Tags}
 	}
+	j.wasForeign = end.Epoch != 0 && !ended
 	j.record, j.recorded = decode(j.basis.stored)
 	j.decodeHeartbeats(j.basis.heartbeats)
 	switch {

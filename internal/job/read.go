@@ -41,7 +41,7 @@ func (j *Job) Wire(withRuns bool) wire.Job {
 		}
 	}
 	for _, r := range j.Runs {
-		if w.LastRun == nil && (r.hasEnded() || r.Result == wire.RunHung) {
+		if w.LastRun == nil && r.hasEndedOrHung() {
 			w.LastRun = new(r.Run)
 			w.LastRun.Output = ""
 		}

@@ -45,6 +45,7 @@ type record struct {
 	// The latest start with Once has taken all runs of the schedule Claimed that are due before ClaimedUntil.
 	Claimed      string    `json:"claimed,omitempty"`
 	ClaimedUntil wire.Time `json:"claimed_until,omitempty"`
+	ClaimedBy    string    `json:"claimed_by,omitempty"` // the id of that start
 
 	Runs []*run `json:"runs,omitempty"` // newest first
 }
@@ -80,10 +81,7 @@ func (r *run) isRunning() bool { return r.Result == wire.RunRunning }
 
 func (r *run) hasEnded() bool { return r.Result == wire.RunOK || r.Result == wire.RunFailed }
 
-// hasVerdict reports whether the run says something about the health of its job.
-func (r *run) hasVerdict() bool {
-	return r.hasEnded() || r.Result == wire.RunHung || r.Result == wire.RunMissed
-}
+func (r *run) hasEndedOrHung() bool { return r.hasEnded() || r.Result == wire.RunHung }
 
 func (r *run) onHost() string {
 	if r.Host == "" {

@@ -72,8 +72,8 @@ func invalid(field, detail string) error {
 func (j *Job) runFor(r *Report) *run {
 	return j.newest(func(known *run) bool {
 		switch {
-		case known.ID != r.ID: // a report without an id is about the run in progress, unless that one speaks for itself
-			return r.ID == "" && !r.Start && known.isRunning() && known.heardAt == 0
+		case known.ID != r.ID: // a report without an id is about the run in progress, but no success ends one that sends heartbeats
+			return r.ID == "" && !r.Start && (known.isRunning() && (known.heardAt == 0 || r.Ping.Failed) || j.isSilent(known))
 		case r.Heartbeat:
 			return true
 		case known.Result == wire.RunUnknown:
@@ -106,7 +106,7 @@ func (j *Job) start(r *Report, known *run) error {
 		return nil
 	}
 	if r.Once {
-		if err := j.claim(r.FiredAt, r.RetryFailed && known == nil); err != nil {
+		if err := j.claim(r); err != nil {
 			return err
 		}
 	}
@@ -133,11 +133,12 @@ func (j *Job) end(r *Report, run *run) {
 		return
 	}
 	reported := r.ID != "" && r.Ping.Failed && run != nil && run.Result == wire.RunHung && j.State == wire.JobHung
+	began := j.now // a known run has its place in the order of j.Runs
 	if run == nil || run.hasEnded() && run.Result != result {
-		run = j.add(wire.Run{ID: r.ID, Host: r.Host})
-		j.allowRetry(r, run, j.now-wire.Time(r.DurationMS))
-		if j.Due = j.dueAfterRun(j.now - wire.Time(r.DurationMS)); r.DurationMS > 0 {
-			run.StartedAt = j.now - wire.Time(r.DurationMS)
+		run, began = j.add(wire.Run{ID: r.ID, Host: r.Host}), j.now-wire.Time(r.DurationMS)
+		j.allowRetry(r, run, began)
+		if j.Due = j.dueAfterRun(began); r.DurationMS > 0 {
+			run.StartedAt = began
 		}
 	}
 	if !run.hasEnded() && run.StartedAt != 0 {
@@ -150,7 +151,7 @@ func (j *Job) end(r *Report, run *run) {
 		run.addOutput(r.Output)
 	}
 	for _, earlier := range j.Runs[slices.Index(j.Runs, run):] {
-		if earlier.isRunning() { // it was probably killed; if not, its heartbeat or its result corrects this
+		if earlier.isRunning() && earlier.StartedAt <= began { // it was probably killed; if not, its heartbeat or its result corrects this
 			earlier.Result = wire.RunUnknown
 		}
 	}

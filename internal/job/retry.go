@@ -15,9 +15,10 @@ func (j *Job) allowRetry(r *Report, attempt *run, began wire.Time) {
 	if attempt.GraceEnd = j.Due; j.grace() > 0 {
 		attempt.GraceEnd = min(j.Due, began) + j.grace()
 	}
+	attempt.GraceEnd = cmp.Or(j.RetryUntil, attempt.GraceEnd) // later attempts share the grace of the first
 }
 
-// awaitsRetry reports whether a failed attempt is tolerated for now. Later attempts share the grace of the first.
+// awaitsRetry reports whether a failed attempt is tolerated for now.
 func (j *Job) awaitsRetry(attempt *run) bool {
 	if j.RetryUntil = cmp.Or(j.RetryUntil, attempt.GraceEnd); j.RetryUntil <= j.now || attempt.GraceEnd == 0 {
 		j.RetryUntil = 0
@@ -25,10 +26,10 @@ func (j *Job) awaitsRetry(attempt *run) bool {
 	return j.RetryUntil != 0
 }
 
-// giveUpRetry reports the last failed attempt when the grace has ended. A retry in progress may finish first.
-func (j *Job) giveUpRetry(hasPassed func(clusterMS int64) bool) {
-	last := j.newest(func(r *run) bool { return r.GraceEnd != 0 && (r.Result == wire.RunFailed || r.Result == wire.RunHung) })
-	if j.RetryUntil != 0 && last != nil && j.oldestRunning() == nil && hasPassed(j.clusterMS+int64(j.RetryUntil-j.now)) {
-		j.raise(last)
+// failedAttempt returns the last attempt if the job awaits its retry, or nil. A retry in progress may finish first.
+func (j *Job) failedAttempt() *run {
+	if j.RetryUntil == 0 || j.oldestRunning() != nil {
+		return nil
 	}
+	return j.newest(func(r *run) bool { return r.Result == wire.RunFailed || r.Result == wire.RunHung })
 }

@@ -113,7 +113,13 @@ func (s *Sweeper) examine(j *Job) (until int64) {
 	}
 	timeout := wire.RunHeartbeatTimeout.Milliseconds()
 	j.giveUpSilent(func(heardAt int64) bool { return hasPassed(heardAt+timeout, s.resumed, asTTL(timeout)) })
-	j.giveUpRetry(func(at int64) bool { return hasPassed(at, s.since, asTTL(int64(j.grace()))) })
+	if last := j.failedAttempt(); last != nil && hasPassed(j.clusterMS+int64(j.RetryUntil-j.now), s.since, asTTL(int64(j.grace()))) {
+		j.raise(last)
+	}
+	bad := j.newest(func(r *run) bool { return stateAfter[r.Result] != "" })
+	if j.wasForeign && j.inTrouble() && bad != nil { // that lease has ended the incident
+		j.raise(bad)
+	}
 	if j.ping == nil && !j.Leased && !j.IsPaused() && j.deadline() == j.Deadline && hasPassed(j.Expires, s.since, j.TTL) {
 		j.raise(j.giveUp(j.now))
 	}

@@ -132,12 +132,14 @@ func (c *pingCommand) run(cmd *cobra.Command, args []string) (err error) {
 		return err
 	case c.WantsJSON():
 		return render.PrintJSON(w, l)
-	case l.Certificate != nil && !l.Certificate.Failed:
+	case l.Certificate != nil && !l.Certificate.Failed && l.Certificate.Cause == "left":
 		fmt.Fprintf(w, "%s is paused. To watch it again: rollcall jobs resume %s\n", l.ID, command.ShellWord(l.ID))
 	case c.ping.Failed && l.Certificate == nil:
 		fmt.Fprintf(w, "%s has failed. That is reported unless a retry succeeds within the grace.\n", l.ID)
 	case l.Certificate != nil:
 		fmt.Fprintf(w, "%s has failed%s. It is dead until its next ping.\n", l.ID, c.IfWide(": epoch %d", l.Epoch))
+	case c.ping.Schedule != "" && l.TTLMS == wire.MaxPingTTL.Milliseconds(): // the lease is capped
+		fmt.Fprintf(w, "%s is %s. rollcall jobs shows when it is due.\n", l.ID, l.State)
 	default:
 		fmt.Fprintf(w, "%s is %s: %sthe next ping is due within %s.\n", l.ID, l.State, c.IfWide("epoch %d, ", l.Epoch), render.Milliseconds(l.TTLMS))
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"math"
 	"os"
+	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -58,6 +59,11 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 		ctx, wait = context.WithoutCancel(ctx), min(wait, leaveTimeout)
 	}
 	_, lost := c.report(ctx, id, wait, run)
+	if p, ok := errors.AsType[*wire.Problem](lost); ok && slices.Contains([]string{"grace", "max_duration", "await_retry"}, p.Field) { // the schedule still counts
+		fmt.Fprintf(c.errOut, "rollcall: the run of %s is sent without --grace, --max-duration and --await-retry: %v\n", id, lost)
+		c.ping.Grace, c.ping.MaxDuration, c.ping.AwaitRetry = 0, 0, false
+		_, lost = c.report(ctx, id, wait, run)
+	}
 	if code := clientsdk.CodeOf(lost); code == wire.CodeInvalidRequest || code == wire.CodeNotFound || code == wire.CodeQuotaExceeded {
 		// A mistyped schedule or an older cluster must not hide a failure.
 		fmt.Fprintf(c.errOut, "rollcall: the run of %s was refused, so only its outcome is sent: %v\n", id, lost)
@@ -74,8 +80,8 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ error) {
 	start := wire.RunReport{ID: runID, Start: true, Once: true, RetryFailed: c.retryFailed, Heartbeat: c.heartbeat, FiredAt: wire.Time(time.Now().UnixMilli())}
 	_, err := c.report(cmd.Context(), id, c.wait, start)
-	if clientsdk.CodeOf(err) == wire.CodeInvalidRequest && (c.retryFailed || c.heartbeat) { // an older cluster must not cost the run
-		start.RetryFailed, start.Heartbeat = false, false
+	if clientsdk.CodeOf(err) == wire.CodeInvalidRequest && (c.retryFailed || c.heartbeat || c.ping.AwaitRetry) { // an older cluster must not cost the run
+		start.RetryFailed, start.Heartbeat, c.ping.AwaitRetry = false, false, false
 		_, err = c.report(cmd.Context(), id, c.wait, start)
 	}
 	p, _ := errors.AsType[*wire.Problem](err)
@@ -86,8 +92,8 @@ func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ e
 		return false, fmt.Errorf("%s was not run, because --once could not claim the run: %w", id, err)
 	case p.Result == wire.RunFailed:
 		fmt.Fprintf(c.errOut, "rollcall: %s, and has failed; it is not run again without --retry-failed\n", render.Printable(p.Detail))
-	case p.Result == wire.RunHung:
-		fmt.Fprintf(c.errOut, "rollcall: %s, and is hung; it is not run again, since it may still be at work\n", render.Printable(p.Detail))
+	case p.Result == wire.RunHung || p.Result == wire.RunUnknown:
+		fmt.Fprintf(c.errOut, "rollcall: %s, and has reported no result; it is not run again, since it may still be at work\n", render.Printable(p.Detail))
 	case render.IsTerminal(cmd.ErrOrStderr()): // cron would mail it
 		fmt.Fprintf(c.errOut, "rollcall: %s; leave out --once to run it anyway\n", render.Printable(p.Detail))
 	}
