@@ -45,6 +45,26 @@ test('the failed and late jobs come first, and their service is not called avail
   await tab.expectText('main', 'tardy');
 });
 
+test('a job shows its tags and the retry that it awaits, and an incident says that its id is taken', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await node.request('POST', '/v1/jobs/import/runs?ttl=25h&grace=1h&tag=night&tag=db&await_retry=true&exit=3', { duration_ms: 1000 });
+  await tab.visit('#/jobs/import', /^import is waiting for a retry$/);
+  await tab.expectText('.facts', /A failed run is reported unless a retry starts by .*\d and succeeds\. Tags night db/);
+  await tab.expectAccessible();
+  await node.request('POST', '/v1/jobs/import/runs', { duration_ms: 1000 });
+  await tab.expectText('h1', /^import is on time$/);
+
+  await node.request('POST', '/v1/jobs/backup/runs?ttl=3s', { duration_ms: 1 });
+  await register(node, 'backup');
+  await tab.visit('#/incidents', /^1 open/);
+  await tab.expectText('.incident-head', /^Job backup is late a registered lease has taken its id/);
+  await tab.page.locator('.incident h2 a').click();
+  await tab.expectText('.incident-page', /Job backup: a registered lease has taken its id/);
+  await tab.page.getByRole('link', { name: 'backup', exact: true }).click();
+  await tab.expectText('h1', /^backup is late$/);
+});
+
 test('the output of a job is shown as text, and an operator pauses, resumes and retires it', async (t) => {
   const [node] = await startCluster({ secured: true });
   const tab = await openTab(t, node);

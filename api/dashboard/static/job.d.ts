@@ -11,10 +11,12 @@ export interface Timing {
 export interface Job extends Timing {
   id: string;
   service?: string;
+  tags?: string[];
   state: 'failed' | 'hung' | 'late' | 'running' | 'waiting' | 'ok' | 'paused';
   declared?: boolean;
   due_at?: string;
   running_since?: string;
+  retry_until?: string;
   last_run?: Run;
   runs?: Run[];
 }

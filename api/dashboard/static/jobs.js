@@ -24,7 +24,7 @@ const SHAPES = { failed: 'failed', hung: 'critical', late: 'expired', missed: 'e
 const ALARMING = ['failed', 'hung', 'late', 'missed'];
 
 /** @type {Record<string, string>} */
-const PREDICATES = { failed: 'has failed', hung: 'did not finish in time', waiting: 'is waiting for a run', ok: 'is on time' };
+const PREDICATES = { failed: 'has failed', waiting: 'is waiting for a run', ok: 'is on time' };
 
 const ACTIONS = {
   Pause: { method: 'POST', path: '/pause', effect: 'Its incident ends, and it raises no alert until it is resumed. The job itself is not stopped, and its runs are still recorded.' },
@@ -127,8 +127,8 @@ function openJob({ id, ns }, signal) {
 
 /** @param {Job} job */
 function jobPage(job) {
-  const { id, state, service, runs = [] } = job;
-  const predicate = PREDICATES[state] ?? `is ${state}`;
+  const { id, state, service, tags, retry_until: retryUntil, runs = [] } = job;
+  const predicate = retryUntil && (state === 'ok' || state === 'waiting') ? 'is waiting for a retry' : PREDICATES[state] ?? `is ${state}`;
   const title = `${id} ${currentTrouble() ? predicate.replace(/^is/, 'was').replace(/^has/, 'had') : predicate}`;
   const alarm = ALARMING.includes(state);
   const lead = alarm ? `It counts as ${state} until a run succeeds.` : state === 'paused' ? 'It raises no alert until it is resumed.' : '';
@@ -143,7 +143,9 @@ function jobPage(job) {
         <dl class="facts">
           ${fact('Schedule', scheduleWords(job))}${fact('Limits', limitSentences(job).trim())}
           ${fact('Running since', timeWords(job.running_since))}${fact('Next due', timeWords(job.due_at, true))}
+          ${fact('Retry', retryUntil && `A failed run is reported unless a retry starts by ${formatMoment(retryUntil, now())} and succeeds.`)}
           ${fact('Service', service && html`<a href=${href('service', service)}>${service}</a>`)}
+          ${fact('Tags', tags?.length && tags.map((tag) => html`<span class="lease-tag">${tag}</span> `))}
           ${fact('Declared', job.declared && html`by <a href=${href('incidents', '', undefined, { show: 'expectations' })}>an expectation</a>`)}
           ${fact('Lease', job.last_run && html`<a href=${href('lease', id)}>${id}</a>`)}
         </dl>
