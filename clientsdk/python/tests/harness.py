@@ -65,6 +65,7 @@ class Exchange(BaseHTTPRequestHandler):
     def serve(self):
         self.body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         self.server.seen.append(self)
+        self.server.bodies.append(self.body)
         line = f"{self.command} {self.path}"
         self.server.requests.append((line, self.headers))
         next((fault for part, fault in self.server.faults.copy().items() if part in line), Exchange.relay)(self)
@@ -102,7 +103,7 @@ class Proxy(ThreadingHTTPServer):
         super().__init__(("127.0.0.1", 0), Exchange)
         if tls:
             self.socket = tls.wrap_socket(self.socket, server_side=True)
-        self.node, self.faults, self.seen, self.requests = node, {}, [], []
+        self.node, self.faults, self.seen, self.requests, self.bodies = node, {}, [], [], []
         self.address = f"127.0.0.1:{self.server_port}"
         threading.Thread(target=self.serve_forever, args=[0.01], daemon=True).start()
 

@@ -11,6 +11,8 @@ def blocking(client: rollcall.Client) -> None:
         assert_type(lock.sleep(1), bool)
         assert_type(next(lease.messages()), rollcall.Message)
     assert_type(client.alive("web"), list[rollcall.Instance])
+    client.job("c", tags=["night"], heartbeat=True, await_retry=True, once=True, retry_failed=True)
+    client.job("c", heartbeat=10)  # type: ignore[arg-type]
     client.lock("a", ttl="1s")  # type: ignore[arg-type]
 
 

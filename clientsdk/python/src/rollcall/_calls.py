@@ -3,9 +3,9 @@
 import base64
 import os
 import socket
-import time
 import uuid
 from collections.abc import Iterable, Mapping
+from datetime import datetime, timezone
 from typing import Any, Literal, NamedTuple
 
 from ._cluster import Cluster, Request, escape, given, millis
@@ -14,6 +14,8 @@ from ._errors import LockedError, RollcallError, failure_of, failure_query, log
 from ._records import Instance, instance_of
 
 PAGE = 1000
+HEARTBEAT_EVERY = 10.0
+RESULT_WAIT = 300.0  # for a run with heartbeats, which stays hung if its result is lost
 
 
 def listed(names: Iterable[str]) -> list[str]:
@@ -89,9 +91,11 @@ async def ping(
     grace: float | None = None,
     service: str | None = None,
     failed: str | None = None,
+    await_retry: bool = False,
 ) -> None:
     """Report that a job has run, or why it has `failed`. Options that are left out keep their values."""
     query = _durations(ttl=ttl, grace=grace) | {"schedule": schedule, "tz": tz, "service": service}
+    query["await_retry"] = "true" if await_retry else None
     await cluster.call(Request("POST", f"leases/{escape(id)}/ping", "id", query | failure_query(failed)))
 
 
@@ -105,6 +109,8 @@ class Job:
     """Report the start and the end of a block as a run of a job. The block runs even if the cluster is down.
 
     With `once`, it runs only on the machine that asks first, and the others get LockedError.
+    `retry_failed` lets it run again after a reported failure. With `await_retry`, a failure raises an alert only
+    if no retry succeeds within the grace. With `heartbeat`, a killed run is reported as hung within a minute.
     """
 
     def __init__(
@@ -118,35 +124,74 @@ class Job:
         grace: float | None = None,
         max_duration: float | None = None,
         service: str | None = None,
+        tags: Iterable[str] | None = None,
         once: bool = False,
+        retry_failed: bool = False,
+        await_retry: bool = False,
+        heartbeat: bool = False,
     ) -> None:
-        self._cluster, self._job, self._once = cluster, id, once
+        if retry_failed and not once:
+            raise ValueError("retry_failed needs once=True; without that, nothing keeps a retry from running")
+        self._cluster, self._job, self._once, self.heartbeat = cluster, id, once, heartbeat
+        self._retry_failed = True if retry_failed else None
         self._query = _durations(ttl=ttl, grace=grace, max_duration=max_duration)
         self._query |= {"schedule": schedule, "tz": tz, "service": service}
+        self._query["tag"] = None if tags is None else listed(tags) or ""
+        self._query["await_retry"] = "true" if await_retry else None
 
     async def start(self) -> Run:
-        id = str(uuid.uuid4())
-        claim = {"once": True, "fired_at": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime())} if self._once else {}
+        id, fired_at = str(uuid.uuid4()), datetime.now(timezone.utc).isoformat(timespec="milliseconds")
+        claim = {"once": True, "fired_at": fired_at, "retry_failed": self._retry_failed} if self._once else {}
         try:
             await self._report({"id": id, "start": True, **claim}, None)
         except RollcallError as error:
             if error.code == "id_taken":
-                raise LockedError(f"another machine has this run of {self._job}", "locked", error.problem) from None
+                raise LockedError(self._why_taken(error.problem), "locked", error.problem) from None
             if self._once or error.code in ("invalid_request", "closed"):
                 raise
             log.warning("the start of job %s is not recorded: %s", self._job, error)
         return Run(id, now(), os.getpid())
 
+    def _why_taken(self, problem: dict[str, Any]) -> str:
+        if problem.get("result") == "failed":
+            return f"{problem.get('detail')}, and has failed; it is not run again without retry_failed=True"
+        if problem.get("result") == "hung":
+            return f"{problem.get('detail')}, and is hung; it may still be at work, so retry_failed does not repeat it"
+        return f"another machine has this run of {self._job}"
+
+    async def send_heartbeats(self, run: Run) -> None:
+        while not self._cluster.closed:
+            due = now() + HEARTBEAT_EVERY
+            body = {"id": run.id, "heartbeat": True, "duration_ms": millis(now() - run.started)}
+            try:
+                await self._report(body, None, HEARTBEAT_EVERY)
+            except RollcallError as error:
+                if error.code == "invalid_request":
+                    log.warning("job %s runs without heartbeats: %s", self._job, error)
+                    return
+                if error.code != "closed":
+                    self._cluster.warn("the heartbeat of a job is not recorded", f"{self._job}: {error}")
+            await self._cluster.changed.until(lambda: self._cluster.closed, due)
+
     async def finish(self, run: Run, raised: BaseException | None) -> None:
         if run.pid != os.getpid():
             return
-        interrupted = None if raised is None or isinstance(raised, SystemExit) else type(raised).__name__
+        interrupted = None if isinstance(raised, Exception | SystemExit | None) else type(raised).__name__
+        wait = max(RESULT_WAIT, self._cluster.timeout) if self.heartbeat and not interrupted else None
         try:
             body = {"id": run.id, "duration_ms": millis(now() - run.started)}
-            await self._report(body, failure_of(raised) or interrupted)
+            await self._report(body, failure_of(raised) or interrupted, wait)
         except RollcallError as error:
             log.warning("the end of job %s is not recorded: %s", self._job, error)
 
-    async def _report(self, body: dict[str, Any], failure: str | None) -> None:
-        query, body = self._query | failure_query(failure), body | {"host": socket.gethostname()}
-        await self._cluster.call(Request("POST", f"jobs/{escape(self._job)}/runs", "id", query, body))
+    async def _report(self, body: dict[str, Any], failure: str | None, timeout: float | None = None) -> None:
+        query, body = self._query | failure_query(failure), given(body) | {"host": socket.gethostname()}
+        while True:
+            try:
+                await self._cluster.call(Request("POST", f"jobs/{escape(self._job)}/runs", "id", query, body), timeout)
+                return
+            except RollcallError as error:  # an older cluster must cost neither the run nor its result
+                option = error.problem.get("field")
+                if option not in ("retry_failed", "await_retry") or not (body.pop(option, 0) or query.pop(option, 0)):
+                    raise
+                self._cluster.warn(f"jobs run without {option}", error)

@@ -102,9 +102,15 @@ class Cluster:
                 return await first(self._at(self._position + offset).own_address(), timeout=2)
         raise UnavailableError("no node can be resolved and reached", "unreachable")
 
-    async def call(self, request: Request) -> dict[str, Any]:
+    async def call(self, request: Request, timeout: float | None = None) -> dict[str, Any]:
+        """With a timeout of its own, the request also ends when the client is closed."""
         self.check_open()
-        return (await self.send(request, self.timeout)).data
+        if timeout is None:
+            return (await self.send(request, self.timeout)).data
+        reply = await first(self.send(request, timeout), self.changed.until(lambda: self.closed))
+        if reply is None:
+            raise RollcallError("the client is closed", "closed")
+        return reply.data
 
     async def read(self, request: Request) -> dict[str, Any]:
         """Read from a node that is in contact with a leader, or else from the one that last was."""

@@ -24,7 +24,7 @@ class UnavailableError(RollcallError):
 
 
 class LockedError(RollcallError):
-    """The lock did not become free in time, or another machine has this run of the job."""
+    """The lock did not become free in time, or this run of the job was already started."""
 
 
 class LeaseLostError(RollcallError):

@@ -2,12 +2,13 @@
 
 import functools
 import inspect
+import os
 import warnings
 from collections.abc import Callable
 from typing import Any, TypeVar, cast
 
-from ._calls import Job
-from ._engine import run, run_async
+from ._calls import Job, Run
+from ._engine import Coro, engine, run, run_async
 
 F = TypeVar("F", bound=Callable[..., object])
 
@@ -28,17 +29,28 @@ class JobReport:
         self._used = True
         return self._job
 
+    def _begin(self, started: Run) -> None:
+        """The caller's thread starts and stops the heartbeats, so that a cancelled report cannot leave them behind."""
+        self._run, self._stop_heartbeats = started, None
+        if self._job.heartbeat:
+            self._stop_heartbeats = engine().submit(self._job.send_heartbeats(started), lambda _: None)
+
+    def _end(self, raised: BaseException | None) -> Coro[None]:
+        if self._stop_heartbeats and self._run.pid == os.getpid():
+            self._stop_heartbeats()
+        return self._job.finish(self._run, raised)
+
     def __enter__(self) -> None:
-        self._run = run(self._use().start())
+        self._begin(run(self._use().start()))
 
     def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        run(self._job.finish(self._run, raised))
+        run(self._end(raised))
 
     async def __aenter__(self) -> None:
-        self._run = await run_async(self._use().start())
+        self._begin(await run_async(self._use().start()))
 
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        await run_async(self._job.finish(self._run, raised))
+        await run_async(self._end(raised))
 
     def __call__(self, function: F) -> F:
         self._used = True

@@ -1,0 +1,155 @@
+import asyncio
+import json
+import threading
+import time
+
+import pytest
+from harness import TIMEOUT, Exchange, eventually, python
+
+import rollcall
+
+ONCE = {"schedule": "@yearly", "once": True}
+
+
+@pytest.fixture
+def fast(monkeypatch):
+    monkeypatch.setattr(rollcall._calls, "HEARTBEAT_EVERY", 0.05)
+
+
+def heartbeats(proxy):
+    return [json.loads(body) for body in proxy.bodies if b"heartbeat" in body]
+
+
+def await_no_heartbeat_task():
+    tasks = rollcall._engine.engine()._tasks
+    eventually(lambda: not any("send_heartbeats" in repr(task) for task in tasks.copy()))
+
+
+def fail(job, error=ZeroDivisionError):
+    with pytest.raises(error), job:
+        raise error
+
+
+def test_first_heartbeat_comes_at_once_and_only_on_request(proxy, proxied, api, monkeypatch):
+    monkeypatch.setattr(rollcall._calls, "HEARTBEAT_EVERY", 1000)
+    with proxied.job("plain"):
+        pass
+    with proxied.job("a", heartbeat=True, **ONCE):
+        eventually(lambda: heartbeats(proxy))
+    await_no_heartbeat_task()
+    [run], [beat] = api("jobs/a")["runs"], heartbeats(proxy)
+    assert (run["id"], run["result"]) == (beat["id"], "ok")
+
+
+def test_heartbeats_continue_while_the_event_loop_is_blocked(proxy, proxied, fast, caplog):
+    @proxied.job("a", heartbeat=True)
+    async def work():
+        eventually(lambda: len(heartbeats(proxy)) >= 3)
+
+    asyncio.run(work())
+    await_no_heartbeat_task()
+    assert heartbeats(proxy)[2]["duration_ms"] >= 99 and "without heartbeats" not in caplog.text
+
+
+def test_heartbeats_outlast_an_outage_and_start_the_run(proxy, api, fast, caplog):
+    proxy.faults[""] = Exchange.drop
+    with rollcall.Client(proxy.address, timeout=0.02) as client, client.job("a", heartbeat=True):
+        eventually(lambda: "heartbeat of a job is not recorded" in caplog.text)
+        proxy.faults.clear()
+        eventually(lambda: api("jobs/a").get("state") == "running")
+    assert [run["result"] for run in api("jobs/a")["runs"]] == ["ok"]
+
+
+def test_result_outlasts_the_timeout(proxy, api):
+    with rollcall.Client(proxy.address, timeout=0.02) as client, client.job("a", heartbeat=True):
+        proxy.faults[""] = Exchange.drop
+        threading.Timer(0.3, proxy.faults.clear).start()
+    assert api("jobs/a")["state"] == "ok"
+
+
+@pytest.mark.parametrize("error", [KeyboardInterrupt, asyncio.CancelledError])
+def test_interrupted_run_does_not_wait_for_the_cluster(proxy, error, caplog):
+    proxy.faults[""] = Exchange.drop
+    with rollcall.Client(proxy.address, timeout=0.02) as client:
+        began = time.monotonic()
+        fail(client.job("a", heartbeat=True), error)
+        assert time.monotonic() - began < TIMEOUT
+        await_no_heartbeat_task()
+    assert "the end of job a is not recorded" in caplog.text
+
+
+def test_close_ends_heartbeats_and_the_wait_for_a_result(proxy, proxied, caplog):
+    with proxied.job("a", heartbeat=True):
+        with proxied.job("b", heartbeat=True):
+            proxy.faults[""] = Exchange.drop
+            threading.Timer(0.1, proxied.close).start()
+        await_no_heartbeat_task()
+    assert "the end of job b is not recorded: the client is closed" in caplog.text
+
+
+def test_forked_child_sends_no_heartbeat_and_no_result(proxy, monkeypatch, api):
+    monkeypatch.setenv("ROLLCALL_ADDR", proxy.address)
+    python("""
+        import socket, time
+        rollcall._calls.HEARTBEAT_EVERY = 0.05
+        rollcall._calls.log.disabled = True
+        with client.job("a", heartbeat=True):
+            if os.fork() == 0:
+                socket.gethostname = lambda: "child"
+                client.alive()
+                time.sleep(0.2)
+                sys.exit()
+            assert os.wait()[1] == 0
+    """)
+    assert heartbeats(proxy) and not any(b"child" in body for body in proxy.bodies)
+
+
+def test_older_cluster_costs_neither_the_run_nor_its_result(proxy, proxied, api, fast, caplog):
+    def refuse_new_options(exchange):
+        for field in "await_retry", "retry_failed", "heartbeat":
+            if field in exchange.path + exchange.body.decode():
+                return exchange.respond(400, {"code": "invalid_request", "field": field})
+        return exchange.relay()
+
+    proxy.faults[""] = refuse_new_options
+    job = proxied.job("a", heartbeat=True, await_retry=True, retry_failed=True, **ONCE)
+    with pytest.raises(ZeroDivisionError), job:
+        eventually(lambda: "without heartbeats" in caplog.text)
+        await_no_heartbeat_task()
+        raise ZeroDivisionError
+    assert api("jobs/a")["state"] == "failed" and caplog.text.count("without heartbeats") == 1
+
+
+def test_failed_run_is_repeated_only_with_retry_failed(client, api):
+    fail(client.job("a", **ONCE))
+    with pytest.raises(rollcall.LockedError, match=r"has failed.*retry_failed"), client.job("a", **ONCE):
+        pass
+    with client.job("a", retry_failed=True, **ONCE):
+        pass
+    assert [run["result"] for run in api("jobs/a")["runs"]] == ["ok", "failed"]
+    with pytest.raises(ValueError, match="once"):
+        client.job("a", retry_failed=True)
+
+
+def test_hung_run_is_not_repeated(client, api):
+    job = client.job("a", max_duration=1, retry_failed=True, **ONCE)(lambda work: work())
+
+    def hang():
+        eventually(lambda: api("jobs/a")["state"] == "hung")
+        with pytest.raises(rollcall.LockedError, match=r"is hung.*retry_failed"):
+            job(pytest.fail)
+
+    job(hang)
+
+
+def test_failure_awaits_its_retry(client, api):
+    fail(client.job("a", ttl=600, await_retry=True))
+    client.ping("b", ttl=600, failed="disk full", await_retry=True)
+    for job in api("jobs/a"), api("jobs/b"):
+        assert job["retry_until"] and job["state"] != "failed"
+
+
+def test_tags_are_set_kept_and_cleared(client, api):
+    for tags, stored in (["x", "y"], ["x", "y"]), ("db", ["db"]), (None, ["db"]), ([], None):
+        with client.job("a", tags=tags):
+            assert api("jobs/a").get("tags") == stored
