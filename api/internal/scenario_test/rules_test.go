@@ -29,7 +29,7 @@ func TestRules(t *testing.T) {
 		"a job that fails again is not back": `ping-fail backup; 1m; news: backup died; ping-fail backup; 1m; ping-fail backup; 1m; news:; open: job backup died 0/1`,
 		"a job stands in for no instance": `
 			up cron-1; ping backup; expect service cron min=1; 1m; leave cron-1; 31s; news: service cron missing
-			ping report; 25m; open: service cron missing 0/1; up cron-2; 1m; news: service cron recovered`,
+			leave backup; 25h; ping report; 1m; open: service cron missing 0/1; up cron-2; 1m; news: service cron recovered`,
 		"a service may consist of pings": `ping backup report; expect service cron min=2; 5m; open:; leave report; 31s; open: service cron missing 1/2`,
 		"a service may move to pings": `
 			up cron-1; ping backup; expect service cron min=1; 1m; leave cron-1; 31s; open: service cron missing 0/1
