@@ -246,7 +246,9 @@ func (e *Engine) followReturn(s *subject, c *Change, after Lease) {
 	case s.hasEnough():
 		in.Memo.Ending = ""
 	case c.End == Left && after.State == Absent && wasWell && s.finishes(c) && s.wanted() == 1 && s.minimum() == 0 && !e.hasCriticalFailure(s):
-		in.Memo.Ending = endingOf(in, c.Details.Paused)
+		if in.Memo.Ending = wire.OutcomeFinished; c.Before.Pinged { // a registration that leaves retires no job
+			in.Memo.Ending = endingOf(in, c.Details.Paused)
+		}
 	}
 	if in.Memo != before {
 		e.changed[in.ID] = in

@@ -90,10 +90,10 @@ func (j *Job) grace() wire.Time { return wire.Time(j.timing().GraceMS) }
 func (j *Job) runLimit() wire.Time { return cmp.Or(wire.Time(j.timing().MaxDurationMS), j.grace()) }
 
 func (j *Job) hangsAt(r *run) wire.Time {
-	if j.runLimit() == 0 {
+	if j.runLimit() == 0 && r.isRunning() {
 		return j.Due
 	}
-	return r.StartedAt + j.runLimit()
+	return r.StartedAt + cmp.Or(j.runLimit(), wire.Time(j.timing().TTLMS))
 }
 
 // deadline returns from when on the job is late or hung. While it runs, it misses no run.

@@ -1,7 +1,6 @@
 package job
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -61,8 +60,9 @@ func (j *Job) giveUpSilent(hasExpired func(heardAt int64) bool) {
 		if !r.isRunning() || r.heardAt == 0 || !hasExpired(r.heardAt) {
 			continue
 		}
-		if r.StateBefore = j.State; j.State == wire.JobHung {
-			r.StateBefore = cmp.Or(cmp.Or(j.newest((*run).hasEndedOrHung), r).StateBefore, j.State)
+		r.StateBefore = j.State
+		if other := j.newest(j.isSilent); other != nil && j.State == wire.JobHung { // one cut has silenced both
+			r.StateBefore = other.StateBefore
 		}
 		if r.Result, r.EndedAt = wire.RunHung, j.now; j.Due <= j.now {
 			j.Due = j.dueAfter(j.now)

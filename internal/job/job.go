@@ -24,11 +24,17 @@ const (
 type basis struct {
 	stored, expectation, heartbeats string
 	epoch                           uint64 // 0 without a live lease
+	ended                           uint64 // then, the epoch of the last lease
 }
 
 func readBasis(r *registry.Replica, who registry.Identity) basis {
 	record, expectation, heartbeats := ledger.JobKeys(who)
-	return basis{r.IncidentValue(record), r.IncidentValue(expectation), r.IncidentValue(heartbeats), r.EpochOf(who.NS, who.ID)}
+	b := basis{stored: r.IncidentValue(record), expectation: r.IncidentValue(expectation), heartbeats: r.IncidentValue(heartbeats)}
+	if b.epoch = r.EpochOf(who.NS, who.ID); b.epoch == 0 {
+		end, _ := r.Certificate(who.NS, who.ID)
+		b.ended = end.Epoch
+	}
+	return b
 }
 
 // Job is one job at one moment, with the changes that were made to it since. It need not exist.

@@ -72,8 +72,8 @@ func invalid(field, detail string) error {
 func (j *Job) runFor(r *Report) *run {
 	return j.newest(func(known *run) bool {
 		switch {
-		case known.ID != r.ID: // a report without an id is about the run in progress, but no success ends one that sends heartbeats
-			return r.ID == "" && !r.Start && (known.isRunning() && (known.heardAt == 0 || r.Ping.Failed) || j.isSilent(known))
+		case known.ID != r.ID:
+			return r.ID == "" && !r.Start && j.awaitsResult(known, r.Ping.Failed)
 		case r.Heartbeat:
 			return true
 		case known.Result == wire.RunUnknown:
@@ -85,6 +85,17 @@ func (j *Job) runFor(r *Report) *run {
 		}
 		return r.ID != "" && known.hasEnded() && j.now-known.EndedAt < retryMS
 	})
+}
+
+// awaitsResult reports whether a result without an id can belong to a run that has one.
+func (j *Job) awaitsResult(known *run, failed bool) bool {
+	switch {
+	case known.isRunning():
+		return failed || known.heardAt == 0
+	case failed && known.ID == j.ClaimedBy: // an operator or a supervisor frees the claim
+		return !known.hasEnded() && j.now < max(j.ClaimedUntil, j.hangsAt(known))
+	}
+	return j.isSilent(known) && known == j.newest((*run).hasEndedOrHung)
 }
 
 func (j *Job) log(r *Report, run *run) {
