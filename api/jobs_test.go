@@ -213,8 +213,14 @@ func TestOptionsOfJobsNeedRulesLevel5(t *testing.T) {
 	testIncidents(t, func(t *testing.T, g *guardedServer) {
 		for _, refused := range []bool{true, false} {
 			for _, r := range [][2]string{
-				{pingPath + "?await_retry=true"}, {pingPath + "?schedule=daily"}, {pingPath + "?schedule=0+0+*+*+5L"}, {"/v1/jobs/job/runs", `{"id":"a","heartbeat":true}`},
-				{wire.PathExpectations, `"service":"db"`}, {wire.PathExpectations, `"tags":["a"]`}, {wire.PathExpectations, `"await_retry":true`}, {wire.PathExpectations, `"schedule":"daily"`},
+				{pingPath + "?await_retry=true"},
+				{pingPath + "?schedule=daily"},
+				{pingPath + "?schedule=0+0+*+*+5L"},
+				{"/v1/jobs/job/runs", `{"id":"a","heartbeat":true}`},
+				{wire.PathExpectations, `"service":"db"`},
+				{wire.PathExpectations, `"tags":["a"]`},
+				{wire.PathExpectations, `"await_retry":true`},
+				{wire.PathExpectations, `"schedule":"daily"`},
 			} {
 				if r[0] == wire.PathExpectations {
 					r[1] = `{"expectations":[{"subject":{"kind":"job","name":"job"},` + r[1] + `}]}`

@@ -17,7 +17,7 @@ def fast(monkeypatch):
 
 
 def heartbeats(proxy):
-    return [json.loads(body) for body in proxy.bodies if b"heartbeat" in body]
+    return [json.loads(body) for body in proxy.bodies if b"heartbeat" in body and b"start" not in body]
 
 
 def await_no_heartbeat_task():
@@ -37,6 +37,7 @@ def test_first_heartbeat_comes_at_once_and_only_on_request(proxy, proxied, api, 
     with proxied.job("a", heartbeat=True, **ONCE):
         eventually(lambda: heartbeats(proxy))
     await_no_heartbeat_task()
+    assert [b"heartbeat" in body for body in proxy.bodies if b"start" in body] == [False, True]
     [run], [beat] = api("jobs/a")["runs"], heartbeats(proxy)
     assert (run["id"], run["result"]) == (beat["id"], "ok")
 

@@ -143,7 +143,7 @@ class Job:
         id, fired_at = str(uuid.uuid4()), datetime.now(timezone.utc).isoformat(timespec="milliseconds")
         claim = {"once": True, "fired_at": fired_at, "retry_failed": self._retry_failed} if self._once else {}
         try:
-            await self._report({"id": id, "start": True, **claim}, None)
+            await self._report({"id": id, "start": True, "heartbeat": self.heartbeat or None, **claim}, None)
         except RollcallError as error:
             if error.code == "id_taken":
                 raise LockedError(self._why_taken(error.problem), "locked", error.problem) from None
@@ -155,7 +155,7 @@ class Job:
     def _why_taken(self, problem: dict[str, Any]) -> str:
         if problem.get("result") == "failed":
             return f"{problem.get('detail')}, and has failed; it is not run again without retry_failed=True"
-        if problem.get("result") == "hung":
+        if problem.get("result") in ("hung", "unknown"):
             return f"{problem.get('detail')}, and is hung; it may still be at work, so retry_failed does not repeat it"
         return f"another machine has this run of {self._job}"
 
@@ -192,6 +192,8 @@ class Job:
                 return
             except RollcallError as error:  # an older cluster must cost neither the run nor its result
                 option = error.problem.get("field")
-                if option not in ("retry_failed", "await_retry") or not (body.pop(option, 0) or query.pop(option, 0)):
+                optional = option in ("retry_failed", "await_retry") or (option == "heartbeat" and "start" in body)
+                if not optional or not (body.pop(option, 0) or query.pop(option, 0)):
                     raise
-                self._cluster.warn(f"jobs run without {option}", error)
+                if option != "heartbeat":  # send_heartbeats says so
+                    self._cluster.warn(f"jobs run without {option}", error)
