@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"slices"
 	"sync"
 	"syscall"
 	"time"
@@ -59,9 +58,8 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 		ctx, wait = context.WithoutCancel(ctx), min(wait, leaveTimeout)
 	}
 	_, lost := c.report(ctx, id, wait, run)
-	if p, ok := errors.AsType[*wire.Problem](lost); ok && slices.Contains([]string{"grace", "max_duration", "await_retry"}, p.Field) { // the schedule still counts
-		fmt.Fprintf(c.errOut, "rollcall: the run of %s is sent without --grace, --max-duration and --await-retry: %v\n", id, lost)
-		c.ping.Grace, c.ping.MaxDuration, c.ping.AwaitRetry = 0, 0, false
+	if p, ok := errors.AsType[*wire.Problem](lost); ok && c.dropOption(p.Field) {
+		fmt.Fprintf(c.errOut, "rollcall: the run of %s is sent without the refused option: %v\n", id, lost)
 		_, lost = c.report(ctx, id, wait, run)
 	}
 	if code := clientsdk.CodeOf(lost); code == wire.CodeInvalidRequest || code == wire.CodeNotFound || code == wire.CodeQuotaExceeded {
@@ -74,6 +72,21 @@ func (c *pingCommand) recordJob(cmd *cobra.Command, id string, args []string) er
 		fmt.Fprintf(c.errOut, "rollcall: the outcome of %s was not reported: %v\n", id, lost)
 	}
 	return err
+}
+
+// dropOption leaves out a parameter that the cluster has refused, and reports whether a run can do without it.
+func (c *pingCommand) dropOption(name string) bool {
+	switch name {
+	case "grace":
+		c.ping.Grace = 0
+	case "max_duration":
+		c.ping.MaxDuration = 0
+	case "await_retry":
+		c.ping.AwaitRetry = false
+	default:
+		return false
+	}
+	return true
 }
 
 // claim asks the cluster whether this machine is the one to run CMD.

@@ -191,7 +191,7 @@ class Job:
                 await self._cluster.call(Request("POST", f"jobs/{escape(self._job)}/runs", "id", query, body), timeout)
                 return
             except RollcallError as error:  # an older cluster must cost neither the run nor its result
-                option = error.problem.get("field")
+                option = error.problem.get("field", "")
                 optional = option in ("retry_failed", "await_retry") or (option == "heartbeat" and "start" in body)
                 if not optional or not (body.pop(option, 0) or query.pop(option, 0)):
                     raise
