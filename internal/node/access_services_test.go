@@ -72,14 +72,15 @@ func TestTokenStaysWithinItsServices(t *testing.T) {
 				{"POST /v1/leases/job/ping", "", 403},
 				{"POST /v1/leases/job/ping?service=cron", "", 403},
 				{"POST /v1/leases/dead/ping", "", 403},
-				{"POST /v1/leases/dead/ping?service=cron", "", 201},
-				{"POST /v1/leases/dead/ping", "", 200},
+				{"POST /v1/leases/dead/ping?service=cron", "", 403},
+				{"POST /v1/leases/new/ping?service=cron&exit=1", "", 200},
+				{"POST /v1/leases/new/ping", "", 201},
 				{"POST " + wire.PathRelease, `{}`, 403},
 				{"GET " + wire.PathTicketKeys, "", 403},
 			} {
 				h.expect(token, r.request, r.body, r.status, map[int]string{403: foreignService}[r.status])
 			}
-			h.expect(token, "GET /v1/leases/dead", "", 200, `"service":"cron"`)
+			h.expect(token, "GET /v1/leases/new", "", 200, `"service":"cron"`)
 			h.expect(token, "POST "+wire.PathTokens, `{"role":"admin"}`, 403, "without bindings")
 			h.expect(token, "GET "+wire.PathAccess, "", 200, `"services":["cron","web-*"]`)
 
