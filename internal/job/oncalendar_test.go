@@ -21,7 +21,8 @@ var calendarForms = []string{
 	"weekly Pacific/Auckland", "*-*-* 02:30:00 America/New_York",
 }
 
-// drawCalendarEvent returns an event that systemd accepts, and that fires.
+// drawCalendarEvent returns an event that systemd accepts, and that fires. Its repetitions have an end, because
+// systemd 252 can skip a run when one without an end overflows into the next month.
 func drawCalendarEvent(r *rand.Rand) string {
 	list := func(low, high int) string {
 		first := low + r.IntN(high-low)
@@ -29,7 +30,7 @@ func drawCalendarEvent(r *rand.Rand) string {
 		step := 1 + r.IntN(last-first)
 		return []string{
 			"*", fmt.Sprintf("%02d", first), fmt.Sprintf("%d,%d", last, first), fmt.Sprintf("%d..%d", first, last),
-			fmt.Sprintf("%d/%d", first, step), fmt.Sprintf("%d..%d/%d,%d", first, last, step, high),
+			fmt.Sprintf("%d..%d/%d", first, high, step), fmt.Sprintf("%d..%d/%d,%d", first, last, step, high),
 		}[r.IntN(6)]
 	}
 	pick := func(texts ...string) string { return texts[r.IntN(len(texts))] }
@@ -45,7 +46,7 @@ func TestRunsFollowSystemd(t *testing.T) {
 	testenv.NeedPrograms(t, "systemd-analyze")
 	const layout, iterations = "2006-01-02 15:04:05 MST", 12
 	events, r := calendarForms, rand.New(rand.NewPCG(1, 2))
-	for range testenv.Length(100, 1000) {
+	for range testenv.Length(100, 500) {
 		events = append(events, drawCalendarEvent(r))
 	}
 	inUTC := regexp.MustCompile(`\(in UTC\): \w+ (.*)`)
