@@ -110,7 +110,7 @@ func Load(view ledger.View, ns, id string) *Job {
 		j.recorded, j.DeclaredLabels = true, labels{x.Service, *cmp.Or(x.Tags, new([]string))}
 		j.retime(new(x.Timing()), j.Own)
 	case j.Declared != nil && j.Heard: // it is still watched, like any job that has pinged
-		j.Labels, j.DeclaredLabels, j.Keyed = new(j.labels()), labels{}, false
+		j.Labels, j.DeclaredLabels = new(j.labels()), labels{}
 		j.retime(nil, j.timing())
 	case j.Declared != nil:
 		j.leave()

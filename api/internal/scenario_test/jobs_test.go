@@ -249,6 +249,7 @@ func TestJobs(t *testing.T) {
 		"they outlast the end record":                    `fail cron=@yearly service=db tag=a; says failed; 1000h; ok; has db a`,
 		"a key's job has an hour of grace":               `key; start; 1h; says has not finished`,
 		"also if it is given a service":                  `declare service=db; key; start; 1h; says has not finished`,
+		"and when that declaration is deleted":           `key; declare service=db; 5s; undeclare; 24h59m55s; says missed`,
 		"but not with a declared TTL":                    `key; declare ttl=2h; 2h; says missed`,
 		"also if it is declared first":                   `declare ttl=2h; key; 2h; says missed`,
 		"an early ping counts for a later declaration":   `58m; plain; declare cron=@hourly grace=5m; 67m; says due at 2026-11-18 14:00`,
