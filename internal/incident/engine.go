@@ -72,7 +72,7 @@ type subject struct {
 	healthy      headcount
 	others       int // healthy machines and jobs that have this service
 	othersRoseAt int64
-	jobs         int                       // those of the others that are jobs
+	jobs         int                       // how many of others are pinged leases without an address
 	registered   bool                      // the service has registered instances, or has lost them in its incident; no job can stand in for them
 	critical     map[string]*criticalCheck // by id: the critical instances whose failures are charged to this subject
 

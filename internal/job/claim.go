@@ -26,6 +26,7 @@ func (j *Job) claim(start *Report) error {
 	}
 	until := wire.Time(s.next(at).UnixMilli())
 	taken := until == j.ClaimedUntil || t.Schedule == j.Claimed && at.Before(j.ClaimedUntil.Time())
+	// holder has the latest claim. busy may still be at work. other is the run that a refusal names.
 	holder := j.newest(func(r *run) bool { return r.ID != "" && r.ID == j.ClaimedBy })
 	busy := j.newest(func(r *run) bool {
 		return (r.isRunning() || r == holder && (r.Result == wire.RunUnknown || j.isSilent(r))) && j.hangsAt(r) > j.now
@@ -37,7 +38,7 @@ func (j *Job) claim(start *Report) error {
 		return nil
 	}
 	p := wire.NewProblem(wire.CodeIDTaken, j.who.ID+" was already started")
-	if start.FiredAt == 0 || start.FiredAt >= other.StartedAt { // or else it has lost a race, and is no retry
+	if start.FiredAt == 0 || start.FiredAt >= other.StartedAt { // a machine that fired earlier has lost a race, and is no retry
 		p.Result = other.Result
 	}
 	if other.StartedAt != 0 {

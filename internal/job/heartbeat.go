@@ -43,7 +43,7 @@ func (j *Job) isSilent(r *run) bool {
 // beat notes that a run is in progress, and corrects a record that has given it up.
 func (j *Job) beat(r *run) {
 	silent := j.isSilent(r)
-	if silent && j.inTrouble() && r.StateBefore != wire.JobPaused && r == j.newest((*run).hasEndedOrHung) { // no run was due meanwhile either
+	if silent && j.inTrouble() && r.StateBefore != wire.JobPaused && r == j.newest((*run).hasEndedOrHung) { // this also clears the runs that were missed during the silence
 		if j.State, j.Misses = r.StateBefore, 0; !j.inTrouble() {
 			j.ping = j.newPing()
 		}
@@ -61,7 +61,7 @@ func (j *Job) giveUpSilent(hasExpired func(heardAt int64) bool) {
 			continue
 		}
 		r.StateBefore = j.State
-		if other := j.newest(j.isSilent); other != nil && j.State == wire.JobHung { // one cut has silenced both
+		if other := j.newest(j.isSilent); other != nil && j.State == wire.JobHung { // both runs may be behind the same network cut
 			r.StateBefore = other.StateBefore
 		}
 		if r.Result, r.EndedAt = wire.RunHung, j.now; j.Due <= j.now {

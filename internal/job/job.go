@@ -24,7 +24,7 @@ const (
 type basis struct {
 	stored, expectation, heartbeats string
 	epoch                           uint64 // 0 without a live lease
-	ended                           uint64 // then, the epoch of the last lease
+	ended                           uint64 // without a live lease, the epoch of the last one
 }
 
 func readBasis(r *registry.Replica, who registry.Identity) basis {
@@ -97,11 +97,11 @@ func Load(view ledger.View, ns, id string) *Job {
 	}
 	var x wire.Expectation
 	declared := j.basis.expectation != "" && json.Unmarshal([]byte(j.basis.expectation), &x) == nil && x.Subject.Kind == wire.SubjectJob
-	ended, j.Leased = ended && j.Leased, leased
 	if declared {
 		j.declaration = x
 	}
-	if ended {
+	wasLeased := j.Leased
+	if j.Leased = leased; wasLeased && ended {
 		j.followEnd(&end, declared)
 	}
 	j.Labels = cmp.Or(j.Labels, new(j.leaseLabels))
@@ -238,7 +238,7 @@ func (j *Job) Command(maxTTL time.Duration) *registry.WriteJob {
 		c.Write.Records = append(c.Write.Records, registry.IncidentRecord{Key: expectation})
 	}
 	c.Ping, c.Pings, c.Leaves = *cmp.Or(j.ping, j.newPing()), j.ping != nil, j.leaves
-	if c.Pings || c.Write.Records != nil { // or else it is a heartbeat, which stays small
+	if c.Pings || c.Write.Records != nil { // a heartbeat omits these conditions, which would copy the whole record
 		c.Write.If = append(c.Write.If, registry.IncidentRecord{Key: key, Value: j.basis.stored}, registry.IncidentRecord{Key: expectation, Value: j.basis.expectation})
 	}
 	if value := j.encodeHeartbeats(); value != j.basis.heartbeats {

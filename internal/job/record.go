@@ -24,7 +24,7 @@ type record struct {
 	Declared *wire.Timing `json:"declared,omitempty"` // from its expectation
 	Keyed    bool         `json:"keyed,omitempty"`    // its first ping came with a ping key
 
-	Labels         *labels `json:"labels,omitempty"` // from its pings; 21cc0280 left them to the lease
+	Labels         *labels `json:"labels,omitempty"` // from its pings; nil in format 4, where only the lease has them
 	DeclaredLabels labels  `json:"declared_labels,omitzero"`
 
 	State  string `json:"state"`            // never wire.JobRunning
@@ -57,12 +57,12 @@ type run struct {
 	OutputBytes int    `json:"output_bytes,omitempty"` // only in the stored form
 
 	GraceEnd wire.Time `json:"grace_end,omitempty"` // until then, its failure awaits a retry
-	// StateBefore is set if it is hung because its heartbeats have stopped. It is the state that the job had.
+	// StateBefore is the job's state before the run's heartbeats stopped. It is empty unless they have.
 	StateBefore string `json:"state_before,omitempty"`
 	heardAt     int64  // the cluster time of its last heartbeat, or 0
 }
 
-// labels say whose job it is.
+// labels are the service and the tags, by which tokens and receivers select a job.
 type labels struct {
 	Service string   `json:"service,omitempty"`
 	Tags    []string `json:"tags,omitempty"`

@@ -122,7 +122,7 @@ func (j *Job) start(r *Report, known *run) error {
 		}
 	}
 	idle, run := j.oldestRunning() == nil, j.add(wire.Run{ID: r.ID, Result: wire.RunRunning, Host: r.Host, StartedAt: j.now})
-	if run.addOutput(r.Output); r.Heartbeat { // earlier ones may have been lost
+	if run.addOutput(r.Output); r.Heartbeat { // the start and earlier heartbeats may have been lost
 		run.StartedAt, run.heardAt = j.now-wire.Time(r.DurationMS), j.clusterMS
 	}
 	j.allowRetry(r, run, run.StartedAt)
@@ -144,7 +144,7 @@ func (j *Job) end(r *Report, run *run) {
 		return
 	}
 	reported := r.ID != "" && r.Ping.Failed && run != nil && run.Result == wire.RunHung && j.State == wire.JobHung
-	began := j.now // a known run has its place in the order of j.Runs
+	began := j.now // for a known run, the order of j.Runs says which runs began before it
 	if run == nil || run.hasEnded() && run.Result != result {
 		run, began = j.add(wire.Run{ID: r.ID, Host: r.Host}), j.now-wire.Time(r.DurationMS)
 		j.allowRetry(r, run, began)

@@ -30,7 +30,7 @@ type Sweeper struct {
 	Displaced []wire.Job
 
 	since, next int64 // of the first and the next sweep
-	resumed     int64 // after the last stall
+	resumed     int64 // of the first sweep after the last stall
 	known       map[registry.Identity]swept
 }
 
@@ -108,7 +108,7 @@ func (s *Sweeper) examine(j *Job) (until int64) {
 		return at <= j.clusterMS
 	}
 	if j.foreign || !j.recorded {
-		hasPassed(j.Expires, 0, 0) // it may be displaced from then on
+		hasPassed(j.Expires, 0, 0) // wakes the sweeper at the deadline, when the job may count as displaced
 		return until
 	}
 	timeout := wire.RunHeartbeatTimeout.Milliseconds()
@@ -117,7 +117,7 @@ func (s *Sweeper) examine(j *Job) (until int64) {
 		j.raise(last)
 	}
 	bad := j.newest(func(r *run) bool { return stateAfter[r.Result] != "" })
-	if j.wasForeign && j.inTrouble() && bad != nil { // that lease has ended the incident
+	if j.wasForeign && j.inTrouble() && bad != nil { // the registration has ended the incident, but the job is still in trouble
 		j.raise(bad)
 	}
 	if j.ping == nil && !j.Leased && !j.IsPaused() && j.deadline() == j.Deadline && hasPassed(j.Expires, s.since, j.TTL) {

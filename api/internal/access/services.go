@@ -146,7 +146,7 @@ func (g *Guard) AuthorizeTakeovers(ctx context.Context, who Caller, grants ...re
 		err = g.catchUp(ctx)
 	}
 	for i := 0; err == nil && i < len(grants); i++ {
-		c, taken := &grants[i], false // the registry refuses it
+		c, taken := &grants[i], false // the registry refuses IfAbsent for a live id, whatever its service
 		if g.node.View(func(r *registry.Replica, _ time.Duration) { taken = c.IfAbsent && r.EpochOf(c.NS, c.ID) != 0 }); !taken {
 			err = g.authorizeHolder(who, PermissionRegister, c.NS, c.ID)
 		}

@@ -114,7 +114,7 @@ func RulesOfReport(r *job.Report) (level uint32, name string) {
 	return registry.JobRules, jobSchedule
 }
 
-// RulesOfDeclaration returns the same for expectations.
+// RulesOfDeclaration returns the rules level that some expectations need, and a name for the refusal.
 func RulesOfDeclaration(list []wire.Expectation) (level uint32, name string) {
 	for _, x := range list {
 		if x.Service != "" || x.Tags != nil || x.AwaitRetry || job.IsNewForm(x.Schedule) {

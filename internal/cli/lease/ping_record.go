@@ -93,7 +93,7 @@ func (c *pingCommand) dropOption(name string) bool {
 func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ error) {
 	start := wire.RunReport{ID: runID, Start: true, Once: true, RetryFailed: c.retryFailed, Heartbeat: c.heartbeat, FiredAt: wire.Time(time.Now().UnixMilli())}
 	_, err := c.report(cmd.Context(), id, c.wait, start)
-	if clientsdk.CodeOf(err) == wire.CodeInvalidRequest && (c.retryFailed || c.heartbeat || c.ping.AwaitRetry) { // an older cluster must not cost the run
+	if clientsdk.CodeOf(err) == wire.CodeInvalidRequest && (c.retryFailed || c.heartbeat || c.ping.AwaitRetry) { // an older cluster refuses these options, and CMD must run all the same
 		start.RetryFailed, start.Heartbeat, c.ping.AwaitRetry = false, false, false
 		_, err = c.report(cmd.Context(), id, c.wait, start)
 	}

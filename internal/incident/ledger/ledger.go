@@ -27,7 +27,7 @@ const (
 	receiverTable
 	jobTable       // package job reads and writes it
 	_              // registry.DrainTable
-	heartbeatTable // of package job too
+	heartbeatTable // package job reads and writes it too
 )
 
 // The limits of what people declare.
