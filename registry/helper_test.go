@@ -387,7 +387,8 @@ func drawMailCommand(t *rapid.T, epoch uint64) Command {
 		return c
 	case 0, 1, 2, 3:
 		return &Send{
-			NS: ns, ID: id, Message: drawMessageID(t), TTL: rapid.SampledFrom([]uint64{0, 3000, 60_000, 60_000}).Draw(t, "ttl"),
+			Strict: drawStrict(t),
+			NS:     ns, ID: id, Message: drawMessageID(t), TTL: rapid.SampledFrom([]uint64{0, 3000, 60_000, 60_000}).Draw(t, "ttl"),
 			Body: Body{From: "f", Data: slices.Repeat([]byte{'x'}, rapid.IntRange(0, 9).Draw(t, "size"))}, Sender: someSender.Draw(t, "sender"),
 		}
 	case 4, 5:

@@ -47,12 +47,16 @@ type Message struct {
 	Size     uint32 // bytes of the body
 	Key      BodyKey
 	copyKey  BodyKey // of a copy, whose Key is that of its original: the key of its own records
+
+	Strict      bool   // see Send.Strict
+	ExpiresInMS uint64 // the time that it has left; set by Messages and TimelyMessages only
 }
 
 // set copies a message field by field. A conversion of whole values makes pages a third slower.
 func (m *Message) set(from *mail.Message) {
 	m.ID, m.Offset, m.State = MessageID(from.ID), from.Offset, MessageState(from.State)
 	m.Attempts, m.Size = from.Attempts, from.Size
+	m.Strict, m.ExpiresInMS = from.Strict, from.ExpiresInMS
 	m.Key = BodyKey(from.Key)
 	m.copyKey = BodyKey(from.CopyKey)
 }
@@ -122,10 +126,21 @@ func (s *State) LastOffset(ns, id string) uint64 { return s.mail.LastOffset(ns, 
 
 // Messages returns pending messages of a mailbox in the order of their offsets: those after
 // an offset, and before them the nacked ones up to that offset that are due again. Nacked
-// messages that are not due at now (cluster time) are left out.
+// messages that are not due at now (cluster time) are left out, and so are the messages behind a strict
+// one.
 func (s *State) Messages(ns, id string, after uint64, limit int, now uint64) MessagePage {
+	return s.messagePage(ns, id, mail.Query{After: after, Limit: limit, Now: now})
+}
+
+// TimelyMessages is like Messages, but a message whose time is over at now is part of the gap, even if
+// no entry has ended it yet.
+func (s *State) TimelyMessages(ns, id string, after uint64, limit int, now uint64) MessagePage {
+	return s.messagePage(ns, id, mail.Query{After: after, Limit: limit, Now: now, Timely: true})
+}
+
+func (s *State) messagePage(ns, id string, q mail.Query) MessagePage {
 	var list []Message
-	p := s.mail.Messages(ns, id, after, limit, now, func(m mail.Message) {
+	p := s.mail.Messages(ns, id, q, func(m mail.Message) {
 		list = append(list, Message{})
 		list[len(list)-1].set(&m)
 	})

@@ -17,9 +17,12 @@ type Send struct {
 	// Sender is charged for the message: SenderToken or another prefix, and a name. It needs
 	// SenderRules, and may be empty.
 	Sender string
+	// Strict hides the later messages of the mailbox from readers until this one is acknowledged,
+	// expired or dead. It needs StrictRules.
+	Strict bool
 }
 
-func (c *Send) rules() uint32 { return rulesWithSender(0, c.Sender) }
+func (c *Send) rules() uint32 { return messageRules(0, c.Sender, c.Strict) }
 func (*Send) effect() effect  { return growsState }
 func (c *Send) size() int {
 	return namedSize(c.NS, c.ID) + len(c.Body.From) + len(c.Body.Data) + len(c.Sender)
@@ -27,26 +30,44 @@ func (c *Send) size() int {
 
 func (c *Send) encode(dst []byte) []byte {
 	dst = append(record.AppendString(record.AppendString(appendKindAndSender(dst, kindSend, kindSendAs, c.Sender), c.NS), c.ID), c.Message[:]...)
-	return appendContent(binary.AppendUvarint(dst, c.TTL), &c.Body)
+	return appendContent(binary.AppendUvarint(dst, c.TTL), &c.Body, c.Strict)
 }
 
-// appendContent appends the fields of a body that its sender sets.
-func appendContent(dst []byte, b *Body) []byte {
-	dst = append(record.AppendString(dst, b.From), record.Bit(b.Binary, 1))
+// messageRules returns the rules level of a message that needs the given one without its options.
+func messageRules(level uint32, sender string, strict bool) uint32 {
+	if strict {
+		return StrictRules
+	}
+	return rulesWithSender(level, sender)
+}
+
+// The flags of appendContent.
+const (
+	contentBinary = 1 << iota
+	contentStrict
+)
+
+// appendContent appends the fields of a message that its sender sets.
+func appendContent(dst []byte, b *Body, strict bool) []byte {
+	dst = append(record.AppendString(dst, b.From), record.Bit(b.Binary, contentBinary)|record.Bit(strict, contentStrict))
 	return append(binary.AppendUvarint(dst, uint64(len(b.Data))), b.Data...)
 }
 
 // content reads what appendContent has appended. Data aliases the input.
-func (r *reader) content() Body {
-	return Body{From: r.Text(), Binary: r.Flags(1) != 0, Data: r.Bytes()}
+func (r *reader) content() (_ Body, strict bool) {
+	from := r.Text()
+	flags := r.Flags(contentBinary | contentStrict)
+	return Body{From: from, Binary: flags&contentBinary != 0, Data: r.Bytes()}, flags&contentStrict != 0
 }
 
 func (*Send) decode(r *reader, kind commandKind) Command {
-	return &Send{Sender: r.sender(kind == kindSendAs), NS: r.Text(), ID: r.Text(), Message: r.messageID(), TTL: r.Uvarint(), Body: r.content()}
+	c := &Send{Sender: r.sender(kind == kindSendAs), NS: r.Text(), ID: r.Text(), Message: r.messageID(), TTL: r.Uvarint()}
+	c.Body, c.Strict = r.content()
+	return c
 }
 
 func (c *Send) apply(s *State) Result {
-	p := mail.Post{NS: c.NS, Message: mail.MessageID(c.Message), TTL: c.TTL, Body: mail.Body(c.Body), Sender: c.Sender}
+	p := mail.Post{NS: c.NS, Message: mail.MessageID(c.Message), TTL: c.TTL, Body: mail.Body(c.Body), Sender: c.Sender, Strict: c.Strict}
 	return newMailResult(s.mail.Send(&p, c.ID))
 }
 

@@ -38,6 +38,8 @@ type Deliver struct {
 	TTL     uint64 // milliseconds of cluster time
 	Body    Body
 	Sender  string // is charged for the original and each copy; see Send.Sender
+	// Strict applies Send.Strict to each copy. An owner's original expires once a copy is dead or expired.
+	Strict bool
 }
 
 // Fanout is the result of a Deliver.
@@ -46,7 +48,7 @@ type Fanout struct {
 	Skipped    int // mailboxes that were full
 }
 
-func (c *Deliver) rules() uint32 { return rulesWithSender(PresenceRules, c.Sender) }
+func (c *Deliver) rules() uint32 { return messageRules(PresenceRules, c.Sender, c.Strict) }
 func (*Deliver) effect() effect  { return growsState }
 
 func (c *Deliver) size() int {
@@ -56,18 +58,20 @@ func (c *Deliver) size() int {
 func (c *Deliver) encode(dst []byte) []byte {
 	dst = appendKindAndSender(dst, kindDeliver, kindDeliverAs, c.Sender)
 	dst = record.AppendString(record.AppendString(record.AppendString(dst, c.NS), c.Owner), c.Service)
-	return appendContent(binary.AppendUvarint(append(dst, c.Message[:]...), c.TTL), &c.Body)
+	return appendContent(binary.AppendUvarint(append(dst, c.Message[:]...), c.TTL), &c.Body, c.Strict)
 }
 
 func (*Deliver) decode(r *reader, kind commandKind) Command {
-	return &Deliver{
+	c := &Deliver{
 		Sender: r.sender(kind == kindDeliverAs), NS: r.Text(), Owner: r.Text(), Service: r.Text(),
-		Message: r.messageID(), TTL: r.Uvarint(), Body: r.content(),
+		Message: r.messageID(), TTL: r.Uvarint(),
 	}
+	c.Body, c.Strict = r.content()
+	return c
 }
 
 func (c *Deliver) apply(s *State) Result {
-	p := mail.Post{NS: c.NS, Message: mail.MessageID(c.Message), TTL: c.TTL, Body: mail.Body(c.Body), Sender: c.Sender}
+	p := mail.Post{NS: c.NS, Message: mail.MessageID(c.Message), TTL: c.TTL, Body: mail.Body(c.Body), Sender: c.Sender, Strict: c.Strict}
 	done, r := s.mail.Deliver(&p, c.Owner, c.Service)
 	result := Result{Code: mailCodes[r.Code], Revision: r.Revision}
 	if r.Accepted() {

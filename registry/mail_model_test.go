@@ -200,6 +200,16 @@ func (m *mailModel) ring(b *modelBox) {
 	}
 }
 
+// ringAfterStrict returns a function that notifies readers if a strict message has ended since, and others are left.
+func (m *mailModel) ringAfterStrict(b *modelBox) func() {
+	before := b.in(MessagePending)
+	return func() {
+		if slices.ContainsFunc(before, func(v *modelMessage) bool { return v.Strict && v.State != MessagePending }) && len(b.in(MessagePending)) > 0 {
+			m.ring(b)
+		}
+	}
+}
+
 func (m *mailModel) enqueue(b *modelBox, v *modelMessage) {
 	b.last++
 	v.Offset, v.State, v.Attempts, v.until, v.due = b.last, MessagePending, 0, m.now+v.ttl, 0
@@ -234,7 +244,7 @@ func (m *mailModel) deliver(c *Deliver) mailAnswer {
 	if code := m.admit(c.NS, c.Sender, size, to, true); code != OK {
 		return m.say(code, nil, MailResult{})
 	}
-	send := &Send{Message: c.Message, TTL: c.TTL, Body: c.Body, Sender: c.Sender}
+	send := &Send{Message: c.Message, TTL: c.TTL, Body: c.Body, Sender: c.Sender, Strict: c.Strict}
 	b, first := m.add(home, send)
 	for _, who := range to {
 		_, v := m.add(who, send)
@@ -315,7 +325,7 @@ func (m *mailModel) add(who Identity, c *Send) (*modelBox, *modelMessage) {
 		m.boxes[who] = b
 	}
 	m.change(b)
-	v := &modelMessage{Message: Message{ID: c.Message, Size: uint32(size)}, ttl: c.TTL, sender: c.Sender, sent: m.revision}
+	v := &modelMessage{Message: Message{ID: c.Message, Size: uint32(size), Strict: c.Strict}, ttl: c.TTL, sender: c.Sender, sent: m.revision}
 	m.enqueue(b, v)
 	v.Key = newBodyKey(b.made, v.Offset)
 	b.messages = append(b.messages, v)
@@ -339,6 +349,7 @@ func (m *mailModel) ack(c *Ack) mailAnswer {
 		return m.say(NoMessage, nil, MailResult{})
 	}
 	acked := 0
+	defer m.ringAfterStrict(b)()
 	for _, v := range b.in(MessagePending) {
 		if v.Offset <= c.UpTo && (m.rules == 0 || !v.waiting) || slices.Contains(c.Messages, v.ID) {
 			if acked++; acked == 1 {
@@ -379,6 +390,7 @@ func (m *mailModel) nack(c *Nack) mailAnswer {
 	if !m.known(b, c.Messages) {
 		return m.say(NoMessage, nil, MailResult{})
 	}
+	defer m.ringAfterStrict(b)()
 	var did MailResult
 	revision := m.revision
 	for _, v := range b.in(MessagePending) {
@@ -423,6 +435,7 @@ func (m *mailModel) requeue(c *Requeue) mailAnswer {
 }
 
 func (m *mailModel) expire(b *modelBox, v *modelMessage) {
+	defer m.ringAfterStrict(b)()
 	m.change(b)
 	m.end(b, v, MessageExpired)
 }
@@ -499,33 +512,43 @@ func sooner(b *modelBox, v *modelMessage, c *modelBox, w *modelMessage) bool {
 	return cmp.Or(cmp.Compare(v.until, w.until), cmp.Compare(b.made, c.made), cmp.Compare(v.Offset, w.Offset)) < 0
 }
 
-// read answers as State.Messages does.
+// read answers as State.TimelyMessages does.
 func (m *mailModel) read(who Identity, after uint64, limit int, now uint64) MessagePage {
 	b := m.boxes[who]
 	p := MessagePage{Next: after}
-	cut := false
+	cut, last := false, ^uint64(0)
+	var overdue []uint64
 	for _, v := range b.in(MessagePending) {
 		switch {
 		case v.Offset <= after && v.Attempts == 0 || cut:
+		case v.until <= now:
+			overdue = append(overdue, v.Offset)
 		case v.due > now:
 			p.DueMS = min(v.due-now, cmp.Or(p.DueMS, v.due-now))
 		case len(p.Messages) >= limit:
 			cut = true
 		default:
 			p.Messages = append(p.Messages, v.Message)
+			p.Messages[len(p.Messages)-1].ExpiresInMS = v.until - now
 			p.Next = max(p.Next, v.Offset)
 		}
+		if v.Strict {
+			last = v.Offset
+			break
+		}
+	}
+	if cut {
+		last = p.Next
 	}
 	if b != nil {
-		p.Gap = b.gap(after, p.Next, cut)
+		p.Gap = b.gap(after, last, overdue)
 	} else if g := m.gaps[who]; g.To > after {
 		p.Gap = &Gap{max(g.From, after+1), g.To}
 	}
 	return p
 }
 
-func (b *modelBox) gap(after, next uint64, cut bool) *Gap {
-	var lost []uint64
+func (b *modelBox) gap(after, last uint64, lost []uint64) *Gap {
 	for _, v := range b.in(MessageExpired) {
 		lost = append(lost, v.Offset)
 	}
@@ -534,7 +557,7 @@ func (b *modelBox) gap(after, next uint64, cut bool) *Gap {
 			lost = append(lost, at)
 		}
 	}
-	lost = slices.DeleteFunc(lost, func(at uint64) bool { return at <= after || cut && at > next })
+	lost = slices.DeleteFunc(lost, func(at uint64) bool { return at <= after || at > last })
 	if len(lost) == 0 {
 		return nil
 	}
@@ -581,7 +604,7 @@ func drawRoomMail(t *rapid.T, e *Entry, index uint64) {
 		fallthrough
 	case 4, 5, 6:
 		e.Commands = append(e.Commands, &Deliver{
-			NS: "a", Service: "room", Message: messageID(100 + int(index)), TTL: 600_000,
+			NS: "a", Service: "room", Message: messageID(100 + int(index)), TTL: 600_000, Strict: drawStrict(t),
 			Body:   Body{Data: make([]byte, rapid.IntRange(0, 9).Draw(t, "size"))},
 			Sender: rapid.SampledFrom([]string{"owner:ann", "owner:ann", "token:t", ""}).Draw(t, "sender"),
 		})
@@ -643,7 +666,7 @@ func comparePage(t *rapid.T, s *State, m *mailModel) {
 	who := Identity{someNS.Draw(t, "read ns"), rapid.SampledFrom([]string{"x", "x", "y"}).Draw(t, "read id")}
 	after, limit := rapid.Uint64Range(0, 9).Draw(t, "after"), rapid.IntRange(1, 4).Draw(t, "limit")
 	now := m.now + rapid.Uint64Range(0, 500).Draw(t, "later")
-	if got, want := s.Messages(who.NS, who.ID, after, limit, now), m.read(who, after, limit, now); !reflect.DeepEqual(got, want) {
+	if got, want := s.TimelyMessages(who.NS, who.ID, after, limit, now), m.read(who, after, limit, now); !reflect.DeepEqual(got, want) {
 		t.Fatalf("%d of %v after %d:\n%+v, gap %v, want\n%+v, gap %v", limit, who, after, got, got.Gap, want, want.Gap)
 	}
 	var want []Message

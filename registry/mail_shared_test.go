@@ -13,7 +13,8 @@ var someRecipient = rapid.SampledFrom([]string{"ann", "ann", "bob", ""})
 
 func drawDeliver(t *rapid.T) Command {
 	return &Deliver{
-		NS: rapid.SampledFrom([]string{"a", "a", "a", "b"}).Draw(t, "ns"), Owner: someRecipient.Draw(t, "owner"), Service: someService.Draw(t, "service"),
+		Strict: drawStrict(t),
+		NS:     rapid.SampledFrom([]string{"a", "a", "a", "b"}).Draw(t, "ns"), Owner: someRecipient.Draw(t, "owner"), Service: someService.Draw(t, "service"),
 		Message: drawMessageID(t), TTL: rapid.SampledFrom([]uint64{60_000, 60_000, 3000, 0}).Draw(t, "ttl"),
 		Body: Body{From: "f", Data: []byte("xyz")}, Sender: someSender.Draw(t, "sender"),
 	}

@@ -58,6 +58,7 @@ const (
 
 	DrainRules          = 5 // Grant.Continues, kept drains, and a Patch that reports a check; see drain.go
 	PlannedSilenceRules = 5 // silences that start later or recur, which an earlier release would take to be in force
+	StrictRules         = 5 // Send.Strict and Deliver.Strict
 	JobOptionRules      = 5 // heartbeats and retries of runs, more forms of schedules, and a job's service and tags from its declaration or key
 )
 

@@ -13,6 +13,7 @@ type NewMessage struct {
 	Body    json.RawMessage `json:"body,omitempty"`     // any JSON value; a message has either Body or BodyB64
 	BodyB64 *string         `json:"body_b64,omitempty"` // any bytes, base64
 	TTLMS   int64           `json:"ttl_ms,omitempty"`   // 1 ms to 30 days; 0 means 24 h
+	Strict  bool            `json:"strict,omitempty"`   // later messages wait until this one is acknowledged, expired or dead
 }
 
 // Sent is the answer to a request that sends or requeues a message.
@@ -36,6 +37,10 @@ type Message struct {
 	Reason     string          `json:"reason,omitempty"`  // the reason given in the last nack
 	Owner      string          `json:"owner,omitempty"`   // the owner to whom it was sent, if any
 	Service    string          `json:"service,omitempty"` // the service to which it was sent, if any
+	Strict     bool            `json:"strict,omitempty"`  // see NewMessage.Strict
+	// ExpiresInMS is the time that the message had left when the node read it. It is 0 for a dead letter,
+	// and from a node of an earlier release.
+	ExpiresInMS int64 `json:"expires_in_ms,omitempty"`
 }
 
 // MessagesPage is the answer of GET /v1/mailboxes/{id}/messages.

@@ -35,6 +35,9 @@ type mailMessage struct {
 	offset          uint64
 	state           registry.MessageState // 0: it was queued again at another offset
 	kept            bool                  // the registry remembers the message
+	strict          bool
+	deadline        uint64 // until, while it was pending
+	left            uint64 // index of the entry after which it was no longer pending, or 0
 	attempts        uint32
 	redelivered     uint32        // attempts at the last recorded redelivery
 	ttl, until, due uint64        // in cluster time
@@ -113,15 +116,16 @@ func (g *mailOracle) appendMessage(e *entry, b *mailbox, l *mailMessage) {
 	b.last++
 	l.offset, l.state, l.kept, l.sent, l.stamped = b.last, registry.MessagePending, true, e.index, e.proposed
 	l.until = g.cluster + l.ttl
+	l.deadline = l.until
 	b.all = append(b.all, l)
 }
 
 func (l *mailMessage) message() registry.Message {
-	return registry.Message{ID: l.id, Offset: l.offset, State: l.state, Attempts: l.attempts}
+	return registry.Message{ID: l.id, Offset: l.offset, State: l.state, Attempts: l.attempts, Strict: l.strict}
 }
 
 func (g *mailOracle) applySend(e *entry, c *registry.Send) mailAnswer {
-	if c.Sender != "" && g.w.oracle.rules < registry.SenderRules {
+	if c.Sender != "" && g.w.oracle.rules < registry.SenderRules || c.Strict && g.w.oracle.rules < registry.StrictRules {
 		return g.refuse(registry.RulesTooOld)
 	}
 	b := g.mailboxOf(c.ID)
@@ -138,7 +142,7 @@ func (g *mailOracle) applySend(e *entry, c *registry.Send) mailAnswer {
 	if !b.open {
 		b.open, b.made, b.last = true, revision, g.floor
 	}
-	l := &mailMessage{id: c.Message, ttl: c.TTL, text: string(c.Body.Data), sender: c.Sender, added: revision}
+	l := &mailMessage{id: c.Message, ttl: c.TTL, text: string(c.Body.Data), sender: c.Sender, added: revision, strict: c.Strict}
 	g.appendMessage(e, b, l)
 	g.w.report.Messages++
 	if id, known := g.texts[l.text]; known && id != l.id {
@@ -199,6 +203,7 @@ func (g *mailOracle) applyNack(e *entry, c *registry.Nack) mailAnswer {
 		}
 		if l.attempts++; l.attempts >= mailLimits.MaxAttempts {
 			did.Dead++
+			l.left = e.index
 			l.state, l.until, l.over = registry.MessageDead, g.cluster+mailLimits.DeadMS, e.index
 			continue
 		}
@@ -228,7 +233,7 @@ func (g *mailOracle) applyRequeue(e *entry, c *registry.Requeue) mailAnswer {
 		return g.refuse(registry.MailboxFull)
 	}
 	revision := g.nextRevision(b)
-	again := &mailMessage{id: l.id, ttl: l.ttl, text: l.text, sender: l.sender, added: l.added}
+	again := &mailMessage{id: l.id, ttl: l.ttl, text: l.text, sender: l.sender, added: l.added, strict: l.strict}
 	l.state, l.kept = 0, false
 	g.appendMessage(e, b, again)
 	return g.makeAnswer(registry.OK, revision, b, registry.MailResult{Message: again.message()})
@@ -340,7 +345,7 @@ func (g *mailOracle) checkPendingCount(l *lease, told int) {
 
 // endMessage ends a message and remembers it as a tombstone.
 func (g *mailOracle) endMessage(e *entry, b *mailbox, l *mailMessage, state registry.MessageState) {
-	l.state, l.until = state, g.cluster
+	l.state, l.until, l.left = state, g.cluster, cmp.Or(l.left, e.index)
 	if l.over == 0 || state == registry.MessageExpired {
 		l.over = e.index
 	}

@@ -50,7 +50,13 @@ func (g *mailOracle) checkPage(n *node, p *mailClient, page *registry.MessagePag
 	}
 	for _, l := range b.all {
 		if l.offset > after && l.offset <= upTo && l.sent <= reached {
-			g.checkUnread(n, page, l, reached)
+			g.checkUnread(n, page, l, now, reached)
+		}
+		if l.strict && l.sent <= reached && (l.left == 0 || l.left > reached) {
+			if last > l.offset {
+				g.w.fail("promise 8: message %d was read while the strict message %d was pending", last, l.offset)
+			}
+			return
 		}
 	}
 }
@@ -80,6 +86,8 @@ func (g *mailOracle) checkRead(n *node, m *registry.Message, l *mailMessage, now
 		g.w.fail("promise 8: message %d has the id %x and was sent by entry %d, but was read after entry %d with the id %x", l.offset, l.id, l.sent, reached, m.ID)
 	case l.over != 0 && l.over <= reached:
 		g.w.fail("promise 8: message %d ended with entry %d, but was read on %s after entry %d", l.offset, l.over, n.name, reached)
+	case l.deadline <= now || m.ExpiresInMS != l.deadline-now:
+		g.w.fail("promise 8: message %d expires at %d, but was read at %d with %d ms left", l.offset, l.deadline, now, m.ExpiresInMS)
 	case m.Attempts > l.attempts:
 		g.w.fail("promise 8: message %d was read with %d attempts, want at most %d", l.offset, m.Attempts, l.attempts)
 	case m.Attempts == l.attempts && l.due > now:
@@ -100,12 +108,13 @@ func (n *node) readBody(key registry.BodyKey) []byte {
 
 // checkUnread checks a message that the page could hold. If it is not there, there must
 // be a reason.
-func (g *mailOracle) checkUnread(n *node, page *registry.MessagePage, l *mailMessage, reached uint64) {
+func (g *mailOracle) checkUnread(n *node, page *registry.MessagePage, l *mailMessage, now, reached uint64) {
+	expired := l.state == registry.MessageExpired && l.over <= reached || l.over == 0 && l.deadline <= now
 	read := slices.ContainsFunc(page.Messages, func(m registry.Message) bool { return m.Offset == l.offset })
 	switch gap := page.Gap; {
-	case l.state == registry.MessageExpired && l.over <= reached && (gap == nil || l.offset < gap.From || l.offset > gap.To):
+	case expired && (gap == nil || l.offset < gap.From || l.offset > gap.To):
 		g.w.fail("promise 8: message %d expired, and %s showed no gap (%v)", l.offset, n.name, gap)
-	case l.over == 0 && l.attempts == 0 && !read:
+	case l.over == 0 && l.attempts == 0 && !read && !expired:
 		g.w.fail("promise 8: message %d is pending, but is missing in a page from %s after entry %d", l.offset, n.name, reached)
 	}
 }

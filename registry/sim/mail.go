@@ -182,7 +182,7 @@ func (p *mailClient) sendMessage() {
 
 // makeMessage returns the nth message of this client. It is always the same.
 func (p *mailClient) makeMessage(n int) *registry.Send {
-	s := &registry.Send{NS: ns, ID: p.id(), TTL: [...]uint64{1500, 8000, 30_000, 60_000}[n%4]}
+	s := &registry.Send{NS: ns, ID: p.id(), TTL: [...]uint64{1500, 8000, 30_000, 60_000}[n%4], Strict: n%5 == 0}
 	binary.BigEndian.PutUint32(s.Message[8:], uint32(p.index))
 	binary.BigEndian.PutUint32(s.Message[12:], uint32(n))
 	if n%3 == 0 {
@@ -208,7 +208,7 @@ func (p *mailClient) readMessages() {
 		p.switchNode()
 	}
 	now := n.replica.ClusterNow(n.monotonic())
-	page := n.replica.Messages(ns, p.id(), p.after, pageMax, now)
+	page := n.replica.TimelyMessages(ns, p.id(), p.after, pageMax, now)
 	w.mail.oracle.checkPage(n, p, &page, now)
 	p.after = page.Next
 	if len(page.Messages) == 0 {

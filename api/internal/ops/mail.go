@@ -31,6 +31,9 @@ func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to str
 	if err := s.admitID(ctx, to); err != nil {
 		return wire.Sent{}, err
 	}
+	if err := s.admitStrict(ctx, who, c.Strict); err != nil {
+		return wire.Sent{}, err
+	}
 	c.NS, c.ID, c.Sender = ns, to, s.senderOf(who, c.Body.From)
 	result, err := s.Commit(ctx, &c)
 	if err == nil {
@@ -67,7 +70,10 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	if err := s.admitNames(ctx, owner, service); err != nil {
 		return wire.Delivered{}, err
 	}
-	c := &registry.Deliver{NS: ns, Owner: owner, Service: service, Message: m.Message, TTL: m.TTL, Body: m.Body, Sender: s.senderOf(who, from)}
+	if err := s.admitStrict(ctx, who, m.Strict); err != nil {
+		return wire.Delivered{}, err
+	}
+	c := &registry.Deliver{NS: ns, Owner: owner, Service: service, Message: m.Message, TTL: m.TTL, Body: m.Body, Sender: s.senderOf(who, from), Strict: m.Strict}
 	result, err := s.Commit(ctx, c)
 	if err == nil {
 		err = s.refusedDelivery(c, &result)
@@ -77,6 +83,18 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	}
 	online := owner != "" && who.HasTicket() && s.presenceOf(ns, owner).Online
 	return who.VisibleDelivery(owner, online, render.Delivered(c.Message, &result)), nil
+}
+
+// admitStrict refuses a strict message below its rules level, and from a ticket, whose holder could
+// block other people's mailboxes with it.
+func (s *Service) admitStrict(ctx context.Context, who access.Caller, strict bool) error {
+	if !strict {
+		return nil
+	}
+	if err := s.Access.RefuseTicket(who, access.PermissionSend, "strict messages"); err != nil {
+		return err
+	}
+	return s.RequireRules(ctx, registry.StrictRules, "strict")
 }
 
 // senderOf returns the sender to charge, or "" while an older node could not decode it.
@@ -139,6 +157,20 @@ func (s *Service) NackMessages(ctx context.Context, ns, id string, fence uint64,
 // ShortestWait is how long a reader sleeps at least until a nacked message is due again,
 // which is only known roughly.
 const ShortestWait = 5 * time.Millisecond
+
+// MailTime estimates the cluster time for a reader of messages. A replica that lags, or whose process was
+// paused, believes that it is earlier. The wall clock says by how much, but counts only up to the
+// replica's staleness, because it may be wrong.
+func MailTime(r *registry.Replica, mono time.Duration, status backend.Status) uint64 {
+	lag := time.Now().UnixMilli() - r.WallNow(mono)
+	if status.StalenessKnown {
+		lag = min(lag, (status.Staleness - usualStaleness).Milliseconds())
+	}
+	return r.ClusterNow(mono) + uint64(max(0, lag))
+}
+
+// usualStaleness is a few pulses. Below it the wall clock has no effect on messages.
+const usualStaleness = 300 * time.Millisecond
 
 // ReadMessages fetches the bodies of messages that a view returned. It leaves out
 // messages that have ended since.

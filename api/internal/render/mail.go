@@ -56,6 +56,9 @@ func Message(m *registry.Message, body *registry.Body) wire.Message {
 		Attempts:   m.Attempts,
 		Owner:      body.Owner,
 		Service:    body.Service,
+		Strict:     m.Strict,
+
+		ExpiresInMS: int64(m.ExpiresInMS),
 	}
 	if body.Binary {
 		shown.BodyB64 = new(base64.StdEncoding.EncodeToString(body.Data))
@@ -84,12 +87,16 @@ type cborMessage struct {
 	Reason     string          `json:"reason,omitempty"`
 	Owner      string          `json:"owner,omitempty"`
 	Service    string          `json:"service,omitempty"`
+	Strict     bool            `json:"strict,omitempty"`
+
+	ExpiresInMS int64 `json:"expires_in_ms,omitempty"`
 }
 
 func messageInCBOR(m *wire.Message) (cborMessage, error) {
 	c := cborMessage{
 		ID: m.ID, Offset: m.Offset, From: m.From, BodyB64: m.BodyB64,
 		EnqueuedAt: m.EnqueuedAt, Attempts: m.Attempts, Reason: m.Reason, Owner: m.Owner, Service: m.Service,
+		Strict: m.Strict, ExpiresInMS: m.ExpiresInMS,
 	}
 	if m.Body == nil {
 		return c, nil

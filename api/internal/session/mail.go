@@ -107,9 +107,9 @@ func (w *writer) pushMailbox(b []byte, lease *heldLease) (_ []byte, count int, a
 
 // readMailbox reads the messages after pushedOffset, and the nacked ones that are due.
 func (w *writer) readMailbox(lease *heldLease, limit int) (page registry.MessagePage) {
-	id := lease.bell.ID()
+	id, status := lease.bell.ID(), w.server.Node.Status()
 	w.server.Node.View(func(r *registry.Replica, mono time.Duration) {
-		page = r.Messages(id.NS, id.ID, lease.pushedOffset, limit, r.ClusterNow(mono))
+		page = r.TimelyMessages(id.NS, id.ID, lease.pushedOffset, limit, ops.MailTime(r, mono, status))
 	})
 	return page
 }

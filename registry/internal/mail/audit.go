@@ -97,6 +97,9 @@ func auditMailbox(s *Store, b *mailbox, n uint32) error {
 		return fmt.Errorf("%d and %d bytes, counted %d and %d", r.bodyBytes(b.pending), r.bodyBytes(b.dead), b.bytes, b.deadBytes)
 	}
 	nacked := slices.DeleteFunc(slices.Clone(b.pending), func(slot uint32) bool { return r.at(slot).attempts == 0 })
+	if want := slices.DeleteFunc(slices.Clone(b.pending), func(slot uint32) bool { return r.at(slot).marks&strict == 0 }); !slices.Equal(want, b.strict) {
+		return fmt.Errorf("strict %v, listed %v", want, b.strict)
+	}
 	var tombs, lost int
 	for at := b.oldest; at != 0; at = r.at(at - 1).place {
 		if tombs++; r.at(at-1).state == MessageExpired {

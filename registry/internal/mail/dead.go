@@ -11,6 +11,7 @@ func (s *Store) makeDeadLetters(b *mailbox, slots []uint32) {
 	s.unlistMessages(b, slots...)
 	limits := s.limits
 	for _, slot := range slots {
+		s.noteFailure(slot)
 		s.changeMessage(slot, func(m *message) {
 			m.attempts++
 			m.state, m.until, m.due = MessageDead, core.AddMS(s.core.ClusterMS, limits.DeadMS), 0

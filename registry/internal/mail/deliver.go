@@ -88,7 +88,7 @@ func (s *Store) Deliver(p *Post, owner, service string) (Fanout, Result) {
 	if code != OK {
 		return Fanout{}, s.result(code)
 	}
-	leases, done := c.sortOut(s, leases)
+	leases, done := c.sortOut(s, home, leases)
 	measure := func() demand { return c.demand(s, home, leases) }
 	if code := s.admitMail(c.NS, c.Sender, len(c.Body.Data), int(record.Bit(c.Owner != "", 1)), len(leases), measure); code != OK {
 		return Fanout{}, s.result(code)
@@ -123,6 +123,9 @@ func (c *multicast) recipients(s *Store, home *mailbox) ([]uint32, Code) {
 	}
 	devices := s.leases.AppendDevices(nil, c.NS, c.Owner)
 	for _, slot := range devices {
+		if s.lacksStrict(s.mailboxOf(slot), home) {
+			s.Welcome(*s.leases.Link(slot), c.NS, s.leases.ID(slot), c.Owner)
+		}
 		// The message must not overtake those that a new device is still to get.
 		if b := s.mailboxOf(slot); b != nil && b.behind {
 			if s.entry.isBusy() {
@@ -160,14 +163,14 @@ func (c *multicast) checkWaiting(s *Store, home *mailbox) Code {
 
 // sortOut returns the leases that get a copy. It leaves out those whose mailboxes are full or know
 // the message id.
-func (c *multicast) sortOut(s *Store, leases []uint32) (open []uint32, done Fanout) {
+func (c *multicast) sortOut(s *Store, home *mailbox, leases []uint32) (open []uint32, done Fanout) {
 	open = leases[:0]
 	backlogs := s.newBacklogs(c.NS)
 	for _, slot := range leases {
 		switch b := s.mailboxOf(slot); {
 		case s.knows(b, c.Message):
 			done.Recipients++
-		case s.limits.admit(b, uint64(len(c.Body.Data))) && backlogs.admit(slot, len(c.Body.Data)):
+		case !s.lacksStrict(b, home) && s.limits.admit(b, uint64(len(c.Body.Data))) && backlogs.admit(slot, len(c.Body.Data)):
 			done.Recipients++
 			open = append(open, slot)
 		default:

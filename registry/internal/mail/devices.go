@@ -45,7 +45,8 @@ func (s *Store) topUp(b *mailbox) {
 	if s.WaitingIn(b.NS) == 0 {
 		return
 	}
-	if _, owner := s.deviceOf(b); owner != "" && int(b.copies) < s.Waiting(b.NS, owner) {
+	_, owner := s.deviceOf(b)
+	if home := s.mailbox(b.NS, ownerMailbox+owner); home != nil && (int(b.copies) < len(home.pending) || s.lacksStrict(b, home)) {
 		s.fallBehind(b, 0)
 		s.tryCatchUp(b)
 	}

@@ -52,7 +52,7 @@ func (r *mailroom) digest(slot uint32) uint64 {
 	h = digest.Mix(h, r.boxes[m.box].number)
 	h = digest.Mix(digest.Mix(h, m.offset), r.firstOffset(slot))
 	h = r.digestSender(r.digestSharing(digest.Mix(digest.Mix(h, m.until), m.due), slot), slot)
-	return digest.Mix(digest.Mix(h, uint64(m.ttl)<<32|uint64(m.size)), uint64(m.attempts)<<8|uint64(m.state))
+	return digest.Mix(digest.Mix(h, uint64(m.ttl)<<32|uint64(m.size)), uint64(m.marks&strict)<<40|uint64(m.attempts)<<8|uint64(m.state))
 }
 
 // digest hashes the fields of a mailbox itself, without its messages.

@@ -43,6 +43,7 @@ const (
 	recordCopied
 	recordOriginal
 	recordAttributed
+	recordStrict
 	recordAll = 1<<iota - 1
 )
 
@@ -53,7 +54,7 @@ func (r *mailroom) appendRecord(dst []byte, slot uint32) []byte {
 	dst = append(append(dst, record.Version), m.id[:]...)
 	dst = append(dst, byte(m.state), record.Bit(m.marks&reasoned != 0, recordReasoned)|
 		record.Bit(m.marks&copied != 0, recordCopied)|record.Bit(m.marks&original != 0, recordOriginal)|
-		record.Bit(m.marks&attributed != 0, recordAttributed))
+		record.Bit(m.marks&attributed != 0, recordAttributed)|record.Bit(m.marks&strict != 0, recordStrict))
 	dst = record.AppendUvarints(dst, m.offset, m.until, m.due, uint64(m.ttl), uint64(m.size), uint64(m.attempts))
 	return r.appendSender(r.appendSharing(dst, slot), slot)
 }
@@ -63,6 +64,9 @@ func readMessage(r *record.Reader) message {
 	flags := r.Flags(recordAll)
 	if flags&recordReasoned != 0 {
 		m.marks |= reasoned
+	}
+	if flags&recordStrict != 0 {
+		m.marks |= strict
 	}
 	if flags&recordOriginal != 0 {
 		m.marks |= original

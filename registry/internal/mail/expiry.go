@@ -20,6 +20,7 @@ func (s *Store) unlistMessages(b *mailbox, slots ...uint32) {
 	}
 	s.removeFrom(&b.pending, slots...)
 	b.bytes -= s.bodyBytes(slots)
+	s.unlistStrict(b, slots)
 	if len(b.nacked) > 0 {
 		fresh := func(slot uint32) bool { return s.at(slot).attempts == 0 }
 		s.removeFrom(&b.nacked, slices.DeleteFunc(slices.Clone(slots), fresh)...)
@@ -40,6 +41,7 @@ func (s *Store) expireMessage(slot uint32) {
 	b := s.boxes[s.at(slot).box]
 	s.core.NextRevision()
 	s.markMailboxChanged(b)
+	s.noteFailure(slot)
 	s.unlistMessages(b, slot)
 	s.makeTombstone(b, slot, MessageExpired)
 }
@@ -139,6 +141,7 @@ const expirySteps = 1000
 func (s *Store) EndEntry(uint64) {
 	s.catchUpMailboxes()
 	s.expireMail()
+	s.expireFailedOriginals()
 	forgotten := s.forgetTombstones()
 	s.forgetMailboxes(expirySteps + forgotten)
 	s.entry.sent, s.entry.ended, s.entry.scanned = 0, 0, 0

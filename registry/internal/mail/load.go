@@ -172,7 +172,8 @@ func (s *Store) settleMessage(b *mailbox, slot uint32) bool {
 	s.ids.Insert(s.hash(b.local, m.id), slot)
 	switch m.state {
 	case MessagePending:
-		s.settlePending(b, slot)
+		s.listPending(b, slot)
+		s.settleLive(slot)
 	case MessageDead:
 		b.dead = append(b.dead, slot)
 		s.dead++
@@ -185,16 +186,6 @@ func (s *Store) settleMessage(b *mailbox, slot uint32) bool {
 		return m.due <= s.core.Revision && m.until <= s.core.ClusterMS
 	}
 	return true
-}
-
-func (s *Store) settlePending(b *mailbox, slot uint32) {
-	m := s.at(slot)
-	b.pending = append(b.pending, slot)
-	b.bytes += uint64(m.size)
-	if m.attempts > 0 {
-		b.nacked = append(b.nacked, slot)
-	}
-	s.settleLive(slot)
 }
 
 func (s *Store) settleLive(slot uint32) {

@@ -21,6 +21,7 @@ type mailbox struct {
 
 	pending   sequence
 	nacked    sequence // the pending messages that were nacked
+	strict    sequence // the pending messages that are strict
 	dead      sequence
 	lost      sequence // expired messages whose tombstones are kept
 	bytes     uint64   // size of the bodies of pending messages

@@ -49,6 +49,7 @@ const (
 	copied                      // it is a pending or dead copy of an original, whose body it shares
 	original                    // a Deliver made it, in the mailbox of an owner or a service
 	attributed                  // it is pending or a dead letter, and has a sender
+	strict                      // while it is pending, readers see no later message
 )
 
 // The slab grows by chunks of this size, so that messages are never copied.

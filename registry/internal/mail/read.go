@@ -2,13 +2,15 @@ package mail
 
 // Message describes a message or its tombstone.
 type Message struct {
-	ID       MessageID
-	Offset   uint64
-	State    MessageState
-	Attempts uint32  // nacks
-	Size     uint32  // bytes of the body
-	Key      BodyKey // of the body
-	CopyKey  BodyKey // of a copy, whose Key is that of its original: the key of its own records
+	ID          MessageID
+	Offset      uint64
+	State       MessageState
+	Attempts    uint32  // nacks
+	Size        uint32  // bytes of the body
+	Key         BodyKey // of the body
+	CopyKey     BodyKey // of a copy, whose Key is that of its original: the key of its own records
+	Strict      bool
+	ExpiresInMS uint64 // set by Store.Messages only
 }
 
 // Mailbox has the counts of a mailbox.
@@ -59,22 +61,31 @@ func (r *mailroom) oldestAge(b *mailbox, now uint64) uint64 {
 // mailbox of an id.
 func (s *Store) LastOffset(ns, id string) uint64 { return s.lastOffset(s.mailbox(ns, id)) }
 
+// Query selects a page of a mailbox.
+type Query struct {
+	After uint64
+	Limit int
+	Now   uint64 // cluster time
+	// Timely counts a message whose time is over as expired, even if no entry has ended it yet.
+	Timely bool
+}
+
 // Messages passes pending messages of a mailbox to add, in the order of their offsets: those after
 // an offset, and before them the nacked ones up to that offset that are due again. Nacked
-// messages that are not due at now (cluster time) are left out.
-func (s *Store) Messages(ns, id string, after uint64, limit int, now uint64, add func(Message)) Page {
-	b := s.mailbox(ns, id)
+// messages that are not due are left out, and so are the messages behind a strict one.
+func (s *Store) Messages(ns, id string, q Query, add func(Message)) Page {
+	b, after := s.mailbox(ns, id), q.After
 	if b == nil {
 		return Page{Next: after, Gap: s.forgottenGap(Identity{ns, id}, after)}
 	}
-	p := page{mail: &s.mailroom, free: limit, now: now, Page: Page{Next: after}}
-	again := b.nacked[:s.indexAfter(b.nacked, after)]
-	fresh := b.pending[s.indexAfter(b.pending, after):]
-	last := b.last
+	p := page{mail: &s.mailroom, free: q.Limit, now: q.Now, timely: q.Timely, Page: Page{Next: after}}
+	last := s.lastReadable(b)
+	again := b.nacked[:s.indexAfter(b.nacked, min(after, last))]
+	fresh := b.pending[s.indexAfter(b.pending, min(after, last)):s.indexAfter(b.pending, last)]
 	if !p.addDue(again, add) || !p.addDue(fresh, add) {
 		last = p.Next
 	}
-	p.Gap = s.gap(b, after, last)
+	p.Gap = s.gap(b, after, last, p.overdue)
 	return p.Page
 }
 
@@ -84,6 +95,9 @@ type page struct {
 	mail *mailroom
 	free int // how many more messages fit
 	now  uint64
+
+	timely  bool
+	overdue sequence // messages that were left out because their time is over
 }
 
 // addDue adds the messages of q that are due. It returns false if the page got full.
@@ -93,6 +107,10 @@ func (p *page) addDue(q sequence, add func(Message)) bool {
 		if p.mail.isStale(slot) {
 			continue
 		}
+		if p.timely && m.until <= p.now {
+			p.overdue = append(p.overdue, slot)
+			continue
+		}
 		if m.due > p.now {
 			p.noteDue(m.due - p.now)
 			continue
@@ -100,7 +118,9 @@ func (p *page) addDue(q sequence, add func(Message)) bool {
 		if p.free <= 0 {
 			return false
 		}
-		add(p.mail.describe(slot))
+		v := p.mail.describe(slot)
+		v.ExpiresInMS = m.until - min(m.until, p.now)
+		add(v)
 		p.free--
 		p.Next = max(p.Next, m.offset)
 	}
@@ -113,16 +133,18 @@ func (p *page) noteDue(ms uint64) {
 	}
 }
 
-// gap returns the range from the first to the last expired message that is after one offset
+// gap returns the range from the first to the last expired or overdue message that is after one offset
 // and not after another, or nil.
-func (r *mailroom) gap(b *mailbox, after, last uint64) *Gap {
+func (r *mailroom) gap(b *mailbox, after, last uint64, overdue sequence) *Gap {
 	g := Gap{max(b.forgotten.From, after+1), min(b.forgotten.To, last)}
 	if g.From > g.To {
 		g = Gap{}
 	}
-	lost := b.lost[r.indexAfter(b.lost, after):]
-	if n := r.indexAfter(lost, last); n > 0 {
-		g = g.including(r.at(lost[0]).offset).including(r.at(lost[n-1]).offset)
+	for _, lost := range [...]sequence{b.lost, overdue} {
+		lost = lost[r.indexAfter(lost, after):]
+		if n := r.indexAfter(lost, last); n > 0 {
+			g = g.including(r.at(lost[0]).offset).including(r.at(lost[n-1]).offset)
+		}
 	}
 	if g.To == 0 {
 		return nil
@@ -176,6 +198,7 @@ func (s *Store) DeadLetters(ns, id string, after uint64, limit int) []Message {
 func (r *mailroom) describe(slot uint32) (v Message) {
 	m := r.at(slot)
 	v.ID, v.Offset, v.State, v.Attempts, v.Size = m.id, m.offset, m.state, m.attempts, m.size
+	v.Strict = m.marks&strict != 0
 	if m.marks&copied == 0 {
 		v.Key = r.bodyKey(slot)
 	} else {

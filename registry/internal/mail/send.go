@@ -13,6 +13,7 @@ type Post struct {
 	TTL     uint64 // milliseconds of cluster time
 	Body    Body
 	Sender  string // is charged for the message and its copies; may be empty
+	Strict  bool
 }
 
 // Send puts a message at the end of the mailbox of an id. A repeated Send changes nothing and gets
@@ -53,6 +54,9 @@ func (s *Store) addMessage(b *mailbox, p *Post, marks mark) uint32 {
 	slot := s.takeSlot()
 	m := s.at(slot)
 	m.id, m.size, m.marks = p.Message, uint32(len(p.Body.Data)), marks
+	if p.Strict {
+		m.marks |= strict
+	}
 	m.ttl = uint32(min(p.TTL, math.MaxUint32))
 	s.insertMessage(b, slot, core.AddMS(s.core.ClusterMS, uint64(m.ttl)), s.senders.open(b.NS, p.Sender))
 	s.unflushed.keepBody(s.bodyKey(slot), appendBody(&p.Body, s.core.Wall))
@@ -82,10 +86,22 @@ func (s *Store) enqueue(b *mailbox, slot uint32, until uint64) {
 		b.revision = s.core.Revision
 	})
 	m.offset, m.state, m.until = b.last, MessagePending, until
-	b.pending = append(b.pending, slot)
-	b.bytes += uint64(m.size)
+	s.listPending(b, slot)
 	s.recordOccupied(b)
 	s.notifyReaders(b)
+}
+
+// listPending appends a pending message to the lists of its mailbox.
+func (r *mailroom) listPending(b *mailbox, slot uint32) {
+	m := r.at(slot)
+	b.pending = append(b.pending, slot)
+	b.bytes += uint64(m.size)
+	if m.attempts > 0 {
+		b.nacked = append(b.nacked, slot)
+	}
+	if m.marks&strict != 0 {
+		b.strict = append(b.strict, slot)
+	}
 }
 
 // notifyReaders adds a mailbox to TakeNotified, once for each entry.

@@ -23,6 +23,7 @@ type Store struct {
 // entryWork is what the current entry has done so far. The counts bound its work.
 type entryWork struct {
 	notified []Identity // see TakeNotified
+	failed   []BodyKey  // see noteFailure
 	sent     int        // messages that were sent
 	ended    int        // messages that ended
 	copied   int        // messages that catchUp has looked at, or that were dropped
@@ -37,7 +38,7 @@ func New(shared *core.State, leases Leases, quotas Quotas) *Store {
 }
 
 // TakeNotified returns the mailboxes whose readers should look again, because a message was sent,
-// requeued or nacked since the last call. Call it after each entry.
+// requeued or nacked, or a strict one ended, since the last call. Call it after each entry.
 func (s *Store) TakeNotified() []Identity {
 	notified := s.entry.notified
 	s.entry.notified = nil
