@@ -79,6 +79,7 @@ const (
 	kindWriteJob
 	kindPutBan
 	kindJoin
+	kindDeleteMessage
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -139,7 +140,7 @@ func (r *reader) command() Command {
 		return new(Deliver).decode(r, kind)
 	case kindLimitOwnerMail:
 		return new(LimitOwnerMail).decode(r, kind)
-	case kindDeleteMail:
+	case kindDeleteMail, kindDeleteMessage:
 		return new(DeleteMail).decode(r, kind)
 	case kindContend:
 		return new(Contend).decode(r, kind)

@@ -59,6 +59,7 @@ const (
 	DrainRules          = 5 // Grant.Continues, kept drains, and a Patch that reports a check; see drain.go
 	PlannedSilenceRules = 5 // silences that start later or recur, which an earlier release would take to be in force
 	StrictRules         = 5 // Send.Strict and Deliver.Strict
+	FleetRules          = 5 // DeleteMail.Message, and a declared id keeps its newest end record
 	JobOptionRules      = 5 // heartbeats and retries of runs, more forms of schedules, and a job's service and tags from its declaration or key
 )
 
