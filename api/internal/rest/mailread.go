@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
@@ -145,6 +146,11 @@ func (s *Mail) awaitMail(ctx context.Context, r *exchange.Request, q *mailQuery)
 		page = s.readMail(ctx, r, q)
 		return len(page.Messages) > 0, page.DueMS
 	})
+	// A replica that lags may show a strict message whose successors were handled already.
+	if n := len(page.Messages); err == nil && n > 0 && page.Messages[n-1].Strict {
+		err = s.AwaitConsistency(ctx, backend.Linearizable)
+		page, _ = s.viewMail(r, q)
+	}
 	return page, err
 }
 
@@ -167,12 +173,13 @@ func (s *Mail) readMail(ctx context.Context, r *exchange.Request, q *mailQuery) 
 // the offset that was asked after.
 func (s *Mail) viewMail(r *exchange.Request, q *mailQuery) (page registry.MessagePage, beyond bool) {
 	r.Reading.Viewed = false // the answer has the revision of the last view
+	status := s.Node.Status()
 	r.View(func(replica *registry.Replica, mono time.Duration) {
-		now := replica.ClusterNow(mono)
+		now := ops.MailTime(replica, mono, status)
 		beyond = q.after > replica.LastOffset(q.box.NS, q.box.ID)
-		page = replica.Messages(q.box.NS, q.box.ID, q.after, q.limit, now)
+		page = replica.TimelyMessages(q.box.NS, q.box.ID, q.after, q.limit, now)
 		if fit := countFitting(page.Messages); fit < len(page.Messages) {
-			page = replica.Messages(q.box.NS, q.box.ID, q.after, fit, now)
+			page = replica.TimelyMessages(q.box.NS, q.box.ID, q.after, fit, now)
 		}
 	})
 	return page, beyond
