@@ -167,6 +167,22 @@ func (s *State) DeadLetters(ns, id string, after uint64, limit int) []Message {
 	return list
 }
 
+// MailMiss says that a mailbox has lost a message to a service: its copy was skipped, or is dead or expired.
+type MailMiss struct {
+	Service  string // empty if it is no longer known
+	Revision uint64 // of the latest loss
+}
+
+// MailMisses returns the misses of a mailbox after a revision, oldest first.
+func (s *State) MailMisses(ns, id string, after uint64) (misses []MailMiss) {
+	for _, m := range s.mail.Misses(ns, id) {
+		if m.Revision > after {
+			misses = append(misses, MailMiss(m))
+		}
+	}
+	return misses
+}
+
 // Waiting returns how many messages wait for an owner: no device has acknowledged them.
 func (s *State) Waiting(ns, owner string) int { return s.mail.Waiting(ns, owner) }
 

@@ -20,22 +20,25 @@ type Send struct {
 	// Strict hides the later messages of the mailbox from readers until this one is acknowledged,
 	// expired or dead. It needs StrictRules.
 	Strict bool
+	// After, unless it is zero, refuses the message with NoMessage if the mailbox does not know that
+	// earlier one. So a sender can have several messages in flight, and keep their order. It needs StrictRules.
+	After MessageID
 }
 
-func (c *Send) rules() uint32 { return messageRules(0, c.Sender, c.Strict) }
+func (c *Send) rules() uint32 { return messageRules(0, c.Sender, c.Strict, c.After) }
 func (*Send) effect() effect  { return growsState }
 func (c *Send) size() int {
-	return namedSize(c.NS, c.ID) + len(c.Body.From) + len(c.Body.Data) + len(c.Sender)
+	return namedSize(c.NS, c.ID) + len(c.Body.From) + len(c.Body.Data) + len(c.Sender) + len(c.After)
 }
 
 func (c *Send) encode(dst []byte) []byte {
 	dst = append(record.AppendString(record.AppendString(appendKindAndSender(dst, kindSend, kindSendAs, c.Sender), c.NS), c.ID), c.Message[:]...)
-	return appendContent(binary.AppendUvarint(dst, c.TTL), &c.Body, c.Strict)
+	return appendContent(binary.AppendUvarint(dst, c.TTL), &c.Body, c.Strict, c.After)
 }
 
 // messageRules returns the rules level of a message that needs the given one without its options.
-func messageRules(level uint32, sender string, strict bool) uint32 {
-	if strict {
+func messageRules(level uint32, sender string, strict bool, after MessageID) uint32 {
+	if strict || after != (MessageID{}) {
 		return StrictRules
 	}
 	return rulesWithSender(level, sender)
@@ -45,29 +48,39 @@ func messageRules(level uint32, sender string, strict bool) uint32 {
 const (
 	contentBinary = 1 << iota
 	contentStrict
+	contentAfter
 )
 
 // appendContent appends the fields of a message that its sender sets.
-func appendContent(dst []byte, b *Body, strict bool) []byte {
-	dst = append(record.AppendString(dst, b.From), record.Bit(b.Binary, contentBinary)|record.Bit(strict, contentStrict))
+func appendContent(dst []byte, b *Body, strict bool, after MessageID) []byte {
+	hasAfter := after != MessageID{}
+	dst = append(record.AppendString(dst, b.From), record.Bit(b.Binary, contentBinary)|record.Bit(strict, contentStrict)|record.Bit(hasAfter, contentAfter))
+	if hasAfter {
+		dst = append(dst, after[:]...)
+	}
 	return append(binary.AppendUvarint(dst, uint64(len(b.Data))), b.Data...)
 }
 
 // content reads what appendContent has appended. Data aliases the input.
-func (r *reader) content() (_ Body, strict bool) {
+func (r *reader) content() (_ Body, strict bool, after MessageID) {
 	from := r.Text()
-	flags := r.Flags(contentBinary | contentStrict)
-	return Body{From: from, Binary: flags&contentBinary != 0, Data: r.Bytes()}, flags&contentStrict != 0
+	flags := r.Flags(contentBinary | contentStrict | contentAfter)
+	if flags&contentAfter != 0 {
+		if after = r.messageID(); after == (MessageID{}) {
+			r.Fail()
+		}
+	}
+	return Body{From: from, Binary: flags&contentBinary != 0, Data: r.Bytes()}, flags&contentStrict != 0, after
 }
 
 func (*Send) decode(r *reader, kind commandKind) Command {
 	c := &Send{Sender: r.sender(kind == kindSendAs), NS: r.Text(), ID: r.Text(), Message: r.messageID(), TTL: r.Uvarint()}
-	c.Body, c.Strict = r.content()
+	c.Body, c.Strict, c.After = r.content()
 	return c
 }
 
 func (c *Send) apply(s *State) Result {
-	p := mail.Post{NS: c.NS, Message: mail.MessageID(c.Message), TTL: c.TTL, Body: mail.Body(c.Body), Sender: c.Sender, Strict: c.Strict}
+	p := mail.Post{NS: c.NS, Message: mail.MessageID(c.Message), TTL: c.TTL, Body: mail.Body(c.Body), Sender: c.Sender, Strict: c.Strict, After: mail.MessageID(c.After)}
 	return newMailResult(s.mail.Send(&p, c.ID))
 }
 

@@ -40,6 +40,7 @@ type Deliver struct {
 	Sender  string // is charged for the original and each copy; see Send.Sender
 	// Strict applies Send.Strict to each copy. An owner's original expires once a copy is dead or expired.
 	Strict bool
+	After  MessageID // an earlier message to the same owner or service; see Send.After
 }
 
 // Fanout is the result of a Deliver.
@@ -48,17 +49,17 @@ type Fanout struct {
 	Skipped    int // mailboxes that were full
 }
 
-func (c *Deliver) rules() uint32 { return messageRules(PresenceRules, c.Sender, c.Strict) }
+func (c *Deliver) rules() uint32 { return messageRules(PresenceRules, c.Sender, c.Strict, c.After) }
 func (*Deliver) effect() effect  { return growsState }
 
 func (c *Deliver) size() int {
-	return namedSize(c.NS, c.Owner) + len(c.Service) + len(c.Body.From) + len(c.Body.Data) + len(c.Sender)
+	return namedSize(c.NS, c.Owner) + len(c.Service) + len(c.Body.From) + len(c.Body.Data) + len(c.Sender) + len(c.After)
 }
 
 func (c *Deliver) encode(dst []byte) []byte {
 	dst = appendKindAndSender(dst, kindDeliver, kindDeliverAs, c.Sender)
 	dst = record.AppendString(record.AppendString(record.AppendString(dst, c.NS), c.Owner), c.Service)
-	return appendContent(binary.AppendUvarint(append(dst, c.Message[:]...), c.TTL), &c.Body, c.Strict)
+	return appendContent(binary.AppendUvarint(append(dst, c.Message[:]...), c.TTL), &c.Body, c.Strict, c.After)
 }
 
 func (*Deliver) decode(r *reader, kind commandKind) Command {
@@ -66,12 +67,12 @@ func (*Deliver) decode(r *reader, kind commandKind) Command {
 		Sender: r.sender(kind == kindDeliverAs), NS: r.Text(), Owner: r.Text(), Service: r.Text(),
 		Message: r.messageID(), TTL: r.Uvarint(),
 	}
-	c.Body, c.Strict = r.content()
+	c.Body, c.Strict, c.After = r.content()
 	return c
 }
 
 func (c *Deliver) apply(s *State) Result {
-	p := mail.Post{NS: c.NS, Message: mail.MessageID(c.Message), TTL: c.TTL, Body: mail.Body(c.Body), Sender: c.Sender, Strict: c.Strict}
+	p := mail.Post{NS: c.NS, Message: mail.MessageID(c.Message), TTL: c.TTL, Body: mail.Body(c.Body), Sender: c.Sender, Strict: c.Strict, After: mail.MessageID(c.After)}
 	done, r := s.mail.Deliver(&p, c.Owner, c.Service)
 	result := Result{Code: mailCodes[r.Code], Revision: r.Revision}
 	if r.Accepted() {

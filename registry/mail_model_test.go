@@ -210,6 +210,13 @@ func (m *mailModel) ringAfterStrict(b *modelBox) func() {
 	}
 }
 
+// ringAfterLoss notifies the readers of a pending copy that is about to be dead or expired.
+func (m *mailModel) ringAfterLoss(b *modelBox, v *modelMessage) {
+	if v.copied && v.State == MessagePending && m.rules >= missRules {
+		m.ring(b)
+	}
+}
+
 func (m *mailModel) enqueue(b *modelBox, v *modelMessage) {
 	b.last++
 	v.Offset, v.State, v.Attempts, v.until, v.due = b.last, MessagePending, 0, m.now+v.ttl, 0
@@ -249,6 +256,11 @@ func (m *mailModel) deliver(c *Deliver) mailAnswer {
 	for _, who := range to {
 		_, v := m.add(who, send)
 		v.copied, v.Key, v.copyKey = true, first.Key, v.Key
+	}
+	for _, who := range modelRoom {
+		if b := m.boxes[who]; b != nil && !slices.Contains(to, who) && m.rules >= missRules {
+			m.ring(b)
+		}
 	}
 	done := m.say(OK, nil, MailResult{})
 	m.change(b)
@@ -404,6 +416,7 @@ func (m *mailModel) nack(c *Nack) mailAnswer {
 		v.Attempts++
 		if v.Attempts >= m.limits.MaxAttempts {
 			did.Dead++
+			m.ringAfterLoss(b, v)
 			v.State, v.until, v.due = MessageDead, m.now+m.limits.DeadMS, 0
 			continue
 		}
@@ -437,6 +450,7 @@ func (m *mailModel) requeue(c *Requeue) mailAnswer {
 func (m *mailModel) expire(b *modelBox, v *modelMessage) {
 	defer m.ringAfterStrict(b)()
 	m.change(b)
+	m.ringAfterLoss(b, v)
 	m.end(b, v, MessageExpired)
 }
 

@@ -14,6 +14,7 @@ var someRecipient = rapid.SampledFrom([]string{"ann", "ann", "bob", ""})
 func drawDeliver(t *rapid.T) Command {
 	return &Deliver{
 		Strict: drawStrict(t),
+		After:  rapid.SampledFrom([]MessageID{{}, {}, {}, messageID(1)}).Draw(t, "after"),
 		NS:     rapid.SampledFrom([]string{"a", "a", "a", "b"}).Draw(t, "ns"), Owner: someRecipient.Draw(t, "owner"), Service: someService.Draw(t, "service"),
 		Message: drawMessageID(t), TTL: rapid.SampledFrom([]uint64{60_000, 60_000, 3000, 0}).Draw(t, "ttl"),
 		Body: Body{From: "f", Data: []byte("xyz")}, Sender: someSender.Draw(t, "sender"),

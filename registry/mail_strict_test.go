@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"slices"
 	"testing"
 
 	"pgregory.net/rapid"
@@ -74,4 +75,45 @@ func TestNothingOvertakesAStrictMessageThatDidNotFit(t *testing.T) {
 			b.shows("m", 2, 3)
 		})
 	}
+}
+
+func TestMessageIsRefusedBeforeItsPredecessor(t *testing.T) {
+	b := newStrictMail(t, MailLimits{})
+	direct, room := newSend(2), toRoom(2)
+	direct.After, room.After = messageID(1), messageID(1)
+	b.wantCode(NoMessage, direct, room)
+	b.wantCode(OK, newSend(1), direct, toRoom(1), room)
+}
+
+func TestMailboxRecordsLostRoomMessages(t *testing.T) {
+	b := newStrictMail(t, MailLimits{Messages: 1, MaxAttempts: 1})
+	device := b.expect(OK, deviceGrant("m", "ann"))
+	b.join("m.1", device)
+	misses := func(want []string, commands ...Command) {
+		t.Helper()
+		before := b.r.core.Revision
+		b.wantCode(OK, commands...)
+		b.check()
+		var got []string
+		for _, m := range b.r.MailMisses("ns", "m", before) {
+			got = append(got, m.Service)
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("missed %q, want %q", got, want)
+		}
+	}
+	room, empty := []string{"room"}, &DeleteMail{NS: "ns", Mailbox: "m"}
+	misses(nil, toRoom(1))
+	misses(room, toRoom(2))
+	misses(room, &Nack{NS: "ns", ID: "m", Messages: messageIDs(1)})
+	misses(nil, newSend(3), empty, toOwner("ann", 4), empty)
+	misses(room, toRoom(5), empty)
+
+	many := []Command{newSend(6)}
+	for _, name := range []string{"a", "b", "c", "d", "e"} {
+		c := toRoom(7)
+		c.Service = name
+		many = append(many, &Grant{NS: "ns", ID: name, Spec: Spec{Service: name, Parent: Parent{ID: "m", Epoch: device.Lease.Epoch}}}, c)
+	}
+	misses([]string{"", "c", "d", "e"}, many...)
 }

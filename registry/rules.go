@@ -58,7 +58,8 @@ const (
 
 	DrainRules          = 5 // Grant.Continues, kept drains, and a Patch that reports a check; see drain.go
 	PlannedSilenceRules = 5 // silences that start later or recur, which an earlier release would take to be in force
-	StrictRules         = 5 // Send.Strict and Deliver.Strict
+	StrictRules         = 5 // Strict and After of Send and Deliver
+	missRules           = 5 // a mailbox records lost messages to services, see MailMiss
 	FleetRules          = 5 // DeleteMail.Message, and a declared id keeps its newest end record
 	JobOptionRules      = 5 // heartbeats and retries of runs, more forms of schedules, and a job's service and tags from its declaration or key
 )
@@ -69,6 +70,7 @@ var topicLevels = core.Levels{
 	MailWeight:  mailWeightRules,
 	MailGaps:    mailGapRules,
 	Senders:     SenderRules,
+	Misses:      missRules,
 	Tokens:      TokenRules,
 	Namespaces:  NamespaceRules,
 	TicketKeys:  TicketRules,

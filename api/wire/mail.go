@@ -161,3 +161,16 @@ type MessageStatus struct {
 	State    string `json:"state"` // pending, acked, dead, expired
 	Attempts uint32 `json:"attempts"`
 }
+
+// OpMissed is the op of a MissedMessages.
+const OpMissed = "missed"
+
+// MissedMessages says that a mailbox has lost messages to a service. Only a session that was opened with
+// missed=true gets it.
+type MissedMessages struct {
+	Op       string `json:"op"`
+	NS       string `json:"ns,omitempty"`
+	To       string `json:"to"`
+	Service  string `json:"service,omitempty"` // empty if it may be any service
+	Revision uint64 `json:"revision"`          // of the latest loss
+}

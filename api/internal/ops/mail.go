@@ -31,7 +31,7 @@ func (s *Service) SendMessage(ctx context.Context, who access.Caller, ns, to str
 	if err := s.admitID(ctx, to); err != nil {
 		return wire.Sent{}, err
 	}
-	if err := s.admitStrict(ctx, who, c.Strict); err != nil {
+	if err := s.admitOrder(ctx, who, &c); err != nil {
 		return wire.Sent{}, err
 	}
 	c.NS, c.ID, c.Sender = ns, to, s.senderOf(who, c.Body.From)
@@ -70,10 +70,13 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	if err := s.admitNames(ctx, owner, service); err != nil {
 		return wire.Delivered{}, err
 	}
-	if err := s.admitStrict(ctx, who, m.Strict); err != nil {
+	if err := s.admitOrder(ctx, who, &m); err != nil {
 		return wire.Delivered{}, err
 	}
-	c := &registry.Deliver{NS: ns, Owner: owner, Service: service, Message: m.Message, TTL: m.TTL, Body: m.Body, Sender: s.senderOf(who, from), Strict: m.Strict}
+	c := &registry.Deliver{
+		NS: ns, Owner: owner, Service: service, Message: m.Message, TTL: m.TTL, Body: m.Body, Sender: s.senderOf(who, from),
+		Strict: m.Strict, After: m.After,
+	}
 	result, err := s.Commit(ctx, c)
 	if err == nil {
 		err = s.refusedDelivery(c, &result)
@@ -85,11 +88,14 @@ func (s *Service) DeliverMessage(ctx context.Context, who access.Caller, ns, own
 	return who.VisibleDelivery(owner, online, render.Delivered(c.Message, &result)), nil
 }
 
-// admitStrict refuses a strict message below its rules level, and from a ticket, whose holder could
+// admitOrder refuses strict and after below their rules level. It refuses strict from a ticket, whose holder could
 // block other people's mailboxes with it.
-func (s *Service) admitStrict(ctx context.Context, who access.Caller, strict bool) error {
-	if !strict {
-		return nil
+func (s *Service) admitOrder(ctx context.Context, who access.Caller, m *registry.Send) error {
+	if !m.Strict {
+		if m.After == (registry.MessageID{}) {
+			return nil
+		}
+		return s.RequireRules(ctx, registry.StrictRules, "after")
 	}
 	if err := s.Access.RefuseTicket(who, access.PermissionSend, "strict messages"); err != nil {
 		return err

@@ -23,6 +23,9 @@ func (f *Members) Message(most int) registry.Send {
 	}
 	c.Body.From, _ = f.Text("from", isFrom)
 	c.Body.Data, c.Body.Binary = f.content(most)
+	if text, ok := f.Text("after", IsUUID); ok {
+		c.After, _ = ParseUUID(text)
+	}
 	c.Strict = f.flag("strict")
 	if ttl, ok := f.integer("ttl_ms", uint64(wire.MinMessageTTL.Milliseconds()), uint64(wire.MaxMessageTTL.Milliseconds())); ok {
 		c.TTL = ttl

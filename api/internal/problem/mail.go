@@ -35,7 +35,7 @@ func OfDelivery(result *registry.Result, c *registry.Deliver, ownerLimit uint64)
 	case registry.OwnerMailTooLarge:
 		return overOwnerMail(c, "has no space for a copy of this message for each recipient (--owner-mail-bytes, %d): send a smaller one, or raise the setting", ownerLimit)
 	}
-	return OfResult(result, c.NS, c.Owner, 0)
+	return OfResult(result, c.NS, c.Owner+c.Service, 0)
 }
 
 // OverMailQuota returns the refusal of a message that does not fit into the quota of its namespace.

@@ -51,6 +51,7 @@ type heldLease struct {
 
 	// Only the writer uses the fields below.
 	pushedOffset uint64            // highest offset that was pushed
+	pushedMiss   uint64            // revision of the last miss that was pushed
 	redelivered  map[uint64]uint32 // attempts by offset, of messages pushed again after a nack
 }
 

@@ -69,7 +69,8 @@ func (w *writer) pushMail(b []byte) (_ []byte, count int) {
 // true if no message is left to push.
 func (w *writer) pushMailbox(b []byte, lease *heldLease) (_ []byte, count int, all bool) {
 	limit := mailPageSize + len(lease.redelivered)
-	page := w.readMailbox(lease, limit)
+	page, misses := w.readMailbox(lease, limit)
+	b, count = w.pushMisses(b, lease, misses)
 	w.scheduleRedelivery(lease, page.DueMS)
 	var attempts map[uint64]uint32 // nil unless the page has nacked messages
 	var again []registry.Message
@@ -106,12 +107,28 @@ func (w *writer) pushMailbox(b []byte, lease *heldLease) (_ []byte, count int, a
 }
 
 // readMailbox reads the messages after pushedOffset, and the nacked ones that are due.
-func (w *writer) readMailbox(lease *heldLease, limit int) (page registry.MessagePage) {
+func (w *writer) readMailbox(lease *heldLease, limit int) (page registry.MessagePage, misses []registry.MailMiss) {
 	id, status := lease.bell.ID(), w.server.Node.Status()
 	w.server.Node.View(func(r *registry.Replica, mono time.Duration) {
 		page = r.TimelyMessages(id.NS, id.ID, lease.pushedOffset, limit, ops.MailTime(r, mono, status))
+		if w.wantsMisses {
+			misses = r.MailMisses(id.NS, id.ID, max(lease.epoch, lease.pushedMiss))
+		}
 	})
-	return page
+	return page, misses
+}
+
+func (w *writer) pushMisses(b []byte, lease *heldLease, misses []registry.MailMiss) ([]byte, int) {
+	id := lease.bell.ID()
+	for _, m := range misses {
+		frame := wire.MissedMessages{Op: wire.OpMissed, To: id.ID, Service: m.Service, Revision: m.Revision}
+		if id.NS != wire.DefaultNS {
+			frame.NS = id.NS
+		}
+		b, _ = w.appendPushedFrame(b, frame)
+		lease.pushedMiss = m.Revision
+	}
+	return b, len(misses)
 }
 
 // needsPush reports whether a message is new, or was nacked since it was last pushed.

@@ -182,6 +182,7 @@ func (s *Server) openSession(r *exchange.Request, protocol string) error {
 	c := newSession(s, format)
 	c.ws, c.conn, c.input = ws, ws.NetConn(), hijacker.input
 	c.requestID, c.caller = strings.Clone(r.Header.Get(wire.HeaderRequestID)), r.AuditedCaller()
+	c.wantsMisses = r.Query.Values.Get("missed") == "true"
 	c.isGoSDK = r.HTTP.UserAgent() == goSDKUserAgent
 	c.choosesWaits = c.isGoSDK // older Go SDKs never ask to wait, and would mistake a wait for a slow link
 	s.startSession(c)

@@ -12,6 +12,7 @@ func (s *Store) makeDeadLetters(b *mailbox, slots []uint32) {
 	limits := s.limits
 	for _, slot := range slots {
 		s.noteFailure(slot)
+		s.noteLostCopy(slot)
 		s.changeMessage(slot, func(m *message) {
 			m.attempts++
 			m.state, m.until, m.due = MessageDead, core.AddMS(s.core.ClusterMS, limits.DeadMS), 0

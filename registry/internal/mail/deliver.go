@@ -88,7 +88,10 @@ func (s *Store) Deliver(p *Post, owner, service string) (Fanout, Result) {
 	if code != OK {
 		return Fanout{}, s.result(code)
 	}
-	leases, done := c.sortOut(s, home, leases)
+	if s.isEarly(p, home) {
+		return Fanout{}, s.result(NoMessage)
+	}
+	leases, skipped, done := c.sortOut(s, home, leases)
 	measure := func() demand { return c.demand(s, home, leases) }
 	if code := s.admitMail(c.NS, c.Sender, len(c.Body.Data), int(record.Bit(c.Owner != "", 1)), len(leases), measure); code != OK {
 		return Fanout{}, s.result(code)
@@ -100,6 +103,9 @@ func (s *Store) Deliver(p *Post, owner, service string) (Fanout, Result) {
 	revision := s.core.Revision
 	s.changeMessage(slot, func(*message) { s.receipts[slot] = receipt{done, revision, c.sender()} })
 	if c.Owner == "" {
+		for _, b := range skipped {
+			s.noteMiss(b, c.Service)
+		}
 		s.endOriginal(slot)
 	}
 	return done, Result{Revision: revision}
@@ -163,7 +169,7 @@ func (c *multicast) checkWaiting(s *Store, home *mailbox) Code {
 
 // sortOut returns the leases that get a copy. It leaves out those whose mailboxes are full or know
 // the message id.
-func (c *multicast) sortOut(s *Store, home *mailbox, leases []uint32) (open []uint32, done Fanout) {
+func (c *multicast) sortOut(s *Store, home *mailbox, leases []uint32) (open []uint32, skipped []*mailbox, done Fanout) {
 	open = leases[:0]
 	backlogs := s.newBacklogs(c.NS)
 	for _, slot := range leases {
@@ -175,9 +181,10 @@ func (c *multicast) sortOut(s *Store, home *mailbox, leases []uint32) (open []ui
 			open = append(open, slot)
 		default:
 			done.Skipped++
+			skipped = append(skipped, b)
 		}
 	}
-	return open, done
+	return open, skipped, done
 }
 
 // demand counts each copy like a message of its own, and an owner's original too.

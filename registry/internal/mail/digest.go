@@ -59,6 +59,9 @@ func (r *mailroom) digest(slot uint32) uint64 {
 func (b *mailbox) digest() uint64 {
 	h := digest.Mix(b.name, b.number)
 	h = digest.Mix(digest.Mix(h, b.last), b.revision)
+	for _, m := range b.misses {
+		h = digest.Mix(digest.MixString(h, m.Service), m.Revision)
+	}
 	if b.behind {
 		h = digest.Mix(h, b.stale)
 	}

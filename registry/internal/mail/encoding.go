@@ -20,8 +20,11 @@ func appendMailboxKey(dst []byte, name Identity) []byte {
 func (b *mailbox) appendRecord(dst []byte) []byte {
 	dst = append(dst, record.Version)
 	dst = record.AppendUvarints(dst, b.number, b.last, b.revision, b.forgotten.From, b.forgotten.To)
-	if b.behind {
+	if b.behind || len(b.misses) > 0 {
 		dst = binary.AppendUvarint(dst, b.stale)
+	}
+	if len(b.misses) > 0 {
+		dst = appendMisses(append(dst, record.Bit(b.behind, 1)), b.misses)
 	}
 	return dst
 }
@@ -33,6 +36,10 @@ func readMailbox(r *record.Reader) mailbox {
 	}
 	if r.Len() > 0 {
 		b.behind, b.stale = true, r.Uvarint()
+	}
+	if r.Len() > 0 {
+		b.behind = r.Flags(1) != 0
+		b.misses = readMisses(r)
 	}
 	return b
 }

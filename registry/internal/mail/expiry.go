@@ -42,6 +42,7 @@ func (s *Store) expireMessage(slot uint32) {
 	s.core.NextRevision()
 	s.markMailboxChanged(b)
 	s.noteFailure(slot)
+	s.noteLostCopy(slot)
 	s.unlistMessages(b, slot)
 	s.makeTombstone(b, slot, MessageExpired)
 }

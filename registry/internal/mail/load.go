@@ -155,6 +155,7 @@ func (s *Store) settleMailbox(number uint64, l *loadedMailbox) error {
 	}
 	s.settleTombstones(b, tombstones)
 	s.recordOccupied(b)
+	s.noteHome(b)
 	s.linkLease(b)
 	if b.behind {
 		s.behind.Add(b.local)

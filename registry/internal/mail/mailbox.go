@@ -18,6 +18,7 @@ type mailbox struct {
 	last      uint64 // the last offset given
 	revision  uint64 // of the last change
 	forgotten Gap    // range of all expired messages whose tombstones were forgotten; To 0: none
+	misses    []Miss
 
 	pending   sequence
 	nacked    sequence // the pending messages that were nacked
@@ -49,6 +50,7 @@ func (s *Store) openMailbox(ns, id string) *mailbox {
 	b.forgotten = s.takeGap(b.name)
 	s.assignNumber(b)
 	s.names[b.Identity] = b.local
+	s.noteHome(b)
 	s.linkLease(b)
 	s.core.Sum += b.digest()
 	s.unflushed.mailboxChanged(b)
@@ -74,6 +76,7 @@ func (s *Store) closeMailbox(b *mailbox) {
 	s.keepGap(b)
 	s.core.Sum -= b.digest()
 	s.unflushed.mailboxChanged(b)
+	delete(s.homes, b.number)
 	delete(s.names, b.Identity)
 	s.boxes[b.local] = nil
 	s.unused = append(s.unused, b.local)

@@ -14,6 +14,12 @@ type Post struct {
 	Body    Body
 	Sender  string // is charged for the message and its copies; may be empty
 	Strict  bool
+	After   MessageID // unless it is zero, the recipient must know this message
+}
+
+// isEarly reports whether a message has overtaken Post.After on its way to a mailbox, which may be nil.
+func (s *Store) isEarly(p *Post, b *mailbox) bool {
+	return p.After != MessageID{} && !s.knows(b, p.After)
 }
 
 // Send puts a message at the end of the mailbox of an id. A repeated Send changes nothing and gets
@@ -27,6 +33,9 @@ func (s *Store) Send(p *Post, id string) Result {
 	}
 	if !s.limits.admit(b, uint64(len(p.Body.Data))) {
 		return s.result(MailboxFull)
+	}
+	if s.isEarly(p, b) {
+		return s.result(NoMessage)
 	}
 	measure := func() demand { return demand{}.add(b, len(p.Body.Data)) }
 	if code := s.admitMail(p.NS, p.Sender, len(p.Body.Data), 1, 0, measure); code != OK {

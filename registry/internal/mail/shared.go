@@ -16,6 +16,7 @@ type sharing struct {
 	receipts map[uint32]receipt // by slot: of originals and their tombstones
 	shares   map[BodyKey]share  // not persisted: a load counts the references
 	waiting  map[string]int     // by namespace: originals that have not ended
+	homes    map[uint64]string  // by number: the ids of the mailboxes of owners and services
 	steps    int                // copySteps
 }
 
@@ -34,7 +35,13 @@ type receipt struct {
 
 func (h *sharing) init() {
 	h.sources, h.receipts, h.shares = make(map[uint32]BodyKey), make(map[uint32]receipt), make(map[BodyKey]share)
-	h.waiting, h.steps = make(map[string]int), copySteps
+	h.waiting, h.homes, h.steps = make(map[string]int), make(map[uint64]string), copySteps
+}
+
+func (h *sharing) noteHome(b *mailbox) {
+	if b.isInternal() {
+		h.homes[b.number] = b.ID
+	}
 }
 
 // contentKey returns the key of a message's body. It differs from bodyKey for a copy.
