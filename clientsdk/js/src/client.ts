@@ -1,9 +1,10 @@
 import { call, Emitter, type Listener } from './emitter.js';
 import { hasCode, isKick, RollcallError, toError } from './errors.js';
 import { follow, type FollowOptions, type Presence } from './follow.js';
+import type { LeadOptions, Lock } from './holder.js';
 import type { Message } from './inbox.js';
 import { Lease, type State } from './lease.js';
-import { type LeadOptions, type Lock, Locks } from './locks.js';
+import { Locks } from './locks.js';
 import { Membership, type RoomHost } from './membership.js';
 import { type ConnectOptions, type Settings, settingsFrom } from './options.js';
 import { detectIdleness, followPage } from './page.js';

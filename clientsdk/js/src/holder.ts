@@ -1,8 +1,41 @@
 import { clockCheck, type Contender } from './contender.js';
 import { RollcallError, toError } from './errors.js';
-import type { LeadOptions, Lock } from './locks.js';
 import { stopwatch } from './machine.js';
 import { unlessAborted, within } from './time.js';
+import type { Meta } from './wire.js';
+
+export interface LeadOptions {
+  /** How long a crashed holder blocks the lock, in ms; the cluster's 10,000 by default. */
+  ttl?: number;
+  /** How many may hold the lock at once; 1 by default. */
+  limit?: number;
+  /** How long the function has to stop before the lease can expire, in ms; a quarter of the TTL by default, and at most half. */
+  stopMargin?: number;
+  /** How long to wait for the lock, in ms; forever by default. With 0 the caller does not join the queue. */
+  wait?: number;
+  /** After this many ms the lock is lost, and no longer renewed. */
+  maxHold?: number;
+  /** Keeps the lock for at least this many ms, but not beyond `close`. `lead` waits for that, unless `signal` aborts. */
+  minHold?: number;
+  /** Runs before each renewal of the holder, and prevents it by returning false, throwing or taking a quarter of the TTL. */
+  health?: () => unknown;
+  /** Ends the wait, or tells the function to stop. */
+  signal?: AbortSignal;
+  address?: string;
+  port?: number;
+  meta?: Meta;
+}
+
+export interface Lock {
+  /** The id of the holder's lease. */
+  readonly id: string;
+  /** The fencing token: a safe integer above the epochs of all earlier holders. */
+  readonly epoch: number;
+  /** Aborts when the function must stop. */
+  readonly signal: AbortSignal;
+  /** The opposite of `signal.aborted`. Each read consults the clock, so do not destructure it. */
+  readonly held: boolean;
+}
 
 /** Runs the function of a contender that has its turn, tells it when to stop, and leaves when it has ended. */
 export async function hold<T>(lease: Contender, run: (lock: Lock) => T, options: LeadOptions, closed: AbortSignal): Promise<Awaited<T>> {
