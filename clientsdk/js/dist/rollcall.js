@@ -184,35 +184,35 @@ var Desired = class {
     for (const write of this.writes.splice(0)) write.reject(reason);
   }
   /** Registers with the waiting writes, so that nobody sees the state before them. A repeated request may get the grant of an earlier body. */
-  async register(send2, repeated, batch = this.#mergeable()) {
+  async register(send, repeated, batch = this.#mergeable()) {
     const changes = merge(batch);
     const corrections = this.corrections();
     try {
-      const { revision } = await this.send(send2, { ...apply(this.spec, changes, corrections), choice: aged(changes.choice) });
+      const { revision } = await this.send(send, { ...apply(this.spec, changes, corrections), choice: aged(changes.choice) });
       this.#accept(repeated ? [] : batch, corrections, revision);
       this.#granted = true;
     } catch (error) {
       if (!this.#granted || batch.length === 0 || !hasCode(error, "invalid_request", "too_large")) throw error;
-      await this.register(send2, repeated, []);
+      await this.register(send, repeated, []);
     }
   }
   /** Sends the next writes as one request. If the node refuses it, halving finds the write at fault. */
-  async write(send2, batch = this.writes[0]?.shape ? this.#mergeable() : this.writes.slice(0, 1)) {
+  async write(send, batch = this.writes[0]?.shape ? this.#mergeable() : this.writes.slice(0, 1)) {
     if (batch.length === 0) return;
     const { meta, ...fields } = merge(batch);
     const corrections = this.corrections();
     try {
-      const { revision } = await this.send(send2, { ...fields, choice: aged(fields.choice), merge_meta: isRecord(meta) ? { ...corrections, ...meta } : meta });
+      const { revision } = await this.send(send, { ...fields, choice: aged(fields.choice), merge_meta: isRecord(meta) ? { ...corrections, ...meta } : meta });
       this.#accept(batch, corrections, revision);
     } catch (error) {
       if (isTransient(error) || isGone(error) || hasCode(error, "unauthenticated")) throw error;
-      if (batch.length > 1) return this.write(send2, batch.slice(0, batch.length >> 1));
+      if (batch.length > 1) return this.write(send, batch.slice(0, batch.length >> 1));
       this.#remove(batch);
       batch[0]?.reject(error);
     }
   }
-  send(send2, body) {
-    return send2(body);
+  send(send, body) {
+    return send(body);
   }
   /** Returns changes of the meta that the next request must carry besides the application's. */
   corrections() {
@@ -263,11 +263,30 @@ function apply(spec, changes, corrections) {
   return { ...spec, address, port, tags, idle, meta: patch.length > 0 ? Object.fromEntries(meta) : spec.meta };
 }
 
+// src/machine.ts
+var runtime = globalThis;
+var os = () => runtime.process?.getBuiltinModule?.("os");
+function asyncStorage() {
+  const hooks = runtime.process?.getBuiltinModule?.("async_hooks");
+  return hooks && new hooks.AsyncLocalStorage();
+}
+function hostLabel() {
+  return os()?.hostname().replace(/\..*|[^\w-]/g, "").slice(-26) || "host";
+}
+function stopwatch() {
+  const linux = runtime.process?.platform === "linux" ? os() : void 0;
+  const withSleep = () => linux ? linux.uptime() * 1e3 : Date.now();
+  const [began, beganWithSleep] = [performance.now(), withSleep()];
+  return () => Math.max(performance.now() - began, withSleep() - beganWithSleep);
+}
+
 // src/inbox.ts
 var maxRemembered = 1e4;
 var maxAckIDs = 1e3;
 var maxReason = 64;
 var Inbox = class {
+  /** Hears the room of each message that the inbox drops. */
+  onDrop;
   #session;
   #route;
   #mailbox;
@@ -287,8 +306,8 @@ var Inbox = class {
   receive(mail, id, epoch) {
     this.#mailbox = { id, epoch };
     if (this.#handled.has(mail.id)) return this.#ack(mail.id);
-    this.#waiting.set(mail.id, mail);
-    trim(this.#waiting);
+    this.#waiting.set(mail.id, { ...mail, age: stopwatch() });
+    if (this.#waiting.size > maxRemembered) this.#drop(this.#waiting.values().next().value);
     this.deliver();
   }
   /** Handles the waiting messages that have a handler. */
@@ -324,11 +343,7 @@ var Inbox = class {
       const [mail, handlers] = next;
       this.#current = mail.id;
       try {
-        const message = toMessage(mail);
-        for (const handler of handlers) await handler(message);
-        this.#handled.add(mail.id);
-        trim(this.#handled);
-        this.#ack(mail.id);
+        await this.#handle(mail, handlers);
       } catch (error) {
         this.#session.report(error);
         const reason = [...toError(error).message.replace(/[\p{Cc}\p{Cs}]/gu, " ")].slice(0, maxReason).join("");
@@ -337,6 +352,21 @@ var Inbox = class {
       this.#waiting.delete(mail.id);
     }
     this.#handling = void 0;
+  }
+  async #handle(mail, handlers) {
+    const message = toMessage(mail);
+    if (handlers.length === 0) this.#drop(mail);
+    for (const handler of handlers) {
+      if (mail.age() >= (mail.expires_in_ms ?? Infinity)) return this.#drop(mail);
+      await handler(message);
+    }
+    this.#handled.add(mail.id);
+    if (this.#handled.size > maxRemembered) this.#handled.delete(this.#handled.values().next().value);
+    this.#ack(mail.id);
+  }
+  #drop({ id, service }) {
+    this.#waiting.delete(id);
+    if (service) this.onDrop?.(service);
   }
   #ack(id) {
     this.#unacked.add(id);
@@ -358,9 +388,6 @@ var Inbox = class {
     }
   }
 };
-function trim(entries) {
-  if (entries.size > maxRemembered) entries.delete(entries.keys().next().value);
-}
 function toMessage({ id, from, body, body_b64, enqueued_at, service }) {
   if (body_b64 !== void 0) body = fromBase64(body_b64);
   return { id, from, body, sentAt: new Date(enqueued_at), ...service ? { room: service } : {} };
@@ -555,6 +582,7 @@ function rememberNode(url) {
 // src/socket.ts
 var defaultSilence = 8e3;
 var stall = 1500;
+var tick = 500;
 var catchUp = 100;
 var silentTrips = 3;
 var samples = 4;
@@ -577,6 +605,10 @@ var Socket = class {
   heardAt = Date.now();
   /** False once the node has refused `background`, as older versions do. */
   takesBackground = true;
+  /** False once the node has refused `after`, as it does below rules level 5. */
+  takesAfter = true;
+  /** The socket is dropped when the program has not run for so many ms. Its buffered frames are history by then, and it may be dead. */
+  maxSleep = Infinity;
   #ws;
   #url;
   #ns;
@@ -592,8 +624,8 @@ var Socket = class {
   #openedAt = 0;
   #held;
   #trips = [];
-  #asleepAt = Infinity;
-  // unless a timer runs before
+  #ticks = [Date.now(), Date.now()];
+  // the last two, since a late timer may run before the frames that waited
   #cancelTick;
   #cancelProbe;
   constructor(WebSocket, url, ns, onPush) {
@@ -601,7 +633,8 @@ var Socket = class {
     this.#ns = ns;
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => this.#resolveEnded = resolve);
-    this.#ws = new WebSocket(url, "rollcall.v1.json");
+    this.#ws = new WebSocket(`${url}?missed=true`, "rollcall.v1.json");
+    this.#tick();
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
       for (const text of this.#unsent ?? []) this.#ws.send(text);
@@ -711,19 +744,13 @@ var Socket = class {
       this.keepAlive(interval, silence);
     });
   }
-  /** Drops the socket when the program has not run for ms. Its buffered frames are history by then, and it may be dead. */
-  dropAfterSleep(ms) {
+  #tick() {
     if (!this.usable()) return;
-    this.#asleepAt = Date.now() + ms;
-    this.#cancelTick = after(ms / 4, () => this.dropAfterSleep(ms));
-  }
-  /** Undoes dropAfterSleep. */
-  stayAwake() {
-    this.#cancelTick?.();
-    this.#asleepAt = Infinity;
+    this.#ticks = [this.#ticks[1], Date.now()];
+    this.#cancelTick = after(tick, () => this.#tick());
   }
   usable() {
-    if (Date.now() > this.#asleepAt) this.drop("the client has slept");
+    if (Date.now() - this.#ticks[1] > this.maxSleep) this.drop("the client has slept");
     return !this.reason;
   }
   /** Abandons the socket without ending any lease. */
@@ -762,6 +789,11 @@ var Socket = class {
     if (this.#held && !("rid" in frame && (frame.rid ?? 1) === 1)) this.#held.push(frame);
     else this.#handle(frame);
   }
+  /** Deducts the time that a message may have spent in a buffer while the program did not run, and reports whether any is left. */
+  #deductStall(mail) {
+    const stalled = Math.max(this.#ticks[1] - this.#ticks[0], Date.now() - this.#ticks[1]);
+    return stalled < stall || mail.expires_in_ms === void 0 || (mail.expires_in_ms -= stalled) > 0;
+  }
   #handle(frame) {
     const call2 = (frame.op === "ok" || frame.op === "error") && this.#calls.get(frame.rid ?? 0);
     if (call2) {
@@ -785,6 +817,10 @@ var Socket = class {
         this.drop("the node is shutting down");
         break;
       case "message":
+        if (this.#deductStall(frame.message)) this.#onPush(frame);
+        else this.drop("the client has slept");
+        break;
+      case "missed":
       case "lost":
         this.#onPush(frame);
     }
@@ -1028,7 +1064,7 @@ var Session = class extends Emitter {
   }
   /** Keeps the socket for a farewell, although the program may have been blocked for long. */
   stayAwake() {
-    this.#socket?.stayAwake();
+    if (this.#socket) this.#socket.maxSleep = Infinity;
   }
   /** Moves to the next node. */
   failOver(why) {
@@ -1144,7 +1180,7 @@ var Session = class extends Emitter {
     this.#socket = socket;
     if (urls.length > 1 && !eager) rememberNode(url);
     socket.keepAlive(ttl / 2, usual);
-    if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap));
+    if (admission.owner ?? owner) socket.maxSleep = Math.max(minSleep, this.longGap);
     this.#announce();
     socket.release();
   }
@@ -1368,12 +1404,12 @@ var Lease = class extends Emitter {
       if (socket !== this.#session.early) await (this.#desired.catchUp?.(socket) ?? join.catchUp(socket));
       if (this.#closed && attempts === 0) return;
       const repeated = attempts++ > 0;
-      const send2 = (spec) => join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant)).catch((error) => {
+      const send = (spec) => join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant)).catch((error) => {
         if (!request.continues || !hasCode(error, "invalid_request") || error.problem?.field !== "continues") throw error;
         request.continues = void 0;
-        return send2(spec);
+        return send(spec);
       });
-      await this.#desired.register(send2, repeated);
+      await this.#desired.register(send, repeated);
     });
     try {
       await this.#registering;
@@ -1487,7 +1523,7 @@ var Lease = class extends Emitter {
   }
   #receive(push) {
     if (push.op === "lost") this.#lose(push.epoch, push.certificate ?? void 0, push.certificate?.cause === "replaced");
-    else if (push.to === this.#id) this.inbox.receive(push.message, this.#id, this.#epoch);
+    else if (push.op === "message" && push.to === this.#id) this.inbox.receive(push.message, this.#id, this.#epoch);
   }
   #lose(epoch, record, replaced) {
     if (this.#grant?.epoch !== epoch) return;
@@ -1529,23 +1565,6 @@ var Lease = class extends Emitter {
     if (state !== this.#state) this.emit("state", this.#state = state);
   }
 };
-
-// src/machine.ts
-var runtime = globalThis;
-var os = () => runtime.process?.getBuiltinModule?.("os");
-function asyncStorage() {
-  const hooks = runtime.process?.getBuiltinModule?.("async_hooks");
-  return hooks && new hooks.AsyncLocalStorage();
-}
-function hostLabel() {
-  return os()?.hostname().replace(/\..*|[^\w-]/g, "").slice(-26) || "host";
-}
-function stopwatch() {
-  const linux = runtime.process?.platform === "linux" ? os() : void 0;
-  const withSleep = () => linux ? linux.uptime() * 1e3 : Date.now();
-  const [began, beganWithSleep] = [performance.now(), withSleep()];
-  return () => Math.max(performance.now() - began, withSleep() - beganWithSleep);
-}
 
 // src/contender.ts
 var clockCheck = 500;
@@ -2144,14 +2163,14 @@ var SharedMeta = class extends Desired {
     }
     this.#socket = socket;
   }
-  async send(send2, body) {
+  async send(send, body) {
     const detour = Object.entries(body.merge_meta ?? {}).flatMap(([key, text]) => {
       const other = this.#newer(key)?.text ?? text;
       return other !== text && other !== this.spec.meta?.[key] ? [[key, other]] : [];
     });
     try {
-      const first = detour.length > 0 ? send2({ merge_meta: { ...this.corrections(), ...Object.fromEntries(detour) } }) : void 0;
-      return (await Promise.all([first, send2(body)]))[1];
+      const first = detour.length > 0 ? send({ merge_meta: { ...this.corrections(), ...Object.fromEntries(detour) } }) : void 0;
+      return (await Promise.all([first, send(body)]))[1];
     } catch (error) {
       const doubted = isTransient(error) ? Object.entries({ ...body.meta, ...body.merge_meta }) : detour;
       for (const [key] of doubted) this.#doubted.add(key);
@@ -2437,28 +2456,6 @@ function detectIdleness(ms, setIdle, signal) {
   signal.addEventListener("abort", () => cancel());
 }
 
-// src/send.ts
-async function send(session, from, to, body, { ttl } = {}) {
-  const { owner, room, id } = to;
-  if ([owner, room, id].filter((name) => name !== void 0).length !== 1) {
-    throw new TypeError("send takes one recipient: {owner}, {room} or {id}");
-  }
-  const json = JSON.stringify(body);
-  if (json === void 0) throw new TypeError("the body of a message must be a JSON value");
-  const request = {
-    op: "send",
-    id: uuid(),
-    owner,
-    service: room,
-    to: id,
-    from: session.tickets ? void 0 : from,
-    body: JSON.parse(json),
-    ttl_ms: ttl
-  };
-  const { recipients, skipped: skipped2 } = await session.limit("send", (signal) => session.request(request, { signal }));
-  return recipients === void 0 ? { id: request.id } : { id: request.id, recipients, skipped: skipped2 ?? 0 };
-}
-
 // src/room.ts
 var flagTTL = 1e4;
 var minFlagTime = 500;
@@ -2476,11 +2473,13 @@ var Room = class extends Emitter {
   #subscriptions;
   #flags = /* @__PURE__ */ new Map();
   #joining;
+  #missed = { reason: "joined" };
+  // until a listener has got it
   #closed;
   // what the methods of a closed room reject with
   /** @internal */
   constructor(host, name, { people = true }, membership) {
-    super(["change", "join", "leave", "message", "closed"], host.session.report);
+    super(["change", "join", "leave", "message", "missed", "closed"], host.session.report);
     this.name = name;
     this.#host = host;
     this.#membership = membership;
@@ -2495,6 +2494,11 @@ var Room = class extends Emitter {
       view.on("leave", (person) => this.#closed ?? this.emit("leave", person)),
       view.on("change", () => this.#closed ?? this.emit("change", this.people))
     ];
+    if (!membership) return;
+    this.#subscriptions.push(
+      membership.lease.on("lost", () => this.miss("rejoined")),
+      membership.lease.on("state", () => this.#announceMissed())
+    );
   }
   /** One entry for each owner, sorted by owner. It is empty once the room is closed. */
   get people() {
@@ -2514,6 +2518,7 @@ var Room = class extends Emitter {
   }
   on(name, listener) {
     if (name === "message") this.#host.device?.inbox.deliver();
+    if (name === "missed") this.#announceMissed();
     if (name === "change") {
       queueMicrotask(() => {
         const added = this.listeners("change").find((other) => other === listener);
@@ -2555,13 +2560,26 @@ var Room = class extends Emitter {
   /** Sends a message to every device in the room, this one included. */
   async send(body, options) {
     if (this.#closed) throw this.#closed;
-    return send(this.#host.session, this.#host.owner(), { room: this.name }, body, options);
+    return this.#host.send({ room: this.name }, body, options);
   }
   /** Ends this join. If it was the client's last one of the room, the client leaves. */
   async leave() {
     this.close(void 0);
     const lease = this.#membership?.lease;
     if (lease?.state === "disconnected") await lease.leave();
+  }
+  /** @internal */
+  miss(reason) {
+    this.#missed ??= { reason };
+    this.#announceMissed();
+  }
+  #announceMissed() {
+    queueMicrotask(() => {
+      const missed = this.#missed;
+      if (!missed || this.#closed || this.#membership?.lease.state !== "connected" || this.listeners("missed").length === 0) return;
+      this.#missed = void 0;
+      this.emit("missed", missed);
+    });
   }
   /** @internal */
   close(reason) {
@@ -2575,6 +2593,85 @@ var Room = class extends Emitter {
     const failure = hasCode(reason, "closed") ? void 0 : reason;
     if (failure) this.emit("change", this.people);
     this.emit("closed", failure);
+  }
+};
+
+// src/send.ts
+var maxUnsettled = 1e5;
+var maxWindow = 1e3;
+var Outbox = class {
+  /** Must be notified when the rooms may have been restored. */
+  changed = new Notifier();
+  #session;
+  #restored;
+  #queues = /* @__PURE__ */ new Map();
+  // by recipient
+  #unsettled = 0;
+  constructor(session, restored) {
+    this.#session = session;
+    this.#restored = restored;
+  }
+  async send(from, to, body, { ttl, strict } = {}) {
+    const { owner, room, id } = to;
+    if ([owner, room, id].filter((name) => name !== void 0).length !== 1) {
+      throw new TypeError("send takes one recipient: {owner}, {room} or {id}");
+    }
+    const json = JSON.stringify(body);
+    if (json === void 0) throw new TypeError("the body of a message must be a JSON value");
+    if (this.#unsettled >= maxUnsettled) throw new RollcallError("overloaded", `${maxUnsettled} messages are waiting to be sent: await some of them first`);
+    const recipient = { owner, service: room, to: id };
+    const request = { op: "send", id: uuid(), ...recipient, from, body: JSON.parse(json), ttl_ms: ttl, strict: strict || void 0 };
+    const { recipients, skipped: skipped2 } = await this.#session.limit("send", (signal) => this.#enqueue(JSON.stringify(recipient), request, signal));
+    return recipients === void 0 ? { id: request.id } : { id: request.id, recipients, skipped: skipped2 ?? 0 };
+  }
+  /** Waits for the unsettled messages, for as long as each call of wait sees their number fall. */
+  async flush(wait) {
+    for (let before = Infinity; this.#unsettled > 0 && this.#unsettled < before; ) {
+      before = this.#unsettled;
+      await wait([...this.#queues.values()].map(({ last }) => last));
+    }
+  }
+  #enqueue(recipient, request, signal) {
+    const queue = this.#queues.get(recipient) ?? { requests: [], responses: [], socket: this.#session.socket, window: maxWindow };
+    this.#queues.set(recipient, queue);
+    this.#unsettled++;
+    queue.requests.push(request);
+    this.#transmit(queue);
+    const sent = Promise.resolve(queue.last).then(() => this.#session.retry((socket) => this.#attempt(queue, socket, signal), { signal }));
+    queue.last = Promise.allSettled([sent]).then(() => {
+      this.#unsettled--;
+      queue.requests.shift();
+      void queue.responses.shift();
+      queue.window = Math.min(queue.window + 1, maxWindow);
+      if (queue.requests.length === 0) this.#queues.delete(recipient);
+    });
+    return sent;
+  }
+  #transmit({ requests, responses, socket, window }) {
+    if (!socket || socket.usable() && !this.#restored()) return;
+    for (const request of requests.slice(responses.length, socket.takesAfter ? window : 1)) {
+      const response = socket.call({ ...request, after: requests[responses.length - 1]?.id });
+      response.catch(() => void 0);
+      responses.push(response);
+    }
+  }
+  /** Makes one attempt for the first request. If that has to be sent again, so do all behind it. */
+  async #attempt(queue, socket, signal) {
+    if (queue.socket !== socket) queue.responses = [];
+    while (queue.responses.length === 0 && !this.#restored() && !socket.reason) await this.changed.wait();
+    signal.throwIfAborted();
+    queue.socket = socket;
+    this.#transmit(queue);
+    return queue.responses[0].catch((error) => {
+      const unsupported = hasCode(error, "invalid_request") && error.problem?.field === "after";
+      const outOfTurn = unsupported || hasCode(error, "message_not_found");
+      if (!outOfTurn && !isTransient(error)) throw error;
+      if (unsupported) socket.takesAfter = false;
+      queue.socket = void 0;
+      queue.window = hasCode(error, "rate_limited") ? 1 : Math.ceil(queue.window / 2);
+      if (outOfTurn) return this.#attempt(queue, socket, signal);
+      throw error;
+    });
   }
 };
 
@@ -2600,11 +2697,13 @@ var Client = class extends Emitter {
   #settings;
   #session;
   #watches;
+  #outbox;
   #device;
   #status;
   #leases = /* @__PURE__ */ new Set();
   #locks;
   #rooms = /* @__PURE__ */ new Map();
+  // missedAt is a revision
   #initial = /* @__PURE__ */ new Map();
   // until join takes them over; meta is JSON
   #refusedMeta = /* @__PURE__ */ new Map();
@@ -2621,7 +2720,9 @@ var Client = class extends Emitter {
     this.#settings = settings;
     this.#session = new Session({ ...settings, report: (error) => this.#report(error) });
     this.#watches = new Watches(this.#session);
+    this.#outbox = new Outbox(this.#session, () => [...this.#rooms.values()].every(({ membership }) => membership.lease.state !== "reconnecting"));
     this.#session.on("change", () => this.#updateState());
+    this.#session.on("push", (push) => push.op === "missed" && push.to === this.id && this.#noteLoss(push.service, push.revision));
   }
   /** The person for whom the client acts, or undefined if it has neither a ticket nor the option `owner`. */
   get owner() {
@@ -2686,9 +2787,9 @@ var Client = class extends Emitter {
   watchStatus(listener) {
     return this.#statusFor("watchStatus").watch(listener);
   }
-  /** Resolves when the cluster has stored the message. */
+  /** Resolves when the cluster has stored the message. Messages to one recipient are stored in the order of the calls. */
   send(to, body, options) {
-    return send(this.#session, this.owner, to, body, options);
+    return this.#outbox.send(this.#session.tickets ? void 0 : this.owner, to, body, options);
   }
   /** Registers an instance of a service, and keeps it alive until it leaves or the client closes. */
   async register({ ttl, parent, ...registration }) {
@@ -2772,7 +2873,7 @@ var Client = class extends Emitter {
       const briefly = (tasks) => within(farewellTimeout + 2 * session.roundTrip, Promise.allSettled(tasks), () => void 0);
       const farewells = leases.map((lease) => lease.inbox.close().then(() => lease === this.#device ? void 0 : lease.stop()));
       const unlocked = this.#locks && briefly([this.#locks.close(closedError())]);
-      if (session.isOpen) await briefly(farewells);
+      if (session.isOpen) await Promise.all([briefly(farewells), this.#outbox.flush(briefly)]);
       const { socket } = session;
       const late = socket ? leases.filter(({ inbox }) => inbox.busy).map((lease) => lease.finish(socket)) : [];
       await session.close(closedError(), late.length > 0 ? briefly(late) : void 0);
@@ -2816,6 +2917,7 @@ var Client = class extends Emitter {
     const { id, owner, meta, ttl, grace = Math.max(minGrace, Math.min(reloadTrips * this.#session.roundTrip, 2e4)), status } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) });
+    device.inbox.onDrop = (name) => this.#rooms.get(name)?.joins.forEach((room) => room.miss("dropped"));
     device.on("state", () => this.#updateState());
     device.on("closed", (reason) => reason && this.#session.close(reason));
     this.#status = new OwnStatus(this.#session, this.#watches, device);
@@ -2836,7 +2938,7 @@ var Client = class extends Emitter {
     room.joined.catch(() => signal?.aborted || this.#rooms.get(name)?.joins.size || this.#refusedMeta.set(name, meta));
   }
   get #host() {
-    return { session: this.#session, watches: this.#watches, device: this.#device, owner: () => this.owner, onProgress: () => this.#updateState() };
+    return { session: this.#session, watches: this.#watches, device: this.#device, owner: () => this.owner, onProgress: () => this.#updateState(), send: this.send.bind(this) };
   }
   #statusFor(method) {
     if (!this.#status) throw needsOwner(method);
@@ -2878,10 +2980,19 @@ var Client = class extends Emitter {
     });
   }
   #enter(host, name, meta) {
-    const entry = { membership: new Membership(host, name, meta), joins: /* @__PURE__ */ new Set() };
+    const entry = { membership: new Membership(host, name, meta), joins: /* @__PURE__ */ new Set(), missedAt: 0 };
     this.#rooms.set(name, entry);
     entry.membership.lease.on("closed", () => this.#rooms.delete(name));
+    entry.membership.lease.on("state", () => this.#outbox.changed.notify());
     return entry;
+  }
+  /** Tells a room, or all rooms, of a message that the cluster has dropped. Each socket repeats the latest loss. */
+  #noteLoss(service, revision) {
+    for (const [name, entry] of this.#rooms) {
+      if (name !== (service ?? name) || revision <= Math.max(entry.missedAt, entry.membership.lease.epoch)) continue;
+      entry.missedAt = revision;
+      for (const room of entry.joins) room.miss("dropped");
+    }
   }
   #handlersFor(name, waiting) {
     const entry = name === void 0 ? void 0 : this.#rooms.get(name);
@@ -2903,6 +3014,7 @@ var Client = class extends Emitter {
   }
   #updateState() {
     const { closed, suspended, isOpen } = this.#session;
+    this.#outbox.changed.notify();
     if (closed) {
       this.#pageListeners.abort();
       void this.#locks?.close(closed);

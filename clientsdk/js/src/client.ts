@@ -5,11 +5,11 @@ import type { LeadOptions, Lock } from './holder.js';
 import type { Message } from './inbox.js';
 import { Lease, type State } from './lease.js';
 import { Locks } from './locks.js';
-import { Membership, type RoomHost } from './membership.js';
+import { Membership } from './membership.js';
 import { type ConnectOptions, type Settings, settingsFrom } from './options.js';
 import { detectIdleness, followPage } from './page.js';
-import { type InitialRoom, type JoinOptions, Room } from './room.js';
-import { type Recipient, send, type SendOptions, type Sent } from './send.js';
+import { type Host, type InitialRoom, type JoinOptions, Room } from './room.js';
+import { Outbox, type Recipient, type SendOptions, type Sent } from './send.js';
 import { minGrace, Session } from './session.js';
 import type { Socket } from './socket.js';
 import { OwnStatus } from './status.js';
@@ -84,11 +84,12 @@ export class Client extends Emitter<ClientEvents> {
   #settings: Settings;
   #session: Session;
   #watches: Watches;
+  #outbox: Outbox;
   #device: Lease | undefined;
   #status: OwnStatus | undefined;
   #leases = new Set<Lease>();
   #locks: Locks | undefined;
-  #rooms = new Map<string, { membership: Membership; joins: Set<Room> }>();
+  #rooms = new Map<string, { membership: Membership; joins: Set<Room>; missedAt: number }>(); // missedAt is a revision
   #initial = new Map<string, { room: Room; meta: string }>(); // until join takes them over; meta is JSON
   #refusedMeta = new Map<string, Meta | undefined>(); // of initial rooms, until the first join
   #expectsJoins = true;
@@ -103,7 +104,9 @@ export class Client extends Emitter<ClientEvents> {
     this.#settings = settings;
     this.#session = new Session({ ...settings, report: (error) => this.#report(error) });
     this.#watches = new Watches(this.#session);
+    this.#outbox = new Outbox(this.#session, () => [...this.#rooms.values()].every(({ membership }) => membership.lease.state !== 'reconnecting'));
     this.#session.on('change', () => this.#updateState());
+    this.#session.on('push', (push) => push.op === 'missed' && push.to === this.id && this.#noteLoss(push.service, push.revision));
   }
 
   /** The person for whom the client acts, or undefined if it has neither a ticket nor the option `owner`. */
@@ -180,9 +183,9 @@ export class Client extends Emitter<ClientEvents> {
     return this.#statusFor('watchStatus').watch(listener);
   }
 
-  /** Resolves when the cluster has stored the message. */
+  /** Resolves when the cluster has stored the message. Messages to one recipient are stored in the order of the calls. */
   send(to: Recipient, body: unknown, options?: SendOptions): Promise<Sent> {
-    return send(this.#session, this.owner, to, body, options);
+    return this.#outbox.send(this.#session.tickets ? undefined : this.owner, to, body, options);
   }
 
   /** Registers an instance of a service, and keeps it alive until it leaves or the client closes. */
@@ -275,10 +278,10 @@ export class Client extends Emitter<ClientEvents> {
     const leases = [...this.#leases, ...(this.#device ? [this.#device] : [])];
     session.stayAwake();
     return (this.#closing ??= Promise.resolve().then(async () => {
-      const briefly = (tasks: Promise<unknown>[]) => within<unknown>(farewellTimeout + 2 * session.roundTrip, Promise.allSettled(tasks), () => undefined);
+      const briefly = (tasks: unknown[]) => within<unknown>(farewellTimeout + 2 * session.roundTrip, Promise.allSettled(tasks), () => undefined);
       const farewells = leases.map((lease) => lease.inbox.close().then(() => (lease === this.#device ? undefined : lease.stop())));
       const unlocked = this.#locks && briefly([this.#locks.close(closedError())]);
-      if (session.isOpen) await briefly(farewells);
+      if (session.isOpen) await Promise.all([briefly(farewells), this.#outbox.flush(briefly)]);
       // A listener that has not finished may be waiting for this call, so its ack has to come afterwards.
       const { socket } = session;
       const late = socket ? leases.filter(({ inbox }) => inbox.busy).map((lease) => lease.finish(socket)) : [];
@@ -326,6 +329,7 @@ export class Client extends Emitter<ClientEvents> {
     const { id, owner, meta, ttl, grace = Math.max(minGrace, Math.min(reloadTrips * this.#session.roundTrip, 20_000)), status } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = (this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) }));
+    device.inbox.onDrop = (name) => this.#rooms.get(name)?.joins.forEach((room) => room.miss('dropped'));
     device.on('state', () => this.#updateState());
     device.on('closed', (reason) => reason && this.#session.close(reason));
     this.#status = new OwnStatus(this.#session, this.#watches, device);
@@ -348,8 +352,8 @@ export class Client extends Emitter<ClientEvents> {
     room.joined.catch(() => signal?.aborted || this.#rooms.get(name)?.joins.size || this.#refusedMeta.set(name, meta));
   }
 
-  get #host(): RoomHost {
-    return { session: this.#session, watches: this.#watches, device: this.#device, owner: () => this.owner, onProgress: () => this.#updateState() };
+  get #host(): Host {
+    return { session: this.#session, watches: this.#watches, device: this.#device, owner: () => this.owner, onProgress: () => this.#updateState(), send: this.send.bind(this) };
   }
 
   #statusFor(method: string): OwnStatus {
@@ -358,7 +362,7 @@ export class Client extends Emitter<ClientEvents> {
   }
 
   /** Waits until the room from create is ready and has the meta. After a kick it starts over with a new ticket. */
-  async #openRoom(what: string, { signal }: JoinOptions, create: (host: RoomHost) => [Room, Meta?]): Promise<Room> {
+  async #openRoom(what: string, { signal }: JoinOptions, create: (host: Host) => [Room, Meta?]): Promise<Room> {
     const session = this.#session;
     let room: Room | undefined;
     const attempt = async (abandoned: AbortSignal, [pause, ...pauses] = kickPauses): Promise<Room> => {
@@ -394,11 +398,21 @@ export class Client extends Emitter<ClientEvents> {
     });
   }
 
-  #enter(host: RoomHost, name: string, meta: Meta | undefined) {
-    const entry = { membership: new Membership(host, name, meta), joins: new Set<Room>() };
+  #enter(host: Host, name: string, meta: Meta | undefined) {
+    const entry = { membership: new Membership(host, name, meta), joins: new Set<Room>(), missedAt: 0 };
     this.#rooms.set(name, entry);
     entry.membership.lease.on('closed', () => this.#rooms.delete(name));
+    entry.membership.lease.on('state', () => this.#outbox.changed.notify());
     return entry;
+  }
+
+  /** Tells a room, or all rooms, of a message that the cluster has dropped. Each socket repeats the latest loss. */
+  #noteLoss(service: string | undefined, revision: number): void {
+    for (const [name, entry] of this.#rooms) {
+      if (name !== (service ?? name) || revision <= Math.max(entry.missedAt, entry.membership.lease.epoch)) continue;
+      entry.missedAt = revision;
+      for (const room of entry.joins) room.miss('dropped');
+    }
   }
 
   #handlersFor(name: string | undefined, waiting: number): Listener<Message>[] | undefined {
@@ -424,6 +438,7 @@ export class Client extends Emitter<ClientEvents> {
 
   #updateState(): void {
     const { closed, suspended, isOpen } = this.#session;
+    this.#outbox.changed.notify();
     if (closed) {
       this.#pageListeners.abort();
       void this.#locks?.close(closed);

@@ -1,5 +1,6 @@
 import type { Listener } from './emitter.js';
 import { hasCode, isGone, toError } from './errors.js';
+import { stopwatch } from './machine.js';
 import type { Session } from './session.js';
 import type { Socket } from './socket.js';
 import { fromBase64, type Mail } from './wire.js';
@@ -18,16 +19,21 @@ export interface Message {
 /** Returns the handlers of a message, or undefined if it has to wait for one. `waiting` counts the unhandled messages. */
 export type Router = (room: string | undefined, waiting: number) => Listener<Message>[] | undefined;
 
+type Delivery = Mail & { age: () => number };
+
 const maxRemembered = 10_000; // messages that wait, and ids of handled ones; a mailbox holds as many
 const maxAckIDs = 1000;
 const maxReason = 64; // characters, of up to 4 bytes
 
 /** Passes the messages of one mailbox to their handlers, one at a time, and acknowledges them. */
 export class Inbox {
+  /** Hears the room of each message that the inbox drops. */
+  onDrop: ((room: string) => void) | undefined;
+
   #session: Session;
   #route: Router;
   #mailbox: { id: string; epoch: number } | undefined;
-  #waiting = new Map<string, Mail>(); // in order, including the one that is being handled
+  #waiting = new Map<string, Delivery>(); // in order, including the one that is being handled
   #handled = new Set<string>();
   #unacked = new Set<string>();
   #handling: Promise<void> | undefined;
@@ -43,8 +49,8 @@ export class Inbox {
   receive(mail: Mail, id: string, epoch: number): void {
     this.#mailbox = { id, epoch };
     if (this.#handled.has(mail.id)) return this.#ack(mail.id);
-    this.#waiting.set(mail.id, mail);
-    trim(this.#waiting);
+    this.#waiting.set(mail.id, { ...mail, age: stopwatch() });
+    if (this.#waiting.size > maxRemembered) this.#drop(this.#waiting.values().next().value as Delivery);
     this.deliver();
   }
 
@@ -71,7 +77,7 @@ export class Inbox {
     if (this.#current && this.#handled.has(this.#current)) await socket.call({ op: 'ack', ...this.#mailbox, ids: [this.#current] });
   }
 
-  #next(): [Mail, Listener<Message>[]] | undefined {
+  #next(): [Delivery, Listener<Message>[]] | undefined {
     const unheard = new Set<string | undefined>();
     for (const mail of this.#waiting.values()) {
       const handlers = unheard.has(mail.service) ? undefined : this.#route(mail.service, this.#waiting.size);
@@ -86,11 +92,7 @@ export class Inbox {
       const [mail, handlers] = next;
       this.#current = mail.id;
       try {
-        const message = toMessage(mail);
-        for (const handler of handlers) await handler(message);
-        this.#handled.add(mail.id);
-        trim(this.#handled);
-        this.#ack(mail.id);
+        await this.#handle(mail, handlers);
       } catch (error) {
         this.#session.report(error);
         const reason = [...toError(error).message.replace(/[\p{Cc}\p{Cs}]/gu, ' ')].slice(0, maxReason).join('');
@@ -99,6 +101,23 @@ export class Inbox {
       this.#waiting.delete(mail.id);
     }
     this.#handling = undefined;
+  }
+
+  async #handle(mail: Delivery, handlers: Listener<Message>[]): Promise<void> {
+    const message = toMessage(mail);
+    if (handlers.length === 0) this.#drop(mail);
+    for (const handler of handlers) {
+      if (mail.age() >= (mail.expires_in_ms ?? Infinity)) return this.#drop(mail);
+      await handler(message);
+    }
+    this.#handled.add(mail.id);
+    if (this.#handled.size > maxRemembered) this.#handled.delete(this.#handled.values().next().value as string);
+    this.#ack(mail.id);
+  }
+
+  #drop({ id, service }: Mail): void {
+    this.#waiting.delete(id);
+    if (service) this.onDrop?.(service);
   }
 
   #ack(id: string): void {
@@ -123,11 +142,6 @@ export class Inbox {
       if (!isGone(error) && !hasCode(error, 'message_not_found') && !this.#session.closed) this.#session.report(error);
     }
   }
-}
-
-/** Forgets the oldest entry of a collection that has outgrown its limit. */
-function trim(entries: Map<string, unknown> | Set<string>): void {
-  if (entries.size > maxRemembered) entries.delete(entries.keys().next().value as string);
 }
 
 function toMessage({ id, from, body, body_b64, enqueued_at, service }: Mail): Message {

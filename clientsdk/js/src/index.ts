@@ -7,7 +7,7 @@ export type { LeadOptions, Lock } from './holder.js';
 export type { Message } from './inbox.js';
 export type { Lease, LeaseEvents, LeaseUpdate, LeaveOptions, State } from './lease.js';
 export type { ConnectOptions } from './options.js';
-export type { InitialRoom, JoinOptions, Room, RoomEvents } from './room.js';
+export type { InitialRoom, JoinOptions, Missed, Room, RoomEvents } from './room.js';
 export type { Person } from './roster.js';
 export type { Recipient, SendOptions, Sent } from './send.js';
 export type { Ban, EndRecord, LeaseEvent, LeaseInfo, Meta, MetaPatch, Problem, Profile, Snapshot, Status } from './wire.js';

@@ -371,7 +371,7 @@ export class Lease extends Emitter<LeaseEvents> {
 
   #receive(push: Push): void {
     if (push.op === 'lost') this.#lose(push.epoch, push.certificate ?? undefined, push.certificate?.cause === 'replaced');
-    else if (push.to === this.#id) this.inbox.receive(push.message, this.#id, this.#epoch);
+    else if (push.op === 'message' && push.to === this.#id) this.inbox.receive(push.message, this.#id, this.#epoch);
   }
 
   #lose(epoch: number, record: EndRecord | undefined, replaced: boolean): void {

@@ -4,7 +4,7 @@ import type { Message } from './inbox.js';
 import { Lease } from './lease.js';
 import { type Membership, type RoomHost, View } from './membership.js';
 import { flagPrefix, type Person } from './roster.js';
-import { send, type SendOptions, type Sent } from './send.js';
+import type { Recipient, SendOptions, Sent } from './send.js';
 import { after } from './time.js';
 import type { Meta, MetaPatch } from './wire.js';
 
@@ -23,12 +23,22 @@ export interface InitialRoom extends JoinOptions {
   signal?: AbortSignal;
 }
 
+export interface Missed {
+  /** `joined`: this join is new, as after a reload. `rejoined`: the membership had ended. `dropped`: a message for this device was lost. */
+  reason: 'joined' | 'rejoined' | 'dropped';
+}
+
+/** @internal */
+export type Host = RoomHost & { send(to: Recipient, body: unknown, options?: SendOptions): Promise<Sent> };
+
 export interface RoomEvents {
   /** `people` or `count` has changed. A new listener is also called once at the start. */
   change: readonly Person[];
   join: Person;
   leave: Person;
   message: Message;
+  /** Messages may have been missed, and later ones will arrive: fetch the history now. The event waits for the first listener. */
+  missed: Missed;
   /** This join has ended for good. There is no reason after `leave` or `close`. */
   closed: Error | undefined;
 }
@@ -45,17 +55,18 @@ export class Room extends Emitter<RoomEvents> {
   /** @internal The caller of join has had the chance to add listeners. */
   handedOver = false;
 
-  #host: RoomHost;
+  #host: Host;
   #membership: Membership | undefined; // none for an observer
   #view: View;
   #subscriptions: (() => void)[];
   #flags = new Map<string, { lease: Lease; cancel: () => void }>();
   #joining!: { resolve: () => void; reject: (reason: Error) => void };
+  #missed: Missed | undefined = { reason: 'joined' }; // until a listener has got it
   #closed: Error | undefined; // what the methods of a closed room reject with
 
   /** @internal */
-  constructor(host: RoomHost, name: string, { people = true }: JoinOptions, membership?: Membership) {
-    super(['change', 'join', 'leave', 'message', 'closed'], host.session.report);
+  constructor(host: Host, name: string, { people = true }: JoinOptions, membership?: Membership) {
+    super(['change', 'join', 'leave', 'message', 'missed', 'closed'], host.session.report);
     this.name = name;
     this.#host = host;
     this.#membership = membership;
@@ -71,6 +82,11 @@ export class Room extends Emitter<RoomEvents> {
       view.on('leave', (person) => this.#closed ?? this.emit('leave', person)),
       view.on('change', () => this.#closed ?? this.emit('change', this.people)),
     ];
+    if (!membership) return;
+    this.#subscriptions.push(
+      membership.lease.on('lost', () => this.miss('rejoined')),
+      membership.lease.on('state', () => this.#announceMissed()),
+    );
   }
 
   /** One entry for each owner, sorted by owner. It is empty once the room is closed. */
@@ -95,6 +111,7 @@ export class Room extends Emitter<RoomEvents> {
 
   override on<Name extends keyof RoomEvents>(name: Name, listener: Listener<RoomEvents[Name]>): () => void {
     if (name === 'message') this.#host.device?.inbox.deliver();
+    if (name === 'missed') this.#announceMissed();
     if (name === 'change') {
       queueMicrotask(() => {
         const added = this.listeners('change').find((other) => other === listener);
@@ -139,7 +156,7 @@ export class Room extends Emitter<RoomEvents> {
   /** Sends a message to every device in the room, this one included. */
   async send(body: unknown, options?: SendOptions): Promise<Sent> {
     if (this.#closed) throw this.#closed;
-    return send(this.#host.session, this.#host.owner(), { room: this.name }, body, options);
+    return this.#host.send({ room: this.name }, body, options);
   }
 
   /** Ends this join. If it was the client's last one of the room, the client leaves. */
@@ -147,6 +164,21 @@ export class Room extends Emitter<RoomEvents> {
     this.close(undefined);
     const lease = this.#membership?.lease;
     if (lease?.state === 'disconnected') await lease.leave();
+  }
+
+  /** @internal */
+  miss(reason: Missed['reason']): void {
+    this.#missed ??= { reason };
+    this.#announceMissed();
+  }
+
+  #announceMissed(): void {
+    queueMicrotask(() => {
+      const missed = this.#missed;
+      if (!missed || this.#closed || this.#membership?.lease.state !== 'connected' || this.listeners('missed').length === 0) return;
+      this.#missed = undefined;
+      this.emit('missed', missed);
+    });
   }
 
   /** @internal */

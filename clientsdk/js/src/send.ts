@@ -1,5 +1,8 @@
+import { hasCode, isTransient, RollcallError } from './errors.js';
 import type { Session } from './session.js';
-import { uuid } from './wire.js';
+import type { Socket } from './socket.js';
+import { Notifier } from './time.js';
+import { type Request, uuid } from './wire.js';
 
 /** All devices of an owner, all devices in a room, or the mailbox of one lease. */
 export type Recipient = { owner: string } | { room: string } | { id: string };
@@ -7,6 +10,8 @@ export type Recipient = { owner: string } | { room: string } | { id: string };
 export interface SendOptions {
   /** How long the message may wait for its reader, in ms. The default is 24 hours. */
   ttl?: number;
+  /** No later message reaches the same mailbox's reader until this one is acknowledged, expired or dead. It needs rules level 5. */
+  strict?: boolean;
 }
 
 export interface Sent {
@@ -17,24 +22,100 @@ export interface Sent {
   skipped?: number;
 }
 
-/** Sends a message. All retries have the same id, so the cluster stores it once. */
-export async function send(session: Session, from: string | undefined, to: Recipient, body: unknown, { ttl }: SendOptions = {}): Promise<Sent> {
-  const { owner, room, id } = to as Partial<Record<'owner' | 'room' | 'id', string>>;
-  if ([owner, room, id].filter((name) => name !== undefined).length !== 1) {
-    throw new TypeError('send takes one recipient: {owner}, {room} or {id}');
+/** The unsettled messages to one recipient, in the order of the calls. */
+interface Queue {
+  requests: Request[];
+  responses: Promise<Sent>[]; // to the first requests
+  socket?: Socket; // that carries them
+  window: number; // how many may be in flight
+  last?: Promise<unknown>; // resolves when all requests have settled
+}
+
+const maxUnsettled = 100_000;
+const maxWindow = 1000; // a node stops reading a session with 1,024 requests in flight
+
+/**
+ * Sends a client's messages in order, without waiting for responses. Each names the one before it in `after`, and the cluster refuses it
+ * unless it has that one. All retries have the same id, so the cluster stores a message once.
+ */
+export class Outbox {
+  /** Must be notified when the rooms may have been restored. */
+  readonly changed = new Notifier();
+
+  #session: Session;
+  #restored: () => boolean;
+  #queues = new Map<string, Queue>(); // by recipient
+  #unsettled = 0;
+
+  constructor(session: Session, restored: () => boolean) {
+    this.#session = session;
+    this.#restored = restored;
   }
-  const json = JSON.stringify(body) as string | undefined; // a copy, in case the caller changes body before a retry
-  if (json === undefined) throw new TypeError('the body of a message must be a JSON value');
-  const request = {
-    op: 'send',
-    id: uuid(),
-    owner,
-    service: room,
-    to: id,
-    from: session.tickets ? undefined : from,
-    body: JSON.parse(json) as unknown,
-    ttl_ms: ttl,
-  };
-  const { recipients, skipped } = await session.limit('send', (signal) => session.request<Sent>(request, { signal }));
-  return recipients === undefined ? { id: request.id } : { id: request.id, recipients, skipped: skipped ?? 0 };
+
+  async send(from: string | undefined, to: Recipient, body: unknown, { ttl, strict }: SendOptions = {}): Promise<Sent> {
+    const { owner, room, id } = to as Partial<Record<'owner' | 'room' | 'id', string>>;
+    if ([owner, room, id].filter((name) => name !== undefined).length !== 1) {
+      throw new TypeError('send takes one recipient: {owner}, {room} or {id}');
+    }
+    const json = JSON.stringify(body) as string | undefined; // a copy, in case the caller changes body before a retry
+    if (json === undefined) throw new TypeError('the body of a message must be a JSON value');
+    if (this.#unsettled >= maxUnsettled) throw new RollcallError('overloaded', `${maxUnsettled} messages are waiting to be sent: await some of them first`);
+    const recipient = { owner, service: room, to: id };
+    const request = { op: 'send', id: uuid(), ...recipient, from, body: JSON.parse(json) as unknown, ttl_ms: ttl, strict: strict || undefined };
+    const { recipients, skipped } = await this.#session.limit('send', (signal) => this.#enqueue(JSON.stringify(recipient), request, signal));
+    return recipients === undefined ? { id: request.id } : { id: request.id, recipients, skipped: skipped ?? 0 };
+  }
+
+  /** Waits for the unsettled messages, for as long as each call of wait sees their number fall. */
+  async flush(wait: (tasks: unknown[]) => Promise<unknown>): Promise<void> {
+    for (let before = Infinity; this.#unsettled > 0 && this.#unsettled < before; ) {
+      before = this.#unsettled;
+      await wait([...this.#queues.values()].map(({ last }) => last));
+    }
+  }
+
+  #enqueue(recipient: string, request: Request, signal: AbortSignal): Promise<Sent> {
+    const queue = this.#queues.get(recipient) ?? { requests: [], responses: [], socket: this.#session.socket, window: maxWindow };
+    this.#queues.set(recipient, queue);
+    this.#unsettled++;
+    queue.requests.push(request);
+    this.#transmit(queue);
+    const sent = Promise.resolve(queue.last).then(() => this.#session.retry((socket) => this.#attempt(queue, socket, signal), { signal }));
+    queue.last = Promise.allSettled([sent]).then(() => {
+      this.#unsettled--;
+      queue.requests.shift();
+      void queue.responses.shift();
+      queue.window = Math.min(queue.window + 1, maxWindow);
+      if (queue.requests.length === 0) this.#queues.delete(recipient);
+    });
+    return sent;
+  }
+
+  #transmit({ requests, responses, socket, window }: Queue): void {
+    if (!socket || (socket.usable() && !this.#restored())) return;
+    for (const request of requests.slice(responses.length, socket.takesAfter ? window : 1)) {
+      const response = socket.call<Sent>({ ...request, after: requests[responses.length - 1]?.id });
+      response.catch(() => undefined); // it is read when its request is the first
+      responses.push(response);
+    }
+  }
+
+  /** Makes one attempt for the first request. If that has to be sent again, so do all behind it. */
+  async #attempt(queue: Queue, socket: Socket, signal: AbortSignal): Promise<Sent> {
+    if (queue.socket !== socket) queue.responses = [];
+    while (queue.responses.length === 0 && !this.#restored() && !socket.reason) await this.changed.wait();
+    signal.throwIfAborted();
+    queue.socket = socket;
+    this.#transmit(queue);
+    return (queue.responses[0] as Promise<Sent>).catch((error: unknown) => {
+      const unsupported = hasCode(error, 'invalid_request') && error.problem?.field === 'after';
+      const outOfTurn = unsupported || hasCode(error, 'message_not_found');
+      if (!outOfTurn && !isTransient(error)) throw error;
+      if (unsupported) socket.takesAfter = false;
+      queue.socket = undefined;
+      queue.window = hasCode(error, 'rate_limited') ? 1 : Math.ceil(queue.window / 2); // refused requests count against the rate too
+      if (outOfTurn) return this.#attempt(queue, socket, signal);
+      throw error;
+    });
+  }
 }

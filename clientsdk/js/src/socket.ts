@@ -1,6 +1,6 @@
 import { hasCode, refusal, RollcallError, toError } from './errors.js';
 import { after, within } from './time.js';
-import type { Frame, Push, Request, WatchEvent } from './wire.js';
+import type { Frame, Mail, Push, Request, WatchEvent } from './wire.js';
 
 /** The constructor of a browser's WebSocket, or that of the package `ws`. */
 export type WebSocketConstructor = new (url: string, protocol: string) => object;
@@ -26,6 +26,7 @@ interface Stream {
 
 const defaultSilence = 8000; // a node responds within 5 s, if only with a problem
 const stall = 1500; // a timer that is this late was blocked, and so were the frames
+const tick = 500; // between the checks that the program is running
 const catchUp = 100; // for those frames
 const silentTrips = 3; // round trips that a node may always stay silent
 const samples = 4; // of the round trip
@@ -52,6 +53,10 @@ export class Socket {
   heardAt = Date.now();
   /** False once the node has refused `background`, as older versions do. */
   takesBackground = true;
+  /** False once the node has refused `after`, as it does below rules level 5. */
+  takesAfter = true;
+  /** The socket is dropped when the program has not run for so many ms. Its buffered frames are history by then, and it may be dead. */
+  maxSleep = Infinity;
 
   #ws: WebSocket & { terminate?: () => void };
   #url: string;
@@ -67,7 +72,7 @@ export class Socket {
   #openedAt = 0;
   #held: Frame[] | undefined;
   #trips: number[] = [];
-  #asleepAt = Infinity; // unless a timer runs before
+  #ticks: [number, number] = [Date.now(), Date.now()]; // the last two, since a late timer may run before the frames that waited
   #cancelTick: (() => void) | undefined;
   #cancelProbe: (() => void) | undefined;
 
@@ -76,7 +81,8 @@ export class Socket {
     this.#ns = ns;
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
-    this.#ws = new WebSocket(url, 'rollcall.v1.json') as WebSocket;
+    this.#ws = new WebSocket(`${url}?missed=true`, 'rollcall.v1.json') as WebSocket;
+    this.#tick();
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
       for (const text of this.#unsent ?? []) this.#ws.send(text);
@@ -197,21 +203,14 @@ export class Socket {
     });
   }
 
-  /** Drops the socket when the program has not run for ms. Its buffered frames are history by then, and it may be dead. */
-  dropAfterSleep(ms: number): void {
+  #tick(): void {
     if (!this.usable()) return;
-    this.#asleepAt = Date.now() + ms;
-    this.#cancelTick = after(ms / 4, () => this.dropAfterSleep(ms));
-  }
-
-  /** Undoes dropAfterSleep. */
-  stayAwake(): void {
-    this.#cancelTick?.();
-    this.#asleepAt = Infinity;
+    this.#ticks = [this.#ticks[1], Date.now()];
+    this.#cancelTick = after(tick, () => this.#tick());
   }
 
   usable(): boolean {
-    if (Date.now() > this.#asleepAt) this.drop('the client has slept');
+    if (Date.now() - this.#ticks[1] > this.maxSleep) this.drop('the client has slept');
     return !this.reason;
   }
 
@@ -255,6 +254,12 @@ export class Socket {
     else this.#handle(frame);
   }
 
+  /** Deducts the time that a message may have spent in a buffer while the program did not run, and reports whether any is left. */
+  #deductStall(mail: Mail): boolean {
+    const stalled = Math.max(this.#ticks[1] - this.#ticks[0], Date.now() - this.#ticks[1]);
+    return stalled < stall || mail.expires_in_ms === undefined || (mail.expires_in_ms -= stalled) > 0;
+  }
+
   #handle(frame: Frame): void {
     const call = (frame.op === 'ok' || frame.op === 'error') && this.#calls.get(frame.rid ?? 0);
     if (call) {
@@ -278,6 +283,10 @@ export class Socket {
         this.drop('the node is shutting down');
         break;
       case 'message':
+        if (this.#deductStall(frame.message)) this.#onPush(frame);
+        else this.drop('the client has slept'); // the next socket gets the message if it is still pending
+        break;
+      case 'missed':
       case 'lost':
         this.#onPush(frame);
     }

@@ -142,6 +142,7 @@ export interface Mail {
   body_b64?: string;
   enqueued_at: string;
   attempts: number;
+  expires_in_ms?: number;
   service?: string;
 }
 
@@ -152,6 +153,7 @@ export interface Request {
 
 export type Push =
   | { op: 'message'; to: string; message: Mail }
+  | { op: 'missed'; to: string; service?: string; revision: number }
   | { op: 'lost'; id: string; epoch: number; certificate: EndRecord | null };
 
 export type Frame =
