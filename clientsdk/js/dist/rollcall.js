@@ -633,7 +633,7 @@ var Socket = class {
     this.#ns = ns;
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => this.#resolveEnded = resolve);
-    this.#ws = new WebSocket(`${url}?missed=true`, "rollcall.v1.json");
+    this.#ws = new WebSocket(url, ["rollcall.v1.json", "rollcall.missed"]);
     this.#tick();
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();

@@ -10,7 +10,7 @@ export type Recipient = { owner: string } | { room: string } | { id: string };
 export interface SendOptions {
   /** How long the message may wait for its reader, in ms. The default is 24 hours. */
   ttl?: number;
-  /** No later message reaches the same mailbox's reader until this one is acknowledged, expired or dead. It needs rules level 5. */
+  /** No later message reaches the same mailbox's reader until this one is acknowledged, expired or dead. It needs rules level 5, and no ticket. */
   strict?: boolean;
 }
 

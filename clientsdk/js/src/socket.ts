@@ -81,7 +81,7 @@ export class Socket {
     this.#ns = ns;
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
-    this.#ws = new WebSocket(`${url}?missed=true`, 'rollcall.v1.json') as WebSocket;
+    this.#ws = new (WebSocket as typeof globalThis.WebSocket)(url, ['rollcall.v1.json', 'rollcall.missed']);
     this.#tick();
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
