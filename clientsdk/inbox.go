@@ -45,7 +45,8 @@ func (c InboxConfig) withDefaults() (InboxConfig, error) {
 // message is handled at least once. If handler returns an error, panics or calls
 // runtime.Goexit, the message is given back with the reason and comes again later. After
 // too many failures it becomes a dead letter. An inbox never handles a message in two
-// workers at the same time. A mailbox should have only one inbox.
+// workers at the same time. A mailbox should have only one inbox. A message whose TTL
+// runs out before its turn is neither handled nor acknowledged.
 //
 // The handler is called only while the lease is certainly held ([Lease.Valid]). If another
 // process takes the id, it gets the messages too, so the context of the handler ends with
@@ -91,13 +92,14 @@ type inbox struct {
 	id     string // of the lease and its mailbox
 	config InboxConfig
 	handle func(context.Context, Received) error
-	gap    uint64 // gaps up to this offset were reported; used only by the reader
+	gap    uint64   // gaps up to this offset were reported; used only by the reader
+	read   readTime // of the last page; likewise
 
-	work      chan wire.Message // the reader sends messages to the workers, and closes it
-	room      chan struct{}     // of capacity 1: there is room for more messages
-	ready     chan struct{}     // of capacity 1: a message was handled
-	closing   chan struct{}     // closed when all workers have ended
-	pushReady chan struct{}     // of capacity 1: the session has pushed a message or has changed its link
+	work      chan delivery // the reader sends messages to the workers, and closes it
+	room      chan struct{} // of capacity 1: there is room for more messages
+	ready     chan struct{} // of capacity 1: a message was handled
+	closing   chan struct{} // closed when all workers have ended
+	pushReady chan struct{} // of capacity 1: the session has pushed a message or has changed its link
 
 	mu            sync.Mutex              // guards the fields below
 	busy          map[string]uint64       // the messages that are held: offset by id
@@ -115,7 +117,7 @@ type inbox struct {
 func (b *inbox) restart() *inbox {
 	n := &inbox{
 		client: b.client, lease: b.lease, id: b.lease.ID(), config: b.config, handle: b.handle, gap: b.gap,
-		work: make(chan wire.Message), room: make(chan struct{}, 1), ready: make(chan struct{}, 1),
+		work: make(chan delivery), room: make(chan struct{}, 1), ready: make(chan struct{}, 1),
 		closing: make(chan struct{}), pushReady: make(chan struct{}, 1), busy: map[string]uint64{}, recent: map[string]settlement{},
 		handled: b.handled, revision: b.revision,
 	}
@@ -289,7 +291,9 @@ func (b *inbox) requestPage(ctx context.Context, after uint64) (*wire.MessagesPa
 		how = append(how, AtLeast(revision))
 	}
 	query := MessagesQuery{After: after, Limit: b.config.Batch, Wait: b.config.Wait}
+	asked := b.client.clock.now()
 	page, err := b.client.Messages(ctx, b.id, query, how...)
+	b.read = readTime{asked, b.client.clock.now()}
 	if IsTooStale(err) {
 		b.checkRevision(ctx, revision)
 	}
@@ -326,7 +330,7 @@ func (b *inbox) passToWorkers(ctx context.Context, r *readPosition, page *wire.M
 	for _, m := range fresh {
 		r.after = max(r.after, m.Offset)
 		select {
-		case b.work <- m:
+		case b.work <- delivery{m, b.read}:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}

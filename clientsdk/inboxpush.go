@@ -16,12 +16,13 @@ type pushState struct {
 	link   *link  // the link that pushed the last message
 	epoch  uint64 // the epoch of the lease at that time; for another epoch, the node may not push
 	queue  []wire.Message
-	last   uint64 // the highest offset that was pushed, even if there was no room for the message
-	behind bool   // there was no room for a message, so it has to be requested
+	read   readTime // of all messages in queue
+	last   uint64   // the highest offset that was pushed, even if there was no room for the message
+	behind bool     // there was no room for a message, so it has to be requested
 }
 
 // queuePushed stores a pushed message if there is room for it. It does not wait.
-func (b *inbox) queuePushed(l *link, m wire.Message) {
+func (b *inbox) queuePushed(l *link, m wire.Message, read readTime) {
 	epoch := b.lease.Epoch()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -30,8 +31,11 @@ func (b *inbox) queuePushed(l *link, m wire.Message) {
 		*p = pushState{link: l, epoch: epoch, behind: true}
 	}
 	p.last = max(p.last, m.Offset)
+	if len(p.queue) > 0 {
+		read.earliest = p.read.earliest
+	}
 	if len(p.queue) < b.config.Batch {
-		p.queue = append(p.queue, m)
+		p.queue, p.read = append(p.queue, m), read
 	} else {
 		p.behind = true
 	}
@@ -114,7 +118,7 @@ func (b *inbox) takePushes(after uint64) (page *wire.MessagesPage, behind bool) 
 		takeSequence(page, p.queue)
 	}
 	behind = p.behind || page.Next < p.last
-	p.queue, p.behind = nil, false
+	b.read, p.queue, p.behind = p.read, nil, false
 	return page, behind
 }
 

@@ -228,7 +228,7 @@ func TestPushesOfAnotherLinkOrEpochBeginAnew(t *testing.T) {
 			b.takePushes(uint64(i))
 		}
 		l.applyGrant(&wire.Grant{Epoch: step.epoch}, instant{})
-		b.queuePushed(step.link, wire.Message{Offset: uint64(i + 1)})
+		b.queuePushed(step.link, wire.Message{Offset: uint64(i + 1)}, readTime{})
 		if b.pushes.behind != step.behind || len(b.pushes.queue) != step.queued {
 			t.Errorf("step %d: behind %v, %d queued", i, b.pushes.behind, len(b.pushes.queue))
 		}

@@ -23,9 +23,10 @@ type handledMessage struct {
 // handleMessages handles one message after another. It waits while the lease is not
 // certainly held, because another process may hold the id and handle the same message.
 func (b *inbox) handleMessages(ctx context.Context) {
-	for m := range b.work {
-		if b.lease.awaitValid(ctx) != nil {
-			b.putBack(&m) // the inbox ends as well
+	for d := range b.work {
+		m := d.message
+		if !b.mayHandle(ctx, &d) {
+			b.putBack(&m)
 			continue
 		}
 		err := callback.Run(b.client.log, "the inbox's handler", func() error {
@@ -45,6 +46,7 @@ func (b *inbox) putBack(m *wire.Message) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	delete(b.busy, m.ID)
+	notify.Wake(b.room)
 }
 
 // recordHandled queues a message to be acknowledged or given back. If the handler failed

@@ -26,6 +26,9 @@ type Message struct {
 	Body   any           // any value that encoding/json can encode
 	Binary []byte        // the content instead of Body, unless it is nil
 	TTL    time.Duration // how long the message can wait to be read, counted from the call of Send: 1 ms to 30 days, 0 means 24 h
+	// Strict holds the later messages of the mailbox back until this one is acknowledged, expired or a
+	// dead letter. It needs rules level 5, and tickets cannot set it.
+	Strict bool
 }
 
 // ErrMessageExpired is returned by Send if the TTL of the message ran out between two
@@ -53,7 +56,7 @@ func (m *Message) remakeBody(body wire.NewMessage, c clock) func() ([]byte, erro
 // Wire returns the message in the form in which it is sent, with an ID. It fails if Body
 // cannot be encoded, or if both Body and Binary are set.
 func (m Message) Wire() (wire.NewMessage, error) {
-	w := wire.NewMessage{ID: m.ID, From: m.From, TTLMS: wholeMS(m.TTL)}
+	w := wire.NewMessage{ID: m.ID, From: m.From, TTLMS: wholeMS(m.TTL), Strict: m.Strict}
 	if w.ID == "" {
 		w.ID = newUUID()
 	}

@@ -126,7 +126,7 @@ func (s *session) dialNode(ctx context.Context, endpoint *url.URL) (*link, error
 	}
 	ws.SetReadLimit(s.client.config.MaxAnswer)
 	l := newLink(endpoint, ws, conn)
-	l.token = token
+	l.token, l.clock = token, s.client.clock
 	if !s.client.spawn(l.writeFrames) || !s.client.spawn(func() { l.readFrames(func(op string, frame []byte) { s.handlePush(l, op, frame) }) }) {
 		l.breakWith(ErrClosed)
 		return nil, ErrClosed
@@ -310,7 +310,7 @@ func (s *session) deliverMessage(l *link, to string, m wire.Message) {
 	list := s.inboxes[to]
 	s.mu.Unlock()
 	for _, b := range list {
-		b.queuePushed(l, m)
+		b.queuePushed(l, m, l.readTime())
 	}
 }
 

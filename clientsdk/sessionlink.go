@@ -42,6 +42,7 @@ type link struct {
 	ws       *websocket.Conn
 	conn     *batchedConn
 	out      chan []byte
+	clock    clock
 
 	delayed semaphore   // limits the heartbeats that the node may delay
 	isOlder atomic.Bool // the node has refused a background heartbeat
@@ -51,6 +52,7 @@ type link struct {
 
 	mu    sync.Mutex // guards the fields below
 	rid   uint64
+	asked instant                      // when a request was sent that has its response
 	waits map[uint64]chan<- linkAnswer // by rid, each of capacity 1; as many as there are callers
 	left  *time.Timer                  // breaks the link linkDrain after leaving was closed; nil before
 	err   error                        // why the link broke; nil before
@@ -64,7 +66,7 @@ type linkAnswer struct {
 
 func newLink(endpoint *url.URL, ws *websocket.Conn, conn *batchedConn) *link {
 	return &link{
-		endpoint: endpoint, ws: ws, conn: conn, out: make(chan []byte, linkQueue),
+		endpoint: endpoint, ws: ws, conn: conn, out: make(chan []byte, linkQueue), clock: newClock(),
 		delayed: make(semaphore, maxBackgroundFrames),
 		leaving: make(chan struct{}), broken: make(chan struct{}), waits: map[uint64]chan<- linkAnswer{},
 	}
@@ -75,7 +77,7 @@ func newLink(endpoint *url.URL, ws *websocket.Conn, conn *batchedConn) *link {
 // effect.
 func (l *link) sendRequest(ctx context.Context, frame func(rid uint64) []byte) (linkAnswer, error) {
 	answer := make(chan linkAnswer, 1)
-	rid := l.addWaiter(answer)
+	rid, asked := l.addWaiter(answer), l.clock.now()
 	defer l.removeWaiter(rid)
 	select {
 	case l.out <- frame(rid):
@@ -86,6 +88,9 @@ func (l *link) sendRequest(ctx context.Context, frame func(rid uint64) []byte) (
 	}
 	select {
 	case got := <-answer:
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.asked = asked
 		return got, nil
 	case <-ctx.Done():
 		return linkAnswer{}, context.Cause(ctx)
@@ -97,6 +102,14 @@ func (l *link) sendRequest(ctx context.Context, frame func(rid uint64) []byte) (
 	default:
 		return linkAnswer{}, l.err
 	}
+}
+
+// readTime returns when the node can have read the message that has just arrived: it follows a response
+// on the connection, so it is newer than the request.
+func (l *link) readTime() readTime {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return readTime{l.asked, l.clock.now()}
 }
 
 func (l *link) addWaiter(answer chan<- linkAnswer) uint64 {

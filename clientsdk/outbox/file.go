@@ -80,7 +80,7 @@ func decodeRecord(b []byte) (*record, error) {
 // entry returns the record in the form that users of the package get.
 func (r *record) entry() Entry {
 	p := &r.Payload
-	m := clientsdk.Message{ID: p.ID, From: p.From, TTL: time.Duration(p.TTLMS) * time.Millisecond}
+	m := clientsdk.Message{ID: p.ID, From: p.From, TTL: time.Duration(p.TTLMS) * time.Millisecond, Strict: p.Strict}
 	if p.BodyB64 == nil {
 		m.Body = p.Body
 	} else {

@@ -345,7 +345,7 @@ func isRefusal(err error) bool {
 }
 
 // messageFields are the values of Problem.Field that name a part of a message or its mailbox.
-var messageFields = []string{"id", "to", "from", "body", "body_b64", "ttl_ms"}
+var messageFields = []string{"id", "to", "from", "body", "body_b64", "ttl_ms", "strict"}
 
 func isFull(err error) bool {
 	code := clientsdk.CodeOf(err)

@@ -96,7 +96,13 @@ func (c *recvCommand) receivePage(cmd *cobra.Command, r *command.Client, id stri
 	if err := c.ackPrinted(cmd, r, id); err != nil {
 		return err
 	}
-	page, body, err := command.RequestJSON[wire.MessagesPage](cmd.Context(), r, command.Request{Path: mailboxPath(id, "/messages"), Query: c.query()})
+	request := command.Request{Path: mailboxPath(id, "/messages"), Query: c.query()}
+	asked := time.Now().UnixMilli() // the wall clock also counts while the machine sleeps
+	page, body, err := command.RequestJSON[wire.MessagesPage](cmd.Context(), r, request)
+	if err == nil && mayHaveExpired(page, time.Now().UnixMilli()-asked) {
+		request.Query.Del("wait_ms")
+		page, body, err = command.RequestJSON[wire.MessagesPage](cmd.Context(), r, request)
+	}
 	if err != nil {
 		return err
 	}
@@ -118,6 +124,12 @@ func (c *recvCommand) receivePage(cmd *cobra.Command, r *command.Client, id stri
 		}
 	}
 	return c.ackPrinted(cmd, r, id)
+}
+
+// mayHaveExpired reports whether a request took longer than one of its messages had left. The response may
+// have spent that time in a buffer.
+func mayHaveExpired(page *wire.MessagesPage, tookMS int64) bool {
+	return slices.ContainsFunc(page.Messages, func(m wire.Message) bool { return m.ExpiresInMS != 0 && m.ExpiresInMS <= tookMS })
 }
 
 // dropPrinted removes from a page what --follow has printed already, and reports
@@ -223,6 +235,9 @@ func messageLine(m *wire.Message, wide bool) string {
 	}
 	if m.Service != "" {
 		line = append(line, "to service "+m.Service)
+	}
+	if m.Strict {
+		line = append(line, "strict")
 	}
 	if m.Attempts > 0 {
 		line = append(line, "nacked "+render.Times(uint64(m.Attempts)))

@@ -32,7 +32,7 @@ type sendCommand struct {
 	from, messageID, file string
 	owner, service        string
 	ttl                   time.Duration
-	binary                bool
+	binary, strict        bool
 }
 
 func newSendCmd() *cobra.Command {
@@ -63,6 +63,7 @@ message in its own mailbox. An owner who is offline gets it on the next device.`
 	f.StringVar(&c.from, "from", "", "name of the sender, shown to the reader")
 	f.StringVar(&c.messageID, "message-id", "", "UUID of the message (default: a random one)")
 	f.DurationVar(&c.ttl, "ttl", 0, fmt.Sprintf("time after which the unacknowledged message expires, %s to %s (default %s)", wire.MinMessageTTL, render.Duration(wire.MaxMessageTTL), render.Duration(wire.MessageTTL)))
+	f.BoolVar(&c.strict, "strict", false, "hold later messages back until this one is acknowledged, expired or dead")
 	f.StringVar(&c.file, "file", "", "read the body from this file")
 	f.BoolVar(&c.binary, "binary", false, "send the body as bytes, not as JSON")
 	f.StringVar(&c.owner, "owner", "", "send to all devices of this owner, instead of an ID")
@@ -208,7 +209,7 @@ func readBounded(in io.Reader) ([]byte, error) {
 // newMessage returns the message to send. It always has an id, so that an error can
 // name it and the user can repeat the command.
 func (c *sendCommand) newMessage(raw []byte, errOut io.Writer) (clientsdk.Message, error) {
-	m := clientsdk.Message{ID: c.messageID, From: c.from, TTL: c.ttl}
+	m := clientsdk.Message{ID: c.messageID, From: c.from, TTL: c.ttl, Strict: c.strict}
 	if m.TTL != 0 && m.TTL < wire.MinMessageTTL {
 		return m, exit.Usagef("ttl %v: want at least %v", m.TTL, wire.MinMessageTTL)
 	}

@@ -121,10 +121,7 @@ class BaseStream(_Named, Generic[T]):
         self._core, self._convert = feed, convert
 
     def _take(self) -> T | None:
-        try:
-            return self._convert(self._core.items.popleft()) if self._core.ready() else None
-        except IndexError:  # another thread was faster
-            return None
+        return None if (item := self._core.take()) is None else self._convert(item)
 
 
 class BaseMessage:

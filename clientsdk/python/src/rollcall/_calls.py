@@ -69,12 +69,17 @@ async def send(
     sender: str | None = None,
     ttl: float | None = None,
     id: str | None = None,
+    strict: bool = False,
 ) -> str:
-    """Send bytes or a JSON value, and return the message's id. Sending the same `id` again has no effect."""
+    """Send bytes or a JSON value, and return the message's id. Sending the same `id` again has no effect.
+
+    With `strict`, later messages wait until this one is acknowledged, expired or dead.
+    """
     route = {"id": "mailboxes", "owner": "owners", "service": "services"}[kind]
-    message = given({"id": id or str(uuid.uuid4()), "from": sender, "ttl_ms": millis(ttl)})
+    message = given({"id": id or str(uuid.uuid4()), "from": sender, "ttl_ms": millis(ttl), "strict": strict or None})
     message |= {"body_b64": base64.b64encode(body).decode()} if isinstance(body, bytes | bytearray) else {"body": body}
-    return str((await cluster.call(Request("POST", f"{route}/{escape(to)}/messages", "id", body=message)))["id"])
+    request = Request("POST", f"{route}/{escape(to)}/messages", "id", body=message, ttl=ttl)
+    return str((await cluster.call(request))["id"])
 
 
 def _durations(**seconds: float | None) -> dict[str, Any]:

@@ -38,6 +38,7 @@ class Request:
     background: float = 0  # how long the node may delay the first try of a renewal
     hedge: float = 1  # after this long, plus `longest_wait`, the next node is asked too
     shorten: Callable[[float], float] = float  # applied to each delay before a further try
+    ttl: float | None = None  # of a message; a further try carries only what is left
 
     @property
     def longest_wait(self) -> float:
@@ -142,6 +143,7 @@ class Cluster:
         nodes, deadline, due = len(self.endpoints), now() + timeout, now()
         running: set[asyncio.Future[Reply]] = set()
         failure: RollcallError | None = None
+        began = now()
         tries = refusals = position = 0
         try:
             while now() < deadline:
@@ -149,6 +151,9 @@ class Cluster:
                     if tries:
                         self._skip(position)
                         request = replace(request, background=0)
+                        if request.ttl and request.body:
+                            left_ms = millis(max(0.001, began + request.ttl - now()))
+                            request.body = {**request.body, "ttl_ms": left_ms}
                     position, asked = self._position, now()
                     latest = engine().spawn(self._try(self._at(position), request))
                     running.add(latest)

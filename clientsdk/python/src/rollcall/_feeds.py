@@ -1,6 +1,8 @@
 """Watches and mailboxes. They use long polls, so a reader that stops has nothing to close."""
 
 import asyncio
+import contextlib
+import math
 from collections import deque
 from collections.abc import Iterable
 from typing import Any
@@ -8,11 +10,25 @@ from typing import Any
 from ._calls import listed
 from ._cluster import Cluster, Request, escape
 from ._engine import engine, first, now
-from ._errors import RollcallError, end_cause, fit_reason, log
+from ._errors import RollcallError, UnavailableError, end_cause, fit_reason, log
 from ._keeper import Keeper
 
 POLL_WAIT = 4.0  # a frozen node hides changes for this long, and a second more
 MAX_REDELIVERED = 10_000
+
+
+class Delivery(dict[str, Any]):
+    """A message. Its time began between the request and the response, which may have waited in a buffer."""
+
+    def __init__(self, message: dict[str, Any], asked: float) -> None:
+        super().__init__(message)
+        left = message.get("expires_in_ms", math.inf) / 1000
+        self.valid_until: float = asked + left
+        self.expired_from: float = now() + left
+
+
+def _is_valid(item: dict[str, Any]) -> bool:
+    return not isinstance(item, Delivery) or now() < item.valid_until
 
 
 class Feed:
@@ -27,8 +43,22 @@ class Feed:
     def ended(self) -> bool:
         return self._closed or self.cluster.closed
 
+    def peek(self) -> dict[str, Any] | None:
+        with contextlib.suppress(IndexError):
+            return self.items[0]
+        return None
+
     def ready(self) -> bool:
-        return bool(self.items) and not self.ended()
+        return (item := self.peek()) is not None and _is_valid(item) and not self.ended()
+
+    def take(self) -> dict[str, Any] | None:
+        """Return the next item if it is ready. Another thread may take one between any two steps."""
+        with contextlib.suppress(IndexError):
+            if self.ready():
+                if _is_valid(item := self.items.popleft()):
+                    return item
+                self.items.appendleft(item)
+        return None
 
     async def fill(self, timeout: float | None) -> bool:
         """Wait for an item. Return False at the end or after the timeout."""
@@ -115,7 +145,10 @@ class Inbox(Feed):
             self._keeper.check()
 
     async def _read(self) -> None:
-        if not self.items:
+        if isinstance(head := self.peek(), Delivery) and not _is_valid(head):
+            await self._confirm(head)
+        elif not self.items:
+            asked = now()
             request = Request("GET", f"{self._path}/messages", "next", {"after": self._after}, wait=POLL_WAIT)
             if not (page := await self.cluster.poll(request, admitted=True)):
                 return
@@ -123,11 +156,28 @@ class Inbox(Feed):
                 self._after, self._redelivered = 0, {}
             if (gap := page.get("gap")) and gap["to"] > self._after:
                 log.warning("messages to %s expired unread: offsets %d to %d", self._keeper.id, gap["from"], gap["to"])
-            self.items.extend([message for message in page["messages"] if self._is_new(message)])
+            self.items.extend([Delivery(message, asked) for message in page["messages"] if self._is_new(message)])
             self._after = max(self._after, page["next"], gap["to"] if gap and not page["messages"] else 0)
             if page["messages"] and not self.items:
                 await asyncio.sleep(0.25)
         await self._keeper.changed.until(self._keeper.held, now() + POLL_WAIT)
+
+    async def _confirm(self, message: Delivery) -> None:
+        """Drop a message that has expired. If the clock leaves that open, ask the cluster."""
+        request = Request("GET", f"{self._path}/messages/{message['id']}", "state", {"consistency": "linearizable"})
+        left = min(message.expired_from - now(), POLL_WAIT)
+        try:
+            pending = left > 0 and (await self.cluster.send(request, left)).data["state"] == "pending"
+        except UnavailableError:
+            return
+        except RollcallError as error:  # a proxy that hides the route must not cost messages
+            pending = error.code != "message_not_found"
+        if pending:
+            message.valid_until = message.expired_from
+            return
+        log.warning("message %s to %s expired before it could be handled", message["id"], self._keeper.id)
+        with contextlib.suppress(ValueError, IndexError):  # another thread is in `take`
+            self.items.remove(message)
 
     def _is_new(self, message: dict[str, Any]) -> bool:
         offset: int = message["offset"]

@@ -1,0 +1,55 @@
+package clientsdk
+
+import (
+	"context"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+)
+
+// readTime bounds when a node read some messages, which is when their ExpiresInMS began. The client
+// cannot tell whether the time in between passed before that, in a long poll, or afterwards, in a buffer.
+type readTime struct{ earliest, latest instant }
+
+// delivery is a message on its way to a worker.
+type delivery struct {
+	message wire.Message
+	read    readTime
+}
+
+// mayHandle waits until the lease is certainly held, and reports whether the message still has time then.
+// If this machine's clock leaves that open, it asks the cluster.
+func (b *inbox) mayHandle(ctx context.Context, d *delivery) bool {
+	if b.lease.awaitValid(ctx) != nil {
+		return false // the inbox ends as well
+	}
+	ttl, clock := time.Duration(d.message.ExpiresInMS)*time.Millisecond, b.client.clock
+	if ttl == 0 || clock.since(d.read.earliest) < ttl {
+		return true
+	}
+	limited, cancel := context.WithTimeout(ctx, ttl-clock.since(d.read.latest))
+	defer cancel()
+	if b.isPending(limited, d.message.ID) && b.lease.awaitValid(limited) == nil && clock.since(d.read.latest) < ttl {
+		return true
+	}
+	if ctx.Err() == nil {
+		b.client.log.Warn("a message expired before it could be handled", "id", b.id, "message", d.message.ID)
+	}
+	return false
+}
+
+// isPending asks for the state of a message until ctx ends.
+func (b *inbox) isPending(ctx context.Context, message string) bool {
+	for n := 0; ctx.Err() == nil; n++ {
+		switch status, err := b.client.MessageState(ctx, b.id, message, Linearizable); {
+		case err == nil:
+			return status.State == "pending"
+		case isDefinite(err): // a proxy that hides the route must not cost messages
+			return CodeOf(err) != wire.CodeMessageNotFound
+		default:
+			backoff.Sleep(ctx, max(b.client.config.Retry.pauseBefore(n+1), RetryAfter(err)))
+		}
+	}
+	return false
+}
