@@ -35,6 +35,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 		out.Results[i] = s.applyCommand(c)
 	}
 	s.cascade()
+	memberships{s}.endEntry()
 	s.settleStatuses()
 	s.certificates.forgetOld(&s.kept)
 	s.owners.ForgetSightings(forgetFloor)
@@ -89,6 +90,9 @@ func (s *State) emitEvent(kind EventType, before, l *Lease, c *Certificate) {
 		ev.NS, ev.ID, ev.Service, ev.Epoch = c.NS, c.ID, c.Service, c.Epoch
 	}
 	s.notePresence(&ev)
+	if c != nil {
+		memberships{s}.markChanged(before)
+	}
 	s.entry.events = append(s.entry.events, ev)
 	s.logEvent(&ev)
 }

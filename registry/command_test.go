@@ -96,7 +96,9 @@ func fillLargest(v reflect.Value) {
 		fillLargest(v.Elem())
 	case kind == reflect.Struct:
 		for _, field := range v.Fields() {
-			fillLargest(field)
+			if field.CanSet() { // Apply sets the others
+				fillLargest(field)
+			}
 		}
 	default:
 		if kind == reflect.Slice {

@@ -26,6 +26,8 @@ type Grant struct {
 	// Continues is an earlier epoch of the same holder. If that one ended drained, the new lease
 	// begins drained. It needs DrainRules.
 	Continues uint64
+	// Written dates the meta of a membership. It needs MetaOrderRules.
+	Written *Written
 }
 
 // Bits among the fields of a Grant.
@@ -34,9 +36,13 @@ const (
 	grantOwnerLimit
 	grantChoice
 	grantContinues
+	grantWritten
 )
 
 func (c *Grant) rules() uint32 {
+	if c.Written != nil {
+		return MetaOrderRules
+	}
 	if c.Continues != 0 {
 		return DrainRules
 	}
@@ -51,7 +57,7 @@ func (c *Grant) rules() uint32 {
 
 func (*Grant) effect() effect { return growsState }
 func (c *Grant) size() int {
-	return namedSize(c.NS, c.ID) + len(c.Key) + specSize(&c.Spec) + choiceSize + binary.MaxVarintLen64
+	return namedSize(c.NS, c.ID) + len(c.Key) + specSize(&c.Spec) + choiceSize + binary.MaxVarintLen64 + len(c.Written.append(nil))
 }
 
 func (c *Grant) encode(dst []byte) []byte {
@@ -63,7 +69,7 @@ func (c *Grant) encode(dst []byte) []byte {
 	dst = appendSpec(dst, &c.Spec)
 	dst = binary.AppendUvarint(dst, uint64(c.TTL))
 	dst = record.AppendString(append(dst, record.Bit(c.IfAbsent, grantIfAbsent)|record.Bit(c.OwnerLimit > 0, grantOwnerLimit)|
-		record.Bit(c.Choice != nil, grantChoice)|record.Bit(c.Continues != 0, grantContinues)), c.Key)
+		record.Bit(c.Choice != nil, grantChoice)|record.Bit(c.Continues != 0, grantContinues)|record.Bit(c.Written != nil, grantWritten)), c.Key)
 	if c.OwnerLimit > 0 {
 		dst = binary.AppendUvarint(dst, uint64(c.OwnerLimit))
 	}
@@ -73,14 +79,14 @@ func (c *Grant) encode(dst []byte) []byte {
 	if c.Continues != 0 {
 		dst = binary.AppendUvarint(dst, c.Continues)
 	}
-	return dst
+	return c.Written.append(dst)
 }
 
 func (*Grant) decode(r *reader, kind commandKind) Command { return new(r.grant(kind)) }
 
 func (r *reader) grant(kind commandKind) Grant {
 	c := Grant{NS: r.Text(), ID: r.Text(), Spec: r.spec(), TTL: r.Uvarint32(), Draining: kind == kindGrantDraining}
-	bits := r.Flags(grantIfAbsent | grantOwnerLimit | grantChoice | grantContinues)
+	bits := r.Flags(grantIfAbsent | grantOwnerLimit | grantChoice | grantContinues | grantWritten)
 	c.IfAbsent, c.Key = bits&grantIfAbsent != 0, r.Text()
 	if bits&grantOwnerLimit != 0 {
 		c.OwnerLimit = r.Uvarint32()
@@ -90,6 +96,9 @@ func (r *reader) grant(kind commandKind) Grant {
 	}
 	if bits&grantContinues != 0 {
 		c.Continues = r.Uvarint()
+	}
+	if bits&grantWritten != 0 {
+		c.Written = r.written()
 	}
 	return c
 }
@@ -194,6 +203,7 @@ func (s *State) addLease(c *Grant, epoch, replaced uint64) *Lease {
 	}
 	if c.Spec.Owner != "" { // so c is the copy from resolveTies
 		c.Spec.Person.Status = s.statusOfNew(c)
+		memberships{s}.grant(c, epoch)
 	}
 	content := c.Spec.content()
 	if s.inheritsDrain(c) {
@@ -238,6 +248,9 @@ const (
 )
 
 func (c *Patch) rules() uint32 {
+	if c.Person != nil && c.Person.Written != nil {
+		return MetaOrderRules
+	}
 	if c.Person != nil {
 		return PeopleRules
 	}
@@ -363,7 +376,11 @@ func (c *Patch) applyToLease(s *State) Result {
 	if c.Merge != nil && len(after.Spec.Meta) > MaxMetaPairs {
 		return s.unchangedResult(TooMuchMeta)
 	}
-	if sameLease(&before, &after) {
+	if visible := (memberships{s}).patch(c, &before, &after); !visible {
+		if !sameLease(&before, &after) { // only the order of writes has changed
+			s.core.NextRevision()
+			s.leases.Repack(slot, new(after.Spec.content()))
+		}
 		return s.presentLease(OK, slot)
 	}
 	s.core.NextRevision()

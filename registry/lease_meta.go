@@ -14,10 +14,12 @@ type MetaMerge struct {
 	Remove []string
 }
 
+func (m *MetaMerge) names(key string) bool {
+	return slices.Contains(m.Remove, key) || slices.ContainsFunc(m.Set, func(p Pair) bool { return p.Key == key })
+}
+
 func (m *MetaMerge) applyTo(meta []Pair) []Pair {
-	merged := slices.DeleteFunc(slices.Clone(meta), func(old Pair) bool {
-		return slices.Contains(m.Remove, old.Key) || slices.ContainsFunc(m.Set, func(p Pair) bool { return p.Key == old.Key })
-	})
+	merged := slices.DeleteFunc(slices.Clone(meta), func(old Pair) bool { return m.names(old.Key) })
 	merged = append(merged, m.Set...)
 	slices.SortStableFunc(merged, func(a, b Pair) int { return strings.Compare(a.Key, b.Key) })
 	return merged

@@ -35,6 +35,7 @@ type PersonPatch struct {
 	Choice  *Choice
 	Idle    *bool
 	Profile *string
+	Written *Written // it needs MetaOrderRules
 }
 
 // Bits that begin an encoded PersonPatch.
@@ -43,19 +44,20 @@ const (
 	patchIdle
 	patchIsIdle
 	patchProfile
+	patchWritten
 	patchWholePerson = 1<<iota - 1
 )
 
 func (p *PersonPatch) append(dst []byte) []byte {
 	dst = append(dst, record.Bit(p.Choice != nil, patchChoice)|record.Bit(p.Idle != nil, patchIdle)|
-		record.Bit(p.Idle != nil && *p.Idle, patchIsIdle)|record.Bit(p.Profile != nil, patchProfile))
+		record.Bit(p.Idle != nil && *p.Idle, patchIsIdle)|record.Bit(p.Profile != nil, patchProfile)|record.Bit(p.Written != nil, patchWritten))
 	if p.Choice != nil {
 		dst = p.Choice.append(dst)
 	}
 	if p.Profile != nil {
 		dst = record.AppendString(dst, *p.Profile)
 	}
-	return dst
+	return p.Written.append(dst)
 }
 
 func (r *reader) personPatch() *PersonPatch {
@@ -68,6 +70,9 @@ func (r *reader) personPatch() *PersonPatch {
 	}
 	if bits&patchProfile != 0 {
 		p.Profile = new(r.Text())
+	}
+	if bits&patchWritten != 0 {
+		p.Written = r.written()
 	}
 	return p
 }

@@ -35,6 +35,8 @@ type Person struct {
 	Status  Status
 	Idle    bool   // nobody uses this device
 	Profile string // JSON
+
+	writes string // encoded metaWrites, which Apply sets from MetaOrderRules on
 }
 
 // mergeStatus returns the status of a person from their choice and their devices.

@@ -38,7 +38,7 @@ func drawPeopleCommand(t *rapid.T, s *State) Command {
 			return &Join{c.Grants[0], GrantBatch{[]Grant{room}}}
 		}
 	case *Patch:
-		c.Person = &PersonPatch{choice, &idle, &profile}
+		c.Person = &PersonPatch{Choice: choice, Idle: &idle, Profile: &profile}
 	case *Renew:
 		return &PutBan{Ban: banOf("ann", profile, 0).Ban, Lift: idle}
 	}

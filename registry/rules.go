@@ -57,6 +57,7 @@ const (
 	endShareRules      = 4 // a full list of end records drops routine records first, instead of its oldest
 
 	DrainRules          = 5 // Grant.Continues, kept drains, and a Patch that reports a check; see drain.go
+	MetaOrderRules      = 5 // a membership records when each key of its meta was written; Written
 	PlannedSilenceRules = 5 // silences that start later or recur, which an earlier release would take to be in force
 	StrictRules         = 5 // Strict and After of Send and Deliver
 	missRules           = 5 // a mailbox records lost messages to services, see MailMiss

@@ -60,7 +60,8 @@ type entryContext struct {
 	events   []Event
 	record   []byte // buffer for the record of an event
 
-	ownerSteps int // leases that leasesOf has visited
+	changedMembers []member // see memberships.markChanged
+	ownerSteps     int      // leases that leasesOf has visited
 
 	results []Result // memory to reuse, see Replica.Reuse
 	beats   []BeatResult

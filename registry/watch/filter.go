@@ -37,6 +37,8 @@ const (
 	// ViewCount reports the numbers of leases and owners of Filter.Service, or of the namespace.
 	// They are read from the replica, so a Hub does not serve this view.
 	ViewCount
+	// ViewPeople reports the people of Filter.Service, each merged from their leases. A Hub does not serve it either.
+	ViewPeople
 )
 
 // Everything returns a filter that matches all events of all namespaces, for a reader that

@@ -184,6 +184,15 @@ func (t *Table) Rewrite(slot uint32, to *Update) {
 	t.markChanged(l)
 }
 
+// Repack changes only Person.Writes, which no reader sees. The lease and its group keep their revisions.
+func (t *Table) Repack(slot uint32, to *Content) {
+	l := t.At(slot)
+	t.core.Sum -= t.digest(l)
+	l.Packed = Pack(l.ID(), l.Packed.Origin(), to)
+	t.core.Sum += t.digest(l)
+	t.unflushed.noteLease(l)
+}
+
 // SetState holds or releases a lease with the current revision. resumes is used with Held only.
 func (t *Table) SetState(slot uint32, to, resumes State) {
 	l := t.At(slot)

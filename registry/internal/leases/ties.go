@@ -43,6 +43,7 @@ type Person struct {
 	Status  uint8
 	Idle    bool
 	Profile string
+	Writes  string
 }
 
 // IsChild reports whether the lease has a parent.
@@ -71,6 +72,7 @@ const (
 	tieCritical
 	tieContends
 	tiePerson
+	tieWrites
 
 	tieAll = 1<<iota - 1
 )
@@ -80,7 +82,7 @@ func (t *Ties) Size() int {
 	if !t.Any() {
 		return 0
 	}
-	return len(t.Owner) + len(t.Parent.ID) + len(t.Check.Output) + len(t.Person.Profile) + 32
+	return len(t.Owner) + len(t.Parent.ID) + len(t.Check.Output) + len(t.Person.Profile) + len(t.Person.Writes) + 32
 }
 
 // Append appends the encoded ties, or nothing if there are none.
@@ -88,7 +90,11 @@ func (t *Ties) Append(dst []byte) []byte {
 	if !t.Any() {
 		return dst
 	}
-	dst = binary.AppendUvarint(dst, uint64(record.Bit(t.IsChild(), tieParent)|record.Bit(t.Parent.OwnTTL, tieOwnTTL)|
+	var writes uint64 // its bit does not fit into a byte
+	if t.Person.Writes != "" {
+		writes = tieWrites
+	}
+	dst = binary.AppendUvarint(dst, writes|uint64(record.Bit(t.IsChild(), tieParent)|record.Bit(t.Parent.OwnTTL, tieOwnTTL)|
 		record.Bit(t.Parent.SameOwner, tieSameOwner)|record.Bit(t.OnClose.Leaves, tieLeaves)|
 		record.Bit(t.Pinged, tiePinged)|record.Bit(t.Check.Critical, tieCritical)|record.Bit(t.Contends, tieContends)|
 		record.Bit(t.Person != Person{}, tiePerson)))
@@ -104,6 +110,9 @@ func (t *Ties) Append(dst []byte) []byte {
 	}
 	if p := &t.Person; *p != (Person{}) {
 		dst = record.AppendString(append(dst, p.Status, record.Bit(p.Idle, 1)), p.Profile)
+	}
+	if writes != 0 {
+		dst = record.AppendString(dst, t.Person.Writes)
 	}
 	return dst
 }
@@ -124,6 +133,9 @@ func ReadTies(r *record.Reader) (t Ties) {
 	}
 	if bits&tiePerson != 0 {
 		t.Person = Person{Status: r.Byte(), Idle: r.Flags(1) != 0, Profile: r.Text()}
+	}
+	if bits&tieWrites != 0 {
+		t.Person.Writes = r.Text()
 	}
 	if bits > tieAll || !t.Any() || t.IsChild() != (bits&tieParent != 0) {
 		r.Fail()
@@ -149,6 +161,9 @@ func CutTies(c *record.Cutter) (t Ties) {
 		t.Person.Status, t.Person.Idle = (*c)[0], (*c)[1] != 0
 		*c = (*c)[2:]
 		t.Person.Profile = c.Text()
+	}
+	if bits&tieWrites != 0 {
+		t.Person.Writes = c.Text()
 	}
 	return t
 }

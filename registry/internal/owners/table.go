@@ -89,6 +89,14 @@ func (t *Table) InGroup(group uint32) int {
 	return len(t.inGroup[group])
 }
 
+// LeasesIn returns how many leases an owner has in a group.
+func (t *Table) LeasesIn(group uint32, o *Owner) int {
+	if int(group) >= len(t.inGroup) {
+		return 0
+	}
+	return int(t.inGroup[group][o])
+}
+
 // AddLease counts a lease of a namespace whose ties have an owner.
 func (t *Table) AddLease(ns string, l *leases.Lease, ties *leases.Ties) {
 	o := t.Ensure(ns, ties.Owner)

@@ -1,0 +1,118 @@
+package registry
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"testing"
+
+	"pgregory.net/rapid"
+)
+
+// The script says which write of each key is the latest. MergeMeta must agree, and so must clients that
+// let the newest lease win, whether they follow the events or read a snapshot.
+func TestLatestWriteOfEachKeyWins(t *testing.T) {
+	type write struct {
+		tab, key, value string
+		at              int64
+	}
+	rapid.Check(t, func(rt *rapid.T) {
+		b, saved := newBenchAt(t, &SetRules{Level: MetaOrderRules}), &disk{records: make(map[string][]byte)}
+		epochs, seqs, metaChanged := map[string]uint64{}, map[string]uint64{}, map[string]uint64{}
+		var script []write
+		var former map[string]string
+		for step := range 40 {
+			w := write{
+				tab: rapid.SampledFrom([]string{"a", "b", "c"}).Draw(rt, "tab"), key: rapid.SampledFrom([]string{"x", "y"}).Draw(rt, "key"),
+				value: rapid.SampledFrom([]string{"1", "2", ""}).Draw(rt, "value"), at: int64(10 + step - rapid.SampledFrom([]int{0, 0, 5}).Draw(rt, "age")),
+			}
+			when := &Written{Seq: uint64(step + 2), Keys: []WrittenKey{{w.key, w.at}}}
+			patch := &Patch{NS: "ns", ID: w.tab, Epoch: epochs[w.tab], Merge: &MetaMerge{Set: []Pair{{w.key, w.value}}}, Person: &PersonPatch{Written: when}}
+			overwritten := func(old write) bool { return old.tab == w.tab && old.key == w.key }
+			var c Command = patch
+			switch action := rapid.SampledFrom([]string{"set", "set", "set", "remove", "late", "profile", "close"}).Draw(rt, "action"); {
+			case epochs[w.tab] == 0:
+				c = &Grant{NS: "ns", ID: w.tab, TTL: 1000, Spec: Spec{Owner: "ann", Service: "doc", Meta: patch.Merge.Set}, Written: when}
+				script, seqs[w.tab] = append(script, w), when.Seq
+			case action == "set":
+				script, seqs[w.tab] = append(slices.DeleteFunc(script, overwritten), w), when.Seq
+			case action == "remove":
+				patch.Merge, script = &MetaMerge{Remove: []string{w.key}}, slices.DeleteFunc(script, overwritten)
+			case action == "late":
+				when.Seq = seqs[w.tab] - 1
+			case action == "profile":
+				patch.Merge, patch.Person = nil, &PersonPatch{Profile: new(fmt.Sprint(step))}
+			default:
+				c, script = &Leave{NS: "ns", ID: w.tab, Epoch: epochs[w.tab]}, slices.DeleteFunc(script, func(old write) bool { return old.tab == w.tab })
+			}
+			events := b.entry(c).Events
+			for _, ev := range events {
+				if epochs[ev.ID] = ev.Epoch; ev.Lease == nil {
+					delete(epochs, ev.ID)
+				} else if ev.Before == nil || !slices.Equal(ev.Before.Spec.Meta, ev.Lease.Spec.Meta) {
+					metaChanged[ev.ID] = ev.Revision
+				}
+			}
+			b.check()
+			saved.flush(b.r.State)
+			saved.renewals = b.r.Renewals()
+			loaded, err := saved.loaded()
+			if err != nil || loaded.Digest() != b.r.Digest() {
+				rt.Fatalf("the loaded replica differs: %v", err)
+			}
+
+			want := map[string]string{}
+			slices.SortStableFunc(script, func(a, b write) int { return cmp.Compare(a.at, b.at) })
+			for _, w := range script {
+				want[w.key] = w.value
+			}
+			leases := loaded.List(Query{NS: "ns", Limit: 10}).Leases
+			for reader, got := range map[string]map[string]string{
+				"MergeMeta":  MergeMeta(leases),
+				"a snapshot": newestWins(leases, func(l Lease) uint64 { return l.Revision }),
+				"a watch":    newestWins(leases, func(l Lease) uint64 { return metaChanged[l.ID] }),
+			} {
+				if !maps.Equal(got, want) {
+					rt.Fatalf("%s shows %v, want %v", reader, got, want)
+				}
+			}
+			if len(events) == 0 && !maps.Equal(former, want) {
+				rt.Fatalf("%v became %v without an event", former, want)
+			}
+			former = want
+		}
+	})
+}
+
+func newestWins(leases []Lease, revision func(Lease) uint64) map[string]string {
+	meta := map[string]string{}
+	for _, l := range slices.SortedFunc(slices.Values(leases), func(a, b Lease) int { return cmp.Compare(revision(a), revision(b)) }) {
+		for _, p := range l.Spec.Meta {
+			meta[p.Key] = p.Value
+		}
+	}
+	return meta
+}
+
+func TestMetaWritesCostAtMostOneEvent(t *testing.T) {
+	for _, when := range []*Written{nil, {Seq: 1}} {
+		b := newPeopleBench(t)
+		epochs := map[string]uint64{}
+		for _, id := range []string{"a", "b"} {
+			r, _ := b.applyOne(&Grant{NS: "ns", ID: id, TTL: 1000, Spec: Spec{Owner: "ann", Service: "doc", Meta: []Pair{{"old", id}, {"x", id}}}})
+			epochs[id] = r.Lease.Epoch
+		}
+		b.entry(&SetRules{Level: MetaOrderRules})
+		for i, step := range []struct {
+			id, value string
+			events    int
+		}{{"a", "a", 1}, {"a", "a", 0}, {"b", "1", 1}, {"b", "2", 1}, {"a", "3", 1}} {
+			out := b.entry(&Patch{NS: "ns", ID: step.id, Epoch: epochs[step.id], Merge: &MetaMerge{Set: []Pair{{"x", step.value}}}, Person: &PersonPatch{Written: when}})
+			got := MergeMeta(b.r.List(Query{NS: "ns", Limit: 10}).Leases)
+			if len(out.Events) != step.events || !maps.Equal(got, map[string]string{"old": "b", "x": step.value}) {
+				t.Errorf("step %d with %v: %d events, and the meta %v", i, when, len(out.Events), got)
+			}
+		}
+	}
+}
