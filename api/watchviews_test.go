@@ -332,7 +332,7 @@ func TestWatchRefusesBadListsAndViews(t *testing.T) {
 		{"view", object{"view": "owners", "owner": "ann", "service": "lobby"}},
 		{"view", object{"view": "count", "tag": "a"}},
 		{"view", object{"view": "count", "owner": "ann"}},
-		{"view", object{"view": "people"}},
+		{"view", object{"view": "crowd"}},
 		{"service", object{"service": []string{"a"}}},
 		{"owners", object{"owners": []string{"ann"}}},
 	} {

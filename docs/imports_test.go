@@ -71,6 +71,7 @@ api/internal/conns: api/internal/* api/wire
 api/internal/longlived: api/internal/* api/wire
 api/internal/ops: internal/job api/internal/* api/wire registry registry/watch internal/catalog internal/incident internal/incident/*
 api/internal/exchange api/internal/snapshot api/internal/feed: api/internal/* api/wire registry registry/watch
+api/internal/people: api/internal/* api/wire registry registry/watch
 api/internal/catalogfeed: api/wire registry registry/watch internal/catalog
 api/internal/scan: api/internal/* registry
 api/internal/health: api/wire registry internal/catalog internal/incident internal/incident/*

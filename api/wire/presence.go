@@ -93,6 +93,7 @@ const (
 	ViewOwners = "owners" // an OwnersEvent whenever an owner comes online or goes offline
 	ViewStatus = "status" // ViewOwners, with an event for each change of Presence.Status too
 	ViewCount  = "count"  // a CountEvent whenever the numbers have changed
+	ViewPeople = "people" // the people of a room, and then differences; only in sessions
 )
 
 // Types of the events of ViewOwners and ViewCount.

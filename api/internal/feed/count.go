@@ -62,8 +62,8 @@ func newSample(count registry.Count, revision uint64) *sample {
 	event := wire.CountEvent{Revision: revision, Type: wire.EventCount, Leases: count.Leases, Owners: count.Owners}
 	return &sample{
 		Count: count, revision: revision,
-		json: sync.OnceValue(func() []byte { return encode(event, false) }),
-		cbor: sync.OnceValue(func() []byte { return encode(event, true) }),
+		json: sync.OnceValue(func() []byte { return Encode(event, false) }),
+		cbor: sync.OnceValue(func() []byte { return Encode(event, true) }),
 	}
 }
 

@@ -121,9 +121,9 @@ func (f *eventFeed) Next(limit watch.Limit) ([]Event, uint64, error) {
 		switch {
 		case e.Online || e.Offline:
 			events[i].Type = wire.EventOwners
-			events[i].Raw = e.EncodeOwners(f.cbor, func() []byte { return encode(ownersEvent(e), f.cbor) })
+			events[i].Raw = e.EncodeOwners(f.cbor, func() []byte { return Encode(ownersEvent(e), f.cbor) })
 		case f.cbor:
-			events[i].Raw = encode(render.Watched(e), true)
+			events[i].Raw = Encode(render.Watched(e), true)
 		}
 	}
 	return events, upTo, err
@@ -150,7 +150,8 @@ func ownersEvent(e *watch.Event) wire.OwnersEvent {
 	return shown
 }
 
-func encode(event any, asCBOR bool) []byte {
+// Encode encodes an event, or a part of one.
+func Encode(event any, asCBOR bool) []byte {
 	marshal := codec.EncodeJSONValue
 	if asCBOR {
 		marshal = codec.MarshalCBOR

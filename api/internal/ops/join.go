@@ -2,6 +2,7 @@ package ops
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
@@ -47,6 +48,9 @@ func (s *Service) Join(ctx context.Context, l *Registration, f *params.Members, 
 		outcomes = s.membershipsOf(ctx, l.Who, result.Lease)
 	}
 	joined := wire.Joined{Grant: render.Grant(&result), Rooms: outcomes}
+	if slices.ContainsFunc(cmd.Rooms.Grants, func(c registry.Grant) bool { return c.Written != nil }) {
+		joined.WrittenMS = result.Lease.GrantedAt
+	}
 	for _, room := range outcomes {
 		joined.Revision = max(joined.Revision, room.Epoch) // an epoch is the revision of its grant
 	}

@@ -52,6 +52,9 @@ func (s *Service) RegisterLease(ctx context.Context, l *Registration, f *params.
 	if grant = render.Grant(&result); lock.Name != "" {
 		grant.LockState, err = s.lockStateOf(result.Lease)
 	}
+	if cmd.Written != nil {
+		grant.WrittenMS = result.Lease.GrantedAt
+	}
 	return grant, result.Created && result.Code == registry.OK, err
 }
 
@@ -101,43 +104,52 @@ func (s *Service) commitGrant(ctx context.Context, who access.Caller, cmd *regis
 	return result, nil
 }
 
+// Updated is the response to a patch.
+type Updated struct {
+	wire.Lease
+	WrittenMS int64 `json:"written_ms,omitempty"` // as in wire.Grant
+}
+
 // UpdateLease changes what f, a wire.Patch, names.
-func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id string, f *params.Members) (wire.Lease, error) {
+func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id string, f *params.Members) (Updated, error) {
 	patch := f.Patch(ns, id)
 	if err := f.Done(); err != nil {
-		return wire.Lease{}, err
+		return Updated{}, err
 	}
 	if err := s.Access.AuthorizePatch(who, patch); err != nil {
-		return wire.Lease{}, err
+		return Updated{}, err
 	}
 	if err := s.admitTicketPatch(ctx, who, patch); err != nil {
-		return wire.Lease{}, err
+		return Updated{}, err
 	}
 	if err := s.Access.AuthorizeEpoch(ctx, who, access.PermissionRenew, ns, id, patch.Epoch); err != nil {
-		return wire.Lease{}, err
+		return Updated{}, err
 	}
 	if patch.Merge != nil {
 		if err := s.RequireRules(ctx, registry.PresenceRules, "merge_meta"); err != nil {
-			return wire.Lease{}, err
+			return Updated{}, err
 		}
 	}
 	if patch.Person != nil {
 		if err := s.admitPersonPatch(ctx, who, patch); err != nil {
-			return wire.Lease{}, err
+			return Updated{}, err
 		}
 	}
 	asked := patch.State
 	if err := s.admitDrain(ctx, patch); err != nil {
-		return wire.Lease{}, err
+		return Updated{}, err
 	}
 	result, err := s.CommitFor(ctx, patch, ns, id, patch.Epoch)
 	if asked != nil {
 		s.Access.AuditLease(who, "drain", ns, id, patch.Epoch, err, "state", asked.String())
 	}
 	if err != nil {
-		return wire.Lease{}, err
+		return Updated{}, err
 	}
-	shown := render.Lease(result.Lease, result.RemainingMS, s.RTTs.Of(result.Lease.Epoch))
+	shown := Updated{Lease: render.Lease(result.Lease, result.RemainingMS, s.RTTs.Of(result.Lease.Epoch))}
+	if patch.Person != nil && patch.Person.Written != nil {
+		shown.WrittenMS = result.Lease.WrittenAt()
+	}
 	s.Node.View(func(replica *registry.Replica, mono time.Duration) {
 		shown.Flapping = replica.Flapping(ns, id, replica.ClusterNow(mono))
 	})

@@ -35,6 +35,9 @@ func (s *Service) admitPerson(ctx context.Context, who access.Caller, c *registr
 	if spec.Person.Profile != "" && !s.followsRules(registry.PeopleRules) {
 		spec.Person.Profile = "" // a later renewal adds it
 	}
+	if c.Written != nil && !s.followsRules(registry.MetaOrderRules) {
+		c.Written = nil
+	}
 	setsStatus := c.Choice != nil || spec.Person.Idle
 	if isRoom := spec.Service != "" && params.IsName(spec.Service) != ""; spec.Owner == "" && (isRoom || setsStatus) {
 		switch lacks, err := s.lacksOwner(ctx, c.NS, spec.Parent.ID, spec.Parent.Epoch); {
@@ -56,8 +59,17 @@ func (s *Service) admitPerson(ctx context.Context, who access.Caller, c *registr
 	return nil
 }
 
-// admitPersonPatch checks a patch that sets choice or idle.
+// admitPersonPatch checks a patch that sets choice, idle or written.
 func (s *Service) admitPersonPatch(ctx context.Context, who access.Caller, p *registry.Patch) error {
+	if !s.followsRules(registry.MetaOrderRules) {
+		p.Person.Written = nil
+	}
+	if p.Person.Choice == nil && p.Person.Idle == nil {
+		if p.Person.Written == nil {
+			p.Person = nil
+		}
+		return nil
+	}
 	switch lacks, err := s.lacksOwner(ctx, p.NS, p.ID, p.Epoch); {
 	case err != nil:
 		return err

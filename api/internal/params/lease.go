@@ -32,7 +32,7 @@ func (f *Members) grantUnder(parent registry.Parent, limits backend.Limits) *reg
 	cmd.Spec.Tags, _ = f.tags("tags")
 	cmd.Spec.Meta, _ = f.meta()
 	if p := f.person(); p != nil {
-		cmd.Choice, cmd.Spec.Person.Idle = p.Choice, p.Idle != nil && *p.Idle
+		cmd.Choice, cmd.Written, cmd.Spec.Person.Idle = p.Choice, p.Written, p.Idle != nil && *p.Idle
 	}
 	cmd.Continues, _ = f.integer("continues", 0, wire.Unknown)
 	if check := f.check(); check != nil {
@@ -55,13 +55,13 @@ func (f *Members) Patch(ns, id string) *registry.Patch {
 	p.Port = optional(f.port())
 	p.Tags = optional(f.tags("tags"))
 	p.Meta = optional(f.meta())
-	p.Person = f.person()
 	if p.Check = f.check(); p.Check != nil && p.State != nil {
 		f.Fail(Check, "state is also given: want one of them")
 	}
 	if p.Merge = f.metaMerge(); p.Merge != nil && p.Meta != nil {
 		f.Fail("merge_meta", "meta is also given: want one of them")
 	}
+	p.Person = f.person()
 	return p
 }
 

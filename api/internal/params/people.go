@@ -34,7 +34,7 @@ func IsOwner(text string) string {
 	return cmp.Or(isWords(text, 1, wire.MaxID), IsRoom(text))
 }
 
-// person takes the members choice and idle. It returns nil without either.
+// person takes the members choice, idle and written. It returns nil without any.
 func (f *Members) person() *registry.PersonPatch {
 	var p registry.PersonPatch
 	if v, ok := f.TakeKind(Idle, codec.Bool); ok {
@@ -42,6 +42,9 @@ func (f *Members) person() *registry.PersonPatch {
 	}
 	if v, ok := f.Take(Choice); ok {
 		f.nested(Choice, v, func(inner *Members) { p.Choice = inner.choice() })
+	}
+	if v, ok := f.Take("written"); ok {
+		f.nested("written", v, func(inner *Members) { p.Written = inner.written() })
 	}
 	if p == (registry.PersonPatch{}) {
 		return nil
@@ -58,6 +61,26 @@ func (f *Members) choice() *registry.Choice {
 	age, _ := f.integer("age_ms", 0, wire.Unknown)
 	seq, _ := f.integer("seq", 0, wire.Unknown)
 	return &registry.Choice{Status: status, AgeMS: uint32(min(age, math.MaxUint32)), Seq: seq}
+}
+
+func (f *Members) written() *registry.Written {
+	seq, given := f.integer("seq", 1, wire.Unknown)
+	f.Require("seq", given)
+	return &registry.Written{Seq: seq, Keys: append(f.writtenKeys("at_ms", 1), f.writtenKeys("age_ms", -1)...)}
+}
+
+// writtenKeys takes an object with milliseconds by key, which it multiplies by sign.
+func (f *Members) writtenKeys(name string, sign int64) (keys []registry.WrittenKey) {
+	v, _ := f.TakeKind(name, codec.Object)
+	for _, m := range v.Members {
+		ms, valid := m.Value.Integer()
+		if !valid || ms > 1<<53 || isMetaKey(m.Name) != "" || len(keys) == wire.MaxMetaPairs {
+			f.Fail(name, "want at most %d keys of the meta, each with a number of milliseconds", wire.MaxMetaPairs)
+			return nil
+		}
+		keys = append(keys, registry.WrittenKey{Key: m.Name, MS: sign * int64(ms)})
+	}
+	return keys
 }
 
 // Ban takes the members of a wire.Ban. now is in Unix milliseconds.

@@ -15,12 +15,12 @@ const View = "view"
 
 var views = map[string]watch.View{
 	"": watch.ViewLeases, wire.ViewLeases: watch.ViewLeases, wire.ViewOwners: watch.ViewOwners, wire.ViewCount: watch.ViewCount,
-	wire.ViewStatus: watch.ViewOwners,
+	wire.ViewStatus: watch.ViewOwners, wire.ViewPeople: watch.ViewPeople,
 }
 
 func isView(text string) string {
 	if _, known := views[text]; !known {
-		return "want leases, owners, status or count"
+		return "want leases, owners, status, count or people"
 	}
 	return ""
 }
@@ -36,6 +36,9 @@ func (q *Query) WatchFilter(ns string) watch.Filter {
 		filter.IDs = checkNames(ID, IsID, splitCommas(given), fail)
 	}
 	filter.Owners = checkNames(Owner, IsOwner, splitCommas(q.Values[Owner]), fail)
+	if filter.View == watch.ViewPeople {
+		fail(View, "the view people needs a WebSocket: open "+wire.PathSession)
+	}
 	completeFilter(&filter, fail)
 	return filter
 }
@@ -150,6 +153,8 @@ func completeFilter(f *watch.Filter, fail func(field, complaint string)) {
 		fail(View, "the view owners takes no filter but owner")
 	case f.View == watch.ViewCount && (narrowed || len(f.Owners) > 0):
 		fail(View, "the view count takes no filter but service")
+	case f.View == watch.ViewPeople && (narrowed || len(f.Owners) > 0 || f.Service == ""):
+		fail(Service, "the view people needs a service, and takes no other filter")
 	}
 	if len(f.IDs) == 1 {
 		f.ID, f.IDs = f.IDs[0], nil

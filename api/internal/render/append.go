@@ -26,6 +26,9 @@ func AppendGrant(dst []byte, g *wire.Grant) []byte {
 	if g.ReplacedEpoch != 0 {
 		dst = appendUint(dst, `,"replaced_epoch":`, g.ReplacedEpoch)
 	}
+	if g.WrittenMS != 0 {
+		dst = appendInt(dst, `,"written_ms":`, g.WrittenMS)
+	}
 	if g.LockState != "" {
 		dst = append(appendPlain(dst, `,"lock_state":"`, g.LockState), '"')
 	}

@@ -20,7 +20,7 @@ const heartbeatEvery = 3
 func Lease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 	shown := mapLease(l, remaining, rtt)
 	shown.Tags, shown.Meta = append([]string{}, l.Spec.Tags...), metaMap(l.Spec.Meta) // [] rather than null
-	shown.Profile = profileMap(l.Spec.Person.Profile)
+	shown.Profile = Profile(l.Spec.Person.Profile)
 	return shown
 }
 
@@ -52,20 +52,21 @@ func mapLease(l *registry.Lease, remaining int64, rtt *wire.RTT) wire.Lease {
 		Parent:      parent(&l.Spec),
 		Check:       Check(&l.Spec),
 		Pinged:      l.Spec.Pinged,
-		Status:      status(l.Spec.Person.Status, l.Spec.Service != ""),
+		Status:      Status(l.Spec.Person.Status, l.Spec.Service != ""),
 		Idle:        l.Spec.Person.Idle,
 	}
 }
 
-// status returns the name of a status, or "" for online. A room does not learn who is invisible to followers.
-func status(s registry.Status, inRoom bool) string {
+// Status returns the name of a status, or "" for online. A room does not learn who is invisible to followers.
+func Status(s registry.Status, inRoom bool) string {
 	if s == registry.StatusOnline || s == registry.StatusInvisible && inRoom {
 		return ""
 	}
 	return s.String()
 }
 
-func profileMap(text string) map[string]any {
+// Profile decodes the profile of a person, or returns nil for none.
+func Profile(text string) map[string]any {
 	if text == "" {
 		return nil
 	}
@@ -91,7 +92,7 @@ func parent(spec *registry.Spec) *wire.Parent {
 
 // Presence returns the presence of an owner for clients.
 func Presence(owner string, p registry.Presence) wire.Presence {
-	return wire.Presence{Owner: owner, Online: p.Online, LastSeen: wire.Time(p.LastSeen), Status: status(p.Status, false)}
+	return wire.Presence{Owner: owner, Online: p.Online, LastSeen: wire.Time(p.LastSeen), Status: Status(p.Status, false)}
 }
 
 func metaMap(pairs []registry.Pair) map[string]string {

@@ -46,10 +46,7 @@ func (c *session) startReader() {
 		c.beginServing()
 	}
 	c.ws.SetPingHandler(c.handlePing)
-	c.ws.SetPongHandler(func(string) error {
-		c.extendReadDeadline(time.Now())
-		return nil
-	})
+	c.ws.SetPongHandler(c.handlePong)
 	c.ws.SetCloseHandler(func(int, string) error { return nil })
 	go c.awaitInput()
 }

@@ -22,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/feed"
 	"github.com/rollcall/rollcall/api/internal/longlived"
 	"github.com/rollcall/rollcall/api/internal/ops"
+	"github.com/rollcall/rollcall/api/internal/people"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/snapshot"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
@@ -34,6 +35,7 @@ type Server struct {
 	*ops.Service
 	snapshots   *snapshot.Reader
 	feeds       *feed.Opener
+	rooms       *people.Rooms
 	sessions    *longlived.Pool
 	lobby       *lobby
 	leaseOwners *leaseOwners
@@ -46,7 +48,7 @@ type Server struct {
 // then calls Stop.
 func New(service *ops.Service, snapshots *snapshot.Reader, feeds *feed.Opener) *Server {
 	s := &Server{
-		Service: service, snapshots: snapshots, feeds: feeds, sessions: longlived.NewPool("sessions", service.Limits.Sessions),
+		Service: service, snapshots: snapshots, feeds: feeds, rooms: people.NewRooms(service), sessions: longlived.NewPool("sessions", service.Limits.Sessions),
 		lobby: newLobby(), leaseOwners: newLeaseOwners(backend.ForSessions(maxOwnedLeases, service.Limits.Sessions)),
 		departures: newDepartures(backend.ForSessions(maxDepartures, service.Limits.Sessions)), started: time.Now(),
 	}

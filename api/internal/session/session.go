@@ -64,6 +64,7 @@ type session struct {
 	writerTasks []func()      // functions for the writer to call, from callers that must not block
 	leases      ownedLeases
 	watches     []*watcher
+	window      window
 	closing     *closeReason // why the session closes; nil while it is open
 	released    bool         // by releaseAll
 	draining    bool         // true when no further request may begin

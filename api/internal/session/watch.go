@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/snapshot"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
@@ -25,10 +26,11 @@ func (s *Server) watchPool() tenancy.Pool {
 // watcher is one watch of a session. Except for opening and closing the
 // feed, only the writer uses it.
 type watcher struct {
-	rid  rid
-	ns   string
-	room string // the service of its filter
-	feed feed.Feed
+	rid   rid
+	ns    string
+	room  string // the service of its filter
+	feed  feed.Feed
+	paced bool // its events count against the window
 	// snapshot is nil if the client named a revision, and once all its parts are sent.
 	snapshot *snapshot.Snapshot
 	queued   bool // in writer.queuedWatches
@@ -47,7 +49,7 @@ type watcher struct {
 const eventsPerStep = 64
 
 // openWatch opens a watch, which keeps the rid of its request until it ends.
-func (c *session) openWatch(_ context.Context, q *call, f *params.Members) (any, func(), error) {
+func (c *session) openWatch(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
 	filter, after, named := f.WatchFilter(q.ns)
 	if err := f.Done(); err != nil {
 		return nil, nil, err
@@ -61,16 +63,23 @@ func (c *session) openWatch(_ context.Context, q *call, f *params.Members) (any,
 	if err := c.server.AwaitPosition(context.Background(), after); err != nil {
 		return nil, nil, err
 	}
-	w := &watcher{rid: q.rid, ns: q.ns, room: filter.Service}
+	w := &watcher{rid: q.rid, ns: q.ns, room: filter.Service, paced: filter.View == watch.ViewPeople}
+	open := c.server.feeds.Open
+	if w.paced {
+		if err := c.server.RequireRules(ctx, registry.MetaOrderRules, params.View); err != nil { // an older node names that field, too
+			return nil, nil, err
+		}
+		open, w.busy = c.server.rooms.Open, true // no bookmark comes before the snapshot
+	}
 	asked := feed.Request{Filter: filter, After: after, CBOR: c.format == cborFrames, Tenant: c.caller.Tenant(), Wake: c.wakeForEvents}
 	var err error
-	if !named && filter.View != watch.ViewCount {
+	if !named && filter.View != watch.ViewCount && !w.paced {
 		if w.snapshot, err = c.server.snapshots.Begin(c.payer(), filter, asked.CBOR); err != nil {
 			return nil, nil, err
 		}
 		asked.After, w.part = w.snapshot.Revision, w.snapshot.Take()
 	}
-	if w.feed, after, err = c.server.feeds.Open(asked); err == nil {
+	if w.feed, after, err = open(asked); err == nil {
 		if err = c.beginWatch(w); err != nil {
 			w.feed.Close()
 		}
@@ -246,6 +255,9 @@ func (w *writer) queueWatches(tick bool) {
 // turn.
 func (w *writer) pushEvents(b []byte) (_ []byte, count int) {
 	w.stalenessMS = nil
+	if len(w.blocked) > 0 {
+		w.queuedWatches, w.blocked = append(w.blocked, w.queuedWatches...), nil
+	}
 	if w.retryAt.IsZero() {
 		w.queuedWatches, w.postponed = append(w.queuedWatches, w.postponed...), nil
 	}
@@ -269,13 +281,16 @@ func (w *writer) pushEvents(b []byte) (_ []byte, count int) {
 // wakes the writer again.
 func (w *writer) pushWatch(b []byte, sw *watcher) ([]byte, int) {
 	w.mu.Lock()
-	closed, refusal := sw.closed, sw.refusal
+	closed, refusal, blocked := sw.closed, sw.refusal, sw.paced && w.window.isFull()
 	w.mu.Unlock()
 	switch {
 	case closed:
 		return b, 0
 	case refusal != nil:
 		return w.failWatch(b, sw, refusal)
+	case blocked:
+		sw.queued, w.blocked = true, append(w.blocked, sw)
+		return b, 0
 	case sw.snapshot != nil:
 		return w.pushSnapshot(b, sw)
 	}
@@ -294,7 +309,10 @@ func (w *writer) pushWatch(b []byte, sw *watcher) ([]byte, int) {
 		return w.failWatch(b, sw, err)
 	}
 	for _, e := range events {
-		b = w.format.appendEvent(b, sw.rid, e.Raw)
+		start := len(b)
+		if b = w.format.appendEvent(b, sw.rid, e.Raw); sw.paced {
+			b = w.appendWindowPing(b, len(b)-start)
+		}
 	}
 	count := len(events)
 	if count > 0 {

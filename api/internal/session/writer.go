@@ -32,6 +32,7 @@ type writer struct {
 	redeliveries  map[*heldLease]time.Time // when mailboxes have a nacked message due
 	queuedWatches []*watcher               // watches that may have events
 	postponed     []*watcher               // see postponeWatch
+	blocked       []*watcher               // watches that wait for the window, in the order of their turns
 	hasMore       bool                     // there was no room for all that could be pushed
 
 	stalenessMS *uint64 // for the bookmarks of one call of pushEvents; nil until the first
@@ -306,8 +307,13 @@ func (w *writer) handleTimer() {
 	if !now.Before(w.pingAt) {
 		w.pingAt = w.server.alignTime(now.Add(pingInterval), pingStep)
 		w.mu.Lock()
-		w.queueFrameLocked(framePing, nil, 0)
+		w.queueFrameLocked(framePing, w.window.payload(), 0)
+		stuck := w.window.isStuck(now)
 		w.mu.Unlock()
+		if stuck {
+			w.server.Metrics.SlowSessions.Inc()
+			w.closeWith(&closeReason{code: websocket.ClosePolicyViolation, text: "the client does not respond to pings"})
+		}
 		w.queueWatches(true)
 	}
 	if !w.redeliverAt.IsZero() && !now.Before(w.redeliverAt) {
