@@ -189,7 +189,7 @@ failpoints: ## kill at every named failpoint of raftstore (builds with the tag f
 ##@ Tests with other programs, or as root
 
 .PHONY: test-js
-test-js: build $(JS_DIR)/node_modules ## lint and pack the JavaScript client, and test the tarball against real nodes; needs Node.js 20
+test-js: build dist/rollcall-21cc0280/rollcall $(JS_DIR)/node_modules ## lint and pack the JavaScript client, and test the tarball against real nodes; needs Node.js 20
 	TMPDIR=$(SCRATCH) node $(JS_DIR)/test/run.js
 
 .PHONY: test-python
@@ -322,6 +322,10 @@ bench-locks: ## handovers of a lock on rollcall and etcd; writes their table in 
 .PHONY: bench-presence
 bench-presence: build ## 1,500 and 15,000 people who follow each other, and the highest rate of arrivals; PEOPLE=, DURATION=, PORTS=; six minutes
 	internal/tools/scripts/presence.sh
+
+.PHONY: bench-people
+bench-people: build $(JS_DIR)/node_modules ## bytes and delay of a room's people in the JavaScript client, also on a thin link; a minute
+	node $(JS_DIR)/test/bench.js
 
 .PHONY: bench-million
 bench-million: build ## a million leases: memory, restart, and a tenth of them expiring at once; ten minutes

@@ -77,6 +77,9 @@ function toError(thrown) {
 function fits(value, bytes) {
   return typeof value === "string" && !/\p{Cs}/u.test(value) && new TextEncoder().encode(value).length <= bytes;
 }
+function patchMeta(meta, patch) {
+  return Object.fromEntries(Object.entries({ ...meta, ...patch }).filter((pair) => pair[1] !== null));
+}
 function fromBase64(text) {
   return Uint8Array.from(atob(text), (byte) => byte.charCodeAt(0));
 }
@@ -154,6 +157,34 @@ function notAllowed(owners) {
   return new RollcallError("forbidden", `the ticket's claim follow lacks ${abridge(owners)}: add them to it, and call refreshTicket`);
 }
 
+// src/written.ts
+var WriteTimes = class {
+  #seq = 0;
+  #keys;
+  // at is the cluster's time
+  constructor(meta) {
+    this.#keys = new Map(Object.keys(meta ?? {}).map((key) => [key, { calledAt: Date.now() }]));
+  }
+  /** Returns the member `written` of a request with this meta and these new writes, and a function for its response. */
+  date(meta, writes) {
+    const [keys, now] = [new Map(this.#keys), Date.now()];
+    for (const { changes, calledAt } of writes) {
+      for (const [key, value] of Object.entries(changes.meta ?? {})) {
+        if (value === null) keys.delete(key);
+        else keys.set(key, { calledAt });
+      }
+    }
+    const sent = [...keys].filter(([key]) => meta?.[key] !== void 0);
+    const ages = sent.flatMap(([key, { at, calledAt }]) => at ? [] : [[key, Math.max(0, now - calledAt - 1)]]);
+    const at_ms = Object.fromEntries(sent.map(([key, { at }]) => [key, at]));
+    const accept = ({ written_ms }) => {
+      for (const [key, age] of ages) keys.set(key, { calledAt: now - age, at: written_ms && written_ms - age });
+      this.#keys = keys;
+    };
+    return { written: meta && { seq: ++this.#seq, at_ms, age_ms: Object.fromEntries(ages) }, accept };
+  }
+};
+
 // src/desired.ts
 var maxValue = 512;
 var maxWrites = 1e4;
@@ -161,13 +192,16 @@ var Desired = class {
   /** A write enters spec and draining only when the cluster has accepted it, so an invalid one leaves no trace. */
   spec;
   draining = false;
-  writes = [];
+  #writes = [];
   #granted = false;
-  constructor(spec) {
+  #times;
+  /** With dated, the requests say when each key of the meta was written. */
+  constructor(spec, { dated = false } = {}) {
     this.spec = structuredClone(spec);
+    if (dated) this.#times = new WriteTimes(spec.meta);
   }
   get pending() {
-    return this.writes.length > 0;
+    return this.#writes.length > 0;
   }
   /** Settles when the cluster has accepted or refused the changes. */
   add(changes) {
@@ -175,21 +209,23 @@ var Desired = class {
       changes = structuredClone(changes);
       if (isRecord(changes.meta)) changes.meta = Object.fromEntries(Object.entries(changes.meta).filter(([, value]) => value !== void 0));
       const shape = shapeOf(changes);
-      const oldest = shape && this.writes.length >= maxWrites ? this.writes.findIndex((write) => write.shape === shape) : -1;
-      if (oldest >= 0) this.writes.splice(oldest, 1)[0]?.resolve();
-      this.writes.push({ changes, shape, resolve, reject });
+      const oldest = shape && this.#writes.length >= maxWrites ? this.#writes.findIndex((write) => write.shape === shape) : -1;
+      if (oldest >= 0) this.#writes.splice(oldest, 1)[0]?.resolve();
+      this.#writes.push({ changes, calledAt: Date.now(), shape, resolve, reject });
     });
   }
   abandon(reason) {
-    for (const write of this.writes.splice(0)) write.reject(reason);
+    for (const write of this.#writes.splice(0)) write.reject(reason);
   }
   /** Registers with the waiting writes, so that nobody sees the state before them. A repeated request may get the grant of an earlier body. */
   async register(send, repeated, batch = this.#mergeable()) {
     const changes = merge(batch);
-    const corrections = this.corrections();
     try {
-      const { revision } = await this.send(send, { ...apply(this.spec, changes, corrections), choice: aged(changes.choice) });
-      this.#accept(repeated ? [] : batch, corrections, revision);
+      const spec = apply(this.spec, changes);
+      const dated = this.#times?.date(spec.meta, batch);
+      const grant = await send({ ...spec, choice: aged(changes.choice), written: dated?.written });
+      if (!repeated) dated?.accept(grant);
+      this.#accept(repeated ? [] : batch);
       this.#granted = true;
     } catch (error) {
       if (!this.#granted || batch.length === 0 || !hasCode(error, "invalid_request", "too_large")) throw error;
@@ -197,13 +233,14 @@ var Desired = class {
     }
   }
   /** Sends the next writes as one request. If the node refuses it, halving finds the write at fault. */
-  async write(send, batch = this.writes[0]?.shape ? this.#mergeable() : this.writes.slice(0, 1)) {
+  async write(send, batch = this.#writes[0]?.shape ? this.#mergeable() : this.#writes.slice(0, 1)) {
     if (batch.length === 0) return;
     const { meta, ...fields } = merge(batch);
-    const corrections = this.corrections();
     try {
-      const { revision } = await this.send(send, { ...fields, choice: aged(fields.choice), merge_meta: isRecord(meta) ? { ...corrections, ...meta } : meta });
-      this.#accept(batch, corrections, revision);
+      const dated = this.#times?.date(meta, batch);
+      const response = await send({ ...fields, choice: aged(fields.choice), merge_meta: meta, written: dated?.written });
+      dated?.accept(response);
+      this.#accept(batch);
     } catch (error) {
       if (isTransient(error) || isGone(error) || hasCode(error, "unauthenticated")) throw error;
       if (batch.length > 1) return this.write(send, batch.slice(0, batch.length >> 1));
@@ -211,28 +248,20 @@ var Desired = class {
       batch[0]?.reject(error);
     }
   }
-  send(send, body) {
-    return send(body);
-  }
-  /** Returns changes of the meta that the next request must carry besides the application's. */
-  corrections() {
-    return {};
-  }
-  #accept(batch, corrections, revision) {
+  #accept(batch) {
     const changes = merge(batch);
-    this.spec = apply(this.spec, changes, corrections);
+    this.spec = apply(this.spec, changes);
     if (changes.state) this.draining = changes.state === "draining";
     this.#remove(batch);
-    this.onAccepted?.(Object.keys(changes.meta ?? {}), revision);
     for (const write of batch) write.resolve();
   }
   #mergeable() {
-    const end = this.writes.findIndex((write) => !write.shape);
-    return this.writes.slice(0, end < 0 ? void 0 : end);
+    const end = this.#writes.findIndex((write) => !write.shape);
+    return this.#writes.slice(0, end < 0 ? void 0 : end);
   }
   #remove(batch) {
     const done = new Set(batch);
-    this.writes = this.writes.filter((write) => !done.has(write));
+    this.#writes = this.#writes.filter((write) => !done.has(write));
   }
 };
 function isRecord(value) {
@@ -252,15 +281,9 @@ function merge(batch) {
   }
   return merged;
 }
-function apply(spec, changes, corrections) {
+function apply(spec, changes) {
   const { address = spec.address, port = spec.port, tags = spec.tags, idle = spec.idle } = changes;
-  const patch = [corrections, changes.meta ?? {}].flatMap((part) => Object.entries(part));
-  const meta = new Map(Object.entries(spec.meta ?? {}));
-  for (const [key, value] of patch) {
-    if (value === null) meta.delete(key);
-    else if (typeof value === "string") meta.set(key, value);
-  }
-  return { ...spec, address, port, tags, idle, meta: patch.length > 0 ? Object.fromEntries(meta) : spec.meta };
+  return { ...spec, address, port, tags, idle, meta: changes.meta ? patchMeta(spec.meta, changes.meta) : spec.meta };
 }
 
 // src/machine.ts
@@ -393,6 +416,51 @@ function toMessage({ id, from, body, body_b64, enqueued_at, service }) {
   return { id, from, body, sentAt: new Date(enqueued_at), ...service ? { room: service } : {} };
 }
 
+// src/join.ts
+var skipped = new Error("the membership needs a request of its own");
+var Join = class {
+  #members = [];
+  #spoiled = false;
+  // a room has made the whole frame unacceptable
+  add(member) {
+    this.#members.push(member);
+  }
+  /** Makes one attempt. request is the lease's own registration. */
+  async send(socket, request, repeated, acceptLease) {
+    if (this.#members.length === 0) return socket.callWithOptional("written", request, { accept: acceptLease });
+    const accept = (device) => {
+      acceptLease(device);
+      for (const member of this.#members) {
+        const grant = grantOf(member, device);
+        if (grant) member.accept(grant);
+      }
+    };
+    const rooms = [];
+    let respond;
+    const response = new Promise((resolve) => respond = resolve);
+    const register = (member) => member.desired.register(async (spec) => {
+      rooms.push({ ...spec, suffix: member.suffix });
+      const device = await response.catch((error) => Promise.reject(isTransient(error) ? error : skipped));
+      return grantOf(member, device) ?? Promise.reject(skipped);
+    }, repeated);
+    const registered = this.#members.filter((member) => member.wanted()).map(register);
+    const call2 = (rooms2) => socket.call({ ...request, op: "join", rooms: rooms2 }, { accept }).catch((error) => {
+      if (hasCode(error, "invalid_request") && error.problem?.field === "op") return socket.call(request, { accept });
+      if (rooms2.length === 0 || !hasCode(error, "invalid_request", "too_large")) throw error;
+      this.#spoiled = true;
+      return call2([]);
+    });
+    respond(call2(this.#spoiled ? [] : rooms));
+    await Promise.allSettled([response, ...registered]);
+    return response;
+  }
+};
+function grantOf({ suffix }, { rooms, ...device }) {
+  const id = device.id + suffix;
+  const epoch = rooms?.find((room) => room.id === id)?.epoch;
+  return epoch ? { ...device, id, epoch, revision: epoch, seq: 0 } : void 0;
+}
+
 // src/time.ts
 var maxDelay = 2 ** 31 - 1;
 function after(ms, f) {
@@ -447,59 +515,6 @@ var Notifier = class {
     for (const wake of this.#waiters) wake();
   }
 };
-
-// src/join.ts
-var catchUpWait = 1e3;
-var skipped = new Error("the membership needs a request of its own");
-var Join = class {
-  #members = [];
-  #behind = /* @__PURE__ */ new Set();
-  // catchUp has failed, or is late
-  #spoiled = false;
-  // a room has made the whole frame unacceptable
-  add(member) {
-    this.#members.push(member);
-  }
-  async catchUp(socket) {
-    const behind = this.#behind = new Set(this.#members);
-    const tasks = this.#members.map((member) => Promise.resolve(member.desired.catchUp?.(socket)).then(() => behind.delete(member)));
-    await within(catchUpWait + 2 * socket.roundTrip, Promise.allSettled(tasks), () => []);
-  }
-  /** Makes one attempt. request is the lease's own registration. */
-  async send(socket, request, repeated, acceptLease) {
-    if (this.#members.length === 0) return socket.call(request, { accept: acceptLease });
-    const accept = (device) => {
-      acceptLease(device);
-      for (const member of this.#members) {
-        const grant = grantOf(member, device);
-        if (grant) member.accept(grant);
-      }
-    };
-    const rooms = [];
-    let respond;
-    const response = new Promise((resolve) => respond = resolve);
-    const register = (member) => member.desired.register(async (spec) => {
-      rooms.push({ ...spec, suffix: member.suffix });
-      const device = await response.catch((error) => Promise.reject(isTransient(error) ? error : skipped));
-      return grantOf(member, device) ?? Promise.reject(skipped);
-    }, repeated);
-    const registered = this.#members.filter((member) => member.wanted() && !this.#behind.has(member)).map(register);
-    const call2 = (rooms2) => socket.call({ ...request, op: "join", rooms: rooms2 }, { accept }).catch((error) => {
-      if (hasCode(error, "invalid_request") && error.problem?.field === "op") return socket.call(request, { accept });
-      if (rooms2.length === 0 || !hasCode(error, "invalid_request", "too_large")) throw error;
-      this.#spoiled = true;
-      return call2([]);
-    });
-    respond(call2(this.#spoiled ? [] : rooms));
-    await Promise.allSettled([response, ...registered]);
-    return response;
-  }
-};
-function grantOf({ suffix }, { rooms, ...device }) {
-  const id = device.id + suffix;
-  const epoch = rooms?.find((room) => room.id === id)?.epoch;
-  return epoch ? { ...device, id, epoch, revision: epoch, seq: 0 } : void 0;
-}
 
 // src/handshake.ts
 var turns = 8;
@@ -603,12 +618,10 @@ var Socket = class {
   onOpen;
   /** When the last frame arrived. */
   heardAt = Date.now();
-  /** False once the node has refused `background`, as older versions do. */
-  takesBackground = true;
-  /** False once the node has refused `after`, as it does below rules level 5. */
-  takesAfter = true;
   /** The socket is dropped when the program has not run for so many ms. Its buffered frames are history by then, and it may be dead. */
   maxSleep = Infinity;
+  /** The fields and views that the node has refused, as older versions do. */
+  lacks = /* @__PURE__ */ new Set();
   #ws;
   #url;
   #ns;
@@ -702,14 +715,18 @@ var Socket = class {
     });
   }
   /** Sends a heartbeat that the node may delay by up to maxWait ms, so that it shares a commit with others. */
-  async callInBackground(request, maxWait, silence = defaultSilence) {
+  callInBackground(request, maxWait, silence = defaultSilence) {
+    return this.callWithOptional("background", { ...request, background: true }, { silence: Math.max(silence, silentTrips * this.roundTrip) + maxWait });
+  }
+  /** Sends a request, but leaves out one field if the node does not know it. */
+  async callWithOptional(field, request, options) {
     try {
-      return await this.call({ ...request, background: true }, { silence: Math.max(silence, silentTrips * this.roundTrip) + maxWait });
+      if (!this.lacks.has(field)) return await this.call(request, options);
     } catch (error) {
-      if (!hasCode(error, "invalid_request") || error.problem?.field !== "background") throw error;
-      this.takesBackground = false;
-      return this.call(request, { silence });
+      if (!hasCode(error, "invalid_request") || error.problem?.field !== field) throw error;
+      this.lacks.add(field);
     }
+    return this.call({ ...request, [field]: void 0 }, options);
   }
   /** Delivers the events of a watch. It resolves when signal aborts, and rejects when the watch fails. */
   async watch(query, deliver, signal, onOpen) {
@@ -1401,7 +1418,6 @@ var Lease = class extends Emitter {
     let attempts = 0;
     this.#registering = this.#session.retry(async (socket) => {
       members.push(...this.#addMemberships(join));
-      if (socket !== this.#session.early) await (this.#desired.catchUp?.(socket) ?? join.catchUp(socket));
       if (this.#closed && attempts === 0) return;
       const repeated = attempts++ > 0;
       const send = (spec) => join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant)).catch((error) => {
@@ -1440,7 +1456,7 @@ var Lease = class extends Emitter {
   /** Waits until a heartbeat is due, and sends it. */
   async #renew(grant) {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
-    const maxWait = this.#session.socket?.takesBackground ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
+    const maxWait = this.#session.socket?.lacks.has("background") === false ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
     const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms) - maxWait);
     const lateAt = Date.now() + delay + maxWait;
     if (!this.#due) await this.#changed.wait(this.#isMembership ? Infinity : delay);
@@ -1452,7 +1468,7 @@ var Lease = class extends Emitter {
     const request = { op: "heartbeat", id, epoch, seq: grant.seq + 1 };
     const silence = this.#parent ? void 0 : silenceFor(ttl_ms);
     const attempt = async (socket) => {
-      const mayWait = socket === routineOn && socket.takesBackground && retries === 0;
+      const mayWait = socket === routineOn && !socket.lacks.has("background") && retries === 0;
       const renewed = await (mayWait ? socket.callInBackground(request, maxWait, silence) : socket.call(request, { silence }));
       this.#renewedOn = socket;
       return renewed;
@@ -1491,10 +1507,9 @@ var Lease = class extends Emitter {
       try {
         ({ epoch } = await this.#whenGranted());
         await this.#session.retry(async (socket) => {
-          await this.#desired.catchUp?.(socket);
           if (this.#closed || this.#grant?.epoch !== epoch) return;
           await this.#desired.write(async (body) => {
-            const response = await socket.call({ ...body, op: "update", id: this.#id, epoch });
+            const response = await socket.callWithOptional("written", { ...body, op: "update", id: this.#id, epoch });
             if (this.#grant?.epoch !== epoch) throw new RollcallError("lease_ended", "the next lease needs this update too");
             return response;
           });
@@ -1829,26 +1844,39 @@ var Watches = class {
     let after2;
     let failures = 0;
     let last;
+    const viewOn = (socket) => socket.lacks.has(query.view) ? "leases" : query.view;
     const attempt = (socket) => {
+      const view = viewOn(socket);
+      if (last && view === "leases" && viewOn(last) !== view) after2 = void 0;
       if (net && last && Date.now() - last.heardAt > this.#session.longGap) after2 = void 0;
       const current = () => {
         last = socket;
         onCurrent?.(socket);
       };
       const leases = [];
+      const people = [];
       const receive = (event) => {
         if (signal.aborted) return;
         if (event.type === "snapshot") {
           leases.push(...event.leases);
           if (event.more) return;
           event = { type: "snapshot", revision: event.revision, leases: leases.splice(0) };
+        } else if (event.type === "people" && event.snapshot) {
+          people.push(...event.people);
+          if (event.more) return;
+          event = { ...event, people: people.splice(0) };
         }
         failures = 0;
         if (query.view !== "count") after2 = event.revision;
         if (event.type !== "bookmark") deliver(event);
         current();
       };
-      return socket.watch({ ...query, after: after2 }, receive, signal, after2 === void 0 ? void 0 : current);
+      const resumes = after2 !== void 0 && view !== "people";
+      return socket.watch({ ...query, view, after: after2 }, receive, signal, resumes ? current : void 0).catch((error) => {
+        if (view !== "people" || !hasCode(error, "invalid_request") || error.problem?.field !== "view") throw error;
+        socket.lacks.add(view);
+        return signal.aborted ? void 0 : attempt(socket);
+      });
     };
     for (; ; ) {
       try {
@@ -1985,11 +2013,11 @@ var Locks = class {
 // src/roster.ts
 var flagPrefix = "flag:";
 var Roster = class {
-  #owners = /* @__PURE__ */ new Map();
-  // by lease id
-  #leases = /* @__PURE__ */ new Map();
-  // by owner and id
+  /** The roster has all changes up to this revision. */
+  revision = 0;
+  #reported = /* @__PURE__ */ new Map();
   #people = /* @__PURE__ */ new Map();
+  // as the application sees them
   #sorted;
   #member;
   /** The owner member stays in the roster while the client restores its membership. */
@@ -2000,256 +2028,93 @@ var Roster = class {
   get people() {
     return this.#sorted ??= [...this.#people.values()].sort((a, b) => a.owner < b.owner ? -1 : 1);
   }
-  has(id) {
-    return this.#owners.has(id);
-  }
   /** Applies an event, and returns the people whose entry differs afterwards. */
-  apply(event) {
-    const old = event.type === "updated" ? this.#leases.get(event.owner ?? "")?.get(event.id) : void 0;
-    const touched = /* @__PURE__ */ new Set();
-    for (const id of event.type === "snapshot" ? [...this.#owners.keys()] : [event.id]) {
-      const owner = this.#owners.get(id);
-      if (owner === void 0) continue;
-      this.#owners.delete(id);
-      this.#leases.get(owner)?.delete(id);
-      touched.add(owner);
+  apply({ people, revision, snapshot, more }) {
+    const touched = new Set(snapshot ? this.#people.keys() : []);
+    if (snapshot) this.#reported.clear();
+    for (const change of people) {
+      touched.add(change.owner);
+      if (change.left) this.#reported.delete(change.owner);
+      else this.#reported.set(change.owner, changed(this.#reported.get(change.owner), change));
     }
-    for (const lease of event.type === "snapshot" ? event.leases : [event.leaves_filter ? void 0 : event.lease]) {
-      if (!lease?.owner) continue;
-      this.#owners.set(lease.id, lease.owner);
-      const written = old && canonical(old.meta) === canonical(lease.meta) ? old.written : lease.revision;
-      this.#leases.set(lease.owner, (this.#leases.get(lease.owner) ?? /* @__PURE__ */ new Map()).set(lease.id, { ...lease, written }));
-      touched.add(lease.owner);
-    }
-    return [...touched].flatMap((owner) => this.#recompute(owner));
+    if (!more) this.revision = revision;
+    return [...touched].flatMap((owner) => this.#show(owner));
   }
-  #recompute(owner) {
-    const leases = [...this.#leases.get(owner)?.values() ?? []];
-    if (leases.length === 0) this.#leases.delete(owner);
-    const before = this.#people.get(owner);
-    const after2 = toPerson(owner, leases);
-    if (fingerprint(before) === fingerprint(after2) || !after2 && owner === this.#member?.()) return [];
+  #show(owner) {
+    const [before, after2] = [this.#people.get(owner), this.#reported.get(owner)];
+    if (JSON.stringify(before) === JSON.stringify(after2) || !after2 && owner === this.#member?.()) return [];
     if (after2) this.#people.set(owner, after2);
     else this.#people.delete(owner);
     this.#sorted = void 0;
     return [[before, after2]];
   }
 };
-function toPerson(owner, leases) {
-  const members = memberships(leases);
-  const flags = new Set(leases.flatMap((lease) => flagOf(lease) ?? []));
-  if (members.length === 0) return void 0;
-  const newest = [...members].sort((a, b) => b.revision - a.revision);
-  const status = newest[0]?.status ?? "online";
-  const profile = newest.find((lease) => lease.profile)?.profile;
-  const person = { owner, meta: mergeMeta(members), flags: [...flags].sort(), ...profile && { profile } };
+function changed(old, change) {
+  const { owner, flags = old?.flags ?? [], status = old?.status ?? "online", profile = old?.profile } = change;
+  const meta = Object.entries(patchMeta(old?.meta, change.meta)).sort(([a], [b]) => a < b ? -1 : 1);
+  const person = { owner, meta: Object.fromEntries(meta), flags, ...profile && { profile } };
   return Object.defineProperty(person, "status", { value: status, enumerable: status !== "online" });
 }
+
+// src/merger.ts
+var Merger = class {
+  #owners = /* @__PURE__ */ new Map();
+  // by lease id
+  #leases = /* @__PURE__ */ new Map();
+  // by owner and id
+  apply(event) {
+    const snapshot = event.type === "snapshot";
+    const leases = snapshot ? event.leases : event.lease && !event.leaves_filter ? [event.lease] : [];
+    const entries = leases.map((lease) => this.#toEntry(lease));
+    const touched = /* @__PURE__ */ new Set();
+    for (const id of snapshot ? [...this.#owners.keys()] : [event.id]) {
+      const owner = this.#owners.get(id);
+      if (owner === void 0) continue;
+      this.#owners.delete(id);
+      this.#leases.get(owner)?.delete(id);
+      touched.add(owner);
+    }
+    for (const entry of entries) {
+      if (!entry.owner) continue;
+      this.#owners.set(entry.id, entry.owner);
+      this.#leases.set(entry.owner, (this.#leases.get(entry.owner) ?? /* @__PURE__ */ new Map()).set(entry.id, entry));
+      touched.add(entry.owner);
+    }
+    return { type: "people", revision: event.revision, snapshot, people: [...touched].flatMap((owner) => [{ owner, left: true }, ...this.#merge(owner)]) };
+  }
+  #toEntry(lease) {
+    const old = this.#leases.get(lease.owner ?? "")?.get(lease.id);
+    const seenAt = (key) => old?.meta[key] === lease.meta[key] && old?.seen.get(key) || lease.revision;
+    return { ...lease, seen: new Map(Object.keys(lease.meta).map((key) => [key, seenAt(key)])) };
+  }
+  #merge(owner) {
+    const leases = [...this.#leases.get(owner)?.values() ?? []];
+    if (leases.length === 0) this.#leases.delete(owner);
+    const members = leases.filter((lease) => flagOf(lease) === void 0).sort((a, b) => b.revision - a.revision);
+    if (!members[0]) return [];
+    const writes = members.flatMap(({ meta: meta2, seen }) => [...seen].map(([key, revision]) => ({ key, revision, value: meta2[key] })));
+    const meta = Object.fromEntries(writes.sort((a, b) => a.revision - b.revision).map(({ key, value }) => [key, value]));
+    const flags = [...new Set(leases.flatMap((lease) => flagOf(lease) ?? []))].sort();
+    return [{ owner, meta, flags, status: members[0].status, profile: members.find(({ profile }) => profile)?.profile }];
+  }
+};
 function flagOf(lease) {
   return lease.tags.find((tag) => tag.startsWith(flagPrefix))?.slice(flagPrefix.length);
 }
-function memberships(leases) {
-  return leases.filter((lease) => flagOf(lease) === void 0).sort((a, b) => a.written - b.written);
-}
-function mergeMeta(leases) {
-  return Object.fromEntries(leases.flatMap(({ meta }) => Object.entries(meta)));
-}
-function fingerprint(person) {
-  return person && JSON.stringify([person.status, person.profile, person.flags, canonical(person.meta)]);
-}
-function canonical(meta) {
-  return JSON.stringify(Object.entries(meta).sort(([a], [b]) => a < b ? -1 : 1));
-}
-
-// src/siblings.ts
-var maxFormer = 8;
-var maxDevices = 32;
-var Siblings = class {
-  revision = 0;
-  #host;
-  #devices = /* @__PURE__ */ new Map();
-  constructor(host) {
-    this.#host = host;
-  }
-  get #self() {
-    return this.#host.device?.id ?? "";
-  }
-  /** The membership of this device. */
-  get own() {
-    const device = this.#devices.get(this.#self);
-    return device?.alive ? device.lease : void 0;
-  }
-  /** Returns the latest value that another device has for a key. */
-  latest(key) {
-    const values = [...this.#devices].flatMap(([id, { alive, values: values2 }]) => alive && id !== this.#self && values2.get(key) || []);
-    return values.sort((a, b) => b.written - a.written)[0];
-  }
-  /** Applies an event of the room, and reports whether it was news about the person. */
-  apply(event) {
-    const gap = event.type === "snapshot";
-    if (event.revision <= this.revision || !gap && event.owner !== this.#host.owner()) return false;
-    this.revision = event.revision;
-    for (const device of this.#devices.values()) device.alive &&= !gap && device.lease.epoch !== event.epoch;
-    const leases = (gap ? event.leases : event.lease ? [event.lease] : []).filter((lease) => lease.owner === this.#host.owner() && flagOf(lease) === void 0);
-    const own = leases.find((lease) => lease.parent?.id === this.#self) ?? this.own;
-    for (const lease of leases) this.#note(lease, own, gap);
-    for (const [id, { alive }] of this.#devices) if (!alive && this.#devices.size > maxDevices) this.#devices.delete(id);
-    return true;
-  }
-  #note(lease, own, gap) {
-    const { revision, epoch, parent } = lease;
-    const id = parent?.id ?? lease.id;
-    const before = this.#devices.get(id);
-    if (before && before.lease.epoch > epoch) return;
-    const same = before?.lease.epoch === epoch;
-    const woke = before?.lease.parent?.epoch !== parent?.epoch && !(own && own.epoch < epoch);
-    const unseen = gap && same && revision > Math.max(before.lease.revision, own?.revision ?? 0);
-    const changes = Object.keys({ ...before?.lease.meta, ...lease.meta }).filter((key) => before?.lease.meta[key] !== lease.meta[key]).length;
-    const values = /* @__PURE__ */ new Map();
-    for (const [key, text] of Object.entries(lease.meta)) {
-      const old = same || woke ? before?.values.get(key) : void 0;
-      const mine = own && id !== this.#self && same && !gap ? this.#devices.get(this.#self)?.values.get(key) : void 0;
-      const skips = old && mine && mine.written > old.written && mine.text !== old.text && mine.former.includes(text);
-      const behind = skips && changes > 1 && (this.latest(key)?.written ?? 0) <= mine.written;
-      const { changed = revision, written = revision } = old?.text === text || behind ? old : {};
-      const former = old && old.text !== text ? [...old.former, old.text].slice(-maxFormer) : old?.former ?? [];
-      values.set(key, { text, lease, changed, former, written: unseen ? revision : written });
-    }
-    this.#devices.set(id, { lease, alive: true, values });
-  }
-};
-
-// src/meta.ts
-var unknownAge = 6e4;
-var lookupTimeout = 1e4;
-var SharedMeta = class extends Desired {
-  siblings;
-  #host;
-  #socket;
-  // siblings is up to date on this one
-  #asked = /* @__PURE__ */ new Map();
-  // for each key that waits: when, and the revision of siblings then
-  #written = /* @__PURE__ */ new Map();
-  // the revision of each key's write
-  #doubted = /* @__PURE__ */ new Set();
-  // keys of failed requests, which may still take effect
-  #accepted = 0;
-  constructor(host, service, meta) {
-    super({ service, meta });
-    this.siblings = new Siblings(host);
-    this.#host = host;
-    this.#socket = host.session.outlet;
-    this.#ask(meta);
-  }
-  /** The lease hides a later value of another device, or has the value of a failed request. */
-  get needsRepair() {
-    const { own } = this.siblings;
-    if (!own || own.revision < this.#accepted || this.pending) return false;
-    return Object.keys(this.corrections()).some((key) => own.revision > (this.#newer(key)?.lease.revision ?? 0));
-  }
-  add(changes) {
-    this.#ask(changes.meta);
-    return super.add(changes);
-  }
-  async catchUp(socket) {
-    if (socket === this.#socket || this.#asked.size + this.#written.size === 0) return;
-    try {
-      const query = { op: "list", service: this.spec.service, owner: this.#host.owner(), limit: 1e3 };
-      const { alive, revision } = await socket.call(query);
-      this.siblings.apply({ type: "snapshot", revision, leases: alive });
-      await this.#dropOvertaken(socket);
-    } catch (error) {
-      if (!hasCode(error, "forbidden", "invalid_request")) throw error;
-    }
-    this.#socket = socket;
-  }
-  async send(send, body) {
-    const detour = Object.entries(body.merge_meta ?? {}).flatMap(([key, text]) => {
-      const other = this.#newer(key)?.text ?? text;
-      return other !== text && other !== this.spec.meta?.[key] ? [[key, other]] : [];
-    });
-    try {
-      const first = detour.length > 0 ? send({ merge_meta: { ...this.corrections(), ...Object.fromEntries(detour) } }) : void 0;
-      return (await Promise.all([first, send(body)]))[1];
-    } catch (error) {
-      const doubted = isTransient(error) ? Object.entries({ ...body.meta, ...body.merge_meta }) : detour;
-      for (const [key] of doubted) this.#doubted.add(key);
-      throw error;
-    }
-  }
-  corrections() {
-    const { own } = this.siblings;
-    const wanted = new Map(Object.entries(this.spec.meta ?? {}));
-    const shown = own && own.revision >= this.#accepted ? new Map(Object.entries(own.meta)) : wanted;
-    const patch = [...wanted.keys(), ...this.#doubted].flatMap((key) => {
-      const text = wanted.has(key) ? this.#newer(key)?.text ?? wanted.get(key) : void 0;
-      return text !== wanted.get(key) || this.#doubted.has(key) && text !== shown.get(key) ? [[key, text ?? null]] : [];
-    });
-    return Object.fromEntries(patch);
-  }
-  onAccepted(keys, revision) {
-    const stamps = Object.entries(this.spec.meta ?? {}).map(([key, text]) => {
-      const newer = this.#newer(key);
-      const written = keys.includes(key) ? revision : this.#written.get(key) ?? revision;
-      return [key, Math.max(written, newer?.text === text ? newer.written : 0)];
-    });
-    this.#written = new Map(stamps);
-    this.#accepted = revision;
-    for (const key of this.#asked.keys()) if (!this.writes.some(({ changes }) => changes.meta?.[key] !== void 0)) this.#asked.delete(key);
-  }
-  #ask(meta) {
-    for (const key of Object.keys(meta ?? {})) this.#asked.set(key, { at: Date.now(), known: this.siblings.revision });
-  }
-  #newer(key) {
-    const value = this.siblings.latest(key);
-    return value && value.written > (this.#written.get(key) ?? Infinity) ? value : void 0;
-  }
-  /** Gives up the waiting keys that another device has written since. */
-  async #dropOvertaken(socket) {
-    for (const [key, { known }] of [...this.#asked]) {
-      const other = this.siblings.latest(key);
-      if (!other || other.changed <= known) continue;
-      if ([this.spec.meta, this.siblings.own?.meta].some((meta) => meta?.[key] === other.text)) continue;
-      const [time, skew] = await Promise.all([timeOf(socket, other), skewOf(socket, other)]);
-      if (skew === void 0) continue;
-      if ((time ? time + skew : Date.now() - unknownAge) < (this.#asked.get(key)?.at ?? Infinity)) continue;
-      for (const { changes, shape } of this.writes) if (shape) delete changes.meta?.[key];
-      this.#written.set(key, 0);
-    }
-  }
-};
-async function skewOf(socket, { lease }) {
-  const asked = Date.now();
-  const [device] = (await socket.call({ op: "lookup", ids: [lease.parent?.id ?? lease.id] })).leases;
-  return device && (asked + Date.now()) / 2 - (Date.parse(device.renewed_at) + device.ttl_ms - device.expires_in_ms);
-}
-function timeOf(socket, { lease, changed }) {
-  const done = new AbortController();
-  return new Promise((resolve, reject) => {
-    done.signal.onabort = after(lookupTimeout, () => resolve(void 0));
-    const receive = (event) => resolve("at" in event ? Date.parse(event.at) : void 0);
-    socket.watch({ service: lease.service, after: changed - 1 }, receive, done.signal).catch(() => socket.reason ? reject(socket.reason) : resolve(void 0));
-  }).finally(() => done.abort());
-}
 
 // src/membership.ts
-var repairDelay = 50;
 var Membership = class {
   host;
   name;
   lease;
   #views = /* @__PURE__ */ new Map();
   // with and without people
-  #meta;
-  #cancelRepair;
   constructor(host, name, meta) {
     this.host = host;
     this.name = name;
-    this.#meta = new SharedMeta(host, name, meta);
-    this.lease = new Lease(host.session, this.#meta, { parent: host.device });
+    this.lease = new Lease(host.session, new Desired({ service: name, meta }, { dated: true }), { parent: host.device });
     this.lease.on("state", () => {
       for (const view of this.#views.values()) view.progress();
-      this.#repair();
     });
   }
   /** Counts a join. Each needs one release. */
@@ -2264,18 +2129,6 @@ var Membership = class {
     view.stop();
     this.#views.delete(view.hasPeople);
     if (this.#views.size === 0) void this.lease.stop();
-  }
-  /** Compares an event of the room with the desired meta. */
-  reconcile(event) {
-    if (this.#meta.siblings.apply(event)) this.#repair();
-  }
-  #repair() {
-    this.#cancelRepair?.();
-    if (this.lease.state !== "connected") return;
-    this.#cancelRepair = after(repairDelay, () => {
-      if (this.#meta.pending) this.#repair();
-      else if (this.#meta.needsRepair) this.lease.want({ meta: {} }).catch(() => void 0);
-    });
   }
 };
 var View = class extends Emitter {
@@ -2304,9 +2157,10 @@ var View = class extends Emitter {
       this.#socket = socket;
       this.progress();
     };
+    const merger = new Merger();
     const watch = () => {
       if (this.#stopped) return;
-      this.#stopWatch = people ? host.watches.start("leases", { service: name }, (event) => this.#applyLeases(event), { fail, onCurrent, net: true }) : host.watches.start("count", { service: name }, (event) => this.#applyCount(event), { fail, onCurrent });
+      this.#stopWatch = people ? host.watches.start("people", { service: name }, (event) => this.#applyPeople(event.type === "people" ? event : merger.apply(event)), { fail, onCurrent, net: true }) : host.watches.start("count", { service: name }, (event) => this.#applyCount(event), { fail, onCurrent });
     };
     (people ? Promise.resolve() : registered).then(watch).catch(fail);
   }
@@ -2314,14 +2168,13 @@ var View = class extends Emitter {
   get current() {
     const lease = this.#membership?.lease;
     if (!this.#socket || this.#socket.reason) return false;
-    return !lease || lease.state === "connected" && (!this.hasPeople || this.roster.has(lease.id));
+    return !lease || lease.state === "connected" && (!this.hasPeople || this.roster.revision >= lease.epoch);
   }
   stop() {
     this.#stopped = true;
     this.#stopWatch?.();
   }
-  #applyLeases(event) {
-    this.#membership?.reconcile(event);
+  #applyPeople(event) {
     const changes = this.roster.apply(event);
     for (const [before, after2] of changes) {
       if (after2 && !before) this.emit("join", after2);
@@ -2649,7 +2502,7 @@ var Outbox = class {
   }
   #transmit({ requests, responses, socket, window }) {
     if (!socket || socket.usable() && !this.#restored()) return;
-    for (const request of requests.slice(responses.length, socket.takesAfter ? window : 1)) {
+    for (const request of requests.slice(responses.length, !socket.lacks.has("after") ? window : 1)) {
       const response = socket.call({ ...request, after: requests[responses.length - 1]?.id });
       response.catch(() => void 0);
       responses.push(response);
@@ -2666,7 +2519,7 @@ var Outbox = class {
       const unsupported = hasCode(error, "invalid_request") && error.problem?.field === "after";
       const outOfTurn = unsupported || hasCode(error, "message_not_found");
       if (!outOfTurn && !isTransient(error)) throw error;
-      if (unsupported) socket.takesAfter = false;
+      if (unsupported) socket.lacks.add("after");
       queue.socket = void 0;
       queue.window = hasCode(error, "rate_limited") ? 1 : Math.ceil(queue.window / 2);
       if (outOfTurn) return this.#attempt(queue, socket, signal);

@@ -1,7 +1,30 @@
 import { hasCode, isGone, isTransient } from './errors.js';
-import type { LeaseUpdate, Spec } from './lease.js';
-import type { Socket } from './socket.js';
-import { fits, type MetaPatch, type Status } from './wire.js';
+import { fits, type Grant, type Meta, type MetaPatch, patchMeta, type Status } from './wire.js';
+import { WriteTimes } from './written.js';
+
+/** The body of a registration. */
+export interface Spec {
+  id?: string;
+  service?: string;
+  address?: string;
+  port?: number;
+  tags?: string[];
+  meta?: Meta;
+  owner?: string;
+  /** A parent that never registers again, such as a lock. */
+  parent?: { id: string; epoch: number };
+  ttl_ms?: number;
+  leave_on_close_ms?: number;
+  idle?: boolean;
+}
+
+export interface LeaseUpdate {
+  state?: 'alive' | 'draining';
+  address?: string;
+  port?: number;
+  tags?: string[];
+  meta?: MetaPatch;
+}
 
 export interface Changes extends LeaseUpdate {
   idle?: boolean;
@@ -10,6 +33,7 @@ export interface Changes extends LeaseUpdate {
 
 interface Write {
   changes: Changes;
+  calledAt: number;
   /** The names of what it changes, or undefined if it needs a request of its own. */
   shape: string | undefined;
   resolve(): void;
@@ -17,7 +41,7 @@ interface Write {
 }
 
 /** Sends the body of a registration or an update once. */
-export type Send = (body: object) => Promise<{ revision: number }>;
+export type Send = (body: object) => Promise<Grant>;
 
 const maxValue = 512; // bytes of a value in a meta
 const maxWrites = 10_000; // beyond them, a write replaces the oldest one of the same shape
@@ -27,15 +51,18 @@ export class Desired {
   /** A write enters spec and draining only when the cluster has accepted it, so an invalid one leaves no trace. */
   spec: Spec;
   draining = false;
-  protected writes: Write[] = [];
+  #writes: Write[] = [];
   #granted = false;
+  #times: WriteTimes | undefined;
 
-  constructor(spec: Spec) {
+  /** With dated, the requests say when each key of the meta was written. */
+  constructor(spec: Spec, { dated = false } = {}) {
     this.spec = structuredClone(spec);
+    if (dated) this.#times = new WriteTimes(spec.meta);
   }
 
   get pending(): boolean {
-    return this.writes.length > 0;
+    return this.#writes.length > 0;
   }
 
   /** Settles when the cluster has accepted or refused the changes. */
@@ -44,26 +71,25 @@ export class Desired {
       changes = structuredClone(changes);
       if (isRecord(changes.meta)) changes.meta = Object.fromEntries(Object.entries(changes.meta).filter(([, value]) => value !== undefined));
       const shape = shapeOf(changes);
-      const oldest = shape && this.writes.length >= maxWrites ? this.writes.findIndex((write) => write.shape === shape) : -1;
-      if (oldest >= 0) this.writes.splice(oldest, 1)[0]?.resolve();
-      this.writes.push({ changes, shape, resolve, reject });
+      const oldest = shape && this.#writes.length >= maxWrites ? this.#writes.findIndex((write) => write.shape === shape) : -1;
+      if (oldest >= 0) this.#writes.splice(oldest, 1)[0]?.resolve();
+      this.#writes.push({ changes, calledAt: Date.now(), shape, resolve, reject });
     });
   }
 
   abandon(reason: unknown): void {
-    for (const write of this.writes.splice(0)) write.reject(reason);
+    for (const write of this.#writes.splice(0)) write.reject(reason);
   }
-
-  /** Learns what has happened in the cluster, before a socket carries a registration or a write. */
-  catchUp?(socket: Socket): Promise<void>;
 
   /** Registers with the waiting writes, so that nobody sees the state before them. A repeated request may get the grant of an earlier body. */
   async register(send: Send, repeated: boolean, batch = this.#mergeable()): Promise<void> {
     const changes = merge(batch);
-    const corrections = this.corrections();
     try {
-      const { revision } = await this.send(send, { ...apply(this.spec, changes, corrections), choice: aged(changes.choice) });
-      this.#accept(repeated ? [] : batch, corrections, revision);
+      const spec = apply(this.spec, changes);
+      const dated = this.#times?.date(spec.meta, batch);
+      const grant = await send({ ...spec, choice: aged(changes.choice), written: dated?.written });
+      if (!repeated) dated?.accept(grant);
+      this.#accept(repeated ? [] : batch);
       this.#granted = true;
     } catch (error) {
       if (!this.#granted || batch.length === 0 || !hasCode(error, 'invalid_request', 'too_large')) throw error;
@@ -72,13 +98,14 @@ export class Desired {
   }
 
   /** Sends the next writes as one request. If the node refuses it, halving finds the write at fault. */
-  async write(send: Send, batch = this.writes[0]?.shape ? this.#mergeable() : this.writes.slice(0, 1)): Promise<void> {
+  async write(send: Send, batch = this.#writes[0]?.shape ? this.#mergeable() : this.#writes.slice(0, 1)): Promise<void> {
     if (batch.length === 0) return;
     const { meta, ...fields } = merge(batch);
-    const corrections = this.corrections();
     try {
-      const { revision } = await this.send(send, { ...fields, choice: aged(fields.choice), merge_meta: isRecord(meta) ? { ...corrections, ...meta } : meta });
-      this.#accept(batch, corrections, revision);
+      const dated = this.#times?.date(meta, batch);
+      const response = await send({ ...fields, choice: aged(fields.choice), merge_meta: meta, written: dated?.written });
+      dated?.accept(response);
+      this.#accept(batch);
     } catch (error) {
       if (isTransient(error) || isGone(error) || hasCode(error, 'unauthenticated')) throw error;
       if (batch.length > 1) return this.write(send, batch.slice(0, batch.length >> 1));
@@ -87,35 +114,22 @@ export class Desired {
     }
   }
 
-  protected send(send: Send, body: object): ReturnType<Send> {
-    return send(body);
-  }
-
-  /** Returns changes of the meta that the next request must carry besides the application's. */
-  protected corrections(): MetaPatch {
-    return {};
-  }
-
-  /** Hears which keys of the meta the application has written at a revision. */
-  protected onAccepted?(keys: string[], revision: number): void;
-
-  #accept(batch: Write[], corrections: MetaPatch, revision: number): void {
+  #accept(batch: Write[]): void {
     const changes = merge(batch);
-    this.spec = apply(this.spec, changes, corrections);
+    this.spec = apply(this.spec, changes);
     if (changes.state) this.draining = changes.state === 'draining';
     this.#remove(batch);
-    this.onAccepted?.(Object.keys(changes.meta ?? {}), revision);
     for (const write of batch) write.resolve();
   }
 
   #mergeable(): Write[] {
-    const end = this.writes.findIndex((write) => !write.shape);
-    return this.writes.slice(0, end < 0 ? undefined : end);
+    const end = this.#writes.findIndex((write) => !write.shape);
+    return this.#writes.slice(0, end < 0 ? undefined : end);
   }
 
   #remove(batch: Write[]): void {
     const done = new Set(batch);
-    this.writes = this.writes.filter((write) => !done.has(write));
+    this.#writes = this.#writes.filter((write) => !done.has(write));
   }
 }
 
@@ -141,13 +155,7 @@ function merge(batch: Write[]): Changes {
   return merged;
 }
 
-function apply(spec: Spec, changes: Changes, corrections: MetaPatch): Spec {
+function apply(spec: Spec, changes: Changes): Spec {
   const { address = spec.address, port = spec.port, tags = spec.tags, idle = spec.idle } = changes;
-  const patch = [corrections, changes.meta ?? {}].flatMap((part) => Object.entries(part));
-  const meta = new Map(Object.entries(spec.meta ?? {}));
-  for (const [key, value] of patch) {
-    if (value === null) meta.delete(key);
-    else if (typeof value === 'string') meta.set(key, value);
-  }
-  return { ...spec, address, port, tags, idle, meta: patch.length > 0 ? Object.fromEntries(meta) : spec.meta };
+  return { ...spec, address, port, tags, idle, meta: changes.meta ? patchMeta(spec.meta, changes.meta) : spec.meta };
 }

@@ -2,10 +2,11 @@ export { connect } from './client.js';
 export { RollcallError } from './errors.js';
 
 export type { Client, ClientEvents, Count, ListFilter, Registration, WatchFilter } from './client.js';
+export type { LeaseUpdate } from './desired.js';
 export type { FollowOptions, Presence } from './follow.js';
 export type { LeadOptions, Lock } from './holder.js';
 export type { Message } from './inbox.js';
-export type { Lease, LeaseEvents, LeaseUpdate, LeaveOptions, State } from './lease.js';
+export type { Lease, LeaseEvents, LeaveOptions, State } from './lease.js';
 export type { ConnectOptions } from './options.js';
 export type { InitialRoom, JoinOptions, Missed, Room, RoomEvents } from './room.js';
 export type { Person } from './roster.js';

@@ -1,7 +1,6 @@
 import type { Desired } from './desired.js';
 import { hasCode, isTransient } from './errors.js';
 import type { Socket } from './socket.js';
-import { within } from './time.js';
 import type { Grant, Request } from './wire.js';
 
 interface Member {
@@ -13,28 +12,20 @@ interface Member {
   accept(grant: Grant): void;
 }
 
-const catchUpWait = 1000; // a slow room must not keep the device and the other rooms away
 const skipped = new Error('the membership needs a request of its own');
 
 /** The attempts to register a lease, together with its memberships if it has any. One that gets no grant here registers by itself. */
 export class Join {
   #members: Member[] = [];
-  #behind = new Set<Member>(); // catchUp has failed, or is late
   #spoiled = false; // a room has made the whole frame unacceptable
 
   add(member: Member): void {
     this.#members.push(member);
   }
 
-  async catchUp(socket: Socket): Promise<void> {
-    const behind = (this.#behind = new Set(this.#members));
-    const tasks = this.#members.map((member) => Promise.resolve(member.desired.catchUp?.(socket)).then(() => behind.delete(member)));
-    await within(catchUpWait + 2 * socket.roundTrip, Promise.allSettled(tasks), () => []);
-  }
-
   /** Makes one attempt. request is the lease's own registration. */
   async send(socket: Socket, request: Request, repeated: boolean, acceptLease: (grant: Grant) => void): Promise<Grant> {
-    if (this.#members.length === 0) return socket.call(request, { accept: acceptLease });
+    if (this.#members.length === 0) return socket.callWithOptional('written', request, { accept: acceptLease });
     const accept = (device: Grant) => {
       acceptLease(device);
       for (const member of this.#members) {
@@ -51,7 +42,7 @@ export class Join {
         const device = await response.catch((error: unknown) => Promise.reject(isTransient(error) ? error : skipped));
         return grantOf(member, device) ?? Promise.reject(skipped);
       }, repeated);
-    const registered = this.#members.filter((member) => member.wanted() && !this.#behind.has(member)).map(register);
+    const registered = this.#members.filter((member) => member.wanted()).map(register);
     const call = (rooms: object[]): Promise<Grant> =>
       socket.call({ ...request, op: 'join', rooms }, { accept }).catch((error: unknown) => {
         if (hasCode(error, 'invalid_request') && error.problem?.field === 'op') return socket.call(request, { accept }); // an older cluster

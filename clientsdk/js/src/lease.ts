@@ -1,4 +1,4 @@
-import { type Changes, Desired } from './desired.js';
+import { type Changes, Desired, type LeaseUpdate, type Spec } from './desired.js';
 import { Emitter, type Listener } from './emitter.js';
 import { hasCode, isGone, isOwnerFull, RollcallError, toError } from './errors.js';
 import { Inbox, type Message, type Router } from './inbox.js';
@@ -6,33 +6,9 @@ import { Join } from './join.js';
 import { type Session, silenceFor } from './session.js';
 import type { Socket } from './socket.js';
 import { backoff, Notifier, unlessAborted } from './time.js';
-import { type EndRecord, type Grant, type Meta, type MetaPatch, type Push, uuid } from './wire.js';
+import { type EndRecord, type Grant, type Push, uuid } from './wire.js';
 
 export type State = 'disconnected' | 'connecting' | 'connected' | 'reconnecting';
-
-/** The body of a registration. */
-export interface Spec {
-  id?: string;
-  service?: string;
-  address?: string;
-  port?: number;
-  tags?: string[];
-  meta?: Meta;
-  owner?: string;
-  /** A parent that never registers again, such as a lock. */
-  parent?: { id: string; epoch: number };
-  ttl_ms?: number;
-  leave_on_close_ms?: number;
-  idle?: boolean;
-}
-
-export interface LeaseUpdate {
-  state?: 'alive' | 'draining';
-  address?: string;
-  port?: number;
-  tags?: string[];
-  meta?: MetaPatch;
-}
 
 export interface LeaveOptions {
   failed?: boolean;
@@ -237,7 +213,6 @@ export class Lease extends Emitter<LeaseEvents> {
     let attempts = 0;
     this.#registering = this.#session.retry(async (socket) => {
       members.push(...this.#addMemberships(join));
-      if (socket !== this.#session.early) await (this.#desired.catchUp?.(socket) ?? join.catchUp(socket));
       // A leave does not abort a request that was sent: only its response says which epoch has to be released.
       if (this.#closed && attempts === 0) return;
       const repeated = attempts++ > 0;
@@ -282,7 +257,7 @@ export class Lease extends Emitter<LeaseEvents> {
   async #renew(grant: Grant): Promise<void> {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
     // A heartbeat that may wait in the node is sent earlier by as much. The first on a socket never waits: it may have to cancel a leave on close.
-    const maxWait = this.#session.socket?.takesBackground ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
+    const maxWait = this.#session.socket?.lacks.has('background') === false ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
     // A repeated request extends nothing, so its response may show less than the whole TTL.
     const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms) - maxWait);
     const lateAt = Date.now() + delay + maxWait;
@@ -295,7 +270,7 @@ export class Lease extends Emitter<LeaseEvents> {
     const request = { op: 'heartbeat', id, epoch, seq: grant.seq + 1 };
     const silence = this.#parent ? undefined : silenceFor(ttl_ms);
     const attempt = async (socket: Socket) => {
-      const mayWait = socket === routineOn && socket.takesBackground && retries === 0;
+      const mayWait = socket === routineOn && !socket.lacks.has('background') && retries === 0;
       const renewed = await (mayWait ? socket.callInBackground<Grant>(request, maxWait, silence) : socket.call<Grant>(request, { silence }));
       this.#renewedOn = socket;
       return renewed;
@@ -336,10 +311,9 @@ export class Lease extends Emitter<LeaseEvents> {
       try {
         ({ epoch } = await this.#whenGranted());
         await this.#session.retry(async (socket) => {
-          await this.#desired.catchUp?.(socket);
           if (this.#closed || this.#grant?.epoch !== epoch) return;
           await this.#desired.write(async (body) => {
-            const response = await socket.call<Grant>({ ...body, op: 'update', id: this.#id, epoch });
+            const response = await socket.callWithOptional<Grant>('written', { ...body, op: 'update', id: this.#id, epoch });
             if (this.#grant?.epoch !== epoch) throw new RollcallError('lease_ended', 'the next lease needs this update too');
             return response;
           });

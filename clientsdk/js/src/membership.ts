@@ -1,13 +1,13 @@
+import { Desired } from './desired.js';
 import { Emitter } from './emitter.js';
 import { toError } from './errors.js';
 import { Lease } from './lease.js';
-import { SharedMeta } from './meta.js';
+import { Merger } from './merger.js';
 import { type Person, Roster } from './roster.js';
 import type { Session } from './session.js';
 import type { Socket } from './socket.js';
-import { after } from './time.js';
 import type { Watches } from './watch.js';
-import type { CountEvent, LeaseEvent, Meta, Snapshot } from './wire.js';
+import type { CountEvent, Meta, PeopleEvent } from './wire.js';
 
 /** What a membership and its rooms use of their client. */
 export interface RoomHost {
@@ -20,8 +20,6 @@ export interface RoomHost {
   onProgress(): void;
 }
 
-const repairDelay = 50; // a change of status raises the revisions of a person's leases one by one
-
 /** The lease and the watches that all joins of one room share. The lease ends with the last join. */
 export class Membership {
   readonly host: RoomHost;
@@ -29,17 +27,13 @@ export class Membership {
   readonly lease: Lease;
 
   #views = new Map<boolean, View>(); // with and without people
-  #meta: SharedMeta;
-  #cancelRepair: (() => void) | undefined;
 
   constructor(host: RoomHost, name: string, meta: Meta | undefined) {
     this.host = host;
     this.name = name;
-    this.#meta = new SharedMeta(host, name, meta);
-    this.lease = new Lease(host.session, this.#meta, { parent: host.device });
+    this.lease = new Lease(host.session, new Desired({ service: name, meta }, { dated: true }), { parent: host.device });
     this.lease.on('state', () => {
       for (const view of this.#views.values()) view.progress();
-      this.#repair();
     });
   }
 
@@ -56,20 +50,6 @@ export class Membership {
     view.stop();
     this.#views.delete(view.hasPeople);
     if (this.#views.size === 0) void this.lease.stop();
-  }
-
-  /** Compares an event of the room with the desired meta. */
-  reconcile(event: Snapshot | LeaseEvent): void {
-    if (this.#meta.siblings.apply(event)) this.#repair();
-  }
-
-  #repair(): void {
-    this.#cancelRepair?.();
-    if (this.lease.state !== 'connected') return;
-    this.#cancelRepair = after(repairDelay, () => {
-      if (this.#meta.pending) this.#repair();
-      else if (this.#meta.needsRepair) this.lease.want({ meta: {} }).catch(() => undefined); // the next event tries again
-    });
   }
 }
 
@@ -109,10 +89,11 @@ export class View extends Emitter<ViewEvents> {
       this.#socket = socket;
       this.progress();
     };
+    const merger = new Merger();
     const watch = () => {
       if (this.#stopped) return;
       this.#stopWatch = people
-        ? host.watches.start('leases', { service: name }, (event) => this.#applyLeases(event), { fail, onCurrent, net: true })
+        ? host.watches.start('people', { service: name }, (event) => this.#applyPeople(event.type === 'people' ? event : merger.apply(event)), { fail, onCurrent, net: true })
         : host.watches.start('count', { service: name }, (event) => this.#applyCount(event), { fail, onCurrent });
     };
     // A list shows when it includes this client, so its watch need not wait for the registration.
@@ -123,7 +104,7 @@ export class View extends Emitter<ViewEvents> {
   get current(): boolean {
     const lease = this.#membership?.lease;
     if (!this.#socket || this.#socket.reason) return false;
-    return !lease || (lease.state === 'connected' && (!this.hasPeople || this.roster.has(lease.id)));
+    return !lease || (lease.state === 'connected' && (!this.hasPeople || this.roster.revision >= lease.epoch));
   }
 
   stop(): void {
@@ -131,8 +112,7 @@ export class View extends Emitter<ViewEvents> {
     this.#stopWatch?.();
   }
 
-  #applyLeases(event: Snapshot | LeaseEvent): void {
-    this.#membership?.reconcile(event);
+  #applyPeople(event: PeopleEvent): void {
     const changes = this.roster.apply(event);
     for (const [before, after] of changes) {
       if (after && !before) this.emit('join', after);

@@ -93,7 +93,7 @@ export class Outbox {
 
   #transmit({ requests, responses, socket, window }: Queue): void {
     if (!socket || (socket.usable() && !this.#restored())) return;
-    for (const request of requests.slice(responses.length, socket.takesAfter ? window : 1)) {
+    for (const request of requests.slice(responses.length, !socket.lacks.has('after') ? window : 1)) {
       const response = socket.call<Sent>({ ...request, after: requests[responses.length - 1]?.id });
       response.catch(() => undefined); // it is read when its request is the first
       responses.push(response);
@@ -111,7 +111,7 @@ export class Outbox {
       const unsupported = hasCode(error, 'invalid_request') && error.problem?.field === 'after';
       const outOfTurn = unsupported || hasCode(error, 'message_not_found');
       if (!outOfTurn && !isTransient(error)) throw error;
-      if (unsupported) socket.takesAfter = false;
+      if (unsupported) socket.lacks.add('after');
       queue.socket = undefined;
       queue.window = hasCode(error, 'rate_limited') ? 1 : Math.ceil(queue.window / 2); // refused requests count against the rate too
       if (outOfTurn) return this.#attempt(queue, socket, signal);

@@ -51,12 +51,10 @@ export class Socket {
   onOpen: (() => void) | undefined;
   /** When the last frame arrived. */
   heardAt = Date.now();
-  /** False once the node has refused `background`, as older versions do. */
-  takesBackground = true;
-  /** False once the node has refused `after`, as it does below rules level 5. */
-  takesAfter = true;
   /** The socket is dropped when the program has not run for so many ms. Its buffered frames are history by then, and it may be dead. */
   maxSleep = Infinity;
+  /** The fields and views that the node has refused, as older versions do. */
+  readonly lacks = new Set<string>();
 
   #ws: WebSocket & { terminate?: () => void };
   #url: string;
@@ -157,14 +155,19 @@ export class Socket {
   }
 
   /** Sends a heartbeat that the node may delay by up to maxWait ms, so that it shares a commit with others. */
-  async callInBackground<T>(request: Request, maxWait: number, silence = defaultSilence): Promise<T> {
+  callInBackground<T>(request: Request, maxWait: number, silence = defaultSilence): Promise<T> {
+    return this.callWithOptional('background', { ...request, background: true }, { silence: Math.max(silence, silentTrips * this.roundTrip) + maxWait });
+  }
+
+  /** Sends a request, but leaves out one field if the node does not know it. */
+  async callWithOptional<T>(field: string, request: Request, options?: CallOptions<T>): Promise<T> {
     try {
-      return await this.call<T>({ ...request, background: true }, { silence: Math.max(silence, silentTrips * this.roundTrip) + maxWait });
+      if (!this.lacks.has(field)) return await this.call<T>(request, options);
     } catch (error) {
-      if (!hasCode(error, 'invalid_request') || error.problem?.field !== 'background') throw error;
-      this.takesBackground = false;
-      return this.call<T>(request, { silence });
+      if (!hasCode(error, 'invalid_request') || error.problem?.field !== field) throw error;
+      this.lacks.add(field);
     }
+    return this.call<T>({ ...request, [field]: undefined }, options);
   }
 
   /** Delivers the events of a watch. It resolves when signal aborts, and rejects when the watch fails. */

@@ -3,13 +3,15 @@ import { hasCode } from './errors.js';
 import type { Session } from './session.js';
 import type { Socket } from './socket.js';
 import { backoff } from './time.js';
-import type { CountEvent, LeaseEvent, LeaseInfo, OwnersEvent, Snapshot, WatchEvent } from './wire.js';
+import type { CountEvent, LeaseEvent, LeaseInfo, OwnersEvent, PeopleEvent, PersonChange, Snapshot, WatchEvent } from './wire.js';
 
 interface Views {
   leases: Snapshot | LeaseEvent;
   owners: OwnersEvent;
   status: OwnersEvent;
   count: CountEvent;
+  /** A cluster below rules level 5 sends leases instead. */
+  people: PeopleEvent | Snapshot | LeaseEvent;
 }
 
 interface WatchOptions {
@@ -57,26 +59,39 @@ export class Watches {
     let after: number | undefined; // undefined until a snapshot is complete, and for counts
     let failures = 0;
     let last: Socket | undefined; // on which the watch has worked
-    const attempt = (socket: Socket) => {
+    const viewOn = (socket: Socket) => (socket.lacks.has(query.view) ? 'leases' : query.view);
+    const attempt = (socket: Socket): Promise<void> => {
+      const view = viewOn(socket);
+      if (last && view === 'leases' && viewOn(last) !== view) after = undefined;
       if (net && last && Date.now() - last.heardAt > this.#session.longGap) after = undefined;
       const current = () => {
         last = socket;
         onCurrent?.(socket);
       };
       const leases: LeaseInfo[] = [];
+      const people: PersonChange[] = [];
       const receive = (event: WatchEvent) => {
         if (signal.aborted) return;
         if (event.type === 'snapshot') {
           leases.push(...event.leases);
           if (event.more) return;
           event = { type: 'snapshot', revision: event.revision, leases: leases.splice(0) };
+        } else if (event.type === 'people' && event.snapshot) {
+          people.push(...event.people);
+          if (event.more) return;
+          event = { ...event, people: people.splice(0) };
         }
         failures = 0;
         if (query.view !== 'count') after = event.revision;
         if (event.type !== 'bookmark') deliver(event);
         current();
       };
-      return socket.watch({ ...query, after }, receive, signal, after === undefined ? undefined : current);
+      const resumes = after !== undefined && view !== 'people'; // people always begin with a snapshot, which is at least that new
+      return socket.watch({ ...query, view, after }, receive, signal, resumes ? current : undefined).catch((error: unknown) => {
+        if (view !== 'people' || !hasCode(error, 'invalid_request') || error.problem?.field !== 'view') throw error;
+        socket.lacks.add(view);
+        return signal.aborted ? undefined : attempt(socket);
+      });
     };
     for (;;) {
       try {

@@ -105,10 +105,29 @@ export interface CountEvent {
   owners: number;
 }
 
+/** The fields of a person that have changed. */
+export interface PersonChange {
+  owner: string;
+  left?: boolean;
+  meta?: MetaPatch;
+  flags?: string[];
+  status?: Status;
+  profile?: Profile | null;
+}
+
+export interface PeopleEvent {
+  type: 'people';
+  revision: number;
+  people: PersonChange[];
+  snapshot?: boolean;
+  more?: boolean;
+}
+
 export type WatchEvent =
   | (Snapshot & { more?: boolean })
   | LeaseEvent
   | OwnersEvent
+  | PeopleEvent
   | CountEvent
   | { type: 'bookmark'; revision: number };
 
@@ -123,6 +142,8 @@ export interface Grant {
   heartbeat_every_ms: number;
   /** The heartbeat has extended nothing. */
   duplicate?: boolean;
+  /** The cluster's time, from which the ages in the request count. */
+  written_ms?: number;
   lock_state?: 'held' | 'waiting';
   /** Only in the response to `join`. A refused room has no epoch. */
   rooms?: { id: string; epoch?: number }[];
@@ -166,6 +187,10 @@ export type Frame =
 /** Reports whether a value is a string that has at most so many bytes of valid UTF-8. */
 export function fits(value: unknown, bytes: number): boolean {
   return typeof value === 'string' && !/\p{Cs}/u.test(value) && new TextEncoder().encode(value).length <= bytes;
+}
+
+export function patchMeta(meta: Meta | undefined, patch: MetaPatch | undefined): Meta {
+  return Object.fromEntries(Object.entries({ ...meta, ...patch }).filter((pair): pair is [string, string] => pair[1] !== null));
 }
 
 export function fromBase64(text: string): Uint8Array {

@@ -104,7 +104,7 @@ describe('the desired state', { concurrency: true }, () => {
     await becomes(() => room.people[0].meta, { x: '299', y: '298', a: '1', b: '2' });
   });
 
-  test('an update that an abandoned node carries out late is undone', async (t) => {
+  test('an update that an abandoned node carries out late has no effect', async (t) => {
     const ann = await (await world(t)).arrive('ann');
     const room = await ann.join('lobby', { mood: 'first' });
     const [seen, { socket }] = [moods(room), ann.network];
@@ -114,8 +114,11 @@ describe('the desired state', { concurrency: true }, () => {
     await sleep(0);
     socket.abandon();
     await Promise.all([late, room.update({ mood: 'last' })]);
+    const answered = new Promise((resolve) => socket.on('message', (text) => JSON.parse(text).written_ms && resolve()));
     thaw();
-    await becomes(() => seen, ['first', 'last', 'late', 'last']);
+    await answered;
+    await room.update({ done: 'yes' });
+    await becomes(() => [seen, room.people[0].meta.done], [['first', 'last'], 'yes']);
   });
 
   for (const [writers, want] of [['laptop', ['laptop']], ['phone laptop', ['laptop']], ['laptop phone', ['laptop', 'phone']]]) {
@@ -142,7 +145,7 @@ describe('the desired state', { concurrency: true }, () => {
   }
 
   for (const late of ['laptop', 'phone']) {
-    test(`a value that the laptop only adopts is no newer write, when the ${late} is late`, async (t) => {
+    test(`a write of another key brings back no old value, when the ${late} is late`, async (t) => {
       const { arrive, wake } = await world(t);
       const [laptop, phone] = [await arrive('ann'), await arrive('ann')];
       const [other, room] = [await laptop.join('lobby', { mood: 'first' }), await phone.join('lobby', { mood: 'second' })];

@@ -106,29 +106,6 @@ describe('connect with rooms', { concurrency: true }, () => {
     await becomes(() => bodies, ['back']);
   });
 
-  test('a room that is slow to catch up comes back after the others', async (t) => {
-    const { arrive, leases, end } = await world(t);
-    const network = new Link();
-    let held = [];
-    network.WebSocket = class extends network.WebSocket {
-      send(text) {
-        const { op, service } = JSON.parse(text);
-        if (held && op === 'list' && service === 'slow') held.push(() => super.send(text));
-        else super.send(text);
-      }
-    };
-    const ann = await arrive({ network });
-    const [, slow] = await Promise.all(['a', 'slow'].map((name) => ann.join(name, { name: 'Ann' })));
-    network.unplug();
-    await end(ann);
-    network.unplugged = false;
-    await becomes(leases, ['a', 'device']);
-    for (const send of held) send();
-    held = undefined;
-    await becomes(leases, ['a', 'device', 'slow']);
-    await becomes(() => [ann.state, slow.people[0]?.meta, ann.errors], ['connected', { name: 'Ann' }, []]);
-  });
-
   test('messages wait for join, but not for ever', async (t) => {
     const { arrive, leases } = await world(t);
     const [sender, network] = [await arrive(), deaf()];

@@ -67,10 +67,13 @@ describe('a bad network', { concurrency: true }, () => {
     const ns = namespace();
     const ann = await client(t, node.url, { ns, owner: 'ann', ttl: 600_000, grace: 0 });
     const seen = views(await ann.join('lobby'));
+    const events = [];
+    ann.watch({ service: 'lobby' }, ({ type }) => events.push(type));
     await ann.register({ ttl: 6000 });
+    await becomes(() => events, ['snapshot']);
     ann.network.socket.dead = true;
     await (await (await client(t, node.url, { ns, owner: 'bob' })).join('lobby')).leave();
-    await becomes(() => [seen, ann.states.slice(0, 2)], [['ann', 'ann bob', 'ann'], ['reconnecting', 'connected']]);
+    await becomes(() => [seen, events, ann.states.slice(0, 2)], [['ann'], ['snapshot', 'registered', 'left'], ['reconnecting', 'connected']]);
   });
 
   for (const [op, code] of [['list', 'no_leader'], ['heartbeat', 'overloaded']]) {

@@ -10,6 +10,8 @@ import { scratch as project } from '../../../api/dashboard/browser/nodes.js';
 const source = join(import.meta.dirname, '..');
 const root = join(source, '../..');
 process.env.ROLLCALL ??= join(root, 'bin/rollcall');
+const release = '21cc0280'; // the last one whose client merges a person's leases itself
+process.env.ROLLCALL_RELEASED ??= join(root, `dist/rollcall-${release}/rollcall`);
 
 /** Runs npm, and returns what it printed. */
 function npm(cwd, ...args) {
@@ -38,6 +40,7 @@ async function installTarball() {
   npm(project, 'install', '--offline', '--no-audit', '--no-fund', `./${tarball}`, join(source, 'node_modules/ws'), join(source, 'node_modules/@types/react'));
   cpSync(import.meta.dirname, project, { recursive: true });
   cpSync(join(root, 'api/dashboard/browser/nodes.js'), join(project, 'nodes.js'));
+  writeFileSync(join(project, 'released.js'), execFileSync('git', ['show', `${release}:clientsdk/js/dist/rollcall.js`], { cwd: root }));
 
   const tsc = join(source, 'node_modules/.bin/tsc');
   await check(project, tsc, '--noEmit', '--strict', '--skipDefaultLibCheck', '--module', 'nodenext', '--lib', 'es2022,dom', 'usage.ts', 'react-usage.ts');
