@@ -4,7 +4,9 @@ import { RollcallProvider, useConnection, useFriends, useRoom, useStatus } from 
 
 function Room({ id, name, meta, ...options }) {
   const onMessage = ({ body }) => (globalThis.messages ??= []).push(`${id} ${meta?.page} ${body}`);
-  const { people, count, error, send, flag } = useRoom(name, { ...options, meta: { ...meta }, onMessage });
+  const onMissed = ({ reason }) => (globalThis.missed ??= []).push(`${id} ${reason}`);
+  const { people, count, error, send, flag } = useRoom(name, { ...options, meta: { ...meta }, onMessage, onMissed });
+  (globalThis.rendered ??= new Set()).add(count);
   const describe = ({ owner, meta, flags }) => [owner, ...Object.values(meta).sort(), ...flags].join('+');
   const wave = () => {
     flag('waving', 600_000);

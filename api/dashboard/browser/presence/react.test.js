@@ -134,6 +134,39 @@ describe('React', { concurrency: 3 }, () => {
     });
   }
 
+  test('each component hears of missed messages, and takes its meta along', async (t) => {
+    const backend = await startBackend(t);
+    const a = { name: 'lobby', meta: { page: 'p1' } };
+    const tab = await backend.open({ user: 'ann', rooms: { a } });
+    await tab.expectText('#a', /^1 ann\+p1$/);
+    await tab.render({ rooms: { a, b: { name: 'lobby', people: false, meta: { page: 'p2', cell: 'c1' } } } });
+    await tab.expectText('#a, #b', /^1 ann\+c1\+p2 1$/);
+    await tab.render({ rooms: { a } });
+    await tab.expectText('#a', /^1 ann\+p1$/);
+
+    await node.request('DELETE', `/v1/leases/${await tab.page.evaluate('client.id')}?evict=true&ns=${backend.ns}`);
+    await eventually(async () => assert.deepEqual(await tab.page.evaluate('missed'), ['a joined', 'b joined', 'a rejoined']));
+
+    await tab.page.evaluate('client.join("lobby").then((room) => { window.plain = room })');
+    await tab.render({ rooms: {} });
+    await eventually(async () => assert.deepEqual(await tab.page.evaluate('plain.people[0].meta'), {}));
+  });
+
+  test('a burst renders once', async (t) => {
+    const backend = await startBackend(t);
+    const tab = await backend.open({ user: 'ann', ttl: 120_000 }, { fakeClock: true });
+    await tab.expectText('p', /^connected ann online 1 ann$/);
+    await tab.page.evaluate('client.join("lobby").then((room) => { window.plain = room })');
+    await eventually(async () => tab.page.clock.pauseAt(await tab.page.evaluate(() => Date.now() + 1000)));
+    for (let count = 2; count <= 6; count++) {
+      await node.request('PUT', `/v1/leases/guest-${count}?ns=${backend.ns}`, { owner: `guest-${count}`, service: 'lobby', ttl_ms: 120_000 });
+      await eventually(async () => assert.equal(await tab.page.evaluate('plain.count'), count));
+    }
+    await tab.page.clock.resume();
+    await tab.expectText('#room', /^6 /);
+    assert.deepEqual(await tab.page.evaluate('[...rendered]'), [0, 1, 6]);
+  });
+
   test('a logout stops, and the next login starts from nothing', async (t) => {
     const [backend, link] = await Promise.all([startBackend(t), startLink(node)]);
     const tab = await backend.open({ user: 'ann', url: link.url, status: 'busy', friends: ['ann'] });

@@ -1,6 +1,6 @@
 import { type Client, connect, type ConnectOptions, type State, type Status } from '@rollcall/client';
 import { codeOf, retry, until } from './retry.js';
-import { type RoomOptions, SharedRoom } from './room.js';
+import type { RoomHandle, RoomOptions } from './room.js';
 
 export interface ConnectionProps extends Omit<ConnectOptions, 'onRetry' | 'rooms' | 'signal' | 'timeout'> {
   url: Parameters<typeof connect>[0];
@@ -20,6 +20,7 @@ export interface ConnectionState {
 }
 
 const defaultIdleAfter = 5 * 60_000;
+const frame = 16; // ms in which the changes of rooms render together
 const connecting: ConnectionState = { state: 'connecting', error: undefined, owner: undefined, client: undefined };
 
 /** The store behind a provider. It keeps a client and its rooms for one login. */
@@ -30,10 +31,11 @@ export class Connection {
   readonly initial: ConnectionState;
   state: ConnectionState;
   status: Status | undefined;
-  readonly rooms = new Map<string, SharedRoom>();
+  readonly rooms = new Set<RoomHandle>();
 
   #listeners = new Set<() => void>();
   #running: AbortController | undefined;
+  #render: ReturnType<typeof setTimeout> | undefined;
   #choice: Status | undefined; // until the cluster has it
 
   constructor(props: ConnectionProps) {
@@ -76,30 +78,30 @@ export class Connection {
     if (this.#running) this.start(); // with the choice, so that an invisible person never shows as online
   };
 
-  /** Adds a user to a room, and returns a function that removes it. */
-  enter(key: string, name: string, user: RoomOptions): () => void {
-    const room = this.rooms.get(key) ?? new SharedRoom(name, user, (error) => this.#notify(error));
-    if (!this.rooms.has(key)) room.setClient(this.state.client);
-    this.rooms.set(key, room);
-    room.users.add(user);
+  /** Joins a room or changes the options, and returns a function that leaves. */
+  enter(room: RoomHandle, options: RoomOptions): () => void {
+    if (!this.rooms.delete(room)) room.setClient(this.state.client);
+    this.rooms.add(room);
+    room.options = options;
     queueMicrotask(() => room.sync());
     return () => {
-      room.users.delete(user);
+      room.options = undefined;
       queueMicrotask(() => room.sync());
-      // A component that replaces this one takes the room over, and nobody sees a leave.
-      setTimeout(() => {
-        if (room.users.size > 0 || this.rooms.get(key) !== room) return;
-        this.rooms.delete(key);
-        room.leave();
-      });
+      // A component that replaces this one joins first, and nobody sees a leave.
+      setTimeout(() => !room.options && this.rooms.delete(room) && room.leave());
     };
+  }
+
+  onRoomChange(newError?: Error): void {
+    if (newError) this.#notify(newError);
+    else this.#render ??= setTimeout(() => this.#notify(), frame);
   }
 
   async #stay(signal: AbortSignal): Promise<void> {
     const { url, idleAfter = defaultIdleAfter, ...options } = this.props;
     const getTicket = options.getTicket && (() => (this.props.getTicket ? this.props.getTicket() : null));
     const onRetry = (error: Error) => signal.aborted || this.#set({ error });
-    const rooms = [...this.rooms.values()].flatMap((room) => room.initial() ?? []);
+    const rooms = [...this.rooms].flatMap((room) => room.initial() ?? []);
     const client = await connect(url, { ...options, rooms, getTicket, onRetry, idleAfter, status: this.#choice, timeout: Infinity, signal });
     await until(signal, (done) => {
       this.#choice = undefined;
@@ -130,12 +132,14 @@ export class Connection {
     const { client, error } = (this.state = { ...before, ...changes });
     if (client !== before.client) {
       if (!client) this.status = undefined;
-      for (const room of this.rooms.values()) room.setClient(client);
+      for (const room of this.rooms) room.setClient(client);
     }
     this.#notify(this.#running && codeOf(error) !== codeOf(before.error) ? error : undefined);
   }
 
   #notify(newError?: Error): void {
+    clearTimeout(this.#render);
+    this.#render = undefined;
     for (const listener of this.#listeners) listener();
     // Later, so that an exception cannot end the retries.
     if (newError) queueMicrotask(() => (this.props.onError ? this.props.onError(newError) : console.error('rollcall:', newError)));

@@ -1,8 +1,8 @@
-import type { Message, Presence, Profile, Status } from '@rollcall/client';
-import { useContext, useEffect, useInsertionEffect, useMemo, useRef, useState, useSyncExternalStore } from 'react';
+import type { Presence, Profile, Status } from '@rollcall/client';
+import { useContext, useEffect, useInsertionEffect, useMemo, useState, useSyncExternalStore } from 'react';
 import type { Connection, ConnectionState } from './connection.js';
 import { ConnectionContext } from './provider.js';
-import { outside, type RoomOptions, type RoomState } from './room.js';
+import { outside, RoomHandle, type RoomOptions, type RoomState } from './room.js';
 
 export type Friend = Required<Presence>;
 
@@ -25,19 +25,14 @@ export function useStatus(): [Status | undefined, (status: Status) => void] {
 }
 
 /** Stays in a room while the component is mounted. Without a name it enters none. */
-export function useRoom<P = Profile>(name: string | null | undefined, { meta, observe = false, people = true, onMessage }: RoomOptions = {}): RoomState<P> {
+export function useRoom<P = Profile>(name: string | null | undefined, { meta, observe = false, people = true, onMessage, onMissed }: RoomOptions = {}): RoomState<P> {
   const store = useStore();
-  const key = JSON.stringify([name, observe, people]);
-  const listener = useRef({ key, onMessage });
+  const handle = useMemo(() => new RoomHandle(store, name ?? '', observe, people), [store, name, observe, people]);
   useInsertionEffect(() => {
-    listener.current = { key, onMessage };
+    if (handle.options) Object.assign(handle.options, onMessage && { onMessage }, onMissed && { onMissed });
   });
-  useEffect(() => {
-    // Between a render with another name and this effect's cleanup, the latest listener belongs to the next room.
-    const deliver = (message: Message) => (listener.current.key === key ? listener.current.onMessage : onMessage)?.(message);
-    return name ? store.enter(key, name, { meta, observe, people, onMessage: onMessage && deliver }) : undefined;
-  }, [store, key, JSON.stringify(meta), !onMessage]);
-  const room = useSyncExternalStore(store.subscribe, () => store.rooms.get(key)?.state ?? outside, () => outside);
+  useEffect(() => (name ? store.enter(handle, { meta, onMessage, onMissed }) : undefined), [handle, JSON.stringify(meta), !onMessage, !onMissed]);
+  const room = useSyncExternalStore(store.subscribe, () => handle.state, () => outside);
   const { error } = useConnection();
   return useMemo(() => (error ? { ...room, error } : room), [room, error]) as RoomState<P>;
 }

@@ -1,4 +1,4 @@
-import { type Client, type InitialRoom, type Message, type Meta, type Person, type Profile, RollcallError, type Room } from '@rollcall/client';
+import { type Client, type InitialRoom, type Message, type Meta, type Missed, type Person, type Profile, RollcallError, type Room } from '@rollcall/client';
 import { codeOf, retry, until } from './retry.js';
 
 export interface RoomOptions {
@@ -9,6 +9,8 @@ export interface RoomOptions {
   /** With false the room has only `count`, which is much cheaper for a crowd. */
   people?: boolean;
   onMessage?: (message: Message) => unknown;
+  /** Called when the component has joined, and whenever messages may have been missed since: fetch the history then. */
+  onMissed?: (missed: Missed) => unknown;
 }
 
 /** P is the type of the profiles that the backend signs. */
@@ -34,31 +36,36 @@ export const outside: RoomState = {
   flag: () => undefined,
 };
 
-/** Keeps a client in a room for all the components that use it. */
-export class SharedRoom {
-  state = outside;
-  /** The options of each component, with the latest change last. Call sync after a change. */
-  readonly users = new Set<RoomOptions>();
+interface Store {
+  /** With the latest change of options last. */
+  rooms: Set<RoomHandle>;
+  onRoomChange(newError?: Error): void;
+}
 
-  #name: string;
-  #options: RoomOptions;
-  #onChange: (newError?: Error) => void;
+/** The join of one component. The client shares and restores the membership, so a handle tries again only after a refusal. */
+export class RoomHandle {
+  /** Undefined while the component is not mounted. Call sync after a change. */
+  options: RoomOptions | undefined;
+
+  #state: RoomState | undefined;
   #running: AbortController | undefined;
   #room: Room | undefined;
   #initial: { meta: string; cancel: AbortController } | undefined; // meta is JSON
-  #sent = new Map<string, string | undefined>(); // the meta; a refused update leaves its keys undefined
+  #sent = new Map<string, string | undefined>(); // the component's meta; a key is undefined if it must be written again
 
-  constructor(name: string, options: RoomOptions, onChange: (newError?: Error) => void) {
-    this.#name = name;
-    this.#options = options;
-    this.#onChange = onChange;
+  constructor(readonly store: Store, readonly name: string, readonly observe: boolean, readonly people: boolean) {}
+
+  /** Until its own join resolves, a component shows what another one sees. */
+  get state(): RoomState {
+    const peer = this.#state ? undefined : this.#peers().find((peer) => peer.#room && peer.#state && peer.people === this.people);
+    if (peer) this.#state = { ...peer.state, send: this.#send, flag: this.#flag };
+    return this.#state ?? outside;
   }
 
   /** Enters with another client, if any. The last one stays for its grace period, so that nobody sees a leave. */
   setClient(client: Client | undefined): void {
     this.#running?.abort();
-    this.#room = undefined;
-    this.state = outside;
+    this.#room = this.#state = undefined;
     const { signal } = (this.#running = new AbortController());
     // The connection reports why a client has ended.
     if (client) void retry(signal, () => this.#stay(client, signal), (error) => client.state === 'disconnected' || this.#set({ ...outside, error }));
@@ -66,31 +73,35 @@ export class SharedRoom {
 
   /** Returns what the next client should enter as it connects. A leave or another meta cancels that. */
   initial(): InitialRoom | undefined {
-    if (this.#options.observe || this.users.size === 0) return undefined;
-    const { cancel } = (this.#initial = { meta: JSON.stringify([...this.#meta()]), cancel: new AbortController() });
-    return { name: this.#name, meta: Object.fromEntries(this.#meta()), people: this.#options.people, signal: cancel.signal };
+    if (this.observe || !this.options) return undefined;
+    const meta = metaOf(this.#peers());
+    const { cancel } = (this.#initial = { meta: JSON.stringify([...meta]), cancel: new AbortController() });
+    return { name: this.name, meta: Object.fromEntries(meta), people: this.people, signal: cancel.signal };
   }
 
   leave(): void {
     this.#initial?.cancel.abort();
+    // Another join may keep the membership. If this one is still pending, a peer has to remove its keys.
+    const writer = this.#room ? this : (this.#peers()[0] ?? this);
+    for (const key of this.#sent.keys()) writer.#sent.set(key, undefined);
+    writer.sync();
     this.#room?.leave().catch(() => undefined); // it fails only if the client has closed
     this.setClient(undefined);
   }
 
-  /** Applies the users' meta and listeners. */
+  /** Applies the options. */
   sync(): void {
-    const room = this.#room;
-    if (!room && this.users.size > 0 && this.#initial?.meta !== JSON.stringify([...this.#meta()])) this.#initial?.cancel.abort();
-    if (!room || this.#options.observe) return;
-    // Without a listener, messages wait in the mailbox.
-    if ([...this.users].some((user) => user.onMessage)) room.on('message', this.#deliver);
-    else room.off('message', this.#deliver);
+    const [room, own, all] = [this.#room, metaOf([this]), metaOf(this.#peers())];
+    for (const peer of this.#peers()) if (!room && peer.#initial?.meta !== JSON.stringify([...all])) peer.#initial?.cancel.abort();
+    if (!room || this.observe) return;
+    // Without a listener, messages and the event wait.
+    room[this.options?.onMessage ? 'on' : 'off']('message', this.#onMessage);
+    room[this.options?.onMissed ? 'on' : 'off']('missed', this.#onMissed);
 
-    const meta = this.#meta();
-    const changed = [...meta.keys(), ...this.#sent.keys()].filter((key) => !meta.has(key) || meta.get(key) !== this.#sent.get(key));
-    if (changed.length === 0 || this.users.size === 0) return;
-    this.#sent = meta;
-    room.update(Object.fromEntries(changed.map((key) => [key, meta.get(key) ?? null]))).then(
+    const changed = [...own.keys(), ...this.#sent.keys()].filter((key) => !own.has(key) || own.get(key) !== this.#sent.get(key));
+    if (changed.length === 0 || (!this.options && this.store.rooms.has(this))) return; // leave follows
+    this.#sent = own;
+    room.update(Object.fromEntries(changed.map((key) => [key, all.get(key) ?? null]))).then(
       () => room === this.#room && this.state.error && this.#set({ error: undefined }),
       (error: Error) => {
         if (room !== this.#room) return;
@@ -101,33 +112,44 @@ export class SharedRoom {
   }
 
   async #stay(client: Client, signal: AbortSignal): Promise<void> {
-    // If the refresh fails, the join reports the refusal again.
-    if (codeOf(this.state.error) === 'forbidden') await client.refreshTicket().catch(() => undefined);
-    const meta = this.#meta();
-    const options = { people: this.#options.people, signal };
-    const room = await (this.#options.observe ? client.observe(this.#name, options) : client.join(this.#name, Object.fromEntries(meta), options));
+    // One ticket serves all components. If the refresh fails, the join reports the refusal again.
+    if (this.#peers().find((peer) => codeOf(peer.state.error) === 'forbidden') === this) await client.refreshTicket().catch(() => undefined);
+    const meta = (this.#sent = metaOf(this.state.ready ? [] : [this]));
+    const options = { people: this.people, signal };
+    const room = await (this.observe ? client.observe(this.name, options) : client.join(this.name, meta.size > 0 ? Object.fromEntries(meta) : undefined, options));
     if (signal.aborted) return room.leave();
     await until(signal, (done) => {
       const view = () => ({ people: room.people, count: room.count });
       this.#room = room;
-      this.#sent = meta;
       this.sync();
-      this.#set({ ...view(), ready: true, error: undefined, send: room.send.bind(room), flag: this.#options.observe ? outside.flag : room.flag.bind(room) });
+      this.#set({ ...view(), ready: true, error: undefined, send: this.#send, flag: this.#flag });
       return [room.on('change', () => signal.aborted || this.#set(view())), room.on('closed', done)];
     }).finally(() => {
       if (room === this.#room) this.#room = undefined;
     });
   }
 
-  #meta(): Map<string, string> {
-    return new Map([...this.users].flatMap(({ meta }) => Object.entries(meta ?? {}).filter((entry): entry is [string, string] => entry[1] != null)));
+  /** Returns the handles of all components that use this room. */
+  #peers(): RoomHandle[] {
+    return [...this.store.rooms].filter(({ name, observe }) => name === this.name && observe === this.observe);
   }
 
-  #deliver = (message: Message) => Promise.all([...this.users].map((user) => user.onMessage?.(message)));
+  #onMessage = (message: Message) => this.options?.onMessage?.(message);
+  #onMissed = (missed: Missed) => this.options?.onMissed?.(missed);
+  #send: Room['send'] = (body, options) => ([this, ...this.#peers()].map((peer) => peer.#room).find(Boolean) ?? outside).send(body, options);
+  #flag: Room['flag'] = (name, ms) => {
+    if (this.observe) return;
+    if (!this.#room) setTimeout(() => this.#room?.flag(name, ms)); // a further join needs no request, so it has resolved by then
+    for (const peer of ms === 0 ? this.#peers() : [this]) peer.#room?.flag(name, ms);
+  };
 
   #set(changes: Partial<RoomState>): void {
-    const isNew = codeOf(changes.error) !== codeOf(this.state.error);
-    this.state = { ...this.state, ...changes };
-    this.#onChange(isNew ? changes.error : undefined);
+    const isNew = changes.error && this.#peers().every((peer) => codeOf(changes.error) !== codeOf(peer.state.error));
+    this.#state = { ...this.state, ...changes };
+    this.store.onRoomChange(isNew ? changes.error : undefined);
   }
+}
+
+function metaOf(handles: RoomHandle[]): Map<string, string> {
+  return new Map(handles.flatMap(({ options }) => Object.entries(options?.meta ?? {}).filter((entry): entry is [string, string] => entry[1] != null)));
 }
