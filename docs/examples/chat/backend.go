@@ -44,11 +44,12 @@ var users = []user{
 //go:embed static
 var static embed.FS
 
-// backend serves the page, signs tickets and bans users. Presence and messages do not pass through it.
+// backend serves the page, signs tickets, bans users and keeps the rooms' history. Presence and live messages do not pass through it.
 type backend struct {
 	key     crypto.PrivateKey
 	nodes   []string          // the URLs to which browsers connect
 	cluster *clientsdk.Client // for bans
+	history history
 }
 
 func (b *backend) routes() http.Handler {
@@ -62,6 +63,8 @@ func (b *backend) routes() http.Handler {
 	mux.HandleFunc("GET /directory", b.directory)
 	mux.HandleFunc("POST /ticket", b.ticket)
 	mux.HandleFunc("POST /ban", b.ban)
+	mux.HandleFunc("GET /lines", b.history.list)
+	mux.HandleFunc("POST /lines", b.history.add)
 	return mux
 }
 

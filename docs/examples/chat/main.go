@@ -1,5 +1,5 @@
 // Chat is a web application with rooms, typing indicators, friends, statuses and offline messages.
-// This program is its backend, which signs tickets and bans users; static/chat.js talks to rollcall.
+// This program is its backend, which signs tickets, bans users and keeps a history; static/chat.js talks to rollcall.
 package main
 
 import (
@@ -66,7 +66,7 @@ func run(ctx context.Context, listener net.Listener, nodes, keyFile string) (err
 	defer client.Close()
 
 	// A real application keeps its key, and an admin registers it once: rollcall ticket-key add.
-	b := backend{nodes: config.Endpoints, cluster: client}
+	b := backend{nodes: config.Endpoints, cluster: client, history: history{rooms: map[string][]line{}}}
 	if keyFile != "" {
 		if b.key, err = readKey(keyFile); err != nil {
 			return fmt.Errorf("read --key: %w", err)

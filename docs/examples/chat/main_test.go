@@ -59,6 +59,9 @@ func TestTicketsOpenOnlyTheUsersRooms(t *testing.T) {
 	call("GET", rooms+"private-ann", annsTicket, 200)
 	call("GET", rooms+"private-ann", bobsTicket, 403)
 	call("GET", rooms+"lobby", bobsTicket, 200)
+	call("GET", origin+"/lines?user=Ann&room=private-ann", "", 200)
+	call("GET", origin+"/lines?user=Bob&room=private-ann", "", 403)
+	call("POST", origin+"/lines?user=Bob&room=private-ann", "", 403)
 	call("POST", origin+"/ticket?user=Eve", "", 401)
 	call("POST", origin+"/ban?user=Bob&owner=x", "", 403)
 }

@@ -89,6 +89,17 @@ test('a reload is no event', async () => {
   assert.deepEqual(await changes(), []);
 });
 
+test('a line that is sent during a reload comes from the history, once', async () => {
+  await say(bob, 'Before');
+  await ann.page.route('**/directory', (route) => say(bob, 'During').then(() => route.continue()), { times: 1 });
+  await ann.page.reload();
+  await ann.expectText('#messages', 'During');
+  await say(bob, 'After');
+  await ann.expectText('#messages', 'After');
+  assert.deepEqual(await ann.page.locator('#messages p').allInnerTexts(), await bob.page.locator('#messages p').allInnerTexts());
+  await awaitAnnsDevices(1);
+});
+
 test('a closed tab is gone within its grace period and a second', async (t) => {
   const changes = await recordBobsView();
   const [device] = await chat.devices(ANN);

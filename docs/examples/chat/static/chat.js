@@ -8,6 +8,7 @@ const $ = (id) => document.getElementById(id);
 const conversations = [];
 const current = () => conversations.find(({ hash }) => hash === location.hash) ?? conversations[0];
 let me, status;
+let stored = Promise.resolve(); // the last line's request to the backend
 
 async function start() {
   const onRetry = (error) => ($('connecting').textContent = `Connecting… ${error.message}`);
@@ -29,7 +30,8 @@ async function start() {
   for (const room of await Promise.all(user.rooms.map((name) => me.join(name)))) {
     const conversation = addConversation(room.name, { room });
     room.on('change', draw);
-    room.on('message', (message) => addMessage(conversation, message));
+    room.on('message', ({ id, from, body, sentAt }) => addMessage(conversation, { id: body?.id ?? id, text: body?.text ?? body, from, sentAt }));
+    room.on('missed', () => fetchHistory(conversation)); // on every page load, and after each gap
   }
 
   const friends = new Map(user.friends.map((owner) => [owner, addConversation(nameOf(owner), { owner })]));
@@ -40,7 +42,7 @@ async function start() {
   me.follow(user.friends, showPresence, { status: true });
   // Messages that were sent while the user was offline arrive here too.
   me.on('message', (message) => {
-    if (!message.room && friends.has(message.from)) addMessage(friends.get(message.from), message);
+    if (!message.room && friends.has(message.from)) addMessage(friends.get(message.from), { ...message, text: message.body });
   });
 
   $('text').oninput = () => current().room?.flag('typing', 3000);
@@ -60,9 +62,20 @@ async function getTicket() {
   return response.text();
 }
 
-async function ban(owner) {
-  const response = await fetch(`ban?${new URLSearchParams({ user: user.name, owner })}`, { method: 'POST' });
+async function callBackend(path, query, options) {
+  const response = await fetch(`${path}?${new URLSearchParams({ user: user.name, ...query })}`, options);
   if (!response.ok) throw new Error(await response.text());
+  return response;
+}
+
+async function fetchHistory(conversation) {
+  try {
+    const response = await callBackend('lines', { room: conversation.name });
+    for (const line of await response.json()) addMessage(conversation, { ...line, sentAt: new Date(line.sentAt) });
+  } catch (error) {
+    showError(error);
+    if (me.state !== 'disconnected') setTimeout(fetchHistory, 5000, conversation);
+  }
 }
 
 async function send(conversation, body) {
@@ -71,10 +84,14 @@ async function send(conversation, body) {
   try {
     if (room) {
       room.flag('typing', 0);
-      await room.send(body); // it comes back like everybody else's
+      // The line is stored first, so whoever joins too late for the message finds it in the history.
+      const line = { id: crypto.getRandomValues(new Uint32Array(2)).join('-'), text: body };
+      const store = () => callBackend('lines', { room: room.name }, { method: 'POST', body: JSON.stringify(line) });
+      await (stored = stored.then(store, store));
+      await room.send(line); // it comes back like everybody else's
     } else {
-      await me.send({ owner }, body);
-      addMessage(conversation, { from: me.owner, body, sentAt: new Date() });
+      const { id } = await me.send({ owner }, body);
+      addMessage(conversation, { id, text: body, from: me.owner, sentAt: new Date() });
     }
   } catch (error) {
     $('text').value ||= body;
@@ -90,10 +107,13 @@ function addConversation(name, fields) {
   return conversation;
 }
 
-function addMessage(conversation, { from, body, sentAt }) {
-  const { log } = conversation;
-  const text = el('div', '', el('b', '', nameOf(from), el('small', '', timeOf(sentAt))), el('p', '', String(body)));
-  log.append(el('div', 'row', avatar(from), text));
+// A line may come both live and from the history, and the history may bring older ones.
+function addMessage(conversation, { id, text, from, sentAt }) {
+  const { log, room } = conversation;
+  const [key, rows] = [`${from} ${id}`, [...log.children]];
+  if (rows.some((row) => row.key === key)) return;
+  const content = el('div', '', el('b', '', nameOf(from), el('small', '', timeOf(sentAt))), el('p', '', String(text)));
+  log.insertBefore(Object.assign(el('div', 'row', avatar(from), content), { key, sentAt }), room && rows.find((row) => row.sentAt > sentAt));
   if (log.children.length > 200) log.firstChild.remove();
   conversation.unread++;
   draw();
@@ -129,7 +149,7 @@ function draw() {
 function personRow({ owner, profile, status }, isTyping) {
   const item = row('li', avatar(owner), profile.name, isTyping ? 'typing…' : status);
   if (user.moderator && owner !== me.owner) {
-    const onclick = () => ban(owner).catch(showError);
+    const onclick = () => callBackend('ban', { owner }, { method: 'POST' }).catch(showError);
     item.append(Object.assign(el('button', '', 'Ban'), { id: `ban-${encodeURIComponent(owner)}`, ariaLabel: `Ban ${profile.name}`, onclick }));
   }
   return item;

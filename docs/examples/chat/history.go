@@ -1,0 +1,67 @@
+package main
+
+import (
+	"encoding/json"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	maxLines     = 100 // per room
+	maxLineBytes = 16 << 10
+)
+
+type line struct {
+	ID     string    `json:"id"` // chosen by the sender's page
+	Text   string    `json:"text"`
+	From   string    `json:"from"`
+	SentAt time.Time `json:"sentAt"`
+}
+
+// history keeps the last lines of each room, for pages that have missed them.
+// A real application uses its database.
+type history struct {
+	mu    sync.Mutex
+	rooms map[string][]line
+}
+
+func (h *history) add(w http.ResponseWriter, r *http.Request) {
+	u, room, ok := authorizeRoom(w, r)
+	if !ok {
+		return
+	}
+	var l line
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxLineBytes)).Decode(&l); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	l.From, l.SentAt = u.ID, time.Now()
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	lines := h.rooms[room]
+	h.rooms[room] = append(lines[max(0, len(lines)+1-maxLines):], l)
+}
+
+func (h *history) list(w http.ResponseWriter, r *http.Request) {
+	_, room, ok := authorizeRoom(w, r)
+	if !ok {
+		return
+	}
+	h.mu.Lock()
+	lines := append([]line{}, h.rooms[room]...)
+	h.mu.Unlock()
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(lines)
+}
+
+// authorizeRoom refuses a request unless its user may join the room that it names.
+func authorizeRoom(w http.ResponseWriter, r *http.Request) (u user, room string, ok bool) {
+	u, _ = signedIn(r)
+	room = r.URL.Query().Get("room")
+	if ok = slices.Contains(u.Rooms, room); !ok {
+		http.Error(w, "you are not a member of this room", http.StatusForbidden)
+	}
+	return u, room, ok
+}
