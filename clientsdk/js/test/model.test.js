@@ -1,5 +1,6 @@
 // Random calls and faults, in rounds. After each round everybody must see exactly what the applications want,
-// and no more leaves than there were. SEED repeats the calls and faults, but not their timing; WORLDS runs more at once.
+// all messages in order, and no more leaves than there were. Only the calls say what is expected.
+// SEED repeats the calls and faults, but not their timing; WORLDS runs more at once.
 
 import assert from 'node:assert/strict';
 import { createHash, randomInt } from 'node:crypto';
@@ -8,11 +9,13 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { connect } from '@rollcall/client';
 import { application, Link } from './link.js';
 import { eventually, startCluster } from './nodes.js';
+import { thinLink } from './thin.js';
 
 const seed = process.env.SEED ?? process.env.RAPID_SEED ?? randomInt(1e9);
 const [rounds, steps] = [3, 60];
 const owners = ['ann', 'cat', 'josé'];
 const fragile = 'cat'; // her devices have a short TTL, so they may really expire at any time
+const thin = 'phone2'; // watches a board that changes six times faster than its link can tell
 const rooms = ['Büro', 'doc:1'];
 
 /** Returns a function that picks from a list, in a sequence that depends only on the seed and the name. */
@@ -23,7 +26,7 @@ function picker(name) {
 
 /** A page, and what its application wants. */
 class Device {
-  joins = new Map(); // by room: {meta, flag, sure, room, joined, cancel}; sure says that the cluster has the membership
+  joins = new Map(); // by room: {meta, mood, flag, sure, room, joined, cancel, lines, missed}; sure says that the cluster has the membership
   friends = {};
   idle = false;
 
@@ -34,22 +37,28 @@ class Device {
 
   async start() {
     const { world, person } = this;
-    const getTicket = () => world.app.ticket(person.owner, { join: person.allowed, public_profile: person.profile });
+    const getTicket = () => world.app.ticket(person.owner, { join: person.allowed, see: ['board'], public_profile: person.profile });
     const ttl = person.owner === fragile ? 1500 : undefined;
-    this.client = await connect(world.urls, { WebSocket: this.link.WebSocket, getTicket, ttl, timeout: Infinity });
+    this.client = await connect(this.name === thin ? world.thinURLs : world.urls, { WebSocket: this.link.WebSocket, getTicket, ttl, grace: 60_000, timeout: Infinity });
     this.client.on('error', (error) => world.fail(this, error));
     this.client.follow(owners, ({ owner, status }) => (this.friends[owner] = status), { status: true });
     this.client.watchStatus((status) => (this.status = status));
+    const letters = [];
+    person.inboxes.push(letters);
+    this.client.on('message', ({ room, body }) => room ?? letters.push(body));
+    if (this.name === thin) await this.client.observe('board');
   }
 
   join(name) {
     if (this.joins.has(name) || !this.person.allowed.includes(name)) return;
-    const join = { meta: { [this.name]: 'new' }, cancel: new AbortController() };
+    const join = { meta: { [this.name]: 'new' }, cancel: new AbortController(), lines: [], missed: [] };
     this.joins.set(name, join);
     join.joined = this.client.join(name, join.meta, { signal: join.cancel.signal });
     this.inRoom(name, (room) => {
       Object.assign(join, { room, sure: !this.ended });
       this.world.countLeaves(room);
+      room.on('message', ({ body }) => join.lines.push(body));
+      room.on('missed', ({ reason }) => join.missed.push({ reason, step: this.world.log.length }));
     });
   }
 
@@ -70,13 +79,25 @@ class Device {
     if (!this.joins.has(name)) return;
     this.joins.get(name).sure = false;
     world.ends.push(`${person.owner} ${name}`);
-    if (person.moods[name]?.writer === this) delete person.moods[name];
     if (!person.devices.some((device) => device.joins.get(name)?.sure)) world.absences.push(`${person.owner} ${name}`);
   }
 
   mayEndAll() {
     this.ended = true;
     for (const name of rooms) this.mayEnd(name);
+  }
+}
+
+/** Returns the bodies of messages that are sent without waiting. n begins with the number of the step. */
+function burst({ name }, step) {
+  return [0, 0.25, 0.5].map((part) => ({ sender: name, n: Number(step) + part }));
+}
+
+function assertOrdered(bodies) {
+  const last = {};
+  for (const { sender, n } of bodies) {
+    assert(!(n <= last[sender]), `message ${n} of ${sender} came after ${last[sender]}`);
+    last[sender] = n;
   }
 }
 
@@ -97,11 +118,26 @@ const calls = {
   mood({ person, room, value }) {
     const { writer } = person;
     if (!writer.joins.has(room)) return writer.join(room);
-    person.moods[room] = writer.ended || person.owner === fragile ? undefined : { writer, value };
+    writer.joins.get(room).mood = value;
     writer.inRoom(room, (it) => it.update({ mood: value }));
   },
   status({ world, person, pick }) {
     world.expect(person.writer, person.writer.client.setStatus((person.choice = pick(['online', 'online', 'away', 'busy', 'invisible']))));
+  },
+  say({ world, device, room, join, value }) {
+    if (!join) return device.join(room);
+    const hearers = world.devices.flatMap(({ joins }) => (joins.get(room)?.room ? joins.get(room) : []));
+    for (const body of burst(device, value)) {
+      world.lines.push({ body, hearers, isSent: () => device.joins.get(room) === join });
+      device.inRoom(room, (it) => it.send(body));
+    }
+  },
+  write({ world, device, pick, value }) {
+    const to = pick(world.people);
+    for (const body of burst(device, value)) {
+      to.letters.push(body.n);
+      world.expect(device, device.client.send({ owner: to.owner }, body));
+    }
   },
   idle: ({ device }) => device.client.setIdle((device.idle = !device.idle)),
   flag({ device, room, join }) {
@@ -127,6 +163,17 @@ const upsets = {
     person.allowed = person.allowed.filter((name) => name !== room);
     for (const device of person.devices) device.forget(room);
     world.refresh(person);
+  },
+  // The old page's device lasts until the new page is in its rooms, so a reload is no leave.
+  async reload({ world, device }) {
+    await eventually(() => assert(![...world.pending].some(({ name }) => name === device.name)));
+    const [old, names] = [device.client, [...device.joins.keys()]];
+    await old.close();
+    Object.assign(device, { joins: new Map(), idle: false });
+    await device.start();
+    for (const name of names) device.join(name);
+    await Promise.all([...device.joins.values()].map(({ joined }) => joined));
+    await world.app.end(old, world.healthy);
   },
   cut: ({ device }) => device.link.socket.cut(),
   stall({ world, device }) {
@@ -157,10 +204,11 @@ class World {
   ends = []; // "owner room" for each end of a membership
   absences = []; // those after which no other device was surely there
   heard = []; // the leaves of each viewer
+  lines = []; // the messages to rooms of this round
 
   constructor(name, urls) {
     Object.assign(this, { name, urls, pick: picker(name) });
-    this.people = owners.map((owner) => ({ owner, allowed: rooms, choice: 'online', profile: { value: 'first' }, moods: {} }));
+    this.people = owners.map((owner) => ({ owner, allowed: rooms, choice: 'online', profile: { value: 'first' }, letters: [], inboxes: [] }));
     this.devices = this.people.flatMap((person, i) => (person.devices = ['laptop', 'phone'].map((kind) => new Device(this, person, kind + i))));
   }
 
@@ -169,7 +217,14 @@ class World {
     this.witness = await connect(this.urls, { WebSocket: new Link().WebSocket, ns: this.app.ns });
     this.observed = await Promise.all(rooms.map((name) => this.witness.observe(name)));
     for (const room of this.observed) this.countLeaves(room);
+    this.thinURLs = await Promise.all(this.urls.map(async (url) => (await thinLink(url, 400_000)).url));
     await Promise.all(this.devices.map((device) => device.start()));
+    this.artist = await connect(this.urls, { WebSocket: new Link().WebSocket, ns: this.app.ns, owner: 'artist', timeout: Infinity });
+    this.draw(await this.artist.join('board', {}, { people: false })).catch(({ code }) => assert.equal(code, 'closed'));
+  }
+
+  async draw(board) {
+    for (let n = 0; ; n++) await Promise.all([sleep(50), board.update({ ...Array(30).fill(String(n).padEnd(500)) })]);
   }
 
   fail(device, error) {
@@ -178,7 +233,7 @@ class World {
   }
 
   expect(device, promise) {
-    const entry = { after: this.log.at(-1) };
+    const entry = { name: device.name, after: this.log.at(-1) };
     this.pending.add(entry);
     promise.catch((error) => this.fail(device, error)).finally(() => this.pending.delete(entry));
   }
@@ -216,12 +271,12 @@ class World {
     } catch (cause) {
       throw new Error(`SEED=${seed}, ${this.name}: ${cause.message}\n${[...this.failures, ...this.log].join('\n')}`, { cause });
     }
-    for (const list of [this.ends, this.absences, ...this.heard]) list.length = 0;
+    for (const list of [this.ends, this.absences, this.lines, ...this.heard]) list.length = 0;
     for (const person of this.people) person.allowed = rooms;
     await Promise.all(this.devices.map((device) => device.client.refreshTicket()));
     for (const device of this.devices) {
       device.ended = false;
-      for (const join of device.joins.values()) join.sure = true;
+      for (const join of device.joins.values()) Object.assign(join, { sure: true, missed: [], old: true });
     }
   }
 
@@ -238,10 +293,9 @@ class World {
       const views = [newcomer, observed, ...this.devices.flatMap((device) => device.joins.get(name)?.room ?? [])].map((room) => room.people);
       await newcomer.leave();
       const want = this.people.flatMap((person) => {
-        const { owner, profile, moods } = person;
+        const { owner, profile } = person;
         const joins = person.devices.flatMap((device) => device.joins.get(name) ?? []);
-        // A value may go with the device that wrote it. Then all must agree on another.
-        const mood = moods[name]?.value ?? views[0].find((other) => other.owner === owner)?.meta.mood;
+        const [mood] = joins.flatMap((join) => join.mood ?? []).sort((a, b) => b - a);
         const meta = Object.fromEntries([...joins.flatMap((join) => Object.entries(join.meta)), ['mood', mood]].filter(([, value]) => value));
         const flags = joins.some(({ flag }) => flag) ? ['typing'] : [];
         return joins.length > 0 ? { name, owner, meta, flags, profile, status: statusOf(person).replace('invisible', 'online') } : [];
@@ -249,7 +303,25 @@ class World {
       for (const people of views) assert.deepEqual(people.map((person) => ({ name, ...person, status: person.status })), want);
     }
     const leases = this.devices.flatMap(({ joins }) => [1, ...[...joins.values()].map(({ flag }) => (flag ? 2 : 1))]);
-    assert.equal((await this.witness.list()).length, leases.reduce((a, b) => a + b), 'the number of leases');
+    assert.equal((await this.witness.list()).filter(({ owner }) => owner !== 'artist').length, leases.reduce((a, b) => a + b), 'the number of leases');
+    this.compareMessages();
+  }
+
+  compareMessages() {
+    for (const { letters, inboxes } of this.people) {
+      assert.deepEqual(new Set(inboxes.flat().map(({ n }) => n)), new Set(letters));
+      inboxes.forEach(assertOrdered);
+    }
+    for (const { name, joins, ended, person } of this.devices) {
+      for (const join of joins.values()) {
+        assertOrdered(join.lines);
+        const reasons = join.missed.map(({ reason }) => reason).filter((reason) => reason !== 'rejoined' || !(ended || person.owner === fragile));
+        assert.deepEqual([name, reasons], [name, join.old ? [] : ['joined']]);
+        for (const { body } of this.lines.filter(({ hearers, isSent }) => hearers.includes(join) && isSent())) {
+          assert(join.lines.some(({ n }) => n === body.n) || join.missed.some(({ step }) => step > body.n), `${name} has missed ${body.n}, and was not told`);
+        }
+      }
+    }
   }
 }
 
@@ -258,7 +330,7 @@ test(`everybody sees the desired state, and no false leave (SEED=${seed})`, asyn
   const urls = nodes.map(({ url }) => url);
   const worlds = Array.from({ length: process.env.WORLDS ?? 1 }, (_, i) => new World(`world ${i}`, urls));
   t.after(async () => {
-    await Promise.all(worlds.flatMap(({ witness, devices }) => [witness?.close(), ...devices.map(({ client }) => client?.close())]));
+    await Promise.all(worlds.flatMap(({ witness, artist, devices }) => [witness?.close(), artist?.close(), ...devices.map(({ client }) => client?.close())]));
     await Promise.all(nodes.map((node) => node.kill()));
   });
   await Promise.all(worlds.map((world) => world.start(nodes[0])));
