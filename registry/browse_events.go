@@ -141,13 +141,36 @@ func (sc *EventScan) Events() []Event {
 	sc.trimOlder()
 	events := sc.events
 	for _, c := range slices.Backward(sc.older) {
-		e := Event{Revision: c.Revision, Type: c.Cause.eventType(), NS: c.NS, ID: c.ID, Service: c.Service, Epoch: c.Epoch, At: c.At, Certificate: c}
-		if c.Cause == CauseReplaced {
-			e.Epoch = c.Revision // of the lease that took over
-		}
-		events = append(events, e)
+		events = append(events, c.event())
 	}
 	return events
+}
+
+// EarlierEnds continues the History of an id with events that are made from its end records, as far as
+// their own events were dropped. They have neither Lease nor Before.
+func (s *State) EarlierEnds(ns, id string, before uint64, limit int) (events []Event) {
+	k, newest := s.certificates, s.events.dropped.revision
+	if before > 0 {
+		newest = min(newest, before-1)
+	}
+	for i := range k.lists {
+		full := len(events) + limit
+		for c := k.lists[i].newest[Identity{ns, id}]; c != nil && len(events) < full; c = k.before(c) {
+			if c.Revision <= newest {
+				events = append(events, c.event())
+			}
+		}
+	}
+	slices.SortFunc(events, func(a, b Event) int { return cmp.Compare(b.Revision, a.Revision) })
+	return events[:min(len(events), max(0, limit))]
+}
+
+func (c *Certificate) event() Event {
+	e := Event{Revision: c.Revision, Type: c.Cause.eventType(), NS: c.NS, ID: c.ID, Service: c.Service, Epoch: c.Epoch, At: c.At, Certificate: c}
+	if c.Cause == CauseReplaced {
+		e.Epoch = c.Revision // of the lease that took over
+	}
+	return e
 }
 
 func (c Cause) eventType() EventType {

@@ -43,7 +43,9 @@ type certificate struct {
 	Certificate
 	key     string // idempotency key of the ended epoch
 	ended   uint64 // cluster time
+	granted int64  // wall time; 0 below FleetRules
 	drained bool   // see Grant.Continues
+	pinned  bool   // see end_declared.go
 
 	dirty  bool // the next Flush writes it
 	stored bool // the durable image has it
@@ -72,29 +74,35 @@ type keyed struct {
 // certificates holds the kept end records, and keeps them in the digest and in the durable image. It has
 // no package of its own, because results point into its records to a Certificate.
 type certificates struct {
-	core     *core.State
-	families *families // children need the end record of their parent, see endOrphan
-	image    *image
+	core       *core.State
+	families   *families // children need the end record of their parent, see endOrphan
+	image      *image
+	isDeclared func(ns, id string) bool
 
 	lists   [endLists]certificateList
 	made    int // certificates added since old ones were last forgotten
 	removed int // certificates forgotten since the load
 	byEpoch map[uint64]*certificate
 	byKey   map[keyed]*certificate
+	pinned  map[Identity]*certificateList // the list that has the pinned record of an id
 	loading []*certificate
 }
 
 // certificateList is a list of certificates, oldest first.
 type certificateList struct {
 	oldest, last *certificate
-	count        int
-	detailBytes  int
+	due          *certificate // the oldest that is not pinned
+	count        int          // without the pinned ones
+	detailBytes  int          // likewise
 	newest       map[Identity]*certificate
 	shares       endShares
 }
 
-func newCertificates(shared *core.State, f *families, unflushed *image) *certificates {
-	k := &certificates{core: shared, families: f, image: unflushed, byEpoch: make(map[uint64]*certificate), byKey: make(map[keyed]*certificate)}
+func newCertificates(shared *core.State, f *families, unflushed *image, isDeclared func(ns, id string) bool) *certificates {
+	k := &certificates{
+		core: shared, families: f, image: unflushed, isDeclared: isDeclared,
+		byEpoch: make(map[uint64]*certificate), byKey: make(map[keyed]*certificate), pinned: make(map[Identity]*certificateList),
+	}
 	for i := range k.lists {
 		k.lists[i].newest = make(map[Identity]*certificate)
 		k.lists[i].shares.namespaces = make(map[string]*endShare)
@@ -129,6 +137,12 @@ func (c *certificate) digest() uint64 {
 	if c.drained {
 		h = digest.Mix(h, 1)
 	}
+	if c.granted != 0 {
+		h = digest.Mix(h, uint64(c.granted))
+	}
+	if c.pinned {
+		h = digest.Mix(h, 2)
+	}
 	return h
 }
 
@@ -153,6 +167,7 @@ func (k *certificates) newest(ns, id string) (newest *certificate) {
 
 // add appends the certificate of the lease that ended last.
 func (k *certificates) add(c *certificate) {
+	k.forgetPinned(c.identity())
 	k.insert(c)
 	k.image.certificateAdded(c)
 }
@@ -182,12 +197,17 @@ func (k *certificates) insert(c *certificate) {
 	c.block.last = c
 	c.block.added++
 	c.previous, list.last = list.last, c
+	list.newest[c.identity()] = c
+	k.byEpoch[c.Epoch] = c
+	if c.pinned {
+		k.pinned[c.identity()] = list
+		return
+	}
+	list.due = cmp.Or(list.due, c)
 	list.count++
 	list.detailBytes += len(c.details)
-	list.newest[c.identity()] = c
 	list.shares.add(c, c.queueName(&ties))
 	k.made++
-	k.byEpoch[c.Epoch] = c
 	if c.key != "" {
 		k.byKey[c.keyed()] = c
 	}
@@ -210,14 +230,26 @@ func (k *certificates) remove(list *certificateList, c *certificate) {
 		c.block.last = c.previous
 	}
 	c.previous, c.block = nil, nil
-	list.shares.remove(c)
-	list.count--
-	k.removed++
-	list.detailBytes -= len(c.details)
 	if list.newest[c.identity()] == c {
 		delete(list.newest, c.identity())
 	}
 	delete(k.byEpoch, c.Epoch)
+	if c.pinned {
+		delete(k.pinned, c.identity())
+	} else {
+		k.uncount(list, c)
+	}
+}
+
+// uncount takes a certificate out of the limits of its list, and frees its idempotency key.
+func (k *certificates) uncount(list *certificateList, c *certificate) {
+	for list.due != nil && (list.due == c || list.due.pinned) {
+		list.due = list.due.next
+	}
+	list.shares.remove(c)
+	list.count--
+	k.removed++
+	list.detailBytes -= len(c.details)
 	if c.key != "" && k.byKey[c.keyed()] == c {
 		delete(k.byKey, c.keyed())
 	}
@@ -231,8 +263,8 @@ func (k *certificates) forgetOld(keep *Retention) {
 		if i == pingedEnds {
 			age = max(age, pingedCertificateMS)
 		}
-		for steps := forgetFloor + 2*k.made; steps > 0 && list.oldest != nil; steps-- {
-			old := list.oldest
+		for steps := forgetFloor + 2*k.made; steps > 0 && list.due != nil; steps-- {
+			old := list.due
 			if k.core.ClusterMS-old.ended <= age {
 				if list.count <= int(keep.CertificateMax) && list.detailBytes <= maxDetailBytes {
 					break
@@ -255,11 +287,16 @@ func (k *certificates) forgetOld(keep *Retention) {
 
 // forgetWithEarlier drops c and the earlier certificates of its id in the list, so that none of
 // them becomes the id's newest end again. If children still need one, it drops none and returns false.
+// It pins c instead if that is the newest end of a declared id.
 func (k *certificates) forgetWithEarlier(list *certificateList, c *certificate) bool {
 	for old := c; old != nil; old = k.before(old) {
 		if k.core.Rules >= orphanRules && k.families.hasChildren(old.Epoch) {
 			return false
 		}
+	}
+	if k.isDeclared(c.NS, c.ID) && k.newest(c.NS, c.ID) == c {
+		k.pin(list, c)
+		c = k.before(c)
 	}
 	for old := c; old != nil; old = k.before(old) {
 		k.forget(list, old)

@@ -142,7 +142,9 @@ func (c *Census) copyEnds() (more bool) {
 				c.nextEnd[i] = e
 				return true
 			}
-			c.Ends[i] = append(c.Ends[i], KeptEnd{e, e.Revision, e.Epoch})
+			if !e.pinned { // without the other records of its time it would suggest an outage
+				c.Ends[i] = append(c.Ends[i], KeptEnd{e, e.Revision, e.Epoch})
+			}
 		}
 		c.nextEnd[i] = nil
 	}

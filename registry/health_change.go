@@ -158,7 +158,8 @@ func (e KeptEnd) Time() (clusterMS uint64, wall int64) { return e.record.ended, 
 func (e KeptEnd) Certificate() *Certificate { return &e.record.Certificate }
 
 // Read overwrites ch with the end. An end record lacks the state of the lease, for which it gives
-// Alive, and the time of the grant, which it estimates from three heartbeats per TTL.
+// Alive. One from below FleetRules also lacks the time of the grant, which it estimates from three
+// heartbeats per TTL.
 func (e KeptEnd) Read(ch *Change) {
 	c := &e.record.Certificate
 	granted := c.At - int64(c.LastRenewalAgeMS)
@@ -166,6 +167,9 @@ func (e KeptEnd) Read(ch *Change) {
 		granted = c.RenewedAt
 	}
 	granted -= int64(min(c.LastSeq-c.Missed, 1<<30)) * int64(c.TTL/3)
+	if e.record.granted != 0 {
+		granted = e.record.granted
+	}
 	*ch = Change{
 		Revision: c.Revision, NS: c.NS, ID: c.ID, At: c.At,
 		Before: Outline{packedTraits(c.details, Alive, c.port, c.details != ""), c.Service, c.Epoch, c.Epoch, granted},

@@ -126,6 +126,9 @@ func audit(s *State) error {
 	if err := auditTotals(s); err != nil {
 		return err
 	}
+	if err := auditOwnerLists(s); err != nil {
+		return err
+	}
 	return mail.Audit(s.mail)
 }
 
@@ -345,6 +348,9 @@ func drawEntry(t *rapid.T, revision uint64) Entry {
 	for range rapid.IntRange(0, 3).Draw(t, "commands") {
 		if rapid.IntRange(0, 7).Draw(t, "delivers") == 7 {
 			e.Commands = append(e.Commands, drawDeliver(t))
+		}
+		if rapid.IntRange(0, 7).Draw(t, "cancels") == 7 {
+			e.Commands = append(e.Commands, &DeleteMail{NS: "a", Owner: someRecipient.Draw(t, "owner"), Message: new(drawMessageID(t))})
 		}
 		if rapid.IntRange(0, 3).Draw(t, "pings") == 3 {
 			e.Commands = append(e.Commands, drawPing(t))

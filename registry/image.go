@@ -157,14 +157,33 @@ func (s *State) loadMeta(r *reader) {
 	s.loadTopicMeta(r)
 }
 
+// Bits of the optional byte that follows the Certificate in an end record.
+const (
+	endDrained = 1 << iota
+	endPinned
+	endGranted // the time follows
+)
+
 func appendCertificateRecord(dst []byte, c *certificate) []byte {
 	dst = record.AppendString(append(dst, record.Version), c.key)
-	if dst = appendCertificate(binary.AppendUvarint(dst, c.ended), &c.Certificate); c.drained {
-		dst = append(dst, 1)
+	dst = appendCertificate(binary.AppendUvarint(dst, c.ended), &c.Certificate)
+	if flags := record.Bit(c.drained, endDrained) | record.Bit(c.pinned, endPinned) | record.Bit(c.granted != 0, endGranted); flags != 0 {
+		dst = append(dst, flags)
+	}
+	if c.granted != 0 {
+		dst = binary.AppendVarint(dst, c.granted)
 	}
 	return dst
 }
 
 func (r *reader) certificateRecord() *certificate {
-	return &certificate{key: r.Text(), ended: r.Uvarint(), Certificate: r.certificate(), drained: r.Len() > 0 && r.Flags(1) != 0, stored: true}
+	c := &certificate{key: r.Text(), ended: r.Uvarint(), Certificate: r.certificate(), stored: true}
+	if r.Len() > 0 {
+		flags := r.Flags(endDrained | endPinned | endGranted)
+		c.drained, c.pinned = flags&endDrained != 0, flags&endPinned != 0
+		if flags&endGranted != 0 {
+			c.granted = r.Varint()
+		}
+	}
+	return c
 }

@@ -86,6 +86,7 @@ func (c *WriteIncidents) put(s *State) {
 	for _, r := range c.Records {
 		s.incidents.Put(r)
 	}
+	s.forgetUndeclared(c.Records)
 }
 
 // IncidentValue returns the value of a record, or "".

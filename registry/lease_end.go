@@ -84,6 +84,9 @@ func (s *State) newCertificate(slot uint32, how ending) *certificate {
 	if s.core.Rules >= PresenceRules {
 		c.details, c.port = l.Packed.Details(), l.Port
 	}
+	if s.core.Rules >= FleetRules {
+		c.granted = l.Granted
+	}
 	return c
 }
 

@@ -103,27 +103,48 @@ const MaxDeleted = mail.MaxDeleted
 // at most MaxDeleted; MailResult.Acked counts them, and MailResult.Pending those that are left for
 // another command. The first of Mailbox, Owner and Sender that is not empty selects the mail.
 //
-// The codes are OK, Busy and RulesTooOld.
+// The codes are OK, Busy, NoMessage and RulesTooOld.
 type DeleteMail struct {
 	NS      string
 	Mailbox string // the mail of this id
 	Owner   string // the mail that waits for this owner, and that in the mailboxes of its devices
 	Sender  string // the mail that is charged to this sender, with all copies
+	// Message, unless it is nil, selects one message to Owner with its copies. MailResult.Message then has its
+	// state, which stays MessageAcked if a device was faster. It needs FleetRules.
+	Message *MessageID
 }
 
-func (*DeleteMail) rules() uint32  { return SenderRules }
+func (c *DeleteMail) rules() uint32 {
+	if c.Message != nil {
+		return FleetRules
+	}
+	return SenderRules
+}
+
 func (*DeleteMail) effect() effect { return changesRecords }
 func (c *DeleteMail) size() int    { return namedSize(c.NS, c.Mailbox) + len(c.Owner) + len(c.Sender) }
 
 func (c *DeleteMail) encode(dst []byte) []byte {
-	dst = record.AppendString(record.AppendString(kindDeleteMail.append(dst), c.NS), c.Mailbox)
+	if c.Message == nil {
+		dst = kindDeleteMail.append(dst)
+	} else {
+		dst = append(kindDeleteMessage.append(dst), c.Message[:]...)
+	}
+	dst = record.AppendString(record.AppendString(dst, c.NS), c.Mailbox)
 	return record.AppendString(record.AppendString(dst, c.Owner), c.Sender)
 }
 
-func (*DeleteMail) decode(r *reader, _ commandKind) Command {
-	return &DeleteMail{NS: r.Text(), Mailbox: r.Text(), Owner: r.Text(), Sender: r.Text()}
+func (*DeleteMail) decode(r *reader, kind commandKind) Command {
+	var message *MessageID
+	if kind == kindDeleteMessage {
+		message = new(r.messageID())
+	}
+	return &DeleteMail{NS: r.Text(), Mailbox: r.Text(), Owner: r.Text(), Sender: r.Text(), Message: message}
 }
 
 func (c *DeleteMail) apply(s *State) Result {
+	if c.Message != nil {
+		return newMailResult(s.mail.Cancel(c.NS, c.Owner, mail.MessageID(*c.Message)))
+	}
 	return newMailResult(s.mail.Delete(c.NS, c.Mailbox, c.Owner, c.Sender))
 }

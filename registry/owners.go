@@ -1,6 +1,8 @@
 package registry
 
 import (
+	"slices"
+
 	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/mail"
 )
@@ -75,6 +77,27 @@ func (s *State) Presence(ns, name string) Presence {
 		}
 	}
 	return Presence{LastSeen: o.LastSeen()}
+}
+
+// OwnerQuery selects a page of owners.
+type OwnerQuery struct {
+	NS, Prefix      string
+	After           string // only names after this one
+	Online, Offline bool   // the kinds to list, as Presence tells them apart
+	Limit           int
+}
+
+// Owners returns the names of the selected owners, in order. An offline owner is listed as long as it
+// has a Presence.LastSeen. The work is proportional to the limit.
+func (s *State) Owners(q OwnerQuery) (names []string) {
+	if q.Online {
+		names = s.owners.Names(q.NS, q.Prefix, q.After, true, q.Limit)
+	}
+	if q.Offline {
+		names = append(names, s.owners.Names(q.NS, q.Prefix, q.After, false, q.Limit)...)
+	}
+	slices.Sort(names)
+	return names[:min(len(names), max(0, q.Limit))]
 }
 
 // OwnerLeases returns how many leases an owner has.

@@ -15,7 +15,7 @@ const (
 	StatusOnline Status = iota
 	StatusAway
 	StatusBusy
-	StatusInvisible
+	StatusInvisible Status = owners.Invisible
 )
 
 var statusNames = [...]string{"online", "away", "busy", "invisible"}
@@ -95,6 +95,7 @@ func (s *State) settleStatus(o *owners.Owner) {
 		s.rewriteLease(slot, &after)
 		s.emitEvent(EventUpdated, &before, new(s.leaseCopy(slot)), nil)
 	}
+	s.owners.NoteStatus(o, uint8(status))
 }
 
 // These limits are part of the rules.

@@ -91,7 +91,7 @@ func newState() *State {
 	s.holds = hold.New(&s.core, &s.leases)
 	s.events.init(s.leases.HashID)
 	s.locks, s.families, s.owners = locks.New(&s.core, &s.leases, blockingTime), newFamilies(), owners.New(&s.core)
-	s.certificates = newCertificates(&s.core, &s.families, &s.image)
+	s.certificates = newCertificates(&s.core, &s.families, &s.image, s.isDeclared)
 	s.initTopics()
 	s.setRetention(Retention{})
 	return s

@@ -22,12 +22,14 @@ const (
 	openTable
 	historyTable
 	dismissalTable
-	expectationTable
+	_ // expectationTable
 	silenceTable
 	receiverTable
 	jobTable       // package job reads and writes it
 	_              // registry.DrainTable
 	heartbeatTable // package job reads and writes it too
+
+	expectationTable = registry.ExpectationTable
 )
 
 // The limits of what people declare.
@@ -61,6 +63,7 @@ func newRecord(table uint8, ns, name string, value any) record {
 
 func idName(id uint64) string { return strconv.FormatUint(id, 10) }
 
+// expectationName returns the name of a record. The registry reads those of ids, to keep their end records.
 func expectationName(s wire.Subject) string {
 	if id := incident.LeaseID(s); id != "" {
 		return wire.SubjectInstance + "/" + id

@@ -29,6 +29,40 @@ func (s *Store) Delete(ns, id, owner, sender string) Result {
 	return done
 }
 
+// Cancel makes one message to an owner expire, with the copies that its devices have not acknowledged.
+// Result.Message is the original afterwards, and Result.Acked counts it and the copies that ended.
+func (s *Store) Cancel(ns, owner string, id MessageID) Result {
+	home := s.mailbox(ns, ownerMailbox+owner)
+	if !s.knows(home, id) {
+		return s.result(NoMessage)
+	}
+	if s.entry.isBusy() {
+		return s.result(Busy)
+	}
+	slot, _ := s.find(home, id)
+	done := Result{Message: s.describe(slot)}
+	if done.Message.State == MessagePending {
+		s.dropMessage(slot)
+		done.Message.State, done.Acked = MessageExpired, 1
+	}
+	for _, device := range s.leases.AppendDevices(nil, ns, owner) {
+		s.entry.scanned++
+		b := s.mailboxOf(device)
+		if b == nil {
+			continue
+		}
+		// The same id may also have been sent to the device itself, or to one of its rooms.
+		if held, known := s.find(b, id); known && s.at(held).marks&copied != 0 && s.sources[held] == done.Message.Key {
+			s.dropMessage(held)
+			if done.Acked++; !b.behind {
+				s.topUp(b)
+			}
+		}
+	}
+	done.Revision = s.core.Revision
+	return done
+}
+
 // emptyMailbox drops the mail of a mailbox, which may be nil, until done has MaxDeleted.
 func (s *Store) emptyMailbox(b *mailbox, done *Result) {
 	if b == nil {

@@ -104,4 +104,5 @@ func (t *Table) setSighting(o *Owner, to lastSeen) {
 	} else if own.Len() == 0 {
 		delete(s.byNamespace, o.ns)
 	}
+	t.relist(o)
 }

@@ -23,6 +23,9 @@ type Owner struct {
 	ns, name string
 	seen     lastSeen
 	choice   choice
+
+	invisible bool // as long as it has a device
+	listed    listing
 }
 
 type identity struct{ ns, name string }
@@ -34,6 +37,7 @@ type Table struct {
 	inGroup   []map[*Owner]uint32 // by the number of a group of leases: how many each owner has
 	online    map[string]int      // by namespace: owners with a device
 	sightings sightings
+	lists     [listings]ordered.Set[*Owner] // by namespace and name
 	unsettled []*Owner
 
 	unflushedSightings, unflushedChoices record.Changes
@@ -44,6 +48,7 @@ func New(shared *core.State) *Table {
 	return &Table{
 		core: shared, byName: make(map[identity]*Owner), online: make(map[string]int),
 		sightings: sightings{newSightingOrder(), make(map[string]ordered.Set[*Owner]), maxNamespaceSightings, maxSightings},
+		lists:     [listings]ordered.Set[*Owner]{listedOnline: newNameOrder(), listedOffline: newNameOrder()},
 	}
 }
 
@@ -113,6 +118,7 @@ func (t *Table) AddLease(ns string, l *leases.Lease, ties *leases.Ties) {
 		if o.Devices = slices.Insert(o.Devices, i, l.Epoch); len(o.Devices) == 1 {
 			t.online[ns]++
 		}
+		t.NoteStatus(o, ties.Person.Status)
 	}
 }
 
@@ -130,6 +136,7 @@ func (t *Table) RemoveLease(ns string, l *leases.Lease, ties *leases.Ties) {
 			t.Unsettle(o)
 		} else {
 			o.Devices = nil
+			t.relist(o)
 			if t.online[ns]--; t.online[ns] == 0 {
 				delete(t.online, ns)
 			}
