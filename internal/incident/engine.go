@@ -250,6 +250,13 @@ func (e *Engine) Expect(x wire.Expectation, current State) {
 	e.touch(s)
 }
 
+// Tracks reports whether an id is declared or has an open incident. Only such an id is judged while its
+// lease has an owner.
+func (e *Engine) Tracks(ns, id string) bool {
+	s := e.subjects[key{ns, wire.SubjectInstance, id}]
+	return s != nil && (s.expected != nil || s.incident != nil)
+}
+
 // Withdraw deletes an expectation.
 func (e *Engine) Withdraw(ns string, about wire.Subject) {
 	if s := e.subjects[keyOf(ns, about)]; s != nil {

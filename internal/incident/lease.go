@@ -36,6 +36,7 @@ type Lease struct {
 	Pinged    bool
 	Contends  bool // for a lock; see IsContender
 	Addressed bool // it has an address or a port, so it serves until it is stopped
+	Owned     bool // it belongs to an owner, so it counts for no service or lock; see Engine.Tracks
 	GrantedAt wire.Time
 	// staysCritical marks a drained or held machine with a failed check. That begins no failure, and ends none.
 	staysCritical bool
@@ -142,7 +143,7 @@ func LeaseID(s wire.Subject) string {
 // replace other members; machines and jobs count only towards a declared minimum.
 func groupOf(ns, id string, l Lease) (k key, member bool) {
 	switch {
-	case l.State == Absent:
+	case l.State == Absent || l.Owned:
 		return key{}, false
 	case IsContender(id, l):
 		return key{ns, wire.SubjectLock, registry.LockName(id)}, true

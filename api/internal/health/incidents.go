@@ -88,6 +88,9 @@ func (s *service) with(list []*incident.Incident, now int64) *service {
 	s.needPast()
 	s.points = s.pointsWith(list, now)
 	since, alive, least := int64(0), s.counts.Alive > 0, 0
+	if s.fleet = !s.known && s.guests.Alive > 0 && len(list) > 0 && list[0].Subject.Kind == wire.SubjectInstance; s.fleet {
+		s.points, alive = nil, true // the past of guests is not known
+	}
 	for _, in := range slices.Backward(list) {
 		if !in.IsOpen() {
 			s.noteEnd(in, min(int64(in.EndedAt), now))

@@ -198,6 +198,8 @@ func (s *service) row(w wire.Window) Row {
 	r := Row{ServiceHealth: wire.ServiceHealth{Service: s.name, Status: s.status, StatusSince: wire.Time(s.statusSince), Counts: s.counts}}
 	if s.showsGuests() {
 		r.Status, r.StatusSince, r.Counts = wire.StatusOK, 0, s.guests
+	} else if s.fleet {
+		addCounts(&r.Counts, s.guests)
 	} else {
 		s.measure(w, &r.ServiceHealth)
 	}

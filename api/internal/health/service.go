@@ -30,6 +30,7 @@ type service struct {
 	counts wire.Counts // of its instances
 	guests wire.Counts // of its devices, rooms and lock contenders
 	known  bool        // it has or had an instance
+	fleet  bool        // it consists of live guests, and a declared one has or had an incident
 	draft  bool        // no summary has it
 	shared int32       // so many points belong to a summary, too
 

@@ -84,8 +84,14 @@ func TestRules(t *testing.T) {
 		"a drained machine is there": `
 			agent db1; expect machine db1; 1m; drain agent:db1; 1h; news:
 			kill agent:db1; 1m; open: machine db1 died 0/1; agent db1; drain agent:db1; 5s; open:`,
-		"orderly takeovers are no crash loop":      `up app; 1m; drain app; up app; 1m; drain app; up app; 1m; drain app; up app; 1m; news:`,
-		"a draining holder holds its lock":         `contend cron:a; expect lock cron; 1m; drain cron:a; 1h; news:`,
+		"orderly takeovers are no crash loop": `up app; 1m; drain app; up app; 1m; drain app; up app; 1m; drain app; up app; 1m; news:`,
+		"a draining holder holds its lock":    `contend cron:a; expect lock cron; 1m; drain cron:a; 1h; news:`,
+		"a declared device is judged by itself": `
+			device valve-1 valve-2; expect instance valve-1; 5m; open:
+			kill valve-1 valve-2; 1m; open: instance valve-1 died 0/1
+			device valve-1; 1m; open:
+			kill valve-1; 1m; withdraw instance valve-1; 1m; device valve-1; 1m; open:
+			kill valve-1; 1m; open:`,
 		"devices and clean stops are no incidents": `device chat-1; up web-1; 1m; kill chat-1; leave web-1; 1h; news:`,
 
 		"a minimum": `

@@ -151,14 +151,15 @@ func (f *follower) advance(now int64, wall wire.Time) error {
 	return nil
 }
 
-// feed passes one change to the engine. The leases of people, and the records of the Consul API, are
-// no instances.
+// feed passes one change to the engine. The records of the Consul API are no instances. Nor are the
+// leases of owners, unless their ids are declared.
 func (f *follower) feed(p *Past) error {
 	if !catalog.IsRecordNS(p.NS) {
 		if err := f.advance(p.ClusterMS, wire.Time(p.At)); err != nil {
 			return err
 		}
-		c := incident.Change{NS: p.NS, ID: p.ID, Before: leaseOf(&p.Before), After: leaseOf(&p.After)}
+		tracked := (p.Before.Owned || p.After.Owned) && f.engine.Tracks(p.NS, p.ID)
+		c := incident.Change{NS: p.NS, ID: p.ID, Before: leaseOf(&p.Before, tracked), After: leaseOf(&p.After, tracked)}
 		if c.Before.State != incident.Absent {
 			c.End = endOf(&p.Change)
 		}
@@ -177,10 +178,10 @@ func (f *follower) feed(p *Past) error {
 	return nil
 }
 
-func leaseOf(o *registry.Outline) incident.Lease {
-	l := incident.Lease{State: incident.Idle, Service: o.Service, Pinged: o.Pinged, Contends: o.Contends, Addressed: o.Addressed, GrantedAt: wire.Time(o.GrantedAt)}
+func leaseOf(o *registry.Outline, tracked bool) incident.Lease {
+	l := incident.Lease{State: incident.Idle, Service: o.Service, Pinged: o.Pinged, Contends: o.Contends, Addressed: o.Addressed, Owned: o.Owned, GrantedAt: wire.Time(o.GrantedAt)}
 	switch {
-	case o.State == 0 || o.Owned:
+	case o.State == 0 || o.Owned && !tracked:
 		return incident.Lease{}
 	case o.Critical:
 		l.State = incident.Critical
@@ -261,7 +262,7 @@ func (f *follower) membersOf(ns string, about wire.Subject) (members []incident.
 func (f *follower) stateOf(ns, id string) (state incident.State) {
 	f.view(func(r *registry.Replica, _ time.Duration) {
 		l, _ := r.Lease(ns, id)
-		state = leaseOf(&registry.Outline{Traits: registry.Traits{State: l.State, Critical: l.Spec.Check.Critical, Owned: l.Spec.Owner != ""}}).State
+		state = leaseOf(&registry.Outline{Traits: registry.Traits{State: l.State, Critical: l.Spec.Check.Critical}}, true).State
 		if l.State == registry.Alive && readAgent(&l.Spec).failedChecks != "" {
 			state = incident.Critical
 		}
