@@ -35,7 +35,9 @@ var scanPool = tenancy.Pool{Name: "searches and lists of instances or events", S
 
 // runScan runs a scan within the share of the caller's tenant.
 func (b *Browser) runScan(ctx context.Context, r *exchange.Request, f func(*scan.Scan)) error {
-	if err := r.ListHold().Reserve(ctx, budget.Page/2); err != nil { // less, so that the gate limits the scans
+	// A usual page reserves little, so that the gate limits the scans. A long one reserves more, because
+	// scans take turns, and so all admitted ones finish before the first response is counted.
+	if err := r.ListHold().Reserve(ctx, budget.Page/2*max(1, r.Query.Limit()/wire.DefaultLimit)); err != nil {
 		return err
 	}
 	tenant := r.Caller.Tenant()
