@@ -107,6 +107,7 @@ const (
 	slashFile   = "/{file}" // the rest of the path
 
 	pathMessages = wire.PathMailboxes + slashID + "/messages"
+	pathWaiting  = wire.PathOwners + slashID + "/messages"
 	pathPing     = wire.PathPing + slashKey + slashID
 	pathDead     = wire.PathMailboxes + slashID + "/dead"
 )
@@ -165,6 +166,10 @@ func (s *Server) routeTable() []Route {
 		{
 			Method: http.MethodPost, Path: wire.PathRegistrations, operation: access.OpRegister, Kind: Write,
 			Query: inNS, Body: requiredBody, filtered: true, tickets: byClaims, handle: s.leases.PostRegistrations,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathOwners, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, paged, []string{params.State, params.OwnerPrefix}), handle: s.lists.GetOwners,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathOwners + slashID, operation: access.OpFind, Kind: Read,
@@ -354,8 +359,20 @@ func (s *Server) routeTable() []Route {
 			Query: inNS, Body: requiredBody, Loop: hotMessage, id: params.IsID, handle: s.mail.PostMessage,
 		},
 		{
-			Method: http.MethodPost, Path: wire.PathOwners + slashID + "/messages", operation: access.OpSend, Kind: Write,
+			Method: http.MethodPost, Path: pathWaiting, operation: access.OpSend, Kind: Write,
 			Query: inNS, Body: requiredBody, id: params.IsOwner, tickets: byClaims, handle: s.mail.PostOwnerMessage,
+		},
+		{
+			Method: http.MethodGet, Path: pathWaiting, operation: access.OpReadWaiting, Kind: Read,
+			Query: slices.Concat(inNS, freshness, paged), id: params.IsOwner, handle: s.mail.GetWaiting,
+		},
+		{
+			Method: http.MethodGet, Path: pathWaiting + slashMsg, operation: access.OpReadWaiting, Kind: Read,
+			Query: slices.Concat(inNS, freshness), id: params.IsOwner, message: true, handle: s.mail.GetOwnerMessage,
+		},
+		{
+			Method: http.MethodDelete, Path: pathWaiting + slashMsg, operation: access.OpCancel, Kind: Write,
+			Query: inNS, id: params.IsOwner, message: true, handle: s.mail.DeleteOwnerMessage,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathServices + slashID + "/messages", operation: access.OpSend, Kind: Write,

@@ -127,6 +127,7 @@ func newHeavyServer(g *guardedServer, n int) *heavyServer {
 		for _, box := range []string{"eve", "gone"} {
 			g.node.do(&registry.Send{NS: "default", ID: box, Message: id, TTL: 3_600_000, Body: registry.Body{Binary: true, Data: make([]byte, wire.MaxMessage)}})
 		}
+		g.node.do(&registry.Deliver{NS: "default", Owner: "gone", Message: id, TTL: 3_600_000, Body: registry.Body{Binary: true, Data: make([]byte, wire.MaxMessage)}})
 		for range 5 {
 			g.node.do(&registry.Nack{NS: "default", ID: "gone", Messages: []registry.MessageID{id}})
 		}

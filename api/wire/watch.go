@@ -56,4 +56,7 @@ type EventPage struct {
 type HistoryPage struct {
 	Events     []Event `json:"events"`
 	NextCursor string  `json:"next_cursor,omitempty"`
+	// EarlierEnds continues the last page with up to DefaultLimit ends whose events are no longer kept.
+	// They are made from end records, and have no Lease.
+	EarlierEnds []Event `json:"earlier_ends,omitempty"`
 }

@@ -51,7 +51,7 @@ export function openLease(route, signal) {
 class LeaseView {
   /** @type {Reading<Lease>} */
   lease = new Reading();
-  /** @type {Reading<{events: import('./wire.js').LeaseEvent[], next_cursor?: string}>} */
+  /** @type {Reading<{events: import('./wire.js').LeaseEvent[], earlier_ends?: unknown[], next_cursor?: string}>} */
   history = new Reading();
   /** @type {Reading<import('./mail.js').Mailbox>} */
   mailbox = new Reading();
@@ -97,7 +97,8 @@ class LeaseView {
     }
     if (lease.revision === this.historyRevision) return;
     const query = { ns, limit: MAX_EVENTS, min_revision: lease.revision };
-    if (await this.history.update(request(`${path}/history`, { query, signal }))) this.historyRevision = lease.revision;
+    const history = request(`${path}/history`, { query, signal }).then((page) => ({ ...page, events: page.events.concat(page.earlier_ends ?? []) }));
+    if (await this.history.update(history)) this.historyRevision = lease.revision;
   }
 
   async readRelated() {
@@ -186,7 +187,8 @@ class LeaseView {
       this.listed += EVENTS_PER_STEP;
       redraw();
     };
-    const older = page.next_cursor ? html`<p class="note"><code>rollcall history</code> lists the older events.</p>` : nothing;
+    const dropped = page.earlier_ends ? html`<p class="note">Of its older events, only the ends are kept.</p>` : nothing;
+    const older = page.next_cursor ? html`<p class="note"><code>rollcall history</code> lists the older events.</p>` : dropped;
     return html`${eventList(page.events.slice(0, this.listed), lives, { opened: this.opened ?? lastDeath?.revision ?? 0, open, explained: lease.certificate?.epoch })}
     ${page.events.length > this.listed ? html`<button @click=${listMore}>Show older events</button>` : older}`;
   }

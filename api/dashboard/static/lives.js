@@ -85,7 +85,8 @@ export function livesLine(lives, route, { state, left, unknownFrom, keptSince })
   const veil = (/** @type {number} */ x1, /** @type {number} */ x2) =>
     svg`<rect class="fill-veil" x=${x1} width=${x2 - x1} y=${LINE_Y - 7} height="14"/>`;
   const firstKnown = lives[0]?.phases[0]?.from ?? to;
-  const knownFrom = lives[0]?.start === null ? firstKnown : Math.min(firstKnown, keptSince);
+  // An end record does not say when its life began, so the gap before it is no known absence.
+  const knownFrom = lives.filter((life) => life.start === null).at(-1)?.phases[0].from ?? Math.min(firstKnown, keptSince);
   const shown = lives.filter((life) => (life.end ?? to) > from);
   const ticks = timeTicks(from, to, Math.min(7, Math.floor(right / 70))).filter((tick) => xOf(tick) > 92 && xOf(tick) < right - 30);
   return html`<svg class="lives" height="76" role="img" aria-label="${formatCount(shown.length, 'life', 'lives')} ${spanWords(route)}">

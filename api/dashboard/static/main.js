@@ -32,11 +32,12 @@ import { html, isShortcut, mountPage, redraw, redrawAndFocus } from './ui.js';
 const VIEWS = {
   alive: openOverview,
   incidents: openIncidents,
-  jobs: loadJobs,
+  jobs: onDemand('Jobs', async () => (await import('./jobs.js')).openJobs),
   service: openService,
   lease: openLease,
   events: openEvents,
   locks: openLocks,
+  owners: onDemand('Owners', async () => (await import('./owners.js')).openOwners),
   namespaces: openNamespaces,
   search: openSearch,
   mail: openMail,
@@ -58,15 +59,23 @@ function page() {
     <main tabindex="-1">${opened?.demo?.()}${view ?? html`<h1 class="soft">Asking the node…</h1>`}</main>`;
 }
 
-/** @type {typeof VIEWS.jobs} */
-function loadJobs(jobsRoute, signal) {
-  let view = () => waitingView('Jobs', null);
-  import('./jobs.js').then(
-    ({ openJobs }) => signal.aborted || (view = openJobs(jobsRoute, signal)),
-    // A browser may remember a failed import until the page is reloaded.
-    () => (view = () => viewHead('Jobs', 'This view could not be loaded. Reload the page.')),
-  ).then(redraw);
-  return () => view();
+/**
+ * Returns a view whose script is fetched when it is first opened.
+ * @param {string} title
+ * @param {() => Promise<typeof VIEWS.jobs>} load
+ * @returns {typeof VIEWS.jobs}
+ */
+function onDemand(title, load) {
+  return (viewRoute, signal) => {
+    /** @type {() => unknown} */
+    let view = () => waitingView(title, null);
+    load().then(
+      (open) => signal.aborted || (view = open(viewRoute, signal)),
+      // A browser may remember a failed import until the page is reloaded.
+      () => (view = () => viewHead(title, 'This view could not be loaded. Reload the page.')),
+    ).then(redraw);
+    return () => view();
+  };
 }
 
 function closeView() {

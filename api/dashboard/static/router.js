@@ -1,7 +1,7 @@
 // The page's addresses: #/VIEW/ID?ns=NAMESPACE&PARAMETER=VALUE.
 
 /**
- * @typedef {'alive' | 'incidents' | 'jobs' | 'service' | 'lease' | 'events' | 'locks' | 'namespaces' | 'search' | 'mail' | 'cluster' | 'connect'} View
+ * @typedef {'alive' | 'incidents' | 'jobs' | 'service' | 'lease' | 'events' | 'locks' | 'owners' | 'namespaces' | 'search' | 'mail' | 'cluster' | 'connect'} View
  * @typedef {{view: View, id: string, ns: string, params: URLSearchParams}} Route
  * @typedef {Record<string, string | number | null | undefined>} Params an empty value stands for no parameter
  */
@@ -9,7 +9,7 @@
 export const DEFAULT_NAMESPACE = 'default';
 
 /** @type {View[]} */
-const VIEWS = ['incidents', 'jobs', 'service', 'lease', 'events', 'locks', 'namespaces', 'search', 'mail', 'cluster', 'connect'];
+const VIEWS = ['incidents', 'jobs', 'service', 'lease', 'events', 'locks', 'owners', 'namespaces', 'search', 'mail', 'cluster', 'connect'];
 
 /**
  * Returns the route of the address bar. An address that names no view means the overview.

@@ -39,7 +39,7 @@ export function availabilitySection(availability, jobs, route) {
   return html`<section class="availability" aria-label="Availability">
     <header class="section-bar">${figure(availability, jobs, route)}${spanPicker(route)}</header>
     ${serviceStrip(health, window, contentWidth(), outages ?? [])}${stripAxis(window, contentWidth())}
-    ${window.kept_since ? html`<p class="note">What happened before ${formatMoment(window.kept_since, now())} is no longer kept.</p>` : nothing}
+    ${window.kept_since ? html`<p class="note">Events before ${formatMoment(window.kept_since, now())} are no longer kept. Earlier outages come from end records, and do not count towards the percentage.</p>` : nothing}
     ${outageList(availability, route)}
   </section>`;
 }
@@ -70,7 +70,7 @@ function figure(availability, jobs, route) {
   if (jobAlarm(jobs)) return html`<div><h2>${route.id ? '' : 'In the whole namespace, '}${jobAlarm(jobs)}</h2><p class="soft">${jobsLink}</p></div>`;
   if (!observedMs) return html`<div><h2>Not observed ${spanWords(route)}</h2></div>`;
   const unknown = unknownSince();
-  const down = downMs ? `No instance was alive for ${formatDuration(downMs)}.` : 'At least one instance was alive throughout.';
+  const down = downMs ? `No instance was alive for ${formatDuration(downMs)}.` : `At least one instance was alive throughout${availability.window.kept_since ? ' the observed time' : ''}.`;
   const degradedMs = timeDegraded(availability);
   const degraded = degradedMs < MIN_DEGRADED_MS ? '' : `, degraded for ${count > outages.length ? 'at least ' : ''}${formatDuration(degradedMs)}`;
   return html`<div>

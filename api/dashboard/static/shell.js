@@ -11,7 +11,7 @@ import { html, nothing, redraw } from './ui.js';
 /** @import { Route, View } from './router.js' */
 
 /** @type {View[]} */
-const TABS = ['alive', 'incidents', 'jobs', 'events', 'locks', 'mail', 'cluster', 'connect'];
+const TABS = ['alive', 'incidents', 'jobs', 'events', 'locks', 'owners', 'mail', 'cluster', 'connect'];
 
 /** On a narrow screen the search and the token's controls are folded away until "Find" is pressed. */
 let unfolded = false;

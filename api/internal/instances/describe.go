@@ -34,7 +34,7 @@ func Describe(r *registry.Replica, mono time.Duration, ns, id string, sinceMS in
 		return wire.Instance{}, false
 	}
 	if ended {
-		in.Certificate, past.lastEnd = render.Certificate(&c), &c
+		in.Certificate = render.Certificate(&c)
 	}
 	in.Periods, in.KeptSince = past.read(r.State, ns, id)
 	return in, true

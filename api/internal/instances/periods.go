@@ -17,8 +17,7 @@ const (
 
 // timeline builds the periods of an id from its events, going back in time.
 type timeline struct {
-	since   int64
-	lastEnd *registry.Certificate // the newest end record, until its event was read
+	since int64
 
 	periods []wire.Period   // the newest first
 	open    wire.Period     // the period whose start is not known yet
@@ -69,7 +68,7 @@ func (t *timeline) readEvents(s *registry.State, ns, id string) (keptSince int64
 			}
 		}
 		if len(events) < eventBatch {
-			return t.finishWithoutEvents(s.LastDropped())
+			return t.finishWithoutEvents(s.LastDropped(), s.EarlierEnds(ns, id, 0, maxPeriods))
 		}
 	}
 }
@@ -78,7 +77,7 @@ func (t *timeline) readEvents(s *registry.State, ns, id string) (keptSince int64
 func (t *timeline) undo(e *registry.Event) bool {
 	var cause string
 	if e.Certificate != nil {
-		cause, t.lastEnd = endState(e.Certificate), nil
+		cause = endState(e.Certificate)
 	} else if e.Before != nil && liveState(e.Before) == liveState(e.Lease) {
 		t.lease = e.Before
 		return false
@@ -90,9 +89,9 @@ func (t *timeline) undo(e *registry.Event) bool {
 	return true
 }
 
-// finishWithoutEvents adds what the lease and the end record say about the time whose events were
+// finishWithoutEvents adds what the lease and the earlier ends say about the time whose events were
 // dropped, the last one at droppedAt.
-func (t *timeline) finishWithoutEvents(droppedAt int64) (keptSince int64) {
+func (t *timeline) finishWithoutEvents(droppedAt int64, ends []registry.Event) (keptSince int64) {
 	keptSince = droppedAt
 	if l := t.lease; l != nil && l.Revision == l.Epoch { // unchanged since it was granted
 		keptSince = min(keptSince, l.GrantedAt)
@@ -100,7 +99,8 @@ func (t *timeline) finishWithoutEvents(droppedAt int64) (keptSince int64) {
 	} else if l != nil {
 		t.finish(max(droppedAt, l.GrantedAt))
 	}
-	if c := t.lastEnd; c != nil && c.At > t.since {
+	for i := 0; i < len(ends) && ends[i].At > t.since && len(t.periods) < maxPeriods; i++ {
+		c := ends[i].Certificate
 		from := min(c.At, cmp.Or(c.RenewedAt, c.At))
 		t.periods = append(t.periods, wire.Period{State: registry.Alive.String(), From: wire.Time(from), To: wire.Time(c.At), Cause: endState(c)})
 	}

@@ -13,6 +13,30 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
+// GetOwners lists the owners of a namespace, including the offline ones whose last-seen time is kept.
+func (s *Lists) GetOwners(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	q, asked := r.Query.Owners(r.NS)
+	p, err := beginPage(s.Service, r, asked)
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	page, countsMail := wire.OwnersPage{Owners: []wire.ListedOwner{}}, r.Caller.CountsAllMail()
+	q.After, q.Limit = p.from.After, p.limit+1
+	r.View(func(replica *registry.Replica, _ time.Duration) {
+		for _, name := range replica.Owners(q) {
+			row := wire.ListedOwner{Presence: render.Presence(name, replica.Presence(r.NS, name))}
+			if countsMail {
+				row.Waiting = replica.Waiting(r.NS, name)
+			}
+			page.Owners = append(page.Owners, row)
+		}
+	})
+	if len(page.Owners) > p.limit {
+		page.Owners, page.NextCursor = page.Owners[:p.limit], p.nextCursor(r, page.Owners[p.limit-1].Owner)
+	}
+	return exchange.OK(page), nil
+}
+
 // GetOwner says whether an owner is online, and lists its devices. An unknown owner is offline.
 func (s *Lists) GetOwner(_ context.Context, r *exchange.Request) (exchange.Response, error) {
 	if err := s.Access.AuthorizeFollow(r.Caller, access.PermissionFind, r.ID); err != nil {

@@ -3,6 +3,7 @@ package rest
 import (
 	"context"
 	"net/http"
+	"slices"
 	"strconv"
 	"time"
 
@@ -84,17 +85,20 @@ func (s *Lists) GetHistory(_ context.Context, r *exchange.Request) (exchange.Res
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	events, more, known := s.viewHistory(r, before, p.limit)
+	events, ends, more, known := s.viewHistory(r, before, p.limit)
 	if !known && before == 0 {
 		return exchange.Response{}, problem.NoLease(r.NS, r.ID)
 	}
-	tag := pageTag(p, events, more, func(tag *params.ETag, e *registry.Event) { tag.Number(e.Revision) }) // events never change
+	tag := pageTag(p, slices.Concat(events, ends), more, func(tag *params.ETag, e *registry.Event) { tag.Number(e.Revision) }) // events never change
 	if r.IsUnchanged(tag) {
 		return exchange.Response{Status: http.StatusNotModified}, nil
 	}
 	page := wire.HistoryPage{Events: make([]wire.Event, len(events))}
 	for i := range events {
 		page.Events[i] = render.Event(&events[i])
+	}
+	for i := range ends {
+		page.EarlierEnds = append(page.EarlierEnds, render.Event(&ends[i]))
 	}
 	if more {
 		last := strconv.FormatUint(events[len(events)-1].Revision, 10)
@@ -103,14 +107,16 @@ func (s *Lists) GetHistory(_ context.Context, r *exchange.Request) (exchange.Res
 	return exchange.OK(page), nil
 }
 
-// viewHistory returns the events of an id before a revision, whether there are
-// older ones, and whether anything is known of the id.
-func (s *Lists) viewHistory(r *exchange.Request, before uint64, limit int) (events []registry.Event, more, known bool) {
+// viewHistory returns the events of an id before a revision, the ends that follow the last page, whether
+// there are older events, and whether anything is known of the id.
+func (s *Lists) viewHistory(r *exchange.Request, before uint64, limit int) (events, ends []registry.Event, more, known bool) {
 	r.View(func(replica *registry.Replica, _ time.Duration) {
-		events = replica.History(r.NS, r.ID, before, limit+1)
+		if events = replica.History(r.NS, r.ID, before, limit+1); len(events) <= limit {
+			ends = replica.EarlierEnds(r.NS, r.ID, before, min(limit, wire.DefaultLimit))
+		}
 		_, lives := replica.Lease(r.NS, r.ID)
 		_, ended := replica.Certificate(r.NS, r.ID)
 		known = lives || ended || len(events) > 0
 	})
-	return events[:min(limit, len(events))], len(events) > limit, known
+	return events[:min(limit, len(events))], ends, len(events) > limit, known
 }

@@ -17,7 +17,8 @@ import (
 
 // newMailCmd is not part of rollcall mailbox, where a subcommand would hide the id of its name.
 func newMailCmd() *cobra.Command {
-	return command.Group(&cobra.Command{Use: "mail", Short: "Show who uses the space for mail, and delete mail"}, newUsageCmd(), newDeleteCmd())
+	return command.Group(&cobra.Command{Use: "mail", Short: "List and cancel waiting messages, show who uses the space for mail, and delete mail"},
+		newListCmd(), newShowCmd(), newCancelCmd(), newUsageCmd(), newDeleteCmd())
 }
 
 // usageCommand is rollcall mail usage.

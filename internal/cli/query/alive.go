@@ -29,7 +29,7 @@ import (
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newAliveCmd(), newServicesCmd(), newLocksCmd(), newOwnerCmd(), newWatchCmd(), newWhyCmd(), newHistoryCmd()}
+	return []*cobra.Command{newAliveCmd(), newServicesCmd(), newLocksCmd(), newOwnerCmd(), newOwnersCmd(), newWatchCmd(), newWhyCmd(), newHistoryCmd()}
 }
 
 // aliveCommand is rollcall alive.

@@ -30,7 +30,8 @@ func newHistoryCmd() *cobra.Command {
 		Use:   "history ID",
 		Short: "List the events of an id across all its epochs, newest first",
 		Long: `List the events of an id across all its epochs, newest first, as far back as the cluster keeps events (see the setting
-event-age). SILENT is the time since the last renewal, LATE the time since the TTL ran out, and JUDGE the leader that
+event-age). Of the time before that, it lists the ends whose end records are kept.
+SILENT is the time since the last renewal, LATE the time since the TTL ran out, and JUDGE the leader that
 expired the lease. DETAIL shows failures, missed pings and critical checks. The exit code is 3 if the cluster
 does not know the id.
 With --watch the command runs until Ctrl-C and prints a line for each new event.`,
@@ -59,7 +60,8 @@ func (c *historyCommand) listHistory(cmd *cobra.Command, r *command.Client, args
 		if err != nil {
 			return err
 		}
-		return printHistory(w, page.Events, wide)
+		events := slices.Concat(page.Events, page.EarlierEnds)
+		return printHistory(w, events[:min(len(events), c.limit)], wide)
 	})
 	if err != nil {
 		return err
@@ -78,7 +80,7 @@ func warnOfDroppedEvents(w io.Writer, id string, body []byte) {
 	if err != nil || page.NextCursor != "" {
 		return
 	}
-	if n := len(page.Events); n == 0 || page.Events[n-1].Type != "registered" {
+	if n := len(page.Events); n == 0 || len(page.EarlierEnds) > 0 || page.Events[n-1].Type != "registered" {
 		fmt.Fprintf(w, "rollcall: older events of %s are not kept (see the settings event-age and event-max); rollcall why says whether it is alive, or how it ended\n", render.Printable(id))
 	}
 }

@@ -51,7 +51,10 @@ AT (UTC)  EVENT  EPOCH  TTL  SILENT  LATE  JUDGE  REVISION
 
 func TestWhySumsUpThePast(t *testing.T) {
 	lease := &wire.Lease{ID: "web-1", State: "held", HeldReason: "mass expiry", Epoch: 8, TTLMS: 10_000, ExpiresInMS: -1_250, GrantedAt: grantedAt + 8_000}
-	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, lease, nil, past, true); return nil }, `
+	clitest.CheckText(t, func(w io.Writer) error {
+		printExplanation(w, lease, nil, wire.HistoryPage{Events: past}, true)
+		return nil
+	}, `
 web-1 is held.
   Its TTL has passed, but the cluster holds it instead of ending it: mass expiry.
   Epoch 8 was granted at 2026-11-22 10:00:08.250 UTC with a TTL of 10s.
@@ -74,7 +77,7 @@ func TestWhyLeavesOutAnUneventfulPast(t *testing.T) {
 		"no registration":     {past[5:6], "Since 2026-11-22 10:00:03.250 UTC it fell silent and expired once."},
 		"one expiry is above": {past[5:], "Since 2026-11-22 10:00:00.250 UTC it was registered once, fell silent and expired once."},
 	} {
-		if got := strings.Join(explainPast(test.events), "\n"); got != test.want {
+		if got := strings.Join(explainPast(wire.HistoryPage{Events: test.events}), "\n"); got != test.want {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}
 	}

@@ -55,13 +55,13 @@ AT (UTC)                 EVENT       TTL  SILENT  LATE  JUDGE
 2026-11-22 10:00:00.250  registered  10s  -       -     -
 `)
 	leases[0].GrantedAt = grantedAt
-	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, &leases[0], nil, nil, false); return nil }, `
+	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, &leases[0], nil, wire.HistoryPage{}, false); return nil }, `
 web-1 is alive.
   It was granted at 2026-11-22 10:00:00.250 UTC with a TTL of 10s.
   It has not been renewed yet. Without a renewal it ends in 7.2s.
 `)
 	gone := &wire.Lease{ID: "web-1", State: "left", Certificate: &wire.Certificate{ID: "web-1", Epoch: epoch, Revision: epoch + 1, Cause: "left", At: grantedAt, LastSeq: 3}}
-	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, gone, nil, nil, false); return nil }, `
+	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, gone, nil, wire.HistoryPage{}, false); return nil }, `
 web-1 is not alive: it left by itself.
   It ended at 2026-11-22 10:00:00.250 UTC.
   Its last renewal, seq 3, was 0s before that.
@@ -72,7 +72,7 @@ func TestWhyAlive(t *testing.T) {
 	lease := &wire.Lease{
 		ID: "web-1", State: "alive", Epoch: 4711, Seq: 17, Renewals: 16, Missed: 1, TTLMS: 10_000, ExpiresInMS: 7_210, GrantedAt: grantedAt,
 	}
-	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, lease, nil, nil, true); return nil }, `
+	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, lease, nil, wire.HistoryPage{}, true); return nil }, `
 web-1 is alive.
   Epoch 4711 was granted at 2026-11-22 10:00:00.250 UTC with a TTL of 10s.
   It was renewed 16 times, last 2.8s ago with seq 17. Without another renewal it ends in 7.2s.
@@ -82,7 +82,7 @@ web-1 is alive.
 
 func TestWhyNeverRenewed(t *testing.T) {
 	lease := &wire.Lease{ID: "web-1", State: "alive", Epoch: 4711, TTLMS: 10_000, ExpiresInMS: 9_000, GrantedAt: grantedAt}
-	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, lease, nil, nil, true); return nil }, `
+	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, lease, nil, wire.HistoryPage{}, true); return nil }, `
 web-1 is alive.
   Epoch 4711 was granted at 2026-11-22 10:00:00.250 UTC with a TTL of 10s.
   It has not been renewed yet. Without a renewal it ends in 9s.
@@ -94,7 +94,7 @@ func TestWhyExpired(t *testing.T) {
 		ID: "web-1", Epoch: 4711, Cause: "expired", At: grantedAt, Revision: 4800, Judge: "n1", Term: 3, LastSeq: 17,
 		LastRenewalAgeMS: 10_102, TTLMS: 10_000, OverdueMS: 102, Missed: 2, JudgeStallMS: 450,
 	}}
-	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, lease, nil, nil, true); return nil }, `
+	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, lease, nil, wire.HistoryPage{}, true); return nil }, `
 web-1 is not alive: it fell silent and expired.
   Epoch 4711 ended at 2026-11-22 10:00:00.250 UTC, revision 4800.
   Its last renewal, seq 17, was 10s before that.
@@ -117,7 +117,7 @@ func TestWhyLeft(t *testing.T) {
 	lease := &wire.Lease{ID: "web-1", State: "left", Certificate: &wire.Certificate{
 		ID: "web-1", Epoch: 4711, Cause: "left", At: grantedAt, Revision: 4800, LastRenewalAgeMS: 300, TTLMS: 10_000,
 	}}
-	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, lease, nil, nil, true); return nil }, `
+	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, lease, nil, wire.HistoryPage{}, true); return nil }, `
 web-1 is not alive: it left by itself.
   Epoch 4711 ended at 2026-11-22 10:00:00.250 UTC, revision 4800.
   It was registered 300ms before that, and never renewed.

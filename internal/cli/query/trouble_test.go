@@ -45,7 +45,7 @@ func TestTroubleIsPutIntoWords(t *testing.T) {
 		if tt.event.Lease != nil {
 			lease = *tt.event.Lease
 		}
-		printExplanation(&why, &lease, nil, nil, false)
+		printExplanation(&why, &lease, nil, wire.HistoryPage{}, false)
 		for _, err := range []error{
 			printHistory(&history, []wire.Event{tt.event}, false),
 			newChangePrinter(&watch, command.Output{}).printChange(&clientsdk.Change{Event: tt.event}),

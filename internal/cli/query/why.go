@@ -67,16 +67,16 @@ func hintAtAgent(ctx context.Context, r *command.Client, id string, err error) e
 	return fmt.Errorf("%w; for the machine, see rollcall why %s%s", err, command.ShellWord(l.ID), command.NSFlag(l.NS))
 }
 
-// fetchEvents returns the events of an id, or nil if they cannot be read, for
+// fetchEvents returns the events of an id, or none if they cannot be read, for
 // example because the token does not allow it: the rest is explained all the same.
-func (c *whyCommand) fetchEvents(ctx context.Context, r *command.Client, id, revision string) []wire.Event {
+func (c *whyCommand) fetchEvents(ctx context.Context, r *command.Client, id, revision string) wire.HistoryPage {
 	query := url.Values{"limit": {strconv.Itoa(maxWhyEvents)}}
 	command.SetUnlessEmpty(query, "min_revision", revision)
 	page, _, err := command.RequestJSON[wire.HistoryPage](ctx, r, command.Request{Path: command.LeasePath(id, "/history"), Query: query})
 	if err != nil {
-		return nil
+		return wire.HistoryPage{}
 	}
-	return page.Events
+	return *page
 }
 
 // explainLock says whether a lease holds a lock or waits for one. It says nothing about other
@@ -102,7 +102,7 @@ func explainJob(job wire.Job) []string {
 }
 
 // printExplanation explains a lease, or its end if it has ended, and then its past.
-func printExplanation(w io.Writer, l *wire.Lease, roles []string, past []wire.Event, wide bool) {
+func printExplanation(w io.Writer, l *wire.Lease, roles []string, past wire.HistoryPage, wide bool) {
 	lines := explainLease(l, wide)
 	if l.Certificate != nil {
 		lines = explainEnd(l.Certificate, wide)
@@ -284,7 +284,8 @@ var endEvents = []struct{ event, words string }{
 
 // explainPast sums up the events of an id, newest first: since when it is held, how
 // often it was registered and ended, and how late its expiries were.
-func explainPast(events []wire.Event) []string {
+func explainPast(past wire.HistoryPage) []string {
+	events := slices.Concat(past.Events, past.EarlierEnds)
 	var lines []string
 	if held := explainHold(events); held != "" {
 		lines = append(lines, held)
@@ -293,7 +294,7 @@ func explainPast(events []wire.Event) []string {
 	if len(ends) == 0 {
 		return lines
 	}
-	if epochs > 0 { // else the registration is older than these events
+	if epochs > 0 && len(past.EarlierEnds) == 0 { // else registrations are older than the kept events
 		ends = slices.Insert(ends, 0, "was registered "+render.Times(uint64(epochs)))
 	}
 	lines = append(lines, fmt.Sprintf("Since %s it %s.", render.Time(events[len(events)-1].At), strings.Join(ends, ", ")))

@@ -1,0 +1,88 @@
+package rest
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/params"
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/internal/render"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// GetWaiting lists the messages that wait for an owner.
+func (s *Mail) GetWaiting(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+	p, after, err := beginNumberedPage(s.Service, r, params.ListKey("waiting").With(r.NS, r.ID))
+	if err != nil {
+		return exchange.Response{}, err
+	}
+	var waiting []registry.Message
+	r.View(func(replica *registry.Replica, mono time.Duration) {
+		waiting = replica.WaitingMessages(r.NS, r.ID, after, p.limit+1, replica.ClusterNow(mono))
+	})
+	var page render.WaitingPage
+	fit := min(p.limit, countFitting(waiting))
+	if fit < len(waiting) {
+		page.NextCursor = p.nextCursor(r, strconv.FormatUint(waiting[fit-1].Offset, 10))
+	}
+	page.Messages, err = s.ReadMessages(registry.Identity{NS: r.NS, ID: registry.OwnerMailbox(r.ID)}, waiting[:fit])
+	return exchange.OK(page), err
+}
+
+// GetOwnerMessage returns the state of a message to an owner, and the message while it waits.
+func (s *Mail) GetOwnerMessage(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	box := registry.Identity{NS: r.NS, ID: registry.OwnerMailbox(r.ID)}
+	var m registry.Message
+	var known bool
+	r.View(func(replica *registry.Replica, mono time.Duration) {
+		if m, known = replica.Message(box.NS, box.ID, r.Message); m.State != registry.MessagePending {
+			return
+		}
+		m.State = registry.MessageExpired // unless it has time left
+		if next := replica.WaitingMessages(r.NS, r.ID, m.Offset-1, 1, replica.ClusterNow(mono)); len(next) > 0 && next[0].ID == m.ID {
+			m = next[0]
+		}
+	})
+	if !known {
+		return exchange.Response{}, noOwnerMessage(r)
+	}
+	body := render.OwnerMessage{ID: render.UUID(m.ID), State: m.State.String()}
+	if m.State != registry.MessagePending {
+		return exchange.OK(body), nil
+	}
+	message, waits, err := s.ReadMessage(box, &m)
+	if err == nil && !waits { // it has just ended
+		r.Reading.Viewed = false
+		return s.GetOwnerMessage(ctx, r)
+	}
+	body.Message = &message
+	return exchange.OK(body), err
+}
+
+// DeleteOwnerMessage cancels a message to an owner. Repeating it gives the same state.
+func (s *Mail) DeleteOwnerMessage(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
+	if err := s.RequireRules(ctx, registry.FleetRules, "cancel"); err != nil {
+		return exchange.Response{}, err
+	}
+	result, err := s.Commit(ctx, &registry.DeleteMail{NS: r.NS, Owner: r.ID, Message: new(r.Message)})
+	if err == nil && result.Code == registry.NoMessage {
+		err = noOwnerMessage(r)
+	} else if err == nil {
+		err = problem.OfResult(&result, r.NS, r.ID, 0)
+	}
+	done := wire.Canceled{ID: render.UUID(r.Message)}
+	if err == nil {
+		done.State, done.Deleted, done.Revision = result.Mail.Message.State.String(), result.Mail.Acked, result.Revision
+	}
+	r.Audit("mail_delete", err, "ns", r.NS, "subject", "owner="+r.ID+" message="+done.ID, "deleted", done.Deleted)
+	return exchange.OK(done), err
+}
+
+func noOwnerMessage(r *exchange.Request) error {
+	return wire.NewProblem(wire.CodeMessageNotFound, fmt.Sprintf(
+		"owner %s in namespace %q has no such message: rollcall mail list shows those that wait", problem.Quote(r.ID), r.NS))
+}

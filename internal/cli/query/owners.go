@@ -1,0 +1,61 @@
+package query
+
+import (
+	"io"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/render"
+)
+
+// ownersCommand is rollcall owners.
+type ownersCommand struct {
+	command.Remote
+	command.Consistency
+	state, prefix string
+}
+
+func newOwnersCmd() *cobra.Command {
+	var c ownersCommand
+	cmd := c.Bind(&cobra.Command{
+		Use:   "owners",
+		Short: "List the owners, and when the offline ones were last seen",
+		Long: `List the owners of a namespace by name. An offline owner is listed for 30 days, and an invisible one counts as offline.
+WAITING counts the messages that no device has acknowledged, if the token may count all mail.`,
+		Example: "  rollcall owners --state offline\n  rollcall owners --prefix valve- -o json",
+	}, c.listOwners, &c.Consistency)
+	cmd.Flags().StringVar(&c.state, "state", "", "list only the owners in this state: online or offline")
+	cmd.Flags().StringVar(&c.prefix, "prefix", "", "list only the owners whose names begin with this text")
+	command.RefuseEmpty(cmd, "state", "prefix")
+	return cmd
+}
+
+func (c *ownersCommand) listOwners(cmd *cobra.Command, r *command.Client, _ []string) error {
+	all, query := wire.OwnersPage{Owners: []wire.ListedOwner{}}, c.Query()
+	query.Set("limit", strconv.Itoa(wire.MaxLimit))
+	command.SetUnlessEmpty(query, "state", c.state)
+	command.SetUnlessEmpty(query, "owner_prefix", c.prefix)
+	pages, err := command.FetchPages(cmd.Context(), r, wire.PathOwners, query, func(page *wire.OwnersPage) string {
+		all.Owners = append(all.Owners, page.Owners...)
+		return page.NextCursor
+	})
+	if err != nil {
+		return err
+	}
+	command.WarnOfStaleness(cmd.ErrOrStderr(), pages.Header)
+	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, _ bool) error {
+		t := render.NewTable(w, "OWNER", "STATE", "LAST SEEN", "WAITING")
+		for _, o := range all.Owners {
+			state, lastSeen := presenceText(o.Presence)
+			waiting := ""
+			if o.Waiting > 0 {
+				waiting = strconv.Itoa(o.Waiting)
+			}
+			t.AddRow(o.Owner, state, lastSeen, waiting)
+		}
+		return t.Print()
+	})
+}
