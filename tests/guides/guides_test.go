@@ -29,6 +29,7 @@ func runRecipes(s *site) {
 	s.inNamespace("discovery", "discovery", findInstances)
 	s.inNamespace("presence", "chat", runBots)
 	s.inNamespace("cron", "cron", reportRuns)
+	s.inNamespace("devices", "devices", commandValves)
 }
 
 func expectAllLockRecipesRan(t *testing.T) {

@@ -20,3 +20,11 @@ def chat(online):
 def back_up():
     if os.path.exists("full"):
         raise OSError("disk full")
+
+
+def move_valve(command):
+    if command == "open" and os.path.exists("stuck"):
+        os.remove("stuck")
+        raise OSError("stuck")
+    with open("moves", "a") as moves:
+        print(command, file=moves)
