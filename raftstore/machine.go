@@ -48,6 +48,7 @@ type machine struct {
 
 	flushBytes    int
 	expiringUntil atomic.Int64 // when the present mass expiry counts as over, by monotonicNow
+	fanoutUntil   atomic.Int64 // likewise for messages to large rooms
 
 	mu          sync.RWMutex // guards the fields below
 	replica     *registry.Replica
@@ -207,6 +208,7 @@ func (m *machine) applyToReplica(at registry.Position, e *registry.Entry) regist
 	}
 	out := apply(at, e, m.monotonicNow())
 	m.noteMassExpiry(out.Events)
+	m.noteFanout(out.Results)
 	if m.onApply != nil {
 		m.onApply(out)
 	}

@@ -36,9 +36,10 @@ func (m *machine) inMassExpiry() bool { return int64(m.monotonicNow()) < m.expir
 // postponesFlush tells whether a mass expiry is going on, and its changes may still wait. Its leases
 // are spread over the pages of state.db, so each flush would rewrite nearly all of those pages,
 // with CPU time that the expiries and renewals need. The flush begins a few captures before
-// flushIfLarge would hold up Raft.
+// flushIfLarge would hold up Raft. It also tells whether a flush waits for fanoutGap.
 func (m *machine) postponesFlush() bool {
-	return m.inMassExpiry() && m.image.queue.size() < 7*m.flushBytes/2
+	size := m.image.queue.size()
+	return m.inMassExpiry() && size < 7*m.flushBytes/2 || m.inFanout() && size < m.flushBytes
 }
 
 // captureIfLarge captures the changes, or a part, if enough of them wait. The caller holds the lock.

@@ -24,11 +24,11 @@ const (
 	unmapEvery      = 5 * time.Second
 	retryCutting    = 10 * time.Second
 	repeatInterval  = time.Minute // how long a repeated warning is left out
-	maxPostponed    = 15          // how long a mass expiry may postpone a flush, in multiples of FlushEvery
+	maxPostponed    = 15          // how long a flush may be postponed, in multiples of FlushEvery
 )
 
 // flushPeriodically writes changes to state.db every FlushEvery, and at once when more
-// than FlushBytes wait. A mass expiry postpones both, and so does a non-voter's lack of space.
+// than FlushBytes wait. See postponesFlush for exceptions; a non-voter's lack of space is another.
 func (s *Store) flushPeriodically(ctx context.Context) {
 	tick := time.NewTimer(s.cfg.FlushEvery)
 	defer tick.Stop()
