@@ -80,3 +80,7 @@ func (c *Deliver) apply(s *State) Result {
 	}
 	return result
 }
+
+// IsCrowdAck reports whether many other mailboxes are about to acknowledge the same message as c, and no
+// further message waits for its reader.
+func (s *State) IsCrowdAck(c *Ack) bool { return s.mail.SharesOnlyMessage(c.NS, c.ID) }

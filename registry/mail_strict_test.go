@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 
@@ -116,4 +117,25 @@ func TestMailboxRecordsLostRoomMessages(t *testing.T) {
 		many = append(many, &Grant{NS: "ns", ID: name, Spec: Spec{Service: name, Parent: Parent{ID: "m", Epoch: device.Lease.Epoch}}}, c)
 	}
 	misses([]string{"", "c", "d", "e"}, many...)
+}
+
+func TestOnlyAcksThatHoldNothingUpWaitForTheCrowd(t *testing.T) {
+	b := newStrictMail(t, MailLimits{})
+	for i := range 100 {
+		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 10_000, Spec: Spec{Service: "room"}})
+	}
+	for i, step := range []struct {
+		command Command
+		want    bool
+	}{
+		{toRoom(1), true},
+		{strictly(toRoom(2)), false},
+		{&Ack{NS: "ns", ID: "0", Messages: messageIDs(1)}, false},
+		{&Ack{NS: "ns", ID: "0", Messages: messageIDs(2)}, false},
+		{&Send{NS: "ns", ID: "0", TTL: 60_000}, false},
+	} {
+		if b.expect(OK, step.command); b.r.IsCrowdAck(&Ack{NS: "ns", ID: "0"}) != step.want {
+			t.Errorf("step %d: want %v", i, step.want)
+		}
+	}
 }

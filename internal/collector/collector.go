@@ -141,6 +141,9 @@ type Config struct {
 	// MayLinger reports whether a command may wait for the next batch instead of getting its
 	// own. It waits for a quarter of MaxLinger at most. Default: no command may.
 	MayLinger func(registry.Command) bool
+	// MayDefer reports whether a command of this node is one of a crowd, and may wait for the rest of it
+	// for up to deferStep. Any other batch takes it along. Default: no command may.
+	MayDefer func(registry.Command) bool
 	// Patience is how long any request waits at most, whatever its context permits; 0
 	// means without limit. It costs less than a context with a deadline.
 	Patience time.Duration

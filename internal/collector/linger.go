@@ -18,6 +18,9 @@ func (a *attachment) handover() time.Duration {
 // sync on every node, so a small batch waits for requests that can share it.
 func (c *Collector) departure() time.Time {
 	a := c.attached
+	if until := c.deferredUntil(); !until.IsZero() {
+		return later(a.pausedUntil, until)
+	}
 	if !c.waiting.isSmall() || !c.burials.isEmpty() {
 		return a.pausedUntil
 	}
@@ -26,6 +29,24 @@ func (c *Collector) departure() time.Time {
 		at = later(at, a.lastSent.Add(c.cfg.MaxLinger/2))
 	}
 	return at
+}
+
+// deferStep is the longest wait of Config.MayDefer.
+const deferStep = 100 * time.Millisecond
+
+// deferredUntil returns when a batch of deferred commands leaves, and zero for any other batch. That is at a
+// multiple of deferStep on the wall clock, so that the commands of all nodes can share an entry.
+func (c *Collector) deferredUntil() time.Time {
+	w := &c.waiting
+	if w.deferred == 0 || w.deferred < w.parts || w.deferred >= c.cfg.MaxBatchCommands || w.urgent > 0 || !c.burials.isEmpty() {
+		return time.Time{}
+	}
+	since := c.commands.front.since
+	until := since.Add(deferStep - since.Sub(since.Truncate(deferStep)))
+	if c.renewals.front == nil {
+		return until
+	}
+	return earlier(until, later(since, c.beatsDue.Add(-c.attached.handover())))
 }
 
 func later(a, b time.Time) time.Time {

@@ -37,10 +37,17 @@ func TestLinger(t *testing.T) {
 		{"a command that may linger", true, func(b *bench) { b.do(b.ctx, &registry.Contend{}) }, 5 * time.Millisecond},
 		{"in a frame, too", true, func(b *bench) { b.forward(&registry.Contend{}) }, 5 * time.Millisecond},
 		{"but not on an idle follower", false, func(b *bench) { b.do(b.ctx, &registry.Contend{}) }, 0},
-		{"nor with another command", true, func(b *bench) { b.do(b.ctx, &registry.Contend{}); b.do(b.ctx, grant("a")) }, 0},
+		{"a deferred command", false, func(b *bench) { b.do(b.ctx, &registry.Ack{}) }, deferStep},
+		{"is not deferred again", true, func(b *bench) { b.forward(&registry.Ack{}) }, 0},
+		{"delays no command", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.do(b.ctx, grant("a")) }, 0},
+		{"delays no beat", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.beat(b.ctx, 1, 1) }, 0},
+		{"delays no barrier", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.await(b.ctx) }, 0},
+		{"leaves with a beat that waits", true, func(b *bench) { b.do(b.ctx, &registry.Ack{}); b.linger(30) }, 30 * time.Millisecond},
+		{"no lingering with another command", true, func(b *bench) { b.do(b.ctx, &registry.Contend{}); b.do(b.ctx, grant("a")) }, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			cfg := usual()
+			cfg.MayDefer = func(c registry.Command) bool { _, ok := c.(*registry.Ack); return ok }
 			cfg.MayLinger = func(c registry.Command) bool { _, ok := c.(*registry.Contend); return ok }
 			bubble(t, cfg, func(t *testing.T, b *bench) {
 				h := newHand()

@@ -256,6 +256,7 @@ type load struct {
 	batched  int // grants in these commands, beyond the first of each
 	bytes    int // estimated size of parts
 	urgent   int // units that do not linger
+	deferred int // commands for which Config.MayDefer holds
 }
 
 func (l *load) add(m load) {
@@ -267,10 +268,11 @@ func (l *load) add(m load) {
 	l.batched += m.batched
 	l.bytes += m.bytes
 	l.urgent += m.urgent
+	l.deferred += m.deferred
 }
 
 func (l *load) sub(m load) {
-	l.add(load{-m.beats, -m.singles, -m.groups, -m.commands, -m.parts, -m.batched, -m.bytes, -m.urgent})
+	l.add(load{-m.beats, -m.singles, -m.groups, -m.commands, -m.parts, -m.batched, -m.bytes, -m.urgent, -m.deferred})
 }
 
 // isSmall reports whether the fixed cost of an entry weighs more than a batch with that load.

@@ -77,6 +77,9 @@ func (c *Collector) Propose(ctx context.Context, cmd registry.Command) (registry
 // is committed. A change of the leader may change the order.
 func (c *Collector) ProposeInOrder(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, Commit, error) {
 	u := c.newCommandUnit(cmd)
+	if c.cfg.MayDefer != nil && c.cfg.MayDefer(cmd) {
+		u.load.urgent, u.load.deferred = 0, 1
+	}
 	c.mu.Lock()
 	err := c.enqueueUnit(u, time.Time{})
 	c.mu.Unlock()

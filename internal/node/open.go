@@ -212,7 +212,7 @@ func (n *Node) openStore() (err error) {
 // openForwarding opens the collector, the link to the leader, and the pulses and disk reports that
 // travel over it.
 func (n *Node) openForwarding() error {
-	n.collector = collector.New(collector.Config{Patience: quorumTimeout, MayLinger: n.joinsLongQueue})
+	n.collector = collector.New(collector.Config{Patience: quorumTimeout, MayLinger: n.joinsLongQueue, MayDefer: n.isCrowdAck})
 	n.route = forward.NewRoute(n.collector)
 	n.space = space.New(space.Config{
 		ServerID:         n.serverID,

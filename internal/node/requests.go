@@ -45,6 +45,12 @@ func (n *Node) joinsLongQueue(cmd registry.Command) bool {
 	return ok && !c.Try && readReplica(n, func(r *registry.Replica) bool { return r.HasLongQueue(c.Grant.NS, registry.LockName(c.Grant.ID)) })
 }
 
+// isCrowdAck reports whether a command is one of the many acks of a message to a large room.
+func (n *Node) isCrowdAck(cmd registry.Command) bool {
+	c, ok := cmd.(*registry.Ack)
+	return ok && readReplica(n, func(r *registry.Replica) bool { return r.IsCrowdAck(c) })
+}
+
 // Beat renews one lease. If this replica knows that the epoch is that of the id, the
 // renewal has 16 bytes in the log; else it carries the names, and the state machine
 // compares them. The wait is bounded by patience and not by ctx: to watch whether the

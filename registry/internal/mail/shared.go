@@ -107,6 +107,15 @@ func (s *Store) addCopy(b *mailbox, of uint32) {
 	s.insertMessage(b, slot, from.until, s.senders.of(of))
 }
 
+// crowd is the number of pending copies from which their acks are worth gathering.
+const crowd = 50
+
+// SharesOnlyMessage reports whether a mailbox has one pending message, which is not strict, and a crowd has it too.
+func (s *Store) SharesOnlyMessage(ns, id string) bool {
+	b := s.mailbox(ns, id)
+	return b != nil && len(b.pending) == 1 && len(b.strict) == 0 && s.shares[s.contentKey(b.pending[0])].refs >= crowd
+}
+
 // waitingOriginals returns the pending originals of the copies among some messages.
 func (r *mailroom) waitingOriginals(slots []uint32) (originals []uint32) {
 	for _, slot := range slots {
