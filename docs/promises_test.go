@@ -64,7 +64,7 @@ var promises = []struct {
 		"internal/node":  "TestClusterStorm",
 	}},
 	{[]int{8}, "Mail", tests{
-		"registry":         "TestMailIsTheModel TestSendAgainHasOneEffect",
+		"registry":         "TestMailIsTheModel TestSendAgainHasOneEffect TestNothingOvertakesAStrictMessageThatDidNotFit",
 		"clientsdk":        "TestInboxUnderFaults",
 		"clientsdk/outbox": "TestWhatWasPutSurvivesACrash",
 		"tests/e2e":        "TestKillAllWhileSending",

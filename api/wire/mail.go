@@ -165,8 +165,8 @@ type MessageStatus struct {
 // OpMissed is the op of a MissedMessages.
 const OpMissed = "missed"
 
-// MissedMessages says that a mailbox has lost messages to a service. Only a session that was opened with
-// missed=true gets it.
+// MissedMessages says that a mailbox has lost messages to a service. Only a session whose handshake
+// offered the subprotocol rollcall.missed gets it.
 type MissedMessages struct {
 	Op       string `json:"op"`
 	NS       string `json:"ns,omitempty"`

@@ -56,7 +56,7 @@ func TestWhatWasPutSurvivesACrash(t *testing.T) {
 	ids := map[string]bool{}
 	var crashed []string
 	for i := range 20 {
-		m := clientsdk.Message{ID: fmt.Sprintf("00000000-0000-4000-8000-%012d", i), From: "me", Body: i, TTL: time.Hour}
+		m := clientsdk.Message{ID: fmt.Sprintf("00000000-0000-4000-8000-%012d", i), From: "me", Body: i, TTL: time.Hour, Strict: true}
 		if err := o.Put(t.Context(), fmt.Sprint(i%2), m); err != nil {
 			t.Fatal(err)
 		}
@@ -66,7 +66,7 @@ func TestWhatWasPutSurvivesACrash(t *testing.T) {
 		c := new(cluster)
 		c.say(func(_ string, m clientsdk.Message) error {
 			ids[m.ID] = true
-			if m.From != "me" || m.TTL > time.Hour || m.TTL < 50*time.Minute {
+			if m.From != "me" || !m.Strict || m.TTL > time.Hour || m.TTL < 50*time.Minute {
 				t.Errorf("%+v", m)
 			}
 			return nil

@@ -50,7 +50,9 @@ func drive(ctx context.Context, session bool, role, name string) error {
 			_, err = lease.Leave(ctx)
 		}
 	case "send":
-		_, err = client.Send(ctx, name, clientsdk.Message{Body: map[string]int{"a": 1}})
+		_, err = client.Send(ctx, name, clientsdk.Message{Body: map[string]int{"a": 1}, Strict: true})
+	case "listen":
+		err = listen(ctx, client, name)
 	case "watch":
 		for change, err := range client.Watch(ctx, clientsdk.WatchQuery{Service: name}) {
 			if err != nil {
@@ -60,6 +62,25 @@ func drive(ctx context.Context, session bool, role, name string) error {
 		}
 	}
 	return err
+}
+
+func listen(ctx context.Context, client *clientsdk.Client, name string) error {
+	lease, err := client.Register(ctx, clientsdk.Registration{ID: name})
+	if err != nil {
+		return err
+	}
+	lines := bufio.NewScanner(os.Stdin)
+	return client.Inbox(ctx, lease, clientsdk.InboxConfig{}, func(_ context.Context, m clientsdk.Received) error {
+		var body string
+		err := m.Decode(&body)
+		say("got-"+body, "")
+		for body == "slow" && lines.Scan() && lines.Text() != "continue" {
+		}
+		if body == "flaky" && m.Attempts == 0 {
+			return errors.New("jammed")
+		}
+		return err
+	})
 }
 
 func work(state func() (epoch uint64, held bool)) {

@@ -10,7 +10,9 @@
 //   - lock and lease hold NAME until their input ends. For each line of input they read the clock,
 //     ask the client, and print "held" or "unheld" with the epoch. If the line is "pause", they
 //     first send themselves SIGSTOP. A lock also prints "told" when the client tells it to stop.
-//   - send sends {"a":1} to NAME.
+//   - send sends {"a":1} to NAME, as a strict message.
+//   - listen registers NAME and prints "got-BODY" for each message. It fails the first attempt of "flaky",
+//     and handles "slow" until it reads the line "continue".
 //   - watch prints the type and the id of each event of the service NAME.
 package conformance_test
 

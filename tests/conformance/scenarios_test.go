@@ -21,6 +21,10 @@ var scenarios = []struct {
 	{"lost-renewal", "lock lease", noFault, lostResponse(heartbeat, swallow)},
 	{"lost-release", "lock lease", noFault, lostRelease},
 	{"lost-send", "send", noFault, lostSend},
+	{"strict-order", "listen", noFault, strictOrder},
+	{"busy-listener", "listen", noFault, busyListener},
+	{"paused-listener", "listen", noFault, pausedListener},
+	{"idle-listener", "listen", noFault, idleListener},
 	{"late-registration", "lock lease", noFault, lastResponse(register, delay, 0)},
 	{"late-renewal", "lock lease", noFault, lastResponse(heartbeat, delay, 1)},
 	{"late-after-stop", "lock", noFault, responsesAfterStop},
@@ -58,7 +62,7 @@ func lostSend(t *trial) {
 	t.expectExit("done")
 	page, err := t.cluster.admin.Messages(t.Context(), t.name, clientsdk.MessagesQuery{}, clientsdk.Linearizable)
 	must(t.T, err)
-	if len(page.Messages) != 1 || string(page.Messages[0].Body) != `{"a":1}` {
+	if len(page.Messages) != 1 || !page.Messages[0].Strict || string(page.Messages[0].Body) != `{"a":1}` {
 		t.Errorf("the mailbox has %+v, want the message once", page.Messages)
 	}
 }

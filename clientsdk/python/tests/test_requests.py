@@ -102,3 +102,9 @@ def test_responses_are_bounded(proxy, proxied, monkeypatch, head):
     proxy.faults[""] = lambda exchange: exchange.wfile.write(b"HTTP/1.1 200 OK\r\n" + head + b"\r\n" + b" " * 2000)
     with pytest.raises(rollcall.RollcallError, match="longer than"):
         proxied.alive()
+
+
+def test_retry_does_not_prolong_a_message(proxy, proxied, api):
+    proxy.once("POST", lambda exchange: (time.sleep(0.5), exchange.drop()))
+    proxied.send("a", 1, ttl=60)
+    assert api("mailboxes/a/messages")["messages"][0]["expires_in_ms"] <= 59_501

@@ -17,6 +17,20 @@ async function work(holder, isHeld) {
   }
 }
 
+async function listen(lease) {
+  let resume;
+  let jammed = false;
+  lease.on('message', async ({ body }) => {
+    say(`got-${body}`);
+    if (body === 'slow') await new Promise((resolve) => (resume = resolve));
+    if (body === 'flaky' && !jammed) {
+      jammed = true;
+      throw new Error('jammed');
+    }
+  });
+  for await (const line of createInterface({ input: process.stdin })) if (line === 'continue') resume();
+}
+
 const [role, name] = process.argv.slice(2);
 say('started');
 const client = await connect(process.env.ROLLCALL_ADDR.split(','), { WebSocket });
@@ -31,7 +45,9 @@ try {
     await work(lease, () => lease.state === 'connected');
     await lease.leave();
   } else if (role === 'send') {
-    await client.send({ id: name }, { a: 1 });
+    await client.send({ id: name }, { a: 1 }, { strict: true });
+  } else if (role === 'listen') {
+    await listen(await client.register({ id: name }));
   } else if (role === 'watch') {
     await new Promise(() => client.watch({ service: name }, (event) => say(event.type, event.id)));
   }

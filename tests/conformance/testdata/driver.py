@@ -26,6 +26,17 @@ def await_loss(lock):
     say("told")
 
 
+def listen(lease):
+    for message in lease.messages():
+        say(f"got-{message.body}")
+        while message.body == "slow" and input() != "continue":
+            pass
+        if message.body == "flaky" and not message.attempts:
+            message.nack("jammed")
+        else:
+            message.ack()
+
+
 def drive(client, role, name):
     if role == "lock":
         with client.lock(name) as lock:
@@ -35,7 +46,9 @@ def drive(client, role, name):
         with client.register(name) as lease:
             work(lease)
     elif role == "send":
-        client.send(name, {"a": 1})
+        client.send(name, {"a": 1}, strict=True)
+    elif role == "listen":
+        listen(client.register(name))
     elif role == "watch":
         for event in client.watch(name):
             say(event.type, event.id)
