@@ -12,7 +12,7 @@ import (
 var foreignNames = []string{
 	"EventSource", "readyState", "WebSocket", "Cookie", // browsers
 	"getTicket", "Infinity", "RollcallError", // JavaScript
-	"AbortSignal", "signal.throwIfAborted", "onRetry", "onError", "onMessage", "idleAfter", "watchStatus", "setIdle", "useRoom", "useFriends", "useStatus", "useConnection",
+	"AbortSignal", "signal.throwIfAborted", "onRetry", "onError", "onMessage", "onMissed", "idleAfter", "watchStatus", "setIdle", "useRoom", "useFriends", "useStatus", "useConnection",
 	"False", "RuntimeError", "LeaseLostError", "LockLostError", "LockedError", "UnavailableError", "rollcall.aio.Client", // Python
 	"grpc.WithAuthority", "grpc.WithIdleTimeout", // grpc-go
 	"OnCalendar", "RandomizedDelaySec", "AccuracySec", "friL", // systemd, cron

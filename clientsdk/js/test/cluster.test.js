@@ -24,7 +24,10 @@ test('a killed leader and a node that shuts down cause no leave and no lost even
   const ann = await arrive('ann', leader);
   await becomes(() => bob.room.count, 2);
   const [seenByAnn, seenByBob] = [views(ann.room), views(bob.room)];
-  const steps = record(ann.room, 'change', (people) => Number(people[1].meta.step));
+  const shown = record(ann.room, 'change', (people) => Number(people[1].meta.step));
+  const steps = [];
+  ann.watch({ service: 'lobby' }, ({ leases, lease = leases.find(({ owner }) => owner === 'bob') }) => steps.push(Number(lease.meta.step)));
+  await becomes(() => steps, [0]);
   const bodies = record(ann, 'message', (message) => message.body);
 
   const all = Array.from({ length: 30 }, (_, i) => i + 1);
@@ -35,7 +38,8 @@ test('a killed leader and a node that shuts down cause no leave and no lost even
     if (step === 20) nodeOf(ann).process.kill('SIGTERM');
     await Promise.all(pending);
   }
-  await becomes(() => [steps, bodies, ann.state], [[0, ...all], all, 'connected']);
+  await becomes(() => [steps, bodies, shown.at(-1), ann.state], [[0, ...all], all, 30, 'connected']);
+  assert.deepEqual(shown, steps.filter((step) => shown.includes(step)), 'a room may skip values, but never goes back');
   assert.deepEqual([...new Set([...seenByAnn, ...seenByBob])], ['ann bob']);
   assert.deepEqual([ann.errors, bob.errors], [[], []]);
 });
