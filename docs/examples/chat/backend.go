@@ -63,8 +63,8 @@ func (b *backend) routes() http.Handler {
 	mux.HandleFunc("GET /directory", b.directory)
 	mux.HandleFunc("POST /ticket", b.ticket)
 	mux.HandleFunc("POST /ban", b.ban)
-	mux.HandleFunc("GET /lines", b.history.list)
-	mux.HandleFunc("POST /lines", b.history.add)
+	mux.HandleFunc("GET /lines", b.inRoom(b.history.list))
+	mux.HandleFunc("POST /lines", b.inRoom(b.history.add))
 	return mux
 }
 

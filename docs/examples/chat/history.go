@@ -27,11 +27,7 @@ type history struct {
 	rooms map[string][]line
 }
 
-func (h *history) add(w http.ResponseWriter, r *http.Request) {
-	u, room, ok := authorizeRoom(w, r)
-	if !ok {
-		return
-	}
+func (h *history) add(w http.ResponseWriter, r *http.Request, u user, room string) {
 	var l line
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxLineBytes)).Decode(&l); err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
@@ -44,11 +40,7 @@ func (h *history) add(w http.ResponseWriter, r *http.Request) {
 	h.rooms[room] = append(lines[max(0, len(lines)+1-maxLines):], l)
 }
 
-func (h *history) list(w http.ResponseWriter, r *http.Request) {
-	_, room, ok := authorizeRoom(w, r)
-	if !ok {
-		return
-	}
+func (h *history) list(w http.ResponseWriter, _ *http.Request, _ user, room string) {
 	h.mu.Lock()
 	lines := append([]line{}, h.rooms[room]...)
 	h.mu.Unlock()
@@ -56,12 +48,23 @@ func (h *history) list(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(lines)
 }
 
-// authorizeRoom refuses a request unless its user may join the room that it names.
-func authorizeRoom(w http.ResponseWriter, r *http.Request) (u user, room string, ok bool) {
-	u, _ = signedIn(r)
-	room = r.URL.Query().Get("room")
-	if ok = slices.Contains(u.Rooms, room); !ok {
-		http.Error(w, "you are not a member of this room", http.StatusForbidden)
+// inRoom refuses a request unless its user may join the room that it names, and is not banned.
+func (b *backend) inRoom(handle func(w http.ResponseWriter, r *http.Request, u user, room string)) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		u, _ := signedIn(r)
+		room := r.URL.Query().Get("room")
+		allowed := slices.Contains(u.Rooms, room)
+		for ban, err := range b.cluster.Bans(r.Context(), u.ID) {
+			if err != nil {
+				http.Error(w, err.Error(), http.StatusBadGateway)
+				return
+			}
+			allowed = allowed && (int64(ban.Until) < time.Now().UnixMilli() || ban.Room != "" && ban.Room != room)
+		}
+		if !allowed {
+			http.Error(w, "you are not a member of this room", http.StatusForbidden)
+			return
+		}
+		handle(w, r, u, room)
 	}
-	return u, room, ok
 }

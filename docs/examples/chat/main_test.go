@@ -64,4 +64,6 @@ func TestTicketsOpenOnlyTheUsersRooms(t *testing.T) {
 	call("POST", origin+"/lines?user=Bob&room=private-ann", "", 403)
 	call("POST", origin+"/ticket?user=Eve", "", 401)
 	call("POST", origin+"/ban?user=Bob&owner=x", "", 403)
+	call("POST", origin+"/ban?user=Ann&owner=auth0%7C5f7c", "", 200)
+	call("GET", origin+"/lines?user=Bob&room=lobby", "", 403)
 }

@@ -88,7 +88,7 @@ async function send(conversation, body) {
       const line = { id: crypto.getRandomValues(new Uint32Array(2)).join('-'), text: body };
       const store = () => callBackend('lines', { room: room.name }, { method: 'POST', body: JSON.stringify(line) });
       await (stored = stored.then(store, store));
-      await room.send(line); // it comes back like everybody else's
+      room.send(line).catch(showError); // it comes back like everybody else's
     } else {
       const { id } = await me.send({ owner }, body);
       addMessage(conversation, { id, text: body, from: me.owner, sentAt: new Date() });
