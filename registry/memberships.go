@@ -18,6 +18,9 @@ type member struct{ ns, room, owner string }
 
 func memberOf(l *Lease) member { return member{l.NS, l.Spec.Service, l.Spec.Owner} }
 
+// isTab tells the memberships of a client from the instances of a service that merely share an owner.
+func isTab(l *Lease) bool { return l.Spec.Parent.SameOwner || writesOf(l).seq != 0 }
+
 // memberships records the order in which the devices of a person write their meta in a room.
 type memberships struct{ s *State }
 
@@ -50,7 +53,10 @@ func (m memberships) grant(c *Grant, epoch uint64) {
 		return
 	}
 	l := Lease{NS: c.NS, Spec: c.Spec, Epoch: epoch, GrantedAt: m.s.core.Wall}
-	others, _ := m.leasesOf(memberOf(&l), 0)
+	var others []Lease
+	if c.Written != nil || c.Spec.Parent.SameOwner {
+		others, _ = m.leasesOf(memberOf(&l), 0)
+	}
 	m.write(&l, metaWrites{}, others, c.Written, epoch)
 	if c.Spec = l.Spec; len(others) > 0 {
 		m.markChanged(&l)
@@ -65,10 +71,11 @@ func (m memberships) write(l *Lease, kept metaWrites, others []Lease, when *Writ
 		w.seq = when.Seq
 	}
 	for _, p := range l.Spec.Meta {
-		k := metaWrite{Pair: p, wall: when.timeOf(p.Key, now), revision: revision}
+		wall, restored := when.timeOf(p.Key, now)
+		k := metaWrite{Pair: p, wall: wall, revision: revision}
 		if i := slices.IndexFunc(kept.keys, func(old metaWrite) bool { return old.Key == p.Key }); i >= 0 {
 			k = kept.keys[i]
-		} else if ahead := latest[p.Key].wall; ahead > now { // the clock was set back
+		} else if ahead := latest[p.Key].wall; ahead > now && !restored { // the clock was set back
 			k.wall = ahead
 		}
 		w.keys = append(w.keys, k)
@@ -92,8 +99,14 @@ func (m memberships) patch(c *Patch, before, after *Lease) (visible bool) {
 		after.Spec.Meta = before.Spec.Meta
 		return !sameLease(before, after)
 	}
+	if when == nil && sameLease(before, after) {
+		return false
+	}
 	kept.keys = slices.DeleteFunc(kept.keys, func(k metaWrite) bool { return c.Meta != nil || c.Merge != nil && c.Merge.names(k.Key) })
-	others, complete := m.leasesOf(memberOf(before), before.Epoch)
+	others, complete := []Lease(nil), true
+	if when != nil || isTab(before) {
+		others, complete = m.leasesOf(memberOf(before), before.Epoch)
+	}
 	m.write(after, kept, others, when, m.s.core.Revision+1)
 
 	// A lease whose meta changes becomes the newest, so the others can keep what they show. That saves an event for each.
@@ -102,17 +115,12 @@ func (m memberships) patch(c *Patch, before, after *Lease) (visible bool) {
 	}
 	shown := *after
 	shown.Spec.Person.writes = before.Spec.Person.writes
-	visible = !sameLease(before, &shown) || !complete && when != nil ||
-		!maps.Equal(MergeMeta(append(others, *before)), MergeMeta(append(others, *after)))
-	if !visible && when == nil {
-		*after = *before
-	}
-	return visible
+	return !sameLease(before, &shown) || !complete || !maps.Equal(MergeMeta(append(others, *before)), MergeMeta(append(others, *after)))
 }
 
 // markChanged notes that the other leases of the same member may show outdated values.
 func (m memberships) markChanged(l *Lease) {
-	if m.covers(&l.Spec) && len(l.Spec.Meta) > 0 {
+	if m.covers(&l.Spec) && len(l.Spec.Meta) > 0 && isTab(l) {
 		m.s.entry.changedMembers = append(m.s.entry.changedMembers, memberOf(l))
 	}
 }

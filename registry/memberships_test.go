@@ -107,12 +107,15 @@ func TestMetaWritesCostAtMostOneEvent(t *testing.T) {
 		for i, step := range []struct {
 			id, value string
 			events    int
-		}{{"a", "a", 1}, {"a", "a", 0}, {"b", "1", 1}, {"b", "2", 1}, {"a", "3", 1}} {
+		}{{"a", "0", 1}, {"a", "0", 0}, {"b", "1", 1}, {"b", "2", 1}, {"a", "3", 1}} {
 			out := b.entry(&Patch{NS: "ns", ID: step.id, Epoch: epochs[step.id], Merge: &MetaMerge{Set: []Pair{{"x", step.value}}}, Person: &PersonPatch{Written: when}})
 			got := MergeMeta(b.r.List(Query{NS: "ns", Limit: 10}).Leases)
 			if len(out.Events) != step.events || !maps.Equal(got, map[string]string{"old": "b", "x": step.value}) {
 				t.Errorf("step %d with %v: %d events, and the meta %v", i, when, len(out.Events), got)
 			}
+		}
+		if out := b.entry(&Patch{NS: "ns", ID: "b", Epoch: epochs["b"], Merge: &MetaMerge{Set: []Pair{{"x", "2"}}}}); len(out.Events) > 0 {
+			t.Errorf("with %v an undated patch that changes nothing causes %v", when, out.Events)
 		}
 	}
 }

@@ -38,18 +38,18 @@ func (r *reader) written() *Written {
 	return &Written{Seq: r.Uvarint(), Keys: record.ReadList(&r.Reader, 2, key)}
 }
 
-// timeOf returns when a key was written, which is never after now. w may be nil.
-func (w *Written) timeOf(key string, now int64) int64 {
+// timeOf returns when a key was written, which is never after now, and whether an earlier lease had it. w may be nil.
+func (w *Written) timeOf(key string, now int64) (wall int64, restored bool) {
 	if w == nil {
-		return now
+		return now, false
 	}
 	switch i := slices.IndexFunc(w.Keys, func(k WrittenKey) bool { return k.Key == key }); {
 	case i < 0:
-		return now
+		return now, false
 	case w.Keys[i].MS > 0:
-		return min(w.Keys[i].MS, now)
+		return min(w.Keys[i].MS, now), true
 	default:
-		return now + w.Keys[i].MS
+		return now + w.Keys[i].MS, false
 	}
 }
 

@@ -86,6 +86,7 @@ func (r *room) remove(v *viewer) (last bool) {
 	delete(r.viewers, v)
 	delete(r.waiting, v)
 	if last = len(r.viewers)+len(r.waiting) == 0; last {
+		r.err = watch.ErrClosed
 		r.scheduled.Store(true)
 		r.events.Close()
 		r.timer.Stop()
@@ -155,6 +156,9 @@ func (r *room) nextRoster() (next *roster, upTo uint64, err error) {
 	}
 	delete(changes, "")
 	for owner := range changes {
+		if r.failed() {
+			return nil, 0, watch.ErrClosed
+		}
 		var leases []registry.Lease
 		r.visit(owner, func(l *registry.Lease) { leases = append(leases, *l) })
 		changes[owner] = merge(leases)
@@ -167,7 +171,7 @@ func (r *room) nextRoster() (next *roster, upTo uint64, err error) {
 
 // visit calls f with the leases of an owner in the room, or with all for "". It locks the replica for one page at a time.
 func (r *room) visit(owner string, f func(*registry.Lease)) {
-	for page := (registry.Page{More: true}); page.More; {
+	for page := (registry.Page{More: true}); page.More && !r.failed(); {
 		q := registry.Query{NS: r.ns, Service: r.service, Owner: owner, After: page.Next, Limit: wire.MaxLimit}
 		r.node.View(func(replica *registry.Replica, _ time.Duration) { page = replica.List(q) })
 		for i := range page.Leases {
