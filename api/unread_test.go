@@ -55,6 +55,7 @@ ws nack "id":"eve","ids":$uuids
 ws watch "prefix":"$prefix"
 ws watch "id":$ids
 ws watch "service":"eve","after":$empty
+ws missed "id":"$text"
 ws unwatch "watch":"$text"
 ws list "service":"eve","limit":1000
 ws lookup "ids":$ids

@@ -162,11 +162,10 @@ type MessageStatus struct {
 	Attempts uint32 `json:"attempts"`
 }
 
-// OpMissed is the op of a MissedMessages.
+// OpMissed is the op of a MissedMessages, and of the request for them.
 const OpMissed = "missed"
 
-// MissedMessages says that a mailbox has lost messages to a service. Only a session whose handshake
-// offered the subprotocol rollcall.missed gets it.
+// MissedMessages says that a mailbox has lost messages to a service. Only a session that has asked gets it.
 type MissedMessages struct {
 	Op       string `json:"op"`
 	NS       string `json:"ns,omitempty"`

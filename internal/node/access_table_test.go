@@ -100,6 +100,7 @@ var frameRows = []accessRow{
 	{"registrations", `"leases":[{"id":"{id}"}]`, holderRoles, ownID, 200},
 	{"lookup", `"ids":["{id}"]`, allRoles, inNamespace, 200},
 	{"list", `"service":"web"`, allRoles, inNamespace, 200},
+	{"missed", `"id":"none"`, allRoles, anyBinding, 400},
 	{"unwatch", `"watch":"none"`, allRoles, anyBinding, 400},
 }
 
@@ -174,6 +175,7 @@ var ticketFrameRows = []ticketRow{
 	{"list", `"owner":"bob"`, never, false, 0},
 	{"watch", `"service":"web"`, anyRoomClaim, false, 200},
 	{"watch", `"view":"owners","owner":"bob"`, "follow", false, 200},
+	{"missed", `"id":"none"`, noClaim, false, 400},
 	{"unwatch", `"watch":"none"`, noClaim, false, 400},
 }
 

@@ -98,7 +98,7 @@ func (f *ticketFixture) fill(text string) string {
 }
 
 func (r ticketRow) admits(c ticketColumn) bool {
-	inNamespace := c.ns == "shop" || r.request == "GET /v1/access" || r.request == "unwatch"
+	inNamespace := c.ns == "shop" || r.request == "GET /v1/access" || r.request == "unwatch" || r.request == "missed"
 	hasClaim := r.claims == noClaim || slices.ContainsFunc(strings.Fields(r.claims), func(claim string) bool { return strings.Contains(c.claims, claim) })
 	return inNamespace && hasClaim && (!r.ofAnn || c.owner == "ann")
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// ticketOps are the ops that a session with a ticket may send besides auth and unwatch. Each checks
+// ticketOps are the ops that a session with a ticket may send besides auth, missed and unwatch. Each checks
 // its members against the claims. A batch of heartbeats is left out, because it names no ids.
 var ticketOps = []string{
 	wire.OpRegister, wire.OpRegistrations, wire.OpJoin, wire.OpHeartbeat, wire.OpUpdate, wire.OpLeave,

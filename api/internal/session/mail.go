@@ -111,7 +111,7 @@ func (w *writer) readMailbox(lease *heldLease, limit int) (page registry.Message
 	id, status := lease.bell.ID(), w.server.Node.Status()
 	w.server.Node.View(func(r *registry.Replica, mono time.Duration) {
 		page = r.TimelyMessages(id.NS, id.ID, lease.pushedOffset, limit, ops.MailTime(r, mono, status))
-		if w.wantsMisses {
+		if w.wantsMisses.Load() {
 			misses = r.MailMisses(id.NS, id.ID, max(lease.epoch, lease.pushedMiss))
 		}
 	})

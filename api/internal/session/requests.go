@@ -28,9 +28,9 @@ type operation struct {
 	perform func(*session, context.Context, *call, *params.Members) (body any, then func(), err error)
 }
 
-// operations has the operations of a session by the op member of a frame. Three of them
+// operations has the operations of a session by the op member of a frame. Four of them
 // have no perform, because beginRequest handles them: a heartbeat needs no goroutine,
-// an unwatch may have the rid of its watch, and later frames must wait for an auth.
+// an unwatch may have the rid of its watch, and later frames must wait for an auth or a missed.
 var operations = map[string]operation{
 	wire.OpAuth:       {access.OpSession, nil},
 	wire.OpRegister:   {access.OpRegister, (*session).registerLease},
@@ -43,6 +43,7 @@ var operations = map[string]operation{
 	wire.OpNack:       {access.OpAcknowledge, (*session).nackMessages},
 	wire.OpWatch:      {access.OpWatch, (*session).openWatch},
 	wire.OpUnwatch:    {access.OpSession, nil}, // it names no namespace
+	wire.OpMissed:     {access.OpSession, nil},
 
 	wire.OpRegistrations: {access.OpRegister, (*session).registerLeases},
 	wire.OpJoin:          {access.OpRegister, (*session).joinRooms},
@@ -122,6 +123,13 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 			c.wakeWriter(wakeFrames) // a draining writer waits for the weight to be free
 			return
 		}
+	case wire.OpMissed:
+		err := cmp.Or(c.server.Access.CheckCaller(c.caller), f.Done())
+		if err == nil {
+			c.wantsMisses.Store(true)
+		}
+		c.sendAnswer(&q, emptyAnswer{}, err)
+		return
 	case wire.OpUnwatch: // is not charged, so that a client at its rate can still close watches
 		err := c.server.Access.CheckCaller(c.caller)
 		if err == nil {

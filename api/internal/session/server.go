@@ -9,7 +9,6 @@ import (
 	"errors"
 	"net"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -79,10 +78,6 @@ const (
 	headerVersion     = "Sec-WebSocket-Version"
 	socketVersion     = "13" // of RFC 6455, the only one
 )
-
-// offerMissed, as a further subprotocol in a handshake, asks for wire.MissedMessages. Older nodes
-// ignore it, whereas they refuse an unknown query parameter.
-const offerMissed = "rollcall.missed"
 
 // idleBuffer is the size in bytes of a session's read buffer while the client sends
 // little; see conns.Burst. The library replaces a buffer of 256 bytes or less.
@@ -189,7 +184,6 @@ func (s *Server) openSession(r *exchange.Request, protocol string) error {
 	c := newSession(s, format)
 	c.ws, c.conn, c.input = ws, ws.NetConn(), hijacker.input
 	c.requestID, c.caller = strings.Clone(r.Header.Get(wire.HeaderRequestID)), r.AuditedCaller()
-	c.wantsMisses = slices.Contains(websocket.Subprotocols(r.HTTP), offerMissed)
 	c.isGoSDK = r.HTTP.UserAgent() == goSDKUserAgent
 	c.choosesWaits = c.isGoSDK // older Go SDKs never ask to wait, and would mistake a wait for a slow link
 	s.startSession(c)

@@ -39,7 +39,7 @@ type session struct {
 	requestID string       // X-Request-Id of the handshake, for the log
 	isGoSDK   bool         // see recordRedelivery
 
-	wantsMisses bool // see wire.MissedMessages
+	wantsMisses atomic.Bool // see wire.MissedMessages
 
 	caller       access.Caller                 // the reader may set its token, before any request begins
 	admitted     atomic.Pointer[budget.Caller] // see payer; nil in the lobby

@@ -646,7 +646,7 @@ var Socket = class {
     this.#ns = ns;
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => this.#resolveEnded = resolve);
-    this.#ws = new WebSocket(url, ["rollcall.v1.json", "rollcall.missed"]);
+    this.#ws = new WebSocket(url, "rollcall.v1.json");
     this.#tick();
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
@@ -685,9 +685,9 @@ var Socket = class {
     for (const frame of held) if (!this.reason) this.#handle(frame);
   }
   /** Sends a request once. If the socket ends first, the error has the code `disconnected`. */
-  call(request, { silence = defaultSilence, accept } = {}) {
+  call(request, { silence = defaultSilence, maxWait = 0, accept } = {}) {
     const rid = ++this.#lastRID;
-    silence = Math.max(silence, silentTrips * this.roundTrip);
+    silence = Math.max(silence, silentTrips * this.roundTrip) + maxWait;
     let cancel;
     const expectFrame = (ms) => {
       const [received, due] = [this.#received, performance.now() + ms];
@@ -713,10 +713,6 @@ var Socket = class {
       cancel?.();
       this.#calls.delete(rid);
     });
-  }
-  /** Sends a heartbeat that the node may delay by up to maxWait ms, so that it shares a commit with others. */
-  callInBackground(request, maxWait, silence = defaultSilence) {
-    return this.callWithOptional("background", { ...request, background: true }, { silence: Math.max(silence, silentTrips * this.roundTrip) + maxWait });
   }
   /** Sends a request, but leaves out one field if the node does not know it. */
   async callWithOptional(field, request, options) {
@@ -809,7 +805,8 @@ var Socket = class {
   /** Deducts the time that a message may have spent in a buffer while the program did not run, and reports whether any is left. */
   #deductStall(mail) {
     const stalled = Math.max(this.#ticks[1] - this.#ticks[0], Date.now() - this.#ticks[1]);
-    return stalled < stall || mail.expires_in_ms === void 0 || (mail.expires_in_ms -= stalled) > 0;
+    const usual = globalThis.document?.hidden ? stall : tick;
+    return stalled < usual || mail.expires_in_ms === void 0 || (mail.expires_in_ms -= stalled - usual) > 0;
   }
   #handle(frame) {
     const call2 = (frame.op === "ok" || frame.op === "error") && this.#calls.get(frame.rid ?? 0);
@@ -1198,6 +1195,7 @@ var Session = class extends Emitter {
     if (urls.length > 1 && !eager) rememberNode(url);
     socket.keepAlive(ttl / 2, usual);
     if (admission.owner ?? owner) socket.maxSleep = Math.max(minSleep, this.longGap);
+    if (!eager && (admission.owner ?? owner)) socket.call({ op: "missed" }).catch(() => void 0);
     this.#announce();
     socket.release();
   }
@@ -1264,7 +1262,7 @@ var Lease = class extends Emitter {
   registered;
   /** @internal */
   inbox;
-  /** @internal Why the first registration is still being tried. */
+  /** @internal Why the registration is still being tried. */
   refusal;
   #session;
   #desired;
@@ -1381,10 +1379,10 @@ var Lease = class extends Emitter {
             }
           } else if (this.#epoch === 0) {
             if (!isOwnerFull(error) || !(this.#isMembership || this.#isDevice)) throw error;
-            session.emit("retry", this.refusal = error);
           } else if (hasCode(error, "quota_exceeded")) session.report(error);
           else throw error;
-          await session.pause(backoff(failures++, this.refusal && maxQuotaPause));
+          if (hasCode(error, "quota_exceeded")) session.emit("retry", this.refusal = error);
+          await session.pause(backoff(failures++, this.refusal && this.#epoch === 0 ? maxQuotaPause : void 0));
         }
       }
     } catch (error) {
@@ -1469,7 +1467,7 @@ var Lease = class extends Emitter {
     const silence = this.#parent ? void 0 : silenceFor(ttl_ms);
     const attempt = async (socket) => {
       const mayWait = socket === routineOn && !socket.lacks.has("background") && retries === 0;
-      const renewed = await (mayWait ? socket.callInBackground(request, maxWait, silence) : socket.call(request, { silence }));
+      const renewed = await socket.callWithOptional("background", { ...request, background: mayWait || void 0 }, { silence, maxWait: mayWait ? maxWait : 0 });
       this.#renewedOn = socket;
       return renewed;
     };
@@ -2451,6 +2449,7 @@ var Room = class extends Emitter {
 
 // src/send.ts
 var maxUnsettled = 1e5;
+var maxSerialTime = 2e3;
 var maxWindow = 1e3;
 var Outbox = class {
   /** Must be notified when the rooms may have been restored. */
@@ -2502,8 +2501,9 @@ var Outbox = class {
   }
   #transmit({ requests, responses, socket, window }) {
     if (!socket || socket.usable() && !this.#restored()) return;
-    for (const request of requests.slice(responses.length, !socket.lacks.has("after") ? window : 1)) {
-      const response = socket.call({ ...request, after: requests[responses.length - 1]?.id });
+    const chained = !socket.lacks.has("after");
+    for (const request of requests.slice(responses.length, chained || requests.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1)) {
+      const response = socket.call({ ...request, after: chained ? requests[responses.length - 1]?.id : void 0 });
       response.catch(() => void 0);
       responses.push(response);
     }
@@ -2573,7 +2573,9 @@ var Client = class extends Emitter {
     this.#settings = settings;
     this.#session = new Session({ ...settings, report: (error) => this.#report(error) });
     this.#watches = new Watches(this.#session);
-    this.#outbox = new Outbox(this.#session, () => [...this.#rooms.values()].every(({ membership }) => membership.lease.state !== "reconnecting"));
+    const isReturning = ({ state, refusal: refusal2 }) => state === "reconnecting" && !refusal2 && !this.#device?.refusal;
+    this.#outbox = new Outbox(this.#session, () => ![...this.#rooms.values()].some(({ membership }) => isReturning(membership.lease)));
+    this.#session.on("retry", () => this.#outbox.changed.notify());
     this.#session.on("change", () => this.#updateState());
     this.#session.on("push", (push) => push.op === "missed" && push.to === this.id && this.#noteLoss(push.service, push.revision));
   }

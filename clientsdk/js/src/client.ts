@@ -104,7 +104,9 @@ export class Client extends Emitter<ClientEvents> {
     this.#settings = settings;
     this.#session = new Session({ ...settings, report: (error) => this.#report(error) });
     this.#watches = new Watches(this.#session);
-    this.#outbox = new Outbox(this.#session, () => [...this.#rooms.values()].every(({ membership }) => membership.lease.state !== 'reconnecting'));
+    const isReturning = ({ state, refusal }: Lease) => state === 'reconnecting' && !refusal && !this.#device?.refusal;
+    this.#outbox = new Outbox(this.#session, () => ![...this.#rooms.values()].some(({ membership }) => isReturning(membership.lease)));
+    this.#session.on('retry', () => this.#outbox.changed.notify());
     this.#session.on('change', () => this.#updateState());
     this.#session.on('push', (push) => push.op === 'missed' && push.to === this.id && this.#noteLoss(push.service, push.revision));
   }

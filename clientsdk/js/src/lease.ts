@@ -50,7 +50,7 @@ export class Lease extends Emitter<LeaseEvents> {
   readonly registered: Promise<void>;
   /** @internal */
   readonly inbox: Inbox;
-  /** @internal Why the first registration is still being tried. */
+  /** @internal Why the registration is still being tried. */
   refusal: Error | undefined;
 
   #session: Session;
@@ -174,10 +174,10 @@ export class Lease extends Emitter<LeaseEvents> {
             }
           } else if (this.#epoch === 0) {
             if (!isOwnerFull(error) || !(this.#isMembership || this.#isDevice)) throw error;
-            session.emit('retry', (this.refusal = error));
           } else if (hasCode(error, 'quota_exceeded')) session.report(error);
           else throw error;
-          await session.pause(backoff(failures++, this.refusal && maxQuotaPause));
+          if (hasCode(error, 'quota_exceeded')) session.emit('retry', (this.refusal = error));
+          await session.pause(backoff(failures++, this.refusal && this.#epoch === 0 ? maxQuotaPause : undefined));
         }
       }
     } catch (error) {
@@ -271,7 +271,7 @@ export class Lease extends Emitter<LeaseEvents> {
     const silence = this.#parent ? undefined : silenceFor(ttl_ms);
     const attempt = async (socket: Socket) => {
       const mayWait = socket === routineOn && !socket.lacks.has('background') && retries === 0;
-      const renewed = await (mayWait ? socket.callInBackground<Grant>(request, maxWait, silence) : socket.call<Grant>(request, { silence }));
+      const renewed = await socket.callWithOptional<Grant>('background', { ...request, background: mayWait || undefined }, { silence, maxWait: mayWait ? maxWait : 0 });
       this.#renewedOn = socket;
       return renewed;
     };

@@ -32,6 +32,7 @@ interface Queue {
 }
 
 const maxUnsettled = 100_000;
+const maxSerialTime = 2000; // a cluster without `after` gets one message at a time, unless the burst would take longer
 const maxWindow = 1000; // a node stops reading a session with 1,024 requests in flight
 
 /**
@@ -93,8 +94,9 @@ export class Outbox {
 
   #transmit({ requests, responses, socket, window }: Queue): void {
     if (!socket || (socket.usable() && !this.#restored())) return;
-    for (const request of requests.slice(responses.length, !socket.lacks.has('after') ? window : 1)) {
-      const response = socket.call<Sent>({ ...request, after: requests[responses.length - 1]?.id });
+    const chained = !socket.lacks.has('after');
+    for (const request of requests.slice(responses.length, chained || requests.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1)) {
+      const response = socket.call<Sent>({ ...request, after: chained ? requests[responses.length - 1]?.id : undefined });
       response.catch(() => undefined); // it is read when its request is the first
       responses.push(response);
     }

@@ -322,6 +322,7 @@ export class Session extends Emitter<SessionEvents> {
     if (urls.length > 1 && !eager) rememberNode(url);
     socket.keepAlive(ttl / 2, usual);
     if (admission.owner ?? owner) socket.maxSleep = Math.max(minSleep, this.longGap);
+    if (!eager && (admission.owner ?? owner)) socket.call({ op: 'missed' }).catch(() => undefined); // an older node refuses it
     this.#announce();
     socket.release();
   }

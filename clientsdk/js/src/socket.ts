@@ -8,6 +8,8 @@ export type WebSocketConstructor = new (url: string, protocol: string) => object
 export interface CallOptions<T> {
   /** How long the node may stay silent before the socket counts as dead, in ms. A slow link extends it. */
   silence?: number;
+  /** For how much longer the node may delay a heartbeat, so that it shares a commit with others. */
+  maxWait?: number;
   /** Runs before any later frame is handled, which code after an `await` may not. */
   accept?: (response: T) => void;
 }
@@ -79,7 +81,7 @@ export class Socket {
     this.#ns = ns;
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
-    this.#ws = new (WebSocket as typeof globalThis.WebSocket)(url, ['rollcall.v1.json', 'rollcall.missed']);
+    this.#ws = new WebSocket(url, 'rollcall.v1.json') as WebSocket;
     this.#tick();
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
@@ -124,9 +126,9 @@ export class Socket {
   }
 
   /** Sends a request once. If the socket ends first, the error has the code `disconnected`. */
-  call<T>(request: Request, { silence = defaultSilence, accept }: CallOptions<T> = {}): Promise<T> {
+  call<T>(request: Request, { silence = defaultSilence, maxWait = 0, accept }: CallOptions<T> = {}): Promise<T> {
     const rid = ++this.#lastRID;
-    silence = Math.max(silence, silentTrips * this.roundTrip);
+    silence = Math.max(silence, silentTrips * this.roundTrip) + maxWait;
     let cancel: (() => void) | undefined;
     const expectFrame = (ms: number) => {
       const [received, due] = [this.#received, performance.now() + ms];
@@ -152,11 +154,6 @@ export class Socket {
       cancel?.();
       this.#calls.delete(rid);
     });
-  }
-
-  /** Sends a heartbeat that the node may delay by up to maxWait ms, so that it shares a commit with others. */
-  callInBackground<T>(request: Request, maxWait: number, silence = defaultSilence): Promise<T> {
-    return this.callWithOptional('background', { ...request, background: true }, { silence: Math.max(silence, silentTrips * this.roundTrip) + maxWait });
   }
 
   /** Sends a request, but leaves out one field if the node does not know it. */
@@ -260,7 +257,8 @@ export class Socket {
   /** Deducts the time that a message may have spent in a buffer while the program did not run, and reports whether any is left. */
   #deductStall(mail: Mail): boolean {
     const stalled = Math.max(this.#ticks[1] - this.#ticks[0], Date.now() - this.#ticks[1]);
-    return stalled < stall || mail.expires_in_ms === undefined || (mail.expires_in_ms -= stalled) > 0;
+    const usual = globalThis.document?.hidden ? stall : tick; // the timers of a hidden tab are late
+    return stalled < usual || mail.expires_in_ms === undefined || (mail.expires_in_ms -= stalled - usual) > 0;
   }
 
   #handle(frame: Frame): void {

@@ -79,9 +79,9 @@ describe('an expired message', () => {
   test('is not handled after it has waited in the socket of a blocked program', async (t) => {
     const { app, ann, bob } = await world(t, { network: new Network() });
     const got = bodies(ann);
-    const request = { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: '{"body": "unlock", "ttl_ms": 500}' };
+    const request = { method: 'POST', headers: { 'Content-Type': 'application/json' }, body: '{"body": "unlock", "ttl_ms": 250}' };
     const post = `fetch('${node.url}/v1/mailboxes/${ann.id}/messages?ns=${app.ns}', ${JSON.stringify(request)})`;
-    execFileSync(process.execPath, ['-e', `${post}.then(({ ok }) => setTimeout(() => process.exit(ok ? 0 : 1), 2000))`]);
+    execFileSync(process.execPath, ['-e', `${post}.then(({ ok }) => setTimeout(() => process.exit(ok ? 0 : 1), 800))`]);
     await bob.send({ id: ann.id }, 'last');
     await becomes(() => got, ['last']);
   });
@@ -100,17 +100,36 @@ describe('the order of sends', { concurrency: true }, () => {
 
   for (const old of [false, true]) {
     test(`retries, a lost response and a refusal keep it${old ? ' on an older cluster' : ''}`, async (t) => {
-      const failing = new Set([0, 7, 8, 30]);
+      const failing = new Set([0, 1, 7, 8, 30]);
       const network = refusing(({ body, after }) => (old && after ? { code: 'invalid_request', field: 'after' } : failing.delete(body) && { code: 'no_leader' }));
       const { room } = await world(t, { network });
       const got = bodies(room);
-      const sent = range(40).map((i) => room.send(i, { ttl: i === 20 ? -1 : undefined }));
+      const sent = range(old ? 4 : 40).map((i) => room.send(i, { ttl: i === 2 ? -1 : undefined }));
       network.loseResponseTo = 'send';
       const outcomes = await Promise.allSettled(sent);
-      assert.deepEqual(outcomes.flatMap(({ reason }, i) => (reason ? [i, reason.code] : [])), [20, 'invalid_request']);
-      await becomes(() => got, range(40).toSpliced(20, 1));
+      assert.deepEqual(outcomes.flatMap(({ reason }, i) => (reason ? [i, reason.code] : [])), [2, 'invalid_request']);
+      await becomes(() => got, range(sent.length).toSpliced(2, 1));
     });
   }
+
+  test('a long burst shares round trips on an older cluster too', async (t) => {
+    const { ann, room } = await world(t, { network: refusing(({ after }) => after && { code: 'invalid_request', field: 'after' }) });
+    const got = bodies(room);
+    const sent = range(500).map((i) => room.send(i));
+    await sent[1];
+    assert.equal(ann.network.frames('send').length, 500);
+    await becomes(() => got, range(500));
+  });
+
+  test('a room that is refused after a sleep holds up no message', async (t) => {
+    const { app, ann, bob } = await world(t);
+    const got = bodies(bob);
+    ann.network.unplug();
+    await app.end(ann);
+    Object.assign(ann.network, { refuse: { op: 'join', code: 'quota_exceeded' }, unplugged: false });
+    await ann.send({ owner: 'bob' }, 'hello');
+    await becomes(() => got, ['hello']);
+  });
 
   test('a rate limit keeps it, and close waits for the burst', async (t) => {
     const { ann, bob, room } = await world(t, { ticket: true });

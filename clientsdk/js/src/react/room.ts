@@ -36,6 +36,8 @@ export const outside: RoomState = {
   flag: () => undefined,
 };
 
+const dispatched = new WeakSet<Message>(); // all components get a message at once, so that none waits for another
+
 interface Store {
   /** With the latest change of options last. */
   rooms: Set<RoomHandle>;
@@ -92,7 +94,7 @@ export class RoomHandle {
   /** Applies the options. */
   sync(): void {
     const [room, own, all] = [this.#room, metaOf([this]), metaOf(this.#peers())];
-    for (const peer of this.#peers()) if (!room && peer.#initial?.meta !== JSON.stringify([...all])) peer.#initial?.cancel.abort();
+    for (const peer of this.#peers()) if (!room && peer.#initial && peer.#initial.meta !== JSON.stringify([...all])) peer.#initial.cancel.abort();
     if (!room || this.observe) return;
     // Without a listener, messages and the event wait.
     room[this.options?.onMessage ? 'on' : 'off']('message', this.#onMessage);
@@ -113,7 +115,7 @@ export class RoomHandle {
 
   async #stay(client: Client, signal: AbortSignal): Promise<void> {
     // One ticket serves all components. If the refresh fails, the join reports the refusal again.
-    if (this.#peers().find((peer) => codeOf(peer.state.error) === 'forbidden') === this) await client.refreshTicket().catch(() => undefined);
+    if (this.#peers().find((peer) => codeOf(peer.#state?.error) === 'forbidden') === this) await client.refreshTicket().catch(() => undefined);
     const meta = (this.#sent = metaOf(this.state.ready ? [] : [this]));
     const options = { people: this.people, signal };
     const room = await (this.observe ? client.observe(this.name, options) : client.join(this.name, meta.size > 0 ? Object.fromEntries(meta) : undefined, options));
@@ -134,7 +136,7 @@ export class RoomHandle {
     return [...this.store.rooms].filter(({ name, observe }) => name === this.name && observe === this.observe);
   }
 
-  #onMessage = (message: Message) => this.options?.onMessage?.(message);
+  #onMessage = (message: Message) => !dispatched.has(message) && dispatched.add(message) && Promise.all(this.#peers().map(({ options }) => options?.onMessage?.(message)));
   #onMissed = (missed: Missed) => this.options?.onMissed?.(missed);
   #send: Room['send'] = (body, options) => ([this, ...this.#peers()].map((peer) => peer.#room).find(Boolean) ?? outside).send(body, options);
   #flag: Room['flag'] = (name, ms) => {
@@ -144,7 +146,7 @@ export class RoomHandle {
   };
 
   #set(changes: Partial<RoomState>): void {
-    const isNew = changes.error && this.#peers().every((peer) => codeOf(changes.error) !== codeOf(peer.state.error));
+    const isNew = changes.error && this.#peers().every((peer) => codeOf(changes.error) !== codeOf(peer.#state?.error));
     this.#state = { ...this.state, ...changes };
     this.store.onRoomChange(isNew ? changes.error : undefined);
   }
