@@ -82,5 +82,9 @@ func (c *Deliver) apply(s *State) Result {
 }
 
 // IsCrowdAck reports whether many other mailboxes are about to acknowledge the same message as c, and no
-// further message waits for its reader.
-func (s *State) IsCrowdAck(c *Ack) bool { return s.mail.SharesOnlyMessage(c.NS, c.ID) }
+// further message waits for its reader. Only a lease that leaves on close counts, as a browser's does:
+// a gateway may wait for each ack before it sends the next.
+func (s *State) IsCrowdAck(c *Ack) bool {
+	slot, alive := s.leases.FindID(c.NS, c.ID)
+	return alive && s.mail.SharesOnlyMessage(c.NS, c.ID) && s.leases.At(slot).Ties().OnClose.Leaves
+}

@@ -122,7 +122,7 @@ func TestMailboxRecordsLostRoomMessages(t *testing.T) {
 func TestOnlyAcksThatHoldNothingUpWaitForTheCrowd(t *testing.T) {
 	b := newStrictMail(t, MailLimits{})
 	for i := range 100 {
-		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 10_000, Spec: Spec{Service: "room"}})
+		b.entry(&Grant{NS: "ns", ID: fmt.Sprint(i), TTL: 10_000, Spec: Spec{Service: "room", OnClose: OnClose{Leaves: i == 0}}})
 	}
 	for i, step := range []struct {
 		command Command
@@ -134,7 +134,7 @@ func TestOnlyAcksThatHoldNothingUpWaitForTheCrowd(t *testing.T) {
 		{&Ack{NS: "ns", ID: "0", Messages: messageIDs(2)}, false},
 		{&Send{NS: "ns", ID: "0", TTL: 60_000}, false},
 	} {
-		if b.expect(OK, step.command); b.r.IsCrowdAck(&Ack{NS: "ns", ID: "0"}) != step.want {
+		if b.expect(OK, step.command); b.r.IsCrowdAck(&Ack{NS: "ns", ID: "0"}) != step.want || b.r.IsCrowdAck(&Ack{NS: "ns", ID: "1"}) {
 			t.Errorf("step %d: want %v", i, step.want)
 		}
 	}

@@ -69,7 +69,11 @@ func measure(b *testing.B, binary string, spread time.Duration) {
 	for b.Loop() {
 		send()
 	}
-	cpuAfter, writtenAfter := usage(b, c)
+	cpuAfter, _ := usage(b, c)
+	if !testing.Short() {
+		time.Sleep(12 * time.Second) // for the postponed flush
+	}
+	_, writtenAfter := usage(b, c)
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric((cpuAfter-cpu)/float64(b.N), "CPU-ms/op")
 	b.ReportMetric((writtenAfter-written)/1e6/float64(b.N), "MB-written/op")
@@ -86,7 +90,7 @@ func join(b *testing.B, addr, id string, delay time.Duration, responses chan<- s
 	request := func(format string, args ...any) {
 		_ = ws.WriteMessage(websocket.TextMessage, fmt.Appendf(nil, format, args...)) // shows as a missing response
 	}
-	request(`{"op":"join","rid":1,"id":%q,"owner":%[1]q,"ttl_ms":600000,"rooms":[{"service":"lobby","suffix":".1"}]}`, id)
+	request(`{"op":"join","rid":1,"id":%q,"owner":%[1]q,"ttl_ms":600000,"leave_on_close_ms":3000,"rooms":[{"service":"lobby","suffix":".1"}]}`, id)
 	reader.Go(func() {
 		for frame := new(wire.PushedMessage); ws.ReadJSON(frame) == nil; {
 			if frame.Op != wire.OpMessage {
