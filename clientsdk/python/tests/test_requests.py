@@ -108,3 +108,9 @@ def test_retry_does_not_prolong_a_message(proxy, proxied, api):
     proxy.once("POST", lambda exchange: (time.sleep(0.5), exchange.drop()))
     proxied.send("a", 1, ttl=60)
     assert api("mailboxes/a/messages")["messages"][0]["expires_in_ms"] <= 59_501
+
+
+def test_send_fails_when_its_ttl_is_over(proxy, proxied):
+    proxy.once("POST", lambda exchange: (time.sleep(0.5), exchange.drop()))
+    with pytest.raises(rollcall.UnavailableError):
+        proxied.send("a", 1, ttl=0.2)

@@ -1,6 +1,7 @@
 package mail
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -102,8 +103,14 @@ func (c *waitingCommand) cancelMessage(cmd *cobra.Command, r *command.Client, ar
 	if err != nil {
 		return err
 	}
-	if done.State == "acked" {
-		return fmt.Errorf("it is too late to cancel %s: a device has acknowledged it", done.ID)
+	switch {
+	case done.State == "acked":
+		return errors.Join(c.Printf(cmd.OutOrStdout(), body, "Copies canceled on other devices: %d.\n", done.Deleted),
+			fmt.Errorf("it is too late to cancel %s: a device has acknowledged it", done.ID))
+	case done.Deleted == 0:
+		return c.Printf(cmd.OutOrStdout(), body, "%s was no longer waiting: it had expired, failed or been canceled.\n", done.ID)
+	case done.Deleted > 1:
+		return c.Printf(cmd.OutOrStdout(), body, "%s is canceled, but a device that is online may have fetched it already.\n", done.ID)
 	}
 	return c.Printf(cmd.OutOrStdout(), body, "%s is canceled.\n", done.ID)
 }

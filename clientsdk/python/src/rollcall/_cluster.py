@@ -147,7 +147,11 @@ class Cluster:
         tries = refusals = position = 0
         try:
             while now() < deadline:
-                if now() >= due:
+                if tries and request.ttl and now() >= began + request.ttl:  # a further try would be too late
+                    if not running:
+                        break
+                    due = deadline
+                elif now() >= due:
                     if tries:
                         self._skip(position)
                         request = replace(request, background=0)
