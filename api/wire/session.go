@@ -59,6 +59,8 @@ type PushedMessage struct {
 	NS      string  `json:"ns,omitempty"` // empty for DefaultNS
 	To      string  `json:"to"`
 	Message Message `json:"message"`
+	// SessionMS is the age of the session when the frame was sent. It tells a client how late the frame is.
+	SessionMS int64 `json:"session_ms"`
 }
 
 // LostLease says that a lease of the session has ended. It is not sent when the session

@@ -164,15 +164,29 @@ func (s *Service) NackMessages(ctx context.Context, ns, id string, fence uint64,
 // which is only known roughly.
 const ShortestWait = 5 * time.Millisecond
 
-// MailTime estimates the cluster time for a reader of messages. A replica that lags, or whose process was
-// paused, believes that it is earlier. The wall clock says by how much, but counts only up to the
-// replica's staleness, because it may be wrong.
-func MailTime(r *registry.Replica, mono time.Duration, status backend.Status) uint64 {
-	lag := time.Now().UnixMilli() - r.WallNow(mono)
+// PendingMessages reads a page of a mailbox, without the messages whose time is over.
+//
+// A replica that lags, or whose process was paused, believes that it is earlier. The wall clock says by how
+// much, but counts only up to the replica's staleness, because it may be wrong. Cluster time may also have stood
+// still for lack of a leader. So such a replica reports no gap for an overdue message, and ends the page before it.
+func PendingMessages(r *registry.Replica, mono time.Duration, status backend.Status, box registry.Identity, after uint64, limit int) registry.MessagePage {
+	now, lag := r.ClusterNow(mono), time.Now().UnixMilli()-r.WallNow(mono)
 	if status.StalenessKnown {
+		if status.Staleness <= usualStaleness {
+			return r.TimelyMessages(box.NS, box.ID, after, limit, now)
+		}
 		lag = min(lag, (status.Staleness - usualStaleness).Milliseconds())
 	}
-	return r.ClusterNow(mono) + uint64(max(0, lag))
+	now += uint64(max(0, lag))
+	page := r.TimelyMessages(box.NS, box.ID, after, limit, now)
+	for i, m := range r.Messages(box.NS, box.ID, after, limit, now).Messages {
+		if i == len(page.Messages) || page.Messages[i].ID != m.ID {
+			certain := r.Messages(box.NS, box.ID, after, i, now)
+			certain.Messages, certain.DueMS = page.Messages[:i], uint64(usualStaleness.Milliseconds())
+			return certain
+		}
+	}
+	return page
 }
 
 // usualStaleness is a few pulses. Below it the wall clock has no effect on messages.

@@ -140,11 +140,12 @@ type PushedMessage wire.PushedMessage
 func (p PushedMessage) InCBOR() (any, error) {
 	message, err := messageInCBOR(&p.Message)
 	return struct {
-		Op      string      `json:"op"`
-		NS      string      `json:"ns,omitempty"`
-		To      string      `json:"to"`
-		Message cborMessage `json:"message"`
-	}{p.Op, p.NS, p.To, message}, err
+		Op        string      `json:"op"`
+		NS        string      `json:"ns,omitempty"`
+		To        string      `json:"to"`
+		SessionMS int64       `json:"session_ms"`
+		Message   cborMessage `json:"message"`
+	}{p.Op, p.NS, p.To, p.SessionMS, message}, err
 }
 
 var _ = [...]codec.CBORForm{MailPage{}, DeadPage{}, PushedMessage{}}

@@ -175,11 +175,10 @@ func (s *Mail) viewMail(r *exchange.Request, q *mailQuery) (page registry.Messag
 	r.Reading.Viewed = false // the answer has the revision of the last view
 	status := s.Node.Status()
 	r.View(func(replica *registry.Replica, mono time.Duration) {
-		now := ops.MailTime(replica, mono, status)
 		beyond = q.after > replica.LastOffset(q.box.NS, q.box.ID)
-		page = replica.TimelyMessages(q.box.NS, q.box.ID, q.after, q.limit, now)
+		page = ops.PendingMessages(replica, mono, status, q.box, q.after, q.limit)
 		if fit := countFitting(page.Messages); fit < len(page.Messages) {
-			page = replica.TimelyMessages(q.box.NS, q.box.ID, q.after, fit, now)
+			page = ops.PendingMessages(replica, mono, status, q.box, q.after, fit)
 		}
 	})
 	return page, beyond

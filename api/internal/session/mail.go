@@ -110,7 +110,7 @@ func (w *writer) pushMailbox(b []byte, lease *heldLease) (_ []byte, count int, a
 func (w *writer) readMailbox(lease *heldLease, limit int) (page registry.MessagePage, misses []registry.MailMiss) {
 	id, status := lease.bell.ID(), w.server.Node.Status()
 	w.server.Node.View(func(r *registry.Replica, mono time.Duration) {
-		page = r.TimelyMessages(id.NS, id.ID, lease.pushedOffset, limit, ops.MailTime(r, mono, status))
+		page = ops.PendingMessages(r, mono, status, id, lease.pushedOffset, limit)
 		if w.wantsMisses.Load() {
 			misses = r.MailMisses(id.NS, id.ID, max(lease.epoch, lease.pushedMiss))
 		}
@@ -159,7 +159,7 @@ func (w *writer) pushMessage(b []byte, lease *heldLease, m *registry.Message) ([
 	if !found {
 		return b, 0
 	}
-	pushed := render.PushedMessage{Op: wire.OpMessage, To: id.ID, Message: message}
+	pushed := render.PushedMessage{Op: wire.OpMessage, To: id.ID, Message: message, SessionMS: time.Since(w.openedAt).Milliseconds()}
 	if id.NS != wire.DefaultNS {
 		pushed.NS = id.NS
 	}

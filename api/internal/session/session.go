@@ -37,7 +37,8 @@ type session struct {
 	conn      net.Conn
 	format    *frameFormat // the encoding that the subprotocol names
 	requestID string       // X-Request-Id of the handshake, for the log
-	isGoSDK   bool         // see recordRedelivery
+	openedAt  time.Time
+	isGoSDK   bool // see recordRedelivery
 
 	wantsMisses atomic.Bool // see wire.MissedMessages
 
@@ -138,7 +139,7 @@ const (
 
 // newSession returns a session, whose caller sets the connection.
 func newSession(s *Server, format *frameFormat) *session {
-	c := &session{server: s, format: format}
+	c := &session{server: s, format: format, openedAt: time.Now()}
 	c.weightFreed.L, c.leases.session, c.writer.session = &c.mu, c, c
 	c.open, c.endOpen = context.WithCancel(context.Background())
 	c.wakeups.Store(writerRuns) // until writer.start

@@ -597,7 +597,7 @@ function rememberNode(url) {
 // src/socket.ts
 var defaultSilence = 8e3;
 var stall = 1500;
-var tick = 500;
+var jitter = 500;
 var catchUp = 100;
 var silentTrips = 3;
 var samples = 4;
@@ -618,8 +618,6 @@ var Socket = class {
   onOpen;
   /** When the last frame arrived. */
   heardAt = Date.now();
-  /** The socket is dropped when the program has not run for so many ms. Its buffered frames are history by then, and it may be dead. */
-  maxSleep = Infinity;
   /** The fields and views that the node has refused, as older versions do. */
   lacks = /* @__PURE__ */ new Set();
   #ws;
@@ -637,8 +635,12 @@ var Socket = class {
   #openedAt = 0;
   #held;
   #trips = [];
-  #ticks = [Date.now(), Date.now()];
-  // the last two, since a late timer may run before the frames that waited
+  #asleepAt = Infinity;
+  // unless a timer runs before
+  #beganAt = 0;
+  // when session_ms was 0, by this machine's clock
+  #askedAt = 0;
+  // when the request of the last response was sent
   #cancelTick;
   #cancelProbe;
   constructor(WebSocket, url, ns, onPush) {
@@ -647,9 +649,9 @@ var Socket = class {
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => this.#resolveEnded = resolve);
     this.#ws = new WebSocket(url, "rollcall.v1.json");
-    this.#tick();
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
+      this.#beganAt = Date.now();
       for (const text of this.#unsent ?? []) this.#ws.send(text);
       this.#unsent = void 0;
       this.onOpen?.();
@@ -757,13 +759,14 @@ var Socket = class {
       this.keepAlive(interval, silence);
     });
   }
-  #tick() {
-    if (!this.usable()) return;
-    this.#ticks = [this.#ticks[1], Date.now()];
-    this.#cancelTick = after(tick, () => this.#tick());
+  /** Drops the socket when the program has not run for ms, which may be Infinity. Its buffered frames are history by then, and it may be dead. */
+  dropAfterSleep(ms) {
+    this.#cancelTick?.();
+    this.#asleepAt = Date.now() + ms;
+    if (ms < Infinity) this.#cancelTick = after(ms / 4, () => this.usable() && this.dropAfterSleep(ms));
   }
   usable() {
-    if (Date.now() - this.#ticks[1] > this.maxSleep) this.drop("the client has slept");
+    if (Date.now() > this.#asleepAt) this.drop("the client has slept");
     return !this.reason;
   }
   /** Abandons the socket without ending any lease. */
@@ -802,17 +805,18 @@ var Socket = class {
     if (this.#held && !("rid" in frame && (frame.rid ?? 1) === 1)) this.#held.push(frame);
     else this.#handle(frame);
   }
-  /** Deducts the time that a message may have spent in a buffer while the program did not run, and reports whether any is left. */
-  #deductStall(mail) {
-    const stalled = Math.max(this.#ticks[1] - this.#ticks[0], Date.now() - this.#ticks[1]);
-    const usual = globalThis.document?.hidden ? stall : tick;
-    return stalled < usual || mail.expires_in_ms === void 0 || (mail.expires_in_ms -= stalled - usual) > 0;
+  /** Deducts the time that a message has spent in the network and in buffers, and reports whether any is left. */
+  #deductDelay(mail, sessionMS = 0) {
+    const sentAt = Math.min(Math.max(this.#beganAt + sessionMS, this.#askedAt), Date.now());
+    this.#beganAt = sentAt - sessionMS;
+    return Date.now() - sentAt < jitter || mail.expires_in_ms === void 0 || (mail.expires_in_ms -= Date.now() - sentAt) > 0;
   }
   #handle(frame) {
     const call2 = (frame.op === "ok" || frame.op === "error") && this.#calls.get(frame.rid ?? 0);
     if (call2) {
       const trip = performance.now() - Math.max(call2.sentAt, this.#openedAt) - (frame.op === "ok" && frame.waited_ms || 0);
       this.#trips = [...this.#trips, Math.max(0, Math.round(trip))].slice(-samples);
+      this.#askedAt = Date.now() - (performance.now() - call2.sentAt);
     }
     switch (frame.op) {
       case "ok":
@@ -831,8 +835,8 @@ var Socket = class {
         this.drop("the node is shutting down");
         break;
       case "message":
-        if (this.#deductStall(frame.message)) this.#onPush(frame);
-        else this.drop("the client has slept");
+        if (this.#deductDelay(frame.message, frame.session_ms)) this.#onPush(frame);
+        else this.drop("a message has expired on its way");
         break;
       case "missed":
       case "lost":
@@ -1078,7 +1082,7 @@ var Session = class extends Emitter {
   }
   /** Keeps the socket for a farewell, although the program may have been blocked for long. */
   stayAwake() {
-    if (this.#socket) this.#socket.maxSleep = Infinity;
+    this.#socket?.dropAfterSleep(Infinity);
   }
   /** Moves to the next node. */
   failOver(why) {
@@ -1194,7 +1198,7 @@ var Session = class extends Emitter {
     this.#socket = socket;
     if (urls.length > 1 && !eager) rememberNode(url);
     socket.keepAlive(ttl / 2, usual);
-    if (admission.owner ?? owner) socket.maxSleep = Math.max(minSleep, this.longGap);
+    if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap));
     if (!eager && (admission.owner ?? owner)) socket.call({ op: "missed" }).catch(() => void 0);
     this.#announce();
     socket.release();

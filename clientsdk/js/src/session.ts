@@ -191,7 +191,7 @@ export class Session extends Emitter<SessionEvents> {
 
   /** Keeps the socket for a farewell, although the program may have been blocked for long. */
   stayAwake(): void {
-    if (this.#socket) this.#socket.maxSleep = Infinity;
+    this.#socket?.dropAfterSleep(Infinity);
   }
 
   /** Moves to the next node. */
@@ -321,7 +321,7 @@ export class Session extends Emitter<SessionEvents> {
     this.#socket = socket;
     if (urls.length > 1 && !eager) rememberNode(url);
     socket.keepAlive(ttl / 2, usual);
-    if (admission.owner ?? owner) socket.maxSleep = Math.max(minSleep, this.longGap);
+    if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap));
     if (!eager && (admission.owner ?? owner)) socket.call({ op: 'missed' }).catch(() => undefined); // an older node refuses it
     this.#announce();
     socket.release();

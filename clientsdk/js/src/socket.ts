@@ -28,7 +28,7 @@ interface Stream {
 
 const defaultSilence = 8000; // a node responds within 5 s, if only with a problem
 const stall = 1500; // a timer that is this late was blocked, and so were the frames
-const tick = 500; // between the checks that the program is running
+const jitter = 500; // a message that is less late counts as on time
 const catchUp = 100; // for those frames
 const silentTrips = 3; // round trips that a node may always stay silent
 const samples = 4; // of the round trip
@@ -53,8 +53,6 @@ export class Socket {
   onOpen: (() => void) | undefined;
   /** When the last frame arrived. */
   heardAt = Date.now();
-  /** The socket is dropped when the program has not run for so many ms. Its buffered frames are history by then, and it may be dead. */
-  maxSleep = Infinity;
   /** The fields and views that the node has refused, as older versions do. */
   readonly lacks = new Set<string>();
 
@@ -72,7 +70,9 @@ export class Socket {
   #openedAt = 0;
   #held: Frame[] | undefined;
   #trips: number[] = [];
-  #ticks: [number, number] = [Date.now(), Date.now()]; // the last two, since a late timer may run before the frames that waited
+  #asleepAt = Infinity; // unless a timer runs before
+  #beganAt = 0; // when session_ms was 0, by this machine's clock
+  #askedAt = 0; // when the request of the last response was sent
   #cancelTick: (() => void) | undefined;
   #cancelProbe: (() => void) | undefined;
 
@@ -82,9 +82,9 @@ export class Socket {
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
     this.#ws = new WebSocket(url, 'rollcall.v1.json') as WebSocket;
-    this.#tick();
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
+      this.#beganAt = Date.now();
       for (const text of this.#unsent ?? []) this.#ws.send(text);
       this.#unsent = undefined;
       this.onOpen?.();
@@ -203,14 +203,15 @@ export class Socket {
     });
   }
 
-  #tick(): void {
-    if (!this.usable()) return;
-    this.#ticks = [this.#ticks[1], Date.now()];
-    this.#cancelTick = after(tick, () => this.#tick());
+  /** Drops the socket when the program has not run for ms, which may be Infinity. Its buffered frames are history by then, and it may be dead. */
+  dropAfterSleep(ms: number): void {
+    this.#cancelTick?.();
+    this.#asleepAt = Date.now() + ms;
+    if (ms < Infinity) this.#cancelTick = after(ms / 4, () => this.usable() && this.dropAfterSleep(ms));
   }
 
   usable(): boolean {
-    if (Date.now() - this.#ticks[1] > this.maxSleep) this.drop('the client has slept');
+    if (Date.now() > this.#asleepAt) this.drop('the client has slept');
     return !this.reason;
   }
 
@@ -254,11 +255,11 @@ export class Socket {
     else this.#handle(frame);
   }
 
-  /** Deducts the time that a message may have spent in a buffer while the program did not run, and reports whether any is left. */
-  #deductStall(mail: Mail): boolean {
-    const stalled = Math.max(this.#ticks[1] - this.#ticks[0], Date.now() - this.#ticks[1]);
-    const usual = globalThis.document?.hidden ? stall : tick; // the timers of a hidden tab are late
-    return stalled < usual || mail.expires_in_ms === undefined || (mail.expires_in_ms -= stalled - usual) > 0;
+  /** Deducts the time that a message has spent in the network and in buffers, and reports whether any is left. */
+  #deductDelay(mail: Mail, sessionMS = 0): boolean {
+    const sentAt = Math.min(Math.max(this.#beganAt + sessionMS, this.#askedAt), Date.now()); // the bounds correct a clock that drifts
+    this.#beganAt = sentAt - sessionMS;
+    return Date.now() - sentAt < jitter || mail.expires_in_ms === undefined || (mail.expires_in_ms -= Date.now() - sentAt) > 0;
   }
 
   #handle(frame: Frame): void {
@@ -266,6 +267,7 @@ export class Socket {
     if (call) {
       const trip = performance.now() - Math.max(call.sentAt, this.#openedAt) - ((frame.op === 'ok' && frame.waited_ms) || 0);
       this.#trips = [...this.#trips, Math.max(0, Math.round(trip))].slice(-samples);
+      this.#askedAt = Date.now() - (performance.now() - call.sentAt);
     }
     switch (frame.op) {
       case 'ok':
@@ -284,8 +286,8 @@ export class Socket {
         this.drop('the node is shutting down');
         break;
       case 'message':
-        if (this.#deductStall(frame.message)) this.#onPush(frame);
-        else this.drop('the client has slept'); // the next socket gets the message if it is still pending
+        if (this.#deductDelay(frame.message, frame.session_ms)) this.#onPush(frame);
+        else this.drop('a message has expired on its way'); // the next socket gets the message if it is still pending
         break;
       case 'missed':
       case 'lost':

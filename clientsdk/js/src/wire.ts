@@ -173,7 +173,7 @@ export interface Request {
 }
 
 export type Push =
-  | { op: 'message'; to: string; message: Mail }
+  | { op: 'message'; to: string; message: Mail; session_ms?: number }
   | { op: 'missed'; to: string; service?: string; revision: number }
   | { op: 'lost'; id: string; epoch: number; certificate: EndRecord | null };
 

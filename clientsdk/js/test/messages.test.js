@@ -76,6 +76,16 @@ describe('an expired message', () => {
     await becomes(() => [got, missed], [[], ['joined', 'dropped']]);
   });
 
+  test('is not handled after the link has held it up', async (t) => {
+    const { ann, bob, expired } = await world(t, { network: new Network() });
+    const [got, { socket }] = [bodies(ann), ann.network];
+    socket.pause();
+    await expired(await bob.send({ id: ann.id }, 'unlock', { ttl: 500 }));
+    await Promise.all([bob.send({ id: ann.id }, 'last'), sleep(1000)]);
+    socket.resume();
+    await becomes(() => got, ['last']);
+  });
+
   test('is not handled after it has waited in the socket of a blocked program', async (t) => {
     const { app, ann, bob } = await world(t, { network: new Network() });
     const got = bodies(ann);
