@@ -99,7 +99,7 @@ func (m memberships) patch(c *Patch, before, after *Lease) (visible bool) {
 		after.Spec.Meta = before.Spec.Meta
 		return !sameLease(before, after)
 	}
-	if when == nil && sameLease(before, after) {
+	if when == nil && !isTab(before) && sameLease(before, after) {
 		return false
 	}
 	kept.keys = slices.DeleteFunc(kept.keys, func(k metaWrite) bool { return c.Meta != nil || c.Merge != nil && c.Merge.names(k.Key) })
@@ -115,7 +115,12 @@ func (m memberships) patch(c *Patch, before, after *Lease) (visible bool) {
 	}
 	shown := *after
 	shown.Spec.Person.writes = before.Spec.Person.writes
-	return !sameLease(before, &shown) || !complete || !maps.Equal(MergeMeta(append(others, *before)), MergeMeta(append(others, *after)))
+	visible = !sameLease(before, &shown) || !complete && when != nil ||
+		!maps.Equal(MergeMeta(append(others, *before)), MergeMeta(append(others, *after)))
+	if !visible && when == nil {
+		*after = *before
+	}
+	return visible
 }
 
 // markChanged notes that the other leases of the same member may show outdated values.

@@ -114,8 +114,8 @@ func TestMetaWritesCostAtMostOneEvent(t *testing.T) {
 				t.Errorf("step %d with %v: %d events, and the meta %v", i, when, len(out.Events), got)
 			}
 		}
-		if out := b.entry(&Patch{NS: "ns", ID: "b", Epoch: epochs["b"], Merge: &MetaMerge{Set: []Pair{{"x", "2"}}}}); len(out.Events) > 0 {
-			t.Errorf("with %v an undated patch that changes nothing causes %v", when, out.Events)
+		if out := b.entry(&Patch{NS: "ns", ID: "b", Epoch: epochs["b"], Merge: &MetaMerge{Set: []Pair{{"x", "2"}}}}); (len(out.Events) > 0) != (when != nil) {
+			t.Errorf("only a tab can win by repeating its value, but with %v that causes %v", when, out.Events)
 		}
 	}
 }
