@@ -44,16 +44,17 @@ func TestTicketCannotSendStrictMessages(t *testing.T) {
 
 func TestStaleNodeDeliversNoOverdueMessage(t *testing.T) {
 	testTickets(t, api.AccessOpen, api.Config{}, func(t *testing.T, s *ticketServer) {
-		s.mail("a", `{"body":1,"ttl_ms":1000}`)
-		s.mail("a", `{"body":2,"ttl_ms":60000}`)
+		s.mail("a", `{"body":1,"ttl_ms":60000}`)
+		s.mail("a", `{"body":2,"ttl_ms":1000}`)
+		s.mail("a", `{"body":3,"ttl_ms":60000}`)
 		s.node.Mu.Lock()
 		s.node.ApplyLocked(registry.Entry{Wall: time.Now().UnixMilli() - 2000})
 		s.node.Mu.Unlock()
-		if page := s.read(boxOfA + "/messages"); offsets(page) != "1 2" || page.Messages[0].ExpiresInMS != 1000 {
+		if page := s.read(boxOfA + "/messages"); offsets(page) != "1 2 3" || page.Messages[1].ExpiresInMS != 1000 {
 			t.Errorf("a current node whose wall clock is ahead delivered %+v", page)
 		}
 		s.node.becomes(api.Status{Leader: "n2", Staleness: 3 * time.Second, StalenessKnown: true})
-		if page := s.read(boxOfA + "/messages"); offsets(page) != "2" || page.Messages[0].ExpiresInMS != 58_000 || page.Gap == nil {
+		if page := s.read(boxOfA + "/messages"); offsets(page) != "1" || page.Messages[0].ExpiresInMS != 58_000 || page.Gap != nil {
 			t.Errorf("a stale node delivered %+v", page)
 		}
 	})

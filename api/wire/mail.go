@@ -163,9 +163,6 @@ type MessageStatus struct {
 	Attempts uint32 `json:"attempts"`
 }
 
-// OpMissed is the op of a MissedMessages, and of the request for them.
-const OpMissed = "missed"
-
 // MissedMessages says that a mailbox has lost messages to a service. Only a session that has asked gets it.
 type MissedMessages struct {
 	Op       string `json:"op"`

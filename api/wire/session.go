@@ -22,7 +22,8 @@ const (
 	OpRegistrations = "registrations"
 	OpLookup        = "lookup"
 	OpList          = "list"
-	OpJoin          = "join" // registers a device and its memberships of rooms
+	OpJoin          = "join"   // registers a device and its memberships of rooms
+	OpMissed        = "missed" // asks for MissedMessages, which have this op too
 )
 
 // Values of "op" in the frames that a server sends. OpOK and OpError answer a request; the

@@ -179,7 +179,7 @@ func PendingMessages(r *registry.Replica, mono time.Duration, status backend.Sta
 	}
 	now += uint64(max(0, lag))
 	page := r.TimelyMessages(box.NS, box.ID, after, limit, now)
-	for i, m := range r.Messages(box.NS, box.ID, after, limit, now).Messages {
+	for i, m := range r.Messages(box.NS, box.ID, after, limit+1, now).Messages {
 		if i == len(page.Messages) || page.Messages[i].ID != m.ID {
 			certain := r.Messages(box.NS, box.ID, after, i, now)
 			certain.Messages, certain.DueMS = page.Messages[:i], uint64(usualStaleness.Milliseconds())

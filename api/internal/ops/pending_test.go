@@ -17,7 +17,7 @@ func TestStaleReplicaNeitherDeliversNorSkipsAnOverdueMessage(t *testing.T) {
 	}
 	r.Apply(registry.Position{Index: 1, Term: 1}, entry, 0)
 	for staleness, want := range map[time.Duration]int{0: 3, time.Second: 3, time.Minute: 1} {
-		page := PendingMessages(r, 0, backend.Status{StalenessKnown: true, Staleness: staleness}, box, 0, 10)
+		page := PendingMessages(r, 0, backend.Status{StalenessKnown: true, Staleness: staleness}, box, 0, want)
 		if len(page.Messages) != want || page.Gap != nil || page.Next != page.Messages[want-1].Offset || (page.DueMS > 0) != (want < 3) {
 			t.Errorf("at a staleness of %v: %+v", staleness, page)
 		}

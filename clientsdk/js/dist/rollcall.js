@@ -835,7 +835,7 @@ var Socket = class {
         this.drop("the node is shutting down");
         break;
       case "message":
-        if (this.#deductDelay(frame.message, frame.session_ms)) this.#onPush(frame);
+        if (this.#deductDelay(frame.message, frame.session_ms) || frame.message.service) this.#onPush(frame);
         else this.drop("a message has expired on its way");
         break;
       case "missed":

@@ -286,8 +286,8 @@ export class Socket {
         this.drop('the node is shutting down');
         break;
       case 'message':
-        if (this.#deductDelay(frame.message, frame.session_ms)) this.#onPush(frame);
-        else this.drop('a message has expired on its way'); // the next socket gets the message if it is still pending
+        if (this.#deductDelay(frame.message, frame.session_ms) || frame.message.service) this.#onPush(frame);
+        else this.drop('a message has expired on its way'); // the next socket gets the message if it is still pending; a room reports it as missed
         break;
       case 'missed':
       case 'lost':

@@ -86,6 +86,16 @@ describe('an expired message', () => {
     await becomes(() => got, ['last']);
   });
 
+  test('of a room costs no reconnect', async (t) => {
+    const { ann, bob, room, expired } = await world(t, { network: new Network() });
+    const got = bodies(room);
+    ann.network.socket.pause();
+    await expired(await bob.send({ room: 'lobby' }, 'brief', { ttl: 500 }));
+    await Promise.all([bob.send({ room: 'lobby' }, 'last'), sleep(1000)]);
+    ann.network.socket.resume();
+    await becomes(() => [got, ann.states], [['last'], []]);
+  });
+
   test('is not handled after it has waited in the socket of a blocked program', async (t) => {
     const { app, ann, bob } = await world(t, { network: new Network() });
     const got = bodies(ann);

@@ -111,6 +111,7 @@ def test_retry_does_not_prolong_a_message(proxy, proxied, api):
 
 
 def test_send_fails_when_its_ttl_is_over(proxy, proxied):
-    proxy.once("POST", lambda exchange: (time.sleep(0.5), exchange.drop()))
+    began = time.monotonic()
+    proxy.faults["POST"] = lambda e: e.drop() if time.monotonic() < began + 3 else e.respond(201, {"id": "late"})
     with pytest.raises(rollcall.UnavailableError):
         proxied.send("a", 1, ttl=0.2)

@@ -78,7 +78,8 @@ async def send(
     route = {"id": "mailboxes", "owner": "owners", "service": "services"}[kind]
     message = given({"id": id or str(uuid.uuid4()), "from": sender, "ttl_ms": millis(ttl), "strict": strict or None})
     message |= {"body_b64": base64.b64encode(body).decode()} if isinstance(body, bytes | bytearray) else {"body": body}
-    request = Request("POST", f"{route}/{escape(to)}/messages", "id", body=message, ttl=ttl)
+    hedge = min(Request.hedge, ttl / 3) if ttl else Request.hedge  # the next node must get its turn in time
+    request = Request("POST", f"{route}/{escape(to)}/messages", "id", body=message, hedge=hedge, ttl=ttl)
     return str((await cluster.call(request))["id"])
 
 
