@@ -36,6 +36,7 @@ func TestALeaderThatNobodyReachesGivesWay(t *testing.T) {
 			}
 			sleep(100 * time.Millisecond)
 		}
+		sleep(100 * time.Millisecond) // until the third node has heard of the new leader, it forwards to the deaf one
 		for _, r := range c.nodes {
 			c.mustRequest(r, "PUT", "/v1/leases/"+r.name, wire.Registration{}, 201)
 		}
