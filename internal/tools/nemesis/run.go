@@ -354,6 +354,9 @@ func (r *testRun) compareMail(ctx context.Context, b *mailbox, revision uint64) 
 			r.ledger.addFinding(stuck, "%s on %s: %v", b.id, node, err)
 			return
 		}
+		for j := range page.Messages {
+			page.Messages[j].ExpiresInMS = 0 // it depends on the time of the read
+		}
 		text, err := json.Marshal(page)
 		switch {
 		case err != nil:
