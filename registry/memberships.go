@@ -18,7 +18,7 @@ type member struct{ ns, room, owner string }
 
 func memberOf(l *Lease) member { return member{l.NS, l.Spec.Service, l.Spec.Owner} }
 
-// isTab tells the memberships of a client from the instances of a service that merely share an owner.
+// isTab reports whether a lease is a client's membership of a room, rather than a service's instance that has an owner.
 func isTab(l *Lease) bool { return l.Spec.Parent.SameOwner || writesOf(l).seq != 0 }
 
 // memberships records the order in which the devices of a person write their meta in a room.
@@ -28,7 +28,8 @@ func (m memberships) covers(spec *Spec) bool {
 	return spec.Owner != "" && spec.Service != "" && m.s.core.Rules >= MetaOrderRules
 }
 
-// leasesOf returns the leases of a member, except a live epoch or 0. complete is false if there are too many.
+// leasesOf returns the leases of a member, without the one whose epoch is except; 0 leaves out none.
+// complete is false if the member has more than maxSiblings.
 func (m memberships) leasesOf(who member, except uint64) (found []Lease, complete bool) {
 	s := m.s
 	group, exists := s.leases.FindGroup(who.ns, who.room)
@@ -63,7 +64,7 @@ func (m memberships) grant(c *Grant, epoch uint64) {
 	}
 }
 
-// write records as written all keys of a lease's meta that kept does not have.
+// write stores the time of each key in a lease's meta. The keys in kept retain their times, and the others get new ones.
 func (m memberships) write(l *Lease, kept metaWrites, others []Lease, when *Written, revision uint64) {
 	now, latest := m.s.core.Wall, latestOf(others)
 	w := metaWrites{seq: kept.seq, wall: now}

@@ -14,7 +14,7 @@ type NewMessage struct {
 	BodyB64 *string         `json:"body_b64,omitempty"` // any bytes, base64
 	TTLMS   int64           `json:"ttl_ms,omitempty"`   // 1 ms to 30 days; 0 means 24 h
 	Strict  bool            `json:"strict,omitempty"`   // later messages wait until this one is acknowledged, expired or dead
-	After   string          `json:"after,omitempty"`    // the id of a message that the recipient must have got before
+	After   string          `json:"after,omitempty"`    // the id of an earlier message to the same recipient, which the cluster must have stored
 }
 
 // Sent is the answer to a request that sends or requeues a message.

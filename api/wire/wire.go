@@ -133,7 +133,7 @@ type Grant struct {
 	Pending          int    `json:"pending"`
 	ReplacedEpoch    uint64 `json:"replaced_epoch,omitempty"`
 	LockState        string `json:"lock_state,omitempty"` // LockHeld or LockWaiting, if the registration named a lock
-	WrittenMS        int64  `json:"written_ms,omitempty"` // the Unix time from which the ages in its member written count, if it had one
+	WrittenMS        int64  `json:"written_ms,omitempty"` // if the request had "written": the Unix time from which its ages count
 }
 
 // Heartbeat is the body of POST /v1/leases/{id}/heartbeat.

@@ -250,8 +250,8 @@ func (e *Engine) Expect(x wire.Expectation, current State) {
 	e.touch(s)
 }
 
-// Tracks reports whether an id is declared or has an open incident. Only such an id is judged while its
-// lease has an owner.
+// Tracks reports whether an id is declared or has an open incident. The engine gets the changes of a lease
+// with an owner only for such an id.
 func (e *Engine) Tracks(ns, id string) bool {
 	s := e.subjects[key{ns, wire.SubjectInstance, id}]
 	return s != nil && (s.expected != nil || s.incident != nil)

@@ -166,7 +166,7 @@ const ShortestWait = 5 * time.Millisecond
 
 // PendingMessages reads a page of a mailbox, without the messages whose time is over.
 //
-// A replica that lags, or whose process was paused, believes that it is earlier. The wall clock says by how
+// A replica that lags, or whose process was paused, underestimates the cluster time. The wall clock says by how
 // much, but counts only up to the replica's staleness, because it may be wrong. Cluster time may also have stood
 // still for lack of a leader. So such a replica reports no gap for an overdue message, and ends the page before it.
 func PendingMessages(r *registry.Replica, mono time.Duration, status backend.Status, box registry.Identity, after uint64, limit int) registry.MessagePage {
@@ -182,7 +182,7 @@ func PendingMessages(r *registry.Replica, mono time.Duration, status backend.Sta
 	for i, m := range r.Messages(box.NS, box.ID, after, limit+1, now).Messages {
 		if i == len(page.Messages) || page.Messages[i].ID != m.ID {
 			certain := r.Messages(box.NS, box.ID, after, i, now)
-			certain.Messages, certain.DueMS = page.Messages[:i], uint64(usualStaleness.Milliseconds())
+			certain.DueMS = uint64(usualStaleness.Milliseconds())
 			return certain
 		}
 	}

@@ -55,13 +55,13 @@ func (f *Members) Patch(ns, id string) *registry.Patch {
 	p.Port = optional(f.port())
 	p.Tags = optional(f.tags("tags"))
 	p.Meta = optional(f.meta())
+	p.Person = f.person()
 	if p.Check = f.check(); p.Check != nil && p.State != nil {
 		f.Fail(Check, "state is also given: want one of them")
 	}
 	if p.Merge = f.metaMerge(); p.Merge != nil && p.Meta != nil {
 		f.Fail("merge_meta", "meta is also given: want one of them")
 	}
-	p.Person = f.person()
 	return p
 }
 

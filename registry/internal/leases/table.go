@@ -184,7 +184,7 @@ func (t *Table) Rewrite(slot uint32, to *Update) {
 	t.markChanged(l)
 }
 
-// Repack changes only Person.Writes, which no reader sees. The lease and its group keep their revisions.
+// Repack changes only Person.Writes, which no response shows. The lease and its group keep their revisions.
 func (t *Table) Repack(slot uint32, to *Content) {
 	l := t.At(slot)
 	t.core.Sum -= t.digest(l)
