@@ -242,7 +242,7 @@ func (k *keeper) acquireLease(ctx context.Context) error {
 	k.newRequest()
 	var asked time.Duration // the pause that a node has asked for
 	for n := 0; ; n++ {
-		if err := k.wait(ctx, &k.request.operation, max(k.pace.registerPause(n), asked)); err != nil {
+		if err := k.wait(ctx, &k.request.operation, max(k.lease.lock.joinPause(k.pace.registerPause(n)), asked)); err != nil {
 			return err
 		}
 		if k.request.answered {
@@ -330,7 +330,7 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	c.limit = k.client.config.RequestTimeout
 	c.patience = min(k.pace.registerTry(), c.limit)
 	body, lock := reg.toWire(), &k.lease.lock
-	body.Lock, body.LockLimit, body.LockTry = lock.name, lock.limit, lock.try
+	body.Lock, body.LockLimit, body.LockTry = lock.key, lock.limit, lock.try
 	body.Continues = k.continues
 	if k.lease.currentHold().epoch == 0 {
 		body.Choice = k.lease.choice.toWire(k.client.clock)

@@ -31,7 +31,8 @@ const leadReleaseTimeout = 2 * time.Second
 
 // Lead waits for the lock of that name, calls run while it holds the lock, and then releases
 // it. Callers get the lock in the order of their arrival. epoch is a fencing token: it is greater
-// than the epochs of all earlier holders.
+// than the epochs of all earlier holders. A name is any text of up to 255 bytes without control
+// characters.
 //
 // The context of run ends with ctx, and when the lock is lost: see [Lock.Context]. run must then
 // return within the stop margin, which is a quarter of the TTL by default.

@@ -4,10 +4,11 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"regexp"
+	"maps"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
 
 // LockOption changes how a lock is acquired and held.
@@ -54,6 +55,7 @@ func LockMinHold(d time.Duration) LockOption { return func(r *lockRequest) { r.m
 // lockRequest says for which lock a lease contends. The zero value is for none.
 type lockRequest struct {
 	name   string
+	key    string // of name, for the cluster
 	try    bool
 	limit  int
 	margin time.Duration
@@ -68,18 +70,20 @@ type lockRequest struct {
 func (r *lockRequest) expectsHangs() bool { return r.health != nil || r.maxHold > 0 }
 
 func newLockRequest(name string, try bool, options []LockOption) lockRequest {
-	r := lockRequest{name: name, try: try, reg: Registration{SingleEpoch: true}}
+	r := lockRequest{name: name, key: lockname.Key(name), try: try, reg: Registration{SingleEpoch: true}}
 	for _, option := range options {
 		option(&r)
+	}
+	if r.key != name {
+		r.reg.Meta = maps.Collect(maps.All(r.reg.Meta)) // a copy that is never nil
+		r.reg.Meta[lockname.MetaKey] = name
 	}
 	return r
 }
 
-var lockName = regexp.MustCompile(fmt.Sprintf(`^[A-Za-z0-9._~:@+|='#-]{1,%d}$`, wire.MaxLockName))
-
 func checkLockName(name string) error {
-	if !lockName.MatchString(name) || name == "." || name == ".." {
-		return invalidField("lock", fmt.Sprintf("lock name %.100q: want [A-Za-z0-9._~:@+|='#-]{1,%d}, but not . or ..", name, wire.MaxLockName))
+	if err := lockname.Check(name); err != nil {
+		return invalidField("lock", err.Error())
 	}
 	return nil
 }

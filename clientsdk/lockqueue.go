@@ -30,6 +30,15 @@ func (k *keeper) beforeStop(d time.Duration) time.Duration {
 	return d
 }
 
+// joinPause shortens the pause between the registrations of TryAcquire. Its caller's deadline is
+// usually seconds away, and must not pass in a pause while the cluster is already back.
+func (r *lockRequest) joinPause(d time.Duration) time.Duration {
+	if r.try {
+		return min(d, backoff.HalfJitter(time.Second))
+	}
+	return d
+}
+
 // hostLabel is the part of a contender's id that tells people which machine it runs on. It keeps
 // the end of a long name, which is where the names of pods differ.
 var hostLabel = sync.OnceValue(func() string {
@@ -50,7 +59,7 @@ func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, err
 	defer stop()
 	err := cmp.Or(c.checkLockNamespace(), checkLockName(r.name), r.checkMargin(r.reg.TTL), r.checkHolds(), context.Cause(ctx))
 	for err == nil {
-		r.reg.ID = r.name + ":" + hostLabel() + "-" + strings.ToLower(rand.Text()[:10])
+		r.reg.ID = r.key + ":" + hostLabel() + "-" + strings.ToLower(rand.Text()[:10])
 		w := lockWaiter{lease: c.start(context.WithoutCancel(ctx), r.reg, r)}
 		if err = w.wait(ctx); err == nil {
 			holder.Store(newLock(parent, w.lease))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
 
 // LockState returns who holds a lock, and the first 100 who wait for it.
@@ -20,7 +21,7 @@ func (c *Client) readLock(ctx context.Context, name string, query url.Values, ho
 	if err := checkLockName(name); err != nil {
 		return nil, err
 	}
-	return readJSON[wire.Lock](ctx, c, wire.PathLocks+"/"+url.PathEscape(name), query, how)
+	return readJSON[wire.Lock](ctx, c, wire.PathLocks+"/"+url.PathEscape(lockname.Key(name)), query, how)
 }
 
 // WatchLock delivers the state of a lock, and then the newest state after each change. It skips

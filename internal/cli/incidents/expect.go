@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
@@ -34,6 +35,8 @@ func newExpectation(kind, name string) wire.Expectation {
 		x.Subject.Kind = wire.SubjectInstance
 	case wire.SubjectService:
 		x.Min = 1
+	case wire.SubjectLock:
+		x.Subject.Name = lockname.Key(name)
 	}
 	return x
 }

@@ -2,7 +2,6 @@ package query
 
 import (
 	"bytes"
-	"errors"
 	"io"
 	"maps"
 	"net/url"
@@ -16,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
 
 // locksCommand is rollcall locks.
@@ -53,11 +53,11 @@ func (c *locksCommand) run(cmd *cobra.Command, r *command.Client, args []string)
 	case c.watch && len(c.Query()) > 0:
 		return exit.Usagef("--watch excludes --consistency, --min-revision and --max-stale")
 	}
-	// A watch begins with this request, too, so that it fails if the cluster is unreachable.
-	body, header, err := r.Call(cmd.Context(), command.Request{Path: wire.PathLocks + "/" + url.PathEscape(args[0]), Query: c.Query()})
-	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Field == "id" { // the node calls that part of any path an id
-		return exit.Usagef("lock name%s", strings.TrimPrefix(p.Detail, "id"))
+	if err := lockname.Check(args[0]); err != nil {
+		return exit.Usagef("%v", err)
 	}
+	// A watch begins with this request, too, so that it fails if the cluster is unreachable.
+	body, header, err := r.Call(cmd.Context(), command.Request{Path: wire.PathLocks + "/" + url.PathEscape(lockname.Key(args[0])), Query: c.Query()})
 	if err != nil {
 		return err
 	}
@@ -69,7 +69,7 @@ func (c *locksCommand) run(cmd *cobra.Command, r *command.Client, args []string)
 	if err != nil {
 		return err
 	}
-	return c.Print(cmd.OutOrStdout(), body, lockPrinter(lock))
+	return c.Print(cmd.OutOrStdout(), body, lockPrinter(args[0], lock))
 }
 
 func (c *locksCommand) list(cmd *cobra.Command, r *command.Client) error {
@@ -109,7 +109,7 @@ func (c *locksCommand) follow(cmd *cobra.Command, r *command.Client, name string
 			return err
 		}
 		var text bytes.Buffer
-		if err := c.Print(&text, lock, lockPrinter(lock)); err != nil {
+		if err := c.Print(&text, lock, lockPrinter(name, lock)); err != nil {
 			return err
 		}
 		if err := live.showText(text.Bytes()); err != nil {
@@ -120,10 +120,10 @@ func (c *locksCommand) follow(cmd *cobra.Command, r *command.Client, name string
 }
 
 // lockPrinter prints times rather than ages, because a watch redraws only after a change.
-func lockPrinter(lock *wire.Lock) func(w io.Writer, wide bool) error {
+func lockPrinter(name string, lock *wire.Lock) func(w io.Writer, wide bool) error {
 	return func(w io.Writer, wide bool) error {
 		if len(lock.Holders)+len(lock.Blocked)+lock.Waiting == 0 {
-			text := lock.Name + " is free"
+			text := name + " is free"
 			if lock.NS != wire.DefaultNS {
 				text += " in namespace " + lock.NS
 			}

@@ -1,0 +1,43 @@
+// Package lockname maps the name of a lock, which is free text, to the key under which a cluster
+// knows the lock. The Python and JavaScript clients compute the same keys. The mapping must never
+// change: two clients that disagree on a key would both hold the lock.
+package lockname
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"regexp"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// MetaKey is where a contender's meta has the name of its lock, if that differs from the key.
+const MetaKey = "lock_name"
+
+const (
+	maxName = 255
+	maxKey  = 90
+)
+
+var notInKey = regexp.MustCompile(`[^A-Za-z0-9._~:@+|='#-]+`)
+
+// Check returns an error if name cannot be the name of a lock.
+func Check(name string) error {
+	if name == "" || len(name) > maxName || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
+		return fmt.Errorf("lock name %.100q: want 1 to %d bytes of UTF-8 without control characters", name, maxName)
+	}
+	return nil
+}
+
+// Key returns the key of a name. A name that fits into an id is its own key. A name that fails
+// Check is returned unchanged too, and the cluster refuses it.
+func Key(name string) string {
+	readable := notInKey.ReplaceAllLiteralString(name, "_")
+	if readable == name && len(name) <= maxKey && name != "." && name != ".." || Check(name) != nil {
+		return name
+	}
+	sum := sha256.Sum256([]byte(name))
+	suffix := fmt.Sprintf("~%x", sum[:8])
+	return readable[:min(len(readable), maxKey-len(suffix))] + suffix
+}
