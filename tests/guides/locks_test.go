@@ -8,6 +8,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync/atomic"
+	"testing"
 )
 
 // scheduler logs its epoch while it works, as the functions of testdata/app.* do.
@@ -124,6 +125,21 @@ func refuseSecondRun(s *site) {
 	s.start(migrate)
 	s.awaitTurns(2)
 	s.run("(! " + migrate + ") 2>&1 | grep 'held'")
+}
+
+func TestGuidesCronLineRunsOnceWhileTheNodeRestarts(t *testing.T) {
+	t.Parallel()
+	s := newSite(t, false)
+	s.write("report", "#!/bin/sh\necho working $ROLLCALL_EPOCH")
+	node := s.cluster.Nodes[0]
+	node.Stop(timeout)
+	for range 3 {
+		s.start("sh -c '" + s.code("locks", "sh", "--min-hold") + " & trap \"kill $!\" TERM; wait $!; echo exit $?'")
+	}
+	s.await("test $(grep -c refused log) = 3")
+	check(t, node.Start())
+	s.await("test $(grep -c 'exit 75' log) = 2")
+	s.awaitTurns(1)
 }
 
 func replaceHungLeader(s *site) {

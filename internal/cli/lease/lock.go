@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
 
 // lockCommand is rollcall lock.
@@ -78,7 +79,7 @@ Unless CMD exits with 0 or was asked to stop, the lease ends as failed, with the
 	c.Connection.AddFlags(cmd)
 	f := cmd.Flags()
 	f.DurationVar(&c.ttl, "ttl", 0, "time after which the lock of a silent holder becomes free (default: the cluster's, "+wire.DefaultTTL.String()+" unless configured)")
-	f.DurationVar(&c.wait, "wait", 0, "give up after this long; 0 tries once (default: wait forever)")
+	f.DurationVar(&c.wait, "wait", 0, "give up after this long; 0 gives up if the lock is in use, but outlasts the restart of a node (default: wait forever)")
 	f.DurationVar(&c.grace, "grace", 0, graceUsage)
 	f.DurationVar(&c.minHold, "min-hold", 0, "keep the lock until this long after it was acquired, even if CMD ends sooner")
 	f.DurationVar(&c.maxHold, "max-hold", 0, "stop CMD this long after the lock was acquired (default: never)")
@@ -159,7 +160,7 @@ func (c *lockCommand) explainRefusal(err error) error {
 	case p.Field == "margin":
 		return exit.Usagef("--grace: %s; lower it, or raise --ttl", p.Detail)
 	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the ids"):
-		return fmt.Errorf("%w; for this lock, create a token with --id '%s:*'", err, c.name)
+		return fmt.Errorf("%w; for this lock, create a token with --id %s", err, command.ShellWord(lockname.Key(c.name)+":*"))
 	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the namespaces") && !strings.Contains(p.Detail, "--ns"):
 		return fmt.Errorf("%w, or name a namespace of this token with --ns", err)
 	}
@@ -221,14 +222,8 @@ func (c *lockCommand) acquire(ctx context.Context, r *clientsdk.Client) (*client
 	}
 	waiting, cancel := c.within(ctx, c.wait)
 	defer cancel()
-	trying, cancel := c.within(ctx, max(c.wait, c.Timeout*time.Duration(len(c.Addr)))) // each endpoint gets its chance
+	trying, cancel := c.within(ctx, c.outageTimeout())
 	defer cancel()
-	if !c.forever && c.wait == 0 { // TryAcquire would retry until its deadline; a read gives up after a few tries
-		_, err := r.LockState(trying, c.name, clientsdk.Leader)
-		if clientsdk.CodeOf(err) == wire.CodeNoLeader || clientsdk.IsUnreachable(err) {
-			return nil, fmt.Errorf("%s was not acquired: %w", c.name, err)
-		}
-	}
 	lock, err := r.TryAcquire(trying, c.name, options...)
 	if !errors.Is(err, clientsdk.ErrLocked) {
 		return lock, err
@@ -261,6 +256,13 @@ func (c *lockCommand) acquire(ctx context.Context, r *clientsdk.Client) (*client
 		return nil, fmt.Errorf("%s was not acquired within %v: %w", c.name, c.wait, err)
 	}
 	return nil, c.skip("%s was not acquired within %v: %s", c.name, c.wait, state)
+}
+
+// outageTimeout is how long the first attempt retries while the cluster is unavailable. Each
+// endpoint gets its chance. A cron job gets up to half of its minimum hold: if another machine has
+// run the job meanwhile, it still holds the lock then.
+func (c *lockCommand) outageTimeout() time.Duration {
+	return max(c.Timeout*time.Duration(len(c.Addr)), cmp.Or(c.wait, min(c.minHold/2, time.Minute)))
 }
 
 // skip returns the error for a lock that is in use. With --quiet it is only an exit code.
