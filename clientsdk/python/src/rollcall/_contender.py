@@ -12,6 +12,7 @@ from ._cluster import Cluster, Request, check_seconds
 from ._engine import first, now
 from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, failure_of, log
 from ._keeper import LEAVE_WAIT, Health, Keeper, keepers
+from ._lockname import lock_key
 
 MIN_JOIN_WAIT = 2.0  # a shorter wait for the lock still leaves this long to reach the cluster
 
@@ -22,6 +23,7 @@ class Contender(Keeper):
     After `wait` seconds the call raises LockedError. Up to `limit` callers hold the lock at once.
     The lock is lost `stop_margin` before its lease can expire, and after `max_hold`. While `health` raises,
     returns False or hangs, it is not renewed. A release waits until it has been held for `min_hold`.
+    An exception in the `with` block opens an incident, unless `report_errors` is false.
     """
 
     background_share = 0
@@ -40,17 +42,19 @@ class Contender(Keeper):
         health: Health | None = None,
         max_hold: float | None = None,
         min_hold: float = 0,
+        report_errors: bool = True,
     ) -> None:
-        if not re.fullmatch(r"[A-Za-z0-9._~:@+|='#-]+", name):
-            raise ValueError(f"lock name {name!r}: want letters, digits and ._~:@+|='#-")
+        self._lock_key, self._report_errors = lock_key(name), report_errors
+        if self._lock_key != name:
+            meta = {**(meta or {}), "lock_name": name}
         check_seconds(stop_margin, max_hold, min_hold)
         self.name, self._limit, self._margin = name, limit, stop_margin
         self._min_hold, self._max_hold = min_hold, math.inf if max_hold is None else max_hold
         if not (limit >= 1 and self._max_hold > 0 and 0 <= min_hold <= self._max_hold):
             raise ValueError("limit and max_hold must be positive, and min_hold from 0 to max_hold")
         super().__init__(cluster, self._new_id(), address=address, ttl=ttl, meta=meta, health=health, wait=wait)
-        self.body |= {"lock": name, "lock_limit": limit, "lock_try": wait == 0 or None}
-        self._lock = (name, cluster.namespace, {endpoint.name for endpoint in cluster.endpoints})
+        self.body |= {"lock": self._lock_key, "lock_limit": limit, "lock_try": wait == 0 or None}
+        self._lock = (self._lock_key, cluster.namespace, {endpoint.name for endpoint in cluster.endpoints})
         self._has_turn = False
         self._acquired = math.inf
         if ttl:
@@ -58,7 +62,7 @@ class Contender(Keeper):
 
     def _new_id(self) -> str:
         host = re.sub(r"\..*|[^A-Za-z0-9_-]", "", socket.gethostname())[-26:].lstrip("-")
-        return f"{self.name}:{host or 'host'}-{os.urandom(5).hex()}"
+        return f"{self._lock_key}:{host or 'host'}-{os.urandom(5).hex()}"
 
     @property
     def margin(self) -> float:
@@ -95,10 +99,12 @@ class Contender(Keeper):
             self.id, self._has_turn = self._new_id(), False
         return not self.admitted
 
-    async def start(self) -> None:
+    def prepare(self) -> None:
         own = (k for k in keepers if k.caller is self.caller and k.admitted and not k.leaving and not k.inherited())
         if self.wait and sum(isinstance(k, Contender) and k._lock == self._lock for k in own) >= self._limit:
             raise RuntimeError(f"this thread or task has not released lock {self.name}, so it would wait for itself")
+
+    async def start(self) -> None:
         await super().start()
         self._acquired = now()
 
@@ -166,7 +172,8 @@ class Contender(Keeper):
 
     async def exit(self, raised: BaseException | None) -> None:
         lost = self.error if self.over() and not self.leaving and not self.inherited() else None
-        await self._hand_on(failure_of(raised), interrupted=raised is not None and not isinstance(raised, Exception))
+        failure = failure_of(raised) if self._report_errors else None
+        await self._hand_on(failure, interrupted=raised is not None and not isinstance(raised, Exception))
         if lost and raised is None:
             raise lost
 

@@ -17,6 +17,8 @@ import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from ._servers import before_uwsgi_fork
+
 T = TypeVar("T")
 Coro = Coroutine[Any, Any, T]
 
@@ -48,6 +50,7 @@ class _Selector(_BaseSelector):
     def __init__(self) -> None:
         super().__init__()
         self.busy = threading.RLock()  # held by the loop's thread, except while it waits
+        self.idle = False  # the loop waits, and has nothing to run
         self._turns = 0
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
@@ -55,10 +58,20 @@ class _Selector(_BaseSelector):
         if self._turns % POLL_EVERY:
             return []
         self.busy.release()
+        self.idle = timeout != 0
         try:
             return super().select(timeout and min(timeout, 0.5))  # this timeout stands still during a suspend
         finally:
+            self.idle = False
             self.busy.acquire()
+
+    def await_idle(self) -> None:
+        """Let the loop's thread finish its turn, so that it does not want the GIL during a fork without hooks."""
+        for _ in range(100):
+            was_idle = self.idle
+            time.sleep(0.01)
+            if was_idle and self.idle:
+                return
 
 
 class _Loop(asyncio.SelectorEventLoop):
@@ -70,6 +83,7 @@ class Engine:
     """The loop and what runs on it. Other threads use only `submit`."""
 
     def __init__(self) -> None:
+        self.pid = os.getpid()
         self.selector = _Selector()
         self.loop = _Loop(self.selector)
         self.slots: weakref.WeakValueDictionary[Hashable, asyncio.Semaphore] = weakref.WeakValueDictionary()
@@ -142,13 +156,23 @@ _inherited: list[Engine] = []  # never collected, so that a child runs no cleanu
 def engine() -> Engine:
     """Return the engine of this process, which starts at its first use."""
     global _current
-    if _current is None:
+    if _current is None or _current.pid != os.getpid():  # uWSGI forks without calling `_in_child`
         with _starting:
-            if _current is None:
+            if _current is None or _current.pid != os.getpid():
+                _disown()
                 started = Engine()
                 started.thread.start()
                 _current = started
     return _current
+
+
+def _disown() -> None:
+    """Set aside the engine of the parent process, if there is one."""
+    if _current:
+        _inherited.append(_current)
+        for sock in list(_current.sockets):
+            sock.close()  # sends nothing, also with TLS
+    jitter.seed()
 
 
 def _before_fork() -> None:
@@ -164,12 +188,8 @@ def _in_parent() -> None:
 
 def _in_child() -> None:
     global _current, _starting
-    if _current:
-        _inherited.append(_current)
-        for sock in list(_current.sockets):
-            sock.close()  # sends nothing, also with TLS
+    _disown()
     _current, _starting = None, threading.RLock()
-    jitter.seed()
 
 
 if sys.platform != "win32":
@@ -203,6 +223,9 @@ def run(work: Coro[T], timeout: float | None = None) -> T:
     except BaseException:
         cancel()
         raise
+    finally:
+        if before_uwsgi_fork():
+            engine().selector.await_idle()
     return task.result()
 
 
@@ -221,6 +244,9 @@ async def run_async(work: Coro[T]) -> T:
     except asyncio.CancelledError:
         cancel()
         raise
+    finally:
+        if before_uwsgi_fork():
+            engine().selector.await_idle()
     return task.result()
 
 

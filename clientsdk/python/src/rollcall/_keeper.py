@@ -9,6 +9,7 @@ import os
 import queue
 import re
 import sys
+import threading
 import uuid
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
@@ -18,6 +19,7 @@ from ._cluster import TRY_TIMEOUT, Cluster, Request, check_seconds, escape, give
 from ._endpoint import MAX_IDLE, parse_ip
 from ._engine import STARVED_SLOTS, Notifier, engine, first, jitter, joined, now, paced, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
+from ._servers import at_celery_exit, require_background, uwsgi_lacks
 
 if TYPE_CHECKING:
     from ._base import BaseLease
@@ -55,6 +57,7 @@ class Keeper:
 
     # Only the engine calls the coroutines and changes the fields. Any thread may read them.
 
+    blocks = True  # the caller waits for the first registration
     background_share = 1 / 30  # of the TTL: a node may delay a renewal by this much, so it is sent that much earlier
 
     def __init__(
@@ -88,7 +91,7 @@ class Keeper:
         self.epoch = 0
         self.body: dict[str, Any] = {"service": service, "ttl_ms": millis(ttl), "owner": owner}
         self.body |= {"meta": dict(meta or {}), "tags": listed(tags), **split_address(address)}
-        self.body["parent"] = parent and {"id": parent.id, "epoch": parent.epoch}
+        self._parent_epoch = parent.epoch if parent else 0
         self.caller: object = None  # the thread or task
         self.caller_loop: asyncio.AbstractEventLoop | None = None  # runs a health check that is a coroutine
         self.changed: Notifier = self._parent.changed if self._parent else Notifier()
@@ -102,6 +105,8 @@ class Keeper:
         self._exclusive, self._pid, self._seq = exclusive, os.getpid(), 0
         self._key = ""  # of a registration whose result is unknown
         self._draining, self._drained_epoch = False, 0
+        self._new_meta: dict[str, str] | None = None  # moves into `body` once the cluster has accepted it
+        self._updating = asyncio.Lock()
         self._retrying = False  # the last renewal has not extended the lease
 
     @property
@@ -133,11 +138,21 @@ class Keeper:
         self.cluster.check_open()
         if not self.caller_loop and inspect.iscoroutinefunction(self.health):
             raise TypeError("a health check that is a coroutine needs rollcall.aio")
+        self.prepare()
         keepers.add(self)
         self.task = engine().spawn(self._keep())
-        await self.admit()
+        if self.blocks:
+            await self.admit()
         self.admitted = True
         engine().spawn(self.guard())
+
+    def prepare(self) -> None:
+        """Raise if the lease cannot work where it was asked for."""
+        if len(settings := uwsgi_lacks()) == 1 and self.blocks:  # it works in a request, or in a master with threads
+            self.cluster.warn("under uWSGI, a lease that outlasts a request needs a setting", settings[0])
+        else:
+            require_background("a lease")
+        at_celery_exit(_leave_with_celery)
 
     async def guard(self) -> None:
         """Log a loss when it happens, and end a child with its parent."""
@@ -174,6 +189,8 @@ class Keeper:
                     if cause != "expired" or not self.rejoin():
                         unknown = error.code == "lease_not_found"
                         why = "no longer knows it, as after a restore" if unknown else f"has ended it ({cause})"
+                        if cause == "replaced":
+                            why += "; give each process its own id, or none"
                         raise self.loss(cause, f"the cluster {why}") from None
                     self.expires = -math.inf
                     self.cluster.warn("a lease has expired, and is registered again", self.id)
@@ -190,6 +207,9 @@ class Keeper:
         path, key, sent = self.path, uuid.uuid4().hex, math.inf
         headers = {"Idempotency-Key": key} | ({"If-None-Match": "*"} if self._exclusive else {})
         continues = self.epoch or None  # the cluster drains the new lease if an operator had drained that one
+        if parent := self._parent:
+            await self.changed.until(lambda: parent.epoch)
+            self.body["parent"] = {"id": parent.id, "epoch": self._parent_epoch or parent.epoch}
         while True:
             await self.await_health()
             try:
@@ -203,10 +223,11 @@ class Keeper:
                 if continues and error.problem.get("field") == "continues":  # an older node
                     continues = None
                     continue
-                refused = not isinstance(error, UnavailableError)
+                # A proxy may respond with 404 while the cluster behind it is down.
+                refused = not isinstance(error, UnavailableError) and (self.blocks or error.code != "bad_response")
                 if refused and (not self.epoch or end_cause(error) or error.code == "id_taken"):
                     self._key = ""
-                    if self.admitted and error.code == "id_taken":
+                    if self.admitted and self.epoch and error.code == "id_taken":
                         raise self.loss("replaced", "another process has taken its id") from None
                     raise
                 await self._pause_after("a lease is not registered yet; retrying", error)
@@ -221,6 +242,8 @@ class Keeper:
             if self._draining and self._drained_epoch != self.epoch:
                 with contextlib.suppress(RollcallError, TimeoutError):  # repeated after the next renewal
                     await first(self.drain(), timeout=self.ttl / 3)
+            if self._new_meta is not None and not self._updating.locked():
+                engine().spawn(self._resend_meta(self._new_meta))
             due = self.expires - self.ttl * jitter.uniform(0.64 + self.background_share, 0.7)
             await asyncio.sleep(due - now())
             await self.await_health()
@@ -304,12 +327,48 @@ class Keeper:
         """Tell others to send no new work. The lease stays alive."""
         self.check()
         self._draining, epoch = True, self.epoch
+        if not epoch:  # `hold` drains it
+            return
         try:
             await self.cluster.call(Request("PATCH", self.path, "id", body={"epoch": epoch, "state": "draining"}))
             self._drained_epoch = epoch
         except RollcallError as error:
             if not end_cause(error):  # otherwise the next epoch is drained, if there is one
                 raise
+
+    async def update(self, *, meta: Mapping[str, str]) -> None:
+        """Replace the lease's meta, also for later registrations.
+
+        If the lease is not registered at present, or after UnavailableError, the change is sent in the background.
+        """
+        self.check()
+        if not all(isinstance(text, str) for pair in meta.items() for text in pair):
+            raise TypeError("the keys and values of meta must be strings")
+        self._new_meta = dict(meta)
+        await self._send_meta(self._new_meta)
+
+    async def _send_meta(self, meta: dict[str, str]) -> None:
+        async with self._updating:
+            if meta is not self._new_meta or self.expires == -math.inf:
+                return
+            epoch, settled = self.epoch, False
+            try:
+                await self.cluster.call(Request("PATCH", self.path, "id", body={"epoch": epoch, "meta": meta}))
+                self.body["meta"] = meta
+                settled = epoch == self.epoch and not self._key  # or a registration has overtaken it
+            except RollcallError as error:
+                if end_cause(error) != "expired":
+                    settled = not isinstance(error, UnavailableError)
+                    raise
+            finally:
+                if settled and meta is self._new_meta:
+                    self._new_meta = None
+
+    async def _resend_meta(self, meta: dict[str, str]) -> None:
+        try:
+            await self._send_meta(meta)
+        except RollcallError as error:
+            self.cluster.warn("the meta of a lease is not updated", f"{self.id}: {error}")
 
     async def leave(self, failed: str | None = None) -> None:
         """End the lease, as a failure if `failed` gives a reason. After 2 s that continues in the background."""
@@ -365,6 +424,21 @@ class Keeper:
             await self._delete(epoch, None, timeout)  # an older node or a proxy has refused the reason
 
 
+class BackgroundKeeper(Keeper):
+    """Like `register`, but return at once, and register when the cluster responds and `health` passes.
+
+    Until then, `held` is false and `epoch` is 0. If the cluster refuses the lease, a warning is logged,
+    and `error` says why. `wait` does not apply.
+    """
+
+    blocks = False
+
+    def prepare(self) -> None:
+        if self.wait < math.inf:
+            raise TypeError("start() never waits: omit wait, or call register()")
+        super().prepare()
+
+
 async def close(cluster: Cluster, failed: str | None = None) -> None:
     """Leave all leases, and end all waits and streams. A held lock is lost, but only its holder releases it."""
     cluster.closed = True
@@ -377,9 +451,20 @@ async def _close_all(some: list[Keeper], failure: str | None) -> None:
     await asyncio.gather(*(keeper.close(failure) for keeper in some if not keeper.inherited()))
 
 
+def _close_before_exit(some: Iterable[Keeper], failure: str | None) -> None:
+    if own := [keeper for keeper in some if not keeper.inherited()]:
+        with contextlib.suppress(queue.Empty, RuntimeError):
+            run(_close_all(own, failure), LEAVE_WAIT)
+
+
 @atexit.register
 def _leave_at_exit() -> None:
-    if own := [keeper for keeper in keepers.copy() if not keeper.inherited()]:
-        uncaught = None if hasattr(sys, "ps1") else getattr(sys, "last_value", None)
-        with contextlib.suppress(queue.Empty, RuntimeError):
-            run(_close_all(own, failure_of(uncaught)), LEAVE_WAIT)
+    uncaught = None if hasattr(sys, "ps1") else getattr(sys, "last_value", None)
+    _close_before_exit(keepers.copy(), failure_of(uncaught))
+
+
+def _leave_with_celery(sender: object = None, exitcode: object = None, **_: object) -> None:
+    if threading.current_thread() is threading.main_thread():  # a worker in another thread does not end the process
+        failed = getattr(sender, "exitcode", exitcode) == 1  # recycling and signals have other codes
+        leases = (keeper for keeper in keepers.copy() if "lock" not in keeper.body)
+        _close_before_exit(leases, "the Celery worker has failed" if failed else None)
