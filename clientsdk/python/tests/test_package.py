@@ -41,3 +41,5 @@ def test_install_from_a_git_url(tmp_path, monkeypatch):
     monkeypatch.setenv("PYTHONPATH", str(tmp_path / "site"))
     assert python("with client.lock('a'): print(*rollcall.__path__)") == [str(tmp_path / "site/rollcall")]
     assert (tmp_path / "site/rollcall/py.typed").exists()
+    (license,) = tmp_path.glob("site/*.dist-info/licenses/LICENSE")
+    assert license.read_text() == (PACKAGE.parents[1] / "LICENSE").read_text()

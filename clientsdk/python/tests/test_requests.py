@@ -115,3 +115,75 @@ def test_send_fails_when_its_ttl_is_over(proxy, proxied):
     proxy.faults["POST"] = lambda e: e.drop() if time.monotonic() < began + 3 else e.respond(201, {"id": "late"})
     with pytest.raises(rollcall.UnavailableError):
         proxied.send("a", 1, ttl=0.2)
+
+
+def test_reader_that_never_waits_gets_every_item_and_error(client):
+    messages = client.register("a").messages()
+    for body in range(3):
+        client.send("a", body)
+        assert eventually(lambda: messages.get(0)).body == body
+    events = client.watch(after=-1)
+    with pytest.raises(rollcall.RollcallError, match="invalid_request"):
+        eventually(lambda: events.get(0))
+
+
+def test_slow_responses_arrive(proxy, proxied, monkeypatch):
+    monkeypatch.setattr(rollcall._cluster, "TRY_TIMEOUT", 0.05)
+    proxy.faults[""] = lambda exchange: (time.sleep(0.2), exchange.relay())
+    assert proxied.alive() == [] and proxied.watch().get(TIMEOUT) and proxied.view().wait(TIMEOUT)
+
+
+def test_raw_request(client, api):
+    client.request("PUT", "/v1/leases/a+b", body={"tags": ["x", "y"]})
+    assert api("alive")["alive"][0]["id"] == "a+b"
+    assert client.request("get", "/v1/alive?prefix=a+", query={"tag": ["x", "y"], "owner": None})["alive"]
+    assert not client.request("GET", "/v1/alive", query={"ns": "other"})["alive"]
+    assert client.request("GET", "/v1/cluster") and b"rollcall_" in client.request("GET", "/metrics")
+    assert client.request("HEAD", "/healthz") is None
+    assert client.request("DELETE", "/v1/leases/a+b", query={"evict": True})["cause"] == "evicted"
+    with pytest.raises(rollcall.RollcallError) as raised:
+        client.request("PUT", "/v1/leases/a b\r\n", body=b"{}")
+    assert raised.value.code == "invalid_request"
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "repeated"),
+    [
+        ("POST /v1/tokens", None, False),
+        ("POST /v1/tokens", "no_leader", False),
+        ("POST /v1/tokens", "overloaded", True),
+        ("POST /v1/jobs/a/runs", None, False),
+        ("POST /v1/silences", None, True),
+        ("POST /v1/silences", "quota_exceeded", False),
+        ("PUT /v1/leases/a", None, True),
+        ("PATCH /v1/leases/a", None, False),
+        ("DELETE /v1/leases/a?epoch=1", None, True),
+        ("DELETE /v1/leases/a?evict=true", None, False),
+    ],
+)
+def test_raw_request_is_repeated_only_if_that_is_safe(proxy, proxied, line, code, repeated):
+    proxied.alive()  # leaves a connection to reuse
+    proxy.once("/v1", lambda exchange: exchange.respond(503, {"code": code}) if code else exchange.drop())
+    proxy.faults[""] = lambda exchange: exchange.respond(200, "again")
+    if repeated:
+        assert proxied.request(*line.split()) == "again"
+    else:
+        with pytest.raises(rollcall.UnavailableError) as raised:
+            proxied.request(*line.split())
+        assert raised.value.code == (code or "no_response")
+
+
+def test_raw_post_passes_a_node_that_is_down_and_waits_for_a_slow_one(node, proxy, api):
+    relayed = []
+    proxy.faults[""] = lambda exchange: (time.sleep(1.2), relayed.append(exchange), exchange.relay())
+    with socket.socket() as down:
+        down.bind(("127.0.0.1", 0))
+        with starting_at_first(f"127.0.0.1:{down.getsockname()[1]}", proxy.address, node) as client:
+            client.request("POST", "/v1/mailboxes/a/messages", body={"body": 1})
+    assert api("mailboxes/a")["pending"] == len(relayed) == 1
+
+
+def test_raw_post_avoids_a_connection_that_the_node_has_closed(proxy, proxied):
+    proxied.alive()
+    proxy.seen[0].connection.shutdown(socket.SHUT_RDWR)
+    assert proxied.request("POST", "/v1/mailboxes/a/messages", body={"body": 1})["id"]

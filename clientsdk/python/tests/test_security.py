@@ -28,6 +28,19 @@ def test_ca_file_replaces_the_pin(secured, tmp_path):
         assert client.alive() == []
 
 
+def test_ssl_context_replaces_the_pin(secured):
+    context, token = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT), secured.tokens["new"]
+    with Client(secured.address, token=token, ssl_context=context) as client:
+        with pytest.raises(RollcallError, match="ssl_context"):
+            client.alive()
+        context.load_verify_locations(cadata=secured.ca)
+        assert client.alive() == []
+        assert client.request("POST", "/v1/mailboxes/a/messages", body={"body": 1})["id"]
+        context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+        with pytest.raises(RollcallError, match="unverified"):
+            client.alive()
+
+
 def test_server_that_only_shows_the_pinned_ca_gets_no_token(node, secured, tmp_path):
     generate = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key -out cert -subj /CN=x"
     subprocess.run([*generate.split(), "-addext", "subjectAltName=IP:127.0.0.1"], cwd=tmp_path, check=True)

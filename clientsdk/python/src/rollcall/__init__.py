@@ -6,7 +6,7 @@ Start with `Client`, or with `rollcall.aio.Client` in an asyncio program.
 from . import aio
 from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, UnavailableError
 from ._records import Event, Instance
-from ._sync import Client, Lease, Lock, Message, Stream
+from ._sync import Client, Lease, Lock, Message, Stream, View
 
 __all__ = [
     "Client",
@@ -21,5 +21,6 @@ __all__ = [
     "RollcallError",
     "Stream",
     "UnavailableError",
+    "View",
     "aio",
 ]

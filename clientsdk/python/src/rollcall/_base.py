@@ -3,16 +3,21 @@
 import base64
 import inspect
 import os
+import ssl
 import sys
+import weakref
 from collections.abc import Callable, Iterable
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
 from ._calls import listed
 from ._cluster import Cluster
 from ._engine import T
+from ._errors import RollcallError
 from ._feeds import Feed, Inbox
 from ._keeper import Keeper
+from ._records import Instance
 from ._trust import Credentials, Path
+from ._view import Follower
 
 P = ParamSpec("P")
 C = TypeVar("C")
@@ -55,19 +60,20 @@ class BaseClient(_Named):
         token: str | None = None,
         token_file: Path | None = None,
         cacert: Path | None = None,
+        ssl_context: ssl.SSLContext | None = None,
         namespace: str | None = None,
         timeout: float = 10,
     ) -> None:
         """Check the settings, without connecting.
 
         The defaults come from ROLLCALL_ADDR, ROLLCALL_TOKEN, ROLLCALL_TOKEN_FILE, ROLLCALL_CACERT and ROLLCALL_NS.
-        `timeout` bounds a request with all its retries.
+        `timeout` bounds a request with all its retries. An `ssl_context` replaces the CA file and the token's pin.
         """
         if token is None and token_file is None:
             token, token_file = os.getenv("ROLLCALL_TOKEN"), os.getenv("ROLLCALL_TOKEN_FILE")
-        if cacert is None:
-            cacert = os.getenv("ROLLCALL_CACERT", "")
-        credentials = Credentials(token or "", token_file or "", cacert)
+        if cacert is None and not ssl_context:
+            cacert = os.getenv("ROLLCALL_CACERT")
+        credentials = Credentials(token or "", token_file or "", cacert or "", ssl_context)
         if addresses is None:
             addresses = os.getenv("ROLLCALL_ADDR") or "127.0.0.1:7700"
         nodes = [part.strip() for entry in listed(addresses) for part in entry.split(",") if part.strip()]
@@ -122,6 +128,32 @@ class BaseStream(_Named, Generic[T]):
 
     def _take(self) -> T | None:
         return None if (item := self._core.take()) is None else self._convert(item)
+
+
+class BaseView(_Named):
+    def __init__(self, follower: Follower) -> None:
+        self._core = follower
+        weakref.finalize(self, setattr, follower, "closed", True)
+
+    @property
+    def instances(self) -> list[Instance]:
+        """The last known instances, sorted by id. The list is empty until the view is `loaded`."""
+        return list(self._core.resumed().instances or ())
+
+    @property
+    def loaded(self) -> bool:
+        """Whether a list has ever arrived."""
+        return self._core.resumed().instances is not None
+
+    @property
+    def stale(self) -> bool:
+        """Whether the view is not loaded, has an `error`, is closed, or may be over 10 s behind the cluster."""
+        return self._core.resumed().stale()
+
+    @property
+    def error(self) -> RollcallError | None:
+        """Why the last update failed, or None. The view keeps trying."""
+        return self._core.resumed().error
 
 
 class BaseMessage:

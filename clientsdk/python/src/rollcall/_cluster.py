@@ -11,34 +11,37 @@ from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
-from ._endpoint import Endpoint
+from ._endpoint import Endpoint, NoResponseError
 from ._engine import Notifier, engine, first, jitter, now, refuse_greenlets
 from ._errors import RollcallError, UnavailableError, log
 from ._http import Response, TooLargeError
 from ._trust import Credentials, Token
 
-TRY_TIMEOUT = 6.0  # from the DNS lookup to the last byte; a node waits up to 5 s for a leader
+TRY_TIMEOUT = 6.0  # the longest that a silent node delays the next try; a node waits up to 5 s for a leader
 MAX_STALENESS_MS = 10_000
 WARN_EVERY = 60.0
 _DENIED = ("unauthenticated", "forbidden")
 _OF_ONE_NODE = (*_DENIED, "untrusted", "bad_response", "not_found")  # another node may accept the request
+_NO_EFFECT = ("unreachable", "overloaded", "rate_limited", "quota_exceeded", "too_stale")
 
 
 @dataclass
 class Request:
-    """A request that is safe to repeat. Parameters that are None are left out."""
+    """A request and the rules for its tries. Parameters that are None are left out."""
 
     method: str
-    path: str
-    expect: str  # a member of every valid response
+    path: str  # below /v1, unless it starts with a slash
+    expect: str | None  # a member of every valid response; with None, any response becomes the member "value"
     query: Mapping[str, Any] = field(default_factory=dict)
-    body: Mapping[str, Any] | None = None
+    body: Any = None
     headers: dict[str, str] = field(default_factory=dict)
     wait: float = 0  # of a long poll
     background: float = 0  # how long the node may delay the first try of a renewal
     hedge: float = 1  # after this long, plus `longest_wait`, the next node is asked too
     shorten: Callable[[float], float] = float  # applied to each delay before a further try
     ttl: float | None = None  # of a message; a further try carries only what is left
+    repeat: bool = True  # sending it twice has the same effect as sending it once
+    quota_is_final: bool = False
 
     @property
     def longest_wait(self) -> float:
@@ -104,30 +107,34 @@ class Cluster:
         raise UnavailableError("no node can be resolved and reached", "unreachable")
 
     async def call(self, request: Request, timeout: float | None = None) -> dict[str, Any]:
+        return (await self._call(request, timeout)).data
+
+    async def _call(self, request: Request, timeout: float | None) -> Reply:
         """With a timeout of its own, the request also ends when the client is closed."""
         self.check_open()
         if timeout is None:
-            return (await self.send(request, self.timeout)).data
+            return await self.send(request, self.timeout)
         reply = await first(self.send(request, timeout), self.changed.until(lambda: self.closed))
         if reply is None:
             raise RollcallError("the client is closed", "closed")
-        return reply.data
+        return reply
 
-    async def read(self, request: Request) -> dict[str, Any]:
+    async def read(self, request: Request, timeout: float | None = None) -> dict[str, Any]:
         """Read from a node that is in contact with a leader, or else from the one that last was."""
-        self.check_open()
-        best = await self.send(request, self.timeout)
+        deadline = now() + (timeout or self.timeout)
+        best = await self._call(request, timeout)
         with contextlib.suppress(RollcallError):
             for _ in self.endpoints[1:]:
                 if best.staleness_ms > MAX_STALENESS_MS:
                     self._skip(self._position)
-                    best = min(best, await self.send(request, 2), key=lambda reply: reply.staleness_ms)
+                    other = await self.send(request, min(2, deadline - now()))
+                    best = min(best, other, key=lambda reply: reply.staleness_ms)
         return best.data
 
     async def poll(self, request: Request, admitted: bool) -> dict[str, Any]:
         """Return an empty page in an outage. For a caller that was admitted before, an old token file is one too."""
         try:
-            return (await self.send(request, request.wait + TRY_TIMEOUT)).data
+            return (await self.attempt(request)).data
         except RollcallError as error:
             awaits_token = error.code == "unauthenticated" and self.credentials.token_file
             may_pass = admitted and (awaits_token or error.code in ("bad_response", "untrusted"))
@@ -137,16 +144,25 @@ class Cluster:
             await asyncio.sleep(getattr(error, "retry_after", 1))
             return {}
 
-    async def send(self, request: Request, timeout: float) -> Reply:
-        """Ask one node after another. A slow try continues beside the next, and the first response counts."""
+    async def attempt(self, request: Request, limit: float = math.inf) -> Reply:
+        """Send for a caller that retries forever: report failures early, but give a slow response the whole timeout."""
+        timeout = request.longest_wait + min(limit, max(self.timeout, TRY_TIMEOUT))
+        return await self.send(request, timeout, fail_after=TRY_TIMEOUT)
+
+    async def send(self, request: Request, timeout: float, fail_after: float = math.inf) -> Reply:
+        """Ask one node after another. A slow try continues beside the next, and the first response counts.
+
+        One try per node may last until the timeout. After `fail_after`, the call ends as soon as no try is running.
+        """
         refuse_greenlets()  # gunicorn patches a worker after post_fork
         nodes, deadline, due = len(self.endpoints), now() + timeout, now()
         running: set[asyncio.Future[Reply]] = set()
+        lasting: dict[Endpoint, asyncio.Future[Reply]] = {}
         failure: RollcallError | None = None
         began = now()
         tries = refusals = position = 0
         try:
-            while now() < deadline:
+            while now() < deadline and (running or now() < began + fail_after):
                 if tries and request.ttl and now() >= began + request.ttl:  # a further try would be too late
                     if not running:
                         break
@@ -159,12 +175,18 @@ class Cluster:
                             left_ms = millis(max(0.001, began + request.ttl - now()))
                             request.body = {**request.body, "ttl_ms": left_ms}
                     position, asked = self._position, now()
-                    latest = engine().spawn(self._try(self._at(position), request))
+                    endpoint, hedge = self._at(position), min(request.hedge * (1 + tries // nodes), TRY_TIMEOUT)
+                    if not request.repeat:
+                        latest = engine().spawn(self._try(endpoint, request, connect_timeout=hedge))
+                    elif lasting.get(endpoint) in running:
+                        latest = engine().spawn(self._try(endpoint, request, request.longest_wait + TRY_TIMEOUT))
+                    else:
+                        latest = lasting[endpoint] = engine().spawn(self._try(endpoint, request))
                     running.add(latest)
-                    due = now() + request.longest_wait + request.shorten(request.hedge * (1 + tries // nodes))
+                    due = now() + request.longest_wait + request.shorten(hedge) if request.repeat else deadline
                     tries += 1
                 if not running:
-                    await asyncio.sleep(min(due, deadline) - now())
+                    await asyncio.sleep(min(due, deadline, began + fail_after) - now())
                     continue
                 left = min(due, deadline) - now()
                 done, running = await asyncio.wait(running, timeout=left, return_when=asyncio.FIRST_COMPLETED)
@@ -177,12 +199,18 @@ class Cluster:
                             refusals += 1
                             if error.code not in _OF_ONE_NODE or refusals >= nodes:
                                 raise
+                        elif _is_final(request, error):
+                            self._skip(position)
+                            raise
                         if not failure or error.code != "unreachable":  # a diagnosis says more than silence
                             failure = error
                         if task is latest:
                             due = now() + request.shorten(_pause(error, tries, nodes))
             self._skip(position)
-            raise failure or UnavailableError(f"{self._at(position).name}: no response in {timeout:g} s", "unreachable")
+            silence = f"{self._at(position).name}: no response in {timeout:g} s"
+            if running and not request.repeat:  # an earlier failure would suggest that nothing was done
+                raise UnavailableError(silence, "no_response")
+            raise failure or UnavailableError(silence, "unreachable")
         except asyncio.CancelledError:
             if now() - asked > request.longest_wait + 0.1:  # or an impatient caller would stay at a frozen node
                 self._skip(position)
@@ -204,22 +232,35 @@ class Cluster:
             self._at(position).reset()
             self._position += 1
 
-    async def _try(self, endpoint: Endpoint, request: Request) -> Reply:
+    async def _try(
+        self, endpoint: Endpoint, request: Request, timeout: float | None = None, connect_timeout: float | None = None
+    ) -> Reply:
         query = given({"ns": self.namespace, "wait_ms": millis(request.wait) or None, **request.query})
-        target = f"/v1/{request.path}?{urlencode(query, doseq=True, quote_via=quote)}"
-        body = b"" if request.body is None else json.dumps(request.body, ensure_ascii=False, allow_nan=False).encode()
+        path = request.path if request.path.startswith("/") else f"/v1/{request.path}"
+        target = f"{path}?{urlencode(query, doseq=True, quote_via=quote)}"
+        body = b"" if request.body is None else request.body
+        if not isinstance(body, bytes):
+            body = json.dumps(body, ensure_ascii=False, allow_nan=False).encode()
         headers = request.headers | ({"Rollcall-Background": "true"} if request.background else {})
         token, sent = self.credentials.refresh(1), now()
         try:
-            exchange = endpoint.request(request.method, target, headers, body, token)
-            response = await first(exchange, timeout=request.longest_wait + TRY_TIMEOUT)
+            exchange = endpoint.request(request.method, target, headers, body, token, connect_timeout)
+            response = await first(exchange, timeout=timeout)
             return Reply(_decode(endpoint, request, response, token), sent, _number(response, "rollcall-staleness-ms"))
         except OSError as error:
             raise _explain(endpoint, error) from None
         except RollcallError as error:
             if error.code in _DENIED and self.credentials.refresh(0) != token:
-                return await self._try(endpoint, request)
+                return await self._try(endpoint, request, timeout, connect_timeout)
             raise
+
+
+def _is_final(request: Request, error: UnavailableError) -> bool:
+    return (
+        (not request.repeat and error.code not in _NO_EFFECT)
+        or (request.quota_is_final and error.code == "quota_exceeded")
+        or (request.expect is None and error.problem.get("retryable") is False)
+    )
 
 
 def _pause(error: RollcallError, tries: int, nodes: int) -> float:
@@ -236,8 +277,12 @@ def _number(response: Response, header: str) -> int:
 
 
 def _explain(endpoint: Endpoint, error: OSError) -> RollcallError:
+    if isinstance(error, NoResponseError):
+        return UnavailableError(f"{endpoint.name}: {error}; the request may have taken effect", "no_response")
     if isinstance(error, ssl.SSLCertVerificationError):
-        advice = "use a name in its certificate, and a token of this cluster or ROLLCALL_CACERT"
+        advice = (
+            "use a name in its certificate, and a token of this cluster or its CA in ROLLCALL_CACERT or ssl_context"
+        )
         return RollcallError(f"{endpoint.name} is not trusted ({error.verify_message}): {advice}", "untrusted")
     if getattr(error, "reason", "") in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
         return UnavailableError(f"{endpoint.name} does not speak HTTPS: use http:// and no token", "unreachable")
@@ -247,18 +292,20 @@ def _explain(endpoint: Endpoint, error: OSError) -> RollcallError:
 
 
 def _decode(endpoint: Endpoint, request: Request, response: Response, token: Token) -> dict[str, Any]:
-    body, data = response.body, {}
+    body, data, media = response.body, {}, response.headers.get("content-type", "").partition(";")[0]
     if response.status >= 300 and len(token.text) >= 16:  # some proxies quote the request
         body = body.replace(token.text.encode(), b"[hidden]")
     with contextlib.suppress(ValueError, RecursionError, TypeError):
+        if response.status < 300 and request.expect is None and media != "text/html":  # not a proxy's login page
+            return {"value": json.loads(body) if body and media == "application/json" else body or None}
         data = {**json.loads(body)}
     if response.status < 300 and request.expect in data:
         return data
-    if response.headers.get("content-type", "").startswith("application/problem+json") and "code" in data:
+    if media == "application/problem+json" and "code" in data:
         code, message = str(data["code"]), f"{data['code']}: {data.get('detail') or data.get('title')}"
-        if data.get("field") == "ttl_ms":
+        if request.expect and data.get("field") == "ttl_ms":
             message += " (this client takes ttl in seconds)"
-        elif "bound to the ids" in message and (lock := (request.body or {}).get("lock")):
+        elif request.expect and "bound to the ids" in message and (lock := (request.body or {}).get("lock")):
             message += f" (create one with --id '{lock}:*')"
     else:
         code, message = "bad_response", f"{endpoint.name}: the response ({response.status}) is not from a rollcall node"

@@ -19,6 +19,10 @@ MAX_IDLE_TIME = 30.0
 LOOKUP_WAIT = 0.05  # for a new result of DNS, if there is an earlier one
 
 
+class NoResponseError(OSError):
+    """A request that must not be repeated was sent, and its result is unknown."""
+
+
 def parse_ip(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
     try:
         return ipaddress.ip_address(host)
@@ -32,7 +36,7 @@ class Endpoint:
             raise ValueError("an address must not contain a token or a password")
         default_port = None
         if "://" not in text:
-            pin, authorities = credentials.token.pin, credentials.authorities
+            pin, authorities = credentials.token.pin, credentials.authorities or credentials.context
             default_port = 443 if authorities and not pin else 7700
             host = f"[{text}]" if ":" in text and parse_ip(text) else text
             text = ("https://" if pin or authorities else "http://") + host
@@ -47,8 +51,8 @@ class Endpoint:
         self._private, self._tunnel = self.tls or local, b""
         if self.tls and not local:
             self.host, self.port, self._tunnel = route(self.host, self.port, self.name)
-        self._check_private(credentials.token)
         self._credentials = credentials
+        self._check_private(credentials.token)
         self._addresses: list[Any] = []
         self._turn = 0  # selects among the addresses of a name
         self._pinned: dict[bytes, bytes] = {}  # the CA certificate for the current pin
@@ -58,6 +62,8 @@ class Endpoint:
         if token.pin and not self._private:
             message = f"the token is not sent in plain text to another machine: write https://{self.name}"
             raise RollcallError(message, "untrusted")
+        if token.pin and (context := self._credentials.context) and context.verify_mode == ssl.CERT_NONE:
+            raise RollcallError("the token is not sent to an unverified node: ssl_context has CERT_NONE", "untrusted")
 
     def reset(self) -> None:
         """Close the idle connections, and move on to the next address of the name."""
@@ -65,7 +71,10 @@ class Endpoint:
         while self.idle:
             self.idle.pop()[0].sock.close()
 
-    async def request(self, method: str, target: str, headers: dict[str, str], body: bytes, token: Token) -> Response:
+    async def request(
+        self, method: str, target: str, headers: dict[str, str], body: bytes, token: Token, once_within: float | None
+    ) -> Response:
+        """With `once_within`, the request is sent at most once, and connecting may take that long."""
         self._check_private(token)
         headers = {"Host": self.name, "User-Agent": "rollcall-python", "Content-Length": str(len(body)), **headers}
         if body:
@@ -74,15 +83,27 @@ class Endpoint:
             headers["Authorization"] = f"Bearer {token.text}"
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         request = f"{method} {self.path}{target} HTTP/1.1\r\n{head}\r\n".encode() + body
+        connection = self._take_idle(token.pin, probe=once_within is not None)
+        if once_within is not None:
+            if not connection:
+                connection = await first(self._open(token.pin), timeout=once_within)
+            try:
+                return await self._exchange(connection, request, token.pin)
+            except OSError as error:
+                raise NoResponseError(str(error)) from error
+        if connection:
+            with contextlib.suppress(ConnectionError, ssl.SSLError):  # the node may have closed it meanwhile
+                return await self._exchange(connection, request, token.pin)
+        return await self._exchange(await self._open(token.pin), request, token.pin)
+
+    def _take_idle(self, pin: bytes, probe: bool) -> Connection | None:
         while self.idle:
-            connection, pin, used = self.idle.pop()
-            if pin == token.pin and now() - used < MAX_IDLE_TIME and connection.sock.fileno() >= 0:
-                with contextlib.suppress(ConnectionError, ssl.SSLError):  # the node may have closed it meanwhile
-                    return await self._exchange(connection, request, pin)
-                break
+            connection, verified_by, used = self.idle.pop()
+            usable = verified_by == pin and now() - used < MAX_IDLE_TIME and connection.sock.fileno() >= 0
+            if usable and (not probe or connection.is_open()):
+                return connection
             connection.sock.close()
-        connection = await (self._connect_tls(token.pin) if self.tls else self._connect(None))
-        return await self._exchange(connection, request, token.pin)
+        return None
 
     async def _exchange(self, connection: Connection, request: bytes, pin: bytes) -> Response:
         response, turn = None, self._turn
@@ -94,7 +115,9 @@ class Endpoint:
             else:
                 connection.sock.close()
 
-    async def _connect_tls(self, pin: bytes) -> Connection:
+    async def _open(self, pin: bytes) -> Connection:
+        if not self.tls or self._credentials.context:
+            return await self._connect(self._credentials.context if self.tls else None)
         authority = self._pinned.get(pin)
         if authority is not None:
             with contextlib.suppress(ssl.SSLCertVerificationError):  # the node's chain may have changed

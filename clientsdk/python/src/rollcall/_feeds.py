@@ -62,21 +62,20 @@ class Feed:
 
     async def fill(self, timeout: float | None) -> bool:
         """Wait for an item. Return False at the end or after the timeout."""
-        try:
-            await first(self._fill(), timeout=timeout)
-        except TimeoutError:
-            return False
-        return not self.ended()
-
-    async def _fill(self) -> None:
+        deadline = now() + (math.inf if timeout is None else timeout)
         # A poll outlives a reader's timeout. Otherwise short timeouts would never get past a frozen node.
         while not self.ready() and not self.ended():
             if not self._fetching or self._fetching.get_loop() is not engine().loop:
                 self._fetching = engine().spawn(first(self.cluster.changed.until(self.ended), self.fetch()))
-            await asyncio.wait([fetching := self._fetching])
-            if self._fetching is fetching:
-                self._fetching = None
-            fetching.result()
+            if not (fetching := self._fetching).done():
+                if now() >= deadline:
+                    return False
+                await asyncio.wait([fetching], timeout=None if timeout is None else deadline - now())
+            if fetching.done():
+                if self._fetching is fetching:
+                    self._fetching = None
+                fetching.result()
+        return not self.ended()
 
     async def fetch(self) -> None:
         """Make one poll, in bounded time, since its reader may be gone."""
@@ -165,9 +164,9 @@ class Inbox(Feed):
     async def _confirm(self, message: Delivery) -> None:
         """Drop a message that has expired. If the clock leaves that open, ask the cluster."""
         request = Request("GET", f"{self._path}/messages/{message['id']}", "state", {"consistency": "linearizable"})
-        left = min(message.expired_from - now(), POLL_WAIT)
+        left = message.expired_from - now()
         try:
-            pending = left > 0 and (await self.cluster.send(request, left)).data["state"] == "pending"
+            pending = left > 0 and (await self.cluster.attempt(request, left)).data["state"] == "pending"
         except UnavailableError:
             return
         except RollcallError as error:  # a proxy that hides the route must not cost messages

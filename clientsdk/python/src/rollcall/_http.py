@@ -55,6 +55,14 @@ class Connection:
             self.sock.close()
             raise
 
+    def is_open(self) -> bool:
+        """Report whether the peer of an idle connection has neither closed it nor sent anything."""
+        try:
+            self.sock.recv(1)
+        except OSError as error:
+            return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
+        return False
+
     async def _ask(self, request: bytes) -> tuple[int, str, list[str]]:
         """Send a request, and return the status, the first line and the header lines of its response."""
         rest = memoryview(request)
@@ -70,7 +78,9 @@ class Connection:
         status, start, lines = await self._ask(request)
         headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
         reusable = start.startswith("HTTP/1.1") and "close" not in headers.get("connection", "").lower()
-        if headers.get("transfer-encoding", "").lower() == "chunked":
+        if status in (204, 304) or request.startswith(b"HEAD "):
+            body = bytearray()
+        elif headers.get("transfer-encoding", "").lower() == "chunked":
             body = await self._chunks()
         elif "content-length" in headers:
             body = await self._take(int(_match("([0-9]{1,18})", headers["content-length"])))

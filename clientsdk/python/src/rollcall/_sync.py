@@ -5,8 +5,8 @@ import threading
 from collections.abc import Callable
 from typing import Any, Concatenate, TypeVar
 
-from . import _calls
-from ._base import BaseClient, BaseLease, BaseMessage, BaseStream, P, method
+from . import _calls, _raw
+from ._base import BaseClient, BaseLease, BaseMessage, BaseStream, BaseView, P, method
 from ._contender import Contender
 from ._engine import Coro, T, engine, run
 from ._errors import failure_of
@@ -14,6 +14,7 @@ from ._feeds import Feed, Inbox, Watch
 from ._job import JobReport
 from ._keeper import Keeper, close
 from ._records import Event, event_of
+from ._view import Follower
 
 H = TypeVar("H", bound="_Holder")
 
@@ -40,6 +41,13 @@ class Stream(BaseStream[T]):
         if (item := self.get()) is None:
             raise StopIteration
         return item
+
+
+class View(BaseView):
+    """The instances of a service, which are read from memory, also during an outage."""
+
+    wait = _blocking(Follower.wait)
+    close = _blocking(Follower.close)
 
 
 class Message(BaseMessage):
@@ -111,12 +119,14 @@ class Client(BaseClient):
     register = method(Keeper, Lease._start)
     lock = method(Contender, Lock._start)
     watch = method(Watch, _events)
+    view = method(Follower, View)
     job = method(_calls.Job, JobReport)
     alive = _blocking(_calls.alive)
     online = _blocking(_calls.online)
     holders = _blocking(_calls.holders)
     send = _blocking(_calls.send)
     ping = _blocking(_calls.ping)
+    request = _blocking(_raw.request)
     close = _blocking(close)
 
     def __enter__(self) -> "Client":

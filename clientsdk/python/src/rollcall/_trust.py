@@ -42,12 +42,14 @@ def parse_token(text: str) -> Token:
 class Credentials:
     """The token and the CA file, which may be replaced while the program runs."""
 
-    def __init__(self, token: str, token_file: Path, cacert: Path) -> None:
+    def __init__(self, token: str, token_file: Path, cacert: Path, context: ssl.SSLContext | None = None) -> None:
+        if context and cacert:
+            raise ValueError("both cacert and ssl_context are given: call load_verify_locations on the context")
         if token and token_file:
             raise ValueError("both a token and a token file are given: set only one")
         if TOKEN_LIKE.search(f"{token_file} {cacert}"):
             raise ValueError("a token is given in place of a path")
-        self.token, self.authorities = parse_token(token), ""
+        self.token, self.authorities, self.context = parse_token(token), "", context
         self._read(token_file, cacert)
         # A pipe can be read only once.
         self.token_file, self._cacert = (os.path.abspath(p) if os.path.isfile(p) else "" for p in (token_file, cacert))

@@ -8,8 +8,8 @@ import warnings
 from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Concatenate, Generic, TypeVar
 
-from . import _calls
-from ._base import BaseClient, BaseLease, BaseMessage, BaseStream, P, documented, method
+from . import _calls, _raw
+from ._base import BaseClient, BaseLease, BaseMessage, BaseStream, BaseView, P, documented, method
 from ._contender import Contender
 from ._engine import Coro, T, run_async
 from ._errors import failure_of
@@ -17,8 +17,9 @@ from ._feeds import Feed, Inbox, Watch
 from ._job import JobReport
 from ._keeper import Keeper, close
 from ._records import Event, event_of
+from ._view import Follower
 
-__all__ = ["Client", "Lease", "Lock", "Message", "Stream"]
+__all__ = ["Client", "Lease", "Lock", "Message", "Stream", "View"]
 
 H = TypeVar("H", bound="_Holder")
 
@@ -54,6 +55,13 @@ class Stream(BaseStream[T]):
         if (item := await self.get()) is None:
             raise StopAsyncIteration
         return item
+
+
+class View(BaseView):
+    """The instances of a service, which are read from memory, also during an outage."""
+
+    wait = _awaiting(Follower.wait)
+    close = _awaiting(Follower.close)
 
 
 class Message(BaseMessage):
@@ -184,12 +192,14 @@ class Client(BaseClient):
     register = method(Keeper, Lease._start)
     lock = method(Contender, Lock._start)
     watch = method(Watch, _events)
+    view = method(Follower, View)
     job = method(_calls.Job, JobReport)
     alive = _awaiting(_calls.alive)
     online = _awaiting(_calls.online)
     holders = _awaiting(_calls.holders)
     send = _awaiting(_calls.send)
     ping = _awaiting(_calls.ping)
+    request = _awaiting(_raw.request)
     close = _awaiting(close)
 
     async def __aenter__(self) -> "Client":
