@@ -11,6 +11,7 @@ from typing import Any, Literal, NamedTuple
 from ._cluster import Cluster, Request, escape, given, millis
 from ._engine import now
 from ._errors import LockedError, RollcallError, failure_of, failure_query, log
+from ._lockname import lock_key
 from ._records import Instance, instance_of
 
 PAGE = 1000
@@ -56,7 +57,7 @@ async def online(cluster: Cluster, owners: Iterable[str]) -> set[str]:
 
 async def holders(cluster: Cluster, name: str) -> list[Instance]:
     """List the holders of a lock. This is a hint: a holder that is cut off stops before the cluster notices."""
-    lock = await cluster.read(Request("GET", f"locks/{escape(name)}", "holders"))
+    lock = await cluster.read(Request("GET", f"locks/{escape(lock_key(name))}", "holders"))
     return [instance_of(holder) for holder in lock["holders"]]
 
 

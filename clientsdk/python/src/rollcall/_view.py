@@ -12,6 +12,7 @@ from ._engine import Notifier, engine, first, jitter, now, refuse_greenlets, run
 from ._errors import RollcallError
 from ._feeds import POLL_WAIT
 from ._records import Instance, event_of
+from ._servers import require_background
 
 EMPTY_GRACE = 30.0  # a list outlives an empty snapshot, while its instances register with a restored cluster
 CATCH_UP_WAIT = 0.5  # how long the first read after a fork waits for the changes since the fork
@@ -35,6 +36,7 @@ class Follower:
     ) -> None:
         cluster.check_open()
         refuse_greenlets()
+        require_background("a view")
         if state not in (None, "alive", "draining", "held"):
             raise ValueError(f"state {state!r}: want alive, draining or held")
         self._cluster, self._state, self._meta = cluster, state, dict(meta or {})
@@ -64,6 +66,7 @@ class Follower:
     async def wait(self, timeout: float | None = None) -> bool:
         """Wait until the list is loaded and not stale. Return False after the timeout, or if the view is closed."""
         if self._running_in != os.getpid():
+            require_background("a view")
             self._running_in, self._current_at = os.getpid(), -math.inf
             engine().spawn(self._run())
         deadline = math.inf if timeout is None else now() + timeout
