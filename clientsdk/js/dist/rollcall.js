@@ -51,7 +51,7 @@ var RollcallError = class extends Error {
   }
 };
 function refusal(problem) {
-  const message = problem.reason === "no_token" ? "this node requires a token: pass the option token or getTicket to connect" : problem.detail;
+  const message = problem.reason === "no_token" ? "this node requires a token: pass the option token or getTicket to connect, or set ROLLCALL_TOKEN for connectFromEnv" : problem.detail;
   return new RollcallError(problem.code, message, { problem });
 }
 function hasCode(error, ...codes) {
@@ -462,6 +462,7 @@ function grantOf({ suffix }, { rooms, ...device }) {
 }
 
 // src/time.ts
+var defaultTimeout = 3e4;
 var maxDelay = 2 ** 31 - 1;
 function after(ms, f) {
   if (ms > maxDelay) return () => void 0;
@@ -1004,6 +1005,10 @@ var Session = class extends Emitter {
   get isOpen() {
     return this.socket !== void 0;
   }
+  /** Why there is no socket, unless the first one is still being opened. */
+  get outage() {
+    return this.isOpen ? void 0 : this.#lastFailure;
+  }
   get roundTrip() {
     return this.#socket?.roundTrip ?? this.early?.handshakeTrip ?? 0;
   }
@@ -1128,13 +1133,14 @@ var Session = class extends Emitter {
   }
   /** Adds the next node to the race, and gives it a head start. former is the socket that the race replaces. */
   async #dialNext(former) {
-    const { WebSocket, urls, ns } = this.#options;
+    const { dialer, urls, ns } = this.#options;
     const url = urls[this.#next++ % urls.length];
     if (this.#racing.size === new Set(urls).size) return this.#changed.wait();
     if (this.#racing.has(url)) return this.#dialNext(former);
     await whenMayDial();
     if (!this.#ticket || Date.now() > this.#ticket.until) this.#ticket = { text: await this.tickets?.current(), until: Date.now() + ticketReuse };
     if (this.closed || this.suspended || this.#socket !== former) return;
+    const { WebSocket, token } = dialer?.dial(urls.indexOf(url)) ?? this.#options;
     const socket = new Socket(WebSocket, url, ns, (push) => this.emit("push", push));
     this.#racing.set(url, socket);
     const handshake = new Handshake(url);
@@ -1144,7 +1150,7 @@ var Session = class extends Emitter {
       (this.early = socket).hold();
       this.#pipeline.resolve();
     };
-    this.#admit(socket, url, handshake, this.#ticket.text).catch((error) => {
+    this.#admit(socket, url, handshake, this.#ticket.text ?? token).catch((error) => {
       if (this.#racing.get(url) !== socket) return;
       this.#racing.delete(url);
       socket.drop(toError(error).message);
@@ -1168,8 +1174,8 @@ var Session = class extends Emitter {
     return { silence: first * this.#racing.size, limit: Infinity };
   }
   /** Presents the credential, and makes the socket the session's unless another was faster. */
-  async #admit(socket, url, handshake, ticket) {
-    const { urls, token, ttl, owner, eager } = this.#options;
+  async #admit(socket, url, handshake, credential) {
+    const { urls, ttl, owner, eager } = this.#options;
     const usual = Math.max(2e3, silenceFor(ttl));
     const factors = this.#socket ? growth : firstGrowth;
     const timeouts = this.#timeouts.get(url) ?? 0;
@@ -1181,8 +1187,8 @@ var Session = class extends Emitter {
     handshake.afterSilence(silence, giveUp, eager ? 0 : this.#socket ? ttl / extensionsPerTTL : Infinity);
     let admission = {};
     try {
-      if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, Infinity);
-      else if (token) admission = await socket.call({ op: "auth", token }, { silence: Infinity });
+      if (this.tickets && credential) admission = await this.tickets.present(socket, credential, Infinity);
+      else if (credential) admission = await socket.call({ op: "auth", token: credential }, { silence: Infinity });
       else await socket.probe(Infinity);
     } finally {
       handshake.end(!socket.reason);
@@ -1215,9 +1221,9 @@ var Session = class extends Emitter {
     if (this.closed || this.isOpen) return;
     this.#lastFailure = error;
     if (!isTransient(error) && !isKick(error)) {
-      const mayPass = hasCode(error, "ticket_failed") || this.tickets && this.admission;
+      const mayPass = hasCode(error, "ticket_failed") || this.tickets && this.admission || this.#options.dialer?.reloads;
       if (!mayPass) return void this.close(error);
-      if (this.admission) this.report(error);
+      if (this.admission && this.tickets) this.report(error);
     }
     this.emit("retry", error);
   }
@@ -1271,6 +1277,8 @@ var Lease = class extends Emitter {
   #session;
   #desired;
   #parent;
+  #waitsForQuota;
+  // even before its first grant
   #children = /* @__PURE__ */ new Set();
   #lastChild = 0;
   #id = "";
@@ -1296,11 +1304,12 @@ var Lease = class extends Emitter {
   // of a membership, until the client knows why
   #done;
   /** @internal */
-  constructor(session, spec, { parent, route } = {}) {
+  constructor(session, spec, { parent, route, waitsForQuota = false } = {}) {
     super(["state", "message", "lost", "closed"], session.report);
     this.#session = session;
     this.#desired = spec instanceof Desired ? spec : new Desired(spec);
     this.#parent = parent;
+    this.#waitsForQuota = waitsForQuota;
     this.inbox = new Inbox(session, route ?? (() => this.listeners("message").length > 0 ? this.listeners("message") : void 0));
     this.registered = this.#whenGranted().then(() => void 0);
     this.#done = this.#run();
@@ -1381,7 +1390,7 @@ var Lease = class extends Emitter {
               this.#close(this.#epoch === 0 ? error : void 0);
               break;
             }
-          } else if (this.#epoch === 0) {
+          } else if (this.#epoch === 0 && !this.#waitsForQuota) {
             if (!isOwnerFull(error) || !(this.#isMembership || this.#isDevice)) throw error;
           } else if (hasCode(error, "quota_exceeded")) session.report(error);
           else throw error;
@@ -1587,6 +1596,8 @@ var Lease = class extends Emitter {
 var clockCheck = 500;
 var Contender = class {
   id;
+  /** The lock's name in the cluster. */
+  key;
   changed = new Notifier();
   /** Resolves after leave, when the lease is released or must have expired. */
   done;
@@ -1609,10 +1620,11 @@ var Contender = class {
   #left = new AbortController();
   #overdue = new AbortController();
   // a TTL after leave
-  constructor(session, lock, spec) {
+  constructor(session, key, spec) {
     this.#session = session;
-    this.id = `${lock}:${hostLabel()}-${uuid().slice(-10)}`;
-    this.#registration = { ...spec, op: "register", id: this.id, lock, idempotency_key: uuid() };
+    this.key = key;
+    this.id = `${key}:${hostLabel()}-${uuid().slice(-10)}`;
+    this.#registration = { ...spec, op: "register", id: this.id, lock: key, idempotency_key: uuid() };
     this.done = this.#run();
   }
   /** Learns whether the lease holds the lock by repeating its registration, which a quorum confirms and which extends nothing. */
@@ -1625,7 +1637,8 @@ var Contender = class {
         await release(this.#session, grant);
       }
     } catch (error) {
-      if (!isTransient(error) && !hasCode(error, "quota_exceeded")) this.#fail(error);
+      if (hasCode(error, "unauthenticated")) socket.drop(error.message, error);
+      else if (!isTransient(error) && !hasCode(error, "quota_exceeded")) this.#fail(error);
     }
     this.changed.notify();
   }
@@ -1653,7 +1666,7 @@ var Contender = class {
       if (!age && this.ended) return;
       age ??= stopwatch();
       const silence = silenceFor(this.ttl);
-      const grant = await within(3 * silence, socket.call(this.#registration, { silence }), unanswered);
+      const grant = await within(3 * Math.max(silence, socket.roundTrip), socket.call(this.#registration, { silence }), unanswered);
       [this.epoch, this.ttl, this.age, this.hasTurn, this.#socket] = [grant.epoch, grant.ttl_ms, age, grant.lock_state === "held", socket];
       this.changed.notify();
     };
@@ -1690,6 +1703,7 @@ var Contender = class {
       return true;
     } catch (error) {
       if (hasCode(error, "stale_sequence")) this.#seq = Math.max(this.#seq, error.problem?.current_seq ?? 0);
+      else if (hasCode(error, "unauthenticated")) socket.drop(error.message, error);
       else if (!isTransient(error)) throw error;
       return false;
     }
@@ -1712,8 +1726,8 @@ function unanswered() {
 }
 
 // src/holder.ts
-async function hold(lease, run, options, closed) {
-  const { stopMargin = lease.ttl / 4, minHold = 0, maxHold = Infinity, health, signal: cancel } = options;
+async function hold(name, lease, run, options, closed) {
+  const { stopMargin = lease.ttl / 4, minHold = 0, maxHold = Infinity, health, reportErrors = true, signal: cancel } = options;
   const heldFor = stopwatch();
   const stop = new AbortController();
   let running = true;
@@ -1727,7 +1741,7 @@ async function hold(lease, run, options, closed) {
     if (valid <= 0) failure ??= unwell;
     let cause = lease.ended ?? failure ?? closed.reason;
     if (valid <= 0) cause ??= new Error(`no renewal was acknowledged for ${lease.ttl - stopMargin} ms`);
-    if (cause) stop.abort(lost ??= new RollcallError("lock_lost", `the lock of ${lease.id} is lost: ${cause.message}`, { cause }));
+    if (cause) stop.abort(lost ??= new RollcallError("lock_lost", `the lock ${name} of ${lease.id} is lost: ${cause.message}`, { cause }));
     else if (cancel?.aborted) stop.abort(cancel.reason);
     return Math.min(valid, allowed);
   };
@@ -1754,7 +1768,7 @@ async function hold(lease, run, options, closed) {
   void guard();
   try {
     signal.throwIfAborted();
-    const result = await run({ id: lease.id, epoch: lease.epoch, signal, get held() {
+    const result = await run({ name, id: lease.id, epoch: lease.epoch, signal, get held() {
       return !signal.aborted;
     } });
     check();
@@ -1763,7 +1777,7 @@ async function hold(lease, run, options, closed) {
   } catch (error) {
     check();
     if (signal.aborted && (error === signal.reason || toError(error).name === "AbortError")) throw lost ?? error;
-    failure ??= toError(error);
+    if (reportErrors) failure ??= toError(error);
     if (!lost) throw error;
     throw new RollcallError("lock_lost", `${lost.message}; the function failed: ${toError(error).message}`, { cause: error });
   } finally {
@@ -1794,6 +1808,19 @@ function checkedSignal(signal, check) {
     if (signal.aborted) throw signal.reason;
   };
   return Object.defineProperties(signal, { aborted: { get: () => read("aborted") }, reason: { get: () => read("reason") }, throwIfAborted: { value: throwIfAborted } });
+}
+
+// src/lockname.ts
+var foreign = /[^\w.~:@+|='#-]+/g;
+function checkLockName(name) {
+  if (!name || !fits(name, 255) || /\p{Cc}/u.test(name)) throw new TypeError("the name of a lock must be 1 to 255 bytes of text without control characters");
+}
+function isKey(name) {
+  return name.length <= 90 && name.search(foreign) < 0 && name !== "." && name !== "..";
+}
+async function hashedKey(name) {
+  const digest = new DataView(await crypto.subtle.digest("SHA-256", new TextEncoder().encode(name)));
+  return `${name.replace(foreign, "_").slice(0, 73)}~${digest.getBigUint64(0).toString(16).padStart(16, "0")}`;
 }
 
 // src/nesting.ts
@@ -1894,15 +1921,18 @@ var Watches = class {
 
 // src/locks.ts
 var durations = ["ttl", "stopMargin", "wait", "minHold", "maxHold"];
-var optionNames = [...durations, "limit", "health", "signal", "address", "port", "meta"];
+var optionNames = [...durations, "limit", "health", "reportErrors", "signal", "address", "port", "meta"];
 var releaseTimeout = 2e3;
 var leaveQueueTimeout = 250;
+var firstResponse = 1e3;
 var nextPoll = 1e3;
 var slowPoll = 5e3;
 var Locks = class {
   #session;
   #watches;
   #timeout;
+  #outlastsFailover;
+  // close waits for the next socket, to release the locks
   #scope;
   // the cluster and the namespace
   #leases = /* @__PURE__ */ new Set();
@@ -1913,6 +1943,7 @@ var Locks = class {
     this.#session = new Session({ ...options, owner: void 0, ttl: 1e4, eager: true });
     this.#watches = new Watches(this.#session);
     this.#timeout = options.timeout;
+    this.#outlastsFailover = options.background ?? false;
     this.#scope = `${[...options.urls].sort().join()} ${options.ns || "default"}`;
     void this.#session.run();
   }
@@ -1921,7 +1952,7 @@ var Locks = class {
     return !this.#session.closed;
   }
   lead(name, run, options) {
-    if (typeof name !== "string" || !/^[\w.~:@+|='#-]{1,90}$/.test(name)) throw new TypeError("the name of a lock must match [A-Za-z0-9._~:@+|='#-]{1,90}");
+    checkLockName(name);
     if (typeof run !== "function" || typeof (options.health ?? run) !== "function") throw new TypeError("the work of a lock and its health check must be functions");
     const unknown = Object.keys(options).find((key) => !optionNames.includes(key));
     if (unknown) throw new TypeError(`lead has no option ${unknown}: it takes ${optionNames.join(", ")}`);
@@ -1938,7 +1969,7 @@ var Locks = class {
     this.#closed.abort(reason);
     for (const lease of this.#leases) lease.changed.notify();
     await Promise.allSettled(this.#calls);
-    if (this.#session.isOpen) await within(releaseTimeout, Promise.all([...this.#leases].map(({ done }) => done)), () => void 0);
+    if (this.#session.isOpen || this.#outlastsFailover && this.#session.admission) await within(releaseTimeout, Promise.all([...this.#leases].map(({ done }) => done)), () => void 0);
     await this.#session.close(reason);
   }
   async #lead(name, run, options) {
@@ -1947,8 +1978,10 @@ var Locks = class {
     const slot = { key: `${this.#scope} ${name}`, limit: Math.max(1, limit || 1) };
     if (wait === Infinity) refuseNested(name, slot);
     const deadline = performance.now() + (wait || this.#timeout);
+    const key = isKey(name) ? name : await hashedKey(name);
+    if (key !== name) spec.meta = { ...spec.meta, lock_name: name };
     for (; ; ) {
-      const lease = new Contender(this.#session, name, spec);
+      const lease = new Contender(this.#session, key, spec);
       this.#leases.add(lease);
       void lease.done.then(() => this.#leases.delete(lease));
       const wake = () => lease.changed.notify();
@@ -1957,11 +1990,11 @@ var Locks = class {
       try {
         await this.#awaitTurn(name, lease, options, deadline);
         holds = true;
-        return await hold(lease, (lock) => occupy(slot, () => run(lock)), options, this.#closed.signal);
+        return await hold(name, lease, (lock) => occupy(slot, () => run(lock)), options, this.#closed.signal);
       } catch (error) {
         if (holds) throw error;
         lease.leave();
-        if (hasCode(error, "id_taken") && error.problem?.reason === "locked") throw new RollcallError("locked", error.message, { problem: error.problem });
+        if (hasCode(error, "id_taken") && error.problem?.reason === "locked") throw new RollcallError("locked", error.message.replace(key, () => name), { problem: error.problem });
         if (error !== lease.ended || !hasCode(error, "lease_ended")) throw error;
       } finally {
         signal?.removeEventListener("abort", wake);
@@ -1971,6 +2004,7 @@ var Locks = class {
   }
   /** Resolves when the lease holds the lock, and has enough time left to begin. */
   async #awaitTurn(name, lease, { limit = 1, stopMargin, signal, wait }, deadline) {
+    const respondBy = Math.max(deadline, performance.now() + (wait ? firstResponse : 0));
     let unwatch;
     let [isNext, polls, pollAt] = [false, 0, performance.now() + nextPoll];
     const moved = (ahead) => {
@@ -1986,29 +2020,30 @@ var Locks = class {
         const [now, margin, queued] = [performance.now(), stopMargin ?? lease.ttl / 4, lease.epoch > 0 && !lease.hasTurn];
         if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
-        if (now >= deadline) throw queued ? new RollcallError("locked", `the lock ${name} is not free after ${wait} ms`) : new RollcallError("timeout", `the cluster has not granted the lock ${name} within ${wait || this.#timeout} ms`);
-        if (queued) unwatch ??= this.#watchQueue(name, lease.epoch, moved);
+        const end = queued || this.#session.outage ? deadline : respondBy;
+        if (now >= end) throw queued ? new RollcallError("locked", `the lock ${name} is not free after ${wait} ms`) : new RollcallError("timeout", `the cluster has not granted the lock ${name} within ${wait || this.#timeout} ms`);
+        if (queued) unwatch ??= this.#watchQueue(lease, moved);
         if (queued && now >= pollAt) {
           pollAt = now + (isNext ? backoff(++polls, nextPoll) : slowPoll);
           const { socket } = this.#session;
           if (socket) void lease.askTurn(socket);
         }
-        await lease.changed.wait(Math.min(deadline, queued ? pollAt : Infinity) - now);
+        await lease.changed.wait(Math.min(now < deadline ? deadline : end, queued ? pollAt : Infinity) - now);
       }
     } finally {
       unwatch?.();
     }
   }
-  /** Calls moved with the number of contenders before an epoch. That only says when to ask, so a waiter can do without it. */
-  #watchQueue(name, epoch, moved) {
+  /** Calls moved with the number of contenders before a lease. That only says when to ask, so a waiter can do without it. */
+  #watchQueue({ key, epoch }, moved) {
     if (this.#watches.full) return void 0;
     let ahead = /* @__PURE__ */ new Set();
     const receive = (event) => {
-      if (event.type === "snapshot") ahead = new Set(event.leases.filter((l) => l.epoch < epoch && !l.parent && l.id.lastIndexOf(":") === name.length).map((l) => l.epoch));
+      if (event.type === "snapshot") ahead = new Set(event.leases.filter((l) => l.epoch < epoch && !l.parent && l.id.lastIndexOf(":") === key.length).map((l) => l.epoch));
       else if (!event.certificate || !ahead.delete(event.certificate.epoch)) return;
       moved(ahead.size);
     };
-    return this.#watches.start("leases", { prefix: `${name}:` }, receive, { fail: () => moved(0) });
+    return this.#watches.start("leases", { prefix: `${key}:` }, receive, { fail: () => moved(0) });
   }
 };
 
@@ -2258,7 +2293,7 @@ var OwnStatus = class {
 
 // src/options.ts
 function settingsFrom(urls, options) {
-  const { getTicket, token, owner, ns, id, meta, ttl = 3e4, grace, timeout = 3e4, status, idleAfter = Infinity, signal, onRetry } = options;
+  const { getTicket, token, owner, ns, id, meta, ttl = 3e4, grace, timeout = defaultTimeout, status, idleAfter = Infinity, signal, onRetry, background, dialer } = options;
   const WebSocket = options.WebSocket ?? globalThis.WebSocket;
   if (!WebSocket) throw new RollcallError("no_websocket", "this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
   if (getTicket && token) throw new TypeError("connect takes getTicket or token, not both");
@@ -2272,7 +2307,7 @@ function settingsFrom(urls, options) {
   const rooms = given.map((room) => typeof room === "string" ? { name: room } : { ...room, meta: structuredClone(room.meta) });
   const endpoints = (typeof urls === "string" ? urls.split(/,\s*(?=\w+:\/\/)/) : [urls].flat()).map(sessionURL);
   if (endpoints.length === 0) throw new TypeError("connect needs the URL of a node");
-  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry };
+  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry, background, dialer };
 }
 function sessionURL(node) {
   let url;
@@ -2541,7 +2576,8 @@ var pageSize = 1e3;
 var maxUnheard = 100;
 async function connect(urls, options = {}) {
   const client = new Client(settingsFrom(urls, options));
-  await client.start();
+  if (options.background) client.connectInBackground();
+  else await client.connect();
   return client;
 }
 function closedError() {
@@ -2593,6 +2629,10 @@ var Client = class extends Emitter {
   }
   get state() {
     return this.#state;
+  }
+  /** @internal Why the client has ended for good. */
+  get closed() {
+    return this.#session.closed;
   }
   on(name, listener) {
     if (name === "message") this.#device?.inbox.deliver();
@@ -2651,19 +2691,32 @@ var Client = class extends Emitter {
     return this.#outbox.send(this.#session.tickets ? void 0 : this.owner, to, body, options);
   }
   /** Registers an instance of a service, and keeps it alive until it leaves or the client closes. */
-  async register({ ttl, parent, ...registration }) {
-    if (this.#session.closed) throw this.#session.closed;
-    if (parent && !(parent.id && parent.epoch)) throw new TypeError("parent must be the lock that lead passes to its function");
-    const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
-    const lease = new Lease(this.#session, { ...registration, ...child, ttl_ms: ttl });
-    this.#leases.add(lease);
-    lease.on("closed", () => this.#leases.delete(lease));
+  async register(registration) {
+    const lease = this.#addLease(registration);
     try {
       await this.#session.limit("register", () => lease.registered);
     } catch (error) {
       void lease.stop();
       throw error;
     }
+    return this.#reportEnd(lease);
+  }
+  /** Is like register, but returns at once, and keeps trying for as long as the cluster is unreachable. A refusal closes the lease, and is reported as an `error`. */
+  start(registration) {
+    const lease = this.#addLease(registration, { waitsForQuota: true });
+    lease.registered.catch(() => void 0);
+    return this.#reportEnd(lease);
+  }
+  #addLease({ ttl, parent, ...registration }, options) {
+    if (this.#session.closed) throw this.#session.closed;
+    if (parent && !(parent.id && parent.epoch)) throw new TypeError("parent must be the lock that lead passes to its function");
+    const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
+    const lease = new Lease(this.#session, { ...registration, ...child, ttl_ms: ttl }, options);
+    this.#leases.add(lease);
+    lease.on("closed", () => this.#leases.delete(lease));
+    return lease;
+  }
+  #reportEnd(lease) {
     lease.on("closed", (reason) => {
       if (reason && !this.#session.closed) this.#report(reason);
     });
@@ -2733,6 +2786,7 @@ var Client = class extends Emitter {
       const farewells = leases.map((lease) => lease.inbox.close().then(() => lease === this.#device ? void 0 : lease.stop()));
       const unlocked = this.#locks && briefly([this.#locks.close(closedError())]);
       if (session.isOpen) await Promise.all([briefly(farewells), this.#outbox.flush(briefly)]);
+      else if (this.#settings.background && session.admission) await briefly(farewells);
       const { socket } = session;
       const late = socket ? leases.filter(({ inbox }) => inbox.busy).map((lease) => lease.finish(socket)) : [];
       await session.close(closedError(), late.length > 0 ? briefly(late) : void 0);
@@ -2740,7 +2794,7 @@ var Client = class extends Emitter {
     });
   }
   /** @internal */
-  async start() {
+  async connect() {
     const session = this.#session;
     const { signal, onRetry, idleAfter, rooms, grace } = this.#settings;
     const stopTelling = session.on("retry", (error) => onRetry?.(error));
@@ -2766,6 +2820,21 @@ var Client = class extends Emitter {
     };
     if (this.#initial.size > 0) this.#pageListeners.signal.addEventListener("abort", after(joinWait + 2 * session.roundTrip, stopExpecting));
     this.#setState("connected");
+    this.#reportClose();
+  }
+  /** @internal No promise tells of an outage, so it is reported once, when every node has failed twice. */
+  connectInBackground() {
+    const session = this.#session;
+    const { urls, onRetry } = this.#settings;
+    let failures = 0;
+    session.on("change", () => session.isOpen && (failures = 0));
+    session.on("retry", onRetry ?? ((error) => !session.isOpen && ++failures === 2 * urls.length && this.#report(error)));
+    this.#reportClose();
+    void session.run();
+    if (this.owner) this.#registerDevice(Date.now()).catch((error) => session.closed ?? this.#report(error));
+  }
+  #reportClose() {
+    const session = this.#session;
     const off = session.on("change", () => {
       if (!session.closed) return;
       off();
@@ -2878,10 +2947,11 @@ var Client = class extends Emitter {
       this.#pageListeners.abort();
       void this.#locks?.close(closed);
     }
-    if (this.#state === "connecting") return;
+    if (this.#state === "connecting" && !this.#settings.background) return;
     if (closed || suspended) return this.#setState("disconnected");
     const restored = this.#state === "connected" || ![...this.#open].some((room) => room.restoring);
-    this.#setState(isOpen && restored && (this.#device?.state ?? "connected") === "connected" ? "connected" : "reconnecting");
+    if (isOpen && restored && (this.#device?.state ?? "connected") === "connected") this.#setState("connected");
+    else if (this.#state !== "connecting") this.#setState("reconnecting");
   }
   #setState(state) {
     if (state !== this.#state) this.emit("state", this.#state = state);

@@ -67,7 +67,8 @@ const maxUnheard = 100; // messages that wait before those of rooms without a li
 /** Connects to any of the nodes, and registers a device if there is an owner. */
 export async function connect(urls: string | URL | (string | URL)[], options: ConnectOptions = {}): Promise<Client> {
   const client = new Client(settingsFrom(urls, options));
-  await client.start();
+  if (options.background) client.connectInBackground();
+  else await client.connect();
   return client;
 }
 
@@ -123,6 +124,11 @@ export class Client extends Emitter<ClientEvents> {
 
   get state(): State {
     return this.#state;
+  }
+
+  /** @internal Why the client has ended for good. */
+  get closed(): Error | undefined {
+    return this.#session.closed;
   }
 
   override on<Name extends keyof ClientEvents>(name: Name, listener: Listener<ClientEvents[Name]>): () => void {
@@ -191,19 +197,35 @@ export class Client extends Emitter<ClientEvents> {
   }
 
   /** Registers an instance of a service, and keeps it alive until it leaves or the client closes. */
-  async register({ ttl, parent, ...registration }: Registration): Promise<Lease> {
-    if (this.#session.closed) throw this.#session.closed;
-    if (parent && !(parent.id && parent.epoch)) throw new TypeError('parent must be the lock that lead passes to its function');
-    const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
-    const lease = new Lease(this.#session, { ...registration, ...child, ttl_ms: ttl });
-    this.#leases.add(lease);
-    lease.on('closed', () => this.#leases.delete(lease));
+  async register(registration: Registration): Promise<Lease> {
+    const lease = this.#addLease(registration);
     try {
       await this.#session.limit('register', () => lease.registered);
     } catch (error) {
       void lease.stop();
       throw error;
     }
+    return this.#reportEnd(lease);
+  }
+
+  /** Is like register, but returns at once, and keeps trying for as long as the cluster is unreachable. A refusal closes the lease, and is reported as an `error`. */
+  start(registration: Registration): Lease {
+    const lease = this.#addLease(registration, { waitsForQuota: true });
+    lease.registered.catch(() => undefined); // closed has the reason
+    return this.#reportEnd(lease);
+  }
+
+  #addLease({ ttl, parent, ...registration }: Registration, options?: { waitsForQuota: boolean }): Lease {
+    if (this.#session.closed) throw this.#session.closed;
+    if (parent && !(parent.id && parent.epoch)) throw new TypeError('parent must be the lock that lead passes to its function');
+    const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
+    const lease = new Lease(this.#session, { ...registration, ...child, ttl_ms: ttl }, options);
+    this.#leases.add(lease);
+    lease.on('closed', () => this.#leases.delete(lease));
+    return lease;
+  }
+
+  #reportEnd(lease: Lease): Lease {
     lease.on('closed', (reason) => {
       if (reason && !this.#session.closed) this.#report(reason);
     });
@@ -284,6 +306,7 @@ export class Client extends Emitter<ClientEvents> {
       const farewells = leases.map((lease) => lease.inbox.close().then(() => (lease === this.#device ? undefined : lease.stop())));
       const unlocked = this.#locks && briefly([this.#locks.close(closedError())]);
       if (session.isOpen) await Promise.all([briefly(farewells), this.#outbox.flush(briefly)]);
+      else if (this.#settings.background && session.admission) await briefly(farewells); // a stop during a failover is no death
       // A listener that has not finished may be waiting for this call, so its ack has to come afterwards.
       const { socket } = session;
       const late = socket ? leases.filter(({ inbox }) => inbox.busy).map((lease) => lease.finish(socket)) : [];
@@ -293,7 +316,7 @@ export class Client extends Emitter<ClientEvents> {
   }
 
   /** @internal */
-  async start(): Promise<void> {
+  async connect(): Promise<void> {
     const session = this.#session;
     const { signal, onRetry, idleAfter, rooms, grace } = this.#settings;
     const stopTelling = session.on('retry', (error) => onRetry?.(error));
@@ -320,6 +343,23 @@ export class Client extends Emitter<ClientEvents> {
     };
     if (this.#initial.size > 0) this.#pageListeners.signal.addEventListener('abort', after(joinWait + 2 * session.roundTrip, stopExpecting));
     this.#setState('connected');
+    this.#reportClose();
+  }
+
+  /** @internal No promise tells of an outage, so it is reported once, when every node has failed twice. */
+  connectInBackground(): void {
+    const session = this.#session;
+    const { urls, onRetry } = this.#settings;
+    let failures = 0;
+    session.on('change', () => session.isOpen && (failures = 0));
+    session.on('retry', onRetry ?? ((error) => !session.isOpen && ++failures === 2 * urls.length && this.#report(error)));
+    this.#reportClose();
+    void session.run();
+    if (this.owner) this.#registerDevice(Date.now()).catch((error: unknown) => session.closed ?? this.#report(error));
+  }
+
+  #reportClose(): void {
+    const session = this.#session;
     const off = session.on('change', () => {
       if (!session.closed) return;
       off();
@@ -445,11 +485,12 @@ export class Client extends Emitter<ClientEvents> {
       this.#pageListeners.abort();
       void this.#locks?.close(closed);
     }
-    if (this.#state === 'connecting') return; // connect reports the outcome
+    if (this.#state === 'connecting' && !this.#settings.background) return; // connect reports the outcome
     if (closed || suspended) return this.#setState('disconnected');
     // Once connected, a single room that is being closed or renewed is no outage.
     const restored = this.#state === 'connected' || ![...this.#open].some((room) => room.restoring);
-    this.#setState(isOpen && restored && (this.#device?.state ?? 'connected') === 'connected' ? 'connected' : 'reconnecting');
+    if (isOpen && restored && (this.#device?.state ?? 'connected') === 'connected') this.#setState('connected');
+    else if (this.#state !== 'connecting') this.#setState('reconnecting');
   }
 
   #setState(state: State): void {

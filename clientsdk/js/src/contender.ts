@@ -12,6 +12,8 @@ export const clockCheck = 500;
 /** One lease in the queue of a lock. Unlike a Lease it has a single epoch, and knows for how long that is valid. */
 export class Contender {
   readonly id: string;
+  /** The lock's name in the cluster. */
+  readonly key: string;
   readonly changed = new Notifier();
   /** Resolves after leave, when the lease is released or must have expired. */
   readonly done: Promise<void>;
@@ -33,10 +35,11 @@ export class Contender {
   #left = new AbortController();
   #overdue = new AbortController(); // a TTL after leave
 
-  constructor(session: Session, lock: string, spec: object) {
+  constructor(session: Session, key: string, spec: object) {
     this.#session = session;
-    this.id = `${lock}:${hostLabel()}-${uuid().slice(-10)}`;
-    this.#registration = { ...spec, op: 'register', id: this.id, lock, idempotency_key: uuid() };
+    this.key = key;
+    this.id = `${key}:${hostLabel()}-${uuid().slice(-10)}`;
+    this.#registration = { ...spec, op: 'register', id: this.id, lock: key, idempotency_key: uuid() };
     this.done = this.#run();
   }
 
@@ -51,7 +54,8 @@ export class Contender {
         await release(this.#session, grant);
       }
     } catch (error) {
-      if (!isTransient(error) && !hasCode(error, 'quota_exceeded')) this.#fail(error);
+      if (hasCode(error, 'unauthenticated')) socket.drop(error.message, error);
+      else if (!isTransient(error) && !hasCode(error, 'quota_exceeded')) this.#fail(error);
     }
     this.changed.notify();
   }
@@ -84,7 +88,7 @@ export class Contender {
       if (!age && this.ended) return;
       age ??= stopwatch(); // a later attempt may get the grant of the first
       const silence = silenceFor(this.ttl);
-      const grant = await within(3 * silence, socket.call<Grant>(this.#registration, { silence }), unanswered);
+      const grant = await within(3 * Math.max(silence, socket.roundTrip), socket.call<Grant>(this.#registration, { silence }), unanswered);
       [this.epoch, this.ttl, this.age, this.hasTurn, this.#socket] = [grant.epoch, grant.ttl_ms, age, grant.lock_state === 'held', socket];
       this.changed.notify();
     };
@@ -123,6 +127,7 @@ export class Contender {
       return true;
     } catch (error) {
       if (hasCode(error, 'stale_sequence')) this.#seq = Math.max(this.#seq, error.problem?.current_seq ?? 0);
+      else if (hasCode(error, 'unauthenticated')) socket.drop(error.message, error); // the next socket may have a new token
       else if (!isTransient(error)) throw error;
       return false;
     }

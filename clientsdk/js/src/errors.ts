@@ -17,7 +17,7 @@ export class RollcallError extends Error {
 
 export function refusal(problem: Problem): RollcallError {
   // The node's advice is for the command.
-  const message = problem.reason === 'no_token' ? 'this node requires a token: pass the option token or getTicket to connect' : problem.detail;
+  const message = problem.reason === 'no_token' ? 'this node requires a token: pass the option token or getTicket to connect, or set ROLLCALL_TOKEN for connectFromEnv' : problem.detail;
   return new RollcallError(problem.code, message, { problem });
 }
 

@@ -19,6 +19,8 @@ export interface LeadOptions {
   minHold?: number;
   /** Runs before each renewal of the holder, and prevents it by returning false, throwing or taking a quarter of the TTL. */
   health?: () => unknown;
+  /** With false, an exception of the function is no death: the lock is released as after a return. */
+  reportErrors?: boolean;
   /** Ends the wait, or tells the function to stop. */
   signal?: AbortSignal;
   address?: string;
@@ -27,6 +29,7 @@ export interface LeadOptions {
 }
 
 export interface Lock {
+  readonly name: string;
   /** The id of the holder's lease. */
   readonly id: string;
   /** The fencing token: a safe integer above the epochs of all earlier holders. */
@@ -38,8 +41,8 @@ export interface Lock {
 }
 
 /** Runs the function of a contender that has its turn, tells it when to stop, and leaves when it has ended. */
-export async function hold<T>(lease: Contender, run: (lock: Lock) => T, options: LeadOptions, closed: AbortSignal): Promise<Awaited<T>> {
-  const { stopMargin = lease.ttl / 4, minHold = 0, maxHold = Infinity, health, signal: cancel } = options;
+export async function hold<T>(name: string, lease: Contender, run: (lock: Lock) => T, options: LeadOptions, closed: AbortSignal): Promise<Awaited<T>> {
+  const { stopMargin = lease.ttl / 4, minHold = 0, maxHold = Infinity, health, reportErrors = true, signal: cancel } = options;
   const heldFor = stopwatch();
   const stop = new AbortController();
   let running = true;
@@ -55,7 +58,7 @@ export async function hold<T>(lease: Contender, run: (lock: Lock) => T, options:
     if (valid <= 0) failure ??= unwell;
     let cause = lease.ended ?? failure ?? (closed.reason as Error | undefined);
     if (valid <= 0) cause ??= new Error(`no renewal was acknowledged for ${lease.ttl - stopMargin} ms`);
-    if (cause) stop.abort((lost ??= new RollcallError('lock_lost', `the lock of ${lease.id} is lost: ${cause.message}`, { cause })));
+    if (cause) stop.abort((lost ??= new RollcallError('lock_lost', `the lock ${name} of ${lease.id} is lost: ${cause.message}`, { cause })));
     else if (cancel?.aborted) stop.abort(cancel.reason);
     return Math.min(valid, allowed);
   };
@@ -83,14 +86,14 @@ export async function hold<T>(lease: Contender, run: (lock: Lock) => T, options:
   void guard();
   try {
     signal.throwIfAborted();
-    const result = await run({ id: lease.id, epoch: lease.epoch, signal, get held() { return !signal.aborted; } });
+    const result = await run({ name, id: lease.id, epoch: lease.epoch, signal, get held() { return !signal.aborted; } });
     check();
     if (lost) throw lost;
     return result;
   } catch (error) {
     check();
     if (signal.aborted && (error === signal.reason || toError(error).name === 'AbortError')) throw lost ?? error;
-    failure ??= toError(error);
+    if (reportErrors) failure ??= toError(error);
     if (!lost) throw error;
     throw new RollcallError('lock_lost', `${lost.message}; the function failed: ${toError(error).message}`, { cause: error });
   } finally {

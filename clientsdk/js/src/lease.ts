@@ -56,6 +56,7 @@ export class Lease extends Emitter<LeaseEvents> {
   #session: Session;
   #desired: Desired;
   #parent: Lease | undefined;
+  #waitsForQuota: boolean; // even before its first grant
   #children = new Set<Lease>();
   #lastChild = 0;
   #id = '';
@@ -75,11 +76,12 @@ export class Lease extends Emitter<LeaseEvents> {
   #done: Promise<void>;
 
   /** @internal */
-  constructor(session: Session, spec: Spec | Desired, { parent, route }: { parent?: Lease; route?: Router } = {}) {
+  constructor(session: Session, spec: Spec | Desired, { parent, route, waitsForQuota = false }: { parent?: Lease; route?: Router; waitsForQuota?: boolean } = {}) {
     super(['state', 'message', 'lost', 'closed'], session.report);
     this.#session = session;
     this.#desired = spec instanceof Desired ? spec : new Desired(spec);
     this.#parent = parent;
+    this.#waitsForQuota = waitsForQuota;
     this.inbox = new Inbox(session, route ?? (() => (this.listeners('message').length > 0 ? this.listeners('message') : undefined)));
     this.registered = this.#whenGranted().then(() => undefined);
     this.#done = this.#run();
@@ -172,7 +174,7 @@ export class Lease extends Emitter<LeaseEvents> {
               this.#close(this.#epoch === 0 ? error : undefined);
               break;
             }
-          } else if (this.#epoch === 0) {
+          } else if (this.#epoch === 0 && !this.#waitsForQuota) {
             if (!isOwnerFull(error) || !(this.#isMembership || this.#isDevice)) throw error;
           } else if (hasCode(error, 'quota_exceeded')) session.report(error);
           else throw error;

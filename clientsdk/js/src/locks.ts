@@ -1,6 +1,7 @@
 import { Contender } from './contender.js';
 import { hasCode, RollcallError } from './errors.js';
 import { hold, type LeadOptions, type Lock } from './holder.js';
+import { checkLockName, hashedKey, isKey } from './lockname.js';
 import { occupy, refuseNested } from './nesting.js';
 import { Session, type SessionOptions } from './session.js';
 import { backoff, within } from './time.js';
@@ -8,9 +9,10 @@ import { Watches } from './watch.js';
 import type { LeaseEvent, Snapshot } from './wire.js';
 
 const durations = ['ttl', 'stopMargin', 'wait', 'minHold', 'maxHold'] as const;
-const optionNames = [...durations, 'limit', 'health', 'signal', 'address', 'port', 'meta'];
+const optionNames = [...durations, 'limit', 'health', 'reportErrors', 'signal', 'address', 'port', 'meta'];
 const releaseTimeout = 2000; // then the release continues in the background
 const leaveQueueTimeout = 250;
+const firstResponse = 1000; // a shorter wait still learns whether the lock is free
 const nextPoll = 1000; // of a waiter that is next: the end of a blocked slot has no event
 const slowPoll = 5000;
 
@@ -19,15 +21,17 @@ export class Locks {
   #session: Session;
   #watches: Watches;
   #timeout: number;
+  #outlastsFailover: boolean; // close waits for the next socket, to release the locks
   #scope: string; // the cluster and the namespace
   #leases = new Set<Contender>(); // until they are released
   #calls = new Set<Promise<unknown>>();
   #closed = new AbortController();
 
-  constructor(options: SessionOptions) {
+  constructor(options: SessionOptions & { background?: boolean }) {
     this.#session = new Session({ ...options, owner: undefined, ttl: 10_000, eager: true });
     this.#watches = new Watches(this.#session);
     this.#timeout = options.timeout;
+    this.#outlastsFailover = options.background ?? false;
     this.#scope = `${[...options.urls].sort().join()} ${options.ns || 'default'}`;
     void this.#session.run();
   }
@@ -38,7 +42,7 @@ export class Locks {
   }
 
   lead<T>(name: string, run: (lock: Lock) => T, options: LeadOptions): Promise<Awaited<T>> {
-    if (typeof name !== 'string' || !/^[\w.~:@+|='#-]{1,90}$/.test(name)) throw new TypeError("the name of a lock must match [A-Za-z0-9._~:@+|='#-]{1,90}");
+    checkLockName(name);
     if (typeof run !== 'function' || typeof (options.health ?? run) !== 'function') throw new TypeError('the work of a lock and its health check must be functions');
     const unknown = Object.keys(options).find((key) => !optionNames.includes(key));
     if (unknown) throw new TypeError(`lead has no option ${unknown}: it takes ${optionNames.join(', ')}`);
@@ -56,7 +60,7 @@ export class Locks {
     this.#closed.abort(reason);
     for (const lease of this.#leases) lease.changed.notify();
     await Promise.allSettled(this.#calls);
-    if (this.#session.isOpen) await within<unknown>(releaseTimeout, Promise.all([...this.#leases].map(({ done }) => done)), () => undefined);
+    if (this.#session.isOpen || (this.#outlastsFailover && this.#session.admission)) await within<unknown>(releaseTimeout, Promise.all([...this.#leases].map(({ done }) => done)), () => undefined);
     await this.#session.close(reason);
   }
 
@@ -66,8 +70,10 @@ export class Locks {
     const slot = { key: `${this.#scope} ${name}`, limit: Math.max(1, limit || 1) };
     if (wait === Infinity) refuseNested(name, slot);
     const deadline = performance.now() + (wait || this.#timeout);
+    const key = isKey(name) ? name : await hashedKey(name);
+    if (key !== name) spec.meta = { ...spec.meta, lock_name: name };
     for (;;) {
-      const lease = new Contender(this.#session, name, spec);
+      const lease = new Contender(this.#session, key, spec);
       this.#leases.add(lease);
       void lease.done.then(() => this.#leases.delete(lease));
       const wake = () => lease.changed.notify();
@@ -76,11 +82,11 @@ export class Locks {
       try {
         await this.#awaitTurn(name, lease, options, deadline);
         holds = true;
-        return await hold(lease, (lock) => occupy(slot, () => run(lock)), options, this.#closed.signal);
+        return await hold(name, lease, (lock) => occupy(slot, () => run(lock)), options, this.#closed.signal);
       } catch (error) {
         if (holds) throw error;
         lease.leave();
-        if (hasCode(error, 'id_taken') && error.problem?.reason === 'locked') throw new RollcallError('locked', error.message, { problem: error.problem });
+        if (hasCode(error, 'id_taken') && error.problem?.reason === 'locked') throw new RollcallError('locked', error.message.replace(key, () => name), { problem: error.problem });
         if (error !== lease.ended || !hasCode(error, 'lease_ended')) throw error; // a waiter that has expired joins the queue again
       } finally {
         signal?.removeEventListener('abort', wake);
@@ -91,6 +97,7 @@ export class Locks {
 
   /** Resolves when the lease holds the lock, and has enough time left to begin. */
   async #awaitTurn(name: string, lease: Contender, { limit = 1, stopMargin, signal, wait }: LeadOptions, deadline: number): Promise<void> {
+    const respondBy = Math.max(deadline, performance.now() + (wait ? firstResponse : 0));
     let unwatch: (() => void) | undefined;
     let [isNext, polls, pollAt] = [false, 0, performance.now() + nextPoll];
     const moved = (ahead: number) => {
@@ -106,29 +113,30 @@ export class Locks {
         const [now, margin, queued] = [performance.now(), stopMargin ?? lease.ttl / 4, lease.epoch > 0 && !lease.hasTurn];
         if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
-        if (now >= deadline) throw queued ? new RollcallError('locked', `the lock ${name} is not free after ${wait} ms`) : new RollcallError('timeout', `the cluster has not granted the lock ${name} within ${wait || this.#timeout} ms`);
-        if (queued) unwatch ??= this.#watchQueue(name, lease.epoch, moved);
+        const end = queued || this.#session.outage ? deadline : respondBy;
+        if (now >= end) throw queued ? new RollcallError('locked', `the lock ${name} is not free after ${wait} ms`) : new RollcallError('timeout', `the cluster has not granted the lock ${name} within ${wait || this.#timeout} ms`);
+        if (queued) unwatch ??= this.#watchQueue(lease, moved);
         if (queued && now >= pollAt) {
           pollAt = now + (isNext ? backoff(++polls, nextPoll) : slowPoll);
           const { socket } = this.#session;
           if (socket) void lease.askTurn(socket);
         }
-        await lease.changed.wait(Math.min(deadline, queued ? pollAt : Infinity) - now);
+        await lease.changed.wait(Math.min(now < deadline ? deadline : end, queued ? pollAt : Infinity) - now);
       }
     } finally {
       unwatch?.();
     }
   }
 
-  /** Calls moved with the number of contenders before an epoch. That only says when to ask, so a waiter can do without it. */
-  #watchQueue(name: string, epoch: number, moved: (ahead: number) => void): (() => void) | undefined {
+  /** Calls moved with the number of contenders before a lease. That only says when to ask, so a waiter can do without it. */
+  #watchQueue({ key, epoch }: Contender, moved: (ahead: number) => void): (() => void) | undefined {
     if (this.#watches.full) return undefined;
     let ahead = new Set<number>();
     const receive = (event: Snapshot | LeaseEvent) => {
-      if (event.type === 'snapshot') ahead = new Set(event.leases.filter((l) => l.epoch < epoch && !l.parent && l.id.lastIndexOf(':') === name.length).map((l) => l.epoch));
+      if (event.type === 'snapshot') ahead = new Set(event.leases.filter((l) => l.epoch < epoch && !l.parent && l.id.lastIndexOf(':') === key.length).map((l) => l.epoch));
       else if (!event.certificate || !ahead.delete(event.certificate.epoch)) return;
       moved(ahead.size);
     };
-    return this.#watches.start('leases', { prefix: `${name}:` }, receive, { fail: () => moved(0) });
+    return this.#watches.start('leases', { prefix: `${key}:` }, receive, { fail: () => moved(0) });
   }
 }

@@ -1,8 +1,10 @@
 import { RollcallError } from './errors.js';
 import type { InitialRoom } from './room.js';
+import type { Dialer } from './session.js';
 import type { WebSocketConstructor } from './socket.js';
 import { checkStatus } from './status.js';
 import type { GetTicket } from './tickets.js';
+import { defaultTimeout } from './time.js';
 import type { Meta, Status } from './wire.js';
 
 export interface ConnectOptions {
@@ -36,13 +38,17 @@ export interface ConnectOptions {
   onRetry?: (error: Error) => void;
   /** For runtimes without a global WebSocket, such as Node.js 20: pass that of the package `ws`. */
   WebSocket?: WebSocketConstructor;
+  /** @internal `connect` does not wait for a node. */
+  background?: boolean;
+  /** @internal */
+  dialer?: Dialer;
 }
 
 export type Settings = ReturnType<typeof settingsFrom>;
 
 /** Checks the arguments of connect, and fills in the defaults. */
 export function settingsFrom(urls: string | URL | (string | URL)[], options: ConnectOptions) {
-  const { getTicket, token, owner, ns, id, meta, ttl = 30_000, grace, timeout = 30_000, status, idleAfter = Infinity, signal, onRetry } = options;
+  const { getTicket, token, owner, ns, id, meta, ttl = 30_000, grace, timeout = defaultTimeout, status, idleAfter = Infinity, signal, onRetry, background, dialer } = options;
   const WebSocket = options.WebSocket ?? (globalThis as { WebSocket?: WebSocketConstructor }).WebSocket;
   if (!WebSocket) throw new RollcallError('no_websocket', "this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
   if (getTicket && token) throw new TypeError('connect takes getTicket or token, not both');
@@ -56,7 +62,7 @@ export function settingsFrom(urls: string | URL | (string | URL)[], options: Con
   const rooms = given.map((room): InitialRoom => (typeof room === 'string' ? { name: room } : { ...room, meta: structuredClone(room.meta) }));
   const endpoints = (typeof urls === 'string' ? urls.split(/,\s*(?=\w+:\/\/)/) : [urls].flat()).map(sessionURL);
   if (endpoints.length === 0) throw new TypeError('connect needs the URL of a node');
-  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry };
+  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry, background, dialer };
 }
 
 /** Returns the URL of the session endpoint below a node's URL, which may be relative to the page. */

@@ -6,7 +6,15 @@ import { type GetTicket, Tickets } from './tickets.js';
 import { backoff, Notifier, unlessAborted, within } from './time.js';
 import type { Admission, Push, Request } from './wire.js';
 
+/** Replaces the options WebSocket and token. They come as a pair, because a token decides which nodes are trusted. */
+export interface Dialer {
+  dial(urlIndex: number): { WebSocket: WebSocketConstructor; token: string };
+  /** The token may change, so its refusal is not final. */
+  reloads: boolean;
+}
+
 export interface SessionOptions {
+  dialer?: Dialer | undefined;
   urls: string[];
   WebSocket: WebSocketConstructor;
   getTicket: GetTicket | undefined;
@@ -102,6 +110,11 @@ export class Session extends Emitter<SessionEvents> {
 
   get isOpen(): boolean {
     return this.socket !== undefined;
+  }
+
+  /** Why there is no socket, unless the first one is still being opened. */
+  get outage(): Error | undefined {
+    return this.isOpen ? undefined : this.#lastFailure;
   }
 
   get roundTrip(): number {
@@ -245,13 +258,14 @@ export class Session extends Emitter<SessionEvents> {
 
   /** Adds the next node to the race, and gives it a head start. former is the socket that the race replaces. */
   async #dialNext(former: Socket | undefined): Promise<void> {
-    const { WebSocket, urls, ns } = this.#options;
+    const { dialer, urls, ns } = this.#options;
     const url = urls[this.#next++ % urls.length] as string;
     if (this.#racing.size === new Set(urls).size) return this.#changed.wait();
     if (this.#racing.has(url)) return this.#dialNext(former);
     await whenMayDial();
     if (!this.#ticket || Date.now() > this.#ticket.until) this.#ticket = { text: await this.tickets?.current(), until: Date.now() + ticketReuse };
     if (this.closed || this.suspended || this.#socket !== former) return;
+    const { WebSocket, token } = dialer?.dial(urls.indexOf(url)) ?? this.#options;
     const socket = new Socket(WebSocket, url, ns, (push) => this.emit('push', push));
     this.#racing.set(url, socket);
     const handshake = new Handshake(url);
@@ -261,7 +275,7 @@ export class Session extends Emitter<SessionEvents> {
       (this.early = socket).hold();
       this.#pipeline.resolve();
     };
-    this.#admit(socket, url, handshake, this.#ticket.text).catch((error: unknown) => {
+    this.#admit(socket, url, handshake, this.#ticket.text ?? token).catch((error: unknown) => {
       if (this.#racing.get(url) !== socket) return;
       this.#racing.delete(url);
       socket.drop(toError(error).message);
@@ -289,8 +303,8 @@ export class Session extends Emitter<SessionEvents> {
   }
 
   /** Presents the credential, and makes the socket the session's unless another was faster. */
-  async #admit(socket: Socket, url: string, handshake: Handshake, ticket: string | undefined): Promise<void> {
-    const { urls, token, ttl, owner, eager } = this.#options;
+  async #admit(socket: Socket, url: string, handshake: Handshake, credential: string | undefined): Promise<void> {
+    const { urls, ttl, owner, eager } = this.#options;
     const usual = Math.max(2000, silenceFor(ttl));
     // TCP, TLS and the upgrade take three round trips or more.
     const factors = this.#socket ? growth : firstGrowth;
@@ -303,8 +317,8 @@ export class Session extends Emitter<SessionEvents> {
     handshake.afterSilence(silence, giveUp, eager ? 0 : this.#socket ? ttl / extensionsPerTTL : Infinity);
     let admission: Admission = {};
     try {
-      if (this.tickets && ticket) admission = await this.tickets.present(socket, ticket, Infinity);
-      else if (token) admission = await socket.call({ op: 'auth', token }, { silence: Infinity });
+      if (this.tickets && credential) admission = await this.tickets.present(socket, credential, Infinity);
+      else if (credential) admission = await socket.call({ op: 'auth', token: credential }, { silence: Infinity });
       else await socket.probe(Infinity);
     } finally {
       handshake.end(!socket.reason);
@@ -340,10 +354,10 @@ export class Session extends Emitter<SessionEvents> {
     if (this.closed || this.isOpen) return;
     this.#lastFailure = error;
     if (!isTransient(error) && !isKick(error)) {
-      // Once a ticket has worked, a later one may work again. A token stays as it is.
-      const mayPass = hasCode(error, 'ticket_failed') || (this.tickets && this.admission);
+      // Once a ticket has worked, a later one may work again. A token stays as it is, unless it comes from a file.
+      const mayPass = hasCode(error, 'ticket_failed') || (this.tickets && this.admission) || this.#options.dialer?.reloads;
       if (!mayPass) return void this.close(error);
-      if (this.admission) this.report(error);
+      if (this.admission && this.tickets) this.report(error);
     }
     this.emit('retry', error);
   }

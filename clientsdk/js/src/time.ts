@@ -1,3 +1,4 @@
+export const defaultTimeout = 30_000;
 const maxDelay = 2 ** 31 - 1; // setTimeout fires at once for more
 
 /** Calls f after ms, which may be Infinity. The result cancels the call. */

@@ -16,4 +16,4 @@ function visit(file, importers) {
   }
 }
 
-for (const entry of ['index.ts', 'react/index.ts']) visit(entry, []);
+for (const entry of ['index.ts', 'node/index.ts', 'react/index.ts']) visit(entry, []);

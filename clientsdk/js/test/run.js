@@ -24,8 +24,9 @@ async function check(cwd, command, ...args) {
   if (status !== 0) process.exitCode = 1;
 }
 
-if (npm(source, 'run', 'bundle') !== readFileSync(join(source, 'dist/rollcall.js'), 'utf8')) {
-  console.error('clientsdk/js/dist/rollcall.js is out of date: run make js, and commit it');
+for (const [script, file] of [['bundle', 'dist/rollcall.js'], ['bundle-node', 'dist/node.js']]) {
+  if (npm(source, 'run', script) === readFileSync(join(source, file), 'utf8')) continue;
+  console.error(`clientsdk/js/${file} is out of date: run make js, and commit it`);
   process.exit(1);
 }
 await Promise.all([check(source, 'npm', '--silent', 'run', 'lint'), installTarball()]);

@@ -1,0 +1,435 @@
+// Code generated from clientsdk/js/src by make js. DO NOT EDIT.
+
+// src/node/index.ts
+import { connect, RollcallError as RollcallError3 } from "@rollcall/client";
+
+// src/time.ts
+var defaultTimeout = 3e4;
+var maxDelay = 2 ** 31 - 1;
+function after(ms, f) {
+  if (ms > maxDelay) return () => void 0;
+  let cancelled = false;
+  const timer = setTimeout(() => {
+    if (typeof document === "undefined" || !document.hidden) return f();
+    const { port1, port2 } = new MessageChannel();
+    port1.onmessage = () => {
+      port1.close();
+      if (!cancelled) f();
+    };
+    port2.postMessage(null);
+  }, ms);
+  return () => {
+    cancelled = true;
+    clearTimeout(timer);
+  };
+}
+function within(ms, promise, late) {
+  let cancel;
+  const expired = new Promise((resolve2) => cancel = after(ms, resolve2));
+  return Promise.race([promise, expired.then(late)]).finally(() => cancel());
+}
+function unlessAborted(promise, signal) {
+  if (!signal) return promise;
+  return new Promise((resolve2, reject) => {
+    const abort = () => reject(signal.reason);
+    if (signal.aborted) abort();
+    signal.addEventListener("abort", abort);
+    void promise.then(resolve2, reject).finally(() => signal.removeEventListener("abort", abort));
+  });
+}
+function backoff(failures, max = 5e3) {
+  return Math.min(max, 100 * 2 ** failures) * (0.25 + 0.75 * Math.random());
+}
+
+// src/node/credentials.ts
+import { readFileSync, statSync } from "node:fs";
+import { resolve } from "node:path";
+var tokenLike = /^rc_\w*_|_[a-z2-7]{52}|rcsecret_/;
+var tokenFormat = /^(rc_[a-z0-9]{1,16}_[a-z2-7]{52}(?:_([a-z2-7]{32}))?)_([0-9a-f]{8})$/;
+var base32 = "abcdefghijklmnopqrstuvwxyz234567";
+var Credentials = class {
+  #trust;
+  #tokenFile;
+  #cacert;
+  #readAt = performance.now();
+  constructor(token = "", tokenFile = "", cacert = "") {
+    if (token && tokenFile) throw new TypeError("both a token and a token file are given: set only one");
+    if (tokenLike.test(tokenFile) || tokenLike.test(cacert)) throw new TypeError("a token is given in place of a path");
+    this.#trust = { ...parseToken(token), authorities: "" };
+    this.#read(tokenFile, cacert);
+    const rereadable = (path) => path && statSync(path).isFile() ? resolve(path) : "";
+    this.#tokenFile = rereadable(tokenFile);
+    this.#cacert = rereadable(cacert);
+  }
+  get reloads() {
+    return this.#tokenFile !== "";
+  }
+  /** Reads the files unless that was done within maxAge ms. It returns the same object until one of them changes. */
+  current(maxAge = 0) {
+    if (performance.now() - this.#readAt < maxAge) return this.#trust;
+    this.#readAt = performance.now();
+    try {
+      this.#read(this.#tokenFile, this.#cacert);
+    } catch {
+    }
+    return this.#trust;
+  }
+  #read(tokenFile, cacert) {
+    if (tokenFile) {
+      const token = readFileSync(tokenFile, "utf8").trim();
+      if ("rc_".startsWith(token)) throw new TypeError(`${tokenFile} holds no token`);
+      if (token !== this.#trust.token) this.#trust = { ...this.#trust, ...parseToken(token) };
+    }
+    if (cacert) {
+      const authorities = readFileSync(cacert, "utf8");
+      if (!authorities.includes("-----END CERTIFICATE-----")) throw new TypeError(`${cacert} holds no PEM certificate`);
+      if (authorities !== this.#trust.authorities) this.#trust = { ...this.#trust, authorities };
+    }
+  }
+};
+function parseToken(token) {
+  if (token.includes("rcsecret_")) throw new TypeError("this is the secret of the nodes: rollcall secret show admin-token prints a token");
+  const [, body, pin, checksum = ""] = tokenFormat.exec(token) ?? [];
+  if (body ? crc32(body) !== parseInt(checksum, 16) : tokenLike.test(token) || /[^ -~]/.test(token)) {
+    throw new TypeError("the token is cut off or mistyped: copy the whole line that rollcall token create printed");
+  }
+  return { token, pin: pin?.split("").reduce((sum, digit) => sum * 32n + BigInt(base32.indexOf(digit)), 0n) };
+}
+function crc32(text) {
+  let sum = ~0;
+  for (const byte of Buffer.from(text)) {
+    sum ^= byte;
+    for (let bit = 0; bit < 8; bit++) sum = sum >>> 1 ^ (sum & 1 ? 3988292384 : 0);
+  }
+  return ~sum >>> 0;
+}
+
+// src/node/endpoint.ts
+import { createHash, X509Certificate } from "node:crypto";
+import { once } from "node:events";
+import http from "node:http";
+import https from "node:https";
+import net from "node:net";
+import tls from "node:tls";
+import { RollcallError } from "@rollcall/client";
+var maxIdleTime = 3e4;
+function parseEndpoints(list, trust) {
+  const texts = (list || `${trust.pin ? "https" : "http"}://127.0.0.1:7700`).split(",").map((text) => text.trim()).filter(Boolean);
+  if (texts.length === 0) throw new TypeError("the list of addresses is empty: name the nodes, or leave out addr and ROLLCALL_ADDR");
+  return texts.map((text) => new Endpoint(parseAddress(text, trust), trust));
+}
+function parseAddress(text, { pin, authorities }) {
+  if (tokenLike.test(text) || text.includes("@")) throw new TypeError("an address must not contain a token or a password");
+  let full = net.isIPv6(text) ? `[${text}]` : text;
+  if (!text.includes("://")) {
+    const port = authorities && !pin ? 443 : 7700;
+    full = `${pin || authorities ? "https" : "http"}://${full.replace(/^(\[.*\]|[^:/]+)(?=\/|$)/, `$1:${port}`)}`;
+  }
+  const url = /^https?:\/\/[^/?#][^?#]*$/i.test(full) && URL.canParse(full) ? new URL(full) : void 0;
+  if (!url || url.port === "0") throw new TypeError(`${text} is not the address of a node: want HOST, HOST:PORT or an http or https URL`);
+  return url;
+}
+var Endpoint = class {
+  url;
+  #protocol;
+  #address;
+  #verified;
+  #pool;
+  constructor(url, trust) {
+    this.url = url;
+    this.#protocol = url.protocol === "https:" ? https : http;
+    this.#address = { host: url.hostname.replace(/[[\]]/g, ""), port: Number(url.port) || (this.#protocol === https ? 443 : 80) };
+    this.#refusePlainText(trust);
+  }
+  /** Returns a class for one WebSocket to this endpoint. */
+  bind(WebSocket, trust) {
+    const closed = new AbortController();
+    const options = { agent: this.#agent(trust), dialSignal: closed.signal };
+    return class extends WebSocket {
+      constructor(url, protocol) {
+        super(url, protocol, options);
+        this.once("close", () => closed.abort());
+      }
+    };
+  }
+  request(method, target, headers, trust, signal) {
+    if (this.#pool?.trust !== trust) this.#pool = { trust, agent: this.#agent(trust, { keepAlive: true, timeout: maxIdleTime }) };
+    if (trust.token) headers = { authorization: `Bearer ${trust.token}`, ...headers };
+    const options = { method, path: this.url.pathname.replace(/\/+$/, "") + target, headers, agent: this.#pool.agent, signal, dialSignal: signal };
+    return this.#protocol.request(this.url, options);
+  }
+  close() {
+    this.#pool?.agent.destroy();
+  }
+  /** An agent does not see the signal of a request, so that comes as dialSignal. */
+  #agent(trust, options) {
+    const createConnection = ({ dialSignal }, done) => void this.#connect(trust, dialSignal).then((socket) => done(null, socket.setNoDelay()), done);
+    return Object.assign(new this.#protocol.Agent(options), { createConnection });
+  }
+  #refusePlainText({ pin }) {
+    if (!pin || this.#protocol === https || /^(localhost|::1|127(\.\d+){3})$/.test(this.#address.host)) return;
+    throw new RollcallError("untrusted", `the token is not sent in plain text to another machine: write https://${this.url.host}`);
+  }
+  async #connect(trust, signal) {
+    this.#refusePlainText(trust);
+    if (this.#protocol === http) return opened(net.connect(this.#address), "connect", signal);
+    if (this.#verified?.trust === trust) {
+      const socket2 = await this.#handshake(this.#verified.context, signal).catch(() => void 0);
+      if (socket2) return socket2;
+    }
+    const pinned = trust.pin ? takeAuthority(await this.#handshake("unverified", signal), trust.pin) : "";
+    const context = tls.createSecureContext({ ca: pinned + trust.authorities || void 0, allowPartialTrustChain: true });
+    const socket = await this.#handshake(context, signal);
+    this.#verified = { trust, context };
+    return socket;
+  }
+  async #handshake(context, signal) {
+    const { host, port } = this.#address;
+    const checks = context === "unverified" ? { rejectUnauthorized: false } : { rejectUnauthorized: true, secureContext: context };
+    const socket = tls.connect({ host, port, servername: net.isIP(host) ? void 0 : host, ...checks });
+    return opened(socket, "secureConnect", signal).catch((cause) => {
+      if (cause.code === "ERR_SSL_WRONG_VERSION_NUMBER") throw new RollcallError("untrusted", "the node does not speak HTTPS: start it with --secret-file, or use http:// and no token", { cause });
+      if (!socket.authorizationError) throw cause;
+      const advice = cause.code === "ERR_TLS_CERT_ALTNAME_INVALID" ? `add ${host} to the node's --allowed-hosts` : "set ROLLCALL_TOKEN to a token of this cluster, or ROLLCALL_CACERT to a file with its CA";
+      throw new RollcallError("untrusted", `the certificate of the node is not trusted (${cause.code}): ${advice}`, { cause });
+    });
+  }
+};
+async function opened(socket, event, signal) {
+  try {
+    await once(socket, event, { signal });
+    return socket;
+  } catch (error) {
+    socket.destroy();
+    throw error instanceof AggregateError ? error.errors[0] : error;
+  }
+}
+function takeAuthority(socket, pin) {
+  const chain = /* @__PURE__ */ new Set([socket.getPeerCertificate(true)]);
+  socket.destroy();
+  for (const { issuerCertificate } of chain) {
+    if (!issuerCertificate) break;
+    chain.add(issuerCertificate);
+    const authority = new X509Certificate(issuerCertificate.raw);
+    const digest = createHash("sha256").update(authority.publicKey.export({ type: "spki", format: "der" })).digest("hex");
+    if (authority.ca && BigInt(`0x${digest.slice(0, 40)}`) === pin) return authority.toString();
+  }
+  return "";
+}
+
+// src/node/request.ts
+import { once as once2 } from "node:events";
+import { setTimeout as sleep } from "node:timers/promises";
+import { RollcallError as RollcallError2 } from "@rollcall/client";
+var maxResponse = 32 << 20;
+var maxStaleness = 1e4;
+var maxPause = 2e3;
+var checkEvery = 1e3;
+var fileAge = 1e3;
+var namespaced = /^\/v1\/(?!tokens|access|ticket-keys|session|node|cluster(?!\/release$))/;
+var idempotent = /^\/v1\/(jobs\/(?!.*\/runs$)|incidents\/|(silences|expectations)$)/;
+var withoutEffect = ["overloaded", "rate_limited", "too_stale"];
+function prepare(method, target, ns, { query = {}, body, headers }) {
+  const [, path, search = ""] = /^(\/[^?#]*)(\?[^#]*)?$/.exec(target) ?? [];
+  if (!path || /[^!-~]/.test(path)) throw new TypeError("the path must begin with /, and names in it need encodeURIComponent");
+  const params = new URLSearchParams(search.replaceAll("+", "%2B"));
+  for (const [name, values] of Object.entries(query)) for (const value of [values ?? []].flat()) params.append(name, String(value));
+  if (ns && !params.has("ns") && namespaced.test(path)) params.set("ns", ns);
+  const data = body === void 0 || body instanceof Uint8Array ? body : Buffer.from(JSON.stringify(body));
+  const reads = method === "GET" && namespaced.test(path) || path === "/v1/lookup";
+  return {
+    method,
+    target: params.size > 0 ? `${path}?${String(params).replaceAll("+", "%20")}` : path,
+    headers: { accept: "application/json", "user-agent": "rollcall-js", ...data && { "content-type": "application/json", "content-length": String(data.length) }, ...headers },
+    data,
+    wait: Math.max(0, Number(params.get("wait_ms")) || 0),
+    repeatable: reads || ["GET", "HEAD", "PUT"].includes(method) || method === "DELETE" && !params.has("evict") || idempotent.test(path),
+    wantsFresh: reads && !["max_stale_ms", "consistency", "at", "at_revision"].some((name) => params.has(name))
+  };
+}
+var Requests = class {
+  #endpoints;
+  #credentials;
+  #ns;
+  #timeout;
+  #current;
+  // the index of an endpoint
+  #pending = /* @__PURE__ */ new Set();
+  #closed;
+  constructor(endpoints, credentials, ns, timeout) {
+    this.#endpoints = endpoints;
+    this.#credentials = credentials;
+    this.#ns = ns;
+    this.#timeout = timeout;
+    this.#current = Math.floor(Math.random() * endpoints.length);
+  }
+  async send(method, path, options = {}) {
+    if (this.#closed) throw this.#closed;
+    options.signal?.throwIfAborted();
+    const unknown = Object.keys(options).find((key) => !["query", "body", "headers", "timeout", "signal"].includes(key));
+    if (unknown) throw new TypeError(`request has no option ${unknown}: pass { body } or { query }`);
+    const call = prepare(method.toUpperCase(), path, this.#ns, options);
+    const { timeout = this.#timeout + call.wait } = options;
+    if (!(timeout > 0)) throw new RangeError("timeout is in ms, and must be positive; Infinity means no limit");
+    const ended = new AbortController();
+    this.#pending.add(ended);
+    try {
+      const response = unlessAborted(this.#retry(call, ended.signal), ended.signal);
+      return await within(timeout, unlessAborted(response, options.signal), () => {
+        throw new RollcallError2("timeout", `${method} ${path} timed out after ${timeout} ms${call.failure ? `: ${call.failure.message}` : ""}`, { cause: call.failure });
+      });
+    } finally {
+      this.#pending.delete(ended);
+      ended.abort();
+    }
+  }
+  close(reason) {
+    this.#closed = reason;
+    for (const request of this.#pending) request.abort(reason);
+    for (const endpoint of this.#endpoints) endpoint.close();
+  }
+  async #retry(call, signal) {
+    const nodes = this.#endpoints.length;
+    const revision = (response) => Number(response?.headers["rollcall-revision"] ?? 0);
+    let stale;
+    for (let tries = 1, index = this.#current; ; tries++, index = (index + 1) % nodes) {
+      const trust = this.#credentials.current(fileAge);
+      let response;
+      try {
+        response = await this.#attempt(call, index, trust, signal);
+        if (response.status >= 300 && response.status !== 304) throw refusal(response);
+        const staleness = Number(response.headers["rollcall-staleness-ms"] ?? 0);
+        if (!call.wantsFresh || staleness >= 0 && staleness <= maxStaleness) return response;
+        if (revision(response) > revision(stale)) stale = response;
+        throw new RollcallError2("too_stale", "the node has not heard of a leader");
+      } catch (error) {
+        if (signal.aborted) this.#avoid(index);
+        if (signal.aborted || !(error instanceof RollcallError2)) throw error;
+        if (error.problem || !call.failure?.problem) call.failure = error;
+        const retryable = error.problem ? error.problem.retryable && error.code !== "quota_exceeded" : error.code !== "too_large";
+        if (retryable) this.#avoid(index);
+        if (stale && tries >= nodes) return stale;
+        if (error.code === "unauthenticated" && this.#credentials.current().token !== trust.token) continue;
+        const safe = call.repeatable || !call.sent || withoutEffect.includes(error.code);
+        if (!retryable || !safe || error.code === "untrusted" && tries >= nodes) throw error;
+      }
+      const asked = 1e3 * Number(response?.headers["retry-after"]) || 0;
+      if (tries % nodes === 0) await sleep(Math.min(maxPause, Math.max(asked, backoff(tries / nodes - 1, maxPause))), void 0, { signal });
+    }
+  }
+  #avoid(index) {
+    if (this.#current === index) this.#current = (index + 1) % this.#endpoints.length;
+  }
+  /** Waits for a slow node as long as the caller does. It gives up on one that fails a health check which another node passes. */
+  async #attempt(call, index, trust, signal) {
+    const endpoint = this.#endpoints[index];
+    const ended = new AbortController();
+    const responds = (node) => exchange(node, prepare("GET", "/healthz", void 0, {}), trust, AbortSignal.timeout(checkEvery)).then(() => true, () => false);
+    const supervise = async () => {
+      for (; ; ) {
+        await sleep(checkEvery, void 0, { signal: ended.signal });
+        const others = this.#endpoints.filter((node) => node !== endpoint);
+        if (others.length === 0 || await responds(endpoint) || ended.signal.aborted || !(await Promise.all(others.map(responds))).includes(true)) continue;
+        this.#avoid(index);
+        if (call.repeatable || !call.sent) throw new RollcallError2("disconnected", `${endpoint.url.host} does not respond`);
+      }
+    };
+    return unlessAborted(Promise.race([exchange(endpoint, call, trust, ended.signal), supervise()]), signal).finally(() => ended.abort());
+  }
+};
+async function exchange(endpoint, call, trust, signal) {
+  call.sent = false;
+  const request = endpoint.request(call.method, call.target, call.headers, trust, signal);
+  request.on("socket", () => call.sent = true).on("error", () => void 0);
+  try {
+    const [response] = await once2(request.end(call.data), "response");
+    const { statusCode: status = 0, headers } = response;
+    const chunks = [];
+    let length = 0;
+    for await (const chunk of response) {
+      if ((length += chunk.length) > maxResponse) throw new RollcallError2("too_large", `a response has at most ${maxResponse} bytes`);
+      chunks.push(chunk);
+    }
+    return { status, headers, body: length > 0 ? decode(Buffer.concat(chunks), headers["content-type"]) : void 0 };
+  } catch (cause) {
+    const doubt = call.sent && !call.repeatable ? "; the request may have taken effect" : "";
+    throw new RollcallError2(cause instanceof RollcallError2 ? cause.code : "disconnected", `${endpoint.url.host}: ${cause.message}${doubt}`, { cause });
+  }
+}
+function decode(data, type = "") {
+  if (/[/+]json\b/.test(type)) return JSON.parse(String(data));
+  return type.startsWith("text/") ? String(data) : data;
+}
+function refusal({ status, body }) {
+  let problem = body;
+  if (!problem?.code || !problem.detail) {
+    problem = { code: "http_error", status, retryable: status >= 500 || status === 429, detail: `HTTP ${status} ${typeof body === "string" ? body.slice(0, 200) : ""}`.trim() };
+  }
+  return new RollcallError2(problem.code, problem.detail, { problem });
+}
+
+// src/node/index.ts
+import { RollcallError as RollcallError4 } from "@rollcall/client";
+
+// src/node/ticket.ts
+import { createPrivateKey, KeyObject, sign } from "node:crypto";
+var lists = ["join", "listen", "see", "follow", "send"];
+function signTicket(key, claims) {
+  const { owner, ns = process.env.ROLLCALL_NS, ttl = 3e5, profile, ...permissions } = claims;
+  if (!owner || typeof owner !== "string") throw new TypeError("a ticket needs an owner, which is a string");
+  if (!(ttl >= 1e3 && ttl <= 36e5)) throw new RangeError("ttl is in ms, and must be from a second to an hour");
+  for (const [name, list = []] of Object.entries(permissions)) {
+    if (!lists.includes(name)) throw new TypeError(`signTicket has no option ${name}: it takes owner, ns, ttl, profile, ${lists.join(", ")}`);
+    if (Array.isArray(list) ? list.some((entry) => typeof entry !== "string") : name !== "send" || list !== "follow") throw new TypeError(`${name} takes an array of strings`);
+  }
+  const secret = privateKey(key);
+  const [alg, hash] = secret.asymmetricKeyType === "ec" ? ["ES256", "sha256"] : ["EdDSA", null];
+  const iat = Math.floor(Date.now() / 1e3);
+  const payload = { aud: `rollcall:${ns || "default"}`, sub: owner, iat, exp: iat + Math.ceil(ttl / 1e3), ...permissions, public_profile: profile };
+  const signed = [{ alg, typ: "JWT" }, payload].map((part) => Buffer.from(JSON.stringify(part)).toString("base64url")).join(".");
+  return `${signed}.${sign(hash, Buffer.from(signed), { key: secret, dsaEncoding: "ieee-p1363" }).toString("base64url")}`;
+}
+function privateKey(given) {
+  let cause;
+  try {
+    const key = given instanceof KeyObject ? given : createPrivateKey(given);
+    if (key.type === "private" && (key.asymmetricKeyType === "ed25519" || key.asymmetricKeyDetails?.namedCurve === "prime256v1")) return key;
+  } catch (error) {
+    cause = error;
+  }
+  throw new TypeError("signTicket needs the content of a private Ed25519 or P-256 key, such as openssl genpkey -algorithm ed25519 prints", { cause });
+}
+
+// src/node/index.ts
+var optionNames = ["addr", "ns", "token", "tokenFile", "cacert", "timeout", "onRetry", "owner", "id", "meta", "ttl", "grace", "status"];
+async function connectFromEnv(options = {}) {
+  const unknown = Object.keys(options).find((key) => !optionNames.includes(key));
+  if (unknown) throw new TypeError(`connectFromEnv has no option ${unknown}: it takes an object with ${optionNames.join(", ")}`);
+  const { env } = process;
+  const { addr = env.ROLLCALL_ADDR, cacert = env.ROLLCALL_CACERT, timeout = defaultTimeout } = options;
+  const ns = options.ns || env.ROLLCALL_NS || void 0;
+  const { token, tokenFile } = (options.token ?? options.tokenFile) === void 0 ? { token: env.ROLLCALL_TOKEN, tokenFile: env.ROLLCALL_TOKEN_FILE } : options;
+  const credentials = new Credentials(token?.trim(), tokenFile, cacert);
+  const endpoints = parseEndpoints(String(addr ?? ""), credentials.current());
+  const WebSocket = await importWS();
+  const dial = (index) => {
+    const trust = credentials.current();
+    return { WebSocket: endpoints[index].bind(WebSocket, trust), token: trust.token };
+  };
+  const client = await connect(endpoints.map(({ url }) => url), { ...options, ns, WebSocket, background: true, dialer: { dial, reloads: credentials.reloads } });
+  const requests = new Requests(endpoints, credentials, ns, timeout);
+  client.on("state", () => client.closed && requests.close(client.closed));
+  return Object.assign(client, { request: requests.send.bind(requests) });
+}
+async function importWS() {
+  try {
+    return (await import("ws")).default;
+  } catch (cause) {
+    throw new RollcallError3("no_websocket", "connectFromEnv needs the package ws: run npm install ws", { cause });
+  }
+}
+export {
+  RollcallError4 as RollcallError,
+  connectFromEnv,
+  signTicket
+};

@@ -1,0 +1,18 @@
+import { fits } from './wire.js';
+
+const foreign = /[^\w.~:@+|='#-]+/g; // to a key
+
+export function checkLockName(name: string): void {
+  if (!name || !fits(name, 255) || /\p{Cc}/u.test(name)) throw new TypeError('the name of a lock must be 1 to 255 bytes of text without control characters');
+}
+
+/** Reports whether the cluster knows a lock by this very name. */
+export function isKey(name: string): boolean {
+  return name.length <= 90 && name.search(foreign) < 0 && name !== '.' && name !== '..';
+}
+
+/** Returns the key of any other name. All clients and the command compute the same one. */
+export async function hashedKey(name: string): Promise<string> {
+  const digest = new DataView(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(name)));
+  return `${name.replace(foreign, '_').slice(0, 73)}~${digest.getBigUint64(0).toString(16).padStart(16, '0')}`;
+}

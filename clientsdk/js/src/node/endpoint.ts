@@ -1,0 +1,135 @@
+import { createHash, X509Certificate } from 'node:crypto';
+import { type EventEmitter, once } from 'node:events';
+import http from 'node:http';
+import https from 'node:https';
+import net from 'node:net';
+import tls from 'node:tls';
+import { RollcallError } from '@rollcall/client';
+import { tokenLike, type Trust } from './credentials.js';
+
+/** The class of the package `ws`. */
+export type WS = new (url: string, protocol: string, options?: object) => EventEmitter;
+
+const maxIdleTime = 30_000;
+
+/** Reads a list as the rollcall command reads ROLLCALL_ADDR. */
+export function parseEndpoints(list: string, trust: Trust): Endpoint[] {
+  const texts = (list || `${trust.pin ? 'https' : 'http'}://127.0.0.1:7700`).split(',').map((text) => text.trim()).filter(Boolean);
+  if (texts.length === 0) throw new TypeError('the list of addresses is empty: name the nodes, or leave out addr and ROLLCALL_ADDR');
+  return texts.map((text) => new Endpoint(parseAddress(text, trust), trust));
+}
+
+function parseAddress(text: string, { pin, authorities }: Trust): URL {
+  if (tokenLike.test(text) || text.includes('@')) throw new TypeError('an address must not contain a token or a password');
+  let full = net.isIPv6(text) ? `[${text}]` : text;
+  if (!text.includes('://')) {
+    const port = authorities && !pin ? 443 : 7700; // a CA without a pin is that of a proxy
+    full = `${pin || authorities ? 'https' : 'http'}://${full.replace(/^(\[.*\]|[^:/]+)(?=\/|$)/, `$1:${port}`)}`;
+  }
+  const url = /^https?:\/\/[^/?#][^?#]*$/i.test(full) && URL.canParse(full) ? new URL(full) : undefined;
+  if (!url || url.port === '0') throw new TypeError(`${text} is not the address of a node: want HOST, HOST:PORT or an http or https URL`);
+  return url;
+}
+
+/** One address of the cluster. A request gets a connection only after the node has been verified. */
+export class Endpoint {
+  readonly url: URL;
+  #protocol: typeof http | typeof https;
+  #address: { host: string; port: number };
+  #verified: { trust: Trust; context: tls.SecureContext } | undefined;
+  #pool: { trust: Trust; agent: http.Agent } | undefined;
+
+  constructor(url: URL, trust: Trust) {
+    this.url = url;
+    this.#protocol = url.protocol === 'https:' ? https : http;
+    this.#address = { host: url.hostname.replace(/[[\]]/g, ''), port: Number(url.port) || (this.#protocol === https ? 443 : 80) };
+    this.#refusePlainText(trust);
+  }
+
+  /** Returns a class for one WebSocket to this endpoint. */
+  bind(WebSocket: WS, trust: Trust): WS {
+    const closed = new AbortController();
+    const options = { agent: this.#agent(trust), dialSignal: closed.signal };
+    return class extends WebSocket {
+      constructor(url: string, protocol: string) {
+        super(url, protocol, options);
+        this.once('close', () => closed.abort());
+      }
+    };
+  }
+
+  request(method: string, target: string, headers: Record<string, string>, trust: Trust, signal: AbortSignal): http.ClientRequest {
+    if (this.#pool?.trust !== trust) this.#pool = { trust, agent: this.#agent(trust, { keepAlive: true, timeout: maxIdleTime }) };
+    if (trust.token) headers = { authorization: `Bearer ${trust.token}`, ...headers };
+    const options = { method, path: this.url.pathname.replace(/\/+$/, '') + target, headers, agent: this.#pool.agent, signal, dialSignal: signal };
+    return this.#protocol.request(this.url, options);
+  }
+
+  close(): void {
+    this.#pool?.agent.destroy();
+  }
+
+  /** An agent does not see the signal of a request, so that comes as dialSignal. */
+  #agent(trust: Trust, options?: http.AgentOptions): http.Agent {
+    const createConnection = ({ dialSignal }: { dialSignal: AbortSignal }, done: (error: unknown, socket?: net.Socket) => void) =>
+      void this.#connect(trust, dialSignal).then((socket) => done(null, socket.setNoDelay()), done);
+    return Object.assign(new this.#protocol.Agent(options), { createConnection });
+  }
+
+  #refusePlainText({ pin }: Trust): void {
+    if (!pin || this.#protocol === https || /^(localhost|::1|127(\.\d+){3})$/.test(this.#address.host)) return;
+    throw new RollcallError('untrusted', `the token is not sent in plain text to another machine: write https://${this.url.host}`);
+  }
+
+  async #connect(trust: Trust, signal: AbortSignal): Promise<net.Socket> {
+    this.#refusePlainText(trust);
+    if (this.#protocol === http) return opened(net.connect(this.#address), 'connect', signal);
+    if (this.#verified?.trust === trust) {
+      const socket = await this.#handshake(this.#verified.context, signal).catch(() => undefined); // the node's chain may have changed
+      if (socket) return socket;
+    }
+    // A CA is public, so finding it in the chain proves nothing. The second handshake verifies the node against it.
+    const pinned = trust.pin ? takeAuthority(await this.#handshake('unverified', signal), trust.pin) : '';
+    // While the secret is being replaced, the pinned CA is not self-signed.
+    const context = tls.createSecureContext({ ca: pinned + trust.authorities || undefined, allowPartialTrustChain: true });
+    const socket = await this.#handshake(context, signal);
+    this.#verified = { trust, context };
+    return socket;
+  }
+
+  async #handshake(context: tls.SecureContext | 'unverified', signal: AbortSignal): Promise<tls.TLSSocket> {
+    const { host, port } = this.#address;
+    const checks = context === 'unverified' ? { rejectUnauthorized: false } : { rejectUnauthorized: true, secureContext: context };
+    const socket = tls.connect({ host, port, servername: net.isIP(host) ? undefined : host, ...checks });
+    return opened(socket, 'secureConnect', signal).catch((cause: NodeJS.ErrnoException) => {
+      if (cause.code === 'ERR_SSL_WRONG_VERSION_NUMBER') throw new RollcallError('untrusted', 'the node does not speak HTTPS: start it with --secret-file, or use http:// and no token', { cause });
+      if (!socket.authorizationError) throw cause;
+      const advice = cause.code === 'ERR_TLS_CERT_ALTNAME_INVALID' ? `add ${host} to the node's --allowed-hosts` : 'set ROLLCALL_TOKEN to a token of this cluster, or ROLLCALL_CACERT to a file with its CA';
+      throw new RollcallError('untrusted', `the certificate of the node is not trusted (${cause.code}): ${advice}`, { cause });
+    });
+  }
+}
+
+async function opened<S extends net.Socket>(socket: S, event: string, signal: AbortSignal): Promise<S> {
+  try {
+    await once(socket, event, { signal });
+    return socket;
+  } catch (error) {
+    socket.destroy();
+    throw error instanceof AggregateError ? error.errors[0] : error; // that of a name with several addresses has no message
+  }
+}
+
+/** Closes a socket, and returns the PEM of the CA in its chain that has the pinned key, or ''. */
+function takeAuthority(socket: tls.TLSSocket, pin: bigint): string {
+  const chain = new Set([socket.getPeerCertificate(true)]);
+  socket.destroy();
+  for (const { issuerCertificate } of chain) {
+    if (!issuerCertificate) break;
+    chain.add(issuerCertificate);
+    const authority = new X509Certificate(issuerCertificate.raw);
+    const digest = createHash('sha256').update(authority.publicKey.export({ type: 'spki', format: 'der' })).digest('hex');
+    if (authority.ca && BigInt(`0x${digest.slice(0, 40)}`) === pin) return authority.toString();
+  }
+  return '';
+}

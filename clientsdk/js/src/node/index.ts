@@ -1,0 +1,58 @@
+import { type Client, connect, type ConnectOptions, RollcallError } from '@rollcall/client';
+import { defaultTimeout } from '../time.js';
+import { Credentials } from './credentials.js';
+import { type Endpoint, parseEndpoints, type WS } from './endpoint.js';
+import { Requests, type RequestOptions, type Response } from './request.js';
+
+export { RollcallError } from '@rollcall/client';
+export { signTicket } from './ticket.js';
+export type { RequestOptions, Response } from './request.js';
+export type { TicketClaims } from './ticket.js';
+
+/** An option overrides its environment variable. */
+export interface NodeOptions extends Pick<ConnectOptions, 'ns' | 'token' | 'timeout' | 'onRetry' | 'owner' | 'id' | 'meta' | 'ttl' | 'grace' | 'status'> {
+  /** The nodes, each as HOST, HOST:PORT or a URL; ROLLCALL_ADDR by default. */
+  addr?: string | string[];
+  /** The path of a file with the token; ROLLCALL_TOKEN_FILE by default. */
+  tokenFile?: string;
+  /** The path of a file with CA certificates; ROLLCALL_CACERT by default. */
+  cacert?: string;
+}
+
+export interface NodeClient extends Client {
+  /** Sends a request to the HTTP API, with failover. It repeats a POST or PATCH only if the first one certainly had no effect. */
+  request<T = unknown>(method: string, path: string, options?: RequestOptions): Promise<Response<T>>;
+}
+
+const optionNames = ['addr', 'ns', 'token', 'tokenFile', 'cacert', 'timeout', 'onRetry', 'owner', 'id', 'meta', 'ttl', 'grace', 'status'];
+
+/** Returns a client with the settings of the rollcall command. It connects in the background, so it rejects only for a mistake in the settings. */
+export async function connectFromEnv(options: NodeOptions = {}): Promise<NodeClient> {
+  const unknown = Object.keys(options).find((key) => !optionNames.includes(key));
+  if (unknown) throw new TypeError(`connectFromEnv has no option ${unknown}: it takes an object with ${optionNames.join(', ')}`);
+  const { env } = process;
+  const { addr = env.ROLLCALL_ADDR, cacert = env.ROLLCALL_CACERT, timeout = defaultTimeout } = options;
+  const ns = options.ns || env.ROLLCALL_NS || undefined;
+  const { token, tokenFile } = (options.token ?? options.tokenFile) === undefined ? { token: env.ROLLCALL_TOKEN, tokenFile: env.ROLLCALL_TOKEN_FILE } : options;
+  const credentials = new Credentials(token?.trim(), tokenFile, cacert);
+  const endpoints = parseEndpoints(String(addr ?? ''), credentials.current());
+  const WebSocket = await importWS();
+  const dial = (index: number) => {
+    const trust = credentials.current();
+    return { WebSocket: (endpoints[index] as Endpoint).bind(WebSocket, trust), token: trust.token };
+  };
+  const client = await connect(endpoints.map(({ url }) => url), { ...options, ns, WebSocket, background: true, dialer: { dial, reloads: credentials.reloads } });
+  const requests = new Requests(endpoints, credentials, ns, timeout);
+  client.on('state', () => client.closed && requests.close(client.closed));
+  return Object.assign(client, { request: requests.send.bind(requests) });
+}
+
+/** The WebSocket of Node.js 22 is no substitute, because it cannot verify a pin. */
+async function importWS(): Promise<WS> {
+  try {
+    // @ts-expect-error: the package has no types
+    return ((await import('ws')) as { default: WS }).default;
+  } catch (cause) {
+    throw new RollcallError('no_websocket', 'connectFromEnv needs the package ws: run npm install ws', { cause });
+  }
+}
