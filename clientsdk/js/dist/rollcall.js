@@ -40,7 +40,7 @@ var Emitter = class {
 // src/errors.ts
 var RollcallError = class extends Error {
   name = "RollcallError";
-  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `kicked`, `locked`, `lock_lost`, `logged_out`, `no_websocket`, `timeout` or `ticket_failed`. */
+  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `kicked`, `locked`, `lock_lost`, `logged_out`, `no_websocket`, `timeout` or `ticket_failed`. `request` adds `disconnected`, `http_error` and `untrusted`. */
   code;
   /** The server's response, if the server refused. */
   problem;
@@ -1812,6 +1812,7 @@ function checkedSignal(signal, check) {
 
 // src/lockname.ts
 var foreign = /[^\w.~:@+|='#-]+/g;
+var lastDigest;
 function checkLockName(name) {
   if (!name || !fits(name, 255) || /\p{Cc}/u.test(name)) throw new TypeError("the name of a lock must be 1 to 255 bytes of text without control characters");
 }
@@ -1819,7 +1820,8 @@ function isKey(name) {
   return name.length <= 90 && name.search(foreign) < 0 && name !== "." && name !== "..";
 }
 async function hashedKey(name) {
-  const digest = new DataView(await crypto.subtle.digest("SHA-256", new TextEncoder().encode(name)));
+  const next = crypto.subtle.digest("SHA-256", new TextEncoder().encode(name));
+  const digest = new DataView(await (lastDigest = Promise.allSettled([lastDigest]).then(() => next)));
   return `${name.replace(foreign, "_").slice(0, 73)}~${digest.getBigUint64(0).toString(16).padStart(16, "0")}`;
 }
 
@@ -1869,7 +1871,7 @@ var Watches = class {
     });
     return () => controller.abort();
   }
-  async #run(query, deliver, signal, { net, onCurrent }) {
+  async #run(query, deliver, signal, { net, onCurrent, onBreak, waitsForQuota }) {
     let after2;
     let failures = 0;
     let last;
@@ -1878,9 +1880,9 @@ var Watches = class {
       const view = viewOn(socket);
       if (last && view === "leases" && viewOn(last) !== view) after2 = void 0;
       if (net && last && Date.now() - last.heardAt > this.#session.longGap) after2 = void 0;
-      const current = () => {
+      const current = (event) => {
         last = socket;
-        onCurrent?.(socket);
+        onCurrent?.(socket, event);
       };
       const leases = [];
       const people = [];
@@ -1898,10 +1900,11 @@ var Watches = class {
         failures = 0;
         if (query.view !== "count") after2 = event.revision;
         if (event.type !== "bookmark") deliver(event);
-        current();
+        current(event);
       };
       const resumes = after2 !== void 0 && view !== "people";
-      return socket.watch({ ...query, view, after: after2 }, receive, signal, resumes ? current : void 0).catch((error) => {
+      return socket.watch({ ...query, view, after: after2 }, receive, signal, resumes ? () => current() : void 0).catch((error) => {
+        onBreak?.(error);
         if (view !== "people" || !hasCode(error, "invalid_request") || error.problem?.field !== "view") throw error;
         socket.lacks.add(view);
         return signal.aborted ? void 0 : attempt(socket);
@@ -1912,7 +1915,7 @@ var Watches = class {
         return await this.#session.retry(attempt, { signal });
       } catch (error) {
         if (hasCode(error, "compacted")) after2 = void 0;
-        else if (!hasCode(error, "quota_exceeded") || !last) throw error;
+        else if (!hasCode(error, "quota_exceeded") || !(last || waitsForQuota)) throw error;
         await this.#session.pause(backoff(failures++));
       }
     }
@@ -2567,6 +2570,118 @@ var Outbox = class {
   }
 };
 
+// src/view.ts
+var emptyGrace = 3e4;
+var ticketID = /^[a-z2-7]{24}\./;
+var View2 = class extends Emitter {
+  #session;
+  #latest = /* @__PURE__ */ new Map();
+  // as the watch has it
+  #shown;
+  // an earlier one while an empty snapshot is in doubt
+  #lists = {};
+  // built on demand
+  #cancelGrace;
+  #socket;
+  // on which the watch works
+  #leaderless = false;
+  #wasStale = true;
+  #closed;
+  #changed = new Notifier();
+  #subscriptions;
+  /** @internal */
+  constructor(session, watches, filter) {
+    super(["change"], session.report);
+    this.#session = session;
+    const onCurrent = (socket, event) => {
+      this.#socket = socket;
+      if (event && event.type !== "snapshot") this.#leaderless = false;
+      this.#announce(event !== void 0 && event.type !== "bookmark" && this.#apply(event));
+    };
+    const onBreak = (error) => {
+      this.#socket = void 0;
+      this.#leaderless ||= hasCode(error, "too_stale");
+      this.#announce();
+    };
+    const fail = (error) => {
+      this.#close(toError(error));
+      session.report(error);
+    };
+    this.#subscriptions = [
+      watches.start("leases", filter, () => void 0, { onCurrent, onBreak, fail, waitsForQuota: true }),
+      session.on("change", () => session.closed && this.#close(session.closed))
+    ];
+  }
+  /** The live leases, sorted by id. Draining ones are included. */
+  get leases() {
+    return this.#lists.leases ??= [...this.#shown?.values() ?? []].sort((a, b) => a.id < b.id ? -1 : 1);
+  }
+  /** The HOST:PORT of each instance that takes requests. */
+  get addresses() {
+    return this.#lists.addresses ??= this.leases.flatMap((lease) => readyAddress(lease) ?? []);
+  }
+  /** The first list has arrived. Until then the lists are empty. */
+  get loaded() {
+    return this.#shown !== void 0;
+  }
+  /** The view is not being updated at present. */
+  get stale() {
+    return !this.#socket || this.#leaderless || this.#shown !== this.#latest || this.#closed !== void 0;
+  }
+  /** Waits for the first list, at most for the client's timeout. */
+  ready({ signal } = {}) {
+    const wait = async (abandoned) => {
+      abandoned.addEventListener("abort", () => this.#changed.notify());
+      while (!this.loaded && !abandoned.aborted) {
+        if (this.#closed) throw this.#closed;
+        await this.#changed.wait();
+      }
+      return this;
+    };
+    return this.#session.limit("view", wait, signal);
+  }
+  /** Stops the updates. The last list stays readable. */
+  close() {
+    this.#close(new RollcallError("closed", "the view is closed"));
+  }
+  #close(reason) {
+    this.#closed ??= reason;
+    this.#cancelGrace?.();
+    for (const stop of this.#subscriptions) stop();
+    this.#announce();
+  }
+  /** Reports whether the event has changed what the view shows. */
+  #apply(event) {
+    if (event.type === "snapshot") this.#latest = new Map(event.leases.map((lease) => [lease.id, lease]));
+    else if (event.lease && !event.leaves_filter) this.#latest.set(event.id, event.lease);
+    else if (event.certificate || event.leaves_filter) this.#latest.delete(event.id);
+    if (event.revision === 0) return false;
+    if (this.#shown === this.#latest || !this.#lostAll()) return this.#publish();
+    this.#cancelGrace ??= after(emptyGrace, () => this.#announce(this.#publish()));
+    return false;
+  }
+  #lostAll() {
+    return this.addresses.length > 0 ? ![...this.#latest.values()].some(readyAddress) : this.leases.length > 0 && this.#latest.size === 0;
+  }
+  #publish() {
+    this.#cancelGrace?.();
+    [this.#shown, this.#lists, this.#cancelGrace] = [this.#latest, {}, void 0];
+    return true;
+  }
+  #announce(listChanged = false) {
+    this.#changed.notify();
+    if (!listChanged && this.stale === this.#wasStale) return;
+    this.#wasStale = this.stale;
+    this.emit("change", void 0);
+  }
+};
+function readyAddress({ id, owner, address, port, state, was_draining }) {
+  if (!port || state === "draining" || was_draining || owner && ticketID.test(id)) return void 0;
+  const host = address.replace(/^(\[.*\]|[^:]*):\d*$/, "$1").replace(/^\[(.*)\]$/, "$1");
+  if (["", "0.0.0.0", "::"].includes(host)) return void 0;
+  return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
+}
+
 // src/client.ts
 var farewellTimeout = 2e3;
 var kickPauses = [0, 1100, 2e3];
@@ -2747,6 +2862,11 @@ var Client = class extends Emitter {
       cursor = page.next_cursor;
     } while (cursor);
     return leases;
+  }
+  /** Returns a local list of a service's instances at once, and loads it in the background. */
+  view(service, { tag } = {}) {
+    if (!service || typeof service !== "string") throw new TypeError("view takes the name of a service");
+    return new View2(this.#session, this.#watches, { service, tag });
   }
   /** Calls listener with a snapshot, and then with each change. The result stops it. */
   watch(filter, listener) {

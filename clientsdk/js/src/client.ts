@@ -14,6 +14,7 @@ import { minGrace, Session } from './session.js';
 import type { Socket } from './socket.js';
 import { OwnStatus } from './status.js';
 import { after, within } from './time.js';
+import { View } from './view.js';
 import { Watches } from './watch.js';
 import { type LeaseEvent, type LeaseInfo, type Meta, type Snapshot, type Status, uuid } from './wire.js';
 
@@ -257,6 +258,12 @@ export class Client extends Emitter<ClientEvents> {
       cursor = page.next_cursor;
     } while (cursor);
     return leases;
+  }
+
+  /** Returns a local list of a service's instances at once, and loads it in the background. */
+  view(service: string, { tag }: Pick<ListFilter, 'tag'> = {}): View {
+    if (!service || typeof service !== 'string') throw new TypeError('view takes the name of a service');
+    return new View(this.#session, this.#watches, { service, tag });
   }
 
   /** Calls listener with a snapshot, and then with each change. The result stops it. */

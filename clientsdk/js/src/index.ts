@@ -11,4 +11,5 @@ export type { ConnectOptions } from './options.js';
 export type { InitialRoom, JoinOptions, Missed, Room, RoomEvents } from './room.js';
 export type { Person } from './roster.js';
 export type { Recipient, SendOptions, Sent } from './send.js';
+export type { View, ViewEvents } from './view.js';
 export type { Ban, EndRecord, LeaseEvent, LeaseInfo, Meta, MetaPatch, Problem, Profile, Snapshot, Status } from './wire.js';

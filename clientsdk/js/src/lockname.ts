@@ -1,6 +1,7 @@
 import { fits } from './wire.js';
 
 const foreign = /[^\w.~:@+|='#-]+/g; // to a key
+let lastDigest: Promise<unknown> | undefined; // digests may finish in any order, but contenders queue in that of their calls
 
 export function checkLockName(name: string): void {
   if (!name || !fits(name, 255) || /\p{Cc}/u.test(name)) throw new TypeError('the name of a lock must be 1 to 255 bytes of text without control characters');
@@ -13,6 +14,7 @@ export function isKey(name: string): boolean {
 
 /** Returns the key of any other name. All clients and the command compute the same one. */
 export async function hashedKey(name: string): Promise<string> {
-  const digest = new DataView(await crypto.subtle.digest('SHA-256', new TextEncoder().encode(name)));
+  const next = crypto.subtle.digest('SHA-256', new TextEncoder().encode(name));
+  const digest = new DataView(await (lastDigest = Promise.allSettled([lastDigest]).then(() => next)));
   return `${name.replace(foreign, '_').slice(0, 73)}~${digest.getBigUint64(0).toString(16).padStart(16, '0')}`;
 }

@@ -20,7 +20,11 @@ interface WatchOptions {
   /** After a long gap, start over with a snapshot instead of replaying the events. */
   net?: boolean;
   /** Called when the watch has resumed on a socket, and after each event. */
-  onCurrent?: (socket: Socket) => void;
+  onCurrent?: (socket: Socket, event?: WatchEvent) => void;
+  /** Called when an attempt has failed. */
+  onBreak?: (error: unknown) => void;
+  /** Keep trying if the quota of watches refuses even the first attempt. */
+  waitsForQuota?: boolean;
 }
 
 const maxWatches = 100; // of a session
@@ -55,7 +59,7 @@ export class Watches {
     return () => controller.abort();
   }
 
-  async #run(query: { view: keyof Views }, deliver: (event: WatchEvent) => void, signal: AbortSignal, { net, onCurrent }: WatchOptions): Promise<void> {
+  async #run(query: { view: keyof Views }, deliver: (event: WatchEvent) => void, signal: AbortSignal, { net, onCurrent, onBreak, waitsForQuota }: WatchOptions): Promise<void> {
     let after: number | undefined; // undefined until a snapshot is complete, and for counts
     let failures = 0;
     let last: Socket | undefined; // on which the watch has worked
@@ -64,9 +68,9 @@ export class Watches {
       const view = viewOn(socket);
       if (last && view === 'leases' && viewOn(last) !== view) after = undefined;
       if (net && last && Date.now() - last.heardAt > this.#session.longGap) after = undefined;
-      const current = () => {
+      const current = (event?: WatchEvent) => {
         last = socket;
-        onCurrent?.(socket);
+        onCurrent?.(socket, event);
       };
       const leases: LeaseInfo[] = [];
       const people: PersonChange[] = [];
@@ -84,10 +88,11 @@ export class Watches {
         failures = 0;
         if (query.view !== 'count') after = event.revision;
         if (event.type !== 'bookmark') deliver(event);
-        current();
+        current(event);
       };
       const resumes = after !== undefined && view !== 'people'; // people always begin with a snapshot, which is at least that new
-      return socket.watch({ ...query, view, after }, receive, signal, resumes ? current : undefined).catch((error: unknown) => {
+      return socket.watch({ ...query, view, after }, receive, signal, resumes ? () => current() : undefined).catch((error: unknown) => {
+        onBreak?.(error);
         if (view !== 'people' || !hasCode(error, 'invalid_request') || error.problem?.field !== 'view') throw error;
         socket.lacks.add(view);
         return signal.aborted ? undefined : attempt(socket);
@@ -98,7 +103,7 @@ export class Watches {
         return await this.#session.retry(attempt, { signal });
       } catch (error) {
         if (hasCode(error, 'compacted')) after = undefined;
-        else if (!hasCode(error, 'quota_exceeded') || !last) throw error;
+        else if (!hasCode(error, 'quota_exceeded') || !(last || waitsForQuota)) throw error;
         // Otherwise the quota may still count this watch on a socket that has died.
         await this.#session.pause(backoff(failures++));
       }

@@ -43,6 +43,8 @@ export interface LeaseInfo {
   tags: string[];
   meta: Meta;
   state: 'alive' | 'draining' | 'held';
+  /** A held lease was draining before. */
+  was_draining?: boolean;
   revision: number;
   owner?: string;
   parent?: { id: string; epoch: number };

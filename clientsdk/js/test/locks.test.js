@@ -47,6 +47,18 @@ describe('lead', { concurrency: 6 }, () => {
     await becomes(() => me.list(), []);
   });
 
+  test('any text names a lock, under the key that all clients compute', async (t) => {
+    const { me } = await setUp(t);
+    const name = 'orders/42 é';
+    const { lock, end } = await take(me, { meta: { a: 'b' } }, name);
+    const [{ meta }] = await me.list({ prefix: 'orders_42_~deb1b46a6c732a97:' });
+    assert.deepEqual([lock.name, meta], [name, { a: 'b', lock_name: name }]);
+    await assert.rejects(me.lead(name, never, { wait: 0 }), { code: 'locked', message: /orders\/42 é/ });
+    for (const other of ['orders/42 è', '..', 'x'.repeat(255), '🔒']) await me.lead(other, () => {}, { wait: 0 });
+    for (const bad of ['a\n', '\x85', '\ud800', 'é'.repeat(128)]) await assert.rejects(me.lead(bad, never), TypeError);
+    await Promise.all([me.lead(name, () => {}), end()]);
+  });
+
   test('an exception is a failure, unless the signal has caused it', async (t) => {
     const { me } = await setUp(t);
     const ends = [];

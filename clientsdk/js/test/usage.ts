@@ -1,5 +1,6 @@
 // Compiled against the installed package, to check its types. It does not run.
 import { connect, type Person, RollcallError } from '@rollcall/client';
+import { connectFromEnv, signTicket } from '@rollcall/client/node';
 
 declare const url: string, friendIds: string[], input: HTMLInputElement;
 declare function getTicket(): Promise<string>;
@@ -26,3 +27,8 @@ const fenced: number = await me.lead('scheduler', async ({ signal, epoch }) => (
 await me.lead('scheduler', (parent) => me.register({ service: 'scheduler', parent }), { minHold: 1000 });
 // @ts-expect-error: read-only
 await me.lead('scheduler', (lock) => (lock.held = fenced > 0));
+
+const backend = await connectFromEnv({ ns: 'chat' });
+backend.start({ service: 'web', address: (await backend.view('api').ready()).addresses[0] });
+(await backend.request<{ count: number }>('GET', '/v1/alive', { query: { tag: ['a', 'b'] } })).body.count.toFixed();
+signTicket('PEM', { owner: 'ann', send: 'follow' }).trim();

@@ -119,7 +119,7 @@ export class Requests {
         response = await this.#attempt(call, index, trust, signal);
         if (response.status >= 300 && response.status !== 304) throw refusal(response);
         const staleness = Number(response.headers['rollcall-staleness-ms'] ?? 0);
-        if (!call.wantsFresh || (staleness >= 0 && staleness <= maxStaleness)) return response;
+        if (!call.wantsFresh || staleness <= maxStaleness) return response;
         if (revision(response) > revision(stale)) stale = response;
         throw new RollcallError('too_stale', 'the node has not heard of a leader');
       } catch (error) {
