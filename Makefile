@@ -196,6 +196,10 @@ test-js: build dist/rollcall-21cc0280/rollcall $(JS_DIR)/node_modules ## lint an
 test-python: build ## lint the Python client, and test its wheel against real nodes on Python 3.10 and 3.14; needs micromamba (or PYTHONS=) and openssl
 	TMPDIR=$(SCRATCH) clientsdk/python/check.sh $(PYTHONS)
 
+.PHONY: test-python-servers
+test-python-servers: build ## the recipes of the Python client; needs Debian's celery, gunicorn, uwsgi-plugin-python3 and python3-{fastapi,pytest,uvicorn}
+	cd clientsdk/python && TMPDIR=$(SCRATCH) PYTHONPATH=$$PWD/src /usr/bin/python3 -m pytest --quiet tests/servers.py $(TESTFLAGS)
+
 .PHONY: test-conformance
 test-conformance: build $(JS_DIR)/node_modules ## the Go, Python and JavaScript clients under the same faults; needs Python and Node.js 20. TESTFLAGS= go to go test
 	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js tests/conformance/testdata tests/locks/testdata

@@ -1,5 +1,8 @@
+import contextlib
+import gc
 import threading
 import time
+import weakref
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -221,3 +224,69 @@ def test_unknown_lease_is_not_called_expired(proxy, proxied, skip_time):
 def test_errors_name_the_unit(client, options):
     with pytest.raises((TypeError, RollcallError), match="seconds"):
         client.lock("a", **options)
+
+
+@pytest.mark.parametrize("how", ["call", "generator", "stack"])
+def test_thread_may_wait_for_a_lock_that_it_has_handed_over(client, api, skip_time, caplog, how):
+    def dependency():
+        with client.lock("a", ttl=1000):
+            yield
+
+    def release():
+        with stack:
+            eventually(lambda: api("locks/a")["waiting"])
+            skip_time(11)
+            eventually(lambda: "waiting for itself" in caplog.text)
+
+    stack = contextlib.ExitStack()
+    if how == "call":
+        stack.callback(client.lock("a").release)
+    else:
+        stack.enter_context(client.lock("a") if how == "stack" else contextlib.contextmanager(dependency)())
+    with ThreadPoolExecutor() as pool:
+        released = pool.submit(release)
+        client.lock("a").release()
+        released.result()
+
+
+@pytest.mark.parametrize(
+    ("name", "key"),
+    [("orders/42 é", "orders_42_~deb1b46a6c732a97"), ("..", "..~5ec1f7e700f37c3d"), ("a" * 90, "a" * 90)],
+)
+def test_name_is_mapped_to_the_key_of_all_clients(client, api, name, key):
+    with client.lock(name) as lock:
+        assert lock.name == name and api(f"locks/{key}")["holders"]
+        assert client.holders(name)[0].meta == ({} if name == key else {"lock_name": name})
+
+
+def test_limits_of_a_name(client):
+    client.lock("a" * 255).release()
+    for name in "", "é" * 128, "a\n", "\x85", "\ud800":
+        with pytest.raises(ValueError, match="255 bytes"):
+            client.lock(name)
+
+
+@pytest.mark.parametrize("report", [False, True])
+def test_exception_is_a_death_only_if_reported(client, api, report):
+    with pytest.raises(KeyError), client.lock("a", report_errors=report) as lock:
+        raise KeyError
+    assert eventually(lambda: api(f"leases/{lock.id}").get("certificate")).get("failed", False) == report
+
+
+@pytest.mark.parametrize(("outage", "min_hold"), [(6, 0), (20, 60)])
+def test_try_outlasts_a_restart(proxy, proxied, skip_time, outage, min_hold):
+    proxy.once("PUT", lambda exchange: (skip_time(outage), exchange.drop()))
+    with proxied.lock("a", wait=0, ttl=1000, min_hold=min_hold) as lock:
+        assert lock.held
+        skip_time(min_hold)
+
+
+def test_lock_per_request_leaves_nothing_behind(client, proxy, proxied):
+    contenders, tasks = weakref.WeakSet(), len(engine()._tasks)
+    for order in range(50):
+        with contextlib.suppress(LockedError), proxied.lock(f"orders/{order}", report_errors=False) as lock:
+            contenders.add(lock._core)
+            proxied.lock(lock.name, wait=0)
+    del lock
+    eventually(lambda: gc.collect() >= 0 and not contenders and len(engine()._tasks) <= tasks)
+    assert not client.alive() and len(set(proxy.seen)) < 10

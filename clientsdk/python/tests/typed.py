@@ -10,6 +10,7 @@ def blocking(client: rollcall.Client) -> None:
         assert_type(lock, rollcall.Lock)
         assert_type(lock.sleep(1), bool)
         assert_type(next(lease.messages()), rollcall.Message)
+    client.start(service="web").update(meta={"lock": lock.name})
     assert_type(client.alive("web"), list[rollcall.Instance])
     client.job("c", tags=["night"], heartbeat=True, await_retry=True, once=True, retry_failed=True)
     client.job("c", heartbeat=10)  # type: ignore[arg-type]
@@ -20,5 +21,6 @@ async def awaiting(client: rollcall.aio.Client) -> None:
     async with client.lock("a") as lock:
         assert_type(lock, rollcall.aio.Lock)
     assert_type(await client.register("b"), rollcall.aio.Lease)
+    assert_type(await client.start("b"), rollcall.aio.Lease)
     assert_type(await anext(client.watch()), rollcall.Event)
     client.ping("c")  # type: ignore[unused-coroutine]

@@ -9,8 +9,10 @@ import weakref
 from collections.abc import Callable, Iterable
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
+from ._caller import Caller
 from ._calls import listed
 from ._cluster import Cluster
+from ._contender import Contender
 from ._engine import T
 from ._errors import RollcallError
 from ._feeds import Feed, Inbox
@@ -113,13 +115,22 @@ class BaseLease(_Named):
         """Raise if the lease or lock is released or lost for good."""
         self._core.check()
 
-    def _enter(self, caller: object) -> None:
+    def _enter(self, caller: Caller) -> None:
         if self._entered or self._core.leaving or self._core.inherited():
             raise RuntimeError("a lease or lock serves one with block in one process: ask the client for another")
-        self._entered, self._core.caller = True, caller
+        self._entered, self._core.caller = True, caller.entering()
 
     def _can_exit(self) -> bool:
         return not sys.is_finalizing() and not self._core.inherited()
+
+
+class BaseLock(BaseLease):
+    _core: Contender
+
+    @property
+    def name(self) -> str:
+        """The name by which the lock was asked for."""
+        return self._core.name
 
 
 class BaseStream(_Named, Generic[T]):

@@ -15,6 +15,7 @@ from ._keeper import LEAVE_WAIT, Health, Keeper, keepers
 from ._lockname import lock_key
 
 MIN_JOIN_WAIT = 2.0  # a shorter wait for the lock still leaves this long to reach the cluster
+SUSPECT_AFTER = 10.0  # a caller that may be waiting for itself is warned after this long
 
 
 class Contender(Keeper):
@@ -99,9 +100,13 @@ class Contender(Keeper):
             self.id, self._has_turn = self._new_id(), False
         return not self.admitted
 
+    def _taken_by_caller(self) -> list["Contender"]:
+        """Return the holders of this lock that the caller's thread or task has acquired, and that are still renewed."""
+        own = (k for k in keepers if k.caller.worker is self.caller.worker and k.admitted and not k.inherited())
+        return [k for k in own if isinstance(k, Contender) and k._lock == self._lock and k.task and not k.task.done()]
+
     def prepare(self) -> None:
-        own = (k for k in keepers if k.caller is self.caller and k.admitted and not k.leaving and not k.inherited())
-        if self.wait and sum(isinstance(k, Contender) and k._lock == self._lock for k in own) >= self._limit:
+        if self.wait and sum(id(k.caller.block) in self.caller.stack for k in self._taken_by_caller()) >= self._limit:
             raise RuntimeError(f"this thread or task has not released lock {self.name}, so it would wait for itself")
 
     async def start(self) -> None:
@@ -112,9 +117,15 @@ class Contender(Keeper):
         def ready() -> bool:  # a waiter whose renewals fail would have to give the lock up at once
             return self._has_turn and self.expires - now() > self.margin + self.ttl / 12
 
-        began, join_wait = now(), max(self.wait, MIN_JOIN_WAIT) if self.wait else self.cluster.timeout
+        # If another machine has run the job during an outage of half of min_hold, it still holds the lock.
+        outage = max(self.cluster.timeout, min(self._min_hold / 2, 60))
+        began, join_wait = now(), max(self.wait, MIN_JOIN_WAIT) if self.wait else outage
         await self.changed.until(lambda: self.epoch or self.over(), began + join_wait)
-        await self.changed.until(lambda: ready() or self.over(), began + (join_wait if self._has_turn else self.wait))
+        deadline = began + (join_wait if self._has_turn else self.wait)
+        await self.changed.until(lambda: ready() or self.over(), min(deadline, began + SUSPECT_AFTER))
+        if now() >= began + SUSPECT_AFTER and len(self._taken_by_caller()) >= self._limit:
+            self.cluster.warn("a thread or task that has acquired a lock may be waiting for itself", self.name)
+        await self.changed.until(lambda: ready() or self.over(), deadline)
         if not (isinstance(self.error, RollcallError) and self.error.problem.get("reason") == "locked"):
             self.check()
             if ready():

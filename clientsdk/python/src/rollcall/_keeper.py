@@ -14,6 +14,7 @@ import uuid
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
+from ._caller import Caller
 from ._calls import listed
 from ._cluster import TRY_TIMEOUT, Cluster, Request, check_seconds, escape, given, millis
 from ._endpoint import MAX_IDLE, parse_ip
@@ -92,7 +93,7 @@ class Keeper:
         self.body: dict[str, Any] = {"service": service, "ttl_ms": millis(ttl), "owner": owner}
         self.body |= {"meta": dict(meta or {}), "tags": listed(tags), **split_address(address)}
         self._parent_epoch = parent.epoch if parent else 0
-        self.caller: object = None  # the thread or task
+        self.caller = Caller()
         self.caller_loop: asyncio.AbstractEventLoop | None = None  # runs a health check that is a coroutine
         self.changed: Notifier = self._parent.changed if self._parent else Notifier()
         self.expires = -math.inf  # the cluster cannot expire the lease before this time
@@ -218,7 +219,7 @@ class Keeper:
                     body["address"] = await self.cluster.own_address()
                 self._key, sent = key, min(sent, now())  # a retry gets the first try's grant, which is not extended
                 request = Request("PUT", path, "epoch", {}, body, headers, hedge=min(self.ttl / 3, 1))
-                grant = (await self.cluster.send(request, TRY_TIMEOUT)).data
+                grant = (await self.cluster.attempt(request)).data
             except RollcallError as error:
                 if continues and error.problem.get("field") == "continues":  # an older node
                     continues = None
@@ -271,7 +272,7 @@ class Keeper:
             waiting.add(self)
         self._retrying = True
         try:
-            reply = await self.cluster.send(request, min(self.ttl, TRY_TIMEOUT) + request.background)
+            reply = await self.cluster.attempt(request, self.ttl)
         finally:
             waiting.discard(self)
         if reply.data["duplicate"] or (reply.data.get("epoch"), reply.data.get("seq")) != (self.epoch, self._seq):
@@ -388,6 +389,7 @@ class Keeper:
         await self.end(None, ABANDON_WAIT)
 
     async def end(self, failure: str | None, timeout: float, delay: float = 0) -> None:
+        self.caller = Caller()  # frees the frame of the block
         if self.task and not self.inherited():
             self.leaving = self.leaving or engine().spawn(self._release(self.task, failure, delay))
             self.changed.notify()
@@ -400,7 +402,7 @@ class Keeper:
         await paced((self.cluster, "release"), lambda: self._send_release(failure))
 
     async def _send_release(self, failure: str | None) -> None:
-        epoch, timeout = self.epoch, max(self.ttl, TRY_TIMEOUT)
+        epoch, timeout = self.epoch, max(self.ttl, TRY_TIMEOUT, self.cluster.timeout)
         try:
             if self._key:  # learn the epoch, or else use up the key, so that a late try has no effect
                 headers = {"Idempotency-Key": self._key, "If-None-Match": "*"}

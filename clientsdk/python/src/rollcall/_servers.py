@@ -7,7 +7,7 @@ from collections.abc import Callable
 
 def _uwsgi(name: str) -> int | None:
     value = getattr(sys.modules.get("uwsgi"), name, None)
-    return value() if callable(value) else value  # type: ignore[no-any-return]
+    return value() if callable(value) else value
 
 
 def before_uwsgi_fork() -> bool:

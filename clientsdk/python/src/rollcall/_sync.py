@@ -6,13 +6,14 @@ from collections.abc import Callable
 from typing import Any, Concatenate, TypeVar
 
 from . import _calls, _raw
-from ._base import BaseClient, BaseLease, BaseMessage, BaseStream, BaseView, P, method
+from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, method
+from ._caller import Caller
 from ._contender import Contender
 from ._engine import Coro, T, engine, run
 from ._errors import failure_of
 from ._feeds import Feed, Inbox, Watch
 from ._job import JobReport
-from ._keeper import Keeper, close
+from ._keeper import BackgroundKeeper, Keeper, close
 from ._records import Event, event_of
 from ._view import Follower
 
@@ -67,7 +68,7 @@ class _Holder(BaseLease):
 
     @classmethod
     def _start(cls: type[H], keeper: Keeper) -> H:
-        keeper.caller = threading.current_thread()
+        keeper.caller = Caller(threading.current_thread()).calling()
         try:
             run(keeper.start())
             return cls(keeper)
@@ -76,8 +77,8 @@ class _Holder(BaseLease):
             raise
 
     def __enter__(self: H) -> H:
-        self._enter(threading.current_thread())
-        if self.error:  # the block must not begin
+        self._enter(Caller(threading.current_thread()))
+        if self.error and self._core.blocks:  # the block must not begin
             run(self._core.exit(None))
             raise self.error
         return self
@@ -95,6 +96,7 @@ class Lease(_Holder):
     """A registration. The end of its `with` block leaves it, as failed after an exception."""
 
     drain = _blocking(Keeper.drain)
+    update = _blocking(Keeper.update)
     leave = _blocking(Keeper.leave)
 
     def messages(self) -> Stream[Message]:
@@ -103,7 +105,7 @@ class Lease(_Holder):
         return Stream(inbox, lambda raw: Message(inbox, raw))
 
 
-class Lock(_Holder):
+class Lock(_Holder, BaseLock):
     """An acquired lock. The end of its `with` block releases it, and raises LockLostError after a loss."""
 
     release = _blocking(Contender.leave)
@@ -117,6 +119,7 @@ class Client(BaseClient):
     """A client of a cluster, which threads and forked processes may share. Durations are seconds."""
 
     register = method(Keeper, Lease._start)
+    start = method(BackgroundKeeper, Lease._start)
     lock = method(Contender, Lock._start)
     watch = method(Watch, _events)
     view = method(Follower, View)

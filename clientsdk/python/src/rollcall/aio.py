@@ -9,13 +9,14 @@ from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Concatenate, Generic, TypeVar
 
 from . import _calls, _raw
-from ._base import BaseClient, BaseLease, BaseMessage, BaseStream, BaseView, P, documented, method
+from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, documented, method
+from ._caller import Caller
 from ._contender import Contender
 from ._engine import Coro, T, run_async
 from ._errors import failure_of
 from ._feeds import Feed, Inbox, Watch
 from ._job import JobReport
-from ._keeper import Keeper, close
+from ._keeper import BackgroundKeeper, Keeper, close
 from ._records import Event, event_of
 from ._view import Follower
 
@@ -23,11 +24,11 @@ __all__ = ["Client", "Lease", "Lock", "Message", "Stream", "View"]
 
 H = TypeVar("H", bound="_Holder")
 
-_run_by: dict[object, object] = {}  # for each task of `run`, the task that waits for it
+_run_by: dict[object, Caller] = {}  # for each task of `run`, the task that waits for it
 
 
-def _caller() -> object:
-    return _run_by.get(task := asyncio.current_task(), task)
+def _caller() -> Caller:
+    return _run_by.get(task := asyncio.current_task(), Caller(task)).calling()
 
 
 def _awaiting(core: Callable[Concatenate[Any, P], Coro[T]]) -> Callable[Concatenate[Any, P], Coro[T]]:
@@ -119,7 +120,7 @@ class _Holder(BaseLease):
 
     async def __aenter__(self: H) -> H:
         self._enter(_caller())
-        if self.error:  # the block must not begin
+        if self.error and self._core.blocks:  # the block must not begin
             await run_async(self._core.exit(None))
             raise self.error
         return self
@@ -168,6 +169,7 @@ class Lease(_Holder):
     """A registration. The end of its `async with` block leaves it, as failed after an exception."""
 
     drain = _awaiting(Keeper.drain)
+    update = _awaiting(Keeper.update)
     leave = _awaiting(Keeper.leave)
 
     def messages(self) -> Stream[Message]:
@@ -176,7 +178,7 @@ class Lease(_Holder):
         return Stream(inbox, lambda raw: Message(inbox, raw))
 
 
-class Lock(_Holder):
+class Lock(_Holder, BaseLock):
     """An acquired lock. The end of its `async with` block releases it, and raises LockLostError after a loss."""
 
     release = _awaiting(Contender.leave)
@@ -190,6 +192,7 @@ class Client(BaseClient):
     """`rollcall.Client` for asyncio. It is not bound to one event loop."""
 
     register = method(Keeper, Lease._start)
+    start = method(BackgroundKeeper, Lease._start)
     lock = method(Contender, Lock._start)
     watch = method(Watch, _events)
     view = method(Follower, View)
