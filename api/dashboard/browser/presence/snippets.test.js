@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { delimiter, dirname, join } from 'node:path';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -17,7 +17,8 @@ after(() => node.kill());
 
 const ca = node.admin?.ca ?? '';
 const variables = { ROLLCALL_ADDR: node.url, ROLLCALL_TOKEN: node.admin?.token ?? '' };
-symlinkSync(fileURLToPath(new URL('../node_modules', import.meta.url)), join(directory, 'node_modules'));
+mkdirSync(join(directory, 'node_modules/@rollcall'), { recursive: true });
+symlinkSync(fileURLToPath(new URL('../../../../clientsdk/js', import.meta.url)), join(directory, 'node_modules/@rollcall/client'));
 
 /**
  * Returns the block of code that begins with a text.
@@ -59,7 +60,7 @@ run('sh', '-ec', snippet('(umask'));
 
 test('Node.js signs a ticket', async () => {
   save('ticket.mjs', snippet('// ticket.mjs'));
-  const call = `import { signTicket } from './ticket.mjs'; console.log(await signTicket('${ANN}', ['lobby'], ['${BOB}']))`;
+  const call = `import { ticketFor } from './ticket.mjs'; console.log(ticketFor('${ANN}', ['lobby'], ['${BOB}']))`;
   await expectPermissions(run(process.execPath, '--input-type=module', '-e', call));
 });
 
@@ -86,9 +87,7 @@ test('a kick refuses the earlier ticket, and not a later one', async () => {
   save('ticket.py', snippet('# ticket.py'));
   const sign = () => run(python, '-c', `import ticket; print(ticket.sign_ticket('josé', ['lobby'], ['${BOB}']))`);
   const earlier = sign();
-  const [head, json] = snippet('POST /v1/bans').split('\n\n');
-  const [method, path] = head.split(/\s/);
-  await node.request(method, path, JSON.parse(json));
+  run(process.execPath, save('kick.mjs', `${snippet('import { connectFromEnv }')}await client.close();`));
   await assert.rejects(expectPermissions(earlier), /kicked/);
   await eventually(() => expectPermissions(sign()));
 });
