@@ -1184,7 +1184,8 @@ var Session = class extends Emitter {
       this.#timeouts.set(url, timeouts + 1);
       socket.drop(`no response for ${silence} ms`);
     };
-    handshake.afterSilence(silence, giveUp, eager ? 0 : this.#socket ? ttl / extensionsPerTTL : Infinity);
+    const longest = (timeouts + 1) % factors.length === 0;
+    handshake.afterSilence(silence, giveUp, Math.max(longest ? silence : 0, eager ? 0 : this.#socket ? ttl / extensionsPerTTL : Infinity));
     let admission = {};
     try {
       if (this.tickets && credential) admission = await this.tickets.present(socket, credential, Infinity);
@@ -1662,11 +1663,15 @@ var Contender = class {
   }
   async #register() {
     let age;
+    let silence = silenceFor(this.ttl);
+    const maxSilence = Math.max(silence, Number(this.#registration.ttl_ms ?? 0) / 4);
     const attempt = async (socket) => {
       if (!age && this.ended) return;
       age ??= stopwatch();
-      const silence = silenceFor(this.ttl);
-      const grant = await within(3 * Math.max(silence, socket.roundTrip), socket.call(this.#registration, { silence }), unanswered);
+      const sentAt = performance.now();
+      const grant = await within(3 * Math.max(silence, socket.roundTrip), socket.call(this.#registration, { silence }), unanswered).finally(() => {
+        if (performance.now() - sentAt > silence / 2) silence = Math.min(2 * silence, maxSilence);
+      });
       [this.epoch, this.ttl, this.age, this.hasTurn, this.#socket] = [grant.epoch, grant.ttl_ms, age, grant.lock_state === "held", socket];
       this.changed.notify();
     };

@@ -83,12 +83,16 @@ export class Contender {
 
   async #register(): Promise<void> {
     let age: (() => number) | undefined;
+    let silence = silenceFor(this.ttl);
+    const maxSilence = Math.max(silence, Number(this.#registration.ttl_ms ?? 0) / 4);
     const attempt = async (socket: Socket) => {
       // A request that was sent outlasts a leave: only its response says which epoch has to be released.
       if (!age && this.ended) return;
       age ??= stopwatch(); // a later attempt may get the grant of the first
-      const silence = silenceFor(this.ttl);
-      const grant = await within(3 * Math.max(silence, socket.roundTrip), socket.call<Grant>(this.#registration, { silence }), unanswered);
+      const sentAt = performance.now();
+      const grant = await within(3 * Math.max(silence, socket.roundTrip), socket.call<Grant>(this.#registration, { silence }), unanswered).finally(() => {
+        if (performance.now() - sentAt > silence / 2) silence = Math.min(2 * silence, maxSilence); // a long TTL can afford a slow node
+      });
       [this.epoch, this.ttl, this.age, this.hasTurn, this.#socket] = [grant.epoch, grant.ttl_ms, age, grant.lock_state === 'held', socket];
       this.changed.notify();
     };

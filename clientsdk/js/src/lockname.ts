@@ -1,7 +1,7 @@
 import { fits } from './wire.js';
 
 const foreign = /[^\w.~:@+|='#-]+/g; // to a key
-let lastDigest: Promise<unknown> | undefined; // digests may finish in any order, but contenders queue in that of their calls
+let lastDigest: Promise<ArrayBuffer> | undefined; // digests may finish in any order, but contenders queue in that of their calls
 
 export function checkLockName(name: string): void {
   if (!name || !fits(name, 255) || /\p{Cc}/u.test(name)) throw new TypeError('the name of a lock must be 1 to 255 bytes of text without control characters');

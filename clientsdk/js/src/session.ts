@@ -314,7 +314,9 @@ export class Session extends Emitter<SessionEvents> {
       this.#timeouts.set(url, timeouts + 1);
       socket.drop(`no response for ${silence} ms`);
     };
-    handshake.afterSilence(silence, giveUp, eager ? 0 : this.#socket ? ttl / extensionsPerTTL : Infinity);
+    // The longest attempt starts over when its socket opens, because the link may have become very slow.
+    const longest = (timeouts + 1) % factors.length === 0;
+    handshake.afterSilence(silence, giveUp, Math.max(longest ? silence : 0, eager ? 0 : this.#socket ? ttl / extensionsPerTTL : Infinity));
     let admission: Admission = {};
     try {
       if (this.tickets && credential) admission = await this.tickets.present(socket, credential, Infinity);
