@@ -127,6 +127,17 @@ describe('a backend', { concurrency: 4 }, () => {
     assert.deepEqual([changes[0], changes.every(({ length }) => length === 3)], [[true, true, '10.0.0.9:80'], true]);
   });
 
+  test('keeps its list after an empty snapshot, until an instance registers', async (t) => {
+    const me = await client(t, dev.url, { ns: namespace() });
+    await me.register(web);
+    const view = await me.view('web').ready();
+    const { rid } = me.network.frames('watch').at(-1);
+    me.network.socket.emit('message', JSON.stringify({ op: 'event', rid, event: { type: 'snapshot', revision: 1, leases: [] } }));
+    assert.deepEqual([view.stale, view.addresses], [true, ['10.0.0.9:80']]);
+    me.start({ ...web, port: 81 });
+    await becomes(() => [view.stale, view.addresses], [false, ['10.0.0.9:81']]);
+  });
+
   test('sees no address of a draining instance, and hears of a refused start', async (t) => {
     const me = await fromEnv(t, { ADDR: dev.url, NS: namespace() });
     const view = await me.view('web').ready();
