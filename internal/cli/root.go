@@ -51,6 +51,7 @@ A secured cluster requires a token, in ROLLCALL_TOKEN or in the file that ROLLCA
 Exit codes: 0 success, 1 failure, 2 usage error, 3 not found or not alive, 4 no quorum, 75 lock not acquired, 76 lock lost.`
 	root.Version = strings.TrimPrefix(versionLine(version), "rollcall ") // a template of our own would link text/template, and 6 MB with it
 	root.PersistentPreRun = warnOfMistypedVariables
+	root.SetUsageFunc(printUsage)
 	return root
 }
 

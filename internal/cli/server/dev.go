@@ -32,6 +32,9 @@ func newDevCmd(version string) *cobra.Command {
 removes it on exit, unless --data-dir names a directory.
 
 With --demo it runs three nodes and thirty example clients, and accepts only --http-addr, --log-level and --log-format.`,
+		Example: `  rollcall dev
+  rollcall dev --demo
+  rollcall dev --data-dir data --notify slack=@slack.url`,
 	}
 	withDemo := cmd.Flags().Bool("demo", false, "run three nodes and thirty example clients, with buttons on the dashboard to break them")
 	hangups := make(chan os.Signal, 1)
