@@ -34,11 +34,14 @@ type cluster struct {
 	unready sync.WaitGroup    // the trials that are not ready for the fault
 	strike  func() error      // injects the fault once, when all trials are ready
 	struck  atomic.Bool
+
+	secured *clustertest.Cluster // a separate node with TLS and tokens; only for noFault
 }
 
 func startClusters(t *testing.T) map[nodeFault]*cluster {
 	t.Helper()
 	clusters := map[nodeFault]*cluster{noFault: {}, freezeFollower: {}, killLeader: {}}
+	clusters[noFault].secured = clustertest.New(t, localcluster.Config{Binary: rollcall, Size: 1}).Secure().Start()
 	var err error
 	for fault, c := range clusters {
 		size := nodes

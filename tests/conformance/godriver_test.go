@@ -8,10 +8,12 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"os"
 	"syscall"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 )
 
@@ -31,6 +33,10 @@ func runDriver(session bool, role, name string) {
 func drive(ctx context.Context, session bool, role, name string) error {
 	config := clientsdk.ConfigFromEnv()
 	config.Session, config.Logger = session, slog.Default()
+	config.RequestTimeout, _ = time.ParseDuration(os.Getenv("DRIVER_TIMEOUT_MS") + "ms") // 0 if it is not set
+	if role == "try" || role == "serve" || role == "request" {
+		config = config.WithEnvNamespace()
+	}
 	client, err := clientsdk.New(config)
 	if err != nil {
 		return err
@@ -53,6 +59,12 @@ func drive(ctx context.Context, session bool, role, name string) error {
 		_, err = client.Send(ctx, name, clientsdk.Message{Body: map[string]int{"a": 1}, Strict: true})
 	case "listen":
 		err = listen(ctx, client, name)
+	case "try":
+		err = try(ctx, client, name)
+	case "serve":
+		err = serve(ctx, client, name)
+	case "request":
+		_, _, err = client.Do(ctx, http.MethodGet, wire.PathAlive, nil, nil, nil)
 	case "watch":
 		for change, err := range client.Watch(ctx, clientsdk.WatchQuery{Service: name}) {
 			if err != nil {
@@ -62,6 +74,32 @@ func drive(ctx context.Context, session bool, role, name string) error {
 		}
 	}
 	return err
+}
+
+func serve(ctx context.Context, client *clientsdk.Client, name string) error {
+	lease, err := client.Register(ctx, clientsdk.Registration{ID: name, Service: name, TTL: time.Minute})
+	if err != nil {
+		return err
+	}
+	if err := client.Lead(ctx, name, func(context.Context, uint64) error { return nil }, clientsdk.LockTTL(time.Minute)); err != nil {
+		return err
+	}
+	_, err = lease.Leave(ctx) // unlike in the other clients, Close would let the lease expire
+	return err
+}
+
+func try(ctx context.Context, client *clientsdk.Client, name string) error {
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan(); say("locked", "") {
+		lock, err := client.TryAcquire(ctx, name)
+		if err == nil {
+			say("acquired", "")
+			return lock.Release(ctx)
+		}
+		if !errors.Is(err, clientsdk.ErrLocked) {
+			return err
+		}
+	}
+	return nil
 }
 
 func listen(ctx context.Context, client *clientsdk.Client, name string) error {

@@ -14,6 +14,11 @@
 //   - listen registers NAME and prints "got-BODY" for each message. It fails the first attempt of "flaky",
 //     and handles "slow" until it reads the line "continue".
 //   - watch prints the type and the id of each event of the service NAME.
+//   - try asks for the lock NAME with a wait of zero for each line of input. It prints "locked", or "acquired" and ends.
+//   - serve registers NAME with a TTL of a minute, holds the lock NAME for a moment, and closes its client.
+//   - request sends GET /v1/alive as a raw request.
+//
+// The last three roles use WithEnvNamespace in Go and connectFromEnv in JavaScript. DRIVER_TIMEOUT_MS sets the client's timeout.
 package conformance_test
 
 import (
@@ -46,6 +51,8 @@ type client struct {
 	command []string // runs its driver
 	// untimedLeases says that a plain lease has only a connection state, which ignores the clock.
 	untimedLeases bool
+	// alwaysReadsNamespace says that ROLLCALL_NS applies in every role.
+	alwaysReadsNamespace bool
 }
 
 func findClients(t *testing.T) []client {
@@ -57,7 +64,7 @@ func findClients(t *testing.T) []client {
 	return []client{
 		{name: "go", command: []string{"/proc/self/exe", "driver", "http"}},
 		{name: "session", command: []string{"/proc/self/exe", "driver", "session"}},
-		{name: "python", command: []string{strings.TrimSpace(string(python)), "testdata/driver.py"}},
+		{name: "python", command: []string{strings.TrimSpace(string(python)), "testdata/driver.py"}, alwaysReadsNamespace: true},
 		{name: "js", command: []string{"node", "testdata/driver.mjs"}, untimedLeases: true},
 	}
 }

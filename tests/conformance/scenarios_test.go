@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 	"syscall"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
@@ -35,6 +36,17 @@ var scenarios = []struct {
 	{"evicted-waiter", "lock", noFault, evictedWaiter},
 	{"paused-holder", "lock lease", noFault, pausedHolder},
 	{"paused-waiter", "lock", noFault, pausedWaiter},
+	{"env-addresses", "try", noFault, addressList},
+	{"env-pinned-token", "try", noFault, pinnedToken},
+	{"env-token-file", "try", noFault, tokenFile},
+	{"env-ca-file", "try", noFault, caFile},
+	{"env-released-namespace", "send", noFault, releasedNamespace},
+	{"free-name", "try", noFault, freeName},
+	{"long-timeout", "request", noFault, slowResponses(wire.PathAlive, 2*time.Minute, "done")},
+	{"long-timeout", "send", noFault, slowResponses(send, 2*time.Minute, "done")},
+	{"long-timeout", "serve", noFault, slowResponses(register, 2*time.Minute, "done")},
+	{"short-timeout", "request", noFault, slowResponses(wire.PathAlive, 200*time.Millisecond, "failed")},
+	{"orderly-restarts", "serve", noFault, orderlyRestarts},
 	{"frozen-node", "lock lease", freezeFollower, holderLosesNode},
 	{"frozen-node", "watch", freezeFollower, watchLosesNode},
 	{"frozen-node-waiter", "lock", freezeFollower, waiterLosesNode},

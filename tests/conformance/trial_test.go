@@ -36,6 +36,8 @@ type trial struct {
 	// The faults of the network, which a scenario sets before start. Problems bypass onResponse.
 	onRequest, onResponse filter
 
+	env []string // further variables of the driver; ROLLCALL_ADDR bypasses the proxy
+
 	driver *localcluster.Process
 	input  io.WriteCloser
 	exited chan struct{} // closed when all output is recorded
@@ -59,6 +61,7 @@ func (t *trial) start() {
 	p := startProxy(t.T, t.cluster, t.filterRequest, t.filterResponse)
 	cmd := localcluster.Command(t.client.command[0], slices.Concat(t.client.command[1:], []string{t.role, t.name})...)
 	cmd.Env = append(cmd.Env, "ROLLCALL_ADDR="+strings.Join(p.urls, ","))
+	cmd.Env = append(cmd.Env, t.env...)
 	output, stdout := io.Pipe()
 	cmd.Stdout = stdout
 	var err error

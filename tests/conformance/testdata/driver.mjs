@@ -2,6 +2,7 @@
 import process from 'node:process';
 import { createInterface } from 'node:readline';
 
+import { connectFromEnv } from '../../../clientsdk/js/dist/node.js';
 import { connect, RollcallError } from '../../../clientsdk/js/dist/rollcall.js';
 import WebSocket from '../../../clientsdk/js/node_modules/ws/wrapper.mjs';
 
@@ -31,9 +32,25 @@ async function listen(lease) {
   for await (const line of createInterface({ input: process.stdin })) if (line === 'continue') resume();
 }
 
+async function tryLock(client, name) {
+  const lines = createInterface({ input: process.stdin })[Symbol.asyncIterator]();
+  while (!(await lines.next()).done) {
+    try {
+      await client.lead(name, () => say('acquired'), { wait: 0 });
+      break;
+    } catch (error) {
+      if (error.code !== 'locked') throw error;
+      say('locked');
+    }
+  }
+  process.stdin.destroy();
+}
+
 const [role, name] = process.argv.slice(2);
 say('started');
-const client = await connect(process.env.ROLLCALL_ADDR.split(','), { WebSocket });
+const timeout = Number(process.env.DRIVER_TIMEOUT_MS) || undefined;
+const fromEnv = ['try', 'serve', 'request'].includes(role);
+const client = await (fromEnv ? connectFromEnv({ timeout }) : connect(process.env.ROLLCALL_ADDR.split(','), { WebSocket, timeout }));
 try {
   if (role === 'lock') {
     await client.lead(name, (lock) => {
@@ -48,6 +65,13 @@ try {
     await client.send({ id: name }, { a: 1 }, { strict: true });
   } else if (role === 'listen') {
     await listen(await client.register({ id: name }));
+  } else if (role === 'try') {
+    await tryLock(client, name);
+  } else if (role === 'serve') {
+    await client.register({ id: name, service: name, ttl: 60_000 });
+    await client.lead(name, () => {}, { ttl: 60_000 });
+  } else if (role === 'request') {
+    await client.request('GET', '/v1/alive');
   } else if (role === 'watch') {
     await new Promise(() => client.watch({ service: name }, (event) => say(event.type, event.id)));
   }

@@ -37,6 +37,16 @@ def listen(lease):
             message.ack()
 
 
+def try_lock(client, name):
+    for _ in sys.stdin:
+        try:
+            with client.lock(name, wait=0):
+                say("acquired")
+                return
+        except rollcall.LockedError:
+            say("locked")
+
+
 def drive(client, role, name):
     if role == "lock":
         with client.lock(name) as lock:
@@ -49,14 +59,22 @@ def drive(client, role, name):
         client.send(name, {"a": 1}, strict=True)
     elif role == "listen":
         listen(client.register(name))
+    elif role == "try":
+        try_lock(client, name)
+    elif role == "serve":
+        client.register(name, service=name, ttl=60)
+        client.lock(name, ttl=60).release()
+    elif role == "request":
+        client.request("GET", "/v1/alive")
     elif role == "watch":
         for event in client.watch(name):
             say(event.type, event.id)
 
 
 say("started")
+options = {"timeout": int(ms) / 1000} if (ms := os.getenv("DRIVER_TIMEOUT_MS")) else {}
 try:
-    with rollcall.Client() as client:
+    with rollcall.Client(**options) as client:
         drive(client, *sys.argv[1:])
     say("done")
 except rollcall.LockLostError as error:
