@@ -56,10 +56,10 @@ func (s *site) program(guide, language, with string) string {
 		return python + " -u main.py"
 	case "js":
 		if !strings.HasPrefix(code, "import") {
-			connect, _, _ := strings.Cut(s.code("locks", "js", "connect("), "const stop")
+			connect, _, _ := strings.Cut(s.code("locks", "js", "connectFromEnv("), "const stop")
 			code = connect + code + "\nawait client.close();"
 		}
-		s.write("main.mjs", readApp(s.T, "js")+strings.Replace(code, "token:", "ns: process.env.ROLLCALL_NS, token:", 1))
+		s.write("main.mjs", readApp(s.T, "js")+code)
 		s.run(fmt.Sprintf("mkdir -p node_modules/@rollcall; ln -s %[1]s node_modules/@rollcall/client; ln -s %[1]s/node_modules/ws node_modules", root+"/clientsdk/js"))
 		return "node main.mjs"
 	default:

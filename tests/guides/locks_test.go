@@ -29,6 +29,7 @@ var lockRecipes = map[string]func(*site){
 	"hung":       replaceHungLeader,
 	"SIGTERM":    releaseAtSIGTERM,
 	"advice":     adviseOnTLS,
+	"request":    failUnderLock,
 	"dead":       removeDeadHolder,
 }
 
@@ -97,11 +98,22 @@ func releaseAtSIGTERM(s *site) {
 	}
 }
 
+func failUnderLock(s *site) {
+	s.token = s.createToken("rollcall token create --role service --id 'orders*'")
+	s.awaitEverywhere("rollcall locks")
+	s.run("(! " + s.program("locks", "python", "report_errors") + ") 2>&1 | grep declined")
+	s.await(s.curl("/v1/events") + ` | jq -e '.events[-1] | .type == "left" and (.certificate.failed | not)'`)
+}
+
+// adviseOnTLS uses connect, which ignores the token's pin.
 func adviseOnTLS(s *site) {
 	if s.admin == "" {
 		return
 	}
 	program := s.program("locks", "js", "lead")
+	s.write("main.mjs", `import { connect } from '@rollcall/client';
+import WebSocket from 'ws';
+await connect(process.env.ROLLCALL_ADDR, { WebSocket, token: process.env.ROLLCALL_TOKEN, onRetry: (error) => console.warn(error.message) });`)
 	for env, advice := range map[string]string{
 		"ROLLCALL_ADDR=${ROLLCALL_ADDR//https/http}": "needs https://",
 		"-u NODE_EXTRA_CA_CERTS":                     "set NODE_EXTRA_CA_CERTS",

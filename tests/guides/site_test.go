@@ -106,9 +106,6 @@ func (s *site) command(script string) *exec.Cmd {
 	cmd.Dir = s.dir
 	cmd.Env = append(cmd.Env, "PATH="+filepath.Dir(rollcall)+":"+os.Getenv("PATH"), "PYTHONPATH="+root+"/clientsdk/python/src",
 		"ROLLCALL_ADDR="+strings.Join(s.urls, ","), "ROLLCALL_NS="+s.ns, "ROLLCALL_TOKEN="+s.token)
-	if s.admin != "" {
-		cmd.Env = append(cmd.Env, "NODE_EXTRA_CA_CERTS=ca.pem")
-	}
 	return cmd
 }
 

@@ -28,3 +28,10 @@ def move_valve(command):
         raise OSError("stuck")
     with open("moves", "a") as moves:
         print(command, file=moves)
+
+
+order = 42
+
+
+def charge(order):
+    raise ValueError(f"order {order} is declined")
