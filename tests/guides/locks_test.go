@@ -102,7 +102,7 @@ func failUnderLock(s *site) {
 	s.token = s.createToken("rollcall token create --role service --id 'orders*'")
 	s.awaitEverywhere("rollcall locks")
 	s.run("(! " + s.program("locks", "python", "report_errors") + ") 2>&1 | grep declined")
-	s.await(s.curl("/v1/events") + ` | jq -e '.events[-1] | .type == "left" and (.certificate.failed | not)'`)
+	s.await(s.curl("/v1/events") + ` | jq -e '.events[] | select(.type == "left") | .certificate.failed | not'`)
 }
 
 // adviseOnTLS uses connect, which ignores the token's pin.

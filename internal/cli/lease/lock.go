@@ -160,7 +160,7 @@ func (c *lockCommand) explainRefusal(err error) error {
 	case p.Field == "margin":
 		return exit.Usagef("--grace: %s; lower it, or raise --ttl", p.Detail)
 	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the ids"):
-		return fmt.Errorf("%w; for this lock, create a token with --id %s", err, command.ShellWord(lockname.Key(c.name)+":*"))
+		return fmt.Errorf("%w; for this lock, create a token with --id '%s:*'", err, strings.ReplaceAll(lockname.Key(c.name), "'", `'"'"'`))
 	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the namespaces") && !strings.Contains(p.Detail, "--ns"):
 		return fmt.Errorf("%w, or name a namespace of this token with --ns", err)
 	}
