@@ -77,7 +77,7 @@ func metricsTable(reg *prometheus.Registry) string {
 // metricsPage has ´ in place of backticks.
 const metricsPage = `# Metrics
 
-Every node serves its metrics in Prometheus' text format. [Monitoring](../operating/monitoring.md) has alerts and a dashboard for them. An agent has [metrics of its own](../guides/agent.md#monitoring).
+Every node serves its metrics in Prometheus' text format. [Monitoring](../operating/monitoring.md) has alerts and a dashboard for them. An agent has [metrics of its own](agent.md#metrics).
 
 ´´´console
 $ curl -s localhost:7700/metrics | grep ^rollcall_has_leader
