@@ -106,3 +106,24 @@ def test_request_rarely_gives_up_the_gil():
 def test_exit_warns_of_an_unreleased_lock():
     (line,) = python("import logging; logging.basicConfig(stream=sys.stdout); client.lock('a')")
     assert "lock a was never released" in line and "100 s" in line
+
+
+def test_fork_waits_for_a_dns_lookup(node, monkeypatch):
+    monkeypatch.setenv("ROLLCALL_ADDR", node.replace("127.0.0.1", "localhost"))
+    assert python("""
+        import socket, time
+        print("encodings.idna" in sys.modules)
+        rollcall._endpoint.FORK_WAIT = 30
+        resolve, in_libc, began = socket.getaddrinfo, threading.Lock(), threading.Event()
+        def slow(*args, **kwargs):
+            with in_libc:
+                began.set()
+                time.sleep(0.2)
+                return resolve(*args, **kwargs)
+        socket.getaddrinfo = slow
+        view = client.view()
+        began.wait()
+        if os.fork() == 0:
+            os._exit(in_libc.locked())
+        print(os.wait()[1])
+    """) == ["True", "0"]

@@ -55,3 +55,20 @@ def test_update_in_an_outage_is_sent_later(client, proxy, proxied, skip_time):
     proxy.faults.clear()
     skip_time(40)
     eventually(lambda: client.alive(meta={"v": "2"}))
+
+
+def test_pending_update_outlasts_the_404_of_a_proxy(client, proxy, proxied, skip_time, caplog):
+    proxy.faults = {"PUT": Exchange.drop, "PATCH": lambda exchange: exchange.respond(404, {})}
+    proxied.start("a").update(meta={"v": "2"})
+    del proxy.faults["PUT"]
+    eventually(lambda: "is not updated" in caplog.text)
+    proxy.faults.clear()
+    skip_time(40)
+    eventually(lambda: client.alive(meta={"v": "2"}))
+
+
+def test_slow_update_is_not_overtaken(proxy, proxied, skip_time):
+    lease = proxied.register("a")
+    proxy.once("PATCH", lambda exchange: (skip_time(1), proxied.alive(), proxied.alive(), exchange.relay()))
+    lease.update(meta={"v": "2"})
+    assert sum("PATCH" in line for line, _ in proxy.requests) == 1

@@ -17,6 +17,7 @@ from ._trust import TOKEN_LIKE, Credentials, Token, pinned_authority, probing_co
 MAX_IDLE = 80  # connections
 MAX_IDLE_TIME = 30.0
 LOOKUP_WAIT = 0.05  # for a new result of DNS, if there is an earlier one
+FORK_WAIT = 1.0  # for a lookup, or the child could inherit a lock that is held inside the C library
 
 
 class NoResponseError(OSError):
@@ -148,7 +149,8 @@ class Endpoint:
 
         try:
             if not parse_ip(self.host):
-                await first(joined(engine().in_thread(self, look_up)), timeout=LOOKUP_WAIT if self._addresses else None)
+                lookup = engine().in_thread(self, look_up, FORK_WAIT)
+                await first(joined(lookup), timeout=LOOKUP_WAIT if self._addresses else None)
             elif not self._addresses:
                 look_up()
         except OSError:

@@ -4,6 +4,7 @@ import _thread
 import asyncio
 import contextlib
 import contextvars
+import encodings.idna  # noqa: F401 (a child hangs if it is forked while a thread's first DNS lookup imports this)
 import math
 import os
 import queue
@@ -92,6 +93,7 @@ class Engine:
         self.waiting: weakref.WeakKeyDictionary[object, set[object]] = weakref.WeakKeyDictionary()
         self.sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
         self.thread = threading.Thread(target=self._run, name="rollcall", daemon=True)
+        self.fork_waits: dict[threading.Thread, float] = {}  # until when a fork waits for each thread
         self._tasks: set[asyncio.Future[Any]] = set()  # the loop itself keeps only weak references
         self._calls: dict[Hashable, asyncio.Future[Any]] = {}
 
@@ -125,10 +127,11 @@ class Engine:
         # One more turn of the loop lets the work begin, so that a release is never cancelled unseen.
         return lambda: self.loop.call_soon_threadsafe(lambda: self.loop.call_soon(task.cancel))
 
-    def in_thread(self, key: Hashable, function: Callable[[], T]) -> asyncio.Future[T]:
+    def in_thread(self, key: Hashable, function: Callable[[], T], fork_wait: float = 0) -> asyncio.Future[T]:
         """Call a function that may hang, or join the running call with that key.
 
         In an executor, hung calls would delay the others, and the interpreter's exit.
+        In the first `fork_wait` seconds of the call, a fork waits for its end.
         """
 
         def call() -> None:
@@ -141,10 +144,12 @@ class Engine:
 
         if key not in self._calls:
             try:
-                threading.Thread(target=call, name="rollcall-call", daemon=True).start()
+                (thread := threading.Thread(target=call, name="rollcall-call", daemon=True)).start()
             except RuntimeError as error:
                 raise OSError(str(error)) from error
             self._calls[key] = self.spawn(self.loop.create_future())
+            self.fork_waits[thread] = now() + fork_wait
+            self._calls[key].add_done_callback(lambda _: self.fork_waits.pop(thread))
         return self._calls[key]
 
 
@@ -178,6 +183,9 @@ def _disown() -> None:
 def _before_fork() -> None:
     if _current:  # pause the loop, or the child could inherit a lock that is held inside OpenSSL
         _current.selector.busy.acquire(timeout=1)
+        for thread, deadline in _current.fork_waits.copy().items():
+            if now() < deadline:
+                thread.join(deadline - now())
 
 
 def _in_parent() -> None:

@@ -349,17 +349,21 @@ class Keeper:
         await self._send_meta(self._new_meta)
 
     async def _send_meta(self, meta: dict[str, str]) -> None:
+        deadline = now() + self.cluster.timeout
         async with self._updating:
             if meta is not self._new_meta or self.expires == -math.inf:
                 return
             epoch, settled = self.epoch, False
             try:
-                await self.cluster.call(Request("PATCH", self.path, "id", body={"epoch": epoch, "meta": meta}))
+                # A slow try that a second one has overtaken could undo the next update.
+                request = Request("PATCH", self.path, "id", body={"epoch": epoch, "meta": meta}, hedge=TRY_TIMEOUT)
+                await self.cluster.call(request, max(deadline - now(), 0))
                 self.body["meta"] = meta
                 settled = epoch == self.epoch and not self._key  # or a registration has overtaken it
             except RollcallError as error:
                 if end_cause(error) != "expired":
-                    settled = not isinstance(error, UnavailableError)
+                    may_pass = error.code in ("bad_response", "untrusted", "unauthenticated")
+                    settled = not (may_pass or isinstance(error, UnavailableError))
                     raise
             finally:
                 if settled and meta is self._new_meta:
