@@ -1939,8 +1939,8 @@ var Locks = class {
   #session;
   #watches;
   #timeout;
-  #outlastsFailover;
-  // close waits for the next socket, to release the locks
+  #background;
+  // the client comes from connectFromEnv
   #scope;
   // the cluster and the namespace
   #leases = /* @__PURE__ */ new Set();
@@ -1951,7 +1951,7 @@ var Locks = class {
     this.#session = new Session({ ...options, owner: void 0, ttl: 1e4, eager: true });
     this.#watches = new Watches(this.#session);
     this.#timeout = options.timeout;
-    this.#outlastsFailover = options.background ?? false;
+    this.#background = options.background ?? false;
     this.#scope = `${[...options.urls].sort().join()} ${options.ns || "default"}`;
     void this.#session.run();
   }
@@ -1977,7 +1977,7 @@ var Locks = class {
     this.#closed.abort(reason);
     for (const lease of this.#leases) lease.changed.notify();
     await Promise.allSettled(this.#calls);
-    if (this.#session.isOpen || this.#outlastsFailover && this.#session.admission) await within(releaseTimeout, Promise.all([...this.#leases].map(({ done }) => done)), () => void 0);
+    if (this.#session.isOpen || this.#background && this.#session.admission) await within(releaseTimeout, Promise.all([...this.#leases].map(({ done }) => done)), () => void 0);
     await this.#session.close(reason);
   }
   async #lead(name, run, options) {
@@ -1985,7 +1985,7 @@ var Locks = class {
     const spec = structuredClone({ ttl_ms: ttl, lock_limit: limit, lock_try: wait === 0 || void 0, address, port, meta });
     const slot = { key: `${this.#scope} ${name}`, limit: Math.max(1, limit || 1) };
     if (wait === Infinity) refuseNested(name, slot);
-    const deadline = performance.now() + (wait || this.#timeout);
+    const deadline = performance.now() + this.#patience(options);
     const key = isKey(name) ? name : await hashedKey(name);
     if (key !== name) spec.meta = { ...spec.meta, lock_name: name };
     for (; ; ) {
@@ -2010,8 +2010,14 @@ var Locks = class {
       }
     }
   }
+  /** Returns for how many ms a call waits for the cluster to grant the lock. */
+  #patience({ wait = Infinity, minHold }) {
+    const unrepeated = minHold && this.#background ? Math.max(minHold / 2, firstResponse) : Infinity;
+    return wait || Math.min(this.#timeout, unrepeated);
+  }
   /** Resolves when the lease holds the lock, and has enough time left to begin. */
-  async #awaitTurn(name, lease, { limit = 1, stopMargin, signal, wait }, deadline) {
+  async #awaitTurn(name, lease, options, deadline) {
+    const { limit = 1, stopMargin, signal, wait } = options;
     const respondBy = Math.max(deadline, performance.now() + (wait ? firstResponse : 0));
     let unwatch;
     let [isNext, polls, pollAt] = [false, 0, performance.now() + nextPoll];
@@ -2029,7 +2035,7 @@ var Locks = class {
         if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
         const end = queued || this.#session.outage ? deadline : respondBy;
-        if (now >= end) throw queued ? new RollcallError("locked", `the lock ${name} is not free after ${wait} ms`) : new RollcallError("timeout", `the cluster has not granted the lock ${name} within ${wait || this.#timeout} ms`);
+        if (now >= end) throw queued ? new RollcallError("locked", `the lock ${name} is not free after ${wait} ms`) : new RollcallError("timeout", `the cluster has not granted the lock ${name} within ${this.#patience(options)} ms`);
         if (queued) unwatch ??= this.#watchQueue(lease, moved);
         if (queued && now >= pollAt) {
           pollAt = now + (isNext ? backoff(++polls, nextPoll) : slowPoll);
@@ -2619,11 +2625,11 @@ var View2 = class extends Emitter {
   }
   /** The live leases, sorted by id. Draining ones are included. */
   get leases() {
-    return this.#lists.leases ??= [...this.#shown?.values() ?? []].sort((a, b) => a.id < b.id ? -1 : 1);
+    return this.#lists.leases ??= Object.freeze([...this.#shown?.values() ?? []].sort((a, b) => a.id < b.id ? -1 : 1));
   }
   /** The HOST:PORT of each instance that takes requests. */
   get addresses() {
-    return this.#lists.addresses ??= this.leases.flatMap((lease) => readyAddress(lease) ?? []);
+    return this.#lists.addresses ??= Object.freeze(this.leases.flatMap((lease) => readyAddress(lease) ?? []));
   }
   /** The first list has arrived. Until then the lists are empty. */
   get loaded() {

@@ -1,7 +1,7 @@
 import { call, Emitter, type Listener } from './emitter.js';
 import { hasCode, isKick, RollcallError, toError } from './errors.js';
 import { follow, type FollowOptions, type Presence } from './follow.js';
-import type { LeadOptions, Lock } from './holder.js';
+import type { LeadOptions, Lock, NamedLock } from './holder.js';
 import type { Message } from './inbox.js';
 import { Lease, type State } from './lease.js';
 import { Locks } from './locks.js';
@@ -237,7 +237,7 @@ export class Client extends Emitter<ClientEvents> {
    * Waits for a lock, calls run once, and releases the lock when run has ended. It settles like run, or rejects with `lock_lost` if the lock
    * was lost before that. When its signal aborts, run must end within the stop margin.
    */
-  async lead<T>(name: string, run: (lock: Lock) => T, options: LeadOptions = {}): Promise<Awaited<T>> {
+  async lead<T>(name: string, run: (lock: NamedLock) => T, options: LeadOptions = {}): Promise<Awaited<T>> {
     if (this.#session.closed || this.#closing) throw this.#session.closed ?? closedError();
     if (this.#session.tickets) throw new RollcallError('forbidden', 'a ticket cannot take locks: connect with a token of the role service');
     options.signal?.throwIfAborted();

@@ -29,7 +29,6 @@ export interface LeadOptions {
 }
 
 export interface Lock {
-  readonly name: string;
   /** The id of the holder's lease. */
   readonly id: string;
   /** The fencing token: a safe integer above the epochs of all earlier holders. */
@@ -40,8 +39,13 @@ export interface Lock {
   readonly held: boolean;
 }
 
+/** What `lead` passes to its function. A Lock that a program builds itself, as in a test, needs no name. */
+export interface NamedLock extends Lock {
+  readonly name: string;
+}
+
 /** Runs the function of a contender that has its turn, tells it when to stop, and leaves when it has ended. */
-export async function hold<T>(name: string, lease: Contender, run: (lock: Lock) => T, options: LeadOptions, closed: AbortSignal): Promise<Awaited<T>> {
+export async function hold<T>(name: string, lease: Contender, run: (lock: NamedLock) => T, options: LeadOptions, closed: AbortSignal): Promise<Awaited<T>> {
   const { stopMargin = lease.ttl / 4, minHold = 0, maxHold = Infinity, health, reportErrors = true, signal: cancel } = options;
   const heldFor = stopwatch();
   const stop = new AbortController();

@@ -4,7 +4,7 @@ export { RollcallError } from './errors.js';
 export type { Client, ClientEvents, Count, ListFilter, Registration, WatchFilter } from './client.js';
 export type { LeaseUpdate } from './desired.js';
 export type { FollowOptions, Presence } from './follow.js';
-export type { LeadOptions, Lock } from './holder.js';
+export type { LeadOptions, Lock, NamedLock } from './holder.js';
 export type { Message } from './inbox.js';
 export type { Lease, LeaseEvents, LeaveOptions, State } from './lease.js';
 export type { ConnectOptions } from './options.js';

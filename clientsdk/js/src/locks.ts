@@ -1,6 +1,6 @@
 import { Contender } from './contender.js';
 import { hasCode, RollcallError } from './errors.js';
-import { hold, type LeadOptions, type Lock } from './holder.js';
+import { hold, type LeadOptions, type NamedLock } from './holder.js';
 import { checkLockName, hashedKey, isKey } from './lockname.js';
 import { occupy, refuseNested } from './nesting.js';
 import { Session, type SessionOptions } from './session.js';
@@ -21,7 +21,7 @@ export class Locks {
   #session: Session;
   #watches: Watches;
   #timeout: number;
-  #outlastsFailover: boolean; // close waits for the next socket, to release the locks
+  #background: boolean; // the client comes from connectFromEnv
   #scope: string; // the cluster and the namespace
   #leases = new Set<Contender>(); // until they are released
   #calls = new Set<Promise<unknown>>();
@@ -31,7 +31,7 @@ export class Locks {
     this.#session = new Session({ ...options, owner: undefined, ttl: 10_000, eager: true });
     this.#watches = new Watches(this.#session);
     this.#timeout = options.timeout;
-    this.#outlastsFailover = options.background ?? false;
+    this.#background = options.background ?? false;
     this.#scope = `${[...options.urls].sort().join()} ${options.ns || 'default'}`;
     void this.#session.run();
   }
@@ -41,7 +41,7 @@ export class Locks {
     return !this.#session.closed;
   }
 
-  lead<T>(name: string, run: (lock: Lock) => T, options: LeadOptions): Promise<Awaited<T>> {
+  lead<T>(name: string, run: (lock: NamedLock) => T, options: LeadOptions): Promise<Awaited<T>> {
     checkLockName(name);
     if (typeof run !== 'function' || typeof (options.health ?? run) !== 'function') throw new TypeError('the work of a lock and its health check must be functions');
     const unknown = Object.keys(options).find((key) => !optionNames.includes(key));
@@ -60,16 +60,16 @@ export class Locks {
     this.#closed.abort(reason);
     for (const lease of this.#leases) lease.changed.notify();
     await Promise.allSettled(this.#calls);
-    if (this.#session.isOpen || (this.#outlastsFailover && this.#session.admission)) await within<unknown>(releaseTimeout, Promise.all([...this.#leases].map(({ done }) => done)), () => undefined);
+    if (this.#session.isOpen || (this.#background && this.#session.admission)) await within<unknown>(releaseTimeout, Promise.all([...this.#leases].map(({ done }) => done)), () => undefined);
     await this.#session.close(reason);
   }
 
-  async #lead<T>(name: string, run: (lock: Lock) => T, options: LeadOptions): Promise<Awaited<T>> {
+  async #lead<T>(name: string, run: (lock: NamedLock) => T, options: LeadOptions): Promise<Awaited<T>> {
     const { ttl, limit, address, port, meta, signal, wait = Infinity } = options;
     const spec = structuredClone({ ttl_ms: ttl, lock_limit: limit, lock_try: wait === 0 || undefined, address, port, meta });
     const slot = { key: `${this.#scope} ${name}`, limit: Math.max(1, limit || 1) };
     if (wait === Infinity) refuseNested(name, slot);
-    const deadline = performance.now() + (wait || this.#timeout);
+    const deadline = performance.now() + this.#patience(options);
     const key = isKey(name) ? name : await hashedKey(name);
     if (key !== name) spec.meta = { ...spec.meta, lock_name: name };
     for (;;) {
@@ -95,8 +95,16 @@ export class Locks {
     }
   }
 
+  /** Returns for how many ms a call waits for the cluster to grant the lock. */
+  #patience({ wait = Infinity, minHold }: LeadOptions): number {
+    // Later, another machine may have run the job and released the lock. The other half allows for its clock.
+    const unrepeated = minHold && this.#background ? Math.max(minHold / 2, firstResponse) : Infinity;
+    return wait || Math.min(this.#timeout, unrepeated);
+  }
+
   /** Resolves when the lease holds the lock, and has enough time left to begin. */
-  async #awaitTurn(name: string, lease: Contender, { limit = 1, stopMargin, signal, wait }: LeadOptions, deadline: number): Promise<void> {
+  async #awaitTurn(name: string, lease: Contender, options: LeadOptions, deadline: number): Promise<void> {
+    const { limit = 1, stopMargin, signal, wait } = options;
     const respondBy = Math.max(deadline, performance.now() + (wait ? firstResponse : 0));
     let unwatch: (() => void) | undefined;
     let [isNext, polls, pollAt] = [false, 0, performance.now() + nextPoll];
@@ -114,7 +122,7 @@ export class Locks {
         if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
         const end = queued || this.#session.outage ? deadline : respondBy;
-        if (now >= end) throw queued ? new RollcallError('locked', `the lock ${name} is not free after ${wait} ms`) : new RollcallError('timeout', `the cluster has not granted the lock ${name} within ${wait || this.#timeout} ms`);
+        if (now >= end) throw queued ? new RollcallError('locked', `the lock ${name} is not free after ${wait} ms`) : new RollcallError('timeout', `the cluster has not granted the lock ${name} within ${this.#patience(options)} ms`);
         if (queued) unwatch ??= this.#watchQueue(lease, moved);
         if (queued && now >= pollAt) {
           pollAt = now + (isNext ? backoff(++polls, nextPoll) : slowPoll);

@@ -54,12 +54,12 @@ export class View extends Emitter<ViewEvents> {
 
   /** The live leases, sorted by id. Draining ones are included. */
   get leases(): readonly LeaseInfo[] {
-    return (this.#lists.leases ??= [...(this.#shown?.values() ?? [])].sort((a, b) => (a.id < b.id ? -1 : 1)));
+    return (this.#lists.leases ??= Object.freeze([...(this.#shown?.values() ?? [])].sort((a, b) => (a.id < b.id ? -1 : 1))));
   }
 
   /** The HOST:PORT of each instance that takes requests. */
   get addresses(): readonly string[] {
-    return (this.#lists.addresses ??= this.leases.flatMap((lease) => readyAddress(lease) ?? []));
+    return (this.#lists.addresses ??= Object.freeze(this.leases.flatMap((lease) => readyAddress(lease) ?? [])));
   }
 
   /** The first list has arrived. Until then the lists are empty. */

@@ -127,10 +127,23 @@ describe('a backend', { concurrency: 4 }, () => {
     assert.deepEqual([changes[0], changes.every(({ length }) => length === 3)], [[true, true, '10.0.0.9:80'], true]);
   });
 
+  test('gives up on a job before another machine can have released its lock', async (t) => {
+    const { me } = await scripted(t, assert.fail);
+    await assert.rejects(me.lead('job', assert.fail, { wait: 0, minHold: 2200 }), { code: 'timeout', message: /within 1100 ms/ });
+  });
+
+  test('stops during an outage, with the recipe of the README', async (t) => {
+    const me = await fromEnv(t, { ADDR: await findFreeAddress() }, { timeout: Infinity });
+    const [recipe] = /const lease = client\.start[^`]+/.exec(readFileSync('node_modules/@rollcall/client/README.md', 'utf8'));
+    new Function('client', 'process', 'console', 'finishRequests', recipe)(me, { once: (_, stop) => stop() }, { warn() {} }, () => {});
+    await becomes(() => me.state, 'disconnected');
+  });
+
   test('keeps its list after an empty snapshot, until an instance registers', async (t) => {
     const me = await client(t, dev.url, { ns: namespace() });
     await me.register(web);
     const view = await me.view('web').ready();
+    for (const list of [view.addresses, view.leases]) assert.throws(() => list.pop(), TypeError);
     const { rid } = me.network.frames('watch').at(-1);
     me.network.socket.emit('message', JSON.stringify({ op: 'event', rid, event: { type: 'snapshot', revision: 1, leases: [] } }));
     assert.deepEqual([view.stale, view.addresses], [true, ['10.0.0.9:80']]);

@@ -1,5 +1,5 @@
 // Compiled against the installed package, to check its types. It does not run.
-import { connect, type Person, RollcallError } from '@rollcall/client';
+import { connect, type Lock, type Person, RollcallError } from '@rollcall/client';
 import { connectFromEnv, signTicket } from '@rollcall/client/node';
 
 declare const url: string, friendIds: string[], input: HTMLInputElement;
@@ -27,6 +27,8 @@ const fenced: number = await me.lead('scheduler', async ({ signal, epoch }) => (
 await me.lead('scheduler', (parent) => me.register({ service: 'scheduler', parent }), { minHold: 1000 });
 // @ts-expect-error: read-only
 await me.lead('scheduler', (lock) => (lock.held = fenced > 0));
+const fake: Lock = { id: 'a', epoch: 1, signal: AbortSignal.abort(), held: false };
+await me.lead(fake.id, ({ name }) => name.trim());
 
 const backend = await connectFromEnv({ ns: 'chat' });
 backend.start({ service: 'web', address: (await backend.view('api').ready()).addresses[0] });
