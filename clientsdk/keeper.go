@@ -242,7 +242,7 @@ func (k *keeper) acquireLease(ctx context.Context) error {
 	k.newRequest()
 	var asked time.Duration // the pause that a node has asked for
 	for n := 0; ; n++ {
-		if err := k.wait(ctx, &k.request.operation, max(k.lease.lock.joinPause(k.pace.registerPause(n)), asked)); err != nil {
+		if err := k.wait(ctx, &k.request.operation, max(k.pace.registerPause(n), asked)); err != nil {
 			return err
 		}
 		if k.request.answered {

@@ -30,15 +30,6 @@ func (k *keeper) beforeStop(d time.Duration) time.Duration {
 	return d
 }
 
-// joinPause shortens the pause between the registrations of TryAcquire. Its caller's deadline is
-// usually seconds away, and must not pass in a pause while the cluster is already back.
-func (r *lockRequest) joinPause(d time.Duration) time.Duration {
-	if r.try {
-		return min(d, backoff.HalfJitter(time.Second))
-	}
-	return d
-}
-
 // hostLabel is the part of a contender's id that tells people which machine it runs on. It keeps
 // the end of a long name, which is where the names of pods differ.
 var hostLabel = sync.OnceValue(func() string {

@@ -171,7 +171,7 @@ func TestAcquireSaysWhyItFailed(t *testing.T) {
 	s := rollcalltest.New(t)
 	c := s.Client()
 	for name, option := range map[string]clientsdk.LockOption{
-		"a/b": clientsdk.LockLimit(1), "": clientsdk.LockLimit(1), "limit": clientsdk.LockLimit(-1),
+		"a\nb": clientsdk.LockLimit(1), "": clientsdk.LockLimit(1), "limit": clientsdk.LockLimit(-1),
 		"ttl": clientsdk.LockTTL(time.Millisecond), "margin": clientsdk.LockStopMargin(6 * time.Second),
 	} {
 		if _, err := c.Acquire(t.Context(), name, option); !clientsdk.IsInvalid(err) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 // scheduler logs its epoch while it works, as the functions of testdata/app.* do.
@@ -99,7 +100,10 @@ func releaseAtSIGTERM(s *site) {
 }
 
 func failUnderLock(s *site) {
-	s.token = s.createToken("rollcall token create --role service --id 'orders*'")
+	if s.admin != "" {
+		s.run(`(! rollcall lock orders/42 -- true) 2>&1 | grep -F -e "--id 'orders_*'"`)
+	}
+	s.token = s.createToken("rollcall token create --role service --id 'orders_*'")
 	s.awaitEverywhere("rollcall locks")
 	s.run("(! " + s.program("locks", "python", "report_errors") + ") 2>&1 | grep declined")
 	s.await(s.curl("/v1/events") + ` | jq -e '.events[] | select(.type == "left") | .certificate.failed | not'`)
@@ -148,10 +152,18 @@ func TestGuidesCronLineRunsOnceWhileTheNodeRestarts(t *testing.T) {
 	for range 3 {
 		s.start("sh -c '" + s.code("locks", "sh", "--min-hold") + " & trap \"kill $!\" TERM; wait $!; echo exit $?'")
 	}
-	s.await("test $(grep -c refused log) = 3")
+	time.Sleep(3 * time.Second) // the outage
 	check(t, node.Start())
 	s.await("test $(grep -c 'exit 75' log) = 2")
 	s.awaitTurns(1)
+	s.run("! grep rollcall: log") // cron would mail it
+
+	// The minimum hold outlasts an outage that reaches into the holder's stop margin.
+	seq := s.run(s.curl("/v1/locks/scheduler:report") + " | jq .holders[0].seq")
+	node.Kill()
+	time.Sleep(8 * time.Second)
+	check(t, node.Start())
+	s.await(s.curl("/v1/locks/scheduler:report") + " | jq -e '.holders[0].seq > 1 + " + seq + "'")
 }
 
 func replaceHungLeader(s *site) {

@@ -160,27 +160,23 @@ func (c *lockCommand) explainRefusal(err error) error {
 	case p.Field == "margin":
 		return exit.Usagef("--grace: %s; lower it, or raise --ttl", p.Detail)
 	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the ids"):
-		return fmt.Errorf("%w; for this lock, create a token with --id '%s:*'", err, strings.ReplaceAll(lockname.Key(c.name), "'", `'"'"'`))
+		return fmt.Errorf("%w; for this lock, create a token with --id '%s*'", err, strings.ReplaceAll(idPrefix(c.name), "'", `'"'"'`))
 	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the namespaces") && !strings.Contains(p.Detail, "--ns"):
 		return fmt.Errorf("%w, or name a namespace of this token with --ns", err)
 	}
 	return err
 }
 
-// hold keeps the lock for d after CMD has ended. A signal ends the wait, as does a SIGTERM or
-// Ctrl-C that came while CMD ran.
-func (c *lockCommand) hold(ctx context.Context, lock *clientsdk.Lock, d time.Duration) {
-	if d <= 0 || c.interrupt != (supervise.Interrupt{}) {
-		return
+// idPrefix returns how the ids of a lock's contenders begin. For a name such as orders/42, the
+// prefix covers the other orders too.
+func idPrefix(name string) string {
+	key := lockname.Key(name)
+	for i := range min(len(name), len(key)) {
+		if key[i] != name[i] {
+			return key[:i+1]
+		}
 	}
-	ctx, stop := untilHangup(ctx)
-	defer stop()
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	case <-lock.Context().Done():
-		fmt.Fprintf(c.errOut, "rollcall: the command has ended, but --min-hold was cut short: %v\n", context.Cause(lock.Context()))
-	}
+	return key + ":"
 }
 
 // untilHangup returns a context that also ends at SIGHUP, unless nohup ignores that.
@@ -222,9 +218,7 @@ func (c *lockCommand) acquire(ctx context.Context, r *clientsdk.Client) (*client
 	}
 	waiting, cancel := c.within(ctx, c.wait)
 	defer cancel()
-	trying, cancel := c.within(ctx, c.outageTimeout())
-	defer cancel()
-	lock, err := r.TryAcquire(trying, c.name, options...)
+	lock, err := c.try(ctx, r, options)
 	if !errors.Is(err, clientsdk.ErrLocked) {
 		return lock, err
 	}
@@ -256,13 +250,6 @@ func (c *lockCommand) acquire(ctx context.Context, r *clientsdk.Client) (*client
 		return nil, fmt.Errorf("%s was not acquired within %v: %w", c.name, c.wait, err)
 	}
 	return nil, c.skip("%s was not acquired within %v: %s", c.name, c.wait, state)
-}
-
-// outageTimeout is how long the first attempt retries while the cluster is unavailable. Each
-// endpoint gets its chance. A cron job gets up to half of its minimum hold: if another machine has
-// run the job meanwhile, it still holds the lock then.
-func (c *lockCommand) outageTimeout() time.Duration {
-	return max(c.Timeout*time.Duration(len(c.Addr)), cmp.Or(c.wait, min(c.minHold/2, time.Minute)))
 }
 
 // skip returns the error for a lock that is in use. With --quiet it is only an exit code.
