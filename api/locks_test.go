@@ -32,6 +32,16 @@ func (c *client) poll(path string) <-chan *reply {
 	return done
 }
 
+func TestLockIsReadByItsName(t *testing.T) {
+	_, c := newLockServer(t)
+	const key = "orders_42_~deb1b46a6c732a97"
+	c.register(key+":a", `{"lock":"`+key+`"}`)
+	if lock := into[wire.Lock](c.do("GET", "/v1/locks/orders%2F42%20%C3%A9", "").is(200)); lock.Name != key || len(lock.Holders) != 1 {
+		t.Errorf("%+v", lock)
+	}
+	c.do("GET", "/v1/locks/a%0Ab", "").is(400)
+}
+
 func TestLockIsHandedToTheNextWaiterAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, c := newLockServer(t)

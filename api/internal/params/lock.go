@@ -5,12 +5,21 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
 
-// IsLockName is the rule of the names of locks.
+// IsLockName is the rule of the keys of locks.
 func IsLockName(text string) string {
 	if len(text) > wire.MaxLockName || IsID(text) != "" {
 		return fmt.Sprintf("want [A-Za-z0-9._~:@+|='#-]{1,%d}, but not . or ..", wire.MaxLockName)
+	}
+	return ""
+}
+
+// HasLockKey is the rule of a lock's name where the node computes its key.
+func HasLockKey(text string) string {
+	if lockname.Check(text) != nil {
+		return lockname.Rule
 	}
 	return ""
 }

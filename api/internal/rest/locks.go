@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -54,11 +55,12 @@ func (s *Locks) GetLock(ctx context.Context, r *exchange.Request) (exchange.Resp
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
+	key := lockname.Key(r.ID)
 	var err error
 	if wait > 0 {
-		err = longPoll(ctx, s.Service, r, registry.Identity{NS: r.NS, ID: r.ID}, wait, func(context.Context) (changed bool, _ uint64) {
+		err = longPoll(ctx, s.Service, r, registry.Identity{NS: r.NS, ID: key}, wait, func(context.Context) (changed bool, _ uint64) {
 			r.View(func(replica *registry.Replica, _ time.Duration) {
-				changed = replica.Lock(r.NS, r.ID, 0).Version != known
+				changed = replica.Lock(r.NS, key, 0).Version != known
 			})
 			return changed, 0
 		})
@@ -72,7 +74,7 @@ func (s *Locks) GetLock(ctx context.Context, r *exchange.Request) (exchange.Resp
 	var shown wire.Lock
 	r.Reading.Viewed = false // the response has the revision of the last view
 	r.View(func(replica *registry.Replica, mono time.Duration) {
-		shown = s.showLock(r.NS, replica.Lock(r.NS, r.ID, limit), replica, mono)
+		shown = s.showLock(r.NS, replica.Lock(r.NS, key, limit), replica, mono)
 	})
 	return exchange.OK(shown), nil
 }

@@ -15,6 +15,9 @@ import (
 // MetaKey is where a contender's meta has the name of its lock, if that differs from the key.
 const MetaKey = "lock_name"
 
+// Rule tells users which names pass Check.
+const Rule = "want 1 to 255 bytes of UTF-8 without control characters"
+
 const (
 	maxName = 255
 	maxKey  = 90
@@ -25,7 +28,7 @@ var notInKey = regexp.MustCompile(`[^A-Za-z0-9._~:@+|='#-]+`)
 // Check returns an error if name cannot be the name of a lock.
 func Check(name string) error {
 	if name == "" || len(name) > maxName || !utf8.ValidString(name) || strings.ContainsFunc(name, unicode.IsControl) {
-		return fmt.Errorf("lock name %.100q: want 1 to %d bytes of UTF-8 without control characters", name, maxName)
+		return fmt.Errorf("lock name %.100q: %s", name, Rule)
 	}
 	return nil
 }
