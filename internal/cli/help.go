@@ -34,7 +34,11 @@ func printUsage(cmd *cobra.Command) error {
 			fmt.Fprintf(&text, "  %-*s %s\n", sub.NamePadding(), name, sub.Short)
 		}
 	}
-	for _, t := range groupFlags(cmd) {
+	flagGroups, footer := groupFlags(cmd), ""
+	if command.Name(cmd) == "dev" { // a newcomer's first help fits on one screen
+		flagGroups, footer = flagGroups[:1], "It also takes the settings that \"rollcall server --help\" lists.\n"
+	}
+	for _, t := range flagGroups {
 		var flags pflag.FlagSet // its zero value keeps the order
 		for name := range strings.FieldsSeq(t.names) {
 			flags.AddFlag(cmd.Flag(name))
@@ -44,7 +48,7 @@ func printUsage(cmd *cobra.Command) error {
 	if cmd.HasAvailableSubCommands() {
 		fmt.Fprintf(&text, "\nUse \"%s [command] --help\" for more information about a command.\n", cmd.CommandPath())
 	}
-	_, err := fmt.Fprint(cmd.OutOrStderr(), text.String())
+	_, err := fmt.Fprint(cmd.OutOrStderr(), text.String(), footer)
 	return err
 }
 

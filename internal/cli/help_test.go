@@ -37,6 +37,7 @@ func helpOf(t *testing.T, cmd *cobra.Command) string {
 }
 
 func TestHelpListsEveryCommandAndFlagOnce(t *testing.T) {
+	server := allCommands()["server"]
 	for name, cmd := range allCommands() {
 		help := helpOf(t, cmd)
 		expectOnce := func(line string) {
@@ -50,7 +51,8 @@ func TestHelpListsEveryCommandAndFlagOnce(t *testing.T) {
 			}
 		}
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			if !f.Hidden {
+			describedByServer := name == "dev" && server.Flag(f.Name) != nil
+			if !f.Hidden && !describedByServer {
 				expectOnce(`(-\w, )?--` + f.Name + `( \S+)?  `)
 			}
 		})
@@ -103,8 +105,11 @@ func TestHelpTopicsNameOnlyWhatExists(t *testing.T) {
 	}
 }
 
-func TestHelpOfDevBeginsWithWhatANewcomerNeeds(t *testing.T) {
-	screen := strings.Join(strings.Split(helpOf(t, allCommands()["dev"]), "\n")[:24], "\n")
+func TestHelpOfDevFitsOnAScreen(t *testing.T) {
+	screen := helpOf(t, allCommands()["dev"])
+	if strings.Count(screen, "\n") > 24 || !strings.Contains(screen, "rollcall server --help") {
+		t.Errorf("want at most 24 lines that refer to the other settings:\n%s", screen)
+	}
 	for _, flag := range []string{"demo", "http-addr", "data-dir", "notify", "allowed-origins"} {
 		if !strings.Contains(screen, "  --"+flag+" ") {
 			t.Errorf("the first screen lacks --%s:\n%s", flag, screen)

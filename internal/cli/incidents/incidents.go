@@ -38,7 +38,7 @@ func newIncidentsCmd() *cobra.Command {
 	var c listCommand
 	cmd := c.Bind(&cobra.Command{
 		Use:   "incidents [ID]",
-		Short: "List what is wrong and what has been, or show one incident",
+		Short: "List open and past incidents, or show one",
 		Long: `List the open incidents, the gravest first. With --all or --since, the ended ones follow, the latest first.
 With ID, show that incident and its failures. An incident stays open until its subject has recovered, or until somebody dismisses it.`,
 		Example:           "  rollcall incidents\n  rollcall incidents --since 7d --service web\n  rollcall incidents 12\n  rollcall incidents dismiss 12 --reason 'scaled down'",
