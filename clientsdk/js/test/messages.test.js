@@ -107,8 +107,13 @@ describe('an expired message', () => {
   });
 });
 
-describe('the order of sends', { concurrency: true }, () => {
+// On a busy machine, a burst blocks the event loop for seconds, so no other test runs beside one.
+describe('bursts', () => {
+  /** Keeps the client from taking that block for a sleep, after which it would reconnect and send again. */
+  const stopClock = (t) => t.mock.timers.enable({ apis: ['Date'], now: Date.now() });
+
   test('a burst waits for no response, and is sent once', async (t) => {
+    stopClock(t);
     const { ann, room } = await world(t, { network: new Network() });
     const got = bodies(room);
     const sent = range(500).map((i) => room.send(i));
@@ -118,6 +123,29 @@ describe('the order of sends', { concurrency: true }, () => {
     assert.equal(ann.network.frames('send').length, 500);
   });
 
+  test('a long burst shares round trips on an older cluster too', async (t) => {
+    stopClock(t);
+    const { ann, room } = await world(t, { network: refusing(({ after }) => after && { code: 'invalid_request', field: 'after' }) });
+    const got = bodies(room);
+    const sent = range(500).map((i) => room.send(i));
+    await sent[1];
+    assert.equal(ann.network.frames('send').length, 500);
+    await becomes(() => got, range(500));
+  });
+});
+
+// It runs alone, because its short timeout also applies to connect and join.
+test('a message that times out holds up only its own recipient, and only until then', async (t) => {
+  const { ann, room } = await world(t, { timeout: 4000, network: refusing(({ body }) => body === 'stuck' && { code: 'overloaded' }) });
+  const got = bodies(ann);
+  const stuck = assert.rejects(room.send('stuck'), { code: 'timeout' });
+  await ann.send({ owner: 'ann' }, 'direct');
+  await stuck;
+  await room.send('next');
+  await becomes(() => got, ['direct', 'next']);
+});
+
+describe('the order of sends', { concurrency: true }, () => {
   for (const old of [false, true]) {
     test(`retries, a lost response and a refusal keep it${old ? ' on an older cluster' : ''}`, async (t) => {
       const failing = new Set([0, 1, 7, 8, 30]);
@@ -131,15 +159,6 @@ describe('the order of sends', { concurrency: true }, () => {
       await becomes(() => got, range(sent.length).toSpliced(2, 1));
     });
   }
-
-  test('a long burst shares round trips on an older cluster too', async (t) => {
-    const { ann, room } = await world(t, { network: refusing(({ after }) => after && { code: 'invalid_request', field: 'after' }) });
-    const got = bodies(room);
-    const sent = range(500).map((i) => room.send(i));
-    await sent[1];
-    assert.equal(ann.network.frames('send').length, 500);
-    await becomes(() => got, range(500));
-  });
 
   test('a room that is refused after a sleep holds up no message', async (t) => {
     const { app, ann, bob } = await world(t);
@@ -156,16 +175,6 @@ describe('the order of sends', { concurrency: true }, () => {
     const got = bodies(await bob.join('lobby'));
     await Promise.all([...range(130).map((i) => room.send(i)), ann.close()]);
     await becomes(() => got, range(130));
-  });
-
-  test('a message that times out holds up only its own recipient, and only until then', async (t) => {
-    const { ann, room } = await world(t, { timeout: 4000, network: refusing(({ body }) => body === 'stuck' && { code: 'overloaded' }) });
-    const got = bodies(ann);
-    const stuck = assert.rejects(room.send('stuck'), { code: 'timeout' });
-    await ann.send({ owner: 'ann' }, 'direct');
-    await stuck;
-    await room.send('next');
-    await becomes(() => got, ['direct', 'next']);
   });
 
   test('messages wait until the rooms are restored', async (t) => {
