@@ -171,7 +171,7 @@ func (c *lockCommand) explainRefusal(err error) error {
 // prefix covers the other orders too.
 func idPrefix(name string) string {
 	key := lockname.Key(name)
-	for i := range min(len(name), len(key)) {
+	for i := 1; i < min(len(name), len(key)); i++ {
 		if key[i] != name[i] {
 			return key[:i+1]
 		}

@@ -18,29 +18,27 @@ import (
 // job still holds the lock.
 func (c *lockCommand) try(ctx context.Context, r *clientsdk.Client, options []clientsdk.LockOption) (*clientsdk.Lock, error) {
 	timeout := c.Timeout * time.Duration(len(c.Addr)) // each endpoint gets its chance
-	if !c.forever && c.wait == 0 {
-		giveUp := time.Now().Add(cmp.Or(min(c.minHold/2, time.Minute), timeout))
-		for err := c.probeCluster(ctx, r, timeout); err != nil; err = c.probeCluster(ctx, r, timeout) {
-			backoff.Sleep(ctx, backoff.HalfJitter(250*time.Millisecond))
-			if ctx.Err() != nil || time.Now().After(giveUp) {
-				return nil, fmt.Errorf("%s was not acquired: %w", c.name, err)
-			}
+	giveUp := time.Now().Add(cmp.Or(min(c.minHold/2, time.Minute), timeout))
+	for {
+		attempt, cancel := c.within(ctx, max(c.wait, timeout))
+		var err error
+		if !c.forever && c.wait == 0 { // unlike TryAcquire, a read logs nothing, and gives up after a few tries
+			_, err = r.LockState(attempt, c.name, clientsdk.Leader)
 		}
+		if (clientsdk.IsRetryable(err) || attempt.Err() != nil) && ctx.Err() == nil && time.Now().Before(giveUp) {
+			cancel()
+			backoff.Sleep(ctx, backoff.HalfJitter(250*time.Millisecond))
+			continue
+		}
+		var lock *clientsdk.Lock
+		if clientsdk.CodeOf(err) == wire.CodeNoLeader || clientsdk.IsUnreachable(err) {
+			err = fmt.Errorf("%s was not acquired: %w", c.name, err)
+		} else {
+			lock, err = r.TryAcquire(attempt, c.name, options...)
+		}
+		cancel()
+		return lock, err
 	}
-	ctx, cancel := c.within(ctx, max(c.wait, timeout))
-	defer cancel()
-	return r.TryAcquire(ctx, c.name, options...)
-}
-
-// probeCluster returns an error only if the cluster is unreachable or has no leader.
-func (c *lockCommand) probeCluster(ctx context.Context, r *clientsdk.Client, timeout time.Duration) error {
-	ctx, cancel := c.within(ctx, timeout)
-	defer cancel()
-	_, err := r.LockState(ctx, c.name, clientsdk.Leader)
-	if clientsdk.CodeOf(err) == wire.CodeNoLeader || clientsdk.IsUnreachable(err) || ctx.Err() != nil {
-		return err
-	}
-	return nil
 }
 
 // hold keeps the lock for d after CMD has ended. A signal ends the wait, as does a SIGTERM or
