@@ -111,9 +111,27 @@ func (g *oracle) checkMerge(l *lease, merge *registry.MetaMerge, events []regist
 	if len(events) > 0 {
 		l.spec.Meta = events[0].Lease.Spec.Meta
 	}
-	if !maps.Equal(metaMap(l.spec.Meta), want) || len(l.spec.Meta) != len(want) || maps.Equal(before, want) != (len(events) == 0) {
+	changed := !maps.Equal(before, want) || len(events) > 0 && g.overridesSibling(l, merge.Set)
+	if !maps.Equal(metaMap(l.spec.Meta), want) || len(l.spec.Meta) != len(want) || changed != (len(events) > 0) {
 		g.w.fail("meta: %+v merged into %v gave %v and %d events", *merge, before, l.spec.Meta, len(events))
 	}
+}
+
+// overridesSibling reports whether another lease of the same person and room has a different value
+// for one of the keys. The latest write wins there, so even a repeated value can cause an event.
+func (g *oracle) overridesSibling(l *lease, written []registry.Pair) bool {
+	for i := range g.leases {
+		other := &g.leases[i]
+		if !l.spec.Parent.SameOwner || !other.live || other.spec.Owner != l.spec.Owner || other.spec.Service != l.spec.Service {
+			continue
+		}
+		for _, p := range written {
+			if value, ok := metaMap(other.spec.Meta)[p.Key]; ok && value != p.Value {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 func metaMap(pairs []registry.Pair) map[string]string {
