@@ -168,7 +168,7 @@ func TestClockOfTheEngineMayDiffer(t *testing.T) {
 	for _, skew := range []time.Duration{-time.Hour, time.Hour} {
 		inBubble(t, func(b *bench) {
 			b.stop()
-			b.skew = skew
+			b.locked(func() { b.skew = skew }) // a stream of the mock can outlive the agent
 			b.create("a", "", web)
 			b.play("a", "start")
 			b.must(b.startAgent())
