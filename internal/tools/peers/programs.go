@@ -111,7 +111,7 @@ func processorName() string {
 	text, _ := os.ReadFile("/proc/cpuinfo") // without the file, the name stays unknown
 	for line := range strings.Lines(string(text)) {
 		if name, value, _ := strings.Cut(line, ":"); strings.TrimSpace(name) == "model name" {
-			return strings.TrimSpace(value)
+			return strings.NewReplacer("(R)", "", " Processor", "").Replace(strings.TrimSpace(value))
 		}
 	}
 	return "an unknown CPU"
