@@ -347,7 +347,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathLocks + slashID, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.Limit, params.Version, params.Wait}), id: params.HasLockKey, response: later, handle: s.locks.GetLock,
+			Query: slices.Concat(inNS, freshness, []string{params.Limit, params.Version, params.Wait}), id: params.IsLockName, response: later, handle: s.locks.GetLock,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathLocks, operation: access.OpFind, Kind: Read,

@@ -55,7 +55,7 @@ func LockMinHold(d time.Duration) LockOption { return func(r *lockRequest) { r.m
 // lockRequest says for which lock a lease contends. The zero value is for none.
 type lockRequest struct {
 	name   string
-	key    string // of name, for the cluster
+	key    string // identifies the lock in the cluster; see package lockname
 	try    bool
 	limit  int
 	margin time.Duration

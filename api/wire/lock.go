@@ -5,7 +5,7 @@ const PathLocks = "/v1/locks"
 
 // Limits of locks.
 const (
-	MaxLockName  = 90   // bytes; with a colon and a UUID it fits into an id
+	MaxLockName  = 90   // bytes of a lock's key; with a colon and a UUID it fits into an id
 	MaxLockLimit = 1000 // holders of one lock
 )
 

@@ -36,7 +36,7 @@ func printUsage(cmd *cobra.Command) error {
 	}
 	flagGroups, footer := groupFlags(cmd), ""
 	if command.Name(cmd) == "dev" { // a newcomer's first help fits on one screen
-		flagGroups, footer = flagGroups[:1], "It also takes the settings that \"rollcall server --help\" lists.\n"
+		flagGroups, footer = flagGroups[:1], "rollcall dev also takes the settings that \"rollcall server --help\" lists.\n"
 	}
 	for _, t := range flagGroups {
 		var flags pflag.FlagSet // its zero value keeps the order

@@ -38,7 +38,7 @@ const (
 // The rules of names, by the kind of an expectation's subject and by what a silence matches.
 var (
 	subjectNames = map[string]Rule{
-		wire.SubjectService: IsName, wire.SubjectMachine: IsName, wire.SubjectInstance: IsID, wire.SubjectJob: IsID, wire.SubjectLock: IsLockName,
+		wire.SubjectService: IsName, wire.SubjectMachine: IsName, wire.SubjectInstance: IsID, wire.SubjectJob: IsID, wire.SubjectLock: isLockKey,
 	}
 	silenceNames = map[string]Rule{
 		wire.MatchAny: IsID, wire.MatchID: IsID, wire.MatchService: IsName, wire.MatchMachine: IsName, wire.MatchTag: isTag,

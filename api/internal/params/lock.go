@@ -8,16 +8,16 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
 
-// IsLockName is the rule of the keys of locks.
-func IsLockName(text string) string {
+// isLockKey is the rule of the keys of locks.
+func isLockKey(text string) string {
 	if len(text) > wire.MaxLockName || IsID(text) != "" {
 		return fmt.Sprintf("want [A-Za-z0-9._~:@+|='#-]{1,%d}, but not . or ..", wire.MaxLockName)
 	}
 	return ""
 }
 
-// HasLockKey is the rule of a lock's name where the node computes its key.
-func HasLockKey(text string) string {
+// IsLockName is the rule of the names of locks. The handler must map the name to its key.
+func IsLockName(text string) string {
 	if lockname.Check(text) != nil {
 		return lockname.Rule
 	}
@@ -33,7 +33,7 @@ type LockRequest struct {
 
 // Lock takes the members of a wire.Registration that concern a lock.
 func (f *Members) Lock() LockRequest {
-	name, named := f.Text("lock", IsLockName)
+	name, named := f.Text("lock", isLockKey)
 	limit, limited := f.integer("lock_limit", 1, wire.MaxLockLimit)
 	try, tries := f.TakeKind("lock_try", codec.Bool)
 	f.Require("lock", named || !limited && !tries)

@@ -1816,18 +1816,18 @@ function checkedSignal(signal, check) {
 }
 
 // src/lockname.ts
-var foreign = /[^\w.~:@+|='#-]+/g;
+var notInKey = /[^\w.~:@+|='#-]+/g;
 var lastDigest;
 function checkLockName(name) {
   if (!name || !fits(name, 255) || /\p{Cc}/u.test(name)) throw new TypeError("the name of a lock must be 1 to 255 bytes of text without control characters");
 }
 function isKey(name) {
-  return name.length <= 90 && name.search(foreign) < 0 && name !== "." && name !== "..";
+  return name.length <= 90 && name.search(notInKey) < 0 && name !== "." && name !== "..";
 }
 async function hashedKey(name) {
   const next = crypto.subtle.digest("SHA-256", new TextEncoder().encode(name));
   const digest = new DataView(await (lastDigest = Promise.allSettled([lastDigest]).then(() => next)));
-  return `${name.replace(foreign, "_").slice(0, 73)}~${digest.getBigUint64(0).toString(16).padStart(16, "0")}`;
+  return `${name.replace(notInKey, "_").slice(0, 73)}~${digest.getBigUint64(0).toString(16).padStart(16, "0")}`;
 }
 
 // src/nesting.ts
@@ -1985,7 +1985,7 @@ var Locks = class {
     const spec = structuredClone({ ttl_ms: ttl, lock_limit: limit, lock_try: wait === 0 || void 0, address, port, meta });
     const slot = { key: `${this.#scope} ${name}`, limit: Math.max(1, limit || 1) };
     if (wait === Infinity) refuseNested(name, slot);
-    const deadline = performance.now() + this.#patience(options);
+    const deadline = performance.now() + this.#grantTimeout(options);
     const key = isKey(name) ? name : await hashedKey(name);
     if (key !== name) spec.meta = { ...spec.meta, lock_name: name };
     for (; ; ) {
@@ -2011,7 +2011,7 @@ var Locks = class {
     }
   }
   /** Returns for how many ms a call waits for the cluster to grant the lock. */
-  #patience({ wait = Infinity, minHold }) {
+  #grantTimeout({ wait = Infinity, minHold }) {
     const unrepeated = minHold && this.#background ? Math.max(minHold / 2, firstResponse) : Infinity;
     return wait || Math.min(this.#timeout, unrepeated);
   }
@@ -2035,7 +2035,7 @@ var Locks = class {
         if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
         const end = queued || this.#session.outage ? deadline : respondBy;
-        if (now >= end) throw queued ? new RollcallError("locked", `the lock ${name} is not free after ${wait} ms`) : new RollcallError("timeout", `the cluster has not granted the lock ${name} within ${this.#patience(options)} ms`);
+        if (now >= end) throw queued ? new RollcallError("locked", `the lock ${name} is not free after ${wait} ms`) : new RollcallError("timeout", `the cluster has not granted the lock ${name} within ${this.#grantTimeout(options)} ms`);
         if (queued) unwatch ??= this.#watchQueue(lease, moved);
         if (queued && now >= pollAt) {
           pollAt = now + (isNext ? backoff(++polls, nextPoll) : slowPoll);
@@ -2589,7 +2589,7 @@ var View2 = class extends Emitter {
   #latest = /* @__PURE__ */ new Map();
   // as the watch has it
   #shown;
-  // an earlier one while an empty snapshot is in doubt
+  // the previous list, for up to emptyGrace after an empty snapshot
   #lists = {};
   // built on demand
   #cancelGrace;
@@ -2827,7 +2827,7 @@ var Client = class extends Emitter {
     }
     return this.#reportEnd(lease);
   }
-  /** Is like register, but returns at once, and keeps trying for as long as the cluster is unreachable. A refusal closes the lease, and is reported as an `error`. */
+  /** Registers an instance in the background, and keeps trying for as long as the cluster is unreachable. A refusal closes the lease, and is reported as an `error`. */
   start(registration) {
     const lease = this.#addLease(registration, { waitsForQuota: true });
     lease.registered.catch(() => void 0);
@@ -2953,7 +2953,7 @@ var Client = class extends Emitter {
     this.#setState("connected");
     this.#reportClose();
   }
-  /** @internal No promise tells of an outage, so it is reported once, when every node has failed twice. */
+  /** @internal Connects without waiting. An outage is reported as one `error`, when every node has failed twice. */
   connectInBackground() {
     const session = this.#session;
     const { urls, onRetry } = this.#settings;

@@ -209,7 +209,7 @@ export class Client extends Emitter<ClientEvents> {
     return this.#reportEnd(lease);
   }
 
-  /** Is like register, but returns at once, and keeps trying for as long as the cluster is unreachable. A refusal closes the lease, and is reported as an `error`. */
+  /** Registers an instance in the background, and keeps trying for as long as the cluster is unreachable. A refusal closes the lease, and is reported as an `error`. */
   start(registration: Registration): Lease {
     const lease = this.#addLease(registration, { waitsForQuota: true });
     lease.registered.catch(() => undefined); // closed has the reason
@@ -353,7 +353,7 @@ export class Client extends Emitter<ClientEvents> {
     this.#reportClose();
   }
 
-  /** @internal No promise tells of an outage, so it is reported once, when every node has failed twice. */
+  /** @internal Connects without waiting. An outage is reported as one `error`, when every node has failed twice. */
   connectInBackground(): void {
     const session = this.#session;
     const { urls, onRetry } = this.#settings;

@@ -69,7 +69,7 @@ export class Locks {
     const spec = structuredClone({ ttl_ms: ttl, lock_limit: limit, lock_try: wait === 0 || undefined, address, port, meta });
     const slot = { key: `${this.#scope} ${name}`, limit: Math.max(1, limit || 1) };
     if (wait === Infinity) refuseNested(name, slot);
-    const deadline = performance.now() + this.#patience(options);
+    const deadline = performance.now() + this.#grantTimeout(options);
     const key = isKey(name) ? name : await hashedKey(name);
     if (key !== name) spec.meta = { ...spec.meta, lock_name: name };
     for (;;) {
@@ -96,8 +96,8 @@ export class Locks {
   }
 
   /** Returns for how many ms a call waits for the cluster to grant the lock. */
-  #patience({ wait = Infinity, minHold }: LeadOptions): number {
-    // Later, another machine may have run the job and released the lock. The other half allows for its clock.
+  #grantTimeout({ wait = Infinity, minHold }: LeadOptions): number {
+    // After minHold, another machine may have run the job and released the lock. Waiting only half as long allows for clock skew.
     const unrepeated = minHold && this.#background ? Math.max(minHold / 2, firstResponse) : Infinity;
     return wait || Math.min(this.#timeout, unrepeated);
   }
@@ -122,7 +122,7 @@ export class Locks {
         if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
         const end = queued || this.#session.outage ? deadline : respondBy;
-        if (now >= end) throw queued ? new RollcallError('locked', `the lock ${name} is not free after ${wait} ms`) : new RollcallError('timeout', `the cluster has not granted the lock ${name} within ${this.#patience(options)} ms`);
+        if (now >= end) throw queued ? new RollcallError('locked', `the lock ${name} is not free after ${wait} ms`) : new RollcallError('timeout', `the cluster has not granted the lock ${name} within ${this.#grantTimeout(options)} ms`);
         if (queued) unwatch ??= this.#watchQueue(lease, moved);
         if (queued && now >= pollAt) {
           pollAt = now + (isNext ? backoff(++polls, nextPoll) : slowPoll);

@@ -18,7 +18,7 @@ const ticketID = /^[a-z2-7]{24}\./;
 export class View extends Emitter<ViewEvents> {
   #session: Session;
   #latest = new Map<string, LeaseInfo>(); // as the watch has it
-  #shown: Map<string, LeaseInfo> | undefined; // an earlier one while an empty snapshot is in doubt
+  #shown: Map<string, LeaseInfo> | undefined; // the previous list, for up to emptyGrace after an empty snapshot
   #lists: { leases?: readonly LeaseInfo[]; addresses?: readonly string[] } = {}; // built on demand
   #cancelGrace: (() => void) | undefined;
   #socket: Socket | undefined; // on which the watch works

@@ -137,3 +137,11 @@ func TestSingleTryOfALockGivesUpWithoutAQuorum(t *testing.T) {
 	defer node.Close()
 	rollcall.Run(t, exit.NoQuorum, "lock", "job", "--addr", node.URL, "--timeout", "2s", "--wait", "0", "--", os.Args[0])
 }
+
+func TestSingleTryOfALockDoesNotOutlastTheMinimumHold(t *testing.T) {
+	node := clitest.StartFake(t, map[string]string{"GET /v1/locks/job": `{"status":503,"code":"no_leader","retryable":true}`})
+	rollcall.Run(t, exit.NoQuorum, "lock", "job", "--wait", "0", "--min-hold", "1ms", "--", os.Args[0])
+	if asked := node.RequestLines(); len(asked) > 3 {
+		t.Errorf("it did not give up after three tries: %q", asked)
+	}
+}

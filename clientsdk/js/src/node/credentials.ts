@@ -10,7 +10,7 @@ export interface Trust {
   authorities: string;
 }
 
-/** It also matches a token that is cut off or in quotes. */
+/** Matches a token, even one that is cut off or in quotes. */
 export const tokenLike = /^rc_\w*_|_[a-z2-7]{52}|rcsecret_/;
 const tokenFormat = /^(rc_[a-z0-9]{1,16}_[a-z2-7]{52}(?:_([a-z2-7]{32}))?)_([0-9a-f]{8})$/;
 const base32 = 'abcdefghijklmnopqrstuvwxyz234567';

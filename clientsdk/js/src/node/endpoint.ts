@@ -116,7 +116,7 @@ async function opened<S extends net.Socket>(socket: S, event: string, signal: Ab
     return socket;
   } catch (error) {
     socket.destroy();
-    throw error instanceof AggregateError ? error.errors[0] : error; // that of a name with several addresses has no message
+    throw error instanceof AggregateError ? error.errors[0] : error; // the error for a host with several addresses has no message
   }
 }
 

@@ -20,7 +20,7 @@ export interface NodeOptions extends Pick<ConnectOptions, 'ns' | 'token' | 'time
 }
 
 export interface NodeClient extends Client {
-  /** Sends a request to the HTTP API, with failover. It repeats a POST or PATCH only if the first one certainly had no effect. */
+  /** Sends a request to the HTTP API, with failover. It never repeats a request that could take effect twice. */
   request<T = unknown>(method: string, path: string, options?: RequestOptions): Promise<Response<T>>;
 }
 
