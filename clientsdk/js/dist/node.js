@@ -218,6 +218,7 @@ function takeAuthority(socket, pin) {
 }
 
 // src/node/request.ts
+import { randomUUID } from "node:crypto";
 import { once as once2 } from "node:events";
 import { setTimeout as sleep } from "node:timers/promises";
 import { RollcallError as RollcallError2 } from "@rollcall/client";
@@ -237,6 +238,7 @@ function prepare(method, target, ns, { query = {}, body, headers }) {
   if (ns && !params.has("ns") && namespaced.test(path)) params.set("ns", ns);
   const data = body === void 0 || body instanceof Uint8Array ? body : Buffer.from(JSON.stringify(body));
   const reads = method === "GET" && namespaced.test(path) || path === "/v1/lookup";
+  if (method === "PUT") headers = { "idempotency-key": randomUUID(), ...headers };
   return {
     method,
     target: params.size > 0 ? `${path}?${String(params).replaceAll("+", "%20")}` : path,

@@ -1,3 +1,4 @@
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import type { IncomingMessage } from 'node:http';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -52,6 +53,7 @@ function prepare(method: string, target: string, ns: string | undefined, { query
   if (ns && !params.has('ns') && namespaced.test(path)) params.set('ns', ns);
   const data = body === undefined || body instanceof Uint8Array ? body : Buffer.from(JSON.stringify(body));
   const reads = (method === 'GET' && namespaced.test(path)) || path === '/v1/lookup';
+  if (method === 'PUT') headers = { 'idempotency-key': randomUUID(), ...headers }; // or a retried registration would replace the first
   return {
     method,
     target: params.size > 0 ? `${path}?${String(params).replaceAll('+', '%20')}` : path,
