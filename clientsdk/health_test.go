@@ -3,7 +3,6 @@ package clientsdk
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 	"strings"
 	"sync/atomic"
@@ -151,22 +150,11 @@ func TestHealthThatPanicsIsUnwell(t *testing.T) {
 	})
 }
 
-// unused returns an address where nothing listens.
-func unused(t *testing.T) string {
-	t.Helper()
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer listener.Close()
-	return listener.Addr().String()
-}
-
 func TestProbeAnyNeedsOneChannel(t *testing.T) {
 	well := serve(t, func(http.ResponseWriter, *http.Request) {})
 	sick := serve(t, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(503) })
 	wellAddr := strings.TrimPrefix(well.URL, "http://")
-	nobody := unused(t)
+	const nobody = "127.0.0.1:1"
 	cases := []struct {
 		name, tcp, http string
 		well            bool

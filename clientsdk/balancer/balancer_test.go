@@ -331,11 +331,10 @@ func TestHTTPSVerifiesTheNameOfTheService(t *testing.T) {
 
 func TestPostsSurviveAStoppedServer(t *testing.T) {
 	echo := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { _, _ = io.Copy(w, r.Body) })
-	stopped, running := httptest.NewServer(echo), httptest.NewServer(echo)
+	running := httptest.NewServer(echo)
 	defer running.Close()
 	r := startRegistry(t)
-	r.list(leaseOf(stopped), leaseOf(running))
-	stopped.Close()
+	r.list(wire.Lease{ID: "stopped", Address: "127.0.0.1", Port: 1}, leaseOf(running))
 	transport, err := New(r.view, Config{})
 	must(t, err)
 	defer transport.CloseIdleConnections()

@@ -26,10 +26,8 @@ def application(request, respond):
 
 
 class Server:
-    def __init__(self, proxy, api):
-        self.proxy, self.api, self.process = proxy, api, None
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.port = free.getsockname()[1]
+    def __init__(self, proxy, api, port):
+        self.proxy, self.api, self.port, self.process = proxy, api, port, None
         self.address = f"127.0.0.1:{self.port}"
 
     def recipe(self, heading, old="", new=""):
@@ -83,7 +81,10 @@ class Server:
 def server(proxy, api, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("app.py").write_text(APP)
-    yield (server := Server(proxy, api))
+    with socket.socket() as reserved:  # while it is bound and does not listen, Linux gives its port only on request
+        reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        reserved.bind(("127.0.0.1", 0))
+        yield (server := Server(proxy, api, reserved.getsockname()[1]))
     if server.process:
         with contextlib.suppress(ProcessLookupError):
             os.killpg(server.process.pid, signal.SIGKILL)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 // TestHealthcheckFailsWithExitCode1: container engines do not expect exit code
@@ -40,10 +41,9 @@ func TestHealthcheckSaysHowToProbeAPlainPortWithAToken(t *testing.T) {
 }
 
 func TestAdviceForAStoppedNodeFitsAService(t *testing.T) {
-	stopped := httptest.NewServer(nil)
-	stopped.Close()
+	stopped := "http://" + clustertest.Addr(t)
 	for _, name := range []string{"doctor", "healthcheck"} {
-		if out, errOut := rollcall.Run(t, exit.Failed, name, "--addr", stopped.URL); !strings.Contains(out+errOut, "systemctl status rollcall") {
+		if out, errOut := rollcall.Run(t, exit.Failed, name, "--addr", stopped); !strings.Contains(out+errOut, "systemctl status rollcall") {
 			t.Errorf("%s: %s%s", name, out, errOut)
 		}
 	}

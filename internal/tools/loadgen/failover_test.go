@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
@@ -38,12 +39,7 @@ func newFakeNodes(t *testing.T, registry *fakeRegistry) *fakeNodes {
 	t.Helper()
 	f := &fakeNodes{registry: registry, servers: make([]*http.Server, 3)}
 	for range f.servers {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		if err != nil {
-			t.Fatal(err)
-		}
-		f.addrs = append(f.addrs, l.Addr().String())
-		l.Close()
+		f.addrs = append(f.addrs, clustertest.Addr(t))
 	}
 	return f
 }

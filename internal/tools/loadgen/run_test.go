@@ -17,6 +17,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -256,9 +257,8 @@ func TestFinalRefusalEndsTheRun(t *testing.T) {
 
 func TestDeadEndpointIsLeftForALivingOne(t *testing.T) {
 	cluster := newFakeCluster()
-	dead := httptest.NewServer(cluster)
-	dead.Close()
-	got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{dead.URL, serve(t, cluster)}}, Leases: 8, Workers: 4, Duration: 300 * time.Millisecond})
+	dead := "http://" + clustertest.Addr(t)
+	got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{dead, serve(t, cluster)}}, Leases: 8, Workers: 4, Duration: 300 * time.Millisecond})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -268,13 +268,12 @@ func TestDeadEndpointIsLeftForALivingOne(t *testing.T) {
 }
 
 func TestRunGivesUpWithoutAnyAnswer(t *testing.T) {
-	dead := httptest.NewServer(newFakeCluster())
-	dead.Close()
+	dead := "http://" + clustertest.Addr(t)
 	leaderless := newFakeCluster()
 	leaderless.refuse = func(*http.Request) *wire.Problem {
 		return &wire.Problem{Status: 503, Code: wire.CodeNoLeader, Retryable: true}
 	}
-	for url, code := range map[string]wire.Code{dead.URL: "", serve(t, leaderless): wire.CodeNoLeader} {
+	for url, code := range map[string]wire.Code{dead: "", serve(t, leaderless): wire.CodeNoLeader} {
 		got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{url}, Timeout: 100 * time.Millisecond}, Leases: 4, Duration: time.Hour})
 		var p *wire.Problem
 		if err == nil || errors.As(err, &p) != (code != "") || p != nil && p.Code != code {
