@@ -69,6 +69,8 @@ def test_token_file_is_reloaded(secured, tmp_path, monkeypatch):
         file.write_text(b[:30])
         with pytest.raises(RollcallError, match=r"forbidden.*--id 'b:\*'"):
             client.lock("b")
+        with pytest.raises(RollcallError, match=r"--id 'orders_\*'"):
+            client.lock("orders/42")
         client.lock("a").release()
         file.write_text(b + "\n")
         client.lock("b").release()

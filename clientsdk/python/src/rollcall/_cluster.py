@@ -5,6 +5,7 @@ import contextlib
 import json
 import math
 import re
+import shlex
 import ssl
 from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field, replace
@@ -15,6 +16,7 @@ from ._endpoint import Endpoint, NoResponseError
 from ._engine import Notifier, engine, first, jitter, now, refuse_greenlets
 from ._errors import RollcallError, UnavailableError, log
 from ._http import Response, TooLargeError
+from ._lockname import id_prefix
 from ._trust import Credentials, Token
 
 TRY_TIMEOUT = 6.0  # the longest that a silent node delays the next try; a node waits up to 5 s for a leader
@@ -305,8 +307,9 @@ def _decode(endpoint: Endpoint, request: Request, response: Response, token: Tok
         code, message = str(data["code"]), f"{data['code']}: {data.get('detail') or data.get('title')}"
         if request.expect and data.get("field") == "ttl_ms":
             message += " (this client takes ttl in seconds)"
-        elif request.expect and "bound to the ids" in message and (lock := (request.body or {}).get("lock")):
-            message += f" (create one with --id '{lock}:*')"
+        elif request.expect and "bound to the ids" in message and request.body and (lock := request.body.get("lock")):
+            name = (request.body.get("meta") or {}).get("lock_name", lock)
+            message += f" (create one with --id {shlex.quote(id_prefix(name) + '*')})"
     else:
         code, message = "bad_response", f"{endpoint.name}: the response ({response.status}) is not from a rollcall node"
         data = {"status": response.status}

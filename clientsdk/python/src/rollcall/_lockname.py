@@ -11,3 +11,9 @@ def lock_key(name: str) -> str:
     if plain == name and len(name) <= 90 and name not in (".", ".."):
         return name
     return f"{plain[:73]}~{hashlib.sha256(name.encode()).hexdigest()[:16]}"
+
+
+def id_prefix(name: str) -> str:
+    """Return how the ids of a lock's contenders begin. The prefix of orders/42 covers the other orders too."""
+    key = lock_key(name)
+    return next((key[: i + 1] for i in range(1, min(len(name), len(key))) if key[i] != name[i]), f"{key}:")
