@@ -1,4 +1,6 @@
 import asyncio
+import base64
+import hashlib
 
 import pytest
 from harness import TIMEOUT, Exchange, eventually, python
@@ -27,6 +29,18 @@ def test_view_follows_its_filters(client):
     eventually(lambda: ids(view) == ["b"])
     b.leave()
     eventually(lambda: ids(view) == [])
+
+
+def test_addresses_are_those_that_take_requests(client, api):
+    for id, address in {"a": "web.internal", "b": "fd00::1", "c": "[fd00::2]:9", "d": "0.0.0.0"}.items():
+        api(f"leases/{id}", "PUT", body={"address": address, "port": 80})
+    client.register("no-port", address="web.internal")
+    client.register("draining", address="web.internal:81").drain()
+    prefix = base64.b32encode(hashlib.sha256(b"visitor").digest()[:15]).decode().lower()
+    api(f"leases/{prefix}.tab", "PUT", body={"owner": "visitor", "address": "chosen.example", "port": 80})
+    view = client.view()
+    assert view.wait(TIMEOUT) and len(view.instances) == 7
+    assert view.addresses == ["web.internal:80", "[fd00::1]:80", "[fd00::2]:80"]
 
 
 def test_view_starts_in_an_outage_and_keeps_its_list_through_the_next(client, proxy, proxied):

@@ -17,7 +17,7 @@ from ._engine import T
 from ._errors import RollcallError
 from ._feeds import Feed, Inbox
 from ._keeper import Keeper
-from ._records import Instance
+from ._records import Instance, ready_address
 from ._trust import Credentials, Path
 from ._view import Follower
 
@@ -150,6 +150,11 @@ class BaseView(_Named):
     def instances(self) -> list[Instance]:
         """The last known instances, sorted by id. The list is empty until the view is `loaded`."""
         return list(self._core.resumed().instances or ())
+
+    @property
+    def addresses(self) -> list[str]:
+        """The HOST:PORT of each instance that takes requests: it is not draining, and no ticket has registered it."""
+        return list(filter(None, map(ready_address, self.instances)))
 
     @property
     def loaded(self) -> bool:

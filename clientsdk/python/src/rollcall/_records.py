@@ -1,5 +1,6 @@
 """What reads return. `raw` has all members of the node's JSON."""
 
+import re
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -48,6 +49,16 @@ def instance_of(raw: dict[str, Any]) -> Instance:
         raw.get("meta") or {},
         raw,
     )
+
+
+def ready_address(instance: Instance) -> str | None:
+    """Return HOST:PORT if the instance takes requests. An end user chooses the address of a ticket's lease."""
+    by_ticket = instance.owner and re.match(r"[a-z2-7]{24}\.", instance.id)
+    draining = instance.state == "draining" or instance.raw.get("was_draining")
+    host = re.sub(r"^(\[.*\]|[^:]*):\d*$", r"\1", instance.address).strip("[]")
+    if by_ticket or draining or not instance.port or host in ("", "0.0.0.0", "::"):
+        return None
+    return f"[{host}]:{instance.port}" if ":" in host else f"{host}:{instance.port}"
 
 
 def event_of(raw: dict[str, Any]) -> Event:
