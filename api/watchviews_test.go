@@ -304,6 +304,7 @@ func TestLongPollWaitsForAnotherCount(t *testing.T) {
 			}
 		}
 		check(2000, 0, 2*time.Second, n.Revision())
+		synctest.Wait() // a sample is due at the instant when that poll ends
 		n.grantOwned("b", "bob", "lobby")
 		check(2000, 1, 250*time.Millisecond, n.Revision())
 		check(100, 1, 0, n.Revision())
