@@ -81,7 +81,7 @@ class Server:
 def server(proxy, api, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     Path("app.py").write_text(APP)
-    with socket.socket() as reserved:  # while it is bound and does not listen, Linux gives its port only on request
+    with socket.socket() as reserved:  # Linux never assigns a bound port, but the server can still bind it
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         reserved.bind(("127.0.0.1", 0))
         yield (server := Server(proxy, api, reserved.getsockname()[1]))

@@ -12,7 +12,7 @@ import rollcall
 
 # A block that begins with the name of a file is a recipe, which servers.py runs.
 EXAMPLES = re.findall(r"```python\n(?!# )(.*?)```", (PACKAGE / "README.md").read_text(), re.DOTALL)
-OUTPUTS = ["working under", "migrate", "8081", "instances:", "backends:", "cat.png", "back_up", "incidents", "lead"]
+OUTPUTS = ["working under", "migrate", "8081", "addresses:", "backends:", "cat.png", "back_up", "incidents", "lead"]
 
 
 @pytest.mark.parametrize(("example", "output"), list(zip(EXAMPLES, OUTPUTS, strict=True)), ids=OUTPUTS)

@@ -79,6 +79,18 @@ def test_list_outlives_the_empty_snapshot_of_a_restored_cluster(client, proxy, p
     eventually(lambda: ids(view) == then and not view.stale)
 
 
+def test_lease_without_an_address_does_not_replace_the_kept_list(client, proxy, proxied, monkeypatch):
+    client.register("no-port")
+    lease, view = client.register("a", address="web.internal:80"), proxied.view()
+    assert view.wait(TIMEOUT)
+    proxy.faults["after="] = lambda exchange: (lease.leave(), exchange.respond(410, {"code": "compacted"}))
+    eventually(lambda: view.stale)
+    proxy.faults.clear()
+    assert view.addresses == ["web.internal:80"]
+    monkeypatch.setattr(rollcall._view, "now", lambda: rollcall._engine.now() + 30)
+    eventually(lambda: ids(view) == ["no-port"] and not view.stale)
+
+
 def test_first_read_after_a_fork_is_current_and_updates_continue():
     source = """
         rollcall._view.CATCH_UP_WAIT = 30

@@ -153,7 +153,7 @@ class BaseView(_Named):
 
     @property
     def addresses(self) -> list[str]:
-        """The HOST:PORT of each instance that takes requests: it is not draining, and no ticket has registered it."""
+        """The HOST:PORT of each instance that has both, unless it is draining or a ticket has registered it."""
         return list(filter(None, map(ready_address, self.instances)))
 
     @property

@@ -14,6 +14,6 @@ def lock_key(name: str) -> str:
 
 
 def id_prefix(name: str) -> str:
-    """Return how the ids of a lock's contenders begin. The prefix of orders/42 covers the other orders too."""
+    """Return the id prefix of a lock's contenders. The prefix of orders/42 covers the other orders too."""
     key = lock_key(name)
     return next((key[: i + 1] for i in range(1, min(len(name), len(key))) if key[i] != name[i]), f"{key}:")

@@ -52,7 +52,7 @@ def instance_of(raw: dict[str, Any]) -> Instance:
 
 
 def ready_address(instance: Instance) -> str | None:
-    """Return HOST:PORT if the instance takes requests. An end user chooses the address of a ticket's lease."""
+    """Return HOST:PORT if the instance takes requests. Skip a ticket's lease: an end user chose its address."""
     by_ticket = instance.owner and re.match(r"[a-z2-7]{24}\.", instance.id)
     draining = instance.state == "draining" or instance.raw.get("was_draining")
     host = re.sub(r"^(\[.*\]|[^:]*):\d*$", r"\1", instance.address).strip("[]")

@@ -11,7 +11,7 @@ from ._cluster import MAX_STALENESS_MS, Cluster, Request
 from ._engine import Notifier, engine, first, jitter, now, refuse_greenlets, run
 from ._errors import RollcallError
 from ._feeds import POLL_WAIT
-from ._records import Instance, event_of
+from ._records import Instance, event_of, ready_address
 from ._servers import require_background
 
 EMPTY_GRACE = 30.0  # a list outlives an empty snapshot, while its instances register with a restored cluster
@@ -107,20 +107,26 @@ class Follower:
             if not snapshot and not consistency:  # the node may lag, or have lost its disk
                 await self._poll(0, "linearizable")
                 return
-            if not snapshot and self._known:
-                self._current_at, self._keep_until = -math.inf, now() + EMPTY_GRACE
             self._known = snapshot
+            if self._keep_until == -math.inf and self._lost_all():
+                self._current_at, self._keep_until = -math.inf, now() + EMPTY_GRACE
         for event in events:
             if event.instance:
                 self._known[event.id] = event.instance
             elif event.raw.get("certificate") or event.raw.get("leaves_filter"):
                 self._known.pop(event.id, None)
-        if self._known or now() >= self._keep_until:
-            if events or not self._known:
+        if now() >= self._keep_until or not self._lost_all():
+            if events or self._current_at == -math.inf:
                 self.instances = [instance for _, instance in sorted(self._known.items()) if self._matches(instance)]
             self._current_at, self._keep_until = now() - reply.staleness_ms / 1000, -math.inf
         self._after, self.error = reply.data["next"], None  # last, so that a fork at any moment loses no event
         self._changed.notify()
+
+    def _lost_all(self) -> bool:
+        """Report whether the list would lose all of its addresses, or all of its instances."""
+        if any(map(ready_address, self.instances or ())):
+            return not any(map(ready_address, self._known.values()))
+        return bool(self.instances) and not self._known
 
     def _matches(self, instance: Instance) -> bool:
         return self._state in (None, instance.state) and self._meta.items() <= instance.meta.items()
