@@ -183,7 +183,7 @@ def test_uwsgi_forks_after_a_call(server, flags):
 def test_celery(server, monkeypatch, hook, count):
     monkeypatch.setenv("CELERY_BROKER_URL", "filesystem://")
     Path("celeryconfig.py").write_text("""
-broker_transport_options = {"data_folder_in": "queue", "data_folder_out": "queue", "polling_interval": 0.1}
+broker_transport_options = {"data_folder_in": "queue", "data_folder_out": ".", "polling_interval": 0.1}
 worker_enable_remote_control = False
 """)
     monkeypatch.setenv("CELERY_CONFIG_MODULE", "celeryconfig")
@@ -192,6 +192,8 @@ worker_enable_remote_control = False
     eventually(lambda: server.logged(" ready."))
     ids = server.await_listed(count)
     subprocess.run([sys.executable, "-c", "import tasks; tasks.pay.delay(42)"], check=True, timeout=TIMEOUT)
+    (message,) = Path().glob("*.celery.msg")
+    message.rename("queue" / message)  # kombu would read a file that is still being written
     eventually(lambda: server.logged("succeeded"))
     if count > 1:
         server.await_listed(count, gone=eventually(lambda: ids - server.ids()))
