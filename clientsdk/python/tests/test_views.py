@@ -43,6 +43,12 @@ def test_addresses_are_those_that_take_requests(client, api):
     assert view.addresses == ["web.internal:80", "[fd00::1]:80", "[fd00::2]:80"]
 
 
+def test_id_that_only_resembles_a_tickets_has_an_address(client, api):
+    api("leases/paymentprocessingservice.eu", "PUT", body={"owner": "shop", "address": "pay.internal", "port": 80})
+    view = client.view()
+    assert view.wait(TIMEOUT) and view.addresses == ["pay.internal:80"]
+
+
 def test_view_starts_in_an_outage_and_keeps_its_list_through_the_next(client, proxy, proxied):
     lease = client.register("a")
     proxy.faults[""] = Exchange.drop
@@ -79,9 +85,11 @@ def test_list_outlives_the_empty_snapshot_of_a_restored_cluster(client, proxy, p
     eventually(lambda: ids(view) == then and not view.stale)
 
 
-def test_lease_without_an_address_does_not_replace_the_kept_list(client, proxy, proxied, monkeypatch):
-    client.register("no-port")
-    lease, view = client.register("a", address="web.internal:80"), proxied.view()
+def test_only_a_matching_address_replaces_the_kept_list(client, proxy, proxied, monkeypatch):
+    zone = {"zone": "x"}
+    client.register("no-port", meta=zone)
+    client.register("elsewhere", address="web.internal:81")
+    lease, view = client.register("a", address="web.internal:80", meta=zone), proxied.view(meta=zone)
     assert view.wait(TIMEOUT)
     proxy.faults["after="] = lambda exchange: (lease.leave(), exchange.respond(410, {"code": "compacted"}))
     eventually(lambda: view.stale)

@@ -1,5 +1,7 @@
 """What reads return. `raw` has all members of the node's JSON."""
 
+import base64
+import hashlib
 import re
 from dataclasses import dataclass, field
 from typing import Any
@@ -51,9 +53,14 @@ def instance_of(raw: dict[str, Any]) -> Instance:
     )
 
 
+def _ticket_prefix(owner: str) -> str:
+    """Return the prefix of the ids that an owner's tickets may write, like wire.TicketPrefix in Go."""
+    return base64.b32encode(hashlib.sha256(owner.encode()).digest()[:15]).decode().lower() + "."
+
+
 def ready_address(instance: Instance) -> str | None:
     """Return HOST:PORT if the instance takes requests. Skip a ticket's lease: an end user chose its address."""
-    by_ticket = instance.owner and re.match(r"[a-z2-7]{24}\.", instance.id)
+    by_ticket = instance.owner and instance.id.startswith(_ticket_prefix(instance.owner))
     draining = instance.state == "draining" or instance.raw.get("was_draining")
     host = re.sub(r"^(\[.*\]|[^:]*):\d*$", r"\1", instance.address).strip("[]")
     if by_ticket or draining or not instance.port or host in ("", "0.0.0.0", "::"):

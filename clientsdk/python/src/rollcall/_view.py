@@ -125,7 +125,7 @@ class Follower:
     def _lost_all(self) -> bool:
         """Report whether the list would lose all of its addresses, or all of its instances."""
         if any(map(ready_address, self.instances or ())):
-            return not any(map(ready_address, self._known.values()))
+            return not any(map(ready_address, filter(self._matches, self._known.values())))
         return bool(self.instances) and not self._known
 
     def _matches(self, instance: Instance) -> bool:
