@@ -1,4 +1,4 @@
-package docs
+package manual_test
 
 import (
 	"go/parser"
@@ -199,7 +199,7 @@ func parseLayers(t *testing.T) map[string]layer {
 // goFiles returns the Go files of the main module, relative to its root.
 func goFiles(t *testing.T) (files []string) {
 	t.Helper()
-	err := fs.WalkDir(os.DirFS(".."), ".", func(path string, entry fs.DirEntry, err error) error {
+	err := fs.WalkDir(os.DirFS(checkout), ".", func(path string, entry fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
@@ -219,7 +219,7 @@ func goFiles(t *testing.T) (files []string) {
 }
 
 func isModule(dir string) bool {
-	_, err := os.Stat(filepath.Join("..", dir, "go.mod"))
+	_, err := os.Stat(filepath.Join(checkout, dir, "go.mod"))
 	return err == nil
 }
 
@@ -227,7 +227,7 @@ func isModule(dir string) bool {
 // external test package.
 func readImports(t *testing.T, name string) (imports []string, external bool) {
 	t.Helper()
-	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join("..", name), nil, parser.ImportsOnly)
+	file, err := parser.ParseFile(token.NewFileSet(), filepath.Join(checkout, name), nil, parser.ImportsOnly)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,4 +1,4 @@
-package docs_test
+package manual_test
 
 import (
 	"regexp"
@@ -9,11 +9,11 @@ import (
 // TestBuilderImageFollowsTheReleaseToolchain keeps the Go of `docker compose up` equal to
 // the Go of releases, which govulncheck examines.
 func TestBuilderImageFollowsTheReleaseToolchain(t *testing.T) {
-	release := regexp.MustCompile(`(?m)^RELEASE_GO +:= go(\S+)$`).FindStringSubmatch(readText(t, "../Makefile"))
+	release := regexp.MustCompile(`(?m)^RELEASE_GO +:= go(\S+)$`).FindStringSubmatch(readText(t, "Makefile"))
 	if release == nil {
 		t.Fatal("the Makefile does not set RELEASE_GO")
 	}
-	if want := "ARG BUILDER_IMAGE=golang:" + release[1] + "\n"; !strings.Contains(readText(t, "../Dockerfile"), want) {
+	if want := "ARG BUILDER_IMAGE=golang:" + release[1] + "\n"; !strings.Contains(readText(t, "Dockerfile"), want) {
 		t.Errorf("the Dockerfile needs the line %q", want)
 	}
 }

@@ -1,4 +1,4 @@
-package docs_test
+package manual_test
 
 import (
 	"strings"
@@ -14,11 +14,11 @@ ServiceDown LeasesHeld RequestsRefused MailNearlyFull NewDeadLetters TokenExpiri
 // The test of references checks the links on them.
 func TestReleasedLinksLeadSomewhere(t *testing.T) {
 	for _, page := range []string{"benchmarks", "containers", "kubernetes", "scaling", "reference/configuration", "reference/websocket"} {
-		if readText(t, page+".md") == "" {
+		if readText(t, "docs/"+page+".md") == "" {
 			t.Errorf("%s.md is empty", page)
 		}
 	}
-	runbook := readText(t, "monitoring.md")
+	runbook := readText(t, "docs/monitoring.md")
 	for alert := range strings.FieldsSeq(releasedAlerts) {
 		if !strings.Contains(runbook, "# [Rollcall"+alert+"](") {
 			t.Errorf("monitoring.md has no heading for Rollcall%s", alert)

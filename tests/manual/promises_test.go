@@ -1,4 +1,4 @@
-package docs_test
+package manual_test
 
 import (
 	"regexp"
@@ -166,7 +166,7 @@ func TestTestsOfPromisesExist(t *testing.T) {
 }
 
 func TestEveryPromiseHasTests(t *testing.T) {
-	_, section, _ := strings.Cut(readText(t, "reference/guarantees.md"), "\n## Promised\n")
+	_, section, _ := strings.Cut(readText(t, "docs/reference/guarantees.md"), "\n## Promised\n")
 	section, _, _ = strings.Cut(section, "\n## ")
 	var promised, tested []int
 	for _, m := range regexp.MustCompile(`(?m)^(\d+)\. `).FindAllStringSubmatch(section, -1) {

@@ -1,25 +1,26 @@
-package docs_test
+package manual_test
 
 import (
 	"os"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 )
 
-const snippetDir = "../deploy/integrations/"
+const snippetDir = "deploy/integrations/"
 
 var (
 	// codeBlock matches the paragraph's last line before a block, the language and the content.
 	codeBlock   = regexp.MustCompile("([^\n]*)\n+```(\\w*)\n((?s:.*?))```\n")
-	snippetLink = regexp.MustCompile(`\(` + regexp.QuoteMeta("../"+snippetDir) + `([^)]+)\):$`)
+	snippetLink = regexp.MustCompile(`\(` + regexp.QuoteMeta("../../"+snippetDir) + `([^)]+)\):$`)
 )
 
 // TestIntegrationSnippetsEqualTheirFiles keeps the page equal to the files with which real
 // clients are tested. Only shell commands may stand on the page without a file.
 func TestIntegrationSnippetsEqualTheirFiles(t *testing.T) {
 	shown := make(map[string]bool)
-	for _, block := range codeBlock.FindAllStringSubmatch(readText(t, "guides/integrations.md"), -1) {
+	for _, block := range codeBlock.FindAllStringSubmatch(readText(t, "docs/guides/integrations.md"), -1) {
 		link, language, text := snippetLink.FindStringSubmatch(block[1]), block[2], block[3]
 		if link == nil {
 			if language != "sh" {
@@ -32,7 +33,7 @@ func TestIntegrationSnippetsEqualTheirFiles(t *testing.T) {
 			t.Errorf("the page shows\n%s\nbut %s is\n%s", text, link[1], want)
 		}
 	}
-	files, err := os.ReadDir(snippetDir)
+	files, err := os.ReadDir(filepath.Join(checkout, snippetDir))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,13 +42,4 @@ func TestIntegrationSnippetsEqualTheirFiles(t *testing.T) {
 			t.Errorf("integrations.md does not show %s", file.Name())
 		}
 	}
-}
-
-func readText(t *testing.T, path string) string {
-	t.Helper()
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return string(text)
 }

@@ -1,4 +1,4 @@
-package docs_test
+package manual_test
 
 import (
 	"fmt"
@@ -132,7 +132,7 @@ func TestMessagesUseTheFieldsTerms(t *testing.T) {
 		t.Fatal("cmd/rollcall/main.go is missing: was the source read?")
 	}
 	for _, name := range names {
-		source, err := os.ReadFile(filepath.Join("..", name))
+		source, err := os.ReadFile(filepath.Join(checkout, name))
 		if err != nil {
 			t.Fatal(err)
 		}

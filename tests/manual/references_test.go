@@ -1,4 +1,4 @@
-package docs_test
+package manual_test
 
 import (
 	"os"
@@ -34,7 +34,7 @@ func TestPagesNameOnlyWhatExists(t *testing.T) {
 	}
 }
 
-var readProject = sync.OnceValues(func() (*repository, error) { return readRepository(os.DirFS("..")) })
+var readProject = sync.OnceValues(func() (*repository, error) { return readRepository(os.DirFS(checkout)) })
 
 func project(t *testing.T) *repository {
 	t.Helper()
