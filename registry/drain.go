@@ -1,12 +1,14 @@
 package registry
 
+import "github.com/rollcall/rollcall/internal/tableid"
+
 // A lease drains for one of two reasons. It is critical if its check has failed, and its holder ends
 // that by reporting a pass. It is drained if somebody asked for it, which no check undoes, and which
 // may outlast the lease. This file has those rules, which apply from DrainRules on.
 
 // DrainTable is the table of kept drains among the records of WriteIncidents. Their names are ids.
 // While an id has a record, its leases are drained, unless they are pinged or contend for a lock.
-const DrainTable uint8 = 9
+const DrainTable = tableid.Drains
 
 // KeepsDrain reports whether an id has a kept drain.
 func (s *State) KeepsDrain(ns, id string) bool {

@@ -1,13 +1,17 @@
 package registry
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/rollcall/rollcall/internal/tableid"
+)
 
 // From FleetRules on, the newest end record of a declared id is pinned when it would be forgotten. It
 // stays in its list, but counts towards no limit and is in no queue. It goes when the id ends again or
 // the declaration is deleted, so the limit of declarations also bounds the pinned records.
 
 // ExpectationTable is the table of declarations among the records of WriteIncidents.
-const ExpectationTable uint8 = 5
+const ExpectationTable = tableid.Expectations
 
 // declaredPrefix comes before the id in the name of a declared instance, machine or job.
 const declaredPrefix = "instance/"

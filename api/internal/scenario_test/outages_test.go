@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -229,8 +230,7 @@ func TestWarningsGiveWayToOutages(t *testing.T) {
 
 // asReleased rewrites the open incidents as 21cc0280 stores them. A reported failure lowered its floor at once.
 func (p *player) asReleased() {
-	const openTable = 2
-	_, records := p.Replica.IncidentTable(openTable, 0)
+	_, records := p.Replica.IncidentTable(tableid.OpenIncidents, 0)
 	for i, r := range records {
 		var fields map[string]json.RawMessage
 		var in incident.Incident

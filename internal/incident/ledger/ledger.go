@@ -13,23 +13,8 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry"
-)
-
-// The tables. Their numbers are stored.
-const (
-	cursorTable uint8 = iota + 1
-	openTable
-	historyTable
-	dismissalTable
-	_ // expectationTable
-	silenceTable
-	receiverTable
-	jobTable       // package job reads and writes it
-	_              // registry.DrainTable
-	heartbeatTable // package job reads and writes it too
-
-	expectationTable = registry.ExpectationTable
 )
 
 // The limits of what people declare.
@@ -73,18 +58,18 @@ func expectationName(s wire.Subject) string {
 
 // JobKeys returns the keys of a job's record, of its expectation, and of the heartbeats of its runs.
 func JobKeys(who registry.Identity) (job, expectation, heartbeats registry.IncidentKey) {
-	job = registry.IncidentKey{Table: jobTable, NS: who.NS, Name: who.ID}
-	expectation = registry.IncidentKey{Table: expectationTable, NS: who.NS, Name: expectationName(wire.Subject{Kind: wire.SubjectJob, Name: who.ID})}
-	return job, expectation, registry.IncidentKey{Table: heartbeatTable, NS: who.NS, Name: who.ID}
+	job = registry.IncidentKey{Table: tableid.Jobs, NS: who.NS, Name: who.ID}
+	expectation = registry.IncidentKey{Table: tableid.Expectations, NS: who.NS, Name: expectationName(wire.Subject{Kind: wire.SubjectJob, Name: who.ID})}
+	return job, expectation, registry.IncidentKey{Table: tableid.RunHeartbeats, NS: who.NS, Name: who.ID}
 }
 
 // JobIDs returns the ids that have the record of a job, or an expectation. They are in no order, and may be repeated.
 func JobIDs(view View) (ids []registry.Identity) {
-	for _, table := range [...]uint8{jobTable, expectationTable} {
+	for _, table := range [...]uint8{tableid.Jobs, tableid.Expectations} {
 		var records []record
 		view(func(r *registry.Replica, _ time.Duration) { _, records = r.IncidentTable(table, 0) })
 		for _, r := range records {
-			if id, ofID := strings.CutPrefix(r.Name, wire.SubjectInstance+"/"); ofID || table == jobTable {
+			if id, ofID := strings.CutPrefix(r.Name, wire.SubjectInstance+"/"); ofID || table == tableid.Jobs {
 				ids = append(ids, registry.Identity{NS: r.NS, ID: id})
 			}
 		}
@@ -96,11 +81,11 @@ func JobIDs(view View) (ids []registry.Identity) {
 func Declare(ns string, set []wire.Expectation, deleted []wire.Subject) *registry.WriteIncidents {
 	c := &registry.WriteIncidents{Limit: MaxExpectations, LimitPerNS: MaxExpectationsPerNS}
 	for _, s := range deleted {
-		c.Records = append(c.Records, newRecord(expectationTable, ns, expectationName(s), nil))
+		c.Records = append(c.Records, newRecord(tableid.Expectations, ns, expectationName(s), nil))
 	}
 	for _, x := range set {
 		x.NS = ns
-		c.Records = append(c.Records, newRecord(expectationTable, ns, expectationName(x.Subject), x))
+		c.Records = append(c.Records, newRecord(tableid.Expectations, ns, expectationName(x.Subject), x))
 	}
 	return c
 }
@@ -113,13 +98,13 @@ func SilenceKey(s wire.Silence) registry.IncidentKey {
 	} else if s.From != 0 {
 		name += "\nfrom " + strconv.FormatInt(int64(s.From), 10)
 	}
-	return registry.IncidentKey{Table: silenceTable, NS: s.NS, Name: name}
+	return registry.IncidentKey{Table: tableid.Silences, NS: s.NS, Name: name}
 }
 
 // Silence returns the command that sets a silence. One with a start or a schedule needs registry.PlannedSilenceRules.
 func Silence(s wire.Silence) *registry.WriteIncidents {
 	return &registry.WriteIncidents{
-		Records: []record{newRecord(silenceTable, s.NS, SilenceKey(s).Name, s)}, Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS,
+		Records: []record{newRecord(tableid.Silences, s.NS, SilenceKey(s).Name, s)}, Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS,
 	}
 }
 
@@ -131,7 +116,7 @@ func (s *Snapshot) Unsilence(list []wire.Silence, resumeAt wire.Time) *registry.
 		r := record{Key: SilenceKey(silence)}
 		if i := slices.IndexFunc(s.silences, func(e entry[wire.Silence]) bool { return e.Key == r.Key }); i >= 0 && silence.Schedule != "" && resumeAt != 0 {
 			silence.From, silence.Until = resumeAt, resumeAt
-			c.If, r = append(c.If, s.silences[i].record), newRecord(silenceTable, r.NS, r.Name, silence)
+			c.If, r = append(c.If, s.silences[i].record), newRecord(tableid.Silences, r.NS, r.Name, silence)
 		}
 		c.Records = append(c.Records, r)
 	}
@@ -142,9 +127,9 @@ func (s *Snapshot) Unsilence(list []wire.Silence, resumeAt wire.Time) *registry.
 // the limits of silences.
 func KeepDrain(ns, id string, d *wire.Drain) *registry.WriteIncidents {
 	if d == nil {
-		return &registry.WriteIncidents{Records: []record{newRecord(registry.DrainTable, ns, id, nil)}}
+		return &registry.WriteIncidents{Records: []record{newRecord(tableid.Drains, ns, id, nil)}}
 	}
-	return &registry.WriteIncidents{Records: []record{newRecord(registry.DrainTable, ns, id, d)}, Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS}
+	return &registry.WriteIncidents{Records: []record{newRecord(tableid.Drains, ns, id, d)}, Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS}
 }
 
 // dismissal covers only the failures that its author could see.
@@ -158,7 +143,7 @@ type dismissal struct {
 func Dismiss(d wire.Dismissal, open ...*incident.Incident) *registry.WriteIncidents {
 	c := new(registry.WriteIncidents)
 	for _, in := range open {
-		c.Records = append(c.Records, newRecord(dismissalTable, "", idName(in.ID), dismissal{d, in.Memo.Count}))
+		c.Records = append(c.Records, newRecord(tableid.Dismissals, "", idName(in.ID), dismissal{d, in.Memo.Count}))
 	}
 	return c
 }
@@ -166,24 +151,24 @@ func Dismiss(d wire.Dismissal, open ...*incident.Incident) *registry.WriteIncide
 // SetReceiver returns the command that records the state of a receiver, or deletes it if state is nil.
 // It is refused with Superseded if the state has changed since the snapshot.
 func (s *Snapshot) SetReceiver(name string, state json.RawMessage) *registry.WriteIncidents {
-	key := newRecord(receiverTable, "", name, nil).Key
+	key := newRecord(tableid.Receivers, "", name, nil).Key
 	return &registry.WriteIncidents{If: []record{{Key: key, Value: string(s.Receivers[name])}}, Records: []record{{Key: key, Value: string(state)}}}
 }
 
 // Commit returns the command that records a step after the snapshot. It is refused with Superseded if
 // the cursor has changed since, so a former leader cannot write into the work of its successor.
 func (s *Snapshot) Commit(r incident.Result, next Cursor) *registry.WriteIncidents {
-	cursor := newRecord(cursorTable, "", "cursor", next)
+	cursor := newRecord(tableid.Cursor, "", "cursor", next)
 	c := &registry.WriteIncidents{If: []record{{Key: cursor.Key, Value: s.rawCursor}}, Records: []record{cursor}}
 	for _, in := range r.Changed {
 		if in.IsOpen() {
-			c.Records = append(c.Records, newRecord(openTable, "", idName(in.ID), in))
+			c.Records = append(c.Records, newRecord(tableid.OpenIncidents, "", idName(in.ID), in))
 		} else {
-			c.Records = append(c.Records, newRecord(openTable, "", idName(in.ID), nil), newRecord(historyTable, "", idName(in.ID), in))
+			c.Records = append(c.Records, newRecord(tableid.OpenIncidents, "", idName(in.ID), nil), newRecord(tableid.History, "", idName(in.ID), in))
 		}
 	}
 	for _, id := range r.Dropped {
-		c.Records = append(c.Records, newRecord(openTable, "", idName(id), nil))
+		c.Records = append(c.Records, newRecord(tableid.OpenIncidents, "", idName(id), nil))
 	}
 	return c
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
+	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -184,13 +185,13 @@ func (d *tables) snapshot() *Snapshot {
 	var mark registry.CensusMark
 	d.view(func(r *registry.Replica, _ time.Duration) {
 		mark = r.CensusMark()
-		d.cursor.read(r, cursorTable)
-		d.open.read(r, openTable)
-		d.history.read(r, historyTable)
-		d.dismissals.read(r, dismissalTable)
-		d.expectations.read(r, expectationTable)
-		d.silences.read(r, silenceTable)
-		d.receivers.read(r, receiverTable)
+		d.cursor.read(r, tableid.Cursor)
+		d.open.read(r, tableid.OpenIncidents)
+		d.history.read(r, tableid.History)
+		d.dismissals.read(r, tableid.Dismissals)
+		d.expectations.read(r, tableid.Expectations)
+		d.silences.read(r, tableid.Silences)
+		d.receivers.read(r, tableid.Receivers)
 	})
 	if d.cursor.changed || d.open.changed || d.history.changed || d.dismissals.changed ||
 		d.expectations.changed || d.silences.changed || d.receivers.changed || !mark.SameReplica(d.last.mark) {

@@ -1,6 +1,9 @@
-// Package incidents is the topic of the registry that keeps incidents, expectations, silences and what
-// belongs to them. It does not read the values of its records: their meaning and their limits are the writer's, so
-// both can change without a new rules level. None of its changes takes a revision.
+// Package incidents is the topic of the registry that stores the tables of package tableid: incidents,
+// expectations, silences, jobs, kept drains and more. It is a plain key-value store, named after its first user
+// like the stored keys and the released API.
+//
+// The store does not read the values: their meaning and their limits are the writer's, so both can change
+// without a new rules level. None of its changes takes a revision.
 package incidents
 
 import (
@@ -15,7 +18,7 @@ import (
 
 // Key identifies a record.
 type Key struct {
-	Table    uint8
+	Table    uint8 // see package tableid
 	NS, Name string
 }
 
