@@ -42,7 +42,9 @@ SCRATCH     := $(shell test -w /dev/shm && ! grep -q ' /dev/shm .*noexec' /proc/
 CPUS        := $(shell getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2)
 # Many tests wait, so more of them run at once than there are CPUs.
 PARALLEL    ?= -p $(shell expr $(CPUS) + 2) -parallel $(shell expr $(CPUS) + 2)
-# These packages take longest, so they start first.
+# The packages of make test: the core, and three real nodes. The longest start first.
+QUICK       := ./api ./tests/cluster ./raftstore/... ./clientsdk ./registry/... ./gossip/...
+# The longest packages of make test-all.
 SLOWEST     := ./internal/node ./internal/tools/loadgen ./internal/cli
 LDFLAGS     := -s -w -X main.version=$(VERSION)
 COMPOSING   := ROLLCALL_IMAGE=$(IMAGE) $(COMPOSE) -p $(PROJECT) -f deploy/compose.yaml
@@ -60,10 +62,13 @@ RUN_ACTIONLINT ?= $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v$(ACTION
 # $(call tagged,TAG,FILES) lists the packages in which files of that pattern depend on a build tag.
 tagged = $(sort $(dir $(shell grep -rlE --include='$(2)' '^//go:build .*$(1)' .)))
 # $(call profile,NAME) are the flags with which go test writes dist/NAME.cover, if COVER is set.
-profile = $(if $(COVER),-coverpkg ./... -coverprofile '$(CURDIR)/dist/$(1).cover')
+profile = $(if $(COVER),-coverpkg=./... -coverprofile='$(CURDIR)/dist/$(1).cover')
 
-# As the program is released. With one value everywhere, each package is compiled only once.
+# The everyday tests leave cgo as the user has it, and so share compiled packages with a plain go run
+# and go test. All other targets turn it off, as in a release.
+USER_CGO := $(CGO_ENABLED)
 export CGO_ENABLED := 0
+test test-all flakes: CGO_ENABLED := $(USER_CGO)
 
 .DEFAULT_GOAL := build
 
@@ -77,11 +82,18 @@ help:
 build: ## the binary, in bin/
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/rollcall ./cmd/rollcall
 
+# Both targets use the same flags, so each takes from Go's cache what the other has passed.
 # -vet=off saves an analysis of every dependency; make lint runs go vet.
+RUN_TESTS = mkdir -p dist && TMPDIR=$(SCRATCH) GOGC=400 $(GO) run ./internal/tools/progress -vet=off $(PARALLEL) $(call profile,main) $(TESTFLAGS)
+
 .PHONY: test
-test: ## the tests of the main module; they need only Go. FULL=1 runs them at full length, COVER=1 records coverage
-	@mkdir -p dist
-	TMPDIR=$(SCRATCH) GOGC=400 $(GO) test -vet=off $(PARALLEL) $(call profile,main) $(SLOWEST) ./...
+test: ## after each change: the tests of the core packages, and one of three real nodes. TESTFLAGS= go to go test
+	@$(RUN_TESTS) $(QUICK)
+	@echo 'The quick suite has passed. To test every package, run make test-all'
+
+.PHONY: test-all
+test-all: ## before a commit: all tests that need only Go. FULL=1 runs them at full length, COVER=1 records coverage
+	@$(RUN_TESTS) $(SLOWEST) ./...
 
 .PHONY: lint
 lint: lint-go ## golangci-lint on all modules and build tags (see .golangci.yml), actionlint, and shellcheck if installed
@@ -127,8 +139,8 @@ test-modules: ## go install, the SDK and the gRPC resolver from outside the chec
 	$(GO) test -tags deploy -count 1 ./tests/modules
 
 .PHONY: cover
-cover: ## run test and test-grpc, print statement coverage per package, and fail below the floors in .ci/cover
-	$(MAKE) test test-grpc COVER=1 FULL=1
+cover: ## run test-all and test-grpc, print statement coverage per package, and fail below the floors in .ci/cover
+	$(MAKE) test-all test-grpc COVER=1 FULL=1
 	GO='$(GO)' .ci/cover dist/main.cover dist/grpc.cover
 
 .PHONY: race
@@ -140,8 +152,9 @@ race-concurrent: ## the race detector on the tests that have concurrency, as .ci
 	@selections=$$(.ci/concurrent) && printf '%s\n' "$$selections" | while read -r selection; do $(MAKE) race SHORT=1 RACED="$$selection" </dev/null || exit 1; done
 
 .PHONY: flakes
-flakes: ## repeat the tests, shuffled and beside busy loops: ROUNDS (5), BUSY (one per CPU), TESTS (./...; also flags of go test)
-	TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' .ci/flakes $(or $(ROUNDS),5) $(or $(BUSY),$(CPUS)) $(PARALLEL) $(or $(TESTS),./...)
+flakes: ## repeat each test for an equal share of DURATION (45m), at most ROUNDS (500) times, beside BUSY (one per CPU) busy loops; TESTS= packages, RUN= names, TAGS=
+	TMPDIR=$(SCRATCH) GOGC=400 $(GO) run ./internal/tools/flakes $(DURATION:%=-duration %) $(ROUNDS:%=-rounds %) $(BUSY:%=-busy %) \
+		$(TAGS:%=-tags %) $(if $(value RUN),-run '$(value RUN)') $(or $(TESTS),./...)
 
 .PHONY: fuzz
 fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOBS packages at once; FUZZDEPS=no collects no coverage in dependencies
@@ -150,7 +163,7 @@ fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOB
 
 .PHONY: e2e
 e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrades; E2EJOBS (4) at once
-	$(GO) test -tags e2e -count 1 -p 1 -parallel $(E2EJOBS) -timeout 20m $(TESTFLAGS) ./tests/...
+	$(GO) test -tags e2e -count 1 -p 1 -parallel $(E2EJOBS) -timeout 20m $(TESTFLAGS) ./tests/e2e ./tests/locks
 
 .PHONY: sim
 sim: ## the deterministic simulator, for SEEDS seeds
@@ -276,7 +289,8 @@ powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (need
 torture: build ## the other platforms, and the long runs of what .ci/run keeps short, as root: ROUNDS, SEEDS, MODELS, HOURS, DRAWS, QUIET, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each
 	$(MAKE) dist PLATFORMS=all
 	$(MAKE) -o dist vulncheck
-	$(MAKE) flakes FULL=1
+	$(MAKE) test-all FULL=1 TESTFLAGS='-shuffle on -timeout 60m'
+	$(MAKE) flakes
 	$(MAKE) race FULL=1
 	$(MAKE) sim incident-model
 	$(MAKE) virtual

@@ -16,7 +16,7 @@ concurrency:
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: 120 # twice what .ci/run takes with cold caches
     steps:
       - uses: actions/checkout@v6
         with:

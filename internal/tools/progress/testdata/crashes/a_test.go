@@ -1,0 +1,8 @@
+package crashes
+
+import "testing"
+
+func TestCrashes(*testing.T) {
+	go panic("in another goroutine")
+	select {}
+}
