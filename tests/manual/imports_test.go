@@ -24,13 +24,13 @@ const layers = `
 internal/tools/testenv internal/tools/flakes internal/tools/progress:
 docs api/dashboard:
 api/wire:
-registry/wheel:
+registry/wheel internal/tableid:
 registry/internal/digest registry/internal/ordered registry/internal/record registry/internal/slotset:
 registry/internal/core: registry/internal/record
 registry/internal/mail registry/internal/policy registry/internal/incidents registry/internal/bans: registry/internal/*
 registry/internal/hold registry/internal/leases: registry/internal/*
 registry/internal/locks registry/internal/owners: registry/internal/*
-registry: registry/wheel registry/internal/*
+registry: internal/tableid registry/wheel registry/internal/*
 registry/watch: registry
 registry/sim internal/tools/replicatest: registry
 raftstore/pages:
@@ -53,7 +53,7 @@ internal/catalog/ownhost:
 internal/incident: api/wire registry internal/catalog
 internal/webhook internal/incident/notify/notifytest:
 internal/incident/notify: api/wire internal/catalog internal/incident internal/webhook
-internal/incident/ledger: api/wire registry internal/incident
+internal/incident/ledger: api/wire registry internal/incident internal/tableid
 internal/incident/receivers: api/wire registry internal/catalog internal/incident internal/incident/* internal/webhook
 internal/job: api/wire registry internal/incident/ledger
 internal/incident/calendar: internal/job api/wire internal/incident
