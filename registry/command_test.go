@@ -135,7 +135,7 @@ func TestEveryFieldIsEncodedAndCounted(t *testing.T) {
 
 // A released node fails on a kind that it does not know, so a new kind needs a new level.
 func TestNewCommandsNeedANewRulesLevel(t *testing.T) {
-	const lastReleasedKind, lastReleasedRules = 42, 4 // of 21cc0280
+	const lastReleasedKind, lastReleasedRules = 43, 5 // of 51a477d8
 	for kind, c := range decodableKinds() {
 		if kind == kindCreateServiceToken { // no valid encoding of this kind lacks services
 			c = &CreateToken{Token: Token{Services: []string{"pay"}}}

@@ -13,7 +13,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-func TestJobsOfTheLastReleaseKeepTheirRunsAndDeadlines(t *testing.T) {
+func TestJobsOfRulesLevel4KeepTheirRunsAndDeadlines(t *testing.T) {
 	old, _ := oldBuild(t, fourthRelease)
 	t.Parallel()
 	c := newCluster(t, 1, 1)

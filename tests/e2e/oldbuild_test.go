@@ -19,6 +19,7 @@ const (
 	secondRelease = "e59425b"
 	thirdRelease  = "ea832491"
 	fourthRelease = "21cc0280"
+	fifthRelease  = "51a477d8"
 )
 
 // oldBuild builds a commit or tag from the history of this tree. It returns the binary and

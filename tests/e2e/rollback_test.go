@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// TestRollbackUnderAHold upgrades all nodes of the last release under clients, rolls them all
+// TestRollbackUnderAHold upgrades all nodes from the previous rules level under clients, rolls them all
 // back, upgrades them again and raises the rules level.
 func TestRollbackUnderAHold(t *testing.T) {
 	old, was := oldBuild(t, fourthRelease)

@@ -1,4 +1,4 @@
-// The merge of a person's tabs, also with the client and the node of the last release.
+// The merge of a person's tabs, also with the client and the node of rules level 4.
 
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';

@@ -10,7 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// resumeReleased sets the world to the moment at which the last release wrote testdata/released.state.
+// resumeReleased sets the world to the moment at which an earlier release wrote testdata/released.state.
 // Its receiver had heard of all alerts but that of queue-1. web-2 had left after the death of web-1,
 // and api-2 had just replaced api-1.
 func (w *world) resumeReleased() {
