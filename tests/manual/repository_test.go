@@ -23,6 +23,7 @@ type repository struct {
 	// pkg.Name, Type.Member and pkg.Type.Member. It also holds the selectors that the code
 	// uses, such as errors.Is, and its string literals, such as the names of HTTP headers.
 	names     map[string]bool
+	methods   map[string][]string // by pkg.Type.Method, outside tests: the methods and fields that it uses
 	tests     map[string][]string // the functions of the test files in each directory
 	variables map[string]bool     // ROLLCALL_* variables that the code or the Makefile uses
 	targets   map[string]bool     // of the Makefile
@@ -36,7 +37,7 @@ var (
 
 func readRepository(files fs.FS) (*repository, error) {
 	r := &repository{
-		pages: map[string]*page{}, paths: map[string]bool{}, names: map[string]bool{},
+		pages: map[string]*page{}, paths: map[string]bool{}, names: map[string]bool{}, methods: map[string][]string{},
 		tests: map[string][]string{}, variables: map[string]bool{}, targets: map[string]bool{},
 	}
 	r.addCommands()
@@ -80,7 +81,11 @@ func (r *repository) addGo(name string, text []byte) error {
 		switch decl := decl.(type) {
 		case *ast.FuncDecl:
 			if decl.Recv != nil {
-				r.declare(pkg, typeName(decl.Recv.List[0].Type), decl.Name.Name)
+				method := []string{pkg, typeName(decl.Recv.List[0].Type), decl.Name.Name}
+				r.declare(method...)
+				if !isTest {
+					r.methods[strings.Join(method, ".")] = selectedNames(decl)
+				}
 				continue
 			}
 			r.declare(pkg, decl.Name.Name)
