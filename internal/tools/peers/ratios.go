@@ -17,6 +17,7 @@ type ratio struct {
 	column       int
 	unit         string // follows both figures, as "/s" does
 	lowerWins    bool
+	showVersion  bool // the peer's version follows its name, because it is not a current one
 }
 
 // comparison is a ratio with its medians.
@@ -38,11 +39,25 @@ func (rs results) compare(workloads []*workload) (rows []comparison) {
 			}
 			c := comparison{r, w.columns[r.column].format, figure(r.ours), figure(r.theirs), figure(baselineLabel(r.ours))}
 			if c.rollcall > 0 && c.other > 0 {
+				if r.showVersion {
+					c.peer = rs[w.name].withVersion(r.peer)
+				}
 				rows = append(rows, c)
 			}
 		}
 	}
 	return rows
+}
+
+// withVersion returns the name of a server with the major and minor version that was measured.
+func (r *result) withVersion(name string) string {
+	for _, server := range r.Servers {
+		version, named := strings.CutPrefix(server, name+" ")
+		if parts := versionParts(version); named && len(parts) >= 2 {
+			return fmt.Sprintf("%s %d.%d", name, parts[0], parts[1])
+		}
+	}
+	return name
 }
 
 // advantage returns how many times better a figure is than the peer's. Below 1 the peer wins.

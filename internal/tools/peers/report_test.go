@@ -53,6 +53,21 @@ func TestTablesAndChart(t *testing.T) {
 	}
 }
 
+func TestRatiosOfLookupsNameTheMeasuredConsul(t *testing.T) {
+	w := lookupWorkload()
+	r := &result{Servers: []string{"rollcall 1.2.3", "Consul 1.22.4"}, Samples: map[string][]sample{}}
+	for _, e := range w.entries {
+		r.Samples[e.label] = []sample{{100}}
+	}
+
+	rows := results{w.name: r}.compare([]*workload{w})
+	for _, text := range []string{ratioTable(rows), drawChart(rows)} {
+		if strings.Count(text, "Consul 1.22") != len(w.ratios) {
+			t.Errorf("a ratio lacks Consul's version:\n%s", text)
+		}
+	}
+}
+
 func readFile(t *testing.T, path string) string {
 	t.Helper()
 	text, err := os.ReadFile(path)

@@ -56,8 +56,8 @@ func lookupWorkload() *workload {
 			{theirs, theirHTTP, meansCache, measureLookups(openHealth("cached"))},
 		},
 		ratios: []ratio{
-			{work: "DNS queries for a service", ours: ourDNS, theirs: theirDNS, peer: "Consul", unit: "/s"},
-			{work: "healthy instances of a service over HTTP", ours: ourHTTP, theirs: theirHTTP, peer: "Consul", unit: "/s"},
+			{work: "DNS queries for a service", ours: ourDNS, theirs: theirDNS, peer: "Consul", unit: "/s", showVersion: true},
+			{work: "healthy instances of a service over HTTP", ours: ourHTTP, theirs: theirHTTP, peer: "Consul", unit: "/s", showVersion: true},
 		},
 	}
 }
