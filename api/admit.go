@@ -128,7 +128,7 @@ func (ep *endpoint) takeURL(r *exchange.Request, in escaped, room *exchange.Bodi
 	if err := ep.takePath(r, in); err != nil {
 		return err
 	}
-	if r.Query, err = params.ParseQuery(r.HTTP.URL.RawQuery, ep.Query); err != nil {
+	if r.Query, err = params.ParseQuery(r.HTTP.URL.RawQuery, ep.Query, ep.queryHint()); err != nil {
 		return err
 	}
 	if ep.Body == queryBody {

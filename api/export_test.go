@@ -78,3 +78,17 @@ func (fake) Backup() (Backup, error)                  { return Backup{}, ErrRefu
 func (f fake) BeatLater(ns, id string, epoch, seq uint64, w BeatWaiter, token uint64) {
 	f.Node.BeatLater(ns, id, epoch, seq, w, token)
 }
+
+// PathHints returns the hint for each guess of the table of near misses.
+func PathHints() map[string]string {
+	hints := map[string]string{}
+	for _, row := range pathHints {
+		for _, guess := range row.guesses {
+			hints[guess] = row.hint
+		}
+	}
+	return hints
+}
+
+// ConsulPaths are the guesses that are sent to the port of the Consul API.
+var ConsulPaths = consulPaths

@@ -162,11 +162,11 @@ func (s *Server) callHandler(ep *endpoint, r *exchange.Request, in escaped) (a e
 // serveNone answers a request that matches no route.
 func (s *Server) serveNone(w http.ResponseWriter, r *http.Request, methodNotAllowed bool, allow string) {
 	if !methodNotAllowed {
-		s.answerRefusal(w, r, problem.NothingHere(r.URL.RawPath))
+		s.answerRefusal(w, r, withPathHint(problem.NothingHere(r.URL.RawPath), r))
 		return
 	}
 	w.Header().Set("Allow", allow)
-	s.answerRefusal(w, r, wire.NewProblem(wire.CodeMethodNotAllowed, r.Method+" is not allowed here: want one of "+allow))
+	s.answerRefusal(w, r, withPathHint(wire.NewProblem(wire.CodeMethodNotAllowed, r.Method+" is not allowed here: want one of "+allow), r))
 }
 
 // answerRefusal answers a request that was refused before a route was found.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/internal/problem"
@@ -14,7 +16,8 @@ import (
 // finds the members that nobody read.
 type Members struct {
 	members []codec.Member
-	taken   int // how many members were read; takeAny moves those to the front
+	taken   int      // how many members were read; takeAny moves those to the front
+	missed  []string // durations that were looked for in vain, while a member had a similar name
 	Problem *wire.Problem
 }
 
@@ -36,16 +39,30 @@ func Decoded(v codec.Value, err error) *Members {
 	return MembersOf(v)
 }
 
-// Done returns the first problem, or one for a member that is not a field of this body.
+// Done returns the first problem, or one for a member that is not a field of this body. It also
+// names a near miss, which may be the cause of that problem: "for" leaves for_ms missing.
 func (f *Members) Done() error {
-	if f.Problem != nil {
-		return f.Problem
+	const unknown = "%q is not a field of this body"
+
+	p, unread := f.Problem, f.members[f.taken:]
+	if p == nil && len(unread) == 0 {
+		return nil
 	}
-	if f.taken < len(f.members) {
-		name := f.members[f.taken].Name
-		return problem.Invalid(cmp.Or(name, problem.FieldBody), "%q is not a field of this body", name)
+	if p == nil {
+		p = problem.Invalid(cmp.Or(unread[0].Name, problem.FieldBody), unknown, unread[0].Name)
 	}
-	return nil
+
+	for _, m := range unread {
+		if hint := didYouMean(m.Name, f.missed); hint != "" {
+			hinted := *p
+			if p.Field != m.Name {
+				hinted.Detail += "; " + fmt.Sprintf(unknown, m.Name)
+			}
+			hinted.Detail += hint
+			return &hinted
+		}
+	}
+	return p
 }
 
 // Fail records a problem with a member, unless there is one already.
@@ -69,6 +86,11 @@ func (f *Members) takeAny(name string) (codec.Value, bool) {
 			f.taken++
 			return m.Value, true
 		}
+	}
+
+	resembles := func(m codec.Member) bool { return isNearMiss(m.Name, name) }
+	if strings.HasSuffix(name, inMilliseconds) && slices.ContainsFunc(f.members[f.taken:], resembles) {
+		f.missed = append(f.missed, name)
 	}
 	return codec.Value{}, false
 }

@@ -15,7 +15,7 @@ func FuzzPing(f *testing.F) {
 	}
 	limits := backend.Limits{MinTTL: wire.MinTTL, MaxPingTTL: time.Hour * 1000}
 	f.Fuzz(func(t *testing.T, raw string) {
-		q, err := ParseQuery(raw, OfPing)
+		q, err := ParseQuery(raw, OfPing, "")
 		c := q.Ping("ns", "job", limits)
 		if err != nil || q.Err() != nil {
 			return

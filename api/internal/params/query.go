@@ -85,8 +85,9 @@ func keepOwnersPlus(raw string) string {
 	return strings.Join(pairs, "&")
 }
 
-// ParseQuery parses a query string that may have only the known parameters.
-func ParseQuery(raw string, known []string) (Query, error) {
+// ParseQuery parses a query string that may have only the known parameters. hint continues the
+// refusal of any other, unless that resembles a known one.
+func ParseQuery(raw string, known []string, hint string) (Query, error) {
 	if raw == "" {
 		return Query{}, nil
 	}
@@ -96,7 +97,8 @@ func ParseQuery(raw string, known []string) (Query, error) {
 	}
 	for name, given := range values {
 		if !isKnown(name, known) {
-			return Query{}, problem.Invalid(cmp.Or(name, problem.FieldQuery), "%s is not a query parameter of this request", problem.Quote(name))
+			hint = cmp.Or(didYouMean(name, known), hint)
+			return Query{}, problem.Invalid(cmp.Or(name, problem.FieldQuery), "%s is not a query parameter of this request%s", problem.Quote(name), hint)
 		}
 		if len(given) > 1 && !isRepeatable(name, known) {
 			return Query{}, problem.Invalid(name, "%s is given %d times", name, len(given))

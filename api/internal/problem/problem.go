@@ -49,7 +49,7 @@ func UnreadableBody(err error) error {
 }
 
 // NothingHere returns the problem for an unknown path.
-func NothingHere(path string) error {
+func NothingHere(path string) *wire.Problem {
 	return wire.NewProblem(wire.CodeNotFound, "unknown path "+Quote(path)+"; the API is described at "+wire.PathOpenAPI)
 }
 
