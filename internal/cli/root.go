@@ -52,6 +52,7 @@ Exit codes: 0 success, 1 failure, 2 usage error, 3 not found or not alive, 4 no 
 	root.Version = strings.TrimPrefix(versionLine(version), "rollcall ") // a template of our own would link text/template, and 6 MB with it
 	root.PersistentPreRun = warnOfMistypedVariables
 	root.SetUsageFunc(printUsage)
+	addVerbHints(root)
 	return root
 }
 

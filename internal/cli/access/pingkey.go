@@ -76,7 +76,7 @@ func newPingKeyListCmd() *cobra.Command {
 
 func newPingKeyRevokeCmd() *cobra.Command {
 	var c command.Remote
-	return c.Bind(&cobra.Command{Use: "revoke ID", Short: "Revoke a ping key permanently", ValidArgsFunction: cobra.NoFileCompletions},
+	return c.Bind(&cobra.Command{Use: "revoke ID", Short: "Revoke a ping key permanently", SuggestFor: []string{"rm", "remove", "delete"}, ValidArgsFunction: cobra.NoFileCompletions},
 		func(cmd *cobra.Command, r *command.Client, args []string) error {
 			if !wire.IsTokenID(args[0]) { // a whole key must not get into a path that is logged
 				return exit.Usagef("the argument is not the id of a ping key: rollcall ping-key list shows the ids")

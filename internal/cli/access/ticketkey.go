@@ -99,8 +99,9 @@ func printTicketKeys(w io.Writer, keys []wire.TicketKey, wide bool) error {
 func newTicketKeyRevokeCmd() *cobra.Command {
 	c := clusterWide()
 	return c.BindOperation(&cobra.Command{
-		Use:   "revoke ID",
-		Short: "Revoke a key permanently, and with it every ticket that it verifies",
+		Use:        "revoke ID",
+		Short:      "Revoke a key permanently, and with it every ticket that it verifies",
+		SuggestFor: []string{"rm", "remove", "delete"},
 		Long: `Revoke a key permanently. The sessions and watches of its tickets are closed, and the leases of those sessions end.
 To replace a key without that, add the new one, sign with it, and revoke the old one an hour later.`,
 		ValidArgsFunction: command.CompleteFirst(completeTicketKeys),

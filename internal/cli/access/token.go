@@ -137,8 +137,9 @@ func formatBinding(values []string) string { return cmp.Or(strings.Join(values, 
 func newTokenRevokeCmd() *cobra.Command {
 	c := clusterWide()
 	return c.BindOperation(&cobra.Command{
-		Use:   "revoke ID",
-		Short: "Revoke a token permanently, and close its watches and sessions",
+		Use:        "revoke ID",
+		Short:      "Revoke a token permanently, and close its watches and sessions",
+		SuggestFor: []string{"rm", "remove", "delete"},
 		Long: `Revoke a token permanently, and close its watches and sessions. rollcall token list shows the ids.
 
 The id ` + wire.FirstTokenID + ` is the admin token that is derived from the secret. It can be revoked once another admin token exists.

@@ -18,7 +18,7 @@ const noteTimeout = 3 * time.Second
 
 func newRemoveCmd() *cobra.Command {
 	var c command.Remote
-	return c.BindOperation(&cobra.Command{Use: "remove NODE", Short: "Remove a node that will not come back"},
+	return c.BindOperation(&cobra.Command{Use: "remove NODE", Short: "Remove a node that will not come back", SuggestFor: []string{"rm", "delete"}},
 		func(cmd *cobra.Command, r *command.Client, args []string) error {
 			note := toleranceNote(cmd.Context(), r, args[0]) // beforehand, since the endpoint may be the node that goes
 			body, _, err := r.Call(cmd.Context(), command.Request{Method: "DELETE", Path: wire.PathCluster + "/nodes/" + url.PathEscape(args[0])})

@@ -118,22 +118,17 @@ func Name(cmd *cobra.Command) string {
 // help. It returns cmd.
 func Group(cmd *cobra.Command, subcommands ...*cobra.Command) *cobra.Command {
 	cmd.AddCommand(subcommands...)
-	cmd.Args = cobra.ArbitraryArgs
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	addJSONFlag(cmd) // otherwise cobra would take the subcommand in "--json alive" for the flag's value
+	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
 			return unknownCommandError(cmd, args[0])
 		}
+		return nil
+	}
+	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		cmd.SetOut(cmd.ErrOrStderr())
 		_ = cmd.Help()
 		return &exit.Error{Code: exit.Usage}
 	}
 	return cmd
-}
-
-func unknownCommandError(cmd *cobra.Command, name string) error {
-	cmd.SuggestionsMinimumDistance = 2
-	if near := cmd.SuggestionsFor(name); len(near) > 0 {
-		return exit.Usagef("unknown command %q: did you mean %s?", name, strings.Join(near, " or "))
-	}
-	return exit.Usagef("unknown command %q; see %s --help", name, cmd.CommandPath())
 }

@@ -21,10 +21,18 @@ import (
 // revisions and offsets, or the JSON body that the HTTP endpoint returned.
 type Output struct{ format string }
 
-// AddFlags adds --output, which ROLLCALL_OUTPUT also sets.
+// AddFlags adds --output, which ROLLCALL_OUTPUT and --json also set.
 func (o *Output) AddFlags(cmd *cobra.Command) {
 	cmd.Flags().StringVarP(&o.format, "output", "o", "table", "output format: table, wide (adds epochs, revisions and offsets) or json (the HTTP response body) (ROLLCALL_OUTPUT)")
+	addJSONFlag(cmd)
 	AddPreRun(cmd, func(cmd *cobra.Command) error {
+		if asJSON, _ := cmd.Flags().GetBool(jsonFlag); asJSON {
+			if cmd.Flags().Changed("output") && !o.WantsJSON() {
+				return exit.Usagef("--json and --output %s exclude each other", o.format)
+			}
+			return cmd.Flags().Set("output", "json")
+		}
+
 		if err := flagparse.ApplyEnvironment(cmd.Flags(), "output"); err != nil {
 			return err
 		}

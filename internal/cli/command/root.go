@@ -20,10 +20,17 @@ import (
 func NewRoot(commands []*cobra.Command) *cobra.Command {
 	root := Group(&cobra.Command{Use: "rollcall", SilenceErrors: true, SilenceUsage: true}, commands...)
 	root.SetFlagErrorFunc(func(at *cobra.Command, err error) error {
+		// In "rm web-1 --ns shop" the mistake is the command, not the flag.
+		if args := at.Flags().Args(); at.HasSubCommands() && len(args) > 0 {
+			if err := at.ValidateArgs(args); err != nil {
+				return err
+			}
+		}
 		return exit.Usagef("%w; see %s --help", err, at.CommandPath())
 	})
 	deriveArgs(root)
 	addCompletions(root)
+	acceptNamespace(root)
 	flagparse.AcceptUnits(root)
 	return root
 }

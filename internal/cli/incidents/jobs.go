@@ -34,11 +34,13 @@ func newJobsCmd() *cobra.Command {
 	}, c.list, &c.Consistency)
 	cmd.Flags().StringVar(&c.service, "service", "", "only the jobs of this service")
 	command.RefuseEmpty(cmd, "service")
+	retire := newJobActionCmd("retire", http.MethodDelete, "", "Remove jobs with their leases, runs and expectations, and end their incidents")
+	retire.SuggestFor = []string{"rm", "remove", "delete"}
 	cmd.AddCommand(
 		one.Bind(&cobra.Command{Use: "show ID", Short: "Show the last runs of a job, with their output", ValidArgsFunction: command.CompleteFirst(completeJobs)}, one.show, &one.Consistency),
 		newJobActionCmd("pause", http.MethodPost, "/pause", "End the incidents of jobs, and open none until they are resumed"),
 		newJobActionCmd("resume", http.MethodPost, "/resume", "Watch paused jobs again"),
-		newJobActionCmd("retire", http.MethodDelete, "", "Remove jobs with their leases, runs and expectations, and end their incidents"),
+		retire,
 	)
 	return cmd
 }

@@ -38,8 +38,9 @@ type registerCommand struct {
 func newRegisterCmd() *cobra.Command {
 	var c registerCommand
 	return c.Bind(&cobra.Command{
-		Use:   "register [ID]",
-		Short: "Register a lease manually; without ID the cluster generates one",
+		Use:        "register [ID]",
+		Short:      "Register a lease manually; without ID the cluster generates one",
+		SuggestFor: []string{"add", "create", "grant", "put", "lease"},
 		Long: `Register a lease manually. It expires after its TTL unless you renew it with rollcall heartbeat. To hold a lease for as
 long as a command runs, use rollcall run. With --parent and without --ttl it needs no renewals, and ends with its parent.`,
 		Example: "  rollcall register web-1 --service web --address 10.0.0.5:8080 --ttl 1m\n" +
@@ -153,9 +154,10 @@ const epochUsage = "epoch of the lease (default: the epoch of the live lease)"
 func newHeartbeatCmd() *cobra.Command {
 	var c heartbeatCommand
 	cmd := c.Bind(&cobra.Command{
-		Use:     "heartbeat ID",
-		Short:   "Renew a lease once",
-		Example: "  rollcall heartbeat web-1\n  rollcall heartbeat web-1 --epoch 3681569004873729 --seq 1",
+		Use:        "heartbeat ID",
+		Short:      "Renew a lease once",
+		SuggestFor: []string{"renew", "keepalive", "keep-alive", "lease"},
+		Example:    "  rollcall heartbeat web-1\n  rollcall heartbeat web-1 --epoch 3681569004873729 --seq 1",
 	}, c.renewLease)
 	cmd.Flags().Uint64Var(&c.beat.Epoch, "epoch", 0, epochUsage)
 	cmd.Flags().Uint64Var(&c.beat.Seq, "seq", 0, "sequence number of this heartbeat in its epoch (default: the last one plus 1)")
@@ -228,10 +230,11 @@ func (c *changeCommand) withEpoch(run command.RunFunc) command.RunFunc {
 func newLeaveCmd() *cobra.Command {
 	var c changeCommand
 	cmd := c.Bind(&cobra.Command{
-		Use:     "leave ID",
-		Short:   "Release a lease as its holder",
-		Long:    "Release a lease as its holder. For a pinged job that has died, this retires the job, so that it is no longer missed.",
-		Example: "  rollcall leave web-1\n  rollcall leave web-1 --failed --reason 'out of memory'",
+		Use:        "leave ID",
+		Short:      "Release a lease as its holder",
+		SuggestFor: []string{"deregister", "unregister", "rm", "remove", "delete", "del", "revoke"},
+		Long:       "Release a lease as its holder. For a pinged job that has died, this retires the job, so that it is no longer missed.",
+		Example:    "  rollcall leave web-1\n  rollcall leave web-1 --failed --reason 'out of memory'",
 	}, c.leave)
 	cmd.Flags().BoolVar(&c.failed, "failed", false, "the holder has failed: its end counts as a death")
 	cmd.Flags().StringVar(&c.reason, "reason", "", "with --failed: why, for the end record; cut to 256 bytes")
@@ -307,7 +310,7 @@ func isDeadJob(end *wire.Certificate) bool {
 
 func newEvictCmd() *cobra.Command {
 	var c changeCommand
-	return c.Bind(&cobra.Command{Use: "evict ID", Short: "End a lease as an operator, even while its holder renews it"}, c.evict)
+	return c.Bind(&cobra.Command{Use: "evict ID", Short: "End a lease as an operator, even while its holder renews it", SuggestFor: []string{"deregister", "unregister", "rm", "remove", "delete", "del", "revoke"}}, c.evict)
 }
 
 func (c *changeCommand) evict(cmd *cobra.Command, r *command.Client, args []string) error {

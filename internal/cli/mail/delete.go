@@ -27,8 +27,9 @@ var prepositions = map[string]string{"mailbox": "to", "owner": "to", "sender": "
 func newDeleteCmd() *cobra.Command {
 	var c deleteCommand
 	cmd := c.BindOperation(&cobra.Command{
-		Use:   "delete",
-		Short: "Delete the unacknowledged mail of a mailbox, an owner or a sender",
+		Use:        "delete",
+		Short:      "Delete the unacknowledged mail of a mailbox, an owner or a sender",
+		SuggestFor: []string{"rm", "remove"},
 		Long: `Delete the pending messages, copies and dead letters of a mailbox, an owner or a sender. They count as expired,
 so readers see a gap. rollcall mail usage lists the names.`,
 		Example: "  rollcall mail delete --mailbox web-1\n  rollcall mail delete --ns chat --owner bob\n  rollcall mail delete --ns chat --sender owner:eve --yes",

@@ -26,8 +26,9 @@ type whyCommand struct{ viewCommand }
 func newWhyCmd() *cobra.Command {
 	var c whyCommand
 	cmd := c.Bind(&cobra.Command{
-		Use:   "why ID",
-		Short: "Explain why an id is alive, or why it is not",
+		Use:        "why ID",
+		Short:      "Explain why an id is alive, or why it is not",
+		SuggestFor: []string{"describe", "get", "show", "inspect", "info"},
 		Long: `Explain why an id is alive, or why it is not, and what happened to it recently. The cluster keeps the end record of a
 lease for a limited time (see the setting certificate-age). The exit code is 3 if the cluster does not know the id.
 With --watch the command runs until Ctrl-C, and explains again after each event of the id.`,
