@@ -24,9 +24,11 @@ func versionText(version string) string {
 	return info.Main.Version
 }
 
+// commitHash returns the commit that the go command has recorded, or "". For sources that were unpacked
+// inside an unrelated repository, it records the commit of that repository, but no version.
 func commitHash() string {
 	info, ok := debug.ReadBuildInfo()
-	if !ok {
+	if !ok || info.Main.Version == "(devel)" {
 		return ""
 	}
 	for _, s := range info.Settings {

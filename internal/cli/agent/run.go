@@ -41,6 +41,7 @@ func (o *options) runWithLog(cmd *cobra.Command) error {
 	if o.logFormat == "json" {
 		o.Logger = slog.New(slog.NewJSONHandler(stderr, nil))
 	}
+	o.Logger.Info("starting the rollcall agent", "version", o.Version)
 	if err := o.runAgent(cmd.Context()); err != nil {
 		code := command.ReportError(stderr, err)
 		if code == exit.NotAlive { // the 404 of a cluster that has no routes for agents

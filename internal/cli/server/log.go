@@ -39,9 +39,22 @@ func runWithLog(cmd *cobra.Command, s *settings.Server, newLogger func(io.Writer
 	stdlog.SetOutput(stderr) // the default of libraries, net/http among them
 
 	s.Node.Logger, s.Node.LogDropped = log, stderr.Dropped
+	logStart(cmd, log, s.Node.Version)
 	s.WarnOfIgnoredSettings(cmd.Flags(), stderr)
 	if err := run(); err != nil {
 		return &exit.Error{Code: command.ReportError(stderr, err)}
 	}
 	return nil
+}
+
+// logStart writes the first line of the log, which names the version. Only a log level that the user
+// has chosen hides it, and not the default of dev, which is error.
+func logStart(cmd *cobra.Command, log *slog.Logger, version string) {
+	if cmd.Flags().Changed("log-level") && !log.Enabled(cmd.Context(), slog.LevelInfo) {
+		return
+	}
+
+	r := slog.NewRecord(time.Now(), slog.LevelInfo, "starting rollcall", 0)
+	r.Add("version", version)
+	_ = log.Handler().Handle(cmd.Context(), r) // the queue counts the records that it loses
 }
