@@ -9,9 +9,11 @@ import (
 	"net/netip"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/demote"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 )
@@ -40,6 +42,10 @@ type joiner struct {
 	mismatches  *mismatchLog
 	config      *Config
 	onAttempted func() // called after every address was tried once
+
+	// recheck is set when the warning about an unresolved name was demoted. The name may be
+	// mistyped, so it is looked up again even if no node is missing.
+	recheck atomic.Bool
 }
 
 // run tries to join at once. While this node sees no other one, it tries again after
@@ -91,7 +97,8 @@ func (j *joiner) joinMissing(ctx context.Context) {
 		return
 	}
 	gone := j.table.deadAddrs(j.config.Local.Node, maxDeadTried)
-	if j.countLive()+1 >= len(j.addrs) && len(gone) == 0 && !j.isAlone() {
+	recheck := j.recheck.Swap(false)
+	if !recheck && j.countLive()+1 >= len(j.addrs) && len(gone) == 0 && !j.isAlone() {
 		return
 	}
 	var wg sync.WaitGroup
@@ -156,9 +163,14 @@ func (j *joiner) warnUnresolved(ctx context.Context, addr string, err error) {
 	if ctx.Err() != nil {
 		return
 	}
-	if _, ok := j.warn.Allow(addr); ok {
-		j.config.Logger.Warn("cannot resolve a join address; check --join and the DNS of this machine (the node will try again)",
-			"join", addr, "error", err)
+
+	const message = "cannot resolve a join address; check --join and the DNS of this machine (the node will try again)"
+	reason := demote.Reason(j.config.Logger, message)
+	if reason != "" {
+		j.recheck.Store(true)
+	}
+	if _, ok := j.warn.Allow(addr + reason); ok {
+		j.config.Logger.Warn(message, "join", addr, "error", err)
 	}
 }
 
@@ -245,15 +257,15 @@ func advertiseAddr(ctx context.Context, c *Config, bound int) (ip string, port i
 // AwaitAdvertised returns the address that Open would announce for host. While the name does
 // not resolve it retries every second and warns once a minute. The only error is ctx.Err().
 func AwaitAdvertised(ctx context.Context, r Resolver, host string, logger *slog.Logger) (netip.Addr, error) {
+	const message = "waiting for the --advertise name to resolve; if this lasts, check the name and this machine's DNS (a headless Kubernetes service needs publishNotReadyAddresses)"
 	warn := loglimit.New(warnInterval, maxWarnSubjects)
 	for {
 		ips, err := lookupIPs(ctx, r, host)
 		if err == nil {
 			return ips[0], nil
 		}
-		if _, ok := warn.Allow(host); ok && ctx.Err() == nil {
-			logger.Warn("waiting for the --advertise name to resolve; if this lasts, check the name and this machine's DNS (a headless Kubernetes service needs publishNotReadyAddresses)",
-				"advertise", host, "error", err)
+		if _, ok := warn.Allow(host + demote.Reason(logger, message)); ok && ctx.Err() == nil {
+			logger.Warn(message, "advertise", host, "error", err)
 		}
 		if !backoff.Sleep(ctx, checkEvery) {
 			return netip.Addr{}, ctx.Err()

@@ -62,6 +62,7 @@ import (
 
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/demote"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/peer"
@@ -400,7 +401,7 @@ func (m *Membership) foundCluster(ctx context.Context, processes []gossip.Member
 	waits, err := m.founding.advance(ctx, processes)
 	m.setWaits(waits)
 	if waits != "" {
-		m.logRarely(slog.LevelInfo, "this node belongs to no cluster yet and waits "+waits)
+		m.logRarely(slog.LevelWarn, "this node belongs to no cluster yet and waits "+waits)
 	}
 	return err
 }
@@ -449,7 +450,7 @@ func foreignNodes(processes []gossip.Member, clusterID string) []string {
 // attributes counts as another message, but errors are ignored, because their texts
 // contain changing ports and times.
 func (m *Membership) logRarely(level slog.Level, message string, attrs ...any) {
-	subject := message
+	subject := message + demote.Reason(m.log, message, attrs...)
 	for _, attr := range attrs {
 		if _, isError := attr.(error); !isError {
 			subject += fmt.Sprint(" ", attr)

@@ -26,6 +26,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/node/forward"
 	"github.com/rollcall/rollcall/internal/node/leader"
+	"github.com/rollcall/rollcall/internal/node/lifecycle"
 	"github.com/rollcall/rollcall/internal/node/pulse"
 	"github.com/rollcall/rollcall/internal/node/space"
 	"github.com/rollcall/rollcall/internal/peer"
@@ -46,7 +47,8 @@ type Node struct {
 
 	credentials config.Credentials
 	audit       *audit.Log
-	failing     failing.Tasks // every part reports its background tasks here
+	failing     failing.Tasks      // every part reports its background tasks here
+	lifecycle   *lifecycle.Tracker // tells log which warnings are expected
 
 	reloadedRates   atomic.Pointer[api.Rates]        // replace cfg.Rates; nil before the first SetRates
 	reloadedNotify  atomic.Pointer[[]receivers.Spec] // replace cfg.Notify; likewise

@@ -15,12 +15,14 @@ import (
 	"github.com/rollcall/rollcall/internal/collector"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
+	"github.com/rollcall/rollcall/internal/lib/demote"
 	"github.com/rollcall/rollcall/internal/lib/disk"
 	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/node/backups"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/node/forward"
 	"github.com/rollcall/rollcall/internal/node/leader"
+	"github.com/rollcall/rollcall/internal/node/lifecycle"
 	"github.com/rollcall/rollcall/internal/node/pulse"
 	"github.com/rollcall/rollcall/internal/node/space"
 	"github.com/rollcall/rollcall/internal/peer"
@@ -45,14 +47,16 @@ func open(cfg config.Config, opts options) (_ *Node, err error) {
 	if cfg.Throwaway {
 		opts.freeSpace = func() (free, size uint64, err error) { return 1 << 40, 1 << 40, nil }
 	}
+	tracker := lifecycle.New()
 	n := &Node{
 		cfg:     cfg,
 		opts:    opts,
 		intent:  intent,
-		log:     cfg.Logger,
+		log:     demote.New(cfg.Logger, tracker.Explain),
 		metrics: newMetrics(cfg.Registry),
 
-		activity: leader.NewActivity(),
+		lifecycle: tracker,
+		activity:  leader.NewActivity(),
 	}
 	n.metrics.services = telemetry.NewServices(n.View, n.readIncidents, cfg.ServiceMetrics)
 	n.metrics.locks = telemetry.NewLocks(n.View, cfg.ServiceMetrics)
@@ -159,6 +163,7 @@ func (n *Node) openGossip() (err error) {
 	if err != nil {
 		return fmt.Errorf("gossip on %s: %w; stop the process that uses it, or choose another --gossip-addr", n.cfg.GossipAddr, err)
 	}
+	n.lifecycle.Attach(lifecycle.Cluster{Members: n.gossip.Members, Voters: n.raftStatus.voters})
 	return nil
 }
 
@@ -185,7 +190,7 @@ func (n *Node) openStore() (err error) {
 	n.replication = newReplication(transport, func(term uint64) bool { return n.terms.Leading() == term }, n.electionTimeout())
 	n.store, err = raftstore.Open(raftstore.Config{
 		Dir:        n.dir,
-		Transport:  reportingTransport{n.replication, &n.failing},
+		Transport:  reportingTransport{n.replication, &n.failing, n.lifecycle},
 		Multiplier: n.cfg.TimeoutMultiplier,
 		Logger:     n.log.With("part", "raft"),
 		Registerer: n.cfg.Registry,

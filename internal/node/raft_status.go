@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/lib/demote"
 	"github.com/rollcall/rollcall/internal/peer"
 )
 
@@ -46,6 +47,7 @@ type leaderReport struct {
 	leader string    // server id of the leader that was named last; empty after a warning
 	lost   time.Time // since when no leader is known; zero while one is
 	warned time.Time // when the last warning was logged
+	reason string    // why that warning was demoted, if it was
 }
 
 // A lack of a leader is logged when it has lasted for longer than an election does, and
@@ -58,6 +60,7 @@ const (
 // observe logs who leads when that changes, and that nobody does when that lasts. It reports
 // whether it has warned of that.
 func (r *leaderReport) observe(log *slog.Logger, s *raftStatus, electionTimeout time.Duration) (warned bool) {
+	const message = "no leader is known: too few voters reach each other, so writes are refused and no lease ends"
 	now := time.Now()
 	switch {
 	case s.waits != "" || !s.member: // membership logs what this node waits for
@@ -68,10 +71,13 @@ func (r *leaderReport) observe(log *slog.Logger, s *raftStatus, electionTimeout 
 		*r = leaderReport{leader: s.leader}
 	case r.lost.IsZero():
 		r.lost = now
-	case now.Sub(r.lost) >= leaderlessElections*electionTimeout && now.Sub(r.warned) >= leaderlessInterval:
-		log.Warn("no leader is known: too few voters reach each other, so writes are refused and no lease ends",
-			"for", now.Sub(r.lost).Round(time.Second), "voters", len(s.voters))
-		r.leader, r.warned = "", now
+	case now.Sub(r.lost) >= leaderlessElections*electionTimeout:
+		reason := demote.Reason(log, message)
+		if reason == r.reason && now.Sub(r.warned) < leaderlessInterval {
+			return false
+		}
+		log.Warn(message, "for", now.Sub(r.lost).Round(time.Second), "voters", len(s.voters))
+		r.leader, r.warned, r.reason = "", now, reason
 		return true
 	}
 	return false

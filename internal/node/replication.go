@@ -8,6 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	"github.com/rollcall/rollcall/internal/lib/failing"
+	"github.com/rollcall/rollcall/internal/node/lifecycle"
 	"github.com/rollcall/rollcall/internal/peer"
 )
 
@@ -117,10 +118,17 @@ var taskSendSnapshot = failing.Task{
 	Cure: "check the disk and the log of the named node, and the network between the two",
 }
 
-// reportingTransport is Raft's transport that reports whether snapshots arrive.
+// reportingTransport is Raft's transport that reports whether snapshots arrive, and when a handover begins.
 type reportingTransport struct {
 	*replication
-	tasks *failing.Tasks
+	tasks     *failing.Tasks
+	lifecycle *lifecycle.Tracker
+}
+
+// TimeoutNow asks a peer to lead.
+func (t reportingTransport) TimeoutNow(id raft.ServerID, at raft.ServerAddress, args *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {
+	t.lifecycle.NoteHandover()
+	return t.replication.TimeoutNow(id, at, args, resp)
 }
 
 // InstallSnapshot sends a snapshot. A follower that is down is no failure of this node.

@@ -56,6 +56,7 @@ func (n *Node) Run(ctx context.Context) error {
 			n.stopGracefully() // the request that removed it may wait for its answer here
 		}
 	}
+	n.lifecycle.NoteClosing()
 	n.cancel(errStopped)
 	closed := n.closeAndWait(&parts)
 	n.audit.Flush()

@@ -14,7 +14,9 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/gossip"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/demote"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/node/lifecycle"
 )
 
 // OpenWhenResolved is Open after waiting until the advertised name resolves: the DNS record of a
@@ -35,7 +37,7 @@ func OpenWhenResolved(ctx context.Context, cfg config.Config, resolver gossip.Re
 		if host, _, _ := net.SplitHostPort(full.HTTPAddr); host != full.Advertise {
 			port.open(ctx, cfg)
 		}
-		ip, err := gossip.AwaitAdvertised(ctx, resolver, full.Advertise, full.Logger)
+		ip, err := gossip.AwaitAdvertised(ctx, resolver, full.Advertise, demote.New(full.Logger, lifecycle.New().Explain))
 		if err != nil {
 			return nil, err
 		}

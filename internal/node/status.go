@@ -41,6 +41,9 @@ func (n *Node) refreshStatus() {
 		s.needsVote = n.members.NeedsVote(servers)
 	}
 	n.raftStatus.Store(s)
+	if s.leader != "" {
+		n.lifecycle.NoteLeader()
+	}
 	if before == nil || before.leader != s.leader {
 		n.uplink.SetLeader(s.leader)
 	}

@@ -93,6 +93,7 @@ api/internal/scenario_test:
 internal/service: api api/wire internal/secret
 internal/node/audit internal/node/pulse: registry
 internal/node/forward internal/node/leader internal/node/recovery: api/wire raftstore registry internal/collector internal/peer
+internal/node/lifecycle: gossip internal/peer
 internal/node/space: api api/wire raftstore registry internal/membership internal/peer
 internal/node/backups: api api/wire raftstore registry internal/backup internal/collector internal/node/forward internal/node/space
 internal/node/config: api api/consul api/dns api/wire gossip raftstore registry internal/backup internal/incident/* internal/membership internal/peer internal/secret

@@ -9,6 +9,7 @@ import (
 	"net"
 	"strconv"
 	"sync"
+	"syscall"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/lib/backoff"
@@ -119,7 +120,7 @@ func (m *Memory) Reset(a, b string) {
 }
 
 var (
-	errMemoryReset   = errors.New("connection reset by peer")
+	errMemoryReset   = syscall.ECONNRESET
 	errMemoryRefused = errors.New("connection refused")
 	errMemoryInUse   = errors.New("address already in use")
 )

@@ -17,6 +17,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
+	"github.com/rollcall/rollcall/internal/lib/demote"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 )
 
@@ -56,7 +57,7 @@ func (l *logger) Log(level hclog.Level, msg string, args ...any) {
 		return
 	}
 	if level >= hclog.Warn || msg == retriedMessage {
-		held, ok := l.repeated.Allow(repeatKey(msg, args))
+		held, ok := l.repeated.Allow(repeatKey(msg, args) + demote.Reason(l.slog, msg, args...))
 		if !ok {
 			return
 		}
@@ -210,7 +211,7 @@ func reportsClosedConnection(args []any) bool {
 }
 
 func isClosedConnection(err error) bool {
-	return errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) ||
+	return errors.Is(err, net.ErrClosed) || errors.Is(err, io.ErrClosedPipe) || errors.Is(err, syscall.EPIPE) ||
 		errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, raft.ErrTransportShutdown)
 }
 

@@ -48,6 +48,7 @@ func TestAPeerThatGoesIsNoError(t *testing.T) {
 	}{
 		{"failed to decode incoming command", gone, hclog.Debug},
 		{"failed to decode incoming command", raft.ErrTransportShutdown, hclog.Debug},
+		{"failed to flush response", syscall.EPIPE, hclog.Debug},
 		{"failed to flush response", io.ErrClosedPipe, hclog.Debug},
 		{"failed to decode incoming command", errors.New("unknown rpc type 9"), hclog.Error},
 		{"failed to read state file", io.ErrUnexpectedEOF, hclog.Error},
