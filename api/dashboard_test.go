@@ -2,8 +2,11 @@ package api_test
 
 import (
 	"compress/gzip"
+	"encoding/json"
 	"io"
 	"net/http/httptest"
+	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -24,6 +27,25 @@ func TestRootIsThePageOnlyForBrowsers(t *testing.T) {
 		if !strings.HasPrefix(strings.ToLower(string(r.body)), want) || r.Header.Get("Vary") != "Accept" {
 			t.Errorf("Accept %q: %.40q with %v", accept, r.body, r.Header)
 		}
+	}
+}
+
+func TestRequestsOfTheRootTextRenewALease(t *testing.T) {
+	_, c := newServer(t)
+	text := string(c.do("GET", "/", "").is(200).body)
+	requests := regexp.MustCompile(`(?m)^  (PUT|POST) (\S+) +(\{.*\})$`).FindAllStringSubmatch(text, -1)
+	if len(requests) != 2 {
+		t.Fatalf("want a registration and a heartbeat in:\n%s", text)
+	}
+	register, heartbeat := requests[0], requests[1]
+
+	var grant wire.Grant
+	if err := json.Unmarshal(c.do(register[1], register[2], register[3]).is(201).body, &grant); err != nil {
+		t.Fatal(err)
+	}
+	body := strings.Replace(heartbeat[3], "EPOCH", strconv.FormatUint(grant.Epoch, 10), 1)
+	if r := c.do(heartbeat[1], heartbeat[2], body).is(200); !strings.Contains(string(r.body), `"duplicate":false`) {
+		t.Errorf("the heartbeat has renewed nothing: %s", r.body)
 	}
 }
 

@@ -101,6 +101,12 @@ func (s *Info) GetRoot(_ context.Context, r *exchange.Request) (exchange.Respons
   GET /readyz         whether this node is ready
   GET /metrics        metrics for Prometheus
   GET /openapi.yaml   the description of the API
+
+To register and stay alive, send these with Content-Type: application/json. EPOCH is in the
+first response. Repeat the heartbeat every heartbeat_every_ms, each time with a higher seq.
+
+  PUT /v1/leases/web-1              {"service":"web","ttl_ms":600000}
+  POST /v1/leases/web-1/heartbeat   {"epoch":EPOCH,"seq":1}
 `, s.Version, s.Node.ID()), nil
 }
 
