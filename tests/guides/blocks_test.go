@@ -77,7 +77,8 @@ func readApp(t *testing.T, extension string) string {
 // goProgram runs the block of Go that its argument quotes. One program has them all, because linking is slow.
 var goProgram string
 
-func buildGoProgram(t *testing.T, guides ...string) {
+// buildGoProgram returns the path of a program that has the Go blocks of some guides.
+func buildGoProgram(t *testing.T, guides ...string) string {
 	source := []string{readApp(t, "go"), "var blocks = map[string]func(context.Context, *clientsdk.Client) error{"}
 	for _, guide := range guides {
 		for _, b := range readBlocks(t, guide) {
@@ -86,9 +87,10 @@ func buildGoProgram(t *testing.T, guides ...string) {
 			}
 		}
 	}
-	goProgram = t.TempDir() + "/app"
-	check(t, os.WriteFile(goProgram+".go", []byte(strings.Join(source, "\n")+"}"), 0o600))
-	if out, err := exec.Command("go", "build", "-ldflags=-s", "-o", goProgram, goProgram+".go").CombinedOutput(); err != nil {
+	program := t.TempDir() + "/app"
+	check(t, os.WriteFile(program+".go", []byte(strings.Join(source, "\n")+"}"), 0o600))
+	if out, err := exec.Command("go", "build", "-ldflags=-s", "-o", program, program+".go").CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+	return program
 }

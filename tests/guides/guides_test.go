@@ -10,7 +10,7 @@ import (
 
 func TestGuides(t *testing.T) {
 	t.Parallel()
-	buildGoProgram(t, "locks", "discovery", "presence", "cron")
+	goProgram = buildGoProgram(t, "locks", "discovery", "presence", "cron")
 	t.Cleanup(func() { expectAllLockRecipesRan(t) })
 	for name, secured := range map[string]bool{"plain": false, "secured": true} {
 		t.Run(name, func(t *testing.T) {

@@ -1,7 +1,7 @@
 //go:build deploy && linux
 
-// Package guides_test runs the code blocks of docs/guides, and clients that are generated from
-// docs/openapi.yaml, against real nodes. It needs Python, Node.js, curl 7.87, jq and dig.
+// Package guides_test runs the code blocks of the README and docs/guides, and clients that are generated
+// from docs/openapi.yaml, against real nodes. It needs Python, Node.js, curl 7.87, jq and dig.
 package guides_test
 
 import (

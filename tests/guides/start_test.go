@@ -33,10 +33,7 @@ func TestGuidesTutorial(t *testing.T) {
 		if b.language != "console" {
 			t.Fatalf("only console blocks can be run:\n%s", b.code)
 		}
-		for _, step := range strings.Split("\n"+nodeAddr.ReplaceAllStringFunc(b.code, relocate), "\n$ ")[1:] {
-			command, output, _ := strings.Cut(step, "\n")
-			shell.expect(command, output)
-		}
+		shell.play(nodeAddr.ReplaceAllStringFunc(b.code, relocate))
 	}
 	shell.expect(`echo "jobs: ($(jobs -pr))"`, "jobs: ()")
 	for written, addr := range addrs {
@@ -49,6 +46,8 @@ func TestGuidesTutorial(t *testing.T) {
 
 var (
 	nodeAddr = regexp.MustCompile(`127\.0\.0\.1:77\d\d`)
+	// varying matches the output that differs between runs: epochs, message ids, times, delays and terms.
+	varying = regexp.MustCompile(`\d{16}|[\da-f-]{36}|[\d-]{10} [\d:.]{12}|\d+ms|term \d+`)
 	// repeatable matches the commands that a reader repeats if they come too early.
 	repeatable = regexp.MustCompile(`^rollcall (alive|owner|incidents|why|cluster|heartbeat)\b`)
 )
@@ -93,9 +92,17 @@ func (t *terminal) enter(command string) {
 	}, t.shell)
 }
 
+// play enters each command of a console block, and expects the output below it.
+func (t *terminal) play(console string) {
+	for _, step := range strings.Split("\n"+console, "\n$ ")[1:] {
+		command, output, _ := strings.Cut(step, "\n")
+		t.expect(command, output)
+	}
+}
+
 // expect enters a command, and waits for these lines of output, in which … stands for any text.
 func (t *terminal) expect(command, output string) {
-	pattern := regexp.MustCompile(` +`).ReplaceAllString(regexp.QuoteMeta(output), " +")
+	pattern := regexp.MustCompile(` +`).ReplaceAllString(regexp.QuoteMeta(varying.ReplaceAllString(output, "…")), " +")
 	want := regexp.MustCompile("(?m)^" + strings.ReplaceAll(pattern, "…", ".*") + "$")
 	start := len(t.screen())
 	t.enter(command)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log"
 	"os"
+	"os/signal"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -19,7 +20,10 @@ func main() {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	if err := blocks[os.Args[1]](context.Background(), client); err != nil {
+
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	defer stop()
+	if err := blocks[os.Args[1]](ctx, client); err != nil && !errors.Is(err, context.Cause(ctx)) {
 		log.Fatal(err)
 	}
 }
