@@ -20,7 +20,7 @@ func TestAFailureKeepsItsTextUntilTheCheckPasses(t *testing.T) {
 		const failure = "gateway: HTTP GET http://192.0.2.1:80: 500 X Output: probe 1"
 		b.setTarget("80", "500")
 		b.must(b.register("", httpCheck("gateway", "80")))
-		b.expectFailed(time.Second, failure)
+		b.expectFailed(firstProbeWithin, failure) // the second probe may come at exactly 1 s
 		b.must(b.register("web"))
 		b.expectFailed(time.Hour, failure)
 		b.kill()
