@@ -92,6 +92,14 @@ func TestPerfectClonesDoNotShareAName(t *testing.T) {
 	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
 		first := c.startAgent("a", "web")
 		sleep(time.Second)
+
+		// Real clones have a disk each. These share the seed's file, so the first must write it last.
+		first.intercept(func(r request) error {
+			if r.isCopy() {
+				sleep(100 * time.Millisecond)
+			}
+			return nil
+		})
 		first.successor("api").start().awaitReady(time.Second)
 		first.awaitError("a copy of this agent's data directory")
 		first.successor("web").start().awaitError("another agent has this name")
