@@ -23,7 +23,13 @@ type dnsView struct {
 	cluster cluster
 }
 
-func (v dnsView) Status() apibackend.Status { return apibackend.Status(v.cluster.Status()) }
+// Status does not vouch for a mirror that still hides the agent's own records. DNS then serves the
+// names that it finds, and responds to the others with SERVFAIL, because clients take NXDOMAIN as final.
+func (v dnsView) Status() apibackend.Status {
+	status := apibackend.Status(v.cluster.Status())
+	v.m.read(func() { status.StalenessKnown = status.StalenessKnown && !v.m.own.isHidden() })
+	return status
+}
 
 func (v dnsView) Service(name string) (instances iter.Seq[apibackend.Instance], version uint64) {
 	t, exists := serviceTopic(name), false

@@ -25,6 +25,8 @@ type ownRecords struct {
 
 func (o *ownRecords) isNode(name string) bool { return o.published != nil && name == o.node }
 
+func (o *ownRecords) isHidden() bool { return o.published != nil && !o.copied }
+
 func (o *ownRecords) isRefused(key string) bool { return o.refused[key] != nil }
 
 // followOwn applies the changes of the agent's records until ctx ends.

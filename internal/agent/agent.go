@@ -23,6 +23,7 @@ import (
 	"github.com/rollcall/rollcall/internal/agent/docker"
 	"github.com/rollcall/rollcall/internal/agent/link"
 	"github.com/rollcall/rollcall/internal/agent/state"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // Limits of the agent's port.
@@ -168,7 +169,7 @@ func (a *Agent) close() {
 // Addr returns the address of the Consul API.
 func (a *Agent) Addr() string { return a.listener.Addr().String() }
 
-// Ready is closed when the cluster has the node, and the agent has the catalog.
+// Ready is closed when the cluster has the node, and the agent's catalog shows it with its services.
 func (a *Agent) Ready() <-chan struct{} { return a.link.Ready() }
 
 // Run serves until ctx ends or the agent cannot go on, and then leaves the cluster.
@@ -224,6 +225,10 @@ func (a *Agent) routes() http.Handler {
 	mux.HandleFunc("GET "+wire.PathReady, func(w http.ResponseWriter, _ *http.Request) {
 		if err := a.link.Fault(); err != nil {
 			http.Error(w, "the agent cannot use the cluster: "+err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		if !notify.Closed(a.Ready()) {
+			http.Error(w, "the agent has not registered its node with the cluster yet", http.StatusServiceUnavailable)
 			return
 		}
 		fmt.Fprintln(w, "ready")

@@ -92,7 +92,7 @@ func (l *Link) Run(ctx context.Context) error {
 	announced := make(chan struct{})
 	go func() {
 		defer close(announced)
-		if await(ctx, l.copier.copied) && await(ctx, l.follower.listed) {
+		if await(ctx, l.copier.copied) && await(ctx, l.follower.listed) && l.readBack(ctx) {
 			close(l.ready)
 		}
 	}()
@@ -113,6 +113,17 @@ func (l *Link) Run(ctx context.Context) error {
 		return nil
 	}
 	return l.explain(err)
+}
+
+// readBack waits until apply has had the agent's own records, and returns false if ctx ends first.
+// The first catalog is usually older than the first copy, and so lacks them.
+func (l *Link) readBack(ctx context.Context) bool {
+	for failures := 0; backoff.Sleep(ctx, retryPause(failures, l.config.TTL)); failures++ {
+		if err := l.Flush(ctx); err == nil || errors.As(err, new(Refusals)) {
+			return true
+		}
+	}
+	return false
 }
 
 // withdraw removes a node with KeepDead if ctx has ended for a stop, so that it is not taken for dead.
@@ -185,7 +196,8 @@ func (l *Link) explain(err error) error {
 	return err
 }
 
-// Ready returns a channel that is closed after the first copy of all records and the first catalog.
+// Ready returns a channel that is closed when the cluster has all records that it accepts, and apply
+// has had a catalog with them.
 func (l *Link) Ready() <-chan struct{} { return l.ready }
 
 // SetAddress changes the address in the meta of the machine lease.
