@@ -15,11 +15,12 @@ import (
 )
 
 // holder keeps one lease alive as a plain client would: a heartbeat every now
-// and then, the same seq again at another endpoint until it is acknowledged.
+// and then, and after a failure at another endpoint. Every attempt has a new seq:
+// the failed one may have been committed, and a repeated seq extends nothing.
 type holder struct {
 	id    string
 	epoch uint64
-	seq   uint64    // acknowledged last
+	seq   uint64    // sent last
 	acked time.Time // when the request was sent that was acknowledged last
 }
 
@@ -78,8 +79,9 @@ func launch(t *testing.T, endpoints []string, n int, ttl, every time.Duration) *
 func (f *fleet) keep(ctx context.Context, h *holder, at int) {
 	pass(ctx, rand.N(f.every))
 	for ctx.Err() == nil {
+		h.seq++
 		sent := time.Now()
-		_, a := heartbeat(f.endpoints[at%len(f.endpoints)], h.id, h.epoch, h.seq+1, f.ttl/6)
+		_, a := heartbeat(f.endpoints[at%len(f.endpoints)], h.id, h.epoch, h.seq, f.ttl/6)
 		switch {
 		case a.ok():
 			f.renewed(h, sent)
@@ -98,7 +100,6 @@ func (f *fleet) renewed(h *holder, sent time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.worst = max(f.worst, sent.Sub(h.acked))
-	h.seq++
 	h.acked = sent
 }
 
