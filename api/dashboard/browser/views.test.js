@@ -1,8 +1,12 @@
 import assert from 'node:assert/strict';
+import { execFile } from 'node:child_process';
+import { mkdtemp, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { test } from 'node:test';
+import { promisify } from 'node:util';
 import { numberIds, register, registerAndFallSilent, sendDeadLetter } from './clients.js';
 import { openTab } from './fixture.js';
-import { eventually, startCluster, startDev } from './nodes.js';
+import { environment, eventually, scratch, startCluster, startDev } from './nodes.js';
 
 const RELEASE = /now…$/;
 
@@ -69,6 +73,27 @@ test('an instance shows its death, and Connect shows the address of the node', a
   await tab.expectText('main', `ROLLCALL_ADDR=${node.url}`);
   await tab.expectAccessible();
 });
+
+for (const secured of [false, true]) {
+  test(`the curl example of Connect sends heartbeats to ${secured ? 'a secured' : 'an open'} node`, async (t) => {
+    const [node] = await startCluster({ secured, flags: ['--default-ttl=1h'] });
+    const tab = await openTab(t, node);
+    if (secured) tab.expectedFailures = /status of 401/;
+    const cwd = await mkdtemp(join(scratch, 'connect-'));
+    await tab.visit('#/connect?ns=shop', secured ? /asks for a token/ : /Connect/);
+    if (node.admin) {
+      await enterToken(tab, node.admin.token);
+      await writeFile(join(cwd, 'ca.pem'), node.admin.ca);
+    }
+
+    const script = await tab.page.locator('[aria-label="With curl, to try it"] pre').innerText();
+    await promisify(execFile)('sh', ['-c', script], { cwd, env: { ...environment, ROLLCALL_TOKEN: node.admin?.token } });
+
+    const { seq, renewals } = await node.request('GET', '/v1/leases/hello?ns=shop&consistency=linearizable');
+    assert.deepEqual({ seq, renewals }, { seq: 3, renewals: 3 });
+    await tab.page.getByRole('img', { name: 'hello: alive' }).waitFor();
+  });
+}
 
 test('a secured node asks for a token, which the page stores nowhere', async (t) => {
   const [node] = await startCluster({ secured: true });

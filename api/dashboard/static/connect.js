@@ -53,8 +53,8 @@ export function connectView(title, state, remark = '', warnings = '') {
     <div class="snippets ways">
       ${snippet(
         'With curl, to try it',
-        'Nobody renews it, so it lives for one TTL, 10\u00a0s by default. Then you can read here why it died.',
-        curlCommand('-X PUT', `v1/leases/${EXAMPLE_ID}`),
+        'It registers, and sends three heartbeats with a rising seq. One TTL after the last, 10\u00a0s by default, you can read here why it died.',
+        curlExample(),
         'primary',
       )}
       ${snippet(
@@ -83,6 +83,19 @@ function exampleLine(state) {
       <g transform="translate(${width - 11} 12) scale(1.35)">${stateShape(state, 0, 0)}</g>
     </svg>
   </div>`;
+}
+
+function curlExample() {
+  const path = `v1/leases/${EXAMPLE_ID}`;
+  const body = `-d '{"epoch":'$epoch',"seq":'$seq'}'`;
+  const heartbeat = curlCommand(`-H 'Content-Type: application/json' \\\n  ${body}`, `${path}/heartbeat`);
+  return [
+    `epoch=$(${curlCommand('-sS -X PUT', path)} |`,
+    String.raw`  sed 's/.*"epoch":\([0-9]*\).*/\1/')`,
+    'for seq in 1 2 3; do sleep 1',
+    `  ${heartbeat.replaceAll('\n', '\n  ')}`,
+    'done',
+  ].join('\n');
 }
 
 function goExample() {
