@@ -16,11 +16,12 @@ type loggedCluster struct {
 	log logBuffer
 }
 
-// runLogged runs f on a network and disks that take some time, as real ones do.
+// runLogged runs f with some latency between the peer ports, as in a real network. Gossip has none,
+// because delayedGossip would drop the goodbye of a node that closes its port right after it.
 func runLogged(t *testing.T, f func(c *loggedCluster)) {
 	t.Helper()
 	runInBubble(t, func(c *cluster) {
-		conditions{roundTrip: 2 * time.Millisecond, sync: time.Millisecond}.apply(c)
+		c.peers.SetLatency(func(_, _ string) time.Duration { return 5 * time.Millisecond })
 		f(&loggedCluster{cluster: c})
 	})
 }

@@ -92,12 +92,15 @@ var (
 		if !known {
 			return node != "" && t.isYoung()
 		}
-		// Since alone would also explain the end of a partition, and Started is on the peer's clock.
-		return m.Status == gossip.StatusAlive && time.Since(m.Since) < settleGrace && time.Since(time.UnixMilli(m.Started)).Abs() < startGrace
+		return startedRecently(m)
+	}}
+
+	anyPeerStarting = fact{"a peer is starting", func(t *Tracker, _ string) bool {
+		return slices.ContainsFunc(t.cluster.Load().Members(), startedRecently)
 	}}
 
 	anyPeerLeft = fact{"a peer has announced its stop", func(t *Tracker, _ string) bool {
-		return slices.ContainsFunc(t.cluster.Load().Members(), func(m gossip.Member) bool { return !m.Self && leftRecently(m) })
+		return slices.ContainsFunc(t.cluster.Load().Members(), leftRecently)
 	}}
 
 	majorityLeft = fact{"too many voters have announced their stop", func(t *Tracker, _ string) bool {
@@ -111,11 +114,18 @@ func (t *Tracker) isYoung() bool { return time.Since(t.started) < startGrace }
 
 func (t *Tracker) hasLeft(node string) bool {
 	m, known := t.member(node)
-	return known && !m.Self && leftRecently(m)
+	return known && leftRecently(m)
 }
 
 func leftRecently(m gossip.Member) bool {
-	return m.Status == gossip.StatusLeft && time.Since(m.Since) < restartGrace
+	return !m.Self && m.Status == gossip.StatusLeft && time.Since(m.Since) < restartGrace
+}
+
+// startedRecently checks two times: Since alone would also explain the end of a partition, and Started
+// is on the peer's clock.
+func startedRecently(m gossip.Member) bool {
+	return !m.Self && m.Status == gossip.StatusAlive &&
+		time.Since(m.Since) < settleGrace && time.Since(time.UnixMilli(m.Started)).Abs() < startGrace
 }
 
 // member returns the node with this id or Raft address. An address may have passed from a node

@@ -22,8 +22,8 @@ var rules = []struct {
 		"failed to start pipeline replication to", "failed to make requestVote RPC", "unable to get address for server",
 		"Push/Pull with ", "cannot change raft's configuration", "a voter did not take over the leadership",
 	}, []fact{peerLeft, peerStarting, closing}},
-	{[]string{"failed to contact quorum of nodes", "could not hand over the leadership"}, []fact{majorityLeft}},
-	{[]string{"failed to contact"}, []fact{peerLeft, peerStarting}},
+	{[]string{"failed to contact quorum of nodes", "could not hand over the leadership"}, []fact{majorityLeft, closing}},
+	{[]string{"failed to contact"}, []fact{peerLeft, peerStarting, closing}},
 
 	// The nodes of a cluster do not start at the same moment, nor do their DNS records appear.
 	{[]string{"no known peers, aborting election"}, []fact{notJoined}},
@@ -41,6 +41,10 @@ var rules = []struct {
 
 	// A broadcast is complete after some transmissions, which need peers that still listen.
 	{[]string{"cannot announce that this node is leaving", "could not tell the other nodes that this one is leaving"}, []fact{anyPeerLeft}},
+
+	// A probe may be under way when its target stops, or reach the next process at that address.
+	{[]string{"Failed fallback TCP ping"}, []fact{anyPeerLeft, anyPeerStarting, closing}},
+	{[]string{"Got ping for unexpected node"}, []fact{justStarted}},
 
 	// memberlist finishes its current probe after its sockets are closed.
 	{[]string{"Failed to send ", "Was able to connect to "}, []fact{closing}},
