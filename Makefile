@@ -43,7 +43,8 @@ CPUS        := $(shell getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2)
 # Many tests wait, so more of them run at once than there are CPUs.
 PARALLEL    ?= -p $(shell expr $(CPUS) + 2) -parallel $(shell expr $(CPUS) + 2)
 # The packages of make test: the core, and three real nodes. The longest start first.
-QUICK       := ./api ./tests/cluster ./raftstore/... ./clientsdk ./registry/... ./gossip/...
+QUICK       := ./api ./tests/cluster ./raftstore/... ./clientsdk ./registry/... ./gossip/... ./api/wire ./clientsdk/outbox \
+	./internal/collector ./internal/node/leader ./internal/incident ./internal/job
 # The longest packages of make test-all.
 SLOWEST     := ./internal/node ./internal/tools/loadgen ./internal/cli
 LDFLAGS     := -s -w -X main.version=$(VERSION)
