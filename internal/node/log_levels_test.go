@@ -26,8 +26,12 @@ func runLogged(t *testing.T, f func(c *loggedCluster)) {
 	})
 }
 
+func (c *loggedCluster) logger(name string) *slog.Logger {
+	return slog.New(slog.NewTextHandler(&c.log, &slog.HandlerOptions{Level: slog.LevelWarn})).With("node", name)
+}
+
 func (c *loggedCluster) start(name string, cfg config.Config) {
-	cfg.Logger = slog.New(slog.NewTextHandler(&c.log, &slog.HandlerOptions{Level: slog.LevelWarn})).With("node", name)
+	cfg.Logger = c.logger(name)
 	c.startNodeAt(name, "10.0.0."+strings.TrimPrefix(name, "n"), cfg)
 }
 
@@ -85,6 +89,29 @@ func TestASingleNodeStartsAndStopsQuietly(t *testing.T) {
 			c.stopNodes(0, "n1")
 			c.wantQuiet(run)
 		}
+	})
+}
+
+func TestASlowStartIsNoStall(t *testing.T) {
+	runLogged(t, func(c *loggedCluster) {
+		c.start("n1", config.Config{BootstrapExpect: 3})
+		stalling := c.nodes["n1"]
+		sleep(time.Second)
+		stalling.tick.close()
+		sleep(2 * time.Second)
+		stalling.tick.open()
+		c.wantWarning(time.Second, "this process was not running")
+
+		n := c.openNode(testHost(2), config.Config{
+			NodeID: "n2", DataDir: c.dataDir("n2"), Advertise: testHost(2), RaftAddr: testHost(2) + ":7701", GossipAddr: testHost(2) + ":7702",
+			Network: c.peers.Host(testHost(2)), GossipTransport: c.gossip.Transport(testHost(2) + ":7702"), Logger: c.logger("n2"),
+		}, options{freeSpace: stalling.diskSpace})
+		sleep(2 * time.Second) // as if it loaded a large state
+		time.AfterFunc(time.Second, n.Kill)
+		if err := n.Run(c.t.Context()); err != nil {
+			c.t.Error(err)
+		}
+		c.wantQuiet("the slow start")
 	})
 }
 

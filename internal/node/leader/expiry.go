@@ -46,8 +46,11 @@ func (l *Loop) tick(ctx context.Context, lead *tenure, mayRest bool) (rests bool
 	})
 	if stall > 0 {
 		l.metrics.stalls.Observe(stall.Seconds())
+	}
+	if stall > 0 && l.ticked { // the first tick measures how long the node took to load its data
 		l.cfg.Logger.Warn("this process was not running for a while; that time does not count against any lease", "stall", stall)
 	}
+	l.ticked = true
 	if !judging {
 		return rests
 	}

@@ -69,6 +69,8 @@ type Loop struct {
 	cfg       Config
 	metrics   metrics
 	serveDone chan serveDone
+
+	ticked bool // the lease clock has had its first tick; only Run uses it
 }
 
 // New returns a Loop and registers its metrics.

@@ -19,7 +19,7 @@ var rules = []struct {
 	// A peer does not respond.
 	{[]string{
 		"failed to heartbeat to", "failed to appendEntries to", "failed to pipeline appendEntries",
-		"failed to start pipeline replication to", "failed to make requestVote RPC", "unable to get address for server",
+		"failed to start pipeline replication to", "failed to make requestVote RPC",
 		"Push/Pull with ", "cannot change raft's configuration", "a voter did not take over the leadership",
 	}, []fact{peerLeft, peerStarting, closing}},
 	{[]string{"failed to contact quorum of nodes", "could not hand over the leadership"}, []fact{majorityLeft, closing}},
@@ -31,6 +31,9 @@ var rules = []struct {
 	{[]string{"cannot resolve a join address"}, []fact{justStarted, anyPeerLeft}},
 	{[]string{"no leader is known", "heartbeat timeout reached", "not part of stable configuration"}, []fact{awaitsFirstLeader}},
 	{[]string{"rejecting pre-vote request", "rejecting vote request", "duplicate requestVote"}, []fact{awaitsFirstLeader, peerStarting}},
+
+	// Raft may send before membership has filled the address book.
+	{[]string{"unable to get address for server"}, []fact{justStarted, peerLeft, peerStarting}},
 
 	// A leader finds the end of a follower's log by trial and error.
 	{[]string{"appendEntries rejected, sending older logs", "failed to get previous log"}, []fact{catchingUp}},
