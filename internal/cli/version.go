@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"fmt"
 	"runtime"
 	"runtime/debug"
@@ -12,14 +13,14 @@ import (
 )
 
 // versionText returns the version that was set by the linker, else the version
-// of the module, else "dev".
+// of the module or of the clone, else "dev".
 func versionText(version string) string {
 	if version != "" {
 		return version
 	}
 	info, ok := debug.ReadBuildInfo()
 	if !ok || info.Main.Version == "" || info.Main.Version == "(devel)" {
-		return "dev"
+		return cmp.Or(goRunVersion(), "dev")
 	}
 	return info.Main.Version
 }
