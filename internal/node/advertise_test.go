@@ -53,7 +53,7 @@ func TestWaitForTheNameIsLoggedAndCanBeCancelled(t *testing.T) {
 		cfg := config.Config{NodeID: "n1", Advertise: "n1.test", Logger: slog.New(slog.NewTextHandler(&log, nil))}
 		resolver := lateResolver{time.Now().Add(time.Hour)}
 		ctx, cancel := context.WithCancel(t.Context())
-		time.AfterFunc(90*time.Second, cancel)
+		time.AfterFunc(100*time.Second, cancel)
 		if _, err := OpenWhenResolved(ctx, cfg, resolver); !errors.Is(err, config.ErrInvalid) {
 			t.Errorf("without a data directory: %v", err)
 		}
@@ -61,8 +61,8 @@ func TestWaitForTheNameIsLoggedAndCanBeCancelled(t *testing.T) {
 		if _, err := OpenWhenResolved(ctx, cfg, resolver); !errors.Is(err, context.Canceled) {
 			t.Errorf("cancelled: %v", err)
 		}
-		if strings.Count(log.String(), "waiting for the --advertise name") != 2 {
-			t.Errorf("want two warnings in 90 s:\n%s", &log)
+		if strings.Count(log.String(), `WARN msg="waiting for the --advertise name`) != 2 {
+			t.Errorf("want two warnings in 100 s:\n%s", &log)
 		}
 	})
 }

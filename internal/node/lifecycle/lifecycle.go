@@ -38,6 +38,8 @@ type Tracker struct {
 	handover  atomic.Pointer[time.Time] // when this node last asked a peer to lead
 	hadLeader atomic.Bool
 	closing   atomic.Bool
+
+	starts, catchUps streaks
 }
 
 // New returns the tracker of a node that starts now.
@@ -66,7 +68,8 @@ type fact struct {
 }
 
 var (
-	catchingUp = fact{"a follower is catching up", func(*Tracker, string) bool { return true }}
+	// A follower that cannot store entries never catches up.
+	catchingUp = fact{"a follower is catching up", func(t *Tracker, node string) bool { return t.catchUps.isBrief(node) }}
 
 	// Membership reports a node that stays outside.
 	notJoined = fact{"this node has not joined yet", func(*Tracker, string) bool { return true }}
@@ -92,7 +95,7 @@ var (
 		if !known {
 			return node != "" && t.isYoung()
 		}
-		return startedRecently(m)
+		return startedRecently(m) && t.starts.isBrief(m.Node) // a crash loop keeps starting
 	}}
 
 	anyPeerStarting = fact{"a peer is starting", func(t *Tracker, _ string) bool {

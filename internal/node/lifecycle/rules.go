@@ -1,6 +1,7 @@
 package lifecycle
 
 import (
+	"errors"
 	"log/slog"
 	"regexp"
 	"strings"
@@ -55,6 +56,10 @@ var rules = []struct {
 
 // Explain returns why a warning or an error is expected now, or "". It is a demote.Explainer.
 func (t *Tracker) Explain(r slog.Record) string {
+	if isReadFailure(r) {
+		return ""
+	}
+
 	for _, rule := range rules {
 		for _, message := range rule.messages {
 			if strings.HasPrefix(r.Message, message) {
@@ -63,6 +68,19 @@ func (t *Tracker) Explain(r slog.Record) string {
 		}
 	}
 	return ""
+}
+
+// isReadFailure reports whether Raft could not read its log. It uses the same message for an entry
+// that a follower does not have yet.
+func isReadFailure(r slog.Record) (failed bool) {
+	if r.Message == "failed to get previous log" {
+		r.Attrs(func(a slog.Attr) bool {
+			err, isError := a.Value.Any().(error)
+			failed = isError && !errors.Is(err, raft.ErrLogNotFound)
+			return !isError
+		})
+	}
+	return failed
 }
 
 func (t *Tracker) firstReason(facts []fact, node string) string {
