@@ -23,7 +23,6 @@ import (
 	"github.com/rollcall/rollcall/internal/agent/docker"
 	"github.com/rollcall/rollcall/internal/agent/link"
 	"github.com/rollcall/rollcall/internal/agent/state"
-	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // Limits of the agent's port.
@@ -227,8 +226,8 @@ func (a *Agent) routes() http.Handler {
 			http.Error(w, "the agent cannot use the cluster: "+err.Error(), http.StatusServiceUnavailable)
 			return
 		}
-		if !notify.Closed(a.Ready()) {
-			http.Error(w, "the agent has not registered its node with the cluster yet", http.StatusServiceUnavailable)
+		if err := a.link.Unready(); err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
 			return
 		}
 		fmt.Fprintln(w, "ready")

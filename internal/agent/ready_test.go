@@ -67,7 +67,7 @@ func TestAStartingAgentDoesNotDenyItsOwnNames(t *testing.T) {
 			awaitDNS(t, a.dns.Addr(), "db.service A", "NOERROR 1")
 			wantDNS("m1.node A", "SERVFAIL")
 			wantDNS("web.service A", "SERVFAIL")
-			r.want("GET /readyz", 503, "")
+			r.await("GET /readyz", 503, "cannot copy its services")
 
 			blocked.Store(false)
 			r.await("GET /readyz", 200, "ready")

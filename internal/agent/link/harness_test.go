@@ -226,20 +226,26 @@ func (a *agent) partition() (heal func()) {
 }
 
 func (a *agent) set(id, status string) {
-	a.put(catalog.ServiceKey(a.config.Node, id), &catalog.Record{
-		OnNode: a.config.Node, ByAgent: true, Service: &catalog.Service{ID: id, Service: "web", Port: 80, Weights: catalog.DefaultWeights},
-		Checks: []catalog.Check{{ID: "service:" + id, Name: "check", Status: status}},
-	})
+	a.put(catalog.ServiceKey(a.config.Node, id), a.serviceRecord(id, status))
 }
 
-func (a *agent) put(key string, r *catalog.Record) {
+func (a *agent) serviceRecord(id, status string) *catalog.Record {
+	return &catalog.Record{
+		OnNode: a.config.Node, ByAgent: true, Service: &catalog.Service{ID: id, Service: "web", Port: 80, Weights: catalog.DefaultWeights},
+		Checks: []catalog.Check{{ID: "service:" + id, Name: "check", Status: status}},
+	}
+}
+
+func (a *agent) put(key string, r *catalog.Record) { a.putAll(map[string]*catalog.Record{key: r}) }
+
+// putAll publishes changes in one snapshot. A nil record removes its key.
+func (a *agent) putAll(changes map[string]*catalog.Record) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	records := map[string]*catalog.Record{}
 	maps.Copy(records, a.snapshot.Records)
-	if records[key] = r; r == nil {
-		delete(records, key)
-	}
+	maps.Copy(records, changes)
+	maps.DeleteFunc(records, func(_ string, r *catalog.Record) bool { return r == nil })
 	close(a.changed)
 	a.changed = make(chan struct{})
 	a.snapshot = catalog.Snapshot{Version: a.snapshot.Version + 1, Records: records, Changed: a.changed}

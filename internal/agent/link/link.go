@@ -11,6 +11,7 @@ import (
 	"log/slog"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -72,7 +73,7 @@ func New(config Config) (*Link, error) {
 	if config.TTL < wire.MinTTL || config.TTL > wire.MaxTTL {
 		return nil, fmt.Errorf("--ttl must be between %v and %v", wire.MinTTL, wire.MaxTTL)
 	}
-	log := &logger{cmp.Or(config.Logger, slog.New(slog.DiscardHandler)), loglimit.New(time.Minute, 256)}
+	log := &logger{Logger: cmp.Or(config.Logger, slog.New(slog.DiscardHandler)), limit: loglimit.New(time.Minute, 256)}
 	l := &Link{config: config, log: log, ready: make(chan struct{})}
 	l.meta.changed = make(chan struct{}, 1)
 	l.meta.set(metaAddress, config.Address)
@@ -200,6 +201,19 @@ func (l *Link) explain(err error) error {
 // has had a catalog with them.
 func (l *Link) Ready() <-chan struct{} { return l.ready }
 
+// Unready returns nil once Ready is closed. Until then, its error quotes the latest warning.
+func (l *Link) Unready() error {
+	if notify.Closed(l.ready) {
+		return nil
+	}
+
+	const waiting = "the agent has not registered its node with the cluster yet"
+	if last := l.log.last.Load(); last != nil {
+		return fmt.Errorf("%s; its last warning was: %s", waiting, *last)
+	}
+	return errors.New(waiting)
+}
+
 // SetAddress changes the address in the meta of the machine lease.
 func (l *Link) SetAddress(address string) { l.meta.set(metaAddress, address) }
 
@@ -302,11 +316,13 @@ func await(ctx context.Context, ch <-chan struct{}) bool {
 type logger struct {
 	*slog.Logger
 	limit *loglimit.Limiter
+	last  atomic.Pointer[string] // the latest warning, also if it was not logged
 }
 
 // warn logs a message at most once a minute for each key of a record, which may be "". It tells
 // whether it did.
 func (l *logger) warn(message, key string, err error) bool {
+	l.last.Store(new(fmt.Sprintf("%s: %v", message, err)))
 	if _, due := l.limit.Allow(message + key); !due {
 		return false
 	}

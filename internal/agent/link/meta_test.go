@@ -75,9 +75,12 @@ func TestRestartReplacesOnlyTheAgentsOwnMeta(t *testing.T) {
 func TestAnyTextFitsTheMeta(t *testing.T) {
 	inCluster(t, 1, config.Config{Quotas: config.Quotas{Leases: 3}}, func(t *testing.T, c *cluster) {
 		a := c.startAgent("a")
+		services := map[string]*catalog.Record{}
 		for i := range 40 {
-			a.set(fmt.Sprint("web", i), catalog.Passing)
+			id := fmt.Sprint("web", i)
+			services[catalog.ServiceKey("a", id)] = a.serviceRecord(id, catalog.Passing)
 		}
+		a.putAll(services) // how many fit depends on the batches in which they are sent
 		a.SetProblem("docker", "a\x00\n\xff"+strings.Repeat("é", 600))
 		meta := c.machineLease().Meta
 		if !strings.HasPrefix(meta["refused"], "38: web") || !strings.HasSuffix(meta["problem.docker"], "é…") {
