@@ -3,6 +3,7 @@ package api
 import (
 	"net/http"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -87,7 +88,9 @@ func matchesAny(r *http.Request, guesses []string) bool {
 
 // queryHint continues the refusal of an unknown query parameter, which may be a field of the body.
 func (r *Route) queryHint() string {
-	if r.Body != optionalBody && r.Body != requiredBody {
+	hasBody := r.Body == optionalBody || r.Body == requiredBody
+	hasParameters := slices.ContainsFunc(r.Query, func(name string) bool { return name != "ns" })
+	if !hasBody || hasParameters { // the name may be a misspelled parameter
 		return ""
 	}
 	return "; fields go in the body, where the name of a duration ends in _ms"

@@ -66,6 +66,11 @@ func TestFieldInTheQueryIsSentToTheBody(t *testing.T) {
 	if p.Field != "ttl" || !strings.Contains(p.Detail, "in the body") || !strings.Contains(p.Detail, "_ms") {
 		t.Errorf("field %q, detail %q", p.Field, p.Detail)
 	}
+
+	p = c.do("POST", "/v1/lookup?consistncy=leader", "{}").refuses(wire.CodeInvalidRequest)
+	if strings.Contains(p.Detail, "in the body") {
+		t.Errorf("a misspelled parameter is sent to the body: %q", p.Detail)
+	}
 }
 
 // sendGuess sends a request that matches a guess of the table.
