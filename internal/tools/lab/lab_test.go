@@ -264,7 +264,6 @@ func TestFreezeStopsChildrenToo(t *testing.T) {
 
 func TestProcessorIsLimited(t *testing.T) {
 	a, _, _ := openLab(t)
-	free := work(t, a)
 	undo, err := a.LimitProcessor(0.05)
 	if errors.Is(err, ErrMissing) {
 		testenv.Missing(t, "%v", err)
@@ -272,12 +271,15 @@ func TestProcessorIsLimited(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if starved := work(t, a); starved > free/3 {
-		t.Errorf("did %d of %d with a twentieth of a processor", starved, free)
+	if percent := work(t, a); percent > 15 {
+		t.Errorf("used %d %% of a CPU with a limit of 5 %%", percent)
 	}
+
+	// A busy machine gives the host little time even without a limit, so only the setting shows its end.
 	undoFault(t, undo)
-	if again := work(t, a); again < free/5 {
-		t.Errorf("did %d of %d afterwards", again, free)
+	quota, err := os.ReadFile(filepath.Join(a.cpuGroup.dir, a.cpuGroup.quotaFile))
+	if err != nil || !strings.HasPrefix(string(quota), a.cpuGroup.unlimited) {
+		t.Errorf("afterwards the quota is %q, %v", quota, err)
 	}
 }
 

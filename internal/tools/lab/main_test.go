@@ -11,6 +11,7 @@ import (
 	"os"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
@@ -94,11 +95,10 @@ func runInstruction(words []string) string {
 		}
 		return took.String()
 	case "work":
-		n := 0
-		for began := time.Now(); time.Since(began) < time.Second; {
-			n++
+		began, before := time.Now(), cpuTime()
+		for time.Since(began) < time.Second {
 		}
-		return fmt.Sprint(n)
+		return fmt.Sprint(int(100 * (cpuTime() - before) / time.Since(began))) // percent of a CPU
 	case "open":
 		for range 100 {
 			file, err := os.Open(os.DevNull)
@@ -138,4 +138,13 @@ func callResultWithin(addr, line string, limit time.Duration) (string, error) {
 	}
 	answer, err := bufio.NewReader(conn).ReadString('\n')
 	return strings.TrimSpace(answer), err
+}
+
+// cpuTime returns the CPU time that this process has used.
+func cpuTime() time.Duration {
+	var usage syscall.Rusage
+	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+		panic(err)
+	}
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
