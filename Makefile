@@ -224,7 +224,7 @@ test-generated: build $(GENERATORS)/node_modules ## generate Go and TypeScript c
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -run '^TestGenerated' ./tests/guides
 
 .PHONY: test-guides
-test-guides: build $(JS_DIR)/node_modules ## the code of the guides, on a plain node and a secured cluster; needs Python, Node.js 20, curl, jq and dig
+test-guides: build $(JS_DIR)/node_modules ## the code of the README and the guides, on a plain node and a secured cluster; needs Python, Node.js 20, curl, jq and dig
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 16 -run '^TestGuides' ./tests/guides
 
 .PHONY: test-dashboard
@@ -291,7 +291,7 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) dist PLATFORMS=all
 	$(MAKE) -o dist vulncheck
 	$(MAKE) test-all FULL=1 TESTFLAGS='-shuffle on -timeout 60m'
-	$(MAKE) flakes
+	$(MAKE) flakes DURATION=
 	$(MAKE) race FULL=1
 	$(MAKE) sim incident-model
 	$(MAKE) virtual

@@ -26,7 +26,8 @@ type event struct {
 type display struct {
 	out      io.Writer
 	began    time.Time
-	packages int // that have tests
+	packages int  // that have tests
+	verbose  bool // print the output of every test as it comes
 
 	running map[string][]event // the output of each package, without that of tests that passed
 	ended   int                // packages
@@ -78,6 +79,8 @@ func (d *display) handle(e event) {
 		fmt.Fprint(d.out, e.Output)
 	case e.Action == "run" && d.running[e.Package] == nil:
 		d.running[e.Package] = []event{}
+	case e.Action == "output" && d.verbose && e.Test != "":
+		fmt.Fprint(d.out, e.Output)
 	case e.Action == "output":
 		if !strings.HasPrefix(e.Output, "=== ") {
 			d.running[e.Package] = append(d.running[e.Package], e)

@@ -33,6 +33,13 @@ func TestEveryKindOfFailureIsShownAndFailsTheRun(t *testing.T) {
 	}
 }
 
+func TestVerboseRunShowsTheLogsOfTestsThatPass(t *testing.T) {
+	var out strings.Builder
+	if err := run(t.Context(), []string{"-vet=off", "-v", "./testdata/passes"}, &out); err != nil || !strings.Contains(out.String(), "noise") {
+		t.Errorf("run = %v\n%s", err, &out)
+	}
+}
+
 func TestStatusAppearsWhileNothingEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		events, goTest := io.Pipe()
