@@ -208,28 +208,50 @@ func (c *conn) allowSilence(d time.Duration) {
 	}
 }
 
+// dialTCP opens every connection. Tests replace it with an in-memory network.
+var dialTCP = new(net.Dialer).DialContext
+
 func (c *conn) dial() error {
 	u, err := url.Parse(c.target.Endpoints[c.endpoint])
 	if err != nil {
 		return err
 	}
-	dialer := &net.Dialer{Timeout: min(c.target.Timeout, 5*time.Second)}
-	dial, port := dialer.DialContext, "80"
-	if u.Scheme == "https" {
-		secured := &tls.Dialer{NetDialer: dialer}
-		if c.target.TLS != nil {
-			secured.Config = c.target.TLS(u.Hostname())
-		}
-		dial, port = secured.DialContext, "443"
+	secure, port := u.Scheme == "https", "80"
+	if secure {
+		port = "443"
 	}
 	c.host = net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port))
-	nc, err := dial(c.ctx, "tcp", c.host)
+
+	ctx, cancel := context.WithTimeout(c.ctx, min(c.target.Timeout, 5*time.Second))
+	defer cancel()
+	nc, err := dialTCP(ctx, "tcp", c.host)
+	if err == nil && secure {
+		nc, err = c.startTLS(ctx, nc, u.Hostname())
+	}
 	if err != nil {
 		return err
 	}
+
 	c.nc, c.deadlineSet, c.in.In = nc, time.Time{}, bufio.NewReaderSize(nc, c.buffer)
 	c.unwatchCtx = context.AfterFunc(c.ctx, func() { nc.SetDeadline(time.Now().Add(c.gracePeriod)) })
 	return nil
+}
+
+// startTLS performs the handshake. It closes nc if that fails.
+func (c *conn) startTLS(ctx context.Context, nc net.Conn, host string) (net.Conn, error) {
+	var config *tls.Config
+	if c.target.TLS != nil {
+		config = c.target.TLS(host).Clone()
+	}
+	config = cmp.Or(config, new(tls.Config))
+	config.ServerName = cmp.Or(config.ServerName, host)
+
+	secured := tls.Client(nc, config)
+	if err := secured.HandshakeContext(ctx); err != nil {
+		_ = nc.Close()
+		return nil, err
+	}
+	return secured, nil
 }
 
 // switchHost closes the connection, so that the next one goes to the next endpoint. It

@@ -3,7 +3,6 @@ package loadgen
 import (
 	"context"
 	"errors"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -11,10 +10,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
@@ -22,7 +21,7 @@ import (
 // writes for a while.
 type fakeNodes struct {
 	registry *fakeRegistry
-	addrs    []string
+	hosts    []*fakeHost
 	servers  []*http.Server // nil: the node does not run
 	serving  sync.WaitGroup
 	failing  error // returned by every start
@@ -39,7 +38,7 @@ func newFakeNodes(t *testing.T, registry *fakeRegistry) *fakeNodes {
 	t.Helper()
 	f := &fakeNodes{registry: registry, servers: make([]*http.Server, 3)}
 	for range f.servers {
-		f.addrs = append(f.addrs, clustertest.Addr(t))
+		f.hosts = append(f.hosts, newFakeHost(t))
 	}
 	return f
 }
@@ -50,7 +49,7 @@ func (f *fakeNodes) start(i int) error {
 	if f.failing != nil {
 		return f.failing
 	}
-	l, err := net.Listen("tcp", f.addrs[i])
+	l, err := f.hosts[i].Listen(f.hosts[i].addr)
 	if err != nil {
 		return err
 	}
@@ -86,8 +85,8 @@ func (p fakeProcess) Kill()          { p.nodes.kill(p.i) }
 func runOnFakes(ctx context.Context, t *testing.T, cfg FailoverConfig, f *fakeNodes) (*FailoverResult, error) {
 	t.Helper()
 	var processes []process
-	cluster, err := localcluster.New(localcluster.Config{Dir: t.TempDir(), Size: 3, Place: func(i int, n *localcluster.Node) {
-		n.HTTP, processes = f.addrs[i], append(processes, fakeProcess{f, i})
+	cluster, err := localcluster.New(localcluster.Config{Dir: t.TempDir(), Size: 3, Get: getFromFake, Place: func(i int, n *localcluster.Node) {
+		n.HTTP, processes = f.hosts[i].addr, append(processes, fakeProcess{f, i})
 	}})
 	if err == nil {
 		err = os.WriteFile(cluster.Nodes[0].LogFile, []byte("what the nodes say"), 0o600)
@@ -100,6 +99,17 @@ func runOnFakes(ctx context.Context, t *testing.T, cfg FailoverConfig, f *fakeNo
 		defer p.Kill()
 	}
 	return runFailover(ctx, cfg, cluster, processes)
+}
+
+// getFromFake sends the cluster's probes over the in-memory network.
+func getFromFake(ctx context.Context, n *localcluster.Node, path string, out any) error {
+	c := newConn(ctx, newTarget("http://"+n.HTTP), 0)
+	defer c.close()
+	if out != nil {
+		return c.callJSON("GET", c.pathOf(path), nil, out)
+	}
+	_, err := c.call("GET", c.pathOf(path), "", nil)
+	return err
 }
 
 func (f *fakeNodes) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -128,30 +138,32 @@ func failoverConfig() FailoverConfig {
 }
 
 func TestFailoverMeasuresEachRound(t *testing.T) {
-	phases := map[string]bool{}
-	cfg := failoverConfig()
-	cfg.Watch = func(p Progress) { phases[p.Phase] = true }
-	got, err := runOnFakes(t.Context(), t, cfg, newFakeNodes(t, newFakeRegistry()))
-	if err != nil || got.Failed() != nil {
-		t.Fatal(err, got.Failed())
-	}
-	if len(got.Rounds) != 2 || got.Rounds[0].Killed != "n1" || got.Rounds[1].Killed != "n2" {
-		t.Fatalf("rounds %+v", got.Rounds)
-	}
-	for _, r := range got.Rounds {
-		if least := inMS(fakeElection) * .9; r.FirstCommit < least || r.Gap < least || r.Ready <= 0 || r.FirstCommit > r.Gap+50 {
-			t.Errorf("round %+v", r)
+	synctest.Test(t, func(t *testing.T) {
+		phases := map[string]bool{}
+		cfg := failoverConfig()
+		cfg.Watch = func(p Progress) { phases[p.Phase] = true }
+		got, err := runOnFakes(t.Context(), t, cfg, newFakeNodes(t, newFakeRegistry()))
+		if err != nil || got.Failed() != nil {
+			t.Fatal(err, got.Failed())
 		}
-	}
-	if got.FirstCommit.Median > got.FirstCommit.Worst || got.Gap.Worst != max(got.Rounds[0].Gap, got.Rounds[1].Gap) {
-		t.Errorf("medians %+v, %+v", got.FirstCommit, got.Gap)
-	}
-	if got.Grants == 0 || got.Renewals == 0 || got.ErrorCodes["no_leader"] == 0 || got.RenewalsLost+got.GrantsLost+got.LeasesEnded != 0 {
-		t.Errorf("result %+v", got)
-	}
-	if !phases[PhaseStart] || !phases[PhaseGrant] || !phases[PhaseRound] {
-		t.Errorf("phases %v", phases)
-	}
+		if len(got.Rounds) != 2 || got.Rounds[0].Killed != "n1" || got.Rounds[1].Killed != "n2" {
+			t.Fatalf("rounds %+v", got.Rounds)
+		}
+		for _, r := range got.Rounds {
+			if least := inMS(fakeElection) * .9; r.FirstCommit < least || r.Gap < least || r.Ready <= 0 || r.FirstCommit > r.Gap+50 {
+				t.Errorf("round %+v", r)
+			}
+		}
+		if got.FirstCommit.Median > got.FirstCommit.Worst || got.Gap.Worst != max(got.Rounds[0].Gap, got.Rounds[1].Gap) {
+			t.Errorf("medians %+v, %+v", got.FirstCommit, got.Gap)
+		}
+		if got.Grants == 0 || got.Renewals == 0 || got.ErrorCodes["no_leader"] == 0 || got.RenewalsLost+got.GrantsLost+got.LeasesEnded != 0 {
+			t.Errorf("result %+v", got)
+		}
+		if !phases[PhaseStart] || !phases[PhaseGrant] || !phases[PhaseRound] {
+			t.Errorf("phases %v", phases)
+		}
+	})
 }
 
 func TestFailoverReportsLosses(t *testing.T) {
@@ -164,56 +176,64 @@ func TestFailoverReportsLosses(t *testing.T) {
 		"an epoch":  {func(_ int, p *wire.AlivePage) { p.Alive[7].Epoch++ }, func(r *FailoverResult) bool { return r.LeasesEnded == 1 }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			registry := newFakeRegistry()
-			registry.page = test.page
-			got, err := runOnFakes(t.Context(), t, failoverConfig(), newFakeNodes(t, registry))
-			if err != nil || !test.want(got) || got.Failed() == nil {
-				t.Errorf("result %+v, %v", got, err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				registry := newFakeRegistry()
+				registry.page = test.page
+				got, err := runOnFakes(t.Context(), t, failoverConfig(), newFakeNodes(t, registry))
+				if err != nil || !test.want(got) || got.Failed() == nil {
+					t.Errorf("result %+v, %v", got, err)
+				}
+			})
 		})
 	}
 }
 
 func TestFailoverReportsLostGrants(t *testing.T) {
-	registry := newFakeRegistry()
-	registry.show = func(l *wire.Lease) { l.Epoch-- }
-	got, err := runOnFakes(t.Context(), t, failoverConfig(), newFakeNodes(t, registry))
-	if err != nil || got.GrantsLost != 2*failoverGranters || got.Failed() == nil {
-		t.Errorf("result %+v, %v", got, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		registry.show = func(l *wire.Lease) { l.Epoch-- }
+		got, err := runOnFakes(t.Context(), t, failoverConfig(), newFakeNodes(t, registry))
+		if err != nil || got.GrantsLost != 2*failoverGranters || got.Failed() == nil {
+			t.Errorf("result %+v, %v", got, err)
+		}
+	})
 }
 
 func TestFailoverFailsIfNodesDoNotStart(t *testing.T) {
-	cfg := failoverConfig()
-	cfg.Patience = 100 * time.Millisecond
-	nodes := newFakeNodes(t, newFakeRegistry())
-	nodes.neverUp = true
-	if _, err := runOnFakes(t.Context(), t, cfg, nodes); err == nil || !strings.Contains(err.Error(), "0 of 3 nodes are ready") || !strings.Contains(err.Error(), "what the nodes say") {
-		t.Errorf("got %v", err)
-	}
-	nodes = newFakeNodes(t, newFakeRegistry())
-	nodes.failing = errors.New("cannot")
-	if _, err := runOnFakes(t.Context(), t, cfg, nodes); !errors.Is(err, nodes.failing) {
-		t.Errorf("got %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		cfg := failoverConfig()
+		cfg.Patience = 100 * time.Millisecond
+		nodes := newFakeNodes(t, newFakeRegistry())
+		nodes.neverUp = true
+		if _, err := runOnFakes(t.Context(), t, cfg, nodes); err == nil || !strings.Contains(err.Error(), "0 of 3 nodes are ready") || !strings.Contains(err.Error(), "what the nodes say") {
+			t.Errorf("got %v", err)
+		}
+		nodes = newFakeNodes(t, newFakeRegistry())
+		nodes.failing = errors.New("cannot")
+		if _, err := runOnFakes(t.Context(), t, cfg, nodes); !errors.Is(err, nodes.failing) {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 func TestFailoverCanBeInterrupted(t *testing.T) {
-	for _, phase := range []string{PhaseStart, PhaseGrant, PhaseRound} {
-		ctx, cancel := context.WithCancel(t.Context())
-		cfg := failoverConfig()
-		cfg.Rounds = 1_000
-		cfg.Watch = func(p Progress) {
-			if p.Phase == phase && (phase != PhaseRound || p.Done > 0) {
-				cancel()
+	synctest.Test(t, func(t *testing.T) {
+		for _, phase := range []string{PhaseStart, PhaseGrant, PhaseRound} {
+			ctx, cancel := context.WithCancel(t.Context())
+			cfg := failoverConfig()
+			cfg.Rounds = 1_000
+			cfg.Watch = func(p Progress) {
+				if p.Phase == phase && (phase != PhaseRound || p.Done > 0) {
+					cancel()
+				}
 			}
+			got, err := runOnFakes(ctx, t, cfg, newFakeNodes(t, newFakeRegistry()))
+			if err != nil || !got.Interrupted || got.Failed() != nil || (phase == PhaseRound) != (len(got.Rounds) > 0) {
+				t.Errorf("%s: result %+v, %v", phase, got, err)
+			}
+			cancel()
 		}
-		got, err := runOnFakes(ctx, t, cfg, newFakeNodes(t, newFakeRegistry()))
-		if err != nil || !got.Interrupted || got.Failed() != nil || (phase == PhaseRound) != (len(got.Rounds) > 0) {
-			t.Errorf("%s: result %+v, %v", phase, got, err)
-		}
-		cancel()
-	}
+	})
 }
 
 func TestFailoverConfigIsChecked(t *testing.T) {
@@ -258,13 +278,19 @@ func TestFailoverLeavesNothingBehind(t *testing.T) {
 		t.Skip("needs a shell")
 	}
 	cfg, temp := failoverConfig(), t.TempDir()
-	cfg.Binary, cfg.ServerArgs, cfg.Patience = filepath.Join(t.TempDir(), "node"), []string{"--more"}, 2*time.Second
+	cfg.Binary, cfg.ServerArgs, cfg.Patience = filepath.Join(t.TempDir(), "node"), []string{"--more"}, 250*time.Millisecond
 	if err := os.WriteFile(cfg.Binary, []byte("#!/bin/sh\necho \"$@\"\nexec sleep 60\n"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("TMPDIR", temp)
-	if _, err := RunFailover(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "--log-level warn --more") {
-		t.Errorf("got %v", err)
+	for { // on a busy machine, the timeout may pass before the script has printed anything
+		_, err := RunFailover(t.Context(), cfg)
+		if err != nil && strings.Contains(err.Error(), "--log-level warn --more") {
+			break
+		}
+		if cfg.Patience *= 2; err == nil || cfg.Patience > time.Minute {
+			t.Fatalf("got %v", err)
+		}
 	}
 	cfg.Binary = "/nowhere"
 	if _, err := RunFailover(t.Context(), cfg); !errors.Is(err, os.ErrNotExist) {

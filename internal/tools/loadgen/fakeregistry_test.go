@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,9 +21,7 @@ import (
 // scenarios need it. Tests set its functions to make it break a promise. Requests for
 // other paths go to mail.
 type fakeRegistry struct {
-	mu       sync.Mutex    // guards all below
-	ran      time.Duration // the lease clock, which counts only time in which this process ran
-	looked   time.Time     // when the lease clock was last advanced
+	mu       sync.Mutex // guards all below
 	revision uint64
 	byID     map[string]*fakeLease
 	byEpoch  map[uint64]*fakeLease
@@ -39,12 +39,12 @@ type fakeRegistry struct {
 
 type fakeLease struct {
 	wire.Lease
-	renewed time.Duration // on the lease clock
+	renewed time.Time
 }
 
 func newFakeRegistry() *fakeRegistry {
 	return &fakeRegistry{
-		looked: time.Now(), byID: make(map[string]*fakeLease), byEpoch: make(map[uint64]*fakeLease), asked: make(map[string]int),
+		byID: make(map[string]*fakeLease), byEpoch: make(map[uint64]*fakeLease), asked: make(map[string]int),
 		mail: newFakePost(), judge: expireAfterTTL, page: func(int, *wire.AlivePage) {}, show: func(*wire.Lease) {},
 		figures: func(int) string { return "process_start_time_seconds 1\ngo_goroutines 100\n" },
 	}
@@ -67,6 +67,17 @@ func (f *fakeRegistry) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		f.mail.ServeHTTP(w, r)
 		return
 	}
+
+	// A long response waits for the network. If it held f.mu meanwhile, the next request
+	// would block on the mutex, and that stops the clock of the bubble.
+	response := httptest.NewRecorder()
+	f.serveLocked(response, r)
+	maps.Copy(w.Header(), response.Header())
+	w.WriteHeader(response.Code)
+	_, _ = response.Body.WriteTo(w)
+}
+
+func (f *fakeRegistry) serveLocked(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.asked[r.URL.Path]++
@@ -107,7 +118,7 @@ func (f *fakeRegistry) serveGrant(w http.ResponseWriter, r *http.Request, id str
 		return
 	}
 	f.revision++
-	l := &fakeLease{renewed: f.ran, Lease: wire.Lease{
+	l := &fakeLease{renewed: time.Now(), Lease: wire.Lease{
 		ID: id, Service: reg.Service, Address: reg.Address, Tags: reg.Tags, Meta: reg.Meta, State: "alive", Epoch: f.revision, TTLMS: reg.TTLMS,
 	}}
 	if old := f.byID[id]; old != nil {
@@ -125,7 +136,7 @@ func (f *fakeRegistry) renew(epoch, seq uint64) wire.Code {
 		return wire.CodeLeaseEnded
 	}
 	if seq > l.Seq {
-		l.Seq, l.renewed = seq, f.ran
+		l.Seq, l.renewed = seq, time.Now()
 	}
 	return ""
 }
@@ -183,17 +194,13 @@ func (f *fakeRegistry) serveList(w http.ResponseWriter, r *http.Request) {
 	answer(w, 200, p)
 }
 
-// judgeLeases judges all leases. Between two calls the lease clock advances by at most as much
-// as the real judge's, so that no lease ends because this process paused. f.mu is held.
+// judgeLeases judges all leases. f.mu is held.
 func (f *fakeRegistry) judgeLeases() {
-	now := time.Now()
-	f.ran += min(now.Sub(f.looked), 120*time.Millisecond)
-	f.looked = now
 	for _, l := range f.byID {
 		if l.Certificate != nil {
 			continue
 		}
-		switch verdict := f.judge(l, f.ran-l.renewed); {
+		switch verdict := f.judge(l, time.Since(l.renewed)); {
 		case verdict == "expired":
 			f.endLease(l, verdict)
 		case verdict != "" && l.State != verdict:

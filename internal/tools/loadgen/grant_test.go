@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -26,32 +27,34 @@ func grantConfig(mode, codec, endpoint string) Config {
 var ways = []struct{ mode, codec string }{{ModeSingle, CodecJSON}, {ModeSession, CodecJSON}, {ModeSession, CodecCBOR}}
 
 func TestGrantsAreCountedAndEnded(t *testing.T) {
-	for _, way := range ways {
-		cluster := &fakeSessions{fakeCluster: newFakeCluster(), hold: 3}
-		bodies := keepBodies(t, cluster)
-		cfg := grantConfig(way.mode, way.codec, serve(t, bodies))
-		cfg.Runs = 2
-		got, err := RunGrant(t.Context(), cfg)
-		if err != nil || got.Failed() != nil {
-			t.Fatal(way, err, got)
-		}
-		if got.Grants != 100 || got.Errors != 0 || cluster.epochs != 200 || len(got.Runs) != 2 || got.LeasesLeft != 0 || len(cluster.seqs) != 0 {
-			t.Errorf("%v: result %+v; the cluster granted %d, %d are left", way, got, cluster.epochs, len(cluster.seqs))
-		}
-		if got.Latency.P50 <= 0 || got.Latency.P50 > got.Latency.Max || got.GrantsPerS <= 0 || got.OpenLoop != nil || got.Nodes[0].CPUMicros == nil {
-			t.Errorf("%v: result %+v", way, got)
-		}
-		want := cfg.newCohort(0).registration(0)
-		for _, b := range cluster.bodies {
-			b.Address = want.Address
-			if !reflect.DeepEqual(b, want) {
-				t.Fatalf("%v: registered %+v, want %+v", way, b, want)
+	synctest.Test(t, func(t *testing.T) {
+		for _, way := range ways {
+			cluster := &fakeSessions{fakeCluster: newFakeCluster(), hold: 3}
+			bodies := keepBodies(t, cluster)
+			cfg := grantConfig(way.mode, way.codec, serve(t, bodies))
+			cfg.Runs = 2
+			got, err := RunGrant(t.Context(), cfg)
+			if err != nil || got.Failed() != nil {
+				t.Fatal(way, err, got)
+			}
+			if got.Grants != 100 || got.Errors != 0 || cluster.epochs != 200 || len(got.Runs) != 2 || got.LeasesLeft != 0 || len(cluster.seqs) != 0 {
+				t.Errorf("%v: result %+v; the cluster granted %d, %d are left", way, got, cluster.epochs, len(cluster.seqs))
+			}
+			if got.Latency.P50 <= 0 || got.Latency.P50 > got.Latency.Max || got.GrantsPerS <= 0 || got.OpenLoop != nil || got.Nodes[0].CPUMicros == nil {
+				t.Errorf("%v: result %+v", way, got)
+			}
+			want := cfg.newCohort(0).registration(0)
+			for _, b := range cluster.bodies {
+				b.Address = want.Address
+				if !reflect.DeepEqual(b, want) {
+					t.Fatalf("%v: registered %+v, want %+v", way, b, want)
+				}
+			}
+			if len(cluster.bodies) != 200 {
+				t.Errorf("%v: %d bodies", way, len(cluster.bodies))
 			}
 		}
-		if len(cluster.bodies) != 200 {
-			t.Errorf("%v: %d bodies", way, len(cluster.bodies))
-		}
-	}
+	})
 }
 
 // keepBodies also stores the registrations that come over HTTP.
@@ -72,103 +75,112 @@ func keepBodies(t *testing.T, f *fakeSessions) http.Handler {
 }
 
 func TestGrantsBySchedule(t *testing.T) {
-	for _, way := range ways {
-		cluster := &fakeSessions{fakeCluster: newFakeCluster()}
-		cfg := grantConfig(way.mode, way.codec, serve(t, cluster))
-		cfg.Rate, cfg.Keep = 500, true
-		got, err := RunGrant(t.Context(), cfg)
-		if err != nil || got.Grants != 100 || got.OpenLoop == nil || got.OpenLoop.Unsent != 0 || len(cluster.seqs) != 100 {
-			t.Fatalf("%v: result %+v, %v", way, got, err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, way := range ways {
+			cluster := &fakeSessions{fakeCluster: newFakeCluster()}
+			cfg := grantConfig(way.mode, way.codec, serve(t, cluster))
+			cfg.Rate, cfg.Keep = 500, true
+			got, err := RunGrant(t.Context(), cfg)
+			if err != nil || got.Grants != 100 || got.OpenLoop == nil || got.OpenLoop.Unsent != 0 || len(cluster.seqs) != 100 {
+				t.Fatalf("%v: result %+v, %v", way, got, err)
+			}
+			if got.GrantsPerS > 520 || got.Seconds < 0.19 {
+				t.Errorf("%v: %v grants a second, in %v s", way, got.GrantsPerS, got.Seconds)
+			}
 		}
-		if got.GrantsPerS > 520 || got.Seconds < 0.19 {
-			t.Errorf("%v: %v grants a second, in %v s", way, got.GrantsPerS, got.Seconds)
-		}
-	}
+	})
 }
 
 func TestGrantsAreRetried(t *testing.T) {
-	for _, way := range ways {
-		cluster := &fakeSessions{fakeCluster: newFakeCluster(), limit: 30} // each session breaks after 30 answers
-		n := 0
-		busy := func() *wire.Problem {
-			if n++; n%10 == 0 {
-				return &wire.Problem{Status: 503, Code: wire.CodeOverloaded, Retryable: true}
-			}
-			return nil
-		}
-		cluster.deny = func(*sentRegistration) *wire.Problem { return busy() }
-		cluster.refuse = func(r *http.Request) *wire.Problem {
-			if r.Method != http.MethodPut {
+	synctest.Test(t, func(t *testing.T) {
+		for _, way := range ways {
+			cluster := &fakeSessions{fakeCluster: newFakeCluster(), limit: 30} // each session breaks after 30 answers
+			n := 0
+			busy := func() *wire.Problem {
+				if n++; n%10 == 0 {
+					return &wire.Problem{Status: 503, Code: wire.CodeOverloaded, Retryable: true}
+				}
 				return nil
 			}
-			return busy()
+			cluster.deny = func(*sentRegistration) *wire.Problem { return busy() }
+			cluster.refuse = func(r *http.Request) *wire.Problem {
+				if r.Method != http.MethodPut {
+					return nil
+				}
+				return busy()
+			}
+			got, err := RunGrant(t.Context(), grantConfig(way.mode, way.codec, serve(t, cluster)))
+			if err != nil || got.Grants != 100 || got.ErrorCodes["overloaded"] == 0 {
+				t.Errorf("%v: result %+v, %v", way, got, err)
+			}
 		}
-		got, err := RunGrant(t.Context(), grantConfig(way.mode, way.codec, serve(t, cluster)))
-		if err != nil || got.Grants != 100 || got.ErrorCodes["overloaded"] == 0 {
-			t.Errorf("%v: result %+v, %v", way, got, err)
-		}
-	}
+	})
 }
 
 func TestFinalRefusalEndsGrants(t *testing.T) {
-	for _, way := range ways {
-		cluster := &fakeSessions{fakeCluster: newFakeCluster()}
-		forbidden := &wire.Problem{Status: 403, Code: wire.CodeForbidden}
-		cluster.deny = func(*sentRegistration) *wire.Problem { return forbidden }
-		cluster.refuse = func(r *http.Request) *wire.Problem { return forbidden }
-		if way.mode == ModeSession {
-			cluster.refuse = nil
+	synctest.Test(t, func(t *testing.T) {
+		for _, way := range ways {
+			cluster := &fakeSessions{fakeCluster: newFakeCluster()}
+			forbidden := &wire.Problem{Status: 403, Code: wire.CodeForbidden}
+			cluster.deny = func(*sentRegistration) *wire.Problem { return forbidden }
+			cluster.refuse = func(r *http.Request) *wire.Problem { return forbidden }
+			if way.mode == ModeSession {
+				cluster.refuse = nil
+			}
+			got, err := RunGrant(t.Context(), grantConfig(way.mode, way.codec, serve(t, cluster)))
+			var p *wire.Problem
+			if !errors.As(err, &p) || p.Code != wire.CodeForbidden || got.Errors == 0 || got.Failed() == nil {
+				t.Errorf("%v: result %+v, %v", way, got, err)
+			}
 		}
-		got, err := RunGrant(t.Context(), grantConfig(way.mode, way.codec, serve(t, cluster)))
-		var p *wire.Problem
-		if !errors.As(err, &p) || p.Code != wire.CodeForbidden || got.Errors == 0 || got.Failed() == nil {
-			t.Errorf("%v: result %+v, %v", way, got, err)
-		}
-	}
+	})
 }
 
 func TestGrantsGiveUpWithoutAnyGrant(t *testing.T) {
-	for _, way := range ways {
-		cluster := &fakeSessions{fakeCluster: newFakeCluster()}
-		leaderless := &wire.Problem{Status: 503, Code: wire.CodeNoLeader, Retryable: true}
-		cluster.deny = func(*sentRegistration) *wire.Problem { return leaderless }
-		cluster.refuse = func(r *http.Request) *wire.Problem {
-			if r.Method == http.MethodPut {
-				return leaderless
+	synctest.Test(t, func(t *testing.T) {
+		for _, way := range ways {
+			cluster := &fakeSessions{fakeCluster: newFakeCluster()}
+			leaderless := &wire.Problem{Status: 503, Code: wire.CodeNoLeader, Retryable: true}
+			cluster.deny = func(*sentRegistration) *wire.Problem { return leaderless }
+			cluster.refuse = func(r *http.Request) *wire.Problem {
+				if r.Method == http.MethodPut {
+					return leaderless
+				}
+				return nil
 			}
-			return nil
+			cfg := grantConfig(way.mode, way.codec, serve(t, cluster))
+			cfg.Timeout, cfg.Keep = 100*time.Millisecond, true
+			if _, err := RunGrant(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "nothing granted for") {
+				t.Errorf("%v: %v", way, err)
+			}
+			dead := grantConfig(way.mode, way.codec, newFakeHost(t).url())
+			dead.Timeout = 100 * time.Millisecond
+			if _, err := RunGrant(t.Context(), dead); err == nil || !strings.Contains(err.Error(), "nothing granted for") {
+				t.Errorf("%v, nobody there: %v", way, err)
+			}
 		}
-		cfg := grantConfig(way.mode, way.codec, serve(t, cluster))
-		cfg.Timeout, cfg.Keep = 100*time.Millisecond, true
-		if _, err := RunGrant(t.Context(), cfg); err == nil || !strings.Contains(err.Error(), "nothing granted for") {
-			t.Errorf("%v: %v", way, err)
-		}
-		dead := grantConfig(way.mode, way.codec, "http://127.0.0.1:1")
-		dead.Timeout = 100 * time.Millisecond
-		if _, err := RunGrant(t.Context(), dead); err == nil || !strings.Contains(err.Error(), "nothing granted for") {
-			t.Errorf("%v, nobody there: %v", way, err)
-		}
-	}
+	})
 }
 
 func TestGrantsCanBeInterrupted(t *testing.T) {
-	t.Parallel()
-	for _, way := range ways {
-		ctx, cancel := context.WithCancel(t.Context())
-		defer cancel()
-		cluster := &fakeSessions{fakeCluster: newFakeCluster()}
-		cfg := grantConfig(way.mode, way.codec, serve(t, cluster))
-		cfg.Rate, cfg.Runs = 20, 3
-		cfg.Watch = func(p Progress) {
-			if p.Phase == PhaseGrant && p.Done > 2 {
-				cancel()
+	synctest.Test(t, func(t *testing.T) {
+		for _, way := range ways {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			cluster := &fakeSessions{fakeCluster: newFakeCluster()}
+			cfg := grantConfig(way.mode, way.codec, serve(t, cluster))
+			cfg.Rate, cfg.Runs = 20, 3
+			cfg.Watch = func(p Progress) {
+				if p.Phase == PhaseGrant && p.Done > 2 {
+					cancel()
+				}
+			}
+			got, err := RunGrant(ctx, cfg)
+			if err != nil || !got.Interrupted || got.Failed() != nil || got.Grants == 0 || got.Grants >= 100 || len(got.Runs) != 0 || len(cluster.seqs) != 0 {
+				t.Errorf("%v: result %+v, %v; %d left", way, got, err, len(cluster.seqs))
 			}
 		}
-		got, err := RunGrant(ctx, cfg)
-		if err != nil || !got.Interrupted || got.Failed() != nil || got.Grants == 0 || got.Grants >= 100 || len(got.Runs) != 0 || len(cluster.seqs) != 0 {
-			t.Errorf("%v: result %+v, %v; %d left", way, got, err, len(cluster.seqs))
-		}
-	}
+	})
 }
 
 func TestGrantConfigIsChecked(t *testing.T) {

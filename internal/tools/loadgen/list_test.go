@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -16,80 +17,93 @@ func listConfig(endpoints ...string) ListConfig {
 }
 
 func TestListsAreComplete(t *testing.T) {
-	registry := newFakeRegistry()
-	seen := make(chan string, 1)
-	registry.refuse = func(r *http.Request) *wire.Problem {
-		if r.URL.Path == wire.PathAlive {
-			select {
-			case seen <- r.URL.RawQuery:
-			default:
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		seen := make(chan string, 1)
+		registry.refuse = func(r *http.Request) *wire.Problem {
+			if r.URL.Path == wire.PathAlive {
+				select {
+				case seen <- r.URL.RawQuery:
+				default:
+				}
 			}
+			return nil
 		}
-		return nil
-	}
-	cfg := listConfig(serve(t, registry), serve(t, registry))
-	cfg.Consistency, cfg.Fields, cfg.Renew = "leader", "id,address", 500
-	got, err := RunList(t.Context(), cfg)
-	if err != nil || got.Failed() != nil {
-		t.Fatal(err, got.Failed())
-	}
-	if got.Lists == 0 || got.ListsPerS <= 0 || got.MBPerS <= 0 || got.BytesPerList < 30*100 || got.LeasesPerList != 30 || got.Latency.P50 <= 0 {
-		t.Errorf("result %+v", got)
-	}
-	if got.Renewals == 0 || got.RenewLatency.P50 <= 0 || got.NotModified != 0 || got.LeasesLost != 0 {
-		t.Errorf("beside: %+v", got)
-	}
-	if query := <-seen; query != "service=bench&limit=1000&consistency=leader&fields=id,address" {
-		t.Errorf("asked %s", query)
-	}
-	if n := registry.countLiving(); n != 0 {
-		t.Errorf("%d leases are left", n)
-	}
+		cfg := listConfig(serve(t, registry), serve(t, registry))
+		cfg.Consistency, cfg.Fields, cfg.Renew = "leader", "id,address", 500
+		got, err := RunList(t.Context(), cfg)
+		if err != nil || got.Failed() != nil {
+			t.Fatal(err, got.Failed())
+		}
+		if got.Lists == 0 || got.ListsPerS <= 0 || got.MBPerS <= 0 || got.BytesPerList < 30*100 || got.LeasesPerList != 30 || got.Latency.P50 <= 0 {
+			t.Errorf("result %+v", got)
+		}
+		if got.Renewals == 0 || got.RenewLatency.P50 <= 0 || got.NotModified != 0 || got.LeasesLost != 0 {
+			t.Errorf("beside: %+v", got)
+		}
+		if query := <-seen; query != "service=bench&limit=1000&consistency=leader&fields=id,address" {
+			t.Errorf("asked %s", query)
+		}
+		if n := registry.countLiving(); n != 0 {
+			t.Errorf("%d leases are left", n)
+		}
+	})
 }
 
 func TestListRunsAreRepeated(t *testing.T) {
-	cfg := listConfig(serve(t, newFakeRegistry()))
-	cfg.Duration, cfg.Runs = 20*time.Millisecond, 3
-	got, err := RunList(t.Context(), cfg)
-	if err != nil || got.Failed() != nil {
-		t.Fatal(err, got.Failed())
-	}
-	if n := len(got.Runs); n != 3 {
-		t.Fatalf("%d runs", n)
-	}
-	between := 0
-	for _, one := range got.Runs {
-		if one.ListsPerS <= 0 {
-			t.Errorf("a run of %v lists a second", one.ListsPerS)
+	synctest.Test(t, func(t *testing.T) {
+		registry, started := newFakeRegistry(), time.Now()
+		slowing := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // so that the runs differ
+			time.Sleep(time.Since(started) / 100)
+			registry.ServeHTTP(w, r)
+		})
+		cfg := listConfig(serve(t, slowing))
+		cfg.Duration, cfg.Runs = 20*time.Millisecond, 3
+		got, err := RunList(t.Context(), cfg)
+		if err != nil || got.Failed() != nil {
+			t.Fatal(err, got.Failed())
 		}
-		if one.ListsPerS <= got.ListsPerS {
-			between++
+		if n := len(got.Runs); n != 3 {
+			t.Fatalf("%d runs", n)
 		}
-	}
-	if between != 2 {
-		t.Errorf("%v is not the median of three runs", got.ListsPerS)
-	}
+		between := 0
+		for _, one := range got.Runs {
+			if one.ListsPerS <= 0 {
+				t.Errorf("a run of %v lists a second", one.ListsPerS)
+			}
+			if one.ListsPerS <= got.ListsPerS {
+				between++
+			}
+		}
+		if between != 2 {
+			t.Errorf("%v is not the median of three runs", got.ListsPerS)
+		}
+	})
 }
 
 func TestUnchangedListsHaveNoBody(t *testing.T) {
-	cfg := listConfig(serve(t, newFakeRegistry()))
-	cfg.ETag = true
-	got, err := RunList(t.Context(), cfg)
-	if err != nil || got.Failed() != nil {
-		t.Fatal(err, got.Failed())
-	}
-	if want := got.Lists - int64(got.Workers); got.NotModified != want || want <= 0 {
-		t.Errorf("%d of %d lists were not modified, want all but the first of each worker", got.NotModified, got.Lists)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		cfg := listConfig(serve(t, newFakeRegistry()))
+		cfg.ETag = true
+		got, err := RunList(t.Context(), cfg)
+		if err != nil || got.Failed() != nil {
+			t.Fatal(err, got.Failed())
+		}
+		if want := got.Lists - int64(got.Workers); got.NotModified != want || want <= 0 {
+			t.Errorf("%d of %d lists were not modified, want all but the first of each worker", got.NotModified, got.Lists)
+		}
+	})
 }
 
 func TestLongListsHaveOnePage(t *testing.T) {
-	cfg := listConfig(serve(t, newFakeRegistry()))
-	cfg.Leases = wire.MaxLimit + 1
-	got, err := RunList(t.Context(), cfg)
-	if err != nil || got.Failed() != nil || got.LeasesPerList != wire.MaxLimit {
-		t.Errorf("result %+v, %v, %v", got, err, got.Failed())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		cfg := listConfig(serve(t, newFakeRegistry()))
+		cfg.Leases, cfg.Duration = wire.MaxLimit+1, latency
+		got, err := RunList(t.Context(), cfg)
+		if err != nil || got.Failed() != nil || got.LeasesPerList != wire.MaxLimit {
+			t.Errorf("result %+v, %v, %v", got, err, got.Failed())
+		}
+	})
 }
 
 func TestIncompleteListsAreReported(t *testing.T) {
@@ -116,47 +130,51 @@ func TestIncompleteListsAreReported(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			registry := newFakeRegistry()
-			registry.page = harm
-			cfg := listConfig(serve(t, registry))
-			cfg.Duration = time.Second
-			got, err := RunList(t.Context(), cfg)
-			if err != nil || got.Wrong != 1 || got.Failed() == nil {
-				t.Errorf("result %+v, %v", got, err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				registry := newFakeRegistry()
+				registry.page = harm
+				got, err := RunList(t.Context(), listConfig(serve(t, registry)))
+				if err != nil || got.Wrong != 1 || got.Failed() == nil {
+					t.Errorf("result %+v, %v", got, err)
+				}
+			})
 		})
 	}
 }
 
 func TestRefusedListsAreReported(t *testing.T) {
-	registry := newFakeRegistry()
-	registry.refuse = func(r *http.Request) *wire.Problem {
-		if r.URL.Path == wire.PathAlive {
-			return wire.NewProblem(wire.CodeOverloaded, "")
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		registry.refuse = func(r *http.Request) *wire.Problem {
+			if r.URL.Path == wire.PathAlive {
+				return wire.NewProblem(wire.CodeOverloaded, "")
+			}
+			return nil
 		}
-		return nil
-	}
-	got, err := RunList(t.Context(), listConfig(serve(t, registry)))
-	if err != nil || got.Failed() == nil || got.ErrorCodes["overloaded"] == 0 || got.ErrorCodes["overloaded"] != got.Errors {
-		t.Errorf("result %+v, %v", got, err)
-	}
+		got, err := RunList(t.Context(), listConfig(serve(t, registry)))
+		if err != nil || got.Failed() == nil || got.ErrorCodes["overloaded"] == 0 || got.ErrorCodes["overloaded"] != got.Errors {
+			t.Errorf("result %+v, %v", got, err)
+		}
+	})
 }
 
 func TestListRunCanBeInterrupted(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	registry := newFakeRegistry()
-	cfg := listConfig(serve(t, registry))
-	cfg.Duration = time.Hour
-	cfg.Watch = func(p Progress) {
-		if p.Phase == PhaseList && p.Done > 0 {
-			cancel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		registry := newFakeRegistry()
+		cfg := listConfig(serve(t, registry))
+		cfg.Duration = time.Hour
+		cfg.Watch = func(p Progress) {
+			if p.Phase == PhaseList && p.Done > 0 {
+				cancel()
+			}
 		}
-	}
-	got, err := RunList(ctx, cfg)
-	if err != nil || !got.Interrupted || got.Lists == 0 || got.Failed() != nil || registry.countLiving() != 0 {
-		t.Errorf("result %+v, %v", got, err)
-	}
+		got, err := RunList(ctx, cfg)
+		if err != nil || !got.Interrupted || got.Lists == 0 || got.Failed() != nil || registry.countLiving() != 0 {
+			t.Errorf("result %+v, %v", got, err)
+		}
+	})
 }
 
 func TestListConfigIsChecked(t *testing.T) {

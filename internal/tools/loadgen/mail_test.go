@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -132,52 +133,56 @@ func mailConfig(endpoints ...string) MailConfig {
 }
 
 func TestMailArrives(t *testing.T) {
-	for _, together := range []bool{false, true} {
-		post := newFakePost()
-		post.refuse = func(n int, _ *http.Request) *wire.Problem {
-			if n%10 == 0 {
-				return wire.NewProblem(wire.CodeNoLeader, "")
+	synctest.Test(t, func(t *testing.T) {
+		for _, together := range []bool{false, true} {
+			post := newFakePost()
+			post.refuse = func(n int, _ *http.Request) *wire.Problem {
+				if n%10 == 0 {
+					return wire.NewProblem(wire.CodeNoLeader, "")
+				}
+				return nil
 			}
-			return nil
+			phases := map[string]bool{}
+			cfg := mailConfig(serve(t, post), serve(t, post))
+			cfg.Together = together
+			cfg.Watch = func(p Progress) { phases[p.Phase] = true }
+			got, err := RunMail(t.Context(), cfg)
+			if err != nil || got.Failed() != nil {
+				t.Fatal(err, got.Failed())
+			}
+			if got.Sent != 100 || got.Delivered != 100 || got.Acked != 100 || got.Unsettled != 0 || got.ErrorCodes["no_leader"] == 0 {
+				t.Errorf("result %+v", got)
+			}
+			if got.SendMS.P50 <= 0 || got.ReadMS.P50 <= 0 || got.AckMS.P50 <= 0 || got.DeliveryMS.Max < got.DeliveryMS.P50 {
+				t.Errorf("latencies %+v", got)
+			}
+			if len(got.Nodes) != 2 || got.Nodes[1].CPUMicros == nil || got.All.Resident == nil {
+				t.Errorf("usage %+v", got.Usage)
+			}
+			if !phases[PhaseSend] || !phases[PhaseRead] || len(post.boxes) != 3 {
+				t.Errorf("phases %v, %d mailboxes", phases, len(post.boxes))
+			}
 		}
-		phases := map[string]bool{}
-		cfg := mailConfig(serve(t, post), serve(t, post))
-		cfg.Together = together
-		cfg.Watch = func(p Progress) { phases[p.Phase] = true }
-		got, err := RunMail(t.Context(), cfg)
-		if err != nil || got.Failed() != nil {
-			t.Fatal(err, got.Failed())
-		}
-		if got.Sent != 100 || got.Delivered != 100 || got.Acked != 100 || got.Unsettled != 0 || got.ErrorCodes["no_leader"] == 0 {
-			t.Errorf("result %+v", got)
-		}
-		if got.SendMS.P50 <= 0 || got.ReadMS.P50 <= 0 || got.AckMS.P50 <= 0 || got.DeliveryMS.Max < got.DeliveryMS.P50 {
-			t.Errorf("latencies %+v", got)
-		}
-		if len(got.Nodes) != 2 || got.Nodes[1].CPUMicros == nil || got.All.Resident == nil {
-			t.Errorf("usage %+v", got.Usage)
-		}
-		if !phases[PhaseSend] || !phases[PhaseRead] || len(post.boxes) != 3 {
-			t.Errorf("phases %v, %d mailboxes", phases, len(post.boxes))
-		}
-	}
+	})
 }
 
 func TestRepeatedMessagesArriveOnce(t *testing.T) {
-	post := newFakePost()
-	kept := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		post.mu.Lock()
-		lose := r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "/messages") && post.asked%5 == 0
-		post.mu.Unlock()
-		post.ServeHTTP(w, r)
-		if lose { // the answer is lost, not the message
-			panic(http.ErrAbortHandler)
+	synctest.Test(t, func(t *testing.T) {
+		post := newFakePost()
+		kept := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			post.mu.Lock()
+			lose := r.Method == http.MethodPost && strings.HasSuffix(r.URL.Path, "/messages") && post.asked%5 == 0
+			post.mu.Unlock()
+			post.ServeHTTP(w, r)
+			if lose { // the answer is lost, not the message
+				panic(http.ErrAbortHandler)
+			}
+		})
+		got, err := RunMail(t.Context(), mailConfig(serve(t, kept)))
+		if err != nil || got.Failed() != nil || got.Sent != 100 || got.ErrorCodes["connection"] == 0 {
+			t.Errorf("result %+v, %v, %v", got, err, got.Failed())
 		}
 	})
-	got, err := RunMail(t.Context(), mailConfig(serve(t, kept)))
-	if err != nil || got.Failed() != nil || got.Sent != 100 || got.ErrorCodes["connection"] == 0 {
-		t.Errorf("result %+v, %v, %v", got, err, got.Failed())
-	}
 }
 
 func TestFaultsOfMailAreReported(t *testing.T) {
@@ -233,60 +238,68 @@ func TestFaultsOfMailAreReported(t *testing.T) {
 		}, Findings{Gaps: 2}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			post := newFakePost()
-			test.harm(post)
-			cfg := mailConfig(serve(t, post))
-			cfg.Mailboxes, cfg.Patience = 1, time.Second // the reader waits for the lost message as long as that
-			got, err := RunMail(t.Context(), cfg)
-			if err != nil || got.Findings != test.want || got.Failed() == nil {
-				t.Errorf("result %+v, %v", got, err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				post := newFakePost()
+				test.harm(post)
+				cfg := mailConfig(serve(t, post))
+				cfg.Mailboxes, cfg.Patience = 1, time.Second // the reader waits for the lost message as long as that
+				got, err := RunMail(t.Context(), cfg)
+				if err != nil || got.Findings != test.want || got.Failed() == nil {
+					t.Errorf("result %+v, %v", got, err)
+				}
+			})
 		})
 	}
 }
 
 func TestFinalRefusalEndsMail(t *testing.T) {
-	post := newFakePost()
-	post.refuse = func(int, *http.Request) *wire.Problem { return wire.NewProblem(wire.CodeForbidden, "no") }
-	got, err := RunMail(t.Context(), mailConfig(serve(t, post)))
-	var p *wire.Problem
-	if !errors.As(err, &p) || p.Code != wire.CodeForbidden || got.Interrupted {
-		t.Errorf("result %+v, %v", got, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		post := newFakePost()
+		post.refuse = func(int, *http.Request) *wire.Problem { return wire.NewProblem(wire.CodeForbidden, "no") }
+		got, err := RunMail(t.Context(), mailConfig(serve(t, post)))
+		var p *wire.Problem
+		if !errors.As(err, &p) || p.Code != wire.CodeForbidden || got.Interrupted {
+			t.Errorf("result %+v, %v", got, err)
+		}
+	})
 }
 
 func TestMessagesAreGivenUpAfterThePatience(t *testing.T) {
-	post := newFakePost()
-	post.refuse = func(_ int, r *http.Request) *wire.Problem {
-		if r.Method == http.MethodPost {
-			return wire.NewProblem(wire.CodeMailboxFull, "")
+	synctest.Test(t, func(t *testing.T) {
+		post := newFakePost()
+		post.refuse = func(_ int, r *http.Request) *wire.Problem {
+			if r.Method == http.MethodPost {
+				return wire.NewProblem(wire.CodeMailboxFull, "")
+			}
+			return nil
 		}
-		return nil
-	}
-	cfg := mailConfig(serve(t, post))
-	cfg.Messages, cfg.Patience = 5, 20*time.Millisecond
-	got, err := RunMail(t.Context(), cfg)
-	if err != nil || got.Unsettled != 5 || got.Sent != 0 || got.ErrorCodes["mailbox_full"] < 5 || got.Failed() == nil {
-		t.Errorf("result %+v, %v", got, err)
-	}
+		cfg := mailConfig(serve(t, post))
+		cfg.Messages, cfg.Patience = 5, 20*time.Millisecond
+		got, err := RunMail(t.Context(), cfg)
+		if err != nil || got.Unsettled != 5 || got.Sent != 0 || got.ErrorCodes["mailbox_full"] < 5 || got.Failed() == nil {
+			t.Errorf("result %+v, %v", got, err)
+		}
+	})
 }
 
 func TestMailRunCanBeInterrupted(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	post := newFakePost()
-	post.refuse = func(n int, _ *http.Request) *wire.Problem {
-		if n == 20 {
-			cancel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		post := newFakePost()
+		post.refuse = func(n int, _ *http.Request) *wire.Problem {
+			if n == 20 {
+				cancel()
+			}
+			return nil
 		}
-		return nil
-	}
-	cfg := mailConfig(serve(t, post))
-	cfg.Messages = 1_000_000
-	got, err := RunMail(ctx, cfg)
-	if err != nil || !got.Interrupted || got.Failed() != nil || got.Sent == 0 {
-		t.Errorf("result %+v, %v", got, err)
-	}
+		cfg := mailConfig(serve(t, post))
+		cfg.Messages = 1_000_000
+		got, err := RunMail(ctx, cfg)
+		if err != nil || !got.Interrupted || got.Failed() != nil || got.Sent == 0 {
+			t.Errorf("result %+v, %v", got, err)
+		}
+	})
 }
 
 func TestMailConfigIsChecked(t *testing.T) {

@@ -7,106 +7,114 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 )
 
 func TestOpenLoopInEveryMode(t *testing.T) {
-	for _, mode := range []string{ModeSingle, ModeBatch, ModeSession} {
-		cluster := &fakeSessions{fakeCluster: newFakeCluster()}
-		got, err := Run(t.Context(), Config{
-			Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: mode, Leases: 40, Workers: 4, Batch: 10, Pipeline: 5,
-			Duration: 300 * time.Millisecond, Rate: 200,
-		})
-		if err != nil || got.OpenLoop == nil {
-			t.Fatalf("%s: %+v, %v", mode, got, err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, mode := range []string{ModeSingle, ModeBatch, ModeSession} {
+			cluster := &fakeSessions{fakeCluster: newFakeCluster()}
+			got, err := Run(t.Context(), Config{
+				Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: mode, Leases: 40, Workers: 4, Batch: 10, Pipeline: 5,
+				Duration: 300 * time.Millisecond, Rate: 200,
+			})
+			if err != nil || got.OpenLoop == nil {
+				t.Fatalf("%s: %+v, %v", mode, got, err)
+			}
+			o := got.OpenLoop
+			if sent := got.Requests + got.ErrorCodes["overloaded"]; sent+o.Unsent != 60 || o.OfferedPerS != 200 || o.AchievedPerS <= 0 || o.AchievedPerS > 210 {
+				t.Errorf("%s: %d requests sent, open loop %+v, errors %v", mode, sent, o, got.ErrorCodes)
+			}
+			if mode == ModeBatch && got.Renewals != 10*got.Requests || got.Renewals != cluster.renewals {
+				t.Errorf("%s: %d renewals in %d requests; the cluster saw %d", mode, got.Renewals, got.Requests, cluster.renewals)
+			}
+			checkLatency(t, got)
 		}
-		o := got.OpenLoop
-		if sent := got.Requests + got.ErrorCodes["overloaded"]; sent+o.Unsent != 60 || o.OfferedPerS != 200 || o.AchievedPerS <= 0 || o.AchievedPerS > 210 {
-			t.Errorf("%s: %d requests sent, open loop %+v, errors %v", mode, sent, o, got.ErrorCodes)
-		}
-		if mode == ModeBatch && got.Renewals != 10*got.Requests || got.Renewals != cluster.renewals {
-			t.Errorf("%s: %d renewals in %d requests; the cluster saw %d", mode, got.Renewals, got.Requests, cluster.renewals)
-		}
-		checkLatency(t, got)
-	}
+	})
 }
 
 // All requests that were due during the stall wait. There is time to send them before
 // the end of the run, so that none is left out.
 func TestStallShowsInOpenLoopLatency(t *testing.T) {
-	t.Parallel()
-	for _, mode := range []string{ModeSingle, ModeSession} {
-		cluster := &fakeSessions{fakeCluster: newFakeCluster()}
-		stalled := false
-		stall := func() {
-			if !stalled && cluster.renewals == 10 {
-				stalled = true
-				time.Sleep(500 * time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		for _, mode := range []string{ModeSingle, ModeSession} {
+			cluster := &fakeSessions{fakeCluster: newFakeCluster()}
+			stalled := false
+			stall := func() {
+				if !stalled && cluster.renewals == 10 {
+					stalled = true
+					time.Sleep(500 * time.Millisecond)
+				}
+			}
+			cluster.refuse = func(*http.Request) *wire.Problem { stall(); return nil }
+			cluster.before = stall
+			got, err := Run(t.Context(), Config{
+				Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: mode, Leases: 20, Workers: 1, Duration: 2 * time.Second, Rate: 200,
+			})
+			if err != nil || !stalled {
+				t.Fatal(err, stalled)
+			}
+			if got.Latency.P90 < 50 || got.OpenLoop.Waited < 30 {
+				t.Errorf("%s: latency %+v, open loop %+v", mode, got.Latency, got.OpenLoop)
 			}
 		}
-		cluster.refuse = func(*http.Request) *wire.Problem { stall(); return nil }
-		cluster.before = stall
-		got, err := Run(t.Context(), Config{
-			Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: mode, Leases: 20, Workers: 1, Duration: 2 * time.Second, Rate: 200,
-		})
-		if err != nil || !stalled {
-			t.Fatal(err, stalled)
-		}
-		if got.Latency.P90 < 50 || got.OpenLoop.Waited < 30 {
-			t.Errorf("%s: latency %+v, open loop %+v", mode, got.Latency, got.OpenLoop)
-		}
-	}
+	})
 }
 
 func TestResultHoldsMediansOfRuns(t *testing.T) {
-	cluster := newFakeCluster()
-	got, err := Run(t.Context(), Config{
-		Target: Target{Endpoints: []string{serve(t, cluster)}}, Leases: 20, Workers: 2, Duration: 300 * time.Millisecond, Runs: 3,
-	})
-	if err != nil || len(got.Runs) != 3 || len(cluster.seqs) != 0 {
-		t.Fatalf("result %+v, %v, %d leases left", got, err, len(cluster.seqs))
-	}
-	sum, requests := int64(0), int64(0)
-	for _, one := range got.Runs {
-		sum += one.Renewals
-		if one.Usage.Nodes[0].Error != "" || one.Seconds < 0.05 {
-			t.Errorf("run %+v", one)
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster()
+		got, err := Run(t.Context(), Config{
+			Target: Target{Endpoints: []string{serve(t, cluster)}}, Leases: 20, Workers: 2, Duration: 300 * time.Millisecond, Runs: 3,
+		})
+		if err != nil || len(got.Runs) != 3 || len(cluster.seqs) != 0 {
+			t.Fatalf("result %+v, %v, %d leases left", got, err, len(cluster.seqs))
 		}
-	}
-	for _, b := range got.Distribution {
-		requests += b.Count
-	}
-	if sum != cluster.renewals || requests != sum || got.Renewals != medians(got.Runs).Renewals {
-		t.Errorf("%d renewals in all runs, %d in the distribution, median %d; the cluster saw %d", sum, requests, got.Renewals, cluster.renewals)
-	}
+		sum, requests := int64(0), int64(0)
+		for _, one := range got.Runs {
+			sum += one.Renewals
+			if one.Usage.Nodes[0].Error != "" || one.Seconds < 0.05 {
+				t.Errorf("run %+v", one)
+			}
+		}
+		for _, b := range got.Distribution {
+			requests += b.Count
+		}
+		if sum != cluster.renewals || requests != sum || got.Renewals != medians(got.Runs).Renewals {
+			t.Errorf("%d renewals in all runs, %d in the distribution, median %d; the cluster saw %d", sum, requests, got.Renewals, cluster.renewals)
+		}
+	})
 }
 
 func TestEndedLeasesAreLeftOutOfTheNextRun(t *testing.T) {
-	for _, mode := range []string{ModeSingle, ModeSession} {
-		cluster := &fakeSessions{fakeCluster: newFakeCluster()}
-		cut := false
-		drop := func() { // when the renewals begin, all leases but ten have ended
-			for epoch := range cluster.seqs {
-				if cluster.renewals > 0 && !cut && epoch > 10 {
-					delete(cluster.seqs, epoch)
+	synctest.Test(t, func(t *testing.T) {
+		for _, mode := range []string{ModeSingle, ModeSession} {
+			cluster := &fakeSessions{fakeCluster: newFakeCluster()}
+			cut := false
+			drop := func() { // when the renewals begin, all leases but ten have ended
+				for epoch := range cluster.seqs {
+					if cluster.renewals > 0 && !cut && epoch > 10 {
+						delete(cluster.seqs, epoch)
+					}
 				}
+				cut = cut || cluster.renewals > 0
 			}
-			cut = cut || cluster.renewals > 0
+			cluster.before = drop
+			cluster.refuse = func(*http.Request) *wire.Problem { drop(); return nil }
+			got, err := Run(t.Context(), Config{
+				Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: mode, Leases: 40, Workers: 2, Pipeline: 2, Duration: 300 * time.Millisecond, Runs: 2,
+			})
+			if err != nil || len(got.Runs) != 2 {
+				t.Fatalf("result %+v, %v", got, err)
+			}
+			if first, second := got.Runs[0], got.Runs[1]; first.LeasesLost != 30 || second.LeasesLost != 0 || second.Renewals == 0 {
+				t.Errorf("%s: lost %d and %d, renewed %d", mode, first.LeasesLost, second.LeasesLost, second.Renewals)
+			}
 		}
-		cluster.before = drop
-		cluster.refuse = func(*http.Request) *wire.Problem { drop(); return nil }
-		got, err := Run(t.Context(), Config{
-			Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: mode, Leases: 40, Workers: 2, Pipeline: 2, Duration: 300 * time.Millisecond, Runs: 2,
-		})
-		if err != nil || len(got.Runs) != 2 {
-			t.Fatalf("result %+v, %v", got, err)
-		}
-		if first, second := got.Runs[0], got.Runs[1]; first.LeasesLost != 30 || second.LeasesLost != 0 || second.Renewals == 0 {
-			t.Errorf("%s: lost %d and %d, renewed %d", mode, first.LeasesLost, second.LeasesLost, second.Renewals)
-		}
-	}
+	})
 }
 
 const someResults = `{"mode":"single","seconds":9.5,"latency_ms":{"p50":1,"deep":{"er":2}},"nodes":[{"cpu":1,"list":[1]},[]],"interrupted":false}`

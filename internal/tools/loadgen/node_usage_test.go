@@ -6,6 +6,8 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // fakeMetrics serves metrics that grow with each request.
@@ -32,41 +34,47 @@ func someMetrics() map[string][2]float64 {
 }
 
 func TestUsageOfEachNodeIsReported(t *testing.T) {
-	nodes := []string{serve(t, &fakeMetrics{values: someMetrics()}), serve(t, &fakeMetrics{values: someMetrics()})}
-	target := *newTarget(nodes...)
-	got := startMeter(t.Context(), &target).stop(1_000)
-	for _, n := range got.Nodes {
-		if n.Error != "" || *n.CPUMicros != 500 || *n.Resident != 60e6 || *n.ResidentGrew != 10e6 || *n.Heap != 20e6 || *n.Goroutines != 40 || *n.RaftEntries != 500 {
-			t.Errorf("node %+v", n)
+	synctest.Test(t, func(t *testing.T) {
+		nodes := []string{serve(t, &fakeMetrics{values: someMetrics()}), serve(t, &fakeMetrics{values: someMetrics()})}
+		target := *newTarget(nodes...)
+		meter := startMeter(t.Context(), &target)
+		time.Sleep(time.Second)
+		got := meter.stop(1_000)
+		for _, n := range got.Nodes {
+			if n.Error != "" || *n.CPUMicros != 500 || *n.Resident != 60e6 || *n.ResidentGrew != 10e6 || *n.Heap != 20e6 || *n.Goroutines != 40 || *n.RaftEntries != 500 {
+				t.Errorf("node %+v", n)
+			}
+			if *n.CPUPercent <= 0 || *n.RaftEntriesPerS <= 0 {
+				t.Errorf("rates of %+v", n)
+			}
 		}
-		if *n.CPUPercent <= 0 || *n.RaftEntriesPerS <= 0 {
-			t.Errorf("rates of %+v", n)
+		if *got.All.CPUMicros != 1_000 || *got.All.Resident != 120e6 || *got.All.ResidentGrew != 20e6 {
+			t.Errorf("all %+v", got.All)
 		}
-	}
-	if *got.All.CPUMicros != 1_000 || *got.All.Resident != 120e6 || *got.All.ResidentGrew != 20e6 {
-		t.Errorf("all %+v", got.All)
-	}
-	if driver := got.Driver.CPUPercent; driver == nil || *driver < 0 {
-		t.Errorf("driver %+v", got.Driver)
-	}
+		if driver := got.Driver.CPUPercent; driver == nil || *driver < 0 {
+			t.Errorf("driver %+v", got.Driver)
+		}
+	})
 }
 
 func TestMissingMetricsAreErrors(t *testing.T) {
-	restarted, only := someMetrics(), map[string][2]float64{metricCPU: {1, 2}}
-	restarted[metricStart] = [2]float64{100, 200}
-	target := *newTarget(
-		serve(t, http.NotFoundHandler()), serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { answer(w, 200, 1) })),
-		serve(t, &fakeMetrics{values: restarted}), serve(t, &fakeMetrics{values: only}), "http://127.0.0.1:1",
-	)
-	got := startMeter(t.Context(), &target).stop(0)
-	for i, want := range []string{"http_404", "text format of Prometheus", "restarted meanwhile", "", "connect"} {
-		if n := got.Nodes[i]; !strings.Contains(n.Error, want) || (n.CPUPercent != nil) != (want == "") || n.CPUMicros != nil || n.Resident != nil {
-			t.Errorf("node %d: %+v", i, n)
+	synctest.Test(t, func(t *testing.T) {
+		restarted, only := someMetrics(), map[string][2]float64{metricCPU: {1, 2}}
+		restarted[metricStart] = [2]float64{100, 200}
+		target := *newTarget(
+			serve(t, http.NotFoundHandler()), serve(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { answer(w, 200, 1) })),
+			serve(t, &fakeMetrics{values: restarted}), serve(t, &fakeMetrics{values: only}), newFakeHost(t).url(),
+		)
+		got := startMeter(t.Context(), &target).stop(0)
+		for i, want := range []string{"http_404", "text format of Prometheus", "restarted meanwhile", "", "connect"} {
+			if n := got.Nodes[i]; !strings.Contains(n.Error, want) || (n.CPUPercent != nil) != (want == "") || n.CPUMicros != nil || n.Resident != nil {
+				t.Errorf("node %d: %+v", i, n)
+			}
 		}
-	}
-	if got.All != (Used{}) {
-		t.Errorf("all %+v", got.All)
-	}
+		if got.All != (Used{}) {
+			t.Errorf("all %+v", got.All)
+		}
+	})
 }
 
 func TestSumsNeedFiguresOfEveryNode(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"reflect"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -98,110 +99,122 @@ func newGrantedCohort(t *testing.T, registry http.Handler, n int) *cohort {
 }
 
 func TestKeepersRenewAllInBatches(t *testing.T) {
-	registry := newFakeRegistry()
-	cohort := newGrantedCohort(t, registry, 10)
-	keepers := cohort.newPool(t.Context(), cohort.leases, 2).workers
-	if len(keepers) != 2 || len(cohort.newKeepers(t.Context(), cohort.leases).workers) != 3 || len(cohort.newKeepers(t.Context(), nil).workers) != 0 {
-		t.Fatalf("%d keepers", len(keepers))
-	}
-	batches, beats := 0, 0
-	for _, k := range keepers {
-		k.renewInBatches(k.leases, func(batch []lease, _ map[uint64]wire.Code, sent, answered time.Time) {
-			batches++
-			beats += len(batch)
-			if answered.Before(sent) {
-				t.Error("answered before it was sent")
-			}
-		})
-		k.conn.close()
-	}
-	if batches != 4 || beats != 10 {
-		t.Errorf("%d batches of %d beats", batches, beats)
-	}
-	for _, l := range cohort.leases {
-		if l.seq != 1 || registry.byID[l.id].Seq != 1 || registry.byID[l.id].Address == "" || len(l.id) != fullID {
-			t.Errorf("lease %+v", l)
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		cohort := newGrantedCohort(t, registry, 10)
+		keepers := cohort.newPool(t.Context(), cohort.leases, 2).workers
+		if len(keepers) != 2 || len(cohort.newKeepers(t.Context(), cohort.leases).workers) != 3 || len(cohort.newKeepers(t.Context(), nil).workers) != 0 {
+			t.Fatalf("%d keepers", len(keepers))
 		}
-	}
+		batches, beats := 0, 0
+		for _, k := range keepers {
+			k.renewInBatches(k.leases, func(batch []lease, _ map[uint64]wire.Code, sent, answered time.Time) {
+				batches++
+				beats += len(batch)
+				if answered.Before(sent) {
+					t.Error("answered before it was sent")
+				}
+			})
+			k.conn.close()
+		}
+		if batches != 4 || beats != 10 {
+			t.Errorf("%d batches of %d beats", batches, beats)
+		}
+		for _, l := range cohort.leases {
+			if l.seq != 1 || registry.byID[l.id].Seq != 1 || registry.byID[l.id].Address == "" || len(l.id) != fullID {
+				t.Errorf("lease %+v", l)
+			}
+		}
+	})
 }
 
 func TestKeepersRetryABatchUntilItIsAnswered(t *testing.T) {
-	registry := newFakeRegistry()
-	cohort := newGrantedCohort(t, registry, 4)
-	tries := 0
-	registry.refuse = func(*http.Request) *wire.Problem {
-		switch tries++; tries {
-		case 1:
-			return wire.NewProblem(wire.CodeNoLeader, "")
-		case 2:
-			panic(http.ErrAbortHandler)
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		cohort := newGrantedCohort(t, registry, 4)
+		tries := 0
+		registry.refuse = func(*http.Request) *wire.Problem {
+			switch tries++; tries {
+			case 1:
+				return wire.NewProblem(wire.CodeNoLeader, "")
+			case 2:
+				panic(http.ErrAbortHandler)
+			}
+			return nil
 		}
-		return nil
-	}
-	k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
-	defer k.conn.close()
-	told := 0
-	k.renewInBatches(k.leases, func([]lease, map[uint64]wire.Code, time.Time, time.Time) { told++ })
-	if tries != 3 || told != 1 || cohort.leases[3].seq != 1 || k.tally.Failed.Load() != 8 || k.tally.FailedRequests != 2 || k.tally.Done.Load() != 4 {
-		t.Errorf("%d tries, told of %d, lease %+v, errors %v", tries, told, cohort.leases[3], k.tally.Errors)
-	}
+		k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
+		defer k.conn.close()
+		told := 0
+		k.renewInBatches(k.leases, func([]lease, map[uint64]wire.Code, time.Time, time.Time) { told++ })
+		if tries != 3 || told != 1 || cohort.leases[3].seq != 1 || k.tally.Failed.Load() != 8 || k.tally.FailedRequests != 2 || k.tally.Done.Load() != 4 {
+			t.Errorf("%d tries, told of %d, lease %+v, errors %v", tries, told, cohort.leases[3], k.tally.Errors)
+		}
+	})
 }
 
 func TestKeepersCountEndedLeases(t *testing.T) {
-	registry := newFakeRegistry()
-	cohort := newGrantedCohort(t, registry, 4)
-	registry.endLease(registry.byID[cohort.leases[2].id], "evicted")
-	k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
-	defer k.conn.close()
-	refused := map[uint64]wire.Code{}
-	k.renewInBatches(k.leases, func(_ []lease, epochs map[uint64]wire.Code, _, _ time.Time) { refused = epochs })
-	if len(refused) != 1 || refused[cohort.leases[2].epoch] != wire.CodeLeaseEnded {
-		t.Errorf("refused %v", refused)
-	}
-	if k.tally.lost != 1 || k.tally.Done.Load() != 3 || cohort.leases[2].seq != 0 || cohort.leases[3].seq != 1 {
-		t.Errorf("lost %d, leases %+v", k.tally.lost, cohort.leases)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		cohort := newGrantedCohort(t, registry, 4)
+		registry.endLease(registry.byID[cohort.leases[2].id], "evicted")
+		k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
+		defer k.conn.close()
+		refused := map[uint64]wire.Code{}
+		k.renewInBatches(k.leases, func(_ []lease, epochs map[uint64]wire.Code, _, _ time.Time) { refused = epochs })
+		if len(refused) != 1 || refused[cohort.leases[2].epoch] != wire.CodeLeaseEnded {
+			t.Errorf("refused %v", refused)
+		}
+		if k.tally.lost != 1 || k.tally.Done.Load() != 3 || cohort.leases[2].seq != 0 || cohort.leases[3].seq != 1 {
+			t.Errorf("lost %d, leases %+v", k.tally.lost, cohort.leases)
+		}
+	})
 }
 
 func TestKeepersCountALateLeaseOnce(t *testing.T) {
-	registry := newFakeRegistry()
-	cohort := newGrantedCohort(t, registry, 4)
-	for _, i := range []int{1, 2} {
-		registry.endLease(registry.byID[cohort.leases[i].id], "expired")
-	}
-	cohort.leases[1].renewed -= 2 * time.Minute.Milliseconds()
-	k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
-	defer k.conn.close()
-	k.renewInBatches(k.leases, nil)
-	k.renewInBatches(k.leases, nil)
-	if k.tally.late != 1 || k.tally.FailedRequests != 0 || k.tally.Failed.Load() != 4 {
-		t.Errorf("late %d, missed %d, errors %v", k.tally.late, k.tally.FailedRequests, k.tally.Errors)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		cohort := newGrantedCohort(t, registry, 4)
+		for _, i := range []int{1, 2} {
+			registry.endLease(registry.byID[cohort.leases[i].id], "expired")
+		}
+		cohort.leases[1].renewed -= 2 * time.Minute.Milliseconds()
+		k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
+		defer k.conn.close()
+		k.renewInBatches(k.leases, nil)
+		k.renewInBatches(k.leases, nil)
+		if k.tally.late != 1 || k.tally.FailedRequests != 0 || k.tally.Failed.Load() != 4 {
+			t.Errorf("late %d, missed %d, errors %v", k.tally.late, k.tally.FailedRequests, k.tally.Errors)
+		}
+	})
 }
 
 func TestFinalRefusalEndsABatch(t *testing.T) {
-	registry := newFakeRegistry()
-	cohort := newGrantedCohort(t, registry, 4)
-	registry.refuse = func(*http.Request) *wire.Problem { return wire.NewProblem(wire.CodeInvalidRequest, "") }
-	k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
-	defer k.conn.close()
-	k.renewInBatches(k.leases, func([]lease, map[uint64]wire.Code, time.Time, time.Time) { t.Error("told of a refusal") })
-	if cohort.leases[0].seq != 0 || k.tally.Errors["invalid_request"] != 4 {
-		t.Errorf("lease %+v, errors %v", cohort.leases[0], k.tally.Errors)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		cohort := newGrantedCohort(t, registry, 4)
+		registry.refuse = func(*http.Request) *wire.Problem { return wire.NewProblem(wire.CodeInvalidRequest, "") }
+		k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
+		defer k.conn.close()
+		k.renewInBatches(k.leases, func([]lease, map[uint64]wire.Code, time.Time, time.Time) { t.Error("told of a refusal") })
+		if cohort.leases[0].seq != 0 || k.tally.Errors["invalid_request"] != 4 {
+			t.Errorf("lease %+v, errors %v", cohort.leases[0], k.tally.Errors)
+		}
+	})
 }
 
 func TestHeartbeatersAreFewAtALowRate(t *testing.T) {
-	registry := newFakeRegistry()
-	cohort := newGrantedCohort(t, registry, 8)
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	for rate, want := range map[float64]int{5: 1, 40: 5, 8_000: 8} {
-		g := newGroup(ctx)
-		beats := cohort.startHeartbeats(g, cohort.leases, rate, nil)
-		g.stop()
-		if cohort.dropEnded(); len(beats) != want || len(cohort.leases) != 8 {
-			t.Errorf("%v a second: %d heartbeaters, want %d", rate, len(beats), want)
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		cohort := newGrantedCohort(t, registry, 8)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		for rate, want := range map[float64]int{5: 1, 40: 5, 8_000: 8} {
+			g := newGroup(ctx)
+			beats := cohort.startHeartbeats(g, cohort.leases, rate, nil)
+			g.stop()
+			if cohort.dropEnded(); len(beats) != want || len(cohort.leases) != 8 {
+				t.Errorf("%v a second: %d heartbeaters, want %d", rate, len(beats), want)
+			}
 		}
-	}
+	})
 }

@@ -11,16 +11,19 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
 	"go.uber.org/goleak"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	dialTCP = dialFakeHost
+	goleak.VerifyTestMain(m)
+}
 
 // fakeCluster keeps leases by epoch, as far as the driver needs it.
 type fakeCluster struct {
@@ -127,36 +130,32 @@ func answer(w http.ResponseWriter, status int, v any) {
 	_ = json.NewEncoder(w).Encode(v)
 }
 
-func serve(t *testing.T, h http.Handler) string {
-	server := httptest.NewServer(h)
-	t.Cleanup(server.Close)
-	return server.URL
-}
-
 func newTarget(endpoints ...string) *Target {
 	return new(withDefaults(Target{Endpoints: endpoints}, targetDefaults))
 }
 
 func TestSingleRunRenewsAndEndsItsLeases(t *testing.T) {
-	cluster := newFakeCluster()
-	endpoints := []string{serve(t, cluster), serve(t, cluster)}
-	got, err := Run(t.Context(), Config{Target: Target{Endpoints: endpoints}, Leases: 50, Workers: 4, Duration: 100 * time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got.Grants != 50 || got.Errors != 0 || got.GrantErrors != 0 || got.LeasesLost != 0 {
-		t.Fatalf("result %+v", got)
-	}
-	if got.Renewals == 0 || got.Renewals != cluster.renewals || got.Requests != got.Renewals {
-		t.Fatalf("told of %d renewals in %d requests, the cluster saw %d", got.Renewals, got.Requests, cluster.renewals)
-	}
-	if len(cluster.seqs) != 0 {
-		t.Fatalf("%d leases were left behind", len(cluster.seqs))
-	}
-	if len(cluster.hosts) != 2 {
-		t.Fatalf("requests by host: %v", cluster.hosts)
-	}
-	checkLatency(t, got)
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster()
+		endpoints := []string{serve(t, cluster), serve(t, cluster)}
+		got, err := Run(t.Context(), Config{Target: Target{Endpoints: endpoints}, Leases: 50, Workers: 4, Duration: 100 * time.Millisecond})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got.Grants != 50 || got.Errors != 0 || got.GrantErrors != 0 || got.LeasesLost != 0 {
+			t.Fatalf("result %+v", got)
+		}
+		if got.Renewals == 0 || got.Renewals != cluster.renewals || got.Requests != got.Renewals {
+			t.Fatalf("told of %d renewals in %d requests, the cluster saw %d", got.Renewals, got.Requests, cluster.renewals)
+		}
+		if len(cluster.seqs) != 0 {
+			t.Fatalf("%d leases were left behind", len(cluster.seqs))
+		}
+		if len(cluster.hosts) != 2 {
+			t.Fatalf("requests by host: %v", cluster.hosts)
+		}
+		checkLatency(t, got)
+	})
 }
 
 func checkLatency(t *testing.T, r *Result) {
@@ -177,23 +176,25 @@ func checkLatency(t *testing.T, r *Result) {
 func TestBatchRunFillsItsBatches(t *testing.T) {
 	for codec, media := range map[string]string{CodecJSON: wire.TypeJSON, CodecBinary: wire.TypeBeats, CodecCBOR: wire.TypeCBOR} {
 		t.Run(codec, func(t *testing.T) {
-			cluster := newFakeCluster()
-			got, err := Run(t.Context(), Config{
-				Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeBatch, Codec: codec,
-				Leases: 250, Workers: 64, Batch: 100, Duration: 300 * time.Millisecond, Keep: true,
+			synctest.Test(t, func(t *testing.T) {
+				cluster := newFakeCluster()
+				got, err := Run(t.Context(), Config{
+					Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeBatch, Codec: codec,
+					Leases: 250, Workers: 64, Batch: 100, Duration: 300 * time.Millisecond, Keep: true,
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if got.Workers != 2 || got.BeatsPerRequest != 100 || got.Renewals != 100*got.Requests || got.Renewals != cluster.renewals {
+					t.Fatalf("result %+v; the cluster saw %d", got, cluster.renewals)
+				}
+				if cluster.media[media] == 0 || len(cluster.media) != 1 || len(cluster.sizes) != 1 {
+					t.Fatalf("media types %v, sizes %v", cluster.media, cluster.sizes)
+				}
+				if len(cluster.seqs) != 250 {
+					t.Fatalf("%d leases were kept, want 250", len(cluster.seqs))
+				}
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got.Workers != 2 || got.BeatsPerRequest != 100 || got.Renewals != 100*got.Requests || got.Renewals != cluster.renewals {
-				t.Fatalf("result %+v; the cluster saw %d", got, cluster.renewals)
-			}
-			if cluster.media[media] == 0 || len(cluster.media) != 1 || len(cluster.sizes) != 1 {
-				t.Fatalf("media types %v, sizes %v", cluster.media, cluster.sizes)
-			}
-			if len(cluster.seqs) != 250 {
-				t.Fatalf("%d leases were kept, want 250", len(cluster.seqs))
-			}
 		})
 	}
 }
@@ -201,130 +202,144 @@ func TestBatchRunFillsItsBatches(t *testing.T) {
 func TestEndedLeasesAreCountedAndForgotten(t *testing.T) {
 	for _, mode := range []string{ModeSingle, ModeBatch} {
 		t.Run(mode, func(t *testing.T) {
-			cluster := newFakeCluster()
-			cluster.refuse = func(r *http.Request) *wire.Problem {
-				if r.Method == "POST" { // at the first heartbeat, all leases but ten have ended
-					for epoch := range cluster.seqs {
-						if epoch > 10 {
-							delete(cluster.seqs, epoch)
+			synctest.Test(t, func(t *testing.T) {
+				cluster := newFakeCluster()
+				cluster.refuse = func(r *http.Request) *wire.Problem {
+					if r.Method == "POST" { // at the first heartbeat, all leases but ten have ended
+						for epoch := range cluster.seqs {
+							if epoch > 10 {
+								delete(cluster.seqs, epoch)
+							}
 						}
 					}
+					return nil
 				}
-				return nil
-			}
-			got, err := Run(t.Context(), Config{
-				Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: mode, Leases: 40, Workers: 2, Batch: 20, Duration: 400 * time.Millisecond,
+				got, err := Run(t.Context(), Config{
+					Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: mode, Leases: 40, Workers: 2, Batch: 20, Duration: 400 * time.Millisecond,
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if got.LeasesLost != 30 || got.ErrorCodes["lease_ended"] != 30 || got.Errors != 30 || got.Renewals == 0 {
+					t.Fatalf("result %+v", got)
+				}
 			})
-			if err != nil {
-				t.Fatal(err)
-			}
-			if got.LeasesLost != 30 || got.ErrorCodes["lease_ended"] != 30 || got.Errors != 30 || got.Renewals == 0 {
-				t.Fatalf("result %+v", got)
-			}
 		})
 	}
 }
 
 func TestRetryableRefusalsAreRepeated(t *testing.T) {
-	cluster := newFakeCluster()
-	seen := 0
-	cluster.refuse = func(*http.Request) *wire.Problem {
-		if seen++; seen%3 == 1 {
-			return &wire.Problem{Status: 503, Code: wire.CodeNoLeader, Retryable: true}
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster()
+		seen := 0
+		cluster.refuse = func(*http.Request) *wire.Problem {
+			if seen++; seen%3 == 1 {
+				return &wire.Problem{Status: 503, Code: wire.CodeNoLeader, Retryable: true}
+			}
+			return nil
 		}
-		return nil
-	}
-	got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{serve(t, cluster)}}, Leases: 3, Workers: 1, Duration: 100 * time.Millisecond, Keep: true})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got.Grants != 3 || got.GrantErrors == 0 || got.ErrorCodes["no_leader"] == 0 || got.Renewals == 0 {
-		t.Fatalf("result %+v", got)
-	}
+		got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{serve(t, cluster)}}, Leases: 3, Workers: 1, Duration: 100 * time.Millisecond, Keep: true})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got.Grants != 3 || got.GrantErrors == 0 || got.ErrorCodes["no_leader"] == 0 || got.Renewals == 0 {
+			t.Fatalf("result %+v", got)
+		}
+	})
 }
 
 func TestFinalRefusalEndsTheRun(t *testing.T) {
-	cluster := newFakeCluster()
-	cluster.refuse = func(*http.Request) *wire.Problem {
-		return &wire.Problem{Status: 400, Code: wire.CodeInvalidRequest, Detail: "ttl_ms"}
-	}
-	_, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{serve(t, cluster)}}, Leases: 30, Workers: 3, Duration: time.Hour})
-	var p *wire.Problem
-	if !errors.As(err, &p) || p.Code != wire.CodeInvalidRequest {
-		t.Fatalf("got %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster()
+		cluster.refuse = func(*http.Request) *wire.Problem {
+			return &wire.Problem{Status: 400, Code: wire.CodeInvalidRequest, Detail: "ttl_ms"}
+		}
+		_, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{serve(t, cluster)}}, Leases: 30, Workers: 3, Duration: time.Hour})
+		var p *wire.Problem
+		if !errors.As(err, &p) || p.Code != wire.CodeInvalidRequest {
+			t.Fatalf("got %v", err)
+		}
+	})
 }
 
 func TestDeadEndpointIsLeftForALivingOne(t *testing.T) {
-	cluster := newFakeCluster()
-	dead := "http://" + clustertest.Addr(t)
-	got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{dead, serve(t, cluster)}}, Leases: 8, Workers: 4, Duration: 300 * time.Millisecond})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got.Grants != 8 || got.GrantErrors == 0 || got.Renewals == 0 {
-		t.Fatalf("result %+v", got)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster()
+		dead := newFakeHost(t).url()
+		got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{dead, serve(t, cluster)}}, Leases: 8, Workers: 4, Duration: 300 * time.Millisecond})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got.Grants != 8 || got.GrantErrors == 0 || got.Renewals == 0 {
+			t.Fatalf("result %+v", got)
+		}
+	})
 }
 
 func TestRunGivesUpWithoutAnyAnswer(t *testing.T) {
-	dead := "http://" + clustertest.Addr(t)
-	leaderless := newFakeCluster()
-	leaderless.refuse = func(*http.Request) *wire.Problem {
-		return &wire.Problem{Status: 503, Code: wire.CodeNoLeader, Retryable: true}
-	}
-	for url, code := range map[string]wire.Code{dead: "", serve(t, leaderless): wire.CodeNoLeader} {
-		got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{url}, Timeout: 100 * time.Millisecond}, Leases: 4, Duration: time.Hour})
-		var p *wire.Problem
-		if err == nil || errors.As(err, &p) != (code != "") || p != nil && p.Code != code {
-			t.Errorf("%s: %v", url, err)
+	synctest.Test(t, func(t *testing.T) {
+		dead := newFakeHost(t).url()
+		leaderless := newFakeCluster()
+		leaderless.refuse = func(*http.Request) *wire.Problem {
+			return &wire.Problem{Status: 503, Code: wire.CodeNoLeader, Retryable: true}
 		}
-		if got.GrantErrors == 0 || got.Interrupted {
-			t.Errorf("%s: result %+v", url, got)
+		for url, code := range map[string]wire.Code{dead: "", serve(t, leaderless): wire.CodeNoLeader} {
+			got, err := Run(t.Context(), Config{Target: Target{Endpoints: []string{url}, Timeout: 100 * time.Millisecond}, Leases: 4, Duration: time.Hour})
+			var p *wire.Problem
+			if err == nil || errors.As(err, &p) != (code != "") || p != nil && p.Code != code {
+				t.Errorf("%s: %v", url, err)
+			}
+			if got.GrantErrors == 0 || got.Interrupted {
+				t.Errorf("%s: result %+v", url, got)
+			}
 		}
-	}
+	})
 }
 
 func TestInterruptedRunReportsItsMeasurements(t *testing.T) {
-	cluster := newFakeCluster()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	phases := map[string]bool{}
-	cfg := Config{Target: *newTarget(serve(t, cluster)), Leases: 10, Workers: 2, Duration: time.Hour}
-	cfg.Watch = func(p Progress) {
-		phases[p.Phase] = true
-		if p.Phase == PhaseRenew && p.Done > 0 {
-			cancel()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		phases := map[string]bool{}
+		cfg := Config{Target: *newTarget(serve(t, cluster)), Leases: 10, Workers: 2, Duration: time.Hour}
+		cfg.Watch = func(p Progress) {
+			phases[p.Phase] = true
+			if p.Phase == PhaseRenew && p.Done > 0 {
+				cancel()
+			}
 		}
-	}
-	got, err := Run(ctx, cfg)
-	if err != nil || !got.Interrupted || got.Renewals == 0 || got.Seconds > 600 {
-		t.Fatalf("result %+v, %v", got, err)
-	}
-	if len(cluster.seqs) != 0 {
-		t.Fatalf("%d leases were left behind", len(cluster.seqs))
-	}
-	if !phases[PhaseGrant] || !phases[PhaseRenew] || !phases[PhaseEnd] {
-		t.Fatalf("phases told of: %v", phases)
-	}
+		got, err := Run(ctx, cfg)
+		if err != nil || !got.Interrupted || got.Renewals == 0 || got.Seconds > 600 {
+			t.Fatalf("result %+v, %v", got, err)
+		}
+		if len(cluster.seqs) != 0 {
+			t.Fatalf("%d leases were left behind", len(cluster.seqs))
+		}
+		if !phases[PhaseGrant] || !phases[PhaseRenew] || !phases[PhaseEnd] {
+			t.Fatalf("phases told of: %v", phases)
+		}
+	})
 }
 
 func TestSilentServerTimesOut(t *testing.T) {
-	hang := make(chan struct{})
-	url := serve(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body)
-		select {
-		case <-hang:
-		case <-r.Context().Done():
+	synctest.Test(t, func(t *testing.T) {
+		hang := make(chan struct{})
+		url := serve(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+			_, _ = io.Copy(io.Discard, r.Body)
+			select {
+			case <-hang:
+			case <-r.Context().Done():
+			}
+		}))
+		defer close(hang)
+		ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
+		defer cancel()
+		got, err := Run(ctx, Config{Target: Target{Endpoints: []string{url}}, Leases: 1, Workers: 1, Keep: true})
+		if err != nil || got.Grants != 0 || got.GrantErrors != 1 {
+			t.Fatalf("result %+v, %v", got, err)
 		}
-	}))
-	defer close(hang)
-	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-	defer cancel()
-	got, err := Run(ctx, Config{Target: Target{Endpoints: []string{url}}, Leases: 1, Workers: 1, Keep: true})
-	if err != nil || got.Grants != 0 || got.GrantErrors != 1 {
-		t.Fatalf("result %+v, %v", got, err)
-	}
+	})
 }
 
 func TestConfigIsChecked(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -179,109 +180,118 @@ type sentRegistration struct {
 }
 
 func TestSessionRunRenewsOverWebSockets(t *testing.T) {
-	for _, codec := range []string{CodecJSON, CodecCBOR} {
-		for _, pipeline := range []int{1, 7} {
-			cluster := &fakeSessions{fakeCluster: newFakeCluster(), hold: pipeline}
-			got, err := Run(t.Context(), Config{
-				Target: Target{Endpoints: []string{serve(t, cluster), serve(t, cluster)}}, Mode: ModeSession, Codec: codec, Pipeline: pipeline,
-				Leases: 40, Workers: 2, Duration: 300 * time.Millisecond,
-			})
-			if err != nil {
-				t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, codec := range []string{CodecJSON, CodecCBOR} {
+			for _, pipeline := range []int{1, 7} {
+				cluster := &fakeSessions{fakeCluster: newFakeCluster(), hold: pipeline}
+				got, err := Run(t.Context(), Config{
+					Target: Target{Endpoints: []string{serve(t, cluster), serve(t, cluster)}}, Mode: ModeSession, Codec: codec, Pipeline: pipeline,
+					Leases: 40, Workers: 2, Duration: 300 * time.Millisecond,
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+				if got.Renewals == 0 || got.Renewals != cluster.renewals || got.ErrorCodes["overloaded"] == 0 || got.LeasesLost != 0 {
+					t.Errorf("%s, %d in flight: result %+v; the cluster saw %d", codec, pipeline, got, cluster.renewals)
+				}
+				if pipeline == 1 && got.ErrorCodes["overloaded"] != got.Errors {
+					t.Errorf("errors %v", got.ErrorCodes)
+				}
+				if len(cluster.seqs) != 0 || got.Codec != codec || got.Pipeline != pipeline {
+					t.Errorf("%d leases left, result %+v", len(cluster.seqs), got)
+				}
+				checkLatency(t, got)
 			}
-			if got.Renewals == 0 || got.Renewals != cluster.renewals || got.ErrorCodes["overloaded"] == 0 || got.LeasesLost != 0 {
-				t.Errorf("%s, %d in flight: result %+v; the cluster saw %d", codec, pipeline, got, cluster.renewals)
-			}
-			if pipeline == 1 && got.ErrorCodes["overloaded"] != got.Errors {
-				t.Errorf("errors %v", got.ErrorCodes)
-			}
-			if len(cluster.seqs) != 0 || got.Codec != codec || got.Pipeline != pipeline {
-				t.Errorf("%d leases left, result %+v", len(cluster.seqs), got)
-			}
-			checkLatency(t, got)
 		}
-	}
+	})
 }
 
 func TestSessionReconnects(t *testing.T) {
-	cluster := &fakeSessions{fakeCluster: newFakeCluster(), limit: 20}
-	got, err := Run(t.Context(), Config{
-		Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeSession, Pipeline: 4, Leases: 8, Workers: 1, Duration: time.Second,
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &fakeSessions{fakeCluster: newFakeCluster(), limit: 20}
+		got, err := Run(t.Context(), Config{
+			Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeSession, Pipeline: 4, Leases: 8, Workers: 1, Duration: time.Second,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got.ErrorCodes["connection"] == 0 || got.Renewals <= 20 || got.Renewals > cluster.renewals {
+			t.Errorf("result %+v; the cluster saw %d", got, cluster.renewals)
+		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got.ErrorCodes["connection"] == 0 || got.Renewals <= 20 || got.Renewals > cluster.renewals {
-		t.Errorf("result %+v; the cluster saw %d", got, cluster.renewals)
-	}
 }
 
 func TestSessionForgetsEndedLeases(t *testing.T) {
-	cluster := &fakeSessions{fakeCluster: newFakeCluster()}
-	var gone atomic.Bool
-	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path == wire.PathSession && !gone.Swap(true) {
-			cluster.mu.Lock()
-			clear(cluster.seqs)
-			cluster.mu.Unlock()
+	synctest.Test(t, func(t *testing.T) {
+		cluster := &fakeSessions{fakeCluster: newFakeCluster()}
+		var gone atomic.Bool
+		handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path == wire.PathSession && !gone.Swap(true) {
+				cluster.mu.Lock()
+				clear(cluster.seqs)
+				cluster.mu.Unlock()
+			}
+			cluster.ServeHTTP(w, r)
+		})
+		got, err := Run(t.Context(), Config{
+			Target: Target{Endpoints: []string{serve(t, handler)}}, Mode: ModeSession, Pipeline: 3, Leases: 9, Workers: 1, Duration: time.Hour,
+		})
+		if err != nil || got.LeasesLost != 9 || got.ErrorCodes["lease_ended"] != 9 || got.Errors != 9 {
+			t.Errorf("result %+v, %v", got, err)
 		}
-		cluster.ServeHTTP(w, r)
 	})
-	got, err := Run(t.Context(), Config{
-		Target: Target{Endpoints: []string{serve(t, handler)}}, Mode: ModeSession, Pipeline: 3, Leases: 9, Workers: 1, Duration: time.Hour,
-	})
-	if err != nil || got.LeasesLost != 9 || got.ErrorCodes["lease_ended"] != 9 || got.Errors != 9 {
-		t.Errorf("result %+v, %v", got, err)
-	}
 }
 
 func TestRefusedSessionIsReported(t *testing.T) {
-	cluster := newFakeCluster()
-	cluster.refuse = func(r *http.Request) *wire.Problem {
-		if r.URL.Path == wire.PathSession {
-			return &wire.Problem{Status: 503, Code: wire.CodeOverloaded, Retryable: true}
+	synctest.Test(t, func(t *testing.T) {
+		cluster := newFakeCluster()
+		cluster.refuse = func(r *http.Request) *wire.Problem {
+			if r.URL.Path == wire.PathSession {
+				return &wire.Problem{Status: 503, Code: wire.CodeOverloaded, Retryable: true}
+			}
+			return nil
 		}
-		return nil
-	}
-	dead := serve(t, http.NotFoundHandler())
-	got, err := Run(t.Context(), Config{
-		Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeSession, Leases: 2, Workers: 1, Duration: 300 * time.Millisecond,
+		dead := serve(t, http.NotFoundHandler())
+		got, err := Run(t.Context(), Config{
+			Target: Target{Endpoints: []string{serve(t, cluster)}}, Mode: ModeSession, Leases: 2, Workers: 1, Duration: 300 * time.Millisecond,
+		})
+		if err != nil || got.Renewals != 0 || got.ErrorCodes["overloaded"] == 0 || got.Failed() == nil {
+			t.Errorf("result %+v, %v", got, err)
+		}
+		_, err = Run(t.Context(), Config{Target: Target{Endpoints: []string{dead}}, Mode: ModeSession, Codec: CodecBinary})
+		if err == nil || !bytes.Contains([]byte(err.Error()), []byte("a session has json or cbor")) {
+			t.Errorf("binary: %v", err)
+		}
 	})
-	if err != nil || got.Renewals != 0 || got.ErrorCodes["overloaded"] == 0 || got.Failed() == nil {
-		t.Errorf("result %+v, %v", got, err)
-	}
-	_, err = Run(t.Context(), Config{Target: Target{Endpoints: []string{dead}}, Mode: ModeSession, Codec: CodecBinary})
-	if err == nil || !bytes.Contains([]byte(err.Error()), []byte("a session has json or cbor")) {
-		t.Errorf("binary: %v", err)
-	}
 }
 
 // The node closes a session that does not answer its pings, so a session must read while
 // it waits for its next request to become due.
 func TestWaitingSessionAnswersPings(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	cluster := newFakeCluster()
-	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != wire.PathSession {
-			cluster.ServeHTTP(w, r)
-			return
-		}
-		ws, err := new(websocket.Upgrader).Upgrade(w, r, nil)
-		if err != nil {
-			return
-		}
-		defer ws.Close()
-		ws.SetPongHandler(func(string) error { cancel(); return nil })
-		var beat sentBeat
-		for ws.ReadJSON(&beat) == nil {
-			_ = ws.WriteJSON(frameHead{Op: wire.OpOK, RID: beat.RID})
-			_ = ws.WriteControl(websocket.PingMessage, nil, time.Time{})
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		cluster := newFakeCluster()
+		handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != wire.PathSession {
+				cluster.ServeHTTP(w, r)
+				return
+			}
+			ws, err := new(websocket.Upgrader).Upgrade(w, r, nil)
+			if err != nil {
+				return
+			}
+			defer ws.Close()
+			ws.SetPongHandler(func(string) error { cancel(); return nil })
+			var beat sentBeat
+			for ws.ReadJSON(&beat) == nil {
+				_ = ws.WriteJSON(frameHead{Op: wire.OpOK, RID: beat.RID})
+				_ = ws.WriteControl(websocket.PingMessage, nil, time.Time{})
+			}
+		})
+		got, err := Run(ctx, Config{Target: *newTarget(serve(t, handler)), Mode: ModeSession, Leases: 1, Rate: 0.05, Duration: 30 * time.Second})
+		if err != nil || !got.Interrupted || got.Renewals != 1 || got.Errors != 0 || got.Seconds > 15 {
+			t.Errorf("result %+v, %v", got, err)
 		}
 	})
-	got, err := Run(ctx, Config{Target: *newTarget(serve(t, handler)), Mode: ModeSession, Leases: 1, Rate: 0.05, Duration: 30 * time.Second})
-	if err != nil || !got.Interrupted || got.Renewals != 1 || got.Errors != 0 || got.Seconds > 15 {
-		t.Errorf("result %+v, %v", got, err)
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -21,28 +22,28 @@ func soakConfig(endpoints ...string) SoakConfig {
 }
 
 func TestSoakOfAHealthyCluster(t *testing.T) {
-	t.Parallel()
-	registry := newFakeRegistry()
-	cfg := soakConfig(serve(t, registry), serve(t, registry))
-	got, err := RunSoak(t.Context(), cfg)
-	if err != nil || got.Failed() != nil {
-		t.Fatal(err, got.Failed())
-	}
-	if got.Renewals < 400 || got.RenewalsPerS < 100 || got.Latency.P50 <= 0 || got.Flaps == 0 || got.Events == 0 || got.Lists == 0 {
-		t.Errorf("result %+v", got)
-	}
-	if got.Sent != 50 || got.Delivered != 50 || got.Errors != 0 || got.LeasesLeft != 0 {
-		t.Errorf("result %+v", got)
-	}
-	if len(got.Nodes) != 2 || len(got.Nodes[0].Figures) != 1 || got.Nodes[1].Figures[0].Last != 100 || got.Samples < 10 {
-		t.Errorf("nodes %+v", got.Nodes)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		cfg := soakConfig(serve(t, registry), serve(t, registry))
+		got, err := RunSoak(t.Context(), cfg)
+		if err != nil || got.Failed() != nil {
+			t.Fatal(err, got.Failed())
+		}
+		if got.Renewals < 400 || got.RenewalsPerS < 100 || got.Latency.P50 <= 0 || got.Flaps == 0 || got.Events == 0 || got.Lists == 0 {
+			t.Errorf("result %+v", got)
+		}
+		if got.Sent != 50 || got.Delivered != 50 || got.Errors != 0 || got.LeasesLeft != 0 {
+			t.Errorf("result %+v", got)
+		}
+		if len(got.Nodes) != 2 || len(got.Nodes[0].Figures) != 1 || got.Nodes[1].Figures[0].Last != 100 || got.Samples < 10 {
+			t.Errorf("nodes %+v", got.Nodes)
+		}
+	})
 }
 
 // TestSoakReportsBrokenPromises lets the registry mistreat the first lease, or the
 // flappers.
 func TestSoakReportsBrokenPromises(t *testing.T) {
-	t.Parallel()
 	flapper := func(l *fakeLease) bool { return strings.Contains(l.ID, "flap-") }
 	for name, test := range map[string]struct {
 		harm func(f *fakeRegistry)
@@ -92,58 +93,61 @@ func TestSoakReportsBrokenPromises(t *testing.T) {
 		}, func(r *SoakResult) bool { return r.Nodes[0].Figures[0].Exceeded }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			registry := newFakeRegistry()
-			test.harm(registry)
-			cfg := soakConfig(serve(t, registry))
-			cfg.Duration = 2 * time.Second
-			got, err := RunSoak(t.Context(), cfg)
-			if err != nil || !test.want(got) || got.Failed() == nil {
-				t.Errorf("result %+v, %v", got, err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				registry := newFakeRegistry()
+				test.harm(registry)
+				cfg := soakConfig(serve(t, registry))
+				cfg.Duration = 2 * time.Second
+				got, err := RunSoak(t.Context(), cfg)
+				if err != nil || !test.want(got) || got.Failed() == nil {
+					t.Errorf("result %+v, %v", got, err)
+				}
+			})
 		})
 	}
 }
 
 func TestSoakWithRenewalsOnly(t *testing.T) {
-	t.Parallel()
-	registry := newFakeRegistry()
-	registry.refuse = func(r *http.Request) *wire.Problem {
-		if r.URL.Path == wire.PathMetrics {
-			return wire.NewProblem(wire.CodeForbidden, "")
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		registry.refuse = func(r *http.Request) *wire.Problem {
+			if r.URL.Path == wire.PathMetrics {
+				return wire.NewProblem(wire.CodeForbidden, "")
+			}
+			return nil
 		}
-		return nil
-	}
-	cfg := soakConfig(serve(t, registry))
-	cfg.Flappers, cfg.Watchers, cfg.Mail, cfg.Lists, cfg.Duration = -1, -1, -1, -1, time.Second
-	got, err := RunSoak(t.Context(), cfg)
-	if err != nil || got.Flaps+got.Events+got.Sent+got.Lists != 0 {
-		t.Errorf("result %+v, %v", got, err)
-	}
-	if failed := fmt.Sprint(got.Failed()); !strings.Contains(failed, "could not be evaluated: goroutines") || !strings.Contains(failed, "at the end") {
-		t.Errorf("failed: %v", failed)
-	}
-	if n := got.Nodes[0]; n.Missing != got.Samples || n.Missing == 0 || len(n.Figures) != 0 {
-		t.Errorf("nodes %+v of %d samples", got.Nodes, got.Samples)
-	}
+		cfg := soakConfig(serve(t, registry))
+		cfg.Flappers, cfg.Watchers, cfg.Mail, cfg.Lists, cfg.Duration = -1, -1, -1, -1, time.Second
+		got, err := RunSoak(t.Context(), cfg)
+		if err != nil || got.Flaps+got.Events+got.Sent+got.Lists != 0 {
+			t.Errorf("result %+v, %v", got, err)
+		}
+		if failed := fmt.Sprint(got.Failed()); !strings.Contains(failed, "could not be evaluated: goroutines") || !strings.Contains(failed, "at the end") {
+			t.Errorf("failed: %v", failed)
+		}
+		if n := got.Nodes[0]; n.Missing != got.Samples || n.Missing == 0 || len(n.Figures) != 0 {
+			t.Errorf("nodes %+v of %d samples", got.Nodes, got.Samples)
+		}
+	})
 }
 
 func TestSoakCanBeInterrupted(t *testing.T) {
-	t.Parallel()
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	registry := newFakeRegistry()
-	cfg := soakConfig(serve(t, registry))
-	cfg.Duration = time.Hour
-	cfg.Watch = func(p Progress) {
-		if p.Phase == PhaseSoak && p.Done > 0 {
-			cancel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		registry := newFakeRegistry()
+		cfg := soakConfig(serve(t, registry))
+		cfg.Duration = time.Hour
+		cfg.Watch = func(p Progress) {
+			if p.Phase == PhaseSoak && p.Done > 0 {
+				cancel()
+			}
 		}
-	}
-	got, err := RunSoak(ctx, cfg)
-	if err != nil || !got.Interrupted || got.Failed() != nil || got.Renewals == 0 {
-		t.Errorf("result %+v, %v, %v", got, err, got.Failed())
-	}
+		got, err := RunSoak(ctx, cfg)
+		if err != nil || !got.Interrupted || got.Failed() != nil || got.Renewals == 0 {
+			t.Errorf("result %+v, %v, %v", got, err, got.Failed())
+		}
+	})
 }
 
 func TestSoakConfigIsChecked(t *testing.T) {

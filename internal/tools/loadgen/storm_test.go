@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -18,71 +19,73 @@ func stormConfig(endpoints ...string) StormConfig {
 }
 
 func TestStormBuriesTheSilentOnly(t *testing.T) {
-	t.Parallel()
-	registry := newFakeRegistry()
-	phases := map[string]bool{}
-	cfg := stormConfig(serve(t, registry), serve(t, registry))
-	cfg.Watch = func(p Progress) { phases[p.Phase] = true }
-	got, err := RunStorm(t.Context(), cfg)
-	if err != nil || got.Failed() != nil {
-		t.Fatal(err, got.Failed())
-	}
-	if got.Buried != 40 || got.Unburied+got.Early+got.LiveDied+got.Held+got.Errors != 0 || got.Grants != 60 || got.LeasesLeft != 0 {
-		t.Errorf("result %+v", got)
-	}
-	if got.Late.P50 <= 0 || got.Late.Max < got.LateLeast.Max || got.Overdue.P50 < 7 || got.SilenceMS <= 0 || got.Seconds < .5 {
-		t.Errorf("times %+v", got)
-	}
-	if got.LiveBeats == 0 || got.Calm.P50 <= 0 || got.GrantLatency.P50 <= 0 {
-		t.Errorf("of the living: %+v", got)
-	}
-	for _, phase := range []string{PhaseGrant, PhaseSilence, PhaseStorm, PhaseEnd} {
-		if !phases[phase] {
-			t.Errorf("phases %v, want %s", phases, phase)
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		phases := map[string]bool{}
+		cfg := stormConfig(serve(t, registry), serve(t, registry))
+		cfg.Watch = func(p Progress) { phases[p.Phase] = true }
+		got, err := RunStorm(t.Context(), cfg)
+		if err != nil || got.Failed() != nil {
+			t.Fatal(err, got.Failed())
 		}
-	}
-	if n := registry.countLiving(); n != 0 {
-		t.Errorf("%d leases are left", n)
-	}
+		if got.Buried != 40 || got.Unburied+got.Early+got.LiveDied+got.Held+got.Errors != 0 || got.Grants != 60 || got.LeasesLeft != 0 {
+			t.Errorf("result %+v", got)
+		}
+		if got.Late.P50 <= 0 || got.Late.Max < got.LateLeast.Max || got.Overdue.P50 < 7 || got.SilenceMS <= 0 || got.Seconds < .5 {
+			t.Errorf("times %+v", got)
+		}
+		if got.LiveBeats == 0 || got.Calm.P50 <= 0 || got.GrantLatency.P50 <= 0 {
+			t.Errorf("of the living: %+v", got)
+		}
+		for _, phase := range []string{PhaseGrant, PhaseSilence, PhaseStorm, PhaseEnd} {
+			if !phases[phase] {
+				t.Errorf("phases %v, want %s", phases, phase)
+			}
+		}
+		if n := registry.countLiving(); n != 0 {
+			t.Errorf("%d leases are left", n)
+		}
+	})
 }
 
 // Otherwise the medians could hide the failure.
 func TestStormsEndAfterAFailure(t *testing.T) {
-	t.Parallel()
-	registry := newFakeRegistry()
-	cfg := stormConfig(serve(t, registry))
-	cfg.Runs = 3
-	cfg.Watch = func(p Progress) {
-		if p.Phase == PhaseEnd { // the first storm has ended
-			registry.mu.Lock()
-			defer registry.mu.Unlock()
-			registry.judge = func(*fakeLease, time.Duration) string { return "" }
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		cfg := stormConfig(serve(t, registry))
+		cfg.Runs = 3
+		cfg.Watch = func(p Progress) {
+			if p.Phase == PhaseEnd { // the first storm has ended
+				registry.mu.Lock()
+				defer registry.mu.Unlock()
+				registry.judge = func(*fakeLease, time.Duration) string { return "" }
+			}
 		}
-	}
-	cfg.Patience = 500 * time.Millisecond
-	got, err := RunStorm(t.Context(), cfg)
-	if err != nil || len(got.Runs) != 2 {
-		t.Fatalf("%d runs, %v", len(got.Runs), err)
-	}
-	if got.Unburied != 0 || got.Runs[1].Unburied != 40 || got.Failed() == nil {
-		t.Errorf("not buried: %d, in the second run %d; %v", got.Unburied, got.Runs[1].Unburied, got.Failed())
-	}
+		cfg.Patience = 500 * time.Millisecond
+		got, err := RunStorm(t.Context(), cfg)
+		if err != nil || len(got.Runs) != 2 {
+			t.Fatalf("%d runs, %v", len(got.Runs), err)
+		}
+		if got.Unburied != 0 || got.Runs[1].Unburied != 40 || got.Failed() == nil {
+			t.Errorf("not buried: %d, in the second run %d; %v", got.Unburied, got.Runs[1].Unburied, got.Failed())
+		}
+	})
 }
 
 func TestStormWithAllLeasesSilent(t *testing.T) {
-	t.Parallel()
-	cfg := stormConfig(serve(t, newFakeRegistry()))
-	cfg.Silent = 0
-	got, err := RunStorm(t.Context(), cfg)
-	if err != nil || got.Failed() != nil || got.Silent != 60 || got.Buried != 60 || got.LiveBeats != 0 {
-		t.Errorf("result %+v, %v", got, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		cfg := stormConfig(serve(t, newFakeRegistry()))
+		cfg.Silent = 0
+		got, err := RunStorm(t.Context(), cfg)
+		if err != nil || got.Failed() != nil || got.Silent != 60 || got.Buried != 60 || got.LiveBeats != 0 {
+			t.Errorf("result %+v, %v", got, err)
+		}
+	})
 }
 
 // TestStormReportsBrokenPromises lets the registry mistreat the 11th silent lease, and
 // the 51st, which lives on.
 func TestStormReportsBrokenPromises(t *testing.T) {
-	t.Parallel()
 	for name, test := range map[string]struct {
 		judge func(f *fakeRegistry, l *fakeLease, age time.Duration) string
 		want  func(*StormResult) bool
@@ -114,27 +117,29 @@ func TestStormReportsBrokenPromises(t *testing.T) {
 		}, func(r *StormResult) bool { return r.Held == 40 && r.Buried == 0 && r.Unburied == 0 }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			registry := newFakeRegistry()
-			registry.judge = func(l *fakeLease, age time.Duration) string { return test.judge(registry, l, age) }
-			cfg := stormConfig(serve(t, registry))
-			cfg.Patience = 3 * time.Second
-			got, err := RunStorm(t.Context(), cfg)
-			if err != nil || !test.want(got) || (got.Failed() != nil) != test.fails {
-				t.Errorf("result %+v, %v, %v", got, err, got.Failed())
-			}
+			synctest.Test(t, func(t *testing.T) {
+				registry := newFakeRegistry()
+				registry.judge = func(l *fakeLease, age time.Duration) string { return test.judge(registry, l, age) }
+				cfg := stormConfig(serve(t, registry))
+				cfg.Patience = 3 * time.Second
+				got, err := RunStorm(t.Context(), cfg)
+				if err != nil || !test.want(got) || (got.Failed() != nil) != test.fails {
+					t.Errorf("result %+v, %v, %v", got, err, got.Failed())
+				}
+			})
 		})
 	}
 }
 
 func TestStormRenewsWhileItGrants(t *testing.T) {
-	t.Parallel()
-	cfg := stormConfig(serve(t, slowToGrant(newFakeRegistry())))
-	started := time.Now()
-	got, err := RunStorm(t.Context(), cfg)
-	if err != nil || got.Failed() != nil || got.Buried != 40 || got.ErrorCodes["lease_ended"] != 0 || time.Since(started) < 5*cfg.TTL/2 {
-		t.Errorf("result %+v, %v, %v", got, err, got.Failed())
-	}
+	synctest.Test(t, func(t *testing.T) {
+		cfg := stormConfig(serve(t, slowToGrant(newFakeRegistry())))
+		started := time.Now()
+		got, err := RunStorm(t.Context(), cfg)
+		if err != nil || got.Failed() != nil || got.Buried != 40 || got.ErrorCodes["lease_ended"] != 0 || time.Since(started) < 5*cfg.TTL/2 {
+			t.Errorf("result %+v, %v, %v", got, err, got.Failed())
+		}
+	})
 }
 
 // slowToGrant makes the registry refuse every second lease for longer than a TTL.
@@ -150,44 +155,48 @@ func slowToGrant(registry *fakeRegistry) *fakeRegistry {
 }
 
 func TestStormFailsIfLeasesEndWhileItGrants(t *testing.T) {
-	t.Parallel()
-	registry := slowToGrant(newFakeRegistry())
-	registry.judge = func(l *fakeLease, _ time.Duration) string {
-		if l.hasNumber(10) && l.Seq == 1 {
-			return "expired"
+	synctest.Test(t, func(t *testing.T) {
+		registry := slowToGrant(newFakeRegistry())
+		registry.judge = func(l *fakeLease, _ time.Duration) string {
+			if l.hasNumber(10) && l.Seq == 1 {
+				return "expired"
+			}
+			return ""
 		}
-		return ""
-	}
-	if _, err := RunStorm(t.Context(), stormConfig(serve(t, registry))); !errors.Is(err, errTooShort) {
-		t.Errorf("got %v", err)
-	}
+		if _, err := RunStorm(t.Context(), stormConfig(serve(t, registry))); !errors.Is(err, errTooShort) {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 func TestStormFailsWithoutAWatch(t *testing.T) {
-	registry := newFakeRegistry()
-	registry.refuse = func(*http.Request) *wire.Problem { return wire.NewProblem(wire.CodeForbidden, "no") }
-	if _, err := RunStorm(t.Context(), stormConfig(serve(t, registry))); err == nil || !strings.Contains(err.Error(), "forbidden: no") {
-		t.Errorf("got %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		registry.refuse = func(*http.Request) *wire.Problem { return wire.NewProblem(wire.CodeForbidden, "no") }
+		if _, err := RunStorm(t.Context(), stormConfig(serve(t, registry))); err == nil || !strings.Contains(err.Error(), "forbidden: no") {
+			t.Errorf("got %v", err)
+		}
+	})
 }
 
 func TestStormCanBeInterrupted(t *testing.T) {
-	t.Parallel()
-	for _, phase := range []string{PhaseGrant, PhaseStorm} {
-		ctx, cancel := context.WithCancel(t.Context())
-		cfg := stormConfig(serve(t, newFakeRegistry()))
-		cfg.TTL = time.Hour
-		cfg.Watch = func(p Progress) {
-			if p.Phase == phase {
-				cancel()
+	synctest.Test(t, func(t *testing.T) {
+		for _, phase := range []string{PhaseGrant, PhaseStorm} {
+			ctx, cancel := context.WithCancel(t.Context())
+			cfg := stormConfig(serve(t, newFakeRegistry()))
+			cfg.TTL = time.Hour
+			cfg.Watch = func(p Progress) {
+				if p.Phase == phase {
+					cancel()
+				}
 			}
+			got, err := RunStorm(ctx, cfg)
+			if err != nil || !got.Interrupted || got.Failed() != nil || got.Buried != 0 {
+				t.Errorf("%s: result %+v, %v, %v", phase, got, err, got.Failed())
+			}
+			cancel()
 		}
-		got, err := RunStorm(ctx, cfg)
-		if err != nil || !got.Interrupted || got.Failed() != nil || got.Buried != 0 {
-			t.Errorf("%s: result %+v, %v, %v", phase, got, err, got.Failed())
-		}
-		cancel()
-	}
+	})
 }
 
 func TestStormConfigIsChecked(t *testing.T) {

@@ -106,26 +106,28 @@ func watchConfig(endpoints ...string) WatchConfig {
 }
 
 func TestWatchersReceiveEveryChange(t *testing.T) {
-	hub := newFakeHub()
-	phases := map[string]bool{}
-	cfg := watchConfig(serve(t, hub), serve(t, hub))
-	cfg.Watch = func(p Progress) { phases[p.Phase] = true }
-	got, err := RunWatch(t.Context(), cfg)
-	if err != nil || got.Failed() != nil {
-		t.Fatal(err, got.Failed())
-	}
-	if got.Changes == 0 || got.Events != 20*got.Changes || got.Missed+got.Disordered+got.Broken+got.Anew+got.Errors != 0 {
-		t.Errorf("result %+v", got)
-	}
-	if got.First.P50 <= 0 || got.First.P50 > got.Last.P50 || got.Last.Max < got.Last.P50 {
-		t.Errorf("first %+v, last %+v", got.First, got.Last)
-	}
-	if len(got.Nodes) == 0 || got.Nodes[0].CPUMicros == nil {
-		t.Errorf("usage %+v", got.Usage)
-	}
-	if !phases[PhaseConnect] || !phases[PhaseChange] {
-		t.Errorf("phases %v", phases)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		hub := newFakeHub()
+		phases := map[string]bool{}
+		cfg := watchConfig(serve(t, hub), serve(t, hub))
+		cfg.Watch = func(p Progress) { phases[p.Phase] = true }
+		got, err := RunWatch(t.Context(), cfg)
+		if err != nil || got.Failed() != nil {
+			t.Fatal(err, got.Failed())
+		}
+		if got.Changes == 0 || got.Events != 20*got.Changes || got.Missed+got.Disordered+got.Broken+got.Anew+got.Errors != 0 {
+			t.Errorf("result %+v", got)
+		}
+		if got.First.P50 <= 0 || got.First.P50 > got.Last.P50 || got.Last.Max < got.Last.P50 {
+			t.Errorf("first %+v, last %+v", got.First, got.Last)
+		}
+		if len(got.Nodes) == 0 || got.Nodes[0].CPUMicros == nil {
+			t.Errorf("usage %+v", got.Usage)
+		}
+		if !phases[PhaseConnect] || !phases[PhaseChange] {
+			t.Errorf("phases %v", phases)
+		}
+	})
 }
 
 func TestMissedAndRepeatedEventsAreReported(t *testing.T) {
@@ -147,56 +149,61 @@ func TestMissedAndRepeatedEventsAreReported(t *testing.T) {
 		}, func(r *WatchResult) bool { return r.Disordered == 1 }},
 	} {
 		t.Run(name, func(t *testing.T) {
-			hub := newFakeHub()
-			hub.lose = test.lose
-			cfg := watchConfig(serve(t, hub))
-			cfg.Timeout = time.Second // the driver waits for the lost event as long as that
-			got, err := RunWatch(t.Context(), cfg)
-			if err != nil || !test.want(got) || got.Failed() == nil {
-				t.Errorf("result %+v, %v", got, err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				hub := newFakeHub()
+				hub.lose = test.lose
+				cfg := watchConfig(serve(t, hub))
+				cfg.Timeout = time.Second // the driver waits for the lost event as long as that
+				got, err := RunWatch(t.Context(), cfg)
+				if err != nil || !test.want(got) || got.Failed() == nil {
+					t.Errorf("result %+v, %v", got, err)
+				}
+			})
 		})
 	}
 }
 
 func TestWatchersResumeAfterTheirLastEvent(t *testing.T) {
-	hub := newFakeHub()
-	hub.lose = func(n int, revision uint64) []uint64 {
-		if n < 5 && revision == 103 {
-			panic(http.ErrAbortHandler)
+	synctest.Test(t, func(t *testing.T) {
+		hub := newFakeHub()
+		hub.lose = func(n int, revision uint64) []uint64 {
+			if n < 5 && revision == 103 {
+				panic(http.ErrAbortHandler)
+			}
+			return []uint64{revision}
 		}
-		return []uint64{revision}
-	}
-	got, err := RunWatch(t.Context(), watchConfig(serve(t, hub)))
-	if err != nil || got.Broken != 5 || got.Missed != 0 || got.Anew != 0 || got.Events != 20*got.Changes {
-		t.Errorf("result %+v, %v", got, err)
-	}
+		got, err := RunWatch(t.Context(), watchConfig(serve(t, hub)))
+		if err != nil || got.Broken != 5 || got.Missed != 0 || got.Anew != 0 || got.Events != 20*got.Changes {
+			t.Errorf("result %+v, %v", got, err)
+		}
+	})
 }
 
 func TestWatchersStartAgainAfterCompaction(t *testing.T) {
-	hub := newFakeHub()
-	hub.lose = func(n int, revision uint64) []uint64 {
-		if n == 0 && revision == 103 {
-			panic(http.ErrAbortHandler)
+	synctest.Test(t, func(t *testing.T) {
+		hub := newFakeHub()
+		hub.lose = func(n int, revision uint64) []uint64 {
+			if n == 0 && revision == 103 {
+				panic(http.ErrAbortHandler)
+			}
+			return []uint64{revision}
 		}
-		return []uint64{revision}
-	}
-	hub.harm = func(n int, w http.ResponseWriter) bool {
-		if n == 20 { // the first stream that resumes
-			answer(w, 410, wire.NewProblem(wire.CodeCompacted, ""))
+		hub.harm = func(n int, w http.ResponseWriter) bool {
+			if n == 20 { // the first stream that resumes
+				answer(w, 410, wire.NewProblem(wire.CodeCompacted, ""))
+			}
+			return n == 20
 		}
-		return n == 20
-	}
-	cfg := watchConfig(serve(t, hub))
-	cfg.Timeout = time.Second // the driver waits for the forgotten event as long as that
-	got, err := RunWatch(t.Context(), cfg)
-	if err != nil || got.Broken != 2 || got.Anew != 1 || got.Missed == 0 || got.Failed() == nil {
-		t.Errorf("result %+v, %v", got, err)
-	}
+		cfg := watchConfig(serve(t, hub))
+		cfg.Timeout = time.Second // the driver waits for the forgotten event as long as that
+		got, err := RunWatch(t.Context(), cfg)
+		if err != nil || got.Broken != 2 || got.Anew != 1 || got.Missed == 0 || got.Failed() == nil {
+			t.Errorf("result %+v, %v", got, err)
+		}
+	})
 }
 
 func TestWatchRunFailsWithoutWatches(t *testing.T) {
-	t.Parallel()
 	for name, test := range map[string]struct {
 		handler http.Handler
 		want    string
@@ -208,30 +215,34 @@ func TestWatchRunFailsWithoutWatches(t *testing.T) {
 		"overload": {http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { answer(w, 503, wire.NewProblem(wire.CodeOverloaded, "")) }), "overloaded"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			cfg := watchConfig(serve(t, test.handler))
-			cfg.Timeout = time.Second
-			_, err := RunWatch(t.Context(), cfg)
-			if err == nil || !strings.Contains(err.Error(), test.want) || !strings.Contains(err.Error(), "0 of 20 are open") {
-				t.Errorf("got %v", err)
-			}
+			synctest.Test(t, func(t *testing.T) {
+				cfg := watchConfig(serve(t, test.handler))
+				cfg.Timeout = time.Second
+				_, err := RunWatch(t.Context(), cfg)
+				if err == nil || !strings.Contains(err.Error(), test.want) || !strings.Contains(err.Error(), "0 of 20 are open") {
+					t.Errorf("got %v", err)
+				}
+			})
 		})
 	}
 }
 
 func TestWatchRunCanBeInterrupted(t *testing.T) {
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	cfg := watchConfig(serve(t, newFakeHub()))
-	cfg.Duration = time.Hour
-	cfg.Watch = func(p Progress) {
-		if p.Phase == PhaseChange && p.Done > 0 {
-			cancel()
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		cfg := watchConfig(serve(t, newFakeHub()))
+		cfg.Duration = time.Hour
+		cfg.Watch = func(p Progress) {
+			if p.Phase == PhaseChange && p.Done > 0 {
+				cancel()
+			}
 		}
-	}
-	got, err := RunWatch(ctx, cfg)
-	if err != nil || !got.Interrupted || got.Missed != 0 || got.Changes == 0 || got.Failed() != nil {
-		t.Errorf("result %+v, %v", got, err)
-	}
+		got, err := RunWatch(ctx, cfg)
+		if err != nil || !got.Interrupted || got.Missed != 0 || got.Changes == 0 || got.Failed() != nil {
+			t.Errorf("result %+v, %v", got, err)
+		}
+	})
 }
 
 func TestWatchConfigIsChecked(t *testing.T) {
