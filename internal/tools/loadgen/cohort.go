@@ -24,7 +24,7 @@ type lease struct {
 	epoch  uint64 // 0: not granted
 	seq    uint64 // of the last acknowledged renewal
 
-	renewed int64 // when the last acknowledged renewal or the grant was sent, in Unix ms; 0: unknown
+	renewed int64 // when the last acknowledged renewal or the grant was sent, in Unix ms; 0: unknown, or the lease ended within its TTL
 }
 
 // mayHaveEnded says that the lease may have ended by now, because no acknowledged
@@ -32,6 +32,15 @@ type lease struct {
 // answer.
 func (l *lease) mayHaveEnded(ttl time.Duration, now time.Time) bool {
 	return l.renewed != 0 && now.UnixMilli()-l.renewed > ttl.Milliseconds()
+}
+
+// noteEnd records that a renewal found the lease ended, and says whether the renewal was
+// late. If it was not, the cluster is at fault, and mayHaveEnded stays false from now on.
+func (l *lease) noteEnd(ttl time.Duration, now time.Time) (late bool) {
+	if late = l.mayHaveEnded(ttl, now); !late {
+		l.renewed = 0
+	}
+	return late
 }
 
 // register registers a lease with a JSON body, and returns the revision of the grant.

@@ -23,7 +23,7 @@ type tally struct {
 	*driver.Tally
 
 	lost int64 // leases that ended while the run renewed them
-	late int64 // those of the lost leases that had not been renewed within their TTL, so that the cluster had to end them
+	late int64 // lost leases whose single heartbeat came after their TTL, so that the cluster had to end them
 }
 
 // tallies are the tallies of all connections that do the same job.

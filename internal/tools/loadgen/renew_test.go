@@ -170,20 +170,28 @@ func TestKeepersCountEndedLeases(t *testing.T) {
 	})
 }
 
-func TestKeepersCountALateLeaseOnce(t *testing.T) {
+// The verdict depends on when a keeper first found the lease ended, not on later rounds.
+func TestKeepersTellLateLeasesFromLostOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		registry := newFakeRegistry()
 		cohort := newGrantedCohort(t, registry, 4)
-		for _, i := range []int{1, 2} {
-			registry.endLease(registry.byID[cohort.leases[i].id], "expired")
+		for _, l := range cohort.leases[:3] {
+			registry.endLease(registry.byID[l.id], "expired")
 		}
-		cohort.leases[1].renewed -= 2 * time.Minute.Milliseconds()
+		cohort.leases[1].renewed -= 2 * cohort.ttl.Milliseconds()
+
 		k := cohort.newKeepers(t.Context(), cohort.leases).workers[0]
 		defer k.conn.close()
-		k.renewInBatches(k.leases, nil)
-		k.renewInBatches(k.leases, nil)
-		if k.tally.late != 1 || k.tally.FailedRequests != 0 || k.tally.Failed.Load() != 4 {
-			t.Errorf("late %d, missed %d, errors %v", k.tally.late, k.tally.FailedRequests, k.tally.Errors)
+		for range 4 {
+			k.renewInBatches(k.leases, nil)
+			time.Sleep(cohort.ttl / 2)
+		}
+		if k.tally.FailedRequests != 0 || k.tally.Failed.Load() != 12 {
+			t.Errorf("missed %d, errors %v", k.tally.FailedRequests, k.tally.Errors)
+		}
+
+		if got, err := cohort.verify(t.Context()); err != nil || got != (losses{ended: 2, unverified: 1}) {
+			t.Errorf("got %+v, %v", got, err)
 		}
 	})
 }

@@ -180,6 +180,19 @@ func (b *burials) closeIfSettled() {
 	}
 }
 
+// countLate counts the expired leases that had not been renewed within their TTL. It does
+// not rely on refused renewals, because after a stall the storm may end before the next one.
+func (b *burials) countLate(leases []lease, now time.Time) (n int64) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	for i := range leases {
+		if l := &leases[i]; b.outcomes[l.number] == dead && l.mayHaveEnded(b.ttl, now) {
+			n++
+		}
+	}
+	return n
+}
+
 // forgetBuried marks the buried leases as not granted, so that nobody tries to end
 // them.
 func (b *burials) forgetBuried(leases []lease) {

@@ -3,6 +3,7 @@ package loadgen
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -84,7 +85,7 @@ func TestStormWithAllLeasesSilent(t *testing.T) {
 }
 
 // TestStormReportsBrokenPromises lets the registry mistreat the 11th silent lease, and
-// the 51st, which lives on.
+// the 51st or the 60th, which live on.
 func TestStormReportsBrokenPromises(t *testing.T) {
 	for name, test := range map[string]struct {
 		judge func(f *fakeRegistry, l *fakeLease, age time.Duration) string
@@ -97,6 +98,12 @@ func TestStormReportsBrokenPromises(t *testing.T) {
 			}
 			return expireAfterTTL(l, age)
 		}, func(r *StormResult) bool { return r.LiveDied == 1 && r.Buried == 40 }, true},
+		"a live one of a batch dies": {func(f *fakeRegistry, l *fakeLease, age time.Duration) string {
+			if l.hasNumber(59) && f.watched && age > 150*time.Millisecond {
+				return "expired"
+			}
+			return expireAfterTTL(l, age/2) // the storm lasts for more than another TTL
+		}, func(r *StormResult) bool { return r.LiveDied == 1 && r.LiveLate == 0 && r.Buried == 40 }, true},
 		"one dies early": {func(f *fakeRegistry, l *fakeLease, age time.Duration) string {
 			if l.hasNumber(10) && l.Seq > 0 && f.watched && age > 250*time.Millisecond {
 				return "expired"
@@ -129,6 +136,26 @@ func TestStormReportsBrokenPromises(t *testing.T) {
 			})
 		})
 	}
+}
+
+// The storm ends before any response says that these leases have ended. Only the watch does.
+func TestStormExcusesLeasesThatWereNotRenewedInTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		stalling := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if strings.HasSuffix(r.URL.Path, "/heartbeat") {
+				_, _ = io.Copy(io.Discard, r.Body)
+				<-r.Context().Done()
+				return
+			}
+			registry.ServeHTTP(w, r)
+		})
+
+		got, err := RunStorm(t.Context(), stormConfig(serve(t, stalling)))
+		if err != nil || got.Failed() != nil || got.LiveLate != 16 || got.Buried != 40 {
+			t.Errorf("result %+v, %v, %v", got, err, got.Failed())
+		}
+	})
 }
 
 func TestStormRenewsWhileItGrants(t *testing.T) {

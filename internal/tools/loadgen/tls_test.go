@@ -4,6 +4,8 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"io"
+	"log"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -30,7 +32,7 @@ func TestRunOverTLSWithAToken(t *testing.T) {
 			}
 			sessions.ServeHTTP(w, r)
 		})
-		server := &httptest.Server{Listener: newFakeHost(t).listen(t), Config: &http.Server{Handler: handler}}
+		server := &httptest.Server{Listener: newFakeHost(t).listen(t), Config: &http.Server{Handler: handler, ErrorLog: log.New(io.Discard, "", 0)}}
 		server.StartTLS()
 		defer server.Close()
 		config := Config{Target: Target{Endpoints: []string{server.URL}, Token: "right"}, Leases: 8, Workers: 2}

@@ -187,7 +187,7 @@ func (w *worker) noteFailedRenewal(l *lease, err error) (slow bool) {
 	w.countFailure(err, 1)
 	switch p := problemOf(err); {
 	case isLeaseEnded(p.Code):
-		if w.tally.lost++; l.mayHaveEnded(w.cohort.ttl, time.Now()) {
+		if w.tally.lost++; l.noteEnd(w.cohort.ttl, time.Now()) {
 			w.tally.late++
 		}
 		l.epoch = 0
@@ -252,11 +252,10 @@ func (w *worker) sendBatch(c *codec, batch []lease, from time.Time) (rejected ma
 	}
 	for i := range batch {
 		l := &batch[i]
-		if _, ok := rejected[l.epoch]; !ok {
+		if code, ok := rejected[l.epoch]; !ok {
 			l.noteRenewal(sent, false)
-		} else if l.mayHaveEnded(w.cohort.ttl, sent) {
-			w.tally.late++
-			l.renewed = 0 // so that the lease is counted only once
+		} else if isLeaseEnded(code) {
+			l.noteEnd(w.cohort.ttl, time.Now())
 		}
 	}
 	return rejected, nil
