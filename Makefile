@@ -46,7 +46,7 @@ PARALLEL    ?= -p $(shell expr $(CPUS) + 2) -parallel $(shell expr $(CPUS) + 2)
 QUICK       := ./api ./tests/cluster ./raftstore/... ./clientsdk ./registry/... ./gossip/... ./api/wire ./clientsdk/outbox \
 	./internal/collector ./internal/node/leader ./internal/incident ./internal/job
 # The longest packages of make test-all.
-SLOWEST     := ./internal/node ./internal/tools/loadgen ./internal/cli
+SLOWEST     := ./internal/node ./internal/cli ./api
 LDFLAGS     := -s -w -X main.version=$(VERSION)
 COMPOSING   := ROLLCALL_IMAGE=$(IMAGE) $(COMPOSE) -p $(PROJECT) -f deploy/compose.yaml
 SECURED     := $(COMPOSING) -f deploy/compose.secured.yaml
