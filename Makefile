@@ -42,8 +42,9 @@ SCRATCH     := $(shell test -w /dev/shm && ! grep -q ' /dev/shm .*noexec' /proc/
 CPUS        := $(shell getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2)
 # Many tests wait, so more of them run at once than there are CPUs.
 PARALLEL    ?= -p $(shell expr $(CPUS) + 2) -parallel $(shell expr $(CPUS) + 2)
-# The packages of make test: the core, and three real nodes. The longest start first.
-QUICK       := ./api ./tests/cluster ./raftstore/... ./clientsdk ./registry/... ./gossip/... ./api/wire ./clientsdk/outbox \
+# The packages of make test: the core, and three real nodes. They start in this order: first those
+# that compile in seconds and give early results, then the longest.
+QUICK       := ./api/wire ./gossip/... ./tests/cluster ./api ./raftstore/... ./clientsdk ./registry/... ./clientsdk/outbox \
 	./internal/collector ./internal/node/leader ./internal/incident ./internal/job
 # The longest packages of make test-all.
 SLOWEST     := ./internal/node ./internal/cli ./api
