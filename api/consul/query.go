@@ -208,7 +208,7 @@ func (f *frontend) awaitChange(r *request, q query, o readOptions) error {
 		case <-timeout.C:
 			return nil
 		case <-f.stopped: // a response would make the client read more, from a closed port
-			return refuse(http.StatusInternalServerError, "Shutting down: repeat the query")
+			return errShuttingDown
 		}
 	}
 }

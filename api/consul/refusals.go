@@ -79,6 +79,9 @@ func (f *refusals) record(r *http.Request, err error, status int, text string) {
 		route, path = "none", strings.Join(segments[:min(len(segments), 4)], "/")
 	}
 	f.count.WithLabelValues(route, code).Inc()
+	if errors.Is(err, errShuttingDown) {
+		return // part of every ordinary stop
+	}
 	if suppressed, ok := f.lines.Allow(route + code); ok {
 		f.cfg.Logger.Warn("refused a request of the Consul API", "route", route, "path", fitLog(path), "client", r.RemoteAddr,
 			"status", status, "reason", fitLog(text), "suppressed", suppressed)

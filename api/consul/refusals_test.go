@@ -121,3 +121,24 @@ func TestEveryRefusalIsLoggedAndCounted(t *testing.T) {
 		}
 	})
 }
+
+func TestAStopLogsNoRefusalOfBlockingQueries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		var err error
+		n := newTestNode(t)
+		if n.Server, err = New(Config{Node: n, Access: n, Logger: slog.New(slog.NewTextHandler(&log, nil))}); err != nil {
+			t.Fatal(err)
+		}
+		ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+		defer stop()
+		go n.Run(ctx)
+		synctest.Wait()
+
+		index := n.send("GET health/service/web").Header().Get("X-Consul-Index")
+		n.want("GET health/service/web?wait=5m&index="+index, 500, "Shutting down")
+		if log.Len() > 0 {
+			t.Errorf("the stop logged:\n%s", &log)
+		}
+	})
+}

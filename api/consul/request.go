@@ -53,6 +53,9 @@ type refusal struct {
 
 func (r *refusal) Error() string { return r.text }
 
+// errShuttingDown ends the blocking queries of a server or an agent that stops.
+var errShuttingDown = refuse(http.StatusInternalServerError, "Shutting down: repeat the query")
+
 func refuse(status int, format string, args ...any) error {
 	return &refusal{status: status, text: fmt.Sprintf(format, args...)}
 }
