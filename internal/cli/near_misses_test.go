@@ -27,6 +27,7 @@ func TestWordOfAnotherProgramNamesTheCommand(t *testing.T) {
 		"deregister web-1":         "evict or leave",
 		"rm web-1":                 "evict or leave",
 		"rm web-1 --ns shop":       "evict or leave",
+		"status":                   "cluster status",
 		"members":                  "cluster status",
 		"--json members":           "cluster status",
 		"members -o json":          "cluster status",

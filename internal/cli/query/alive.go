@@ -56,7 +56,7 @@ With -o wide, a column DETAIL follows if a lease is pinged or has a critical che
 With --watch the command runs until Ctrl-C: on a terminal it redraws the list, otherwise it prints a line per change.`,
 		Example: "  rollcall alive web\n  rollcall alive web --tag eu --meta zone=a -o json\n  rollcall alive web --watch\n" +
 			"  rollcall alive web --at 2026-11-22T10:00:00Z\n  rollcall alive web --at 10m",
-		SuggestFor: []string{"list", "ls", "ps", "status", "lease", "leases", "instances"},
+		SuggestFor: []string{"list", "ls", "ps", "lease", "leases", "instances"},
 	}, c.listAlive, &c.Consistency, &c.pastMoment)
 	f := cmd.Flags()
 	f.StringArrayVar(&c.tags, "tag", nil, "only leases with this tag; may be repeated")
