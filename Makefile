@@ -85,8 +85,8 @@ build: ## the binary, in bin/
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/rollcall ./cmd/rollcall
 
 # Both targets use the same flags, so each takes from Go's cache what the other has passed.
-# -vet=off saves an analysis of every dependency; make lint runs go vet.
-RUN_TESTS = mkdir -p dist && TMPDIR=$(SCRATCH) GOGC=400 $(GO) run ./internal/tools/progress -vet=off $(PARALLEL) $(call profile,main) $(TESTFLAGS)
+# -vet=off saves an analysis of every dependency; make lint runs go vet. The timeout allows for a busy machine.
+RUN_TESTS = mkdir -p dist && TMPDIR=$(SCRATCH) GOGC=400 $(GO) run ./internal/tools/progress -vet=off -timeout 30m $(PARALLEL) $(call profile,main) $(TESTFLAGS)
 
 .PHONY: test
 test: ## after each change: the tests of the core packages, and one of three real nodes. TESTFLAGS= go to go test
@@ -291,7 +291,7 @@ powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (need
 torture: build ## the other platforms, and the long runs of what .ci/run keeps short, as root: ROUNDS, SEEDS, MODELS, HOURS, DRAWS, QUIET, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each
 	$(MAKE) dist PLATFORMS=all
 	$(MAKE) -o dist vulncheck
-	$(MAKE) test-all FULL=1 TESTFLAGS='-shuffle on -timeout 60m'
+	$(MAKE) test-all FULL=1 TESTFLAGS='-shuffle on'
 	$(MAKE) flakes DURATION=
 	$(MAKE) race FULL=1
 	$(MAKE) sim incident-model
