@@ -44,11 +44,16 @@ var refusalCodes = map[int]wire.Code{
 	http.StatusInternalServerError:   wire.CodeInternal,
 }
 
+// catchUpGrace is how long a server or an agent may take to get its first view of the cluster.
+const catchUpGrace = 30 * time.Second
+
 // refusals leaves a trace of each refusal, because some clients ignore them.
 type refusals struct {
 	cfg   *Config
 	count *prometheus.CounterVec
 	lines *loglimit.Limiter
+
+	started time.Time
 }
 
 func newRefusals(cfg *Config) (*refusals, error) {
@@ -62,7 +67,7 @@ func newRefusals(cfg *Config) (*refusals, error) {
 			return nil, fmt.Errorf("register the metrics of the Consul API: %w", err)
 		}
 	}
-	return &refusals{cfg: cfg, count: count, lines: loglimit.New(logRefusalEvery, maxRefusalKinds)}, nil
+	return &refusals{cfg: cfg, count: count, lines: loglimit.New(logRefusalEvery, maxRefusalKinds), started: time.Now()}, nil
 }
 
 // record counts and logs a failed request, which got a status and a text.
@@ -79,13 +84,19 @@ func (f *refusals) record(r *http.Request, err error, status int, text string) {
 		route, path = "none", strings.Join(segments[:min(len(segments), 4)], "/")
 	}
 	f.count.WithLabelValues(route, code).Inc()
-	if errors.Is(err, errShuttingDown) {
-		return // part of every ordinary stop
+	if f.isOrdinary(err) {
+		return
 	}
 	if suppressed, ok := f.lines.Allow(route + code); ok {
 		f.cfg.Logger.Warn("refused a request of the Consul API", "route", route, "path", fitLog(path), "client", r.RemoteAddr,
 			"status", status, "reason", fitLog(text), "suppressed", suppressed)
 	}
+}
+
+// isOrdinary reports whether a refusal is part of every start or stop with clients attached.
+func (f *refusals) isOrdinary(err error) bool {
+	catchingUp := errors.Is(err, api.ErrTooStale) && time.Since(f.started) < catchUpGrace
+	return catchingUp || errors.Is(err, errShuttingDown)
 }
 
 func fitLog(text string) string {

@@ -122,7 +122,7 @@ func TestEveryRefusalIsLoggedAndCounted(t *testing.T) {
 	})
 }
 
-func TestAStopLogsNoRefusalOfBlockingQueries(t *testing.T) {
+func TestAnOrdinaryStartAndStopLogNoRefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		var err error
@@ -135,10 +135,21 @@ func TestAStopLogsNoRefusalOfBlockingQueries(t *testing.T) {
 		go n.Run(ctx)
 		synctest.Wait()
 
+		caughtUp := n.status
+		n.status = api.Status{}
+		n.want("GET catalog/services?stale", 500, "has not caught up")
+		n.status = caughtUp
+
 		index := n.send("GET health/service/web").Header().Get("X-Consul-Index")
 		n.want("GET health/service/web?wait=5m&index="+index, 500, "Shutting down")
 		if log.Len() > 0 {
-			t.Errorf("the stop logged:\n%s", &log)
+			t.Errorf("the start or the stop logged:\n%s", &log)
+		}
+
+		n.status = api.Status{}
+		n.want("GET catalog/services?stale", 500, "has not caught up")
+		if !strings.Contains(log.String(), "level=WARN") {
+			t.Error("a node that has not caught up after a minute logs no warning")
 		}
 	})
 }
