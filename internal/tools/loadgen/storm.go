@@ -171,7 +171,7 @@ func (c *StormConfig) measureStorm(ctx context.Context, leases *cohort, b *buria
 	singles := slices.Concat(beats.parts[:]...)
 	r.LiveBeats, _ = singles.counts()
 	r.Calm, r.Storm = driver.LatencyOf(sum(beats.parts[partCalm]).Latency), driver.LatencyOf(sum(beats.parts[partStorm]).Latency)
-	r.LiveLate = b.countLate(living, time.Now())
+	r.LiveLate = b.countLate(living)
 	r.LiveDied -= r.LiveLate
 	all := sum(singles, keepers.tallies, lastBeats)
 	r.Errors, r.ErrorCodes, r.Broken, r.Anew = all.Failed.Load(), all.Errors, watched.broken.Load(), watched.restarted.Load()

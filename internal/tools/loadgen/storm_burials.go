@@ -32,6 +32,7 @@ type burials struct {
 	refused                       int64 // silent leases whose last renewal was refused
 
 	firstKnown, lastKnown time.Time
+	diedAt                map[int]time.Time // when the end of each renewed lease was reported
 
 	late, least, overdue *driver.Histogram
 }
@@ -51,7 +52,7 @@ const (
 func newBurials(prefix string, leases, silent int, ttl time.Duration) *burials {
 	return &burials{
 		key: []byte(`"id":"` + prefix), silent: silent, ttl: ttl, all: make(chan struct{}),
-		lastOf: slices.Repeat([]int32{-1}, silent), outcomes: make([]outcome, leases),
+		lastOf: slices.Repeat([]int32{-1}, silent), outcomes: make([]outcome, leases), diedAt: map[int]time.Time{},
 		late: driver.NewHistogram(), least: driver.NewHistogram(), overdue: driver.NewHistogram(),
 	}
 }
@@ -140,6 +141,7 @@ func (b *burials) noteBurial(n int, data []byte, at time.Time) {
 	b.outcomes[n] = dead
 	if n >= b.silent {
 		b.liveDied++
+		b.diedAt[n] = at
 		return
 	}
 	b.buried++
@@ -182,11 +184,12 @@ func (b *burials) closeIfSettled() {
 
 // countLate counts the expired leases that had not been renewed within their TTL. It does
 // not rely on refused renewals, because after a stall the storm may end before the next one.
-func (b *burials) countLate(leases []lease, now time.Time) (n int64) {
+func (b *burials) countLate(leases []lease) (n int64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for i := range leases {
-		if l := &leases[i]; b.outcomes[l.number] == dead && l.mayHaveEnded(b.ttl, now) {
+		l := &leases[i]
+		if at, died := b.diedAt[int(l.number)]; died && l.mayHaveEnded(b.ttl, at) {
 			n++
 		}
 	}

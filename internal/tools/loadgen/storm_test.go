@@ -138,21 +138,39 @@ func TestStormReportsBrokenPromises(t *testing.T) {
 	}
 }
 
-// The storm ends before any response says that these leases have ended. Only the watch does.
+// withoutHeartbeats lets single heartbeats hang, so that only the watch says that their leases have ended.
+func withoutHeartbeats(registry *fakeRegistry) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if strings.HasSuffix(r.URL.Path, "/heartbeat") {
+			_, _ = io.Copy(io.Discard, r.Body)
+			<-r.Context().Done()
+			return
+		}
+		registry.ServeHTTP(w, r)
+	})
+}
+
 func TestStormExcusesLeasesThatWereNotRenewedInTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		registry := newFakeRegistry()
-		stalling := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			if strings.HasSuffix(r.URL.Path, "/heartbeat") {
-				_, _ = io.Copy(io.Discard, r.Body)
-				<-r.Context().Done()
-				return
-			}
-			registry.ServeHTTP(w, r)
-		})
-
-		got, err := RunStorm(t.Context(), stormConfig(serve(t, stalling)))
+		got, err := RunStorm(t.Context(), stormConfig(serve(t, withoutHeartbeats(newFakeRegistry()))))
 		if err != nil || got.Failed() != nil || got.LiveLate != 16 || got.Buried != 40 {
+			t.Errorf("result %+v, %v, %v", got, err, got.Failed())
+		}
+	})
+}
+
+func TestStormExcusesNoEarlyEndOfALeaseWhoseHeartbeatsHang(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		registry := newFakeRegistry()
+		registry.judge = func(l *fakeLease, age time.Duration) string {
+			if l.hasNumber(55) && registry.watched && age > 500*time.Millisecond {
+				return "expired"
+			}
+			return expireAfterTTL(l, age)
+		}
+
+		got, err := RunStorm(t.Context(), stormConfig(serve(t, withoutHeartbeats(registry))))
+		if err != nil || got.Failed() == nil || got.LiveDied != 1 || got.LiveLate != 15 {
 			t.Errorf("result %+v, %v, %v", got, err, got.Failed())
 		}
 	})
