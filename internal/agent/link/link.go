@@ -201,15 +201,15 @@ func (l *Link) explain(err error) error {
 // has had a catalog with them.
 func (l *Link) Ready() <-chan struct{} { return l.ready }
 
-// Unready returns nil once Ready is closed. Until then, its error quotes the latest warning.
+// Unready returns nil once Ready is closed. Until then, its error names the latest obstacle.
 func (l *Link) Unready() error {
 	if notify.Closed(l.ready) {
 		return nil
 	}
 
 	const waiting = "the agent has not registered its node with the cluster yet"
-	if last := l.log.last.Load(); last != nil {
-		return fmt.Errorf("%s; its last warning was: %s", waiting, *last)
+	if obstacle := l.log.obstacle.Load(); obstacle != nil {
+		return fmt.Errorf("%s: %s", waiting, *obstacle)
 	}
 	return errors.New(waiting)
 }
@@ -315,14 +315,22 @@ func await(ctx context.Context, ch <-chan struct{}) bool {
 // logger keeps faults that last from filling the log.
 type logger struct {
 	*slog.Logger
-	limit *loglimit.Limiter
-	last  atomic.Pointer[string] // the latest warning, also if it was not logged
+	limit    *loglimit.Limiter
+	obstacle atomic.Pointer[string] // the latest warning or cause of a wait, also if it was not logged
+}
+
+// noteObstacle records what may keep the agent from being ready. err may be nil.
+func (l *logger) noteObstacle(message string, err error) {
+	if err != nil {
+		message += ": " + err.Error()
+	}
+	l.obstacle.Store(&message)
 }
 
 // warn logs a message at most once a minute for each key of a record, which may be "". It tells
 // whether it did.
 func (l *logger) warn(message, key string, err error) bool {
-	l.last.Store(new(fmt.Sprintf("%s: %v", message, err)))
+	l.noteObstacle(message, err)
 	if _, due := l.limit.Allow(message + key); !due {
 		return false
 	}

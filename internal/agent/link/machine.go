@@ -166,7 +166,10 @@ func (m *machine) awaitGrant(lease *clientsdk.Lease) error {
 // awaitVacancy watches the lease of another process. It returns nil when that has ended, and
 // errNameTaken if it is renewed twice: the last heartbeat of a dead process may arrive late.
 func (m *machine) awaitVacancy(ctx context.Context) error {
-	m.log.Info("another or an earlier agent has the name; waiting to see whether its lease expires", "id", m.id)
+	const waiting = "another or an earlier agent has the name; waiting to see whether its lease expires"
+	m.log.Info(waiting, "id", m.id)
+	m.log.noteObstacle(waiting, nil)
+
 	var last *wire.Lease
 	renewals := 0
 	for backoff.Sleep(ctx, min(m.config.TTL/10, 250*time.Millisecond)) {
