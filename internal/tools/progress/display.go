@@ -22,7 +22,7 @@ type event struct {
 	Output  string
 }
 
-// A display prints the result of each package when it ends, after the output of its failed tests.
+// A display prints the result of each package when it ends, and the output of each test that fails.
 type display struct {
 	out      io.Writer
 	began    time.Time
@@ -97,6 +97,7 @@ func (d *display) endTest(e event) {
 	if e.Action == "fail" {
 		if topLevel {
 			d.failed = append(d.failed, e.Package+" "+e.Test)
+			d.printTest(e.Package, e.Test)
 		}
 		return
 	}
@@ -107,13 +108,24 @@ func (d *display) endTest(e event) {
 	}
 }
 
+// printTest prints the output of a test and its subtests, and forgets it.
+func (d *display) printTest(pkg, test string) {
+	d.running[pkg] = slices.DeleteFunc(d.running[pkg], func(line event) bool {
+		belongs := strings.HasPrefix(line.Test+"/", test+"/")
+		if belongs {
+			fmt.Fprint(d.out, line.Output)
+		}
+		return belongs
+	})
+}
+
 func (d *display) endPackage(e event) {
 	output := d.running[e.Package]
 	delete(d.running, e.Package)
 
 	switch {
 	case e.Action == "fail":
-		// This includes the tests that a panic or a timeout cut short.
+		// What is left belongs to the package, or to tests that a panic or a timeout cut short.
 		for _, line := range output {
 			fmt.Fprint(d.out, line.Output)
 		}
