@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/gorilla/websocket"
@@ -17,6 +18,13 @@ import (
 func issuedNow() object { return object{"join": []string{"*"}, "iat": time.Now().Unix()} }
 
 func fromNow(d time.Duration) wire.Time { return wire.Time(time.Now().Add(d).UnixMilli()) }
+
+// sleepPastSweep lets the sweep of tokens finish that is due at the end of the sleep. Otherwise it
+// may see a ban of the same instant, and close a session before the test's next request.
+func sleepPastSweep(d time.Duration) {
+	time.Sleep(d)
+	synctest.Wait()
+}
 
 func (s *ticketServer) asBackend() option {
 	return showing(s.addToken(registry.Token{Role: wire.RoleGateway, Namespaces: []string{"chat"}}))
@@ -34,7 +42,7 @@ func TestKickEndsSessionsAndRefusesEarlierTickets(t *testing.T) {
 		sessions := []*person{s.arrive("ann", issuedNow(), "lobby"), s.connect("ann", nil)}
 		bob, stream := s.arrive("bob", issuedNow(), "lobby"), s.watch("?service=lobby", bearing(cached))
 		stream.snapshot()
-		time.Sleep(2 * time.Second)
+		sleepPastSweep(2 * time.Second)
 
 		kicked := time.Now()
 		s.ban(wire.Ban{Owner: "ann", Reason: "spam"})
@@ -52,7 +60,7 @@ func TestKickEndsSessionsAndRefusesEarlierTickets(t *testing.T) {
 		if late := time.Since(kicked); late > time.Second {
 			t.Errorf("closed after %v of virtual time", late)
 		}
-		time.Sleep(time.Second)
+		sleepPastSweep(time.Second)
 		for advice, ticket := range map[string]string{"get a new one": cached, "sign tickets with iat": undated} {
 			if got := s.dialSession().request("auth", object{"ticket": ticket}); !strings.Contains(fmt.Sprint(got["detail"]), advice) {
 				t.Errorf("%v, want %q", got, advice)
@@ -68,7 +76,7 @@ func TestBanRefusesAllTicketsUntilItEndsOrIsLifted(t *testing.T) {
 		cached, until := s.sign("ann", issuedNow()), fromNow(time.Minute)
 		try := func(owner string, status int) {
 			t.Helper()
-			time.Sleep(time.Second)
+			sleepPastSweep(time.Second)
 			s.do("GET", "/v1/access", "", bearing(s.sign(owner, issuedNow()))).is(status)
 		}
 		s.ban(wire.Ban{Owner: "ann", Until: until})
@@ -83,7 +91,7 @@ func TestBanRefusesAllTicketsUntilItEndsOrIsLifted(t *testing.T) {
 		try("ann", 200)
 		s.do("GET", "/v1/access", "", bearing(cached)).is(401)
 		try("bob", 401)
-		time.Sleep(time.Minute)
+		sleepPastSweep(time.Minute)
 		try("bob", 200)
 	})
 }
@@ -97,7 +105,7 @@ func TestBanFromOneRoom(t *testing.T) {
 		}
 		stream := s.watch("?service=doc:1", bearing(s.sign("ann", issuedNow())))
 		stream.snapshot()
-		time.Sleep(time.Second)
+		sleepPastSweep(time.Second)
 
 		banned := time.Now()
 		s.ban(wire.Ban{Owner: "ann", Room: "doc:1", Until: fromNow(3 * time.Second)})
@@ -109,7 +117,7 @@ func TestBanFromOneRoom(t *testing.T) {
 		if late := time.Since(banned); late > time.Second {
 			t.Errorf("the watches ended after %v of virtual time", late)
 		}
-		time.Sleep(time.Second)
+		sleepPastSweep(time.Second)
 		ann.request("auth", object{"ticket": s.sign("ann", issuedNow())}).ok(t)
 		for _, op := range []string{"register", "watch", "list"} {
 			ann.request(op, object{"service": "doc:1"}).refused(t, wire.CodeForbidden, "")
@@ -117,7 +125,7 @@ func TestBanFromOneRoom(t *testing.T) {
 		ann.request("send", object{"service": "doc:1", "body": 1}).refused(t, wire.CodeForbidden, "")
 		ann.request("send", object{"service": "lobby", "body": 1}).ok(t)
 		ann.request("unwatch", object{"watch": "lobby"}).ok(t)
-		time.Sleep(2 * time.Second)
+		sleepPastSweep(2 * time.Second)
 		ann.join("doc:1").ok(t)
 	})
 }
