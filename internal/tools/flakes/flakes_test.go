@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -19,7 +20,7 @@ func drain(duration time.Duration, maxRounds int, costs ...time.Duration) (tests
 	for t, rounds := q.take(); t != nil; t, rounds = q.take() {
 		took := time.Duration(rounds) * cost[t]
 		time.Sleep(took)
-		q.put(t, batch{took: took, rounds: rounds})
+		q.put(t, batch{took: took, perRound: cost[t], rounds: rounds})
 	}
 	return tests
 }
@@ -47,6 +48,24 @@ func TestEveryTestRunsOnceDespiteTheDeadline(t *testing.T) {
 			if test.rounds != 1 {
 				t.Errorf("test %d ran %d rounds, want 1", i, test.rounds)
 			}
+		}
+	})
+}
+
+func TestASlowStartDoesNotCountAsARound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &recorder{result: []byte(": TestA (")}
+		time.Sleep(time.Minute)
+		for range 3 {
+			fmt.Fprintln(r, "=== RUN   TestA")
+			time.Sleep(time.Second)
+			fmt.Fprintln(r, "--- PASS: TestA (0.00s)")
+		}
+		time.Sleep(time.Minute)
+		fmt.Fprintln(r, "PASS")
+
+		if got := r.last.Sub(r.first); got != 2*time.Second {
+			t.Errorf("the rounds after the first took %v, want 2s", got)
 		}
 	})
 }

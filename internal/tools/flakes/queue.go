@@ -38,7 +38,10 @@ func (q *queue) take() (*test, int) {
 		if length <= 0 {
 			return nil, 0
 		}
-		fitting := int(length * time.Duration(t.last.rounds) / max(t.last.took, time.Microsecond))
+		fitting := int(length / max(t.perRound, time.Microsecond))
+		if t.rounds == 1 {
+			fitting = max(fitting, 2) // it takes two rounds to time one without the start
+		}
 		rounds = min(max(fitting, 1), q.maxRounds-t.rounds)
 	}
 
@@ -55,7 +58,7 @@ func (q *queue) put(t *test, b batch) {
 	t.spent += b.took
 	t.rounds += b.rounds
 	t.failures += b.failures
-	t.last = batch{took: b.took, rounds: b.rounds}
+	t.perRound = b.perRound
 	if b.rounds > 0 && t.rounds < q.maxRounds {
 		q.waiting = append(q.waiting, t)
 	}

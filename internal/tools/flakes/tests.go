@@ -24,7 +24,7 @@ type test struct {
 
 	spent            time.Duration
 	rounds, failures int
-	last             batch // without its output
+	perRound         time.Duration // in the last batch
 }
 
 func (t *test) String() string { return t.pkg + " " + t.name }
@@ -32,7 +32,8 @@ func (t *test) String() string { return t.pkg + " " + t.name }
 // A batch is the result of one process that repeated one test.
 type batch struct {
 	took             time.Duration
-	rounds, failures int // skipped rounds do not count
+	perRound         time.Duration // without the start of the process, unless there was only one round
+	rounds, failures int           // skipped rounds do not count
 	output           []byte
 }
 
@@ -98,8 +99,12 @@ func (t *test) run(ctx context.Context, rounds int) batch {
 	cmd.Dir = t.pkg
 	cmd.WaitDelay = 10 * time.Second // a child of the test may keep the output open
 
+	recorded := &recorder{result: []byte(": " + t.name + " (")}
+	cmd.Stdout, cmd.Stderr = recorded, recorded
+
 	began := time.Now()
-	output, err := cmd.CombinedOutput()
+	err := cmd.Run()
+	output := recorded.output
 	count := func(outcome string) int { return bytes.Count(output, []byte("--- "+outcome+": "+t.name+" (")) }
 	b := batch{took: time.Since(began), failures: count("FAIL"), output: output}
 
@@ -109,5 +114,29 @@ func (t *test) run(ctx context.Context, rounds int) batch {
 		b.output = fmt.Appendln(output, err)
 	}
 	b.rounds = min(count("PASS")+b.failures, rounds)
+
+	b.perRound = b.took
+	if b.rounds > 1 {
+		b.perRound = recorded.last.Sub(recorded.first) / time.Duration(b.rounds-1)
+	}
 	return b
+}
+
+// A recorder keeps the output of a batch, and notes when its first and its last result arrived. The
+// first round may include loading that the process does only once, and that takes longer than many rounds.
+type recorder struct {
+	result      []byte // part of the line that ends a round
+	output      []byte
+	first, last time.Time
+}
+
+func (r *recorder) Write(p []byte) (int, error) {
+	if bytes.Contains(p, r.result) {
+		r.last = time.Now()
+		if r.first.IsZero() {
+			r.first = r.last
+		}
+	}
+	r.output = append(r.output, p...)
+	return len(p), nil
 }
