@@ -63,6 +63,8 @@ RUN_ACTIONLINT ?= $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v$(ACTION
 
 # $(call tagged,TAG,FILES) lists the packages in which files of that pattern depend on a build tag.
 tagged = $(sort $(dir $(shell grep -rlE --include='$(2)' '^//go:build .*$(1)' .)))
+# $(call packages,PATTERNS) lists the packages that match, each once and in order, as relative paths.
+packages = $(patsubst $(shell $(GO) list -m)/%,./%,$(shell $(GO) list -find $(1)))
 # $(call profile,NAME) are the flags with which go test writes dist/NAME.cover, if COVER is set.
 profile = $(if $(COVER),-coverpkg=./... -coverprofile='$(CURDIR)/dist/$(1).cover')
 
@@ -70,7 +72,7 @@ profile = $(if $(COVER),-coverpkg=./... -coverprofile='$(CURDIR)/dist/$(1).cover
 # and go test. All other targets turn it off, as in a release.
 USER_CGO := $(CGO_ENABLED)
 export CGO_ENABLED := 0
-test test-all flakes: CGO_ENABLED := $(USER_CGO)
+test test-all test-rest flakes: CGO_ENABLED := $(USER_CGO)
 
 .DEFAULT_GOAL := build
 
@@ -84,18 +86,22 @@ help:
 build: ## the binary, in bin/
 	$(GO) build -ldflags '$(LDFLAGS)' -o bin/rollcall ./cmd/rollcall
 
-# Both targets use the same flags, so each takes from Go's cache what the other has passed.
+# These targets use the same flags, so without COVER each takes from Go's cache what another has passed.
 # -vet=off saves an analysis of every dependency; make lint runs go vet. The timeout allows for a busy machine.
-RUN_TESTS = mkdir -p dist && TMPDIR=$(SCRATCH) GOGC=400 $(GO) run ./internal/tools/progress -vet=off -timeout 30m $(PARALLEL) $(call profile,main) $(TESTFLAGS)
+RUN_TESTS = mkdir -p dist && TMPDIR=$(SCRATCH) GOGC=400 $(GO) run ./internal/tools/progress -vet=off -timeout 30m $(PARALLEL) $(TESTFLAGS)
 
 .PHONY: test
 test: ## after each change: the tests of the core packages, and one of three real nodes. TESTFLAGS= go to go test
-	@$(RUN_TESTS) $(QUICK)
+	@$(RUN_TESTS) $(call profile,quick) $(QUICK)
 	@echo 'The quick suite has passed. To test every package, run make test-all'
 
 .PHONY: test-all
 test-all: ## before a commit: all tests that need only Go. FULL=1 runs them at full length, COVER=1 records coverage
-	@$(RUN_TESTS) $(SLOWEST) ./...
+	@$(RUN_TESTS) $(call profile,main) $(SLOWEST) ./...
+
+.PHONY: test-rest
+test-rest: ## the packages of test-all that test leaves out
+	@$(RUN_TESTS) $(call profile,rest) $(filter-out $(call packages,$(QUICK)),$(call packages,$(SLOWEST) ./...))
 
 .PHONY: lint
 lint: lint-go ## golangci-lint on all modules and build tags (see .golangci.yml), actionlint, and shellcheck if installed
