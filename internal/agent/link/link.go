@@ -116,7 +116,7 @@ func (l *Link) Run(ctx context.Context) error {
 	return l.explain(err)
 }
 
-// readBack waits until apply has had the agent's own records, and returns false if ctx ends first.
+// readBack waits until the agent's view has its own records, and returns false if ctx ends first.
 // The first catalog is usually older than the first copy, and so lacks them.
 func (l *Link) readBack(ctx context.Context) bool {
 	for failures := 0; backoff.Sleep(ctx, retryPause(failures, l.config.TTL)); failures++ {

@@ -18,7 +18,7 @@ import (
 const (
 	// startGrace is how long a node waits for the others to start before it warns.
 	startGrace = 30 * time.Second
-	// restartGrace is how long a node that has announced its stop may stay away.
+	// restartGrace is how long a peer may stay away after announcing its stop, keep restarting, or lag behind.
 	restartGrace = time.Minute
 	// settleGrace is how long Raft may take to reach a new process, or to finish a handover.
 	settleGrace = 5 * time.Second
