@@ -4,6 +4,10 @@ package wire
 const (
 	SessionJSON = "rollcall.v1.json" // text frames
 	SessionCBOR = "rollcall.v1.cbor" // binary frames
+
+	// SessionParts is SessionJSON in which the server may send a long frame as a series of [Part].
+	// Older nodes do not know it, so a client offers SessionJSON after it.
+	SessionParts = "rollcall.v2.json"
 )
 
 // Values of "op" in the frames that a client sends.
@@ -35,6 +39,7 @@ const (
 	OpEvent    = "event"
 	OpLost     = "lost"
 	OpDraining = "draining"
+	OpPart     = "part"
 )
 
 // Limits of a session.
@@ -62,6 +67,14 @@ type PushedMessage struct {
 	Message Message `json:"message"`
 	// SessionMS is the age of the session when the frame was sent. It tells a client how late the frame is.
 	SessionMS int64 `json:"session_ms"`
+}
+
+// Part is a piece of a long frame under SessionParts. Only one frame is in parts at a time, but
+// short responses may come between its parts.
+type Part struct {
+	Op   string `json:"op"` // OpPart
+	Text string `json:"text"`
+	More bool   `json:"more,omitempty"` // false in the last part, which completes the frame
 }
 
 // LostLease says that a lease of the session has ended. It is not sent when the session

@@ -162,6 +162,10 @@ type Renewed struct {
 // time as Renewed.WaitedMS. It is a header because older nodes refuse unknown fields.
 const HeaderBackground = "Rollcall-Background"
 
+// A request for messages may set HeaderPageBytes to the size in bytes that the response should not
+// exceed by much. The page still has at least one message. Older nodes ignore the header.
+const HeaderPageBytes = "Rollcall-Page-Bytes"
+
 // Heartbeats is the body of POST /v1/heartbeats: up to MaxBeats heartbeats, each a pair of
 // epoch and seq.
 type Heartbeats struct {

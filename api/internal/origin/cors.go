@@ -13,7 +13,7 @@ var (
 	corsMethods = []string{"GET, HEAD, POST, PUT, PATCH, DELETE"}
 	corsHeaders = []string{strings.Join([]string{
 		"Accept", "Authorization", "Baggage", "Cache-Control", "Content-Type", "Idempotency-Key", "If-None-Match",
-		"Last-Event-ID", "Traceparent", "Tracestate", wire.HeaderBackground, wire.HeaderKeepalive, wire.HeaderRequestID,
+		"Last-Event-ID", "Traceparent", "Tracestate", wire.HeaderBackground, wire.HeaderKeepalive, wire.HeaderPageBytes, wire.HeaderRequestID,
 	}, ", ")}
 	corsExposed = []string{strings.Join([]string{
 		"Allow", "Date", "ETag", "Location", "Retry-After", "WWW-Authenticate", wire.HeaderConsistency,

@@ -57,6 +57,11 @@ func (s *Mail) GetMessages(ctx context.Context, r *exchange.Request) (exchange.R
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
+	var err error
+	if q.bytes, err = askedPageBytes(r.HTTP, q.wait); err != nil {
+		return exchange.Response{}, err
+	}
+
 	for range pageTries {
 		page, err := s.awaitMail(ctx, r, &q)
 		if err != nil {
@@ -84,10 +89,9 @@ func (s *Mail) GetMessages(ctx context.Context, r *exchange.Request) (exchange.R
 
 // isLarge reports whether messages take more than a small response.
 func isLarge(messages []registry.Message) bool {
-	const envelope = 256
 	bytes := 0
 	for i := range messages {
-		bytes += int(messages[i].Size) + envelope
+		bytes += int(messages[i].Size) + envelopeBytes
 	}
 	return bytes > budget.Small
 }
@@ -102,6 +106,7 @@ type mailQuery struct {
 	box   registry.Identity
 	after uint64
 	limit int
+	bytes int // see wire.HeaderPageBytes
 	wait  time.Duration
 
 	restarted bool // after was an offset that this mailbox never had, and is 0 instead
@@ -177,24 +182,9 @@ func (s *Mail) viewMail(r *exchange.Request, q *mailQuery) (page registry.Messag
 	r.View(func(replica *registry.Replica, mono time.Duration) {
 		beyond = q.after > replica.LastOffset(q.box.NS, q.box.ID)
 		page = ops.PendingMessages(replica, mono, status, q.box, q.after, q.limit)
-		if fit := countFitting(page.Messages); fit < len(page.Messages) {
+		if fit := min(countFitting(page.Messages), countWithin(page.Messages, q.bytes, envelopeBytes)); fit < len(page.Messages) {
 			page = ops.PendingMessages(replica, mono, status, q.box, q.after, fit)
 		}
 	})
 	return page, beyond
-}
-
-// maxPageBytes bounds the bodies of one page of messages. A page has at least one
-// message, however large.
-const maxPageBytes = 4 << 20
-
-// countFitting returns how many of the messages one page may hold.
-func countFitting(messages []registry.Message) int {
-	bytes := 0
-	for i := range messages {
-		if bytes += int(messages[i].Size); bytes > maxPageBytes && i > 0 {
-			return i
-		}
-	}
-	return len(messages)
 }

@@ -1,0 +1,56 @@
+package rest
+
+import (
+	"math"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+const (
+	// maxPageBytes bounds the bodies of one page of messages.
+	maxPageBytes = 4 << 20
+	// envelopeBytes is about what a response adds to the body of each message.
+	envelopeBytes = 256
+
+	// Up to release 51a477d8, the inbox of the Python client sends no wire.HeaderPageBytes, and
+	// requests a page again if it takes more than 5 s. This size takes 3 s at 64 kbit/s.
+	pythonPageBytes = 24 << 10
+	pythonUserAgent = "rollcall-python"
+)
+
+// askedPageBytes returns the size of the page that a request for messages should get.
+func askedPageBytes(r *http.Request, wait time.Duration) (int, error) {
+	text := r.Header.Get(wire.HeaderPageBytes)
+	switch {
+	case text == "" && wait > 0 && r.UserAgent() == pythonUserAgent:
+		return pythonPageBytes, nil
+	case text == "":
+		return math.MaxInt, nil
+	}
+
+	n, err := strconv.Atoi(text)
+	if err != nil || n < 1 {
+		return 0, problem.Invalid(wire.HeaderPageBytes, "%s: want a number of bytes, at least 1", wire.HeaderPageBytes)
+	}
+	return n, nil
+}
+
+// countFitting returns how many of the messages one page may hold.
+func countFitting(messages []registry.Message) int { return countWithin(messages, maxPageBytes, 0) }
+
+// countWithin returns how many of the messages fit into limit bytes, if each takes overhead bytes
+// beside its body. The first message always fits.
+func countWithin(messages []registry.Message, limit, overhead int) int {
+	bytes := 0
+	for i := range messages {
+		if bytes += int(messages[i].Size) + overhead; bytes > limit && i > 0 {
+			return i
+		}
+	}
+	return len(messages)
+}
