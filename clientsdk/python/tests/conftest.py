@@ -70,8 +70,8 @@ def skip_time(monkeypatch):
 
     def skip(seconds):
         before = rollcall._keeper.now
-        for module in (rollcall._engine, rollcall._cluster, rollcall._keeper, rollcall._contender):
-            monkeypatch.setattr(module, "now", lambda: before() + seconds)
+        for module in ("_engine", "_cluster", "_progress", "_keeper", "_settler", "_contender", "_feeds", "_view"):
+            monkeypatch.setattr(getattr(rollcall, module), "now", lambda: before() + seconds)
         rollcall._engine.engine().loop.call_soon_threadsafe(lambda: None)
 
     return skip

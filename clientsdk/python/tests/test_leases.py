@@ -171,9 +171,8 @@ def test_abandoned_readers_stop_polling_in_an_outage(proxy, proxied, skip_time):
 @pytest.mark.parametrize(("asked_ago", "waited", "want"), [(100, 0, 1), (0, 100, 2)])
 def test_message_is_dropped_only_if_it_has_expired(client, monkeypatch, asked_ago, waited, want):
     class Aged(rollcall._feeds.Delivery):
-        def __init__(self, message, asked):
-            super().__init__(message, asked - asked_ago - waited)
-            self.expired_from -= waited
+        def __init__(self, message, asked, arrived):
+            super().__init__(message, asked - asked_ago - waited, arrived - waited)
 
     monkeypatch.setattr(rollcall._feeds, "Delivery", Aged)
     client.send("a", 1, ttl=60)

@@ -9,7 +9,7 @@ def blocking(client: rollcall.Client) -> None:
     with client.lock("a", ttl=1) as lock, client.register("b") as lease, client.job("c"):
         assert_type(lock, rollcall.Lock)
         assert_type(lock.sleep(1), bool)
-        assert_type(next(lease.messages()), rollcall.Message)
+        assert_type(next(lease.messages(background_acks=True)), rollcall.Message)
     client.start(service="web").update(meta={"lock": lock.name})
     assert_type(client.alive("web"), list[rollcall.Instance])
     client.job("c", tags=["night"], heartbeat=True, await_retry=True, once=True, retry_failed=True)

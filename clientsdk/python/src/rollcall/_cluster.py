@@ -7,7 +7,7 @@ import math
 import re
 import shlex
 import ssl
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
@@ -17,6 +17,7 @@ from ._engine import Notifier, engine, first, jitter, now, refuse_greenlets
 from ._errors import RollcallError, UnavailableError, log
 from ._http import Response, TooLargeError
 from ._lockname import id_prefix
+from ._progress import Progress
 from ._trust import Credentials, Token
 
 TRY_TIMEOUT = 6.0  # the longest that a silent node delays the next try; a node waits up to 5 s for a leader
@@ -44,6 +45,7 @@ class Request:
     ttl: float | None = None  # of a message; a further try carries only what is left
     repeat: bool = True  # sending it twice has the same effect as sending it once
     quota_is_final: bool = False
+    until_silent: bool = False  # its timeout and hedge count silence, not total time
 
     @property
     def longest_wait(self) -> float:
@@ -55,6 +57,8 @@ class Reply(NamedTuple):
     data: dict[str, Any]
     sent: float
     staleness_ms: int
+    size: int  # of the body
+    transfer: float  # how long the body took to arrive; measured only with `until_silent`
 
 
 def escape(name: str) -> str:
@@ -87,6 +91,7 @@ class Cluster:
         self.changed = Notifier()  # when the client or one of its streams is closed
         self._position = jitter.randrange(len(addresses))  # spreads clients over the nodes
         self._warned: dict[str, float] = {}
+        self._reads: set[Progress] = set()  # of the current requests with `until_silent`
 
     def check_open(self) -> None:
         if self.closed:
@@ -133,10 +138,14 @@ class Cluster:
                     best = min(best, other, key=lambda reply: reply.staleness_ms)
         return best.data
 
-    async def poll(self, request: Request, admitted: bool) -> dict[str, Any]:
-        """Return an empty page in an outage. For a caller that was admitted before, an old token file is one too."""
+    def downloading(self) -> bool:
+        """Report whether a response is arriving, behind which others may have to wait."""
+        return now() < _busy_until(self._reads, 1)
+
+    async def poll(self, request: Request, admitted: bool) -> Reply | None:
+        """Return None in an outage. For a caller that was admitted before, an old token file is one too."""
         try:
-            return (await self.attempt(request)).data
+            return await self.attempt(request)
         except RollcallError as error:
             awaits_token = error.code == "unauthenticated" and self.credentials.token_file
             may_pass = admitted and (awaits_token or error.code in ("bad_response", "untrusted"))
@@ -144,7 +153,7 @@ class Cluster:
                 raise
             self.warn("the cluster is unavailable; retrying", error)
             await asyncio.sleep(getattr(error, "retry_after", 1))
-            return {}
+            return None
 
     async def attempt(self, request: Request, limit: float = math.inf) -> Reply:
         """Send for a caller that retries forever: report failures early, but give a slow response the whole timeout."""
@@ -155,6 +164,7 @@ class Cluster:
         """Ask one node after another. A slow try continues beside the next, and the first response counts.
 
         One try per node may last until the timeout. After `fail_after`, the call ends as soon as no try is running.
+        With `until_silent`, the next try and the timeout are put off while a response is arriving.
         """
         refuse_greenlets()  # gunicorn patches a worker after post_fork
         nodes, deadline, due = len(self.endpoints), now() + timeout, now()
@@ -163,8 +173,19 @@ class Cluster:
         failure: RollcallError | None = None
         began = now()
         tries = refusals = position = 0
+        reads: dict[asyncio.Future[Reply], Progress] = {}
         try:
-            while now() < deadline and (running or now() < began + fail_after):
+            while True:
+                if request.until_silent and running and now() >= min(due, deadline):
+                    running = _keep_fastest({task: reads[task] for task in running}, request.hedge)
+                    # On a slow link, the response may also be queued behind those to earlier requests.
+                    horizon = began + request.longest_wait + request.hedge
+                    ahead = [read for read in self._reads if read.asked < horizon] + [reads[task] for task in running]
+                    due = max(due, _busy_until(ahead, request.hedge))
+                    deadline = max(deadline, *(read.heard + timeout - request.longest_wait for read in ahead))
+                if now() >= deadline or (not running and now() >= began + fail_after):
+                    break
+
                 if tries and request.ttl and now() >= began + request.ttl:  # a further try would be too late
                     if not running:
                         break
@@ -178,13 +199,17 @@ class Cluster:
                             request.body = {**request.body, "ttl_ms": left_ms}
                     position, asked = self._position, now()
                     endpoint, hedge = self._at(position), min(request.hedge * (1 + tries // nodes), TRY_TIMEOUT)
+                    read = Progress() if request.until_silent else None
                     if not request.repeat:
-                        latest = engine().spawn(self._try(endpoint, request, connect_timeout=hedge))
+                        latest = engine().spawn(self._try(endpoint, request, read, connect_timeout=hedge))
                     elif lasting.get(endpoint) in running:
-                        latest = engine().spawn(self._try(endpoint, request, request.longest_wait + TRY_TIMEOUT))
+                        latest = engine().spawn(self._try(endpoint, request, read, request.longest_wait + TRY_TIMEOUT))
                     else:
-                        latest = lasting[endpoint] = engine().spawn(self._try(endpoint, request))
+                        latest = lasting[endpoint] = engine().spawn(self._try(endpoint, request, read))
                     running.add(latest)
+                    if read:
+                        reads[latest] = read
+                        self._reads.add(read)
                     due = now() + request.longest_wait + request.shorten(hedge) if request.repeat else deadline
                     tries += 1
                 if not running:
@@ -220,6 +245,7 @@ class Cluster:
         finally:
             for task in running:
                 task.cancel()
+            self._reads.difference_update(reads.values())
             if self.closed:
                 self.disconnect()
 
@@ -235,7 +261,12 @@ class Cluster:
             self._position += 1
 
     async def _try(
-        self, endpoint: Endpoint, request: Request, timeout: float | None = None, connect_timeout: float | None = None
+        self,
+        endpoint: Endpoint,
+        request: Request,
+        progress: Progress | None,
+        timeout: float | None = None,
+        connect_timeout: float | None = None,
     ) -> Reply:
         query = given({"ns": self.namespace, "wait_ms": millis(request.wait) or None, **request.query})
         path = request.path if request.path.startswith("/") else f"/v1/{request.path}"
@@ -246,15 +277,43 @@ class Cluster:
         headers = request.headers | ({"Rollcall-Background": "true"} if request.background else {})
         token, sent = self.credentials.refresh(1), now()
         try:
-            exchange = endpoint.request(request.method, target, headers, body, token, connect_timeout)
-            response = await first(exchange, timeout=timeout)
-            return Reply(_decode(endpoint, request, response, token), sent, _number(response, "rollcall-staleness-ms"))
+            exchange = endpoint.request(request.method, target, headers, body, token, connect_timeout, progress)
+            if progress and timeout:
+                response = await first(exchange, _time_out(progress, timeout))
+            else:
+                response = await first(exchange, timeout=timeout)
+            data, staleness_ms = _decode(endpoint, request, response, token), _number(response, "rollcall-staleness-ms")
+            return Reply(data, sent, staleness_ms, len(response.body), progress.duration if progress else 0)
         except OSError as error:
             raise _explain(endpoint, error) from None
         except RollcallError as error:
             if error.code in _DENIED and self.credentials.refresh(0) != token:
-                return await self._try(endpoint, request, timeout, connect_timeout)
+                return await self._try(endpoint, request, progress, timeout, connect_timeout)
             raise
+
+
+def _busy_until(reads: Iterable[Progress], gap: float) -> float:
+    """Return when all of these responses count as stalled. One that has been slow may pause for longer than `gap`."""
+    return max((read.heard + min(gap + read.duration, TRY_TIMEOUT) for read in reads), default=-math.inf)
+
+
+def _keep_fastest(tries: dict[asyncio.Future[Reply], Progress], gap: float) -> set[asyncio.Future[Reply]]:
+    """If the response to a try is arriving, cancel the other tries, which would only share the link with it."""
+    arriving = [task for task, read in tries.items() if now() < _busy_until([read], gap)]
+    if not arriving or any(task.done() for task in tries):
+        return set(tries)
+
+    best = max(arriving, key=lambda task: tries[task].size)
+    for task in tries.keys() - {best}:
+        task.cancel()
+    return {best}
+
+
+async def _time_out(progress: Progress, timeout: float) -> Response:
+    """Raise after the timeout, but not while the response is arriving."""
+    while (left := max(progress.asked + timeout, progress.heard + TRY_TIMEOUT) - now()) > 0:
+        await asyncio.sleep(left)
+    raise TimeoutError("timed out")
 
 
 def _is_final(request: Request, error: UnavailableError) -> bool:

@@ -145,7 +145,8 @@ class Contender(Keeper):
         query = {"epoch": self.epoch, "max_stale_ms": 1000}  # a node that is cut off must not hide a handover
         request = Request("GET", f"{self.path}/lock", "lock_state", query, wait=min(self.ttl / 2, 5))
         while not self._has_turn:
-            self._has_turn = (await self.cluster.poll(request, admitted=True)).get("lock_state") == "held"
+            reply = await self.cluster.poll(request, admitted=True)
+            self._has_turn = reply is not None and reply.data["lock_state"] == "held"
         self.changed.notify()
         await asyncio.Future()  # the renewals continue
 

@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from ._engine import engine, first, joined, now
 from ._errors import RollcallError
 from ._http import Connection, Response
+from ._progress import Progress
 from ._proxy import route
 from ._trust import TOKEN_LIKE, Credentials, Token, pinned_authority, probing_context, verifying_context
 
@@ -73,7 +74,14 @@ class Endpoint:
             self.idle.pop()[0].sock.close()
 
     async def request(
-        self, method: str, target: str, headers: dict[str, str], body: bytes, token: Token, once_within: float | None
+        self,
+        method: str,
+        target: str,
+        headers: dict[str, str],
+        body: bytes,
+        token: Token,
+        once_within: float | None,
+        progress: Progress | None,
     ) -> Response:
         """With `once_within`, the request is sent at most once, and connecting may take that long."""
         self._check_private(token)
@@ -89,13 +97,13 @@ class Endpoint:
             if not connection:
                 connection = await first(self._open(token.pin), timeout=once_within)
             try:
-                return await self._exchange(connection, request, token.pin)
+                return await self._exchange(connection, request, token.pin, progress)
             except OSError as error:
                 raise NoResponseError(str(error)) from error
         if connection:
             with contextlib.suppress(ConnectionError, ssl.SSLError):  # the node may have closed it meanwhile
-                return await self._exchange(connection, request, token.pin)
-        return await self._exchange(await self._open(token.pin), request, token.pin)
+                return await self._exchange(connection, request, token.pin, progress)
+        return await self._exchange(await self._open(token.pin), request, token.pin, progress)
 
     def _take_idle(self, pin: bytes, probe: bool) -> Connection | None:
         while self.idle:
@@ -106,8 +114,10 @@ class Endpoint:
             connection.sock.close()
         return None
 
-    async def _exchange(self, connection: Connection, request: bytes, pin: bytes) -> Response:
-        response, turn = None, self._turn
+    async def _exchange(
+        self, connection: Connection, request: bytes, pin: bytes, progress: Progress | None
+    ) -> Response:
+        response, turn, connection.progress = None, self._turn, progress
         try:
             return (response := await connection.exchange(request))
         finally:

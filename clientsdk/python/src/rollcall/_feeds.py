@@ -10,21 +10,23 @@ from typing import Any
 from ._calls import listed
 from ._cluster import Cluster, Request, escape
 from ._engine import engine, first, now
-from ._errors import RollcallError, UnavailableError, end_cause, fit_reason, log
+from ._errors import RollcallError, UnavailableError, log
 from ._keeper import Keeper
+from ._pages import PageSize
 
 POLL_WAIT = 4.0  # a frozen node hides changes for this long, and a second more
+PAGE_TIME = 2.0  # for which a page of mail may occupy the link; the round trip between pages costs a few percent
 MAX_REDELIVERED = 10_000
 
 
 class Delivery(dict[str, Any]):
-    """A message. Its time began between the request and the response, which may have waited in a buffer."""
+    """A message. Its time began between the request and the response's first bytes, which may have been buffered."""
 
-    def __init__(self, message: dict[str, Any], asked: float) -> None:
+    def __init__(self, message: dict[str, Any], asked: float, arrived: float) -> None:
         super().__init__(message)
         left = message.get("expires_in_ms", math.inf) / 1000
         self.valid_until: float = asked + left
-        self.expired_from: float = now() + left
+        self.expired_from: float = arrived + left
 
 
 def _is_valid(item: dict[str, Any]) -> bool:
@@ -109,27 +111,28 @@ class Watch(Feed):
 
     async def fetch(self) -> None:
         after, wait = self._after, 0 if self._after is None else POLL_WAIT
-        request = Request("GET", "watch", "next", {**self._query, "after": after}, wait=wait)
+        request = Request("GET", "watch", "next", {**self._query, "after": after}, wait=wait, until_silent=True)
         try:
-            if not (page := await self.cluster.poll(request, self._admitted)):
+            if not (reply := await self.cluster.poll(request, self._admitted)):
                 return
         except RollcallError as error:
             if error.code != "compacted" or after is None:
                 raise
             self._after = None
             return
-        events = page["events"]
+        events = reply.data["events"]
         if after is None:  # join the parts of the snapshot
             events = [events[-1] | {"leases": [lease for part in events for lease in part["leases"]]}]
-        self._after, self._admitted = page["next"], True
+        self._after, self._admitted = reply.data["next"], True
         self.items.extend(events)
 
 
 class Inbox(Feed):
-    def __init__(self, keeper: Keeper) -> None:
+    def __init__(self, keeper: Keeper, background_acks: bool) -> None:
         super().__init__(keeper.cluster)
         self._keeper, self._path = keeper, f"mailboxes/{escape(keeper.id)}"
-        self._after = 0
+        self.settle = keeper.settler.settle_later if background_acks else keeper.settler.settle
+        self._after, self._page_size = 0, PageSize()
         self._redelivered: dict[int, int] = {}  # attempts by offset: a node repeats these until they are settled
 
     def ended(self) -> bool:
@@ -147,19 +150,37 @@ class Inbox(Feed):
         if isinstance(head := self.peek(), Delivery) and not _is_valid(head):
             await self._confirm(head)
         elif not self.items:
-            asked = now()
-            request = Request("GET", f"{self._path}/messages", "next", {"after": self._after}, wait=POLL_WAIT)
-            if not (page := await self.cluster.poll(request, admitted=True)):
+            await self._keeper.changed.until(self._may_read, now() + POLL_WAIT)
+            if not self._may_read():
                 return
-            if page.get("restarted"):
-                self._after, self._redelivered = 0, {}
-            if (gap := page.get("gap")) and gap["to"] > self._after:
-                log.warning("messages to %s expired unread: offsets %d to %d", self._keeper.id, gap["from"], gap["to"])
-            self.items.extend([Delivery(message, asked) for message in page["messages"] if self._is_new(message)])
-            self._after = max(self._after, page["next"], gap["to"] if gap and not page["messages"] else 0)
-            if page["messages"] and not self.items:
-                await asyncio.sleep(0.25)
+            await self._read_page()
         await self._keeper.changed.until(self._keeper.held, now() + POLL_WAIT)
+
+    def _may_read(self) -> bool:
+        return self._keeper.held() and self._keeper.settler.allows_read(self._after)
+
+    async def _read_page(self) -> None:
+        asked, size = now(), self._page_size
+        query, headers = {"after": self._after, "limit": size.messages}, {"Rollcall-Page-Bytes": str(size.bytes)}
+        request = Request("GET", f"{self._path}/messages", "next", query, None, headers, POLL_WAIT, until_silent=True)
+        if not (reply := await self.cluster.poll(request, admitted=True)):
+            size.reset()
+            return
+
+        page, after = reply.data, self._after
+        if page.get("restarted"):
+            self._after, self._redelivered = 0, {}
+        if (gap := page.get("gap")) and gap["to"] > self._after:
+            log.warning("messages to %s expired unread: offsets %d to %d", self._keeper.id, gap["from"], gap["to"])
+        new = [each for each in page["messages"] if self._is_new(each) and not self._keeper.settler.ack_again(each)]
+        self.items.extend([Delivery(message, asked, now() - reply.transfer) for message in new])
+        self._after = max(self._after, page["next"], gap["to"] if gap and not page["messages"] else 0)
+
+        if page["messages"] and not new and self._after == after:
+            size.double()  # redelivered messages that the program has not settled must not hide those behind them
+            await asyncio.sleep(0.25)
+        else:
+            size.adapt(reply, now() - asked, min(self._keeper.ttl / 5, PAGE_TIME))
 
     async def _confirm(self, message: Delivery) -> None:
         """Drop a message that has expired. If the clock leaves that open, ask the cluster."""
@@ -186,20 +207,3 @@ class Inbox(Feed):
         if len(self._redelivered) > MAX_REDELIVERED:
             del self._redelivered[next(iter(self._redelivered))]
         return True
-
-    async def settle(self, message: dict[str, Any], nack_reason: str | None) -> None:
-        keeper, verb, body = self._keeper, "ack", {"ids": [message["id"]], "epoch": self._keeper.epoch}
-        if keeper.inherited():
-            keeper.check()
-        if nack_reason is not None:
-            verb, body = "nack", body | {"attempt": message["attempts"] + 1, "reason": fit_reason(nack_reason)}
-        request = Request("POST", f"{self._path}/{verb}", "pending", body=body)
-        try:
-            await self.cluster.call(request)
-        except RollcallError as error:
-            if not (cause := end_cause(error)):
-                raise
-            if cause not in ("expired", "left") and keeper.epoch == body["epoch"]:
-                raise keeper.loss(cause, f"the cluster has ended it ({cause})") from None
-            del body["epoch"]  # no other process holds the id, and the message has been handled
-            await self.cluster.call(request)

@@ -5,6 +5,7 @@ a TLS connection when they are collected, which a forked child must never do.
 """
 
 import asyncio
+import contextlib
 import re
 import socket
 import ssl
@@ -12,6 +13,7 @@ from collections.abc import Callable
 from typing import Any, NamedTuple
 
 from ._engine import T, engine
+from ._progress import Progress
 
 MAX_HEAD = 64 << 10
 MAX_BODY = 32 << 20
@@ -39,6 +41,7 @@ class Connection:
         self.sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         engine().sockets.add(self.sock)
         self._buffer = bytearray()
+        self.progress: Progress | None = None  # of the current exchange
 
     async def connect(self, address: Any, host: str, tls: ssl.SSLContext | None, tunnel: bytes) -> None:
         try:
@@ -123,6 +126,8 @@ class Connection:
         await asyncio.sleep(0)  # a fast, endless response must not monopolize the loop
         data = await self._when_ready(self.sock.recv, 64 << 10)
         self._buffer += data
+        if self.progress:
+            self.progress.add(len(data))
         return bool(data)
 
     async def _when_ready(self, operation: Callable[..., T], *args: object, writes: bool = False) -> T:
@@ -140,6 +145,10 @@ class Connection:
                 await ready.wait()
             finally:
                 (loop.remove_writer if writes else loop.remove_reader)(fd)
+            if self.progress and not writes and isinstance(self.sock, ssl.SSLSocket):
+                # TLS yields only whole records, and one of 16 KiB takes 8 s at 16 kbit/s.
+                with contextlib.suppress(OSError):
+                    self.progress.add(len(socket.socket.recv(self.sock, 4096, socket.MSG_PEEK)))
 
 
 def _match(pattern: str, text: str) -> str:

@@ -21,6 +21,7 @@ from ._endpoint import MAX_IDLE, parse_ip
 from ._engine import STARVED_SLOTS, Notifier, engine, first, jitter, joined, now, paced, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
 from ._servers import at_celery_exit, require_background, uwsgi_lacks
+from ._settler import Settler
 
 if TYPE_CHECKING:
     from ._base import BaseLease
@@ -103,6 +104,7 @@ class Keeper:
         self.unwell = False  # the health check is running or has failed
         self.task: asyncio.Future[None] | None = None
         self.leaving: asyncio.Future[None] | None = None
+        self.settler = Settler(self)
         self._exclusive, self._pid, self._seq = exclusive, os.getpid(), 0
         self._key = ""  # of a registration whose result is unknown
         self._draining, self._drained_epoch = False, 0
@@ -271,8 +273,10 @@ class Keeper:
             request.background = min(self.ttl * self.background_share, MAX_BACKGROUND_WAIT)
             waiting.add(self)
         self._retrying = True
+        # Behind a download, requests arrive although their responses wait. So send the next one within the TTL.
+        limit = self.ttl * 2 / 3 if self.cluster.downloading() else self.ttl
         try:
-            reply = await self.cluster.attempt(request, self.ttl)
+            reply = await self.cluster.attempt(request, limit)
         finally:
             waiting.discard(self)
         if reply.data["duplicate"] or (reply.data.get("epoch"), reply.data.get("seq")) != (self.epoch, self._seq):
@@ -398,11 +402,14 @@ class Keeper:
             self.leaving = self.leaving or engine().spawn(self._release(self.task, failure, delay))
             self.changed.notify()
             await asyncio.wait([self.leaving], timeout=timeout)
+            if timeout and (unsettled := len(self.settler.queue)):
+                log.warning("%d messages to %s are not settled yet, and come again after an exit", unsettled, self.id)
 
     async def _release(self, renewing: asyncio.Future[None], failure: str | None, delay: float) -> None:
         if delay:
             await asyncio.wait([renewing], timeout=delay)
         renewing.cancel()
+        await self.settler.flush()
         await paced((self.cluster, "release"), lambda: self._send_release(failure))
 
     async def _send_release(self, failure: str | None) -> None:

@@ -87,8 +87,9 @@ class Follower:
         wait = 0.0  # a poll that does not wait ends the staleness at once
         while not self.ended():
             try:
+                began = now()
                 await self._poll(wait)
-                wait = POLL_WAIT
+                wait = 0 if now() - began > 2 * POLL_WAIT else POLL_WAIT  # a slow download is old when it ends
             except RollcallError as error:  # an operator can repair a refusal too
                 wait = 0
                 if error.code == "compacted" and self._after is not None:
@@ -100,7 +101,7 @@ class Follower:
 
     async def _poll(self, wait: float, consistency: str | None = None) -> None:
         query = self._query | {"after": self._after, "wait_ms": round(wait * 1000), "consistency": consistency}
-        reply = await self._cluster.attempt(Request("GET", "watch", "next", query, wait=wait))
+        reply = await self._cluster.attempt(Request("GET", "watch", "next", query, wait=wait, until_silent=True))
         events = [event_of(raw) for raw in reply.data["events"]]
         if self._after is None:
             snapshot = {instance.id: instance for part in events for instance in part.instances}
@@ -118,7 +119,7 @@ class Follower:
         if now() >= self._keep_until or not self._lost_all():
             if events or self._current_at == -math.inf:
                 self.instances = [instance for _, instance in sorted(self._known.items()) if self._matches(instance)]
-            self._current_at, self._keep_until = now() - reply.staleness_ms / 1000, -math.inf
+            self._current_at, self._keep_until = now() - reply.transfer - reply.staleness_ms / 1000, -math.inf
         self._after, self.error = reply.data["next"], None  # last, so that a fork at any moment loses no event
         self._changed.notify()
 

@@ -172,9 +172,12 @@ class Lease(_Holder):
     update = _awaiting(Keeper.update)
     leave = _awaiting(Keeper.leave)
 
-    def messages(self) -> Stream[Message]:
-        """Iterate over the unacknowledged messages, until the lease is left. A loss raises LeaseLostError."""
-        inbox = Inbox(self._core)
+    def messages(self, *, background_acks: bool = False) -> Stream[Message]:
+        """Iterate over the unacknowledged messages, until the lease is left. A loss raises LeaseLostError.
+
+        With `background_acks`, `ack` and `nack` return at once, and the client retries them through any outage.
+        """
+        inbox = Inbox(self._core, background_acks)
         return Stream(inbox, lambda raw: Message(inbox, raw))
 
 

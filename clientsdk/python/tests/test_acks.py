@@ -1,0 +1,151 @@
+"""Acks and nacks in the background."""
+
+import asyncio
+import json
+import threading
+
+import pytest
+from harness import TIMEOUT, Exchange, eventually, python
+
+import rollcall
+
+
+def settlements(proxy):
+    """Return the verb and the ids of each distinct ack or nack."""
+    exchanges = zip(proxy.requests, proxy.bodies, strict=False)
+    sent = [(line, json.loads(body)) for (line, _), body in exchanges if "ack?" in line]
+    return list(dict.fromkeys(("nack" if "/nack" in line else "ack", *body["ids"]) for line, body in sent))
+
+
+def test_blocking_ack_raises_in_an_outage(client, proxy):
+    client.send("a", 1)
+    with rollcall.Client(proxy.address) as proxied:
+        message = next(proxied.register("a").messages())
+        proxy.faults["/ack"], proxied._core.timeout = Exchange.drop, 0.1
+        with pytest.raises(rollcall.UnavailableError):
+            message.ack()
+
+
+def test_acks_are_batched_in_order_with_nacks(client, proxy, proxied, api):
+    ids, gate = [client.send("a", body) for body in range(6)], threading.Event()
+    proxy.faults["/ack"] = lambda exchange: (gate.wait(TIMEOUT), exchange.relay())
+    messages = proxied.register("a").messages(background_acks=True)
+    got = [next(messages) for _ in ids]
+
+    got[0].ack()
+    eventually(lambda: settlements(proxy))
+    got[1].ack(), got[2].ack(), got[3].nack("jammed"), got[4].ack(), got[5].ack()
+    gate.set()
+
+    again = next(messages)
+    assert (again.body, again.raw["reason"]) == (3, "jammed")
+    eventually(lambda: api("mailboxes/a")["pending"] == 1)
+    assert settlements(proxy) == [("ack", ids[0]), ("ack", *ids[1:3]), ("nack", ids[3]), ("ack", *ids[4:])]
+
+
+@pytest.mark.parametrize("fault", [Exchange.drop, lambda exchange: exchange.respond(404, {})])
+def test_ack_outlasts_the_lease(client, proxy, proxied, api, fault):
+    for body in ("open", "close"):
+        client.send("ann", body, kind="owner", strict=True)
+    messages = proxied.start("a", owner="ann", ttl=1).messages(background_acks=True)
+    message = messages.get(TIMEOUT)
+
+    proxy.faults[""] = fault
+    message.ack()
+    eventually(lambda: api("leases/a")["state"] == "expired")
+    assert messages.get(0.1) is None
+    proxy.faults.clear()
+
+    assert messages.get(TIMEOUT).body == "close"
+
+
+def test_copy_that_arrives_after_its_ack_is_acked_again(client, proxy, proxied, api):
+    client.send("ann", "open", kind="owner", strict=True)
+    client.send("ann", "close", kind="owner")
+    lease = proxied.register("a", owner="ann", ttl=1)
+    messages = lease.messages(background_acks=True)
+    message = next(messages)
+
+    proxy.faults["/ack"] = lambda exchange: exchange.respond(200, {"pending": 0})
+    message.ack()
+    proxy.faults["heartbeat"] = Exchange.drop
+    epoch = lease.epoch
+    eventually(lambda: api("leases/a")["state"] == "expired" and not lease._core.settler.queue)
+    proxy.faults.clear()
+
+    assert messages.get(TIMEOUT).body == "close" and lease.epoch > epoch
+
+
+def test_unsettled_message_is_not_handed_out_again(client, proxy, proxied):
+    client.send("a", 1), client.send("a", 2)
+    lease = proxied.register("a")
+    proxy.faults["/ack"] = Exchange.drop
+    next(lease.messages(background_acks=True)).ack()
+
+    messages = lease.messages(background_acks=True)
+    assert messages.get(0.1) is None
+    proxy.faults.clear()
+    assert messages.get(TIMEOUT).body == 2
+
+
+def test_reading_pauses_while_the_queue_is_full(client, proxy, proxied, monkeypatch):
+    monkeypatch.setattr(rollcall._settler, "MAX_BATCH", 1)
+    client.send("a", 1)
+    messages = proxied.register("a").messages(background_acks=True)
+    proxy.faults["/ack"] = Exchange.drop
+    next(messages).ack()
+
+    client.send("a", 2)
+    assert messages.get(0.2) is None
+    proxy.faults.clear()
+    assert messages.get(TIMEOUT).body == 2
+
+
+def test_leave_does_not_wait_for_a_hung_ack(client, proxy, proxied, api):
+    client.send("ann", 1, kind="owner"), client.send("ann", 2, kind="owner")
+    proxy.once("/ack", Exchange.hang)
+    with proxied.register("a", owner="ann") as lease:
+        messages = lease.messages(background_acks=True)
+        next(messages).ack()
+        eventually(lambda: not proxy.faults)
+        next(messages).ack()
+
+    eventually(lambda: api("leases/a")["state"] == "left")
+    assert api("owners/ann/messages")["messages"] == []
+
+
+def test_exit_sends_the_acks(client, api):
+    for body in range(20):
+        client.send("ann", body, kind="owner")
+    python("""
+        messages = client.register("a", owner="ann").messages(background_acks=True)
+        for _ in range(20):
+            next(messages).ack()
+    """)
+    assert api("owners/ann/messages")["messages"] == []
+
+
+def test_ack_of_an_evicted_lease_ends_with_a_warning(client, api, caplog, skip_time):
+    client.send("a", 1)
+    lease = client.register("a")
+    message = next(lease.messages(background_acks=True))
+    api("leases/a", "DELETE", "evict=true")
+    message.ack()
+    skip_time(40)
+    eventually(lambda: "are not settled, and may come again" in caplog.text)
+
+    with pytest.raises(rollcall.LeaseLostError):
+        message.ack()
+    assert api("mailboxes/a")["pending"] == 1
+
+
+def test_asyncio(client, proxy, api):
+    async def main():
+        async with rollcall.aio.Client(proxy.address) as proxied, proxied.start("a") as lease:
+            proxy.faults["/ack"] = Exchange.drop
+            await (await anext(lease.messages(background_acks=True))).ack()
+            proxy.faults.clear()
+
+    client.send("a", 1)
+    asyncio.run(main())
+    eventually(lambda: api("mailboxes/a")["pending"] == 0)
