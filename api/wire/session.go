@@ -7,7 +7,7 @@ const (
 
 	// SessionParts is SessionJSON in which the server may send a long frame as a series of [Part].
 	// Older nodes do not know it, so a client offers SessionJSON after it.
-	SessionParts = "rollcall.v2.json"
+	SessionParts = "rollcall.v1.json.parts"
 )
 
 // Values of "op" in the frames that a client sends.

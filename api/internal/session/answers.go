@@ -30,7 +30,8 @@ func (c *session) sendCounted(q *call, body any, hold *budget.Hold) error {
 	if err != nil {
 		return err
 	}
-	if !e.IsLarge() && len(head) < conns.WritePieceSize {
+	isBulk := isRead(q.op) && (e.IsLarge() || len(head) > minWindow)
+	if !isBulk && !e.IsLarge() && len(head) < conns.WritePieceSize {
 		c.queueAnswer(head, q.weight)
 		return nil
 	}
@@ -39,7 +40,7 @@ func (c *session) sendCounted(q *call, body any, hold *budget.Hold) error {
 	if err != nil {
 		return err
 	}
-	a := &largeAnswer{e, size, *hold}
+	a := &largeAnswer{body: e, size: size, hold: *hold, isBulk: isBulk}
 	*hold = budget.Hold{}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,7 +58,7 @@ const answerOverhead = len(`{"op":"error","rid":4294967295,`)
 // effect, so the session closes instead.
 func (c *session) refuseAnswer(q *call, err error) {
 	_, overBudget := errors.AsType[*problem.RateLimitError](err)
-	if overBudget = overBudget || errors.Is(err, backend.ErrOverloaded); !overBudget || q.op == wire.OpList || q.op == wire.OpLookup {
+	if overBudget = overBudget || errors.Is(err, backend.ErrOverloaded); !overBudget || isRead(q.op) {
 		c.sendError(q, err)
 		return
 	}

@@ -44,6 +44,17 @@ func appendFrameHead(dst []byte, opcode byte, n int) []byte {
 	return dst
 }
 
+// framePayload returns the payload of a frame from appendFrame.
+func framePayload(frame []byte) []byte {
+	switch frame[1] {
+	case 126:
+		return frame[2+2:]
+	case 127:
+		return frame[2+8:]
+	}
+	return frame[2:]
+}
+
 // frameFormat is an encoding of frames: JSON in text frames, or CBOR in binary frames.
 type frameFormat struct {
 	opcode byte

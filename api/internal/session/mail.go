@@ -26,6 +26,12 @@ func (w *writer) markNotified() {
 	}
 }
 
+func (w *writer) hasDirtyMailbox() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return len(w.leases.dirty) > 0
+}
+
 // nextDirtyMailbox returns the next lease whose mailbox may have messages to push, or
 // nil.
 func (w *writer) nextDirtyMailbox() *heldLease {
@@ -46,6 +52,9 @@ func (w *writer) nextDirtyMailbox() *heldLease {
 // pushMail appends messages to b while there is room, one page of each mailbox in turn.
 func (w *writer) pushMail(b []byte) (_ []byte, count int) {
 	for len(b) < maxPushBytes {
+		if !w.hasDirtyMailbox() || !w.admitPush() {
+			return b, count
+		}
 		lease := w.nextDirtyMailbox()
 		if lease == nil {
 			return b, count
@@ -86,11 +95,13 @@ func (w *writer) pushMailbox(b []byte, lease *heldLease) (_ []byte, count int, a
 		if !lease.needsPush(m) {
 			continue
 		}
-		if len(b) >= maxPushBytes || !w.mayPush(b, int(m.Size)) {
+		if len(b) >= maxPushBytes || !w.admitPush() || !w.mayPush(b, int(m.Size)) {
 			return b, count, false
 		}
-		n := 0
+		start, n := len(b), 0
 		if b, n = w.pushMessage(b, lease, m); n > 0 {
+			b = w.deferIfLong(b, start)
+			b = w.countBulk(b, len(b)-start)
 			count++
 			if m.Attempts > 0 {
 				again = append(again, *m)

@@ -9,6 +9,9 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
+// isRead reports whether an op is a list or a lookup.
+func isRead(op string) bool { return op == wire.OpList || op == wire.OpLookup }
+
 // admitRead refuses a read that is invalid, or that reaches a node which is overloaded or cut off.
 // A session reads the local replica, and its response cannot say how stale that is.
 func (c *session) admitRead(f *params.Members) error {
@@ -43,13 +46,17 @@ func (c *session) listLeases(_ context.Context, q *call, f *params.Members) (any
 	if err := c.server.Access.AuthorizeList(c.caller, &query); err != nil {
 		return nil, nil, err
 	}
+	c.mu.Lock()
+	bulkSize := c.bulkSizeLocked()
+	c.mu.Unlock()
+
 	shown := wire.AlivePage{Alive: []wire.Lease{}}
 	c.server.Node.View(func(r *registry.Replica, mono time.Duration) {
 		page := r.List(query)
 		shown.Revision, shown.NextCursor = r.Revision(), page.Next
 		size := 0
 		for i := range page.Leases {
-			if size > maxListBytes {
+			if size > maxListBytes || bulkSize > 0 && i >= minListPage && size+i*leaseOverhead > bulkSize {
 				shown.NextCursor = page.Leases[i-1].ID
 				break
 			}
@@ -63,6 +70,13 @@ func (c *session) listLeases(_ context.Context, q *call, f *params.Members) (any
 
 // maxListBytes ends a page of leases with large meta early, since its frame waits in memory.
 const maxListBytes = 256 << 10
+
+const (
+	// minListPage is the number of leases below which the window shortens no page, since each page costs a round trip.
+	minListPage = 10
+	// leaseOverhead is about how much longer a lease is in a list than in the log, in bytes.
+	leaseOverhead = 256
+)
 
 // readWeight is the least weight of a list or a lookup. Their frames are small and their responses
 // may be large, so few of them may wait for a client that does not read.

@@ -186,6 +186,7 @@ func (c *session) endTurn(t *ops.Turn) {
 func (c *session) beginCall(q call) (token uint64, ok bool) {
 	c.mu.Lock()
 	token, ok = c.calls.add(q)
+	c.keepsLeases = c.keepsLeases || keepsLeases(q.op)
 	c.mu.Unlock()
 	if !ok {
 		c.sendError(&call{rid: q.rid, op: q.op, weight: q.weight}, ridInUseProblem())
@@ -238,7 +239,7 @@ func (c *session) performOp(ctx context.Context, q *call, op operation, f *param
 			return nil, nil, err
 		}
 	}
-	if q.op == wire.OpList || q.op == wire.OpLookup {
+	if isRead(q.op) {
 		*hold = c.server.Budgets.Lists.For(c.payer())
 		if err := hold.Reserve(c.open, budget.Page); err != nil {
 			return nil, nil, err

@@ -121,7 +121,7 @@ func chooseProtocol(r *http.Request) (string, error) {
 	}
 	for _, line := range r.Header.Values(headerSubprotocol) { // the library reads only the first line
 		for protocol := range strings.SplitSeq(line, ",") {
-			if protocol = strings.TrimSpace(protocol); protocol == wire.SessionJSON || protocol == wire.SessionCBOR {
+			if protocol = strings.TrimSpace(protocol); protocol == wire.SessionJSON || protocol == wire.SessionCBOR || protocol == wire.SessionParts {
 				return protocol, nil
 			}
 		}
@@ -184,6 +184,8 @@ func (s *Server) openSession(r *exchange.Request, protocol string) error {
 	c := newSession(s, format)
 	c.ws, c.conn, c.input = ws, ws.NetConn(), hijacker.input
 	c.requestID, c.caller = strings.Clone(r.Header.Get(wire.HeaderRequestID)), r.AuditedCaller()
+	c.hasParts = protocol == wire.SessionParts
+	c.window.required = c.hasParts
 	c.isGoSDK = r.HTTP.UserAgent() == goSDKUserAgent
 	c.choosesWaits = c.isGoSDK // older Go SDKs never ask to wait, and would mistake a wait for a slow link
 	s.startSession(c)

@@ -30,7 +30,7 @@ import (
 // bounded by the limit on requests in flight and by the caller's budget, and
 // the writer fetches mail and events
 // only when there is room to write them. A client that does not read at all is
-// disconnected; its leases run on.
+// disconnected; its leases run on. The window keeps bulk from delaying heartbeats.
 type session struct {
 	server    *Server
 	ws        *websocket.Conn // for reading only: the writer writes to conn
@@ -39,6 +39,7 @@ type session struct {
 	requestID string       // X-Request-Id of the handshake, for the log
 	openedAt  time.Time
 	isGoSDK   bool // see recordRedelivery
+	hasParts  bool // the subprotocol is wire.SessionParts
 
 	wantsMisses atomic.Bool // see wire.MissedMessages
 
@@ -66,6 +67,7 @@ type session struct {
 	leases      ownedLeases
 	watches     []*watcher
 	window      window
+	keepsLeases bool         // the client has asked to register or renew a lease
 	closing     *closeReason // why the session closes; nil while it is open
 	released    bool         // by releaseAll
 	draining    bool         // true when no further request may begin
@@ -84,9 +86,10 @@ type pendingFrames struct {
 
 // largeAnswer is an answer that is written from its own memory, or piece by piece.
 type largeAnswer struct {
-	body codec.Encoded
-	size int
-	hold budget.Hold
+	body   codec.Encoded
+	size   int
+	hold   budget.Hold
+	isBulk bool // it counts against the window
 }
 
 // countFrames counts frames that are not small against the budget of the caller.

@@ -26,13 +26,13 @@ func (s *Server) watchPool() tenancy.Pool {
 // watcher is one watch of a session. Except for opening and closing the
 // feed, only the writer uses it.
 type watcher struct {
-	rid   rid
-	ns    string
-	room  string // the service of its filter
-	feed  feed.Feed
-	paced bool // its events count against the window
+	rid  rid
+	ns   string
+	room string // the service of its filter
+	feed feed.Feed
 	// snapshot is nil if the client named a revision, and once all its parts are sent.
 	snapshot *snapshot.Snapshot
+	partSent int  // how much of the next part has been pushed; see snapshot.Part.Cut
 	queued   bool // in writer.queuedWatches
 	quiet    bool // no event was pushed between the last two pings: a bookmark is due
 	busy     bool // something was pushed since the last ping
@@ -63,17 +63,21 @@ func (c *session) openWatch(ctx context.Context, q *call, f *params.Members) (an
 	if err := c.server.AwaitPosition(context.Background(), after); err != nil {
 		return nil, nil, err
 	}
-	w := &watcher{rid: q.rid, ns: q.ns, room: filter.Service, paced: filter.View == watch.ViewPeople}
+	w := &watcher{rid: q.rid, ns: q.ns, room: filter.Service}
+	isPeople := filter.View == watch.ViewPeople
 	open := c.server.feeds.Open
-	if w.paced {
+	if isPeople {
 		if err := c.server.RequireRules(ctx, registry.MetaOrderRules, params.View); err != nil { // an older node names that field, too
 			return nil, nil, err
 		}
 		open, w.busy = c.server.rooms.Open, true // no bookmark comes before the snapshot
+		c.mu.Lock()
+		c.window.required = true // a slow client has to skip to the latest state
+		c.mu.Unlock()
 	}
 	asked := feed.Request{Filter: filter, After: after, CBOR: c.format == cborFrames, Tenant: c.caller.Tenant(), Wake: c.wakeForEvents}
 	var err error
-	if !named && filter.View != watch.ViewCount && !w.paced {
+	if !named && filter.View != watch.ViewCount && !isPeople {
 		if w.snapshot, err = c.server.snapshots.Begin(c.payer(), filter, asked.CBOR); err != nil {
 			return nil, nil, err
 		}
@@ -269,8 +273,9 @@ func (w *writer) pushEvents(b []byte) (_ []byte, count int) {
 		sw := w.queuedWatches[0]
 		w.queuedWatches = w.queuedWatches[1:]
 		sw.queued = false
-		n := 0
+		start, n := len(b), 0
 		b, n = w.pushWatch(b, sw)
+		b = w.countBulk(b, len(b)-start)
 		count += n
 	}
 	w.queuedWatches = nil
@@ -281,20 +286,20 @@ func (w *writer) pushEvents(b []byte) (_ []byte, count int) {
 // wakes the writer again.
 func (w *writer) pushWatch(b []byte, sw *watcher) ([]byte, int) {
 	w.mu.Lock()
-	closed, refusal, blocked := sw.closed, sw.refusal, sw.paced && w.window.isFull()
+	closed, refusal := sw.closed, sw.refusal
 	w.mu.Unlock()
 	switch {
 	case closed:
 		return b, 0
 	case refusal != nil:
 		return w.failWatch(b, sw, refusal)
-	case blocked:
+	case !w.admitPush():
 		sw.queued, w.blocked = true, append(w.blocked, sw)
 		return b, 0
 	case sw.snapshot != nil:
 		return w.pushSnapshot(b, sw)
 	}
-	limit := watch.Limit{Events: eventsPerStep, Bytes: pushReserve / 2}
+	limit := watch.Limit{Events: eventsPerStep, Bytes: min(w.pieceSize, pushReserve/2)}
 	if !w.reservePush() {
 		limit = feed.SmallLimit(eventsPerStep)
 		limit.Bytes -= len(b)
@@ -310,9 +315,7 @@ func (w *writer) pushWatch(b []byte, sw *watcher) ([]byte, int) {
 	}
 	for _, e := range events {
 		start := len(b)
-		if b = w.format.appendEvent(b, sw.rid, e.Raw); sw.paced {
-			b = w.appendWindowPing(b, len(b)-start)
-		}
+		b = w.deferIfLong(w.format.appendEvent(b, sw.rid, e.Raw), start)
 	}
 	count := len(events)
 	if count > 0 {
@@ -356,13 +359,31 @@ func (w *writer) pushSnapshot(b []byte, sw *watcher) ([]byte, int) {
 		return w.failWatch(b, sw, failed)
 	case p == nil:
 		return b, 0
-	case !p.More:
-		sw.snapshot = nil
 	}
-	defer w.server.snapshots.Release(p)
+
 	sw.busy = true
 	w.wakeForEvents() // for the next part, or the events since
-	return w.format.appendEvent(b, sw.rid, p.Raw), 1
+	return w.appendSnapshotPart(b, sw, p), 1
+}
+
+// appendSnapshotPart appends a part of a snapshot, or its next piece if it is too long for the window.
+func (w *writer) appendSnapshotPart(b []byte, sw *watcher, p *snapshot.Part) []byte {
+	raw, start := p.Raw, len(b)
+	if sw.partSent > 0 || w.wholeSize > 0 && len(raw) > w.wholeSize {
+		raw, sw.partSent = p.Cut(sw.partSent, w.pieceSize-answerOverhead)
+	}
+	b = w.deferIfLong(w.format.appendEvent(b, sw.rid, raw), start)
+
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if sw.partSent > 0 && !sw.closed {
+		sw.part = p
+		return b
+	}
+	if w.server.snapshots.Release(p); !p.More {
+		sw.snapshot = nil
+	}
+	return b
 }
 
 // readSnapshotPart reads the next part of a watch's snapshot and signals the writer.
@@ -406,5 +427,5 @@ func (w *writer) failWatch(b []byte, sw *watcher, err error) ([]byte, int) {
 		w.server.Metrics.Stale.Inc()
 	}
 	w.removeWatch(sw)
-	return appendFrame(b, w.format.opcode, payload), 1
+	return w.deferIfLong(appendFrame(b, w.format.opcode, payload), len(b)), 1
 }

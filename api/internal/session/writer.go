@@ -35,8 +35,12 @@ type writer struct {
 	blocked       []*watcher               // watches that wait for the window, in the order of their turns
 	hasMore       bool                     // there was no room for all that could be pushed
 
+	pacing
+	long     []*longFrame // frames that are sent in parts, in order
+	probeDue bool         // see writeProbe
+
 	stalenessMS *uint64 // for the bookmarks of one call of pushEvents; nil until the first
-	mailFirst   bool    // mail was pushed before events the last time
+	mailFirst   bool    // it is the turn of mail to be pushed before events
 }
 
 // The bits of session.wakeups.
@@ -84,6 +88,7 @@ func (w *writer) run() {
 		}
 		if !open {
 			w.reserved.Release()
+			w.releaseLong()
 			w.timer.Stop()
 			w.writerDone.Done()
 		}
@@ -165,15 +170,26 @@ func (w *writer) takePending() (out pendingFrames, reason *closeReason) {
 func (w *writer) appendPushed(out *pendingFrames) {
 	w.hasMore = false
 	out.borrow()
-	sources := [...]func([]byte) ([]byte, int){w.pushEndedLeases, w.pushEvents, w.pushMail}
-	if w.mailFirst = !w.mailFirst; w.mailFirst {
-		sources[1], sources[2] = sources[2], sources[1]
+	w.paceAnswers(out)
+
+	n := 0
+	out.frames, n = w.pushEndedLeases(out.frames)
+	out.count += n
+
+	sources := [...]func([]byte) ([]byte, int){w.pushEvents, w.pushMail}
+	if w.mailFirst {
+		sources[0], sources[1] = sources[1], sources[0]
 	}
+	pushed := 0
 	for _, source := range sources {
-		n := 0
 		out.frames, n = source(out.frames)
-		out.count += n
+		pushed += n
 	}
+	if pushed > 0 { // a write without capacity is nobody's turn
+		out.count, w.mailFirst = out.count+pushed, !w.mailFirst
+	}
+
+	out.frames = w.pushParts(out.frames)
 	w.countFrames(out)
 	w.reserved.Release()
 }
@@ -227,7 +243,7 @@ func (w *writer) appendPushedFrame(b []byte, body any) ([]byte, int) {
 // flush writes frames, and releases the weight of their requests.
 // It returns false if the client is gone or reads too slowly.
 func (w *writer) flush(out *pendingFrames) bool {
-	var err error
+	err := w.writeProbe()
 	// Large responses go first: one may grant leases for which out.frames has mail.
 	for i := 0; i < len(out.large) && err == nil; i++ {
 		err = w.writeLarge(out.large[i])
@@ -270,7 +286,7 @@ func (w *writer) checkClosing() *closeReason {
 	if w.pending.count > 0 {
 		return nil
 	}
-	if w.closing == nil && w.draining && (w.usedWeight == 0 || time.Until(w.drainDeadline) <= 0) {
+	if w.closing == nil && w.draining && (w.usedWeight == 0 && len(w.long) == 0 || time.Until(w.drainDeadline) <= 0) {
 		w.closing = &closeReason{code: websocket.CloseGoingAway, text: "this node is shutting down"}
 		w.weightFreed.Broadcast()
 	}
@@ -289,7 +305,7 @@ func (w *writer) sendClose(reason *closeReason) {
 // setTimer sets the timer to the first time at which something is due.
 func (w *writer) setTimer() {
 	next := w.pingAt
-	for _, at := range [...]time.Time{w.drainDeadline, w.redeliverAt, w.retryAt} {
+	for _, at := range [...]time.Time{w.drainDeadline, w.redeliverAt, w.retryAt, w.waiveAt} {
 		if !at.IsZero() && at.Before(next) {
 			next = at
 		}
@@ -303,12 +319,13 @@ func (w *writer) setTimer() {
 // handleTimer sends a ping if one is due, and finds the mailboxes with messages due.
 func (w *writer) handleTimer() {
 	now := time.Now()
-	w.timerAt, w.retryAt = time.Time{}, time.Time{}
+	w.timerAt, w.retryAt, w.waiveAt = time.Time{}, time.Time{}, time.Time{}
 	if !now.Before(w.pingAt) {
 		w.pingAt = w.server.alignTime(now.Add(pingInterval), pingStep)
 		w.mu.Lock()
 		w.queueFrameLocked(framePing, w.window.payload(), 0)
-		stuck := w.window.isStuck(now)
+		w.window.tick()
+		stuck := w.window.required && w.window.isStuck(now)
 		w.mu.Unlock()
 		if stuck {
 			w.server.Metrics.SlowSessions.Inc()

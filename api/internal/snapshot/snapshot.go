@@ -361,8 +361,8 @@ func (s *Reader) encodePart(p *sharedPart, l *render.Rows, asCBOR bool) ([]byte,
 	}
 	b := make([]byte, 0, l.Size(nil))
 	b = strconv.AppendUint(append(b, `{"revision":`...), p.Revision, 10)
-	b = l.AppendJSON(append(b, `,"type":"`+wire.EventSnapshot+`","leases":[`...), nil, s.RTTs)
-	return append(strconv.AppendBool(append(b, `],"more":`...), p.More), '}'), nil
+	b = l.AppendJSON(append(b, `,"type":"`+wire.EventSnapshot+`",`+beforeLeases...), nil, s.RTTs)
+	return append(strconv.AppendBool(append(b, afterLeases...), p.More), '}'), nil
 }
 
 func encode(body any, asCBOR bool) ([]byte, error) {

@@ -596,6 +596,7 @@ function rememberNode(url) {
 }
 
 // src/socket.ts
+var subprotocols = ["rollcall.v1.json.parts", "rollcall.v1.json"];
 var defaultSilence = 8e3;
 var stall = 1500;
 var jitter = 500;
@@ -635,6 +636,8 @@ var Socket = class {
   #dialedAt = performance.now();
   #openedAt = 0;
   #held;
+  #parts;
+  // of a frame that is not complete yet
   #trips = [];
   #asleepAt = Infinity;
   // unless a timer runs before
@@ -649,7 +652,7 @@ var Socket = class {
     this.#ns = ns;
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => this.#resolveEnded = resolve);
-    this.#ws = new WebSocket(url, "rollcall.v1.json");
+    this.#ws = new WebSocket(url, subprotocols);
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
       this.#beganAt = Date.now();
@@ -793,7 +796,7 @@ var Socket = class {
     for (const stream of this.#streams.values()) stream.end(this.reason);
     return true;
   }
-  #receive(text) {
+  #receive(text, askedAt) {
     if (!this.usable()) return;
     this.heardAt = Date.now();
     this.#received++;
@@ -803,16 +806,24 @@ var Socket = class {
     } catch (error) {
       return this.drop("the peer does not speak the protocol of rollcall", toError(error));
     }
-    if (this.#held && !("rid" in frame && (frame.rid ?? 1) === 1)) this.#held.push(frame);
-    else this.#handle(frame);
+    if (frame.op === "part") this.#receivePart(frame);
+    else if (this.#held && !("rid" in frame && (frame.rid ?? 1) === 1)) this.#held.push(frame);
+    else this.#handle(frame, askedAt);
+  }
+  #receivePart({ text, more }) {
+    const parts = this.#parts ??= { text: "", askedAt: this.#askedAt };
+    parts.text += text;
+    if (more) return;
+    this.#parts = void 0;
+    this.#receive(parts.text, parts.askedAt);
   }
   /** Deducts the time that a message has spent in the network and in buffers, and reports whether any is left. */
-  #deductDelay(mail, sessionMS = 0) {
-    const sentAt = Math.min(Math.max(this.#beganAt + sessionMS, this.#askedAt), Date.now());
+  #deductDelay(mail, askedAt, sessionMS = 0) {
+    const sentAt = Math.min(Math.max(this.#beganAt + sessionMS, askedAt), Date.now());
     this.#beganAt = sentAt - sessionMS;
     return Date.now() - sentAt < jitter || mail.expires_in_ms === void 0 || (mail.expires_in_ms -= Date.now() - sentAt) > 0;
   }
-  #handle(frame) {
+  #handle(frame, askedAt = this.#askedAt) {
     const call2 = (frame.op === "ok" || frame.op === "error") && this.#calls.get(frame.rid ?? 0);
     if (call2) {
       const trip = performance.now() - Math.max(call2.sentAt, this.#openedAt) - (frame.op === "ok" && frame.waited_ms || 0);
@@ -836,7 +847,7 @@ var Socket = class {
         this.drop("the node is shutting down");
         break;
       case "message":
-        if (this.#deductDelay(frame.message, frame.session_ms) || frame.message.service) this.#onPush(frame);
+        if (this.#deductDelay(frame.message, askedAt, frame.session_ms) || frame.message.service) this.#onPush(frame);
         else this.drop("a message has expired on its way");
         break;
       case "missed":

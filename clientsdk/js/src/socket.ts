@@ -21,11 +21,20 @@ interface Call {
   reject(error: Error): void;
 }
 
+/** A piece of a long frame. */
+interface Part {
+  op: 'part';
+  text: string;
+  more?: boolean;
+}
+
 interface Stream {
   deliver(event: WatchEvent): void;
   end(error?: Error): void;
 }
 
+/** Under the first subprotocol a node sends long frames in parts, so that responses to heartbeats can pass them. Older nodes choose the second. */
+const subprotocols = ['rollcall.v1.json.parts', 'rollcall.v1.json'];
 const defaultSilence = 8000; // a node responds within 5 s, if only with a problem
 const stall = 1500; // a timer that is this late was blocked, and so were the frames
 const jitter = 500; // a message that is less late counts as on time
@@ -69,6 +78,7 @@ export class Socket {
   #dialedAt = performance.now();
   #openedAt = 0;
   #held: Frame[] | undefined;
+  #parts: { text: string; askedAt: number } | undefined; // of a frame that is not complete yet
   #trips: number[] = [];
   #asleepAt = Infinity; // unless a timer runs before
   #beganAt = 0; // when session_ms was 0, by this machine's clock
@@ -81,7 +91,7 @@ export class Socket {
     this.#ns = ns;
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
-    this.#ws = new WebSocket(url, 'rollcall.v1.json') as WebSocket;
+    this.#ws = new (WebSocket as unknown as typeof globalThis.WebSocket)(url, subprotocols);
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
       this.#beganAt = Date.now();
@@ -241,28 +251,39 @@ export class Socket {
     return true;
   }
 
-  #receive(text: string): void {
+  #receive(text: string, askedAt?: number): void {
     if (!this.usable()) return;
     this.heardAt = Date.now();
     this.#received++;
-    let frame: Frame;
+    let frame: Frame | Part;
     try {
-      frame = JSON.parse(text) as Frame;
+      frame = JSON.parse(text) as Frame | Part;
     } catch (error) {
       return this.drop('the peer does not speak the protocol of rollcall', toError(error));
     }
-    if (this.#held && !('rid' in frame && (frame.rid ?? 1) === 1)) this.#held.push(frame);
-    else this.#handle(frame);
+    if (frame.op === 'part') this.#receivePart(frame);
+    else if (this.#held && !('rid' in frame && (frame.rid ?? 1) === 1)) this.#held.push(frame);
+    else this.#handle(frame, askedAt);
+  }
+
+  #receivePart({ text, more }: Part): void {
+    // The responses that pass a frame say nothing about its age.
+    const parts = (this.#parts ??= { text: '', askedAt: this.#askedAt });
+    parts.text += text;
+    if (more) return;
+
+    this.#parts = undefined;
+    this.#receive(parts.text, parts.askedAt);
   }
 
   /** Deducts the time that a message has spent in the network and in buffers, and reports whether any is left. */
-  #deductDelay(mail: Mail, sessionMS = 0): boolean {
-    const sentAt = Math.min(Math.max(this.#beganAt + sessionMS, this.#askedAt), Date.now()); // the bounds correct a clock that drifts
+  #deductDelay(mail: Mail, askedAt: number, sessionMS = 0): boolean {
+    const sentAt = Math.min(Math.max(this.#beganAt + sessionMS, askedAt), Date.now()); // the bounds correct a clock that drifts
     this.#beganAt = sentAt - sessionMS;
     return Date.now() - sentAt < jitter || mail.expires_in_ms === undefined || (mail.expires_in_ms -= Date.now() - sentAt) > 0;
   }
 
-  #handle(frame: Frame): void {
+  #handle(frame: Frame, askedAt = this.#askedAt): void {
     const call = (frame.op === 'ok' || frame.op === 'error') && this.#calls.get(frame.rid ?? 0);
     if (call) {
       const trip = performance.now() - Math.max(call.sentAt, this.#openedAt) - ((frame.op === 'ok' && frame.waited_ms) || 0);
@@ -286,7 +307,7 @@ export class Socket {
         this.drop('the node is shutting down');
         break;
       case 'message':
-        if (this.#deductDelay(frame.message, frame.session_ms) || frame.message.service) this.#onPush(frame);
+        if (this.#deductDelay(frame.message, askedAt, frame.session_ms) || frame.message.service) this.#onPush(frame);
         else this.drop('a message has expired on its way'); // the next socket gets the message if it is still pending; a room reports it as missed
         break;
       case 'missed':

@@ -1,0 +1,299 @@
+package api_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/gorilla/websocket"
+
+	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// thinSession is the client of a session behind a slow link with an endless buffer. The link takes
+// every frame from the node at once, and delivers it when its bytes have had their time.
+type thinSession struct {
+	*testSession
+	frames chan object // joined from their parts
+	epoch  uint64
+
+	slowestBeat time.Duration
+	longestGap  time.Duration // between two frames or parts
+}
+
+// linkFrame is a frame on the link.
+type linkFrame struct {
+	data   []byte
+	isPing bool
+	due    time.Time
+}
+
+const linkRoundTrip = 100 * time.Millisecond
+
+func openThinSession(t *testing.T, c *client, protocol string, bytesPerSecond int) *thinSession {
+	t.Helper()
+	dialer := websocket.Dialer{Subprotocols: []string{protocol}, NetDialContext: c.http.Transport.(*http.Transport).DialContext}
+	ws, res, err := dialer.Dial("ws://localhost/v1/session", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	res.Body.Close()
+	t.Cleanup(func() { ws.Close() })
+	s := &thinSession{testSession: &testSession{t: t, ws: ws}, frames: make(chan object, 10_000)}
+
+	link, free := make(chan linkFrame, 10_000), time.Now()
+	carry := func(data []byte, isPing bool) {
+		if now := time.Now(); free.Before(now) {
+			free = now
+		}
+		free = free.Add(time.Duration(len(data)) * time.Second / time.Duration(bytesPerSecond))
+		link <- linkFrame{data: data, isPing: isPing, due: free.Add(linkRoundTrip)}
+	}
+	ws.SetPingHandler(func(payload string) error { carry([]byte(payload), true); return nil })
+	go func() {
+		defer close(link)
+		for _, data, err := ws.ReadMessage(); err == nil; _, data, err = ws.ReadMessage() {
+			carry(data, false)
+		}
+	}()
+	go s.deliver(link)
+	return s
+}
+
+func (s *thinSession) deliver(link <-chan linkFrame) {
+	var joined []byte
+	last := time.Now()
+	for f := range link {
+		select {
+		case <-time.After(time.Until(f.due)):
+		case <-s.t.Context().Done():
+			return
+		}
+		if f.isPing {
+			_ = s.ws.WriteControl(websocket.PongMessage, f.data, time.Time{})
+			continue
+		}
+
+		gap := time.Since(last)
+		last = time.Now()
+		var part wire.Part
+		if json.Unmarshal(f.data, &part) == nil && part.Op == wire.OpPart {
+			if joined = append(joined, part.Text...); part.More {
+				s.frames <- object{"op": wire.OpPart, "gap": gap}
+				continue
+			}
+			f.data, joined = joined, nil
+		}
+		frame := object{"gap": gap}
+		if err := json.Unmarshal(f.data, &frame); err != nil {
+			s.t.Errorf("%.100s: %v", f.data, err)
+		}
+		s.frames <- frame
+	}
+}
+
+// readUntil registers a lease, calls begin, and passes frames to handle until that is done. It renews
+// the lease all the time, with one heartbeat in flight.
+func (s *thinSession) readUntil(begin func(), handle func(object) (done bool)) {
+	s.t.Helper()
+	s.send(object{"op": "register", "rid": "register", "id": "valve", "ttl_ms": 3_600_000})
+
+	var asked time.Time
+	for seq, deadline := 1, time.Now().Add(10*time.Minute); time.Now().Before(deadline); {
+		frame := <-s.frames
+		s.longestGap = max(s.longestGap, frame["gap"].(time.Duration))
+		switch frame["rid"] {
+		case "register":
+			s.epoch = frame.ok(s.t).number(s.t, "epoch")
+			begin()
+		case "beat":
+			frame.ok(s.t)
+			s.slowestBeat = max(s.slowestBeat, time.Since(asked))
+		default:
+			if frame["op"] != wire.OpPart && handle(frame) {
+				s.slowestBeat = max(s.slowestBeat, time.Since(asked))
+				return
+			}
+			continue
+		}
+		s.send(object{"op": "heartbeat", "rid": "beat", "id": "valve", "epoch": s.epoch, "seq": seq})
+		asked, seq = time.Now(), seq+1
+	}
+	s.t.Fatal("the bulk did not arrive in 10 minutes")
+}
+
+// bulk is something long that a node sends.
+type bulk struct {
+	needsParts bool
+	// run reads the bulk, and returns about how many bytes it has.
+	run func(t *testing.T, n *node, c *client, s *thinSession) (bytes int)
+}
+
+func mailBulk(count int, body string) func(*testing.T, *node, *client, *thinSession) int {
+	return func(t *testing.T, _ *node, c *client, s *thinSession) int {
+		t.Helper()
+		for range count {
+			c.mail("valve", `{"body":"`+body+`"}`)
+		}
+
+		got := 0
+		s.readUntil(func() {}, func(frame object) bool {
+			got++
+			if m := object(frame["message"].(map[string]any)); m.number(t, "offset") != uint64(got) || m["body"] != body {
+				t.Fatalf("message %d is %.200v", got, fmt.Sprint(m))
+			}
+			return got == count
+		})
+		return count * (len(body) + 220)
+	}
+}
+
+const crowdSize = 600
+
+func grantCrowd(n *node) (ids []string) {
+	for i := range crowdSize {
+		ids = append(ids, fmt.Sprintf("web-%04d", i))
+		n.do(&registry.Grant{NS: wire.DefaultNS, ID: ids[i], TTL: 3_600_000, Spec: registry.Spec{Service: "web"}})
+	}
+	return ids
+}
+
+// crowdBulk sends a request, and expects the crowd in order. leasesIn may send further requests.
+func crowdBulk(request object, leasesIn func(*thinSession, object) []any) func(*testing.T, *node, *client, *thinSession) int {
+	return func(t *testing.T, n *node, _ *client, s *thinSession) (bytes int) {
+		t.Helper()
+		ids := grantCrowd(n)
+		s.readUntil(func() { s.send(request) }, func(frame object) bool {
+			for _, lease := range leasesIn(s, frame) {
+				if id := lease.(map[string]any)["id"]; id != ids[0] {
+					t.Fatalf("got %v, want %s", id, ids[0])
+				}
+				raw, _ := json.Marshal(lease)
+				ids, bytes = ids[1:], bytes+len(raw)
+			}
+			return len(ids) == 0
+		})
+		return bytes
+	}
+}
+
+func eventOf(frame object) object {
+	event, _ := frame["event"].(map[string]any)
+	return event
+}
+
+func crowdIDs() []string { return grantCrowd(newNode()) }
+
+func bulks() map[string]bulk {
+	list := func(members object) []any { leases, _ := members["leases"].([]any); return leases }
+	return map[string]bulk{
+		"mail":          {run: mailBulk(200, strings.Repeat("x", 1000))},
+		"long messages": {run: mailBulk(3, strings.Repeat("é😀", 10_000)), needsParts: true},
+		"snapshot": {run: crowdBulk(object{"op": "watch", "rid": 1, "service": "web"}, func(_ *thinSession, frame object) []any {
+			return list(eventOf(frame))
+		})},
+		"events": {run: crowdBulk(object{"op": "watch", "rid": 1, "service": "web", "after": 0}, func(_ *thinSession, frame object) []any {
+			if event := eventOf(frame); event != nil {
+				return []any{map[string]any(event)}
+			}
+			return nil
+		})},
+		"list": {run: crowdBulk(object{"op": "list", "rid": 1, "service": "web", "limit": 1000}, func(s *thinSession, frame object) []any {
+			if cursor := frame["next_cursor"]; cursor != nil {
+				s.send(object{"op": "list", "rid": 1, "service": "web", "limit": 1000, "cursor": cursor})
+			}
+			return frame["alive"].([]any)
+		})},
+		"lookup": {needsParts: true, run: crowdBulk(object{"op": "lookup", "rid": 1, "ids": crowdIDs()}, func(_ *thinSession, frame object) []any {
+			return list(frame)
+		})},
+	}
+}
+
+func TestBulkDelaysNoHeartbeat(t *testing.T) {
+	for name, b := range bulks() {
+		for _, protocol := range []string{wire.SessionJSON, wire.SessionParts} {
+			if b.needsParts && protocol != wire.SessionParts {
+				continue
+			}
+			t.Run(name+"/"+protocol, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					const bytesPerSecond = 8000
+					n := newNode()
+					_, c := servePipes(t, api.Config{Node: n})
+					s, began := openThinSession(t, c, protocol, bytesPerSecond), time.Now()
+
+					needed := time.Duration(b.run(t, n, c, s)) * time.Second / bytesPerSecond
+					if s.slowestBeat > 3*time.Second {
+						t.Errorf("a heartbeat took %v", s.slowestBeat)
+					}
+					if took := time.Since(began); took > needed*3/2 {
+						t.Errorf("it took %v, and its bytes need %v", took, needed)
+					}
+					if protocol == wire.SessionParts && s.longestGap > time.Second {
+						t.Errorf("no frame arrived for %v", s.longestGap)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestWindowGrowsOnAFastLink(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode()
+		_, c := servePipes(t, api.Config{Node: n})
+		s, began := openThinSession(t, c, wire.SessionParts, 100<<20), time.Now()
+
+		mailBulk(50, strings.Repeat("x", 40_000))(t, n, c, s)
+		if trips := time.Since(began) / linkRoundTrip; trips > 12 {
+			t.Errorf("2 MB took %d round trips", trips)
+		}
+	})
+}
+
+// Their weight must not stop the reader, which has to read the pongs that let them out.
+func TestManyLongResponsesDoNotBlockEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode()
+		_, c := servePipes(t, api.Config{Node: n})
+		s, ids := openThinSession(t, c, wire.SessionParts, 100<<20), grantCrowd(n)
+
+		left := 40
+		s.readUntil(func() {
+			for rid := range left {
+				s.send(object{"op": "lookup", "rid": rid, "ids": ids[:100]})
+			}
+		}, func(frame object) bool {
+			frame.ok(t)
+			left--
+			return left == 0
+		})
+	})
+}
+
+func TestClientThatIgnoresPingsGetsAllItsMail(t *testing.T) {
+	withVirtualTime(t, func(t *testing.T, _ *node, _ *api.Server, l *testSession) {
+		l.ws.SetPingHandler(func(string) error { return nil })
+		const count = 100
+		for range count {
+			l.request("send", object{"to": "valve", "body": strings.Repeat("x", 1000)}).ok(t)
+		}
+		epoch, began := l.register("valve"), time.Now()
+
+		l.pushedOffsets("valve", count)
+		if took := time.Since(began); took != 5*time.Second {
+			t.Errorf("the mail took %v, want one wait of 5 s", took)
+		}
+		for seq := range 10 {
+			time.Sleep(9 * time.Second)
+			l.request("heartbeat", object{"id": "valve", "epoch": epoch, "seq": seq + 1}).ok(t)
+		}
+	})
+}
