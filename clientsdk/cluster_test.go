@@ -31,11 +31,13 @@ type cluster struct {
 
 	wait time.Duration // for which the nodes delay a heartbeat that allows it
 
+	expiresIn time.Duration // what each read says of the messages that are sent from now on
+
 	onEnd    func(*wire.Certificate)
 	mail     map[string]*modelMailbox
 	sent     chan struct{} // closed and replaced when a mailbox has changed
 	attempts uint32        // nacks after which a message becomes a dead letter; 0 means modelAttempts
-	old      bool          // the nodes run a version that does not say when a mailbox was restarted from nothing
+	old      bool          // the nodes run a version that neither says when a mailbox was restarted from nothing nor bounds pages by bytes
 	refusing bool          // acks and nacks that name messages are refused
 	nodes    map[string]*modelNode
 	hits     []hit

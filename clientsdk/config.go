@@ -114,6 +114,8 @@ type Config struct {
 	// byte of the answer. The default is 6 s, which is more than the 5 s that a node waits
 	// for a revision. A heartbeat goes to the next endpoint sooner, usually after T/6. A
 	// long poll or a scheduled heartbeat may take longer by the time that it lets the node wait.
+	// For the reads of an Inbox, a Watch or a View it limits silence instead: they continue as
+	// long as bytes arrive.
 	RequestTimeout time.Duration
 
 	// Retry says how often a call is tried. It does not apply to the renewals and

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -49,8 +50,9 @@ var (
 type nodeList struct {
 	urls []*url.URL
 
-	mu    sync.Mutex // guards the fields below
-	nodes []nodeHealth
+	mu            sync.Mutex // guards the fields below
+	nodes         []nodeHealth
+	lastCongested time.Time // see isCongested
 }
 
 // nodeHealth is what a client knows about one node.
@@ -58,6 +60,8 @@ type nodeHealth struct {
 	failed    bool      // the last request failed, so new requests go to other nodes first
 	lastHeard time.Time // when the client last received anything from the node
 	lastGood  time.Time // when the node last gave a good answer, or the first long poll began there
+
+	lastArriving time.Time // see Client.noteArriving
 
 	lastPrompt time.Time // when the node last gave a good answer within checkLimit
 	checkErr   error     // errNodeSilent or errNodeStale, if the last check found that; else nil
@@ -139,7 +143,7 @@ func (e *nodeList) noteOutcome(endpoint *url.URL, sent time.Time, header http.He
 	case isSilence(err):
 		// If the node has answered something else since, only this request was slow, and
 		// other requests need not avoid the node.
-		h.failed = before || h.lastHeard.Before(sent)
+		h.failed = before || h.lastHeard.Before(sent) && !h.isSendingSince(sent)
 	case isNodeFault(err) || isStale(header):
 		h.lastHeard, h.failed = now, true
 	default:
@@ -147,6 +151,11 @@ func (e *nodeList) noteOutcome(endpoint *url.URL, sent time.Time, header http.He
 		e.moveRequests()
 	}
 	return h.failed && !before && h.requestCheck()
+}
+
+// isSendingSince reports whether bulk data has arrived after the given time, and still does.
+func (h *nodeHealth) isSendingSince(t time.Time) bool {
+	return h.lastArriving.After(t) && time.Since(h.lastArriving) < checkLimit
 }
 
 // noteAnswer notes a good answer to a request that was sent at the time sent.
@@ -163,7 +172,7 @@ func (e *nodeList) requestCheckIfQuiet(endpoint *url.URL, quiet time.Duration) (
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	h := e.healthOf(endpoint)
-	return !h.failed && time.Since(h.lastGood) >= quiet && h.requestCheck()
+	return !h.failed && time.Since(h.lastGood) >= quiet && time.Since(h.lastArriving) >= quiet && h.requestCheck()
 }
 
 // requestCheck has the node checked at once. If it returns true, the caller must start
@@ -184,7 +193,7 @@ func (e *nodeList) noteCheck(endpoint *url.URL, began time.Time, header http.Hea
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	h, now := e.healthOf(endpoint), time.Now()
-	if isSilence(err) && h.lastHeard.After(began) {
+	if isSilence(err) && (h.lastHeard.After(began) || h.isSendingSince(began)) {
 		err = nil // the line is too slow for the check, but the node answers other requests
 	}
 	h.failed, h.checkErr, h.checkedAt = err != nil || isStale(header) || isLeaderless(header), nil, began
@@ -369,6 +378,11 @@ func (c *Client) checkNode(endpoint *url.URL) {
 		if over || !c.awaitCheck(wait, wake) {
 			return
 		}
+		for e.isCongested() {
+			if !backoff.Sleep(c.base, slowAfter) {
+				return
+			}
+		}
 		began := time.Now()
 		header, err := c.askHealth(c.base, endpoint)
 		if c.base.Err() != nil {
@@ -410,7 +424,7 @@ func (c *Client) askHealth(ctx context.Context, endpoint *url.URL) (http.Header,
 		return nil, err
 	}
 	var r reply
-	status, err := c.roundTrip(c.http, req, &r)
+	status, err := c.roundTrip(c.http, req, &r, nil)
 	switch {
 	case err != nil:
 		return nil, &NoAnswerError{Endpoint: endpoint.Host, Err: err}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/sse"
+	"github.com/rollcall/rollcall/internal/lib/transfer"
 )
 
 // maxSilence is how long the connection of a watch may stay silent. In that time three
@@ -38,10 +39,13 @@ type eventStream struct {
 	check    *time.Timer // has the node checked if it is late; runs at the same times as alarm
 	release  func()      // ends the registration by openAt, and the monitoring
 	body     io.ReadCloser
+	reader   transfer.Reader // reads body
 	events   *sse.Reader
 	heard    func() // called when something other than a keepalive was received
 	monitor  *nodeMonitor
 	watchdog *streamWatchdog // nil until the first keepalive, because older nodes send none
+
+	lineBegan time.Time // when the line that is arriving began to; zero between lines
 
 	bookmarks bool // the stream has asked for bookmarks as its keepalives
 	muted     bool // the lines being read are those of such a bookmark, or may be
@@ -75,6 +79,7 @@ func (c *Client) openEventStream(ctx context.Context, endpoint *url.URL, k call)
 	}
 	f.body = res.Body
 	f.heard = func() { c.heardFrom(endpoint) }
+	f.reader = transfer.Reader{From: res.Body, OnProgress: func(data []byte) { f.noteProgress(c, data) }}
 	if err = f.acceptAnswer(c, res); err == nil && c.isOutdated(endpoint, res.Header) {
 		err = errStaleView
 	}
@@ -131,6 +136,21 @@ func (f *eventStream) noteLine(line []byte) {
 	}
 }
 
+// noteProgress restarts the timers in the middle of a line, because one line of a snapshot may take
+// minutes.
+func (f *eventStream) noteProgress(c *Client, data []byte) {
+	if f.lineBegan.IsZero() || bytes.IndexByte(data, '\n') >= 0 {
+		f.lineBegan = time.Now()
+	}
+	if data[len(data)-1] == '\n' {
+		f.lineBegan = time.Time{}
+		return
+	}
+
+	f.startTimers()
+	c.noteArriving(f.endpoint, f.lineBegan)
+}
+
 // Read reads from the connection. Any bytes count as activity, because one event may take long
 // over a slow line.
 func (f *eventStream) Read(p []byte) (int, error) {
@@ -138,7 +158,7 @@ func (f *eventStream) Read(p []byte) (int, error) {
 		f.watchdog.arm()
 		defer f.watchdog.disarm()
 	}
-	n, err := f.body.Read(p)
+	n, err := f.reader.Read(p)
 	if n > 0 {
 		f.monitor.noteActivity()
 	}

@@ -10,12 +10,13 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/lib/transfer"
 )
 
 // InboxConfig has the limits of an inbox.
 type InboxConfig struct {
 	Workers int           // limit of messages that are handled at the same time (default 1, which handles them one after another)
-	Batch   int           // limit of messages that were read and are not acknowledged yet (default 100, at most 1,000); each has up to 64 KiB
+	Batch   int           // limit of messages that were read and are not acknowledged yet (default 100, at most 1,000); each has up to 64 KiB. By default up to 1,000 smaller ones that a session has pushed may wait besides
 	Wait    time.Duration // how long one request waits for new messages (default 20 s, at most 5 minutes)
 
 	// OnGap is called with the offsets of messages that expired before this inbox could
@@ -53,6 +54,9 @@ func (c InboxConfig) withDefaults() (InboxConfig, error) {
 // the *LostError. With Registration.Reclaim, the inbox goes on when the lease has the id
 // again, beginning with the oldest message.
 //
+// The inbox sizes its requests by the speed of the link, so that heartbeats get through beside a
+// backlog. It waits for a response as long as bytes arrive.
+//
 // When the inbox ends, the context of the handler ends too, and Inbox waits for the
 // handler. It still acknowledges the messages that were handled until then, for at most
 // Config.RequestTimeout, even if the handler itself has called [Lease.Leave]. An error that
@@ -66,13 +70,17 @@ func (c *Client) Inbox(ctx context.Context, l *Lease, config InboxConfig, handle
 	if err := c.checkUsable(); err != nil {
 		return err
 	}
+	maxQueued := config.Batch
+	if maxQueued <= 0 {
+		maxQueued = wire.MaxLimit // the node pushes them anyway, and would have to send them again
+	}
 	config, err := config.withDefaults()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := c.untilClosed(ctx)
 	defer cancel(context.Canceled)
-	b := &inbox{client: c, lease: l, config: config, handle: handler}
+	b := &inbox{client: c, lease: l, config: config, handle: handler, maxQueued: maxQueued}
 	for {
 		if err := l.awaitValid(ctx); err != nil {
 			return err
@@ -85,6 +93,16 @@ func (c *Client) Inbox(ctx context.Context, l *Lease, config InboxConfig, handle
 	}
 }
 
+const (
+	// pageTime is how long a page may occupy the link, or an eighth of the TTL if that is shorter. A
+	// heartbeat's response waits behind the page, and is overdue after a sixth of the TTL.
+	pageTime = 1250 * time.Millisecond
+	// guessedMessageSize bounds the first page of an older node, which counts only messages. A link
+	// that carries a request and its response within lanRoundTrip needs no such bound.
+	guessedMessageSize = 1 << 10
+	lanRoundTrip       = 10 * time.Millisecond
+)
+
 // inbox is one call of Client.Inbox, up to the time when another process takes the id.
 type inbox struct {
 	client *Client
@@ -92,8 +110,11 @@ type inbox struct {
 	id     string // of the lease and its mailbox
 	config InboxConfig
 	handle func(context.Context, Received) error
-	gap    uint64   // gaps up to this offset were reported; used only by the reader
-	read   readTime // of the last page; likewise
+	gap    uint64         // gaps up to this offset were reported; used only by the reader
+	read   readTime       // of the last page; likewise
+	pager  transfer.Pager // likewise
+
+	maxQueued int // limit of pushed messages that wait for the reader; at least Batch
 
 	work      chan delivery // the reader sends messages to the workers, and closes it
 	room      chan struct{} // of capacity 1: there is room for more messages
@@ -119,7 +140,10 @@ func (b *inbox) restart() *inbox {
 		client: b.client, lease: b.lease, id: b.lease.ID(), config: b.config, handle: b.handle, gap: b.gap,
 		work: make(chan delivery), room: make(chan struct{}, 1), ready: make(chan struct{}, 1),
 		closing: make(chan struct{}), pushReady: make(chan struct{}, 1), busy: map[string]uint64{}, recent: map[string]settlement{},
-		handled: b.handled, revision: b.revision,
+		handled: b.handled, revision: b.revision, maxQueued: b.maxQueued,
+	}
+	if b.client.meter.quality().P95 > lanRoundTrip {
+		n.pager.ItemBytes = guessedMessageSize
 	}
 	for _, v := range n.handled {
 		n.busy[v.message.ID] = v.message.Offset
@@ -195,6 +219,7 @@ type readPosition struct {
 	failed int    // failed requests in a row
 	empty  int    // answers in a row that came at once and had no new message
 	begun  bool   // at least one request was answered
+	stuck  bool   // the last page had only messages that the inbox holds already
 
 	asked   time.Duration // the pause that the last answer asked for
 	denials denials
@@ -208,12 +233,12 @@ func (b *inbox) readMessages(ctx context.Context) error {
 		if err := backoff.Wait(ctx, max(b.client.config.Retry.pauseBefore(r.failed), emptyPause.pauseBefore(r.empty), r.asked)); err != nil {
 			return err
 		}
-		if err := b.awaitRoom(ctx); err != nil {
+		if err := b.awaitRoom(ctx, 0); err != nil {
 			return err
 		}
 		b.goBack(&r)
 		began := time.Now()
-		page, err := b.nextPage(ctx, r.after)
+		page, err := b.nextPage(ctx, &r)
 		r.asked = RetryAfter(err)
 		switch {
 		case ctx.Err() != nil:
@@ -254,9 +279,10 @@ func (b *inbox) goBack(r *readPosition) {
 	}
 }
 
-// awaitRoom waits until the inbox may hold another message.
-func (b *inbox) awaitRoom(ctx context.Context) error {
-	for b.roomLeft() == 0 {
+// awaitRoom waits until the workers may get another message. unpassed is the number of held messages
+// that the reader has not passed to them yet.
+func (b *inbox) awaitRoom(ctx context.Context, unpassed int) error {
+	for b.roomLeft()+unpassed <= 0 {
 		select {
 		case <-b.room:
 		case <-ctx.Done():
@@ -274,7 +300,7 @@ func (b *inbox) roomLeft() int {
 }
 
 // requestPage requests messages from a node that knows which ones were settled before.
-func (b *inbox) requestPage(ctx context.Context, after uint64) (*wire.MessagesPage, error) {
+func (b *inbox) requestPage(ctx context.Context, query MessagesQuery) (*wire.MessagesPage, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	b.mu.Lock()
@@ -290,10 +316,13 @@ func (b *inbox) requestPage(ctx context.Context, after uint64) (*wire.MessagesPa
 	if revision > 0 {
 		how = append(how, AtLeast(revision))
 	}
-	query := MessagesQuery{After: after, Limit: b.config.Batch, Wait: b.config.Wait}
-	asked := b.client.clock.now()
-	page, err := b.client.Messages(ctx, b.id, query, how...)
-	b.read = readTime{asked, b.client.clock.now()}
+
+	asked, bulk := b.client.clock.now(), &transfer.Request{PageBytes: b.pager.Bytes()}
+	page, err := b.client.Messages(transfer.With(ctx, bulk), b.id, query, how...)
+	if err == nil {
+		b.read = readTime{asked, asked.add(bulk.Responded.Sub(asked.at))}
+		b.pager.Record(bulk, asked.at, len(page.Messages), min(pageTime, b.lease.TTL()/8))
+	}
 	if IsTooStale(err) {
 		b.checkRevision(ctx, revision)
 	}
@@ -318,7 +347,7 @@ func (b *inbox) checkRevision(ctx context.Context, revision uint64) {
 	}
 }
 
-// passToWorkers passes the new messages of a page to the workers, as many as there is room for,
+// passToWorkers passes the new messages of a page to the workers, each when there is room for it,
 // and moves the reading position behind them.
 func (b *inbox) passToWorkers(ctx context.Context, r *readPosition, page *wire.MessagesPage, waited time.Duration) error {
 	if page.Restarted {
@@ -327,7 +356,10 @@ func (b *inbox) passToWorkers(ctx context.Context, r *readPosition, page *wire.M
 	}
 	b.reportGap(page.Gap)
 	fresh, all := b.takeNewMessages(page.Messages)
-	for _, m := range fresh {
+	for i, m := range fresh {
+		if err := b.awaitRoom(ctx, len(fresh)-i); err != nil {
+			return err
+		}
 		r.after = max(r.after, m.Offset)
 		select {
 		case b.work <- delivery{m, b.read}:
@@ -340,6 +372,7 @@ func (b *inbox) passToWorkers(ctx context.Context, r *readPosition, page *wire.M
 	} else {
 		b.fallBehind()
 	}
+	r.stuck = len(fresh) == 0 && len(page.Messages) > 0
 	r.empty++
 	if len(fresh) > 0 || waited >= min(b.config.Wait, emptyPause.Max) {
 		r.empty = 0
@@ -348,9 +381,8 @@ func (b *inbox) passToWorkers(ctx context.Context, r *readPosition, page *wire.M
 }
 
 // takeNewMessages returns the messages of a page that the inbox does not hold yet, and marks
-// them as held. all is false if there was no room for some of them. A dead letter that was
-// requeued has the same id and a higher offset. If the inbox still holds its earlier
-// delivery, it has to wait until that is settled.
+// them as held. A dead letter that was requeued has the same id and a higher offset. If the
+// inbox still holds its earlier delivery, it has to wait until that is settled, and all is false.
 func (b *inbox) takeNewMessages(page []wire.Message) (fresh []wire.Message, all bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -359,7 +391,7 @@ func (b *inbox) takeNewMessages(page []wire.Message) (fresh []wire.Message, all 
 		offset, busy := b.busy[m.ID]
 		switch {
 		case busy && m.Offset <= offset || b.recent[m.ID].covers(&m):
-		case busy || len(b.busy) >= b.config.Batch:
+		case busy:
 			return fresh, false
 		default:
 			b.busy[m.ID] = m.Offset

@@ -2,6 +2,7 @@ package clientsdk
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -13,12 +14,28 @@ import (
 // was given back when it is due again. As long as no offset is missing, the inbox need not
 // request messages.
 type pushState struct {
-	link   *link  // the link that pushed the last message
-	epoch  uint64 // the epoch of the lease at that time; for another epoch, the node may not push
+	link   *link  // the link that pushes messages
+	epoch  uint64 // the epoch of the lease for which it does; for another epoch, the node may not push
 	queue  []wire.Message
+	bytes  int      // of the bodies in queue, and of those that were settled since takePushes
 	read   readTime // of all messages in queue
 	last   uint64   // the highest offset that was pushed, even if there was no room for the message
-	behind bool     // there was no room for a message, so it has to be requested
+	behind bool     // the next message has to be requested, unless it is the first in the queue
+
+	asked   bool // a request was answered while this link pushed
+	quiet   bool // the inbox has waited for a push in vain, and none has come since
+	stalled bool // quiet, although a request has found messages
+}
+
+// firstPushWait is how long an inbox waits for the first push of a link. A backlog follows the grant
+// at once, and a request would bring the same messages.
+const firstPushWait = 250 * time.Millisecond
+
+// follow starts over if the link or the epoch is a new one.
+func (p *pushState) follow(l *link, epoch uint64) {
+	if p.link != l || p.epoch != epoch {
+		*p = pushState{link: l, epoch: epoch}
+	}
 }
 
 // queuePushed stores a pushed message if there is room for it. It does not wait.
@@ -27,22 +44,22 @@ func (b *inbox) queuePushed(l *link, m wire.Message, read readTime) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := &b.pushes
-	if p.link != l || p.epoch != epoch {
-		*p = pushState{link: l, epoch: epoch, behind: true}
-	}
-	p.last = max(p.last, m.Offset)
+	p.follow(l, epoch)
+	p.behind = p.behind || p.last == 0 // the mailbox may have started over
+	p.last, p.quiet, p.stalled = max(p.last, m.Offset), false, false
+
 	if len(p.queue) > 0 {
 		read.earliest = p.read.earliest
 	}
-	if len(p.queue) < b.config.Batch {
-		p.queue, p.read = append(p.queue, m), read
-	} else {
-		p.behind = true
+	// A nacked message leaves no hole by which it would be missed. The mailbox limits their number.
+	hasRoom := len(p.queue) < b.config.Batch || len(p.queue) < b.maxQueued && p.bytes < b.config.Batch*wire.MaxMessage
+	if hasRoom || m.Attempts > 0 {
+		p.queue, p.bytes, p.read = append(p.queue, m), p.bytes+bodySize(&m), read
 	}
 	notify.Wake(b.pushReady)
 }
 
-// fallBehind notes that there was no room for all messages, so the rest has to be
+// fallBehind notes that the inbox could not take all messages, so the rest has to be
 // requested.
 func (b *inbox) fallBehind() {
 	b.mu.Lock()
@@ -52,14 +69,57 @@ func (b *inbox) fallBehind() {
 
 // nextPage returns the next messages: those that were pushed, as long as none is missing,
 // or else those of a request.
-func (b *inbox) nextPage(ctx context.Context, after uint64) (*wire.MessagesPage, error) {
-	if page, err := b.awaitPushes(ctx, after); page != nil || err != nil {
+func (b *inbox) nextPage(ctx context.Context, r *readPosition) (*wire.MessagesPage, error) {
+	if page, err := b.awaitPushes(ctx, r.after); page != nil || err != nil {
 		return page, err
 	}
-	return b.requestPage(ctx, after)
+
+	query := MessagesQuery{After: r.after, Limit: b.pager.Limit(b.config.Batch), Wait: b.config.Wait}
+	l := b.pushingLink()
+	if l != nil && !r.stuck {
+		b.leaveOutPushes(&query)
+	}
+
+	page, err := b.requestPage(ctx, query)
+	if l != nil && err == nil {
+		b.noteAsked(l, page)
+	}
+	return page, err
 }
 
-// pushingLink returns the current link if it has pushed messages to this inbox, else nil.
+// leaveOutPushes narrows a request to the messages that the session does not bring. If none is known to
+// be missing, it only checks the mailbox for a gap, a restart and lost pushes.
+func (b *inbox) leaveOutPushes(q *MessagesQuery) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	p := &b.pushes
+	next := p.last + 1 // the first offset that needs no request
+	if i := slices.IndexFunc(p.queue, func(m wire.Message) bool { return m.Offset > q.After }); i >= 0 {
+		next = p.queue[i].Offset
+	}
+
+	switch {
+	case p.stalled:
+	case next <= q.After+1:
+		q.Limit, q.Wait = 1, 0
+	case q.After == 0: // usually the earlier messages were acknowledged long ago
+		q.Limit = 1
+	default:
+		q.Limit = int(min(uint64(q.Limit), next-q.After-1))
+	}
+}
+
+// noteAsked compares the response to a request with what a link has pushed.
+func (b *inbox) noteAsked(l *link, page *wire.MessagesPage) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if p := &b.pushes; p.link == l {
+		p.asked = true
+		p.stalled = p.stalled || p.quiet && len(page.Messages) > 0 && page.Next > p.last
+	}
+}
+
+// pushingLink returns the current link if it pushes messages to this inbox, else nil.
 func (b *inbox) pushingLink() *link {
 	s := b.client.session
 	if s == nil {
@@ -68,6 +128,9 @@ func (b *inbox) pushingLink() *link {
 	l, epoch := s.currentLink(), b.lease.Epoch()
 	b.mu.Lock()
 	defer b.mu.Unlock()
+	if l != nil && epoch != 0 && b.lease.pushedBy.Load() == l {
+		b.pushes.follow(l, epoch)
+	}
 	if b.pushes.link != l || b.pushes.epoch != epoch {
 		return nil
 	}
@@ -83,7 +146,7 @@ func (b *inbox) awaitPushes(ctx context.Context, after uint64) (*wire.MessagesPa
 		return nil, nil
 	}
 	defer b.client.monitorForFailover(l.endpoint)()
-	timer := time.NewTimer(b.config.Wait)
+	timer := time.NewTimer(b.pushWait())
 	defer timer.Stop()
 	for b.pushingLink() == l {
 		page, behind := b.takePushes(after)
@@ -96,7 +159,11 @@ func (b *inbox) awaitPushes(ctx context.Context, after uint64) (*wire.MessagesPa
 		select {
 		case <-b.pushReady:
 		case <-timer.C:
-			return nil, nil
+			if !l.receiving.Load() {
+				b.noteQuiet()
+				return nil, nil
+			}
+			timer.Reset(firstPushWait) // the frame that is arriving may be the next message
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
@@ -104,8 +171,25 @@ func (b *inbox) awaitPushes(ctx context.Context, after uint64) (*wire.MessagesPa
 	return nil, nil
 }
 
+func (b *inbox) noteQuiet() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.pushes.quiet = true
+}
+
+// pushWait returns how long to wait for a push before checking the mailbox.
+func (b *inbox) pushWait() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.pushes.last == 0 && !b.pushes.asked {
+		return min(firstPushWait, b.config.Wait)
+	}
+	return b.config.Wait
+}
+
 // takePushes takes the queued messages that follow on the reading position without a gap,
-// and those that were given back. behind is true if others have to be requested.
+// and those that were given back. behind is true if others have to be requested. The messages
+// after a gap stay in the queue.
 func (b *inbox) takePushes(after uint64) (page *wire.MessagesPage, behind bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -114,22 +198,30 @@ func (b *inbox) takePushes(after uint64) (page *wire.MessagesPage, behind bool) 
 	if b.rewind != 0 {
 		return page, true
 	}
-	if !p.behind {
-		takeSequence(page, p.queue)
+
+	behind = p.behind && (len(p.queue) == 0 || p.queue[0].Offset != after+1)
+	if behind {
+		p.queue = slices.DeleteFunc(p.queue, func(m wire.Message) bool { return m.Offset <= after && m.Attempts == 0 })
+	} else {
+		p.queue = takeSequence(page, p.queue)
 	}
-	behind = p.behind || page.Next < p.last
-	b.read, p.queue, p.behind = p.read, nil, false
-	return page, behind
+	b.read, p.behind, p.bytes = p.read, false, 0
+	for i := range p.queue {
+		p.bytes += bodySize(&p.queue[i])
+	}
+	return page, behind || p.stalled || page.Next < p.last
 }
 
-func takeSequence(page *wire.MessagesPage, queue []wire.Message) {
-	for _, m := range queue {
+// takeSequence adds messages to a page up to the first gap, and returns the rest.
+func takeSequence(page *wire.MessagesPage, queue []wire.Message) []wire.Message {
+	for i, m := range queue {
 		switch {
 		case m.Offset > page.Next+1:
-			return
+			return slices.Delete(queue, 0, i)
 		case m.Offset > page.Next || m.Attempts > 0:
 			page.Messages = append(page.Messages, m)
 			page.Next = max(page.Next, m.Offset)
 		}
 	}
+	return nil
 }

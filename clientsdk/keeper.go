@@ -340,7 +340,8 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	}
 	var grant wire.Grant
 	c.check = func() bool { return grant.Epoch != 0 && grant.TTLMS > 0 }
-	_, err := k.tryOnce(ctx, k.grantCtx, &in.operation, c, &grant, nil, func() {
+	granted := func(r reply) error { k.lease.pushedBy.Store(r.link); return nil }
+	_, err := k.tryOnce(ctx, k.grantCtx, &in.operation, c, &grant, granted, func() {
 		if reg.Port != 0 && reg.Address == "" {
 			k.client.log.Warn("the lease has a port but no address, because the address of this machine is not known", "id", grant.ID)
 		}

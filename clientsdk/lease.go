@@ -72,6 +72,10 @@ type Lease struct {
 
 	family func() *family // keeps the children; the first call starts it
 
+	// pushedBy is the last link that carried the grant or a heartbeat of this epoch, so that its node
+	// pushes the lease's messages. It is nil if there is none.
+	pushedBy atomic.Pointer[link]
+
 	givingBack atomic.Bool // the lease is being given back in the background
 
 	mu      sync.Mutex // guards the fields below

@@ -115,16 +115,20 @@ func (c *cluster) page(box *modelMailbox, req *http.Request) (answer, time.Durat
 	if box.gap != nil && box.gap.To > after {
 		page.Gap = box.gap
 	}
+	space, err := strconv.Atoi(req.Header.Get(wire.HeaderPageBytes))
+	bounded := err == nil && !c.old
 	again := time.Hour
 	for _, m := range box.in("pending") {
 		due := time.Until(m.due)
 		switch {
 		case len(page.Messages) == limit:
+		case bounded && len(page.Messages) > 0 && space < len(m.Body):
+			limit = len(page.Messages)
 		case m.Attempts > 0 && due > 0:
 			again = min(again, due)
 		case m.Offset > after || m.Attempts > 0:
 			page.Messages = append(page.Messages, m.Message)
-			page.Next = max(page.Next, m.Offset)
+			page.Next, space = max(page.Next, m.Offset), space-len(m.Body)-128
 		}
 	}
 	return answer{200, page}, again
@@ -205,7 +209,7 @@ func (c *cluster) post(box *modelMailbox, body []byte) answer {
 	c.revision++
 	m := &modelMessage{state: "pending", Message: wire.Message{
 		ID: n.ID, Offset: uint64(len(box.messages) + 1), From: n.From, Body: n.Body, BodyB64: n.BodyB64,
-		EnqueuedAt: wire.Time(time.Now().UnixMilli()),
+		EnqueuedAt: wire.Time(time.Now().UnixMilli()), ExpiresInMS: c.expiresIn.Milliseconds(),
 	}}
 	box.messages = append(box.messages, m)
 	return answer{201, wire.Sent{ID: m.ID, Offset: m.Offset, State: m.state, Revision: c.revision}}

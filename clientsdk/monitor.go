@@ -71,11 +71,19 @@ func (m *nodeMonitor) silence() time.Duration {
 	return min(time.Since(heard), time.Since(m.lastActive))
 }
 
+// idle is silence, except that the pieces of a long response count too. They show that the node runs,
+// but not that a stream is stuck, because its keepalives may wait behind them.
+func (m *nodeMonitor) idle() time.Duration {
+	return min(m.silence(), time.Since(m.client.endpoints.list.lastArriving(m.endpoint)))
+}
+
 // run pings the node whenever it is silent, until it has no waiters or the client is closed.
 func (m *nodeMonitor) run() {
 	for wait := pingAfter; backoff.Sleep(m.client.base, wait) && m.keepRunning(); {
-		if wait = pingAfter - m.silence(); wait <= 0 {
-			m.probe()
+		if wait = pingAfter - m.idle(); wait <= 0 {
+			if !m.client.endpoints.list.isCongested() {
+				m.probe()
+			}
 			wait = pingAfter
 		}
 	}
@@ -111,7 +119,7 @@ func (m *nodeMonitor) probe() {
 	}
 	cancel()
 	checks.Wait()
-	if elapsed := time.Since(began); elapsed >= limit && m.silence() > elapsed && otherWorks.Load() {
+	if elapsed := time.Since(began); elapsed >= limit && m.idle() > elapsed && otherWorks.Load() {
 		c.abandonNode(m.endpoint, began)
 	}
 }
@@ -124,7 +132,7 @@ func (m *nodeMonitor) ping(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err = c.roundTrip(c.waiting, req, new(reply)); err == nil {
+	if _, err = c.roundTrip(c.waiting, req, new(reply), nil); err == nil {
 		m.noteActivity()
 	}
 	return err

@@ -231,6 +231,9 @@ func (l *Lease) acknowledgeRenewal(renewed *wire.Renewed, e *operation, r reply)
 			base = e.sent
 		}
 	}
+	if r.link != nil {
+		l.pushedBy.Store(r.link)
+	}
 	l.applyRenewal(renewed, base)
 	return nil
 }

@@ -86,6 +86,9 @@ func (c *Client) retryCall(ctx context.Context, k call, out any) (reply, error) 
 	if err := c.checkUsable(); err == errNotMade || err != nil && !k.afterClose {
 		return reply{}, err
 	}
+	if c.session != nil && (k.op == wire.OpAck || k.op == wire.OpNack) {
+		defer c.session.dropEarlyPushes(k.about)
+	}
 	var failed failedTries
 	for n := range c.config.Retry.Tries {
 		if err := backoff.Wait(ctx, max(c.config.Retry.pauseBefore(n), failed.wait)); err != nil {
@@ -300,6 +303,7 @@ func (c *Client) limitPatience(k *call, endpoint *url.URL, pass func()) (stop fu
 // reply is an answer. Parts of it can be set even if there was an error.
 type reply struct {
 	from   *url.URL // the endpoint
+	link   *link    // nil if the answer came over HTTP
 	header http.Header
 	body   []byte
 	sent   instant       // just before the request was sent
@@ -309,7 +313,7 @@ type reply struct {
 // tryNode sends a call to one endpoint, once. The error is a *wire.Problem, a *StatusError,
 // a *NoAnswerError or the cause of ctx's end.
 func (c *Client) tryNode(ctx context.Context, endpoint *url.URL, k call) (reply, error) {
-	bounded, cancel := context.WithTimeout(ctx, c.limitOf(k))
+	bounded, progress, cancel := c.limitTry(ctx, endpoint, &k)
 	defer cancel()
 	bounded, release := c.superviseCall(bounded, endpoint, k)
 	defer release()
@@ -317,12 +321,13 @@ func (c *Client) tryNode(ctx context.Context, endpoint *url.URL, k call) (reply,
 	if err != nil {
 		return reply{}, err
 	}
+	progress.limitPage(req.Header)
 	over := c.http
 	if k.mayWait() {
 		over = c.waiting
 	}
 	r := reply{from: endpoint, sent: c.clock.now()}
-	status, err := c.roundTrip(over, req, &r)
+	status, err := c.roundTrip(over, req, &r, progress)
 	r.rtt = time.Since(r.sent.at)
 	r.rtt -= k.waited(r)
 	switch {
@@ -368,24 +373,24 @@ func (k *call) mayWait() bool { return k.query.Has(paramWait) || k.query.Has(par
 
 // roundTrip sends a request and reads the whole answer, so that the connection can be
 // reused.
-func (c *Client) roundTrip(over *http.Client, req *http.Request, r *reply) (int, error) {
+func (c *Client) roundTrip(over *http.Client, req *http.Request, r *reply, p *progress) (int, error) {
 	res, err := over.Do(req)
 	if err != nil {
 		return 0, failureCause(req.Context(), withoutURL(err))
 	}
 	defer res.Body.Close()
 	r.header = res.Header
-	r.body, err = io.ReadAll(io.LimitReader(res.Body, c.config.MaxAnswer+1))
+	r.body, err = p.readAll(io.LimitReader(res.Body, c.config.MaxAnswer+1))
 	if err == nil && int64(len(r.body)) > c.config.MaxAnswer {
 		err = ErrAnswerTooLarge
 	}
 	return res.StatusCode, failureCause(req.Context(), err)
 }
 
-// failureCause returns why a request failed: the reason for moving it to another node if the
-// client did that, else err.
+// failureCause returns why a request failed: the client's reason if the client ended it, else
+// err.
 func failureCause(ctx context.Context, err error) error {
-	if cause := context.Cause(ctx); err != nil && (errors.Is(cause, errNodeSilent) || errors.Is(cause, errNodeStale)) {
+	if cause := context.Cause(ctx); err != nil && (errors.Is(cause, errNodeSilent) || errors.Is(cause, errNodeStale) || errors.Is(cause, errStalled)) {
 		return cause
 	}
 	return err

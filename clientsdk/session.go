@@ -37,6 +37,7 @@ type session struct {
 	link           *link               // the link that takes requests; nil if there is none
 	keepers        map[uint64]*keeper  // by epoch
 	inboxes        map[string][]*inbox // by mailbox
+	early          earlyPushes
 	lastQuietCheck time.Time
 	lostLink       bool // at least one link has ended
 }
@@ -48,7 +49,7 @@ func newSession(c *Client) *session {
 		dialer: &websocket.Dialer{
 			NetDialContext:   newDialer(c.config).DialContext,
 			HandshakeTimeout: 2 * c.config.DialTimeout,
-			Subprotocols:     []string{wire.SessionJSON},
+			Subprotocols:     []string{wire.SessionParts, wire.SessionJSON},
 			ReadBufferSize:   frameBuffer,
 			WriteBufferSize:  frameBuffer,
 		},
@@ -109,6 +110,7 @@ func (s *session) dialNode(ctx context.Context, endpoint *url.URL) (*link, error
 	token := s.client.credentials.current()
 	token.authorize(header)
 	var conn *batchedConn
+	dialed := s.client.clock.now()
 	dialer := *s.dialer
 	dialer.Proxy, dialer.TLSClientConfig = s.client.proxy, s.client.credentials.TLSConfig(endpoint.Hostname())
 	dialer.NetDialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
@@ -126,7 +128,9 @@ func (s *session) dialNode(ctx context.Context, endpoint *url.URL) (*link, error
 	}
 	ws.SetReadLimit(s.client.config.MaxAnswer)
 	l := newLink(endpoint, ws, conn)
-	l.token, l.clock = token, s.client.clock
+	l.token, l.clock, l.maxFrame = token, s.client.clock, s.client.config.MaxAnswer
+	l.dialed = dialed
+	l.onBulk = func(began time.Time) { s.client.noteArriving(endpoint, began) }
 	if !s.client.spawn(l.writeFrames) || !s.client.spawn(func() { l.readFrames(func(op string, frame []byte) { s.handlePush(l, op, frame) }) }) {
 		l.breakWith(ErrClosed)
 		return nil, ErrClosed
@@ -209,7 +213,8 @@ func (c *Client) askSession(ctx context.Context, endpoints *rotation, k call, ou
 		l.stopRequests()
 		return reply{}, false, nil
 	}
-	defer c.limitPatience(&k, l.endpoint, func() { l.leaveLink(endpoints) })()
+	sent := time.Now()
+	defer c.limitPatience(&k, l.endpoint, func() { l.leaveUnlessBusy(endpoints, sent) })()
 	r, err = c.tryLink(ctx, l, k)
 	if err == nil {
 		err = k.decodeAnswer(l.endpoint, r.body, out)
@@ -217,8 +222,11 @@ func (c *Client) askSession(ctx context.Context, endpoints *rotation, k call, ou
 	if IsDenied(err) {
 		c.credentials.refresh(0)
 	}
-	if IsUnreachable(err) || IsNoLeader(err) {
+	switch {
+	case IsNoLeader(err):
 		l.leaveLink(endpoints)
+	case IsUnreachable(err):
+		l.leaveUnlessBusy(endpoints, sent)
 	}
 	return r, true, err
 }
@@ -227,6 +235,19 @@ func (c *Client) askSession(ctx context.Context, endpoints *rotation, k call, ou
 // to the next one.
 func (l *link) leaveLink(endpoints *rotation) {
 	l.stopRequests()
+	l.skipNode(endpoints)
+}
+
+// leaveUnlessBusy is leaveLink for a request without a response. If that may be waiting behind bulk data,
+// only the request's next try goes elsewhere.
+func (l *link) leaveUnlessBusy(endpoints *rotation, sent time.Time) {
+	if !l.isBusySince(sent) && !endpoints.list.isCongested() {
+		l.stopRequests()
+	}
+	l.skipNode(endpoints)
+}
+
+func (l *link) skipNode(endpoints *rotation) {
 	if endpoint, position := endpoints.current(); endpoint.Host == l.endpoint.Host {
 		endpoints.skipEndpoint(position)
 	}
@@ -244,7 +265,7 @@ func (c *Client) tryLink(ctx context.Context, l *link, k call) (reply, error) {
 	}
 	doubt := time.AfterFunc(slowAfter+k.background, func() { c.checkIfQuiet(l.endpoint, slowAfter) })
 	defer doubt.Stop()
-	r := reply{sent: c.clock.now()}
+	r := reply{link: l, sent: c.clock.now()}
 	answer, err := l.sendRequest(bounded, func(rid uint64) []byte { return c.frameOf(k, rid) })
 	r.body, r.rtt = answer.frame, time.Since(r.sent.at)
 	r.rtt -= k.waited(r)
@@ -295,7 +316,7 @@ func (s *session) handlePush(l *link, op string, frame []byte) {
 	case wire.OpMessage:
 		var p wire.PushedMessage
 		if json.Unmarshal(frame, &p) == nil && p.NS == s.client.config.Namespace {
-			s.deliverMessage(l, p.To, p.Message)
+			s.deliverMessage(&push{link: l, to: p.To, message: p.Message, read: l.readTimeOf(&p)})
 		}
 	case wire.OpLost:
 		var p wire.LostLease
@@ -305,12 +326,15 @@ func (s *session) handlePush(l *link, op string, frame []byte) {
 	}
 }
 
-func (s *session) deliverMessage(l *link, to string, m wire.Message) {
+func (s *session) deliverMessage(p *push) {
 	s.mu.Lock()
-	list := s.inboxes[to]
+	list := s.inboxes[p.to]
+	if len(list) == 0 {
+		s.early.add(p, s.client.clock)
+	}
 	s.mu.Unlock()
 	for _, b := range list {
-		b.queuePushed(l, m, l.readTime())
+		b.queuePushed(p.link, p.message, p.read)
 	}
 }
 
@@ -331,6 +355,11 @@ func (s *session) subscribeInbox(b *inbox) (unsubscribe func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.inboxes[b.id] = append(slices.Clone(s.inboxes[b.id]), b)
+	for _, p := range s.early.take(b.id, s.client.clock) {
+		if p.link == b.lease.pushedBy.Load() {
+			b.queuePushed(p.link, p.message, p.read)
+		}
+	}
 	return func() {
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -351,6 +380,9 @@ func (k *keeper) watchEpochEnd(epoch uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.keepers, k.watchedEpoch)
+	if epoch == 0 {
+		s.early.take(k.lease.ID(), s.client.clock) // the next holder gets them
+	}
 	if k.watchedEpoch = epoch; epoch != 0 {
 		s.keepers[epoch] = k
 		if s.lostLink { // it may have carried the registration

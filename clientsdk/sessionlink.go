@@ -43,6 +43,12 @@ type link struct {
 	conn     *batchedConn
 	out      chan []byte
 	clock    clock
+	dialed   instant               // just before the connection was made
+	maxFrame int64                 // limit of the joined parts of a frame
+	onBulk   func(began time.Time) // called by noteBulk; may be nil
+
+	incoming  incoming
+	receiving atomic.Bool // a frame has begun to arrive and is not dispatched yet
 
 	delayed semaphore   // limits the heartbeats that the node may delay
 	isOlder atomic.Bool // the node has refused a background heartbeat
@@ -56,6 +62,8 @@ type link struct {
 	waits map[uint64]chan<- linkAnswer // by rid, each of capacity 1; as many as there are callers
 	left  *time.Timer                  // breaks the link linkDrain after leaving was closed; nil before
 	err   error                        // why the link broke; nil before
+
+	lastBulk time.Time // see noteBulk
 }
 
 // linkAnswer is the answer to one request.
@@ -102,14 +110,6 @@ func (l *link) sendRequest(ctx context.Context, frame func(rid uint64) []byte) (
 	default:
 		return linkAnswer{}, l.err
 	}
-}
-
-// readTime returns when the node can have read the message that has just arrived: it follows a response
-// on the connection, so it is newer than the request.
-func (l *link) readTime() readTime {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return readTime{l.asked, l.clock.now()}
 }
 
 func (l *link) addWaiter(answer chan<- linkAnswer) uint64 {
@@ -216,8 +216,7 @@ func (l *link) readFrames(pushed func(op string, frame []byte)) {
 		return nil
 	})
 	for {
-		l.extendDeadline()
-		_, frame, err := l.ws.ReadMessage()
+		frame, err := l.readFrame()
 		if err == nil {
 			err = l.dispatchFrame(frame, pushed)
 		}
@@ -250,7 +249,11 @@ func (l *link) dispatchFrame(frame []byte, pushed func(op string, frame []byte))
 			return fmt.Errorf("the node refused a frame: %w", err)
 		}
 		l.deliverAnswer(*head.RID, linkAnswer{head.Op, frame})
+	case wire.OpPart:
+		l.noteBulk()
+		return l.joinPart(frame, pushed)
 	default:
+		l.noteBulk()
 		pushed(head.Op, frame)
 	}
 	return nil

@@ -200,7 +200,7 @@ func (l *modelLine) write() {
 			}
 		case <-ping.C:
 			if !l.s.flag(&l.s.mute) {
-				err = l.ws.WriteControl(websocket.PingMessage, nil, time.Now().Add(time.Second))
+				err = l.ws.WriteControl(websocket.PingMessage, nil, time.Now().Add(writeTimeout))
 			}
 		case <-l.ended:
 			return
@@ -260,19 +260,20 @@ func (l *modelLine) serve(h *requestHeader, text []byte) {
 	}
 	a, _ := l.s.cluster.answer(l.node, req, text)
 	a = a.after(l.s.cluster.waitOf(h.Background))
-	l.claim(a.body)
 	var lag time.Duration
 	l.s.with(func() { lag = l.s.lag })
+	respond := func() { l.out <- frameBack(h.RID, a) }
 	if lag == 0 {
-		l.out <- frameBack(h.RID, a)
+		l.claim(a.body, respond)
 		return
 	}
-	time.AfterFunc(lag, func() { l.out <- frameBack(h.RID, a) })
+	l.claim(a.body, func() { time.AfterFunc(lag, respond) })
 }
 
-// claim notes that a lease belongs to this session.
-func (l *modelLine) claim(body any) {
+// claim notes that a lease belongs to this session. It calls respond before anything is pushed for the lease.
+func (l *modelLine) claim(body any, respond func()) {
 	l.s.cluster.with(func(c *cluster) {
+		respond()
 		switch g := body.(type) {
 		case wire.Grant:
 			l.claims[g.ID] = g.Epoch

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/transfer"
 )
 
 // emptyGrace is how long a view's list outlives an empty snapshot. In this time the instances
@@ -217,7 +218,7 @@ func (v *View) confirm(ctx context.Context, grace time.Duration) {
 // isComplete reports whether the view's watch has delivered all leases that a quorum knows, and
 // has as ready those that are.
 func (v *View) isComplete(ctx context.Context) (bool, error) {
-	for lease, err := range v.client.AliveAll(ctx, v.query, Linearizable) {
+	for lease, err := range v.client.AliveAll(transfer.With(ctx, new(transfer.Request)), v.query, Linearizable) {
 		if err != nil {
 			return false, err
 		}

@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/transfer"
 )
 
 // recvCommand is rollcall recv.
@@ -35,7 +36,13 @@ type recvCommand struct {
 	printedNacks map[string]uint32 // with --follow: how often each printed message had been nacked; see dropPrinted
 	printedGap   uint64            // with --follow: gaps up to this offset are printed
 	idle         bool              // the last page came at once, but had nothing new to print
+	pager        transfer.Pager    // with --follow: sizes the pages
+	cut          bool              // the pager may have cut the last page short
 }
+
+// pageTime is how long a page of --follow may occupy the link. The heartbeats of other programs wait
+// behind it, and between two pages the link is idle for two round trips.
+const pageTime = 2 * time.Second
 
 func newRecvCmd() *cobra.Command {
 	var c recvCommand
@@ -84,7 +91,7 @@ func (c *recvCommand) followMailbox(cmd *cobra.Command, r *command.Client, id st
 		case err != nil:
 			fmt.Fprintln(cmd.ErrOrStderr(), "rollcall: trying again:", err)
 			backoff.Sleep(ctx, time.Second)
-		case c.wait < time.Second || c.idle: // in all other cases the node has waited for a message before it answered
+		case c.wait < time.Second && !c.cut || c.idle: // in all other cases the node has waited for a message before it answered
 			backoff.Sleep(ctx, time.Second)
 		}
 	}
@@ -96,13 +103,7 @@ func (c *recvCommand) receivePage(cmd *cobra.Command, r *command.Client, id stri
 	if err := c.ackPrinted(cmd, r, id); err != nil {
 		return err
 	}
-	request := command.Request{Path: mailboxPath(id, "/messages"), Query: c.query()}
-	asked := time.Now().UnixMilli() // the wall clock also counts while the machine sleeps
-	page, body, err := command.RequestJSON[wire.MessagesPage](cmd.Context(), r, request)
-	if err == nil && mayHaveExpired(page, time.Now().UnixMilli()-asked) {
-		request.Query.Del("wait_ms")
-		page, body, err = command.RequestJSON[wire.MessagesPage](cmd.Context(), r, request)
-	}
+	page, result, err := c.readPage(cmd, r, id)
 	if err != nil {
 		return err
 	}
@@ -110,7 +111,6 @@ func (c *recvCommand) receivePage(cmd *cobra.Command, r *command.Client, id stri
 		fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the mailbox never had an offset %d: the cluster was bootstrapped again, so reading starts from the beginning\n", c.after)
 		c.printedNacks, c.printedGap = nil, 0
 	}
-	var result any = body
 	if c.follow && c.dropPrinted(page) {
 		result = page
 	}
@@ -126,10 +126,45 @@ func (c *recvCommand) receivePage(cmd *cobra.Command, r *command.Client, id stri
 	return c.ackPrinted(cmd, r, id)
 }
 
-// mayHaveExpired reports whether a request took longer than one of its messages had left. The response may
-// have spent that time in a buffer.
-func mayHaveExpired(page *wire.MessagesPage, tookMS int64) bool {
-	return slices.ContainsFunc(page.Messages, func(m wire.Message) bool { return m.ExpiresInMS != 0 && m.ExpiresInMS <= tookMS })
+// readPage returns the next page without expired messages, and the same as -o json prints it. A message
+// may have spent its time in a buffer or on a thin link. The node may also have read it only at the end
+// of a long poll, so a request that does not wait decides.
+func (c *recvCommand) readPage(cmd *cobra.Command, r *command.Client, id string) (*wire.MessagesPage, any, error) {
+	asked := time.Now().UnixMilli() // the wall clock also counts while the machine sleeps
+	isOverdue := func(m wire.Message) bool { return m.ExpiresInMS != 0 && m.ExpiresInMS <= time.Now().UnixMilli()-asked }
+	page, body, err := c.requestPage(cmd, r, id, c.wait)
+	if err != nil || !slices.ContainsFunc(page.Messages, isOverdue) {
+		return page, body, err
+	}
+
+	asked = time.Now().UnixMilli()
+	page, body, err = c.requestPage(cmd, r, id, 0)
+	if err != nil || !slices.ContainsFunc(page.Messages, isOverdue) {
+		return page, body, err
+	}
+	page.Messages = slices.DeleteFunc(page.Messages, isOverdue)
+	return page, page, nil
+}
+
+// requestPage requests the next page. Unless the user has set --timeout, it waits as long as bytes arrive.
+func (c *recvCommand) requestPage(cmd *cobra.Command, r *command.Client, id string, wait time.Duration) (*wire.MessagesPage, []byte, error) {
+	bulk, limit := &transfer.Request{Deadline: cmd.Flags().Changed("timeout")}, c.limit
+	// Nacked messages that nobody acknowledges head every page, and would leave a short one no space.
+	paged := c.follow && (c.ack || len(c.printedNacks) == 0)
+	if paged {
+		bulk.PageBytes, limit = c.pager.Bytes(), c.pager.Limit(limit)
+	}
+
+	asked := time.Now()
+	request := command.Request{Path: mailboxPath(id, "/messages"), Query: c.query(limit, wait)}
+	page, body, err := command.RequestJSON[wire.MessagesPage](transfer.With(cmd.Context(), bulk), r, request)
+	if err != nil {
+		return nil, nil, err
+	}
+
+	c.cut = paged && len(page.Messages) < c.limit && bulk.Bytes > bulk.PageBytes/2
+	c.pager.Record(bulk, asked, len(page.Messages), pageTime)
+	return page, body, nil
 }
 
 // dropPrinted removes from a page what --follow has printed already, and reports
@@ -174,10 +209,10 @@ func (c *recvCommand) printPage(cmd *cobra.Command, page *wire.MessagesPage, res
 	return c.Print(cmd.OutOrStdout(), result, func(w io.Writer, wide bool) error { return printMessages(w, page, wide) })
 }
 
-func (c *recvCommand) query() url.Values {
-	q := url.Values{"after": {strconv.FormatUint(c.after, 10)}, "limit": {strconv.Itoa(c.limit)}}
-	if c.wait > 0 {
-		q.Set("wait_ms", strconv.FormatInt(c.wait.Milliseconds(), 10))
+func (c *recvCommand) query(limit int, wait time.Duration) url.Values {
+	q := url.Values{"after": {strconv.FormatUint(c.after, 10)}, "limit": {strconv.Itoa(limit)}}
+	if wait > 0 {
+		q.Set("wait_ms", strconv.FormatInt(wait.Milliseconds(), 10))
 	}
 	return q
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/notify"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
+	"github.com/rollcall/rollcall/internal/lib/transfer"
 )
 
 // alertTypes are the values of --on that --format takes. Gaps are reported in any case, so
@@ -178,6 +179,7 @@ func (c *watchCommand) runNotifier(cmd *cobra.Command, r *command.Client, q clie
 			return err
 		},
 		Get: func(ctx context.Context, path string, query url.Values, body any) error {
+			ctx = transfer.With(ctx, &transfer.Request{Deadline: cmd.Flags().Changed("timeout")})
 			data, _, err := r.Call(ctx, command.Request{Path: path, Query: query})
 			if err != nil {
 				return err

@@ -1,0 +1,105 @@
+package clientsdk
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"runtime"
+	"strconv"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/transfer"
+)
+
+// errStalled ends a bulk read whose node has sent nothing for the time that a whole try may take.
+var errStalled = fmt.Errorf("%w", context.DeadlineExceeded)
+
+// progress follows the response to one try. A nil progress follows nothing.
+type progress struct {
+	client   *Client
+	endpoint *url.URL
+	bulk     *transfer.Request // nil for an ordinary call
+	silence  time.Duration
+	alarm    *time.Timer // cancels the try after silence; nil if the try has a deadline
+}
+
+// limitTry returns the context of one try. It ends after the call's limit, which for a bulk read
+// starts over whenever bytes arrive.
+func (c *Client) limitTry(ctx context.Context, endpoint *url.URL, k *call) (context.Context, *progress, context.CancelFunc) {
+	var p *progress
+	limit := c.limitOf(*k)
+	if k.method == http.MethodGet {
+		p = &progress{client: c, endpoint: endpoint, bulk: transfer.From(ctx), silence: limit}
+	}
+	if p == nil || p.bulk == nil || p.bulk.Deadline {
+		ctx, cancel := context.WithTimeout(ctx, limit)
+		return ctx, p, cancel
+	}
+
+	ctx, cancel := context.WithCancelCause(ctx)
+	p.alarm = time.AfterFunc(limit, func() { cancel(errStalled) })
+	return ctx, p, func() { p.alarm.Stop(); cancel(nil) }
+}
+
+// limitPage asks the node for a page of the size that the reader wants.
+func (p *progress) limitPage(header http.Header) {
+	if p != nil && p.bulk != nil && p.bulk.PageBytes > 0 && runtime.GOOS != "js" { // the CORS policy of older nodes does not allow it
+		header.Set(wire.HeaderPageBytes, strconv.Itoa(p.bulk.PageBytes))
+	}
+}
+
+// readAll reads the body of a response whose header has just arrived.
+func (p *progress) readAll(body io.Reader) ([]byte, error) {
+	if p == nil {
+		return io.ReadAll(body)
+	}
+
+	responded := time.Now()
+	p.restartAlarm()
+	data, err := io.ReadAll(&transfer.Reader{From: body, OnProgress: func([]byte) {
+		p.restartAlarm()
+		p.client.noteArriving(p.endpoint, responded)
+	}})
+
+	if p.bulk != nil {
+		p.bulk.Bytes, p.bulk.Responded = len(data), responded
+	}
+	return data, err
+}
+
+func (p *progress) restartAlarm() {
+	if p.alarm != nil {
+		p.alarm.Reset(p.silence)
+	}
+}
+
+// noteArriving notes that a node has sent a piece of a page, an event or a push whose first bytes
+// came at the time began. The node's other responses may wait behind the rest, so their delay is no
+// reason to check or leave it.
+func (c *Client) noteArriving(endpoint *url.URL, began time.Time) {
+	e, now := c.endpoints.list, time.Now()
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.healthOf(endpoint).lastArriving = now
+	if now.Sub(began) >= slowAfter {
+		e.lastCongested = now
+	}
+}
+
+// isCongested reports whether something is taking long to arrive. The response to a check of any node
+// would wait behind it, and only add to the queue.
+func (e *nodeList) isCongested() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return time.Since(e.lastCongested) < checkLimit
+}
+
+// lastArriving returns the time of the last call of noteArriving for a node.
+func (e *nodeList) lastArriving(endpoint *url.URL) time.Time {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return e.healthOf(endpoint).lastArriving
+}
