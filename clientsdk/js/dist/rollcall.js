@@ -2515,6 +2515,41 @@ var Room = class extends Emitter {
 var maxUnsettled = 1e5;
 var maxSerialTime = 2e3;
 var maxWindow = 1e3;
+var TTL = class {
+  #ms;
+  #began = { wall: Date.now(), monotonic: performance.now() };
+  // one may be set back, and the other may stop during a sleep
+  #over = false;
+  constructor(ms) {
+    this.#ms = ms;
+  }
+  /** The whole ms that are left. A tick of the wall clock does not prove that one has passed. */
+  get left() {
+    const waited = Math.max(Date.now() - this.#began.wall - 1, Math.floor(performance.now() - this.#began.monotonic));
+    return this.#over ? 0 : Math.max(this.#ms - waited, 0);
+  }
+  error() {
+    return new RollcallError("timeout", `send timed out: the message's ttl of ${this.#ms} ms ran out before the cluster confirmed it`);
+  }
+  /** Settles like sent, but once the TTL is over, it waits only for an attempt that is under way. */
+  limit(sent, entry) {
+    let cancel;
+    const lastChance = new Promise((resolve) => cancel = after(this.#ms, resolve)).then(() => {
+      this.#over = true;
+      if (!entry.response) throw this.error();
+      return entry.response.catch((error) => {
+        throw isOutOfTurn(error) || isTransient(error) || hasCode(error, "unauthenticated") ? this.error() : error;
+      });
+    });
+    return Promise.race([sent, lastChance]).finally(() => cancel());
+  }
+};
+function lacksAfter(error) {
+  return hasCode(error, "invalid_request") && error.problem?.field === "after";
+}
+function isOutOfTurn(error) {
+  return lacksAfter(error) || hasCode(error, "message_not_found");
+}
 var Outbox = class {
   /** Must be notified when the rooms may have been restored. */
   changed = new Notifier();
@@ -2537,7 +2572,8 @@ var Outbox = class {
     if (this.#unsettled >= maxUnsettled) throw new RollcallError("overloaded", `${maxUnsettled} messages are waiting to be sent: await some of them first`);
     const recipient = { owner, service: room, to: id };
     const request = { op: "send", id: uuid(), ...recipient, from, body: JSON.parse(json), ttl_ms: ttl, strict: strict || void 0 };
-    const { recipients, skipped: skipped2 } = await this.#session.limit("send", (signal) => this.#enqueue(JSON.stringify(recipient), request, signal));
+    const entry = { request, ttl: ttl && ttl > 0 && Number.isInteger(ttl) ? new TTL(ttl) : void 0 };
+    const { recipients, skipped: skipped2 } = await this.#session.limit("send", (signal) => this.#enqueue(JSON.stringify(recipient), entry, signal));
     return recipients === void 0 ? { id: request.id } : { id: request.id, recipients, skipped: skipped2 ?? 0 };
   }
   /** Waits for the unsettled messages, for as long as each call of wait sees their number fall. */
@@ -2547,27 +2583,33 @@ var Outbox = class {
       await wait([...this.#queues.values()].map(({ last }) => last));
     }
   }
-  #enqueue(recipient, request, signal) {
-    const queue = this.#queues.get(recipient) ?? { requests: [], responses: [], socket: this.#session.socket, window: maxWindow };
+  #enqueue(recipient, entry, signal) {
+    const queue = this.#queues.get(recipient) ?? { entries: [], responses: [], socket: this.#session.socket, window: maxWindow };
     this.#queues.set(recipient, queue);
     this.#unsettled++;
-    queue.requests.push(request);
+    queue.entries.push(entry);
     this.#transmit(queue);
     const sent = Promise.resolve(queue.last).then(() => this.#session.retry((socket) => this.#attempt(queue, socket, signal), { signal }));
     queue.last = Promise.allSettled([sent]).then(() => {
       this.#unsettled--;
-      queue.requests.shift();
+      queue.entries.shift();
       void queue.responses.shift();
       queue.window = Math.min(queue.window + 1, maxWindow);
-      if (queue.requests.length === 0) this.#queues.delete(recipient);
+      if (queue.entries.length === 0) this.#queues.delete(recipient);
     });
-    return sent;
+    return entry.ttl?.limit(sent, entry) ?? sent;
   }
-  #transmit({ requests, responses, socket, window }) {
+  #transmit({ entries, responses, socket, window }) {
     if (!socket || socket.usable() && !this.#restored()) return;
     const chained = !socket.lacks.has("after");
-    for (const request of requests.slice(responses.length, chained || requests.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1)) {
-      const response = socket.call({ ...request, after: chained ? requests[responses.length - 1]?.id : void 0 });
+    for (const entry of entries.slice(responses.length, chained || entries.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1)) {
+      const { request, ttl } = entry;
+      const previous = chained ? entries[responses.length - 1]?.tail : void 0;
+      const left = ttl?.left;
+      const expired = left === 0 ? ttl?.error() : void 0;
+      const response = expired ? Promise.reject(expired) : socket.call({ ...request, ttl_ms: left ?? request.ttl_ms, after: previous });
+      entry.response = response;
+      entry.tail = expired ? previous : request.id;
       response.catch(() => void 0);
       responses.push(response);
     }
@@ -2580,10 +2622,9 @@ var Outbox = class {
     queue.socket = socket;
     this.#transmit(queue);
     return queue.responses[0].catch((error) => {
-      const unsupported = hasCode(error, "invalid_request") && error.problem?.field === "after";
-      const outOfTurn = unsupported || hasCode(error, "message_not_found");
+      const outOfTurn = isOutOfTurn(error);
       if (!outOfTurn && !isTransient(error)) throw error;
-      if (unsupported) socket.lacks.add("after");
+      if (lacksAfter(error)) socket.lacks.add("after");
       queue.socket = void 0;
       queue.window = hasCode(error, "rate_limited") ? 1 : Math.ceil(queue.window / 2);
       if (outOfTurn) return this.#attempt(queue, socket, signal);

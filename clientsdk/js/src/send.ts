@@ -1,14 +1,14 @@
 import { hasCode, isTransient, RollcallError } from './errors.js';
 import type { Session } from './session.js';
 import type { Socket } from './socket.js';
-import { Notifier } from './time.js';
+import { after, Notifier } from './time.js';
 import { type Request, uuid } from './wire.js';
 
 /** All devices of an owner, all devices in a room, or the mailbox of one lease. */
 export type Recipient = { owner: string } | { room: string } | { id: string };
 
 export interface SendOptions {
-  /** How long the message may wait for its reader, in ms. The default is 24 hours. */
+  /** How long the message may wait for its reader, in ms from this call. The default is 24 hours. */
   ttl?: number;
   /** No later message reaches the same mailbox's reader until this one is acknowledged, expired or dead. It needs rules level 5, and no ticket. */
   strict?: boolean;
@@ -22,18 +22,69 @@ export interface Sent {
   skipped?: number;
 }
 
+/** An unsettled message. */
+interface Entry {
+  request: Request & { id: string };
+  ttl?: TTL;
+  response?: Promise<Sent>; // to its latest attempt
+  tail?: string; // what the next message names in `after`: this one, unless it was skipped
+}
+
 /** The unsettled messages to one recipient, in the order of the calls. */
 interface Queue {
-  requests: Request[];
-  responses: Promise<Sent>[]; // to the first requests
+  entries: Entry[];
+  responses: Promise<Sent>[]; // to the first entries
   socket?: Socket; // that carries them
   window: number; // how many may be in flight
-  last?: Promise<unknown>; // resolves when all requests have settled
+  last?: Promise<unknown>; // resolves when all entries have settled
 }
 
 const maxUnsettled = 100_000;
 const maxSerialTime = 2000; // a cluster without `after` gets one message at a time, unless the burst would take longer
 const maxWindow = 1000; // a node stops reading a session with 1,024 requests in flight
+
+/** Counts a message's TTL from the call of send. */
+class TTL {
+  #ms: number;
+  #began = { wall: Date.now(), monotonic: performance.now() }; // one may be set back, and the other may stop during a sleep
+  #over = false;
+
+  constructor(ms: number) {
+    this.#ms = ms;
+  }
+
+  /** The whole ms that are left. A tick of the wall clock does not prove that one has passed. */
+  get left(): number {
+    const waited = Math.max(Date.now() - this.#began.wall - 1, Math.floor(performance.now() - this.#began.monotonic));
+    return this.#over ? 0 : Math.max(this.#ms - waited, 0);
+  }
+
+  error(): RollcallError {
+    return new RollcallError('timeout', `send timed out: the message's ttl of ${this.#ms} ms ran out before the cluster confirmed it`);
+  }
+
+  /** Settles like sent, but once the TTL is over, it waits only for an attempt that is under way. */
+  limit(sent: Promise<Sent>, entry: Entry): Promise<Sent> {
+    let cancel: () => void;
+    const lastChance = new Promise<void>((resolve) => (cancel = after(this.#ms, resolve))).then(() => {
+      this.#over = true;
+      if (!entry.response) throw this.error();
+      return entry.response.catch((error: unknown) => {
+        throw isOutOfTurn(error) || isTransient(error) || hasCode(error, 'unauthenticated') ? this.error() : error;
+      });
+    });
+    return Promise.race([sent, lastChance]).finally(() => cancel());
+  }
+}
+
+function lacksAfter(error: unknown): boolean {
+  return hasCode(error, 'invalid_request') && error.problem?.field === 'after';
+}
+
+/** Reports whether a message was refused only because of its `after`. */
+function isOutOfTurn(error: unknown): boolean {
+  return lacksAfter(error) || hasCode(error, 'message_not_found');
+}
 
 /**
  * Sends a client's messages in order, without waiting for responses. Each names the one before it in `after`, and the cluster refuses it
@@ -63,7 +114,8 @@ export class Outbox {
     if (this.#unsettled >= maxUnsettled) throw new RollcallError('overloaded', `${maxUnsettled} messages are waiting to be sent: await some of them first`);
     const recipient = { owner, service: room, to: id };
     const request = { op: 'send', id: uuid(), ...recipient, from, body: JSON.parse(json) as unknown, ttl_ms: ttl, strict: strict || undefined };
-    const { recipients, skipped } = await this.#session.limit('send', (signal) => this.#enqueue(JSON.stringify(recipient), request, signal));
+    const entry = { request, ttl: ttl && ttl > 0 && Number.isInteger(ttl) ? new TTL(ttl) : undefined }; // the node refuses other values
+    const { recipients, skipped } = await this.#session.limit('send', (signal) => this.#enqueue(JSON.stringify(recipient), entry, signal));
     return recipients === undefined ? { id: request.id } : { id: request.id, recipients, skipped: skipped ?? 0 };
   }
 
@@ -75,28 +127,34 @@ export class Outbox {
     }
   }
 
-  #enqueue(recipient: string, request: Request, signal: AbortSignal): Promise<Sent> {
-    const queue = this.#queues.get(recipient) ?? { requests: [], responses: [], socket: this.#session.socket, window: maxWindow };
+  #enqueue(recipient: string, entry: Entry, signal: AbortSignal): Promise<Sent> {
+    const queue = this.#queues.get(recipient) ?? { entries: [], responses: [], socket: this.#session.socket, window: maxWindow };
     this.#queues.set(recipient, queue);
     this.#unsettled++;
-    queue.requests.push(request);
+    queue.entries.push(entry);
     this.#transmit(queue);
     const sent = Promise.resolve(queue.last).then(() => this.#session.retry((socket) => this.#attempt(queue, socket, signal), { signal }));
     queue.last = Promise.allSettled([sent]).then(() => {
       this.#unsettled--;
-      queue.requests.shift();
+      queue.entries.shift();
       void queue.responses.shift();
       queue.window = Math.min(queue.window + 1, maxWindow);
-      if (queue.requests.length === 0) this.#queues.delete(recipient);
+      if (queue.entries.length === 0) this.#queues.delete(recipient);
     });
-    return sent;
+    return entry.ttl?.limit(sent, entry) ?? sent;
   }
 
-  #transmit({ requests, responses, socket, window }: Queue): void {
+  #transmit({ entries, responses, socket, window }: Queue): void {
     if (!socket || (socket.usable() && !this.#restored())) return;
     const chained = !socket.lacks.has('after');
-    for (const request of requests.slice(responses.length, chained || requests.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1)) {
-      const response = socket.call<Sent>({ ...request, after: chained ? requests[responses.length - 1]?.id : undefined });
+    for (const entry of entries.slice(responses.length, chained || entries.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1)) {
+      const { request, ttl } = entry;
+      const previous = chained ? entries[responses.length - 1]?.tail : undefined;
+      const left = ttl?.left;
+      const expired = left === 0 ? ttl?.error() : undefined;
+      const response = expired ? Promise.reject(expired) : socket.call<Sent>({ ...request, ttl_ms: left ?? request.ttl_ms, after: previous });
+      entry.response = response;
+      entry.tail = expired ? previous : request.id;
       response.catch(() => undefined); // it is read when its request is the first
       responses.push(response);
     }
@@ -110,10 +168,9 @@ export class Outbox {
     queue.socket = socket;
     this.#transmit(queue);
     return (queue.responses[0] as Promise<Sent>).catch((error: unknown) => {
-      const unsupported = hasCode(error, 'invalid_request') && error.problem?.field === 'after';
-      const outOfTurn = unsupported || hasCode(error, 'message_not_found');
+      const outOfTurn = isOutOfTurn(error);
       if (!outOfTurn && !isTransient(error)) throw error;
-      if (unsupported) socket.lacks.add('after');
+      if (lacksAfter(error)) socket.lacks.add('after');
       queue.socket = undefined;
       queue.window = hasCode(error, 'rate_limited') ? 1 : Math.ceil(queue.window / 2); // refused requests count against the rate too
       if (outOfTurn) return this.#attempt(queue, socket, signal);

@@ -23,8 +23,7 @@ async function world(t, { at = node, ticket = false, ...options } = {}) {
 }
 
 /** Returns a network on which each send for which refuse returns a problem gets it, and does not reach the node. */
-function refusing(refuse) {
-  const network = new Network();
+function refusing(refuse, network = new Network()) {
   network.WebSocket = class extends network.WebSocket {
     send(text) {
       const frame = JSON.parse(text);
@@ -159,6 +158,21 @@ describe('the order of sends', { concurrency: true }, () => {
       await becomes(() => got, range(sent.length).toSpliced(2, 1));
     });
   }
+
+  test('a message whose ttl runs out in an outage rejects alone, and the others lose the wait', async (t) => {
+    const frames = [];
+    const { ann, bob } = await world(t, { network: refusing((frame) => void frames.push(frame), new Link()) });
+    const got = bodies(bob);
+    let sent;
+    await reconnect(ann, async () => {
+      sent = [600_000, 200, undefined].map((ttl, i) => ann.send({ owner: 'bob' }, i, { ttl }));
+      await assert.rejects(sent[1], { code: 'timeout', message: /ttl of 200 ms/ });
+    });
+    await Promise.all([sent[0], sent[2]]);
+    await becomes(() => got, [0, 2]);
+    assert.deepEqual(frames.map(({ body, after }) => [body, after]), [[0, undefined], [2, frames[0].id]]);
+    assert.ok(frames[0].ttl_ms < 599_850);
+  });
 
   test('a room that is refused after a sleep holds up no message', async (t) => {
     const { app, ann, bob } = await world(t);
