@@ -37,6 +37,9 @@ func drive(ctx context.Context, session bool, role, name string) error {
 	if role == "try" || role == "serve" || role == "request" {
 		config = config.WithEnvNamespace()
 	}
+	if role == "command" {
+		config.Retry.Tries = 100 // the other clients retry until their timeout
+	}
 	client, err := clientsdk.New(config)
 	if err != nil {
 		return err
@@ -57,8 +60,12 @@ func drive(ctx context.Context, session bool, role, name string) error {
 		}
 	case "send":
 		_, err = client.Send(ctx, name, clientsdk.Message{Body: map[string]int{"a": 1}, Strict: true})
+	case "command":
+		err = command(ctx, client, name)
 	case "listen":
-		err = listen(ctx, client, name)
+		err = listen(ctx, client, clientsdk.Registration{ID: name})
+	case "device":
+		err = listen(ctx, client, clientsdk.Registration{ID: name, Owner: name})
 	case "try":
 		err = try(ctx, client, name)
 	case "serve":
@@ -102,8 +109,25 @@ func try(ctx context.Context, client *clientsdk.Client, name string) error {
 	return nil
 }
 
-func listen(ctx context.Context, client *clientsdk.Client, name string) error {
-	lease, err := client.Register(ctx, clientsdk.Registration{ID: name})
+func command(ctx context.Context, client *clientsdk.Client, name string) error {
+	if _, err := client.Send(ctx, name, clientsdk.Message{Body: "first"}); err != nil {
+		return err
+	}
+	say("ready", "")
+	for lines := bufio.NewScanner(os.Stdin); lines.Scan() && lines.Text() != "continue"; {
+	}
+
+	say("sending", "")
+	limit, _ := time.ParseDuration(os.Getenv("DRIVER_TTL_MS") + "ms")
+	if _, err := client.Send(ctx, name, clientsdk.Message{Body: "unlock", TTL: limit}); err != nil {
+		say("expired", err)
+	}
+	_, err := client.Send(ctx, name, clientsdk.Message{Body: "next"})
+	return err
+}
+
+func listen(ctx context.Context, client *clientsdk.Client, r clientsdk.Registration) error {
+	lease, err := client.Register(ctx, r)
 	if err != nil {
 		return err
 	}

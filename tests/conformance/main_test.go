@@ -11,8 +11,11 @@
 //     ask the client, and print "held" or "unheld" with the epoch. If the line is "pause", they
 //     first send themselves SIGSTOP. A lock also prints "told" when the client tells it to stop.
 //   - send sends {"a":1} to NAME, as a strict message.
+//   - command prints "ready" once it has reached the cluster. After the line "continue" it prints "sending", and sends
+//     "unlock" with the TTL in DRIVER_TTL_MS, and then "next", to NAME. It prints "expired" if the first send fails.
 //   - listen registers NAME and prints "got-BODY" for each message. It fails the first attempt of "flaky",
 //     and handles "slow" until it reads the line "continue".
+//   - device is like listen, with NAME as its owner too. Python uses background_acks.
 //   - watch prints the type and the id of each event of the service NAME.
 //   - try asks for the lock NAME with a wait of zero for each line of input. It prints "locked", or "acquired" and ends.
 //   - serve registers NAME with a TTL of a minute, holds the lock NAME for a moment, and closes its client.

@@ -2,10 +2,12 @@
 
 import asyncio
 import json
+import subprocess
+import sys
 import threading
 
 import pytest
-from harness import TIMEOUT, Exchange, eventually, python
+from harness import PACKAGE, TIMEOUT, Exchange, eventually, python
 
 import rollcall
 
@@ -149,3 +151,28 @@ def test_asyncio(client, proxy, api):
     client.send("a", 1)
     asyncio.run(main())
     eventually(lambda: api("mailboxes/a")["pending"] == 0)
+
+
+def test_program_of_the_devices_guide_survives_outages(client, proxy, api, monkeypatch):
+    guide = (PACKAGE.parents[1] / "docs/guides/devices.md").read_text()
+    program = guide.split("```python\n")[1].split("```")[0].replace("ttl=30", "ttl=1")
+    valve = "def move_valve(body):\n    print(body, flush=True)\n    if input() == 'stuck':\n        raise OSError\n"
+    for body in ("open", "close"):
+        client.send("valve-7", body, kind="owner", strict=True)
+    monkeypatch.setenv("ROLLCALL_ADDR", proxy.address)
+    proxy.faults[""] = lambda exchange: exchange.respond(404, {})  # a load balancer without nodes
+
+    pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True, "bufsize": 1}
+    with subprocess.Popen([sys.executable, "-c", valve + program], **pipes) as device:
+        try:
+            eventually(lambda: len(proxy.requests) > 1)
+            for outcome in ("stuck", "moved"):
+                proxy.faults.clear()
+                assert device.stdout.readline() == "open\n"
+                proxy.faults[""] = Exchange.drop
+                print(outcome, file=device.stdin)
+                eventually(lambda: api("leases/valve-7")["state"] == "expired")
+            proxy.faults.clear()
+            assert device.stdout.readline() == "close\n"
+        finally:
+            device.kill()

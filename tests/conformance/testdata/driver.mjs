@@ -18,6 +18,17 @@ async function work(holder, isHeld) {
   }
 }
 
+async function command(client, id) {
+  await client.send({ id }, 'first');
+  say('ready');
+  for await (const line of createInterface({ input: process.stdin })) if (line === 'continue') break;
+  process.stdin.destroy();
+
+  say('sending');
+  const unlock = client.send({ id }, 'unlock', { ttl: Number(process.env.DRIVER_TTL_MS) }).catch((error) => say('expired', error.message));
+  await Promise.all([unlock, client.send({ id }, 'next')]);
+}
+
 async function listen(lease) {
   let resume;
   let jammed = false;
@@ -65,6 +76,10 @@ try {
     await client.send({ id: name }, { a: 1 }, { strict: true });
   } else if (role === 'listen') {
     await listen(await client.register({ id: name }));
+  } else if (role === 'device') {
+    await listen(await client.register({ id: name, owner: name }));
+  } else if (role === 'command') {
+    await command(client, name);
   } else if (role === 'try') {
     await tryLock(client, name);
   } else if (role === 'serve') {

@@ -26,8 +26,22 @@ def await_loss(lock):
     say("told")
 
 
-def listen(lease):
-    for message in lease.messages():
+def command(client, name):
+    client.send(name, "first")
+    say("ready")
+    while input() != "continue":
+        pass
+
+    say("sending")
+    try:
+        client.send(name, "unlock", ttl=int(os.environ["DRIVER_TTL_MS"]) / 1000)
+    except rollcall.UnavailableError as error:
+        say("expired", error)
+    client.send(name, "next")
+
+
+def listen(messages):
+    for message in messages:
         say(f"got-{message.body}")
         while message.body == "slow" and input() != "continue":
             pass
@@ -58,7 +72,11 @@ def drive(client, role, name):
     elif role == "send":
         client.send(name, {"a": 1}, strict=True)
     elif role == "listen":
-        listen(client.register(name))
+        listen(client.register(name).messages())
+    elif role == "device":
+        listen(client.start(name, owner=name).messages(background_acks=True))
+    elif role == "command":
+        command(client, name)
     elif role == "try":
         try_lock(client, name)
     elif role == "serve":
