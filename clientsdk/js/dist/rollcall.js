@@ -73,6 +73,147 @@ function toError(thrown) {
   return thrown instanceof Error ? thrown : new Error(String(thrown));
 }
 
+// src/time.ts
+var defaultTimeout = 3e4;
+var maxDelay = 2 ** 31 - 1;
+function after(ms, f) {
+  if (ms > maxDelay) return () => void 0;
+  let cancelled = false;
+  const timer = setTimeout(() => {
+    if (typeof document === "undefined" || !document.hidden) return f();
+    const { port1, port2 } = new MessageChannel();
+    port1.onmessage = () => {
+      port1.close();
+      if (!cancelled) f();
+    };
+    port2.postMessage(null);
+  }, ms);
+  return () => {
+    cancelled = true;
+    clearTimeout(timer);
+  };
+}
+function within(ms, promise, late) {
+  let cancel;
+  const expired = new Promise((resolve) => cancel = after(ms, resolve));
+  return Promise.race([promise, expired.then(late)]).finally(() => cancel());
+}
+function unlessAborted(promise, signal) {
+  if (!signal) return promise;
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(signal.reason);
+    if (signal.aborted) abort();
+    signal.addEventListener("abort", abort);
+    void promise.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
+  });
+}
+function backoff(failures, max = 5e3) {
+  return Math.min(max, 100 * 2 ** failures) * (0.25 + 0.75 * Math.random());
+}
+var Notifier = class {
+  #waiters = /* @__PURE__ */ new Set();
+  /** Resolves at the next notify, or after ms. */
+  wait(ms = Infinity) {
+    return new Promise((resolve) => {
+      const wake = () => {
+        cancel();
+        this.#waiters.delete(wake);
+        resolve();
+      };
+      const cancel = after(ms, wake);
+      this.#waiters.add(wake);
+    });
+  }
+  notify() {
+    for (const wake of this.#waiters) wake();
+  }
+};
+
+// src/watch.ts
+var maxWatches = 100;
+function tooManyWatches() {
+  return new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches: stop those that it no longer needs`);
+}
+var Watches = class {
+  #session;
+  #count = 0;
+  constructor(session) {
+    this.#session = session;
+  }
+  /** How many more watches can start. */
+  get free() {
+    return maxWatches - this.#count;
+  }
+  get full() {
+    return this.free === 0;
+  }
+  /** Starts a watch, and returns a function that stops it. */
+  start(view, filter, listener, options = {}) {
+    if (this.#session.closed) throw this.#session.closed;
+    if (this.full) throw tooManyWatches();
+    this.#count++;
+    const controller = new AbortController();
+    const { signal } = controller;
+    signal.addEventListener("abort", () => this.#count--);
+    const deliver = (event) => call(listener, event, this.#session.report);
+    this.#run({ ...structuredClone(filter), view }, deliver, signal, options).catch((error) => {
+      if (signal.aborted || this.#session.closed) return;
+      controller.abort();
+      (options.fail ?? this.#session.report)(error);
+    });
+    return () => controller.abort();
+  }
+  async #run(query, deliver, signal, { net, onCurrent, onBreak, waitsForQuota }) {
+    let after2;
+    let failures = 0;
+    let last;
+    const viewOn = (socket) => socket.lacks.has(query.view) ? "leases" : query.view;
+    const attempt = (socket) => {
+      const view = viewOn(socket);
+      if (last && view === "leases" && viewOn(last) !== view) after2 = void 0;
+      if (net && last && Date.now() - last.heardAt > this.#session.longGap) after2 = void 0;
+      const current = (event) => {
+        last = socket;
+        onCurrent?.(socket, event);
+      };
+      const leases = [];
+      const people = [];
+      const receive = (event) => {
+        if (signal.aborted) return;
+        if (event.type === "snapshot") {
+          leases.push(...event.leases);
+          if (event.more) return;
+          event = { type: "snapshot", revision: event.revision, leases: leases.splice(0) };
+        } else if (event.type === "people" && event.snapshot) {
+          people.push(...event.people);
+          if (event.more) return;
+          event = { ...event, people: people.splice(0) };
+        }
+        failures = 0;
+        if (query.view !== "count") after2 = event.revision;
+        if (event.type !== "bookmark") deliver(event);
+        current(event);
+      };
+      const resumes = after2 !== void 0 && view !== "people";
+      return socket.watch({ ...query, view, after: after2 }, receive, signal, resumes ? () => current() : void 0).catch((error) => {
+        onBreak?.(error);
+        if (view !== "people" || !hasCode(error, "invalid_request") || error.problem?.field !== "view") throw error;
+        socket.lacks.add(view);
+        return signal.aborted ? void 0 : attempt(socket);
+      });
+    };
+    for (; ; ) {
+      try {
+        return await this.#session.retry(attempt, { signal });
+      } catch (error) {
+        if (hasCode(error, "compacted")) after2 = void 0;
+        else if (!hasCode(error, "quota_exceeded") || !(last || waitsForQuota)) throw error;
+        await this.#session.pause(backoff(failures++));
+      }
+    }
+  }
+};
+
 // src/wire.ts
 function fits(value, bytes) {
   return typeof value === "string" && !/\p{Cs}/u.test(value) && new TextEncoder().encode(value).length <= bytes;
@@ -95,58 +236,148 @@ function uuid() {
 var maxOwners = 1e3;
 var maxName = 128;
 var maxNamed = 10;
-function follow(session, watches, owners, listener, options) {
-  if (typeof owners === "string") throw new TypeError("follow takes a list of owners");
-  if (session.closed) throw session.closed;
-  const named = [...new Set(owners)];
-  const wanted = named.filter(isOwner);
-  const invalid = named.filter((owner) => !isOwner(owner)).map((owner) => JSON.stringify(owner));
-  if (invalid.length > 0) queueMicrotask(() => session.report(new RollcallError("invalid_request", `follow skips invalid owners: ${abridge(invalid)}`)));
-  const known = /* @__PURE__ */ new Map();
-  const stops = [];
-  let refused = /* @__PURE__ */ new Set();
-  let watching = false;
-  let stopped = false;
-  const deliver = (event) => {
-    for (const { owner, online, last_seen, status } of event.owners) {
-      const presence = { owner, online, lastSeen: last_seen ? new Date(last_seen) : void 0 };
-      if (options.status) presence.status = online ? status ?? "online" : "offline";
-      const state = `${online} ${last_seen} ${presence.status}`;
-      if (stopped || known.get(owner) === state) continue;
-      known.set(owner, state);
-      call(listener, presence, session.report);
-    }
-  };
-  const fail = (error) => {
-    if (session.tickets && hasCode(error, "forbidden")) watching = false;
-    else session.report(error);
-  };
-  const sync = () => {
-    const now = new Set(wanted.filter((owner) => session.tickets?.mayFollow(owner) === false));
-    const added = [...now].filter((owner) => !refused.has(owner));
-    if (watching && added.length === 0 && now.size === refused.size) return;
-    refused = now;
-    for (const owner of added) known.delete(owner);
-    if (added.length > 0) queueMicrotask(() => session.report(notAllowed(added)));
-    for (const stopWatch of stops.splice(0)) stopWatch();
-    for (const rest = wanted.filter((owner) => !refused.has(owner)); rest.length > 0; ) {
-      stops.push(watches.start(options.status ? "status" : "owners", { owner: rest.splice(0, maxOwners) }, deliver, { fail, net: true }));
-    }
-    watching = true;
-  };
-  const subscriptions = ["wake", "change"].map((name) => session.on(name, () => session.isOpen && !stopped && sync()));
-  const stop = () => {
-    stopped = true;
-    for (const end of [...subscriptions, ...stops]) end();
-  };
-  try {
-    sync();
-  } catch (error) {
-    stop();
-    throw error;
+var mergeFrom = 8;
+var syncPause = 50;
+var limitPause = 1e3;
+var Follows = class {
+  #session;
+  #watches;
+  #view;
+  #followed = /* @__PURE__ */ new Map();
+  #batches = /* @__PURE__ */ new Set();
+  #due = false;
+  // a sync
+  #cancelPause;
+  #atLimit = false;
+  constructor(session, watches, view) {
+    this.#session = session;
+    this.#watches = watches;
+    this.#view = view;
+    for (const name of ["wake", "change"]) session.on(name, () => session.closed ? this.#cancelPause?.() : session.isOpen && this.#schedule());
   }
-  return stop;
-}
+  /** Calls listener once for each owner, and then whenever an owner's presence changes. The result stops it. */
+  add(owners, listener) {
+    if (typeof owners === "string") throw new TypeError("follow takes a list of owners");
+    if (this.#session.closed) throw this.#session.closed;
+    const named = [...new Set(owners)];
+    const wanted = named.filter(isOwner);
+    const invalid = named.filter((owner) => !isOwner(owner)).map((owner) => JSON.stringify(owner));
+    if (invalid.length > 0) queueMicrotask(() => this.#session.report(new RollcallError("invalid_request", `follow skips invalid owners: ${abridge(invalid)}`)));
+    const added = wanted.filter((owner) => !this.#followed.has(owner) && this.#allows(owner)).length;
+    if (added > 0 && this.#followed.size + added > maxOwners * (this.#batches.size + this.#watches.free)) throw tooManyWatches();
+    const follower = (presence) => listener(presence);
+    const entries = wanted.map((owner) => {
+      const entry = this.#followed.get(owner) ?? { followers: /* @__PURE__ */ new Map() };
+      this.#followed.set(owner, entry);
+      entry.followers.set(follower, void 0);
+      entry.refused = false;
+      return entry;
+    });
+    queueMicrotask(() => entries.forEach((entry) => this.#tell(entry, follower)));
+    this.#schedule();
+    return () => {
+      for (const entry of entries) entry.followers.delete(follower);
+      this.#schedule();
+    };
+  }
+  #allows(owner) {
+    return this.#session.tickets?.mayFollow(owner) ?? true;
+  }
+  #tell({ followers, latest }, follower) {
+    if (!latest || !followers.has(follower)) return;
+    const { owner, online, last_seen, status = "online" } = latest;
+    const presence = { owner, online, lastSeen: last_seen ? new Date(last_seen) : void 0 };
+    if (this.#view === "status") presence.status = online ? status : "offline";
+    const state = `${online} ${last_seen} ${presence.status}`;
+    if (followers.get(follower) === state) return;
+    followers.set(follower, state);
+    call(follower, presence, this.#session.report);
+  }
+  /** Syncs after this turn, or after the pause that follows a sync, so that many changes cost one request. */
+  #schedule() {
+    this.#due = true;
+    queueMicrotask(() => {
+      if (!this.#due || this.#cancelPause || this.#session.closed) return;
+      this.#due = false;
+      this.#sync();
+      this.#cancelPause = after(this.#atLimit ? limitPause : syncPause, () => {
+        this.#cancelPause = void 0;
+        if (this.#due || this.#atLimit) this.#schedule();
+      });
+    });
+  }
+  /** Makes the watches cover the owners that are followed. A node refuses a whole watch for one owner, so they name only those that the ticket allows. */
+  #sync() {
+    const refused = [];
+    for (const [owner, entry] of this.#followed) {
+      if (entry.followers.size === 0) this.#followed.delete(owner);
+      else if (this.#allows(owner)) entry.refused = false;
+      else if (!entry.refused) {
+        refused.push(owner);
+        entry.refused = true;
+        entry.latest = void 0;
+        for (const follower of entry.followers.keys()) entry.followers.set(follower, void 0);
+      }
+    }
+    for (const batch of this.#batches) {
+      if (this.#ownersOf(batch).length === 0 || !batch.owners.every((owner) => this.#allows(owner))) this.#end(batch);
+    }
+    const waiting = [...this.#followed].flatMap(([owner, { batch, refused: refused2 }]) => batch || refused2 ? [] : [owner]);
+    if (waiting.length > 0) waiting.push(...this.#merge(waiting.length));
+    while (waiting.length > 0 && !this.#watches.full) this.#start(waiting.splice(0, maxOwners));
+    const wasAtLimit = this.#atLimit;
+    this.#atLimit = waiting.length > 0;
+    if (this.#atLimit && !wasAtLimit) this.#session.report(tooManyWatches());
+    if (refused.length > 0) this.#session.report(notAllowed(refused));
+  }
+  /**
+   * Ends the small watches whose owners should join so many new ones, and returns those owners. A watch takes part only if it has at most
+   * twice as many as the others together. So 1,000 owners that come one by one need about ten watches, and each is requested about ten times.
+   */
+  #merge(added) {
+    const crowded = this.#batches.size >= mergeFrom;
+    const bySize = [...this.#batches].map((batch) => ({ batch, owners: this.#ownersOf(batch) })).sort((a, b) => a.owners.length - b.owners.length);
+    const merged = [];
+    for (const { batch, owners } of bySize) {
+      const total = added + merged.length;
+      const needed = total > maxOwners * this.#watches.free || crowded && owners.length <= 2 * total;
+      if (!needed || owners.length === maxOwners) break;
+      merged.push(...owners);
+      this.#end(batch);
+    }
+    return merged;
+  }
+  #start(owners) {
+    const deliver = (event) => {
+      for (const latest of event.owners) {
+        const entry = this.#followed.get(latest.owner);
+        if (entry?.batch !== batch) continue;
+        entry.latest = latest;
+        for (const follower of entry.followers.keys()) this.#tell(entry, follower);
+      }
+    };
+    const fail = (error) => {
+      if (this.#session.tickets && hasCode(error, "forbidden")) return this.#end(batch);
+      for (const owner of this.#ownersOf(batch)) this.#followed.delete(owner);
+      this.#end(batch);
+      this.#session.report(error);
+    };
+    const entries = owners.map((owner) => this.#followed.get(owner));
+    const waitsForQuota = entries.some(({ latest }) => latest);
+    const batch = { owners, stop: this.#watches.start(this.#view, { owner: owners }, deliver, { fail, net: true, waitsForQuota }) };
+    this.#batches.add(batch);
+    for (const entry of entries) entry.batch = batch;
+  }
+  #end(batch) {
+    for (const owner of this.#ownersOf(batch)) this.#followed.get(owner).batch = void 0;
+    this.#batches.delete(batch);
+    batch.stop();
+  }
+  /** Returns the owners that depend on a watch. */
+  #ownersOf(batch) {
+    return batch.owners.filter((owner) => this.#followed.get(owner)?.batch === batch);
+  }
+};
 function isOwner(name) {
   return fits(name, maxName) && !/^\.{0,2}$|\*$|\p{Cc}/u.test(name);
 }
@@ -460,62 +691,6 @@ function grantOf({ suffix }, { rooms, ...device }) {
   const epoch = rooms?.find((room) => room.id === id)?.epoch;
   return epoch ? { ...device, id, epoch, revision: epoch, seq: 0 } : void 0;
 }
-
-// src/time.ts
-var defaultTimeout = 3e4;
-var maxDelay = 2 ** 31 - 1;
-function after(ms, f) {
-  if (ms > maxDelay) return () => void 0;
-  let cancelled = false;
-  const timer = setTimeout(() => {
-    if (typeof document === "undefined" || !document.hidden) return f();
-    const { port1, port2 } = new MessageChannel();
-    port1.onmessage = () => {
-      port1.close();
-      if (!cancelled) f();
-    };
-    port2.postMessage(null);
-  }, ms);
-  return () => {
-    cancelled = true;
-    clearTimeout(timer);
-  };
-}
-function within(ms, promise, late) {
-  let cancel;
-  const expired = new Promise((resolve) => cancel = after(ms, resolve));
-  return Promise.race([promise, expired.then(late)]).finally(() => cancel());
-}
-function unlessAborted(promise, signal) {
-  if (!signal) return promise;
-  return new Promise((resolve, reject) => {
-    const abort = () => reject(signal.reason);
-    if (signal.aborted) abort();
-    signal.addEventListener("abort", abort);
-    void promise.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort));
-  });
-}
-function backoff(failures, max = 5e3) {
-  return Math.min(max, 100 * 2 ** failures) * (0.25 + 0.75 * Math.random());
-}
-var Notifier = class {
-  #waiters = /* @__PURE__ */ new Set();
-  /** Resolves at the next notify, or after ms. */
-  wait(ms = Infinity) {
-    return new Promise((resolve) => {
-      const wake = () => {
-        cancel();
-        this.#waiters.delete(wake);
-        resolve();
-      };
-      const cancel = after(ms, wake);
-      this.#waiters.add(wake);
-    });
-  }
-  notify() {
-    for (const wake of this.#waiters) wake();
-  }
-};
 
 // src/handshake.ts
 var turns = 8;
@@ -1860,84 +2035,6 @@ function refuseNested(name, wanted) {
   throw new RollcallError("locked", `lead would wait for its own caller, which holds the lock ${name}: locks are not reentrant`);
 }
 
-// src/watch.ts
-var maxWatches = 100;
-var Watches = class {
-  #session;
-  #count = 0;
-  constructor(session) {
-    this.#session = session;
-  }
-  get full() {
-    return this.#count >= maxWatches;
-  }
-  /** Starts a watch, and returns a function that stops it. */
-  start(view, filter, listener, options = {}) {
-    if (this.#session.closed) throw this.#session.closed;
-    if (this.full) throw new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches`);
-    this.#count++;
-    const controller = new AbortController();
-    const { signal } = controller;
-    signal.addEventListener("abort", () => this.#count--);
-    const deliver = (event) => call(listener, event, this.#session.report);
-    this.#run({ ...structuredClone(filter), view }, deliver, signal, options).catch((error) => {
-      if (signal.aborted || this.#session.closed) return;
-      controller.abort();
-      (options.fail ?? this.#session.report)(error);
-    });
-    return () => controller.abort();
-  }
-  async #run(query, deliver, signal, { net, onCurrent, onBreak, waitsForQuota }) {
-    let after2;
-    let failures = 0;
-    let last;
-    const viewOn = (socket) => socket.lacks.has(query.view) ? "leases" : query.view;
-    const attempt = (socket) => {
-      const view = viewOn(socket);
-      if (last && view === "leases" && viewOn(last) !== view) after2 = void 0;
-      if (net && last && Date.now() - last.heardAt > this.#session.longGap) after2 = void 0;
-      const current = (event) => {
-        last = socket;
-        onCurrent?.(socket, event);
-      };
-      const leases = [];
-      const people = [];
-      const receive = (event) => {
-        if (signal.aborted) return;
-        if (event.type === "snapshot") {
-          leases.push(...event.leases);
-          if (event.more) return;
-          event = { type: "snapshot", revision: event.revision, leases: leases.splice(0) };
-        } else if (event.type === "people" && event.snapshot) {
-          people.push(...event.people);
-          if (event.more) return;
-          event = { ...event, people: people.splice(0) };
-        }
-        failures = 0;
-        if (query.view !== "count") after2 = event.revision;
-        if (event.type !== "bookmark") deliver(event);
-        current(event);
-      };
-      const resumes = after2 !== void 0 && view !== "people";
-      return socket.watch({ ...query, view, after: after2 }, receive, signal, resumes ? () => current() : void 0).catch((error) => {
-        onBreak?.(error);
-        if (view !== "people" || !hasCode(error, "invalid_request") || error.problem?.field !== "view") throw error;
-        socket.lacks.add(view);
-        return signal.aborted ? void 0 : attempt(socket);
-      });
-    };
-    for (; ; ) {
-      try {
-        return await this.#session.retry(attempt, { signal });
-      } catch (error) {
-        if (hasCode(error, "compacted")) after2 = void 0;
-        else if (!hasCode(error, "quota_exceeded") || !(last || waitsForQuota)) throw error;
-        await this.#session.pause(backoff(failures++));
-      }
-    }
-  }
-};
-
 // src/locks.ts
 var durations = ["ttl", "stopMargin", "wait", "minHold", "maxHold"];
 var optionNames = [...durations, "limit", "health", "reportErrors", "signal", "address", "port", "meta"];
@@ -2072,98 +2169,6 @@ var Locks = class {
   }
 };
 
-// src/roster.ts
-var flagPrefix = "flag:";
-var Roster = class {
-  /** The roster has all changes up to this revision. */
-  revision = 0;
-  #reported = /* @__PURE__ */ new Map();
-  #people = /* @__PURE__ */ new Map();
-  // as the application sees them
-  #sorted;
-  #member;
-  /** The owner member stays in the roster while the client restores its membership. */
-  constructor(member) {
-    this.#member = member;
-  }
-  /** Sorted by owner. The array and each entry stay the same object until they change. */
-  get people() {
-    return this.#sorted ??= [...this.#people.values()].sort((a, b) => a.owner < b.owner ? -1 : 1);
-  }
-  /** Applies an event, and returns the people whose entry differs afterwards. */
-  apply({ people, revision, snapshot, more }) {
-    const touched = new Set(snapshot ? this.#people.keys() : []);
-    if (snapshot) this.#reported.clear();
-    for (const change of people) {
-      touched.add(change.owner);
-      if (change.left) this.#reported.delete(change.owner);
-      else this.#reported.set(change.owner, changed(this.#reported.get(change.owner), change));
-    }
-    if (!more) this.revision = revision;
-    return [...touched].flatMap((owner) => this.#show(owner));
-  }
-  #show(owner) {
-    const [before, after2] = [this.#people.get(owner), this.#reported.get(owner)];
-    if (JSON.stringify(before) === JSON.stringify(after2) || !after2 && owner === this.#member?.()) return [];
-    if (after2) this.#people.set(owner, after2);
-    else this.#people.delete(owner);
-    this.#sorted = void 0;
-    return [[before, after2]];
-  }
-};
-function changed(old, change) {
-  const { owner, flags = old?.flags ?? [], status = old?.status ?? "online", profile = old?.profile } = change;
-  const meta = Object.entries(patchMeta(old?.meta, change.meta)).sort(([a], [b]) => a < b ? -1 : 1);
-  const person = { owner, meta: Object.fromEntries(meta), flags, ...profile && { profile } };
-  return Object.defineProperty(person, "status", { value: status, enumerable: status !== "online" });
-}
-
-// src/merger.ts
-var Merger = class {
-  #owners = /* @__PURE__ */ new Map();
-  // by lease id
-  #leases = /* @__PURE__ */ new Map();
-  // by owner and id
-  apply(event) {
-    const snapshot = event.type === "snapshot";
-    const leases = snapshot ? event.leases : event.lease && !event.leaves_filter ? [event.lease] : [];
-    const entries = leases.map((lease) => this.#toEntry(lease));
-    const touched = /* @__PURE__ */ new Set();
-    for (const id of snapshot ? [...this.#owners.keys()] : [event.id]) {
-      const owner = this.#owners.get(id);
-      if (owner === void 0) continue;
-      this.#owners.delete(id);
-      this.#leases.get(owner)?.delete(id);
-      touched.add(owner);
-    }
-    for (const entry of entries) {
-      if (!entry.owner) continue;
-      this.#owners.set(entry.id, entry.owner);
-      this.#leases.set(entry.owner, (this.#leases.get(entry.owner) ?? /* @__PURE__ */ new Map()).set(entry.id, entry));
-      touched.add(entry.owner);
-    }
-    return { type: "people", revision: event.revision, snapshot, people: [...touched].flatMap((owner) => [{ owner, left: true }, ...this.#merge(owner)]) };
-  }
-  #toEntry(lease) {
-    const old = this.#leases.get(lease.owner ?? "")?.get(lease.id);
-    const seenAt = (key) => old?.meta[key] === lease.meta[key] && old?.seen.get(key) || lease.revision;
-    return { ...lease, seen: new Map(Object.keys(lease.meta).map((key) => [key, seenAt(key)])) };
-  }
-  #merge(owner) {
-    const leases = [...this.#leases.get(owner)?.values() ?? []];
-    if (leases.length === 0) this.#leases.delete(owner);
-    const members = leases.filter((lease) => flagOf(lease) === void 0).sort((a, b) => b.revision - a.revision);
-    if (!members[0]) return [];
-    const writes = members.flatMap(({ meta: meta2, seen }) => [...seen].map(([key, revision]) => ({ key, revision, value: meta2[key] })));
-    const meta = Object.fromEntries(writes.sort((a, b) => a.revision - b.revision).map(({ key, value }) => [key, value]));
-    const flags = [...new Set(leases.flatMap((lease) => flagOf(lease) ?? []))].sort();
-    return [{ owner, meta, flags, status: members[0].status, profile: members.find(({ profile }) => profile)?.profile }];
-  }
-};
-function flagOf(lease) {
-  return lease.tags.find((tag) => tag.startsWith(flagPrefix))?.slice(flagPrefix.length);
-}
-
 // src/membership.ts
 var Membership = class {
   host;
@@ -2188,66 +2193,51 @@ var Membership = class {
   }
   release(view) {
     if (--view.users > 0) return;
-    view.stop();
     this.#views.delete(view.hasPeople);
     if (this.#views.size === 0) void this.lease.stop();
+    view.stop();
   }
 };
 var View = class extends Emitter {
   hasPeople;
-  roster;
-  count;
-  // only without people
+  watch;
   ready = false;
   users = 0;
   #host;
   #membership;
   // none for an observer
-  #socket;
-  // on which the watch has last caught up
+  #opened = false;
   #stopped = false;
-  #stopWatch;
+  #subscriptions;
   constructor(host, name, people, membership) {
-    super(["ready", "change", "join", "leave", "failed"], host.session.report);
+    super(["ready", "failed"], host.session.report);
     this.hasPeople = people;
-    this.roster = new Roster(membership && host.owner);
+    this.watch = host.watches.acquire(name, people ? "people" : "count");
     this.#host = host;
     this.#membership = membership;
+    this.ready = !membership && this.watch.socket !== void 0;
     const registered = Promise.resolve(membership?.lease.registered).catch(() => void 0);
     const fail = (error) => void registered.then(() => this.emit("failed", toError(error)));
-    const onCurrent = (socket) => {
-      this.#socket = socket;
+    this.#subscriptions = [this.watch.on("failed", fail), this.watch.on("current", () => this.progress()), () => this.watch.release()];
+    if (membership) this.#subscriptions.push(this.watch.keep(host.owner));
+    const open = () => {
+      if (this.#stopped) return;
+      this.watch.open({ restart: membership && !people });
+      this.#opened = true;
       this.progress();
     };
-    const merger = new Merger();
-    const watch = () => {
-      if (this.#stopped) return;
-      this.#stopWatch = people ? host.watches.start("people", { service: name }, (event) => this.#applyPeople(event.type === "people" ? event : merger.apply(event)), { fail, onCurrent, net: true }) : host.watches.start("count", { service: name }, (event) => this.#applyCount(event), { fail, onCurrent });
-    };
-    (people ? Promise.resolve() : registered).then(watch).catch(fail);
+    (people ? Promise.resolve() : registered).then(open).catch(fail);
   }
   /** The view follows the cluster, and a member is in it. */
   get current() {
     const lease = this.#membership?.lease;
-    if (!this.#socket || this.#socket.reason) return false;
-    return !lease || lease.state === "connected" && (!this.hasPeople || this.roster.revision >= lease.epoch);
+    const { socket, roster } = this.watch;
+    if (!this.#opened || !socket || socket.reason) return false;
+    return !lease || lease.state === "connected" && (!this.hasPeople || roster.revision >= lease.epoch);
   }
   stop() {
     this.#stopped = true;
-    this.#stopWatch?.();
-  }
-  #applyPeople(event) {
-    const changes = this.roster.apply(event);
-    for (const [before, after2] of changes) {
-      if (after2 && !before) this.emit("join", after2);
-      if (before && !after2) this.emit("leave", before);
-    }
-    if (changes.length > 0) this.emit("change", void 0);
-  }
-  #applyCount({ owners }) {
-    if (owners === this.count) return;
-    this.count = owners;
-    this.emit("change", void 0);
+    for (const unsubscribe of this.#subscriptions) unsubscribe();
   }
   /** Checks whether the view has become current. */
   progress() {
@@ -2371,6 +2361,53 @@ function detectIdleness(ms, setIdle, signal) {
   signal.addEventListener("abort", () => cancel());
 }
 
+// src/roster.ts
+var flagPrefix = "flag:";
+var Roster = class {
+  /** The roster has all changes up to this revision. */
+  revision = 0;
+  #reported = /* @__PURE__ */ new Map();
+  #people = /* @__PURE__ */ new Map();
+  // as the application sees them
+  #sorted;
+  #member;
+  /** The owner member stays in the roster while the client restores its membership. */
+  constructor(member) {
+    this.#member = member;
+  }
+  /** Sorted by owner. The array and each entry stay the same object until they change. */
+  get people() {
+    return this.#sorted ??= [...this.#people.values()].sort((a, b) => a.owner < b.owner ? -1 : 1);
+  }
+  /** Applies an event, and returns the people whose entry differs afterwards. */
+  apply({ people, revision, snapshot, more }) {
+    const touched = new Set(snapshot ? this.#people.keys() : []);
+    if (snapshot) this.#reported.clear();
+    for (const change of people) {
+      touched.add(change.owner);
+      if (change.left) this.#reported.delete(change.owner);
+      else this.#reported.set(change.owner, changed(this.#reported.get(change.owner), change));
+    }
+    if (!more) this.revision = revision;
+    return [...touched].flatMap((owner) => this.show(owner));
+  }
+  /** Brings one person's entry up to date. */
+  show(owner) {
+    const [before, after2] = [this.#people.get(owner), this.#reported.get(owner)];
+    if (JSON.stringify(before) === JSON.stringify(after2) || !after2 && owner === this.#member?.()) return [];
+    if (after2) this.#people.set(owner, after2);
+    else this.#people.delete(owner);
+    this.#sorted = void 0;
+    return [[before, after2]];
+  }
+};
+function changed(old, change) {
+  const { owner, flags = old?.flags ?? [], status = old?.status ?? "online", profile = old?.profile } = change;
+  const meta = Object.entries(patchMeta(old?.meta, change.meta)).sort(([a], [b]) => a < b ? -1 : 1);
+  const person = { owner, meta: Object.fromEntries(meta), flags, ...profile && { profile } };
+  return Object.defineProperty(person, "status", { value: status, enumerable: status !== "online" });
+}
+
 // src/room.ts
 var flagTTL = 1e4;
 var minFlagTime = 500;
@@ -2405,9 +2442,9 @@ var Room = class extends Emitter {
       membership?.lease.on("closed", (reason) => this.close(reason)) ?? host.session.on("change", () => host.session.closed && this.close(host.session.closed)),
       view.on("failed", (reason) => this.close(reason)),
       view.on("ready", () => this.#joining.resolve()),
-      view.on("join", (person) => this.#closed ?? this.emit("join", person)),
-      view.on("leave", (person) => this.#closed ?? this.emit("leave", person)),
-      view.on("change", () => this.#closed ?? this.emit("change", this.people))
+      view.watch.on("join", (person) => this.#closed ?? this.emit("join", person)),
+      view.watch.on("leave", (person) => this.#closed ?? this.emit("leave", person)),
+      view.watch.on("change", () => this.#closed ?? this.emit("change", this.people))
     ];
     if (!membership) return;
     this.#subscriptions.push(
@@ -2417,11 +2454,11 @@ var Room = class extends Emitter {
   }
   /** One entry for each owner, sorted by owner. It is empty once the room is closed. */
   get people() {
-    return this.#closed ? nobody : this.#view.roster.people;
+    return this.#closed ? nobody : this.#view.watch.roster.people;
   }
   /** The number of people, or 0 once the room is closed. */
   get count() {
-    return this.#closed ? 0 : this.#view.count ?? this.people.length;
+    return this.#closed ? 0 : this.#view.watch.count?.owners ?? this.people.length;
   }
   /** @internal The client was in the room, and is not back yet. */
   get restoring() {
@@ -2508,6 +2545,143 @@ var Room = class extends Emitter {
     const failure = hasCode(reason, "closed") ? void 0 : reason;
     if (failure) this.emit("change", this.people);
     this.emit("closed", failure);
+  }
+};
+
+// src/merger.ts
+var Merger = class {
+  #owners = /* @__PURE__ */ new Map();
+  // by lease id
+  #leases = /* @__PURE__ */ new Map();
+  // by owner and id
+  apply(event) {
+    const snapshot = event.type === "snapshot";
+    const leases = snapshot ? event.leases : event.lease && !event.leaves_filter ? [event.lease] : [];
+    const entries = leases.map((lease) => this.#toEntry(lease));
+    const touched = /* @__PURE__ */ new Set();
+    for (const id of snapshot ? [...this.#owners.keys()] : [event.id]) {
+      const owner = this.#owners.get(id);
+      if (owner === void 0) continue;
+      this.#owners.delete(id);
+      this.#leases.get(owner)?.delete(id);
+      touched.add(owner);
+    }
+    for (const entry of entries) {
+      if (!entry.owner) continue;
+      this.#owners.set(entry.id, entry.owner);
+      this.#leases.set(entry.owner, (this.#leases.get(entry.owner) ?? /* @__PURE__ */ new Map()).set(entry.id, entry));
+      touched.add(entry.owner);
+    }
+    return { type: "people", revision: event.revision, snapshot, people: [...touched].flatMap((owner) => [{ owner, left: true }, ...this.#merge(owner)]) };
+  }
+  #toEntry(lease) {
+    const old = this.#leases.get(lease.owner ?? "")?.get(lease.id);
+    const seenAt = (key) => old?.meta[key] === lease.meta[key] && old?.seen.get(key) || lease.revision;
+    return { ...lease, seen: new Map(Object.keys(lease.meta).map((key) => [key, seenAt(key)])) };
+  }
+  #merge(owner) {
+    const leases = [...this.#leases.get(owner)?.values() ?? []];
+    if (leases.length === 0) this.#leases.delete(owner);
+    const members = leases.filter((lease) => flagOf(lease) === void 0).sort((a, b) => b.revision - a.revision);
+    if (!members[0]) return [];
+    const writes = members.flatMap(({ meta: meta2, seen }) => [...seen].map(([key, revision]) => ({ key, revision, value: meta2[key] })));
+    const meta = Object.fromEntries(writes.sort((a, b) => a.revision - b.revision).map(({ key, value }) => [key, value]));
+    const flags = [...new Set(leases.flatMap((lease) => flagOf(lease) ?? []))].sort();
+    return [{ owner, meta, flags, status: members[0].status, profile: members.find(({ profile }) => profile)?.profile }];
+  }
+};
+function flagOf(lease) {
+  return lease.tags.find((tag) => tag.startsWith(flagPrefix))?.slice(flagPrefix.length);
+}
+
+// src/roomwatch.ts
+var RoomWatches = class {
+  #session;
+  #watches;
+  #shared = /* @__PURE__ */ new Map();
+  constructor(session, watches) {
+    this.#session = session;
+    this.#watches = watches;
+  }
+  /** Throws if the room needs another watch, and the client has none left. */
+  checkLimit(name, kind) {
+    if (this.#watches.full && !this.#shared.has(`${kind} ${name}`)) throw tooManyWatches();
+  }
+  /** Counts a user of a watch. Each needs one release. */
+  acquire(name, kind) {
+    const key = `${kind} ${name}`;
+    const forget = () => this.#shared.get(key) === watch && this.#shared.delete(key);
+    const watch = this.#shared.get(key) ?? new RoomWatch(this.#session, this.#watches, name, kind, forget);
+    this.#shared.set(key, watch);
+    watch.users++;
+    return watch;
+  }
+};
+var RoomWatch = class extends Emitter {
+  roster = new Roster(() => this.#members[0]?.());
+  count;
+  // only without people
+  /** The socket on which the watch has last caught up. */
+  socket;
+  users = 0;
+  #watches;
+  #name;
+  #kind;
+  #forget;
+  // makes later users get another watch
+  #members = [];
+  // two while a membership replaces another
+  #stop;
+  constructor(session, watches, name, kind, forget) {
+    super(["current", "change", "count", "join", "leave", "failed"], session.report);
+    this.#watches = watches;
+    this.#name = name;
+    this.#kind = kind;
+    this.#forget = forget;
+  }
+  /** Starts the watch unless it runs. With restart it starts over, so that its next state includes all earlier writes. */
+  open({ restart = false } = {}) {
+    if (this.#stop && !restart) return;
+    const waitsForQuota = this.socket !== void 0;
+    this.#stop?.();
+    this.socket = void 0;
+    const fail = (error) => {
+      this.#forget();
+      this.emit("failed", toError(error));
+    };
+    const onCurrent = (socket) => {
+      this.socket = socket;
+      this.emit("current", void 0);
+    };
+    const [filter, merger] = [{ service: this.#name || void 0 }, new Merger()];
+    this.#stop = this.#kind === "people" ? this.#watches.start("people", filter, (event) => this.#announce(this.roster.apply(event.type === "people" ? event : merger.apply(event))), { fail, onCurrent, net: true }) : this.#watches.start("count", filter, (event) => this.#applyCount(event), { fail, onCurrent, waitsForQuota });
+  }
+  release() {
+    if (--this.users > 0) return;
+    this.#forget();
+    this.#stop?.();
+  }
+  /** Keeps the client's owner in the roster, also while its membership is being restored. The result ends that. */
+  keep(owner) {
+    this.#members.push(owner);
+    return () => {
+      const former = this.#members.pop()?.();
+      if (former) this.#announce(this.roster.show(former));
+    };
+  }
+  #announce(changes) {
+    for (const [before, after2] of changes) {
+      if (after2 && !before) this.emit("join", after2);
+      if (before && !after2) this.emit("leave", before);
+    }
+    if (changes.length > 0) this.emit("change", void 0);
+  }
+  #applyCount(count) {
+    const before = this.count;
+    this.count = count;
+    if (this.#kind === "once") this.#forget();
+    if (count.owners !== before?.owners) this.emit("change", void 0);
+    if (count.owners !== before?.owners || count.leases !== before.leases) this.emit("count", count);
   }
 };
 
@@ -2768,6 +2942,9 @@ var Client = class extends Emitter {
   #settings;
   #session;
   #watches;
+  #roomWatches;
+  #follows = {};
+  // by the view of their watches
   #outbox;
   #device;
   #status;
@@ -2791,6 +2968,7 @@ var Client = class extends Emitter {
     this.#settings = settings;
     this.#session = new Session({ ...settings, report: (error) => this.#report(error) });
     this.#watches = new Watches(this.#session);
+    this.#roomWatches = new RoomWatches(this.#session, this.#watches);
     const isReturning = ({ state, refusal: refusal2 }) => state === "reconnecting" && !refusal2 && !this.#device?.refusal;
     this.#outbox = new Outbox(this.#session, () => ![...this.#rooms.values()].some(({ membership }) => isReturning(membership.lease)));
     this.#session.on("retry", () => this.#outbox.changed.notify());
@@ -2822,6 +3000,7 @@ var Client = class extends Emitter {
     if (!name) throw new TypeError("join takes the name of a room");
     const inbox = this.#device?.inbox;
     if (!inbox) throw needsOwner("join");
+    this.#roomWatches.checkLimit(name, options.people === false ? "count" : "people");
     const room = await this.#openRoom("join", options, (host) => {
       const existing = this.#rooms.get(name);
       const { membership, joins } = existing ?? this.#enter(host, name, meta ?? this.#refusedMeta.get(name));
@@ -2850,7 +3029,8 @@ var Client = class extends Emitter {
   }
   /** Calls listener once for each owner, and then when one comes or goes. The result stops it. */
   follow(owners, listener, options = {}) {
-    return follow(this.#session, this.#watches, owners, listener, options);
+    const view = options.status ? "status" : "owners";
+    return (this.#follows[view] ??= new Follows(this.#session, this.#watches, view)).add(owners, listener);
   }
   /** Chooses the person's status, for all devices and later visits. After a timeout the client keeps trying. */
   setStatus(status) {
@@ -2936,10 +3116,10 @@ var Client = class extends Emitter {
     return this.#watches.start("leases", filter, listener);
   }
   count(room, listener) {
-    if (listener) return this.#watchCount(room, listener);
+    if (listener) return this.#watchCount(room, "count", listener);
     let stop;
     const first = new Promise((resolve, reject) => {
-      const stopWatch = this.#watchCount(room, resolve, reject);
+      const stopWatch = this.#watchCount(room, "once", resolve, reject);
       const off = this.#session.on("change", () => this.#session.closed && reject(this.#session.closed));
       stop = () => {
         stopWatch();
@@ -3049,7 +3229,7 @@ var Client = class extends Emitter {
     room.joined.catch(() => signal?.aborted || this.#rooms.get(name)?.joins.size || this.#refusedMeta.set(name, meta));
   }
   get #host() {
-    return { session: this.#session, watches: this.#watches, device: this.#device, owner: () => this.owner, onProgress: () => this.#updateState(), send: this.send.bind(this) };
+    return { session: this.#session, watches: this.#roomWatches, device: this.#device, owner: () => this.owner, onProgress: () => this.#updateState(), send: this.send.bind(this) };
   }
   #statusFor(method) {
     if (!this.#status) throw needsOwner(method);
@@ -3114,14 +3294,24 @@ var Client = class extends Emitter {
     const drop = name !== void 0 && (!entry || waiting > maxUnheard);
     return handlers.length > 0 || drop ? handlers : void 0;
   }
-  #watchCount(room, listener, fail) {
-    let last;
-    return this.#watches.start(
-      "count",
-      { service: room || void 0 },
-      ({ owners, leases }) => owners === last?.people && leases === last.leases ? void 0 : listener(last = { people: owners, leases }),
-      { fail }
-    );
+  #watchCount(room, kind, listener, fail = this.#session.report) {
+    if (this.#session.closed) throw this.#session.closed;
+    const watch = this.#roomWatches.acquire(room || "", kind);
+    try {
+      watch.open();
+    } catch (error) {
+      watch.release();
+      throw error;
+    }
+    let told;
+    const tell = () => {
+      if (subscriptions.length === 0 || !watch.count || watch.count === told) return;
+      told = watch.count;
+      call(listener, { people: told.owners, leases: told.leases }, this.#session.report);
+    };
+    const subscriptions = [watch.on("count", tell), watch.on("failed", (error) => fail(error)), () => watch.release()];
+    queueMicrotask(tell);
+    return () => subscriptions.splice(0).forEach((stop) => stop());
   }
   #updateState() {
     const { closed, suspended, isOpen } = this.#session;

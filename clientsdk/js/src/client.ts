@@ -1,6 +1,6 @@
 import { call, Emitter, type Listener } from './emitter.js';
 import { hasCode, isKick, RollcallError, toError } from './errors.js';
-import { follow, type FollowOptions, type Presence } from './follow.js';
+import { type FollowOptions, Follows, type Presence } from './follow.js';
 import type { LeadOptions, Lock, NamedLock } from './holder.js';
 import type { Message } from './inbox.js';
 import { Lease, type State } from './lease.js';
@@ -9,6 +9,7 @@ import { Membership } from './membership.js';
 import { type ConnectOptions, type Settings, settingsFrom } from './options.js';
 import { detectIdleness, followPage } from './page.js';
 import { type Host, type InitialRoom, type JoinOptions, Room } from './room.js';
+import { type Kind, RoomWatches } from './roomwatch.js';
 import { Outbox, type Recipient, type SendOptions, type Sent } from './send.js';
 import { minGrace, Session } from './session.js';
 import type { Socket } from './socket.js';
@@ -16,7 +17,7 @@ import { OwnStatus } from './status.js';
 import { after, within } from './time.js';
 import { View } from './view.js';
 import { Watches } from './watch.js';
-import { type LeaseEvent, type LeaseInfo, type Meta, type Snapshot, type Status, uuid } from './wire.js';
+import { type CountEvent, type LeaseEvent, type LeaseInfo, type Meta, type Snapshot, type Status, uuid } from './wire.js';
 
 export interface ClientEvents {
   state: State;
@@ -86,6 +87,8 @@ export class Client extends Emitter<ClientEvents> {
   #settings: Settings;
   #session: Session;
   #watches: Watches;
+  #roomWatches: RoomWatches;
+  #follows: { owners?: Follows; status?: Follows } = {}; // by the view of their watches
   #outbox: Outbox;
   #device: Lease | undefined;
   #status: OwnStatus | undefined;
@@ -106,6 +109,7 @@ export class Client extends Emitter<ClientEvents> {
     this.#settings = settings;
     this.#session = new Session({ ...settings, report: (error) => this.#report(error) });
     this.#watches = new Watches(this.#session);
+    this.#roomWatches = new RoomWatches(this.#session, this.#watches);
     const isReturning = ({ state, refusal }: Lease) => state === 'reconnecting' && !refusal && !this.#device?.refusal;
     this.#outbox = new Outbox(this.#session, () => ![...this.#rooms.values()].some(({ membership }) => isReturning(membership.lease)));
     this.#session.on('retry', () => this.#outbox.changed.notify());
@@ -143,6 +147,7 @@ export class Client extends Emitter<ClientEvents> {
     if (!name) throw new TypeError('join takes the name of a room');
     const inbox = this.#device?.inbox;
     if (!inbox) throw needsOwner('join');
+    this.#roomWatches.checkLimit(name, options.people === false ? 'count' : 'people'); // before others see the client come and go
     const room = await this.#openRoom('join', options, (host) => {
       const existing = this.#rooms.get(name);
       const { membership, joins } = existing ?? this.#enter(host, name, meta ?? this.#refusedMeta.get(name));
@@ -174,7 +179,8 @@ export class Client extends Emitter<ClientEvents> {
 
   /** Calls listener once for each owner, and then when one comes or goes. The result stops it. */
   follow(owners: Iterable<string>, listener: Listener<Presence>, options: FollowOptions = {}): () => void {
-    return follow(this.#session, this.#watches, owners, listener, options);
+    const view = options.status ? 'status' : 'owners';
+    return (this.#follows[view] ??= new Follows(this.#session, this.#watches, view)).add(owners, listener);
   }
 
   /** Chooses the person's status, for all devices and later visits. After a timeout the client keeps trying. */
@@ -276,10 +282,10 @@ export class Client extends Emitter<ClientEvents> {
   /** Calls listener with the numbers, and again when they change. The result stops it. */
   count(room: string, listener: Listener<Count>): () => void;
   count(room: string, listener?: Listener<Count>): Promise<Count> | (() => void) {
-    if (listener) return this.#watchCount(room, listener);
+    if (listener) return this.#watchCount(room, 'count', listener);
     let stop: (() => void) | undefined;
     const first = new Promise<Count>((resolve, reject) => {
-      const stopWatch = this.#watchCount(room, resolve, reject);
+      const stopWatch = this.#watchCount(room, 'once', resolve, reject);
       const off = this.#session.on('change', () => this.#session.closed && reject(this.#session.closed));
       stop = () => {
         stopWatch();
@@ -402,7 +408,7 @@ export class Client extends Emitter<ClientEvents> {
   }
 
   get #host(): Host {
-    return { session: this.#session, watches: this.#watches, device: this.#device, owner: () => this.owner, onProgress: () => this.#updateState(), send: this.send.bind(this) };
+    return { session: this.#session, watches: this.#roomWatches, device: this.#device, owner: () => this.owner, onProgress: () => this.#updateState(), send: this.send.bind(this) };
   }
 
   #statusFor(method: string): OwnStatus {
@@ -475,14 +481,25 @@ export class Client extends Emitter<ClientEvents> {
     return handlers.length > 0 || drop ? handlers : undefined;
   }
 
-  #watchCount(room: string, listener: Listener<Count>, fail?: (error: unknown) => void): () => void {
-    let last: Count | undefined; // each socket begins with the current numbers
-    return this.#watches.start(
-      'count',
-      { service: room || undefined },
-      ({ owners, leases }) => (owners === last?.people && leases === last.leases ? undefined : listener((last = { people: owners, leases }))),
-      { fail },
-    );
+  #watchCount(room: string, kind: Kind, listener: Listener<Count>, fail = this.#session.report): () => void {
+    if (this.#session.closed) throw this.#session.closed;
+    const watch = this.#roomWatches.acquire(room || '', kind);
+    try {
+      watch.open();
+    } catch (error) {
+      watch.release();
+      throw error;
+    }
+
+    let told: CountEvent | undefined;
+    const tell = () => {
+      if (subscriptions.length === 0 || !watch.count || watch.count === told) return;
+      told = watch.count;
+      call(listener, { people: told.owners, leases: told.leases }, this.#session.report);
+    };
+    const subscriptions = [watch.on('count', tell), watch.on('failed', (error) => fail(error)), () => watch.release()];
+    queueMicrotask(tell); // the watch may have its numbers already
+    return () => subscriptions.splice(0).forEach((stop) => stop());
   }
 
   #updateState(): void {

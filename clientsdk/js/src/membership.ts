@@ -2,17 +2,14 @@ import { Desired } from './desired.js';
 import { Emitter } from './emitter.js';
 import { toError } from './errors.js';
 import { Lease } from './lease.js';
-import { Merger } from './merger.js';
-import { type Person, Roster } from './roster.js';
+import type { RoomWatch, RoomWatches } from './roomwatch.js';
 import type { Session } from './session.js';
-import type { Socket } from './socket.js';
-import type { Watches } from './watch.js';
-import type { CountEvent, Meta, PeopleEvent } from './wire.js';
+import type { Meta } from './wire.js';
 
 /** What a membership and its rooms use of their client. */
 export interface RoomHost {
   session: Session;
-  watches: Watches;
+  watches: RoomWatches;
   device: Lease | undefined;
   /** A ticket's owner is known before the first response or event. */
   owner: () => string | undefined;
@@ -20,7 +17,7 @@ export interface RoomHost {
   onProgress(): void;
 }
 
-/** The lease and the watches that all joins of one room share. The lease ends with the last join. */
+/** The lease and the views that all joins of one room share. The lease ends with the last join. */
 export class Membership {
   readonly host: RoomHost;
   readonly name: string;
@@ -47,84 +44,66 @@ export class Membership {
 
   release(view: View): void {
     if (--view.users > 0) return;
-    view.stop();
     this.#views.delete(view.hasPeople);
     if (this.#views.size === 0) void this.lease.stop();
+    view.stop();
   }
 }
 
 interface ViewEvents {
   /** The first state has arrived. A list of people includes this client. */
   ready: undefined;
-  change: undefined;
-  join: Person;
-  leave: Person;
   failed: Error;
 }
 
-/** One watch of a room: its people, or only their number. */
+/** The use of a room's watch by an observer, or by all joins of a membership. */
 export class View extends Emitter<ViewEvents> {
   readonly hasPeople: boolean;
-  readonly roster: Roster;
-  count: number | undefined; // only without people
+  readonly watch: RoomWatch;
   ready = false;
   users = 0;
 
   #host: RoomHost;
   #membership: Membership | undefined; // none for an observer
-  #socket: Socket | undefined; // on which the watch has last caught up
+  #opened = false;
   #stopped = false;
-  #stopWatch: (() => void) | undefined;
+  #subscriptions: (() => void)[];
 
   constructor(host: RoomHost, name: string, people: boolean, membership?: Membership) {
-    super(['ready', 'change', 'join', 'leave', 'failed'], host.session.report);
+    super(['ready', 'failed'], host.session.report);
     this.hasPeople = people;
-    this.roster = new Roster(membership && host.owner);
+    this.watch = host.watches.acquire(name, people ? 'people' : 'count');
     this.#host = host;
     this.#membership = membership;
+    this.ready = !membership && this.watch.socket !== undefined;
+
     // A refused registration closes the room, and explains more than a refused watch.
     const registered = Promise.resolve(membership?.lease.registered).catch(() => undefined);
     const fail = (error: unknown) => void registered.then(() => this.emit('failed', toError(error)));
-    const onCurrent = (socket: Socket) => {
-      this.#socket = socket;
+    this.#subscriptions = [this.watch.on('failed', fail), this.watch.on('current', () => this.progress()), () => this.watch.release()];
+    if (membership) this.#subscriptions.push(this.watch.keep(host.owner));
+
+    // A list shows when it includes this client, so its watch need not wait for the registration. A count has to begin after it.
+    const open = () => {
+      if (this.#stopped) return;
+      this.watch.open({ restart: membership && !people });
+      this.#opened = true;
       this.progress();
     };
-    const merger = new Merger();
-    const watch = () => {
-      if (this.#stopped) return;
-      this.#stopWatch = people
-        ? host.watches.start('people', { service: name }, (event) => this.#applyPeople(event.type === 'people' ? event : merger.apply(event)), { fail, onCurrent, net: true })
-        : host.watches.start('count', { service: name }, (event) => this.#applyCount(event), { fail, onCurrent });
-    };
-    // A list shows when it includes this client, so its watch need not wait for the registration.
-    (people ? Promise.resolve() : registered).then(watch).catch(fail);
+    (people ? Promise.resolve() : registered).then(open).catch(fail);
   }
 
   /** The view follows the cluster, and a member is in it. */
   get current(): boolean {
     const lease = this.#membership?.lease;
-    if (!this.#socket || this.#socket.reason) return false;
-    return !lease || (lease.state === 'connected' && (!this.hasPeople || this.roster.revision >= lease.epoch));
+    const { socket, roster } = this.watch;
+    if (!this.#opened || !socket || socket.reason) return false;
+    return !lease || (lease.state === 'connected' && (!this.hasPeople || roster.revision >= lease.epoch));
   }
 
   stop(): void {
     this.#stopped = true;
-    this.#stopWatch?.();
-  }
-
-  #applyPeople(event: PeopleEvent): void {
-    const changes = this.roster.apply(event);
-    for (const [before, after] of changes) {
-      if (after && !before) this.emit('join', after);
-      if (before && !after) this.emit('leave', before);
-    }
-    if (changes.length > 0) this.emit('change', undefined);
-  }
-
-  #applyCount({ owners }: CountEvent): void {
-    if (owners === this.count) return;
-    this.count = owners;
-    this.emit('change', undefined);
+    for (const unsubscribe of this.#subscriptions) unsubscribe();
   }
 
   /** Checks whether the view has become current. */

@@ -78,9 +78,9 @@ export class Room extends Emitter<RoomEvents> {
         host.session.on('change', () => host.session.closed && this.close(host.session.closed)),
       view.on('failed', (reason) => this.close(reason)),
       view.on('ready', () => this.#joining.resolve()),
-      view.on('join', (person) => this.#closed ?? this.emit('join', person)),
-      view.on('leave', (person) => this.#closed ?? this.emit('leave', person)),
-      view.on('change', () => this.#closed ?? this.emit('change', this.people)),
+      view.watch.on('join', (person) => this.#closed ?? this.emit('join', person)),
+      view.watch.on('leave', (person) => this.#closed ?? this.emit('leave', person)),
+      view.watch.on('change', () => this.#closed ?? this.emit('change', this.people)),
     ];
     if (!membership) return;
     this.#subscriptions.push(
@@ -91,12 +91,12 @@ export class Room extends Emitter<RoomEvents> {
 
   /** One entry for each owner, sorted by owner. It is empty once the room is closed. */
   get people(): readonly Person[] {
-    return this.#closed ? nobody : this.#view.roster.people;
+    return this.#closed ? nobody : this.#view.watch.roster.people;
   }
 
   /** The number of people, or 0 once the room is closed. */
   get count(): number {
-    return this.#closed ? 0 : (this.#view.count ?? this.people.length);
+    return this.#closed ? 0 : (this.#view.watch.count?.owners ?? this.people.length);
   }
 
   /** @internal The client was in the room, and is not back yet. */

@@ -48,10 +48,11 @@ export class Roster {
       else this.#reported.set(change.owner, changed(this.#reported.get(change.owner), change));
     }
     if (!more) this.revision = revision;
-    return [...touched].flatMap((owner) => this.#show(owner));
+    return [...touched].flatMap((owner) => this.show(owner));
   }
 
-  #show(owner: string): Change[] {
+  /** Brings one person's entry up to date. */
+  show(owner: string): Change[] {
     const [before, after] = [this.#people.get(owner), this.#reported.get(owner)];
     if (JSON.stringify(before) === JSON.stringify(after) || (!after && owner === this.#member?.())) return [];
     if (after) this.#people.set(owner, after);

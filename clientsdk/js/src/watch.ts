@@ -29,6 +29,10 @@ interface WatchOptions {
 
 const maxWatches = 100; // of a session
 
+export function tooManyWatches(): RangeError {
+  return new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches: stop those that it no longer needs`);
+}
+
 /** The watches of a client. Each continues on the next socket after its last revision. */
 export class Watches {
   #session: Session;
@@ -38,14 +42,19 @@ export class Watches {
     this.#session = session;
   }
 
+  /** How many more watches can start. */
+  get free(): number {
+    return maxWatches - this.#count;
+  }
+
   get full(): boolean {
-    return this.#count >= maxWatches;
+    return this.free === 0;
   }
 
   /** Starts a watch, and returns a function that stops it. */
   start<View extends keyof Views>(view: View, filter: object, listener: Listener<Views[View]>, options: WatchOptions = {}): () => void {
     if (this.#session.closed) throw this.#session.closed;
-    if (this.full) throw new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches`);
+    if (this.full) throw tooManyWatches();
     this.#count++;
     const controller = new AbortController();
     const { signal } = controller;

@@ -12,7 +12,7 @@ function Room({ id, name, meta, ...options }) {
     flag('waving', 600_000);
     send('hello');
   };
-  return <p id={id} onClick={wave}>{count} {people.map(describe).join(' ')} {error?.code}</p>;
+  return <p id={id} onClick={wave}>{count} {people.map(describe).join(' ')} {error?.code ?? error?.name}</p>;
 }
 
 function Me({ friends }) {
@@ -27,11 +27,16 @@ function Me({ friends }) {
   );
 }
 
-export default function App({ url, rooms = { room: { name: 'lobby' } }, friends = [], ...props }) {
-  const onError = ({ code }) => (globalThis.errors ??= []).push(code);
+function Avatar({ owner }) {
+  return <b>{useFriends([owner])[0]?.status}</b>;
+}
+
+export default function App({ url, rooms = { room: { name: 'lobby' } }, friends = [], avatars = [], ...props }) {
+  const onError = ({ code, name }) => (globalThis.errors ??= []).push(code ?? name);
   return (
     <RollcallProvider url={[url]} getTicket={() => globalThis.signTicket(props.user)} meta={{ app: 'test' }} grace={100} onError={onError} {...props}>
       <Me friends={friends} />
+      {avatars.map((owner, i) => <Avatar key={i} owner={owner} />)}
       {Object.entries(rooms).map(([id, room]) => <Room key={id} id={id} {...room} />)}
     </RollcallProvider>
   );

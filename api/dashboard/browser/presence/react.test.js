@@ -82,6 +82,23 @@ async function startBackend(t, app = page19) {
   return backend;
 }
 
+const range = (/** @type {number} */ length) => Array.from({ length }, (_, i) => i);
+
+/**
+ * Waits until so many rows and avatars show each text.
+ * @param {Tab} tab
+ * @param {Record<string, number>} want
+ */
+function expectCounts({ page }, want) {
+  return eventually(async () => {
+    /** @type {Record<string, number>} */
+    const counts = {};
+    const texts = await page.locator('[id^=row], b').allTextContents();
+    for (const text of texts.map((text) => text.replace(/\s+/g, ' ').trim())) counts[text] = (counts[text] ?? 0) + 1;
+    assert.deepEqual(counts, want);
+  });
+}
+
 describe('React', { concurrency: 3 }, () => {
   test('the package keeps React and the client apart', () => {
     assert.ok(!existsSync(join(project, 'node_modules/react')));
@@ -150,6 +167,33 @@ describe('React', { concurrency: 3 }, () => {
     await tab.page.evaluate('client.join("lobby").then((room) => { window.plain = room })');
     await tab.render({ rooms: {} });
     await eventually(async () => assert.deepEqual(await tab.page.evaluate('plain.people[0].meta'), {}));
+  });
+
+  test('components share the watches of rooms and owners', async (t) => {
+    const backend = await startBackend(t);
+    const rooms = Object.fromEntries(range(120).map((i) => [`row${i}`, { name: 'lobby', observe: true }]));
+    const tab = await backend.open({ user: 'ann', rooms, avatars: range(120).map((i) => `user${i % 5}`) });
+    await backend.open({ user: 'user0' });
+    await expectCounts(tab, { '1 user0': 120, online: 24, offline: 96 });
+    assert.deepEqual(tab.sent('watch'), [3]); // with the status
+
+    await tab.render({ avatars: range(1000).map((i) => `user${i}`) });
+    await expectCounts(tab, { '1 user0': 120, online: 1, offline: 999 });
+    assert.deepEqual(tab.sent('watch'), [4]);
+    assert.equal(await tab.page.evaluate('window.errors'), undefined);
+  });
+
+  test('components beyond the limit of watches show an error until others unmount', async (t) => {
+    const backend = await startBackend(t);
+    const docs = (/** @type {number} */ first) => Object.fromEntries(range(120).slice(first).map((i) => [`row${i}`, { name: `doc:${i}` }]));
+    const tab = await backend.open({ user: 'ann', rooms: docs(0) });
+    await expectCounts(tab, { '1 ann': 99, '0 RangeError': 21 });
+    await tab.render({ avatars: ['ann'] });
+    await eventually(async () => assert.deepEqual(await tab.page.evaluate('errors'), Array(22).fill('RangeError')));
+
+    await tab.render({ rooms: docs(90) });
+    await expectCounts(tab, { '1 ann': 30, online: 1 });
+    assert.deepEqual(tab.sent('auth'), [1]);
   });
 
   test('a burst renders once', async (t) => {

@@ -21,6 +21,7 @@ export interface ConnectionState {
 
 const defaultIdleAfter = 5 * 60_000;
 const frame = 16; // ms in which the changes of rooms render together
+const maxInitialRooms = 99; // of a client's 100 watches, the status needs one
 const connecting: ConnectionState = { state: 'connecting', error: undefined, owner: undefined, client: undefined };
 
 /** The store behind a provider. It keeps a client and its rooms for one login. */
@@ -101,7 +102,9 @@ export class Connection {
     const { url, idleAfter = defaultIdleAfter, ...options } = this.props;
     const getTicket = options.getTicket && (() => (this.props.getTicket ? this.props.getTicket() : null));
     const onRetry = (error: Error) => signal.aborted || this.#set({ error });
-    const rooms = [...this.rooms].flatMap((room) => room.initial() ?? []);
+    const initial = [...this.rooms].flatMap((room) => room.initial() ?? []);
+    const names = [...new Set(initial.map(({ name }) => name))].slice(0, maxInitialRooms);
+    const rooms = initial.filter(({ name }) => names.includes(name));
     const client = await connect(url, { ...options, rooms, getTicket, onRetry, idleAfter, status: this.#choice, timeout: Infinity, signal });
     await until(signal, (done) => {
       this.#choice = undefined;

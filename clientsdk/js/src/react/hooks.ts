@@ -2,6 +2,7 @@ import type { Presence, Profile, Status } from '@rollcall/client';
 import { useContext, useEffect, useInsertionEffect, useMemo, useState, useSyncExternalStore } from 'react';
 import type { Connection, ConnectionState } from './connection.js';
 import { ConnectionContext } from './provider.js';
+import { retry, until } from './retry.js';
 import { outside, RoomHandle, type RoomOptions, type RoomState } from './room.js';
 
 export type Friend = Required<Presence>;
@@ -39,6 +40,7 @@ export function useRoom<P = Profile>(name: string | null | undefined, { meta, ob
 
 /** Returns the presence of each owner, in the given order. An owner is missing until its presence is known. */
 export function useFriends(owners: readonly string[]): readonly Friend[] {
+  const store = useStore();
   const { client, state } = useConnection();
   const key = JSON.stringify([...owners].sort());
   const [known, setKnown] = useState({ client, friends: new Map<string, Friend>() });
@@ -48,7 +50,14 @@ export function useFriends(owners: readonly string[]): readonly Friend[] {
     const wanted = new Set(owners);
     const friends = new Map(known.client === client ? [...known.friends].filter(([owner]) => wanted.has(owner)) : []);
     setKnown({ client, friends });
-    return client.follow(owners, (friend) => setKnown({ client, friends: friends.set(friend.owner, friend as Friend) }), { status: true });
+
+    // The client may have no watch left, until another component unmounts.
+    const mounted = new AbortController();
+    const show = (friend: Presence) => setKnown({ client, friends: friends.set(friend.owner, friend as Friend) });
+    let failures = 0;
+    const report = (error: Error) => failures++ === 0 && client.state !== 'disconnected' && store.onRoomChange(error);
+    void retry(mounted.signal, () => until(mounted.signal, () => [client.follow(wanted, show, { status: true })]), report);
+    return () => mounted.abort();
   }, [client, key, state === 'disconnected']);
   return useMemo(() => (known.client === client ? owners.flatMap((owner) => known.friends.get(owner) ?? []) : []), [client, known, JSON.stringify(owners)]);
 }
