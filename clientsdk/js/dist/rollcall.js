@@ -40,7 +40,7 @@ var Emitter = class {
 // src/errors.ts
 var RollcallError = class extends Error {
   name = "RollcallError";
-  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `kicked`, `locked`, `lock_lost`, `logged_out`, `no_websocket`, `timeout` or `ticket_failed`. `request` adds `disconnected`, `http_error` and `untrusted`. */
+  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `kicked`, `locked`, `lock_lost`, `logged_out`, `no_listener`, `no_websocket`, `timeout` or `ticket_failed`. `request` adds `disconnected`, `http_error` and `untrusted`. */
   code;
   /** The server's response, if the server refused. */
   problem;
@@ -537,10 +537,13 @@ function stopwatch() {
 // src/inbox.ts
 var maxRemembered = 1e4;
 var maxAckIDs = 1e3;
+var listenerWait = 3e3;
 var maxReason = 64;
 var Inbox = class {
   /** Hears the room of each message that the inbox drops. */
   onDrop;
+  /** Says which listener a message lacks, or returns undefined if the application has had no chance to add it. */
+  missingListener = () => "add a listener with lease.on('message')";
   #session;
   #route;
   #mailbox;
@@ -552,6 +555,11 @@ var Inbox = class {
   #acking;
   #current;
   // the last message that handlers got
+  #blocker;
+  // the strict message that holds back the mailbox
+  #reported;
+  // the last blocker that had no listener
+  #cancelReport;
   #closed = false;
   constructor(session, route) {
     this.#session = session;
@@ -560,8 +568,12 @@ var Inbox = class {
   receive(mail, id, epoch) {
     this.#mailbox = { id, epoch };
     if (this.#handled.has(mail.id)) return this.#ack(mail.id);
-    this.#waiting.set(mail.id, { ...mail, age: stopwatch() });
+    const delivery = { ...mail, age: stopwatch() };
+    this.#waiting.set(mail.id, delivery);
     if (this.#waiting.size > maxRemembered) this.#drop(this.#waiting.values().next().value);
+    if (mail.strict) this.#blocker = delivery;
+    else if (mail.offset > (this.#blocker?.offset ?? Infinity)) this.#blocker = void 0;
+    this.#watchBlocker();
     this.deliver();
   }
   /** Handles the waiting messages that have a handler. */
@@ -575,6 +587,7 @@ var Inbox = class {
   /** Handles no further message, and waits for the current one and for the acks. */
   async close() {
     this.#closed = true;
+    this.#watchBlocker();
     await this.#handling;
     await this.#acking;
   }
@@ -587,7 +600,7 @@ var Inbox = class {
     const unheard = /* @__PURE__ */ new Set();
     for (const mail of this.#waiting.values()) {
       const handlers = unheard.has(mail.service) ? void 0 : this.#route(mail.service, this.#waiting.size);
-      if (handlers) return [mail, handlers];
+      if (handlers && (handlers.length > 0 || mail !== this.#blocker)) return [mail, handlers];
       unheard.add(mail.service);
     }
     return void 0;
@@ -606,12 +619,33 @@ var Inbox = class {
       this.#waiting.delete(mail.id);
     }
     this.#handling = void 0;
+    this.#watchBlocker();
+  }
+  /** Reports once a strict message that stays without a listener, because the application gets no other message meanwhile. */
+  #watchBlocker(overdue = false) {
+    const mail = this.#blocker;
+    const advice = mail && mail.id !== this.#reported && this.#isUnheard(mail) && this.missingListener(mail.service);
+    if (advice && !overdue) {
+      this.#cancelReport ??= after(listenerWait, () => this.#watchBlocker(true));
+      return;
+    }
+    this.#cancelReport?.();
+    this.#cancelReport = void 0;
+    if (!advice) return;
+    this.#reported = mail.id;
+    const name = `the strict message ${mail.id}${mail.from && ` from ${mail.from}`}${mail.service ? ` to ${mail.service}` : ""}`;
+    this.#session.report(new RollcallError("no_listener", `${name} has no listener, and holds back all later messages for ${this.#mailbox?.id}: ${advice}`));
+  }
+  #isUnheard(mail) {
+    const handled = !this.#waiting.has(mail.id) || this.busy && this.#current === mail.id;
+    return !this.#closed && !handled && !hasExpired(mail) && !this.#route(mail.service, this.#waiting.size)?.length;
   }
   async #handle(mail, handlers) {
     const message = toMessage(mail);
     if (handlers.length === 0) this.#drop(mail);
+    if (handlers.length === 0 && mail.strict) return;
     for (const handler of handlers) {
-      if (mail.age() >= (mail.expires_in_ms ?? Infinity)) return this.#drop(mail);
+      if (hasExpired(mail)) return this.#drop(mail);
       await handler(message);
     }
     this.#handled.add(mail.id);
@@ -642,6 +676,9 @@ var Inbox = class {
     }
   }
 };
+function hasExpired({ age, expires_in_ms = Infinity }) {
+  return age() >= expires_in_ms;
+}
 function toMessage({ id, from, body, body_b64, enqueued_at, service }) {
   if (body_b64 !== void 0) body = fromBase64(body_b64);
   return { id, from, body, sentAt: new Date(enqueued_at), ...service ? { room: service } : {} };
@@ -3209,6 +3246,7 @@ var Client = class extends Emitter {
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) });
     device.inbox.onDrop = (name) => this.#rooms.get(name)?.joins.forEach((room) => room.miss("dropped"));
+    device.inbox.missingListener = (name) => this.#missingListener(name);
     device.on("state", () => this.#updateState());
     device.on("closed", (reason) => reason && this.#session.close(reason));
     this.#status = new OwnStatus(this.#session, this.#watches, device);
@@ -3288,11 +3326,21 @@ var Client = class extends Emitter {
   #handlersFor(name, waiting) {
     const entry = name === void 0 ? void 0 : this.#rooms.get(name);
     const joins = [...entry?.joins ?? []];
-    if (joins.some((room) => !room.handedOver)) return void 0;
-    if (name && this.#expectsJoins && this.#initial.has(name) && waiting <= maxUnheard) return void 0;
+    if (this.#isJoining(name, waiting)) return void 0;
     const handlers = [...joins.flatMap((room) => room.listeners("message")), ...this.listeners("message")];
     const drop = name !== void 0 && (!entry || waiting > maxUnheard);
     return handlers.length > 0 || drop ? handlers : void 0;
+  }
+  /** Reports whether the application is about to get a room, and so the chance to add its listeners. */
+  #isJoining(name, waiting = 0) {
+    if (name === void 0) return false;
+    if (this.#expectsJoins && this.#initial.has(name) && waiting <= maxUnheard) return true;
+    return [...this.#rooms.get(name)?.joins ?? []].some((room) => !room.handedOver);
+  }
+  #missingListener(name) {
+    if (this.#isJoining(name)) return void 0;
+    const ofRoom = name && this.#rooms.get(name)?.joins.size ? "room.on('message'), the option onMessage of useRoom, or " : "";
+    return `add a listener with ${ofRoom}client.on('message')`;
   }
   #watchCount(room, kind, listener, fail = this.#session.report) {
     if (this.#session.closed) throw this.#session.closed;

@@ -385,6 +385,7 @@ export class Client extends Emitter<ClientEvents> {
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = (this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) }));
     device.inbox.onDrop = (name) => this.#rooms.get(name)?.joins.forEach((room) => room.miss('dropped'));
+    device.inbox.missingListener = (name) => this.#missingListener(name);
     device.on('state', () => this.#updateState());
     device.on('closed', (reason) => reason && this.#session.close(reason));
     this.#status = new OwnStatus(this.#session, this.#watches, device);
@@ -473,12 +474,24 @@ export class Client extends Emitter<ClientEvents> {
   #handlersFor(name: string | undefined, waiting: number): Listener<Message>[] | undefined {
     const entry = name === undefined ? undefined : this.#rooms.get(name);
     const joins = [...(entry?.joins ?? [])];
-    if (joins.some((room) => !room.handedOver)) return undefined;
-    if (name && this.#expectsJoins && this.#initial.has(name) && waiting <= maxUnheard) return undefined;
+    if (this.#isJoining(name, waiting)) return undefined;
     const handlers = [...joins.flatMap((room) => room.listeners('message')), ...this.listeners('message')];
     // A page that only shows who is in a room must not fill its mailbox, or the namespace's quota.
     const drop = name !== undefined && (!entry || waiting > maxUnheard);
     return handlers.length > 0 || drop ? handlers : undefined;
+  }
+
+  /** Reports whether the application is about to get a room, and so the chance to add its listeners. */
+  #isJoining(name: string | undefined, waiting = 0): boolean {
+    if (name === undefined) return false;
+    if (this.#expectsJoins && this.#initial.has(name) && waiting <= maxUnheard) return true;
+    return [...(this.#rooms.get(name)?.joins ?? [])].some((room) => !room.handedOver);
+  }
+
+  #missingListener(name: string | undefined): string | undefined {
+    if (this.#isJoining(name)) return undefined;
+    const ofRoom = name && this.#rooms.get(name)?.joins.size ? "room.on('message'), the option onMessage of useRoom, or " : '';
+    return `add a listener with ${ofRoom}client.on('message')`;
   }
 
   #watchCount(room: string, kind: Kind, listener: Listener<Count>, fail = this.#session.report): () => void {

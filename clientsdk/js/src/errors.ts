@@ -3,7 +3,7 @@ import type { Problem } from './wire.js';
 /** A refusal by the server, or a failure of the client. */
 export class RollcallError extends Error {
   override name = 'RollcallError';
-  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `kicked`, `locked`, `lock_lost`, `logged_out`, `no_websocket`, `timeout` or `ticket_failed`. `request` adds `disconnected`, `http_error` and `untrusted`. */
+  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `kicked`, `locked`, `lock_lost`, `logged_out`, `no_listener`, `no_websocket`, `timeout` or `ticket_failed`. `request` adds `disconnected`, `http_error` and `untrusted`. */
   readonly code: string;
   /** The server's response, if the server refused. */
   readonly problem: Problem | undefined;

@@ -1,8 +1,9 @@
 import type { Listener } from './emitter.js';
-import { hasCode, isGone, toError } from './errors.js';
+import { hasCode, isGone, RollcallError, toError } from './errors.js';
 import { stopwatch } from './machine.js';
 import type { Session } from './session.js';
 import type { Socket } from './socket.js';
+import { after } from './time.js';
 import { fromBase64, type Mail } from './wire.js';
 
 export interface Message {
@@ -16,19 +17,22 @@ export interface Message {
   room?: string;
 }
 
-/** Returns the handlers of a message, or undefined if it has to wait for one. `waiting` counts the unhandled messages. */
+/** Returns the handlers of a message, none to drop it, or undefined if it has to wait for one. `waiting` counts the unhandled messages. */
 export type Router = (room: string | undefined, waiting: number) => Listener<Message>[] | undefined;
 
 type Delivery = Mail & { age: () => number };
 
 const maxRemembered = 10_000; // messages that wait, and ids of handled ones; a mailbox holds as many
 const maxAckIDs = 1000;
+const listenerWait = 3000; // for the application to add the listener of a strict message
 const maxReason = 64; // characters, of up to 4 bytes
 
 /** Passes the messages of one mailbox to their handlers, one at a time, and acknowledges them. */
 export class Inbox {
   /** Hears the room of each message that the inbox drops. */
   onDrop: ((room: string) => void) | undefined;
+  /** Says which listener a message lacks, or returns undefined if the application has had no chance to add it. */
+  missingListener: (room: string | undefined) => string | undefined = () => "add a listener with lease.on('message')";
 
   #session: Session;
   #route: Router;
@@ -39,6 +43,9 @@ export class Inbox {
   #handling: Promise<void> | undefined;
   #acking: Promise<void> | undefined;
   #current: string | undefined; // the last message that handlers got
+  #blocker: Delivery | undefined; // the strict message that holds back the mailbox
+  #reported: string | undefined; // the last blocker that had no listener
+  #cancelReport: (() => void) | undefined;
   #closed = false;
 
   constructor(session: Session, route: Router) {
@@ -49,8 +56,15 @@ export class Inbox {
   receive(mail: Mail, id: string, epoch: number): void {
     this.#mailbox = { id, epoch };
     if (this.#handled.has(mail.id)) return this.#ack(mail.id);
-    this.#waiting.set(mail.id, { ...mail, age: stopwatch() });
+
+    const delivery = { ...mail, age: stopwatch() };
+    this.#waiting.set(mail.id, delivery);
     if (this.#waiting.size > maxRemembered) this.#drop(this.#waiting.values().next().value as Delivery);
+
+    // A later message shows that the blocker has ended, for example because its sender has cancelled it.
+    if (mail.strict) this.#blocker = delivery;
+    else if (mail.offset > (this.#blocker?.offset ?? Infinity)) this.#blocker = undefined;
+    this.#watchBlocker();
     this.deliver();
   }
 
@@ -67,6 +81,7 @@ export class Inbox {
   /** Handles no further message, and waits for the current one and for the acks. */
   async close(): Promise<void> {
     this.#closed = true;
+    this.#watchBlocker();
     await this.#handling;
     await this.#acking;
   }
@@ -81,7 +96,7 @@ export class Inbox {
     const unheard = new Set<string | undefined>();
     for (const mail of this.#waiting.values()) {
       const handlers = unheard.has(mail.service) ? undefined : this.#route(mail.service, this.#waiting.size);
-      if (handlers) return [mail, handlers];
+      if (handlers && (handlers.length > 0 || mail !== this.#blocker)) return [mail, handlers];
       unheard.add(mail.service);
     }
     return undefined;
@@ -101,13 +116,38 @@ export class Inbox {
       this.#waiting.delete(mail.id);
     }
     this.#handling = undefined;
+    this.#watchBlocker();
+  }
+
+  /** Reports once a strict message that stays without a listener, because the application gets no other message meanwhile. */
+  #watchBlocker(overdue = false): void {
+    const mail = this.#blocker;
+    const advice = mail && mail.id !== this.#reported && this.#isUnheard(mail) && this.missingListener(mail.service);
+    if (advice && !overdue) {
+      this.#cancelReport ??= after(listenerWait, () => this.#watchBlocker(true));
+      return;
+    }
+
+    this.#cancelReport?.();
+    this.#cancelReport = undefined;
+    if (!advice) return;
+
+    this.#reported = mail.id;
+    const name = `the strict message ${mail.id}${mail.from && ` from ${mail.from}`}${mail.service ? ` to ${mail.service}` : ''}`;
+    this.#session.report(new RollcallError('no_listener', `${name} has no listener, and holds back all later messages for ${this.#mailbox?.id}: ${advice}`));
+  }
+
+  #isUnheard(mail: Delivery): boolean {
+    const handled = !this.#waiting.has(mail.id) || (this.busy && this.#current === mail.id);
+    return !this.#closed && !handled && !hasExpired(mail) && !this.#route(mail.service, this.#waiting.size)?.length;
   }
 
   async #handle(mail: Delivery, handlers: Listener<Message>[]): Promise<void> {
     const message = toMessage(mail);
     if (handlers.length === 0) this.#drop(mail);
+    if (handlers.length === 0 && mail.strict) return; // its sender must not take it for done
     for (const handler of handlers) {
-      if (mail.age() >= (mail.expires_in_ms ?? Infinity)) return this.#drop(mail);
+      if (hasExpired(mail)) return this.#drop(mail);
       await handler(message);
     }
     this.#handled.add(mail.id);
@@ -142,6 +182,10 @@ export class Inbox {
       if (!isGone(error) && !hasCode(error, 'message_not_found') && !this.#session.closed) this.#session.report(error);
     }
   }
+}
+
+function hasExpired({ age, expires_in_ms = Infinity }: Delivery): boolean {
+  return age() >= expires_in_ms;
 }
 
 function toMessage({ id, from, body, body_b64, enqueued_at, service }: Mail): Message {

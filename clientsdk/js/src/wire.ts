@@ -164,7 +164,10 @@ export interface Mail {
   body?: unknown;
   body_b64?: string;
   enqueued_at: string;
+  offset: number;
   attempts: number;
+  /** The node holds back all later messages until this one has ended. */
+  strict?: boolean;
   expires_in_ms?: number;
   service?: string;
 }

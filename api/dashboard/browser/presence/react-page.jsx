@@ -2,10 +2,10 @@
 
 import { RollcallProvider, useConnection, useFriends, useRoom, useStatus } from '@rollcall/client/react';
 
-function Room({ id, name, meta, ...options }) {
+function Room({ id, name, meta, deaf, ...options }) {
   const onMessage = ({ body }) => (globalThis.messages ??= []).push(`${id} ${meta?.page} ${body}`);
   const onMissed = ({ reason }) => (globalThis.missed ??= []).push(`${id} ${reason}`);
-  const { people, count, error, send, flag } = useRoom(name, { ...options, meta: { ...meta }, onMessage, onMissed });
+  const { people, count, error, send, flag } = useRoom(name, { ...options, meta: { ...meta }, onMessage: deaf ? undefined : onMessage, onMissed });
   (globalThis.rendered ??= new Set()).add(count);
   const describe = ({ owner, meta, flags }) => [owner, ...Object.values(meta).sort(), ...flags].join('+');
   const wave = () => {

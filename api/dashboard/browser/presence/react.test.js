@@ -196,6 +196,17 @@ describe('React', { concurrency: 3 }, () => {
     assert.deepEqual(tab.sent('auth'), [1]);
   });
 
+  test('a strict message is reported, and waits for onMessage', async (t) => {
+    const backend = await startBackend(t);
+    const tab = await backend.open({ user: 'ann', rooms: { room: { name: 'lobby', deaf: true } } });
+    await tab.expectText('#room', /^1 ann$/);
+    await node.request('POST', `/v1/services/lobby/messages?ns=${backend.ns}`, { body: 'saved', strict: true });
+    await eventually(async () => assert.deepEqual(await tab.page.evaluate('errors'), ['no_listener']));
+
+    await tab.render({ rooms: { room: { name: 'lobby', meta: { page: 'p1' } } } });
+    await eventually(async () => assert.deepEqual(await tab.page.evaluate('messages'), ['room p1 saved']));
+  });
+
   test('a burst renders once', async (t) => {
     const backend = await startBackend(t);
     const tab = await backend.open({ user: 'ann', ttl: 120_000 }, { fakeClock: true });
