@@ -176,6 +176,10 @@ func (s *Server) routeTable() []Route {
 			Query: slices.Concat(inNS, freshness), id: params.IsOwner, tickets: byClaims, handle: s.lists.GetOwner,
 		},
 		{
+			Method: http.MethodDelete, Path: wire.PathOwners + slashID, operation: access.OpForgetOwner, Kind: Write,
+			Query: inNS, id: params.IsOwner, handle: s.mail.DeleteOwner,
+		},
+		{
 			Method: http.MethodPost, Path: wire.PathLookup, operation: access.OpFind, Kind: Read,
 			Query: slices.Concat(inNS, freshness), Body: requiredBody, tickets: byClaims, handle: s.lists.PostLookup,
 		},

@@ -35,6 +35,7 @@ func (s *State) apply(at Position, e *Entry) Outcome {
 		out.Results[i] = s.applyCommand(c)
 	}
 	s.cascade()
+	profiles{s}.endEntry()
 	memberships{s}.endEntry()
 	s.settleStatuses()
 	s.certificates.forgetOld(&s.kept)

@@ -80,6 +80,7 @@ const (
 	kindPutBan
 	kindJoin
 	kindDeleteMessage
+	kindForgetOwner
 )
 
 func (k commandKind) append(dst []byte) []byte { return append(dst, byte(k)) }
@@ -142,6 +143,8 @@ func (r *reader) command() Command {
 		return new(LimitOwnerMail).decode(r, kind)
 	case kindDeleteMail, kindDeleteMessage:
 		return new(DeleteMail).decode(r, kind)
+	case kindForgetOwner:
+		return new(ForgetOwner).decode(r, kind)
 	case kindContend:
 		return new(Contend).decode(r, kind)
 	case kindGrantBatch:

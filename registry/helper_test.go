@@ -352,6 +352,9 @@ func drawEntry(t *rapid.T, revision uint64) Entry {
 		if rapid.IntRange(0, 7).Draw(t, "cancels") == 7 {
 			e.Commands = append(e.Commands, &DeleteMail{NS: "a", Owner: someRecipient.Draw(t, "owner"), Message: new(drawMessageID(t))})
 		}
+		if rapid.IntRange(0, 7).Draw(t, "forgets") == 7 {
+			e.Commands = append(e.Commands, &ForgetOwner{NS: "a", Owner: someRecipient.Draw(t, "owner"), Mailbox: someID.Draw(t, "id")})
+		}
 		if rapid.IntRange(0, 3).Draw(t, "pings") == 3 {
 			e.Commands = append(e.Commands, drawPing(t))
 		}

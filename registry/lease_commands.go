@@ -40,6 +40,9 @@ const (
 )
 
 func (c *Grant) rules() uint32 {
+	if c.Spec.Person.Stamp != (ProfileStamp{}) {
+		return ProfileRules
+	}
 	if c.Written != nil {
 		return MetaOrderRules
 	}
@@ -248,6 +251,9 @@ const (
 )
 
 func (c *Patch) rules() uint32 {
+	if c.Person != nil && c.Person.Stamp != (ProfileStamp{}) {
+		return ProfileRules
+	}
 	if c.Person != nil && c.Person.Written != nil {
 		return MetaOrderRules
 	}
@@ -352,7 +358,7 @@ func (c *Patch) apply(s *State) Result {
 	if c.Person != nil && s.entry.ownerSteps > ownerSteps {
 		return s.unchangedResult(Busy)
 	}
-	r := c.applyToLease(s)
+	r := profiles{s}.resolvePatch(c).applyToLease(s)
 	if c.Person == nil || r.Code != OK || r.Lease.Spec.Owner == "" {
 		return r
 	}

@@ -1,6 +1,7 @@
 package registry
 
 import (
+	"github.com/rollcall/rollcall/registry/internal/leases"
 	"github.com/rollcall/rollcall/registry/internal/owners"
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
@@ -35,7 +36,8 @@ type PersonPatch struct {
 	Choice  *Choice
 	Idle    *bool
 	Profile *string
-	Written *Written // it needs MetaOrderRules
+	Stamp   ProfileStamp // of Profile
+	Written *Written     // it needs MetaOrderRules
 }
 
 // Bits that begin an encoded PersonPatch.
@@ -45,19 +47,21 @@ const (
 	patchIsIdle
 	patchProfile
 	patchWritten
+	patchStamp
 	patchWholePerson = 1<<iota - 1
 )
 
 func (p *PersonPatch) append(dst []byte) []byte {
 	dst = append(dst, record.Bit(p.Choice != nil, patchChoice)|record.Bit(p.Idle != nil, patchIdle)|
-		record.Bit(p.Idle != nil && *p.Idle, patchIsIdle)|record.Bit(p.Profile != nil, patchProfile)|record.Bit(p.Written != nil, patchWritten))
+		record.Bit(p.Idle != nil && *p.Idle, patchIsIdle)|record.Bit(p.Profile != nil, patchProfile)|record.Bit(p.Written != nil, patchWritten)|
+		record.Bit(p.Stamp != ProfileStamp{}, patchStamp))
 	if p.Choice != nil {
 		dst = p.Choice.append(dst)
 	}
 	if p.Profile != nil {
 		dst = record.AppendString(dst, *p.Profile)
 	}
-	return p.Written.append(dst)
+	return leases.Stamp(p.Stamp).Append(p.Written.append(dst))
 }
 
 func (r *reader) personPatch() *PersonPatch {
@@ -74,6 +78,9 @@ func (r *reader) personPatch() *PersonPatch {
 	if bits&patchWritten != 0 {
 		p.Written = r.written()
 	}
+	if bits&patchStamp != 0 {
+		p.Stamp = ProfileStamp(leases.ReadStamp(&r.Reader))
+	}
 	return p
 }
 
@@ -82,6 +89,6 @@ func (p *PersonPatch) applyTo(person *Person) {
 		person.Idle = *p.Idle
 	}
 	if p.Profile != nil {
-		person.Profile = *p.Profile
+		person.Profile, person.Stamp = *p.Profile, p.Stamp
 	}
 }

@@ -33,8 +33,9 @@ type Person struct {
 	// Status is set by Apply. Between commands it is the same on all devices of an owner and their
 	// children, so the watchers of a room see it, and an event says whether its owner was invisible.
 	Status  Status
-	Idle    bool   // nobody uses this device
-	Profile string // JSON
+	Idle    bool         // nobody uses this device
+	Profile string       // JSON
+	Stamp   ProfileStamp // of Profile
 
 	writes string // encoded metaWrites, which Apply sets from MetaOrderRules on
 }

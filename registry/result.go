@@ -78,7 +78,7 @@ type Result struct {
 	// Buried is the number of leases that an Expire ended or a Hold held. For a Release
 	// it is the number of held leases in its scope, which may now be buried.
 	Buried int
-	// Mail is the result of a Send, an Ack, a Nack, a Requeue or a DeleteMail.
+	// Mail is the result of a Send, an Ack, a Nack, a Requeue, a DeleteMail or a ForgetOwner.
 	Mail *MailResult
 	// Fanout is the result of a Deliver that was not refused.
 	Fanout *Fanout

@@ -16,7 +16,7 @@ import (
 // raises the level, and the leader proposes that entry when every server in
 // Raft's configuration knows the level. A change of what an entry does needs a
 // new level.
-const LatestRules = 5
+const LatestRules = 6
 
 // The rules level that each feature needs. Nobody may propose a command, or set a field of one, below
 // its level, because a node that does not know the level cannot decode it. Level 0 has the rules of the
@@ -63,6 +63,9 @@ const (
 	missRules           = 5 // a mailbox records lost messages to services, see MailMiss
 	FleetRules          = 5 // DeleteMail.Message, and a declared id keeps its newest end record
 	JobOptionRules      = 5 // heartbeats and retries of runs, more forms of schedules, and a job's service and tags from its declaration or key
+
+	ForgetRules  = 6 // ForgetOwner
+	ProfileRules = 6 // ProfileStamp, by which the newest profile reaches a person's older leases
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.

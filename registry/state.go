@@ -60,8 +60,9 @@ type entryContext struct {
 	events   []Event
 	record   []byte // buffer for the record of an event
 
-	changedMembers []member // see memberships.markChanged
-	ownerSteps     int      // leases that leasesOf has visited
+	changedMembers  []member        // see memberships.markChanged
+	changedProfiles []*owners.Owner // see profiles.adopt
+	ownerSteps      int             // leases that leasesOf has visited
 
 	results []Result // memory to reuse, see Replica.Reuse
 	beats   []BeatResult

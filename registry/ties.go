@@ -36,14 +36,14 @@ func (s *Spec) ties() leases.Ties {
 	return leases.Ties{
 		Owner: s.Owner, Parent: leases.Parent(s.Parent), OnClose: leases.OnClose(s.OnClose),
 		Pinged: s.Pinged, Contends: s.Contends, Check: leases.Check(s.Check),
-		Person: leases.Person{Status: uint8(s.Person.Status), Idle: s.Person.Idle, Profile: s.Person.Profile, Writes: s.Person.writes},
+		Person: leases.Person{Status: uint8(s.Person.Status), Idle: s.Person.Idle, Profile: s.Person.Profile, Stamp: leases.Stamp(s.Person.Stamp), Writes: s.Person.writes},
 	}
 }
 
 func (s *Spec) setTies(t *leases.Ties) {
 	s.Owner, s.Parent, s.OnClose = t.Owner, Parent(t.Parent), OnClose(t.OnClose)
 	s.Pinged, s.Contends, s.Check = t.Pinged, t.Contends, CheckResult(t.Check)
-	s.Person = Person{Status: Status(t.Person.Status), Idle: t.Person.Idle, Profile: t.Person.Profile, writes: t.Person.Writes}
+	s.Person = Person{Status: Status(t.Person.Status), Idle: t.Person.Idle, Profile: t.Person.Profile, Stamp: ProfileStamp(t.Person.Stamp), writes: t.Person.Writes}
 }
 
 func tiesSize(s *Spec) int {
@@ -74,6 +74,7 @@ func (s *State) resolveTies(c Grant) (*Grant, Code) {
 	if s.overOwnerLimit(&c) {
 		return nil, OverOwnerLimit
 	}
+	profiles{s}.adopt(member{c.NS, c.Spec.Service, c.Spec.Owner}, &c.Spec.Person) // before a takeover ends the lease that has the newest
 	return &c, OK
 }
 

@@ -35,3 +35,12 @@ type MailDeleted struct {
 	Remaining int    `json:"remaining"` // those that are left for another request
 	Revision  uint64 `json:"revision"`
 }
+
+// Forgotten is the response of DELETE /v1/owners/{id}.
+type Forgotten struct {
+	Owner     string `json:"owner"`
+	Forgotten bool   `json:"forgotten"` // this request has removed the owner's last-seen time
+	Deleted   int    `json:"deleted"`   // messages and dead letters
+	Remaining int    `json:"remaining"` // those that are left for another request
+	Revision  uint64 `json:"revision"`
+}

@@ -4,7 +4,7 @@ package cli
 var commandTopics = []topic{
 	{"Get started", "dev help version completion"},
 	{"Find a service", "run alive services watch drain drains agent register heartbeat meta leave"},
-	{"See who is online", "owner owners ticket-key kick ban"},
+	{"See who is online", "owner owners forget ticket-key kick ban"},
 	{"Let only one run", "lock locks"},
 	{"Hear when something dies", "incidents why history expect silence ping jobs ping-key retire"},
 	{"Send messages", "send recv mailbox mail"},

@@ -14,23 +14,24 @@ import (
 var (
 	listVerbs = []string{"list", "ls"}
 	showVerbs = []string{"show", "get", "describe", "inspect", "info", "status"}
+	dropVerbs = []string{"forget", "retire", "delete", "remove", "rm"}
 )
 
-// readForms are the command lines that list the things of a command, and that show one of them.
-type readForms struct{ list, show string }
+// verbForms are the command lines that list the things of a command, and that show or drop one of them.
+type verbForms struct{ list, show, drop string }
 
 // formsWithoutVerb has the commands after which people type a verb. Where no form shows a single
 // thing, the list stands in.
-var formsWithoutVerb = map[string]readForms{
-	"alive":     {"alive", "alive SERVICE"},
-	"services":  {"services", "alive SERVICE"},
-	"lock":      {"locks", "locks NAME"},
-	"locks":     {"locks", "locks NAME"},
-	"owner":     {"owners", "owner OWNER"},
-	"owners":    {"owners", "owner OWNER"},
-	"incidents": {"incidents", "incidents ID"},
-	"jobs":      {"jobs", "jobs show ID"},
-	"mailbox":   {"mail usage", "mailbox ID"},
+var formsWithoutVerb = map[string]verbForms{
+	"alive":     {list: "alive", show: "alive SERVICE"},
+	"services":  {list: "services", show: "alive SERVICE"},
+	"lock":      {list: "locks", show: "locks NAME"},
+	"locks":     {list: "locks", show: "locks NAME"},
+	"owner":     {list: "owners", show: "owner OWNER", drop: "forget OWNER"},
+	"owners":    {list: "owners", show: "owner OWNER", drop: "forget OWNER"},
+	"incidents": {list: "incidents", show: "incidents ID"},
+	"jobs":      {list: "jobs", show: "jobs show ID"},
+	"mailbox":   {list: "mail usage", show: "mailbox ID"},
 	"drain":     {list: "drains"},
 	"drains":    {list: "drains"},
 	"silence":   {list: "silence"},
@@ -49,7 +50,7 @@ func addVerbHints(root *cobra.Command) {
 
 // withVerbHint extends a check of arguments by a hint. It accepts the same arguments, because a
 // lock or a service may be called list.
-func withVerbHint(check cobra.PositionalArgs, forms readForms) cobra.PositionalArgs {
+func withVerbHint(check cobra.PositionalArgs, forms verbForms) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		err := check(cmd, args)
 		if len(args) == 0 || cmd.ArgsLenAtDash() >= 0 { // "locks -- list" says that list is a name
@@ -61,13 +62,18 @@ func withVerbHint(check cobra.PositionalArgs, forms readForms) cobra.PositionalA
 			form = forms.show
 		}
 
+		drops := forms.drop != "" && slices.Contains(dropVerbs, verb)
+		if drops {
+			form = forms.drop
+		}
+
 		switch {
 		case err == nil:
-			if len(args) == 1 && slices.Contains(listVerbs, verb) { // status and info are too likely as names
+			if drops || len(args) == 1 && slices.Contains(listVerbs, verb) { // status and info are too likely as names
 				fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: %q is an argument here, not a command: did you mean rollcall %s?\n", verb, form)
 			}
 			return nil
-		case slices.Contains(listVerbs, verb), slices.Contains(showVerbs, verb):
+		case drops, slices.Contains(listVerbs, verb), slices.Contains(showVerbs, verb):
 			return exit.Usagef("%w\nDid you mean rollcall %s?", err, form)
 		}
 

@@ -50,6 +50,7 @@ func TestVerbAfterACommandNamesAFormThatExists(t *testing.T) {
 	for name, forms := range formsWithoutVerb {
 		checkForm(t, forms.list)
 		checkForm(t, forms.show)
+		checkForm(t, forms.drop)
 
 		var out, said bytes.Buffer
 		rollcall.Exec([]string{name, "list"}, &out, &said)
@@ -65,6 +66,7 @@ func TestVerbAfterACommandNamesAFormThatExists(t *testing.T) {
 		"lock status job":      "locks NAME",
 		"jobs describe backup": "jobs show ID",
 		"jobs rm backup":       "jobs retire",
+		"owners rm valve-7":    "forget OWNER",
 		"drains show web-1":    "drains",
 	} {
 		if _, said := rollcall.Run(t, exit.Usage, strings.Fields(line)...); !strings.HasSuffix(said, "\nDid you mean rollcall "+form+"?\n") {

@@ -38,6 +38,10 @@ func (o *deliveryOracle) followCommand(c registry.Command, res *registry.Result)
 		o.checkDeliver(c, res)
 	case *registry.DeleteMail:
 		o.followDelete(c, res)
+	case *registry.ForgetOwner:
+		if o.w.oracle.owners.followForget(c, res) {
+			o.waiting = slices.DeleteFunc(o.waiting, func(d *delivery) bool { return d.Owner == c.Owner })
+		}
 	case *registry.LimitOwnerMail:
 		o.limited = res.Code == registry.OK
 	case *registry.Ack:

@@ -68,6 +68,22 @@ func (o *ownerOracle) noteSeen(l *lease) int64 {
 	return *seen
 }
 
+// followForget checks that only an offline owner is forgotten, and reports whether this one was.
+func (o *ownerOracle) followForget(c *registry.ForgetOwner, res *registry.Result) bool {
+	if o.w.oracle.rules < registry.ForgetRules || res.Code == registry.Busy {
+		return false
+	}
+
+	online := o.isOnline(c.Owner)
+	if online != (res.Code == registry.Taken) {
+		o.w.fail("owners: forgetting %s has code %d, but online is %v", c.Owner, res.Code, online)
+	}
+	if !online {
+		o.lastSeen[slices.Index(owners[:], c.Owner)] = 0
+	}
+	return !online
+}
+
 // checkReads checks the indexes of a node that has applied all entries. The digest does not cover
 // them, and a restart builds them again.
 func (o *ownerOracle) checkReads(n *node) {

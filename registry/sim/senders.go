@@ -25,7 +25,9 @@ func (a *app) pickSender(c *registry.Deliver) {
 
 func (a *app) deleteDeliveries() {
 	if r := &a.random; r.p(0.5) {
-		a.submit(&registry.DeleteMail{NS: ns, Owner: owners[r.n(len(owners))]})
+		owner := owners[r.n(len(owners))]
+		a.submit(&registry.ForgetOwner{NS: ns, Owner: owner}) // it is refused while the owner is online
+		a.submit(&registry.DeleteMail{NS: ns, Owner: owner})
 	} else {
 		a.submit(&registry.DeleteMail{NS: ns, Sender: [...]string{freeSender, limitedSender}[r.n(2)]})
 	}

@@ -12,7 +12,7 @@ import (
 // TestRollbackUnderAHold upgrades all nodes from the previous rules level under clients, rolls them all
 // back, upgrades them again and raises the rules level.
 func TestRollbackUnderAHold(t *testing.T) {
-	old, was := oldBuild(t, fourthRelease)
+	old, was := oldBuild(t, fifthRelease)
 	t.Parallel()
 	c := newCluster(t, 3, 3)
 	for _, p := range c {
@@ -37,7 +37,7 @@ func TestRollbackUnderAHold(t *testing.T) {
 	throughout(t, 12*time.Second, "the level stays", func() bool { // a leader checks it every 10 s
 		return !slices.ContainsFunc(c, func(p *process) bool { return p.view().RulesLevel != latestRules-1 })
 	})
-	if said := c.must(t, "cluster", "status"); !strings.Contains(said, "held at 4 instead of 5 by --hold-rules on n1, n2, n3") {
+	if said := c.must(t, "cluster", "status"); !strings.Contains(said, "held at 5 instead of 6 by --hold-rules on n1, n2, n3") {
 		t.Errorf("cluster status does not show the hold:\n%s", said)
 	}
 	u.probe(leader, "new nodes under a hold")

@@ -79,7 +79,7 @@ func upgradeUnderClients(t *testing.T, from string) {
 }
 
 // latestRules is the rules level of this build.
-const latestRules = 5
+const latestRules = 6
 
 // awaitRules waits until the cluster follows the rules that only the new build knows.
 func (c cluster) awaitRules(t *testing.T) {

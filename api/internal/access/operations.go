@@ -36,6 +36,7 @@ var (
 	OpCancel      = Operation{PermissionDeadLetters, true}  // likewise
 	OpMailUsage   = Operation{PermissionManageMail, false}
 	OpDeleteMail  = Operation{PermissionManageMail, true}
+	OpForgetOwner = Operation{PermissionManageMail, true}
 
 	OpSession = Operation{PermissionSession, false} // each frame needs the permission of its own operation, too
 

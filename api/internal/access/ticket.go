@@ -24,8 +24,11 @@ import (
 // verifiedTicket is a ticket and the key that verified it.
 type verifiedTicket struct {
 	*ticket.Claims
-	key  *knownKey
-	bans atomic.Pointer[ownerBans] // see loadBans
+	key   *knownKey
+	stamp registry.ProfileStamp
+	bans  atomic.Pointer[ownerBans] // see loadBans
+
+	paidForProfile atomic.Bool // see ChargeProfile
 }
 
 // knownKey is a ticket key that this node has tried. All its tickets share it, so that one look at
@@ -157,6 +160,9 @@ func (g *Guard) RefreshTicket(ctx context.Context, who Caller, text string) erro
 	if old := who.ticket(); t.NS != old.NS || t.Owner != old.Owner {
 		return g.refuseTicket(who, ticket.Invalid("differs in the claim sub or aud from the ticket that it replaces: open another session for it"))
 	}
+	// A session's next ticket is its newest, even if it has no claim iat and expires sooner than the last.
+	last := who.ticket().stamp
+	t.stamp.Issued, t.stamp.Arrived = max(t.stamp.Issued, last.Issued), max(t.stamp.Arrived, last.Arrived+1)
 	who.Token.ticket.Store(t)
 	return nil
 }
@@ -230,7 +236,8 @@ func (g *Guard) tryKeys(u *ticket.Unverified, keys []registry.TicketKey) *verifi
 		}
 		key := g.knownKeys.share(&stored)
 		if claims := u.Verify(stored.Algorithm, key.public); claims != nil {
-			return &verifiedTicket{Claims: claims, key: key}
+			stamp := registry.ProfileStamp{Issued: uint64(max(0, claims.Issued.Unix())), Arrived: uint64(time.Now().UnixMilli()), Rooms: claims.Rooms}
+			return &verifiedTicket{Claims: claims, key: key, stamp: stamp}
 		}
 	}
 	return nil

@@ -81,8 +81,14 @@ func (t *verifiedTicket) joins(service string) bool {
 	return service == "" || t.Join.Has(service) || t.Listen.Has(service)
 }
 
-// Profile returns the claim public_profile of the caller's ticket, which the caller must have.
-func (c Caller) Profile() string { return c.ticket().Profile }
+// Profile returns the claim public_profile of the caller's ticket, which the caller must have. The stamp
+// is zero if the ticket has no profile.
+func (c Caller) Profile() (string, registry.ProfileStamp) {
+	if t := c.ticket(); t.Profile != "" {
+		return t.Profile, t.stamp
+	}
+	return "", registry.ProfileStamp{}
+}
 
 // AuthorizeJoin refuses a lease of a service that the caller's ticket may not join.
 func (g *Guard) AuthorizeJoin(who Caller, permission, id, service string) error {
@@ -104,7 +110,8 @@ func (g *Guard) stampGrant(who Caller, cmd *registry.Grant) error {
 	case spec.Owner != "" && spec.Owner != t.Owner:
 		why = "is for the owner " + t.Owner + " (claim sub): leave owner out"
 	default:
-		spec.Owner, spec.Person.Profile = t.Owner, t.Profile
+		spec.Owner = t.Owner
+		spec.Person.Profile, spec.Person.Stamp = who.Profile()
 		return g.AuthorizeJoin(who, PermissionRegister, cmd.ID, spec.Service)
 	}
 	return g.forbid(who, PermissionRegister, cmd.NS, cmd.ID, why)
@@ -239,6 +246,19 @@ func (g *Guard) ChargeOwner(who Caller, op Operation, n int) error {
 // ChargeEvents charges the owner of the caller's ticket for the n events of an admitted request.
 func (g *Guard) ChargeEvents(who Caller, n int) error {
 	return chargeOwner(who, g.Rates.LendOwnerRequests, "owner-rate", n)
+}
+
+// ChargeProfile is ChargeEvents for a ticket whose profile may replace that of n leases. A ticket is
+// the newest only once, so it pays only once.
+func (g *Guard) ChargeProfile(who Caller, n int) error {
+	t := who.ticket()
+	if t.paidForProfile.Load() {
+		return nil
+	}
+
+	err := g.ChargeEvents(who, n)
+	t.paidForProfile.Store(err == nil)
+	return err
 }
 
 func chargeOwner(who Caller, allow func(string, int) (time.Duration, bool), setting string, n int) error {

@@ -35,6 +35,9 @@ func (s *Service) admitPerson(ctx context.Context, who access.Caller, c *registr
 	if spec.Person.Profile != "" && !s.followsRules(registry.PeopleRules) {
 		spec.Person.Profile = "" // a later renewal adds it
 	}
+	if err := s.admitProfile(who, c); err != nil {
+		return err
+	}
 	if c.Written != nil && !s.followsRules(registry.MetaOrderRules) {
 		c.Written = nil
 	}
@@ -57,6 +60,27 @@ func (s *Service) admitPerson(ctx context.Context, who access.Caller, c *registr
 		return s.admitStatus(ctx, who)
 	}
 	return nil
+}
+
+// admitProfile charges a registration for the events of a new profile, one for each lease of its owner.
+func (s *Service) admitProfile(who access.Caller, c *registry.Grant) error {
+	person := &c.Spec.Person
+	if person.Stamp == (registry.ProfileStamp{}) {
+		return nil
+	}
+
+	var leases int
+	s.Node.View(func(r *registry.Replica, _ time.Duration) {
+		if r.Rules() < registry.ProfileRules {
+			person.Stamp = registry.ProfileStamp{}
+		} else if r.HasOlderProfile(c.NS, c.Spec.Owner, person) {
+			leases = r.OwnerLeases(c.NS, c.Spec.Owner)
+		}
+	})
+	if leases == 0 {
+		return nil
+	}
+	return s.Access.ChargeProfile(who, leases)
 }
 
 // admitPersonPatch checks a patch that sets choice, idle or written.

@@ -101,17 +101,20 @@ func (s *Service) AdmitRenewal(who access.Caller, ns, id string, epoch uint64) (
 }
 
 // LapsedMemberships returns a leave for each of these leases and their children that is in the id
-// space of the caller's ticket, and whose service the ticket may not join. Those with another profile
+// space of the caller's ticket, and whose service the ticket may not join. Those with an older profile
 // than the ticket's get a patch, if the owner's rate allows it.
 func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves []registry.Command) {
 	var patches []registry.Command
-	check := func(l *registry.Lease) {
+	var events int // of the patches, whose profile also reaches the owner's other tabs
+	check := func(l *registry.Lease, rules uint32) {
 		switch {
 		case !who.OwnsID(l.NS, l.ID):
 		case !who.MayJoin(l.Spec.Service):
 			leaves = append(leaves, &registry.Leave{NS: l.NS, ID: l.ID, Epoch: l.Epoch})
-		case l.Spec.Person.Profile != who.Profile() && l.ByTicket():
-			patches = append(patches, &registry.Patch{NS: l.NS, ID: l.ID, Epoch: l.Epoch, Person: &registry.PersonPatch{Profile: new(who.Profile())}})
+		default:
+			if patch := profilePatch(who, l, rules); patch != nil {
+				patches = append(patches, patch)
+			}
 		}
 	}
 	s.Node.View(func(r *registry.Replica, _ time.Duration) {
@@ -121,16 +124,32 @@ func (s *Service) LapsedMemberships(who access.Caller, epochs ...uint64) (leaves
 				continue
 			}
 			l, _ := r.Lease(ns, id)
-			check(&l)
+			events = r.OwnerLeases(ns, l.Spec.Owner)
+			check(&l, r.Rules())
 			for child := range r.Children(epoch) {
-				check(&child)
+				check(&child, r.Rules())
 			}
 		}
 	})
-	if len(patches) > 0 && s.followsRules(registry.PeopleRules) && s.Access.ChargeEvents(who, len(patches)) == nil {
+	if len(patches) > 0 && s.followsRules(registry.PeopleRules) && s.Access.ChargeEvents(who, max(events, len(patches))) == nil {
 		return append(leaves, patches...)
 	}
 	return leaves
+}
+
+// profilePatch returns the patch that gives a lease the profile of the caller's ticket, or nil if the
+// lease has that profile or a newer one.
+func profilePatch(who access.Caller, l *registry.Lease, rules uint32) *registry.Patch {
+	profile, stamp := who.Profile()
+	if has := &l.Spec.Person; has.Profile == profile || profile != "" && !stamp.After(has.Stamp) || !l.ByTicket() {
+		return nil
+	}
+
+	person := &registry.PersonPatch{Profile: new(profile)}
+	if rules >= registry.ProfileRules {
+		person.Stamp = stamp
+	}
+	return &registry.Patch{NS: l.NS, ID: l.ID, Epoch: l.Epoch, Person: person}
 }
 
 // leavesPerCommand bounds the work of one command of EndMemberships.

@@ -1,6 +1,9 @@
 package ticket
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
+	"encoding/json"
 	"math"
 	"slices"
 	"strconv"
@@ -34,4 +37,13 @@ func isRounded(v codec.Value) bool {
 		return math.Abs(n) >= 1<<53
 	}
 	return slices.ContainsFunc(v.List, isRounded) || slices.ContainsFunc(v.Members, func(m codec.Member) bool { return isRounded(m.Value) })
+}
+
+// hashRooms returns a hash of a set of rooms and patterns, which is never 0. It sorts the list. Users
+// may name rooms, so the hash has to be a cryptographic one.
+func hashRooms(rooms []string) uint64 {
+	slices.Sort(rooms)
+	text, _ := json.Marshal(slices.Compact(rooms))
+	sum := sha256.Sum256(text)
+	return binary.LittleEndian.Uint64(sum[:]) | 1
 }

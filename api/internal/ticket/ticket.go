@@ -27,6 +27,7 @@ type Claims struct {
 	Issued    time.Time // without Dated, the earliest time at which a node would have accepted it
 	Dated     bool      // it has the claim iat
 	Profile   string    // JSON, or ""
+	Rooms     uint64    // with a Profile: a hash of Join and Listen, which is the same on every node
 
 	Join, Listen, See Names // services
 	Follow, Send      Names // owners
@@ -171,6 +172,9 @@ func (p *payload) claims() (*Claims, *wire.Problem) {
 	}
 	var refusal *wire.Problem
 	c.Profile, refusal = encodeProfile(p.Profile)
+	if c.Profile != "" {
+		c.Rooms = hashRooms(slices.Concat(p.Join, p.Listen))
+	}
 	return c, refusal
 }
 

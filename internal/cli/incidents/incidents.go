@@ -1,5 +1,5 @@
 // Package incidents has the commands that list and dismiss incidents, silence them, declare what
-// is expected, manage jobs, and retire machines.
+// is expected, manage jobs, retire machines, and forget owners.
 package incidents
 
 import (
@@ -22,7 +22,7 @@ import (
 
 // Commands returns the commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newIncidentsCmd(), newSilenceCmd(), newExpectCmd(), newJobsCmd(), newRetireCmd()}
+	return []*cobra.Command{newIncidentsCmd(), newSilenceCmd(), newExpectCmd(), newJobsCmd(), newRetireCmd(), newForgetCmd()}
 }
 
 // listCommand is rollcall incidents.

@@ -86,7 +86,7 @@ func (c *retireCommand) run(cmd *cobra.Command, r *command.Client, args []string
 	case err != nil:
 		return err
 	case !t.hadLease:
-		return exit.WithCode(exit.NotAlive, fmt.Errorf("namespace %s knows no machine %q: give the --node of its agent", c.NS, t.Machine))
+		return exit.WithCode(exit.NotAlive, fmt.Errorf("namespace %s knows no machine %q: give the --node of its agent; for a device or another owner, use rollcall forget", c.NS, t.Machine))
 	default:
 		t.say("Nothing is left of %s.", t.Machine)
 	}
@@ -183,8 +183,7 @@ func (t *retirement) deleteExpectations(ctx context.Context) error {
 	}
 	for _, x := range list.Expectations {
 		if s := x.Subject; s.Kind == wire.SubjectMachine && strings.EqualFold(s.Name, t.Machine) || s.Kind == wire.SubjectInstance && t.owns(ctx, s.Name) {
-			_, _, err := t.client.Call(ctx, command.Request{Method: http.MethodDelete, Path: wire.PathExpectations, Query: url.Values{"kind": {s.Kind}, "name": {s.Name}}})
-			if unlessNotFound(err) != nil {
+			if err := deleteExpectation(ctx, t.client, s); err != nil {
 				return err
 			}
 			t.Expectations = append(t.Expectations, s)
@@ -192,6 +191,12 @@ func (t *retirement) deleteExpectations(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// deleteExpectation deletes an expectation, unless somebody else was faster.
+func deleteExpectation(ctx context.Context, r *command.Client, s wire.Subject) error {
+	_, _, err := r.Call(ctx, command.Request{Method: http.MethodDelete, Path: wire.PathExpectations, Query: url.Values{"kind": {s.Kind}, "name": {s.Name}}})
+	return unlessNotFound(err)
 }
 
 func (t *retirement) endDrains(ctx context.Context) error {

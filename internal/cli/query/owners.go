@@ -23,8 +23,8 @@ func newOwnersCmd() *cobra.Command {
 	cmd := c.Bind(&cobra.Command{
 		Use:   "owners",
 		Short: "List the owners, and when the offline ones were last seen",
-		Long: `List the owners of a namespace by name. An offline owner is listed for 30 days, and an invisible one counts as offline.
-WAITING counts the messages that no device has acknowledged, if the token may count all mail.`,
+		Long: `List the owners of a namespace by name. An offline owner is listed for 30 days, or until rollcall forget removes it.
+An invisible owner counts as offline. WAITING counts the messages that no device has acknowledged, if the token may count all mail.`,
 		Example: "  rollcall owners --state offline\n  rollcall owners --prefix valve- -o json",
 	}, c.listOwners, &c.Consistency)
 	cmd.Flags().StringVar(&c.state, "state", "", "list only the owners in this state: online or offline")

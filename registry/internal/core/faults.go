@@ -63,6 +63,7 @@ type Faults struct {
 	CloseIgnoresSeq   bool // a close ends a lease that was renewed since
 	TakeoverIsArrival bool // an owner comes online when its only device is taken over
 	SeenAtExpiry      bool // an owner was last seen when its device expired, not when it was renewed
+	ForgetsOnline     bool // an owner is forgotten although it has a device
 
 	// Of messages to owners and services.
 	CopiesInherited   bool // the next lease of an id gets the copies of the last one

@@ -43,7 +43,35 @@ type Person struct {
 	Status  uint8
 	Idle    bool
 	Profile string
+	Stamp   Stamp
 	Writes  string
+}
+
+// Stamp is a registry.ProfileStamp.
+type Stamp struct{ Issued, Arrived, Rooms uint64 }
+
+// Append appends the encoded stamp, or nothing if it is zero.
+func (s Stamp) Append(dst []byte) []byte {
+	if s == (Stamp{}) {
+		return dst
+	}
+	return record.AppendUvarints(dst, s.Issued, s.Arrived, s.Rooms)
+}
+
+// ReadStamp reads a stamp that is not zero.
+func ReadStamp(r *record.Reader) Stamp {
+	s := Stamp{Issued: r.Uvarint(), Arrived: r.Uvarint(), Rooms: r.Uvarint()}
+	if s == (Stamp{}) {
+		r.Fail()
+	}
+	return s
+}
+
+func (s Stamp) size() int {
+	if s == (Stamp{}) {
+		return 0
+	}
+	return 3 * binary.MaxVarintLen64
 }
 
 // IsChild reports whether the lease has a parent.
@@ -73,6 +101,7 @@ const (
 	tieContends
 	tiePerson
 	tieWrites
+	tieStamp
 
 	tieAll = 1<<iota - 1
 )
@@ -82,7 +111,7 @@ func (t *Ties) Size() int {
 	if !t.Any() {
 		return 0
 	}
-	return len(t.Owner) + len(t.Parent.ID) + len(t.Check.Output) + len(t.Person.Profile) + len(t.Person.Writes) + 32
+	return len(t.Owner) + len(t.Parent.ID) + len(t.Check.Output) + len(t.Person.Profile) + len(t.Person.Writes) + t.Person.Stamp.size() + 32
 }
 
 // Append appends the encoded ties, or nothing if there are none.
@@ -90,11 +119,14 @@ func (t *Ties) Append(dst []byte) []byte {
 	if !t.Any() {
 		return dst
 	}
-	var writes uint64 // its bit does not fit into a byte
+	var high uint64 // the bits that do not fit into a byte
 	if t.Person.Writes != "" {
-		writes = tieWrites
+		high |= tieWrites
 	}
-	dst = binary.AppendUvarint(dst, writes|uint64(record.Bit(t.IsChild(), tieParent)|record.Bit(t.Parent.OwnTTL, tieOwnTTL)|
+	if t.Person.Stamp != (Stamp{}) {
+		high |= tieStamp
+	}
+	dst = binary.AppendUvarint(dst, high|uint64(record.Bit(t.IsChild(), tieParent)|record.Bit(t.Parent.OwnTTL, tieOwnTTL)|
 		record.Bit(t.Parent.SameOwner, tieSameOwner)|record.Bit(t.OnClose.Leaves, tieLeaves)|
 		record.Bit(t.Pinged, tiePinged)|record.Bit(t.Check.Critical, tieCritical)|record.Bit(t.Contends, tieContends)|
 		record.Bit(t.Person != Person{}, tiePerson)))
@@ -111,10 +143,10 @@ func (t *Ties) Append(dst []byte) []byte {
 	if p := &t.Person; *p != (Person{}) {
 		dst = record.AppendString(append(dst, p.Status, record.Bit(p.Idle, 1)), p.Profile)
 	}
-	if writes != 0 {
+	if high&tieWrites != 0 {
 		dst = record.AppendString(dst, t.Person.Writes)
 	}
-	return dst
+	return t.Person.Stamp.Append(dst)
 }
 
 // ReadTies reads and checks encoded ties, which must not be empty.
@@ -136,6 +168,9 @@ func ReadTies(r *record.Reader) (t Ties) {
 	}
 	if bits&tieWrites != 0 {
 		t.Person.Writes = r.Text()
+	}
+	if bits&tieStamp != 0 {
+		t.Person.Stamp = ReadStamp(r)
 	}
 	if bits > tieAll || !t.Any() || t.IsChild() != (bits&tieParent != 0) {
 		r.Fail()
@@ -164,6 +199,9 @@ func CutTies(c *record.Cutter) (t Ties) {
 	}
 	if bits&tieWrites != 0 {
 		t.Person.Writes = c.Text()
+	}
+	if bits&tieStamp != 0 {
+		t.Person.Stamp = Stamp{Issued: c.Uvarint(), Arrived: c.Uvarint(), Rooms: c.Uvarint()}
 	}
 	return t
 }

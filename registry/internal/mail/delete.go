@@ -29,6 +29,19 @@ func (s *Store) Delete(ns, id, owner, sender string) Result {
 	return done
 }
 
+// DeleteAbandoned is Delete for both an owner without devices and an id, which may be empty.
+func (s *Store) DeleteAbandoned(ns, owner, id string) Result {
+	if s.entry.isBusy() {
+		return s.result(Busy)
+	}
+
+	var done Result
+	s.emptyMailbox(s.mailbox(ns, ownerMailbox+owner), &done)
+	s.emptyMailbox(s.mailbox(ns, id), &done)
+	done.Revision = s.core.Revision
+	return done
+}
+
 // Cancel makes one message to an owner expire, with the copies that its devices have not acknowledged.
 // Result.Message is the original afterwards, and Result.Acked counts it and the copies that ended.
 func (s *Store) Cancel(ns, owner string, id MessageID) Result {

@@ -38,6 +38,9 @@ func (t *Table) LimitSightings(inNamespace, all int) {
 // LastSeen returns when the owner was last heard from, in Unix milliseconds, or 0 if that is not known.
 func (o *Owner) LastSeen() int64 { return o.seen.wall }
 
+// WasSeen reports whether the owner has a sighting. That of an invisible owner may have no time.
+func (o *Owner) WasSeen() bool { return o.seen.revision != 0 }
+
 func (o *Owner) digestSighting() uint64 {
 	return digest.Mix(digest.Mix(digest.MixString(digest.MixString(o.seen.revision, o.ns), o.name), o.seen.cluster), uint64(o.seen.wall))
 }
@@ -75,6 +78,11 @@ func (t *Table) ForgetSightings(most int) {
 
 func (t *Table) forgetOldest(of ordered.Set[*Owner]) {
 	o, _ := of.Min()
+	t.Forget(o)
+}
+
+// Forget drops the sighting of an owner, which must have one. Without leases, the owner goes too.
+func (t *Table) Forget(o *Owner) {
 	t.changeSighting(o, lastSeen{})
 	t.dropIfUnused(o)
 }

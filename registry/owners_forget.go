@@ -1,0 +1,60 @@
+package registry
+
+import "github.com/rollcall/rollcall/registry/internal/record"
+
+// ForgetOwner deletes the mail that waits for an offline owner, and then its last-seen time and its chosen
+// status. MailResult counts as for DeleteMail. While mail is left for another command, the owner stays
+// listed, so that an operator sees that the work is unfinished. There is no event.
+//
+// The codes are OK, Duplicate if the owner had no last-seen time, Taken with its oldest device if it has
+// one, Busy and RulesTooOld.
+type ForgetOwner struct {
+	NS, Owner string
+	Mailbox   string // an id whose mail goes too, unless it belongs to somebody else; it may be empty
+}
+
+func (*ForgetOwner) rules() uint32  { return ForgetRules }
+func (*ForgetOwner) effect() effect { return changesRecords }
+func (c *ForgetOwner) size() int    { return namedSize(c.NS, c.Owner) + len(c.Mailbox) }
+
+func (c *ForgetOwner) encode(dst []byte) []byte {
+	dst = record.AppendString(kindForgetOwner.append(dst), c.NS)
+	return record.AppendString(record.AppendString(dst, c.Owner), c.Mailbox)
+}
+
+func (*ForgetOwner) decode(r *reader, _ commandKind) Command {
+	return &ForgetOwner{NS: r.Text(), Owner: r.Text(), Mailbox: r.Text()}
+}
+
+func (c *ForgetOwner) apply(s *State) Result {
+	o := s.owners.Find(c.NS, c.Owner)
+	if len(o.Devices) > 0 && !(planted && s.core.Faults.ForgetsOnline) {
+		slot, _ := s.leases.FindEpoch(o.Devices[0])
+		return s.presentLease(Taken, slot)
+	}
+
+	r := newMailResult(s.mail.DeleteAbandoned(c.NS, c.Owner, s.mailboxOfOwner(c)))
+	switch {
+	case r.Code != OK:
+	case !o.WasSeen():
+		r.Code = Duplicate
+	case r.Mail.Pending == 0:
+		s.core.NextRevision() // so that a read can wait for the change
+		s.owners.Forget(o)
+		r.Revision = s.core.Revision
+	}
+	return r
+}
+
+// mailboxOfOwner returns c.Mailbox, or "" if the live or last lease of that id is not the owner's.
+func (s *State) mailboxOfOwner(c *ForgetOwner) string {
+	if _, alive := s.leases.FindID(c.NS, c.Mailbox); alive {
+		return ""
+	}
+	if last := s.certificates.newest(c.NS, c.Mailbox); last != nil {
+		if spec, _ := last.Spec(); spec.Owner != c.Owner {
+			return ""
+		}
+	}
+	return c.Mailbox
+}
