@@ -226,6 +226,11 @@ test-conformance: build $(JS_DIR)/node_modules ## the Go, Python and JavaScript 
 	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js tests/conformance/testdata tests/locks/testdata
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 $(TESTFLAGS) ./tests/conformance
 
+.PHONY: test-thinlink
+test-thinlink: build $(JS_DIR)/node_modules ## a backlog reaches each client over 64 kbit/s, directly and behind nginx; needs Python, Node.js 20 and nginx
+	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js tests/thinlink/testdata
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 $(TESTFLAGS) ./tests/thinlink
+
 .PHONY: test-generated
 test-generated: build $(GENERATORS)/node_modules ## generate Go and TypeScript clients from docs/openapi.yaml, and run them against a node; needs Node.js 20
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -run '^TestGenerated' ./tests/guides
@@ -352,6 +357,10 @@ bench-presence: build ## 1,500 and 15,000 people who follow each other, and the 
 .PHONY: bench-people
 bench-people: build $(JS_DIR)/node_modules ## bytes and delay of a room's people in the JavaScript client, also on a thin link; a minute
 	node $(JS_DIR)/test/bench.js
+
+.PHONY: bench-thinlink
+bench-thinlink: build $(JS_DIR)/node_modules ## how long 400 commands of 1 KB take to each client over 64 kbit/s; needs what test-thinlink does; two minutes
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -run '^$$' -bench . -benchtime 1x ./tests/thinlink
 
 .PHONY: bench-million
 bench-million: build ## a million leases: memory, restart, and a tenth of them expiring at once; ten minutes

@@ -1,0 +1,111 @@
+//go:build deploy && linux
+
+package thinlink_test
+
+import (
+	"context"
+	"fmt"
+	"log"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
+)
+
+const (
+	valve = "valve-7"
+	// released is the last release whose clients know nothing of slow links.
+	released = "51a477d8"
+)
+
+// device is a program that prints and acknowledges the commands for valve, with default settings.
+// It takes the cluster's addresses and its namespace from the environment.
+type device struct {
+	name       string
+	command    []string
+	env        []string
+	isReleased bool
+}
+
+func findDevices(t testing.TB) []device {
+	t.Helper()
+	testenv.NeedPrograms(t, "python3", "node", "git", "tar")
+	python := clustertest.Output(t, exec.CommandContext(t.Context(), "python3", "-c", "import sys; print(sys.executable)")) // not a slow wrapper
+
+	old := t.TempDir()
+	extract := exec.CommandContext(t.Context(), "sh", "-ec", `git archive "$1" clientsdk/js/dist clientsdk/python/src docs/guides | tar -x -C "$2"`, "sh", released, old)
+	extract.Dir = root
+	clustertest.Output(t, extract)
+	must(t, os.WriteFile(filepath.Join(old, "package.json"), []byte(`{"type": "module"}`), 0o600))
+
+	inPython := func(name, checkout string) device {
+		return device{
+			name: name, command: []string{python, "-uBc", guideProgram(t, checkout)},
+			env: []string{"PYTHONPATH=" + filepath.Join(checkout, "clientsdk/python/src")}, isReleased: checkout == old,
+		}
+	}
+	inJavaScript := func(name, checkout string) device {
+		module, err := filepath.Abs(filepath.Join(checkout, "clientsdk/js/dist/rollcall.js"))
+		must(t, err)
+		return device{name: name, command: []string{"node", "testdata/device.mjs", module}, isReleased: checkout == old}
+	}
+	return []device{
+		{name: "go", command: []string{"/proc/self/exe", "device", "http"}},
+		{name: "go-session", command: []string{"/proc/self/exe", "device", "session"}},
+		{name: "recv", command: []string{rollcall, "recv", valve, "--follow", "--ack"}},
+		inPython("python", root),
+		inJavaScript("js", root),
+		inPython("python-"+released, old),
+		inJavaScript("js-"+released, old),
+	}
+}
+
+// guideProgram returns the program of the guide for devices.
+func guideProgram(t testing.TB, checkout string) string {
+	t.Helper()
+	return "move_valve = print\n" + readBlocks(t, filepath.Join(checkout, "docs/guides/devices.md"), "python")[0]
+}
+
+// readBlocks returns the blocks of code of one language in a page of the manual.
+func readBlocks(t testing.TB, page, language string) (blocks []string) {
+	t.Helper()
+	text, err := os.ReadFile(page)
+	must(t, err)
+
+	for _, rest := range strings.Split(string(text), "```"+language+"\n")[1:] {
+		block, _, _ := strings.Cut(rest, "```")
+		blocks = append(blocks, block)
+	}
+	return blocks
+}
+
+func TestMain(m *testing.M) {
+	if len(os.Args) == 3 && os.Args[1] == "device" {
+		log.Fatal(runGoDevice(context.Background(), os.Args[2] == "session"))
+	}
+	m.Run()
+}
+
+func runGoDevice(ctx context.Context, session bool) error {
+	config := clientsdk.ConfigFromEnv().WithEnvNamespace()
+	config.Session = session
+	client, err := clientsdk.New(config)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+
+	lease, err := client.Register(ctx, clientsdk.Registration{ID: valve, Owner: valve})
+	if err != nil {
+		return err
+	}
+	return client.Inbox(ctx, lease, clientsdk.InboxConfig{}, func(_ context.Context, m clientsdk.Received) error {
+		fmt.Println(string(m.Body))
+		return nil
+	})
+}
