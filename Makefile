@@ -359,8 +359,8 @@ bench-people: build $(JS_DIR)/node_modules ## bytes and delay of a room's people
 	node $(JS_DIR)/test/bench.js
 
 .PHONY: bench-thinlink
-bench-thinlink: build $(JS_DIR)/node_modules ## how long 400 commands of 1 KB take to each client over 64 kbit/s; needs what test-thinlink does; two minutes
-	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -run '^$$' -bench . -benchtime 1x ./tests/thinlink
+bench-thinlink: build dist/rollcall-51a477d8/rollcall $(JS_DIR)/node_modules ## how long a backlog takes to each client, over 64 kbit/s and on loopback; needs what test-thinlink does; four minutes
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -run '^$$' -bench '$(BENCH)' -benchtime 1x $(TESTFLAGS) ./tests/thinlink
 
 .PHONY: bench-million
 bench-million: build ## a million leases: memory, restart, and a tenth of them expiring at once; ten minutes

@@ -109,9 +109,7 @@ func drainBacklogs(t testing.TB, sizes func(device) []int) (trials []*trial) {
 			for _, addr := range routes[route] {
 				urls = append(urls, r.link.listen(t, addr))
 			}
-			cmd := localcluster.Command(d.command[0], d.command[1:]...)
-			cmd.Env = slices.Concat(cmd.Env, d.env, []string{"ROLLCALL_ADDR=" + strings.Join(urls, ","), "ROLLCALL_NS=" + ns})
-			trials, commands = append(trials, r), append(commands, cmd)
+			trials, commands = append(trials, r), append(commands, d.prepare(urls, ns))
 		}
 	}
 

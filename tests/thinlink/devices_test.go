@@ -9,11 +9,13 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -30,6 +32,12 @@ type device struct {
 	command    []string
 	env        []string
 	isReleased bool
+}
+
+func (d device) prepare(urls []string, ns string) *exec.Cmd {
+	cmd := localcluster.Command(d.command[0], d.command[1:]...)
+	cmd.Env = slices.Concat(cmd.Env, d.env, []string{"ROLLCALL_ADDR=" + strings.Join(urls, ","), "ROLLCALL_NS=" + ns})
+	return cmd
 }
 
 func findDevices(t testing.TB) []device {

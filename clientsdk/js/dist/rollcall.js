@@ -808,7 +808,7 @@ function rememberNode(url) {
 }
 
 // src/socket.ts
-var subprotocols = ["rollcall.v1.json.parts", "rollcall.v1.json"];
+var subprotocol = "rollcall.v1.json";
 var defaultSilence = 8e3;
 var stall = 1500;
 var jitter = 500;
@@ -823,6 +823,13 @@ var closeTooBig = 1009;
 function withAdvice(message, url) {
   if (/self.signed|unable to (verify|get)/.test(message)) return `${message}; set NODE_EXTRA_CA_CERTS to a file with the output of rollcall secret show ca`;
   return url.startsWith("ws:") && message.endsWith("response: 400") ? `${message}; a secured cluster needs https://` : message;
+}
+function dial(WebSocket, url) {
+  try {
+    return new WebSocket(url, [`${subprotocol}.parts`, subprotocol]);
+  } catch {
+    return new WebSocket(url, subprotocol);
+  }
 }
 var Socket = class {
   /** Resolves with the reason when the socket can no longer be used. */
@@ -864,7 +871,7 @@ var Socket = class {
     this.#ns = ns;
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => this.#resolveEnded = resolve);
-    this.#ws = new WebSocket(url, subprotocols);
+    this.#ws = dial(WebSocket, url);
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
       this.#beganAt = Date.now();

@@ -33,8 +33,7 @@ interface Stream {
   end(error?: Error): void;
 }
 
-/** Under the first subprotocol a node sends long frames in parts, so that responses to heartbeats can pass them. Older nodes choose the second. */
-const subprotocols = ['rollcall.v1.json.parts', 'rollcall.v1.json'];
+const subprotocol = 'rollcall.v1.json';
 const defaultSilence = 8000; // a node responds within 5 s, if only with a problem
 const stall = 1500; // a timer that is this late was blocked, and so were the frames
 const jitter = 500; // a message that is less late counts as on time
@@ -51,6 +50,15 @@ const closeTooBig = 1009;
 function withAdvice(message: string, url: string): string {
   if (/self.signed|unable to (verify|get)/.test(message)) return `${message}; set NODE_EXTRA_CA_CERTS to a file with the output of rollcall secret show ca`;
   return url.startsWith('ws:') && message.endsWith('response: 400') ? `${message}; a secured cluster needs https://` : message;
+}
+
+/** Asks for long frames in parts, so that responses to heartbeats can pass them. An older node chooses the plain subprotocol. */
+function dial(WebSocket: WebSocketConstructor, url: string): WebSocket {
+  try {
+    return new (WebSocket as unknown as typeof globalThis.WebSocket)(url, [`${subprotocol}.parts`, subprotocol]);
+  } catch {
+    return new WebSocket(url, subprotocol) as WebSocket; // an application's own class need not take a list
+  }
 }
 
 /** One WebSocket session. It matches responses and events with their requests, and never reconnects. */
@@ -91,7 +99,7 @@ export class Socket {
     this.#ns = ns;
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
-    this.#ws = new (WebSocket as unknown as typeof globalThis.WebSocket)(url, subprotocols);
+    this.#ws = dial(WebSocket, url);
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
       this.#beganAt = Date.now();

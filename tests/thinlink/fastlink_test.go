@@ -1,0 +1,67 @@
+//go:build deploy && linux
+
+package thinlink_test
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
+)
+
+// BenchmarkFastLink shows what flow control costs where it is not needed. Each device drains a backlog
+// on loopback, from a node of this checkout and from a released one. The time includes the device's start.
+func BenchmarkFastLink(b *testing.B) {
+	nodes := map[string]string{"current": rollcall, released: root + "dist/rollcall-" + released + "/rollcall"}
+	for _, d := range findDevices(b) {
+		for _, version := range []string{released, "current"} {
+			b.Run("device="+d.name+"/node="+version, func(b *testing.B) {
+				var took time.Duration
+				for b.Loop() {
+					took += drainOnLoopback(b, d, nodes[version])
+				}
+				b.ReportMetric(float64(b.N*fastBacklog)/took.Seconds(), "messages/s")
+				b.ReportMetric(0, "ns/op")
+			})
+		}
+	}
+}
+
+const fastBacklog, fastSenders = 8000, 100
+
+func drainOnLoopback(b *testing.B, d device, binary string) time.Duration {
+	b.Helper()
+	cluster := clustertest.New(b, localcluster.Config{Binary: binary, Size: 1}).Start()
+	defer cluster.Close()
+	must(b, cluster.WaitReady(b.Context()))
+	admin, err := clientsdk.New(clientsdk.Config{Endpoints: cluster.Endpoints(), Session: true})
+	must(b, err)
+	defer admin.Close()
+
+	var senders sync.WaitGroup
+	for range fastSenders {
+		senders.Go(func() {
+			for range fastBacklog / fastSenders {
+				if _, err := admin.Send(b.Context(), valve, clientsdk.Message{Body: strings.Repeat(".", 1000)}); err != nil {
+					b.Error(err)
+				}
+			}
+		})
+	}
+	senders.Wait()
+
+	defer clustertest.StartProcess(b, "device", d.prepare(cluster.Endpoints(), "default")).Kill()
+	return testenv.Retry(b, timeout, func() error {
+		box, err := admin.Mailbox(b.Context(), valve)
+		if err == nil && box.Pending > 0 {
+			return fmt.Errorf("%d commands wait", box.Pending)
+		}
+		return err
+	})
+}
