@@ -425,7 +425,12 @@ async function connectFromEnv(options = {}) {
 }
 async function importWS() {
   try {
-    return (await import("ws")).default;
+    const ws = await import(
+      /* webpackIgnore: true */
+      "ws"
+    ).catch(() => import("ws"));
+    if (typeof ws.default !== "function") throw new TypeError("the bundler has replaced ws with an empty module");
+    return ws.default;
   } catch (cause) {
     throw new RollcallError3("no_websocket", "connectFromEnv needs the package ws: run npm install ws", { cause });
   }

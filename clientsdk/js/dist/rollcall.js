@@ -17,6 +17,10 @@ var Emitter = class {
     for (const name of names) this.#listeners.set(name, /* @__PURE__ */ new Set());
     this.#report = report;
   }
+  /** @internal Vue and Pinia wrap only objects with the default tag in a proxy, through which private fields cannot be read. */
+  get [Symbol.toStringTag]() {
+    return this.constructor.name;
+  }
   /** Adds a listener, and returns a function that removes it. */
   on(name, listener) {
     const listeners = this.#listeners.get(name);
@@ -129,6 +133,13 @@ var Notifier = class {
   }
 };
 
+// src/copy.ts
+function copy(value) {
+  if (Array.isArray(value)) return value.map(copy);
+  if (Object.prototype.toString.call(value) !== "[object Object]") return structuredClone(value);
+  return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, copy(field)]));
+}
+
 // src/watch.ts
 var maxWatches = 100;
 function tooManyWatches() {
@@ -156,7 +167,7 @@ var Watches = class {
     const { signal } = controller;
     signal.addEventListener("abort", () => this.#count--);
     const deliver = (event) => call(listener, event, this.#session.report);
-    this.#run({ ...structuredClone(filter), view }, deliver, signal, options).catch((error) => {
+    this.#run({ ...copy(filter), view }, deliver, signal, options).catch((error) => {
       if (signal.aborted || this.#session.closed) return;
       controller.abort();
       (options.fail ?? this.#session.report)(error);
@@ -428,7 +439,7 @@ var Desired = class {
   #times;
   /** With dated, the requests say when each key of the meta was written. */
   constructor(spec, { dated = false } = {}) {
-    this.spec = structuredClone(spec);
+    this.spec = copy(spec);
     if (dated) this.#times = new WriteTimes(spec.meta);
   }
   get pending() {
@@ -437,7 +448,7 @@ var Desired = class {
   /** Settles when the cluster has accepted or refused the changes. */
   add(changes) {
     return new Promise((resolve, reject) => {
-      changes = structuredClone(changes);
+      changes = copy(changes);
       if (isRecord(changes.meta)) changes.meta = Object.fromEntries(Object.entries(changes.meta).filter(([, value]) => value !== void 0));
       const shape = shapeOf(changes);
       const oldest = shape && this.#writes.length >= maxWrites ? this.#writes.findIndex((write) => write.shape === shape) : -1;
@@ -2134,7 +2145,7 @@ var Locks = class {
   }
   async #lead(name, run, options) {
     const { ttl, limit, address, port, meta, signal, wait = Infinity } = options;
-    const spec = structuredClone({ ttl_ms: ttl, lock_limit: limit, lock_try: wait === 0 || void 0, address, port, meta });
+    const spec = copy({ ttl_ms: ttl, lock_limit: limit, lock_try: wait === 0 || void 0, address, port, meta });
     const slot = { key: `${this.#scope} ${name}`, limit: Math.max(1, limit || 1) };
     if (wait === Infinity) refuseNested(name, slot);
     const deadline = performance.now() + this.#grantTimeout(options);
@@ -2292,6 +2303,23 @@ var View = class extends Emitter {
   }
 };
 
+// src/bundledws.ts
+var maxFragment = 47;
+function tolerateBundling(WebSocket) {
+  if (!WebSocket.prototype?.terminate) return WebSocket;
+  return class extends WebSocket {
+    send(text) {
+      try {
+        super.send(text);
+      } catch (error) {
+        if (!String(error).includes("mask is not a function")) throw error;
+        const bytes = new TextEncoder().encode(text);
+        for (let i = 0; i < bytes.length; i += maxFragment) super.send(bytes.subarray(i, i + maxFragment), { binary: false, fin: i + maxFragment >= bytes.length });
+      }
+    }
+  };
+}
+
 // src/status.ts
 var statuses = ["online", "away", "busy", "invisible"];
 function checkStatus(status) {
@@ -2363,10 +2391,10 @@ function settingsFrom(urls, options) {
   if (status !== void 0) checkStatus(status);
   const given = options.rooms ?? [];
   if (!Array.isArray(options.rooms ?? []) || given.some((room) => !(typeof room === "string" ? room : room?.name))) throw new TypeError("rooms takes an array of names, or of objects with a name");
-  const rooms = given.map((room) => typeof room === "string" ? { name: room } : { ...room, meta: structuredClone(room.meta) });
+  const rooms = given.map((room) => typeof room === "string" ? { name: room } : { ...room, meta: copy(room.meta) });
   const endpoints = (typeof urls === "string" ? urls.split(/,\s*(?=\w+:\/\/)/) : [urls].flat()).map(sessionURL);
   if (endpoints.length === 0) throw new TypeError("connect needs the URL of a node");
-  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry, background, dialer };
+  return { urls: endpoints, WebSocket: tolerateBundling(WebSocket), getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry, background, dialer };
 }
 function sessionURL(node) {
   let url;

@@ -1,3 +1,4 @@
+import { copy } from './copy.js';
 import { hasCode, isGone, isTransient } from './errors.js';
 import { fits, type Grant, type Meta, type MetaPatch, patchMeta, type Status } from './wire.js';
 import { WriteTimes } from './written.js';
@@ -57,7 +58,7 @@ export class Desired {
 
   /** With dated, the requests say when each key of the meta was written. */
   constructor(spec: Spec, { dated = false } = {}) {
-    this.spec = structuredClone(spec);
+    this.spec = copy(spec);
     if (dated) this.#times = new WriteTimes(spec.meta);
   }
 
@@ -68,7 +69,7 @@ export class Desired {
   /** Settles when the cluster has accepted or refused the changes. */
   add(changes: Changes): Promise<void> {
     return new Promise((resolve, reject) => {
-      changes = structuredClone(changes);
+      changes = copy(changes);
       if (isRecord(changes.meta)) changes.meta = Object.fromEntries(Object.entries(changes.meta).filter(([, value]) => value !== undefined));
       const shape = shapeOf(changes);
       const oldest = shape && this.#writes.length >= maxWrites ? this.#writes.findIndex((write) => write.shape === shape) : -1;

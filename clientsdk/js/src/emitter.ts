@@ -22,6 +22,11 @@ export class Emitter<Events> {
     this.#report = report;
   }
 
+  /** @internal Vue and Pinia wrap only objects with the default tag in a proxy, through which private fields cannot be read. */
+  get [Symbol.toStringTag](): string {
+    return this.constructor.name;
+  }
+
   /** Adds a listener, and returns a function that removes it. */
   on<Name extends keyof Events>(name: Name, listener: Listener<Events[Name]>): () => void {
     const listeners = this.#listeners.get(name);

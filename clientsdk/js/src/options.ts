@@ -1,3 +1,5 @@
+import { tolerateBundling } from './bundledws.js';
+import { copy } from './copy.js';
 import { RollcallError } from './errors.js';
 import type { InitialRoom } from './room.js';
 import type { Dialer } from './session.js';
@@ -59,10 +61,10 @@ export function settingsFrom(urls: string | URL | (string | URL)[], options: Con
   if (status !== undefined) checkStatus(status);
   const given = options.rooms ?? [];
   if (!Array.isArray(options.rooms ?? []) || given.some((room) => !(typeof room === 'string' ? room : room?.name))) throw new TypeError('rooms takes an array of names, or of objects with a name');
-  const rooms = given.map((room): InitialRoom => (typeof room === 'string' ? { name: room } : { ...room, meta: structuredClone(room.meta) }));
+  const rooms = given.map((room): InitialRoom => (typeof room === 'string' ? { name: room } : { ...room, meta: copy(room.meta) }));
   const endpoints = (typeof urls === 'string' ? urls.split(/,\s*(?=\w+:\/\/)/) : [urls].flat()).map(sessionURL);
   if (endpoints.length === 0) throw new TypeError('connect needs the URL of a node');
-  return { urls: endpoints, WebSocket, getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry, background, dialer };
+  return { urls: endpoints, WebSocket: tolerateBundling(WebSocket), getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry, background, dialer };
 }
 
 /** Returns the URL of the session endpoint below a node's URL, which may be relative to the page. */

@@ -1,3 +1,4 @@
+import { copy } from './copy.js';
 import { call, type Listener } from './emitter.js';
 import { hasCode } from './errors.js';
 import type { Session } from './session.js';
@@ -60,7 +61,7 @@ export class Watches {
     const { signal } = controller;
     signal.addEventListener('abort', () => this.#count--);
     const deliver = (event: WatchEvent) => call(listener, event as Views[View], this.#session.report);
-    this.#run({ ...structuredClone(filter), view }, deliver, signal, options).catch((error: unknown) => {
+    this.#run({ ...copy(filter), view }, deliver, signal, options).catch((error: unknown) => {
       if (signal.aborted || this.#session.closed) return;
       controller.abort();
       (options.fail ?? this.#session.report)(error);

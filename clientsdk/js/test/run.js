@@ -1,6 +1,7 @@
 // Packs the client, installs it in an empty project, and runs the tests there against bin/rollcall.
 // Arguments go to node --test, such as --test-name-pattern=flag.
 
+import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { cpSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -39,6 +40,7 @@ async function installTarball() {
   const tarball = npm(source, 'pack', '--ignore-scripts', '--pack-destination', project).trim();
   writeFileSync(join(project, 'package.json'), '{"type": "module"}');
   npm(project, 'install', '--offline', '--no-audit', '--no-fund', `./${tarball}`, join(source, 'node_modules/ws'), join(source, 'node_modules/@types/react'));
+  assert.equal(readFileSync(join(project, 'node_modules/@rollcall/client/LICENSE'), 'utf8'), readFileSync(join(root, 'LICENSE'), 'utf8'), 'clientsdk/js/LICENSE must be a copy of LICENSE');
   cpSync(import.meta.dirname, project, { recursive: true });
   cpSync(join(root, 'api/dashboard/browser/nodes.js'), join(project, 'nodes.js'));
   writeFileSync(join(project, 'released.js'), execFileSync('git', ['show', `${release}:clientsdk/js/dist/rollcall.js`], { cwd: root }));

@@ -50,8 +50,11 @@ export async function connectFromEnv(options: NodeOptions = {}): Promise<NodeCli
 /** The WebSocket of Node.js 22 is no substitute, because it cannot verify a pin. */
 async function importWS(): Promise<WS> {
   try {
+    // Next.js breaks `ws` by bundling it, so the installed package comes first. A program that ships without its packages has the bundled one.
     // @ts-expect-error: the package has no types
-    return ((await import('ws')) as { default: WS }).default;
+    const ws = (await import(/* webpackIgnore: true */ 'ws').catch(() => import('ws'))) as { default: WS };
+    if (typeof ws.default !== 'function') throw new TypeError('the bundler has replaced ws with an empty module');
+    return ws.default;
   } catch (cause) {
     throw new RollcallError('no_websocket', 'connectFromEnv needs the package ws: run npm install ws', { cause });
   }
