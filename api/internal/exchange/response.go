@@ -117,17 +117,40 @@ func (r *Request) writeCounted(status int, body *codec.Encoded) {
 		WriteBody(r.Writer, status, body.Head)
 		return
 	}
-	if r.extended || time.Since(r.Start) > time.Second {
-		_ = http.NewResponseController(r.Writer).SetWriteDeadline(time.Now().Add(conns.ResponseTimeout))
+	w := &progressWriter{ResponseWriter: r.Writer}
+	if !r.extended {
+		w.extendedAt = r.Start
 	}
+	_ = w.extendDeadline(time.Time{})
 	if !body.IsLarge() {
 		r.Header.Set("Content-Length", strconv.Itoa(len(body.Head)))
 	}
 	r.Writer.WriteHeader(status)
-	write := func(piece []byte) error { return r.hold.Write(r.Writer, piece) }
+	write := func(piece []byte) error { return r.hold.Write(w, piece) }
 	if r.HTTP.Method != http.MethodHead && write(body.Head) == nil && body.WriteRest(write) != nil {
 		panic(http.ErrAbortHandler) // so that the client cannot mistake the body for a whole one
 	}
+}
+
+// progressWriter gives a client conns.ResponseTimeout for each piece of a body, so that a long
+// response also arrives over a slow link.
+type progressWriter struct {
+	http.ResponseWriter
+	extendedAt time.Time
+}
+
+func (w *progressWriter) Write(b []byte) (int, error) {
+	return len(b), conns.WritePieces(b, w.extendDeadline, w.ResponseWriter.Write)
+}
+
+// extendDeadline ignores the shorter deadline that a stream would get.
+func (w *progressWriter) extendDeadline(time.Time) error {
+	now := time.Now()
+	if now.Sub(w.extendedAt) <= time.Second {
+		return nil
+	}
+	w.extendedAt = now
+	return http.NewResponseController(w.ResponseWriter).SetWriteDeadline(now.Add(conns.ResponseTimeout))
 }
 
 // WriteBody writes the status and a whole body.
