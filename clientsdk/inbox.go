@@ -210,7 +210,7 @@ func (b *inbox) startWorker(wg *sync.WaitGroup, cancel context.CancelCauseFunc, 
 var emptyPause = Retry{Base: 50 * time.Millisecond, Max: time.Second}
 
 // errReadAgain cancels the request for messages, so that the reader goes back to a message
-// that could not be settled.
+// that could not be settled, or to the pushes of the session.
 var errReadAgain = errors.New("the inbox goes back to an earlier message")
 
 // readPosition says how far an inbox has read its mailbox.

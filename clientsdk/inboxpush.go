@@ -19,6 +19,7 @@ type pushState struct {
 	queue  []wire.Message
 	bytes  int      // of the bodies in queue, and of those that were settled since takePushes
 	read   readTime // of all messages in queue
+	oldest uint64   // offset of the link's first push, before which nothing has to be requested; 0 if unknown
 	last   uint64   // the highest offset that was pushed, even if there was no room for the message
 	behind bool     // the next message has to be requested, unless it is the first in the queue
 
@@ -38,13 +39,28 @@ func (p *pushState) follow(l *link, epoch uint64) {
 	}
 }
 
-// queuePushed stores a pushed message if there is room for it. It does not wait.
+// receivePush takes a message from the session. It does not wait.
+func (b *inbox) receivePush(p *push) {
+	if p.first && b.config.OnGap == nil { // only a request tells whether earlier messages have expired
+		epoch := b.lease.Epoch()
+		b.mu.Lock()
+		b.pushes.follow(p.link, epoch)
+		b.pushes.oldest = p.message.Offset
+		b.mu.Unlock()
+	}
+	b.queuePushed(p.link, p.message, p.read)
+}
+
+// queuePushed stores a pushed message if there is room for it.
 func (b *inbox) queuePushed(l *link, m wire.Message, read readTime) {
 	epoch := b.lease.Epoch()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := &b.pushes
 	p.follow(l, epoch)
+	if p.quiet && !p.stalled && b.cancelRequest != nil {
+		b.cancelRequest(errReadAgain) // its response may wait behind all that is pushed
+	}
 	p.behind = p.behind || p.last == 0 // the mailbox may have started over
 	p.last, p.quiet, p.stalled = max(p.last, m.Offset), false, false
 
@@ -102,7 +118,7 @@ func (b *inbox) leaveOutPushes(q *MessagesQuery) {
 	case p.stalled:
 	case next <= q.After+1:
 		q.Limit, q.Wait = 1, 0
-	case q.After == 0: // usually the earlier messages were acknowledged long ago
+	case q.After == 0: // offsets do not begin at 1, so the size of the gap is unknown
 		q.Limit = 1
 	default:
 		q.Limit = int(min(uint64(q.Limit), next-q.After-1))
@@ -194,6 +210,9 @@ func (b *inbox) takePushes(after uint64) (page *wire.MessagesPage, behind bool) 
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	p := &b.pushes
+	if len(p.queue) > 0 && p.queue[0].Offset == p.oldest {
+		after = max(after, p.oldest-1)
+	}
 	page = &wire.MessagesPage{Next: after}
 	if b.rewind != 0 {
 		return page, true

@@ -129,7 +129,7 @@ func (s *session) dialNode(ctx context.Context, endpoint *url.URL) (*link, error
 	ws.SetReadLimit(s.client.config.MaxAnswer)
 	l := newLink(endpoint, ws, conn)
 	l.token, l.clock, l.maxFrame = token, s.client.clock, s.client.config.MaxAnswer
-	l.dialed = dialed
+	l.dialed, l.asked = dialed, dialed
 	l.onBulk = func(began time.Time) { s.client.noteArriving(endpoint, began) }
 	if !s.client.spawn(l.writeFrames) || !s.client.spawn(func() { l.readFrames(func(op string, frame []byte) { s.handlePush(l, op, frame) }) }) {
 		l.breakWith(ErrClosed)
@@ -316,7 +316,7 @@ func (s *session) handlePush(l *link, op string, frame []byte) {
 	case wire.OpMessage:
 		var p wire.PushedMessage
 		if json.Unmarshal(frame, &p) == nil && p.NS == s.client.config.Namespace {
-			s.deliverMessage(&push{link: l, to: p.To, message: p.Message, read: l.readTimeOf(&p)})
+			s.deliverMessage(&push{link: l, to: p.To, message: p.Message, read: l.readTimeOf(&p), first: l.isFirstPush(p.To)})
 		}
 	case wire.OpLost:
 		var p wire.LostLease
@@ -330,11 +330,11 @@ func (s *session) deliverMessage(p *push) {
 	s.mu.Lock()
 	list := s.inboxes[p.to]
 	if len(list) == 0 {
-		s.early.add(p, s.client.clock)
+		s.early.add(p)
 	}
 	s.mu.Unlock()
 	for _, b := range list {
-		b.queuePushed(p.link, p.message, p.read)
+		b.receivePush(p)
 	}
 }
 
@@ -357,7 +357,7 @@ func (s *session) subscribeInbox(b *inbox) (unsubscribe func()) {
 	s.inboxes[b.id] = append(slices.Clone(s.inboxes[b.id]), b)
 	for _, p := range s.early.take(b.id, s.client.clock) {
 		if p.link == b.lease.pushedBy.Load() {
-			b.queuePushed(p.link, p.message, p.read)
+			b.receivePush(&p)
 		}
 	}
 	return func() {

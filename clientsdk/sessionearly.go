@@ -21,6 +21,7 @@ type push struct {
 	to      string
 	message wire.Message
 	read    readTime
+	first   bool // the link has pushed nothing for this mailbox before, so no older message is pending
 }
 
 // earlyPushes holds the recent pushes for which no inbox ran, the oldest first.
@@ -36,35 +37,29 @@ func bodySize(m *wire.Message) int {
 	return len(m.Body)
 }
 
-// add keeps a push if there is space for it.
-func (e *earlyPushes) add(p *push, c clock) {
-	if len(e.list) > 0 && c.since(e.list[0].read.latest) > maxEarlyAge {
-		e.remove(func(old *push) bool { return c.since(old.read.latest) > maxEarlyAge })
-	}
-	if size := bodySize(&p.message); len(e.list) < maxEarlyCount && e.bytes+size <= maxEarlyBytes {
-		e.list, e.bytes = append(e.list, *p), e.bytes+size
+// add keeps a push, and drops the oldest ones if there are too many. An inbox would not notice that the
+// newest are missing.
+func (e *earlyPushes) add(p *push) {
+	e.list, e.bytes = append(e.list, *p), e.bytes+bodySize(&p.message)
+	for len(e.list) > maxEarlyCount || e.bytes > maxEarlyBytes {
+		e.bytes -= bodySize(&e.list[0].message)
+		e.list[0] = push{}
+		e.list = e.list[1:]
 	}
 }
 
 // take removes the pushes for a mailbox, and returns those that are recent.
 func (e *earlyPushes) take(to string, c clock) (recent []push) {
-	e.remove(func(p *push) bool {
-		if p.to == to && c.since(p.read.latest) <= maxEarlyAge {
-			recent = append(recent, *p)
-		}
-		return p.to == to
-	})
-	return recent
-}
-
-func (e *earlyPushes) remove(matches func(*push) bool) {
 	e.list = slices.DeleteFunc(e.list, func(p push) bool {
-		if !matches(&p) {
+		if p.to != to {
 			return false
 		}
-		e.bytes -= bodySize(&p.message)
+		if e.bytes -= bodySize(&p.message); c.since(p.read.latest) <= maxEarlyAge {
+			recent = append(recent, p)
+		}
 		return true
 	})
+	return recent
 }
 
 // dropEarlyPushes forgets the pushes for a mailbox in which messages may have ended since.

@@ -48,7 +48,8 @@ type link struct {
 	onBulk   func(began time.Time) // called by noteBulk; may be nil
 
 	incoming  incoming
-	receiving atomic.Bool // a frame has begun to arrive and is not dispatched yet
+	pushedTo  map[string]bool // mailboxes; used only by the goroutine of readFrames
+	receiving atomic.Bool     // a frame has begun to arrive and is not dispatched yet
 
 	delayed semaphore   // limits the heartbeats that the node may delay
 	isOlder atomic.Bool // the node has refused a background heartbeat
@@ -58,7 +59,7 @@ type link struct {
 
 	mu    sync.Mutex // guards the fields below
 	rid   uint64
-	asked instant                      // when a request was sent that has its response
+	asked instant                      // when a request was sent that has its response, or else dialed
 	waits map[uint64]chan<- linkAnswer // by rid, each of capacity 1; as many as there are callers
 	left  *time.Timer                  // breaks the link linkDrain after leaving was closed; nil before
 	err   error                        // why the link broke; nil before
@@ -76,7 +77,7 @@ func newLink(endpoint *url.URL, ws *websocket.Conn, conn *batchedConn) *link {
 	return &link{
 		endpoint: endpoint, ws: ws, conn: conn, out: make(chan []byte, linkQueue), clock: newClock(),
 		delayed: make(semaphore, maxBackgroundFrames),
-		leaving: make(chan struct{}), broken: make(chan struct{}), waits: map[uint64]chan<- linkAnswer{},
+		leaving: make(chan struct{}), broken: make(chan struct{}), waits: map[uint64]chan<- linkAnswer{}, pushedTo: map[string]bool{},
 	}
 }
 

@@ -57,6 +57,15 @@ func (l *link) readTimeOf(p *wire.PushedMessage) readTime {
 	return read
 }
 
+// isFirstPush notes a push for a mailbox, and reports whether it is certainly the first on this link.
+func (l *link) isFirstPush(to string) bool {
+	if l.pushedTo[to] || len(l.pushedTo) >= wire.MaxSessionLeases {
+		return false
+	}
+	l.pushedTo[to] = true
+	return true
+}
+
 // joinPart adds a part to its frame, and dispatches the frame after the last one.
 func (l *link) joinPart(data []byte, pushed func(op string, frame []byte)) error {
 	var part wire.Part

@@ -60,6 +60,12 @@ func (b *bench) drain(t *testing.T, l *Lease, n int, handling time.Duration) (d 
 func overThinLink(t *testing.T, session bool, kbits int, f func(*testing.T, *bench, *thinLink)) {
 	t.Helper()
 	run := func(t *testing.T, b *bench, s *sessions) {
+		b.fill(3, 0) // as in a real mailbox, the first pending offset is not 1
+		b.with(func(c *cluster) {
+			for _, m := range c.mail["web-1"].messages {
+				m.state = "acked"
+			}
+		})
 		f(t, b, b.throttle(s, kbits))
 		_ = b.client.Close()
 		pass(time.Minute) // for the packets in flight
@@ -89,7 +95,7 @@ func TestBacklogCrossesAThinLinkOnce(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			overThinLink(t, c.session, c.kbits, func(t *testing.T, b *bench, link *thinLink) {
-				b.with(func(cluster *cluster) { cluster.old = c.old })
+				b.with(func(cluster *cluster) { cluster.old, cluster.expiresIn = c.old, time.Hour })
 				b.fill(c.n, size)
 				l := b.register(t, withDefaultTTL)
 				pass(500 * time.Millisecond) // the first pushes come before the inbox
@@ -99,6 +105,9 @@ func TestBacklogCrossesAThinLinkOnce(t *testing.T) {
 				t.Logf("%.2f times the link's time, %d checks", ratio, len(b.record(http.MethodHead)))
 				if ratio > c.slack || d.invalid {
 					t.Errorf("%+v, %.2f times the link's time", d, ratio)
+				}
+				if reads := b.record(http.MethodGet); c.session && len(reads) > 0 && reads[0].at.Before(time.Now().Add(-time.Second)) {
+					t.Errorf("requested %s besides the pushes", reads[0].path)
 				}
 				if crossed := link.count(filler) / size; crossed != c.n {
 					t.Errorf("%d messages crossed the link, want %d", crossed, c.n)
@@ -159,6 +168,31 @@ func TestInboxSkipsEarlyPushesThatWereAcknowledged(t *testing.T) {
 			b.drain(t, l, 1, 0)
 		})
 	}
+}
+
+func TestInboxRequestsEarlyPushesThatDidNotFit(t *testing.T) {
+	inSession(t, func(t *testing.T, b *bench, _ *sessions) {
+		b.fill(2*maxEarlyCount, 1)
+		l := b.register(t, nil)
+		pass(time.Second)
+		if d := b.drain(t, l, 2*maxEarlyCount, 0); d.took > time.Second {
+			t.Errorf("took %v", d.took)
+		}
+	})
+}
+
+func TestGapBeforeThePushesIsReported(t *testing.T) {
+	overThinLink(t, true, 64, func(t *testing.T, b *bench, _ *thinLink) {
+		b.with(func(c *cluster) { c.mail["web-1"].gap = &wire.Gap{From: 1, To: 3} })
+		b.fill(10, 1000)
+		gaps := new(journal[wire.Gap])
+		stop, ended := b.open(t, b.register(t, nil), InboxConfig{OnGap: gaps.add}, func(context.Context, Received) error { return nil })
+		if pass(10 * time.Second); len(gaps.all()) != 1 {
+			t.Errorf("reported %v", gaps.all())
+		}
+		stop()
+		<-ended
+	})
 }
 
 func TestInboxPollsWhileASessionDoesNotPush(t *testing.T) {
