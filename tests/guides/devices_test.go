@@ -28,6 +28,10 @@ func commandValves(s *site) {
 	s.await("rollcall mail show valve-7 " + last + " | grep acked")
 	s.run(`test "$(xargs <moves)" = "calibrate open close"; test ! -e stuck`)
 	s.expectOutput("rollcall mail cancel valve-7 "+last+" 2>&1 || echo exit $?", "too late", "exit 1")
+
+	s.run("export ROLLCALL_TOKEN=" + s.admin + "\nrollcall evict valve-8")
+	s.expectOutput("export ROLLCALL_TOKEN="+s.admin+"\n"+block("rollcall forget"), "Removed valve-8")
+	s.run(block("calibrate") + "\n" + `test "$(rollcall mail list valve-8 -o json | jq '.messages | length')" = 0`)
 }
 
 func (s *site) expectOutput(script string, parts ...string) {
