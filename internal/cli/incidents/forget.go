@@ -57,6 +57,10 @@ On a terminal it asks for confirmation. After a failure, run it again.`,
 }
 
 func (c *forgetCommand) run(cmd *cobra.Command, r *command.Client, args []string) error {
+	if args[0] == "" {
+		return exit.Usagef("the name of the owner is empty: rollcall owners lists the names")
+	}
+
 	f := forgetting{Owner: args[0], Expectations: []wire.Subject{}, Dismissed: []wire.Incident{}, client: r, note: c.note}
 	if render.IsTerminal(cmd.InOrStdin()) { // in a loop over names, standard input has the next name
 		if err := c.Confirm(cmd, "This forgets the owner %q in namespace %s, and deletes its waiting mail for good.", f.Owner, c.NS); err != nil {
