@@ -105,7 +105,7 @@ def test_response_that_barely_trickles_is_given_up(client, proxy, proxied, trick
 def test_response_that_stalls_is_given_up(client, proxy, proxied, skip_time):
     def stall(exchange):
         exchange.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 9000\r\n\r\n" + bytes(5000))
-        eventually(proxied._core.downloading)
+        eventually(lambda: any(read.size > 5000 for read in proxied._core._reads.copy()))
         skip_time(7)
         exchange.hang()
 
@@ -132,6 +132,38 @@ def test_ack_that_waits_behind_a_page_is_not_repeated(client, proxy, proxied, tr
     proxy.faults |= {"/ack": behind_the_page, "GET": page}
     assert messages.get(4 * TIMEOUT)
     assert len(requests(proxy, "/ack")) < 4  # the page's start and end may race with a hedge
+
+
+def test_renewals_continue_while_their_responses_wait(client, proxy, proxied, trickle, api):
+    client.send("a", "x" * 60_000)
+    proxy.faults["heartbeat"] = lambda exchange: (exchange.forward(), exchange.hang())
+    proxy.once("GET", trickle(proxied, 500))
+    proxied.register("a", ttl=30).messages().get(0.01)
+
+    eventually(lambda: api("leases/a")["seq"] >= 3)
+    assert len(requests(proxy, "GET")) == 1
+    assert len(requests(proxy, "heartbeat")) < 12  # a hedge would only add to the queue
+
+
+def test_slow_handshake_delays_hedges_until_a_quick_response(proxy, proxied, skip_time, monkeypatch):
+    connect, (endpoint,) = rollcall._http.Connection.connect, proxied._core.endpoints
+
+    async def slow_connect(*args):
+        await connect(*args)
+        skip_time(5)
+
+    def slow_response(exchange):
+        skip_time(3)
+        exchange.relay()
+
+    monkeypatch.setattr(rollcall._http.Connection, "connect", slow_connect)
+    monkeypatch.setattr(rollcall._endpoint, "now", lambda: rollcall._cluster.now())
+    proxy.faults["GET"] = slow_response
+    rollcall._engine.run(endpoint._connect(None)).sock.close()
+    assert proxied.watch().get(TIMEOUT) and len(proxy.requests) == 1
+
+    proxy.faults.clear()
+    eventually(lambda: proxied.watch().get(TIMEOUT) and not endpoint.slack)
 
 
 @pytest.mark.parametrize("old_node", [False, True])

@@ -46,11 +46,21 @@ class Request:
     repeat: bool = True  # sending it twice has the same effect as sending it once
     quota_is_final: bool = False
     until_silent: bool = False  # its timeout and hedge count silence, not total time
+    yields: bool = False  # its hedge waits for a slow link, to which a further try would only add load
+    queue_limit: float = math.inf  # with `yields`, its timeout if it has to wait behind a download
 
     @property
     def longest_wait(self) -> float:
         """How long a healthy node may hold the request on purpose."""
         return self.wait + self.background
+
+    @property
+    def spares_link(self) -> bool:
+        return self.until_silent or self.yields
+
+    def slack(self, endpoint: Endpoint) -> float:
+        """Return what to add to its hedges and timeouts, or further handshakes would fill a slow link."""
+        return endpoint.slack if self.spares_link else 0
 
 
 class Reply(NamedTuple):
@@ -138,10 +148,6 @@ class Cluster:
                     best = min(best, other, key=lambda reply: reply.staleness_ms)
         return best.data
 
-    def downloading(self) -> bool:
-        """Report whether a response is arriving, behind which others may have to wait."""
-        return now() < _busy_until(self._reads, 1)
-
     async def poll(self, request: Request, admitted: bool) -> Reply | None:
         """Return None in an outage. For a caller that was admitted before, an old token file is one too."""
         try:
@@ -157,7 +163,8 @@ class Cluster:
 
     async def attempt(self, request: Request, limit: float = math.inf) -> Reply:
         """Send for a caller that retries forever: report failures early, but give a slow response the whole timeout."""
-        timeout = request.longest_wait + min(limit, max(self.timeout, TRY_TIMEOUT))
+        slack = request.slack(self._at(self._position))
+        timeout = request.longest_wait + min(limit, max(self.timeout, TRY_TIMEOUT) + slack)
         return await self.send(request, timeout, fail_after=TRY_TIMEOUT)
 
     async def send(self, request: Request, timeout: float, fail_after: float = math.inf) -> Reply:
@@ -171,18 +178,21 @@ class Cluster:
         running: set[asyncio.Future[Reply]] = set()
         lasting: dict[Endpoint, asyncio.Future[Reply]] = {}
         failure: RollcallError | None = None
-        began = now()
+        began = first_due = now()
         tries = refusals = position = 0
         reads: dict[asyncio.Future[Reply], Progress] = {}
         try:
             while True:
-                if request.until_silent and running and now() >= min(due, deadline):
-                    running = _keep_fastest({task: reads[task] for task in running}, request.hedge)
+                if running and now() >= min(due, deadline) and request.spares_link:
+                    own = {task: reads[task] for task in running if task in reads}
+                    running -= _cancel_slower(own, request.hedge)
                     # On a slow link, the response may also be queued behind those to earlier requests.
-                    horizon = began + request.longest_wait + request.hedge
-                    ahead = [read for read in self._reads if read.asked < horizon] + [reads[task] for task in running]
-                    due = max(due, _busy_until(ahead, request.hedge))
-                    deadline = max(deadline, *(read.heard + timeout - request.longest_wait for read in ahead))
+                    ahead = [*own.values(), *(read for read in self._reads if read.asked < first_due)]
+                    if now() < (busy := _busy_until(ahead, request.hedge)):
+                        due = max(due, min(busy, now() + request.hedge))
+                        deadline = min(deadline, began + request.queue_limit)
+                    if request.until_silent:
+                        deadline = max(deadline, *(read.heard + timeout - request.longest_wait for read in ahead))
                 if now() >= deadline or (not running and now() >= began + fail_after):
                     break
 
@@ -199,18 +209,21 @@ class Cluster:
                             request.body = {**request.body, "ttl_ms": left_ms}
                     position, asked = self._position, now()
                     endpoint, hedge = self._at(position), min(request.hedge * (1 + tries // nodes), TRY_TIMEOUT)
+                    slack = request.slack(endpoint)
                     read = Progress() if request.until_silent else None
                     if not request.repeat:
                         latest = engine().spawn(self._try(endpoint, request, read, connect_timeout=hedge))
                     elif lasting.get(endpoint) in running:
-                        latest = engine().spawn(self._try(endpoint, request, read, request.longest_wait + TRY_TIMEOUT))
+                        limit = request.longest_wait + TRY_TIMEOUT + slack
+                        latest = engine().spawn(self._try(endpoint, request, read, limit))
                     else:
                         latest = lasting[endpoint] = engine().spawn(self._try(endpoint, request, read))
                     running.add(latest)
                     if read:
                         reads[latest] = read
                         self._reads.add(read)
-                    due = now() + request.longest_wait + request.shorten(hedge) if request.repeat else deadline
+                    due = now() + request.longest_wait + request.shorten(hedge + slack) if request.repeat else deadline
+                    first_due = first_due if tries else due
                     tries += 1
                 if not running:
                     await asyncio.sleep(min(due, deadline, began + fail_after) - now())
@@ -234,7 +247,7 @@ class Cluster:
                         if task is latest:
                             due = now() + request.shorten(_pause(error, tries, nodes))
             self._skip(position)
-            silence = f"{self._at(position).name}: no response in {timeout:g} s"
+            silence = f"{self._at(position).name}: no response in {round(deadline - began, 2):g} s"
             if running and not request.repeat:  # an earlier failure would suggest that nothing was done
                 raise UnavailableError(silence, "no_response")
             raise failure or UnavailableError(silence, "unreachable")
@@ -297,16 +310,16 @@ def _busy_until(reads: Iterable[Progress], gap: float) -> float:
     return max((read.heard + min(gap + read.duration, TRY_TIMEOUT) for read in reads), default=-math.inf)
 
 
-def _keep_fastest(tries: dict[asyncio.Future[Reply], Progress], gap: float) -> set[asyncio.Future[Reply]]:
-    """If the response to a try is arriving, cancel the other tries, which would only share the link with it."""
+def _cancel_slower(tries: dict[asyncio.Future[Reply], Progress], gap: float) -> set[asyncio.Future[Reply]]:
+    """If the response to a try is arriving, cancel and return the other tries, which only share its link."""
     arriving = [task for task, read in tries.items() if now() < _busy_until([read], gap)]
     if not arriving or any(task.done() for task in tries):
-        return set(tries)
+        return set()
 
-    best = max(arriving, key=lambda task: tries[task].size)
-    for task in tries.keys() - {best}:
+    slower = tries.keys() - {max(arriving, key=lambda task: tries[task].size)}
+    for task in slower:
         task.cancel()
-    return {best}
+    return slower
 
 
 async def _time_out(progress: Progress, timeout: float) -> Response:

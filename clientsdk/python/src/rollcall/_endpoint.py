@@ -18,6 +18,8 @@ from ._trust import TOKEN_LIKE, Credentials, Token, pinned_authority, probing_co
 MAX_IDLE = 80  # connections
 MAX_IDLE_TIME = 30.0
 LOOKUP_WAIT = 0.05  # for a new result of DNS, if there is an earlier one
+SLOW_CONNECT = 1.0  # a link on which connecting takes longer cannot afford many handshakes
+MAX_SLACK = 20.0
 FORK_WAIT = 1.0  # for a lookup, or the child could inherit a lock that is held inside the C library
 
 
@@ -58,6 +60,7 @@ class Endpoint:
         self._addresses: list[Any] = []
         self._turn = 0  # selects among the addresses of a name
         self._pinned: dict[bytes, bytes] = {}  # the CA certificate for the current pin
+        self._connect_time = 0.0  # of the last connection, with its TLS handshake
         self.idle: list[tuple[Connection, bytes, float]] = []  # with the pin that verified it, and its last use
 
     def _check_private(self, token: Token) -> None:
@@ -66,6 +69,11 @@ class Endpoint:
             raise RollcallError(message, "untrusted")
         if token.pin and (context := self._credentials.context) and context.verify_mode == ssl.CERT_NONE:
             raise RollcallError("the token is not sent to an unverified node: ssl_context has CERT_NONE", "untrusted")
+
+    @property
+    def slack(self) -> float:
+        """How much longer a request may take on a slow link, where it can queue behind a few handshakes."""
+        return min(3 * self._connect_time, MAX_SLACK) if self._connect_time > SLOW_CONNECT else 0
 
     def reset(self) -> None:
         """Close the idle connections, and move on to the next address of the name."""
@@ -117,11 +125,14 @@ class Endpoint:
     async def _exchange(
         self, connection: Connection, request: bytes, pin: bytes, progress: Progress | None
     ) -> Response:
-        response, turn, connection.progress = None, self._turn, progress
+        response, turn, began = None, self._turn, now()
+        connection.progress = progress
         try:
             return (response := await connection.exchange(request))
         finally:
-            if response and response.reusable and turn == self._turn and len(self.idle) < MAX_IDLE:
+            if response:  # a quick one shows that the link has recovered
+                self._connect_time = min(self._connect_time, 5 * (now() - began))
+            if response and response.reusable and (turn == self._turn or self.slack) and len(self.idle) < MAX_IDLE:
                 self.idle.append((connection, pin, now()))
             else:
                 connection.sock.close()
@@ -143,8 +154,9 @@ class Endpoint:
         failure = OSError("the name has no address")
         for family, *_, address in await self._resolve():
             try:
-                connection = Connection(family)
+                connection, began = Connection(family), now()
                 await connection.connect(address, self._server_name, tls, self._tunnel)
+                self._connect_time = now() - began
                 return connection
             except OSError as error:
                 failure = failure if isinstance(failure, ssl.SSLError) else error

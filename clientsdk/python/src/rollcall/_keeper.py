@@ -221,6 +221,7 @@ class Keeper:
                     body["address"] = await self.cluster.own_address()
                 self._key, sent = key, min(sent, now())  # a retry gets the first try's grant, which is not extended
                 request = Request("PUT", path, "epoch", {}, body, headers, hedge=min(self.ttl / 3, 1))
+                request.yields = not self.margin
                 grant = (await self.cluster.attempt(request)).data
             except RollcallError as error:
                 if continues and error.problem.get("field") == "continues":  # an older node
@@ -268,15 +269,15 @@ class Keeper:
         self._seq += 1
         body, hedge = {"epoch": self.epoch, "seq": self._seq}, min(self.ttl / 6, 2)
         request = Request("POST", f"{self.path}/heartbeat", "duplicate", {}, body, hedge=hedge, shorten=self._shorten)
+        request.yields = not self.margin  # a lock has no time to spare
+        request.queue_limit = self.ttl / 2  # the next one extends the lease, although its response waits too
         waiting = engine().waiting.setdefault(self.cluster, set())
         if self.background_share and self._may_wait(len(waiting)):
             request.background = min(self.ttl * self.background_share, MAX_BACKGROUND_WAIT)
             waiting.add(self)
         self._retrying = True
-        # Behind a download, requests arrive although their responses wait. So send the next one within the TTL.
-        limit = self.ttl * 2 / 3 if self.cluster.downloading() else self.ttl
         try:
-            reply = await self.cluster.attempt(request, limit)
+            reply = await self.cluster.attempt(request, self.ttl)
         finally:
             waiting.discard(self)
         if reply.data["duplicate"] or (reply.data.get("epoch"), reply.data.get("seq")) != (self.epoch, self._seq):
