@@ -136,8 +136,8 @@ func (f *eventStream) noteLine(line []byte) {
 	}
 }
 
-// noteProgress restarts the timers in the middle of a line, because one line of a snapshot may take
-// minutes.
+// noteProgress reports data that ends in the middle of a line. One line of a snapshot may take minutes,
+// and the node's other responses wait behind it.
 func (f *eventStream) noteProgress(c *Client, data []byte) {
 	if f.lineBegan.IsZero() || bytes.IndexByte(data, '\n') >= 0 {
 		f.lineBegan = time.Now()
@@ -147,7 +147,6 @@ func (f *eventStream) noteProgress(c *Client, data []byte) {
 		return
 	}
 
-	f.startTimers()
 	c.noteArriving(f.endpoint, f.lineBegan)
 }
 
