@@ -92,7 +92,8 @@ func (w *window) ack(payload string, now time.Time) bool {
 	}
 	// A low rate may only mean that there was little to send. So the window falls below its
 	// initial size only if the pong was slow, too.
-	size := max(fitting(max(now.Sub(w.began), waited)), min(fitting(waited), initialWindow), minWindow)
+	// On a thin link a window holds only a few frames, and minWindow keeps one more under way.
+	size := max(fitting(max(now.Sub(w.began), waited)), min(fitting(waited), initialWindow-minWindow)) + minWindow
 	w.size = int(min(size, float64(2*w.limit()), maxWindow))
 	w.acked, w.began = w.pinged, now
 	return true
