@@ -68,6 +68,21 @@ def test_ttl_counts_from_the_start_of_a_slow_page(client, proxy, proxied, trickl
     assert proxied.register("a", ttl=1000).messages().get(4 * TIMEOUT).body[0] == "y"
 
 
+def test_ttl_does_not_count_from_bytes_that_precede_the_response(client, proxy, proxied):
+    sent = []
+
+    def early_bytes(exchange):  # like the TLS session tickets of a proxy that checks client certificates
+        exchange.wfile.write(b"HTTP/1.1 103 Early Hints\r\nLink: " + b"x" * 2000 + b"\r\n\r\n")
+        eventually(lambda: any(read.size > 2000 for read in proxied._core._reads.copy()))
+        sent.append(rollcall._engine.now())
+        client.send("a", 1, ttl=1000)
+        exchange.relay()
+
+    proxy.once("GET", early_bytes)
+    message = proxied.register("a").messages().get(TIMEOUT).raw
+    assert message.expired_from >= sent[0] + message["expires_in_ms"] / 1000
+
+
 @pytest.mark.parametrize(
     "load", [lambda c: next(c.watch()).instances, lambda c: (v := c.view()).wait() and v.instances]
 )

@@ -69,6 +69,7 @@ class Reply(NamedTuple):
     staleness_ms: int
     size: int  # of the body
     transfer: float  # how long the body took to arrive; measured only with `until_silent`
+    age: float = 0  # the part of that time which certainly passed after the node had responded
 
 
 def escape(name: str) -> str:
@@ -296,7 +297,8 @@ class Cluster:
             else:
                 response = await first(exchange, timeout=timeout)
             data, staleness_ms = _decode(endpoint, request, response, token), _number(response, "rollcall-staleness-ms")
-            return Reply(data, sent, staleness_ms, len(response.body), progress.duration if progress else 0)
+            transfer, age = (progress.duration, progress.age) if progress else (0, 0)
+            return Reply(data, sent, staleness_ms, len(response.body), transfer, age)
         except OSError as error:
             raise _explain(endpoint, error) from None
         except RollcallError as error:

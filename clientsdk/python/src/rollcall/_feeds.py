@@ -173,7 +173,7 @@ class Inbox(Feed):
         if (gap := page.get("gap")) and gap["to"] > self._after:
             log.warning("messages to %s expired unread: offsets %d to %d", self._keeper.id, gap["from"], gap["to"])
         new = [each for each in page["messages"] if self._is_new(each) and not self._keeper.settler.ack_again(each)]
-        self.items.extend([Delivery(message, asked, now() - reply.transfer) for message in new])
+        self.items.extend([Delivery(message, asked, now() - reply.age) for message in new])
         self._after = max(self._after, page["next"], gap["to"] if gap and not page["messages"] else 0)
 
         if page["messages"] and not new and self._after == after:

@@ -79,6 +79,9 @@ class Connection:
 
     async def exchange(self, request: bytes) -> Response:
         status, start, lines = await self._ask(request)
+        if self.progress:
+            self.progress.note_head()
+
         headers = {name.lower(): value.strip() for name, _, value in (line.partition(":") for line in lines)}
         reusable = start.startswith("HTTP/1.1") and "close" not in headers.get("connection", "").lower()
         if status in (204, 304) or request.startswith(b"HEAD "):

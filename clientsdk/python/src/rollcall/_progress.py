@@ -16,6 +16,7 @@ class Progress:
         self.asked = now()
         self.heard = -math.inf  # silence counts from here
         self._began = math.inf
+        self._responded = -math.inf
         self.size = 0
 
     def add(self, size: int) -> None:
@@ -23,6 +24,14 @@ class Progress:
         if HEAD < self.size <= MAX_COUNTED:
             self._began = min(self._began, now())
             self.heard = min(now(), max(self.heard, self._began) + size / MIN_RATE)
+
+    def note_head(self) -> None:
+        self._responded = now()
+
+    @property
+    def age(self) -> float:
+        """How old a complete response is at least. Bytes before its head may have come while the node still waited."""
+        return min(self.duration, now() - self._responded)
 
     @property
     def duration(self) -> float:

@@ -119,7 +119,7 @@ class Follower:
         if now() >= self._keep_until or not self._lost_all():
             if events or self._current_at == -math.inf:
                 self.instances = [instance for _, instance in sorted(self._known.items()) if self._matches(instance)]
-            self._current_at, self._keep_until = now() - reply.transfer - reply.staleness_ms / 1000, -math.inf
+            self._current_at, self._keep_until = now() - reply.age - reply.staleness_ms / 1000, -math.inf
         self._after, self.error = reply.data["next"], None  # last, so that a fork at any moment loses no event
         self._changed.notify()
 
