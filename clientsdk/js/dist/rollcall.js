@@ -288,6 +288,7 @@ var Follows = class {
     this.#schedule();
     return () => {
       for (const entry of entries) entry.followers.delete(follower);
+      if (this.#watches.full) this.#prune();
       this.#schedule();
     };
   }
@@ -319,10 +320,10 @@ var Follows = class {
   }
   /** Makes the watches cover the owners that are followed. A node refuses a whole watch for one owner, so they name only those that the ticket allows. */
   #sync() {
+    this.#prune();
     const refused = [];
     for (const [owner, entry] of this.#followed) {
-      if (entry.followers.size === 0) this.#followed.delete(owner);
-      else if (this.#allows(owner)) entry.refused = false;
+      if (this.#allows(owner)) entry.refused = false;
       else if (!entry.refused) {
         refused.push(owner);
         entry.refused = true;
@@ -331,7 +332,7 @@ var Follows = class {
       }
     }
     for (const batch of this.#batches) {
-      if (this.#ownersOf(batch).length === 0 || !batch.owners.every((owner) => this.#allows(owner))) this.#end(batch);
+      if (!batch.owners.every((owner) => this.#allows(owner))) this.#end(batch);
     }
     const waiting = [...this.#followed].flatMap(([owner, { batch, refused: refused2 }]) => batch || refused2 ? [] : [owner]);
     if (waiting.length > 0) waiting.push(...this.#merge(waiting.length));
@@ -340,6 +341,11 @@ var Follows = class {
     this.#atLimit = waiting.length > 0;
     if (this.#atLimit && !wasAtLimit) this.#session.report(tooManyWatches());
     if (refused.length > 0) this.#session.report(notAllowed(refused));
+  }
+  /** Forgets the owners whom nobody follows any more, and ends the watches that have no others. */
+  #prune() {
+    for (const [owner, { followers }] of this.#followed) if (followers.size === 0) this.#followed.delete(owner);
+    for (const batch of this.#batches) if (this.#ownersOf(batch).length === 0) this.#end(batch);
   }
   /**
    * Ends the small watches whose owners should join so many new ones, and returns those owners. A watch takes part only if it has at most
@@ -2686,6 +2692,7 @@ var RoomWatches = class {
     const watch = this.#shared.get(key) ?? new RoomWatch(this.#session, this.#watches, name, kind, forget);
     this.#shared.set(key, watch);
     watch.users++;
+    if (kind === "once") queueMicrotask(forget);
     return watch;
   }
 };
@@ -2751,7 +2758,6 @@ var RoomWatch = class extends Emitter {
   #applyCount(count) {
     const before = this.count;
     this.count = count;
-    if (this.#kind === "once") this.#forget();
     if (count.owners !== before?.owners) this.emit("change", void 0);
     if (count.owners !== before?.owners || count.leases !== before.leases) this.emit("count", count);
   }

@@ -88,6 +88,7 @@ export class Follows {
 
     return () => {
       for (const entry of entries) entry.followers.delete(follower);
+      if (this.#watches.full) this.#prune(); // the caller may need the watch before the next sync
       this.#schedule();
     };
   }
@@ -124,10 +125,11 @@ export class Follows {
 
   /** Makes the watches cover the owners that are followed. A node refuses a whole watch for one owner, so they name only those that the ticket allows. */
   #sync(): void {
+    this.#prune();
+
     const refused: string[] = [];
     for (const [owner, entry] of this.#followed) {
-      if (entry.followers.size === 0) this.#followed.delete(owner);
-      else if (this.#allows(owner)) entry.refused = false;
+      if (this.#allows(owner)) entry.refused = false;
       else if (!entry.refused) {
         refused.push(owner);
         entry.refused = true;
@@ -136,7 +138,7 @@ export class Follows {
       }
     }
     for (const batch of this.#batches) {
-      if (this.#ownersOf(batch).length === 0 || !batch.owners.every((owner) => this.#allows(owner))) this.#end(batch);
+      if (!batch.owners.every((owner) => this.#allows(owner))) this.#end(batch);
     }
 
     const waiting = [...this.#followed].flatMap(([owner, { batch, refused }]) => (batch || refused ? [] : [owner]));
@@ -147,6 +149,12 @@ export class Follows {
     this.#atLimit = waiting.length > 0;
     if (this.#atLimit && !wasAtLimit) this.#session.report(tooManyWatches());
     if (refused.length > 0) this.#session.report(notAllowed(refused));
+  }
+
+  /** Forgets the owners whom nobody follows any more, and ends the watches that have no others. */
+  #prune(): void {
+    for (const [owner, { followers }] of this.#followed) if (followers.size === 0) this.#followed.delete(owner);
+    for (const batch of this.#batches) if (this.#ownersOf(batch).length === 0) this.#end(batch);
   }
 
   /**

@@ -46,6 +46,7 @@ export class RoomWatches {
 
     this.#shared.set(key, watch);
     watch.users++;
+    if (kind === 'once') queueMicrotask(forget); // its number may soon be on its way, and then lacks later writes
     return watch;
   }
 }
@@ -121,7 +122,6 @@ export class RoomWatch extends Emitter<RoomWatchEvents> {
   #applyCount(count: CountEvent): void {
     const before = this.count; // each socket begins with the current numbers
     this.count = count;
-    if (this.#kind === 'once') this.#forget();
 
     if (count.owners !== before?.owners) this.emit('change', undefined);
     if (count.owners !== before?.owners || count.leases !== before.leases) this.emit('count', count);

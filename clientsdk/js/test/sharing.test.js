@@ -86,6 +86,19 @@ describe('shared watches', { concurrency: true }, () => {
     await becomes(() => openWatches(ann), 1);
   });
 
+  test('a single count does not share the response to an earlier one', async (t) => {
+    const { ann, arrive } = await world(t);
+    const { socket } = ann.network;
+    socket.pause();
+    const earlier = ann.count('table');
+    await (await arrive('bob')).join('table');
+
+    const later = ann.count('table');
+    socket.resume();
+    await earlier;
+    assert.equal((await later).people, 1);
+  });
+
   test('120 follows of five owners have one', async (t) => {
     const { ann, arrive } = await world(t);
     const seen = [];
@@ -155,5 +168,14 @@ describe('shared watches', { concurrency: true }, () => {
     await becomes(() => [seen, ann.errors], [['bob', 'eve'], []]);
     await room.leave();
     await ann.join('other');
+  });
+
+  test('at the limit, stopping a follow frees its watch at once', async (t) => {
+    const { ann } = await world(t);
+    const stop = ann.follow(['bob'], () => {});
+    await Promise.all(range(99).map((i) => ann.observe(`room${i}`)));
+
+    stop();
+    await ann.count('other');
   });
 });
