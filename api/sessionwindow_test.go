@@ -278,6 +278,35 @@ func TestManyLongResponsesDoNotBlockEachOther(t *testing.T) {
 	})
 }
 
+// A response that finds the window full causes no write, and has to release its weight all the same.
+func TestResponsesThatWaitForTheWindowLeakNoWeight(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode()
+		_, c := servePipes(t, api.Config{Node: n})
+		s, ids := openThinSession(t, c, wire.SessionParts, 8000), grantCrowd(n)
+
+		for round := range 10 {
+			const lookups = 5
+			for rid := range lookups {
+				s.send(object{"op": "lookup", "rid": rid, "ids": ids[:100]})
+				time.Sleep(time.Millisecond)
+			}
+
+			for left := lookups; left > 0; {
+				select {
+				case frame := <-s.frames:
+					if frame["op"] != wire.OpPart {
+						frame.ok(t)
+						left--
+					}
+				case <-time.After(time.Minute):
+					t.Fatalf("round %d: %d responses are missing", round, left)
+				}
+			}
+		}
+	})
+}
+
 func TestClientThatIgnoresPingsGetsAllItsMail(t *testing.T) {
 	withVirtualTime(t, func(t *testing.T, _ *node, _ *api.Server, l *testSession) {
 		l.ws.SetPingHandler(func(string) error { return nil })

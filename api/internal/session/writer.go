@@ -128,7 +128,7 @@ func (w *writer) writeFrames() (open bool) {
 	if closing == nil {
 		w.appendPushed(&out)
 	}
-	flushed := len(out.frames)+len(out.large) == 0 || w.flush(&out)
+	flushed := out.count+len(out.frames) == 0 || w.flush(&out) // also frees the weight of responses that wait in w.long
 	if out.release(); !flushed {
 		w.closeWith(&closeReason{silent: true})
 		w.conn.Close() // ends the reader, too
