@@ -23,7 +23,10 @@ type pushState struct {
 	last   uint64   // the highest offset that was pushed, even if there was no room for the message
 	behind bool     // the next message has to be requested, unless it is the first in the queue
 
-	asked   bool // a request was answered while this link pushed
+	// knowsEnd says that a new message was pushed, or that a request has found none. Until then the mailbox
+	// may have messages beyond last that the link pushed before the inbox began.
+	knowsEnd bool
+
 	quiet   bool // the inbox has waited for a push in vain, and none has come since
 	stalled bool // quiet, although a request has found messages
 }
@@ -63,6 +66,7 @@ func (b *inbox) queuePushed(l *link, m wire.Message, read readTime) {
 	}
 	p.behind = p.behind || p.last == 0 // the mailbox may have started over
 	p.last, p.quiet, p.stalled = max(p.last, m.Offset), false, false
+	p.knowsEnd = p.knowsEnd || m.Attempts == 0
 
 	if len(p.queue) > 0 {
 		read.earliest = p.read.earliest
@@ -130,7 +134,7 @@ func (b *inbox) noteAsked(l *link, page *wire.MessagesPage) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := &b.pushes; p.link == l {
-		p.asked = true
+		p.knowsEnd = p.knowsEnd || len(page.Messages) == 0
 		p.stalled = p.stalled || p.quiet && len(page.Messages) > 0 && page.Next > p.last
 	}
 }
@@ -197,7 +201,7 @@ func (b *inbox) noteQuiet() {
 func (b *inbox) pushWait() time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.pushes.last == 0 && !b.pushes.asked {
+	if !b.pushes.knowsEnd {
 		return min(firstPushWait, b.config.Wait)
 	}
 	return b.config.Wait

@@ -153,6 +153,27 @@ func TestLateInboxRequestsOnlyThePushesThatItMissed(t *testing.T) {
 	})
 }
 
+// The push of a nacked message does not show that the session will bring the rest of the backlog.
+func TestNackDoesNotStallALateInbox(t *testing.T) {
+	inSession(t, func(t *testing.T, b *bench, _ *sessions) {
+		const n = 300
+		b.fill(n, 1)
+		l := b.register(t, nil)
+		pass(2 * maxEarlyAge)
+
+		stop, ended := b.open(t, l, InboxConfig{Batch: 10}, func(ctx context.Context, m Received) error {
+			if m.Offset == 2 && m.Attempts == 0 {
+				return errors.New("not yet")
+			}
+			return backoff.Wait(ctx, 20*time.Millisecond)
+		})
+		pass(10 * time.Second)
+		b.wantStates(t, map[string]int{"acked": n})
+		stop()
+		<-ended
+	})
+}
+
 func TestInboxSkipsEarlyPushesThatWereAcknowledged(t *testing.T) {
 	for _, own := range []bool{true, false} {
 		inSession(t, func(t *testing.T, b *bench, _ *sessions) {
