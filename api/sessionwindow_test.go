@@ -307,6 +307,23 @@ func TestResponsesThatWaitForTheWindowLeakNoWeight(t *testing.T) {
 	})
 }
 
+// The JavaScript client of 21cc0280 reads only the first page of such a list.
+func TestListOfAPersonInARoomIsNotShortened(t *testing.T) {
+	withVirtualTime(t, func(t *testing.T, n *node, _ *api.Server, l *testSession) {
+		const count = 80
+		n.do(&registry.SetRules{Level: registry.LatestRules})
+		for i := range count {
+			n.do(&registry.Grant{NS: wire.DefaultNS, ID: fmt.Sprint("tab-", i), TTL: 60_000, Spec: registry.Spec{Service: "design", Owner: "ann"}})
+		}
+		l.register("valve")
+
+		page := l.request("list", object{"service": "design", "owner": "ann", "limit": 1000}).ok(t)
+		if got := page.number(t, "count"); got != count {
+			t.Errorf("the page has %d of %d leases", got, count)
+		}
+	})
+}
+
 func TestClientThatIgnoresPingsGetsAllItsMail(t *testing.T) {
 	withVirtualTime(t, func(t *testing.T, _ *node, _ *api.Server, l *testSession) {
 		l.ws.SetPingHandler(func(string) error { return nil })

@@ -49,6 +49,9 @@ func (c *session) listLeases(_ context.Context, q *call, f *params.Members) (any
 	c.mu.Lock()
 	bulkSize := c.bulkSizeLocked()
 	c.mu.Unlock()
+	if query.Owner != "" && query.Service != "" { // the JavaScript client of 21cc0280 follows no cursor here
+		bulkSize = 0
+	}
 
 	shown := wire.AlivePage{Alive: []wire.Lease{}}
 	c.server.Node.View(func(r *registry.Replica, mono time.Duration) {
