@@ -106,10 +106,10 @@ func (w *window) noteWait(waited time.Duration) time.Duration {
 	return waited
 }
 
-// tick is called every pingInterval. After an idle interval it shrinks a large window, because the
+// tick is called every pingInterval. After a quiet interval it shrinks a large window, because the
 // link may have become slower.
 func (w *window) tick() {
-	if w.sent == w.sentAtTick && !w.awaitsPong() && w.size > initialWindow {
+	if w.sent-w.sentAtTick < initialWindow && !w.awaitsPong() && w.size > initialWindow {
 		w.size, w.acked, w.pinged = 0, w.sent, w.sent
 	}
 	w.sentAtTick = w.sent

@@ -22,3 +22,17 @@ func TestWindowFillsAFastLinkAndKeepsAThinOneShort(t *testing.T) {
 		}
 	}
 }
+
+func TestWindowStartsOverAfterAQuietInterval(t *testing.T) {
+	w, now := window{size: maxWindow}, time.Unix(1, 0)
+
+	w.add(maxWindow/4, now)
+	if w.tick(); w.limit() != maxWindow {
+		t.Errorf("a busy window has shrunk to %d", w.limit())
+	}
+
+	w.add(100, now) // a bookmark
+	if w.tick(); w.limit() != initialWindow || w.isFull() {
+		t.Errorf("a quiet window is %+v", w)
+	}
+}
