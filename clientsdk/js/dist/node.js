@@ -6,17 +6,21 @@ import { connect, RollcallError as RollcallError3 } from "@rollcall/client";
 // src/time.ts
 var defaultTimeout = 3e4;
 var maxDelay = 2 ** 31 - 1;
+function inNewTask(f) {
+  if (typeof MessageChannel === "undefined") return void setTimeout(f, 0);
+  const { port1, port2 } = new MessageChannel();
+  port1.onmessage = () => {
+    port1.close();
+    f();
+  };
+  port2.postMessage(null);
+}
 function after(ms, f) {
   if (ms > maxDelay) return () => void 0;
   let cancelled = false;
   const timer = setTimeout(() => {
     if (typeof document === "undefined" || !document.hidden) return f();
-    const { port1, port2 } = new MessageChannel();
-    port1.onmessage = () => {
-      port1.close();
-      if (!cancelled) f();
-    };
-    port2.postMessage(null);
+    inNewTask(() => cancelled || f());
   }, ms);
   return () => {
     cancelled = true;

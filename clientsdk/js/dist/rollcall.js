@@ -80,17 +80,21 @@ function toError(thrown) {
 // src/time.ts
 var defaultTimeout = 3e4;
 var maxDelay = 2 ** 31 - 1;
+function inNewTask(f) {
+  if (typeof MessageChannel === "undefined") return void setTimeout(f, 0);
+  const { port1, port2 } = new MessageChannel();
+  port1.onmessage = () => {
+    port1.close();
+    f();
+  };
+  port2.postMessage(null);
+}
 function after(ms, f) {
   if (ms > maxDelay) return () => void 0;
   let cancelled = false;
   const timer = setTimeout(() => {
     if (typeof document === "undefined" || !document.hidden) return f();
-    const { port1, port2 } = new MessageChannel();
-    port1.onmessage = () => {
-      port1.close();
-      if (!cancelled) f();
-    };
-    port2.postMessage(null);
+    inNewTask(() => cancelled || f());
   }, ms);
   return () => {
     cancelled = true;
@@ -555,6 +559,7 @@ function stopwatch() {
 var maxRemembered = 1e4;
 var maxAckIDs = 1e3;
 var listenerWait = 3e3;
+var maxBusy = 50;
 var maxReason = 64;
 var Inbox = class {
   /** Hears the room of each message that the inbox drops. */
@@ -577,6 +582,8 @@ var Inbox = class {
   #reported;
   // the last blocker that had no listener
   #cancelReport;
+  #busyFor = 0;
+  // ms of handling since the last yield
   #closed = false;
   constructor(session, route) {
     this.#session = session;
@@ -625,6 +632,7 @@ var Inbox = class {
   async #handleWaiting() {
     for (let next; !this.#closed && (next = this.#next()); ) {
       const [mail, handlers] = next;
+      const began = performance.now();
       this.#current = mail.id;
       try {
         await this.#handle(mail, handlers);
@@ -634,6 +642,10 @@ var Inbox = class {
         void this.#settle("nack", { ids: [mail.id], attempt: mail.attempts + 1, reason });
       }
       this.#waiting.delete(mail.id);
+      this.#busyFor += performance.now() - began;
+      if (this.#busyFor < maxBusy) continue;
+      this.#busyFor = 0;
+      await new Promise(inNewTask);
     }
     this.#handling = void 0;
     this.#watchBlocker();
@@ -824,6 +836,64 @@ function rememberNode(url) {
   }
 }
 
+// src/uplink.ts
+var initialLimit = 16384;
+var minLimit = 2048;
+var maxQueueing = 1e3;
+var maxGrowth = 4;
+var idleAfter = 5e3;
+var envelope = 160;
+var discountedEnvelope = 20;
+var Uplink = class {
+  #limit = initialLimit;
+  #inFlight = 0;
+  #envelope = discountedEnvelope;
+  // until the link has proved slow
+  #shortestTrip = Infinity;
+  #usedAt = performance.now();
+  #waiting = /* @__PURE__ */ new Set();
+  get full() {
+    return this.#inFlight >= this.#limit;
+  }
+  /** Calls resume once, when there is free space and the earlier callers have had their turn. */
+  whenFree(resume) {
+    this.#waiting.add(resume);
+  }
+  /** Counts a message that has just been sent until its response settles. roundTrip is the socket's, or 0 if it has none yet. */
+  track(bodyLength, response, roundTrip) {
+    const sentAt = performance.now();
+    if (this.#inFlight === 0 && sentAt - this.#usedAt > idleAfter) this.#limit = Math.min(this.#limit, initialLimit);
+    if (roundTrip > 0) this.#shortestTrip = Math.min(this.#shortestTrip, roundTrip);
+    const size = bodyLength + this.#envelope;
+    const carried = this.#inFlight += size;
+    const succeed = () => {
+      this.#adjust(carried, performance.now() - sentAt);
+      this.#release(size);
+    };
+    response.then(succeed, () => this.#release(size));
+  }
+  /** Learns that the link has carried so many bytes within ms. For example, 16 KB in 2 s make the limit about 8 KB. */
+  #adjust(bytes, ms) {
+    this.#shortestTrip = Math.min(this.#shortestTrip, ms);
+    const ratio = (this.#shortestTrip + maxQueueing) / ms;
+    if (ratio >= 1) {
+      this.#limit = Math.max(this.#limit, bytes * Math.min(ratio, maxGrowth));
+    } else if (bytes > minLimit) {
+      this.#limit = Math.max(minLimit, bytes * ratio);
+      this.#envelope = envelope;
+    }
+  }
+  #release(size) {
+    this.#inFlight -= size;
+    this.#usedAt = performance.now();
+    for (const resume of this.#waiting) {
+      if (this.full) return;
+      this.#waiting.delete(resume);
+      resume();
+    }
+  }
+};
+
 // src/socket.ts
 var subprotocol = "rollcall.v1.json";
 var defaultSilence = 8e3;
@@ -858,6 +928,7 @@ var Socket = class {
   heardAt = Date.now();
   /** The fields and views that the node has refused, as older versions do. */
   lacks = /* @__PURE__ */ new Set();
+  uplink = new Uplink();
   #ws;
   #url;
   #ns;
@@ -2386,21 +2457,21 @@ var OwnStatus = class {
 
 // src/options.ts
 function settingsFrom(urls, options) {
-  const { getTicket, token, owner, ns, id, meta, ttl = 3e4, grace, timeout = defaultTimeout, status, idleAfter = Infinity, signal, onRetry, background, dialer } = options;
+  const { getTicket, token, owner, ns, id, meta, ttl = 3e4, grace, timeout = defaultTimeout, status, idleAfter: idleAfter2 = Infinity, signal, onRetry, background, dialer } = options;
   const WebSocket = options.WebSocket ?? globalThis.WebSocket;
   if (!WebSocket) throw new RollcallError("no_websocket", "this runtime has no WebSocket: import WebSocket from 'ws', and pass it to connect");
   if (getTicket && token) throw new TypeError("connect takes getTicket or token, not both");
   if (getTicket !== void 0 && typeof getTicket !== "function") throw new TypeError("getTicket must be a function that returns a ticket");
   if (!(Number.isInteger(ttl) && ttl >= 500)) throw new RangeError("ttl is in ms, and must be an integer of at least 500");
   if (!(timeout > 0)) throw new RangeError("timeout is in ms, and must be positive");
-  if (!(idleAfter > 0)) throw new RangeError("idleAfter is in ms, and must be positive");
+  if (!(idleAfter2 > 0)) throw new RangeError("idleAfter is in ms, and must be positive");
   if (status !== void 0) checkStatus(status);
   const given = options.rooms ?? [];
   if (!Array.isArray(options.rooms ?? []) || given.some((room) => !(typeof room === "string" ? room : room?.name))) throw new TypeError("rooms takes an array of names, or of objects with a name");
   const rooms = given.map((room) => typeof room === "string" ? { name: room } : { ...room, meta: copy(room.meta) });
   const endpoints = (typeof urls === "string" ? urls.split(/,\s*(?=\w+:\/\/)/) : [urls].flat()).map(sessionURL);
   if (endpoints.length === 0) throw new TypeError("connect needs the URL of a node");
-  return { urls: endpoints, WebSocket: tolerateBundling(WebSocket), getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter, signal, onRetry, background, dialer };
+  return { urls: endpoints, WebSocket: tolerateBundling(WebSocket), getTicket, token, owner, ns, id, meta, rooms, ttl, grace, timeout, status, idleAfter: idleAfter2, signal, onRetry, background, dialer };
 }
 function sessionURL(node) {
   let url;
@@ -2824,8 +2895,8 @@ var Outbox = class {
     if (this.#unsettled >= maxUnsettled) throw new RollcallError("overloaded", `${maxUnsettled} messages are waiting to be sent: await some of them first`);
     const recipient = { owner, service: room, to: id };
     const request = { op: "send", id: uuid(), ...recipient, from, body: JSON.parse(json), ttl_ms: ttl, strict: strict || void 0 };
-    const entry = { request, ttl: ttl && ttl > 0 && Number.isInteger(ttl) ? new TTL(ttl) : void 0 };
-    const { recipients, skipped: skipped2 } = await this.#session.limit("send", (signal) => this.#enqueue(JSON.stringify(recipient), entry, signal));
+    const entry = { request, bodyLength: json.length, ttl: ttl && ttl > 0 && Number.isInteger(ttl) ? new TTL(ttl) : void 0 };
+    const { recipients, skipped: skipped2 } = await this.#session.limit("send", (signal) => this.#enqueue(JSON.stringify(recipient), { ...entry, signal }));
     return recipients === void 0 ? { id: request.id } : { id: request.id, recipients, skipped: skipped2 ?? 0 };
   }
   /** Waits for the unsettled messages, for as long as each call of wait sees their number fall. */
@@ -2835,8 +2906,9 @@ var Outbox = class {
       await wait([...this.#queues.values()].map(({ last }) => last));
     }
   }
-  #enqueue(recipient, entry, signal) {
-    const queue = this.#queues.get(recipient) ?? { entries: [], responses: [], socket: this.#session.socket, window: maxWindow };
+  #enqueue(recipient, entry) {
+    const { signal } = entry;
+    const queue = this.#queues.get(recipient) ?? this.#newQueue();
     this.#queues.set(recipient, queue);
     this.#unsettled++;
     queue.entries.push(entry);
@@ -2851,15 +2923,27 @@ var Outbox = class {
     });
     return entry.ttl?.limit(sent, entry) ?? sent;
   }
-  #transmit({ entries, responses, socket, window }) {
+  #newQueue() {
+    const resume = () => {
+      this.#transmit(queue);
+      queue.resumed.notify();
+    };
+    const queue = { entries: [], responses: [], socket: this.#session.socket, window: maxWindow, resume, resumed: new Notifier() };
+    return queue;
+  }
+  #transmit({ entries, responses, socket, window, resume }) {
     if (!socket || socket.usable() && !this.#restored()) return;
     const chained = !socket.lacks.has("after");
-    for (const entry of entries.slice(responses.length, chained || entries.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1)) {
-      const { request, ttl } = entry;
+    const inFlight = chained || entries.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1;
+    while (responses.length < Math.min(inFlight, entries.length)) {
+      if (socket.uplink.full) return socket.uplink.whenFree(resume);
+      const entry = entries[responses.length];
+      const { request, signal, ttl } = entry;
       const previous = chained ? entries[responses.length - 1]?.tail : void 0;
       const left = ttl?.left;
-      const expired = left === 0 ? ttl?.error() : void 0;
+      const expired = left === 0 ? ttl?.error() : signal.reason;
       const response = expired ? Promise.reject(expired) : socket.call({ ...request, ttl_ms: left ?? request.ttl_ms, after: previous });
+      if (!expired) socket.uplink.track(entry.bodyLength, response, socket.roundTrip);
       entry.response = response;
       entry.tail = expired ? previous : request.id;
       response.catch(() => void 0);
@@ -2873,6 +2957,7 @@ var Outbox = class {
     signal.throwIfAborted();
     queue.socket = socket;
     this.#transmit(queue);
+    if (queue.responses.length === 0) return queue.resumed.wait().then(() => this.#attempt(queue, socket, signal));
     return queue.responses[0].catch((error) => {
       const outOfTurn = isOutOfTurn(error);
       if (!outOfTurn && !isTransient(error)) throw error;
@@ -3237,7 +3322,7 @@ var Client = class extends Emitter {
   /** @internal */
   async connect() {
     const session = this.#session;
-    const { signal, onRetry, idleAfter, rooms, grace } = this.#settings;
+    const { signal, onRetry, idleAfter: idleAfter2, rooms, grace } = this.#settings;
     const stopTelling = session.on("retry", (error) => onRetry?.(error));
     const arrive = async () => {
       const calledAt = Date.now();
@@ -3254,7 +3339,7 @@ var Client = class extends Emitter {
       await session.close(toError(error));
       throw hasCode(error, "timeout") && this.#device?.refusal || error;
     }
-    if (idleAfter < Infinity) detectIdleness(idleAfter, (idle) => this.#status?.setIdle(idle), this.#pageListeners.signal);
+    if (idleAfter2 < Infinity) detectIdleness(idleAfter2, (idle) => this.#status?.setIdle(idle), this.#pageListeners.signal);
     const stopExpecting = () => {
       this.#expectsJoins = false;
       this.#device?.inbox.deliver();

@@ -3,7 +3,7 @@ import { hasCode, isGone, RollcallError, toError } from './errors.js';
 import { stopwatch } from './machine.js';
 import type { Session } from './session.js';
 import type { Socket } from './socket.js';
-import { after } from './time.js';
+import { after, inNewTask } from './time.js';
 import { fromBase64, type Mail } from './wire.js';
 
 export interface Message {
@@ -25,6 +25,7 @@ type Delivery = Mail & { age: () => number };
 const maxRemembered = 10_000; // messages that wait, and ids of handled ones; a mailbox holds as many
 const maxAckIDs = 1000;
 const listenerWait = 3000; // for the application to add the listener of a strict message
+const maxBusy = 50; // ms of handling, after which heartbeats and acks get a turn
 const maxReason = 64; // characters, of up to 4 bytes
 
 /** Passes the messages of one mailbox to their handlers, one at a time, and acknowledges them. */
@@ -46,6 +47,7 @@ export class Inbox {
   #blocker: Delivery | undefined; // the strict message that holds back the mailbox
   #reported: string | undefined; // the last blocker that had no listener
   #cancelReport: (() => void) | undefined;
+  #busyFor = 0; // ms of handling since the last yield
   #closed = false;
 
   constructor(session: Session, route: Router) {
@@ -105,6 +107,7 @@ export class Inbox {
   async #handleWaiting(): Promise<void> {
     for (let next; !this.#closed && (next = this.#next()); ) {
       const [mail, handlers] = next;
+      const began = performance.now();
       this.#current = mail.id;
       try {
         await this.#handle(mail, handlers);
@@ -114,6 +117,12 @@ export class Inbox {
         void this.#settle('nack', { ids: [mail.id], attempt: mail.attempts + 1, reason });
       }
       this.#waiting.delete(mail.id);
+
+      // Awaiting a handler that blocks runs no timer and reads no frame.
+      this.#busyFor += performance.now() - began;
+      if (this.#busyFor < maxBusy) continue;
+      this.#busyFor = 0;
+      await new Promise<void>(inNewTask);
     }
     this.#handling = undefined;
     this.#watchBlocker();

@@ -25,6 +25,8 @@ export interface Sent {
 /** An unsettled message. */
 interface Entry {
   request: Request & { id: string };
+  bodyLength: number;
+  signal: AbortSignal; // aborts at the client's timeout
   ttl?: TTL;
   response?: Promise<Sent>; // to its latest attempt
   tail?: string; // what the next message names in `after`: this one, unless it was skipped
@@ -37,6 +39,8 @@ interface Queue {
   socket?: Socket; // that carries them
   window: number; // how many may be in flight
   last?: Promise<unknown>; // resolves when all entries have settled
+  resume: () => void; // transmits more when the uplink has free space
+  resumed: Notifier;
 }
 
 const maxUnsettled = 100_000;
@@ -114,8 +118,8 @@ export class Outbox {
     if (this.#unsettled >= maxUnsettled) throw new RollcallError('overloaded', `${maxUnsettled} messages are waiting to be sent: await some of them first`);
     const recipient = { owner, service: room, to: id };
     const request = { op: 'send', id: uuid(), ...recipient, from, body: JSON.parse(json) as unknown, ttl_ms: ttl, strict: strict || undefined };
-    const entry = { request, ttl: ttl && ttl > 0 && Number.isInteger(ttl) ? new TTL(ttl) : undefined }; // the node refuses other values
-    const { recipients, skipped } = await this.#session.limit('send', (signal) => this.#enqueue(JSON.stringify(recipient), entry, signal));
+    const entry = { request, bodyLength: json.length, ttl: ttl && ttl > 0 && Number.isInteger(ttl) ? new TTL(ttl) : undefined }; // the node refuses other values
+    const { recipients, skipped } = await this.#session.limit('send', (signal) => this.#enqueue(JSON.stringify(recipient), { ...entry, signal }));
     return recipients === undefined ? { id: request.id } : { id: request.id, recipients, skipped: skipped ?? 0 };
   }
 
@@ -127,8 +131,9 @@ export class Outbox {
     }
   }
 
-  #enqueue(recipient: string, entry: Entry, signal: AbortSignal): Promise<Sent> {
-    const queue = this.#queues.get(recipient) ?? { entries: [], responses: [], socket: this.#session.socket, window: maxWindow };
+  #enqueue(recipient: string, entry: Entry): Promise<Sent> {
+    const { signal } = entry;
+    const queue = this.#queues.get(recipient) ?? this.#newQueue();
     this.#queues.set(recipient, queue);
     this.#unsettled++;
     queue.entries.push(entry);
@@ -144,15 +149,29 @@ export class Outbox {
     return entry.ttl?.limit(sent, entry) ?? sent;
   }
 
-  #transmit({ entries, responses, socket, window }: Queue): void {
+  #newQueue(): Queue {
+    const resume = () => {
+      this.#transmit(queue);
+      queue.resumed.notify();
+    };
+    const queue: Queue = { entries: [], responses: [], socket: this.#session.socket, window: maxWindow, resume, resumed: new Notifier() };
+    return queue;
+  }
+
+  #transmit({ entries, responses, socket, window, resume }: Queue): void {
     if (!socket || (socket.usable() && !this.#restored())) return;
     const chained = !socket.lacks.has('after');
-    for (const entry of entries.slice(responses.length, chained || entries.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1)) {
-      const { request, ttl } = entry;
+    const inFlight = chained || entries.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1;
+    while (responses.length < Math.min(inFlight, entries.length)) {
+      if (socket.uplink.full) return socket.uplink.whenFree(resume);
+
+      const entry = entries[responses.length] as Entry;
+      const { request, signal, ttl } = entry;
       const previous = chained ? entries[responses.length - 1]?.tail : undefined;
       const left = ttl?.left;
-      const expired = left === 0 ? ttl?.error() : undefined;
+      const expired = left === 0 ? ttl?.error() : (signal.reason as Error | undefined);
       const response = expired ? Promise.reject(expired) : socket.call<Sent>({ ...request, ttl_ms: left ?? request.ttl_ms, after: previous });
+      if (!expired) socket.uplink.track(entry.bodyLength, response, socket.roundTrip);
       entry.response = response;
       entry.tail = expired ? previous : request.id;
       response.catch(() => undefined); // it is read when its request is the first
@@ -167,6 +186,8 @@ export class Outbox {
     signal.throwIfAborted();
     queue.socket = socket;
     this.#transmit(queue);
+    if (queue.responses.length === 0) return queue.resumed.wait().then(() => this.#attempt(queue, socket, signal));
+
     return (queue.responses[0] as Promise<Sent>).catch((error: unknown) => {
       const outOfTurn = isOutOfTurn(error);
       if (!outOfTurn && !isTransient(error)) throw error;

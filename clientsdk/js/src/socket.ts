@@ -1,5 +1,6 @@
 import { hasCode, refusal, RollcallError, toError } from './errors.js';
 import { after, within } from './time.js';
+import { Uplink } from './uplink.js';
 import type { Frame, Mail, Push, Request, WatchEvent } from './wire.js';
 
 /** The constructor of a browser's WebSocket, or that of the package `ws`. */
@@ -72,6 +73,7 @@ export class Socket {
   heardAt = Date.now();
   /** The fields and views that the node has refused, as older versions do. */
   readonly lacks = new Set<string>();
+  readonly uplink = new Uplink();
 
   #ws: WebSocket & { terminate?: () => void };
   #url: string;

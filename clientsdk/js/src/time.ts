@@ -1,6 +1,18 @@
 export const defaultTimeout = 30_000;
 const maxDelay = 2 ** 31 - 1; // setTimeout fires at once for more
 
+/** Calls f after the event loop has had a turn. Unlike a timer, a message is not throttled in a hidden tab. */
+export function inNewTask(f: () => void): void {
+  if (typeof MessageChannel === 'undefined') return void setTimeout(f, 0);
+
+  const { port1, port2 } = new MessageChannel();
+  port1.onmessage = () => {
+    port1.close();
+    f();
+  };
+  port2.postMessage(null);
+}
+
 /** Calls f after ms, which may be Infinity. The result cancels the call. */
 export function after(ms: number, f: () => void): () => void {
   if (ms > maxDelay) return () => undefined;
@@ -9,12 +21,7 @@ export function after(ms: number, f: () => void): () => void {
     if (typeof document === 'undefined' || !document.hidden) return f();
     // In a hidden tab, a chain of timers that set one another runs only once a minute.
     // A timer that is set in a message handler begins a new chain.
-    const { port1, port2 } = new MessageChannel();
-    port1.onmessage = () => {
-      port1.close();
-      if (!cancelled) f();
-    };
-    port2.postMessage(null);
+    inNewTask(() => cancelled || f());
   }, ms);
   return () => {
     cancelled = true;

@@ -133,6 +133,24 @@ describe('bursts', () => {
   });
 });
 
+test('the event loop gets a turn between listeners that block it', async (t) => {
+  const { ann, bob } = await world(t, { network: new Network() });
+  await Promise.all(range(5).map((i) => bob.send({ id: ann.id }, i)));
+  const arrived = bodies(await ann.join('other'));
+  await bob.send({ room: 'other' }, 'last');
+  await becomes(() => arrived, ['last']);
+
+  const order = [];
+  ann.on('message', ({ body }) => {
+    order.push(body);
+    if (body === 0) setTimeout(() => order.push('timer'));
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 60);
+  });
+  await becomes(() => order.filter(Number.isInteger), range(5));
+  assert.equal(order.at(-1), 4);
+  assert.ok(order.includes('timer'));
+});
+
 // It runs alone, because its short timeout also applies to connect and join.
 test('a message that times out holds up only its own recipient, and only until then', async (t) => {
   const { ann, room } = await world(t, { timeout: 4000, network: refusing(({ body }) => body === 'stuck' && { code: 'overloaded' }) });
