@@ -1,7 +1,6 @@
 package api_test
 
 import (
-	"errors"
 	"io"
 	"net/http"
 	"testing"
@@ -12,7 +11,16 @@ import (
 )
 
 func TestLongResponseReachesASlowReader(t *testing.T) {
-	for bytesPerSecond, arrives := range map[int64]bool{4000: true, 1000: false} {
+	const s = time.Second
+	for name, test := range map[string]struct {
+		pauses  []time.Duration // before each read of 16 KiB; the rest is read at once
+		arrives bool
+	}{
+		"less than 16 kbit/s":    {[]time.Duration{10 * s, 10 * s, 10 * s, 10 * s, 10 * s}, true},
+		"a stall after progress": {[]time.Duration{20 * s, 20 * s, 45 * s}, true},
+		"no progress":            {[]time.Duration{31 * s}, false},
+		"too long a stall":       {[]time.Duration{25 * s, 25 * s, 25 * s, 91 * s}, false},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			n := newNode()
 			_, c := servePipes(t, api.Config{Node: n})
@@ -25,13 +33,12 @@ func TestLongResponseReachesASlowReader(t *testing.T) {
 			}
 			defer res.Body.Close()
 
-			began := time.Now()
-			for err == nil {
-				time.Sleep(time.Second)
-				_, err = io.CopyN(io.Discard, res.Body, bytesPerSecond)
+			for _, pause := range test.pauses {
+				time.Sleep(pause)
+				_, _ = io.CopyN(io.Discard, res.Body, 16<<10) // the last read repeats an error
 			}
-			if took := time.Since(began); errors.Is(err, io.EOF) != arrives || took < 30*time.Second {
-				t.Errorf("at %d bytes per second the response ended after %v: %v", bytesPerSecond, took, err)
+			if _, err := io.Copy(io.Discard, res.Body); (err == nil) != test.arrives {
+				t.Errorf("%s: the response ended with the error %v", name, err)
 			}
 		})
 	}

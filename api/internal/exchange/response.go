@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -117,11 +118,11 @@ func (r *Request) writeCounted(status int, body *codec.Encoded) {
 		WriteBody(r.Writer, status, body.Head)
 		return
 	}
-	w := &progressWriter{ResponseWriter: r.Writer}
+	w := &progressWriter{ResponseWriter: r.Writer, began: time.Now()}
 	if !r.extended {
 		w.extendedAt = r.Start
 	}
-	_ = w.extendDeadline(time.Time{})
+	_ = w.extendDeadline()
 	if !body.IsLarge() {
 		r.Header.Set("Content-Length", strconv.Itoa(len(body.Head)))
 	}
@@ -132,25 +133,41 @@ func (r *Request) writeCounted(status int, body *codec.Encoded) {
 	}
 }
 
+const (
+	progressPiece = 16 << 10    // takes 8 s at 16 kbit/s
+	maxEarnedTime = time.Minute // the most that progress adds to the timeout of a piece
+)
+
 // progressWriter gives a client conns.ResponseTimeout for each piece of a body, so that a long
-// response also arrives over a slow link.
+// response also arrives over a slow link. It adds the time for which the client has kept reading,
+// because Linux wakes a writer only when a third of the socket's buffer is free, and that buffer
+// grows. A client that reads nothing earns nothing: its buffers fill at once.
 type progressWriter struct {
 	http.ResponseWriter
+	began      time.Time
 	extendedAt time.Time
 }
 
 func (w *progressWriter) Write(b []byte) (int, error) {
-	return len(b), conns.WritePieces(b, w.extendDeadline, w.ResponseWriter.Write)
+	written := 0
+	for piece := range slices.Chunk(b, progressPiece) {
+		_ = w.extendDeadline() // a writer without deadlines works without them
+		n, err := w.ResponseWriter.Write(piece)
+		if written += n; err != nil {
+			return written, err
+		}
+	}
+	return written, nil
 }
 
-// extendDeadline ignores the shorter deadline that a stream would get.
-func (w *progressWriter) extendDeadline(time.Time) error {
+func (w *progressWriter) extendDeadline() error {
 	now := time.Now()
 	if now.Sub(w.extendedAt) <= time.Second {
 		return nil
 	}
 	w.extendedAt = now
-	return http.NewResponseController(w.ResponseWriter).SetWriteDeadline(now.Add(conns.ResponseTimeout))
+	timeout := conns.ResponseTimeout + min(now.Sub(w.began), maxEarnedTime)
+	return http.NewResponseController(w.ResponseWriter).SetWriteDeadline(now.Add(timeout))
 }
 
 // WriteBody writes the status and a whole body.
