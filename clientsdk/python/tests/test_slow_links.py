@@ -5,6 +5,7 @@ import socket
 import ssl
 import subprocess
 import threading
+import time
 from urllib.parse import parse_qs, urlsplit
 
 import pytest
@@ -13,6 +14,7 @@ from harness import TIMEOUT, Exchange, Proxy, eventually
 import rollcall
 from rollcall._cluster import Reply
 from rollcall._pages import FIRST_BYTES, PageSize
+from rollcall._progress import Progress
 
 LARGE = {f"key{i}": "x" * 200 for i in range(10)}
 
@@ -129,6 +131,72 @@ def test_response_that_stalls_is_given_up(client, proxy, proxied, skip_time):
     assert proxied.register("a", ttl=1000).messages().get(TIMEOUT).body == 1
 
 
+def in_steps(client, skip_time, *steps):
+    """Return a fault that sends the response in steps. A step is a number of bytes, and a silence or a function."""
+
+    def handle(exchange):
+        body = json.dumps(exchange.forward()[1]).encode()
+        exchange.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n" % len(body))
+        read, sent = max(client._core._reads.copy(), key=lambda read: read.asked), 0
+        for size, silence in steps:
+            exchange.wfile.write(body[sent : sent + size])
+            sent += size
+            eventually(lambda sent=sent: read.size > sent)
+            if callable(silence):
+                silence()
+            else:
+                skip_time(silence)
+                time.sleep(0.1)  # lets the client react
+        exchange.wfile.write(body[sent:])
+
+    return handle
+
+
+def test_slow_response_may_pause_for_long(client, proxy, proxied, skip_time):
+    client.send("a", "x" * 60_000)
+    proxy.once("GET", in_steps(proxied, skip_time, (2000, 0.5), (2000, 2), (2000, 9), (2000, 25)))
+
+    assert proxied.register("a", ttl=1000).messages().get(4 * TIMEOUT)
+    assert len(requests(proxy, "GET")) == 1
+
+
+def test_stalled_response_outlasts_a_try_that_is_behind_it(client, proxy, proxied, skip_time):
+    overtaken = threading.Event()
+
+    def second(exchange):
+        proxy.faults["GET"] = Exchange.hang
+        steps = (2000, 0.5), *[(2000, 1)] * 8, (2000, lambda: (overtaken.set(), exchange.hang()))
+        in_steps(proxied, skip_time, *steps)(exchange)
+
+    def stall():
+        proxy.faults["GET"] = second
+        skip_time(5)
+        overtaken.wait(TIMEOUT)
+
+    client.send("a", "x" * 60_000)
+    proxy.once("GET", in_steps(proxied, skip_time, (30_000, stall)))
+    assert proxied.register("a", ttl=1000).messages().get(TIMEOUT)
+
+
+def test_timeout_says_that_the_response_was_arriving(proxy, proxied, skip_time, monkeypatch):
+    reads = []
+    monkeypatch.setattr(rollcall._cluster, "Progress", lambda: reads.append(Progress()) or reads[-1])
+
+    def slow(exchange):
+        proxy.faults["GET"] = Exchange.hang
+        exchange.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 9000\r\n\r\n")
+        for sent in (2000, 4000):
+            exchange.wfile.write(bytes(2000))
+            eventually(lambda sent=sent: any(read.size > sent for read in reads))
+            skip_time(5)
+        exchange.hang()
+
+    proxy.faults["GET"] = slow
+    with pytest.raises(rollcall.UnavailableError, match=r"timed out .* still arriving.* longer timeout") as raised:
+        proxied.alive()
+    assert raised.value.code == "unreachable"
+
+
 def test_ack_that_waits_behind_a_page_is_not_repeated(client, proxy, proxied, trickle):
     client.send("a", 1)
     messages, done = proxied.register("a", ttl=1000).messages(background_acks=True), threading.Event()
@@ -147,6 +215,15 @@ def test_ack_that_waits_behind_a_page_is_not_repeated(client, proxy, proxied, tr
     proxy.faults |= {"/ack": behind_the_page, "GET": page}
     assert messages.get(4 * TIMEOUT)
     assert len(requests(proxy, "/ack")) < 4  # the page's start and end may race with a hedge
+
+
+def test_silent_ack_is_repeated_on_an_idle_link(client, proxy, proxied, api):
+    client.send("a", 1)
+    message = next(proxied.register("a", ttl=1000).messages(background_acks=True))
+    proxy.once("/ack", Exchange.hang)
+
+    message.ack()
+    eventually(lambda: api("mailboxes/a")["pending"] == 0)
 
 
 def test_renewals_continue_while_their_responses_wait(client, proxy, proxied, trickle, api):

@@ -68,7 +68,7 @@ class Reply(NamedTuple):
     sent: float
     staleness_ms: int
     size: int  # of the body
-    transfer: float  # how long the body took to arrive; measured only with `until_silent`
+    transfer: float  # how long the body took to arrive; measured only for a GET or with `until_silent`
     age: float = 0  # the part of that time which certainly passed after the node had responded
 
 
@@ -184,8 +184,8 @@ class Cluster:
         reads: dict[asyncio.Future[Reply], Progress] = {}
         try:
             while True:
+                own = {task: reads[task] for task in running if task in reads}
                 if running and now() >= min(due, deadline) and request.spares_link:
-                    own = {task: reads[task] for task in running if task in reads}
                     running -= _cancel_slower(own, request.hedge)
                     # On a slow link, the response may also be queued behind those to earlier requests.
                     ahead = [*own.values(), *(read for read in self._reads if read.asked < first_due)]
@@ -193,7 +193,7 @@ class Cluster:
                         due = max(due, min(busy, now() + request.hedge))
                         deadline = min(deadline, began + request.queue_limit)
                     if request.until_silent:
-                        deadline = max(deadline, *(read.heard + timeout - request.longest_wait for read in ahead))
+                        deadline = max(deadline, *(read.overdue + timeout - request.longest_wait for read in ahead))
                 if now() >= deadline or (not running and now() >= began + fail_after):
                     break
 
@@ -211,7 +211,7 @@ class Cluster:
                     position, asked = self._position, now()
                     endpoint, hedge = self._at(position), min(request.hedge * (1 + tries // nodes), TRY_TIMEOUT)
                     slack = request.slack(endpoint)
-                    read = Progress() if request.until_silent else None
+                    read = Progress() if request.until_silent or request.method == "GET" else None
                     if not request.repeat:
                         latest = engine().spawn(self._try(endpoint, request, read, connect_timeout=hedge))
                     elif lasting.get(endpoint) in running:
@@ -222,6 +222,7 @@ class Cluster:
                     running.add(latest)
                     if read:
                         reads[latest] = read
+                    if read and request.until_silent:
                         self._reads.add(read)
                     due = now() + request.longest_wait + request.shorten(hedge + slack) if request.repeat else deadline
                     first_due = first_due if tries else due
@@ -251,6 +252,9 @@ class Cluster:
             silence = f"{self._at(position).name}: no response in {round(deadline - began, 2):g} s"
             if running and not request.repeat:  # an earlier failure would suggest that nothing was done
                 raise UnavailableError(silence, "no_response")
+            if now() < _busy_until(own.values(), request.hedge) and (not failure or failure.code == "unreachable"):
+                advice = "while the response was still arriving; give the client a longer timeout"
+                raise UnavailableError(f"timed out after {round(deadline - began, 2):g} s {advice}", "unreachable")
             raise failure or UnavailableError(silence, "unreachable")
         except asyncio.CancelledError:
             if now() - asked > request.longest_wait + 0.1:  # or an impatient caller would stay at a frozen node
@@ -292,7 +296,7 @@ class Cluster:
         token, sent = self.credentials.refresh(1), now()
         try:
             exchange = endpoint.request(request.method, target, headers, body, token, connect_timeout, progress)
-            if progress and timeout:
+            if progress and timeout and request.until_silent:
                 response = await first(exchange, _time_out(progress, timeout))
             else:
                 response = await first(exchange, timeout=timeout)
@@ -308,17 +312,21 @@ class Cluster:
 
 
 def _busy_until(reads: Iterable[Progress], gap: float) -> float:
-    """Return when all of these responses count as stalled. One that has been slow may pause for longer than `gap`."""
-    return max((read.heard + min(gap + read.duration, TRY_TIMEOUT) for read in reads), default=-math.inf)
+    """Return when all of these responses count as stalled."""
+    return max((read.overdue + gap for read in reads), default=-math.inf)
 
 
 def _cancel_slower(tries: dict[asyncio.Future[Reply], Progress], gap: float) -> set[asyncio.Future[Reply]]:
-    """If the response to a try is arriving, cancel and return the other tries, which only share its link."""
+    """If the response to a try is arriving, cancel and return the tries behind it, which only share its link.
+
+    A stalled try that is further ahead stays: it may resume, and costs nothing until then.
+    """
     arriving = [task for task, read in tries.items() if now() < _busy_until([read], gap)]
     if not arriving or any(task.done() for task in tries):
         return set()
 
-    slower = tries.keys() - {max(arriving, key=lambda task: tries[task].size)}
+    best = max(arriving, key=lambda task: tries[task].size)
+    slower = {task for task, read in tries.items() if task is not best and read.size <= tries[best].size}
     for task in slower:
         task.cancel()
     return slower
@@ -326,7 +334,7 @@ def _cancel_slower(tries: dict[asyncio.Future[Reply], Progress], gap: float) -> 
 
 async def _time_out(progress: Progress, timeout: float) -> Response:
     """Raise after the timeout, but not while the response is arriving."""
-    while (left := max(progress.asked + timeout, progress.heard + TRY_TIMEOUT) - now()) > 0:
+    while (left := max(progress.asked + timeout, progress.overdue + TRY_TIMEOUT) - now()) > 0:
         await asyncio.sleep(left)
     raise TimeoutError("timed out")
 
