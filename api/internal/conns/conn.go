@@ -46,6 +46,10 @@ type Conn struct {
 
 	rest  []byte // was read already and comes first; owned by the reader
 	Moves int    // moves from package http to a loop in a row; owned by the server of the connection
+
+	// FastBytes is the size of the longest body that was written without a long wait, since the last one
+	// that had to wait. The handler of the current HTTP/1 request owns it.
+	FastBytes int
 }
 
 func (c *Conn) Read(b []byte) (n int, err error) {

@@ -5,13 +5,11 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
-	"slices"
 	"strconv"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/codec"
-	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
@@ -118,11 +116,8 @@ func (r *Request) writeCounted(status int, body *codec.Encoded) {
 		WriteBody(r.Writer, status, body.Head)
 		return
 	}
-	w := &progressWriter{ResponseWriter: r.Writer, began: time.Now()}
-	if !r.extended {
-		w.extendedAt = r.Start
-	}
-	_ = w.extendDeadline()
+	w := r.newProgressWriter()
+	defer w.finish()
 	if !body.IsLarge() {
 		r.Header.Set("Content-Length", strconv.Itoa(len(body.Head)))
 	}
@@ -131,43 +126,6 @@ func (r *Request) writeCounted(status int, body *codec.Encoded) {
 	if r.HTTP.Method != http.MethodHead && write(body.Head) == nil && body.WriteRest(write) != nil {
 		panic(http.ErrAbortHandler) // so that the client cannot mistake the body for a whole one
 	}
-}
-
-const (
-	progressPiece = 16 << 10    // takes 8 s at 16 kbit/s
-	maxEarnedTime = time.Minute // the most that progress adds to the timeout of a piece
-)
-
-// progressWriter gives a client conns.ResponseTimeout for each piece of a body, so that a long
-// response also arrives over a slow link. It adds the time for which the client has kept reading,
-// because Linux wakes a writer only when a third of the socket's buffer is free, and that buffer
-// grows. A client that reads nothing earns nothing: its buffers fill at once.
-type progressWriter struct {
-	http.ResponseWriter
-	began      time.Time
-	extendedAt time.Time
-}
-
-func (w *progressWriter) Write(b []byte) (int, error) {
-	written := 0
-	for piece := range slices.Chunk(b, progressPiece) {
-		_ = w.extendDeadline() // a writer without deadlines works without them
-		n, err := w.ResponseWriter.Write(piece)
-		if written += n; err != nil {
-			return written, err
-		}
-	}
-	return written, nil
-}
-
-func (w *progressWriter) extendDeadline() error {
-	now := time.Now()
-	if now.Sub(w.extendedAt) <= time.Second {
-		return nil
-	}
-	w.extendedAt = now
-	timeout := conns.ResponseTimeout + min(now.Sub(w.began), maxEarnedTime)
-	return http.NewResponseController(w.ResponseWriter).SetWriteDeadline(now.Add(timeout))
 }
 
 // WriteBody writes the status and a whole body.
