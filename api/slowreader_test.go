@@ -43,3 +43,33 @@ func TestLongResponseReachesASlowReader(t *testing.T) {
 		})
 	}
 }
+
+// A read from a pipe returns at most one write of the server.
+func TestLongResponseIsNotCutForAFastReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode()
+		_, c := servePipes(t, api.Config{Node: n})
+		grantCrowd(n)
+
+		longestWrite := func(pause time.Duration) (longest int) {
+			req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, c.base+"/v1/alive?limit=1000", http.NoBody)
+			res, err := c.http.Do(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer res.Body.Close()
+
+			time.Sleep(pause)
+			for buf, size := make([]byte, 1<<20), 0; err == nil; longest = max(longest, size) {
+				size, err = res.Body.Read(buf)
+			}
+			synctest.Wait() // until the connection is idle
+			return longest
+		}
+
+		first, afterFast, afterSlow := longestWrite(0), longestWrite(2*time.Second), longestWrite(0)
+		if first > 16<<10 || afterFast < 100<<10 || afterSlow > 16<<10 {
+			t.Errorf("the longest writes have %d bytes at first, %d after a fast response, and %d after a slow one", first, afterFast, afterSlow)
+		}
+	})
+}
