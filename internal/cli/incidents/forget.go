@@ -79,7 +79,7 @@ func (c *forgetCommand) run(cmd *cobra.Command, r *command.Client, args []string
 	case err != nil:
 		return err
 	case !f.hadLease:
-		return exit.WithCode(exit.NotAlive, fmt.Errorf("namespace %s knows no owner %q, and has no mail for it: rollcall owners lists the owners", c.NS, f.Owner))
+		return exit.WithCode(exit.NotAlive, fmt.Errorf("namespace %s knows no owner %q: rollcall owners lists the owners, and rollcall mail delete empties the mailbox of an id", c.NS, f.Owner))
 	default:
 		report = "Nothing is left of " + render.Printable(f.Owner) + ".\n"
 	}
