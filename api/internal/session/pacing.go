@@ -65,11 +65,12 @@ func (w *writer) countBulk(b []byte, n int) []byte {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 
-	if !w.window.add(n, time.Now()) {
-		return b
+	now := time.Now()
+	if w.window.add(n, now) {
+		b = appendFrame(b, framePing, w.window.payload())
 	}
-	w.probeDue = w.window.beginProbe() || w.probeDue
-	return appendFrame(b, framePing, w.window.payload())
+	w.probeDue = w.window.beginProbe(now) || w.probeDue
+	return b
 }
 
 // writeProbe writes the window's probe if it is due.

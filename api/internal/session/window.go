@@ -59,13 +59,13 @@ func (w *window) add(n int, now time.Time) (ping bool) {
 	return ping
 }
 
-// beginProbe reports whether the probe has to be sent now. That is so once, along with the first
-// ping, because most sessions never have enough bulk for either.
-func (w *window) beginProbe() bool {
-	if !w.awaitsPong() || !w.probeAt.IsZero() {
+// beginProbe reports whether the probe has to be sent now. That is so once, ahead of the write
+// that takes the bulk beyond minWindow. A short session needs none, and a later one would wait behind bulk.
+func (w *window) beginProbe(now time.Time) bool {
+	if w.sent < minWindow || !w.probeAt.IsZero() {
 		return false
 	}
-	w.probeAt = w.pingAt
+	w.probeAt = now
 	return true
 }
 
