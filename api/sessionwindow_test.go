@@ -343,3 +343,29 @@ func TestClientThatIgnoresPingsGetsAllItsMail(t *testing.T) {
 		}
 	})
 }
+
+func TestSessionWithPartsEndsWithoutPongs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, c := servePipes(t, api.Config{Node: newNode()})
+		l := c.openSession(wire.SessionParts)
+		l.ws.SetPingHandler(func(string) error { return nil })
+		for range 100 {
+			c.mail("valve", `{"body":"`+strings.Repeat("x", 1000)+`"}`)
+		}
+		epoch := l.register("valve")
+
+		for seq := range 5 { // the client is not silent, but owes a pong
+			time.Sleep(8 * time.Second)
+			l.request("heartbeat", object{"id": "valve", "epoch": epoch, "seq": seq + 1}).ok(t)
+		}
+		if n := len(l.pushed); n == 0 || n > 16 {
+			t.Errorf("%d messages arrived, want one window of 16 KiB", n)
+		}
+
+		l.ws.SetReadDeadline(time.Now().Add(30 * time.Second))
+		_, _, err := l.ws.ReadMessage()
+		if !websocket.IsCloseError(err, websocket.ClosePolicyViolation) || !strings.Contains(err.Error(), "pings") {
+			t.Errorf("the session ended with %v", err)
+		}
+	})
+}

@@ -47,8 +47,8 @@ type Conn struct {
 	rest  []byte // was read already and comes first; owned by the reader
 	Moves int    // moves from package http to a loop in a row; owned by the server of the connection
 
-	// FastBytes is the size of the longest body that was written without a long wait, since the last one
-	// that had to wait. The handler of the current HTTP/1 request owns it.
+	// FastBytes is the size of the longest response body that was written within a second. A slower
+	// response resets it. The handler of the current HTTP/1 request owns it.
 	FastBytes int
 }
 

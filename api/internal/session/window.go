@@ -59,8 +59,8 @@ func (w *window) add(n int, now time.Time) (ping bool) {
 	return ping
 }
 
-// beginProbe reports whether the probe has to be sent now. That is so once, ahead of the write
-// that takes the bulk beyond minWindow. A short session needs none, and a later one would wait behind bulk.
+// beginProbe reports whether the probe has to precede the current write. It returns true once, when
+// the session's bulk reaches minWindow: less bulk needs no probe, and a later probe would wait behind it.
 func (w *window) beginProbe(now time.Time) bool {
 	if w.sent < minWindow || !w.probeAt.IsZero() {
 		return false
@@ -91,8 +91,8 @@ func (w *window) ack(payload string, now time.Time) bool {
 		return float64(w.pinged-w.acked) * (maxQueueing + 2*w.roundTrip).Seconds() / took.Seconds()
 	}
 	// A low rate may only mean that there was little to send. So the window falls below its
-	// initial size only if the pong was slow, too.
-	// On a thin link a window holds only a few frames, and minWindow keeps one more under way.
+	// initial size only if the pong was slow, too. Adding minWindow keeps one more frame in flight
+	// on a thin link: 8,000 bytes per second and a round trip of 0.1 s give 4,000 + 2,048 bytes.
 	size := max(fitting(max(now.Sub(w.began), waited)), min(fitting(waited), initialWindow-minWindow)) + minWindow
 	w.size = int(min(size, float64(2*w.limit()), maxWindow))
 	w.acked, w.began = w.pinged, now

@@ -185,7 +185,7 @@ func (w *writer) appendPushed(out *pendingFrames) {
 		out.frames, n = source(out.frames)
 		pushed += n
 	}
-	if pushed > 0 { // a write without capacity is nobody's turn
+	if pushed > 0 { // a write that pushes nothing does not use up a turn
 		out.count, w.mailFirst = out.count+pushed, !w.mailFirst
 	}
 
