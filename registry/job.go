@@ -83,13 +83,8 @@ func (s *State) EpochOf(ns, id string) uint64 {
 // PingedIDs returns the ids of a namespace that have a pinged lease, or the end record of one that died.
 // They are in no order, and may be repeated.
 func (s *State) PingedIDs(ns string) (ids []string) {
-	for epoch := range s.leases.Pings() {
-		if in, id, _ := s.Holder(epoch); in == ns {
-			ids = append(ids, id)
-		}
-	}
-	for who, c := range s.certificates.lists[pingedEnds].newest {
-		if who.NS == ns && c.Died() {
+	for _, who := range s.PingedIdentities() {
+		if who.NS == ns {
 			ids = append(ids, who.ID)
 		}
 	}

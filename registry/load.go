@@ -98,6 +98,7 @@ func (s *State) Loaded() error {
 		s.settleTopics,
 		func() error { return s.locks.Loaded(s.markContender) },
 		s.owners.Loaded,
+		s.recallDevices,
 	} {
 		if err := step(); err != nil {
 			return fmt.Errorf("finish load: %w", err)

@@ -13,13 +13,14 @@ const MaxDevices = mail.MaxDevices
 // noteSighting records that a device is ending, or turning invisible, with the current revision. One that
 // expires was last heard from at its last renewal, which may be before another device of the owner left.
 func (s *State) noteSighting(device *Lease, cause Cause) {
-	switch o := s.owners.Find(device.NS, device.Spec.Owner); {
+	o, isOwn := s.owners.Find(device.NS, device.Spec.Owner), device.ID == device.Spec.Owner && s.core.Rules >= deviceRules
+	switch {
 	case device.Spec.Person.Status == StatusInvisible:
-		s.owners.SightInvisible(o)
+		s.owners.SightInvisible(o, isOwn)
 	case cause == CauseExpired && !(planted && s.core.Faults.SeenAtExpiry):
-		s.owners.Sight(o, device.RenewedAt)
+		s.owners.Sight(o, device.RenewedAt, isOwn)
 	default:
-		s.owners.Sight(o, s.core.Wall)
+		s.owners.Sight(o, s.core.Wall, isOwn)
 	}
 }
 
@@ -90,12 +91,7 @@ type OwnerQuery struct {
 // Owners returns the names of the selected owners, in order. An offline owner is listed as long as it
 // has a Presence.LastSeen. The work is proportional to the limit.
 func (s *State) Owners(q OwnerQuery) (names []string) {
-	if q.Online {
-		names = s.owners.Names(q.NS, q.Prefix, q.After, true, q.Limit)
-	}
-	if q.Offline {
-		names = append(names, s.owners.Names(q.NS, q.Prefix, q.After, false, q.Limit)...)
-	}
+	names = append(s.OwnersOfKind(q, false), s.OwnersOfKind(q, true)...)
 	slices.Sort(names)
 	return names[:min(len(names), max(0, q.Limit))]
 }

@@ -67,6 +67,7 @@ const (
 	ForgetRules  = 6 // ForgetOwner
 	StartupRules = 6 // the records of programs that have never passed their check, which an earlier leader would ignore
 	ProfileRules = 6 // ProfileStamp, by which the newest profile reaches a person's older leases
+	deviceRules  = 6 // a sighting says whether its owner is a device
 
 	RunAliveRules = 6 // a run's signs of life, which an earlier release would take for heartbeats
 )

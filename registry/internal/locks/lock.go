@@ -18,11 +18,13 @@ func Name(id string) string { return id[:max(0, strings.LastIndexByte(id, ':'))]
 
 // Contender is a live lease that holds a lock or waits for it.
 type Contender struct {
-	Epoch    uint64
-	lock     *Lock
-	limit    uint32
-	revision uint64        // of the last change of its lease
-	waits    *list.Element // its place in Lock.waiters; nil for a holder
+	Epoch uint64
+	// HeldSince is the wall time at which it acquired the lock, or 0 if that was before a load. It is no part of the state.
+	HeldSince int64
+	lock      *Lock
+	limit     uint32
+	revision  uint64        // of the last change of its lease
+	waits     *list.Element // its place in Lock.waiters; nil for a holder
 
 	protectable bool // its lease is protectable; see Table.ProtectableIn
 	perRequest  bool // see lockname.IsPerRequest

@@ -168,6 +168,7 @@ func (t *Table) EndEntry() {
 // settle follows every change of a lock. It fills the free slots, and notes whom to wake.
 func (t *Table) settle(l *Lock) {
 	for _, c := range l.promote() {
+		c.HeldSince = t.core.Wall
 		t.changed = append(t.changed, Identity{l.NS, t.leases.Live(c.Epoch).ID()})
 		if !c.perRequest {
 			t.acquired = append(t.acquired, l.Identity)

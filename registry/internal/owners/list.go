@@ -14,10 +14,35 @@ type listing uint8
 
 const (
 	unlisted listing = iota // offline and never seen, which must look like an unknown owner
-	listedOnline
-	listedOffline
+	peopleOnline
+	peopleOffline
+	devicesOnline
+	devicesOffline
 	listings
 )
+
+func listingOf(devices, online bool) listing {
+	switch {
+	case devices && online:
+		return devicesOnline
+	case devices:
+		return devicesOffline
+	case online:
+		return peopleOnline
+	}
+	return peopleOffline
+}
+
+// listOf is the part of a list that belongs to a namespace.
+type listOf struct {
+	ns string
+	listing
+}
+
+// Listed returns how many devices or people of a namespace are online, or offline.
+func (t *Table) Listed(ns string, devices, online bool) int {
+	return t.listed[listOf{ns, listingOf(devices, online)}]
+}
 
 func newNameOrder() ordered.Set[*Owner] {
 	return ordered.New(32, func(a, b *Owner) bool {
@@ -37,30 +62,29 @@ func (t *Table) NoteStatus(o *Owner, status uint8) {
 // relist must follow every change of an owner's devices, status or sighting.
 func (t *Table) relist(o *Owner) {
 	to := unlisted
-	if len(o.Devices) > 0 && !o.invisible {
-		to = listedOnline
-	} else if o.LastSeen() != 0 {
-		to = listedOffline
+	if online := len(o.Devices) > 0 && !o.invisible; online || o.LastSeen() != 0 {
+		to = listingOf(o.isDevice, online)
 	}
 	if to == o.listed {
 		return
 	}
 	if o.listed != unlisted {
 		t.lists[o.listed].Delete(o)
+		from := listOf{o.ns, o.listed}
+		if t.listed[from]--; t.listed[from] == 0 {
+			delete(t.listed, from)
+		}
 	}
 	if o.listed = to; to != unlisted {
 		t.lists[to].ReplaceOrInsert(o)
+		t.listed[listOf{o.ns, to}]++
 	}
 }
 
-// Names returns, in order, up to limit online or offline owners of a namespace whose names have a
+// Names returns, in order, up to limit online or offline devices or people of a namespace whose names have a
 // prefix and come after a name.
-func (t *Table) Names(ns, prefix, after string, online bool, limit int) (names []string) {
-	list := t.lists[listedOffline]
-	if online {
-		list = t.lists[listedOnline]
-	}
-	list.AscendGreaterOrEqual(&Owner{ns: ns, name: max(prefix, after+"\x00")}, func(o *Owner) bool {
+func (t *Table) Names(ns, prefix, after string, devices, online bool, limit int) (names []string) {
+	t.lists[listingOf(devices, online)].AscendGreaterOrEqual(&Owner{ns: ns, name: max(prefix, after+"\x00")}, func(o *Owner) bool {
 		if len(names) >= limit || o.ns != ns || !strings.HasPrefix(o.name, prefix) {
 			return false
 		}

@@ -13,12 +13,19 @@ const (
 	choicePrefix = "choice"
 )
 
+// flagDevice ends the record of a device's sighting.
+const flagDevice = 1
+
 // record returns the record of a sighting, or nil if there is none.
 func (s lastSeen) record() []byte {
 	if s.revision == 0 {
 		return nil
 	}
-	return binary.AppendVarint(record.AppendUvarints([]byte{record.Version}, s.revision, s.cluster), s.wall)
+	b := binary.AppendVarint(record.AppendUvarints([]byte{record.Version}, s.revision, s.cluster), s.wall)
+	if s.isDevice {
+		b = append(b, flagDevice)
+	}
+	return b
 }
 
 // record returns the record of a choice, or nil if there is none.
@@ -51,13 +58,18 @@ func (t *Table) Load(key string, r record.Reader) (bool, error) {
 
 func (t *Table) loadSighting(ns, name string, r *record.Reader) error {
 	seen := lastSeen{revision: r.Uvarint(), cluster: r.Uvarint(), wall: r.Varint()}
+	if seen.isDevice = r.Len() > 0 && r.Peek() == flagDevice; seen.isDevice {
+		r.Byte()
+	}
 	if err := r.Err(); err != nil {
 		return err
 	}
 	if seen.revision == 0 || t.Find(ns, name).seen.revision != 0 || t.sightings.all.Has(&Owner{seen: seen}) {
 		return record.ErrInconsistent
 	}
-	t.setSighting(t.Ensure(ns, name), seen)
+	o := t.Ensure(ns, name)
+	o.isDevice = seen.isDevice
+	t.setSighting(o, seen)
 	return nil
 }
 

@@ -17,6 +17,7 @@ type lastSeen struct {
 	revision uint64 // of that end; 0 if there is no sighting
 	cluster  uint64 // time of that end
 	wall     int64
+	isDevice bool // the id of that device was the owner's name
 }
 
 // sightings orders the owners that have a sighting by its age.
@@ -42,23 +43,27 @@ func (o *Owner) LastSeen() int64 { return o.seen.wall }
 func (o *Owner) WasSeen() bool { return o.seen.revision != 0 }
 
 func (o *Owner) digestSighting() uint64 {
-	return digest.Mix(digest.Mix(digest.MixString(digest.MixString(o.seen.revision, o.ns), o.name), o.seen.cluster), uint64(o.seen.wall))
+	sum := digest.Mix(digest.Mix(digest.MixString(digest.MixString(o.seen.revision, o.ns), o.name), o.seen.cluster), uint64(o.seen.wall))
+	if o.seen.isDevice {
+		return digest.Mix(sum, flagDevice)
+	}
+	return sum
 }
 
 // Sight records with the current revision that an owner was heard from at a wall time. A later time
 // that is already known stays.
-func (t *Table) Sight(o *Owner, wall int64) {
+func (t *Table) Sight(o *Owner, wall int64, isDevice bool) {
 	if o.seen.wall <= t.core.Wall { // else it comes from a clock that was wrong
 		wall = max(wall, o.seen.wall)
 	}
-	t.sight(o, wall)
+	t.sight(o, wall, isDevice)
 }
 
 // SightInvisible is Sight for an invisible owner, whose LastSeen must not change.
-func (t *Table) SightInvisible(o *Owner) { t.sight(o, o.seen.wall) }
+func (t *Table) SightInvisible(o *Owner, isDevice bool) { t.sight(o, o.seen.wall, isDevice) }
 
-func (t *Table) sight(o *Owner, wall int64) {
-	t.changeSighting(o, lastSeen{t.core.Revision, t.core.ClusterMS, wall})
+func (t *Table) sight(o *Owner, wall int64, isDevice bool) {
+	t.changeSighting(o, lastSeen{t.core.Revision, t.core.ClusterMS, wall, isDevice})
 	if own := t.sightings.byNamespace[o.ns]; own.Len() > t.sightings.maxInNamespace {
 		t.forgetOldest(own)
 	} else if t.sightings.all.Len() > t.sightings.max {

@@ -25,7 +25,9 @@ type Owner struct {
 	choice   choice
 
 	invisible bool // as long as it has a device
+	isDevice  bool
 	listed    listing
+	ownGroup  uint32 // 1 + the group of its own lease, or 0; see kind.go
 }
 
 type identity struct{ ns, name string }
@@ -34,10 +36,11 @@ type identity struct{ ns, name string }
 type Table struct {
 	core      *core.State
 	byName    map[identity]*Owner
-	inGroup   []map[*Owner]uint32 // by the number of a group of leases: how many each owner has
-	online    map[string]int      // by namespace: owners with a device
+	groups    []group        // by the number of a group of leases
+	online    map[string]int // by namespace: owners with a device
 	sightings sightings
 	lists     [listings]ordered.Set[*Owner] // by namespace and name
+	listed    map[listOf]int                // the sizes of those lists in each namespace
 	unsettled []*Owner
 
 	unflushedSightings, unflushedChoices record.Changes
@@ -48,7 +51,8 @@ func New(shared *core.State) *Table {
 	return &Table{
 		core: shared, byName: make(map[identity]*Owner), online: make(map[string]int),
 		sightings: sightings{newSightingOrder(), make(map[string]ordered.Set[*Owner]), maxNamespaceSightings, maxSightings},
-		lists:     [listings]ordered.Set[*Owner]{listedOnline: newNameOrder(), listedOffline: newNameOrder()},
+		lists:     [listings]ordered.Set[*Owner]{nil, newNameOrder(), newNameOrder(), newNameOrder(), newNameOrder()},
+		listed:    make(map[listOf]int),
 	}
 }
 
@@ -86,53 +90,30 @@ func (t *Table) dropIfUnused(o *Owner) {
 // Online returns how many owners of a namespace have a device.
 func (t *Table) Online(ns string) int { return t.online[ns] }
 
-// InGroup returns how many distinct owners the leases of a group have.
-func (t *Table) InGroup(group uint32) int {
-	if int(group) >= len(t.inGroup) {
-		return 0
-	}
-	return len(t.inGroup[group])
-}
-
-// LeasesIn returns how many leases an owner has in a group.
-func (t *Table) LeasesIn(group uint32, o *Owner) int {
-	if int(group) >= len(t.inGroup) {
-		return 0
-	}
-	return int(t.inGroup[group][o])
-}
-
 // AddLease counts a lease of a namespace whose ties have an owner.
 func (t *Table) AddLease(ns string, l *leases.Lease, ties *leases.Ties) {
 	o := t.Ensure(ns, ties.Owner)
 	o.Leases++
-	for int(l.Group) >= len(t.inGroup) {
-		t.inGroup = append(t.inGroup, nil)
-	}
-	if t.inGroup[l.Group] == nil {
-		t.inGroup[l.Group] = make(map[*Owner]uint32)
-	}
-	t.inGroup[l.Group][o]++
+	t.joinGroup(o, l, ties)
 	if ties.IsDevice() {
 		i, _ := slices.BinarySearch(o.Devices, l.Epoch)
 		if o.Devices = slices.Insert(o.Devices, i, l.Epoch); len(o.Devices) == 1 {
 			t.online[ns]++
 		}
+		o.isDevice = o.ownGroup != 0
 		t.NoteStatus(o, ties.Person.Status)
 	}
 }
 
 // RemoveLease undoes AddLease. An owner who loses one of several devices becomes unsettled.
 func (t *Table) RemoveLease(ns string, l *leases.Lease, ties *leases.Ties) {
-	o, inGroup := t.Find(ns, ties.Owner), t.inGroup[l.Group]
+	o := t.Find(ns, ties.Owner)
 	o.Leases--
-	if inGroup[o]--; inGroup[o] == 0 {
-		if delete(inGroup, o); len(inGroup) == 0 {
-			t.inGroup[l.Group] = nil
-		}
-	}
+	t.leaveGroup(o, l, ties)
 	if i, isDevice := slices.BinarySearch(o.Devices, l.Epoch); isDevice {
 		if o.Devices = slices.Delete(o.Devices, i, i+1); len(o.Devices) > 0 {
+			o.isDevice = o.ownGroup != 0
+			t.relist(o)
 			t.Unsettle(o)
 		} else {
 			o.Devices = nil

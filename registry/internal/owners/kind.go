@@ -1,0 +1,90 @@
+package owners
+
+import "github.com/rollcall/rollcall/registry/internal/leases"
+
+// An owner is a device if its name is also the id of its lease, and a person otherwise. It stays what it was while it
+// is offline. The service of a device's own lease groups devices, and any other service with owners is a room.
+
+// group has the owners of the leases of one service.
+type group struct {
+	leases  map[*Owner]uint32 // how many each owner has
+	devices int               // owners whose own lease is among them
+	since   int64             // the earliest grant since it last had no owner
+}
+
+// IsDevice reports whether the owner is a device.
+func (o *Owner) IsDevice() bool { return o.isDevice }
+
+// RecallDevice notes that an owner was a device, unless it has returned since.
+func (t *Table) RecallDevice(o *Owner) {
+	if len(o.Devices) == 0 {
+		o.isDevice = true
+		t.relist(o)
+	}
+}
+
+func (o *Owner) isOwnLease(l *leases.Lease, ties *leases.Ties) bool {
+	return ties.IsDevice() && l.ID() == o.name
+}
+
+// joinGroup counts a lease of an owner in the group of its service.
+func (t *Table) joinGroup(o *Owner, l *leases.Lease, ties *leases.Ties) {
+	for int(l.Group) >= len(t.groups) {
+		t.groups = append(t.groups, group{})
+	}
+	g := &t.groups[l.Group]
+	if g.leases == nil {
+		*g = group{leases: make(map[*Owner]uint32), since: l.Granted}
+	}
+
+	g.leases[o]++
+	g.since = min(g.since, l.Granted)
+	if o.isOwnLease(l, ties) {
+		g.devices++
+		o.ownGroup = l.Group + 1
+	}
+}
+
+// leaveGroup undoes joinGroup.
+func (t *Table) leaveGroup(o *Owner, l *leases.Lease, ties *leases.Ties) {
+	g := &t.groups[l.Group]
+	if o.isOwnLease(l, ties) {
+		g.devices--
+		o.ownGroup = 0
+	}
+
+	if g.leases[o]--; g.leases[o] == 0 {
+		if delete(g.leases, o); len(g.leases) == 0 {
+			*g = group{}
+		}
+	}
+}
+
+func (t *Table) group(number uint32) group {
+	if int(number) >= len(t.groups) {
+		return group{}
+	}
+	return t.groups[number]
+}
+
+// InGroup returns how many distinct owners the leases of a group have.
+func (t *Table) InGroup(number uint32) int { return len(t.group(number).leases) }
+
+// LeasesIn returns how many leases an owner has in a group.
+func (t *Table) LeasesIn(number uint32, o *Owner) int { return int(t.group(number).leases[o]) }
+
+// Room returns how many owners of a group are in it as in a room, and since when it has had an owner.
+func (t *Table) Room(number uint32) (people int, since int64) {
+	g := t.group(number)
+	return len(g.leases) - g.devices, g.since
+}
+
+// PeopleIn returns the names of the owners that Room counts.
+func (t *Table) PeopleIn(number uint32) (names []string) {
+	for o := range t.group(number).leases {
+		if o.ownGroup != number+1 {
+			names = append(names, o.name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,145 @@
+package registry
+
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/leases"
+)
+
+// This file has the facts by which a node tells people, devices, rooms, jobs and lone instances apart.
+
+// OwnerTraits describes an owner.
+type OwnerTraits struct {
+	Presence
+	// IsDevice says that its name is also the id of its lease, or was when it was last seen. Other owners are people.
+	IsDevice bool
+	Devices  int   // 0 while it is invisible
+	Oldest   Lease // of those devices
+}
+
+// OwnerTraits describes an owner, or returns false if the owner is not listed.
+func (s *State) OwnerTraits(ns, name string) (OwnerTraits, bool) {
+	o := s.owners.Find(ns, name)
+	t := OwnerTraits{Presence: s.Presence(ns, name), IsDevice: o.IsDevice()}
+	if t.Online {
+		slot, _ := s.leases.FindEpoch(o.Devices[0])
+		t.Devices, t.Oldest = len(o.Devices), s.leaseCopy(slot)
+	}
+	return t, t.Online || t.LastSeen != 0
+}
+
+// OwnersOfKind is Owners for only the devices, or only the people; see OwnerTraits.IsDevice.
+func (s *State) OwnersOfKind(q OwnerQuery, devices bool) (names []string) {
+	if q.Online {
+		names = s.owners.Names(q.NS, q.Prefix, q.After, devices, true, q.Limit)
+	}
+	if q.Offline {
+		names = append(names, s.owners.Names(q.NS, q.Prefix, q.After, devices, false, q.Limit)...)
+	}
+
+	slices.Sort(names)
+	return names[:min(len(names), max(0, q.Limit))]
+}
+
+// CountOwners counts the listed devices, or the listed people, of a namespace.
+func (s *State) CountOwners(ns string, devices bool) (online, offline int) {
+	return s.owners.Listed(ns, devices, true), s.owners.Listed(ns, devices, false)
+}
+
+// Room returns how many people have a lease of a service, and a time since which somebody has had one. The
+// service of a device's own lease is no room.
+func (s *State) Room(ns, name string) (people int, since int64) {
+	if number, ok := s.leases.FindGroup(ns, name); ok && name != "" {
+		return s.owners.Room(number)
+	}
+	return 0, 0
+}
+
+// PeopleIn returns the names of the people that Room counts, in no order.
+func (s *State) PeopleIn(ns, room string) []string {
+	if number, ok := s.leases.FindGroup(ns, room); ok && room != "" {
+		return s.owners.PeopleIn(number)
+	}
+	return nil
+}
+
+// ScanLoneIDs checks the next live leases of a namespace after an id, and returns those that have neither a service
+// nor an owner. The next step continues after next, which is "" at the end.
+func (s *State) ScanLoneIDs(ns, after string) (ids []string, next string) {
+	const step = 4 * browseStep
+	seen := 0
+	s.leases.Visit(s.leases.SetOf(leases.ByNamespace, ns, "", ""), after, true, func(slot uint32, id string) bool {
+		l := s.leases.At(slot)
+		if g := s.leases.Group(l.Group); g.NS() == ns && g.Service == "" && l.Ties().Owner == "" {
+			ids = append(ids, id)
+		}
+		if seen++; seen == step || len(ids) == browseStep {
+			next = id
+		}
+		return next == ""
+	})
+	return ids, next
+}
+
+// PingedIdentities is PingedIDs for all namespaces.
+func (s *State) PingedIdentities() (list []Identity) {
+	for epoch := range s.leases.Pings() {
+		ns, id, _ := s.Holder(epoch)
+		list = append(list, Identity{NS: ns, ID: id})
+	}
+	for who, c := range s.certificates.lists[pingedEnds].newest {
+		if c.Died() {
+			list = append(list, Identity{NS: who.NS, ID: who.ID})
+		}
+	}
+	return list
+}
+
+// recallDevices recognizes the offline devices whose sightings were stored below deviceRules, as far as their
+// end records are kept.
+func (s *State) recallDevices() error {
+	for i := range s.certificates.lists {
+		for c := s.certificates.lists[i].oldest; c != nil; c = c.next {
+			if o := s.owners.Find(c.NS, c.ID); o.WasSeen() && c.details != "" && c.details.Ties().Owner == c.ID {
+				s.owners.RecallDevice(o)
+			}
+		}
+	}
+	return nil
+}
+
+// MetaValue returns the value of a key of the meta, or "".
+func (s *Spec) MetaValue(key string) string {
+	if i := slices.IndexFunc(s.Meta, func(p Pair) bool { return p.Key == key }); i >= 0 {
+		return s.Meta[i].Value
+	}
+	return ""
+}
+
+// LatestSpec returns the spec of the live lease of an id, or else that of its end record.
+func (s *State) LatestSpec(ns, id string) (Spec, bool) {
+	if l, lives := s.Lease(ns, id); lives {
+		return l.Spec, true
+	}
+
+	c, ended := s.Certificate(ns, id)
+	spec, _ := c.Spec()
+	spec.Service = c.Service
+	return spec, ended
+}
+
+// LeaseRevision returns Lease.Revision for the live lease of an id, or 0.
+func (s *State) LeaseRevision(ns, id string) uint64 {
+	if slot, lives := s.leases.FindID(ns, id); lives {
+		return s.leases.At(slot).Revision
+	}
+	return 0
+}
+
+// LockHeldSince returns when the first holder of a lock acquired it, or 0 if this replica has not seen that.
+func (s *State) LockHeldSince(ns, name string) int64 {
+	if l := s.locks.Find(ns, name); len(l.Holders) > 0 {
+		return l.Holders[0].HeldSince
+	}
+	return 0
+}
