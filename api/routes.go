@@ -197,15 +197,23 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathOverview, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.Since, params.Status, params.Offset, params.Limit}), handle: s.health.GetOverview,
+			Query: slices.Concat(inNS, freshness, []string{params.Since, params.Status, params.Things, params.Offset, params.Limit}), handle: s.health.GetOverview,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathAvailability, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Since}), handle: s.health.GetAvailability,
+			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Since, params.Things}), handle: s.health.GetAvailability,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathNamespaces, operation: access.OpReadAccess, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.Since, params.Offset, params.Limit}), handle: s.health.GetNamespaces,
+			Query: slices.Concat(inNS, freshness, []string{params.Since, params.Things, params.Offset, params.Limit}), handle: s.health.GetNamespaces,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathThings, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, paged, []string{params.Kind, params.State, params.Trouble, params.Name, params.Search, params.Everywhere}), handle: s.health.GetThings,
+		},
+		{
+			Method: http.MethodGet, Path: wire.PathDescribe, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness, paged, []string{params.Kind, params.Name}), handle: s.health.GetDescription,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathInstances, operation: access.OpFind, Kind: Read,

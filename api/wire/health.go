@@ -63,6 +63,8 @@ type ServiceHealth struct {
 	Series []int `json:"series,omitempty"`
 	// Instances are some of those that need attention. Only the first services of an Overview have them.
 	Instances []Instance `json:"instances,omitempty"`
+	// Thing is set for a request with things=true.
+	Thing *Thing `json:"thing,omitempty"`
 }
 
 // Overview is the response to GET /v1/overview.
@@ -110,4 +112,6 @@ type NamespaceHealth struct {
 	NS       string       `json:"ns"`
 	Counts   Counts       `json:"counts"`
 	Statuses StatusCounts `json:"statuses"`
+	// Kinds is set for a request with things=true.
+	Kinds *[]KindCount `json:"kinds,omitempty"`
 }

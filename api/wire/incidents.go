@@ -59,6 +59,9 @@ type Incident struct {
 	Cause   string  `json:"cause"`             // of its beginning; it never changes
 	Summary string  `json:"summary"`           // one sentence: what is wrong, or how it ended
 
+	// Thing is the subject as PathThings lists it. Earlier releases leave it out.
+	Thing *ThingRef `json:"thing,omitempty"`
+
 	// Severity is SeverityCritical during an outage, and after the end of an incident that had one.
 	Severity string `json:"severity,omitempty"`
 	Source   string `json:"source,omitempty"`

@@ -69,6 +69,7 @@ type Job struct {
 	RunningSince Time  `json:"running_since,omitempty"` // the start of its oldest run in progress
 	RetryUntil   Time  `json:"retry_until,omitempty"`   // a run has failed, which is reported unless a retry starts by then, and succeeds
 	LastRun      *Run  `json:"last_run,omitempty"`      // the latest that succeeded, failed or hung, without its output
+	SucceededAt  Time  `json:"succeeded_at,omitempty"`  // when its latest successful run ended
 	Runs         []Run `json:"runs,omitempty"`          // newest first; only from GET /v1/jobs/{id}
 }
 

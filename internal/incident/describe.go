@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
@@ -84,10 +85,14 @@ func describeCritical(id string, a *criticalCheck) string {
 
 // Title names the subject, as in "machine db1".
 func (in *Incident) Title() string {
-	if in.Finding.Source == wire.SourceCertificate {
-		return "certificate of " + in.Subject.Name
+	switch ref := in.Thing(); ref.Kind {
+	case thing.Certificate:
+		return "certificate of " + ref.Name
+	case thing.Client:
+		return "lock " + in.Subject.Name
+	default:
+		return ref.Kind + " " + words.Printable(ref.Name)
 	}
-	return cmp.Or(in.Finding.Source, in.Subject.Kind) + " " + in.Subject.Name
 }
 
 // Summary says in one sentence what is wrong, or how the incident ended and how long it lasted. It begins
@@ -102,54 +107,26 @@ func (in *Incident) Summary() string {
 	return fmt.Sprintf("%s %s after %s", in.Title(), in.describeOutcome(), words.Milliseconds(int64(in.EndedAt-in.Since)))
 }
 
+// hasOwnWords reports whether the summary of an open incident says something other than a state.
+func (in *Incident) hasOwnWords() bool {
+	return in.Cause == wire.IncidentOverflow || in.IsAboutRequests() || in.Finding.Source != "" && in.Healthy == 0
+}
+
 func (in *Incident) describeTrouble() string {
-	latest := Failure{Failure: wire.Failure{Cause: in.Cause}}
-	for _, f := range in.Failures {
-		if f.At >= latest.At {
-			latest = f
-		}
-	}
-	switch kind := in.Subject.Kind; {
+	switch state, detail := in.condition(); {
 	case in.Cause == wire.IncidentOverflow:
 		return "has too many open incidents: this one stands for " + words.Count(len(in.Failures)+in.Unlisted, "more failure")
 	case in.IsAboutRequests():
 		return in.describeRequests()
-	case in.Finding.Source != "" && in.Healthy == 0:
+	case in.hasOwnWords():
 		return in.Finding.Text
-	case in.IsLooping() && kind == wire.SubjectService:
-		return "keeps failing: too few instances stay healthy"
-	case in.IsLooping() && kind == wire.SubjectLock:
-		return "keeps failing: no contender stays healthy"
-	case kind == wire.SubjectService && in.Healthy < in.Wanted:
-		state := "degraded"
-		if in.Healthy == 0 {
-			state = "down"
-		}
-		return fmt.Sprintf("is %s: %d of %s healthy", state, in.Healthy, words.Count(in.Wanted, "instance"))
-	case kind == wire.SubjectLock && in.Healthy == 0:
-		return "has no holder"
-	case latest.Cause == wire.IncidentCrashLoop && in.Healthy > 0:
-		return "is in a crash loop"
-	case latest.Cause == wire.IncidentCritical && latest.HealthySince == 0 && kind == wire.SubjectService:
-		return "is degraded: " + latest.ID + " failed its check"
-	case in.Healthy >= in.Wanted && in.IsFlapping():
-		return "is flapping"
-	case in.Healthy >= in.Wanted || in.Memo.Ending != "":
-		return "is recovering"
-	case kind == wire.SubjectNode:
-		return "of the cluster is unreachable"
-	case latest.Result == wire.RunMissed:
-		return "is late"
-	case latest.Result == wire.RunHung:
-		return "is hung"
-	case latest.Cause == wire.IncidentMissing || latest.BackAt != 0: // it came back, and has left since
-		return "is missing"
-	case latest.Cause == wire.IncidentCritical:
-		return "failed its check"
-	case kind == wire.SubjectJob:
-		return "has failed"
+	case state == thing.Unreachable:
+		return "of the cluster " + thing.Predicate(state)
+	case detail == "":
+		return thing.Predicate(state)
+	default:
+		return thing.Predicate(state) + ": " + detail
 	}
-	return "is dead"
 }
 
 func (in *Incident) describeOutcome() string {

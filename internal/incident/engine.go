@@ -34,6 +34,8 @@ type Config struct {
 	Members func(ns string, about wire.Subject) []Member
 	// NextRun, unless it is nil, returns when a job's first run after a time is due, and by when it must have succeeded.
 	NextRun func(ns, id string, after wire.Time) (due, deadline wire.Time)
+	// IsDevice, unless it is nil, reports whether a declared id is known to have an owner.
+	IsDevice func(ns, id string) bool
 }
 
 // Progress is what an Engine must remember besides its incidents.
@@ -79,7 +81,9 @@ type subject struct {
 	series       series
 	recalledAt   int64 // see recallFailures
 	intermittent bool  // its latest lease is a job's or a device's
-	others       int   // healthy machines and jobs that have this service
+	device       bool  // its latest lease is a device's
+	lockName     string
+	others       int // healthy machines and jobs that have this service
 	othersRoseAt int64
 	jobs         int                       // how many of others are pinged leases without an address
 	registered   bool                      // the service has registered instances, or has lost them in its incident; no job can stand in for them

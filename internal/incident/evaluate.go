@@ -99,6 +99,7 @@ func (e *Engine) evaluate(s *subject) {
 	e.showFinding(s)
 	fallen := e.checkShortage(s)
 	if in := s.incident; in != nil {
+		e.identify(s)
 		if in.Hidden && in.Memo.Count > s.tolerance() {
 			e.reveal(in)
 			fallen = e.checkShortage(s) // a job has no grace

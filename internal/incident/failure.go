@@ -120,9 +120,11 @@ func (e *Engine) followOther(s *subject, c *Change, before, after Lease) {
 // after. The two flags say whether its failures are charged to this subject.
 func (e *Engine) follow(s *subject, c *Change, before, after Lease, cause string, chargesBefore, chargesAfter bool) {
 	s.registered = s.kind == wire.SubjectService
-	if latest := cmp.Or(after, before); latest.State != Absent {
+	latest := cmp.Or(after, before)
+	if latest.State != Absent {
 		s.intermittent = latest.Pinged || latest.isDevice()
 	}
+	s.learnIdentity(c, &latest)
 	e.age(s)
 
 	failsCheck := before.State == Healthy && after.State == Critical && c.End == NotEnded

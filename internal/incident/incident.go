@@ -21,6 +21,10 @@ type Incident struct {
 	Service string       `json:"service,omitempty"`
 	Cause   string       `json:"cause"`
 
+	// These complete Subject; see Thing.
+	Device   bool   `json:"device,omitempty"`    // the instance has an owner
+	LockName string `json:"lock_name,omitempty"` // if it differs from the lock's key
+
 	Since     wire.Time       `json:"since"`
 	EndedAt   wire.Time       `json:"ended_at,omitempty"`
 	Outcome   string          `json:"outcome,omitempty"`
@@ -165,6 +169,7 @@ func (in *Incident) Wire() wire.Incident {
 		Since: in.Since, EndedAt: in.EndedAt, Outcome: in.Outcome, Healthy: in.Healthy, Wanted: in.Wanted,
 		Unlisted: in.Unlisted, Flapping: in.IsFlapping(), Silenced: in.Silenced, Dismissal: in.Dismissal,
 		Severity: in.Severity(), Source: in.Finding.Source, Machines: in.Lacks.Names.Machines, Tags: in.Lacks.Names.Tags,
+		Thing: new(in.Thing()),
 	}
 	for i := range in.Failures {
 		w.Failures = append(w.Failures, in.Failures[i].Failure)

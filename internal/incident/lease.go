@@ -77,6 +77,7 @@ type Details struct {
 	WithParent bool   // the lease ended because its parent did
 	Quote      string // the reason of a failure, or the output of a critical check
 	Host       string // from hostname.MetaKey in its meta
+	LockName   string // from lockname.MetaKey in its meta
 	Machine    string // on which it runs; Engine.Locate sets it, and Apply calls that
 
 	TTLMS    int64

@@ -68,7 +68,7 @@ func TestSweeperReportsMoreJobsThanOneSweepTakes(t *testing.T) {
 		}
 		r.apply(250, &registry.Check{})
 	}
-	if list := List(r.View, "a", "", ""); len(list) != jobs || list[jobs-1].State != wire.JobLate {
+	if list := new(Lister).List(r.View, "a", "", ""); len(list) != jobs || list[jobs-1].State != wire.JobLate {
 		t.Errorf("%d jobs, the last %+v", len(list), list[len(list)-1])
 	}
 }
@@ -122,10 +122,13 @@ func BenchmarkFullNamespace(b *testing.B) {
 	s := r.sweeper()
 	sweep := func() { r.apply(sweepEveryMS, &registry.Check{}); _, _ = s.Sweep(b.Context()) }
 	sweep()
+	var jobs Lister
+	jobs.List(r.View, "a", "", "")
 	for name, step := range map[string]func(){
 		"plain ping": func() { r.apply(1, r.plan(b, "plain", Report{Plain: true})) },
 		"report":     func() { r.apply(1, r.plan(b, "0", report)) },
-		"list":       func() { List(r.View, "a", "", "") },
+		"first list": func() { new(Lister).List(r.View, "a", "", "") },
+		"list":       func() { jobs.List(r.View, "a", "", "") },
 		"sweep":      sweep,
 	} {
 		b.Run(name, func(b *testing.B) {

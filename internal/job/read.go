@@ -1,13 +1,7 @@
 package job
 
 import (
-	"runtime"
-	"slices"
-	"strings"
-	"time"
-
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -40,6 +34,9 @@ func (j *Job) Wire(withRuns bool) wire.Job {
 			w.State = wire.JobRunning
 		}
 	}
+	if success := j.lastSuccess(); success != nil {
+		w.SucceededAt = success.EndedAt
+	}
 	for _, r := range j.Runs {
 		if w.LastRun == nil && r.hasEndedOrHung() {
 			w.LastRun = new(r.Run)
@@ -50,32 +47,4 @@ func (j *Job) Wire(withRuns bool) wire.Job {
 		}
 	}
 	return w
-}
-
-var stateOrder = []string{wire.JobFailed, wire.JobHung, wire.JobLate, wire.JobRunning, wire.JobWaiting, wire.JobOK, wire.JobPaused}
-
-// List returns the jobs of a namespace whose ids have a prefix, by state and then by id. A service, unless
-// it is empty, selects its jobs.
-func List(view ledger.View, ns, service, prefix string) []wire.Job {
-	var ids []string
-	view(func(r *registry.Replica, _ time.Duration) { ids = r.PingedIDs(ns) })
-	for _, who := range ledger.JobIDs(view) {
-		if who.NS == ns {
-			ids = append(ids, who.ID)
-		}
-	}
-	slices.Sort(ids)
-	byState := make([][]wire.Job, len(stateOrder))
-	for _, id := range slices.Compact(ids) {
-		if !strings.HasPrefix(id, prefix) {
-			continue
-		}
-		if j := Load(view, ns, id); j.exists && (service == "" || j.Service() == service) {
-			w := j.Wire(false)
-			rank := max(0, slices.Index(stateOrder, w.State))
-			byState[rank] = append(byState[rank], w)
-		}
-		runtime.Gosched() // renewals go first
-	}
-	return slices.Concat(byState...)
 }

@@ -150,6 +150,10 @@ func (r *record) newest(matches func(*run) bool) *run {
 	return nil
 }
 
+func (r *record) lastSuccess() *run {
+	return r.newest(func(known *run) bool { return known.Result == wire.RunOK })
+}
+
 // oldestRunning returns the run that will hang first, or nil.
 func (r *record) oldestRunning() *run {
 	for _, run := range slices.Backward(r.Runs) {
@@ -160,8 +164,8 @@ func (r *record) oldestRunning() *run {
 	return nil
 }
 
-// trim drops the oldest runs and the oldest output. It spares the run that will hang first, the latest failure,
-// and the bad runs that are the last to be cleared, so that the successes of a frequent job erase none of them.
+// trim drops the oldest runs and the oldest output. It spares the run that will hang first, the latest failure
+// and success, and the bad runs that are the last to be cleared, so that the successes of a frequent job erase none of them.
 func (r *record) trim() {
 	var youngest *run
 	for _, bad := range r.Runs {
@@ -170,7 +174,7 @@ func (r *record) trim() {
 		}
 	}
 	failed := r.newest(func(run *run) bool { return run.Result == wire.RunFailed })
-	spared := []*run{r.oldestRunning(), failed, youngest, r.cause()}
+	spared := []*run{r.oldestRunning(), failed, youngest, r.cause(), r.lastSuccess()}
 	for _, known := range r.Runs {
 		if known.isStuck() && len(spared) < maxRuns/2 { // a sign of life brings any other back
 			spared = append(spared, known)

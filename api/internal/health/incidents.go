@@ -17,18 +17,22 @@ const lateMS = 500
 func (s *Summary) addIncidents() {
 	s.namespaces = make(map[string]*namespace, len(s.replay.rosters))
 	for name, n := range s.replay.rosters {
-		s.namespaces[name] = &namespace{name: name, listed: n.listed, all: slices.Clip(n.listed), deaths: n.deaths}
+		s.namespaces[name] = &namespace{name: name, listed: n.listed, all: slices.Clip(n.listed), deaths: n.deaths, others: n.others}
 	}
 	charged := make(map[[2]string][]*incident.Incident) // by namespace and service: the open ones first
 	overflows := make(map[string]wire.Time)
 	for _, in := range slices.Concat(s.incidents.Open, s.incidents.Ended) {
 		k := [2]string{in.NS, serviceOf(in)}
+		if s.replay.ofThings {
+			k[1] = s.replay.servedBy(in)
+		}
 		switch n := s.namespaces[in.NS]; {
 		case in.Subject.Kind == wire.SubjectNode || in.Finding.Source != "" || in.IsAboutRequests():
 		case in.Cause == wire.IncidentOverflow:
 			if in.IsOpen() {
 				overflows[in.NS] = in.Since
 			}
+		case s.replay.ofThings && k[1] == "":
 		case s.replay.knows(in.NS, k[1]):
 			if svc := s.replay.rosters[in.NS].services[k[1]]; svc.isVacant() && charged[k] == nil {
 				n.all = append(n.all, svc)
@@ -56,7 +60,7 @@ func (s *Summary) addIncidents() {
 				if n.withIncidents == nil {
 					n.withIncidents = make(map[string]*service)
 				}
-				svc = svc.with(list, s.wall)
+				svc = svc.with(list, s.wall, s.replay.ofThings)
 				n.withIncidents[svc.name] = svc
 				s.records += (len(svc.points) + len(svc.ailing)) / copiesPerRecord
 			}
@@ -83,7 +87,7 @@ func (s *Summary) awaitsIncident(svc *service, overflowAt wire.Time) bool {
 }
 
 // with returns a copy of the service that has its incidents: the open ones, and then the latest end first.
-func (s *service) with(list []*incident.Incident, now int64) *service {
+func (s *service) with(list []*incident.Incident, now int64, ofThings bool) *service {
 	s = s.clone()
 	s.needPast()
 	s.points = s.pointsWith(list, now)
@@ -97,6 +101,12 @@ func (s *service) with(list []*incident.Incident, now int64) *service {
 			continue
 		}
 		since, alive = min(cmp.Or(since, int64(in.Since)), int64(in.Since)), alive || in.Healthy > 0 && in.Subject.Kind == wire.SubjectLock
+		if in.ID != 0 {
+			s.open = in
+		}
+		if ofThings && in.Subject.Kind == wire.SubjectService { // it knows that a worker replaces no server
+			alive = in.Healthy > 0
+		}
 		lacking, id := max(0, in.Wanted-in.Healthy), incident.LeaseID(in.Subject)
 		if in.Subject.Kind == wire.SubjectService {
 			lacking = max(0, lacking-(live(s.counts)-s.counts.Alive))

@@ -18,6 +18,7 @@ const clockSlackMS = 2000
 // replay has the services as a census and the events after it show them, without the incidents. Its
 // summaries share the services, so it changes only drafts, which are copies.
 type replay struct {
+	ofThings  bool // see SummarizeThings
 	census    origin
 	mark      registry.CensusMark
 	revision  uint64 // of the last event
@@ -31,6 +32,7 @@ type replay struct {
 	changed []*roster            // those with drafts
 	last    *service             // the draft of the last lookup
 	batch   []registry.KeptEvent // an empty buffer
+	sifted  registry.Change      // see sift
 }
 
 // origin describes the census from which a replay began.
@@ -50,12 +52,13 @@ type roster struct {
 	drafts   []*service
 	deaths   []int64
 	sorted   int // so many deaths are in order, and shared with summaries
+	others   Others
 }
 
 // newReplay takes the services through the records, oldest first.
-func newReplay(c *registry.Census) *replay {
+func newReplay(c *registry.Census, ofThings bool) *replay {
 	r, clock := &replay{
-		mark: c.Mark, revision: c.Base, records: len(c.Leases) + len(c.Events),
+		ofThings: ofThings, mark: c.Mark, revision: c.Base, records: len(c.Leases) + len(c.Events),
 		wall: c.Wall, offset: c.Wall - int64(c.ClusterMS), rosters: make(map[string]*roster),
 	}, newClock(c)
 	for _, ends := range c.Ends {
@@ -151,6 +154,12 @@ func (c clock) correct(revision uint64, clusterMS, wall int64) int64 {
 // apply passes a change to its service, or for a takeover by another service to both. exact is
 // false if the time at which a lease changed its state is not known.
 func (r *replay) apply(ch *registry.Change, at int64, exact bool) {
+	if r.ofThings {
+		if ch = r.sift(ch); ch == nil {
+			return
+		}
+	}
+
 	var from, to *service
 	if ch.Before.State != 0 {
 		from = r.draft(ch.NS, ch.Before.Service)
@@ -170,16 +179,22 @@ func (r *replay) apply(ch *registry.Change, at int64, exact bool) {
 	}
 }
 
-// draft returns a service that may be changed.
-func (r *replay) draft(ns, name string) *service {
-	if s := r.last; s != nil && s.name == name && s.ns.name == ns {
-		return s
-	}
+// roster returns a namespace, which it adds if it is new.
+func (r *replay) roster(ns string) *roster {
 	n := r.rosters[ns]
 	if n == nil {
 		n = &roster{name: strings.Clone(ns), replay: r, services: make(map[string]*service)}
 		r.rosters[n.name] = n
 	}
+	return n
+}
+
+// draft returns a service that may be changed.
+func (r *replay) draft(ns, name string) *service {
+	if s := r.last; s != nil && s.name == name && s.ns.name == ns {
+		return s
+	}
+	n := r.roster(ns)
 	switch r.last = n.services[name]; {
 	case r.last == nil:
 		r.last = &service{name: strings.Clone(name), ns: n} // close to the other names, for lookups and sorting

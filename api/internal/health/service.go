@@ -31,6 +31,7 @@ type service struct {
 	guests wire.Counts // of its devices, rooms and lock contenders
 	known  bool        // it has or had an instance
 	fleet  bool        // it consists of live guests, and a declared one has or had an incident
+	pinged bool        // it has had a pinged instance
 	draft  bool        // no summary has it
 	shared int32       // so many points belong to a summary, too
 
@@ -53,7 +54,8 @@ type service struct {
 type past struct {
 	deaths    []int64
 	lastDeath death
-	troubleAt int64 // the end of the last trouble
+	troubleAt int64              // the end of the last trouble
+	open      *incident.Incident // see Standing.Open
 
 	wanted []string        // some ids that are missing, critical or held
 	recent []string        // the ids that were in trouble last
@@ -143,6 +145,7 @@ func (s *service) advance(at int64) {
 func (s *service) move(id string, from, to registry.Traits) {
 	count(&s.counts, from, -1)
 	count(&s.counts, to, 1)
+	s.pinged = s.pinged || to.Pinged
 	s.daemon = s.daemon || to.Addressed || to.Pinged || live(s.counts) > 1
 	if isAiling(to) {
 		if s.needPast(); s.ailing == nil {

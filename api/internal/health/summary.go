@@ -39,6 +39,10 @@ type namespace struct {
 	withIncidents map[string]*service // copies of the services that are or were in trouble, with their incidents
 	counts        wire.Counts
 
+	// Only a summary of things has these.
+	others Others
+	alarms int // open incidents that are not silenced
+
 	// A service is in at most one of these lists.
 	down, degraded, stopped []*service // the latest change first
 	jobs                    []*service // finished ones, likewise
@@ -66,19 +70,25 @@ func (s *Summary) Pause() time.Duration {
 // and returns last if neither the leases nor the incidents have changed. Calls that continue from
 // the same summary must not overlap.
 func Summarize(view ledger.View, incidents func() *ledger.Snapshot, last *Summary) *Summary {
+	return summarize(view, incidents, last, false)
+}
+
+func summarize(view ledger.View, incidents func() *ledger.Snapshot, last *Summary, ofThings bool) *Summary {
 	var r *replay
 	var read int
 	if last != nil {
 		r, read = last.replay, last.replay.records
 	}
 	if r == nil || !r.follow(view) {
-		r, read = newReplay(evaluator.TakeCensus(view)), 0
+		r, read = newReplay(evaluator.TakeCensus(view), ofThings), 0
 	}
 	s := &Summary{records: r.records - read, replay: r, mark: r.mark, keptSince: r.keptSince, incidents: incidents(), wall: r.wall}
 	if last != nil && last.replay == r && last.mark == s.mark && last.incidents == s.incidents {
 		return last
 	}
-	s.addIncidents()
+	if s.addIncidents(); ofThings {
+		s.addDeclared()
+	}
 	for _, n := range s.namespaces {
 		s.services += len(n.all)
 		if n.finish(); !catalog.IsRecordNS(n.name) {
@@ -90,7 +100,7 @@ func Summarize(view ledger.View, incidents func() *ledger.Snapshot, last *Summar
 }
 
 func compareNamespaces(a, b *namespace) int {
-	return cmp.Or(cmp.Compare(len(b.down), len(a.down)), cmp.Compare(len(b.degraded), len(a.degraded)), strings.Compare(a.name, b.name))
+	return cmp.Or(cmp.Compare(b.alarms, a.alarms), cmp.Compare(len(b.down), len(a.down)), cmp.Compare(len(b.degraded), len(a.degraded)), strings.Compare(a.name, b.name))
 }
 
 // finish sorts the services into their lists.

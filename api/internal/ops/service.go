@@ -24,6 +24,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/rtt"
 	"github.com/rollcall/rollcall/api/internal/tenancy"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
+	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -36,6 +37,7 @@ type Service struct {
 	Log       *slog.Logger
 	Failing   *failing.Tasks // may be nil
 	Incidents *evaluator.Source
+	JobLister job.Lister
 	Metrics   *metrics.Metrics
 	Gates     *admission.Gates
 	RTTs      *rtt.Hints

@@ -16,6 +16,8 @@ const (
 	Type       = "type"
 	Search     = "q"
 	Everywhere = "everywhere"
+	Trouble    = "trouble"
+	Things     = "things"
 )
 
 // maxOffset is more than a node has leases and end records.

@@ -25,7 +25,7 @@ const (
 	cursorVersion = 1
 	cursorHead    = 1 + 8 // version, revision; then after, then the sum
 	cursorSum     = 8
-	maxCursorName = wire.MaxID + 1 + wire.MaxRoom // an owner and a room
+	maxCursorName = wire.MaxID + 1 + wire.MaxRoom // an owner and a room; also a kind, a namespace and the name of a thing
 )
 
 var cursorText = base64.RawURLEncoding.Strict()

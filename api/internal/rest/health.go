@@ -3,17 +3,15 @@ package rest
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/health"
 	"github.com/rollcall/rollcall/api/internal/instances"
+	"github.com/rollcall/rollcall/api/internal/inventory"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
-	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
@@ -24,11 +22,12 @@ const (
 	rowsPerView       = 100 // end records that are looked up under one lock
 )
 
-// Health serves the summaries of services and namespaces.
+// Health serves the summaries of things, services and namespaces.
 type Health struct {
 	*ops.Service
 	voters  func() wire.Voters
 	summary sharedScan[*health.Summary]
+	things  sharedScan[*inventory.Snapshot]
 }
 
 // NewHealth returns the handlers. voters may be nil.
@@ -42,36 +41,50 @@ func NewHealth(s *ops.Service, voters func() wire.Voters) *Health {
 		}
 		return last, last.Pause()
 	}
+
+	things := &inventory.Source{Incidents: s.Incidents.Snapshot, Jobs: &s.JobLister}
+	h.things.scan = func(node backend.Node) (*inventory.Snapshot, time.Duration) { return things.Take(node.View) }
 	return h
 }
 
+// summary is what a request about services reads.
+type summary struct {
+	*health.Summary
+	window wire.Window
+	things *inventory.Snapshot // nil unless the request asks for things
+}
+
 // summarize checks the query, and returns the summary with the window of the request.
-func (h *Health) summarize(ctx context.Context, r *exchange.Request) (*health.Summary, wire.Window, error) {
-	since := r.Query.Time(params.Since, time.Now().Add(-time.Hour).UnixMilli())
+func (h *Health) summarize(ctx context.Context, r *exchange.Request) (summary, error) {
+	since, ofThings := r.Query.Time(params.Since, time.Now().Add(-time.Hour).UnixMilli()), r.Query.Yes(params.Things)
 	if err := r.Query.Err(); err != nil {
-		return nil, wire.Window{}, err
+		return summary{}, err
 	}
+
+	if ofThings {
+		res, err := h.things.resultFor(ctx, h.Service, r, 0)
+		if err != nil {
+			return summary{}, err
+		}
+		return summary{res.value.Services, res.value.Services.Window(since, res.began.UnixMilli()), res.value}, nil
+	}
+
 	res, err := h.summary.resultFor(ctx, h.Service, r, 0)
 	if err != nil {
-		return nil, wire.Window{}, err
+		return summary{}, err
 	}
-	return res.value, res.value.Window(since, res.began.UnixMilli()), nil
+	return summary{Summary: res.value, window: res.value.Window(since, res.began.UnixMilli())}, nil
 }
 
 // GetOverview lists the services of a namespace, the worst first.
 func (h *Health) GetOverview(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	page, statuses := health.Page{Offset: r.Query.Offset(), Limit: r.Query.Limit()}, r.Query.Words(params.Status)
-	for _, status := range statuses {
-		if !slices.Contains(health.Statuses, status) {
-			r.Query.Fail(params.Status, "status %s: want some of %s", problem.Quote(status), strings.Join(health.Statuses, ", "))
-		}
-	}
-	summary, window, err := h.summarize(ctx, r)
+	page, statuses := health.Page{Offset: r.Query.Offset(), Limit: r.Query.Limit()}, wordsAmong(&r.Query, params.Status, health.Statuses)
+	s, err := h.summarize(ctx, r)
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	body, rows := summary.Overview(r.NS, window, statuses, page)
-	body.Services = completeRows(r, rows, window)
+	body, rows := s.Overview(r.NS, s.window, statuses, page)
+	body.Services = s.completeRows(r, rows)
 	if h.voters != nil {
 		body.Voters = h.voters()
 	}
@@ -85,23 +98,23 @@ func (h *Health) GetAvailability(ctx context.Context, r *exchange.Request) (exch
 		r.Query.Fail(params.Service, "service is missing: name one, or give service= for the leases without a service")
 		return exchange.Response{}, r.Query.Err()
 	}
-	summary, window, err := h.summarize(ctx, r)
+	s, err := h.summarize(ctx, r)
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	body, row, known := summary.Availability(r.NS, *service, window)
+	body, row, known := s.Availability(r.NS, *service, s.window)
 	if !known {
 		return exchange.Response{}, wire.NewProblem(wire.CodeNotFound,
 			fmt.Sprintf("the namespace %s has no lease, end record or event of the service %q: %s lists its services", r.NS, *service, wire.PathOverview))
 	}
-	body.Health = completeRows(r, []health.Row{row}, window)[0]
+	body.Health = s.completeRows(r, []health.Row{row})[0]
 	return exchange.OK(body), nil
 }
 
 // GetNamespaces lists the namespaces that the caller's token covers.
 func (h *Health) GetNamespaces(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	page := health.Page{Offset: r.Query.Offset(), Limit: r.Query.Limit()}
-	summary, window, err := h.summarize(ctx, r)
+	s, err := h.summarize(ctx, r)
 	if err != nil {
 		return exchange.Response{}, err
 	}
@@ -109,11 +122,18 @@ func (h *Health) GetNamespaces(ctx context.Context, r *exchange.Request) (exchan
 	if token := r.Caller.Token; token != nil {
 		covered = token.Namespaces
 	}
-	return exchange.OK(summary.Namespaces(window, covered, page)), nil
+
+	body := s.Namespaces(s.window, covered, page)
+	if s.things != nil {
+		for i := range body.Namespaces {
+			body.Namespaces[i].Kinds = new(s.things.Kinds(body.Namespaces[i].NS))
+		}
+	}
+	return exchange.OK(body), nil
 }
 
-// completeRows adds the end records and instances to which the rows refer.
-func completeRows(r *exchange.Request, rows []health.Row, w wire.Window) []wire.ServiceHealth {
+// completeRows adds the end records, instances and things to which the rows refer.
+func (s summary) completeRows(r *exchange.Request, rows []health.Row) []wire.ServiceHealth {
 	list := make([]wire.ServiceHealth, len(rows))
 	for from := 0; from < len(rows); from += rowsPerView {
 		r.View(func(replica *registry.Replica, _ time.Duration) {
@@ -128,11 +148,17 @@ func completeRows(r *exchange.Request, rows []health.Row, w wire.Window) []wire.
 	for i, row := range rows[:min(len(rows), describedServices)] {
 		for _, id := range row.Examples {
 			r.View(func(replica *registry.Replica, mono time.Duration) {
-				if in, known := instances.Describe(replica, mono, r.NS, id, int64(w.Since)); known && in.Service == row.Service {
+				if in, known := instances.Describe(replica, mono, r.NS, id, int64(s.window.Since)); known && in.Service == row.Service {
 					in.Certificate = withoutDetails(in.Certificate)
 					list[i].Instances = append(list[i].Instances, in)
 				}
 			})
+		}
+	}
+
+	if s.things != nil {
+		for i := range list {
+			list[i].Thing = s.things.Service(r.NS, list[i].Service)
 		}
 	}
 	return list

@@ -26,7 +26,7 @@ func (s *Jobs) GetJobs(_ context.Context, r *exchange.Request) (exchange.Respons
 		return exchange.Response{}, err
 	}
 	r.View(func(*registry.Replica, time.Duration) {}) // the list is at least as new as its headers say
-	all := job.List(s.Node.View, r.NS, service, prefix)
+	all := s.JobLister.List(s.Node.View, r.NS, service, prefix)
 	body := wire.Jobs{Jobs: []wire.Job{}, Total: len(all), Counts: map[string]int{}}
 	for i := range all {
 		if body.Counts[all[i].State]++; i >= offset && len(body.Jobs) < limit {

@@ -94,7 +94,7 @@ func (c calendar) playStep(i int, step string) {
 		check(strings.Contains(strings.ReplaceAll(texts, "\n", " "), rest), texts)
 	case "is":
 		got := "gone"
-		for _, j := range job.List(c.View, ns, "", "") {
+		for _, j := range new(job.Lister).List(c.View, ns, "", "") {
 			got = j.State
 		}
 		for _, run := range c.load().Wire(true).Runs {

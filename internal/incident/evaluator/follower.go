@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -58,7 +59,7 @@ func (f *follower) cursor(r incident.Result) ledger.Cursor {
 // rebuild makes a new engine from stored records and from all that the replica still knows of the
 // past. It evaluates what came after the cursor, and calls started just before.
 func (f *follower) rebuild(stored *ledger.Snapshot, from ledger.Cursor, started func()) error {
-	f.engine, f.applied = incident.New(incident.Config{Grace: incident.DefaultGrace, Members: f.membersOf, NextRun: f.nextRun}), new(ledger.Snapshot)
+	f.engine, f.applied = incident.New(incident.Config{Grace: incident.DefaultGrace, Members: f.membersOf, NextRun: f.nextRun, IsDevice: f.isDevice}), new(ledger.Snapshot)
 	for _, in := range slices.Concat(stored.Ended, stored.Records) {
 		f.engine.Restore(in)
 	}
@@ -234,7 +235,7 @@ func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
 	}
 	d := incident.Details{
 		Address: l.Spec.Address, Port: int(l.Spec.Port), Tags: l.Spec.Tags, Parent: l.Spec.Parent.ID, Quote: l.Spec.Check.Output, TTLMS: int64(l.TTL),
-		Host: hostOf(&l.Spec),
+		Host: hostOf(&l.Spec), LockName: l.Spec.MetaValue(lockname.MetaKey),
 	}
 	if ended != nil {
 		d.WithParent, d.TTLMS, d.SilentMS, d.Renewed = ended.WithParent, int64(ended.TTL), int64(ended.LastRenewalAgeMS), p.Renewed
@@ -249,11 +250,19 @@ func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
 	return d
 }
 
-func hostOf(spec *registry.Spec) string {
-	if i := slices.IndexFunc(spec.Meta, func(p registry.Pair) bool { return p.Key == hostname.MetaKey }); i >= 0 {
-		return spec.Meta[i].Value
-	}
-	return ""
+func hostOf(spec *registry.Spec) string { return spec.MetaValue(hostname.MetaKey) }
+
+// isDevice implements incident.Config.IsDevice.
+func (f *follower) isDevice(ns, id string) (owned bool) {
+	f.view(func(r *registry.Replica, _ time.Duration) {
+		if spec, known := r.LatestSpec(ns, id); known {
+			owned = spec.Owner != ""
+			return
+		}
+		owner, _ := r.OwnerTraits(ns, id)
+		owned = owner.IsDevice
+	})
+	return owned
 }
 
 // membersOf implements incident.Config.Members.

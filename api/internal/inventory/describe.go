@@ -1,0 +1,155 @@
+package inventory
+
+import (
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// maxIncidents limits the incidents of a description.
+const maxIncidents = wire.DefaultLimit
+
+// Describe returns a thing with one page of its parts, and the position of the next page, or "". Of the query, it
+// uses Caller, After and Limit.
+func (s *Snapshot) Describe(ns, kind, name string, q *Query) (d wire.Description, next string, found bool) {
+	n := s.namespace(ns)
+	if d.Thing, found = n.findOrResting(kind, name); !found {
+		return d, "", false
+	}
+
+	k := keyOf(d.Kind, d.Name)
+	concerning := n.incidentsOf(k)
+	d.Incidents = []wire.Incident{}
+	for _, in := range concerning[:min(len(concerning), maxIncidents)] {
+		d.Incidents = append(d.Incidents, in.Wire())
+	}
+
+	parts, next := n.partsOf(k, concerning, q)
+	all := append([]wire.Thing{d.Thing}, parts...)
+	s.countMail(all, q.Caller)
+	d.Thing, d.Parts = all[0], all[1:]
+
+	switch d.Kind {
+	case thing.Machine:
+		d.Agent, d.Checks = n.agentOf(k.name), n.machineChecks(k.name, d.Parts)
+	case thing.Instance:
+		d.Checks, d.Mailboxes = n.instanceChecks(k.name), n.mailboxesOf(k, q.Caller)
+	case thing.Person, thing.Device:
+		d.Mailboxes = n.mailboxesOf(k, q.Caller)
+	}
+	d.History = n.historyOf(k)
+	return d, next, true
+}
+
+// incidentsOf returns the open incidents about a thing, and then those about its parts or about the whole that misses it.
+func (n *namespace) incidentsOf(k key) []*incident.Incident {
+	var own, related []*incident.Incident
+	for _, in := range n.records()[n.name] {
+		switch {
+		case in.Hidden:
+		case n.isAbout(in, k):
+			own = append(own, in)
+		case n.isRelated(in, k):
+			related = append(related, in)
+		}
+	}
+	return append(own, related...)
+}
+
+func (n *namespace) isRelated(in *incident.Incident, k key) bool {
+	lacks := func(is func(*incident.Failure) bool) bool {
+		return slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return f.BackAt == 0 && is(&f) })
+	}
+
+	switch kind := in.Thing().Kind; k.kind {
+	case thing.Service:
+		service := n.byKey[k]
+		return in.Service == k.name && kind != thing.Job && kind != thing.Device || service != nil && service.Incident == in.ID
+	case thing.Machine:
+		return lacks(func(f *incident.Failure) bool { return f.RunsOn == k.name || f.Machine == k.name })
+	case thing.Instance:
+		return in.Subject == wire.Subject{Kind: wire.SubjectInstance, Name: k.name} || lacks(func(f *incident.Failure) bool { return f.ID == k.name })
+	}
+	return false
+}
+
+// agentOf returns the live or last agent of a machine, or nil.
+func (n *namespace) agentOf(machine string) *wire.Agent {
+	var spec registry.Spec
+	var known bool
+	if n.read(func(r *registry.Replica) { spec, known = r.LatestSpec(n.name, catalog.MachineID(machine)) }); !known {
+		return nil
+	}
+
+	a := &wire.Agent{Version: spec.MetaValue(catalog.MetaVersion)}
+	for _, p := range spec.Meta {
+		if part, isProblem := strings.CutPrefix(p.Key, catalog.MetaProblem); isProblem && p.Value != "" {
+			a.Problems = append(a.Problems, part+": "+p.Value)
+		} else if p.Key == catalog.MetaRefused && p.Value != "" {
+			a.Problems = append(a.Problems, "services that the cluster refuses: "+p.Value)
+		}
+	}
+	return a
+}
+
+// machineChecks returns the checks of a machine, and then those of some of its parts.
+func (n *namespace) machineChecks(machine string, parts []wire.Thing) []wire.ThingCheck {
+	var record registry.Lease
+	n.read(func(r *registry.Replica) {
+		var found bool
+		if record, found = r.Lease(catalog.RecordNS(n.name), catalog.NodeKey(machine)); found {
+			return
+		}
+		for _, l := range r.List(registry.Query{NS: catalog.RecordNS(n.name), Tags: []string{catalog.NodeTag(machine)}, Limit: 1}).Leases {
+			record = l
+		}
+	})
+
+	checks := checksIn(&record, "")
+	for i := range parts {
+		checks = append(checks, n.instanceChecks(parts[i].Name)...)
+	}
+	return checks[:min(len(checks), wire.MaxLimit)]
+}
+
+func (n *namespace) instanceChecks(id string) []wire.ThingCheck {
+	var record registry.Lease
+	n.read(func(r *registry.Replica) { record, _ = r.Lease(catalog.RecordNS(n.name), catalog.ServicePrefix+id) })
+	return checksIn(&record, id)
+}
+
+func checksIn(l *registry.Lease, instance string) (checks []wire.ThingCheck) {
+	if record := catalog.DecodeRecord(l); record != nil {
+		for _, c := range record.Checks {
+			checks = append(checks, wire.ThingCheck{Name: c.Name, Instance: instance, Status: c.Status, Output: wire.FitReason(c.Output)})
+		}
+	}
+	return checks
+}
+
+// mailboxesOf returns the mailboxes with messages among that of a thing's name, and those of its devices.
+func (n *namespace) mailboxesOf(k key, who Caller) (list []wire.ThingMailbox) {
+	n.view(func(r *registry.Replica, mono time.Duration) {
+		ids := []string{k.name}
+		if k.kind != thing.Instance {
+			for _, device := range r.Devices(n.name, k.name) {
+				if device.ID != k.name {
+					ids = append(ids, device.ID)
+				}
+			}
+		}
+
+		for _, id := range ids {
+			if box := r.Mailbox(n.name, id, r.ClusterNow(mono)); box.Pending+box.Dead > 0 && who.MayCountMail(n.name, id) {
+				list = append(list, wire.ThingMailbox{ID: id, Pending: box.Pending, Dead: box.Dead})
+			}
+		}
+	})
+	return list
+}

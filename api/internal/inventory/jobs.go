@@ -1,0 +1,51 @@
+package inventory
+
+import (
+	"cmp"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+const maxReason = 300 // bytes of a client's text in a reason
+
+func (n *namespace) readJobs() []wire.Thing {
+	jobs := n.jobs.Load(n.view, n.name, n.jobIDs()[n.name])
+	things := make([]wire.Thing, len(jobs))
+	for i := range jobs {
+		things[i] = ofJob(&jobs[i])
+	}
+
+	n.work.Add(int64(len(jobs))) // a job costs twice as much as a service
+	return things
+}
+
+func isBadJobState(state string) bool {
+	return state == thing.Failed || state == thing.Hung || state == thing.Late
+}
+
+func ofJob(j *wire.Job) wire.Thing {
+	t := wire.Thing{NS: j.NS, ThingRef: wire.ThingRef{Kind: thing.Job, Name: j.ID, State: j.State}, Service: j.Service}
+	last := cmp.Or(j.LastRun, new(wire.Run))
+
+	switch j.State {
+	case thing.Late:
+		t.Since, t.Reason = j.DueAt, "it has missed a run"
+	case thing.Failed, thing.Hung:
+		if last.Result != wire.RunOK { // a success that began earlier clears nothing
+			t.Since, t.Reason = last.EndedAt, words.Line(last.Reason, maxReason)
+		}
+	case thing.Running:
+		t.Since = j.RunningSince
+	case thing.Waiting:
+		t.Reason = "its first run is not overdue yet"
+	case thing.OK:
+		t.Since = j.SucceededAt
+	}
+
+	if j.RetryUntil != 0 && !isBadJobState(j.State) {
+		t.Reason = "its last attempt has failed, and awaits a retry"
+	}
+	return t
+}

@@ -1,0 +1,65 @@
+package inventory
+
+import (
+	"cmp"
+	"fmt"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// lockState returns the state of a lock that is in use.
+func lockState(holders int) string {
+	if holders == 0 {
+		return thing.Blocked
+	}
+	return thing.Held
+}
+
+// visitLocks visits the next locks after a key, and returns the key after which more may follow, or "".
+func visitLocks(r *registry.Replica, ns, after string, visit func(*registry.LockSummary)) (next string) {
+	left := stepSize
+	r.Locks(ns, after, func(l registry.LockSummary) bool {
+		visit(&l)
+		if left -= 1 + len(l.Holders)/cheapPerThing; left <= 0 {
+			next = l.Name
+		}
+		return next == ""
+	})
+	return next
+}
+
+func lockKeys(r *registry.Replica, ns, after string, _ *Query) (keys []string, next string) {
+	next = visitLocks(r, ns, after, func(l *registry.LockSummary) { keys = append(keys, l.Name) })
+	return keys, next
+}
+
+func findLock(r *registry.Replica, ns, key string) (wire.Thing, bool) {
+	usage := r.LockUsage(registry.Identity{NS: ns, ID: key}, 1)
+	t := wire.Thing{NS: ns, ThingRef: wire.ThingRef{Kind: thing.Lock, State: lockState(usage.Holders)}, ID: key, Count: usage.Holders, Waiting: usage.Waiters}
+
+	var first string
+	switch {
+	case usage.Holders > 0:
+		first, t.Since = usage.FirstHolders[0], wire.Time(r.LockHeldSince(ns, key))
+		t.Reason = "held by " + cmp.Or(lockname.Host(first), first)
+	case usage.Blocked > 0:
+		first, t.Reason = r.Lock(ns, key, 0).Blocked[0].ID, "its last holder was ended by somebody else, and may still be working"
+	default:
+		return wire.Thing{}, false
+	}
+
+	if usage.Holders > 1 {
+		t.Reason += fmt.Sprintf(" and %d more", usage.Holders-1)
+	}
+	if usage.Waiters > 0 {
+		t.Reason += fmt.Sprintf(", %d waiting", usage.Waiters)
+	}
+
+	spec, _ := r.LatestSpec(ns, first)
+	t.Name, t.Service = incident.LockNameOf(first, spec.MetaValue(lockname.MetaKey)), spec.Service
+	return t, true
+}

@@ -1,0 +1,196 @@
+package inventory
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// cheapPerThing is how many ids or names can be counted in the time that it takes to compute a thing.
+const cheapPerThing = 8
+
+// key identifies a thing in its namespace. The name of a lock is its key, and that of a machine is in lower case.
+type key struct{ kind, name string }
+
+func keyOf(kind, name string) key {
+	switch kind {
+	case thing.Lock:
+		return key{kind, lockname.Key(name)}
+	case thing.Machine:
+		return key{kind, strings.ToLower(name)}
+	}
+	return key{kind, name}
+}
+
+func keyOfIncident(in *incident.Incident) key {
+	ref := in.Thing()
+	return keyOf(ref.Kind, ref.Name)
+}
+
+// namespace has the things of one namespace. It does not change.
+type namespace struct {
+	*Snapshot
+	name string
+
+	noted  []*wire.Thing // those in trouble or with a record, the gravest first
+	byKey  map[key]*wire.Thing
+	listed map[string][]wire.Thing // by kind and name: the services, machines and jobs, without their records
+	counts tally
+}
+
+func newNamespace(s *Snapshot, name string) *namespace {
+	n := &namespace{Snapshot: s, name: name, byKey: map[key]*wire.Thing{}, counts: tally{}}
+	n.listed = map[string][]wire.Thing{thing.Service: n.readServices(), thing.Machine: n.readMachines(), thing.Job: n.readJobs()}
+	n.countUnlisted()
+
+	for _, things := range n.listed {
+		slices.SortFunc(things, func(a, b wire.Thing) int { return strings.Compare(a.Name, b.Name) })
+		for i := range things {
+			n.counts.add(&things[i], 1)
+		}
+		s.work.Add(int64(len(things)))
+	}
+
+	n.noteRecords()
+	n.noteOtherTrouble()
+	return n
+}
+
+// noteRecords gives the subjects of incidents their states.
+func (n *namespace) noteRecords() {
+	records := n.records()[n.name]
+	for _, in := range records {
+		k := keyOfIncident(in)
+		if n.byKey[k] != nil { // a job can have two incidents
+			continue
+		}
+
+		t, found := n.findPlain(k)
+		if found && n.isCounted(&t) {
+			n.counts.add(&t, -1)
+		}
+		n.note(k, withRecord(t, in))
+	}
+	n.work.Add(int64(len(records)))
+
+	for _, in := range records {
+		machine, t := n.byKey[key{thing.Machine, in.DiedWith()}], n.byKey[keyOfIncident(in)]
+		if machine != nil && machine.State == thing.Dead && machine.Incident != 0 && t.Incident == in.ID {
+			t.Cause = &machine.ThingRef
+		}
+	}
+}
+
+// noteOtherTrouble notes the things that are in trouble without an incident of their own.
+func (n *namespace) noteOtherTrouble() {
+	for _, kind := range [...]string{thing.Machine, thing.Service} {
+		for _, t := range n.listed[kind] {
+			if k := (key{kind, t.Name}); t.Severity != "" && n.byKey[k] == nil {
+				n.counts.add(&t, -1)
+				n.note(k, t)
+			}
+		}
+	}
+	slices.SortStableFunc(n.noted, compareGravity)
+}
+
+func (n *namespace) note(k key, t wire.Thing) {
+	n.noted, n.byKey[k] = append(n.noted, &t), &t
+	n.counts.add(&t, 1)
+}
+
+// compareGravity puts silenced things after the others in trouble, and those without trouble last. Among equals, a
+// stable sort keeps the order of their incidents.
+func compareGravity(a, b *wire.Thing) int {
+	rank := func(t *wire.Thing) int {
+		switch {
+		case t.Severity == "":
+			return 2
+		case t.Silenced:
+			return 1
+		}
+		return 0
+	}
+	return cmp.Compare(rank(a), rank(b))
+}
+
+// withRecord returns a thing, which may be zero, in the state that its incident or hidden record gives it.
+func withRecord(t wire.Thing, in *incident.Incident) wire.Thing {
+	ref, plain := in.Thing(), t
+	if t.Name != "" && in.LockName == "" { // a live contender may know the name of an expected lock
+		ref.Name = t.Name
+	}
+	t.NS, t.ThingRef, t.Reason, t.Cause = in.NS, ref, in.Reason(), nil
+	t.Severity, t.Silenced, t.Incident = in.Severity(), in.Silenced, in.ID
+	if in.Hidden {
+		t.Severity, t.Silenced, t.Incident = "", false, 0
+	}
+
+	// The leases know when a thing went from bad to worse, or back. The incident knows when its trouble began.
+	if t.Since = in.Since; t.State == plain.State || t.State == thing.Recovering {
+		t.Since = max(t.Since, plain.Since)
+	}
+
+	switch t.Kind {
+	case thing.Service:
+		t.Count = in.Healthy
+	case thing.Lock:
+		t.ID = in.Subject.Name
+	case thing.Machine:
+		t.ID = incident.LeaseID(in.Subject)
+	case thing.Device:
+		t.Since = cmp.Or(plain.Since, t.Since) // when it was last seen
+	case thing.Job:
+		t.Since = in.Since
+		if isBadJobState(plain.State) { // its runs know more than the end of its lease
+			t.State, t.Reason = plain.State, cmp.Or(plain.Reason, t.Reason)
+		}
+	}
+	if t.Kind != thing.Service && t.Kind != thing.Machine {
+		t.Service = cmp.Or(t.Service, in.Service)
+	}
+	return t
+}
+
+// find returns a thing, even if it is not listed.
+func (n *namespace) find(k key) (wire.Thing, bool) {
+	if t := n.byKey[k]; t != nil {
+		return *t, true
+	}
+	return n.findPlain(k)
+}
+
+// findPlain is find without regard to the thing's own incident.
+func (n *namespace) findPlain(k key) (t wire.Thing, found bool) {
+	if i, listed := n.indexOf(k); listed {
+		return n.listed[k.kind][i], true
+	}
+
+	if k.kind == thing.Service {
+		if standing, known := n.Services.Standing(n.name, k.name); known {
+			return ofService(n.name, standing), true
+		}
+	} else if read := readers[k.kind]; read.find != nil {
+		n.read(func(r *registry.Replica) { t, found = read.find(r, n.name, k.name) })
+	}
+	return t, found
+}
+
+func (n *namespace) indexOf(k key) (int, bool) {
+	return slices.BinarySearchFunc(n.listed[k.kind], k.name, func(t wire.Thing, name string) int { return strings.Compare(t.Name, name) })
+}
+
+// isCounted reports whether a result of findPlain is among the things that are listed without an incident.
+func (n *namespace) isCounted(t *wire.Thing) bool {
+	if readers[t.Kind].keys != nil {
+		return t.Kind != thing.Instance || isLone(t)
+	}
+	_, listed := n.indexOf(key{t.Kind, t.Name})
+	return listed
+}

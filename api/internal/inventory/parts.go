@@ -1,0 +1,153 @@
+package inventory
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/internal/scan"
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// partNames collects the names of one page of parts from several sorted sources.
+type partNames struct {
+	*Query
+	names []string
+	// upTo is the last name up to which every source is complete, or "" if all are exhausted.
+	upTo string
+}
+
+func (p *partNames) stopAt(name string) {
+	if p.upTo == "" || name < p.upTo {
+		p.upTo = name
+	}
+}
+
+// addLeases adds the ids of the next live leases that match.
+func (p *partNames) addLeases(r *registry.Replica, q registry.Query, isPart func(*registry.Lease) bool) {
+	q.After, q.Limit = p.After, p.Limit
+	found := r.List(q)
+	for i := range found.Leases {
+		if isPart(&found.Leases[i]) {
+			p.names = append(p.names, found.Leases[i].ID)
+		}
+	}
+
+	if found.More {
+		p.stopAt(found.Next)
+	}
+}
+
+// page returns the names of the page, and the name after which the next page begins.
+func (p *partNames) page() (names []string, next string) {
+	names = slices.DeleteFunc(p.names, func(name string) bool { return name <= p.After || p.upTo != "" && name > p.upTo })
+	top := scan.NewTop(0, p.Limit+1, func(a, b *string) int { return strings.Compare(*a, *b) })
+	for _, name := range names {
+		top.Add(name)
+	}
+
+	sorted := top.Page()
+	if len(sorted) > p.Limit {
+		p.stopAt(sorted[p.Limit-1])
+	}
+	return slices.Compact(sorted[:min(len(sorted), p.Limit)]), p.upTo
+}
+
+// partsOf returns a page of the parts of a thing, by name. The incidents know the parts that it misses.
+func (n *namespace) partsOf(k key, incidents []*incident.Incident, q *Query) (parts []wire.Thing, next string) {
+	p, missed := &partNames{Query: q}, missedParts(k, incidents)
+	for id := range missed {
+		p.names = append(p.names, id)
+	}
+	n.read(func(r *registry.Replica) { n.addPartNames(r, k, p) })
+
+	names, next := p.page()
+	for _, name := range names {
+		if t, found := n.findPart(k.kind, name); found {
+			parts = append(parts, t)
+		} else if f := missed[name]; f != nil { // its end record is gone
+			ref := wire.ThingRef{Kind: thing.Instance, Name: name, State: thing.Dead}
+			parts = append(parts, wire.Thing{NS: n.name, ThingRef: ref, Since: f.At, Reason: f.Predicate(), Service: f.Service, Machine: f.RunsOn})
+		}
+	}
+	return parts, next
+}
+
+func missedParts(k key, incidents []*incident.Incident) map[string]*incident.Failure {
+	missed := map[string]*incident.Failure{}
+	for _, in := range incidents {
+		for i := range in.Failures {
+			f := &in.Failures[i]
+			onMachine := k.kind == thing.Machine && (f.RunsOn == k.name || f.Machine == k.name) && in.Subject.Kind != wire.SubjectLock
+			if f.BackAt == 0 && (onMachine || k.kind == thing.Service && f.Service == k.name) {
+				missed[f.ID] = f
+			}
+		}
+	}
+	return missed
+}
+
+func (n *namespace) addPartNames(r *registry.Replica, k key, p *partNames) {
+	switch k.kind {
+	case thing.Service:
+		p.addLeases(r, registry.Query{NS: n.name, Service: k.name}, func(l *registry.Lease) bool { return incident.Serves(l.ID, rulesOf(&l.Spec)) })
+
+	case thing.Machine:
+		runsThere := func(l *registry.Lease) bool {
+			kind := incident.KindOf(l.ID, rulesOf(&l.Spec))
+			return kind == thing.Instance || kind == thing.Job
+		}
+		p.addLeases(r, registry.Query{NS: n.name, Parent: catalog.MachineID(k.name)}, runsThere)
+		if host := n.soleHost(r, k.name); host != nil {
+			p.addLeases(r, registry.Query{NS: n.name, Meta: host}, runsThere)
+		}
+
+	case thing.Room:
+		p.names = r.PeopleIn(n.name, k.name)
+
+	case thing.Person, thing.Device:
+		for _, l := range r.List(registry.Query{NS: n.name, Owner: k.name, Limit: wire.MaxLimit}).Leases {
+			if l.Spec.Service != "" && l.ID != k.name {
+				p.names = append(p.names, l.Spec.Service)
+			}
+		}
+		p.names = slices.Compact(slices.Sorted(slices.Values(p.names)))
+	}
+}
+
+// soleHost returns the meta by which commands and jobs name the host of a machine. It is nil if another agent has the
+// same host name, as in a fleet whose machines are all called raspberrypi.
+func (n *namespace) soleHost(r *registry.Replica, machine string) []registry.Pair {
+	id := catalog.MachineID(machine)
+	spec, _ := r.LatestSpec(n.name, id)
+	host := []registry.Pair{{Key: hostname.MetaKey, Value: spec.MetaValue(hostname.MetaKey)}}
+
+	agents := r.List(registry.Query{NS: n.name, Service: catalog.AgentService, Meta: host, Limit: 2}).Leases
+	if host[0].Value == "" || slices.ContainsFunc(agents, func(l registry.Lease) bool { return l.ID != id }) {
+		return nil
+	}
+	return host
+}
+
+// partKinds has the kinds that the parts of each kind can have.
+var partKinds = map[string][]string{
+	thing.Service: {thing.Instance, thing.Job}, thing.Machine: {thing.Instance, thing.Job},
+	thing.Room: {thing.Person, thing.Device}, thing.Person: {thing.Room}, thing.Device: {thing.Room},
+}
+
+func (n *namespace) findPart(whole, name string) (t wire.Thing, found bool) {
+	for _, kind := range partKinds[whole] {
+		if t, found = n.find(key{kind, name}); found {
+			return t, true
+		}
+	}
+
+	if whole == thing.Service { // a contender for a lock can serve, too
+		n.read(func(r *registry.Replica) { t, _ = ofID(r, n.name, name) })
+	}
+	return t, t.Name != ""
+}

@@ -1,0 +1,200 @@
+package incident
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// KindOf returns the kind of thing that a lease stands for. It is "" for a lease with an owner, which
+// belongs to a person or a device.
+func KindOf(id string, l Lease) string {
+	switch {
+	case l.Owned:
+		return ""
+	case IsContender(id, l):
+		return thing.Lock
+	case machineOf(id) != "":
+		return thing.Machine
+	case l.Pinged:
+		return thing.Job
+	}
+	return thing.Instance
+}
+
+// Serves reports whether a lease is an instance of its service. A job is one only if it has an address.
+func Serves(id string, l Lease) bool {
+	return l.Service != "" && !l.Owned && !l.isJob() && machineOf(id) == ""
+}
+
+// LockNameOf returns the name of the lock for which an id contends. inMeta is its value of lockname.MetaKey,
+// which counts only if it leads to the lock's key.
+func LockNameOf(id, inMeta string) string {
+	key := registry.LockName(id)
+	if inMeta != "" && lockname.Key(inMeta) == key {
+		return inMeta
+	}
+	return key
+}
+
+// learnIdentity notes what a change says about the kind and the name of a subject.
+func (s *subject) learnIdentity(c *Change, latest *Lease) {
+	if latest.State != Absent {
+		s.device = latest.isDevice()
+	}
+	if s.kind == wire.SubjectLock && c.Details.LockName != "" {
+		s.lockName = strings.Clone(LockNameOf(c.ID, c.Details.LockName))
+	}
+}
+
+// identify copies the kind and the name of a subject to its record.
+func (e *Engine) identify(s *subject) {
+	in := s.incident
+	isDevice := in.Subject.Kind == wire.SubjectInstance && s.finding == nil &&
+		(in.Device || s.device || s.expected != nil && e.cfg.IsDevice != nil && e.cfg.IsDevice(s.ns, s.name))
+	lockName := cmp.Or(s.lockName, in.LockName)
+
+	if isDevice != in.Device || lockName != in.LockName {
+		in.Device, in.LockName, e.changed[in.ID] = isDevice, lockName, in
+	}
+}
+
+// Thing returns what the incident is about, with its state while the incident is open.
+func (in *Incident) Thing() wire.ThingRef {
+	ref := wire.ThingRef{Kind: cmp.Or(in.Finding.Source, in.Subject.Kind), Name: cmp.Or(in.LockName, in.Subject.Name)}
+	switch {
+	case in.IsAboutRequests():
+		_, host, _ := strings.Cut(in.Subject.Name, " on ")
+		ref.Kind, ref.Name = thing.Client, host
+	case in.Device:
+		ref.Kind = thing.Device
+	}
+
+	if in.IsOpen() {
+		ref.State, _ = in.condition()
+	}
+	return ref
+}
+
+// findingStates has the state of a subject by the source of its finding.
+var findingStates = map[string]string{wire.SourceCertificate: thing.Expiring, wire.SourceRelease: thing.Stuck, wire.SourceJob: thing.Late}
+
+// condition returns the state of the subject of an open incident, and what a summary adds to it.
+func (in *Incident) condition() (state, detail string) {
+	latest := in.latestFailure()
+
+	switch kind := in.Subject.Kind; {
+	case in.Cause == wire.IncidentOverflow:
+		return thing.Full, ""
+	case in.IsAboutRequests():
+		return thing.Failing, ""
+	case in.Finding.Source != "" && in.Healthy == 0:
+		return cmp.Or(findingStates[in.Finding.Source], thing.Failing), ""
+	case in.IsLooping() && kind == wire.SubjectService:
+		return thing.Failing, "too few instances stay healthy"
+	case in.IsLooping() && kind == wire.SubjectLock:
+		return thing.Failing, "no contender stays healthy"
+	case kind == wire.SubjectService && in.Healthy < in.Wanted:
+		if state = thing.Degraded; in.Healthy == 0 {
+			state = thing.Down
+		}
+		return state, fmt.Sprintf("%d of %s healthy", in.Healthy, words.Count(in.Wanted, "instance"))
+	case kind == wire.SubjectLock && in.Healthy == 0:
+		return thing.Vacant, "it has no holder"
+	case latest.Cause == wire.IncidentCrashLoop && in.Healthy > 0:
+		return thing.Restarting, ""
+	case latest.Cause == wire.IncidentCritical && latest.HealthySince == 0 && kind == wire.SubjectService:
+		return thing.Degraded, latest.ID + " failed its check"
+	case in.Healthy >= in.Wanted && in.IsFlapping():
+		return thing.Flapping, ""
+	case in.Healthy >= in.Wanted || in.Memo.Ending != "":
+		return thing.Recovering, ""
+	case kind == wire.SubjectNode:
+		return thing.Unreachable, ""
+	case latest.Cause == wire.IncidentCritical && latest.BackAt == 0:
+		return thing.Unhealthy, "it failed its check"
+	case in.Device:
+		return thing.Offline, ""
+	case kind == wire.SubjectJob && latest.BackAt == 0 && latest.Cause != wire.IncidentMissing:
+		return latest.JobState(), ""
+	case latest.Cause == wire.IncidentMissing || latest.BackAt != 0: // it came back, and has left since
+		return thing.Missing, ""
+	}
+	return thing.Dead, ""
+}
+
+// JobState returns the state in which the failure leaves a job.
+func (f *Failure) JobState() string {
+	switch {
+	case f.Result == wire.RunHung:
+		return thing.Hung
+	case f.Result == wire.RunMissed, f.Result == "" && f.Expired:
+		return thing.Late
+	}
+	return thing.Failed
+}
+
+// latestFailure returns the latest listed failure, or else one that has only the incident's cause.
+func (in *Incident) latestFailure() Failure {
+	latest := Failure{Failure: wire.Failure{Cause: in.Cause}}
+	for _, f := range in.Failures {
+		if f.At >= latest.At {
+			latest = f
+		}
+	}
+	return latest
+}
+
+// Reason says why the subject of an open incident is in its state.
+func (in *Incident) Reason() string {
+	if in.hasOwnWords() {
+		return in.describeTrouble()
+	}
+
+	state, detail := in.condition()
+	latest := in.latestFailure()
+	switch {
+	case latest.Text == "" && detail == "" && state != thing.Unreachable && in.Healthy < in.Wanted:
+		return "it is expected, and has no lease"
+	case latest.Text == "":
+		return detail
+	case in.Subject.Kind != wire.SubjectService && in.Subject.Kind != wire.SubjectLock:
+		return latest.Predicate()
+	case detail == "" || strings.HasPrefix(detail, latest.ID+" "):
+		return latest.ID + " " + latest.Predicate()
+	}
+	return detail + "; " + latest.ID + " " + latest.Predicate()
+}
+
+// Predicate returns Text without the id, the service and the address with which it begins.
+func (f *Failure) Predicate() string {
+	text := strings.TrimPrefix(f.Text, f.ID+" ")
+	if _, rest, found := strings.Cut(text, ") "); found && text[0] == '(' {
+		return rest
+	}
+	return text
+}
+
+// DiedWith returns the machine whose death explains all that the subject lacks, or "".
+func (in *Incident) DiedWith() (machine string) {
+	if in.Unlisted > 0 || in.Cause == wire.IncidentOverflow {
+		return ""
+	}
+
+	for i := range in.Failures {
+		switch f := &in.Failures[i]; {
+		case f.BackAt != 0:
+		case !f.WithMachine || machine != "" && machine != f.Machine:
+			return ""
+		default:
+			machine = f.Machine
+		}
+	}
+	return machine
+}

@@ -1,0 +1,107 @@
+package job
+
+import (
+	"runtime"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/registry"
+)
+
+var stateOrder = []string{wire.JobFailed, wire.JobHung, wire.JobLate, wire.JobRunning, wire.JobWaiting, wire.JobOK, wire.JobPaused}
+
+// Lister lists jobs, and decodes a record again only when it has changed. Its zero value is ready for concurrent use.
+type Lister struct {
+	mu    sync.Mutex                   // guards known
+	known map[string]map[string]listed // by namespace and id, and only jobs with a record; the inner maps never change
+}
+
+// listed is a job as a list shows it, with all that this depends on.
+type listed struct {
+	version
+	job wire.Job
+}
+
+type version struct {
+	basis
+	revision uint64 // of the live lease
+}
+
+// IDs returns the ids that may be jobs, by namespace. They are in no order, and may be repeated.
+func (l *Lister) IDs(view ledger.View) map[string][]string {
+	var pinged []registry.Identity
+	view(func(r *registry.Replica, _ time.Duration) { pinged = r.PingedIdentities() })
+
+	ids := map[string][]string{}
+	for _, who := range append(pinged, ledger.JobIDs(view)...) {
+		ids[who.NS] = append(ids[who.NS], who.ID)
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for ns := range l.known {
+		if ids[ns] == nil {
+			delete(l.known, ns)
+		}
+	}
+	return ids
+}
+
+// Load returns the jobs among the IDs of a namespace, by id.
+func (l *Lister) Load(view ledger.View, ns string, ids []string) []wire.Job {
+	l.mu.Lock()
+	before := l.known[ns]
+	l.mu.Unlock()
+
+	ids = slices.Compact(slices.Sorted(slices.Values(ids)))
+	jobs, known := make([]wire.Job, 0, len(ids)), make(map[string]listed, len(before))
+	for _, id := range ids {
+		var now version
+		view(func(r *registry.Replica, _ time.Duration) {
+			now = version{readBasis(r, registry.Identity{NS: ns, ID: id}), r.LeaseRevision(ns, id)}
+		})
+		if same, ok := before[id]; ok && same.version == now {
+			jobs, known[id] = append(jobs, same.job), same
+			continue
+		}
+
+		if j := Load(view, ns, id); j.exists {
+			if jobs = append(jobs, j.Wire(false)); j.basis == now.basis && j.basis.stored != "" && !j.foreign {
+				known[id] = listed{now, jobs[len(jobs)-1]} // any other job also depends on the time, or on renewals
+			}
+		}
+		runtime.Gosched() // renewals go first
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if delete(l.known, ns); len(known) > 0 {
+		if l.known == nil {
+			l.known = map[string]map[string]listed{}
+		}
+		l.known[ns] = known
+	}
+	return jobs
+}
+
+// List returns the jobs of a namespace whose ids have a prefix, by state and then by id. A service, unless
+// it is empty, selects its jobs.
+func (l *Lister) List(view ledger.View, ns, service, prefix string) []wire.Job {
+	jobs := slices.DeleteFunc(l.Load(view, ns, l.IDs(view)[ns]), func(j wire.Job) bool {
+		return !strings.HasPrefix(j.ID, prefix) || service != "" && j.Service != service
+	})
+
+	sorted := make([]wire.Job, 0, len(jobs))
+	for rank := range stateOrder {
+		for i := range jobs {
+			if max(0, slices.Index(stateOrder, jobs[i].State)) == rank {
+				sorted = append(sorted, jobs[i])
+			}
+		}
+	}
+	return sorted
+}

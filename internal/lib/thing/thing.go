@@ -1,0 +1,119 @@
+// Package thing has the words for what users run, and for its states. Routes, commands, alerts and metrics
+// all use these words. docs/reference/status.md defines them.
+package thing
+
+import (
+	"slices"
+	"strconv"
+)
+
+// The kinds of things.
+const (
+	Machine  = "machine"
+	Service  = "service"
+	Instance = "instance"
+	Job      = "job"
+	Lock     = "lock"
+	Device   = "device"
+	Room     = "room"
+	Person   = "person"
+
+	// Things of these kinds are listed only while they have an incident.
+	Namespace   = "namespace" // it has too many open incidents
+	Node        = "node"      // a voter of the cluster
+	Receiver    = "receiver"
+	Certificate = "certificate"
+	Release     = "release" // a program that has never passed its check
+	Client      = "client"  // a host that abandons per-request locks
+)
+
+// Kinds has all kinds, in the order of a list.
+var Kinds = []string{Namespace, Node, Receiver, Machine, Service, Instance, Release, Certificate, Job, Lock, Client, Device, Room, Person}
+
+// The states. Jobs also have those of wire.Job.
+const (
+	Down        = "down"
+	Dead        = "dead"
+	Unreachable = "unreachable"
+	Missing     = "missing"
+	Failed      = "failed"
+	Hung        = "hung"
+	Late        = "late"
+	Vacant      = "vacant"
+	Failing     = "failing"
+	Restarting  = "restarting"
+	Unhealthy   = "unhealthy"
+	Degraded    = "degraded"
+	Stuck       = "stuck"
+	Full        = "full"
+	Expiring    = "expiring"
+	Flapping    = "flapping"
+	Recovering  = "recovering"
+	Blocked     = "blocked"
+	Starting    = "starting"
+	Draining    = "draining"
+	Stopped     = "stopped"
+	Paused      = "paused"
+	Waiting     = "waiting"
+	Running     = "running"
+	OK          = "ok"
+	Up          = "up"
+	Held        = "held"
+	Free        = "free"
+	Occupied    = "occupied"
+	Empty       = "empty"
+	Online      = "online"
+	Offline     = "offline"
+)
+
+// States has all states, roughly the worst first.
+var States = []string{
+	Down, Dead, Unreachable, Missing, Failed, Hung, Late, Vacant, Failing, Restarting, Unhealthy, Degraded, Stuck, Full, Expiring, Flapping, Recovering,
+	Blocked, Starting, Draining, Stopped, Paused, Waiting, Running, OK, Up, Held, Free, Occupied, Empty, Online, Offline,
+}
+
+// Plural returns the plural of a kind.
+func Plural(kind string) string {
+	if kind == Person {
+		return "people"
+	}
+	return kind + "s"
+}
+
+// Count returns words such as "1 service" or "2 people".
+func Count(n int, kind string) string {
+	if n == 1 {
+		return "1 " + kind
+	}
+	return strconv.Itoa(n) + " " + Plural(kind)
+}
+
+// ParseKind returns the kind that a word names in the singular or the plural, or "".
+func ParseKind(word string) string {
+	if i := slices.IndexFunc(Kinds, func(kind string) bool { return word == kind || word == Plural(kind) }); i >= 0 {
+		return Kinds[i]
+	}
+	return ""
+}
+
+// Predicate returns what follows the name of one thing in a state, such as "is down" or "has failed".
+func Predicate(state string) string {
+	switch state {
+	case Failed:
+		return "has " + state
+	case Failing, Restarting:
+		return "keeps " + state
+	}
+	return "is " + state
+}
+
+// PluralPredicate is Predicate for several things.
+func PluralPredicate(state string) string {
+	switch state {
+	case Failed:
+		return "have " + state
+	case Failing, Restarting:
+		return "keep " + state
+	}
+	return "are " + state
+}
