@@ -8,7 +8,6 @@ import { openDemo } from './demo.js';
 import { openEvents } from './events.js';
 import { openIncidents } from './incidents.js';
 import { openLease } from './lease.js';
-import { openLocks } from './locks.js';
 import { openMail } from './mail.js';
 import { openNamespaces } from './namespaces.js';
 import { openOverview } from './overview.js';
@@ -25,6 +24,8 @@ import { html, isShortcut, mountPage, redraw, redrawAndFocus } from './ui.js';
 
 /** @import { Route, View } from './router.js' */
 
+const loadPresence = async () => (await import('./owners.js')).openPresence;
+
 /**
  * Opening a view starts its requests, which end with the signal, and returns its template.
  * @type {Record<View, (route: Route, signal: AbortSignal) => () => unknown>}
@@ -36,8 +37,12 @@ const VIEWS = {
   service: openService,
   lease: openLease,
   events: openEvents,
-  locks: openLocks,
-  owners: onDemand('Owners', async () => (await import('./owners.js')).openOwners),
+  machines: onDemand('Machines', async () => (await import('./machines.js')).openMachines),
+  instances: onDemand('Instances', async () => (await import('./machines.js')).openInstances),
+  locks: onDemand('Locks', async () => (await import('./locks.js')).openLocks),
+  owners: onDemand('People', loadPresence),
+  devices: onDemand('Devices', loadPresence),
+  rooms: onDemand('Rooms', loadPresence),
   namespaces: openNamespaces,
   search: openSearch,
   mail: openMail,
@@ -133,7 +138,7 @@ addEventListener('hashchange', () => {
   if (route.view === 'search' && document.activeElement?.id === 'find') return;
   foldTools();
   redrawAndFocus('main');
-  if (route.view !== before.view || route.id !== before.id || route.params.get('page') !== before.params.get('page')) scrollTo(0, 0);
+  if (route.view !== before.view || route.id !== before.id || ['page', 'cursor'].some((name) => route.params.get(name) !== before.params.get(name))) scrollTo(0, 0);
 });
 
 addEventListener('keydown', (event) => {

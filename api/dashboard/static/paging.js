@@ -51,3 +51,15 @@ export function pageLinks(route, total, size) {
 export function pageLink(label, address) {
   return address ? html`<a class="button" href=${address}>${label}</a>` : html`<button type="button" disabled>${label}</button>`;
 }
+
+/**
+ * Returns the links to the first and the next page of a list that is read by cursor, if it has several.
+ * @param {string | null} cursor of this page
+ * @param {string} [next]
+ */
+export function cursorLinks(cursor, next) {
+  if (!cursor && !next) return nothing;
+  return html`<div class="actions page-links">
+    ${pageLink('First', cursor ? withParams({ cursor: '' }) : '')}${pageLink('Next', next ? withParams({ cursor: next }) : '')}
+  </div>`;
+}

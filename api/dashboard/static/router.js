@@ -1,15 +1,20 @@
 // The page's addresses: #/VIEW/ID?ns=NAMESPACE&PARAMETER=VALUE.
 
 /**
- * @typedef {'alive' | 'incidents' | 'jobs' | 'service' | 'lease' | 'events' | 'locks' | 'owners' | 'namespaces' | 'search' | 'mail' | 'cluster' | 'connect'} View
+ * @typedef {'alive' | typeof VIEWS[number]} View
  * @typedef {{view: View, id: string, ns: string, params: URLSearchParams}} Route
  * @typedef {Record<string, string | number | null | undefined>} Params an empty value stands for no parameter
  */
 
 export const DEFAULT_NAMESPACE = 'default';
 
-/** @type {View[]} */
-const VIEWS = ['incidents', 'jobs', 'service', 'lease', 'events', 'locks', 'owners', 'namespaces', 'search', 'mail', 'cluster', 'connect'];
+const VIEWS = /** @type {const} */ ([
+  'service', 'instances', 'lease', 'machines', 'jobs', 'locks', 'owners', 'devices', 'rooms',
+  'incidents', 'events', 'namespaces', 'search', 'mail', 'cluster', 'connect',
+]);
+
+/** The names of locks and rooms are free text, and never become part of a request's path. */
+const FREE_NAMES = ['locks', 'rooms'];
 
 /**
  * Returns the route of the address bar. An address that names no view means the overview.
@@ -19,16 +24,19 @@ export function currentRoute() {
   const [path, ...query] = location.hash.split('?');
   const params = new URLSearchParams(query.join('?'));
   const [, name, encodedId = ''] = path.split('/');
-  const id = decodeId(encodedId);
+  const id = decodeId(encodedId, FREE_NAMES.includes(name));
   const view = VIEWS.find((known) => known === name && (id || known !== 'lease')) ?? 'alive';
   return { view, id, ns: params.get('ns') || DEFAULT_NAMESPACE, params };
 }
 
-/** @param {string} encoded */
-function decodeId(encoded) {
+/**
+ * @param {string} encoded
+ * @param {boolean} free whether any text will do
+ */
+function decodeId(encoded, free) {
   try {
     const id = decodeURIComponent(encoded);
-    return id === '.' || id === '..' ? '' : id; // These would change the path of a request.
+    return !free && (id === '.' || id === '..') ? '' : id; // These would change the path of a request.
   } catch {
     return '';
   }

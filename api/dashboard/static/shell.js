@@ -11,7 +11,10 @@ import { html, nothing, redraw } from './ui.js';
 /** @import { Route, View } from './router.js' */
 
 /** @type {View[]} */
-const TABS = ['alive', 'incidents', 'jobs', 'events', 'locks', 'owners', 'mail', 'cluster', 'connect'];
+const TABS = ['alive', 'machines', 'jobs', 'locks', 'owners', 'incidents', 'events', 'mail', 'cluster'];
+
+/** @type {Partial<Record<View, View>>} The tab of each view that has none of its own. */
+const TAB_OF = { service: 'alive', instances: 'alive', lease: 'alive', devices: 'owners', rooms: 'owners' };
 
 /** On a narrow screen the search and the token's controls are folded away until "Find" is pressed. */
 let unfolded = false;
@@ -38,7 +41,7 @@ export function pageHeader(route) {
 
 /** @param {Route} route */
 function navigation(route) {
-  const current = route.view === 'lease' || route.view === 'service' ? 'alive' : route.view;
+  const current = TAB_OF[route.view] ?? route.view;
   return html`<nav aria-label="Views">
     ${TABS.map((view) => html`<a href=${href(view)} aria-current=${view === current ? 'page' : nothing}>${VIEW_NAMES[view]}</a>`)}
   </nav>`;

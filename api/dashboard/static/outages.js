@@ -1,0 +1,117 @@
+// The outages of a thing in the last 90 days, as a strip of days and as a list.
+
+import { href } from './router.js';
+import { currentTrouble } from './store.js';
+import { html, nothing } from './ui.js';
+import { formatCount, formatDate, formatDuration, formatMoment, startOfDay } from './words.js';
+
+/** @import { OutageSpan, Outages } from './thing.js' */
+/** @typedef {{from: number, to: number, incident?: number}} Period */
+
+const DAYS = 90;
+/** The strip links each day to one incident. The list has more, and is easier to hit with a finger. */
+const LISTED = 3;
+const MAX_FOLDED = 100;
+
+/**
+ * Returns the days up to a time, the oldest first. A day on which the clocks change has 23 or 25 hours.
+ * @param {number} until
+ */
+function daysUntil(until) {
+  /** @type {Period[]} */
+  const days = [{ from: startOfDay(until), to: until }];
+  while (days.length < DAYS) days.unshift({ from: startOfDay(days[0].from - 1), to: days[0].from });
+  return days;
+}
+
+/** @type {(a: Period, b: Period) => number} */
+const overlap = (a, b) => Math.max(0, Math.min(a.to, b.to) - Math.max(a.from, b.from));
+
+/**
+ * Returns how much of a day some periods cover. They may overlap each other.
+ * @param {Period} day
+ * @param {Period[]} periods oldest first
+ */
+function covered(day, periods) {
+  let total = 0;
+  let from = day.from;
+  for (const period of periods) {
+    total += overlap({ from, to: day.to }, period);
+    from = Math.max(from, period.to);
+  }
+  return total;
+}
+
+/**
+ * @param {Period} day
+ * @param {Period[]} outages
+ * @param {Period[]} unknown
+ */
+function dayCell(day, outages, unknown) {
+  const own = outages.filter((outage) => overlap(day, outage) > 0 || (outage.from >= day.from && outage.from < day.to));
+  const unknownMs = covered(day, unknown);
+  const date = formatDate(day.from);
+
+  let words = own.length ? `${formatCount(own.length, 'outage')}, ${formatDuration(covered(day, own))}` : 'no outage';
+  if (unknownMs && own.length) words += `; unknown for ${formatDuration(unknownMs)}`;
+  else if (unknownMs) words = unknownMs < day.to - day.from ? `unknown for ${formatDuration(unknownMs)}` : 'unknown';
+
+  const { incident } = [...own].sort((a, b) => overlap(day, b) - overlap(day, a))[0] ?? {};
+  const text = html`<span class="visually-hidden">${date}: ${words}</span>`;
+  return html`<li data-date=${date} data-day=${own.length ? 'outage' : unknownMs ? 'unknown' : 'clear'} title="${date}: ${words}">
+    ${incident ? html`<a href=${href('incidents', String(incident))}>${text}</a>` : text}
+  </li>`;
+}
+
+/**
+ * @param {OutageSpan} outage
+ * @param {string} until
+ */
+function outageItem({ from, to, incident }, until) {
+  const length = formatDuration(Date.parse(to ?? until) - Date.parse(from));
+  const start = formatMoment(from, Date.parse(until));
+  const words = to ? `${length} from ${start}` : `${length} since ${start}, ${currentTrouble() ? 'not over when last known' : 'not over yet'}`;
+  return html`<li>${incident ? html`<a href=${href('incidents', String(incident))}>${words}</a>` : words}</li>`;
+}
+
+/** @param {Outages} history */
+function outageList({ outages, until }) {
+  if (!outages.length) return nothing;
+
+  const items = outages.slice(-LISTED - MAX_FOLDED).reverse().map((outage) => outageItem(outage, until));
+  const folded = items.slice(LISTED);
+  return html`<ul class="outage-list" aria-label="Latest outages">${items.slice(0, LISTED)}</ul>
+    ${folded.length ? html`<details><summary>${formatCount(folded.length, 'earlier outage')}</summary><ul class="outage-list">${folded}</ul></details>` : nothing}`;
+}
+
+/**
+ * Shows the history of a description. Time without records is unknown, and never counts as up.
+ * @param {Outages | undefined} history
+ */
+export function outageStrip(history) {
+  if (!history) return nothing;
+
+  const [since, until] = [history.since, history.until].map(Date.parse);
+  /** @type {(spans: OutageSpan[]) => Period[]} */
+  const periods = (spans) => spans.map(({ from, to, incident }) => ({ from: Date.parse(from), to: to ? Date.parse(to) : until, incident }));
+  const outages = periods(history.outages);
+  const unknown = [{ from: 0, to: since }, ...periods(history.unknown)];
+  const days = daysUntil(until);
+
+  const unknownMs = covered({ from: since, to: until }, unknown);
+  const knownMs = until - since - unknownMs;
+  const found = history.count ? `${formatCount(history.count, 'outage')}, ${formatDuration(history.total_ms)} in total` : 'No outage';
+  let summary = `${found}.`;
+  if (unknownMs) summary = history.count ? `${found}. Records cover ${formatDuration(knownMs)}; the rest is unknown.` : `No outage in the ${formatDuration(knownMs)} that records cover; the rest is unknown.`;
+
+  return html`<section class="outage-strip" aria-label="Outages">
+    <header><h2>Last ${DAYS} days</h2> <p>${summary}</p></header>
+    <ol class="outage-days" aria-label="Days">${days.map((day) => dayCell(day, outages, unknown))}</ol>
+    <div class="outage-legend note" aria-hidden="true">
+      <span>${formatDate(days[0].from)}</span>
+      <span><i data-day="outage"></i> outage <i data-day="clear"></i> none <i data-day="unknown"></i> unknown</span>
+      <span>${currentTrouble() ? formatDate(until) : 'today'}</span>
+    </div>
+    ${outageList(history)}
+  </section>`;
+}
