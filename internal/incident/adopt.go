@@ -5,6 +5,8 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // SubjectOf returns the subject that the failures of a lease are charged to, unless its id is expected.
@@ -28,8 +30,21 @@ func FromWire(w *wire.Incident) *Incident {
 	if in.Memo.Count, in.Memo.Rounds = max(1, len(w.Failures)), 1; w.Flapping {
 		in.Memo.Rounds = flapRounds
 	}
+
+	if w.Thing != nil { // an older node has none
+		in.Device = w.Thing.Kind == thing.Device
+		if w.Thing.Kind == thing.Lock && w.Thing.Name != w.Subject.Name {
+			in.LockName = w.Thing.Name
+		}
+	}
+
 	for _, f := range w.Failures {
-		in.Failures = append(in.Failures, Failure{Failure: f, Died: f.Cause == wire.IncidentDied, WasCritical: f.Cause == wire.IncidentCritical})
+		failure := Failure{Failure: f, Died: f.Cause == wire.IncidentDied, WasCritical: f.Cause == wire.IncidentCritical}
+		failure.Expired = w.Thing != nil && w.Thing.State == thing.Late
+		if w.Subject.Kind == wire.SubjectLock {
+			failure.Lock = cmp.Or(in.LockName, registry.LockName(f.ID))
+		}
+		in.Failures = append(in.Failures, failure)
 	}
 	return in
 }

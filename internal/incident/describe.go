@@ -10,18 +10,66 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // maxQuote limits one text from a client, in bytes.
 const maxQuote = 300
 
-// describeInstance returns an id with its service and address.
-func describeInstance(id, service string, d *Details) string {
-	address := wire.FormatAddress(d.Address, d.Port)
-	if details := strings.Trim(service+", "+words.Line(address, maxQuote), ", "); details != "" {
-		return id + " (" + details + ")"
+// isLate begins the predicate of a missed run.
+const isLate = "is late: "
+
+// nameID returns an id as people know it: that of an agent stands for its machine.
+func nameID(id string) string {
+	if machine := machineOf(id); machine != "" {
+		return thing.Machine + " " + machine
 	}
 	return id
+}
+
+// Who names what has failed, as in "web-1", "machine db1" or "contender on web-1". An end record does not tell
+// the holder of a lock from a waiter.
+func (f *Failure) Who() string {
+	if f.Lock == "" {
+		return nameID(f.ID)
+	}
+	if host := cmp.Or(words.Line(f.Host, maxQuote), contenderHost(f.ID)); host != "" {
+		return "contender on " + host
+	}
+	return "contender " + strings.TrimPrefix(f.ID, registry.LockName(f.ID)+":")
+}
+
+// describeWho returns Who with its lock, or with its service and address.
+func (f *Failure) describeWho(d *Details) string {
+	service := f.Service
+	switch {
+	case f.Lock != "":
+		return f.Who() + " (lock " + words.Printable(f.Lock) + ")"
+	case machineOf(f.ID) != "":
+		service = ""
+	}
+
+	address := wire.FormatAddress(d.Address, d.Port)
+	if details := strings.Trim(service+", "+words.Line(address, maxQuote), ", "); details != "" {
+		return f.Who() + " (" + details + ")"
+	}
+	return f.Who()
+}
+
+// Predicate returns Text without the words with which describeWho begins it, and without a state.
+func (f *Failure) Predicate() string {
+	if text, found := strings.CutPrefix(f.Text, f.describeWho(&Details{})+" "); found && f.Lock != "" { // its name may have parentheses
+		return text
+	}
+
+	text, found := strings.CutPrefix(f.Text, f.Who()+" ")
+	if !found { // an older node wrote it
+		text = strings.TrimPrefix(text, f.ID+" ")
+	}
+	if _, rest, found := strings.Cut(text, ") "); found && text[0] == '(' {
+		text = rest
+	}
+	return strings.TrimPrefix(text, isLate)
 }
 
 // withQuote appends a text from a client, if there is one.
@@ -49,17 +97,21 @@ func lastLines(output string) string {
 	return strings.Join(lines, "\n")
 }
 
-func describeEnd(c *Change, at wire.Time) string {
+func describeEnd(c *Change, f *Failure) string {
 	d := &c.Details
-	who, when := describeInstance(c.ID, c.Before.Service, d), cmp.Or(d.Run.EndedAt, at).Time().Format(time.DateTime)+" UTC"
+	who, when := f.describeWho(d), cmp.Or(d.Run.EndedAt, f.At).Time().Format(time.DateTime)+" UTC"
 	switch {
 	case c.End == Left:
 		return fmt.Sprintf("%s was stopped at %s, just after its return", who, when)
 	case c.End == Replaced:
 		return fmt.Sprintf("%s keeps restarting: it registered again without having left, most recently at %s", who, when)
+	case f.WithMachine:
+		return fmt.Sprintf("%s died with %s at %s", who, nameID(d.Parent), when)
 	case d.WithParent && d.Parent != "":
 		return fmt.Sprintf("%s died with its parent %s at %s", who, d.Parent, when)
-	case d.Run.Result == wire.RunMissed, d.Run.Result == wire.RunHung:
+	case d.Run.Result == wire.RunMissed:
+		return who + " " + isLate + "it " + words.Line(d.Run.Reason, maxQuote)
+	case d.Run.Result == wire.RunHung:
 		return who + " " + words.Line(d.Run.Reason, maxQuote)
 	case c.End == Failed, d.Run.Result == wire.RunFailed:
 		if d.Run.Host != "" {
@@ -74,13 +126,13 @@ func describeEnd(c *Change, at wire.Time) string {
 	case c.Before.State == Critical:
 		return withQuote(fmt.Sprintf("%s expired at %s, while its check was critical", who, when), d.Quote)
 	case c.Before.Pinged:
-		return fmt.Sprintf("%s expired at %s, after %s without a ping", who, when, words.Milliseconds(d.SilentMS))
+		return fmt.Sprintf("%s %sits deadline passed at %s, after %s without a ping", who, isLate, when, words.Milliseconds(d.SilentMS))
 	}
 	return fmt.Sprintf("%s expired at %s, after %s without a heartbeat", who, when, words.Milliseconds(d.SilentMS))
 }
 
-func describeCritical(id string, a *criticalCheck) string {
-	return withQuote(describeInstance(id, a.lease.Service, &a.details)+" has a critical check", a.details.Quote)
+func describeCritical(f *Failure, d *Details) string {
+	return withQuote(f.describeWho(d)+" has a critical check", d.Quote)
 }
 
 // Title names the subject, as in "machine db1".
@@ -129,10 +181,29 @@ func (in *Incident) describeTrouble() string {
 	}
 }
 
+// describeOutcome returns Ending with its details.
 func (in *Incident) describeOutcome() string {
 	switch kind := in.Subject.Kind; {
 	case in.Dismissal != nil && in.Dismissal.Author != "":
 		return "was dismissed by " + words.Line(in.Dismissal.Author, maxQuote)
+	case in.Outcome != wire.OutcomeRecovered || in.IsAboutRequests():
+	case in.Finding.Source == wire.SourceRelease:
+		return cmp.Or(in.Finding.End, "is gone: it stopped reporting before it passed its check")
+	case in.Finding.Source != "":
+	case kind == wire.SubjectService:
+		return "has recovered with " + words.Count(in.Healthy, "healthy instance")
+	case kind == wire.SubjectLock:
+		return "has recovered with " + words.Count(in.Healthy, "contender")
+	}
+	return in.Ending()
+}
+
+// wellStates has the state of a thing that has recovered, unless that is "up".
+var wellStates = map[string]string{thing.Job: thing.OK, thing.Device: thing.Online, thing.Lock: thing.Held}
+
+// Ending says in a few words how the incident has ended, as in "is up again" or "was dismissed".
+func (in *Incident) Ending() string {
+	switch {
 	case in.Outcome == wire.OutcomeDismissed:
 		return "was dismissed"
 	case in.Outcome == wire.OutcomeWithdrawn:
@@ -150,15 +221,13 @@ func (in *Incident) describeOutcome() string {
 	case in.Finding.Source == wire.SourceCertificate:
 		return "was renewed or removed"
 	case in.Finding.Source == wire.SourceRelease:
-		return cmp.Or(in.Finding.End, "is gone: it stopped reporting before it passed its check")
+		return "is no longer stuck"
 	case in.Finding.Source == wire.SourceJob:
 		return "is no longer blocked"
 	case in.Finding.Source != "":
 		return "has stopped failing"
-	case kind == wire.SubjectService:
-		return "has recovered with " + words.Count(in.Healthy, "healthy instance")
-	case kind == wire.SubjectLock:
-		return "has recovered with " + words.Count(in.Healthy, "contender")
+	case in.Subject.Kind == wire.SubjectNode:
+		return "is back"
 	}
-	return "is back"
+	return thing.Predicate(cmp.Or(wellStates[in.Thing().Kind], thing.Up)) + " again"
 }

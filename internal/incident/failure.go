@@ -152,11 +152,11 @@ func (e *Engine) follow(s *subject, c *Change, before, after Lease, cause string
 	if cause != "" && chargesBefore && e.started {
 		f := e.newFailure(c, cause)
 		if s.incident == nil { // another subject may list it; see overflow
-			f.Text = describeEnd(c, f.At)
+			f.Text = describeEnd(c, &f)
 		}
 		e.fail(s, f, before, c.End, c.Details.TTLMS, had)
 		if i, listed := s.listed[f.ID]; listed && f.Text == "" { // most failures of a mass expiry are only counted
-			s.incident.Failures[i].Text = describeEnd(c, f.At)
+			s.incident.Failures[i].Text = describeEnd(c, &f)
 		}
 		if a := s.critical[c.ID]; a != nil && a.had.all > 0 {
 			e.backdateLow(s)
@@ -446,14 +446,18 @@ func (e *Engine) newFailure(c *Change, cause string) Failure {
 
 func (e *Engine) newCritical(id string, a *criticalCheck) Failure {
 	f := e.failureOf(id, wire.IncidentCritical, a.lease, &a.details)
-	f.Text, f.WasCritical = describeCritical(id, a), true
+	f.Text, f.WasCritical = describeCritical(&f, &a.details), true
 	return f
 }
 
 func (e *Engine) failureOf(id, cause string, l Lease, d *Details) Failure {
 	m := d.Member(id, l.Service)
 	f := wire.Failure{ID: m.ID, Cause: cause, At: e.wall(e.now), Count: 1, Service: m.Service, Machine: m.agent(), Host: m.Host, Tags: m.Tags}
-	return Failure{Failure: f, Child: d.Parent != "" && f.Machine == "", RunsOn: m.Machine}
+	failure := Failure{Failure: f, Child: d.Parent != "" && f.Machine == "", RunsOn: m.Machine}
+	if IsContender(id, l) {
+		failure.Lock = strings.Clone(LockNameOf(id, d.LockName))
+	}
+	return failure
 }
 
 func (f *Failure) member() Member {

@@ -77,6 +77,8 @@ type Failure struct {
 	Child bool `json:"child,omitempty"`
 	// RunsOn is Member.Machine. Unlike Machine, it is also set if no agent registered the id.
 	RunsOn string `json:"runs_on,omitempty"`
+	// Lock is the name of the lock for which the id contended.
+	Lock string `json:"lock,omitempty"`
 	// AgainAt is when the id first failed after its latest return, if it has been back during this incident.
 	AgainAt wire.Time `json:"again_at,omitempty"`
 

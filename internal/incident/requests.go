@@ -1,6 +1,7 @@
 package incident
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -75,7 +76,7 @@ func (e *Engine) abandonRequest(c *Change, cause string) {
 		}
 		e.unlist(s, 0) // a silenced example must not hide this failure
 	}
-	f.Text, f.isNews = describeEnd(c, f.At), true
+	f.Text, f.isNews = describeEnd(c, &f), true
 	e.list(s, f)
 }
 
@@ -134,7 +135,7 @@ func (in *Incident) describeRequests() string {
 		return text
 	}
 
-	lock := registry.LockName(in.Failures[0].ID)
+	lock := words.Printable(cmp.Or(in.Failures[0].Lock, registry.LockName(in.Failures[0].ID)))
 	if count == 1 {
 		return fmt.Sprintf("%s: it held or waited for the lock %s", text, lock)
 	}

@@ -167,18 +167,9 @@ func (in *Incident) Reason() string {
 	case in.Subject.Kind != wire.SubjectService && in.Subject.Kind != wire.SubjectLock:
 		return latest.Predicate()
 	case detail == "" || strings.HasPrefix(detail, latest.ID+" "):
-		return latest.ID + " " + latest.Predicate()
+		return latest.Who() + " " + latest.Predicate()
 	}
-	return detail + "; " + latest.ID + " " + latest.Predicate()
-}
-
-// Predicate returns Text without the id, the service and the address with which it begins.
-func (f *Failure) Predicate() string {
-	text := strings.TrimPrefix(f.Text, f.ID+" ")
-	if _, rest, found := strings.Cut(text, ") "); found && text[0] == '(' {
-		return rest
-	}
-	return text
+	return detail + "; " + latest.Who() + " " + latest.Predicate()
 }
 
 // DiedWith returns the machine whose death explains all that the subject lacks, or "".

@@ -152,7 +152,7 @@ func parseReport(verb string, options []string) (r job.Report, x wire.Expectatio
 
 func TestJobs(t *testing.T) {
 	for name, script := range map[string]string{
-		"a run is missed after its grace":         `ok cron=@hourly grace=5m; 65m; says backup missed the run that was due at 2026-11-18 13:00:00 UTC; is late missed ok`,
+		"a run is missed after its grace":         `ok cron=@hourly grace=5m; 65m; says backup is late: it missed the run that was due at 2026-11-18 13:00:00 UTC; is late missed ok`,
 		"an early ping counts for the coming run": `ok cron=@hourly grace=5m; 56m; ok; 69m; says due at 2026-11-18 14:00`,
 		"a ping by hand does not":                 `ok cron=@hourly grace=5m; 54m; ok; 11m; says due at 2026-11-18 13:00`,
 		"a slow run is not an early one":          `ok cron=@hourly; 118m; ok; 62m; says due at 2026-11-18 14:00`,
@@ -273,7 +273,7 @@ func TestJobs(t *testing.T) {
 
 		"a quarterly job": `ok cron=0_0_1_1,4,7,10_*; 1045h; says missed the run that was due at 2027-01-01`,
 
-		"a job without a lease has its service and tags": `declare cron=@hourly service=db tag=a; 2h; says backup (db) missed; has db a`,
+		"a job without a lease has its service and tags": `declare cron=@hourly service=db tag=a; 2h; says backup (db) is late; has db a`,
 		"a declaration overrides them":                   `plain service=cron tag=b; declare service=db; 5s; has db b; plain service=cron; has db b; undeclare; 5s; has db b`,
 		"in either order":                                `declare service=db; 5s; plain service=cron tag=b; has db b; declare; 5s; has cron b`,
 		"they outlast the end record":                    `fail cron=@yearly service=db tag=a; says failed; 1000h; ok; has db a`,
@@ -293,8 +293,8 @@ func TestJobs(t *testing.T) {
 		"a plain job is paused":                       `plain ttl=1h; pause; 5h; plain; 5h; resume; 1h; says missed`,
 		"a job is retired in one step":                `declare cron=@hourly; fail; says failed; 2m; retire; says job backup was retired; is gone; 48h`,
 		"without a word if its failure was tolerated": `declare cron=@hourly tolerate=1; fail; 2m; retire; 48h`,
-		"so is a plain one":                           `plain ttl=1h; is ok ok; 1h; says expired; is late missed ok; 2m; retire; says retired; is gone`,
-		"a retired job forgets its deadline":          `start cron=@daily max=10m; retire; plain; 25h; says expired`,
+		"so is a plain one":                           `plain ttl=1h; is ok ok; 1h; says is late; is late missed ok; 2m; retire; says retired; is gone`,
+		"a retired job forgets its deadline":          `start cron=@daily max=10m; retire; plain; 25h; says is late`,
 		"a leave retires a job":                       `ok cron=@hourly; leave; 48h; is gone`,
 		"an eviction does not":                        `ok cron=@daily; evict; says evicted; 12h59m50s; says missed; is late missed failed ok`,
 	} {

@@ -120,7 +120,7 @@ func (b *inbox) commitState() {
 	b.apply(b.source.Stored().SetReceiver(b.name, state))
 }
 
-var saysBack = regexp.MustCompile(`(?m)^(\S+) (\(.*\) )?(is back|passes its check)`)
+var saysBack = regexp.MustCompile(`(?m)^(?:job |instance |device )?(\S+) (\(.*\) )?(is back|is (up|ok|online) again|passes its check)`)
 
 // checkMessages checks that each "back" follows a mishap and a return of that id.
 func (c *checker) checkMessages() {

@@ -88,7 +88,7 @@ func TestRules(t *testing.T) {
 		"a draining holder holds its lock":    `contend cron:a; expect lock cron; 1m; drain cron:a; 1h; news:`,
 		"a declared device is judged by itself": `
 			device valve-1 valve-2; expect instance valve-1; 5m; open:
-			kill valve-1 valve-2; 1m; open: instance valve-1 died 0/1
+			kill valve-1 valve-2; 1m; open: device valve-1 died 0/1
 			device valve-1; 1m; open:
 			kill valve-1; 1m; withdraw instance valve-1; 1m; device valve-1; 1m; open:
 			kill valve-1; 1m; open:`,

@@ -45,7 +45,7 @@ func TestSteadyInstances(t *testing.T) {
 		"one bad replica of two":  `up web-1 web-2; 1m;` + rounds(100, "fail web-1; 1s; up web-1; 4s") + `paged:`,
 		"unless both are needed":  `up web-1 web-2; expect service web min=2; 1m;` + rounds(7, "fail web-1; 1s; up web-1; 4s") + `paged: service web`,
 		"short batch runs":        `1m;` + rounds(30, "up etl-1; 1s; fail etl-1; 9s; up etl-1; 1s; leave etl-1; 9s") + `paged:`,
-		"a device keeps its time": `device valve; expect instance valve; 1m;` + rounds(9, "fail valve; 1s; device valve; 11s") + `paged:;` + rounds(3, "fail valve; 31s; paged: instance valve; device valve; 11s; paged: instance valve recovered"),
+		"a device keeps its time": `device valve; expect instance valve; 1m;` + rounds(9, "fail valve; 1s; device valve; 11s") + `paged:;` + rounds(3, "fail valve; 31s; paged: device valve; device valve; 11s; paged: device valve recovered"),
 		"so does a job":           rounds(2, "ping-fail backup; 1s; paged: job backup; ping backup; 2s; paged: job backup recovered"),
 
 		"short-lived workers hand their time over": `up web-1; expect service web min=1; 1m; fail web-1; 1m; paged: service web; up web-1;` +

@@ -20,7 +20,7 @@ func TestKilledHolderOfPerRequestLocksGivesOneWarning(t *testing.T) {
 			time.Sleep(50 * time.Millisecond)
 		}
 		w.checkContains(w.expect(soon, "client on web-1 abandoned requests"),
-			"lock client on web-1 abandoned 60 requests: they held or waited for locks such as order-0. order-0:req@web-1-0123456789 expired at")
+			"lock client on web-1 abandoned 60 requests: they held or waited for locks such as order-0. contender on web-1 (lock order-0) expired at")
 
 		w.kill()
 		w.start()

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/lib/ticketid"
 )
 
@@ -89,6 +90,7 @@ func realService(seen string) string {
 
 func detailsOf(l *wire.Lease) incident.Details {
 	d := incident.Details{Address: l.Address, Port: l.Port, Tags: l.Tags, TTLMS: l.TTLMS, Quote: failedChecks(l), Host: l.Meta[hostname.MetaKey]}
+	d.LockName = l.Meta[lockname.MetaKey]
 	if l.Parent != nil {
 		d.Parent = l.Parent.ID
 	}
@@ -108,14 +110,14 @@ func endedLease(c *wire.Certificate) *wire.Lease {
 		l.Tags = *c.Tags
 	}
 	if c.Meta != nil {
-		l.Meta = map[string]string{hostname.MetaKey: (*c.Meta)[hostname.MetaKey]}
+		l.Meta = map[string]string{hostname.MetaKey: (*c.Meta)[hostname.MetaKey], lockname.MetaKey: (*c.Meta)[lockname.MetaKey]}
 	}
 	return l
 }
 
 func (r *Rules) listed(l *wire.Lease) listed {
 	entry := listed{Lease: r.leaseOf(l), grantedAt: l.GrantedAt}
-	if entry.State == incident.Critical || l.Service == catalog.AgentService { // the engine learns the hosts of agents
+	if entry.State == incident.Critical || l.Service == catalog.AgentService || l.Meta[lockname.MetaKey] != "" { // the engine learns the hosts of agents, and the names of locks
 		entry.details = new(detailsOf(l))
 	}
 	return entry
