@@ -32,7 +32,7 @@ func (r *replica) sweeper() *Sweeper { return &Sweeper{View: r.View, Commit: r.C
 
 func (r *replica) plan(t testing.TB, id string, report Report) registry.Command {
 	j := Load(r.View, "a", id)
-	report.Ping = registry.Ping{NS: "a", ID: id, DefaultTTL: 3_600_000}
+	report.Ping = registry.Ping{NS: "a", ID: id, DefaultTTL: 3_600_000, Failed: report.Ping.Failed}
 	if err := j.Report(report, wire.MaxPingTTL); err != nil {
 		t.Fatal(err)
 	}

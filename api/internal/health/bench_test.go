@@ -61,6 +61,12 @@ func BenchmarkSummarize(b *testing.B) {
 			b.ReportMetric(float64(views[len(views)*99/100].Microseconds()), "p99-µs/view")
 			b.ReportMetric(float64(s.Pause().Milliseconds()), "pause-ms")
 		})
+		b.Run(fmt.Sprintf("services=%d/things", services), func(b *testing.B) {
+			w, _ := fleet()
+			for b.Loop() {
+				SummarizeThings(w.View, w.incidents.Snapshot, nil)
+			}
+		})
 		b.Run(fmt.Sprintf("services=%d/incidents", services), func(b *testing.B) { // only they have changed
 			w, s := fleet()
 			for b.Loop() {

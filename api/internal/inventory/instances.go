@@ -16,9 +16,6 @@ import (
 
 // This file has the things that are one lease: instances and machines.
 
-// machineWeight is how many services cost as much as a machine.
-const machineWeight = 3
-
 func rulesOf(spec *registry.Spec) incident.Lease {
 	return incident.Lease{Service: spec.Service, Pinged: spec.Pinged, Contends: spec.Contends, Addressed: spec.Address != "" || spec.Port != 0, Owned: spec.Owner != ""}
 }
@@ -142,6 +139,6 @@ func (n *namespace) readMachines() (things []wire.Thing) {
 		})
 	}
 
-	n.work.Add(int64(len(things) * (machineWeight - 1)))
+	n.work.Add(int64(len(things) * (leaseWeight - 1)))
 	return things
 }

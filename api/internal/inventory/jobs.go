@@ -17,7 +17,7 @@ func (n *namespace) readJobs() []wire.Thing {
 		things[i] = ofJob(&jobs[i])
 	}
 
-	n.work.Add(int64(len(jobs))) // a job costs twice as much as a service
+	n.work.Add(int64(len(jobs) * (leaseWeight - 1)))
 	return things
 }
 

@@ -12,8 +12,11 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// cheapPerThing is how many ids or names can be counted in the time that it takes to compute a thing.
-const cheapPerThing = 8
+// The work of a snapshot is counted in services.
+const (
+	cheapPerThing = 8 // names that can be counted in the time of one service
+	leaseWeight   = 4 // services that take as long as a machine or a job
+)
 
 // key identifies a thing in its namespace. The name of a lock is its key, and that of a machine is in lower case.
 type key struct{ kind, name string }

@@ -1,0 +1,36 @@
+package job
+
+import (
+	"reflect"
+	"testing"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+func TestListerFollowsEveryChange(t *testing.T) {
+	r := newReplica()
+	var kept Lister
+	check := func(state string) wire.Job {
+		t.Helper()
+		got, fresh := kept.List(r.View, "a", "", ""), new(Lister).List(r.View, "a", "", "")
+		if !reflect.DeepEqual(got, fresh) || got[0].State != state {
+			t.Fatalf("got %+v, want %+v in the state %s", got, fresh, state)
+		}
+		return got[0]
+	}
+
+	var success, start, failure Report
+	success.Output, start.Start, failure.Ping.Failed = "done", true, true
+
+	r.apply(1000, r.plan(t, "backup", success))
+	succeededAt := check(wire.JobOK).SucceededAt
+	r.apply(1000, r.plan(t, "backup", start))
+	check(wire.JobRunning)
+
+	for range 2 * maxRuns {
+		r.apply(1000, r.plan(t, "backup", failure))
+		if got := check(wire.JobFailed).SucceededAt; got != succeededAt || got == 0 {
+			t.Fatalf("the last success was at %d, want %d", got, succeededAt)
+		}
+	}
+}
