@@ -277,6 +277,10 @@ func (s *Server) routeTable() []Route {
 			Query: slices.Concat(inNS, params.OfSilence), handle: s.incidents.DeleteSilence,
 		},
 		{
+			Method: http.MethodGet, Path: wire.PathReceivers, operation: access.OpFind, Kind: Read,
+			Query: slices.Concat(inNS, freshness), response: short, handle: s.incidents.GetReceivers,
+		},
+		{
 			Method: http.MethodGet, Path: wire.PathDrains, operation: access.OpFind, Kind: Read,
 			Query: slices.Concat(inNS, freshness), handle: s.incidents.GetDrains,
 		},

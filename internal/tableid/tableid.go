@@ -12,7 +12,7 @@ const (
 	Dismissals    uint8 = 4  // a request to end an open incident
 	Expectations  uint8 = 5  // a declared service, instance, machine or job; the registry reads the keys
 	Silences      uint8 = 6  // a silence, in force or planned
-	Receivers     uint8 = 7  // what a receiver has been sent
+	Receivers     uint8 = 7  // what a receiver has been sent, or the list of the leader's receivers
 	Jobs          uint8 = 8  // a job's settings and runs
 	Drains        uint8 = 9  // a drain that outlasts its lease; the registry reads the keys
 	RunHeartbeats uint8 = 10 // the last heartbeats of a job's runs

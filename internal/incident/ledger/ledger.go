@@ -151,8 +151,12 @@ func Dismiss(d wire.Dismissal, open ...*incident.Incident) *registry.WriteIncide
 // SetReceiver returns the command that records the state of a receiver, or deletes it if state is nil.
 // It is refused with Superseded if the state has changed since the snapshot.
 func (s *Snapshot) SetReceiver(name string, state json.RawMessage) *registry.WriteIncidents {
+	return setReceiver(name, s.Receivers[name], state)
+}
+
+func setReceiver(name string, old, state json.RawMessage) *registry.WriteIncidents {
 	key := newRecord(tableid.Receivers, "", name, nil).Key
-	return &registry.WriteIncidents{If: []record{{Key: key, Value: string(s.Receivers[name])}}, Records: []record{{Key: key, Value: string(state)}}}
+	return &registry.WriteIncidents{If: []record{{Key: key, Value: string(old)}}, Records: []record{{Key: key, Value: string(state)}}}
 }
 
 // Commit returns the command that records a step after the snapshot. It is refused with Superseded if

@@ -38,6 +38,7 @@ type Snapshot struct {
 
 	mark       registry.CensusMark
 	rawCursor  string
+	roster     json.RawMessage // see SetRoster
 	dismissals map[uint64]entry[dismissal]
 	history    []entry[*incident.Incident] // the latest end first
 	silences   []entry[wire.Silence]
@@ -242,6 +243,8 @@ func (d *tables) update(s Snapshot) *Snapshot {
 		for _, e := range d.receivers.entries {
 			s.Receivers[e.Name] = e.value
 		}
+		s.roster = s.Receivers[rosterName]
+		delete(s.Receivers, rosterName)
 	}
 	return &s
 }

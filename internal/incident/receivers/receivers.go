@@ -127,6 +127,7 @@ func (g *Group) runList(ctx context.Context, list []*Receiver) {
 		running.Go(func() { w.run(ctx, workers) })
 	}
 	running.Go(func() { g.supervise(ctx, list) })
+	running.Go(func() { g.publishRoster(ctx, list) })
 	select {
 	case <-ctx.Done():
 	case <-g.replaced:
