@@ -2,7 +2,7 @@ package cli
 
 // commandTopics orders the commands in rollcall --help. The four jobs have their names from the README.
 var commandTopics = []topic{
-	{"Get started", "dev help version completion"},
+	{"Get started", "dev status help version completion"},
 	{"Find a service", "run alive services watch drain drains agent register heartbeat meta leave"},
 	{"See who is online", "owner owners forget ticket-key kick ban"},
 	{"Let only one run", "lock locks"},

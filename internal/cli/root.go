@@ -22,6 +22,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/mail"
 	"github.com/rollcall/rollcall/internal/cli/query"
 	"github.com/rollcall/rollcall/internal/cli/server"
+	"github.com/rollcall/rollcall/internal/cli/status"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
 	"github.com/rollcall/rollcall/internal/settings"
 )
@@ -39,7 +40,7 @@ func Run(version string, args []string, stdout, stderr io.Writer) int {
 func NewRoot(version string) *cobra.Command {
 	root := command.NewRoot(slices.Concat(
 		server.Commands(version), agent.Commands(), lease.Commands(), query.Commands(), incidents.Commands(), mail.Commands(),
-		access.Commands(), cluster.Commands(), doctor.Commands(), bench.Commands(),
+		access.Commands(), cluster.Commands(), doctor.Commands(), bench.Commands(), status.Commands(),
 		[]*cobra.Command{newVersionCmd(version)},
 	))
 	root.Short = "A registry of who is alive, kept by a Raft cluster"

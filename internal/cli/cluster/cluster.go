@@ -31,7 +31,7 @@ func newClusterCmd() *cobra.Command {
 
 func newStatusCmd() *cobra.Command {
 	var c command.Remote
-	return c.BindOperation(&cobra.Command{Use: "status", Short: "Show the leader, and the state of each node in gossip and in Raft", SuggestFor: []string{"status", "members", "member", "nodes", "peers", "leader", "list", "ls", "info"}},
+	return c.BindOperation(&cobra.Command{Use: "status", Short: "Show the leader, and the state of each node in gossip and in Raft", SuggestFor: []string{"members", "member", "nodes", "peers", "leader", "list", "ls", "info"}},
 		func(cmd *cobra.Command, r *command.Client, _ []string) error {
 			status, body, err := command.RequestJSON[wire.Cluster](cmd.Context(), r, command.Request{Path: wire.PathCluster})
 			if err != nil {

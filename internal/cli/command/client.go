@@ -46,9 +46,9 @@ func (r *Client) Call(ctx context.Context, q Request) ([]byte, http.Header, erro
 	return r.Do(ctx, cmp.Or(q.Method, http.MethodGet), q.Path, q.Query, q.Body, nil)
 }
 
-// warnStaleAfter is the age from which an answer gets a warning. A follower that
+// StaleAfter is the age from which an answer gets a warning. A follower that
 // reaches the leader is a fraction of a second behind.
-const warnStaleAfter = 2 * time.Second
+const StaleAfter = 2 * time.Second
 
 // WarnOfStaleness prints a warning if the header of an answer says that the
 // answer is old. A node that is cut off from the leader still answers, and
@@ -60,7 +60,7 @@ func WarnOfStaleness(w io.Writer, header http.Header) {
 	case err != nil:
 	case ms >= wire.Unknown:
 		fmt.Fprintf(w, "rollcall: this may be out of date: %s has not caught up with a leader since it started\n", node)
-	case ms >= warnStaleAfter.Milliseconds():
+	case ms >= StaleAfter.Milliseconds():
 		fmt.Fprintf(w, "rollcall: this may be out of date: %s last heard from the leader %s ago\n", node, render.Milliseconds(ms))
 	}
 }

@@ -221,7 +221,7 @@ func printExpectations(w io.Writer, list []wire.Expectation) error {
 			grace = defaultGraceMS(x.Timing())
 		}
 		t.AddRow(x.Subject.Kind, x.Subject.Name, minimum, strconv.Itoa(x.Tolerate), formatSetting(cmp.Or(x.GraceMS, grace)),
-			describeSchedule(x.Timing()), formatSetting(x.MaxDurationMS), x.CreatedAt.Time().Format(time.DateTime))
+			render.Schedule(x.Timing()), formatSetting(x.MaxDurationMS), x.CreatedAt.Time().Format(time.DateTime))
 	}
 	return t.Print()
 }

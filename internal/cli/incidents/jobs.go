@@ -102,7 +102,7 @@ func printJobs(w io.Writer, jobs ...wire.Job) error {
 		if last.DurationMS > 0 {
 			duration = render.Milliseconds(last.DurationMS)
 		}
-		t.AddRow(job.ID, job.State, describeSchedule(job.Timing), render.Minute(cmp.Or(last.StartedAt, last.EndedAt)), duration, render.Minute(job.DueAt))
+		t.AddRow(job.ID, job.State, render.Schedule(job.Timing), render.Minute(cmp.Or(last.StartedAt, last.EndedAt)), duration, render.Minute(job.DueAt))
 	}
 	return t.Print()
 }
@@ -140,16 +140,6 @@ func quoteOutput(output string) string {
 		fmt.Fprintln(&b, "    |", render.Printable(strings.TrimRight(line, "\r\n")))
 	}
 	return b.String()
-}
-
-func describeSchedule(t wire.Timing) string {
-	switch {
-	case t.Schedule != "":
-		return t.Schedule + " (" + cmp.Or(t.TZ, "UTC unless pings name a zone") + ")" // only an expectation can lack one
-	case t.TTLMS > 0:
-		return "within " + formatSetting(t.TTLMS)
-	}
-	return ""
 }
 
 func defaultGraceMS(t wire.Timing) int64 {

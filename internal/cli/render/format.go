@@ -95,3 +95,14 @@ func Size(n int64) string {
 	}
 	return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20))
 }
+
+// Schedule says when a job must run, or returns "".
+func Schedule(t wire.Timing) string {
+	switch {
+	case t.Schedule != "":
+		return t.Schedule + " (" + cmp.Or(t.TZ, "UTC unless pings name a zone") + ")" // only an expectation can lack one
+	case t.TTLMS > 0:
+		return "within " + Duration(time.Duration(t.TTLMS)*time.Millisecond)
+	}
+	return ""
+}

@@ -1,0 +1,227 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+// The size of the summary, unless it is wide. The prompt takes the 24th line of a terminal.
+const (
+	screenHeight = 23
+	screenWidth  = 100
+)
+
+// screen returns the lines of the summary.
+func (c *statusCommand) screen(s *summary) []string {
+	lines := append(c.headline(s), "")
+	footer := align(slices.Concat(kindRows(s.Kinds), c.clusterRows(s), c.namespaceRows(s)))
+
+	if len(s.Trouble) > 0 {
+		lines = append(append(lines, c.troubleTable(s.Trouble, screenHeight-len(lines)-len(footer)-1)...), "")
+	}
+	lines = append(lines, footer...)
+
+	if !c.WantsWide() {
+		for i := range lines {
+			lines[i] = clip(lines[i], screenWidth)
+		}
+	}
+	return lines
+}
+
+func (c *statusCommand) headline(s *summary) []string {
+	all, place := sum(s.Kinds), " in namespace "+c.NS
+	if c.everywhere {
+		place = " in " + words.Count(len(s.Namespaces)+len(s.Others), "namespace")
+	}
+
+	switch loud := all.Trouble - all.Silenced; {
+	case !s.Cluster.Quorum:
+		return []string{"No quorum, so what follows may be out of date: " + s.Cluster.staleness() + "."}
+	case loud > 0 && all.Silenced > 0:
+		return []string{fmt.Sprintf("%s in trouble%s, and %d more silenced.", thingsAre(loud), place, all.Silenced)}
+	case loud > 0:
+		return []string{thingsAre(loud) + " in trouble" + place + "."}
+	case s.Cluster.Voters.Missing > 0:
+		return []string{"The cluster lacks " + words.Count(s.Cluster.Voters.Missing, "voter") + "."}
+	case all.Silenced > 0:
+		return []string{thingsAre(all.Silenced) + " in trouble" + place + ", but silenced."}
+	case all.Total == 0:
+		return []string{
+			"There is nothing" + place + " yet. Register a service or a job:",
+			"  rollcall run" + command.NSFlag(c.NS) + " --service web --address :8080 -- COMMAND",
+			"  rollcall ping" + command.NSFlag(c.NS) + " backup --schedule '0 3 * * *' -- COMMAND",
+		}
+	}
+	return []string{"All is well" + place + "."}
+}
+
+func thingsAre(n int) string {
+	if n == 1 {
+		return "1 thing is"
+	}
+	return fmt.Sprintf("%d things are", n)
+}
+
+// kindRows returns a row for each everyday kind, and one for all others.
+func kindRows(kinds []wire.KindCount) (rows [][]string) {
+	var others []string
+	for _, k := range kinds {
+		var states []string
+		for _, s := range k.States {
+			states = append(states, fmt.Sprintf("%d %s", s.Count, s.State))
+		}
+
+		switch {
+		case k.Total == 0:
+		case slices.Contains(everydayKinds, k.Kind):
+			rows = append(rows, []string{thing.Plural(k.Kind), fmt.Sprintf("%d: %s", k.Total, strings.Join(states, ", "))})
+		default:
+			for _, s := range k.States {
+				others = append(others, thing.Count(s.Count, k.Kind)+" "+s.State)
+			}
+		}
+	}
+	return withRow(rows, "others", strings.Join(others, ", "))
+}
+
+// withRow adds a row unless its text is empty.
+func withRow(rows [][]string, label, text string) [][]string {
+	if text == "" {
+		return rows
+	}
+	return append(rows, []string{label, text})
+}
+
+// few joins as many items as a line has room for.
+func (c *statusCommand) few(items []string) string { return some(items, c.limit(3)) }
+
+// limit returns how many items of a list to show.
+func (c *statusCommand) limit(usual int) int {
+	if c.WantsWide() {
+		return math.MaxInt
+	}
+	return usual
+}
+
+func (c *statusCommand) clusterRows(s *summary) [][]string {
+	cluster, text := s.Cluster, s.Cluster.Leader+" leads"
+	if !cluster.Quorum {
+		text = "no quorum"
+	}
+
+	if voters := words.Count(cluster.Voters.Total, "voter"); cluster.Voters.Missing > 0 {
+		text += fmt.Sprintf(", %d of %s missing", cluster.Voters.Missing, voters)
+	} else if cluster.Voters.Total > 0 {
+		text += ", " + voters
+	}
+	if !cluster.Quorum || cluster.Voters.Missing > 0 {
+		text += "; see rollcall doctor"
+	}
+
+	var holds []string
+	for _, h := range s.Holds {
+		holds = append(holds, fmt.Sprintf("%s of %s", words.Count(h.Held, "silent lease"), cmp.Or(c.qualify(h.NS, h.Service), "namespace "+h.NS)))
+	}
+	return withRow([][]string{{"cluster", text}}, "held", c.withHint(holds, "rollcall cluster status"))
+}
+
+// qualify puts the namespace before a name if there are several.
+func (c *statusCommand) qualify(ns, name string) string {
+	if c.everywhere {
+		return prefixed(ns+"/", name)
+	}
+	return name
+}
+
+// withHint returns a few items and the command that shows more, or "" if there are none.
+func (c *statusCommand) withHint(items []string, hint string) string {
+	if len(items) == 0 {
+		return ""
+	}
+
+	const labelWidth = len("elsewhere  ")
+	return clip(c.few(items), c.limit(max(20, screenWidth-labelWidth-len("; see "+hint)))) + "; see " + hint
+}
+
+func (c *statusCommand) namespaceRows(s *summary) (rows [][]string) {
+	var silences, drains []string
+	for _, n := range s.Namespaces {
+		for _, silence := range n.Silences {
+			silences = append(silences, fmt.Sprintf("%s (%s left)", c.qualify(n.NS, silenceName(&silence)), timeLeft(silence.Until)))
+		}
+		for _, d := range n.Drains {
+			drains = append(drains, fmt.Sprintf("%s (for %s)", c.qualify(n.NS, d.ID), age(d.CreatedAt)))
+		}
+	}
+
+	flag := command.NSFlag(c.NS)
+	if c.everywhere {
+		flag = " --ns NAMESPACE"
+	}
+	rows = withRow(rows, "alerts", c.describeReceivers(s.Namespaces))
+	rows = withRow(rows, "silences", c.withHint(silences, "rollcall silence"+flag))
+	rows = withRow(rows, "drains", c.withHint(drains, "rollcall drains"+flag))
+	return withRow(rows, "elsewhere", c.describeOthers(s))
+}
+
+func (c *statusCommand) describeReceivers(namespaces []namespaceDetails) string {
+	var receivers, unheard []string
+	for _, n := range namespaces {
+		if n.Receivers != nil && len(n.Receivers) == 0 {
+			unheard = append(unheard, n.NS)
+		}
+
+		for _, to := range n.Receivers {
+			notes := []string{cmp.Or(to.Format, "format unknown")}
+			if to.Severity != "" {
+				notes = append(notes, "only "+to.Severity)
+			}
+			if to.Filtered {
+				notes = append(notes, "filtered")
+			}
+			if to.Failing {
+				notes = append(notes, thing.Failing)
+			}
+			if text := to.Name + " (" + strings.Join(notes, ", ") + ")"; !slices.Contains(receivers, text) {
+				receivers = append(receivers, text)
+			}
+		}
+	}
+
+	switch {
+	case len(unheard) == 0:
+		return prefixed("go to ", c.few(receivers))
+	case len(receivers) == 0:
+		return "go to nobody; start the nodes with --notify to add a receiver"
+	}
+	return "of " + c.few(unheard) + " go to nobody; others go to " + c.few(receivers)
+}
+
+func (c *statusCommand) describeOthers(s *summary) string {
+	if c.everywhere {
+		if len(s.Others) == 0 {
+			return ""
+		}
+		return "the receivers, silences and drains of " + words.Count(len(s.Others), "more namespace") + " need --ns"
+	}
+
+	var troubled, used []string
+	for _, n := range s.Others {
+		if n.Trouble > 0 {
+			troubled = append(troubled, fmt.Sprintf("%d in trouble in %s", n.Trouble, n.NS))
+		}
+		if n.Things > 0 && sum(s.Kinds).Total == 0 { // the user may have chosen the wrong namespace
+			used = append(used, words.Count(n.Things, "thing")+" in "+n.NS)
+		}
+	}
+	return cmp.Or(c.withHint(troubled, "rollcall status -A"), c.withHint(used, "rollcall status -A"))
+}

@@ -1,0 +1,145 @@
+// Package status is rollcall status. It summarizes, lists and describes things in the words of the cluster's
+// inventory, and has no opinion of its own about their states.
+package status
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+)
+
+// Commands returns the top-level commands of this package.
+func Commands() []*cobra.Command { return []*cobra.Command{newStatusCmd()} }
+
+// everydayKinds are the kinds that are listed without an incident, too.
+var everydayKinds = []string{thing.Machine, thing.Service, thing.Instance, thing.Job, thing.Lock, thing.Device, thing.Room, thing.Person}
+
+// statusCommand is rollcall status.
+type statusCommand struct {
+	command.Remote
+	command.Consistency
+	everywhere bool
+	states     []string
+}
+
+func newStatusCmd() *cobra.Command {
+	var c statusCommand
+	cmd := c.Bind(&cobra.Command{
+		Use:   "status [KIND] [NAME]",
+		Short: "Show whether everything is all right, list things of a kind, or describe one",
+		Long: `Show on one screen what is in trouble, how many things of each kind are in which state, and how the cluster is.
+With KIND, list the machines, services, instances, jobs, locks, devices, rooms or people.
+With NAME, describe each thing of that name. With both, describe one thing, even if it is called "jobs".
+
+Exit codes: 0 nothing is in trouble, or all trouble is silenced; 1 something is in trouble, or the command has failed;
+2 usage error; 3 nothing has that name; 4 no quorum, so the output may be out of date.`,
+		Example: "  rollcall status\n  rollcall status -A -o json\n  rollcall status services --state down,degraded\n" +
+			"  rollcall status payments\n  rollcall status lock orders/1042",
+		SuggestFor:        []string{"describe", "get", "health", "overview", "things", "machines", "rooms", "people", "devices"},
+		ValidArgsFunction: complete,
+	}, c.run, &c.Consistency)
+
+	f := cmd.Flags()
+	f.BoolVarP(&c.everywhere, "all-namespaces", "A", false, "cover all namespaces that the token may read")
+	f.StringSliceVar(&c.states, "state", nil, "list only the things in these states, such as down,degraded")
+	f.Lookup("output").Usage = "output format: table, wide (shortens nothing, and adds columns) or json (ROLLCALL_OUTPUT)"
+	command.RefuseEmpty(cmd, "state")
+	_ = cmd.RegisterFlagCompletionFunc("state", cobra.FixedCompletions(thing.States, cobra.ShellCompDirectiveNoFileComp)) // fails for unknown flags only
+	return cmd
+}
+
+func (c *statusCommand) run(cmd *cobra.Command, r *command.Client, args []string) error {
+	kind, name, err := c.parse(args)
+	if err != nil {
+		return err
+	}
+
+	switch {
+	case name != "":
+		return c.describe(cmd, r, kind, name)
+	case kind != "" || len(c.states) > 0:
+		return c.list(cmd, r, kind)
+	}
+	return c.summarize(cmd, r)
+}
+
+func (c *statusCommand) parse(args []string) (kind, name string, err error) {
+	if slices.Contains(args, "") {
+		return "", "", exit.Usagef("an argument is empty: give a kind or a name, or leave it out")
+	}
+	if len(args) > 0 {
+		kind = thing.ParseKind(args[0])
+	}
+	if kind == "" || len(args) == 2 {
+		name = cmp.Or(args[max(0, len(args)-1):]...)
+	}
+
+	switch {
+	case len(args) == 2 && kind == "":
+		return "", "", exit.Usagef("%q is no kind: want one of %s, or a single name", args[0], strings.Join(everydayKinds, ", "))
+	case name != "" && len(c.states) > 0:
+		return "", "", exit.Usagef("--state filters a list, so it takes a kind such as services, and no name")
+	}
+	for _, state := range c.states {
+		if !slices.Contains(thing.States, state) {
+			return "", "", exit.Usagef("state %q: want some of %s", state, strings.Join(thing.States, ", "))
+		}
+	}
+	return kind, name, nil
+}
+
+// scope returns new query parameters for the things of a kind, or of all kinds, in the chosen namespaces.
+func (c *statusCommand) scope(kind string) url.Values {
+	q := url.Values{"limit": {maxPage}}
+	command.SetUnlessEmpty(q, "kind", kind)
+	if c.everywhere {
+		q.Set("everywhere", "true")
+	}
+	return q
+}
+
+// place names the chosen namespaces in a sentence.
+func (c *statusCommand) place() string {
+	if c.everywhere {
+		return "any namespace"
+	}
+	return "namespace " + c.NS
+}
+
+// needsAttention reports whether a thing makes the exit code 1.
+func needsAttention(t wire.Thing) bool { return t.Severity != "" && !t.Silenced }
+
+// complete offers kinds and names, and after a kind only its names.
+func complete(cmd *cobra.Command, args []string, begin string) ([]string, cobra.ShellCompDirective) {
+	kind := thing.ParseKind(cmp.Or(args...))
+	if len(args) > 1 || len(args) == 1 && kind == "" {
+		return nil, cobra.ShellCompDirectiveNoFileComp
+	}
+
+	offers, directive := command.CompleteFirst(func(r *command.Client, cmd *cobra.Command, begin string) (names []string) {
+		query := url.Values{"limit": {maxPage}}
+		command.SetUnlessEmpty(query, "kind", kind)
+		command.SetUnlessEmpty(query, "q", begin)
+		for _, t := range tryGet[wire.Things](cmd.Context(), r, wire.PathThings, query).Things {
+			if strings.HasPrefix(t.Name, begin) && t.Name == printable(t.Name) {
+				names = append(names, t.Name+"\t"+t.Kind+", "+t.State)
+			}
+		}
+		return names
+	})(cmd, nil, begin)
+
+	for _, k := range everydayKinds {
+		if len(args) == 0 && strings.HasPrefix(thing.Plural(k), begin) {
+			offers = append(offers, thing.Plural(k)+"\tlist them")
+		}
+	}
+	return offers, directive
+}

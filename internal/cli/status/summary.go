@@ -1,0 +1,113 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"io"
+	"net/url"
+	"slices"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/render"
+)
+
+// maxDetailed limits the namespaces whose receivers, silences and drains are read, at three requests each.
+const maxDetailed = 20
+
+// summary is the result of rollcall status without arguments.
+type summary struct {
+	verdict
+	Trouble []wire.Thing     `json:"trouble"`
+	Kinds   []wire.KindCount `json:"kinds"`
+	Holds   []wire.Held      `json:"holds"` // null if the token may not read the cluster
+
+	Namespaces []namespaceDetails `json:"namespaces"`
+	// Others has the namespaces that the token covers and that Namespaces lacks.
+	Others []otherNamespace `json:"other_namespaces"`
+}
+
+// namespaceDetails has what keeps the alerts and the traffic of a namespace from arriving. A list is null if it
+// could not be read.
+type namespaceDetails struct {
+	NS        string          `json:"ns"`
+	Receivers []wire.Receiver `json:"receivers"`
+	Silences  []wire.Silence  `json:"silences"`
+	Drains    []wire.Drain    `json:"drains"`
+}
+
+type otherNamespace struct {
+	NS      string `json:"ns"`
+	Things  int    `json:"things"`
+	Trouble int    `json:"trouble"` // without the silenced
+}
+
+func (c *statusCommand) summarize(cmd *cobra.Command, r *command.Client) error {
+	s, err := c.fetchSummary(cmd.Context(), r)
+	if err != nil {
+		return err
+	}
+
+	err = c.Print(cmd.OutOrStdout(), s, func(w io.Writer, _ bool) error { return render.PrintText(w, joinLines(c.screen(s))) })
+	return cmp.Or(err, s.exitError())
+}
+
+func (c *statusCommand) fetchSummary(ctx context.Context, r *command.Client) (*summary, error) {
+	query := c.scope("")
+	query.Set("trouble", "true")
+	first, cluster, err := c.firstPage(ctx, r, query)
+	if err != nil {
+		return nil, err
+	}
+
+	s := &summary{Kinds: first.Kinds, Namespaces: []namespaceDetails{}, Others: []otherNamespace{}}
+	if s.Trouble, err = allThings(ctx, r, query, first); err != nil {
+		return nil, err
+	}
+	s.verdict = newVerdict(cluster, cluster.Voters.Missing > 0 || slices.ContainsFunc(s.Trouble, needsAttention))
+
+	if view, err := get[wire.Cluster](ctx, r, wire.PathCluster, nil); err == nil {
+		s.Holds = slices.DeleteFunc(append([]wire.Held{}, view.Protection.Holds...), func(h wire.Held) bool { return !c.everywhere && h.NS != c.NS })
+	}
+	c.addNamespaces(ctx, r, s)
+	return s, ctx.Err()
+}
+
+func (c *statusCommand) addNamespaces(ctx context.Context, r *command.Client, s *summary) {
+	var detailed []string
+	for _, n := range tryGet[wire.Namespaces](ctx, r, wire.PathNamespaces, url.Values{"things": {"true"}, "limit": {maxPage}}).Namespaces {
+		if c.everywhere && len(detailed) < maxDetailed {
+			detailed = append(detailed, n.NS)
+		} else if n.Kinds != nil && (c.everywhere || n.NS != c.NS) {
+			all := sum(*n.Kinds)
+			s.Others = append(s.Others, otherNamespace{NS: n.NS, Things: all.Total, Trouble: all.Trouble - all.Silenced})
+		}
+	}
+	if len(detailed) == 0 {
+		detailed = []string{c.NS}
+	}
+
+	for _, ns := range detailed {
+		told := tryGet[wire.Receivers](ctx, r, wire.PathReceivers, inNamespace(ns))
+		if told.Unknown && len(told.Receivers) == 0 {
+			told.Receivers = nil
+		}
+
+		s.Namespaces = append(s.Namespaces, namespaceDetails{
+			NS:        ns,
+			Receivers: told.Receivers,
+			Silences:  tryGet[wire.Silences](ctx, r, wire.PathSilences, inNamespace(ns)).Silences,
+			Drains:    tryGet[wire.Drains](ctx, r, wire.PathDrains, inNamespace(ns)).Drains,
+		})
+	}
+}
+
+// sum adds up the counts of all kinds.
+func sum(kinds []wire.KindCount) (all wire.KindCount) {
+	for _, k := range kinds {
+		all.Total, all.Trouble, all.Silenced = all.Total+k.Total, all.Trouble+k.Trouble, all.Silenced+k.Silenced
+	}
+	return all
+}

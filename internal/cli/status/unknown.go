@@ -1,0 +1,95 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+const maxSuggestions = 5
+
+// unknownName returns the error for a name that no thing has, with what the user may have meant.
+func (c *statusCommand) unknownName(ctx context.Context, r *command.Client, kind, name string, cluster clusterState) error {
+	hints := slices.DeleteFunc([]string{c.hintAtNamesakes(ctx, r, name), c.hintAtMail(ctx, r, name)}, func(hint string) bool { return hint == "" })
+	if name == "cluster" {
+		hints = append(hints, "Did you mean rollcall cluster status?")
+	}
+	if len(hints) == 0 {
+		hints = append(hints, cmp.Or(c.hintAtNearNames(ctx, r, kind, name),
+			fmt.Sprintf("rollcall status %s%s lists what there is.", thing.Plural(cmp.Or(kind, thing.Service)), command.NSFlag(c.NS))))
+	}
+
+	first := fmt.Sprintf("no %s in %s is called %q", cmp.Or(kind, "thing"), c.place(), name)
+	err := errors.New(strings.TrimSpace(string(joinLines(append([]string{first}, hints...)))))
+	if !cluster.Quorum { // the node may merely not have heard of it
+		return exit.WithCode(exit.NoQuorum, err)
+	}
+	return exit.WithCode(exit.NotAlive, err)
+}
+
+// hintAtNamesakes names the things of other kinds or in other namespaces that have a name.
+func (c *statusCommand) hintAtNamesakes(ctx context.Context, r *command.Client, name string) string {
+	var found []string
+	for _, t := range tryGet[wire.Things](ctx, r, wire.PathThings, url.Values{"name": {name}, "everywhere": {"true"}}).Things {
+		if t.NS == c.NS {
+			found = append(found, t.Kind+" "+t.Name)
+		} else {
+			found = append(found, fmt.Sprintf("%s %s with --ns %s", t.Kind, t.Name, t.NS))
+		}
+	}
+	return didYouMean(found)
+}
+
+func (c *statusCommand) hintAtMail(ctx context.Context, r *command.Client, name string) string {
+	if box := tryGet[wire.Mailbox](ctx, r, wire.PathMailboxes+"/"+url.PathEscape(name), nil); box.Pending+box.Dead > 0 {
+		return "Its mailbox has " + describeMailbox(c.NS, wire.ThingMailbox{ID: name, Pending: box.Pending, Dead: box.Dead}) + "."
+	}
+
+	if owner := tryGet[wire.Description](ctx, r, wire.PathDescribe, url.Values{"kind": {thing.Person}, "name": {name}}); owner.Waiting > 0 {
+		return fmt.Sprintf("An owner of that name has %s (%s).", words.Count(owner.Waiting, "waiting message"), suggest("mail list", name, c.NS))
+	}
+	return ""
+}
+
+// hintAtNearNames searches for the name, and then for each half of it, because a typo leaves one half intact.
+func (c *statusCommand) hintAtNearNames(ctx context.Context, r *command.Client, kind, name string) string {
+	texts := []string{name}
+	if runes := []rune(name); len(runes) >= 4 {
+		texts = append(texts, string(runes[:len(runes)/2]), string(runes[len(runes)/2:]))
+	}
+
+	for _, text := range texts {
+		query := c.scope(kind)
+		query.Set("q", text)
+		things := tryGet[wire.Things](ctx, r, wire.PathThings, query).Things
+
+		distance := func(t wire.Thing) int { return max(len(t.Name)-len(name), len(name)-len(t.Name)) }
+		slices.SortStableFunc(things, func(a, b wire.Thing) int { return cmp.Compare(distance(a), distance(b)) })
+
+		var found []string
+		for _, t := range things[:min(len(things), maxSuggestions)] {
+			found = append(found, t.Kind+" "+c.qualify(t.NS, t.Name))
+		}
+		if len(found) > 0 {
+			return didYouMean(found)
+		}
+	}
+	return ""
+}
+
+func didYouMean(found []string) string {
+	if len(found) == 0 {
+		return ""
+	}
+	return "Did you mean " + strings.Join(found[:min(len(found), maxSuggestions)], ", or ") + "?"
+}
