@@ -134,7 +134,7 @@ func TestLocksAreListedInPages(t *testing.T) {
 	c.do("PUT", "/v1/leases/a:1?ns=other", `{"lock":"a"}`).is(201)
 	page := into[wire.LocksPage](c.do("GET", "/v1/locks?limit=2", "").is(200))
 	rest := into[wire.LocksPage](c.do("GET", "/v1/locks?limit=2&cursor="+page.NextCursor, "").is(200))
-	if got := fmt.Sprint(page.Locks, rest.Locks, rest.NextCursor); got != "[{a:b [a:b:1] 0 0} {b [b:1 b:2] 1 0}] [{c [c:1] 0 0}]" {
+	if got := fmt.Sprint(page.Locks, rest.Locks, rest.NextCursor); got != "[{a:b  [a:b:1] 0 0} {b  [b:1 b:2] 1 0}] [{c  [c:1] 0 0}]" {
 		t.Error(got)
 	}
 	if free := into[wire.Lock](c.do("GET", "/v1/locks/unused", "").is(200)); free.Version != 0 || len(free.Holders) != 0 {

@@ -64,10 +64,11 @@ const (
 	FleetRules          = 5 // DeleteMail.Message, and a declared id keeps its newest end record
 	JobOptionRules      = 5 // heartbeats and retries of runs, more forms of schedules, and a job's service and tags from its declaration or key
 
-	ForgetRules  = 6 // ForgetOwner
-	StartupRules = 6 // the records of programs that have never passed their check, which an earlier leader would ignore
-	ProfileRules = 6 // ProfileStamp, by which the newest profile reaches a person's older leases
-	deviceRules  = 6 // a sighting says whether its owner is a device
+	ForgetRules   = 6 // ForgetOwner
+	StartupRules  = 6 // the records of programs that have never passed their check, which an earlier leader would ignore
+	ProfileRules  = 6 // ProfileStamp, by which the newest profile reaches a person's older leases
+	deviceRules   = 6 // a sighting says whether its owner is a device
+	LockNameRules = 6 // a silence names a lock in free text, which an earlier leader would not match
 
 	RunAliveRules = 6 // a run's signs of life, which an earlier release would take for heartbeats
 )

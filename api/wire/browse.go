@@ -73,6 +73,9 @@ type Match struct {
 	Address string `json:"address,omitempty"`
 	Port    int    `json:"port,omitempty"`
 	Pinged  bool   `json:"pinged,omitempty"`
+
+	LockName string `json:"lock_name,omitempty"` // of a lock or a contender, if it differs from the lock's key
+	Machine  string `json:"machine,omitempty"`   // if the lease is that of a machine's agent
 }
 
 // Matches is the response to GET /v1/search.

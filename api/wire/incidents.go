@@ -115,6 +115,8 @@ type Dismissal struct {
 type Expectation struct {
 	NS      string  `json:"ns"`
 	Subject Subject `json:"subject"`
+	// LockName is the name of a lock, if that differs from its key in Subject.
+	LockName string `json:"lock_name,omitempty"`
 	// Min is the least number of healthy instances of a service; 0 declares none. Other subjects need one.
 	Min int `json:"min,omitempty"`
 	// Tolerate is how many failures in a row open no incident.

@@ -28,7 +28,9 @@ type Turn struct {
 // Lock is the response to GET /v1/locks/{name}. A lock that nobody uses is free.
 type Lock struct {
 	NS   string `json:"ns"`
-	Name string `json:"name"`
+	Name string `json:"name"` // its key
+	// LockName is the name as its user wrote it, if that differs from the key and is known.
+	LockName string `json:"lock_name,omitempty"`
 	// Version differs whenever the holders, waiters or blocked slots do. It has no order, and is
 	// 0 for a free lock.
 	Version uint64        `json:"version"`
@@ -54,8 +56,9 @@ type LocksPage struct {
 
 // LockSummary is a lock that has holders, waiters or blocked slots.
 type LockSummary struct {
-	Name    string   `json:"name"`
-	Holders []string `json:"holders"` // ids, by epoch
-	Waiting int      `json:"waiting"`
-	Blocked int      `json:"blocked"`
+	Name     string   `json:"name"`                // its key
+	LockName string   `json:"lock_name,omitempty"` // as in Lock
+	Holders  []string `json:"holders"`             // ids, by epoch
+	Waiting  int      `json:"waiting"`
+	Blocked  int      `json:"blocked"`
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
 
 // silences has the end of each silence, by namespace, match and name.
@@ -47,15 +48,29 @@ func (ss silences) ofSubject(in *Incident) wire.Time {
 	return until
 }
 
+// add enters a silence under every key by which it is looked up.
+func (ss silences) add(s wire.Silence) {
+	names := []string{s.Name}
+	if s.Match == wire.MatchAny {
+		names = append(names, lockname.Key(s.Name))
+	}
+	for _, name := range names {
+		k := key{s.NS, s.Match, name}
+		ss[k] = max(ss[k], s.Until)
+	}
+
+	// The lock db1.backup/daily must not pass for the machine db1 with a domain.
+	if s.Match == wire.MatchMachine || s.Match == wire.MatchAny && !lockname.IsFreeText(s.Name) {
+		ss.addMachine(s)
+	}
+}
+
 // SetSilences replaces all silences.
 func (e *Engine) SetSilences(list []wire.Silence) {
 	defer e.rememberEnded(e.silences)
 	e.silences = make(silences, len(list))
 	for _, s := range list {
-		e.silences[key{s.NS, s.Match, s.Name}] = s.Until
-		if s.Match == wire.MatchMachine || s.Match == wire.MatchAny {
-			e.silences.addMachine(s)
-		}
+		e.silences.add(s)
 	}
 	for _, s := range e.sortedSubjects(func(s *subject) bool { return s.incident != nil }) {
 		e.touch(s)

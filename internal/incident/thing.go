@@ -59,6 +59,9 @@ func (e *Engine) identify(s *subject) {
 	isDevice := in.Subject.Kind == wire.SubjectInstance && s.finding == nil &&
 		(in.Device || s.device || s.expected != nil && e.cfg.IsDevice != nil && e.cfg.IsDevice(s.ns, s.name))
 	lockName := cmp.Or(s.lockName, in.LockName)
+	if s.expected != nil {
+		lockName = cmp.Or(s.expected.LockName, lockName)
+	}
 
 	if isDevice != in.Device || lockName != in.LockName {
 		in.Device, in.LockName, e.changed[in.ID] = isDevice, lockName, in

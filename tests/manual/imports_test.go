@@ -77,7 +77,7 @@ api/internal/scan: api/internal/* registry
 api/internal/health: api/wire registry internal/catalog internal/incident internal/incident/*
 api/internal/inventory: api/internal/* api/wire registry internal/catalog internal/incident internal/incident/* internal/job
 api/internal/instances: api/internal/* api/wire registry
-api/internal/search: api/internal/* api/wire registry
+api/internal/search: api/internal/* api/wire registry internal/catalog
 api/internal/rest api/internal/discovery api/internal/stream api/internal/session api/internal/loop: internal/job api/internal/* api/wire api/dashboard docs registry registry/watch internal/incident internal/incident/*
 api: api/internal/* api/wire registry registry/watch internal/catalog internal/incident internal/incident/*
 internal/tools/routetest: api

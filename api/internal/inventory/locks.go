@@ -3,6 +3,7 @@ package inventory
 import (
 	"cmp"
 	"fmt"
+	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
@@ -35,6 +36,32 @@ func visitLocks(r *registry.Replica, ns, after string, visit func(*registry.Lock
 func lockKeys(r *registry.Replica, ns, after string, _ *Query) (keys []string, next string) {
 	next = visitLocks(r, ns, after, func(l *registry.LockSummary) { keys = append(keys, l.Name) })
 	return keys, next
+}
+
+// LockName returns the name of a lock that is in use, or "" if the name is its key or no contender has given it.
+func LockName(r *registry.Replica, ns, key string) string {
+	if !strings.Contains(key, "~") { // every key that differs from its name has a hash
+		return ""
+	}
+
+	var first string
+	switch usage := r.LockUsage(registry.Identity{NS: ns, ID: key}, 1); {
+	case usage.Holders > 0:
+		first = usage.FirstHolders[0]
+	case usage.Blocked > 0:
+		first = r.Lock(ns, key, 0).Blocked[0].ID
+	}
+
+	spec, _ := r.LatestSpec(ns, first)
+	return LockNameIn(first, &spec)
+}
+
+// LockNameIn is LockName for the lock of one contender.
+func LockNameIn(id string, spec *registry.Spec) string {
+	if name := spec.MetaValue(lockname.MetaKey); name != registry.LockName(id) && incident.LockNameOf(id, name) == name {
+		return name
+	}
+	return ""
 }
 
 func findLock(r *registry.Replica, ns, key string) (wire.Thing, bool) {

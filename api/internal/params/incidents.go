@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/job"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
 
 // The names of query parameters and members about incidents.
@@ -25,6 +26,7 @@ const (
 	Expectations = "expectations"
 	Planned      = "planned"
 	silenceFrom  = "from"
+	lockName     = "lock_name"
 )
 
 // OfSilence lists the query parameters that Query.Silence reads.
@@ -38,12 +40,20 @@ const (
 // The rules of names, by the kind of an expectation's subject and by what a silence matches.
 var (
 	subjectNames = map[string]Rule{
-		wire.SubjectService: IsName, wire.SubjectMachine: IsName, wire.SubjectInstance: IsID, wire.SubjectJob: IsID, wire.SubjectLock: isLockKey,
+		wire.SubjectService: IsName, wire.SubjectMachine: IsName, wire.SubjectInstance: IsID, wire.SubjectJob: IsID, wire.SubjectLock: IsLockName,
 	}
 	silenceNames = map[string]Rule{
-		wire.MatchAny: IsID, wire.MatchID: IsID, wire.MatchService: IsName, wire.MatchMachine: IsName, wire.MatchTag: isTag,
+		wire.MatchAny: isAnyName, wire.MatchID: IsID, wire.MatchService: IsName, wire.MatchMachine: IsName, wire.MatchTag: isTag,
 	}
 )
+
+// isAnyName is the rule of a name of any kind. It refuses a star, since whoever writes web-* expects a pattern.
+func isAnyName(text string) string {
+	if strings.Contains(text, "*") {
+		return "want a name, not a pattern: silence a service or a tag instead, or a lock with a star in its name by its key"
+	}
+	return IsLockName(text)
+}
 
 // IsIncidentID is the rule of an incident's id in a path.
 func IsIncidentID(text string) string {
@@ -146,7 +156,7 @@ func (q *Query) nameFor(other string, ok Rule, complaint string) string {
 		return ""
 	}
 	name := q.Values.Get(Name)
-	if ok(name) != "" { // only tags have spaces; see holdsIDs
+	if ok(name) != "" { // only tags and locks have spaces; see holdsIDs
 		name = strings.ReplaceAll(name, " ", "+")
 	}
 	if complaint := ok(name); complaint != "" {
@@ -155,10 +165,22 @@ func (q *Query) nameFor(other string, ok Rule, complaint string) string {
 	return name
 }
 
-// Expected returns the subject of an expectation.
-func (q *Query) Expected() wire.Subject {
+// Readings returns what a name in a query can mean, the likeliest first. A space is a part of a lock's name, or a plus
+// of an id that the client did not escape.
+func Readings(name string) []string {
+	if id := strings.ReplaceAll(name, " ", "+"); id != name && IsID(id) == "" {
+		return []string{name, id}
+	}
+	return []string{name}
+}
+
+// Expected returns the subject of an expectation, once for each of the Readings of its name.
+func (q *Query) Expected() (subjects []wire.Subject) {
 	kind := q.Values.Get(Kind)
-	return canonicalSubject(kind, q.nameFor(Kind, subjectNames[kind], wantKind))
+	for _, name := range Readings(q.nameFor(Kind, subjectNames[kind], wantKind)) {
+		subjects = append(subjects, canonicalSubject(kind, name))
+	}
+	return subjects
 }
 
 // canonicalSubject returns the one form in which a subject is declared.
@@ -167,6 +189,8 @@ func canonicalSubject(kind, name string) wire.Subject {
 	switch {
 	case kind == wire.SubjectMachine:
 		name = strings.ToLower(name)
+	case kind == wire.SubjectLock:
+		name = lockname.Key(name)
 	case kind != wire.SubjectInstance && kind != wire.SubjectJob:
 	case name == catalog.MachineID(machine) && IsName(machine) == "":
 		kind, name = wire.SubjectMachine, machine
@@ -215,13 +239,16 @@ func (f *Members) expectation(ns string) wire.Expectation {
 		f.Fail(NS, "is %s, but the request is for the namespace %s: leave it out, or name that namespace", named, ns)
 	}
 	f.TakeKind("created_at", codec.Text)
+	var name string
 	v, found := f.TakeKind(Subject, codec.Object)
 	if f.Require(Subject, found); found {
 		f.nested(Subject, v, func(inner *Members) {
 			kind, _ := inner.Text(Kind, IsAnything)
-			x.Subject = canonicalSubject(kind, inner.nameFor(Kind, subjectNames[kind], wantKind))
+			name = inner.nameFor(Kind, subjectNames[kind], wantKind)
+			x.Subject = canonicalSubject(kind, name)
 		})
 	}
+	x.LockName = f.lockName(x.Subject, name)
 	minimum, _ := f.integer("min", 0, wire.MaxMinimum)
 	tolerate, _ := f.integer("tolerate", 0, wire.MaxTolerate)
 	grace, _ := f.integer("grace_ms", 0, uint64(wire.MaxGrace.Milliseconds()))
@@ -235,4 +262,19 @@ func (f *Members) expectation(ns string) wire.Expectation {
 		f.Fail("min", "only a service has a minimum: leave it out")
 	}
 	return x
+}
+
+// lockName returns the name of an expected lock, if that differs from its key. A request has it as the name of the
+// subject, or beside the key as in a list.
+func (f *Members) lockName(s wire.Subject, name string) string {
+	if given, found := f.Text(lockName, withoutToken(IsLockName)); found {
+		if name = given; s != (wire.Subject{Kind: wire.SubjectLock, Name: lockname.Key(given)}) {
+			f.Fail(lockName, "the subject is not the lock of that name: leave it out, and write the name into the subject")
+		}
+	}
+
+	if s.Kind != wire.SubjectLock || name == s.Name {
+		return ""
+	}
+	return name
 }

@@ -68,7 +68,7 @@ func isRepeatable(name string, known []string) bool {
 // holdsIDs tells whether a parameter's values are ids. A plus that the client did not
 // escape is decoded as a space, which no id contains, so ParseQuery restores it.
 func holdsIDs(name string) bool {
-	return name == ID || name == Prefix || name == Parent || name == Mailbox || name == Subject
+	return name == ID || name == Prefix || name == Parent || name == Mailbox
 }
 
 // keepOwnersPlus escapes each plus in the parameter owner, whose values may also contain spaces.

@@ -13,6 +13,14 @@ import (
 // flagPrefix begins the tag that makes a lease a flag instead of a membership.
 const flagPrefix = "flag:"
 
+// IsFlag reports whether a lease is a person's flag in a room, such as "typing".
+func IsFlag(spec *registry.Spec) bool {
+	return spec.Owner != "" && spec.Service != "" && slices.ContainsFunc(spec.Tags, IsFlagTag)
+}
+
+// IsFlagTag reports whether a tag makes a flag of a person's lease in a room.
+func IsFlagTag(tag string) bool { return strings.HasPrefix(tag, flagPrefix) }
+
 // person is the merge of one owner's leases in a room. It is immutable.
 type person struct {
 	owner   string

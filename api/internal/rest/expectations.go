@@ -1,6 +1,7 @@
 package rest
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"reflect"
@@ -39,8 +40,13 @@ func (s *Incidents) PostExpectations(ctx context.Context, r *exchange.Request) (
 	for i := range d.Expectations {
 		x := &d.Expectations[i]
 		key := params.StoredSubject(x.Subject)
-		if x.CreatedAt = others[key].CreatedAt; !reflect.DeepEqual(*x, others[key]) {
-			x.CreatedAt, changed = now, append(changed, x.Subject)
+		old := others[key]
+		x.CreatedAt, x.LockName = old.CreatedAt, cmp.Or(x.LockName, old.LockName) // earlier clients send only the key
+		if !reflect.DeepEqual(*x, old) {
+			changed = append(changed, x.Subject)
+		}
+		if old.LockName = x.LockName; !reflect.DeepEqual(*x, old) { // the name alone does not restart the grace
+			x.CreatedAt = now
 		}
 		delete(others, key)
 	}
@@ -59,21 +65,29 @@ func (s *Incidents) PostExpectations(ctx context.Context, r *exchange.Request) (
 
 // DeleteExpectation deletes an expectation, and returns it as it was.
 func (s *Incidents) DeleteExpectation(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
-	subject := r.Query.Expected()
+	subjects := r.Query.Expected()
 	stored, err := s.beginWrite(ctx, r, r.Query.Err(), "expect")
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	i := slices.IndexFunc(stored.Expectations, func(x wire.Expectation) bool {
-		return x.NS == r.NS && params.StoredSubject(x.Subject) == params.StoredSubject(subject)
-	})
-	if i < 0 {
-		return exchange.Response{}, wire.NewProblem(wire.CodeNotFound,
-			fmt.Sprintf("namespace %s does not expect the %s %s: rollcall expect lists what it does", r.NS, subject.Kind, subject.Name))
+
+	for _, subject := range subjects {
+		i := slices.IndexFunc(stored.Expectations, func(x wire.Expectation) bool {
+			return x.NS == r.NS && params.StoredSubject(x.Subject) == params.StoredSubject(subject)
+		})
+		if i >= 0 {
+			err = s.commit(ctx, ledger.Declare(r.NS, nil, []wire.Subject{subject}), params.Expectations)
+			auditSubjects(r, "expect_delete", err, subject)
+			return exchange.OK(stored.Expectations[i]), err
+		}
 	}
-	err = s.commit(ctx, ledger.Declare(r.NS, nil, []wire.Subject{subject}), params.Expectations)
-	auditSubjects(r, "expect_delete", err, subject)
-	return exchange.OK(stored.Expectations[i]), err
+
+	unknown := subjects[0]
+	if unknown.Kind == wire.SubjectLock {
+		unknown.Name = r.Query.Values.Get(params.Name)
+	}
+	return exchange.Response{}, wire.NewProblem(wire.CodeNotFound,
+		fmt.Sprintf("namespace %s does not expect the %s %s: rollcall expect lists what it does", r.NS, unknown.Kind, unknown.Name))
 }
 
 func expectationsOf(stored *ledger.Snapshot, ns string) []wire.Expectation {

@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -26,13 +27,15 @@ type Incidents struct{ *ops.Service }
 // GetIncidents lists the incidents of a namespace.
 func (s *Incidents) GetIncidents(_ context.Context, r *exchange.Request) (exchange.Response, error) {
 	open, ended := r.Query.IncidentStates()
-	service, subject := r.Query.Text(params.Service, params.IsService), r.Query.Text(params.Subject, params.IsID)
+	service, subject := r.Query.Text(params.Service, params.IsService), r.Query.Text(params.Subject, params.IsLockName)
 	since, offset, limit := wire.Time(r.Query.Time(params.Since, 0)), r.Query.Offset(), r.Query.Limit()
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
+	names, lock := params.Readings(subject), wire.Subject{Kind: wire.SubjectLock, Name: lockname.Key(subject)}
 	matches := func(in *incident.Incident) bool {
-		return in.NS == r.NS && (service == "" || in.Service == service) && (subject == "" || isAbout(in, subject))
+		return in.NS == r.NS && (service == "" || in.Service == service) &&
+			(subject == "" || in.Subject == lock || slices.ContainsFunc(names, func(name string) bool { return isAbout(in, name) }))
 	}
 	snapshot := s.snapshotFor(r)
 	body := wire.Incidents{Incidents: []wire.Incident{}, Replicated: snapshot.Replicated}

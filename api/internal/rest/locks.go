@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/inventory"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
@@ -75,6 +76,9 @@ func (s *Locks) GetLock(ctx context.Context, r *exchange.Request) (exchange.Resp
 	r.Reading.Viewed = false // the response has the revision of the last view
 	r.View(func(replica *registry.Replica, mono time.Duration) {
 		shown = s.showLock(r.NS, replica.Lock(r.NS, key, limit), replica, mono)
+		if shown.LockName = r.ID; r.ID == key {
+			shown.LockName = inventory.LockName(replica, r.NS, key)
+		}
 	})
 	return exchange.OK(shown), nil
 }
@@ -108,7 +112,7 @@ func (s *Locks) GetLocks(_ context.Context, r *exchange.Request) (exchange.Respo
 		return exchange.Response{}, err
 	}
 	locks, more := listLocks(r, p)
-	tag := pageTag(p, locks, more, func(tag *params.ETag, l *registry.LockSummary) {
+	tag := pageTag(p, locks, more, func(tag *params.ETag, l *namedLock) {
 		tag.Text(l.Name)
 		tag.Number(l.Version)
 	})
@@ -117,7 +121,7 @@ func (s *Locks) GetLocks(_ context.Context, r *exchange.Request) (exchange.Respo
 	}
 	body := wire.LocksPage{Locks: make([]wire.LockSummary, len(locks))}
 	for i, l := range locks {
-		body.Locks[i] = wire.LockSummary{Name: l.Name, Holders: append([]string{}, l.Holders...), Waiting: l.Waiting, Blocked: l.Blocked}
+		body.Locks[i] = wire.LockSummary{Name: l.Name, LockName: l.lockName, Holders: append([]string{}, l.Holders...), Waiting: l.Waiting, Blocked: l.Blocked}
 	}
 	if more {
 		body.NextCursor = p.nextCursor(r, locks[len(locks)-1].Name)
@@ -125,13 +129,19 @@ func (s *Locks) GetLocks(_ context.Context, r *exchange.Request) (exchange.Respo
 	return exchange.OK(body), nil
 }
 
+// namedLock is a lock with its wire.LockSummary.LockName.
+type namedLock struct {
+	registry.LockSummary
+	lockName string
+}
+
 // listLocks returns the locks of a page, and whether there are more.
-func listLocks(r *exchange.Request, p listPage) (locks []registry.LockSummary, more bool) {
+func listLocks(r *exchange.Request, p listPage) (locks []namedLock, more bool) {
 	holders := 0
 	r.View(func(replica *registry.Replica, _ time.Duration) {
 		replica.Locks(r.NS, p.from.After, func(l registry.LockSummary) bool {
 			if more = len(locks) == p.limit || holders >= maxPageHolders; !more {
-				locks, holders = append(locks, l), holders+len(l.Holders)
+				locks, holders = append(locks, namedLock{l, inventory.LockName(replica, r.NS, l.Name)}), holders+len(l.Holders)
 			}
 			return !more
 		})

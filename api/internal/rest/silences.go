@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/calendar"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/job"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -35,11 +36,16 @@ func (s *Incidents) PostSilence(ctx context.Context, r *exchange.Request) (excha
 	f := r.Members()
 	silence, length := f.NewSilence(s.now())
 	level, what := uint32(registry.IncidentRules), "silence"
-	if silence.From != 0 || silence.Schedule != "" {
+	if isPlan(silence) {
 		level, what = registry.PlannedSilenceRules, "a planned silence"
 	}
 	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, f.Done(), level, what); err != nil {
 		return exchange.Response{}, err
+	}
+	if silence.Match == wire.MatchAny && lockname.IsFreeText(silence.Name) {
+		if reached, err := s.ReachedRules(ctx, registry.LockNameRules); err != nil || !reached {
+			silence.Name = lockname.Key(silence.Name) // which a leader of any release matches
+		}
 	}
 	silence.NS, silence.Author, silence.CreatedAt = r.NS, authorOf(r, silence.Author), s.now()
 	silence.Until = cmp.Or(silence.From, silence.CreatedAt) + wire.Time(length.Milliseconds())
@@ -53,22 +59,18 @@ func (s *Incidents) PostSilence(ctx context.Context, r *exchange.Request) (excha
 // and a name; a recurring silence then resumes with its next window. It returns the silence as it was.
 func (s *Incidents) DeleteSilence(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	named := r.Query.Silence(r.NS)
-	isPlan := named.From != 0 || named.Schedule != ""
 	if _, err := s.beginWrite(ctx, r, r.Query.Err(), "silence"); err != nil {
 		return exchange.Response{}, err
 	}
 	for { // again if another change was committed first; ctx has a deadline
 		stored, now := s.Incidents.Stored(), s.now()
-		list := windowsOf(stored, now, func(s wire.Silence) bool { return s.NS == r.NS && s.Match == named.Match && s.Name == named.Name })
-		list = slices.DeleteFunc(list, func(w wire.Silence) bool {
-			return isPlan && ledger.SilenceKey(w) != ledger.SilenceKey(named) || !isPlan && w.From > now
-		})
+		list := silencesToEnd(stored, now, named)
 		if len(list) == 0 {
 			return exchange.Response{}, wire.NewProblem(wire.CodeNotFound, fmt.Sprintf(
 				"namespace %s has no such silence with the match %s and the name %s: rollcall silence lists them", r.NS, named.Match, problem.Quote(named.Name)))
 		}
 		resumeAt := now + 1
-		if isPlan {
+		if isPlan(named) {
 			resumeAt = 0
 		}
 		result, err := s.Commit(ctx, stored.Unsilence(list, resumeAt))
@@ -77,6 +79,29 @@ func (s *Incidents) DeleteSilence(ctx context.Context, r *exchange.Request) (exc
 			return exchange.OK(slices.MaxFunc(list, func(a, b wire.Silence) int { return cmp.Compare(a.Until, b.Until) })), err
 		}
 	}
+}
+
+func isPlan(s wire.Silence) bool { return s.From != 0 || s.Schedule != "" }
+
+// silencesToEnd returns the plan that a request names, or else the silences of its match and name that are in force.
+func silencesToEnd(stored *ledger.Snapshot, now wire.Time, named wire.Silence) (list []wire.Silence) {
+	names := []string{named.Name}
+	if named.Match == wire.MatchAny {
+		names = params.Readings(named.Name)
+	}
+
+	for i := 0; i < len(names) && len(list) == 0; i++ {
+		named.Name = names[i]
+		want := ledger.SilenceKey(named)
+		list = windowsOf(stored, now, func(s wire.Silence) bool { return s.NS == named.NS && s.Match == named.Match })
+		list = slices.DeleteFunc(list, func(w wire.Silence) bool {
+			if isPlan(named) {
+				return ledger.SilenceKey(w) != want
+			}
+			return w.From > now || ledger.SilenceKey(wire.Silence{NS: w.NS, Match: w.Match, Name: w.Name}) != want
+		})
+	}
+	return list
 }
 
 func auditSilence(s wire.Silence) []any {

@@ -9,8 +9,12 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/instances"
+	"github.com/rollcall/rollcall/api/internal/inventory"
+	"github.com/rollcall/rollcall/api/internal/people"
 	"github.com/rollcall/rollcall/api/internal/scan"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -47,11 +51,12 @@ var kindNames = [...]string{"service", "lock", "id", "mailbox", "address", "owne
 
 // hit is a match with its place in the results.
 type hit struct {
-	rank  uint32
-	kind  kind
-	grade grade
-	text  string
-	lease registry.Brief // only NS for a service, lock or mailbox
+	rank     uint32
+	kind     kind
+	grade    grade
+	text     string
+	lockName string         // of a lock
+	lease    registry.Brief // only NS for a service, lock or mailbox
 }
 
 // rankOf packs what is compared before the text, the most important first.
@@ -123,9 +128,14 @@ func (f *finder) covers(ns string) bool {
 
 func (f *finder) add(g grade, k kind, text string, b *registry.Brief) {
 	if g != none {
-		f.total++
-		f.top.Add(hit{rankOf(g, k, b.NS != f.NS, b.State >= registry.Left), k, g, text, *b})
+		f.addHit(hit{kind: k, grade: g, text: text, lease: *b})
 	}
+}
+
+func (f *finder) addHit(h hit) {
+	h.rank = rankOf(h.grade, h.kind, h.lease.NS != f.NS, h.lease.State >= registry.Left)
+	f.total++
+	f.top.Add(h)
 }
 
 func (f *finder) visitLease(b *registry.Brief) {
@@ -156,6 +166,17 @@ func (f *finder) gradeLease(b *registry.Brief) (best grade, k kind, text string)
 		}
 	}
 	b.Spec(&f.spec)
+	if best != identical && people.IsFlag(&f.spec) && !people.IsFlagTag(f.Text) { // each burst of typing leaves one behind
+		return none, k, text
+	}
+
+	if machine := machineOf(b.ID); machine != "" {
+		consider(max(f.name.grade(machine), exact), id, b.ID)
+	}
+	if g := f.words.grade(f.spec.MetaValue(lockname.MetaKey)); g != none && inventory.LockNameIn(b.ID, &f.spec) != "" {
+		consider(max(g, prefix), id, b.ID) // the lock itself is the exact match
+	}
+
 	consider(min(f.words.grade(f.spec.Address), f.endpoint.grade(f.spec.Address, b.Port)), address, f.spec.Address)
 	consider(f.name.grade(f.spec.Owner), owner, f.spec.Owner)
 	if f.words.text != f.name.text { // an owner may have real spaces
@@ -166,6 +187,16 @@ func (f *finder) gradeLease(b *registry.Brief) (best grade, k kind, text string)
 	}
 	return best, k, text
 }
+
+// machineOf returns the name of the machine whose agent has an id, or "".
+func machineOf(id string) string {
+	if name, found := strings.CutPrefix(id, agentPrefix); found {
+		return name
+	}
+	return ""
+}
+
+var agentPrefix = catalog.MachineID("")
 
 func (f *finder) visitService(name registry.Identity) {
 	if name == f.lastService {
@@ -180,16 +211,25 @@ func (f *finder) visitService(name registry.Identity) {
 
 // findLocks searches the locks of a namespace, or with "" those of all.
 func (f *finder) findLocks(s *scan.Scan, ns string) {
+	type namedLock struct {
+		registry.Identity
+		name string
+	}
+
+	var keys []registry.Identity
 	after := registry.Identity{NS: ns}
-	scan.Each(s, func(r *registry.Replica, _ time.Duration, found []registry.Identity) ([]registry.Identity, bool) {
-		if found = r.ScanLockNames(after, found); len(found) == 0 {
+	scan.Each(s, func(r *registry.Replica, _ time.Duration, found []namedLock) ([]namedLock, bool) {
+		if keys = r.ScanLockNames(after, keys[:0]); len(keys) == 0 {
 			return found, false
 		}
-		after = found[len(found)-1]
+		for _, key := range keys {
+			found = append(found, namedLock{key, inventory.LockName(r, key.NS, key.ID)})
+		}
+		after = keys[len(keys)-1]
 		return found, ns == "" || after.NS == ns
-	}, func(l *registry.Identity) {
-		if f.covers(l.NS) {
-			f.add(f.name.grade(l.ID), lock, l.ID, &registry.Brief{NS: l.NS})
+	}, func(l *namedLock) {
+		if g := min(f.name.grade(l.ID), f.words.grade(l.name)); g != none && f.covers(l.NS) {
+			f.addHit(hit{kind: lock, grade: g, text: l.ID, lockName: l.name, lease: registry.Brief{NS: l.NS}})
 		}
 	})
 }
@@ -207,11 +247,11 @@ func (f *finder) findMailboxes(s *scan.Scan) {
 }
 
 func (f *finder) render(h *hit) wire.Match {
-	m := wire.Match{Kind: kindNames[h.kind], Text: h.text, Exact: h.grade <= exact, NS: h.lease.NS}
+	m := wire.Match{Kind: kindNames[h.kind], Text: h.text, Exact: h.grade <= exact, NS: h.lease.NS, LockName: h.lockName}
 	if b := &h.lease; b.ID != "" {
 		b.Spec(&f.spec)
 		m.ID, m.Service, m.State, m.Address, m.Port = b.ID, b.Service, instances.StateOf(b.Standing).String(), f.spec.Address, int(b.Port)
-		m.Pinged = f.spec.Pinged
+		m.Pinged, m.Machine, m.LockName = f.spec.Pinged, machineOf(b.ID), inventory.LockNameIn(b.ID, &f.spec)
 	}
 	return m
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/tableid"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -92,6 +93,10 @@ func Declare(ns string, set []wire.Expectation, deleted []wire.Subject) *registr
 
 // SilenceKey returns the same value for silences that replace each other.
 func SilenceKey(s wire.Silence) registry.IncidentKey {
+	if s.Match == wire.MatchAny && lockname.IsFreeText(s.Name) {
+		s.Name = lockname.Key(s.Name)
+	}
+
 	name := s.Match + "/" + s.Name
 	if s.Schedule != "" {
 		name += "\nschedule " + s.Schedule

@@ -21,6 +21,7 @@ const Rule = "want 1 to 255 bytes of UTF-8 without control characters"
 const (
 	maxName = 255
 	maxKey  = 90
+	maxID   = 128
 )
 
 var notInKey = regexp.MustCompile(`[^A-Za-z0-9._~:@+|='#-]+`)
@@ -31,6 +32,11 @@ func Check(name string) error {
 		return fmt.Errorf("lock name %.100q: %s", name, Rule)
 	}
 	return nil
+}
+
+// IsFreeText reports whether a name cannot be an id, and therefore not a machine or a node either.
+func IsFreeText(name string) bool {
+	return notInKey.MatchString(name) || len(name) > maxID || name == "." || name == ".."
 }
 
 // Key returns the key of a name. A name that fits into an id is its own key. A name that fails
