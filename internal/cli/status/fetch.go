@@ -3,7 +3,7 @@ package status
 import (
 	"cmp"
 	"context"
-	"fmt"
+	"errors"
 	"maps"
 	"net/http"
 	"net/url"
@@ -64,7 +64,7 @@ func (s clusterState) staleness() string {
 func (c *statusCommand) firstPage(ctx context.Context, r *command.Client, query url.Values) (*wire.Things, clusterState, error) {
 	body, header, err := c.callFresh(ctx, r, query)
 	if clientsdk.CodeOf(err) == wire.CodeNotFound {
-		err = fmt.Errorf("the node is too old for rollcall status: upgrade it. Until then, use %s",
+		err = errors.New("the node is too old for rollcall status: upgrade it. Until then, use " +
 			"rollcall incidents, services, alive, why, locks, owners and cluster status")
 	}
 	if err != nil {

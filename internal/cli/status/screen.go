@@ -54,6 +54,8 @@ func (c *statusCommand) headline(s *summary) []string {
 		return []string{"The cluster lacks " + words.Count(s.Cluster.Voters.Missing, "voter") + "."}
 	case all.Silenced > 0:
 		return []string{thingsAre(all.Silenced) + " in trouble" + place + ", but silenced."}
+	case len(s.Holds) > 0: // people and devices have no incidents
+		return []string{"Nothing is in trouble" + place + " yet, but silent leases are held."}
 	case all.Total == 0:
 		return []string{
 			"There is nothing" + place + " yet. Register a service or a job:",
@@ -199,7 +201,7 @@ func (c *statusCommand) describeReceivers(namespaces []namespaceDetails) string 
 
 	switch {
 	case len(unheard) == 0:
-		return prefixed("go to ", c.few(receivers))
+		return cmp.Or(prefixed("go to ", c.few(receivers)), "their receivers are not known at the moment")
 	case len(receivers) == 0:
 		return "go to nobody; start the nodes with --notify to add a receiver"
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
@@ -91,8 +92,8 @@ func suggest(verb, id, ns string) string {
 }
 
 func (s *sheet) addBasics() {
-	if t := &s.Thing; s.everywhere || t.NS != wire.DefaultNS {
-		s.field("Namespace:", t.NS)
+	if ns := s.Thing.NS; s.everywhere || ns != wire.DefaultNS {
+		s.field("Namespace:", ns)
 	}
 	s.field("Since:", moment(s.Since))
 	s.field("Why:", s.Reason)
@@ -150,7 +151,8 @@ func (s *sheet) addLock() {
 	describe := func(leases []wire.Lease) (lines []string) {
 		for i := range leases {
 			l := &leases[i]
-			lines = append(lines, l.ID+prefixed(" at ", wire.FormatAddress(l.Address, l.Port))+", queued "+age(l.GrantedAt)+" ago")
+			who := cmp.Or(lockname.Host(l.ID), l.ID) + prefixed(" at ", wire.FormatAddress(l.Address, l.Port))
+			lines = append(lines, who+", queued "+age(l.GrantedAt)+" ago"+s.IfWide(", id %s", l.ID))
 		}
 		return lines
 	}
@@ -160,7 +162,7 @@ func (s *sheet) addLock() {
 	s.field("Waiters:", append(waiters, andMore(s.Lock.Waiting-len(waiters)))...)
 
 	for _, slot := range s.Lock.Blocked {
-		s.field("Blocked:", "by "+slot.ID+" for another "+render.Milliseconds(slot.EndsInMS))
+		s.field("Blocked:", "by "+cmp.Or(lockname.Host(slot.ID), slot.ID)+" for another "+render.Milliseconds(slot.EndsInMS))
 	}
 }
 
@@ -305,6 +307,8 @@ func (s *sheet) addOutages() {
 	total := "none"
 	if h.Count > 0 {
 		total = fmt.Sprintf("%d, %s in total", h.Count, span(h.TotalMS))
+	} else if s.Severity == wire.SeverityWarning {
+		total = "none; a warning does not count"
 	}
 
 	var lines []string

@@ -1,0 +1,265 @@
+package status
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"strings"
+	"testing"
+	"unicode/utf8"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/clitest"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+)
+
+var rollcall = clitest.Of(Commands)
+
+// fakeNode has the conditions that a single real node lacks. The scripts in ../testdata use a real one.
+type fakeNode struct {
+	things    []wire.Thing
+	kinds     []wire.KindCount
+	voters    wire.Voters
+	noLeader  bool
+	staleness int
+	refusal   wire.Code      // of requests for a new summary
+	failsAt   string         // a cursor
+	others    map[string]any // by path
+}
+
+const fakePageSize = 200
+
+func (n *fakeNode) start(t *testing.T) {
+	server := httptest.NewServer(n)
+	t.Cleanup(server.Close)
+	t.Setenv("ROLLCALL_ADDR", server.URL)
+}
+
+func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set(wire.HeaderNode, "n2")
+	w.Header().Set(wire.HeaderStaleness, strconv.Itoa(n.staleness))
+	if !n.noLeader {
+		w.Header().Set(wire.HeaderLeader, "n1")
+	}
+
+	body, query := n.others[r.URL.Path], r.URL.Query()
+	switch {
+	case query.Has("consistency") && n.refusal != "":
+		body = wire.NewProblem(n.refusal, "not now")
+	case query.Has("cursor") && query.Get("cursor") == n.failsAt:
+		body = wire.NewProblem(wire.CodeForbidden, "no longer")
+	case r.URL.Path == wire.PathThings:
+		body = n.page(query.Get("cursor"))
+	case body == nil:
+		body = wire.NewProblem(wire.CodeNotFound, "nothing is here")
+	}
+
+	if problem, ok := body.(*wire.Problem); ok {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(problem.Status)
+	}
+	_ = json.NewEncoder(w).Encode(body)
+}
+
+func (n *fakeNode) page(cursor string) wire.Things {
+	from, _ := strconv.Atoi(cursor)
+	to := min(len(n.things), from+fakePageSize)
+
+	page := wire.Things{Things: n.things[from:to], Kinds: n.kinds, Voters: n.voters}
+	if to < len(n.things) {
+		page.NextCursor = strconv.Itoa(to)
+	}
+	return page
+}
+
+func troubled(kind, name, state string) wire.Thing {
+	return wire.Thing{NS: wire.DefaultNS, ThingRef: wire.ThingRef{Kind: kind, Name: name, State: state}, Severity: wire.SeverityWarning}
+}
+
+func wantAll(t *testing.T, text string, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(text, part) {
+			t.Errorf("%q is missing in:\n%s", part, text)
+		}
+	}
+}
+
+// disaster returns a node with 500 things in trouble, and with every line that a summary can have.
+func disaster() *fakeNode {
+	long := strings.Repeat("x", 120)
+	machine := troubled(thing.Machine, "db1", thing.Dead)
+	n := &fakeNode{voters: wire.Voters{Total: 3, Missing: 1}, things: []wire.Thing{machine}}
+	for i := range 499 {
+		service := troubled(thing.Service, fmt.Sprint("s", i, long), thing.Down)
+		if service.Reason = long; i >= 400 { // the gravest come last
+			service.Name, service.Cause, service.Severity = fmt.Sprint("s", i), &machine.ThingRef, wire.SeverityCritical
+		}
+		n.things = append(n.things, service)
+	}
+	for _, kind := range thing.Kinds {
+		n.kinds = append(n.kinds, wire.KindCount{Kind: kind, Total: 40, Trouble: 40, States: []wire.StateCount{{State: thing.Down, Count: 40}}})
+	}
+
+	n.others = map[string]any{
+		wire.PathCluster:    wire.Cluster{Protection: wire.Protection{Holds: []wire.Held{{NS: wire.DefaultNS, Service: "web", Held: 7}}}},
+		wire.PathReceivers:  wire.Receivers{Receivers: []wire.Receiver{{Name: "ops", Format: "slack", Severity: "critical", Failing: true}}},
+		wire.PathSilences:   wire.Silences{Silences: []wire.Silence{{Match: wire.MatchAny, Name: long}}},
+		wire.PathDrains:     wire.Drains{Drains: []wire.Drain{{ID: long}}},
+		wire.PathNamespaces: wire.Namespaces{Namespaces: []wire.NamespaceHealth{{NS: wire.DefaultNS, Kinds: &n.kinds}, {NS: "shop", Kinds: &n.kinds}}},
+	}
+	return n
+}
+
+func TestSummaryFitsOnAScreen(t *testing.T) {
+	disaster().start(t)
+	for _, args := range [][]string{{"status"}, {"status", "-A"}} {
+		out, _ := rollcall.Run(t, exit.Failed, args...)
+		if lines := strings.Count(out, "\n"); lines >= 24 {
+			t.Errorf("%d lines:\n%s", lines, out)
+		}
+		for line := range strings.SplitSeq(out, "\n") {
+			if utf8.RuneCountInString(line) > 100 {
+				t.Errorf("too long: %s", line)
+			}
+		}
+		wantAll(t, out, "db1", "└ 99 services are down with it: s400, ", "-o wide lists them all", "1 of 3 voters missing", "7 silent leases of",
+			"go to ops (slack, only critical, failing)", "see rollcall silence", "see rollcall drains")
+	}
+
+	out, _ := rollcall.Run(t, exit.Failed, "status", "-o", "wide")
+	if got := strings.Count(out, "\nservice ") + strings.Count(out, "\n└ service "); got != 499 {
+		t.Errorf("-o wide lists %d services", got)
+	}
+}
+
+func TestSilencedCauseDoesNotHideItsEffects(t *testing.T) {
+	machine, service := troubled(thing.Machine, "db1", thing.Dead), troubled(thing.Service, "postgres", thing.Down)
+	machine.Silenced, service.Cause = true, &machine.ThingRef
+	(&fakeNode{things: []wire.Thing{machine, service}}).start(t)
+
+	out, _ := rollcall.Run(t, exit.Failed, "status")
+	if at := strings.Index(out, "\nservice "); at < 0 || at > strings.Index(out, "dead (silenced)") {
+		t.Errorf("the service is not first:\n%s", out)
+	}
+}
+
+func TestStateOfTheClusterDecidesTheExitCode(t *testing.T) {
+	for name, c := range map[string]struct {
+		node fakeNode
+		code int
+		says string
+	}{
+		"huge":          {fakeNode{refusal: wire.CodeTooStale}, exit.Done, "All is well"},
+		"missing voter": {fakeNode{voters: wire.Voters{Total: 3, Missing: 1}}, exit.Failed, "The cluster lacks 1 voter"},
+		"no leader":     {fakeNode{refusal: wire.CodeNoLeader, noLeader: true, staleness: 900}, exit.NoQuorum, "may be out of date"},
+		"cut off":       {fakeNode{refusal: wire.CodeNoLeader, staleness: 65000}, exit.NoQuorum, "n2 last heard from a leader 1m5s ago"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c.node.kinds = []wire.KindCount{{Kind: thing.Service, Total: 1, States: []wire.StateCount{{State: thing.Up, Count: 1}}}}
+			c.node.start(t)
+
+			out, _ := rollcall.Run(t, c.code, "status")
+			if wantAll(t, out, c.says, "1: 1 up"); c.code != exit.Done && strings.Contains(out, "is well") {
+				t.Errorf("all is well:\n%s", out)
+			}
+
+			var v verdict
+			out, _ = rollcall.Run(t, c.code, "status", "--json")
+			if err := json.Unmarshal([]byte(out), &v); err != nil || v.OK != (c.code == exit.Done) {
+				t.Errorf("%v: %s", err, out)
+			}
+		})
+	}
+}
+
+func TestListAndUnknownNameWarnWithoutQuorum(t *testing.T) {
+	(&fakeNode{noLeader: true}).start(t)
+	for _, arg := range []string{"services", "web"} {
+		_, said := rollcall.Run(t, exit.NoQuorum, "status", arg)
+		wantAll(t, said, "may be out of date")
+	}
+}
+
+func TestListJoinsItsPages(t *testing.T) {
+	n := disaster()
+	n.start(t)
+
+	out, _ := rollcall.Run(t, exit.Failed, "status", "services")
+	if strings.Count(out, "\n") != 501 || strings.Count(out, "NAME") != 1 {
+		t.Errorf("%d lines, %d titles", strings.Count(out, "\n"), strings.Count(out, "NAME"))
+	}
+
+	var list wire.Things
+	out, _ = rollcall.Run(t, exit.Failed, "status", "services", "--json")
+	if err := json.Unmarshal([]byte(out), &list); err != nil || len(list.Things) != 500 {
+		t.Errorf("%d things: %v", len(list.Things), err)
+	}
+}
+
+func TestBrokenListIsNoDocument(t *testing.T) {
+	n := disaster()
+	n.failsAt = strconv.Itoa(2 * fakePageSize)
+	n.start(t)
+
+	out, said := rollcall.Run(t, exit.Failed, "status", "services", "--json")
+	if json.Valid([]byte(out)) || !strings.Contains(out, `"db1"`) || !strings.Contains(said, "no longer") {
+		t.Errorf("stdout has %d bytes, stderr %q", len(out), said)
+	}
+}
+
+func TestDescriptionSaysSinceWhenOutagesAreKnown(t *testing.T) {
+	const minute, until = 60_000, wire.Time(1_800_000_000_000) // 2027-01-15 08:00 UTC
+	since := until - 90*24*60*minute
+	web := troubled(thing.Service, "web", thing.Down)
+	history := &wire.Outages{
+		Since: since, Until: until, Count: 2, TotalMS: 15 * minute,
+		Outages: []wire.OutageSpan{{From: until - 60*minute, To: until - 50*minute, Incident: 3}, {From: until - 5*minute, Incident: 4}},
+		Unknown: []wire.OutageSpan{{From: since, To: until - 120*minute}},
+	}
+	(&fakeNode{things: []wire.Thing{web}, others: map[string]any{wire.PathDescribe: wire.Description{Thing: web, History: history}}}).start(t)
+
+	out, _ := rollcall.Run(t, exit.Failed, "status", "web")
+	wantAll(t, out, "Outages in the last 90 days: 2, 15m in total; records are complete only since 2027-01-15 06:00 UTC\n"+
+		"  2027-01-15 07:55 UTC  5m so far, incident 4\n  2027-01-15 07:00 UTC  10m, incident 3\n")
+}
+
+func TestControlCharactersStayText(t *testing.T) {
+	const evil = "a\x1b[2J\nforged\u202e"
+	machine := troubled(thing.Machine, evil, thing.Dead)
+	machine.Reason = evil
+	d := wire.Description{Thing: machine, Parts: []wire.Thing{machine}, Checks: []wire.ThingCheck{{Name: evil}}, Incidents: []wire.Incident{{Summary: evil}}}
+	(&fakeNode{things: []wire.Thing{machine}, others: map[string]any{wire.PathDescribe: d}}).start(t)
+
+	for _, args := range [][]string{{"status"}, {"status", "machines"}, {"status", "a"}} {
+		if out, _ := rollcall.Run(t, exit.Failed, args...); strings.ContainsAny(out, "\x1b\u202e") || strings.Contains(out, "\nforged") {
+			t.Errorf("%s: %q", args, out)
+		}
+	}
+}
+
+func TestOldNodeIsNamedAsTheProblem(t *testing.T) {
+	clitest.StartFake(t, nil)
+	for _, args := range [][]string{{"status"}, {"status", "jobs"}, {"status", "web"}} {
+		_, said := rollcall.Run(t, exit.Failed, args...)
+		wantAll(t, said, "too old", "rollcall incidents")
+	}
+}
+
+func TestWrongUsage(t *testing.T) {
+	clitest.StartFake(t, nil)
+	for says, args := range map[string][]string{
+		"is no kind":        {"web", "db"},
+		"is empty":          {"service", ""},
+		"--state is empty":  {"jobs", "--state="},
+		"want some of down": {"jobs", "--state", "broken"},
+		"and no name":       {"web", "--state", "down"},
+		"got 3 arguments":   {"job", "a", "b"},
+	} {
+		_, said := rollcall.Run(t, exit.Usage, append([]string{"status"}, args...)...)
+		wantAll(t, said, says)
+	}
+}
