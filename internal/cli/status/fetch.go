@@ -60,9 +60,18 @@ func (s clusterState) staleness() string {
 	return s.Node + " last heard from a leader " + span(s.StalenessMS) + " ago"
 }
 
-// firstPage returns the first page of things. Later requests go to the same node, and are at least as new.
+// firstPage returns the first page of things. Later requests go to the same node, and are at least as new. With
+// --all-namespaces it moves the command and the query to a namespace that the token covers.
 func (c *statusCommand) firstPage(ctx context.Context, r *command.Client, query url.Values) (*wire.Things, clusterState, error) {
 	body, header, err := c.callFresh(ctx, r, query)
+	if c.everywhere && clientsdk.CodeOf(err) == wire.CodeForbidden { // even a list of all namespaces is requested in one
+		if token := tryGet[wire.Access](ctx, r, wire.PathAccess, nil).Token; token != nil && len(token.Namespaces) > 0 {
+			c.NS = token.Namespaces[0]
+			query.Set("ns", c.NS)
+			body, header, err = c.callFresh(ctx, r, query)
+		}
+	}
+
 	if clientsdk.CodeOf(err) == wire.CodeNotFound {
 		err = errors.New("the node is too old for rollcall status: upgrade it. Until then, use " +
 			"rollcall incidents, services, alive, why, locks, owners and cluster status")

@@ -98,7 +98,7 @@ func (c *statusCommand) parse(args []string) (kind, name string, err error) {
 
 // scope returns new query parameters for the things of a kind, or of all kinds, in the chosen namespaces.
 func (c *statusCommand) scope(kind string) url.Values {
-	q := url.Values{"limit": {maxPage}}
+	q := url.Values{"ns": {c.NS}, "limit": {maxPage}}
 	command.SetUnlessEmpty(q, "kind", kind)
 	if c.everywhere {
 		q.Set("everywhere", "true")

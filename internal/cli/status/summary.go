@@ -77,7 +77,8 @@ func (c *statusCommand) fetchSummary(ctx context.Context, r *command.Client) (*s
 
 func (c *statusCommand) addNamespaces(ctx context.Context, r *command.Client, s *summary) {
 	var detailed []string
-	for _, n := range tryGet[wire.Namespaces](ctx, r, wire.PathNamespaces, url.Values{"things": {"true"}, "limit": {maxPage}}).Namespaces {
+	query := url.Values{"ns": {c.NS}, "things": {"true"}, "limit": {maxPage}}
+	for _, n := range tryGet[wire.Namespaces](ctx, r, wire.PathNamespaces, query).Namespaces {
 		if c.everywhere && len(detailed) < maxDetailed {
 			detailed = append(detailed, n.NS)
 		} else if n.Kinds != nil && (c.everywhere || n.NS != c.NS) {

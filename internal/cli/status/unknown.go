@@ -40,7 +40,7 @@ func (c *statusCommand) unknownName(ctx context.Context, r *command.Client, kind
 // hintAtNamesakes names the things of other kinds or in other namespaces that have a name.
 func (c *statusCommand) hintAtNamesakes(ctx context.Context, r *command.Client, name string) string {
 	var found []string
-	for _, t := range tryGet[wire.Things](ctx, r, wire.PathThings, url.Values{"name": {name}, "everywhere": {"true"}}).Things {
+	for _, t := range tryGet[wire.Things](ctx, r, wire.PathThings, url.Values{"ns": {c.NS}, "name": {name}, "everywhere": {"true"}}).Things {
 		if t.NS == c.NS {
 			found = append(found, t.Kind+" "+t.Name)
 		} else {
@@ -51,11 +51,12 @@ func (c *statusCommand) hintAtNamesakes(ctx context.Context, r *command.Client, 
 }
 
 func (c *statusCommand) hintAtMail(ctx context.Context, r *command.Client, name string) string {
-	if box := tryGet[wire.Mailbox](ctx, r, wire.PathMailboxes+"/"+url.PathEscape(name), nil); box.Pending+box.Dead > 0 {
+	if box := tryGet[wire.Mailbox](ctx, r, wire.PathMailboxes+"/"+url.PathEscape(name), inNamespace(c.NS)); box.Pending+box.Dead > 0 {
 		return "Its mailbox has " + describeMailbox(c.NS, wire.ThingMailbox{ID: name, Pending: box.Pending, Dead: box.Dead}) + "."
 	}
 
-	if owner := tryGet[wire.Description](ctx, r, wire.PathDescribe, url.Values{"kind": {thing.Person}, "name": {name}}); owner.Waiting > 0 {
+	query := url.Values{"ns": {c.NS}, "kind": {thing.Person}, "name": {name}}
+	if owner := tryGet[wire.Description](ctx, r, wire.PathDescribe, query); owner.Waiting > 0 {
 		return fmt.Sprintf("An owner of that name has %s (%s).", words.Count(owner.Waiting, "waiting message"), suggest("mail list", name, c.NS))
 	}
 	return ""
