@@ -49,7 +49,7 @@ var (
 	// varying matches the output that differs between runs: epochs, message ids, times, delays and terms.
 	varying = regexp.MustCompile(`\d{16}|[\da-f-]{36}|[\d-]{10} [\d:.]{12}|\d+ms|term \d+`)
 	// repeatable matches the commands that a reader repeats if they come too early.
-	repeatable = regexp.MustCompile(`^rollcall (alive|owner|status|why|cluster|heartbeat)\b`)
+	repeatable = regexp.MustCompile(`^rollcall (alive|owner|status|incidents|why|cluster|heartbeat)\b`)
 )
 
 // A terminal is a shell that gets one command at a time.
