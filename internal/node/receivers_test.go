@@ -93,7 +93,7 @@ func TestReceiversHearOfADeathOnceDespiteFailovers(t *testing.T) {
 		c.grantLease(leader, "web-1", time.Second)
 		p.expect(2500 * time.Millisecond) // the incident is committed, and its message waits for more news
 		c.killNode(leader)
-		p.expect(10*time.Second, "web-1 died")
+		p.expect(10*time.Second, "instance web-1 is dead")
 		p.start(3, leader.name)
 		c.awaitReady()
 
@@ -105,7 +105,7 @@ func TestReceiversHearOfADeathOnceDespiteFailovers(t *testing.T) {
 			c.awaitReady()
 		}
 		p.expect(35 * time.Second)
-		if posts := p.take("slack"); len(posts) != 1 || !strings.Contains(posts[0], "web-1 died") || !strings.Contains(posts[0], ":7700/#/lease/web-1") {
+		if posts := p.take("slack"); len(posts) != 1 || !strings.Contains(posts[0], "instance web-1 is dead") || !strings.Contains(posts[0], ":7700/#/lease/web-1") {
 			c.t.Errorf("the slow receiver got %q", posts)
 		}
 	})
@@ -122,11 +122,11 @@ func TestReceiversHearOfADeathAfterARestore(t *testing.T) {
 		backup := c.takeBackup(n)
 		for _, id := range []string{"web-1", "web-2"} {
 			c.grantLease(n, id, time.Second)
-			p.expect(10*time.Second, id+" died")
+			p.expect(10*time.Second, "instance "+id+" is dead")
 		}
 		c.restoreBackup(n, "", backup)
 		c.grantLease(n, "web-3", time.Second)
-		p.expect(10*time.Second, "web-3 died")
+		p.expect(10*time.Second, "instance web-3 is dead")
 
 		// A state from before a restore can be committed just after it.
 		ahead, _ := json.Marshal(map[string]any{"step": 1000, "settled": 1000, "saved_at": time.Now()})
@@ -134,10 +134,10 @@ func TestReceiversHearOfADeathAfterARestore(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		c.restoreBackup(n, "", c.takeBackup(n))
-		p.expect(10*time.Second, "web-3 died")
+		p.expect(10*time.Second, "instance web-3 is dead")
 		c.restoreBackup(n, "", c.takeBackup(n))
 		c.grantLease(n, "web-4", time.Second)
-		p.expect(10*time.Second, "web-4 died")
+		p.expect(10*time.Second, "instance web-4 is dead")
 	})
 }
 
@@ -149,7 +149,7 @@ func TestReceiversHearOfLostVotersAndALostMajority(t *testing.T) {
 		p.start(3, "n2", "n3")
 		c.awaitReady()
 		c.killNode(c.nodes["n3"])
-		p.expect(40*time.Second, "n3 is unreachable")
+		p.expect(40*time.Second, "node n3 is unreachable")
 		if err := c.awaitLeader().Transfer(c.t.Context(), ""); err != nil {
 			c.t.Fatal(err)
 		}
@@ -185,7 +185,7 @@ func TestPingsStopWhileAReceiverKeepsFailing(t *testing.T) {
 			c.t.Errorf("%d pings, and the failing tasks %+v", len(pings), tasks)
 		}
 		p.respond("webhook", 0)
-		p.expect(40*time.Second, "web-1 died")
+		p.expect(40*time.Second, "instance web-1 is dead")
 		if pings, tasks := p.take("ping"), n.failing.List(); len(pings) != 1 || len(tasks) != 0 {
 			c.t.Errorf("%d pings, and the failing tasks %+v", len(pings), tasks)
 		}
@@ -200,12 +200,12 @@ func TestOthersHearOfABrokenReceiverOnceDespiteFailovers(t *testing.T) {
 		p.start(3, "n1", "n2", "n3")
 		c.awaitReady()
 		c.grantLease(c.awaitLeader(), "web-1", time.Second)
-		p.expect(20*time.Second, "web-1 died")
-		p.expect(25*time.Second, "slack is missing messages")
+		p.expect(20*time.Second, "instance web-1 is dead")
+		p.expect(25*time.Second, "receiver slack keeps failing")
 		if posts := p.take("ntfy"); len(posts) != 1 || strings.Contains(posts[0], "slack") {
 			c.t.Errorf("after a short failure, the phone got %q", posts)
 		}
-		p.expect(5*time.Minute, "slack is missing messages")
+		p.expect(5*time.Minute, "receiver slack keeps failing")
 		if posts := p.take("ntfy"); len(posts) != 1 || !strings.Contains(posts[0], "receiver slack is failing: slack responded with 502") || strings.Contains(posts[0], "hush") {
 			c.t.Errorf("the phone got %q", posts)
 		}
@@ -215,7 +215,7 @@ func TestOthersHearOfABrokenReceiverOnceDespiteFailovers(t *testing.T) {
 		p.expect(6 * time.Minute)
 
 		p.respond("slack", 0)
-		p.expect(70*time.Second, "slack is no longer missing messages")
+		p.expect(70*time.Second, "receiver slack has stopped failing")
 		if posts := p.take("slack"); len(posts) != 1 || strings.Contains(posts[0], "receiver") || len(p.take("ntfy")) != 1 {
 			c.t.Errorf("the repaired receiver got %q", posts)
 		}
@@ -231,11 +231,11 @@ func TestAReceiverThatRefusesIsCriticalUntilItIsRemoved(t *testing.T) {
 			p.start(1, "n1")
 			c.awaitReady()
 			c.grantLease(c.nodes["n1"], "web-1", time.Second)
-			p.expect(45*time.Second, format+" is missing messages")
+			p.expect(45*time.Second, "receiver "+format+" keeps failing")
 			if err := c.nodes["n1"].SetReceivers(p.specs[:1]); err != nil {
 				c.t.Fatal(err)
 			}
-			p.expect(10*time.Second, format+" is no longer missing messages")
+			p.expect(10*time.Second, "receiver "+format+" has stopped failing")
 		})
 	}
 }

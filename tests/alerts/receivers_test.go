@@ -185,7 +185,7 @@ func TestTheClusterNotifiesDespiteAFailover(t *testing.T) {
 	instance.Kill()
 	c.Nodes[leader].Kill()
 	awaitText(t, "/hook web-1\n", box.String)
-	awaitText(t, "Subject: rollcall: web-1 died", mail)
+	awaitText(t, "Subject: rollcall: web is down", mail)
 	if text := mail(); strings.Count(text, "Subject:") != 1 || !strings.Contains(text, "['ann@example.com', 'bob@example.com']") {
 		t.Errorf("want one message to both:\n%s", text)
 	}
@@ -198,7 +198,7 @@ func TestTheClusterNotifiesDespiteAFailover(t *testing.T) {
 		n.Signal(syscall.SIGHUP)
 	}
 	awaitText(t, "['cy@example.com']", mail)
-	if text := mail(); strings.Count(text, "web-1 died") != 2 {
+	if text := mail(); strings.Count(text, "rollcall: web is down") != 2 {
 		t.Errorf("want two messages:\n%s", text)
 	}
 
@@ -238,15 +238,15 @@ func TestADeletedMailboxIsAnIncidentUntilItIsRemoved(t *testing.T) {
 	c.Start()
 	eventually(t, c.WaitReady)
 	startInstance(t, c, "web-1").Kill()
-	awaitText(t, "Subject: rollcall: web-1 died", mail)
-	awaitText(t, "Subject: rollcall: email is missing messages", mail)
+	awaitText(t, "Subject: rollcall: web is down", mail)
+	awaitText(t, "Subject: rollcall: receiver email keeps failing", mail)
 	awaitText(t, "refused gone@example.com: 550", func() string {
 		return clustertest.Output(t, localcluster.Command(rollcall, "incidents", "--addr", c.Nodes[0].HTTP, "-o", "json"))
 	})
 
 	write(t, config, receiver)
 	c.Nodes[0].Signal(syscall.SIGHUP)
-	awaitText(t, "Subject: rollcall: email is no longer missing messages", mail)
+	awaitText(t, "Subject: rollcall: receiver email has stopped failing", mail)
 }
 
 func readBundle(t *testing.T, path string) map[string]string {

@@ -192,7 +192,7 @@ func TestYearOfAWeekdayJob(t *testing.T) {
 			if fate == wire.RunFailed {
 				hears(c.Wall, "\n> day "+id)
 			} else if down {
-				hears(c.Wall+second, "backup is back")
+				hears(c.Wall+second, "backup is ok again")
 			}
 			down = fate == wire.RunFailed
 		}

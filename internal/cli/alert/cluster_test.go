@@ -29,14 +29,14 @@ func TestAStartAfterADeathReportsIt(t *testing.T) {
 		w.incidents = []wire.Incident{died("web", 1, "web-2", "web-3"), missing, voter}
 		time.Sleep(time.Hour)
 		w.start()
-		w.expect(soon, "agent:db1 is missing, 2 instances of web died")
+		w.expect(soon, "machine db1 is missing; web is degraded")
 		w.kill()
 		w.start()
 		w.register("web-4")
 		w.expect(time.Minute)
 		w.startMachine("db1")
 		w.register("web-5")
-		w.checkContains(w.expect(time.Minute, "agent:db1 is back", "web has recovered"), "after 1h1m")
+		w.checkContains(w.expect(time.Minute, "machine db1 is up again", "web is up again"), "after 1h1m")
 	})
 }
 
@@ -45,10 +45,10 @@ func TestOnlyIncidentsThatTheWatchCoversAreAdopted(t *testing.T) {
 		rules Rules
 		want  []string
 	}{
-		"service":     {Rules{Filter: clientsdk.WatchQuery{Service: "db"}}, []string{"db-1 died"}},
-		"ids":         {Rules{Filter: clientsdk.WatchQuery{IDs: []string{"web-2"}}}, []string{"web-2 died", "web-2 is back"}},
-		"prefix":      {Rules{Filter: clientsdk.WatchQuery{Prefix: "web-2"}}, []string{"web-2 died", "web-2 is back"}},
-		"tag":         {Rules{Filter: clientsdk.WatchQuery{Tags: []string{"web-2"}}}, []string{"web-2 died", "web-2 is back"}},
+		"service":     {Rules{Filter: clientsdk.WatchQuery{Service: "db"}}, []string{"db is down"}},
+		"ids":         {Rules{Filter: clientsdk.WatchQuery{IDs: []string{"web-2"}}}, []string{"instance web-2 is dead", "instance web-2 is up again"}},
+		"prefix":      {Rules{Filter: clientsdk.WatchQuery{Prefix: "web-2"}}, []string{"instance web-2 is dead", "instance web-2 is up again"}},
+		"tag":         {Rules{Filter: clientsdk.WatchQuery{Tags: []string{"web-2"}}}, []string{"instance web-2 is dead", "instance web-2 is up again"}},
 		"owners":      {Rules{Filter: clientsdk.WatchQuery{Owners: []string{"ann"}}}, nil},
 		"only checks": {Rules{On: []string{"critical"}}, nil},
 	} {
@@ -72,13 +72,13 @@ func TestAGapAdoptsTheDeathsThatWereMissed(t *testing.T) {
 		w.register("web-1", "db-1")
 		w.start()
 		w.end(crash, "db-1")
-		w.expect(soon, "db-1 died")
+		w.expect(soon, "db is down")
 		w.locked(func() { w.buffered = true })
 		w.end(crash, "web-1")
 		w.locked(func() {
 			w.incidents, w.compacted, w.buffered = []wire.Incident{died("web", 0, "web-1"), died("db", 0, "db-1")}, uint64(len(w.events)), false
 		})
-		w.expect(soon, "events were missed, web-1 died")
+		w.expect(soon, "events were missed; web is down")
 	})
 }
 
@@ -96,7 +96,7 @@ func TestSilencesOfTheClusterApply(t *testing.T) {
 		w.killMachine("n1", "web")
 		w.expect(time.Minute)
 		w.startMachine("n1", "web")
-		w.expect(10*time.Minute, "db-1 died")
+		w.expect(10*time.Minute, "db is down")
 	})
 }
 
@@ -109,11 +109,11 @@ func TestPlannedSilencesOfTheClusterBeginOnTime(t *testing.T) {
 		w.register("web-1", "web-2")
 		w.start()
 		w.end(crash, "web-1")
-		w.expect(soon, "web-1 died")
+		w.expect(soon, "web is degraded")
 		time.Sleep(time.Until(from.Time()))
 		w.end(crash, "web-2")
 		w.expect(19 * time.Minute)
-		w.expect(2*time.Minute, "2 instances of web died")
+		w.expect(2*time.Minute, "web is down")
 	})
 }
 
@@ -128,7 +128,7 @@ func TestDismissalsOfTheClusterApply(t *testing.T) {
 		dismiss("web") // an earlier incident
 		w.start()
 		w.end(crash, "web-1", "db-1")
-		w.expect(time.Minute, "2 instances of 2 services died")
+		w.expect(time.Minute, "db and web are down")
 		dismiss("web")
 		w.checkContains(w.expect(soon, "web was dismissed"), "by ann")
 		w.kill()

@@ -29,20 +29,20 @@ func TestADeadMachineIsOneMessageThatNamesItsServices(t *testing.T) {
 		w.startMachine("n1", services...)
 		w.start()
 		w.killMachine("n1", services...)
-		text := w.expect(soon, "agent:n1 died with 20 dependent instances")
+		text := w.expect(soon, "machine n1 is dead, and with it s00, s01, s02 and 17 more services are down")
 		w.checkContains(text, "without a heartbeat. With it: "+strings.Join(services, "@n1, ")+"@n1")
-		if strings.Count(text, "\n") != 1 {
-			t.Errorf("want a title and one line, got:\n%s", text)
+		if strings.Count(text, "\n") != 2 {
+			t.Errorf("want a title, the services and one line, got:\n%s", text)
 		}
 		w.startMachine("n1", services[1:]...)
-		w.checkContains(w.expect(soon, "agent:n1 is back with 19 dependent instances"), "agent:n1 is back after", "With it: s01@n1, ")
+		w.checkContains(w.expect(soon, "machine n1 is up again; s01, s02, s03 and 16 more services are up again"), "machine n1 is up again after", "With it: s01@n1, ")
 		w.startMachine("n1", "s00")
-		w.expect(soon, "s00@n1 is back")
+		w.expect(soon, "s00 is up again")
 
 		failing := critical("s00@n1", "connection refused")
 		failing.Service, failing.Parent = "s00", &wire.Parent{ID: "agent:n1"}
 		w.put(failing)
-		w.checkContains(w.expect(soon, "s00@n1 is critical"), "connection refused")
+		w.checkContains(w.expect(soon, "s00 is down"), "connection refused")
 	})
 }
 
@@ -56,7 +56,7 @@ func TestManyDeadMachinesAreSummedUp(t *testing.T) {
 		for _, node := range nodes {
 			w.killMachine(node, "web", "db")
 		}
-		w.checkContains(w.expect(soon, "8 instances of rollcall-agent died with 16 dependent instances [high]"), "agent:n7", "With it: db@n0, web@n0")
+		w.checkContains(w.expect(soon, "machines n0, n1, n2 and 5 more are dead; db and web are down [high]"), "n6, n7", "With it: db@n0, web@n0")
 	})
 }
 
@@ -65,9 +65,9 @@ func TestANewMachineReplacesAServiceButNoMachine(t *testing.T) {
 		w.startMachine("alpha", "web")
 		w.start()
 		w.killMachine("alpha", "web")
-		w.expect(soon, "agent:alpha died with 1 dependent instance")
+		w.expect(soon, "machine alpha is dead, and with it web is down")
 		w.startMachine("beta", "web")
-		w.expect(time.Hour, "web has recovered")
+		w.expect(time.Hour, "web is up again")
 	})
 }
 

@@ -60,17 +60,17 @@ func TestReleasedAlertsAreNotToldAgainAndStillEnd(t *testing.T) {
 		w.resumeReleased()
 		w.register("cache-1") // while no notifier runs
 		w.start()
-		w.expect(time.Minute, "queue-1 died, cache-1 is back", "api has recovered")
+		w.expect(time.Minute, "queue is down; cache is up again", "api is up again")
 		w.register("web-4", "cron-1", "pay-1", "rollcall-agent-2")
 		w.expect(time.Hour)
 		w.register("web-5", "pay-2")
-		w.expect(time.Minute, "pay is back at its minimum", "web has recovered")
+		w.expect(time.Minute, "pay is up again", "web is up again")
 		w.startMachine("db1", "pg")
-		w.expect(soon, "agent:db1 is back with 1 dependent instance")
+		w.expect(soon, "machine db1 is up again; pg is up again")
 		w.put(wire.Lease{ID: "backup", Service: "cron", Pinged: true})
 		w.put(wire.Lease{ID: "lone"})
 		w.put(wire.Lease{ID: "job:b-abcdefg234"})
-		w.expect(time.Minute, "2 instances of 2 services are back", "job is held")
+		w.expect(time.Minute, "instance lone is up again; job backup is ok again", "lock job is held again")
 	})
 }
 
@@ -85,7 +85,7 @@ func TestReleasedEndsAndNoticesAreDelivered(t *testing.T) {
 			{"kind":"died","id":"gone","phase":"ended","told":"firing","outcome":"gone has not come back, and is no longer tracked"},
 			{"kind":"died","id":"backup","service":"cron","phase":"clearing","told":"firing","outcome":"backup was retired","recovered":true,"retired":true}]}`)
 		w.start()
-		w.expect(time.Minute, "the cluster is back, backup was retired, gone is no longer tracked")
+		w.expect(time.Minute, "the cluster is back; job backup was retired; instance gone is no longer tracked")
 		w.expect(5*time.Minute, "the rest is no longer tracked")
 	})
 }

@@ -83,6 +83,7 @@ func (n *Notifier) Run(ctx context.Context, saved State) error {
 		memory, migrated = migrate(saved.Alerts, n.Receiver.NS, n.Rules.Minimums)
 	}
 	r.evaluation = newEvaluation(&n.Rules, n.Receiver.NS, saved.Revision, memory, migrated)
+	n.Receiver.Partial = n.Rules.seesPart()
 	r.sender = notify.NewSender(&n.Receiver, memory.Told, n.logf)
 	since := wire.Time(time.Now().Add(-maxSkew).UnixMilli())
 	for _, in := range r.input.Open {

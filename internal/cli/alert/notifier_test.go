@@ -24,18 +24,18 @@ func TestRestartsLoseAndRepeatNothing(t *testing.T) {
 		w.kill()
 		w.end(crash, "b-1")
 		w.start()
-		w.checkContains(w.expect(soon, "2 instances of 2 services died"), "2 deaths in this incident")
+		w.checkContains(w.expect(soon, "a and b are down"), "2 deaths in this incident")
 		w.kill()
 		w.register("a-1")
 		w.start()
-		w.expect(time.Minute, "a-1 is back")
+		w.expect(time.Minute, "a is up again")
 
 		w.end(crash, "c-1")
 		w.expect(time.Second)
 		if err := w.stop(); err != nil {
 			w.Fatal(err)
 		}
-		w.expect(0, "c-1 died")
+		w.expect(0, "c is down")
 		w.start()
 		w.expect(time.Minute)
 	})
@@ -48,7 +48,7 @@ func TestAFullDiskStopsNoAlert(t *testing.T) {
 		w.locked(func() { w.diskErr = errors.New("no space") })
 		for _, id := range []string{"a-1", "b-1"} {
 			w.end(crash, id)
-			w.expect(soon, id+" died")
+			w.expect(soon, id[:1]+" is down")
 		}
 		w.checkContains(fmt.Sprint(w.stop(), w.log.String()), "no space; alerts continue")
 	})
@@ -81,7 +81,7 @@ func TestRetries(t *testing.T) {
 					w.Errorf("%d attempts, want %d:\n%s", w.mock.Attempts, c.attempts, &w.log)
 				}
 				w.mock.Respond(0, "")
-				w.checkContains(w.expect(5*time.Minute, "2 instances of 2 services died, a-1 is back"), c.text)
+				w.checkContains(w.expect(5*time.Minute, "b is down; a had a failure; a is up again"), c.text)
 			})
 		})
 	}
@@ -103,7 +103,7 @@ func TestALimitOnTries(t *testing.T) {
 		w.expect(soon)
 		w.mock.Respond(0, "")
 		w.register("a-1")
-		w.expect(2*time.Minute, "a-1 is back")
+		w.expect(2*time.Minute, "instance a-1 is up again")
 	})
 }
 
@@ -125,7 +125,7 @@ func TestLosingTheClusterIsAnAlert(t *testing.T) {
 				w.checkContains(w.expect(5*time.Minute, "cannot follow the cluster"), reason)
 				w.end(crash, "a-1")
 				w.locked(func() { fail(w, nil) })
-				w.checkContains(fmt.Sprint(w.take(time.Minute)), "a-1 died", "the cluster is back")
+				w.checkContains(fmt.Sprint(w.take(time.Minute)), "a is down", "the cluster is back")
 			})
 		})
 	}
@@ -140,7 +140,7 @@ func TestAStartWithoutTheCluster(t *testing.T) {
 		w.start()
 		w.expect(time.Minute, "cannot follow the cluster")
 		w.locked(func() { w.outage = nil })
-		w.checkContains(fmt.Sprint(w.take(time.Minute)), "web is below its minimum", "the cluster is back")
+		w.checkContains(fmt.Sprint(w.take(time.Minute)), "web is down", "the cluster is back")
 
 		w.kill()
 		w.refusal = errors.New("token expired")
@@ -197,7 +197,7 @@ func TestARestartKeepsTheGraceOfANewInstance(t *testing.T) {
 		time.Sleep(time.Minute)
 		w.put(critical("web-2", "starting"))
 		w.start()
-		w.expect(soon, "web-1 is critical")
+		w.expect(soon, "web is down")
 		w.register("web-2")
 		w.expect(time.Minute)
 	})
@@ -209,7 +209,7 @@ func TestARestartKnowsTheCountsOfTheTimeItMissed(t *testing.T) {
 		w.register("web-1", "web-2", "web-3", "pay-0", "pay-1")
 		w.put(wire.Lease{ID: "db-1", Service: "db", Check: &wire.Check{Status: wire.CheckCritical}})
 		w.start()
-		w.expect(soon, "db-1 is critical")
+		w.expect(soon, "db is down")
 		w.kill()
 		for i := range 4 { // a rolling deploy
 			time.Sleep(time.Minute)
@@ -223,7 +223,7 @@ func TestARestartKnowsTheCountsOfTheTimeItMissed(t *testing.T) {
 		w.end(leave, "web-2")
 		time.Sleep(time.Hour)
 		w.start()
-		w.checkContains(w.expect(time.Hour, "web-1 died, db-1 is back"), "1 of 3 instances healthy")
+		w.checkContains(w.expect(time.Hour, "web is degraded; db is up again"), "1 of 3 instances healthy")
 	})
 }
 
@@ -232,7 +232,7 @@ func TestBlindTimeProvesNoRecovery(t *testing.T) {
 		w.register("web-1")
 		w.start()
 		w.end(crash, "web-1")
-		w.expect(soon, "web-1 died")
+		w.expect(soon, "web is down")
 		w.register("web-2")
 		w.expect(time.Second)
 		w.locked(func() { w.outage = errors.New("connection refused") })

@@ -19,13 +19,13 @@ func TestKilledHolderOfPerRequestLocksGivesOneWarning(t *testing.T) {
 			w.end(expiry, id)
 			time.Sleep(50 * time.Millisecond)
 		}
-		w.checkContains(w.expect(soon, "client on web-1 abandoned requests"),
+		w.checkContains(w.expect(soon, "lock client on web-1 abandoned requests"),
 			"lock client on web-1 abandoned 60 requests: they held or waited for locks such as order-0. contender on web-1 (lock order-0) expired at")
 
 		w.kill()
 		w.start()
 		w.expect(4 * time.Minute)
-		w.expect(2*time.Minute, "client on web-1 stopped abandoning requests")
+		w.expect(2*time.Minute, "lock client on web-1 stopped abandoning requests")
 	})
 }
 

@@ -219,3 +219,6 @@ func (r *Rules) covers(id, service string, tags []string) bool {
 	return q.Owners == nil && (q.Service == "" || q.Service == service) && (q.IDs == nil || slices.Contains(q.IDs, id)) &&
 		strings.HasPrefix(id, q.Prefix) && !slices.ContainsFunc(q.Tags, func(tag string) bool { return !slices.Contains(tags, tag) })
 }
+
+// seesPart reports whether the watch may match only some instances of a service.
+func (r *Rules) seesPart() bool { return !r.covers("", r.Filter.Service, nil) }

@@ -21,10 +21,10 @@ func TestDeathsAndReturnsAreGrouped(t *testing.T) {
 			w.end(expiry, id)
 			time.Sleep(10 * time.Second / 120)
 		}
-		w.checkContains(w.expect(soon, "120 instances of web died"), "web-009 and 110 more",
+		w.checkContains(w.expect(soon, "web is down"), "web-009 and 110 more",
 			"For example, web-000 (web) expired at 2000-01-01 00:01:01 UTC, after 10s without a heartbeat")
 		w.register(ids...)
-		w.expect(time.Minute, "120 instances of web are back")
+		w.expect(time.Minute, "web is up again")
 	})
 }
 
@@ -59,10 +59,10 @@ func TestEachKindOfEndHasItsWords(t *testing.T) {
 		w.end(wire.Certificate{Cause: "evicted", Address: "::1", Port: 80}, "b-1")
 		w.end(wire.Certificate{Cause: "expired", WithParent: true, Parent: &wire.Parent{ID: "host"}}, "c-1")
 		w.end(expiry, "backup")
-		w.checkContains(w.expect(soon, "4 instances of 4 services died [high]"), "a-1 (a) failed at 2000-01-01 00:00:11 UTC: exit code 7",
+		w.checkContains(w.expect(soon, "a, b and c are down; job backup is late [high]"), "a-1 (a) failed at 2000-01-01 00:00:11 UTC: exit code 7",
 			"b-1 (b, [::1]:80) was evicted", "c-1 (c) died with its parent host", "10s without a ping")
 		w.register("a-1")
-		w.expect(soon, "a-1 is back [default]")
+		w.expect(soon, "a is up again [default]")
 	})
 }
 
@@ -74,7 +74,7 @@ func TestRulesSelectDeaths(t *testing.T) {
 		w.start()
 		w.end(crash, "web-1")
 		w.end(expiry, "tab")
-		w.expect(soon, "tab died")
+		w.expect(soon, "device tab is offline")
 	})
 }
 
@@ -84,7 +84,7 @@ func TestAQuickRestartIsReported(t *testing.T) {
 		w.start()
 		w.end(crash, "web-1")
 		w.register("web-1")
-		w.checkContains(w.expect(time.Minute, "web-1 died, web-1 is back"), "exit code 7")
+		w.checkContains(w.expect(time.Minute, "web had a failure; web is up again"), "exit code 7")
 	})
 }
 
@@ -93,7 +93,7 @@ func TestAServiceRecoversWithAsManyInstancesAsItHad(t *testing.T) {
 		w.register("web-a", "web-b", "web-c")
 		w.start()
 		w.end(crash, "web-a")
-		w.expect(soon, "web-a died")
+		w.expect(soon, "web is degraded")
 		w.end(leave, "web-b")
 		w.register("web-d", "db-1")
 		w.put(critical("web-e", "starting"))
@@ -102,12 +102,12 @@ func TestAServiceRecoversWithAsManyInstancesAsItHad(t *testing.T) {
 		w.expect(time.Hour)
 		w.register("web-f")
 		w.expect(w.Rules.Grace - time.Second)
-		w.expect(soon, "web has recovered")
+		w.expect(soon, "web is up again")
 
 		w.register("web-g") // the scheduler is faster than the TTL
 		time.Sleep(5 * time.Second)
 		w.end(expiry, "web-c")
-		w.expect(time.Minute, "web-c died", "web has recovered")
+		w.expect(time.Minute, "web is recovering from a failure", "web is up again")
 	})
 }
 
@@ -120,9 +120,9 @@ func TestAPodThatSoonCrashesIsNoReplacement(t *testing.T) {
 			w.end(expiry, id)
 			time.Sleep(time.Minute)
 		}
-		w.expect(0, "web-0 died", "web-1 died", "web-2 died", "web-3 died", "web-4 died")
+		w.expect(0, "web is down", "web is down", "web is down", "web is down", "web is down")
 		w.register("web-5")
-		w.expect(incident.FlapHold+soon, "web has recovered")
+		w.expect(incident.FlapHold+soon, "web is up again")
 	})
 }
 
@@ -131,16 +131,16 @@ func TestDrainingACriticalInstanceIsNoRecovery(t *testing.T) {
 		w.register("web-1")
 		w.start()
 		w.put(critical("web-1", "disk full"))
-		w.expect(soon, "web-1 is critical")
+		w.expect(soon, "web is down")
 		w.put(wire.Lease{ID: "web-1", Service: "web", State: "draining"})
 		w.expect(time.Hour)
 		w.register("web-1")
-		w.checkContains(w.expect(soon, "web-1 is back"), "passes its check again")
+		w.checkContains(w.expect(soon, "web is up again"), "passes its check again")
 	})
 }
 
 func TestRestartsWithinTheTTLAreACrashLoop(t *testing.T) {
-	for on, want := range map[string][]string{"died": {"web-1 keeps restarting", "web-1 is back"}, "expired": nil} {
+	for on, want := range map[string][]string{"died": {"web keeps restarting", "web is up again"}, "expired": nil} {
 		inWorld(t, Slack, func(w *world) {
 			w.Rules.On = []string{on}
 			w.register("web-1")
@@ -190,16 +190,16 @@ func TestVisitorsStandInOnlyForTheirOwner(t *testing.T) {
 			w.expect(time.Minute)
 			w.end(crash, "pay-1")
 			w.put(tab("ann", "1"))
-			w.expect(10*time.Minute, "pay is below its minimum, pay-1 died")
+			w.expect(10*time.Minute, "pay is degraded")
 			if w.end(expiry, tab("eve", "1").ID); !owned {
 				w.end(expiry, "phone")
-				w.expect(time.Minute, "pay is out of service")
+				w.expect(time.Minute, "pay is down")
 				return
 			}
 			w.put(tab("ann", "2"))
-			w.expect(time.Minute, tab("eve", "1").ID+" died")
+			w.expect(time.Minute, "instance "+tab("eve", "1").ID+" is dead")
 			w.put(tab("eve", "2"))
-			w.checkContains(w.expect(time.Minute, "pay has recovered"), "pay/eve")
+			w.checkContains(w.expect(time.Minute, "pay is up again"), "pay/eve")
 		})
 	}
 }
@@ -209,7 +209,7 @@ func TestADeadJobIsNotForgottenByDefault(t *testing.T) {
 		w.put(wire.Lease{ID: "backup", Pinged: true})
 		w.start()
 		w.end(crash, "backup")
-		w.expect(soon, "backup died")
+		w.expect(soon, "job backup has failed")
 		w.kill()
 		time.Sleep(72 * time.Hour)
 		w.start()
@@ -222,9 +222,9 @@ func TestWhatIsStillWrongIsNotForgotten(t *testing.T) {
 		w.Rules.ForgetAfter, w.Rules.Minimums = time.Minute, map[string]int{"pay": 1}
 		w.put(critical("web-1", "disk full"))
 		w.start()
-		w.expect(5*time.Minute, "pay is below its minimum, web-1 is critical")
+		w.expect(5*time.Minute, "pay and web are down")
 		w.end(leave, "web-1")
-		w.expect(soon, "web-1 is no longer tracked")
+		w.expect(soon, "instance web-1 is no longer tracked")
 	})
 }
 
@@ -237,9 +237,9 @@ func TestOnlyItsOwnPingBringsAJobBack(t *testing.T) {
 		w.end(crash, "backup", "web-1")
 		w.put(wire.Lease{ID: "report", Service: "cron", Pinged: true})
 		w.register("cron-1")
-		w.expect(10*time.Minute, "2 instances of 2 services died", "web-1 is no longer tracked")
+		w.expect(10*time.Minute, "web is down; job backup has failed", "instance web-1 is no longer tracked")
 		w.put(wire.Lease{ID: "backup", Service: "cron", Pinged: true})
-		w.expect(soon, "backup is back")
+		w.expect(soon, "job backup is ok again")
 	})
 }
 
@@ -281,7 +281,7 @@ func TestAJobThatFailsEachMinuteIsOneAlert(t *testing.T) {
 			time.Sleep(time.Minute)
 		}
 		w.put(job)
-		w.expect(soon, "backup died", "backup is back")
+		w.expect(soon, "job backup has failed", "job backup is ok again")
 	})
 }
 
@@ -289,20 +289,20 @@ func TestCriticalChecks(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		w.put(critical("web-1", "disk full"))
 		w.start()
-		w.checkContains(w.expect(soon, "web-1 is critical"), "web-1 (web) has a critical check: disk full")
+		w.checkContains(w.expect(soon, "web is down"), "web-1 (web) has a critical check: disk full")
 		w.put(critical("web-1", "disk still full"))
 		w.put(critical("web-2", "starting"))
 		w.put(wire.Lease{ID: "web-3", State: "draining"})
 		w.expect(2 * soon)
 		w.register("web-1", "web-2")
-		w.expect(time.Minute, "web-1 is back")
+		w.expect(time.Minute, "web is up again")
 		w.put(critical("web-2", ""))
 		w.put(critical("web-4", "never passes"))
-		w.expect(time.Minute, "web-2 is critical", "web-4 is critical")
+		w.expect(time.Minute, "web is degraded", "web is degraded")
 		w.end(leave, "web-4")
 		w.expect(time.Minute) // web-2 is still critical
 		w.end(expiry, "web-2")
-		w.expect(soon, "web-2 died")
+		w.expect(soon, "web is degraded")
 	})
 }
 
@@ -316,12 +316,12 @@ func TestAFailedCheckOfAMachine(t *testing.T) {
 		w.start()
 		w.expect(time.Minute)
 		w.put(failing)
-		w.checkContains(w.expect(soon, "agent:db1 is critical"), "has a critical check: disk: 98% full")
+		w.checkContains(w.expect(soon, "machine db1 is unhealthy"), "has a critical check: disk: 98% full")
 		failing.State = "draining"
 		w.put(failing)
 		w.expect(time.Minute)
 		w.put(machine)
-		w.expect(soon, "agent:db1 is back")
+		w.expect(soon, "machine db1 is up again")
 	})
 }
 
@@ -330,9 +330,9 @@ func TestMinimumOfInstances(t *testing.T) {
 		w.Rules.Minimums = map[string]int{"web": 2, "pay": 1}
 		w.register("web-1")
 		w.start()
-		w.checkContains(w.expect(soon, "2 services are below their minimum"), "service pay is down: 0 of 1 instance healthy")
+		w.checkContains(w.expect(soon, "pay is down; web is degraded"), "service pay is down: 0 of 1 instance healthy")
 		w.register("web-2", "pay-1")
-		w.expect(soon, "2 services are back at their minimum")
+		w.expect(soon, "pay and web are up again")
 		for i := 1; i < 6; i++ { // a rolling deploy
 			w.end(leave, fmt.Sprint("web-", i))
 			time.Sleep(20 * time.Second)
@@ -341,7 +341,7 @@ func TestMinimumOfInstances(t *testing.T) {
 		}
 		w.expect(time.Minute)
 		w.put(wire.Lease{ID: "web-7", Service: "web", State: "held"})
-		w.expect(time.Minute, "web is below its minimum")
+		w.expect(time.Minute, "web is degraded")
 
 		w.kill()
 		w.Rules.Minimums = map[string]int{"pay": 1}
@@ -357,13 +357,13 @@ func TestAGapIsReportedAndAlertsAreCorrected(t *testing.T) {
 		w.put(critical("web-1", ""))
 		w.start()
 		w.end(crash, "db-1")
-		w.expect(soon, "db-1 died, web-1 is critical")
+		w.expect(soon, "db and web are down")
 		w.kill()
 		w.register("db-1")
 		w.end(expiry, "pay-1", "web-1")
 		w.compacted = uint64(len(w.events))
 		w.start()
-		w.expect(time.Minute, "events were missed, db-1 is back", "pay is below its minimum")
+		w.expect(time.Minute, "events were missed; db is up again", "pay is down")
 	})
 }
 
@@ -374,10 +374,10 @@ func TestADeathBeyondTheLimitIsStillHeard(t *testing.T) {
 		w.register("db-1")
 		w.start()
 		w.end(crash, ids...)
-		w.expect(5*time.Second, "too many alerts to list, 10000 instances died [high]")
+		w.expect(5*time.Second, "namespace default is full of incidents; instances web-0, web-1, web-10 and 9997 more are dead [high]")
 		w.end(crash, "db-1")
-		w.checkContains(w.expect(5*time.Second, "too many alerts to list [high]"), "2 more", "db-1 (db) failed")
-		w.expect(20*time.Second, "10000 instances are no longer tracked [default]", "the rest is no longer tracked [default]")
+		w.checkContains(w.expect(5*time.Second, "namespace default is full of incidents [high]"), "2 more", "db-1 (db) failed")
+		w.expect(20*time.Second, "instances web-0, web-1, web-10 and 9997 more are no longer tracked [default]", "the rest is no longer tracked [default]")
 	})
 }
 
@@ -387,9 +387,9 @@ func TestADeathAndACheckOfOneInstanceEndTogether(t *testing.T) {
 		w.start()
 		w.end(crash, "web-1")
 		w.put(critical("web-1", "starting"))
-		w.expect(time.Minute, "web-1 died", "web-1 is critical")
+		w.expect(time.Minute, "web is down", "web is down")
 		w.register("web-1")
-		w.expect(soon, "web-1 is back")
+		w.expect(soon, "web is up again")
 	})
 }
 
@@ -399,10 +399,10 @@ func TestFallingToNoInstanceIsNewsOnce(t *testing.T) {
 		w.Rules.Minimums = map[string]int{"web": 3}
 		w.register("web-1")
 		w.start()
-		w.expect(soon, "web is below its minimum")
+		w.expect(soon, "web is degraded")
 		drain(w)
 		w.expect(w.Rules.Grace - time.Second)
-		w.expect(soon, "web is out of service")
+		w.expect(soon, "web is down")
 		w.kill()
 		w.start()
 		w.end(leave, "web-1")
@@ -410,7 +410,7 @@ func TestFallingToNoInstanceIsNewsOnce(t *testing.T) {
 		w.register("web-2")
 		w.expect(soon) // it is still below its minimum
 		w.end(leave, "web-2")
-		w.expect(time.Minute, "web is out of service")
+		w.expect(time.Minute, "web is down")
 		w.kill()
 		w.Rules.Minimums = nil
 		w.start()
@@ -432,10 +432,10 @@ func TestADeadJobThatLeavesIsRetired(t *testing.T) {
 		for range 3 {
 			w.put(job)
 			w.end(crash, job.ID)
-			w.expect(soon, "backup died")
+			w.expect(soon, "job backup has failed")
 			w.put(job)
 			w.end(leave, job.ID)
-			w.expect(soon, "backup was retired")
+			w.expect(soon, "job backup was retired")
 		}
 	})
 }
@@ -468,11 +468,11 @@ func TestAReturnThatIsOverIsNoNews(t *testing.T) {
 		w.register("web-1")
 		w.start()
 		w.end(crash, "web-1")
-		w.expect(soon, "web-1 died")
+		w.expect(soon, "web is down")
 		w.register("web-1")
 		time.Sleep(2 * time.Second)
 		w.end(crash, "web-1")
-		w.expect(time.Minute, "web-1 died")
+		w.expect(time.Minute, "web is down")
 	})
 }
 

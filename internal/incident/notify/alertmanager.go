@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
@@ -160,16 +161,17 @@ func (s *Sender) alertmanagerRequests(b board, until time.Time) (requests []requ
 			Labels: map[string]string{
 				"alertname": alertNames[e.kind], "severity": "critical", "namespace": e.ns, "service": e.service, "id": e.id,
 			},
-			Annotations:  map[string]string{"summary": withChildren(e.text, e.children)},
-			GeneratorURL: s.Dashboard.linkAll([]*item{{place: e.place, noPage: e.noPage}}),
+			Annotations:  map[string]string{"summary": withChildren(e.text, e.children), "description": e.output, "kind": e.about.Kind, "name": e.about.Name},
+			GeneratorURL: s.Dashboard.link(e.ns, e.page),
 			// Not the time of the death: Alertmanager skips group_wait for an alert that is older than
 			// that, and would notify of the first one alone.
 			StartsAt: e.startsAt.UTC(),
 			EndsAt:   until.UTC(),
 		}
-		if e.output != "" {
-			p.Annotations["description"] = e.output
+		if !e.over && (!s.Partial || e.about.Kind != wire.SubjectService) {
+			p.Annotations["state"] = e.about.State
 		}
+		maps.DeleteFunc(p.Annotations, func(_, value string) bool { return value == "" })
 		if e.kind == Gap || e.warning {
 			p.Labels["severity"] = "warning"
 		}

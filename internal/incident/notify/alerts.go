@@ -24,7 +24,8 @@ type alert struct {
 	identity
 	text, outcome string
 	output        string // the last lines of a job
-	noPage        bool
+	about         wire.ThingRef
+	page          string // see pageOf
 
 	raised, ended incident.Step
 	over          bool // also without a stamp
@@ -45,7 +46,7 @@ func (s *Sender) wantedAlerts(incidents []*incident.Incident, next *board, now t
 		}
 	}
 	for _, n := range s.state.Notices {
-		add(&alert{identity: identity{kind: n.Kind, place: place{ns: s.NS, id: n.ID}}, noPage: true, text: n.Text, outcome: n.Outcome, over: n.Over, unheard: !n.Told})
+		add(&alert{identity: identity{kind: n.Kind, place: place{ns: s.NS, id: n.ID}}, text: n.Text, outcome: n.Outcome, over: n.Over, unheard: !n.Told})
 	}
 	for _, in := range incidents {
 		alerts := s.failureAlerts(in)
@@ -54,7 +55,7 @@ func (s *Sender) wantedAlerts(incidents []*incident.Incident, next *board, now t
 			alerts = append(alerts, s.subjectAlerts(in, len(alerts) == 0, next, now)...)
 		}
 		for _, a := range alerts {
-			if a.warning = warning; !a.over || a.ended > s.state.Settled {
+			if a.warning, a.about = warning, in.Thing(); !a.over || a.ended > s.state.Settled {
 				add(a)
 			}
 		}
@@ -86,6 +87,9 @@ func (s *Sender) failureAlerts(in *incident.Incident) (alerts []*alert) {
 		}
 		a := alert{text: describeFailure(in, f), output: f.Output, raised: f.Reported, ended: in.Ended, diedAt: f.At, overAt: in.EndedAt}
 		a.place, a.unheard = place{in.NS, f.Service, f.ID}, s.state.isBad(f.Reported, false)
+		if a.page = pageOf(in); in.Subject.Kind == wire.SubjectService {
+			a.page = page(pagePrefixes[wire.SubjectInstance], f.ID)
+		}
 		switch {
 		case f.Returned != 0 && f != last:
 			a.ended, a.outcome = f.Returned, describeReturn(in, f)
@@ -103,7 +107,7 @@ func (s *Sender) failureAlerts(in *incident.Incident) (alerts []*alert) {
 		}
 		if critical := a; f.WasCritical {
 			if critical.kind = kindCritical; f.Cause != wire.IncidentCritical && f.BackAt == 0 {
-				critical.text = f.ID + " had a critical check, and then " + a.text
+				critical.text = f.Who() + " had a critical check, and then " + a.text
 			}
 			alerts = append(alerts, &critical)
 		}
@@ -113,7 +117,7 @@ func (s *Sender) failureAlerts(in *incident.Incident) (alerts []*alert) {
 
 // subjectAlerts returns the alerts about the subject as a whole. If the incident has no other, there is one.
 func (s *Sender) subjectAlerts(in *incident.Incident, alone bool, next *board, now time.Time) (alerts []*alert) {
-	a := alert{text: describeSubject(in), raised: in.Reported, ended: in.Ended, over: in.Ended != 0, noPage: incident.LeaseID(in.Subject) == ""}
+	a := alert{text: describeSubject(in), raised: in.Reported, ended: in.Ended, over: in.Ended != 0, page: pageOf(in)}
 	if a.place = placeOf(in); a.over {
 		a.outcome = describeEnd(in)
 	}

@@ -1,12 +1,10 @@
 package notify
 
 import (
-	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 
-	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
@@ -19,28 +17,22 @@ type nameList struct {
 	names   []string
 }
 
-func graveFirst(a, b bool) int {
-	rank := map[bool]int{false: 1}
-	return rank[a] - rank[b]
-}
-
-// listNames returns a list for each topic and namespace of sorted items, the grave ones first.
+// listNames returns the clauses of sorted items with all their names, the grave ones first. The failed
+// instances of services follow.
 func (m *message) listNames(items []*item) (lists []nameList) {
-	slices.SortStableFunc(items, func(a, b *item) int {
-		return cmp.Or(graveFirst(a.grave, b.grave), cmp.Compare(a.topic, b.topic), cmp.Compare(a.ns, b.ns), graveFirst(a.parent == "", b.parent == ""))
-	})
-	for _, alike := range runs(items, func(a, b *item) bool { return a.grave == b.grave && a.topic == b.topic && a.ns == b.ns }) {
-		list := nameList{heading: m.qualify(alike[0].ns, headline(alike))}
-		for _, ofService := range runs(alike, func(a, b *item) bool { return a.service == b.service }) {
-			if first := ofService[0]; phrases[first.topic].many == "" {
-				list.heading = m.qualify(first.ns, words.Line(first.text, maxQuote))
-			} else if count := countOf(ofService); count > maxNames && first.service != "" && first.service != catalog.AgentService {
-				list.names = append(list.names, fmt.Sprintf("%d of %s", count, first.service))
-			} else if countOf(alike) > 1 {
-				list.names = append(list.names, idsOf(ofService)...)
-			}
+	items = slices.Clone(items)
+	slices.SortStableFunc(items, func(a, b *item) int { return trueFirst(a.grave, b.grave) })
+	for _, c := range m.clausesOf(items) {
+		if c.about.Kind == "" || c.about.Kind == thing.Namespace { // only its text says what has happened
+			lists = append(lists, nameList{heading: words.Line(c.text, maxQuote)})
+		} else {
+			lists = append(lists, c.list())
 		}
-		lists = append(lists, list)
+	}
+
+	failed := slices.DeleteFunc(items, func(it *item) bool { return !it.member || it.tone != bad || it.about.Kind != thing.Service })
+	if len(failed) > 0 {
+		lists = append(lists, nameList{heading: "Failed instances", names: namesOf(failed)})
 	}
 	return lists
 }
@@ -48,11 +40,11 @@ func (m *message) listNames(items []*item) (lists []nameList) {
 // fit returns the escaped lines in at most limit bytes. If they are longer, it returns the lists of names, and
 // then as many lines as still fit, the grave ones first and without the output of jobs.
 func (m *message) fit(limit int, escaper *strings.Replacer) string {
-	if text := escaper.Replace(strings.Join(m.lines, "\n")); len(text) <= limit {
+	if text := escaper.Replace(strings.Join(slices.Concat(m.unnamed, m.lines), "\n")); len(text) <= limit {
 		return text
 	}
 	lists, details := slices.Clone(m.lists), slices.Clone(m.lines)
-	slices.SortStableFunc(details, func(a, b string) int { return graveFirst(m.grave[a], m.grave[b]) })
+	slices.SortStableFunc(details, func(a, b string) int { return trueFirst(m.grave[a], m.grave[b]) })
 	for _, line := range details {
 		line, _, _ = strings.Cut(line, "\n")
 		lists = append(lists, nameList{heading: line})

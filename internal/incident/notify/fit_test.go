@@ -20,7 +20,7 @@ func TestALongMessageLosesDetailsBeforeNames(t *testing.T) {
 			w.crash(append(degraded, "zoo-1")...)
 			w.take(soon)
 			text := strings.Join(w.mock.Take(), "")
-			w.checkContains(text, "\nzoo-1 died\n150 instances of 150 services died: "+strings.Join(degraded, ", ")+"\nzoo-1 (zoo) failed at", "more lines")
+			w.checkContains(text, "\nzoo is down\n150 services are degraded: "+strings.Join(numbered("a%03d", 150), ", "), strings.Join(degraded, ", "), "\nzoo-1 (zoo) failed at", "more lines")
 			w.take(time.Hour)
 			w.checkContains(strings.Join(w.mock.Take(), ""), "Still open: zoo, ", "a000", "a149", "\nservice zoo is down")
 		})
@@ -45,7 +45,7 @@ func TestTheNamesOfWarningsGiveWayBeforeThoseOfOutages(t *testing.T) {
 		w.crash(slices.Concat(degraded, down)...)
 		w.take(soon)
 		text := w.body(0).Text
-		if w.checkContains(text, strings.Join(down, ", "), "a000-1", " more\n"); len(text) > 300 || strings.Contains(text, "exit code") {
+		if w.checkContains(text, strings.Join(numbered("zoo%d", 10), ", "), "a000", " more\n"); len(text) > 300 || strings.Contains(text, "exit code") {
 			t.Error(text)
 		}
 	})
@@ -60,7 +60,7 @@ func TestALongMessageNamesMachinesBeforeTheirServices(t *testing.T) {
 			w.killMachine(name, services...)
 		}
 		w.take(soon)
-		w.checkContains(strings.Join(w.mock.Take(), ""), "died: agent:z00, agent:z01, agent:z02, agent:z03, agent:z04, az00shop")
+		w.checkContains(strings.Join(w.mock.Take(), ""), "dead: z00, z01, z02, z03, z04\n500 services are down: az00shop")
 	})
 }
 

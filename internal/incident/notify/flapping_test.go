@@ -42,12 +42,12 @@ func TestOnlyAChatBySeverityHearsOfAnOutageThatEndsFirst(t *testing.T) {
 				w.Receiver.BySeverity = c.bySeverity
 				w.loopReplicas()
 				if c.hears {
-					w.checkContains(w.expect(time.Minute, "web no longer has an outage"), "is over after 1m2", "counts as flapping")
+					w.checkContains(w.expect(time.Minute, "web no longer has an outage, but is flapping"), "is over after 1m2", "counts as flapping")
 				}
 
 				w.restart()
 				w.expect(8 * time.Minute)
-				w.checkContains(w.expect(time.Hour, "3 instances of web are back"), "web-2 is back and has been stable for 10m, after 1m2")
+				w.checkContains(w.expect(time.Hour, "web is up again"), "web-2 is back and has been stable for 10m, after 1m2")
 			})
 		})
 	}
@@ -62,7 +62,7 @@ func TestAnOutageEndsWhileItsServiceIsDegraded(t *testing.T) {
 		w.mock.Take()
 
 		w.register("web-3")
-		w.checkContains(w.expect(time.Hour, "web no longer has an outage"), "is over after 1m", "degraded: 1 of 2")
+		w.checkContains(w.expect(time.Hour, "web no longer has an outage, but is degraded"), "is over after 1m", "degraded: 1 of 2")
 	})
 }
 
@@ -71,9 +71,9 @@ func TestASecondAbsenceHasItsOwnDuration(t *testing.T) {
 		w.register("web-1")
 		for range 2 {
 			w.crash("web-1")
-			w.expect(90*time.Second, "web-1 died")
+			w.expect(90*time.Second, "web is down")
 			w.register("web-1")
-			w.checkContains(w.expect(10*time.Second, "web-1 is back"), "web-1 is back after 1m30s")
+			w.checkContains(w.expect(10*time.Second, "web is up again"), "web-1 is back after 1m30s")
 		}
 	})
 }
@@ -85,8 +85,8 @@ func TestAFlappingCheckInAChat(t *testing.T) {
 		w.mock.Take()
 
 		w.flapCheck(4)
-		w.checkContains(w.expect(soon, "web-1 is critical"), "500 Internal Server Error; it is flapping")
-		w.checkContains(w.expect(time.Hour, "web-1 is back"), "web-1 passes its check again and has been stable for 10m, after 48s of repeated failures")
+		w.checkContains(w.expect(soon, "web is down"), "500 Internal Server Error; it is flapping")
+		w.checkContains(w.expect(time.Hour, "web is up again"), "web-1 passes its check again and has been stable for 10m, after 48s of repeated failures")
 	})
 }
 
@@ -95,6 +95,6 @@ func TestAFlappingCheckPagesAsFailing(t *testing.T) {
 		w.Receiver.Filter.Critical = true
 		w.register("web-1")
 		w.flapCheck(6)
-		w.checkContains(w.expect(soon, "web-1 is critical, web is failing"), "service web keeps failing its check")
+		w.checkContains(w.expect(soon, "web is down"), "service web keeps failing its check")
 	})
 }

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"net/netip"
 	"net/url"
+	"slices"
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
 )
 
 // maxDashboardURL leaves most of a message to its text.
@@ -39,30 +41,40 @@ func DashboardOf(endpoint string) Dashboard {
 	return d
 }
 
-// linkAll returns the narrowest page that shows all items: an instance, a service or the overview.
-func (d Dashboard) linkAll(items []*item) string {
-	p := items[0].place
-	for _, it := range items {
-		if it.id != p.id || it.ns != p.ns || it.noPage {
-			p.id = ""
-		}
-		if it.service != p.service || it.ns != p.ns {
-			p.service = ""
-		}
-	}
-	return d.link(p)
+// pagePrefixes has the dashboard's pages by the kinds of things.
+var pagePrefixes = map[string]string{
+	wire.SubjectMachine: "machines/", wire.SubjectJob: "jobs/", wire.SubjectLock: "locks/", wire.SubjectService: "service/", wire.SubjectInstance: "lease/",
 }
 
-func (d Dashboard) link(p place) string {
+// pageOf returns the page of the thing that an incident is about, or "" if only the overview shows it.
+func pageOf(in *incident.Incident) string {
+	switch prefix := pagePrefixes[in.Subject.Kind]; {
+	case in.Device:
+		return page("devices/", in.Subject.Name)
+	case prefix == "" || in.IsAboutRequests():
+		return ""
+	case in.Subject.Kind == wire.SubjectService:
+		return page(prefix, cmp.Or(in.Service, in.Subject.Name))
+	default:
+		return page(prefix, in.Subject.Name)
+	}
+}
+
+// page uses QueryEscape because that also escapes @ and &, which Slack interprets. Ids and the keys of locks have no spaces.
+func page(prefix, name string) string { return prefix + url.QueryEscape(name) }
+
+// linkAll returns the page of the thing that all items are about, or else the overview.
+func (d Dashboard) linkAll(items []*item) string {
+	first := items[0]
+	if slices.ContainsFunc(items, func(it *item) bool { return it.ns != first.ns || it.page != first.page }) {
+		return d.link(first.ns, "")
+	}
+	return d.link(first.ns, first.page)
+}
+
+func (d Dashboard) link(ns, page string) string {
 	if d == "" {
 		return ""
 	}
-	// QueryEscape also escapes @ and &, which Slack interprets. Names have no spaces.
-	page := ""
-	if p.id != "" {
-		page = "lease/" + url.QueryEscape(p.id)
-	} else if p.service != "" {
-		page = "service/" + url.QueryEscape(p.service)
-	}
-	return string(d) + "#/" + page + "?ns=" + url.QueryEscape(cmp.Or(p.ns, wire.DefaultNS))
+	return string(d) + "#/" + page + "?ns=" + url.QueryEscape(cmp.Or(ns, wire.DefaultNS))
 }

@@ -3,7 +3,7 @@ package notify
 import "testing"
 
 func TestMessagesLinkToTheNarrowestPage(t *testing.T) {
-	for page, ids := range map[string][]string{"lease/a%3Ab%40all%2F1": {"a:b@all/1"}, "service/web": {"web-1", "web-2"}, "": {"web-1", "db-2"}} {
+	for page, ids := range map[string][]string{"lease/a%3Ab%2F1": {"a:b/1"}, "machines/db1": {"agent:db1"}, "service/web": {"web-1", "web-2"}, "": {"web-1", "db-2"}} {
 		inWorld(t, Slack, func(w *world) {
 			w.ns, w.Receiver.Dashboard = "shop", "https://n1.example/"
 			w.register(ids...)

@@ -1,7 +1,6 @@
 package notify
 
 import (
-	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -33,7 +32,8 @@ const (
 type message struct {
 	ns        string // if it is about one namespace
 	headline  string
-	title     string // the headline with its origin
+	title     string   // the headline with its origin
+	unnamed   []string // lines with the names for which the headline is too short
 	lines     []string
 	grave     map[string]bool // has all lines, and says which are about grave items
 	lists     []nameList      // stand in for lines that do not fit
@@ -45,136 +45,51 @@ type message struct {
 	untracked bool            // something has ended without a recovery
 }
 
-// topic is one sort of news. Messages have them in this order.
-type topic int
-
-const (
-	topicNoMajority topic = iota + 1
-	topicBlind
-	topicGap
-	topicOverflow
-	topicVoter
-	topicDown
-	topicBelow
-	topicEmpty
-	topicMissing
-	topicDied
-	topicRunFailed
-	topicRunHung
-	topicRunMissed
-	topicLoop
-	topicCritical
-	topicFailing
-	topicAbandoned
-	topicStuck
-	topicReceiver
-	topicCertificate
-	topicTest
-
-	topicMajority // the first that is about an end
-	topicSighted
-	topicOutageOver
-	topicMinimum
-	topicRecovered
-	topicHeld
-	topicCalm
-	topicBack
-	topicReceiving
-	topicRenewed
-	topicUnstuck
-	topicFinished
-	topicRetired
-
-	topicDismissed // the first that is about an end without a recovery
-	topicPaused
-	topicWithdrawn
-	topicForgotten
-)
-
-// phrases has the words of a topic for one subject and for several, and what those are unless they
-// are instances or services.
-var phrases = map[topic]struct{ one, many, noun string }{
-	topicNoMajority:  {"has lost the majority", "have lost the majority", "voters"},
-	topicBlind:       {one: "cannot follow the cluster"},
-	topicGap:         {one: "events were missed"},
-	topicOverflow:    {one: "too many alerts to list"},
-	topicVoter:       {"is unreachable", "are unreachable", "voters"},
-	topicDown:        {one: "is down", many: "are down"},
-	topicBelow:       {one: "is below its minimum", many: "are below their minimum"},
-	topicEmpty:       {one: "is out of service", many: "are out of service"},
-	topicMissing:     {one: "is missing", many: "are missing"},
-	topicDied:        {one: "died", many: "died"},
-	topicRunFailed:   {"failed", "failed", "jobs"},
-	topicRunHung:     {"is hung", "are hung", "jobs"},
-	topicRunMissed:   {"is late", "are late", "jobs"},
-	topicLoop:        {one: "keeps restarting", many: "keep restarting"},
-	topicCritical:    {one: "is critical", many: "are critical"},
-	topicFailing:     {one: "is failing", many: "are failing"},
-	topicAbandoned:   {"abandoned requests", "abandoned requests", "lock clients"},
-	topicStuck:       {one: "is stuck starting", many: "are stuck starting"},
-	topicReceiver:    {"is missing messages", "are missing messages", "receivers"},
-	topicCertificate: {one: "needs a new certificate", many: "need new certificates"},
-	topicTest:        {one: "test message"},
-	topicMajority:    {"has a majority again", "have a majority again", "voters"},
-	topicSighted:     {one: "the cluster is back"},
-	topicOutageOver:  {one: "no longer has an outage", many: "no longer have outages"},
-	topicMinimum:     {one: "is back at its minimum", many: "are back at their minimum"},
-	topicRecovered:   {one: "has recovered", many: "have recovered"},
-	topicHeld:        {"is held", "are held", "locks"},
-	topicCalm:        {"stopped abandoning requests", "stopped abandoning requests", "lock clients"},
-	topicBack:        {one: "is back", many: "are back"},
-	topicReceiving:   {"is no longer missing messages", "are no longer missing messages", "receivers"},
-	topicRenewed:     {one: "no longer needs a new certificate", many: "no longer need new certificates"},
-	topicUnstuck:     {one: "is no longer stuck", many: "are no longer stuck"},
-	topicFinished:    {one: "has finished", many: "have finished"},
-	topicRetired:     {one: "was retired", many: "were retired"},
-	topicDismissed:   {"was dismissed", "were dismissed", "incidents"},
-	topicPaused:      {"was paused", "were paused", "jobs"},
-	topicWithdrawn:   {one: "is no longer expected", many: "are no longer expected"},
-	topicForgotten:   {one: "is no longer tracked", many: "are no longer tracked"},
-}
-
-func (t topic) ends() bool { return t >= topicMajority }
-
 // compose puts news into words. The message has no lines if there is none.
 func (r *Receiver) compose(items []*item) (m message) {
 	if len(items) == 0 {
 		return m
 	}
-	slices.SortStableFunc(items, func(a, b *item) int {
-		return cmp.Or(cmp.Compare(a.topic, b.topic), cmp.Compare(a.ns, b.ns), cmp.Compare(a.service, b.service), cmp.Compare(a.id, b.id))
-	})
-	critical := slices.ContainsFunc(items, func(it *item) bool { return !it.warning && !it.topic.ends() })
-	all := slices.Clone(items)
+	if !slices.ContainsFunc(items, func(it *item) bool { return it.ns != items[0].ns }) {
+		m.ns = items[0].ns
+	}
+
+	sortItems(items)
+	critical := slices.ContainsFunc(items, func(it *item) bool { return !it.warning && it.tone == bad })
+	m.trouble, m.untracked = items[0].tone == bad, items[len(items)-1].tone == untracked
+	m.quiet = r.Resolved == ResolvedQuiet && !m.trouble
+
+	headline, unnamed := m.headlineOf(items)
+	r.entitle(&m, headline, critical)
+	m.unnamed, m.lists = unnamed, m.listNames(items)
+
 	items = foldItems(items)
+	m.link = r.Dashboard.linkAll(items)
+	m.addLines(items)
+	return m
+}
+
+// addLines adds the details of sorted items.
+func (m *message) addLines(items []*item) {
 	quoted := 0
 	for _, it := range items {
 		if quoted += len(slackEscaper.Replace(it.output)); it.output != "" && quoted <= maxOutput {
 			it.text += strings.ReplaceAll("\n"+it.output, "\n", "\n> ")
 		}
 	}
-	if !slices.ContainsFunc(items, func(it *item) bool { return it.ns != items[0].ns }) {
-		m.ns = items[0].ns
-	}
-	var headlines []string
-	m.grave, m.lists = map[string]bool{}, m.listNames(all)
-	for _, ofTopic := range runs(items, func(a, b *item) bool { return a.topic == b.topic }) {
-		t := ofTopic[0].topic
-		headlines = append(headlines, headline(ofTopic)+dependents(ofTopic))
-		m.trouble, m.untracked = m.trouble || !t.ends(), m.untracked || t >= topicDismissed
-		for _, ofService := range runs(ofTopic, func(a, b *item) bool { return a.ns == b.ns && a.service == b.service }) {
-			for _, line := range linesOf(ofService) {
-				line = m.qualify(ofService[0].ns, line)
-				if _, said := m.grave[line]; !said {
-					m.grave[line], m.lines = slices.ContainsFunc(ofService, func(it *item) bool { return it.grave }), append(m.lines, line)
-				}
+
+	m.grave = map[string]bool{}
+	for _, alike := range runs(items, func(a, b *item) bool {
+		return sayTheSame(a, b) && a.ns == b.ns && a.service == b.service && a.member == b.member && (!a.member || a.about == b.about)
+	}) {
+		grave := slices.ContainsFunc(alike, func(it *item) bool { return it.grave })
+		for _, line := range linesOf(alike) {
+			line = m.qualify(alike[0].ns, line)
+			if _, said := m.grave[line]; !said {
+				m.grave[line], m.lines = grave, append(m.lines, line)
 			}
 		}
 	}
-	m.quiet = r.Resolved == ResolvedQuiet && !m.trouble
-	m.link = r.Dashboard.linkAll(items)
-	r.entitle(&m, strings.Join(headlines, ", "), critical)
-	return m
 }
 
 // composeReminder lists open incidents, which have the gravest first.
@@ -186,12 +101,13 @@ func (r *Receiver) composeReminder(open []*incident.Incident, now time.Time) mes
 	}
 	m.lists = []nameList{{heading: "Still open"}}
 	for _, in := range open {
-		m.lists[0].names = append(m.lists[0].names, m.qualify(in.NS, in.Subject.Name))
+		m.lists[0].names = append(m.lists[0].names, m.qualify(in.NS, words.Line(in.Thing().Name, maxQuote)))
 		age := words.Milliseconds(max(0, now.Sub(in.Since.Time()).Milliseconds()))
 		m.lines = append(m.lines, m.qualify(in.NS, in.Summary()+" (open for "+age+")"))
 	}
-	m.link = r.Dashboard.link(place{ns: open[0].NS})
+	m.link = r.Dashboard.link(open[0].NS, "")
 	if len(open) == 1 {
+		m.link = r.Dashboard.link(open[0].NS, pageOf(open[0]))
 		r.entitle(&m, "reminder: "+open[0].Summary(), critical)
 	} else {
 		r.entitle(&m, fmt.Sprintf("reminder: %d incidents are still open", len(open)), critical)
@@ -237,20 +153,20 @@ func runs(items []*item, alike func(a, b *item) bool) (parts [][]*item) {
 }
 
 // foldItems moves the items of instances that died with their machine into the machine's item of the
-// same topic, so that a dead machine is one notice, however many services it had.
+// same tone, so that a dead machine is one notice, however many services it had.
 func foldItems(items []*item) []*item {
 	type key struct {
-		topic  topic
+		tone   tone
 		ns, id string
 	}
 	parents := map[key]*item{}
 	for _, it := range items {
 		if it.parent == "" && it.id != "" {
-			parents[key{it.topic, it.ns, it.id}] = it
+			parents[key{it.tone, it.ns, it.id}] = it
 		}
 	}
 	return slices.DeleteFunc(items, func(it *item) bool {
-		parent := parents[key{it.topic, it.ns, it.parent}]
+		parent := parents[key{it.tone, it.ns, it.parent}]
 		if parent != nil {
 			parent.children = append(parent.children, it)
 		}
@@ -258,60 +174,24 @@ func foldItems(items []*item) []*item {
 	})
 }
 
-func dependents(items []*item) string {
-	n := 0
-	for _, it := range items {
-		n += countOf(it.children)
-	}
-	if n == 0 {
-		return ""
-	}
-	return " with " + words.Count(n, "dependent instance")
-}
-
-// headline returns words such as "web-1 died" or "120 instances of web died", for items of one topic.
-func headline(items []*item) string {
-	first, phrase := items[0], phrases[items[0].topic]
-	places, services, ids, more := map[place]bool{}, map[place]bool{}, 0, 0 // an id can be in several incidents
-	for _, it := range items {
-		places[it.place], services[place{it.ns, it.service, ""}], more = true, true, more+it.more
-		if it.id != "" {
-			ids++
-		}
-	}
-	count, noun := len(places)+more, "instances"
-	switch {
-	case phrase.many == "":
-		return phrase.one
-	case count == 1:
-		return cmp.Or(first.id, first.service, "the rest") + " " + phrase.one
-	case phrase.noun != "":
-		noun = phrase.noun
-	case ids == 0:
-		noun = "services"
-	case ids < len(items):
-		noun = "services and instances"
-	case len(services) > 1:
-		noun += fmt.Sprintf(" of %d services", len(services))
-	case first.service != "":
-		noun += " of " + first.service
-	}
-	return fmt.Sprintf("%d %s %s", count, noun, phrase.many)
-}
-
-// linesOf describes the items of one topic and one service.
+// linesOf describes the members of one thing, or things of one service of which the headline says the same.
 func linesOf(items []*item) (lines []string) {
-	if count := countOf(items); count > maxLines {
-		lines = []string{headline(items) + ": " + listIDs(slices.Compact(idsOf(items)), count-len(items), maxNames), "For example, " + items[0].describe()}
-	} else {
+	first, count := items[0], countOf(items)
+	if first.context != "" {
+		lines = append(lines, first.context)
+	}
+
+	switch {
+	case count <= maxLines:
 		for _, it := range items {
 			lines = append(lines, it.describe())
 		}
+		return lines
+	case first.member:
+		names := slices.Compact(namesOf(items))
+		lines = append(lines, first.title+": "+describeMembers(items)+": "+listIDs(names, count-len(names), maxNames))
 	}
-	if context := items[len(items)-1].context; context != "" {
-		lines = append(lines, context)
-	}
-	return lines
+	return append(lines, "For example, "+first.describe())
 }
 
 // countOf counts items, and the unlisted failures that they stand for.
@@ -322,13 +202,17 @@ func countOf(items []*item) (n int) {
 	return n
 }
 
-func (it *item) describe() string { return withChildren(it.text, idsOf(it.children)) }
+func (it *item) describe() string { return withChildren(it.text, namesOf(it.children)) }
 
-func idsOf(items []*item) (ids []string) {
+func namesOf(items []*item) (names []string) {
 	for _, it := range items {
-		ids = append(ids, cmp.Or(it.id, it.service))
+		if it.failure != nil {
+			names = append(names, it.failure.Who())
+		} else {
+			names = append(names, it.about.Name)
+		}
 	}
-	return ids
+	return names
 }
 
 // withChildren appends the ids that died with a machine to a text about it.

@@ -11,13 +11,13 @@ import (
 )
 
 func TestADeathAndAReturnWithItsDuration(t *testing.T) {
-	for _, id := range []string{"web-1", "lone"} {
+	for id, want := range map[string][2]string{"web-1": {"web is down", "web is up again"}, "lone": {"instance lone is dead", "instance lone is up again"}} {
 		inWorld(t, Ntfy, func(w *world) {
 			w.register(id)
 			w.crash(id)
-			w.checkContains(w.expect(4*time.Minute, id+" died [high]"), "failed at 2000-01-01 00:00:00 UTC: exit code 7")
+			w.checkContains(w.expect(4*time.Minute, want[0]+" [high]"), "failed at 2000-01-01 00:00:00 UTC: exit code 7")
 			w.register(id)
-			w.checkContains(w.expect(time.Hour, id+" is back [default]"), id+" is back after 4m")
+			w.checkContains(w.expect(time.Hour, want[1]+" [default]"), want[1]+" after 4m")
 		})
 	}
 }
@@ -26,13 +26,13 @@ func TestAServiceThatRecoversThroughOthers(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		w.register("web-1", "web-2", "web-3")
 		w.crash("web-1")
-		w.checkContains(w.expect(soon, "web-1 died"), "2 of 3")
+		w.checkContains(w.expect(soon, "web is degraded"), "2 of 3")
 		w.turnCritical("web-2")
-		w.checkContains(w.expect(soon, "web-2 is critical"), "disk full")
+		w.checkContains(w.expect(soon, "web is degraded"), "disk full")
 		w.change(incident.Idle, incident.NotEnded, incident.Details{}, "web-2")
 		w.expect(time.Minute)
 		w.register("web-4", "web-5")
-		if text := w.expect(time.Minute, "web has recovered"); strings.Contains(text, "back") || strings.Contains(text, "passes") {
+		if text := w.expect(time.Minute, "web is up again"); strings.Contains(text, "back") || strings.Contains(text, "passes") {
 			t.Error(text)
 		}
 	})
@@ -43,11 +43,11 @@ func TestAMinimumAndADismissal(t *testing.T) {
 		w.register("web-1")
 		w.expectSubject(wire.SubjectService, "web", 2)
 		w.expectSubject(wire.SubjectMachine, "db1", 0)
-		w.expect(time.Minute, "web is below its minimum, agent:db1 is missing")
+		w.expect(time.Minute, "machine db1 is missing; web is degraded")
 		w.register("web-2")
-		w.expect(time.Minute, "web is back at its minimum")
+		w.expect(time.Minute, "web is up again")
 		w.engine.Dismiss(w.input.Open[0], wire.Dismissal{Author: "ann", Reason: "sold\nit"})
-		w.checkContains(w.expect(soon, "agent:db1 was dismissed"), "by ann after 2m", ": sold it")
+		w.checkContains(w.expect(soon, "machine db1 was dismissed"), "by ann after 2m", ": sold it")
 	})
 }
 
@@ -56,11 +56,11 @@ func TestADeadMachineIsOneMessageThatNamesItsServices(t *testing.T) {
 		services := numbered("s%02d@n1", 20)
 		w.register(append(services, "agent:n1")...)
 		w.killMachine("n1", services...)
-		if text := w.expect(soon, "agent:n1 died with 20 dependent instances"); !strings.HasSuffix(text, "With it: "+strings.Join(services, ", ")) || strings.Count(text, "\n") != 1 {
-			t.Errorf("want a title and one line, got:\n%s", text)
+		if text := w.expect(soon, "machine n1 is dead, and with it s00, s01, s02 and 17 more services are down"); !strings.HasSuffix(text, "With it: "+strings.Join(services, ", ")) || strings.Count(text, "\n") != 2 {
+			t.Errorf("want a title, the services and one line, got:\n%s", text)
 		}
 		w.register(append(services[1:], "agent:n1")...)
-		w.expect(soon, "agent:n1 is back with 19 dependent instances")
+		w.expect(soon, "machine n1 is up again; s01, s02, s03 and 16 more services are up again")
 	})
 }
 
@@ -69,9 +69,9 @@ func TestUnlistedFailuresAreCounted(t *testing.T) {
 		ids := numbered("web-%03d", 121)
 		w.register(ids...)
 		w.crash(ids[:120]...)
-		w.checkContains(w.expect(soon, "120 instances of web died"), "web-009 and 110 more", "1 of 121")
+		w.checkContains(w.expect(soon, "web is degraded"), "web-009 and 110 more", "1 of 121")
 		w.crash(ids[120])
-		w.checkContains(w.expect(soon, "web is failing"), "0 of 121")
+		w.checkContains(w.expect(soon, "web is down"), "0 of 121")
 	})
 }
 
@@ -83,7 +83,7 @@ func TestAMassDeathIsOneMessage(t *testing.T) {
 			w.crash(ids[i*5000 : (i+1)*5000]...)
 			w.take(250 * time.Millisecond)
 		}
-		w.checkContains(w.expect(time.Minute, "too many alerts to list, 1000 instances died"), "99000 more")
+		w.checkContains(w.expect(time.Minute, "namespace default is full of incidents; instances lone0, lone1, lone10 and 997 more are dead"), "99000 more")
 		if b := w.body(0); len(b.Incidents) != maxAttached || b.Omitted != 901 {
 			t.Errorf("%d incidents, and %d omitted", len(b.Incidents), b.Omitted)
 		}
@@ -101,9 +101,9 @@ func TestSilencesAndReminders(t *testing.T) {
 		w.take(time.Minute)
 		w.crash("a-1")
 		w.expect(25 * time.Minute)
-		w.expect(12*time.Minute, "a-1 died")
+		w.expect(12*time.Minute, "a is down")
 		w.crash("b-1")
-		w.checkContains(w.expect(5*time.Minute, "b-1 died", "reminder: 2 incidents are still open"), "(open for 38m")
+		w.checkContains(w.expect(5*time.Minute, "b is down", "reminder: 2 incidents are still open"), "(open for 38m")
 		w.restart()
 		w.silence("a", time.Hour)
 		w.expect(5 * time.Minute)
@@ -112,17 +112,20 @@ func TestSilencesAndReminders(t *testing.T) {
 }
 
 func TestFilters(t *testing.T) {
-	for want, f := range map[string]Filter{
-		"rollcall shop: db-1 died":                {Namespaces: []string{"shop"}},
-		"web@n1 died":                             {Services: []string{"web"}, Machines: []string{"N1"}},
-		"agent:n1 died with 1 dependent instance": {Machines: []string{"n1"}},
-		"agent:n1 died":                           {Kinds: []string{wire.SubjectMachine}},
-		"web-2 is critical":                       {Causes: []string{wire.IncidentCritical}},
-		"web-3 died":                              {Tags: []string{"eu"}},
-		"3 instances of 3 services died with 1 dependent instance, web-2 is critical": {},
+	for _, c := range []struct {
+		filter       Filter
+		title, names string
+	}{
+		{Filter{Namespaces: []string{"shop"}}, "rollcall shop: db is down", "db-1"},
+		{Filter{Services: []string{"web"}, Machines: []string{"N1"}}, "web is down", "web@n1"},
+		{Filter{Machines: []string{"n1"}}, "machine n1 is dead, and with it web is down", "web@n1"},
+		{Filter{Kinds: []string{wire.SubjectMachine}}, "machine n1 is dead", ""},
+		{Filter{Causes: []string{wire.IncidentCritical}}, "web is down", "web-2"},
+		{Filter{Tags: []string{"eu"}}, "web is down", "web-3"},
+		{Filter{}, "machine n1 is dead; web and [shop] db are down", "web@n1 web-2 web-3 db-1"},
 	} {
 		inWorld(t, Slack, func(w *world) {
-			w.Receiver.Filter = f
+			w.Receiver.Filter = c.filter
 			w.register("agent:n1", "web@n1", "web-2", "web-3")
 			w.killMachine("n1", "web@n1")
 			w.turnCritical("web-2")
@@ -130,7 +133,13 @@ func TestFilters(t *testing.T) {
 			w.ns = "shop"
 			w.register("db-1")
 			w.crash("db-1")
-			w.expect(soon, want)
+
+			text := w.expect(soon, c.title)
+			for _, id := range []string{"web@n1", "web-2", "web-3", "db-1"} {
+				if strings.Contains(text, id) != strings.Contains(c.names, id) {
+					t.Errorf("want only %q in:\n%s", c.names, text)
+				}
+			}
 		})
 	}
 }
@@ -147,7 +156,7 @@ func TestClientsTextStaysText(t *testing.T) {
 			w.register(ids...)
 			w.change(incident.Absent, incident.Failed, incident.Details{Quote: hostile + strings.Repeat("&é", 200)}, ids...)
 			w.take(soon)
-			w.checkContains(fmt.Sprint(w.mock.Messages), "[rollcall shop site=Zürich: 15 instances of 15 services died", want, "more lines]")
+			w.checkContains(fmt.Sprint(w.mock.Messages), "[rollcall shop site=Zürich: s000, s001, s002 and 12 more services are down", want, "more lines]")
 		})
 	}
 }
@@ -161,8 +170,8 @@ func TestUnknownCausesAndOutcomesAreNoRecovery(t *testing.T) {
 				NS: w.ns, Subject: wire.Subject{Kind: wire.SubjectInstance, Name: "app"}, Cause: "slow", Outcome: outcome,
 				Failures: []incident.Failure{failure}, Reported: 1, Worsened: 1, Ended: 1,
 			}
-			m := w.Receiver.compose(new(State).news("", []*incident.Incident{in}))
-			w.checkContains(m.title+"\n"+strings.Join(m.lines, "\n"), "app is failing, ", want)
+			m := w.Receiver.compose(new(State).news(&w.Receiver, []*incident.Incident{in}))
+			w.checkContains(m.title+"\n"+strings.Join(m.lines, "\n"), "instance app had a failure; ", want)
 		})
 	}
 }

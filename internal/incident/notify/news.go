@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
@@ -38,19 +40,46 @@ func isGroup(in *incident.Incident) bool {
 	return in.Subject.Kind == wire.SubjectService || in.Subject.Kind == wire.SubjectLock
 }
 
+// tone says how good a piece of news is. Messages have news in this order.
+type tone int
+
+const (
+	bad       tone = iota // something has begun or worsened
+	good                  // it has recovered
+	over                  // it needs no recovery any more
+	untracked             // it has ended without a recovery
+)
+
 // item is one piece of news.
 type item struct {
-	topic topic
 	place
-	text     string
-	output   string // the last lines of a job
-	context  string // a line about its service, shared with other items
-	more     int    // the unlisted failures that it stands for
+	tone  tone
+	about wire.ThingRef // a notice has no kind
+	says  string        // what the headline says of the thing, such as "is down"
+	after string        // follows says if no other thing shares it
+
+	text    string
+	output  string // the last lines of a job
+	context string // a line about its thing, shared with other items
+	title   string // see incident.Incident.Title
+	page    string // see pageOf
+
+	member  bool              // it is about one instance of a service, or one contender for a lock
+	failure *incident.Failure // nil if it is about the thing as a whole
+	more    int               // the unlisted failures that it stands for
+
 	parent   string // see parentOf
-	noPage   bool   // the id is no lease
-	grave    bool   // see incident.Incident.IsGrave
-	warning  bool   // its severity
+	diedWith string // see incident.Incident.DiedWith
+	victim   bool   // the message also says that this machine is dead
 	children []*item
+
+	grave   bool // see incident.Incident.IsGrave
+	warning bool // its severity
+}
+
+// failureItem returns an item about one failure of an incident.
+func failureItem(in *incident.Incident, f *incident.Failure, t tone, text string) *item {
+	return &item{place: place{in.NS, f.Service, f.ID}, tone: t, text: text, member: isGroup(in), failure: f, parent: parentOf(f)}
 }
 
 // isBad reports whether the receiver has yet to hear bad news with that stamp.
@@ -77,78 +106,122 @@ func (s *State) badNews(in *incident.Incident) (items []*item) {
 	if !s.isBad(in.Worsened, in.Silenced) {
 		return nil
 	}
-	whole := &item{topic: troubleOf(in), place: placeOf(in), text: describeSubject(in), noPage: incident.LeaseID(in.Subject) == ""}
+	whole := &item{place: placeOf(in), text: describeSubject(in)}
 	if in.Cause == wire.IncidentOverflow || in.IsAboutRequests() {
 		return []*item{whole}
 	}
-	if whole.topic == topicDown && isCheckLoop(in) {
-		whole.topic, whole.text = topicFailing, in.Title()+" keeps failing its check"
+	if isCheckLoop(in) {
+		whole.text = in.Title() + " keeps failing its check"
 	}
+
 	for i := range in.Failures {
 		f := &in.Failures[i]
 		if !s.isBad(f.Reported, f.Silenced) || f.Returned != 0 && f.Returned <= s.Step {
 			continue
 		}
-		it := &item{topic: cmp.Or(runTopics[f.Result], failureTopics[f.Cause], topicFailing), place: place{in.NS, f.Service, f.ID}, text: describeFailure(in, f), output: f.Output, parent: parentOf(f)}
-		if isGroup(in) && in.Ended == 0 && in.Healthy < in.Wanted && in.Wanted > 1 {
-			it.context = whole.text
-		} else if in.Subject.Kind == wire.SubjectLock && in.Ended == 0 {
+		it := failureItem(in, f, bad, describeFailure(in, f))
+		if it.output = f.Output; in.Ended == 0 && in.Subject.Kind == wire.SubjectLock {
 			it.context = describeLock(in)
+		} else if in.Ended == 0 && isGroup(in) && (in.Healthy < in.Wanted || in.IsOutage) {
+			it.context = whole.text
 		}
 		items = append(items, it)
 	}
-	if len(items) > 0 && s.isBad(in.Reported, false) {
-		items[len(items)-1].more = in.Unlisted
+
+	if len(items) == 0 {
+		return []*item{whole}
 	}
-	short := (whole.topic == topicBelow || whole.topic == topicEmpty) && in.Healthy < in.Wanted
-	if len(items) == 0 || in.Ended == 0 && (short || in.IsOutage && in.Subject.Kind == wire.SubjectService) {
-		items = append(items, whole)
+	if s.isBad(in.Reported, false) {
+		items[len(items)-1].more = in.Unlisted
 	}
 	return items
 }
 
-// isCheckLoop reports whether the news is the beginning of an outage that only flapping checks have caused.
+// isCheckLoop reports whether the news is the beginning of an outage that only the flapping check of a single instance has caused.
 func isCheckLoop(in *incident.Incident) bool {
 	o := &in.Outage
-	return o.IsOpen() && o.Looping && o.Worsened == o.Reported && len(in.Failures) > 0 &&
+	return o.IsOpen() && o.Looping && o.Worsened == o.Reported && o.Worsened == in.Worsened && max(in.Healthy, in.Wanted) <= 1 && len(in.Failures) > 0 &&
 		!slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return f.Cause != wire.IncidentCritical })
 }
 
-var failureTopics = map[string]topic{
-	wire.IncidentDied: topicDied, wire.IncidentCritical: topicCritical, wire.IncidentCrashLoop: topicLoop, wire.IncidentMissing: topicMissing,
-}
-
-// findingTopics has the topics of the beginning and the end, by source.
-var findingTopics = map[string][2]topic{
-	wire.SourceReceiver: {topicReceiver, topicReceiving}, wire.SourceCertificate: {topicCertificate, topicRenewed},
-	wire.SourceRelease: {topicStuck, topicUnstuck},
-}
-
-var runTopics = map[string]topic{wire.RunFailed: topicRunFailed, wire.RunHung: topicRunHung, wire.RunMissed: topicRunMissed}
-
-// troubleOf returns the topic of bad news that no listed failure explains.
-func troubleOf(in *incident.Incident) topic {
-	switch kind := in.Subject.Kind; {
-	case in.Cause == wire.IncidentOverflow:
-		return topicOverflow
+// describeTrouble returns what a headline says of a thing with bad news.
+func describeTrouble(in *incident.Incident) string {
+	switch state := in.Thing().State; {
 	case in.IsAboutRequests():
-		return topicAbandoned
-	case in.Finding.Source != "":
-		return cmp.Or(findingTopics[in.Finding.Source][0], topicFailing)
-	case kind == wire.SubjectNode:
-		return topicVoter
-	case kind == wire.SubjectService && in.Declared && in.Healthy == 0 && in.Wanted > 1:
-		return topicEmpty
-	case kind == wire.SubjectService && (in.Declared && in.Healthy < in.Wanted || in.Cause == wire.IncidentMissing):
-		return topicBelow
-	case in.Cause == wire.IncidentMissing:
-		return topicMissing
-	case in.IsLooping() && max(in.Healthy, in.Wanted) > 1 || in.Outage.Worsened != in.Worsened || in.Severity() != wire.SeverityCritical && in.Healthy > 0:
-		return topicFailing
-	case !isGroup(in) && len(in.Failures) == 1 && in.Failures[0].Cause == wire.IncidentCritical:
-		return topicCritical
+		return "abandoned requests"
+	case !in.IsOpen():
+		return describePast(in)
+	case state == thing.Full:
+		return "is full of incidents"
+	case state == thing.Recovering:
+		return "is recovering from a failure"
+	default:
+		return thing.Predicate(state)
 	}
-	return topicDown
+}
+
+// describePast says what was wrong with a thing whose incident has ended before anybody heard of it.
+func describePast(in *incident.Incident) string {
+	switch service := in.Subject.Kind == wire.SubjectService; {
+	case service && (in.Cause == wire.IncidentMissing || in.IsOutage && in.Declared):
+		return "was below its minimum"
+	case in.Device:
+		return "was " + thing.Offline
+	case in.Cause == wire.IncidentMissing:
+		return "was " + thing.Missing
+	case service && in.IsOutage:
+		return "was " + thing.Down
+	case in.Subject.Kind == wire.SubjectJob && len(in.Failures) == 1 && in.Failures[0].JobState() != thing.Failed:
+		return "was " + in.Failures[0].JobState()
+	}
+	return hadFailure
+}
+
+// describeRelief returns what a headline says of a thing with good news, and how long its trouble lasted.
+func describeRelief(in *incident.Incident, t tone) (says, after string) {
+	state := in.Thing().State
+	switch {
+	case in.IsOpen() && t == over:
+		return "no longer has an outage, but " + thing.Predicate(state), ""
+	case in.IsOpen() && in.Healthy < in.Wanted && thing.Predicate(state) == "is "+state:
+		return "is still " + state, ""
+	case in.IsOpen():
+		return thing.Predicate(state), ""
+	case in.Outcome == OutcomeForgotten:
+		return noLongerTracked, ""
+	case in.Outcome != wire.OutcomeRecovered || in.Finding.Source != "" || in.IsAboutRequests():
+		return in.Ending(), ""
+	case in.IsOutage && in.Subject.Kind == wire.SubjectService && 0 < in.Healthy && in.Healthy < in.Wanted:
+		return "no longer has an outage, but " + thing.Predicate(thing.Degraded), ""
+	}
+
+	if lasted := int64(in.EndedAt - troubleSince(in)); lasted >= time.Second.Milliseconds() {
+		after = " after " + words.Milliseconds(lasted)
+	}
+	return in.Ending(), after
+}
+
+// troubleSince returns when the trouble began whose end is news. The receiver has heard of earlier returns.
+func troubleSince(in *incident.Incident) wire.Time {
+	if in.IsOutage || len(in.Failures) == 0 {
+		return in.Since
+	}
+
+	since := in.EndedAt
+	for i := range in.Failures {
+		f := &in.Failures[i]
+		if f.AgainAt == 0 || hadToLast(in, f) {
+			return in.Since
+		}
+		since = min(since, f.AgainAt)
+	}
+	return since
+}
+
+// hadToLast reports whether a return has counted only after FlapHold. One from before the latest bad news may be
+// older than the flapping.
+func hadToLast(in *incident.Incident, f *incident.Failure) bool {
+	return in.IsFlapping() && (f.Returned > in.Worsened || f.Untold)
 }
 
 // goodNews returns the items about what has returned or ended.
@@ -157,22 +230,22 @@ func (s *State) goodNews(in *incident.Incident) (items []*item) {
 	var untold []*item
 	for i := range in.Failures {
 		f := &in.Failures[i]
-		it := &item{place: place{in.NS, f.Service, f.ID}, parent: parentOf(f)}
+		it := failureItem(in, f, good, "")
 		allBack, parent = allBack && f.BackAt != 0, it.parent
 		switch {
 		case !isGroup(in) && in.Ended != 0: // its end says that it is back
 			continue
 		case f.Returned > s.Step:
-			it.topic, it.text = topicBack, describeReturn(in, f)
+			it.text = describeReturn(in, f)
 			if in.Ended == 0 && in.Healthy < in.Wanted {
 				it.context = in.Summary()
 			}
 		case ended && f.Untold && f.Reported == 0 && f.BackAt != 0 && !f.Silenced:
-			it.topic, it.text = topicBack, describeReturn(in, f)
+			it.text = describeReturn(in, f)
 			untold = append(untold, it)
 			continue
 		case ended && in.Outcome == OutcomeForgotten && f.BackAt == 0 && f.Reported != 0:
-			it.topic, it.text = topicForgotten, f.ID+notTracked
+			it.tone, it.text = untracked, f.Who()+notTracked
 		default:
 			continue
 		}
@@ -189,19 +262,16 @@ func (s *State) goodNews(in *incident.Incident) (items []*item) {
 	if !ended || len(items) > 0 && (allBack && in.Outcome == wire.OutcomeRecovered || in.Outcome == OutcomeForgotten) {
 		return items
 	}
-	whole := &item{topic: outcomeOf(in), place: placeOf(in), text: describeEnd(in), noPage: incident.LeaseID(in.Subject) == ""}
+	whole := &item{place: placeOf(in), tone: toneOfEnd(in), text: describeEnd(in)}
 	if !isGroup(in) {
 		whole.parent = parent
-	}
-	if whole.topic == topicBack && wasBackEarlier(in) {
-		whole.topic = topicRecovered
 	}
 	return append(items, whole)
 }
 
 // outageOver returns the item about the end of an outage whose incident stays open.
 func outageOver(in *incident.Incident) *item {
-	it := &item{topic: topicOutageOver, place: placeOf(in), noPage: incident.LeaseID(in.Subject) == ""}
+	it := &item{place: placeOf(in), tone: over}
 	it.text = "The outage of " + in.Title() + " is over after " + words.Milliseconds(int64(in.Outage.EndedAt-in.Outage.Since))
 
 	if in.IsFlapping() {
@@ -213,35 +283,22 @@ func outageOver(in *incident.Incident) *item {
 	return it
 }
 
-func outcomeOf(in *incident.Incident) topic {
-	switch kind := in.Subject.Kind; {
-	case in.Outcome == wire.OutcomeDismissed:
-		return topicDismissed
-	case in.Outcome == wire.OutcomeWithdrawn:
-		return topicWithdrawn
-	case in.Outcome == wire.OutcomeRetired:
-		return topicRetired
-	case in.Outcome == wire.OutcomePaused:
-		return topicPaused
-	case in.Outcome == wire.OutcomeFinished:
-		return topicFinished
-	case in.Outcome != wire.OutcomeRecovered:
-		return topicForgotten
-	case in.IsAboutRequests():
-		return topicCalm
-	case in.Finding.Source != "":
-		return cmp.Or(findingTopics[in.Finding.Source][1], topicRecovered)
-	case kind == wire.SubjectService && in.Declared:
-		return topicMinimum
-	case kind == wire.SubjectService:
-		return topicRecovered
-	case kind == wire.SubjectLock:
-		return topicHeld
+func toneOfEnd(in *incident.Incident) tone {
+	switch in.Outcome {
+	case wire.OutcomeRecovered:
+		return good
+	case wire.OutcomeFinished, wire.OutcomeRetired:
+		return over
 	}
-	return topicBack
+	return untracked
 }
 
-const notTracked = " has not come back, and is no longer tracked"
+const (
+	theRest         = "the rest" // the failures for which an overflow stands
+	hadFailure      = "had a failure"
+	noLongerTracked = "is no longer tracked"
+	notTracked      = " has not come back, and " + noLongerTracked
+)
 
 func describeFailure(in *incident.Incident, f *incident.Failure) string {
 	if in.IsAboutRequests() {
@@ -277,14 +334,8 @@ func describeSubject(in *incident.Incident) string {
 		return in.RequestsText()
 	case !in.IsOpen() && in.Finding.Source != "":
 		return in.Title() + " " + in.Finding.Text
-	case !in.IsOpen() && (in.Cause == wire.IncidentMissing || in.IsOutage && in.Declared) && in.Subject.Kind == wire.SubjectService:
-		return in.Title() + " was below its minimum"
-	case !in.IsOpen() && in.Cause == wire.IncidentMissing:
-		return in.Title() + " was missing"
-	case !in.IsOpen() && in.IsOutage:
-		return in.Title() + " was down"
 	case !in.IsOpen():
-		return in.Title() + " had failures"
+		return in.Title() + " " + describePast(in)
 	case in.Cause == wire.IncidentOverflow && len(in.Failures) > 0:
 		return in.Summary() + ". The latest: " + in.Failures[len(in.Failures)-1].Text
 	}
@@ -293,9 +344,11 @@ func describeSubject(in *incident.Incident) string {
 
 // describeReturn says that an id is back, and after how long.
 func describeReturn(in *incident.Incident, f *incident.Failure) string {
-	text, since := f.ID+" is back", f.At
+	text, since := f.Who()+" is back", f.At
 	if f.WasCritical && !f.Died {
-		text = f.ID + " passes its check again"
+		text = f.Who() + " passes its check again"
+	} else if !isGroup(in) && in.Outcome == wire.OutcomeRecovered {
+		text = in.Title() + " " + in.Ending()
 	}
 	if !isGroup(in) || len(in.Failures) == 1 && in.Unlisted == 0 && in.Cause != wire.IncidentMissing {
 		since = in.Since
@@ -303,9 +356,7 @@ func describeReturn(in *incident.Incident, f *incident.Failure) string {
 	after := func(t wire.Time) string { return " after " + words.Milliseconds(int64(max(0, f.BackAt-t))) }
 	stable := " and has been stable for " + words.Duration(incident.FlapHold)
 
-	// A return from before the latest bad news may be older than the flapping, and then it did not have to last.
-	held := in.IsFlapping() && (f.Returned > in.Worsened || f.Untold)
-	switch {
+	switch held := hadToLast(in, f); {
 	case in.IsOutage:
 		return text + after(since)
 	case held && f.Count > 1:
@@ -323,9 +374,11 @@ func wasBackEarlier(in *incident.Incident) bool {
 
 // describeEnd says how an incident has ended, and after how long.
 func describeEnd(in *incident.Incident) string {
-	switch p := placeOf(in); {
+	switch {
+	case in.Outcome == OutcomeForgotten && in.Cause == wire.IncidentOverflow:
+		return theRest + notTracked
 	case in.Outcome == OutcomeForgotten:
-		return cmp.Or(p.id, p.service, "the rest") + notTracked
+		return in.Title() + notTracked
 	case in.Outcome == wire.OutcomeRecovered && !isGroup(in) && wasBackEarlier(in):
 		return in.Title() + " has stayed healthy, so its outage is over"
 	case in.Outcome == wire.OutcomeRecovered && !isGroup(in) && len(in.Failures) == 1 && in.Failures[0].BackAt != 0:
@@ -336,18 +389,21 @@ func describeEnd(in *incident.Incident) string {
 	return in.Summary()
 }
 
-var noticeTopics = map[Kind][2]topic{
-	Blind: {topicBlind, topicSighted}, Gap: {topicGap}, NoMajority: {topicNoMajority, topicMajority}, kindTest: {topicTest},
+// noticePhrases has what a headline says of the beginning and the end of a notice, after the id of its node.
+var noticePhrases = map[Kind][2]string{
+	Blind: {"cannot follow the cluster", "the cluster is back"}, Gap: {"events were missed"},
+	NoMajority: {"has lost the majority", "has a majority again"}, kindTest: {"test message"},
 }
 
 // news returns what the receiver has yet to hear of the notices, and of some incidents, the open ones first.
-func (s *State) news(ns string, incidents []*incident.Incident) (items []*item) {
+func (s *State) news(r *Receiver, incidents []*incident.Incident) (items []*item) {
 	for _, n := range s.Notices {
+		at, about := place{ns: r.NS, id: n.ID}, wire.ThingRef{Name: n.ID}
 		if !n.Told {
-			items = append(items, &item{topic: noticeTopics[n.Kind][0], place: place{ns: ns, id: n.ID}, noPage: true, grave: true, text: n.Text})
+			items = append(items, &item{place: at, about: about, says: noticePhrases[n.Kind][0], grave: true, text: n.Text})
 		}
 		if n.Outcome != "" {
-			items = append(items, &item{topic: noticeTopics[n.Kind][1], place: place{ns: ns, id: n.ID}, noPage: true, text: n.Outcome})
+			items = append(items, &item{place: at, tone: good, about: about, says: noticePhrases[n.Kind][1], text: n.Outcome})
 		}
 	}
 	type subject struct {
@@ -360,11 +416,56 @@ func (s *State) news(ns string, incidents []*incident.Incident) (items []*item) 
 		if !open[k] {
 			own = append(own, s.goodNews(in)...)
 		}
-		for _, it := range own {
-			it.grave, it.warning = in.IsGrave(), in.Severity() == wire.SeverityWarning
-		}
+		r.attribute(own, in)
 		items = append(items, own...)
 		open[k] = open[k] || in.IsOpen()
 	}
 	return items
 }
+
+// attribute tells the items of an incident what thing they are about, and what the headline is to say of it.
+func (r *Receiver) attribute(items []*item, in *incident.Incident) {
+	if len(items) == 0 {
+		return
+	}
+
+	about, title, page, diedWith, trouble := in.Thing(), in.Title(), pageOf(in), in.DiedWith(), describeTrouble(in)
+	if in.Cause == wire.IncidentOverflow && in.Outcome == OutcomeForgotten {
+		about = wire.ThingRef{Name: theRest}
+	}
+	partial := r.Partial && !in.Declared
+	if about.Kind == thing.Service && in.Service != "" && in.Service != about.Name { // a watch gives each visitor a subject
+		about.Name, partial = in.Service, true
+	}
+
+	for _, it := range items {
+		it.about, it.title, it.page, it.diedWith = about, title, page, diedWith
+		it.grave, it.warning = in.IsGrave(), in.Severity() == wire.SeverityWarning
+		if it.says = trouble; it.tone != bad {
+			it.says, it.after = describeRelief(in, it.tone)
+		}
+		if it.member && in.Subject.Kind == wire.SubjectService && (partial || it.tone == untracked) {
+			it.standAlone()
+		}
+	}
+}
+
+// standAlone makes news of an instance that says nothing of its service.
+func (it *item) standAlone() {
+	f := it.failure
+	it.about, it.page = wire.ThingRef{Kind: thing.Instance, Name: f.ID}, page(pagePrefixes[wire.SubjectInstance], f.ID)
+	it.member, it.context, it.after = false, "", ""
+
+	switch {
+	case it.tone == good:
+		it.says = thing.Predicate(thing.Up) + " again"
+	case it.tone != bad:
+	case f.BackAt != 0:
+		it.says = hadFailure
+	default:
+		it.about.State = cmp.Or(instanceStates[f.Cause], thing.Dead)
+		it.says = thing.Predicate(it.about.State)
+	}
+}
+
+var instanceStates = map[string]string{wire.IncidentCritical: thing.Unhealthy, wire.IncidentCrashLoop: thing.Restarting}

@@ -32,6 +32,8 @@ type Receiver struct {
 	NS        string            // of notices; may be empty
 	Labels    map[string]string // added to every alert, or to the title of every message
 	Dashboard Dashboard
+	// Partial says that the rules see only some instances of a service, and so cannot tell its state.
+	Partial bool
 	// BySeverity lets labels and priorities follow the severity, and makes news of a warning that turns critical.
 	BySeverity bool
 	Resolved   Resolved

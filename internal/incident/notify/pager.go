@@ -63,14 +63,14 @@ func (s *Sender) prepareEvents(input Input) (d delivery) {
 		case len(d.requests) == eventBatch:
 			d.unfinished = true
 		default:
-			m := s.compose(slices.DeleteFunc(news(), func(it *item) bool { return it.topic.ends() != e.ends }))
+			m := s.compose(slices.DeleteFunc(news(), func(it *item) bool { return (it.tone != bad) != e.ends }))
 			q := s.templateRequest(s.abridge(m), e.key, subject)
 			q.accepted = func() { s.accepted[e] = true }
 			d.requests, d.headline = append(d.requests, q), words.Line(strings.TrimPrefix(d.headline+", "+m.headline, ", "), maxTitle)
 		}
 	}
 	for _, n := range s.state.Notices {
-		news := func() []*item { return (&State{Notices: []Notice{n}}).news(s.NS, nil) }
+		news := func() []*item { return (&State{Notices: []Notice{n}}).news(s.Receiver, nil) }
 		key := fmt.Sprintf("rollcall/%s/%s/%.8x", s.Name, n.Kind, sha256.Sum256([]byte(n.Text)))
 		if !n.Told {
 			add(event{key: key}, cmp.Or(n.ID, "rollcall"), news)
@@ -88,7 +88,7 @@ func (s *Sender) prepareEvents(input Input) (d delivery) {
 	}
 	for _, in := range s.views(input, s.state.Step) {
 		news := func() []*item {
-			return (&State{Step: s.state.Step, New: s.state.New}).news("", []*incident.Incident{in})
+			return (&State{Step: s.state.Step, New: s.state.New}).news(s.Receiver, []*incident.Incident{in})
 		}
 		key := fmt.Sprintf("rollcall/%s/%d/%d/%s", s.Name, in.ID, since[in.ID], in.Severity())
 		if s.state.isBad(in.Worsened, in.Silenced) {

@@ -61,7 +61,7 @@ type Sender struct {
 
 // NewSender returns a sender that continues from a state, or from [NewState]. It logs messages and failures.
 func NewSender(r *Receiver, state State, logf func(format string, args ...any)) *Sender {
-	state.Notices = slices.DeleteFunc(slices.Clone(state.Notices), func(n Notice) bool { return noticeTopics[n.Kind][0] == 0 })
+	state.Notices = slices.DeleteFunc(slices.Clone(state.Notices), func(n Notice) bool { return noticePhrases[n.Kind][0] == "" })
 	s := &Sender{Receiver: r, logf: logf, state: state, inherited: state}
 	if slices.ContainsFunc(state.Notices, func(n Notice) bool { return !n.Told || n.Over }) {
 		s.noteNews(time.Now())
@@ -212,9 +212,9 @@ func (s *Sender) prepare(input Input, now time.Time) (d delivery) {
 	}
 	chosen := s.choose(input, min(s.state.Step, s.state.Settled))
 	about := slices.DeleteFunc(slices.Clone(chosen), func(in *incident.Incident) bool { return !s.state.hasNews(in) })
-	items := s.state.news(s.NS, about)
+	items := s.state.news(s.Receiver, about)
 	if s.Resolved == ResolvedOff {
-		items = slices.DeleteFunc(items, func(it *item) bool { return it.topic.ends() })
+		items = slices.DeleteFunc(items, func(it *item) bool { return it.tone != bad })
 		about = slices.DeleteFunc(about, func(in *incident.Incident) bool { return !s.state.isBad(in.Worsened, in.Silenced) })
 	}
 	m := s.compose(items)
@@ -254,7 +254,7 @@ func (s *Sender) prepare(input Input, now time.Time) (d delivery) {
 // abridge leaves only the title of a message whose content the receiver has refused.
 func (s *Sender) abridge(m message) message {
 	if s.terse {
-		m.lines, m.link = []string{"The receiver refused the details. The dashboard has them"}, ""
+		m.unnamed, m.lines, m.link = nil, []string{"The receiver refused the details. The dashboard has them"}, ""
 	}
 	return m
 }

@@ -18,7 +18,7 @@ func TestANewReceiverHearsOnlyOfOpenIncidents(t *testing.T) {
 		w.take(time.Minute)
 		w.stored, w.mock.Messages = nil, nil
 		w.restart()
-		w.expect(time.Minute, "b-2 died")
+		w.expect(time.Minute, "b is degraded")
 		w.restart()
 		w.expect(time.Minute)
 	})
@@ -29,12 +29,12 @@ func TestASuccessorRepeatsTheMessageInFlightWithItsKey(t *testing.T) {
 		w.register("a-1")
 		before := w.stored
 		w.crash("a-1")
-		w.expect(soon, "a-1 died")
+		w.expect(soon, "a is down")
 		w.stored = before
 		w.restart()
-		w.expect(soon, "a-1 died")
+		w.expect(soon, "a is down")
 		w.register("a-1")
-		w.expect(soon, "a-1 is back")
+		w.expect(soon, "a is up again")
 		if w.mock.Keys[0] != w.mock.Keys[1] || w.mock.Keys[1] == w.mock.Keys[2] || w.body(2).Incidents[0].Step <= w.body(1).Incidents[0].Step {
 			t.Errorf("%q %s", w.mock.Keys, w.mock.Bodies)
 		}
@@ -66,7 +66,7 @@ func TestRetries(t *testing.T) {
 				w.Errorf("%d attempts, want %d:\n%s", w.mock.Attempts, c.attempts, log)
 			}
 			w.mock.Respond(0, "")
-			w.checkContains(w.expect(5*time.Minute, "2 instances of 2 services died, a-1 is back"), c.text)
+			w.checkContains(w.expect(5*time.Minute, "b is down; a had a failure; a is up again"), c.text)
 		})
 	}
 }
@@ -83,7 +83,7 @@ func TestALimitOnTries(t *testing.T) {
 		w.expect(time.Minute)
 		w.mock.Respond(0, "")
 		w.register("a-1")
-		w.expect(2*time.Minute, "a-1 is back")
+		w.expect(2*time.Minute, "a is up again")
 	})
 }
 
@@ -92,7 +92,7 @@ func TestNotices(t *testing.T) {
 		w.sender.Raise(Blind, "no leader")
 		w.sender.Raise(Gap, "gone")
 		w.sender.Resolve(Gap, "")
-		w.expect(soon, "cannot follow the cluster, events were missed")
+		w.expect(soon, "cannot follow the cluster; events were missed")
 		w.restart()
 		w.sender.Raise(Blind, "no leader")
 		w.expect(soon)

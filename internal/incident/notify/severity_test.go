@@ -19,11 +19,11 @@ func TestAPhoneHearsOnlyOfOutages(t *testing.T) {
 		w.expect(2 * time.Hour)
 		w.crash("web-2")
 		w.expect(30 * time.Second)
-		w.checkContains(w.expect(soon, "web is down, 2 instances of web died [high]"), "exit code 7", "0 of 2")
+		w.checkContains(w.expect(soon, "web is down [high]"), "exit code 7", "0 of 2")
 		w.expect(time.Hour, "reminder: service web is down: 0 of 2 instances healthy [high]")
 		w.restart()
 		w.register("web-3")
-		w.checkContains(w.expect(3*time.Hour, "web has recovered [default]"), "with 1 healthy instance after 1h")
+		w.checkContains(w.expect(3*time.Hour, "web no longer has an outage, but is degraded [default]"), "with 1 healthy instance after 1h")
 		w.register("web-4")
 		w.expect(time.Hour)
 	})
@@ -31,8 +31,8 @@ func TestAPhoneHearsOnlyOfOutages(t *testing.T) {
 
 func TestPrioritiesFollowTheSeverityOnlyByOption(t *testing.T) {
 	for option, want := range map[bool][]string{
-		false: {"lone died [high]"},
-		true:  {"rollcall warning: lone died [default]", "rollcall critical: lone is down [high]"},
+		false: {"instance lone is dead [high]"},
+		true:  {"rollcall warning: instance lone is dead [default]", "rollcall critical: instance lone is dead [high]"},
 	} {
 		inWorld(t, Ntfy, func(w *world) {
 			w.Receiver.BySeverity = option
@@ -68,13 +68,13 @@ func TestLabelsFollowTheSeverityOnlyByOption(t *testing.T) {
 }
 
 func TestGoodNewsIsQuietOrOff(t *testing.T) {
-	for resolved, want := range map[Resolved][]string{ResolvedQuiet: {"lone is back [low]"}, ResolvedOff: nil} {
+	for resolved, want := range map[Resolved][]string{ResolvedQuiet: {"instance lone is up again [low]"}, ResolvedOff: nil} {
 		inWorld(t, Ntfy, func(w *world) {
 			w.Receiver.Resolved = resolved
 			w.Receiver.Target.Header = map[string][]string{"Priority": {"max"}}
 			w.register("lone")
 			w.crash("lone")
-			w.expect(time.Minute, "lone died [max]")
+			w.expect(time.Minute, "instance lone is dead [max]")
 			w.register("lone")
 			w.expect(time.Minute, want...)
 		})
@@ -93,10 +93,10 @@ func TestFindings(t *testing.T) {
 		filter     Filter
 		begin, end string
 	}{
-		"all":   {Filter{}, "chat is missing messages, web@n1 needs a new certificate", "chat is no longer missing messages, web@n1 no longer needs a new certificate"},
-		"phone": {Filter{Critical: true}, "chat is missing messages", "chat is no longer missing messages"},
-		"chat":  {Filter{}, "web@n1 needs a new certificate", "web@n1 no longer needs a new certificate"},
-		"eu":    {Filter{Tags: []string{"eu"}}, "web@n1 needs a new certificate", "web@n1 no longer needs a new certificate"},
+		"all":   {Filter{}, "receiver chat keeps failing; certificate of web@n1 is expiring", "receiver chat has stopped failing; certificate of web@n1 was renewed or removed"},
+		"phone": {Filter{Critical: true}, "receiver chat keeps failing", "receiver chat has stopped failing"},
+		"chat":  {Filter{}, "certificate of web@n1 is expiring", "certificate of web@n1 was renewed or removed"},
+		"eu":    {Filter{Tags: []string{"eu"}}, "certificate of web@n1 is expiring", "certificate of web@n1 was renewed or removed"},
 	} {
 		inWorld(t, Slack, func(w *world) {
 			w.Receiver.Name, w.Receiver.Filter = name, c.filter
@@ -129,7 +129,7 @@ func TestCertificatesThatAlternateFloodNobody(t *testing.T) {
 			w.engine.SetFindings(wire.SourceCertificate, nil)
 			w.take(time.Minute)
 		}
-		const begins, ends = "rollcall warning: web needs a new certificate", "web no longer needs a new certificate"
+		const begins, ends = "rollcall warning: certificate of web is expiring", "certificate of web was renewed or removed"
 		w.expect(time.Hour, begins, ends, begins, ends, begins, ends)
 	})
 }
@@ -143,7 +143,7 @@ func TestThePageOfACrashLoopNamesItsService(t *testing.T) {
 			w.crash("web-1")
 			w.take(time.Second)
 		}
-		w.expect(soon, "web is down, web-1 died")
+		w.expect(soon, "web keeps failing")
 	})
 }
 
@@ -152,7 +152,7 @@ func TestTheChatHearsWhatMakesAnOutage(t *testing.T) {
 		w.Receiver.BySeverity = true
 		w.register("lone")
 		w.turnCritical("lone")
-		w.expect(time.Minute, "rollcall warning: lone is critical", "rollcall critical: lone is critical")
+		w.expect(time.Minute, "rollcall warning: instance lone is unhealthy", "rollcall critical: instance lone is unhealthy")
 		for i := range 10 {
 			w.register("web-1")
 			w.take(5 * time.Second)
@@ -162,7 +162,7 @@ func TestTheChatHearsWhatMakesAnOutage(t *testing.T) {
 			w.crash("web-1")
 			w.take(time.Second)
 		}
-		w.expect(soon, "rollcall critical: web is down")
+		w.expect(soon, "rollcall critical: web keeps failing")
 	})
 }
 
@@ -171,9 +171,9 @@ func TestAPlainChatHearsOfEachReturnOnce(t *testing.T) {
 		w.register("web-1")
 		for range 2 {
 			w.crash("web-1")
-			w.expect(2*time.Minute, "web-1 died")
+			w.expect(2*time.Minute, "web is down")
 			w.register("web-1")
-			w.expect(soon, "web-1 is back")
+			w.expect(soon, "web is up again")
 		}
 		w.expect(time.Hour) // the end of the outage is no news
 	})

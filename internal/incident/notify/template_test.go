@@ -42,7 +42,7 @@ func TestChatsAcceptAnyNumberOfAlerts(t *testing.T) {
 				w.change(incident.Absent, incident.Failed, incident.Details{Quote: hostile + strings.Repeat("<", 200)}, ids...)
 				w.take(soon)
 				text := strings.Join(w.mock.Take(), "")
-				w.checkContains(text, append(ids[:min(n, 200):min(n, 200)], string(dashboard))...)
+				w.checkContains(text, append(numbered("s%03d", min(n, 200)), string(dashboard))...)
 				if n < 1000 {
 					w.checkContains(text, `<b>"x"</b>`, `${secret} \ Zürich 日本語 😀`)
 				}
@@ -57,9 +57,9 @@ func TestChatsSendGoodNewsQuietly(t *testing.T) {
 			w.Receiver.Resolved = ResolvedQuiet
 			w.register("lone")
 			w.crash("lone")
-			w.expect(soon, "lone died")
+			w.expect(soon, "instance lone is dead")
 			w.register("lone")
-			w.expect(soon, "lone is back [quiet]")
+			w.expect(soon, "instance lone is up again [quiet]")
 		})
 	}
 }
@@ -69,23 +69,23 @@ func TestAPagerGetsAnOutageAsAnAlertOfItsOwn(t *testing.T) {
 		w.Receiver.Dashboard = "https://r.example/"
 		w.register("web-1", "web-2")
 		w.change(incident.Absent, incident.Failed, incident.Details{Quote: "日本語 @here http://e.example"}, "web-1")
-		w.checkContains(w.expect(time.Minute, "web-1 died [warning]"), "日本語 @\u2060here http:\u2060//e.example")
+		w.checkContains(w.expect(time.Minute, "web is degraded [warning]"), "日本語 @\u2060here http:\u2060//e.example")
 		w.crash("web-2")
-		w.expect(time.Minute, "web is down, 2 instances of web died [critical]")
+		w.expect(time.Minute, "web is down [critical]")
 		w.restart()
 		w.register("web-1")
-		w.expect(time.Minute, "resolved: web is down, 2 instances of web died [critical]")
+		w.expect(time.Minute, "resolved: web is down [critical]")
 		w.register("web-2")
-		w.expect(time.Minute, "resolved: web-1 died [warning]")
+		w.expect(time.Minute, "resolved: web is degraded [warning]")
 	})
 }
 
 func TestAPagerGetsOneAlertForAnOutageWithoutAFailure(t *testing.T) {
-	for resolved, want := range map[Resolved][]string{ResolvedSend: {"resolved: web is below its minimum [critical]"}, ResolvedOff: nil} {
+	for resolved, want := range map[Resolved][]string{ResolvedSend: {"resolved: web is down [critical]"}, ResolvedOff: nil} {
 		withVendor(t, "pagerduty", func(w *world) {
 			w.Receiver.Resolved = resolved
 			w.expectSubject(wire.SubjectService, "web", 1)
-			w.expect(time.Minute, "web is below its minimum [critical]")
+			w.expect(time.Minute, "web is down [critical]")
 			w.register("web-1")
 			w.expect(time.Minute, want...)
 			if err := w.Receiver.SendTest(w.Context(), "hello"); err != nil {
@@ -141,7 +141,7 @@ func TestAPagerResolvesAnOutageThatASilencedOneHasReplaced(t *testing.T) {
 		w.Receiver.Filter.Critical = true
 		w.register("web-1", "web-2")
 		w.crash("web-1", "web-2")
-		w.expect(time.Minute, "web is down, 2 instances of web died [critical]")
+		w.expect(time.Minute, "web is down [critical]")
 		w.mock.Respond(http.StatusBadGateway, "")
 		w.register("web-1")
 		w.take(time.Minute)
@@ -151,7 +151,7 @@ func TestAPagerResolvesAnOutageThatASilencedOneHasReplaced(t *testing.T) {
 		w.mock.Respond(0, "")
 		w.take(2 * time.Minute)
 		w.register("web-1", "web-2")
-		w.expect(15*time.Minute, "resolved: web is down, 2 instances of web died [critical]")
+		w.expect(15*time.Minute, "resolved: web is down [critical]")
 	})
 }
 
@@ -163,7 +163,7 @@ func TestAnOutageOvertakesAThousandWarningsOnAPager(t *testing.T) {
 		w.take(time.Minute)
 		w.expectSubject(wire.SubjectService, "db", 1)
 		w.take(45 * time.Second)
-		w.checkContains(fmt.Sprint(w.mock.Pages()), "db is below its minimum [critical]")
+		w.checkContains(fmt.Sprint(w.mock.Pages()), "db is down [critical]")
 		if w.take(10 * time.Minute); len(w.mock.Pages()) != 1001 || w.mock.Attempts != 1001 {
 			t.Errorf("%d pages from %d events", len(w.mock.Pages()), w.mock.Attempts)
 		}

@@ -41,14 +41,14 @@ func withDiscord(t *testing.T, test func(w *world, discord *notifytest.Discord))
 func TestAMessageThatDiscordLosesIsRepeated(t *testing.T) {
 	withDiscord(t, func(w *world, discord *notifytest.Discord) {
 		discord.Lose = 1
-		w.expect(time.Minute, "a-1 died")
+		w.expect(time.Minute, "a is down")
 	})
 }
 
 func TestThePauseForDiscordIsAsLongAsItsRateLimit(t *testing.T) {
 	withDiscord(t, func(w *world, discord *notifytest.Discord) {
 		discord.LimitedUntil = time.Now().Add(40 * time.Second)
-		w.expect(41*time.Second, "a-1 died")
+		w.expect(41*time.Second, "a is down")
 		if w.mock.Attempts != 2 {
 			w.Errorf("%d attempts:\n%s", w.mock.Attempts, &w.log)
 		}
@@ -65,7 +65,7 @@ func TestADeletedDiscordWebhookIsTriedOncePerHour(t *testing.T) {
 		}
 
 		discord.Deleted = false
-		w.expect(time.Hour, "a-1 died")
+		w.expect(time.Hour, "a is down")
 	})
 }
 
@@ -115,7 +115,7 @@ func TestADestinationThatIsGoneGetsItsNewsAfterARepair(t *testing.T) {
 			}
 
 			w.mock.Respond(0, "")
-			w.checkContains(w.expect(time.Hour, "a-1 died"), "exit code 7")
+			w.checkContains(w.expect(time.Hour, "a is down"), "exit code 7")
 		})
 	}
 }

@@ -67,14 +67,17 @@ func (r *Receiver) Take() (messages []string) {
 	return messages
 }
 
-// Expect takes the Messages, compares their titles, and returns their whole text.
+// lasted matches a duration in a title.
+var lasted = regexp.MustCompile(` after [0-9][0-9.hms]*`)
+
+// Expect takes the Messages, compares their titles without durations, and returns their whole text.
 func (r *Receiver) Expect(want ...string) (text string) {
 	r.t.Helper()
 	var titles []string
 	messages := r.Take()
 	for _, m := range messages {
 		title, _, _ := strings.Cut(m, "\n")
-		titles = append(titles, strings.TrimPrefix(title, "rollcall: "))
+		titles = append(titles, lasted.ReplaceAllString(strings.TrimPrefix(title, "rollcall: "), ""))
 	}
 	if text = strings.Join(messages, "\n"); !slices.Equal(titles, want) {
 		r.t.Errorf("want the titles %q, got:\n%s", want, text)
