@@ -46,7 +46,7 @@ func TestABriefRefusalPagesNobody(t *testing.T) {
 
 		p.chat.Respond(0, "")
 		p.expect(20 * time.Second)
-		p.chat.Expect("instance web-1 is dead")
+		p.chat.Expect("web is down")
 		p.expect(time.Minute)
 	})
 }
@@ -61,7 +61,7 @@ func TestOneRefusalAfterOtherFailuresPagesNobody(t *testing.T) {
 
 		p.chat.Respond(0, "")
 		p.expect(time.Minute)
-		p.chat.Expect("instance web-1 is dead")
+		p.chat.Expect("web is down")
 	})
 }
 
@@ -69,7 +69,7 @@ func TestTheTemplateMakesDiscordConfirmAMessage(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		p := startChatAndPhone(c, func(chat *notifytest.Receiver) { chat.Discord = &notifytest.Discord{Lose: 1} })
 		p.expect(20 * time.Second)
-		p.chat.Expect("instance web-1 is dead")
+		p.chat.Expect("web is down")
 	})
 }
 
@@ -87,7 +87,7 @@ func TestADeletedWebhookPagesAndItsSuccessorGetsTheNews(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		p.expect(15*time.Second, "receiver chat has stopped failing")
-		if posts := p.take("successor"); len(posts) != 1 || !strings.Contains(posts[0], "instance web-1 is dead") {
+		if posts := p.take("successor"); len(posts) != 1 || !strings.Contains(posts[0], "web is down") {
 			c.t.Errorf("the new webhook got %q", posts)
 		}
 	})

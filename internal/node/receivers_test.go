@@ -93,7 +93,7 @@ func TestReceiversHearOfADeathOnceDespiteFailovers(t *testing.T) {
 		c.grantLease(leader, "web-1", time.Second)
 		p.expect(2500 * time.Millisecond) // the incident is committed, and its message waits for more news
 		c.killNode(leader)
-		p.expect(10*time.Second, "instance web-1 is dead")
+		p.expect(10*time.Second, "web is down")
 		p.start(3, leader.name)
 		c.awaitReady()
 
@@ -105,7 +105,7 @@ func TestReceiversHearOfADeathOnceDespiteFailovers(t *testing.T) {
 			c.awaitReady()
 		}
 		p.expect(35 * time.Second)
-		if posts := p.take("slack"); len(posts) != 1 || !strings.Contains(posts[0], "instance web-1 is dead") || !strings.Contains(posts[0], ":7700/#/lease/web-1") {
+		if posts := p.take("slack"); len(posts) != 1 || !strings.Contains(posts[0], "web is down") || !strings.Contains(posts[0], ":7700/#/service/web") {
 			c.t.Errorf("the slow receiver got %q", posts)
 		}
 	})
@@ -122,11 +122,11 @@ func TestReceiversHearOfADeathAfterARestore(t *testing.T) {
 		backup := c.takeBackup(n)
 		for _, id := range []string{"web-1", "web-2"} {
 			c.grantLease(n, id, time.Second)
-			p.expect(10*time.Second, "instance "+id+" is dead")
+			p.expect(10*time.Second, "web is down")
 		}
 		c.restoreBackup(n, "", backup)
 		c.grantLease(n, "web-3", time.Second)
-		p.expect(10*time.Second, "instance web-3 is dead")
+		p.expect(10*time.Second, "web is down")
 
 		// A state from before a restore can be committed just after it.
 		ahead, _ := json.Marshal(map[string]any{"step": 1000, "settled": 1000, "saved_at": time.Now()})
@@ -134,10 +134,10 @@ func TestReceiversHearOfADeathAfterARestore(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		c.restoreBackup(n, "", c.takeBackup(n))
-		p.expect(10*time.Second, "instance web-3 is dead")
+		p.expect(10*time.Second, "web is down")
 		c.restoreBackup(n, "", c.takeBackup(n))
 		c.grantLease(n, "web-4", time.Second)
-		p.expect(10*time.Second, "instance web-4 is dead")
+		p.expect(10*time.Second, "web is down")
 	})
 }
 
@@ -168,7 +168,7 @@ func TestReceiversHearOfLostVotersAndALostMajority(t *testing.T) {
 		if err := c.awaitLeader().RemoveNode(c.t.Context(), "n3"); err != nil {
 			c.t.Fatal(err)
 		}
-		p.expect(10*time.Second, "n3 is no longer expected")
+		p.expect(10*time.Second, "node n3 is no longer expected")
 	})
 }
 
@@ -185,7 +185,7 @@ func TestPingsStopWhileAReceiverKeepsFailing(t *testing.T) {
 			c.t.Errorf("%d pings, and the failing tasks %+v", len(pings), tasks)
 		}
 		p.respond("webhook", 0)
-		p.expect(40*time.Second, "instance web-1 is dead")
+		p.expect(40*time.Second, "web is down")
 		if pings, tasks := p.take("ping"), n.failing.List(); len(pings) != 1 || len(tasks) != 0 {
 			c.t.Errorf("%d pings, and the failing tasks %+v", len(pings), tasks)
 		}
@@ -200,7 +200,7 @@ func TestOthersHearOfABrokenReceiverOnceDespiteFailovers(t *testing.T) {
 		p.start(3, "n1", "n2", "n3")
 		c.awaitReady()
 		c.grantLease(c.awaitLeader(), "web-1", time.Second)
-		p.expect(20*time.Second, "instance web-1 is dead")
+		p.expect(20*time.Second, "web is down")
 		p.expect(25*time.Second, "receiver slack keeps failing")
 		if posts := p.take("ntfy"); len(posts) != 1 || strings.Contains(posts[0], "slack") {
 			c.t.Errorf("after a short failure, the phone got %q", posts)

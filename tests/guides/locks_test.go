@@ -134,7 +134,7 @@ func killUnderRequestLocks(s *site) {
 		holder.Kill()
 	}
 	s.token = s.admin
-	shape := regexp.MustCompile(`web-1|~\w+`).ReplaceAllString(strings.TrimSpace(s.code("locks", "text", "abandoned")), ".+")
+	shape := regexp.MustCompile(`web-1`).ReplaceAllString(strings.TrimSpace(s.code("locks", "text", "abandoned")), ".+")
 	shape = strings.NewReplacer("60", "4", "42", "[0-3]").Replace(shape)
 	s.await(s.curl("/v1/incidents") + ` | jq -e '.incidents | length == 1 and .[0].severity == "warning" and (.[0].summary | test("` + shape + `"))'`)
 	if metrics := s.run(strings.Replace(s.curl("/metrics"), "--url-query ns="+s.ns, "", 1)); strings.Contains(metrics, `lock="orders_`) {
