@@ -3,25 +3,15 @@ package demo
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
-	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
-	"github.com/rollcall/rollcall/internal/catalog"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
-)
-
-const (
-	workerCount = 12
-	updatePause = 250 * time.Millisecond // after a failed update of a lease
-
-	machineName = "db1"
-
-	flappingID   = "worker-12"
-	flappingUp   = 12 * time.Second
-	flappingDown = 12 * time.Second // longer than a worker's TTL
+	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 )
 
 // The states of a client.
@@ -29,86 +19,74 @@ const (
 	stateRunning  = "running"
 	stateFrozen   = "frozen"
 	stateDraining = "draining"
+	stateFailing  = "failing"
 	stateKilled   = "killed"
 )
 
 // fleet is the example clients.
 type fleet []*client
 
+// program describes an example client.
+type program struct {
+	id, service string
+	kind, name  string // as in GET /v1/things, but a contender for a lock has the name of its host
+
+	ticket func(context.Context) (string, error) // only a person has one
+	start  func(*clientRun)                      // must not block; its goroutines belong to the run's tasks
+}
+
 // client is one example program, over all its runs.
 type client struct {
-	nodes        *cluster
-	number       int
-	registration clientsdk.Registration
-	children     []clientsdk.ChildRegistration
-	run          atomic.Pointer[clientRun] // nil while killed
+	program
+	nodes  *cluster
+	number int
+	run    atomic.Pointer[clientRun] // nil while killed
 
-	mu     sync.Mutex // serialises actions; guards the rest
-	manual bool       // a control was used on this client, so comeAndGo leaves it alone
+	mu     sync.Mutex // serialises actions; guards closed
 	closed bool
 }
 
 // clientRun is a client from one start to its kill.
 type clientRun struct {
 	*process
-	lease    *clientsdk.Lease
-	draining atomic.Bool
-	changed  chan struct{} // wakes publishDraining
+	lease *clientsdk.Lease // nil unless the program keeps one lease for the whole run
+	ready atomic.Bool      // the cluster knows all that the program registers at its start
+	holds atomic.Bool      // the program holds the lock
+
+	draining, failing atomic.Bool
+	changed           chan struct{} // wakes the program when draining or failing has changed
 }
 
-func newFleet(nodes *cluster) fleet {
+func newFleet(nodes *cluster, programs []program) fleet {
 	var f fleet
-	for _, service := range []struct {
-		name, version string
-		count, port   int
-		ttl           time.Duration
-	}{
-		{"web", "1.8.2", 9, 8080, 5 * time.Second},
-		{"worker", "3.1.0", workerCount, 9100, 6 * time.Second},
-		{"sensor", "2.4.0", 8, 5683, 8 * time.Second},
-	} {
-		for i := range service.count {
-			f = append(f, &client{nodes: nodes, number: len(f), registration: clientsdk.Registration{
-				ID: fmt.Sprintf("%s-%d", service.name, i+1), Service: service.name, TTL: service.ttl,
-				// This network is reserved for examples. Nothing listens there.
-				Address: fmt.Sprintf("192.0.2.%d", len(f)+1), Port: service.port,
-				Tags: []string{fmt.Sprintf("zone-%c", 'a'+i%3)},
-				Meta: map[string]string{"version": service.version},
-			}})
-		}
+	for i, p := range programs {
+		f = append(f, &client{program: p, nodes: nodes, number: i})
 	}
-	address := fmt.Sprintf("192.0.2.%d", len(f)+1)
-	return append(f, &client{
-		nodes: nodes, number: len(f),
-		registration: clientsdk.Registration{ID: catalog.MachineID(machineName), Service: catalog.AgentService, Address: address, TTL: 5 * time.Second},
-		children: []clientsdk.ChildRegistration{
-			{ID: "postgres-1", Service: "postgres", Address: address, Port: 5432},
-			{ID: "redis-1", Service: "redis", Address: address, Port: 6379},
-		},
-	})
+	return f
 }
 
-// find returns the client with this id, or nil.
+// find returns the client with this id or name, or nil.
 func (f fleet) find(id string) *client {
 	for _, c := range f {
-		if c.registration.ID == id {
+		if c.id == id || c.name == id {
 			return c
 		}
 	}
 	return nil
 }
 
-// start starts all clients and waits until they hold their leases.
+// start starts all clients and waits until they are ready.
 func (f fleet) start(ctx context.Context) error {
 	for _, c := range f {
 		if err := c.revive(); err != nil {
 			return err
 		}
 	}
+
 	return retry(ctx, func() error {
 		for _, c := range f {
-			if !c.run.Load().lease.Valid() {
-				return fmt.Errorf("%s has no lease", c.registration.ID)
+			if !c.run.Load().ready.Load() {
+				return fmt.Errorf("%s has no lease", c.id)
 			}
 		}
 		return nil
@@ -133,42 +111,58 @@ func (f fleet) close() {
 // was evicted or replaced, counts as killed.
 func (c *client) state() string {
 	switch run := c.run.Load(); {
-	case run == nil || run.lease.Err() != nil:
+	case run == nil || run.lease != nil && run.lease.Err() != nil:
 		return stateKilled
 	case run.thawed.Load() != nil:
 		return stateFrozen
 	case run.draining.Load():
 		return stateDraining
+	case run.failing.Load():
+		return stateFailing
 	default:
 		return stateRunning
 	}
 }
 
+// actions returns what the user can do to the client.
+func (c *client) actions() []string {
+	switch c.kind {
+	case thing.Instance, thing.Machine:
+		return []string{"freeze", "kill", "drain", "revive"}
+	case thing.Job:
+		return []string{"freeze", "kill", "fail", "revive"}
+	default:
+		return []string{"freeze", "kill", "revive"}
+	}
+}
+
 // control carries out an action of the user. Repeating an action changes nothing.
-func (c *client) control(action string) (err error) {
+func (c *client) control(action string) error {
+	if !slices.Contains(c.actions(), action) {
+		return wire.NewProblem(wire.CodeNotFound, fmt.Sprintf("%s has no such action: use one of %s", c.name, strings.Join(c.actions(), ", ")))
+	}
+
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return errEnded
 	}
+
 	switch action {
 	case "freeze":
-		err = c.freeze()
+		return c.freeze()
 	case "kill":
 		c.kill()
-	case "drain":
-		err = c.drain()
-	case "revive":
-		err = c.revive()
+		return nil
+	case "drain", "fail":
+		return c.impair(action)
 	default:
-		err = wire.NewProblem(wire.CodeNotFound, "a client has no such action: use freeze, kill, drain or revive")
+		return c.revive()
 	}
-	c.manual = c.manual || err == nil
-	return err
 }
 
 func (c *client) refuseIn(state string) error {
-	return wire.NewProblem(wire.CodeInvalidRequest, fmt.Sprintf("%s is %s: revive it first", c.registration.ID, state))
+	return wire.NewProblem(wire.CodeInvalidRequest, fmt.Sprintf("%s is %s: revive it first", c.name, state))
 }
 
 func (c *client) freeze() error {
@@ -185,94 +179,47 @@ func (c *client) kill() {
 	}
 }
 
-func (c *client) drain() error {
+// impair makes a running client drain or fail.
+func (c *client) impair(action string) error {
 	if state := c.state(); state == stateKilled || state == stateFrozen {
 		return c.refuseIn(state)
 	}
-	c.run.Load().setDraining(true)
+
+	run := c.run.Load()
+	run.set(&run.draining, action == "drain")
+	run.set(&run.failing, action == "fail")
 	return nil
 }
 
-func (r *clientRun) setDraining(draining bool) {
-	if r.draining.Swap(draining) == draining {
-		return
-	}
-	select {
-	case r.changed <- struct{}{}:
-	default:
-	}
-}
-
-// publishDraining keeps the state of the lease in step with r.draining. It tries until
-// the cluster confirms: an update that fails for lack of a quorum may still take effect.
-func (r *clientRun) publishDraining() {
-	for {
-		select {
-		case <-r.ctx.Done():
-			return
-		case <-r.changed:
-		}
-		for r.lease.Err() == nil {
-			state := "alive"
-			if r.draining.Load() {
-				state = "draining"
-			}
-			if _, err := r.lease.Update(r.ctx, wire.Patch{State: &state}); err == nil || !backoff.Sleep(r.ctx, updatePause) {
-				break
-			}
-		}
+// set changes r.draining or r.failing, and tells the program.
+func (r *clientRun) set(condition *atomic.Bool, value bool) {
+	if condition.Swap(value) != value {
+		notify.Wake(r.changed)
 	}
 }
 
 // revive makes a client run. A frozen one goes on with the lease that it remembers, a
-// killed one registers anew, and a draining one takes work again.
+// killed one registers anew, and a draining or failing one works again.
 func (c *client) revive() error {
 	if c.state() == stateKilled {
 		return c.restart()
 	}
 	run := c.run.Load()
 	run.thaw()
-	run.setDraining(false)
+	run.set(&run.draining, false)
+	run.set(&run.failing, false)
 	return nil
 }
 
 func (c *client) restart() error {
 	c.kill()
-	p, err := newProcess(c.nodes, c.number)
+	p, err := newProcess(c.nodes, c.number, c.ticket)
 	if err != nil {
 		return err
 	}
-	run := &clientRun{process: p, lease: p.sdk.Start(p.ctx, c.registration), changed: make(chan struct{}, 1)}
-	p.tasks.Go(run.publishDraining)
-	if c.registration.Service == "worker" {
-		p.handleJobs(run.lease)
-	}
-	if len(c.children) > 0 {
-		// It keeps trying until the process or the lease ends.
-		p.tasks.Go(func() { _, _ = run.lease.AddChildren(p.ctx, c.children) })
-	}
+
+	run := &clientRun{process: p, changed: make(chan struct{}, 1)}
+	c.start(run)
 	c.run.Store(run)
 	return nil
-}
-
-// comeAndGo freezes and thaws the client in turn, until ctx ends or a control is used on it.
-func (c *client) comeAndGo(ctx context.Context) {
-	after := func(d time.Duration, step func(*process)) bool {
-		if !backoff.Sleep(ctx, d) {
-			return false
-		}
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		run := c.run.Load()
-		if c.manual || run == nil {
-			return false
-		}
-		step(run.process)
-		return true
-	}
-	for after(flappingUp, (*process).freeze) {
-		if !after(flappingDown, (*process).thaw) {
-			return
-		}
-	}
 }

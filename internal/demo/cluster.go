@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/internal/node"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/peer"
@@ -143,6 +144,7 @@ func (c *cluster) openNode(m *member, at addresses) (*node.Node, error) {
 			join = append(join, other.addrs.gossip)
 		}
 	}
+	frontURL := "http://" + c.cfg.Listener.Addr().String()
 	network := &recordingNetwork{}
 	n, err := node.Open(config.Config{
 		NodeID: m.id, DataDir: filepath.Join(c.cfg.DataDir, m.id),
@@ -150,10 +152,12 @@ func (c *cluster) openNode(m *member, at addresses) (*node.Node, error) {
 		DeadNodeAfter: 365 * 24 * time.Hour, // a killed node stays a member
 		Mail:          config.Mail{MaxAttempts: maxAttempts},
 		// The third of the eight sensors that falls silent within a minute is held.
-		Protection: []config.Protection{{Service: "sensor", Threshold: 0.3, MinPopulation: 4}},
-		Demo:       true,
-		Version:    c.cfg.Version,
-		Logger:     c.cfg.Logger.With("node", m.id),
+		Protection:   []config.Protection{{Service: "sensor", Threshold: 0.3, MinPopulation: 4}},
+		Notify:       []receivers.Spec{alertReceiver(frontURL)},
+		DashboardURL: frontURL,
+		Demo:         true,
+		Version:      c.cfg.Version,
+		Logger:       c.cfg.Logger.With("node", m.id),
 	})
 	if err != nil {
 		return nil, err

@@ -1,4 +1,4 @@
-// Package demo runs rollcall dev --demo: three nodes and thirty clients in one process,
+// Package demo runs rollcall dev --demo: three nodes and example clients in one process,
 // behind a front that forwards to a running node and has controls to break things.
 //
 // The nodes and the SDK are the real ones, and talk over loopback sockets. The controls
@@ -7,11 +7,13 @@ package demo
 
 import (
 	"context"
+	"crypto/ed25519"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,8 +24,9 @@ import (
 
 const (
 	startWithin = time.Minute
+	retryPause  = 250 * time.Millisecond // after a failed request of a client
 	jobEvery    = time.Second
-	jobTTL      = 10 * time.Minute // limits the mail of a worker that stays away
+	jobTTL      = 10 * time.Minute // limits the mail of a worker or a device that stays away
 	sampleTTL   = 7 * 24 * time.Hour
 )
 
@@ -33,7 +36,8 @@ type Config struct {
 	DataDir  string       // an empty directory; each node makes its own in it
 	Version  string
 	Logger   *slog.Logger
-	OnReady  func() // called once, when three nodes vote and all clients are alive
+	OnReady  func()            // called once, when three nodes vote and all clients have registered
+	OnAlert  func(text string) // called for each alert, after OnReady
 }
 
 // Run runs a demo until ctx ends, and returns when all its parts have stopped.
@@ -41,14 +45,19 @@ func Run(ctx context.Context, cfg Config) error {
 	defer cfg.Listener.Close()
 	nodes := newCluster(cfg)
 	defer nodes.close()
-	clients := newFleet(nodes)
+	_, private, err := ed25519.GenerateKey(nil)
+	if err != nil {
+		return fmt.Errorf("make a ticket key: %w", err)
+	}
+	key := ticketKey(private)
+	clients := newFleet(nodes, slices.Concat(instances(), machines(cfg.Version), jobs(), contenders(), people(key), devices()))
 	defer clients.close()
-	operator, err := newProcess(nodes, 0)
+	operator, err := newProcess(nodes, 0, nil)
 	if err != nil {
 		return err
 	}
 	defer operator.kill()
-	if err := populate(ctx, nodes, clients, operator.sdk); err != nil {
+	if err := populate(ctx, nodes, clients, operator.sdk, key); err != nil {
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -59,14 +68,14 @@ func Run(ctx context.Context, cfg Config) error {
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	tasks.Go(func() { clients.find(flappingID).comeAndGo(ctx) })
+	tasks.Go(func() { sendCommands(ctx, operator.sdk, cfg.Logger) })
 	tasks.Go(func() { sendJobs(ctx, operator.sdk, cfg.Logger) })
 	cfg.OnReady()
 	return serveFront(ctx, cfg, nodes, clients)
 }
 
 // populate starts the nodes and the clients, fills the mailboxes, and declares what is expected.
-func populate(ctx context.Context, nodes *cluster, clients fleet, sdk *clientsdk.Client) error {
+func populate(ctx context.Context, nodes *cluster, clients fleet, sdk *clientsdk.Client, key ticketKey) error {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	if err := nodes.start(ctx); err != nil {
@@ -79,32 +88,44 @@ func populate(ctx context.Context, nodes *cluster, clients fleet, sdk *clientsdk
 	if err := retry(ctx, func() error { return sendSampleMail(ctx, sdk) }); err != nil {
 		return fmt.Errorf("send the sample mail: %w", err)
 	}
+	if err := retry(ctx, func() error { return key.register(ctx, sdk) }); err != nil {
+		return fmt.Errorf("add the ticket key: %w", err)
+	}
+
 	if err := clients.start(ctx); err != nil {
 		return err
+	}
+	if err := retry(ctx, func() error { return switchOff(ctx, sdk, clients.find(offlineID)) }); err != nil {
+		return fmt.Errorf("switch %s off: %w", offlineID, err)
 	}
 	return retry(ctx, func() error { return declareSamples(ctx, sdk) })
 }
 
-// declareSamples expects the machine and its database, and silences the client that comes and goes.
+// declareSamples expects a machine, its database and a device, and silences a worker.
 func declareSamples(ctx context.Context, sdk *clientsdk.Client) error {
 	expected := wire.Declaration{Expectations: []wire.Expectation{
 		{Subject: wire.Subject{Kind: wire.SubjectMachine, Name: machineName}},
 		{Subject: wire.Subject{Kind: wire.SubjectService, Name: "postgres"}, Min: 1},
+		{Subject: wire.Subject{Kind: wire.SubjectInstance, Name: declaredID}},
 	}}
 	if _, _, err := sdk.Do(ctx, http.MethodPost, wire.PathExpectations, nil, expected, nil); err != nil {
 		return fmt.Errorf("declare the expectations: %w", err)
 	}
-	silence := wire.NewSilence{Match: wire.MatchID, Name: flappingID, ForMS: sampleTTL.Milliseconds(), Author: "demo", Reason: "it flaps on purpose"}
+	silence := wire.NewSilence{Match: wire.MatchID, Name: silencedID, ForMS: sampleTTL.Milliseconds(), Author: "demo", Reason: "break it, and no alert is sent"}
 	if _, _, err := sdk.Do(ctx, http.MethodPost, wire.PathSilences, nil, silence, nil); err != nil {
-		return fmt.Errorf("silence %s: %w", flappingID, err)
+		return fmt.Errorf("silence %s: %w", silencedID, err)
 	}
 	return nil
 }
 
 // retry calls try until it succeeds. If ctx ends first, it returns the last error.
 func retry(ctx context.Context, try func() error) error {
+	return retryEvery(ctx, 50*time.Millisecond, try)
+}
+
+func retryEvery(ctx context.Context, pause time.Duration, try func() error) error {
 	for {
-		if err := try(); err == nil || !backoff.Sleep(ctx, 50*time.Millisecond) {
+		if err := try(); err == nil || !backoff.Sleep(ctx, pause) {
 			return err
 		}
 	}
@@ -129,10 +150,12 @@ func checkVoters(ctx context.Context, sdk *clientsdk.Client) error {
 	return nil
 }
 
+// sampleID returns the fixed id of a sample message.
+func sampleID(n int) string { return fmt.Sprintf("6f1c2a9e-52b7-4d03-9a41-%012d", n) }
+
 // sendSampleMail leaves messages for sensors, which read none, and one dead letter. The
 // ids of the messages are fixed, so a second call adds nothing.
 func sendSampleMail(ctx context.Context, sdk *clientsdk.Client) error {
-	messageID := func(n int) string { return fmt.Sprintf("6f1c2a9e-52b7-4d03-9a41-%012d", n) }
 	for i, m := range []struct {
 		to, from string
 		body     map[string]any
@@ -143,13 +166,13 @@ func sendSampleMail(ctx context.Context, sdk *clientsdk.Client) error {
 		{"sensor-2", "fleet", map[string]any{"firmware": "2.4.1"}},
 		{"sensor-5", "fleet", map[string]any{"firmware": "2.4.1"}},
 	} {
-		message := clientsdk.Message{ID: messageID(i), From: m.from, Body: m.body, TTL: sampleTTL}
+		message := clientsdk.Message{ID: sampleID(i), From: m.from, Body: m.body, TTL: sampleTTL}
 		if _, err := sdk.Send(ctx, m.to, message); err != nil {
 			return err
 		}
 	}
 	for attempt := range uint32(maxAttempts) {
-		nack := wire.Nack{IDs: []string{messageID(0)}, Attempt: attempt + 1, Reason: "the mail server did not respond"}
+		nack := wire.Nack{IDs: []string{sampleID(0)}, Attempt: attempt + 1, Reason: "the mail server did not respond"}
 		if _, err := sdk.Nack(ctx, "worker-3", nack); err != nil {
 			return err
 		}

@@ -25,30 +25,36 @@ const patience = time.Minute
 // visitor uses a demo through its front.
 type visitor struct {
 	*testing.T
-	addr string
+	addr   string
+	alerts *alertLog
 }
 
 // TestDemo takes one demo through all steps, since each start takes seconds.
 func TestDemo(t *testing.T) {
-	addr := startDemo(t)
+	alerts := &alertLog{}
+	addr := startDemo(t, alerts)
 	for _, step := range []struct {
 		name string
 		run  func(visitor)
 	}{
 		{"it begins with clients and mail", checkBeginning},
+		{"it has things of every kind, and none is in trouble", checkThings},
 		{"wrong and foreign requests are refused", checkRefusals},
 		{"a frozen client keeps its lease and a killed one does not", checkFreezeAndKill},
+		{"a job fails and is repaired", checkFailingJob},
+		{"locks, machines, people and devices break and return", checkOtherKinds},
 		{"silent clients expire or are held", checkSilence},
+		{"a frozen job is late", checkLateJob},
 		{"the front outlives its nodes", checkNodeKills},
 	} {
-		if !t.Run(step.name, func(t *testing.T) { step.run(visitor{t, addr}) }) {
+		if !t.Run(step.name, func(t *testing.T) { step.run(visitor{t, addr, alerts}) }) {
 			return
 		}
 	}
 }
 
 func checkBeginning(v visitor) {
-	v.await("/v1/alive", `"count":32`) // with the children of the machine
+	v.await("/v1/alive?service=web", `"count":11`) // with those on machines
 	v.await("/v1/silences", `"name":"worker-12"`)
 	v.await("/v1/expectations", `"name":"db1"`)
 	v.await("/v1/node", `"demo":true`)
@@ -77,6 +83,9 @@ func checkRefusals(v visitor) {
 		{"POST", "/demo/nodes/n1/freeze", "", "", "404"},
 		{"POST", "/demo/clients/nobody/kill", "", "", "404"},
 		{"POST", "/demo/clients/web-1/tickle", "", "", "404"},
+		{"POST", "/demo/clients/web-1/fail", "", "", "404"},
+		{"POST", "/demo/clients/backup/drain", "", "", "404"},
+		{"POST", "/demo/alerts", "", "", "400"},
 		{"POST", "/demo/clients/web-9/freeze", "", "", "400"},
 		{"POST", "/demo/clients/web-9/drain", "", "", "400"},
 	} {
@@ -139,6 +148,8 @@ func checkNodeKills(v visitor) {
 		v.Errorf("the session of a killed node ended with %v, want no goodbye", err)
 	}
 	v.await("/v1/leases/web-2?consistency=linearizable", `"state":"alive"`)
+	v.awaitThing("job", "send-invoices", "ok")
+	v.awaitThing("lock", "reports/daily", "held")
 	if got := v.send("GET", "/v1/cluster", "", ""); strings.Contains(got, `"left"`) {
 		v.Errorf("a killed node said goodbye: %s", got)
 	}
@@ -159,7 +170,7 @@ func checkNodeKills(v visitor) {
 }
 
 // startDemo runs a demo until the test ends, and returns its address when it is ready.
-func startDemo(t *testing.T) string {
+func startDemo(t *testing.T, alerts *alertLog) string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -167,7 +178,7 @@ func startDemo(t *testing.T) string {
 	ready, done := make(chan struct{}), make(chan struct{})
 	cfg := demo.Config{
 		Listener: listener, DataDir: t.TempDir(), Version: "test",
-		Logger: slog.New(slog.DiscardHandler), OnReady: func() { close(ready) },
+		Logger: slog.New(slog.DiscardHandler), OnReady: func() { close(ready) }, OnAlert: alerts.add,
 	}
 	go func() {
 		defer close(done)

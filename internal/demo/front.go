@@ -24,9 +24,10 @@ type front struct {
 	clients   fleet
 	transport *http.Transport
 	errorLog  *log.Logger
+	onAlert   func(text string)
 }
 
-// snapshot is the answer of every route under /demo/.
+// snapshot is the answer of every control under /demo/.
 type snapshot struct {
 	Nodes   []nodeState   `json:"nodes"`
 	Clients []clientState `json:"clients"`
@@ -41,12 +42,17 @@ type clientState struct {
 	ID      string `json:"id"`
 	Service string `json:"service"`
 	State   string `json:"state"`
+
+	Kind    string   `json:"kind"`
+	Name    string   `json:"name"`
+	Actions []string `json:"actions"`
+	Holds   bool     `json:"holds,omitempty"` // the lock
 }
 
 // serveFront serves until ctx ends, which also ends all streams and WebSockets.
 func serveFront(ctx context.Context, cfg Config, nodes *cluster, clients fleet) error {
 	f := &front{
-		nodes: nodes, clients: clients,
+		nodes: nodes, clients: clients, onAlert: cfg.OnAlert,
 		transport: &http.Transport{DisableCompression: true, MaxIdleConnsPerHost: 64, IdleConnTimeout: 30 * time.Second},
 		errorLog:  slog.NewLogLogger(cfg.Logger.Handler(), slog.LevelWarn),
 	}
@@ -70,6 +76,7 @@ func (f *front) routes() http.Handler {
 	controls.Handle("GET /demo/state", f.withState(func(*http.Request) error { return nil }))
 	controls.Handle("POST /demo/clients/{id}/{action}", f.withState(f.controlClient))
 	controls.Handle("POST /demo/nodes/{id}/{action}", f.withState(f.controlNode))
+	controls.Handle("POST "+alertsPath, receiveAlerts(f.onAlert))
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/demo/") {
 			controls.ServeHTTP(w, r)
@@ -149,7 +156,11 @@ func (f *front) takeSnapshot() snapshot {
 		s.Nodes = append(s.Nodes, nodeState{m.id, m.running() != nil})
 	}
 	for _, c := range f.clients {
-		s.Clients = append(s.Clients, clientState{c.registration.ID, c.registration.Service, c.state()})
+		client := clientState{ID: c.id, Service: c.service, State: c.state(), Kind: c.kind, Name: c.name, Actions: c.actions()}
+		if run := c.run.Load(); run != nil && client.State == stateRunning {
+			client.Holds = run.holds.Load()
+		}
+		s.Clients = append(s.Clients, client)
 	}
 	return s
 }

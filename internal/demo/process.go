@@ -29,14 +29,15 @@ type process struct {
 }
 
 // newProcess returns a process whose list of endpoints begins at the node with index first.
-func newProcess(nodes *cluster, first int) (*process, error) {
+// ticket may be nil.
+func newProcess(nodes *cluster, first int, ticket func(context.Context) (string, error)) (*process, error) {
 	p := &process{nodes: nodes}
 	var endpoints []string
 	for i := range nodeCount {
 		endpoints = append(endpoints, "http://"+nodes.members[(first+i)%nodeCount].id)
 	}
 	var err error
-	if p.sdk, err = clientsdk.New(clientsdk.Config{Endpoints: endpoints, Transport: p}); err != nil {
+	if p.sdk, err = clientsdk.New(clientsdk.Config{Endpoints: endpoints, Transport: p, Ticket: ticket}); err != nil {
 		return nil, fmt.Errorf("make a client: %w", err)
 	}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
@@ -91,8 +92,8 @@ func (p *process) thaw() {
 	}
 }
 
-// handleJobs acknowledges the mail of a lease until the lease or the process ends.
-func (p *process) handleJobs(lease *clientsdk.Lease) {
+// ackMail acknowledges the mail of a lease until the lease or the process ends.
+func (p *process) ackMail(lease *clientsdk.Lease) {
 	p.tasks.Go(func() {
 		// The error only says which of the two has ended.
 		_ = p.sdk.Inbox(p.ctx, lease, clientsdk.InboxConfig{}, func(context.Context, clientsdk.Received) error { return nil })

@@ -111,7 +111,7 @@ internal/agent: internal/advertise internal/agent/* api/consul api/dns api/wire 
 clientsdk/balancer: clientsdk api/wire
 docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
 docs/examples/chat: api/wire clientsdk clientsdk/js internal/node internal/node/config
-internal/demo: api api/wire clientsdk internal/catalog internal/node internal/node/config internal/peer
+internal/demo: api api/wire clientsdk internal/catalog internal/incident/receivers internal/node internal/node/config internal/peer
 internal/tools/localcluster internal/tools/loadgen/driver:
 internal/tools/clustertest: internal/tools/localcluster
 internal/tools/lab internal/tools/loadgen: internal/tools/* api/wire

@@ -127,6 +127,12 @@ test('the buttons of the demo drain and kill a client, and kill and revive the l
   await tab.expectAccessible();
   await tab.row('web-1', 'expired').waitFor();
 
+  await tab.page.getByLabel('Client').selectOption({ label: 'db1' });
+  await tab.expectText('.demo-strip', 'Kill the machine db1');
+  await tab.page.getByLabel('Client').selectOption('backup');
+  await tab.button('Fail').click();
+  await tab.visit('#/jobs', /fail/);
+
   await tab.visit('#/cluster', /leads/);
   const [leader] = (await tab.expectText('h1', /^n\d leads/)).split(' ');
   await tab.button(new RegExp(`^Kill ${leader}`)).click();

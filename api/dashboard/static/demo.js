@@ -5,7 +5,16 @@ import { Reading, errorSentence, refusalOf } from './parts.js';
 import { store } from './store.js';
 import { announce, html, nothing, redraw } from './ui.js';
 
-/** @typedef {{id: string, service: string, state: 'running' | 'frozen' | 'draining' | 'killed'}} DemoClient */
+/**
+ * @typedef {object} DemoClient
+ * @property {string} id
+ * @property {string} service
+ * @property {'running' | 'frozen' | 'draining' | 'failing' | 'killed'} state
+ * @property {keyof typeof KINDS} kind
+ * @property {string} name
+ * @property {string[]} actions
+ * @property {boolean} [holds] the lock
+ */
 /** @typedef {{id: string, running: boolean}} DemoNode */
 
 /**
@@ -17,6 +26,9 @@ import { announce, html, nothing, redraw } from './ui.js';
  * @property {boolean} enabled
  * @property {boolean} [primary]
  */
+
+/** The kinds of clients, with their headings in the menu. */
+const KINDS = { instance: 'Instances', machine: 'Machines', job: 'Jobs', lock: 'Lock reports/daily', person: 'People', device: 'Devices' };
 
 /** ControlGroup is the state of a row of buttons that share the place of their sentence. */
 class ControlGroup {
@@ -87,19 +99,22 @@ export function openDemo(signal) {
 
 /**
  * chooseDemoClient points the controls of the strip at a client.
- * @param {string} id
+ * @param {string} id its id, or the name of its thing
  */
 export function chooseDemoClient(id) {
   if (chosen.id !== id) chosen = { id, group: new ControlGroup() };
   redraw();
 }
 
+/** @param {string} id */
+const findClient = (id) => demo.value?.clients.find((client) => client.id === id || client.name === id);
+
 /**
  * demoClientButtons returns the controls of an id, if it is one of the demo's clients.
  * @param {string} id
  */
 export function demoClientButtons(id) {
-  const client = demo.value?.clients.find((candidate) => candidate.id === id);
+  const client = findClient(id);
   if (!client || store.ns !== 'default') return nothing;
   if (opened.id !== id) opened = { id, group: new ControlGroup() };
   const controls = clientControls(client).filter(({ label }) => label !== 'Drain'); // The notice has its own.
@@ -111,11 +126,12 @@ export function demoClientButtons(id) {
 
 function demoStrip() {
   const { clients = [], nodes = [] } = demo.value ?? {};
-  const client = clients.find(({ id }) => id === chosen.id) ?? clients[0];
+  const client = findClient(chosen.id) ?? clients[0];
   if (!client) return nothing;
   const ofClient = clientControls(client);
   const ofNodes = nodes.map((node) => nodeControl(node, nodes));
   const choose = (/** @type {Event} */ change) => chooseDemoClient(/** @type {HTMLSelectElement} */ (change.target).value);
+  const option = (/** @type {DemoClient} */ { id, name, holds }) => html`<option value=${id} .selected=${id === client.id}>${holds ? `${name} ★` : name}</option>`;
   const invitation = nodes.every((node) => node.running)
     ? `Kill the leader${store.leader && `, ${store.leader},`} and see that no client loses its lease.`
     : 'Revive a node and watch it catch up under Cluster.';
@@ -127,7 +143,7 @@ function demoStrip() {
     <div>
       <div class="demo-buttons">
         <select aria-label="Client" @change=${choose}>
-          ${clients.map(({ id }) => html`<option value=${id} .selected=${id === client.id}>${id}</option>`)}
+          ${Object.entries(KINDS).map(([kind, heading]) => html`<optgroup label=${heading}>${clients.filter((c) => c.kind === kind).map(option)}</optgroup>`)}
         </select>
         ${chosen.group.buttons(ofClient)}
       </div>
@@ -141,47 +157,60 @@ function demoStrip() {
 }
 
 /** @param {DemoClient} client */
-function clientInvitation({ id, service, state }) {
-  if (state === 'running' && id.startsWith('agent:')) return 'Kill this machine, and see its services listed under its incident.';
-  if (state === 'running' && service === 'sensor') return 'Freeze three sensors within a minute, and see the cluster hold a lease past its TTL.';
-  return state === 'running' ? `Freeze ${id} and watch its ring run out.` : `${id} is ${state}. Revive it and watch its line.`;
+function clientInvitation({ name, kind, service, state, holds }) {
+  if (state !== 'running') return `${name} is ${state === 'killed' ? 'not running' : state}. Revive it and watch it return.`;
+  if (service === 'sensor') return 'Freeze three sensors within a minute, and see the cluster hold a lease past its TTL.';
+  return {
+    instance: `Freeze ${name} and watch its ring run out.`,
+    machine: `Kill the machine ${name}, and see its services listed under its incident.`,
+    job: `${name} runs every 10 seconds. Freeze it or make it fail, and watch it under Jobs.`,
+    lock: holds ? `${name} holds the lock. Kill it, and watch the handover under Locks.` : `${name} is a standby. A star marks the holder in the menu.`,
+    person: `Kill the browser of ${name}, and watch the rooms under Presence.`,
+    device: `Kill ${name}, and watch its commands wait under Presence.`,
+  }[kind];
+}
+
+/**
+ * effectsOf says what happens when a client has fallen silent, and when it is back.
+ * @param {DemoClient} client
+ */
+function effectsOf({ kind, holds }) {
+  return {
+    instance: ['Its ring turns red, and its line ends when its TTL is over; open it to read why.', 'If its lease has ended, a new life begins on its line.'],
+    machine: ['When its TTL is over, the machine is dead, and takes its instances with it.', 'Its instances return with it.'],
+    job: ['Within half a minute the job is late.', 'Its next successful run ends its incident.'],
+    lock: [holds ? 'When its TTL is over, the first standby gets the lock.' : 'When its TTL is over, it loses its place in the queue.', 'If it has lost its place, it joins the end of the queue.'],
+    person: ['When its TTL is over, the person is offline and in no room. That raises no alert.', 'The person is back in the same rooms.'],
+    device: ['When its TTL is over, it is offline and its commands wait. Only a declared device raises an alert.', 'It carries out the commands that have waited.'],
+  }[kind];
 }
 
 /**
  * @param {DemoClient} client
  * @returns {Control[]}
  */
-function clientControls({ id, state }) {
-  const path = `demo/clients/${encodeURIComponent(id)}`;
+function clientControls(client) {
+  const { id, name, state, actions } = client;
   const running = state === 'running';
+  const [silent, back] = effectsOf(client);
   const revival = {
     running: '',
-    frozen: `${id} wakes up. Within its TTL it keeps its lease; after that, a new life begins on its line.`,
-    draining: `${id} takes work again: its line thickens, and its ring is whole.`,
-    killed: `${id} starts over: a new life begins on its line, with a higher epoch.`,
+    frozen: `${name} wakes up. ${back}`,
+    draining: `${name} takes work again: its line thickens, and its ring is whole.`,
+    failing: `${name} is repaired. ${back}`,
+    killed: `${name} starts over. ${back}`,
   };
-  return [
-    {
-      label: 'Freeze',
-      path: `${path}/freeze`,
-      hint: `${id} hangs and sends no heartbeat. Its ring turns red and runs out; then open its line to read why.`,
-      enabled: running || state === 'draining',
-      primary: running,
-    },
-    {
-      label: 'Kill',
-      path: `${path}/kill`,
-      hint: `${id} dies without a goodbye. Its line ends in a cross when its TTL is over, and never before.`,
-      enabled: state !== 'killed',
-    },
-    {
-      label: 'Drain',
-      path: `${path}/drain`,
-      hint: `${id} stays alive but wants no new work: its line gets thin, and load balancers would leave it out.`,
-      enabled: running,
-    },
-    { label: 'Revive', path: `${path}/revive`, hint: revival[state], enabled: !running, primary: !running },
+
+  const controls = [
+    { label: 'Freeze', hint: `${name} hangs. ${silent}`, enabled: state !== 'frozen' && state !== 'killed', primary: running },
+    { label: 'Kill', hint: `${name} dies without a goodbye. ${silent}`, enabled: state !== 'killed' },
+    { label: 'Drain', hint: `${name} stays alive but wants no new work: its line gets thin, and load balancers would leave it out.`, enabled: running },
+    { label: 'Fail', hint: `The runs of ${name} fail from now on. Open it under Jobs to read their output.`, enabled: running },
+    { label: 'Revive', hint: revival[state], enabled: !running, primary: !running },
   ];
+  return controls
+    .filter(({ label }) => actions.includes(label.toLowerCase()))
+    .map((control) => ({ ...control, path: `demo/clients/${encodeURIComponent(id)}/${control.label.toLowerCase()}` }));
 }
 
 /**

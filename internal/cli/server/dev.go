@@ -31,12 +31,13 @@ func newDevCmd(version string) *cobra.Command {
 		Long: `Run a single node for development, on loopback and ready immediately. It keeps its data in a temporary directory and
 removes it on exit, unless --data-dir names a directory.
 
-With --demo it runs three nodes and thirty example clients, and accepts only --http-addr, --log-level and --log-format.`,
+With --demo it runs three nodes with example services, machines, jobs, a lock, people and devices, and prints their alerts.
+It then accepts only --http-addr, --log-level and --log-format.`,
 		Example: `  rollcall dev
   rollcall dev --demo
   rollcall dev --data-dir data --notify slack=@slack.url`,
 	}
-	withDemo := cmd.Flags().Bool("demo", false, "run three nodes and thirty example clients, with buttons on the dashboard to break them")
+	withDemo := cmd.Flags().Bool("demo", false, "run three nodes and example clients of every kind, with buttons on the dashboard to break them")
 	hangups := make(chan os.Signal, 1)
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
 		if *withDemo {

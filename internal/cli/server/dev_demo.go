@@ -7,6 +7,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -35,10 +36,11 @@ func runDemo(cmd *cobra.Command, s *settings.Server) error {
 	tasks.Go(func() { slowSchedulerMonitor(ctx) })
 	return runInDirectory(cmd, "", "rollcall-demo-", func(dir string) error {
 		out := cmd.OutOrStdout()
-		fmt.Fprintln(out, "Starting three nodes and thirty clients.")
+		fmt.Fprintln(out, "Starting three nodes and their clients.")
 		return demo.Run(ctx, demo.Config{
 			Listener: listener, DataDir: dir, Version: s.Node.Version, Logger: s.Node.Logger,
 			OnReady: func() { printDemoBanner(out, command.LocalEndpoint(listener.Addr().String()), dir) },
+			OnAlert: func(text string) { fmt.Fprintf(out, "Alert at %s\n%s\n\n", time.Now().Format(time.TimeOnly), strings.TrimSpace(text)) },
 		})
 	})
 }
@@ -69,7 +71,7 @@ func checkDemoSettings(flags *pflag.FlagSet, httpAddr string) error {
 
 func printDemoBanner(w io.Writer, endpoint, dir string) {
 	printReady(w, endpoint, dir)
-	fmt.Fprint(w, "There you can freeze, kill and drain clients, and kill and revive nodes.\n")
+	fmt.Fprint(w, "There you can break and repair clients and nodes. Their alerts appear here.\n")
 	fmt.Fprint(w, "In another terminal, add a process of your own:\n\n")
 	fmt.Fprintf(w, "    %srollcall run --service mine --id hello -- sleep 600\n\n", environmentFor(endpoint))
 }
