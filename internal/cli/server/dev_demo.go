@@ -40,7 +40,9 @@ func runDemo(cmd *cobra.Command, s *settings.Server) error {
 		return demo.Run(ctx, demo.Config{
 			Listener: listener, DataDir: dir, Version: s.Node.Version, Logger: s.Node.Logger,
 			OnReady: func() { printDemoBanner(out, command.LocalEndpoint(listener.Addr().String()), dir) },
-			OnAlert: func(text string) { fmt.Fprintf(out, "Alert at %s\n%s\n\n", time.Now().Format(time.TimeOnly), strings.TrimSpace(text)) },
+			OnAlert: func(text string) {
+				fmt.Fprintf(out, "Alert at %s\n%s\n\n", time.Now().Format(time.TimeOnly), strings.TrimSpace(text))
+			},
 		})
 	})
 }
