@@ -217,7 +217,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathInstances, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Parent, params.Owner, params.State, params.Tag, params.Since, params.Offset, params.Limit}), response: later, handle: s.browser.GetInstances,
+			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Parent, params.Owner, params.State, params.Tag, params.Since, params.Things, params.Offset, params.Limit}), response: later, handle: s.browser.GetInstances,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathEvents, operation: access.OpFind, Kind: Read,

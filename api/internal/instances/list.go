@@ -19,6 +19,10 @@ type Query struct {
 	States        []State // none for all
 	SinceMS       int64   // start of the periods; ids that left before it are not listed
 	Offset, Limit int
+	// Keep is nil, or says which of the selected ids count.
+	Keep func(id string, spec *registry.Spec) bool
+
+	spec registry.Spec // memory to reuse
 }
 
 // entry is an id with its place in the list.
@@ -51,7 +55,7 @@ func List(s *scan.Scan, q *Query) wire.Instances {
 	isRecent := func(b *registry.Brief) bool { return StateOf(b.Standing) != Left || b.EndedAt >= q.SinceMS }
 	s.EachID(&registry.IDScan{Selection: q.Selection, WantsEnd: isRecent}, func(b *registry.Brief) {
 		state := StateOf(b.Standing)
-		if !isRecent(b) {
+		if !isRecent(b) || !q.keeps(b) {
 			return
 		}
 		counts[state]++
@@ -74,12 +78,21 @@ func List(s *scan.Scan, q *Query) wire.Instances {
 	return list
 }
 
+func (q *Query) keeps(b *registry.Brief) bool {
+	if q.Keep == nil {
+		return true
+	}
+
+	b.Spec(&q.spec)
+	return q.Keep(b.ID, &q.spec)
+}
+
 func (q *Query) lists(s State) bool { return len(q.States) == 0 || slices.Contains(q.States, s) }
 
 // listsUnderParent reports whether the line of its parent stands for a child. It does not for one
 // that needs attention for a reason of its own.
 func (q *Query) listsUnderParent(b *registry.Brief, state State) bool {
-	if b.Parent.State == 0 {
+	if b.Parent.State == 0 || q.Keep != nil && q.Service == nil { // Keep may have left out the parent
 		return false
 	}
 	parent := StateOf(b.Parent)

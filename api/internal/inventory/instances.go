@@ -20,6 +20,11 @@ func rulesOf(spec *registry.Spec) incident.Lease {
 	return incident.Lease{Service: spec.Service, Pinged: spec.Pinged, Contends: spec.Contends, Addressed: spec.Address != "" || spec.Port != 0, Owned: spec.Owner != ""}
 }
 
+// Serves reports whether a lease is an instance of its service.
+func Serves(id string, spec *registry.Spec) bool {
+	return incident.Serves(id, rulesOf(spec))
+}
+
 // machineName returns the name of the machine whose agent has an id, or "".
 func machineName(id string) string {
 	if name, found := strings.CutPrefix(id, catalog.MachineID("")); found {

@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/exchange"
 	"github.com/rollcall/rollcall/api/internal/instances"
+	"github.com/rollcall/rollcall/api/internal/inventory"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
@@ -56,6 +57,9 @@ func (b *Browser) GetInstances(ctx context.Context, r *exchange.Request) (exchan
 			NS: r.NS, Service: in.OneService(), Owner: in.Text(params.Owner, params.IsOwner), Parent: in.Text(params.Parent, params.IsID), Tags: in.Tags(),
 		},
 		SinceMS: in.Time(params.Since, now.Add(-time.Hour).UnixMilli()), Offset: in.Offset(), Limit: in.Limit(),
+	}
+	if in.Yes(params.Things) {
+		q.Keep = inventory.Serves
 	}
 	for _, name := range in.Words(params.State) {
 		states := instances.ParseStates(name)
