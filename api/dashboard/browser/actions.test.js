@@ -9,10 +9,10 @@ test('drain, undo and evict ask first, and never touch a newer lease', async (t)
   const tab = await openTab(t, node);
   const readState = async () => (await node.request('GET', '/v1/leases/pay-1')).state;
   await register(node, 'pay-1');
-  await tab.visit('#/lease/pay-1', /^pay-1 is alive/);
+  await tab.visit('#/lease/pay-1', /^pay-1 is up/);
 
   await tab.button('Drain…').click();
-  await tab.expectText('dialog', /^Drain pay-1\? Namespace default, service pay .* If it restarts, it is back in service; .* It is the last alive instance of pay\./);
+  await tab.expectText('dialog', /^Drain pay-1\? Namespace default, service pay .* If it restarts, it is back in service; .* It is the last healthy instance of pay\./);
   await tab.expectAccessible();
   await tab.page.keyboard.press('Enter'); // Cancel has the focus.
   await tab.expectText('button:focus', 'Drain…');
@@ -21,7 +21,7 @@ test('drain, undo and evict ask first, and never touch a newer lease', async (t)
   await register(node, 'pay-2');
   await tab.button('Drain…').click();
   await tab.button('Drain').click({ trial: true });
-  assert.doesNotMatch(await tab.expectText('dialog', 'pay-1'), /last alive/);
+  assert.doesNotMatch(await tab.expectText('dialog', 'pay-1'), /last healthy/);
   await tab.button('Drain').click();
   await tab.expectText('h1', /^pay-1 is draining/);
   await tab.button('Put back in service…').click();
@@ -81,7 +81,7 @@ test('a token has only the actions and matches of its role and bindings, and sig
   await signIn({ role: 'reader', namespaces: ['default'] });
   assert.deepEqual(await listActions('web-1'), []);
   await tab.visit('#/search?q=web-', /^2 matches/);
-  const views = { 'service/web': /web-1, alive/, events: /web-2 web registered/, locks: /^No lock is in use/, namespaces: /^1 namespace/ };
+  const views = { 'service/web': /web-1, up/, events: /web-2 web registered/, locks: /^No lock is in use/, namespaces: /^1 namespace/ };
   for (const [route, words] of Object.entries(views)) {
     await tab.visit(`#/${route}`, /./);
     await tab.expectText('main', words);
@@ -91,7 +91,7 @@ test('a token has only the actions and matches of its role and bindings, and sig
     await tab.expectText('.band', 'This token may not read this namespace.');
     assert.doesNotMatch(await tab.expectText('main', 'The node says'), /web-|No lock|No event/);
   }
-  await tab.visit('#/', /^2 alive$/);
+  await tab.visit('#/', /^1 service is up$/);
 
   await tab.button('As reader').click();
   await signIn({ role: 'service', ids: ['web-1'] });

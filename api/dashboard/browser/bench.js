@@ -137,12 +137,12 @@ const fleet = new Fleet(node);
 const ids = numberIds('job', LEASES);
 await fleet.join(...ids);
 await sleep(3000); // the node writes the registrations to its database
-const tab = await measureTabs(node, /^5,000 alive/);
+const tab = await measureTabs(node, /^1 service is up/);
 await measureFrames(tab, 'one tab, all alive', 5000);
 fleet.freeze(...ids.filter((_, index) => index % (LEASES / SILENT) === 0));
 await sleep(3000);
 await measureFrames(tab, `one tab, ${SILENT} fall silent and expire`, 9000);
-await tab.expectText('main', '4,500 alive');
+await tab.expectText('main', '4,500 up');
 
 await tab.close();
 await fleet.stop();

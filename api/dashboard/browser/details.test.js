@@ -26,7 +26,7 @@ test('the snippets of an instance find it, whatever its names are', async (t) =>
   await tab.visit('#/service/-f.x?ns=shop', /-f\.x/);
   await tab.row(id).click();
   await tab.page.getByRole('link', { name: `History of ${id}` }).click();
-  await tab.expectText('h1', `${id} is alive`);
+  await tab.expectText('h1', `${id} is up`);
 
   const [, url] = await readArguments(tab, 'With curl', 'curl');
   assert.equal((await node.request('GET', url.replace(node.url, ''))).id, id);

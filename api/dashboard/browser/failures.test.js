@@ -21,24 +21,24 @@ test('the words change when the leader is killed, the quorum is lost, and it ret
   await tab.expectText('h1', /^n[13] leads, n[13] follows.* n2 /);
   await tab.expectAccessible();
 
-  await tab.visit('#/', /^1 alive$/);
+  await tab.visit('#/', /^1 service is up$/);
   await tab.expectText('.warning', '1 of 3 voters does not respond. If one more fails, the cluster stops.');
-  await tab.expectTitle('1 voter missing · Alive · rollcall');
+  await tab.expectTitle('1 voter missing · Services · rollcall');
   await third.kill();
   await tab.expectText('.band', /No quorum\. You see \d\d:\d\d:\d\d.*2 of 3/);
-  await tab.expectText('h1', /^1 was alive$/);
+  await tab.expectText('h1', /^1 service was up$/);
   await tab.row('web-1', 'unknown').waitFor();
-  await tab.expectTitle('No quorum · Alive · rollcall');
+  await tab.expectTitle('No quorum · Services · rollcall');
   await tab.page.reload(); // people open the page when the trouble has begun
   await tab.expectText('.band', 'No quorum');
-  await tab.expectText('h1', /^1 was alive$/);
+  await tab.expectText('h1', /^1 service was up$/);
   await tab.expectAccessible();
   const stale = {
-    'service/web': /^web was healthy 1 was alive\..* web-1, was alive, not known since/,
+    'service/web': /^web was up 1 instance healthy\..* web-1, was up, not known since/,
     'service/new': /^This page does not know new/,
     'events?type=died': /No known deaths\.$/,
     locks: /^No lock was in use/,
-    'search?q=web-': /web-1 id was alive/,
+    'search?q=web-': /web-1 id was up/,
     'search?q=new': /^No match for “new” is known/,
   };
   for (const [route, words] of Object.entries(stale)) {
@@ -46,11 +46,11 @@ test('the words change when the leader is killed, the quorum is lost, and it ret
     await tab.expectText('main', words);
     await tab.expectText('.band', 'No quorum');
   }
-  await tab.visit('#/', /^1 was alive$/);
+  await tab.visit('#/', /^1 service was up$/);
 
   await second.start();
   await register(reader, 'web-2');
-  await tab.expectText('h1', /^2 alive$/);
+  await tab.expectText('.totals', 'Instances: 2 up.');
   await tab.page.locator('.band').waitFor({ state: 'hidden' });
 });
 
@@ -59,13 +59,13 @@ test('the page recovers from a restarted node', async (t) => {
   const tab = await openTab(t, node);
   tab.expectedFailures = /net::ERR_|status of 503/;
   await register(node, 'web-1');
-  await tab.visit('#/', /^1 alive$/);
+  await tab.visit('#/', /^1 service is up$/);
 
   await node.kill();
   await tab.expectText('.band', /n1 has not responded since \d\d:\d\d:\d\d/);
   await node.start();
   await register(node, 'web-2');
-  await tab.expectText('h1', /^2 alive$/);
+  await tab.expectText('.totals', 'Instances: 2 up.');
   await tab.page.locator('.band').waitFor({ state: 'hidden' });
 });
 
@@ -74,7 +74,7 @@ test('the page forgets the leases of a cluster that was founded anew', async (t)
   const tab = await openTab(t, node);
   tab.expectedFailures = /net::ERR_|status of 503/;
   await register(node, 'old-1');
-  await tab.visit('#/', /^1 alive$/);
+  await tab.visit('#/', /^1 service is up$/);
 
   await tab.setHidden(true); // people restart rollcall dev in another window
   await node.kill();
@@ -82,7 +82,7 @@ test('the page forgets the leases of a cluster that was founded anew', async (t)
   for (const id of ['new-1', 'new-2', 'new-3']) await register(node, id);
   await tab.setHidden(false);
   await tab.row('new-1', 'alive').waitFor();
-  await tab.expectText('h1', /^3 alive$/);
+  await tab.expectText('.totals', 'Instances: 3 up.');
   assert.equal(await tab.row('old-1').count(), 0);
 });
 
@@ -90,7 +90,7 @@ test('a death stays on the page when its event is no longer kept', async (t) => 
   const node = await startDev('--event-max=10');
   const tab = await openTab(t, node);
   await register(node, 'web-1');
-  await tab.visit('#/', /^1 alive$/);
+  await tab.visit('#/', /^1 service is up$/);
 
   await tab.setHidden(true);
   await evict(node, 'web-1');
@@ -106,7 +106,7 @@ test('a death stays on the page when its event is no longer kept', async (t) => 
   await tab.expectText('h1', /^Service web is down$/);
   await tab.expectText('main', /What happened before .* is no longer kept/);
   await register(node, 'web-1');
-  await tab.expectText('h1', /^3 alive$/);
+  await tab.expectText('.totals', 'Instances: 3 up.');
   await tab.expectText('.summary', 'web has recovered.');
 });
 
@@ -114,7 +114,7 @@ test('the buttons of the demo drain and kill a client, and kill and revive the l
   const demo = await startDev('--demo');
   const tab = await openTab(t, demo);
   tab.expectedFailures = /net::ERR_|status of 50[23]/;
-  await tab.visit('#/', /alive|degraded/);
+  await tab.visit('#/', /./);
   const notice = tab.page.locator('.notice');
   await tab.row('web-1', 'alive').click();
   await notice.getByRole('button', { name: 'Kill' }).click();

@@ -47,7 +47,7 @@ test('deaths stay explained after a room has turned over the event log, and afte
   assert.match(await run('history', 'web-1'), /out of memory[^]*disk full/);
   assert.equal((await node.request('GET', '/v1/availability?service=web')).health.deaths, 2);
   assert.deepEqual((await node.request('GET', '/v1/instances?service=web')).instances[0].periods.map((/** @type {any} */ { cause }) => cause), ['failed', 'failed', undefined]);
-  await tab.visit('#/lease/web-1', /^web-1 is alive/);
+  await tab.visit('#/lease/web-1', /^web-1 is up/);
   await tab.expectText('.lead', 'died 2 times');
   await tab.expectText('.events', /out of memory.*disk full/);
 });

@@ -11,18 +11,18 @@ test('the overview lists the open incidents, the gravest first, and names a dead
   const tab = await openTab(t, node);
   const { page } = tab;
   await Promise.all(numberIds('web', 3).map((id) => register(node, id)));
-  await tab.visit('#/', /^3 alive$/);
+  await tab.visit('#/', /^1 service is up$/);
   await loseMachine(node, 'db1', ['postgres', 'redis']);
   await tab.expectText('h1', /^Machine db1 is dead$/);
-  await tab.expectTitle('Machine db1 is dead · Alive · rollcall');
+  await tab.expectTitle('Machine db1 is dead · Services · rollcall');
 
   await evict(node, 'web-1');
   await node.request('POST', '/v1/leases/backup/ping?ttl=25h&exit=7');
   await registerAndFail(node, 'leader:a', 'panic', { service: '', lock: 'leader' });
   await registerAndFail(node, 'lonely', 'panic', { service: '' });
-  await tab.expectText(HEADS, /^Machine db1 is dead Job backup has failed Instance lonely is dead Lock leader has no holder Service web is degraded$/);
+  await tab.expectText(HEADS, /^Machine db1 is dead Job backup has failed Instance lonely is dead Lock leader is vacant Service web is degraded$/);
   assert.equal(await page.locator('h1').innerText(), 'Machine db1 is dead; 4 more incidents');
-  assert.equal(await page.title(), 'Machine db1 is dead; 4 more incidents · Alive · rollcall');
+  assert.equal(await page.title(), 'Machine db1 is dead; 4 more incidents · Services · rollcall');
   const web = await tab.expectText('[data-shape=degraded]:last-child', /2 of 3 instances healthy, since \S+.* web-1 .*was evicted by an operator at/);
   assert.doesNotMatch(web, /UTC/);
 
@@ -30,15 +30,15 @@ test('the overview lists the open incidents, the gravest first, and names a dead
   assert.match(web, /\bwarning\b/);
 
   await page.getByText(/^It took down instances of (postgres and redis|redis and postgres)$/).press('Enter');
-  await tab.expectText('.incident .incident', /Service postgres is down .* postgres-db1 died with its parent agent:db1/);
+  await tab.expectText('.incident .incident', /Service postgres is down .* postgres-db1 died with machine db1/);
   await tab.expectAccessible();
   await page.getByRole('link', { name: 'Machine db1 is dead' }).click();
-  await tab.expectText('.incident-page', /Machine db1 is dead .* Failures agent:db1 .* without a heartbeat/);
+  await tab.expectText('.incident-page', /Machine db1 is dead .* Failures Machine db1 .* without a heartbeat/);
   assert.match(page.url(), /#\/incidents\/\d+$/);
   await tab.expectAccessible();
 
   await register(node, 'agent:db1', { service: 'rollcall-agent' });
-  await tab.expectText('.incident-page', /Machine db1 is back .* lasted \d.* Back at/);
+  await tab.expectText('.incident-page', /Machine db1 is up again .* lasted \d.* Back at/);
   await tab.visit('#/incidents', /^6 open incidents$/);
   await tab.expectText(HEADS, /^Service (postgres|redis) is down Service/);
   await register(node, 'web-1');
@@ -74,8 +74,8 @@ test('an incident is silenced, heard again and dismissed, by keyboard', async (t
   await page.keyboard.type('new disks');
   await page.keyboard.press('Tab');
   await page.keyboard.type('ann\n');
-  await tab.expectText('h1', /^1 alive; 1 incident is silenced$/);
-  assert.equal(await page.title(), 'Alive · rollcall');
+  await tab.expectText('h1', /^1 of 2 services is up; 1 incident is silenced$/);
+  assert.equal(await page.title(), 'Services · rollcall');
   assert.notEqual(await icon(), alarming);
   await tab.expectText('[data-shape=silenced]', /^Service web is down .* silenced/);
   await tab.expectText('button:focus', 'Silence…');
@@ -98,7 +98,7 @@ test('an incident is silenced, heard again and dismissed, by keyboard', async (t
   await tab.visit('#/', /^Service web is down$/);
   await tab.button('Dismiss…').press('Enter');
   await page.keyboard.type('retired\n');
-  await tab.expectText('h1', /^1 alive$/);
+  await tab.expectText('h1', /^1 of 2 services is up$/);
   await tab.visit('#/incidents?show=ended', /^1 ended incident$/);
   await tab.expectText('.incident', /^Service web was dismissed by ann lasted .* Reason: “retired”/);
 });
@@ -178,6 +178,7 @@ test('only an operator of all ids may silence and dismiss, and signs as the toke
     await tab.page.getByLabel('Token', { exact: true }).fill((await node.request('POST', '/v1/tokens', fields)).token);
     await tab.page.keyboard.press('Enter');
     await tab.expectText('h1', /^Service web is down$/);
+    await tab.expectText('.incident', 'web');
     assert.equal(await tab.page.locator('.incident button').count(), buttons);
   }
   await tab.button('Dismiss…').click();
@@ -194,15 +195,18 @@ test('a failing receiver and an expiring certificate pass for no voter or dead i
   await register(node, 'web-1');
   const common = { cause: 'critical', severity: 'warning', since: new Date().toISOString(), healthy: 0, wanted: 1 };
   const incidents = [
-    { ...common, id: 1, source: 'receiver', subject: { kind: 'node', name: 'slack' }, summary: 'receiver slack is failing: 404 Not Found' },
-    { ...common, id: 2, source: 'certificate', subject: { kind: 'instance', name: 'web-1' }, service: 'web', summary: 'certificate of web-1 expires soon: on 2030-01-01' },
+    { ...common, id: 1, source: 'receiver', thing: { kind: 'receiver', name: 'slack' }, subject: { kind: 'node', name: 'slack' }, summary: 'receiver slack is failing: 404 Not Found' },
+    { ...common, id: 2, source: 'certificate', thing: { kind: 'certificate', name: 'web-1' }, subject: { kind: 'instance', name: 'web-1' }, service: 'web', summary: 'certificate of web-1 expires soon: on 2030-01-01' },
   ];
-  await page.route('**/v1/incidents?*ns=default*', (route) => route.fulfill({ json: { incidents, total: 2, open: 2, replicated: true } }));
+  await page.route('**/v1/incidents?*ns=default*', (route) => {
+    const subject = new URL(route.request().url()).searchParams.get('subject');
+    return route.fulfill({ json: { incidents: incidents.filter(({ thing }) => !subject || thing.name === subject), total: 2, open: 2, replicated: true } });
+  });
   await page.route('**/v1/incidents/1?*', (route) => route.fulfill({ json: incidents[0] }));
   await tab.visit('#/', /^Receiver slack is failing; 1 more incident$/);
   await tab.expectText('[data-shape=degraded] .incident-head', /^Receiver slack is failing 404 Not Found, since .* warning Certificate of web-1 expires soon on 2030-01-01, /);
   await tab.expectAccessible();
-  await tab.visit('#/lease/web-1', /^web-1 is alive$/);
+  await tab.visit('#/lease/web-1', /^web-1 is up$/);
   await tab.expectText('.incident h2', /^Certificate of web-1 expires soon$/);
   for (const route of ['#/?ns=empty', '#/']) {
     await tab.visit(route, /./);

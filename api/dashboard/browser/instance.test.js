@@ -13,7 +13,7 @@ test('an instance says once why it died, and keeps what it had registered', asyn
   const meta = { Address: '192.0.2.1', note: 'report\u202Efdp.exe' };
   const { epoch } = await register(node, 'gate-1', { address: '10.0.0.5:81', port: 80, tags: ['eu'], meta });
   await register(node, 'phone-1', { owner: 'ann', parent: { id: 'gate-1', epoch } });
-  await tab.visit('#/lease/gate-1', /^gate-1 is alive/);
+  await tab.visit('#/lease/gate-1', /^gate-1 is up/);
   await tab.expectText('.lease-children', /^1 child .*phone-1/);
   await tab.expectAccessible();
 
@@ -39,7 +39,7 @@ test('an instance says once why it died, and keeps what it had registered', asyn
   await tab.visit('#/lease/__proto__', /^__proto__ was evicted/);
 
   await node.request('POST', '/v1/leases/backup/ping?ttl=25h&service=cron');
-  await tab.visit('#/lease/backup', /^backup is alive/);
+  await tab.visit('#/lease/backup', /^The lease backup is alive/);
   await tab.expectText('.lead', /^Its last ping came .* ago\. The next is due by \S+ on [\d-]{10}\.$/);
   await node.request('POST', '/v1/leases/backup/ping?ttl=1s');
   await tab.expectText('.sentence', /^backup missed its ping\..* one was due within 1 s\.$/);
@@ -49,8 +49,8 @@ test('an instance says once why it died, and keeps what it had registered', asyn
   const put = async (path, body) => assert.ok((await fetch(`http://${consul}/v1/agent/${path}`, { method: 'PUT', body: JSON.stringify(body) })).ok);
   await put('service/register', { ID: 'db-1', Name: 'db', Check: { TTL: '1h', Status: 'passing' } });
   await put('check/update/service:db-1', { Status: 'critical', Output: 'disk is full' });
-  await tab.visit('#/lease/db-1', /^db-1 is critical/);
-  await tab.expectText('.lease-head', /check is critical.* disk is full Evict…$/);
+  await tab.visit('#/lease/db-1', /^db-1 is unhealthy/);
+  await tab.expectText('.lease-head', /check fails.* disk is full Evict…$/);
 });
 
 test('a stall of the leader and a leave are explained as by rollcall why', async (t) => {
@@ -86,7 +86,7 @@ test('right-to-left text keeps its place in a sentence', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
   await register(node, 'web-1', { address: 'שלום', port: 80 });
-  await tab.visit('#/lease/web-1', /^web-1 is alive/);
+  await tab.visit('#/lease/web-1', /^web-1 is up/);
   const [letter, port] = await tab.page.locator('.facts dd').first().evaluate((cell) => {
     const text = [...cell.childNodes].find((child) => child.textContent?.includes(':80')) ?? cell;
     return ['ש', '8'].map((character) => {
@@ -128,12 +128,13 @@ test('links lead to an owner and a room of free text, and a device shows its sta
   const tab = await openTab(t, node);
   const name = 'a/../b+c, 50%?#<img src=x>é';
   await register(node, 'phone-1', { owner: name, service: name, idle: true, choice: { status: 'busy' } });
-  await tab.visit('#/lease/phone-1', /^phone-1 is alive/);
+  await tab.visit('#/lease/phone-1', /^The lease phone-1 is alive/);
   await tab.expectText('.facts', `Owner ${name} Owner’s status busy Device idle`);
   assert.equal(await tab.page.locator('.snippet').count(), 1, 'only curl finds it');
-  await tab.page.locator('.facts a[href*=search]').click();
-  await tab.expectText('h1', /^2 matches/);
-  await tab.page.locator('.matches a[href*=service]').first().click();
-  await tab.expectText('h1', `${name} is healthy`);
-  await tab.expectText('main', 'phone-1');
+  for (const link of ['.facts a[href*=owners]', '.facts a[href*=service]']) {
+    await tab.visit('#/lease/phone-1', /phone-1/);
+    await tab.page.locator(link).click();
+    await tab.expectText('h1', name);
+  }
+  assert.match(tab.page.url(), /#\/rooms\//);
 });

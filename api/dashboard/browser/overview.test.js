@@ -35,7 +35,7 @@ test('a client appears, is frozen, runs out, and its death is explained as by ro
   const client = startCommand('run', `--addr=${node.url}`, '--service=web', '--id=web-1', '--ttl=9s', '--', 'cat');
   t.after(() => client.kill('SIGKILL'));
   await tab.row('web-1', 'alive').waitFor();
-  await tab.expectText('h1', /^1 alive$/);
+  await tab.expectText('h1', /^1 service is up$/);
   await eventually(async () => assert.ok((await node.request('GET', '/v1/leases/web-1')).renewals > 0));
 
   // The page records how the silent line looks, so that a slow test misses nothing.
@@ -67,7 +67,7 @@ test('the keyboard reaches lines, deaths and an instance', async (t) => {
   await registerAndFallSilent(node, 'web-9');
   await drain(node, 'web-5');
   await tab.visit('#/', /^Service web is degraded$/);
-  await tab.expectText('.service header', '7 alive, 1 draining, 1 missing');
+  await tab.expectText('.service header', '7 up, 1 draining, 1 missing');
   const { keyboard } = tab.page;
   const focused = tab.page.locator(':focus');
 
@@ -113,17 +113,17 @@ test('on ugly data, the first screen names what is wrong or was wrong', async (t
       assert.ok(box && box.y + box.height < viewport.height, `${service} is not on the first screen of ${viewport.width} px`);
     }
   }
-  await tab.expectText('.warning', 'in the namespace fleet (1 degraded)');
-  await tab.expectText(section('webhook-relay'), /down since .* \(1\d min\) none is alive, 4 missing/);
+  await tab.expectText('.warning', 'in the namespace fleet (1 service)');
+  await tab.expectText(section('webhook-relay'), /down since .* \(1\d min\) none is up, 4 missing/);
   assert.equal(await tab.page.locator(`${section('webhook-relay')} .row[data-state=expired]`).count(), 4);
   await tab.expectText(section('ledger'), /^ledger stopped at .* none is left$/);
-  await tab.expectText(section('storefront'), /recovered at .* 120 alive, after 120 deaths and 18 min with none alive/);
+  await tab.expectText(section('storefront'), /recovered at .* 120 up, after 120 deaths and 18 min with none up/);
   assert.equal(await tab.page.locator(`${section('storefront')} .strip-loss`).count(), 1);
   assert.equal(await tab.page.locator('.healthy .strip-loss').count(), 0);
   assert.equal((await tab.page.locator('.healthy li').first().boundingBox())?.height, 26);
 
   // The filter and the page are in the address, and change neither the headline nor the lead.
-  await tab.page.getByRole('link', { name: /^\d+ healthy$/ }).click();
+  await tab.page.getByRole('link', { name: /^\d+ up$/ }).click();
   await tab.page.locator('.service').first().waitFor({ state: 'detached' });
   await tab.page.getByRole('link', { name: 'Next' }).click();
   await tab.expectText('.page-links', /151 to 29\d of 29\d/);
@@ -146,11 +146,11 @@ test('the namespaces are listed, and an empty one says where the leases are', as
   await tab.expectText('.lead', 'There are leases in shop and calm.');
 
   await tab.page.getByRole('link', { name: 'Namespace default' }).click();
-  await tab.expectText('tbody', /^shop 1 down 1 missing calm 1 healthy 1 alive$/);
+  await tab.expectText('tbody', /^shop 1 service: 1 down calm 1 service$/);
   await tab.expectAccessible();
   await tab.page.getByRole('link', { name: 'shop' }).click();
   await tab.expectText('h1', /^Service web is down$/);
-  await tab.expectTitle('Service web is down · Alive · shop · rollcall');
+  await tab.expectTitle('Service web is down · Services · shop · rollcall');
 });
 
 test('Connect follows its example, and its crontab line reports the exit code of its job', async (t) => {
@@ -164,9 +164,9 @@ test('Connect follows its example, and its crontab line reports the exit code of
   await register(node, 'hello');
   await tab.page.getByRole('img', { name: 'hello: alive' }).waitFor();
   await runJob('true');
-  await tab.visit('#/', /^2 alive/);
+  await tab.visit('#/', /^1 service is up$/);
+  await tab.expectText('.kinds', /^1 service 1 job$/);
   await runJob('(exit 7)');
-  await tab.row('backup', 'failed').waitFor();
   await tab.expectText('h1', /^Job backup has failed$/);
   await tab.expectText('.failures', /^backup failed at .*7/);
 });
@@ -175,7 +175,7 @@ test('no view works in a hidden tab', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
   await register(node, 'web-1');
-  const views = Object.entries({ '#/lease/web-1': /web-1/, '#/mail': /No message/, '#/cluster': /leads/, '#/': /alive/ });
+  const views = Object.entries({ '#/lease/web-1': /web-1/, '#/mail': /No message/, '#/cluster': /leads/, '#/': /up$/ });
   for (const [index, [route, headline]] of views.entries()) {
     await tab.visit(route, headline);
     await tab.setHidden(true);
@@ -185,7 +185,7 @@ test('no view works in a hidden tab', async (t) => {
     assert.deepEqual(await tab.countWork(), before, `${route} worked in a hidden tab`);
     await tab.setHidden(false);
   }
-  await tab.expectText('h1', /^5 alive$/);
+  await tab.expectText('.totals', 'Instances: 5 up.');
 });
 
 test('the title and the icon show trouble in any view, and in a hidden tab', async (t) => {
@@ -227,7 +227,7 @@ test('seven visible windows share the six connections of HTTP/1.1', async (t) =>
   const tabs = [];
   while (tabs.length < 7) {
     const tab = await Tab.create({ newPage: () => context.newPage() }, node);
-    await tab.visit('#/', /^1 alive$/);
+    await tab.visit('#/', /^1 service is up$/);
     tabs.push(tab);
   }
   assert.equal(await tabs[0].page.evaluate('performance.getEntriesByType("navigation")[0].nextHopProtocol'), 'http/1.1');

@@ -39,8 +39,9 @@ test('a service shows its availability, its outages, and its instances by state,
   /** @param {string} name */
   const link = (name) => page.getByRole('link', { name, exact: true });
 
-  await tab.visit('#/service/blip', /^blip has recovered$/);
-  await tab.expectText('.availability', /Available 99\.99 % of the 10 h( \d min)? observed .* No instance was alive for 100 ms/);
+  await tab.visit('#/service/blip', /^blip is up$/);
+  await tab.expectText('.lead', /^Recovered at /);
+  await tab.expectText('.availability', /Available 99\.99 % of the 10 h( \d min)? observed .* No instance was up for 100 ms/);
 
   await tab.visit('#/service/cron', /^cron is degraded$/);
   await tab.expectText('.availability', /, degraded for 3 h 5\d min .* Outage .* down for 10 min, degraded for 3 h 5\d min, 2 deaths/);
@@ -49,7 +50,7 @@ test('a service shows its availability, its outages, and its instances by state,
 
   await tab.visit('#/', /degraded/);
   await link('pay').first().click();
-  await tab.expectText('.availability', /Available 90\.\d\d % of the 10 h.* Down .* 1 h none alive, 1 death/);
+  await tab.expectText('.availability', /Available 90\.\d\d % of the 10 h.* Down .* 1 h none up, 1 death/);
   const [loss, strip] = await Promise.all(['.strip-loss', '.strip'].map((selector) => page.locator(selector).boundingBox()));
   const drawnMinutes = (24 * 60 * (loss?.width ?? 0)) / ((strip?.width ?? 0) - 16); // without the ring
   assert.ok(Math.abs(drawnMinutes - 60) < 3, `the outage of an hour is drawn ${drawnMinutes} minutes wide`);
@@ -90,7 +91,7 @@ test('a service shows its availability, its outages, and its instances by state,
   await tab.visit('#/service/blip', /^blip /);
   await page.route('**/v1/instances?*', (route) => route.fulfill({ status: 502, body: 'Bad Gateway' }));
   await tab.expectText('.band', /sends no news of this service .*status 502/);
-  await tab.expectText('h1', /^blip had recovered$/);
+  await tab.expectText('h1', /^blip was up$/);
 });
 
 test('children unfold under their parent, also from another service and after its death', async (t) => {
@@ -103,11 +104,11 @@ test('children unfold under their parent, also from another service and after it
 
   await tab.visit('#/service', /^Leases without a service$/);
   await eventually(async () => assert.deepEqual(await rowIds(tab), ['loner']));
-  await tab.visit('#/service/gateway', /^gateway is healthy$/);
+  await tab.visit('#/service/gateway', /^gateway is up$/);
   await eventually(async () => assert.deepEqual(await rowIds(tab), ['gateway-1']));
   const fold = tab.button('22 children of gateway-1');
   await fold.click();
-  await tab.expectText('.children', /device-1, alive .* in device .* 1 to 20 of 22$/);
+  await tab.expectText('.children', /device-1, up .* in device .* 1 to 20 of 22$/);
   await tab.button('Next children').click();
   await eventually(async () => assert.deepEqual(await rowIds(tab), ['gateway-1', 'device-21', 'gateway-helper']));
   await fold.click();
@@ -124,12 +125,14 @@ test('shortened ids keep the part that differs', async (t) => {
   const tab = await openTab(t, node);
   const ids = ['blue-7c9d8-x2k4p', 'blue-7c9d8-x2k4q', 'cyan-7c9d8-x2k4p'].map((part) => `shop-production-eu-central-1-${part.replace('-', '-deployment-main-')}`);
   await Promise.all(ids.map((id) => register(node, id)));
-  await tab.page.setViewportSize({ width: 390, height: 800 });
-  await tab.visit('#/service/shop', /healthy/);
-  await tab.expectText('.row-id', /^\S*…blue…x2k4p \S*…blue…x2k4q \S*…cyan…x2k4p$/);
+  await tab.page.setViewportSize({ width: 620, height: 800 });
+  await tab.visit('#/service/shop', /is up/);
+  await tab.expectText('.row-id', /^\S*blue-?…x2k4p \S*blue-?…x2k4q \S*cyan-?…x2k4p$/);
   const clipped = await tab.page.locator('.row-id span').evaluateAll((labels) => labels.filter((label) => label.scrollWidth > label.clientWidth).length);
   assert.equal(clipped, 0);
-  for (const id of ids) await tab.page.getByRole('button', { name: `${id}, alive` }).getByTitle(id).waitFor();
+  for (const id of ids) await tab.page.getByRole('button', { name: `${id}, up` }).getByTitle(id).waitFor();
+  await tab.page.setViewportSize({ width: 390, height: 800 });
+  await tab.expectText('.row-id', ids.join(' ')); // A phone wraps them.
 
   // Names that are edits of one name, from so few letters that many of them nearly collide.
   const faults = await tab.page.evaluate(async (module) => {

@@ -43,7 +43,7 @@ test('the link of an alert leads to a button that silences its incident', async 
   const tab = await openTab(t, node);
   tab.expectedFailures = /status of 404/;
   await expect(node, 'lock', 'cron');
-  await silenceFrom(tab, '#/', 'Lock cron has no holder');
+  await silenceFrom(tab, '#/', 'Lock cron is vacant');
   await registerAndFail(node, 'web-1', 'panic');
   await registerAndFail(node, 'leader:a', 'panic', { service: '', lock: 'leader' });
   await node.request('POST', '/v1/leases/backup/ping?ttl=25h&exit=7');
@@ -53,7 +53,7 @@ test('the link of an alert leads to a button that silences its incident', async 
   await loseMachine(node, 'db1', ['redis']);
   for (const [link, headline] of [
     ['#/lease/web-1', 'Service web is down'],
-    ['#/lease/leader%3Aa', 'Lock leader has no holder'],
+    ['#/lease/leader%3Aa', 'Lock leader is vacant'],
     ['#/lease/backup', 'Job backup has failed'],
     ['#/lease/ghost', 'Instance ghost is missing'],
     ['#/lease/agent%3Adb9', 'Machine db9 is missing'],

@@ -25,15 +25,15 @@ test('the dead do not stay alive behind a summary that fails or never comes', as
   const tab = await openTab(t, node);
   tab.expectedFailures = /status of 502/;
   await register(node, 'web-1');
-  await tab.visit('#/', /^1 alive$/);
+  await tab.visit('#/', /^1 service is up$/);
   await tab.page.route('**/v1/overview?*', (route) => route.fulfill({ status: 502, body: 'Bad Gateway' }));
   await evict(node, 'web-1');
   await tab.expectText('.band', /sends no summary of the services since .* status 502/);
-  await tab.expectText('h1', /^1 was alive$/);
+  await tab.expectText('h1', /^1 service was up$/);
   await tab.row('web-1', 'unknown').waitFor();
-  await tab.expectTitle('Not up to date · Alive · rollcall');
+  await tab.expectTitle('Not up to date · Services · rollcall');
   await tab.page.reload();
-  await tab.expectText('h1', 'Who is alive is not known');
+  await tab.expectText('h1', 'What is up is not known');
 
   await tab.page.unroute('**/v1/overview?*');
   await tab.row('web-1', 'evicted').waitFor();
@@ -56,7 +56,7 @@ test('no view passes for current when a proxy refuses its own request', async (t
   const tab = await openTab(t, node);
   tab.expectedFailures = /status of 404/;
   await register(node, 'web-1');
-  await tab.page.route(/v1\/(availability|leases|events|locks|namespaces|search)/, (route) => route.fulfill({ status: 404, body: 'Not Found' }));
+  await tab.page.route(/v1\/(availability|things|leases|events|locks|namespaces|search)/, (route) => route.fulfill({ status: 404, body: 'Not Found' }));
   const views = { 'service/web': /^web$/, 'lease/web-1': /^web-1$/, events: /^Events$/, locks: /^Locks$/, namespaces: /^Namespaces$/, 'search?q=web': /^Looking/ };
   for (const [route, headline] of Object.entries(views)) {
     await tab.visit(`#/${route}`, headline);
@@ -70,14 +70,14 @@ test('a tab that is shown again does not wait for a time-out to doubt its view',
   const node = await startDev();
   const tab = await openTab(t, node);
   await register(node, 'web-1');
-  await tab.visit('#/', /^1 alive$/);
+  await tab.visit('#/', /^1 service is up$/);
   await tab.setHidden(true);
   await tab.page.evaluate(() => {
     window.fetch = () => new Promise(() => {});
   });
   await skipTime(tab, 600_000);
   await tab.setHidden(false);
-  await tab.expectText('h1', /^1 was alive$/);
+  await tab.expectText('h1', /^1 service was up$/);
   await tab.expectText('.band', 'not responded');
 });
 
@@ -89,7 +89,7 @@ test('a node that is behind does not say who is alive, gone or unknown', async (
   const headers = { 'Rollcall-Node': 'dev', 'Rollcall-Leader': 'n2', 'Rollcall-Staleness-Ms': '8000' };
   await tab.page.route('**/v1/silent?*', (route) => route.fulfill({ headers, json: { silent: [], total: 0 } }));
   await tab.visit('#/', /^Service web was degraded$/);
-  await tab.expectText('.service header', '1 was alive');
+  await tab.expectText('.service header', '1 was up');
   await tab.expectText('.band', 'dev is 8 s behind n2.');
   headers['Rollcall-Leader'] = 'dev';
   await tab.expectText('.band', 'dev leads, but its view is 8 s old.');

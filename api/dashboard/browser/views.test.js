@@ -64,7 +64,7 @@ test('an instance shows its death, and Connect shows the address of the node', a
   const node = await startDev();
   const tab = await openTab(t, node);
   await register(node, 'web-1');
-  await tab.visit('#/lease/web-1', /web-1 is alive/);
+  await tab.visit('#/lease/web-1', /web-1 is up/);
   await registerAndFallSilent(node, 'web-1');
   await tab.expectText('.sentence', /web-1 .*never renewed/);
   await tab.expectAccessible();

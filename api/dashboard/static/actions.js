@@ -1,10 +1,12 @@
 // Draining and evicting an instance, after a confirmation.
 
 import { asApiError, request } from './api.js';
+import { endDrain, readDrains } from './drains.js';
+import { mayAct } from './incident-actions.js';
 import { Modal } from './modal.js';
 import { may } from './store.js';
 import { announce, html, nothing, redrawAndFocus, render } from './ui.js';
-import { formatDuration, isLive } from './words.js';
+import { formatDuration, isLive, quote } from './words.js';
 
 /** @import { Lease } from './wire.js' */
 /** @typedef {{id: string, epoch: number, state: string, service: string}} Target */
@@ -27,7 +29,7 @@ export function leaseActions(instance) {
   /** @type {Action[]} */
   const actions = [];
   if (mayDrain && state === 'alive') actions.push('drain');
-  if (mayDrain && state === 'draining') actions.push('undo');
+  if ((mayDrain || mayAct()) && state === 'draining') actions.push('undo');
   if (may('lease:evict', id) && isLive(instance)) actions.push('evict');
   if (actions.length === 0) return nothing;
   return html`<div class="actions lease-actions">${actions.map((action) => html`
@@ -54,8 +56,10 @@ export async function readContention({ ns, id, epoch }, signal) {
 class Confirmation extends Modal {
   /** @type {string[] | null} What the action does to others; null until the node has told. */
   warnings = null;
-  /** Is set when the lease has ended, or the id has a newer one. */
+  /** Is set when the lease has ended, the id has a newer one, or the token may not act. */
   obsolete = false;
+  /** Is set if an operator keeps the drain that is to end. */
+  kept = false;
 
   /**
    * @param {Action} action
@@ -95,7 +99,7 @@ class Confirmation extends Modal {
 
   /** @param {Lease} lease */
   async readWarnings(lease) {
-    if (this.action === 'undo') return [];
+    if (this.action === 'undo') return this.readKeptDrain();
     const { id, service } = lease;
     const { signal } = this.lifetime;
     /** @type {(filter: object) => Promise<{alive: Lease[]}>} */
@@ -107,13 +111,25 @@ class Confirmation extends Modal {
       readContention(lease, signal),
     ]);
     const warnings = [];
-    if (peers?.alive.length === 1 && peers.alive[0].id === id) warnings.push(`It is the last alive instance of ${service}.`);
+    if (peers?.alive.length === 1 && peers.alive[0].id === id) warnings.push(`It is the last healthy instance of ${service}.`);
     if (children?.alive.length) warnings.push('Its children end with it.');
     if (lock && !evicts) warnings.push(`It keeps its place at the lock ${lock.name}.`);
     else if (lock?.holds) {
       warnings.push(`It holds the lock ${lock.name}. Its slot stays blocked for about its TTL of ${formatDuration(lease.ttl_ms)}, until it must have stopped.`);
     } else if (lock) warnings.push(`It loses its place in the queue of the lock ${lock.name}.`);
     return warnings;
+  }
+
+  async readKeptDrain() {
+    const drain = (await readDrains(this.ns, this.lifetime.signal)).find(({ id }) => id === this.target.id);
+    if (!drain) return [];
+
+    this.kept = true;
+    const words = `its kept drain${drain.author ? `, set by ${quote(drain.author)}` : ''}${drain.reason ? `: ${quote(drain.reason)}` : ''}`;
+    if (mayAct()) return [`This ends ${words}.`];
+
+    this.obsolete = true;
+    return [`Only an operator of all ids may end ${words}.`];
   }
 
   async confirm() {
@@ -133,10 +149,10 @@ class Confirmation extends Modal {
 
   async send() {
     const { action, ns, target: { id, epoch } } = this;
-    const ended = await request(this.path, action === 'evict'
+    const ended = await (this.kept ? endDrain(ns, id) : request(this.path, action === 'evict'
       ? { method: 'DELETE', query: { ns, evict: true } }
-      : { method: 'PATCH', query: { ns }, body: { epoch, state: action === 'drain' ? 'draining' : 'alive' } });
-    if (ended.epoch !== epoch) {
+      : { method: 'PATCH', query: { ns }, body: { epoch, state: action === 'drain' ? 'draining' : 'alive' } }));
+    if (action === 'evict' && ended.epoch !== epoch) {
       this.obsolete = true;
       this.problem = `${id} registered again at that very moment, so its new lease, with epoch ${ended.epoch}, was evicted.`;
       return;
@@ -152,7 +168,7 @@ class Confirmation extends Modal {
     const effect = {
       drain: 'It keeps running and keeps its lease, but DNS and clients that pick alive instances skip it. You can put it back. ' +
         'If it restarts, it is back in service; rollcall drain --keep prevents that.',
-      undo: 'It counts as alive again, and clients send it new work.',
+      undo: 'It is up again, and clients send it new work.',
       evict: 'Its lease ends at once, which counts as a death. This does not stop its program, which may register again. ' +
         'A drain keeps work away while this lease lasts; to keep it away for good, stop the program.',
     }[action];

@@ -64,7 +64,7 @@ export function connectView(title, state, remark = '', warnings = '') {
       )}
       ${snippet(
         'From a crontab',
-        'Each run pings with its exit code. The job is dead when it fails, or when no ping comes for 25 hours.',
+        'Each run pings with its exit code. An incident opens when it fails, or when no ping comes for 25 hours.',
         cronLine('0 3 * * * ./backup.sh', 'v1/leases/backup/ping', { ttl: '25h', service: 'cron' }),
       )}
       ${snippet('From Go', 'The client reads ROLLCALL_ADDR, renews the lease until the context ends, and finds another node by itself.', goExample())}

@@ -3,7 +3,7 @@
 import { now, request } from './api.js';
 import { burstKind, foldBursts } from './events-bursts.js';
 import { formatDay } from './events-time.js';
-import { VERBS, eventKind, eventWords } from './events-words.js';
+import { VERBS, eventKind, eventName, eventWords, isFlag } from './events-words.js';
 import { stateIcon } from './parts.js';
 import { href } from './router.js';
 import { fitIds } from './rows.js';
@@ -44,7 +44,7 @@ export class EventList {
     for (const limit of READ_LIMITS) {
       /** @type {Events} */
       const page = await request(path, { query: { ...query, cursor: list.nextCursor || query.cursor, limit }, signal });
-      list.events.push(...page.events);
+      list.events.push(...page.events.filter((event) => !isFlag(event)));
       list.rows = foldBursts(list.events);
       list.nextCursor = page.next_cursor ?? '';
       list.keptSince = page.kept_since ?? '';
@@ -62,7 +62,7 @@ export class EventList {
   /** @param {boolean} withDays whether each day has a heading */
   render(withDays = true) {
     const shown = this.rows.flatMap((row) => (row.length > 1 ? row.slice(0, this.#unfolded.get(row) ?? 0) : row));
-    const labels = fitIds(shown.map(({ id }) => id), Math.min(ID_WIDTH, contentWidth() - TIME_WIDTH) - 16);
+    const labels = fitIds(shown.map(eventName), Math.min(ID_WIDTH, contentWidth() - TIME_WIDTH) - 16);
     /** @type {Map<number, LeaseEvent[][]>} */
     const days = new Map();
     for (const row of this.rows) {
@@ -88,7 +88,8 @@ export class EventList {
     const [newest] = events;
     const kind = burstKind(newest);
     const ids = new Set(events.map(({ id }) => id)).size;
-    const what = `${events === this.cutBurst ? 'At least ' : ''}${formatCount(ids, 'instance')} ${VERBS[kind] ?? kind}`;
+    const areInstances = events.every(({ lease, certificate }) => !(lease ?? certificate)?.owner && !(lease ?? certificate)?.pinged);
+    const what = `${events === this.cutBurst ? 'At least ' : ''}${formatCount(ids, areInstances ? 'instance' : 'lease')} ${VERBS[kind] ?? kind}`;
     const first = formatTime(events[events.length - 1].at);
     const services = tally(events.map(({ service }) => service || 'no service')).map(([service]) => service);
     return html`<li class="burst">
@@ -147,7 +148,7 @@ function eventRow(event, labels) {
   const { id, service } = event;
   return html`<li class="event-row" data-id=${id} data-kind=${eventKind(event)}>
     ${timeAndIcon(event)}
-    <a class="event-id" href=${href('lease', id)} title=${id} aria-label=${id}>${labels.get(id)}</a>
+    <a class="event-id" href=${href('lease', id)} title=${id} aria-label=${eventName(event)}>${labels.get(eventName(event))}</a>
     <span class="event-service">${service ? html`<a href=${href('service', service)}>${service}</a>` : nothing}</span>
     <span class="event-words">${eventWords(event)}</span>
     <code class="event-address">${hostAndPort(event.lease ?? event.certificate ?? {})}</code>

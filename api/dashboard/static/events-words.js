@@ -18,6 +18,21 @@ export function eventKind({ type, certificate, lease }) {
 }
 
 /**
+ * Tells whether an event is about a flag of a person, such as "typing".
+ * @param {LeaseEvent} event
+ */
+export function isFlag({ lease, certificate }) {
+  const { owner, parent, tags } = lease ?? certificate ?? {};
+  return Boolean(owner && parent && tags?.some((tag) => tag.startsWith('flag:')));
+}
+
+/**
+ * Returns the name by which the user knows the lease of an event. The ids of a person's tabs say nothing.
+ * @param {LeaseEvent} event
+ */
+export const eventName = ({ id, lease, certificate }) => (lease ?? certificate)?.owner || id;
+
+/**
  * What follows an id, for each kind of event that is no death.
  * @type {Record<string, string>}
  */
@@ -25,7 +40,7 @@ export const VERBS = {
   registered: 'registered',
   updated: 'changed',
   draining: 'began to drain',
-  critical: 'went critical',
+  critical: 'became unhealthy',
   held: 'held past the TTL',
   released: 'heard again',
   left: 'left',
@@ -40,7 +55,7 @@ function endWords(certificate) {
   if (failed) return html`<b class="end">failed</b>${reason ? `: ${quote(reason)}` : ', and gave no reason'}`;
   if (cause === 'evicted') return html`<b class="end">was evicted</b> ${tokenId ? `with token ${tokenId}` : 'by an operator'}`;
   if (cause !== 'expired') return html`<b>${VERBS[cause] ?? cause}</b>${cause === 'left' ? ' by itself' : ''}`;
-  const silence = pinged ? 'none for' : seq ? 'no heartbeat for' : 'never renewed in';
+  const silence = pinged ? 'no ping for' : seq ? 'no heartbeat for' : 'never renewed in';
   return html`<b class="end">${stateName(cause, pinged)}</b>: ${silence} ${formatDuration(certificate.last_renewal_age_ms)}, with a TTL of ${formatDuration(certificate.ttl_ms)}`;
 }
 

@@ -4,7 +4,7 @@ import { now, request } from './api.js';
 import { burstKind } from './events-bursts.js';
 import { EventList } from './events-list.js';
 import { formatDay, parseMinute } from './events-time.js';
-import { NO_SERVICE } from './events-words.js';
+import { NO_SERVICE, isFlag } from './events-words.js';
 import { pageLink } from './paging.js';
 import { Reading, errorSentence, refusalOf, viewHead } from './parts.js';
 import { href, withParams } from './router.js';
@@ -43,6 +43,8 @@ class EventsView {
   lists = new Reading();
   /** @type {import('./wire.js').LeaseEvent[]} What has happened since the lists were read. It waits, so that rows do not move. */
   news = [];
+  /** The revision of the newest event that the news have seen, even if it was a flag's. */
+  #seen = 0;
   /** What was typed as a time and is none. */
   badTime = '';
 
@@ -84,9 +86,12 @@ class EventsView {
     /** @type {(limit: number) => Promise<Events>} */
     const read = (limit) => request(this.path, { query: { ...this.filter, ...range, ...(newest && { since: newest.at }), limit }, signal });
     const [latest] = (await read(1)).events;
-    if (!latest || latest.revision <= ((this.news[0] ?? newest)?.revision ?? 0)) return;
-    if (!newest) await this.lists.update(this.#readLists(signal)); // Nobody is reading an empty list.
-    else this.news = (await read(MAX_NEWS)).events.filter(({ revision }) => revision > newest.revision);
+    if (!latest || latest.revision <= Math.max(this.#seen, newest?.revision ?? 0)) return;
+
+    const fresh = (await read(MAX_NEWS)).events.filter((event) => event.revision > ((this.news[0] ?? newest)?.revision ?? 0) && !isFlag(event));
+    if (newest) this.news = [...fresh, ...this.#unseen].slice(0, MAX_NEWS);
+    else if (fresh.length && !(await this.lists.update(this.#readLists(signal)))) return; // Nobody is reading an empty list.
+    this.#seen = latest.revision;
   }
 
   /** The news that the lists lack. A poll may have been under way while they were read again. */
@@ -177,7 +182,7 @@ class EventsView {
   }
 
   #filters() {
-    const types = { all: 'All events', died: 'Deaths', critical: 'Critical checks' };
+    const types = { all: 'All events', died: 'Deaths', critical: 'Failed checks' };
     const time = this.at ? this.#datePrefix + formatMinute(this.at) : this.badTime;
     return html`<div class="section-bar">
       <div class="spans" role="group" aria-label="Kind of event">

@@ -1,6 +1,7 @@
 // The summaries of services and namespaces. docs/openapi.yaml describes their fields.
 
 import type { Instance, Window } from './browse.js';
+import type { KindCount, Thing } from './thing.js';
 import type { Certificate } from './wire.js';
 
 export type Status = 'down' | 'degraded' | 'stopped' | 'recovered' | 'ok';
@@ -18,6 +19,7 @@ export interface ServiceHealth {
   down_ms: number;
   series?: number[];
   instances?: Instance[];
+  thing: Thing;
 }
 
 export interface Overview {
@@ -31,8 +33,7 @@ export interface Overview {
 
 export interface NamespaceHealth {
   ns: string;
-  counts: Counts;
-  statuses: StatusCounts;
+  kinds: KindCount[];
 }
 
 export interface Namespaces {

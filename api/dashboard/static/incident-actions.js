@@ -2,7 +2,7 @@
 
 import { now, request } from './api.js';
 import { parseMinute } from './events-time.js';
-import { isLockClient, kindName, leaseId, shortName } from './incident-words.js';
+import { statement } from './incident-words.js';
 import { Modal } from './modal.js';
 import { refusalOf } from './parts.js';
 import { may, store } from './store.js';
@@ -12,7 +12,7 @@ import { HOUR_MS, formatCount, formatDuration, usesUTC } from './words.js';
 
 /** @import { Failure, Incident, Silence } from './incident.js' */
 /** @typedef {Pick<Silence, 'match' | 'name'>} Scope */
-/** @typedef {Scope & {partial?: boolean}} Offer partial says that it may leave a part of the incident unsilenced */
+/** @typedef {Scope & {partial?: boolean, label?: string}} Offer partial says that it may leave a part of the incident unsilenced */
 
 /**
  * @typedef {object} Form
@@ -34,6 +34,9 @@ const MAX_REASON = 256;
 
 /** @type {Record<Silence['match'], string>} */
 const MATCH_NAMES = { any: 'anything called', id: 'the id', service: 'the service', machine: 'the machine', tag: 'the tag' };
+
+/** @type {Record<string, Silence['match']>} How a silence names a subject of each kind. */
+const OWN_MATCHES = { machine: 'machine', service: 'service', job: 'id', instance: 'id' };
 
 /** Spares the user from typing the name again. Like the token, it is kept in memory only. */
 let author = '';
@@ -114,7 +117,7 @@ const signature = () => html`<label>Reason <input name="reason" maxlength=${MAX_
 export function incidentActions(incident, replicated, folded = []) {
   if (incident.outcome || !mayAct()) return nothing;
   const scopes = scopesOf(incident);
-  const about = `${kindName(incident)} ${incident.subject.name}`;
+  const about = `${incident.thing.kind} ${incident.thing.name}`;
   return html`<div class="actions incident-actions">
     ${scopes.length ? formButton('Silence…', about, () => silenceForm(scopes), replicated) : nothing}
     ${formButton('Dismiss…', about, () => dismissForm(incident, folded), replicated)}
@@ -149,21 +152,22 @@ export const removePlanButton = ({ match, name, from, schedule }) => formButton(
  * @param {Incident} incident
  * @returns {Offer[]}
  */
-function scopesOf({ subject, service, machines = [], tags = [], failures = [], unlisted, healthy, wanted }) {
+function scopesOf({ subject, thing, service, machines = [], tags = [], failures = [], unlisted, healthy, wanted }) {
   const { kind, name } = subject;
   if (kind === 'namespace') return [];
-  if (isLockClient(subject)) return failures.flatMap(({ host }) => (host ? { match: 'machine', name: host, partial: !name.startsWith('client on ') } : []));
-  const own = kind === 'machine' || kind === 'service' ? kind : leaseId(subject) ? 'id' : 'any';
+  if (thing.kind === 'client') return failures.flatMap(({ host }) => (host ? { match: 'machine', name: host, partial: host !== thing.name } : []));
+
+  const own = OWN_MATCHES[kind] ?? 'any';
   const lacking = failures.filter(({ back_at: back }) => !back);
   const explained = lacking.length > 0 && !unlisted && healthy + lacking.length >= wanted;
   /** @type {(match: Scope['match'], ofIncident: (string | undefined)[], namesOf: (failure: Failure) => (string | undefined)[]) => Offer[]} */
   const offers = (match, ofIncident, namesOf) => [...new Set([...failures.flatMap(namesOf), ...ofIncident])].flatMap((other) => {
-    if (!other || (match === own && other === name) || (match === 'id' && other === leaseId(subject))) return [];
+    if (!other || (match === own && other === name) || (match === 'id' && kind === 'machine' && other === `agent:${name}`)) return [];
     const covers = (match === 'service' && other === service) || (explained && lacking.every((failure) => namesOf(failure).includes(other)));
     return { match, name: other, partial: !covers };
   });
   return [
-    { match: own, name },
+    { match: own, name, label: `the ${thing.kind} ${thing.name}` },
     ...offers('machine', machines, (failure) => [failure.machine]),
     ...offers('service', [service], (failure) => [failure.service]),
     ...offers('id', [], (failure) => [failure.id]),
@@ -179,7 +183,7 @@ function silenceForm(scopes) {
   const zone = usesUTC() ? 'UTC' : Intl.DateTimeFormat().resolvedOptions().timeZone;
   const what = scopes.length
     ? html`<label>Silence <select name="scope">${scopes.map((scope, index) =>
-      html`<option value=${index}>${scope.partial ? 'in part: ' : ''}${scopeWords(scope)}</option>`)}</select></label>`
+      html`<option value=${index}>${scope.partial ? 'in part: ' : ''}${scope.label ?? scopeWords(scope)}</option>`)}</select></label>`
     : html`<label>Silence <select name="match">${Object.entries(MATCH_NAMES).map(([match, words]) => html`<option value=${match}>${words}</option>`)}</select></label>
       <label>Name <input name="name" required autocomplete="off" autocapitalize="off" spellcheck="false"></label>
       <p class="soft">It starts now, unless you give a start or a cron schedule, in ${zone}.</p>
@@ -209,15 +213,15 @@ function silenceForm(scopes) {
  * @param {Incident[]} folded
  * @returns {Form}
  */
-function dismissForm({ id, subject, source }, folded) {
+function dismissForm(incident, folded) {
   return {
-    title: `Dismiss the incident of ${kindName({ subject, source }).toLowerCase()} ${shortName(subject.name)}?`,
+    title: `Dismiss the incident of ${statement(incident, false).title || incident.thing.kind}?`,
     verb: 'Dismiss',
     content: html`<p>The incident ends for good, although nothing has recovered. A new failure opens a new one. For a pause, silence it instead.</p>
       ${signature()}
       ${folded.length ? html`<label><input type="checkbox" name="all"> Also dismiss the ${formatCount(folded.length, 'incident')} that its death has caused</label>` : nothing}`,
     send: async ({ all, ...body }, ns) => {
-      for (const each of [id, ...(all ? folded.map((other) => other.id) : [])]) {
+      for (const each of [incident.id, ...(all ? folded.map((other) => other.id) : [])]) {
         await request(`v1/incidents/${each}/dismiss`, { method: 'POST', query: { ns }, body });
       }
     },

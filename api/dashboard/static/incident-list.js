@@ -2,15 +2,17 @@
 
 import { now } from './api.js';
 import { incidentActions } from './incident-actions.js';
-import { failureWords, foldIncidents, isGrave, kindName, shortName, statement, subjectAddress } from './incident-words.js';
+import { failureWords, foldIncidents, isGrave, shortName, shortSentence, statement } from './incident-words.js';
 import { checkOutput } from './lease-facts.js';
 import { shortenNames } from './names.js';
 import { href } from './router.js';
 import { currentTrouble, unknownSince } from './store.js';
+import { thingHref, thingLink } from './things.js';
 import { html, isPhone, nothing, repeat, svg } from './ui.js';
-import { formatCount, formatDuration, formatMoment, formatNumber, formatRoughly, joinWords, quote } from './words.js';
+import { capitalize, formatCount, formatDuration, formatMoment, formatNumber, formatRoughly, joinWords, quote } from './words.js';
 
 /** @import { Failure, Incident } from './incident.js' */
+/** @import { ThingRef } from './thing.js' */
 /** @import { Group } from './incident-words.js' */
 
 const MAX_FOLDED_NAMES = 3;
@@ -48,12 +50,13 @@ export function incidentList(incidents, replicated, limit = Infinity, total = in
  * @returns {unknown}
  */
 function entry({ incident, folded }, replicated) {
-  const { id, subject } = incident;
-  const { predicate, details } = statement(incident, currentTrouble() !== null);
+  const { id, thing } = incident;
+  const past = currentTrouble() !== null;
+  const { details } = statement(incident, past);
   return html`<li class="incident" data-incident=${id} data-shape=${shapeOf(incident)}>
     <svg class="state-icon" width="18" height="18" aria-hidden="true">${SHAPES[shapeOf(incident)]}</svg>
     <div class="incident-head">
-      <h2><a href=${href('incidents', String(id))} title=${subject.name}>${kindName(incident)} ${shortName(subject.name)} ${predicate}</a></h2>
+      <h2><a href=${href('incidents', String(id))} title=${thing.name}>${shortSentence(incident, past)}</a></h2>
       <p class="soft">${details ? `${details}, ` : ''}${periodWords(incident)} ${incidentMarks(incident)}</p>
     </div>
     ${incidentActions(incident, replicated, folded)}
@@ -88,16 +91,20 @@ export const dismissalReason = ({ dismissal }) => (dismissal?.reason ? html`<p c
  * Lists the failures of an incident: the ids that are not back first, and the latest of those first.
  * @param {Incident} incident
  */
-export function failureList({ id, subject, failures = [], unlisted = 0 }, limit = Infinity) {
+export function failureList({ id, thing, failures = [], unlisted = 0 }, limit = Infinity) {
   if (!failures.length) return nothing;
   const shown = [...failures].sort((a, b) => Number(Boolean(a.back_at)) - Number(Boolean(b.back_at)) || Date.parse(b.at) - Date.parse(a.at)).slice(0, limit);
   const labels = shortenNames(failures.map((failure) => failure.id), limit === Infinity ? Infinity : MAX_ID_LENGTH);
   const rest = failures.length - shown.length + unlisted;
   /** @param {Failure} failure */
-  const item = (failure) => html`<li><a href=${href(subject.kind === 'job' ? 'jobs' : 'lease', failure.id)} title=${failure.id}>${labels.get(failure.id)}</a>${failureWords(failure)}.
-    ${failure.count > 1 ? `It has failed ${formatNumber(failure.count)} times.` : nothing}
-    ${failure.back_at ? html`<b>Back at ${formatMoment(failure.back_at)}.</b>` : nothing}
-    ${limit === Infinity ? checkOutput(failure) : nothing}</li>`;
+  const item = (failure) => {
+    const { who, words } = failureWords(failure, thing);
+    const isThing = thing.kind === 'machine' || (thing.name === failure.id && thing.kind !== 'service');
+    return html`<li><a href=${isThing ? thingHref(thing) : href('lease', failure.id)} title=${failure.id}>${labels.get(who) ?? capitalize(who)}</a>${words}.
+      ${failure.count > 1 ? `It has failed ${formatNumber(failure.count)} times.` : nothing}
+      ${failure.back_at ? html`<b>Back at ${formatMoment(failure.back_at)}.</b>` : nothing}
+      ${limit === Infinity ? checkOutput(failure) : nothing}</li>`;
+  };
   const others = limit === Infinity
     ? `${formatCount(rest, 'more failure is', 'more failures are')} not listed.`
     : html`<a href=${href('incidents', String(id))}>${formatCount(rest, 'more failure')}</a>`;
@@ -109,7 +116,7 @@ export function failureList({ id, subject, failures = [], unlisted = 0 }, limit 
  * @param {boolean} replicated
  */
 function foldedList(folded, replicated) {
-  const names = folded.slice(0, MAX_FOLDED_NAMES).map(({ subject }) => shortName(subject.name));
+  const names = folded.slice(0, MAX_FOLDED_NAMES).map(({ thing }) => shortName(thing.name));
   if (folded.length > names.length) names.push(`${formatNumber(folded.length - names.length)} more`);
   return html`<details>
     <summary>It took down instances of <b>${joinWords(names)}</b></summary>
@@ -117,6 +124,9 @@ function foldedList(folded, replicated) {
   </details>`;
 }
 
-/** @param {Pick<Incident, 'subject' | 'source'>} incident */
-export const subjectLink = ({ subject, source }) =>
-  html`${kindName({ subject, source })} ${source === 'receiver' ? subject.name : html`<a href=${subjectAddress(subject)}>${subject.name}</a>`}`;
+/** These kinds have no page but that of their incident. */
+const PAGELESS = ['receiver', 'client', 'namespace'];
+
+/** @param {ThingRef} thing */
+export const kindAndLink = (thing) =>
+  html`${capitalize(thing.kind)} ${PAGELESS.includes(thing.kind) ? thing.name : thingLink(thing)}`;

@@ -1,10 +1,10 @@
 // Incidents in words. The node says what is wrong; these functions only arrange its sentences.
 
 import { shortenNames } from './names.js';
-import { href } from './router.js';
-import { formatCount, formatMoment, quote } from './words.js';
+import { capitalize, formatCount, formatMoment, quote } from './words.js';
 
-/** @import { Failure, Incident, Incidents, Subject } from './incident.js' */
+/** @import { Failure, Incident, Incidents } from './incident.js' */
+/** @import { ThingRef } from './thing.js' */
 /** @typedef {{incident: Incident, folded: Incident[]}} Group folded has the incidents that a dead machine explains */
 
 /** A longer name would push the verb off a phone's screen. */
@@ -14,69 +14,55 @@ const MAX_NAME = 32;
 export const shortName = (name) => shortenNames([name], MAX_NAME).get(name) ?? name;
 
 /**
- * Returns the words before the name of the subject, as the summary has them.
- * @param {Pick<Incident, 'subject' | 'source'>} incident
- */
-export const kindName = ({ subject, source }) => (source === 'certificate' ? 'certificate of' : source ?? subject.kind).replace(/^./, (letter) => letter.toUpperCase());
-
-/**
- * Tells whether an incident is critical, or will be after the grace. The node lists these first. An older node gives no severity.
+ * Tells whether an incident is critical, or will be after the grace. The node lists these first.
  * @param {Incident} incident
  */
-export const isGrave = ({ subject, severity, healthy, source }) => severity === 'critical' || (!healthy && !source && !(severity && subject.kind === 'lock'));
+export const isGrave = ({ thing, severity, healthy, source }) => severity === 'critical' || (!healthy && !source && thing.kind !== 'lock' && thing.kind !== 'client');
 
 /**
- * Returns the id of a subject's lease, or '' if the subject is not one lease.
- * @param {Subject} subject
- */
-export const leaseId = ({ kind, name }) => (kind === 'machine' ? `agent:${name}` : kind === 'job' || kind === 'instance' ? name : '');
-
-/**
- * Tells whether a subject is a host whose clients abandoned requests under per-request locks. No lock's key has a space.
- * @param {Subject} subject
- */
-export const isLockClient = ({ kind, name }) => kind === 'lock' && name.includes(' ');
-
-/** @param {Subject} subject */
-export function subjectAddress(subject) {
-  const { kind, name } = subject;
-  if (kind === 'job') return href('jobs', name);
-  if (leaseId(subject)) return href('lease', leaseId(subject));
-  if (kind === 'service') return href('service', name);
-  if (isLockClient(subject)) return href('events');
-  return kind === 'lock' ? href('locks', name) : href(kind === 'node' ? 'cluster' : 'alive');
-}
-
-/**
- * Splits a summary into what follows the subject, such as "is down", and the details after that.
+ * Splits a summary into its title, such as "service web", what follows that, such as "is down", and the details.
  * @param {Incident} incident
  * @param {boolean} past whether the page is stale
  */
-export function statement({ subject, source, summary, outcome }, past) {
-  const said = summary.slice(`${kindName({ subject, source })} ${subject.name} `.length);
-  if (outcome) return { predicate: said.replace(/ after \S+$/, ''), details: '' }; // The page formats the duration.
+export function statement({ thing: { name }, summary, outcome }, past) {
+  // A name may have a colon itself, so the details are sought only after it.
+  const at = summary.indexOf(` ${name} `);
+  const [title, said] = at < 0 ? ['', summary] : [`${summary.slice(0, at)} ${shortName(name)}`, summary.slice(at + name.length + 2)];
+  if (outcome) return { title, predicate: said.replace(/ after \S+$/, ''), details: '' }; // The page formats the duration.
+
   const [predicate, ...details] = said.split(': ');
-  return { predicate: past ? predicate.replace(/\bis\b/, 'was').replace(/\bhas\b/, 'had') : predicate, details: details.join(': ') };
+  return { title, predicate: past ? pastTense(predicate) : predicate, details: details.join(': ') };
 }
+
+/** @param {string} predicate */
+const pastTense = (predicate) => predicate.replace(/\bis\b/, 'was').replace(/\bhas\b/, 'had').replace(/\bkeeps\b/, 'kept');
 
 /**
  * Returns "Machine db1 is dead".
  * @param {Incident} incident
  * @param {boolean} past
  */
-export const shortSentence = (incident, past) => `${kindName(incident)} ${shortName(incident.subject.name)} ${statement(incident, past).predicate}`;
+export function shortSentence(incident, past) {
+  const { title, predicate } = statement(incident, past);
+  return capitalize(`${title} ${predicate}`.trim());
+}
 
 /**
- * Returns the text of a failure without its id and service, with its time in the chosen zone, and the client's words quoted.
+ * Splits the text of a failure into who has failed, and the words that follow. Those lack the service and the lock,
+ * have their time in the chosen zone, and quote the client.
  * @param {Failure} failure
+ * @param {ThingRef} thing of its incident
  */
-export function failureWords({ id, service, text, at, result }) {
-  const [words, ...quoted] = text.slice(id.length).split(/(?<!keeps restarting): /);
+export function failureWords({ id, service, text, at, result }, thing) {
+  const who = text.startsWith(`${id} `) ? id : /^\S+( on)? \S+/.exec(text)?.[0] ?? ''; // such as "machine db1" or "contender on web-1"
+  const rest = text.slice(who.length).replace(` (lock ${thing.name})`, '');
+  const [words, ...quoted] = rest.split(/(?<!keeps restarting|is late): /);
   const said = words.replace(` (${service})`, '').replace(` (${service}, `, ' (');
-  if (result === 'missed' || result === 'hung') return said; // It names a time of the run, in the job's zone.
+  if (result === 'missed' || result === 'hung') return { who, words: said }; // It names a time of the run, in the job's zone.
+
   const utc = `${new Date(at).toISOString().slice(0, 19).replace('T', ' ')} UTC`;
-  const dated = said.includes(utc) ? said.replace(utc, formatMoment(at)) : `${said.replace(' has a ', ' has had a ')} since ${formatMoment(at)}`;
-  return quoted.length ? `${dated}: ${quote(quoted.join(': '))}` : dated;
+  const dated = said.includes(utc) ? said.replace(utc, formatMoment(at)) : `${said.replace(' has a critical check', ' has been unhealthy')} since ${formatMoment(at)}`;
+  return { who, words: quoted.length ? `${dated}: ${quote(quoted.join(': '))}` : dated };
 }
 
 /**
@@ -99,7 +85,7 @@ export function foldIncidents(incidents) {
     }
     const group = { incident, folded: [] };
     groups.push(group);
-    if (incident.subject.kind === 'machine' && !incident.healthy) deadMachines.set(incident.subject.name, group);
+    if (incident.thing.kind === 'machine' && !incident.healthy) deadMachines.set(incident.thing.name, group);
   }
   return groups;
 }

@@ -1,6 +1,7 @@
 // Incidents, silences and expectations. docs/openapi.yaml describes their fields.
 
 import type { Timing } from './job.js';
+import type { ThingRef } from './thing.js';
 
 export interface Subject {
   kind: 'machine' | 'job' | 'instance' | 'service' | 'lock' | 'node' | 'namespace';
@@ -26,6 +27,7 @@ export interface Failure {
 export interface Incident {
   id: number;
   subject: Subject;
+  thing: ThingRef;
   service?: string;
   cause: string;
   summary: string;
@@ -67,6 +69,7 @@ export interface Silence {
 
 export interface Expectation extends Timing {
   subject: Subject;
+  lock_name?: string;
   min?: number;
   tolerate?: number;
   created_at: string;

@@ -1,8 +1,10 @@
-// The view Incidents: the open and the ended ones, the silences, the expectations, and the page of one incident.
+// The view Incidents: the open and the ended ones, the silences, the kept drains, the expectations, and the page of one incident.
 
-import { now, request } from './api.js';
+import { now, poll, request } from './api.js';
+import { drainRow, namedDrainReader } from './drains.js';
 import { NOT_REPLICATED, endSilenceButton, incidentActions, mayAct, newSilenceButton, removePlanButton, scopeWords } from './incident-actions.js';
-import { dismissalReason, failureList, incidentList, incidentMarks, periodWords, shapeOf, subjectLink } from './incident-list.js';
+import { dismissalReason, failureList, incidentList, incidentMarks, periodWords, shapeOf, kindAndLink } from './incident-list.js';
+import { receiverNote } from './incident-receivers.js';
 import { shortSentence, statement } from './incident-words.js';
 import { limitSentences, scheduleWords } from './job-words.js';
 import { pageLinks, pageOffset } from './paging.js';
@@ -12,9 +14,11 @@ import { currentTrouble } from './store.js';
 import { pollView } from './sync.js';
 import { INCIDENTS_PER_PAGE as PAGE_SIZE, readHealth } from './title.js';
 import { html, nothing, repeat } from './ui.js';
-import { formatCount, formatDuration, formatMoment, formatRoughly, quote } from './words.js';
+import { capitalize, formatCount, formatDuration, formatMoment, formatRoughly, quote } from './words.js';
 
 /** @import { Expectation, Incident, Incidents, Silence } from './incident.js' */
+/** @import { Receiver } from './incident-receivers.js' */
+/** @import { NamedDrain } from './drains.js' */
 /** @import { Route } from './router.js' */
 /** @typedef {{total: number, planned?: number, replicated: boolean, list: () => unknown}} Listing */
 
@@ -23,8 +27,10 @@ import { formatCount, formatDuration, formatMoment, formatRoughly, quote } from 
  * @property {string} label
  * @property {string} noun
  * @property {string} lead
- * @property {(route: Route, signal: AbortSignal, open: Incidents) => Promise<Omit<Listing, 'replicated'>>} read open is the first page
+ * @property {(route: Route, signal: AbortSignal, open: Incidents, readDrains: ReturnType<typeof namedDrainReader>) => Promise<Omit<Listing, 'replicated'>>} read open is the first page
  */
+
+const RECEIVERS_EVERY_MS = 10_000;
 
 /** @type {Record<string, Tab>} */
 const TABS = {
@@ -45,6 +51,10 @@ const TABS = {
       return { ...table(route, [...silences.filter((silence) => !isPlanned(silence)), ...planned], silenceRow), planned: planned.length };
     },
   },
+  drains: {
+    label: 'Drains', noun: 'kept drain', lead: 'A kept drain keeps an instance or a machine out of traffic until somebody ends it.',
+    read: async (route, signal, _, readDrains) => table(route, await readDrains(route.ns, signal), drainRow),
+  },
   expectations: {
     label: 'Expectations', noun: 'expectation', lead: 'An incident opens when something that is expected is missing, even if nothing has died.',
     read: async (route, signal) => table(route, (await request('v1/expectations', { query: { ns: route.ns }, signal })).expectations, expectationRow),
@@ -62,8 +72,12 @@ export function openIncidents(route, signal) {
   const service = shown === 'open' || shown === 'ended' ? route.params.get('service') : null;
   /** @type {Reading<Listing>} */
   const reading = new Reading();
+  /** @type {Reading<{receivers: Receiver[]}>} */
+  const receivers = new Reading();
+  const readDrains = namedDrainReader();
+  poll(signal, RECEIVERS_EVERY_MS, (turn) => receivers.update(request('v1/receivers', { query: { ns: route.ns }, signal: turn })));
   pollView(signal, 'list of incidents', async (turn) => {
-    await reading.update(readHealth({ limit: 1 }, turn).then(async ({ open }) => ({ ...(await read(route, turn, open)), replicated: open.replicated })));
+    await reading.update(readHealth({ limit: 1 }, turn).then(async ({ open }) => ({ ...(await read(route, turn, open, readDrains)), replicated: open.replicated })));
     return reading.failure;
   });
   return () => {
@@ -72,6 +86,7 @@ export function openIncidents(route, signal) {
     const counted = total > planned ? formatCount(total - planned, noun) : `No ${noun}${currentTrouble() ? ' is known' : 's'}`;
     const title = planned ? `${counted} in force, ${planned} planned` : counted;
     return html`${value ? viewHead(service ? `${title} of ${service}` : title, lead) : waitingView('Incidents', error)}
+      ${receiverNote(receivers.value?.receivers)}
       <div class="section-bar">
         <div class="spans" role="group" aria-label="List">
           ${Object.entries(TABS).map(([name, { label }]) => html`<a href=${withParams({ show: name === 'open' ? '' : name, page: '' })}
@@ -81,6 +96,7 @@ export function openIncidents(route, signal) {
       </div>
       ${value?.replicated === false ? html`<p class="soft list-empty">${NOT_REPLICATED} Until then this node works out the incidents by itself.</p>` : nothing}
       ${value ? [value.list(), pageLinks(route, value.total, PAGE_SIZE)] : nothing}
+      ${shown === 'drains' ? html`<p class="soft list-empty">Keep one with <code>rollcall drain --keep</code>.</p>` : nothing}
       ${shown === 'expectations' ? html`<p class="soft list-empty">Declare and delete them with <code>rollcall expect</code>.</p>` : nothing}`;
   };
 }
@@ -100,16 +116,20 @@ function readIncidents(route, state, signal) {
 const listing = ({ incidents, total, replicated }) => ({ total, list: () => incidentList(incidents, replicated) });
 
 /**
- * @template {Silence | Expectation} T
+ * @template {Silence | Expectation | NamedDrain} T
  * @param {Route} route
  * @param {T[]} all
  * @param {(item: T) => unknown} row
  */
 function table(route, all, row) {
   const page = all.slice(pageOffset(route, PAGE_SIZE)).slice(0, PAGE_SIZE);
-  /** @param {Silence | Expectation} item */
-  const key = (item) => ('subject' in item ? `${item.subject.kind} ${item.subject.name}` : `${scopeWords(item)} ${item.schedule ?? item.from}`);
-  return { total: all.length, list: () => (page.length ? html`<ul class="declarations">${repeat(page, key, row)}</ul>` : nothing) };
+  return { total: all.length, list: () => (page.length ? html`<ul class="declarations">${repeat(page, keyOf, row)}</ul>` : nothing) };
+}
+
+/** @param {Silence | Expectation | NamedDrain} item */
+function keyOf(item) {
+  if ('id' in item) return item.id;
+  return 'subject' in item ? `${item.subject.kind} ${item.subject.name}` : `${scopeWords(item)} ${item.schedule ?? item.from}`;
 }
 
 /** @param {Silence} silence */
@@ -120,7 +140,7 @@ function silenceRow(silence) {
   const { from = '', until, schedule, for_ms: length = 0, created_at: created, author, reason } = silence;
   const planned = isPlanned(silence);
   return html`<li>
-    <b>${scopeWords(silence).replace(/^./, (letter) => letter.toUpperCase())}</b>
+    <b>${capitalize(scopeWords(silence))}</b>
     <span>${planned
       ? html`<span class="lease-tag">planned</span> starts at ${formatMoment(from)}, for ${formatDuration(Date.parse(until) - Date.parse(from))}`
       : html`until ${formatMoment(until)} <span class="soft">(${formatRoughly(Date.parse(until) - now())} left)</span>`}
@@ -136,7 +156,7 @@ function expectationRow(expectation) {
   const ofJob = subject.kind === 'job' && html`must run ${expectation.schedule ? 'on the schedule' : ''} ${scheduleWords(expectation)}`;
   const ofService = min ? `needs ${formatCount(min, 'healthy instance')}` : 'has no minimum';
   return html`<li>
-    <b>${subjectLink(expectation)}</b>
+    <b>${kindAndLink({ ...subject, name: expectation.lock_name ?? subject.name })}</b>
     <span>${ofJob || (subject.kind === 'service' ? ofService : subject.kind === 'lock' ? 'must be held' : 'must be there')}</span>
     <span class="soft">${tolerate ? `Tolerates ${formatCount(tolerate, 'failure')} in a row.` : ''}
       ${ofJob ? limitSentences(expectation) : grace ? `May be missing for ${formatDuration(grace)}.` : ''} Declared at ${formatMoment(created)}.</span>
@@ -168,15 +188,15 @@ function openIncident({ id, ns }, signal) {
  * @param {boolean} replicated
  */
 function incidentPage(incident, replicated) {
-  const { id, subject, source, failures } = incident;
+  const { id, thing, source, failures } = incident;
   const past = currentTrouble() !== null;
   const { details } = statement(incident, past);
   const title = html`<span class=${shapeOf(incident) === 'down' && !past ? 'end' : ''}>${shortSentence(incident, past)}</span>`;
   return html`<div class="incident-page">
     <p class="note crumbs"><a href=${href('incidents')}>Incidents</a> / ${id}</p>
-    ${viewHead(title, html`${subjectLink(incident)}: ${details ? `${details}, ` : ''}${periodWords(incident)}. ${incidentMarks(incident)}`)}
+    ${viewHead(title, html`${kindAndLink(thing)}: ${details ? `${details}, ` : ''}${periodWords(incident)}. ${incidentMarks(incident)}`)}
     ${incidentActions(incident, replicated)}${dismissalReason(incident)}
     ${source ? nothing : html`<h2>Failures</h2>
-      ${failures?.length ? failureList(incident) : html`<p class="soft">Nothing has died. The incident opened because an expected ${subject.kind} was missing.</p>`}`}
+      ${failures?.length ? failureList(incident) : html`<p class="soft">Nothing has died. The incident opened because an expected ${thing.kind} was missing.</p>`}`}
   </div>`;
 }

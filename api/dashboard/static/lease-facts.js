@@ -28,7 +28,7 @@ export function leaseFacts(lease, { current, intervals, lock, mailbox }) {
       ${fact('Service', service && html`<a href=${href('service', service)}>${service}</a>`)}
       ${fact('Job', (certificate ?? lease).pinged && html`<a href=${href('jobs', lease.id)}>Schedule and runs</a>`)}
       ${fact('Tags', tags?.length && tags.map((tag) => html`<span class="lease-tag">${tag}</span> `))}
-      ${fact('Owner', owner && html`<a href=${href('search', '', undefined, { q: owner })}>${owner}</a>`)}
+      ${fact('Owner', owner && html`<a href=${href('owners', owner)}>${owner}</a>`)}
       ${fact('Owner’s status', lease.status)}
       ${fact('Device', lease.idle && 'idle')}
       ${fact('Parent', parent && html`<a href=${href('lease', parent.id)}>${parent.id}</a>`)}

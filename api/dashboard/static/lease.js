@@ -3,10 +3,11 @@
 import { leaseActions, readContention } from './actions.js';
 import { now, poll, request } from './api.js';
 import { chooseDemoClient } from './demo.js';
-import { incidentList } from './incident-list.js';
-import { leaseId } from './incident-words.js';
+import { drainList, readDrains, readThingOf } from './drains.js';
+import { incidentList, kindAndLink } from './incident-list.js';
 import { checkOutput, leaseFacts } from './lease-facts.js';
 import { certificateDetails, eventList, lifeLength, livesLine, livesOf } from './lives.js';
+import { outageStrip } from './outages.js';
 import { pageLinks, pageOffset } from './paging.js';
 import { Reading, addSample, errorSentence, stateShape, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
@@ -15,14 +16,16 @@ import { lookupSnippets } from './snippets.js';
 import { fitSpan, spanPicker, spanStart, spanWords } from './span.js';
 import { may, unknownSince } from './store.js';
 import { pollView } from './sync.js';
+import { kindHref, stateMark } from './things.js';
 import { INCIDENTS_PER_PAGE } from './title.js';
 import { html, nothing, redraw, reducedMotion, svg } from './ui.js';
-import { endOf, formatCount, formatDuration, formatMoment, isDeath, joinWords, shortHoldReason, stateOfLease } from './words.js';
+import { endOf, formatCount, formatDuration, formatMoment, isDeath, joinWords, shortHoldReason, stateName, stateOfLease } from './words.js';
 
 /** @import { Instances } from './browse.js' */
 /** @import { Incidents } from './incident.js' */
 /** @import { Life } from './lives.js' */
 /** @import { Route } from './router.js' */
+/** @import { Description, Thing } from './thing.js' */
 /** @import { Certificate, Lease } from './wire.js' */
 
 /** How many of the newest events are read, and how many more each click lists. */
@@ -45,6 +48,7 @@ export function openLease(route, signal) {
   pollView(signal, 'news of this instance', () => view.readLease().then(() => view.lease.failure), 1000);
   poll(signal, 2000, () => view.readRelated());
   poll(signal, 2000, () => view.readIncidents());
+  poll(signal, 2000, () => view.readThing());
   return () => view.render();
 }
 
@@ -61,6 +65,10 @@ class LeaseView {
   lock = new Reading();
   /** @type {Reading<Incidents[]>} The open ones of the id, and those of its service, or of the namespace if that is not known. */
   incidents = new Reading();
+  /** @type {Reading<Thing & Partial<Description> | undefined>} What the lease stands for. Only an instance is described. */
+  thing = new Reading();
+  /** @type {Reading<import('./drains.js').Drain[]>} */
+  drains = new Reading();
   /** @type {number[]} The times between heartbeats, as far as this view saw them. */
   intervals = [];
   /** @type {number | null} The revision of the open event; null until the user chooses. */
@@ -121,20 +129,50 @@ class LeaseView {
     await this.incidents.update(Promise.all(filters.map((filter) => request('v1/incidents', { query: { ns, limit: INCIDENTS_PER_PAGE, ...filter }, signal }))));
   }
 
-  /** Lists the open incidents of the id, and those in which it has failed or may have. An alert's link leads here. */
+  async readThing() {
+    const { id, ns, signal, lease } = this;
+    if (lease.error?.status === 400) return;
+
+    const described = readThingOf(ns, id, signal).then((thing) =>
+      (thing?.kind === 'instance' ? request('v1/describe', { query: { ns, kind: thing.kind, name: id, limit: 1 }, signal }) : thing));
+    await Promise.all([this.thing.update(described), this.drains.update(readDrains(ns, signal))]);
+  }
+
+  /** Says which thing the lease belongs to. */
+  renderCrumbs() {
+    const thing = this.thing.value;
+    if (thing && thing.kind !== 'instance') return html`<p class="crumbs soft belongs">${kindAndLink(thing)} ${stateMark(thing)} / its lease</p>`;
+
+    const service = this.lease.value?.service;
+    return html`<p class="crumbs soft belongs">
+      ${service ? kindAndLink({ kind: 'service', name: service }) : html`<a href=${kindHref('instance')}>Instances</a>`}
+      ${thing ? html`/ instance ${stateMark(thing)}` : nothing}
+      ${thing?.machine ? html`on <a href=${href('search', '', this.ns, { q: thing.machine })}>${thing.machine}</a>` : nothing}
+    </p>`;
+  }
+
+  /** The outages of an instance are those of its service, unless it has incidents of its own. */
+  renderOutages() {
+    const { history, service } = this.thing.value ?? {};
+    return history && (!service || history.count) ? outageStrip(history) : nothing;
+  }
+
+  /** Lists the open incidents of the id, and those in which it has failed or may have, and its kept drain. An alert's link leads here. */
   renderIncidents() {
     const pages = this.incidents.value ?? [];
     const all = new Map(pages.flatMap(({ incidents }) => incidents).map((incident) => [incident.id, incident]));
-    const own = [...all.values()].filter(({ subject, service, failures, unlisted }) =>
-      leaseId(subject) === this.id || failures?.some(({ id }) => id === this.id) || (unlisted && service && service === this.lease.value?.service));
-    return html`<div class="lease-incidents">${incidentList(own, pages[0]?.replicated)}</div>`;
+    const own = [...all.values()].filter(({ id, service, failures, unlisted }) =>
+      pages[0].incidents.some((about) => about.id === id) || id === this.thing.value?.incident || failures?.some((failure) => failure.id === this.id)
+      || (unlisted && service && service === this.lease.value?.service));
+    const drains = this.drains.value?.filter(({ id }) => id === this.id) ?? [];
+    return html`<div class="lease-incidents">${incidentList(own, pages[0]?.replicated)}${drainList(drains)}</div>`;
   }
 
   render() {
     const { value: lease, error } = this.lease;
-    if (error?.notFound) return html`${notFoundView(this.id, this.ns)}${this.renderIncidents()}`;
+    if (error?.notFound) return html`${notFoundView(this.id, this.ns)}${this.renderIncidents()}${this.renderOutages()}`;
     if (!lease) return waitingView(this.id, error);
-    const { certificate, service } = lease;
+    const { certificate } = lease;
     const lives = livesOf(this.history.value?.events ?? [], lease);
     const route = fitSpan(this.route, lives[0]?.start ?? 0);
     const unknownFrom = unknownSince();
@@ -145,8 +183,9 @@ class LeaseView {
     const keptSince = truncated ? Infinity : Date.parse(this.children.value?.window.kept_since ?? '') || 0;
     const flaps = flapSentences(lives, route, certificate ? 'Before that it' : 'It');
     const incidents = this.renderIncidents();
-    return html`<p class="crumbs soft"><a href=${href('alive')}>Alive</a> / <a href=${href('service', service)}>${service || 'no service'}</a></p>
-      ${certificate ? goneHead(certificate, lives, current, flaps, incidents) : [livingHead(lease, state, left, flaps), incidents]}
+    return html`${this.renderCrumbs()}
+      ${certificate ? goneHead(certificate, lives, current, flaps, incidents) : [livingHead(lease, state, left, flaps, this.thing.value), incidents]}
+      ${this.renderOutages()}
       <div class="lease-lives">
         ${spanPicker(route)} ${livesLine(lives, route, { state: certificate ? null : state, left, unknownFrom, keptSince })}
       </div>
@@ -221,10 +260,16 @@ function shownState(lease, left) {
  * @param {string} state
  * @param {number} left
  * @param {string} flaps
+ * @param {Thing | null | undefined} thing
  */
-function livingHead(lease, state, left, flaps) {
-  let title = `${lease.id} is ${state}`;
-  if (state === 'unknown') title = `${lease.id} was ${stateOfLease(lease)} when last seen`;
+function livingHead(lease, state, left, flaps, thing) {
+  // The lease of a job, a lock or a person is alive whatever the state of that thing is.
+  const ofInstance = thing ? thing.kind === 'instance' : !lease.pinged && !lease.owner;
+  const word = (/** @type {string} */ name) => (name === 'alive' && !ofInstance ? name : stateName(name));
+  const subject = ofInstance ? lease.id : `The lease ${lease.id}`;
+
+  let title = `${subject} is ${word(state)}`;
+  if (state === 'unknown') title = `${subject} was ${word(stateOfLease(lease))} when last seen`;
   if (state === 'alive' && lease.flapping) title += ', but it comes and goes';
   return html`<div class="lease-head">
     ${countdown(lease, state, left)}
@@ -271,7 +316,7 @@ function stateSentence(lease, state) {
         ? `Its lease expires in ${formatDuration(lease.expires_in_ms)} unless a heartbeat comes.`
         : 'Its TTL is over, and the leader has yet to decide.';
     case 'critical':
-      return 'Its health check is critical, so it gets no new work until the check passes.';
+      return 'Its health check fails, so it gets no new work until the check passes.';
     case 'draining':
       return `It keeps its lease, but gets no new work. ${lease.pinged ? pingSentence(lease) : ''}`;
     default:

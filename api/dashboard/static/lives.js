@@ -196,7 +196,7 @@ function eventWords({ type, epoch, at, lease, certificate }, lives, brief) {
       return html`<b>registered</b>${lastEnd ? ` again after ${formatDuration(Math.max(0, Date.parse(at) - lastEnd))}` : ''}`;
     }
     case 'expired':
-      if (certificate?.pinged) return html`<b class="end">missed a ping</b>`;
+      if (certificate?.pinged) return html`<b class="end">late</b>: it missed a ping`;
       if (brief || !certificate) return html`<b class="end">fell silent</b>`;
       return html`<b class="end">fell silent</b>: expired ${formatDuration(certificate.last_renewal_age_ms)} after
         ${certificate.last_seq ? 'its last heartbeat' : 'it registered'}, ${formatDuration(certificate.overdue_ms)} past its TTL`;
@@ -210,7 +210,7 @@ function eventWords({ type, epoch, at, lease, certificate }, lives, brief) {
     case 'updated': {
       const phases = lives.find((life) => life.epoch === epoch)?.phases ?? [];
       const before = phases[phases.findIndex((phase) => phase.from === Date.parse(at)) - 1]?.state;
-      if (lease?.check) return html`<b class="end">check critical</b>${lease.check.output ? `: ${quote(lease.check.output)}` : ''}`;
+      if (lease?.check) return html`<b class="end">unhealthy</b>${lease.check.output ? `: ${quote(lease.check.output)}` : ''}`;
       if (type === 'draining') return html`<b>began to drain</b>`;
       return html`<b>${before && before !== 'held' && lease?.state === 'alive' ? 'back in service' : 'updated'}</b>`;
     }

@@ -1,14 +1,14 @@
 // The list of the namespaces that the token may read, those with trouble first.
 
 import { request } from './api.js';
+import { isAlarming, kindLine } from './kinds.js';
 import { pageLinks, pageOffset } from './paging.js';
 import { Reading, stateIcon, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
 import { currentTrouble } from './store.js';
-import { liveTotal } from './summary.js';
 import { pollView } from './sync.js';
 import { html, nothing, repeat } from './ui.js';
-import { countWords, formatCount } from './words.js';
+import { formatCount } from './words.js';
 
 /** @import { NamespaceHealth, Namespaces } from './health.js' */
 
@@ -21,15 +21,15 @@ const PAGE_SIZE = 100;
 export function openNamespaces(route, signal) {
   /** @type {Reading<Namespaces>} */
   const list = new Reading();
-  const query = { ns: route.ns, offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
+  const query = { ns: route.ns, things: true, offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
   pollView(signal, 'list of namespaces', (turn) => list.update(request('v1/namespaces', { query, signal: turn })).then(() => list.failure));
   return () => {
     if (!list.value) return [waitingView('Namespaces', list.error), nameForm()];
     const { namespaces, total } = list.value;
     if (!total) return [viewHead(`No namespace ${currentTrouble() ? 'had' : 'has'} a lease`, 'A namespace begins with its first lease.'), nameForm()];
-    return html`${viewHead(formatCount(total, 'namespace'), 'Namespaces with a service that is down or degraded come first.')}
+    return html`${viewHead(formatCount(total, 'namespace'), 'Those in trouble come first.')}
       <table class="namespaces" aria-label="Namespaces">
-        <thead><tr><th scope="col">Namespace</th><th scope="col">Services</th><th scope="col">Instances</th></tr></thead>
+        <thead><tr><th scope="col">Namespace</th><th scope="col">Things</th></tr></thead>
         <tbody>${repeat(namespaces, ({ ns }) => ns, (health) => namespaceRow(health, health.ns === route.ns))}</tbody>
       </table>
       ${pageLinks(route, total, PAGE_SIZE)}${nameForm()}`;
@@ -54,16 +54,10 @@ function nameForm() {
  * @param {NamespaceHealth} health
  * @param {boolean} current
  */
-function namespaceRow(health, current) {
-  const { ns, counts, statuses: { down, degraded, stopped, recovered, ok } } = health;
-  const past = currentTrouble() !== null;
-  const trouble = countWords({ down, degraded }, past);
-  const others = countWords({ stopped, healthy: recovered + ok }, past);
-  const state = trouble ? 'expired' : past ? 'unknown' : liveTotal(counts) ? 'alive' : 'left';
-  const { alive, draining, critical, held, missing } = counts;
+function namespaceRow({ ns, kinds }, current) {
+  const state = kinds.some(isAlarming) ? 'expired' : currentTrouble() ? 'unknown' : kinds.length ? 'alive' : 'left';
   return html`<tr>
     <th scope="row">${stateIcon(state)} <a href=${href('alive', '', ns)} aria-current=${current ? 'true' : nothing}>${ns}</a></th>
-    <td><b class="end">${trouble}</b>${trouble && others ? ', ' : ''}${others}</td>
-    <td>${countWords({ alive, draining, critical, held, missing }, past) || 'none'}</td>
+    <td>${kinds.length ? kindLine(kinds, ns) : 'none'}</td>
   </tr>`;
 }

@@ -22,8 +22,8 @@ export function stateWords(instance) {
   const { certificate, flapping } = instance;
   if (!isLive(instance)) return stateName(instance.state, instance.pinged) + (certificate ? ` at ${formatMoment(certificate.at, now())}` : '');
   const state = shownState(instance);
-  if (state === 'unknown') return `was ${instance.state}, not known since`;
-  return flapping ? `${state}, comes and goes` : state;
+  if (state === 'unknown') return `was ${stateName(instance.state)}, not known since`;
+  return stateName(state) + (flapping ? ', comes and goes' : '');
 }
 
 /**
@@ -33,18 +33,18 @@ export function stateWords(instance) {
  */
 export function instanceSentence(instance, copied = false) {
   const { id, state, certificate, ttl_ms: ttlMs } = instance;
-  if (!isLive(instance)) return certificate ? (copied ? copiedSentence : certificateSentence)(certificate) : `${id} ${stateName(state, instance.pinged)}.`;
-  if (currentTrouble()) return `${id} was ${state}. What has happened since is not known.`;
+  if (!isLive(instance)) return certificate ? (copied ? copiedSentence : certificateSentence)(certificate) : `${id} ${stateName(state)}.`;
+  if (currentTrouble()) return `${id} was ${stateName(state)}. What has happened since is not known.`;
   const left = partOfTTLLeft(instance);
   if (left !== null) return `${id} has been silent for ${formatDuration((1 - left) * ttlMs)} of ${formatDuration(ttlMs)}.`;
   if (state === 'held') {
     return `${id} is held. Its TTL has passed, but the cluster holds it instead of ending it: ${shortHoldReason(instance.held_reason ?? '')}.`;
   }
-  if (state === 'critical') return `${id} is out of service, because its check is critical${instance.check?.output ? `: ${quote(instance.check.output)}` : ''}.`;
+  if (state === 'critical') return `${id} is unhealthy, and gets no new work: its check fails${instance.check?.output ? `: ${quote(instance.check.output)}` : ''}.`;
   const ttl = ttlMs ? `, with a TTL of ${formatDuration(ttlMs)}` : '';
   const death = instance.periods.findLast(({ cause }) => isDeath(cause));
   const past = death?.to ? ` It last died at ${copied ? formatInFull(death.to) : formatMoment(death.to, now())}.` : '';
-  return `${id} is ${state}${ttl}.${past}`;
+  return `${id} is ${stateName(state)}${ttl}.${past}`;
 }
 
 /**

@@ -1,7 +1,9 @@
-// The overview: the open incidents, the services that are or were in trouble, and then the healthy ones, one row each.
+// The first screen: the things by kind, the open incidents, the services that are or were in trouble, and then the
+// others, one row each.
 
 import { poll, request } from './api.js';
 import { connectView } from './connect.js';
+import { readDrains } from './drains.js';
 import { incidentList } from './incident-list.js';
 import { axis, columnLayout, fitIds, instanceLines, legend } from './rows.js';
 import { pageLinks, pageOffset } from './paging.js';
@@ -12,7 +14,7 @@ import { fitSpan, spanPicker, spanStart, spanWords } from './span.js';
 import { currentTrouble, shownState, store } from './store.js';
 import { serviceStrip } from './strip.js';
 import {
-  STATUS_NAMES, deathAnnouncer, elsewhereSentence, liveTotal, receiverWarnings, serviceName, serviceTotal, serviceWords, statusWords, summary, warnings,
+  STATUS_NAMES, deathAnnouncer, elsewhereSentence, liveTotal, receiverWarnings, serviceTotal, serviceWords, statusWords, summary, warnings,
 } from './summary.js';
 import { pollView } from './sync.js';
 import { INCIDENTS_PER_PAGE, readHealth } from './title.js';
@@ -22,13 +24,15 @@ import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
 /** @import { Namespaces, Overview, ServiceHealth, Status } from './health.js' */
 /** @import { Instance, Instances, Window } from './browse.js' */
 /** @import { Incidents, Silence } from './incident.js' */
+/** @import { Drain } from './drains.js' */
+/** @import { Things } from './thing.js' */
 /** @import { Route } from './router.js' */
 
 const NAMESPACES_EVERY_MS = 10_000;
 const SILENCES_EVERY_MS = 5000;
 const PAGE_SIZE = 150;
-/** A namespace within these limits fits a screen or two with a line for every id. */
-const SMALL = { services: 6, ids: 72 };
+/** A namespace within these limits fits a screen or two with a line for every instance. Listing them reads all its leases. */
+const SMALL = { services: 6, ids: 72, things: 1000 };
 /** The room for the count in the row of a healthy service, for each letter and beside them. */
 const COUNT_WIDTH = { letter: 8, gaps: 20 };
 
@@ -48,8 +52,9 @@ const byId = new Intl.Collator('en', { numeric: true });
 export function openOverview(route, signal) {
   const view = new OverviewView(route);
   pollView(signal, 'summary of the services', (turn) => refusalOf(view.read(turn)));
-  poll(signal, NAMESPACES_EVERY_MS, (turn) => view.namespaces.update(request('v1/namespaces', { query: { ns: route.ns, limit: 20 }, signal: turn })));
+  poll(signal, NAMESPACES_EVERY_MS, (turn) => view.namespaces.update(request('v1/namespaces', { query: { ns: route.ns, things: true, limit: 20 }, signal: turn })));
   poll(signal, SILENCES_EVERY_MS, (turn) => view.silences.update(request('v1/silences', { query: { ns: route.ns }, signal: turn })));
+  poll(signal, SILENCES_EVERY_MS, (turn) => view.drains.update(readDrains(route.ns, turn)));
   const bound = store.access?.token?.namespaces;
   if (route.ns !== 'default' && (!bound?.length || bound.includes('default'))) {
     poll(signal, NAMESPACES_EVERY_MS, (turn) => view.ofDefault.update(request('v1/incidents', { query: { ns: 'default', limit: INCIDENTS_PER_PAGE }, signal: turn })));
@@ -62,11 +67,13 @@ class OverviewView {
   namespaces = new Reading();
   /** @type {Reading<{silences: Silence[]}>} */
   silences = new Reading();
+  /** @type {Reading<Drain[]>} */
+  drains = new Reading();
   /** @type {Reading<Incidents>} Receivers serve every namespace, but have their incidents in the default one. */
   ofDefault = new Reading();
   /**
    * The words come from the first page, whichever is listed. ids has all instances of a small namespace.
-   * @type {{first: Overview, open: Incidents, listed: Overview, ids: Instance[] | null} | null}
+   * @type {{first: Overview, open: Incidents, troubled: Things, listed: Overview, ids: Instance[] | null} | null}
    */
   #shown = null;
   /** Is set when the namespace has few leases, but too many ended ones to be small. */
@@ -89,11 +96,13 @@ class OverviewView {
    */
   async read(signal) {
     const { route, status } = this;
-    const query = { ns: route.ns, since: new Date(spanStart(this.#fitted)).toISOString(), limit: PAGE_SIZE };
+    const query = { ns: route.ns, things: true, since: new Date(spanStart(this.#fitted)).toISOString(), limit: PAGE_SIZE };
     const offset = pageOffset(route, PAGE_SIZE);
-    const { overview: first, open } = await readHealth(query, signal);
+    /** @type {Promise<Things>} */
+    const gravest = request('v1/things', { query: { ns: route.ns, trouble: true, limit: 1 }, signal });
+    const [{ overview: first, open }, troubled] = await Promise.all([readHealth(query, signal), gravest]);
     const listed = status || offset ? await request('v1/overview', { query: { ...query, status, offset }, signal }) : first;
-    const small = !this.#tooManyIds && serviceTotal(first) <= SMALL.services && liveTotal(first.counts) + first.counts.missing <= SMALL.ids;
+    const small = !this.#tooManyIds && isSmall(first, troubled);
     /** @type {Instances | null} */
     const all = small ? await request('v1/instances', { query: { ...query, limit: SMALL.ids }, signal }) : null;
     this.#tooManyIds ||= all !== null && all.total > all.instances.length;
@@ -101,19 +110,21 @@ class OverviewView {
     if (all?.total && !this.#tooManyIds) this.#fitted = fitSpan(route, (this.#earliest = Math.min(this.#earliest, earliest(all.instances))));
     else if (serviceTotal(first)) [this.#fitted, this.#earliest] = [route, 0];
     if (spanWords(this.#fitted) !== asked) return this.read(signal);
-    this.#shown = { first, open, listed, ids: all && !this.#tooManyIds ? all.instances.sort((a, b) => byId.compare(a.id, b.id)) : null };
+    this.#shown = { first, open, troubled, listed, ids: all && !this.#tooManyIds ? all.instances.sort((a, b) => byId.compare(a.id, b.id)) : null };
     this.#announceDeaths(first);
   }
 
   render() {
-    if (currentTrouble() && !(this.#shown && (serviceTotal(this.#shown.first) || this.#shown.open.total))) return html`<h1>Who is alive is not known</h1>`;
-    if (!this.#shown) return html`<h1 class="soft">Reading who is alive…</h1>`;
+    if (currentTrouble() && (!this.#shown || isEmpty(this.#shown))) return html`<h1>What is up is not known</h1>`;
+    if (!this.#shown) return html`<h1 class="soft">Reading what is up…</h1>`;
     const { first, open, listed, ids } = this.#shown;
     const alerts = [warnings(first, this.namespaces), receiverWarnings(this.ofDefault.value ?? open)];
-    if (!serviceTotal(first) && !open.total) return this.#emptyView(alerts);
+    const kept = { silences: this.silences.value?.silences.length ?? 0, drains: this.drains.value?.length ?? 0 };
+    if (isEmpty(this.#shown) && !kept.drains) return this.#emptyView(alerts);
+
     const { window } = listed;
     const route = this.#fitted;
-    const head = html`${summary(first, open, this.silences.value?.silences.length ?? 0, spanWords(route))}${alerts}
+    const head = html`${summary(this.#shown, kept, spanWords(route))}${alerts}
       ${incidentList(open.incidents, open.replicated, maxIncidents(), open.total)}`;
     if (!serviceTotal(first)) return head;
     const total = this.status ? listed.statuses[this.status] : serviceTotal(listed);
@@ -122,7 +133,7 @@ class OverviewView {
       <div class="overview-bar">${spanPicker(route)}${filtered ? statusFilter(first, this.status) : legend()}</div>
       ${window.kept_since ? html`<p class="soft caveat">What happened before ${formatMoment(window.kept_since)} is no longer kept.</p>` : nothing}
       ${listed.services.length ? axis(window) : html`<p class="caveat">No service is ${total ? 'on this page' : STATUS_NAMES[this.status ?? 'ok']}.</p>`}
-      ${serviceList(listed, ids, open)}
+      ${serviceList(listed, ids)}
       ${pageLinks(route, total, PAGE_SIZE)}${filtered ? legend() : nothing}${keyHelp()}`;
   }
 
@@ -134,6 +145,18 @@ class OverviewView {
     return html`${connectView(title, undefined, elsewhereSentence(others), alerts)}
       ${params.has('span') ? html`<p class="note caveat">Nobody was alive ${spanWords(this.route)}.</p>${spanPicker(this.route)}` : nothing}`;
   }
+}
+
+/** @param {{first: Overview, open: Incidents, troubled: Things}} shown */
+const isEmpty = ({ first, open, troubled }) => !serviceTotal(first) && !open.total && !troubled.kinds.length;
+
+/**
+ * @param {Overview} overview
+ * @param {Things} things
+ */
+function isSmall(overview, { kinds }) {
+  const instances = liveTotal(overview.counts) + overview.counts.missing;
+  return serviceTotal(overview) <= SMALL.services && instances <= SMALL.ids && kinds.reduce((sum, { total }) => sum + total, 0) <= SMALL.things;
 }
 
 /**
@@ -162,17 +185,14 @@ function statusFilter(overview, chosen) {
 /**
  * @param {Overview} overview
  * @param {Instance[] | null} ids
- * @param {Incidents} open
  */
-function serviceList({ services, window }, ids, { incidents }) {
-  // The first incident of a service is silenced only if all are.
-  const isSilenced = (/** @type {string} */ name) => incidents.find(({ service, source }) => service === name && !source)?.silenced ?? false;
+function serviceList({ services, window }, ids) {
   const entries = services.map((health) => ({ health, lines: ids ? linesOf(health, ids) : health.instances ?? [] }));
   // Services of one status keep their places, so that lines do not move under the pointer.
   if (ids) entries.sort(({ health: a }, { health: b }) => STATUSES.indexOf(a.status) - STATUSES.indexOf(b.status) || byId.compare(a.service, b.service));
-  const sections = entries.filter(({ health, lines }) => health.status !== 'ok' || (ids && lines.length));
+  const sections = entries.filter(({ health, lines }) => health.status !== 'ok' || health.thing.state !== 'up' || (ids && lines.length));
   const healthy = entries.filter((entry) => !sections.includes(entry)).map(({ health }) => health);
-  return html`${repeat(sections, ({ health }) => health.service, ({ health, lines }) => serviceSection(health, lines, window, !ids, isSilenced(health.service)))}
+  return html`${repeat(sections, ({ health }) => health.service, ({ health, lines }) => serviceSection(health, lines, window, !ids))}
     ${healthy.length ? healthyRows(healthy, window, sections.length > 0) : nothing}`;
 }
 
@@ -192,17 +212,16 @@ function linesOf({ service, counts }, ids) {
  * @param {Instance[]} lines
  * @param {Window} window
  * @param {boolean} large whether lines has only some of the instances
- * @param {boolean} silenced
  */
-function serviceSection(health, lines, window, large, silenced) {
-  const { service, status, counts } = health;
+function serviceSection(health, lines, window, large) {
+  const { service, status, counts, thing } = health;
   const hurt = status === 'down' || status === 'degraded';
   const shown = large ? lines.slice(0, hurt ? maxLines() : 0) : lines;
   const more = counts.missing + counts.critical + counts.held - shown.length;
-  return html`<section class="service" data-service=${service} data-status=${status} ?data-silenced=${silenced}>
+  return html`<section class="service" data-service=${service} data-status=${status} ?data-silenced=${thing.silenced}>
     <header>
-      <h2><a href=${href('service', service)}>${serviceName(service)}</a></h2>
-      <p class="soft">${status === 'ok' || !service ? nothing : html`<b class="status">${statusWords(health)}</b>`} ${serviceWords(health, lines)}</p>
+      <h2><a href=${href('service', service)}>${service}</a></h2>
+      <p class="soft">${status === 'ok' && thing.state === 'up' ? nothing : html`<b class="status">${statusWords(health)}</b>`} ${serviceWords(health, lines)}</p>
       ${large || !shown.length ? serviceStrip(health, window, columnLayout(window).scale.width) : nothing}
     </header>
     ${instanceLines(shown, window)}
@@ -221,16 +240,16 @@ function serviceSection(health, lines, window, large, silenced) {
 function healthyRows(services, window, titled) {
   const { columns, idWidth, scale } = columnLayout(window);
   const countWidth = COUNT_WIDTH.gaps + COUNT_WIDTH.letter * Math.max(...services.map(({ counts }) => formatNumber(counts.alive).length));
-  const labels = fitIds(services.map(({ service }) => serviceName(service)), idWidth - countWidth);
+  const labels = fitIds(services.map(({ service }) => service), idWidth - countWidth);
   /** @param {ServiceHealth} health */
   const row = (health) => html`<li><a href=${href('service', health.service)} data-service=${health.service}
-      title="${serviceName(health.service)}: ${serviceWords(health)}">
-    <span class="visually-hidden">${serviceName(health.service)}, ${serviceWords(health)}</span>
-    <span class="healthy-name" aria-hidden="true">${labels.get(serviceName(health.service))}</span>
+      title="${health.service}: ${serviceWords(health)}">
+    <span class="visually-hidden">${health.service}, ${serviceWords(health)}</span>
+    <span class="healthy-name" aria-hidden="true">${labels.get(health.service)}</span>
     <span class="soft" aria-hidden="true">${formatNumber(health.counts.alive)}</span>${serviceStrip(health, window, scale.width)}
   </a></li>`;
   return html`<section class="healthy">
-    <h2 class=${titled ? '' : 'visually-hidden'}>${currentTrouble() ? 'Were healthy' : 'Healthy'}</h2>
+    <h2 class=${titled ? '' : 'visually-hidden'}>${currentTrouble() ? 'Were up' : 'Up'}</h2>
     <ul class="line-columns" .style=${`--columns: ${columns}; --rows: ${Math.ceil(services.length / columns)}`}>
       ${repeat(services, ({ service }) => service, row)}
     </ul>

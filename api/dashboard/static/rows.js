@@ -7,8 +7,8 @@ import { shortenNames } from './names.js';
 import { notice, stateWords } from './notice.js';
 import { selection, toggleRow } from './selection.js';
 import { currentTrouble, partOfTTLLeft, shownState, unknownSince } from './store.js';
-import { contentWidth, html, nothing, redrawWithin, reducedMotion, repeat, svg } from './ui.js';
-import { MINUTE_MS, formatMinute, isDead, isLive, zoneName } from './words.js';
+import { contentWidth, html, isPhone, nothing, redrawWithin, reducedMotion, repeat, svg } from './ui.js';
+import { MINUTE_MS, formatMinute, isDead, isLive, stateName, zoneName } from './words.js';
 
 /** @import { Scale } from './lines.js' */
 /** @import { Instance, Window } from './browse.js' */
@@ -26,11 +26,14 @@ const ruler = /** @type {CanvasRenderingContext2D} */ (document.createElement('c
 const fitted = new Map();
 
 /**
- * Shortens ids until each fits into a width, so that the browser cuts off nothing that differs.
+ * Shortens ids until each fits into a width, so that the browser cuts off nothing that differs. On a phone
+ * too little would be left, so there they stay whole, and wrap.
  * @param {string[]} ids
  * @param {number} width in pixels
  */
 export function fitIds(ids, width) {
+  if (isPhone()) return new Map(ids.map((id) => [id, id]));
+
   const key = [width, document.fonts.status, ids].join();
   let labels = fitted.get(key);
   if (labels) return labels;
@@ -89,9 +92,9 @@ export function legend() {
   /** @type {(name: string, shapes: unknown, width?: number) => unknown} */
   const entry = (name, shapes, width = 16) => html`<li><svg width=${width} height="16">${shapes}</svg>${name}</li>`;
   return html`<ul class="legend" aria-hidden="true">
-    ${entry('alive', ring('alive', 8, 8))}
+    ${entry('up', ring('alive', 8, 8))}
     ${entry('TTL running out', ring('silent', 8, 8, 0.35))}
-    ${['draining', 'critical', 'held'].map((state) => entry(state, ring(state, 8, 8)))}
+    ${['draining', 'critical', 'held'].map((state) => entry(stateName(state), ring(state, 8, 8)))}
     ${entry('fell silent', endMark('expired', 8, 8))}
     ${['failed', 'evicted'].map((cause) => entry(cause, endMark(cause, 8, 8)))}
     ${entry('left', [bar('alive', 0, 8, 8), bar('absent', 12, 24, 8)], 24)}

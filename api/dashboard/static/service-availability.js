@@ -1,8 +1,6 @@
 // How available a service was within the chosen span, and its outages.
 
 import { now } from './api.js';
-import { NO_SERVICE } from './events-words.js';
-import { jobAlarm } from './job-words.js';
 import { href } from './router.js';
 import { spanPicker, spanWords } from './span.js';
 import { unknownSince } from './store.js';
@@ -11,7 +9,6 @@ import { contentWidth, html, nothing } from './ui.js';
 import { MINUTE_MS, formatCount, formatDuration, formatMoment, formatNumber, zoneName } from './words.js';
 
 /** @import { Availability, Outage } from './browse.js' */
-/** @import { Jobs } from './job.js' */
 /** @import { Route } from './router.js' */
 
 /** Earlier outages are folded, so that the instances stay on the first screen. */
@@ -31,13 +28,12 @@ function formatAvailability(observedMs, downMs) {
 
 /**
  * @param {Availability} availability
- * @param {Jobs} jobs of the service; for the leases without one, of the namespace
  * @param {Route} route
  */
-export function availabilitySection(availability, jobs, route) {
+export function availabilitySection(availability, route) {
   const { health, window, outages } = availability;
   return html`<section class="availability" aria-label="Availability">
-    <header class="section-bar">${figure(availability, jobs, route)}${spanPicker(route)}</header>
+    <header class="section-bar">${figure(availability, route)}${spanPicker(route)}</header>
     ${serviceStrip(health, window, contentWidth(), outages ?? [])}${stripAxis(window, contentWidth())}
     ${window.kept_since ? html`<p class="note">Events before ${formatMoment(window.kept_since, now())} are no longer kept. Earlier outages come from end records, and do not count towards the percentage.</p>` : nothing}
     ${outageList(availability, route)}
@@ -45,7 +41,7 @@ export function availabilitySection(availability, jobs, route) {
 }
 
 /**
- * Returns how much of the window the listed outages cover while an instance was alive.
+ * Returns how much of the window the listed outages cover while an instance was up.
  * @param {Availability} availability
  */
 function timeDegraded({ health, window, outages }) {
@@ -60,22 +56,18 @@ function timeDegraded({ health, window, outages }) {
 
 /**
  * @param {Availability} availability
- * @param {Jobs} jobs
  * @param {Route} route
  */
-function figure(availability, jobs, route) {
+function figure(availability, route) {
   const { health: { observed_ms: observedMs, down_ms: downMs }, outages, outage_count: count } = availability;
-  const jobsLink = jobs.total ? html`<a href=${href('jobs', '', route.ns, { service: route.id })}>Show the jobs</a>` : nothing;
-  // One job cannot stand in for another, so "at least one is alive" would hide the dead ones.
-  if (jobAlarm(jobs)) return html`<div><h2>${route.id ? '' : 'In the whole namespace, '}${jobAlarm(jobs)}</h2><p class="soft">${jobsLink}</p></div>`;
   if (!observedMs) return html`<div><h2>Not observed ${spanWords(route)}</h2></div>`;
   const unknown = unknownSince();
-  const down = downMs ? `No instance was alive for ${formatDuration(downMs)}.` : `At least one instance was alive throughout${availability.window.kept_since ? ' the observed time' : ''}.`;
+  const down = downMs ? `No instance was up for ${formatDuration(downMs)}.` : `At least one instance was up throughout${availability.window.kept_since ? ' the observed time' : ''}.`;
   const degradedMs = timeDegraded(availability);
   const degraded = degradedMs < MIN_DEGRADED_MS ? '' : `, degraded for ${count > outages.length ? 'at least ' : ''}${formatDuration(degradedMs)}`;
   return html`<div>
     <h2>Available ${formatAvailability(observedMs, downMs)} of the ${formatDuration(observedMs)} observed ${spanWords(route)}${degraded}</h2>
-    <p class="soft">${unknown === null ? down : `The time since ${formatMoment(unknown, now())} is not known, so this may be too high.`} ${jobsLink}</p>
+    <p class="soft">${unknown === null ? down : `The time since ${formatMoment(unknown, now())} is not known, so this may be too high.`}</p>
   </div>`;
 }
 
@@ -104,14 +96,14 @@ function outageList({ outages, outage_count: count, window }, route) {
 function outageRow({ from, to, down_ms: downMs, before, fewest, deaths }, until, { id, ns }) {
   const lengthMs = Math.max(0, (to ? Date.parse(to) : until) - Date.parse(from));
   const mixed = !fewest && lengthMs - downMs >= MIN_DEGRADED_MS;
-  const parts = mixed ? `down for ${formatDuration(downMs)}, degraded for ${formatDuration(lengthMs - downMs)}` : 'none alive';
-  const depth = fewest ? `as few as ${formatNumber(fewest)}${before > fewest ? ` of ${formatNumber(before)}` : ''} alive` : parts;
+  const parts = mixed ? `down for ${formatDuration(downMs)}, degraded for ${formatDuration(lengthMs - downMs)}` : 'none up';
+  const depth = fewest ? `as few as ${formatNumber(fewest)}${before > fewest ? ` of ${formatNumber(before)}` : ''} up` : parts;
   const range = { since: new Date(Date.parse(from) - MINUTE_MS).toISOString(), until: to && new Date(Date.parse(to) + MINUTE_MS).toISOString() };
   return html`<li>
     <b class=${fewest ? '' : 'end'}>${fewest ? 'Degraded' : mixed ? 'Outage' : 'Down'}</b>
     <span>${formatMoment(from, now())} to ${to ? `${formatMoment(to, Date.parse(from))} ${zoneName(to)}` : unknownSince() === null ? 'now' : `at least ${formatMoment(until, now())}`}</span>
     <span>${formatDuration(lengthMs)}${to ? '' : ' so far'}</span>
     <span class="soft">${depth}${deaths ? `, ${formatCount(deaths, 'death')}` : ''}</span>
-    <a href=${href('events', '', ns, { service: id || NO_SERVICE, ...range })} aria-label="Events of the outage at ${formatMoment(from, now())}">Events</a>
+    <a href=${href('events', '', ns, { service: id, ...range })} aria-label="Events of the outage at ${formatMoment(from, now())}">Events</a>
   </li>`;
 }

@@ -60,7 +60,7 @@ export class InstanceList {
   async read(route, signal) {
     this.route = route;
     this.#signal = signal;
-    const query = { state: statesOf(this.#filter).join(), tag: route.params.get('tag'), offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
+    const query = { state: statesOf(this.#filter).join(), tag: route.params.get('tag'), things: route.id ? true : null, offset: pageOffset(route, PAGE_SIZE), limit: PAGE_SIZE };
     const page = this.page.update(this.#request(`v1/instances?service=${encodeURIComponent(route.id)}`, query));
     await Promise.all([page, refusalOf(this.#countEndedChildren()), ...[...this.#unfolded.keys()].map((id) => this.#readChildren(id))]);
     return this.page.error?.status === 400 ? null : this.page.error; // A bad filter is reported beside it.
@@ -188,7 +188,7 @@ function details(instance, service) {
   const { tags = [], certificate, check } = instance;
   const state = shownState(instance);
   const reason = state === 'failed' ? certificate?.reason : check?.output;
-  const words = state === 'unknown' ? `was ${instance.state}` : stateName(state, instance.pinged) + (reason ? `: ${quote(reason)}` : '');
+  const words = state === 'unknown' ? `was ${stateName(instance.state)}` : stateName(state, instance.pinged) + (reason ? `: ${quote(reason)}` : '');
   const colour = isDead(instance) || state === 'critical' || state === 'silent' ? 'end' : state === 'held' ? 'held' : '';
   const address = hostAndPort(instance);
   return html`<span class="row-details">
@@ -215,7 +215,7 @@ function stateFilter(filter, states) {
   const useful = Object.keys(FILTERS).filter((name) => count(name) && (name !== 'current' || !noneEnded));
   return html`<div class="spans" role="group" aria-label="State">
     ${[...new Set(['all', ...useful, chosen])].map((state) => html`
-      <a href=${withParams({ state, page: '' })} aria-current=${state === chosen ? 'true' : nothing}>${state} ${formatNumber(count(state))}</a>`)}
+      <a href=${withParams({ state, page: '' })} aria-current=${state === chosen ? 'true' : nothing}>${stateName(state)} ${formatNumber(count(state))}</a>`)}
   </div>`;
 }
 

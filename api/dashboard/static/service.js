@@ -1,25 +1,29 @@
 // The page of a service: how it is doing, its incidents, how available it was, and its instances.
 
 import { request } from './api.js';
-import { NO_SERVICE } from './events-words.js';
+import { drainList, namedDrainReader } from './drains.js';
 import { incidentList } from './incident-list.js';
+import { outageStrip } from './outages.js';
 import { Reading, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
 import { availabilitySection } from './service-availability.js';
 import { InstanceList } from './service-instances.js';
+import { countJobs, locateService } from './service-locate.js';
 import { credentialsNote, curlCommand, rollcallCommand, shellQuote, snippet } from './snippets.js';
 import { spanStart, spanWords } from './span.js';
 import { currentTrouble } from './store.js';
 import { statusWords } from './summary.js';
 import { pollView } from './sync.js';
+import { reasonWords, statePredicate } from './things.js';
 import { html, nothing } from './ui.js';
-import { countWords, formatCount } from './words.js';
+import { capitalize, formatCount } from './words.js';
 
 /** @import { Availability } from './browse.js' */
-/** @import { ServiceHealth } from './health.js' */
+/** @import { NamedDrain } from './drains.js' */
 /** @import { Incidents } from './incident.js' */
-/** @import { Jobs } from './job.js' */
 /** @import { Route } from './router.js' */
+/** @import { Description, Thing } from './thing.js' */
+/** @typedef {{thing: Description, availability: Availability | null, jobs: number}} Standing */
 
 /** The page lists this many open incidents, and as many ended ones. */
 const MAX_INCIDENTS = 5;
@@ -34,6 +38,8 @@ let justClosed = null;
  * @param {AbortSignal} signal
  */
 export function openService(route, signal) {
+  if (!route.id) return openServiceless(route, signal);
+
   const view = justClosed?.route.id === route.id && justClosed.route.ns === route.ns ? justClosed : new ServiceView(route);
   signal.addEventListener('abort', () => {
     justClosed = view;
@@ -43,11 +49,34 @@ export function openService(route, signal) {
   return () => view.render();
 }
 
+/**
+ * Lists the leases without a service, of any kind.
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ */
+function openServiceless(route, signal) {
+  const list = new InstanceList(route);
+  list.defaultFilter = 'all';
+  pollView(signal, 'list of leases', (turn) => list.read(route, turn));
+  return () => html`<div class="service-page">
+    ${viewHead('Leases without a service', html`They belong to <a href=${href('instances')}>instances</a>, <a href=${href('jobs')}>jobs</a>,
+      <a href=${href('locks')}>locks</a> and <a href=${href('owners')}>people</a>.`)}
+    ${list.render()}
+  </div>`;
+}
+
 class ServiceView {
-  /** @type {Reading<Availability & {jobs: Jobs}>} */
-  availability = new Reading();
-  /** @type {Reading<Incidents[]>} The open ones, and the ended ones. */
-  incidents = new Reading();
+  /** @type {Reading<string | null>} The address of the page that the name belongs to: '' for this one, null for none. */
+  place = new Reading();
+  /** @type {Reading<Standing>} */
+  standing = new Reading();
+  /** @type {Reading<Incidents>} */
+  ended = new Reading();
+  /** @type {Reading<NamedDrain[]>} */
+  drains = new Reading();
+  #readDrains = namedDrainReader();
+  #replicated = true;
+  #unknown = false;
 
   /** @param {Route} route */
   constructor(route) {
@@ -61,59 +90,83 @@ class ServiceView {
    * @param {AbortSignal} signal
    */
   async read(route, signal) {
-    const query = { ns: route.ns, since: new Date(spanStart(route)).toISOString() };
-    // An empty service has a meaning, and request would leave it out of the query.
-    const answer = Promise.all([
-      request(`v1/availability?service=${encodeURIComponent(route.id)}`, { query, signal }),
-      request('v1/jobs', { query: { ns: route.ns, service: route.id, limit: 1 }, signal })
-        .catch((error) => (error.status === 404 ? { jobs: [], total: 0, counts: {} } : Promise.reject(error))), // A proxy may lack the path.
-    ]).then(([availability, jobs]) => ({ ...availability, jobs }));
-    /** @param {string} state */
-    const list = (state) => request('v1/incidents', { query: { ns: route.ns, service: route.id, state, limit: MAX_INCIDENTS }, signal });
-    const [value] = await Promise.all([this.availability.update(answer), route.id && this.incidents.update(Promise.all([list('open'), list('ended')]))]);
-    if (!value) return this.availability.failure;
+    if (!this.standing.value) {
+      const address = await this.place.update(locateService(route, signal));
+      if (address) location.replace(address);
+      this.#unknown = address === null && !this.place.error;
+      if (address !== '') return this.place.failure;
+    }
+
+    const query = { ns: route.ns, service: route.id, state: 'ended', limit: MAX_INCIDENTS };
+    const [value, ended] = await Promise.all([
+      this.standing.update(readStanding(route, signal)),
+      this.ended.update(request('v1/incidents', { query, signal })),
+      this.drains.update(this.#readDrains(route.ns, signal)),
+    ]);
+    if (!value) return this.standing.failure;
     this.route = route;
+    this.#replicated = ended?.replicated ?? this.#replicated;
+
     // The dead come first in the list, and would bury the living of a service that has replaced them.
-    if (value.health.counts.missing || !value.health.counts.alive) this.instances.defaultFilter = 'all';
-    return (await this.instances.read(route, signal)) ?? this.incidents.failure;
+    const counts = value.availability?.health.counts;
+    if (counts?.missing || !counts?.alive) this.instances.defaultFilter = 'all';
+    return (await this.instances.read(route, signal)) ?? this.ended.failure;
   }
 
   render() {
     const { route } = this;
-    const { value, error } = this.availability;
-    const [open, ended] = this.incidents.value ?? [];
-    const openList = open ? incidentList(open.incidents, open.replicated, Infinity, open.total) : nothing;
-    const history = ended?.total ? historySection(ended, route) : nothing;
-    if (error?.notFound) return html`<div class="service-page">${unknownView(route)}${openList}${history}</div>`;
-    if (!value) return waitingView(route.id || 'Leases without a service', error);
-    return html`<div class="service-page" data-status=${value.health.status}>
-      ${viewHead(headline(value.health), lead(value.health, route))}
-      ${openList}${availabilitySection(value, value.jobs, route)} ${this.instances.render()} ${history} ${route.id ? lookups(route.id) : nothing}
+    const { value, error } = this.standing;
+    if (this.#unknown) return unknownView(route);
+    if (!value) return waitingView(route.id, this.place.error ?? error);
+
+    const { thing, availability } = value;
+    const ended = this.ended.value;
+    return html`<div class="service-page" data-status=${availability?.health.status ?? nothing}>
+      ${viewHead(headline(thing), lead(value, route))}
+      ${incidentList(thing.incidents, this.#replicated, MAX_INCIDENTS)}
+      ${drainList(this.drains.value?.filter((drain) => drain.thing?.service === route.id) ?? [])}
+      ${outageStrip(thing.history)}
+      ${availability ? availabilitySection(availability, route) : nothing}
+      ${this.instances.render()} ${ended?.total ? historySection(ended, route) : nothing} ${lookups(route.id)}
     </div>`;
   }
 }
 
-/** @param {ServiceHealth} health */
-function headline({ service, status }) {
-  if (!service) return 'Leases without a service';
-  const past = currentTrouble() !== null;
-  if (status === 'stopped' || status === 'recovered') return `${service} ${past ? 'had' : 'has'} ${status}`;
-  return html`${service} ${past ? 'was' : 'is'} ${status === 'ok' ? 'healthy' : html`<span class="end">${status}</span>`}`;
+/**
+ * @param {Route} route
+ * @param {AbortSignal} signal
+ * @returns {Promise<Standing>}
+ */
+async function readStanding(route, signal) {
+  const { ns, id: service } = route;
+  const since = new Date(spanStart(route)).toISOString();
+  const [thing, availability, jobs] = await Promise.all([
+    request('v1/describe', { query: { ns, kind: 'service', name: service, limit: 1 }, signal }),
+    request('v1/availability', { query: { ns, service, things: true, since }, signal })
+      .catch((error) => (error.notFound ? null : Promise.reject(error))), // Only its incidents may be left.
+    countJobs(route, signal),
+  ]);
+  return { thing, availability, jobs };
+}
+
+/** @param {Thing} thing */
+function headline({ name, state, severity }) {
+  const [verb] = statePredicate(state).split(' ');
+  return html`${name} ${verb} <span class=${severity ? 'end' : ''}>${state}</span>`;
 }
 
 /**
- * @param {ServiceHealth} health
+ * @param {Standing} standing
  * @param {Route} route
  */
-function lead(health, route) {
-  const { service, status, status_since: since, counts, deaths } = health;
-  const past = currentTrouble() !== null;
-  const others = countWords({ ...counts, alive: 0 }, past);
-  const living = counts.alive ? countWords(counts, past) : `No instance ${past ? 'was' : 'is'} alive${others && `: ${others}`}`;
-  const begun = since && status !== 'ok' ? `${statusWords(health).replace(/^./, (letter) => letter.toUpperCase())}. ` : '';
-  const died = html`<a href=${href('events', '', route.ns, { service: service || NO_SERVICE, type: 'died' })}>${formatCount(deaths, 'death')}</a>
-    ${spanWords(route)}.`;
-  return html`${begun}${living}. ${deaths ? died : nothing}`;
+function lead({ thing, availability, jobs }, route) {
+  const health = availability?.health;
+  const begun = health && (health.status !== 'ok' || thing.state !== 'up') ? `${capitalize(statusWords({ ...health, thing }))}. ` : '';
+  const deaths = href('events', '', route.ns, { service: thing.name, type: 'died' });
+
+  return html`${begun}${thing.reason ? html`<span class="service-reason">${reasonWords(thing)}</span>.` : nothing}
+    ${health?.deaths ? html`<a href=${deaths}>${formatCount(health.deaths, 'death')}</a> ${spanWords(route)}.` : nothing}
+    ${jobs ? html`It has <a href=${href('jobs', '', route.ns, { service: thing.name })}>${formatCount(jobs, 'job')}</a>.` : nothing}`;
 }
 
 /**
@@ -132,8 +185,7 @@ function historySection({ incidents, total, replicated }, { id, ns }) {
 
 /** @param {Route} route */
 function unknownView({ id, ns }) {
-  if (currentTrouble()) return viewHead(`This page does not know ${id || 'a lease without a service'}`, 'It may have registered since the page was last up to date.');
-  if (!id) return viewHead('No lease is without a service', html`See <a href=${href('alive')}>all services</a>.`);
+  if (currentTrouble()) return viewHead(`This page does not know ${id}`, 'It may have registered since the page was last up to date.');
   return viewHead(`No service is called ${id}`, html`The namespace ${ns} has no lease and no end record of it.
     <a href=${href('search', '', ns, { q: id })}>Search for ${id}</a>`);
 }

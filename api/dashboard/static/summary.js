@@ -3,30 +3,30 @@
 
 import { now } from './api.js';
 import { incidentAlarm, shortName, shortSentence } from './incident-words.js';
+import { isAlarming, kindLine } from './kinds.js';
 import { href, withParams } from './router.js';
 import { currentTrouble, store, unknownSince } from './store.js';
+import { countKind, statePredicate } from './things.js';
 import { announce, html, nothing } from './ui.js';
 import {
-  countWords, endCause, formatCount, formatDuration, formatMinute, formatMoment, formatNumber, formatRoughly, joinWords, shortHoldReason,
+  capitalize, countWords, endCause, formatCount, formatDuration, formatMinute, formatMoment, formatNumber, formatRoughly, joinWords, shortHoldReason,
 } from './words.js';
 
 /** @import { Counts, NamespaceHealth, Namespaces, Overview, ServiceHealth, Status } from './health.js' */
 /** @import { Instance } from './browse.js' */
 /** @import { Incidents } from './incident.js' */
 /** @import { Reading } from './parts.js' */
+/** @import { KindCount, Things } from './thing.js' */
 /** @import { Certificate } from './wire.js' */
 
 /** @type {Record<Status, string>} The worst status first. */
-export const STATUS_NAMES = { down: 'down', degraded: 'degraded', stopped: 'stopped', recovered: 'recovered', ok: 'healthy' };
+export const STATUS_NAMES = { down: 'down', degraded: 'degraded', stopped: 'stopped', recovered: 'recovered', ok: 'up' };
 
 /** A sentence names this many, and counts the others. */
 const MAX_NAMED = 3;
 const ANNOUNCE_EVERY_MS = 5000;
 /** Staleness is rounded up to one of these, so that the text stands still while all is well. */
 const STALENESS_STEPS_MS = [250, 1000, 2000, 5000];
-
-/** @param {string} service */
-export const serviceName = (service) => service || 'Without a service';
 
 /** @param {{statuses: Overview['statuses']}} summarised */
 export const serviceTotal = ({ statuses }) => Object.values(statuses).reduce((sum, count) => sum + count, 0);
@@ -35,7 +35,7 @@ export const serviceTotal = ({ statuses }) => Object.values(statuses).reduce((su
 export const liveTotal = ({ alive, draining, critical, held }) => alive + draining + critical + held;
 
 /** @param {Counts} counts */
-const liveWords = ({ alive, draining, critical, held }) => countWords({ alive, draining, critical, held }, currentTrouble() !== null);
+const liveWords = ({ alive, draining, critical, held }) => countWords({ up: alive, draining, unhealthy: critical, held }, currentTrouble() !== null);
 
 /**
  * Returns "is" or "are", in the past tense while the page is stale.
@@ -60,34 +60,56 @@ function linkList(links, total, address) {
 }
 
 /**
- * Returns the headline, which comes from the incidents, and the lead.
- * @param {Overview} overview the first page
+ * Returns the headline. It names the gravest thing, or else counts the services that are up.
  * @param {Incidents} open the first page
- * @param {number} silences how many are in force
- * @param {string} span such as "within the hour"
+ * @param {Things} troubled the gravest thing in trouble, which may have no incident yet
  */
-export function summary({ statuses, services, counts, deaths }, open, silences, span) {
+function headline(open, { things: [gravest], kinds }) {
   const past = currentTrouble() !== null;
   const alarm = incidentAlarm(open, past);
+  if (alarm) return html`<span class=${alarm.down && !past ? 'end' : ''}>${alarm.sentence}</span>${alarm.others}`;
+
+  const silenced = open.total ? `; ${formatCount(open.total, 'incident')} ${be(open.total)} silenced` : '';
+  if (gravest && !gravest.incident) return `${capitalize(gravest.kind)} ${shortName(gravest.name)} ${statePredicate(gravest.state)}${silenced}`;
+
+  const services = kinds.find(({ kind }) => kind === 'service');
+  if (!services) return `Nothing ${past ? 'needed' : 'needs'} attention${silenced}`;
+
+  const up = services.states.find(({ state }) => state === 'up')?.count ?? 0;
+  return `${up === services.total ? '' : `${formatNumber(up)} of `}${countKind(services.total, 'service')} ${be(services.total === 1 ? 1 : up)} up${silenced}`;
+}
+
+/**
+ * Returns the headline, the line of kinds and the lead.
+ * @param {{first: Overview, open: Incidents, troubled: Things}} pages the first of each list
+ * @param {{silences: number, drains: number}} kept how many are in force
+ * @param {string} span such as "within the hour"
+ */
+export function summary({ first: { statuses, services, counts, deaths }, open, troubled }, { silences, drains }, span) {
+  const past = currentTrouble() !== null;
   /** @param {Status} status */
   const sentence = (status) => {
-    const links = services.filter((health) => health.status === status && health.service)
-      .map(({ service }) => html`<a href=${href('service', service)} title=${service}>${shortName(service)}</a>`);
-    const total = statuses[status] - Number(services.some((health) => health.status === status && !health.service));
+    const all = services.filter((health) => health.status === status);
+    const named = all.filter(({ thing }) => status !== 'stopped' || thing.state === status); // Others are starting or draining.
+    const links = named.map(({ service }) => html`<a href=${href('service', service)} title=${service}>${shortName(service)}</a>`);
+    const total = statuses[status] - all.length + named.length;
     return total ? html`${linkList(links, total, withParams({ status, page: '' }))} ${have(total)} ${status}. ` : nothing;
   };
-  const living = liveWords(counts) || `Nobody ${be(1)} alive`;
+  /** @type {(count: number, noun: string, show: string) => unknown} */
+  const inForce = (count, noun, show) =>
+    (count ? html`<a href=${href('incidents', '', undefined, { show })}>${formatCount(count, noun)}</a> ${be(count)} in force.` : nothing);
   const staleness = STALENESS_STEPS_MS.find((step) => step >= store.stalenessMs) ?? store.stalenessMs;
-  return html`${alarm
-    ? html`<h1><span class=${alarm.down && !past ? 'end' : ''}>${alarm.sentence}</span>${alarm.others}</h1>`
-    : html`<h1>${living}${open.total ? `; ${formatCount(open.total, 'incident')} ${be(open.total)} silenced` : ''}</h1>`}
+
+  return html`<h1>${headline(open, troubled)}</h1>
+    ${kindLine(troubled.kinds)}
     <p class="lead summary">
       ${sentence('stopped')}${sentence('recovered')}
       ${deaths ? html`<a href=${href('events', '', undefined, { type: 'died' })}>${formatCount(deaths, 'death')}</a> ${span}.` : nothing}
       ${past ? nothing : silentSentence()}
-      ${silences ? html`<a href=${href('incidents', '', undefined, { show: 'silences' })}>${formatCount(silences, 'silence')}</a> ${be(silences)} in force.` : nothing}
-      <span class="totals">${alarm && liveTotal(counts) ? `In all, ${living}.` : nothing}
-        ${past ? 'Who has died since is not known.' : `You read from ${store.nodeId}, at most ${formatDuration(staleness)} behind.`}</span>
+      ${inForce(silences, 'silence', 'silences')} ${inForce(drains, 'kept drain', 'drains')}
+      <span class="totals">${liveTotal(counts) ? `Instances: ${liveWords(counts)}.` : nothing}
+        ${past ? 'Who has died since is not known.' : `You read from ${store.nodeId}, at most ${formatDuration(staleness)} behind.`}
+        <a href=${href('connect')}>Connect a process</a></span>
     </p>`;
 }
 
@@ -121,15 +143,17 @@ export function elsewhereSentence(others) {
 export function warnings({ voters: { total, missing } }, namespaces) {
   if (currentTrouble()) return nothing; // The band says more.
   const spare = total - missing - (Math.floor(total / 2) + 1);
-  const hurt = namespaces.value?.namespaces.filter(({ ns, statuses }) => ns !== store.ns && statuses.down + statuses.degraded > 0) ?? [];
+  const hurt = namespaces.value?.namespaces.filter(({ ns, kinds }) => ns !== store.ns && kinds.some(isAlarming)) ?? [];
+  /** @param {KindCount} count */
+  const troubled = ({ kind, trouble, silenced }) => countKind(trouble - silenced, kind);
   /** @param {NamespaceHealth} other */
-  const elsewhere = ({ ns, statuses: { down, degraded } }) => html`<a href=${href('alive', '', ns)}>${ns}</a> (${countWords({ down, degraded })})`;
+  const elsewhere = ({ ns, kinds }) => html`<a href=${href('alive', '', ns)}>${ns}</a> (${joinWords(kinds.filter(isAlarming).map(troubled))})`;
   return html`${missing
     ? html`<p class="warning"><a href=${href('cluster')}>${missing} of ${total} voters ${missing === 1 ? 'does' : 'do'} not respond.</a>
       ${spare > 0 ? `The cluster can lose ${spare} more.` : spare === 0 ? 'If one more fails, the cluster stops.' : ''}</p>`
     : nothing}
     ${hurt.length
-    ? html`<p class="warning">Services are in trouble in ${hurt.length === 1 ? 'the namespace' : 'the namespaces'}
+    ? html`<p class="warning">There is trouble in ${hurt.length === 1 ? 'the namespace' : 'the namespaces'}
       ${hurt.slice(0, MAX_NAMED).map((other, index) => html`${index ? ', ' : ''}${elsewhere(other)}`)}${hurt.length > MAX_NAMED
         ? html` and <a href=${href('namespaces')}>others</a>` : nothing}.</p>`
     : nothing}
@@ -137,16 +161,18 @@ export function warnings({ voters: { total, missing } }, namespaces) {
 }
 
 /** @param {Incidents} open of the default namespace */
-export const receiverWarnings = ({ incidents }) => incidents.filter(({ source, silenced }) => source === 'receiver' && !silenced).map((incident) =>
+export const receiverWarnings = ({ incidents }) => incidents.filter(({ thing, silenced }) => thing.kind === 'receiver' && !silenced).map((incident) =>
   html`<p class="warning">Alerts may not arrive: <a href=${href('incidents', String(incident.id), 'default')}>${shortSentence(incident, currentTrouble() !== null)}.</a></p>`);
 
 /**
  * Returns "down for 12 min" or "recovered at 10:16:00".
  * @param {ServiceHealth} health
  */
-export function statusWords({ status, status_since: since }) {
-  if (status !== 'down' && status !== 'degraded') return since ? `${status} at ${formatMoment(since)}` : status;
-  const words = currentTrouble() ? `was ${status}` : status;
+export function statusWords({ status, status_since: recoveredAt, thing: { state, since } }) {
+  if (status === 'recovered' && state === 'up') return recoveredAt ? `${status} at ${formatMoment(recoveredAt)}` : status;
+  if (state === 'stopped') return since ? `${state} at ${formatMoment(since)}` : state;
+
+  const words = currentTrouble() ? `was ${state}` : state;
   if (!since) return words;
   const ms = (unknownSince() ?? now()) - Date.parse(since);
   return `${words} since ${formatMoment(since)}${ms < 60_000 ? '' : ` (${formatRoughly(ms)})`}`;
@@ -158,11 +184,11 @@ export function statusWords({ status, status_since: since }) {
  * @param {Instance[]} lines
  */
 export function serviceWords({ service, status, counts, deaths, down_ms: downMs }, lines = []) {
-  const none = `none ${be(1)} ${status === 'stopped' && !liveTotal(counts) ? 'left' : 'alive'}`;
+  const none = `none ${be(1)} ${status === 'stopped' && !liveTotal(counts) ? 'left' : 'up'}`;
   const words = [counts.alive ? '' : none, liveWords(counts), counts.missing ? `${formatNumber(counts.missing)} missing` : ''].filter(Boolean).join(', ');
   if (status === 'recovered') {
-    const loss = deaths ? formatCount(deaths, 'death') : 'a critical check';
-    return `${words}, after ${loss}${downMs ? ` and ${formatRoughly(downMs)} with none alive` : ''}`;
+    const loss = deaths ? formatCount(deaths, 'death') : 'a failed check';
+    return `${words}, after ${loss}${downMs ? ` and ${formatRoughly(downMs)} with none up` : ''}`;
   }
   if (!counts.held || currentTrouble()) return words;
   const holds = store.cluster?.protection.holds?.filter(({ ns }) => ns === store.ns) ?? [];
@@ -173,7 +199,7 @@ export function serviceWords({ service, status, counts, deaths, down_ms: downMs 
 }
 
 /** @param {Certificate} certificate */
-const deathWords = (certificate) => endCause(certificate).replace(/^evicted/, 'was evicted');
+const deathWords = (certificate) => endCause(certificate).replace(/^evicted/, 'was evicted').replace(/^late/, 'is late');
 
 /** Returns a function that tells a screen reader of the deaths that are new in an overview, several together. */
 export function deathAnnouncer() {

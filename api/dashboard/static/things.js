@@ -139,12 +139,12 @@ export const USUAL_COLUMNS = { Since: ({ since }) => timeWords(since), Details: 
 /**
  * Lists things with their states. If they are of several kinds, each row names its own.
  * @param {Thing[]} things
- * @param {{label?: string, columns?: Columns}} options
+ * @param {{label?: string, columns?: Columns, withKinds?: boolean}} options
  */
-export function thingList(things, { label = 'Things', columns = USUAL_COLUMNS } = {}) {
+export function thingList(things, { label = 'Things', columns = USUAL_COLUMNS, withKinds = false } = {}) {
   if (!things.length) return nothing;
 
-  const mixed = things.some(({ kind }) => kind !== things[0].kind);
+  const mixed = withKinds || things.some(({ kind }) => kind !== things[0].kind);
   const cells = Object.entries(columns);
 
   /** @param {Thing} thing */

@@ -58,7 +58,7 @@ const ICONS = {
 export async function readHealth(query, signal) {
   try {
     const [{ body, headers }, open] = await Promise.all([
-      requestWithHeaders('v1/overview', { query: { ns: store.ns, ...query }, signal }),
+      requestWithHeaders('v1/overview', { query: { ns: store.ns, things: true, ...query }, signal }),
       request('v1/incidents', { query: { ns: store.ns, limit: INCIDENTS_PER_PAGE }, signal }),
     ]);
     const trouble = troubleOfAge(headers.get('Rollcall-Leader') ?? '', Number(headers.get('Rollcall-Staleness-Ms')));
@@ -97,7 +97,7 @@ function healthAlarm() {
   const alarm = open && incidentAlarm(open, false);
   if (alarm) return [alarm.sentence + alarm.others, alarm.down ? 'down' : 'degraded'];
   // A lost voter concerns every namespace, but has an incident only in the default one, and only after the grace.
-  const missing = open?.incidents.some(({ subject, source }) => subject.kind === 'node' && !source) ? 0 : overview?.voters.missing;
+  const missing = open?.incidents.some(({ thing }) => thing.kind === 'node') ? 0 : overview?.voters.missing;
   return missing ? [`${formatCount(missing, 'voter')} missing`, 'degraded'] : ['', 'calm'];
 }
 

@@ -156,11 +156,17 @@ export const isLive = ({ state }) => LIVE.includes(state);
 /** @param {{state: string}} instance */
 export const isDead = ({ state }) => isDeath(state);
 
+/** @type {Record<string, string>} The states of a lease for which a thing has another word. */
+const STATE_NAMES = { alive: 'up', critical: 'unhealthy', expired: 'fell silent' };
+
 /**
  * Returns the name of a state, of a lease that lives or has ended.
  * @param {string} state
  */
-export const stateName = (state, pinged = false) => (state !== 'expired' ? state : pinged ? 'missed a ping' : 'fell silent');
+export const stateName = (state, pinged = false) => (state === 'expired' && pinged ? 'late' : STATE_NAMES[state] ?? state);
+
+/** @param {string} text */
+export const capitalize = (text) => text.replace(/^./, (letter) => letter.toUpperCase());
 
 /**
  * Returns the cause of an end in a few words, without the figures that differ from one lease to the next.

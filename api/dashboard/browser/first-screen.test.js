@@ -1,0 +1,111 @@
+// The first screen, a service, a lease, Events and the search show the user's things.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { evict, register, registerAndFail } from './clients.js';
+import { openTab } from './fixture.js';
+import { eventually, startCommand, startDev } from './nodes.js';
+
+/** @import { RollcallNode } from './nodes.js' */
+
+/**
+ * Registers a machine, two jobs, a device, and a person in a room, who is typing.
+ * @param {RollcallNode} node
+ */
+async function addOtherKinds(node) {
+  await register(node, 'agent:db1', { service: 'rollcall-agent' });
+  await node.request('POST', '/v1/leases/report/ping?ttl=25h&service=cron');
+  await node.request('POST', '/v1/leases/dump/ping?ttl=25h&service=postgres');
+  await register(node, 'valve-1', { owner: 'valve-1', service: 'valves' });
+  const { epoch } = await register(node, 'tab-1', { owner: 'ann', service: 'lobby' });
+  await register(node, 'tab-1:typing', { owner: 'ann', service: 'lobby', tags: ['flag:typing'], parent: { id: 'tab-1', epoch } });
+}
+
+test('the first screen counts each kind, and only real services', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await addOtherKinds(node);
+  await tab.visit('#/', /^Nothing needs attention$/);
+  await tab.expectText('.kinds', /^1 machine 2 jobs 1 device 1 room 1 person$/);
+
+  for (const service of ['web', 'api']) await register(node, `${service}-1`);
+  await tab.expectText('h1', /^2 services are up$/);
+  for (const service of ['postgres', 'redis', 'payments', 'queue']) await registerAndFail(node, `${service}-1`, 'panic');
+  await tab.expectText('h1', /^Service \w+ is down; 3 more incidents$/);
+  await tab.expectText('.kinds [data-kind=service]', /^6 services: 4 down$/);
+  await tab.expectText('.service h2', /^payments postgres queue redis api web$/);
+  await tab.expectText('[data-service=postgres] .row-id', /^postgres-1$/);
+  await tab.expectAccessible();
+
+  await tab.visit('#/service/postgres', /^postgres is down$/);
+  await tab.expectText('.lead', /0 of 1 instance healthy; postgres-1 failed at .* It has 1 job\.$/);
+  await tab.expectText('.instances', /^Instances all 1 dead 1 /);
+  await tab.expectText('.outage-strip', 'Last 90 days');
+  await tab.expectAccessible();
+
+  await tab.visit('#/namespaces', /^1 namespace$/);
+  await tab.expectText('tbody', /^default 1 machine 6 services: 4 down 2 jobs/);
+  const summaries = tab.requestedUrls.filter((url) => /v1\/(overview|availability|namespaces)/.test(url));
+  assert.deepEqual(summaries.filter((url) => !url.includes('things=true')), []);
+});
+
+test('a link to a service or a lease leads to the thing that it stands for', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await addOtherKinds(node);
+  const places = { lobby: '#/rooms/lobby', 'rollcall-agent': '#/machines', cron: '#/jobs?service=cron', valves: '#/devices' };
+  for (const [name, address] of Object.entries(places)) {
+    await tab.page.goto(`${node.url}/#/service/${name}`);
+    await eventually(() => assert.equal(new URL(tab.page.url()).hash, address));
+  }
+
+  const things = { 'agent:db1': 'Machine db1 up', report: 'Job report ok', 'valve-1': 'Device valve-1 online', 'tab-1:typing': 'Person ann online' };
+  for (const [id, words] of Object.entries(things)) {
+    await tab.visit(`#/lease/${id}`, /^The lease .* is alive$/);
+    await tab.expectText('.belongs', words);
+  }
+
+  await register(node, 'lonely', { service: '' });
+  await tab.visit('#/lease/lonely', /^lonely is up$/);
+  await tab.expectText('.outage-strip', 'No outage');
+});
+
+test('Events and the search use the names of things, and leave out typing flags', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await addOtherKinds(node);
+  await node.request('POST', '/v1/leases/tardy/ping?ttl=1s');
+  await eventually(async () => assert.equal((await node.request('GET', '/v1/leases/tardy')).state, 'expired'));
+  await tab.visit('#/events', /^Events$/);
+  await tab.expectText('.event-rows', /tardy late: no ping .* ann lobby registered/);
+  assert.equal(await tab.page.locator('[data-id="tab-1:typing"]').count(), 0);
+
+  const locker = startCommand('lock', `--addr=${node.url}`, 'orders/1042', '--', 'cat');
+  t.after(() => locker.kill('SIGKILL'));
+  await eventually(async () => assert.equal((await node.request('GET', '/v1/things?kind=lock')).things.length, 1));
+  await tab.visit('#/search?q=orders/', /match/);
+  await tab.expectText('.things tbody', /^orders\/1042 lock held/);
+  await tab.visit('#/search?q=db1', /^1 match/);
+  await tab.expectText('.things tbody', /^db1 machine up/);
+
+  const [{ id }] = (await node.request('GET', '/v1/alive?prefix=orders')).alive;
+  await evict(node, id);
+  await tab.visit('#/incidents', /^2 open/);
+  const entry = tab.page.locator('.incident', { hasText: 'Lock orders/1042 is vacant' });
+  await entry.getByRole('button', { name: 'Silence…' }).click();
+  await tab.expectText('[name=scope] option:first-child', /^the lock orders\/1042$/);
+  await tab.button('Silence').click();
+  await entry.getByRole('link', { name: 'silenced' }).waitFor();
+});
+
+test('Incidents says who gets alerts, or that nobody does', async (t) => {
+  const nodes = await Promise.all([startDev(), startDev('--notify', 'webhook=http://127.0.0.1:18000')]);
+  const tab = await openTab(t, ...nodes);
+  await tab.visit('#/incidents', /^No open incidents$/);
+  await tab.expectText('.receivers', /alerts to nobody\. .*--notify/);
+  await tab.expectAccessible();
+
+  tab.otherOrigins = [nodes[1].url];
+  await tab.page.goto(`${nodes[1].url}/#/incidents`);
+  await tab.expectText('.receivers', /^Alerts go to webhook\.$/);
+});
