@@ -24,7 +24,7 @@ func TestWrongUsageExitsWith2(t *testing.T) {
 		"cluster frobnicate":                     `unknown command "frobnicate"`,
 		"alive --frobnicate":                     "unknown flag: --frobnicate",
 		"alive a b":                              "rollcall: alive wants [SERVICE], got 2 arguments",
-		"why":                                    "rollcall: why wants ID, got 0 arguments",
+		"why":                                    "rollcall: why wants ID|NAME, got 0 arguments",
 		"services x":                             "services wants no argument, got 1 argument;",
 		"alive -o xml":                           `output "xml"`,
 		"alive --meta x":                         `meta "x": want KEY=VALUE`,
@@ -60,7 +60,7 @@ func TestWrongUsageExitsWith2(t *testing.T) {
 		"locks --watch":                          "needs the name of a lock",
 		"locks job --watch --max-stale 1s":       "--watch excludes",
 		"healthcheck --ready --live":             "exclude each other",
-		"incidents web":                          "not the number of an incident",
+		"incidents dismiss web":                  "not the number of an incident",
 		"incidents --since yesterday":            `since "yesterday"`,
 		"incidents dismiss":                      "either the IDs of incidents or --all",
 		"incidents dismiss 1 --all":              "either the IDs of incidents or --all",
@@ -142,7 +142,7 @@ func TestEnvironmentIsTrimmed(t *testing.T) {
 	f := clitest.StartFake(t, map[string]string{"GET /v1/services": `{"services":[]}`})
 	t.Setenv("ROLLCALL_ADDR", " "+os.Getenv("ROLLCALL_ADDR")+" ,, ")
 	t.Setenv("ROLLCALL_TOKEN", "secret\n")
-	rollcall.Run(t, exit.Done, "services")
+	rollcall.Run(t, exit.Done, "services", "-o", "json")
 	if len(f.RequestLines()) != 1 {
 		t.Errorf("asked %q", f.RequestLines())
 	}

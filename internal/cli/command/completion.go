@@ -34,7 +34,7 @@ func addCompletions(cmd *cobra.Command) {
 	_, args, _ := strings.Cut(cmd.Use, " ")
 	switch {
 	case cmd.ValidArgsFunction != nil:
-	case strings.HasPrefix(args, "ID"):
+	case strings.HasPrefix(args, "ID"): // also ID|NAME
 		cmd.ValidArgsFunction = CompleteFirst(completeIDs)
 	case strings.HasPrefix(args, "[SERVICE]"):
 		cmd.ValidArgsFunction = CompleteFirst(completeServices)
@@ -116,7 +116,9 @@ func CompleteLocks(r *Client, cmd *cobra.Command, begin string) (names []string)
 		return nil
 	}
 	for _, l := range page.Locks {
-		if strings.HasPrefix(l.Name, begin) {
+		if l.LockName != "" && strings.HasPrefix(l.LockName, begin) {
+			names = append(names, l.LockName)
+		} else if strings.HasPrefix(l.Name, begin) {
 			names = append(names, l.Name)
 		}
 	}

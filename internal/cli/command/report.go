@@ -64,11 +64,14 @@ func EndedText(id, cause string) string {
 	return fmt.Sprintf("%s is not alive (%s); rollcall why %s says more", id, cause, ShellWord(id))
 }
 
-// ShellWord returns an id as one word of a suggested command. It uses double quotes, which
+// ShellWord returns an id or a name as one word of a suggested command. It prefers double quotes, which
 // sh, fish, PowerShell and cmd.exe all know, and in which no character of an id is special.
-func ShellWord(id string) string {
-	if strings.ContainsAny(id, "|'#") || strings.IndexAny(id, "~=") == 0 {
-		return `"` + id + `"`
+func ShellWord(name string) string {
+	switch {
+	case strings.ContainsAny(name, "\"$`\\!"):
+		return "'" + strings.ReplaceAll(name, "'", `'\''`) + "'"
+	case strings.ContainsAny(name, "|'# &;<>()[]{}*?,") || strings.IndexAny(name, "~=") == 0:
+		return `"` + name + `"`
 	}
-	return id
+	return name
 }

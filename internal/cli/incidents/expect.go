@@ -2,6 +2,7 @@ package incidents
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
@@ -36,7 +38,9 @@ func newExpectation(kind, name string) wire.Expectation {
 	case wire.SubjectService:
 		x.Min = 1
 	case wire.SubjectLock:
-		x.Subject.Name = lockname.Key(name)
+		if x.Subject.Name = lockname.Key(name); x.Subject.Name != name {
+			x.LockName = name
+		}
 	}
 	return x
 }
@@ -153,9 +157,15 @@ var refusedItem = regexp.MustCompile(`^expectations\[(\d+)\]: (?:subject: )?`)
 
 // declare sends expectations. places says where each stands in a file, if there is one.
 func (c *expectCommand) declare(cmd *cobra.Command, r *command.Client, list []wire.Expectation, places []string) error {
-	done, body, err := command.RequestJSON[wire.Declared](cmd.Context(), r, command.Request{
-		Method: http.MethodPost, Path: wire.PathExpectations, Body: wire.Declaration{Expectations: list, Prune: c.prune},
-	})
+	request := command.Request{Method: http.MethodPost, Path: wire.PathExpectations, Body: wire.Declaration{Expectations: list, Prune: c.prune}}
+	done, body, err := command.RequestJSON[wire.Declared](cmd.Context(), r, request)
+	if clientsdk.IsInvalid(err) && strings.Contains(err.Error(), "lock_name") && strings.Contains(err.Error(), "is not a field") {
+		for i := range list { // an older node takes only the keys
+			list[i].LockName = ""
+		}
+		done, body, err = command.RequestJSON[wire.Declared](cmd.Context(), r, request)
+	}
+
 	if p, ok := errors.AsType[*wire.Problem](err); ok {
 		if m := refusedItem.FindStringSubmatch(p.Detail); m != nil {
 			switch i, _ := strconv.Atoi(m[1]); {
@@ -170,7 +180,7 @@ func (c *expectCommand) declare(cmd *cobra.Command, r *command.Client, list []wi
 		return err
 	}
 	if c.file == "" {
-		return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, _ bool) error { return printExpectations(w, done.Expectations) })
+		return c.printTable(cmd, body, done.Expectations)
 	}
 	var text strings.Builder
 	fmt.Fprintf(&text, "Declared %s in namespace %s: %d new or changed.\n", words.Count(len(list), "expectation"), c.NS, done.Changed)
@@ -192,6 +202,7 @@ func (c *expectCommand) withdraw(cmd *cobra.Command, r *command.Client, list []w
 		if err != nil {
 			return err
 		}
+		deleted.Subject.Name = cmp.Or(x.LockName, deleted.LockName, deleted.Subject.Name)
 		if err := c.Printf(cmd.OutOrStdout(), body, "%s", describeDeleted(deleted.Subject)); err != nil {
 			return err
 		}
@@ -207,7 +218,19 @@ func (c *expectCommand) list(cmd *cobra.Command, r *command.Client) error {
 	if len(list.Expectations) == 0 {
 		return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no expectations.\n", c.NS)
 	}
-	return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, _ bool) error { return printExpectations(w, list.Expectations) })
+	return c.printTable(cmd, list, list.Expectations)
+}
+
+// printTable prints expectations, or with -o json the result.
+func (c *expectCommand) printTable(cmd *cobra.Command, result any, list []wire.Expectation) error {
+	var hints []string
+	list = slices.Clone(list)
+	for i, x := range list {
+		list[i].Subject.Name, hints = command.LockCell(x.Subject.Name, x.LockName, hints)
+	}
+
+	defer c.Hint(cmd, func(context.Context) []string { return hints })
+	return c.Print(cmd.OutOrStdout(), result, func(w io.Writer, _ bool) error { return printExpectations(w, list) })
 }
 
 func printExpectations(w io.Writer, list []wire.Expectation) error {

@@ -97,7 +97,7 @@ func parseItems(text []byte) (items []*yaml.Node, _ error) {
 
 // The keys of an expectation. The second line has those of its JSON.
 var itemKeys = append(slices.Clone(kinds), "min", "tolerate", "grace", "schedule", "tz", "ttl", "max_duration", "tags", "await_retry",
-	"subject", "grace_ms", "ttl_ms", "max_duration_ms", "ns", "created_at")
+	"subject", "grace_ms", "ttl_ms", "max_duration_ms", "ns", "created_at", "lock_name")
 
 func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
 	subjects, minimum, defaultMin := 0, int64(-1), 0
@@ -141,6 +141,8 @@ func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
 			}
 		case "ns":
 			x.NS = value.Value
+		case "lock_name":
+			x.LockName = value.Value
 		case "created_at":
 		case "subject":
 			subjects++
@@ -154,6 +156,7 @@ func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
 			})
 		default:
 			named := newExpectation(key, value.Value)
+			x.LockName = cmp.Or(x.LockName, named.LockName)
 			if subjects, x.Subject, defaultMin = subjects+1, named.Subject, named.Min; value.Value == "" {
 				err = errorAt(value, "%s: want one name; give each name an item of its own", key)
 			}

@@ -37,11 +37,13 @@ type listCommand struct {
 func newIncidentsCmd() *cobra.Command {
 	var c listCommand
 	cmd := c.Bind(&cobra.Command{
-		Use:   "incidents [ID]",
+		Use:   "incidents [ID|NAME]",
 		Short: "List open and past incidents, or show one",
 		Long: `List the open incidents, the gravest first. With --all or --since, the ended ones follow, the latest first.
-With ID, show that incident and its failures. An incident stays open until its subject has recovered, or until somebody dismisses it.`,
-		Example:           "  rollcall incidents\n  rollcall incidents --since 7d --service web\n  rollcall incidents 12\n  rollcall incidents dismiss 12 --reason 'scaled down'",
+With ID, show that incident and its failures. An incident stays open until its subject has recovered, or until somebody dismisses it.
+With NAME, list only the incidents of the service, machine, id, job, lock or device of that name. The exit code is 3 if nothing
+has that name. For a name that is a number, use --subject.`,
+		Example:           "  rollcall incidents\n  rollcall incidents --since 7d --service web\n  rollcall incidents 12\n  rollcall incidents orders/1042 --all\n  rollcall incidents dismiss 12 --reason 'scaled down'",
 		SuggestFor:        []string{"alerts", "outages"},
 		ValidArgsFunction: command.CompleteFirst(completeOpen),
 	}, c.run, &c.Consistency)
@@ -57,9 +59,16 @@ With ID, show that incident and its failures. An incident stays open until its s
 }
 
 func (c *listCommand) run(cmd *cobra.Command, r *command.Client, args []string) error {
-	if len(args) > 0 {
+	switch {
+	case len(args) == 0:
+	case strings.Trim(args[0], "0123456789") == "":
 		return c.show(cmd, r, args[0])
+	case c.subject != "":
+		return exit.Usagef("NAME and --subject exclude each other")
+	default:
+		c.subject = args[0]
 	}
+
 	if c.limit < 0 {
 		return exit.Usagef("--limit %d: want 0 or more", c.limit)
 	}
@@ -77,10 +86,21 @@ func (c *listCommand) run(cmd *cobra.Command, r *command.Client, args []string) 
 		query.Set("state", wire.IncidentsAll)
 		what = "incidents"
 	}
-	list, err := fetchIncidents(cmd.Context(), r, query, c.limit, cmd.ErrOrStderr())
+	list, err := fetchBySubject(cmd.Context(), r, query, c.limit, cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
+
+	if len(args) > 0 {
+		things, err := r.ListThings(cmd.Context(), url.Values{"name": args})
+		if err == nil && len(things)+list.Total == 0 { // a typo must not read as good news
+			return exit.NotAlivef("namespace %s has nothing named %q: rollcall status lists what it has", c.NS, args[0])
+		}
+		if c.service == "" && len(list.Incidents) == list.Total {
+			defer c.Hint(cmd, func(context.Context) []string { return hintAtOtherIncidents(things, list) })
+		}
+	}
+
 	if more := list.Total - len(list.Incidents); more > 0 {
 		defer fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: raise --limit to see %s\n", render.Count(uint64(more), "more incident"))
 	}
@@ -195,7 +215,7 @@ func describeIncident(in *wire.Incident) string {
 func checkIDs(ids ...string) error {
 	for _, id := range ids {
 		if _, err := strconv.ParseUint(id, 10, 64); err != nil {
-			return exit.Usagef("%q is not the number of an incident: rollcall incidents --subject NAME finds it", id)
+			return exit.Usagef("%q is not the number of an incident: rollcall incidents NAME finds it", id)
 		}
 	}
 	return nil

@@ -88,21 +88,22 @@ func (c *jobsCommand) list(cmd *cobra.Command, r *command.Client, _ []string) er
 	}
 	switch {
 	case len(list.Jobs) > 0:
-		return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, _ bool) error { return printJobs(w, list.Jobs...) })
+		return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, wide bool) error { return printJobs(w, wide, list.Jobs...) })
 	case c.service != "":
 		return c.Printf(cmd.OutOrStdout(), list, "Service %s has no jobs.\n", c.service)
 	}
 	return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no jobs.\n", c.NS)
 }
 
-func printJobs(w io.Writer, jobs ...wire.Job) error {
-	t := render.NewTable(w, "ID", "STATE", "SCHEDULE", "LAST RUN", "DURATION", "NEXT DUE")
+func printJobs(w io.Writer, wide bool, jobs ...wire.Job) error {
+	t := render.NewExtendedTable(w, wide, []string{"ID", "STATE", "SCHEDULE", "LAST RUN", "DURATION", "NEXT DUE"}, "LAST SUCCESS")
 	for _, job := range jobs {
 		last, duration := cmp.Or(job.LastRun, &wire.Run{}), ""
 		if last.DurationMS > 0 {
 			duration = render.Milliseconds(last.DurationMS)
 		}
-		t.AddRow(job.ID, job.State, render.Schedule(job.Timing), render.Minute(cmp.Or(last.StartedAt, last.EndedAt)), duration, render.Minute(job.DueAt))
+		t.AddRow(job.ID, job.State, render.Schedule(job.Timing), render.Minute(cmp.Or(last.StartedAt, last.EndedAt)), duration, render.Minute(job.DueAt),
+			render.Minute(job.SucceededAt))
 	}
 	return t.Print()
 }
@@ -113,7 +114,7 @@ func (c *jobsCommand) show(cmd *cobra.Command, r *command.Client, args []string)
 		return err
 	}
 	var b strings.Builder
-	_ = printJobs(&b, *job) // a Builder does not fail
+	_ = printJobs(&b, c.WantsWide(), *job) // a Builder does not fail
 	if job.RetryUntil != 0 {
 		fmt.Fprintf(&b, "\nA failed run awaits its retry until %s.\n", render.Minute(job.RetryUntil))
 	}

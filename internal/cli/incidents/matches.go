@@ -1,6 +1,7 @@
 package incidents
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/url"
@@ -11,34 +12,48 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
 // findMatches names what a silence matches among all that the cluster knows, so that a typo shows. For a machine,
-// the note says which jobs and commands that includes.
+// the note says which jobs and commands that includes. Without a match, it may say why there cannot be one.
 func findMatches(ctx context.Context, r *command.Client, s *wire.Silence) (found []string, note string, _ error) {
-	known, err := findSubjects(ctx, r, s)
+	known, declared, err := findSubjects(ctx, r, s)
 	if err != nil {
 		return nil, "", err
 	}
-	isMachine := false
-	for _, subject := range known {
-		in := wire.Incident{NS: s.NS, Subject: subject}
-		switch subject.Kind {
-		case wire.SubjectService:
-			in.Service = subject.Name
-		case wire.MatchTag:
-			in.Failures = []wire.Failure{{Tags: []string{subject.Name}}}
-		}
-		if text := subject.Kind + " " + subject.Name; incident.Covers(*s, &in) && !slices.Contains(found, text) {
-			found, isMachine = append(found, text), isMachine || subject.Kind == wire.SubjectMachine
-		}
-	}
-
 	open, err := fetchIncidents(ctx, r, url.Values{}, 0, io.Discard)
 	if err != nil {
 		return nil, "", err
 	}
+
+	isMachine := false
+	add := func(kind, name string) {
+		if text := kind + " " + name; !slices.Contains(found, text) {
+			found, isMachine = append(found, text), isMachine || kind == thing.Machine
+		}
+	}
+
+	things, err := r.ListThings(ctx, url.Values{"name": {s.Name}, "consistency": {"leader"}})
+	for i := range things {
+		if t := &things[i]; coversThing(s, t, open.Incidents) {
+			add(t.Kind, t.Name)
+		}
+	}
+
+	// The search adds tags, nodes and other forms of a machine's name. For an older node it is all there is.
+	for _, subject := range slices.Concat(known, declared) {
+		switch {
+		case !coversSubject(s, subject), slices.ContainsFunc(things, func(t wire.Thing) bool { return standsFor(subject, &t) }):
+		case subject.Kind == wire.SubjectService && err == nil && !slices.Contains(declared, subject):
+			add("the jobs, devices or agents with the service", subject.Name)
+		default:
+			add(subject.Kind, subject.Name)
+		}
+	}
+
 	if isMachine || len(found) == 0 {
 		on, err := findOnHost(ctx, r, s, open.Incidents)
 		if len(found) == 0 && on.host != "" {
@@ -55,15 +70,62 @@ func findMatches(ctx context.Context, r *command.Client, s *wire.Silence) (found
 	if n := len(slices.DeleteFunc(open.Incidents, func(in wire.Incident) bool { return !incident.Covers(*s, &in) })); n > 0 {
 		found = append(found, words.Count(n, "open incident"))
 	}
+	if len(found) == 0 {
+		note = neverInTrouble(things)
+	}
 	return found, note, nil
 }
 
-// findSubjects returns the subjects and tags that a silence might match.
-func findSubjects(ctx context.Context, r *command.Client, s *wire.Silence) (known []wire.Subject, _ error) {
-	for _, text := range []string{s.Name, catalog.MachineID(s.Name)} {
+func coversSubject(s *wire.Silence, subject wire.Subject) bool {
+	in := wire.Incident{NS: s.NS, Subject: subject}
+	switch subject.Kind {
+	case wire.SubjectService:
+		in.Service = subject.Name
+	case wire.MatchTag:
+		in.Failures = []wire.Failure{{Tags: []string{subject.Name}}}
+	}
+	return incident.Covers(*s, &in)
+}
+
+func coversThing(s *wire.Silence, t *wire.Thing, open []wire.Incident) bool {
+	switch t.Kind {
+	case thing.Service, thing.Machine, thing.Instance, thing.Job:
+		return coversSubject(s, wire.Subject{Kind: t.Kind, Name: t.Name})
+	case thing.Device:
+		return coversSubject(s, wire.Subject{Kind: wire.SubjectInstance, Name: t.Name})
+	case thing.Lock:
+		return coversSubject(s, wire.Subject{Kind: t.Kind, Name: cmp.Or(t.ID, t.Name)})
+	}
+
+	// The other kinds exist only while they have an incident, or never have one.
+	return slices.ContainsFunc(open, func(in wire.Incident) bool { return in.ID == t.Incident && incident.Covers(*s, &in) })
+}
+
+// standsFor reports whether a result of findSubjects is only another word for a thing.
+func standsFor(subject wire.Subject, t *wire.Thing) bool {
+	switch t.Kind {
+	case thing.Service, thing.Room:
+		return subject == wire.Subject{Kind: wire.SubjectService, Name: t.Name}
+	case thing.Lock:
+		return subject == wire.Subject{Kind: wire.SubjectLock, Name: t.ID}
+	case thing.Job, thing.Device, thing.Release:
+		return subject == wire.Subject{Kind: wire.SubjectInstance, Name: t.Name}
+	case thing.Person: // also found by the id of a tab
+		return subject.Kind == wire.SubjectInstance
+	}
+	return false
+}
+
+// findSubjects returns the subjects and tags that a silence might match, and the subjects of all expectations.
+func findSubjects(ctx context.Context, r *command.Client, s *wire.Silence) (known, declared []wire.Subject, _ error) {
+	texts := []string{s.Name}
+	if !lockname.IsFreeText(s.Name) {
+		texts = append(texts, catalog.MachineID(s.Name))
+	}
+	for _, text := range texts {
 		result, err := fetch[wire.Matches](ctx, r, wire.PathSearch, url.Values{"q": {text}}, io.Discard)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		for _, m := range result.Matches {
 			switch machine, isMachine := strings.CutPrefix(m.Text, catalog.MachineID("")); {
@@ -78,18 +140,18 @@ func findSubjects(ctx context.Context, r *command.Client, s *wire.Silence) (know
 	}
 	expected, err := fetch[wire.Expectations](ctx, r, wire.PathExpectations, nil, io.Discard)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	for _, x := range expected.Expectations {
-		known = append(known, x.Subject)
+		declared = append(declared, x.Subject)
 	}
 	if s.NS != wire.DefaultNS { // which has the incidents of voters
-		return known, nil
+		return known, declared, nil
 	}
 	if cluster, err := fetch[wire.Cluster](ctx, r, wire.PathCluster, nil, io.Discard); err == nil { // a proxy may not expose it
 		for _, n := range cluster.Nodes {
 			known = append(known, wire.Subject{Kind: wire.SubjectNode, Name: n.ID})
 		}
 	}
-	return known, nil
+	return known, declared, nil
 }

@@ -3,6 +3,7 @@ package incidents
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -19,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
 
 // matchFlags are the flags that name what a silence matches.
@@ -40,7 +42,7 @@ func newSilenceCmd() *cobra.Command {
 	cmd := c.Bind(&cobra.Command{
 		Use:   "silence [NAME]",
 		Short: "Keep incidents from being reported for a while, or list the silences",
-		Long: `Keep the incidents of NAME from being reported for a time. NAME is an id, a service, a machine, a lock or a node;
+		Long: `Keep the incidents of NAME from being reported for a time. NAME is an id, a service, a machine, a job, a lock or a node;
 --id, --service, --machine and --tag match only one kind of name. The incidents still open and are listed, and what is still
 wrong when the silence ends is reported then. Silencing a name again replaces its silence. Without a name, list the silences.
 
@@ -116,16 +118,28 @@ func (c *silenceCommand) readPlan(s *wire.NewSilence) error {
 }
 
 func (c *silenceCommand) set(cmd *cobra.Command, r *command.Client, want *wire.NewSilence) error {
-	s, body, err := command.RequestJSON[wire.Silence](cmd.Context(), r, command.Request{Method: http.MethodPost, Path: wire.PathSilences, Body: want})
+	name, request := want.Name, command.Request{Method: http.MethodPost, Path: wire.PathSilences, Body: want}
+	s, body, err := command.RequestJSON[wire.Silence](cmd.Context(), r, request)
+	if p, ok := errors.AsType[*wire.Problem](err); ok && want.Match == wire.MatchAny && wantsID(p) && !strings.Contains(name, "*") {
+		want.Name = lockname.Key(name) // an older node knows a lock only by its key
+		s, body, err = command.RequestJSON[wire.Silence](cmd.Context(), r, request)
+	}
 	if clientsdk.IsInvalid(err) && strings.Contains(err.Error(), "is not a field") {
 		return fmt.Errorf("the node is too old for planned silences, so nothing is silenced: upgrade it: %w", err)
 	} else if err != nil {
 		return err
 	}
-	text := "Silenced " + describeTimes(s) + ".\n"
+
+	shown := *s
+	if s.Match == wire.MatchAny {
+		shown.Name = name // which may be stored as its key
+	}
+	text := "Silenced " + describeTimes(&shown) + ".\n"
 	switch found, note, err := findMatches(cmd.Context(), r, s); {
 	case err != nil:
 		defer fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the silence is set, but what it matches is unknown: %v\n", err)
+	case len(found) == 0 && note != "":
+		defer cmd.PrintErrln("rollcall: there is nothing to silence:", render.Printable(note)+"; end the silence with --end")
 	case len(found) == 0:
 		defer fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the silence matches nothing in namespace %s now: check the name, or end it with --end\n", s.NS)
 	default:
@@ -135,6 +149,11 @@ func (c *silenceCommand) set(cmd *cobra.Command, r *command.Client, want *wire.N
 		}
 	}
 	return c.Printf(cmd.OutOrStdout(), body, "%s", text)
+}
+
+// wantsID reports whether a node has refused the name of a silence because it is not an id.
+func wantsID(p *wire.Problem) bool {
+	return p.Code == wire.CodeInvalidRequest && p.Field == "name" && strings.Contains(p.Detail, "want [")
 }
 
 func describeSilence(s *wire.Silence) string {
@@ -215,7 +234,8 @@ func (c *silenceCommand) endEarly(cmd *cobra.Command, r *command.Client, want *w
 		return err
 	}
 	isOther := func(s wire.Silence) bool {
-		named := s.Name == want.Name || s.Match == wire.MatchMachine && strings.EqualFold(s.Name, want.Name)
+		named := s.Name == want.Name || s.Match == wire.MatchMachine && strings.EqualFold(s.Name, want.Name) ||
+			s.Match == wire.MatchAny && lockname.Key(s.Name) == lockname.Key(want.Name)
 		return !named || want.Match != wire.MatchAny && want.Match != s.Match
 	}
 	ofPlans, list := c.planned || want.From != 0 || want.Schedule != "", inForce.Silences

@@ -2,6 +2,7 @@
 package mail
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"net/url"
@@ -49,6 +50,8 @@ func (c *mailboxCommand) countMessages(cmd *cobra.Command, r *command.Client, ar
 	if err != nil {
 		return err
 	}
+
+	defer c.Hint(cmd, func(ctx context.Context) []string { return hintAtOwner(ctx, r, c.NS, m) })
 	return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error {
 		oldest := ""
 		if m.Pending > 0 {

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -168,7 +169,8 @@ func TestMailboxCommands(t *testing.T) {
 			if !strings.Contains(out, test.want) {
 				t.Errorf("stdout %q, want %q", out, test.want)
 			}
-			clitest.CheckLines(t, f.RequestLines(), test.asked)
+			isForHint := func(request string) bool { return request == "GET /v1/owners/web-1" }
+			clitest.CheckLines(t, slices.DeleteFunc(slices.Clone(f.RequestLines()), isForHint), test.asked)
 			if out, _ := rollcall.Run(t, 0, append(strings.Fields(line), "-o", "json")...); out != test.answer+"\n" {
 				t.Errorf("as JSON %q", out)
 			}

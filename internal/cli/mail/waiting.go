@@ -1,6 +1,7 @@
 package mail
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -50,6 +51,8 @@ func (c *waitingCommand) listMessages(cmd *cobra.Command, r *command.Client, arg
 		return err
 	}
 	command.WarnOfStaleness(cmd.ErrOrStderr(), pages.Header)
+
+	defer c.Hint(cmd, func(ctx context.Context) []string { return hintAtMailbox(ctx, r, c.NS, args[0], len(all.Messages)) })
 	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, _ bool) error { return printWaiting(w, all.Messages...) })
 }
 

@@ -25,6 +25,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 )
 
 // Commands returns the top-level commands of this package.
@@ -52,7 +53,8 @@ func newAliveCmd() *cobra.Command {
 		Use:   "alive [SERVICE]",
 		Short: "List the live leases; exit code 3 if there are none",
 		Long: `List the live leases, now or at a time in the past. The exit code is 3 if there are none.
-With -o wide, a column DETAIL follows if a lease is pinged or has a critical check.
+With -o wide, a column DETAIL follows if a lease is pinged or has a critical check. A lease with a critical check is
+listed as draining; a last column HEALTH then calls it unhealthy.
 With --watch the command runs until Ctrl-C: on a terminal it redraws the list, otherwise it prints a line per change.`,
 		Example: "  rollcall alive web\n  rollcall alive web --tag eu --meta zone=a -o json\n  rollcall alive web --watch\n" +
 			"  rollcall alive web --at 2026-11-22T10:00:00Z\n  rollcall alive web --at 10m",
@@ -91,9 +93,24 @@ func (c *aliveCommand) listAlive(cmd *cobra.Command, r *command.Client, args []s
 	if err != nil {
 		return err
 	}
-	if err := c.printPages(cmd.OutOrStdout(), all, bodies); err != nil || len(all.Alive) > 0 {
+	if err := c.printPages(cmd.OutOrStdout(), all, bodies); err != nil {
 		return err
 	}
+
+	c.Hint(cmd, func(ctx context.Context) []string {
+		switch {
+		case c.pastMoment.isSet():
+		case len(all.Alive) > 0 && !c.WantsWide():
+			return hintAtChecks(all.Alive)
+		case len(all.Alive) == 0 && cmp.Or(args...) != "":
+			return hintAtName(ctx, r, args[0])
+		}
+		return nil
+	})
+	if len(all.Alive) > 0 {
+		return nil
+	}
+
 	message := "nobody is alive"
 	if c.pastMoment.isSet() {
 		message = "nobody was alive"
@@ -196,22 +213,32 @@ func (c *aliveCommand) printPages(w io.Writer, all *wire.AlivePage, bodies [][]b
 	})
 }
 
-// printLeases prints a table of leases. A wide one has a column for details if a lease has some.
+// printLeases prints a table of leases. A wide one has columns for details and health if a lease has some.
 func printLeases(w io.Writer, leases []wire.Lease, wide bool) error {
 	columns := []string{"ID", "SERVICE", "ADDRESS", "STATE", "EPOCH", "SEQ", "RENEWED", "EXPIRES IN", "TAGS"}
 	if wide && slices.ContainsFunc(leases, func(l wire.Lease) bool { return detailText(&l) != "" }) {
 		columns = append(columns, "DETAIL")
+	}
+	if wide && slices.ContainsFunc(leases, isUnhealthy) {
+		columns = append(columns, "HEALTH")
 	}
 	t := render.NewWideTable(w, wide, columns...)
 	for i := range leases {
 		l := &leases[i]
 		row := []string{
 			l.ID, l.Service, wire.FormatAddress(l.Address, l.Port), stateText(l), strconv.FormatUint(l.Epoch, 10), strconv.FormatUint(l.Seq, 10),
-			render.Milliseconds(sinceRenewal(l)) + " ago", render.Milliseconds(l.ExpiresInMS), strings.Join(l.Tags, ","), detailText(l),
+			render.Milliseconds(sinceRenewal(l)) + " ago", render.Milliseconds(l.ExpiresInMS), strings.Join(l.Tags, ","), detailText(l), healthText(l),
 		}
 		t.AddRow(row[:len(columns)]...)
 	}
 	return t.Print()
+}
+
+func healthText(l *wire.Lease) string {
+	if isUnhealthy(*l) {
+		return thing.Unhealthy
+	}
+	return ""
 }
 
 func detailText(l *wire.Lease) string {

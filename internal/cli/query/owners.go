@@ -1,7 +1,9 @@
 package query
 
 import (
+	"context"
 	"io"
+	"net/url"
 	"strconv"
 
 	"github.com/spf13/cobra"
@@ -9,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 )
 
 // ownersCommand is rollcall owners.
@@ -24,7 +27,8 @@ func newOwnersCmd() *cobra.Command {
 		Use:   "owners",
 		Short: "List the owners, and when the offline ones were last seen",
 		Long: `List the owners of a namespace by name. An offline owner is listed for 30 days, or until rollcall forget removes it.
-An invisible owner counts as offline. WAITING counts the messages that no device has acknowledged, if the token may count all mail.`,
+An invisible owner counts as offline. WAITING counts the messages that no device has acknowledged, if the token may count all mail.
+-o wide adds the kind: person or device.`,
 		Example: "  rollcall owners --state offline\n  rollcall owners --prefix valve- -o json",
 	}, c.listOwners, &c.Consistency)
 	cmd.Flags().StringVar(&c.state, "state", "", "list only the owners in this state: online or offline")
@@ -46,16 +50,34 @@ func (c *ownersCommand) listOwners(cmd *cobra.Command, r *command.Client, _ []st
 		return err
 	}
 	command.WarnOfStaleness(cmd.ErrOrStderr(), pages.Header)
-	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, _ bool) error {
-		t := render.NewTable(w, "OWNER", "STATE", "LAST SEEN", "WAITING")
+	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, wide bool) error {
+		var kinds map[string]string
+		if wide {
+			kinds = c.fetchKinds(cmd.Context(), r, answerRevision(pages.Header))
+		}
+
+		t := render.NewExtendedTable(w, wide, []string{"OWNER", "STATE", "LAST SEEN", "WAITING"}, "KIND")
 		for _, o := range all.Owners {
 			state, lastSeen := presenceText(o.Presence)
 			waiting := ""
 			if o.Waiting > 0 {
 				waiting = strconv.Itoa(o.Waiting)
 			}
-			t.AddRow(o.Owner, state, lastSeen, waiting)
+			t.AddRow(o.Owner, state, lastSeen, waiting, kinds[o.Owner])
 		}
 		return t.Print()
 	})
+}
+
+// fetchKinds returns the kind of each owner as of a revision, or none if the node cannot tell.
+func (c *ownersCommand) fetchKinds(ctx context.Context, r *command.Client, revision uint64) map[string]string {
+	query := url.Values{"kind": {thing.Person + "," + thing.Device}, "min_revision": {strconv.FormatUint(revision, 10)}}
+	command.SetUnlessEmpty(query, "q", c.prefix)
+	things, _ := r.ListThings(ctx, query)
+
+	kinds := make(map[string]string, len(things))
+	for i := range things {
+		kinds[things[i].Name] = things[i].Kind
+	}
+	return kinds
 }

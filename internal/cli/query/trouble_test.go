@@ -27,7 +27,7 @@ func TestTroubleIsPutIntoWords(t *testing.T) {
 		},
 		{
 			event: wire.Event{Type: "expired", Certificate: &wire.Certificate{Cause: "expired", Pinged: true}},
-			why:   "is not alive: it missed its ping and expired.", line: "missed its ping",
+			why:   "is not alive: it missed its ping.", line: "missed its ping",
 		},
 		{
 			event: wire.Event{Type: "expired", Certificate: &wire.Certificate{Cause: "expired", Check: check}},

@@ -1,6 +1,7 @@
 package query
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -26,13 +27,16 @@ type whyCommand struct{ viewCommand }
 func newWhyCmd() *cobra.Command {
 	var c whyCommand
 	cmd := c.Bind(&cobra.Command{
-		Use:        "why ID",
-		Short:      "Explain why an id is alive, or why it is not",
+		Use:        "why ID|NAME",
+		Short:      "Explain the state of an id, or of a service, machine, lock or other thing",
 		SuggestFor: []string{"describe", "get", "show", "inspect", "info"},
 		Long: `Explain why an id is alive, or why it is not, and what happened to it recently. The cluster keeps the end record of a
-lease for a limited time (see the setting certificate-age). The exit code is 3 if the cluster does not know the id.
-With --watch the command runs until Ctrl-C, and explains again after each event of the id.`,
-		Example: "  rollcall why web-1\n  rollcall why web-1 --watch",
+lease for a limited time (see the setting certificate-age). With --watch the command runs until Ctrl-C, and explains again
+after each event of the id.
+
+If the cluster does not know the id, explain the service, machine, job, lock, person, device or room of that name. The exit
+code is 3 whenever the cluster does not know the id, even then. rollcall status NAME has an exit code for its health.`,
+		Example: "  rollcall why web-1\n  rollcall why web-1 --watch\n  rollcall why payments\n  rollcall why orders/1042",
 	}, c.explainID, &c.Consistency)
 	cmd.Flags().BoolVar(&c.watch, "watch", false, "explain again after each event of the id, until Ctrl-C")
 	return cmd
@@ -40,10 +44,10 @@ With --watch the command runs until Ctrl-C, and explains again after each event 
 
 func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []string) error {
 	id := args[0]
-	return c.show(cmd, r, id, func(ctx context.Context, w io.Writer, query url.Values) (http.Header, error) {
+	err := c.show(cmd, r, id, func(ctx context.Context, w io.Writer, query url.Values) (http.Header, error) {
 		body, header, err := r.Call(ctx, command.Request{Path: command.LeasePath(id, ""), Query: query})
 		if err != nil {
-			return nil, hintAtAgent(ctx, r, id, r.HintAtLock(ctx, id, err))
+			return nil, err
 		}
 		return header, c.Print(w, body, func(w io.Writer, wide bool) error {
 			l, err := command.DecodeResponse[wire.Lease](body)
@@ -53,6 +57,11 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 			return err
 		})
 	})
+
+	if id != "" && (clientsdk.IsNotFound(err) || clientsdk.IsInvalid(err)) {
+		return c.explainThings(cmd, r, id, err)
+	}
+	return err
 }
 
 // hintAtAgent adds advice to an error that says that an id is unknown, if the id is the name of a
@@ -84,18 +93,22 @@ func (c *whyCommand) fetchEvents(ctx context.Context, r *command.Client, id, rev
 // leases, or if the lock cannot be read.
 func explainLock(ctx context.Context, r *command.Client, l *wire.Lease) []string {
 	lock, _ := r.LockOf(ctx, l.ID)
+	name := cmp.Or(lock.LockName, lock.Name)
 	same := func(other wire.Lease) bool { return other.Epoch == l.Epoch }
 	if slices.ContainsFunc(lock.Holders, same) {
-		return []string{"It holds the lock " + lock.Name + "."}
+		return []string{"It holds the lock " + name + "."}
 	}
 	if i := slices.IndexFunc(lock.Waiters, same); i >= 0 {
-		return []string{fmt.Sprintf("It waits for the lock %s, as number %d of %d.", lock.Name, i+1, lock.Waiting)}
+		return []string{fmt.Sprintf("It waits for the lock %s, as number %d of %d.", name, i+1, lock.Waiting)}
 	}
 	return nil
 }
 
 // explainJob points to the runs of a job, unless its lease says all about it.
 func explainJob(job wire.Job) []string {
+	if job.State == wire.JobLate {
+		return []string{fmt.Sprintf("The job is late: see rollcall jobs show %s%s.", command.ShellWord(job.ID), command.NSFlag(job.NS))}
+	}
 	if job.GraceMS == 0 && job.RunningSince == 0 && job.State != wire.JobHung && job.State != wire.JobPaused {
 		return nil
 	}
@@ -108,7 +121,11 @@ func printExplanation(w io.Writer, l *wire.Lease, roles []string, past wire.Hist
 	if l.Certificate != nil {
 		lines = explainEnd(l.Certificate, wide)
 	}
-	lines = slices.Concat(lines[:1], roles, lines[1:], explainRegistration(l), explainPast(past))
+	printLines(w, slices.Concat(lines[:1], roles, lines[1:], explainRegistration(l), explainPast(past)))
+}
+
+// printLines prints a headline, and indents the other lines.
+func printLines(w io.Writer, lines []string) {
 	fmt.Fprintln(w, render.Printable(lines[0]))
 	for _, line := range lines[1:] {
 		fmt.Fprintln(w, " ", render.Printable(line))

@@ -72,7 +72,7 @@ func Cause(c *wire.Certificate) string {
 	case c.Cause == "expired" && c.Check != nil && !c.WithParent:
 		return "it expired while its check was critical"
 	case MissedPing(c):
-		return "it missed its ping and expired"
+		return "it missed its ping"
 	}
 	return cmp.Or(causeTexts[c.Cause], c.Cause)
 }

@@ -22,13 +22,23 @@ func NewTable(w io.Writer, columns ...string) *Table { return NewWideTable(w, tr
 // NewWideTable returns a table that leaves out its columns for epochs, revisions,
 // offsets and meta unless wide is true. Rows have a cell for every column in any case.
 func NewWideTable(w io.Writer, wide bool, columns ...string) *Table {
-	t := &Table{w: tabwriter.NewWriter(w, 0, 0, 2, ' ', 0), hidden: make([]bool, len(columns))}
+	t := &Table{w: newTabWriter(w), hidden: make([]bool, len(columns))}
 	for i, name := range columns {
 		t.hidden[i] = !wide && slices.Contains([]string{"EPOCH", "REVISION", "OFFSET", "LAST OFFSET", "META"}, name)
 	}
 	t.AddRow(columns...)
 	return t
 }
+
+// NewExtendedTable returns a table whose extra columns follow the others only if wide is true. Rows have a cell for
+// every column in any case.
+func NewExtendedTable(w io.Writer, wide bool, columns []string, extra ...string) *Table {
+	t := &Table{w: newTabWriter(w), hidden: append(make([]bool, len(columns)), slices.Repeat([]bool{!wide}, len(extra))...)}
+	t.AddRow(slices.Concat(columns, extra)...)
+	return t
+}
+
+func newTabWriter(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 0, 2, ' ', 0) }
 
 // AddRow adds a row; an empty cell is printed as "-".
 func (t *Table) AddRow(cells ...string) {

@@ -1,0 +1,50 @@
+package incidents
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+)
+
+// fetchBySubject is fetchIncidents for a query whose subject may be the name of a lock. An older node knows only its key.
+func fetchBySubject(ctx context.Context, r *command.Client, query url.Values, limit int, warnings io.Writer) (*wire.Incidents, error) {
+	list, err := fetchIncidents(ctx, r, query, limit, warnings)
+	if name := query.Get("subject"); lockname.IsFreeText(name) && (clientsdk.IsInvalid(err) || err == nil && list.Total == 0) {
+		query.Set("subject", lockname.Key(name))
+		return fetchIncidents(ctx, r, query, limit, io.Discard)
+	}
+	return list, err
+}
+
+// neverInTrouble returns words such as "ann is a person, and people have no incidents" if that is true of all things of
+// a name, or else "".
+func neverInTrouble(things []wire.Thing) string {
+	if len(things) == 0 || slices.ContainsFunc(things, func(t wire.Thing) bool { return t.Kind != thing.Person && t.Kind != thing.Room }) {
+		return ""
+	}
+	return fmt.Sprintf("%s is a %s, and %s have no incidents", things[0].Name, things[0].Kind, thing.Plural(things[0].Kind))
+}
+
+// hintAtOtherIncidents points to the incidents that trouble the things of a name, but have another subject. A service
+// is also in trouble through the incident of a declared instance.
+func hintAtOtherIncidents(things []wire.Thing, list *wire.Incidents) (hints []string) {
+	if text := neverInTrouble(things); text != "" {
+		return []string{text}
+	}
+
+	for _, t := range things {
+		isListed := slices.ContainsFunc(list.Incidents, func(in wire.Incident) bool { return in.ID == t.Incident })
+		if t.Incident != 0 && !isListed {
+			hints = append(hints, fmt.Sprintf("%s %s %s: see rollcall incidents %d%s", t.Kind, t.Name, thing.Predicate(t.State), t.Incident, command.NSFlag(t.NS)))
+		}
+	}
+	return hints
+}

@@ -1,0 +1,52 @@
+package query
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+)
+
+func isUnhealthy(l wire.Lease) bool { return l.Check != nil && l.Check.Status == wire.CheckCritical }
+
+// hintAtChecks names the leases that are listed like planned work, although their checks fail.
+func hintAtChecks(leases []wire.Lease) []string {
+	var ids []string
+	for i := range leases {
+		if isUnhealthy(leases[i]) {
+			ids = append(ids, leases[i].ID)
+		}
+	}
+
+	if len(ids) == 0 {
+		return nil
+	}
+	return []string{"unhealthy, and draining because a check fails: " + command.JoinSome(ids) + "; -o wide shows the output"}
+}
+
+// hintAtName says why a name has no live leases: its service is down, or it names something else.
+func hintAtName(ctx context.Context, r *command.Client, name string) (hints []string) {
+	things, _ := r.ListThings(ctx, url.Values{"name": {name}})
+	if i := slices.IndexFunc(things, func(t wire.Thing) bool { return t.Kind == thing.Service || t.Kind == thing.Room }); i >= 0 {
+		t := &things[i]
+		if t.Count > 0 { // a filter has left them out
+			return nil
+		}
+
+		text := inState(t.ThingRef)
+		if t.Since != 0 {
+			text += " (since " + render.Minute(t.Since) + ")"
+		}
+		return []string{text + ": see " + command.StatusCommand(t)}
+	}
+
+	for i := range things {
+		hints = append(hints, fmt.Sprintf("%s is not a service, but %s: see %s", name, inState(things[i].ThingRef), command.StatusCommand(&things[i])))
+	}
+	return hints
+}

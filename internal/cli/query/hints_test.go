@@ -1,0 +1,40 @@
+package query
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/rollcall/rollcall/internal/cli/clitest"
+	"github.com/rollcall/rollcall/internal/cli/exit"
+)
+
+func TestAliveTellsAFailingCheckFromPlannedWork(t *testing.T) {
+	clitest.StartFake(t, map[string]string{
+		"GET /v1/alive": `{"alive":[{"id":"a","state":"draining","check":{"status":"critical","output":"refused"}},{"id":"b","state":"draining"}]}`,
+	})
+	if _, hint := rollcall.Run(t, exit.Done, "alive"); !strings.Contains(hint, "unhealthy, and draining because a check fails: a;") {
+		t.Errorf("the hint is %q", hint)
+	}
+
+	out, _ := rollcall.Run(t, exit.Done, "alive", "-o", "wide")
+	if rows := strings.Split(out, "\n"); !strings.HasSuffix(rows[1], "unhealthy") || !strings.Contains(rows[1], "draining") || strings.Contains(rows[2], "unhealthy") {
+		t.Errorf("the table is\n%s", out)
+	}
+}
+
+func TestOlderNodeCausesNoHintAndNoError(t *testing.T) {
+	clitest.StartFake(t, map[string]string{
+		"GET /v1/services": `{"services":[{"service":"lobby","alive":1,"owners":1}]}`,
+		"GET /v1/owners":   `{"owners":[{"owner":"ann"}]}`,
+		"GET /v1/alive":    `{"alive":[]}`,
+	})
+	for _, line := range []string{"services", "services -o wide", "owners -o wide"} {
+		if _, errOut := rollcall.Run(t, exit.Done, strings.Fields(line)...); errOut != "" {
+			t.Errorf("%s: %q", line, errOut)
+		}
+	}
+
+	if _, errOut := rollcall.Run(t, exit.NotAlive, "alive", "web"); errOut != "rollcall: nobody is alive in web\n" {
+		t.Errorf("alive: %q", errOut)
+	}
+}
