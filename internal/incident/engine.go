@@ -62,7 +62,8 @@ type Engine struct {
 	agentHosts  agentHosts
 	silences    silences
 
-	endedSilences silences // see rememberEnded
+	endedSilences  silences // see rememberEnded
+	serviceWatches map[key]*serviceWatch
 
 	open      map[string]usage // by namespace
 	allOpen   usage
@@ -94,6 +95,7 @@ type subject struct {
 	isOverdue  bool // a shortage at the first evaluation gets no grace
 	lacks      Lacks
 	finding    *Found
+	watches    key // the service that its record follows; see followService
 
 	incident         *Incident
 	listed           map[string]int // by id: the index in incident.Failures
@@ -121,7 +123,7 @@ type criticalCheck struct {
 func New(cfg Config) *Engine {
 	cfg.MaxListed = cmp.Or(cfg.MaxListed, DefaultMaxListed)
 	cfg.MaxOpen, cfg.MaxOpenPer = cmp.Or(cfg.MaxOpen, DefaultMaxOpen), cmp.Or(cfg.MaxOpenPer, DefaultMaxOpenPer)
-	return &Engine{cfg: cfg, now: 1, subjects: map[key]*subject{}, open: map[string]usage{}, changed: map[uint64]*Incident{}}
+	return &Engine{cfg: cfg, now: 1, subjects: map[key]*subject{}, open: map[string]usage{}, changed: map[uint64]*Incident{}, serviceWatches: map[key]*serviceWatch{}}
 }
 
 // Restore adds a stored record, open or ended. Call it before the replay, so that the engine follows

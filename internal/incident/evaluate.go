@@ -96,10 +96,12 @@ func (e *Engine) evaluate(s *subject) {
 		e.forgetIfIdle(s)
 		return
 	}
+	e.notifyWatchers(s.key)
 	e.showFinding(s)
 	fallen := e.checkShortage(s)
 	if in := s.incident; in != nil {
 		e.identify(s)
+		e.followService(s)
 		if in.Hidden && in.Memo.Count > s.tolerance() {
 			e.reveal(in)
 			fallen = e.checkShortage(s) // a job has no grace
@@ -260,6 +262,7 @@ func (e *Engine) drop(s *subject) {
 	e.changed[s.incident.ID] = nil
 	e.allListed -= len(s.incident.Failures)
 	s.incident, s.listed, s.hasNews = nil, nil, false
+	e.unwatchService(s)
 	e.account(s)
 }
 

@@ -41,6 +41,10 @@ type Incident struct {
 	Earlier Outage  `json:"earlier,omitzero"` // the last one before it that was reported
 	Lacks   Lacks   `json:"lacks,omitzero"`
 	Finding Finding `json:"finding,omitzero"`
+
+	Past       spanLog    `json:"past,omitzero"`        // the outages before the latest; see Outages
+	ServiceLog serviceLog `json:"service_log,omitzero"` // see ServiceOutages
+
 	// IsOutage marks the result of OutageView.
 	IsOutage bool `json:"-"`
 	// OutlastsOutage marks the view of an open incident for a receiver that is to hear that its outage has ended.

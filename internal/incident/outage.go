@@ -133,6 +133,9 @@ func (e *Engine) awaitLow(s *subject) bool {
 func (e *Engine) beginOutage(s *subject, since int64) {
 	in := s.incident
 	if !in.Outage.IsOpen() {
+		if in.Outage.Since != 0 {
+			in.Past = in.pastOutages().with(in.spanOf(&in.Outage))
+		}
 		if in.Outage.Reported != 0 {
 			in.Earlier = in.Outage
 		}

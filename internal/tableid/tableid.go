@@ -17,4 +17,5 @@ const (
 	Drains        uint8 = 9  // a drain that outlasts its lease; the registry reads the keys
 	RunHeartbeats uint8 = 10 // the last heartbeats of a job's runs
 	Startups      uint8 = 11 // a program that has never passed its check
+	Coverage      uint8 = 12 // for which times the incidents are complete
 )

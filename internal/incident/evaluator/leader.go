@@ -112,7 +112,7 @@ func (l *Leader) Tick(ctx context.Context) {
 	if tried, err := l.jobs.Sweep(ctx); tried > 0 {
 		l.cfg.Failing.Report(sweep, err)
 	}
-	began := time.Now()
+	began, first := time.Now(), !l.cfg.Source.records.Read().Replicated
 	err := l.evaluate(ctx)
 	if errors.Is(err, errLost) {
 		l.follower = nil
@@ -123,6 +123,7 @@ func (l *Leader) Tick(ctx context.Context) {
 		return
 	}
 	l.current.Store(&progress{l.term, began})
+	l.cover(ctx, first)
 	l.prune(ctx)
 }
 

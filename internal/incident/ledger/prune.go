@@ -68,11 +68,12 @@ func (h *historyLimit) exceeds(e entry[*incident.Incident]) bool {
 // silences and startups that are over, and dismissals that the leader has carried out.
 func (s *Snapshot) Prune(retention time.Duration, now wire.Time) *registry.WriteIncidents {
 	c := new(registry.WriteIncidents)
-	for _, e := range excess(s.history, retention, now) {
-		if len(c.Records) < maxPruned {
-			c.Records = append(c.Records, record{Key: e.Key})
-		}
+	beyond := excess(s.history, retention, now)
+	beyond = beyond[:min(len(beyond), maxPruned)]
+	for _, e := range beyond {
+		c.Records = append(c.Records, record{Key: e.Key})
 	}
+	s.notePruned(c, beyond, now)
 	for _, e := range s.silences {
 		if e.value.Until <= now && e.value.Schedule == "" && len(c.Records) < maxPruned { // unless somebody has just extended it
 			c.If, c.Records = append(c.If, e.record), append(c.Records, record{Key: e.Key})

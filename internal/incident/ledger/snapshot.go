@@ -39,6 +39,7 @@ type Snapshot struct {
 	mark       registry.CensusMark
 	rawCursor  string
 	roster     json.RawMessage // see SetRoster
+	coverage   entry[coverage]
 	dismissals map[uint64]entry[dismissal]
 	history    []entry[*incident.Incident] // the latest end first
 	silences   []entry[wire.Silence]
@@ -170,6 +171,7 @@ type tables struct {
 	silences      table[wire.Silence]
 	startups      table[Startup]
 	receivers     table[json.RawMessage]
+	coverage      table[coverage]
 }
 
 // NewReader returns a reader of a replica.
@@ -197,8 +199,9 @@ func (d *tables) snapshot() *Snapshot {
 		d.silences.read(r, tableid.Silences)
 		d.startups.read(r, tableid.Startups)
 		d.receivers.read(r, tableid.Receivers)
+		d.coverage.read(r, tableid.Coverage)
 	})
-	if d.cursor.changed || d.open.changed || d.history.changed || d.dismissals.changed ||
+	if d.cursor.changed || d.open.changed || d.history.changed || d.dismissals.changed || d.coverage.changed ||
 		d.expectations.changed || d.silences.changed || d.startups.changed || d.receivers.changed || !mark.SameReplica(d.last.mark) {
 		d.last = d.update(*d.last)
 		d.last.mark = mark
@@ -237,6 +240,11 @@ func (d *tables) update(s Snapshot) *Snapshot {
 	}
 	if d.startups.decode(byKey) {
 		s.Startups, s.startups = d.startups.values(), d.startups.entries
+	}
+	if d.coverage.decode(byKey) {
+		if s.coverage = (entry[coverage]{}); len(d.coverage.entries) > 0 {
+			s.coverage = d.coverage.entries[0]
+		}
 	}
 	if d.receivers.decode(byKey) {
 		s.Receivers = map[string]json.RawMessage{}
