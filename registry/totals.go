@@ -27,6 +27,16 @@ func (s *State) Instances(ns, service string) (alive, all int) {
 	return int(t.Alive), int(t.All)
 }
 
+// JobInstances returns how many of the Instances of a service are jobs: pinged, and without an address or a port.
+func (s *State) JobInstances(ns, service string) (alive, all int) {
+	number, ok := s.leases.FindGroup(ns, service)
+	if !ok {
+		return 0, 0
+	}
+	t := s.leases.Group(number).Instances
+	return int(t.AliveJobs), int(t.Jobs)
+}
+
 // CountLiveServices returns how many services of all namespaces have an instance.
 func (s *State) CountLiveServices() int { return s.leases.CountWithInstances() }
 
@@ -37,6 +47,8 @@ type ServiceTrace struct {
 	Seen        int64  // when the instance ended, or the time of the last entry; Unix milliseconds
 	Expired     bool   // the instance ended by expiry
 	Failed      bool   // the instance left as failed
+	Job         bool   // the instance is a job, or all live ones are; see JobInstances
+	Pinged      bool   // the instance that has ended was pinged
 }
 
 // LiveServices returns a trace of every service that has an instance, in no particular order.
@@ -46,7 +58,7 @@ func (s *State) LiveServices() []ServiceTrace {
 	groups := s.leases.Groups()
 	for i := range groups {
 		if g := &groups[i]; g.Instances.All > 0 {
-			list = append(list, ServiceTrace{g.NS(), g.Service, g.Instances.First, s.core.Wall, false, false})
+			list = append(list, ServiceTrace{g.NS(), g.Service, g.Instances.First, s.core.Wall, false, false, g.Instances.Jobs == g.Instances.All, false})
 		}
 	}
 	return list
@@ -59,7 +71,9 @@ func (s *State) AppendEndedInstances(list []ServiceTrace) []ServiceTrace {
 		list = slices.Grow(list, ended.count)
 		for c := ended.oldest; c != nil; c = c.next {
 			if c.Service != "" && c.details.IsInstance() {
-				list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At, c.Cause == CauseExpired, c.Failed})
+				pinged := c.details.Ties().Pinged
+				job := pinged && c.port == 0 && !c.details.HasAddress()
+				list = append(list, ServiceTrace{c.NS, c.Service, c.Epoch, c.At, c.Cause == CauseExpired, c.Failed, job, pinged})
 			}
 		}
 	}

@@ -12,16 +12,18 @@ import (
 
 // auditTotals compares the figures for monitoring with a recount.
 func auditTotals(s *State) error {
-	want, got := map[serviceName][2]int{}, map[serviceName][2]int{}
+	want, got := map[serviceName][4]int{}, map[serviceName][4]int{}
 	s.leases.Each(func(slot uint32, _ *leases.Lease) {
 		if l := s.leaseCopy(slot); l.Spec.IsInstance() {
 			name := serviceName{l.NS, l.Spec.Service}
-			want[name] = [2]int{want[name][0] + int(record.Bit(l.State == Alive, 1)), want[name][1] + 1}
+			alive, job := int(record.Bit(l.State == Alive, 1)), int(record.Bit(l.Spec.Pinged && l.Spec.Address == "" && l.Spec.Port == 0, 1))
+			want[name] = [4]int{want[name][0] + alive, want[name][1] + 1, want[name][2] + alive*job, want[name][3] + job}
 		}
 	})
 	for _, t := range s.LiveServices() {
 		alive, all := s.Instances(t.NS, t.Service)
-		got[serviceName{t.NS, t.Service}] = [2]int{alive, all}
+		aliveJobs, jobs := s.JobInstances(t.NS, t.Service)
+		got[serviceName{t.NS, t.Service}] = [4]int{alive, all, aliveJobs, jobs}
 	}
 	if !maps.Equal(got, want) || s.CountLiveServices() != len(want) {
 		return fmt.Errorf("instances of %d services: %v, a recount gives %v", s.CountLiveServices(), got, want)
@@ -46,7 +48,7 @@ func TestOnlyInstancesLeaveTraces(t *testing.T) {
 		b.check()
 		b.entry(&Leave{NS: "ns", ID: "a", Epoch: granted.Lease.Epoch})
 		if spec.Service == "web" {
-			want = append(want, ServiceTrace{"ns", "web", granted.Lease.Epoch, b.wall, false, false})
+			want = append(want, ServiceTrace{"ns", "web", granted.Lease.Epoch, b.wall, false, false, false, false})
 		}
 	}
 	if got := b.r.AppendEndedInstances(nil); !slices.Equal(got, want) {

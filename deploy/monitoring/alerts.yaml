@@ -246,7 +246,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.namespace }}/{{ $labels.service }} in {{ $labels.job }} has an open incident, and none of its instances is alive."
+          summary: "{{ $labels.namespace }}/{{ $labels.service }} in {{ $labels.job }} is down: no instance is healthy."
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
 
       # Meanwhile RollcallServiceDown can miss a service.

@@ -419,7 +419,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
-              summary: "shop/web in a has an open incident, and none of its instances is alive."
+              summary: "shop/web in a is down: no instance is healthy."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
       - {eval_time: 35m, alertname: RollcallServiceDown}
 
@@ -434,7 +434,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
-              summary: "shop/web in a has an open incident, and none of its instances is alive."
+              summary: "shop/web in a is down: no instance is healthy."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
 
   - name: the target has labels named namespace and service
@@ -449,7 +449,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: a, namespace: shop, service: web}
             exp_annotations:
-              summary: "shop/web in a has an open incident, and none of its instances is alive."
+              summary: "shop/web in a is down: no instance is healthy."
               runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallservicedown
 
   - name: too many incidents are open until the overflow is dismissed

@@ -108,13 +108,16 @@ Only ´rollcall_raft_fsm_applyBatchNum´, a number of entries, and ´rollcall_ra
 ## Who can read them
 
 On a secured cluster, ´/metrics´ needs a token that is bound to no namespace. The port of ´--monitor-addr´ needs no token.
-Labels show the names of namespaces, services, locks and their holders' hosts, and the ids of tokens. They never show lease ids, owners, rooms or the names of tokens.
+Labels show the names of namespaces, services, locks and their holders' hosts, and the ids of tokens. ´rollcall_trouble´ also names the machines, jobs, instances and declared devices that have an open incident. Labels never show other lease ids or owners, rooms, or the names of tokens.
 ´--service-metrics -1´ removes all these names.
 
 ## Services
 
 The ´rollcall_service_…´ metrics count [instances](../guides/concepts.md#services-and-instances). They leave out children, except for the services of agents. Each agent is an instance of ´rollcall-agent´.
 A program that joins a [room](../guides/presence.md) must give its lease an owner or a parent, or else the room counts as a service and its name appears.
+
+A job without an address counts only in a service that has had no other instance for 24 hours and has no open incident about one. So a backup job with the service ´postgres´ neither keeps ´postgres´ alive nor takes it down.
+´rollcall_service_down´ is 1 exactly while the service is [´down´](status.md#trouble) and not silenced, even if workers without an address are still alive. For a series of jobs or agents, it is 1 while none is alive and one has an incident that is not silenced.
 
 Every node reports every service, so aggregate with ´max´, not ´sum´:
 
@@ -129,6 +132,17 @@ max by (namespace, service) (increase(rollcall_service_expired_total[5m]))
   They displace only services that have had no instance for 10 minutes and no expiry, failure or eviction, such as finished jobs. Nodes over the limit may list different services.
 - **The counters start at 0** when the service appears and when the node starts, and leave out what a node replays or restores. Their values therefore differ between nodes.
   ´increase´ misses expiries before the first scrape of a service.
+
+## Trouble
+
+´rollcall_trouble´ has a series for each [thing](status.md) with an open incident, with the words of ´rollcall status´:
+
+´´´text
+rollcall_trouble{kind="job",name="backup",namespace="default",severity="critical",silenced="false",state="late"} 1
+´´´
+
+A series ends when a label changes, so alert on ´max by (namespace, kind, name)´. The gravest ´--service-metrics´ things have series, and ´rollcall_trouble_unlisted´ counts the others.
+It also counts a service whose failed instances are all children, because that may be a room.
 
 ## Locks
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
 	"github.com/rollcall/rollcall/registry"
@@ -22,8 +23,8 @@ const (
 )
 
 var (
-	serviceAlive     = describe("service_alive", "Instances of a service in the state alive; draining and held ones do not count.", "namespace", "service")
-	serviceDown      = describe("service_down", "1 while no instance of a service is alive, and it has an open incident that is not silenced.", "namespace", "service")
+	serviceAlive     = describe("service_alive", "Instances of a service in the state alive; draining and held ones do not count, nor do jobs beside other instances.", "namespace", "service")
+	serviceDown      = describe("service_down", "1 while a service is down, and its incident is not silenced.", "namespace", "service")
 	serviceExpired   = describe("service_expired_total", "Instances of a service that expired since this node started and caught up.", "namespace", "service")
 	serviceFailed    = describe("service_failed_total", "Instances of a service that left as failed or were evicted since this node started and caught up.", "namespace", "service")
 	servicesUnlisted = describe("services_unlisted", "Services that have instances but no series, because --service-metrics is reached.")
@@ -37,6 +38,19 @@ type series struct {
 	failed  uint64
 	seen    int64 // when the service was last known to have an instance, in the log's wall time
 	died    bool  // an instance has expired or failed, even if the counts do not include it
+
+	// servedAt is like seen for instances that are no jobs. Unless it is 0, the service's jobs count for nothing.
+	servedAt int64
+	pinged   bool // one of those instances was pinged, so the incident of a job may be about it
+}
+
+// serviceCounts counts the instances of a service, and the jobs among them.
+type serviceCounts struct{ alive, all, aliveJobs, jobs int }
+
+func countsOf(r *registry.Replica, ns, service string) (c serviceCounts) {
+	c.alive, c.all = r.Instances(ns, service)
+	c.aliveJobs, c.jobs = r.JobInstances(ns, service)
+	return c
 }
 
 // Services is a collector with series for a bounded number of services. Only instances count
@@ -76,10 +90,11 @@ func (s *Services) Observe(events []registry.Event, recent bool) {
 			if l == nil || !l.Spec.IsInstance() {
 				continue
 			}
-			t := registry.ServiceTrace{NS: l.NS, Service: l.Spec.Service, Seen: e.At, Expired: e.Type == registry.EventExpired}
+			t := registry.ServiceTrace{NS: l.NS, Service: l.Spec.Service, Pinged: l.Spec.Pinged, Seen: e.At, Expired: e.Type == registry.EventExpired}
 			t.Failed = e.Certificate != nil && (e.Certificate.Failed || e.Certificate.Cause == registry.CauseEvicted)
+			t.Job = !incident.Serves("", incident.Lease{Service: t.Service, Pinged: l.Spec.Pinged, Addressed: l.Spec.Address != "" || l.Spec.Port != 0})
 			switch one := s.note(t, !s.queued); {
-			case one == nil || !recent:
+			case one == nil || !recent || t.Job && one.servedAt != 0:
 			case t.Expired:
 				one.expired++
 			case t.Failed:
@@ -103,6 +118,9 @@ func (s *Services) note(t registry.ServiceTrace, mayAdd bool) *series {
 		s.listed[one.serviceName] = one
 	}
 	one.seen, one.died = max(one.seen, t.Seen), one.died || t.Expired || t.Failed
+	if !t.Job {
+		one.servedAt, one.pinged = max(one.servedAt, t.Seen, 1), one.pinged || t.Pinged
+	}
 	return one
 }
 
@@ -186,8 +204,9 @@ func (s *Services) refresh() {
 func (s *Services) troubledServices() (list []registry.ServiceTrace, set map[serviceName]bool) {
 	set = map[serviceName]bool{}
 	for _, in := range s.incidents().Open {
-		if name := (serviceName{in.NS, in.Service}); mayName(in) && !set[name] {
-			list, set[name] = append(list, registry.ServiceTrace{NS: in.NS, Service: in.Service, Seen: int64(in.Since), Failed: true}), true
+		if name := (serviceName{in.NS, in.Service}); mayName(in) {
+			t := registry.ServiceTrace{NS: in.NS, Service: in.Service, Seen: int64(in.Since), Failed: true, Job: !lostInstance(in)}
+			list, set[name] = append(list, t), true
 		}
 	}
 	return list, set
@@ -201,6 +220,13 @@ func (s *Services) add(found []registry.ServiceTrace) {
 
 func (s *Services) retire(r *registry.Replica, now int64, troubled map[serviceName]bool) {
 	for name, one := range s.listed {
+		if one.servedAt != 0 && isOld(one.servedAt, now) && !troubled[name] {
+			if c := countsOf(r, name.ns, name.service); c.all > c.jobs {
+				one.servedAt = now
+			} else { // it may have moved to pings
+				one.servedAt, one.pinged = 0, false
+			}
+		}
 		if !isOld(one.seen, now) || troubled[name] {
 			continue
 		}
@@ -264,6 +290,7 @@ type serviceRow struct {
 	series
 	alive, all int
 	down       bool
+	judged     bool // the service's own incident has decided down
 	dismissed  bool // it has had no instance since an incident was dismissed, and has no open one
 }
 
@@ -280,8 +307,12 @@ func (s *Services) read() (rows []serviceRow, unlisted int) {
 	for part := range slices.Chunk(rows, lookupsPerLock) {
 		s.view(func(r *registry.Replica, _ time.Duration) {
 			for i := range part {
-				part[i].alive, part[i].all = r.Instances(part[i].ns, part[i].service)
-				unlisted -= min(part[i].all, 1)
+				row := &part[i]
+				c := countsOf(r, row.ns, row.service)
+				if row.alive, row.all = c.alive, c.all; row.servedAt != 0 {
+					row.alive, row.all, row.seen = c.alive-c.aliveJobs, c.all-c.jobs, row.servedAt
+				}
+				unlisted -= min(c.all, 1)
 			}
 		})
 	}

@@ -89,7 +89,7 @@ internal/collector: registry
 internal/membership: gossip raftstore internal/peer
 internal/tools/history: api/wire
 internal/backup: api/wire raftstore
-internal/telemetry: api/wire registry internal/incident internal/incident/*
+internal/telemetry: internal/job api/wire registry internal/incident internal/incident/*
 api/internal/scenario_test:
 internal/service: api api/wire internal/secret
 internal/node/audit internal/node/pulse: registry

@@ -92,7 +92,7 @@ type Config struct {
 
 	Backups Backups
 
-	// ServiceMetrics is how many services, and how many locks, get series of their own in /metrics; -1 is none.
+	// ServiceMetrics is how many services, locks, and things in trouble each get series of their own in /metrics; -1 is none.
 	ServiceMetrics int
 
 	// SnapshotBytes is how much log lies between two snapshots. With less, a restart

@@ -72,7 +72,7 @@ func (c *Config) Settings() []Setting {
 		row("backup-dir", &c.Backups.Dir, "", "directory to which this node writes scheduled backups; off unless set").as(FormPath),
 		row("backup-interval", &c.Backups.Interval, 6*time.Hour, "time between two scheduled backups", atLeast(time.Second)),
 		row("backup-keep", &c.Backups.Keep, 28, "number of scheduled backups to keep", between(1, 10_000)),
-		row("service-metrics", &c.ServiceMetrics, 500, "maximum number of services, and of locks, that get their own series in /metrics; -1 means none",
+		row("service-metrics", &c.ServiceMetrics, 500, "maximum number of services, of locks, and of things in trouble that get their own series in /metrics; -1 means none",
 			within(-1, 100_000, "a number of services, or -1 for none")),
 
 		// Alerts.

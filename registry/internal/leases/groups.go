@@ -27,8 +27,9 @@ type Tally struct {
 
 // Instances counts the instances of a group; see Details.IsInstance.
 type Instances struct {
-	All, Alive uint32
-	First      uint64 // the lowest epoch that was counted
+	All, Alive      uint32
+	Jobs, AliveJobs uint32 // of those, the pinged ones without an address or a port
+	First           uint64 // the lowest epoch that was counted
 }
 
 type namespace struct {
@@ -182,6 +183,11 @@ func (g *groups) countInstance(l *Lease, state State, more int32) {
 	g.withInstances += int(min(t.All, 1))
 	if state == Alive {
 		t.Alive += uint32(more)
+	}
+	if l.IsPinged() && l.Port == 0 && !l.Packed.Details().HasAddress() {
+		if t.Jobs += uint32(more); state == Alive {
+			t.AliveJobs += uint32(more)
+		}
 	}
 	if t.First == 0 || l.Epoch < t.First {
 		t.First = l.Epoch

@@ -177,8 +177,8 @@ func (t *Table) Rewrite(slot uint32, to *Update) {
 	l.Packed = Pack(l.ID(), l.Packed.Origin(), &to.Content)
 	l.marks = l.marks&^tied | to.Content.Ties.marks()
 	l.setState(to.State, to.Resumes)
-	t.changeCount(l, l.State, 1)
 	l.Port, l.TTL, l.Revision = to.Content.Port, to.TTL, t.core.Revision
+	t.changeCount(l, l.State, 1)
 	t.index.addLease(slot)
 	t.core.Sum += t.digest(l)
 	t.markChanged(l)
