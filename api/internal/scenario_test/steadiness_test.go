@@ -195,12 +195,12 @@ func TestMessagesAboutUnsteadySubjects(t *testing.T) {
 		"a lone id is back before its second outage ends": {
 			notify.Filter{},
 			"up app; 1m;" + rounds(2, "fail app; 2m; up app; 2m") + "4m",
-			[]string{"app failed", "app is back after 2m", "app failed", "app is back after 2m", "instance app has stayed healthy, so its outage is over"},
+			[]string{"app failed", "app is up again after 2m", "app failed", "app is back after 2m", "instance app has stayed healthy, so its outage is over"},
 		},
 		"an id is named once": {
 			notify.Filter{},
 			"up web-1 web-2 web-3; 1m;" + rounds(2, "fail web-1 web-2 web-3; up web-1 web-2 web-3; 2s") + "1m",
-			[]string{"died: web-1, web-2, web-3\n"},
+			[]string{"3 instances have failed: web-1, web-2, web-3\n"},
 		},
 		"an outage spreads to the machine of a filter": {
 			notify.Filter{Critical: true, Machines: []string{"m2"}},

@@ -188,8 +188,8 @@ func linesOf(items []*item) (lines []string) {
 		}
 		return lines
 	case first.member:
-		names := slices.Compact(namesOf(items))
-		lines = append(lines, first.title+": "+describeMembers(items)+": "+listIDs(names, count-len(names), maxNames))
+		once := slices.CompactFunc(slices.Clone(items), func(a, b *item) bool { return a.id == b.id }) // an id can be in several incidents
+		lines = append(lines, first.title+": "+describeMembers(once)+": "+listIDs(namesOf(once), countOf(once)-len(once), maxNames))
 	}
 	return append(lines, "For example, "+first.describe())
 }
