@@ -209,7 +209,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathThings, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, paged, []string{params.Kind, params.State, params.Trouble, params.Name, params.Search, params.Everywhere}), handle: s.health.GetThings,
+			Query: slices.Concat(inNS, freshness, paged, []string{params.Kind, params.State, params.Trouble, params.Name, params.Search, params.Everywhere, params.Service, params.Waiting}), handle: s.health.GetThings,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathDescribe, operation: access.OpFind, Kind: Read,
@@ -307,7 +307,7 @@ func (s *Server) routeTable() []Route {
 
 		{
 			Method: http.MethodGet, Path: wire.PathJobs, operation: access.OpFind, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Prefix, params.Offset, params.Limit}), handle: s.jobs.GetJobs,
+			Query: slices.Concat(inNS, freshness, []string{params.Service, params.Prefix, params.ID, params.Offset, params.Limit}), handle: s.jobs.GetJobs,
 		},
 		{
 			Method: http.MethodGet, Path: wire.PathJobs + slashID, operation: access.OpFind, Kind: Read,
@@ -400,7 +400,7 @@ func (s *Server) routeTable() []Route {
 		},
 		{
 			Method: http.MethodGet, Path: pathMessages, operation: access.OpReceive, Kind: Read,
-			Query: slices.Concat(inNS, freshness, []string{params.After, params.Limit, params.Wait}), id: params.IsID, tickets: ownID, response: later, handle: s.mail.GetMessages,
+			Query: slices.Concat(inNS, freshness, []string{params.After, params.Limit, params.Wait, params.Peek}), id: params.IsID, tickets: ownID, response: later, handle: s.mail.GetMessages,
 		},
 		{
 			Method: http.MethodGet, Path: pathMessages + slashMsg, operation: access.OpReceive, Kind: Read,

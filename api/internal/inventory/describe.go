@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"runtime"
 	"slices"
 	"strings"
 	"time"
@@ -43,8 +44,18 @@ func (s *Snapshot) Describe(ns, kind, name string, q *Query) (d wire.Description
 	case thing.Person, thing.Device:
 		d.Mailboxes = n.mailboxesOf(k, q.Caller)
 	}
+
 	d.History = n.historyOf(k)
+	if d.Kind == thing.Device && d.History.Count == 0 && !n.isDeclared(k.name) {
+		d.History = nil // its absence opens no incident, so "no outage" would be wrong
+	}
 	return d, next, true
+}
+
+func (n *namespace) isDeclared(id string) bool {
+	return slices.ContainsFunc(n.Services.Incidents().Expectations, func(e wire.Expectation) bool {
+		return e.NS == n.name && e.Subject == wire.Subject{Kind: wire.SubjectInstance, Name: id}
+	})
 }
 
 // incidentsOf returns the open incidents about a thing, and then those about its parts or about the whole that misses it.
@@ -133,23 +144,35 @@ func checksIn(l *registry.Lease, instance string) (checks []wire.ThingCheck) {
 	return checks
 }
 
-// mailboxesOf returns the mailboxes with messages among that of a thing's name, and those of its devices.
-func (n *namespace) mailboxesOf(k key, who Caller) (list []wire.ThingMailbox) {
-	n.view(func(r *registry.Replica, mono time.Duration) {
-		ids := []string{k.name}
-		if k.kind != thing.Instance {
-			for _, device := range r.Devices(n.name, k.name) {
-				if device.ID != k.name {
-					ids = append(ids, device.ID)
-				}
-			}
+// idsOf returns the name of an owner, and the ids that it has or whose end records are kept.
+func (n *namespace) idsOf(owner string) []string {
+	ids := []string{owner}
+	scan := &registry.IDScan{Selection: registry.Selection{NS: n.name, Owner: owner}}
+	var found []registry.Brief
+	for more := true; more; runtime.Gosched() { // renewals go first
+		n.read(func(r *registry.Replica) { found, more = r.ScanIDs(scan, found[:0]) })
+		for i := range found {
+			ids = append(ids, found[i].ID)
 		}
+	}
 
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// mailboxesOf returns the mailboxes with messages among those of a thing's ids. A message to an id outlives its lease.
+func (n *namespace) mailboxesOf(k key, who Caller) (list []wire.ThingMailbox) {
+	ids := []string{k.name}
+	if k.kind != thing.Instance {
+		ids = n.idsOf(k.name)
+	}
+
+	n.view(func(r *registry.Replica, mono time.Duration) {
 		for _, id := range ids {
 			if box := r.Mailbox(n.name, id, r.ClusterNow(mono)); box.Pending+box.Dead > 0 && who.MayCountMail(n.name, id) {
 				list = append(list, wire.ThingMailbox{ID: id, Pending: box.Pending, Dead: box.Dead})
 			}
 		}
 	})
-	return list
+	return list[:min(len(list), wire.MaxLimit)]
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/thing"
@@ -41,6 +42,8 @@ type Query struct {
 	Trouble       bool
 	Name          string // see Snapshot.Named
 	Text          string // a part of the name, in lower case
+	Service       string // the things that belong to it
+	Waiting       bool   // the people and devices for whose owner a message waits
 	Caller        Caller
 
 	After string // the position that the last page has returned
@@ -48,6 +51,9 @@ type Query struct {
 }
 
 func (q *Query) wantsKind(kind string) bool {
+	if q.Waiting && (kind != thing.Person && kind != thing.Device || !q.Caller.CountsAllMail()) {
+		return false
+	}
 	return len(q.Kinds) == 0 || slices.Contains(q.Kinds, kind)
 }
 
@@ -60,7 +66,12 @@ func (q *Query) wantsName(name string) bool {
 }
 
 func (q *Query) wants(t *wire.Thing) bool {
-	return q.wantsKind(t.Kind) && q.wantsState(t.State) && q.wantsName(t.Name) && (!q.Trouble || t.Severity != "")
+	return q.wantsKind(t.Kind) && q.wantsState(t.State) && q.wantsName(t.Name) && (!q.Trouble || t.Severity != "") &&
+		(q.Service == "" || t.Service == q.Service)
+}
+
+func (q *Query) wantsOwner(r *registry.Replica, ns, name string) bool {
+	return !q.Waiting || r.Waiting(ns, name) > 0
 }
 
 // Covered returns the namespaces that a caller may read, in order.
@@ -107,6 +118,12 @@ func (s *Snapshot) first(q *Query) (things []*wire.Thing) {
 		for _, t := range s.Named(ns, q.Name) {
 			things = append(things, &t)
 		}
+	}
+
+	if q.Waiting {
+		s.view(func(r *registry.Replica, _ time.Duration) {
+			things = slices.DeleteFunc(things, func(t *wire.Thing) bool { return !q.wantsOwner(r, t.NS, t.Name) })
+		})
 	}
 
 	slices.SortStableFunc(things, compareGravity)
@@ -175,7 +192,7 @@ func (n *namespace) addKind(p *page, kind, after string) {
 		n.read(func(r *registry.Replica) {
 			names, next := read.keys(r, n.name, after, p.Query)
 			for _, name := range names {
-				if p.next != "" || kind != thing.Lock && !p.wantsName(name) { // the key of a lock is not its name
+				if p.next != "" || !p.wantsOwner(r, n.name, name) || kind != thing.Lock && !p.wantsName(name) { // the key of a lock is not its name
 					continue
 				}
 				if t, found := read.find(r, n.name, name); found {

@@ -18,6 +18,8 @@ const (
 	Everywhere = "everywhere"
 	Trouble    = "trouble"
 	Things     = "things"
+	Waiting    = "waiting"
+	Peek       = "peek"
 )
 
 // maxOffset is more than a node has leases and end records.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/access"
@@ -21,12 +22,20 @@ type Jobs struct{ *ops.Service }
 // GetJobs lists the jobs of a namespace, those in trouble first.
 func (s *Jobs) GetJobs(_ context.Context, r *exchange.Request) (exchange.Response, error) {
 	service, prefix := r.Query.Text(params.Service, params.IsService), r.Query.Text(params.Prefix, params.IsPrefix)
-	offset, limit := r.Query.Offset(), r.Query.Limit()
+	ids, offset, limit := r.Query.Words(params.ID), r.Query.Offset(), r.Query.Limit()
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
 	r.View(func(*registry.Replica, time.Duration) {}) // the list is at least as new as its headers say
 	all := s.JobLister.List(s.Node.View, r.NS, service, prefix)
+	if len(ids) > 0 {
+		slices.Sort(ids)
+		all = slices.DeleteFunc(all, func(j wire.Job) bool {
+			_, wanted := slices.BinarySearch(ids, j.ID)
+			return !wanted
+		})
+	}
+
 	body := wire.Jobs{Jobs: []wire.Job{}, Total: len(all), Counts: map[string]int{}}
 	for i := range all {
 		if body.Counts[all[i].State]++; i >= offset && len(body.Jobs) < limit {

@@ -54,6 +54,7 @@ func (s *Mail) GetMessage(_ context.Context, r *exchange.Request) (exchange.Resp
 func (s *Mail) GetMessages(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	q := mailQuery{box: registry.Identity{NS: r.NS, ID: r.ID}}
 	q.after, q.limit, q.wait = r.Query.Integer(params.After, 0, wire.Unknown, 0), r.Query.Limit(), r.Query.Wait(0)
+	delivers := !r.Query.Yes(params.Peek) && r.HTTP.Method != http.MethodHead
 	if err := r.Query.Err(); err != nil {
 		return exchange.Response{}, err
 	}
@@ -77,7 +78,7 @@ func (s *Mail) GetMessages(ctx context.Context, r *exchange.Request) (exchange.R
 			return exchange.Response{}, err
 		}
 		if len(letters) == len(page.Messages) {
-			if r.HTTP.Method != http.MethodHead {
+			if delivers {
 				s.RecordRedelivery(ctx, r.Caller, q.box, page.Messages, func() {})
 			}
 			body := render.MailPage{Messages: letters, Next: page.Next, Gap: render.Gap(page.Gap), Restarted: q.restarted}

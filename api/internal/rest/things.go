@@ -20,9 +20,9 @@ func (h *Health) GetThings(ctx context.Context, r *exchange.Request) (exchange.R
 	q := inventory.Query{
 		Namespaces: []string{r.NS}, Kinds: wordsAmong(in, params.Kind, thing.Kinds), States: wordsAmong(in, params.State, thing.States),
 		Trouble: in.Yes(params.Trouble), Name: in.Text(params.Name, params.IsSearch), Text: strings.ToLower(in.Text(params.Search, params.IsSearch)),
-		Caller: r.Caller,
+		Service: in.Text(params.Service, params.IsService), Waiting: in.Yes(params.Waiting), Caller: r.Caller,
 	}
-	asked := params.ListKey("things").With(r.NS, q.Name, q.Text, fmt.Sprint(everywhere, q.Trouble)).With(q.Kinds...).With(q.States...)
+	asked := params.ListKey("things").With(r.NS, q.Name, q.Text, q.Service, fmt.Sprint(everywhere, q.Trouble, q.Waiting)).With(q.Kinds...).With(q.States...)
 	p, err := beginPage(h.Service, r, asked)
 	if err != nil {
 		return exchange.Response{}, err
