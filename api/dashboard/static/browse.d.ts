@@ -73,15 +73,3 @@ export interface Lock {
   waiting: number;
   blocked: { id: string; epoch: number; ends_in_ms: number }[];
 }
-
-export interface LockSummary {
-  name: string;
-  holders: string[];
-  waiting: number;
-  blocked: number;
-}
-
-export interface LocksPage {
-  locks: LockSummary[];
-  next_cursor?: string;
-}

@@ -17,6 +17,7 @@ export interface Job extends Timing {
   due_at?: string;
   running_since?: string;
   retry_until?: string;
+  succeeded_at?: string;
   last_run?: Run;
   runs?: Run[];
 }

@@ -4,10 +4,11 @@ import { now, request } from './api.js';
 import { Reading, anotherTokenButton, errorSentence, outdatedNote, refusalOf } from './parts.js';
 import { href } from './router.js';
 import { may } from './store.js';
+import { thingLink } from './things.js';
 import { copyButton, html, nothing, redraw, redrawAndFocus, repeat } from './ui.js';
 import { formatCount, formatDuration, formatMoment } from './words.js';
 
-/** @typedef {{id: string, from: string, body?: unknown, body_b64?: string, enqueued_at: string, attempts: number, reason?: string}} Letter */
+/** @typedef {{id: string, from: string, body?: unknown, body_b64?: string, enqueued_at: string, attempts: number, reason?: string, owner?: string, service?: string}} Letter */
 
 const PAGE_SIZE = 10;
 
@@ -17,6 +18,8 @@ export class Letters {
   mailbox = new Reading();
   /** @type {Reading<{messages: Letter[], next_cursor?: string}>} */
   page = new Reading();
+  /** @type {Reading<import('./thing.js').Things>} The person or device that the id belongs to. */
+  owners = new Reading();
   /** @type {string | undefined} */
   cursor;
   /** The number of dead letters when the page was read, or -1 if it must be read again. */
@@ -44,7 +47,10 @@ export class Letters {
   async read() {
     const { id, ns, signal, cursor } = this;
     if (!may('msg:count', id)) return;
-    const mailbox = await this.mailbox.update(request(this.path, { query: { ns }, signal }));
+    const [mailbox] = await Promise.all([
+      this.mailbox.update(request(this.path, { query: { ns }, signal })),
+      this.owners.update(request('v1/things', { query: { ns, kind: 'person,device', name: id }, signal })),
+    ]);
     if (!mailbox || mailbox.dead === this.listedCount || !may('msg:admin', id)) return;
     const query = { ns, cursor, limit: PAGE_SIZE };
     if (await this.page.update(request(`${this.path}/dead`, { query, signal, reviver: keepNumbers }))) this.listedCount = mailbox.dead;
@@ -83,9 +89,18 @@ export class Letters {
           <button class="link" @click=${close}>Close</button>
         </div>
         <p class="outcome" role="status">${this.outcome}</p>
-        ${this.renderContent()}
+        ${this.renderOwner()}${this.renderContent()}
       </div>
     </section>`;
+  }
+
+  /** Messages to an owner wait outside the mailboxes of its ids. */
+  renderOwner() {
+    const owner = this.owners.value?.things[0];
+    if (!owner) return nothing;
+
+    const words = owner.waiting ? html`<b>${formatCount(owner.waiting, 'message waits', 'messages wait')}</b> for` : 'See all the mail of';
+    return html`<p>${words} the ${owner.kind} ${thingLink(owner)}.</p>`;
   }
 
   renderContent() {
@@ -93,7 +108,7 @@ export class Letters {
     const mailbox = this.mailbox.value;
     if (mailbox && !mailbox.dead) {
       const waiting = `${formatCount(mailbox.pending, 'message waits', 'messages wait')}, the oldest for ${formatDuration(mailbox.oldest_age_ms)}.`;
-      return html`<p class="soft">${mailbox.pending ? waiting : 'No message waits.'} There are no dead letters.</p>
+      return html`<p class="soft">${mailbox.pending ? waiting : 'The mailbox itself is empty.'} There are no dead letters.</p>
         <div class="actions view-actions"><a class="button" href=${href('lease', id)}>History of ${id}</a></div>`;
     }
     if (!may('msg:admin', id)) {
@@ -151,7 +166,7 @@ export class Letters {
  * @param {unknown} value
  * @param {{source?: string}} [context]
  */
-function keepNumbers(_key, value, context) {
+export function keepNumbers(_key, value, context) {
   if (typeof value !== 'number' || !context?.source || context.source === String(value)) return value;
   return /** @type {{rawJSON?: (text: string) => unknown}} */ (JSON).rawJSON?.(context.source) ?? value;
 }

@@ -7,6 +7,7 @@ import { Reading, forbiddenView, outdatedNote, stateIcon, viewHead, waitingView 
 import { href, withParams } from './router.js';
 import { credentialsNote, rollcallCommand, snippet } from './snippets.js';
 import { may } from './store.js';
+import { thingList } from './things.js';
 import { contentWidth, html, isPhone, nothing, redraw, redrawAndFocus, repeat, svg } from './ui.js';
 import { formatCount, formatDuration, formatMinute, formatNumber } from './words.js';
 
@@ -14,6 +15,8 @@ import { formatCount, formatDuration, formatMinute, formatNumber } from './words
 /** @typedef {{mailboxes: Mailbox[], totals: {mailboxes: number, pending: number, dead: number}, next_cursor?: string, waiting?: number}} MailboxPage */
 
 const PAGE_SIZE = 100;
+
+const OWNERS_LEAD = 'A message to an owner waits until one of its devices acknowledges it.';
 
 /** The spans of the time axis. The shortest one that has the oldest message is used. */
 const SPANS_MS = [5, 15, 60, 6 * 60, 24 * 60].map((minutes) => minutes * 60_000);
@@ -36,6 +39,8 @@ export function openMail({ id, ns, params }, signal) {
 class MailView {
   /** @type {Reading<MailboxPage>} */
   page = new Reading();
+  /** @type {Reading<import('./thing.js').Things>} The people and devices for whose owner a message waits. */
+  owners = new Reading();
   /** @type {Letters | null} */
   letters = null;
 
@@ -57,6 +62,9 @@ class MailView {
     if (!may('msg:count')) return;
     const query = { ns: this.ns, limit: PAGE_SIZE, cursor: this.cursors.at(-1), order: this.byAge ? 'oldest' : '' };
     await Promise.all([this.page.update(request('v1/mailboxes', { query, signal: this.signal })), this.letters?.read()]);
+    if (this.page.value?.waiting) {
+      await this.owners.update(request('v1/things', { query: { ns: this.ns, waiting: true, limit: PAGE_SIZE }, signal: this.signal }));
+    }
     redraw();
   }
 
@@ -83,17 +91,34 @@ class MailView {
     if (!page) return waitingView('Mail', error);
     const { letters } = this;
     if (!page.totals.pending && !page.totals.dead && !letters) {
-      return [page.waiting ? viewHead('No message waits in a mailbox', ownersLead(page)) : noMailView(), outdatedNote(error)];
+      return [page.waiting ? viewHead(mailTitle(page, true), OWNERS_LEAD) : noMailView(), outdatedNote(error), this.renderOwners(page)];
     }
     const { mailboxes, totals } = page;
     const { byAge } = this;
     const complete = byAge && mailboxes.length >= totals.mailboxes;
     const close = () => letters && this.toggle(letters.id);
-    return html`${viewHead(mailTitle(page, complete), [ownersLead(page), ...mailLead(mailboxes, totals.dead, byAge)])} ${outdatedNote(error)}
+    return html`${viewHead(mailTitle(page, complete), [totals.pending ? ownersLead(page) : nothing, ...mailLead(mailboxes, totals.dead, byAge)])} ${outdatedNote(error)}
       <div class="mail-columns" @keydown=${(/** @type {KeyboardEvent} */ press) => press.key === 'Escape' && close()}>
-        <div>${this.renderTable(mailboxes)} ${complete ? nothing : this.renderPager(page)}</div>
+        <div>${mailboxes.length ? this.renderTable(mailboxes) : nothing} ${complete ? nothing : this.renderPager(page)}</div>
         ${letters?.render(close)}
-      </div>`;
+      </div>
+      ${this.renderOwners(page)}`;
+  }
+
+  /** @param {MailboxPage} page */
+  renderOwners({ waiting = 0 }) {
+    const { value, error } = this.owners;
+    if (!waiting || !value) return waiting ? outdatedNote(error) : nothing;
+
+    const { things, next_cursor: more } = value;
+    const unlisted = things.reduce((left, owner) => left - (owner.waiting ?? 0), waiting);
+    const columns = { Waiting: (/** @type {import('./thing.js').Thing} */ owner) => formatNumber(owner.waiting ?? 0) };
+    return html`<section class="mail-owners" aria-label="Owners">
+      <h2>People and devices with mail</h2>
+      ${thingList(things, { label: 'People and devices with mail', columns })} ${outdatedNote(error)}
+      ${more ? html`<p class="list-empty soft">There may be more under <a href=${href('owners')}>Presence</a>.</p>` : nothing}
+      ${!more && unlisted > 0 ? html`<p class="list-empty soft">${formatCount(unlisted, 'message is', 'messages are')} for owners that have not been seen.</p>` : nothing}
+    </section>`;
   }
 
   /** @param {Mailbox[]} mailboxes */
@@ -184,8 +209,8 @@ function waitingLine(pending, age, x, ticks) {
  * @param {MailboxPage} page
  * @param {boolean} complete whether the page has all mailboxes
  */
-function mailTitle({ totals, mailboxes }, complete) {
-  if (!totals.pending) return 'No message waits';
+function mailTitle({ totals, mailboxes, waiting: forOwners }, complete) {
+  if (!totals.pending) return forOwners ? `${formatCount(forOwners, 'message waits', 'messages wait')} for people or devices` : noMailTitle();
   const waiting = formatCount(totals.pending, 'message waits', 'messages wait');
   // The total also counts mailboxes that have only dead letters.
   if (!complete && totals.dead) return waiting;
@@ -219,8 +244,11 @@ function ownersLead({ waiting }) {
   return waiting ? `${formatCount(waiting, 'message to an owner waits', 'messages to owners wait')} for a device to acknowledge. ` : '';
 }
 
+/** A token that is bound to some ids sees neither the other mailboxes nor the messages to owners. */
+const noMailTitle = () => (may('msg:count', '*') ? 'No message waits' : 'The mailboxes of this token are empty');
+
 function noMailView() {
-  return html`${viewHead('No message waits', 'Each id has a mailbox. A message waits there until it is acknowledged, also while its reader is gone.')}
+  return html`${viewHead(noMailTitle(), 'Each id has a mailbox. A message waits there until it is acknowledged, also while its reader is gone.')}
     <div class="snippets">
       ${snippet('Send one', 'It appears here within seconds.', rollcallCommand(`send hello '{"invoice":12}'`), 'primary')}
       ${snippet('Receive it', 'The acknowledgement takes it out of the mailbox.', rollcallCommand('recv hello --ack'))}

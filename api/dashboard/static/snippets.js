@@ -25,7 +25,7 @@ function needsCA() {
 }
 
 /** nodeAddress returns the URL of this node, with the path that a proxy puts before it. */
-function nodeAddress() {
+export function nodeAddress() {
   return location.origin + location.pathname.replace(/\/[^/]*$/, '');
 }
 

@@ -24,6 +24,7 @@ import { formatCount, formatNumber } from './words.js';
  * @property {(kinds: KindCount[]) => unknown} [empty] says how to get the first one
  * @property {(kinds: KindCount[]) => unknown} [above]
  * @property {Columns} [columns]
+ * @property {string | null} [service] lists only the things that belong to it
  * @property {(query: Query, signal: AbortSignal) => Promise<Things>} [read] instead of readThings
  */
 
@@ -38,14 +39,14 @@ export const readThings = (query, signal) => request('v1/things', { query, signa
  * @param {List} list
  */
 export function openThingList({ ns, params }, signal, list) {
-  const { kind, title, columns, read = readThings } = list;
+  const { kind, title, columns, service, read = readThings } = list;
   const state = params.get('state') ?? '';
   const text = params.get('q') ?? params.get('prefix') ?? ''; // Links to the list of owners have prefix.
   const cursor = params.get('cursor');
 
   /** @type {Reading<Things>} */
   const reading = new Reading();
-  const query = { ns, kind, state, q: text, cursor, limit: PAGE_SIZE };
+  const query = { ns, kind, state, service, q: text, cursor, limit: PAGE_SIZE };
   pollView(signal, `list of ${pluralOf(kind)}`, (turn) => reading.update(read(query, turn)).then(() => reading.failure));
 
   return () => {
@@ -59,8 +60,8 @@ export function openThingList({ ns, params }, signal, list) {
     }
 
     const none = value.next_cursor ? 'Nothing matches so far. The next page searches on.' : `No ${kind} matches.`;
-    return html`${above}${viewHead(headline(counts), list.lead)}
-      ${filters(counts, state, text)}
+    const head = service ? viewHead(`${title} of ${service}`, list.lead) : [viewHead(headline(counts), list.lead), filters(counts, state, text)]; // The counts are of all services.
+    return html`${above}${head}
       ${value.things.length ? thingList(value.things, { label: title, columns }) : html`<p class="list-empty soft">${none}</p>`}
       ${cursorLinks(cursor, value.next_cursor)}`;
   };
@@ -68,7 +69,7 @@ export function openThingList({ ns, params }, signal, list) {
 
 /** @param {string} kind */
 const resetLink = (kind) =>
-  html`<div class="actions view-actions"><a class="button" href=${withParams({ state: '', q: '', prefix: '', cursor: '' })}>All ${pluralOf(kind)}</a></div>`;
+  html`<div class="actions view-actions"><a class="button" href=${withParams({ state: '', service: '', q: '', prefix: '', cursor: '' })}>All ${pluralOf(kind)}</a></div>`;
 
 /**
  * Returns "6 jobs", or "2 of 6 jobs need attention: 1 failed, 1 late".
