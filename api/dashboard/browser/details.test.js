@@ -42,8 +42,8 @@ test('the oldest mail comes first, pages reach the rest, and a body keeps its di
   const tab = await openTab(t, node);
   const body = '{"order":12345678901234567891}';
   await node.request('POST', '/v1/owners/ann/messages', { body: 1 });
-  await tab.visit('#/mail', /^No message waits in a mailbox/);
-  await tab.expectText('.lead', /^1 message to an owner waits/);
+  await tab.visit('#/mail', /^1 message waits for people or devices/);
+  await tab.expectText('.mail-owners', '1 message is for owners that have not been seen');
   await sendMessage(node, 'z-oldest', 1);
   await register(node, 'z-oldest');
   await node.request('DELETE', '/v1/leases/z-oldest?evict=true');

@@ -37,7 +37,7 @@ test('the words change when the leader is killed, the quorum is lost, and it ret
     'service/web': /^web was up 1 instance healthy\..* web-1, was up, not known since/,
     'service/new': /^This page does not know new/,
     'events?type=died': /No known deaths\.$/,
-    locks: /^No lock was in use/,
+    locks: /^No lock was known/,
     'search?q=web-': /web-1 id was up/,
     'search?q=new': /^No match for “new” is known/,
   };

@@ -7,19 +7,20 @@ import { eventually, runCommand, startCluster, startDev } from './nodes.js';
 test('owners are listed in pages, and a declared device degrades its service', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
-  await tab.visit('#/owners', /^No owners$/);
+  await tab.visit('#/owners', /^No people$/);
   await Promise.all(numberIds('valve', 51).map((id) => register(node, id, { owner: id })));
   await runCommand('expect', 'id', 'valve-x', '--addr', node.url);
   await registerAndFail(node, 'valve-x', 'battery', { owner: 'x <b>' });
   await runCommand('send', '--owner', 'x <b>', 'open', '--addr', node.url);
+  await tab.page.getByRole('link', { name: /^Devices 5/ }).click();
   await tab.page.getByRole('link', { name: 'Next' }).click();
-  await tab.expectText('tbody tr:last-child', /^x <b> offline, 1 message waits .* ago/);
-  await tab.page.getByRole('link', { name: 'Offline' }).click();
-  await tab.expectText('h1', '1 offline owner');
+  await tab.expectText('tbody tr:last-child', /^valve-9 online now/);
+  await tab.visit('#/owners?state=offline&prefix=x', /^1 person$/);
+  await tab.expectText('tbody', /^x <b> offline .* ago 1 message waits$/);
   await tab.expectAccessible();
-  await tab.page.getByLabel('Name begins with').fill('valve');
+  await tab.page.getByLabel('Filter by name').fill('valve');
   await tab.page.keyboard.press('Enter');
-  await tab.expectText('h1', 'No offline owners');
+  await tab.expectText('main', 'No person matches');
   await eventually(async () => {
     const { health: { status, counts, down_ms: downMs } } = await node.request('GET', '/v1/availability?service=valve');
     assert.deepEqual([status, counts.alive, counts.missing, downMs], ['degraded', 51, 1, 0]);

@@ -154,20 +154,20 @@ test('shortened ids keep the part that differs', async (t) => {
 test('a lock shows its holder, its queue in order, and a blocked slot', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
-  await tab.visit('#/locks', /^No lock is in use$/);
+  await tab.visit('#/locks', /^No locks$/);
   await tab.expectText('.snippet', 'rollcall lock scheduler --');
 
   /** @type {(lock: string, host: string) => Promise<unknown>} */
   const contend = (lock, host) => register(node, `${lock}:${host}`, { service: '', lock, address: `${host}.example`, meta: { pid: '41' } });
   for (const host of ['west', 'south', 'east']) await contend('cron:eu', host);
   await Promise.all(numberIds('shard', 50).map((lock) => contend(lock, 'north')));
-  await tab.expectText('.lock-table tbody tr', /^cron:eu west 2 shard-1 north nobody/);
+  await tab.expectText('.things tbody tr', /^cron:eu held .* held by \S*west, 2 waiting shard-1 held/);
   await tab.page.getByRole('link', { name: 'Next' }).click();
-  await tab.expectText('.lock-table tbody tr', /^shard-9 north nobody$/);
+  await tab.expectText('.things tbody th', /^shard-9$/);
   await tab.page.getByRole('link', { name: 'First' }).click();
 
   await tab.page.getByRole('link', { name: 'cron:eu' }).click();
-  await tab.expectText('h1', 'cron:eu is held by west');
+  await tab.expectText('h1', 'cron:eu is held');
   await tab.expectText('[aria-label=Holder] tbody', /^west asked at [\d:]+.* ago west\.example pid=41$/);
   await tab.expectText('[aria-label^=Waiting] tbody th', /^1 south 2 east$/);
   await evict(node, 'cron:eu:west');

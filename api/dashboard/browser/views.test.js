@@ -69,7 +69,7 @@ test('an instance shows its death, and Connect shows the address of the node', a
   await tab.expectText('.sentence', /web-1 .*never renewed/);
   await tab.expectAccessible();
 
-  await tab.page.getByRole('link', { name: 'Connect' }).click();
+  await tab.visit('#/connect', /Connect/);
   await tab.expectText('main', `ROLLCALL_ADDR=${node.url}`);
   await tab.expectAccessible();
 });
