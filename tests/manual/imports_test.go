@@ -58,6 +58,7 @@ internal/incident/receivers: api/wire registry internal/catalog internal/inciden
 internal/job: api/wire registry internal/incident/ledger
 internal/incident/calendar: internal/job api/wire internal/incident
 internal/incident/evaluator: internal/incident/calendar internal/job api/wire registry internal/catalog internal/incident internal/incident/ledger
+internal/telemetry: internal/job api/wire registry internal/incident internal/incident/*
 api/internal/backend api/internal/pagecache: api/wire registry registry/watch
 api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
 api/internal/admission:
@@ -89,7 +90,6 @@ internal/collector: registry
 internal/membership: gossip raftstore internal/peer
 internal/tools/history: api/wire
 internal/backup: api/wire raftstore
-internal/telemetry: internal/job api/wire registry internal/incident internal/incident/*
 api/internal/scenario_test:
 internal/service: api api/wire internal/secret
 internal/node/audit internal/node/pulse: registry

@@ -27,7 +27,9 @@ const (
 func (w *world) elect(retention time.Duration) {
 	w.leader = evaluator.NewLeader(evaluator.Config{
 		Source: evaluator.NewSource(w.View, retention), Term: func() uint64 { return 1 }, Failing: new(failing.Tasks),
-		Commit: func(_ context.Context, c registry.Command) (registry.Result, error) { return w.Apply(c).Results[0], nil },
+		Commit: func(_ context.Context, c registry.Command) (registry.Result, error) {
+			return w.Apply(c).Results[0], nil
+		},
 	})
 	w.leader.Tick(w.Context())
 }
