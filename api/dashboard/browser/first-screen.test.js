@@ -65,6 +65,11 @@ test('a link to a service or a lease leads to the thing that it stands for', asy
     await tab.expectText('.belongs', words);
   }
 
+  await evict(node, 'valve-1');
+  for (const body of ['open', 'close']) await node.request('POST', '/v1/owners/valve-1/messages', { body });
+  await tab.visit('#/lease/valve-1', /^valve-1 was evicted$/);
+  await tab.expectText('.facts', '2 messages wait for valve-1');
+
   await register(node, 'lonely', { service: '' });
   await tab.visit('#/lease/lonely', /^lonely is up$/);
   await tab.expectText('.outage-strip', 'No outage');
@@ -85,6 +90,7 @@ test('Events and the search use the names of things, and leave out typing flags'
   await eventually(async () => assert.equal((await node.request('GET', '/v1/things?kind=lock')).things.length, 1));
   await tab.visit('#/search?q=orders/', /match/);
   await tab.expectText('.things tbody', /^orders\/1042 lock held/);
+  await tab.visit('#/search?q=tab-', /^1 match/);
   await tab.visit('#/search?q=db1', /^1 match/);
   await tab.expectText('.things tbody', /^db1 machine up/);
 
@@ -95,7 +101,8 @@ test('Events and the search use the names of things, and leave out typing flags'
   await entry.getByRole('button', { name: 'Silence…' }).click();
   await tab.expectText('[name=scope] option:first-child', /^the lock orders\/1042$/);
   await tab.button('Silence').click();
-  await entry.getByRole('link', { name: 'silenced' }).waitFor();
+  await entry.getByRole('link', { name: 'silenced' }).click();
+  await tab.expectText('.declarations', 'orders/1042');
 });
 
 test('Incidents says who gets alerts, or that nobody does', async (t) => {

@@ -38,7 +38,7 @@ export function leaseActions(instance) {
 }
 
 /**
- * Returns the lock that a lease holds or waits for, or null. The id up to its last colon is the lock's name.
+ * Returns the lock that a lease holds or waits for, or null. The id up to its last colon is the lock's key.
  * @param {{ns: string, id: string, epoch: number}} lease
  * @param {AbortSignal} signal
  * @returns {Promise<Contention | null>}
@@ -46,10 +46,10 @@ export function leaseActions(instance) {
 export async function readContention({ ns, id, epoch }, signal) {
   const name = /^(.{1,90}):[^:]*$/.exec(id)?.[1];
   if (!name || name === '.' || name === '..') return null;
-  /** @type {{holders: Lease[], waiters: Lease[]}} */
+  /** @type {{lock_name?: string, holders: Lease[], waiters: Lease[]}} */
   const lock = await request(`v1/locks/${encodeURIComponent(name)}`, { query: { ns, limit: 1000 }, signal });
   const holds = lock.holders.some((holder) => holder.epoch === epoch);
-  return holds || lock.waiters.some((waiter) => waiter.epoch === epoch) ? { name, holds } : null;
+  return holds || lock.waiters.some((waiter) => waiter.epoch === epoch) ? { name: lock.lock_name ?? name, holds } : null;
 }
 
 /** Confirmation is a modal dialog about one epoch of an id. It never acts on another. */

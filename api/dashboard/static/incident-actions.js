@@ -167,7 +167,7 @@ function scopesOf({ subject, thing, service, machines = [], tags = [], failures 
     return { match, name: other, partial: !covers };
   });
   return [
-    { match: own, name, label: `the ${thing.kind} ${thing.name}` },
+    { match: own, name: kind === 'lock' ? thing.name : name, label: `the ${thing.kind} ${thing.name}` },
     ...offers('machine', machines, (failure) => [failure.machine]),
     ...offers('service', [service], (failure) => [failure.service]),
     ...offers('id', [], (failure) => [failure.id]),

@@ -1,7 +1,7 @@
 // Counts of things by kind and state, in words.
 
 import { currentTrouble } from './store.js';
-import { countKind, kindHref } from './things.js';
+import { countKind, kindHref, stateLook } from './things.js';
 import { html, nothing } from './ui.js';
 import { countWords } from './words.js';
 
@@ -10,29 +10,33 @@ import { countWords } from './words.js';
 /** These states need no mention beside the total. */
 const USUAL_STATES = ['up', 'ok', 'running', 'held', 'occupied', 'online'];
 
-/**
- * Returns "4 down, 1 stopped", or ''.
- * @param {KindCount} count
- */
-function unusualStates({ kind, states }) {
-  const unusual = states.filter(({ state }) => !USUAL_STATES.includes(state) || (state === 'held' && kind !== 'lock'));
-  return countWords(Object.fromEntries(unusual.map(({ state, count }) => [state, count])), currentTrouble() !== null);
-}
-
 /** @param {KindCount} count */
 export const isAlarming = ({ trouble, silenced }) => trouble > silenced;
 
 /**
+ * Returns ": 4 down, 1 stopped", or nothing. Bad states are red if the kind is in trouble.
+ * @param {KindCount} kindCount
+ */
+function unusualStates(kindCount) {
+  const { kind, states } = kindCount;
+  const unusual = states.filter(({ state }) => !USUAL_STATES.includes(state) || (state === 'held' && kind !== 'lock'));
+
+  return unusual.map(({ state, count }, index) => {
+    const isBad = isAlarming(kindCount) && stateLook({ kind, name: '', state, severity: 'warning' }).colour;
+    return html`${index ? ',' : ':'} <span class=${isBad ? 'end' : 'soft'}>${countWords({ [state]: count }, currentTrouble() !== null)}</span>`;
+  });
+}
+
+/**
  * Returns the line that counts each kind, and links to its page.
  * @param {KindCount[]} kinds
- * @param {string} [ns] of another namespace than the page's
+ * @param {boolean} linked false for another namespace than the page's
  */
-export function kindLine(kinds, ns) {
+export function kindLine(kinds, linked = true) {
   /** @param {KindCount} count */
   const item = (count) => {
-    const [total, states] = [countKind(count.total, count.kind), unusualStates(count)];
-    return html`<li data-kind=${count.kind}>${ns ? total : html`<a href=${kindHref(count.kind)}>${total}</a>`}${
-      states ? html`: <span class=${isAlarming(count) ? 'end' : 'soft'}>${states}</span>` : nothing}</li>`;
+    const total = countKind(count.total, count.kind);
+    return html`<li data-kind=${count.kind}>${linked ? html`<a href=${kindHref(count.kind)}>${total}</a>` : total}${unusualStates(count)}</li>`;
   };
   return kinds.length ? html`<ul class="kinds" aria-label="Things by kind">${kinds.map(item)}</ul>` : nothing;
 }

@@ -4,11 +4,13 @@ import { now } from './api.js';
 import { sampleStrip } from './parts.js';
 import { href } from './router.js';
 import { hostAndPort } from './snippets.js';
+import { thingHref } from './things.js';
 import { html, nothing } from './ui.js';
 import { formatCount, formatDuration, formatMoment, formatNumber } from './words.js';
 
 /** @import { Contention } from './actions.js' */
 /** @import { Mailbox } from './mail.js' */
+/** @import { Thing } from './thing.js' */
 /** @import { Certificate, Lease } from './wire.js' */
 
 /**
@@ -18,8 +20,9 @@ import { formatCount, formatDuration, formatMoment, formatNumber } from './words
  * @param {number[]} seen.intervals the times between heartbeats
  * @param {Contention | null} seen.lock
  * @param {Mailbox | null} seen.mailbox
+ * @param {Thing | null | undefined} seen.thing that the lease stands for
  */
-export function leaseFacts(lease, { current, intervals, lock, mailbox }) {
+export function leaseFacts(lease, { current, intervals, lock, mailbox, thing }) {
   const { certificate, service } = lease;
   const { address, port, tags, meta, owner, parent } = certificate ?? lease;
   const entries = Object.entries(meta ?? {});
@@ -34,7 +37,7 @@ export function leaseFacts(lease, { current, intervals, lock, mailbox }) {
       ${fact('Parent', parent && html`<a href=${href('lease', parent.id)}>${parent.id}</a>`)}
       ${fact('Lock', lock && html`${lock.holds ? 'holds' : 'waits for'} <a href=${href('locks', lock.name)}>${lock.name}</a>`)}
       ${certificate ? goneFacts(certificate) : livingFacts(lease, current, intervals)}
-      ${fact('Mailbox', mailbox && mailboxWords(mailbox))}
+      ${owner ? fact('Mail', thing && ownerMailLink(thing)) : fact('Mailbox', mailbox && mailboxWords(mailbox))}
     </dl>
     ${entries.length ? metaBox(entries) : nothing}`;
 }
@@ -118,6 +121,15 @@ function goneFacts(certificate) {
 /** @param {{output?: string}} check */
 export function checkOutput({ output }) {
   return output ? html`<pre class="check-output">${output}</pre>` : nothing;
+}
+
+/**
+ * Mail to an owner waits outside the mailbox of its lease, so only the owner's page has all of it.
+ * @param {Thing} owner
+ */
+function ownerMailLink(owner) {
+  const words = owner.waiting ? `${formatCount(owner.waiting, 'message waits', 'messages wait')} for ${owner.name}` : `See the page of ${owner.name}`;
+  return html`<a href=${thingHref(owner)}>${words}</a>`;
 }
 
 /** @param {Mailbox} mailbox */

@@ -117,7 +117,7 @@ class LeaseView {
     await Promise.all([
       this.children.update(request('v1/instances', { query, signal })),
       this.lock.update(readContention(lease, signal)),
-      may('msg:count', id) && this.mailbox.update(request(`v1/mailboxes/${encodeURIComponent(id)}`, { query: { ns }, signal })),
+      !(lease.certificate ?? lease).owner && may('msg:count', id) && this.mailbox.update(request(`v1/mailboxes/${encodeURIComponent(id)}`, { query: { ns }, signal })),
     ]);
     redraw();
   }
@@ -143,11 +143,11 @@ class LeaseView {
     const thing = this.thing.value;
     if (thing && thing.kind !== 'instance') return html`<p class="crumbs soft belongs">${kindAndLink(thing)} ${stateMark(thing)} / its lease</p>`;
 
-    const service = this.lease.value?.service;
+    const service = this.lease.value?.service ?? thing?.service;
     return html`<p class="crumbs soft belongs">
       ${service ? kindAndLink({ kind: 'service', name: service }) : html`<a href=${kindHref('instance')}>Instances</a>`}
       ${thing ? html`/ instance ${stateMark(thing)}` : nothing}
-      ${thing?.machine ? html`on <a href=${href('search', '', this.ns, { q: thing.machine })}>${thing.machine}</a>` : nothing}
+      ${thing?.machine ? `on ${thing.machine}` : nothing}
     </p>`;
   }
 
@@ -170,7 +170,7 @@ class LeaseView {
 
   render() {
     const { value: lease, error } = this.lease;
-    if (error?.notFound) return html`${notFoundView(this.id, this.ns)}${this.renderIncidents()}${this.renderOutages()}`;
+    if (error?.notFound) return html`${this.thing.value ? this.renderCrumbs() : nothing}${notFoundView(this.id, this.ns)}${this.renderIncidents()}${this.renderOutages()}`;
     if (!lease) return waitingView(this.id, error);
     const { certificate } = lease;
     const lives = livesOf(this.history.value?.events ?? [], lease);
@@ -194,7 +194,7 @@ class LeaseView {
         <section><h2>What happened</h2>${this.renderHistory(lease, lives)}</section>
         <section>
           <h2>${certificate || !current ? 'Last known' : 'Now'}</h2>
-          ${leaseFacts(lease, { current, intervals: this.intervals, lock: this.lock.value, mailbox: this.mailbox.value })}
+          ${leaseFacts(lease, { current, intervals: this.intervals, lock: this.lock.value, mailbox: this.mailbox.value, thing: this.thing.value })}
         </section>
       </div>
       <div class="lookups">${lookupSnippets(lease)}</div>`;

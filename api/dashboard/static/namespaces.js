@@ -58,6 +58,6 @@ function namespaceRow({ ns, kinds }, current) {
   const state = kinds.some(isAlarming) ? 'expired' : currentTrouble() ? 'unknown' : kinds.length ? 'alive' : 'left';
   return html`<tr>
     <th scope="row">${stateIcon(state)} <a href=${href('alive', '', ns)} aria-current=${current ? 'true' : nothing}>${ns}</a></th>
-    <td>${kinds.length ? kindLine(kinds, ns) : 'none'}</td>
+    <td>${kinds.length ? kindLine(kinds, false) : 'none'}</td>
   </tr>`;
 }

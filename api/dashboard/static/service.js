@@ -1,6 +1,6 @@
 // The page of a service: how it is doing, its incidents, how available it was, and its instances.
 
-import { request } from './api.js';
+import { poll, request } from './api.js';
 import { drainList, namedDrainReader } from './drains.js';
 import { incidentList } from './incident-list.js';
 import { outageStrip } from './outages.js';
@@ -27,6 +27,7 @@ import { capitalize, formatCount } from './words.js';
 
 /** The page lists this many open incidents, and as many ended ones. */
 const MAX_INCIDENTS = 5;
+const DRAINS_EVERY_MS = 2000;
 
 /** @type {ServiceView | null} The view that was closed in this turn of the event loop. */
 let justClosed = null;
@@ -46,6 +47,7 @@ export function openService(route, signal) {
     queueMicrotask(() => (justClosed = null));
   });
   pollView(signal, 'news of this service', (turn) => view.read(route, turn));
+  poll(signal, DRAINS_EVERY_MS, (turn) => view.drains.update(view.readDrains(route.ns, turn)));
   return () => view.render();
 }
 
@@ -74,7 +76,7 @@ class ServiceView {
   ended = new Reading();
   /** @type {Reading<NamedDrain[]>} */
   drains = new Reading();
-  #readDrains = namedDrainReader();
+  readDrains = namedDrainReader();
   #replicated = true;
   #unknown = false;
 
@@ -101,7 +103,6 @@ class ServiceView {
     const [value, ended] = await Promise.all([
       this.standing.update(readStanding(route, signal)),
       this.ended.update(request('v1/incidents', { query, signal })),
-      this.drains.update(this.#readDrains(route.ns, signal)),
     ]);
     if (!value) return this.standing.failure;
     this.route = route;
