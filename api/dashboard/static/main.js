@@ -7,7 +7,6 @@ import { openConnect } from './connect.js';
 import { openDemo } from './demo.js';
 import { openEvents } from './events.js';
 import { openIncidents } from './incidents.js';
-import { openLease } from './lease.js';
 import { openMail } from './mail.js';
 import { openNamespaces } from './namespaces.js';
 import { openOverview } from './overview.js';
@@ -35,7 +34,7 @@ const VIEWS = {
   incidents: openIncidents,
   jobs: onDemand('Jobs', async () => (await import('./jobs.js')).openJobs),
   service: openService,
-  lease: openLease,
+  lease: onDemand('Lease', async () => (await import('./lease.js')).openLease),
   events: openEvents,
   machines: onDemand('Machines', async () => (await import('./machines.js')).openMachines),
   instances: onDemand('Instances', async () => (await import('./machines.js')).openInstances),
