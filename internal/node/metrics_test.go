@@ -108,7 +108,7 @@ Only ´rollcall_raft_fsm_applyBatchNum´, a number of entries, and ´rollcall_ra
 ## Who can read them
 
 On a secured cluster, ´/metrics´ needs a token that is bound to no namespace. The port of ´--monitor-addr´ needs no token.
-Labels show the names of namespaces, services, locks and their holders' hosts, and the ids of tokens. ´rollcall_trouble´ also names the machines, jobs, instances and declared devices that have an open incident. Labels never show other lease ids or owners, rooms, or the names of tokens.
+Labels show the names of namespaces, services, locks and their holders' hosts, and the ids of tokens. They never show rooms or the names of tokens, nor lease ids or owners unless you set [´--metrics-name-all´](#trouble).
 ´--service-metrics -1´ removes all these names.
 
 ## Services
@@ -135,13 +135,15 @@ max by (namespace, service) (increase(rollcall_service_expired_total[5m]))
 
 ## Trouble
 
-´rollcall_trouble´ has a series for each [thing](status.md) with an open incident, with the words of ´rollcall status´:
+´rollcall_trouble´ counts the [things](status.md) that have an open incident, with the words of ´rollcall status´:
 
 ´´´text
-rollcall_trouble{kind="job",name="backup",namespace="default",severity="critical",silenced="false",state="late"} 1
+rollcall_trouble{kind="service",name="web",namespace="default",severity="critical",silenced="false",state="down"} 1
+rollcall_trouble{kind="job",name="",namespace="default",severity="critical",silenced="false",state="late"} 2
 ´´´
 
-A series ends when a label changes, so alert on ´max by (namespace, kind, name)´. The gravest ´--service-metrics´ things have series, and ´rollcall_trouble_unlisted´ counts the others.
+Services, locks and nodes have their names. With ´--metrics-name-all´, so do all other things.
+A series ends when a label changes, so alert on ´max by (namespace, kind, name)´. There are at most ´--service-metrics´ series, for the gravest things, and ´rollcall_trouble_unlisted´ counts the others.
 It also counts a service whose failed instances are all children, because that may be a room.
 
 ## Locks

@@ -1,6 +1,7 @@
 package telemetry
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -15,15 +16,19 @@ import (
 )
 
 var (
-	trouble         = describe("trouble", "1 for each thing with an open incident, in the words of rollcall status.", "namespace", "kind", "name", "state", "severity", "silenced")
+	trouble         = describe("trouble", "Things with an open incident, in the words of rollcall status.", "namespace", "kind", "name", "state", "severity", "silenced")
 	troubleUnlisted = describe("trouble_unlisted", "Things with an open incident that have no series, because --service-metrics is reached or they may be rooms.")
 )
 
-// Trouble is a collector with a series for each thing that has an open incident, the gravest first.
+// publicKinds are the kinds whose names other metrics show too. The names of the others are ids, owners or hosts.
+var publicKinds = []string{thing.Namespace, thing.Node, thing.Service, thing.Lock}
+
+// Trouble is a collector that counts the things with an open incident, the gravest first.
 type Trouble struct {
 	View      View
 	Incidents Incidents
-	Limit     int // of the series; if it is not positive, nothing is collected
+	Limit     int  // of the series; if it is not positive, nothing is collected
+	NameAll   bool // or else only publicKinds have names, and the other things share series
 }
 
 // Describe implements prometheus.Collector.
@@ -35,15 +40,35 @@ func (t Trouble) Collect(ch chan<- prometheus.Metric) {
 		return
 	}
 
-	listed, all := 0, troubledThings(t.Incidents().Open)
-	for _, one := range all {
-		if listed < t.Limit && (one.kind != thing.Service || mayName(one.in)) {
-			state, severity := t.judge(one)
-			ch <- gauge(trouble, 1, one.ns, one.kind, one.name, state, severity, strconv.FormatBool(one.in.Silenced))
-			listed++
+	type labels struct {
+		thingName
+		state, severity string
+		silenced        bool
+	}
+	counts, unlisted := map[labels]int{}, 0
+
+	for _, one := range troubledThings(t.Incidents().Open) {
+		isNamed := t.NameAll || slices.Contains(publicKinds, one.kind)
+		if isNamed && len(counts) == t.Limit || one.kind == thing.Service && !mayName(one.in) {
+			unlisted++
+			continue
+		}
+
+		l := labels{thingName: one.thingName, silenced: one.in.Silenced}
+		if l.state, l.severity = t.judge(one); !isNamed {
+			l.name = ""
+		}
+		if counts[l] == 0 && len(counts) == t.Limit {
+			unlisted++
+		} else {
+			counts[l]++
 		}
 	}
-	ch <- gauge(troubleUnlisted, len(all)-listed)
+
+	for l, n := range counts {
+		ch <- gauge(trouble, n, l.ns, l.kind, l.name, l.state, l.severity, strconv.FormatBool(l.silenced))
+	}
+	ch <- gauge(troubleUnlisted, unlisted)
 }
 
 type thingName struct{ ns, kind, name string }

@@ -172,7 +172,7 @@ function expectAlerts(messages, column) {
 
 test('the route, status, the metrics, the alerts and the pages have the same words for every kind', async (t) => {
   const chat = await startChat(t);
-  const node = await startDev(`--notify=slack=${chat.url},group-wait=1s`);
+  const node = await startDev(`--notify=slack=${chat.url},group-wait=1s`, '--metrics-name-all');
   const tab = await openTab(t, node);
   const installation = new Installation(node);
   t.after(() => installation.kill());

@@ -85,7 +85,7 @@ func TestMetricsAgreeWithTheList(t *testing.T) {
 				}
 			}
 			slices.Sort(want)
-			if got := w.scrape(telemetry.Trouble{View: w.View, Incidents: w.incidents.Snapshot, Limit: 10}); !slices.Equal(got, want) {
+			if got := w.scrape(telemetry.Trouble{View: w.View, Incidents: w.incidents.Snapshot, Limit: 10, NameAll: true}); !slices.Equal(got, want) {
 				t.Errorf("%s: the metrics have %q, and the list has %q", c.script, got, want)
 			}
 		})
@@ -100,5 +100,18 @@ func TestTheGravestTroubleHasSeries(t *testing.T) {
 		if got := w.scrape(telemetry.Trouble{View: w.View, Incidents: w.incidents.Snapshot, Limit: limit}); !slices.Equal(got, want) {
 			t.Errorf("with a limit of %d: %q, want %q", limit, got, want)
 		}
+	}
+}
+
+func TestTroubleNamesNoIDOrOwnerByDefault(t *testing.T) {
+	w := newWorld(t)
+	w.play("serve a web; device valve; expect instance valve; ping x; ping y; 1s; fail a; fail valve; fail x; fail y; 1m")
+
+	want := []string{
+		"trouble device  default critical false offline 1", "trouble job  default critical false failed 2",
+		"trouble service web default critical false down 1", "trouble_unlisted 0",
+	}
+	if got := w.scrape(telemetry.Trouble{View: w.View, Incidents: w.incidents.Snapshot, Limit: 3}); !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
 	}
 }

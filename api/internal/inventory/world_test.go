@@ -50,7 +50,9 @@ func newWorld(t testing.TB) *world {
 	w.source = &Source{Incidents: w.incidents.Snapshot, Jobs: new(job.Lister)}
 	w.leader = evaluator.NewLeader(evaluator.Config{
 		Source: w.incidents, Term: func() uint64 { return 1 }, Failing: new(failing.Tasks),
-		Commit: func(_ context.Context, c registry.Command) (registry.Result, error) { return w.Apply(c).Results[0], nil },
+		Commit: func(_ context.Context, c registry.Command) (registry.Result, error) {
+			return w.Apply(c).Results[0], nil
+		},
 	})
 	w.leader.Tick(t.Context())
 	return w

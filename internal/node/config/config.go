@@ -94,6 +94,8 @@ type Config struct {
 
 	// ServiceMetrics is how many services, locks, and things in trouble each get series of their own in /metrics; -1 is none.
 	ServiceMetrics int
+	// MetricsNameAll lets /metrics name every thing in trouble, although those names may be ids or owners.
+	MetricsNameAll bool
 
 	// SnapshotBytes is how much log lies between two snapshots. With less, a restart
 	// replays less log, and state.db is copied more often.

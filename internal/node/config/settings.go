@@ -74,6 +74,7 @@ func (c *Config) Settings() []Setting {
 		row("backup-keep", &c.Backups.Keep, 28, "number of scheduled backups to keep", between(1, 10_000)),
 		row("service-metrics", &c.ServiceMetrics, 500, "maximum number of services, of locks, and of things in trouble that get their own series in /metrics; -1 means none",
 			within(-1, 100_000, "a number of services, or -1 for none")),
+		row("metrics-name-all", &c.MetricsNameAll, false, "let rollcall_trouble name machines, jobs, instances and devices, and not only services and locks"),
 
 		// Alerts.
 		row("notify", &c.Notify, nil, "receiver of alerts, such as slack=@slack.url: slack, ntfy, alertmanager, webhook, email or ping with its URL or @FILE, "+
