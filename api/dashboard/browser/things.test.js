@@ -48,12 +48,12 @@ test('a machine shows its services, checks and agent, and what died with it', as
   await tab.page.locator('tr[data-kind=machine][data-name=db1][data-state=up] a').click();
   await tab.expectText('[data-kind=instance][data-state=up]', /postgres .*:5432/);
   await tab.expectText('[aria-label=Checks]', /passing accepts connections of \S*postgres\S* TCP/);
-  await tab.expectText('[aria-label=Agent]', /Version \S+ .*Lease agent:db1/);
+  await tab.expectText('[aria-label=Agent]', /Version \S+ Address [\d.]+ .*Lease agent:db1/);
 
   agent.kill('SIGKILL');
   await expectThing(tab, 'machine', 'dead');
   await tab.expectText('[data-kind=instance][data-state=dead]', /postgres .* died with/);
-  await tab.expectText('.outage-strip header', 'Last 90 days');
+  await tab.expectText('.outage-strip header', /1 outage, .* the rest is unknown/);
   await tab.button('Silence…').first().waitFor();
   await tab.expectAccessible();
 
@@ -85,6 +85,12 @@ test('a room shows its people, and any name stays text and leads to its page', a
     await tab.page.getByRole('link', { name: 'ann', exact: true }).click();
   }
   await tab.visit('#/rooms/..', /^\.\. is empty$/);
+
+  // Only a ticket can set a profile.
+  const parts = [{ kind: 'person', name: 'u42', label: 'Ann Lee', state: 'online' }];
+  await tab.page.route(/v1\/describe/, (route) => route.fulfill({ json: { kind: 'room', name: 'hall', state: 'occupied', incidents: [], parts } }));
+  await tab.visit('#/rooms/hall', /^hall /);
+  await tab.expectText('[aria-label=People] tbody', /^Ann Lee u42 online$/);
 });
 
 test('a lock goes by the name that its user wrote, also when it is vacant', async (t) => {
@@ -99,7 +105,7 @@ test('a lock goes by the name that its user wrote, also when it is vacant', asyn
 
   const { locks: [{ name: key }] } = await node.request('GET', '/v1/locks');
   await tab.visit(`#/locks/${key}`, /^orders\/1042 is held$/);
-  await tab.page.locator('[aria-label=Holder] a').waitFor();
+  await tab.expectText('[aria-label=Holder] td:nth-child(3)', /^\S+$/);
 
   await registerAndFail(node, 'nightly:a', 'disk full', { service: '', lock: 'nightly' });
   await tab.visit('#/locks', /^1 of 2 locks needs attention: 1 vacant$/);

@@ -62,7 +62,7 @@ export function openJobs(route, signal) {
   const columns = {
     Schedule: ofJob(scheduleWords),
     'Last success': ofJob(lastSuccess),
-    Duration: ofJob((job) => durationWords(job.last_run)),
+    'Last run took': ofJob((job) => durationWords(job.last_run)),
     'Next due': ofJob((job) => timeWords(job.due_at, true)),
     Details: (/** @type {Thing} */ job) => (job.state === 'running' && job.since ? `since ${formatMoment(job.since, now())}` : reasonWords(job)),
   };

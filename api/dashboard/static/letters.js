@@ -107,7 +107,7 @@ export class Letters {
     const { id } = this;
     const mailbox = this.mailbox.value;
     if (mailbox && !mailbox.dead) {
-      const waiting = `${formatCount(mailbox.pending, 'message waits', 'messages wait')}, the oldest for ${formatDuration(mailbox.oldest_age_ms)}.`;
+      const waiting = `${formatCount(mailbox.pending, 'message waits', 'messages wait')} in this mailbox, the oldest for ${formatDuration(mailbox.oldest_age_ms)}.`;
       return html`<p class="soft">${mailbox.pending ? waiting : 'The mailbox itself is empty.'} There are no dead letters.</p>
         <div class="actions view-actions"><a class="button" href=${href('lease', id)}>History of ${id}</a></div>`;
     }

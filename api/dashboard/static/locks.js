@@ -42,6 +42,12 @@ export function openLocks(route, signal) {
  */
 const contenderLink = (id, key = '') => html`<a href=${href('lease', id)} title=${id}>${id.slice(key.length + 1)}</a>`;
 
+/**
+ * Returns the host that a contender's meta names, or else its id, like lockname.Host.
+ * @param {Lease} lease
+ */
+const hostOf = ({ id, meta }) => meta?.rollcall_host ?? /:(?:req@)?([^:]+)-[a-z0-9]{10}$/.exec(id)?.[1] ?? '';
+
 /** @param {string} time */
 const age = (time) => formatDuration(Math.max(1, Math.floor((now() - Date.parse(time)) / 1000)) * 1000);
 
@@ -86,7 +92,7 @@ function contenders(title, leases, key, numbered) {
       ${shownState(lease) === 'alive' ? nothing : html`<span class="soft">${shownState(lease)}</span>`}
     </th>
     <td>asked at ${formatMoment(lease.granted_at, now())}<span class="soft">, ${age(lease.granted_at)} ago</span></td>
-    <td>${lease.meta?.rollcall_host ?? nothing} <code>${hostAndPort(lease)}</code></td>
+    <td>${hostOf(lease)} <code>${hostAndPort(lease)}</code></td>
     <td>${Object.entries(lease.meta ?? {}).filter(([name]) => !SHOWN_META.includes(name)).map(([name, value]) => html`<code class="lease-tag">${name}=${value}</code> `)}</td>
   </tr>`;
   return html`<section><h2>${title}</h2>

@@ -19,10 +19,11 @@ import { html, nothing } from './ui.js';
 const CHECK_LOOKS = { passing: ['alive', ''], warning: ['critical', 'held'], critical: ['critical', 'end'] };
 
 /** @type {Columns} */
-const LIST_COLUMNS = { Address: ({ address }) => address && html`<code>${address}</code>`, ...USUAL_COLUMNS };
-
-/** @type {Columns} */
-const PART_COLUMNS = { Service: ({ kind, service }) => service && (kind === 'job' ? service : thingLink({ kind: 'service', name: service })), ...LIST_COLUMNS };
+const PART_COLUMNS = {
+  Service: ({ kind, service }) => service && (kind === 'job' ? service : thingLink({ kind: 'service', name: service })),
+  Address: ({ address }) => address && html`<code>${address}</code>`,
+  ...USUAL_COLUMNS,
+};
 
 /**
  * @param {Route} route
@@ -32,7 +33,7 @@ export function openMachines(route, signal) {
   if (route.id) return openThingPage(route, signal, { kind: 'machine', body: (machine) => machineBody(route, machine) });
 
   const lead = 'A machine is a host that runs an agent. The agent registers and checks its services.';
-  return openThingList(route, signal, { kind: 'machine', title: 'Machines', lead, columns: LIST_COLUMNS, empty: agentSnippet });
+  return openThingList(route, signal, { kind: 'machine', title: 'Machines', lead, empty: agentSnippet });
 }
 
 /**
@@ -41,7 +42,7 @@ export function openMachines(route, signal) {
  * @param {AbortSignal} signal
  */
 export function openInstances(route, signal) {
-  const lead = html`These have no service, or an incident of their own. The others are listed under <a href=${href('alive')}>their services</a>.`;
+  const lead = html`Only instances without a service, or with an incident of their own, are listed here. The others are under <a href=${href('alive')}>their services</a>.`;
   return openThingList(route, signal, { kind: 'instance', title: 'Instances', lead, columns: PART_COLUMNS });
 }
 

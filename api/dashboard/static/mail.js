@@ -6,7 +6,7 @@ import { timeTicks } from './lines.js';
 import { Reading, forbiddenView, outdatedNote, stateIcon, viewHead, waitingView } from './parts.js';
 import { href, withParams } from './router.js';
 import { credentialsNote, rollcallCommand, snippet } from './snippets.js';
-import { may } from './store.js';
+import { currentTrouble, may } from './store.js';
 import { thingList } from './things.js';
 import { contentWidth, html, isPhone, nothing, redraw, redrawAndFocus, repeat, svg } from './ui.js';
 import { formatCount, formatDuration, formatMinute, formatNumber } from './words.js';
@@ -97,7 +97,7 @@ class MailView {
     const { byAge } = this;
     const complete = byAge && mailboxes.length >= totals.mailboxes;
     const close = () => letters && this.toggle(letters.id);
-    return html`${viewHead(mailTitle(page, complete), [totals.pending ? ownersLead(page) : nothing, ...mailLead(mailboxes, totals.dead, byAge)])} ${outdatedNote(error)}
+    return html`${viewHead(mailTitle(page, complete), [...mailLead(mailboxes, totals.dead, byAge), totals.pending ? ownersLead(page) : nothing])} ${outdatedNote(error)}
       <div class="mail-columns" @keydown=${(/** @type {KeyboardEvent} */ press) => press.key === 'Escape' && close()}>
         <div>${mailboxes.length ? this.renderTable(mailboxes) : nothing} ${complete ? nothing : this.renderPager(page)}</div>
         ${letters?.render(close)}
@@ -241,11 +241,14 @@ function mailLead(mailboxes, dead, byAge) {
 
 /** @param {MailboxPage} page */
 function ownersLead({ waiting }) {
-  return waiting ? `${formatCount(waiting, 'message to an owner waits', 'messages to owners wait')} for a device to acknowledge. ` : '';
+  return waiting ? ` ${formatCount(waiting, 'message to an owner waits', 'messages to owners wait')} for a device to acknowledge.` : '';
 }
 
 /** A token that is bound to some ids sees neither the other mailboxes nor the messages to owners. */
-const noMailTitle = () => (may('msg:count', '*') ? 'No message waits' : 'The mailboxes of this token are empty');
+function noMailTitle() {
+  if (currentTrouble()) return 'No waiting message is known';
+  return may('msg:count', '*') ? 'No message waits' : 'The mailboxes of this token are empty';
+}
 
 function noMailView() {
   return html`${viewHead(noMailTitle(), 'Each id has a mailbox. A message waits there until it is acknowledged, also while its reader is gone.')}

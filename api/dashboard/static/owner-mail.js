@@ -6,7 +6,7 @@ import { errorSentence } from './parts.js';
 import { href } from './router.js';
 import { currentTrouble, may } from './store.js';
 import { html, nothing, repeat } from './ui.js';
-import { formatCount, formatMoment, formatNumber } from './words.js';
+import { formatCount, formatMoment } from './words.js';
 
 /** @import { ApiError } from './api.js' */
 /** @import { Letter } from './letters.js' */
@@ -21,6 +21,9 @@ const REREAD_MS = 10_000;
 
 /** @param {number} count */
 export const waitWords = (count) => `${formatCount(count, 'message')} ${currentTrouble() ? 'waited' : count === 1 ? 'waits' : 'wait'}`;
+
+/** @param {number} count */
+const unlistedWords = (count) => `${formatCount(count, 'is', 'are')} not listed here.`;
 
 /** @param {Listing | undefined} listing */
 const messagesOf = (listing) => (listing && 'messages' in listing ? listing.messages : []);
@@ -112,7 +115,7 @@ export class WaitingMail {
     const notes = [];
 
     if (toOwner && 'error' in toOwner) notes.push(`The messages to ${owner} could not be read. ${errorSentence(toOwner.error)}`);
-    if (unlisted > 0) notes.push(html`<b>${waitWords(waiting)} for ${owner}.</b> ${toOwner ? `${formatNumber(unlisted)} of them not listed.` : 'This token may not read them.'}`);
+    if (unlisted > 0) notes.push(html`<b>${waitWords(waiting)} for ${owner}.</b> ${toOwner ? unlistedWords(unlisted) : 'This token may not read them.'}`);
     else if (toOwner && 'more' in toOwner && toOwner.more) notes.push(`There are more messages to ${owner}.`);
 
     if (!may('msg:count', '*')) {
@@ -132,7 +135,7 @@ function mailboxNotes({ id, pending, dead }, listing) {
   const unlisted = pending - messagesOf(listing).length;
   const notes = [];
 
-  if (unlisted > 0) notes.push(html`<b>${waitWords(pending)}</b> in ${link}, with any copies of those to its owner. ${unlisted < pending ? `${formatNumber(unlisted)} of them not listed.` : ''}`);
+  if (unlisted > 0) notes.push(html`<b>${waitWords(pending)}</b> in ${link}, with any copies of those to its owner. ${unlisted < pending ? unlistedWords(unlisted) : ''}`);
   if (dead) notes.push(html`<b class="end">${formatCount(dead, 'dead letter')}</b> in ${link}.`);
   return notes;
 }

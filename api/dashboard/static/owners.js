@@ -1,6 +1,6 @@
 // The view Presence: the lists of people, devices and rooms, and the page of each.
 
-import { request } from './api.js';
+import { now, request } from './api.js';
 import { fact } from './lease-facts.js';
 import { outageStrip } from './outages.js';
 import { WaitingMail, waitWords } from './owner-mail.js';
@@ -11,7 +11,7 @@ import { openThingList } from './thing-list.js';
 import { openThingPage, partsSection } from './thing-page.js';
 import { countKind, reasonWords, timeWords } from './things.js';
 import { html, nothing } from './ui.js';
-import { formatNumber } from './words.js';
+import { formatMoment, formatNumber } from './words.js';
 
 /** @import { Route, View } from './router.js' */
 /** @import { Description, KindCount, Thing } from './thing.js' */
@@ -164,6 +164,6 @@ function deviceLine(device, index) {
   const { id, idle, granted_at: since } = device;
   return html`<div class="device-line">
     <a href=${href('lease', id)}>${id.length <= READABLE_ID ? id : `Device ${index + 1}`}</a>${idle ? ', idle' : ''} <code>${hostAndPort(device)}</code>
-    <div class="note">connected at ${timeWords(since)}</div>
+    <div class="note">connected at ${formatMoment(since, now())}</div>
   </div>`;
 }

@@ -38,7 +38,11 @@ func (s *Snapshot) Describe(ns, kind, name string, q *Query) (d wire.Description
 
 	switch d.Kind {
 	case thing.Machine:
-		d.Agent, d.Checks = n.agentOf(k.name), n.machineChecks(k.name, d.Parts)
+		record := n.catalogRecord(k.name)
+		d.Agent, d.Checks = n.agentOf(k.name), n.machineChecks(&record, d.Parts)
+		if decoded := catalog.DecodeRecord(&record); decoded != nil && decoded.Node != nil {
+			d.Address = decoded.Node.Address // an agent's own lease has none
+		}
 	case thing.Instance:
 		d.Checks, d.Mailboxes = n.instanceChecks(k.name), n.mailboxesOf(k, q.Caller)
 	case thing.Person, thing.Device:
@@ -109,9 +113,8 @@ func (n *namespace) agentOf(machine string) *wire.Agent {
 	return a
 }
 
-// machineChecks returns the checks of a machine, and then those of some of its parts.
-func (n *namespace) machineChecks(machine string, parts []wire.Thing) []wire.ThingCheck {
-	var record registry.Lease
+// catalogRecord returns the lease that has a machine's entry in the catalog, or a zero lease.
+func (n *namespace) catalogRecord(machine string) (record registry.Lease) {
 	n.read(func(r *registry.Replica) {
 		var found bool
 		if record, found = r.Lease(catalog.RecordNS(n.name), catalog.NodeKey(machine)); found {
@@ -121,8 +124,12 @@ func (n *namespace) machineChecks(machine string, parts []wire.Thing) []wire.Thi
 			record = l
 		}
 	})
+	return record
+}
 
-	checks := checksIn(&record, "")
+// machineChecks returns the checks of a machine, and then those of some of its parts.
+func (n *namespace) machineChecks(record *registry.Lease, parts []wire.Thing) []wire.ThingCheck {
+	checks := checksIn(record, "")
 	for i := range parts {
 		checks = append(checks, n.instanceChecks(parts[i].Name)...)
 	}
