@@ -34,7 +34,7 @@ test('the failed and late jobs come first, and the list is filtered by state and
   await tab.expectText('.things tbody th', /^vacuum$/);
 
   await tab.visit('#/incidents', /^2 open/);
-  await tab.expectText('.failures', /tardy missed the run that was due at \S+ \S+ UTC\./);
+  await tab.expectText('.failures', /tardy is late: it missed the run that was due at /);
   await tab.visit('#/incidents?show=expectations', /^1 expectation$/);
   await tab.expectText('.declarations', 'Job new must run on the schedule @daily UTC May be 10 min late.');
 });

@@ -50,6 +50,7 @@ test('a machine shows its services, checks and agent, and what died with it', as
   await tab.expectText('[aria-label=Checks]', /passing accepts connections of \S*postgres\S* TCP/);
   await tab.expectText('[aria-label=Agent]', /Version \S+ Address [\d.]+ .*Lease agent:db1/);
 
+  await runCommand('expect', 'machine', 'db1', '--grace=1s', '--addr', node.url);
   agent.kill('SIGKILL');
   await expectThing(tab, 'machine', 'dead');
   await tab.expectText('[data-kind=instance][data-state=dead]', /postgres .* died with/);

@@ -105,7 +105,7 @@ export function outageStrip(history) {
   if (unknownMs) summary = history.count ? `${found}. Records cover ${formatDuration(knownMs)}; the rest is unknown.` : `No outage in the ${formatDuration(knownMs)} that records cover; the rest is unknown.`;
 
   return html`<section class="outage-strip" aria-label="Outages">
-    <header><h2>Last ${DAYS} days</h2> <p>${summary}</p></header>
+    <header><h2>Last ${DAYS} days</h2> <p>${summary}</p> <p class="note">A failure counts once it outlasts its grace period.</p></header>
     <ol class="outage-days" aria-label="Days">${days.map((day) => dayCell(day, outages, unknown))}</ol>
     <div class="outage-legend note" aria-hidden="true">
       <span>${formatDate(days[0].from)}</span>

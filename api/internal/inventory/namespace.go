@@ -145,6 +145,9 @@ func withRecord(t wire.Thing, in *incident.Incident) wire.Thing {
 		t.Count = in.Healthy
 	case thing.Lock:
 		t.ID = in.Subject.Name
+		if t.State == thing.Recovering && plain.State == thing.Blocked { // its incident counts the waiters as healthy
+			t.State, t.Reason = plain.State, plain.Reason
+		}
 	case thing.Machine:
 		t.ID = incident.LeaseID(in.Subject)
 	case thing.Device:
