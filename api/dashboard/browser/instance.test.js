@@ -131,7 +131,7 @@ test('links lead to an owner and a room of free text, and a device shows its sta
   await tab.visit('#/lease/phone-1', /^The lease phone-1 is alive/);
   await tab.expectText('.facts', `Owner ${name} Owner’s status busy Device idle`);
   assert.equal(await tab.page.locator('.snippet').count(), 1, 'only curl finds it');
-  for (const link of ['.facts a[href*=owners]', '.facts a[href*=service]']) {
+  for (const link of ['.facts div:has(dt:text-is("Owner")) a', '.facts a[href*=service]']) {
     await tab.visit('#/lease/phone-1', /phone-1/);
     await tab.page.locator(link).click();
     await tab.expectText('h1', name);

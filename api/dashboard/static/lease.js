@@ -43,12 +43,12 @@ const UNKNOWN_RETRY_MS = 3000;
  * @param {AbortSignal} signal
  */
 export function openLease(route, signal) {
-  const view = new LeaseView(route, signal);
+  const view = new LeaseView(route);
   chooseDemoClient(route.id);
-  pollView(signal, 'news of this instance', () => view.readLease().then(() => view.lease.failure), 1000);
-  poll(signal, 2000, () => view.readRelated());
-  poll(signal, 2000, () => view.readIncidents());
-  poll(signal, 2000, () => view.readThing());
+  pollView(signal, 'news of this instance', (turn) => view.readLease(turn).then(() => view.lease.failure), 1000);
+  poll(signal, 2000, (turn) => view.readRelated(turn));
+  poll(signal, 2000, (turn) => view.readIncidents(turn));
+  poll(signal, 2000, (turn) => view.readThing(turn));
   return () => view.render();
 }
 
@@ -78,26 +78,23 @@ class LeaseView {
   historyRevision = 0;
   retryAt = 0;
 
-  /**
-   * @param {Route} route
-   * @param {AbortSignal} signal
-   */
-  constructor(route, signal) {
+  /** @param {Route} route */
+  constructor(route) {
     this.route = route;
     this.id = route.id;
     this.ns = route.ns;
-    this.signal = signal;
   }
 
-  async readLease() {
+  /** @param {AbortSignal} signal */
+  async readLease(signal) {
     if (now() < this.retryAt) return;
-    const { ns, signal } = this;
+    const { ns } = this;
     const path = `v1/leases/${encodeURIComponent(this.id)}`;
     const before = this.lease.value;
     const lease = await this.lease.update(request(path, { query: { ns }, signal }));
     if (this.lease.error && !this.lease.failure) this.retryAt = now() + UNKNOWN_RETRY_MS;
     if (!lease) return;
-    if (!before) Promise.all([this.readRelated(), this.readIncidents()]);
+    if (!before) Promise.all([this.readRelated(signal), this.readIncidents(signal)]);
     if (before?.epoch !== lease.epoch) this.intervals = [];
     else if (lease.renewals > before.renewals) {
       const elapsed = Date.parse(lease.renewed_at) - Date.parse(before.renewed_at);
@@ -109,8 +106,9 @@ class LeaseView {
     if (await this.history.update(history)) this.historyRevision = lease.revision;
   }
 
-  async readRelated() {
-    const { id, ns, signal, route, lease: { value: lease } } = this;
+  /** @param {AbortSignal} signal */
+  async readRelated(signal) {
+    const { id, ns, route, lease: { value: lease } } = this;
     if (!lease) return;
     const since = new Date(spanStart(route)).toISOString();
     const query = { ns, parent: id, since, offset: pageOffset(route, CHILDREN_PER_PAGE), limit: CHILDREN_PER_PAGE };
@@ -122,15 +120,17 @@ class LeaseView {
     redraw();
   }
 
-  async readIncidents() {
-    const { id, ns, signal, lease } = this;
+  /** @param {AbortSignal} signal */
+  async readIncidents(signal) {
+    const { id, ns, lease } = this;
     if (lease.error?.status === 400) return;
     const filters = [{ subject: id }, { service: lease.value?.service }];
     await this.incidents.update(Promise.all(filters.map((filter) => request('v1/incidents', { query: { ns, limit: INCIDENTS_PER_PAGE, ...filter }, signal }))));
   }
 
-  async readThing() {
-    const { id, ns, signal, lease } = this;
+  /** @param {AbortSignal} signal */
+  async readThing(signal) {
+    const { id, ns, lease } = this;
     if (lease.error?.status === 400) return;
 
     const described = readThingOf(ns, id, signal).then((thing) =>
