@@ -17,6 +17,7 @@ import (
 const (
 	screenHeight = 23
 	screenWidth  = 100
+	minWidth     = 80 // shorter lines would lose their reasons, so they may wrap
 )
 
 // screen returns the lines of the summary.
@@ -31,7 +32,7 @@ func (c *statusCommand) screen(s *summary) []string {
 
 	if !c.WantsWide() {
 		for i := range lines {
-			lines[i] = clip(lines[i], screenWidth)
+			lines[i] = clip(lines[i], c.width)
 		}
 	}
 	return lines
@@ -151,7 +152,7 @@ func (c *statusCommand) withHint(items []string, hint string) string {
 	}
 
 	const labelWidth = len("elsewhere  ")
-	return clip(c.few(items), c.limit(max(20, screenWidth-labelWidth-len("; see "+hint)))) + "; see " + hint
+	return clip(c.few(items), c.limit(max(20, c.width-labelWidth-len("; see "+hint)))) + "; see " + hint
 }
 
 func (c *statusCommand) namespaceRows(s *summary) (rows [][]string) {

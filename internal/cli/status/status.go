@@ -28,6 +28,7 @@ type statusCommand struct {
 	command.Consistency
 	everywhere bool
 	states     []string
+	width      int // of the summary
 }
 
 func newStatusCmd() *cobra.Command {
@@ -39,8 +40,8 @@ func newStatusCmd() *cobra.Command {
 With KIND, list the machines, services, instances, jobs, locks, devices, rooms or people.
 With NAME, describe each thing of that name. With both, describe one thing, even if it is called "jobs".
 
-Exit codes: 0 nothing is in trouble, or all trouble is silenced; 1 something is in trouble, or the command has failed;
-2 usage error; 3 nothing has that name; 4 no quorum, so the output may be out of date.`,
+Exit codes: 0 nothing is in trouble, or all trouble is silenced; 1 something is in trouble, a voter is missing, or the
+command has failed; 2 usage error; 3 nothing has that name; 4 no quorum, so the output may be out of date.`,
 		Example: "  rollcall status\n  rollcall status -A -o json\n  rollcall status services --state down,degraded\n" +
 			"  rollcall status payments\n  rollcall status lock orders/1042",
 		SuggestFor:        []string{"describe", "get", "health", "overview", "things", "machines", "rooms", "people", "devices"},

@@ -50,6 +50,11 @@ func (c *statusCommand) summarize(cmd *cobra.Command, r *command.Client) error {
 		return err
 	}
 
+	if c.width = screenWidth; render.IsTerminal(cmd.OutOrStdout()) {
+		columns, _ := render.ScreenSize(cmd.OutOrStdout())
+		c.width = min(screenWidth, max(minWidth, columns)) // lines that wrap would push the headline off the screen
+	}
+
 	err = c.Print(cmd.OutOrStdout(), s, func(w io.Writer, _ bool) error { return render.PrintText(w, joinLines(c.screen(s))) })
 	return cmp.Or(err, s.exitError())
 }
