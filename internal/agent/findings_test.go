@@ -77,7 +77,7 @@ func TestACheckOfAMachineWithoutServicesOpensAnIncident(t *testing.T) {
 	a.want(`PUT /v1/agent/check/register {"Name":"raid","TTL":"1h"}`, 200, "")
 	a.want(`PUT /v1/agent/check/register {"Name":"unreported","TTL":"1h"}`, 200, "")
 	a.want(`PUT /v1/agent/check/update/raid {"Status":"critical","Output":"md0 is\ndegraded"}`, 200, "")
-	awaitIncident(t, client, "machine m1 is unhealthy", "has a critical check: raid: md0 is degraded Count:1")
+	awaitIncident(t, client, "machine m1 is unhealthy", "is unhealthy: raid: md0 is degraded Count:1")
 	if l, err := client.Lease(t.Context(), "agent:m1"); err != nil || l.State != "alive" || l.Check != nil {
 		t.Errorf("the machine's lease is %+v, %v; want it alive", l, err)
 	}

@@ -16,8 +16,10 @@ import (
 // maxQuote limits one text from a client, in bytes.
 const maxQuote = 300
 
-// isLate begins the predicate of a missed run.
-const isLate = "is late: "
+const (
+	isLate      = "is late: "    // begins the predicate of a missed run
+	isUnhealthy = "is unhealthy" // begins that of a critical check
+)
 
 // nameID returns an id as people know it: that of an agent stands for its machine.
 func nameID(id string) string {
@@ -68,6 +70,10 @@ func (f *Failure) Predicate() string {
 	}
 	if _, rest, found := strings.Cut(text, ") "); found && text[0] == '(' {
 		text = rest
+	}
+
+	if output, found := strings.CutPrefix(text, isUnhealthy); found {
+		return "failed its check" + output
 	}
 	return strings.TrimPrefix(text, isLate)
 }
@@ -132,7 +138,7 @@ func describeEnd(c *Change, f *Failure) string {
 }
 
 func describeCritical(f *Failure, d *Details) string {
-	return withQuote(f.describeWho(d)+" has a critical check", d.Quote)
+	return withQuote(f.describeWho(d)+" "+isUnhealthy, d.Quote)
 }
 
 // Title names the subject, as in "machine db1".

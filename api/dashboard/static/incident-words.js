@@ -47,6 +47,9 @@ export function shortSentence(incident, past) {
   return capitalize(`${title} ${predicate}`.trim());
 }
 
+/** The second form is in the records of older nodes. */
+const UNHEALTHY = / is unhealthy| has a critical check/;
+
 /**
  * Splits the text of a failure into who has failed, and the words that follow. Those lack the service and the lock,
  * have their time in the chosen zone, and quote the client.
@@ -61,7 +64,7 @@ export function failureWords({ id, service, text, at, result }, thing) {
   if (result === 'missed' || result === 'hung') return { who, words: said }; // It names a time of the run, in the job's zone.
 
   const utc = `${new Date(at).toISOString().slice(0, 19).replace('T', ' ')} UTC`;
-  const dated = said.includes(utc) ? said.replace(utc, formatMoment(at)) : `${said.replace(' has a critical check', ' has been unhealthy')} since ${formatMoment(at)}`;
+  const dated = said.includes(utc) ? said.replace(utc, formatMoment(at)) : `${said.replace(UNHEALTHY, ' has been unhealthy')} since ${formatMoment(at)}`;
   return { who, words: quoted.length ? `${dated}: ${quote(quoted.join(': '))}` : dated };
 }
 

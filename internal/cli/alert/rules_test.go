@@ -289,7 +289,7 @@ func TestCriticalChecks(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		w.put(critical("web-1", "disk full"))
 		w.start()
-		w.checkContains(w.expect(soon, "web is down"), "web-1 (web) has a critical check: disk full")
+		w.checkContains(w.expect(soon, "web is down"), "web-1 (web) is unhealthy: disk full")
 		w.put(critical("web-1", "disk still full"))
 		w.put(critical("web-2", "starting"))
 		w.put(wire.Lease{ID: "web-3", State: "draining"})
@@ -316,7 +316,7 @@ func TestAFailedCheckOfAMachine(t *testing.T) {
 		w.start()
 		w.expect(time.Minute)
 		w.put(failing)
-		w.checkContains(w.expect(soon, "machine db1 is unhealthy"), "has a critical check: disk: 98% full")
+		w.checkContains(w.expect(soon, "machine db1 is unhealthy"), "is unhealthy: disk: 98% full")
 		failing.State = "draining"
 		w.put(failing)
 		w.expect(time.Minute)

@@ -107,7 +107,7 @@ func (s *Sender) failureAlerts(in *incident.Incident) (alerts []*alert) {
 		}
 		if critical := a; f.WasCritical {
 			if critical.kind = kindCritical; f.Cause != wire.IncidentCritical && f.BackAt == 0 {
-				critical.text = f.Who() + " had a critical check, and then " + a.text
+				critical.text = f.Who() + " was unhealthy, and then " + a.text
 			}
 			alerts = append(alerts, &critical)
 		}
