@@ -87,7 +87,7 @@ test('an incident is silenced, heard again and dismissed, by keyboard', async (t
   await tab.expectAccessible();
   await tab.button('New silence…').press('Enter');
   tab.expectedFailures = /status of 400/;
-  await page.keyboard.press('Tab');
+  for (const key of ['ArrowDown', 'Tab']) await page.keyboard.press(key); // an id, since a lock may have any name
   await page.keyboard.type('no such name\n');
   await tab.expectText('dialog [role=alert]', /^Nothing was changed\. The node says: /);
   await page.keyboard.press('Escape');
