@@ -101,7 +101,7 @@ func (s *State) recallDevices() error {
 	for i := range s.certificates.lists {
 		for c := s.certificates.lists[i].oldest; c != nil; c = c.next {
 			if o := s.owners.Find(c.NS, c.ID); o.WasSeen() && c.details != "" && c.details.Ties().Owner == c.ID {
-				s.owners.RecallDevice(o)
+				s.owners.RecallDevice(o, c.Revision)
 			}
 		}
 	}

@@ -40,14 +40,18 @@ func TestDeviceStaysADeviceWhileItIsOffline(t *testing.T) {
 }
 
 func TestDeviceThatReturnsUnderAnotherIDIsAPerson(t *testing.T) {
-	b := newBenchAt(t, &SetRules{Level: LatestRules})
-	own := b.mustGrant(deviceGrant("valve", "valve"))
-	b.mustGrant(deviceGrant("tab", "valve"))
-	b.wantOwners([]string{"valve"}, nil)
+	for _, leavesAgain := range []bool{false, true} {
+		b := newBenchAt(t, &SetRules{Level: LatestRules})
+		own, tab := b.mustGrant(deviceGrant("valve", "valve")), b.mustGrant(deviceGrant("tab", "valve"))
+		b.wantOwners([]string{"valve"}, nil)
 
-	b.entry(&Leave{NS: "ns", ID: "valve", Epoch: own.Epoch})
-	b.wantOwners(nil, []string{"valve"})
+		b.entry(&Leave{NS: "ns", ID: "valve", Epoch: own.Epoch})
+		if leavesAgain {
+			b.entry(&Leave{NS: "ns", ID: "tab", Epoch: tab.Epoch})
+		}
+		b.wantOwners(nil, []string{"valve"})
 
-	b.reload()
-	b.wantOwners(nil, []string{"valve"})
+		b.reload()
+		b.wantOwners(nil, []string{"valve"})
+	}
 }

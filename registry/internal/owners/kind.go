@@ -15,9 +15,10 @@ type group struct {
 // IsDevice reports whether the owner is a device.
 func (o *Owner) IsDevice() bool { return o.isDevice }
 
-// RecallDevice notes that an owner was a device, unless it has returned since.
-func (t *Table) RecallDevice(o *Owner) {
-	if len(o.Devices) == 0 {
+// RecallDevice notes that the own lease of an owner ended with a revision. That makes it a device, unless it has
+// returned since.
+func (t *Table) RecallDevice(o *Owner, revision uint64) {
+	if len(o.Devices) == 0 && o.seen.revision == revision {
 		o.isDevice = true
 		t.relist(o)
 	}
