@@ -53,6 +53,11 @@ func (l *Lister) IDs(view ledger.View) map[string][]string {
 
 // Load returns the jobs among the IDs of a namespace, by id.
 func (l *Lister) Load(view ledger.View, ns string, ids []string) []wire.Job {
+	return l.load(view, ns, ids, "")
+}
+
+// load is Load for the ids with a prefix. It remembers what it knew of the others.
+func (l *Lister) load(view ledger.View, ns string, ids []string, prefix string) []wire.Job {
 	l.mu.Lock()
 	before := l.known[ns]
 	l.mu.Unlock()
@@ -60,6 +65,13 @@ func (l *Lister) Load(view ledger.View, ns string, ids []string) []wire.Job {
 	ids = slices.Compact(slices.Sorted(slices.Values(ids)))
 	jobs, known := make([]wire.Job, 0, len(ids)), make(map[string]listed, len(before))
 	for _, id := range ids {
+		if !strings.HasPrefix(id, prefix) {
+			if old, ok := before[id]; ok {
+				known[id] = old
+			}
+			continue
+		}
+
 		var now version
 		view(func(r *registry.Replica, _ time.Duration) {
 			now = version{readBasis(r, registry.Identity{NS: ns, ID: id}), r.LeaseRevision(ns, id)}
@@ -91,9 +103,7 @@ func (l *Lister) Load(view ledger.View, ns string, ids []string) []wire.Job {
 // List returns the jobs of a namespace whose ids have a prefix, by state and then by id. A service, unless
 // it is empty, selects its jobs.
 func (l *Lister) List(view ledger.View, ns, service, prefix string) []wire.Job {
-	jobs := slices.DeleteFunc(l.Load(view, ns, l.IDs(view)[ns]), func(j wire.Job) bool {
-		return !strings.HasPrefix(j.ID, prefix) || service != "" && j.Service != service
-	})
+	jobs := slices.DeleteFunc(l.load(view, ns, l.IDs(view)[ns], prefix), func(j wire.Job) bool { return service != "" && j.Service != service })
 
 	sorted := make([]wire.Job, 0, len(jobs))
 	for rank := range stateOrder {
