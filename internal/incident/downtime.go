@@ -76,7 +76,8 @@ type serviceWatch struct {
 
 // StandsInForService reports whether the subject is an instance whose outages may be those of its service.
 func (in *Incident) StandsInForService() bool {
-	return in.Subject.Kind == wire.SubjectInstance && in.Service != "" && !in.Device && in.Finding.Source == ""
+	serves := in.Subject.Kind == wire.SubjectInstance || in.Subject.Kind == wire.SubjectJob && in.Addressed
+	return serves && in.Service != "" && !in.Device && in.Finding.Source == ""
 }
 
 // ServiceOutages is Outages for the service of an instance: the outages during which no other instance was healthy.

@@ -351,6 +351,7 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, end End, ttlMS int64, had 
 		if in.Service = f.Service; l.Pinged && in.Subject.Kind == wire.SubjectInstance {
 			in.Subject.Kind = wire.SubjectJob
 		}
+		in.Addressed = in.Addressed || l.Pinged && l.Addressed
 	}
 }
 

@@ -25,6 +25,8 @@ type Incident struct {
 	Device   bool   `json:"device,omitempty"`    // the instance has an owner
 	LockName string `json:"lock_name,omitempty"` // if it differs from the lock's key
 
+	Addressed bool `json:"addressed,omitempty"` // the job has an address, which makes it an instance of its service
+
 	Since     wire.Time       `json:"since"`
 	EndedAt   wire.Time       `json:"ended_at,omitempty"`
 	Outcome   string          `json:"outcome,omitempty"`

@@ -20,7 +20,7 @@ func (s *Summary) addIncidents() {
 		s.namespaces[name] = &namespace{name: name, listed: n.listed, all: slices.Clip(n.listed), deaths: n.deaths, others: n.others}
 	}
 	charged := make(map[[2]string][]*incident.Incident) // by namespace and service: the open ones first
-	overflows := make(map[string]wire.Time)
+	s.overflows = make(map[string]wire.Time)
 	for _, in := range slices.Concat(s.incidents.Open, s.incidents.Ended) {
 		k := [2]string{in.NS, serviceOf(in)}
 		if s.replay.ofThings {
@@ -30,7 +30,7 @@ func (s *Summary) addIncidents() {
 		case in.Subject.Kind == wire.SubjectNode || in.Finding.Source != "" || in.IsAboutRequests():
 		case in.Cause == wire.IncidentOverflow:
 			if in.IsOpen() {
-				overflows[in.NS] = in.Since
+				s.overflows[in.NS] = in.Since
 			}
 		case s.replay.ofThings && k[1] == "":
 		case s.replay.knows(in.NS, k[1]):
@@ -52,7 +52,7 @@ func (s *Summary) addIncidents() {
 	for _, n := range s.namespaces {
 		for _, svc := range n.all {
 			list := charged[[2]string{n.name, svc.name}]
-			if (len(list) == 0 || !list[0].IsOpen()) && s.awaitsIncident(svc, overflows[n.name]) {
+			if (len(list) == 0 || !list[0].IsOpen()) && s.serviceAwaitsIncident(n.name, svc) {
 				died := incident.Failure{Failure: wire.Failure{ID: svc.lastDeath.id}}
 				list = slices.Insert(list, 0, &incident.Incident{Since: wire.Time(svc.deaths[len(svc.deaths)-1]), Wanted: 1, Failures: []incident.Failure{died}})
 			}
@@ -76,14 +76,27 @@ func serviceOf(in *incident.Incident) string {
 	return in.Service
 }
 
-// awaitsIncident reports whether the last death of a service must not pass for a stop although it has
-// no incident: the leader has yet to evaluate it, or the namespace has been full since overflowAt.
-func (s *Summary) awaitsIncident(svc *service, overflowAt wire.Time) bool {
+// AwaitsIncident reports whether a death must not pass for a stop although it has no incident: the leader has yet to
+// evaluate it, or its namespace was full.
+func (s *Summary) AwaitsIncident(ns string, revision uint64, at int64) bool {
+	return s.isUnevaluated(revision) || s.wasFull(ns, at)
+}
+
+// serviceAwaitsIncident is AwaitsIncident for the last death of a service. In a full namespace, only one that leaves it
+// without an instance counts.
+func (s *Summary) serviceAwaitsIncident(ns string, svc *service) bool {
 	if svc.past == nil || len(svc.deaths) == 0 {
 		return false
 	}
-	return s.incidents.Replicated && svc.lastDeath.revision > s.incidents.Cursor.Revision ||
-		overflowAt != 0 && live(svc.counts) == 0 && svc.deaths[len(svc.deaths)-1] >= int64(overflowAt)-lateMS
+	return s.isUnevaluated(svc.lastDeath.revision) || live(svc.counts) == 0 && s.wasFull(ns, svc.deaths[len(svc.deaths)-1])
+}
+
+func (s *Summary) isUnevaluated(revision uint64) bool {
+	return s.incidents.Replicated && revision > s.incidents.Cursor.Revision
+}
+
+func (s *Summary) wasFull(ns string, at int64) bool {
+	return s.overflows[ns] != 0 && at >= int64(s.overflows[ns])-lateMS
 }
 
 // with returns a copy of the service that has its incidents: the open ones, and then the latest end first.
@@ -142,6 +155,9 @@ func (s *service) with(list []*incident.Incident, now int64, ofThings bool) *ser
 func (s *service) noteEnd(in *incident.Incident, at int64) {
 	if !s.inTrouble() {
 		s.statusSince = max(s.statusSince, at)
+	}
+	if in.Outcome == wire.OutcomeDismissed && slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return f.Cause == wire.IncidentCritical }) {
+		s.dismissedAt = max(s.dismissedAt, at)
 	}
 	if in.Outcome != wire.OutcomeDismissed && in.Outcome != wire.OutcomeWithdrawn {
 		s.troubleAt = max(s.troubleAt, at)

@@ -57,6 +57,8 @@ type past struct {
 	troubleAt int64              // the end of the last trouble
 	open      *incident.Incident // see Standing.Open
 
+	dismissedAt int64 // the last dismissal of an incident with a failing check
+
 	wanted []string        // some ids that are missing, critical or held
 	recent []string        // the ids that were in trouble last
 	left   []string        // the ids that left last

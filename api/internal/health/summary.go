@@ -25,7 +25,8 @@ type Summary struct {
 	mark       registry.CensusMark
 	keptSince  int64
 	incidents  *ledger.Snapshot
-	wall       int64 // of the last entry
+	overflows  map[string]wire.Time // by namespace: since when it has been full
+	wall       int64                // of the last entry
 	namespaces map[string]*namespace
 	ordered    []*namespace // those that clients can name, with trouble first
 }

@@ -71,8 +71,7 @@ func (r *replay) servedBy(in *incident.Incident) string {
 	switch kind := in.Thing().Kind; {
 	case kind == thing.Service, kind == thing.Instance:
 		return name
-	case !r.knows(in.NS, name):
-	case kind == thing.Lock, kind == thing.Job && r.rosters[in.NS].services[name].pinged:
+	case kind == thing.Job && r.knows(in.NS, name) && r.rosters[in.NS].services[name].pinged:
 		return name
 	}
 	return ""
@@ -104,12 +103,14 @@ type Standing struct {
 	Since  wire.Time
 	Counts wire.Counts
 	Open   *incident.Incident // the gravest open incident of the service or of an instance, or nil
+	// Dismissed says that somebody has dismissed its failing check, and no instance has been healthy since.
+	Dismissed bool
 }
 
 func (s *service) standing() Standing {
 	st := Standing{Name: s.name, Status: s.status, Since: wire.Time(s.statusSince), Counts: s.counts}
 	if s.past != nil {
-		st.Open = s.open
+		st.Open, st.Dismissed = s.open, s.dismissedAt > s.flippedAt
 	}
 	return st
 }

@@ -125,7 +125,7 @@ func (n *namespace) readMachines() (things []wire.Thing) {
 		return nil
 	}
 
-	stored, seen := n.Services.Incidents(), map[string]bool{}
+	seen := map[string]bool{}
 	scan := &registry.IDScan{Selection: registry.Selection{NS: n.name, Service: new(catalog.AgentService)}}
 	var found []registry.Brief
 	for more := true; more; runtime.Gosched() { // renewals go first
@@ -135,7 +135,7 @@ func (n *namespace) readMachines() (things []wire.Thing) {
 				t, ok := findMachine(r, n.name, machineName(found[i].ID))
 				if ok && t.State == thing.Dead {
 					end, _ := r.Certificate(n.name, t.ID)
-					ok, t.Severity = stored.Replicated && end.Revision > stored.Cursor.Revision, wire.SeverityWarning
+					ok, t.Severity = n.Services.AwaitsIncident(n.name, end.Revision, end.At), wire.SeverityWarning
 				}
 				if ok && !seen[t.Name] {
 					things, seen[t.Name] = append(things, t), true

@@ -87,6 +87,6 @@ func findLock(r *registry.Replica, ns, key string) (wire.Thing, bool) {
 	}
 
 	spec, _ := r.LatestSpec(ns, first)
-	t.Name, t.Service = incident.LockNameOf(first, spec.MetaValue(lockname.MetaKey)), spec.Service
+	t.Name = incident.LockNameOf(first, spec.MetaValue(lockname.MetaKey))
 	return t, true
 }

@@ -57,6 +57,8 @@ func TestMetricsAgreeWithTheList(t *testing.T) {
 		{"serve a pg; serve b pg; 1m; fail a; 1m", 1, 0, 1},
 		{"serve a pg; ping backup pg; expect instance a; 1m; fail a; 1m", 0, 1, 1},
 		{"serve a pg; serve b pg; expect instance a; 1m; fail a; 1m", 1, 0, 1},
+		{"beat a pg; 1m; fail a; 1m", 0, 1, 1},
+		{"beat a pg; beat b pg; 1m; expire a; 1m", 1, 0, 0},
 		{"ping backup pg", 1, 0, 0},
 		{"ping backup pg; 1m; fail backup; 1m", 0, 1, 1},
 		{"ping backup pg; 1m; expire backup; 1m", 0, 1, 0},

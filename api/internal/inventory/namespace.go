@@ -151,7 +151,9 @@ func withRecord(t wire.Thing, in *incident.Incident) wire.Thing {
 	case thing.Machine:
 		t.ID = incident.LeaseID(in.Subject)
 	case thing.Device:
-		t.Since = cmp.Or(plain.Since, t.Since) // when it was last seen
+		if plain.State == thing.Offline {
+			t.Since = cmp.Or(plain.Since, t.Since) // when it was last seen
+		}
 	case thing.Job:
 		t.Since = in.Since
 		if isBadJobState(plain.State) { // its runs know more than the end of its lease

@@ -1,6 +1,7 @@
 package inventory
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -94,7 +95,7 @@ func missedParts(k key, incidents []*incident.Incident) map[string]*incident.Fai
 func (n *namespace) addPartNames(r *registry.Replica, k key, p *partNames) {
 	switch k.kind {
 	case thing.Service:
-		p.addLeases(r, registry.Query{NS: n.name, Service: k.name}, func(l *registry.Lease) bool { return incident.Serves(l.ID, rulesOf(&l.Spec)) })
+		p.addLeases(r, registry.Query{NS: n.name, Service: k.name}, func(l *registry.Lease) bool { return Serves(l.ID, &l.Spec) })
 
 	case thing.Machine:
 		runsThere := func(l *registry.Lease) bool {
@@ -110,6 +111,9 @@ func (n *namespace) addPartNames(r *registry.Replica, k key, p *partNames) {
 		p.names = r.PeopleIn(n.name, k.name)
 
 	case thing.Person, thing.Device:
+		if !r.Presence(n.name, k.name).Online { // an invisible one must look offline
+			return
+		}
 		for _, l := range r.List(registry.Query{NS: n.name, Owner: k.name, Limit: wire.MaxLimit}).Leases {
 			if l.Spec.Service != "" && l.ID != k.name {
 				p.names = append(p.names, l.Spec.Service)
@@ -142,12 +146,12 @@ var partKinds = map[string][]string{
 func (n *namespace) findPart(whole, name string) (t wire.Thing, found bool) {
 	for _, kind := range partKinds[whole] {
 		if t, found = n.find(key{kind, name}); found {
-			return t, true
+			break
 		}
 	}
 
-	if whole == thing.Service { // a contender for a lock can serve, too
-		n.read(func(r *registry.Replica) { t, _ = ofID(r, n.name, name) })
+	if whole == thing.Room && (!found || t.State == thing.Offline) { // a room does not learn who is invisible
+		return wire.Thing{NS: n.name, ThingRef: wire.ThingRef{Kind: cmp.Or(t.Kind, thing.Person), Name: name, State: thing.Online}}, true
 	}
-	return t, t.Name != ""
+	return t, found
 }

@@ -31,6 +31,8 @@ func ofService(ns string, s health.Standing) wire.Thing {
 		t.State, t.Severity = thing.Degraded, wire.SeverityWarning
 	case c.Alive > 0:
 		t.State = thing.Up
+	case c.Critical > 0 && s.Dismissed:
+		t.State = thing.Down
 	case c.Critical > 0:
 		t.State = thing.Starting
 	case c.Draining > 0:

@@ -110,6 +110,8 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 		grant.ID, grant.Spec = catalog.MachineID(id), registry.Spec{Service: catalog.AgentService, Meta: []registry.Pair{{Key: hostname.MetaKey, Value: service}}}
 	case "ping":
 		return &registry.Ping{NS: w.ns, ID: id, TTL: ttl, DefaultTTL: ttl, Service: &service}
+	case "beat": // a ping of an instance with a port
+		return &registry.Ping{NS: w.ns, ID: id, TTL: ttl, DefaultTTL: ttl, Service: &service, Port: new(uint16(80))}
 	case "device":
 		grant.Spec.Owner = id
 	case "tab": // ID OWNER
