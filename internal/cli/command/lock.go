@@ -6,6 +6,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"unicode"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
@@ -37,6 +38,19 @@ func (r *Client) HintAtLock(ctx context.Context, id string, err error) error {
 		return err
 	}
 	return fmt.Errorf("%w; %s is a lock, and rollcall locks %s%s lists the ids of its holders and waiters", err, id, ShellWord(id), NSFlag(lock.NS))
+}
+
+// LockCell returns the cell of a table that identifies a lock. Every command takes the name in place of the key. But
+// a space would shift the columns for a script, and a star is no part of a silence, so for such a name it returns
+// the key, and appends a hint.
+func LockCell(key, name string, hints []string) (cell string, _ []string) {
+	switch {
+	case name == "":
+		return key, hints
+	case strings.ContainsFunc(name, unicode.IsSpace), strings.Contains(name, "*"):
+		return key, append(hints, fmt.Sprintf("%s is the lock %q", key, name))
+	}
+	return name, hints
 }
 
 // NSFlag returns the flag that a suggested command needs for a namespace, after a space.

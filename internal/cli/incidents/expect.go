@@ -2,6 +2,7 @@ package incidents
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -179,7 +180,7 @@ func (c *expectCommand) declare(cmd *cobra.Command, r *command.Client, list []wi
 		return err
 	}
 	if c.file == "" {
-		return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, _ bool) error { return printExpectations(w, done.Expectations) })
+		return c.printTable(cmd, body, done.Expectations)
 	}
 	var text strings.Builder
 	fmt.Fprintf(&text, "Declared %s in namespace %s: %d new or changed.\n", words.Count(len(list), "expectation"), c.NS, done.Changed)
@@ -217,12 +218,23 @@ func (c *expectCommand) list(cmd *cobra.Command, r *command.Client) error {
 	if len(list.Expectations) == 0 {
 		return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no expectations.\n", c.NS)
 	}
-	return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, _ bool) error { return printExpectations(w, list.Expectations) })
+	return c.printTable(cmd, list, list.Expectations)
+}
+
+// printTable prints expectations, or with -o json the result.
+func (c *expectCommand) printTable(cmd *cobra.Command, result any, list []wire.Expectation) error {
+	var hints []string
+	list = slices.Clone(list)
+	for i, x := range list {
+		list[i].Subject.Name, hints = command.LockCell(x.Subject.Name, x.LockName, hints)
+	}
+
+	defer c.Hint(cmd, func(context.Context) []string { return hints })
+	return c.Print(cmd.OutOrStdout(), result, func(w io.Writer, _ bool) error { return printExpectations(w, list) })
 }
 
 func printExpectations(w io.Writer, list []wire.Expectation) error {
-	hasLockNames := slices.ContainsFunc(list, func(x wire.Expectation) bool { return x.LockName != "" })
-	t := render.NewExtendedTable(w, hasLockNames, []string{"KIND", "NAME", "MIN", "TOLERATE", "GRACE", "SCHEDULE", "MAX DURATION", "DECLARED (UTC)"}, "LOCK NAME")
+	t := render.NewTable(w, "KIND", "NAME", "MIN", "TOLERATE", "GRACE", "SCHEDULE", "MAX DURATION", "DECLARED (UTC)")
 	for _, x := range list {
 		minimum, grace := "", incident.DefaultGrace.Milliseconds()
 		if x.Min > 0 {
@@ -232,7 +244,7 @@ func printExpectations(w io.Writer, list []wire.Expectation) error {
 			grace = defaultGraceMS(x.Timing())
 		}
 		t.AddRow(x.Subject.Kind, x.Subject.Name, minimum, strconv.Itoa(x.Tolerate), formatSetting(cmp.Or(x.GraceMS, grace)),
-			render.Schedule(x.Timing()), formatSetting(x.MaxDurationMS), x.CreatedAt.Time().Format(time.DateTime), x.LockName)
+			render.Schedule(x.Timing()), formatSetting(x.MaxDurationMS), x.CreatedAt.Time().Format(time.DateTime))
 	}
 	return t.Print()
 }

@@ -2,6 +2,7 @@ package query
 
 import (
 	"bytes"
+	"context"
 	"io"
 	"maps"
 	"net/url"
@@ -28,7 +29,7 @@ func newLocksCmd() *cobra.Command {
 		Short: "List the locks in use, or show who holds one and who waits for it",
 		Long: `List the locks in use. With NAME, show the holders of that lock, its blocked slots, and its waiters in order.
 A slot is blocked while a holder may still be running after an eviction, a takeover or a restore.
-The list has the key of each lock. If a name differs from its key, as orders/1042 does, a last column has the name.
+The list has the key of a lock in place of a name that contains a space or a star. -o wide always has the key, and adds the names that differ.
 With --watch the command runs until Ctrl-C: on a terminal it redraws the table, otherwise it prints the table again.`,
 		Example:           "  rollcall locks\n  rollcall locks scheduler -o wide\n  rollcall locks scheduler --watch",
 		ValidArgsFunction: command.CompleteFirst(command.CompleteLocks),
@@ -85,16 +86,25 @@ func (c *locksCommand) list(cmd *cobra.Command, r *command.Client) error {
 		return err
 	}
 	command.WarnOfStaleness(cmd.ErrOrStderr(), pages.Header)
+
+	var hints []string
+	defer c.Hint(cmd, func(context.Context) []string { return hints })
+
 	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, wide bool) error {
 		const maxShown = 3
 		hasNames := slices.ContainsFunc(all.Locks, func(l wire.LockSummary) bool { return l.LockName != "" })
-		t := render.NewExtendedTable(w, hasNames, []string{"LOCK", "WAITING", "BLOCKED", "HOLDERS"}, "NAME")
+		t := render.NewExtendedTable(w, wide && hasNames, []string{"LOCK", "WAITING", "BLOCKED", "HOLDERS"}, "NAME")
 		for _, l := range all.Locks {
 			holders := strings.Join(l.Holders, ",")
 			if more := len(l.Holders) - maxShown; more > 0 && !wide {
 				holders = strings.Join(l.Holders[:maxShown], ",") + " and " + strconv.Itoa(more) + " more"
 			}
-			t.AddRow(l.Name, strconv.Itoa(l.Waiting), strconv.Itoa(l.Blocked), holders, l.LockName)
+
+			lock := l.Name
+			if !wide {
+				lock, hints = command.LockCell(l.Name, l.LockName, hints)
+			}
+			t.AddRow(lock, strconv.Itoa(l.Waiting), strconv.Itoa(l.Blocked), holders, l.LockName)
 		}
 		return t.Print()
 	})

@@ -30,10 +30,10 @@ func NewWideTable(w io.Writer, wide bool, columns ...string) *Table {
 	return t
 }
 
-// NewExtendedTable returns a table whose extra columns follow the others only if extended is true. Rows have a cell
-// for every column in any case.
-func NewExtendedTable(w io.Writer, extended bool, columns []string, extra ...string) *Table {
-	t := &Table{w: newTabWriter(w), hidden: append(make([]bool, len(columns)), slices.Repeat([]bool{!extended}, len(extra))...)}
+// NewExtendedTable returns a table whose extra columns follow the others only if wide is true. Rows have a cell for
+// every column in any case.
+func NewExtendedTable(w io.Writer, wide bool, columns []string, extra ...string) *Table {
+	t := &Table{w: newTabWriter(w), hidden: append(make([]bool, len(columns)), slices.Repeat([]bool{!wide}, len(extra))...)}
 	t.AddRow(slices.Concat(columns, extra)...)
 	return t
 }
