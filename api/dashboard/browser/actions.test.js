@@ -45,7 +45,7 @@ test('drain, undo and evict ask first, and never touch a newer lease', async (t)
   await tab.button('Evict').click();
   await tab.expectText('dialog', /may register again.*The change was not confirmed\. The node does not respond\./);
   await tab.button('Evict').click();
-  await tab.expectText('h1', /^pay-1 was evicted/);
+  await tab.expectText('.gone-head', /^pay-1 is dead It was evicted\./);
   assert.equal(await tab.page.locator('.lease-actions').count(), 0);
 
   for (const id of ['cron:eu:a', 'cron:eu:b']) await register(node, id, { service: '', lock: 'cron:eu' });

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { evict, register, registerAndFail } from './clients.js';
 import { openTab } from './fixture.js';
-import { eventually, startCommand, startDev } from './nodes.js';
+import { eventually, runCommand, startCommand, startDev } from './nodes.js';
 
 /** @import { RollcallNode } from './nodes.js' */
 
@@ -67,7 +67,7 @@ test('a link to a service or a lease leads to the thing that it stands for', asy
 
   await evict(node, 'valve-1');
   for (const body of ['open', 'close']) await node.request('POST', '/v1/owners/valve-1/messages', { body });
-  await tab.visit('#/lease/valve-1', /^valve-1 was evicted$/);
+  await tab.visit('#/lease/valve-1', /^The lease valve-1 was evicted$/);
   await tab.expectText('.facts', '2 messages wait for valve-1');
 
   await register(node, 'lonely', { service: '' });
@@ -82,12 +82,15 @@ test('Events and the search use the names of things, and leave out typing flags'
   await node.request('POST', '/v1/leases/tardy/ping?ttl=1s');
   await eventually(async () => assert.equal((await node.request('GET', '/v1/leases/tardy')).state, 'expired'));
   await tab.visit('#/events', /^Events$/);
-  await tab.expectText('.event-rows', /tardy late: no ping .* ann lobby registered/);
+  await tab.expectText('.event-rows', /tardy expired: no ping .* ann lobby registered/);
+  await tab.expectText('[data-id="agent:db1"] .event-id', /^agent of db1$/);
   assert.equal(await tab.page.locator('[data-id="tab-1:typing"]').count(), 0);
 
   const locker = startCommand('lock', `--addr=${node.url}`, 'orders/1042', '--', 'cat');
   t.after(() => locker.kill('SIGKILL'));
   await eventually(async () => assert.equal((await node.request('GET', '/v1/things?kind=lock')).things.length, 1));
+  await tab.page.reload();
+  await tab.expectText('.event-rows', /contender for orders\/1042 registered/);
   await tab.visit('#/search?q=orders/', /match/);
   await tab.expectText('.things tbody', /^orders\/1042 lock held/);
   await tab.visit('#/search?q=tab-', /^1 match/);
@@ -115,4 +118,31 @@ test('Incidents says who gets alerts, or that nobody does', async (t) => {
   tab.otherOrigins = [nodes[1].url];
   await tab.page.goto(`${nodes[1].url}/#/incidents`);
   await tab.expectText('.receivers', /^Alerts go to webhook\.$/);
+});
+
+test('Incidents does not say that nobody gets alerts while the receivers are unknown', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await tab.visit('#/incidents', /^No open incidents$/);
+  await tab.expectText('.receivers', 'to nobody');
+
+  await tab.page.route('**/v1/receivers?*', (route) => route.fulfill({ json: { receivers: [], unknown: true } }));
+  await tab.setHidden(true);
+  await tab.setHidden(false); // polls at once
+  await tab.expectText('.receivers', /^$/);
+});
+
+test('the headline of an instance has its state, also without a lease and after its return', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  tab.expectedFailures = /status of 404/;
+  await runCommand('expect', 'id', 'ghost', '--addr', node.url);
+  await tab.visit('#/lease/ghost', /^ghost is missing$/);
+
+  await register(node, 'ghost', { service: '' });
+  await tab.expectText('h1', /^ghost is up$/);
+
+  const ghost = { ns: 'default', kind: 'instance', name: 'ghost', state: 'recovering' };
+  await tab.page.route('**/v1/describe?*', (route) => route.fulfill({ json: ghost }));
+  await tab.expectText('h1', /^ghost is recovering$/);
 });

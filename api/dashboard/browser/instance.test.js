@@ -18,7 +18,7 @@ test('an instance says once why it died, and keeps what it had registered', asyn
   await tab.expectAccessible();
 
   await node.request('DELETE', `/v1/leases/gate-1?epoch=${epoch}&failed=true&reason=${encodeURIComponent('exit code 7\u202E!')}`);
-  await tab.expectText('h1', /^gate-1 has failed/);
+  await tab.expectText('.gone-head', /^gate-1 is dead It failed\./);
   await tab.expectText('.sentence', /^gate-1 failed at \S+( on \S+)?: “exit code 7‹U\+202E›!”\.$/);
   await tab.expectText('.events', 'failed');
   const shown = await tab.expectText('main', 'Tags eu');
@@ -30,13 +30,13 @@ test('an instance says once why it died, and keeps what it had registered', asyn
   await tab.button('Copied').waitFor();
   assert.match(await tab.page.evaluate(() => navigator.clipboard.readText()), /^gate-1 failed at \S+ UTC\+05:30 on [\d-]{10}: “exit code 7‹U\+202E›!”\.$/);
 
-  await tab.visit('#/lease/phone-1', /^phone-1 ended with its parent/);
+  await tab.visit('#/lease/phone-1', /^The lease phone-1 ended with its parent/);
   await tab.expectText('.sentence', 'with its parent gate-1, which failed');
   await tab.expectText('.facts', 'Owner ann Parent gate-1');
 
   await register(node, '__proto__'); // as id and as service
   await node.request('DELETE', '/v1/leases/__proto__?evict=true');
-  await tab.visit('#/lease/__proto__', /^__proto__ was evicted/);
+  await tab.visit('#/lease/__proto__', /^__proto__ is dead$/);
 
   await node.request('POST', '/v1/leases/backup/ping?ttl=25h&service=cron');
   await tab.visit('#/lease/backup', /^The lease backup is alive/);
@@ -59,7 +59,7 @@ test('a stall of the leader and a leave are explained as by rollcall why', async
   const { epoch } = await register(node, 'left-1');
   for (const seq of [1, 4]) await node.request('POST', '/v1/leases/left-1/heartbeat', { epoch, seq });
   await node.request('DELETE', `/v1/leases/left-1?epoch=${epoch}`);
-  await tab.visit('#/lease/left-1', /^left-1 has left/);
+  await tab.visit('#/lease/left-1', /^left-1 is stopped$/);
   await tab.expectText('.sentence', /^left-1 left by itself at/);
   await tab.expectText('.facts', /with seq 4 .* Left out 2 heartbeats/);
 
@@ -72,7 +72,7 @@ test('a stall of the leader and a leave are explained as by rollcall why', async
     const certificate = await eventually(async () => (await node.request('GET', '/v1/leases/stalled-1')).certificate ?? assert.fail('not expired'));
     assert.ok(certificate.judge_stall_ms);
   });
-  await tab.visit('#/lease/stalled-1', /^stalled-1 went silent/);
+  await tab.visit('#/lease/stalled-1', /^stalled-1 is dead$/);
   const stall = /dev itself had not run for another (.+), which was not counted against stalled-1/;
   const [, shown] = stall.exec(await tab.expectText('.gone-head .sentence', stall)) ?? [];
   const why = await runCommand('why', 'stalled-1', `--addr=${node.url}`);
@@ -105,7 +105,7 @@ test('times are local until UTC is chosen, and right on a day on which the clock
   await registerAndFallSilent(node, 'web-1');
   const at = Date.parse((await node.request('GET', '/v1/leases/web-1')).certificate.at);
   const clock = (/** @type {number} */ hoursAhead) => new Date(at + hoursAhead * 3_600_000).toISOString().slice(11, 19);
-  await tab.visit('#/lease/web-1', /went silent/);
+  await tab.visit('#/lease/web-1', /^web-1 is dead$/);
   await tab.expectText('.sentence', `expired at ${clock(5.5)}`);
   await tab.page.getByLabel('Time zone').selectOption('UTC');
   await tab.expectText('.sentence', `expired at ${clock(0)}`);

@@ -93,7 +93,7 @@ test('a node that is behind does not say who is alive, gone or unknown', async (
   await tab.expectText('.band', 'dev is 8 s behind n2.');
   headers['Rollcall-Leader'] = 'dev';
   await tab.expectText('.band', 'dev leads, but its view is 8 s old.');
-  await tab.visit('#/lease/web-2', /went silent/);
+  await tab.visit('#/lease/web-2', /^web-2 was dead$/);
   await tab.expectText('.lead', 'cannot tell whether it has come back');
   await tab.visit('#/lease/web-3', /^This page does not know web-3$/);
 });

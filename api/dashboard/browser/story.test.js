@@ -165,7 +165,10 @@ function expectAlerts(messages, column) {
   return eventually(() => {
     const text = messages.join('\n');
     for (const { name, trouble, [column]: state } of TABLE) {
-      assert.equal(new RegExp(`(^| )${name} (is|has) ${state}\\b`, 'm').test(text), trouble, `${name} ${state}, in:\n${text}`);
+      // Timing decides what shares a verb: "jobs cleanup and report are ok again", or "2 jobs are ok again: cleanup, report".
+      const sentence = new RegExp(`(^| )${name}( and \\S+)? (is|are|has|have) ${state}\\b`, 'm');
+      const list = new RegExp(`^\\d+ \\w+ (are|have) ${state}\\b[^:\\n]*: (.*, )?${name}(,|$)`, 'm');
+      assert.equal(sentence.test(text) || list.test(text), trouble, `${name} ${state}, in:\n${text}`);
     }
   });
 }
@@ -188,5 +191,4 @@ test('the route, status, the metrics, the alerts and the pages have the same wor
   await installation.repair();
   await expectStory(installation, tab, 'well');
   await expectAlerts(chat.messages, 'well');
-  t.diagnostic(chat.messages.join('\n\n'));
 });

@@ -36,7 +36,7 @@ export const endDrain = (ns, id) => request(`v1/drains/${encodeURIComponent(id)}
 export async function readThingOf(ns, id, signal) {
   /** @type {{things: Thing[]}} */
   const { things } = await request('v1/things', { query: { ns, name: id }, signal });
-  return things.find(({ kind, name }) => name !== id || ['instance', 'job', 'device'].includes(kind));
+  return things.find(({ kind }) => ['instance', 'job', 'device'].includes(kind)) ?? things.find(({ name }) => name !== id);
 }
 
 /** Returns a function that reads the drains of a namespace with their things. It looks each id up once. */

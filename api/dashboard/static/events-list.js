@@ -3,7 +3,7 @@
 import { now, request } from './api.js';
 import { burstKind, foldBursts } from './events-bursts.js';
 import { formatDay } from './events-time.js';
-import { VERBS, eventKind, eventName, eventWords, isFlag } from './events-words.js';
+import { VERBS, eventKind, eventName, eventWords, isFlag, isOfInstance } from './events-words.js';
 import { stateIcon } from './parts.js';
 import { href } from './router.js';
 import { fitIds } from './rows.js';
@@ -88,8 +88,7 @@ export class EventList {
     const [newest] = events;
     const kind = burstKind(newest);
     const ids = new Set(events.map(({ id }) => id)).size;
-    const areInstances = events.every(({ lease, certificate }) => !(lease ?? certificate)?.owner && !(lease ?? certificate)?.pinged);
-    const what = `${events === this.cutBurst ? 'At least ' : ''}${formatCount(ids, areInstances ? 'instance' : 'lease')} ${VERBS[kind] ?? kind}`;
+    const what = `${events === this.cutBurst ? 'At least ' : ''}${formatCount(ids, events.every(isOfInstance) ? 'instance' : 'lease')} ${VERBS[kind] ?? kind}`;
     const first = formatTime(events[events.length - 1].at);
     const services = tally(events.map(({ service }) => service || 'no service')).map(([service]) => service);
     return html`<li class="burst">

@@ -27,10 +27,21 @@ export function isFlag({ lease, certificate }) {
 }
 
 /**
- * Returns the name by which the user knows the lease of an event. The ids of a person's tabs say nothing.
+ * Returns the name by which the user knows the lease of an event. The ids of tabs, agents and contenders are made by programs.
  * @param {LeaseEvent} event
  */
-export const eventName = ({ id, lease, certificate }) => (lease ?? certificate)?.owner || id;
+export function eventName({ id, lease, certificate }) {
+  const { owner, contends, meta } = lease ?? certificate ?? {};
+  if (owner) return owner;
+  if (contends) return `contender for ${meta?.lock_name ?? id.slice(0, id.lastIndexOf(':'))}`;
+  return id.replace(/^agent:(?=.)/, 'agent of ');
+}
+
+/** @param {LeaseEvent} event */
+export function isOfInstance(event) {
+  const { owner, pinged } = event.lease ?? event.certificate ?? {};
+  return !owner && !pinged && eventName(event) === event.id;
+}
 
 /**
  * What follows an id, for each kind of event that is no death.

@@ -3,6 +3,7 @@
 import { html, nothing } from './ui.js';
 
 /** @typedef {{name: string, format: string, severity?: string, filtered?: boolean, failing?: boolean}} Receiver */
+/** @typedef {{receivers: Receiver[], unknown?: boolean}} Receivers */
 
 /** @param {Receiver} receiver */
 function receiverWords({ name, format, severity, filtered, failing }) {
@@ -10,9 +11,12 @@ function receiverWords({ name, format, severity, filtered, failing }) {
   return html`<b>${name}</b>${notes.length ? ` (${notes.join(', ')})` : ''}${failing ? html`, which <b class="end">keeps failing</b>` : nothing}`;
 }
 
-/** @param {Receiver[] | undefined} receivers undefined until they are known */
-export function receiverNote(receivers) {
-  if (!receivers) return nothing;
+/** @param {Receivers | null} response null until it is read */
+export function receiverNote(response) {
+  // An unknown list may lack receivers, or have those of other namespaces.
+  if (!response || response.unknown) return nothing;
+
+  const { receivers } = response;
   if (receivers.length) {
     return html`<p class="receivers">Alerts go to ${receivers.map((receiver, index) => html`${index ? '; ' : ''}${receiverWords(receiver)}`)}.</p>`;
   }

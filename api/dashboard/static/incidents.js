@@ -17,7 +17,7 @@ import { html, nothing, repeat } from './ui.js';
 import { capitalize, formatCount, formatDuration, formatMoment, formatRoughly, quote } from './words.js';
 
 /** @import { Expectation, Incident, Incidents, Silence } from './incident.js' */
-/** @import { Receiver } from './incident-receivers.js' */
+/** @import { Receivers } from './incident-receivers.js' */
 /** @import { NamedDrain } from './drains.js' */
 /** @import { Route } from './router.js' */
 /** @typedef {{total: number, planned?: number, replicated: boolean, list: () => unknown}} Listing */
@@ -72,7 +72,7 @@ export function openIncidents(route, signal) {
   const service = shown === 'open' || shown === 'ended' ? route.params.get('service') : null;
   /** @type {Reading<Listing>} */
   const reading = new Reading();
-  /** @type {Reading<{receivers: Receiver[]}>} */
+  /** @type {Reading<Receivers>} */
   const receivers = new Reading();
   const readDrains = namedDrainReader();
   poll(signal, RECEIVERS_EVERY_MS, (turn) => receivers.update(request('v1/receivers', { query: { ns: route.ns }, signal: turn })));
@@ -86,7 +86,7 @@ export function openIncidents(route, signal) {
     const counted = total > planned ? formatCount(total - planned, noun) : `No ${noun}${currentTrouble() ? ' is known' : 's'}`;
     const title = planned ? `${counted} in force, ${planned} planned` : counted;
     return html`${value ? viewHead(service ? `${title} of ${service}` : title, lead) : waitingView('Incidents', error)}
-      ${receiverNote(receivers.value?.receivers)}
+      ${receiverNote(receivers.value)}
       <div class="section-bar">
         <div class="spans" role="group" aria-label="List">
           ${Object.entries(TABS).map(([name, { label }]) => html`<a href=${withParams({ show: name === 'open' ? '' : name, page: '' })}

@@ -1,6 +1,7 @@
 // What is known of a lease, or was when it ended, as lists of facts.
 
 import { now } from './api.js';
+import { waitWords } from './owner-mail.js';
 import { sampleStrip } from './parts.js';
 import { href } from './router.js';
 import { hostAndPort } from './snippets.js';
@@ -128,7 +129,7 @@ export function checkOutput({ output }) {
  * @param {Thing} owner
  */
 function ownerMailLink(owner) {
-  const words = owner.waiting ? `${formatCount(owner.waiting, 'message waits', 'messages wait')} for ${owner.name}` : `See the page of ${owner.name}`;
+  const words = owner.waiting ? `${waitWords(owner.waiting)} for ${owner.name}` : `See the page of ${owner.name}`;
   return html`<a href=${thingHref(owner)}>${words}</a>`;
 }
 

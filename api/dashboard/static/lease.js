@@ -16,10 +16,10 @@ import { lookupSnippets } from './snippets.js';
 import { fitSpan, spanPicker, spanStart, spanWords } from './span.js';
 import { may, unknownSince } from './store.js';
 import { pollView } from './sync.js';
-import { kindHref, stateMark } from './things.js';
+import { kindHref, reasonWords, stateMark, statePredicate } from './things.js';
 import { INCIDENTS_PER_PAGE } from './title.js';
 import { html, nothing, redraw, reducedMotion, svg } from './ui.js';
-import { endOf, formatCount, formatDuration, formatMoment, isDeath, joinWords, shortHoldReason, stateName, stateOfLease } from './words.js';
+import { capitalize, endOf, formatCount, formatDuration, formatMoment, isDeath, joinWords, shortHoldReason, stateName, stateOfLease } from './words.js';
 
 /** @import { Instances } from './browse.js' */
 /** @import { Incidents } from './incident.js' */
@@ -36,6 +36,9 @@ const CHILDREN_PER_PAGE = 48;
 
 /** How long the view waits before it asks again for an unknown id. */
 const UNKNOWN_RETRY_MS = 3000;
+
+/** The states that an incident gives to an instance with a healthy lease. */
+const UNSETTLED_STATES = ['recovering', 'flapping', 'restarting'];
 
 /**
  * openLease opens the view of an id.
@@ -170,7 +173,7 @@ class LeaseView {
 
   render() {
     const { value: lease, error } = this.lease;
-    if (error?.notFound) return html`${this.thing.value ? this.renderCrumbs() : nothing}${notFoundView(this.id, this.ns)}${this.renderIncidents()}${this.renderOutages()}`;
+    if (error?.notFound) return html`${this.thing.value ? this.renderCrumbs() : nothing}${notFoundView(this.id, this.ns, this.thing.value)}${this.renderIncidents()}${this.renderOutages()}`;
     if (!lease) return waitingView(this.id, error);
     const { certificate } = lease;
     const lives = livesOf(this.history.value?.events ?? [], lease);
@@ -184,7 +187,7 @@ class LeaseView {
     const flaps = flapSentences(lives, route, certificate ? 'Before that it' : 'It');
     const incidents = this.renderIncidents();
     return html`${this.renderCrumbs()}
-      ${certificate ? goneHead(certificate, lives, current, flaps, incidents) : [livingHead(lease, state, left, flaps, this.thing.value), incidents]}
+      ${certificate ? goneHead(certificate, this.thing.value, lives, flaps, incidents) : [livingHead(lease, state, left, flaps, this.thing.value), incidents]}
       ${this.renderOutages()}
       <div class="lease-lives">
         ${spanPicker(route)} ${livesLine(lives, route, { state: certificate ? null : state, left, unknownFrom, keptSince })}
@@ -236,9 +239,15 @@ class LeaseView {
 /**
  * @param {string} id
  * @param {string} ns
+ * @param {Thing | null | undefined} thing
  */
-function notFoundView(id, ns) {
+function notFoundView(id, ns, thing) {
   if (unknownSince() !== null) return viewHead(`This page does not know ${id}`, 'It may have registered since the page was last up to date.');
+  if (thing?.kind === 'instance') {
+    const reason = reasonWords(thing).replace(/\.$/, '') || 'the cluster remembers no lease of it';
+    return viewHead(`${id} ${statePredicate(thing.state)}`, `${capitalize(reason)}.`);
+  }
+
   return viewHead(
     `Nobody is called ${id}`,
     html`The cluster remembers no earlier lease of it, either, in the namespace ${ns}. It appears here when it
@@ -256,6 +265,13 @@ function shownState(lease, left) {
 }
 
 /**
+ * Tells whether a lease stands for an instance. Until the node has said so, the lease's own fields decide.
+ * @param {{pinged?: boolean, owner?: string}} lease
+ * @param {Thing | null | undefined} thing
+ */
+const isInstance = ({ pinged, owner }, thing) => (thing ? thing.kind === 'instance' : !pinged && !owner);
+
+/**
  * @param {Lease} lease
  * @param {string} state
  * @param {number} left
@@ -264,13 +280,14 @@ function shownState(lease, left) {
  */
 function livingHead(lease, state, left, flaps, thing) {
   // The lease of a job, a lock or a person is alive whatever the state of that thing is.
-  const ofInstance = thing ? thing.kind === 'instance' : !lease.pinged && !lease.owner;
+  const ofInstance = isInstance(lease, thing);
   const word = (/** @type {string} */ name) => (name === 'alive' && !ofInstance ? name : stateName(name));
   const subject = ofInstance ? lease.id : `The lease ${lease.id}`;
 
   let title = `${subject} is ${word(state)}`;
   if (state === 'unknown') title = `${subject} was ${word(stateOfLease(lease))} when last seen`;
   if (state === 'alive' && lease.flapping) title += ', but it comes and goes';
+  if (state === 'alive' && ofInstance && thing && UNSETTLED_STATES.includes(thing.state)) title = `${subject} ${statePredicate(thing.state)}`;
   return html`<div class="lease-head">
     ${countdown(lease, state, left)}
     <h1>${title}</h1>
@@ -282,20 +299,28 @@ function livingHead(lease, state, left, flaps, thing) {
 
 /**
  * @param {Certificate} certificate
+ * @param {Thing | null | undefined} thing
  * @param {Life[]} lives
- * @param {boolean} current
  * @param {string} flaps
  * @param {unknown} incidents
  */
-function goneHead(certificate, lives, current, flaps, incidents) {
+function goneHead(certificate, thing, lives, flaps, incidents) {
   /** @type {Record<string, string>} */
-  const verbs = { expired: certificate.pinged ? 'missed its ping' : 'went silent', failed: 'has failed', left: 'has left', evicted: 'was evicted' };
+  const verbs = { expired: certificate.pinged ? 'expired' : 'went silent', failed: 'failed', left: 'ended cleanly', evicted: 'was evicted' };
+  const ending = certificate.with_parent ? 'ended with its parent' : verbs[endOf(certificate)] ?? 'ended';
+
+  // The thing is read less often than the lease, so it may still have the state of a live lease.
+  const state = thing?.state === 'missing' ? thing.state : isDeath(endOf(certificate)) ? 'dead' : 'stopped';
+  const [title, explanation] = isInstance(certificate, thing)
+    ? [`${certificate.id} ${statePredicate(state)}`, `It ${ending}.`]
+    : [`The lease ${certificate.id} ${ending}`, ''];
+
   const gone = formatDuration(Math.max(0, now() - Date.parse(certificate.at)));
   const length = lifeLength(lives.at(-1));
-  const absence = current ? `It has been gone for ${gone}${length && `, after a life of ${length}`}.` : 'This page cannot tell whether it has come back.';
+  const absence = unknownSince() === null ? `It has been gone for ${gone}${length && `, after a life of ${length}`}.` : 'This page cannot tell whether it has come back.';
   return html`<div class="gone-head">
-    <h1>${certificate.id} ${certificate.with_parent ? 'ended with its parent' : verbs[endOf(certificate)] ?? 'is gone'}</h1>
-    <p class="lead">${absence} ${flaps}</p>
+    <h1>${title}</h1>
+    <p class="lead">${explanation} ${absence} ${flaps}</p>
     ${incidents}
     <div class="opened">${certificateDetails(certificate)}</div>
   </div>`;

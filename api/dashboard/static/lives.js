@@ -196,7 +196,7 @@ function eventWords({ type, epoch, at, lease, certificate }, lives, brief) {
       return html`<b>registered</b>${lastEnd ? ` again after ${formatDuration(Math.max(0, Date.parse(at) - lastEnd))}` : ''}`;
     }
     case 'expired':
-      if (certificate?.pinged) return html`<b class="end">late</b>: it missed a ping`;
+      if (certificate?.pinged) return html`<b class="end">expired</b>: it missed a ping`;
       if (brief || !certificate) return html`<b class="end">fell silent</b>`;
       return html`<b class="end">fell silent</b>: expired ${formatDuration(certificate.last_renewal_age_ms)} after
         ${certificate.last_seq ? 'its last heartbeat' : 'it registered'}, ${formatDuration(certificate.overdue_ms)} past its TTL`;

@@ -5,11 +5,11 @@ import { outageStrip } from './outages.js';
 import { stateIcon } from './parts.js';
 import { href } from './router.js';
 import { credentialsNote, hostAndPort, rollcallCommand, shellQuote, snippet } from './snippets.js';
-import { shownState } from './store.js';
+import { currentTrouble, shownState } from './store.js';
 import { openThingList } from './thing-list.js';
 import { openThingPage } from './thing-page.js';
 import { html, nothing } from './ui.js';
-import { formatDuration, formatMoment, formatNumber, zoneName } from './words.js';
+import { formatDuration, formatMoment, formatNumber, stateName, zoneName } from './words.js';
 
 /** @import { Lock } from './browse.js' */
 /** @import { Route } from './router.js' */
@@ -68,7 +68,7 @@ function lockBody({ name, history }, { name: key, holders, waiters, waiting, blo
 
   return html`${outageStrip(history)}
     ${blocked.map(({ id, ends_in_ms: endsInMs }) => html`<p class="view-warning">
-      <b class="held">A slot is blocked for another ${formatDuration(endsInMs)}.</b>
+      <b class="held">A slot ${currentTrouble() ? 'was' : 'is'} blocked for another ${formatDuration(endsInMs)}.</b>
       Its holder ${contenderLink(id, key)} was evicted or replaced, and may still be running until then.
     </p>`)}
     ${contenders(holders.length === 1 ? 'Holder' : 'Holders', holders, key, false)}
@@ -89,7 +89,7 @@ function contenders(title, leases, key, numbered) {
   const row = (lease, index) => html`<tr>
     <th scope="row">
       ${numbered ? html`<b class="lock-place">${index + 1}</b>` : nothing}${stateIcon(shownState(lease))} ${contenderLink(lease.id, key)}
-      ${shownState(lease) === 'alive' ? nothing : html`<span class="soft">${shownState(lease)}</span>`}
+      ${shownState(lease) === 'alive' ? nothing : html`<span class="soft">${stateName(shownState(lease))}</span>`}
     </th>
     <td>asked at ${formatMoment(lease.granted_at, now())}<span class="soft">, ${age(lease.granted_at)} ago</span></td>
     <td>${hostOf(lease)} <code>${hostAndPort(lease)}</code></td>

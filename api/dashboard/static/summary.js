@@ -199,7 +199,7 @@ export function serviceWords({ service, status, counts, deaths, down_ms: downMs 
 }
 
 /** @param {Certificate} certificate */
-const deathWords = (certificate) => endCause(certificate).replace(/^evicted/, 'was evicted').replace(/^late/, 'is late');
+const deathWords = (certificate) => endCause(certificate).replace(/^evicted/, 'was evicted');
 
 /** Returns a function that tells a screen reader of the deaths that are new in an overview, several together. */
 export function deathAnnouncer() {

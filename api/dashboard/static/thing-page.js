@@ -8,7 +8,7 @@ import { currentTrouble, store } from './store.js';
 import { pollView } from './sync.js';
 import { kindHref, pluralOf, presentState, reasonWords, stateLook, statePredicate, thingLink, thingList } from './things.js';
 import { html, nothing } from './ui.js';
-import { formatMoment, formatRoughly } from './words.js';
+import { capitalize, formatMoment, formatRoughly } from './words.js';
 
 /** @import { Route } from './router.js' */
 /** @import { Description } from './thing.js' */
@@ -16,9 +16,6 @@ import { formatMoment, formatRoughly } from './words.js';
 
 const PARTS_PER_PAGE = 50;
 const SHOWN_INCIDENTS = 5;
-
-/** @param {string} words */
-const capitalized = (words) => words[0].toUpperCase() + words.slice(1);
 
 /**
  * @template T
@@ -44,11 +41,11 @@ export function openThingPage({ id: name, ns, params }, signal, { kind, read, bo
   return () => {
     const { value, error } = reading;
     const listed = value?.thing.kind ?? kind; // An owner may turn out to be a device.
-    const crumbs = html`<p class="crumbs soft"><a href=${kindHref(listed)}>${capitalized(pluralOf(listed))}</a></p>`;
+    const crumbs = html`<p class="crumbs soft"><a href=${kindHref(listed)}>${capitalize(pluralOf(listed))}</a></p>`;
 
     if (value) return html`<div class="thing-page">${crumbs}${thingHead(value.thing)}${body(value.thing, value.more)}</div>`;
     if (!error?.notFound) return [crumbs, waitingView(name, error), cursorLinks(params.get('cursor'))];
-    return [crumbs, viewHead(`${capitalized(kind)} ${name} ${currentTrouble() ? 'was' : 'is'} not known`, `It was removed, is no longer kept, or is in another namespace than ${ns}.`)];
+    return [crumbs, viewHead(`${capitalize(kind)} ${name} ${currentTrouble() ? 'was' : 'is'} not known`, `It was removed, is no longer kept, or is in another namespace than ${ns}.`)];
   };
 }
 
@@ -73,10 +70,10 @@ function thingHead(thing) {
  * @param {Description} thing
  */
 function sinceWords({ kind, state, since }) {
-  if (!since) return capitalized(kind);
+  if (!since) return capitalize(kind);
 
   const length = currentTrouble() ? '' : ` (${formatRoughly(now() - Date.parse(since))})`;
-  return `${capitalized(kind)}, ${state} since ${formatMoment(since, now())}${length}`;
+  return `${capitalize(kind)}, ${state} since ${formatMoment(since, now())}${length}`;
 }
 
 /**

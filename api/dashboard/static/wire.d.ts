@@ -28,6 +28,7 @@ export interface Lease {
   parent?: { id: string; epoch: number };
   check?: Check;
   pinged?: boolean;
+  contends?: boolean;
   status?: string;
   idle?: boolean;
 }
@@ -72,6 +73,7 @@ export interface Certificate {
   reason?: string;
   check?: Check;
   pinged?: boolean;
+  contends?: boolean;
 }
 
 export interface LeaseEvent {

@@ -160,10 +160,10 @@ export const isDead = ({ state }) => isDeath(state);
 const STATE_NAMES = { alive: 'up', critical: 'unhealthy', expired: 'fell silent' };
 
 /**
- * Returns the name of a state, of a lease that lives or has ended.
+ * Returns the name of a state, of a lease that lives or has ended. The lease of a job does not tell whether the job is late or hung.
  * @param {string} state
  */
-export const stateName = (state, pinged = false) => (state === 'expired' && pinged ? 'late' : STATE_NAMES[state] ?? state);
+export const stateName = (state, pinged = false) => (state === 'expired' && pinged ? state : STATE_NAMES[state] ?? state);
 
 /** @param {string} text */
 export const capitalize = (text) => text.replace(/^./, (letter) => letter.toUpperCase());
