@@ -22,6 +22,7 @@ var stored = map[string]string{
 	"Drains":        "9",
 	"RunHeartbeats": "10",
 	"Startups":      "11",
+	"Coverage":      "12",
 }
 
 func TestNumbersKeepTheirStoredValues(t *testing.T) {
