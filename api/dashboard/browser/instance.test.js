@@ -42,7 +42,7 @@ test('an instance says once why it died, and keeps what it had registered', asyn
   await tab.visit('#/lease/backup', /^The lease backup is alive/);
   await tab.expectText('.lead', /^Its last ping came .* ago\. The next is due by \S+ on [\d-]{10}\.$/);
   await node.request('POST', '/v1/leases/backup/ping?ttl=1s');
-  await tab.expectText('.sentence', /^backup missed its ping\..* one was due within 1 s\.$/);
+  await tab.expectText('.sentence', /^backup missed a run, or a run took too long\..* one was due within 1 s\.$/);
   assert.doesNotMatch(await tab.expectText('main', 'Last ping'), /silent|heartbeat/);
 
   /** @type {(path: string, body?: object) => Promise<void>} */

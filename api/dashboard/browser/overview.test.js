@@ -67,7 +67,7 @@ test('the keyboard reaches lines, deaths and an instance', async (t) => {
   await registerAndFallSilent(node, 'web-9');
   await drain(node, 'web-5');
   await tab.visit('#/', /^Service web is degraded$/);
-  await tab.expectText('.service header', '7 up, 1 draining, 1 missing');
+  await tab.expectText('.service header', '7 up, 1 draining, 1 dead');
   const { keyboard } = tab.page;
   const focused = tab.page.locator(':focus');
 
@@ -114,7 +114,7 @@ test('on ugly data, the first screen names what is wrong or was wrong', async (t
     }
   }
   await tab.expectText('.warning', 'in the namespace fleet (1 service)');
-  await tab.expectText(section('webhook-relay'), /down since .* \(1\d min\) none is up, 4 missing/);
+  await tab.expectText(section('webhook-relay'), /down since .* \(1\d min\) none is up, 4 dead/);
   assert.equal(await tab.page.locator(`${section('webhook-relay')} .row[data-state=expired]`).count(), 4);
   await tab.expectText(section('ledger'), /^ledger stopped at .* none is left$/);
   await tab.expectText(section('storefront'), /recovered at .* 120 up, after 120 deaths and 18 min with none up/);

@@ -1,7 +1,7 @@
 // Events in the few words that fit into a row. The page of a lease has the whole explanation.
 
 import { html } from './ui.js';
-import { endOf, formatDuration, isDeath, quote, shortHoldReason, stateName } from './words.js';
+import { causeName, endOf, formatDuration, isDeath, quote, shortHoldReason } from './words.js';
 
 /** @import { Certificate, LeaseEvent } from './wire.js' */
 
@@ -65,9 +65,10 @@ function endWords(certificate) {
   if (certificate.with_parent) return html`<b class=${colour}>ended with its parent</b> ${parent?.id}`;
   if (failed) return html`<b class="end">failed</b>${reason ? `: ${quote(reason)}` : ', and gave no reason'}`;
   if (cause === 'evicted') return html`<b class="end">was evicted</b> ${tokenId ? `with token ${tokenId}` : 'by an operator'}`;
+  if (cause === 'left' && pinged) return html`<b>was paused or retired</b>`;
   if (cause !== 'expired') return html`<b>${VERBS[cause] ?? cause}</b>${cause === 'left' ? ' by itself' : ''}`;
   const silence = pinged ? 'no ping for' : seq ? 'no heartbeat for' : 'never renewed in';
-  return html`<b class="end">${stateName(cause, pinged)}</b>: ${silence} ${formatDuration(certificate.last_renewal_age_ms)}, with a TTL of ${formatDuration(certificate.ttl_ms)}`;
+  return html`<b class="end">${causeName(cause, pinged)}</b>: ${silence} ${formatDuration(certificate.last_renewal_age_ms)}, with a TTL of ${formatDuration(certificate.ttl_ms)}`;
 }
 
 /** @param {LeaseEvent} event */

@@ -2,7 +2,7 @@
 
 import { now } from './api.js';
 import { incidentActions } from './incident-actions.js';
-import { failureWords, foldIncidents, isGrave, shortName, shortSentence, statement } from './incident-words.js';
+import { failureWords, foldIncidents, isGrave, isHealthyAgain, shortName, shortSentence, statement } from './incident-words.js';
 import { checkOutput } from './lease-facts.js';
 import { shortenNames } from './names.js';
 import { href } from './router.js';
@@ -71,10 +71,13 @@ function entry({ incident, folded }, replicated) {
  * Returns "since 10:16:00 (12 min)" or "lasted 12 min, from 10:16:00 to 10:28:00".
  * @param {Incident} incident
  */
-export function periodWords({ since, ended_at: end }) {
+export function periodWords(incident) {
+  const { since, ended_at: end } = incident;
   if (end) return `lasted ${formatDuration(Date.parse(end) - Date.parse(since))}, from ${formatMoment(since)} to ${formatMoment(end)}`;
+
   const ms = (unknownSince() ?? now()) - Date.parse(since);
-  return `since ${formatMoment(since)}${ms < 60_000 ? '' : ` (${formatRoughly(ms)})`}`;
+  const subject = isHealthyAgain(incident) ? 'incident open ' : ''; // Else the time would pass for that of the recovery.
+  return `${subject}since ${formatMoment(since)}${ms < 60_000 ? '' : ` (${formatRoughly(ms)})`}`;
 }
 
 /** @param {Incident} incident */

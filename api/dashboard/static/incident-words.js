@@ -14,10 +14,23 @@ const MAX_NAME = 32;
 export const shortName = (name) => shortenNames([name], MAX_NAME).get(name) ?? name;
 
 /**
- * Tells whether an incident is critical, or will be after the grace. The node lists these first.
+ * Tells whether an incident is open only because its thing has not been healthy for long enough.
  * @param {Incident} incident
  */
-export const isGrave = ({ thing, severity, healthy, source }) => severity === 'critical' || (!healthy && !source && thing.kind !== 'lock' && thing.kind !== 'client');
+export const isHealthyAgain = ({ thing }) => thing.state === 'recovering' || thing.state === 'flapping';
+
+/** @param {Incident} incident */
+const isCriticalNow = (incident) => incident.severity === 'critical' && !isHealthyAgain(incident);
+
+/**
+ * Tells whether a thing's failure is critical, or will be after the grace.
+ * @param {Incident} incident
+ */
+export function isGrave(incident) {
+  const { thing, severity, healthy, source } = incident;
+  if (isHealthyAgain(incident)) return false;
+  return severity === 'critical' || (!healthy && !source && thing.kind !== 'lock' && thing.kind !== 'client');
+}
 
 /**
  * Splits a summary into its title, such as "service web", what follows that, such as "is down", and the details.
@@ -56,20 +69,22 @@ const UNHEALTHY = / is unhealthy| has a critical check/;
  * @param {Failure} failure
  * @param {ThingRef} thing of its incident
  */
-export function failureWords({ id, service, text, at, result }, thing) {
+export function failureWords({ id, service, text, at, result, back_at: back }, thing) {
   const who = text.startsWith(`${id} `) ? id : /^\S+( on)? \S+/.exec(text)?.[0] ?? ''; // such as "machine db1" or "contender on web-1"
   const rest = text.slice(who.length).replace(` (lock ${thing.name})`, '');
   const [words, ...quoted] = rest.split(/(?<!keeps restarting|is late): /);
-  const said = words.replace(` (${service})`, '').replace(` (${service}, `, ' (');
+  const bare = words.replace(` (${service})`, '').replace(` (${service}, `, ' (');
+  const said = back ? pastTense(bare.replace(UNHEALTHY, ' is unhealthy')) : bare;
   if (result === 'missed' || result === 'hung') return { who, words: said }; // It names a time of the run, in the job's zone.
 
   const utc = `${new Date(at).toISOString().slice(0, 19).replace('T', ' ')} UTC`;
-  const dated = said.includes(utc) ? said.replace(utc, formatMoment(at)) : `${said.replace(UNHEALTHY, ' has been unhealthy')} since ${formatMoment(at)}`;
+  const dated = said.includes(utc) ? said.replace(utc, formatMoment(at)) : `${said.replace(UNHEALTHY, ' has been unhealthy')} ${back ? 'from' : 'since'} ${formatMoment(at)}`;
   return { who, words: quoted.length ? `${dated}: ${quote(quoted.join(': '))}` : dated };
 }
 
 /**
- * Puts an incident under that of a dead machine if nothing else has failed in it. The order stays.
+ * Puts an incident under that of a dead machine if nothing else has failed in it. Critical groups come first:
+ * the node ranks them equal to the warnings that will be critical after their grace.
  * @param {Incident[]} incidents open ones, the gravest first
  * @returns {Group[]}
  */
@@ -90,7 +105,10 @@ export function foldIncidents(incidents) {
     groups.push(group);
     if (incident.thing.kind === 'machine' && !incident.healthy) deadMachines.set(incident.thing.name, group);
   }
-  return groups;
+
+  /** @param {Group} group */
+  const isUrgent = ({ incident, folded }) => !incident.silenced && [incident, ...folded].some(isCriticalNow);
+  return [...groups.filter(isUrgent), ...groups.filter((group) => !isUrgent(group))];
 }
 
 /**

@@ -14,7 +14,7 @@ const USUAL_STATES = ['up', 'ok', 'running', 'held', 'occupied', 'online'];
 export const isAlarming = ({ trouble, silenced }) => trouble > silenced;
 
 /**
- * Returns ": 4 down, 1 stopped", or nothing. Bad states are red if the kind is in trouble.
+ * Returns ": 4 down, 1 stopped", or nothing. Bad states have their colour if the kind is in trouble.
  * @param {KindCount} kindCount
  */
 function unusualStates(kindCount) {
@@ -22,8 +22,8 @@ function unusualStates(kindCount) {
   const unusual = states.filter(({ state }) => !USUAL_STATES.includes(state) || (state === 'held' && kind !== 'lock'));
 
   return unusual.map(({ state, count }, index) => {
-    const isBad = isAlarming(kindCount) && stateLook({ kind, name: '', state, severity: 'warning' }).colour;
-    return html`${index ? ',' : ':'} <span class=${isBad ? 'end' : 'soft'}>${countWords({ [state]: count }, currentTrouble() !== null)}</span>`;
+    const colour = isAlarming(kindCount) && stateLook({ kind, name: '', state, severity: 'warning' }).colour;
+    return html`${index ? ',' : ':'} <span class=${colour || 'soft'}>${countWords({ [state]: count }, currentTrouble() !== null)}</span>`;
   });
 }
 

@@ -285,6 +285,7 @@ function livingHead(lease, state, left, flaps, thing) {
   const subject = ofInstance ? lease.id : `The lease ${lease.id}`;
 
   let title = `${subject} is ${word(state)}`;
+  if (state === 'silent') title = `${subject} is ${word(lease.state)}, but silent`;
   if (state === 'unknown') title = `${subject} was ${word(stateOfLease(lease))} when last seen`;
   if (state === 'alive' && lease.flapping) title += ', but it comes and goes';
   if (state === 'alive' && ofInstance && thing && UNSETTLED_STATES.includes(thing.state)) title = `${subject} ${statePredicate(thing.state)}`;
@@ -306,7 +307,8 @@ function livingHead(lease, state, left, flaps, thing) {
  */
 function goneHead(certificate, thing, lives, flaps, incidents) {
   /** @type {Record<string, string>} */
-  const verbs = { expired: certificate.pinged ? 'expired' : 'went silent', failed: 'failed', left: 'ended cleanly', evicted: 'was evicted' };
+  const verbs = { expired: certificate.pinged ? 'expired' : 'went silent', failed: 'failed', evicted: 'was evicted' };
+  verbs.left = certificate.pinged ? 'was paused or retired' : 'ended cleanly';
   const ending = certificate.with_parent ? 'ended with its parent' : verbs[endOf(certificate)] ?? 'ended';
 
   // The thing is read less often than the lease, so it may still have the state of a live lease.

@@ -196,12 +196,12 @@ function eventWords({ type, epoch, at, lease, certificate }, lives, brief) {
       return html`<b>registered</b>${lastEnd ? ` again after ${formatDuration(Math.max(0, Date.parse(at) - lastEnd))}` : ''}`;
     }
     case 'expired':
-      if (certificate?.pinged) return html`<b class="end">expired</b>: it missed a ping`;
+      if (certificate?.pinged) return html`<b class="end">expired</b>: a run was missed, or took too long`;
       if (brief || !certificate) return html`<b class="end">fell silent</b>`;
       return html`<b class="end">fell silent</b>: expired ${formatDuration(certificate.last_renewal_age_ms)} after
         ${certificate.last_seq ? 'its last heartbeat' : 'it registered'}, ${formatDuration(certificate.overdue_ms)} past its TTL`;
     case 'left':
-      return html`<b>left</b> by itself`;
+      return certificate?.pinged ? html`<b>paused or retired</b>` : html`<b>left</b> by itself`;
     case 'evicted':
       return html`<b class="end">evicted</b> by an operator`;
     case 'replaced':

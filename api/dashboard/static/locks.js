@@ -9,7 +9,7 @@ import { currentTrouble, shownState } from './store.js';
 import { openThingList } from './thing-list.js';
 import { openThingPage } from './thing-page.js';
 import { html, nothing } from './ui.js';
-import { formatDuration, formatMoment, formatNumber, stateName, zoneName } from './words.js';
+import { formatDuration, formatMoment, formatNumber, liveStateName, zoneName } from './words.js';
 
 /** @import { Lock } from './browse.js' */
 /** @import { Route } from './router.js' */
@@ -89,7 +89,7 @@ function contenders(title, leases, key, numbered) {
   const row = (lease, index) => html`<tr>
     <th scope="row">
       ${numbered ? html`<b class="lock-place">${index + 1}</b>` : nothing}${stateIcon(shownState(lease))} ${contenderLink(lease.id, key)}
-      ${shownState(lease) === 'alive' ? nothing : html`<span class="soft">${stateName(shownState(lease))}</span>`}
+      ${shownState(lease) === 'alive' ? nothing : html`<span class="soft">${liveStateName(lease.state, shownState(lease))}</span>`}
     </th>
     <td>asked at ${formatMoment(lease.granted_at, now())}<span class="soft">, ${age(lease.granted_at)} ago</span></td>
     <td>${hostOf(lease)} <code>${hostAndPort(lease)}</code></td>

@@ -16,7 +16,7 @@ import { html, nothing } from './ui.js';
 /** @import { Columns } from './things.js' */
 
 /** @type {Record<string, [shape: string, colour: string]>} */
-const CHECK_LOOKS = { passing: ['alive', ''], warning: ['critical', 'held'], critical: ['critical', 'end'] };
+const CHECK_LOOKS = { passing: ['alive', ''], warning: ['critical', 'held'], critical: ['critical', 'end'], maintenance: ['draining', ''] };
 
 /** @type {Columns} */
 const PART_COLUMNS = {
@@ -84,7 +84,7 @@ function checkItem({ name, instance, status, output }, dead) {
   const [shape, colour] = (!old && CHECK_LOOKS[status]) || ['unknown', ''];
 
   return html`<li>
-    <b class=${colour}>${stateIcon(shape)} ${old ? 'was ' : ''}${status}</b>
+    <b class=${colour}>${stateIcon(shape)} ${old && status !== 'unknown' ? 'was ' : ''}${status}</b>
     <span>${name} <span class="soft">of ${instance ? thingLink({ kind: 'instance', name: instance }) : 'the machine'}</span></span>
     ${output ? html`<div class="run-output" tabindex="0" role="group" aria-label="Output"><pre>${output}</pre></div>` : nothing}
   </li>`;

@@ -9,7 +9,7 @@ import { hostAndPort } from './snippets.js';
 import { currentTrouble, partOfTTLLeft, shownState, store } from './store.js';
 import { copyButton, html, nothing } from './ui.js';
 import {
-  certificateSentence, copiedSentence, formatDuration, formatInFull, formatMoment, isDeath, isLive, quote, shortHoldReason, stateName,
+  certificateSentence, copiedSentence, formatDuration, formatInFull, formatMoment, isDeath, isLive, liveStateName, quote, shortHoldReason, stateName,
 } from './words.js';
 
 /** @import { Instance } from './browse.js' */
@@ -23,7 +23,7 @@ export function stateWords(instance) {
   if (!isLive(instance)) return stateName(instance.state, instance.pinged) + (certificate ? ` at ${formatMoment(certificate.at, now())}` : '');
   const state = shownState(instance);
   if (state === 'unknown') return `was ${stateName(instance.state)}, not known since`;
-  return stateName(state) + (flapping ? ', comes and goes' : '');
+  return liveStateName(instance.state, state) + (flapping ? ', comes and goes' : '');
 }
 
 /**
@@ -33,10 +33,10 @@ export function stateWords(instance) {
  */
 export function instanceSentence(instance, copied = false) {
   const { id, state, certificate, ttl_ms: ttlMs } = instance;
-  if (!isLive(instance)) return certificate ? (copied ? copiedSentence : certificateSentence)(certificate) : `${id} ${stateName(state)}.`;
+  if (!isLive(instance)) return certificate ? (copied ? copiedSentence : certificateSentence)(certificate) : `${id} ${isDeath(state) ? 'is ' : ''}${stateName(state)}.`;
   if (currentTrouble()) return `${id} was ${stateName(state)}. What has happened since is not known.`;
   const left = partOfTTLLeft(instance);
-  if (left !== null) return `${id} has been silent for ${formatDuration((1 - left) * ttlMs)} of ${formatDuration(ttlMs)}.`;
+  if (left !== null) return `${id} is ${stateName(state)}, but has been silent for ${formatDuration((1 - left) * ttlMs)} of ${formatDuration(ttlMs)}.`;
   if (state === 'held') {
     return `${id} is held. Its TTL has passed, but the cluster holds it instead of ending it: ${shortHoldReason(instance.held_reason ?? '')}.`;
   }

@@ -17,6 +17,7 @@ import {
   STATUS_NAMES, deathAnnouncer, elsewhereSentence, liveTotal, receiverWarnings, serviceTotal, serviceWords, statusWords, summary, warnings,
 } from './summary.js';
 import { pollView } from './sync.js';
+import { stateLook } from './things.js';
 import { INCIDENTS_PER_PAGE, readHealth } from './title.js';
 import { html, isPhone, nothing, repeat } from './ui.js';
 import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
@@ -221,7 +222,7 @@ function serviceSection(health, lines, window, large) {
   return html`<section class="service" data-service=${service} data-status=${status} ?data-silenced=${thing.silenced}>
     <header>
       <h2><a href=${href('service', service)}>${service}</a></h2>
-      <p class="soft">${status === 'ok' && thing.state === 'up' ? nothing : html`<b class="status">${statusWords(health)}</b>`} ${serviceWords(health, lines)}</p>
+      <p class="soft">${status === 'ok' && thing.state === 'up' ? nothing : html`<b class="status ${stateLook(thing).colour}">${statusWords(health)}</b>`} ${serviceWords(health, lines)}</p>
       ${large || !shown.length ? serviceStrip(health, window, columnLayout(window).scale.width) : nothing}
     </header>
     ${instanceLines(shown, window)}

@@ -95,8 +95,7 @@ export function legend() {
     ${entry('up', ring('alive', 8, 8))}
     ${entry('TTL running out', ring('silent', 8, 8, 0.35))}
     ${['draining', 'critical', 'held'].map((state) => entry(stateName(state), ring(state, 8, 8)))}
-    ${entry('fell silent', endMark('expired', 8, 8))}
-    ${['failed', 'evicted'].map((cause) => entry(cause, endMark(cause, 8, 8)))}
+    ${['expired', 'failed', 'evicted'].map((cause) => entry(stateName(cause), endMark(cause, 8, 8)))}
     ${entry('left', [bar('alive', 0, 8, 8), bar('absent', 12, 24, 8)], 24)}
     ${entry('comes and goes', zigzag)}
     ${entry('not known', svg`<rect class="line-veil" x="1" y="1" width="14" height="14" />`)}

@@ -12,7 +12,7 @@ import { spanStart } from './span.js';
 import { shownState } from './store.js';
 import { contentWidth, html, nothing, redraw, repeat } from './ui.js';
 import { withoutIsolates } from './visible.js';
-import { LIVE, formatCount, formatNumber, isDead, isLive, quote, stateName, zoneName } from './words.js';
+import { LIVE, formatCount, formatNumber, isDead, isLive, liveStateName, quote, stateName, zoneName } from './words.js';
 
 /** @import { Instance, Instances } from './browse.js' */
 /** @import { Scale } from './lines.js' */
@@ -188,7 +188,8 @@ function details(instance, service) {
   const { tags = [], certificate, check } = instance;
   const state = shownState(instance);
   const reason = state === 'failed' ? certificate?.reason : check?.output;
-  const words = state === 'unknown' ? `was ${stateName(instance.state)}` : stateName(state, instance.pinged) + (reason ? `: ${quote(reason)}` : '');
+  const name = isLive(instance) ? liveStateName(instance.state, state) : stateName(state, instance.pinged);
+  const words = state === 'unknown' ? `was ${stateName(instance.state)}` : name + (reason ? `: ${quote(reason)}` : '');
   const colour = isDead(instance) || state === 'critical' || state === 'silent' ? 'end' : state === 'held' ? 'held' : '';
   const address = hostAndPort(instance);
   return html`<span class="row-details">

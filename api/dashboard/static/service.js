@@ -14,7 +14,7 @@ import { spanStart, spanWords } from './span.js';
 import { currentTrouble } from './store.js';
 import { statusWords } from './summary.js';
 import { pollView } from './sync.js';
-import { reasonWords, statePredicate } from './things.js';
+import { reasonWords, stateLook, statePredicate } from './things.js';
 import { html, nothing } from './ui.js';
 import { capitalize, formatCount } from './words.js';
 
@@ -151,9 +151,10 @@ async function readStanding(route, signal) {
 }
 
 /** @param {Thing} thing */
-function headline({ name, state, severity }) {
+function headline(thing) {
+  const { name, state } = thing;
   const [verb] = statePredicate(state).split(' ');
-  return html`${name} ${verb} <span class=${severity ? 'end' : ''}>${state}</span>`;
+  return html`${name} ${verb} <span class=${stateLook(thing).colour}>${state}</span>`;
 }
 
 /**

@@ -9,7 +9,8 @@ import { currentTrouble, store, unknownSince } from './store.js';
 import { countKind, statePredicate } from './things.js';
 import { announce, html, nothing } from './ui.js';
 import {
-  capitalize, countWords, endCause, formatCount, formatDuration, formatMinute, formatMoment, formatNumber, formatRoughly, joinWords, shortHoldReason,
+  capitalize, countWords, endCause, formatCount, formatDuration, formatMinute, formatMoment, formatNumber, formatRoughly, isDead, joinWords,
+  shortHoldReason,
 } from './words.js';
 
 /** @import { Counts, NamespaceHealth, Namespaces, Overview, ServiceHealth, Status } from './health.js' */
@@ -179,13 +180,27 @@ export function statusWords({ status, status_since: recoveredAt, thing: { state,
 }
 
 /**
+ * Names the instances that a service lacks. The node counts the dead together with those that are expected and never came.
+ * @param {number} lacking
+ * @param {number} deaths within the span
+ * @param {Instance[]} lines in a large namespace only some
+ */
+function lackWords(lacking, deaths, lines) {
+  if (!lacking) return '';
+
+  const dead = lines.filter(isDead).length;
+  if (!dead) return `${formatNumber(lacking)} missing`;
+  return `${formatNumber(lacking)} ${Math.max(dead, deaths) >= lacking ? 'dead' : 'dead or missing'}`;
+}
+
+/**
  * Returns the counts of a service, with what it went through, or the reason and the end of its hold.
  * @param {ServiceHealth} health
  * @param {Instance[]} lines
  */
 export function serviceWords({ service, status, counts, deaths, down_ms: downMs }, lines = []) {
   const none = `none ${be(1)} ${status === 'stopped' && !liveTotal(counts) ? 'left' : 'up'}`;
-  const words = [counts.alive ? '' : none, liveWords(counts), counts.missing ? `${formatNumber(counts.missing)} missing` : ''].filter(Boolean).join(', ');
+  const words = [counts.alive ? '' : none, liveWords(counts), lackWords(counts.missing, deaths, lines)].filter(Boolean).join(', ');
   if (status === 'recovered') {
     const loss = deaths ? formatCount(deaths, 'death') : 'a failed check';
     return `${words}, after ${loss}${downMs ? ` and ${formatRoughly(downMs)} with none up` : ''}`;

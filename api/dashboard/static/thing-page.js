@@ -52,7 +52,7 @@ export function openThingPage({ id: name, ns, params }, signal, { kind, read, bo
 /** @param {Description} thing */
 function thingHead(thing) {
   const { kind, name, label, state, cause, incidents } = thing;
-  const reason = reasonWords(thing);
+  const reason = reasonWords(thing) || (state === 'paused' ? 'nobody waits for its runs' : '');
   const replicated = store.health?.summary?.open.replicated ?? true;
 
   return html`<div class="view-head" data-thing data-kind=${kind} data-name=${name} data-state=${presentState(thing)}>
@@ -70,7 +70,7 @@ function thingHead(thing) {
  * @param {Description} thing
  */
 function sinceWords({ kind, state, since }) {
-  if (!since) return capitalize(kind);
+  if (!since) return `${capitalize(kind)}, ${state}`;
 
   const length = currentTrouble() ? '' : ` (${formatRoughly(now() - Date.parse(since))})`;
   return `${capitalize(kind)}, ${state} since ${formatMoment(since, now())}${length}`;

@@ -157,13 +157,26 @@ export const isLive = ({ state }) => LIVE.includes(state);
 export const isDead = ({ state }) => isDeath(state);
 
 /** @type {Record<string, string>} The states of a lease for which a thing has another word. */
-const STATE_NAMES = { alive: 'up', critical: 'unhealthy', expired: 'fell silent' };
+const STATE_NAMES = { alive: 'up', critical: 'unhealthy', expired: 'dead (no heartbeat)', failed: 'dead (failed)', evicted: 'dead (evicted)' };
 
 /**
  * Returns the name of a state, of a lease that lives or has ended. The lease of a job does not tell whether the job is late or hung.
  * @param {string} state
  */
-export const stateName = (state, pinged = false) => (state === 'expired' && pinged ? state : STATE_NAMES[state] ?? state);
+export const stateName = (state, pinged = false) => (isDeath(state) && pinged ? state : STATE_NAMES[state] ?? state);
+
+/**
+ * Returns the name of a live lease's state, with a remark if over half of its TTL has passed without a heartbeat.
+ * @param {string} state
+ * @param {string} shown "silent", or else the state
+ */
+export const liveStateName = (state, shown) => stateName(state) + (shown === 'silent' ? ', but silent' : '');
+
+/**
+ * Returns what happened at the end of a lease.
+ * @param {string} cause
+ */
+export const causeName = (cause, pinged = false) => (cause === 'expired' && !pinged ? 'fell silent' : cause);
 
 /** @param {string} text */
 export const capitalize = (text) => text.replace(/^./, (letter) => letter.toUpperCase());
@@ -174,7 +187,7 @@ export const capitalize = (text) => text.replace(/^./, (letter) => letter.toUppe
  */
 export function endCause({ cause, failed, reason, pinged, with_parent: withParent }) {
   if (withParent) return 'ended with a parent';
-  return failed ? `failed${reason ? `: ${quote(reason)}` : ''}` : stateName(cause, pinged);
+  return failed ? `failed${reason ? `: ${quote(reason)}` : ''}` : causeName(cause, pinged);
 }
 
 /**
@@ -216,7 +229,7 @@ function explainEnd(certificate, at) {
     case 'expired':
       return certificate.pinged ? explainMissedPing(certificate, at) : `${explainExpiry(certificate, at)} ${explainLeader(certificate)}`;
     case 'left':
-      return `${id} left by itself at ${at}.`;
+      return certificate.pinged ? `${id} was paused or retired at ${at}.` : `${id} left by itself at ${at}.`;
     case 'evicted':
       return `An operator evicted ${id} at ${at}${tokenId ? `, with token ${tokenId}` : ''}.`;
     case 'replaced':
@@ -231,7 +244,7 @@ function explainEnd(certificate, at) {
  * @param {string} at
  */
 function explainMissedPing({ id, last_renewal_age_ms, ttl_ms }, at) {
-  return `${id} missed its ping. Its lease expired at ${at}, ${formatDuration(last_renewal_age_ms)} after the last ping; ` +
+  return `${id} missed a run, or a run took too long. Its lease expired at ${at}, ${formatDuration(last_renewal_age_ms)} after the last ping; ` +
     `one was due within ${formatDuration(ttl_ms)}.`;
 }
 
