@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
 
 const (
@@ -59,6 +60,7 @@ func findOnHost(ctx context.Context, r *command.Client, s *wire.Silence, open []
 		return incident.Covers(*s, &wire.Incident{NS: s.NS, Failures: []wire.Failure{{Host: host}}})
 	}
 	hosts, agents, err := readHosts(ctx, r, open)
+	addEndedAgents(ctx, r, agents, s.Name, open, covers)
 
 	// A host is also known by the name of its agent, unless agents share it.
 	var alias string
@@ -73,29 +75,56 @@ func findOnHost(ctx context.Context, r *command.Client, s *wire.Silence, open []
 		}
 	}
 
-	for _, name := range slices.Sorted(maps.Keys(hosts)) {
-		if host := hosts[name]; covers(host) || alias != "" && hostname.Same(host, alias) {
-			o.host, o.covered = cmp.Or(o.host, host), append(o.covered, name)
-		} else if strings.HasPrefix(name, jobPrefix) {
+	byName := func(a, b tenant) int {
+		return cmp.Or(cmp.Compare(a.name, b.name), cmp.Compare(a.contender, b.contender))
+	}
+	for _, t := range slices.SortedFunc(maps.Keys(hosts), byName) {
+		if host := hosts[t]; covers(host) || alias != "" && hostname.Same(host, alias) {
+			o.host, o.covered = cmp.Or(o.host, host), append(o.covered, t.name)
+		} else if strings.HasPrefix(t.name, jobPrefix) {
 			o.otherJobs = true
 		}
 	}
+	o.covered = slices.Compact(o.covered)
 	return o, err
 }
+
+// addEndedAgents adds the hosts of the covered agents that have no lease, from their end records.
+func addEndedAgents(ctx context.Context, r *command.Client, agents map[string]string, name string, open []wire.Incident, covers func(string) bool) {
+	nodes := []string{name}
+	for _, in := range open { // which spell the name as the agent did
+		if in.Subject.Kind == wire.SubjectMachine && covers(in.Subject.Name) {
+			nodes = append(nodes, in.Subject.Name)
+		}
+	}
+
+	for _, node := range nodes {
+		if agents[node] != "" {
+			continue
+		}
+		l, err := fetch[wire.Lease](ctx, r, command.LeasePath(catalog.MachineID(node), ""), nil, io.Discard)
+		if err == nil && l.Certificate != nil && l.Certificate.Meta != nil {
+			agents[node] = strings.ToLower(cmp.Or((*l.Certificate.Meta)[hostname.MetaKey], node))
+		}
+	}
+}
+
+// tenant is a job, a lock or a command on a host. A lock can have contenders on several hosts.
+type tenant struct{ name, contender string }
 
 const jobPrefix = wire.SubjectJob + " "
 
 // readHosts returns the hosts of jobs and leases, and those of agents by their nodes. The cluster has no index of
 // hosts, so it reads lists.
-func readHosts(ctx context.Context, r *command.Client, open []wire.Incident) (hosts, agents map[string]string, _ error) {
-	hosts, agents = map[string]string{}, map[string]string{}
+func readHosts(ctx context.Context, r *command.Client, open []wire.Incident) (hosts map[tenant]string, agents map[string]string, _ error) {
+	hosts, agents = map[tenant]string{}, map[string]string{}
 	for offset, more := 0, true; more && offset < maxHostPages*wire.MaxLimit; offset += wire.MaxLimit {
 		page, err := fetch[wire.Jobs](ctx, r, wire.PathJobs, url.Values{"offset": {strconv.Itoa(offset)}, "limit": {strconv.Itoa(wire.MaxLimit)}}, io.Discard)
 		if err != nil {
 			return hosts, agents, err
 		}
 		for _, j := range page.Jobs {
-			hosts[jobPrefix+j.ID] = cmp.Or(j.LastRun, &wire.Run{}).Host
+			hosts[tenant{name: jobPrefix + j.ID}] = cmp.Or(j.LastRun, &wire.Run{}).Host
 		}
 		more = len(page.Jobs) == wire.MaxLimit
 	}
@@ -103,8 +132,8 @@ func readHosts(ctx context.Context, r *command.Client, open []wire.Incident) (ho
 	// A job that is down has no lease to name its host.
 	for _, in := range open {
 		if n := len(in.Failures); in.Subject.Kind == wire.SubjectJob && n > 0 {
-			name := jobPrefix + in.Subject.Name
-			hosts[name] = cmp.Or(in.Failures[n-1].Host, hosts[name])
+			job := tenant{name: jobPrefix + in.Subject.Name}
+			hosts[job] = cmp.Or(in.Failures[n-1].Host, hosts[job])
 		}
 	}
 
@@ -121,9 +150,12 @@ func readHosts(ctx context.Context, r *command.Client, open []wire.Incident) (ho
 				agents[node] = cmp.Or(host, strings.ToLower(node))
 			case host == "":
 			case l.Pinged:
-				hosts[jobPrefix+l.ID] = host
+				hosts[tenant{name: jobPrefix + l.ID}] = host
+			case lockname.Host(l.ID) != "":
+				key := l.ID[:max(0, strings.LastIndexByte(l.ID, ':'))]
+				hosts[tenant{name: wire.SubjectLock + " " + cmp.Or(l.Meta[lockname.MetaKey], key), contender: l.ID}] = host
 			default:
-				hosts[l.ID] = host
+				hosts[tenant{name: l.ID}] = host
 			}
 		}
 		if page.NextCursor == "" {

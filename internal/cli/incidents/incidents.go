@@ -93,11 +93,13 @@ func (c *listCommand) run(cmd *cobra.Command, r *command.Client, args []string) 
 
 	if len(args) > 0 {
 		things, err := r.ListThings(cmd.Context(), url.Values{"name": args})
+		if c.service == "" && len(list.Incidents) == list.Total {
+			defer c.Hint(cmd, func(ctx context.Context) []string {
+				return append(hintAtOtherIncidents(things, list), hintAtJobs(ctx, r, args[0])...)
+			})
+		}
 		if err == nil && len(things)+list.Total == 0 { // a typo must not read as good news
 			return exit.NotAlivef("namespace %s has nothing named %q: rollcall status lists what it has", c.NS, args[0])
-		}
-		if c.service == "" && len(list.Incidents) == list.Total {
-			defer c.Hint(cmd, func(context.Context) []string { return hintAtOtherIncidents(things, list) })
 		}
 	}
 
@@ -105,7 +107,7 @@ func (c *listCommand) run(cmd *cobra.Command, r *command.Client, args []string) 
 		defer fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: raise --limit to see %s\n", render.Count(uint64(more), "more incident"))
 	}
 	if len(list.Incidents) > 0 {
-		return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, _ bool) error { return printIncidents(w, list.Incidents) })
+		return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, wide bool) error { return printIncidents(w, list.Incidents, wide) })
 	}
 	if c.since+c.service+c.subject != "" {
 		what = "such " + what
@@ -149,11 +151,11 @@ func fetchIncidents(ctx context.Context, r *command.Client, query url.Values, li
 	}
 }
 
-func printIncidents(w io.Writer, list []wire.Incident) error {
-	t := render.NewTable(w, "ID", "STATE", "SINCE (UTC)", "SUMMARY")
+func printIncidents(w io.Writer, list []wire.Incident, wide bool) error {
+	t := render.NewExtendedTable(w, wide, []string{"ID", "STATE", "SINCE (UTC)", "SUMMARY"}, "SEVERITY")
 	for i := range list {
 		in := &list[i]
-		t.AddRow(strconv.FormatUint(in.ID, 10), stateOf(in), in.Since.Time().Format(time.DateTime), in.Summary)
+		t.AddRow(strconv.FormatUint(in.ID, 10), stateOf(in), in.Since.Time().Format(time.DateTime), in.Summary, in.Severity)
 	}
 	return t.Print()
 }

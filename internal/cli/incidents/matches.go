@@ -67,13 +67,32 @@ func findMatches(ctx context.Context, r *command.Client, s *wire.Silence) (found
 		}
 	}
 
-	if n := len(slices.DeleteFunc(open.Incidents, func(in wire.Incident) bool { return !incident.Covers(*s, &in) })); n > 0 {
-		found = append(found, words.Count(n, "open incident"))
+	if covered := slices.DeleteFunc(open.Incidents, func(in wire.Incident) bool { return !incident.Covers(*s, &in) }); len(covered) > 0 {
+		found = append(found, countIncidents(covered, s.Name))
 	}
 	if len(found) == 0 {
 		note = neverInTrouble(things)
 	}
 	return found, note, nil
+}
+
+// countIncidents counts the incidents that a silence covers, and names the jobs that it covers through their service.
+func countIncidents(covered []wire.Incident, name string) string {
+	var jobs []string
+	for _, in := range covered {
+		if in.Subject.Kind == wire.SubjectJob && in.Service == name && in.Subject.Name != name {
+			jobs = append(jobs, jobPrefix+in.Subject.Name)
+		}
+	}
+
+	text := words.Count(len(covered), "open incident")
+	switch len(jobs) {
+	case 0:
+		return text
+	case len(covered):
+		return text + " (of " + command.JoinSome(jobs) + ")"
+	}
+	return text + " (also of " + command.JoinSome(jobs) + ")"
 }
 
 func coversSubject(s *wire.Silence, subject wire.Subject) bool {

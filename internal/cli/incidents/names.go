@@ -48,3 +48,15 @@ func hintAtOtherIncidents(things []wire.Thing, list *wire.Incidents) (hints []st
 	}
 	return hints
 }
+
+// hintAtJobs points to the incidents of the jobs of a service, which are not those of the service itself.
+func hintAtJobs(ctx context.Context, r *command.Client, service string) (hints []string) {
+	jobs, _ := r.ListThings(ctx, url.Values{"kind": {thing.Job}, "service": {service}, "trouble": {"true"}})
+	for _, t := range jobs {
+		if t.Name != service {
+			hints = append(hints, fmt.Sprintf("job %s of that service %s: see rollcall incidents --service %s%s",
+				t.Name, thing.Predicate(t.State), command.ShellWord(service), command.NSFlag(t.NS)))
+		}
+	}
+	return hints
+}

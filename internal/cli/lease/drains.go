@@ -1,6 +1,8 @@
 package lease
 
 import (
+	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,9 +15,11 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 )
 
 // drainCommand is rollcall drain.
@@ -51,6 +55,11 @@ func (c *drainCommand) run(cmd *cobra.Command, r *command.Client, args []string)
 	}
 	// The holder's own token may undo a plain drain, but not a kept one.
 	err := c.withEpoch(c.setState)(cmd, r, args)
+	if clientsdk.CodeOf(err) == wire.CodeLeaseNotFound && !c.undo {
+		if advice := adviseOnName(cmd.Context(), r, args[0]); advice != "" {
+			return fmt.Errorf("%w; %s", err, advice)
+		}
+	}
 	if exit.Code(err) == exit.NotAlive && !c.undo {
 		return fmt.Errorf("%w; with --keep, the drain applies when it registers", err)
 	}
@@ -97,11 +106,34 @@ func (c *drainCommand) keepDrain(cmd *cobra.Command, r *command.Client, id strin
 		return explainOlderNode(err)
 	}
 	if l, _ := fetchLiveLease(cmd.Context(), r, id); l == nil {
-		defer cmd.PrintErrf("rollcall: the cluster knows no lease %s: check the id, which is agent:NODE for a machine\n", id)
+		advice := cmp.Or(adviseOnName(cmd.Context(), r, id), "check the id, which is agent:NODE for a machine")
+		defer cmd.PrintErrf("rollcall: the cluster knows no lease %s: %s\n", id, advice)
 	} else if l.Certificate == nil {
 		defer warnOfShortage(cmd, r, l)
 	}
 	return c.Printf(cmd.OutOrStdout(), body, "%s is drained until rollcall drain %s --undo%s.\n", id, command.ShellWord(id), command.NSFlag(c.NS))
+}
+
+// adviseOnName returns the ids to drain in place of the name of a machine or a service, or "" for any other name.
+func adviseOnName(ctx context.Context, r *command.Client, name string) string {
+	if l, _ := fetchLiveLease(ctx, r, catalog.MachineID(name)); l != nil {
+		return fmt.Sprintf("%s is a machine, so use rollcall drain %s%s", name, command.ShellWord(l.ID), command.NSFlag(l.NS))
+	}
+
+	query := url.Values{"kind": {thing.Service}, "name": {name}, "consistency": {"leader"}}
+	service, _, err := command.RequestJSON[wire.Description](ctx, r, command.Request{Path: wire.PathDescribe, Query: query})
+	if err != nil {
+		return ""
+	}
+
+	var ids []string
+	for _, instance := range service.Parts {
+		ids = append(ids, instance.Name)
+	}
+	if len(ids) == 0 {
+		return name + " is a service, so drain its instances by their ids"
+	}
+	return name + " is a service, so drain its instances: " + render.Printable(command.JoinSome(ids))
 }
 
 func explainOlderNode(err error) error {

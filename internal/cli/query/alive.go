@@ -100,6 +100,8 @@ func (c *aliveCommand) listAlive(cmd *cobra.Command, r *command.Client, args []s
 	c.Hint(cmd, func(ctx context.Context) []string {
 		switch {
 		case c.pastMoment.isSet():
+		case cmp.Or(args...) != "" && areAllPinged(all.Alive):
+			return hintAtServiceOfJobs(ctx, r, args[0])
 		case len(all.Alive) > 0 && !c.WantsWide():
 			return hintAtChecks(all.Alive)
 		case len(all.Alive) == 0 && cmp.Or(args...) != "":

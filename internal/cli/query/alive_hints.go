@@ -37,16 +37,33 @@ func hintAtName(ctx context.Context, r *command.Client, name string) (hints []st
 		if t.Count > 0 { // a filter has left them out
 			return nil
 		}
-
-		text := inState(t.ThingRef)
-		if t.Since != 0 {
-			text += " (since " + render.Minute(t.Since) + ")"
-		}
-		return []string{text + ": see " + command.StatusCommand(t)}
+		return []string{pointToStatus(t)}
 	}
 
 	for i := range things {
 		hints = append(hints, fmt.Sprintf("%s is not a service, but %s: see %s", name, inState(things[i].ThingRef), command.StatusCommand(&things[i])))
 	}
 	return hints
+}
+
+func areAllPinged(leases []wire.Lease) bool {
+	return len(leases) > 0 && !slices.ContainsFunc(leases, func(l wire.Lease) bool { return !l.Pinged || isUnhealthy(l) })
+}
+
+// hintAtServiceOfJobs says so if a service has no healthy instance, although its jobs are listed.
+func hintAtServiceOfJobs(ctx context.Context, r *command.Client, name string) []string {
+	things, _ := r.ListThings(ctx, url.Values{"kind": {thing.Service}, "name": {name}})
+	if len(things) == 0 || things[0].State != thing.Down && things[0].State != thing.Stopped {
+		return nil
+	}
+	return []string{"only jobs are listed, and " + pointToStatus(&things[0])}
+}
+
+// pointToStatus returns a hint with the state of a thing, and the command that describes it.
+func pointToStatus(t *wire.Thing) string {
+	text := inState(t.ThingRef)
+	if t.Since != 0 {
+		text += " (since " + render.Minute(t.Since) + ")"
+	}
+	return text + ": see " + command.StatusCommand(t)
 }

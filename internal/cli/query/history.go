@@ -13,6 +13,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
 
 // historyCommand is rollcall history.
@@ -51,6 +52,11 @@ func (c *historyCommand) listHistory(cmd *cobra.Command, r *command.Client, args
 	query.Set("limit", strconv.Itoa(c.limit))
 	command.SetUnlessEmpty(query, "cursor", c.cursor)
 	body, header, err := r.Call(cmd.Context(), command.Request{Path: command.LeasePath(args[0], "/history"), Query: query})
+	if clientsdk.IsInvalid(err) && lockname.IsFreeText(args[0]) {
+		name := command.ShellWord(args[0]) + command.NSFlag(c.NS)
+		return exit.WithCode(exit.Code(err), fmt.Errorf("%q is not the id of a lease. If it is a lock, rollcall status lock %s shows its state "+
+			"and incidents, and rollcall locks %s the ids of its holders and waiters", args[0], name, name))
+	}
 	if err != nil {
 		return r.HintAtLock(cmd.Context(), args[0], err)
 	}

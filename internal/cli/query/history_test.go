@@ -92,7 +92,8 @@ func TestWhyRequestsTheHistory(t *testing.T) {
 	if !strings.Contains(out, "web-1 is alive.\n") || !strings.Contains(out, "it was registered once, left once.") {
 		t.Errorf("stdout %q", out)
 	}
-	clitest.CheckLines(t, f.RequestLines(), "GET /v1/leases/web-1", "GET /v1/leases/web-1/history limit=100")
+	clitest.CheckLines(t, f.RequestLines(), "GET /v1/leases/web-1",
+		"GET /v1/things kind=instance%2Cjob%2Cdevice&limit=1000&min_revision=0&name=web-1", "GET /v1/leases/web-1/history limit=100")
 }
 
 func TestHistorySaysThatOlderEventsAreNotKept(t *testing.T) {

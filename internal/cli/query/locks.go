@@ -17,6 +17,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 )
 
 // locksCommand is rollcall locks.
@@ -71,7 +72,23 @@ func (c *locksCommand) run(cmd *cobra.Command, r *command.Client, args []string)
 	if err != nil {
 		return err
 	}
+
+	if len(lock.Holders) == 0 {
+		defer c.Hint(cmd, func(ctx context.Context) []string { return hintAtTroubledLocks(ctx, r, args[0]) })
+	}
 	return c.Print(cmd.OutOrStdout(), body, lockPrinter(args[0], lock))
+}
+
+// hintAtTroubledLocks names the locks in trouble, or only the one with a name. A vacant lock looks like a free one.
+func hintAtTroubledLocks(ctx context.Context, r *command.Client, name string) (hints []string) {
+	query := url.Values{"kind": {thing.Lock}, "trouble": {"true"}}
+	command.SetUnlessEmpty(query, "name", name)
+
+	things, _ := r.ListThings(ctx, query)
+	for i := range things {
+		hints = append(hints, pointToStatus(&things[i]))
+	}
+	return hints
 }
 
 func (c *locksCommand) list(cmd *cobra.Command, r *command.Client) error {
@@ -88,7 +105,7 @@ func (c *locksCommand) list(cmd *cobra.Command, r *command.Client) error {
 	command.WarnOfStaleness(cmd.ErrOrStderr(), pages.Header)
 
 	var hints []string
-	defer c.Hint(cmd, func(context.Context) []string { return hints })
+	defer c.Hint(cmd, func(ctx context.Context) []string { return append(hintAtTroubledLocks(ctx, r, ""), hints...) })
 
 	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, wide bool) error {
 		const maxShown = 3

@@ -56,15 +56,17 @@ func fetchRowKinds(ctx context.Context, r *command.Client, rows []wire.Service, 
 	return kinds
 }
 
-// hints names the services that are down, and the rows that are not services.
+// hints names the services that are down, the stopped ones that have a row, and the rows that are not services.
 func (kinds rowKinds) hints(rows []wire.Service, ns string) (hints []string) {
-	var absent, listed, others []string
+	var absent, listed, stopped, others []string
 	hasRow := map[string]bool{}
 	for _, row := range rows {
 		hasRow[row.Service] = true
 		switch ref := kinds[row.Service]; {
 		case ref.State == thing.Down:
 			listed = append(listed, ref.Name)
+		case ref.State == thing.Stopped:
+			stopped = append(stopped, ref.Name)
 		case ref.Kind != thing.Service && ref.Kind != "":
 			others = append(others, ref.Name+" ("+ref.Kind+")")
 		}
@@ -83,6 +85,7 @@ func (kinds rowKinds) hints(rows []wire.Service, ns string) (hints []string) {
 	}
 	add("down, and therefore not listed", absent)
 	add("down, although listed", listed)
+	add("stopped, although listed", stopped)
 	add("listed, but not a service", others)
 
 	if len(hints) > 0 {

@@ -35,7 +35,7 @@ func TestTroubleIsPutIntoWords(t *testing.T) {
 		},
 		{
 			event: wire.Event{Type: "draining", Lease: &wire.Lease{State: "draining", Check: check}},
-			why:   "is draining, because its check is critical.\n  The check reported: " + shown, line: "check critical: " + shown,
+			why:   "is unhealthy: it is draining, because its check is critical.\n  The check reported: " + shown, line: "check critical: " + shown,
 			alive: "check critical: " + shown,
 		},
 		{event: wire.Event{Type: "registered", Lease: &wire.Lease{State: "alive", Pinged: true}}, why: "Without another ping", alive: "pinged"},

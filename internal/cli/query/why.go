@@ -51,10 +51,20 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 		}
 		return header, c.Print(w, body, func(w io.Writer, wide bool) error {
 			l, err := command.DecodeResponse[wire.Lease](body)
-			if err == nil {
-				printExplanation(w, l, slices.Concat(r.ExplainDrain(ctx, l), explainLock(ctx, r, l), explainJob(r.JobOf(ctx, l))), c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
+			if err != nil {
+				return err
 			}
-			return err
+
+			job := r.JobOf(ctx, l)
+			if job.State == wire.JobPaused && l.Certificate != nil {
+				printLines(w, explainPause(&job))
+				return nil
+			}
+
+			drain := r.ExplainDrain(ctx, l)
+			roles := slices.Concat(explainAsThing(ctx, r, l, answerRevision(header), len(drain) > 0), drain, explainLock(ctx, r, l), explainJob(job))
+			printExplanation(w, l, roles, c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
+			return nil
 		})
 	})
 
@@ -115,6 +125,19 @@ func explainJob(job wire.Job) []string {
 	return []string{fmt.Sprintf("It is a job in the state %s: see rollcall jobs show %s%s.", job.State, command.ShellWord(job.ID), command.NSFlag(job.NS))}
 }
 
+// explainPause stands in for the end record of a paused job, which has the time of the pause as its last ping.
+func explainPause(job *wire.Job) []string {
+	id := command.ShellWord(job.ID) + command.NSFlag(job.NS)
+	lines := []string{job.ID + " is not alive: the job is paused, so it raises no alerts.", "To watch it again: rollcall jobs resume " + id}
+	if job.Schedule != "" {
+		lines = append(lines, "Its schedule is "+render.Schedule(job.Timing)+".")
+	}
+	if job.SucceededAt != 0 {
+		lines = append(lines, "Its last success was at "+render.Time(job.SucceededAt)+".")
+	}
+	return append(lines, "For its runs, see rollcall jobs show "+id+".")
+}
+
 // printExplanation explains a lease, or its end if it has ended, and then its past.
 func printExplanation(w io.Writer, l *wire.Lease, roles []string, past wire.HistoryPage, wide bool) {
 	lines := explainLease(l, wide)
@@ -169,6 +192,9 @@ func explainLease(l *wire.Lease, wide bool) []string {
 	lines := []string{l.ID + " is " + l.State + "."}
 	if l.Check != nil {
 		lines[0] = l.ID + " is " + l.State + ", because its check is " + l.Check.Status + "."
+		if isUnhealthy(*l) {
+			lines[0] = l.ID + " is unhealthy: it" + strings.TrimPrefix(lines[0], l.ID)
+		}
 		lines = append(lines, explainOutput(l.Check)...)
 	}
 	if l.HeldReason != "" {

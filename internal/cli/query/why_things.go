@@ -8,12 +8,15 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
@@ -22,6 +25,31 @@ import (
 
 // maxWhyParts is how many parts of a thing are explained with it.
 const maxWhyParts = 10
+
+// thingTimeout is how long the explanation of a lease waits for the state of its thing.
+const thingTimeout = 2 * time.Second
+
+// explainAsThing returns the state and reason of the thing that a lease stands for, as of the lease's revision, if they
+// tell more than the lease. drainIsExplained says that other lines give the reason of its drain.
+func explainAsThing(ctx context.Context, r *command.Client, l *wire.Lease, revision uint64, drainIsExplained bool) []string {
+	ctx, cancel := context.WithTimeout(ctx, thingTimeout)
+	defer cancel()
+
+	query := url.Values{"name": {l.ID}, "kind": {thing.Instance + "," + thing.Job + "," + thing.Device}, "min_revision": {strconv.FormatUint(revision, 10)}}
+	if node, isAgent := strings.CutPrefix(l.ID, catalog.MachineID("")); isAgent {
+		query["name"], query["kind"] = []string{node}, []string{thing.Machine}
+	}
+
+	things, _ := r.ListThings(ctx, query)
+	for i := range things {
+		t := &things[i]
+		hidesReason := l.Check == nil && (t.State == thing.Unhealthy || t.State == thing.Draining && !drainIsExplained)
+		if hidesReason || t.Kind == thing.Device || t.Incident != 0 {
+			return append([]string{"The " + stateAndReason(t)}, explainConcerns(t)...)
+		}
+	}
+	return nil
+}
 
 // explainThings explains the things with a name that the cluster has refused as an id. It still ends with the exit
 // code of an unknown id: a script that asks for the id web must not take the service web for it.
@@ -67,6 +95,11 @@ func explainThing(t *wire.Thing) []string {
 	if t.Since != 0 {
 		lines = append(lines, fmt.Sprintf("It has been in that state since %s.", render.Time(t.Since)))
 	}
+	return append(lines, explainConcerns(t)...)
+}
+
+// explainConcerns names the cause of a thing's trouble, its incident and its waiting messages.
+func explainConcerns(t *wire.Thing) (lines []string) {
 	if t.Cause != nil {
 		lines = append(lines, "The cause is that "+inState(*t.Cause)+".")
 	}

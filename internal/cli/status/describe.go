@@ -29,6 +29,7 @@ type description struct {
 	Silences []wire.Silence `json:"silences"`
 	Drains   []wire.Drain   `json:"drains"` // the kept ones, of the thing and of its parts
 	Job      *wire.Job      `json:"job,omitempty"`
+	Jobs     []wire.Thing   `json:"jobs,omitempty"` // the first of a service
 	Lock     *wire.Lock     `json:"lock,omitempty"`
 }
 
@@ -63,7 +64,7 @@ func (c *statusCommand) describe(cmd *cobra.Command, r *command.Client, kind, na
 	err = c.Print(cmd.OutOrStdout(), result, func(w io.Writer, _ bool) error { return render.PrintText(w, joinLines(c.sheets(result.Things))) })
 	warnWithoutQuorum(cmd.ErrOrStderr(), cluster)
 	if err == nil && len(result.Things) == 0 {
-		return c.unknownName(ctx, r, kind, name, cluster)
+		return c.unknownName(cmd, r, kind, name, cluster)
 	}
 	return cmp.Or(err, result.exitError())
 }
@@ -95,6 +96,8 @@ func (c *statusCommand) fetchDescription(ctx context.Context, r *command.Client,
 
 	// A job that was just retired has no details, and neither has one that only an incident knows.
 	switch d.Kind {
+	case thing.Service:
+		d.Jobs = tryGet[wire.Things](ctx, r, wire.PathThings, url.Values{"ns": {d.NS}, "kind": {thing.Job}, "service": {d.Name}, "limit": {maxPage}}).Things
 	case thing.Job:
 		d.Job, _ = get[wire.Job](ctx, r, wire.PathJobs+"/"+url.PathEscape(d.Name), inNamespace(d.NS))
 	case thing.Lock:

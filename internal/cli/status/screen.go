@@ -23,10 +23,15 @@ const (
 // screen returns the lines of the summary.
 func (c *statusCommand) screen(s *summary) []string {
 	lines := append(c.headline(s), "")
-	footer := align(slices.Concat(kindRows(s.Kinds), c.clusterRows(s), c.namespaceRows(s)))
+	footer := align(slices.Concat(kindRows(s.Kinds), c.setAsideRows(s), c.clusterRows(s), c.namespaceRows(s)))
 
 	if len(s.Trouble) > 0 {
-		lines = append(append(lines, c.troubleTable(s.Trouble, screenHeight-len(lines)-len(footer)-1)...), "")
+		height := screenHeight - len(lines) - len(footer) - 1
+		table := c.troubleTable(s.Trouble, height)
+		if !c.WantsWide() && slices.ContainsFunc(table, func(line string) bool { return clip(line, c.width) != line }) {
+			table = append(c.troubleTable(s.Trouble, height-1), "rollcall status NAME"+c.scopeFlag()+" shows the whole reason")
+		}
+		lines = append(append(lines, table...), "")
 	}
 	lines = append(lines, footer...)
 
@@ -94,6 +99,28 @@ func kindRows(kinds []wire.KindCount) (rows [][]string) {
 		}
 	}
 	return withRow(rows, "others", strings.Join(others, ", "))
+}
+
+// setAsideRows names the things that somebody has drained or paused, and may have forgotten.
+func (c *statusCommand) setAsideRows(s *summary) (rows [][]string) {
+	for _, state := range [...]string{thing.Draining, thing.Paused} {
+		var names []string
+		for _, t := range s.setAside {
+			if t.State == state {
+				names = append(names, t.Kind+" "+c.qualify(t.NS, t.Name))
+			}
+		}
+		rows = withRow(rows, state, c.few(names))
+	}
+	return rows
+}
+
+// scopeFlag returns the flag that gives a suggested command the same namespaces, after a space.
+func (c *statusCommand) scopeFlag() string {
+	if c.everywhere {
+		return " -A"
+	}
+	return command.NSFlag(c.NS)
 }
 
 // withRow adds a row unless its text is empty.

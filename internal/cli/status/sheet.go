@@ -46,6 +46,7 @@ func (s *sheet) lines() []string {
 	s.addMaintenance()
 	s.addIncidents()
 	s.addParts()
+	s.addJobsOfService()
 	s.addChecks()
 	s.addOutages()
 
@@ -123,6 +124,9 @@ func (s *sheet) addJob() {
 		return
 	}
 
+	if job.State == thing.Paused {
+		s.field("Resume:", suggest("jobs resume", job.ID, job.NS))
+	}
 	s.field("Schedule:", render.Schedule(job.Timing))
 	if run := job.LastRun; run != nil {
 		result := run.Result + prefixed(" on ", run.Host)
@@ -283,6 +287,19 @@ func (s *sheet) addParts() {
 		rows = append(rows, []string{more + "; -o wide lists them"})
 	}
 	s.section(table.title, align(rows))
+}
+
+func (s *sheet) addJobsOfService() {
+	if len(s.Jobs) == 0 {
+		return
+	}
+
+	columns := []column{nameColumn, stateColumn, ageColumn, reasonColumn}
+	rows := [][]string{titlesOf(columns)}
+	for i := range s.Jobs {
+		rows = append(rows, rowOf(columns, &s.Jobs[i]))
+	}
+	s.section("Jobs:", s.first(align(rows), 1+maxItems))
 }
 
 func (s *sheet) addChecks() {

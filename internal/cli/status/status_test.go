@@ -126,7 +126,7 @@ func TestSummaryFitsOnAScreen(t *testing.T) {
 				t.Errorf("too long: %s", line)
 			}
 		}
-		wantAll(t, out, "db1", "└ 99 services are down with it: s400, ", "-o wide lists them all", "1 of 3 voters missing", "7 silent leases of",
+		wantAll(t, out, "db1", "└ 99 services are down with it: s400, ", "-o wide lists them all", "shows the whole reason", "1 of 3 voters missing", "7 silent leases of",
 			"go to ops (slack, only critical, failing)", "see rollcall silence", "see rollcall drains")
 	}
 

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 )
 
 // maxDetailed limits the namespaces whose receivers, silences and drains are read, at three requests each.
@@ -27,6 +28,8 @@ type summary struct {
 	Namespaces []namespaceDetails `json:"namespaces"`
 	// Others has the namespaces that the token covers and that Namespaces lacks.
 	Others []otherNamespace `json:"other_namespaces"`
+
+	setAside []wire.Thing // the first draining services and machines, and paused jobs
 }
 
 // namespaceDetails has what keeps the alerts and the traffic of a namespace from arriving. A list is null if it
@@ -76,8 +79,22 @@ func (c *statusCommand) fetchSummary(ctx context.Context, r *command.Client) (*s
 	if view, err := get[wire.Cluster](ctx, r, wire.PathCluster, nil); err == nil {
 		s.Holds = slices.DeleteFunc(append([]wire.Held{}, view.Protection.Holds...), func(h wire.Held) bool { return !c.everywhere && h.NS != c.NS })
 	}
+	c.addSetAside(ctx, r, s)
 	c.addNamespaces(ctx, r, s)
 	return s, ctx.Err()
+}
+
+// addSetAside adds the things that are not in trouble, but take no traffic or raise no alerts.
+func (c *statusCommand) addSetAside(ctx context.Context, r *command.Client, s *summary) {
+	for _, k := range s.Kinds {
+		for _, count := range k.States {
+			if count.State == thing.Paused || count.State == thing.Draining && (k.Kind == thing.Service || k.Kind == thing.Machine) {
+				query := c.scope(k.Kind)
+				query.Set("state", count.State)
+				s.setAside = append(s.setAside, tryGet[wire.Things](ctx, r, wire.PathThings, query).Things...)
+			}
+		}
+	}
 }
 
 func (c *statusCommand) addNamespaces(ctx context.Context, r *command.Client, s *summary) {

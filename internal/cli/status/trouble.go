@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
@@ -89,11 +88,7 @@ func (c *statusCommand) troubleTable(things []wire.Thing, height int) []string {
 	}
 
 	if left > 0 {
-		flag := command.NSFlag(c.NS)
-		if c.everywhere {
-			flag = " -A"
-		}
-		rows = append(rows, []string{fmt.Sprintf("and %d more; rollcall status%s -o wide lists them all", left, flag)})
+		rows = append(rows, []string{fmt.Sprintf("and %d more; rollcall status%s -o wide lists them all", left, c.scopeFlag())})
 	}
 	return align(rows)
 }

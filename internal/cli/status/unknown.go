@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
@@ -19,10 +21,11 @@ import (
 const maxSuggestions = 5
 
 // unknownName returns the error for a name that no thing has, with what the user may have meant.
-func (c *statusCommand) unknownName(ctx context.Context, r *command.Client, kind, name string, cluster clusterState) error {
+func (c *statusCommand) unknownName(cmd *cobra.Command, r *command.Client, kind, name string, cluster clusterState) error {
+	ctx := cmd.Context()
 	hints := slices.DeleteFunc([]string{c.hintAtNamesakes(ctx, r, name), c.hintAtMail(ctx, r, name)}, func(hint string) bool { return hint == "" })
-	if name == "cluster" {
-		hints = append(hints, "Did you mean rollcall cluster status?")
+	if line := commandCalled(cmd.Root(), name); line != "" && kind == "" {
+		hints = append(hints, didYouMean([]string{"rollcall " + line}))
 	}
 	if len(hints) == 0 {
 		hints = append(hints, cmp.Or(c.hintAtNearNames(ctx, r, kind, name),
@@ -35,6 +38,20 @@ func (c *statusCommand) unknownName(ctx context.Context, r *command.Client, kind
 		return exit.WithCode(exit.NoQuorum, err)
 	}
 	return exit.WithCode(exit.NotAlive, err)
+}
+
+// overviews has the command lines that give an overview, for the words that are no such command by themselves.
+var overviews = map[string]string{"cluster": "cluster status", "mail": "mail usage", "alerts": "incidents", "silences": "silence", "expectations": "expect"}
+
+// commandCalled returns the command line that a word stands for, or "".
+func commandCalled(root *cobra.Command, word string) string {
+	if line := overviews[word]; line != "" {
+		return line
+	}
+	if slices.ContainsFunc(root.Commands(), func(sub *cobra.Command) bool { return sub.Name() == word && !sub.Hidden }) {
+		return word
+	}
+	return ""
 }
 
 // hintAtNamesakes names the things of other kinds or in other namespaces that have a name.
@@ -73,6 +90,7 @@ func (c *statusCommand) hintAtNearNames(ctx context.Context, r *command.Client, 
 		query := c.scope(kind)
 		query.Set("q", text)
 		things := tryGet[wire.Things](ctx, r, wire.PathThings, query).Things
+		things = slices.DeleteFunc(things, func(t wire.Thing) bool { return !isNear(name, t.Name) })
 
 		distance := func(t wire.Thing) int { return max(len(t.Name)-len(name), len(name)-len(t.Name)) }
 		slices.SortStableFunc(things, func(a, b wire.Thing) int { return cmp.Compare(distance(a), distance(b)) })
@@ -86,6 +104,33 @@ func (c *statusCommand) hintAtNearNames(ctx context.Context, r *command.Client, 
 		}
 	}
 	return ""
+}
+
+// isNear reports whether a name contains what was typed, or differs from it by a typo for every four characters.
+func isNear(typed, name string) bool {
+	typed, name = strings.ToLower(typed), strings.ToLower(name)
+	return strings.Contains(name, typed) || countTypos([]rune(typed), []rune(name)) <= max(1, len(typed)/4)
+}
+
+// countTypos returns how many characters must be added, dropped, replaced or swapped to turn a into b.
+func countTypos(a, b []rune) int {
+	d := make([][]int, len(a)+1)
+	for i := range d {
+		d[i] = make([]int, len(b)+1)
+		for j := range d[i] {
+			switch {
+			case i == 0 || j == 0:
+				d[i][j] = i + j
+			case a[i-1] == b[j-1]:
+				d[i][j] = d[i-1][j-1]
+			case i > 1 && j > 1 && a[i-1] == b[j-2] && a[i-2] == b[j-1]:
+				d[i][j] = 1 + min(d[i-1][j], d[i][j-1], d[i-2][j-2])
+			default:
+				d[i][j] = 1 + min(d[i-1][j], d[i][j-1], d[i-1][j-1])
+			}
+		}
+	}
+	return d[len(a)][len(b)]
 }
 
 func didYouMean(found []string) string {
