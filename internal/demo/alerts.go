@@ -23,14 +23,15 @@ func alertReceiver(frontURL string) receivers.Spec {
 func receiveAlerts(show func(text string)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var alert struct {
-			Text string `json:"text"`
+			Title string `json:"title"`
+			Text  string `json:"text"`
 		}
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxAlertBytes)).Decode(&alert); err != nil || alert.Text == "" {
 			http.Error(w, "want the JSON of a webhook, with the field text", http.StatusBadRequest)
 			return
 		}
 
-		show(strings.Map(dropControl, alert.Text))
+		show(strings.Map(dropControl, strings.TrimSpace(alert.Title+"\n"+alert.Text)))
 		w.WriteHeader(http.StatusNoContent)
 	}
 }

@@ -19,6 +19,9 @@ const maxQuote = 300
 const (
 	isLate      = "is late: "    // begins the predicate of a missed run
 	isUnhealthy = "is unhealthy" // begins that of a critical check
+
+	wasEvicted   = "was evicted by an operator"
+	mostRecently = ", most recently"
 )
 
 // nameID returns an id as people know it: that of an agent stands for its machine.
@@ -78,6 +81,21 @@ func (f *Failure) Predicate() string {
 	return strings.TrimPrefix(text, isLate)
 }
 
+// Undated returns Predicate without the time of the failure, for a reader who sees that beside it.
+func (f *Failure) Undated() string {
+	text := f.Predicate()
+	before, after, found := strings.Cut(text, " at "+formatTime(f.At))
+	if !found || f.Result == wire.RunMissed || f.Result == wire.RunHung { // these name the time of a run
+		return text
+	}
+	return strings.TrimSuffix(before, mostRecently) + strings.TrimPrefix(after, ",")
+}
+
+// WasEvicted reports whether an operator ended the lease.
+func (f *Failure) WasEvicted() bool { return strings.HasPrefix(f.Predicate(), wasEvicted) }
+
+func formatTime(t wire.Time) string { return t.Time().Format(time.DateTime) + " UTC" }
+
 // withQuote appends a text from a client, if there is one.
 func withQuote(text, quote string) string {
 	if quote = words.Line(quote, maxQuote); quote == "" {
@@ -105,12 +123,12 @@ func lastLines(output string) string {
 
 func describeEnd(c *Change, f *Failure) string {
 	d := &c.Details
-	who, when := f.describeWho(d), cmp.Or(d.Run.EndedAt, f.At).Time().Format(time.DateTime)+" UTC"
+	who, when := f.describeWho(d), formatTime(cmp.Or(d.Run.EndedAt, f.At))
 	switch {
 	case c.End == Left:
 		return fmt.Sprintf("%s was stopped at %s, just after its return", who, when)
 	case c.End == Replaced:
-		return fmt.Sprintf("%s keeps restarting: it registered again without having left, most recently at %s", who, when)
+		return fmt.Sprintf("%s keeps restarting: it registered again without having left%s at %s", who, mostRecently, when)
 	case f.WithMachine:
 		return fmt.Sprintf("%s died with %s at %s", who, nameID(d.Parent), when)
 	case d.WithParent && d.Parent != "":
@@ -128,7 +146,7 @@ func describeEnd(c *Change, f *Failure) string {
 		}
 		return withQuote(fmt.Sprintf("%s failed at %s", who, when), cmp.Or(d.Quote, d.Run.Reason))
 	case c.End == Evicted:
-		return fmt.Sprintf("%s was evicted by an operator at %s", who, when)
+		return fmt.Sprintf("%s %s at %s", who, wasEvicted, when)
 	case c.Before.State == Critical:
 		return withQuote(fmt.Sprintf("%s expired at %s, while its check was critical", who, when), d.Quote)
 	case c.Before.Pinged:

@@ -113,6 +113,7 @@ func (e *Engine) evaluate(s *subject) {
 		e.confirmReturns(s)
 		looping, stayedDown := e.checkCrashLoop(s)
 		e.report(s, fallen || stayedDown, looping)
+		e.noteComeback(s)
 		if outcome, at := e.nextEnd(s); outcome != "" && at <= e.now && !e.awaitsOutage(s, outcome) {
 			e.end(s, outcome)
 		} else if e.checkRecovery(s); at > e.now {
@@ -278,7 +279,7 @@ func (e *Engine) end(s *subject, outcome string) {
 		in.Memo.Had, in.Memo.Servers = 0, size{}
 	}
 	e.endOutage(in, outcome, in.EndedAt)
-	in.Lacks.Absent = nil
+	in.Lacks.Absent, in.Comeback = nil, comeback{}
 	s.previous, s.previousFailures, e.changed[in.ID] = in.Memo, in.Failures, in
 }
 

@@ -63,6 +63,8 @@ type Incident struct {
 
 	Settled settlement `json:"settled,omitzero"` // see FailureView
 
+	Comeback comeback `json:"comeback,omitzero"`
+
 	Memo memo `json:"memo"`
 }
 

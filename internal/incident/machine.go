@@ -102,6 +102,19 @@ func (ss silences) addMachine(s wire.Silence) {
 	}
 }
 
+// AgentHosts applies the rule of Locate outside an engine. All its times are milliseconds of one clock.
+type AgentHosts struct{ known agentHosts }
+
+// Add notes the host of an agent. endedAt is 0 while it has a lease.
+func (h *AgentHosts) Add(ns, node, host string, endedAt int64) {
+	h.known.put(ns, node, agentHost{name: strings.ToLower(cmp.Or(host, node)), endedAt: endedAt})
+}
+
+// MachineOn returns the name of the only agent on a host, or "".
+func (h *AgentHosts) MachineOn(ns, host string, now int64) string {
+	return h.known.nodeOf(ns, strings.ToLower(host), now)
+}
+
 // agentHosts remembers the host of each agent, also after its end: a job misses its run when its machine is down.
 type agentHosts struct {
 	byNode  map[key]agentHost

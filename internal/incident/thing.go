@@ -163,16 +163,18 @@ func (in *Incident) Reason() string {
 	state, detail := in.condition()
 	latest := in.latestFailure()
 	switch {
+	case state == thing.Recovering || state == thing.Flapping:
+		return in.describeComeback()
 	case latest.Text == "" && detail == "" && state != thing.Unreachable && in.Healthy < in.Wanted:
 		return "it is expected, and has no lease"
 	case latest.Text == "":
 		return detail
 	case in.Subject.Kind != wire.SubjectService && in.Subject.Kind != wire.SubjectLock:
-		return latest.Predicate()
+		return latest.Undated()
 	case detail == "" || strings.HasPrefix(detail, latest.ID+" "):
-		return latest.Who() + " " + latest.Predicate()
+		return latest.Who() + " " + latest.Undated()
 	}
-	return detail + "; " + latest.Who() + " " + latest.Predicate()
+	return detail + "; " + latest.Who() + " " + latest.Undated()
 }
 
 // DiedWith returns the machine whose death explains all that the subject lacks, or "".

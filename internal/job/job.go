@@ -70,6 +70,7 @@ func Load(view ledger.View, ns, id string) *Job {
 	j := &Job{who: registry.Identity{NS: ns, ID: id}}
 	var lease registry.Lease
 	var end registry.Certificate
+	var succeededAt int64
 	view(func(r *registry.Replica, mono time.Duration) {
 		j.basis, j.revision = readBasis(r, j.who), r.Revision()
 		j.takesSignsOfLife = r.Rules() >= registry.RunAliveRules
@@ -78,7 +79,9 @@ func Load(view ledger.View, ns, id string) *Job {
 			j.leaseEnds = j.clusterMS + r.Remaining(lease.Slot, mono)
 		} else if lease.Epoch == 0 {
 			end, _ = r.Certificate(ns, id)
-			lease.Spec, _ = end.Spec()
+			if lease.Spec, _ = end.Spec(); lease.Spec.Pinged && j.basis.stored == "" {
+				succeededAt = lastPlainSuccess(r, &end)
+			}
 		}
 	})
 	leased, ended := lease.Epoch != 0 && lease.Spec.Pinged, lease.Epoch == 0 && lease.Spec.Pinged
@@ -93,10 +96,10 @@ func Load(view ledger.View, ns, id string) *Job {
 	case j.recorded:
 		j.exists = true
 	case leased:
-		j.infer(lease.TTL, lease.RenewedAt, true)
+		j.infer(lease.TTL, lease.RenewedAt, lease.RenewedAt)
 		j.Expires = j.leaseEnds
 	case ended && end.Died():
-		j.infer(end.TTL, end.RenewedAt, !end.Failed || end.RenewedAt < end.At)
+		j.infer(end.TTL, end.RenewedAt, succeededAt)
 	default:
 		j.State = wire.JobWaiting
 	}
@@ -125,12 +128,12 @@ func Load(view ledger.View, ns, id string) *Job {
 	return j
 }
 
-// infer makes the record of a job from its lease.
-func (j *Job) infer(ttl uint32, renewedAt int64, succeeded bool) {
+// infer makes the record of a job from its lease. succeededAt is 0 if no success is known.
+func (j *Job) infer(ttl uint32, renewedAt, succeededAt int64) {
 	j.exists, j.Heard, j.Leased, j.State = true, true, true, wire.JobOK
 	j.Own.TTLMS, j.Due = int64(ttl), wire.Time(renewedAt+int64(ttl))
-	if j.Deadline = j.Due; succeeded {
-		j.add(wire.Run{Result: wire.RunOK, EndedAt: wire.Time(renewedAt)}).MetaHost = hostIn(j.leaseMeta)
+	if j.Deadline = j.Due; succeededAt != 0 {
+		j.add(wire.Run{Result: wire.RunOK, EndedAt: wire.Time(succeededAt)}).MetaHost = hostIn(j.leaseMeta)
 	}
 }
 

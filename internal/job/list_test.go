@@ -34,3 +34,20 @@ func TestListerFollowsEveryChange(t *testing.T) {
 		}
 	}
 }
+
+func TestPlainJobKeepsItsLastSuccess(t *testing.T) {
+	r := newReplica()
+	success, failure := Report{Plain: true}, Report{Plain: true}
+	failure.Ping.Failed = true
+
+	r.apply(1000, r.plan(t, "plain", success))
+	r.apply(1000, r.plan(t, "plain", success))
+	want := wire.Time(r.Wall)
+
+	for i := range maxFailuresBack {
+		r.apply(1000, r.plan(t, "plain", failure))
+		if j := Load(r.View, "a", "plain"); j.Wire(false).SucceededAt != want || j.State != wire.JobFailed || !j.IsPlain() {
+			t.Fatalf("after %d failures: got %+v, want a success at %d", i+1, j.Wire(true), want)
+		}
+	}
+}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/lib/sorting"
@@ -272,8 +273,11 @@ func (s *Services) Collect(ch chan<- prometheus.Metric) {
 	rows, unlisted := s.read()
 	markIncidents(rows, s.incidents())
 	for _, row := range rows {
+		if catalog.IsRecordNS(row.ns) { // no user has this service
+			continue
+		}
 		if !row.dismissed { // which ends the alerts that last for as long as this is 0
-			ch <- gauge(serviceAlive, row.alive, row.ns, row.service)
+			ch <- gauge(serviceAlive, cmp.Or(row.alive, row.devices), row.ns, row.service)
 		}
 		down := 0
 		if row.down {
@@ -289,6 +293,7 @@ func (s *Services) Collect(ch chan<- prometheus.Metric) {
 type serviceRow struct {
 	series
 	alive, all int
+	devices    int // those online, in a service without instances
 	down       bool
 	judged     bool // the service's own incident has decided down
 	dismissed  bool // it has had no instance since an incident was dismissed, and has no open one
@@ -311,6 +316,8 @@ func (s *Services) read() (rows []serviceRow, unlisted int) {
 				c := countsOf(r, row.ns, row.service)
 				if row.alive, row.all = c.alive, c.all; row.servedAt != 0 {
 					row.alive, row.all, row.seen = c.alive-c.aliveJobs, c.all-c.jobs, row.servedAt
+				} else if c.all == 0 {
+					row.devices = r.Count(row.ns, row.service).Owners
 				}
 				unlisted -= min(c.all, 1)
 			}

@@ -112,6 +112,14 @@ func (t Trouble) judge(one troubledThing) (state, severity string) {
 			return thing.Degraded, wire.SeverityWarning
 		}
 		return thing.Down, severity
+	case one.kind == thing.Lock && (state == thing.Recovering || state == thing.Flapping): // its incident counts the waiters as healthy
+		var usage registry.LockUsage
+		t.View(func(r *registry.Replica, _ time.Duration) {
+			usage = r.LockUsage(registry.Identity{NS: one.ns, ID: one.in.Subject.Name}, 0)
+		})
+		if usage.Holders == 0 && usage.Blocked > 0 {
+			state = thing.Blocked
+		}
 	case one.kind == thing.Job: // its runs know more than the end of its lease
 		if own := job.Load(ledger.View(t.View), one.ns, one.name).Wire(false).State; own == thing.Failed || own == thing.Hung || own == thing.Late {
 			state = own

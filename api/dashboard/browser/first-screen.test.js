@@ -38,7 +38,7 @@ test('the first screen counts each kind, and only real services', async (t) => {
   await tab.expectAccessible();
 
   await tab.visit('#/service/postgres', /^postgres is down$/);
-  await tab.expectText('.lead', /0 of 1 instance healthy; postgres-1 failed at .* It has 1 job\.$/);
+  await tab.expectText('.lead', /0 of 1 instance healthy; postgres-1 failed\b.* It has 1 job\.$/);
   await tab.expectText('.instances', /^Instances all 1 dead 1 /);
   await tab.expectText('.outage-strip', 'Last 90 days');
   await tab.expectAccessible();

@@ -16,6 +16,12 @@ import (
 // maxIncidents limits the incidents of a description.
 const maxIncidents = wire.DefaultLimit
 
+// The statuses that a check has beyond those of the catalog.
+const (
+	checkMaintenance = "maintenance"
+	checkUnknown     = "unknown" // the agent that ran it is gone
+)
+
 // Describe returns a thing with one page of its parts, and the position of the next page, or "". Of the query, it
 // uses Caller, After and Limit.
 func (s *Snapshot) Describe(ns, kind, name string, q *Query) (d wire.Description, next string, found bool) {
@@ -34,15 +40,13 @@ func (s *Snapshot) Describe(ns, kind, name string, q *Query) (d wire.Description
 	parts, next := n.partsOf(k, concerning, q)
 	all := append([]wire.Thing{d.Thing}, parts...)
 	s.countMail(all, q.Caller)
+	s.locate(all)
 	d.Thing, d.Parts = all[0], all[1:]
 
 	switch d.Kind {
 	case thing.Machine:
 		record := n.catalogRecord(k.name)
 		d.Agent, d.Checks = n.agentOf(k.name), n.machineChecks(&record, d.Parts)
-		if decoded := catalog.DecodeRecord(&record); decoded != nil && decoded.Node != nil {
-			d.Address = decoded.Node.Address // an agent's own lease has none
-		}
 	case thing.Instance:
 		d.Checks, d.Mailboxes = n.instanceChecks(k.name), n.mailboxesOf(k, q.Caller)
 	case thing.Person, thing.Device:
@@ -129,7 +133,7 @@ func (n *namespace) catalogRecord(machine string) (record registry.Lease) {
 
 // machineChecks returns the checks of a machine, and then those of some of its parts.
 func (n *namespace) machineChecks(record *registry.Lease, parts []wire.Thing) []wire.ThingCheck {
-	checks := checksIn(record, "")
+	checks := n.checksIn(record, "")
 	for i := range parts {
 		checks = append(checks, n.instanceChecks(parts[i].Name)...)
 	}
@@ -139,14 +143,29 @@ func (n *namespace) machineChecks(record *registry.Lease, parts []wire.Thing) []
 func (n *namespace) instanceChecks(id string) []wire.ThingCheck {
 	var record registry.Lease
 	n.read(func(r *registry.Replica) { record, _ = r.Lease(catalog.RecordNS(n.name), catalog.ServicePrefix+id) })
-	return checksIn(&record, id)
+	return n.checksIn(&record, id)
 }
 
-func checksIn(l *registry.Lease, instance string) (checks []wire.ThingCheck) {
-	if record := catalog.DecodeRecord(l); record != nil {
-		for _, c := range record.Checks {
-			checks = append(checks, wire.ThingCheck{Name: c.Name, Instance: instance, Status: c.Status, Output: wire.FitReason(c.Output)})
+func (n *namespace) checksIn(l *registry.Lease, instance string) (checks []wire.ThingCheck) {
+	record := catalog.DecodeRecord(l)
+	if record == nil {
+		return nil
+	}
+
+	var isStale bool
+	n.read(func(r *registry.Replica) {
+		isStale = record.ByAgent && r.EpochOf(n.name, catalog.MachineID(record.OnNode)) == 0
+	})
+
+	for _, c := range record.Checks {
+		check := wire.ThingCheck{Name: c.Name, Instance: instance, Status: c.Status, Output: wire.FitReason(c.Output)}
+		if c.IsMaintenance() {
+			check.Status, check.Output = checkMaintenance, wire.FitReason(c.Notes)
 		}
+		if isStale {
+			check.Status = checkUnknown
+		}
+		checks = append(checks, check)
 	}
 	return checks
 }

@@ -61,11 +61,9 @@ func liveState(r *registry.Replica, l *registry.Lease) (state string, since wire
 	case l.State == registry.Held:
 		return thing.Held, wire.Time(l.RenewedAt), "it is silent, but stays listed because many fell silent at once"
 	case l.Spec.Check.Critical:
-		return thing.Unhealthy, since, strings.TrimSuffix("its check fails: "+words.Line(l.Spec.Check.Output, maxReason), ": ")
-	case l.State == registry.Draining && r.KeepsDrain(l.NS, l.ID):
-		return thing.Draining, since, "an operator keeps it out of traffic"
+		return thing.Unhealthy, since, withNote("its check fails", l.Spec.Check.Output)
 	case l.State == registry.Draining:
-		return thing.Draining, since, "it takes no new work"
+		return thing.Draining, since, whyDraining(r, l)
 	}
 	return thing.Up, wire.Time(l.GrantedAt), ""
 }
@@ -111,6 +109,11 @@ func findMachine(r *registry.Replica, ns, name string) (wire.Thing, bool) {
 	t.Kind, t.Name, t.ID, t.Service, t.Machine = thing.Machine, name, t.Name, "", ""
 	if l, _ := r.Lease(ns, t.ID); t.State == thing.Up && l.Spec.MetaValue(catalog.MetaFailedChecks) != "" {
 		t.State, t.Since, t.Reason = thing.Unhealthy, 0, words.Line(l.Spec.MetaValue(catalog.MetaFailedChecks), maxReason)
+	}
+	if t.State == thing.Up || t.State == thing.Unhealthy {
+		if reason := maintenanceIn(recordInMaintenance(r, ns, catalog.NodeKey(name))); reason != "" {
+			t.State, t.Since, t.Reason = thing.Draining, 0, reason
+		}
 	}
 	if t.State == thing.Held {
 		t.Severity = wire.SeverityWarning

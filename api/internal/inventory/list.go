@@ -105,6 +105,7 @@ func (s *Snapshot) List(q *Query) (things []wire.Thing, next string) {
 	}
 
 	s.countMail(p.things, q.Caller)
+	s.locate(p.things)
 	return p.things, p.next
 }
 

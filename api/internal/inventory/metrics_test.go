@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/internal/telemetry"
 	"github.com/rollcall/rollcall/registry"
@@ -59,6 +60,7 @@ func TestMetricsAgreeWithTheList(t *testing.T) {
 		{"serve a pg; serve b pg; expect instance a; 1m; fail a; 1m", 1, 0, 1},
 		{"beat a pg; 1m; fail a; 1m", 0, 1, 1},
 		{"beat a pg; beat b pg; 1m; expire a; 1m", 1, 0, 0},
+		{"serve a pg; lock x h1; lock x h2; 1s; evict x h1; 1s", 1, 0, 0},
 		{"ping backup pg", 1, 0, 0},
 		{"ping backup pg; 1m; fail backup; 1m", 0, 1, 1},
 		{"ping backup pg; 1m; expire backup; 1m", 0, 1, 0},
@@ -116,4 +118,19 @@ func TestTroubleNamesNoIDOrOwnerByDefault(t *testing.T) {
 	if got := w.scrape(telemetry.Trouble{View: w.View, Incidents: w.incidents.Snapshot, Limit: 3}); !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
+}
+
+func TestServiceOfDevicesCountsThoseOnline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		w.apply(&registry.Grant{NS: catalog.RecordNS(w.ns), ID: "anchor", TTL: ttl, Spec: registry.Spec{Service: registry.AnchoredService}})
+		w.play("device till tills; expect instance till; 1m; expire till; 1m")
+		services := w.startServices(t.Context())
+		w.play("device till tills; 1m")
+
+		got := w.scrape(services)
+		if !slices.Contains(got, "service_alive default tills 1") || strings.Contains(fmt.Sprint(got), registry.AnchoredService) {
+			t.Errorf("got %q", got)
+		}
+	})
 }

@@ -15,8 +15,8 @@ var restingStates = map[string]string{
 	thing.Lock: thing.Free, thing.Room: thing.Empty, thing.Device: thing.Offline, thing.Person: thing.Offline,
 }
 
-// Named returns the things of any kind that have a name. If there is none, it tries the name as the id of a lease, and
-// then as the subject of a past incident.
+// Named returns the things of any kind that have a name. If there is none, it tries the name as the id of a lease,
+// as the subject of a past incident, and then as the host of a machine.
 func (s *Snapshot) Named(ns, name string) (things []wire.Thing) {
 	n := s.namespace(ns)
 	for _, kind := range thing.Kinds {
@@ -38,7 +38,14 @@ func (s *Snapshot) Named(ns, name string) (things []wire.Thing) {
 			things = append(things, t)
 		}
 	}
-	return things
+	if len(things) > 0 {
+		return things
+	}
+
+	if t, found := n.findByHost(name); found {
+		return []wire.Thing{t}
+	}
+	return nil
 }
 
 // holderOf returns the machine, the lock or the owner that the lease of an id stands for.
@@ -96,6 +103,8 @@ func (n *namespace) findOrResting(kind, name string) (wire.Thing, bool) {
 			return t, true
 		}
 		return n.resting(kind, name), true
+	case thing.Machine:
+		return n.findByHost(name)
 	case thing.Lock, thing.Room:
 		return n.resting(kind, name), true
 	}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
@@ -45,11 +46,13 @@ type namespace struct {
 	byKey  map[key]*wire.Thing
 	listed map[string][]wire.Thing // by kind and name: the services, machines and jobs, without their records
 	counts tally
+	hosts  func() *incident.AgentHosts
 }
 
 func newNamespace(s *Snapshot, name string) *namespace {
 	n := &namespace{Snapshot: s, name: name, byKey: map[key]*wire.Thing{}, counts: tally{}}
 	n.listed = map[string][]wire.Thing{thing.Service: n.readServices(), thing.Machine: n.readMachines(), thing.Job: n.readJobs()}
+	n.hosts = sync.OnceValue(n.readHosts)
 	n.countUnlisted()
 
 	for _, things := range n.listed {
@@ -136,8 +139,12 @@ func withRecord(t wire.Thing, in *incident.Incident) wire.Thing {
 	}
 
 	// The leases know when a thing went from bad to worse, or back. The incident knows when its trouble began.
-	if t.Since = in.Since; t.State == plain.State || t.State == thing.Recovering {
+	isBack := t.State == thing.Recovering || t.State == thing.Flapping
+	if t.Since = in.Since; t.State == plain.State || isBack {
 		t.Since = max(t.Since, plain.Since)
+	}
+	if isBack {
+		t.Since = cmp.Or(in.Comeback.At, t.Since)
 	}
 
 	switch t.Kind {
@@ -145,7 +152,7 @@ func withRecord(t wire.Thing, in *incident.Incident) wire.Thing {
 		t.Count = in.Healthy
 	case thing.Lock:
 		t.ID = in.Subject.Name
-		if t.State == thing.Recovering && plain.State == thing.Blocked { // its incident counts the waiters as healthy
+		if isBack && plain.State == thing.Blocked { // its incident counts the waiters as healthy
 			t.State, t.Reason = plain.State, plain.Reason
 		}
 	case thing.Machine:
@@ -155,7 +162,9 @@ func withRecord(t wire.Thing, in *incident.Incident) wire.Thing {
 			t.Since = cmp.Or(plain.Since, t.Since) // when it was last seen
 		}
 	case thing.Job:
-		t.Since = in.Since
+		if !isBack || isBadJobState(plain.State) {
+			t.Since = in.Since
+		}
 		if isBadJobState(plain.State) { // its runs know more than the end of its lease
 			t.State, t.Reason = plain.State, cmp.Or(plain.Reason, t.Reason)
 		}

@@ -72,7 +72,7 @@ func (n *namespace) partsOf(k key, incidents []*incident.Incident, q *Query) (pa
 			parts = append(parts, t)
 		} else if f := missed[name]; f != nil { // its end record is gone
 			ref := wire.ThingRef{Kind: thing.Instance, Name: name, State: thing.Dead}
-			parts = append(parts, wire.Thing{NS: n.name, ThingRef: ref, Since: f.At, Reason: f.Predicate(), Service: f.Service, Machine: f.RunsOn})
+			parts = append(parts, wire.Thing{NS: n.name, ThingRef: ref, Since: f.At, Reason: f.Undated(), Service: f.Service, Machine: f.RunsOn})
 		}
 	}
 	return parts, next

@@ -136,6 +136,8 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 		return &registry.Leave{NS: w.ns, ID: id, Epoch: l.Epoch, Failed: verb == "fail"}
 	case "expire", "kill":
 		return &registry.Expire{Term: 1, Burials: burials}
+	case "evict": // LOCK HOST
+		return &registry.Evict{NS: w.ns, ID: contenderID(id, service)}
 	case "hold":
 		return &registry.Hold{Term: 1, NS: w.ns, Reason: "many", MaxMS: 1 << 40, Burials: burials}
 	case "drain":

@@ -84,7 +84,7 @@ func TestAQuickRestartIsReported(t *testing.T) {
 		w.start()
 		w.end(crash, "web-1")
 		w.register("web-1")
-		w.checkContains(w.expect(time.Minute, "web had a failure; web is up again"), "exit code 7")
+		w.checkContains(w.expect(time.Minute, "web had a failure and is up again"), "exit code 7")
 	})
 }
 

@@ -27,6 +27,33 @@ type clause struct {
 	backs []*item  // the returns of instances whose incidents stay open
 }
 
+// thingKey identifies the thing of an item.
+type thingKey struct{ ns, kind, name string }
+
+func (it *item) thingKey() thingKey { return thingKey{it.ns, it.about.Kind, it.about.Name} }
+
+// joinPast makes one phrase of trouble and its end, as in "had a failure and is up again".
+func joinPast(items []*item) {
+	troubles, ended := map[thingKey]string{}, map[thingKey]bool{}
+	for _, it := range items {
+		if it.past && it.tone == bad {
+			troubles[it.thingKey()] = it.says
+		} else if it.past {
+			ended[it.thingKey()] = true
+		}
+	}
+
+	for _, it := range items {
+		switch k := it.thingKey(); {
+		case !it.past || !ended[k] || troubles[k] == "":
+		case it.tone == bad:
+			it.moot = true
+		default:
+			it.says = troubles[k] + " and " + it.says
+		}
+	}
+}
+
 // sortItems puts trouble before its end, causes before their effects, and then the worst state first.
 func sortItems(items []*item) {
 	dead := map[place]bool{}
@@ -75,22 +102,18 @@ func sayTheSame(a, b *item) bool {
 	return a.tone == b.tone && a.about.Kind == b.about.Kind && a.says == b.says && a.victim == b.victim
 }
 
-// clausesOf groups sorted items. A thing is in one clause, and in a second only if its incident has also ended.
+// clausesOf groups sorted items. A thing is in only one clause.
 func (m *message) clausesOf(items []*item) (clauses []*clause) {
-	type key struct {
-		ns, kind, name string
-		ended          bool
-	}
-	named := map[key]bool{}
+	named := map[thingKey]bool{}
 
 	for _, alike := range runs(items, sayTheSame) {
 		c := new(clause)
 		for _, it := range alike {
-			k := key{it.ns, it.about.Kind, it.about.Name, it.tone != bad && it.about.State == ""}
-			if isNotice := k.kind == ""; isNotice || !named[k] {
+			k := it.thingKey()
+			if isNotice := k.kind == ""; !it.moot && (isNotice || !named[k]) {
 				named[k], c.item, c.names = true, cmp.Or(c.item, it), append(c.names, m.nameOf(it))
 			}
-			if it.member && it.tone == good && !k.ended && c.item != nil && it.about == c.about {
+			if it.member && it.tone == good && it.about.State != "" && c.item != nil && it.about == c.about {
 				c.backs = append(c.backs, it)
 			}
 		}

@@ -68,7 +68,7 @@ func TestEachKindHasItsNameStateAndPage(t *testing.T) {
 
 			w.expire(c.id, d)
 			w.checkContains(w.expect(time.Minute, c.bad), "\n"+c.line, "#/"+c.page+"?ns=default")
-			if reason := w.input.Open[0].Reason(); c.lease.Contends && !strings.HasPrefix(reason, "it has no holder; contender on web-1 expired at") {
+			if reason := w.input.Open[0].Reason(); c.lease.Contends && !strings.HasPrefix(reason, "it has no holder; contender on web-1 expired after") {
 				t.Errorf("the reason is %q", reason)
 			}
 

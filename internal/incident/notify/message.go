@@ -54,6 +54,7 @@ func (r *Receiver) compose(items []*item) (m message) {
 		m.ns = items[0].ns
 	}
 
+	joinPast(items)
 	sortItems(items)
 	critical := slices.ContainsFunc(items, func(it *item) bool { return !it.warning && it.tone == bad })
 	m.trouble, m.untracked = items[0].tone == bad, items[len(items)-1].tone == untracked

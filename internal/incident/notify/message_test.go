@@ -171,7 +171,7 @@ func TestUnknownCausesAndOutcomesAreNoRecovery(t *testing.T) {
 				Failures: []incident.Failure{failure}, Reported: 1, Worsened: 1, Ended: 1,
 			}
 			m := w.Receiver.compose(new(State).news(&w.Receiver, []*incident.Incident{in}))
-			w.checkContains(m.title+"\n"+strings.Join(m.lines, "\n"), "instance app had a failure; ", want)
+			w.checkContains(m.title+"\n"+strings.Join(m.lines, "\n"), "instance app had a failure and "+strings.TrimPrefix(want, "instance app "), want)
 		})
 	}
 }

@@ -57,6 +57,8 @@ type item struct {
 	about wire.ThingRef // a notice has no kind
 	says  string        // what the headline says of the thing, such as "is down"
 	after string        // follows says if no other thing shares it
+	past  bool          // its trouble has ended
+	moot  bool          // the headline leaves it out, because another item says how it has ended
 
 	text    string
 	output  string // the last lines of a job
@@ -305,7 +307,7 @@ func describeFailure(in *incident.Incident, f *incident.Failure) string {
 		return in.RequestsText()
 	}
 	text := f.Text
-	if f.Result != "" && f.Count > 1 {
+	if (f.Result != "" || in.Subject.Kind == wire.SubjectJob) && f.Count > 1 {
 		text += fmt.Sprintf(" (%d failures in this incident)", f.Count)
 	} else if f.Cause == wire.IncidentDied && f.Count > 1 && !f.WasCritical {
 		text += fmt.Sprintf(" (%d deaths in this incident)", f.Count)
@@ -323,6 +325,10 @@ func describeFailure(in *incident.Incident, f *incident.Failure) string {
 func describeLock(in *incident.Incident) string {
 	if in.Healthy == 0 || in.IsLooping() {
 		return in.Summary()
+	}
+	if slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return f.WasEvicted() }) { // an end record does not say who held it
+		return fmt.Sprintf("%s has %s left; after the eviction of a holder, it is blocked while that may still be working",
+			in.Title(), words.Count(in.Healthy, "contender"))
 	}
 	return fmt.Sprintf("%s is held by another contender; it has %d left", in.Title(), in.Healthy)
 }
@@ -440,6 +446,7 @@ func (r *Receiver) attribute(items []*item, in *incident.Incident) {
 
 	for _, it := range items {
 		it.about, it.title, it.page, it.diedWith = about, title, page, diedWith
+		it.past = !in.IsOpen()
 		it.grave, it.warning = in.IsGrave(), in.Severity() == wire.SeverityWarning
 		if it.says = trouble; it.tone != bad {
 			it.says, it.after = describeRelief(in, it.tone)
@@ -458,10 +465,10 @@ func (it *item) standAlone() {
 
 	switch {
 	case it.tone == good:
-		it.says = thing.Predicate(thing.Up) + " again"
+		it.says, it.past = thing.Predicate(thing.Up)+" again", true
 	case it.tone != bad:
 	case f.BackAt != 0:
-		it.says = hadFailure
+		it.says, it.past = hadFailure, true
 	default:
 		it.about.State = cmp.Or(instanceStates[f.Cause], thing.Dead)
 		it.says = thing.Predicate(it.about.State)

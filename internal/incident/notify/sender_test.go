@@ -66,7 +66,7 @@ func TestRetries(t *testing.T) {
 				w.Errorf("%d attempts, want %d:\n%s", w.mock.Attempts, c.attempts, log)
 			}
 			w.mock.Respond(0, "")
-			w.checkContains(w.expect(5*time.Minute, "b is down; a had a failure; a is up again"), c.text)
+			w.checkContains(w.expect(5*time.Minute, "b is down; a had a failure and is up again"), c.text)
 		})
 	}
 }

@@ -1,0 +1,71 @@
+package inventory
+
+import (
+	"runtime"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/registry"
+)
+
+// readHosts returns the hosts of the live and the former agents.
+func (n *namespace) readHosts() *incident.AgentHosts {
+	hosts := new(incident.AgentHosts)
+	scan := &registry.IDScan{Selection: registry.Selection{NS: n.name, Service: new(catalog.AgentService)}}
+	var found []registry.Brief
+	for more := n.Services.Others(n.name).HasMachines; more; runtime.Gosched() { // renewals go first
+		n.read(func(r *registry.Replica) {
+			found, more = r.ScanIDs(scan, found[:0])
+			for i := range found {
+				var end registry.Certificate
+				id := found[i].ID
+				if r.EpochOf(n.name, id) == 0 {
+					end, _ = r.Certificate(n.name, id)
+				}
+				if spec, _ := r.LatestSpec(n.name, id); machineName(id) != "" {
+					hosts.Add(n.name, machineName(id), spec.MetaValue(hostname.MetaKey), end.At)
+				}
+			}
+		})
+		n.work.Add(int64(len(found)))
+	}
+	return hosts
+}
+
+// findByHost returns the machine whose agent runs on a host.
+func (n *namespace) findByHost(host string) (wire.Thing, bool) {
+	if name := n.hosts().MachineOn(n.name, host, int64(n.now)); name != "" {
+		return n.find(key{thing.Machine, name})
+	}
+	return wire.Thing{}, false
+}
+
+// locate gives the machines of a page their addresses, and names the hosts of its instances as their agents do. That
+// would be too much work for all things.
+func (s *Snapshot) locate(things []wire.Thing) {
+	for i := range things {
+		switch t := &things[i]; {
+		case t.Kind == thing.Machine:
+			if record := catalog.DecodeRecord(new(s.namespace(t.NS).catalogRecord(t.Name))); record != nil && record.Node != nil {
+				t.Address = record.Node.Address // an agent's own lease has none
+			}
+		case t.Kind == thing.Instance && t.Machine != "":
+			s.namespace(t.NS).nameMachine(t)
+		}
+	}
+}
+
+func (n *namespace) nameMachine(instance *wire.Thing) {
+	var spec registry.Spec
+	n.read(func(r *registry.Replica) { spec, _ = r.LatestSpec(n.name, instance.Name) })
+	if machineName(spec.Parent.ID) != "" {
+		return
+	}
+
+	if name := n.hosts().MachineOn(n.name, spec.MetaValue(hostname.MetaKey), int64(n.now)); name != "" {
+		instance.Machine = name
+	}
+}
