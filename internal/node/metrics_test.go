@@ -117,6 +117,7 @@ The ´rollcall_service_…´ metrics count [instances](../guides/concepts.md#ser
 A program that joins a [room](../guides/presence.md) must give its lease an owner or a parent, or else the room counts as a service and its name appears.
 
 A job without an address counts only in a service that has had no other instance for 24 hours and has no open incident about one. So a backup job with the service ´postgres´ neither keeps ´postgres´ alive nor takes it down.
+The service of declared devices gets a series when one of them has an incident. ´rollcall_service_alive´ then counts those that are online.
 ´rollcall_service_down´ is 1 exactly while the service is [´down´](status.md#trouble) and not silenced, even if workers without an address are still alive. For a series of jobs or agents, it is 1 while none is alive and one has an incident that is not silenced.
 
 Every node reports every service, so aggregate with ´max´, not ´sum´:
