@@ -204,8 +204,9 @@ export async function startCluster({ size = 1, secured = false, flags = [] } = {
 /**
  * Starts a node that has lived through some steps.
  * @param {Step[]} steps in the order of time
+ * @param {string[]} [settings] further flags
  */
-export async function startBackdatedNode(steps) {
+export async function startBackdatedNode(steps, settings = []) {
   const directory = join(mkdtempSync(join(scratch, 'cluster-')), 'n1');
   const raftAddress = await findFreeAddress();
   const writer = startProgram(fileURLToPath(new URL('../../../bin/backdate', import.meta.url)), [directory, 'n1', raftAddress]);
@@ -215,7 +216,7 @@ export async function startBackdatedNode(steps) {
   const [code] = await once(writer, 'close');
   if (code !== 0) throw new Error(`backdate exited with ${code}`);
   const flags = [`--data-dir=${directory}`, `--raft-addr=${raftAddress}`, `--gossip-addr=${await findFreeAddress()}`];
-  return new RollcallNode('n1', await findFreeAddress(), ['server', '--node-id=n1', ...flags]).start();
+  return new RollcallNode('n1', await findFreeAddress(), ['server', '--node-id=n1', ...flags, ...settings]).start();
 }
 
 /** @param {string} file */

@@ -1,16 +1,20 @@
 // Takes the pictures in docs/images from real nodes. The clients live through five minutes first,
 // which fill the dashboard's shortest span. `node pictures.js demo ugly` takes only those scenes.
 
+import assert from 'node:assert/strict';
 import { execFile, spawnSync } from 'node:child_process';
-import { statSync } from 'node:fs';
+import { once } from 'node:events';
+import { mkdtempSync, statSync, writeFileSync } from 'node:fs';
+import { createServer } from 'node:http';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
-import { drain, Fleet, loseMachine, numberIds, sendDeadLetter, sendMessage } from './clients.js';
-import { startCluster, startDev } from './nodes.js';
+import { drain, Fleet, loseMachine, numberIds, register, sendDeadLetter, sendMessage } from './clients.js';
+import { eventually, findFreeAddress, runCommand, scratch, startCluster, startCommand, startDev } from './nodes.js';
 import { Chat, say, select } from './presence/chat.js';
 import { DESKTOP, launchChromium, Tab } from './tab.js';
-import { startUglyNode } from './ugly.js';
+import { startOldNode, startUglyNode } from './ugly.js';
 
 /** @typedef {import('./nodes.js').RollcallNode} RollcallNode */
 /** @typedef {[second: number, action: () => unknown]} Step */
@@ -34,15 +38,42 @@ async function openView(node, route, headline, options) {
 }
 
 /**
+ * Runs in the page.
+ * @param {Element[]} items
+ */
+function clipToWholeItems(items) {
+  const bottoms = items.map((item) => item.getBoundingClientRect().bottom).filter((bottom) => bottom <= innerHeight);
+  return { x: 0, y: 0, width: innerWidth, height: Math.max(...bottoms) };
+}
+
+/** Runs in the page. From now on, it notes a banner or a late heartbeat. */
+function watchWarnings() {
+  const seen = { warned: false };
+  const look = () => (seen.warned ||= Boolean(document.querySelector('.band')) || /silent for more than/.test(document.body.textContent ?? ''));
+  new MutationObserver(look).observe(document.body, { subtree: true, childList: true });
+  look();
+  return seen;
+}
+
+/**
  * @param {Tab} tab
  * @param {string} name
+ * @param {string} [items] selects the items of a long list: the picture ends with the last that fits the window
  */
-async function takePicture(tab, name, fullPage = true) {
+async function takePicture(tab, name, items) {
   await tab.page.mouse.move(0, 0);
   await sleep(500); // the requests that follow the headline
   await tab.page.evaluate(() => scrollTo({ top: 0, behavior: 'instant' })); // or the sticky axis covers a line
   const path = fileURLToPath(new URL(`${name}.png`, directory));
-  await tab.page.screenshot({ path, fullPage, caret: 'initial' });
+  const clip = items ? await tab.page.locator(items).evaluateAll(clipToWholeItems) : undefined;
+
+  // On a busy machine a screenshot can stall the page, which then warns for a moment that it is stale.
+  await eventually(async () => {
+    const seen = await tab.page.evaluateHandle(watchWarnings);
+    await tab.page.screenshot({ path, clip, fullPage: !clip, caret: 'initial' });
+    assert.equal(await seen.evaluate(({ warned }) => warned), name === 'degraded', 'whether the page has warned');
+  });
+
   // The heartbeats of the other scenes have to go on meanwhile.
   const env = { ...process.env, OMP_NUM_THREADS: '1' };
   await promisify(execFile)('pngquant', ['--nofs', '--strip', '--force', '--ext=.png', '96', path], { env });
@@ -102,7 +133,7 @@ async function pictureViews() {
   await sleep(40_000);
   // The charts of these two views show only what the page has seen itself.
   const [lease, cluster] = await Promise.all([
-    sleep(200_000).then(() => openView(nodes[0], '#/lease/worker-12', /worker-12/)),
+    sleep(200_000).then(() => openView(nodes[0], '#/lease/worker-12?span=5m', /worker-12/)),
     sleep(120_000).then(() => openView(nodes[0], '#/cluster', /leads/)),
     playSteps(planHistory(fleet)),
   ]);
@@ -127,7 +158,11 @@ async function pictureViews() {
 }
 
 async function pictureUgly() {
-  const node = await startUglyNode();
+  const address = await findFreeAddress();
+  const chat = createServer((_, response) => response.end('ok'));
+  await once(chat.listen(Number(address.split(':')[1]), '127.0.0.1'), 'listening');
+
+  const node = await startUglyNode({ neighbours: 0, flags: [`--notify=slack=http://${address}/,name=ops`] });
   await node.request('POST', '/v1/leases/nightly-backup/ping?ttl=25h&exit=2');
   await node.request('POST', '/v1/silences', { match: 'id', name: 'nightly-backup', for_ms: 8 * 3_600_000, author: 'ann', reason: 'new disks' });
   await loseMachine(node, 'db1', ['postgres', 'redis']);
@@ -135,30 +170,38 @@ async function pictureUgly() {
   const hoursWest = new Date().getUTCHours() - 14;
   const timezoneId = `Etc/GMT${hoursWest < 0 ? '' : '+'}${hoursWest}`;
   const phone = await openView(node, '#/', /db1 is dead/, { timezoneId, viewport: { width: 360, height: 1000 }, deviceScaleFactor: 2, hasTouch: true });
-  await takePicture(phone, 'phone', false);
+  await phone.expectText('.incident-head', /^Machine db1 is dead since \S+ (\(.*?\) )?critical/); // once its grace period is over
+  await takePicture(phone, 'phone', '.incident');
   await phone.close();
-  const tab = await openView(node, '#/', /db1 is dead/, { timezoneId, viewport: { ...DESKTOP, height: 1100 } });
-  await takePicture(tab, 'overview-light', false);
+  const tab = await openView(node, '#/', /db1 is dead/, { timezoneId, viewport: { ...DESKTOP, height: 1400 } });
+  await takePicture(tab, 'overview-light', '.service');
   await tab.page.emulateMedia({ colorScheme: 'dark' });
-  await takePicture(tab, 'overview-dark', false);
+  await takePicture(tab, 'overview-dark', '.service');
   await tab.page.emulateMedia({ colorScheme: 'light' });
   await tab.page.setViewportSize({ ...DESKTOP, height: 720 });
   await tab.visit('#/incidents', /open incidents/);
   await tab.page.locator('.incident summary').click();
   await takePicture(tab, 'incidents');
-  await tab.visit('#/service/storefront', /storefront/);
-  await takePicture(tab, 'service', false);
   await tab.visit(`#/events?at=${new Date(node.facts.outage.to + 20 * 60_000).toISOString()}`, /3 deaths/);
-  await takePicture(tab, 'events', false);
+  await takePicture(tab, 'events');
+  await tab.page.setViewportSize(DESKTOP);
+  await tab.visit('#/service/storefront', /storefront/);
+  await tab.page.locator('.row').first().waitFor();
+  await takePicture(tab, 'service', '.row');
   await tab.close();
   await node.kill();
+  chat.close();
 }
 
 async function pictureJobs() {
   const node = await startDev();
   /** @type {(id: string, query: string, report: object) => Promise<unknown>} */
   const run = (id, query, report) => node.request('POST', `/v1/jobs/${id}/runs?${encodeURI(query)}`, report);
-  await run('nightly-backup', 'schedule=0 3 * * *&tz=Europe/Berlin&exit=2', { duration_ms: 754_000 });
+  const nightly = 'schedule=0 3 * * *&tz=Europe/Berlin';
+  const dumping = 'dumping the database shop';
+  await run('nightly-backup', nightly, { host: 'db1', duration_ms: 2400, output: `${dumping}\nuploaded 412 MB` });
+  await sleep(5000);
+  await run('nightly-backup', `${nightly}&exit=2`, { host: 'db1', duration_ms: 1300, output: `${dumping}\nwrite /backups/shop.dump: no space left on device` });
   await run('poll-orders', 'ttl=10s', { duration_ms: 420 });
   await run('send-invoices', 'schedule=30 6 * * 1-5&tz=America/New_York', { duration_ms: 48_200 });
   await run('renew-certificates', 'schedule=@weekly', { duration_ms: 3100 });
@@ -167,6 +210,51 @@ async function pictureJobs() {
   await node.request('POST', '/v1/jobs/vacuum/pause');
   const tab = await openView(node, '#/jobs', /1 late/);
   await takePicture(tab, 'jobs');
+  await tab.visit('#/jobs/nightly-backup', /has failed/);
+  await takePicture(tab, 'job');
+  await tab.close();
+  await node.kill();
+}
+
+async function pictureMachine() {
+  const node = await startOldNode('db1');
+  const home = mkdtempSync(join(scratch, 'agent-'));
+  const file = join(home, 'services.json');
+  /** @type {(id: string, name: string) => object} */
+  const check = (id, name) => ({ id, name, ttl: '10m', status: 'passing' });
+  const services = [
+    { name: 'postgres', port: 5432, check: check('replication', 'replication') },
+    { name: 'redis', port: 6379, check: check('memory', 'memory') },
+  ];
+  writeFileSync(file, JSON.stringify({ services, checks: [check('disk', 'disk space')] }));
+
+  const address = await findFreeAddress();
+  const flags = [`--addr=${node.url}`, '--node=db1', '--advertise=192.0.2.30', `--services=${file}`, `--data-dir=${join(home, 'data')}`, `--consul-addr=${address}`];
+  const agent = startCommand('agent', ...flags);
+  const warning = `http://${address}/v1/agent/check/warn/disk?${new URLSearchParams({ note: '/var/lib/postgresql is 87% full' })}`;
+  await eventually(async () => assert.ok((await fetch(warning, { method: 'PUT' })).ok));
+
+  const tab = await openView(node, '#/machines/db1', /db1 is up/);
+  await tab.expectText('main', /3 outages.* redis.* 87% full/);
+  await takePicture(tab, 'machine');
+  await tab.close();
+  agent.kill('SIGKILL');
+  await node.kill();
+}
+
+async function pictureDevice() {
+  const node = await startDev();
+  await register(node, 'valve-7', { service: 'valves', owner: 'valve-7', ttl_ms: 10_000 });
+  await runCommand('expect', 'id', 'valve-7', '--grace=5s', '--addr', node.url);
+  const tab = await openView(node, '#/devices/valve-7', /is offline/);
+
+  for (const body of [{ command: 'open', minutes: 20 }, { command: 'report' }]) {
+    await node.request('POST', '/v1/owners/valve-7/messages', { from: 'irrigation', body });
+    await sleep(4000);
+  }
+  await tab.expectText('.outage-strip header', '1 outage');
+  await tab.expectText('.waiting-mail', '2 messages wait');
+  await takePicture(tab, 'device');
   await tab.close();
   await node.kill();
 }
@@ -185,10 +273,8 @@ async function pictureDemo() {
     [240, press('web-9', 'drain')],
   ]);
   await sleep(50_000);
-  const tab = await openView(demo, '#/', /degraded/);
+  const tab = await openView(demo, '#/?span=5m', /degraded/);
   await tab.row('web-3').click();
-  await press('worker-5', 'freeze')();
-  await tab.row('worker-5', 'silent').waitFor();
   await takePicture(tab, 'demo');
   await tab.close();
   await demo.kill();
@@ -227,7 +313,16 @@ async function pictureChat() {
 }
 
 /** @type {Record<string, () => Promise<void>>} */
-const scenes = { views: pictureViews, ugly: pictureUgly, jobs: pictureJobs, demo: pictureDemo, first: pictureFirstVisit, chat: pictureChat };
+const scenes = {
+  views: pictureViews,
+  ugly: pictureUgly,
+  jobs: pictureJobs,
+  machine: pictureMachine,
+  device: pictureDevice,
+  demo: pictureDemo,
+  first: pictureFirstVisit,
+  chat: pictureChat,
+};
 const chosen = process.argv.length > 2 ? process.argv.slice(2) : Object.keys(scenes);
 if (!chosen.every((name) => name in scenes)) throw new Error(`the scenes are: ${Object.keys(scenes).join(', ')}`);
 

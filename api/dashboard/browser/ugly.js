@@ -10,6 +10,7 @@ import { startBackdatedNode } from './nodes.js';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
+const DAY_MS = 24 * HOUR_MS;
 /** The TTL of the leases that stay, since nothing renews them. */
 const LASTING_TTL_MS = 24 * HOUR_MS;
 const SHORT_TTL_MS = 15_000;
@@ -42,7 +43,7 @@ class Story {
    * @param {Partial<Step>} [fields]
    */
   add(agoMs, action, id, fields) {
-    this.steps.push({ at: this.now - agoMs, action, ns: 'default', id, ...fields });
+    this.steps.push({ at: Math.round(this.now - agoMs), action, ns: 'default', id, ...fields });
   }
 
   /**
@@ -76,10 +77,10 @@ const names = (count, name) => Array.from({ length: count }, (_, index) => name(
 
 /**
  * Starts the node. `facts` has what tests ask the dashboard for.
- * @param {{neighbours?: number, crowd?: number}} [options] the number of leases in the namespace "fleet", and of
+ * @param {{neighbours?: number, crowd?: number, flags?: string[]}} [options] the number of leases in the namespace "fleet", and of
  *   those that have just joined the default one, whose events push out the older ones
  */
-export async function startUglyNode({ neighbours = 30_000, crowd = 0 } = {}) {
+export async function startUglyNode({ neighbours = 30_000, crowd = 0, flags } = {}) {
   const story = new Story();
   const begin = 9 * HOUR_MS;
   const mortal = { ttl: SHORT_TTL_MS };
@@ -121,9 +122,30 @@ export async function startUglyNode({ neighbours = 30_000, crowd = 0 } = {}) {
   }
   story.register(begin, 'legacy', 'legacy-1', { meta: [{ key: 'address', value: '192.0.2.1' }, { key: 'note', value: 'report\u202Efdp.exe' }] });
 
-  const node = await startBackdatedNode(story.steps.sort((a, b) => a.at - b.at));
+  const node = await startBackdatedNode(story.steps.sort((a, b) => a.at - b.at), flags);
   const facts = { down: ['shipping-labels', 'video-transcoder', 'webhook-relay'], nightly, outage: { service: 'storefront', from: story.now - 78 * MINUTE_MS, to: story.now - HOUR_MS }, begin: story.now - begin };
   return Object.assign(node, { facts });
+}
+
+/**
+ * Starts a node that has known a machine for 80 days, in which it died three times. Its agent has just stopped.
+ * @param {string} machine
+ */
+export function startOldNode(machine) {
+  const story = new Story();
+  const id = `agent:${machine}`;
+  /** @param {number} agoMs */
+  const boot = (agoMs) => story.add(agoMs, 'register', id, { ttl: SHORT_TTL_MS, spec: { service: 'rollcall-agent' } });
+
+  boot(80 * DAY_MS);
+  for (const [days, minutes] of [[61.2, 12], [33.7, 95], [8.4, 4]]) {
+    story.expire(days * DAY_MS, id);
+    boot(days * DAY_MS - minutes * MINUTE_MS);
+  }
+  story.add(0, 'leave', id);
+
+  // The node works out the incidents from the events, so it must keep them all.
+  return startBackdatedNode(story.steps, ['--event-age=90d']);
 }
 
 if (process.argv[1] === fileURLToPath(import.meta.url)) console.log((await startUglyNode()).url);

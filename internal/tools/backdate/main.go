@@ -24,6 +24,9 @@ import (
 const (
 	maxCommands = 1000    // in one entry
 	maxAdvance  = 600_000 // milliseconds by which one entry advances cluster time
+
+	// keptMS is the age of the oldest events that are written. The node's --event-age then decides which stay.
+	keptMS = 90 * 24 * 60 * 60 * 1000
 )
 
 func main() {
@@ -98,7 +101,7 @@ func (w *writer) moveTo(wall int64) error {
 	if w.wall == 0 {
 		w.wall = wall
 		w.pending = []registry.Command{
-			&registry.Serve{Term: w.store.Term(), ClusterID: w.clusterID},
+			&registry.Serve{Term: w.store.Term(), ClusterID: w.clusterID, Retention: registry.Retention{EventMS: keptMS}},
 			&registry.SetRules{Level: registry.LatestRules, FirstRevision: registry.FirstRevision(wall)},
 		}
 	}
