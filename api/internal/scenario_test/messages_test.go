@@ -8,11 +8,12 @@ import (
 
 func TestMessagesExplainTheFailure(t *testing.T) {
 	for want, script := range map[string]string{
-		"lock cron is held by another contender": "contend cron:a cron:b; fail cron:a",
-		"(2 failures in this incident)":          "silence id job 20s; ping-fail job; ping-fail job; 1s; 1s",
-		"lock cron is vacant":                    "contend cron:a; fail cron:a",
-		"Still wrong after its silence: app":     "up app; silence id app 8s; fail app",
-		"it is flapping":                         "ping-fail job; ping job; ping-fail job; ping job; ping-fail job",
+		"lock cron is held by another contender":             "contend cron:a cron:b; fail cron:a",
+		"(2 failures in this incident)":                      "silence id job 20s; ping-fail job; ping-fail job; 1s; 1s",
+		"lock cron has 1 contender left; after the eviction": "contend cron:a cron:b; evict cron:a",
+		"lock cron is vacant":                                "contend cron:a; fail cron:a",
+		"Still wrong after its silence: app":                 "up app; silence id app 8s; fail app",
+		"it is flapping":                                     "ping-fail job; ping job; ping-fail job; ping job; ping-fail job",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p := newPlayer(t, "1m")
