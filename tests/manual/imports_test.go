@@ -58,7 +58,7 @@ internal/incident/receivers: api/wire registry internal/catalog internal/inciden
 internal/job: api/wire registry internal/incident/ledger
 internal/incident/calendar: internal/job api/wire internal/incident
 internal/incident/evaluator: internal/incident/calendar internal/job api/wire registry internal/catalog internal/incident internal/incident/ledger
-internal/telemetry: internal/job api/wire registry internal/incident internal/incident/*
+internal/telemetry: internal/job api/wire registry internal/catalog internal/incident internal/incident/*
 api/internal/backend api/internal/pagecache: api/wire registry registry/watch
 api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
 api/internal/admission:
