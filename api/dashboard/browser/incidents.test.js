@@ -188,6 +188,23 @@ test('only an operator of all ids may silence and dismiss, and signs as the toke
   await tab.expectText('.incident', 'was dismissed by ann');
 });
 
+test('a critical incident takes the headline, and a recovering one does not look down', async (t) => {
+  const tab = await openTab(t, await startDev());
+  const at = new Date().toISOString();
+  /** @type {(id: number, name: string, state: string, severity: string) => object} */
+  const incident = (id, name, state, severity) => ({
+    id, severity, cause: 'critical', since: at, healthy: Number(state === 'recovering'), wanted: 1,
+    thing: { kind: 'service', name, state }, subject: { kind: 'service', name }, summary: `service ${name} is ${state}`,
+  });
+  const failures = [{ id: 'db-1', cause: 'critical', at, back_at: at, count: 1, text: 'db-1 is unhealthy: disk full' }];
+  const incidents = [incident(3, 'wiki', 'down', 'warning'), incident(2, 'pay', 'down', 'critical'), { ...incident(1, 'db', 'recovering', 'critical'), failures }];
+  await tab.page.route('**/v1/incidents?*', (route) => route.fulfill({ json: { incidents, total: 3, open: 3, replicated: true } }));
+
+  await tab.visit('#/', /^Service pay is down; 2 more incidents$/);
+  await tab.expectText('[data-shape=degraded]', /^Service db is recovering incident open since .* db-1 was unhealthy from .* Back at /);
+  await tab.page.unrouteAll({ behavior: 'wait' });
+});
+
 test('a failing receiver and an expiring certificate pass for no voter or dead instance', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);

@@ -26,6 +26,10 @@ test('the failed and late jobs come first, and the list is filtered by state and
   await tab.expectAccessible();
   await page.getByRole('link', { name: 'Next' }).click();
   await tab.expectText('.things tbody', /^fine-8 ok .* fine-9 ok .* new waiting @daily UTC none known/);
+  await tab.visit('#/', /./);
+  await tab.visit('#/jobs?page=2', /^2 of 53 jobs/);
+  await tab.expectText('.things tbody', /^fine-8 ok /);
+  await page.waitForURL(/#\/jobs\?cursor=[^&]+$/);
 
   await page.getByRole('link', { name: '1 late' }).click();
   await tab.expectText('.things tbody th', /^tardy$/);
@@ -95,6 +99,7 @@ test('the output of a job is shown as text, and an operator pauses, resumes and 
   await tab.expectAccessible();
 
   await act('Pause', /is paused$/);
+  await tab.expectText('.lead', /^Job, paused.*nobody waits for its runs/);
   await tab.visit('#/incidents?ns=ops&show=ended', /^1 ended/);
   await tab.expectText('.incident h2', /was paused$/);
   await page.goBack();

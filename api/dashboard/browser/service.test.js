@@ -63,7 +63,7 @@ test('a service shows its availability, its outages, and its instances by state,
   await tab.expectText('.availability h2', /observed today$/);
 
   await link('dead 1').click();
-  await tab.expectText('.row', /^pay-old, failed at .* failed: “exit code 7” 10\.0\.0\.9:80$/);
+  await tab.expectText('.row', /^pay-old, dead \(failed\) at .* dead \(failed\): “exit code 7” 10\.0\.0\.9:80$/);
   await link('all 54').click();
   await page.getByRole('combobox', { name: 'Tag' }).fill('canary');
   await page.keyboard.press('Enter');

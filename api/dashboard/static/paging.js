@@ -10,7 +10,7 @@ import { formatNumber } from './words.js';
 const MAX_PAGE = 100_000;
 
 /** @param {Route} route */
-function pageNumber({ params }) {
+export function pageNumber({ params }) {
   const page = Number(params.get('page'));
   return Number.isInteger(page) && page > 1 ? Math.min(page, MAX_PAGE) : 1;
 }

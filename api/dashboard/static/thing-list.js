@@ -1,7 +1,7 @@
 // The list of the things of one kind: those in trouble first, with filters and pages.
 
 import { request } from './api.js';
-import { cursorLinks } from './paging.js';
+import { cursorLinks, pageNumber } from './paging.js';
 import { Reading, viewHead, waitingView } from './parts.js';
 import { withParams } from './router.js';
 import { currentTrouble } from './store.js';
@@ -38,7 +38,8 @@ export const readThings = (query, signal) => request('v1/things', { query, signa
  * @param {AbortSignal} signal
  * @param {List} list
  */
-export function openThingList({ ns, params }, signal, list) {
+export function openThingList(route, signal, list) {
+  const { ns, params } = route;
   const { kind, title, columns, service, read = readThings } = list;
   const state = params.get('state') ?? '';
   const text = params.get('q') ?? params.get('prefix') ?? ''; // Links to the list of owners have prefix.
@@ -47,7 +48,18 @@ export function openThingList({ ns, params }, signal, list) {
   /** @type {Reading<Things>} */
   const reading = new Reading();
   const query = { ns, kind, state, service, q: text, cursor, limit: PAGE_SIZE };
-  pollView(signal, `list of ${pluralOf(kind)}`, (turn) => reading.update(read(query, turn)).then(() => reading.failure));
+
+  /** @param {AbortSignal} turn */
+  async function readPage(turn) {
+    if (!params.has('page')) return read(query, turn);
+
+    // Links to the list of jobs may have the number of a page. The address gets that page's cursor instead.
+    const found = { ...query, cursor: cursor ?? (await cursorOfPage(query, pageNumber(route), turn)) };
+    const page = await read(found, turn);
+    if (!turn.aborted) location.replace(withParams({ page: '', cursor: found.cursor }));
+    return page;
+  }
+  pollView(signal, `list of ${pluralOf(kind)}`, (turn) => reading.update(readPage(turn)).then(() => reading.failure));
 
   return () => {
     const { value, error } = reading;
@@ -65,6 +77,22 @@ export function openThingList({ ns, params }, signal, list) {
       ${value.things.length ? thingList(value.things, { label: title, columns }) : html`<p class="list-empty soft">${none}</p>`}
       ${cursorLinks(cursor, value.next_cursor)}`;
   };
+}
+
+/**
+ * Returns the cursor of a page, or of the last one if the list is shorter.
+ * @param {Query} query
+ * @param {number} number
+ * @param {AbortSignal} signal
+ */
+async function cursorOfPage(query, number, signal) {
+  let cursor = '';
+  for (let page = 1; page < number; page++) {
+    const { next_cursor: next } = await readThings({ ...query, cursor }, signal);
+    if (!next) break;
+    cursor = next;
+  }
+  return cursor;
 }
 
 /** @param {string} kind */
