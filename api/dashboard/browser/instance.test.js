@@ -136,5 +136,5 @@ test('links lead to an owner and a room of free text, and a device shows its sta
     await tab.page.locator(link).click();
     await tab.expectText('h1', name);
   }
-  assert.match(tab.page.url(), /#\/rooms\//);
+  await tab.page.waitForURL(/#\/rooms\//); // The page of a service redirects once it knows the kind.
 });
