@@ -273,7 +273,7 @@ func TestReleasedIncidentsCarryOverWithoutAMessage(t *testing.T) {
 				}
 			}
 			p.playAll("up app")
-			if b.listen(10); len(b.texts) != 2 || !strings.HasPrefix(b.texts[1], "instance app is up again") {
+			if b.listen(10); len(b.texts) != 2 || !strings.HasPrefix(b.texts[1], "app is back") {
 				t.Errorf("got %q", b.texts)
 			}
 		})

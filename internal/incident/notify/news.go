@@ -348,12 +348,13 @@ func describeSubject(in *incident.Incident) string {
 	return in.Summary()
 }
 
-// describeReturn says that an id is back, and after how long.
+// describeReturn says that an id is back, and after how long. The line about an instance is the same with and
+// without a service, because programs wait for it.
 func describeReturn(in *incident.Incident, f *incident.Failure) string {
 	text, since := f.Who()+" is back", f.At
 	if f.WasCritical && !f.Died {
 		text = f.Who() + " passes its check again"
-	} else if !isGroup(in) && in.Outcome == wire.OutcomeRecovered {
+	} else if !isGroup(in) && in.Thing().Kind != thing.Instance && in.Outcome == wire.OutcomeRecovered {
 		text = in.Title() + " " + in.Ending()
 	}
 	if !isGroup(in) || len(in.Failures) == 1 && in.Unlisted == 0 && in.Cause != wire.IncidentMissing {
