@@ -108,9 +108,7 @@ test('on ugly data, the first screen names what is wrong or was wrong', async (t
   const section = (/** @type {string} */ service) => `.service[data-service="${service}"]`;
   for (const viewport of [{ width: 390, height: 844 }, { width: 1440, height: 900 }]) {
     await tab.page.setViewportSize(viewport);
-    // On a phone each incident shows its cause, so the later ones are below the first screen.
-    const down = viewport.width < 600 ? ['webhook-relay'] : node.facts.down;
-    for (const service of [...down, 'ledger', 'storefront']) {
+    for (const service of [...node.facts.down, 'ledger', 'storefront']) {
       const box = await tab.page.locator('.summary, .incident h2').getByRole('link', { name: service }).boundingBox();
       assert.ok(box && box.y + box.height < viewport.height, `${service} is not on the first screen of ${viewport.width} px`);
     }
