@@ -42,7 +42,8 @@ async function openView(node, route, headline, options) {
  * @param {Element[]} items
  */
 function clipToWholeItems(items) {
-  const bottoms = items.map((item) => item.getBoundingClientRect().bottom).filter((bottom) => bottom <= innerHeight);
+  const shown = items.filter((item) => item.checkVisibility());
+  const bottoms = shown.map((item) => item.getBoundingClientRect().bottom).filter((bottom) => bottom <= innerHeight);
   return { x: 0, y: 0, width: innerWidth, height: Math.max(...bottoms) };
 }
 
