@@ -34,7 +34,7 @@ test('a search opens the one exact match, and else lists what matched', async (t
   await tab.expectText('.letters h2', 'archive');
 
   await find('10.20.0.7', /^2 matches for “10.20.0.7”/);
-  const rows = /pay-7 exact address 10.20.0.7 evicted pay 10.20.0.7:80 default cart-1 exact address 10.20.0.7 up cart 10.20.0.7 shop/;
+  const rows = /pay-7 exact address 10.20.0.7 dead \(evicted\) pay 10.20.0.7:80 default cart-1 exact address 10.20.0.7 up cart 10.20.0.7 shop/;
   await tab.expectText('.matches tbody', rows);
   await tab.expectAccessible();
   await page.getByRole('link', { name: 'cart-1' }).click();
