@@ -24,6 +24,12 @@ const caughtUpName = "caught-up"
 // NoteCaughtUp stores durably that this node has caught up with a leader, and the index
 // of its replica. One call is enough for the life of a data directory.
 func (s *Store) NoteCaughtUp() error {
+	s.dirMu.Lock()
+	defer s.dirMu.Unlock()
+	if s.dirClosed {
+		return ErrClosed
+	}
+
 	d := s.cfg.Dir
 	index, err := s.machine.flushIndex() // a restart must find a state that is as new as the note
 	if err != nil {

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"errors"
 	"os"
 	"path/filepath"
 	"testing"
@@ -62,4 +63,15 @@ func TestCaughtUpSurvivesACrashRightAfterTheNote(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestNoteAfterCloseIsNoDiskFailure(t *testing.T) {
+	withFollower(t, func(t *testing.T, f *scriptedFollower) {
+		f.install(10)
+		must(t, f.Close())
+
+		if err := f.NoteCaughtUp(); !errors.Is(err, ErrClosed) {
+			t.Errorf("got %v, want %v", err, ErrClosed)
+		}
+	})
 }

@@ -87,6 +87,9 @@ type Store struct {
 	fatalOnce    sync.Once
 	closeOnce    sync.Once
 	closeErr     error
+
+	dirMu     sync.Mutex // keeps the directory open during NoteCaughtUp, and guards dirClosed
+	dirClosed bool
 }
 
 // Open loads the state and starts Raft and the background tasks. A store without a Raft
@@ -410,5 +413,9 @@ func (s *Store) close() error {
 	if moved := s.log.RemoveJournal(); !watchdog.IsNoSpace(moved) { // a journal that stays is read at the next start
 		err = errors.Join(err, moved)
 	}
+
+	s.dirMu.Lock()
+	defer s.dirMu.Unlock()
+	s.dirClosed = true
 	return errors.Join(err, s.machine.flush(), s.cfg.Dir.Close())
 }

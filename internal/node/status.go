@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/node/space"
 	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/raftstore"
 )
 
 // maxReadyStaleness is how old the replica of a ready node may be.
@@ -69,7 +70,12 @@ func (n *Node) saveCaughtUp() {
 		return
 	}
 	n.caughtUp.saved = n.workers.Go(func() {
-		if err := n.failing.Track(taskCaughtUp, n.store.NoteCaughtUp()); err != nil {
+		err := n.store.NoteCaughtUp()
+		if errors.Is(err, raftstore.ErrClosed) { // the node stops, and its next run writes the note
+			return
+		}
+
+		if n.failing.Track(taskCaughtUp, err) != nil {
 			n.log.Warn("could not record that this node has caught up: after a start without its peers it will serve no reads", "error", err)
 		}
 	})
