@@ -39,7 +39,7 @@ func ofJob(j *wire.Job) wire.Thing {
 	case thing.Running:
 		t.Since = j.RunningSince
 	case thing.Waiting:
-		t.Reason = "its first run is not overdue yet"
+		t.Reason = "its next run is not overdue yet"
 	case thing.OK:
 		t.Since = j.SucceededAt
 	}
