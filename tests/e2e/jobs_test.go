@@ -35,7 +35,7 @@ func TestJobsOfRulesLevel4KeepTheirRunsAndDeadlines(t *testing.T) {
 	read := func(id string) (j wire.Job, l wire.Lease) {
 		get(c[0].endpoint(), wire.PathJobs+"/"+id, &j)
 		get(c[0].endpoint(), wire.PathLeases+"/"+id, &l)
-		j.Tags = nil // a new field
+		j.Tags, j.SucceededAt = nil, 0 // new fields
 		return j, wire.Lease{Epoch: l.Epoch, Seq: l.Seq, TTLMS: l.TTLMS, Service: l.Service, Tags: l.Tags}
 	}
 	eventually(t, 30*time.Second, "the declaration is stored", func() bool {

@@ -243,7 +243,7 @@ describe('missed', { concurrency: true }, () => {
     const { ann, bob, room, expired } = await world(t);
     const [other, missed, got] = [reasons(await ann.join('other')), reasons(room), bodies(ann)];
     for (const to of [{ room: 'lobby' }, { owner: 'ann' }]) {
-      await reconnect(ann, async () => expired(await bob.send(to, 'brief', { ttl: 1 })));
+      await reconnect(ann, async () => expired(await bob.send(to, 'brief', { ttl: 500 })));
       await becomes(() => missed, ['joined', 'dropped']);
     }
     await room.send('last');
