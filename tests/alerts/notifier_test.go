@@ -84,7 +84,7 @@ func TestWatchNotifiesAlertmanager(t *testing.T) {
 			check(t, err)
 		}
 	}
-	register("web-old-", 3*time.Second)
+	register("web-old-", 10*time.Second) // all must be registered before one expires, or the service counts as flapping
 
 	const labels = " 120 map[alertname:RollcallInstanceDied cluster:shop namespace:default service:web severity:critical]"
 	expect("firing"+labels, 2*time.Minute)
