@@ -73,7 +73,7 @@ func (t Trouble) Collect(ch chan<- prometheus.Metric) {
 
 type thingName struct{ ns, kind, name string }
 
-// troubledThing is a thing with its gravest incident. That of a service may be about one of its instances.
+// troubledThing is a thing with its gravest incident. The incident of a service may be about one of its instances.
 type troubledThing struct {
 	thingName
 	in *incident.Incident

@@ -43,8 +43,8 @@ func (n *namespace) findByHost(host string) (wire.Thing, bool) {
 	return wire.Thing{}, false
 }
 
-// locate gives the machines of a page their addresses, and names the hosts of its instances as their agents do. That
-// would be too much work for all things.
+// locate gives the machines of a page their addresses, and replaces the host of each instance with the name of its
+// machine. It runs for each page, because doing this for every thing of a snapshot would take too long.
 func (s *Snapshot) locate(things []wire.Thing) {
 	for i := range things {
 		switch t := &things[i]; {
