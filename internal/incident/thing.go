@@ -114,6 +114,10 @@ func (in *Incident) condition() (state, detail string) {
 		return thing.Restarting, ""
 	case latest.Cause == wire.IncidentCritical && latest.HealthySince == 0 && kind == wire.SubjectService:
 		return thing.Degraded, latest.ID + " failed its check"
+	case in.IsCalledOff() && in.Memo.Ending == wire.OutcomePaused:
+		return thing.Paused, ""
+	case in.IsCalledOff():
+		return thing.Stopped, ""
 	case in.Healthy >= in.Wanted && in.IsFlapping():
 		return thing.Flapping, ""
 	case in.Healthy >= in.Wanted || in.Memo.Ending != "":
@@ -130,6 +134,11 @@ func (in *Incident) condition() (state, detail string) {
 		return thing.Missing, ""
 	}
 	return thing.Dead, ""
+}
+
+// IsCalledOff reports whether the incident is about to end because its job was paused or retired.
+func (in *Incident) IsCalledOff() bool {
+	return in.Subject.Kind == wire.SubjectJob && (in.Memo.Ending == wire.OutcomePaused || in.Memo.Ending == wire.OutcomeRetired)
 }
 
 // JobState returns the state in which the failure leaves a job.

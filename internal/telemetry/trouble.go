@@ -89,8 +89,9 @@ func troubledThings(open []*incident.Incident) (things []troubledThing) {
 	}
 
 	for _, in := range open {
-		ref := in.Thing()
-		add(in, ref.Kind, ref.Name)
+		if ref := in.Thing(); !in.IsCalledOff() {
+			add(in, ref.Kind, ref.Name)
+		}
 	}
 	for _, in := range open {
 		if in.StandsInForService() {

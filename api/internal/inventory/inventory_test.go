@@ -74,6 +74,11 @@ func TestKindsAndStates(t *testing.T) {
 		{"ping backup cron; 1s; fail backup", "job backup failed!"},
 		{"ping backup cron; 1s; fail backup; dismiss", "job backup failed"},
 		{"ping backup cron; 1s; fail backup; ping backup cron; 2s", "job backup ok"},
+		{"ping backup cron; 1s; fail backup; pause backup", "job backup paused"},
+		{"ping backup cron; 1s; fail backup; pause backup; resume backup", "job backup waiting"},
+		{"ping backup cron; 1s; fail backup; retire backup", ""},
+		{"expect job backup; ping backup cron; 1s; fail backup; pause backup", "job backup paused"},
+		{"expect job backup; ping backup cron; 1s; fail backup; retire backup", ""},
 
 		{"lock orders/1 a; lock orders/1 b", "lock orders/1 held"},
 		{"lock orders/1 a; unlock orders/1 a", ""},
@@ -105,6 +110,16 @@ func TestDeathIsTroubleBeforeTheLeaderHasEvaluatedIt(t *testing.T) {
 	w.apply(w.command("expire", "agent:db1", "", ""), w.command("fail", "a", "", ""))
 
 	if got, want := brief(w.list(Query{Limit: 10, Trouble: true})), "machine db1 dead!, service web down!"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestPauseEndsTroubleBeforeTheLeaderHasEvaluatedIt(t *testing.T) {
+	w := newWorld(t)
+	w.play("ping backup cron; 1s; fail backup")
+	w.apply(w.command("pause", "backup", "", ""))
+
+	if got, want := brief(w.list(Query{Limit: 10})), "job backup paused"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

@@ -53,6 +53,7 @@ func TestMetricsAgreeWithTheList(t *testing.T) {
 		{"serve a pg; ping backup pg; 1m; fail a; 1m", 0, 1, 1},
 		{"serve a pg; ping backup pg; silence pg; 1m; fail a; 1m", 0, 0, 1},
 		{"serve a pg; ping backup pg; 1m; fail backup; 1m", 1, 0, 0},
+		{"serve a pg; ping backup pg; 1m; fail backup; pause backup", 1, 0, 0},
 		{"serve a pg; ping backup pg; 1m; leave a; fail backup; 1m", 0, 0, 0},
 		{"serve a pg; work w pg; 1m; fail a; 1m", 1, 1, 1},
 		{"serve a pg; serve b pg; 1m; fail a; 1m", 1, 0, 1},

@@ -78,6 +78,10 @@ func (n *namespace) noteRecords() {
 		}
 
 		t, found := n.findPlain(k)
+		if t.State == thing.Paused || in.IsCalledOff() { // the incident ends only a moment after the command
+			continue
+		}
+
 		if found && n.isCounted(&t) {
 			n.counts.add(&t, -1)
 		}
@@ -87,7 +91,7 @@ func (n *namespace) noteRecords() {
 
 	for _, in := range records {
 		machine, t := n.byKey[key{thing.Machine, in.DiedWith()}], n.byKey[keyOfIncident(in)]
-		if machine != nil && machine.State == thing.Dead && machine.Incident != 0 && t.Incident == in.ID {
+		if machine != nil && machine.State == thing.Dead && machine.Incident != 0 && t != nil && t.Incident == in.ID {
 			t.Cause = &machine.ThingRef
 		}
 	}

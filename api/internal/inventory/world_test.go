@@ -112,6 +112,10 @@ func (w *world) command(verb, id, service, other string) registry.Command {
 		return &registry.Ping{NS: w.ns, ID: id, TTL: ttl, DefaultTTL: ttl, Service: &service}
 	case "beat": // a ping of an instance with a port
 		return &registry.Ping{NS: w.ns, ID: id, TTL: ttl, DefaultTTL: ttl, Service: &service, Port: new(uint16(80))}
+	case "pause", "resume", "retire":
+		j := job.Load(w.View, w.ns, id)
+		map[string]func(){"pause": j.Pause, "resume": j.Resume, "retire": j.Retire}[verb]()
+		return j.Command(time.Hour)
 	case "device":
 		grant.Spec.Owner = id
 	case "tab": // ID OWNER
