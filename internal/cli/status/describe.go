@@ -57,7 +57,7 @@ func (c *statusCommand) describe(cmd *cobra.Command, r *command.Client, kind, na
 		if err != nil {
 			return err
 		}
-		result.Things, trouble = append(result.Things, *d), trouble || needsAttention(d.Thing)
+		result.Things, trouble = append(result.Things, *d), trouble || d.needsAttention()
 	}
 	result.verdict = newVerdict(cluster, trouble || len(result.Things) == 0)
 
@@ -104,6 +104,12 @@ func (c *statusCommand) fetchDescription(ctx context.Context, r *command.Client,
 		d.Lock, _ = get[wire.Lock](ctx, r, wire.PathLocks+"/"+url.PathEscape(d.ID), inNamespace(d.NS))
 	}
 	return d, ctx.Err()
+}
+
+// needsAttention is also true for an instance whose failure belongs to the incident of its service or machine.
+func (d *description) needsAttention() bool {
+	hasFailed := d.Kind == thing.Instance && (d.State == thing.Dead || d.State == thing.Unhealthy)
+	return needsAttention(d.Thing) || hasFailed && slices.ContainsFunc(d.Incidents, func(in wire.Incident) bool { return !in.Silenced })
 }
 
 // subjectKinds has the kind of subject that an incident about each kind of thing has.
