@@ -28,6 +28,16 @@ const [page18, page19] = await Promise.all([18, 19].map((version) => buildApp(pr
 after(() => Promise.all([browser.close(), node.kill()]));
 
 /**
+ * Runs in the page, and gives it a date that stands still while a script blocks it. On a busy machine, a large render takes
+ * so long that the client would take it for a sleep, reconnect, and send all its requests again.
+ */
+function hideStalls() {
+  let now = Date.now();
+  setInterval(() => (now += 100), 100);
+  Date.now = () => now;
+}
+
+/**
  * Returns the backend of an application, which can also open its page.
  * @param {import('node:test').TestContext} t
  */
@@ -53,8 +63,8 @@ async function startBackend(t, app = page19) {
     },
 
     /** @param {{user: string} & Record<string, unknown>} changes of the page's props */
-    async open(changes, { hydrate = false, fakeClock = false } = {}) {
-      const props = JSON.stringify({ url: node.url, ...changes });
+    async open(changes, { hydrate = false, fakeClock = false, large = false } = {}) {
+      const props = JSON.stringify({ url: node.url, ...(large && { ttl: 120_000 }), ...changes });
       const tab = await Tab.create(browser, site);
       const { page } = tab;
       t.after(() => {
@@ -65,6 +75,7 @@ async function startBackend(t, app = page19) {
       const ops = [];
       page.on('websocket', (socket) => socket.on('framesent', ({ payload }) => ops.push(JSON.parse(String(payload)).op)));
       if (fakeClock) await page.clock.install();
+      if (large) await page.addInitScript(hideStalls);
       await page.exposeFunction('signTicket', backend.sign);
       await page.route('**/ticket', async (route) => route.fulfill({ body: (await backend.sign(changes.user)) ?? '' }));
       await page.goto(site.url);
@@ -172,7 +183,7 @@ describe('React', { concurrency: 3 }, () => {
   test('components share the watches of rooms and owners', async (t) => {
     const backend = await startBackend(t);
     const rooms = Object.fromEntries(range(120).map((i) => [`row${i}`, { name: 'lobby', observe: true }]));
-    const tab = await backend.open({ user: 'ann', rooms, avatars: range(120).map((i) => `user${i % 5}`) });
+    const tab = await backend.open({ user: 'ann', rooms, avatars: range(120).map((i) => `user${i % 5}`) }, { large: true });
     await backend.open({ user: 'user0' });
     await expectCounts(tab, { '1 user0': 120, online: 24, offline: 96 });
     assert.deepEqual(tab.sent('watch'), [3]); // with the status
@@ -186,7 +197,7 @@ describe('React', { concurrency: 3 }, () => {
   test('components beyond the limit of watches show an error until others unmount', async (t) => {
     const backend = await startBackend(t);
     const docs = (/** @type {number} */ first) => Object.fromEntries(range(120).slice(first).map((i) => [`row${i}`, { name: `doc:${i}` }]));
-    const tab = await backend.open({ user: 'ann', rooms: docs(0) });
+    const tab = await backend.open({ user: 'ann', rooms: docs(0) }, { large: true });
     await expectCounts(tab, { '1 ann': 99, '0 RangeError': 21 });
     await tab.render({ avatars: ['ann'] });
     await eventually(async () => assert.deepEqual(await tab.page.evaluate('errors'), Array(22).fill('RangeError')));
