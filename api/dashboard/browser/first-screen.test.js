@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { evict, register, registerAndFail } from './clients.js';
 import { openTab } from './fixture.js';
-import { eventually, runCommand, startCommand, startDev } from './nodes.js';
+import { eventually, findFreeAddress, runCommand, startCommand, startDev } from './nodes.js';
 
 /** @import { RollcallNode } from './nodes.js' */
 
@@ -109,7 +109,7 @@ test('Events and the search use the names of things, and leave out typing flags'
 });
 
 test('Incidents says who gets alerts, or that nobody does', async (t) => {
-  const nodes = await Promise.all([startDev(), startDev('--notify', 'webhook=http://127.0.0.1:18000')]);
+  const nodes = await Promise.all([startDev(), startDev('--notify', `webhook=http://${await findFreeAddress()}`)]);
   const tab = await openTab(t, ...nodes);
   await tab.visit('#/incidents', /^No open incidents$/);
   await tab.expectText('.receivers', /alerts to nobody\. .*--notify/);

@@ -109,13 +109,15 @@ test('on ugly data, the first screen names what is wrong or was wrong', async (t
   for (const viewport of [{ width: 390, height: 844 }, { width: 1440, height: 900 }]) {
     await tab.page.setViewportSize(viewport);
     for (const service of [...node.facts.down, 'ledger', 'storefront']) {
-      const box = await tab.page.locator('.summary, .incident h2').getByRole('link', { name: service }).boundingBox();
-      assert.ok(box && box.y + box.height < viewport.height, `${service} is not on the first screen of ${viewport.width} px`);
+      await eventually(async () => {
+        const box = await tab.page.locator('.summary, .incident h2').getByRole('link', { name: service }).boundingBox();
+        assert.ok(box && box.y + box.height < viewport.height, `${service} is not on the first screen of ${viewport.width} px`);
+      });
     }
   }
   await tab.expectText('.warning', 'in the namespace fleet (1 service)');
   await tab.expectText(section('webhook-relay'), /down since .* \(1\d min\) none is up, 4 dead/);
-  assert.equal(await tab.page.locator(`${section('webhook-relay')} .row[data-state=expired]`).count(), 4);
+  await eventually(async () => assert.equal(await tab.page.locator(`${section('webhook-relay')} .row[data-state=expired]`).count(), 4)); // A phone has 2.
   await tab.expectText(section('ledger'), /^ledger stopped at .* none is left$/);
   await tab.expectText(section('storefront'), /recovered at .* 120 up, after 120 deaths and 18 min with none up/);
   assert.equal(await tab.page.locator(`${section('storefront')} .strip-loss`).count(), 1);

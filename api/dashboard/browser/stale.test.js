@@ -27,6 +27,7 @@ test('the dead do not stay alive behind a summary that fails or never comes', as
   await register(node, 'web-1');
   await tab.visit('#/', /^1 service is up$/);
   await tab.page.route('**/v1/overview?*', (route) => route.fulfill({ status: 502, body: 'Bad Gateway' }));
+  await tab.page.waitForResponse((response) => response.status() === 502); // An earlier poll could still see the death.
   await evict(node, 'web-1');
   await tab.expectText('.band', /sends no summary of the services since .* status 502/);
   await tab.expectText('h1', /^1 service was up$/);

@@ -39,10 +39,12 @@ test('a machine shows its services, checks and agent, and what died with it', as
   await tab.page.getByRole('link', { name: 'Machines', exact: true }).click();
   await tab.expectText('main', /^No machines .* rollcall agent/);
 
-  const services = join(await mkdtemp(join(scratch, 'agent-')), 'services.json');
+  const home = await mkdtemp(join(scratch, 'agent-'));
+  const services = join(home, 'services.json');
   const check = { name: 'accepts connections', tcp: node.address, interval: '1s' };
   await writeFile(services, JSON.stringify({ services: [{ name: 'postgres', port: 5432, check }] }));
-  const agent = startCommand('agent', '--addr', node.url, '--node=db1', '--ttl=5s', '--services', services, '--consul-addr', await findFreeAddress());
+  const flags = [`--services=${services}`, `--data-dir=${join(home, 'data')}`, `--consul-addr=${await findFreeAddress()}`];
+  const agent = startCommand('agent', `--addr=${node.url}`, '--node=db1', '--ttl=10s', ...flags);
   t.after(() => agent.kill('SIGKILL'));
 
   await tab.page.locator('tr[data-kind=machine][data-name=db1][data-state=up] a').click();
@@ -58,8 +60,8 @@ test('a machine shows its services, checks and agent, and what died with it', as
   await tab.button('Silence…').first().waitFor();
   await tab.expectAccessible();
 
-  await tab.page.route(/v1\/describe/, (route) => route.fulfill({ status: 404, body: 'Not Found' }));
   tab.expectedFailures = /status of 404/;
+  await tab.page.route(/v1\/describe/, (route) => route.fulfill({ status: 404, body: 'Not Found' }));
   await tab.expectText('[data-thing][data-state=unknown] h1', 'db1 was dead');
   await tab.expectText('tr[data-state=unknown]', 'was dead');
 });
@@ -97,8 +99,8 @@ test('a room shows its people, and any name stays text and leads to its page', a
 test('a lock goes by the name that its user wrote, also when it is vacant', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
-  const holder = startCommand('lock', '--addr', node.url, 'orders/1042', '--', 'sleep', '600');
-  t.after(() => holder.kill());
+  const holder = startCommand('lock', '--addr', node.url, 'orders/1042', '--', 'cat'); // it ends with its standard input
+  t.after(() => holder.kill('SIGKILL'));
 
   await tab.visit('#/locks', /^1 lock$/);
   await tab.page.getByRole('link', { name: 'orders/1042' }).click();
