@@ -95,6 +95,8 @@ type Failure struct {
 	Machine string   `json:"machine,omitempty"` // whose agent registered it
 	Host    string   `json:"host,omitempty"`    // on which it ran, if it said so and no agent registered it
 	Tags    []string `json:"tags,omitempty"`
+	// RunsOn is Machine, or else the name of the agent on Host at the time of the failure, or else Host.
+	RunsOn string `json:"runs_on,omitempty"`
 	// WithMachine says that it died only because its machine did.
 	WithMachine bool `json:"with_machine,omitempty"`
 	// BackAt is since when this id itself is healthy again.

@@ -453,8 +453,8 @@ func (e *Engine) newCritical(id string, a *criticalCheck) Failure {
 
 func (e *Engine) failureOf(id, cause string, l Lease, d *Details) Failure {
 	m := d.Member(id, l.Service)
-	f := wire.Failure{ID: m.ID, Cause: cause, At: e.wall(e.now), Count: 1, Service: m.Service, Machine: m.agent(), Host: m.Host, Tags: m.Tags}
-	failure := Failure{Failure: f, Child: d.Parent != "" && f.Machine == "", RunsOn: m.Machine}
+	f := wire.Failure{ID: m.ID, Cause: cause, At: e.wall(e.now), Count: 1, Service: m.Service, Machine: m.agent(), Host: m.Host, Tags: m.Tags, RunsOn: m.Machine}
+	failure := Failure{Failure: f, Child: d.Parent != "" && f.Machine == ""}
 	if IsContender(id, l) {
 		failure.Lock = strings.Clone(LockNameOf(id, d.LockName))
 	}

@@ -83,8 +83,6 @@ type Failure struct {
 	Due wire.Time `json:"due,omitempty"`
 	// Child says that its parent is no machine, so that its service may be a room.
 	Child bool `json:"child,omitempty"`
-	// RunsOn is Member.Machine. Unlike Machine, it is also set if no agent registered the id.
-	RunsOn string `json:"runs_on,omitempty"`
 	// Lock is the name of the lock for which the id contended.
 	Lock string `json:"lock,omitempty"`
 	// AgainAt is when the id first failed after its latest return, if it has been back during this incident.

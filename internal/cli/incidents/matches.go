@@ -67,13 +67,32 @@ func findMatches(ctx context.Context, r *command.Client, s *wire.Silence) (found
 		}
 	}
 
-	if covered := slices.DeleteFunc(open.Incidents, func(in wire.Incident) bool { return !incident.Covers(*s, &in) }); len(covered) > 0 {
-		found = append(found, countIncidents(covered, s.Name))
-	}
+	found = append(found, describeSilenced(s, open.Incidents)...)
 	if len(found) == 0 {
 		note = neverInTrouble(things)
 	}
 	return found, note, nil
+}
+
+// describeSilenced counts the open incidents that a silence silences, and apart from them those with other failures too.
+func describeSilenced(s *wire.Silence, open []wire.Incident) (counts []string) {
+	var silenced []wire.Incident
+	partly := 0
+	for _, in := range open {
+		if all, some := incident.Silences(*s, &in); all {
+			silenced = append(silenced, in)
+		} else if some {
+			partly++
+		}
+	}
+
+	if len(silenced) > 0 {
+		counts = append(counts, countIncidents(silenced, s.Name))
+	}
+	if partly > 0 {
+		counts = append(counts, "only some failures of "+words.Count(partly, "incident"))
+	}
+	return counts
 }
 
 // countIncidents counts the incidents that a silence covers, and names the jobs that it covers through their service.
