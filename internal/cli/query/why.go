@@ -56,8 +56,8 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 			}
 
 			job := r.JobOf(ctx, l)
-			if job.State == wire.JobPaused && l.Certificate != nil {
-				printLines(w, explainPause(&job))
+			if lines := explainIdleJob(&job, l.Certificate); lines != nil {
+				printLines(w, lines)
 				return nil
 			}
 
@@ -125,10 +125,26 @@ func explainJob(job wire.Job) []string {
 	return []string{fmt.Sprintf("It is a job in the state %s: see rollcall jobs show %s%s.", job.State, command.ShellWord(job.ID), command.NSFlag(job.NS))}
 }
 
-// explainPause stands in for the end record of a paused job, which has the time of the pause as its last ping.
-func explainPause(job *wire.Job) []string {
+// explainIdleJob stands in for the end record of a job that is paused or waits, and is nil for any other lease. That
+// record says that the job has left, and can have the time of the pause as its last ping.
+func explainIdleJob(job *wire.Job, end *wire.Certificate) (lines []string) {
 	id := command.ShellWord(job.ID) + command.NSFlag(job.NS)
-	lines := []string{job.ID + " is not alive: the job is paused, so it raises no alerts.", "To watch it again: rollcall jobs resume " + id}
+	switch {
+	case end == nil:
+		return nil
+	case job.State == wire.JobPaused:
+		lines = []string{job.ID + " is not alive: the job is paused, so it raises no alerts.", "To watch it again: rollcall jobs resume " + id}
+	case job.State != wire.JobWaiting || job.RetryUntil != 0:
+		return nil
+	case job.Declared: // it also waits after rollcall leave, and if it was declared after its lease had ended
+		lines = []string{job.ID + " is not alive: the job was declared or resumed, and waits for its next run."}
+	default:
+		lines = []string{job.ID + " is not alive: the job was resumed, and waits for its next run."}
+	}
+
+	if job.DueAt != 0 {
+		lines = append(lines, "That run is due at "+render.Time(job.DueAt)+".")
+	}
 	if job.Schedule != "" {
 		lines = append(lines, "Its schedule is "+render.Schedule(job.Timing)+".")
 	}
