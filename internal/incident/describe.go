@@ -94,6 +94,19 @@ func (f *Failure) Undated() string {
 // WasEvicted reports whether an operator ended the lease.
 func (f *Failure) WasEvicted() bool { return strings.HasPrefix(f.Predicate(), wasEvicted) }
 
+// What is said of a lock for which MayBeBlocked holds. It is true whether the lock is held or blocked.
+const (
+	LostContender     = "has lost a contender"
+	HasContender      = "has a live contender"
+	BlockedByEviction = "after the eviction of a holder, it is blocked while that may still be working"
+)
+
+// MayBeBlocked reports whether the subject is a lock that nobody may hold despite its healthy contenders. The rules
+// count waiters as healthy, and an end record does not say whether an evicted contender was the holder.
+func (in *Incident) MayBeBlocked() bool {
+	return in.Subject.Kind == wire.SubjectLock && slices.ContainsFunc(in.Failures, func(f Failure) bool { return f.WasEvicted() })
+}
+
 func formatTime(t wire.Time) string { return t.Time().Format(time.DateTime) + " UTC" }
 
 // withQuote appends a text from a client, if there is one.
@@ -198,6 +211,8 @@ func (in *Incident) describeTrouble() string {
 		return in.Finding.Text
 	case state == thing.Unreachable:
 		return "of the cluster " + thing.Predicate(state)
+	case state == thing.Recovering && in.MayBeBlocked():
+		return LostContender + ": " + BlockedByEviction
 	case detail == "":
 		return thing.Predicate(state)
 	default:
@@ -216,7 +231,7 @@ func (in *Incident) describeOutcome() string {
 	case in.Finding.Source != "":
 	case kind == wire.SubjectService:
 		return "has recovered with " + words.Count(in.Healthy, "healthy instance")
-	case kind == wire.SubjectLock:
+	case kind == wire.SubjectLock && !in.MayBeBlocked():
 		return "has recovered with " + words.Count(in.Healthy, "contender")
 	}
 	return in.Ending()
@@ -252,6 +267,8 @@ func (in *Incident) Ending() string {
 		return "has stopped failing"
 	case in.Subject.Kind == wire.SubjectNode:
 		return "is back"
+	case in.MayBeBlocked():
+		return HasContender
 	}
 	return thing.Predicate(cmp.Or(wellStates[in.Thing().Kind], thing.Up)) + " again"
 }

@@ -11,6 +11,7 @@ func TestMessagesExplainTheFailure(t *testing.T) {
 		"lock cron is held by another contender":             "contend cron:a cron:b; fail cron:a",
 		"(2 failures in this incident)":                      "silence id job 20s; ping-fail job; ping-fail job; 1s; 1s",
 		"lock cron has 1 contender left; after the eviction": "contend cron:a cron:b; evict cron:a",
+		"lock cron has a live contender":                     "contend cron:a; evict cron:a; 1s; contend cron:b; 1m; 1m",
 		"lock cron is vacant":                                "contend cron:a; fail cron:a",
 		"Still wrong after its silence: app":                 "up app; silence id app 8s; fail app",
 		"it is flapping":                                     "ping-fail job; ping job; ping-fail job; ping job; ping-fail job",
@@ -26,8 +27,13 @@ func TestMessagesExplainTheFailure(t *testing.T) {
 					inbox.deliver(p.snapshot())
 				}
 			}
-			if got := strings.Join(inbox.texts, "\n"); !strings.Contains(got, want) {
+
+			got := strings.Join(inbox.texts, "\n")
+			if !strings.Contains(got, want) {
 				t.Errorf("%s: no message says %q:\n%s", script, want, got)
+			}
+			if strings.Contains(script, "evict") && (strings.Contains(got, "recover") || strings.Contains(got, "is held")) {
+				t.Errorf("%s: nobody holds the lock, but the messages are:\n%s", script, got)
 			}
 		})
 	}

@@ -114,3 +114,21 @@ func TestAlertmanagerGetsTheThingInAnnotations(t *testing.T) {
 		}
 	})
 }
+
+// The waiter counts as healthy, but does not get the lock while the evicted holder may still work.
+func TestLockIsNotCalledHeldAfterAnEviction(t *testing.T) {
+	inWorld(t, Slack, func(w *world) {
+		const holder, waiter = "cron:a-abcdefghij", "cron:b-abcdefghij"
+		w.put(holder, incident.Lease{Contends: true}, incident.Details{})
+		w.put(waiter, incident.Lease{Contends: true}, incident.Details{})
+		w.take(time.Minute)
+
+		w.change(incident.Absent, incident.Evicted, incident.Details{TTLMS: time.Hour.Milliseconds()}, holder)
+		w.expect(soon, "lock cron has lost a contender")
+		if summary := w.input.Open[0].Summary(); !strings.HasPrefix(summary, "lock cron has lost a contender: after the eviction") {
+			t.Errorf("the summary is %q", summary)
+		}
+
+		w.expect(time.Hour, "lock cron has a live contender")
+	})
+}

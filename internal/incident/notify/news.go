@@ -155,6 +155,8 @@ func describeTrouble(in *incident.Incident) string {
 		return describePast(in)
 	case state == thing.Full:
 		return "is full of incidents"
+	case state == thing.Recovering && in.MayBeBlocked():
+		return incident.LostContender
 	case state == thing.Recovering:
 		return "is recovering from a failure"
 	default:
@@ -183,6 +185,8 @@ func describePast(in *incident.Incident) string {
 func describeRelief(in *incident.Incident, t tone) (says, after string) {
 	state := in.Thing().State
 	switch {
+	case state == thing.Recovering && in.MayBeBlocked():
+		return incident.HasContender, ""
 	case in.IsOpen() && t == over:
 		return "no longer has an outage, but " + thing.Predicate(state), ""
 	case in.IsOpen() && in.Healthy < in.Wanted && thing.Predicate(state) == "is "+state:
@@ -326,9 +330,8 @@ func describeLock(in *incident.Incident) string {
 	if in.Healthy == 0 || in.IsLooping() {
 		return in.Summary()
 	}
-	if slices.ContainsFunc(in.Failures, func(f incident.Failure) bool { return f.WasEvicted() }) { // an end record does not say who held it
-		return fmt.Sprintf("%s has %s left; after the eviction of a holder, it is blocked while that may still be working",
-			in.Title(), words.Count(in.Healthy, "contender"))
+	if in.MayBeBlocked() {
+		return fmt.Sprintf("%s has %s left; %s", in.Title(), words.Count(in.Healthy, "contender"), incident.BlockedByEviction)
 	}
 	return fmt.Sprintf("%s is held by another contender; it has %d left", in.Title(), in.Healthy)
 }
