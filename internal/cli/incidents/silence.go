@@ -245,13 +245,18 @@ func (c *silenceCommand) endEarly(cmd *cobra.Command, r *command.Client, want *w
 	result := exit.NotAlivef("namespace %s has no silence of %s to end: rollcall silence lists them, and --end --planned deletes the planned ones",
 		c.NS, describeSilence(&wire.Silence{Match: want.Match, Name: want.Name}))
 	for _, s := range list {
-		query, text := url.Values{"match": {s.Match}, "name": {s.Name}}, "Ended the silence of "+describeSilence(&s)
+		shown := s
+		if s.Name == lockname.Key(want.Name) { // an older cluster stores only the key
+			shown.Name = want.Name
+		}
+
+		query, text := url.Values{"match": {s.Match}, "name": {s.Name}}, "Ended the silence of "+describeSilence(&shown)
 		switch {
 		case isOther(s), ofPlans && !isPlan(s), want.Schedule != "" && s.Schedule != want.Schedule, want.From != 0 && (s.From != want.From || s.Schedule != ""):
 			continue
 		case ofPlans:
 			query["from"], query["schedule"] = []string{s.From.Time().Format(time.RFC3339Nano)}, []string{s.Schedule}
-			text = "Deleted the planned silence of " + describeSilence(&s) + ": " + render.Printable(describePlan(&s))
+			text = "Deleted the planned silence of " + describeSilence(&shown) + ": " + render.Printable(describePlan(&s))
 		}
 		body, _, err := r.Call(cmd.Context(), command.Request{Method: http.MethodDelete, Path: wire.PathSilences, Query: query})
 		if err != nil {

@@ -58,8 +58,10 @@ func (c *whyCommand) explainThings(cmd *cobra.Command, r *command.Client, name s
 	query.Set("name", name)
 	list, body, err := command.RequestJSON[wire.Things](ctx, r, command.Request{Path: wire.PathThings, Query: query})
 	switch {
-	case err != nil: // as from an older node
-		return hintAtAgent(ctx, r, name, r.HintAtLock(ctx, name, refusal))
+	case clientsdk.CodeOf(err) == wire.CodeNotFound:
+		return fmt.Errorf("%w; the node is too old to explain a service, lock or other thing by its name: upgrade it", hintAtID(ctx, r, name, refusal))
+	case err != nil:
+		return hintAtID(ctx, r, name, refusal)
 	case len(list.Things) == 0 && clientsdk.IsInvalid(refusal):
 		return exit.NotAlivef("namespace %s has nothing named %q: a lock of that name is free, and a room is empty", c.NS, name)
 	case len(list.Things) == 0:
@@ -77,6 +79,11 @@ func (c *whyCommand) explainThings(cmd *cobra.Command, r *command.Client, name s
 		return exit.NotAlivef("--watch follows only the id of a lease, and %s is none", name)
 	}
 	return cmp.Or[error](err, &exit.Error{Code: exit.NotAlive})
+}
+
+// hintAtID adds advice to the refusal of an id that is the name of a lock or a machine.
+func hintAtID(ctx context.Context, r *command.Client, name string, refusal error) error {
+	return hintAtAgent(ctx, r, name, r.HintAtLock(ctx, name, refusal))
 }
 
 // fetchParts returns the first parts of a thing, or none if they cannot be read.
