@@ -38,6 +38,14 @@ const AdviceRefused = "give the agent a token with a --service for each of its s
 // MachineID returns the id of the lease that the agent of a node holds.
 func MachineID(node string) string { return "agent:" + strings.ToLower(node) }
 
+// MachineName returns the name of the machine whose agent has an id, or "".
+func MachineName(id string) string {
+	if name, found := strings.CutPrefix(id, MachineID("")); found {
+		return name
+	}
+	return ""
+}
+
 // The prefixes of the ids in RecordNS. The id of a record is called its key.
 const (
 	ServicePrefix = "service/" // and the id of the service's lease

@@ -2,7 +2,6 @@ package incident
 
 import (
 	"regexp"
-	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -109,13 +108,7 @@ func IsContender(id string, l Lease) bool {
 }
 
 // machineOf returns the node name in the id of an agent's lease, or "".
-func machineOf(id string) string {
-	name, found := strings.CutPrefix(id, catalog.MachineID(""))
-	if !found {
-		return ""
-	}
-	return name
-}
+func machineOf(id string) string { return catalog.MachineName(id) }
 
 // key identifies a subject. Machines, jobs and instances are all of the kind wire.SubjectInstance
 // and named by their ids, so that an id which returns in another role is still back.

@@ -22,7 +22,7 @@ func whyDraining(r *registry.Replica, l *registry.Lease) string {
 	if reason := maintenanceIn(recordInMaintenance(r, l.NS, catalog.ServicePrefix+l.ID)); reason != "" {
 		return reason
 	}
-	if machine := machineName(l.Spec.Parent.ID); machine != "" {
+	if machine := catalog.MachineName(l.Spec.Parent.ID); machine != "" {
 		if reason := maintenanceIn(recordInMaintenance(r, l.NS, catalog.NodeKey(machine))); reason != "" {
 			return "its machine " + machine + " is " + reason
 		}

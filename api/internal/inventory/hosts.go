@@ -25,8 +25,8 @@ func (n *namespace) readHosts() *incident.AgentHosts {
 				if r.EpochOf(n.name, id) == 0 {
 					end, _ = r.Certificate(n.name, id)
 				}
-				if spec, _ := r.LatestSpec(n.name, id); machineName(id) != "" {
-					hosts.Add(n.name, machineName(id), spec.MetaValue(hostname.MetaKey), end.At)
+				if spec, _ := r.LatestSpec(n.name, id); catalog.MachineName(id) != "" {
+					hosts.Add(n.name, catalog.MachineName(id), spec.MetaValue(hostname.MetaKey), end.At)
 				}
 			}
 		})
@@ -61,7 +61,7 @@ func (s *Snapshot) locate(things []wire.Thing) {
 func (n *namespace) nameMachine(instance *wire.Thing) {
 	var spec registry.Spec
 	n.read(func(r *registry.Replica) { spec, _ = r.LatestSpec(n.name, instance.Name) })
-	if machineName(spec.Parent.ID) != "" {
+	if catalog.MachineName(spec.Parent.ID) != "" {
 		return
 	}
 

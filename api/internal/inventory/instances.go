@@ -3,7 +3,6 @@ package inventory
 import (
 	"cmp"
 	"runtime"
-	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -25,14 +24,6 @@ func Serves(id string, spec *registry.Spec) bool {
 	return incident.Serves(id, rulesOf(spec))
 }
 
-// machineName returns the name of the machine whose agent has an id, or "".
-func machineName(id string) string {
-	if name, found := strings.CutPrefix(id, catalog.MachineID("")); found {
-		return name
-	}
-	return ""
-}
-
 // ofID returns an id as an instance, by its live or last lease. It also returns the kind that the lease stands for.
 func ofID(r *registry.Replica, ns, id string) (t wire.Thing, kind string) {
 	t = wire.Thing{NS: ns, ThingRef: wire.ThingRef{Kind: thing.Instance, Name: id}}
@@ -48,7 +39,7 @@ func ofID(r *registry.Replica, ns, id string) (t wire.Thing, kind string) {
 	}
 
 	t.Service, t.Address = l.Spec.Service, wire.FormatAddress(l.Spec.Address, int(l.Spec.Port))
-	t.Machine = cmp.Or(machineName(l.Spec.Parent.ID), l.Spec.MetaValue(hostname.MetaKey))
+	t.Machine = cmp.Or(catalog.MachineName(l.Spec.Parent.ID), l.Spec.MetaValue(hostname.MetaKey))
 	return t, incident.KindOf(id, rulesOf(&l.Spec))
 }
 
@@ -72,8 +63,8 @@ func endState(end *registry.Certificate, spec *registry.Spec) (state, reason str
 	switch {
 	case !end.Died():
 		return thing.Stopped, "it left cleanly"
-	case end.WithParent && machineName(spec.Parent.ID) != "":
-		return thing.Dead, "it died with the machine " + machineName(spec.Parent.ID)
+	case end.WithParent && catalog.MachineName(spec.Parent.ID) != "":
+		return thing.Dead, "it died with the machine " + catalog.MachineName(spec.Parent.ID)
 	case end.WithParent:
 		return thing.Dead, "it died with its parent " + spec.Parent.ID
 	case end.Failed:
@@ -135,7 +126,7 @@ func (n *namespace) readMachines() (things []wire.Thing) {
 		n.read(func(r *registry.Replica) {
 			found, more = r.ScanIDs(scan, found[:0])
 			for i := range found {
-				t, ok := findMachine(r, n.name, machineName(found[i].ID))
+				t, ok := findMachine(r, n.name, catalog.MachineName(found[i].ID))
 				if ok && t.State == thing.Dead {
 					end, _ := r.Certificate(n.name, t.ID)
 					ok, t.Severity = n.Services.AwaitsIncident(n.name, end.Revision, end.At), wire.SeverityWarning

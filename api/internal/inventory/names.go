@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/thing"
 	"github.com/rollcall/rollcall/registry"
@@ -54,7 +55,7 @@ func (n *namespace) holderOf(id string) (k key, known bool) {
 		spec, found := r.LatestSpec(n.name, id)
 		switch kind := incident.KindOf(id, rulesOf(&spec)); {
 		case kind == thing.Machine:
-			k, known = key{kind, machineName(id)}, true
+			k, known = key{kind, catalog.MachineName(id)}, true
 		case !found:
 		case kind == thing.Lock:
 			k, known = key{kind, registry.LockName(id)}, true

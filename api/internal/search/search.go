@@ -170,7 +170,7 @@ func (f *finder) gradeLease(b *registry.Brief) (best grade, k kind, text string)
 		return none, k, text
 	}
 
-	if machine := machineOf(b.ID); machine != "" {
+	if machine := catalog.MachineName(b.ID); machine != "" {
 		consider(max(f.name.grade(machine), exact), id, b.ID)
 	}
 	if g := f.words.grade(f.spec.MetaValue(lockname.MetaKey)); g != none && inventory.LockNameIn(b.ID, &f.spec) != "" {
@@ -187,16 +187,6 @@ func (f *finder) gradeLease(b *registry.Brief) (best grade, k kind, text string)
 	}
 	return best, k, text
 }
-
-// machineOf returns the name of the machine whose agent has an id, or "".
-func machineOf(id string) string {
-	if name, found := strings.CutPrefix(id, agentPrefix); found {
-		return name
-	}
-	return ""
-}
-
-var agentPrefix = catalog.MachineID("")
 
 func (f *finder) visitService(name registry.Identity) {
 	if name == f.lastService {
@@ -251,7 +241,7 @@ func (f *finder) render(h *hit) wire.Match {
 	if b := &h.lease; b.ID != "" {
 		b.Spec(&f.spec)
 		m.ID, m.Service, m.State, m.Address, m.Port = b.ID, b.Service, instances.StateOf(b.Standing).String(), f.spec.Address, int(b.Port)
-		m.Pinged, m.Machine, m.LockName = f.spec.Pinged, machineOf(b.ID), inventory.LockNameIn(b.ID, &f.spec)
+		m.Pinged, m.Machine, m.LockName = f.spec.Pinged, catalog.MachineName(b.ID), inventory.LockNameIn(b.ID, &f.spec)
 	}
 	return m
 }
