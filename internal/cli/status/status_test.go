@@ -114,6 +114,15 @@ func disaster() *fakeNode {
 	return n
 }
 
+func TestReceiverOfAnOlderLeaderIsNotCalledFiltered(t *testing.T) {
+	n := disaster()
+	n.others[wire.PathReceivers] = wire.Receivers{Receivers: []wire.Receiver{{Name: "ops", Filtered: true}}}
+	n.start(t)
+
+	out, _ := rollcall.Run(t, exit.Failed, "status")
+	wantAll(t, out, "go to ops (format unknown)")
+}
+
 func TestSummaryFitsOnAScreen(t *testing.T) {
 	disaster().start(t)
 	for _, args := range [][]string{{"status"}, {"status", "-A"}} {
