@@ -184,24 +184,25 @@ class Cluster:
         reads: dict[asyncio.Future[Reply], Progress] = {}
         try:
             while True:
+                at = now()  # read once, or a try could fall due after the look at the arriving responses
                 own = {task: reads[task] for task in running if task in reads}
-                if running and now() >= min(due, deadline) and request.spares_link:
+                if running and at >= min(due, deadline) and request.spares_link:
                     running -= _cancel_slower(own, request.hedge)
                     # On a slow link, the response may also be queued behind those to earlier requests.
                     ahead = [*own.values(), *(read for read in self._reads if read.asked < first_due)]
-                    if now() < (busy := _busy_until(ahead, request.hedge)):
-                        due = max(due, min(busy, now() + request.hedge))
+                    if at < (busy := _busy_until(ahead, request.hedge)):
+                        due = max(due, min(busy, at + request.hedge))
                         deadline = min(deadline, began + request.queue_limit)
                     if request.until_silent:
                         deadline = max(deadline, *(read.overdue + timeout - request.longest_wait for read in ahead))
-                if now() >= deadline or (not running and now() >= began + fail_after):
+                if at >= deadline or (not running and at >= began + fail_after):
                     break
 
-                if tries and request.ttl and now() >= began + request.ttl:  # a further try would be too late
+                if tries and request.ttl and at >= began + request.ttl:  # a further try would be too late
                     if not running:
                         break
                     due = deadline
-                elif now() >= due:
+                elif at >= due:
                     if tries:
                         self._skip(position)
                         request = replace(request, background=0)
