@@ -220,6 +220,7 @@ type readPosition struct {
 	empty  int    // answers in a row that came at once and had no new message
 	begun  bool   // at least one request was answered
 	stuck  bool   // the last page had only messages that the inbox holds already
+	epoch  uint64 // of the lease before the last page was read
 
 	asked   time.Duration // the pause that the last answer asked for
 	denials denials
@@ -237,6 +238,7 @@ func (b *inbox) readMessages(ctx context.Context) error {
 			return err
 		}
 		b.goBack(&r)
+		r.epoch = b.lease.Epoch()
 		began := time.Now()
 		page, err := b.nextPage(ctx, &r)
 		r.asked = RetryAfter(err)
@@ -362,7 +364,7 @@ func (b *inbox) passToWorkers(ctx context.Context, r *readPosition, page *wire.M
 		}
 		r.after = max(r.after, m.Offset)
 		select {
-		case b.work <- delivery{m, b.read}:
+		case b.work <- delivery{m, b.read, r.epoch}:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -383,6 +385,7 @@ func (b *inbox) passToWorkers(ctx context.Context, r *readPosition, page *wire.M
 // takeNewMessages returns the messages of a page that the inbox does not hold yet, and marks
 // them as held. A dead letter that was requeued has the same id and a higher offset. If the
 // inbox still holds its earlier delivery, it has to wait until that is settled, and all is false.
+// The same goes for a message that may be a copy of an acknowledged one: see noteAckedCopy.
 func (b *inbox) takeNewMessages(page []wire.Message) (fresh []wire.Message, all bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -391,7 +394,7 @@ func (b *inbox) takeNewMessages(page []wire.Message) (fresh []wire.Message, all 
 		offset, busy := b.busy[m.ID]
 		switch {
 		case busy && m.Offset <= offset || b.recent[m.ID].covers(&m):
-		case busy:
+		case busy || b.recent[m.ID].copied:
 			return fresh, false
 		default:
 			b.busy[m.ID] = m.Offset

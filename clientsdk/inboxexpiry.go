@@ -16,6 +16,7 @@ type readTime struct{ earliest, latest instant }
 type delivery struct {
 	message wire.Message
 	read    readTime
+	epoch   uint64 // of the lease before the message was read
 }
 
 // mayHandle waits until the lease is certainly held, and reports whether the message still has time then.

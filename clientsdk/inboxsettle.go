@@ -18,6 +18,7 @@ import (
 type handledMessage struct {
 	message wire.Message
 	err     error
+	epoch   uint64 // see delivery
 }
 
 // handleMessages handles one message after another. It waits while the lease is not
@@ -36,7 +37,7 @@ func (b *inbox) handleMessages(ctx context.Context) {
 			}
 			return b.handle(ctx, r)
 		})
-		b.recordHandled(ctx, handledMessage{m, err})
+		b.recordHandled(ctx, handledMessage{m, err, d.epoch})
 	}
 }
 
@@ -132,15 +133,19 @@ func (b *inbox) settleSome(ctx context.Context, some []handledMessage, settle se
 		b.client.log.Warn("messages could not be acknowledged or nacked, and will be handled again",
 			"id", b.id, "messages", len(some), "first", some[0].message.ID, "error", err)
 	}
+	epoch := b.lease.Epoch()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.revision = max(b.revision, revision)
 	for _, v := range some {
 		delete(b.busy, v.message.ID)
-		if err == nil {
-			b.noteSettled(&v)
-		} else {
+		switch {
+		case err != nil:
 			b.requestReread(v.message.Offset)
+		case v.err == nil && v.epoch != epoch:
+			b.noteAckedCopy(&v.message)
+		default:
+			b.noteSettled(&v)
 		}
 	}
 	notify.Wake(b.room)
@@ -153,6 +158,7 @@ func (b *inbox) settleSome(ctx context.Context, some []handledMessage, settle se
 type settlement struct {
 	offset         uint64
 	minNewAttempts uint32 // a delivery with at least so many attempts is a new one
+	copied         bool   // only a new request tells whether a delivery with a higher offset is a new one
 }
 
 // covers reports whether m is a delivery that was settled.
@@ -173,6 +179,14 @@ func (b *inbox) noteSettled(v *handledMessage) {
 	b.pushes.queue = slices.DeleteFunc(b.pushes.queue, func(m wire.Message) bool {
 		return m.ID == v.message.ID && s.covers(&m)
 	})
+}
+
+// noteAckedCopy is noteSettled for an acknowledged message that was read in an earlier epoch. Each epoch gets
+// a copy of its owner's pending messages, with the same id and a higher offset. The ack has ended that copy
+// too, but it may be on its way already. The caller holds the lock.
+func (b *inbox) noteAckedCopy(m *wire.Message) {
+	b.recent[m.ID] = settlement{offset: m.Offset, minNewAttempts: math.MaxUint32, copied: true}
+	b.pushes.queue = slices.DeleteFunc(b.pushes.queue, func(queued wire.Message) bool { return queued.ID == m.ID })
 }
 
 // requestReread tells the reader to go back to the message at offset. The caller holds the
