@@ -326,8 +326,15 @@ func (s *session) handlePush(l *link, op string, frame []byte) {
 	}
 }
 
+// deliverMessage ignores a link that the session has left. Such a link pushes until it is closed, and would
+// make an inbox forget what the current link has pushed.
 func (s *session) deliverMessage(p *push) {
 	s.mu.Lock()
+	if p.link != s.link {
+		s.mu.Unlock()
+		return
+	}
+
 	list := s.inboxes[p.to]
 	if len(list) == 0 {
 		s.early.add(p)
