@@ -234,8 +234,6 @@ const (
 	steadyHours   = 5           // in the first two hours the histories reach their limits
 	firstLeases   = 2_240       // leases that come and go an hour before a measurement, since 4,096 events are kept
 	leasesAtATime = 56          // how many of these are registered at once
-	heapSlack     = 192 << 10   // by how many bytes the live heap may grow
-	heapSamples   = 4           // how often it may be measured, an hour apart
 )
 
 // TestHoursOfTheSameLeaveNothing lets a cluster do the same work for virtual hours. It
@@ -262,17 +260,9 @@ func TestHoursOfTheSameLeaveNothing(t *testing.T) {
 		// An event is encoded when a watch first reads it. Both measurements follow the same
 		// hour, so that the same share of the kept events is encoded.
 		r.runHours(steadyHours - 3)
-
-		// The live heap varies with the entries that Raft happens to hold. A leak only grows with more work.
-		var late resourceUsage
-		for range heapSamples {
-			r.fillEvents()
-			r.runHours(1)
-			if late = r.measureUsage(); late["heap_bytes"]-early["heap_bytes"] <= heapSlack {
-				break
-			}
-			r.runRound() // or the steady leases would expire
-		}
+		r.fillEvents()
+		r.runHours(1)
+		late := r.measureUsage()
 		for _, f := range comparedFigures {
 			c.t.Logf("%s: %.0f, then %.0f", f.name, early[f.name], late[f.name])
 		}
@@ -378,7 +368,7 @@ var comparedFigures = []struct {
 	part  float64
 }{
 	{"goroutines", 6, 0},
-	{"heap_bytes", heapSlack, 0},
+	{"heap_bytes", 192 << 10, 0},
 	{"rollcall_leases", 0, 0},
 	{"rollcall_store_image_records", 16, 0},
 	{"state_db_used_bytes", 16 << 10, 0},
