@@ -220,7 +220,7 @@ type readPosition struct {
 	empty  int    // answers in a row that came at once and had no new message
 	begun  bool   // at least one request was answered
 	stuck  bool   // the last page had only messages that the inbox holds already
-	epoch  uint64 // of the lease before the last page was read
+	epoch  uint64 // the lease's epoch when the reader began to wait for the last page
 
 	asked   time.Duration // the pause that the last answer asked for
 	denials denials

@@ -16,7 +16,7 @@ type readTime struct{ earliest, latest instant }
 type delivery struct {
 	message wire.Message
 	read    readTime
-	epoch   uint64 // of the lease before the message was read
+	epoch   uint64 // the lease's epoch when the reader began to wait for the message
 }
 
 // mayHandle waits until the lease is certainly held, and reports whether the message still has time then.

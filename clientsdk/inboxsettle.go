@@ -18,7 +18,7 @@ import (
 type handledMessage struct {
 	message wire.Message
 	err     error
-	epoch   uint64 // see delivery
+	epoch   uint64 // copied from delivery.epoch
 }
 
 // handleMessages handles one message after another. It waits while the lease is not
@@ -158,7 +158,7 @@ func (b *inbox) settleSome(ctx context.Context, some []handledMessage, settle se
 type settlement struct {
 	offset         uint64
 	minNewAttempts uint32 // a delivery with at least so many attempts is a new one
-	copied         bool   // only a new request tells whether a delivery with a higher offset is a new one
+	copied         bool   // a delivery with a higher offset may be a stale copy, so the reader requests it again
 }
 
 // covers reports whether m is a delivery that was settled.

@@ -326,8 +326,8 @@ func (s *session) handlePush(l *link, op string, frame []byte) {
 	}
 }
 
-// deliverMessage ignores a link that the session has left. Such a link pushes until it is closed, and would
-// make an inbox forget what the current link has pushed.
+// deliverMessage passes a push to the inboxes of its mailbox. It drops the pushes of a link that the session
+// has left, because they would make an inbox forget what the current link has pushed.
 func (s *session) deliverMessage(p *push) {
 	s.mu.Lock()
 	if p.link != s.link {

@@ -78,7 +78,7 @@ func (n *namespace) noteRecords() {
 		}
 
 		t, found := n.findPlain(k)
-		if t.State == thing.Paused || in.IsCalledOff() { // the incident ends only a moment after the command
+		if t.State == thing.Paused || in.IsCalledOff() { // the incident of a paused or retired job stays open for a moment
 			continue
 		}
 

@@ -106,7 +106,8 @@ func (c *statusCommand) fetchDescription(ctx context.Context, r *command.Client,
 	return d, ctx.Err()
 }
 
-// needsAttention is also true for an instance whose failure belongs to the incident of its service or machine.
+// needsAttention reports whether the description makes the exit code 1. That includes an instance whose failure
+// belongs to the incident of its service or machine.
 func (d *description) needsAttention() bool {
 	hasFailed := d.Kind == thing.Instance && (d.State == thing.Dead || d.State == thing.Unhealthy)
 	return needsAttention(d.Thing) || hasFailed && slices.ContainsFunc(d.Incidents, func(in wire.Incident) bool { return !in.Silenced })

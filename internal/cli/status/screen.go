@@ -215,7 +215,7 @@ func (c *statusCommand) describeReceivers(namespaces []namespaceDetails) string 
 			if to.Severity != "" {
 				notes = append(notes, "only "+to.Severity)
 			}
-			if to.Filtered && to.Format != "" { // an older leader tells neither
+			if to.Filtered && to.Format != "" { // an older leader reports neither the format nor the filters
 				notes = append(notes, "filtered")
 			}
 			if to.Failing {

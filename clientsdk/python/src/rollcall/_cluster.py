@@ -184,7 +184,7 @@ class Cluster:
         reads: dict[asyncio.Future[Reply], Progress] = {}
         try:
             while True:
-                at = now()  # read once, or a try could fall due after the look at the arriving responses
+                at = now()  # one time for all checks, or a hedge could start while a response is arriving
                 own = {task: reads[task] for task in running if task in reads}
                 if running and at >= min(due, deadline) and request.spares_link:
                     running -= _cancel_slower(own, request.hedge)
