@@ -758,6 +758,44 @@ function grantOf({ suffix }, { rooms, ...device }) {
   return epoch ? { ...device, id, epoch, revision: epoch, seq: 0 } : void 0;
 }
 
+// src/releases.ts
+var defaultTTL = 1e4;
+var maxAge = 24 * 36e5;
+var maxPending = 1e5;
+var maxUngranted = 1e4;
+var minPause = 100;
+var maxPause = 5e3;
+var Releases = class {
+  #pending = 0;
+  #ttls = /* @__PURE__ */ new Map();
+  // the number of leases with each TTL
+  /** The longest pause between two attempts that lets every expected lease be renewed or released in time. */
+  get maxPause() {
+    let pause = maxPause;
+    for (const ttl of this.#ttls.keys()) pause = Math.min(pause, ttl / 5);
+    return Math.max(pause, minPause);
+  }
+  /** Counts a lease towards maxPause until the result is called. */
+  expect(ttl) {
+    const ttls = this.#ttls;
+    ttls.set(ttl, (ttls.get(ttl) ?? 0) + 1);
+    return () => {
+      const others = (ttls.get(ttl) ?? 1) - 1;
+      if (others > 0) ttls.set(ttl, others);
+      else ttls.delete(ttl);
+    };
+  }
+  /** Counts a release until the result is called, and aborts overdue when it should be given up. Beyond the limit it gets one TTL. */
+  begin(ttl, granted, overdue) {
+    const fits2 = this.#pending++ < (granted ? maxPending : maxUngranted);
+    const cancel = after(fits2 ? maxAge : ttl, () => overdue.abort());
+    return () => {
+      cancel();
+      this.#pending--;
+    };
+  }
+};
+
 // src/handshake.ts
 var turns = 8;
 var dialsPerTurn = 100;
@@ -1281,6 +1319,7 @@ function silenceFor(ttl) {
 var Session = class extends Emitter {
   report;
   tickets;
+  releases = new Releases();
   /** What the first node said about the ticket. It is undefined until a socket has been admitted. */
   admission;
   /** Why the session has ended for good. */
@@ -1351,7 +1390,8 @@ var Session = class extends Emitter {
       } else {
         await this.#dialNext(served).catch((error) => this.#openFailed(toError(error)));
       }
-      if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), eager ? eagerPause : silenceFor(ttl)));
+      const maxPause2 = Math.min(eager ? eagerPause : silenceFor(ttl), this.releases.maxPause);
+      if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), maxPause2));
     }
   }
   /** Resolves when a socket opens with a handshakeTrip of at most maxTrip. Requests then follow its credential at once, and are retried if it is not admitted. */
@@ -1380,7 +1420,7 @@ var Session = class extends Emitter {
       }
       onRetry?.();
       if (Date.now() - began > stableAfter) failures = 0;
-      if (!socket.reason) await this.pause(backoff(failures));
+      if (!socket.reason) await this.pause(backoff(failures, this.releases.maxPause));
     }
   }
   /** Sends a request, which must be idempotent, until it gets a definite response. */
@@ -1612,6 +1652,9 @@ var Lease = class extends Emitter {
   // the socket of the last heartbeat, if that succeeded
   #state = "connecting";
   #closing = new AbortController();
+  #overdue = new AbortController();
+  // ends the attempts to release the lease
+  #endRelease;
   #reason;
   #failure;
   // the reason of a leave as failed
@@ -1668,7 +1711,7 @@ var Lease = class extends Emitter {
     if (failed) this.#failure ??= fitReason(reason);
     await this.#session.limit("leave", () => this.stop());
   }
-  /** @internal Ends the lease, however long that takes. It never rejects. */
+  /** @internal Ends the lease, and waits until it is released or the client has given up. It never rejects. */
   stop() {
     this.#close(void 0);
     return this.#done;
@@ -1687,6 +1730,9 @@ var Lease = class extends Emitter {
   get #isDevice() {
     return this.#desired.spec.leave_on_close_ms !== void 0;
   }
+  get #ttl() {
+    return Number(this.#desired.spec.ttl_ms) || defaultTTL;
+  }
   async #run() {
     const session = this.#session;
     const subscriptions = [
@@ -1695,6 +1741,7 @@ var Lease = class extends Emitter {
       session.on("push", (push) => this.#receive(push))
     ];
     if (this.#parent) this.#parent.#children.add(this);
+    else if (!this.#isDevice) subscriptions.push(session.releases.expect(this.#ttl));
     try {
       for (let failures = 0; !this.#closed; ) {
         if (session.closed) throw session.closed;
@@ -1722,6 +1769,7 @@ var Lease = class extends Emitter {
     }
     if (this.#registering) await this.#registering.catch(() => void 0);
     await this.#release();
+    this.#endRelease?.();
     if (this.#parent) this.#parent.#children.delete(this);
     for (const unsubscribe of subscriptions) unsubscribe();
   }
@@ -1756,13 +1804,13 @@ var Lease = class extends Emitter {
         return send(spec);
       });
       await this.#desired.register(send, repeated);
-    });
+    }, { signal: this.#overdue.signal });
     try {
       await this.#registering;
     } finally {
       for (const lease of [this, ...members]) lease.#registering = void 0;
     }
-    if (this.#desired.draining) await this.#session.request({ op: "update", id: this.#id, epoch: this.#epoch, state: "draining" });
+    if (this.#desired.draining) await this.#session.request({ op: "update", id: this.#id, epoch: this.#epoch, state: "draining" }, { signal: this.#closing.signal });
     this.#confirm(true);
     for (const member of members) member.#confirm(true);
     for (const child of this.#children) child.#changed.notify();
@@ -1824,9 +1872,9 @@ var Lease = class extends Emitter {
   async #release() {
     if (!this.#grant) return;
     try {
-      await release(this.#session, this.#grant, this.#failure);
+      await release(this.#session, this.#grant, this.#failure, this.#overdue.signal);
     } catch (error) {
-      if (!isGone(error) && !this.#session.closed && !this.#reason) this.#session.report(error);
+      if (!isGone(error) && !this.#session.closed && !this.#reason && !this.#overdue.signal.aborted) this.#session.report(error);
     }
   }
   /** Sends the waiting writes, one request at a time, so that a retry cannot undo a later write. */
@@ -1897,6 +1945,7 @@ var Lease = class extends Emitter {
     if (this.#closed) return;
     this.#closing.abort();
     this.#reason = reason;
+    this.#endRelease = this.#session.releases.begin(this.#ttl, this.#grant !== void 0, this.#overdue);
     void this.inbox.close();
     this.#confirm(false);
     this.#changed.notify();
@@ -1918,10 +1967,10 @@ var Contender = class {
   /** The lock's name in the cluster. */
   key;
   changed = new Notifier();
-  /** Resolves after leave, when the lease is released or must have expired. */
+  /** Resolves after leave, when the lease is released or the client has given up. */
   done;
   epoch = 0;
-  ttl = 1e4;
+  ttl = defaultTTL;
   // until the cluster has granted one
   /** The cluster has confirmed that the lease holds the lock. */
   hasTurn = false;
@@ -1938,7 +1987,9 @@ var Contender = class {
   #failure;
   #left = new AbortController();
   #overdue = new AbortController();
-  // a TTL after leave
+  // ends the attempts to release the lease
+  #sent = false;
+  // the cluster may have the registration
   constructor(session, key, spec, perRequest) {
     this.#session = session;
     this.key = key;
@@ -1953,7 +2004,7 @@ var Contender = class {
       if (grant.epoch === this.epoch) this.hasTurn ||= grant.lock_state === "held";
       else {
         this.#lose(void 0);
-        await release(this.#session, grant);
+        await release(this.#session, grant, void 0, this.#overdue.signal);
       }
     } catch (error) {
       if (hasCode(error, "unauthenticated")) socket.drop(error.message, error);
@@ -1966,10 +2017,12 @@ var Contender = class {
     this.#failure = failure && fitReason(failure.message);
     this.#left.abort();
     this.#end(new RollcallError("closed", "the lock was released"));
-    void this.done.then(after(this.ttl, () => this.#overdue.abort()));
+    if (this.#sent) void this.done.then(this.#session.releases.begin(this.ttl, this.epoch > 0, this.#overdue));
+    else this.#overdue.abort();
   }
   async #run() {
     const session = this.#session;
+    const forget = session.releases.expect(Number(this.#registration.ttl_ms) || defaultTTL);
     const subscriptions = [
       session.on("change", () => session.closed ? this.#end(session.closed) : this.changed.notify()),
       session.on("push", (push) => push.op === "lost" && push.epoch === this.epoch && this.#lose(push.certificate ?? void 0))
@@ -1978,13 +2031,15 @@ var Contender = class {
     for (const unsubscribe of subscriptions) unsubscribe();
     while (!this.#left.signal.aborted) await this.changed.wait();
     if (this.epoch) await release(session, this, this.#failure, this.#overdue.signal).catch(() => void 0);
+    forget();
   }
   async #register() {
     let age;
     let silence = silenceFor(this.ttl);
     const maxSilence = Math.max(silence, Number(this.#registration.ttl_ms ?? 0) / 4);
     const attempt = async (socket) => {
-      if (!age && this.ended) return;
+      if (!this.#sent && this.ended) return;
+      this.#sent = true;
       age ??= stopwatch();
       const sentAt = performance.now();
       const grant = await within(3 * Math.max(silence, socket.roundTrip), socket.call(this.#registration, { silence }), unanswered).finally(() => {
@@ -3112,6 +3167,7 @@ var Client = class extends Emitter {
   #device;
   #status;
   #leases = /* @__PURE__ */ new Set();
+  // until they are released
   #locks;
   #rooms = /* @__PURE__ */ new Map();
   // missedAt is a revision
@@ -3234,7 +3290,7 @@ var Client = class extends Emitter {
     const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
     const lease = new Lease(this.#session, { ...registration, ...child, ttl_ms: ttl }, options);
     this.#leases.add(lease);
-    lease.on("closed", () => this.#leases.delete(lease));
+    lease.on("closed", () => lease.stop().then(() => this.#leases.delete(lease)));
     return lease;
   }
   #reportEnd(lease) {

@@ -92,7 +92,7 @@ export class Client extends Emitter<ClientEvents> {
   #outbox: Outbox;
   #device: Lease | undefined;
   #status: OwnStatus | undefined;
-  #leases = new Set<Lease>();
+  #leases = new Set<Lease>(); // until they are released
   #locks: Locks | undefined;
   #rooms = new Map<string, { membership: Membership; joins: Set<Room>; missedAt: number }>(); // missedAt is a revision
   #initial = new Map<string, { room: Room; meta: string }>(); // until join takes them over; meta is JSON
@@ -228,7 +228,7 @@ export class Client extends Emitter<ClientEvents> {
     const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
     const lease = new Lease(this.#session, { ...registration, ...child, ttl_ms: ttl }, options);
     this.#leases.add(lease);
-    lease.on('closed', () => this.#leases.delete(lease));
+    lease.on('closed', () => lease.stop().then(() => this.#leases.delete(lease)));
     return lease;
   }
 

@@ -1,9 +1,10 @@
 import { hasCode, isGone, isTransient, RollcallError, toError } from './errors.js';
 import { fitReason, release } from './lease.js';
 import { hostLabel, stopwatch } from './machine.js';
+import { defaultTTL } from './releases.js';
 import { type Session, silenceFor } from './session.js';
 import type { Socket } from './socket.js';
-import { after, backoff, Notifier, unlessAborted, within } from './time.js';
+import { backoff, Notifier, unlessAborted, within } from './time.js';
 import { type EndRecord, type Grant, type Request, uuid } from './wire.js';
 
 /** How often the clock is read at least, in ms, because timers stand still while the machine sleeps. */
@@ -15,10 +16,10 @@ export class Contender {
   /** The lock's name in the cluster. */
   readonly key: string;
   readonly changed = new Notifier();
-  /** Resolves after leave, when the lease is released or must have expired. */
+  /** Resolves after leave, when the lease is released or the client has given up. */
   readonly done: Promise<void>;
   epoch = 0;
-  ttl = 10_000; // until the cluster has granted one
+  ttl = defaultTTL; // until the cluster has granted one
   /** The cluster has confirmed that the lease holds the lock. */
   hasTurn = false;
   /** Why the lease can no longer be renewed. */
@@ -33,7 +34,8 @@ export class Contender {
   #socket: Socket | undefined; // of the last renewal; only that one hears of the lease's end
   #failure: string | undefined;
   #left = new AbortController();
-  #overdue = new AbortController(); // a TTL after leave
+  #overdue = new AbortController(); // ends the attempts to release the lease
+  #sent = false; // the cluster may have the registration
 
   constructor(session: Session, key: string, spec: object, perRequest?: boolean) {
     this.#session = session;
@@ -51,7 +53,7 @@ export class Contender {
       else {
         // The cluster has forgotten the lease, as after a restore, and has granted another.
         this.#lose(undefined);
-        await release(this.#session, grant);
+        await release(this.#session, grant, undefined, this.#overdue.signal);
       }
     } catch (error) {
       if (hasCode(error, 'unauthenticated')) socket.drop(error.message, error);
@@ -65,11 +67,13 @@ export class Contender {
     this.#failure = failure && fitReason(failure.message);
     this.#left.abort();
     this.#end(new RollcallError('closed', 'the lock was released'));
-    void this.done.then(after(this.ttl, () => this.#overdue.abort()));
+    if (this.#sent) void this.done.then(this.#session.releases.begin(this.ttl, this.epoch > 0, this.#overdue));
+    else this.#overdue.abort();
   }
 
   async #run(): Promise<void> {
     const session = this.#session;
+    const forget = session.releases.expect(Number(this.#registration.ttl_ms) || defaultTTL);
     const subscriptions = [
       session.on('change', () => (session.closed ? this.#end(session.closed) : this.changed.notify())),
       session.on('push', (push) => push.op === 'lost' && push.epoch === this.epoch && this.#lose(push.certificate ?? undefined)),
@@ -79,6 +83,7 @@ export class Contender {
     while (!this.#left.signal.aborted) await this.changed.wait();
     // After an eviction too, because that frees the blocked slot. If it fails, the lease expires.
     if (this.epoch) await release(session, this, this.#failure, this.#overdue.signal).catch(() => undefined);
+    forget();
   }
 
   async #register(): Promise<void> {
@@ -87,7 +92,8 @@ export class Contender {
     const maxSilence = Math.max(silence, Number(this.#registration.ttl_ms ?? 0) / 4);
     const attempt = async (socket: Socket) => {
       // A request that was sent outlasts a leave: only its response says which epoch has to be released.
-      if (!age && this.ended) return;
+      if (!this.#sent && this.ended) return;
+      this.#sent = true;
       age ??= stopwatch(); // a later attempt may get the grant of the first
       const sentAt = performance.now();
       const grant = await within(3 * Math.max(silence, socket.roundTrip), socket.call<Grant>(this.#registration, { silence }), unanswered).finally(() => {

@@ -3,6 +3,7 @@ import { Emitter, type Listener } from './emitter.js';
 import { hasCode, isGone, isOwnerFull, RollcallError, toError } from './errors.js';
 import { Inbox, type Message, type Router } from './inbox.js';
 import { Join } from './join.js';
+import { defaultTTL } from './releases.js';
 import { type Session, silenceFor } from './session.js';
 import type { Socket } from './socket.js';
 import { backoff, Notifier, unlessAborted } from './time.js';
@@ -67,6 +68,8 @@ export class Lease extends Emitter<LeaseEvents> {
   #renewedOn: Socket | undefined; // the socket of the last heartbeat, if that succeeded
   #state: State = 'connecting';
   #closing = new AbortController();
+  #overdue = new AbortController(); // ends the attempts to release the lease
+  #endRelease: (() => void) | undefined;
   #reason: Error | undefined;
   #failure: string | undefined; // the reason of a leave as failed
   #changed = new Notifier();
@@ -128,7 +131,7 @@ export class Lease extends Emitter<LeaseEvents> {
     await this.#session.limit('leave', () => this.stop());
   }
 
-  /** @internal Ends the lease, however long that takes. It never rejects. */
+  /** @internal Ends the lease, and waits until it is released or the client has given up. It never rejects. */
   stop(): Promise<void> {
     this.#close(undefined);
     return this.#done;
@@ -152,6 +155,10 @@ export class Lease extends Emitter<LeaseEvents> {
     return this.#desired.spec.leave_on_close_ms !== undefined;
   }
 
+  get #ttl(): number {
+    return Number(this.#desired.spec.ttl_ms) || defaultTTL;
+  }
+
   async #run(): Promise<void> {
     const session = this.#session;
     const subscriptions = [
@@ -160,6 +167,7 @@ export class Lease extends Emitter<LeaseEvents> {
       session.on('push', (push) => this.#receive(push)),
     ];
     if (this.#parent) this.#parent.#children.add(this);
+    else if (!this.#isDevice) subscriptions.push(session.releases.expect(this.#ttl)); // a device's TTL is that of the session
     try {
       for (let failures = 0; !this.#closed; ) {
         if (session.closed) throw session.closed;
@@ -187,6 +195,7 @@ export class Lease extends Emitter<LeaseEvents> {
     }
     if (this.#registering) await this.#registering.catch(() => undefined);
     await this.#release(); // after a failure too: a child would last as long as its parent
+    this.#endRelease?.();
     if (this.#parent) this.#parent.#children.delete(this);
     for (const unsubscribe of subscriptions) unsubscribe();
   }
@@ -225,13 +234,13 @@ export class Lease extends Emitter<LeaseEvents> {
           return send(spec);
         });
       await this.#desired.register(send, repeated);
-    });
+    }, { signal: this.#overdue.signal });
     try {
       await this.#registering;
     } finally {
       for (const lease of [this, ...members]) lease.#registering = undefined;
     }
-    if (this.#desired.draining) await this.#session.request({ op: 'update', id: this.#id, epoch: this.#epoch, state: 'draining' });
+    if (this.#desired.draining) await this.#session.request({ op: 'update', id: this.#id, epoch: this.#epoch, state: 'draining' }, { signal: this.#closing.signal });
     this.#confirm(true);
     for (const member of members) member.#confirm(true);
     for (const child of this.#children) child.#changed.notify();
@@ -299,9 +308,9 @@ export class Lease extends Emitter<LeaseEvents> {
   async #release(): Promise<void> {
     if (!this.#grant) return;
     try {
-      await release(this.#session, this.#grant, this.#failure);
+      await release(this.#session, this.#grant, this.#failure, this.#overdue.signal);
     } catch (error) {
-      if (!isGone(error) && !this.#session.closed && !this.#reason) this.#session.report(error);
+      if (!isGone(error) && !this.#session.closed && !this.#reason && !this.#overdue.signal.aborted) this.#session.report(error);
     }
   }
 
@@ -384,6 +393,7 @@ export class Lease extends Emitter<LeaseEvents> {
     if (this.#closed) return;
     this.#closing.abort();
     this.#reason = reason;
+    this.#endRelease = this.#session.releases.begin(this.#ttl, this.#grant !== undefined, this.#overdue);
     void this.inbox.close();
     this.#confirm(false);
     this.#changed.notify();

@@ -1,6 +1,7 @@
 import { Emitter, type Report } from './emitter.js';
 import { hasCode, isKick, isTransient, RollcallError, toError } from './errors.js';
 import { Handshake, mayBeReload, recallNode, rememberNode, whenMayDial } from './handshake.js';
+import { Releases } from './releases.js';
 import { type CallOptions, Socket, type WebSocketConstructor } from './socket.js';
 import { type GetTicket, Tickets } from './tickets.js';
 import { backoff, Notifier, unlessAborted, within } from './time.js';
@@ -69,6 +70,7 @@ export function silenceFor(ttl: number): number {
 export class Session extends Emitter<SessionEvents> {
   readonly report: Report;
   readonly tickets: Tickets | undefined;
+  readonly releases = new Releases();
   /** What the first node said about the ticket. It is undefined until a socket has been admitted. */
   admission: Admission | undefined;
   /** Why the session has ended for good. */
@@ -144,7 +146,8 @@ export class Session extends Emitter<SessionEvents> {
         await this.#dialNext(served).catch((error: unknown) => this.#openFailed(toError(error)));
       }
       // Each node gets a try before the pauses grow.
-      if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), eager ? eagerPause : silenceFor(ttl)));
+      const maxPause = Math.min(eager ? eagerPause : silenceFor(ttl), this.releases.maxPause);
+      if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), maxPause));
     }
   }
 
@@ -176,7 +179,7 @@ export class Session extends Emitter<SessionEvents> {
       }
       onRetry?.();
       if (Date.now() - began > stableAfter) failures = 0;
-      if (!socket.reason) await this.pause(backoff(failures));
+      if (!socket.reason) await this.pause(backoff(failures, this.releases.maxPause));
     }
   }
 

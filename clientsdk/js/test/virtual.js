@@ -13,6 +13,7 @@ const load = new Function('setTimeout', 'clearTimeout', 'performance', 'Date', '
 class FakeNode {
   handshake = 1;
   silent = false;
+  lockState = 'held';
   /** Returns the fields of the response to a heartbeat, which waited_ms delays. */
   onHeartbeat = () => ({});
   #world;
@@ -38,7 +39,7 @@ class FakeNode {
 
   respond(frame) {
     const { ttl } = this.#world;
-    const grant = { op: 'ok', id: 'lease', epoch: 1, seq: frame.seq ?? 0, ttl_ms: ttl, expires_in_ms: ttl, heartbeat_every_ms: ttl / 3 };
+    const grant = { op: 'ok', id: 'lease', epoch: 1, seq: frame.seq ?? 0, ttl_ms: ttl, expires_in_ms: ttl, heartbeat_every_ms: ttl / 3, lock_state: this.lockState };
     return { ...grant, ...(frame.op === 'heartbeat' && this.onHeartbeat(frame)), rid: frame.rid };
   }
 }
@@ -52,6 +53,8 @@ export class World {
   nodes = ['a', 'b', 'c'].map((name) => new FakeNode(this, `ws://${name}.test`));
   #events = []; // the next one is last
   #draws = 0;
+  /** No node runs, so each dial is refused. */
+  down = false;
 
   random = () => createHash('sha256').update(`${seed} ${this.#draws++}`).digest().readUInt32BE() / 2 ** 32;
 
@@ -63,6 +66,17 @@ export class World {
 
   sleep(ms) {
     return this.run(new Promise((resolve) => this.after(ms, resolve)));
+  }
+
+  setDown(down) {
+    this.down = down;
+    if (down) for (const socket of this.sockets) if (!socket.closed) socket.onclose({ code: 1006, reason: '' });
+  }
+
+  /** Runs the timers that a step of now has made overdue, each once. */
+  catchUp() {
+    for (const event of this.#events) event.at = Math.max(event.at, this.now);
+    return this.sleep(1);
   }
 
   /** Lets time pass until promise has settled. */
@@ -88,7 +102,8 @@ export class World {
       constructor(url) {
         world.sockets.push(this);
         this.node = world.nodes.find((node) => url.startsWith(node.url));
-        later(turn, () => this.node.accept(() => later(2 * turn, () => this.closed || this.onopen())));
+        if (world.down) later(turn, () => this.close());
+        else later(turn, () => this.node.accept(() => later(2 * turn, () => this.closed || this.onopen())));
       }
 
       send(text) {
