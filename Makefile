@@ -8,6 +8,7 @@ COMPOSE     ?= $(shell docker compose version >/dev/null 2>&1 && echo docker com
 FUZZTIME    ?= 10s
 FUZZJOBS    ?= 1
 E2EJOBS     ?= 4
+RECIPEJOBS  ?= 4
 SEEDS       ?= 100000
 HOURS       ?= 100
 DRAWS       ?= 4000
@@ -239,6 +240,10 @@ test-generated: build $(GENERATORS)/node_modules ## generate Go and TypeScript c
 test-guides: build $(JS_DIR)/node_modules ## the code of the README and the guides, on a plain node and a secured cluster; needs Python, Node.js 20, curl, jq and dig
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 16 -run '^TestGuides' ./tests/guides
 
+.PHONY: test-recipes
+test-recipes: build $(JS_DIR)/node_modules ## the manual's servers behind its load balancers, through deploys, crashes and outages; as root. FULL=1 runs every cell, RUN=ROW/CELL some
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel $(RECIPEJOBS) -timeout 60m -run '^TestRecipes$(RUN:%=/%)' $(TESTFLAGS) ./tests/recipes
+
 .PHONY: test-dashboard
 test-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the dashboard's types, then Chromium against real nodes; needs Node.js 20 and chromium (or CHROMIUM=)
 	cd $(BROWSER_DIR) && npm run -s types && TMPDIR=$(SCRATCH) npm -s test
@@ -311,6 +316,7 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) planted
 	$(MAKE) failpoints
 	$(MAKE) e2e FULL=1
+	$(MAKE) test-recipes FULL=1
 	$(MAKE) powercut
 	$(MAKE) locks
 	$(MAKE) nemesis SCENARIOS=pairs DURATION=$(or $(DURATION),30m)

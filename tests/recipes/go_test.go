@@ -1,0 +1,23 @@
+//go:build deploy && linux
+
+package recipes_test
+
+import "testing"
+
+// goImports has the packages that the recipe may use.
+const goImports = `package main
+
+import ("context"; "log"; "log/slog"; "net"; "net/http"; "os"; "os/signal"; "syscall"; "time"; "github.com/rollcall/rollcall/clientsdk")
+
+var _ = []any{context.TODO, log.Fatal, slog.Default, net.Listen, http.Serve, os.Exit, signal.Notify, syscall.SIGTERM, time.Now, clientsdk.New}
+`
+
+var goRow = row{
+	name: "go",
+	prepare: func(t *testing.T, dir string) {
+		main := goImports + "func main() {\n" + readBlock(t, "docs/guides/sdk.md", "go") + "}\n"
+		buildGo(t, dir+"/web", writeFile(t, dir, "main.go", main), writeFile(t, dir, "app.go", readApp(t, "web/app.go")))
+		writeStart(t, dir, "./web")
+	},
+	cells: server{port: 8080, killed: "heartbeat", panicked: "heartbeat"}.cells([]string{"deploy"}),
+}

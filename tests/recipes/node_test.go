@@ -1,0 +1,23 @@
+//go:build deploy && linux
+
+package recipes_test
+
+import (
+	"os"
+	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
+)
+
+var nodeRow = row{
+	name: "node",
+	prepare: func(t *testing.T, dir string) {
+		testenv.NeedPrograms(t, "node")
+		check(t, os.MkdirAll(dir+"/node_modules/@rollcall", 0o755))
+		check(t, os.Symlink(root+"/clientsdk/js", dir+"/node_modules/@rollcall/client"))
+
+		writeFile(t, dir, "main.mjs", readApp(t, "app.js")+readBlock(t, "clientsdk/js/README.md", "js", "service: 'web'", "handler"))
+		writeStart(t, dir, "node main.mjs")
+	},
+	cells: server{port: 8080, killed: "heartbeat", panicked: "heartbeat"}.cells([]string{"deploy"}),
+}

@@ -1,0 +1,31 @@
+//go:build deploy && linux
+
+package recipes_test
+
+import "testing"
+
+const pythonManual = "clientsdk/python/README.md"
+
+var gunicornRow = row{
+	name: "gunicorn",
+	prepare: func(t *testing.T, dir string) {
+		preparePython(t, dir, "gunicorn", readApp(t, "wsgi.py"))
+		writeFile(t, dir, "gunicorn.conf.py", readBlock(t, pythonManual, "python", "# gunicorn.conf.py"))
+	},
+	cells: server{port: 8000, killed: "heartbeat", broken: "exit"}.cells([]string{"broken_release"}),
+}
+
+var uvicornRow = row{
+	name: "uvicorn",
+	prepare: func(t *testing.T, dir string) {
+		preparePython(t, dir, "uvicorn", readBlock(t, pythonManual, "python", "FastAPI()")+readApp(t, "asgi.py"))
+	},
+	cells: server{port: 8000, killed: "heartbeat"}.cells([]string{"deploy"}),
+}
+
+// preparePython writes an application, and the manual's command for a server, which Debian installs only as a module.
+func preparePython(t *testing.T, dir, program, app string) {
+	writeFile(t, dir, "app.py", readApp(t, "start.py")+app)
+	writeFile(t, dir, program, "#!/bin/sh\nexec /usr/bin/python3 -m "+program+` "$@"`)
+	writeStart(t, dir, "env PATH=$PWD:$PATH PYTHONPATH="+root+"/clientsdk/python/src "+readBlock(t, pythonManual, "sh", program+" --workers"))
+}
