@@ -294,16 +294,21 @@ func (s *Server) addAddresses(reply *dns.Msg, name string, instances []*instance
 
 // addSRV adds SRV records, and as glue the address of each target in the zone.
 func (s *Server) addSRV(reply *dns.Msg, name string, instances []*instance) {
-	glued := make(map[netip.Addr]bool, len(instances))
+	withPorts := s.source.portsInTargets()
+	glued := make(map[string]bool, len(instances))
 	for _, in := range instances {
 		srv := &dns.SRV{Hdr: s.recordHeader(name, dns.TypeSRV), Priority: readyPriority, Weight: s.source.weightOf(in), Port: in.port, Target: in.host}
 		if !in.ready {
 			srv.Priority = unreadyPriority
 		}
 		if in.addr.IsValid() {
-			srv.Target = nameOfAddress(in.addr, s.cfg.Zone)
-			if !glued[in.addr] {
-				glued[in.addr] = true
+			if withPorts {
+				srv.Target = nameOfEndpoint(in.addr, in.port, s.cfg.Zone)
+			} else {
+				srv.Target = nameOfAddress(in.addr, s.cfg.Zone)
+			}
+			if !glued[srv.Target] {
+				glued[srv.Target] = true
 				reply.Extra = append(reply.Extra, s.addressRecord(srv.Target, in.addr))
 			}
 		}

@@ -2,6 +2,7 @@ package dns
 
 import (
 	"encoding/hex"
+	"fmt"
 	"iter"
 	"net/netip"
 	"slices"
@@ -176,8 +177,11 @@ func isProtocolLabel(label string) bool { return label == "_tcp" || label == "_u
 
 func hasUnderscore(label string) bool { return len(label) > 1 && label[0] == '_' }
 
-// parseAddress parses the labels before "addr".
+// parseAddress parses the labels before "addr": an address, which a port may follow.
 func parseAddress(labels []string) parsedName {
+	if n := len(labels); n > 0 && isPortLabel(labels[n-1]) {
+		labels = labels[:n-1]
+	}
 	if len(labels) == 0 {
 		return parsedName{kind: emptyName}
 	}
@@ -189,9 +193,25 @@ func parseAddress(labels []string) parsedName {
 	return parsedName{kind: addressName, addr: addr}
 }
 
+func isPortLabel(label string) bool {
+	port, err := hex.DecodeString(label)
+	return err == nil && len(port) == 2
+}
+
 // nameOfAddress returns the name in the zone that resolves to addr.
 func nameOfAddress(addr netip.Addr, zone string) string {
 	return hex.EncodeToString(addr.AsSlice()) + "." + addressLabel + "." + zone
+}
+
+// nameOfEndpoint returns a name that resolves to addr and differs for each port.
+//
+// HAProxy gives a glue record to one SRV record of that target, and prefers one that it already
+// knows, even if that one has just left the response. An instance that shared its target would get
+// its address a second after its neighbor was dropped. Repeating the glue does not prevent that.
+//
+// The address stays the first label, where programs read it.
+func nameOfEndpoint(addr netip.Addr, port uint16, zone string) string {
+	return fmt.Sprintf("%x.%04x.%s.%s", addr.AsSlice(), port, addressLabel, zone)
 }
 
 // splitLabels returns the labels of a name in lower case and without escapes, or nil if it

@@ -205,7 +205,7 @@ func TestConsulServiceLeadsToTheRespondingProcess(t *testing.T) {
 	t.Parallel()
 	p := startDNSPair(t)
 	for resolver, api := range map[string]string{p.dns.Addr(): p.Addr(), p.serverDNS: p.consul} {
-		awaitDNS(t, resolver, "consul.service.dc1 SRV", api[strings.LastIndex(api, ":")+1:]+" 7f000001.addr")
+		awaitDNS(t, resolver, "consul.service.dc1 SRV", api[strings.LastIndex(api, ":")+1:]+" 7f000001.")
 	}
 	p.awaitBoth("blue.consul.service A", "NXDOMAIN")
 	p.want(`PUT /v1/agent/service/register {"Name":"consul"}`, 200, "")
@@ -258,6 +258,9 @@ func TestTheConsulPortAcceptsItsOwnNamesInDNS(t *testing.T) {
 		"consul.service.dc1.dc.consul":     {agent, server, other},
 		"consul.service.default.ns.consul": {agent, server, other},
 		"7f000001.addr.consul":             {agent, server, other},
+		"7f000001.2134.addr.consul:8500":   {agent, server, other},
+		"0a000001.2134.addr.dc1.consul":    {agent, other},
+		"0a000002.2134.addr.consul":        nil,
 		"0a000001.addr.dc1.consul":         {agent, other},
 		"m1.node.consul":                   {agent},
 		"rollcall.node.dc1.consul":         {server},

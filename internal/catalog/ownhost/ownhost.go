@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/netip"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -29,6 +30,9 @@ func (n Names) Admit(next http.Handler) http.Handler {
 	})
 }
 
+// portLabel matches the port in the target of an SRV record, HEX.PORT.addr.
+var portLabel = regexp.MustCompile(`^([0-9a-f]+)\.[0-9a-f]{4}\.addr\b`)
+
 func (n Names) contains(host string, local netip.Addr) bool {
 	host, _, _ = strings.Cut(host, ":")
 	for _, zone := range []string{"consul", cmp.Or(n.Zone, "consul")} {
@@ -36,6 +40,7 @@ func (n Names) contains(host string, local netip.Addr) bool {
 		if !ok {
 			continue
 		}
+		name = portLabel.ReplaceAllString(name, "$1.addr")
 		advertised, _ := netip.ParseAddr(n.Advertised()) // a host name gives none, and is its own SRV target
 		own := []string{"consul.service", fold(n.Node) + ".node", addressName(local), addressName(cmp.Or(advertised, local))}
 		dc := "." + fold(n.Datacenter)
