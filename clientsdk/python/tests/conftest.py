@@ -8,6 +8,8 @@ from harness import Proxy, command, fetch, run_node
 
 import rollcall
 
+CLOCK_USERS = ("_engine", "_cluster", "_progress", "_keeper", "_backlog", "_settler", "_contender", "_feeds", "_view")
+
 for name in [name for name in os.environ if name.startswith("ROLLCALL_") or name.upper().endswith("_PROXY")]:
     del os.environ[name]
 
@@ -70,7 +72,7 @@ def skip_time(monkeypatch):
 
     def skip(seconds):
         before = rollcall._keeper.now
-        for module in ("_engine", "_cluster", "_progress", "_keeper", "_settler", "_contender", "_feeds", "_view"):
+        for module in CLOCK_USERS:
             monkeypatch.setattr(getattr(rollcall, module), "now", lambda: before() + seconds)
         rollcall._engine.engine().loop.call_soon_threadsafe(lambda: None)
 

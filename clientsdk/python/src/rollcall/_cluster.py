@@ -149,14 +149,17 @@ class Cluster:
                     best = min(best, other, key=lambda reply: reply.staleness_ms)
         return best.data
 
+    def may_pass(self, error: RollcallError) -> bool:
+        """Report whether a caller that was admitted before should treat the error as an outage."""
+        awaits_token = error.code == "unauthenticated" and bool(self.credentials.token_file)
+        return isinstance(error, UnavailableError) or awaits_token or error.code in ("bad_response", "untrusted")
+
     async def poll(self, request: Request, admitted: bool) -> Reply | None:
         """Return None in an outage. For a caller that was admitted before, an old token file is one too."""
         try:
             return await self.attempt(request)
         except RollcallError as error:
-            awaits_token = error.code == "unauthenticated" and self.credentials.token_file
-            may_pass = admitted and (awaits_token or error.code in ("bad_response", "untrusted"))
-            if not isinstance(error, UnavailableError) and not may_pass:
+            if not (self.may_pass(error) if admitted else isinstance(error, UnavailableError)):
                 raise
             self.warn("the cluster is unavailable; retrying", error)
             await asyncio.sleep(getattr(error, "retry_after", 1))
@@ -195,7 +198,7 @@ class Cluster:
                         deadline = min(deadline, began + request.queue_limit)
                     if request.until_silent:
                         deadline = max(deadline, *(read.overdue + timeout - request.longest_wait for read in ahead))
-                if at >= deadline or (not running and at >= began + fail_after):
+                if at >= deadline or (tries and not running and at >= began + fail_after):
                     break
 
                 if tries and request.ttl and at >= began + request.ttl:  # a further try would be too late

@@ -14,6 +14,7 @@ import uuid
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import TYPE_CHECKING, Any
 
+from ._backlog import Send, deliver
 from ._caller import Caller
 from ._calls import listed
 from ._cluster import TRY_TIMEOUT, Cluster, Request, check_seconds, escape, given, millis
@@ -411,31 +412,31 @@ class Keeper:
             await asyncio.wait([renewing], timeout=delay)
         renewing.cancel()
         await self.settler.flush()
-        await paced((self.cluster, "release"), lambda: self._send_release(failure))
-
-    async def _send_release(self, failure: str | None) -> None:
-        epoch, timeout = self.epoch, max(self.ttl, TRY_TIMEOUT, self.cluster.timeout)
         try:
-            if self._key:  # learn the epoch, or else use up the key, so that a late try has no effect
-                headers = {"Idempotency-Key": self._key, "If-None-Match": "*"}
-                request = Request("PUT", self.path, "epoch", {}, given({"ttl_ms": self.body["ttl_ms"]}), headers)
-                epoch = (await self.cluster.send(request, timeout)).data["epoch"]
-            if epoch:
-                await self._delete(epoch, failure, timeout)
+            await deliver(self.cluster, lambda send: self._send_release(send, failure), self.ttl, not self._key)
         except RollcallError as error:
-            if epoch and not end_cause(error) and error.code != "id_taken":
+            if self.epoch and not end_cause(error) and error.code != "id_taken":
                 self.cluster.warn("a lease is not released, and ends after its TTL", f"{self.id}: {error}")
         finally:
             keepers.discard(self)
 
-    async def _delete(self, epoch: int, failure: str | None, timeout: float) -> None:
+    async def _send_release(self, send: Send, failure: str | None) -> None:
+        epoch = self.epoch
+        if self._key:  # learn the epoch, or else use up the key, so that a late try has no effect
+            headers = {"Idempotency-Key": self._key, "If-None-Match": "*"}
+            request = Request("PUT", self.path, "epoch", {}, given({"ttl_ms": self.body["ttl_ms"]}), headers)
+            epoch = (await send(request)).data["epoch"]
+        if epoch:
+            await self._delete(send, epoch, failure)
+
+    async def _delete(self, send: Send, epoch: int, failure: str | None) -> None:
         try:
-            query = {"epoch": epoch, **failure_query(failure)}
-            await self.cluster.send(Request("DELETE", self.path, "cause", query, hedge=0.4), timeout)
+            await send(Request("DELETE", self.path, "cause", {"epoch": epoch, **failure_query(failure)}, hedge=0.4))
         except RollcallError as error:
-            if failure is None or error.code not in ("invalid_request", "bad_response"):
+            refused = error.code in ("invalid_request", "bad_response") and not isinstance(error, UnavailableError)
+            if failure is None or not refused:
                 raise
-            await self._delete(epoch, None, timeout)  # an older node or a proxy has refused the reason
+            await self._delete(send, epoch, None)  # an older node or a proxy has refused the reason
 
 
 class BackgroundKeeper(Keeper):

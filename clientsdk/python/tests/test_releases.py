@@ -1,0 +1,130 @@
+"""Releases during an outage."""
+
+import asyncio
+import time
+
+import pytest
+from harness import Exchange, eventually
+
+import rollcall
+from rollcall import _backlog, _contender, _keeper
+
+HOUR = 3600
+
+
+@pytest.fixture(autouse=True)
+def impatient(monkeypatch):
+    for module in (_keeper, _contender):
+        monkeypatch.setattr(module, "LEAVE_WAIT", 0.001)
+    monkeypatch.setattr(_keeper, "ABANDON_WAIT", 0.001)
+    monkeypatch.setattr(_backlog, "MAX_PAUSE", 0.05)
+
+
+def backlog(client):
+    return next((each for (_, cluster), each in _backlog._backlogs.copy().items() if cluster is client._core), None)
+
+
+def await_waiting(client, count):
+    eventually(lambda: (found := backlog(client)) and sum(found._counts.values()) == count)
+
+
+def await_retries(proxy):
+    seen = len(proxy.requests)
+    eventually(lambda: len(proxy.requests) > seen + 10)
+
+
+@pytest.mark.parametrize("fault", [Exchange.drop, lambda e: e.respond(502, {}), lambda e: e.respond(404, {})])
+def test_releases_outlast_an_outage(proxy, proxied, api, skip_time, fault):
+    lease, lock = proxied.register("a"), proxied.lock("b")
+    proxy.faults[""] = fault
+    lease.leave("broken")
+    lock.release()
+    await_waiting(proxied, 2)
+    skip_time(23 * HOUR)
+    await_retries(proxy)
+
+    # Only the first request of a try sees the end of the outage, or the reason could be refused.
+    proxy.faults["reason=broken"] = Exchange.relay
+    proxy.faults["leases/b"] = Exchange.relay
+    proxy.faults[""] = proxy.faults.pop("")
+    eventually(lambda: not api("alive")["alive"])
+    assert api("leases/a")["certificate"]["reason"] == "broken"
+    eventually(lambda: not backlog(proxied))
+
+
+def test_cancelled_waiter_leaves_the_queue_after_an_outage(client, proxy, api, skip_time):
+    async def main():
+        waiter = asyncio.ensure_future(other.lock("a"))
+        while not api("locks/a")["waiting"]:
+            await asyncio.sleep(0.01)
+        proxy.faults[""] = Exchange.drop
+        waiter.cancel()
+        await asyncio.wait([waiter])
+
+    other = rollcall.aio.Client(proxy.address)
+    client.lock("a", ttl=10 * HOUR)
+    asyncio.run(main())
+    await_waiting(other, 1)
+    skip_time(HOUR)
+    await_retries(proxy)
+
+    proxy.faults.clear()
+    eventually(lambda: not api("locks/a")["waiting"])
+    asyncio.run(other.close())
+
+
+@pytest.mark.parametrize(("closed", "age"), [(False, 25 * HOUR), (True, 200)])
+def test_release_is_given_up(proxy, proxied, skip_time, caplog, closed, age):
+    lease = proxied.register()
+    proxy.faults[""] = Exchange.drop
+    lease.leave()
+    await_waiting(proxied, 1)
+
+    if closed:
+        proxied.close()
+    skip_time(age)
+    eventually(lambda: "is not released" in caplog.text and not backlog(proxied))
+
+
+def test_many_releases_share_their_retries(proxy, proxied, api):
+    leases = [proxied.register() for _ in range(50)]
+    proxy.faults[""] = Exchange.drop
+    for lease in leases:
+        lease.leave()
+    await_waiting(proxied, 50)
+
+    began, seen = time.monotonic(), len(proxy.requests)
+    await_retries(proxy)
+    assert len(proxy.requests) - seen < 5 + (time.monotonic() - began) * 60
+
+    proxy.faults.clear()
+    eventually(lambda: not api("alive")["alive"])
+
+
+def test_failed_calls_crowd_out_no_release(proxy, proxied, api, monkeypatch, caplog):
+    monkeypatch.setattr(_backlog, "MAX_GRANTED", 1)
+    monkeypatch.setattr(_backlog, "MAX_UNCONFIRMED", 1)
+    kept, dropped = proxied.register("kept"), proxied.register("dropped")
+    proxy.faults[""] = Exchange.drop
+    for _ in range(3):
+        with pytest.raises(rollcall.UnavailableError):
+            proxied.register(wait=0.05)
+    await_waiting(proxied, 1)
+    kept.leave()
+    await_waiting(proxied, 2)
+    dropped.leave()
+    eventually(lambda: "too many releases" in caplog.text)
+
+    proxy.faults.clear()
+    eventually(lambda: [lease["id"] for lease in api("alive")["alive"]] == ["dropped"])
+
+
+def test_release_that_always_fails_blocks_no_other(proxy, proxied, api):
+    leases = [proxied.register(id) for id in ("stuck", "a", "b")]
+    proxy.faults["leases/stuck"] = proxy.faults[""] = Exchange.drop
+    for lease in leases:
+        lease.leave()
+    await_waiting(proxied, 3)
+
+    del proxy.faults[""]
+    eventually(lambda: [lease["id"] for lease in api("alive")["alive"]] == ["stuck"])
