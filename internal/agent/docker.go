@@ -3,6 +3,7 @@ package agent
 import (
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -27,6 +28,9 @@ func (a *Agent) openDocker(ctx context.Context) (err error) {
 			connected.Set(oneIf(!s.Down))
 			refused.Set(float64(len(s.Refused)))
 			a.link.SetProblem("docker", describeDocker(s))
+			for _, label := range docker.SettlingLabels {
+				a.link.SetProblem(label, describeAmbiguities(s, label))
+			}
 		},
 	})
 	if err != nil {
@@ -46,4 +50,15 @@ func describeDocker(s docker.Status) string {
 		return "cannot register " + s.Refused[0]
 	}
 	return ""
+}
+
+// describeAmbiguities lists what a label would settle.
+func describeAmbiguities(s docker.Status, label string) string {
+	var texts []string
+	for _, a := range s.Ambiguities {
+		if a.Label == label {
+			texts = append(texts, a.Text)
+		}
+	}
+	return strings.Join(texts, ", ")
 }

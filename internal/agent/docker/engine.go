@@ -39,6 +39,7 @@ type engine struct {
 // container is what the engine says about one container. API 1.41 to 1.52 have all these fields.
 type container struct {
 	ID, Name string
+	Image    string // its id
 	State    struct {
 		Status    string
 		OOMKilled bool
@@ -62,7 +63,7 @@ type container struct {
 	}
 	NetworkSettings struct {
 		Ports    map[string][]struct{ HostIP, HostPort string }
-		Networks map[string]struct{ IPAddress, GlobalIPv6Address string }
+		Networks map[string]attachment
 	}
 }
 

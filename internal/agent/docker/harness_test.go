@@ -34,6 +34,7 @@ type bench struct {
 
 	mu         sync.Mutex // guards the rest
 	containers map[string]*container
+	objects    map[string]string // images and networks as JSON, by path; a proxy refuses all others
 	events     []event
 	emitted    notify.Signal
 	skew       time.Duration
@@ -135,6 +136,10 @@ func (b *bench) RoundTrip(req *http.Request) (*http.Response, error) {
 			}
 		}
 		body = list
+	case strings.HasPrefix(path, "/images/") || strings.HasPrefix(path, "/networks/"):
+		if body = json.RawMessage(cmp.Or(b.objects[path], "{}")); b.objects[path] == "" {
+			res.StatusCode = http.StatusForbidden
+		}
 	case versioned:
 		c := b.containers[strings.Split(path, "/")[2]]
 		if body = c; c == nil {

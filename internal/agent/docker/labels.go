@@ -2,6 +2,7 @@ package docker
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,7 +17,6 @@ import (
 )
 
 const (
-	composeProject  = "com.docker.compose.project"
 	defaultInterval = "5s" // of a label's check
 
 	sigKill, sigTerm, sigRealTime = 9, 15, 34
@@ -27,10 +27,16 @@ var plainLabels = []string{"enable", "service", "port", "tags", "network", "chec
 // selects tells whether a container is to be registered.
 func (w *Watcher) selects(labels map[string]string) bool {
 	enable, given := labels["rollcall.enable"]
-	if on, err := strconv.ParseBool(enable); err == nil && !on || labels["com.docker.compose.oneoff"] == "True" {
+	if on, err := strconv.ParseBool(enable); err == nil && !on || labels[composeOneOff] == "True" || labels[composeHook] != "" {
 		return false
 	}
-	return given || labels["rollcall.service"] != "" || slices.Contains(w.cfg.Projects, labels[composeProject])
+	project, _ := composeNames(labels)
+	return given || labels["rollcall.service"] != "" || slices.Contains(w.cfg.Projects, project)
+}
+
+func serviceName(container string, labels map[string]string) string {
+	_, service := composeNames(labels)
+	return cmp.Or(labels["rollcall.service"], service, container)
 }
 
 // endpoint is where a container is reached. An empty address is that of the node.
@@ -38,6 +44,9 @@ type endpoint struct {
 	address string
 	port    uint16
 	own     string // the container's own host and port, which checks use; "" without a port
+
+	ports    []uint16 // the candidates; if there are several, it gets none
+	networks []string // the candidates; the first has the address
 }
 
 // define returns the record that the labels of a container describe. Its checks have FromFile set,
@@ -48,11 +57,15 @@ func define(name string, labels map[string]string, at endpoint) (*catalog.Record
 		key, ours := strings.CutPrefix(label, "rollcall.")
 		if metaKey, isMeta := strings.CutPrefix(label, "rollcall.meta."); isMeta {
 			meta[metaKey] = labels[label]
-		} else if ours && !slices.Contains(plainLabels, key) {
-			return nil, fmt.Errorf("unknown label %.64q: after the prefix, want meta.KEY, %s", label, strings.Join(plainLabels, ", "))
+		} else if ours && !slices.Contains(plainLabels, key) && !strings.HasPrefix(label, tagPrefix) {
+			return nil, fmt.Errorf("unknown label %.64q: after the prefix, want meta.KEY, tag.NAME, %s", label, strings.Join(plainLabels, ", "))
 		} else if _, err := strconv.ParseBool(labels[label]); ours && err != nil && (key == "enable" || key == "check.tcp") {
 			return nil, fmt.Errorf("%s is %.64q: want true or false", label, labels[label])
 		}
+	}
+	tags, err := parseTags(labels)
+	if err != nil {
+		return nil, err
 	}
 	checks := []map[string]any{}
 	if path, given := labels["rollcall.check.http"]; given {
@@ -71,9 +84,8 @@ func define(name string, labels map[string]string, at endpoint) (*catalog.Record
 		c["Interval"], c["Timeout"] = cmp.Or(labels["rollcall.check.interval"], defaultInterval), cmp.Or(labels["rollcall.check.timeout"], "0s")
 	}
 	body, _ := json.Marshal(map[string]any{ // cannot fail for these types
-		"ID": name, "Name": cmp.Or(labels["rollcall.service"], labels["com.docker.compose.service"], name),
+		"ID": name, "Name": serviceName(name, labels), "Tags": tags,
 		"Address": at.address, "Port": at.port, "Meta": meta, "Checks": checks,
-		"Tags": strings.Fields(strings.ReplaceAll(labels["rollcall.tags"], ",", " ")),
 	})
 	service, err := consul.ParseFileService(body)
 	if err != nil {
@@ -85,15 +97,18 @@ func define(name string, labels map[string]string, at endpoint) (*catalog.Record
 }
 
 // locate returns the endpoint of c. host is the container whose network it uses, usually c itself.
-func (w *Watcher) locate(c, host *container) (at endpoint, err error) {
-	if at.port, err = choosePort(c); err != nil {
+func (w *Watcher) locate(ctx context.Context, r *run, c, host *container) (at endpoint, err error) {
+	if at.ports, err = choosePorts(c); err != nil {
 		return at, err
+	} else if len(at.ports) == 1 {
+		at.port = at.ports[0]
 	}
 	onHost := host.HostConfig.NetworkMode == "host"
 	if !onHost {
-		if at.address, err = chooseAddress(c.Config.Labels, host); err != nil {
+		if at.networks, err = w.chooseNetworks(ctx, r, c.Config.Labels, host); err != nil {
 			return at, err
 		}
+		at.address = host.NetworkSettings.Networks[at.networks[0]].address()
 	}
 	if at.port != 0 {
 		at.own = net.JoinHostPort(cmp.Or(at.address, w.cfg.Address()), fmt.Sprint(at.port))
@@ -104,6 +119,7 @@ func (w *Watcher) locate(c, host *container) (at endpoint, err error) {
 	if !w.cfg.Published || onHost {
 		return at, nil
 	}
+	at.networks = nil // all lead to the same published port
 	bindings := host.NetworkSettings.Ports[fmt.Sprint(at.port, "/tcp")]
 	if len(bindings) == 0 {
 		return at, errors.New("--docker-published needs a published TCP port: publish one, choose it with rollcall.port, or set rollcall.enable=false")
@@ -114,22 +130,28 @@ func (w *Watcher) locate(c, host *container) (at endpoint, err error) {
 	return at, nil
 }
 
-// choosePort returns the port of the label, else the only exposed TCP port, else the only published one, else 0.
-func choosePort(c *container) (uint16, error) {
+// choosePorts returns the port of the label, else the only published TCP port, else all exposed ones.
+func choosePorts(c *container) ([]uint16, error) {
 	if text, given := c.Config.Labels["rollcall.port"]; given {
 		if port := parsePort(text); port != 0 {
-			return port, nil
+			return []uint16{port}, nil
 		}
-		return 0, fmt.Errorf("rollcall.port is %.64q: want a number from 1 to 65535", text)
+		return nil, fmt.Errorf("rollcall.port is %.64q: want a number from 1 to 65535", text)
 	}
-	ports := slices.DeleteFunc(slices.Collect(maps.Keys(c.Config.ExposedPorts)), func(p string) bool { return !strings.HasSuffix(p, "/tcp") })
-	if len(ports) > 1 {
-		ports = slices.DeleteFunc(ports, func(p string) bool { return len(c.NetworkSettings.Ports[p]) == 0 })
+
+	var exposed, published []uint16
+	for name := range c.Config.ExposedPorts {
+		if number, isTCP := strings.CutSuffix(name, "/tcp"); isTCP {
+			if exposed = append(exposed, parsePort(number)); len(c.NetworkSettings.Ports[name]) > 0 {
+				published = append(published, parsePort(number))
+			}
+		}
 	}
-	if len(ports) != 1 {
-		return 0, nil
+	if len(published) == 1 {
+		return published, nil
 	}
-	return parsePort(strings.TrimSuffix(ports[0], "/tcp")), nil
+	slices.Sort(exposed)
+	return exposed, nil
 }
 
 // parsePort returns 0 if text is no port.
@@ -138,36 +160,6 @@ func parsePort(text string) uint16 {
 		return uint16(port)
 	}
 	return 0
-}
-
-// chooseAddress returns the address in the network of the label, else in the first network in which
-// this machine has an interface, else in the first one.
-func chooseAddress(labels map[string]string, c *container) (first string, err error) {
-	wanted := labels["rollcall.network"]
-	var local []net.Addr
-	if len(c.NetworkSettings.Networks) > 1 {
-		local, _ = net.InterfaceAddrs() // without them the name decides
-	}
-	for _, name := range slices.Sorted(maps.Keys(c.NetworkSettings.Networks)) {
-		n := c.NetworkSettings.Networks[name]
-		address := cmp.Or(n.IPAddress, n.GlobalIPv6Address)
-		if wanted != "" && name != wanted && name != labels[composeProject]+"_"+wanted {
-			continue
-		}
-		if slices.ContainsFunc(local, func(a net.Addr) bool {
-			subnet, ok := a.(*net.IPNet)
-			return ok && subnet.Contains(net.ParseIP(address))
-		}) {
-			return address, nil
-		}
-		first = cmp.Or(first, address)
-	}
-	if first == "" && wanted != "" {
-		return "", fmt.Errorf("it has no address in the network %.64q: connect it, or correct the label rollcall.network", wanted)
-	} else if first == "" {
-		return "", errors.New("it has no address: connect it to a network")
-	}
-	return first, nil
 }
 
 // linuxSignals has the names of the signals from 1. The agent's own system may number them otherwise.

@@ -100,10 +100,11 @@ func FuzzChecksReachOnlyTheContainer(f *testing.F) {
 	f.Add("rollcall.check.http", "@example.com/")
 	f.Add("rollcall.check.http", "//example.com/")
 	f.Add("rollcall.check.tcp", "true")
+	f.Add("rollcall.tags", "a=(b, c) && d")
 	f.Fuzz(func(t *testing.T, label, value string) {
 		const own = "172.18.0.2:80"
 		parseSignal(value)
-		r, err := define("a", map[string]string{label: value}, endpoint{"172.18.0.2", 80, own})
+		r, err := define("a", map[string]string{label: value}, endpoint{address: "172.18.0.2", port: 80, own: own})
 		for i := 0; err == nil && i < len(r.Checks); i++ {
 			p := r.Checks[i].Probe
 			if u, err := url.Parse(p.HTTP); err == nil && p.TCP != own && (u.Host != own || !p.DisableRedirects) {

@@ -35,6 +35,7 @@ type run struct {
 	killed            bool   // Docker has sent it SIGKILL
 	awaits            string // the key of a death that it will replace
 	refusal           string // why it is not registered
+	reading
 }
 
 func (w *Watcher) track(id string) *run {
@@ -57,6 +58,8 @@ func (w *Watcher) handle(ctx context.Context, e event) (err error) {
 	r := w.track(id)
 	switch {
 	case !w.synced && e.TimeNano < r.Started: // of an earlier run
+	case r.foreign && e.Action == "die":
+		delete(w.runs, id)
 	case e.Action == "kill":
 		if r.Started == 0 { // for its stop signal
 			err = w.refresh(ctx, r, e.TimeNano)
@@ -146,6 +149,11 @@ func (w *Watcher) refresh(ctx context.Context, r *run, at int64) error {
 	if err != nil || c.State.Status == "" {
 		return err
 	}
+	w.dropInherited(ctx, r, &c)
+	if r.foreign = !w.selects(c.Config.Labels); r.foreign {
+		w.withdraw(r)
+		return nil
+	}
 	r.StopSignal, r.AutoRemove = parseSignal(c.Config.StopSignal), c.HostConfig.AutoRemove
 	started := c.State.StartedAt.UnixNano()
 	isLater := started > at && started < w.engine.now()+int64(2*maxSkew) // beyond that, the clock was set back
@@ -167,7 +175,7 @@ func (w *Watcher) refresh(ctx context.Context, r *run, at int64) error {
 		}
 	}
 	name, refusal := strings.TrimPrefix(c.Name, "/"), ""
-	if err := w.register(r, name, &c, &host); err != nil {
+	if err := w.register(ctx, r, name, &c, &host); err != nil {
 		w.withdraw(r)
 		if refusal = fmt.Sprintf("container %s: %v", name, err); refusal != r.refusal {
 			w.cfg.Logger.Warn("cannot register a container", "container", name, "error", err)
@@ -178,8 +186,8 @@ func (w *Watcher) refresh(ctx context.Context, r *run, at int64) error {
 }
 
 // register writes the record of a running container, unless it is too early or too late for that.
-func (w *Watcher) register(r *run, name string, c, host *container) error {
-	at, err := w.locate(c, host)
+func (w *Watcher) register(ctx context.Context, r *run, name string, c, host *container) error {
+	at, err := w.locate(ctx, r, c, host)
 	if err != nil {
 		return err
 	}
@@ -187,6 +195,7 @@ func (w *Watcher) register(r *run, name string, c, host *container) error {
 	if err != nil {
 		return err
 	}
+	r.note(name, c.Config.Labels, at)
 	health, old, key := c.State.Health, w.recordOf(r), catalog.ServiceKey(w.cfg.Node, name)
 	probed := len(record.Checks) > 0
 	switch {
@@ -217,7 +226,7 @@ func (w *Watcher) register(r *run, name string, c, host *container) error {
 	if err := w.put(r, *record); err != nil {
 		return err
 	}
-	if delete(w.deaths, key); old == nil && at.port == 0 {
+	if delete(w.deaths, key); old == nil && len(at.ports) == 0 {
 		w.cfg.Logger.Info("registered a container without a port; the label rollcall.port gives it one", "container", name)
 	}
 	return nil

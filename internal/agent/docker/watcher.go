@@ -49,6 +49,8 @@ type Config struct {
 type Status struct {
 	Down    bool     // the engine cannot be read
 	Refused []string // the containers that cannot be registered, each with the reason
+
+	Ambiguities []Ambiguity
 }
 
 // Watcher follows an engine. Its methods must not be called concurrently.
@@ -56,6 +58,7 @@ type Watcher struct {
 	cfg    Config
 	engine *engine
 	status Status
+	logged map[Ambiguity]bool
 
 	runs   map[string]*run      // by the id of the container
 	deaths map[string]time.Time // by key, since when a record has a Failure that the cluster may lack
@@ -242,7 +245,7 @@ func (w *Watcher) settle(ctx context.Context, deaths map[string]time.Time, flush
 
 // report passes on the Status if it has changed, and logs when the engine fails or returns.
 func (w *Watcher) report(down bool, cause error) {
-	old, s := w.status, Status{Down: down}
+	old, s := w.status, Status{Down: down, Ambiguities: w.findAmbiguities()}
 	for _, r := range w.runs {
 		if r.refusal != "" {
 			s.Refused = append(s.Refused, r.refusal)
@@ -254,7 +257,7 @@ func (w *Watcher) report(down bool, cause error) {
 		w.cfg.Logger.Warn("cannot read from Docker, so changes of containers go unnoticed; retrying", "host", w.engine.host, "error", cause)
 	case !down && old.Down:
 		w.cfg.Logger.Info("Docker responds again", "host", w.engine.host)
-	case slices.Equal(s.Refused, old.Refused):
+	case slices.Equal(s.Refused, old.Refused) && slices.Equal(s.Ambiguities, old.Ambiguities):
 		return
 	}
 	w.cfg.Report(s)

@@ -22,8 +22,19 @@ const (
 	namedAgents        = 5 // in one finding
 )
 
+// labelAdvice has the labels of containers under which an agent reports what they would settle.
+var labelAdvice = map[string]string{
+	"rollcall.network": "add the label rollcall.network=NAME with the network that their clients use",
+	"rollcall.port":    "add the label rollcall.port=NUMBER with the port that their clients use",
+	"rollcall.service": "add the label rollcall.service=NAME in each project; the same name confirms that they are one service",
+}
+
 // agentReport is what the lease of an agent says about it.
-type agentReport struct{ name, version, refused, problems string }
+type agentReport struct {
+	name, version, refused, problems string
+
+	ambiguities map[string]string // of its containers, by the label that settles them
+}
 
 // queryAgents lists the agents in the namespaces that the token covers. It returns an error if
 // the list is incomplete.
@@ -70,13 +81,15 @@ func (c *doctorCommand) queryAgents(ctx context.Context, e *examination) error {
 }
 
 func describeAgent(ns string, l wire.Lease) agentReport {
-	a := agentReport{name: l.ID, version: l.Meta[catalog.MetaVersion], refused: l.Meta[catalog.MetaRefused]}
+	a := agentReport{name: l.ID, version: l.Meta[catalog.MetaVersion], refused: l.Meta[catalog.MetaRefused], ambiguities: map[string]string{}}
 	if ns != wire.DefaultNS {
 		a.name += " in " + ns
 	}
 	var problems []string
 	for _, key := range slices.Sorted(maps.Keys(l.Meta)) {
-		if part, ok := strings.CutPrefix(key, catalog.MetaProblem); ok {
+		if part, ok := strings.CutPrefix(key, catalog.MetaProblem); ok && labelAdvice[part] != "" {
+			a.ambiguities[part] = l.Meta[key]
+		} else if ok {
 			problems = append(problems, part+": "+l.Meta[key])
 		}
 	}
@@ -94,7 +107,11 @@ func (e *examination) checkAgents() (out []finding) {
 		}
 	}
 	var refused, troubled, other []string
+	ambiguous := map[string][]string{}
 	for _, a := range e.agents {
+		for label, text := range a.ambiguities {
+			ambiguous[label] = append(ambiguous[label], a.name+", "+text)
+		}
 		if a.refused != "" {
 			refused = append(refused, a.name+", "+a.refused)
 		}
@@ -119,6 +136,9 @@ func (e *examination) checkAgents() (out []finding) {
 	}
 	warn(refused, "the cluster refuses services of %s", catalog.AdviceRefused)
 	warn(troubled, "a problem is reported by %s", "read the agent's log on that machine")
+	for _, label := range slices.Sorted(maps.Keys(ambiguous)) {
+		warn(ambiguous[label], "containers of %s are ambiguous", labelAdvice[label])
+	}
 	warn(other, "the nodes' version differs from the version of %s", "install the nodes' version on those machines, and restart their agents")
 	switch found := render.Count(uint64(len(e.agents)), "agent") + " without refusals or problems"; {
 	case e.agentsUnlisted != nil:

@@ -22,6 +22,9 @@ func (e *examination) removeNames() {
 	for i := range e.agents {
 		a := &e.agents[i]
 		a.name = "an agent"
+		for label := range a.ambiguities {
+			a.ambiguities[label] = hiddenName
+		}
 		for _, text := range []*string{&a.refused, &a.problems} {
 			if *text != "" {
 				*text = hiddenName
