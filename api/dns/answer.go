@@ -172,7 +172,10 @@ func (s *Server) followAliases(reply *dns.Msg, q dns.Question, size int) {
 			return
 		}
 		q.Name = alias.Target
-		s.answerQuestion(reply, q, size) // whatever its code, the CNAME stays the response
+		// With any other code the CNAME stays the response. Here it would mean "no address".
+		if s.answerQuestion(reply, q, size) == dns.RcodeServerFailure {
+			reply.Rcode, reply.Answer = dns.RcodeServerFailure, nil
+		}
 	}
 }
 

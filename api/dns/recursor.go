@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	recursorTimeout = time.Second             // for one exchange
+	recursorTimeout = time.Second             // for one recursor, and again for its TCP
 	lookupWait      = 2500 * time.Millisecond // for all lookups of a query; it outlasts two dead recursors
 	keepLookup      = 3 * time.Second         // a failure too
 	maxLookups      = 4096                    // running or kept
@@ -40,9 +40,12 @@ type recursors struct {
 
 // lookup has the addresses of one name and type. Queries share it.
 type lookup struct {
-	name    string
-	done    chan struct{}
-	records []dns.RR // may be read once done is closed
+	name string
+	done chan struct{}
+
+	// These may be read once done is closed.
+	records []dns.RR
+	ok      bool // a recursor gave the records, or said that there are none
 }
 
 func parseRecursors(list []string) (addrs []netip.AddrPort, err error) {
@@ -67,9 +70,7 @@ func (s *Server) startLookups(reply *dns.Msg) (lookups []*lookup) {
 	}
 	add := func(name string, qtype uint16) {
 		if !dns.IsSubDomain(s.cfg.Zone, name) {
-			if l := s.recursors.start(dns.Question{Name: name, Qtype: qtype, Qclass: dns.ClassINET}); l != nil {
-				lookups = append(lookups, l)
-			}
+			lookups = append(lookups, s.recursors.start(dns.Question{Name: name, Qtype: qtype, Qclass: dns.ClassINET}))
 		}
 	}
 	for _, qtype := range []uint16{dns.TypeA, dns.TypeAAAA} {
@@ -86,15 +87,23 @@ func (s *Server) startLookups(reply *dns.Msg) (lookups []*lookup) {
 
 // addLookups adds the addresses that have arrived. As glue they come first, so that truncation
 // spares them: unlike for a name in the zone, a client cannot query this server for them.
+//
+// A CNAME without them would tell the client that there is no address (RFC 2308), so it turns into
+// SERVFAIL unless a recursor said so. Missing glue says nothing, and the SRV records stay useful.
 func (s *Server) addLookups(reply *dns.Msg, lookups []*lookup) {
 	if len(lookups) == 0 {
 		return
 	}
+	isGlue := reply.Question[0].Qtype == dns.TypeSRV
 	var first, others []dns.RR
 	seen := make(map[*lookup]bool)
 	for _, l := range lookups {
-		if l.isRunning() {
-			continue
+		if l.isRunning() || !l.ok {
+			if isGlue {
+				continue
+			}
+			reply.Rcode, reply.Authoritative, reply.Answer = dns.RcodeServerFailure, false, nil
+			return
 		}
 		for i, rr := range l.records {
 			rr = dns.Copy(rr) // packing writes to it
@@ -107,7 +116,7 @@ func (s *Server) addLookups(reply *dns.Msg, lookups []*lookup) {
 		}
 		seen[l] = true
 	}
-	if reply.Question[0].Qtype == dns.TypeSRV {
+	if isGlue {
 		reply.Extra = slices.Concat(first, others, reply.Extra)
 	} else {
 		reply.Answer = slices.Concat(reply.Answer, first, others)
@@ -118,21 +127,22 @@ func (l *lookup) isRunning() bool { return !notify.Closed(l.done) }
 
 var errTooManyLookups = errors.New("too many host names are being looked up: check --dns-recursors, or register IP addresses")
 
-// start returns the lookup of a question, which may have ended already, or nil if there are too many.
+// start returns the lookup of a question, which may have ended already. It has failed if there are too many.
 func (r *recursors) start(q dns.Question) *lookup {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if l := r.lookups[q]; l != nil {
 		return l
 	}
+	l := &lookup{name: q.Name, done: make(chan struct{})}
 	if len(r.lookups) >= maxLookups {
 		r.logFailure(lookupFailed, errTooManyLookups)
-		return nil
+		close(l.done)
+		return l
 	}
-	l := &lookup{name: q.Name, done: make(chan struct{})}
 	r.lookups[q] = l
 	r.running.Go(func() {
-		l.records = r.resolve(q)
+		l.records, l.ok = r.resolve(q)
 		close(l.done)
 		backoff.Sleep(r.ctx, keepLookup)
 		r.mu.Lock()
@@ -144,32 +154,30 @@ func (r *recursors) start(q dns.Question) *lookup {
 
 const lookupFailed = "a recursor could not look up the host name of an instance or a node"
 
-// resolve returns the addresses from the first recursor that responds, without the CNAMEs before them.
-func (r *recursors) resolve(q dns.Question) []dns.RR {
+// resolve returns the addresses from the first recursor that knows them, or knows that there are none.
+func (r *recursors) resolve(q dns.Question) (records []dns.RR, ok bool) {
 	r.exchanges <- struct{}{}
 	defer func() { <-r.exchanges }()
-	for _, addr := range r.addrs {
-		query := new(dns.Msg).SetQuestion(q.Name, q.Qtype).SetEdns0(DefaultUDPSize, false)
-		reply, _, err := (&dns.Client{Timeout: recursorTimeout}).ExchangeContext(r.ctx, query, addr.String())
-		if reply != nil && reply.Truncated {
-			reply, _, err = (&dns.Client{Net: "tcp", Timeout: recursorTimeout}).ExchangeContext(r.ctx, query, addr.String())
+
+	began := time.Now()
+	for i, addr := range r.addrs {
+		timeout := recursorTimeout
+		if i == len(r.addrs)-1 { // no other recursor needs the rest of the time
+			timeout = max(timeout, lookupWait-time.Since(began))
 		}
-		switch {
-		case r.ctx.Err() != nil:
-			return nil
-		case err != nil:
-			r.logFailure(lookupFailed, fmt.Errorf("%s: %w; check --dns-recursors", q.Name, err))
-		case reply.Rcode == dns.RcodeSuccess:
-			records := slices.DeleteFunc(reply.Answer, func(rr dns.RR) bool { return rr.Header().Rrtype != q.Qtype })
-			return slices.Clone(records[:min(len(records), maxAddresses)])
-		default:
-			r.logFailure(lookupFailed, fmt.Errorf("%s: %v responded with %s; check the name and --dns-recursors", q.Name, addr, dns.RcodeToString[reply.Rcode]))
-			if reply.Rcode == dns.RcodeNameError {
-				return nil
-			}
+
+		records, err := queryRecursor(r.ctx, addr, q, timeout)
+		if r.ctx.Err() != nil {
+			break
+		}
+		if err != nil {
+			r.logFailure(lookupFailed, fmt.Errorf("%s at %v: %w; check the name and --dns-recursors", q.Name, addr, err))
+		}
+		if err == nil || errors.Is(err, errNoSuchName) {
+			return records, true
 		}
 	}
-	return nil
+	return nil, false
 }
 
 // admitWaiter takes an element of waiters if a lookup is still running and one is free.

@@ -140,10 +140,10 @@ func TestASilentRecursorDelaysNoOtherQuery(t *testing.T) {
 		var first []string // the query for web, and the one that found no free waiter
 		for i := range 2*workers + 2 {
 			reply, err := conn.ReadMsg()
-			if err != nil || len(reply.Answer) != 1 {
-				t.Fatalf("got %v, %v; want one record", reply, err)
+			if err != nil || (reply.Rcode == dns.RcodeServerFailure) != (reply.Question[0].Name == "db.service.rollcall.") {
+				t.Fatalf("got %v, %v; want SERVFAIL only for db", reply, err)
 			}
-			if i < 2 {
+			if i < 2 && len(reply.Answer) > 0 {
 				first = append(first, recordData(reply.Answer[0]))
 			}
 		}
