@@ -207,7 +207,7 @@ func nameOfAddress(addr netip.Addr, zone string) string {
 //
 // HAProxy gives a glue record to one SRV record of that target, and prefers one that it already
 // knows, even if that one has just left the response. An instance that shared its target would get
-// its address a second after its neighbor was dropped. Repeating the glue does not prevent that.
+// its address a second after its neighbor was dropped.
 //
 // The address stays the first label, where programs read it.
 func nameOfEndpoint(addr netip.Addr, port uint16, zone string) string {

@@ -95,7 +95,7 @@ func (s *Server) addLookups(reply *dns.Msg, lookups []*lookup) {
 		return
 	}
 	isGlue := reply.Question[0].Qtype == dns.TypeSRV
-	var first, others []dns.RR
+	var first, others, spares []dns.RR
 	seen := make(map[*lookup]bool)
 	for _, l := range lookups {
 		if l.isRunning() || !l.ok {
@@ -108,6 +108,9 @@ func (s *Server) addLookups(reply *dns.Msg, lookups []*lookup) {
 		for i, rr := range l.records {
 			rr = dns.Copy(rr) // packing writes to it
 			rr.Header().Name, rr.Header().Ttl = l.name, min(rr.Header().Ttl, uint32(s.cfg.TTL/time.Second))
+			if len(l.records) == 1 && !seen[l] {
+				spares = append(spares, rr)
+			}
 			if i == 0 { // once for each SRV record, because HAProxy gives an address to only one of them
 				first = append(first, rr)
 			} else if !seen[l] {
@@ -117,7 +120,10 @@ func (s *Server) addLookups(reply *dns.Msg, lookups []*lookup) {
 		seen[l] = true
 	}
 	if isGlue {
-		reply.Extra = slices.Concat(first, others, reply.Extra)
+		// Instances on one host name share their target, so HAProxy spends one address on an SRV record
+		// that has just left (see nameOfEndpoint). A host with a single address needs a spare copy.
+		// The OPT record stays last, because HAProxy reads no further.
+		reply.Extra = slices.Concat(first, others, spares, reply.Extra)
 	} else {
 		reply.Answer = slices.Concat(reply.Answer, first, others)
 	}

@@ -63,7 +63,7 @@ func TestRecursorsResolveOnlyTheTargetsOfOwnRecords(t *testing.T) {
 	f.expect("db.service.rollcall A", "192.0.2.1, 192.0.2.2, db.test.")
 	f.expect("db.service.rollcall AAAA", "2001:db8::1, db.test.")
 	f.expect("db.service.rollcall CNAME", "db.test.")
-	f.expect("db.service.rollcall SRV", "+192.0.2.1, +192.0.2.2, +2001:db8::1, 1 1 80 db.test.")
+	f.expect("db.service.rollcall SRV", "+192.0.2.1, +192.0.2.2, +2001:db8::1, +2001:db8::1, 1 1 80 db.test.")
 	f.expect("alias.service.rollcall A", "192.0.2.1, 192.0.2.2, db.service.rollcall., db.test.")
 	f.expect("big.service.rollcall A", "192.0.2.1, 192.0.2.2, big.test.")
 	f.expect("gone.service.rollcall A", "gone.test.")
@@ -77,11 +77,15 @@ func TestRecursorsResolveOnlyTheTargetsOfOwnRecords(t *testing.T) {
 	}
 
 	f.apply(&registry.Grant{NS: "default", ID: "second", Spec: registry.Spec{Service: "db", Address: "db.test", Port: 81}, TTL: 10_000})
-	f.expect("db.service.rollcall SRV", "+192.0.2.1, +192.0.2.1, +192.0.2.2, +2001:db8::1, +2001:db8::1, 1 1 80 db.test., 1 1 81 db.test.")
+	f.expect("db.service.rollcall SRV", "+192.0.2.1, +192.0.2.1, +192.0.2.2, +2001:db8::1, +2001:db8::1, +2001:db8::1, 1 1 80 db.test., 1 1 81 db.test.")
 	for _, rr := range f.exchange("udp", newQuery("db.service.rollcall SRV")).Extra {
 		if h := rr.Header(); h.Name != "db.test." || h.Ttl != 0 {
 			t.Errorf("got the glue %v, want the name of the target and the TTL of the zone", rr)
 		}
+	}
+	extra := f.exchange("udp", newQuery("db.service.rollcall SRV").SetEdns0(DefaultUDPSize, false)).Extra
+	if extra[len(extra)-1].Header().Rrtype != dns.TypeOPT {
+		t.Errorf("got %v, want all glue before the OPT record", extra)
 	}
 }
 
@@ -97,7 +101,7 @@ func TestTheNextRecursorIsTriedAndTheFailureLoggedOnce(t *testing.T) {
 		f.register("default", "db", fmt.Sprintf("db%d.test", i))
 	}
 	testenv.Eventually(t, patience, "every target has its addresses", func() bool {
-		return len(f.exchange("tcp", newQuery("db.service.rollcall SRV")).Extra) == 3*targets
+		return len(f.exchange("tcp", newQuery("db.service.rollcall SRV")).Extra) == 4*targets
 	})
 	if strings.Count(log.String(), lookupFailed) != 1 {
 		t.Errorf("want one failure in the log, got %q", &log)
