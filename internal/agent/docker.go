@@ -8,6 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/agent/docker"
 )
 
@@ -52,7 +53,7 @@ func describeDocker(s docker.Status) string {
 	return ""
 }
 
-// describeAmbiguities lists what a label would settle.
+// describeAmbiguities lists what a label would settle, as far as it fits into the meta of a lease.
 func describeAmbiguities(s docker.Status, label string) string {
 	var texts []string
 	for _, a := range s.Ambiguities {
@@ -60,5 +61,10 @@ func describeAmbiguities(s docker.Status, label string) string {
 			texts = append(texts, a.Text)
 		}
 	}
-	return strings.Join(texts, ", ")
+
+	list := strings.Join(texts, ", ")
+	for n := len(texts) - 1; n > 0 && len(list) > wire.MaxMetaValue; n-- {
+		list = fmt.Sprintf("%s, and %d more in the agent's log", strings.Join(texts[:n], ", "), len(texts)-n)
+	}
+	return list
 }

@@ -40,11 +40,11 @@ func (r *reading) note(name string, labels map[string]string, at endpoint) {
 	}
 
 	if len(at.ports) > 1 {
-		text := fmt.Sprintf("%s gets none of its ports %s", name, strings.Trim(fmt.Sprint(at.ports), "[]"))
+		text := fmt.Sprintf("%s has the ports %v", name, at.ports)
 		r.ambiguities = append(r.ambiguities, Ambiguity{"rollcall.port", text})
 	}
 	if len(at.networks) > 1 && len(at.ports) > 0 { // nobody has to reach a worker
-		text := fmt.Sprintf("%s has its address from %s, not %s", name, at.networks[0], strings.Join(at.networks[1:], " or "))
+		text := fmt.Sprintf("%s uses the network %s rather than %s", name, at.networks[0], strings.Join(at.networks[1:], " or "))
 		r.ambiguities = append(r.ambiguities, Ambiguity{"rollcall.network", text})
 	}
 }

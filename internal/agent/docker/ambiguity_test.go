@@ -22,7 +22,7 @@ func TestTheChoiceOfANetwork(t *testing.T) {
 		bridges  = `"back": {"NetworkID": "1", "IPAddress": "127.0.0.2", "Gateway": "127.0.0.1"}, "front": {"NetworkID": "2", "IPAddress": "127.0.0.3", "Gateway": "127.0.0.1"}`
 		joined   = `"back": {"NetworkID": "1", "IPAddress": "127.0.0.2", "Gateway": "127.0.0.9"}, "front": {"NetworkID": "2", "IPAddress": "127.0.0.3", "Gateway": "127.0.0.9"}`
 		docker25 = `"back": {"NetworkID": "1", "IPAddress": "127.0.0.2"}, "front": {"NetworkID": "2", "IPAddress": "127.0.0.3", "Gateway": "127.0.0.1"}`
-		open     = "{rollcall.network a has its address from back, not front}"
+		open     = "{rollcall.network a uses the network back rather than front}"
 	)
 	internal := map[string]string{"/networks/1": `{"Internal": true}`, "/networks/2": "{}"}
 	for name, c := range map[string]struct {
@@ -62,7 +62,7 @@ func TestAnAmbiguityIsLoggedOnceAndEndsWithItsLabel(t *testing.T) {
 			b.play(id, "start, kill=15 die=0, start")
 		}
 		b.expect(2*syncEvery, "a passing, b passing")
-		b.expectAmbiguities("{rollcall.port shop/web gets none of its ports 80 443}")
+		b.expectAmbiguities("{rollcall.port shop/web has the ports [80 443]}")
 		if log := b.log.String(); strings.Count(log, "rollcall.port") != 1 {
 			t.Errorf("the log is:\n%s", log)
 		}

@@ -14,11 +14,12 @@ var (
 	listItem  = regexp.MustCompile(`([^,\s\v\x{85}\pZ]+)([,\s\v\x{85}\pZ]*)`) // a tag, and the separators after it
 	lineBreak = regexp.MustCompile(`\s*\n\s*`)
 
-	// These are the options of Traefik that take a list, and those that take the text of a header.
+	// These are the options of Traefik that take a list, the text of a header, and a rule.
 	// The first word is left open, because it can be configured.
 	traefikList = regexp.MustCompile(`(?i)^[^=]+\.(http|tcp|udp)\.[^=]+\.(entrypoints|middlewares|sans|prefixes|users|sourcerange|excludedips|status|regex|` +
 		`\w+(headers|methods|list|types|hosts|encodings))=`)
 	traefikText = regexp.MustCompile(`(?i)^([^=]+\.)http\.[^=]+\.(custom\w+headers\.[^=]+|\w+policy|realm)=`)
+	traefikRule = regexp.MustCompile(`(?i)^[^=]+\.routers\.[^=]+\.rule(=|$)`)
 	fabioOption = regexp.MustCompile(`^(allow|auth|deny|host|prepend|proto|pxyproto|redirect|register|strip|tlsskipverify|weight)=`)
 )
 
@@ -59,7 +60,7 @@ func continues(tag, separator, next string) bool {
 		return true
 	case isOption && (strings.ContainsAny(next[:1], "&|") || strings.ContainsAny(tag[len(tag)-1:], "&|")): // Host(`a`) && Path(`/b`)
 		return true
-	case strings.HasSuffix(tag, ".rule="), strings.HasSuffix(tag, ".rule") && next[0] == '=': // rule = Host(`a`)
+	case traefikRule.MatchString(tag) && !strings.HasSuffix(tag, ")"): // rule = Host(`a`)
 		return true
 	case text != nil: // Cache-Control=no-cache, max-age=0
 		return !strings.HasSuffix(tag, "=") && !strings.HasPrefix(next, text[1]) && !strings.Contains(separator, "\n")

@@ -12,7 +12,7 @@ func splitPlainly(list string) []string { return strings.Fields(strings.ReplaceA
 
 func TestPlainListsAreSplitAtCommasAndSpaces(t *testing.T) {
 	for _, list := range []string{
-		"", " a, b\tc,,d\n", "env=prod,v1 zone=a", "empty= a", "(beta release)", "R & D",
+		"", " a, b\tc,,d\n", "env=prod,v1 zone=a", "empty= a", "(beta release)", "R & D", "firewall.rule=allow,v1",
 		"traefik.enable=true,v1",
 		router + "rule=Host(`a`)&&Path(`/b`),v1",
 		router + "entrypoints=web," + router + "middlewares=auth,env=prod",
@@ -34,6 +34,7 @@ func TestARuleIsRefusedInAListAndArrivesWholeInItsOwnLabel(t *testing.T) {
 		router + "rule=Host(`a`)|| Host(`b`)",
 		router + "rule=Host(`a`,`b`)",
 		router + "rule=Header(`A`, `b c`)",
+		router + "rule=! Host(`a`)",
 		router + "rule= Host(`a`)",
 		router + "rule = Host(`a`)",
 		router + "entryPoints=web,websecure",

@@ -25,7 +25,7 @@ const (
 // labelAdvice has the labels of containers under which an agent reports what they would settle.
 var labelAdvice = map[string]string{
 	"rollcall.network": "add the label rollcall.network=NAME with the network that their clients use",
-	"rollcall.port":    "add the label rollcall.port=NUMBER with the port that their clients use",
+	"rollcall.port":    "add the label rollcall.port=NUMBER with the port that their clients use; until then they have none",
 	"rollcall.service": "add the label rollcall.service=NAME in each project; the same name confirms that they are one service",
 }
 

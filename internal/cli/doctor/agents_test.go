@@ -20,7 +20,7 @@ func TestDoctorNamesAgentsThatNeedAttention(t *testing.T) {
 		}
 	}
 	add("shop", "marker1", map[string]string{"version": "v0.0.1", "refused": "1: marker@m1 (not covered)"})
-	add("", "marker2", map[string]string{"version": "v0.0.1", "problem.docker": "marker has a bad label", "problem.rollcall.port": "marker gets none of its ports 80 443"})
+	add("", "marker2", map[string]string{"version": "v0.0.1", "problem.docker": "marker has a bad label", "problem.rollcall.port": "marker has the ports [80 443]"})
 
 	for i := range 7 {
 		add("", fmt.Sprint("old", i), nil)
@@ -30,7 +30,7 @@ func TestDoctorNamesAgentsThatNeedAttention(t *testing.T) {
 	for _, want := range []string{
 		"refuses services of 1 agent: agent:marker1 in shop, 1: marker@m1 (not covered)", "with a --service for each",
 		"1 agent: agent:marker2, docker: marker has a bad label", "agent:old0, too old to report it", "; and 2 more\n",
-		"warn  agents        containers of 1 agent are ambiguous: agent:marker2, marker gets none of its ports 80 443", "add the label rollcall.port=NUMBER",
+		"warn  agents        containers of 1 agent are ambiguous: agent:marker2, marker has the ports [80 443]", "add the label rollcall.port=NUMBER",
 	} {
 		if !strings.Contains(findings.String(), want) {
 			t.Errorf("%q is missing in:\n%s", want, &findings)
