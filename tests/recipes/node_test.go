@@ -16,8 +16,10 @@ var nodeRow = row{
 		check(t, os.MkdirAll(dir+"/node_modules/@rollcall", 0o755))
 		check(t, os.Symlink(root+"/clientsdk/js", dir+"/node_modules/@rollcall/client"))
 
-		writeFile(t, dir, "main.mjs", readApp(t, "app.js")+readBlock(t, "clientsdk/js/README.md", "js", "service: 'web'", "handler"))
+		writeFile(t, dir, "package.json", `{"type": "module"}`)
+		writeFile(t, dir, "app.js", readApp(t, "app.js"))
+		writeFile(t, dir, "main.mjs", readBlock(t, "clientsdk/js/README.md", "js", "service: 'web'", "handler"))
 		writeStart(t, dir, "node main.mjs")
 	},
-	cells: server{port: 8080, killed: "heartbeat", panicked: "heartbeat"}.cells([]string{"deploy"}),
+	cells: server{port: 8080, killed: "heartbeat", panicked: "uncaught exception: Error: a bug", broken: "this release cannot start"}.cells([]string{"deploy"}),
 }

@@ -44,6 +44,51 @@ function unlessAborted(promise, signal) {
 function backoff(failures, max = 5e3) {
   return Math.min(max, 100 * 2 ** failures) * (0.25 + 0.75 * Math.random());
 }
+var Notifier = class {
+  #waiters = /* @__PURE__ */ new Set();
+  /** Resolves at the next notify, or after ms. */
+  wait(ms = Infinity) {
+    return new Promise((resolve2) => {
+      const wake = () => {
+        cancel();
+        this.#waiters.delete(wake);
+        resolve2();
+      };
+      const cancel = after(ms, wake);
+      this.#waiters.add(wake);
+    });
+  }
+  notify() {
+    for (const wake of this.#waiters) wake();
+  }
+};
+
+// src/node/crash.ts
+var maxExitDelay = 5e3;
+var clients = /* @__PURE__ */ new Set();
+var uncaught;
+function reportCrashes(client) {
+  if (clients.size === 0) process.on("uncaughtExceptionMonitor", noteError).on("exit", leaveAsFailed);
+  clients.add(client);
+  client.on("state", () => {
+    if (!client.closed || !clients.delete(client) || clients.size > 0) return;
+    process.off("uncaughtExceptionMonitor", noteError).off("exit", leaveAsFailed);
+  });
+}
+function describe(thrown) {
+  try {
+    return String(thrown);
+  } catch {
+    return "a value without a text";
+  }
+}
+function noteError(error, origin) {
+  uncaught = { reason: `${origin === "unhandledRejection" ? "unhandled rejection" : "uncaught exception"}: ${describe(error)}`, at: performance.now() };
+}
+function leaveAsFailed(code) {
+  if (code === 0 || !uncaught || performance.now() - uncaught.at > maxExitDelay) return;
+  for (const client of clients) client.crash(uncaught.reason);
+}
 
 // src/node/credentials.ts
 import { readFileSync, statSync } from "node:fs";
@@ -374,6 +419,79 @@ function refusal({ status, body }) {
   return new RollcallError2(problem.code, problem.detail, { problem });
 }
 
+// src/node/serve.ts
+import { once as once3 } from "node:events";
+
+// src/address.ts
+function splitAddress(fields) {
+  const [, ipv6, host = ipv6, digits] = /^\s*(?:\[([^\]]+)\]|([^:/]*)):(\d+)\s*$/.exec(String(fields.address)) ?? [];
+  const port = Number(digits);
+  return port > 0 && port < 65536 && port === (fields.port || port) ? { ...fields, address: host, port } : fields;
+}
+
+// src/node/serve.ts
+var signals = ["SIGTERM", "SIGINT"];
+var reportTimeout = 5e3;
+var leaveTimeout = 1e3;
+var idleCheck = 100;
+async function serve(client, registration, source, options = {}) {
+  const { drainDelay = 5e3, shutdownTimeout = 3e4, ...unknown } = options;
+  if (Object.keys(unknown).length > 0) throw new TypeError(`serve has no option ${Object.keys(unknown).join(", ")}: it takes drainDelay and shutdownTimeout`);
+  if (!(drainDelay >= 0 && shutdownTimeout >= 0)) throw new RangeError("drainDelay and shutdownTimeout are in ms, and must not be negative");
+  registration = splitAddress(registration);
+  const server = await listen(source, registration.port).catch(async (error) => {
+    await within(reportTimeout, reportFailedStart(client, registration, error), () => void 0).catch(() => void 0);
+    throw error;
+  });
+  const stop = new Notifier();
+  const notify = () => stop.notify();
+  const connections = trackConnections(server);
+  const lease = client.closed ? void 0 : client.start({ ...registration, port: registration.port || portOf(server) });
+  for (const signal of signals) process.on(signal, notify);
+  server.on("close", notify);
+  await stop.wait();
+  lease?.update({ state: "draining" }).catch(() => void 0);
+  server.prependListener("request", refuseKeepAlive);
+  if (server.listening) await stop.wait(drainDelay);
+  if (server.listening) await shutDown(server, connections, stop.wait(shutdownTimeout));
+  for (const signal of signals) process.off(signal, notify);
+  if (lease) await within(leaveTimeout, lease.stop(), () => void 0);
+}
+async function listen(source, port) {
+  const server = typeof source === "function" && !("listen" in source) ? await source() : source;
+  if (typeof server?.closeIdleConnections !== "function") throw new TypeError("serve takes a server of node:http or node:https, such as createServer(app), or a function that returns one");
+  if (!server.listening) await once3(server.listen(port), "listening");
+  return server;
+}
+function portOf(server) {
+  const address = server.address();
+  return typeof address === "object" ? address?.port : void 0;
+}
+async function reportFailedStart(client, registration, error) {
+  const isTaken = registration.id && (await client.list({ service: registration.service, prefix: registration.id })).some(({ id }) => id === registration.id);
+  if (isTaken) registration = { ...registration, id: void 0 };
+  const critical = { ...registration, check: { status: "critical" } };
+  const lease = await client.register(critical).catch(() => client.register({ ...registration, address: void 0, port: void 0 }));
+  await lease.leave({ failed: true, reason: `cannot start: ${describe(error)}` });
+}
+function trackConnections(server) {
+  const connections = /* @__PURE__ */ new Set();
+  server.on("connection", (socket) => connections.add(socket.once("close", () => connections.delete(socket))));
+  return connections;
+}
+function refuseKeepAlive(_, response) {
+  response.setHeader("connection", "close");
+}
+async function shutDown(server, connections, grace) {
+  server.close();
+  for (const socket of connections) if (socket.bytesRead === 0) socket.destroy();
+  const timer = setInterval(() => server.closeIdleConnections(), idleCheck);
+  await grace;
+  clearInterval(timer);
+  server.closeAllConnections();
+  for (const socket of connections) socket.destroy();
+}
+
 // src/node/index.ts
 import { RollcallError as RollcallError4 } from "@rollcall/client";
 
@@ -425,7 +543,8 @@ async function connectFromEnv(options = {}) {
   const client = await connect(endpoints.map(({ url }) => url), { ...options, ns, WebSocket, background: true, dialer: { dial, reloads: credentials.reloads } });
   const requests = new Requests(endpoints, credentials, ns, timeout);
   client.on("state", () => client.closed && requests.close(client.closed));
-  return Object.assign(client, { request: requests.send.bind(requests) });
+  reportCrashes(client);
+  return Object.assign(client, { request: requests.send.bind(requests), serve: serve.bind(void 0, client) });
 }
 async function importWS() {
   try {

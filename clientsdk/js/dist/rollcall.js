@@ -1,6 +1,18 @@
 // Code generated from clientsdk/js/src by make js. DO NOT EDIT.
 
-// src/emitter.ts
+// <stdin>
+function splitAddress(fields) {
+  const [, ipv6, host = ipv6, digits] = /^\s*(?:\[([^\]]+)\]|([^:/]*)):(\d+)\s*$/.exec(String(fields.address)) ?? [];
+  const port = Number(digits);
+  return port > 0 && port < 65536 && port === (fields.port || port) ? { ...fields, address: host, port } : fields;
+}
+function lacksHost({ address, port }) {
+  return Boolean(port) && /^(0\.0\.0\.0|\[?[0:]*::[0:]*\]?)?$/.test(address ?? "");
+}
+async function withOwnHost(fields, socket) {
+  const address = await socket.localAddress();
+  return address ? { ...fields, address } : fields;
+}
 function call(listener, value, report) {
   try {
     const result = listener(value);
@@ -12,16 +24,13 @@ function call(listener, value, report) {
 var Emitter = class {
   #listeners = /* @__PURE__ */ new Map();
   #report;
-  /** @internal */
   constructor(names, report) {
     for (const name of names) this.#listeners.set(name, /* @__PURE__ */ new Set());
     this.#report = report;
   }
-  /** @internal Vue and Pinia wrap only objects with the default tag in a proxy, through which private fields cannot be read. */
   get [Symbol.toStringTag]() {
     return this.constructor.name;
   }
-  /** Adds a listener, and returns a function that removes it. */
   on(name, listener) {
     const listeners = this.#listeners.get(name);
     if (!listeners) throw new TypeError(`${String(name)} is not an event: want ${[...this.#listeners.keys()].join(", ")}`);
@@ -31,22 +40,16 @@ var Emitter = class {
   off(name, listener) {
     this.#listeners.get(name)?.delete(listener);
   }
-  /** @internal */
   listeners(name) {
     return [...this.#listeners.get(name) ?? []];
   }
-  /** @internal */
   emit(name, value) {
     for (const listener of this.listeners(name)) call(listener, value, this.#report);
   }
 };
-
-// src/errors.ts
 var RollcallError = class extends Error {
   name = "RollcallError";
-  /** The code of the server's problem, or `banned`, `closed`, `evicted`, `kicked`, `locked`, `lock_lost`, `logged_out`, `no_listener`, `no_websocket`, `timeout` or `ticket_failed`. `request` adds `disconnected`, `http_error` and `untrusted`. */
   code;
-  /** The server's response, if the server refused. */
   problem;
   constructor(code, message, options = {}) {
     super(message, options);
@@ -76,8 +79,6 @@ function isOwnerFull(error) {
 function toError(thrown) {
   return thrown instanceof Error ? thrown : new Error(String(thrown));
 }
-
-// src/time.ts
 var defaultTimeout = 3e4;
 var maxDelay = 2 ** 31 - 1;
 function inNewTask(f) {
@@ -120,7 +121,6 @@ function backoff(failures, max = 5e3) {
 }
 var Notifier = class {
   #waiters = /* @__PURE__ */ new Set();
-  /** Resolves at the next notify, or after ms. */
   wait(ms = Infinity) {
     return new Promise((resolve) => {
       const wake = () => {
@@ -136,15 +136,11 @@ var Notifier = class {
     for (const wake of this.#waiters) wake();
   }
 };
-
-// src/copy.ts
 function copy(value) {
   if (Array.isArray(value)) return value.map(copy);
   if (Object.prototype.toString.call(value) !== "[object Object]") return structuredClone(value);
   return Object.fromEntries(Object.entries(value).map(([key, field]) => [key, copy(field)]));
 }
-
-// src/watch.ts
 var maxWatches = 100;
 function tooManyWatches() {
   return new RangeError(`a client has at most ${maxWatches} rooms, follows, counts and watches: stop those that it no longer needs`);
@@ -155,14 +151,15 @@ var Watches = class {
   constructor(session) {
     this.#session = session;
   }
-  /** How many more watches can start. */
   get free() {
     return maxWatches - this.#count;
+  }
+  get empty() {
+    return this.#count === 0;
   }
   get full() {
     return this.free === 0;
   }
-  /** Starts a watch, and returns a function that stops it. */
   start(view, filter, listener, options = {}) {
     if (this.#session.closed) throw this.#session.closed;
     if (this.full) throw tooManyWatches();
@@ -228,8 +225,6 @@ var Watches = class {
     }
   }
 };
-
-// src/wire.ts
 function fits(value, bytes) {
   return typeof value === "string" && !/\p{Cs}/u.test(value) && new TextEncoder().encode(value).length <= bytes;
 }
@@ -246,8 +241,6 @@ function uuid() {
     return (kind === "x" ? digit & 15 : digit & 3 | 8).toString(16);
   });
 }
-
-// src/follow.ts
 var maxOwners = 1e3;
 var maxName = 128;
 var maxNamed = 10;
@@ -261,7 +254,6 @@ var Follows = class {
   #followed = /* @__PURE__ */ new Map();
   #batches = /* @__PURE__ */ new Set();
   #due = false;
-  // a sync
   #cancelPause;
   #atLimit = false;
   constructor(session, watches, view) {
@@ -270,7 +262,6 @@ var Follows = class {
     this.#view = view;
     for (const name of ["wake", "change"]) session.on(name, () => session.closed ? this.#cancelPause?.() : session.isOpen && this.#schedule());
   }
-  /** Calls listener once for each owner, and then whenever an owner's presence changes. The result stops it. */
   add(owners, listener) {
     if (typeof owners === "string") throw new TypeError("follow takes a list of owners");
     if (this.#session.closed) throw this.#session.closed;
@@ -309,7 +300,6 @@ var Follows = class {
     followers.set(follower, state);
     call(follower, presence, this.#session.report);
   }
-  /** Syncs after this turn, or after the pause that follows a sync, so that many changes cost one request. */
   #schedule() {
     this.#due = true;
     queueMicrotask(() => {
@@ -322,7 +312,6 @@ var Follows = class {
       });
     });
   }
-  /** Makes the watches cover the owners that are followed. A node refuses a whole watch for one owner, so they name only those that the ticket allows. */
   #sync() {
     this.#prune();
     const refused = [];
@@ -346,15 +335,10 @@ var Follows = class {
     if (this.#atLimit && !wasAtLimit) this.#session.report(tooManyWatches());
     if (refused.length > 0) this.#session.report(notAllowed(refused));
   }
-  /** Forgets the owners whom nobody follows any more, and ends the watches that have no others. */
   #prune() {
     for (const [owner, { followers }] of this.#followed) if (followers.size === 0) this.#followed.delete(owner);
     for (const batch of this.#batches) if (this.#ownersOf(batch).length === 0) this.#end(batch);
   }
-  /**
-   * Ends the small watches whose owners should join so many new ones, and returns those owners. A watch takes part only if it has at most
-   * twice as many as the others together. So 1,000 owners that come one by one need about ten watches, and each is requested about ten times.
-   */
   #merge(added) {
     const crowded = this.#batches.size >= mergeFrom;
     const bySize = [...this.#batches].map((batch) => ({ batch, owners: this.#ownersOf(batch) })).sort((a, b) => a.owners.length - b.owners.length);
@@ -394,7 +378,6 @@ var Follows = class {
     this.#batches.delete(batch);
     batch.stop();
   }
-  /** Returns the owners that depend on a watch. */
   #ownersOf(batch) {
     return batch.owners.filter((owner) => this.#followed.get(owner)?.batch === batch);
   }
@@ -408,16 +391,12 @@ function abridge(owners) {
 function notAllowed(owners) {
   return new RollcallError("forbidden", `the ticket's claim follow lacks ${abridge(owners)}: add them to it, and call refreshTicket`);
 }
-
-// src/written.ts
 var WriteTimes = class {
   #seq = 0;
   #keys;
-  // at is the cluster's time
   constructor(meta) {
     this.#keys = new Map(Object.keys(meta ?? {}).map((key) => [key, { calledAt: Date.now() }]));
   }
-  /** Returns the member `written` of a request with this meta and these new writes, and a function for its response. */
   date(meta, writes) {
     const [keys, now] = [new Map(this.#keys), Date.now()];
     for (const { changes, calledAt } of writes) {
@@ -436,18 +415,14 @@ var WriteTimes = class {
     return { written: meta && { seq: ++this.#seq, at_ms, age_ms: Object.fromEntries(ages) }, accept };
   }
 };
-
-// src/desired.ts
 var maxValue = 512;
 var maxWrites = 1e4;
 var Desired = class {
-  /** A write enters spec and draining only when the cluster has accepted it, so an invalid one leaves no trace. */
   spec;
   draining = false;
   #writes = [];
   #granted = false;
   #times;
-  /** With dated, the requests say when each key of the meta was written. */
   constructor(spec, { dated = false } = {}) {
     this.spec = copy(spec);
     if (dated) this.#times = new WriteTimes(spec.meta);
@@ -455,7 +430,6 @@ var Desired = class {
   get pending() {
     return this.#writes.length > 0;
   }
-  /** Settles when the cluster has accepted or refused the changes. */
   add(changes) {
     return new Promise((resolve, reject) => {
       changes = copy(changes);
@@ -469,7 +443,6 @@ var Desired = class {
   abandon(reason) {
     for (const write of this.#writes.splice(0)) write.reject(reason);
   }
-  /** Registers with the waiting writes, so that nobody sees the state before them. A repeated request may get the grant of an earlier body. */
   async register(send, repeated, batch = this.#mergeable()) {
     const changes = merge(batch);
     try {
@@ -484,7 +457,6 @@ var Desired = class {
       await this.register(send, repeated, []);
     }
   }
-  /** Sends the next writes as one request. If the node refuses it, halving finds the write at fault. */
   async write(send, batch = this.#writes[0]?.shape ? this.#mergeable() : this.#writes.slice(0, 1)) {
     if (batch.length === 0) return;
     const { meta, ...fields } = merge(batch);
@@ -537,13 +509,23 @@ function apply(spec, changes) {
   const { address = spec.address, port = spec.port, tags = spec.tags, idle = spec.idle } = changes;
   return { ...spec, address, port, tags, idle, meta: changes.meta ? patchMeta(spec.meta, changes.meta) : spec.meta };
 }
-
-// src/machine.ts
 var runtime = globalThis;
 var os = () => runtime.process?.getBuiltinModule?.("os");
 function asyncStorage() {
   const hooks = runtime.process?.getBuiltinModule?.("async_hooks");
   return hooks && new hooks.AsyncLocalStorage();
+}
+function isNode() {
+  return runtime.process?.platform !== void 0 && typeof document === "undefined";
+}
+async function addressTowards(host) {
+  for (const type of ["udp4", "udp6"]) {
+    const udp = runtime.process?.getBuiltinModule?.("dgram").createSocket(type);
+    if (!udp) return;
+    const address = await new Promise((resolve) => udp.on("connect", () => resolve(udp.address().address)).on("error", () => resolve()).connect(7700, host));
+    udp.close();
+    if (address) return address;
+  }
 }
 function hostLabel(mark) {
   return mark + (os()?.hostname().replace(/\..*|[^\w-]/g, "").slice(mark.length - 26) || "host");
@@ -554,36 +536,27 @@ function stopwatch() {
   const [began, beganWithSleep] = [performance.now(), withSleep()];
   return () => Math.max(performance.now() - began, withSleep() - beganWithSleep);
 }
-
-// src/inbox.ts
 var maxRemembered = 1e4;
 var maxAckIDs = 1e3;
 var listenerWait = 3e3;
 var maxBusy = 50;
 var maxReason = 64;
 var Inbox = class {
-  /** Hears the room of each message that the inbox drops. */
   onDrop;
-  /** Says which listener a message lacks, or returns undefined if the application has had no chance to add it. */
   missingListener = () => "add a listener with lease.on('message')";
   #session;
   #route;
   #mailbox;
   #waiting = /* @__PURE__ */ new Map();
-  // in order, including the one that is being handled
   #handled = /* @__PURE__ */ new Set();
   #unacked = /* @__PURE__ */ new Set();
   #handling;
   #acking;
   #current;
-  // the last message that handlers got
   #blocker;
-  // the strict message that holds back the mailbox
   #reported;
-  // the last blocker that had no listener
   #cancelReport;
   #busyFor = 0;
-  // ms of handling since the last yield
   #closed = false;
   constructor(session, route) {
     this.#session = session;
@@ -600,22 +573,18 @@ var Inbox = class {
     this.#watchBlocker();
     this.deliver();
   }
-  /** Handles the waiting messages that have a handler. */
   deliver() {
     this.#handling ??= Promise.resolve().then(() => this.#handleWaiting());
   }
-  /** A handler has not finished. */
   get busy() {
     return this.#handling !== void 0;
   }
-  /** Handles no further message, and waits for the current one and for the acks. */
   async close() {
     this.#closed = true;
     this.#watchBlocker();
     await this.#handling;
     await this.#acking;
   }
-  /** Waits for the current message, and acknowledges it on the socket of a session that has closed. */
   async finish(socket) {
     await this.#handling;
     if (this.#current && this.#handled.has(this.#current)) await socket.call({ op: "ack", ...this.#mailbox, ids: [this.#current] });
@@ -650,7 +619,6 @@ var Inbox = class {
     this.#handling = void 0;
     this.#watchBlocker();
   }
-  /** Reports once a strict message that stays without a listener, because the application gets no other message meanwhile. */
   #watchBlocker(overdue = false) {
     const mail = this.#blocker;
     const advice = mail && mail.id !== this.#reported && this.#isUnheard(mail) && this.missingListener(mail.service);
@@ -712,17 +680,13 @@ function toMessage({ id, from, body, body_b64, enqueued_at, service }) {
   if (body_b64 !== void 0) body = fromBase64(body_b64);
   return { id, from, body, sentAt: new Date(enqueued_at), ...service ? { room: service } : {} };
 }
-
-// src/join.ts
 var skipped = new Error("the membership needs a request of its own");
 var Join = class {
   #members = [];
   #spoiled = false;
-  // a room has made the whole frame unacceptable
   add(member) {
     this.#members.push(member);
   }
-  /** Makes one attempt. request is the lease's own registration. */
   async send(socket, request, repeated, acceptLease) {
     if (this.#members.length === 0) return socket.callWithOptional("written", request, { accept: acceptLease });
     const accept = (device) => {
@@ -757,8 +721,6 @@ function grantOf({ suffix }, { rooms, ...device }) {
   const epoch = rooms?.find((room) => room.id === id)?.epoch;
   return epoch ? { ...device, id, epoch, revision: epoch, seq: 0 } : void 0;
 }
-
-// src/releases.ts
 var defaultTTL = 1e4;
 var maxAge = 24 * 36e5;
 var maxPending = 1e5;
@@ -768,14 +730,11 @@ var maxPause = 5e3;
 var Releases = class {
   #pending = 0;
   #ttls = /* @__PURE__ */ new Map();
-  // the number of leases with each TTL
-  /** The longest pause between two attempts that lets every expected lease be renewed or released in time. */
   get maxPause() {
     let pause = maxPause;
     for (const ttl of this.#ttls.keys()) pause = Math.min(pause, ttl / 5);
     return Math.max(pause, minPause);
   }
-  /** Counts a lease towards maxPause until the result is called. */
   expect(ttl) {
     const ttls = this.#ttls;
     ttls.set(ttl, (ttls.get(ttl) ?? 0) + 1);
@@ -785,7 +744,6 @@ var Releases = class {
       else ttls.delete(ttl);
     };
   }
-  /** Counts a release until the result is called, and aborts overdue when it should be given up. Beyond the limit it gets one TTL. */
   begin(ttl, granted, overdue) {
     const fits2 = this.#pending++ < (granted ? maxPending : maxUngranted);
     const cancel = after(fits2 ? maxAge : ttl, () => overdue.abort());
@@ -795,8 +753,6 @@ var Releases = class {
     };
   }
 };
-
-// src/handshake.ts
 var turns = 8;
 var dialsPerTurn = 100;
 var storageKey = "rollcall.node";
@@ -811,7 +767,6 @@ var Handshake = class {
   #url;
   #queue;
   #lastInLine;
-  // the value of queue.admitted by which this socket must have had its turn
   #opened = false;
   #timers = /* @__PURE__ */ new Set();
   constructor(url) {
@@ -823,34 +778,27 @@ var Handshake = class {
   noteOpen() {
     this.#opened = true;
   }
-  /**
-   * Calls f when the node has shown no progress for ms, unless the handshake ends first. The result cancels the call.
-   * The time passes in steps, so a process that is too busy to read its sockets does not blame the node.
-   * Progress counts only during the first extendFor ms.
-   */
   afterSilence(ms, f, extendFor = Infinity) {
     const until = performance.now() + extendFor;
     const steps = typeof document !== "undefined" && document.hidden ? 1 : turns;
     let cancelStep;
-    const step = (left, progress) => {
+    const step2 = (left, progress) => {
       cancelStep = after(ms / steps, () => {
-        if (this.#progress !== progress && performance.now() < until) step(Math.max(1, steps - 1), this.#progress);
-        else if (left > 1) step(left - 1, progress);
+        if (this.#progress !== progress && performance.now() < until) step2(Math.max(1, steps - 1), this.#progress);
+        else if (left > 1) step2(left - 1, progress);
         else f();
       });
     };
     const cancel = () => cancelStep();
-    step(steps, this.#progress);
+    step2(steps, this.#progress);
     this.#timers.add(cancel);
     return cancel;
   }
-  /** It must be called once. */
   end(admitted) {
     for (const cancel of this.#timers) cancel();
     if (admitted) this.#queue.admitted++;
     if (--this.#queue.pending === 0) queues.delete(this.#url);
   }
-  /** Grows when the socket opens, and when the node admits a socket that may be ahead of it. */
   get #progress() {
     return Number(this.#opened) + Math.min(this.#queue.admitted, this.#lastInLine);
   }
@@ -873,8 +821,6 @@ function rememberNode(url) {
   } catch {
   }
 }
-
-// src/uplink.ts
 var initialLimit = 16384;
 var minLimit = 2048;
 var maxQueueing = 1e3;
@@ -886,18 +832,15 @@ var Uplink = class {
   #limit = initialLimit;
   #inFlight = 0;
   #envelope = discountedEnvelope;
-  // until the link has proved slow
   #shortestTrip = Infinity;
   #usedAt = performance.now();
   #waiting = /* @__PURE__ */ new Set();
   get full() {
     return this.#inFlight >= this.#limit;
   }
-  /** Calls resume once, when there is free space and the earlier callers have had their turn. */
   whenFree(resume) {
     this.#waiting.add(resume);
   }
-  /** Counts a message that has just been sent until its response settles. roundTrip is the socket's, or 0 if it has none yet. */
   track(bodyLength, response, roundTrip) {
     const sentAt = performance.now();
     if (this.#inFlight === 0 && sentAt - this.#usedAt > idleAfter) this.#limit = Math.min(this.#limit, initialLimit);
@@ -910,7 +853,6 @@ var Uplink = class {
     };
     response.then(succeed, () => this.#release(size));
   }
-  /** Learns that the link has carried so many bytes within ms. For example, 16 KB in 2 s make the limit about 8 KB. */
   #adjust(bytes, ms) {
     this.#shortestTrip = Math.min(this.#shortestTrip, ms);
     const ratio = (this.#shortestTrip + maxQueueing) / ms;
@@ -931,8 +873,6 @@ var Uplink = class {
     }
   }
 };
-
-// src/socket.ts
 var subprotocol = "rollcall.v1.json";
 var defaultSilence = 8e3;
 var stall = 1500;
@@ -957,23 +897,19 @@ function dial(WebSocket, url) {
   }
 }
 var Socket = class {
-  /** Resolves with the reason when the socket can no longer be used. */
   ended;
   reason;
-  /** Called when the handshake is done. */
   onOpen;
-  /** When the last frame arrived. */
   heardAt = Date.now();
-  /** The fields and views that the node has refused, as older versions do. */
   lacks = /* @__PURE__ */ new Set();
   uplink = new Uplink();
   #ws;
+  #connection;
   #url;
   #ns;
   #onPush;
   #resolveEnded;
   #unsent = [];
-  // undefined once the handshake is done
   #calls = /* @__PURE__ */ new Map();
   #streams = /* @__PURE__ */ new Map();
   #lastRID = 0;
@@ -982,14 +918,10 @@ var Socket = class {
   #openedAt = 0;
   #held;
   #parts;
-  // of a frame that is not complete yet
   #trips = [];
   #asleepAt = Infinity;
-  // unless a timer runs before
   #beganAt = 0;
-  // when session_ms was 0, by this machine's clock
   #askedAt = 0;
-  // when the request of the last response was sent
   #cancelTick;
   #cancelProbe;
   constructor(WebSocket, url, ns, onPush) {
@@ -998,6 +930,7 @@ var Socket = class {
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => this.#resolveEnded = resolve);
     this.#ws = dial(WebSocket, url);
+    this.#ws.on?.("upgrade", ({ socket }) => this.#connection = socket);
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
       this.#beganAt = Date.now();
@@ -1018,15 +951,21 @@ var Socket = class {
       this.drop(`closed with code ${code} ${reason}`.trim());
     };
   }
-  /** The shortest of the latest response times, in ms: the longer ones include waits in the node. */
   get roundTrip() {
     return this.#trips.length > 0 ? Math.min(...this.#trips) : 0;
   }
-  /** An estimate of roundTrip before the first response. TCP, TLS and the upgrade take one each. */
   get handshakeTrip() {
     return Math.round((this.#openedAt - this.#dialedAt) / (this.#url.startsWith("wss:") ? 3 : 2));
   }
-  /** Keeps back all frames but the response to the first request, until release. */
+  get progress() {
+    return this.#received + (this.#connection?.bytesRead ?? 0);
+  }
+  get unanswered() {
+    return [...this.#calls.values()].reduce((sum, { length }) => sum + length, 0);
+  }
+  async localAddress() {
+    return this.#connection?.localAddress ?? addressTowards(new URL(this.#url).hostname.replace(/[[\]]/g, ""));
+  }
   hold() {
     this.#held = [];
   }
@@ -1035,7 +974,6 @@ var Socket = class {
     this.#held = void 0;
     for (const frame of held) if (!this.reason) this.#handle(frame);
   }
-  /** Sends a request once. If the socket ends first, the error has the code `disconnected`. */
   call(request, { silence = defaultSilence, maxWait = 0, accept } = {}) {
     const rid = ++this.#lastRID;
     silence = Math.max(silence, silentTrips * this.roundTrip) + maxWait;
@@ -1065,7 +1003,6 @@ var Socket = class {
       this.#calls.delete(rid);
     });
   }
-  /** Sends a request, but leaves out one field if the node does not know it. */
   async callWithOptional(field, request, options) {
     try {
       if (!this.lacks.has(field)) return await this.call(request, options);
@@ -1075,7 +1012,6 @@ var Socket = class {
     }
     return this.call({ ...request, [field]: void 0 }, options);
   }
-  /** Delivers the events of a watch. It resolves when signal aborts, and rejects when the watch fails. */
   async watch(query, deliver, signal, onOpen) {
     const opened = this.call({ ...query, op: "watch" }, { accept: onOpen });
     const rid = this.#lastRID;
@@ -1094,13 +1030,11 @@ var Socket = class {
       signal.removeEventListener("abort", stop);
     }
   }
-  /** Asks for any response. Scripts cannot send pings, and this request costs the node the least. */
   async probe(silence) {
     await this.call({ op: "unwatch" }, { silence }).catch((error) => {
       if (!(error instanceof RollcallError && error.problem?.field === "watch")) throw error;
     });
   }
-  /** Probes the socket whenever it has received nothing for a whole interval. */
   keepAlive(interval, silence, received = this.#received) {
     if (this.reason) return;
     this.#cancelProbe = after(interval, () => {
@@ -1108,7 +1042,6 @@ var Socket = class {
       this.keepAlive(interval, silence);
     });
   }
-  /** Drops the socket when the program has not run for ms, which may be Infinity. Its buffered frames are history by then, and it may be dead. */
   dropAfterSleep(ms) {
     this.#cancelTick?.();
     this.#asleepAt = Date.now() + ms;
@@ -1118,13 +1051,11 @@ var Socket = class {
     if (Date.now() > this.#asleepAt) this.drop("the client has slept");
     return !this.reason;
   }
-  /** Abandons the socket without ending any lease. */
   drop(why, cause) {
     if (!this.#end(why, cause)) return;
     this.#ws.close(closeFailover);
     this.#ws.terminate?.();
   }
-  /** Tells the node that the client is going away. */
   async close() {
     if (!this.#end("closed by the client")) return;
     const closed = new Promise((resolve) => this.#ws.onclose = () => resolve());
@@ -1162,7 +1093,6 @@ var Socket = class {
     this.#parts = void 0;
     this.#receive(parts.text, parts.askedAt);
   }
-  /** Deducts the time that a message has spent in the network and in buffers, and reports whether any is left. */
   #deductDelay(mail, askedAt, sessionMS = 0) {
     const sentAt = Math.min(Math.max(this.#beganAt + sessionMS, askedAt), Date.now());
     this.#beganAt = sentAt - sessionMS;
@@ -1201,19 +1131,15 @@ var Socket = class {
     }
   }
 };
-
-// src/tickets.ts
 var fetchTimeout = 1e4;
 var minLife = 2e3;
 var minRefreshDelay = 500;
 var Tickets = class {
   #getTicket;
   #host;
-  // The last ticket that a node accepted. It lets the client reconnect while the backend is down.
   #accepted;
   #fetches = 0;
   #presented = 0;
-  // the latest of the fetches that a node has accepted
   #presenting = Promise.resolve();
   #mayFollow;
   #cancelRefresh;
@@ -1222,11 +1148,9 @@ var Tickets = class {
     this.#getTicket = getTicket;
     this.#host = host;
   }
-  /** Returns a ticket for a new socket. */
   async current() {
     return this.#accepted && Date.now() + minLife < this.#accepted.expiresAt ? this.#accepted.ticket : this.#fetch();
   }
-  /** Presents a ticket on a socket, and schedules its refresh. */
   async present(socket, ticket, silence) {
     const admission = await socket.call({ op: "auth", ticket }, { silence });
     const life = admission.expires_in_ms ?? 0;
@@ -1235,7 +1159,6 @@ var Tickets = class {
     this.#schedule(socket, Math.max(minRefreshDelay, life * (0.5 + 0.2 * Math.random())), 0);
     return admission;
   }
-  /** Replaces the ticket of a socket with a new one. */
   async refresh(socket) {
     const turn = ++this.#fetches;
     const ticket = await this.#fetch();
@@ -1252,11 +1175,9 @@ var Tickets = class {
     });
     this.#host.wake();
   }
-  /** Reports whether the last ticket that a node accepted may follow an owner. */
   mayFollow(owner) {
     return this.#mayFollow?.(owner) ?? true;
   }
-  /** Makes the next socket fetch a new ticket. */
   forget() {
     this.#accepted = void 0;
   }
@@ -1297,8 +1218,6 @@ function followClaim(ticket, self) {
   const prefixes = entries.filter((entry) => entry.endsWith("*")).map((entry) => entry.slice(0, -1));
   return (owner) => names.has(owner) || prefixes.some((prefix) => String(owner).startsWith(prefix));
 }
-
-// src/session.ts
 var minGrace = 3e3;
 var stableAfter = 5e3;
 var minStagger = 400;
@@ -1320,26 +1239,18 @@ var Session = class extends Emitter {
   report;
   tickets;
   releases = new Releases();
-  /** What the first node said about the ticket. It is undefined until a socket has been admitted. */
   admission;
-  /** Why the session has ended for good. */
   closed;
   suspended = false;
-  /** The one socket that carries requests before it is admitted; see pipeline. */
   early;
   #options;
   #socket;
-  // the last one that was admitted
   #racing = /* @__PURE__ */ new Map();
-  // by URL
   #timeouts = /* @__PURE__ */ new Map();
-  // of handshakes since the last admission, by URL
   #ticket;
   #next;
-  // the index of a URL
   #mayBeReload = mayBeReload();
   #kickedAt;
-  // of the last kick that was reported
   #lastFailure;
   #pipeline;
   #changed = new Notifier();
@@ -1351,29 +1262,24 @@ var Session = class extends Emitter {
     this.report = options.report;
     this.tickets = options.getTicket && new Tickets(options.getTicket, this);
   }
-  /** The admitted socket, if it is open. */
   get socket() {
     return !this.closed && this.#socket?.usable() ? this.#socket : void 0;
   }
-  /** The socket that takes requests, if any. */
   get outlet() {
     return this.socket ?? (!this.closed && this.early?.usable() ? this.early : void 0);
   }
   get isOpen() {
     return this.socket !== void 0;
   }
-  /** Why there is no socket, unless the first one is still being opened. */
   get outage() {
     return this.isOpen ? void 0 : this.#lastFailure;
   }
   get roundTrip() {
     return this.#socket?.roundTrip ?? this.early?.handshakeTrip ?? 0;
   }
-  /** After so many ms without a frame, missed events are history. A device cannot expire sooner. */
   get longGap() {
     return Math.min(this.#options.ttl * 2 / 3, 1e4);
   }
-  /** Connects, and reconnects until the session is closed. */
   async run() {
     const { urls, ttl, eager } = this.#options;
     let served;
@@ -1394,15 +1300,12 @@ var Session = class extends Emitter {
       if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), maxPause2));
     }
   }
-  /** Resolves when a socket opens with a handshakeTrip of at most maxTrip. Requests then follow its credential at once, and are retried if it is not admitted. */
   pipeline(maxTrip) {
     return new Promise((resolve) => this.#pipeline = { maxTrip, resolve });
   }
-  /** Waits for ms, or until the session changes. */
   async pause(ms) {
     if (!this.closed) await this.#changed.wait(ms);
   }
-  /** Runs attempt on an open socket, and again after each failure that will pass. */
   async retry(attempt, { signal, onRetry } = {}) {
     let failing;
     for (let failures = 0; ; failures++) {
@@ -1423,11 +1326,9 @@ var Session = class extends Emitter {
       if (!socket.reason) await this.pause(backoff(failures, this.releases.maxPause));
     }
   }
-  /** Sends a request, which must be idempotent, until it gets a definite response. */
   request(request, options = {}) {
     return this.retry((socket) => socket.call(request, options), options);
   }
-  /** Limits how long the application waits for a task. The task's signal aborts when that time is over, or with cancel. */
   async limit(what, task, cancel) {
     cancel?.throwIfAborted();
     const { timeout } = this.#options;
@@ -1443,15 +1344,12 @@ var Session = class extends Emitter {
       throw error;
     }
   }
-  /** Keeps the socket for a farewell, although the program may have been blocked for long. */
   stayAwake() {
     this.#socket?.dropAfterSleep(Infinity);
   }
-  /** Moves to the next node. */
   failOver(why) {
     this.#socket?.drop(why);
   }
-  /** Closes the socket as a client that goes away, and stays disconnected until resume. */
   suspend() {
     this.suspended = true;
     this.#endRace();
@@ -1463,23 +1361,19 @@ var Session = class extends Emitter {
     this.suspended = false;
     this.#announce();
   }
-  /** Cuts pauses short and checks the leases, because the network, the page or the ticket has changed. */
   wake() {
     this.#changed.notify();
     this.emit("wake", void 0);
   }
-  /** Tests the connection, because the browser has gone online or offline. That is only a hint: a local node works offline. */
   checkNetwork() {
     this.#endRace();
     this.socket?.probe(hintSilence).catch(() => void 0);
     this.wake();
   }
-  /** Closes the session without waiting, and returns the reason. */
   end(reason) {
     void this.close(reason);
     return reason;
   }
-  /** With linger, the socket stays open until that has settled, and close does not wait. */
   async close(reason, linger) {
     if (this.closed) return;
     this.closed = reason;
@@ -1489,7 +1383,6 @@ var Session = class extends Emitter {
     this.#announce();
     await closing;
   }
-  /** Adds the next node to the race, and gives it a head start. former is the socket that the race replaces. */
   async #dialNext(former) {
     const { dialer, urls, ns } = this.#options;
     const url = urls[this.#next++ % urls.length];
@@ -1520,7 +1413,6 @@ var Session = class extends Emitter {
     await this.pause(Math.max(silence, limit));
     cancel();
   }
-  /** The next node is dialed when the last one has shown no progress for silence ms, or at the latest after limit ms, if that is more. */
   #headStart(former) {
     const { ttl, grace = minGrace, timeout, eager } = this.#options;
     if (eager) return { silence: minStagger + 4 * (former?.roundTrip ?? 0), limit: 0 };
@@ -1531,7 +1423,6 @@ var Session = class extends Emitter {
     const first = clamp(typeof document === "undefined" ? (grace - loadTime) / 2 : Infinity);
     return { silence: first * this.#racing.size, limit: Infinity };
   }
-  /** Presents the credential, and makes the socket the session's unless another was faster. */
   async #admit(socket, url, handshake, credential) {
     const { urls, ttl, owner, eager } = this.#options;
     const usual = Math.max(2e3, silenceFor(ttl));
@@ -1563,6 +1454,7 @@ var Session = class extends Emitter {
     this.#socket = socket;
     if (urls.length > 1 && !eager) rememberNode(url);
     socket.keepAlive(ttl / 2, usual);
+    this.#options.watchdog?.guard(socket);
     if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap));
     if (!eager && (admission.owner ?? owner)) socket.call({ op: "missed" }).catch(() => void 0);
     this.#announce();
@@ -1586,7 +1478,6 @@ var Session = class extends Emitter {
     }
     this.emit("retry", error);
   }
-  /** Makes the next socket fetch a new ticket, unless a ban refuses them all. It reports each kick once. */
   #refused(error) {
     if (!hasCode(error, "ticket_failed")) this.tickets?.forget();
     this.#ticket = void 0;
@@ -1610,8 +1501,6 @@ var Session = class extends Emitter {
     }
   }
 };
-
-// src/lease.ts
 var maxReason2 = 256;
 var maxQuotaPause = 2e3;
 var waitsPerTTL = 30;
@@ -1627,45 +1516,32 @@ async function release(session, { id, epoch }, reason, signal) {
   });
 }
 var Lease = class extends Emitter {
-  /** @internal Settles with the outcome of the first registration. */
   registered;
-  /** @internal */
   inbox;
-  /** @internal Why the registration is still being tried. */
   refusal;
   #session;
   #desired;
   #parent;
   #waitsForQuota;
-  // even before its first grant
   #children = /* @__PURE__ */ new Set();
   #lastChild = 0;
   #id = "";
   #epoch = 0;
   #grant;
-  // the last response, while the lease is believed to be alive
   #confirmed = false;
-  // the last registration or heartbeat succeeded, on the current socket
   #due = false;
-  // a heartbeat should be sent at once
   #renewedOn;
-  // the socket of the last heartbeat, if that succeeded
   #state = "connecting";
   #closing = new AbortController();
   #overdue = new AbortController();
-  // ends the attempts to release the lease
   #endRelease;
   #reason;
   #failure;
-  // the reason of a leave as failed
   #changed = new Notifier();
   #writing = false;
   #registering;
-  // its own request, or its device's join
   #evicted;
-  // of a membership, until the client knows why
   #done;
-  /** @internal */
   constructor(session, spec, { parent, route, waitsForQuota = false } = {}) {
     super(["state", "message", "lost", "closed"], session.report);
     this.#session = session;
@@ -1679,7 +1555,6 @@ var Lease = class extends Emitter {
   get id() {
     return this.#id;
   }
-  /** The epoch of the latest grant, which can serve as a fencing token. */
   get epoch() {
     return this.#epoch;
   }
@@ -1690,33 +1565,29 @@ var Lease = class extends Emitter {
     if (name === "message") this.inbox.deliver();
     return super.on(name, listener);
   }
-  /** Changes the lease. The changes also apply when it is registered again. After a timeout the client keeps trying. */
   update(changes) {
-    return this.#session.limit(
-      "update",
-      (signal) => this.want(changes).catch((error) => {
-        if (signal.aborted && !this.#closed) this.#session.report(error);
-        throw error;
-      })
-    );
+    return this.#session.limit("update", (signal) => this.want(splitAddress(changes)).catch((error) => {
+      if (signal.aborted && !this.#closed) this.#session.report(error);
+      throw error;
+    }));
   }
-  /** @internal Changes the lease, however long that takes. */
   want(changes) {
     const settled = this.#desired.add(changes);
     if (!this.#writing) void this.#write();
     return settled;
   }
-  /** Ends the lease; with `failed` its end counts as a death. After a timeout the client keeps trying. */
   async leave({ failed = false, reason = "" } = {}) {
     if (failed) this.#failure ??= fitReason(reason);
     await this.#session.limit("leave", () => this.stop());
   }
-  /** @internal Ends the lease, and waits until it is released or the client has given up. It never rejects. */
   stop() {
     this.#close(void 0);
     return this.#done;
   }
-  /** @internal Acknowledges the message of a listener that has outlasted the session, and releases the lease of a service. */
+  crash(reason) {
+    if (!this.#grant || this.#closed) return;
+    this.#session.socket?.call({ op: "leave", id: this.#id, epoch: this.#epoch, failed: true, reason: fitReason(reason) }).catch(() => void 0);
+  }
   async finish(socket) {
     await this.inbox.finish(socket);
     if (!this.#isDevice) await socket.call({ op: "leave", id: this.#id, epoch: this.#epoch });
@@ -1735,11 +1606,7 @@ var Lease = class extends Emitter {
   }
   async #run() {
     const session = this.#session;
-    const subscriptions = [
-      session.on("change", () => this.#sessionChanged()),
-      session.on("wake", () => this.#parent ?? this.#check()),
-      session.on("push", (push) => this.#receive(push))
-    ];
+    const subscriptions = [session.on("change", () => this.#sessionChanged()), session.on("wake", () => this.#parent ?? this.#check()), session.on("push", (push) => this.#receive(push))];
     if (this.#parent) this.#parent.#children.add(this);
     else if (!this.#isDevice) subscriptions.push(session.releases.expect(this.#ttl));
     try {
@@ -1773,23 +1640,14 @@ var Lease = class extends Emitter {
     if (this.#parent) this.#parent.#children.delete(this);
     for (const unsubscribe of subscriptions) unsubscribe();
   }
-  /** Adds the kick or ban behind an eviction, if any. The end record lacks it, because the whole room sees that. */
   async #explain(evicted) {
     const refused = await this.#session.socket?.call({ op: "list", service: this.#desired.spec.service, limit: 1 }).catch((error) => error);
     return hasCode(refused, "forbidden") ? new RollcallError("evicted", refused.message, { problem: refused.problem }) : evicted;
   }
-  /** Registers the lease, or waits for a change if that is not possible yet. */
   async #register() {
     const parent = this.#parent && this.#parent.#grant;
     if (!this.#session.outlet || this.#registering || this.#parent && !parent) return this.#changed.wait();
-    const request = {
-      op: "register",
-      id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#desired.spec.id,
-      parent: parent ? { id: parent.id, epoch: parent.epoch } : this.#desired.spec.parent,
-      idempotency_key: uuid(),
-      // The cluster drains the new lease if an operator had drained the last one. People are not drained.
-      continues: this.#parent || this.#isDevice ? void 0 : this.#epoch || void 0
-    };
+    const request = { op: "register", id: this.#parent ? `${this.#parent.id}.${++this.#parent.#lastChild}` : this.#id || this.#desired.spec.id, parent: parent ? { id: parent.id, epoch: parent.epoch } : this.#desired.spec.parent, idempotency_key: uuid(), continues: this.#parent || this.#isDevice ? void 0 : this.#epoch || void 0 };
     this.#due = false;
     const join = new Join();
     const members = [];
@@ -1803,7 +1661,7 @@ var Lease = class extends Emitter {
         request.continues = void 0;
         return send(spec);
       });
-      await this.#desired.register(send, repeated);
+      await this.#desired.register(async (spec) => send(lacksHost(spec) ? await withOwnHost(spec, socket) : spec), repeated);
     }, { signal: this.#overdue.signal });
     try {
       await this.#registering;
@@ -1815,7 +1673,6 @@ var Lease = class extends Emitter {
     for (const member of members) member.#confirm(true);
     for (const child of this.#children) child.#changed.notify();
   }
-  /** Adds the memberships that wait for this device to its registration, and returns them. */
   #addMemberships(join) {
     const waiting = [...this.#children].filter((child) => child.#isMembership && !(child.#grant || child.#registering || child.#evicted || child.#closed));
     for (const child of waiting) {
@@ -1831,7 +1688,6 @@ var Lease = class extends Emitter {
     this.#id = grant.id;
     this.#epoch = grant.epoch;
   }
-  /** Waits until a heartbeat is due, and sends it. */
   async #renew(grant) {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
     const maxWait = this.#session.socket?.lacks.has("background") === false ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
@@ -1877,7 +1733,6 @@ var Lease = class extends Emitter {
       if (!isGone(error) && !this.#session.closed && !this.#reason && !this.#overdue.signal.aborted) this.#session.report(error);
     }
   }
-  /** Sends the waiting writes, one request at a time, so that a retry cannot undo a later write. */
   async #write() {
     this.#writing = true;
     while (this.#desired.pending) {
@@ -1887,6 +1742,8 @@ var Lease = class extends Emitter {
         await this.#session.retry(async (socket) => {
           if (this.#closed || this.#grant?.epoch !== epoch) return;
           await this.#desired.write(async (body) => {
+            const { address = this.#desired.spec.address, port = this.#desired.spec.port } = body;
+            if ((body.address ?? body.port) !== void 0 && lacksHost({ address, port })) body = await withOwnHost(body, socket);
             const response = await socket.callWithOptional("written", { ...body, op: "update", id: this.#id, epoch });
             if (this.#grant?.epoch !== epoch) throw new RollcallError("lease_ended", "the next lease needs this update too");
             return response;
@@ -1959,37 +1816,26 @@ var Lease = class extends Emitter {
     if (state !== this.#state) this.emit("state", this.#state = state);
   }
 };
-
-// src/contender.ts
 var clockCheck = 500;
 var Contender = class {
   id;
-  /** The lock's name in the cluster. */
   key;
   changed = new Notifier();
-  /** Resolves after leave, when the lease is released or the client has given up. */
   done;
   epoch = 0;
   ttl = defaultTTL;
-  // until the cluster has granted one
-  /** The cluster has confirmed that the lease holds the lock. */
   hasTurn = false;
-  /** Why the lease can no longer be renewed. */
   ended;
-  /** Returns the ms since the last request that extended the lease was sent. */
   age = () => Infinity;
   mayRenew = () => Promise.resolve(true);
   #session;
   #registration;
   #seq = 0;
   #socket;
-  // of the last renewal; only that one hears of the lease's end
   #failure;
   #left = new AbortController();
   #overdue = new AbortController();
-  // ends the attempts to release the lease
   #sent = false;
-  // the cluster may have the registration
   constructor(session, key, spec, perRequest) {
     this.#session = session;
     this.key = key;
@@ -1997,7 +1843,6 @@ var Contender = class {
     this.#registration = { ...spec, op: "register", id: this.id, lock: key, idempotency_key: uuid() };
     this.done = this.#run();
   }
-  /** Learns whether the lease holds the lock by repeating its registration, which a quorum confirms and which extends nothing. */
   async askTurn(socket) {
     try {
       const grant = await socket.call(this.#registration);
@@ -2012,7 +1857,6 @@ var Contender = class {
     }
     this.changed.notify();
   }
-  /** Hands the lock on, so the work must have stopped. */
   leave(failure) {
     this.#failure = failure && fitReason(failure.message);
     this.#left.abort();
@@ -2023,10 +1867,7 @@ var Contender = class {
   async #run() {
     const session = this.#session;
     const forget = session.releases.expect(Number(this.#registration.ttl_ms) || defaultTTL);
-    const subscriptions = [
-      session.on("change", () => session.closed ? this.#end(session.closed) : this.changed.notify()),
-      session.on("push", (push) => push.op === "lost" && push.epoch === this.epoch && this.#lose(push.certificate ?? void 0))
-    ];
+    const subscriptions = [session.on("change", () => session.closed ? this.#end(session.closed) : this.changed.notify()), session.on("push", (push) => push.op === "lost" && push.epoch === this.epoch && this.#lose(push.certificate ?? void 0))];
     await this.#register().then(() => this.#keep()).catch((error) => this.#fail(error));
     for (const unsubscribe of subscriptions) unsubscribe();
     while (!this.#left.signal.aborted) await this.changed.wait();
@@ -2036,14 +1877,15 @@ var Contender = class {
   async #register() {
     let age;
     let silence = silenceFor(this.ttl);
-    const maxSilence = Math.max(silence, Number(this.#registration.ttl_ms ?? 0) / 4);
+    const maxSilence2 = Math.max(silence, Number(this.#registration.ttl_ms ?? 0) / 4);
     const attempt = async (socket) => {
+      if (lacksHost(this.#registration)) this.#registration = await withOwnHost(this.#registration, socket);
       if (!this.#sent && this.ended) return;
       this.#sent = true;
       age ??= stopwatch();
       const sentAt = performance.now();
       const grant = await within(3 * Math.max(silence, socket.roundTrip), socket.call(this.#registration, { silence }), unanswered).finally(() => {
-        if (performance.now() - sentAt > silence / 2) silence = Math.min(2 * silence, maxSilence);
+        if (performance.now() - sentAt > silence / 2) silence = Math.min(2 * silence, maxSilence2);
       });
       [this.epoch, this.ttl, this.age, this.hasTurn, this.#socket] = [grant.epoch, grant.ttl_ms, age, grant.lock_state === "held", socket];
       this.changed.notify();
@@ -2069,7 +1911,6 @@ var Contender = class {
       }
     }
   }
-  /** Sends one heartbeat, and reports whether it has extended the lease. Each has a new seq, because a repeated one extends nothing. */
   async #renew(socket, failures) {
     const silence = Math.max(silenceFor(this.ttl) / (failures > 0 ? 1 : 2), 3 * socket.roundTrip);
     const age = stopwatch();
@@ -2102,8 +1943,6 @@ var Contender = class {
 function unanswered() {
   throw new RollcallError("disconnected", "the node does not respond");
 }
-
-// src/holder.ts
 async function hold(name, lease, run, options, closed) {
   const { stopMargin = lease.ttl / 4, minHold = 0, maxHold = Infinity, health, reportErrors = !options.perRequest, signal: cancel } = options;
   const heldFor = stopwatch();
@@ -2187,8 +2026,6 @@ function checkedSignal(signal, check) {
   };
   return Object.defineProperties(signal, { aborted: { get: () => read("aborted") }, reason: { get: () => read("reason") }, throwIfAborted: { value: throwIfAborted } });
 }
-
-// src/lockname.ts
 var notInKey = /[^\w.~:@+|='#-]+/g;
 var lastDigest;
 function checkLockName(name) {
@@ -2202,8 +2039,6 @@ async function hashedKey(name) {
   const digest = new DataView(await (lastDigest = Promise.allSettled([lastDigest]).then(() => next)));
   return `${name.replace(notInKey, "_").slice(0, 73)}~${digest.getBigUint64(0).toString(16).padStart(16, "0")}`;
 }
-
-// src/nesting.ts
 var occupied = /* @__PURE__ */ new WeakSet();
 var storage;
 var enclosing = () => storage?.getStore()?.filter((slot) => occupied.has(slot)) ?? [];
@@ -2221,8 +2056,6 @@ function refuseNested(name, wanted) {
   if ([wanted, ...own].every(({ limit }) => own.length < limit)) return;
   throw new RollcallError("locked", `lead would wait for its own caller, which holds the lock ${name}: locks are not reentrant`);
 }
-
-// src/locks.ts
 var durations = ["ttl", "stopMargin", "wait", "minHold", "maxHold"];
 var optionNames = [...durations, "limit", "health", "perRequest", "reportErrors", "signal", "address", "port", "meta"];
 var releaseTimeout = 2e3;
@@ -2235,11 +2068,8 @@ var Locks = class {
   #watches;
   #timeout;
   #background;
-  // the client comes from connectFromEnv
   #scope;
-  // the cluster and the namespace
   #leases = /* @__PURE__ */ new Set();
-  // until they are released
   #calls = /* @__PURE__ */ new Set();
   #closed = new AbortController();
   constructor(options) {
@@ -2250,7 +2080,6 @@ var Locks = class {
     this.#scope = `${[...options.urls].sort().join()} ${options.ns || "default"}`;
     void this.#session.run();
   }
-  /** It is false once a node has refused the session for good, which loses all its locks. */
   get usable() {
     return !this.#session.closed;
   }
@@ -2267,7 +2096,6 @@ var Locks = class {
     this.#calls.add(call2);
     return call2.finally(() => this.#calls.delete(call2));
   }
-  /** Ends the waits and tells the functions to stop. It disconnects when all of them have. */
   async close(reason) {
     this.#closed.abort(reason);
     for (const lease of this.#leases) lease.changed.notify();
@@ -2276,7 +2104,7 @@ var Locks = class {
     await this.#session.close(reason);
   }
   async #lead(name, run, options) {
-    const { ttl, limit, address, port, meta, signal, wait = Infinity } = options;
+    const { ttl, limit, address, port, meta, signal, wait = Infinity } = splitAddress(options);
     const spec = copy({ ttl_ms: ttl, lock_limit: limit, lock_try: wait === 0 || void 0, address, port, meta });
     const slot = { key: `${this.#scope} ${name}`, limit: Math.max(1, limit || 1) };
     if (wait === Infinity) refuseNested(name, slot);
@@ -2305,12 +2133,10 @@ var Locks = class {
       }
     }
   }
-  /** Returns for how many ms a call waits for the cluster to grant the lock. */
   #grantTimeout({ wait = Infinity, minHold }) {
     const unrepeated = minHold && this.#background ? Math.max(minHold / 2, firstResponse) : Infinity;
     return wait || Math.min(this.#timeout, unrepeated);
   }
-  /** Resolves when the lease holds the lock, and has enough time left to begin. */
   async #awaitTurn(name, lease, options, deadline) {
     const { limit = 1, stopMargin, signal, wait } = options;
     const respondBy = Math.max(deadline, performance.now() + (wait ? firstResponse : 0));
@@ -2343,7 +2169,6 @@ var Locks = class {
       unwatch?.();
     }
   }
-  /** Calls moved with the number of contenders before a lease. That only says when to ask, so a waiter can do without it. */
   #watchQueue({ key, epoch }, moved) {
     if (this.#watches.full) return void 0;
     let ahead = /* @__PURE__ */ new Set();
@@ -2355,14 +2180,11 @@ var Locks = class {
     return this.#watches.start("leases", { prefix: `${key}:` }, receive, { fail: () => moved(0) });
   }
 };
-
-// src/membership.ts
 var Membership = class {
   host;
   name;
   lease;
   #views = /* @__PURE__ */ new Map();
-  // with and without people
   constructor(host, name, meta) {
     this.host = host;
     this.name = name;
@@ -2371,7 +2193,6 @@ var Membership = class {
       for (const view of this.#views.values()) view.progress();
     });
   }
-  /** Counts a join. Each needs one release. */
   acquire(people) {
     const view = this.#views.get(people) ?? new View(this.host, this.name, people, this);
     this.#views.set(people, view);
@@ -2392,7 +2213,6 @@ var View = class extends Emitter {
   users = 0;
   #host;
   #membership;
-  // none for an observer
   #opened = false;
   #stopped = false;
   #subscriptions;
@@ -2415,7 +2235,6 @@ var View = class extends Emitter {
     };
     (people ? Promise.resolve() : registered).then(open).catch(fail);
   }
-  /** The view follows the cluster, and a member is in it. */
   get current() {
     const lease = this.#membership?.lease;
     const { socket, roster } = this.watch;
@@ -2426,7 +2245,6 @@ var View = class extends Emitter {
     this.#stopped = true;
     for (const unsubscribe of this.#subscriptions) unsubscribe();
   }
-  /** Checks whether the view has become current. */
   progress() {
     this.#host.onProgress();
     if (this.ready || !this.current) return;
@@ -2434,8 +2252,6 @@ var View = class extends Emitter {
     this.emit("ready", void 0);
   }
 };
-
-// src/bundledws.ts
 var maxFragment = 47;
 function tolerateBundling(WebSocket) {
   if (!WebSocket.prototype?.terminate) return WebSocket;
@@ -2451,8 +2267,6 @@ function tolerateBundling(WebSocket) {
     }
   };
 }
-
-// src/status.ts
 var statuses = ["online", "away", "busy", "invisible"];
 function checkStatus(status) {
   if (!statuses.includes(status)) throw new TypeError(`${String(status)} is not a status: want ${statuses.join(", ")}`);
@@ -2464,7 +2278,6 @@ var OwnStatus = class {
   #seq = 0;
   #idle = false;
   #writes = 0;
-  // of idle, without a response yet
   #shown;
   #listeners = /* @__PURE__ */ new Set();
   #watching = false;
@@ -2509,8 +2322,6 @@ var OwnStatus = class {
     this.#watching = true;
   }
 };
-
-// src/options.ts
 function settingsFrom(urls, options) {
   const { getTicket, token, owner, ns, id, meta, ttl = 3e4, grace, timeout = defaultTimeout, status, idleAfter: idleAfter2 = Infinity, signal, onRetry, background, dialer } = options;
   const WebSocket = options.WebSocket ?? globalThis.WebSocket;
@@ -2539,8 +2350,6 @@ function sessionURL(node) {
   }
   return `${url.protocol.replace("http", "ws")}//${url.host}${url.pathname.replace(/(\/v1\/session)?\/*$/, "")}/v1/session`;
 }
-
-// src/page.ts
 var inputs = ["pointerdown", "pointermove", "keydown", "wheel"];
 function followPage(session, signal) {
   if (typeof addEventListener === "undefined") return;
@@ -2564,26 +2373,19 @@ function detectIdleness(ms, setIdle, signal) {
   document.addEventListener("visibilitychange", onInput, { signal });
   signal.addEventListener("abort", () => cancel());
 }
-
-// src/roster.ts
 var flagPrefix = "flag:";
 var Roster = class {
-  /** The roster has all changes up to this revision. */
   revision = 0;
   #reported = /* @__PURE__ */ new Map();
   #people = /* @__PURE__ */ new Map();
-  // as the application sees them
   #sorted;
   #member;
-  /** The owner member stays in the roster while the client restores its membership. */
   constructor(member) {
     this.#member = member;
   }
-  /** Sorted by owner. The array and each entry stay the same object until they change. */
   get people() {
     return this.#sorted ??= [...this.#people.values()].sort((a, b) => a.owner < b.owner ? -1 : 1);
   }
-  /** Applies an event, and returns the people whose entry differs afterwards. */
   apply({ people, revision, snapshot, more }) {
     const touched = new Set(snapshot ? this.#people.keys() : []);
     if (snapshot) this.#reported.clear();
@@ -2595,7 +2397,6 @@ var Roster = class {
     if (!more) this.revision = revision;
     return [...touched].flatMap((owner) => this.show(owner));
   }
-  /** Brings one person's entry up to date. */
   show(owner) {
     const [before, after2] = [this.#people.get(owner), this.#reported.get(owner)];
     if (JSON.stringify(before) === JSON.stringify(after2) || !after2 && owner === this.#member?.()) return [];
@@ -2611,29 +2412,21 @@ function changed(old, change) {
   const person = { owner, meta: Object.fromEntries(meta), flags, ...profile && { profile } };
   return Object.defineProperty(person, "status", { value: status, enumerable: status !== "online" });
 }
-
-// src/room.ts
 var flagTTL = 1e4;
 var minFlagTime = 500;
 var nobody = Object.freeze([]);
 var Room = class extends Emitter {
   name;
-  /** @internal Resolves when the client is a member, and sees itself in the room. */
   joined;
-  /** @internal The caller of join has had the chance to add listeners. */
   handedOver = false;
   #host;
   #membership;
-  // none for an observer
   #view;
   #subscriptions;
   #flags = /* @__PURE__ */ new Map();
   #joining;
   #missed = { reason: "joined" };
-  // until a listener has got it
   #closed;
-  // what the methods of a closed room reject with
-  /** @internal */
   constructor(host, name, { people = true }, membership) {
     super(["change", "join", "leave", "message", "missed", "closed"], host.session.report);
     this.name = name;
@@ -2642,33 +2435,19 @@ var Room = class extends Emitter {
     this.joined = new Promise((resolve, reject) => this.#joining = { resolve, reject });
     const view = this.#view = membership?.acquire(people) ?? new View(host, name, people);
     if (view.ready) this.#joining.resolve();
-    this.#subscriptions = [
-      membership?.lease.on("closed", (reason) => this.close(reason)) ?? host.session.on("change", () => host.session.closed && this.close(host.session.closed)),
-      view.on("failed", (reason) => this.close(reason)),
-      view.on("ready", () => this.#joining.resolve()),
-      view.watch.on("join", (person) => this.#closed ?? this.emit("join", person)),
-      view.watch.on("leave", (person) => this.#closed ?? this.emit("leave", person)),
-      view.watch.on("change", () => this.#closed ?? this.emit("change", this.people))
-    ];
+    this.#subscriptions = [membership?.lease.on("closed", (reason) => this.close(reason)) ?? host.session.on("change", () => host.session.closed && this.close(host.session.closed)), view.on("failed", (reason) => this.close(reason)), view.on("ready", () => this.#joining.resolve()), view.watch.on("join", (person) => this.#closed ?? this.emit("join", person)), view.watch.on("leave", (person) => this.#closed ?? this.emit("leave", person)), view.watch.on("change", () => this.#closed ?? this.emit("change", this.people))];
     if (!membership) return;
-    this.#subscriptions.push(
-      membership.lease.on("lost", () => this.miss("rejoined")),
-      membership.lease.on("state", () => this.#announceMissed())
-    );
+    this.#subscriptions.push(membership.lease.on("lost", () => this.miss("rejoined")), membership.lease.on("state", () => this.#announceMissed()));
   }
-  /** One entry for each owner, sorted by owner. It is empty once the room is closed. */
   get people() {
     return this.#closed ? nobody : this.#view.watch.roster.people;
   }
-  /** The number of people, or 0 once the room is closed. */
   get count() {
     return this.#closed ? 0 : this.#view.watch.count?.owners ?? this.people.length;
   }
-  /** @internal The client was in the room, and is not back yet. */
   get restoring() {
     return this.#view.ready && !this.#view.current;
   }
-  /** @internal */
   get refusal() {
     return this.#membership?.lease.refusal;
   }
@@ -2683,7 +2462,6 @@ var Room = class extends Emitter {
     }
     return super.on(name, listener);
   }
-  /** Shows a flag until ms after the last call; 0 clears it. Repeated calls send nothing. */
   flag(name, ms) {
     if (!(ms >= 0)) throw new TypeError("flag takes a duration in ms, or 0 to clear the flag");
     if (!this.#membership) throw new TypeError("an observer has no flags: join the room");
@@ -2705,7 +2483,6 @@ var Room = class extends Emitter {
     }
     this.#flags.set(name, { lease, cancel: after(Math.max(ms, minFlagTime), () => this.flag(name, 0)) });
   }
-  /** Merges changes into this client's meta; `null` removes a key. */
   async update(meta) {
     if (this.#closed) throw this.#closed;
     if (!this.#membership) throw new TypeError("an observer has no meta: join the room");
@@ -2713,18 +2490,15 @@ var Room = class extends Emitter {
       throw hasCode(error, "closed") && this.#closed || error;
     });
   }
-  /** Sends a message to every device in the room, this one included. */
   async send(body, options) {
     if (this.#closed) throw this.#closed;
     return this.#host.send({ room: this.name }, body, options);
   }
-  /** Ends this join. If it was the client's last one of the room, the client leaves. */
   async leave() {
     this.close(void 0);
     const lease = this.#membership?.lease;
     if (lease?.state === "disconnected") await lease.leave();
   }
-  /** @internal */
   miss(reason) {
     this.#missed ??= { reason };
     this.#announceMissed();
@@ -2737,7 +2511,6 @@ var Room = class extends Emitter {
       this.emit("missed", missed);
     });
   }
-  /** @internal */
   close(reason) {
     if (this.#closed) return;
     this.#closed = reason ?? new RollcallError("closed", `left the room ${this.name}: join it again`);
@@ -2751,13 +2524,9 @@ var Room = class extends Emitter {
     this.emit("closed", failure);
   }
 };
-
-// src/merger.ts
 var Merger = class {
   #owners = /* @__PURE__ */ new Map();
-  // by lease id
   #leases = /* @__PURE__ */ new Map();
-  // by owner and id
   apply(event) {
     const snapshot = event.type === "snapshot";
     const leases = snapshot ? event.leases : event.lease && !event.leaves_filter ? [event.lease] : [];
@@ -2797,8 +2566,6 @@ var Merger = class {
 function flagOf(lease) {
   return lease.tags.find((tag) => tag.startsWith(flagPrefix))?.slice(flagPrefix.length);
 }
-
-// src/roomwatch.ts
 var RoomWatches = class {
   #session;
   #watches;
@@ -2807,11 +2574,9 @@ var RoomWatches = class {
     this.#session = session;
     this.#watches = watches;
   }
-  /** Throws if the room needs another watch, and the client has none left. */
   checkLimit(name, kind) {
     if (this.#watches.full && !this.#shared.has(`${kind} ${name}`)) throw tooManyWatches();
   }
-  /** Counts a user of a watch. Each needs one release. */
   acquire(name, kind) {
     const key = `${kind} ${name}`;
     const forget = () => this.#shared.get(key) === watch && this.#shared.delete(key);
@@ -2825,17 +2590,13 @@ var RoomWatches = class {
 var RoomWatch = class extends Emitter {
   roster = new Roster(() => this.#members[0]?.());
   count;
-  // only without people
-  /** The socket on which the watch has last caught up. */
   socket;
   users = 0;
   #watches;
   #name;
   #kind;
   #forget;
-  // makes later users get another watch
   #members = [];
-  // two while a membership replaces another
   #stop;
   constructor(session, watches, name, kind, forget) {
     super(["current", "change", "count", "join", "leave", "failed"], session.report);
@@ -2844,7 +2605,6 @@ var RoomWatch = class extends Emitter {
     this.#kind = kind;
     this.#forget = forget;
   }
-  /** Starts the watch unless it runs. With restart it starts over, so that its next state includes all earlier writes. */
   open({ restart = false } = {}) {
     if (this.#stop && !restart) return;
     const waitsForQuota = this.socket !== void 0;
@@ -2866,7 +2626,6 @@ var RoomWatch = class extends Emitter {
     this.#forget();
     this.#stop?.();
   }
-  /** Keeps the client's owner in the roster, also while its membership is being restored. The result ends that. */
   keep(owner) {
     this.#members.push(owner);
     return () => {
@@ -2888,20 +2647,16 @@ var RoomWatch = class extends Emitter {
     if (count.owners !== before?.owners || count.leases !== before.leases) this.emit("count", count);
   }
 };
-
-// src/send.ts
 var maxUnsettled = 1e5;
 var maxSerialTime = 2e3;
 var maxWindow = 1e3;
 var TTL = class {
   #ms;
   #began = { wall: Date.now(), monotonic: performance.now() };
-  // one may be set back, and the other may stop during a sleep
   #over = false;
   constructor(ms) {
     this.#ms = ms;
   }
-  /** The whole ms that are left. A tick of the wall clock does not prove that one has passed. */
   get left() {
     const waited = Math.max(Date.now() - this.#began.wall - 1, Math.floor(performance.now() - this.#began.monotonic));
     return this.#over ? 0 : Math.max(this.#ms - waited, 0);
@@ -2909,7 +2664,6 @@ var TTL = class {
   error() {
     return new RollcallError("timeout", `send timed out: the message's ttl of ${this.#ms} ms ran out before the cluster confirmed it`);
   }
-  /** Settles like sent, but once the TTL is over, it waits only for an attempt that is under way. */
   limit(sent, entry) {
     let cancel;
     const lastChance = new Promise((resolve) => cancel = after(this.#ms, resolve)).then(() => {
@@ -2929,12 +2683,10 @@ function isOutOfTurn(error) {
   return lacksAfter(error) || hasCode(error, "message_not_found");
 }
 var Outbox = class {
-  /** Must be notified when the rooms may have been restored. */
   changed = new Notifier();
   #session;
   #restored;
   #queues = /* @__PURE__ */ new Map();
-  // by recipient
   #unsettled = 0;
   constructor(session, restored) {
     this.#session = session;
@@ -2954,7 +2706,6 @@ var Outbox = class {
     const { recipients, skipped: skipped2 } = await this.#session.limit("send", (signal) => this.#enqueue(JSON.stringify(recipient), { ...entry, signal }));
     return recipients === void 0 ? { id: request.id } : { id: request.id, recipients, skipped: skipped2 ?? 0 };
   }
-  /** Waits for the unsettled messages, for as long as each call of wait sees their number fall. */
   async flush(wait) {
     for (let before = Infinity; this.#unsettled > 0 && this.#unsettled < before; ) {
       before = this.#unsettled;
@@ -3005,7 +2756,6 @@ var Outbox = class {
       responses.push(response);
     }
   }
-  /** Makes one attempt for the first request. If that has to be sent again, so do all behind it. */
   async #attempt(queue, socket, signal) {
     if (queue.socket !== socket) queue.responses = [];
     while (queue.responses.length === 0 && !this.#restored() && !socket.reason) await this.changed.wait();
@@ -3024,27 +2774,20 @@ var Outbox = class {
     });
   }
 };
-
-// src/view.ts
 var emptyGrace = 3e4;
 var ticketID = /^[a-z2-7]{24}\./;
 var View2 = class extends Emitter {
   #session;
   #latest = /* @__PURE__ */ new Map();
-  // as the watch has it
   #shown;
-  // the previous list, for up to emptyGrace after an empty snapshot
   #lists = {};
-  // built on demand
   #cancelGrace;
   #socket;
-  // on which the watch works
   #leaderless = false;
   #wasStale = true;
   #closed;
   #changed = new Notifier();
   #subscriptions;
-  /** @internal */
   constructor(session, watches, filter) {
     super(["change"], session.report);
     this.#session = session;
@@ -3062,28 +2805,20 @@ var View2 = class extends Emitter {
       this.#close(toError(error));
       session.report(error);
     };
-    this.#subscriptions = [
-      watches.start("leases", filter, () => void 0, { onCurrent, onBreak, fail, waitsForQuota: true }),
-      session.on("change", () => session.closed && this.#close(session.closed))
-    ];
+    this.#subscriptions = [watches.start("leases", filter, () => void 0, { onCurrent, onBreak, fail, waitsForQuota: true }), session.on("change", () => session.closed && this.#close(session.closed))];
   }
-  /** The live leases, sorted by id. Draining ones are included. */
   get leases() {
     return this.#lists.leases ??= Object.freeze([...this.#shown?.values() ?? []].sort((a, b) => a.id < b.id ? -1 : 1));
   }
-  /** The HOST:PORT of each instance that takes requests. */
   get addresses() {
     return this.#lists.addresses ??= Object.freeze(this.leases.flatMap((lease) => readyAddress(lease) ?? []));
   }
-  /** The first list has arrived. Until then the lists are empty. */
   get loaded() {
     return this.#shown !== void 0;
   }
-  /** The view is not being updated at present. */
   get stale() {
     return !this.#socket || this.#leaderless || this.#shown !== this.#latest || this.#closed !== void 0;
   }
-  /** Waits for the first list, at most for the client's timeout. */
   ready({ signal } = {}) {
     const wait = async (abandoned) => {
       abandoned.addEventListener("abort", () => this.#changed.notify());
@@ -3095,7 +2830,6 @@ var View2 = class extends Emitter {
     };
     return this.#session.limit("view", wait, signal);
   }
-  /** Stops the updates. The last list stays readable. */
   close() {
     this.#close(new RollcallError("closed", "the view is closed"));
   }
@@ -3105,7 +2839,6 @@ var View2 = class extends Emitter {
     for (const stop of this.#subscriptions) stop();
     this.#announce();
   }
-  /** Reports whether the event has changed what the view shows. */
   #apply(event) {
     if (event.type === "snapshot") this.#latest = new Map(event.leases.map((lease) => [lease.id, lease]));
     else if (event.lease && !event.leaves_filter) this.#latest.set(event.id, event.lease);
@@ -3136,8 +2869,38 @@ function readyAddress({ id, owner, address, port, state, was_draining }) {
   if (["", "0.0.0.0", "::"].includes(host)) return void 0;
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;
 }
-
-// src/client.ts
+var step = 250;
+var probeAfter = 2e3;
+var minSilence = 1750;
+var maxSilence = 3e4;
+var silentTrips2 = 3;
+var slowestUplink = 2;
+var forgiveAfter = 6e4;
+var Watchdog = class {
+  #expectsPushes;
+  #silence = minSilence;
+  constructor(expectsPushes) {
+    this.#expectsPushes = expectsPushes;
+  }
+  guard(socket) {
+    let [age, quiet, progress] = [0, 0, socket.progress];
+    let cancel;
+    const check = () => {
+      cancel = after(step, check);
+      quiet = socket.progress === progress && this.#expectsPushes() ? quiet + step : 0;
+      progress = socket.progress;
+      if ((age += step) === forgiveAfter) this.#silence = minSilence;
+      if (quiet === probeAfter) socket.probe(Infinity).catch(() => void 0);
+      if (quiet <= probeAfter) return;
+      const upload = socket.unanswered / slowestUplink;
+      if (quiet < probeAfter + Math.max(this.#silence, silentTrips2 * socket.roundTrip, upload)) return;
+      this.#silence = Math.min(2 * this.#silence, maxSilence);
+      socket.drop(`no response for ${quiet} ms`);
+    };
+    cancel = after(step, check);
+    void socket.ended.then(() => cancel());
+  }
+};
 var farewellTimeout = 2e3;
 var kickPauses = [0, 1100, 2e3];
 var reloadTrips = 10;
@@ -3162,30 +2925,25 @@ var Client = class extends Emitter {
   #watches;
   #roomWatches;
   #follows = {};
-  // by the view of their watches
   #outbox;
   #device;
   #status;
   #leases = /* @__PURE__ */ new Set();
-  // until they are released
   #locks;
   #rooms = /* @__PURE__ */ new Map();
-  // missedAt is a revision
   #initial = /* @__PURE__ */ new Map();
-  // until join takes them over; meta is JSON
   #refusedMeta = /* @__PURE__ */ new Map();
-  // of initial rooms, until the first join
   #expectsJoins = true;
   #open = /* @__PURE__ */ new Set();
-  // joined or observed
   #state = "connecting";
   #pageListeners = new AbortController();
   #closing;
-  /** @internal */
   constructor(settings) {
     super(["state", "message", "error"], (error) => this.#report(error));
     this.#settings = settings;
-    this.#session = new Session({ ...settings, report: (error) => this.#report(error) });
+    const isServer = settings.background ?? (isNode() && !settings.getTicket && !settings.owner);
+    const watchdog = isServer ? new Watchdog(() => this.#expectsPushes()) : void 0;
+    this.#session = new Session({ ...settings, watchdog, report: (error) => this.#report(error) });
     this.#watches = new Watches(this.#session);
     this.#roomWatches = new RoomWatches(this.#session, this.#watches);
     const isReturning = ({ state, refusal: refusal2 }) => state === "reconnecting" && !refusal2 && !this.#device?.refusal;
@@ -3194,18 +2952,15 @@ var Client = class extends Emitter {
     this.#session.on("change", () => this.#updateState());
     this.#session.on("push", (push) => push.op === "missed" && push.to === this.id && this.#noteLoss(push.service, push.revision));
   }
-  /** The person for whom the client acts, or undefined if it has neither a ticket nor the option `owner`. */
   get owner() {
     return this.#session.admission?.owner ?? this.#settings.owner;
   }
-  /** The id of the device, if there is an owner. */
   get id() {
     return this.#device?.id;
   }
   get state() {
     return this.#state;
   }
-  /** @internal Why the client has ended for good. */
   get closed() {
     return this.#session.closed;
   }
@@ -3213,7 +2968,6 @@ var Client = class extends Emitter {
     if (name === "message") this.#device?.inbox.deliver();
     return super.on(name, listener);
   }
-  /** Enters a room. Each call returns its own Room, and the client stays until all of them have left. */
   async join(name, meta, options = {}) {
     if (this.#session.closed) throw this.#session.closed;
     if (!name) throw new TypeError("join takes the name of a room");
@@ -3240,34 +2994,27 @@ var Client = class extends Emitter {
     });
     return room;
   }
-  /** Shows the people of a room without appearing in it. Such a room has no messages, meta or flags. */
   async observe(name, options = {}) {
     if (this.#session.closed) throw this.#session.closed;
     if (!name) throw new TypeError("observe takes the name of a room");
     return this.#openRoom("observe", options, (host) => [new Room(host, name, options)]);
   }
-  /** Calls listener once for each owner, and then when one comes or goes. The result stops it. */
   follow(owners, listener, options = {}) {
     const view = options.status ? "status" : "owners";
     return (this.#follows[view] ??= new Follows(this.#session, this.#watches, view)).add(owners, listener);
   }
-  /** Chooses the person's status, for all devices and later visits. After a timeout the client keeps trying. */
   setStatus(status) {
     return this.#session.limit("setStatus", () => this.#statusFor("setStatus").choose(status));
   }
-  /** Says whether this device is unused. An online person is away while all devices are idle. */
   setIdle(idle) {
     this.#statusFor("setIdle").setIdle(Boolean(idle));
   }
-  /** Calls listener with the person's own status, and again when it changes. The result stops it. */
   watchStatus(listener) {
     return this.#statusFor("watchStatus").watch(listener);
   }
-  /** Resolves when the cluster has stored the message. Messages to one recipient are stored in the order of the calls. */
   send(to, body, options) {
     return this.#outbox.send(this.#session.tickets ? void 0 : this.owner, to, body, options);
   }
-  /** Registers an instance of a service, and keeps it alive until it leaves or the client closes. */
   async register(registration) {
     const lease = this.#addLease(registration);
     try {
@@ -3278,7 +3025,6 @@ var Client = class extends Emitter {
     }
     return this.#reportEnd(lease);
   }
-  /** Registers an instance in the background, and keeps trying for as long as the cluster is unreachable. A refusal closes the lease, and is reported as an `error`. */
   start(registration) {
     const lease = this.#addLease(registration, { waitsForQuota: true });
     lease.registered.catch(() => void 0);
@@ -3288,7 +3034,7 @@ var Client = class extends Emitter {
     if (this.#session.closed) throw this.#session.closed;
     if (parent && !(parent.id && parent.epoch)) throw new TypeError("parent must be the lock that lead passes to its function");
     const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
-    const lease = new Lease(this.#session, { ...registration, ...child, ttl_ms: ttl }, options);
+    const lease = new Lease(this.#session, { ...splitAddress(registration), ...child, ttl_ms: ttl }, options);
     this.#leases.add(lease);
     lease.on("closed", () => lease.stop().then(() => this.#leases.delete(lease)));
     return lease;
@@ -3299,10 +3045,6 @@ var Client = class extends Emitter {
     });
     return lease;
   }
-  /**
-   * Waits for a lock, calls run once, and releases the lock when run has ended. It settles like run, or rejects with `lock_lost` if the lock
-   * was lost before that. When its signal aborts, run must end within the stop margin.
-   */
   async lead(name, run, options = {}) {
     if (this.#session.closed || this.#closing) throw this.#session.closed ?? closedError();
     if (this.#session.tickets) throw new RollcallError("forbidden", "a ticket cannot take locks: connect with a token of the role service");
@@ -3310,27 +3052,21 @@ var Client = class extends Emitter {
     if (!this.#locks?.usable) this.#locks = new Locks({ ...this.#settings, report: this.#session.report });
     return this.#locks.lead(name, run, { ...options });
   }
-  /** Returns all live leases that match, sorted by id. */
   async list(filter = {}) {
     const leases = [];
     let cursor;
     do {
       const request = { ...filter, op: "list", limit: pageSize, cursor };
-      const page = await this.#session.limit(
-        "list",
-        (signal) => this.#session.request(request, { signal })
-      );
+      const page = await this.#session.limit("list", (signal) => this.#session.request(request, { signal }));
       leases.push(...page.alive);
       cursor = page.next_cursor;
     } while (cursor);
     return leases;
   }
-  /** Returns a local list of a service's instances at once, and loads it in the background. */
   view(service, { tag } = {}) {
     if (!service || typeof service !== "string") throw new TypeError("view takes the name of a service");
     return new View2(this.#session, this.#watches, { service, tag });
   }
-  /** Calls listener with a snapshot, and then with each change. The result stops it. */
   watch(filter, listener) {
     return this.#watches.start("leases", filter, listener);
   }
@@ -3347,7 +3083,6 @@ var Client = class extends Emitter {
     });
     return this.#session.limit("count", () => first).finally(() => stop?.());
   }
-  /** Fetches a new ticket at once, for example because the user was invited to a room. */
   async refreshTicket() {
     const { tickets } = this.#session;
     if (!tickets) throw new TypeError("refreshTicket needs the option getTicket");
@@ -3358,7 +3093,6 @@ var Client = class extends Emitter {
     const refused = await this.#session.limit("refreshTicket", (signal) => this.#session.retry(attempt, { signal }));
     if (refused) throw refused;
   }
-  /** Disconnects for good. Registered services leave at once, the device after its grace period, and each lock when its function has ended. */
   close() {
     const session = this.#session;
     const leases = [...this.#leases, ...this.#device ? [this.#device] : []];
@@ -3375,7 +3109,9 @@ var Client = class extends Emitter {
       await unlocked;
     });
   }
-  /** @internal */
+  crash(reason) {
+    for (const lease of this.#leases) lease.crash(reason);
+  }
   async connect() {
     const session = this.#session;
     const { signal, onRetry, idleAfter: idleAfter2, rooms, grace } = this.#settings;
@@ -3404,7 +3140,6 @@ var Client = class extends Emitter {
     this.#setState("connected");
     this.#reportClose();
   }
-  /** @internal Connects without waiting. An outage is reported as one `error`, when every node has failed twice. */
   connectInBackground() {
     const session = this.#session;
     const { urls, onRetry } = this.#settings;
@@ -3414,6 +3149,11 @@ var Client = class extends Emitter {
     this.#reportClose();
     void session.run();
     if (this.owner) this.#registerDevice(Date.now()).catch((error) => session.closed ?? this.#report(error));
+  }
+  #expectsPushes() {
+    if (!this.#watches.empty || this.#device) return true;
+    for (const lease of this.#leases) if (lease.listeners("message").length > 0) return true;
+    return false;
   }
   #reportClose() {
     const session = this.#session;
@@ -3455,7 +3195,6 @@ var Client = class extends Emitter {
     if (!this.#status) throw needsOwner(method);
     return this.#status;
   }
-  /** Waits until the room from create is ready and has the meta. After a kick it starts over with a new ticket. */
   async #openRoom(what, { signal }, create) {
     const session = this.#session;
     let room;
@@ -3497,7 +3236,6 @@ var Client = class extends Emitter {
     entry.membership.lease.on("state", () => this.#outbox.changed.notify());
     return entry;
   }
-  /** Tells a room, or all rooms, of a message that the cluster has dropped. Each socket repeats the latest loss. */
   #noteLoss(service, revision) {
     for (const [name, entry] of this.#rooms) {
       if (name !== (service ?? name) || revision <= Math.max(entry.missedAt, entry.membership.lease.epoch)) continue;
@@ -3513,7 +3251,6 @@ var Client = class extends Emitter {
     const drop = name !== void 0 && (!entry || waiting > maxUnheard);
     return handlers.length > 0 || drop ? handlers : void 0;
   }
-  /** Reports whether the application is about to get a room, and so the chance to add its listeners. */
   #isJoining(name, waiting = 0) {
     if (name === void 0) return false;
     if (this.#expectsJoins && this.#initial.has(name) && waiting <= maxUnheard) return true;

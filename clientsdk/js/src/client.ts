@@ -1,3 +1,4 @@
+import { splitAddress } from './address.js';
 import { call, Emitter, type Listener } from './emitter.js';
 import { hasCode, isKick, RollcallError, toError } from './errors.js';
 import { type FollowOptions, Follows, type Presence } from './follow.js';
@@ -5,6 +6,7 @@ import type { LeadOptions, Lock, NamedLock } from './holder.js';
 import type { Message } from './inbox.js';
 import { Lease, type State } from './lease.js';
 import { Locks } from './locks.js';
+import { isNode } from './machine.js';
 import { Membership } from './membership.js';
 import { type ConnectOptions, type Settings, settingsFrom } from './options.js';
 import { detectIdleness, followPage } from './page.js';
@@ -17,6 +19,7 @@ import { OwnStatus } from './status.js';
 import { after, within } from './time.js';
 import { View } from './view.js';
 import { Watches } from './watch.js';
+import { Watchdog } from './watchdog.js';
 import { type CountEvent, type LeaseEvent, type LeaseInfo, type Meta, type Snapshot, type Status, uuid } from './wire.js';
 
 export interface ClientEvents {
@@ -31,6 +34,7 @@ export interface Registration {
   /** The cluster generates one by default. */
   id?: string;
   service?: string;
+  /** A host, or HOST:PORT. With a port but no host, Node.js uses the address from which it reaches the cluster. */
   address?: string;
   port?: number;
   tags?: string[];
@@ -107,7 +111,9 @@ export class Client extends Emitter<ClientEvents> {
   constructor(settings: Settings) {
     super(['state', 'message', 'error'], (error) => this.#report(error));
     this.#settings = settings;
-    this.#session = new Session({ ...settings, report: (error) => this.#report(error) });
+    const isServer = settings.background ?? (isNode() && !settings.getTicket && !settings.owner);
+    const watchdog = isServer ? new Watchdog(() => this.#expectsPushes()) : undefined;
+    this.#session = new Session({ ...settings, watchdog, report: (error) => this.#report(error) });
     this.#watches = new Watches(this.#session);
     this.#roomWatches = new RoomWatches(this.#session, this.#watches);
     const isReturning = ({ state, refusal }: Lease) => state === 'reconnecting' && !refusal && !this.#device?.refusal;
@@ -226,7 +232,7 @@ export class Client extends Emitter<ClientEvents> {
     if (this.#session.closed) throw this.#session.closed;
     if (parent && !(parent.id && parent.epoch)) throw new TypeError('parent must be the lock that lead passes to its function');
     const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
-    const lease = new Lease(this.#session, { ...registration, ...child, ttl_ms: ttl }, options);
+    const lease = new Lease(this.#session, { ...splitAddress(registration), ...child, ttl_ms: ttl }, options);
     this.#leases.add(lease);
     lease.on('closed', () => lease.stop().then(() => this.#leases.delete(lease)));
     return lease;
@@ -328,6 +334,11 @@ export class Client extends Emitter<ClientEvents> {
     }));
   }
 
+  /** @internal Tells the cluster of a crash before it returns, because the process is exiting. Locks expire: their work may run in other processes. */
+  crash(reason: string): void {
+    for (const lease of this.#leases) lease.crash(reason);
+  }
+
   /** @internal */
   async connect(): Promise<void> {
     const session = this.#session;
@@ -369,6 +380,12 @@ export class Client extends Emitter<ClientEvents> {
     this.#reportClose();
     void session.run();
     if (this.owner) this.#registerDevice(Date.now()).catch((error: unknown) => session.closed ?? this.#report(error));
+  }
+
+  #expectsPushes(): boolean {
+    if (!this.#watches.empty || this.#device) return true;
+    for (const lease of this.#leases) if (lease.listeners('message').length > 0) return true;
+    return false;
   }
 
   #reportClose(): void {

@@ -1,3 +1,4 @@
+import { lacksHost, withOwnHost } from './address.js';
 import { hasCode, isGone, isTransient, RollcallError, toError } from './errors.js';
 import { fitReason, release } from './lease.js';
 import { hostLabel, stopwatch } from './machine.js';
@@ -29,7 +30,7 @@ export class Contender {
   mayRenew = () => Promise.resolve(true);
 
   #session: Session;
-  #registration: Request;
+  #registration: Request & { address?: string; port?: number };
   #seq = 0;
   #socket: Socket | undefined; // of the last renewal; only that one hears of the lease's end
   #failure: string | undefined;
@@ -91,6 +92,7 @@ export class Contender {
     let silence = silenceFor(this.ttl);
     const maxSilence = Math.max(silence, Number(this.#registration.ttl_ms ?? 0) / 4);
     const attempt = async (socket: Socket) => {
+      if (lacksHost(this.#registration)) this.#registration = await withOwnHost(this.#registration, socket);
       // A request that was sent outlasts a leave: only its response says which epoch has to be released.
       if (!this.#sent && this.ended) return;
       this.#sent = true;

@@ -42,7 +42,7 @@ interface Write {
 }
 
 /** Sends the body of a registration or an update once. */
-export type Send = (body: object) => Promise<Grant>;
+export type Send = (body: Pick<Spec, 'address' | 'port'> & Record<string, unknown>) => Promise<Grant>;
 
 const maxValue = 512; // bytes of a value in a meta
 const maxWrites = 10_000; // beyond them, a write replaces the oldest one of the same shape

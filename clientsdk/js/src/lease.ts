@@ -1,3 +1,4 @@
+import { lacksHost, splitAddress, withOwnHost } from './address.js';
 import { type Changes, Desired, type LeaseUpdate, type Spec } from './desired.js';
 import { Emitter, type Listener } from './emitter.js';
 import { hasCode, isGone, isOwnerFull, RollcallError, toError } from './errors.js';
@@ -111,7 +112,7 @@ export class Lease extends Emitter<LeaseEvents> {
   /** Changes the lease. The changes also apply when it is registered again. After a timeout the client keeps trying. */
   update(changes: LeaseUpdate): Promise<void> {
     return this.#session.limit('update', (signal) =>
-      this.want(changes).catch((error: unknown) => {
+      this.want(splitAddress(changes)).catch((error: unknown) => {
         if (signal.aborted && !this.#closed) this.#session.report(error);
         throw error;
       }),
@@ -135,6 +136,12 @@ export class Lease extends Emitter<LeaseEvents> {
   stop(): Promise<void> {
     this.#close(undefined);
     return this.#done;
+  }
+
+  /** @internal Sends a leave as failed at once, if there is a socket. Otherwise the lease expires. */
+  crash(reason: string): void {
+    if (!this.#grant || this.#closed) return;
+    this.#session.socket?.call({ op: 'leave', id: this.#id, epoch: this.#epoch, failed: true, reason: fitReason(reason) }).catch(() => undefined);
   }
 
   /** @internal Acknowledges the message of a listener that has outlasted the session, and releases the lease of a service. */
@@ -233,7 +240,7 @@ export class Lease extends Emitter<LeaseEvents> {
           request.continues = undefined; // an older node
           return send(spec);
         });
-      await this.#desired.register(send, repeated);
+      await this.#desired.register(async (spec) => send(lacksHost(spec) ? await withOwnHost(spec, socket) : spec), repeated);
     }, { signal: this.#overdue.signal });
     try {
       await this.#registering;
@@ -324,6 +331,8 @@ export class Lease extends Emitter<LeaseEvents> {
         await this.#session.retry(async (socket) => {
           if (this.#closed || this.#grant?.epoch !== epoch) return;
           await this.#desired.write(async (body) => {
+            const { address = this.#desired.spec.address, port = this.#desired.spec.port } = body;
+            if ((body.address ?? body.port) !== undefined && lacksHost({ address, port })) body = await withOwnHost(body, socket);
             const response = await socket.callWithOptional<Grant>('written', { ...body, op: 'update', id: this.#id, epoch });
             if (this.#grant?.epoch !== epoch) throw new RollcallError('lease_ended', 'the next lease needs this update too');
             return response;

@@ -1,3 +1,4 @@
+import { splitAddress } from './address.js';
 import { Contender } from './contender.js';
 import { copy } from './copy.js';
 import { hasCode, RollcallError } from './errors.js';
@@ -66,7 +67,7 @@ export class Locks {
   }
 
   async #lead<T>(name: string, run: (lock: NamedLock) => T, options: LeadOptions): Promise<Awaited<T>> {
-    const { ttl, limit, address, port, meta, signal, wait = Infinity } = options;
+    const { ttl, limit, address, port, meta, signal, wait = Infinity } = splitAddress(options);
     const spec = copy({ ttl_ms: ttl, lock_limit: limit, lock_try: wait === 0 || undefined, address, port, meta });
     const slot = { key: `${this.#scope} ${name}`, limit: Math.max(1, limit || 1) };
     if (wait === Infinity) refuseNested(name, slot);

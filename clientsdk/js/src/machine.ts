@@ -1,4 +1,4 @@
-// What a lock needs to know about the machine. Only Node.js 20.16 and later expose it.
+// What the client needs to know about the machine. Only Node.js 20.16 and later expose it.
 
 interface OS {
   hostname(): string;
@@ -10,7 +10,15 @@ export interface AsyncStorage<T> {
   run<R>(store: T, f: () => R): R;
 }
 
+interface UDPSocket {
+  on(event: 'connect' | 'error', listener: () => void): UDPSocket;
+  connect(port: number, host: string): void;
+  address(): { address: string };
+  close(): void;
+}
+
 interface Modules {
+  dgram: { createSocket(type: 'udp4' | 'udp6'): UDPSocket };
   os: OS;
   async_hooks: { AsyncLocalStorage: new <T>() => AsyncStorage<T> };
 }
@@ -22,6 +30,23 @@ const os = () => runtime.process?.getBuiltinModule?.('os');
 export function asyncStorage<T>(): AsyncStorage<T> | undefined {
   const hooks = runtime.process?.getBuiltinModule?.('async_hooks');
   return hooks && new hooks.AsyncLocalStorage<T>();
+}
+
+/** Reports whether this is Node.js, or a runtime that imitates it. Bundlers give a page a process without a platform. */
+export function isNode(): boolean {
+  return runtime.process?.platform !== undefined && typeof document === 'undefined';
+}
+
+/** Returns the address from which this machine reaches a host. Connecting a UDP socket sends no packet, so any port will do. */
+export async function addressTowards(host: string): Promise<string | undefined> {
+  for (const type of ['udp4', 'udp6'] as const) {
+    const udp = runtime.process?.getBuiltinModule?.('dgram').createSocket(type);
+    if (!udp) return;
+
+    const address = await new Promise<string | void>((resolve) => udp.on('connect', () => resolve(udp.address().address)).on('error', () => resolve()).connect(7700, host));
+    udp.close();
+    if (address) return address;
+  }
 }
 
 /** Returns a mark and the end of the host's name, which is where the names of pods differ. */

@@ -5,6 +5,7 @@ import { Releases } from './releases.js';
 import { type CallOptions, Socket, type WebSocketConstructor } from './socket.js';
 import { type GetTicket, Tickets } from './tickets.js';
 import { backoff, Notifier, unlessAborted, within } from './time.js';
+import type { Watchdog } from './watchdog.js';
 import type { Admission, Push, Request } from './wire.js';
 
 /** Replaces the options WebSocket and token. They come as a pair, because a token decides which nodes are trusted. */
@@ -28,6 +29,7 @@ export interface SessionOptions {
   report: Report;
   /** Reconnects with short pauses, because an outage of seconds costs a lock. */
   eager?: boolean;
+  watchdog?: Watchdog | undefined;
 }
 
 interface SessionEvents {
@@ -340,6 +342,7 @@ export class Session extends Emitter<SessionEvents> {
     this.#socket = socket;
     if (urls.length > 1 && !eager) rememberNode(url);
     socket.keepAlive(ttl / 2, usual);
+    this.#options.watchdog?.guard(socket);
     if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap));
     if (!eager && (admission.owner ?? owner)) socket.call({ op: 'missed' }).catch(() => undefined); // an older node refuses it
     this.#announce();

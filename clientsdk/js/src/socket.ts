@@ -1,4 +1,5 @@
 import { hasCode, refusal, RollcallError, toError } from './errors.js';
+import { addressTowards } from './machine.js';
 import { after, within } from './time.js';
 import { Uplink } from './uplink.js';
 import type { Frame, Mail, Push, Request, WatchEvent } from './wire.js';
@@ -32,6 +33,12 @@ interface Part {
 interface Stream {
   deliver(event: WatchEvent): void;
   end(error?: Error): void;
+}
+
+/** The connection below a socket of the package `ws`. */
+interface Connection {
+  bytesRead: number;
+  localAddress?: string;
 }
 
 const subprotocol = 'rollcall.v1.json';
@@ -75,7 +82,8 @@ export class Socket {
   readonly lacks = new Set<string>();
   readonly uplink = new Uplink();
 
-  #ws: WebSocket & { terminate?: () => void };
+  #ws: WebSocket & { terminate?: () => void; on?: (event: 'upgrade', listener: (response: { socket?: Connection }) => void) => void };
+  #connection: Connection | undefined;
   #url: string;
   #ns: string | undefined;
   #onPush: (push: Push) => void;
@@ -102,6 +110,7 @@ export class Socket {
     this.#onPush = onPush;
     this.ended = new Promise((resolve) => (this.#resolveEnded = resolve));
     this.#ws = dial(WebSocket, url);
+    this.#ws.on?.('upgrade', ({ socket }) => (this.#connection = socket));
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
       this.#beganAt = Date.now();
@@ -132,6 +141,21 @@ export class Socket {
   /** An estimate of roundTrip before the first response. TCP, TLS and the upgrade take one each. */
   get handshakeTrip(): number {
     return Math.round((this.#openedAt - this.#dialedAt) / (this.#url.startsWith('wss:') ? 3 : 2));
+  }
+
+  /** Changes whenever something arrives. With the package `ws`, a piece of a frame is enough. */
+  get progress(): number {
+    return this.#received + (this.#connection?.bytesRead ?? 0);
+  }
+
+  /** The length of the requests that have no response yet. */
+  get unanswered(): number {
+    return [...this.#calls.values()].reduce((sum, { length }) => sum + length, 0);
+  }
+
+  /** Returns the address of this end of the connection. A browser does not know it. */
+  async localAddress(): Promise<string | undefined> {
+    return this.#connection?.localAddress ?? addressTowards(new URL(this.#url).hostname.replace(/[[\]]/g, ''));
   }
 
   /** Keeps back all frames but the response to the first request, until release. */

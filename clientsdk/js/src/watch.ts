@@ -48,6 +48,10 @@ export class Watches {
     return maxWatches - this.#count;
   }
 
+  get empty(): boolean {
+    return this.#count === 0;
+  }
+
   get full(): boolean {
     return this.free === 0;
   }

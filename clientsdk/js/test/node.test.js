@@ -132,11 +132,11 @@ describe('a backend', { concurrency: 4 }, () => {
     await assert.rejects(me.lead('job', assert.fail, { wait: 0, minHold: 2200 }), { code: 'timeout', message: /within 1100 ms/ });
   });
 
-  test('stops during an outage, with the recipe of the README', async (t) => {
+  test('stops during an outage, while a drain is pending', async (t) => {
     const me = await fromEnv(t, { ADDR: await findFreeAddress() }, { timeout: Infinity });
-    const [recipe] = /const lease = client\.start[^`]+/.exec(readFileSync('node_modules/@rollcall/client/README.md', 'utf8'));
-    new Function('client', 'process', 'console', 'finishRequests', recipe)(me, { once: (_, stop) => stop() }, { warn() {} }, () => {});
-    await becomes(() => me.state, 'disconnected');
+    const drained = assert.rejects(me.start(web).update({ state: 'draining' }), { code: 'closed' });
+    await Promise.all([drained, me.close()]);
+    assert.equal(me.state, 'disconnected');
   });
 
   test('keeps its list after an empty snapshot, until an instance registers', async (t) => {

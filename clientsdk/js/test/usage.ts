@@ -34,3 +34,5 @@ const backend = await connectFromEnv({ ns: 'chat' });
 backend.start({ service: 'web', address: (await backend.view('api').ready()).addresses[0] });
 (await backend.request<{ count: number }>('GET', '/v1/alive', { query: { tag: ['a', 'b'] } })).body.count.toFixed();
 signTicket('PEM', { owner: 'ann', send: 'follow' }).trim();
+// @ts-expect-error: a handler is no server
+await backend.serve({ service: 'web', port: 8080 }, () => 'ok', { drainDelay: 0 });

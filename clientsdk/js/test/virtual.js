@@ -106,6 +106,10 @@ export class World {
         else later(turn, () => this.node.accept(() => later(2 * turn, () => this.closed || this.onopen())));
       }
 
+      on(_, listener) {
+        listener({ socket: (this.connection = { bytesRead: 0, localAddress: '10.0.0.9' }) });
+      }
+
       send(text) {
         const frame = JSON.parse(text);
         world.frames.push({ ...frame, at: world.now });

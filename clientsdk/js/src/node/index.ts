@@ -1,12 +1,15 @@
-import { type Client, connect, type ConnectOptions, RollcallError } from '@rollcall/client';
+import { type Client, connect, type ConnectOptions, type Registration, RollcallError } from '@rollcall/client';
 import { defaultTimeout } from '../time.js';
+import { reportCrashes } from './crash.js';
 import { Credentials } from './credentials.js';
 import { type Endpoint, parseEndpoints, type WS } from './endpoint.js';
 import { Requests, type RequestOptions, type Response } from './request.js';
+import { serve, type ServeOptions, type ServerSource } from './serve.js';
 
 export { RollcallError } from '@rollcall/client';
 export { signTicket } from './ticket.js';
 export type { RequestOptions, Response } from './request.js';
+export type { ServeOptions } from './serve.js';
 export type { TicketClaims } from './ticket.js';
 
 /** An option overrides its environment variable. */
@@ -22,6 +25,8 @@ export interface NodeOptions extends Pick<ConnectOptions, 'ns' | 'token' | 'time
 export interface NodeClient extends Client {
   /** Sends a request to the HTTP API, with failover. It never repeats a request that could take effect twice. */
   request<T = unknown>(method: string, path: string, options?: RequestOptions): Promise<Response<T>>;
+  /** Listens and registers. At SIGTERM or SIGINT it drains, finishes the requests, leaves and resolves. A failed start counts as a death, and rejects. */
+  serve(registration: Registration, server: ServerSource, options?: ServeOptions): Promise<void>;
 }
 
 const optionNames = ['addr', 'ns', 'token', 'tokenFile', 'cacert', 'timeout', 'onRetry', 'owner', 'id', 'meta', 'ttl', 'grace', 'status'];
@@ -44,7 +49,8 @@ export async function connectFromEnv(options: NodeOptions = {}): Promise<NodeCli
   const client = await connect(endpoints.map(({ url }) => url), { ...options, ns, WebSocket, background: true, dialer: { dial, reloads: credentials.reloads } });
   const requests = new Requests(endpoints, credentials, ns, timeout);
   client.on('state', () => client.closed && requests.close(client.closed));
-  return Object.assign(client, { request: requests.send.bind(requests) });
+  reportCrashes(client);
+  return Object.assign(client, { request: requests.send.bind(requests), serve: serve.bind(undefined, client) });
 }
 
 /** The WebSocket of Node.js 22 is no substitute, because it cannot verify a pin. */
