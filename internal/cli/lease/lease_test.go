@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/internal/cli/clitest"
 	"github.com/rollcall/rollcall/internal/cli/exit"
@@ -144,4 +145,16 @@ func TestSingleTryOfALockDoesNotOutlastTheMinimumHold(t *testing.T) {
 	if asked := node.RequestLines(); len(asked) > 3 {
 		t.Errorf("it did not give up after three tries: %q", asked)
 	}
+}
+
+func TestSingleTryOfALockIgnoresALateResponse(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Method != http.MethodGet {
+			t.Errorf("%s %s came after half of the hold", r.Method, r.URL.Path)
+		}
+		time.Sleep(time.Second)
+		_, _ = io.WriteString(w, `{"name":"job"}`)
+	}))
+	defer node.Close()
+	rollcall.Run(t, exit.Failed, "lock", "job", "--addr", node.URL, "--wait", "0", "--min-hold", "2s", "--", os.Args[0])
 }

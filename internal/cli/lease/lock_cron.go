@@ -19,6 +19,7 @@ import (
 func (c *lockCommand) try(ctx context.Context, r *clientsdk.Client, options []clientsdk.LockOption) (*clientsdk.Lock, error) {
 	timeout := c.Timeout * time.Duration(len(c.Addr)) // each endpoint gets its chance
 	giveUp := time.Now().Add(cmp.Or(min(c.minHold/2, time.Minute), timeout))
+	deadline := time.Now().Add(c.minHold / 2)
 	for {
 		attempt, cancel := c.within(ctx, max(c.wait, timeout))
 		var err error
@@ -34,11 +35,23 @@ func (c *lockCommand) try(ctx context.Context, r *clientsdk.Client, options []cl
 		if clientsdk.CodeOf(err) == wire.CodeNoLeader || clientsdk.IsUnreachable(err) {
 			err = fmt.Errorf("%s was not acquired: %w", c.name, err)
 		} else {
-			lock, err = r.TryAcquire(attempt, c.name, options...)
+			lock, err = c.tryBefore(attempt, deadline, r, options)
 		}
 		cancel()
 		return lock, err
 	}
+}
+
+// tryBefore is TryAcquire, but a cron job does not take the lock after the deadline. A request that
+// began in time may have hung in a partition for longer than --min-hold. A hold of under two
+// seconds sets no deadline, which a healthy but slow cluster could miss.
+func (c *lockCommand) tryBefore(ctx context.Context, deadline time.Time, r *clientsdk.Client, options []clientsdk.LockOption) (*clientsdk.Lock, error) {
+	if !c.forever && c.wait == 0 && c.minHold >= 2*time.Second {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadlineCause(ctx, deadline, errors.New("gave up after half of --min-hold, because another machine may have run the job by now"))
+		defer cancel()
+	}
+	return r.TryAcquire(ctx, c.name, options...)
 }
 
 // hold keeps the lock for d after CMD has ended. A signal ends the wait, as does a SIGTERM or
