@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -40,6 +41,9 @@ type Child struct {
 	settled chan struct{} // closed when the first registration has succeeded, or err is set
 	done    chan struct{} // closed when err is set
 
+	panicAtStart string                 // see panicSince
+	failure      atomic.Pointer[string] // the panic that made it leave; nil if there was none
+
 	// family.mu guards the fields below.
 	reg         Registration
 	drain       bool
@@ -72,10 +76,11 @@ func (l *Lease) AddChildren(ctx context.Context, regs []ChildRegistration) ([]*C
 	if err := l.awaitValid(ctx); err != nil {
 		return nil, err
 	}
-	f := l.family()
+	f, panicking := l.family(), currentPanic()
 	children := make([]*Child, len(regs))
 	for i, reg := range regs {
 		children[i] = newChild(f, reg)
+		children[i].panicAtStart = panicking
 	}
 	f.add(children)
 	var refused []*Child
@@ -190,8 +195,17 @@ func (c *Child) noteLoss(epoch uint64, err error) {
 }
 
 // Leave ends the child, and returns nil when it has ended or will end with its parent. If ctx
-// ends first, the client keeps trying for as long as it keeps the parent.
+// ends first, the client keeps trying for as long as it keeps the parent. A deferred Leave reports
+// a panic as [Lease.Leave] does, and then waits for at most 2 s.
 func (c *Child) Leave(ctx context.Context) error {
+	if reason := panicSince(c.panicAtStart); reason != "" {
+		c.failure.Store(&reason)
+
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, closeGrace) // an outage must not hold up the crash
+		defer cancel()
+	}
+
 	f := c.family
 	f.remove(c)
 	if err := f.await(ctx, c.done); f.parent.Err() == nil {

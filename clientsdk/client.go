@@ -42,9 +42,9 @@ type Client struct {
 
 	session *session // nil unless Config.Session is set
 
-	givingBack atomic.Int32  // number of leases that are being given back in the background
-	choiceSeq  atomic.Uint64 // of the last choice of a status
-	lostLocks  sync.Map      // by name, the *Lock that was lost last, until its lease ends
+	releases  releaseQueue
+	choiceSeq atomic.Uint64 // of the last choice of a status
+	lostLocks sync.Map      // by name, the *Lock that was lost last, until its lease ends
 
 	base context.Context // ends with Close, and then ends all leases and gateways
 	stop context.CancelCauseFunc
@@ -104,7 +104,8 @@ func New(config Config) (*Client, error) {
 
 // Close stops keeping all leases and gateways alive, waits for the client's goroutines, and
 // closes its connections. The leases expire after T. To end them at once, call
-// [Lease.Leave] first. Calls after Close return ErrClosed.
+// [Lease.Leave] first. Releases that are still pending get a last attempt, for at most 2 s.
+// Calls after Close return ErrClosed.
 //
 // Callbacks must not call Close, because it waits for them. Close returns nil for every
 // client that New made.

@@ -24,16 +24,12 @@
 //
 // # Register a service, and stop without failing a request
 //
-// [Client.Register] returns a [Lease], which is kept alive until its context ends.
+// [Client.Serve] keeps a lease while an HTTP server runs. At SIGTERM it drains, waits for load
+// balancers and running requests, and leaves.
 //
-//	lease, err := client.Register(context.Background(), clientsdk.Registration{Service: "web", Port: 8080})
-//	<-terminated
-//	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
-//	defer cancel()
-//	lease.Drain(ctx)        // clients stop choosing this instance
-//	time.Sleep(time.Second) // until the last of them has noticed
-//	server.Shutdown(ctx)    // requests in flight finish
-//	lease.Leave(ctx)
+//	err := client.Serve(ctx, clientsdk.Registration{Service: "web"}, &http.Server{Addr: ":8080", Handler: handler})
+//
+// Other programs call [Client.Register], which returns the [Lease], and defer [Lease.Leave].
 //
 // The folder docs/examples of the repository has these three as whole programs. Package
 // [github.com/rollcall/rollcall/clientsdk/rollcalltest] runs a server inside your tests.

@@ -8,7 +8,6 @@ import (
 	"log/slog"
 	"net/http"
 	"os"
-	"os/signal"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -20,8 +19,7 @@ import (
 // The examples are the code of docs/guides/sdk.md, which a test compares with them.
 
 func Example() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
-	defer stop()
+	handler := http.NewServeMux()
 
 	config := clientsdk.ConfigFromEnv().WithEnvNamespace()
 	config.Logger = slog.Default() // says why a registration has to wait
@@ -31,16 +29,25 @@ func Example() {
 	}
 	defer client.Close()
 
-	lease, err := client.Register(ctx, clientsdk.Registration{
-		ID: "web-1", Service: "web", Port: 8080, TTL: 10 * time.Second,
-	})
-	if err != nil {
+	server := &http.Server{Addr: ":8080", Handler: handler}
+	if err := client.Serve(context.Background(), clientsdk.Registration{Service: "web"}, server); err != nil {
 		log.Fatal(err)
 	}
-	defer lease.Leave(context.Background())
+}
 
-	<-lease.Done() // until ctx ends, or another process takes the id
-	log.Print(lease.Err())
+func ExampleClient_Register() {
+	_ = func(ctx context.Context, client *clientsdk.Client, work func(context.Context) error) error {
+		lease, err := client.Register(ctx, clientsdk.Registration{Service: "worker"})
+		if err != nil {
+			return err
+		}
+		defer lease.Leave(context.Background()) // reports a panic as a failure
+
+		if err = work(ctx); err != nil && ctx.Err() == nil {
+			lease.LeaveFailed(context.Background(), err.Error())
+		}
+		return err
+	}
 }
 
 func ExampleNew() {

@@ -133,7 +133,7 @@ func (f *family) run(ctx context.Context) {
 			}
 			failures++
 			f.parent.client.reportRefusal("children", err)
-			backoff.Sleep(ctx, max(familyRetry.pauseBefore(failures), RetryAfter(err)))
+			backoff.Sleep(ctx, f.limitPause(max(familyRetry.pauseBefore(failures), RetryAfter(err))))
 			continue
 		}
 		if failures = 0; idle {
@@ -144,6 +144,18 @@ func (f *family) run(ctx context.Context) {
 			}
 		}
 	}
+}
+
+// limitPause shortens a pause so that a leaving child with a TTL is released before it expires.
+func (f *family) limitPause(pause time.Duration) time.Duration {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, c := range f.leaving {
+		if c.reg.TTL > 0 {
+			pause = min(pause, c.reg.TTL/4)
+		}
+	}
+	return pause
 }
 
 // followParent starts over if the parent has another epoch; 0 means none. Whatever was
@@ -184,7 +196,7 @@ func (f *family) releaseLeaving(ctx context.Context) (failure error) {
 	inParallel(leaving, func(c *Child) {
 		var err error
 		if epoch := c.Epoch(); epoch != 0 {
-			_, err = f.parent.client.Release(ctx, c.id, epoch)
+			_, err = f.parent.client.release(ctx, releaseCall(c.id, epoch), epoch, c.failure.Load())
 		}
 		f.mu.Lock()
 		defer f.mu.Unlock()
@@ -197,8 +209,8 @@ func (f *family) releaseLeaving(ctx context.Context) (failure error) {
 	return failure
 }
 
-func inParallel(children []*Child, do func(*Child)) {
-	for some := range slices.Chunk(children, childRequests) {
+func inParallel[T any](items []T, do func(T)) {
+	for some := range slices.Chunk(items, childRequests) {
 		var wg sync.WaitGroup
 		for _, c := range some {
 			wg.Go(func() { do(c) })

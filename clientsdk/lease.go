@@ -76,7 +76,8 @@ type Lease struct {
 	// pushes the lease's messages. It is nil if there is none.
 	pushedBy atomic.Pointer[link]
 
-	givingBack atomic.Bool // the lease is being given back in the background
+	givingBack   atomic.Bool // the lease was queued for its release in the background
+	panicAtStart string      // see panicSince
 
 	mu      sync.Mutex // guards the fields below
 	reg     Registration
@@ -157,6 +158,8 @@ func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) 
 		renewNow:  make(chan struct{}, 1),
 		reg:       reg,
 		hold:      heldLease{id: reg.ID, ended: true},
+
+		panicAtStart: currentPanic(),
 	}
 	l.callbacks = newCallbackQueue(c, reg.hasCallbacks())
 	l.family = sync.OnceValue(func() *family { return startFamily(l) })

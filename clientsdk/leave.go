@@ -5,19 +5,10 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
-const (
-	// closeGrace is how long Close waits for leases that are still being given back.
-	closeGrace = 2 * time.Second
-	// maxGivingBack is how many leases a client gives back in the background at the same
-	// time.
-	maxGivingBack = 1000
-)
-
-// giveBackRetry is how often the client tries to give a lease back in the background.
-var giveBackRetry = Retry{Base: 200 * time.Millisecond, Max: 10 * time.Second}
+// closeGrace is how long Close waits for leases that are still being given back.
+const closeGrace = 2 * time.Second
 
 // Leave stops renewing the lease and gives it back, so that it ends at once and not after
 // T. It returns the certificate, or nil if no lease was held or the cluster no longer keeps
@@ -27,9 +18,14 @@ var giveBackRetry = Retry{Base: 200 * time.Millisecond, Max: 10 * time.Second}
 // grant, it may register the id once more, if nobody holds it, for a moment and without a
 // service.
 //
-// After an error, the client goes on trying in the background, for at most T, and for 2 s
-// after [Client.Close]. Leave can also be called again, even after Close.
+// If Leave is deferred and runs because of a panic, the lease ends as with [Lease.LeaveFailed],
+// and the reason says where the panic began. The panic continues. Panics in HTTP handlers and in
+// the SDK's callbacks do not count, because the program survives them.
+//
+// After an error, the client keeps trying in the background, for up to 24 h or until
+// [Client.Close]. Leave can also be called again, even after Close.
 func (l *Lease) Leave(ctx context.Context) (*wire.Certificate, error) {
+	l.notePanic()
 	l.cancel(ErrLeft)
 	select {
 	case <-l.done:
@@ -74,6 +70,7 @@ type unreleased struct {
 	endpoints *rotation     // begins at the node that last answered the holder; nil for the client's
 	failure   *string       // the reason, if the holder has failed
 	isLock    bool
+	once      bool // see call.once
 }
 
 func (l *Lease) unreleased() unreleased {
@@ -104,7 +101,7 @@ func (c *Client) giveBack(ctx context.Context, h unreleased) (*wire.Certificate,
 		return nil, nil
 	}
 	k := releaseCall(h.id, h.epoch)
-	k.afterClose, k.endpoints = true, h.endpoints
+	k.afterClose, k.endpoints, k.once = true, h.endpoints, h.once
 	certificate, err := c.release(ctx, k, h.epoch, h.failure)
 	// If the report is refused, a lock is released without it, so that its waiters need not wait for the
 	// TTL. Any other lease is left to expire, which records its death.
@@ -126,9 +123,10 @@ func (c *Client) giveBack(ctx context.Context, h unreleased) (*wire.Certificate,
 func (c *Client) findGrant(ctx context.Context, h unreleased) (*wire.Grant, error) {
 	ask := func() (*wire.Grant, error) {
 		k := grantCall(h.id, GrantOptions{Key: h.request.key, Exclusive: true})
-		k.afterClose = true
-		// With a short TTL, a grant that this request makes ends soon even if its release fails.
-		grant, err := callJSON[wire.Grant](ctx, c, k, wire.Registration{TTLMS: wire.MinTTL.Milliseconds()})
+		k.afterClose, k.once = true, h.once
+		// A grant that this request makes must last until its release, also on a cluster that is
+		// busy after an outage. If the release fails, it should end soon.
+		grant, err := callJSON[wire.Grant](ctx, c, k, wire.Registration{TTLMS: min(h.ttl, wire.DefaultTTL).Milliseconds()})
 		if IsInvalid(err) { // min-ttl or max-ttl rules it out; the node's default is always valid
 			return callJSON[wire.Grant](ctx, c, k, wire.Registration{})
 		}
@@ -160,30 +158,7 @@ func (l *Lease) giveBackLater() {
 		return
 	}
 	l.client.spawn(func() {
-		defer l.givingBack.Store(false)
 		<-l.done
 		l.client.keepGivingBack(l.unreleased())
 	})
-}
-
-// keepGivingBack tries to give a lease back until the cluster has answered or T has passed.
-// When the client is closed, it tries once more.
-func (c *Client) keepGivingBack(h unreleased) {
-	if c.givingBack.Add(1) > maxGivingBack {
-		c.log.Warn("a lease is not released, because the client is already releasing too many", "id", h.id)
-		c.givingBack.Add(-1)
-		return
-	}
-	defer c.givingBack.Add(-1)
-	ctx, stop := c.contextPastClose(context.Background(), closeGrace)
-	defer stop()
-	began := c.clock.now()
-	for n := 1; c.clock.since(began) < h.ttl; n++ {
-		closed := c.base.Err() != nil
-		_, err := c.giveBack(ctx, h)
-		if closed || !IsRetryable(err) {
-			return
-		}
-		backoff.Sleep(c.base, max(giveBackRetry.pauseBefore(n), RetryAfter(err)))
-	}
 }

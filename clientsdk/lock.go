@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,7 +54,7 @@ func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Con
 	defer func() {
 		wait := ctx
 		if !returned {
-			lock.lease.noteFailure("the leader's function panicked or ended its goroutine")
+			lock.lease.noteFailure(cmp.Or(currentPanic(), "the leader's function panicked or ended its goroutine"))
 			wait = lock.ctx // finishWork ends it, so the minimum hold does not delay a panic
 		}
 		if !lock.finishWork(wait) {
@@ -62,7 +63,7 @@ func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Con
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leadReleaseTimeout)
 		defer cancel()
 		if err := lock.Release(ctx); err != nil {
-			c.log.Warn("the lock is not released yet; it becomes free after its TTL at the latest", "lock", name, "error", err)
+			c.log.Warn("the lock is not released yet; retrying in the background", "lock", name, "error", err)
 		}
 	}()
 	err = run(lock.Context(), lock.Epoch())
@@ -95,8 +96,21 @@ func (c *Client) Acquire(ctx context.Context, name string, options ...LockOption
 // TryAcquire is [Client.Acquire] without a place in the queue: if the caller would have to
 // wait, the error wraps ErrLocked. It still retries until ctx ends while the cluster is
 // unreachable, overloaded or over a quota.
+//
+// With [LockMinHold] it gives up after half of the hold, or after a second if that is longer, and the
+// error wraps [context.DeadlineExceeded]. Later, another machine may have run the job and released
+// the lock. The other half allows for clocks that differ.
 func (c *Client) TryAcquire(ctx context.Context, name string, options ...LockOption) (*Lock, error) {
-	return c.acquire(ctx, context.WithoutCancel(ctx), newLockRequest(name, true, options))
+	request := newLockRequest(name, true, options)
+	if request.minHold > 0 {
+		timeout := max(request.minHold/2, time.Second)
+		tooLate := fmt.Errorf("gave up after %v, because another machine may have run the job by now: %w", timeout, context.DeadlineExceeded)
+
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, timeout, tooLate)
+		defer cancel()
+	}
+	return c.acquire(ctx, context.WithoutCancel(ctx), request)
 }
 
 // Lock is a lock that the caller has acquired. It is safe for concurrent use.
@@ -180,8 +194,10 @@ func (l *Lock) Remaining() time.Duration {
 // see [LockHealth] for work that may hang.
 //
 // Release returns nil if the lock was lost or released before. After an error, the client keeps
-// trying in the background, as for [Lease.Leave].
+// trying in the background, as for [Lease.Leave]. A deferred Release also reports a panic as Leave
+// does, except with [LockPerRequest].
 func (l *Lock) Release(ctx context.Context) error {
+	l.lease.notePanic() // here, because another goroutine may have to wait for the minimum hold
 	if !l.finishWork(ctx) {
 		return fmt.Errorf("release lock %s after its minimum hold: %w", l.name, context.Cause(ctx))
 	}

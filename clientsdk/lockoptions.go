@@ -50,6 +50,7 @@ func LockMaxHold(d time.Duration) LockOption { return func(r *lockRequest) { r.m
 // LockMinHold keeps the lock until d after it was acquired, so that a machine whose timer fires a
 // little later does not run a short job again. [Lock.Release] and [Client.Lead] wait that long.
 // If their context ends first, the client waits in the background, but not beyond [Client.Close].
+// Use it with [Client.TryAcquire], which then retries for only half of d.
 func LockMinHold(d time.Duration) LockOption { return func(r *lockRequest) { r.minHold = d } }
 
 // LockPerRequest marks a lock that guards one request, order or file, and that nobody may take again.

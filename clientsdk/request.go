@@ -100,7 +100,7 @@ func (c *Client) retryCall(ctx context.Context, k call, out any) (reply, error) 
 				return failed.result(k, out, err)
 			}
 		}
-		k.direct = n > 0
+		k.direct = n > 0 || k.once
 		if failed.stale != nil && !k.query.Has(paramWait) {
 			k.limit = min(c.limitOf(k), checkLimit) // there is an answer already, if an old one
 		}
@@ -119,7 +119,7 @@ func (c *Client) retryCall(ctx context.Context, k call, out any) (reply, error) 
 		if c.credentials.wasReplaced(token, err) {
 			continue
 		}
-		if !IsRetryable(err) || !k.repeat && !hadNoEffect(err) || k.quotaIsFinal && CodeOf(err) == wire.CodeQuotaExceeded {
+		if k.once || !IsRetryable(err) || !k.repeat && !hadNoEffect(err) || k.quotaIsFinal && CodeOf(err) == wire.CodeQuotaExceeded {
 			break
 		}
 	}
@@ -260,6 +260,7 @@ type call struct {
 
 	endpoints  *rotation // where retryCall sends it; nil means Client.endpoints
 	afterClose bool      // the request gives a lease back, so it may be sent after Close too
+	once       bool      // make one try, over HTTP, because the caller paces the retries
 
 	quotaIsFinal bool // the call is not repeated after CodeQuotaExceeded
 

@@ -1,0 +1,64 @@
+package clientsdk
+
+import (
+	"fmt"
+	"path"
+	"runtime"
+	"strings"
+)
+
+// maxPanicFrames is how much of a goroutine's stack currentPanic reads.
+const maxPanicFrames = 256
+
+// currentPanic describes the panic whose deferred calls this goroutine is running, as in "panic in
+// main.load (main.go:42)". It reads the stack, because recover would change the crash and its trace.
+//
+// It returns "" if there is no panic, or if the panic will not end the program: HTTP servers and the
+// SDK recover the panics of their handlers.
+func currentPanic() string {
+	var (
+		stack     [maxPanicFrames]uintptr
+		frames    = runtime.CallersFrames(stack[:runtime.Callers(2, stack[:])])
+		panicking bool
+		site      string
+	)
+	for more := true; more; {
+		var f runtime.Frame
+		f, more = frames.Next()
+
+		switch {
+		case f.Function == "runtime.gopanic":
+			panicking, site = true, "" // of nested panics, the outermost came first
+		case !panicking, strings.HasPrefix(f.Function, "runtime."), strings.HasPrefix(f.Function, "internal/runtime/"):
+		case strings.HasSuffix(f.Function, ".ServeHTTP"), strings.Contains(f.Function, "/clientsdk/internal/callback."):
+			return ""
+		case site == "":
+			site = fmt.Sprintf("panic in %s (%s:%d)", path.Base(f.Function), path.Base(f.File), f.Line)
+		}
+	}
+	return site
+}
+
+// panicSince is currentPanic for a lease, given the result of currentPanic at its registration. A
+// lease that deferred code has registered, as for a cleanup, has not failed by that panic.
+func panicSince(atStart string) string {
+	if now := currentPanic(); now != atStart {
+		return now
+	}
+	return ""
+}
+
+// notePanic makes the lease end as failed if its caller is panicking. It keeps an earlier reason. A
+// per-request lock is exempt, as in the other clients: its server most likely recovers.
+func (l *Lease) notePanic() {
+	reason := panicSince(l.panicAtStart)
+	if reason == "" || l.lock.perRequest {
+		return
+	}
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.failure == nil {
+		l.failure = &reason
+	}
+}

@@ -1,0 +1,80 @@
+package rollcalltest_test
+
+import (
+	"context"
+	"net/http"
+	"regexp"
+	"testing"
+
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+)
+
+func crash() {
+	var counts map[string]int
+	counts["bug"]++ //nolint:staticcheck // the panic begins in the runtime
+}
+
+// wantEnd checks that a lease has left, and that it has failed for a reason that matches, unless that is "".
+func wantEnd(t *testing.T, c *clientsdk.Client, id, reason string) {
+	t.Helper()
+	end := must(c.Lease(t.Context(), id, clientsdk.Linearizable))(t).Certificate
+	if end == nil || end.Cause != "left" || end.Failed != (reason != "") || !regexp.MustCompile(reason).MatchString(end.Reason) {
+		t.Errorf("%s ended with %+v, want the reason %q", id, end, reason)
+	}
+}
+
+func TestADeferredReleaseReportsAPanic(t *testing.T) {
+	const site = `^panic in rollcalltest_test\.crash \(sdkpanic_test\.go:\d+\)$`
+	c, ctx := rollcalltest.New(t).Client(), context.Background()
+
+	var id string
+	register := func() *clientsdk.Lease {
+		l := keep(t, c, clientsdk.Registration{})
+		id = l.ID()
+		return l
+	}
+	acquire := func(options ...clientsdk.LockOption) *clientsdk.Lock {
+		l := mustAcquire(t, c, options...)
+		id = l.ID()
+		return l
+	}
+
+	for name, test := range map[string]struct {
+		run    func()
+		reason string
+	}{
+		"a lease": {func() { defer register().Leave(ctx); crash() }, site},
+		"in a closure": {func() {
+			l := register()
+			defer func() { l.Leave(ctx) }()
+			crash()
+		}, site},
+		"a child": {func() {
+			child := must(register().AddChild(ctx, clientsdk.ChildRegistration{}))(t)
+			id = child.ID()
+			defer child.Leave(ctx)
+			crash()
+		}, site},
+		"a lock":             {func() { defer acquire().Release(ctx); crash() }, site},
+		"an explicit reason": {func() { defer register().LeaveFailed(ctx, "mine"); crash() }, "^mine$"},
+		"a lock per request": {func() { defer acquire(clientsdk.LockPerRequest()).Release(ctx); crash() }, ""},
+		"in an HTTP handler": {func() {
+			http.HandlerFunc(func(http.ResponseWriter, *http.Request) { defer acquire().Release(ctx); crash() }).ServeHTTP(nil, nil)
+		}, ""},
+		"a lock for the cleanup": {func() {
+			defer func() { acquire().Release(ctx) }()
+			crash()
+		}, ""},
+	} {
+		func() {
+			defer func() {
+				if recover() == nil {
+					t.Errorf("%s: the panic did not continue", name)
+				}
+			}()
+			test.run()
+		}()
+		t.Run(name, func(t *testing.T) { wantEnd(t, c, id, test.reason) })
+	}
+}

@@ -1,0 +1,271 @@
+package clientsdk
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/signal"
+	"sync/atomic"
+	"syscall"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
+)
+
+const (
+	defaultDrainWait       = 5 * time.Second
+	defaultShutdownTimeout = 30 * time.Second
+	// drainTimeout bounds one attempt to drain, so that a frozen node cannot use up the drain wait.
+	drainTimeout = time.Second
+	// serveLeaveTimeout is how long an unreachable cluster delays the return of Serve.
+	serveLeaveTimeout = 3 * time.Second
+)
+
+// ServeOption changes how [Client.Serve] listens or stops.
+type ServeOption func(*serving)
+
+// ServeListener serves on l instead of listening on the server's Addr. Serve closes l.
+func ServeListener(l net.Listener) ServeOption { return func(s *serving) { s.listener = l } }
+
+// ServeDrainWait sets how long the server keeps accepting requests after the drain, 5 s by default.
+// It must be longer than your load balancers take to refresh their lists.
+func ServeDrainWait(d time.Duration) ServeOption { return func(s *serving) { s.drainWait = d } }
+
+// ServeShutdownTimeout sets how long requests may take to finish after the drain wait, 30 s by
+// default. Then their connections are closed.
+func ServeShutdownTimeout(d time.Duration) ServeOption {
+	return func(s *serving) { s.shutdownTimeout = d }
+}
+
+// Serve runs an HTTP server as an instance of a service, and stops it without failing a request. It
+// listens on server.Addr, with TLS if server.TLSConfig is set, and registers in the background, so it
+// also serves while the cluster is down. The address and the port of reg default to the listener's.
+//
+// At SIGINT or SIGTERM, or when ctx ends, Serve drains the lease and keeps serving for 5 s, so that
+// load balancers notice. Then it waits for the running requests, leaves, and returns nil. A second
+// signal skips the 5 s, and a third aborts the requests.
+//
+// If the server cannot listen or fails, the lease ends as failed, and Serve returns the error. If the
+// cluster refuses the lease, or it is lost for good, Serve stops the server and returns [Lease.Err].
+func (c *Client) Serve(ctx context.Context, reg Registration, server *http.Server, options ...ServeOption) error {
+	s := &serving{client: c, reg: reg, server: server, drainWait: defaultDrainWait, shutdownTimeout: defaultShutdownTimeout}
+	for _, option := range options {
+		option(s)
+	}
+	if s.listener != nil {
+		defer s.listener.Close()
+	}
+	if err := c.checkUsable(); err != nil {
+		return err
+	}
+
+	// Stopping takes requests and time, so only its beginning depends on ctx.
+	detached := context.WithoutCancel(ctx)
+	stop, cancel := untilSignal(ctx, 1)
+	defer cancel()
+	hurry, cancel := untilSignal(detached, 2)
+	defer cancel()
+	abort, cancel := untilSignal(detached, 3)
+	defer cancel()
+
+	if err := s.listen(detached); err != nil {
+		s.leave(detached, err)
+		return err
+	}
+	s.register(detached)
+	ended := make(chan error, 1)
+	go func() { ended <- s.serve(detached) }()
+
+	var lost error
+	select {
+	case <-stop.Done():
+		s.drain(hurry)
+	case <-s.lease.Done():
+		if lost = s.lease.Err(); s.lease.TTL() > 0 { // it was granted, so balancers may still list it
+			s.drain(hurry)
+		}
+	case err := <-ended:
+		if !errors.Is(err, http.ErrServerClosed) {
+			s.leave(detached, err)
+			s.shutDown(abort)
+			return err
+		}
+		ended <- err // the program has called Shutdown itself
+	}
+
+	s.shutDown(abort)
+	<-ended
+	s.leave(detached, nil)
+	return lost
+}
+
+// untilSignal returns a context that also ends at the nth SIGINT or SIGTERM.
+func untilSignal(parent context.Context, n int) (context.Context, context.CancelFunc) {
+	signals := make(chan os.Signal, n)
+	signal.Notify(signals, os.Interrupt, syscall.SIGTERM)
+
+	ctx, cancel := context.WithCancel(parent)
+	go func() {
+		defer cancel()
+		for range n {
+			select {
+			case <-signals:
+			case <-ctx.Done():
+			}
+		}
+	}()
+	return ctx, func() {
+		signal.Stop(signals)
+		cancel()
+	}
+}
+
+// serving is the server and the lease of one call of Serve.
+type serving struct {
+	client   *Client
+	reg      Registration
+	server   *http.Server
+	listener net.Listener
+	lease    *Lease // nil before register
+
+	drainWait, shutdownTimeout time.Duration
+
+	closing atomic.Bool // the listener is closed, or is about to be
+}
+
+func (s *serving) listen(ctx context.Context) (err error) {
+	if s.listener != nil {
+		return nil
+	}
+	standard := ":http"
+	if s.server.TLSConfig != nil {
+		standard = ":https"
+	}
+	s.listener, err = new(net.ListenConfig).Listen(ctx, "tcp", cmp.Or(s.server.Addr, standard))
+	return err
+}
+
+func (s *serving) register(ctx context.Context) {
+	reg := s.reg
+	if addr, ok := s.listener.Addr().(*net.TCPAddr); ok {
+		host, port := splitAddress(reg.Address, reg.Port)
+		if reg.Address == "" {
+			host = addr.IP.String() // Start replaces one like 0.0.0.0
+		}
+		reg.Address, reg.Port = host, cmp.Or(port, addr.Port)
+	}
+
+	// A probe of the closed port would let the lease expire during the last requests.
+	if check := reg.Health; check != nil {
+		reg.Health = func(ctx context.Context) error {
+			if s.closing.Load() {
+				return nil
+			}
+			return check(ctx)
+		}
+	}
+	s.lease = s.client.Start(ctx, reg)
+}
+
+func (s *serving) serve(ctx context.Context) error {
+	defer s.listener.Close() // ServeTLS does not if it lacks a certificate
+	defer func() {
+		if reason := currentPanic(); reason != "" { // in the listener, or in a hook such as ConnContext
+			s.leave(ctx, errors.New(reason))
+		}
+	}()
+
+	if s.server.TLSConfig != nil {
+		return s.server.ServeTLS(s.listener, "", "")
+	}
+	return s.server.Serve(s.listener)
+}
+
+// drain takes the instance out of traffic. It returns after the drain wait, whether or not the
+// cluster has responded.
+func (s *serving) drain(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, s.drainWait)
+	defer cancel()
+
+	s.stopRegistering()
+	for failures := 1; s.lease.ctx.Err() == nil; failures++ {
+		attempt, cancel := context.WithTimeout(ctx, drainTimeout)
+		_, err := s.lease.Drain(attempt)
+		cancel()
+		if err == nil {
+			break
+		}
+		if !backoff.Sleep(ctx, giveBackRetry.pauseBefore(failures)) {
+			s.client.log.Warn("the instance stops without a drain", "id", s.lease.ID(), "error", err)
+			break
+		}
+	}
+	<-ctx.Done()
+}
+
+// stopRegistering ends a lease that is not held now, so that a stopping server is not listed.
+func (s *serving) stopRegistering() {
+	if s.lease.Epoch() == 0 {
+		s.lease.cancel(ErrLeft)
+		s.lease.giveBackLater() // a grant may be under way
+	}
+}
+
+// shutDown closes the listener, and waits for the running requests.
+func (s *serving) shutDown(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, s.shutdownTimeout)
+	defer cancel()
+
+	s.closing.Store(true)
+	s.stopRegistering()
+
+	if err := s.server.Shutdown(ctx); err != nil && ctx.Err() != nil {
+		s.client.config.mistakes.Warn("rollcall: the server aborts the requests that are still running; ServeShutdownTimeout gives them more time")
+		_ = s.server.Close()
+	}
+}
+
+// leave ends the lease, as failed unless failure is nil. An unreachable cluster is no error of the
+// server, so it is only logged.
+func (s *serving) leave(ctx context.Context, failure error) {
+	ctx, cancel := context.WithTimeout(ctx, serveLeaveTimeout)
+	defer cancel()
+
+	var (
+		end *wire.Certificate
+		err error
+	)
+	if s.lease != nil {
+		if failure != nil {
+			s.lease.noteFailure(failure.Error())
+		}
+		end, err = s.lease.Leave(ctx)
+	}
+	if failure != nil && end == nil && err == nil {
+		err = s.recordFailedStart(ctx, failure.Error())
+	}
+	if err != nil {
+		s.client.log.Warn("the cluster has not confirmed the end of the instance", "service", s.reg.Service, "error", err)
+	}
+}
+
+// recordFailedStart registers a lease that gets no traffic, and ends it as failed. It does not take
+// the id from a predecessor that still runs.
+func (s *serving) recordFailedStart(ctx context.Context, reason string) error {
+	body := s.reg.toWire()
+	body.Address, body.Port, body.LeaveOnCloseMS = "", 0, nil
+	body.Check = &wire.Check{Status: wire.CheckCritical, Output: wire.FitReason(reason)}
+
+	grant, err := s.client.Grant(ctx, s.reg.ID, body, GrantOptions{Key: rand.Text(), Exclusive: true})
+	if err != nil {
+		return fmt.Errorf("record the failed start: %w", err)
+	}
+	_, err = s.client.ReleaseFailed(ctx, grant.ID, grant.Epoch, reason)
+	return err
+}
