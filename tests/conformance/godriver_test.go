@@ -34,7 +34,7 @@ func drive(ctx context.Context, session bool, role, name string) error {
 	config := clientsdk.ConfigFromEnv()
 	config.Session, config.Logger = session, slog.Default()
 	config.RequestTimeout, _ = time.ParseDuration(os.Getenv("DRIVER_TIMEOUT_MS") + "ms") // 0 if it is not set
-	if role == "try" || role == "serve" || role == "request" {
+	if role == "try" || role == "cron" || role == "serve" || role == "request" {
 		config = config.WithEnvNamespace()
 	}
 	if role == "command" {
@@ -45,6 +45,9 @@ func drive(ctx context.Context, session bool, role, name string) error {
 		return err
 	}
 	defer client.Close()
+	if os.Getenv("DRIVER_LINGER") != "" {
+		defer time.Sleep(time.Hour)
+	}
 	switch role {
 	case "lock":
 		err = client.Lead(ctx, name, func(ctx context.Context, epoch uint64) error {
@@ -68,6 +71,8 @@ func drive(ctx context.Context, session bool, role, name string) error {
 		err = listen(ctx, client, clientsdk.Registration{ID: name, Owner: name})
 	case "try":
 		err = try(ctx, client, name)
+	case "cron":
+		_, err = client.TryAcquire(ctx, name, clientsdk.LockMinHold(4*time.Second))
 	case "serve":
 		err = serve(ctx, client, name)
 	case "request":

@@ -18,10 +18,12 @@
 //   - device is like listen, with NAME as its owner too. Python uses background_acks.
 //   - watch prints the type and the id of each event of the service NAME.
 //   - try asks for the lock NAME with a wait of zero for each line of input. It prints "locked", or "acquired" and ends.
+//   - cron asks once for the lock NAME, with a wait of zero and a minimum hold of 4 s.
 //   - serve registers NAME with a TTL of a minute, holds the lock NAME for a moment, and closes its client.
 //   - request sends GET /v1/alive as a raw request.
 //
-// The last three roles use WithEnvNamespace in Go and connectFromEnv in JavaScript. DRIVER_TIMEOUT_MS sets the client's timeout.
+// The last four roles use WithEnvNamespace in Go and connectFromEnv in JavaScript. DRIVER_TIMEOUT_MS sets the client's timeout.
+// With DRIVER_LINGER, the client stays open after the role, as in a server.
 package conformance_test
 
 import (

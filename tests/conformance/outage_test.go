@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // outage returns a switch. While it is on, each request breaks its connection.
@@ -38,6 +39,37 @@ func ackInOutage(t *trial) {
 
 	post("close") // it is delivered only after the ack
 	t.expectHandled("slow", "close")
+}
+
+// releaseInOutage ends the work in an outage of two TTLs. Leases do not age while a cluster is down,
+// but this node only seems to be, so the test renews the lease until the release arrives.
+func releaseInOutage(t *trial) {
+	down := t.outage()
+	t.env = []string{"DRIVER_LINGER=1"}
+	h := t.hold()
+
+	down.Store(true)
+	t.input.Close()
+	beat, back := wire.Heartbeat{Epoch: h.epoch, Seq: 1000}, now()+2*ttl
+	testenv.Poller{Interval: time.Second}.Eventually(t, timeout, "the lease ends", func() bool {
+		down.Store(now() < back)
+		beat.Seq++
+		_, err := t.cluster.admin.Heartbeat(t.Context(), h.id, beat)
+		return clientsdk.IsEnded(err)
+	})
+
+	if down.Load() {
+		t.Error("the fault was not injected: the lease ended during the outage")
+	}
+	h.expectEnd("left")
+}
+
+// cronInOutage shows that a job with a minimum hold does not wait for the end of an outage, after
+// which it would repeat the run of another machine.
+func cronInOutage(t *trial) {
+	t.outage().Store(true)
+	t.start()
+	t.expectExit("failed")
 }
 
 // sendInOutage makes the driver send "unlock" and "next" in an outage, which ends when wait returns.

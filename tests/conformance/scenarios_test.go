@@ -25,6 +25,8 @@ var scenarios = []struct {
 	{"late-send", "command", noFault, lateSend},
 	{"expired-send", "command", noFault, expiredSend},
 	{"ack-in-outage", "device", noFault, ackInOutage},
+	{"release-in-outage", "lock lease", noFault, releaseInOutage},
+	{"cron-in-outage", "cron", noFault, cronInOutage},
 	{"strict-order", "listen", noFault, strictOrder},
 	{"busy-listener", "listen", noFault, busyListener},
 	{"paused-listener", "listen", noFault, pausedListener},

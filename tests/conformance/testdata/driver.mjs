@@ -1,6 +1,7 @@
 // The driver of the JavaScript client. main_test.go describes its input and output.
 import process from 'node:process';
 import { createInterface } from 'node:readline';
+import { setTimeout } from 'node:timers/promises';
 
 import { connectFromEnv } from '../../../clientsdk/js/dist/node.js';
 import { connect, RollcallError } from '../../../clientsdk/js/dist/rollcall.js';
@@ -60,7 +61,7 @@ async function tryLock(client, name) {
 const [role, name] = process.argv.slice(2);
 say('started');
 const timeout = Number(process.env.DRIVER_TIMEOUT_MS) || undefined;
-const fromEnv = ['try', 'serve', 'request'].includes(role);
+const fromEnv = ['try', 'cron', 'serve', 'request'].includes(role);
 const client = await (fromEnv ? connectFromEnv({ timeout }) : connect(process.env.ROLLCALL_ADDR.split(','), { WebSocket, timeout }));
 try {
   if (role === 'lock') {
@@ -82,6 +83,8 @@ try {
     await command(client, name);
   } else if (role === 'try') {
     await tryLock(client, name);
+  } else if (role === 'cron') {
+    await client.lead(name, () => {}, { wait: 0, minHold: 4000 });
   } else if (role === 'serve') {
     await client.register({ id: name, service: name, ttl: 60_000 });
     await client.lead(name, () => {}, { ttl: 60_000 });
@@ -95,4 +98,5 @@ try {
   if (!(error instanceof RollcallError)) throw error;
   say(error.code === 'lock_lost' ? 'lost' : 'failed', error.message);
 }
+if (process.env.DRIVER_LINGER) await setTimeout(3_600_000);
 await client.close();

@@ -79,6 +79,8 @@ def drive(client, role, name):
         command(client, name)
     elif role == "try":
         try_lock(client, name)
+    elif role == "cron":
+        client.lock(name, wait=0, min_hold=4).release()
     elif role == "serve":
         client.register(name, service=name, ttl=60)
         client.lock(name, ttl=60).release()
@@ -93,7 +95,11 @@ say("started")
 options = {"timeout": int(ms) / 1000} if (ms := os.getenv("DRIVER_TIMEOUT_MS")) else {}
 try:
     with rollcall.Client(**options) as client:
-        drive(client, *sys.argv[1:])
+        try:
+            drive(client, *sys.argv[1:])
+        finally:
+            if os.getenv("DRIVER_LINGER"):
+                time.sleep(3600)
     say("done")
 except rollcall.LockLostError as error:
     say("lost", error)
