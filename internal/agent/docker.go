@@ -45,6 +45,8 @@ func describeDocker(s docker.Status) string {
 	switch {
 	case s.Down:
 		return "cannot read from Docker, so changes of containers go unnoticed"
+	case s.Podman:
+		return docker.PodmanWarning
 	case len(s.Refused) > 1:
 		return fmt.Sprintf("cannot register %d containers, among them %s", len(s.Refused), s.Refused[0])
 	case len(s.Refused) == 1:

@@ -87,6 +87,9 @@ type Container struct {
 	StopSignal int
 	AutoRemove bool  `json:",omitempty"`
 	StoppingAt int64 `json:",omitempty"` // when it got its StopSignal, or 0
+	// Starting keeps the record from the cluster: the run is within its start period, and its probes have not passed.
+	Starting bool `json:",omitempty"`
+	Exit     Exit `json:",omitempty"` // set if the run has ended that way
 }
 
 // Check is a check in a record.

@@ -135,6 +135,9 @@ func (e *Engine) Follows(c *Change) bool {
 		return e.subjects[group] != nil && len(e.subjects[group].lacks.Absent) > 1
 	}
 	group, _ := groupOf(c.NS, c.ID, c.Before)
+	if s := e.subjects[group]; s != nil && c.End == Left && s.series.goesOn(e.now) { // a replay knows no incidents yet
+		return true
+	}
 	return (was && !is || c.End == Left) && (e.subjects[group].isWatched() || e.subjects[key{c.NS, wire.SubjectInstance, c.ID}].isWatched())
 }
 

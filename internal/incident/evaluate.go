@@ -60,10 +60,11 @@ func (s *subject) wanted() int {
 	if s.minimum() > 0 || s.kind != wire.SubjectService || s.incident == nil {
 		return max(s.minimum(), 1)
 	}
-	if m := &s.incident.Memo; m.Servers.Had > 0 && !m.Mixed {
-		return m.Servers.Had
+	m := &s.incident.Memo
+	if m.Servers.Had > 0 && !m.Mixed {
+		return max(m.Servers.Had-m.Finished, 1)
 	}
-	return max(s.incident.Memo.Had, 1)
+	return max(m.Had-m.Finished, 1)
 }
 
 func (s *subject) hasEnough() bool { return s.count() >= s.wanted() }

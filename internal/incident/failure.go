@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 // maxTagBytes limits the tags that a failure keeps for silences and filters.
@@ -146,7 +147,7 @@ func (e *Engine) follow(s *subject, c *Change, before, after Lease, cause string
 	}
 	if a := s.critical[c.ID]; cause != "" && chargesBefore && (a == nil || !a.counted) {
 		s.series.add(&before, t.heardAt, e.now)
-	} else if c.End == Left && !s.series.server && s.minimum() == 0 && s.finishes(c) {
+	} else if s.minimum() == 0 && (c.End == Left && !s.series.server && s.finishes(c) || c.succeeds() && s.count() == 0) {
 		s.series.graceFrom = e.now // batch work need not become steady
 	}
 	if cause != "" && chargesBefore && e.started {
@@ -190,7 +191,7 @@ func (s *subject) finishes(c *Change) bool {
 
 // abortsRepair reports whether a change stops the last instance of a subject within the grace after its return.
 func (e *Engine) abortsRepair(s *subject, c *Change) bool {
-	if c.End != Left || s.count()+s.minimum() > 0 || s.finishes(c) {
+	if c.End != Left || s.count()+s.minimum() > 0 || s.finishes(c) || c.Details.Exit != "" {
 		return false
 	}
 
@@ -288,13 +289,16 @@ func (e *Engine) followReturn(s *subject, c *Change, after Lease) {
 			e.changed[in.ID] = in
 		}
 	}
-	if c.End == Left && after.State == Absent {
+	e.followFinish(s, c, after)
+	if c.End == Left && after.State == Absent && c.Details.Exit != catalog.ExitRecycled {
 		e.followStop(s)
 	}
 	wasWell := c.Before.State == Healthy || c.Before.State == Idle && s.healthy.changedAt() > in.Memo.FailedAt
 	switch {
 	case s.hasEnough():
 		in.Memo.Ending = ""
+	case e.hasFinished(s, c):
+		in.Memo.Ending = wire.OutcomeFinished
 	case c.End == Left && after.State == Absent && wasWell && s.finishes(c) && s.wanted() == 1 && s.minimum() == 0 && !e.hasCriticalFailure(s):
 		if in.Memo.Ending = wire.OutcomeFinished; c.Before.Pinged { // a registration that leaves retires no job
 			in.Memo.Ending = endingOf(in, c.Details.Paused)

@@ -77,6 +77,8 @@ type Failure struct {
 	// WasCritical and Died say which troubles the id has had since it was last back.
 	WasCritical bool `json:"was_critical,omitempty"`
 	Died        bool `json:"died,omitempty"`
+	// Finished says that its latest run has succeeded; see followFinish.
+	Finished bool `json:"finished,omitempty"`
 	// Expired says that a pinged lease has run out, which for a job without a record is a missed run.
 	Expired bool `json:"expired,omitempty"`
 	// Due is when the run was due that a job with a record has missed.
@@ -107,6 +109,7 @@ type memo struct {
 	TTLMS    int64  `json:"period_ms,omitempty"` // the longest of a failed lease
 	Loud     bool   `json:"loud,omitempty"`      // an unlisted failure matched no silence
 	Ending   string `json:"ending,omitempty"`    // the outcome, if the only instance has run again and left cleanly
+	Finished int    `json:"finished,omitempty"`  // how many failures are Finished
 
 	size
 	Servers size `json:"servers,omitzero"` // the same for the instances with an address, once one of them has failed

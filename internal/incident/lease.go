@@ -79,6 +79,8 @@ type Details struct {
 	LockName   string // from lockname.MetaKey in its meta
 	Machine    string // on which it runs; Engine.Locate sets it, and Apply calls that
 
+	Exit catalog.Exit // from catalog.MetaExit in its meta
+
 	TTLMS    int64
 	SilentMS int64 // since its last renewal, or its grant
 	Renewed  bool  // it has sent a heartbeat

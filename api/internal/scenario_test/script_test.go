@@ -21,7 +21,7 @@ import (
 //	up web-1 web-2            register, in the service before the dash; also starting (critical), server (with a port), device and on MACHINE
 //	agent db1                 start the agent of a machine
 //	says db1 disk pg-1        its meta has a failed check, or certificates; returns registers it with that meta
-//	kill web-1                see world.act for more verbs
+//	kill web-1                see world.act and exits for more verbs
 //	expect service web min=3  also tolerate= and grace=; withdraw service web
 //	silence any db1 2h
 //	ttl 1m                    of later leases; after unrenewed, they send no heartbeat
@@ -108,6 +108,9 @@ func (p *player) playVerb(verb, id string) {
 		spec.Owner = "ann"
 	case "agent":
 		id, spec.Service = catalog.MachineID(id), catalog.AgentService
+	case "finish", "finish-rm", "recycle":
+		p.playExit(exits[verb], id)
+		return
 	default:
 		p.act(verb, id)
 		return

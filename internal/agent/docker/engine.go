@@ -23,7 +23,7 @@ const (
 	// maxSkew is how far the engine's clock may differ unnoticed. Its Date header has whole seconds.
 	maxSkew = 2 * time.Second
 
-	eventFilter = `{"type":["container","network"],"event":["start","kill","die","oom","health_status","pause","unpause","rename","connect","disconnect"]}`
+	eventFilter = `{"type":["container","network"],"event":["start","kill","stop","die","oom","health_status","pause","unpause","rename","connect","disconnect"]}`
 )
 
 var errNotFound = errors.New("not found")
@@ -34,6 +34,7 @@ type engine struct {
 	transport http.RoundTripper
 	prefix    string        // of paths, with the version of the API
 	skew      time.Duration // how far the engine's clock is ahead
+	podman    bool          // it is Podman, which offers the same API
 }
 
 // container is what the engine says about one container. API 1.41 to 1.52 have all these fields.
@@ -56,10 +57,16 @@ type container struct {
 		ExposedPorts map[string]struct{}
 		StopSignal   string
 		StopTimeout  int // in seconds; negative for none
+		Healthcheck  struct {
+			StartPeriod time.Duration
+			Retries     int // 0 for the default
+		}
 	}
 	HostConfig struct {
 		NetworkMode string
 		AutoRemove  bool
+
+		RestartPolicy struct{ Name string }
 	}
 	NetworkSettings struct {
 		Ports    map[string][]struct{ HostIP, HostPort string }
@@ -131,7 +138,7 @@ func (e *engine) ping(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	e.prefix, e.skew = "", 0
+	e.prefix, e.skew, e.podman = "", 0, res.Header.Get("Libpod-Api-Version") != ""
 	if version := res.Header.Get("Api-Version"); version != "" {
 		e.prefix = "/v" + url.PathEscape(version)
 	}

@@ -41,7 +41,9 @@ type bench struct {
 	refuses    error // the result of new requests to the engine
 	starts     int   // of the engine; a new one breaks the streams
 	cut        bool  // the cluster is out of reach
+	podman     bool
 	flushes    int
+	exits      []string // with 0, that the cluster has seen
 	deaths     []string // that the cluster has seen
 	status     Status
 	log        bytes.Buffer
@@ -105,6 +107,8 @@ func (b *bench) flush(context.Context) (err error) {
 		}
 		if r.Failure != "" {
 			b.deaths = append(b.deaths, r.Service.ID+": "+r.Failure)
+		} else if r.Service != nil && r.Service.Meta[catalog.MetaExit] != "" {
+			b.exits = append(b.exits, r.Service.ID+": "+r.Service.Meta[catalog.MetaExit])
 		}
 	}
 	return nil
@@ -119,6 +123,9 @@ func (b *bench) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	res := &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Api-Version": {"1.52"}, "Date": {b.now().UTC().Format(http.TimeFormat)}}}
+	if b.podman {
+		res.Header.Set("Libpod-API-Version", "4.3.1")
+	}
 	var body any
 	switch path, versioned := strings.CutPrefix(req.URL.Path, "/v1.52"); {
 	case req.Method != http.MethodGet || !versioned && path != "/_ping":
@@ -221,6 +228,11 @@ func (b *bench) act(c *container, step string, at time.Time) {
 	case "unhealthy":
 		e.Action, s.Health.Status, s.Health.FailingStreak = "health_status: unhealthy", action, 3
 		s.Health.Log = []struct{ Output string }{{"older"}, {value}}
+	case "fail": // one probe
+		s.Health.FailingStreak++
+		s.Health.Log = []struct{ Output string }{{value}}
+		return
+	case "stop":
 	case "pause":
 		if s.Status = "paused"; s.Health.Status != "" {
 			s.Health.Status = "unhealthy"

@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -18,12 +19,11 @@ const (
 	// holdAtMost is how long a restarted container waits for the cluster to learn of its crash.
 	holdAtMost = 5 * time.Second
 	maxDeaths  = 256 // that wait for the cluster; their records count as services
+	maxExits   = 128 // exits with 0 wait only while fewer records do, so that they crowd out no death
 	// stopAtMost is how long a container may outlive its own stop timeout. docker stop can have a longer one.
 	stopAtMost = 10 * time.Minute
-	// An oom event explains an exit if it is at most oomBefore earlier, or oomAfter later.
-	oomBefore, oomAfter = 2 * time.Second, 250 * time.Millisecond
 
-	exitBySignal = 128 // and the number of the signal
+	defaultRetries = 3 // of a HEALTHCHECK
 )
 
 var errTaken = errors.New("another service of this agent has its name as ID: rename one of them")
@@ -36,7 +36,15 @@ type run struct {
 	awaits            string // the key of a death that it will replace
 	refusal           string // why it is not registered
 	reading
+
+	policy       string // for restarts, as of the last inspection
+	startEventAt int64  // 0 if the agent has not seen that event
+	signaledAt   int64  // of the last kill event, or 0
+	startBy      int64  // the end of its start period; 0 until an inspection
 }
+
+// began returns when the run started, or 0.
+func (r *run) began() int64 { return cmp.Or(r.Started, r.startEventAt) }
 
 func (w *Watcher) track(id string) *run {
 	if w.runs[id] == nil {
@@ -52,7 +60,7 @@ func (w *Watcher) handle(ctx context.Context, e event) (err error) {
 	if e.Type == "network" {
 		id = attributes["container"]
 	}
-	if w.runs[id] == nil && (e.Type == "network" || !w.selects(attributes)) {
+	if e.Action == "stop" || w.runs[id] == nil && (e.Type == "network" || !w.selects(attributes)) { // readExit looks for a stop
 		return nil
 	}
 	r := w.track(id)
@@ -64,6 +72,7 @@ func (w *Watcher) handle(ctx context.Context, e event) (err error) {
 		if r.Started == 0 { // for its stop signal
 			err = w.refresh(ctx, r, e.TimeNano)
 		}
+		r.signaledAt = e.TimeNano
 		signal, _ := strconv.Atoi(attributes["signal"])
 		if r.killed = r.killed || signal == sigKill; signal == r.StopSignal {
 			r.StoppingAt = e.TimeNano
@@ -71,38 +80,13 @@ func (w *Watcher) handle(ctx context.Context, e event) (err error) {
 		}
 	case e.Action == "die":
 		w.end(r, attributes["name"], attributes, w.explainExit(ctx, r, e))
+	case e.Action == "start":
+		r.startEventAt = e.TimeNano
+		fallthrough
 	default:
 		err = w.refresh(ctx, r, e.TimeNano)
 	}
 	return err
-}
-
-// explainExit returns the failure that a die event shows, or "" for a clean leave.
-func (w *Watcher) explainExit(ctx context.Context, r *run, die event) string {
-	code, _ := strconv.Atoi(die.Actor.Attributes["exitCode"])
-	if code == 0 || r.StoppingAt != 0 || !w.synced && r.Started == 0 { // the last case is a run that ended before the agent knew of it
-		return ""
-	}
-	if r.killed {
-		c, err := w.engine.inspect(ctx, r.ID)
-		if err == nil && !r.AutoRemove && (c.State.Status == "" || c.State.Status == "removing") { // docker rm --force
-			return ""
-		}
-		return describeExit(code, false)
-	}
-	// State.OOMKilled would not do: a restart resets it, and --rm deletes it.
-	hasOOM := func(until int64) bool {
-		events, _ := w.engine.past(ctx, max(die.TimeNano-int64(oomBefore), r.Started), until) // the exit code is reason enough
-		return slices.ContainsFunc(events, func(e event) bool { return e.Action == "oom" && e.Actor.ID == r.ID })
-	}
-	return describeExit(code, hasOOM(die.TimeNano) || code == exitBySignal+sigKill && hasOOM(die.TimeNano+int64(oomAfter)))
-}
-
-func describeExit(code int, oom bool) string {
-	if oom {
-		return fmt.Sprintf("out of memory (exit code %d)", code)
-	}
-	return fmt.Sprintf("exit code %d", code)
 }
 
 // endUnseen ends a run whose last events are lost, or which is no longer selected.
@@ -111,35 +95,55 @@ func (w *Watcher) endUnseen(ctx context.Context, r *run) error {
 	if err != nil {
 		return err
 	}
-	failure := ""
-	if code := c.State.ExitCode; r.Started != 0 && r.StoppingAt == 0 && code != 0 && code != exitBySignal+r.StopSignal {
-		failure = describeExit(code, c.State.OOMKilled)
-	}
-	w.end(r, strings.TrimPrefix(c.Name, "/"), c.Config.Labels, failure)
+	w.end(r, strings.TrimPrefix(c.Name, "/"), c.Config.Labels, explainUnseen(r, &c))
 	return nil
 }
 
-// end forgets a run. With a failure, its record stays until the cluster has it.
-func (w *Watcher) end(r *run, name string, labels map[string]string, failure string) {
+// end forgets a run. Unless it leaves cleanly, a last record with the verdict stays until the cluster has it.
+func (w *Watcher) end(r *run, name string, labels map[string]string, v verdict) {
 	delete(w.runs, r.ID)
-	if failure == "" || len(w.deaths) >= maxDeaths {
+	last := w.recordOf(r)
+	hasCapacity := len(w.deaths) < maxExits || v.failure != "" && len(w.deaths) < maxDeaths
+	if v == (verdict{}) || !hasCapacity || v.exit == catalog.ExitRecycled && (last == nil || r.Starting) {
 		w.withdraw(r)
 		return
 	}
-	w.cfg.Logger.Warn("a container has died", "container", name, "reason", failure)
-	dead := w.recordOf(r)
-	if dead == nil { // it has never been healthy
+	if v.failure != "" {
+		w.cfg.Logger.Warn("a container has died", "container", name, "reason", v.failure)
+	}
+
+	if last == nil { // it has never been healthy
 		labels = maps.Clone(labels)
 		maps.DeleteFunc(labels, func(label, _ string) bool { return strings.HasPrefix(label, "rollcall.check.") })
-		if dead, _ = define(name, labels, endpoint{}); dead == nil {
+		if last, _ = define(name, labels, endpoint{}); last == nil {
 			return
 		}
 	}
-	// The check is for servers that do not know Failure.
-	checks := []catalog.Check{healthCheck(dead.Service.ID, catalog.Critical, failure)}
-	if w.put(r, catalog.Record{Service: dead.Service, Checks: checks, Failure: failure}) == nil {
-		w.deaths[r.key] = time.Now()
+
+	r.Starting, r.Exit = false, v.exit
+	id := last.Service.ID
+	if v.failure != "" { // the check is for servers that do not know Failure
+		w.putLast(r, catalog.Record{Service: last.Service, Checks: []catalog.Check{healthCheck(id, catalog.Critical, v.failure)}, Failure: v.failure})
+	} else {
+		w.putLast(r, catalog.Record{Service: last.Service.WithExit(v.exit), Checks: drainChecks(id, "The container has exited with 0")})
 	}
+}
+
+// putLast writes the last record of a run. A success waits for an earlier death, which it would hide.
+func (w *Watcher) putLast(r *run, record catalog.Record) {
+	key := catalog.ServiceKey(w.cfg.Node, record.Service.ID)
+	if old := w.cfg.Store.Snapshot().Records[key]; record.Failure == "" && hasEnded(old) && old.Failure != "" {
+		w.successes[key] = func() { w.putLast(r, record) }
+	} else if w.put(r, record) == nil {
+		w.deaths[key] = time.Now()
+	} else {
+		w.withdraw(r)
+	}
+}
+
+// hasEnded reports whether a record, which may be nil, is the last one of a run.
+func hasEnded(r *catalog.Record) bool {
+	return r != nil && r.Container != nil && (r.Failure != "" || r.Container.Exit != "")
 }
 
 // refresh inspects a container, and updates its record if it still is in the run of that time.
@@ -155,6 +159,7 @@ func (w *Watcher) refresh(ctx context.Context, r *run, at int64) error {
 		return nil
 	}
 	r.StopSignal, r.AutoRemove = parseSignal(c.Config.StopSignal), c.HostConfig.AutoRemove
+	r.policy = cmp.Or(c.HostConfig.RestartPolicy.Name, "no")
 	started := c.State.StartedAt.UnixNano()
 	isLater := started > at && started < w.engine.now()+int64(2*maxSkew) // beyond that, the clock was set back
 	if !isRunning(c.State.Status) || isLater {
@@ -162,10 +167,13 @@ func (w *Watcher) refresh(ctx context.Context, r *run, at int64) error {
 	}
 	if r.Started != 0 && r.Started != started { // nothing says how the earlier run has ended
 		w.withdraw(r)
-		r.StoppingAt, r.killed = 0, false
+		r.StoppingAt, r.killed, r.signaledAt = 0, false, 0
 	}
 	if at-r.StoppingAt > int64(stopAtMost+time.Duration(c.Config.StopTimeout)*time.Second) && c.Config.StopTimeout >= 0 { // it has ignored the signal
 		r.StoppingAt = 0
+	}
+	if r.startBy = started + int64(c.Config.Healthcheck.StartPeriod); r.Started != started {
+		r.Starting = r.startBy > max(started, w.engine.now())
 	}
 	r.Started = started
 	host := c
@@ -198,6 +206,7 @@ func (w *Watcher) register(ctx context.Context, r *run, name string, c, host *co
 	r.note(name, c.Config.Labels, at)
 	health, old, key := c.State.Health, w.recordOf(r), catalog.ServiceKey(w.cfg.Node, name)
 	probed := len(record.Checks) > 0
+	r.Starting = r.Starting && probed // Docker applies the start period to its own check
 	switch {
 	case r.StoppingAt != 0:
 		return nil
@@ -208,7 +217,7 @@ func (w *Watcher) register(ctx context.Context, r *run, name string, c, host *co
 		record.Checks = drainChecks(name, "The container is paused")
 	case probed:
 		for i := range record.Checks {
-			if p := &record.Checks[i]; old != nil && old.FindCheck(p.ID) == nil { // a critical check would be an incident
+			if p := &record.Checks[i]; old != nil && old.FindCheck(p.ID) == nil && !r.Starting { // a critical check would be an incident
 				p.Status = catalog.Passing
 			}
 		}
@@ -216,7 +225,7 @@ func (w *Watcher) register(ctx context.Context, r *run, name string, c, host *co
 		return nil
 	case health.Status == "starting" && old.IsCritical(): // an engine with live-restore has started its checks over
 		return nil
-	case health.Status == "unhealthy" && health.FailingStreak == 0: // a pause leaves it so
+	case health.Status == "unhealthy" && health.FailingStreak < cmp.Or(c.Config.Healthcheck.Retries, defaultRetries): // a pause leaves it so
 		record.Checks = drainChecks(name, "The container awaits its first health check after a pause")
 	case health.Status == "unhealthy" && len(health.Log) > 0:
 		record.Checks = append(record.Checks, healthCheck(name, catalog.Critical, health.Log[len(health.Log)-1].Output))
@@ -232,8 +241,14 @@ func (w *Watcher) register(ctx context.Context, r *run, name string, c, host *co
 	return nil
 }
 
-// isHeld tells whether a record must stay a little longer, so that the cluster learns of its death.
-func (w *Watcher) isHeld(key string) bool { return time.Since(w.deaths[key]) < holdAtMost }
+// isHeld tells whether a record must stay a little longer, so that the cluster learns of its death or success.
+func (w *Watcher) isHeld(key string) bool {
+	if time.Since(w.deaths[key]) >= holdAtMost {
+		return false
+	}
+	last := w.cfg.Store.Snapshot().Records[key]
+	return !hasEnded(last) || last.Container.Exit != catalog.ExitRecycled
+}
 
 func healthCheck(name, status, output string) catalog.Check {
 	return catalog.Check{ID: "docker:" + name, Name: "Docker container", Type: "docker", Status: status, Output: output, FromFile: true}
@@ -272,7 +287,7 @@ func (w *Watcher) put(r *run, record catalog.Record) error {
 		old, next := e.Record, record
 		next.Checks, e.Record = slices.Clone(record.Checks), &next
 		switch {
-		case old == nil || old.Container != nil && old.Failure != "":
+		case old == nil || hasEnded(old):
 			return nil
 		case old.Container == nil || old.Container.ID != r.ID:
 			return errTaken
@@ -280,7 +295,7 @@ func (w *Watcher) put(r *run, record catalog.Record) error {
 		for _, c := range old.Checks {
 			if same := next.FindCheck(c.ID); same != nil && same.Probe != nil {
 				same.Status, same.Output = c.Status, c.Output
-			} else if same == nil && !c.FromFile && next.Failure == "" {
+			} else if same == nil && !c.FromFile && !hasEnded(&next) {
 				next.SetCheck(c)
 			}
 		}
@@ -288,6 +303,7 @@ func (w *Watcher) put(r *run, record catalog.Record) error {
 	})
 	if err == nil {
 		r.key = key
+		delete(w.successes, key) // of an earlier run
 	}
 	return err
 }

@@ -27,6 +27,9 @@ const (
 	flushPause = 200 * time.Millisecond
 )
 
+// PodmanWarning is for the operator of an engine with Status.Podman. Podman sends no kill event for a stop.
+const PodmanWarning = "Podman is not supported: a stop can count as a crash, so use Docker, or register the containers with --services"
+
 // Options select containers and their addresses.
 type Options struct {
 	Enabled   bool
@@ -49,6 +52,7 @@ type Config struct {
 type Status struct {
 	Down    bool     // the engine cannot be read
 	Refused []string // the containers that cannot be registered, each with the reason
+	Podman  bool     // the engine is Podman, whose stops look like crashes
 
 	Ambiguities []Ambiguity
 }
@@ -61,9 +65,13 @@ type Watcher struct {
 	logged map[Ambiguity]bool
 
 	runs   map[string]*run      // by the id of the container
-	deaths map[string]time.Time // by key, since when a record has a Failure that the cluster may lack
+	deaths map[string]time.Time // by key, since when the last record of a run waits for the cluster
 	cursor int64                // the events up to this time are handled
 	synced bool                 // the events from before the agent's start are handled
+
+	successes  map[string]func() // by key, the writing of a success that waits for one of deaths
+	shortRuns  map[string]int    // by the id of the container, how many of its last runs were short
+	lastStarts map[string]int64  // see lastStartsOf; nil once synced
 }
 
 // New returns a Watcher that continues with the containers in the store. It sends no request.
@@ -73,8 +81,9 @@ func New(cfg Config) (*Watcher, error) {
 		return nil, err
 	}
 	w := &Watcher{cfg: cfg, engine: e, runs: map[string]*run{}, deaths: map[string]time.Time{}}
+	w.successes, w.shortRuns = map[string]func(){}, map[string]int{}
 	for key, r := range cfg.Store.Snapshot().Records {
-		if r.Container != nil && r.Failure != "" {
+		if hasEnded(r) {
 			w.deaths[key] = time.Now()
 		} else if r.Container != nil {
 			w.runs[r.Container.ID] = &run{Container: *r.Container, key: key}
@@ -157,6 +166,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		case e := <-events:
 			err = w.handle(ctx, e)
 		case err = <-broken:
+		case <-w.nextStartupPoll():
 		case ok := <-flushed:
 			err, flushing = w.settle(ctx, flushing, ok), nil
 		case <-due.C:
@@ -170,6 +180,7 @@ func (w *Watcher) Run(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
+		w.endStartups()
 		if !down && err != nil {
 			due.Reset(retryAfter)
 		}
@@ -186,10 +197,16 @@ func (w *Watcher) sync(ctx context.Context) error {
 	if err := w.engine.get(ctx, "/containers/json", &listed); err != nil {
 		return err
 	}
+	maps.DeleteFunc(w.shortRuns, func(id string, _ int) bool { // the list includes the containers that wait for a restart
+		return !slices.ContainsFunc(listed, func(c summary) bool { return c.ID == id })
+	})
 	listed = slices.DeleteFunc(listed, func(c summary) bool { return !isRunning(c.State) || !w.selects(c.Labels) })
 	// The list precedes now. So if it lacks a known run, no later event says how that run has ended.
 	now, missing := w.engine.now(), maps.Clone(w.runs)
 	events, lost := w.engine.past(ctx, min(w.cursor+1, now), now)
+	if !w.synced {
+		w.lastStarts = lastStartsOf(events)
+	}
 	var failure error
 	for _, e := range events {
 		failure = cmp.Or(failure, w.handle(ctx, e))
@@ -201,7 +218,7 @@ func (w *Watcher) sync(ctx context.Context) error {
 	if w.cursor++; w.cursor < now || w.cursor > now+int64(2*maxSkew) {
 		w.cursor = now
 	}
-	w.synced = true
+	w.synced, w.lastStarts = true, nil
 	for _, c := range listed {
 		delete(missing, c.ID)
 	}
@@ -232,7 +249,11 @@ func (w *Watcher) settle(ctx context.Context, deaths map[string]time.Time, flush
 	for key, since := range deaths {
 		if flushed && w.deaths[key].Equal(since) {
 			delete(w.deaths, key)
-			remove(w.cfg.Store, key, func(r *catalog.Record) bool { return r.Failure != "" })
+			remove(w.cfg.Store, key, hasEnded)
+			if write := w.successes[key]; write != nil {
+				delete(w.successes, key)
+				write()
+			}
 		}
 	}
 	for _, r := range w.runs {
@@ -245,19 +266,22 @@ func (w *Watcher) settle(ctx context.Context, deaths map[string]time.Time, flush
 
 // report passes on the Status if it has changed, and logs when the engine fails or returns.
 func (w *Watcher) report(down bool, cause error) {
-	old, s := w.status, Status{Down: down, Ambiguities: w.findAmbiguities()}
+	old, s := w.status, Status{Down: down, Podman: w.engine.podman, Ambiguities: w.findAmbiguities()}
 	for _, r := range w.runs {
 		if r.refusal != "" {
 			s.Refused = append(s.Refused, r.refusal)
 		}
 	}
 	slices.Sort(s.Refused)
+	if s.Podman && !old.Podman {
+		w.cfg.Logger.Warn(PodmanWarning, "host", w.engine.host)
+	}
 	switch w.status = s; {
 	case down && !old.Down:
 		w.cfg.Logger.Warn("cannot read from Docker, so changes of containers go unnoticed; retrying", "host", w.engine.host, "error", cause)
 	case !down && old.Down:
 		w.cfg.Logger.Info("Docker responds again", "host", w.engine.host)
-	case slices.Equal(s.Refused, old.Refused) && slices.Equal(s.Ambiguities, old.Ambiguities):
+	case slices.Equal(s.Refused, old.Refused) && slices.Equal(s.Ambiguities, old.Ambiguities) && s.Podman == old.Podman:
 		return
 	}
 	w.cfg.Report(s)

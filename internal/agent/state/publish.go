@@ -37,9 +37,9 @@ func (s *Store) publish(key string, due bool) {
 	}
 }
 
-// publicRecord returns a copy of r without what only the agent needs, or nil for nil.
+// publicRecord returns a copy of r without what only the agent needs, or nil if the cluster shall not have it.
 func publicRecord(r *catalog.Record) *catalog.Record {
-	if r == nil {
+	if r == nil || r.Container != nil && r.Container.Starting {
 		return nil
 	}
 	r = copyChecks(r)

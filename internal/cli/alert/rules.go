@@ -90,7 +90,7 @@ func realService(seen string) string {
 
 func detailsOf(l *wire.Lease) incident.Details {
 	d := incident.Details{Address: l.Address, Port: l.Port, Tags: l.Tags, TTLMS: l.TTLMS, Quote: failedChecks(l), Host: l.Meta[hostname.MetaKey]}
-	d.LockName = l.Meta[lockname.MetaKey]
+	d.LockName, d.Exit = l.Meta[lockname.MetaKey], catalog.Exit(l.Meta[catalog.MetaExit])
 	if l.Parent != nil {
 		d.Parent = l.Parent.ID
 	}
@@ -111,6 +111,7 @@ func endedLease(c *wire.Certificate) *wire.Lease {
 	}
 	if c.Meta != nil {
 		l.Meta = map[string]string{hostname.MetaKey: (*c.Meta)[hostname.MetaKey], lockname.MetaKey: (*c.Meta)[lockname.MetaKey]}
+		l.Meta[catalog.MetaExit] = (*c.Meta)[catalog.MetaExit]
 	}
 	return l
 }

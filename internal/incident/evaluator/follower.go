@@ -235,7 +235,7 @@ func (f *follower) detailsOf(p *Past, end incident.End) incident.Details {
 	}
 	d := incident.Details{
 		Address: l.Spec.Address, Port: int(l.Spec.Port), Tags: l.Spec.Tags, Parent: l.Spec.Parent.ID, Quote: l.Spec.Check.Output, TTLMS: int64(l.TTL),
-		Host: hostOf(&l.Spec), LockName: l.Spec.MetaValue(lockname.MetaKey),
+		Host: hostOf(&l.Spec), LockName: l.Spec.MetaValue(lockname.MetaKey), Exit: catalog.Exit(l.Spec.MetaValue(catalog.MetaExit)),
 	}
 	if ended != nil {
 		d.WithParent, d.TTLMS, d.SilentMS, d.Renewed = ended.WithParent, int64(ended.TTL), int64(ended.LastRenewalAgeMS), p.Renewed

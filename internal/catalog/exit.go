@@ -1,0 +1,41 @@
+package catalog
+
+import (
+	"maps"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// MetaExit is the key under which the lease of a container has its Exit. The agent sets it just before the lease
+// leaves, so it reaches the end record through nodes of any version.
+const MetaExit = "rollcall_exit"
+
+// Exit says what it means that a container has exited by itself with 0. It is empty for any other end.
+type Exit string
+
+// The exits.
+const (
+	// ExitFinished is the success of a container that Docker does not restart.
+	ExitFinished Exit = "finished"
+	// ExitRemoved is the same for docker run --rm, whose runs usually have different names.
+	ExitRemoved Exit = "finished and removed"
+	// ExitRecycled is neither a success nor a stop, because Docker starts the container again.
+	ExitRecycled Exit = "recycled"
+)
+
+// IsSuccess reports whether the container has done its work.
+func (x Exit) IsSuccess() bool { return x == ExitFinished || x == ExitRemoved }
+
+// WithExit returns a copy of the service that has an exit in its meta. The other pairs are dropped if a lease
+// could not hold them all.
+func (s *Service) WithExit(x Exit) *Service {
+	const reserved = 3 // the exit, marker and drainMark
+
+	marked := *s
+	marked.Meta = map[string]string{}
+	if len(s.Meta)+reserved <= wire.MaxMetaPairs {
+		maps.Copy(marked.Meta, s.Meta)
+	}
+	marked.Meta[MetaExit] = string(x)
+	return &marked
+}
