@@ -129,7 +129,8 @@ func TestAReplacementWithASmallDiskGetsNoVote(t *testing.T) {
 		c.startThreeNodes()
 		c.sendLargeMessages(80)
 		c.stopTogether(c.nodes["n3"])
-		small := func() (free, size uint64, err error) { return smallDiskSize / 2, smallDiskSize, nil }
+		// A node adds its own files to the free space, which does not shrink here. Even with two snapshots, the sum must be too small.
+		small := func() (free, size uint64, err error) { return smallDiskSize / 8, smallDiskSize, nil }
 		spare := c.startNodeWith("n4", testHost(4), config.Config{BootstrapExpect: 3}, options{freeSpace: small})
 		if sleep(30 * time.Second); spare.isVoter(spare.serverID) {
 			c.t.Error("the spare votes")
