@@ -172,7 +172,8 @@ func (u *update) planServiceLease() {
 	r, l := u.Record, u.readLease(u.public())
 	var kept bool
 	u.cfg.Node.View(func(r *registry.Replica, _ time.Duration) { kept = r.KeepsDrain(u.cfg.Namespace, u.public().ID) })
-	main, byOperator := r.MainCheck(), kept || u.isDrainedByOperator(l)
+	restarted := r != nil && u.Stored != nil && u.Stored.Run != 0 && r.Run != u.Stored.Run
+	main, byOperator := r.MainCheck(), kept || !restarted && u.isDrainedByOperator(l)
 	if r != nil {
 		r.OperatorDrain = byOperator && u.rules >= registry.PresenceRules
 	}
@@ -195,7 +196,6 @@ func (u *update) planServiceLease() {
 		g.Spec.Meta = catalog.WithDrainMark(g.Spec.Meta, kept)
 	}
 	g.Draining, g.Spec.Check = byOperator || r.Drained, u.leaseCheck(l, node)
-	restarted := u.Stored != nil && u.Stored.Run != 0 && r.Run != u.Stored.Run
 	if restarted && catalog.IsMarked(l) {
 		u.endLease(u.public())
 	}
@@ -212,7 +212,8 @@ func (u *update) isDrainedByOperator(l *registry.Lease) bool {
 	if l == nil {
 		end := u.readEnd(u.public())
 		if spec, known := end.Spec(); known && (u.Stored != nil || end.WithParent) {
-			return catalog.HasDrainMark(spec.Meta)
+			isLaterRun := u.Record != nil && time.Unix(0, u.Record.Run).UnixMilli() > end.At // of a container with the same name
+			return catalog.HasDrainMark(spec.Meta) && !isLaterRun
 		}
 	}
 	return u.Stored != nil && u.Stored.IsDrainedByOperator(l)

@@ -284,3 +284,37 @@ func TestEachRunOfAContainerGetsItsOwnLease(t *testing.T) {
 		}
 	})
 }
+
+func TestDrainEndsWithTheRunOfAContainer(t *testing.T) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("m1")
+		put := func(started time.Time) {
+			a.put(catalog.ServiceKey("m1", "web"), &catalog.Record{Service: &catalog.Service{ID: "web", Service: "web"}, Run: started.UnixNano()})
+		}
+		drain := func() { must(c.admin.Drain(t.Context(), "web@m1", c.epoch("web@m1"))) }
+		put(time.Now())
+		a.flush()
+
+		t.Log("the cluster misses the stop between two runs")
+		drain()
+		sleep(time.Second)
+		put(time.Now())
+		a.flush()
+		c.awaitState("web@m1", "alive", 0)
+
+		t.Log("the same run returns after a cut")
+		drain()
+		heal := a.partition()
+		c.awaitState("web@m1", "", 2*testTTL)
+		heal()
+		c.awaitState("web@m1", "draining", 2*testTTL)
+
+		t.Log("a later run does")
+		heal = a.partition()
+		c.awaitState("web@m1", "", 2*testTTL)
+		sleep(time.Second)
+		put(time.Now())
+		heal()
+		c.awaitState("web@m1", "alive", 2*testTTL)
+	})
+}
