@@ -53,6 +53,9 @@ type Config struct {
 	Services      string // a file or a directory
 	ScriptChecks  bool   // lets its checks run commands
 	Docker        docker.Options
+	// KeepListed leaves the lease to the next agent with this Dir, unless the containers stop too.
+	// That agent also continues the lease after a reboot.
+	KeepListed bool
 
 	ConsulAddr string
 	Token      string   // that clients must send
@@ -116,7 +119,7 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	hostname, _ := os.Hostname() // it is optional
 	a.link, err = link.New(link.Config{
 		Client: cfg.Client, Namespace: cfg.Namespace, Node: cfg.Node, Host: hostname, Address: cfg.Address, Datacenter: cfg.Datacenter, Version: cfg.Version,
-		Dir: cfg.Dir, TTL: cfg.TTL, KeepDead: cfg.KeepDead, Published: a.store.Published, Findings: a.store.Findings, Logger: cfg.Logger,
+		Dir: cfg.Dir, Boot: cfg.bootID(), TTL: cfg.TTL, KeepDead: cfg.KeepDead, Published: a.store.Published, Findings: a.store.Findings, Logger: cfg.Logger,
 	})
 	if err != nil {
 		return nil, err
@@ -145,6 +148,15 @@ func Open(ctx context.Context, cfg Config) (_ *Agent, err error) {
 	}
 	cfg.Logger.Info("listening for the Consul API", "address", a.Addr(), "node", cfg.Node, "advertise", cfg.Address, "data", cfg.Dir)
 	return a, nil
+}
+
+// bootID returns the value for link.Config.Boot.
+func (c *Config) bootID() string {
+	if c.KeepListed {
+		return ""
+	}
+	id, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // Linux only
+	return string(id)
 }
 
 // move publishes a new address of the machine.
@@ -182,6 +194,10 @@ func (a *Agent) Run(ctx context.Context) error {
 		ReadTimeout: requestTimeout, WriteTimeout: requestTimeout, IdleTimeout: idleTimeout,
 		ErrorLog: slog.NewLogLogger(a.cfg.Logger.Handler(), slog.LevelWarn),
 	}
+	told := ctx
+	if a.cfg.KeepListed {
+		ctx = context.WithoutCancel(ctx)
+	}
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var (
@@ -192,6 +208,9 @@ func (a *Agent) Run(ctx context.Context) error {
 	running.Go(func() { a.api.Run(ctx) })
 	if a.docker != nil {
 		running.Go(func() { a.docker.Run(ctx) })
+	}
+	if a.cfg.KeepListed {
+		running.Go(func() { a.stopAfterContainers(ctx, told, stop) })
 	}
 	if a.locator != nil {
 		running.Go(func() { a.locator.follow(ctx, a.move) })

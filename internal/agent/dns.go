@@ -12,9 +12,14 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog/ownhost"
 )
 
-// viewWithin is how long queries wait in the socket after a start, so that they get records instead
-// of SERVFAIL. Resolvers wait at least that long.
-const viewWithin = time.Second
+const (
+	// viewWithin is how long queries wait in the socket after a start, so that they get records instead
+	// of SERVFAIL. Resolvers wait at least that long.
+	viewWithin = time.Second
+	// replacedViewWithin takes its place with KeepListed, because Compose often replaces the node together
+	// with the agent. nginx waits 30 s for a response, but fails its requests at a SERVFAIL.
+	replacedViewWithin = 20 * time.Second
+)
 
 // openDNS binds the ports of DNS, if it has an address.
 func (a *Agent) openDNS() (err error) {
@@ -48,6 +53,11 @@ func (a *Agent) namesInDNS() ownhost.Names {
 // serveDNS serves until stop is called. It outlasts the other parts, because the programs of the
 // machine still resolve names while the agent leaves the cluster.
 func (a *Agent) serveDNS() (stop func()) {
+	within := viewWithin
+	if a.cfg.KeepListed {
+		within = replacedViewWithin
+	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
 	go func() {
@@ -55,7 +65,7 @@ func (a *Agent) serveDNS() (stop func()) {
 		select {
 		case <-a.Ready():
 		case <-ctx.Done():
-		case <-time.After(viewWithin):
+		case <-time.After(within):
 		}
 		a.dns.Run(ctx)
 	}()

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/agent/docker"
+	"github.com/rollcall/rollcall/internal/agent/link"
 )
 
 // openDocker registers the containers that run now, or removes all containers if Docker is off.
@@ -38,6 +40,23 @@ func (a *Agent) openDocker(ctx context.Context) (err error) {
 		return err
 	}
 	return a.docker.Start(ctx)
+}
+
+// stopAfterContainers stops the agent after told has ended. The agent leaves only if its containers
+// stop too. Otherwise it is probably being replaced, so it keeps the lease for its successor.
+func (a *Agent) stopAfterContainers(running, told context.Context, stop context.CancelCauseFunc) {
+	select {
+	case <-running.Done():
+		return
+	case <-told.Done():
+	}
+
+	cause := context.Cause(told)
+	if !errors.Is(cause, link.ErrRestart) && !docker.AwaitStops(running, a.store) {
+		a.cfg.Logger.Info("containers still run, so they stay listed; start the agent again before its lease expires", "ttl", a.cfg.TTL)
+		cause = link.ErrRestart
+	}
+	stop(cause)
 }
 
 // describeDocker returns the most urgent problem, or "".

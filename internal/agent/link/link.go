@@ -34,7 +34,10 @@ type Config struct {
 	// Dir keeps what a restarted agent needs to continue its lease. Only one process may use it at
 	// a time. With "", a restarted agent waits until its old lease has expired.
 	Dir string
-	TTL time.Duration // of the machine lease
+	// Boot identifies this boot of the machine. An agent continues a lease only with the same value,
+	// which keeps the clone of a machine from taking it. It may be "".
+	Boot string
+	TTL  time.Duration // of the machine lease
 	// KeepDead is how long the node stays in the catalog after that lease has expired.
 	KeepDead time.Duration
 

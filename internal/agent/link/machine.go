@@ -207,8 +207,7 @@ func (m *machine) isHeld() bool {
 // key returns the Idempotency-Key.
 func (m *machine) key() string {
 	dir, _ := filepath.Abs(m.config.Dir)
-	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // Linux only
-	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", m.seed, dir, boot, m.origin)))
+	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", m.seed, dir, m.config.Boot, m.origin)))
 }
 
 func (m *machine) newSeed() {

@@ -270,3 +270,18 @@ func TestLeaseOutlastsANewAddressAndARestart(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyTheSameBootContinuesTheEpoch(t *testing.T) {
+	inCluster(t, 1, config.Config{}, func(t *testing.T, c *cluster) {
+		a := c.startAgent("a", "web")
+		epoch := c.epoch("agent:a")
+		a.kill()
+
+		next := a.successor("web")
+		next.config.Boot = "another"
+		next.start().awaitReady(testTTL + 2*time.Second)
+		if c.epoch("agent:a") == epoch {
+			t.Error("the agent has continued the lease of another boot")
+		}
+	})
+}

@@ -70,6 +70,7 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.BoolVar(&o.Docker.Enabled, "docker", false, "register the containers that have the label rollcall.service or rollcall.enable=true; DOCKER_HOST names the engine")
 	f.StringArrayVar(&o.Docker.Projects, "docker-project", nil, "also register all containers of this Compose project; repeatable; implies --docker")
 	f.BoolVar(&o.Docker.Published, "docker-published", false, "register the ports that containers publish on this machine, instead of their own addresses; implies --docker")
+	f.BoolVar(&o.KeepListed, "docker-keep-listed", false, "for an agent in a container: keep the lease through a reboot, and through SIGTERM unless all containers stop too; implies --docker")
 	f.StringVar(&o.Dir, "data-dir", "", "directory that keeps the registrations (default: ~/.local/state/rollcall/agent/NS/NODE)")
 	f.StringVar(&o.ConsulAddr, "consul-addr", "127.0.0.1:8500", "address of the Consul API")
 	f.StringVar(&o.Datacenter, "consul-datacenter", consul.DefaultDatacenter, "the datacenter, as the servers name it")
@@ -118,7 +119,7 @@ var (
 func (o *options) complete() error {
 	hostname, _ := os.Hostname() // "" after an error, which is refused below
 	o.Node, o.Namespace = strings.ToLower(cmp.Or(o.Node, hostname)), o.NS
-	o.Docker.Enabled = o.Docker.Enabled || o.Docker.Published || len(o.Docker.Projects) > 0
+	o.Docker.Enabled = o.Docker.Enabled || o.Docker.Published || o.KeepListed || len(o.Docker.Projects) > 0
 	o.Services = flagparse.ExpandHome(o.Services)
 	ip, notIP := netip.ParseAddr(o.Address)
 	_, port, _ := net.SplitHostPort(o.ConsulAddr)
