@@ -3,7 +3,7 @@ package cli
 // commandTopics orders the commands in rollcall --help. The four jobs have their names from the README.
 var commandTopics = []topic{
 	{"Get started", "dev status help version completion"},
-	{"Find a service", "run alive services watch drain drains agent register heartbeat meta leave"},
+	{"Find a service", "run alive services watch wait drain drains agent register heartbeat meta leave"},
 	{"See who is online", "owner owners forget ticket-key kick ban"},
 	{"Let only one run", "lock locks"},
 	{"Hear when something dies", "incidents why history expect silence ping jobs ping-key retire"},
@@ -21,7 +21,7 @@ var flagTopics = map[string][]topic{
 	"agent": {
 		{commonFlags, "addr token-file services node advertise ttl"},
 		{"Service files", "check-config reload enable-local-script-checks"},
-		{"Containers", "docker docker-project docker-published"},
+		{"Containers", "docker docker-project docker-published docker-keep-listed"},
 		{"Consul API", "consul-addr consul-datacenter node-meta keep-dead"},
 		{"DNS", "dns-addr dns-zone dns-ttl dns-recursors"},
 		{"Security", "consul-token-file allowed-hosts insecure"},

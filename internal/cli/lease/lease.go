@@ -26,7 +26,7 @@ import (
 
 // Commands returns the top-level commands of this package.
 func Commands() []*cobra.Command {
-	return []*cobra.Command{newRunCmd(), newLockCmd(), newRegisterCmd(), newHeartbeatCmd(), newPingCmd(), newLeaveCmd(), newDrainCmd(), newDrainsCmd(), newMetaCmd(), newEvictCmd()}
+	return []*cobra.Command{newRunCmd(), newLockCmd(), newRegisterCmd(), newHeartbeatCmd(), newPingCmd(), newLeaveCmd(), newWaitCmd(), newDrainCmd(), newDrainsCmd(), newMetaCmd(), newEvictCmd()}
 }
 
 // registerCommand is rollcall register.
