@@ -7,6 +7,7 @@ version: "2.4" # for docker-compose 1.29
 services:
   web:
     image: ${WEB_IMAGE:-nginx:alpine}
+    restart: always # with unless-stopped, containers stay down after Docker has crashed
     healthcheck:
       test: ["CMD", "wget", "-q", "--spider", "http://127.0.0.1/"]
       interval: 1s
@@ -16,15 +17,30 @@ services:
   rollcall: # one node without tokens, for a trial
     image: ${ROLLCALL_IMAGE:-rollcall:local}
     command: server --node-id n1 --advertise rollcall
+    restart: always
     labels: [rollcall.enable=false]
+    volumes: ["rollcall:/data"]
     ports: ["127.0.0.1:7700:7700"]
-  agent: # containers reach it at agent:8500 (Consul API) and agent:8600 (DNS)
+  agent: # containers reach it at agent:8500 (Consul API) and 10.86.0.2:8600 (DNS)
     image: ${ROLLCALL_IMAGE:-rollcall:local}
     command: agent --addr rollcall --node docker --data-dir /data --docker-project ${COMPOSE_PROJECT_NAME:-docker}
-      --consul-addr :8500 --dns-addr :8600 --advertise agent --insecure
+      --docker-keep-listed --ttl 1m --consul-addr :8500 --dns-addr :8600 --advertise agent --insecure
+    restart: always
     depends_on: [rollcall] # so that it stops first, and can leave
+    stop_grace_period: 70s # it waits while other containers are stopping
     labels: [rollcall.enable=false]
     environment: ["ROLLCALL_HTTP_ADDR=:8500"] # where the image's health check asks
     group_add: ["${DOCKER_GID:-0}"]
-    volumes: ["${DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock"]
+    volumes: ["agent:/data", "${DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock"]
     ports: ["127.0.0.1:8600:8600/udp"]
+    networks:
+      default: {ipv4_address: 10.86.0.2} # nginx and HAProxy look up their resolver only when they start
+
+networks:
+  default: # any free subnet will do; the range keeps other containers off the agent's address
+    ipam:
+      config: [{subnet: 10.86.0.0/24, gateway: 10.86.0.1, ip_range: 10.86.0.128/25}]
+
+volumes:
+  rollcall: {}
+  agent: {}

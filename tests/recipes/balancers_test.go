@@ -26,9 +26,9 @@ func (m *machine) startTraefik(port int, changes ...string) balancer {
 }
 
 // startNginx starts nginx at a port of the machine, for instances that listen on another. It needs an agent beside it.
-func (m *machine) startNginx(port, instancePort int) balancer {
+func (m *machine) startNginx(port, instancePort int, changes ...string) balancer {
 	t := m.site.T
-	server := readFile(t, "deploy/integrations/nginx.conf", "listen 8080", fmt.Sprint("listen ", port), "$web:8081", fmt.Sprint("$web:", instancePort))
+	server := readFile(t, "deploy/integrations/nginx.conf", append(changes, "listen 8080", fmt.Sprint("listen ", port), "$web:8081", fmt.Sprint("$web:", instancePort))...)
 	config := fmt.Sprintf("daemon off; master_process off; pid %s/nginx.pid; error_log stderr; events {}\nhttp { access_log off;\n%s}\n", m.Dir, server)
 
 	m.start("nginx", "nginx -e stderr -c "+writeFile(t, m.Dir, "nginx.conf", config))

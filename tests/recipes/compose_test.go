@@ -1,0 +1,234 @@
+//go:build deploy && linux
+
+package recipes_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// As in deploy/docker/compose.yaml.
+const (
+	exampleTTL = time.Minute
+	exampleDNS = "10.86.0.2:8600"
+)
+
+var composeRow = row{
+	name: "compose",
+	prepare: func(t *testing.T, dir string) {
+		t.Helper()
+		buildGo(t, dir+"/image/bin/web", "./testdata/web")
+		buildGo(t, dir+"/image/bin/wget", "../e2e/testdata/web")
+		writeFile(t, dir, "deploy", readBlock(t, "docs/guides/docker.md", "sh", "rollcall drain"))
+	},
+	cells: []cell{
+		{name: "deploy", run: onNewCompose((*example).deploy)},
+		{name: "deploy_with_old_compose", run: onOldCompose((*example).deploy)},
+		{name: "crash", run: onNewCompose((*example).crash)},
+		{name: "broken_release", run: onNewCompose((*example).brokenRelease)},
+		{name: "outage", run: onNewCompose(func(e *example) { e.withoutNode("kill", "start") })},
+		{name: "frozen_node", run: onNewCompose(func(e *example) { e.withoutNode("pause", "unpause") })},
+		{name: "agent_recreated", quick: true, run: onNewCompose((*example).recreateAgent)},
+		{name: "agent_recreated_with_old_compose", run: onOldCompose((*example).recreateAgent)},
+		{name: "docker_restarted", run: onNewCompose(func(e *example) { e.restartDocker(e.engine.shutDown) })},
+		{name: "docker_killed", run: onNewCompose(func(e *example) { e.restartDocker(e.engine.crash) })},
+		{name: "power_cut", run: onNewCompose(func(e *example) { e.restartDocker(e.engine.cutPower) })},
+		{name: "down_and_up", run: onNewCompose((*example).downAndUp)},
+		{name: "down_and_up_with_old_compose", run: onOldCompose((*example).downAndUp)},
+	},
+}
+
+func onOldCompose(event func(*example)) func(*site) {
+	return func(s *site) { event(startExample(s, 0)) }
+}
+
+func onNewCompose(event func(*example)) func(*site) {
+	return func(s *site) { event(startExample(s, len(findCompose())-1)) }
+}
+
+// An example is the Compose example with two replicas, on a machine that also has the balancers.
+// Its images are web:good, web:slow and web:broken.
+type example struct {
+	*site
+	engine    *engine
+	balancers []balancer
+}
+
+// startExample uses the program at an index of findCompose as docker compose.
+func startExample(s *site, compose int) *example {
+	m := s.newMachine()
+	e := &example{site: s, engine: m.startDocker()}
+
+	docker, err := exec.LookPath("docker")
+	check(s, err)
+	check(s, os.Mkdir(m.Dir+"/bin", 0o700))
+	writeFile(s.T, m.Dir, "bin/docker", fmt.Sprintf("#!/bin/sh\n[ \"$1\" != compose ] || { shift; exec %s \"$@\"; }\nexec %s \"$@\"\n", findCompose()[compose], docker))
+	s.Setenv("PATH", m.Dir+"/bin:"+os.Getenv("PATH"))
+
+	s.run(fmt.Sprintf(`mkdir -p %[1]s/tree/data && cp %[2]s/bin/rollcall %[1]s/tree/
+		docker build --quiet --tag rollcall:local --target prebuilt --file %[2]s/Dockerfile %[1]s/tree
+		image() { tar -C image -c . | docker import -c 'CMD ["/bin/web"]' -c 'EXPOSE 80' -c "ENV PATH=/bin PORT=80 $2" - web:$1; }
+		image good; image slow START_SECONDS=5; image broken BROKEN=1`, m.Dir, root))
+	s.Cleanup(func() {
+		if s.Failed() {
+			out, _ := s.command("docker ps -a; docker logs --tail 40 $(docker ps -aqf name=agent)").CombinedOutput()
+			s.Logf("%s", out)
+		}
+	})
+
+	// The example publishes its node only on loopback.
+	relay := "listen node\n bind " + m.Addr + ":7700\n timeout connect 1s\n timeout client 1m\n timeout server 1m\n server node 127.0.0.1:7700\n"
+	m.start("relay", "haproxy -db -n 100 -f "+writeFile(s.T, m.Dir, "relay.cfg", relay))
+	s.nameNodes(m)
+
+	e.sh("docker compose up -d --scale web=2")
+	e.awaitReplicas()
+	e.balancers = []balancer{
+		m.startHAProxy("10.0.0.1:8600", exampleDNS, "nameserver n2", "#", "nameserver n3", "#", "service.rollcall", "service.consul"),
+		m.startTraefik(8081, "rollcall.example", "127.0.0.1"),
+		m.startNginx(8082, 80, "127.0.0.1:8600", exampleDNS),
+	}
+	return e
+}
+
+// script returns commands as they run in the directory of the example.
+func (e *example) script(commands string) string {
+	return fmt.Sprintf("cd %s/deploy/docker; export WEB_IMAGE=web:good DOCKER_GID=$(stat -c %%g /run/docker.sock); %s", root, commands)
+}
+
+func (e *example) sh(commands string) {
+	e.Helper()
+	e.step("%s", commands)
+	e.run(e.script(commands))
+}
+
+// inspectReplicas formats each container of web.
+func (e *example) inspectReplicas(format string) []string {
+	e.Helper()
+	return strings.Fields(e.run("docker inspect --format '" + format + "' $(docker ps -aqf name=web)"))
+}
+
+// awaitReplicas waits until the agent holds its lease, and the two replicas are healthy and listed.
+func (e *example) awaitReplicas() {
+	e.Helper()
+	poller.Retry(e, 2*timeout, func() error {
+		if got := e.run("docker ps -a --format '{{.Names}} {{.Status}}'"); strings.Count(got, "(healthy)") != 4 || strings.Count(got, "\n") != 4 {
+			return fmt.Errorf("want four healthy containers, got\n%s", got)
+		}
+		return nil
+	})
+	e.awaitListed(e.inspectReplicas("{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}:80")...)
+}
+
+func (e *example) expectRelease(image string) {
+	e.Helper()
+	if got := strings.Join(e.inspectReplicas("{{.Config.Image}}"), " "); got != image+" "+image {
+		e.Errorf("the replicas are %s, want two of %s", got, image)
+	}
+	e.awaitReplicas()
+}
+
+func (e *example) deploy() {
+	traffic := e.startTraffic(e.balancers)
+	e.sh("WEB_IMAGE=web:slow " + e.files + "/deploy")
+	e.expectRelease("web:slow")
+	e.expectNoIncident()
+	traffic.expectNoFailure()
+
+	e.sh("docker compose rm -sf web; docker compose up -d --scale web=2") // with the names of the drained ones
+	e.expectRelease("web:good")
+}
+
+func (e *example) crash() {
+	traffic := e.startTraffic(e.balancers)
+	e.sh("docker exec " + e.inspectReplicas("{{.Id}}")[0] + " wget http://127.0.0.1/panic || true")
+	e.expectIncident("exit code 2")
+	e.awaitReplicas()
+	traffic.expectRecovery()
+}
+
+func (e *example) brokenRelease() {
+	traffic := e.startTraffic(e.balancers)
+	out, err := e.command(e.script("WEB_IMAGE=web:broken " + e.files + "/deploy")).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "has died: exit code 1") {
+		e.Errorf("the deploy ended with %v:\n%s", err, out)
+	}
+
+	e.expectIncident("exit code 1")
+	e.expectRelease("web:good")
+	traffic.expectNoFailure()
+}
+
+// withoutNode takes the node away for three TTLs, with two commands of Docker.
+func (e *example) withoutNode(away, back string) {
+	traffic := e.startTraffic(e.balancers)
+	e.sh("docker " + away + " $(docker ps -aqf name=rollcall)")
+	time.Sleep(3 * exampleTTL)
+
+	e.sh("docker " + back + " $(docker ps -aqf name=rollcall)")
+	e.awaitReplicas()
+	e.expectNoIncident()
+	traffic.expectNoFailure()
+}
+
+// epochs describes the leases of web. It changes if an instance was off the list, however briefly.
+func (e *example) epochs() (text string) {
+	e.Helper()
+	var page wire.AlivePage
+	check(e, e.get(wire.PathAlive+"?service=web", &page))
+	for _, l := range page.Alive {
+		text += fmt.Sprintf("%s:%d ", l.ID, l.Epoch)
+	}
+	return text
+}
+
+// recreateAgent replaces the agent slowly, and then together with the node, as a new image does.
+func (e *example) recreateAgent() {
+	traffic, before := e.startTraffic(e.balancers), e.epochs()
+	for _, commands := range []string{
+		"docker compose rm -sf agent; sleep 3; docker compose up -d agent",
+		"docker compose up -d --force-recreate rollcall agent",
+	} {
+		e.sh(commands)
+		if e.awaitReplicas(); e.epochs() != before {
+			e.Errorf("the leases are %s, and were %s", e.epochs(), before)
+		}
+	}
+
+	e.expectNoIncident()
+	traffic.expectNoFailure()
+}
+
+func (e *example) restartDocker(stop func()) {
+	e.step("stopping Docker")
+	stop()
+	e.step("starting Docker")
+	e.engine.boot()
+
+	e.awaitReplicas()
+	traffic := e.startTraffic(e.balancers)
+	e.expectNoIncident()
+	traffic.expectNoFailure()
+}
+
+// downAndUp starts the node alone in between. It shows what a cluster on other machines would have seen.
+func (e *example) downAndUp() {
+	for _, command := range []string{"stop", "down"} {
+		e.sh("docker compose " + command + "; docker compose up -d rollcall")
+		var page wire.AlivePage
+		poller.Retry(e, timeout, func() error { return e.get(wire.PathAlive+"?consistency=linearizable", &page) })
+		if len(page.Alive) > 0 {
+			e.Errorf("after %s, these leases are left to expire: %+v", command, page.Alive)
+		}
+
+		e.sh("docker compose up -d --scale web=2")
+		e.awaitReplicas()
+	}
+	e.expectNoIncident()
+}
