@@ -24,7 +24,7 @@ func AwaitStops(ctx context.Context, store *state.Store) (all bool) {
 		running, stopping := 0, 0
 		for _, r := range snapshot.Records {
 			switch {
-			case r.Container == nil || r.Failure != "":
+			case r.Container == nil || hasEnded(r):
 			case r.Container.StoppingAt != 0:
 				stopping++
 			default:
