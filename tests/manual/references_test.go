@@ -11,7 +11,7 @@ import (
 // foreignNames look like names of this project, but belong to something else.
 var foreignNames = []string{
 	"EventSource", "readyState", "WebSocket", "Cookie", // browsers
-	"connectFromEnv", "drainDelay", "getTicket", "Infinity", "RangeError", "RollcallError", "shallowRef", "shutdownTimeout", // JavaScript
+	"connectFromEnv", "drainDelay", "getTicket", "Infinity", "RangeError", "RollcallError", "shallowRef", // JavaScript
 	"AbortSignal", "signal.throwIfAborted", "onRetry", "onError", "onMessage", "onMissed", "idleAfter", "watchStatus", "setIdle", "useRoom", "useFriends", "useStatus", "useConnection",
 	"False", "RuntimeError", "LeaseLostError", "LockLostError", "LockedError", "UnavailableError", "rollcall.aio.Client", // Python
 	"grpc.WithAuthority", "grpc.WithIdleTimeout", // grpc-go
