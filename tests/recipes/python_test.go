@@ -9,23 +9,32 @@ const pythonManual = "clientsdk/python/README.md"
 var gunicornRow = row{
 	name: "gunicorn",
 	prepare: func(t *testing.T, dir string) {
-		preparePython(t, dir, "gunicorn", readApp(t, "wsgi.py"))
+		preparePython(t, dir, "gunicorn", "--workers", readApp(t, "wsgi.py"))
+	},
+	// gunicorn exits with 1 instead of 3 if another worker fails while it shuts down.
+	cells: server{port: 8000, killed: "SIGKILL", broken: "exit code [13]"}.cells(nil),
+}
+
+var gunicornHookRow = row{
+	name: "gunicorn_hook",
+	prepare: func(t *testing.T, dir string) {
+		preparePython(t, dir, "gunicorn", "--config", readApp(t, "wsgi.py"))
 		writeFile(t, dir, "gunicorn.conf.py", readBlock(t, pythonManual, "python", "# gunicorn.conf.py"))
 	},
-	cells: server{port: 8000, killed: "heartbeat", broken: "exit"}.cells([]string{"broken_release"}),
+	cells: server{port: 8000, killed: "heartbeat", broken: "exit code 3|failed to boot"}.cells([]string{"broken_release"}),
 }
 
 var uvicornRow = row{
 	name: "uvicorn",
 	prepare: func(t *testing.T, dir string) {
-		preparePython(t, dir, "uvicorn", readBlock(t, pythonManual, "python", "FastAPI()")+readApp(t, "asgi.py"))
+		preparePython(t, dir, "uvicorn", "--workers", readBlock(t, pythonManual, "python", "FastAPI()")+readApp(t, "asgi.py"))
 	},
-	cells: server{port: 8000, killed: "heartbeat"}.cells([]string{"deploy"}),
+	cells: server{port: 8000, killed: "SIGKILL", broken: "check"}.cells([]string{"deploy"}),
 }
 
 // preparePython writes an application, and the manual's command for a server, which Debian installs only as a module.
-func preparePython(t *testing.T, dir, program, app string) {
+func preparePython(t *testing.T, dir, program, firstFlag, app string) {
 	writeFile(t, dir, "app.py", readApp(t, "start.py")+app)
 	writeFile(t, dir, program, "#!/bin/sh\nexec /usr/bin/python3 -m "+program+` "$@"`)
-	writeStart(t, dir, "env PATH=$PWD:$PATH PYTHONPATH="+root+"/clientsdk/python/src "+readBlock(t, pythonManual, "sh", program+" --workers"))
+	writeStart(t, dir, "env PATH=$PWD:$PATH PYTHONPATH="+root+"/clientsdk/python/src "+readBlock(t, pythonManual, "sh", program+" "+firstFlag))
 }

@@ -22,7 +22,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-var table = []row{runRow, composeRow, goRow, nodeRow, gunicornRow, uvicornRow}
+var table = []row{runRow, composeRow, goRow, nodeRow, gunicornRow, gunicornHookRow, uvicornRow}
 
 // A row is one recipe of the manual.
 type row struct {

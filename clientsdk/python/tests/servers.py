@@ -11,18 +11,31 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
-from harness import PACKAGE, TIMEOUT, Exchange, eventually, fetch
+from harness import BINARY, PACKAGE, TIMEOUT, Exchange, eventually, fetch
 
 LAUNCHERS = {"uwsgi": ["/usr/bin/uwsgi_python3"], "celery": [sys.executable, "/usr/bin/celery"]}
-APP = """
-import os, rollcall
+SLOW = """
+import os, time
+def slow():
+    print("slow request")
+    while not os.path.exists("proceed"):
+        time.sleep(0.01)
+"""
+APP = f"""{SLOW}
+import rollcall
 client = rollcall.Client()
 def application(request, respond):
+    if request["PATH_INFO"] == "/slow":
+        slow()
     if request["PATH_INFO"] == "/lock":
         client.lock("a").release()
     respond("200 OK", [])
     return [b"%d" % os.getpid()]
 """
+START = "rollcall.Client().start(service='web', address=':80')"
+IN_PROCESS = "gunicorn without the rollcall command"
+# The recipes, and the hooks that may have a plain `start`, with the number of their instances.
+GUNICORNS = {"gunicorn": 1, IN_PROCESS: 1, "when_ready(server)": 1, "post_fork(server, worker)": 4}
 
 
 class Server:
@@ -35,16 +48,20 @@ class Server:
         section = (PACKAGE / "README.md").read_text().split(f"\n### {heading}\n")[1].split("\n##")[0]
         assert old in section
         section = section.replace(old, new).replace("8000", str(self.port)).replace("0.0.0.0", "127.0.0.1")
+        section = section.replace("drain_wait=5", "drain_wait=0.1").replace("--drain-wait 5s", "--drain-wait 100ms")
         *files, command = re.findall(r"```\w+\n(.*?)```", section, re.DOTALL)
         for text in files:
             Path(text.split()[1]).write_text(text)
-        return command
+        return command.replace("\\\n", "")
 
     def start(self, command, outage=True):
         if outage:
             self.proxy.faults[""] = Exchange.drop
+        wrapper, _, command = command.rpartition(" -- ")
         program, *args = command.split()
         launcher = LAUNCHERS.get(program, [sys.executable, "-m", program])
+        if wrapper:
+            launcher = [BINARY, *wrapper.split()[1:], "--warn-after", "0", "--", *launcher]
         env = os.environ | {"ROLLCALL_ADDR": self.proxy.address, "PYTHONUNBUFFERED": "1"}
         with open("log", "a") as log:
             self.process = subprocess.Popen([*launcher, *args], env=env, stdout=log, stderr=log, start_new_session=True)
@@ -65,9 +82,25 @@ class Server:
         self.proxy.faults.clear()
         return eventually(lambda: len(ids := self.ids()) == count and not ids & gone and ids)
 
+    def stop_during_request(self):
+        """The server must drain before it finishes its last request."""
+        with ThreadPoolExecutor() as pool:
+            request = pool.submit(self.get, "/slow")
+            try:
+                eventually(lambda: self.logged("slow request"))
+                self.process.terminate()
+                eventually(lambda: {lease["state"] for lease in self.api("alive")["alive"]} == {"draining"})
+            finally:
+                Path("proceed").touch()
+            assert request.result()
+        self.await_clean_exit()
+
     def stop(self):
-        """The TTL is longer than a test, so a lease that would expire is still listed."""
         self.process.terminate()
+        self.await_clean_exit()
+
+    def await_clean_exit(self):
+        """The TTL is longer than a test, so a lease that would expire is still listed."""
         self.process.wait(TIMEOUT)
         eventually(lambda: not self.api("alive")["alive"])
         # Incidents open in the order of the failures, so none can follow that of a last, deliberate one.
@@ -92,24 +125,53 @@ def server(proxy, api, tmp_path, monkeypatch):
         print(Path("log").read_text())
 
 
-@pytest.mark.parametrize(("hook", "count"), [("when_ready(server)", 1), ("post_fork(server, worker)", 4)])
-def test_gunicorn(server, hook, count):
-    # A worker misses a signal that arrives before it has booted.
+def gunicorn(server, form):
+    if not form.endswith(")"):
+        return server.recipe(form)
+    command = server.recipe(IN_PROCESS)
+    Path("gunicorn.conf.py").write_text(f"import rollcall\ndef {form}: {START}")
+    return command
+
+
+@pytest.mark.parametrize(("form", "count"), GUNICORNS.items())
+def test_gunicorn(server, form, count):
+    def await_workers(replaced):  # a worker misses a signal that arrives before it has booted
+        eventually(lambda: server.logged("loaded") - 4 == server.logged("Worker exiting") >= replaced)
+
     Path("app.py").write_text(APP + "print('loaded')")
-    server.start(server.recipe("gunicorn", "when_ready(server)", hook) + " --max-requests 2")
+    server.start(gunicorn(server, form) + " --max-requests 5")
     eventually(server.get)
     ids = server.await_listed(count)
-    eventually(lambda: server.logged("loaded") == 4)
+    await_workers(0)
+
     server.process.send_signal(signal.SIGHUP)
-    eventually(lambda: server.logged("loaded") == 8 and server.logged("Worker exiting") == 4)
+    await_workers(4)
     server.await_listed(count, gone=ids if count > 1 else set())
+
     eventually(lambda: server.get("/lock") and server.logged("Autorestarting"))
-    eventually(lambda: server.logged("loaded") == 8 + server.logged("Autorestarting"))
+    await_workers(5)
     server.await_listed(count)
-    server.stop()
+    server.stop_during_request()
 
 
-@pytest.mark.parametrize(("heading", "flags"), [("gunicorn", "--preload"), ("uWSGI", "")])
+@pytest.mark.parametrize("form", GUNICORNS)
+@pytest.mark.parametrize("reload", [False, True])
+def test_gunicorn_that_cannot_boot_opens_an_incident(server, api, form, reload):
+    if not reload:
+        Path("app.py").write_text("import missing")
+    server.start(gunicorn(server, form).replace("--workers 4", "--workers 1"), outage=False)
+    if reload:
+        eventually(server.get)
+        server.await_listed(1)
+        Path("app.py").write_text("import missing")
+        server.process.send_signal(signal.SIGHUP)
+
+    assert server.process.wait(TIMEOUT) == 3
+    (incident,) = eventually(lambda: api("incidents")["incidents"])
+    assert "exit code 3" in str(incident)
+
+
+@pytest.mark.parametrize(("heading", "flags"), [(IN_PROCESS, "--preload"), ("uWSGI", "")])
 def test_view_made_at_import(server, heading, flags):
     Path("app.py").write_text(APP.replace("os.getpid()", "len(view.instances)") + "view = client.view('web')")
     server.start(f"{server.recipe(heading)} {flags}")
@@ -121,10 +183,25 @@ def test_view_made_at_import(server, heading, flags):
 def test_uvicorn(server):
     server.start(server.recipe("FastAPI and uvicorn"))
     eventually(server.get)
-    server.await_listed(4)
+    server.await_listed(1)
     with ThreadPoolExecutor() as pool:
         assert len(set(pool.map(lambda _: fetch(server.address, "POST", "/orders/%C3%A9")[1]["epoch"], range(8)))) == 8
     server.stop()
+
+
+def test_lease_inside_uvicorn_drains_and_outlives_the_port(server):
+    Path("app.py").write_text(f"""{SLOW}
+import fastapi, rollcall, socket
+app = fastapi.FastAPI()
+app.get("/slow")(lambda: slow() or time.sleep(5) or "ok")
+@app.on_event("startup")
+async def register():
+    check = lambda: socket.create_connection(("127.0.0.1", {server.port})).close()
+    await rollcall.aio.Client().start(service="web", ttl=4, health=check)
+""")
+    server.start(f"uvicorn --port {server.port} app:app")
+    server.await_listed(1)
+    server.stop_during_request()
 
 
 def test_lock_as_a_fastapi_dependency(server, api):
@@ -153,9 +230,22 @@ async def order():
     server.stop()
 
 
+def test_uwsgi(server):
+    server.start(server.recipe("uWSGI"))
+    eventually(server.get)
+    server.await_listed(1)
+    server.stop_during_request()
+
+
+def uwsgi_with_leases(server, without=""):
+    """Return the command of a uWSGI whose workers register themselves."""
+    Path("app.py").write_text(APP + START)
+    return server.recipe("uWSGI", without).rpartition(" -- ")[2]
+
+
 @pytest.mark.parametrize("flags", ["", "--threads 2"])
-def test_uwsgi(server, flags):
-    server.start(f"{server.recipe('uWSGI')} {flags}")
+def test_leases_inside_uwsgi(server, flags):
+    server.start(f"{uwsgi_with_leases(server)} {flags}")
     eventually(server.get)
     ids = server.await_listed(4)
     server.process.send_signal(signal.SIGHUP)
@@ -166,7 +256,7 @@ def test_uwsgi(server, flags):
 
 @pytest.mark.parametrize("setting", ["enable-threads", "lazy-apps"])
 def test_uwsgi_names_the_missing_setting(server, setting):
-    server.start(server.recipe("uWSGI", f"{setting} = true"))
+    server.start(uwsgi_with_leases(server, without=f"{setting} = true"))
     eventually(lambda: server.logged(f"each uWSGI worker: set {setting} = true\n"))
 
 
@@ -179,8 +269,8 @@ def test_uwsgi_forks_after_a_call(server, flags):
     eventually(lambda: server.get("/lock") not in (None, False, worker))
 
 
-@pytest.mark.parametrize(("hook", "count"), [("worker_ready", 1), ("worker_process_init", 4)])
-def test_celery(server, monkeypatch, hook, count):
+@pytest.fixture
+def broker(server, monkeypatch):
     monkeypatch.setenv("CELERY_BROKER_URL", "filesystem://")
     Path("celeryconfig.py").write_text("""
 broker_transport_options = {"data_folder_in": "queue", "data_folder_out": ".", "polling_interval": 0.1}
@@ -188,12 +278,20 @@ worker_enable_remote_control = False
 """)
     monkeypatch.setenv("CELERY_CONFIG_MODULE", "celeryconfig")
     Path("queue").mkdir()
-    server.start(server.recipe("Celery", "worker_ready", hook) + " --max-tasks-per-child 1 --loglevel info")
-    eventually(lambda: server.logged(" ready."))
-    ids = server.await_listed(count)
+
+
+def send_task():
     subprocess.run([sys.executable, "-c", "import tasks; tasks.pay.delay(42)"], check=True, timeout=TIMEOUT)
     (message,) = Path().glob("*.celery.msg")
     message.rename("queue" / message)  # kombu would read a file that is still being written
+
+
+@pytest.mark.parametrize(("hook", "count"), [("worker_ready", 1), ("worker_process_init", 4)])
+def test_celery(server, broker, hook, count):
+    server.start(server.recipe("Celery", "worker_ready", hook) + " --max-tasks-per-child 1 --loglevel info")
+    eventually(lambda: server.logged(" ready."))
+    ids = server.await_listed(count)
+    send_task()
     eventually(lambda: server.logged("succeeded"))
     if count > 1:
         server.await_listed(count, gone=eventually(lambda: ids - server.ids()))
@@ -201,3 +299,17 @@ worker_enable_remote_control = False
         server.process.send_signal(signal.SIGHUP)
         server.await_listed(count, gone=ids)
     server.stop()
+
+
+def test_celery_drains_while_it_finishes_a_task(server, broker, api):
+    command = server.recipe("Celery", 'print("paying for", order)', "slow()")
+    Path("tasks.py").write_text(SLOW + Path("tasks.py").read_text())
+    server.start(command, outage=False)
+    (id,) = server.await_listed(1)
+    send_task()
+    eventually(lambda: server.logged("slow request"))
+
+    server.process.terminate()
+    eventually(lambda: api(f"leases/{id}")["state"] == "draining")
+    Path("proceed").touch()
+    server.await_clean_exit()

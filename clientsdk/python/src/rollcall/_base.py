@@ -7,8 +7,10 @@ import ssl
 import sys
 import weakref
 from collections.abc import Callable, Iterable
+from contextlib import AbstractContextManager
 from typing import Any, Concatenate, Generic, ParamSpec, TypeVar
 
+from . import _sigterm
 from ._caller import Caller
 from ._calls import listed
 from ._cluster import Cluster
@@ -119,6 +121,10 @@ class BaseLease(_Named):
         if self._entered or self._core.leaving or self._core.inherited():
             raise RuntimeError("a lease or lock serves one with block in one process: ask the client for another")
         self._entered, self._core.caller = True, caller.entering()
+
+    def _ending(self) -> AbstractContextManager[None]:
+        """Keep a SIGTERM during a minimum hold from looking like a crash."""
+        return _sigterm.handled(isinstance(self._core, Contender) and self._core.rest_of_hold() > 0)
 
     def _can_exit(self) -> bool:
         return not sys.is_finalizing() and not self._core.inherited()

@@ -5,16 +5,18 @@ import math
 import os
 import re
 import socket
+import uuid
 from collections.abc import Mapping
 from typing import Any
 
-from ._cluster import Cluster, Request, check_seconds
+from ._cluster import Cluster, Request, check_seconds, escape, given, millis
 from ._engine import first, now
 from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, failure_of, log
 from ._keeper import LEAVE_WAIT, Health, Keeper, keepers
 from ._lockname import lock_key
 
 MIN_JOIN_WAIT = 2.0  # a shorter wait for the lock still leaves this long to reach the cluster
+EXIT_HOLD = 1.0  # an exit waits for this much of a minimum hold, and leaves a longer rest to the cluster
 SUSPECT_AFTER = 10.0  # a caller that may be waiting for itself is warned after this long
 
 
@@ -177,11 +179,33 @@ class Contender(Keeper):
             self.task.cancel()
 
     async def leave(self, failed: str | None = None) -> None:
-        """Hand the lock on, as a failure if `failed` gives a reason. Call this only when the work has stopped."""
         await self._hand_on(failed, interrupted=False)
 
+    def rest_of_hold(self) -> float:
+        return 0 if self.over() else max(self._acquired + self._min_hold - now(), 0)
+
+    async def linger(self, renewing: asyncio.Future[None], delay: float) -> None:
+        until = now() + delay
+
+        def cut_short() -> bool:
+            return self.exiting and until - now() > EXIT_HOLD
+
+        await first(super().linger(renewing, delay), self.changed.until(cut_short))
+        if cut_short() and not renewing.done():
+            await self._queue_placeholder(until - now())
+
+    async def _queue_placeholder(self, ttl: float) -> None:
+        """Let a lease that nobody renews take over the hold. It has an owner, so its expiry is no failure."""
+        body = self.body | {"ttl_ms": millis(ttl), "lock_try": None, "owner": f"{self._lock_key}:min-hold"}
+        headers = {"Idempotency-Key": uuid.uuid4().hex}
+        request = Request("PUT", f"leases/{escape(self._new_id())}", "epoch", {}, given(body), headers, hedge=0.4)
+        try:
+            await self.cluster.send(request, self.cluster.timeout)
+        except RollcallError as error:
+            log.warning("the min_hold of lock %s is cut short: %s", self.name, error)
+
     async def _hand_on(self, failure: str | None, interrupted: bool) -> None:
-        rest = 0 if self.over() else max(self._acquired + self._min_hold - now(), 0)
+        rest = self.rest_of_hold()
         if failure is None and getattr(self.error, "code", "") in ("unhealthy", "max_hold"):
             failure = str(self.error)
         await self.end(failure, 0 if interrupted and rest else rest + LEAVE_WAIT, rest)

@@ -21,7 +21,14 @@ from ._cluster import TRY_TIMEOUT, Cluster, Request, check_seconds, escape, give
 from ._endpoint import MAX_IDLE, parse_ip
 from ._engine import STARVED_SLOTS, Notifier, engine, first, jitter, joined, now, paced, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
-from ._servers import at_celery_exit, require_background, uwsgi_lacks
+from ._exits import (
+    before_child_exit,
+    ends_multiprocessing_child,
+    exit_failure,
+    in_multiprocessing_child,
+    watch_system_exit,
+)
+from ._servers import at_celery_exit, find_server, require_background, uwsgi_lacks
 from ._settler import Settler
 
 if TYPE_CHECKING:
@@ -32,6 +39,8 @@ Health = Callable[[], object]
 DEFAULT_TTL = 10.0
 LEAVE_WAIT = 2.0  # how long a caller waits for a release, which then continues in the background
 ABANDON_WAIT = 0.5  # the same for a caller that has stopped waiting for its lease
+STOP_POLL = 0.1  # how often a lease looks whether its application server is stopping
+STOP_TIMEOUT = 300.0  # how long a server may take to stop before its health check counts again
 
 MAX_BACKGROUND_WAIT = 0.528  # the longest that a node delays a renewal, so that it shares a commit
 MAX_WAITING = MAX_IDLE - 16  # background renewals of one client, each of which occupies a connection
@@ -55,7 +64,8 @@ class Keeper:
     The call waits for the cluster and for `health`, for `wait` seconds if that is given. A lease that has
     expired is registered again. While `health` raises, returns False or hangs, it is not renewed.
     A live id is taken over, unless `exclusive` is set. With a lock or lease as `parent`, it ends with that,
-    and is never registered again.
+    and is never registered again. With `drain_wait`, SIGTERM drains the lease, and reaches the program's present
+    handler only after that time, or at a second signal.
     """
 
     # Only the engine calls the coroutines and changes the fields. Any thread may read them.
@@ -78,8 +88,11 @@ class Keeper:
         health: Health | None = None,
         exclusive: bool = False,
         wait: float | None = None,
+        drain_wait: float = 0,
     ) -> None:
-        check_seconds(ttl, wait)
+        check_seconds(ttl, wait, drain_wait)
+        if not 0 <= drain_wait < math.inf:
+            raise ValueError("drain_wait must be finite, and not negative")
         if (ttl is not None and not 0 < ttl < math.inf) or (wait is not None and not wait >= 0):
             raise ValueError("ttl must be positive, and wait must not be negative")
         if health is not None and not callable(health):
@@ -91,7 +104,7 @@ class Keeper:
         self.cluster, self.health, self.wait = cluster, health, math.inf if wait is None else wait
         self.id: str = str(uuid.uuid4()) if id is None else id
         self.ttl: float = ttl or DEFAULT_TTL
-        self.epoch = 0
+        self.epoch, self.drain_wait = 0, drain_wait
         self.body: dict[str, Any] = {"service": service, "ttl_ms": millis(ttl), "owner": owner}
         self.body |= {"meta": dict(meta or {}), "tags": listed(tags), **split_address(address)}
         self._parent_epoch = parent.epoch if parent else 0
@@ -103,12 +116,14 @@ class Keeper:
         self.trouble: RollcallError | None = None  # why it is not renewed at present
         self.admitted = False  # the caller has got the lease
         self.unwell = False  # the health check is running or has failed
+        self.exiting = False  # the process is about to end
         self.task: asyncio.Future[None] | None = None
         self.leaving: asyncio.Future[None] | None = None
         self.settler = Settler(self)
         self._exclusive, self._pid, self._seq = exclusive, os.getpid(), 0
         self._key = ""  # of a registration whose result is unknown
         self._draining, self._drained_epoch = False, 0
+        self._unchecked_until = -math.inf  # a server that is stopping has closed its port
         self._new_meta: dict[str, str] | None = None  # moves into `body` once the cluster has accepted it
         self._updating = asyncio.Lock()
         self._retrying = False  # the last renewal has not extended the lease
@@ -143,12 +158,18 @@ class Keeper:
         if not self.caller_loop and inspect.iscoroutinefunction(self.health):
             raise TypeError("a health check that is a coroutine needs rollcall.aio")
         self.prepare()
+        watch_system_exit()
+        if in_multiprocessing_child():
+            before_child_exit(leave_all)
+
         keepers.add(self)
         self.task = engine().spawn(self._keep())
         if self.blocks:
             await self.admit()
         self.admitted = True
         engine().spawn(self.guard())
+        if self.body["service"] and (stopping := find_server()):
+            engine().spawn(self._follow_server(stopping))
 
     def prepare(self) -> None:
         """Raise if the lease cannot work where it was asked for."""
@@ -165,6 +186,19 @@ class Keeper:
             log.warning("%s", self.error)
         elif self._parent:
             await self.end(None, 0)
+
+    async def _follow_server(self, stopping: Callable[[], bool]) -> None:
+        while await self.sleep(STOP_POLL):
+            if stopping():
+                await self.wind_down()
+                return
+
+    async def wind_down(self) -> None:
+        """Drain, and keep the lease while the program finishes its work."""
+        if self.held():
+            self._unchecked_until = now() + STOP_TIMEOUT
+        with contextlib.suppress(RollcallError):  # `hold` repeats it
+            await self.drain()
 
     async def admit(self) -> None:
         """Return when the caller may have the lease."""
@@ -301,7 +335,7 @@ class Keeper:
         await asyncio.sleep(self._shorten(max(min(self.ttl / 12, 1), getattr(error, "retry_after", 0))))
 
     async def await_health(self) -> None:
-        while self.health and not self.leaving:
+        while self.health and not self.leaving and now() >= self._unchecked_until:
             self.unwell = True
             try:
                 await first(self._check_health(self.health), timeout=self.ttl)
@@ -407,11 +441,18 @@ class Keeper:
             if timeout and (unsettled := len(self.settler.queue)):
                 log.warning("%d messages to %s are not settled yet, and come again after an exit", unsettled, self.id)
 
+    async def linger(self, renewing: asyncio.Future[None], delay: float) -> None:
+        """Keep the lease for a while before its release."""
+        await asyncio.wait([renewing], timeout=delay)
+
     async def _release(self, renewing: asyncio.Future[None], failure: str | None, delay: float) -> None:
         if delay:
-            await asyncio.wait([renewing], timeout=delay)
+            await self.linger(renewing, delay)
         renewing.cancel()
         await self.settler.flush()
+
+        if failure is not None and not (self.epoch or self.error or self._parent):
+            self._key = self._key or uuid.uuid4().hex  # a program that cannot start has no lease to report that with
         try:
             await deliver(self.cluster, lambda send: self._send_release(send, failure), self.ttl, not self._key)
         except RollcallError as error:
@@ -424,8 +465,11 @@ class Keeper:
         epoch = self.epoch
         if self._key:  # learn the epoch, or else use up the key, so that a late try has no effect
             headers = {"Idempotency-Key": self._key, "If-None-Match": "*"}
-            request = Request("PUT", self.path, "epoch", {}, given({"ttl_ms": self.body["ttl_ms"]}), headers)
-            epoch = (await send(request)).data["epoch"]
+            body = {"ttl_ms": self.body["ttl_ms"]}
+            if failure is not None:  # the failure counts for the service, but the lease must get no traffic
+                body |= {name: self.body[name] for name in ("service", "tags", "meta", "owner")}
+                body["check"] = {"status": "critical", "output": "the program ended before it was registered"}
+            epoch = (await send(Request("PUT", self.path, "epoch", {}, given(body), headers))).data["epoch"]
         if epoch:
             await self._delete(send, epoch, failure)
 
@@ -468,18 +512,25 @@ async def _close_all(some: list[Keeper], failure: str | None) -> None:
 
 def _close_before_exit(some: Iterable[Keeper], failure: str | None) -> None:
     if own := [keeper for keeper in some if not keeper.inherited()]:
+        for keeper in own:
+            keeper.exiting = True
         with contextlib.suppress(queue.Empty, RuntimeError):
             run(_close_all(own, failure), LEAVE_WAIT)
 
 
+def leave_all(failure: str | None) -> None:
+    """End the leases of a process that is about to end."""
+    _close_before_exit(keepers.copy(), failure)
+
+
 @atexit.register
 def _leave_at_exit() -> None:
-    uncaught = None if hasattr(sys, "ps1") else getattr(sys, "last_value", None)
-    _close_before_exit(keepers.copy(), failure_of(uncaught))
+    if keepers and not ends_multiprocessing_child(sys._getframe().f_back):  # its exit code comes later
+        leave_all(exit_failure())
 
 
 def _leave_with_celery(sender: object = None, exitcode: object = None, **_: object) -> None:
     if threading.current_thread() is threading.main_thread():  # a worker in another thread does not end the process
         failed = getattr(sender, "exitcode", exitcode) == 1  # recycling and signals have other codes
-        leases = (keeper for keeper in keepers.copy() if "lock" not in keeper.body)
+        leases = (keeper for keeper in keepers.copy() if "lock" not in keeper.body or keeper.leaving)
         _close_before_exit(leases, "the Celery worker has failed" if failed else None)

@@ -1,8 +1,19 @@
-"""Application servers that fork or end their processes without Python's hooks."""
+"""Application servers that fork or end their processes without Python's hooks, and how they show a shutdown."""
 
 import os
+import signal
 import sys
 from collections.abc import Callable
+from typing import Any
+
+from ._exits import main_stack
+
+# How the main object of a server shows that it has begun to stop. Reading that leaves its signal handlers alone.
+_STOPPING: dict[str, Callable[[Any], object]] = {
+    "gunicorn.arbiter": lambda master: vars(master).get("LISTENERS") == [],
+    "gunicorn.workers.base": lambda worker: not getattr(worker, "alive", True),
+    "uvicorn.server": lambda server: getattr(server, "should_exit", False),
+}
 
 
 def _uwsgi(name: str) -> int | None:
@@ -33,5 +44,28 @@ def require_background(what: str) -> None:
 def at_celery_exit(receiver: Callable[..., None]) -> None:
     """Celery skips atexit: it ends its children with os._exit, and restarts with exec. A receiver is added once."""
     for name in ("worker_process_shutdown", "worker_shutdown"):
-        if signal := getattr(sys.modules.get("celery.signals"), name, None):
-            signal.connect(receiver)
+        if hook := getattr(sys.modules.get("celery.signals"), name, None):
+            hook.connect(receiver)
+
+
+def find_server() -> Callable[[], bool] | None:
+    """Return a function that reports whether the server of this process is stopping, or None without a server."""
+    celery = sys.modules.get("celery.worker.state")
+    if not celery and not any(module in sys.modules for module in _STOPPING):
+        return None
+    running = [frame.f_locals.get("self") for frame in main_stack() if frame.f_globals.get("__name__") in _STOPPING]
+
+    def stopping() -> bool:
+        if any(getattr(celery, flag, None) is not None for flag in ("should_stop", "should_terminate")):
+            return True
+
+        # A gunicorn worker is not on the stack in post_fork, nor is a uvicorn that runs in such a worker.
+        handling = getattr(signal.getsignal(signal.SIGTERM), "__self__", None)
+        return any(
+            _STOPPING[kind.__module__](server)
+            for server in (*running, handling)
+            for kind in type(server).__mro__
+            if kind.__module__ in _STOPPING
+        )
+
+    return stopping

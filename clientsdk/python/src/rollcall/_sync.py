@@ -5,7 +5,7 @@ import threading
 from collections.abc import Callable
 from typing import Any, Concatenate, TypeVar
 
-from . import _calls, _raw
+from . import _calls, _raw, _sigterm
 from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, method
 from ._caller import Caller
 from ._contender import Contender
@@ -69,6 +69,7 @@ class _Holder(BaseLease):
     @classmethod
     def _start(cls: type[H], keeper: Keeper) -> H:
         keeper.caller = Caller(threading.current_thread()).calling()
+        _sigterm.prepare(keeper)
         try:
             run(keeper.start())
             return cls(keeper)
@@ -89,7 +90,8 @@ class _Holder(BaseLease):
         if threading.current_thread() is engine().thread:  # the garbage collector closes a generator
             engine().submit(self._core.exit(raised), lambda _: None)
         else:
-            run(self._core.exit(raised))
+            with self._ending():
+                run(self._core.exit(raised))
 
 
 class Lease(_Holder):
@@ -111,7 +113,10 @@ class Lease(_Holder):
 class Lock(_Holder, BaseLock):
     """An acquired lock. The end of its `with` block releases it, and raises LockLostError after a loss."""
 
-    release = _blocking(Contender.leave)
+    def release(self, failed: str | None = None) -> None:
+        """Hand the lock on, as a failure if `failed` gives a reason. Call this only when the work has stopped."""
+        with self._ending():
+            run(self._core.leave(failed))
 
 
 def _events(watch: Watch) -> Stream[Event]:

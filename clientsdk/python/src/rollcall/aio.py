@@ -8,7 +8,7 @@ import warnings
 from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Concatenate, Generic, TypeVar
 
-from . import _calls, _raw
+from . import _calls, _raw, _sigterm
 from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, documented, method
 from ._caller import Caller
 from ._contender import Contender
@@ -127,7 +127,8 @@ class _Holder(BaseLease):
 
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
         if self._can_exit():
-            await run_async(self._core.exit(raised))
+            with self._ending():
+                await run_async(self._core.exit(raised))
 
 
 class _Starting(Generic[H]):
@@ -148,6 +149,7 @@ class _Starting(Generic[H]):
         if keeper.caller_loop:
             raise RuntimeError("a lease or lock serves one with block: ask the client for another")
         keeper.caller, keeper.caller_loop = _caller(), asyncio.get_running_loop()
+        _sigterm.prepare(keeper)
         try:
             await run_async(keeper.start())
             return self._holder
@@ -184,7 +186,10 @@ class Lease(_Holder):
 class Lock(_Holder, BaseLock):
     """An acquired lock. The end of its `async with` block releases it, and raises LockLostError after a loss."""
 
-    release = _awaiting(Contender.leave)
+    async def release(self, failed: str | None = None) -> None:
+        """Hand the lock on, as a failure if `failed` gives a reason. Call this only when the work has stopped."""
+        with self._ending():
+            await run_async(self._core.leave(failed))
 
 
 def _events(watch: Watch) -> Stream[Event]:
