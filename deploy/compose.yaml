@@ -16,7 +16,7 @@ x-environment: &environment
 
 x-node: &node
   image: ${ROLLCALL_IMAGE:-rollcall:local}
-  restart: unless-stopped
+  restart: always # with unless-stopped, the nodes stay down after Docker has crashed
   read_only: true
   cap_drop: [ALL]
   security_opt: ["no-new-privileges:true"]

@@ -22,7 +22,6 @@ const (
 var composeRow = row{
 	name: "compose",
 	prepare: func(t *testing.T, dir string) {
-		t.Helper()
 		buildGo(t, dir+"/image/bin/web", "./testdata/web")
 		buildGo(t, dir+"/image/bin/wget", "../e2e/testdata/web")
 		writeFile(t, dir, "deploy", readBlock(t, "docs/guides/docker.md", "sh", "rollcall drain"))
