@@ -396,15 +396,7 @@ func (r *steadyWork) measureUsage() resourceUsage {
 	r.t.Helper()
 	r.client.Transport.(*http.Transport).CloseIdleConnections()
 	sleep(3 * time.Minute) // until the leases of the last round and idle connections have ended
-	runtime.GC()
-	runtime.GC() // frees what the first one has found
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	// Raft keeps a few connections of each node that has led, with two buffers of 256 KiB each.
-	// Their goroutines count, and their buffers do not.
-	stacks := make([]byte, 4<<20)
-	conns := strings.Count(string(stacks[:runtime.Stack(stacks, true)]), "raft.(*NetworkTransport).handleConn(")
-	h := resourceUsage{"goroutines": float64(runtime.NumGoroutine()), "heap_bytes": float64(m.HeapAlloc) - float64(conns*512<<10)}
+	h := resourceUsage{}
 	for _, n := range r.nodes {
 		h["state_db_used_bytes"] += r.usedImageBytes(n)
 		families, err := n.cfg.Registry.Gather()
@@ -417,7 +409,28 @@ func (r *steadyWork) measureUsage() resourceUsage {
 			}
 		}
 	}
+	h["heap_bytes"], h["goroutines"] = r.liveHeap(), float64(runtime.NumGoroutine())
 	return h
+}
+
+// liveHeap returns the bytes of the live heap, without the parts that depend on chance.
+func (r *steadyWork) liveHeap() float64 {
+	// The end of the log stays in memory, so each log is cut to the same length first.
+	for _, n := range r.nodes {
+		r.must(n.store.Snapshot())
+	}
+	sleep(time.Minute)
+
+	runtime.GC()
+	runtime.GC() // frees what the first one has found
+	var m runtime.MemStats
+	runtime.ReadMemStats(&m)
+
+	// Raft keeps a few connections of each node that has led, with two buffers of 256 KiB each.
+	// Their goroutines count, and their buffers do not.
+	stacks := make([]byte, 4<<20)
+	conns := strings.Count(string(stacks[:runtime.Stack(stacks, true)]), "raft.(*NetworkTransport).handleConn(")
+	return float64(m.HeapAlloc) - float64(conns*512<<10)
 }
 
 // usedImageBytes returns the size of the keys, values and page headers in an idle node's state.db.
