@@ -31,6 +31,7 @@ var composeRow = row{
 		{name: "deploy_with_old_compose", run: onOldCompose((*example).deploy)},
 		{name: "crash", run: onNewCompose((*example).crash)},
 		{name: "broken_release", run: onNewCompose((*example).brokenRelease)},
+		{name: "broken_release_with_old_compose", run: onOldCompose((*example).brokenRelease)},
 		{name: "outage", run: onNewCompose(func(e *example) { e.withoutNode("kill", "start") })},
 		{name: "frozen_node", run: onNewCompose(func(e *example) { e.withoutNode("pause", "unpause") })},
 		{name: "agent_recreated", quick: true, run: onNewCompose((*example).recreateAgent)},
