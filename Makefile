@@ -241,7 +241,7 @@ test-guides: build $(JS_DIR)/node_modules ## the code of the README and the guid
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 16 -run '^TestGuides' ./tests/guides
 
 .PHONY: test-recipes
-test-recipes: build $(JS_DIR)/node_modules ## the manual's servers behind its load balancers, through deploys, crashes and outages; as root. FULL=1 runs every cell, RUN=ROW/CELL some
+test-recipes: build $(JS_DIR)/node_modules ## the manual's servers behind its load balancers, through deploys, crashes and outages; as root, with haproxy, nginx, traefik and Docker. FULL=1 runs every cell, RUN=ROW/CELL some
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel $(RECIPEJOBS) -timeout 60m -run '^TestRecipes$(RUN:%=/%)' $(TESTFLAGS) ./tests/recipes
 
 .PHONY: test-dashboard
