@@ -20,7 +20,8 @@ var runRow = row{
 	),
 }
 
-// deployOnOneMachine replaces instances that share an address. nginx cannot balance those, because it reads no ports from DNS.
+// deployOnOneMachine restarts instances that share an address, each as soon as the other one is listed again.
+// nginx cannot balance those, because it reads no ports from DNS.
 func deployOnOneMachine(s *site) {
 	f := &fleet{site: s, cluster: s.startCluster()}
 	balancers, m := s.startBalancers(0), s.newMachine()
@@ -30,9 +31,10 @@ func deployOnOneMachine(s *site) {
 	f.add(start(8081), start(8082))
 	f.traffic = s.startTraffic(balancers)
 
-	for _, port := range []int{8083, 8081} {
+	for _, port := range []int{8081, 8082, 8081, 8082} {
+		s.step("restarting the instance at port %d", port)
+		f.takeOldest().Stop(timeout)
 		f.add(start(port))
-		f.stopOldest()
 	}
 	f.expectNoIncident()
 	f.traffic.expectNoFailure()
