@@ -204,6 +204,24 @@ async def register():
     server.stop_during_request()
 
 
+def test_uvicorn_worker_that_stops_drains_no_other(server, api):
+    Path("app.py").write_text("""
+import contextlib, fastapi, os, rollcall
+app = fastapi.FastAPI()
+@contextlib.asynccontextmanager
+async def lifespan(app):
+    async with rollcall.aio.Client().start(str(os.getpid()), service="web", address=":80"):
+        yield
+app.router.lifespan_context = lifespan
+""")
+    server.start(f"uvicorn --workers 2 --port {server.port} app:app")
+    stopped, other = server.await_listed(2)
+    os.kill(int(stopped), signal.SIGTERM)
+    server.await_listed(1, gone={stopped})
+    assert api(f"leases/{other}")["state"] == "alive"
+    server.stop()
+
+
 def test_lock_as_a_fastapi_dependency(server, api):
     Path("app.py").write_text("""
 import asyncio, fastapi, os, rollcall

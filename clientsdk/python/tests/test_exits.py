@@ -8,8 +8,6 @@ import textwrap
 import pytest
 from harness import TIMEOUT, Exchange, eventually, python
 
-import rollcall
-
 SINCE_3_12 = pytest.mark.skipif(sys.version_info < (3, 12), reason="needs sys.monitoring")
 CAUGHT = "try: sys.exit(3)\nexcept SystemExit"
 
@@ -49,6 +47,13 @@ def end_of(api, id):
         ("sys.exit(128 + signal.SIGTERM)", 143, None),
         (f"{CAUGHT} as error: kept = error", 0, None),
         (f"{CAUGHT}: pass\nraise SystemExit", 0, None),
+        (f"{CAUGHT}: raise SystemExit(0)", 0, None),
+        (f"{CAUGHT} as error: kept = error\nexit()", 0, None),
+        ("def main():\n try: sys.exit(3)\n finally: exit(0)\nmain()", 0, None),
+        ("def main():\n try:\n  with open(os.devnull): sys.exit(3)\n finally: print()\nmain()", 3, "exit code 3"),
+        ("signal.signal(15, lambda *_: sys.exit(1)); signal.raise_signal(15)", 1, None),
+        ("signal.signal(6, lambda number, frame: sys.exit(1)); signal.raise_signal(6)", 1, "exit code 1"),
+        ("import pickle; pickle.loads(pickle.dumps(sys.exit))(3)", 3, "exit code 3"),
         ("threading.Thread(target=sys.exit, args=[3]).start()", 0, None),
     ],
 )
@@ -134,36 +139,65 @@ def test_handlers_of_the_program_stay():
     )
 
 
+@pytest.mark.parametrize("options", ["", "drain_wait=500"])
+def test_child_can_be_terminated_right_after_its_fork(options):
+    python(f"""
+        import multiprocessing, time
+        context = multiprocessing.get_context("fork")
+        def parent():
+            client.register({options})
+            for _ in range(20):
+                (child := context.Process(target=time.sleep, args=[10])).start()
+                child.terminate(), child.join()
+                assert child.exitcode == -signal.SIGTERM
+        (process := context.Process(target=parent)).start()
+        process.join()
+        assert process.exitcode == 0
+    """)
+
+
+HOLD = "with client.lock('a', min_hold=500): "
+HANDLER = "signal.signal(signal.SIGTERM, lambda number, frame: sys.exit())\n"
+AIO_HOLD = f"async def main():\n async with rollcall.aio.Client() as client, {HOLD[5:]}pass\nasyncio.run(main())"
 HOLDS = {
-    "block": "with client.lock('a', min_hold=500): pass",
-    "release": "client.lock('a', min_hold=500).release()",
-    "handler": "signal.signal(signal.SIGTERM, lambda *_: sys.exit())\nwith client.lock('a', min_hold=500): pass",
-    "aio": "async def main():\n async with rollcall.aio.Client().lock('a', min_hold=500): pass\nasyncio.run(main())",
+    "block": (f"{HOLD}pass", signal.SIGTERM, -signal.SIGTERM),
+    "exit": (f"{HOLD}sys.exit()", signal.SIGTERM, -signal.SIGTERM),
+    "release": ("client.lock('a', min_hold=500).release()", signal.SIGTERM, -signal.SIGTERM),
+    "handler": (f"{HANDLER}{HOLD}pass", signal.SIGTERM, 0),
+    "handler during the work": (f"{HANDLER}{HOLD}\n print()\n while True: time.sleep(0.01)", signal.SIGTERM, 0),
+    "interrupt": (f"{HOLD}pass", signal.SIGINT, -signal.SIGINT),
+    "aio": (AIO_HOLD, signal.SIGTERM, -signal.SIGTERM),
+    "aio interrupt": (AIO_HOLD, signal.SIGINT, -signal.SIGINT),
 }
+ANNOUNCE_RELEASE = """
+signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell ignores it in background jobs
+real = rollcall._keeper.Keeper._release
+rollcall._keeper.Keeper._release = lambda *args: print() or real(*args)
+"""
 
 
 @pytest.mark.parametrize("form", HOLDS)
-def test_sigterm_during_min_hold_is_no_failure_and_keeps_the_hold(client, api, spawn, form):
-    announce = (
-        "real = rollcall._keeper.Keeper.linger\nrollcall._keeper.Keeper.linger = lambda *a: print() or real(*a)\n"
-    )
-    process = spawn(announce + HOLDS[form])
+def test_signal_ends_min_hold_without_a_failure(client, api, spawn, form):
+    source, number, status = HOLDS[form]
+    process = spawn(ANNOUNCE_RELEASE + source)
     (holder,) = client.holders("a")
-    process.terminate()
-    assert process.wait(TIMEOUT) == (0 if form == "handler" else -signal.SIGTERM)
+    process.send_signal(number)
 
-    assert end_of(api, holder.id) == ("left", None)
-    with pytest.raises(rollcall.LockedError):
-        client.lock("a", wait=0)
-    assert 400_000 < client.holders("a")[0].raw["ttl_ms"] <= 500_000
+    assert process.wait(TIMEOUT) == status
+    assert end_of(api, holder.id) == ("left", None) and not client.holders("a")
 
 
-def test_hold_that_outlives_its_process_ends_without_an_incident(client, api):
-    python("with client.lock('a', min_hold=3): sys.exit()")
-    with client.lock("a"):
-        client.register(service="last").leave("incidents open in order")
-    incidents = eventually(lambda: api("incidents", query="state=all")["incidents"])
-    assert [incident["subject"]["name"] for incident in incidents] == ["last"]
+def test_exit_inside_the_block_waits_for_min_hold(api):
+    id, held = python("""
+        import time
+        began = time.monotonic()
+        try:
+            with client.lock("a", min_hold=0.3) as lock:
+                sys.exit()
+        finally:
+            print(lock.id, time.monotonic() - began, sep="\\n")
+    """)
+    assert float(held) >= 0.3 and end_of(api, id) == ("left", None)
 
 
 @pytest.mark.parametrize(("handler", "status"), [("signal.SIG_DFL", -signal.SIGTERM), ("lambda *_: sys.exit()", 0)])

@@ -8,7 +8,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from harness import TIMEOUT, Exchange, eventually
 
-from rollcall import LockedError, LockLostError, RollcallError
+from rollcall import LockedError, LockLostError, RollcallError, UnavailableError
 from rollcall._engine import engine
 
 
@@ -288,6 +288,12 @@ def test_try_outlasts_a_restart(proxy, proxied, skip_time, outage, min_hold):
     with proxied.lock("a", wait=0, ttl=1000, min_hold=min_hold) as lock:
         assert lock.held
         skip_time(min_hold)
+
+
+def test_try_gives_up_after_half_of_min_hold(proxy, proxied, skip_time):
+    proxy.once("PUT", lambda exchange: (skip_time(3), exchange.drop()))
+    with pytest.raises(UnavailableError):
+        proxied.lock("a", wait=0, min_hold=4)
 
 
 def test_lock_per_request_leaves_nothing_behind(client, proxy, proxied):

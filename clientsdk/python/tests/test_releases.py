@@ -52,6 +52,20 @@ def test_releases_outlast_an_outage(proxy, proxied, api, skip_time, fault):
     eventually(lambda: not backlog(proxied))
 
 
+@pytest.mark.parametrize("granted", [True, False])
+def test_late_release_spares_a_new_lease_with_its_id(client, proxy, proxied, api, granted):
+    old = proxied.register("a") if granted else None
+    proxy.faults[""] = Exchange.drop
+    old = old or proxied.start("a")
+    old.leave("broken")
+    await_waiting(proxied, 1)
+
+    new = client.register("a")
+    proxy.faults.clear()
+    eventually(lambda: not backlog(proxied))
+    assert [(lease["id"], lease["epoch"]) for lease in api("alive")["alive"]] == [("a", new.epoch)]
+
+
 def test_cancelled_waiter_leaves_the_queue_after_an_outage(client, proxy, api, skip_time):
     async def main():
         waiter = asyncio.ensure_future(other.lock("a"))

@@ -5,18 +5,17 @@ import math
 import os
 import re
 import socket
-import uuid
 from collections.abc import Mapping
 from typing import Any
 
-from ._cluster import Cluster, Request, check_seconds, escape, given, millis
+from ._cluster import Cluster, Request, check_seconds
 from ._engine import first, now
 from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, failure_of, log
+from ._exits import is_interruption
 from ._keeper import LEAVE_WAIT, Health, Keeper, keepers
 from ._lockname import lock_key
 
 MIN_JOIN_WAIT = 2.0  # a shorter wait for the lock still leaves this long to reach the cluster
-EXIT_HOLD = 1.0  # an exit waits for this much of a minimum hold, and leaves a longer rest to the cluster
 SUSPECT_AFTER = 10.0  # a caller that may be waiting for itself is warned after this long
 
 
@@ -124,7 +123,7 @@ class Contender(Keeper):
             return self._has_turn and self.expires - now() > self.margin + self.ttl / 12
 
         # If another machine has run the job during an outage of half of min_hold, it still holds the lock.
-        outage = max(self.cluster.timeout, min(self._min_hold / 2, 60))
+        outage = min(max(self._min_hold / 2, 1), 60) if self._min_hold else self.cluster.timeout
         began, join_wait = now(), max(self.wait, MIN_JOIN_WAIT) if self.wait else outage
         await self.changed.until(lambda: self.epoch or self.over(), began + join_wait)
         deadline = began + (join_wait if self._has_turn else self.wait)
@@ -184,26 +183,6 @@ class Contender(Keeper):
     def rest_of_hold(self) -> float:
         return 0 if self.over() else max(self._acquired + self._min_hold - now(), 0)
 
-    async def linger(self, renewing: asyncio.Future[None], delay: float) -> None:
-        until = now() + delay
-
-        def cut_short() -> bool:
-            return self.exiting and until - now() > EXIT_HOLD
-
-        await first(super().linger(renewing, delay), self.changed.until(cut_short))
-        if cut_short() and not renewing.done():
-            await self._queue_placeholder(until - now())
-
-    async def _queue_placeholder(self, ttl: float) -> None:
-        """Let a lease that nobody renews take over the hold. It has an owner, so its expiry is no failure."""
-        body = self.body | {"ttl_ms": millis(ttl), "lock_try": None, "owner": f"{self._lock_key}:min-hold"}
-        headers = {"Idempotency-Key": uuid.uuid4().hex}
-        request = Request("PUT", f"leases/{escape(self._new_id())}", "epoch", {}, given(body), headers, hedge=0.4)
-        try:
-            await self.cluster.send(request, self.cluster.timeout)
-        except RollcallError as error:
-            log.warning("the min_hold of lock %s is cut short: %s", self.name, error)
-
     async def _hand_on(self, failure: str | None, interrupted: bool) -> None:
         rest = self.rest_of_hold()
         if failure is None and getattr(self.error, "code", "") in ("unhealthy", "max_hold"):
@@ -213,11 +192,14 @@ class Contender(Keeper):
     async def exit(self, raised: BaseException | None) -> None:
         lost = self.error if self.over() and not self.leaving and not self.inherited() else None
         failure = failure_of(raised) if self._report_errors else None
-        await self._hand_on(failure, interrupted=raised is not None and not isinstance(raised, Exception))
+        await self._hand_on(failure, interrupted=is_interruption(raised))
         if lost and raised is None:
             raise lost
 
     async def close(self, failure: str | None) -> None:
+        if self.leaving and self.task:
+            self.task.cancel()  # ends a minimum hold
+
         if self.leaving or not self.admitted:
             await super().close(None)
         elif self.cluster.closed and self.task:  # the work may still run, so the lease is left to expire

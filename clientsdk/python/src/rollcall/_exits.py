@@ -7,21 +7,26 @@ one that leaves the program. Before that, only a wrapper around sys.exit can see
 import contextlib
 import dis
 import functools
+import inspect
+import itertools
 import os
 import signal
 import sys
 import threading
-from collections.abc import Callable
+import traceback
+import weakref
+from collections.abc import Callable, Iterable
 from types import FrameType
 from typing import NoReturn
 
 from ._errors import failure_of
 
-_STOPPED = (128 + signal.SIGINT, 128 + signal.SIGTERM)  # by convention, the status after a request to stop
+_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+_STOPPED = [128 + number for number in _STOP_SIGNALS]  # by convention, the status after a request to stop
 _FREE_TOOLS = (4, 3)  # the ids of sys.monitoring that are not reserved
 
 _status: object = None  # of the SystemExit that ends the program
-_sys_exit, _os_exit = sys.exit, os._exit
+_sys_exit = sys.exit
 
 
 def _failure_of_status(status: object) -> str | None:
@@ -34,8 +39,36 @@ def exit_failure() -> str | None:
     """Describe the failure with which the interpreter exits, if there is one."""
     if hasattr(sys, "ps1"):
         return None
-    status = _ExitCall.uncaught_status() if _status is None else _status
-    return failure_of(getattr(sys, "last_value", None)) or _failure_of_status(status)
+
+    for call in list(_ExitCall.alive):
+        call.note_if_uncaught()
+    return failure_of(getattr(sys, "last_value", None)) or _failure_of_status(_status)
+
+
+def _handled_signal(frames: Iterable[FrameType]) -> object:
+    """Return the signal whose handler is among the frames, which are ordered from the outermost, or None.
+
+    A handler is called with the signal and the frame that it interrupts.
+    """
+    for outer, inner in itertools.pairwise(frames):
+        names, rest, _, values = inspect.getargvalues(inner)
+        more = values.get(rest or "")
+        arguments = [*map(values.get, names), *(more if isinstance(more, tuple) else ())]
+        for number, frame in itertools.pairwise(arguments):
+            if frame is outer and isinstance(number, int):
+                return number
+    return None
+
+
+def _signal_of(error: BaseException) -> object:
+    return _handled_signal(frame for frame, _ in traceback.walk_tb(error.__traceback__))
+
+
+def is_interruption(raised: BaseException | None) -> bool:
+    """Report whether a block was ended from outside: by Ctrl-C, a cancellation, or sys.exit in a signal handler."""
+    if isinstance(raised, SystemExit):
+        return _signal_of(raised) is not None
+    return raised is not None and not isinstance(raised, Exception)
 
 
 def main_stack() -> list[FrameType]:
@@ -57,7 +90,7 @@ def watch_system_exit() -> None:
         def unwinds(code: object, offset: int, error: BaseException, kind: type[SystemExit] = SystemExit) -> None:
             global _status
             if isinstance(error, kind) and not sys._getframe(1).f_back and in_main_thread():
-                _status = error.code
+                _status = None if _signal_of(error) in _STOP_SIGNALS else error.code
 
         for tool in _FREE_TOOLS:
             with contextlib.suppress(ValueError):  # another library has it
@@ -74,24 +107,33 @@ def in_main_thread() -> bool:
 class _ExitCall:
     """A call of sys.exit. It lives as long as the traceback of its SystemExit."""
 
-    last: tuple[object, FrameType | None] = (None, None)  # the status, and the program's outermost frame
+    alive: "weakref.WeakSet[_ExitCall]" = weakref.WeakSet()
 
-    def __init__(self, status: object) -> None:
-        self._record = _ExitCall.last = (status, main_stack()[-1])
+    def __init__(self, status: object, callers: list[FrameType]) -> None:
+        self._status, self._callers = status, {frame: frame.f_lasti for frame in callers}
+        self.alive.add(self)
 
     def __del__(self) -> None:
-        if not sys.is_finalizing() and self.last is self._record and self._record[1] in main_stack():
-            _ExitCall.last = (None, None)  # the program has caught it, and continues
+        if not sys.is_finalizing():
+            self.note_if_uncaught()
 
-    @classmethod
-    def uncaught_status(cls) -> object:
-        status, program = cls.last
-        returned = not program or dis.opname[program.f_code.co_code[program.f_lasti]] == "RETURN_VALUE"
-        return None if returned else status
+    def note_if_uncaught(self) -> None:
+        global _status
+        running = any(frame in self._callers for frame in main_stack())
+        if not running and all(itertools.starmap(_passed_on, self._callers.items())):
+            _status = self._status
+
+
+def _passed_on(frame: FrameType, call: int) -> bool:
+    """Report whether a finished frame has ended with the exception of the call at that offset."""
+    opcode, argument = frame.f_code.co_code[frame.f_lasti : frame.f_lasti + 2]
+    bare_raise = dis.opname[opcode] == "RAISE_VARARGS" and not argument
+    return frame.f_lasti == call or dis.opname[opcode] == "RERAISE" or bare_raise
 
 
 def _noting_exit(status: str | int | None = None, /) -> NoReturn:
-    _call = _ExitCall(status) if in_main_thread() else None
+    if status and in_main_thread() and _handled_signal(reversed(main_stack()[1:])) not in _STOP_SIGNALS:
+        _call = _ExitCall(status, main_stack()[1:])  # without this frame, or it would be part of a cycle
     _sys_exit(status)
 
 
@@ -118,12 +160,13 @@ def before_child_exit(handler: Callable[[str | None], None]) -> None:
 
     Such a child ends with os._exit, and no hook of multiprocessing gets its exit code.
     """
+    os_exit = os._exit
 
     def exit(status: int) -> NoReturn:
         try:
             if ends_multiprocessing_child(sys._getframe().f_back):
                 handler(_failure_of_status(status))
         finally:
-            _os_exit(status)
+            os_exit(status)
 
     os._exit = exit

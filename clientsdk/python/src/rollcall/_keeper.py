@@ -116,7 +116,6 @@ class Keeper:
         self.trouble: RollcallError | None = None  # why it is not renewed at present
         self.admitted = False  # the caller has got the lease
         self.unwell = False  # the health check is running or has failed
-        self.exiting = False  # the process is about to end
         self.task: asyncio.Future[None] | None = None
         self.leaving: asyncio.Future[None] | None = None
         self.settler = Settler(self)
@@ -441,13 +440,9 @@ class Keeper:
             if timeout and (unsettled := len(self.settler.queue)):
                 log.warning("%d messages to %s are not settled yet, and come again after an exit", unsettled, self.id)
 
-    async def linger(self, renewing: asyncio.Future[None], delay: float) -> None:
-        """Keep the lease for a while before its release."""
-        await asyncio.wait([renewing], timeout=delay)
-
     async def _release(self, renewing: asyncio.Future[None], failure: str | None, delay: float) -> None:
         if delay:
-            await self.linger(renewing, delay)
+            await asyncio.wait([renewing], timeout=delay)
         renewing.cancel()
         await self.settler.flush()
 
@@ -512,8 +507,6 @@ async def _close_all(some: list[Keeper], failure: str | None) -> None:
 
 def _close_before_exit(some: Iterable[Keeper], failure: str | None) -> None:
     if own := [keeper for keeper in some if not keeper.inherited()]:
-        for keeper in own:
-            keeper.exiting = True
         with contextlib.suppress(queue.Empty, RuntimeError):
             run(_close_all(own, failure), LEAVE_WAIT)
 

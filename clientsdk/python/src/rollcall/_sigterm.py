@@ -19,6 +19,7 @@ from ._keeper import Keeper, keepers, leave_all
 
 _users = 0  # of `_stand_in`
 _wakeup: tuple[int, int] | None = None  # a pipe, in a child of multiprocessing
+_forking = threading.local()  # `blocked` is true in a thread that has blocked SIGTERM for a fork
 
 
 def prepare(keeper: Keeper) -> None:
@@ -46,6 +47,9 @@ def _is_installed() -> bool:
 
 def _install() -> bool:
     global _users
+    if sys.platform == "win32":  # terminating a process there runs no handler
+        return False
+
     kills = signal.getsignal(signal.SIGTERM) is signal.SIG_DFL and os.getpid() != 1  # init ignores the signal
     if not (kills or _is_installed()) or "uwsgi" in sys.modules:  # uWSGI's handlers are hidden from Python
         return False
@@ -81,6 +85,7 @@ def _die() -> None:
 
             ctypes.pythonapi.PyOS_setsig(int(signal.SIGTERM), None)
         os.kill(os.getpid(), signal.SIGTERM)
+        os._exit(128 + signal.SIGTERM)  # the first process of a container ignores the signal
 
 
 def _watch_from_thread() -> None:
@@ -100,28 +105,43 @@ def _watch_from_thread() -> None:
     threading.Thread(target=watch, name="rollcall-sigterm", daemon=True).start()
 
 
+def _before_fork() -> None:
+    """Hold the signal back until the child has dropped the handler, which would lose it or wake the parent."""
+    if _wakeup or _is_installed() or isinstance(signal.getsignal(signal.SIGTERM), _Delay):
+        _forking.blocked = signal.SIGTERM not in signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+
+
+def _after_fork() -> None:
+    if vars(_forking).pop("blocked", False):
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+
+
 def _in_child() -> None:
     """Undo all of this, since a forked child has none of its parent's leases."""
     global _users, _wakeup
-    if _is_installed():
+    if isinstance(handler := signal.getsignal(signal.SIGTERM), _Delay):
+        signal.signal(signal.SIGTERM, handler.previous or signal.SIG_DFL)
+    elif _is_installed():
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
+
     if _wakeup:
         if (other := signal.set_wakeup_fd(-1)) != _wakeup[1]:
             signal.set_wakeup_fd(other)
         for fd in _wakeup:
             os.close(fd)
     _users, _wakeup = 0, None
+    _after_fork()
 
 
 if sys.platform != "win32":
-    os.register_at_fork(after_in_child=_in_child)
+    os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_in_child)
 
 
 class _Delay:
     """Drains the leases that have a `drain_wait`, and passes the signal on after that time, or at the next one."""
 
     def __init__(self, previous: Callable[[int, FrameType | None], object] | None) -> None:
-        self._previous = previous
+        self.previous = previous
         self._cancel_wait: Callable[[], object] | None = None
 
     @classmethod
@@ -146,8 +166,8 @@ class _Delay:
 
         if self._cancel_wait:
             self._cancel_wait()
-        if self._previous:
-            self._previous(signum, frame)
+        if self.previous:
+            self.previous(signum, frame)
         else:
             _die()
 
