@@ -11,7 +11,7 @@ import (
 const maxRemembered = 1024
 
 // SettlingLabels are the values of Ambiguity.Label.
-var SettlingLabels = []string{"rollcall.network", "rollcall.port", "rollcall.service"}
+var SettlingLabels = []string{"rollcall.network", "rollcall.port", "rollcall.service", "rollcall.tag"}
 
 // Ambiguity is a choice that the labels of a container leave open. It is registered nevertheless.
 type Ambiguity struct {
@@ -21,20 +21,21 @@ type Ambiguity struct {
 
 // reading is what a run's container declares, and what was looked up to understand that.
 type reading struct {
-	foreign bool // it is not selected after all: only its image has the labels of a project
-
 	project, service string      // its Compose project, and the service that it is registered in
 	isNamed          bool        // by rollcall.service
-	ambiguities      []Ambiguity // of its port and its network
+	ambiguities      []Ambiguity // of its port, its network and its tags
+	at               endpoint    // where it was last seen running
 
+	composed    bool              // Compose has connected it to a network
 	imageLabels map[string]string // nil until they are known
 	internal    map[string]bool   // by the id of a network
 }
 
 // note records the choices for a container. Replicas get the same texts, so they are named once.
 func (r *reading) note(name string, labels map[string]string, at endpoint) {
-	project, service := composeNames(labels)
-	r.project, r.service, r.isNamed, r.ambiguities = project, serviceName(name, labels), labels["rollcall.service"] != "", nil
+	project, service := labels[composeProject], labels[composeService]
+	r.project, r.service, r.isNamed = project, serviceName(name, labels), labels["rollcall.service"] != ""
+	r.at, r.ambiguities = at, nil
 	if project != "" && service != "" {
 		name = project + "/" + service
 	}
@@ -46,6 +47,11 @@ func (r *reading) note(name string, labels map[string]string, at endpoint) {
 	if len(at.networks) > 1 && len(at.ports) > 0 { // nobody has to reach a worker
 		text := fmt.Sprintf("%s uses the network %s rather than %s", name, at.networks[0], strings.Join(at.networks[1:], " or "))
 		r.ambiguities = append(r.ambiguities, Ambiguity{"rollcall.network", text})
+	}
+	if tags, cuts := splitTags(labels["rollcall.tags"]); slices.Contains(cuts, possibleCut) {
+		i := slices.Index(cuts, possibleCut)
+		text := fmt.Sprintf("%s has the separate tags %.120q and %.40q", name, tags[i], tags[i+1])
+		r.ambiguities = append(r.ambiguities, Ambiguity{"rollcall.tag", text})
 	}
 }
 

@@ -20,43 +20,44 @@ const (
 	composeHook    = composePrefix + "hook"   // on the container of a pre_start hook
 )
 
-// composeNames returns the project and the service of a container, unless they are from Compose's build of its image.
-func composeNames(labels map[string]string) (project, service string) {
-	if labels[composeVersion] != "" && labels[composeOneOff] == "" {
-		return "", ""
+// readOrigin finds out what ownLabels needs to know about a container.
+func (w *Watcher) readOrigin(ctx context.Context, r *run, c *container) {
+	for _, n := range c.NetworkSettings.Networks {
+		r.composed = r.composed || slices.Contains(n.Aliases, c.Config.Labels[composeService])
 	}
-	return labels[composeProject], labels[composeService]
-}
-
-// dropInherited removes Compose's labels from a container that has them only from its image.
-// If the engine does not show the image, they stay.
-func (w *Watcher) dropInherited(ctx context.Context, r *run, c *container) {
-	labels := c.Config.Labels
-	project, service := composeNames(labels)
-	if project == "" {
+	if r.composed || r.imageLabels != nil || c.Config.Labels[composeProject] == "" {
 		return
 	}
-	for _, n := range c.NetworkSettings.Networks {
-		if slices.Contains(n.Aliases, service) { // Compose has connected it, which saves the request
-			return
-		}
-	}
 
-	if r.imageLabels == nil {
-		var image struct {
-			Config struct{ Labels map[string]string }
-		}
-		if w.engine.get(ctx, "/images/"+url.PathEscape(c.Image)+"/json", &image) != nil {
-			return
-		}
+	var image struct {
+		Config struct{ Labels map[string]string }
+	}
+	if w.engine.get(ctx, "/images/"+url.PathEscape(c.Image)+"/json", &image) == nil {
 		r.imageLabels = map[string]string{}
 		maps.Copy(r.imageLabels, image.Config.Labels)
+	}
+}
+
+// ownLabels returns the labels of a container, without Compose's if it has them only from its image.
+func (r *reading) ownLabels(labels map[string]string) map[string]string {
+	if !r.inherits(labels) {
+		return labels
+	}
+	labels = maps.Clone(labels)
+	maps.DeleteFunc(labels, func(label, _ string) bool { return strings.HasPrefix(label, composePrefix) })
+	return labels
+}
+
+func (r *reading) inherits(labels map[string]string) bool {
+	isBuilt := labels[composeVersion] != "" && labels[composeOneOff] == ""
+	if r.imageLabels == nil { // the container is gone, or a proxy hides the image
+		return isBuilt && !r.composed
 	}
 
 	for label, value := range labels {
 		if strings.HasPrefix(label, composePrefix) && r.imageLabels[label] != value {
-			return
+			return false
 		}
 	}
-	maps.DeleteFunc(labels, func(label, _ string) bool { return strings.HasPrefix(label, composePrefix) })
+	return !r.composed
 }

@@ -30,6 +30,9 @@ func TestComposeLabelsOfAnImageDoNotCount(t *testing.T) {
 		"up, behind a proxy":          {labels: createdLabels, service: "web"},
 		"up, of a commit":             {image: createdLabels, labels: createdLabels, network: aliased, service: "web"},
 		"up, of a commit, no alias":   {image: createdLabels, labels: createdLabels + " com.docker.compose.config-hash=2", service: "web"},
+		"run, with labels by hand":    {image: builtLabels + " com.docker.compose.service=base", labels: builtLabels, service: "web"},
+		"run, by hand, plain image":   {image: "a=b", labels: builtLabels, service: "web"},
+		"run, by hand, with a proxy":  {labels: "com.docker.compose.project=shop com.docker.compose.service=web", service: "web"},
 		"run":                         {image: builtLabels, labels: builtLabels},
 		"run, behind a proxy":         {labels: builtLabels},
 		"run, of a commit":            {image: createdLabels, labels: createdLabels},
@@ -54,6 +57,9 @@ func TestComposeLabelsOfAnImageDoNotCount(t *testing.T) {
 
 				b.expect(2*syncEvery, "")
 				b.play("a", "die=1, start, die=1 forget")
+				if c.labels == builtLabels { // gone before its inspection
+					b.play("a", "start die=1 destroy")
+				}
 				b.expect(syncEvery+time.Second, "")
 			})
 		})

@@ -211,3 +211,17 @@ func TestPodmanIsNamedOnce(t *testing.T) {
 		}
 	})
 }
+
+func TestARunThatWasNeverHealthyDiesAtItsOwnAddress(t *testing.T) {
+	for script, want := range map[string]string{"start=starting, die=1": "172.18.0.2:80", "start=starting die=1": "a:0"} {
+		inBubble(t, func(b *bench) {
+			b.create("a", "", web)
+			b.play("a", script)
+
+			b.expect(time.Second, "", "a: exit code 1")
+			if b.diedAt != want {
+				t.Errorf("%s: got %s, want %s", script, b.diedAt, want)
+			}
+		})
+	}
+}

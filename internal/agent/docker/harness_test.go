@@ -45,6 +45,7 @@ type bench struct {
 	flushes    int
 	exits      []string // with 0, that the cluster has seen
 	deaths     []string // that the cluster has seen
+	diedAt     string   // the address of the last one
 	status     Status
 	log        bytes.Buffer
 }
@@ -107,6 +108,7 @@ func (b *bench) flush(context.Context) (err error) {
 		}
 		if r.Failure != "" {
 			b.deaths = append(b.deaths, r.Service.ID+": "+r.Failure)
+			b.diedAt = fmt.Sprint(r.Service.Address, ":", r.Service.Port)
 		} else if r.Service != nil && r.Service.Meta[catalog.MetaExit] != "" {
 			b.exits = append(b.exits, r.Service.ID+": "+r.Service.Meta[catalog.MetaExit])
 		}

@@ -30,13 +30,11 @@ func (w *Watcher) selects(labels map[string]string) bool {
 	if on, err := strconv.ParseBool(enable); err == nil && !on || labels[composeOneOff] == "True" || labels[composeHook] != "" {
 		return false
 	}
-	project, _ := composeNames(labels)
-	return given || labels["rollcall.service"] != "" || slices.Contains(w.cfg.Projects, project)
+	return given || labels["rollcall.service"] != "" || slices.Contains(w.cfg.Projects, labels[composeProject])
 }
 
 func serviceName(container string, labels map[string]string) string {
-	_, service := composeNames(labels)
-	return cmp.Or(labels["rollcall.service"], service, container)
+	return cmp.Or(labels["rollcall.service"], labels[composeService], container)
 }
 
 // endpoint is where a container is reached. An empty address is that of the node.

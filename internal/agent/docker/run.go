@@ -66,7 +66,7 @@ func (w *Watcher) handle(ctx context.Context, e event) (err error) {
 	r := w.track(id)
 	switch {
 	case !w.synced && e.TimeNano < r.Started: // of an earlier run
-	case r.foreign && e.Action == "die":
+	case e.Action == "die" && r.key == "" && !w.selects(r.ownLabels(attributes)):
 		delete(w.runs, id)
 	case e.Action == "kill":
 		if r.Started == 0 { // for its stop signal
@@ -113,9 +113,9 @@ func (w *Watcher) end(r *run, name string, labels map[string]string, v verdict) 
 	}
 
 	if last == nil { // it has never been healthy
-		labels = maps.Clone(labels)
+		labels = maps.Clone(r.ownLabels(labels))
 		maps.DeleteFunc(labels, func(label, _ string) bool { return strings.HasPrefix(label, "rollcall.check.") })
-		if last, _ = define(name, labels, endpoint{}); last == nil {
+		if last, _ = define(name, labels, w.lastEndpoint(r, name)); last == nil {
 			return
 		}
 	}
@@ -127,6 +127,15 @@ func (w *Watcher) end(r *run, name string, labels map[string]string, v verdict) 
 	} else {
 		w.putLast(r, catalog.Record{Service: last.Service.WithExit(v.exit), Checks: drainChecks(id, "The container has exited with 0")})
 	}
+}
+
+// lastEndpoint returns where a run was reached. Docker forgets the address at the exit, so the name stands in
+// for that of a run that was never seen running. No address would mean the node's.
+func (w *Watcher) lastEndpoint(r *run, name string) endpoint {
+	if r.service == "" && !w.cfg.Published {
+		return endpoint{address: name}
+	}
+	return r.at
 }
 
 // putLast writes the last record of a run. A success waits for an earlier death, which it would hide.
@@ -153,8 +162,8 @@ func (w *Watcher) refresh(ctx context.Context, r *run, at int64) error {
 	if err != nil || c.State.Status == "" {
 		return err
 	}
-	w.dropInherited(ctx, r, &c)
-	if r.foreign = !w.selects(c.Config.Labels); r.foreign {
+	w.readOrigin(ctx, r, &c)
+	if c.Config.Labels = r.ownLabels(c.Config.Labels); !w.selects(c.Config.Labels) {
 		w.withdraw(r)
 		return nil
 	}

@@ -1,6 +1,7 @@
 package docker
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -13,7 +14,7 @@ func splitPlainly(list string) []string { return strings.Fields(strings.ReplaceA
 func TestPlainListsAreSplitAtCommasAndSpaces(t *testing.T) {
 	for _, list := range []string{
 		"", " a, b\tc,,d\n", "env=prod,v1 zone=a", "empty= a", "(beta release)", "R & D", "firewall.rule=allow,v1",
-		"traefik.enable=true,v1",
+		"traefik.enable=true,v1", "team=R & D", "note=(beta release)", "either=a| b", "urlprefix-/x blue",
 		router + "rule=Host(`a`)&&Path(`/b`),v1",
 		router + "entrypoints=web," + router + "middlewares=auth,env=prod",
 		router + "entrypoints=web v1",
@@ -24,6 +25,9 @@ func TestPlainListsAreSplitAtCommasAndSpaces(t *testing.T) {
 	} {
 		if got, err := parseTags(map[string]string{"rollcall.tags": list}); err != nil || !slices.Equal(got, splitPlainly(list)) {
 			t.Errorf("%q: got %q, %v", list, got, err)
+		}
+		if _, cuts := splitTags(list); slices.Contains(cuts, possibleCut) {
+			t.Errorf("%q is taken for ambiguous", list)
 		}
 	}
 }
@@ -37,13 +41,10 @@ func TestARuleIsRefusedInAListAndArrivesWholeInItsOwnLabel(t *testing.T) {
 		router + "rule=! Host(`a`)",
 		router + "rule= Host(`a`)",
 		router + "rule = Host(`a`)",
-		router + "entryPoints=web,websecure",
 		router + "middlewares=limit, auth@file",
-		"edge.tcp.routers.db.entrypoints=a,b",
 		"traefik.http.middlewares.m.ipallowlist.sourcerange=10.0.0.0/8,192.0.2.0/24",
 		"traefik.http.middlewares.m.basicauth.users=a:{SHA}eA=,b:{SHA}eQ=",
-		"traefik.http.middlewares.m.headers.accesscontrolallowmethods=GET,PUT",
-		"traefik.http.middlewares.m.headers.customresponseheaders.Cache-Control=no-cache, max-age=0",
+		router + "rule=Host(`a`)&& Path(`/b`)",
 		"traefik.http.middlewares.m.headers.contentSecurityPolicy=default-src 'self'",
 		"urlprefix-/x strip=/x",
 		"urlprefix-a.test/ redirect=301,https://b.test/",
@@ -56,6 +57,28 @@ func TestARuleIsRefusedInAListAndArrivesWholeInItsOwnLabel(t *testing.T) {
 		if err != nil || !slices.Equal(r.Service.Tags, []string{"v1", rule}) {
 			t.Errorf("%s alone: got %+v, %v", rule, r, err)
 		}
+	}
+}
+
+func TestAListThatMayBeCutIsSplitAndNamed(t *testing.T) {
+	for _, list := range []string{
+		router + "middlewares=auth,v1",
+		router + "entryPoints=web,websecure",
+		"edge.tcp.routers.db.entrypoints=a,b",
+		"traefik.http.middlewares.m.headers.accesscontrolallowmethods=GET,PUT",
+		"traefik.http.middlewares.m.headers.customresponseheaders.Cache-Control=no-cache, max-age=0",
+	} {
+		inBubble(t, func(b *bench) {
+			b.create("a", "", web, "rollcall.tags="+list)
+			b.play("a", "start")
+
+			b.expect(0, "a passing")
+			want := splitPlainly(list)
+			if got := b.record("a").Service.Tags; !slices.Equal(got, want) {
+				t.Errorf("got %q, want %q", got, want)
+			}
+			b.expectAmbiguities(fmt.Sprintf("{rollcall.tag a has the separate tags %q and %q}", want[0], want[1]))
+		})
 	}
 }
 

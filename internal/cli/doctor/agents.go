@@ -27,6 +27,7 @@ var labelAdvice = map[string]string{
 	"rollcall.network": "add the label rollcall.network=NAME with the network that their clients use",
 	"rollcall.port":    "add the label rollcall.port=NUMBER with the port that their clients use; until then they have none",
 	"rollcall.service": "add the label rollcall.service=NAME in each project; the same name confirms that they are one service",
+	"rollcall.tag":     "move the first tag from rollcall.tags to a label rollcall.tag.NAME, together with the second if they belong together",
 }
 
 // agentReport is what the lease of an agent says about it.
