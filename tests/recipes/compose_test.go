@@ -29,6 +29,8 @@ var composeRow = row{
 	cells: []cell{
 		{name: "deploy", run: onNewCompose((*example).deploy)},
 		{name: "deploy_with_old_compose", run: onOldCompose((*example).deploy)},
+		{name: "deploy_after_a_kill", run: onNewCompose((*example).deployAfterKill)},
+		{name: "deploy_after_a_kill_with_old_compose", run: onOldCompose((*example).deployAfterKill)},
 		{name: "crash", run: onNewCompose((*example).crash)},
 		{name: "broken_release", run: onNewCompose((*example).brokenRelease)},
 		{name: "broken_release_with_old_compose", run: onOldCompose((*example).brokenRelease)},
@@ -143,6 +145,24 @@ func (e *example) deploy() {
 
 	e.sh("docker compose rm -sf web; docker compose up -d --scale web=2") // with the names of the drained ones
 	e.expectRelease("web:good")
+}
+
+// deployAfterKill deploys with a stopped replica and then with none, in a project with another name than the example's.
+func (e *example) deployAfterKill() {
+	e.sh("docker compose down")
+	project := "cd " + e.engine.Dir + "/shop; "
+	e.sh("cp -r . " + e.engine.Dir + "/shop; " + project + "echo COMPOSE_PROJECT_NAME=shop >.env; docker compose up -d --scale web=2")
+	e.awaitReplicas()
+
+	e.sh("docker kill " + e.inspectReplicas("{{.Id}}")[0])
+	e.expectIncident("exit code 137")
+	e.sh(project + "WEB_IMAGE=web:slow " + e.files + "/deploy")
+	e.expectRelease("web:slow")
+
+	e.sh(project + "docker compose rm -sf web; " + e.files + "/deploy")
+	if got := e.inspectReplicas("{{.Config.Image}}"); len(got) != 1 {
+		e.Errorf("the replicas are %s, want one", got)
+	}
 }
 
 func (e *example) crash() {
