@@ -63,6 +63,7 @@ func newKeeper(l *Lease) *keeper {
 func (k *keeper) keepLease(ctx context.Context) {
 	requestCtx, stop := k.client.contextPastClose(ctx, closeGrace)
 	defer stop()
+	defer k.client.releases.protect(k.lease)()
 	k.grantCtx = requestCtx
 	k.setState(Connecting, nil)
 	for {

@@ -35,7 +35,13 @@ type releaseQueue struct {
 
 	running  bool          // a goroutine is in releasePending
 	shortest time.Duration // the shortest TTL since that goroutine began
+
+	// keyed has the newest *Lease for each keyedID, for as long as the client keeps it.
+	keyed sync.Map
 }
+
+// keyedID names the one epoch for which a Registration.Key stands.
+type keyedID struct{ id, key string }
 
 type pendingRelease struct {
 	unreleased
@@ -77,6 +83,27 @@ func (q *releaseQueue) take(n int) ([]pendingRelease, time.Duration) {
 	}
 	q.running = len(batch) > 0
 	return batch, q.shortest
+}
+
+// protect keeps pending releases away from the grant of a lease with a Key, until the result is
+// called. An earlier registration with that key may have been abandoned, and has the same grant.
+func (q *releaseQueue) protect(l *Lease) (end func()) {
+	reg := l.currentRegistration()
+	if reg.Key == "" {
+		return func() {}
+	}
+	name := keyedID{reg.ID, reg.Key}
+	q.keyed.Store(name, l)
+	return func() { q.keyed.CompareAndDelete(name, l) }
+}
+
+// isProtected reports whether a newer registration has taken over the grant of a pending release.
+func (q *releaseQueue) isProtected(p pendingRelease) bool {
+	if p.request == nil {
+		return false
+	}
+	l, ok := q.keyed.Load(keyedID{p.id, p.request.key})
+	return ok && l.(*Lease).Err() == nil
 }
 
 // keepGivingBack releases a lease in the background. It must run on a goroutine for which Close
@@ -163,6 +190,9 @@ func (c *Client) tryReleases(ctx context.Context, batch []pendingRelease, timeou
 
 	var mu sync.Mutex
 	inParallel(batch, func(p pendingRelease) {
+		if c.releases.isProtected(p) {
+			return
+		}
 		switch _, err := c.giveBack(ctx, p.unreleased); {
 		case err == nil:
 		case ctx.Err() != nil || IsRetryable(err) || c.awaitsToken(err):

@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
+	"slices"
 	"testing"
 	"time"
 )
@@ -82,6 +84,49 @@ func TestReleasesOutlastAnOutage(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestReleasesAvoidANodeThatStaysFrozen(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		for frozen := range 3 {
+			l := b.register(t, func(r *Registration) { r.ID = fmt.Sprint("web-", frozen) })
+			b.outage(modelNode{down: true}, func() {
+				leaveWithoutWaiting(l)
+				pass(10 * testTTL)
+			})
+			b.with(func(c *cluster) { c.nodes[slices.Sorted(maps.Keys(c.nodes))[frozen]].silent = true })
+
+			pass(testTTL)
+			if n := b.countEnds(Left); n != frozen+1 {
+				t.Fatalf("with node %d frozen, the lease has not left", frozen)
+			}
+			b.all(func(n *modelNode) { n.silent = false })
+		}
+	})
+}
+
+// A Key stands for one epoch, so the release of the abandoned attempt would end its successor for good.
+func TestAPendingReleaseSparesARegistrationWithTheSameKey(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		reg := Registration{ID: "web-1", TTL: testTTL, Key: "stored"}
+		var l *Lease
+		b.outage(modelNode{silent: true}, func() {
+			ctx, cancel := context.WithTimeout(t.Context(), testTTL)
+			defer cancel()
+			if _, err := b.client.Register(ctx, reg); err == nil {
+				t.Fatal("registered in an outage")
+			}
+
+			pass(10 * testTTL)
+			l = b.client.Start(t.Context(), reg)
+			pass(10 * testTTL)
+		})
+
+		pass(10 * testTTL)
+		if !l.Valid() {
+			t.Errorf("the lease is not held: %v", l.Err())
+		}
+	})
 }
 
 func TestReleaseIsGivenUpAfterADay(t *testing.T) {
