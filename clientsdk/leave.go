@@ -19,8 +19,8 @@ const closeGrace = 2 * time.Second
 // service.
 //
 // If Leave is deferred and runs because of a panic, the lease ends as with [Lease.LeaveFailed],
-// and the reason says where the panic began. The panic continues. Panics in HTTP handlers and in
-// the SDK's callbacks do not count, because the program survives them.
+// and the reason says where the panic began. The panic continues. It counts even if a caller
+// recovers it later, except in the handlers of HTTP and gRPC servers and in the SDK's callbacks.
 //
 // After an error, the client keeps trying in the background, for up to 24 h or until
 // [Client.Close]. Leave can also be called again, even after Close.

@@ -13,8 +13,7 @@ const maxPanicFrames = 256
 // currentPanic describes the panic whose deferred calls this goroutine is running, as in "panic in
 // main.load (main.go:42)". It reads the stack, because recover would change the crash and its trace.
 //
-// It returns "" if there is no panic, or if the panic will not end the program: HTTP servers and the
-// SDK recover the panics of their handlers.
+// It returns "" if there is no panic, or if the panic will most likely not end the program.
 func currentPanic() string {
 	var (
 		stack     [maxPanicFrames]uintptr
@@ -30,13 +29,21 @@ func currentPanic() string {
 		case f.Function == "runtime.gopanic":
 			panicking, site = true, "" // of nested panics, the outermost came first
 		case !panicking, strings.HasPrefix(f.Function, "runtime."), strings.HasPrefix(f.Function, "internal/runtime/"):
-		case strings.HasSuffix(f.Function, ".ServeHTTP"), strings.Contains(f.Function, "/clientsdk/internal/callback."):
+		case callsHandlers(f.Function):
 			return ""
 		case site == "":
 			site = fmt.Sprintf("panic in %s (%s:%d)", path.Base(f.Function), path.Base(f.File), f.Line)
 		}
 	}
 	return site
+}
+
+// callsHandlers reports whether a function belongs to a server that survives the panics of its
+// handlers: HTTP servers and the SDK recover them, and gRPC servers do so with an interceptor.
+func callsHandlers(function string) bool {
+	return strings.HasSuffix(function, ".ServeHTTP") ||
+		strings.HasPrefix(function, "google.golang.org/grpc.(*Server).") ||
+		strings.Contains(function, "/clientsdk/internal/callback.")
 }
 
 // panicSince is currentPanic for a lease, given the result of currentPanic at its registration. A

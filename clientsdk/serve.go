@@ -10,6 +10,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -49,7 +50,8 @@ func ServeShutdownTimeout(d time.Duration) ServeOption {
 //
 // At SIGINT or SIGTERM, or when ctx ends, Serve drains the lease and keeps serving for 5 s, so that
 // load balancers notice. Then it waits for the running requests, leaves, and returns nil. A second
-// signal skips the 5 s, and a third aborts the requests.
+// signal skips the 5 s, and a third aborts the requests. Like [http.Server.Shutdown], it does not wait
+// for hijacked connections such as WebSockets: close them in [http.Server.RegisterOnShutdown].
 //
 // If the server cannot listen or fails, the lease ends as failed, and Serve returns the error. If the
 // cluster refuses the lease, or it is lost for good, Serve stops the server and returns [Lease.Err].
@@ -85,10 +87,9 @@ func (c *Client) Serve(ctx context.Context, reg Registration, server *http.Serve
 	var lost error
 	select {
 	case <-stop.Done():
-		s.drain(hurry)
 	case <-s.lease.Done():
-		if lost = s.lease.Err(); s.lease.TTL() > 0 { // it was granted, so balancers may still list it
-			s.drain(hurry)
+		if lost = s.lease.Err(); s.lease.TTL() == 0 { // it was never granted, so no balancer lists it
+			s.drainWait = 0
 		}
 	case err := <-ended:
 		if !errors.Is(err, http.ErrServerClosed) {
@@ -97,9 +98,19 @@ func (c *Client) Serve(ctx context.Context, reg Registration, server *http.Serve
 			return err
 		}
 		ended <- err // the program has called Shutdown itself
+		s.drainWait = 0
 	}
 
+	// The waits do not depend on the cluster, and a drain that comes late still spares requests.
+	var drain sync.WaitGroup
+	draining, endDrain := context.WithCancel(detached)
+	s.stopRegistering()
+	drain.Go(func() { s.drain(draining) })
+	backoff.Sleep(hurry, s.drainWait)
 	s.shutDown(abort)
+	endDrain()
+	drain.Wait()
+
 	<-ended
 	s.leave(detached, nil)
 	return lost
@@ -140,6 +151,9 @@ type serving struct {
 }
 
 func (s *serving) listen(ctx context.Context) (err error) {
+	if t := s.server.TLSConfig; t != nil && len(t.Certificates) == 0 && t.GetCertificate == nil && t.GetConfigForClient == nil {
+		return errors.New("the server's TLSConfig has no certificate: set Certificates or GetCertificate, or set TLSConfig to nil for plain HTTP")
+	}
 	if s.listener != nil {
 		return nil
 	}
@@ -174,7 +188,7 @@ func (s *serving) register(ctx context.Context) {
 }
 
 func (s *serving) serve(ctx context.Context) error {
-	defer s.listener.Close() // ServeTLS does not if it lacks a certificate
+	defer s.listener.Close() // ServeTLS does not if its configuration is invalid
 	defer func() {
 		if reason := currentPanic(); reason != "" { // in the listener, or in a hook such as ConnContext
 			s.leave(ctx, errors.New(reason))
@@ -187,26 +201,20 @@ func (s *serving) serve(ctx context.Context) error {
 	return s.server.Serve(s.listener)
 }
 
-// drain takes the instance out of traffic. It returns after the drain wait, whether or not the
-// cluster has responded.
+// drain takes the instance out of traffic. It retries until ctx or the lease ends.
 func (s *serving) drain(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, s.drainWait)
-	defer cancel()
-
-	s.stopRegistering()
 	for failures := 1; s.lease.ctx.Err() == nil; failures++ {
 		attempt, cancel := context.WithTimeout(ctx, drainTimeout)
 		_, err := s.lease.Drain(attempt)
 		cancel()
-		if err == nil {
-			break
+		if err == nil || !backoff.Sleep(ctx, giveBackRetry.pauseBefore(failures)) {
+			return
 		}
-		if !backoff.Sleep(ctx, giveBackRetry.pauseBefore(failures)) {
-			s.client.log.Warn("the instance stops without a drain", "id", s.lease.ID(), "error", err)
-			break
+
+		if failures == 1 {
+			s.client.log.Warn("the instance is not drained yet; retrying while it stops", "id", s.lease.ID(), "error", err)
 		}
 	}
-	<-ctx.Done()
 }
 
 // stopRegistering ends a lease that is not held now, so that a stopping server is not listed.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"regexp"
+	"runtime"
+	"sync"
 	"testing"
 
 	"github.com/rollcall/rollcall/clientsdk"
@@ -76,5 +78,16 @@ func TestADeferredReleaseReportsAPanic(t *testing.T) {
 			test.run()
 		}()
 		t.Run(name, func(t *testing.T) { wantEnd(t, c, id, test.reason) })
+	}
+}
+
+func TestARecoveredPanicOrGoexitIsNoFailure(t *testing.T) {
+	c := rollcalltest.New(t).Client()
+	for _, work := range []func(){runtime.Goexit, func() { defer func() { _ = recover() }(); crash() }} {
+		l := keep(t, c, clientsdk.Registration{})
+		var wg sync.WaitGroup
+		wg.Go(func() { defer l.Leave(t.Context()); work() })
+		wg.Wait()
+		wantEnd(t, c, l.ID(), "")
 	}
 }

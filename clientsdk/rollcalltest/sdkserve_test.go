@@ -116,6 +116,26 @@ func TestServeRenewsWithoutItsHealthCheckWhileRequestsFinish(t *testing.T) {
 	v.wantCleanEnd()
 }
 
+func TestServeDrainsWhileRequestsFinish(t *testing.T) {
+	for name, stop := range map[string]func(served, *http.Server){
+		"without a drain wait": func(v served, _ *http.Server) { v.stop() },
+		"after Shutdown":       func(v served, server *http.Server) { go server.Shutdown(v.Context()) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, server := rollcalltest.New(t), hangingServer()
+			v := startServing(t, s, s.Client(), clientsdk.Registration{}, server, clientsdk.ServeShutdownTimeout(time.Hour))
+			v.await("alive")
+			v.get()
+
+			stop(v, server)
+			v.await("draining")
+
+			server.Close()
+			v.wantCleanEnd()
+		})
+	}
+}
+
 func TestServeStartsAndStopsWithoutTheCluster(t *testing.T) {
 	s := rollcalltest.New(t)
 	c := s.Client()
@@ -141,6 +161,15 @@ func TestServeUsesTLS(t *testing.T) {
 	must(issuer.Client().Get("https://" + v.listener.Addr().String()))(t).Body.Close()
 	v.stop()
 	v.wantCleanEnd()
+}
+
+func TestServeAsksForACertificate(t *testing.T) {
+	s := rollcalltest.New(t)
+	v := startServing(t, s, s.Client(), clientsdk.Registration{}, &http.Server{TLSConfig: new(tls.Config)})
+	if err := <-v.result; err == nil {
+		t.Error("Serve has returned no error")
+	}
+	wantEnd(t, v.observer, "web-1", "TLSConfig has no certificate")
 }
 
 func TestServeReportsFailures(t *testing.T) {
