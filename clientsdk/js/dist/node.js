@@ -424,15 +424,19 @@ import { once as once3 } from "node:events";
 
 // src/address.ts
 function splitAddress(fields) {
-  const [, ipv6, host = ipv6, digits] = /^\s*(?:\[([^\]]+)\]|([^:/]*)):(\d+)\s*$/.exec(String(fields.address)) ?? [];
+  const [, ipv6, host = ipv6, digits] = /^\s*(?:\[([^\]]+)\]|([\w.-]*)):(\d+)\s*$/.exec(String(fields.address)) ?? [];
   const port = Number(digits);
   return port > 0 && port < 65536 && port === (fields.port || port) ? { ...fields, address: host, port } : fields;
+}
+function lacksHost({ address, port }) {
+  return Boolean(port) && /^(0\.0\.0\.0|\[?[0:]*::[0:]*\]?)?$/.test(address ?? "");
 }
 
 // src/node/serve.ts
 var signals = ["SIGTERM", "SIGINT"];
 var reportTimeout = 5e3;
 var leaveTimeout = 1e3;
+var listenTimeout = 2e3;
 var idleCheck = 100;
 async function serve(client, registration, source, options = {}) {
   const { drainDelay = 5e3, shutdownTimeout = 3e4, ...unknown } = options;
@@ -446,7 +450,7 @@ async function serve(client, registration, source, options = {}) {
   const stop = new Notifier();
   const notify = () => stop.notify();
   const connections = trackConnections(server);
-  const lease = client.closed ? void 0 : client.start({ ...registration, port: registration.port || portOf(server) });
+  const lease = client.closed ? void 0 : client.start(withLocation(registration, server));
   for (const signal of signals) process.on(signal, notify);
   server.on("close", notify);
   await stop.wait();
@@ -460,12 +464,16 @@ async function serve(client, registration, source, options = {}) {
 async function listen(source, port) {
   const server = typeof source === "function" && !("listen" in source) ? await source() : source;
   if (typeof server?.closeIdleConnections !== "function") throw new TypeError("serve takes a server of node:http or node:https, such as createServer(app), or a function that returns one");
+  const mayHaveBegun = server._listeningId !== 1;
+  if (!server.listening && mayHaveBegun) await within(listenTimeout, once3(server, "listening"), () => void 0);
   if (!server.listening) await once3(server.listen(port), "listening");
   return server;
 }
-function portOf(server) {
-  const address = server.address();
-  return typeof address === "object" ? address?.port : void 0;
+function withLocation(registration, server) {
+  const bound = server.address();
+  if (!bound || typeof bound === "string") return registration;
+  const address = registration.address || (lacksHost(bound) ? void 0 : bound.address);
+  return { ...registration, address, port: registration.port || bound.port };
 }
 async function reportFailedStart(client, registration, error) {
   const isTaken = registration.id && (await client.list({ service: registration.service, prefix: registration.id })).some(({ id }) => id === registration.id);

@@ -2,7 +2,7 @@
 
 // <stdin>
 function splitAddress(fields) {
-  const [, ipv6, host = ipv6, digits] = /^\s*(?:\[([^\]]+)\]|([^:/]*)):(\d+)\s*$/.exec(String(fields.address)) ?? [];
+  const [, ipv6, host = ipv6, digits] = /^\s*(?:\[([^\]]+)\]|([\w.-]*)):(\d+)\s*$/.exec(String(fields.address)) ?? [];
   const port = Number(digits);
   return port > 0 && port < 65536 && port === (fields.port || port) ? { ...fields, address: host, port } : fields;
 }

@@ -7,7 +7,7 @@ interface Location {
 
 /** Separates the port from HOST:PORT, :PORT or [IPv6]:PORT. Any other address is free text, and so is one that contradicts the port. */
 export function splitAddress<T extends Location>(fields: T): T {
-  const [, ipv6, host = ipv6, digits] = /^\s*(?:\[([^\]]+)\]|([^:/]*)):(\d+)\s*$/.exec(String(fields.address)) ?? [];
+  const [, ipv6, host = ipv6, digits] = /^\s*(?:\[([^\]]+)\]|([\w.-]*)):(\d+)\s*$/.exec(String(fields.address)) ?? [];
   const port = Number(digits);
   return port > 0 && port < 65_536 && port === (fields.port || port) ? { ...fields, address: host, port } : fields;
 }

@@ -120,8 +120,8 @@ describe('a bad network', { concurrency: true }, () => {
     const ns = namespace();
     const [bob, ann] = [await client(t, node.url, { ns }), await client(t, node.url, { ns })];
     const service = await ann.register({ id: 'web-1', service: 'web', ttl: 2000 });
-    const body = JSON.stringify({ epoch: service.epoch, state: 'draining' });
-    await fetch(`${node.url}/v1/leases/web-1?ns=${ns}`, { method: 'PATCH', headers: { 'Content-Type': 'application/json' }, body });
+    // On a busy machine the lease may have expired already, and come back under another epoch.
+    await eventually(() => node.request('PATCH', `/v1/leases/web-1?ns=${ns}`, { epoch: service.epoch, state: 'draining' }));
     const states = async () => (await bob.list({ service: 'web' })).map(({ state }) => state);
     ann.network.down = true;
     await becomes(states, []);

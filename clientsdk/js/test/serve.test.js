@@ -73,6 +73,14 @@ describe('serve', { concurrency: 3 }, () => {
     assert.equal(await child.exited, 0);
   });
 
+  test('keeps and registers the host on which the server has begun to listen', { skip: process.platform !== 'linux' }, async (t) => {
+    const { me, port, run, request } = await setUp(t);
+    run("await client.serve(web, server.listen(web.port, '127.0.0.2'))");
+    const view = me.view('web');
+    await becomes(() => view.addresses, [`127.0.0.2:${port}`]);
+    await assert.rejects(request('/'), { code: 'ECONNREFUSED' });
+  });
+
   test('starts and stops without the cluster', async (t) => {
     const { run, request } = await setUp(t);
     const child = run('await client.serve(web, server, { drainDelay: 10 })', await findFreeAddress());
@@ -135,7 +143,7 @@ describe('an address', () => {
     [{ address: '0.0.0.0', port: 8080 }, own, 8080],
     [{ port: 8080 }, own, 8080],
     [{ address: 'host:8080', port: 81 }, 'host:8080', 81],
-    ...['host', '::1', '0.0.0.0', 'host:99999', 'http://host:8080', 'unix:/run/a:1'].map((address) => [{ address }, address, 0]),
+    ...['host', '::1', '0.0.0.0', 'host:99999', 'http://host:8080', 'unix:/run/a:1', 'git@host:22'].map((address) => [{ address }, address, 0]),
   ];
   const located = async (me, { id }) => (await me.list({ prefix: id })).flatMap(({ address = '', port = 0 }) => [address, port]);
 

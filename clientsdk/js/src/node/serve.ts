@@ -2,7 +2,7 @@ import { once } from 'node:events';
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Client, Registration } from '@rollcall/client';
-import { splitAddress } from '../address.js';
+import { lacksHost, splitAddress } from '../address.js';
 import { Notifier, within } from '../time.js';
 import { describe } from './crash.js';
 
@@ -27,6 +27,7 @@ export type ServerSource = HTTPServer | (() => HTTPServer | Promise<HTTPServer>)
 const signals = ['SIGTERM', 'SIGINT'] as const;
 const reportTimeout = 5000; // for a failed start, which first has to connect
 const leaveTimeout = 1000; // then the release continues in the background
+const listenTimeout = 2000;
 const idleCheck = 100;
 
 /** @internal */
@@ -45,7 +46,7 @@ export async function serve(client: Client, registration: Registration, source: 
   const notify = () => stop.notify();
   const connections = trackConnections(server);
   // A client that a node has refused has reported that, and the server runs unlisted.
-  const lease = client.closed ? undefined : client.start({ ...registration, port: registration.port || portOf(server) });
+  const lease = client.closed ? undefined : client.start(withLocation(registration, server));
   for (const signal of signals) process.on(signal, notify);
   server.on('close', notify);
   await stop.wait();
@@ -64,13 +65,22 @@ async function listen(source: ServerSource, port: number | undefined): Promise<S
   const server = (typeof source === 'function' && !('listen' in source) ? await source() : source) as Server | undefined;
   if (typeof server?.closeIdleConnections !== 'function') throw new TypeError('serve takes a server of node:http or node:https, such as createServer(app), or a function that returns one');
 
+  // With a host, or in a cluster's worker, listen finishes later, and a second call would bind all interfaces instead.
+  // Only a private counter shows that it was called, so the wait has a limit.
+  const mayHaveBegun = (server as { _listeningId?: number })._listeningId !== 1;
+  if (!server.listening && mayHaveBegun) await within<unknown>(listenTimeout, once(server, 'listening'), () => undefined);
+
   if (!server.listening) await once(server.listen(port), 'listening');
   return server;
 }
 
-function portOf(server: Server): number | undefined {
-  const address = server.address();
-  return typeof address === 'object' ? address?.port : undefined;
+/** Defaults the address and the port to the server's. The client replaces an address that stands for all interfaces. */
+function withLocation(registration: Registration, server: Server): Registration {
+  const bound = server.address();
+  if (!bound || typeof bound === 'string') return registration;
+
+  const address = registration.address || (lacksHost(bound) ? undefined : bound.address);
+  return { ...registration, address, port: registration.port || bound.port };
 }
 
 /** Records a death of an instance that is never listed: a critical check makes it drain from the start. */
