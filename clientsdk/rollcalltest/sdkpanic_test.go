@@ -7,6 +7,7 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
@@ -90,4 +91,20 @@ func TestARecoveredPanicOrGoexitIsNoFailure(t *testing.T) {
 		wg.Wait()
 		wantEnd(t, c, l.ID(), "")
 	}
+}
+
+func TestAPanicIsReportedAfterTheMinimumHold(t *testing.T) {
+	s := rollcalltest.New(t)
+	c := s.Client()
+	lock := mustAcquire(t, c, clientsdk.LockMinHold(time.Hour))
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel() // so another goroutine waits for the hold
+
+	func() {
+		defer func() { _ = recover() }()
+		defer lock.Release(ctx)
+		crash()
+	}()
+	c.Close()
+	wantEnd(t, s.Client(), lock.ID(), "^panic in ")
 }

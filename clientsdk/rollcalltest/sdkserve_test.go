@@ -28,12 +28,14 @@ type served struct {
 	listener net.Listener
 	stop     context.CancelFunc
 	result   chan error
+	granted  *atomic.Bool // the client knows of its lease, which the observer may see first
 }
 
 func startServing(t *testing.T, s *rollcalltest.Server, c *clientsdk.Client, reg clientsdk.Registration, server *http.Server, options ...clientsdk.ServeOption) served {
 	ctx, stop := context.WithCancel(t.Context())
-	v := served{t, s.Client(), must(net.Listen("tcp", "127.0.0.1:0"))(t), stop, make(chan error, 1)}
+	v := served{t, s.Client(), must(net.Listen("tcp", "127.0.0.1:0"))(t), stop, make(chan error, 1), new(atomic.Bool)}
 	reg.ID, reg.Service = "web-1", "web"
+	reg.OnState = func(s clientsdk.Status) { v.granted.Store(s.Epoch != 0) }
 	options = append([]clientsdk.ServeOption{clientsdk.ServeListener(v.listener), clientsdk.ServeDrainWait(0)}, options...)
 	go func() { v.result <- c.Serve(ctx, reg, server, options...) }()
 	return v
@@ -43,7 +45,7 @@ func (v served) await(state string) {
 	v.Helper()
 	testenv.Eventually(v, time.Minute, "web-1 is "+state, func() bool {
 		l, err := v.observer.Lease(v.Context(), "web-1")
-		return err == nil && l.State == state && l.Address == "127.0.0.1" && l.Port == v.listener.Addr().(*net.TCPAddr).Port
+		return err == nil && v.granted.Load() && l.State == state && l.Address == "127.0.0.1" && l.Port == v.listener.Addr().(*net.TCPAddr).Port
 	})
 }
 
