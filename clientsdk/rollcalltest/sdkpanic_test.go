@@ -1,3 +1,4 @@
+//nolint:errcheck // the releases are deferred as in a program, and wantEnd checks their results
 package rollcalltest_test
 
 import (

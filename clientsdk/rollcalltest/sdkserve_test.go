@@ -121,7 +121,7 @@ func TestServeRenewsWithoutItsHealthCheckWhileRequestsFinish(t *testing.T) {
 func TestServeDrainsWhileRequestsFinish(t *testing.T) {
 	for name, stop := range map[string]func(served, *http.Server){
 		"without a drain wait": func(v served, _ *http.Server) { v.stop() },
-		"after Shutdown":       func(v served, server *http.Server) { go server.Shutdown(v.Context()) },
+		"after Shutdown":       func(v served, server *http.Server) { go func() { _ = server.Shutdown(v.Context()) }() },
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, server := rollcalltest.New(t), hangingServer()
