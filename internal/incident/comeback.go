@@ -15,7 +15,7 @@ type comeback struct {
 func (e *Engine) noteComeback(s *subject) {
 	in := s.incident
 	var back comeback
-	if s.hasEnough() && !in.Hidden && in.Cause != wire.IncidentOverflow {
+	if s.hasEnough() && !in.Hidden && !in.CannotStart() && in.Cause != wire.IncidentOverflow {
 		if back = in.Comeback; back.At < in.LastFailure() {
 			back.At = e.endedAt(s, wire.OutcomeRecovered)
 		}

@@ -157,6 +157,9 @@ func describeEnd(c *Change, f *Failure) string {
 		if d.Run.DurationMS > 0 {
 			when += ", after " + words.Milliseconds(d.Run.DurationMS)
 		}
+		if f.atStart {
+			when += ", before it was healthy"
+		}
 		return withQuote(fmt.Sprintf("%s failed at %s", who, when), cmp.Or(d.Quote, d.Run.Reason))
 	case c.End == Evicted:
 		return fmt.Sprintf("%s %s at %s", who, wasEvicted, when)
@@ -192,6 +195,9 @@ func (in *Incident) Summary() string {
 	}
 	if in.Finding.Source == wire.SourceRelease && in.Outcome == wire.OutcomeRecovered { // it was stuck long before the incident began
 		return in.Title() + " " + in.describeOutcome()
+	}
+	if in.CannotStart() && in.Outcome == wire.OutcomeRecovered {
+		return fmt.Sprintf("%s has %s; no other has started or failed to start for %s", in.Title(), words.Count(in.Healthy, "healthy instance"), words.Duration(FlapHold))
 	}
 	return fmt.Sprintf("%s %s after %s", in.Title(), in.describeOutcome(), words.Milliseconds(int64(in.EndedAt-in.Since)))
 }
@@ -257,6 +263,8 @@ func (in *Incident) Ending() string {
 		return "has ended"
 	case in.IsAboutRequests():
 		return "stopped abandoning requests"
+	case in.CannotStart():
+		return "has had no more failed starts"
 	case in.Finding.Source == wire.SourceCertificate:
 		return "was renewed or removed"
 	case in.Finding.Source == wire.SourceRelease:

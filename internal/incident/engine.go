@@ -80,6 +80,7 @@ type subject struct {
 	healthy      group
 	servers      group // those of a service's healthy instances that have an address
 	series       series
+	stop         stop
 	recalledAt   int64 // see recallFailures
 	intermittent bool  // its latest lease is a job's or a device's
 	device       bool  // its latest lease is a device's
@@ -117,6 +118,8 @@ type criticalCheck struct {
 	counted bool  // in the subject's series
 	lease   Lease
 	details Details
+
+	sinceGrant bool // its lease has never been healthy
 }
 
 // New returns an engine that knows no leases.

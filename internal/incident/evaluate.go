@@ -171,7 +171,12 @@ func (e *Engine) nextEnd(s *subject) (outcome string, at int64) {
 	case !s.hasEnough():
 		return "", 0
 	}
-	if at = e.recoveryDue(s, s.wanted(), holdMS(in)); at <= e.now && e.hasCriticalFailure(s) {
+
+	hold := holdMS(in)
+	if in.CannotStart() {
+		hold = flapHoldMS
+	}
+	if at = e.recoveryDue(s, s.wanted(), hold); at <= e.now && e.hasCriticalFailure(s) {
 		return "", 0
 	}
 	return wire.OutcomeRecovered, at
@@ -181,7 +186,7 @@ func (e *Engine) nextEnd(s *subject) (outcome string, at int64) {
 // how long it must last at least.
 func (e *Engine) recoveryDue(s *subject, n int, hold int64) int64 {
 	in := s.incident
-	m, since := &in.Memo, s.reachedAt(n)
+	m, since := &in.Memo, max(s.reachedAt(n), in.Memo.StartedAt)
 	switch {
 	case in.Hidden && m.Count == 0:
 		return since + settleMS
@@ -286,10 +291,11 @@ func (e *Engine) end(s *subject, outcome string) {
 
 // endedAt returns the date of an incident's end. A recovery dates from the beginning of its evidence.
 func (e *Engine) endedAt(s *subject, outcome string) wire.Time {
-	if outcome != wire.OutcomeRecovered {
+	in := s.incident
+	if outcome != wire.OutcomeRecovered || in.CannotStart() {
 		return e.wall(e.now)
 	}
-	return max(e.wall(min(e.now, s.reachedAt(s.wanted()))), s.incident.LastFailure())
+	return max(e.wall(min(e.now, max(s.reachedAt(s.wanted()), in.Memo.StartedAt))), in.LastFailure())
 }
 
 // forgetIfIdle deletes a subject about which nothing needs to be remembered.
@@ -299,6 +305,8 @@ func (e *Engine) forgetIfIdle(s *subject) {
 	case s.kind != wire.SubjectInstance && s.finding == nil && s.healthy.now+s.others > 0:
 	case s.previous.Rounds > 0 && e.now <= s.previous.FailedAt+flapMemoryMS:
 		e.wake(s, s.previous.FailedAt+flapMemoryMS+1)
+	case s.stop.isRecent(e.now):
+		e.wake(s, s.stop.at+stopMemoryMS+1)
 	default:
 		delete(e.subjects, s.key)
 		return

@@ -131,9 +131,13 @@ func (e *Engine) follow(s *subject, c *Change, before, after Lease, cause string
 	failsCheck := before.State == Healthy && after.State == Critical && c.End == NotEnded
 	t := &transition{id: hashID(c.ID), before: before, after: after, failed: cause != "" || failsCheck, heardAt: e.lastHeard(c)}
 	var had sizes
-	if t.failed || c.End != NotEnded {
+	failedStart := e.failsToStart(s, c)
+	if failedStart {
+		had = e.sizesBeforeStart(s, &before, t.heardAt)
+	} else if t.failed || c.End != NotEnded {
 		had = e.sizesBefore(s, c, t)
 	}
+	e.noteStop(s, c, t)
 	e.recount(s, t)
 
 	if cause == "" && e.abortsRepair(s, c) {
@@ -152,6 +156,7 @@ func (e *Engine) follow(s *subject, c *Change, before, after Lease, cause string
 	}
 	if cause != "" && chargesBefore && e.started {
 		f := e.newFailure(c, cause)
+		f.atStart = failedStart
 		if s.incident == nil { // another subject may list it; see overflow
 			f.Text = describeEnd(c, &f)
 		}
@@ -225,6 +230,7 @@ func (e *Engine) followCheck(s *subject, c *Change, t *transition, had sizes, ch
 		s.critical = map[string]*criticalCheck{}
 	}
 	id, a := strings.Clone(c.ID), &criticalCheck{due: e.now + e.graceMS(s), lease: t.after, details: c.Details}
+	a.sinceGrant = t.before.State == Absent || t.before.State == Idle && c.End != NotEnded
 	if t.before.State == Healthy {
 		a.had = had
 		a.had.all = max(had.all, 1)
@@ -262,6 +268,9 @@ func (e *Engine) failCritical(s *subject, id string, a *criticalCheck) {
 	if a.lease.isServer() {
 		had.servers = max(a.had.servers, s.servers.now, 1)
 	}
+	if e.isStarting(s, id) {
+		had = e.sizesBeforeStart(s, &a.lease, e.now)
+	}
 	f := e.newCritical(id, a)
 	e.fail(s, f, a.lease, NotEnded, a.details.TTLMS, had)
 	e.addAbsence(s, f.member())
@@ -289,6 +298,7 @@ func (e *Engine) followReturn(s *subject, c *Change, after Lease) {
 			e.changed[in.ID] = in
 		}
 	}
+	e.followStart(s, c, after)
 	e.followFinish(s, c, after)
 	if c.End == Left && after.State == Absent && c.Details.Exit != catalog.ExitRecycled {
 		e.followStop(s)
@@ -348,7 +358,7 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, end End, ttlMS int64, had 
 		f.isNews, m.Rounds = f.isNews && !in.IsFlapping() || !repeats || in.Reported == 0, max(m.Rounds, flapRounds)
 	}
 	m.Count, m.Worst, m.FailedAt, m.TTLMS, m.Ending = m.Count+1, max(m.Worst, lacking), e.now, max(m.TTLMS, ttlMS), ""
-	m.Unheard = m.Unheard || m.Count == 1
+	m.Unheard, m.StartFailed = m.Unheard || m.Count == 1, f.atStart
 	e.noteCause(s, &f)
 	e.list(s, f)
 	if s.kind == wire.SubjectInstance {

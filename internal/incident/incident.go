@@ -100,6 +100,7 @@ type Failure struct {
 
 	HealthySince int64 `json:"healthy_since,omitempty"` // by the engine's clock; 0 while it is not healthy
 	isNews       bool  // until the next evaluation
+	atStart      bool  // it is a failed start; only until it is listed
 }
 
 // memo has the fields that only the rules need. Its times are those of the engine's clock, except SeriesAt.
@@ -110,6 +111,9 @@ type memo struct {
 	Loud     bool   `json:"loud,omitempty"`      // an unlisted failure matched no silence
 	Ending   string `json:"ending,omitempty"`    // the outcome, if the only instance has run again and left cleanly
 	Finished int    `json:"finished,omitempty"`  // how many failures are Finished
+
+	StartFailed bool  `json:"start_failed,omitempty"` // see Incident.CannotStart
+	StartedAt   int64 `json:"started_at,omitempty"`   // when an instance started well after a failed start
 
 	size
 	Servers size `json:"servers,omitzero"` // the same for the instances with an address, once one of them has failed

@@ -110,6 +110,8 @@ func (in *Incident) condition() (state, detail string) {
 		return state, fmt.Sprintf("%d of %s healthy", in.Healthy, words.Count(in.Wanted, "instance"))
 	case kind == wire.SubjectLock && in.Healthy == 0:
 		return thing.Vacant, "it has no holder"
+	case in.CannotStart():
+		return thing.Degraded, latest.ID + " could not start"
 	case latest.Cause == wire.IncidentCrashLoop && in.Healthy > 0:
 		return thing.Restarting, ""
 	case latest.Cause == wire.IncidentCritical && latest.HealthySince == 0 && kind == wire.SubjectService:

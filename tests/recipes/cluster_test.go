@@ -135,3 +135,13 @@ func (s *site) expectIncident(says string) {
 		s.Errorf("want one incident that says %q", says)
 	}
 }
+
+// expectStatus checks that rollcall status has a line that matches a regular expression.
+func (s *site) expectStatus(says string) {
+	s.Helper()
+	out, _ := s.command("rollcall status").CombinedOutput() // its exit code says that something is wrong
+	s.step("status:\n%s", out)
+	if !regexp.MustCompile(says).Match(out) {
+		s.Errorf("want a status that says %q", says)
+	}
+}

@@ -180,7 +180,8 @@ func (e *example) brokenRelease() {
 		e.Errorf("the deploy ended with %v:\n%s", err, out)
 	}
 
-	e.expectIncident("exit code 1")
+	e.expectIncident("^service web is degraded: .* could not start .*before it was healthy: exit code 1")
+	e.expectStatus("web +degraded .* before it was healthy: exit code 1")
 	e.expectRelease("web:good")
 	traffic.expectNoFailure()
 }

@@ -29,7 +29,7 @@ var uvicornRow = row{
 	prepare: func(t *testing.T, dir string) {
 		preparePython(t, dir, "uvicorn", "--workers", readBlock(t, pythonManual, "python", "FastAPI()")+readApp(t, "asgi.py"))
 	},
-	cells: server{port: 8000, killed: "SIGKILL", broken: "check"}.cells([]string{"deploy"}),
+	cells: server{port: 8000, killed: "SIGKILL", broken: "check", hangs: true}.cells([]string{"deploy"}),
 }
 
 // preparePython writes an application, and the manual's command for a server, which Debian installs only as a module.

@@ -24,6 +24,8 @@ type server struct {
 	killed   string // all processes of the application get SIGKILL
 	panicked string // "" if the server outlives a panic
 	broken   string // "" if the recipe never runs in such a release, so that only a declared minimum can tell
+
+	hangs bool // a broken release does not exit, so it is reported as stuck
 }
 
 // cells returns the events that every server has to survive, followed by more. The named ones are quick.
@@ -171,7 +173,7 @@ func (f *fleet) expectDeath(says string) {
 	f.traffic.expectRecovery()
 }
 
-// brokenRelease replaces an instance with one that cannot start.
+// brokenRelease stops an instance, and replaces it with one that cannot start. The incident must stay open.
 func (v server) brokenRelease(s *site) {
 	f, says := v.startFleet(s), v.broken
 	if says == "" {
@@ -182,6 +184,11 @@ func (v server) brokenRelease(s *site) {
 	f.stopOldest()
 	v.start(s, "BROKEN=1")
 	f.expectIncident(says)
+	if v.hangs {
+		f.expectStatus("release .* stuck .* has not passed its check")
+	} else {
+		f.expectStatus("web +degraded .* 1 of 2 instances healthy")
+	}
 	f.awaitInstances()
 	f.traffic.expectNoFailure()
 }

@@ -19,6 +19,7 @@ import (
 //
 //	30s                       time passes
 //	up web-1 web-2            register, in the service before the dash; also starting (critical), server (with a port), device and on MACHINE
+//	broken web-3              a server fails before it was healthy; booting registers one that is critical
 //	agent db1                 start the agent of a machine
 //	says db1 disk pg-1        its meta has a failed check, or certificates; returns registers it with that meta
 //	kill web-1                see world.act and exits for more verbs
@@ -104,6 +105,8 @@ func (p *player) playVerb(verb, id string) {
 		spec.Check.Critical = true
 	case "server":
 		spec.Port = 80
+	case "booting", "broken":
+		spec.Port, spec.Check.Critical = 80, true
 	case "device":
 		spec.Owner = "ann"
 	case "agent":
@@ -115,7 +118,14 @@ func (p *player) playVerb(verb, id string) {
 		p.act(verb, id)
 		return
 	}
-	p.register(id, spec)
+	if p.register(id, spec); verb == "broken" {
+		p.apply(&registry.Leave{NS: ns, ID: id, Epoch: p.epochOf(id), Failed: true, Reason: "exit code 1"})
+	}
+}
+
+func (p *player) epochOf(id string) uint64 {
+	l, _ := p.Replica.Lease(ns, id)
+	return l.Epoch
 }
 
 func parseExpectation(args []string) wire.Expectation {

@@ -124,7 +124,7 @@ func (s *State) badNews(in *incident.Incident) (items []*item) {
 		it := failureItem(in, f, bad, describeFailure(in, f))
 		if it.output = f.Output; in.Ended == 0 && in.Subject.Kind == wire.SubjectLock {
 			it.context = describeLock(in)
-		} else if in.Ended == 0 && isGroup(in) && (in.Healthy < in.Wanted || in.IsOutage) {
+		} else if in.Ended == 0 && isGroup(in) && (in.Healthy < in.Wanted || in.IsOutage || in.CannotStart()) {
 			it.context = whole.text
 		}
 		items = append(items, it)
@@ -195,7 +195,7 @@ func describeRelief(in *incident.Incident, t tone) (says, after string) {
 		return thing.Predicate(state), ""
 	case in.Outcome == OutcomeForgotten:
 		return noLongerTracked, ""
-	case in.Outcome != wire.OutcomeRecovered || in.Finding.Source != "" || in.IsAboutRequests():
+	case in.Outcome != wire.OutcomeRecovered || in.Finding.Source != "" || in.IsAboutRequests() || in.CannotStart():
 		return in.Ending(), ""
 	case in.IsOutage && in.Subject.Kind == wire.SubjectService && 0 < in.Healthy && in.Healthy < in.Wanted:
 		return "no longer has an outage, but " + thing.Predicate(thing.Degraded), ""
