@@ -1,3 +1,5 @@
+serversTransport:
+  forwardingTimeouts: {dialTimeout: 1s} # a stopped container does not even refuse connections
 providers:
   consulCatalog:
     watch: true

@@ -1,3 +1,5 @@
+serversTransport:
+  forwardingTimeouts: {dialTimeout: 1s} # a stopped container does not even refuse connections
 providers:
   http:
     endpoint: http://rollcall.example:7700/v1/sd/traefik

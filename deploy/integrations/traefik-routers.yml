@@ -5,5 +5,5 @@ http:
       service: web@http
       middlewares: [retry]
   middlewares:
-    retry: # tries another instance if one refuses the connection
+    retry: # tries another instance if one cannot be reached
       retry: {attempts: 3}

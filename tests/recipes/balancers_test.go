@@ -14,6 +14,11 @@ func (m *machine) startHAProxy(changes ...string) balancer {
 	return balancer{"HAProxy", "http://" + m.Addr + ":8080"}
 }
 
+// startHAProxyAt starts HAProxy with the changes that the manual names for an agent's DNS.
+func (m *machine) startHAProxyAt(agentDNS string) balancer {
+	return m.startHAProxy("10.0.0.1:8600", agentDNS, "nameserver n2", "#", "nameserver n3", "#", "service.rollcall", "service.consul")
+}
+
 // startTraefik starts Traefik with the HTTP provider and the manual's routers, at a port of the machine.
 func (m *machine) startTraefik(port int, changes ...string) balancer {
 	t := m.site.T
@@ -43,6 +48,10 @@ func (s *site) startBalancers(instancePort int) []balancer {
 		return balancers
 	}
 
-	m.start("agent", "rollcall agent --dns-addr 127.0.0.1:8600 --data-dir "+m.Dir+"/agent")
+	m.startAgent()
 	return append(balancers, m.startNginx(8082, instancePort))
+}
+
+func (m *machine) startAgent() {
+	m.start("agent", "rollcall agent --dns-addr 127.0.0.1:8600 --data-dir "+m.Dir+"/agent")
 }

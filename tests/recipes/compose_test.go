@@ -92,7 +92,7 @@ func startExample(s *site, compose int) *example {
 	e.sh("docker compose up -d --scale web=2")
 	e.awaitReplicas()
 	e.balancers = []balancer{
-		m.startHAProxy("10.0.0.1:8600", exampleDNS, "nameserver n2", "#", "nameserver n3", "#", "service.rollcall", "service.consul"),
+		m.startHAProxyAt(exampleDNS),
 		m.startTraefik(8081, "rollcall.example", "127.0.0.1"),
 		m.startNginx(8082, 80, "127.0.0.1:8600", exampleDNS),
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 var runRow = row{
@@ -17,6 +18,7 @@ var runRow = row{
 	cells: server{port: 8081, killed: "SIGKILL", panicked: "exit code 2", broken: "exit code 1"}.cells(
 		[]string{"deploy_on_one_machine", "panic", "outage"},
 		cell{name: "deploy_on_one_machine", run: deployOnOneMachine},
+		cell{name: "deploy_beside_a_cut_off_node", run: deployBesideCutOffNode},
 	),
 }
 
@@ -35,6 +37,34 @@ func deployOnOneMachine(s *site) {
 		s.step("restarting the instance at port %d", port)
 		f.takeOldest().Stop(timeout)
 		f.add(start(port))
+	}
+	f.expectNoIncident()
+	f.traffic.expectNoFailure()
+}
+
+// deployBesideCutOffNode replaces both instances while the first node reaches clients, but no other node.
+// Its list stays old, so the balancers ask an agent, as the manual advises.
+func deployBesideCutOffNode(s *site) {
+	f, v := &fleet{site: s, cluster: s.startCluster()}, server{port: 8081}
+	m := s.newMachine()
+	m.startAgent()
+	balancers := []balancer{m.startHAProxyAt("127.0.0.1:8600"), m.startNginx(8082, v.port)}
+	f.add(v.start(s), v.start(s))
+	f.traffic = s.startTraffic(balancers)
+
+	s.step("cutting off the first node")
+	first := f.cluster.machines[0]
+	for _, other := range f.cluster.machines[1:] {
+		_, err := first.DropFrom(other.Addr)
+		check(s, err)
+		_, err = first.DropTo(other.Addr)
+		check(s, err)
+	}
+	time.Sleep(ttl)
+
+	for range 2 {
+		f.add(v.start(s))
+		f.stopOldest()
 	}
 	f.expectNoIncident()
 	f.traffic.expectNoFailure()
