@@ -268,10 +268,10 @@ func (e *Engine) failCritical(s *subject, id string, a *criticalCheck) {
 	if a.lease.isServer() {
 		had.servers = max(a.had.servers, s.servers.now, 1)
 	}
-	if e.isStarting(s, id) {
+	f := e.newCritical(id, a)
+	if f.atStart = e.isStarting(s, id); f.atStart {
 		had = e.sizesBeforeStart(s, &a.lease, e.now)
 	}
-	f := e.newCritical(id, a)
 	e.fail(s, f, a.lease, NotEnded, a.details.TTLMS, had)
 	e.addAbsence(s, f.member())
 	e.backdateLow(s)
@@ -348,12 +348,16 @@ func (e *Engine) fail(s *subject, f Failure, l Lease, end End, ttlMS int64, had 
 	lacking := max(m.Had, s.minimum()) - s.healthy.now
 	worse := lacking > m.Worst
 	repeats := s.continuesSeries(f.ID, l)
+	spare := f.atStart && s.hasEnough() // the service has lost nothing, so it does not flap
 	if m.Rounds == 0 {
 		m.Rounds, m.SeriesAt = 1, e.wall(had.at)
-	} else if repeats && (!worse || m.Count == 0) && !s.failsAgain(f, e.now) {
+	} else if repeats && !spare && (!worse || m.Count == 0) && !s.failsAgain(f, e.now) {
 		m.Rounds++
 	}
 	f.isNews = worse || !repeats || m.Rounds <= flapRounds || in.Reported == 0
+	if spare && m.StartFailed && in.Reported != 0 { // one warning covers all replicas and restarts of a release
+		f.isNews = false
+	}
 	if f.Cause == wire.IncidentCrashLoop {
 		f.isNews, m.Rounds = f.isNews && !in.IsFlapping() || !repeats || in.Reported == 0, max(m.Rounds, flapRounds)
 	}

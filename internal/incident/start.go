@@ -2,8 +2,8 @@ package incident
 
 import "github.com/rollcall/rollcall/api/wire"
 
-// This file has the rules for a failed start: an instance of a service dies before it has ever been healthy. It has
-// not added to the size of the service, so the size depends on the order of the deploy:
+// This file has the rules for a failed start: an instance of a service dies, or uses up its grace, before it has ever
+// been healthy. It has not added to the size of the service, so the size depends on the order of the deploy:
 //
 //	stop first:  web-1 of two stops, web-3 fails to start. The size is 2, and the service is short.
 //	start first: web-3 fails to start beside two others. The size is 2, and nothing is missing.
@@ -87,8 +87,15 @@ func (e *Engine) failsToStart(s *subject, c *Change) bool {
 func (e *Engine) followStart(s *subject, c *Change, after Lease) {
 	in := s.incident
 	arrives := after.State == Healthy && (c.Before.State != Healthy || c.End != NotEnded) && after.GrantedAt >= in.LastFailure()
+	if !in.Memo.StartFailed {
+		return
+	}
 
-	if in.Memo.StartFailed && (arrives || c.succeeds()) {
+	// An instance that was only slow is older than its own failure.
+	passesLate := after.State == Healthy && c.Before.State != Healthy && in.latestFailure().Cause == wire.IncidentCritical &&
+		(c.Before.State == Critical || s.listsCritical(c.ID))
+
+	if arrives || passesLate || c.succeeds() {
 		in.Memo.StartFailed, in.Memo.StartedAt = false, e.now
 	}
 }

@@ -111,7 +111,7 @@ func (in *Incident) condition() (state, detail string) {
 	case kind == wire.SubjectLock && in.Healthy == 0:
 		return thing.Vacant, "it has no holder"
 	case in.CannotStart():
-		return thing.Degraded, latest.ID + " could not start"
+		return thing.Degraded, words.Count(in.Healthy, "healthy instance") + ", but a new one could not start"
 	case latest.Cause == wire.IncidentCrashLoop && in.Healthy > 0:
 		return thing.Restarting, ""
 	case latest.Cause == wire.IncidentCritical && latest.HealthySince == 0 && kind == wire.SubjectService:
@@ -173,6 +173,7 @@ func (in *Incident) Reason() string {
 
 	state, detail := in.condition()
 	latest := in.latestFailure()
+	onlyStart := in.CannotStart() && in.Healthy >= in.Wanted // a table has no room for both the count and the cause
 	switch {
 	case state == thing.Recovering || state == thing.Flapping:
 		return in.describeComeback()
@@ -182,7 +183,9 @@ func (in *Incident) Reason() string {
 		return detail
 	case in.Subject.Kind != wire.SubjectService && in.Subject.Kind != wire.SubjectLock:
 		return latest.Undated()
-	case detail == "" || strings.HasPrefix(detail, latest.ID+" "):
+	case onlyStart && latest.Cause == wire.IncidentCritical:
+		return latest.Who() + " could not start: it " + latest.Undated()
+	case onlyStart || detail == "" || strings.HasPrefix(detail, latest.ID+" "):
 		return latest.Who() + " " + latest.Undated()
 	}
 	return detail + "; " + latest.Who() + " " + latest.Undated()

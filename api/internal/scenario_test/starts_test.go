@@ -29,6 +29,9 @@ func TestFailedStarts(t *testing.T) {
 		lapses  = "9m; open: service web died 2/2; 61s; open:"
 		told    = "news: web-10 died, web-11 died, web-12 died; "
 		rollout = twoServers + "server web-3; 15s; "
+
+		replicas = twoServers + "broken web-3; 1s; broken web-4 web-5; 6s; broken web-3 web-4 web-5; 6s; broken web-3 web-4 web-5; "
+		hangs    = twoServers + "booting web-3; 4s; booting web-4; 90s; "
 	)
 	for name, script := range map[string]string{
 		"stop first leaves the service short": stopFirst + `broken web-3; ` + short + `; paged:; server web-4; 31s; ended: service web recovered after 1h0m0s`,
@@ -56,9 +59,17 @@ func TestFailedStarts(t *testing.T) {
 		"an old instance is no release":  twoServers + `broken web-3; 1s; drain web-1; 1s; pass web-1; ` + lapses,
 		"a crash beside it is news":      twoServers + `broken web-3; 1m; news: web-3 died; fail web-1; ` + short + `; news: web-1 died`,
 		"a loop with a fixed id":         twoServers + failedStarts(20, "1m", true) + `news: web-10 died; ended:; 9m; open:; paged:`,
-		"a loop with generated ids":      twoServers + failedStarts(20, "1m", false) + told + `ended:; 9m; open:; paged:`,
+		"a loop with generated ids":      twoServers + failedStarts(20, "1m", false) + `news: web-10 died; ended:; 9m; open:; paged:; news: service web recovered`,
 		"a fixed release follows a loop": stopFirst + failedStarts(20, "5s", false) + told + `open: service web died 1/2 flapping; server web-3; 10m; open:; paged:`,
 		"also under the same id":         stopFirst + failedStarts(20, "5s", true) + `server web-10; 2s; news: web-10 died, web-10 back, service web recovered`,
+
+		"replicas that restart are one warning": replicas + `news: web-3 died; ` + lapses + `; news: service web recovered`,
+		"a crash after them does not flap":      replicas + `1m; news: web-3 died; fail web-1; 1s; open: service web died 1/2; news: web-1 died; server web-1; 2m; open:`,
+
+		"a release that hangs is one warning":  hangs + `news: web-3 critical; leave web-3 web-4; 8m; open: service web critical 2/2; 61s; open:; news: service web recovered; paged:`,
+		"it lasts while the release hangs":     hangs + `1h; open: service web critical 2/2; news: web-3 critical; leave web-3 web-4; 1s; open:`,
+		"a fixed release ends that too":        hangs + `leave web-3 web-4; server web-5; 31s; open:`,
+		"so does a release that was only slow": hangs + `pass web-3; 1m; open: service web critical 3/2; pass web-4; 2s; open:`,
 	} {
 		t.Run(name, func(t *testing.T) { run(t, script) })
 	}
@@ -69,8 +80,12 @@ func TestMessagesAboutFailedStarts(t *testing.T) {
 
 	for script, want := range map[string][]string{
 		stopFirst + "broken web-3": {"service web is degraded: 1 of 2 instances healthy\n" + failure},
+		twoServers + "booting web-3; 1m; leave web-3": {
+			"service web is degraded: 2 healthy instances, but a new one could not start\nweb-3 (web, :80) is unhealthy",
+			"service web has 2 healthy instances; no other has started or failed to start for 10m",
+		},
 		twoServers + "9s; broken web-3": {
-			"service web is degraded: web-3 could not start\n" + failure,
+			"service web is degraded: 2 healthy instances, but a new one could not start\n" + failure,
 			"service web has 2 healthy instances; no other has started or failed to start for 10m",
 		},
 	} {
