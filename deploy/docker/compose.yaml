@@ -2,7 +2,6 @@
 #
 #   DOCKER_GID=$(stat -c %g /var/run/docker.sock) docker compose up -d --scale web=2
 #   dig @127.0.0.1 -p 8600 web.service.consul SRV
-version: "2.4" # for docker-compose 1.29
 
 services:
   web:
@@ -16,9 +15,10 @@ services:
 
   rollcall: # one node without tokens, for a trial
     image: ${ROLLCALL_IMAGE:-rollcall:local}
-    command: server --node-id n1 --advertise rollcall
+    command: server --node-id n1 --advertise rollcall --dashboard-url http://localhost:7700
     restart: always
     labels: [rollcall.enable=false]
+    environment: [ROLLCALL_NOTIFY] # the receivers of alerts, such as slack=URL, from your shell or .env
     volumes: ["rollcall:/data"]
     ports: ["127.0.0.1:7700:7700"]
   agent: # containers reach it at agent:8500 (Consul API) and 10.86.0.2:8600 (DNS)

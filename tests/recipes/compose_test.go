@@ -34,6 +34,7 @@ var composeRow = row{
 		{name: "crash", run: onNewCompose((*example).crash)},
 		{name: "broken_release", run: onNewCompose((*example).brokenRelease)},
 		{name: "broken_release_with_old_compose", run: onOldCompose((*example).brokenRelease)},
+		{name: "hung_release", run: onNewCompose((*example).hungRelease)},
 		{name: "outage", run: onNewCompose(func(e *example) { e.withoutNode("kill", "start") })},
 		{name: "frozen_node", run: onNewCompose(func(e *example) { e.withoutNode("pause", "unpause") })},
 		{name: "agent_recreated", quick: true, run: onNewCompose((*example).recreateAgent)},
@@ -55,11 +56,12 @@ func onNewCompose(event func(*example)) func(*site) {
 }
 
 // An example is the Compose example with two replicas, on a machine that also has the balancers.
-// Its images are web:good, web:slow and web:broken.
+// Its images are web:good, web:slow, web:broken and web:hung.
 type example struct {
 	*site
 	engine    *engine
 	balancers []balancer
+	slack     *slack
 }
 
 // startExample uses the program at an index of findCompose as docker compose.
@@ -76,7 +78,7 @@ func startExample(s *site, compose int) *example {
 	s.run(fmt.Sprintf(`mkdir -p %[1]s/tree/data && cp %[2]s/bin/rollcall %[1]s/tree/
 		docker build --quiet --tag rollcall:local --target prebuilt --file %[2]s/Dockerfile %[1]s/tree
 		image() { tar -C image -c . | docker import -c 'CMD ["/bin/web"]' -c 'EXPOSE 80' -c "ENV PATH=/bin PORT=80 $2" - web:$1; }
-		image good; image slow START_SECONDS=5; image broken BROKEN=1`, m.Dir, root))
+		image good; image slow START_SECONDS=5; image broken BROKEN=1; image hung START_SECONDS=9999`, m.Dir, root))
 	s.Cleanup(func() {
 		if s.Failed() {
 			out, _ := s.command("docker ps -a; docker logs --tail 40 $(docker ps -aqf name=agent)").CombinedOutput()
@@ -84,8 +86,11 @@ func startExample(s *site, compose int) *example {
 		}
 	})
 
-	// The example publishes its node only on loopback.
-	relay := "listen node\n bind " + m.Addr + ":7700\n timeout connect 1s\n timeout client 1m\n timeout server 1m\n server node 127.0.0.1:7700\n"
+	// The example publishes its node only on loopback, and its containers reach no other machine.
+	e.slack = s.startSlack(m.Dir + "/slack.sock")
+	relay := "defaults\n timeout connect 1s\n timeout client 1m\n timeout server 1m\n" +
+		"listen node\n bind " + m.Addr + ":7700\n server node 127.0.0.1:7700\n" +
+		"listen slack\n bind " + m.Addr + ":7799\n server slack unix@" + e.slack.socket + "\n"
 	m.start("relay", "haproxy -db -n 100 -f "+writeFile(s.T, m.Dir, "relay.cfg", relay))
 	s.nameNodes(m)
 
@@ -101,7 +106,8 @@ func startExample(s *site, compose int) *example {
 
 // script returns commands as they run in the directory of the example.
 func (e *example) script(commands string) string {
-	return fmt.Sprintf("cd %s/deploy/docker; export WEB_IMAGE=web:good DOCKER_GID=$(stat -c %%g /run/docker.sock); %s", root, commands)
+	env := "WEB_IMAGE=web:good DOCKER_GID=$(stat -c %g /run/docker.sock) ROLLCALL_NOTIFY=slack=http://" + e.engine.Addr + ":7799/"
+	return fmt.Sprintf("cd %s/deploy/docker; export %s; %s", root, env, commands)
 }
 
 func (e *example) sh(commands string) {
@@ -173,18 +179,34 @@ func (e *example) crash() {
 	traffic.expectRecovery()
 }
 
-func (e *example) brokenRelease() {
+// rollBack deploys an image that cannot start. prints is what the script says, and fails what the failures say.
+func (e *example) rollBack(image, prints, fails string) {
 	traffic := e.startTraffic(e.balancers)
-	out, err := e.command(e.script("WEB_IMAGE=web:broken " + e.files + "/deploy")).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "has died: exit code 1") {
+	out, err := e.command(e.script("WEB_IMAGE=" + image + " " + e.files + "/deploy")).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), prints) {
 		e.Errorf("the deploy ended with %v:\n%s", err, out)
 	}
 
-	e.expectIncident("^service web is degraded: .* could not start .*before it was healthy: exit code 1")
-	e.expectStatus("web +degraded .* before it was healthy: exit code 1")
+	const warning = "service web is degraded: 2 healthy instances, but a new one could not start"
+	e.expectIncident("^" + warning + " .*" + fails)
+	e.expectStatus("web +degraded .*(before it was healthy: exit code 1|could not start: it failed its check)")
+	if more := e.slack.expectMessage(warning + "\n.*" + fails + "(?s:.*)\nhttp://localhost:7700/"); len(more) > 0 {
+		e.Errorf("want one message, got %d more", len(more))
+	}
+
 	e.expectRelease("web:good")
 	traffic.expectNoFailure()
 }
+
+// brokenRelease also crashes an old replica, which must not pass for one more failed start.
+func (e *example) brokenRelease() {
+	e.rollBack("web:broken", "has died: exit code 1", "before it was healthy: exit code 1")
+
+	e.sh("docker exec " + e.inspectReplicas("{{.Id}}")[0] + " wget http://127.0.0.1/panic || true")
+	e.slack.expectMessage("^rollcall: web is (degraded|recovering from a failure)\n(?s:.*) UTC: exit code 2\n")
+}
+
+func (e *example) hungRelease() { e.rollBack("web:hung", "within 2m", "is unhealthy") }
 
 // withoutNode takes the node away for three TTLs, with two commands of Docker.
 func (e *example) withoutNode(away, back string) {
