@@ -43,6 +43,8 @@ def end_of(api, id):
         ("async def main(): sys.exit(3)\nimport asyncio; asyncio.run(main())", 3, "exit code 3"),
         (f"{CAUGHT}: raise", 3, "exit code 3"),
         pytest.param("raise SystemExit(3)", 3, "exit code 3", marks=SINCE_3_12),
+        ("class Halt(BaseException): pass\nraise Halt('no worker')", 1, "Halt: no worker"),
+        ("import asyncio; raise asyncio.CancelledError", 1, None),
         ("sys.exit(0)", 0, None),
         ("sys.exit(128 + signal.SIGTERM)", 143, None),
         (f"{CAUGHT} as error: kept = error", 0, None),
@@ -60,6 +62,24 @@ def end_of(api, id):
 def test_exit_status_decides_on_a_failure(api, ending, status, reason):
     python(f"client.register('a')\n{ending}", status)
     assert end_of(api, "a") == ("left", reason)
+
+
+def test_handler_of_sigchld_does_not_interrupt_the_report(api):
+    source = """
+        def halt(*_): raise BaseException
+        def interrupting(*arguments): signal.raise_signal(signal.SIGCHLD); run(*arguments)
+        client.register('a')
+        run, rollcall._keeper.run = rollcall._keeper.run, interrupting
+        signal.signal(signal.SIGCHLD, halt)
+        sys.exit(3)
+    """
+    python(textwrap.dedent(source), 3)
+    assert end_of(api, "a") == ("left", "exit code 3")
+
+
+def test_interrupted_fork_hook_does_not_stall_the_report(api):
+    python("client.register('a'); rollcall._engine._before_fork(); sys.exit(3)", 3)
+    assert end_of(api, "a") == ("left", "exit code 3")
 
 
 def test_status_that_main_returns_counts(api):

@@ -5,6 +5,7 @@ import asyncio
 import contextlib
 import contextvars
 import encodings.idna  # noqa: F401 (a child hangs if it is forked while a thread's first DNS lookup imports this)
+import logging
 import math
 import os
 import queue
@@ -192,6 +193,18 @@ def _in_parent() -> None:
     if _current:
         with contextlib.suppress(RuntimeError):
             _current.selector.busy.release()
+
+
+def finish_forks() -> None:
+    """Release the locks that this thread has kept from a fork, and that would stall the engine. Call it only at exit.
+
+    If a signal handler raises right after a fork, as gunicorn's does when a worker cannot boot, Python skips the rest
+    of the hook that was running. That is either ours or the one of logging.
+    """
+    for lock in (_current and _current.selector.busy, getattr(logging, "_lock", None)):
+        with contextlib.suppress(RuntimeError):  # this thread does not hold it
+            while lock:
+                lock.release()
 
 
 def _in_child() -> None:

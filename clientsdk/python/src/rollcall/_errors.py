@@ -42,10 +42,14 @@ def end_cause(error: RollcallError) -> str | None:
     return {"lease_not_found": "expired", "superseded": "replaced"}.get(error.code)
 
 
+def describe(error: BaseException) -> str:
+    return "".join(traceback.format_exception_only(error)).strip()
+
+
 def failure_of(error: BaseException | None) -> str | None:
     """Describe the exception that ended a block. Ctrl-C, cancellation and exit(0) are no failures."""
     if isinstance(error, Exception) or (isinstance(error, SystemExit) and error.code):
-        return "".join(traceback.format_exception_only(error)).strip()
+        return describe(error)
     return None
 
 

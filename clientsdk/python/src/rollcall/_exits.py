@@ -4,6 +4,7 @@ Python tells exit handlers of an unhandled exception, but not of a SystemExit. S
 one that leaves the program. Before that, only a wrapper around sys.exit can see it.
 """
 
+import asyncio
 import contextlib
 import dis
 import functools
@@ -15,11 +16,11 @@ import sys
 import threading
 import traceback
 import weakref
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from types import FrameType
 from typing import NoReturn
 
-from ._errors import failure_of
+from ._errors import describe, failure_of
 
 _STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
 _STOPPED = [128 + number for number in _STOP_SIGNALS]  # by convention, the status after a request to stop
@@ -42,7 +43,27 @@ def exit_failure() -> str | None:
 
     for call in list(_ExitCall.alive):
         call.note_if_uncaught()
-    return failure_of(getattr(sys, "last_value", None)) or _failure_of_status(_status)
+
+    # Any other exception that ends a program is a crash, also one outside Exception, such as gunicorn's HaltServer.
+    uncaught = getattr(sys, "last_value", None)
+    if uncaught is not None and not isinstance(uncaught, (KeyboardInterrupt, asyncio.CancelledError, SystemExit)):
+        return describe(uncaught)
+    return failure_of(uncaught) or _failure_of_status(_status)
+
+
+@contextlib.contextmanager
+def ignoring_children() -> Iterator[None]:
+    """Suspend the program's handler of SIGCHLD. gunicorn's raises for each worker that has failed, also at exit."""
+    number = getattr(signal, "SIGCHLD", 0)
+    if not (number and in_main_thread() and callable(handler := signal.getsignal(number))):
+        yield
+        return
+
+    signal.signal(number, lambda *_: None)
+    try:
+        yield
+    finally:
+        signal.signal(number, handler)
 
 
 def _handled_signal(frames: Iterable[FrameType]) -> object:

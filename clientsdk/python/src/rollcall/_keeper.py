@@ -19,12 +19,13 @@ from ._caller import Caller
 from ._calls import listed
 from ._cluster import TRY_TIMEOUT, Cluster, Request, check_seconds, escape, given, millis
 from ._endpoint import MAX_IDLE, parse_ip
-from ._engine import STARVED_SLOTS, Notifier, engine, first, jitter, joined, now, paced, run
+from ._engine import STARVED_SLOTS, Notifier, engine, finish_forks, first, jitter, joined, now, paced, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
 from ._exits import (
     before_child_exit,
     ends_multiprocessing_child,
     exit_failure,
+    ignoring_children,
     in_multiprocessing_child,
     watch_system_exit,
 )
@@ -519,7 +520,9 @@ def leave_all(failure: str | None) -> None:
 @atexit.register
 def _leave_at_exit() -> None:
     if keepers and not ends_multiprocessing_child(sys._getframe().f_back):  # its exit code comes later
-        leave_all(exit_failure())
+        with ignoring_children():
+            finish_forks()
+            leave_all(exit_failure())
 
 
 def _leave_with_celery(sender: object = None, exitcode: object = None, **_: object) -> None:
