@@ -12,7 +12,7 @@ var gunicornRow = row{
 		preparePython(t, dir, "gunicorn", "--workers", readApp(t, "wsgi.py"))
 	},
 	// gunicorn exits with 1 instead of 3 if another worker fails while it shuts down.
-	cells: server{port: 8000, killed: "SIGKILL", broken: "exit code [13]"}.cells(nil),
+	cells: server{port: 8000, killed: "SIGKILL", broken: "exit code [13]"}.cells([]string{"deploy"}),
 }
 
 var gunicornHookRow = row{
@@ -29,7 +29,7 @@ var uvicornRow = row{
 	prepare: func(t *testing.T, dir string) {
 		preparePython(t, dir, "uvicorn", "--workers", readBlock(t, pythonManual, "python", "FastAPI()")+readApp(t, "asgi.py"))
 	},
-	cells: server{port: 8000, killed: "SIGKILL", broken: "check", hangs: true}.cells([]string{"deploy"}),
+	cells: server{port: 8000, killed: "SIGKILL", broken: "check", hangs: true}.cells(nil),
 }
 
 // preparePython writes an application, and the manual's command for a server, which Debian installs only as a module.

@@ -140,6 +140,6 @@ func (c *cluster) startConsulTemplate(n *node) *client {
 // startTraefikSnippet runs Traefik without its throttle, so that it shows every change.
 func (c *cluster) startTraefikSnippet(n *node, snippet string) *client {
 	dir := c.copySnippet(n, snippet)
-	providers := readFile(c.t, filepath.Join(dir, snippet)) + "  providersThrottleDuration: 0\n"
+	providers := strings.ReplaceAll(readFile(c.t, filepath.Join(dir, snippet)), "  providersThrottleDuration: 1s\n", "") + "  providersThrottleDuration: 0\n"
 	return &startTraefik(c.t, snippet+" at "+n.ID, dir, providers, 20*time.Millisecond).client
 }
