@@ -293,6 +293,11 @@ def broker(server, monkeypatch):
     Path("celeryconfig.py").write_text("""
 broker_transport_options = {"data_folder_in": "queue", "data_folder_out": ".", "polling_interval": 0.1}
 worker_enable_remote_control = False
+
+# With this broker, a thread forks the successors of recycled children, and ends at the start of a shutdown.
+# Celery asks the kernel to kill a child with its parent, which on Linux is that thread.
+import celery.platforms
+celery.platforms.set_pdeathsig = lambda name: None
 """)
     monkeypatch.setenv("CELERY_CONFIG_MODULE", "celeryconfig")
     Path("queue").mkdir()
