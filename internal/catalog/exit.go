@@ -13,7 +13,7 @@ const MetaExit = "rollcall_exit"
 // Exit says what it means that a container has exited by itself with 0. It is empty for any other end.
 type Exit string
 
-// The exits.
+// The values of Exit. They are stored in end records, so their texts must not change.
 const (
 	// ExitFinished is the success of a container that Docker does not restart.
 	ExitFinished Exit = "finished"

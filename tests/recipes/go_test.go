@@ -4,12 +4,12 @@ package recipes_test
 
 import "testing"
 
-// goImports has the packages that the recipe may use.
+// goImports has the packages that the recipe may use. The blank variable keeps the unused ones from failing the build.
 const goImports = `package main
 
 import ("context"; "log"; "log/slog"; "net"; "net/http"; "os"; "os/signal"; "syscall"; "time"; "github.com/rollcall/rollcall/clientsdk")
 
-var _ = []any{context.TODO, log.Fatal, slog.Default, net.Listen, http.Serve, os.Exit, signal.Notify, syscall.SIGTERM, time.Now, clientsdk.New}
+var _ = []any{context.Background, log.Fatal, slog.Default, net.Listen, http.Serve, os.Exit, signal.Notify, syscall.SIGTERM, time.Now, clientsdk.New}
 `
 
 var goRow = row{

@@ -25,7 +25,7 @@ type waitCommand struct {
 	within, steady time.Duration
 }
 
-// awaited is an id that rollcall wait follows.
+// awaited is an id that rollcall wait polls.
 type awaited struct {
 	id     string
 	lease  *wire.Lease // the latest one, also if it has ended; nil if there was none
@@ -69,7 +69,7 @@ func (c *waitCommand) run(cmd *cobra.Command, r *command.Client, ids []string) e
 		case err == nil:
 			obstacle = exit.NotAlivef("%s has not been alive for %s within %s; rollcall why %s says more",
 				pending, render.Duration(c.steady), render.Duration(c.within), command.ShellWord(pending)+command.NSFlag(c.NS))
-		case ctx.Err() != nil: // the poll before says more
+		case ctx.Err() != nil: // the previous poll's obstacle explains more than the timeout
 			obstacle = cmp.Or(obstacle, err)
 		case clientsdk.IsRetryable(err):
 			obstacle = err
