@@ -71,6 +71,8 @@ const (
 	LockNameRules = 6 // a silence names a lock in free text, which an earlier leader would not match
 
 	RunAliveRules = 6 // a run's signs of life, which an earlier release would take for heartbeats
+
+	BoundSilenceRules = 6 // a bound token's silence spares the cluster's own incidents, which an earlier leader would mute
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.

@@ -171,4 +171,8 @@ type Silence struct {
 	Schedule string `json:"schedule,omitempty"` // a cron expression: when each window begins
 	TZ       string `json:"tz,omitempty"`       // of the schedule
 	ForMS    int64  `json:"for_ms,omitempty"`   // the length of each window
+
+	// SparesCluster says that a bound token has set it, so that it covers no node or receiver of the cluster. Only a
+	// silence with MatchAny in DefaultNS can have it. It is a part of the silence's identity.
+	SparesCluster bool `json:"spares_cluster,omitempty"`
 }

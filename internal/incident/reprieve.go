@@ -14,7 +14,7 @@ const (
 	reprieveLagMS = 5000
 
 	// A miss is noticed only after the job's grace, so the engine remembers ended silences for endedSilenceMS.
-	// maxEndedSilences limits their keys, of which a machine's silence has up to five.
+	// maxEndedSilences limits their keys, of which a machine's silence has up to six.
 	endedSilenceMS   = 24 * 60 * 60_000
 	maxEndedSilences = 50_000
 )

@@ -38,11 +38,15 @@ func (ss silences) ofMember(ns string, m Member) wire.Time {
 }
 
 func (ss silences) ofSubject(in *Incident) wire.Time {
+	if in.IsAboutCluster() {
+		return ss[key{in.NS, matchCluster, in.Subject.Name}]
+	}
+
 	until := max(ss.until(in.NS, wire.MatchID, LeaseID(in.Subject)), ss.until(in.NS, wire.MatchService, in.Service))
 	switch in.Subject.Kind {
 	case wire.SubjectMachine:
 		return max(until, ss.until(in.NS, wire.MatchMachine, in.Subject.Name))
-	case wire.SubjectLock, wire.SubjectNode:
+	case wire.SubjectLock:
 		return max(until, ss.until(in.NS, wire.MatchAny, in.Subject.Name))
 	}
 	return until
@@ -56,6 +60,10 @@ func (ss silences) add(s wire.Silence) {
 	}
 	for _, name := range names {
 		k := key{s.NS, s.Match, name}
+		ss[k] = max(ss[k], s.Until)
+	}
+
+	if k := (key{s.NS, matchCluster, s.Name}); ReachesCluster(s) {
 		ss[k] = max(ss[k], s.Until)
 	}
 

@@ -44,6 +44,12 @@ let author = '';
 /** A token that is bound to some ids may not, since an incident can concern any. */
 export const mayAct = () => may('incident:manage', '*');
 
+/** Only a token without bindings may silence or dismiss the incident of a node or a receiver. */
+function ownsCluster() {
+  const token = store.access?.token;
+  return !token?.namespaces?.length && !token?.ids?.length && !token?.services?.length;
+}
+
 /** @param {Scope} scope */
 export const scopeWords = ({ match, name }) => `${MATCH_NAMES[match]} ${name}`;
 
@@ -115,7 +121,7 @@ const signature = () => html`<label>Reason <input name="reason" maxlength=${MAX_
  * @param {Incident[]} folded under it
  */
 export function incidentActions(incident, replicated, folded = []) {
-  if (incident.outcome || !mayAct()) return nothing;
+  if (incident.outcome || !mayAct() || (incident.subject.kind === 'node' && !ownsCluster())) return nothing;
   const scopes = scopesOf(incident);
   const about = `${incident.thing.kind} ${incident.thing.name}`;
   return html`<div class="actions incident-actions">

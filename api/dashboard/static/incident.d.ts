@@ -63,6 +63,7 @@ export interface Silence {
   schedule?: string;
   tz?: string;
   for_ms?: number;
+  spares_cluster?: boolean;
   author?: string;
   reason?: string;
 }

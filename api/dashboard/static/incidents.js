@@ -129,7 +129,7 @@ function table(route, all, row) {
 /** @param {Silence | Expectation | NamedDrain} item */
 function keyOf(item) {
   if ('id' in item) return item.id;
-  return 'subject' in item ? `${item.subject.kind} ${item.subject.name}` : `${scopeWords(item)} ${item.schedule ?? item.from}`;
+  return 'subject' in item ? `${item.subject.kind} ${item.subject.name}` : `${scopeWords(item)} ${item.schedule ?? item.from} ${item.spares_cluster}`;
 }
 
 /** @param {Silence} silence */
@@ -144,6 +144,7 @@ function silenceRow(silence) {
     <span>${planned
       ? html`<span class="lease-tag">planned</span> starts at ${formatMoment(from)}, for ${formatDuration(Date.parse(until) - Date.parse(from))}`
       : html`until ${formatMoment(until)} <span class="soft">(${formatRoughly(Date.parse(until) - now())} left)</span>`}
+      ${silence.spares_cluster ? html`<br>covers no node or receiver of the cluster` : nothing}
       ${schedule ? html`<br>recurs on the schedule ${scheduleWords(silence)}${planned ? '' : `, for ${formatDuration(length)}`}` : nothing}</span>
     <span class="soft">Set at ${formatMoment(created)}${author ? ` by ${quote(author)}` : ''}${reason ? `: ${quote(reason)}` : ''}</span>
     ${mayAct() ? html`<div class="actions">${planned ? nothing : endSilenceButton(silence)}${planned || schedule ? removePlanButton(silence) : nothing}</div>` : nothing}

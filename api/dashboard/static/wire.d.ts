@@ -144,6 +144,7 @@ export interface Token {
   state: string;
   namespaces?: string[];
   ids?: string[];
+  services?: string[];
   created_at?: string;
   created_by?: string;
   expires_at?: string;

@@ -34,13 +34,14 @@ func (s *Snapshot) Describe(ns, kind, name string, q *Query) (d wire.Description
 	concerning := n.incidentsOf(k)
 	d.Incidents = []wire.Incident{}
 	for _, in := range concerning[:min(len(concerning), maxIncidents)] {
-		d.Incidents = append(d.Incidents, in.Wire())
+		d.Incidents = append(d.Incidents, Visible(in, q.Caller).Wire())
 	}
 
 	parts, next := n.partsOf(k, concerning, q)
 	all := append([]wire.Thing{d.Thing}, parts...)
 	s.countMail(all, q.Caller)
 	s.locate(all)
+	s.redact(all, q.Caller)
 	d.Thing, d.Parts = all[0], all[1:]
 
 	switch d.Kind {

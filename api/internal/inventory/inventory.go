@@ -29,6 +29,7 @@ const (
 // Caller says what the sender of a request may see.
 type Caller interface {
 	CoversNamespace(ns string) bool
+	OwnsCluster() bool
 	CountsAllMail() bool
 	MayCountMail(ns, id string) bool
 }

@@ -106,6 +106,7 @@ func (s *Snapshot) List(q *Query) (things []wire.Thing, next string) {
 
 	s.countMail(p.things, q.Caller)
 	s.locate(p.things)
+	s.redact(p.things, q.Caller)
 	return p.things, p.next
 }
 

@@ -38,6 +38,7 @@ type world struct {
 type anybody struct{}
 
 func (anybody) CoversNamespace(string) bool   { return true }
+func (anybody) OwnsCluster() bool             { return true }
 func (anybody) CountsAllMail() bool           { return true }
 func (anybody) MayCountMail(_, _ string) bool { return true }
 

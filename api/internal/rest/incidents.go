@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/exchange"
+	"github.com/rollcall/rollcall/api/internal/inventory"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
@@ -41,7 +42,7 @@ func (s *Incidents) GetIncidents(_ context.Context, r *exchange.Request) (exchan
 	body := wire.Incidents{Incidents: []wire.Incident{}, Replicated: snapshot.Replicated}
 	add := func(in *incident.Incident) {
 		if body.Total++; body.Total > offset && len(body.Incidents) < limit {
-			body.Incidents = append(body.Incidents, in.Wire())
+			body.Incidents = append(body.Incidents, inventory.Visible(in, r.Caller).Wire())
 		}
 	}
 	for _, in := range snapshot.Open {
@@ -76,7 +77,7 @@ func (s *Incidents) GetIncident(_ context.Context, r *exchange.Request) (exchang
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	return exchange.OK(in.Wire()), nil
+	return exchange.OK(inventory.Visible(in, r.Caller).Wire()), nil
 }
 
 // PostDismiss ends an incident. One that has ended already is returned as it is.
@@ -88,6 +89,9 @@ func (s *Incidents) PostDismiss(ctx context.Context, r *exchange.Request) (excha
 		return exchange.Response{}, err
 	}
 	in, err := findIncident(stored, r)
+	if err == nil && in.IsAboutCluster() && !r.Caller.OwnsCluster() {
+		err = s.Access.ForbidCluster(r.Caller, in.Subject.Name, fmt.Sprintf("incident %d is about the cluster itself: use a token without bindings", in.ID))
+	}
 	if err == nil && in.IsOpen() {
 		open := in
 		for err == nil && in.IsOpen() { // again if another failure was committed first; ctx has a deadline

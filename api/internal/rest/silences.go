@@ -50,7 +50,16 @@ func (s *Incidents) PostSilence(ctx context.Context, r *exchange.Request) (excha
 	silence.NS, silence.Author, silence.CreatedAt = r.NS, authorOf(r, silence.Author), s.now()
 	silence.Until = cmp.Or(silence.From, silence.CreatedAt) + wire.Time(length.Milliseconds())
 	silence = job.Window(silence, silence.CreatedAt)
-	err := s.commit(ctx, ledger.Silence(silence), "silences")
+
+	if err := s.confine(ctx, r, &silence); err != nil {
+		return exchange.Response{}, err
+	}
+	replaced, err := s.replacedBy(ctx, r, silence)
+	if err != nil {
+		return exchange.Response{}, err
+	}
+
+	err = s.commit(ctx, ledger.Silence(silence, replaced...), "silences")
 	r.Audit("silence", err, append(auditSilence(silence), "for_ms", length.Milliseconds())...)
 	return exchange.OK(silence), err
 }
@@ -69,6 +78,15 @@ func (s *Incidents) DeleteSilence(ctx context.Context, r *exchange.Request) (exc
 			return exchange.Response{}, wire.NewProblem(wire.CodeNotFound, fmt.Sprintf(
 				"namespace %s has no such silence with the match %s and the name %s: rollcall silence lists them", r.NS, named.Match, problem.Quote(named.Name)))
 		}
+
+		list, err := s.endable(ctx, r, list)
+		if err != nil {
+			return exchange.Response{}, err
+		}
+		if len(list) == 0 {
+			return exchange.Response{}, s.Access.ForbidCluster(r.Caller, named.Name, "this silence covers the node or receiver "+named.Name+": use a token without bindings")
+		}
+
 		resumeAt := now + 1
 		if isPlan(named) {
 			resumeAt = 0
@@ -95,7 +113,7 @@ func silencesToEnd(stored *ledger.Snapshot, now wire.Time, named wire.Silence) (
 		want := ledger.SilenceKey(named)
 		list = windowsOf(stored, now, func(s wire.Silence) bool { return s.NS == named.NS && s.Match == named.Match })
 		list = slices.DeleteFunc(list, func(w wire.Silence) bool {
-			if isPlan(named) {
+			if w.SparesCluster = false; isPlan(named) { // a request names both kinds
 				return ledger.SilenceKey(w) != want
 			}
 			return w.From > now || ledger.SilenceKey(wire.Silence{NS: w.NS, Match: w.Match, Name: w.Name}) != want

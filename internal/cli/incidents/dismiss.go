@@ -111,7 +111,11 @@ func (c *dismissCommand) confirmAll(cmd *cobra.Command, r *command.Client) (ids 
 	if err != nil || list.Total == 0 {
 		return nil, err
 	}
-	for _, in := range list.Incidents {
+	open, err := dismissible(cmd, r, list.Incidents)
+	if err != nil || len(open) == 0 {
+		return nil, err
+	}
+	for _, in := range open {
 		ids = append(ids, strconv.FormatUint(in.ID, 10))
 	}
 	return ids, c.Confirm(cmd, "This dismisses %s of %s.", words.Count(len(ids), "open incident"), whose)

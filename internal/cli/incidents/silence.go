@@ -130,6 +130,8 @@ func (c *silenceCommand) set(cmd *cobra.Command, r *command.Client, want *wire.N
 		return err
 	}
 
+	defer warnOfSpared(cmd, r, *s)
+
 	shown := *s
 	if s.Match == wire.MatchAny {
 		shown.Name = name // which may be stored as its key
@@ -196,6 +198,8 @@ func (c *silenceCommand) list(cmd *cobra.Command, r *command.Client) error {
 	if err != nil {
 		return err
 	}
+	defer warnOfSpared(cmd, r, all.Silences...)
+
 	list := inForce
 	if c.planned {
 		list = all
@@ -244,6 +248,7 @@ func (c *silenceCommand) endEarly(cmd *cobra.Command, r *command.Client, want *w
 	}
 	result := exit.NotAlivef("namespace %s has no silence of %s to end: rollcall silence lists them, and --end --planned deletes the planned ones",
 		c.NS, describeSilence(&wire.Silence{Match: want.Match, Name: want.Name}))
+	asked := map[string]bool{} // one request ends a bound token's silence and an operator's
 	for _, s := range list {
 		shown := s
 		if s.Name == lockname.Key(want.Name) { // an older cluster stores only the key
@@ -258,6 +263,11 @@ func (c *silenceCommand) endEarly(cmd *cobra.Command, r *command.Client, want *w
 			query["from"], query["schedule"] = []string{s.From.Time().Format(time.RFC3339Nano)}, []string{s.Schedule}
 			text = "Deleted the planned silence of " + describeSilence(&shown) + ": " + render.Printable(describePlan(&s))
 		}
+		if asked[query.Encode()] {
+			continue
+		}
+		asked[query.Encode()] = true
+
 		body, _, err := r.Call(cmd.Context(), command.Request{Method: http.MethodDelete, Path: wire.PathSilences, Query: query})
 		if err != nil {
 			return err

@@ -12,10 +12,16 @@ import (
 const jitter = 5000
 
 // Begun returns, of the windows that have begun, the one that ends last for each namespace, match and name.
+// One that spares the cluster cannot stand in for one that does not, so both are returned.
 func Begun(windows []wire.Silence, now wire.Time) []wire.Silence {
-	list, index := []wire.Silence{}, map[[3]string]int{}
+	type scope struct {
+		ns, match, name string
+		sparesCluster   bool
+	}
+
+	list, index := []wire.Silence{}, map[scope]int{}
 	for _, w := range windows {
-		key := [...]string{w.NS, w.Match, w.Name}
+		key := scope{w.NS, w.Match, w.Name, w.SparesCluster}
 		switch i, seen := index[key]; {
 		case w.From > now:
 		case !seen:

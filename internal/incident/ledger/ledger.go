@@ -103,14 +103,27 @@ func SilenceKey(s wire.Silence) registry.IncidentKey {
 	} else if s.From != 0 {
 		name += "\nfrom " + strconv.FormatInt(int64(s.From), 10)
 	}
+	if s.SparesCluster {
+		name += "\nspares cluster"
+	}
 	return registry.IncidentKey{Table: tableid.Silences, NS: s.NS, Name: name}
 }
 
-// Silence returns the command that sets a silence. One with a start or a schedule needs registry.PlannedSilenceRules.
-func Silence(s wire.Silence) *registry.WriteIncidents {
-	return &registry.WriteIncidents{
-		Records: []record{newRecord(tableid.Silences, s.NS, SilenceKey(s).Name, s)}, Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS,
+// HasSilence reports whether the snapshot has a silence with the same SilenceKey.
+func (s *Snapshot) HasSilence(silence wire.Silence) bool {
+	key := SilenceKey(silence)
+	return slices.ContainsFunc(s.silences, func(e entry[wire.Silence]) bool { return e.Key == key })
+}
+
+// Silence returns the command that sets a silence, and deletes others. One with a start or a schedule needs
+// registry.PlannedSilenceRules, and one that spares the cluster registry.BoundSilenceRules.
+func Silence(s wire.Silence, deleted ...wire.Silence) *registry.WriteIncidents {
+	c := &registry.WriteIncidents{Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS}
+	for _, old := range deleted {
+		c.Records = append(c.Records, record{Key: SilenceKey(old)})
 	}
+	c.Records = append(c.Records, newRecord(tableid.Silences, s.NS, SilenceKey(s).Name, s))
+	return c
 }
 
 // Unsilence returns the command that deletes silences. Unless resumeAt is 0, a recurring one only loses the windows

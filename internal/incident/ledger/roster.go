@@ -56,3 +56,13 @@ func (s *Snapshot) ReceiversOf(ns string) wire.Receivers {
 	}
 	return result
 }
+
+// IsClusterSubject reports whether a name is a receiver's, or that of a node with an open incident.
+func (s *Snapshot) IsClusterSubject(name string) bool {
+	var roster Roster
+	_ = json.Unmarshal(s.roster, &roster) // a leader of an earlier release has none, and leaves only the states
+
+	return s.Receivers[name] != nil ||
+		slices.ContainsFunc(roster.Receivers, func(r RosterEntry) bool { return r.Name == name }) ||
+		slices.ContainsFunc(s.Records, func(in *incident.Incident) bool { return in.IsAboutCluster() && in.Subject.Name == name })
+}
