@@ -253,6 +253,7 @@ type Restoration struct {
 //
 //   - Every lease stays live under its epoch, except the contenders of locks. The slots that are
 //     occupied in either state are blocked.
+//   - Pinged leases get a full TTL, like the others.
 //   - The revision jumps to that of c, or by one if c has a lower one, so that no revision
 //     is given twice. The offsets of all mailboxes jump with it, since they are never
 //     greater than the revision.
@@ -293,6 +294,9 @@ func (s *State) restart(c Restoration) {
 		s.bans.Merge(c.Policy.bans)
 	}
 	s.leases.Restored()
+	if s.core.Rules >= restoredPingRules {
+		s.prolongPinged()
+	}
 }
 
 // forgetAllEvents empties the event log, which then begins after the current revision.

@@ -3,6 +3,8 @@ package registry
 import (
 	"cmp"
 	"encoding/binary"
+	"maps"
+	"slices"
 
 	"github.com/rollcall/rollcall/registry/internal/record"
 )
@@ -178,6 +180,15 @@ func (s *State) updatePinged(slot uint32, g *Grant) {
 func (s *State) restartPinged(slot uint32) {
 	s.timer.stopLease(slot)
 	s.timer.startLease(slot, s.leases.At(slot).TTL)
+}
+
+// prolongPinged gives every pinged lease a full TTL, since a restore may have lost a ping of a moment ago.
+func (s *State) prolongPinged() {
+	for _, epoch := range slices.Sorted(maps.Keys(s.leases.Pings())) {
+		slot, _ := s.leases.FindEpoch(epoch)
+		s.leases.Prolong(s.leases.At(slot))
+		s.restartPinged(slot)
+	}
 }
 
 // HasPinged reports whether any live lease is pinged.

@@ -73,6 +73,7 @@ const (
 	RunAliveRules = 6 // a run's signs of life, which an earlier release would take for heartbeats
 
 	BoundSilenceRules = 6 // a bound token's silence spares the cluster's own incidents, which an earlier leader would mute
+	restoredPingRules = 6 // a restore gives pinged leases a full TTL
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.

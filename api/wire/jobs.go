@@ -29,7 +29,7 @@ const (
 	RunFailed  = "failed"
 	RunMissed  = "missed"  // stands for all runs that were missed in a row
 	RunHung    = "hung"    // it did not end in time, or its heartbeats stopped
-	RunUnknown = "unknown" // a later run ended first
+	RunUnknown = "unknown" // a later run ended first, or a restore came before its end
 	RunLog     = "log"     // no run, but output that arrived between runs
 )
 

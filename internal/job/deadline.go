@@ -164,7 +164,7 @@ func (j *Job) giveUp(at wire.Time) (found *run) {
 		}
 	}
 	if found == nil {
-		if len(j.Runs) == 0 || j.Runs[0].Result != wire.RunMissed {
+		if len(j.Runs) == 0 || j.Runs[0].Result != wire.RunMissed || j.isBeforeRestore(j.Runs[0].EndedAt) {
 			j.add(wire.Run{Result: wire.RunMissed, StartedAt: j.Due})
 		}
 		j.Misses, j.MissedAt, found = j.Misses+1, at, j.Runs[0]

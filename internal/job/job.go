@@ -25,11 +25,12 @@ type basis struct {
 	stored, expectation, heartbeats string
 	epoch                           uint64 // 0 without a live lease
 	ended                           uint64 // without a live lease, the epoch of the last one
+	origin                          uint64 // the revision of the bootstrap or the last restore
 }
 
 func readBasis(r *registry.Replica, who registry.Identity) basis {
 	record, expectation, heartbeats := ledger.JobKeys(who)
-	b := basis{stored: r.IncidentValue(record), expectation: r.IncidentValue(expectation), heartbeats: r.IncidentValue(heartbeats)}
+	b := basis{stored: r.IncidentValue(record), expectation: r.IncidentValue(expectation), heartbeats: r.IncidentValue(heartbeats), origin: r.IndexOrigin()}
 	if b.epoch = r.EpochOf(who.NS, who.ID); b.epoch == 0 {
 		end, _ := r.Certificate(who.NS, who.ID)
 		b.ended = end.Epoch
@@ -92,12 +93,16 @@ func Load(view ledger.View, ns, id string) *Job {
 	j.record, j.recorded = decode(j.basis.stored)
 	j.decodeHeartbeats(j.basis.heartbeats)
 	j.inferStandings()
+	restored := j.recorded && j.predatesOrigin()
 	switch {
 	case j.recorded:
 		j.exists = true
 	case leased:
 		j.infer(lease.TTL, lease.RenewedAt, lease.RenewedAt)
 		j.Expires = j.leaseEnds
+		if j.isBeforeRestore(wire.Time(lease.RenewedAt)) { // which gave the lease a full TTL
+			j.Due = j.dueAfter(j.originTime())
+		}
 	case ended && end.Died():
 		j.infer(end.TTL, end.RenewedAt, succeededAt)
 	default:
@@ -123,6 +128,9 @@ func Load(view ledger.View, ns, id string) *Job {
 	case j.Declared != nil:
 		j.leave()
 		j.forget()
+	}
+	if restored && j.exists {
+		j.resumeAfterRestore()
 	}
 	j.isInstance = !j.exists && (j.basis.expectation != "" || end.Died())
 	return j
@@ -237,7 +245,10 @@ func (j *Job) Command(maxTTL time.Duration) *registry.WriteJob {
 	if j.recorded {
 		j.arm(leaseCap(maxTTL))
 		j.trim()
-		value = j.encode()
+		if value = j.encode(); value != j.basis.stored && j.Origin != j.basis.origin { // an upgrade alone rewrites no record
+			j.Origin = j.basis.origin
+			value = j.encode()
+		}
 	}
 	if j.ping != nil {
 		j.fitHost()

@@ -29,8 +29,9 @@ type Sweeper struct {
 	// Displaced has the overdue jobs whose ids a registration has taken, as of the last complete sweep.
 	Displaced []wire.Job
 
-	since, next int64 // of the first and the next sweep
-	resumed     int64 // of the first sweep after the last stall
+	since, next int64  // of the first and the next sweep
+	resumed     int64  // of the first sweep after the last stall
+	origin      uint64 // see basis
 	known       map[registry.Identity]swept
 }
 
@@ -44,9 +45,12 @@ type swept struct {
 // Sweep commits what is due, and returns how many jobs it has tried to commit.
 func (s *Sweeper) Sweep(ctx context.Context) (int, error) {
 	var now int64
-	s.View(func(r *registry.Replica, mono time.Duration) { now = int64(r.ClusterNow(mono)) })
-	if s.known == nil || now < s.next-sweepEveryMS { // a restore takes cluster time back
-		s.since, s.resumed, s.known = now, now, nil
+	var origin uint64
+	s.View(func(r *registry.Replica, mono time.Duration) {
+		now, origin = int64(r.ClusterNow(mono)), r.IndexOrigin()
+	})
+	if s.known == nil || origin != s.origin { // a restore replaces cluster time
+		s.since, s.resumed, s.origin, s.known = now, now, origin, nil
 	} else if now < s.next {
 		return 0, nil
 	} else if now > s.next+sweepRetryMS {

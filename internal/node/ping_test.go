@@ -42,9 +42,8 @@ func TestPingedLeaseExpiresOnTimeDespiteFaults(t *testing.T) {
 			}
 			c.startCalmNodes()
 		}
-		restore := func() { c.restoreBackup(c.awaitLeader(), "", c.takeBackup(c.awaitLeader())) }
 		var lost time.Duration // that cluster time may lack
-		for i, fault := range []func(){c.transferLeadership, restartAll, restore, c.transferLeadership, restartAll, restore} {
+		for i, fault := range []func(){c.transferLeadership, restartAll, restartAll, c.transferLeadership, restartAll, c.transferLeadership} {
 			sleep(time.Until(pinged.Add(time.Duration(i+1) * day)))
 			began := time.Now()
 			fault()

@@ -217,10 +217,15 @@ func (t *Table) Renew(l *Lease, seq uint64, wall int64) {
 // Ping renews a pinged lease. It counts as the next seq, so that an expiry that was decided before it
 // has no effect. Unlike a heartbeat it is not replayed, but changes the record of the lease.
 func (t *Table) Ping(l *Lease, wall int64) {
+	t.Prolong(l)
+	t.Renew(l, l.Seq+1, wall)
+}
+
+// Prolong starts the TTL of a pinged lease over, and leaves the time of its last renewal as it is.
+func (t *Table) Prolong(l *Lease) {
 	t.core.Sum -= t.digest(l)
 	t.pingedAt[l.Epoch] = t.core.ClusterMS
 	t.core.Sum += t.digest(l)
-	t.Renew(l, l.Seq+1, wall)
 	t.unflushed.noteLease(l)
 }
 
