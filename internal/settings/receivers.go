@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/incident/receivers"
+	"github.com/rollcall/rollcall/internal/lib/yamlfile"
 )
 
 // receiverList is the value of the flag --notify. A receiver is a list of key=value separated by
@@ -84,36 +86,58 @@ func parseReceivers(text string) (specs []receivers.Spec) {
 
 // formatReceivers turns one receiver in YAML, or a list of them, into the text that receiverList.Set parses.
 func formatReceivers(n *yaml.Node) (string, bool) {
-	var specs []receivers.Spec
-	for _, item := range itemsOf(n) {
-		if item.Kind == yaml.ScalarNode {
+	specs, ok := readReceivers(n, nil)
+
+	// Released versions read null as text. Where that works, a receiver keeps its name or its password.
+	literal, _ := readReceivers(n, []string{"name", "secret", "to", "helo", "header-file"})
+	if !slices.EqualFunc(specs, literal, slices.Equal) {
+		if _, err := receivers.Parse(literal); err == nil {
+			specs = literal
+		}
+	}
+	return encodeReceivers(specs), ok
+}
+
+// readReceivers leaves out the values that are null, except those of literalKeys. It keeps unknown
+// keys for the node to refuse: {service: web, api} has the key api without a value.
+func readReceivers(n *yaml.Node, literalKeys []string) (specs []receivers.Spec, ok bool) {
+	for _, item := range yamlfile.Items(n) {
+		switch {
+		case yamlfile.IsNull(item):
+			continue
+		case item.Kind == yaml.ScalarNode:
 			specs = append(specs, parseReceivers(item.Value)...)
 			continue
+		case item.Kind != yaml.MappingNode:
+			return nil, false
 		}
-		if item.Kind != yaml.MappingNode {
-			return "", false
-		}
+
 		var spec receivers.Spec
-		for pair := range slices.Chunk(item.Content, 2) {
-			values := itemsOf(pair[1])
+		for name, list := range yamlfile.Pairs(item) {
+			key, values := flagName(name.Value), yamlfile.Items(list)
 			if len(values) == 0 || slices.ContainsFunc(values, func(v *yaml.Node) bool { return v.Kind != yaml.ScalarNode }) {
-				return "", false
+				return nil, false
 			}
 			for _, value := range values {
-				spec = append(spec, [2]string{flagName(pair[0].Value), value.Value})
+				if !yamlfile.IsNull(value) || !receivers.IsKey(key) || slices.Contains(literalKeys, key) {
+					spec = append(spec, [2]string{key, receiverValue(key, value)})
+				}
 			}
 		}
 		specs = append(specs, spec)
 	}
-	return encodeReceivers(specs), true
+	return specs, true
 }
 
-// itemsOf returns the items of a list, or else the node itself.
-func itemsOf(n *yaml.Node) []*yaml.Node {
-	if n.Kind == yaml.SequenceNode {
-		return n.Content
+// receiverValue returns a value as it would stand on the command line.
+func receiverValue(key string, value *yaml.Node) string {
+	if on, ok := yamlfile.Bool(value.Value); ok && key == "by-severity" {
+		return strconv.FormatBool(on)
 	}
-	return []*yaml.Node{n}
+	if key == "resolved" && isFalse(value) {
+		return "off"
+	}
+	return value.Value
 }
 
 // TestReceivers sends a test message to each receiver, and prints the results. It starts no node.

@@ -31,6 +31,8 @@ type Reloader struct {
 	server  *Server
 	started *pflag.FlagSet // the settings at the start
 	loaded  *pflag.FlagSet // the settings at the last successful reload
+
+	startedFiles, loadedFiles fileContents // likewise
 }
 
 // Reloaded is the result of a reload.
@@ -45,7 +47,8 @@ type Reloaded struct {
 
 // NewReloader returns a reloader for a server that has its logger and was started with flags.
 func (s *Server) NewReloader(flags *pflag.FlagSet) *Reloader {
-	return &Reloader{server: s, started: flags, loaded: flags}
+	files := s.readFiles()
+	return &Reloader{server: s, started: flags, loaded: flags, startedFiles: files, loadedFiles: files}
 }
 
 // Reload reads the settings as a start would, and applies the log level. After an error nothing
@@ -75,6 +78,9 @@ func (r *Reloader) Reload(dataDir string) (Reloaded, error) {
 		return Reloaded{}, err
 	}
 	result := r.compare(flags, values)
+	files := next.readFiles()
+	r.compareFiles(files, &result)
+	r.loadedFiles = files
 	result.Rates, result.Notify, r.loaded = next.Node.Rates, next.Node.Notify, flags
 	result.Origins = next.Node.Security.AllowedOrigins
 	r.server.level.Set(level)

@@ -10,6 +10,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
+	"github.com/rollcall/rollcall/internal/lib/yamlfile"
 	"github.com/rollcall/rollcall/internal/node/config"
 )
 
@@ -108,7 +109,8 @@ func setRuleField(p *config.Protection, key, value string) (err error) {
 	case "rate":
 		p.Rate, err = strconv.ParseFloat(value, 64)
 	case "fallback":
-		if p.Fallback, err = strconv.ParseBool(value); err != nil {
+		var ok bool
+		if p.Fallback, ok = yamlfile.Bool(value); !ok {
 			return errors.New("want true or false")
 		}
 	default:
@@ -144,12 +146,17 @@ func formatRule(item *yaml.Node) (string, bool) {
 		return "", false
 	}
 	var words []string
-	for i := 0; i+1 < len(item.Content); i += 2 {
-		key, value := item.Content[i], item.Content[i+1]
+	for key, value := range yamlfile.Pairs(item) {
 		if value.Kind != yaml.ScalarNode {
 			return "", false
 		}
-		words = append(words, key.Value+"="+value.Value)
+		if !yamlfile.IsNull(value) || !isRuleKey(key.Value) {
+			words = append(words, key.Value+"="+value.Value)
+		}
 	}
 	return strings.Join(words, ","), true
+}
+
+func isRuleKey(key string) bool {
+	return !errors.Is(setRuleField(new(config.Protection), strings.ReplaceAll(key, "-", "_"), ""), errUnknownKey)
 }

@@ -1,13 +1,10 @@
 package settings
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
@@ -15,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
+	"github.com/rollcall/rollcall/internal/lib/yamlfile"
 )
 
 // apply sets the flags that are missing on the command line from the
@@ -72,21 +70,17 @@ func readSettings(flags *pflag.FlagSet, file string) (map[string]fileValue, erro
 	if err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
 	}
-	if !utf8.Valid(text) {
-		return nil, fmt.Errorf("read configuration %s: unknown text encoding: save the file as UTF-8", file)
-	}
-	var document, another yaml.Node
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	switch err := decoder.Decode(&document); {
-	case errors.Is(err, io.EOF): // empty, or comments only
-		return nil, nil
+
+	documents, err := yamlfile.Parse(text)
+	switch {
 	case err != nil:
-		return nil, fmt.Errorf("read configuration %s: %w", file, err)
+		return nil, fmt.Errorf("read configuration %w", yamlfile.InFile(file, err))
+	case len(documents) == 0:
+		return nil, nil
+	case len(documents) > 1:
+		return nil, fmt.Errorf("read configuration %s:%d: a second YAML document begins with ---: want one", file, documents[1].Line)
 	}
-	if err := decoder.Decode(&another); !errors.Is(err, io.EOF) {
-		return nil, fmt.Errorf("read configuration %s: a second YAML document begins with ---: want one", file)
-	}
-	return readMapping(flags, file, document.Content[0])
+	return readMapping(flags, file, documents[0].Root)
 }
 
 func readMapping(flags *pflag.FlagSet, file string, mapping *yaml.Node) (map[string]fileValue, error) {
@@ -94,23 +88,27 @@ func readMapping(flags *pflag.FlagSet, file string, mapping *yaml.Node) (map[str
 		return nil, fmt.Errorf("%s:%d: want lines of key: value", file, mapping.Line)
 	}
 	values := make(map[string]fileValue)
+	seen := make(map[string]bool)
 	var mistakes []error
 	for pair := range slices.Chunk(mapping.Content, 2) {
 		key, place := pair[0].Value, fmt.Sprintf("%s:%d", file, pair[0].Line)
 		name := flagName(key)
 		f := flags.Lookup(name)
 		text, ok := settingText(f, pair[1])
-		_, twice := values[name]
 		switch {
 		case !IsSetting(name) || f == nil:
 			mistakes = append(mistakes, fmt.Errorf("%s: unknown key %q", place, key))
-		case twice:
+		case seen[name]:
 			mistakes = append(mistakes, fmt.Errorf("%s: key %q appears twice: remove one", place, key))
+		case yamlfile.IsNull(pair[1]) && name == "secret-file": // a template may have lost it, so the node warns
+			values[name] = fileValue{"", place}
+		case yamlfile.IsNull(pair[1]):
 		case !ok:
 			mistakes = append(mistakes, fmt.Errorf("%s: %s: want %s", place, key, expectedForm(f)))
 		default:
 			values[name] = fileValue{text, place}
 		}
+		seen[name] = true
 	}
 	return values, errors.Join(mistakes...)
 }
@@ -124,7 +122,16 @@ func settingText(f *pflag.Flag, n *yaml.Node) (string, bool) {
 	if f != nil && f.Value.Type() == receiverKind {
 		return formatReceivers(n)
 	}
+	if f != nil && f.Name == "dashboard-url" && isFalse(n) {
+		return "off", true
+	}
 	return scalarText(n)
+}
+
+// isFalse finds the word off also after a tool for YAML 1.1, such as Ansible, has rewritten it as false.
+func isFalse(n *yaml.Node) bool {
+	on, ok := yamlfile.Bool(n.Value)
+	return ok && !on
 }
 
 func expectedForm(f *pflag.Flag) string {
@@ -139,19 +146,12 @@ func expectedForm(f *pflag.Flag) string {
 
 // scalarText returns a scalar, or a list of scalars separated by commas.
 func scalarText(n *yaml.Node) (string, bool) {
-	switch n.Kind {
-	case yaml.ScalarNode:
-		return n.Value, n.Tag != "!!null"
-	case yaml.SequenceNode:
-		var parts []string
-		for _, item := range n.Content {
-			if item.Kind != yaml.ScalarNode {
-				return "", false
-			}
-			parts = append(parts, item.Value)
+	var parts []string
+	for _, item := range yamlfile.Items(n) {
+		if item.Kind != yaml.ScalarNode {
+			return "", false
 		}
-		return strings.Join(parts, ","), true
-	default:
-		return "", false
+		parts = append(parts, item.Value)
 	}
+	return strings.Join(parts, ","), true
 }

@@ -9,7 +9,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +19,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/lib/textfile"
 	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/internal/lib/yamlfile"
 )
 
 const maxFileBytes = 1 << 20
@@ -38,7 +38,7 @@ type Service struct {
 func (s Service) PlaceOf(path []string) string {
 	n, line := s.node, s.node.Line
 	for _, step := range path {
-		parent := cmp.Or(n.Alias, n)
+		parent := n
 		n = &yaml.Node{}
 		for i, child := range parent.Content {
 			if parent.Kind == yaml.SequenceNode && strconv.Itoa(i) == step {
@@ -115,15 +115,11 @@ func parse(file string, content []byte) (roots []*yaml.Node, isYAML bool, err er
 }
 
 func parseYAML(file string, content []byte) (roots []*yaml.Node, err error) {
-	for documents := yaml.NewDecoder(bytes.NewReader(content)); ; {
-		var document yaml.Node
-		if err := documents.Decode(&document); errors.Is(err, io.EOF) {
-			return roots, nil
-		} else if err != nil {
-			return nil, fmt.Errorf("%s: %w", file, err)
-		}
-		roots = append(roots, document.Content[0])
+	documents, err := yamlfile.Parse(content)
+	for _, document := range documents {
+		roots = append(roots, document.Root)
 	}
+	return roots, yamlfile.InFile(file, err)
 }
 
 func (c *Contents) addFile(file string, content []byte) error {
@@ -134,7 +130,6 @@ func (c *Contents) addFile(file string, content []byte) error {
 	if len(bytes.TrimSpace(content)) == 0 {
 		c.Empty, c.Warnings = append(c.Empty, file), append(c.Warnings, file+" is empty")
 	}
-	size := 0
 	for _, root := range roots {
 		found, skipped, err := findServices(root)
 		for _, s := range found {
@@ -146,19 +141,17 @@ func (c *Contents) addFile(file string, content []byte) error {
 		c.warn(file, "the agent takes flags instead of Consul's settings, such as --node, --advertise, --node-meta, --consul-datacenter and --dns-addr", skipped...)
 		typeScalars(root, "")
 		for _, s := range found {
-			if !isYAML {
-				c.warn(file, "only the last value of a repeated key counts", dropRepeats(s.node)...)
+			repeats := dropRepeats(s.node)
+			if isYAML && len(repeats) > 0 {
+				return fmt.Errorf("%s:%d: key %q appears twice: remove one", file, repeats[0].Line, repeats[0].Value)
 			}
+			c.warn(file, "only the last value of a repeated key counts", repeats...)
 			if i := indexOf(s.node, "connect"); i >= 0 && len(s.node.Content[i+1].Content) > 0 {
 				c.warn(file, "rollcall has no service mesh", s.node.Content[i])
 			}
 			s.file = file
 			s.Place = s.PlaceOf(nil)
-			s.Body, err = encodeService(s)
-			if size += len(s.Body); err == nil && size > 4*maxFileBytes {
-				err = errors.New("the aliases make this file too large: split it")
-			}
-			if err != nil {
+			if s.Body, err = encodeService(s); err != nil {
 				return fmt.Errorf("%s: %w", s.Place, err)
 			}
 			c.Services = append(c.Services, s)
@@ -181,7 +174,7 @@ func (c *Contents) warn(file, reason string, keys ...*yaml.Node) {
 // findServices returns the services of a document, and the keys of Consul's settings in it.
 // Its error begins with a line number.
 func findServices(root *yaml.Node) (services []Service, skipped []*yaml.Node, err error) {
-	if root.Tag == "!!null" {
+	if yamlfile.IsNull(root) {
 		return nil, nil, nil
 	}
 	if root.Kind != yaml.MappingNode {
@@ -190,7 +183,7 @@ func findServices(root *yaml.Node) (services []Service, skipped []*yaml.Node, er
 	for pair := range slices.Chunk(root.Content, 2) {
 		key, value := strings.ToLower(pair[0].Value), pair[1]
 		switch isCheck := key == "checks" || key == "check"; {
-		case strings.HasPrefix(key, "x-"): // a place for anchors
+		case yamlfile.IsExtension(key): // in JSON and HCL too
 		case isSetting(key):
 			skipped = append(skipped, pair[0])
 		case key != "services" && key != "service" && !isCheck:
@@ -199,7 +192,7 @@ func findServices(root *yaml.Node) (services []Service, skipped []*yaml.Node, er
 			for _, n := range value.Content {
 				services = append(services, Service{IsCheck: isCheck, node: n})
 			}
-		case value.Tag != "!!null":
+		case !yamlfile.IsNull(value):
 			services = append(services, Service{IsCheck: isCheck, node: value})
 		}
 	}
@@ -210,17 +203,14 @@ func findServices(root *yaml.Node) (services []Service, skipped []*yaml.Node, er
 var (
 	numberKeys = []string{"port", "passing", "warning", "successbeforepassing", "failuresbeforewarning", "failuresbeforecritical", "outputmaxsize", "tlswarndays"}
 	switchKeys = []string{"enabletagoverride", "tlsskipverify", "disableredirects", "tcpusetls", "grpcusetls", "default"}
-	switches   = map[string]string{"true": "true", "yes": "true", "on": "true", "false": "false", "no": "false", "off": "false"}
 )
 
 // typeScalars gives each scalar the type that its key wants, instead of the one that YAML guesses:
 // the tag 1.10 stays that text, and the interval 10 lacks a unit instead of being nanoseconds.
 func typeScalars(n *yaml.Node, key string) {
-	if n.Kind == yaml.AliasNode && n.Alias.Kind == yaml.ScalarNode { // its own key decides, not that of the anchor
-		*n = *n.Alias
-	}
 	number, notNumber := strconv.ParseUint(strings.TrimSuffix(n.Value, ".0"), 10, 32) // 0443 is not octal
-	switch value := strings.ToLower(n.Value); {
+	on, isSwitch := yamlfile.Bool(n.Value)
+	switch {
 	case n.Kind == yaml.MappingNode:
 		for pair := range slices.Chunk(n.Content, 2) {
 			inner := foldKey(pair[0].Value)
@@ -237,11 +227,11 @@ func typeScalars(n *yaml.Node, key string) {
 		for _, element := range n.Content {
 			typeScalars(element, key)
 		}
-	case n.Tag == "!!null" || n.Tag == "!!merge":
+	case yamlfile.IsNull(n):
 	case slices.Contains(numberKeys, key) && notNumber == nil:
 		n.Tag, n.Style, n.Value = "!!int", 0, strconv.FormatUint(number, 10)
-	case slices.Contains(switchKeys, key) && switches[value] != "":
-		n.Tag, n.Style, n.Value = "!!bool", 0, switches[value]
+	case slices.Contains(switchKeys, key) && isSwitch:
+		n.Tag, n.Style, n.Value = "!!bool", 0, strconv.FormatBool(on)
 	default:
 		n.Tag = "!!str"
 	}
@@ -249,7 +239,7 @@ func typeScalars(n *yaml.Node, key string) {
 
 func encodeService(s Service) ([]byte, error) {
 	n := s.node
-	if cmp.Or(n.Alias, n).Kind != yaml.MappingNode {
+	if n.Kind != yaml.MappingNode {
 		if s.IsCheck {
 			return nil, errors.New("want a check with keys such as name and ttl")
 		}

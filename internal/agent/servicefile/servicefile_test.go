@@ -29,8 +29,8 @@ var examples = []struct{ name, file, want string }{
 	{"mistyped key", "\nservces: []", `f:2: unknown key "servces": want services or checks`},
 	{"bare list", "- name: db", "f:1: want the key services, with a list of services below it"},
 	{"bare name", "services:\n- db", "f:2: want a service with keys such as name and port"},
-	{"repeated key", "service:\n  port: 1\n  port: 2", "f:2: yaml: unmarshal errors:\n  line 3: mapping key \"port\" already defined at line 2"},
-	{"syntax", "services: [", "f: yaml: line 1: did not find expected node content"},
+	{"repeated key", "service:\n  port: 1\n  port: 2", `f:2: key "port" appears twice: remove one`},
+	{"syntax", "services: [", "f:1: did not find expected node content"},
 }
 
 func TestParse(t *testing.T) {

@@ -56,6 +56,7 @@ func (e *examination) findings() []finding {
 		out = append(out, e.checkMembers(c)...)
 		out = append(out, checkJoin(c)...)
 		out = append(out, e.checkReceivers(c)...)
+		out = append(out, e.checkTemplates(c)...)
 		out = append(out, e.checkSettings(c)...)
 	}
 	out = append(out, e.checkMailLimit()...)

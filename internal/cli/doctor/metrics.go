@@ -64,6 +64,7 @@ func (v *endpointReport) queryMetrics(ctx context.Context, r *command.Client) {
 	if m[metricReceiversHash] != nil {
 		v.receivers = new(m.gauge(metricReceiversHash))
 	}
+	v.templates = readTemplateHashes(m)
 	v.reloadFailed = m[metricReloadSuccess] != nil && m.gauge(metricReloadSuccess) == 0
 }
 

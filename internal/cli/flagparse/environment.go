@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/rollcall/rollcall/internal/cli/exit"
+	"github.com/rollcall/rollcall/internal/lib/yamlfile"
 )
 
 // VariablePrefix begins the name of every environment variable.
@@ -68,17 +69,15 @@ func ApplyVariable(flags *pflag.FlagSet, f *pflag.Flag) error {
 	return nil
 }
 
-// yesAndNo are the values that people write for true and false in a YAML file.
-var yesAndNo = map[string]string{"yes": "true", "on": "true", "no": "false", "off": "false"}
-
 // Set sets a flag to a value that comes from source.
 func Set(flags *pflag.FlagSet, f *pflag.Flag, value, source string) error {
 	switch f.Value.Type() {
 	case "bool":
-		value = cmp.Or(yesAndNo[strings.ToLower(value)], value)
-		if _, err := strconv.ParseBool(value); err != nil {
+		on, ok := yamlfile.Bool(value)
+		if !ok {
 			return fmt.Errorf("%s %q: want true or false", f.Name, value)
 		}
+		value = strconv.FormatBool(on)
 	case "stringSlice": // pflag would read only the first line, and knows no other separator than the comma
 		entries := strings.FieldsFunc(value, func(r rune) bool { return r == ',' || unicode.IsSpace(r) })
 		value = cmp.Or(strings.Join(entries, ","), value)

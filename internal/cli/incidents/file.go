@@ -1,13 +1,11 @@
 package incidents
 
 import (
-	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -18,12 +16,11 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
+	"github.com/rollcall/rollcall/internal/lib/yamlfile"
 )
 
 // maxFile limits a file of expectations, in bytes. It is several times what a namespace can have.
 const maxFile = 4 << 20
-
-const nullTag = "!!null"
 
 // readFile returns the expectations in a file, or in stdin if the name is -, and the place of each.
 func readFile(name string, in io.Reader) (list []wire.Expectation, places []string, _ error) {
@@ -56,43 +53,34 @@ func readFile(name string, in io.Reader) (list []wire.Expectation, places []stri
 	return list, places, nil
 }
 
-// unquotedSchedule matches a line whose schedule begins with a character that YAML reserves, and is no alias.
-var unquotedSchedule = regexp.MustCompile(`(?m)^[^#\n]*\bschedule: +(@|\*\W)`)
-
 // parseItems returns the items of the list "expectations". Only [] is an empty list, so that
 // --prune deletes nothing because of a file that is empty or cut off after its first line.
 func parseItems(text []byte) (items []*yaml.Node, _ error) {
-	var root *yaml.Node
-	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
-		var document yaml.Node
-		err := decoder.Decode(&document)
-		if errors.Is(err, io.EOF) {
-			break
-		}
-		switch {
-		case err != nil && unquotedSchedule.Match(text):
-			line := 1 + bytes.Count(text[:unquotedSchedule.FindIndex(text)[0]], []byte("\n"))
-			return nil, fmt.Errorf(`line %d: put the schedule in quotes, such as schedule: "*/5 * * * *"`, line)
-		case err != nil:
-			return nil, errors.New(strings.TrimPrefix(err.Error(), "yaml: "))
-		case document.Content[0].Tag == nullTag:
-		case root != nil:
-			return nil, errorAt(&document, "a second document begins: put all expectations into one list")
-		default:
-			root = document.Content[0]
-		}
+	documents, err := yamlfile.Parse(text)
+	if err != nil {
+		return nil, err
 	}
+
 	const want = `want the key "expectations" with a list, or with [] for none; see rollcall expect --help`
-	if root == nil || root.Kind != yaml.MappingNode || len(root.Content) == 0 {
+	if len(documents) > 1 {
+		return nil, &yamlfile.Error{Line: documents[1].Line, Text: "a second document begins: put all expectations into one list"}
+	}
+	if len(documents) == 0 || documents[0].Root.Kind != yaml.MappingNode {
 		return nil, errors.New(want)
 	}
-	err := forEachKey(root, []string{"expectations"}, func(_ string, value *yaml.Node) error {
-		if items = value.Content; value.Kind != yaml.SequenceNode {
-			return errorAt(value, want)
-		}
+
+	list := documents[0].Root
+	err = forEachKey(list, []string{"expectations"}, func(_ string, value *yaml.Node) error {
+		list = value
 		return nil
 	})
-	return items, err
+	if err == nil && list.Kind != yaml.SequenceNode {
+		err = errorAt(list, want)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return list.Content, nil
 }
 
 // The keys of an expectation. The second line has those of its JSON.
@@ -136,7 +124,8 @@ func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
 				err = errorAt(value, "tags: want a list, such as [team-a, prod]")
 			}
 		case "await_retry":
-			if value.Decode(&x.AwaitRetry) != nil {
+			var ok bool
+			if x.AwaitRetry, ok = yamlfile.Bool(value.Value); !ok {
 				err = errorAt(value, "await_retry: want true or false")
 			}
 		case "ns":
@@ -197,7 +186,7 @@ func parseMilliseconds(key string, value *yaml.Node) (int64, error) {
 	return command.CeilMilliseconds(d), nil
 }
 
-// forEachKey calls f for the keys of a mapping. It refuses unknown and repeated ones.
+// forEachKey calls f for the keys of a mapping that are set. It refuses unknown and repeated ones.
 func forEachKey(mapping *yaml.Node, known []string, f func(key string, value *yaml.Node) error) error {
 	if mapping.Kind != yaml.MappingNode {
 		return errorAt(mapping, "want keys and values, such as %s: NAME", known[0])
@@ -212,11 +201,10 @@ func forEachKey(mapping *yaml.Node, known []string, f func(key string, value *ya
 			return errorAt(pair[0], "%s is given twice", key)
 		}
 		seen = append(seen, key)
-		value := cmp.Or(pair[1].Alias, pair[1])
-		if value.Tag == nullTag { // not the name "null"
-			value.Value = ""
+		if yamlfile.IsNull(pair[1]) {
+			continue
 		}
-		if err := f(key, value); err != nil {
+		if err := f(key, pair[1]); err != nil {
 			return err
 		}
 	}
@@ -224,5 +212,5 @@ func forEachKey(mapping *yaml.Node, known []string, f func(key string, value *ya
 }
 
 func errorAt(n *yaml.Node, format string, args ...any) error {
-	return fmt.Errorf("line %d: %s", n.Line, fmt.Sprintf(format, args...))
+	return &yamlfile.Error{Line: n.Line, Text: fmt.Sprintf(format, args...)}
 }

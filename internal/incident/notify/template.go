@@ -3,7 +3,9 @@ package notify
 import (
 	"bytes"
 	"cmp"
+	"crypto/sha256"
 	"embed"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -23,6 +25,8 @@ var shippedText = map[string]int{"discord": maxMessage, "teams": maxMessage, "pa
 var (
 	placeholder = regexp.MustCompile(`\$\{[\w|]*\}?`)
 	valueNames  = []string{"title", "text", "link", "severity", "resolved", "quiet", "to", "secret", "key", "subject"}
+	// lookalike matches an action of Go's templates, and one of valueNames as $text, $(text), {text} or {{ text }}.
+	lookalike = regexp.MustCompile(`(?i)\{\{-? *(\.|range |if |template )|(\$\(?|\{ *\$?)(` + strings.Join(valueNames, "|") + `)\b`)
 	// escapers has the suffixes of placeholders. Without one, the title and the text get plainEscaper.
 	escapers     = map[string]*strings.Replacer{"": verbatim, "html": slackEscaper, "code": strings.NewReplacer("`", "'")}
 	plainEscaper = strings.NewReplacer(append([]string{"://", ":\u2060//", "{{", "{\u2060{\u2060"}, mentions...)...)
@@ -114,6 +118,29 @@ func expand(node any, value func(written, name, escape string) string) (result a
 		return result, ok
 	}
 	return node, true
+}
+
+// Warning says why the messages are probably not what the author meant, or returns "". It quotes
+// nothing of the template, which may have a key in it.
+func (t *Template) Warning() string {
+	const cure = "write ${title} and ${text}, or ${link}, ${severity} or ${subject}"
+	if !slices.ContainsFunc(valueNames, func(name string) bool { return t.Uses[name] && name != "to" && name != "secret" }) {
+		return "has no placeholder for the alert, so every message is the same: " + cure
+	}
+
+	rest := placeholder.ReplaceAllString(t.Source, "")
+	if at := lookalike.FindStringIndex(rest); at != nil {
+		return fmt.Sprintf("has a placeholder of another syntax in line %d, which is sent as it is: %s", 1+strings.Count(rest[:at[0]], "\n"), cure)
+	}
+	return ""
+}
+
+// Hash is the same for templates that differ only in their layout. It is too short to confirm a
+// guess of a key in the template.
+func (t *Template) Hash() uint16 {
+	canonical, _ := json.Marshal(t.document) // it was decoded from JSON
+	sum := sha256.Sum256(canonical)
+	return binary.BigEndian.Uint16(sum[:])
 }
 
 // PerIncident reports whether each incident gets requests of its own. The template may be nil.

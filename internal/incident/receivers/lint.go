@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/incident/notify"
 )
 
 var validID = regexp.MustCompile(`^[A-Za-z0-9._~:@+|='#-]{1,128}$`)
@@ -16,7 +17,8 @@ var namePatterns = map[string]*regexp.Regexp{
 	"namespace": validName, "service": validName, "id": validID, "machine": validID, "tag": regexp.MustCompile(`^([^,]|,\S){1,64},?$`),
 }
 
-// Warnings points out the parts of filters that can never match. They are no errors, because 21cc0280 accepts them.
+// Warnings points out the parts of filters that can never match, and templates that say nothing. They are
+// no errors, because released versions accept them.
 func Warnings(specs []Spec) (warnings []string) {
 	for i, s := range specs {
 		warn := func(format string, args ...any) {
@@ -26,6 +28,9 @@ func Warnings(specs []Spec) (warnings []string) {
 			if pattern := namePatterns[pair[0]]; pattern != nil && !pattern.MatchString(pair[1]) {
 				warn("%s matches nothing: a value is one exact name; for several, write a list such as %s: [a, b], or repeat the key in a flag", Describe([]Spec{{pair}}, true), pair[0])
 			}
+		}
+		if t, err := notify.ReadTemplate(s.one("template")); err == nil && t.Warning() != "" {
+			warn("the template %s %s", s.one("template"), t.Warning())
 		}
 		for _, kind := range s.all("kind") {
 			for _, only := range limitsOfKind[kind] {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"net/http"
 	"slices"
 	"sync"
@@ -75,6 +76,8 @@ type Group struct {
 	replaced chan struct{}
 	attempts *prometheus.CounterVec
 	hash     prometheus.Gauge
+	// templates is apart from hash, which must stay comparable with that of older releases.
+	templates *prometheus.GaugeVec
 }
 
 // NewGroup returns a group, which does nothing before Run.
@@ -86,13 +89,16 @@ func NewGroup(cfg Config, list []*Receiver, metrics prometheus.Registerer) (*Gro
 	g.hash = prometheus.NewGauge(prometheus.GaugeOpts{
 		Name: "rollcall_receivers_hash", Help: "A hash of the node's receivers without their secrets, which should be the same on all voters; 0 without receivers.",
 	})
+	g.templates = prometheus.NewGaugeVec(prometheus.GaugeOpts{
+		Name: "rollcall_receiver_template_hash", Help: "A hash of a receiver's template file, which should be the same on all voters.",
+	}, []string{"receiver"})
 	g.list.Store(&list)
-	return g, errors.Join(metrics.Register(g.attempts), metrics.Register(g.hash))
+	return g, errors.Join(metrics.Register(g.attempts), metrics.Register(g.hash), metrics.Register(g.templates))
 }
 
 // Replace changes the receivers. If one differs, messages in flight may be repeated.
 func (g *Group) Replace(list []*Receiver) {
-	if old := g.list.Swap(&list); !slices.EqualFunc(*old, list, func(a, b *Receiver) bool { return a.public == b.public && a.private == b.private }) {
+	if old := g.list.Swap(&list); !slices.EqualFunc(*old, list, func(a, b *Receiver) bool { return a.public == b.public && maps.Equal(a.private, b.private) }) {
 		select {
 		case g.replaced <- struct{}{}:
 		default:
@@ -118,7 +124,7 @@ func (g *Group) runList(ctx context.Context, list []*Receiver) {
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	g.hash.Set(float64(fingerprint(list)))
+	g.exportHashes(list)
 	workers := make([]*worker, len(list))
 	for i, r := range list {
 		workers[i] = g.newWorker(r)
@@ -131,6 +137,18 @@ func (g *Group) runList(ctx context.Context, list []*Receiver) {
 	select {
 	case <-ctx.Done():
 	case <-g.replaced:
+	}
+}
+
+// exportHashes leaves out the shipped templates, which may differ between releases.
+func (g *Group) exportHashes(list []*Receiver) {
+	g.hash.Set(float64(fingerprint(list)))
+
+	g.templates.Reset()
+	for _, r := range list {
+		if r.ownTemplate {
+			g.templates.WithLabelValues(r.Name).Set(float64(r.Template.Hash()))
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"net/http"
 	"regexp"
 	"slices"
@@ -63,6 +64,11 @@ var (
 	plainKey = regexp.MustCompile(`^[a-z-]{1,16}$`)
 )
 
+// IsKey reports whether some format of receiver takes a key.
+func IsKey(key string) bool {
+	return options[key] != nil || slices.Contains(formats, notify.Format(key))
+}
+
 func (s Spec) all(key string) (values []string) {
 	for _, pair := range s {
 		if pair[0] == key {
@@ -103,9 +109,12 @@ func Describe(specs []Spec, detailed bool) string {
 type Receiver struct {
 	notify.Receiver
 
-	every   time.Duration // between two pings
-	public  string        // its settings without secrets, which should be the same on all voters
-	private string        // its secrets, to notice that they have changed
+	every   time.Duration     // between two pings
+	public  string            // its settings without secrets, which should be the same on all voters
+	private map[string]string // its secrets and the contents of its files, by the name under which a change is reported
+
+	described   string // by Describe
+	ownTemplate bool   // its template comes from a file
 }
 
 // Parse checks specs and reads their files. Its errors quote no secret.
@@ -156,7 +165,7 @@ func (s Spec) parse() (*Receiver, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := new(Receiver)
+	r := &Receiver{private: map[string]string{}, described: Describe([]Spec{s}, true)}
 	r.Receiver = notify.Receiver{
 		Name: cmp.Or(s.one("name"), string(format)), Format: format, Timeout: attemptTimeout, RetryPause: time.Second, RefusalPauses: refusalPauses,
 		BySeverity: s.one("by-severity") == "true", Resolved: notify.Resolved(s.one("resolved")),
@@ -205,7 +214,8 @@ func (s Spec) openAddress(r *Receiver) (err error) {
 		if err != nil {
 			return err
 		}
-		r.Mailer, r.private = m, m.server.String()+" "+m.from+" "+m.helo
+		r.Mailer = m
+		r.private["URL"], r.private["sender"] = m.server.String(), m.from+" "+m.helo
 		return nil
 	}
 	target := &webhook.Target{Transport: http.DefaultTransport}
@@ -220,7 +230,8 @@ func (s Spec) openAddress(r *Receiver) (err error) {
 			return err
 		}
 	}
-	r.Target, r.private = target, fmt.Sprint(target.URL, target.Header)
+	r.Target = target
+	r.private["URL"], r.private["headers"] = target.URL.String(), fmt.Sprint(target.Header)
 	return nil
 }
 
@@ -234,7 +245,8 @@ func (s Spec) openTemplate(r *Receiver) (err error) {
 		if t.Secret, err = webhook.ReadURL(s.one("secret")); err != nil {
 			return fmt.Errorf("secret: %w", err)
 		}
-		r.Template, t.To, r.private = t, s.one("to"), r.private+t.Source+t.Secret
+		r.Template, t.To, r.ownTemplate = t, s.one("to"), strings.HasPrefix(name, "@")
+		r.private["template"], r.private["secret"] = t.Source, t.Secret
 		if name == "discord" {
 			r.Target.Discord, r.Target.URL.Path = true, webhook.DiscordPath(r.Target.URL.Path, false)
 		}
@@ -277,6 +289,28 @@ func (s Spec) duration(key string, field *time.Duration, otherwise, least, most 
 		}
 	}
 	return nil
+}
+
+// Changes names what [Describe] cannot show of the differences between two lists, such as "the template
+// of receiver ops". It quotes no value.
+func Changes(before, after []*Receiver) (changes []string) {
+	for _, r := range after {
+		i := slices.IndexFunc(before, func(old *Receiver) bool { return old.Name == r.Name })
+		if i < 0 {
+			continue
+		}
+
+		known := len(changes)
+		for _, part := range slices.Sorted(maps.Keys(r.private)) {
+			if r.private[part] != before[i].private[part] {
+				changes = append(changes, fmt.Sprintf("the %s of receiver %s", part, r.Name))
+			}
+		}
+		if len(changes) == known && r.public != before[i].public && r.described == before[i].described { // such as a label with a URL
+			changes = append(changes, "an option of receiver "+r.Name)
+		}
+	}
+	return changes
 }
 
 // fingerprint is the same for lists that differ only in their order and their secrets. It is 0 for none.
