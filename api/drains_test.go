@@ -58,3 +58,72 @@ func TestChecksAndDrainsDoNotUndoEachOther(t *testing.T) {
 		g.do("DELETE", "/v1/drains/web-1", "").refuses(wire.CodeNotFound)
 	})
 }
+
+func TestAKeptDrainHoldsEveryInstanceWithAnAddress(t *testing.T) {
+	const instance = `"service":"web","address":"192.0.2.1","port":80`
+	ping := func(g *guardedServer, query string) *reply {
+		return g.do("POST", "/v1/leases/web-1/ping?ttl=1m&"+query, "")
+	}
+	viaConsul := func(path, body string) func(*guardedServer) {
+		return func(g *guardedServer) { g.putConsul(g.first, path, body) }
+	}
+	for name, register := range map[string]func(*guardedServer){
+		"PUT": func(g *guardedServer) { g.register("web-1", "{"+instance+"}") },
+		"takeover": func(g *guardedServer) {
+			g.register("web-1", "{}")
+			g.do("PUT", "/v1/leases/web-1", "{"+instance+"}").is(200)
+		},
+		"session": func(g *guardedServer) {
+			g.dialSession(showing(g.first)).request(wire.OpRegister, object{"id": "web-1", "service": "web", "port": 80}).ok(g.t)
+		},
+		"batch": func(g *guardedServer) {
+			g.dialSession(showing(g.first)).request(wire.OpRegistrations, object{"leases": []object{{"id": "web-1", "service": "web", "port": 80}}}).ok(g.t)
+		},
+		"child": func(g *guardedServer) {
+			g.register("web-1", fmt.Sprintf(`{%s,"parent":{"id":"host","epoch":%d}}`, instance, g.register("host", "{}").Epoch))
+		},
+		"ping":             func(g *guardedServer) { ping(g, "service=web&address=192.0.2.1") },
+		"ping with a port": func(g *guardedServer) { ping(g, "service=web&port=80") },
+		"later address":    func(g *guardedServer) { ping(g, "service=web"); ping(g, "address=192.0.2.1") },
+		"later service":    func(g *guardedServer) { ping(g, "service=old"); ping(g, "service=web&port=80") },
+		"ping after an end": func(g *guardedServer) {
+			ping(g, "service=web&port=80")
+			g.node.do(&registry.Evict{NS: wire.DefaultNS, ID: "web-1"})
+			ping(g, "")
+		},
+		"Consul agent": viaConsul("agent/service/register", `{"ID":"web-1","Name":"web","Port":80}`),
+	} {
+		t.Run(name, func(t *testing.T) {
+			testGuarded(t, api.Config{Access: api.AccessConfig{Mode: api.AccessOptional}}, func(t *testing.T, g *guardedServer) {
+				g.node.do(&registry.SetRules{Level: registry.LatestRules})
+				wantState := func(want string) {
+					t.Helper()
+					if got := g.alive("?service=web").Alive; len(got) != 1 || got[0].State != want {
+						t.Fatalf("got %+v, want one that is %s", got, want)
+					}
+				}
+
+				g.do("PUT", "/v1/drains/web-1", "").is(200)
+				register(g)
+				wantState("draining")
+
+				g.do("DELETE", "/v1/drains/web-1", "").is(200)
+				wantState("alive")
+				g.do("PUT", "/v1/drains/web-1", "").is(200)
+				wantState("draining")
+			})
+		})
+	}
+}
+
+func TestAKeptDrainOfAPingedIDNeedsAnAddressAndTheRulesLevel(t *testing.T) {
+	testGuarded(t, api.Config{Access: api.AccessConfig{Mode: api.AccessOptional}}, func(t *testing.T, g *guardedServer) {
+		g.node.do(&registry.SetRules{Level: registry.DrainRules})
+		g.do("POST", "/v1/leases/web-1/ping?ttl=1m&port=80", "").is(201)
+		g.do("PUT", "/v1/drains/web-1", "").refuses(wire.CodeInvalidRequest)
+
+		g.node.do(&registry.SetRules{Level: registry.PingedDrainRules})
+		g.do("POST", "/v1/leases/backup/ping?ttl=1m", "").is(201)
+		g.do("PUT", "/v1/drains/backup", "").invalid("id")
+	})
+}

@@ -108,7 +108,7 @@ func (s *Server) AuthorizeRequest(ctx context.Context, r *http.Request, token, p
 }
 
 // AuditRequest writes to the audit log that a request which AuthorizeRequest admitted has
-// ended or drained a lease, unless the lease is known to be the caller's own. err is the
+// ended a lease or changed its traffic, unless the lease is known to be the caller's own. err is the
 // result of the action, and attrs are pairs of keys and values.
 func (s *Server) AuditRequest(r *http.Request, token, action, ns, id string, err error, attrs ...any) {
 	s.service.Access.AuditLease(s.admittedCaller(r, token), action, ns, id, 0, err, attrs...)

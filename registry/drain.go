@@ -7,7 +7,7 @@ import "github.com/rollcall/rollcall/internal/tableid"
 // may outlast the lease. This file has those rules, which apply from DrainRules on.
 
 // DrainTable is the table of kept drains among the records of WriteIncidents. Their names are ids.
-// While an id has a record, its leases are drained, unless they are pinged or contend for a lock.
+// While an id has a record, its leases are drained, if Spec.ObeysKeptDrain says so.
 const DrainTable = tableid.Drains
 
 // KeepsDrain reports whether an id has a kept drain.
@@ -15,8 +15,33 @@ func (s *State) KeepsDrain(ns, id string) bool {
 	return s.core.Rules >= DrainRules && s.incidents.Get(IncidentKey{Table: DrainTable, NS: ns, Name: id}) != ""
 }
 
+// ObeysKeptDrain reports whether a kept drain holds such a lease at a rules level. The exceptions get
+// no traffic: contenders for a lock, and jobs, which are pinged and have neither an address nor a port.
+func (s *Spec) ObeysKeptDrain(rules uint32) bool {
+	if s.Pinged {
+		return rules >= PingedDrainRules && (s.Address != "" || s.Port != 0)
+	}
+	return !s.Contends
+}
+
 func (s *State) mustDrain(ns, id string, spec *Spec) bool {
-	return !spec.Pinged && !spec.Contends && s.KeepsDrain(ns, id)
+	return spec.ObeysKeptDrain(s.core.Rules) && s.KeepsDrain(ns, id)
+}
+
+// applyKeptDrain drains the changed copy l of a live lease if its id has a kept drain. A pinged lease
+// comes under that drain when it gets an address, or when the rules level rises.
+func (s *State) applyKeptDrain(l *Lease) {
+	if s.core.Rules >= PingedDrainRules && !l.drains() && s.mustDrain(l.NS, l.ID, &l.Spec) {
+		*l = (&Patch{State: new(Draining)}).patched(*l)
+	}
+}
+
+// updateEvent returns the type of the event for a change of a live lease.
+func updateEvent(before, after *Lease) EventType {
+	if !before.drains() && after.drains() {
+		return EventDraining
+	}
+	return EventUpdated
 }
 
 func (l *Lease) isDrained() bool { return l.drains() && !l.Spec.Check.Critical }

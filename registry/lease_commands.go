@@ -379,6 +379,7 @@ func (c *Patch) applyToLease(s *State) Result {
 	resolved := *c
 	resolved.State, resolved.Check = s.resolveDrain(c, &before)
 	after := resolved.patched(before)
+	s.applyKeptDrain(&after)
 	if c.Merge != nil && len(after.Spec.Meta) > MaxMetaPairs {
 		return s.unchangedResult(TooMuchMeta)
 	}
@@ -392,12 +393,8 @@ func (c *Patch) applyToLease(s *State) Result {
 	s.core.NextRevision()
 	s.rewriteLease(slot, &after)
 	l := new(s.leaseCopy(slot))
-	kind := EventUpdated
-	if !before.drains() && l.drains() {
-		kind = EventDraining
-	}
-	s.emitEvent(kind, &before, l, nil)
-	return Result{Revision: s.core.Revision, Lease: l, RemainingMS: s.timer.remaining(slot)}
+	s.emitEvent(updateEvent(&before, l), &before, l, nil)
+	return Result{Revision: s.core.Revision, Lease: l, Previous: &before, RemainingMS: s.timer.remaining(slot)}
 }
 
 // patched returns l with the changes of c. A held lease stays held, and gets the state of c

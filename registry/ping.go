@@ -134,8 +134,9 @@ func (c *Ping) applyAndEnd(s *State, ends bool) Result {
 			s.leases.Ping(s.leases.At(slot), s.entry.wall)
 			s.restartPinged(slot)
 		}
-		s.updatePinged(slot, g)
+		previous := s.updatePinged(slot, g)
 		r = s.presentLease(OK, slot)
+		r.Previous = previous
 	}
 	if r.Code != OK || !ends {
 		return r
@@ -162,18 +163,21 @@ func (s *State) PingedService(ns, id string) string {
 }
 
 // updatePinged gives a pinged lease the Spec and the TTL of g. That is one event, or none if
-// nothing changes.
-func (s *State) updatePinged(slot uint32, g *Grant) {
+// nothing changes. It returns the lease as it was, or nil without a change.
+func (s *State) updatePinged(slot uint32, g *Grant) *Lease {
 	before := s.leaseCopy(slot)
-	if before.TTL == g.TTL && before.Spec.equal(&g.Spec) {
-		return
-	}
 	after := before
 	after.Spec, after.TTL = g.Spec, g.TTL
+	s.applyKeptDrain(&after)
+	if before.TTL == after.TTL && sameLease(&before, &after) {
+		return nil
+	}
+
 	s.core.NextRevision()
 	s.rewriteLease(slot, &after)
 	s.restartPinged(slot)
-	s.emitEvent(EventUpdated, &before, new(s.leaseCopy(slot)), nil)
+	s.emitEvent(updateEvent(&before, &after), &before, new(s.leaseCopy(slot)), nil)
+	return &before
 }
 
 // restartPinged tells the timer that the last ping or the TTL of a lease has changed.

@@ -58,6 +58,8 @@ type Result struct {
 	// Lease is the lease after a Grant or a Patch (also a repeated one). With Taken it
 	// is the lease that has the id.
 	Lease *Lease
+	// Previous is the lease before a Patch or a Ping changed it within its epoch, else nil.
+	Previous *Lease
 	// Created says that the id was not alive before a Grant.
 	Created bool
 	// ReplacedEpoch is the epoch that a Grant took over (for a repeated Grant, that the

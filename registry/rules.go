@@ -74,6 +74,7 @@ const (
 
 	BoundSilenceRules = 6 // a bound token's silence spares the cluster's own incidents, which an earlier leader would mute
 	restoredPingRules = 6 // a restore gives pinged leases a full TTL
+	PingedDrainRules  = 6 // a kept drain holds a pinged lease that has an address
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.

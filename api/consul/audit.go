@@ -3,6 +3,8 @@ package consul
 import (
 	"context"
 	"net/http"
+	"slices"
+	"strings"
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -19,7 +21,7 @@ var _ auditor = (*api.Server)(nil)
 // requestKey is the context key of the *request that causes an update. The upkeep has none.
 type requestKey struct{}
 
-// audit records an update by which a request ends or drains a lease. result and err are the
+// audit records an update by which a request ends a lease or changes its traffic. result and err are the
 // outcome of its transaction.
 func (u *update) audit(ctx context.Context, result registry.Code, err error) {
 	log, audits := u.cfg.Access.(auditor)
@@ -34,6 +36,7 @@ func (u *update) audit(ctx context.Context, result registry.Code, err error) {
 
 // describe returns the audit action of a planned update, or "" if it has none.
 func (u *update) describe() (action, id string, attrs []any) {
+	var change catalog.TrafficChange
 	public := u.public()
 	if l := u.read[public]; l != nil {
 		for _, cmd := range u.txn.Then {
@@ -47,32 +50,67 @@ func (u *update) describe() (action, id string, attrs []any) {
 					return "replace", l.ID, nil
 				}
 			case *registry.Patch:
-				if draining := *c.State == registry.Draining; c.Epoch == l.Epoch && draining != drains(l) {
-					return "drain", l.ID, stateAttr(draining)
+				if c.Epoch == l.Epoch {
+					change = catalog.TrafficOf(l).ChangeTo(catalog.TrafficOf(l).Patched(c))
 				}
 			}
 		}
 	}
-	// These changes reach leases later: maintenance outlasts a failing check, and the upkeep
-	// applies the state of a node to its services.
+
+	// These changes reach leases later or never: maintenance outlasts a failing check, the upkeep
+	// applies a node's record to its services, and only the Consul API knows warnings and Weights.
 	before, after := u.Stored, u.Record
+	if id = public.ID; after != nil && after.Service == nil && after.InMaintenance() == before.InMaintenance() {
+		id = anyID // a node stands for all its services
+	}
 	switch {
 	case after == nil && before != nil && before.Session != nil:
 		return "leave", catalog.LeaseID(before.Session.Name), nil
 	case after == nil && before != nil && before.Service == nil:
 		return "leave", anyID, nil
 	case after == nil:
-	case after.InMaintenance() != before.InMaintenance():
-		return "drain", public.ID, stateAttr(after.IsCritical())
+	case change.State == "" && after.InMaintenance() != before.InMaintenance():
+		change.State = stateName(after.IsCritical())
 	case after.Service == nil && after.IsCritical() != before.IsCritical():
-		return "drain", anyID, stateAttr(after.IsCritical())
+		change.State, change.Check = stateName(after.IsCritical()), recordStatus(after)
 	}
-	return "", "", nil
+	if before != nil && after != nil {
+		noteRecordChange(&change, before, after)
+	}
+
+	action, attrs = change.Audit()
+	return action, id, attrs
 }
 
-func stateAttr(draining bool) []any {
-	if draining {
-		return []any{"state", registry.Draining.String()}
+// noteRecordChange adds to a change what only the records show.
+func noteRecordChange(change *catalog.TrafficChange, before, after *catalog.Record) {
+	if was, is := recordStatus(before), recordStatus(after); was != is && (was == catalog.Warning || is == catalog.Warning) {
+		change.Check = is // a query with ?passing leaves out an instance with a warning
 	}
-	return []any{"state", registry.Alive.String()}
+
+	var field string
+	switch {
+	case before.Node != nil && after.Node != nil && before.Node.Address != after.Node.Address:
+		field = "address"
+	case before.Service != nil && after.Service != nil && before.Service.Weights != after.Service.Weights:
+		field = "weights"
+	}
+	change.Fields = strings.Trim(change.Fields+","+field, ",")
+}
+
+func recordStatus(r *catalog.Record) string {
+	switch {
+	case r.IsCritical():
+		return catalog.Critical
+	case slices.ContainsFunc(r.Checks, func(c catalog.Check) bool { return c.Status == catalog.Warning }):
+		return catalog.Warning
+	}
+	return catalog.Passing
+}
+
+func stateName(draining bool) string {
+	if draining {
+		return registry.Draining.String()
+	}
+	return registry.Alive.String()
 }

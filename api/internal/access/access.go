@@ -72,6 +72,7 @@ type Guard struct {
 	unsecured    clientList
 	oldPins      clientList
 	recentGrants recentGrants
+	reportLogs   reportLogs
 }
 
 // NewGuard returns a guard that looks tokens up in the replica of a node.

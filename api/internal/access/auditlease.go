@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -46,7 +48,7 @@ func (g *recentGrants) has(epoch uint64, tokenID string) bool {
 // isPrivileged reports whether the caller has an operator's rights over leases.
 func (c Caller) isPrivileged() bool { return c.Token == nil || c.mayDrain() }
 
-// AuditLease records an action that ends or drains a lease, unless the lease is known to
+// AuditLease records an action that ends a lease or changes its traffic, unless the lease is known to
 // belong to an unprivileged caller. Naming the epoch proves nothing: every reader sees it.
 // epoch is 0 if it is unknown. Nor does it record such a caller's request for a lease that
 // does not exist or has ended, which changes nothing and could flood the log.
@@ -59,6 +61,15 @@ func (g *Guard) AuditLease(who Caller, action, ns, id string, epoch uint64, err 
 	}
 	if !who.isPrivileged() && (isAboutNoLiveLease(err) || slices.Contains(who.Token.IDs, id) || g.recentGrants.has(epoch, who.Token.ID)) {
 		return
+	}
+	if isReport(attrs) {
+		omitted, allowed := g.reportLogs.allow(reporter{ns, id, who.TokenID(), who.Address.String()})
+		if !allowed {
+			return
+		}
+		if omitted > 0 {
+			attrs = append(attrs, "omitted", omitted)
+		}
 	}
 	if epoch != 0 {
 		attrs = append(attrs, "epoch", epoch)
@@ -92,12 +103,37 @@ func (g *Guard) AuditGrant(who Caller, cmd *registry.Grant, result *registry.Res
 	}
 }
 
-// AuditPing records a ping that ended a lease, or that failed with err and may still end one, as a
-// leave or a registration is recorded.
+// AuditPatch records a patch that names a state or has changed the traffic of a lease, or that
+// failed with err and may still change it.
+func (g *Guard) AuditPatch(who Caller, cmd *registry.Patch, result *registry.Result, err error) {
+	var change catalog.TrafficChange
+	epoch := cmd.Epoch
+	switch {
+	case err == nil && result.Previous != nil:
+		epoch, change = result.Previous.Epoch, catalog.TrafficOf(result.Previous).ChangeTo(catalog.TrafficOf(result.Lease))
+	case err != nil && !errors.Is(err, backend.ErrOverloaded):
+		g.node.View(func(r *registry.Replica, _ time.Duration) {
+			if l, alive := r.Lease(cmd.NS, cmd.ID); alive {
+				epoch, change = cmp.Or(epoch, l.Epoch), catalog.TrafficOf(&l).ChangeTo(catalog.TrafficOf(&l).Patched(cmd))
+			}
+		})
+	}
+	if cmd.State != nil {
+		change.State, change.Check = cmd.State.String(), ""
+	}
+
+	if action, attrs := change.Audit(); action != "" {
+		g.AuditLease(who, action, cmd.NS, cmd.ID, epoch, err, attrs...)
+	}
+}
+
+// AuditPing records a ping as the registration, the patch or the leave that it stands for.
 func (g *Guard) AuditPing(who Caller, cmd *registry.Ping, result *registry.Result, err error) {
 	switch {
-	case !cmd.Failed:
-		g.AuditGrant(who, &registry.Grant{NS: cmd.NS, ID: cmd.ID, IfAbsent: true}, result, err)
+	case !cmd.Failed && (result.Created || result.ReplacedEpoch != 0):
+		g.AuditGrant(who, &registry.Grant{NS: cmd.NS, ID: cmd.ID}, result, err)
+	case !cmd.Failed: // a renewal does not make the caller the holder
+		g.AuditPatch(who, &registry.Patch{NS: cmd.NS, ID: cmd.ID, Address: cmd.Address, Port: cmd.Port, Tags: cmd.Tags, Merge: &cmd.Meta}, result, err)
 	case err != nil:
 		g.AuditLease(who, "leave", cmd.NS, cmd.ID, 0, err, "failed", true)
 	case result.Code == registry.OK:

@@ -135,14 +135,12 @@ func (s *Service) UpdateLease(ctx context.Context, who access.Caller, ns, id str
 			return Updated{}, err
 		}
 	}
-	asked := patch.State
+	asked := *patch
 	if err := s.admitDrain(ctx, patch); err != nil {
 		return Updated{}, err
 	}
 	result, err := s.CommitFor(ctx, patch, ns, id, patch.Epoch)
-	if asked != nil {
-		s.Access.AuditLease(who, "drain", ns, id, patch.Epoch, err, "state", asked.String())
-	}
+	s.Access.AuditPatch(who, &asked, &result, err)
 	if err != nil {
 		return Updated{}, err
 	}

@@ -109,6 +109,9 @@ func (s *Service) RegisterLeases(ctx context.Context, l *Registration, f *params
 	}
 	result, err := s.Commit(ctx, &registry.GrantBatch{Grants: grants})
 	if err != nil {
+		for i := range grants { // they may still take over live ids
+			s.Access.AuditGrant(l.Who, &grants[i], &result, err)
+		}
 		return wire.Registered{}, err
 	}
 	if err := problem.OfResult(&result, l.NS, "", 0); err != nil {

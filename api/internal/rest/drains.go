@@ -40,10 +40,18 @@ func (s *Incidents) PutDrain(ctx context.Context, r *exchange.Request) (exchange
 	if err := prepareWrite(ctx, s.Service, r, access.PermissionManageIncidents, f.Done(), registry.DrainRules, "a kept drain"); err != nil {
 		return exchange.Response{}, err
 	}
+
 	var l registry.Lease
-	if s.Node.View(func(replica *registry.Replica, _ time.Duration) { l, _ = replica.Lease(r.NS, r.ID) }); l.Spec.Pinged || l.Spec.Contends {
+	s.Node.View(func(replica *registry.Replica, _ time.Duration) { l, _ = replica.Lease(r.NS, r.ID) })
+	if !l.Spec.ObeysKeptDrain(registry.LatestRules) {
 		return exchange.Response{}, problem.Invalid("id", "%s is a job or contends for a lock, so it gets no traffic: pause the job, or stop the program", r.ID)
 	}
+	if !l.Spec.ObeysKeptDrain(registry.DrainRules) {
+		if err := s.RequireRules(ctx, registry.PingedDrainRules, "a kept drain of a pinged instance"); err != nil {
+			return exchange.Response{}, err
+		}
+	}
+
 	d := wire.Drain{ID: r.ID, CreatedAt: s.now(), Author: authorOf(r, author), Reason: reason}
 	err := s.commit(ctx, ledger.KeepDrain(r.NS, r.ID, &d), "kept drains")
 	if r.Audit("drain_keep", err, "ns", r.NS, "id", r.ID); err == nil {

@@ -79,6 +79,6 @@ func (c *session) endCredential(why error) {
 	})
 	for _, leave := range leaves {
 		leave.Always = true
-		s.departures.schedule(s, leave, 0)
+		s.departures.schedule(s, c.caller, leave, 0)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/admission"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/problem"
@@ -92,7 +93,7 @@ func (d *departures) isCrowded() bool {
 }
 
 // schedule commits a leave after a delay.
-func (d *departures) schedule(s *Server, leave *registry.LeaveIdle, delay time.Duration) {
+func (d *departures) schedule(s *Server, who access.Caller, leave *registry.LeaveIdle, delay time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.ctx.Err() != nil || d.waiting >= d.maxWaiting {
@@ -101,23 +102,35 @@ func (d *departures) schedule(s *Server, leave *registry.LeaveIdle, delay time.D
 	d.waiting++
 	d.running.Go(func() {
 		defer problem.LogPanic(s.Log, "ending the lease of a closed session")
-		d.commit(s, leave, delay)
+		d.commit(s, who, leave, delay)
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		d.waiting--
 	})
 }
 
-func (d *departures) commit(s *Server, leave *registry.LeaveIdle, delay time.Duration) {
+func (d *departures) commit(s *Server, who access.Caller, leave *registry.LeaveIdle, delay time.Duration) {
 	for range departureAttempts {
 		if !backoff.Sleep(d.ctx, delay) || d.attempt(func(ctx context.Context) error {
-			_, err := s.Commit(ctx, leave)
+			result, err := s.Commit(ctx, leave)
+			if err == nil && result.Code == registry.OK && hadAddress(result.Certificate) {
+				// A heartbeat is enough to tie another holder's instance to a session.
+				s.Access.AuditLease(who, "leave", leave.Leave.NS, leave.Leave.ID, leave.Leave.Epoch, nil)
+			}
 			return err
 		}) == nil {
 			return
 		}
 		delay = departureRetryAfter
 	}
+}
+
+func hadAddress(end *registry.Certificate) bool {
+	if end == nil {
+		return false
+	}
+	spec, _ := end.Spec()
+	return spec.Address != "" || spec.Port != 0
 }
 
 // attempt calls commit when it is the turn of a leave that is due.
@@ -147,7 +160,7 @@ func (c *session) depart(closed time.Time) {
 		var onClose registry.OnClose
 		s.Node.View(func(r *registry.Replica, _ time.Duration) { onClose = r.OnCloseOf(leave.Leave.Epoch) })
 		if onClose.Leaves {
-			s.departures.schedule(s, leave, time.Until(closed.Add(time.Duration(onClose.GraceMS)*time.Millisecond)))
+			s.departures.schedule(s, c.caller, leave, time.Until(closed.Add(time.Duration(onClose.GraceMS)*time.Millisecond)))
 		}
 	}
 }
