@@ -3,20 +3,27 @@ package agent
 import (
 	"errors"
 	"fmt"
+	"os/exec"
 	"slices"
 	"sync"
 
+	"github.com/rollcall/rollcall/internal/agent/probe"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/lib/cmdline"
 )
 
 // findCommands returns the commands of the checks in the files. Unless they are enabled, each is a mistake.
-func (f files) findCommands(enabled bool) (commands [][]string, err error) {
+// It warns of a command line in place of a program, and does not quote it.
+func (f *files) findCommands(enabled bool) (commands [][]string, err error) {
 	add := func(place string, checks ...catalog.Check) {
 		for _, c := range checks {
 			switch {
 			case c.Probe == nil || len(c.Probe.Args) == 0:
 			case enabled:
 				commands = append(commands, c.Probe.Args)
+				if isCommandLine(c.Probe.Args[0]) {
+					f.warnings = append(f.warnings, fmt.Sprintf("%s: the command of the check %q cannot start: %s", place, c.ID, probe.ArgsHint))
+				}
 			default:
 				err = errors.Join(err, fmt.Errorf("%s: the check %q runs a command: start the agent with --enable-local-script-checks", place, c.ID))
 			}
@@ -31,6 +38,15 @@ func (f files) findCommands(enabled bool) (commands [][]string, err error) {
 		add(c.place, c.Check)
 	}
 	return commands, err
+}
+
+// isCommandLine reports whether a word is neither a plain name nor the path of a program, which may have spaces.
+func isCommandLine(word string) bool {
+	if cmdline.IsPlainName(word) {
+		return false
+	}
+	_, err := exec.LookPath(word)
+	return err != nil
 }
 
 // commandList has the commands of the files. The agent runs no other command, even if its data directory has one.

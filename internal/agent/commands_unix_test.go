@@ -126,3 +126,22 @@ func TestAReloadAndAStopKillACommand(t *testing.T) {
 		t.Error("a command outlives the agent")
 	}
 }
+
+func TestACommandLineInPlaceOfTheProgramIsExplainedAndHidden(t *testing.T) {
+	t.Parallel()
+	cfg := configWithScripts(t)
+	if err := os.WriteFile(cfg.Services, []byte(`service: {name: db, check: {args: ["no-such-cli -a hunter2 ping"], interval: 1h}}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+
+	_, warnings, err := CheckServices(cfg)
+	if text := fmt.Sprint(warnings); err != nil || !strings.Contains(text, "one word per item") || strings.Contains(text, "hunter2") {
+		t.Errorf("got %q, %v", warnings, err)
+	}
+
+	a := start(t, cfg)
+	a.await("GET /v1/health/state/critical", 200, "one word per item")
+	if a.try("GET /v1/health/state/critical", 200, "hunter2") == nil {
+		t.Error("the output shows the arguments")
+	}
+}

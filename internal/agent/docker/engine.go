@@ -58,6 +58,7 @@ type container struct {
 		StopSignal   string
 		StopTimeout  int // in seconds; negative for none
 		Healthcheck  struct {
+			Test        []string // CMD or CMD-SHELL, and the command
 			StartPeriod time.Duration
 			Retries     int // 0 for the default
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/agent/state"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/lib/cmdline"
 )
 
 const (
@@ -237,7 +238,9 @@ func (w *Watcher) register(ctx context.Context, r *run, name string, c, host *co
 	case health.Status == "unhealthy" && health.FailingStreak < cmp.Or(c.Config.Healthcheck.Retries, defaultRetries): // a pause leaves it so
 		record.Checks = drainChecks(name, "The container awaits its first health check after a pause")
 	case health.Status == "unhealthy" && len(health.Log) > 0:
-		record.Checks = append(record.Checks, healthCheck(name, catalog.Critical, health.Log[len(health.Log)-1].Output))
+		test := c.Config.Healthcheck.Test
+		output := cmdline.Hide(health.Log[len(health.Log)-1].Output, test[min(1, len(test)):]) // the runtime quotes what it cannot start
+		record.Checks = append(record.Checks, healthCheck(name, catalog.Critical, output))
 	default:
 		record.Checks = append(record.Checks, healthCheck(name, catalog.Passing, ""))
 	}

@@ -15,6 +15,7 @@ import (
 const (
 	web        = "rollcall.service=web"
 	autoRemove = `{"HostConfig": {"AutoRemove": true}}`
+	badCheck   = `{"Config": {"Healthcheck": {"Test": ["CMD", "PASSWORD=x", "psql"]}}}`
 	stopByQuit = `{"Config": {"StopSignal": "SIGQUIT"}}`
 )
 
@@ -33,6 +34,7 @@ func TestEventsDecideTheStateOfAService(t *testing.T) {
 		"starting":                {script: "start=starting"},
 		"healthy":                 {script: "start=starting, healthy", services: "a passing"},
 		"unhealthy":               {script: "start=starting, healthy, unhealthy=503", services: "a critical(503)"},
+		"check cannot start":      {container: badCheck, script: "start=starting, unhealthy=exec:PASSWORD=x", services: "a critical(exec:(hidden))"},
 		"never healthy":           {script: "start=starting, unhealthy=503", services: "a critical(503)"},
 		"paused":                  {script: "start, pause", services: "a draining"},
 		"unpaused":                {script: "start, pause, unpause", services: "a passing"},

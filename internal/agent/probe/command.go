@@ -3,7 +3,6 @@ package probe
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/lib/cmdline"
 )
 
 const (
@@ -66,7 +66,7 @@ func (c *Commands) Run(ctx context.Context, p *catalog.Probe, timeout time.Durat
 
 func runCommand(ctx context.Context, p *catalog.Probe, timeout time.Duration) Result {
 	const maxOutput = catalog.MaxOutput - 64 // leaves space for the timeout
-	output, killed := &tail{limit: min(cmp.Or(p.OutputMaxSize, maxOutput), maxOutput)}, false
+	output, killed := &tail{limit: maxOutput}, false
 	cmd := exec.CommandContext(ctx, p.Args[0], p.Args[1:]...)
 	cmd.Stdout, cmd.Stderr, cmd.WaitDelay, cmd.SysProcAttr = output, output, outputWait, ownGroup()
 	cmd.Cancel = func() error { killed = true; return killGroup(cmd.Process) }
@@ -75,13 +75,20 @@ func runCommand(ctx context.Context, p *catalog.Probe, timeout time.Duration) Re
 		return slices.Contains(withheld, strings.ToUpper(name))
 	})
 	if err := cmd.Start(); err != nil {
-		return Result{catalog.Critical, fmt.Sprintf("Cannot start the command: %v (%s)", cmp.Or(errors.Unwrap(err), err), p.Args[0])}
+		return Result{catalog.Critical, describeStartError(p.Args[0], err)}
 	}
 	err := cmd.Wait()
 	_ = killGroup(cmd.Process) // fails if nothing is left
 	reapGroup(cmd.Process)
-	text := catalog.CutOutput(string(output.bytes))
-	switch code := cmd.ProcessState.ExitCode(); {
+
+	text, code := string(output.bytes), cmd.ProcessState.ExitCode()
+	if code != 0 { // a wrapper such as timeout names the command that it cannot start
+		text = cmdline.Hide(text, p.Args)
+	}
+	keep := min(len(text), cmp.Or(max(p.OutputMaxSize, 0), maxOutput), maxOutput)
+	text = catalog.CutOutput(text[len(text)-keep:])
+
+	switch {
 	case code == 0:
 		return Result{catalog.Passing, text}
 	case killed:
@@ -90,6 +97,16 @@ func runCommand(ctx context.Context, p *catalog.Probe, timeout time.Duration) Re
 		return Result{catalog.Warning, cmp.Or(text, err.Error())}
 	}
 	return Result{catalog.Critical, cmp.Or(text, err.Error())}
+}
+
+// ArgsHint explains the usual reason why the first item of args is not the name of a program.
+const ArgsHint = "args takes one word per item, the program first, as in [redis-cli, ping]"
+
+func describeStartError(program string, err error) string {
+	if !cmdline.IsPlainName(program) {
+		program = ArgsHint
+	}
+	return fmt.Sprintf("Cannot start the command: %v (%s)", cmdline.Cause(err), program)
 }
 
 // tail keeps the last bytes that were written to it.

@@ -19,6 +19,7 @@ import (
 
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/lib/cmdline"
 )
 
 // DefaultTimeout is the timeout of a check that names none.
@@ -60,6 +61,9 @@ func targetHost(p *catalog.Probe) (string, error) {
 		grpcAddr, _, _ := strings.Cut(p.GRPC, "/")
 		host, port, _ := net.SplitHostPort(cmp.Or(p.TCP, grpcAddr))
 		if _, err := strconv.ParseUint(port, 10, 16); err != nil {
+			if strings.Contains(target, "@") {
+				target = cmdline.Hidden // a connection string, with its password
+			}
 			return "", fmt.Errorf("%s is %q: want a host and a port, such as localhost:5432", strings.ToUpper(p.CheckType()), target)
 		}
 		return host, nil
@@ -119,13 +123,14 @@ func (n Network) runHTTP(ctx context.Context, p *catalog.Probe, timeout time.Dur
 	status := catalog.Critical
 	switch {
 	case res.StatusCode == 0: // otherwise the status counts, even if the body breaks off
-		return Result{status, err.Error()}
+		return Result{status, describeRequestError(err, p.HTTP)}
 	case res.StatusCode/100 == 2:
 		status = catalog.Passing
 	case res.StatusCode == http.StatusTooManyRequests:
 		status = catalog.Warning
 	}
-	head := fmt.Sprintf("HTTP %s %s: %s Output: ", method, hidePassword(p.HTTP), res.Status)
+	head := fmt.Sprintf("HTTP %s %s: %s Output: ", method, hideCredentials(p.HTTP), res.Status)
+	res.Body = hideQuery(res.Body, p.HTTP)
 	keep := min(len(res.Body), max(catalog.MaxOutput-len(head), 0))
 	if p.OutputMaxSize > 0 {
 		keep = min(keep, p.OutputMaxSize)
@@ -135,14 +140,6 @@ func (n Network) runHTTP(ctx context.Context, p *catalog.Probe, timeout time.Dur
 
 func httpProbe(p *catalog.Probe, timeout time.Duration) clientsdk.HTTPProbe {
 	return clientsdk.HTTPProbe{URL: p.HTTP, Method: p.Method, Body: p.Body, FollowRedirects: !p.DisableRedirects, Timeout: timeout}
-}
-
-// hidePassword keeps the password of a URL out of the output, which every reader of the catalog sees.
-func hidePassword(target string) string {
-	if u, err := url.Parse(target); err == nil && strings.Contains(u.User.String(), ":") {
-		return u.Redacted()
-	}
-	return target
 }
 
 // Streak counts equal results in a row, for the thresholds of a check. As in Consul, the first

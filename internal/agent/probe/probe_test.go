@@ -114,6 +114,11 @@ func TestHTTP(t *testing.T) {
 		{catalog.Probe{HTTP: "http://web/endless"}, "passing", "xxx"},
 		{catalog.Probe{HTTP: "http://web/stuck"}, "passing", "Output: so far"},
 		{catalog.Probe{HTTP: "http://me:secret@web/200"}, "passing", "http://me:xxxxx@web/200: 200 Text Output: "},
+		{catalog.Probe{HTTP: "http://secret@web/200?key=secret#secret"}, "passing", "http://xxxxx@web/200?xxxxx: 200 Text Output: "},
+		{catalog.Probe{HTTP: "http://secret@nowhere/?secret"}, "critical", `Get "http://xxxxx@nowhere/?xxxxx": dial tcp: lookup nowhere: no such host`},
+		{catalog.Probe{HTTP: "http://secret:@nowhere/"}, "critical", `Get "http://xxxxx@nowhere/": dial tcp: lookup nowhere: no such host`},
+		{catalog.Probe{HTTP: "http://web/200", Header: map[string][]string{"Authorization: secret": {""}}}, "critical", "field name: give each header as a name and a list of values"},
+		{catalog.Probe{HTTP: "http://web/200", Header: map[string][]string{"Authorization": {"secret\n"}}}, "critical", `invalid header field value for "Authorization"`},
 		{catalog.Probe{HTTP: "http://me:secret@nowhere/"}, "critical", `Get "http://me:***@nowhere/": dial tcp: lookup nowhere: no such host`},
 	} {
 		synctest.Test(t, func(t *testing.T) {

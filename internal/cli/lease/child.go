@@ -19,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/supervise"
+	"github.com/rollcall/rollcall/internal/lib/cmdline"
 )
 
 // leaveTimeout is how long rollcall tries to release the lease after the command has ended.
@@ -50,9 +51,18 @@ type child struct {
 func (c *child) find(cmd *cobra.Command, args []string) (err error) {
 	c.parent, c.args, c.errOut = cmd.Name(), args, command.NewImpatientWriter(cmd.ErrOrStderr())
 	if c.binary, err = exec.LookPath(args[0]); err != nil {
-		return c.explainStartError(&supervise.StartError{Err: err})
+		return c.explainStartError(c.hideCommandLine(&supervise.StartError{Err: err}))
 	}
 	return nil
+}
+
+// hideCommandLine removes CMD from the error of its start if it may have arguments in it. That error
+// becomes the reason of a failure, which every reader sees. It returns other errors unchanged.
+func (c *child) hideCommandLine(err error) error {
+	if !errors.As(err, new(*supervise.StartError)) || cmdline.IsPlainName(c.args[0]) {
+		return err
+	}
+	return &supervise.StartError{Err: fmt.Errorf("%w (the first word after -- must be the program alone; for a command line, use sh -c)", cmdline.Cause(err))}
 }
 
 // explainStartError gives the error of a command that cannot be started the exit code that a

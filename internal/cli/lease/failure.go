@@ -29,6 +29,7 @@ func (c *child) runAndJudge(ctx context.Context, run func() (supervise.Result, e
 		}
 	}
 	result, err := run()
+	err = c.hideCommandLine(err)
 	asked := result.Interrupted || errors.Is(err, supervise.ErrInterrupted)
 	if cause := received[result.Code]; cause != nil && !asked {
 		select {
