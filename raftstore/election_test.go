@@ -134,7 +134,7 @@ func TestInterruptedVoteElectsNoStaleCandidate(t *testing.T) {
 
 func TestOnlyTheLeaderCanAskAFollowerToTakeOver(t *testing.T) {
 	withFollower(t, func(t *testing.T, f *scriptedFollower) {
-		f.follow()
+		f.append(0, 1, []*raft.Log{{Index: 1, Term: 2, Type: raft.LogConfiguration, Data: f.configuration(raft.Voter)}})
 		for _, from := range []string{"former", "leader"} {
 			err := f.leader.TimeoutNow("n1", "n1", &raft.TimeoutNowRequest{RPCHeader: headerOf(from)}, new(raft.TimeoutNowResponse))
 			if synctest.Wait(); (err == nil) != (from == "leader") || (f.Term() > scriptedTerm) != (from == "leader") {

@@ -125,7 +125,7 @@ func newStore(cfg Config) *Store {
 		Self: s.self, Timing: s.timing, Node: s, Transport: cfg.Transport, Logger: cfg.Logger, Failing: cfg.Failing,
 		LeadsIn: s.leaderships.leadsIn, VoteFloor: s.log.VoteFloor, MeanWrite: s.disk.MeanWrite, ReloadConfig: s.reloadConfig,
 	})
-	s.gate = raftfix.NewGate(s.elector, s.log.Contains)
+	s.gate = raftfix.NewGate(s.self, s.elector, s.log.Contains)
 	s.metrics = newMetrics(s)
 	s.disk.OnHung, s.disk.OnFatal, s.disk.Observe = cfg.OnHung, s.reportFatal, s.metrics.observeDiskCall
 	s.disk.Stuck = s.Stuck

@@ -287,20 +287,14 @@ func (e *Elector) campaign(ctx context.Context) {
 	}
 }
 
-// preVoteRequest returns the request that Raft would send. Only its statistics name the term of the last entry.
+// preVoteRequest returns the request that Raft would send.
 func (e *Elector) preVoteRequest(self raft.Server) *raft.RequestPreVoteRequest {
 	stats := e.raft.Stats()
-	number := func(name string) uint64 {
-		n, _ := strconv.ParseUint(stats[name], 10, 64) // 0 can only lose the pre-vote
-		return n
-	}
-	last := "last_log"
-	if number("last_snapshot_index") > number("last_log_index") {
-		last = "last_snapshot"
-	}
+	term, _ := strconv.ParseUint(stats["term"], 10, 64) // 0 can only lose the pre-vote
+	lastTerm, lastIndex := raftfix.LastEntry(stats)
 	return &raft.RequestPreVoteRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(self.ID), Addr: e.cfg.Transport.EncodePeer(self.ID, self.Address)},
-		Term:      number("term") + 1, LastLogIndex: number(last + "_index"), LastLogTerm: number(last + "_term"),
+		Term:      term + 1, LastLogIndex: lastIndex, LastLogTerm: lastTerm,
 	}
 }
 

@@ -30,6 +30,8 @@
 //     new member (by design, see #526). [Gate.Forward].
 //   - ObeysAnyRequestToTakeOver: a delayed request of a former leader unseats the current one (no
 //     issue). [Gate.Forward].
+//   - CampaignsWithoutAVote: a non-voter obeys a request to take over, and only the rule of #526 keeps it
+//     from winning. [Gate.Forward].
 //
 // # Leaders
 //

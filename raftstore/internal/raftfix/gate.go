@@ -26,6 +26,7 @@ type Gate struct {
 	FastPath func(raft.RPC)
 
 	raft        *raft.Raft
+	self        raft.ServerID
 	elector     Elector
 	logContains func(index uint64) bool
 	requests    chan raft.RPC // read by Raft's main loop; unbuffered
@@ -36,8 +37,8 @@ type Gate struct {
 
 // NewGate returns a gate, which needs Attach before its first request. logContains reports whether
 // the log has a valid entry at an index.
-func NewGate(e Elector, logContains func(index uint64) bool) *Gate {
-	return &Gate{elector: e, logContains: logContains, requests: make(chan raft.RPC), lock: chanlock.New()}
+func NewGate(self raft.ServerID, e Elector, logContains func(index uint64) bool) *Gate {
+	return &Gate{self: self, elector: e, logContains: logContains, requests: make(chan raft.RPC), lock: chanlock.New()}
 }
 
 // Attach gives the gate the Raft that reads from Consumer.

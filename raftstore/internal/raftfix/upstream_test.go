@@ -126,6 +126,15 @@ func TestUpstreamObeysAnyRequestToTakeOver(t *testing.T) {
 	})
 }
 
+func TestUpstreamCampaignsWithoutAVote(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPlain(t).follow()
+		p.mustAppend(1, 2, 2, 1, 2)
+		p.call(&raft.TimeoutNowRequest{RPCHeader: headerOf("a")})
+		expectFault(t, p.CurrentTerm() > leaderTerm, "the check of the vote in Gate.takeOverLocked")
+	})
+}
+
 func TestUpstreamStaysInATransfer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPlain(t)
