@@ -89,6 +89,23 @@ func (v *View) unfitReason(id string, diskOK func(Disk) bool) string {
 	return ""
 }
 
+// LeadsWithoutVote is the reason that a leader logs when planVoteless makes it step down.
+const LeadsWithoutVote = "it leads without a vote"
+
+// planVoteless makes a leader without a vote step down. Raft lets it lead for as long as the configuration
+// stays the same, and the other rules count on its vote. Without a successor it repeats its own demotion,
+// whose commit ends its leadership.
+func planVoteless(v *View) Action {
+	if self := findServer(v.Servers, v.Self); self == nil || self.Voter {
+		return Action{}
+	}
+
+	if next, _ := v.successors(anyDisk); len(next) > 0 {
+		return Action{Verb: StepDown, ServerID: v.Self, To: next[0], Why: LeadsWithoutVote}
+	}
+	return Action{Verb: Demote, ServerID: v.Self, Why: LeadsWithoutVote}
+}
+
 // planDisk makes a leader with a nearly full disk hand over to a voter whose disk has
 // room, and one with a slow disk to a voter with a fast one. Every proposal waits for
 // the disk of the leader, but only for the faster disks among the others. If no voter
@@ -253,6 +270,8 @@ func (m *Membership) askToLead(ctx context.Context, ids, unfit []string) error {
 		case err == nil || !m.config.Store.IsLeader():
 			m.log.Info("leadership handed over", "to", id)
 			return nil
+		case !isVoter(m.currentView().Servers, id):
+			unfit = append(unfit, peer.NodeOf(id)+" has just lost its vote")
 		case errors.Is(err, raftstore.ErrAsked):
 			unfit = append(unfit, peer.NodeOf(id)+" was asked earlier in this term and did not take over; the next election permits another attempt")
 		default:

@@ -97,9 +97,7 @@ func firstSlots(n int) slotSet { return setOf(slot(n+1)) - setOf(1) }
 func (m *model) carryOut(s *state, d decision) {
 	switch d.verb {
 	case StepDown:
-		if m.electable(s, s.writers()).has(d.subject) {
-			m.elect(s, d.subject)
-		}
+		m.takeOver(s, d.subject) // the planner does nothing else meanwhile
 		return
 	case Remove:
 		s.dropped |= setOf(d.subject)
@@ -113,7 +111,7 @@ func (s *state) setHealth(i slot, h health) {
 		s.sizes[i] = 0
 	}
 	if s.leader == i && h > stopping {
-		s.leader = nobody
+		s.leader, s.successor = nobody, nobody
 	}
 }
 
@@ -150,7 +148,12 @@ func (m *model) faults(s *state, visit visitor) {
 		}
 	}
 	if s.leader != nobody {
-		visit(event{"loses the leadership", s.leader}, func(s *state) { s.leader = nobody })
+		visit(event{"loses the leadership", s.leader}, func(s *state) { s.leader, s.successor = nobody, nobody })
+	}
+	if s.leader != nobody && s.successor == nobody { // on SIGTERM, or for an operator
+		for i := range (m.configOf(s, s.leader).voters &^ setOf(s.leader)).all {
+			visit(event{"is chosen for a handover", i}, func(s *state) { s.successor = i })
+		}
 	}
 	if s.isStable() && m.voters == 3 && m.spares == 2 {
 		visit(event{"finds that grow-after has passed", s.leader}, func(s *state) { s.growthDue = true })
@@ -179,6 +182,9 @@ func (m *model) progress(s *state, visit visitor) {
 			visit(event{"is elected", i}, func(s *state) { m.elect(s, i) })
 		}
 		return
+	}
+	if s.successor != nobody {
+		visit(event{"is asked to take over", s.successor}, func(s *state) { m.takeOver(s, s.successor) })
 	}
 	for i := range s.writers().all {
 		if e := m.nextEntry(s, i); e.position > s.logs[i].position {

@@ -14,6 +14,8 @@ import (
 //     log is not behind its own, whether or not it knows either of them as a voter (Gate.knownVoter).
 //   - An election is one step, because a candidate without a majority of pre-votes changes nothing.
 //   - A leader appends an empty entry first, and changes the configuration only when all is committed.
+//   - A handover chooses a voter, and its request arrives at any later step of that leader. The successor campaigns
+//     if it is a voter by its own log (Gate.takeOverLocked).
 //   - A non-voter gets such entries only after their commit (election.Elector.HoldForNonvoter).
 //
 // Other entries are left out. They only decide which of several voters with the same term and
@@ -103,6 +105,7 @@ type state struct {
 	believed  [slots]health
 	sizes     [slots]uint8 // View.Size
 	leader    slot
+	successor slot // the leader has chosen it for a handover, whose request has yet to arrive
 	lost      slot // its disk was emptied, or the operator has removed it
 	removed   bool // the latter
 	growthDue bool
@@ -155,24 +158,37 @@ func (m *model) appendEntry(s *state, c configuration) {
 // electable returns the servers that can win an election among those that run.
 func (m *model) electable(s *state, running slotSet) (winners slotSet) {
 	for candidate := range running.all {
-		var votes slotSet
-		for i := range running.all {
-			if s.logs[i].position <= s.logs[candidate].position {
-				votes |= setOf(i)
-			}
-		}
-		if voters := m.configOf(s, candidate).voters; voters.has(candidate) && votes.isMajorityOf(voters) {
+		if m.configOf(s, candidate).voters.has(candidate) && m.wins(s, candidate, running) {
 			winners |= setOf(candidate)
 		}
 	}
 	return winners
 }
 
+// wins says whether a server would get a majority if it campaigned.
+func (m *model) wins(s *state, candidate slot, running slotSet) bool {
+	var votes slotSet
+	for i := range running.all {
+		if s.logs[i].position <= s.logs[candidate].position {
+			votes |= setOf(i)
+		}
+	}
+	return votes.isMajorityOf(m.configOf(s, candidate).voters)
+}
+
+// takeOver delivers the request of a handover.
+func (m *model) takeOver(s *state, i slot) {
+	obeys := s.writers().has(i) && (m.obeysBlindly || m.configOf(s, i).voters.has(i))
+	if s.successor = nobody; obeys && m.wins(s, i, s.writers()) {
+		m.elect(s, i)
+	}
+}
+
 func (m *model) elect(s *state, i slot) {
 	if s.logs[i].position < s.committed.position {
 		panic("the model has elected a leader that lacks a committed entry")
 	}
-	s.leader, s.believed[i] = i, s.health[i]
+	s.leader, s.successor, s.believed[i] = i, nobody, s.health[i]
 	m.appendEntry(s, *m.configOf(s, i))
 }
 

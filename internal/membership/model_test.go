@@ -21,6 +21,7 @@ type model struct {
 	depth          int
 	plan           func(View) Action
 	sendsEarly     bool // non-voters get uncommitted entries, as in plain hashicorp/raft
+	obeysBlindly   bool // a non-voter campaigns when it is asked to take over, likewise
 
 	configs   []configuration
 	decisions map[outlook]decision
@@ -30,6 +31,7 @@ type model struct {
 var (
 	errNeedsRecovery = errors.New("no leader can be elected")
 	errWrongVoters   = errors.New("the votes do not settle where they belong")
+	errVoteless      = errors.New("the leader has no vote")
 )
 
 // start returns a healthy cluster without a leader.
@@ -113,10 +115,18 @@ func (m *model) checkElection(s *state) error {
 	return nil
 }
 
-// checkRule also checks where the votes end up when all outages end, under each possible leader.
+// checkRule is checkOutcome, and checks that the leader is a voter.
 func (m *model) checkRule(s *state) error {
+	if s.leader != nobody && !m.configOf(s, s.leader).voters.has(s.leader) {
+		return errVoteless
+	}
+	return m.checkOutcome(s)
+}
+
+// checkOutcome also checks where the votes end up when all outages end, under each possible leader.
+func (m *model) checkOutcome(s *state) error {
 	healed := *s
-	healed.leader, healed.believed = nobody, [slots]health{}
+	healed.leader, healed.successor, healed.believed = nobody, nobody, [slots]health{}
 	for i := range m.processes(s.lost, s.removed).all {
 		m.restart(&healed, i)
 	}
@@ -216,10 +226,11 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		"the demotion comes first":           {model{plan: demoteFirst}, errNeedsRecovery},
 		"a stand-in keeps the vote":          {model{plan: keepStandIn}, errWrongVoters},
 		"non-voters get uncommitted changes": {model{plan: Plan, sendsEarly: true}, errNeedsRecovery},
+		"a demoted successor takes over":     {model{plan: Plan, obeysBlindly: true, depth: 2}, errVoteless},
 	} {
 		t.Run(name, func(t *testing.T) {
 			m := test.model
-			m.voters, m.spares, m.expect, m.depth = 3, 1, 3, 1
+			m.voters, m.spares, m.expect, m.depth = 3, 1, 3, max(m.depth, 1)
 			_, err := m.explore(m.checkRule)
 			if t.Log(err); !errors.Is(err, test.want) {
 				t.Errorf("want: %v", test.want)

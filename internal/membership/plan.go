@@ -81,7 +81,7 @@ const replaceAfter = 5 * time.Second
 // Plan decides what to change next; only one thing at a time. It is a pure function of
 // the view.
 func Plan(v View) Action {
-	for _, rule := range []func(*View) Action{planDisk, planUnreached, planReplace, planUnwanted, planSurplus, planAddress, planPromote, planTakeover, planAdd, planDead} {
+	for _, rule := range []func(*View) Action{planVoteless, planDisk, planUnreached, planReplace, planUnwanted, planSurplus, planAddress, planPromote, planTakeover, planAdd, planDead} {
 		if action := rule(&v); action.Verb != Nothing && !v.Deferred[action.ServerID] {
 			return action
 		}

@@ -116,7 +116,7 @@ internal/tools/localcluster internal/tools/loadgen/driver:
 internal/tools/clustertest: internal/tools/localcluster
 internal/tools/lab internal/tools/loadgen: internal/tools/* api/wire
 internal/tools/backdate: raftstore registry
-internal/tools/nemesis: internal/tools/* api api/wire clientsdk raftstore
+internal/tools/nemesis: internal/tools/* api api/wire clientsdk internal/membership raftstore
 internal/cli/exit internal/cli/render: api/wire
 internal/cli/flagparse: internal/cli/*
 internal/cli/command: internal/cli/* api/wire clientsdk internal/catalog internal/secret

@@ -130,6 +130,8 @@ const (
 	fell    kind = "fell"    // a process ended by itself
 	stuck   kind = "stuck"   // the cluster did not recover in time
 	refused kind = "refused" // a node refused a request as malformed; either the node or this program is wrong
+
+	voteless kind = "voteless" // a node led without a vote
 )
 
 // finding is one broken promise or failure.

@@ -200,6 +200,7 @@ func (r *testRun) checkCluster(ctx context.Context, name string) {
 		r.ledger.addFinding(stuck, "%s: not every steady lease was renewed within %v of the recovery", name, catchUp)
 	}
 	r.compareNodes(ctx, r.cluster.highestRevision(ctx))
+	r.checkLeaderVotes(ctx)
 	r.restartFallen()
 }
 
@@ -311,6 +312,7 @@ func (r *testRun) checkAtRest(ctx context.Context) error {
 		r.compareMail(ctx, b, revision)
 	}
 	r.restartFallen()
+	r.checkPastLeaders()
 	r.checkHistory()
 	t := r.ledger.takeTally(found)
 	r.noteRow("the end", &t, 0, 0)
