@@ -75,6 +75,9 @@ const (
 	BoundSilenceRules = 6 // a bound token's silence spares the cluster's own incidents, which an earlier leader would mute
 	restoredPingRules = 6 // a restore gives pinged leases a full TTL
 	PingedDrainRules  = 6 // a kept drain holds a pinged lease that has an address
+
+
+	SpareRules = 6 // incidents of nodes without a vote, which an earlier leader would withdraw
 )
 
 // topicLevels passes the table to the packages under internal, which cannot import this package.

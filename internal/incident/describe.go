@@ -204,7 +204,7 @@ func (in *Incident) Summary() string {
 
 // hasOwnWords reports whether the summary of an open incident says something other than a state.
 func (in *Incident) hasOwnWords() bool {
-	return in.Cause == wire.IncidentOverflow || in.IsAboutRequests() || in.Finding.Source != "" && in.Healthy == 0
+	return in.Cause == wire.IncidentOverflow || in.IsAboutRequests() || (in.Finding.Source != "" || in.Finding.Warning) && in.Healthy == 0
 }
 
 func (in *Incident) describeTrouble() string {
@@ -251,6 +251,8 @@ func (in *Incident) Ending() string {
 	switch {
 	case in.Outcome == wire.OutcomeDismissed:
 		return "was dismissed"
+	case in.Outcome == wire.OutcomeWithdrawn && in.Subject.Kind == wire.SubjectNode && in.Finding.End != "":
+		return in.Finding.End
 	case in.Outcome == wire.OutcomeWithdrawn:
 		return "is no longer expected"
 	case in.Outcome == wire.OutcomeRetired:

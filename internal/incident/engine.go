@@ -98,6 +98,8 @@ type subject struct {
 	finding    *Found
 	watches    key // the service that its record follows; see followService
 
+	nodeWarning Finding // for the next record of a node; see Node.warning
+
 	incident         *Incident
 	listed           map[string]int // by id: the index in incident.Failures
 	previous         memo           // of its last incident, for flapping

@@ -241,6 +241,7 @@ func (e *Engine) begin(s *subject, cause string) *Incident {
 	} else if len(s.lacks.Absent) > 0 {
 		in.Service = s.lacks.Absent[0].Service
 	}
+	in.Finding = s.nodeWarning
 	e.attach(s, in)
 	e.showFinding(s)
 	e.changed[in.ID] = in

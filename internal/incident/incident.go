@@ -140,7 +140,7 @@ func (in *Incident) IsFlapping() bool { return in.Memo.Rounds >= flapRounds }
 
 // IsDown reports whether the subject has no healthy instance.
 func (in *Incident) IsDown() bool {
-	return in.Healthy == 0 && in.Cause != wire.IncidentOverflow && in.Finding.Source == ""
+	return in.Healthy == 0 && in.Cause != wire.IncidentOverflow && in.Finding.Source == "" && !in.Finding.Warning
 }
 
 // Severity returns wire.Incident.Severity.

@@ -300,7 +300,7 @@ func (n *Node) openLeader() error {
 func (n *Node) openIncidents() error {
 	n.incidents = evaluator.NewSource(n.View, n.cfg.IncidentRetention)
 	n.evaluator = evaluator.NewLeader(evaluator.Config{
-		Source: n.incidents, Term: n.terms.Serving, Commit: n.commit, Voters: n.reachedVoters, Failing: &n.failing, MaxPingTTL: n.cfg.MaxPingTTL,
+		Source: n.incidents, Term: n.terms.Serving, Commit: n.commit, Nodes: n.watchedNodes, Failing: &n.failing, MaxPingTTL: n.cfg.MaxPingTTL,
 		Receivers: func() map[string]incident.Finding { return n.receivers.Troubles() },
 	})
 	return nil

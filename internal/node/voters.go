@@ -6,7 +6,10 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/gossip"
+	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/membership"
 	"github.com/rollcall/rollcall/internal/peer"
+	"github.com/rollcall/rollcall/raftstore"
 )
 
 // countMissingVoters returns how many voters there are, and how many of them gossip does not
@@ -28,18 +31,44 @@ func (n *Node) countMissingVoters() wire.Voters {
 	return v
 }
 
-// reachedVoters says for the node id of each voter whether it responds to this leader. A new leader
-// reaches nobody until it has heard from them.
-func (n *Node) reachedVoters() map[string]bool {
+// watchedNodes returns the nodes whose loss is an incident, by node id: the voters, and the other servers except
+// edges and those that were stopped gracefully. A new leader reaches nobody until it has heard from them.
+func (n *Node) watchedNodes() map[string]incident.Node {
 	const maxSilence = 3 * time.Second
-	reached := map[string]bool{}
-	if status := n.raftStatus.Load(); status != nil {
-		for _, id := range status.voters {
-			got, heard := n.pulses.Contact(id)
-			reached[peer.NodeOf(id)] = reached[peer.NodeOf(id)] || id == n.serverID || heard && time.Since(got.Sent) < maxSilence
+	servers, _ := n.store.Servers() // it cannot fail on a node that leads
+	nodes := map[string]incident.Node{}
+
+	processes, spares := map[string]gossip.Member{}, 0
+	for _, m := range n.gossip.Members() {
+		processes[serverOf(&m)] = m
+	}
+	for _, s := range servers {
+		if p := processes[s.ID]; !s.Voter && p.Live() && p.Role != membership.RoleEdge && !n.space.MustStepAside(s.ID) {
+			spares++
 		}
 	}
-	return reached
+
+	for i, s := range servers {
+		name, p := peer.NodeOf(s.ID), processes[s.ID]
+		if !s.Voter && (p.Role == membership.RoleEdge || p.Status == gossip.StatusLeft) {
+			continue
+		}
+		if nodes[name].Reached { // as another incarnation
+			continue
+		}
+
+		got, heard := n.pulses.Contact(s.ID)
+		node := incident.Node{Voter: s.Voter, Reached: s.ID == n.serverID || heard && time.Since(got.Sent) < maxSilence}
+		if !node.Voter && !node.Reached {
+			node.Crashed, node.Spares = p.Status == gossip.StatusDead, spares
+			node.Replaced = slices.ContainsFunc(servers[i:], func(later raftstore.Server) bool { return later.Voter })
+			if p.Live() {
+				node.Spares = max(spares-1, 0)
+			}
+		}
+		nodes[name] = node
+	}
+	return nodes
 }
 
 // healthyStaleness is how old the replica of a healthy voter may be. It covers a voter that is

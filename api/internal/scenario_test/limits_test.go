@@ -149,18 +149,6 @@ func TestQuietClusterCommitsNothing(t *testing.T) {
 	}
 }
 
-func TestLostVoter(t *testing.T) {
-	p := newPlayer(t, "1h")
-	p.voters = map[string]bool{"n1": true, "n2": false, "n3": false}
-	p.playAll("0s; 29s; open:")
-	p.voters["n2"] = true
-	p.playAll("0s; 2s; open: node n3 missing 0/1")
-	p.failOver()
-	p.playAll("1m; news: node n3 missing")
-	delete(p.voters, "n3")
-	p.playAll("1s; news: node n3 withdrawn")
-}
-
 func TestFirstLeaderAtLevel4ReportsWhatIsStillWrong(t *testing.T) {
 	p := &player{world: newWorld(t, 3, registry.Retention{})}
 	p.playAll("up web-1 web-2 app; 1m; fail web-1 app; 1m; up app; 1h")

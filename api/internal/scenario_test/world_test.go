@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/tools/replicatest"
@@ -39,7 +40,7 @@ type world struct {
 
 	source *evaluator.Source
 	leader *evaluator.Leader
-	voters map[string]bool
+	nodes  map[string]incident.Node
 	// lossy makes every commit of the leader take effect, and return an error all the same.
 	lossy      bool
 	commits    int
@@ -62,7 +63,7 @@ func (w *world) failOver() {
 
 func (w *world) newLeader(source *evaluator.Source) *evaluator.Leader {
 	return evaluator.NewLeader(evaluator.Config{
-		Source: source, Term: func() uint64 { return 1 }, Voters: func() map[string]bool { return maps.Clone(w.voters) },
+		Source: source, Term: func() uint64 { return 1 }, Nodes: func() map[string]incident.Node { return maps.Clone(w.nodes) },
 		Commit: func(_ context.Context, c registry.Command) (registry.Result, error) {
 			w.committing.Lock()
 			defer w.committing.Unlock()

@@ -278,7 +278,7 @@ func (e *examination) checkMembers(c *wire.Cluster) (out []finding) {
 		case e.isRunning(n):
 			out = append(out, finding{verdictWarn, "node", found + ", but it runs", "open its gossip port for both TCP and UDP"})
 		case n.Role == "joining":
-			out = append(out, finding{verdictWarn, "node", found + "; it has no vote", "if it was replaced, the leader removes it after dead-node-after, or now: rollcall cluster remove " + n.ID})
+			out = append(out, finding{verdictWarn, "node", found + "; it has no vote", "start it again; if it was replaced, the leader removes it after dead-node-after, or now: rollcall cluster remove " + n.ID})
 		case e.lacksLeader(): // without a quorum no node can be removed
 			out = append(out, finding{verdictWarn, "node", found, "start it again"})
 		default:

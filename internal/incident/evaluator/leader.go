@@ -47,8 +47,8 @@ type Config struct {
 	Term func() uint64
 	// Commit returns when the node has applied the command.
 	Commit func(context.Context, registry.Command) (registry.Result, error)
-	// Voters returns the node ids of the voters, and whether the leader reaches each. It may be nil.
-	Voters func() map[string]bool
+	// Nodes returns the voters and the spares, by node id. It may be nil.
+	Nodes func() map[string]incident.Node
 	// Receivers returns what is wrong with the receivers, by name. It may be nil.
 	Receivers  func() map[string]incident.Finding
 	Failing    *failing.Tasks
@@ -64,7 +64,7 @@ type Leader struct {
 	term      uint64
 	follower  *follower        // nil until it is rebuilt
 	stored    *ledger.Snapshot // after the last commit
-	voters    map[string]bool
+	nodes     map[string]incident.Node
 	troubles  map[string]incident.Finding
 	jobs      job.Sweeper
 	displaced []wire.Job
@@ -131,19 +131,19 @@ func (l *Leader) evaluate(ctx context.Context) error {
 	source := l.cfg.Source
 	fresh := l.follower == nil
 	if fresh {
-		l.follower, l.stored, l.voters = &follower{view: source.view, declared: source.records.Read}, source.records.Read(), nil
+		l.follower, l.stored, l.nodes = &follower{view: source.view, declared: source.records.Read}, source.records.Read(), nil
 	}
 	f := l.follower
 	f.keep = func(r incident.Result) error { return l.commitStep(ctx, r) }
 	if fresh {
-		if err := f.rebuild(l.stored, l.stored.Cursor, l.watchVoters); err != nil {
+		if err := f.rebuild(l.stored, l.stored.Cursor, l.watchNodes); err != nil {
 			return err
 		}
 	}
 	if err := f.catchUp(); err != nil {
 		return err
 	}
-	l.watchVoters()
+	l.watchNodes()
 	l.watchReceivers(fresh)
 	l.watchJobs(fresh)
 	for _, in := range f.applied.Records {
@@ -156,32 +156,34 @@ func (l *Leader) evaluate(ctx context.Context) error {
 	return f.flush()
 }
 
-// watchVoters expects every voter to be reachable.
-func (l *Leader) watchVoters() {
-	if l.cfg.Voters == nil {
+// watchNodes passes on the nodes that have changed.
+func (l *Leader) watchNodes() {
+	if l.cfg.Nodes == nil {
 		return
 	}
-	voters, engine := l.cfg.Voters(), l.follower.engine
-	if maps.Equal(voters, l.voters) {
-		return
-	}
+
 	var now wire.Time // the engine may still be in the past
-	l.cfg.Source.view(func(r *registry.Replica, _ time.Duration) { now = wire.Time(r.LastWall()) })
-	for _, id := range slices.Sorted(maps.Keys(l.voters)) {
-		if _, stays := voters[id]; !stays {
+	var rules uint32
+	l.cfg.Source.view(func(r *registry.Replica, _ time.Duration) { now, rules = wire.Time(r.LastWall()), r.Rules() })
+	nodes, engine := l.cfg.Nodes(), l.follower.engine
+	if rules < registry.SpareRules {
+		maps.DeleteFunc(nodes, func(_ string, n incident.Node) bool { return !n.Voter })
+	}
+	if maps.Equal(nodes, l.nodes) {
+		return
+	}
+
+	for _, id := range slices.Sorted(maps.Keys(l.nodes)) {
+		if _, stays := nodes[id]; !stays {
 			engine.Withdraw(wire.DefaultNS, wire.Subject{Kind: wire.SubjectNode, Name: id})
 		}
 	}
-	for _, id := range slices.Sorted(maps.Keys(voters)) {
-		if was, known := l.voters[id]; !known || was != voters[id] {
-			state := incident.Absent
-			if voters[id] {
-				state = incident.Healthy
-			}
-			engine.Expect(wire.Expectation{NS: wire.DefaultNS, Subject: wire.Subject{Kind: wire.SubjectNode, Name: id}, CreatedAt: now}, state)
+	for _, id := range slices.Sorted(maps.Keys(nodes)) {
+		if was, known := l.nodes[id]; !known || was != nodes[id] {
+			engine.ExpectNode(id, nodes[id], now)
 		}
 	}
-	l.voters = voters
+	l.nodes = nodes
 }
 
 // watchReceivers passes on the troubles of the receivers.

@@ -1,0 +1,76 @@
+package incident
+
+import (
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/words"
+)
+
+// Every node that votes, or could, is expected to respond to the leader. The loss of a voter is critical, and that
+// of a node without a vote is a warning. For a voter that crashes beside a spare:
+//
+//	 3 s  a hidden record begins
+//	 8 s  the spare gets its vote, so the record is marked as a warning
+//	33 s  the warning is reported
+//	 1 h  the leader removes the node, which ends the warning
+
+// Node is what the leader knows of a node of its cluster.
+type Node struct {
+	Voter   bool
+	Reached bool // it responds to the leader
+
+	// The rest is set only for a node that has no vote, and does not respond.
+	Crashed  bool // gossip has seen it die; a leader that started later does not know
+	Replaced bool // a later node votes in its place
+	Spares   int  // how many other nodes could still take a vote
+}
+
+// ExpectNode states the condition of a node. Withdraw ends that.
+func (e *Engine) ExpectNode(name string, n Node, now wire.Time) {
+	about := wire.Subject{Kind: wire.SubjectNode, Name: name}
+	x, s := wire.Expectation{NS: wire.DefaultNS, Subject: about, CreatedAt: now}, e.subject(keyOf(wire.DefaultNS, about))
+
+	switch {
+	case n.Reached:
+		e.Expect(x, Healthy)
+	case n.Voter || n.Crashed || s.incident != nil:
+		e.setNodeWarning(s, n.warning(name))
+		e.Expect(x, Absent)
+	default: // it may be an edge, or have been stopped on purpose
+		e.Withdraw(wire.DefaultNS, about)
+	}
+}
+
+// warning returns what is said of a node that does not respond. It is zero for a voter.
+func (n Node) warning(name string) Finding {
+	if n.Voter {
+		return Finding{}
+	}
+
+	what, left := "it was a spare", "no spare is left"
+	if n.Replaced {
+		what = "its vote has moved to a spare"
+	}
+	if n.Spares > 0 {
+		left = "the cluster still has " + words.Count(n.Spares, "spare")
+	}
+	return Finding{Warning: true, Text: "is unreachable: " + what + ", and " + left + ". Start it again, or run: rollcall cluster remove " + name}
+}
+
+// setNodeWarning applies the result of Node.warning to a subject. A reported incident keeps its severity: it ends
+// when the vote moves, so that its receivers hear of that, and the next one begins after the grace.
+func (e *Engine) setNodeWarning(s *subject, warning Finding) {
+	in := s.incident
+	s.nodeWarning = warning
+
+	switch {
+	case in == nil || in.Finding == warning:
+	case in.Hidden || in.Finding.Warning == warning.Warning:
+		in.Finding, e.changed[in.ID] = warning, in
+	case warning.Warning:
+		in.Finding.End = "was replaced as a voter"
+		e.end(s, wire.OutcomeWithdrawn)
+	default: // only a node that has returned gets a vote
+		e.setHealthy(s, true)
+		e.end(s, wire.OutcomeRecovered)
+	}
+}
