@@ -13,6 +13,9 @@ import (
 //	33 s  the warning is reported
 //	 1 h  the leader removes the node, which ends the warning
 
+// isUnreachable begins the text of a warning. A table has the state in a column of its own.
+const isUnreachable = "is unreachable: "
+
 // Node is what the leader knows of a node of its cluster.
 type Node struct {
 	Voter   bool
@@ -53,7 +56,7 @@ func (n Node) warning(name string) Finding {
 	if n.Spares > 0 {
 		left = "the cluster still has " + words.Count(n.Spares, "spare")
 	}
-	return Finding{Warning: true, Text: "is unreachable: " + what + ", and " + left + ". Start it again, or run: rollcall cluster remove " + name}
+	return Finding{Warning: true, Text: isUnreachable + what + ", and " + left + ". Start it again, or run: rollcall cluster remove " + name}
 }
 
 // setNodeWarning applies the result of Node.warning to a subject. A reported incident keeps its severity: it ends

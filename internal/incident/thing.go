@@ -168,7 +168,7 @@ func (in *Incident) latestFailure() Failure {
 // Reason says why the subject of an open incident is in its state.
 func (in *Incident) Reason() string {
 	if in.hasOwnWords() {
-		return in.describeTrouble()
+		return strings.TrimPrefix(in.describeTrouble(), isUnreachable)
 	}
 
 	state, detail := in.condition()

@@ -32,11 +32,17 @@ func (p *postbox) expectWarning(text string) {
 
 func TestReceiversHearOfACrashedLeaderWhoseVoteHasMoved(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		p := newPostbox(c, "webhook")
+		p := newPostbox(c, "webhook", "alertmanager", "slack")
 		p.startWithSpare()
 		c.killNode(c.nodes["n1"])
 		p.expect(45*time.Second, "node n1 is unreachable")
 		p.expectWarning("its vote has moved to a spare, and no spare is left")
+		if post := p.take("alertmanager")[0]; !strings.Contains(post, "RollcallVoterLost") || !strings.Contains(post, `"severity":"warning"`) {
+			c.t.Errorf("Alertmanager got %s", post)
+		}
+		if post := p.take("slack")[0]; !strings.Contains(post, "rollcall cluster remove n1") {
+			c.t.Errorf("Slack got %s", post)
+		}
 
 		c.must(c.awaitLeader().Transfer(c.t.Context(), ""))
 		p.start(3, "n5")
