@@ -76,7 +76,6 @@ const (
 	restoredPingRules = 6 // a restore gives pinged leases a full TTL
 	PingedDrainRules  = 6 // a kept drain holds a pinged lease that has an address
 
-
 	SpareRules = 6 // incidents of nodes without a vote, which an earlier leader would withdraw
 )
 
