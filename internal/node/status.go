@@ -99,6 +99,7 @@ func (n *Node) Status() api.Status {
 		Ready:          cmp.Or(stuck, n.whyNotReady(s, stale, known)),
 		Stuck:          stuck,
 		NeverCaughtUp:  !n.caughtUp.reached.Load() || n.store.Paused(),
+		Behind:         n.store.Paused() || n.pulses.IsBehind(),
 	}
 }
 

@@ -68,6 +68,7 @@ type Guard struct {
 	knownKeys    knownKeys
 	tokenUses    tokenUses
 	catchUps     catchUps
+	renewalTrust renewalTrust
 	refusalLogs  map[string]*refusalLog
 	unsecured    clientList
 	oldPins      clientList
@@ -124,6 +125,8 @@ func (g *Guard) AuthorizeToken(ctx context.Context, who Caller, token, permissio
 	}
 	if err == nil && slices.Contains(commandPermissions, permission) {
 		err = g.ConfirmToken(ctx, who)
+	} else if err == nil && permission == PermissionRenew {
+		err = g.ConfirmRenewal(ctx, who)
 	}
 	if err == nil {
 		err = g.authorize(who, Operation{Permission: permission}, ns, id, false)
@@ -270,7 +273,7 @@ func (g *Guard) AdmitCached(a *Cached, remote net.Addr, encrypted bool, op Opera
 	}
 	t := a.Who.Token
 	switch {
-	case problem.ContainsToken(id) || problem.ContainsToken(ns):
+	case problem.ContainsToken(id) || problem.ContainsToken(ns), op == OpRenew && g.MustConfirmRenewal(a.Who):
 		return false
 	case t == nil:
 		if len(authorization) > 0 || g.Mode != Optional {

@@ -209,9 +209,11 @@ func (g *Guard) refuseCaller(who Caller, reason string) *wire.Problem {
 const maxWriteLag = time.Second - tokenCheckAge
 
 // isLagging reports whether the replica is staler than maxWriteLag.
-func (g *Guard) isLagging() bool {
+func (g *Guard) isLagging() bool { return g.isStalerThan(maxWriteLag) }
+
+func (g *Guard) isStalerThan(limit time.Duration) bool {
 	status := g.node.Status()
-	return status.NeverCaughtUp || !status.StalenessKnown || status.Staleness > maxWriteLag
+	return status.NeverCaughtUp || !status.StalenessKnown || status.Staleness > limit
 }
 
 // ConfirmToken is called before a command is committed. A node that lags, or that began

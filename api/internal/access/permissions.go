@@ -286,6 +286,9 @@ func (g *Guard) AuthorizeBatch(ctx context.Context, who Caller, ns string, beats
 	if wait, ok := g.Rates.AllowRenewals(t.ID, max(1, beats.Len())); !ok {
 		return nil, tooManyRenewals(t, wait)
 	}
+	if err := g.ConfirmRenewal(ctx, who); err != nil {
+		return nil, err
+	}
 	if t.coversID(AnyID) && !who.BoundToServices() {
 		return beats, nil
 	}

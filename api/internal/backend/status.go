@@ -15,6 +15,8 @@ type Status struct {
 	// NeverCaughtUp is true until this replica has once had everything that a leader had
 	// committed. Until then, a lease that it does not have may well be alive.
 	NeverCaughtUp bool
+	// Behind is true while the node reaches a leader, but cannot apply its entries.
+	Behind bool
 	// Ready is nil when the node is ready, and otherwise the reason why it is not.
 	Ready error
 	// Stuck is nil unless the node has stopped making progress and should be restarted.
@@ -28,6 +30,9 @@ const QuietStalenessMS = 5_000
 // ErrNeverCaughtUp refuses reads of a replica that has never caught up with a leader: it
 // might answer that nobody is alive. Clients then ask another node.
 var ErrNeverCaughtUp = fmt.Errorf("%w: this node has not caught up with a leader yet; try another node", ErrTooStale)
+
+// ErrBehind refuses what a node that is Behind cannot serve correctly.
+var ErrBehind = fmt.Errorf("%w: this node cannot keep up with the leader, perhaps because its disk is full; try another node", ErrTooStale)
 
 // maxDiscoveryStaleness is how old a replica may be that reports a service as empty. It is
 // longer than a failover takes.

@@ -5,7 +5,9 @@ package longlived
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -34,14 +36,14 @@ type Pool struct {
 	mu      sync.Mutex // guards the fields below
 	open    int
 	closing bool
-	forced  bool                // connections were closed without waiting
-	conns   map[net.Conn]func() // hijacked connections in use, with their onClosing or nil
+	forced  bool                     // connections were closed without waiting
+	conns   map[net.Conn]func(error) // hijacked connections in use, with their onClosing or nil
 	running sync.WaitGroup
 }
 
 // NewPool returns a pool of maxOpen places. kind is a plural noun for error messages.
 func NewPool(kind string, maxOpen int) *Pool {
-	return &Pool{kind: kind, maxOpen: maxOpen, Done: make(chan struct{}), conns: make(map[net.Conn]func())}
+	return &Pool{kind: kind, maxOpen: maxOpen, Done: make(chan struct{}), conns: make(map[net.Conn]func(error))}
 }
 
 // Shared describes the pool for the ledger of tenants.
@@ -77,13 +79,13 @@ func (p *Pool) Leave() {
 func (p *Pool) TrackConn(c net.Conn) { p.TrackConnFunc(c, nil) }
 
 // TrackConnFunc is TrackConn for a connection with no goroutine that waits for Done. When all are
-// to close, the pool calls onClosing, which must not block.
-func (p *Pool) TrackConnFunc(c net.Conn, onClosing func()) {
+// to close, the pool calls onClosing with backend.ErrShuttingDown or the error of Dismiss. It must not block.
+func (p *Pool) TrackConnFunc(c net.Conn, onClosing func(why error)) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.conns[c] = onClosing
 	if p.closing && onClosing != nil {
-		onClosing()
+		onClosing(backend.ErrShuttingDown)
 	}
 	if p.forced {
 		conns.Abort(c)
@@ -150,7 +152,20 @@ func (p *Pool) BeginClose() {
 			_ = c.SetReadDeadline(time.Now())
 		}
 		if onClosing != nil {
-			onClosing()
+			onClosing(backend.ErrShuttingDown)
+		}
+	}
+}
+
+// Dismiss asks the connections that have an onClosing to close. The pool stays open.
+func (p *Pool) Dismiss(why error) {
+	p.mu.Lock()
+	tracked := slices.Collect(maps.Values(p.conns))
+	p.mu.Unlock()
+
+	for _, onClosing := range tracked {
+		if onClosing != nil {
+			onClosing(why)
 		}
 	}
 }

@@ -134,6 +134,9 @@ func (s *Leases) PostHeartbeat(ctx context.Context, r *exchange.Request) (exchan
 	if err != nil {
 		return exchange.Response{}, err
 	}
+	if err := s.Access.ConfirmRenewal(ctx, r.Caller); err != nil {
+		return exchange.Response{}, err
+	}
 	lapsed, err := s.AdmitRenewal(r.Caller, r.NS, r.ID, b.Epoch)
 	if err == nil {
 		err = s.EndMemberships(ctx, lapsed)

@@ -101,7 +101,7 @@ func (c *session) leaveLobby(who access.Caller) error {
 	if err := s.EnterPool(s.sessions, who); err != nil {
 		return err
 	}
-	s.sessions.TrackConnFunc(c.conn, c.wakeToDrain)
+	s.sessions.TrackConnFunc(c.conn, c.dismiss)
 	s.lobby.remove(c)
 	s.lobby.pool.UntrackConn(c.conn)
 	s.lobby.pool.Leave()

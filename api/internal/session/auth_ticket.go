@@ -46,11 +46,15 @@ func (c *session) refreshTicket(q call, f *params.Members) {
 	})
 }
 
-// renewWithout begins a heartbeat after it has ended the memberships that the ticket does not allow.
-func (c *session) renewWithout(leaves []registry.Command, q call, token uint64) {
+// renewAfter begins a heartbeat after it has confirmed the token, and ended the memberships that a ticket does not allow.
+func (c *session) renewAfter(leaves []registry.Command, q call, token uint64) {
 	c.workers.Go(func() {
 		defer problem.LogPanic(c.logger(), "ending memberships")
-		if err := c.server.EndMemberships(context.Background(), leaves); err != nil {
+		err := c.server.Access.ConfirmRenewal(context.Background(), c.caller)
+		if err == nil {
+			err = c.server.EndMemberships(context.Background(), leaves)
+		}
+		if err != nil {
 			c.mu.Lock()
 			c.calls.finish(token, false)
 			c.mu.Unlock()

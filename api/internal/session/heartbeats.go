@@ -24,8 +24,8 @@ func (c *session) renewLease(q *call) {
 		return
 	}
 	switch token, ok := c.beginCall(*q); {
-	case ok && len(lapsed) > 0:
-		c.renewWithout(lapsed, *q, token)
+	case ok && (len(lapsed) > 0 || c.server.Access.MustConfirmRenewal(c.caller)):
+		c.renewAfter(lapsed, *q, token)
 	case ok:
 		c.server.Node.BeatLater(q.ns, q.id, q.beat.Epoch, q.beat.Seq, c.waiterOf(q.beat), token)
 	}

@@ -39,6 +39,7 @@ type Server struct {
 	lobby       *lobby
 	leaseOwners *leaseOwners
 	departures  *departures
+	behindCheck behindCheck
 	goroutines  workers.Pool // for writers and requests
 	started     time.Time    // see alignTime
 }
@@ -62,6 +63,7 @@ func (s *Server) Pools() []*longlived.Pool { return []*longlived.Pool{s.sessions
 // Stop ends the goroutines that outlive sessions.
 func (s *Server) Stop() {
 	s.leaseOwners.stop()
+	s.behindCheck.stop()
 	s.departures.stop()
 	s.goroutines.Stop()
 }
@@ -91,7 +93,10 @@ func (s *Server) GetSession(_ context.Context, r *exchange.Request) (exchange.Re
 		return exchange.Response{}, err
 	}
 	s.Gates.Upgrade.Wait()
-	if s.Node.Status().NeverCaughtUp {
+	switch status := s.Node.Status(); {
+	case status.Behind:
+		return exchange.Response{}, backend.ErrBehind
+	case status.NeverCaughtUp:
 		return exchange.Response{}, backend.ErrNeverCaughtUp
 	}
 	pool := s.poolFor(r.Caller)
@@ -195,9 +200,10 @@ func (s *Server) openSession(r *exchange.Request, protocol string) error {
 // startSession starts the reader and the writer of a session. They return when the
 // client disconnects, on an error, or after api.Server.Close.
 func (s *Server) startSession(c *session) {
-	s.poolFor(c.caller).TrackConnFunc(c.conn, c.wakeToDrain)
+	s.poolFor(c.caller).TrackConnFunc(c.conn, c.dismiss)
 	s.Metrics.Sessions.Inc()
 	s.leaseOwners.start(s)
+	s.behindCheck.start(s)
 	c.writer.start()
 	c.startReader()
 }

@@ -62,7 +62,6 @@ func (c *session) wakeWriter(why uint32) {
 
 func (c *session) wakeForEvents() { c.wakeWriter(wakeEvents) }
 func (c *session) wakeForMail()   { c.wakeWriter(wakeMail) }
-func (c *session) wakeToDrain()   { c.wakeWriter(wakeDrain) }
 
 // pingStep is how much earlier than after pingInterval the first ping may be; see alignTime.
 const pingStep = 250 * time.Millisecond

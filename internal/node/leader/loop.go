@@ -83,6 +83,7 @@ type tenure struct {
 	term      uint64
 	log       *Log
 	proposing bool      // a Serve is proposed and not applied yet
+	proposed  time.Time // when that was
 	served    bool      // the Serve was applied: this node expires leases and takes writes
 	began     time.Time // when it was applied
 	checked   time.Time // when the last Check was proposed
@@ -169,7 +170,7 @@ func (l *Loop) proposeServe(ctx context.Context, lead *tenure) {
 	if lead == nil || lead.served || lead.proposing || !l.mayServe() {
 		return
 	}
-	lead.proposing = true
+	lead.proposing, lead.proposed = true, time.Now()
 	lead.log = NewLog(l.cfg.NodeID, l.cfg.Store)
 	commands := []registry.Command{&registry.Serve{
 		Term:      lead.term,
@@ -216,6 +217,7 @@ func (l *Loop) beginService(lead *tenure, done serveDone) {
 	}
 	lead.served, lead.began, lead.checked = true, time.Now(), time.Now()
 	l.cfg.Terms.since.Store(new(time.Now()))
+	l.cfg.Terms.proposed.Store(new(lead.proposed))
 	l.cfg.Terms.serving.Store(lead.term)
 	l.cfg.Route.UseOwnLog(lead.log)
 	l.cfg.Logger.Info("serving", "term", lead.term)

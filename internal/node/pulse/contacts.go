@@ -30,14 +30,20 @@ type contacts struct {
 	of        map[string]Contact // by server id
 }
 
-// nextPulse returns the number of a new pulse. The first one of a term forgets the
-// responses of the term before.
-func (c *contacts) nextPulse(term, committed uint64) uint64 {
+// enterTerm forgets the responses of earlier terms.
+func (c *contacts) enterTerm(term uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.term != term {
+	if term > c.term {
 		c.term, c.from, c.of = term, c.n, make(map[string]Contact)
 	}
+}
+
+// nextPulse returns the number of a new pulse.
+func (c *contacts) nextPulse(term, committed uint64) uint64 {
+	c.enterTerm(term)
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	c.n++
 	i := c.n % uint64(len(c.sent))
 	c.sent[i], c.committed[i] = time.Now(), committed

@@ -1,9 +1,13 @@
 package pulse
 
 import (
+	"math"
 	"sync"
 	"time"
 )
+
+// unbounded is the age of a replica that has not caught up with any pulse.
+const unbounded = time.Duration(math.MaxInt64)
 
 // freshness tells how old a follower's replica is. A pulse says what was committed at a
 // certain time; once the replica has applied that, it is at most as old as that pulse.
@@ -12,11 +16,20 @@ type freshness struct {
 	mu      sync.Mutex
 	waiting []commitNote // not applied yet, oldest first; at most 64
 	reached time.Time    // of the newest note whose commit index is applied
+
+	// contact counts the time in which notes kept arriving. It leaves out the time without a leader,
+	// and pauses of this process.
+	contact time.Duration
+	noted   time.Time // when the last note arrived
+
+	applied uint64        // the newest entry that is known to be applied
+	oldest  time.Duration // the greatest age of the replica since just before that entry
 }
 
 type commitNote struct {
 	at        time.Time
 	committed uint64
+	contact   time.Duration // of the freshness, when the note arrived
 }
 
 // noteCommit notes the commit index of a pulse that was sent no earlier than at.
@@ -29,7 +42,10 @@ func (h *freshness) noteCommit(at time.Time, committed uint64) {
 		}
 		h.waiting = h.waiting[:32]
 	}
-	h.waiting = append(h.waiting, commitNote{at, committed})
+
+	h.contact += min(time.Since(h.noted), 2*Every)
+	h.noted = time.Now()
+	h.waiting = append(h.waiting, commitNote{at, committed, h.contact})
 }
 
 // staleness returns how old the replica is at most, or false if it has not caught up
@@ -37,12 +53,48 @@ func (h *freshness) noteCommit(at time.Time, committed uint64) {
 func (h *freshness) staleness(applied uint64) (time.Duration, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for len(h.waiting) > 0 && h.waiting[0].committed <= applied {
-		h.reached = h.waiting[0].at
-		h.waiting = h.waiting[1:]
-	}
-	if h.reached.IsZero() {
+	if h.advance(applied); h.reached.IsZero() {
 		return 0, false
 	}
-	return time.Since(h.reached), true
+	return h.age(), true
+}
+
+// backlog returns for how long notes have named an entry that the replica lacks. It is 0 once they cease.
+func (h *freshness) backlog(applied uint64) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if h.advance(applied); len(h.waiting) == 0 || time.Since(h.noted) > 20*Every {
+		return 0
+	}
+	return h.contact - h.waiting[0].contact
+}
+
+// clockLag returns the greatest age that the replica has had since just before its newest entry.
+func (h *freshness) clockLag(applied uint64) time.Duration {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.advance(applied)
+	return h.oldest
+}
+
+// advance drops the notes that are applied. The caller holds mu.
+func (h *freshness) advance(applied uint64) {
+	if applied > h.applied {
+		h.applied, h.oldest = applied, 0
+	}
+	h.oldest = max(h.oldest, h.age())
+
+	for len(h.waiting) > 0 && h.waiting[0].committed <= applied {
+		if at := h.waiting[0].at; at.After(h.reached) {
+			h.reached = at
+		}
+		h.waiting = h.waiting[1:]
+	}
+}
+
+func (h *freshness) age() time.Duration {
+	if h.reached.IsZero() {
+		return unbounded
+	}
+	return time.Since(h.reached)
 }

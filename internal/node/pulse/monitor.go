@@ -26,6 +26,8 @@ type Store interface {
 type Terms interface {
 	Leading() uint64
 	Serving() uint64
+	// Confirmed returns a time after which a quorum has followed the node in the term in which it serves.
+	Confirmed() time.Time
 }
 
 // Space decides whether too few voters have free space. Pulses carry that to the followers.
@@ -121,6 +123,7 @@ func (m *Monitor) Handle(payload []byte, since time.Time) ([]byte, error) {
 	}
 	m.cfg.Space.SetLeaderRefuses(p.SpaceLow != 0)
 	ack := pulseAck{N: p.N, Term: p.Term, Applied: m.cfg.Store.Applied()}
+	m.freshness.staleness(ack.Applied) // keeps ClockLag small on a node that nobody asks
 	ack.CheckIndex, ack.Digest = m.cfg.LastCheck()
 	m.compareDigest(p.CheckIndex, p.MajorityDigest)
 	return ack.pack(), nil
@@ -137,10 +140,14 @@ func (m *Monitor) compareDigest(index, majority uint64) {
 }
 
 // Contact returns a server's last response in the newest term that this node has led.
-func (m *Monitor) Contact(server string) (Contact, bool) { return m.contacts.lastContact(server) }
+func (m *Monitor) Contact(server string) (Contact, bool) {
+	m.contacts.enterTerm(m.cfg.Terms.Leading())
+	return m.contacts.lastContact(server)
+}
 
 // IsSilent reports whether a server has missed more than that many pulses in a row.
 func (m *Monitor) IsSilent(server string, pulses uint64) bool {
+	m.contacts.enterTerm(m.cfg.Terms.Leading())
 	return m.contacts.isSilent(server, pulses)
 }
 
@@ -150,7 +157,7 @@ func (m *Monitor) ReachedByQuorum() bool {
 	const mayMiss = uint64(registry.StallAfter/Every) - 1 // the next pulse leaves StallAfter after the last one with a response
 	voters, reaching := m.cfg.Voters(), 0
 	for _, v := range voters {
-		if v == m.cfg.ServerID || !m.contacts.isSilent(v, mayMiss) {
+		if v == m.cfg.ServerID || !m.IsSilent(v, mayMiss) {
 			reaching++
 		}
 	}
@@ -174,10 +181,32 @@ func (m *Monitor) Staleness() (time.Duration, bool) {
 	return m.freshness.staleness(m.cfg.Store.Applied())
 }
 
+// maxBacklog is how long a node may lack an entry that its leader has announced. Slow disks need seconds.
+const maxBacklog = 5 * time.Second
+
+// IsBehind reports whether this node reaches a leader, but has not applied what that committed maxBacklog ago.
+func (m *Monitor) IsBehind() bool {
+	return m.cfg.Terms.Leading() == 0 && m.freshness.backlog(m.cfg.Store.Applied()) > maxBacklog
+}
+
+// ClockLag returns by how much this replica's estimates of the time may be late. They count from when it
+// applied its newest entry, which after a restart or a partition is long after the commit.
+func (m *Monitor) ClockLag() time.Duration {
+	if m.cfg.Terms.Serving() != 0 {
+		return 0
+	}
+	return m.freshness.clockLag(m.cfg.Store.Applied())
+}
+
 // quorumSince returns when a quorum last followed this node, if it serves.
 func (m *Monitor) quorumSince() (time.Time, bool) {
 	if m.cfg.Terms.Serving() == 0 {
 		return time.Time{}, false
 	}
-	return m.contacts.quorumSince(m.cfg.Voters(), m.cfg.ServerID)
+
+	confirmed := m.cfg.Terms.Confirmed()
+	if since, ok := m.contacts.quorumSince(m.cfg.Voters(), m.cfg.ServerID); ok && since.After(confirmed) {
+		return since, true
+	}
+	return confirmed, true
 }

@@ -79,6 +79,7 @@ func (n fixedNode) Leading() uint64     { return n.serving }
 func (n fixedNode) Serving() uint64     { return n.serving }
 func (n fixedNode) Applied() uint64     { return n.committed }
 func (n fixedNode) Committed() uint64   { return n.committed }
+func (fixedNode) Confirmed() time.Time  { return time.Now() }
 func (fixedNode) CheckVoters(bool) bool { return false }
 func (fixedNode) SetLeaderRefuses(bool) {}
 
