@@ -195,6 +195,11 @@ func (r *Replica) RoutineTTL(epoch, seq uint64, mono time.Duration) time.Duratio
 	if seq <= l.Seq || l.IsContender() || r.Remaining(slot, mono) <= int64(l.TTL/2) {
 		return 0
 	}
+
+	// A deadline counts from when this replica loaded the lease or applied its renewal, which may be much later.
+	if silence := r.WallNow(mono) - max(l.Renewed, l.Granted); silence < 0 || silence >= int64(l.TTL/2) {
+		return 0
+	}
 	return time.Duration(l.TTL) * time.Millisecond
 }
 

@@ -28,8 +28,14 @@ type waitObserver interface {
 // backgroundWait returns how long a renewal may wait if its client does not wait for the response.
 func (n *Node) backgroundWait(epoch, seq uint64, reported bool) (wait time.Duration) {
 	if n.collector.CommitsQuickly() { // else the wait could make the request time out
+		lag := n.pulses.ClockLag()
 		n.store.View(func(r *registry.Replica, mono time.Duration) {
-			limit := r.RoutineTTL(epoch, seq, mono) / waitsPerTTL
+			ttl := r.RoutineTTL(epoch, seq, mono)
+			if lag > ttl/4 { // the lease may be much closer to its end than this replica knows
+				return
+			}
+
+			limit := ttl / waitsPerTTL
 			if !reported {
 				limit = min(limit, maxUnreportedWait)
 			}

@@ -15,12 +15,16 @@ import (
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
-// Await waits until this replica is fresh enough for a read of that consistency.
+// maxClockLag is how late the replica's time may be after Await. Slow commits alone stay below it.
+const maxClockLag = 5 * time.Second
+
+// Await waits until this replica is fresh enough for a read of that consistency. Writes take their
+// time from the replica after it, so a replica whose time may be late asks for a new entry.
 func (n *Node) Await(ctx context.Context, level api.Consistency) error {
 	if level == api.Local || n.opts.faults.readsStale() {
 		return nil
 	}
-	index, err := n.readIndex(ctx, level == api.Linearizable)
+	index, err := n.readIndex(ctx, level == api.Linearizable || n.pulses.ClockLag() > maxClockLag)
 	if err != nil {
 		return err
 	}
