@@ -16,21 +16,22 @@ func (s *Service) admitDrain(ctx context.Context, p *registry.Patch) error {
 	if p.State == nil && p.Check == nil {
 		return nil
 	}
+
+	undoes := p.State != nil && *p.State == registry.Alive
+	if undoes { // another node may just have kept the drain, or committed a check
+		if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {
+			return err
+		}
+	}
+
 	var (
 		l    registry.Lease
 		kept bool
 	)
-	read := func(r *registry.Replica, _ time.Duration) {
+	s.Node.View(func(r *registry.Replica, _ time.Duration) {
 		l, _ = r.Lease(p.NS, p.ID)
 		kept = r.KeepsDrain(p.NS, p.ID)
-	}
-	undoes := p.State != nil && *p.State == registry.Alive
-	if s.Node.View(read); undoes && (kept || l.Spec.Check.Critical) { // another node may just have changed that
-		if err := s.AwaitConsistency(ctx, backend.Linearizable); err != nil {
-			return err
-		}
-		s.Node.View(read)
-	}
+	})
 	switch {
 	case undoes && kept:
 		return problem.Invalid(params.State, "%s has a kept drain: an operator ends it with rollcall drain --undo", p.ID)
