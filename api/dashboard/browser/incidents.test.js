@@ -188,6 +188,33 @@ test('only an operator of all ids may silence and dismiss, and signs as the toke
   await tab.expectText('.incident', 'was dismissed by ann');
 });
 
+test('a bound token has no buttons for the incident of a node, and its silence says what it spares', async (t) => {
+  const [node] = await startCluster({ secured: true });
+  const tab = await openTab(t, node);
+  tab.expectedFailures = /status of 401/;
+  const lost = {
+    id: 1, ns: 'default', subject: { kind: 'node', name: 'n3' }, thing: { kind: 'node', name: 'n3', state: 'unreachable' }, cause: 'missing',
+    summary: 'node n3 of the cluster is unreachable', severity: 'critical', since: new Date().toISOString(), healthy: 0, wanted: 1,
+  };
+  await tab.page.route(/v1\/incidents\?/, (route) => route.fulfill({ json: { incidents: [lost], total: 1, open: 1, replicated: true } }));
+
+  await tab.visit('#/incidents', /asks for a token/);
+  for (const [role, namespaces, buttons] of /** @type {const} */ ([['admin', [], 2], ['operator', ['default'], 0]])) {
+    if (namespaces.length) await tab.button(/^As /).click();
+    await tab.page.getByLabel('Token', { exact: true }).fill((await node.request('POST', '/v1/tokens', { role, namespaces })).token);
+    await tab.page.keyboard.press('Enter');
+    await tab.button(new RegExp(`^As ${role}`)).waitFor();
+    await tab.expectText('.incident', 'n3');
+    assert.equal(await tab.page.locator('.incident button').count(), buttons);
+  }
+
+  await tab.visit('#/incidents?show=silences', /./);
+  await tab.button('New silence…').click();
+  await tab.page.locator('dialog input[name=name]').fill('n3');
+  await tab.button('Silence').click();
+  await tab.expectText('.declarations', 'covers no node or receiver');
+});
+
 test('a critical incident takes the headline, and a recovering one does not look down', async (t) => {
   const tab = await openTab(t, await startDev());
   const at = new Date().toISOString();
