@@ -137,7 +137,9 @@ func (ep *endpoint) takeURL(r *exchange.Request, in escaped, room *exchange.Bodi
 		}
 	}
 	if r.NS = r.Query.Namespace(); !r.Query.Values.Has(params.NS) {
-		r.NS = r.Caller.DefaultNS()
+		if r.NS = r.Caller.DefaultNS(); r.Query.Values.Has(params.Everywhere) {
+			r.NS = r.Caller.HomeNS()
+		}
 	}
 	return r.Query.Err()
 }

@@ -44,8 +44,10 @@ func TestThingsComeInPagesWithTheCallersRights(t *testing.T) {
 		}
 
 		bound := showing(g.addToken(registry.Token{Role: wire.RoleReader, Namespaces: []string{"other"}}))
-		if got, _ := list("ns=other&everywhere=true", bound); got != "web up; " {
-			t.Errorf("a bound token sees %q", got)
+		for _, query := range []string{"ns=other&everywhere=true", "everywhere=true"} {
+			if got, _ := list(query, bound); got != "web up; " {
+				t.Errorf("%s: a bound token sees %q", query, got)
+			}
 		}
 
 		for role, want := range map[string]int{wire.RoleReader: 0, wire.RoleAdmin: 2} {

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/apipath"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
@@ -170,7 +171,7 @@ func (k *call) needsFreshData() bool {
 			return false
 		}
 	}
-	return k.method == http.MethodGet && isNamespaced(k.path) || k.path == wire.PathLookup
+	return k.method == http.MethodGet && apipath.IsNamespaced(k.path) || k.path == wire.PathLookup
 }
 
 // isOutdated reports whether an answer comes from data that are so old that another node
@@ -438,24 +439,12 @@ func (c *Client) newRequest(ctx context.Context, endpoint *url.URL, k call) (*ht
 // withNamespace adds the client's namespace to a query, if the path belongs to a namespace
 // and the query names none.
 func (c *Client) withNamespace(path string, query url.Values) url.Values {
-	if c.config.Namespace == "" || query.Has("ns") || !isNamespaced(path) {
+	if c.config.Namespace == "" || query.Has("ns") || !apipath.IsNamespaced(path) {
 		return query
 	}
 	with := url.Values{"ns": {c.config.Namespace}}
 	maps.Copy(with, query)
 	return with
-}
-
-// isNamespaced reports whether a path belongs to a namespace. That is so for all paths
-// under /v1, except those of tokens, ticket keys, sessions, the node and the cluster. Of
-// these, only the release of held leases always has a namespace.
-func isNamespaced(path string) bool {
-	for _, prefix := range []string{wire.PathTokens, wire.PathAccess, wire.PathTicketKeys, wire.PathSession, wire.PathNode, wire.PathCluster} {
-		if strings.HasPrefix(path, prefix) {
-			return path == wire.PathRelease
-		}
-	}
-	return strings.HasPrefix(path, "/v1/")
 }
 
 // decodeJSON decodes an answer. If it is not the expected JSON, the answer does not come

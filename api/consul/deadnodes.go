@@ -1,12 +1,14 @@
 package consul
 
 import (
+	"errors"
 	"net/http"
 	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -74,10 +76,15 @@ func (n *nodeUpdate) planRemoval(p *nodePlan) error {
 // forceLeave removes the node of an agent, also one whose death the cluster has yet to notice.
 func (s *Server) forceLeave(r *request) error {
 	node := strings.ToLower(r.name)
-	if err := s.admitWrite(r, api.PermissionLeave, catalog.MachineID(node)); err != nil {
+	err := s.admitWrite(r, api.PermissionLeave, catalog.MachineID(node))
+	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Code == wire.CodeForbidden && s.admitWrite(r, api.PermissionEvict, catalog.MachineID(node)) == nil {
+		err = nil // an operator holds no leases, but may end them
+	}
+	if err != nil {
 		return err
 	}
-	if !byAgent(s.beginUpdate(catalog.NodeKey(node)).Stored) {
+
+	if !byAgent(s.beginUpdateIn(s.cfg.configFor(r.Context()), catalog.NodeKey(node)).Stored) {
 		return refuse(http.StatusNotFound, "No agent has the node %.64q: see /v1/agent/members", r.name)
 	}
 	return s.endAgent(r.Context(), node)

@@ -39,12 +39,12 @@ func (u *update) hasLostNode() bool {
 // alive registers again, as Consul's does.
 func (s *Server) endAgent(ctx context.Context, node string) error {
 	for {
-		u := s.beginUpdate(catalog.NodeKey(node))
+		u := s.beginUpdateIn(s.cfg.configFor(ctx), catalog.NodeKey(node))
 		if !byAgent(u.Stored) {
 			return nil
 		}
 		u.Record = nil // for the audit log
-		u.endLease(registry.Identity{NS: s.cfg.Namespace, ID: catalog.MachineID(node)})
+		u.endLease(registry.Identity{NS: u.cfg.Namespace, ID: catalog.MachineID(node)})
 		u.endLease(u.anchorOf(node))
 		if err := s.commitUpdate(ctx, u); !errors.Is(err, errConflict) || ctx.Err() != nil {
 			return err

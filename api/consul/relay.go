@@ -22,8 +22,23 @@ var _ api.ConsulAPI = (*Server)(nil)
 // relayable matches the method and path of the requests that an agent may relay.
 var relayable = regexp.MustCompile(`^(PUT /v1/(catalog/(de)?register|agent/force-leave/[^/]*|session/(create|(renew|destroy)/[^/]*))|GET /v1/status/(leader|peers))$`)
 
-// relayKey is the context key of the node of the agent that relays a request.
+// relayKey is the context key of a relayOrigin.
 type relayKey struct{}
+
+// relayOrigin is the node of the agent that relays a request, and its namespace.
+type relayOrigin struct{ node, ns string }
+
+// configFor returns the configuration with the namespace in which a request was relayed, if it was.
+func (c *Config) configFor(ctx context.Context) *Config {
+	origin, relayed := ctx.Value(relayKey{}).(relayOrigin)
+	if !relayed || origin.ns == c.Namespace {
+		return c
+	}
+
+	other := *c
+	other.Namespace = origin.ns
+	return &other
+}
 
 // Names returns the names of the datacenter and of the shared node.
 func (s *Server) Names() (datacenter, sharedNode string) { return s.cfg.Datacenter, s.cfg.NodeName }
@@ -35,11 +50,14 @@ func (s *Server) Relay(hr *http.Request, ns string, relayed wire.Relay) (wire.Re
 	if err != nil || target.Host != "" || !relayable.MatchString(relayed.Method+" "+target.Path) {
 		return wire.RelayResult{}, problem.Invalid("path", "path: want PUT of catalog/register, catalog/deregister, agent/force-leave or a session, or GET of status/leader or status/peers")
 	}
-	if relayed.Method == http.MethodPut && ns != s.cfg.Namespace {
+	if relayed.Method == http.MethodGet { // the status is the same in all namespaces
+		ns = s.cfg.Namespace
+	}
+	if ns != s.cfg.Namespace && !strings.HasPrefix(target.Path, "/v1/agent/force-leave/") { // agents are in any namespace
 		return wire.RelayResult{}, problem.Invalid("ns", "the cluster accepts sessions and writes under /v1/catalog only in its consul-namespace, and this agent serves %q: "+
 			"register under /v1/agent, or start the agent with --ns %s", ns, s.cfg.Namespace)
 	}
-	inner := hr.WithContext(context.WithValue(hr.Context(), relayKey{}, relayed.Node))
+	inner := hr.WithContext(context.WithValue(hr.Context(), relayKey{}, relayOrigin{relayed.Node, ns}))
 	inner.Method, inner.URL, inner.RequestURI = relayed.Method, target, relayed.Path
 	inner.Header = http.Header{"Authorization": hr.Header["Authorization"], "Traceparent": hr.Header["Traceparent"]}
 	inner.Body, inner.ContentLength = io.NopCloser(strings.NewReader(relayed.Body)), int64(len(relayed.Body))
@@ -52,8 +70,8 @@ func (s *Server) Relay(hr *http.Request, ns string, relayed wire.Relay) (wire.Re
 
 // relayingNode returns the node of the agent that relays a request, or "".
 func (r *request) relayingNode() string {
-	node, _ := r.Context().Value(relayKey{}).(string)
-	return node
+	origin, _ := r.Context().Value(relayKey{}).(relayOrigin)
+	return origin.node
 }
 
 // tieToAgent makes a new record end with the lease of a node's agent.

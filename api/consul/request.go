@@ -138,7 +138,7 @@ func (r *request) token() string {
 }
 
 func (f *frontend) authorize(r *request, permission, id string) (err error) {
-	r.tokenID, err = f.cfg.Access.AuthorizeRequest(r.Context(), r.Request, r.token(), permission, f.cfg.Namespace, id)
+	r.tokenID, err = f.cfg.Access.AuthorizeRequest(r.Context(), r.Request, r.token(), permission, f.cfg.configFor(r.Context()).Namespace, id)
 	return err
 }
 

@@ -80,8 +80,11 @@ func (s *Server) updateRecords(ctx context.Context, prepare func() ([]*update, e
 }
 
 // beginUpdate reads a record, and applies to it what has happened to its leases.
-func (s *Server) beginUpdate(key string) *update {
-	u := &update{cfg: &s.cfg, key: key, read: make(map[registry.Identity]*registry.Lease)}
+func (s *Server) beginUpdate(key string) *update { return s.beginUpdateIn(&s.cfg, key) }
+
+// beginUpdateIn is beginUpdate in the namespace of cfg.
+func (s *Server) beginUpdateIn(cfg *Config, key string) *update {
+	u := &update{cfg: cfg, key: key, read: make(map[registry.Identity]*registry.Lease)}
 	s.node.View(func(r *registry.Replica, mono time.Duration) { u.now, u.rules = r.ClusterNow(mono), r.Rules() })
 	l := u.readLease(u.hidden(key))
 	u.Stored, u.Record = catalog.DecodeRecord(l), catalog.DecodeRecord(l)
@@ -315,7 +318,7 @@ func (u *update) endLease(id registry.Identity) {
 
 // commitUpdate sends the renewals first, because an overloaded node takes them longest.
 func (s *Server) commitUpdate(ctx context.Context, updates ...*update) error {
-	bound := s.cfg.bindingOf(ctx)
+	bound := s.cfg.configFor(ctx).bindingOf(ctx)
 	for _, u := range updates {
 		if err := bound.checkUpdate(u); err != nil {
 			return err

@@ -125,6 +125,18 @@ type Access struct {
 
 	Rotating         bool `json:"rotating,omitempty"`            // the node has more than one secret
 	TLSCertExpiresAt Time `json:"tls_cert_expires_at,omitempty"` // of the node's --tls-cert
+
+	// ExpiringTokens has the tokens that clients of this node use, and that expire within 14 days or have
+	// expired. Only operators and admins get it.
+	ExpiringTokens []ExpiringToken `json:"expiring_tokens,omitempty"`
+}
+
+// ExpiringToken is an entry of Access.ExpiringTokens.
+type ExpiringToken struct {
+	ID        string `json:"id"`
+	Name      string `json:"name,omitempty"`
+	ExpiresAt Time   `json:"expires_at"`
+	UsedAt    Time   `json:"used_at"` // when a client last sent it to this node
 }
 
 // UnsecuredClients is the answer to GET /v1/access/unsecured: the clients that this node

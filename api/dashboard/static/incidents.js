@@ -11,12 +11,14 @@ import { pageLinks, pageOffset } from './paging.js';
 import { Reading, viewHead, waitingView } from './parts.js';
 import { href, withParams } from './router.js';
 import { currentTrouble } from './store.js';
+import { troubleElsewhere } from './summary.js';
 import { pollView } from './sync.js';
 import { INCIDENTS_PER_PAGE as PAGE_SIZE, readHealth } from './title.js';
 import { html, nothing, repeat } from './ui.js';
 import { capitalize, formatCount, formatDuration, formatMoment, formatRoughly, quote } from './words.js';
 
 /** @import { Expectation, Incident, Incidents, Silence } from './incident.js' */
+/** @import { Namespaces } from './health.js' */
 /** @import { Receivers } from './incident-receivers.js' */
 /** @import { NamedDrain } from './drains.js' */
 /** @import { Route } from './router.js' */
@@ -31,6 +33,7 @@ import { capitalize, formatCount, formatDuration, formatMoment, formatRoughly, q
  */
 
 const RECEIVERS_EVERY_MS = 10_000;
+const NAMESPACES_EVERY_MS = 10_000;
 
 /** @type {Record<string, Tab>} */
 const TABS = {
@@ -76,6 +79,11 @@ export function openIncidents(route, signal) {
   const receivers = new Reading();
   const readDrains = namedDrainReader();
   poll(signal, RECEIVERS_EVERY_MS, (turn) => receivers.update(request('v1/receivers', { query: { ns: route.ns }, signal: turn })));
+  /** @type {Reading<Namespaces>} Without them, an empty list would read as good news for the whole cluster. */
+  const namespaces = new Reading();
+  if (shown === 'open' && !service) {
+    poll(signal, NAMESPACES_EVERY_MS, (turn) => namespaces.update(request('v1/namespaces', { query: { ns: route.ns, things: true, limit: 20 }, signal: turn })));
+  }
   pollView(signal, 'list of incidents', async (turn) => {
     await reading.update(readHealth({ limit: 1 }, turn).then(async ({ open }) => ({ ...(await read(route, turn, open, readDrains)), replicated: open.replicated })));
     return reading.failure;
@@ -86,6 +94,7 @@ export function openIncidents(route, signal) {
     const counted = total > planned ? formatCount(total - planned, noun) : `No ${noun}${currentTrouble() ? ' is known' : 's'}`;
     const title = planned ? `${counted} in force, ${planned} planned` : counted;
     return html`${value ? viewHead(service ? `${title} of ${service}` : title, lead) : waitingView('Incidents', error)}
+      ${value && !total && !currentTrouble() ? troubleElsewhere(namespaces) : nothing}
       ${receiverNote(receivers.value)}
       <div class="section-bar">
         <div class="spans" role="group" aria-label="List">

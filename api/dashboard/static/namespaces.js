@@ -5,7 +5,7 @@ import { isAlarming, kindLine } from './kinds.js';
 import { pageLinks, pageOffset } from './paging.js';
 import { Reading, stateIcon, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
-import { currentTrouble } from './store.js';
+import { currentTrouble, store } from './store.js';
 import { pollView } from './sync.js';
 import { html, nothing, repeat } from './ui.js';
 import { formatCount } from './words.js';
@@ -26,8 +26,9 @@ export function openNamespaces(route, signal) {
   return () => {
     if (!list.value) return [waitingView('Namespaces', list.error), nameForm()];
     const { namespaces, total } = list.value;
-    if (!total) return [viewHead(`No namespace ${currentTrouble() ? 'had' : 'has'} a lease`, 'A namespace begins with its first lease.'), nameForm()];
-    return html`${viewHead(formatCount(total, 'namespace'), 'Those in trouble come first.')}
+    const narrowed = store.access?.token?.namespaces?.length ? ' Only the namespaces of this token are listed.' : '';
+    if (!total) return [viewHead(`No namespace ${currentTrouble() ? 'had' : 'has'} a lease`, `A namespace begins with its first lease.${narrowed}`), nameForm()];
+    return html`${viewHead(formatCount(total, 'namespace'), `Those in trouble come first.${narrowed}`)}
       <table class="namespaces" aria-label="Namespaces">
         <thead><tr><th scope="col">Namespace</th><th scope="col">Things</th></tr></thead>
         <tbody>${repeat(namespaces, ({ ns }) => ns, (health) => namespaceRow(health, health.ns === route.ns))}</tbody>

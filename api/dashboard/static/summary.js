@@ -144,16 +144,24 @@ export function elsewhereSentence(others) {
 export function warnings({ voters: { total, missing } }, namespaces) {
   if (currentTrouble()) return nothing; // The band says more.
   const spare = total - missing - (Math.floor(total / 2) + 1);
+  return html`${missing
+    ? html`<p class="warning"><a href=${href('cluster')}>${missing} of ${total} voters ${missing === 1 ? 'does' : 'do'} not respond.</a>
+      ${spare > 0 ? `The cluster can lose ${spare} more.` : spare === 0 ? 'If one more fails, the cluster stops.' : ''}</p>`
+    : nothing}
+    ${troubleElsewhere(namespaces)}`;
+}
+
+/**
+ * Names the other namespaces that are in trouble.
+ * @param {Reading<Namespaces>} namespaces
+ */
+export function troubleElsewhere(namespaces) {
   const hurt = namespaces.value?.namespaces.filter(({ ns, kinds }) => ns !== store.ns && kinds.some(isAlarming)) ?? [];
   /** @param {KindCount} count */
   const troubled = ({ kind, trouble, silenced }) => countKind(trouble - silenced, kind);
   /** @param {NamespaceHealth} other */
   const elsewhere = ({ ns, kinds }) => html`<a href=${href('alive', '', ns)}>${ns}</a> (${joinWords(kinds.filter(isAlarming).map(troubled))})`;
-  return html`${missing
-    ? html`<p class="warning"><a href=${href('cluster')}>${missing} of ${total} voters ${missing === 1 ? 'does' : 'do'} not respond.</a>
-      ${spare > 0 ? `The cluster can lose ${spare} more.` : spare === 0 ? 'If one more fails, the cluster stops.' : ''}</p>`
-    : nothing}
-    ${hurt.length
+  return html`${hurt.length
     ? html`<p class="warning">There is trouble in ${hurt.length === 1 ? 'the namespace' : 'the namespaces'}
       ${hurt.slice(0, MAX_NAMED).map((other, index) => html`${index ? ', ' : ''}${elsewhere(other)}`)}${hurt.length > MAX_NAMED
         ? html` and <a href=${href('namespaces')}>others</a>` : nothing}.</p>`

@@ -176,6 +176,7 @@ func (t *knownToken) suggestBinding(permission, ns, id string) string {
 	return ""
 }
 
+// boundToNamespaces must keep its wording: commands read the namespace of their token from it.
 func (t *knownToken) boundToNamespaces(other string) string {
 	return fmt.Sprintf("is bound to the namespaces %s: use another token for %s", strings.Join(t.Namespaces, ", "), problem.Quote(other))
 }
@@ -234,6 +235,15 @@ func (g *Guard) AuthorizePatch(who Caller, p *registry.Patch) error {
 // the hidden namespaces of the Consul API.
 func (c Caller) CoversNamespace(ns string) bool {
 	return !catalog.IsRecordNS(ns) && (c.Token == nil || c.Token.coversNamespace(ns))
+}
+
+// HomeNS returns the namespace in which a request for all namespaces is authorized if it names none: the
+// default one if the caller covers it, and otherwise the first of its token.
+func (c Caller) HomeNS() string {
+	if c.HasTicket() || c.CoversNamespace(wire.DefaultNS) {
+		return c.DefaultNS()
+	}
+	return c.Token.Namespaces[0]
 }
 
 // AuthorizeNamespace refuses a foreign namespace, for a permission whose scope does not check it.

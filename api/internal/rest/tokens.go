@@ -205,7 +205,7 @@ func (s *Admin) GetAccess(_ context.Context, r *exchange.Request) (exchange.Resp
 	if expiry := s.Access.CertificateExpiry; expiry != nil {
 		body.TLSCertExpiresAt = wire.Time(expiry().UnixMilli())
 	}
-	body.Ticket = r.Caller.DescribeTicket()
+	body.Ticket, body.ExpiringTokens = r.Caller.DescribeTicket(), s.Access.ExpiringTokens(r.Caller, time.Now())
 	if t := r.Caller.Token; t != nil && body.Ticket == nil {
 		body.Token = new(render.Token(&t.Token, time.Now()))
 	}

@@ -46,6 +46,9 @@ func (s *Servers) open(address string, own bool) (_ *server, err error) {
 		if to.transport == nil {
 			to.transport = t
 		}
+		if wrap := s.config.Client.WrapTransport; wrap != nil {
+			return wrap(t)
+		}
 		return t
 	}
 	if to.client, err = clientsdk.New(config); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 )
 
 // banCommand is rollcall ban and rollcall kick.
@@ -105,7 +106,7 @@ func (c *banCommand) describe(ban *wire.Ban) string {
 	if ban.Room != "" {
 		return render.Printable(ban.Owner + " from room " + ban.Room)
 	}
-	return render.Printable(ban.Owner + " from namespace " + c.NS)
+	return render.Printable(ban.Owner + " from namespace " + c.Namespace())
 }
 
 func (c *banCommand) list(cmd *cobra.Command, r *command.Client) error {
@@ -118,8 +119,9 @@ func (c *banCommand) list(cmd *cobra.Command, r *command.Client) error {
 		return err
 	}
 	command.WarnOfStaleness(cmd.ErrOrStderr(), pages.Header)
+	defer c.HintAtScope(cmd, r, len(all.Bans), thing.Person, thing.Device)
 	if len(all.Bans) == 0 {
-		return c.Printf(cmd.OutOrStdout(), pages.Result(all), "Namespace %s has no bans.\n", c.NS)
+		return c.Printf(cmd.OutOrStdout(), pages.Result(all), "Namespace %s has no bans.\n", c.Namespace())
 	}
 	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, _ bool) error {
 		t := render.NewTable(w, "OWNER", "ROOM", "KICKED", "BANNED UNTIL", "REASON")

@@ -15,6 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 )
 
 func newPingKeyCmd() *cobra.Command {
@@ -64,6 +65,7 @@ func newPingKeyListCmd() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		defer c.HintAtScope(cmd, r, len(list.Keys), thing.Job)
 		return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, _ bool) error {
 			t := render.NewTable(w, "ID", "NAME", "JOBS", "KEEPS OUTPUT", "CREATED", "REVOKED")
 			for _, k := range list.Keys {

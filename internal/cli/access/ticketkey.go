@@ -79,6 +79,7 @@ func newTicketKeyListCmd() *cobra.Command {
 			if err != nil {
 				return err
 			}
+			defer c.HintAtBinding(cmd)
 			return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error { return printTicketKeys(w, list.Keys, wide) })
 		})
 }

@@ -118,7 +118,7 @@ var (
 // complete checks the flags, and fills in the defaults that need no network.
 func (o *options) complete() error {
 	hostname, _ := os.Hostname() // "" after an error, which is refused below
-	o.Node, o.Namespace = strings.ToLower(cmp.Or(o.Node, hostname)), o.NS
+	o.Node = strings.ToLower(cmp.Or(o.Node, hostname))
 	o.Docker.Enabled = o.Docker.Enabled || o.Docker.Published || o.KeepListed || len(o.Docker.Projects) > 0
 	o.Services = flagparse.ExpandHome(o.Services)
 	ip, notIP := netip.ParseAddr(o.Address)

@@ -60,6 +60,17 @@ func (o *options) runAgent(ctx context.Context) error {
 	signal.Notify(signals, append(restartSignals, syscall.SIGHUP)...)
 	defer signal.Stop(signals)
 
+	return o.RunInNamespace(func(ns string, wrap func(http.RoundTripper) http.RoundTripper) error {
+		if ns != o.NS {
+			o.Logger.Info("starting again in the namespace of the token", "ns", ns)
+		}
+		o.Config.Namespace, o.Transports = ns, nil
+		return o.serve(ctx, signals, wrap)
+	})
+}
+
+// serve runs the agent in one namespace.
+func (o *options) serve(ctx context.Context, signals <-chan os.Signal, wrap func(http.RoundTripper) http.RoundTripper) error {
 	config := o.ClientConfig()
 	config.Logger = o.Logger
 	servers := failover.New(failover.Config{Client: config, Dir: o.Dir, TTL: o.TTL, Logger: o.Logger})
@@ -67,7 +78,7 @@ func (o *options) runAgent(ctx context.Context) error {
 	config.WrapTransport = func(t http.RoundTripper) http.RoundTripper {
 		t = servers.Wrap(t)
 		o.Transports = append(o.Transports, t)
-		return t
+		return wrap(t)
 	}
 	client, err := command.NewClient(config)
 	if err != nil {

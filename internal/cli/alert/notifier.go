@@ -47,6 +47,7 @@ type State struct {
 	Revision *uint64    `json:"revision"`           // nil begins at the present
 	Memory   *Memory    `json:"notifier,omitempty"` // as of Revision
 	Alerts   []OldAlert `json:"alerts,omitempty"`   // instead of Memory; never written
+	NS       string     `json:"ns,omitempty"`       // only if the token has chosen the namespace
 }
 
 // Memory has the incidents of a notifier, and what its receiver knows of them.
@@ -69,6 +70,8 @@ type Notifier struct {
 	Probe func(context.Context) error
 	// Get reads a route of the namespace into body.
 	Get func(ctx context.Context, path string, query url.Values, body any) error
+	// Namespace replaces Receiver.NS once the cluster has responded, since the token may choose it. It may be nil.
+	Namespace func() string
 	// Save stores the state durably. nil stores nothing.
 	Save func(State) error
 	Log  io.Writer // safe for concurrent use
@@ -77,7 +80,9 @@ type Notifier struct {
 // Run notifies until ctx ends, which is no error. It outlasts failures of the cluster, the receiver
 // and the disk. It ends early only if the settings prove wrong at the start, or by Receiver.Tries.
 func (n *Notifier) Run(ctx context.Context, saved State) error {
-	r := run{Notifier: n, heardAt: time.Now(), resumed: saved.Revision != nil && n.Save != nil}
+	given := n.Receiver.NS
+	n.Receiver.NS = cmp.Or(saved.NS, given) // the alerts of an outage keep their keys
+	r := run{Notifier: n, givenNS: given, heardAt: time.Now(), resumed: saved.Revision != nil && n.Save != nil}
 	memory, migrated := saved.Memory, []adoption(nil)
 	if memory == nil {
 		memory, migrated = migrate(saved.Alerts, n.Receiver.NS, n.Rules.Minimums)
@@ -124,7 +129,8 @@ type run struct {
 	*Notifier
 	*evaluation
 	sender  *notify.Sender
-	resumed bool // the settings have worked before, so a failure at the start is no mistake in them
+	givenNS string // Receiver.NS before the token has chosen another
+	resumed bool   // the settings have worked before, so a failure at the start is no mistake in them
 
 	watchErr, probeErr error
 	heardAt            time.Time // when the silence of the watch began
@@ -150,6 +156,10 @@ func (r *run) handleUpdate(u *update) error {
 			return u.err
 		}
 		return nil
+	}
+	if starting && r.Namespace != nil {
+		r.ns = cmp.Or(r.Namespace(), r.ns)
+		r.Receiver.NS = r.ns
 	}
 	if r.heardAt = time.Now(); u.change != nil {
 		r.apply(&u.change.Event)
@@ -248,7 +258,11 @@ func (r *run) saveState() error {
 		return nil
 	}
 	r.savedAt = time.Now()
-	if err := r.Save(State{Revision: r.position, Memory: r.memory(r.sender.State())}); err != nil {
+	state := State{Revision: r.position, Memory: r.memory(r.sender.State())}
+	if r.ns != r.givenNS {
+		state.NS = r.ns
+	}
+	if err := r.Save(state); err != nil {
 		return err
 	}
 	r.told, r.savedRevision, r.savedStep = false, *r.position, r.progress.Step

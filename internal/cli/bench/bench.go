@@ -68,6 +68,7 @@ func withScenario[C any, R result](
 				return err
 			}
 		}
+		connection.SettleNamespace(cmd.Context()) // the load generator has its own connections
 		config := connection.ClientConfig()
 		if endpoints := command.TrimAll(*endpoints); len(endpoints) > 0 {
 			config.Endpoints = endpoints
@@ -78,7 +79,7 @@ func withScenario[C any, R result](
 		}
 		*target = loadgen.Target{
 			Endpoints: credentials.Endpoints(), Token: credentials.Token(), TLS: credentials.TLSConfig,
-			NS: connection.NS, Prefix: randomPrefix(), Timeout: connection.Timeout,
+			NS: connection.Namespace(), Prefix: randomPrefix(), Timeout: connection.Timeout,
 		}
 		return runScenario(cmd, &out, cfg, &target.Watch, run, print)
 	}

@@ -67,6 +67,8 @@ func CompleteFirst(names func(r *Client, cmd *cobra.Command, begin string) []str
 		}
 		if f := cmd.Flags().Lookup("ns"); f != nil && f.Changed {
 			config.Namespace = f.Value.String()
+		} else if config.Namespace == "" {
+			config.WrapTransport = new(namespaceChoice).wrap
 		}
 		if f := cmd.Flags().Lookup("cacert"); f != nil && f.Changed {
 			config.CACert = f.Value.String()

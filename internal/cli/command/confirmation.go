@@ -26,6 +26,9 @@ func (c *Confirmation) AddFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&c.yes, "yes", "y", false, "do not ask for confirmation")
 }
 
+// Asks reports whether Confirm will ask.
+func (c *Confirmation) Asks() bool { return !c.yes }
+
 // answerTimeout is how long ConfirmUnlessSilent waits for a line from a script.
 const answerTimeout = time.Second
 

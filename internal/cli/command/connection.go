@@ -23,12 +23,13 @@ import (
 // shows it.
 type Connection struct {
 	Addr      []string
-	NS        string
+	NS        string // as given; the command works in Namespace
 	CACert    string
 	token     string
 	TokenFile string
 	Timeout   time.Duration
-	log       *slog.Logger // of the SDK; nil logs nothing
+	log       *slog.Logger     // of the SDK; nil logs nothing
+	choice    *namespaceChoice // nil unless the token may choose the namespace
 
 	// ClusterWide is set before AddFlags by commands that work in no namespace. They get no
 	// flag --ns from it, and ignore ROLLCALL_NS.
@@ -44,7 +45,7 @@ func (c *Connection) AddFlags(cmd *cobra.Command) {
 	f.StringSliceVar(&c.Addr, "addr", []string{clientsdk.DefaultEndpoint}, "endpoints of the cluster, separated by commas (ROLLCALL_ADDR)")
 	names := []string{"addr", "cacert", "token-file", "timeout"}
 	if !c.ClusterWide {
-		f.StringVar(&c.NS, "ns", wire.DefaultNS, "namespace (ROLLCALL_NS)")
+		f.StringVar(&c.NS, "ns", wire.DefaultNS, "namespace (ROLLCALL_NS); unless set, most commands take the only one of their token")
 		names = append(names, "ns")
 	}
 	f.StringVar(&c.TokenFile, "token-file", "", "file with the token (ROLLCALL_TOKEN_FILE); or set ROLLCALL_TOKEN to the token itself")
@@ -62,6 +63,9 @@ func (c *Connection) AddFlags(cmd *cobra.Command) {
 		}
 		if err := c.readTokenPipe(); err != nil {
 			return err
+		}
+		if !c.ClusterWide && !f.Changed("ns") && c.hasToken() {
+			c.choice = new(namespaceChoice)
 		}
 		if c.TokenFile != "" { // the SDK waits for a new token in the file, and only its log says so
 			c.LogWarnings(cmd)
@@ -120,6 +124,8 @@ func (c *Connection) readTokenLine(cmd *cobra.Command) error {
 	return nil
 }
 
+func (c *Connection) hasToken() bool { return c.token != "" || c.TokenFile != "" }
+
 // HasPin reports whether the token names a CA, so that its cluster speaks HTTPS.
 func (c *Connection) HasPin() bool {
 	credentials, err := clientsdk.Config{Token: c.token, TokenFile: c.TokenFile}.Credentials()
@@ -145,9 +151,9 @@ func TrimAll(list []string) (kept []string) {
 
 // ClientConfig returns the SDK's configuration for the flags.
 func (c *Connection) ClientConfig() clientsdk.Config {
-	return clientsdk.Config{
+	config := clientsdk.Config{
 		Endpoints:      c.Addr,
-		Namespace:      c.NS,
+		Namespace:      c.Namespace(),
 		Token:          c.token,
 		TokenFile:      c.TokenFile,
 		CACert:         c.CACert,
@@ -155,6 +161,10 @@ func (c *Connection) ClientConfig() clientsdk.Config {
 		Logger:         c.log,
 		Retry:          clientsdk.Retry{Tries: max(3, len(c.Addr))},
 	}
+	if c.choice != nil {
+		config.WrapTransport = c.choice.wrap
+	}
+	return config
 }
 
 // OpenClient returns a client that the caller must close.

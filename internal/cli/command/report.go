@@ -56,7 +56,7 @@ func errorText(err error) string {
 	if ok && problem.Reason == wire.ReasonPlainText && problem.Detail != "" { // the node's advice is for any HTTP client
 		return strings.Replace(err.Error(), problem.Detail, "the node takes only HTTPS: "+explainPlainText().Advice, 1)
 	}
-	return err.Error()
+	return err.Error() + adviseNamespace(err)
 }
 
 // EndedText says that a lease has ended, and where to learn more.

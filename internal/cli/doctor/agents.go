@@ -49,11 +49,11 @@ func (c *doctorCommand) queryAgents(ctx context.Context, e *examination) error {
 		return err
 	}
 	defer r.Close()
-	namespaces := []string{c.NS}
+	namespaces := []string{c.Namespace()}
 	// An old node or a proxy may refuse this route.
 	if all, _, err := command.RequestJSON[wire.Namespaces](ctx, r, command.Request{Path: wire.PathNamespaces, Query: url.Values{"limit": {strconv.Itoa(maxAgentNamespaces)}}}); err == nil {
 		for _, n := range all.Namespaces {
-			if n.NS != c.NS {
+			if n.NS != c.Namespace() {
 				namespaces = append(namespaces, n.NS)
 			}
 		}

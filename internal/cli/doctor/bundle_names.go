@@ -37,6 +37,9 @@ func (e *examination) removeNames() {
 				clients[i].Address, clients[i].ID = "a client", ""
 			}
 		}
+		for i := 0; v.access != nil && i < len(v.access.ExpiringTokens); i++ {
+			v.access.ExpiringTokens[i].Name = "" // often that of a service
+		}
 	}
 }
 

@@ -86,7 +86,7 @@ func (e *examination) checkSecurity() []finding {
 	if token != nil {
 		out = append(out, checkToken(token))
 	}
-	return slices.Concat(out, e.checkCertificates(), clients)
+	return slices.Concat(out, e.checkTokensInUse(token), e.checkCertificates(), clients)
 }
 
 // checkCertificates checks the --tls-cert of each node, which doctor's own connection may not

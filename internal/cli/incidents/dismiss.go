@@ -102,7 +102,7 @@ func appendDependents(cmd *cobra.Command, r *command.Client, ids []string, machi
 // confirmAll returns the IDs of the open incidents, once the user has agreed. Those that open
 // meanwhile are not among them.
 func (c *dismissCommand) confirmAll(cmd *cobra.Command, r *command.Client) (ids []string, _ error) {
-	query, whose := fromLeader(), "namespace "+c.NS
+	query, whose := fromLeader(), "namespace "+c.Namespace()
 	if c.service != "" {
 		query.Set("service", c.service)
 		whose = fmt.Sprintf("service %s in %s", c.service, whose)

@@ -183,7 +183,7 @@ func (c *expectCommand) declare(cmd *cobra.Command, r *command.Client, list []wi
 		return c.printTable(cmd, body, done.Expectations)
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "Declared %s in namespace %s: %d new or changed.\n", words.Count(len(list), "expectation"), c.NS, done.Changed)
+	fmt.Fprintf(&text, "Declared %s in namespace %s: %d new or changed.\n", words.Count(len(list), "expectation"), c.Namespace(), done.Changed)
 	for _, s := range done.Deleted {
 		text.WriteString(describeDeleted(s))
 	}
@@ -215,8 +215,9 @@ func (c *expectCommand) list(cmd *cobra.Command, r *command.Client) error {
 	if err != nil {
 		return err
 	}
+	defer c.HintAtScope(cmd, r, len(list.Expectations))
 	if len(list.Expectations) == 0 {
-		return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no expectations.\n", c.NS)
+		return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no expectations.\n", c.Namespace())
 	}
 	return c.printTable(cmd, list, list.Expectations)
 }

@@ -63,7 +63,8 @@ func (c *forgetCommand) run(cmd *cobra.Command, r *command.Client, args []string
 
 	f := forgetting{Owner: args[0], Expectations: []wire.Subject{}, Dismissed: []wire.Incident{}, client: r, note: c.note}
 	if render.IsTerminal(cmd.InOrStdin()) { // in a loop over names, standard input has the next name
-		if err := c.Confirm(cmd, "This forgets the owner %q in namespace %s, and deletes its waiting mail for good.", f.Owner, c.NS); err != nil {
+		c.SettleNamespace(cmd.Context()) // the question names it
+		if err := c.Confirm(cmd, "This forgets the owner %q in namespace %s, and deletes its waiting mail for good.", f.Owner, c.Namespace()); err != nil {
 			return err
 		}
 	}
@@ -79,7 +80,7 @@ func (c *forgetCommand) run(cmd *cobra.Command, r *command.Client, args []string
 	case err != nil:
 		return err
 	case !f.hadLease:
-		return exit.WithCode(exit.NotAlive, fmt.Errorf("namespace %s knows no owner %q: rollcall owners lists the owners, and rollcall mail delete empties the mailbox of an id", c.NS, f.Owner))
+		return exit.WithCode(exit.NotAlive, fmt.Errorf("namespace %s knows no owner %q: rollcall owners lists the owners, and rollcall mail delete empties the mailbox of an id", c.Namespace(), f.Owner))
 	default:
 		report = "Nothing is left of " + render.Printable(f.Owner) + ".\n"
 	}

@@ -91,6 +91,8 @@ func (c *listCommand) run(cmd *cobra.Command, r *command.Client, args []string) 
 		return err
 	}
 
+	defer c.HintAtScope(cmd, r, len(list.Incidents))
+
 	if len(args) > 0 {
 		things, err := r.ListThings(cmd.Context(), url.Values{"name": args})
 		if c.service == "" && len(list.Incidents) == list.Total {
@@ -99,7 +101,7 @@ func (c *listCommand) run(cmd *cobra.Command, r *command.Client, args []string) 
 			})
 		}
 		if err == nil && len(things)+list.Total == 0 { // a typo must not read as good news
-			return exit.NotAlivef("namespace %s has nothing named %q: rollcall status lists what it has", c.NS, args[0])
+			return exit.NotAlivef("namespace %s has nothing named %q: rollcall status lists what it has", c.Namespace(), args[0])
 		}
 	}
 
@@ -112,7 +114,7 @@ func (c *listCommand) run(cmd *cobra.Command, r *command.Client, args []string) 
 	if c.since+c.service+c.subject != "" {
 		what = "such " + what
 	}
-	return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no %s.\n", c.NS, what)
+	return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no %s.\n", c.Namespace(), what)
 }
 
 // fetch returns the response to a read, and warns if it is stale.

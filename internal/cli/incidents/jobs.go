@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 )
 
 // jobsCommand is rollcall jobs, or jobs show.
@@ -86,13 +87,15 @@ func (c *jobsCommand) list(cmd *cobra.Command, r *command.Client, _ []string) er
 			break
 		}
 	}
+
+	defer c.HintAtScope(cmd, r, len(list.Jobs), thing.Job)
 	switch {
 	case len(list.Jobs) > 0:
 		return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, wide bool) error { return printJobs(w, wide, list.Jobs...) })
 	case c.service != "":
 		return c.Printf(cmd.OutOrStdout(), list, "Service %s has no jobs.\n", c.service)
 	}
-	return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no jobs.\n", c.NS)
+	return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no jobs.\n", c.Namespace())
 }
 
 func printJobs(w io.Writer, wide bool, jobs ...wire.Job) error {

@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/lib/thing"
 )
 
 const (
@@ -49,6 +50,7 @@ type retirement struct {
 	note     command.Note
 	warnings io.Writer
 	hadLease bool     // the cluster has its lease or an end record
+	stranded bool     // it is in the catalog, and the node is too old to remove it
 	lines    []string // what has been done
 }
 
@@ -81,12 +83,16 @@ func (c *retireCommand) run(cmd *cobra.Command, r *command.Client, args []string
 			break
 		}
 	}
+	if err == nil && t.stranded {
+		err = errors.New("the machine stays in the catalog until its --keep-dead has passed, because this node removes machines only from its --consul-namespace: upgrade the nodes")
+	}
 	switch {
 	case len(t.lines) > 0:
 	case err != nil:
 		return err
 	case !t.hadLease:
-		return exit.WithCode(exit.NotAlive, fmt.Errorf("namespace %s knows no machine %q: give the --node of its agent; for a device or another owner, use rollcall forget", c.NS, t.Machine))
+		c.HintAtScope(cmd, r, 0, thing.Machine)
+		return exit.WithCode(exit.NotAlive, fmt.Errorf("namespace %s knows no machine %q: give the --node of its agent; for a device or another owner, use rollcall forget", c.Namespace(), t.Machine))
 	default:
 		t.say("Nothing is left of %s.", t.Machine)
 	}
@@ -164,7 +170,8 @@ func (t *retirement) leaveCatalog(ctx context.Context) error {
 	res, _, err := command.RequestJSON[wire.RelayResult](ctx, t.client, command.Request{Method: http.MethodPost, Path: wire.PathCatalogRelay, Body: relay})
 	switch p, _ := errors.AsType[*wire.Problem](err); {
 	case p != nil && p.Field == "ns":
-		fmt.Fprintln(t.warnings, "rollcall: outside the servers' --consul-namespace, a machine stays in the catalog until its --keep-dead has passed")
+		t.stranded, err = t.isInCatalog(ctx)
+		return err
 	case err != nil:
 		return err
 	case res.Status == http.StatusOK:
@@ -174,6 +181,17 @@ func (t *retirement) leaveCatalog(ctx context.Context) error {
 		return fmt.Errorf("remove %s from the Consul catalog: %s", t.Machine, strings.TrimSpace(res.Body))
 	}
 	return nil
+}
+
+func (t *retirement) isInCatalog(ctx context.Context) (found bool, _ error) {
+	_, err := command.FetchPages(ctx, t.client, wire.PathCatalog, fromLeader(), func(page *wire.Catalog) string {
+		found = slices.ContainsFunc(page.Entries, func(e wire.CatalogEntry) bool { return e.Key == catalog.NodeKey(t.Machine) && e.Record != nil })
+		if found {
+			return ""
+		}
+		return page.NextCursor
+	})
+	return found, err
 }
 
 func (t *retirement) deleteExpectations(ctx context.Context) error {

@@ -204,8 +204,9 @@ func (c *silenceCommand) list(cmd *cobra.Command, r *command.Client) error {
 	if c.planned {
 		list = all
 	}
+	defer c.HintAtScope(cmd, r, len(all.Silences))
 	if len(all.Silences) == 0 {
-		return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no silences.\n", c.NS)
+		return c.Printf(cmd.OutOrStdout(), list, "Namespace %s has no silences.\n", c.Namespace())
 	}
 	return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, _ bool) error {
 		t := render.NewTable(w, "NAME", "MATCH", "UNTIL (UTC)", "AUTHOR", "REASON")
@@ -247,7 +248,7 @@ func (c *silenceCommand) endEarly(cmd *cobra.Command, r *command.Client, want *w
 		list = all.Silences
 	}
 	result := exit.NotAlivef("namespace %s has no silence of %s to end: rollcall silence lists them, and --end --planned deletes the planned ones",
-		c.NS, describeSilence(&wire.Silence{Match: want.Match, Name: want.Name}))
+		c.Namespace(), describeSilence(&wire.Silence{Match: want.Match, Name: want.Name}))
 	asked := map[string]bool{} // one request ends a bound token's silence and an operator's
 	for _, s := range list {
 		shown := s

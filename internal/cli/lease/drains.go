@@ -93,7 +93,7 @@ func (c *drainCommand) setState(cmd *cobra.Command, r *command.Client, args []st
 	if l.Check != nil {
 		defer cmd.PrintErrf("rollcall: %s keeps draining until its check passes\n", l.ID)
 	} else if c.undo && l.State != state {
-		defer cmd.PrintErrf("rollcall: %s may have another reason to drain: see rollcall why %s\n", l.ID, command.ShellWord(l.ID)+command.NSFlag(c.NS))
+		defer cmd.PrintErrf("rollcall: %s may have another reason to drain: see rollcall why %s\n", l.ID, command.ShellWord(l.ID)+command.NSFlag(c.Namespace()))
 	}
 	return c.Printf(cmd.OutOrStdout(), body, "%s is %s%s.\n", l.ID, l.State, c.IfWide(": epoch %d, revision %d", l.Epoch, l.Revision))
 }
@@ -111,7 +111,7 @@ func (c *drainCommand) keepDrain(cmd *cobra.Command, r *command.Client, id strin
 	} else if l.Certificate == nil {
 		defer warnOfShortage(cmd, r, l)
 	}
-	return c.Printf(cmd.OutOrStdout(), body, "%s is drained until rollcall drain %s --undo%s.\n", id, command.ShellWord(id), command.NSFlag(c.NS))
+	return c.Printf(cmd.OutOrStdout(), body, "%s is drained until rollcall drain %s --undo%s.\n", id, command.ShellWord(id), command.NSFlag(c.Namespace()))
 }
 
 // adviseOnName returns the ids to drain in place of the name of a machine or a service, or "" for any other name.
@@ -153,8 +153,9 @@ func newDrainsCmd() *cobra.Command {
 		if err != nil {
 			return explainOlderNode(err)
 		}
+		defer c.HintAtScope(cmd, r, len(list.Drains))
 		if len(list.Drains) == 0 {
-			return c.Printf(cmd.OutOrStdout(), body, "Namespace %s has no kept drains.\n", c.NS)
+			return c.Printf(cmd.OutOrStdout(), body, "Namespace %s has no kept drains.\n", c.Namespace())
 		}
 		return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, _ bool) error {
 			t := render.NewTable(w, "ID", "SINCE (UTC)", "AUTHOR", "REASON")

@@ -84,8 +84,8 @@ func (c *registerCommand) registerLease(cmd *cobra.Command, r *command.Client, a
 	}
 	if needsRenewal {
 		target := command.ShellWord(g.ID)
-		if c.NS != wire.DefaultNS {
-			target += " --ns " + command.ShellWord(c.NS)
+		if c.Namespace() != wire.DefaultNS {
+			target += " --ns " + command.ShellWord(c.Namespace())
 		}
 		fmt.Fprintf(w, "Next: rollcall heartbeat %s%s\n", target, c.IfWide(" --epoch %d --seq %d", g.Epoch, g.Seq+1))
 	}

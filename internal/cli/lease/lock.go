@@ -79,6 +79,7 @@ Unless CMD exits with 0 or was asked to stop, the lease ends as failed, with the
 		RunE:              c.run,
 	}
 	c.Connection.AddFlags(cmd)
+	c.KeepNamespace(cmd, func() bool { return true })
 	f := cmd.Flags()
 	f.DurationVar(&c.ttl, "ttl", 0, "time after which the lock of a silent holder becomes free (default: the cluster's, "+wire.DefaultTTL.String()+" unless configured)")
 	f.DurationVar(&c.wait, "wait", 0, "give up after this long; 0 gives up if the lock is in use, but outlasts the restart of a node (default: wait forever)")
@@ -139,7 +140,7 @@ func (c *lockCommand) run(cmd *cobra.Command, args []string) error {
 	}
 	defer c.release(lock)
 	holdUntil := time.Now().Add(c.minHold)
-	c.env = append(environment(&c.Connection, lock.ID(), lock.Epoch()), "ROLLCALL_LOCK="+c.name, "ROLLCALL_NS="+c.NS, holdersVariable(lock.ID(), c.limit))
+	c.env = append(environment(&c.Connection, lock.ID(), lock.Epoch()), "ROLLCALL_LOCK="+c.name, "ROLLCALL_NS="+c.Namespace(), holdersVariable(lock.ID(), c.limit))
 	result, err := c.runGuarded(cmd.Context(), lock, lock.Context().Done(), &c.checks, c.env)
 	switch {
 	case err != nil:
@@ -164,8 +165,6 @@ func (c *lockCommand) explainRefusal(err error) error {
 		return exit.Usagef("--grace: %s; lower it, or raise --ttl", p.Detail)
 	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the ids"):
 		return fmt.Errorf("%w; for this lock, create a token with --id '%s*'", err, strings.ReplaceAll(idPrefix(c.name), "'", `'"'"'`))
-	case p.Code == wire.CodeForbidden && strings.Contains(p.Detail, "bound to the namespaces") && !strings.Contains(p.Detail, "--ns"):
-		return fmt.Errorf("%w, or name a namespace of this token with --ns", err)
 	}
 	return err
 }

@@ -68,6 +68,7 @@ A retry that is skipped says why.`,
 		RunE: c.run,
 	}
 	c.Connection.AddFlags(cmd)
+	c.KeepNamespace(cmd, func() bool { return c.once })
 	c.Output.AddFlags(cmd)
 	f := cmd.Flags()
 	f.DurationVar(&c.ping.TTL, "ttl", 0, "longest time until the next ping (default: as before, or "+render.Duration(wire.DefaultPingTTL)+")")

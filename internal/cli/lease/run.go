@@ -75,6 +75,7 @@ or after --start-timeout. To wait for a turn, as a standby does, use rollcall lo
 		RunE: c.runHoldingLease,
 	}
 	c.Connection.AddFlags(cmd)
+	c.KeepNamespace(cmd, func() bool { return c.exclusive })
 	c.registration.AddFlags(cmd)
 	f := cmd.Flags()
 	f.SetInterspersed(false) // flags after CMD belong to CMD

@@ -68,7 +68,7 @@ func (c *waitCommand) run(cmd *cobra.Command, r *command.Client, ids []string) e
 			return c.printAlive(cmd, all)
 		case err == nil:
 			obstacle = exit.NotAlivef("%s has not been alive for %s within %s; rollcall why %s says more",
-				pending, render.Duration(c.steady), render.Duration(c.within), command.ShellWord(pending)+command.NSFlag(c.NS))
+				pending, render.Duration(c.steady), render.Duration(c.within), command.ShellWord(pending)+command.NSFlag(c.Namespace()))
 		case ctx.Err() != nil: // the previous poll's obstacle explains more than the timeout
 			obstacle = cmp.Or(obstacle, err)
 		case clientsdk.IsRetryable(err):

@@ -47,13 +47,16 @@ func (c *deleteCommand) deleteMail(cmd *cobra.Command, r *command.Client, _ []st
 	for name, value := range map[string]string{"mailbox": c.mailbox, "owner": c.owner, "sender": c.sender} {
 		if value != "" {
 			query.Set(name, value)
-			whose = fmt.Sprintf("%s %s %q in namespace %q", prepositions[name], name, value, c.NS)
+			whose = fmt.Sprintf("%s %s %q", prepositions[name], name, value)
 		}
 	}
 	if len(query) != 1 {
 		return exit.Usagef("%s needs exactly one of --mailbox, --owner and --sender", command.Name(cmd))
 	}
-	if err := c.Confirm(cmd, "This deletes the unacknowledged mail %s for good.", whose); err != nil {
+	if c.Asks() {
+		c.SettleNamespace(cmd.Context()) // the question names it
+	}
+	if err := c.Confirm(cmd, "This deletes the unacknowledged mail %s in namespace %q for good.", whose, c.Namespace()); err != nil {
 		return err
 	}
 	done, err := deleteAll(cmd.Context(), r, query)
@@ -64,7 +67,7 @@ func (c *deleteCommand) deleteMail(cmd *cobra.Command, r *command.Client, _ []st
 	if err != nil {
 		return err
 	}
-	return c.Printf(cmd.OutOrStdout(), done, "deleted %s %s; %d remaining.\n", deleted, whose, done.Remaining)
+	return c.Printf(cmd.OutOrStdout(), done, "deleted %s %s in namespace %q; %d remaining.\n", deleted, whose, c.Namespace(), done.Remaining)
 }
 
 // deleteAll repeats the request until as much is deleted as was there at first, so that a sender who

@@ -51,7 +51,7 @@ func (c *mailboxCommand) countMessages(cmd *cobra.Command, r *command.Client, ar
 		return err
 	}
 
-	defer c.Hint(cmd, func(ctx context.Context) []string { return hintAtOwner(ctx, r, c.NS, m) })
+	defer c.Hint(cmd, func(ctx context.Context) []string { return hintAtOwner(ctx, r, c.Namespace(), m) })
 	return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error {
 		oldest := ""
 		if m.Pending > 0 {

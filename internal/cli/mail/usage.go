@@ -54,6 +54,9 @@ func (c *usageCommand) listUsage(cmd *cobra.Command, r *command.Client, _ []stri
 	if err != nil {
 		return err
 	}
+	if c.ns == "" {
+		defer c.HintAtBinding(cmd)
+	}
 	return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, _ bool) error {
 		senders := render.NewTable(w, "NAMESPACE", "SENDER", "MESSAGES", "SIZE")
 		for _, s := range usage.Senders {

@@ -145,7 +145,7 @@ func newHookEvent(e *wire.Event) *hookEvent {
 // in the cluster, and the SDK asks for them again if a node drops a slow watch.
 type hookRunner struct {
 	*hookFlags
-	ns      string
+	ns      func() string
 	errOut  io.Writer
 	deliver deliverFunc
 	state   *watchStateFile // nil without --state
@@ -156,7 +156,7 @@ type hookRunner struct {
 
 // runHook is rollcall watch with any of the hookFlags. Without a target it prints the events.
 func (c *watchCommand) runHook(cmd *cobra.Command, r *command.Client, q clientsdk.WatchQuery, printChange func(*clientsdk.Change) error) (err error) {
-	h := hookRunner{hookFlags: &c.hook, ns: c.NS, errOut: cmd.ErrOrStderr(), position: q.After}
+	h := hookRunner{hookFlags: &c.hook, ns: c.Namespace, errOut: cmd.ErrOrStderr(), position: q.After}
 	switch {
 	case h.command != "":
 		h.deliver = deliverToCommand(h.command, cmd.OutOrStdout(), h.errOut)
@@ -238,7 +238,7 @@ func (h *hookRunner) beginAt(ctx context.Context, revision uint64) error {
 		return nil
 	}
 	gap := &hookEvent{
-		Event: wire.Event{Revision: revision, Type: eventGap, NS: h.ns, At: wire.Time(time.Now().UnixMilli())},
+		Event: wire.Event{Revision: revision, Type: eventGap, NS: h.ns(), At: wire.Time(time.Now().UnixMilli())},
 		Text: fmt.Sprintf("Events between revisions %d and %d may have been missed: the cluster no longer keeps them all, "+
 			"or was restored or bootstrapped again. rollcall alive lists the live leases.", *h.position, revision),
 	}

@@ -124,7 +124,7 @@ func (c *watchCommand) alertRules(q clientsdk.WatchQuery) (rules alert.Rules, er
 func (c *watchCommand) alertReceiver(cmd *cobra.Command) (r notify.Receiver, err error) {
 	h := &c.hook
 	r = notify.Receiver{
-		Format: notify.Format(c.alerts.format), NS: cmp.Or(c.NS, wire.DefaultNS), GroupWait: c.alerts.groupWait,
+		Format: notify.Format(c.alerts.format), NS: cmp.Or(c.Namespace(), wire.DefaultNS), GroupWait: c.alerts.groupWait,
 		Timeout: h.timeout, RetryPause: h.pause, SkipFailed: h.skipFailed, Grace: c.alerts.grace,
 		TimeoutName: "--hook-timeout", Advice: "check --post, --format and --header-file",
 	}
@@ -168,7 +168,8 @@ func (c *watchCommand) alertDashboard(cmd *cobra.Command) (notify.Dashboard, err
 func (c *watchCommand) runNotifier(cmd *cobra.Command, r *command.Client, q clientsdk.WatchQuery) (err error) {
 	saved := alert.State{Revision: q.After}
 	n := alert.Notifier{
-		Log: command.NewImpatientWriter(cmd.ErrOrStderr()),
+		Log:       command.NewImpatientWriter(cmd.ErrOrStderr()),
+		Namespace: c.Namespace,
 		Watch: func(ctx context.Context, after *uint64) iter.Seq2[clientsdk.Change, error] {
 			q := q
 			q.After, q.Bookmarks = after, true

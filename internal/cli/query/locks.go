@@ -104,6 +104,8 @@ func (c *locksCommand) list(cmd *cobra.Command, r *command.Client) error {
 	}
 	command.WarnOfStaleness(cmd.ErrOrStderr(), pages.Header)
 
+	defer c.HintAtScope(cmd, r, len(all.Locks), thing.Lock)
+
 	var hints []string
 	defer c.Hint(cmd, func(ctx context.Context) []string { return append(hintAtTroubledLocks(ctx, r, ""), hints...) })
 

@@ -50,6 +50,7 @@ func (c *ownersCommand) listOwners(cmd *cobra.Command, r *command.Client, _ []st
 		return err
 	}
 	command.WarnOfStaleness(cmd.ErrOrStderr(), pages.Header)
+	defer c.HintAtScope(cmd, r, len(all.Owners), thing.Person, thing.Device)
 	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, wide bool) error {
 		var kinds map[string]string
 		if wide {

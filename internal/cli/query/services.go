@@ -58,8 +58,9 @@ func (c *servicesCommand) listServices(cmd *cobra.Command, r *command.Client, _ 
 		if !c.WantsWide() {
 			kinds = fetchRowKinds(ctx, r, all.Services, url.Values{})
 		}
-		return kinds.hints(all.Services, c.NS)
+		return kinds.hints(all.Services, c.Namespace())
 	})
+	c.HintAtScope(cmd, r, len(all.Services))
 	return nil
 }
 

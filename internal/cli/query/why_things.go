@@ -63,7 +63,7 @@ func (c *whyCommand) explainThings(cmd *cobra.Command, r *command.Client, name s
 	case err != nil:
 		return hintAtID(ctx, r, name, refusal)
 	case len(list.Things) == 0 && clientsdk.IsInvalid(refusal):
-		return exit.NotAlivef("namespace %s has nothing named %q: a lock of that name is free, and a room is empty", c.NS, name)
+		return exit.NotAlivef("namespace %s has nothing named %q: a lock of that name is free, and a room is empty", c.Namespace(), name)
 	case len(list.Things) == 0:
 		return refusal
 	}

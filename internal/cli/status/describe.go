@@ -45,7 +45,7 @@ func (c *statusCommand) describe(cmd *cobra.Command, r *command.Client, kind, na
 		return err
 	}
 	if len(named) == 0 && kind != "" && !c.everywhere { // a free lock or an empty room is not listed
-		named = []wire.Thing{{NS: c.NS, ThingRef: wire.ThingRef{Kind: kind, Name: name}}}
+		named = []wire.Thing{{NS: c.Namespace(), ThingRef: wire.ThingRef{Kind: kind, Name: name}}}
 	}
 
 	result, trouble := descriptions{Things: []description{}}, false

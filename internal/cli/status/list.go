@@ -125,6 +125,9 @@ func (c *statusCommand) list(cmd *cobra.Command, r *command.Client, kind string)
 	} else if listed == 0 {
 		fmt.Fprintln(cmd.ErrOrStderr(), "rollcall:", c.explainEmptyList(kind))
 	}
+	if !c.everywhere {
+		c.HintAtScope(cmd, r, listed, strings.Fields(kind)...)
+	}
 	warnWithoutQuorum(cmd.ErrOrStderr(), cluster)
 	return cmp.Or(err, v.exitError())
 }

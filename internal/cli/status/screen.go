@@ -44,7 +44,7 @@ func (c *statusCommand) screen(s *summary) []string {
 }
 
 func (c *statusCommand) headline(s *summary) []string {
-	all, place := sum(s.Kinds), " in namespace "+c.NS
+	all, place := sum(s.Kinds), " in namespace "+c.Namespace()
 	if c.everywhere {
 		place = " in " + words.Count(len(s.Namespaces)+len(s.Others), "namespace")
 	}
@@ -65,8 +65,8 @@ func (c *statusCommand) headline(s *summary) []string {
 	case all.Total == 0:
 		return []string{
 			"There is nothing" + place + " yet. Register a service or a job:",
-			"  rollcall run" + command.NSFlag(c.NS) + " --service web --address :8080 -- COMMAND",
-			"  rollcall ping" + command.NSFlag(c.NS) + " backup --schedule '0 3 * * *' -- COMMAND",
+			"  rollcall run" + command.NSFlag(c.Namespace()) + " --service web --address :8080 -- COMMAND",
+			"  rollcall ping" + command.NSFlag(c.Namespace()) + " backup --schedule '0 3 * * *' -- COMMAND",
 		}
 	}
 	return []string{"All is well" + place + "."}
@@ -120,7 +120,7 @@ func (c *statusCommand) scopeFlag() string {
 	if c.everywhere {
 		return " -A"
 	}
-	return command.NSFlag(c.NS)
+	return command.NSFlag(c.Namespace())
 }
 
 // withRow adds a row unless its text is empty.
@@ -193,7 +193,7 @@ func (c *statusCommand) namespaceRows(s *summary) (rows [][]string) {
 		}
 	}
 
-	flag := command.NSFlag(c.NS)
+	flag := command.NSFlag(c.Namespace())
 	if c.everywhere {
 		flag = " --ns NAMESPACE"
 	}

@@ -65,11 +65,17 @@ func (c *statusCommand) run(cmd *cobra.Command, r *command.Client, args []string
 
 	switch {
 	case name != "":
-		return c.describe(cmd, r, kind, name)
+		err = c.describe(cmd, r, kind, name)
 	case kind != "" || len(c.states) > 0:
-		return c.list(cmd, r, kind)
+		err = c.list(cmd, r, kind)
+	default:
+		err = c.summarize(cmd, r)
 	}
-	return c.summarize(cmd, r)
+
+	if c.everywhere {
+		c.HintAtBinding(cmd)
+	}
+	return err
 }
 
 func (c *statusCommand) parse(args []string) (kind, name string, err error) {
@@ -99,7 +105,7 @@ func (c *statusCommand) parse(args []string) (kind, name string, err error) {
 
 // scope returns new query parameters for the things of a kind, or of all kinds, in the chosen namespaces.
 func (c *statusCommand) scope(kind string) url.Values {
-	q := url.Values{"ns": {c.NS}, "limit": {maxPage}}
+	q := url.Values{"ns": {c.Namespace()}, "limit": {maxPage}}
 	command.SetUnlessEmpty(q, "kind", kind)
 	if c.everywhere {
 		q.Set("everywhere", "true")
@@ -112,7 +118,7 @@ func (c *statusCommand) place() string {
 	if c.everywhere {
 		return "any namespace"
 	}
-	return "namespace " + c.NS
+	return "namespace " + c.Namespace()
 }
 
 // needsAttention reports whether a thing makes the exit code 1.

@@ -77,7 +77,7 @@ func (c *statusCommand) fetchSummary(ctx context.Context, r *command.Client) (*s
 	s.verdict = newVerdict(cluster, cluster.Voters.Missing > 0 || slices.ContainsFunc(s.Trouble, needsAttention))
 
 	if view, err := get[wire.Cluster](ctx, r, wire.PathCluster, nil); err == nil {
-		s.Holds = slices.DeleteFunc(append([]wire.Held{}, view.Protection.Holds...), func(h wire.Held) bool { return !c.everywhere && h.NS != c.NS })
+		s.Holds = slices.DeleteFunc(append([]wire.Held{}, view.Protection.Holds...), func(h wire.Held) bool { return !c.everywhere && h.NS != c.Namespace() })
 	}
 	c.addSetAside(ctx, r, s)
 	c.addNamespaces(ctx, r, s)
@@ -99,17 +99,17 @@ func (c *statusCommand) addSetAside(ctx context.Context, r *command.Client, s *s
 
 func (c *statusCommand) addNamespaces(ctx context.Context, r *command.Client, s *summary) {
 	var detailed []string
-	query := url.Values{"ns": {c.NS}, "things": {"true"}, "limit": {maxPage}}
+	query := url.Values{"ns": {c.Namespace()}, "things": {"true"}, "limit": {maxPage}}
 	for _, n := range tryGet[wire.Namespaces](ctx, r, wire.PathNamespaces, query).Namespaces {
 		if c.everywhere && len(detailed) < maxDetailed {
 			detailed = append(detailed, n.NS)
-		} else if n.Kinds != nil && (c.everywhere || n.NS != c.NS) {
+		} else if n.Kinds != nil && (c.everywhere || n.NS != c.Namespace()) {
 			all := sum(*n.Kinds)
 			s.Others = append(s.Others, otherNamespace{NS: n.NS, Things: all.Total, Trouble: all.Trouble - all.Silenced})
 		}
 	}
 	if len(detailed) == 0 {
-		detailed = []string{c.NS}
+		detailed = []string{c.Namespace()}
 	}
 
 	for _, ns := range detailed {

@@ -29,7 +29,7 @@ func (c *statusCommand) unknownName(cmd *cobra.Command, r *command.Client, kind,
 	}
 	if len(hints) == 0 {
 		hints = append(hints, cmp.Or(c.hintAtNearNames(ctx, r, kind, name),
-			fmt.Sprintf("rollcall status %s%s lists what there is.", thing.Plural(cmp.Or(kind, thing.Service)), command.NSFlag(c.NS))))
+			fmt.Sprintf("rollcall status %s%s lists what there is.", thing.Plural(cmp.Or(kind, thing.Service)), command.NSFlag(c.Namespace()))))
 	}
 
 	first := fmt.Sprintf("no %s in %s is called %q", cmp.Or(kind, "thing"), c.place(), name)
@@ -57,8 +57,8 @@ func commandCalled(root *cobra.Command, word string) string {
 // hintAtNamesakes names the things of other kinds or in other namespaces that have a name.
 func (c *statusCommand) hintAtNamesakes(ctx context.Context, r *command.Client, name string) string {
 	var found []string
-	for _, t := range tryGet[wire.Things](ctx, r, wire.PathThings, url.Values{"ns": {c.NS}, "name": {name}, "everywhere": {"true"}}).Things {
-		if t.NS == c.NS {
+	for _, t := range tryGet[wire.Things](ctx, r, wire.PathThings, url.Values{"ns": {c.Namespace()}, "name": {name}, "everywhere": {"true"}}).Things {
+		if t.NS == c.Namespace() {
 			found = append(found, t.Kind+" "+t.Name)
 		} else {
 			found = append(found, fmt.Sprintf("%s %s with --ns %s", t.Kind, t.Name, t.NS))
@@ -68,13 +68,13 @@ func (c *statusCommand) hintAtNamesakes(ctx context.Context, r *command.Client, 
 }
 
 func (c *statusCommand) hintAtMail(ctx context.Context, r *command.Client, name string) string {
-	if box := tryGet[wire.Mailbox](ctx, r, wire.PathMailboxes+"/"+url.PathEscape(name), inNamespace(c.NS)); box.Pending+box.Dead > 0 {
-		return "Its mailbox has " + describeMailbox(c.NS, wire.ThingMailbox{ID: name, Pending: box.Pending, Dead: box.Dead}) + "."
+	if box := tryGet[wire.Mailbox](ctx, r, wire.PathMailboxes+"/"+url.PathEscape(name), inNamespace(c.Namespace())); box.Pending+box.Dead > 0 {
+		return "Its mailbox has " + describeMailbox(c.Namespace(), wire.ThingMailbox{ID: name, Pending: box.Pending, Dead: box.Dead}) + "."
 	}
 
-	query := url.Values{"ns": {c.NS}, "kind": {thing.Person}, "name": {name}}
+	query := url.Values{"ns": {c.Namespace()}, "kind": {thing.Person}, "name": {name}}
 	if owner := tryGet[wire.Description](ctx, r, wire.PathDescribe, query); owner.Waiting > 0 {
-		return fmt.Sprintf("An owner of that name has %s (%s).", words.Count(owner.Waiting, "waiting message"), suggest("mail list", name, c.NS))
+		return fmt.Sprintf("An owner of that name has %s (%s).", words.Count(owner.Waiting, "waiting message"), suggest("mail list", name, c.Namespace()))
 	}
 	return ""
 }

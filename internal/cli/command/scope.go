@@ -1,0 +1,89 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+
+	"github.com/spf13/cobra"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+)
+
+// maxHintNamespaces is how many namespaces a hint examines. Nodes list those in trouble first.
+const maxHintNamespaces = 100
+
+// HintAtScope says that a list of so many rows covers only one namespace: if the token has chosen it, or if other
+// namespaces have things of these kinds, or of any kind without kinds. A user who has named the namespace is told
+// only about an empty list. Nodes name only the namespaces that the token covers.
+func (c *Remote) HintAtScope(cmd *cobra.Command, r *Client, rows int, kinds ...string) {
+	if rows > 0 && cmd.Flags().Changed("ns") {
+		return
+	}
+
+	c.Hint(cmd, func(ctx context.Context) []string {
+		if ns := c.choice.current(); ns != "" {
+			return describeBinding([]string{ns})
+		}
+		if others := r.otherNamespaces(ctx, c.NS, kinds); len(others) > 0 {
+			return []string{fmt.Sprintf("this covers only namespace %s; --ns selects another: %s", c.NS, JoinSome(others))}
+		}
+		return nil
+	})
+}
+
+// HintAtBinding says that a list of all namespaces has only those of the token.
+func (c *Remote) HintAtBinding(cmd *cobra.Command) {
+	c.Hint(cmd, func(ctx context.Context) []string { return describeBinding(c.tokenNamespaces(ctx)) })
+}
+
+func describeBinding(namespaces []string) []string {
+	switch len(namespaces) {
+	case 0:
+		return nil
+	case 1:
+		return []string{"the token covers only namespace " + namespaces[0]}
+	}
+	return []string{"the token covers only the namespaces " + JoinSome(namespaces)}
+}
+
+// otherNamespaces describes the namespaces besides ns that have things of these kinds.
+func (r *Client) otherNamespaces(ctx context.Context, ns string, kinds []string) (others []string) {
+	query := url.Values{"things": {"true"}, "limit": {strconv.Itoa(maxHintNamespaces)}}
+	list, _, err := RequestJSON[wire.Namespaces](ctx, r, Request{Path: wire.PathNamespaces, Query: query})
+	if clientsdk.CodeOf(err) == wire.CodeInvalidRequest { // an older node counts only leases
+		query.Del("things")
+		list, _, err = RequestJSON[wire.Namespaces](ctx, r, Request{Path: wire.PathNamespaces, Query: query})
+	}
+	if err != nil {
+		return nil
+	}
+
+	for _, n := range list.Namespaces {
+		switch used, trouble := countThings(n, kinds); {
+		case n.NS == ns:
+		case trouble > 0:
+			others = append(others, fmt.Sprintf("%s (%d in trouble)", n.NS, trouble))
+		case used:
+			others = append(others, n.NS)
+		}
+	}
+	return others
+}
+
+// countThings reports whether a namespace has things of these kinds, and how many of them need attention.
+func countThings(n wire.NamespaceHealth, kinds []string) (used bool, trouble int) {
+	if n.Kinds == nil {
+		return n.Counts != wire.Counts{}, 0
+	}
+
+	for _, k := range *n.Kinds {
+		if len(kinds) == 0 || slices.Contains(kinds, k.Kind) {
+			used, trouble = used || k.Total > 0, trouble+k.Trouble-k.Silenced
+		}
+	}
+	return used, trouble
+}

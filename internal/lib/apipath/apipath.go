@@ -1,0 +1,16 @@
+// Package apipath tells which paths of the HTTP API belong to a namespace.
+package apipath
+
+import "strings"
+
+// IsNamespaced reports whether a path belongs to a namespace. That is so for all paths
+// under /v1, except those of tokens, ticket keys, sessions, the node and the cluster. Of
+// these, only the release of held leases always has a namespace.
+func IsNamespaced(path string) bool {
+	for _, prefix := range []string{"/v1/tokens", "/v1/access", "/v1/ticket-keys", "/v1/session", "/v1/node", "/v1/cluster"} {
+		if strings.HasPrefix(path, prefix) {
+			return path == "/v1/cluster/release"
+		}
+	}
+	return strings.HasPrefix(path, "/v1/")
+}
