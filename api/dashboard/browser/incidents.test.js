@@ -113,6 +113,16 @@ test('an expectation is listed, and its incident shows in a namespace without le
   await tab.expectText('.declarations', /^Service web needs 2 healthy instances May be missing for 1 s\./);
 });
 
+test('an empty list names the namespaces that are in trouble', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await node.request('PUT', '/v1/leases/web-1?ns=shop', { service: 'web', ttl_ms: 3_600_000 });
+  await evict(node, 'web-1', 'shop');
+  await tab.visit('#/incidents', /^No open incidents$/);
+  await tab.expectText('main', /There is trouble in the namespace shop/);
+  await tab.expectAccessible();
+});
+
 test('text from clients stays text, and the longest names fit a phone', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
