@@ -253,7 +253,7 @@ type Restoration struct {
 //
 //   - Every lease stays live under its epoch, except the contenders of locks. The slots that are
 //     occupied in either state are blocked.
-//   - Pinged leases get a full TTL, like the others.
+//   - Pinged leases get a full TTL, like the others, unless the backup is no older than recentBackupMS.
 //   - The revision jumps to that of c, or by one if c has a lower one, so that no revision
 //     is given twice. The offsets of all mailboxes jump with it, since they are never
 //     greater than the revision.
@@ -267,6 +267,7 @@ func (r *Replica) Restart(c Restoration) {
 }
 
 func (s *State) restart(c Restoration) {
+	isRecent := c.Wall-s.core.Wall <= recentBackupMS
 	s.core.Index, s.core.Term = c.At.Index, c.At.Term
 	s.core.Revision = max(s.core.Revision+1, c.Revision)
 	s.core.Wall = max(s.core.Wall, c.Wall)
@@ -294,7 +295,7 @@ func (s *State) restart(c Restoration) {
 		s.bans.Merge(c.Policy.bans)
 	}
 	s.leases.Restored()
-	if s.core.Rules >= restoredPingRules {
+	if s.core.Rules >= restoredPingRules && !isRecent {
 		s.prolongPinged()
 	}
 }

@@ -186,7 +186,11 @@ func (s *State) restartPinged(slot uint32) {
 	s.timer.startLease(slot, s.leases.At(slot).TTL)
 }
 
-// prolongPinged gives every pinged lease a full TTL, since a restore may have lost a ping of a moment ago.
+// recentBackupMS is the age up to which a backup counts as complete. Moving a cluster by a backup
+// must not delay the alerts of all its jobs by their TTLs.
+const recentBackupMS = 60_000
+
+// prolongPinged gives every pinged lease a full TTL, since a restore may have lost its last ping.
 func (s *State) prolongPinged() {
 	for _, epoch := range slices.Sorted(maps.Keys(s.leases.Pings())) {
 		slot, _ := s.leases.FindEpoch(epoch)

@@ -73,7 +73,7 @@ const (
 	RunAliveRules = 6 // a run's signs of life, which an earlier release would take for heartbeats
 
 	BoundSilenceRules = 6 // a bound token's silence spares the cluster's own incidents, which an earlier leader would mute
-	restoredPingRules = 6 // a restore gives pinged leases a full TTL
+	restoredPingRules = 6 // the restore of an old backup gives pinged leases a full TTL
 	PingedDrainRules  = 6 // a kept drain holds a pinged lease that has an address
 
 	SpareRules = 6 // incidents of nodes without a vote, which an earlier leader would withdraw

@@ -100,8 +100,8 @@ func Load(view ledger.View, ns, id string) *Job {
 	case leased:
 		j.infer(lease.TTL, lease.RenewedAt, lease.RenewedAt)
 		j.Expires = j.leaseEnds
-		if j.isBeforeRestore(wire.Time(lease.RenewedAt)) { // which gave the lease a full TTL
-			j.Due = j.dueAfter(j.originTime())
+		if j.isBeforeRestore(wire.Time(lease.RenewedAt)) { // which may have given the lease a full TTL
+			j.Due = min(j.dueAfter(j.originTime()), j.now+wire.Time(j.leaseEnds-j.clusterMS))
 		}
 	case ended && end.Died():
 		j.infer(end.TTL, end.RenewedAt, succeededAt)

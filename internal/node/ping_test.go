@@ -42,8 +42,9 @@ func TestPingedLeaseExpiresOnTimeDespiteFaults(t *testing.T) {
 			}
 			c.startCalmNodes()
 		}
+		restore := func() { c.restoreBackup(c.awaitLeader(), "", c.takeBackup(c.awaitLeader())) }
 		var lost time.Duration // that cluster time may lack
-		for i, fault := range []func(){c.transferLeadership, restartAll, restartAll, c.transferLeadership, restartAll, c.transferLeadership} {
+		for i, fault := range []func(){c.transferLeadership, restartAll, restore, c.transferLeadership, restartAll, restore} {
 			sleep(time.Until(pinged.Add(time.Duration(i+1) * day)))
 			began := time.Now()
 			fault()

@@ -126,6 +126,7 @@ func TestRestoreOnAnIdleClusterGivesAPingedLeaseAFullTTL(t *testing.T) {
 		c.mustRequest(c.awaitLeader(), "POST", "/v1/leases/job/ping?ttl=1m", nil, 201)
 		sleep(30 * time.Second)
 		backup := c.takeBackup(c.awaitLeader())
+		sleep(time.Minute)
 
 		for idle := 3 * time.Second; idle < checkEvery; idle += 3 * time.Second {
 			sleep(idle)
