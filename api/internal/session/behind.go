@@ -30,14 +30,21 @@ func (b *behindCheck) start(s *Server) {
 	b.started.Do(func() {
 		var ctx context.Context
 		ctx, b.cancel = context.WithCancel(context.Background())
-		b.running.Go(func() {
-			for range backoff.Ticks(ctx, behindCheckEvery) {
-				if s.Node.Status().Behind {
-					s.sessions.Dismiss(backend.ErrBehind)
-				}
-			}
-		})
+		b.running.Go(func() { s.dismissWhileBehind(ctx) })
 	})
+}
+
+func (s *Server) dismissWhileBehind(ctx context.Context) {
+	wasBehind := false
+	for range backoff.Ticks(ctx, behindCheckEvery) {
+		isBehind := s.Node.Status().Behind
+		if isBehind && !wasBehind {
+			s.Log.Warn("this node cannot keep up with the leader, so it closes its sessions: check its disk and its network")
+		}
+		if wasBehind = isBehind; isBehind {
+			s.sessions.Dismiss(backend.ErrBehind)
+		}
+	}
 }
 
 // stop ends the goroutine that start began, if any, and waits for it.
