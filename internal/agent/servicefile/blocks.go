@@ -86,6 +86,7 @@ func shapeBlocks(n *yaml.Node) {
 	// A list under check goes to the end of checks, which is the order in which Consul numbers them.
 	switch one, many := indexOf(n, "check"), indexOf(n, "checks"); {
 	case one < 0 || n.Content[one+1].Kind != yaml.SequenceNode:
+	case many < 0 && indexOf(n, "<<") >= 0: // a new key would hide the checks that YAML merges in
 	case many < 0:
 		n.Content[one].Value = "checks"
 	case n.Content[many+1].Kind == yaml.SequenceNode || n.Content[many+1].Tag == "!!null":

@@ -115,11 +115,29 @@ func parse(file string, content []byte) (roots []*yaml.Node, isYAML bool, err er
 }
 
 func parseYAML(file string, content []byte) (roots []*yaml.Node, err error) {
-	documents, err := yamlfile.Parse(content)
+	documents, err := yamlfile.ParseEdited(content, prepareYAML)
 	for _, document := range documents {
 		roots = append(roots, document.Root)
 	}
 	return roots, yamlfile.InFile(file, err)
+}
+
+// prepareYAML edits a document before its aliases and merge keys are replaced.
+func prepareYAML(root *yaml.Node) {
+	found, skipped, _ := findServices(root) // addFile reports the mistakes, and shapes what aliases bring in
+
+	// A list under check moves to checks before another service merges it. That service's own check
+	// then adds to the list, and its own checks replace it.
+	for _, s := range found {
+		shapeBlocks(s.node)
+	}
+
+	// Consul's settings may have any value, such as bind_addr: {{ GetPrivateIP }}.
+	for i := 0; len(skipped) > 0; i += 2 {
+		if root.Content[i] == skipped[0] {
+			root.Content[i+1], skipped = newScalar(skipped[0].Line, ""), skipped[1:]
+		}
+	}
 }
 
 func (c *Contents) addFile(file string, content []byte) error {

@@ -24,6 +24,18 @@ var examples = []struct{ name, file, want string }{
 	},
 	{"check as a list", "service: {checks: null, check: [{ttl: 1s}]}", `f:1 {"checks":[{"ttl":"1s"}]}`},
 	{"anchors", "x-base: &base {port: 80}\nservices:\n- {<<: *base, name: a}", `f:3 {"name":"a","port":80}`},
+	{
+		"check beside a merged list", "services:\n- &a {check: [{ttl: 1s}]}\n- {<<: *a, check: {ttl: 2s}}",
+		`f:2 {"checks":[{"ttl":"1s"}]} f:3 {"check":{"ttl":"2s"},"checks":[{"ttl":"1s"}]}`,
+	},
+	{
+		"checks instead of a merged list", "services:\n- &a {check: [{ttl: 1s}]}\n- {<<: *a, checks: [{ttl: 2s}]}",
+		`f:2 {"checks":[{"ttl":"1s"}]} f:3 {"checks":[{"ttl":"2s"}]}`,
+	},
+	{"list beside merged checks", "x-a: &a {checks: [{ttl: 1s}]}\nservice: {<<: *a, check: [{ttl: 2s}]}", `f:2 {"checks":[{"ttl":"1s"},{"ttl":"2s"}]}`},
+	{"check instead of a shared list", "x-a: &a {check: [{ttl: 1s}]}\nservice: {<<: *a, check: {ttl: 2s}}", `f:2 {"check":{"ttl":"2s"}}`},
+	{"merge in a list of blocks", "x-a: &a {k: a}\nservice: {meta: [{<<: *a}, {k: b}]}", `f:2 {"meta":{"k":"b"}}`},
+	{"Consul's settings", "datacenter: &dc a\nservice: {name: *dc}\nbind_addr: {{ GetPrivateIP }}", `f:2 {"name":"a"}`},
 	{"anchored number", "x-port: &p 80\nservice: {port: *p, tags: [*p]}", `f:2 {"port":80,"tags":["80"]}`},
 	{"unset variable", "service:\n  check:\n    ttl:", "f:2: the keys of the check have no values: want http or tcp with an interval, or a ttl"},
 	{"mistyped key", "\nservces: []", `f:2: unknown key "servces": want services or checks`},

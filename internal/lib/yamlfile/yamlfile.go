@@ -18,6 +18,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
+const nullTag = "!!null"
+
 // Error is a mistake in a file. It quotes no value, which might be a secret.
 type Error struct {
 	Line int
@@ -34,16 +36,19 @@ func InFile(file string, err error) error {
 	return err
 }
 
-// Document is a document that has content.
+// Document is one document of a file.
 type Document struct {
 	Line int // of its ---, or else of its content
 	Root *yaml.Node
 }
 
 // Parse returns the documents of a text that package textfile has normalized. It leaves out empty
-// documents, and top-level keys that begin with x-, which are a place for anchors. No node occurs
-// twice in the result, so callers may change it. The error is an [Error].
-func Parse(text []byte) ([]Document, error) {
+// documents unless there are no others, and top-level keys that begin with x-, which are a place for
+// anchors. No node occurs twice in the result, so callers may change it. The error is an [Error].
+func Parse(text []byte) ([]Document, error) { return ParseEdited(text, func(*yaml.Node) {}) }
+
+// ParseEdited is [Parse], but lets edit change each root while it still has its aliases and merge keys.
+func ParseEdited(text []byte, edit func(root *yaml.Node)) ([]Document, error) {
 	nodes, err := decode(text)
 	if err != nil {
 		return nil, explain(text)
@@ -52,6 +57,7 @@ func Parse(text []byte) ([]Document, error) {
 	var documents []Document
 	var e expander
 	for _, n := range nodes {
+		edit(n.Content[0])
 		root, err := e.expand(withoutExtensions(n.Content[0]), 0)
 		if err != nil {
 			return nil, err
@@ -59,6 +65,10 @@ func Parse(text []byte) ([]Document, error) {
 		if !IsNull(root) {
 			documents = append(documents, Document{n.Line, root})
 		}
+	}
+
+	if len(documents) == 0 && len(nodes) > 0 {
+		return []Document{{nodes[0].Line, &yaml.Node{Kind: yaml.ScalarNode, Tag: nullTag, Line: nodes[0].Line}}}, nil
 	}
 	return documents, nil
 }
@@ -112,8 +122,12 @@ func Items(n *yaml.Node) []*yaml.Node {
 	return []*yaml.Node{n}
 }
 
-// IsNull reports whether a value is not set: it is missing, or an unquoted null or ~.
-func IsNull(n *yaml.Node) bool { return n.Tag == "!!null" }
+// IsNull reports whether a value is missing, or is an unquoted null or ~.
+func IsNull(n *yaml.Node) bool { return n.Tag == nullTag }
+
+// IsUnset reports whether a value is an unquoted null or ~. A missing value is not: it is what a
+// broken template leaves, so it must not select a default.
+func IsUnset(n *yaml.Node) bool { return IsNull(n) && n.Value != "" }
 
 // Bool parses the value of a switch. It takes the words of YAML 1.1 and of Go's flags, in any case.
 func Bool(text string) (value, ok bool) {

@@ -28,6 +28,7 @@ func show(n *yaml.Node) string {
 }
 
 var trees = map[string]string{
+	"---\n---\n":                                      "_",
 	"# nothing\n":                                     "",
 	"---\na: 1\n---\n...\n---\nb: 2\n---\n":           "{a 1}{b 2}",
 	"a: [~, null, NULL, 'null', !!str null]\nb:":      "{a [_ _ _ null null] b _}",
