@@ -16,10 +16,11 @@ type fileContents struct {
 	secret, tlsCert, tlsKey [sha256.Size]byte
 }
 
-// readFiles ignores mistakes, which the checks of a start and of a reload report.
-func (s *Server) readFiles() fileContents {
+// readFiles reads the files of some receivers, and the others at the paths with which the server started,
+// because it keeps using those. It ignores mistakes, which the checks of a start and of a reload report.
+func (s *Server) readFiles(specs []receivers.Spec) fileContents {
 	cfg := s.NodeConfig()
-	list, _ := receivers.Parse(cfg.Notify)
+	list, _ := receivers.Parse(specs)
 	return fileContents{
 		receivers: list,
 		secret:    hashFile(cfg.Security.SecretFile), tlsCert: hashFile(cfg.Security.TLSCert), tlsKey: hashFile(cfg.Security.TLSKey),
@@ -40,14 +41,12 @@ func (r *Reloader) compareFiles(now fileContents, result *Reloaded) {
 		result.Changed = append(result.Changed, "notify: "+change)
 	}
 
-	// The node follows its certificate by itself, but only at the paths with which it started.
-	if !slices.Contains(result.NeedsRestart, "tls-cert") && !slices.Contains(result.NeedsRestart, "tls-key") {
-		if now.tlsCert != r.loadedFiles.tlsCert {
-			result.Changed = append(result.Changed, "tls-cert: the file")
-		}
-		if now.tlsKey != r.loadedFiles.tlsKey {
-			result.Changed = append(result.Changed, "tls-key: the file")
-		}
+	// The node follows its certificate by itself.
+	if now.tlsCert != r.loadedFiles.tlsCert {
+		result.Changed = append(result.Changed, "tls-cert: the file")
+	}
+	if now.tlsKey != r.loadedFiles.tlsKey {
+		result.Changed = append(result.Changed, "tls-key: the file")
 	}
 
 	if now.secret != r.startedFiles.secret && !slices.Contains(result.NeedsRestart, "secret-file") {

@@ -89,7 +89,7 @@ func formatReceivers(n *yaml.Node) (string, bool) {
 	specs, ok := readReceivers(n, nil)
 
 	// Released versions read null as text. Where that works, a receiver keeps its name or its password.
-	literal, _ := readReceivers(n, []string{"name", "secret", "to", "helo", "header-file"})
+	literal, _ := readReceivers(n, []string{"name", "secret", "to", "helo"})
 	if !slices.EqualFunc(specs, literal, slices.Equal) {
 		if _, err := receivers.Parse(literal); err == nil {
 			specs = literal
@@ -99,7 +99,7 @@ func formatReceivers(n *yaml.Node) (string, bool) {
 }
 
 // readReceivers leaves out the values that are null, except those of literalKeys. It keeps unknown
-// keys for the node to refuse: {service: web, api} has the key api without a value.
+// keys and missing values for the node to refuse, and header-file, which holds credentials.
 func readReceivers(n *yaml.Node, literalKeys []string) (specs []receivers.Spec, ok bool) {
 	for _, item := range yamlfile.Items(n) {
 		switch {
@@ -119,7 +119,7 @@ func readReceivers(n *yaml.Node, literalKeys []string) (specs []receivers.Spec, 
 				return nil, false
 			}
 			for _, value := range values {
-				if !yamlfile.IsNull(value) || !receivers.IsKey(key) || slices.Contains(literalKeys, key) {
+				if !yamlfile.IsUnset(value) || !receivers.IsKey(key) || key == "header-file" || slices.Contains(literalKeys, key) {
 					spec = append(spec, [2]string{key, receiverValue(key, value)})
 				}
 			}

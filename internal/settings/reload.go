@@ -47,7 +47,7 @@ type Reloaded struct {
 
 // NewReloader returns a reloader for a server that has its logger and was started with flags.
 func (s *Server) NewReloader(flags *pflag.FlagSet) *Reloader {
-	files := s.readFiles()
+	files := s.readFiles(s.Node.Notify)
 	return &Reloader{server: s, started: flags, loaded: flags, startedFiles: files, loadedFiles: files}
 }
 
@@ -78,7 +78,7 @@ func (r *Reloader) Reload(dataDir string) (Reloaded, error) {
 		return Reloaded{}, err
 	}
 	result := r.compare(flags, values)
-	files := next.readFiles()
+	files := r.server.readFiles(next.Node.Notify)
 	r.compareFiles(files, &result)
 	r.loadedFiles = files
 	result.Rates, result.Notify, r.loaded = next.Node.Rates, next.Node.Notify, flags

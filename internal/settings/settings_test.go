@@ -84,6 +84,7 @@ func TestWrongSettingsAreReported(t *testing.T) {
 		"twice, two ways":   {"node_id: a\nnode-id: b\n", "", `rollcall.yaml:2: key "node-id" appears twice`},
 		"wrong value":       {"dead-node-after: soon\n", "", "rollcall.yaml:1: invalid argument"},
 		"nested":            {"join:\n  a: b\n", "", "rollcall.yaml:1: join: want a value or a list"},
+		"null":              {"join:\n", "", "rollcall.yaml:1: join: want a value"},
 		"not a mapping":     {"- a\n", "", "want lines of key: value"},
 		"two documents":     {"node-id: a\n---\nnode-id: b\n", "", "a second YAML document begins with ---: want one"},
 		"not YAML":          {"a: b: c\n", "", "read configuration"},

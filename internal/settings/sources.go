@@ -83,6 +83,10 @@ func readSettings(flags *pflag.FlagSet, file string) (map[string]fileValue, erro
 	return readMapping(flags, file, documents[0].Root)
 }
 
+// securityFiles are the settings that must not be null. Templates write null for a variable that is
+// not defined, and the node would then admit every client or speak plain text.
+var securityFiles = []string{"secret-file", "tls-cert", "tls-key"}
+
 func readMapping(flags *pflag.FlagSet, file string, mapping *yaml.Node) (map[string]fileValue, error) {
 	if mapping.Kind != yaml.MappingNode {
 		return nil, fmt.Errorf("%s:%d: want lines of key: value", file, mapping.Line)
@@ -100,9 +104,11 @@ func readMapping(flags *pflag.FlagSet, file string, mapping *yaml.Node) (map[str
 			mistakes = append(mistakes, fmt.Errorf("%s: unknown key %q", place, key))
 		case seen[name]:
 			mistakes = append(mistakes, fmt.Errorf("%s: key %q appears twice: remove one", place, key))
-		case yamlfile.IsNull(pair[1]) && name == "secret-file": // a template may have lost it, so the node warns
-			values[name] = fileValue{"", place}
-		case yamlfile.IsNull(pair[1]):
+		case yamlfile.IsNull(pair[1]) && slices.Contains(securityFiles, name):
+			mistakes = append(mistakes, fmt.Errorf("%s: %s: want the name of a file; to run without one, remove the key", place, key))
+		case yamlfile.IsUnset(pair[1]):
+		case yamlfile.IsNull(pair[1]) && f.Value.Type() != receiverKind:
+			mistakes = append(mistakes, fmt.Errorf("%s: %s: want %s; for the default, remove the key", place, key, expectedForm(f)))
 		case !ok:
 			mistakes = append(mistakes, fmt.Errorf("%s: %s: want %s", place, key, expectedForm(f)))
 		default:

@@ -123,7 +123,7 @@ internal/cli/command: internal/cli/* api/wire clientsdk internal/catalog interna
 internal/cli/clitest: internal/cli/* internal/tools/testenv
 internal/cli/supervise:
 internal/cli/alert: internal/webhook internal/cli/* api/wire clientsdk internal/catalog internal/incident internal/incident/*
-internal/settings: internal/incident/receivers internal/cli/* internal/node/config internal/secret api
+internal/settings: internal/incident/receivers internal/cli/* internal/node/config internal/secret api api/wire
 internal/cli/lease: internal/incident internal/job internal/advertise internal/agent/probe internal/cli/* api/wire clientsdk internal/catalog
 internal/cli/query internal/cli/mail: internal/webhook internal/incident internal/incident/* internal/cli/* api/wire clientsdk internal/catalog
 internal/cli/incidents internal/cli/status: internal/cli/* clientsdk api/wire internal/catalog internal/incident

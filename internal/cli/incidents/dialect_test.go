@@ -84,7 +84,7 @@ func TestAllFilesHaveOneDialect(t *testing.T) {
 	for _, text := range []string{"0123", "0x1F", "1e3", "1.10", "1_000", "12:30", ".inf", "no", "on", "True", "2026-01-01", "2026-01-01T10:00:00Z"} {
 		cases[head+"  TEXT: "+text] = text + " false"
 	}
-	for _, null := range []string{"", "~", "null", "Null", "NULL"} {
+	for _, null := range []string{"~", "null", "Null", "NULL"} {
 		cases[head+"  TEXT: "+null+"\n  FLAG: "+null] = " false"
 	}
 	for on, off := range map[string]string{"true": "false", "True": "False", "TRUE": "FALSE", "yes": "No", "On": "off", "y": "n", "1": "0", `"true"`: `'false'`} {

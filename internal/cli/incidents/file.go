@@ -125,7 +125,7 @@ func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
 			}
 		case "await_retry":
 			var ok bool
-			if x.AwaitRetry, ok = yamlfile.Bool(value.Value); !ok {
+			if x.AwaitRetry, ok = yamlfile.Bool(value.Value); !ok && !yamlfile.IsNull(value) {
 				err = errorAt(value, "await_retry: want true or false")
 			}
 		case "ns":
@@ -159,10 +159,20 @@ func parseExpectation(item *yaml.Node) (x wire.Expectation, _ error) {
 	if x.Min, x.Tolerate = int(minimum), int(tolerate); minimum < 0 {
 		x.Min = defaultMin
 	}
-	if subjects != 1 {
-		err = cmp.Or(err, errorAt(item, "want exactly one of service, machine, id, job and lock; each expectation begins with a dash"))
+	if err == nil && subjects != 1 {
+		err = subjectError(item, subjects)
 	}
 	return x, err
+}
+
+// subjectError explains an item that has no subject, or several.
+func subjectError(item *yaml.Node, subjects int) error {
+	for key, value := range yamlfile.Pairs(item) {
+		if subjects == 0 && slices.Contains(kinds, key.Value) { // its value is null
+			return errorAt(value, "%s: want one name", key.Value)
+		}
+	}
+	return errorAt(item, "want exactly one of service, machine, id, job and lock; each expectation begins with a dash")
 }
 
 func parseCount(key string, value *yaml.Node) (int64, error) {
@@ -201,7 +211,7 @@ func forEachKey(mapping *yaml.Node, known []string, f func(key string, value *ya
 			return errorAt(pair[0], "%s is given twice", key)
 		}
 		seen = append(seen, key)
-		if yamlfile.IsNull(pair[1]) {
+		if yamlfile.IsUnset(pair[1]) {
 			continue
 		}
 		if err := f(key, pair[1]); err != nil {

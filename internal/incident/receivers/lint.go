@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -17,8 +18,8 @@ var namePatterns = map[string]*regexp.Regexp{
 	"namespace": validName, "service": validName, "id": validID, "machine": validID, "tag": regexp.MustCompile(`^([^,]|,\S){1,64},?$`),
 }
 
-// Warnings points out the parts of filters that can never match, and templates that say nothing. They are
-// no errors, because released versions accept them.
+// Warnings points out the parts of filters that can never match, and templates and secrets that say nothing.
+// They are no errors, because released versions accept them.
 func Warnings(specs []Spec) (warnings []string) {
 	for i, s := range specs {
 		warn := func(format string, args ...any) {
@@ -28,6 +29,9 @@ func Warnings(specs []Spec) (warnings []string) {
 			if pattern := namePatterns[pair[0]]; pattern != nil && !pattern.MatchString(pair[1]) {
 				warn("%s matches nothing: a value is one exact name; for several, write a list such as %s: [a, b], or repeat the key in a flag", Describe([]Spec{{pair}}, true), pair[0])
 			}
+		}
+		if secret := s.one("secret"); secret == "~" || strings.EqualFold(secret, "null") {
+			warn("the secret is YAML's word for no value, and is sent as text: give the real one as secret=@FILE")
 		}
 		if t, err := notify.ReadTemplate(s.one("template")); err == nil && t.Warning() != "" {
 			warn("the template %s %s", s.one("template"), t.Warning())

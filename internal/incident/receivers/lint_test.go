@@ -33,3 +33,11 @@ func TestTemplatesThatSayNothingDrawAWarning(t *testing.T) {
 		}
 	}
 }
+
+func TestNullAsASecretDrawsAWarning(t *testing.T) {
+	for secret, want := range map[string]int{"null": 1, "~": 1, "nullable": 0} {
+		if got := Warnings([]Spec{{{"webhook", "http://a"}, {"template", "pagerduty"}, {"secret", secret}}}); len(got) != want {
+			t.Errorf("%s: got %q", secret, got)
+		}
+	}
+}

@@ -154,7 +154,7 @@ func (s Spec) format() (notify.Format, error) {
 		case key != string(named[0]) && !slices.Contains(options[key], named[0]):
 			return "", fmt.Errorf("%s takes no key %q", named[0], key)
 		case pair[1] == "":
-			return "", fmt.Errorf("%s has no value", key)
+			return "", fmt.Errorf("%s has no value: give it one, or remove the key", key)
 		}
 	}
 	return named[0], nil
