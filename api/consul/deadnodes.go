@@ -1,14 +1,12 @@
 package consul
 
 import (
-	"errors"
 	"net/http"
 	"strings"
 	"time"
 
-	"github.com/rollcall/rollcall/api"
+	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/problem"
-	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -76,11 +74,7 @@ func (n *nodeUpdate) planRemoval(p *nodePlan) error {
 // forceLeave removes the node of an agent, also one whose death the cluster has yet to notice.
 func (s *Server) forceLeave(r *request) error {
 	node := strings.ToLower(r.name)
-	err := s.admitWrite(r, api.PermissionLeave, catalog.MachineID(node))
-	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Code == wire.CodeForbidden && s.admitWrite(r, api.PermissionEvict, catalog.MachineID(node)) == nil {
-		err = nil // an operator holds no leases, but may end them
-	}
-	if err != nil {
+	if err := s.admitWrite(r, access.PermissionToEnd(r.Context()), catalog.MachineID(node)); err != nil {
 		return err
 	}
 

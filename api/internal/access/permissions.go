@@ -223,6 +223,23 @@ func (c Caller) mayDrain() bool { return c.Token != nil && c.Token.grants(Permis
 
 func (c Caller) onlyDrains() bool { return c.mayDrain() && !c.Token.grants(PermissionRenew) }
 
+// callerKey is the context key of the Caller of a request that is relayed to the Consul API.
+type callerKey struct{}
+
+// WithCaller returns a context that carries a caller to PermissionToEnd.
+func WithCaller(ctx context.Context, who Caller) context.Context {
+	return context.WithValue(ctx, callerKey{}, who)
+}
+
+// PermissionToEnd returns the permission that a request needs to end another holder's lease. An operator holds no
+// leases, but may evict them, and so can retire a machine.
+func PermissionToEnd(ctx context.Context) string {
+	if who, _ := ctx.Value(callerKey{}).(Caller); who.Token != nil && who.Token.grants(PermissionEvict) && !who.Token.grants(PermissionLeave) {
+		return PermissionEvict
+	}
+	return PermissionLeave
+}
+
 // AuthorizePatch refuses a patch of an operator that changes more than the state.
 func (g *Guard) AuthorizePatch(who Caller, p *registry.Patch) error {
 	if who.onlyDrains() && (p.State == nil || *p != registry.Patch{NS: p.NS, ID: p.ID, Epoch: p.Epoch, State: p.State}) {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"sync"
 
+	"github.com/rollcall/rollcall/api/internal/access"
 	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/catalogfeed"
 	"github.com/rollcall/rollcall/api/internal/codec"
@@ -170,7 +171,7 @@ func (s *Catalog) PostRelay(ctx context.Context, r *exchange.Request) (exchange.
 	if err := s.decodeWrite(r, &relayed); err != nil {
 		return exchange.Response{}, err
 	}
-	return respondJSON(s.Consul.Relay(r.HTTP.WithContext(ctx), r.NS, relayed))
+	return respondJSON(s.Consul.Relay(r.HTTP.WithContext(access.WithCaller(ctx, r.Caller)), r.NS, relayed))
 }
 
 func (s *Catalog) decodeWrite(r *exchange.Request, into any) error {
