@@ -14,10 +14,8 @@ import (
 const (
 	// expiringWithin is how long before its expiry a token is listed.
 	expiringWithin = 14 * 24 * time.Hour
-	// inUseFor is how long a token counts as in use after a request. It spans the pause of a daily job.
-	inUseFor = 25 * time.Hour
-	// replacedInUseFor is inUseFor for a token with a successor. It spans the pause between heartbeats.
-	replacedInUseFor = time.Minute
+	// inUseFor is how long a token counts as in use after a request. It spans the pause of a weekly job.
+	inUseFor = 8 * 24 * time.Hour
 	// maxExpiring limits the list.
 	maxExpiring = 100
 )
@@ -30,12 +28,15 @@ func (g *Guard) ExpiringTokens(who Caller, now time.Time) []wire.ExpiringToken {
 	}
 
 	used := g.knownTokens.lastUses(now.Add(expiringWithin))
-	if len(used) == 0 {
-		return nil
-	}
 
 	var stored []registry.Token
-	g.node.View(func(r *registry.Replica, _ time.Duration) { stored = r.Tokens() })
+	g.node.View(func(r *registry.Replica, _ time.Duration) {
+		for id := range used {
+			if t, found := r.Token(id); found {
+				stored = append(stored, t)
+			}
+		}
+	})
 	return listExpiring(who, stored, used, now)
 }
 
@@ -56,34 +57,18 @@ func (k *knownTokens) lastUses(before time.Time) map[string]time.Time {
 }
 
 func listExpiring(who Caller, stored []registry.Token, used map[string]time.Time, now time.Time) (list []wire.ExpiringToken) {
-	stored = slices.DeleteFunc(stored, func(t registry.Token) bool { return t.RevokedAt != 0 })
-	sorting.Func(stored, func(a, b registry.Token) int {
+	for _, t := range stored {
+		at := used[t.ID]
+		finished := at.UnixMilli() < t.ExpiresAt && t.ExpiresAt <= now.UnixMilli() // it has expired, and nobody has sent it since
+		if t.RevokedAt == 0 && !finished && now.Sub(at) <= inUseFor && who.coversNamespacesOf(&t) {
+			list = append(list, wire.ExpiringToken{ID: t.ID, Name: t.Name, ExpiresAt: wire.Time(t.ExpiresAt), UsedAt: wire.Time(at.UnixMilli())})
+		}
+	}
+
+	sorting.Func(list, func(a, b wire.ExpiringToken) int {
 		return cmp.Or(cmp.Compare(a.ExpiresAt, b.ExpiresAt), cmp.Compare(a.ID, b.ID))
 	})
-
-	byName := make(map[string][]*registry.Token)
-	for i := range stored {
-		byName[stored[i].Name] = append(byName[stored[i].Name], &stored[i])
-	}
-
-	for i := 0; i < len(stored) && len(list) < maxExpiring; i++ {
-		t := &stored[i]
-		at, isUsed := used[t.ID]
-		if !isUsed || now.Sub(at) > inUseFor || !who.coversNamespacesOf(t) {
-			continue
-		}
-		if now.Sub(at) > replacedInUseFor && slices.ContainsFunc(byName[t.Name], func(next *registry.Token) bool { return succeeds(next, t) }) {
-			continue
-		}
-		list = append(list, wire.ExpiringToken{ID: t.ID, Name: t.Name, ExpiresAt: wire.Time(t.ExpiresAt), UsedAt: wire.Time(at.UnixMilli())})
-	}
-	return list
-}
-
-// succeeds reports whether next is newer than old, lasts longer, and has the same rights.
-func succeeds(next, old *registry.Token) bool {
-	return next.CreatedAt > old.CreatedAt && (next.ExpiresAt == 0 || next.ExpiresAt > old.ExpiresAt) && next.Role == old.Role &&
-		slices.Equal(next.Namespaces, old.Namespaces) && slices.Equal(next.IDs, old.IDs) && slices.Equal(next.Services, old.Services)
+	return list[:min(len(list), maxExpiring)]
 }
 
 func (c Caller) coversNamespacesOf(t *registry.Token) bool {

@@ -4,29 +4,31 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
 func TestOnlyTokensInUseAreListedAsExpiring(t *testing.T) {
+	const day = 24 * time.Hour
 	now := time.Now()
-	old := registry.Token{ID: "old", Name: "web", Role: wire.RoleService, CreatedAt: 1, ExpiresAt: now.Add(time.Hour).UnixMilli()}
-	successor := registry.Token{ID: "new", Name: "web", Role: wire.RoleService, CreatedAt: 2}
-	revoked, stranger := old, successor
-	revoked.RevokedAt, stranger.Name = 3, "db"
+	team := Caller{Token: &knownToken{Token: registry.Token{Namespaces: []string{"shop"}}}}
 
 	for name, c := range map[string]struct {
-		stored []registry.Token
-		idle   time.Duration
-		listed bool
+		who        Caller
+		token      registry.Token
+		left, idle time.Duration
+		listed     bool
 	}{
-		"a daily job":              {[]registry.Token{old, stranger}, 24 * time.Hour, true},
-		"idle":                     {[]registry.Token{old}, 26 * time.Hour, false},
-		"revoked":                  {[]registry.Token{revoked}, 0, false},
-		"replaced":                 {[]registry.Token{old, successor}, 2 * time.Minute, false},
-		"replaced, and still used": {[]registry.Token{old, successor}, time.Second, true},
+		"a weekly job":             {left: day, idle: 7 * day, listed: true},
+		"idle":                     {left: day, idle: 9 * day},
+		"revoked":                  {token: registry.Token{RevokedAt: 1}, left: day},
+		"expired after its work":   {left: -time.Hour, idle: 2 * time.Hour},
+		"expired, and still sent":  {left: -time.Hour, idle: time.Minute, listed: true},
+		"the team's own":           {who: team, token: registry.Token{Namespaces: []string{"shop"}}, left: day, listed: true},
+		"shared with another team": {who: team, token: registry.Token{Namespaces: []string{"bank", "shop"}}, left: day},
+		"unbound, for a team":      {who: team, left: day},
 	} {
-		list := listExpiring(Caller{}, c.stored, map[string]time.Time{"old": now.Add(-c.idle)}, now)
+		c.token.ID, c.token.ExpiresAt = "old", now.Add(c.left).UnixMilli()
+		list := listExpiring(c.who, []registry.Token{c.token}, map[string]time.Time{"old": now.Add(-c.idle)}, now)
 		if (len(list) == 1) != c.listed {
 			t.Errorf("%s: got %v", name, list)
 		}
