@@ -29,6 +29,6 @@ func newForceLeaveCmd() *cobra.Command {
 		case res.Status != http.StatusOK:
 			return errors.New(res.Body)
 		}
-		return c.Printf(cmd.OutOrStdout(), body, "%s has left the catalog. To end its incidents and its expectation, too, use `rollcall retire %[1]s%s`.\n", args[0], command.NSFlag(c.NS))
+		return c.Printf(cmd.OutOrStdout(), body, "%s has left the catalog. To end its incidents and its expectation, too, use `rollcall retire %[1]s%s`.\n", args[0], command.NSFlag(c.Namespace()))
 	})
 }

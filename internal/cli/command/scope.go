@@ -17,22 +17,29 @@ import (
 const maxHintNamespaces = 100
 
 // HintAtScope says that a list of so many rows covers only one namespace: if the token has chosen it, or if other
-// namespaces have things of these kinds, or of any kind without kinds. A user who has named the namespace is told
-// only about an empty list. Nodes name only the namespaces that the token covers.
+// namespaces have things of these kinds, or of any kind without kinds. Nodes name only the namespaces that the token
+// covers. A script that names its namespace gets no hint, since cron would mail it, unless the name looks mistyped.
 func (c *Remote) HintAtScope(cmd *cobra.Command, r *Client, rows int, kinds ...string) {
-	if rows > 0 && cmd.Flags().Changed("ns") {
+	named := cmd.Flags().Changed("ns")
+	if named && rows > 0 || c.choice.current() != "" {
+		c.HintAtChoice(cmd)
 		return
 	}
 
 	c.Hint(cmd, func(ctx context.Context) []string {
-		if ns := c.choice.current(); ns != "" {
-			return describeBinding([]string{ns})
+		others, unused := r.otherNamespaces(ctx, c.NS, kinds)
+		if len(others) == 0 || named && !unused {
+			return nil
 		}
-		if others := r.otherNamespaces(ctx, c.NS, kinds); len(others) > 0 {
-			return []string{fmt.Sprintf("this covers only namespace %s; --ns selects another: %s", c.NS, JoinSome(others))}
-		}
-		return nil
+		return []string{fmt.Sprintf("this covers only namespace %s; --ns selects another: %s", c.NS, JoinSome(others))}
 	})
+}
+
+// HintAtChoice names the namespace if the token has chosen it.
+func (c *Remote) HintAtChoice(cmd *cobra.Command) {
+	if ns := c.choice.current(); ns != "" {
+		c.Hint(cmd, func(context.Context) []string { return describeBinding([]string{ns}) })
+	}
 }
 
 // HintAtBinding says that a list of all namespaces has only those of the token.
@@ -50,8 +57,9 @@ func describeBinding(namespaces []string) []string {
 	return []string{"the token covers only the namespaces " + JoinSome(namespaces)}
 }
 
-// otherNamespaces describes the namespaces besides ns that have things of these kinds.
-func (r *Client) otherNamespaces(ctx context.Context, ns string, kinds []string) (others []string) {
+// otherNamespaces describes the namespaces besides ns that have things of these kinds. unused reports that ns may be
+// mistyped: it is not the default one, and the node does not know it.
+func (r *Client) otherNamespaces(ctx context.Context, ns string, kinds []string) (others []string, unused bool) {
 	query := url.Values{"things": {"true"}, "limit": {strconv.Itoa(maxHintNamespaces)}}
 	list, _, err := RequestJSON[wire.Namespaces](ctx, r, Request{Path: wire.PathNamespaces, Query: query})
 	if clientsdk.CodeOf(err) == wire.CodeInvalidRequest { // an older node counts only leases
@@ -59,19 +67,21 @@ func (r *Client) otherNamespaces(ctx context.Context, ns string, kinds []string)
 		list, _, err = RequestJSON[wire.Namespaces](ctx, r, Request{Path: wire.PathNamespaces, Query: query})
 	}
 	if err != nil {
-		return nil
+		return nil, false
 	}
 
+	unused = ns != wire.DefaultNS && len(list.Namespaces) == list.Total
 	for _, n := range list.Namespaces {
 		switch used, trouble := countThings(n, kinds); {
 		case n.NS == ns:
+			unused = false
 		case trouble > 0:
 			others = append(others, fmt.Sprintf("%s (%d in trouble)", n.NS, trouble))
 		case used:
 			others = append(others, n.NS)
 		}
 	}
-	return others
+	return others, unused
 }
 
 // countThings reports whether a namespace has things of these kinds, and how many of them need attention.

@@ -102,10 +102,10 @@ func appendDependents(cmd *cobra.Command, r *command.Client, ids []string, machi
 // confirmAll returns the IDs of the open incidents, once the user has agreed. Those that open
 // meanwhile are not among them.
 func (c *dismissCommand) confirmAll(cmd *cobra.Command, r *command.Client) (ids []string, _ error) {
-	query, whose := fromLeader(), "namespace "+c.Namespace()
+	query, whose := fromLeader(), ""
 	if c.service != "" {
 		query.Set("service", c.service)
-		whose = fmt.Sprintf("service %s in %s", c.service, whose)
+		whose = fmt.Sprintf("service %s in ", c.service)
 	}
 	list, err := fetchIncidents(cmd.Context(), r, query, 0, io.Discard)
 	if err != nil || list.Total == 0 {
@@ -118,5 +118,5 @@ func (c *dismissCommand) confirmAll(cmd *cobra.Command, r *command.Client) (ids 
 	for _, in := range open {
 		ids = append(ids, strconv.FormatUint(in.ID, 10))
 	}
-	return ids, c.Confirm(cmd, "This dismisses %s of %s.", words.Count(len(ids), "open incident"), whose)
+	return ids, c.Confirm(cmd, "This dismisses %s of %snamespace %s.", words.Count(len(ids), "open incident"), whose, c.Namespace())
 }

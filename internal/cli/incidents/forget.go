@@ -74,6 +74,8 @@ func (c *forgetCommand) run(cmd *cobra.Command, r *command.Client, args []string
 		err = f.forgetID(cmd.Context())
 	}
 
+	defer c.HintAtChoice(cmd)
+
 	report := f.describe()
 	switch {
 	case report != "":

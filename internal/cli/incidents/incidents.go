@@ -91,9 +91,9 @@ func (c *listCommand) run(cmd *cobra.Command, r *command.Client, args []string) 
 		return err
 	}
 
-	defer c.HintAtScope(cmd, r, len(list.Incidents))
-
-	if len(args) > 0 {
+	if len(args) == 0 {
+		defer c.HintAtScope(cmd, r, len(list.Incidents))
+	} else {
 		things, err := r.ListThings(cmd.Context(), url.Values{"name": args})
 		if c.service == "" && len(list.Incidents) == list.Total {
 			defer c.Hint(cmd, func(ctx context.Context) []string {
@@ -101,6 +101,7 @@ func (c *listCommand) run(cmd *cobra.Command, r *command.Client, args []string) 
 			})
 		}
 		if err == nil && len(things)+list.Total == 0 { // a typo must not read as good news
+			c.HintAtScope(cmd, r, 0)
 			return exit.NotAlivef("namespace %s has nothing named %q: rollcall status lists what it has", c.Namespace(), args[0])
 		}
 	}

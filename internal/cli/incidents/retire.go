@@ -96,6 +96,8 @@ func (c *retireCommand) run(cmd *cobra.Command, r *command.Client, args []string
 	default:
 		t.say("Nothing is left of %s.", t.Machine)
 	}
+
+	defer c.HintAtChoice(cmd)
 	if printErr := c.Printf(cmd.OutOrStdout(), t, "%s\n", strings.Join(t.lines, "\n")); err == nil {
 		return printErr
 	}

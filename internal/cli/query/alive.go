@@ -109,7 +109,8 @@ func (c *aliveCommand) listAlive(cmd *cobra.Command, r *command.Client, args []s
 		}
 		return nil
 	})
-	if !c.pastMoment.isSet() { // the hint is about the present
+	foundService := len(args) > 0 && len(all.Alive) > 0
+	if !foundService && !c.pastMoment.isSet() { // the hint is about the present
 		c.HintAtScope(cmd, r, len(all.Alive))
 	}
 	if len(all.Alive) > 0 {
