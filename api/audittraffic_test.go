@@ -32,6 +32,15 @@ func (g *guardedServer) putConsul(token wire.Credential, path, body string) {
 	}
 }
 
+// followAt raises the rules level, and makes the node get its results as a follower does.
+func (n *node) followAt(level uint32) {
+	n.do(&registry.SetRules{Level: level})
+
+	n.Mu.Lock()
+	defer n.Mu.Unlock()
+	n.forwards = true
+}
+
 // auditedChanges returns the actions of a token with their states, checks and changed fields.
 func (g *guardedServer) auditedChanges(token wire.Credential) string {
 	var words []string
@@ -66,7 +75,7 @@ func TestEveryChangeOfForeignTrafficIsAudited(t *testing.T) {
 	}
 	for _, transport := range []string{"HTTP", "session"} {
 		testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-			g.node.do(&registry.SetRules{Level: registry.LatestRules})
+			g.node.followAt(registry.LatestRules)
 			holder := g.addRole(wire.RoleService, "web-*")
 			for _, own := range []bool{true, false} {
 				id := fmt.Sprint("web-", own)
@@ -98,7 +107,7 @@ func TestEveryChangeOfForeignTrafficIsAudited(t *testing.T) {
 
 func TestForeignPingsAreAudited(t *testing.T) {
 	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
-		g.node.do(&registry.SetRules{Level: registry.LatestRules})
+		g.node.followAt(registry.LatestRules)
 		holder := g.addRole(wire.RoleService, "web-*")
 		for i, step := range [][2]string{
 			{"?meta.load=7", ""},
@@ -183,6 +192,28 @@ func TestReportsCannotFloodTheAuditLog(t *testing.T) {
 		patch(holder, `"state":"draining"`)
 		if g.auditedChanges(other) != "drain draining critical" || !strings.HasSuffix(g.auditedChanges(holder), "drain draining") {
 			t.Errorf("the flood hides records:\n%s", &g.audit)
+		}
+	})
+}
+
+func TestIndeterminateBatchesAndPatchesAreAudited(t *testing.T) {
+	testGuarded(t, api.Config{}, func(t *testing.T, g *guardedServer) {
+		g.node.do(&registry.SetRules{Level: registry.LatestRules})
+		token, epoch := g.addRole(wire.RoleGateway), g.addLease("a")
+		g.addLease("b")
+		s, batch := g.dialSession(showing(token)), []object{{"id": "a"}, {"id": "new"}, {"id": "b"}}
+
+		g.node.failWrites(api.ErrOverloaded) // certainly without effect
+		s.request(wire.OpRegistrations, object{"leases": batch})
+		s.request(wire.OpUpdate, object{"id": "a", "epoch": epoch, "port": 81})
+
+		g.node.failWrites(api.ErrNoLeader)
+		s.request(wire.OpRegistrations, object{"leases": batch})
+		s.request(wire.OpUpdate, object{"id": "a", "epoch": epoch, "merge_meta": object{"load": "7"}})
+		s.request(wire.OpUpdate, object{"id": "a", "epoch": epoch, "port": 81})
+
+		if got := g.auditedActions(token); got != "replace a failed;replace b failed;update a failed;" {
+			t.Errorf("audited %q", got)
 		}
 	})
 }

@@ -42,6 +42,8 @@ type node struct {
 	panics  bool
 	hub     *watch.Hub
 
+	forwards bool // results are encoded and decoded, as between a leader and a follower
+
 	unapplied []registry.Command // applied by the next Await that succeeds
 
 	missing   int    // so many records are not found
@@ -153,7 +155,16 @@ func (n *node) Do(ctx context.Context, cmd registry.Command, taken func()) (regi
 		return registry.Result{}, n.fail
 	}
 	defer taken()
-	return n.apply(cmd).Results[0], nil
+
+	results := n.apply(cmd).Results
+	if n.forwards {
+		forwarded, err := registry.DecodeResults(registry.AppendResults(nil, results))
+		if err != nil {
+			return registry.Result{}, err
+		}
+		results = forwarded
+	}
+	return results[0], nil
 }
 
 func (n *node) BeatLater(ns, id string, epoch, seq uint64, w api.BeatWaiter, token uint64) {

@@ -394,7 +394,7 @@ func (c *Patch) applyToLease(s *State) Result {
 	s.rewriteLease(slot, &after)
 	l := new(s.leaseCopy(slot))
 	s.emitEvent(updateEvent(&before, l), &before, l, nil)
-	return Result{Revision: s.core.Revision, Lease: l, Previous: &before, RemainingMS: s.timer.remaining(slot)}
+	return Result{Revision: s.core.Revision, Lease: l, Previous: s.previousTraffic(&before, l), RemainingMS: s.timer.remaining(slot)}
 }
 
 // patched returns l with the changes of c. A held lease stays held, and gets the state of c

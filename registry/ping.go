@@ -163,7 +163,7 @@ func (s *State) PingedService(ns, id string) string {
 }
 
 // updatePinged gives a pinged lease the Spec and the TTL of g. That is one event, or none if
-// nothing changes. It returns the lease as it was, or nil without a change.
+// nothing changes. It returns Result.Previous.
 func (s *State) updatePinged(slot uint32, g *Grant) *Lease {
 	before := s.leaseCopy(slot)
 	after := before
@@ -177,7 +177,7 @@ func (s *State) updatePinged(slot uint32, g *Grant) *Lease {
 	s.rewriteLease(slot, &after)
 	s.restartPinged(slot)
 	s.emitEvent(updateEvent(&before, &after), &before, new(s.leaseCopy(slot)), nil)
-	return &before
+	return s.previousTraffic(&before, &after)
 }
 
 // restartPinged tells the timer that the last ping or the TTL of a lease has changed.

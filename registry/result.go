@@ -58,7 +58,8 @@ type Result struct {
 	// Lease is the lease after a Grant or a Patch (also a repeated one). With Taken it
 	// is the lease that has the id.
 	Lease *Lease
-	// Previous is the lease before a Patch or a Ping changed it within its epoch, else nil.
+	// Previous is set if a Patch or a Ping has changed the traffic of a lease within its epoch, from rules
+	// level 6. It has only the former state, status of the check, address, port, tags and meta "weight".
 	Previous *Lease
 	// Created says that the id was not alive before a Grant.
 	Created bool
@@ -150,6 +151,7 @@ const (
 	resultCertificate
 	resultMail
 	resultFanout
+	resultPrevious
 	resultAll = 1<<iota - 1
 )
 
@@ -159,7 +161,8 @@ const resultSizeMin = 10
 func appendResult(dst []byte, t *Result) []byte {
 	dst = append(dst, byte(t.Code), record.Bit(t.Lease != nil, resultLease)|
 		record.Bit(t.Created, resultCreated)|record.Bit(t.Certificate != nil, resultCertificate)|
-		record.Bit(t.Mail != nil, resultMail)|record.Bit(t.Fanout != nil, resultFanout))
+		record.Bit(t.Mail != nil, resultMail)|record.Bit(t.Fanout != nil, resultFanout)|
+		record.Bit(t.Previous != nil, resultPrevious))
 	dst = record.AppendUvarints(dst, t.Revision, t.ReplacedEpoch, t.CurrentEpoch, t.CurrentSeq, uint64(t.Buried), uint64(t.Pending))
 	dst = binary.AppendVarint(dst, t.RemainingMS)
 	if t.Lease != nil {
@@ -173,6 +176,9 @@ func appendResult(dst []byte, t *Result) []byte {
 	}
 	if t.Fanout != nil {
 		dst = mail.Fanout(*t.Fanout).Append(dst)
+	}
+	if t.Previous != nil {
+		dst = appendLease(dst, t.Previous)
 	}
 	return appendBeatResults(dst, t.Beats)
 }
@@ -196,6 +202,9 @@ func (r *reader) result() Result {
 	}
 	if carried&resultFanout != 0 {
 		t.Fanout = new(Fanout(mail.ReadFanout(&r.Reader)))
+	}
+	if carried&resultPrevious != 0 {
+		t.Previous = new(r.lease())
 	}
 	t.Beats = r.beatResults()
 	return t

@@ -75,6 +75,7 @@ const (
 	BoundSilenceRules = 6 // a bound token's silence spares the cluster's own incidents, which an earlier leader would mute
 	restoredPingRules = 6 // the restore of an old backup gives pinged leases a full TTL
 	PingedDrainRules  = 6 // a kept drain holds a pinged lease that has an address
+	previousRules     = 6 // Result.Previous, which an earlier follower could not decode
 
 	SpareRules = 6 // incidents of nodes without a vote, which an earlier leader would withdraw
 )

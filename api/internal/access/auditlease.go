@@ -110,7 +110,7 @@ func (g *Guard) AuditPatch(who Caller, cmd *registry.Patch, result *registry.Res
 	epoch := cmd.Epoch
 	switch {
 	case err == nil && result.Previous != nil:
-		epoch, change = result.Previous.Epoch, catalog.TrafficOf(result.Previous).ChangeTo(catalog.TrafficOf(result.Lease))
+		epoch, change = result.Lease.Epoch, catalog.TrafficOf(result.Previous).ChangeTo(catalog.TrafficOf(result.Lease))
 	case err != nil && !errors.Is(err, backend.ErrOverloaded):
 		g.node.View(func(r *registry.Replica, _ time.Duration) {
 			if l, alive := r.Lease(cmd.NS, cmd.ID); alive {
