@@ -22,7 +22,7 @@ func (f *files) findCommands(enabled bool) (commands [][]string, err error) {
 			case enabled:
 				commands = append(commands, c.Probe.Args)
 				if isCommandLine(c.Probe.Args[0]) {
-					f.warnings = append(f.warnings, fmt.Sprintf("%s: the command of the check %q cannot start: %s", place, c.ID, probe.ArgsHint))
+					f.unstartable = append(f.unstartable, fmt.Sprintf("%s: the command of the check %q cannot start: %s", place, c.ID, probe.ArgsHint))
 				}
 			default:
 				err = errors.Join(err, fmt.Errorf("%s: the check %q runs a command: start the agent with --enable-local-script-checks", place, c.ID))

@@ -4,6 +4,7 @@ package agent
 
 import (
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -139,9 +140,21 @@ func TestACommandLineInPlaceOfTheProgramIsExplainedAndHidden(t *testing.T) {
 		t.Errorf("got %q, %v", warnings, err)
 	}
 
+	log, err := os.Create(filepath.Join(t.TempDir(), "log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = log.Close() })
+
+	cfg.Logger = slog.New(slog.NewTextHandler(log, nil))
 	a := start(t, cfg)
 	a.await("GET /v1/health/state/critical", 200, "one word per item")
 	if a.try("GET /v1/health/state/critical", 200, "hunter2") == nil {
 		t.Error("the output shows the arguments")
+	}
+
+	logged, _ := os.ReadFile(log.Name())
+	if text := string(logged); !strings.Contains(text, "a check in a service file will fail") || strings.Contains(text, "hunter2") {
+		t.Errorf("logged:\n%s", text)
 	}
 }

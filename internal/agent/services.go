@@ -27,6 +27,8 @@ type files struct {
 	commands [][]string  // of all checks
 	warnings []string
 	empty    []string // names of files
+
+	unstartable []string // warnings about commands, whose checks will be critical
 }
 
 // fileCheck is a valid check that stands beside the services.
@@ -41,7 +43,7 @@ func CheckServices(cfg Config) (count int, warnings []string, err error) {
 	if err != nil {
 		return 0, nil, err
 	}
-	return len(f.services), f.warnings, tryServices(f, cfg.Node, nil)
+	return len(f.services), slices.Concat(f.warnings, f.unstartable), tryServices(f, cfg.Node, nil)
 }
 
 // reloadWithin is how long a reload waits for the cluster.
@@ -91,6 +93,9 @@ func (a *Agent) loadServices() (err error) {
 	a.mayBeEmpty = append([]string{}, f.empty...)
 	for _, warning := range f.warnings {
 		a.cfg.Logger.Warn("a part of a service file has no effect", "detail", warning)
+	}
+	for _, warning := range f.unstartable {
+		a.cfg.Logger.Warn("a check in a service file will fail", "detail", warning)
 	}
 	if err := tryServices(f, a.cfg.Node, a.store.Snapshot().Records); err != nil {
 		return err

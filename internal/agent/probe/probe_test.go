@@ -116,6 +116,8 @@ func TestHTTP(t *testing.T) {
 		{catalog.Probe{HTTP: "http://me:secret@web/200"}, "passing", "http://me:xxxxx@web/200: 200 Text Output: "},
 		{catalog.Probe{HTTP: "http://secret@web/200?key=secret#secret"}, "passing", "http://xxxxx@web/200?xxxxx: 200 Text Output: "},
 		{catalog.Probe{HTTP: "http://secret@nowhere/?secret"}, "critical", `Get "http://xxxxx@nowhere/?xxxxx": dial tcp: lookup nowhere: no such host`},
+		{catalog.Probe{HTTP: "http://secret0123456789:x-oauth-basic@web/200"}, "passing", "http://xxxxx@web/200: 200 Text Output: "},
+		{catalog.Probe{HTTP: "http://secret0123456789:X@nowhere/"}, "critical", `Get "http://xxxxx@nowhere/": dial tcp: lookup nowhere: no such host`},
 		{catalog.Probe{HTTP: "http://secret:@nowhere/"}, "critical", `Get "http://xxxxx@nowhere/": dial tcp: lookup nowhere: no such host`},
 		{catalog.Probe{HTTP: "http://web/200", Header: map[string][]string{"Authorization: secret": {""}}}, "critical", "field name: give each header as a name and a list of values"},
 		{catalog.Probe{HTTP: "http://web/200", Header: map[string][]string{"Authorization": {"secret\n"}}}, "critical", `invalid header field value for "Authorization"`},

@@ -11,7 +11,11 @@ import (
 
 const masked = "xxxxx" // as in url.URL.Redacted
 
-// hideCredentials masks the password of a URL, a user name that stands alone and so is a token, and the query.
+// minToken is the length from which a user name counts as a token. Many APIs take a token in its place, with
+// a fixed password such as x-oauth-basic.
+const minToken = 16
+
+// hideCredentials masks the password of a URL, a user name that is long or stands alone, and the query.
 func hideCredentials(target string) string {
 	u, err := url.Parse(target)
 	if err != nil {
@@ -21,7 +25,7 @@ func hideCredentials(target string) string {
 		return target
 	}
 
-	if password, _ := u.User.Password(); password == "" && u.User != nil {
+	if password, _ := u.User.Password(); password == "" && u.User != nil || len(u.User.Username()) >= minToken {
 		u.User = url.User(masked)
 	}
 	if u.RawQuery != "" {
