@@ -3,10 +3,12 @@ package clientsdk
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 )
@@ -74,16 +76,30 @@ type ProbeResponse struct {
 	Body       string // the first 64 KiB
 }
 
-// Check succeeds if the response has a 2xx status.
+// Check succeeds if the response has a 2xx status. Its error leaves out the user, the password and
+// the query of the URL, since it can become the reason in an end record, which every reader sees.
 func (p HTTPProbe) Check(ctx context.Context) error {
 	res, err := p.Fetch(ctx)
 	if err == nil && res.StatusCode/100 != 2 {
 		err = fmt.Errorf("responded with %s", res.Status)
 	}
-	if err != nil {
-		return fmt.Errorf("probe %s: %w", p.URL, err)
+	if err == nil {
+		return nil
 	}
-	return nil
+
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		failed.URL = publicURL(failed.URL)
+	}
+	return fmt.Errorf("probe %s: %w", publicURL(p.URL), err)
+}
+
+func publicURL(raw string) string {
+	u, err := url.Parse(raw)
+	if err != nil {
+		return "(invalid URL)"
+	}
+	u.User, u.RawQuery, u.Fragment = nil, "", ""
+	return u.String()
 }
 
 // Fetch sends the request and returns the response, whatever its status. If the body breaks off,

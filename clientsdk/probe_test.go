@@ -80,3 +80,20 @@ func TestTimeoutEndsDialAndHandshake(t *testing.T) {
 		}
 	})
 }
+
+func TestErrorOfAnHTTPProbeHasNoCredentials(t *testing.T) {
+	server := httptest.NewServer(http.NotFoundHandler())
+	defer server.Close()
+	host := server.Listener.Addr().String()
+	target := "http://secret:secret@" + host + "/health?key=secret#secret"
+	refuse := func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
+
+	for _, p := range []HTTPProbe{{URL: target}, {URL: target, Dial: refuse}} {
+		if text := fmt.Sprint(p.Check(t.Context())); strings.Contains(text, "secret") || !strings.Contains(text, "probe http://"+host+"/health: ") {
+			t.Errorf("got %s", text)
+		}
+	}
+	if err := (HTTPProbe{URL: "http://me:secret@bad host/"}).Check(t.Context()); err == nil || strings.Contains(err.Error(), "secret") {
+		t.Errorf("got %v", err)
+	}
+}
