@@ -186,7 +186,8 @@ func (c *statusCommand) namespaceRows(s *summary) (rows [][]string) {
 	var silences, drains []string
 	for _, n := range s.Namespaces {
 		for _, silence := range n.Silences {
-			silences = append(silences, fmt.Sprintf("%s (%s left)", c.qualify(n.NS, silenceName(&silence)), timeLeft(silence.Until)))
+			spared := prefixed(", not the ", s.spared(&n, &silence))
+			silences = append(silences, fmt.Sprintf("%s (%s left%s)", c.qualify(n.NS, silenceName(&silence)), timeLeft(silence.Until), spared))
 		}
 		for _, d := range n.Drains {
 			drains = append(drains, fmt.Sprintf("%s (for %s)", c.qualify(n.NS, d.ID), age(d.CreatedAt)))

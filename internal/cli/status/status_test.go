@@ -123,6 +123,21 @@ func TestReceiverOfAnOlderLeaderIsNotCalledFiltered(t *testing.T) {
 	wantAll(t, out, "go to ops (format unknown)")
 }
 
+func TestSummaryMarksASilenceThatSparesItsNamesake(t *testing.T) {
+	for name, want := range map[string]string{"n1": "left, not the node)", "n3": "left, not the node)", "ops": "left, not the receiver)", "web": "left)"} {
+		(&fakeNode{things: []wire.Thing{troubled(thing.Node, "n3", thing.Down)}, others: map[string]any{
+			wire.PathCluster:   wire.Cluster{Nodes: []wire.Node{{ID: "n1"}}},
+			wire.PathReceivers: wire.Receivers{Receivers: []wire.Receiver{{Name: "ops"}}},
+			wire.PathSilences: wire.Silences{Silences: []wire.Silence{
+				{Match: wire.MatchAny, Name: name, SparesCluster: true}, {Match: wire.MatchAny, Name: name},
+			}},
+		}}).start(t)
+
+		out, _ := rollcall.Run(t, exit.Failed, "status")
+		wantAll(t, out, want+", "+name, "left); see rollcall silence")
+	}
+}
+
 func TestSummaryFitsOnAScreen(t *testing.T) {
 	disaster().start(t)
 	for _, args := range [][]string{{"status"}, {"status", "-A"}} {

@@ -30,6 +30,27 @@ type summary struct {
 	Others []otherNamespace `json:"other_namespaces"`
 
 	setAside []wire.Thing // the first draining services and machines, and paused jobs
+	nodes    []wire.Node  // none if the token may not read the cluster
+}
+
+// spared returns "node" or "receiver" if a silence has the name of one but does not cover it, else "".
+func (s *summary) spared(n *namespaceDetails, silence *wire.Silence) string {
+	if !silence.SparesCluster {
+		return ""
+	}
+
+	for _, t := range s.Trouble {
+		if t.Name == silence.Name && (t.Kind == thing.Node || t.Kind == thing.Receiver) {
+			return t.Kind
+		}
+	}
+	switch {
+	case slices.ContainsFunc(s.nodes, func(node wire.Node) bool { return node.ID == silence.Name }):
+		return thing.Node
+	case slices.ContainsFunc(n.Receivers, func(r wire.Receiver) bool { return r.Name == silence.Name }):
+		return thing.Receiver
+	}
+	return ""
 }
 
 // namespaceDetails has what keeps the alerts and the traffic of a namespace from arriving. A list is null if it
@@ -77,6 +98,7 @@ func (c *statusCommand) fetchSummary(ctx context.Context, r *command.Client) (*s
 	s.verdict = newVerdict(cluster, cluster.Voters.Missing > 0 || slices.ContainsFunc(s.Trouble, needsAttention))
 
 	if view, err := get[wire.Cluster](ctx, r, wire.PathCluster, nil); err == nil {
+		s.nodes = view.Nodes
 		s.Holds = slices.DeleteFunc(append([]wire.Held{}, view.Protection.Holds...), func(h wire.Held) bool { return !c.everywhere && h.NS != c.Namespace() })
 	}
 	c.addSetAside(ctx, r, s)
