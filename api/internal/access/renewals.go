@@ -2,6 +2,8 @@ package access
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -43,5 +45,10 @@ func (g *Guard) ConfirmRenewal(ctx context.Context, who Caller) error {
 	case g.node.Status().Behind:
 		return backend.ErrBehind
 	}
-	return g.ConfirmToken(ctx, who)
+
+	err := g.ConfirmToken(ctx, who)
+	if errors.Is(err, backend.ErrOverloaded) { // clients would stay with this node, which may be cut off
+		return fmt.Errorf("%w: this node cannot catch up with the leader now; try another node", backend.ErrTooStale)
+	}
+	return err
 }

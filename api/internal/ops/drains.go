@@ -17,21 +17,25 @@ func (s *Service) admitDrain(ctx context.Context, p *registry.Patch) error {
 		return nil
 	}
 
+	var (
+		l             registry.Lease
+		kept, unknown bool
+	)
+	read := func(r *registry.Replica, _ time.Duration) {
+		l, _ = r.Lease(p.NS, p.ID)
+		kept, unknown = r.KeepsDrain(p.NS, p.ID), p.Epoch > r.Revision()
+	}
+
+	// Another node may just have granted the lease, kept its drain, or committed a check. The drain of a
+	// Consul service also rewrites its meta.
 	undoes := p.State != nil && *p.State == registry.Alive
-	if undoes { // another node may just have kept the drain, or committed a check
+	if s.Node.View(read); undoes || unknown || catalog.IsMarked(&l) {
 		if err := s.AwaitConsistency(ctx, backend.Leader); err != nil {
 			return err
 		}
+		s.Node.View(read)
 	}
 
-	var (
-		l    registry.Lease
-		kept bool
-	)
-	s.Node.View(func(r *registry.Replica, _ time.Duration) {
-		l, _ = r.Lease(p.NS, p.ID)
-		kept = r.KeepsDrain(p.NS, p.ID)
-	})
 	switch {
 	case undoes && kept:
 		return problem.Invalid(params.State, "%s has a kept drain: an operator ends it with rollcall drain --undo", p.ID)
