@@ -236,6 +236,7 @@ func (n *Node) openForwarding() error {
 		Terms:      &n.terms,
 		Space:      n.space,
 		Voters:     n.raftStatus.voters,
+		LastEntry:  func() uint64 { return readReplica(n, (*registry.Replica).Index) },
 		LastCheck:  n.lastCheck,
 		Send:       n.followers.SendPulse,
 		OnDiverged: n.stopDiverged,

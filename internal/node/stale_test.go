@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/registry"
 )
 
 // absences make a follower miss what happens during a function. It applies that late.
@@ -97,6 +98,37 @@ func TestALeaderThatIsElectedAgainIsFresh(t *testing.T) {
 				t.Errorf("the leader reports a staleness of %d ms for a follower", stale)
 			}
 			transfer.Wait()
+		}
+	})
+}
+
+// A change of the configuration is an entry of the log, but tells the registry nothing about the time.
+func TestAPromotionDoesNotHideALateClock(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		c.startNode(4, 3)
+		sleep(19 * time.Second)
+		leader, via := c.awaitLeader(), c.nodes["n3"]
+		if via == leader {
+			via = c.nodes["n2"]
+		}
+		absences["restart"](c, via, func() {
+			c.grantLease(leader, "a", time.Hour)
+			sleep(6 * time.Second)
+		})
+		c.awaitReady()
+
+		via = c.nodes[via.name]
+		for range 200 {
+			var late time.Duration
+			via.View(func(r *registry.Replica, mono time.Duration) { late = time.Since(time.UnixMilli(r.WallNow(mono))) })
+			if lag := via.pulses.ClockLag(); late > time.Second && lag < late {
+				t.Fatalf("the replica's time is %v late, but its lag is %v", late, lag)
+			}
+			sleep(50 * time.Millisecond)
+		}
+		if !via.raftStatus.Load().voter {
+			t.Error("the node has not regained its vote")
 		}
 	})
 }

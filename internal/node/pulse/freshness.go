@@ -23,7 +23,9 @@ type freshness struct {
 	noted   time.Time // when the last note arrived
 
 	applied uint64        // the newest entry that is known to be applied
+	timed   uint64        // the newest entry that is known to have set the replica's time
 	oldest  time.Duration // the greatest age of the replica since just before that entry
+	recent  time.Duration // the same since the last call of clockLag
 }
 
 type commitNote struct {
@@ -69,20 +71,26 @@ func (h *freshness) backlog(applied uint64) time.Duration {
 	return h.contact - h.waiting[0].contact
 }
 
-// clockLag returns the greatest age that the replica has had since just before its newest entry.
-func (h *freshness) clockLag(applied uint64) time.Duration {
+// clockLag returns the greatest age that the replica has had since just before the entry timed. That is the
+// registry's newest, and must be read after applied. Other entries, such as a promotion, leave a late clock late.
+func (h *freshness) clockLag(applied, timed uint64) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.advance(applied)
+
+	if timed > h.timed {
+		h.timed, h.oldest = timed, h.recent
+	}
+	if applied == h.applied { // else recent may be the age before an entry that comes after timed
+		h.recent = 0
+	}
 	return h.oldest
 }
 
 // advance drops the notes that are applied. The caller holds mu.
 func (h *freshness) advance(applied uint64) {
-	if applied > h.applied {
-		h.applied, h.oldest = applied, 0
-	}
-	h.oldest = max(h.oldest, h.age())
+	h.applied, h.recent = max(h.applied, applied), max(h.recent, h.age())
+	h.oldest = max(h.oldest, h.recent)
 
 	for len(h.waiting) > 0 && h.waiting[0].committed <= applied {
 		if at := h.waiting[0].at; at.After(h.reached) {

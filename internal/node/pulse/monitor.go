@@ -44,6 +44,7 @@ type Config struct {
 	Terms      Terms
 	Space      Space
 	Voters     func() []string                    // server ids
+	LastEntry  func() uint64                      // see registry.State.Index
 	LastCheck  func() (index, digest uint64)      // see registry.Replica.LastCheck
 	Send       func(payload []byte, at time.Time) // queues a pulse, which was made after at, for every follower
 	OnDiverged func(index, own, majority uint64)  // this replica's digest differs from the majority's
@@ -123,7 +124,7 @@ func (m *Monitor) Handle(payload []byte, since time.Time) ([]byte, error) {
 	}
 	m.cfg.Space.SetLeaderRefuses(p.SpaceLow != 0)
 	ack := pulseAck{N: p.N, Term: p.Term, Applied: m.cfg.Store.Applied()}
-	m.freshness.staleness(ack.Applied) // keeps ClockLag small on a node that nobody asks
+	m.freshness.clockLag(ack.Applied, m.cfg.LastEntry()) // keeps ClockLag small on a node that nobody asks
 	ack.CheckIndex, ack.Digest = m.cfg.LastCheck()
 	m.compareDigest(p.CheckIndex, p.MajorityDigest)
 	return ack.pack(), nil
@@ -195,7 +196,7 @@ func (m *Monitor) ClockLag() time.Duration {
 	if m.cfg.Terms.Serving() != 0 {
 		return 0
 	}
-	return m.freshness.clockLag(m.cfg.Store.Applied())
+	return m.freshness.clockLag(m.cfg.Store.Applied(), m.cfg.LastEntry())
 }
 
 // quorumSince returns when a quorum last followed this node, if it serves.

@@ -87,6 +87,7 @@ func (n fixedNode) monitor(id string) *Monitor {
 	return New(Config{
 		ServerID: id, Store: n, Terms: n, Space: n,
 		Voters:    func() []string { return []string{"n1", "n2", "n3"} },
+		LastEntry: n.Applied,
 		LastCheck: func() (index, digest uint64) { return 0, 0 },
 	})
 }
