@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/apipath"
 )
 
 // admitRequest reads the URL and decides whether the caller may send the request. It does
@@ -96,13 +97,16 @@ func (s *Server) authorizeRequest(ep *endpoint, r *exchange.Request) error {
 	if err := s.admitTicket(ep, r); err != nil {
 		return err
 	}
-	if t := r.Caller.Token; ep.filtered && t != nil {
-		return s.service.Access.Authorize(r.Caller, op, r.NS, t.OwnID())
+
+	who := r.Caller // a copy, since a session must not keep ImplicitNS
+	who.ImplicitNS = r.HTTP.Header.Get(apipath.HeaderImplicitNS) == "true"
+	if t := who.Token; ep.filtered && t != nil {
+		return s.service.Access.Authorize(who, op, r.NS, t.OwnID())
 	}
 	if ep.leaseOf != nil {
-		return s.service.Access.Authorize(r.Caller, op, r.NS, ep.leaseOf(r.ID))
+		return s.service.Access.Authorize(who, op, r.NS, ep.leaseOf(r.ID))
 	}
-	return s.service.Access.Authorize(r.Caller, op, r.NS, r.ID)
+	return s.service.Access.Authorize(who, op, r.NS, r.ID)
 }
 
 // admitTicket applies the ticketRule of a route.

@@ -94,6 +94,8 @@ type Caller struct {
 	Address   netip.Addr   // of the connection; headers of proxies are not trusted
 	PlainText bool         // the connection has no TLS
 	Trace     trace.Parent // of the request, or of the one that opened the session
+	// ImplicitNS says that the request has apipath.HeaderImplicitNS.
+	ImplicitNS bool
 }
 
 // CallerOf returns the client of a request, before it is authenticated.
@@ -159,8 +161,12 @@ func (g *Guard) authorize(who Caller, op Operation, ns, id string, suggest bool)
 	if t := who.Token; t != nil {
 		permission := who.permissionFor(op)
 		if why := t.whyForbidden(permission, ns, id); why != "" {
+			willMove := who.ImplicitNS && ns == wire.DefaultNS && len(t.Namespaces) == 1 && why == t.boundToNamespaces(ns)
 			if suggest {
 				why += t.suggestBinding(permission, ns, id)
+			}
+			if willMove { // the refusal only tells the client its namespace
+				return forbidden(who, why)
 			}
 			return g.forbid(who, permission, ns, id, why)
 		}
@@ -175,6 +181,10 @@ func (g *Guard) authorize(who Caller, op Operation, ns, id string, suggest bool)
 // forbid records that the caller's token lacks a permission, and returns the problem.
 func (g *Guard) forbid(who Caller, permission, ns, id, why string) error {
 	g.auditRefusal(who, string(wire.CodeForbidden), "permission", permission, "ns", ns, "id", id)
+	return forbidden(who, why)
+}
+
+func forbidden(who Caller, why string) error {
 	subject := "token " + who.Token.ID
 	if who.HasTicket() {
 		subject = "the ticket"

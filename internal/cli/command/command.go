@@ -35,7 +35,7 @@ func (c *Remote) Bind(cmd *cobra.Command, run RunFunc, groups ...FlagGroup) *cob
 			return err
 		}
 		defer r.Close()
-		return run(cmd, r, args)
+		return c.withNamesakes(cmd, r, args, run(cmd, r, args))
 	}
 	return cmd
 }

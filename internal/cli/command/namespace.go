@@ -29,7 +29,7 @@ const maxRefusal = 16 << 10
 // effect, so it can be sent again.
 type namespaceChoice struct {
 	mu      sync.Mutex // guards the fields below
-	adopted string     // the token's namespace; "" until a node has refused the default one
+	adopted string     // the token's namespace, or that of an earlier run; "" until a node has refused the default one
 	served  string     // the Authorization header of the first request that has succeeded
 }
 
@@ -43,10 +43,21 @@ func (n *namespaceChoice) adopt(namespaces []string, authorization string) bool 
 	if len(namespaces) != 1 || namespaces[0] == wire.DefaultNS {
 		return false
 	}
-	if n.adopted == "" && (authorization == "" || n.served == "" || n.served == authorization) {
+	if n.mayMoveLocked(authorization) {
 		n.adopted = namespaces[0]
 	}
 	return n.adopted == namespaces[0]
+}
+
+// mayMove reports whether the refusal of a request would move the command.
+func (n *namespaceChoice) mayMove(authorization string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.mayMoveLocked(authorization)
+}
+
+func (n *namespaceChoice) mayMoveLocked(authorization string) bool {
+	return n.adopted == "" && (authorization == "" || n.served == "" || n.served == authorization)
 }
 
 func (n *namespaceChoice) noteSuccess(authorization string) {
@@ -89,11 +100,15 @@ func (t namespaceTransport) RoundTrip(req *http.Request) (*http.Response, error)
 		return t.next.RoundTrip(inNamespace(req, ns))
 	}
 
-	res, err := t.next.RoundTrip(req)
+	first, authorization := req, req.Header.Get("Authorization")
+	if t.mayMove(authorization) {
+		first = req.Clone(req.Context())
+		first.Header.Set(apipath.HeaderImplicitNS, "true")
+	}
+	res, err := t.next.RoundTrip(first)
 	if err != nil {
 		return nil, err
 	}
-	authorization := req.Header.Get("Authorization")
 	if res.StatusCode < http.StatusBadRequest {
 		t.noteSuccess(authorization)
 	}
@@ -154,6 +169,26 @@ func boundNamespaces(err error) []string {
 // Namespace returns the namespace in which the command works: that of --ns, or the token's once a node has
 // refused the default one. So call it after the first request.
 func (c *Connection) Namespace() string { return cmp.Or(c.choice.current(), c.NS) }
+
+// ChosenNamespace returns the namespace that the token has chosen so far, or "".
+func (c *Connection) ChosenNamespace() string {
+	if ns := c.Namespace(); ns != c.NS {
+		return ns
+	}
+	return ""
+}
+
+// ResumeNamespace keeps a command in the namespace of an earlier run, whichever token it has now. chosen is the
+// ChosenNamespace of that run. It reports false if the command cannot work there. Call it before the first request.
+func (c *Connection) ResumeNamespace(chosen string) bool {
+	ns := cmp.Or(chosen, c.NS)
+	if n := c.choice; n != nil {
+		n.mu.Lock()
+		n.adopted = ns
+		n.mu.Unlock()
+	}
+	return c.Namespace() == ns
+}
 
 // SettleNamespace asks a node for the namespace of the token, for a command that needs it before its first
 // request. It leaves failures to that request.

@@ -10,14 +10,19 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/apipath"
 )
 
 // boundNode is a node on which the text of a token lists its namespaces. The token "all" has no bindings.
-type boundNode struct{ requests []string }
+type boundNode struct {
+	requests []string
+	implicit int // how many had apipath.HeaderImplicitNS
+}
 
 func (n *boundNode) RoundTrip(req *http.Request) (*http.Response, error) {
 	body, _ := io.ReadAll(req.Body)
 	n.requests = append(n.requests, req.URL.RequestURI()+" "+string(body))
+	n.implicit += len(req.Header.Values(apipath.HeaderImplicitNS))
 
 	w, token := httptest.NewRecorder(), req.Header.Get("Authorization")
 	if token != "all" && req.URL.Path != wire.PathAccess && token != req.URL.Query().Get("ns") {
@@ -60,6 +65,9 @@ func TestNamespaceChoice(t *testing.T) {
 				res.Body.Close()
 			}
 
+			if named := strings.Contains(c.calls[0], "ns="); node.implicit > 1 || named != (node.implicit == 0) {
+				t.Errorf("%d requests say that their namespace is implicit", node.implicit)
+			}
 			if !slices.Equal(node.requests, c.want) {
 				t.Errorf("got %q, want %q", node.requests, c.want)
 			}

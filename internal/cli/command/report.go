@@ -25,6 +25,9 @@ func ReportError(w io.Writer, err error) int {
 			fmt.Fprintf(w, "A proxy responded, not a node: %s.\n", AdviceForProxy(answer.Status))
 		}
 	}
+	if s, ok := errors.AsType[*suggestion](err); ok {
+		fmt.Fprintln(w, s.question)
+	}
 	return exit.Code(err)
 }
 

@@ -28,6 +28,9 @@ func (c *Remote) HintAtScope(cmd *cobra.Command, r *Client, rows int, kinds ...s
 
 	c.Hint(cmd, func(ctx context.Context) []string {
 		others, unused := r.otherNamespaces(ctx, c.NS, kinds)
+		if len(others) == 0 && rows == 0 && !named { // the token may hide the namespace that has the rows
+			return describeBinding(c.tokenNamespaces(ctx))
+		}
 		if len(others) == 0 || named && !unused {
 			return nil
 		}

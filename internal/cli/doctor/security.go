@@ -86,6 +86,9 @@ func (e *examination) checkSecurity() []finding {
 	if token != nil {
 		out = append(out, checkToken(token))
 	}
+	if token != nil && len(token.Namespaces) > 0 { // nodes show it neither their metrics nor their failing tasks
+		out = append(out, finding{verdictWarn, "tasks", "the token is bound to a namespace, so receivers, backups and other background tasks are not checked", adviceOperatorToken})
+	}
 	return slices.Concat(out, e.checkTokensInUse(token), e.checkCertificates(), clients)
 }
 

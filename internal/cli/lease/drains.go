@@ -60,7 +60,7 @@ func (c *drainCommand) run(cmd *cobra.Command, r *command.Client, args []string)
 			return fmt.Errorf("%w; %s", err, advice)
 		}
 	}
-	if exit.Code(err) == exit.NotAlive && !c.undo {
+	if exit.Code(err) == exit.NotAlive && !c.undo && c.SuggestNamespace(cmd, r, args) == "" { // --keep must not go to the wrong namespace
 		return fmt.Errorf("%w; with --keep, the drain applies when it registers", err)
 	}
 	if err == nil || !c.undo || cmd.Flags().Changed("epoch") {
@@ -107,6 +107,7 @@ func (c *drainCommand) keepDrain(cmd *cobra.Command, r *command.Client, id strin
 	}
 	if l, _ := fetchLiveLease(cmd.Context(), r, id); l == nil {
 		advice := cmp.Or(adviseOnName(cmd.Context(), r, id), "check the id, which is agent:NODE for a machine")
+		defer c.HintAtNamesakes(cmd, r, id)
 		defer cmd.PrintErrf("rollcall: the cluster knows no lease %s: %s\n", id, advice)
 	} else if l.Certificate == nil {
 		defer warnOfShortage(cmd, r, l)

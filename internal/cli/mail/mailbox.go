@@ -51,6 +51,9 @@ func (c *mailboxCommand) countMessages(cmd *cobra.Command, r *command.Client, ar
 		return err
 	}
 
+	if m.Pending+m.Dead == 0 {
+		defer c.HintAtNamesakes(cmd, r, m.ID)
+	}
 	defer c.Hint(cmd, func(ctx context.Context) []string { return hintAtOwner(ctx, r, c.Namespace(), m) })
 	return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error {
 		oldest := ""

@@ -27,8 +27,7 @@ import (
 
 // sendCommand is rollcall send.
 type sendCommand struct {
-	command.Connection
-	command.Output
+	command.Remote
 	from, messageID, file string
 	owner, service        string
 	ttl                   time.Duration
@@ -116,6 +115,10 @@ func (c *sendCommand) sendToMany(cmd *cobra.Command, r *command.Client, message 
 	if err != nil {
 		return fmt.Errorf("send message %s: %w", message.ID, err)
 	}
+	if d.Recipients+d.Skipped == 0 && !d.Duplicate {
+		defer c.HintAtNamesakes(cmd, r, c.owner+c.service)
+	}
+
 	result := "is sent to " + render.Count(uint64(d.Recipients), "recipient")
 	switch {
 	case d.Duplicate:

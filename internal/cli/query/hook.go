@@ -145,7 +145,7 @@ func newHookEvent(e *wire.Event) *hookEvent {
 // in the cluster, and the SDK asks for them again if a node drops a slow watch.
 type hookRunner struct {
 	*hookFlags
-	ns      func() string
+	conn    *command.Connection
 	errOut  io.Writer
 	deliver deliverFunc
 	state   *watchStateFile // nil without --state
@@ -156,7 +156,7 @@ type hookRunner struct {
 
 // runHook is rollcall watch with any of the hookFlags. Without a target it prints the events.
 func (c *watchCommand) runHook(cmd *cobra.Command, r *command.Client, q clientsdk.WatchQuery, printChange func(*clientsdk.Change) error) (err error) {
-	h := hookRunner{hookFlags: &c.hook, ns: c.Namespace, errOut: cmd.ErrOrStderr(), position: q.After}
+	h := hookRunner{hookFlags: &c.hook, conn: &c.Connection, errOut: cmd.ErrOrStderr(), position: q.After}
 	switch {
 	case h.command != "":
 		h.deliver = deliverToCommand(h.command, cmd.OutOrStdout(), h.errOut)
@@ -182,6 +182,9 @@ func (c *watchCommand) runHook(cmd *cobra.Command, r *command.Client, q clientsd
 			return err
 		}
 		defer h.state.close()
+		if err := h.state.resumeIn(&c.Connection); err != nil {
+			return err
+		}
 		if h.state.Revision != nil { // it overrides --after, since a supervisor repeats the command line
 			h.position = h.state.Revision
 		}
@@ -190,6 +193,10 @@ func (c *watchCommand) runHook(cmd *cobra.Command, r *command.Client, q clientsd
 	if err := checkReachable(ctx, r); err != nil {
 		return err
 	}
+	if h.state != nil && h.state.Revision == nil {
+		c.SettleNamespace(ctx) // --after is saved before the first request
+	}
+
 	for err == nil {
 		err = h.followEvents(ctx, r, q)
 	}
@@ -238,7 +245,7 @@ func (h *hookRunner) beginAt(ctx context.Context, revision uint64) error {
 		return nil
 	}
 	gap := &hookEvent{
-		Event: wire.Event{Revision: revision, Type: eventGap, NS: h.ns(), At: wire.Time(time.Now().UnixMilli())},
+		Event: wire.Event{Revision: revision, Type: eventGap, NS: h.conn.Namespace(), At: wire.Time(time.Now().UnixMilli())},
 		Text: fmt.Sprintf("Events between revisions %d and %d may have been missed: the cluster no longer keeps them all, "+
 			"or was restored or bootstrapped again. rollcall alive lists the live leases.", *h.position, revision),
 	}
@@ -270,7 +277,7 @@ func (h *hookRunner) savePosition() error {
 	if h.state == nil || h.position == nil {
 		return nil
 	}
-	h.savedAt = time.Now()
+	h.savedAt, h.state.NS = time.Now(), h.conn.ChosenNamespace()
 	return h.state.saveRevision(*h.position)
 }
 

@@ -206,6 +206,9 @@ func (c *watchCommand) runNotifier(cmd *cobra.Command, r *command.Client, q clie
 			return err
 		}
 		defer state.close()
+		if err := state.resumeIn(&c.Connection); err != nil {
+			return err
+		}
 		if n.Save = state.saveAlerts; state.Revision != nil {
 			saved = state.State
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/alert"
+	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/lib/textfile"
 )
@@ -96,19 +97,27 @@ func (s *watchStateFile) readState(filter string, maxSize int) error {
 	return nil
 }
 
+// resumeIn keeps a watch in the namespace of its file, since the position and the alerts are of no use in another.
+func (s *watchStateFile) resumeIn(c *command.Connection) error {
+	if s.Revision != nil && !c.ResumeNamespace(s.NS) {
+		return exit.Usagef("%s belongs to namespace %s, which an earlier token chose: name another file", s.path, s.NS)
+	}
+	return nil
+}
+
 // saveRevision returns when the revision is on disk. After a crash the file has the old
 // revision or the new one.
 func (s *watchStateFile) saveRevision(revision uint64) error {
 	if s.Revision != nil && *s.Revision == revision {
 		return nil
 	}
-	return s.saveAlerts(alert.State{Revision: &revision})
+	return s.saveAlerts(alert.State{Revision: &revision, NS: s.NS})
 }
 
 // saveHalfDone saves a position between the two events that --presence makes of a takeover.
 func (s *watchStateFile) saveHalfDone(position, takeover uint64) error {
 	s.HalfDone = takeover
-	return s.saveAlerts(alert.State{Revision: &position})
+	return s.saveAlerts(alert.State{Revision: &position, NS: s.NS})
 }
 
 // saveAlerts is saveRevision with the incidents that belong to the revision.

@@ -74,6 +74,7 @@ func (c *locksCommand) run(cmd *cobra.Command, r *command.Client, args []string)
 	}
 
 	if len(lock.Holders) == 0 {
+		defer c.HintAtNamesakes(cmd, r, args[0], thing.Lock)
 		defer c.Hint(cmd, func(ctx context.Context) []string { return hintAtTroubledLocks(ctx, r, args[0]) })
 	}
 	return c.Print(cmd.OutOrStdout(), body, lockPrinter(args[0], lock))

@@ -18,14 +18,12 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
-const maxSuggestions = 5
-
 // unknownName returns the error for a name that no thing has, with what the user may have meant.
 func (c *statusCommand) unknownName(cmd *cobra.Command, r *command.Client, kind, name string, cluster clusterState) error {
 	ctx := cmd.Context()
 	hints := slices.DeleteFunc([]string{c.hintAtNamesakes(ctx, r, name), c.hintAtMail(ctx, r, name)}, func(hint string) bool { return hint == "" })
 	if line := commandCalled(cmd.Root(), name); line != "" && kind == "" {
-		hints = append(hints, didYouMean([]string{"rollcall " + line}))
+		hints = append(hints, command.DidYouMean([]string{"rollcall " + line}))
 	}
 	if len(hints) == 0 {
 		hints = append(hints, cmp.Or(c.hintAtNearNames(ctx, r, kind, name),
@@ -56,15 +54,8 @@ func commandCalled(root *cobra.Command, word string) string {
 
 // hintAtNamesakes names the things of other kinds or in other namespaces that have a name.
 func (c *statusCommand) hintAtNamesakes(ctx context.Context, r *command.Client, name string) string {
-	var found []string
-	for _, t := range tryGet[wire.Things](ctx, r, wire.PathThings, url.Values{"ns": {c.Namespace()}, "name": {name}, "everywhere": {"true"}}).Things {
-		if t.NS == c.Namespace() {
-			found = append(found, t.Kind+" "+t.Name)
-		} else {
-			found = append(found, fmt.Sprintf("%s %s with --ns %s", t.Kind, t.Name, t.NS))
-		}
-	}
-	return didYouMean(found)
+	found, _ := r.Namesakes(ctx, c.Namespace(), name)
+	return command.DidYouMean(found)
 }
 
 func (c *statusCommand) hintAtMail(ctx context.Context, r *command.Client, name string) string {
@@ -96,11 +87,11 @@ func (c *statusCommand) hintAtNearNames(ctx context.Context, r *command.Client, 
 		slices.SortStableFunc(things, func(a, b wire.Thing) int { return cmp.Compare(distance(a), distance(b)) })
 
 		var found []string
-		for _, t := range things[:min(len(things), maxSuggestions)] {
+		for _, t := range things[:min(len(things), command.MaxSuggestions)] {
 			found = append(found, t.Kind+" "+c.qualify(t.NS, t.Name))
 		}
 		if len(found) > 0 {
-			return didYouMean(found)
+			return command.DidYouMean(found)
 		}
 	}
 	return ""
@@ -131,11 +122,4 @@ func countTypos(a, b []rune) int {
 		}
 	}
 	return d[len(a)][len(b)]
-}
-
-func didYouMean(found []string) string {
-	if len(found) == 0 {
-		return ""
-	}
-	return "Did you mean " + strings.Join(found[:min(len(found), maxSuggestions)], ", or ") + "?"
 }

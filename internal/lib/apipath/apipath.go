@@ -3,6 +3,10 @@ package apipath
 
 import "strings"
 
+// A command sets HeaderImplicitNS to "true" if nobody has named the namespace of a request, and it will move to the
+// only namespace of its token after a refusal. A node does not audit that refusal. Older nodes ignore the header.
+const HeaderImplicitNS = "Rollcall-Implicit-Namespace"
+
 // IsNamespaced reports whether a path belongs to a namespace. That is so for all paths
 // under /v1, except those of tokens, ticket keys, sessions, the node and the cluster. Of
 // these, only the release of held leases always has a namespace.
