@@ -360,6 +360,7 @@ func (k *keeper) takeGrant(g *wire.Grant, sent instant) {
 	if k.lease.currentRegistration().Key != "" { // an earlier process may have got the grant
 		sent = sent.add(-time.Duration(g.TTLMS-g.ExpiresInMS) * time.Millisecond)
 	}
+	k.lease.setDenial(tokenDenial{})
 	k.lease.applyGrant(g, sent)
 	k.watchEpochEnd(g.Epoch)
 	k.pace.ttl = k.lease.TTL()

@@ -86,8 +86,9 @@ type Lease struct {
 	changed notify.Signal // broadcast when hold changes
 	request *grantRequest // the registration that has no answer yet; nil if there is none
 	status  Status
-	err     error   // why the keeper has ended
-	failure *string // the reason of LeaveFailed; nil before
+	err     error       // why the keeper has ended
+	failure *string     // the reason of LeaveFailed; nil before
+	denial  tokenDenial // of a heartbeat since the last grant or renewal
 }
 
 // heldLease is the current grant, with the data of the last acknowledged heartbeat.

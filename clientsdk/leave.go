@@ -69,6 +69,7 @@ type unreleased struct {
 	request   *grantRequest // the registration without an answer; nil if there is none
 	endpoints *rotation     // begins at the node that last answered the holder; nil for the client's
 	failure   *string       // the reason, if the holder has failed
+	denial    tokenDenial   // see Lease.denial
 	isLock    bool
 	once      bool // see call.once
 }
@@ -77,7 +78,7 @@ func (l *Lease) unreleased() unreleased {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := unreleased{id: l.hold.id, epoch: l.hold.epoch, ttl: max(l.hold.ttl, l.reg.expectedTTL()), endpoints: l.endpoints, failure: l.failure}
-	h.isLock = l.lock.name != ""
+	h.isLock, h.denial = l.lock.name != "", l.denial
 	if l.request != nil && l.request.unsettled.Load() > 0 {
 		h.request = l.request
 	}
@@ -105,7 +106,7 @@ func (c *Client) giveBack(ctx context.Context, h unreleased) (*wire.Certificate,
 	certificate, err := c.release(ctx, k, h.epoch, h.failure)
 	// If the report is refused, a lock is released without it, so that its waiters need not wait for the
 	// TTL. Any other lease is left to expire, which records its death.
-	if h.isLock && h.failure != nil && err != nil && !IsRetryable(err) && lostBy(err, h.id, h.epoch) == nil && ctx.Err() == nil {
+	if h.isLock && h.failure != nil && err != nil && !IsRetryable(err) && !isTokenVoid(err) && lostBy(err, h.id, h.epoch) == nil && ctx.Err() == nil {
 		c.log.Warn("the report of a failure was refused, so the lock is released without it", "id", h.id, "error", err)
 		certificate, err = c.release(ctx, k, h.epoch, nil)
 	}

@@ -89,6 +89,27 @@ func (c *Client) awaitsToken(err error) bool {
 	return (c.credentials.file != "" || c.tickets != nil) && CodeOf(err) == wire.CodeUnauthenticated
 }
 
+// tokenDenial is a node's refusal of a token. The zero value stands for none.
+type tokenDenial struct {
+	token *bearerToken
+	err   error
+}
+
+// explain returns the denial in place of a later failure of a node, unless the token has changed since.
+// The request would have been denied even if that node had worked.
+func (d tokenDenial) explain(cr *Credentials, failure error) error {
+	if d.err == nil || cr.wasReplaced(d.token, d.err) || !IsRetryable(failure) && !errors.Is(failure, ErrClosed) {
+		return failure
+	}
+	return d.err
+}
+
+// isTokenVoid reports whether no node will accept the token again.
+func isTokenVoid(err error) bool {
+	p, ok := errors.AsType[*wire.Problem](err)
+	return ok && (p.Reason == wire.ReasonRevokedToken || p.Reason == wire.ReasonExpiredToken)
+}
+
 // denials counts how often a watch or an inbox was locked out since its last success.
 type denials int
 

@@ -164,7 +164,7 @@ func (c *Client) releasePending(endpoints *rotation) {
 		}
 		for _, p := range failed {
 			if closed || time.Since(p.since) >= maxReleaseAge {
-				c.warnUnreleased(p, err)
+				c.warnUnreleased(p, p.denial.explain(c.credentials, err))
 			} else {
 				c.queueRelease(p)
 			}

@@ -59,7 +59,7 @@ func (k *keeper) nextAfter(ctx context.Context, err error, taken time.Duration) 
 	valid := k.lease.Valid()
 	switch {
 	case err != nil:
-		k.setState(Reconnecting, err)
+		k.setState(Reconnecting, k.lease.lastDenial().explain(k.client.credentials, err))
 		return heartbeatTime{from: k.client.clock.now(), after: k.beforeStop(max(k.pace.pauseAfterFailure(valid, taken), k.pauseAskedBy(err)))}
 	case !valid: // it was renewed, but too long ago to count
 		return heartbeatTime{from: k.client.clock.now(), after: k.pace.pauseBefore(1)}
@@ -166,6 +166,7 @@ func (k *keeper) sendHeartbeat(ctx context.Context, background time.Duration) (e
 			return err
 		}
 		began = time.Now().Add(background) // see pace.routineInterval
+		token := k.client.credentials.token.Load()
 		if err = k.tryBeat(ctx, b, background); err == nil || ctx.Err() != nil {
 			return err
 		}
@@ -173,6 +174,9 @@ func (k *keeper) sendHeartbeat(ctx context.Context, background time.Duration) (e
 			return gone
 		}
 		k.client.reportRefusal("heartbeat", err)
+		if IsDenied(err) {
+			k.lease.setDenial(tokenDenial{token, err})
+		}
 		if k.skipSeq(err) {
 			b = &beat{seq: k.seq}
 		}
@@ -234,8 +238,21 @@ func (l *Lease) acknowledgeRenewal(renewed *wire.Renewed, e *operation, r reply)
 	if r.link != nil {
 		l.pushedBy.Store(r.link)
 	}
+	l.setDenial(tokenDenial{})
 	l.applyRenewal(renewed, base)
 	return nil
+}
+
+func (l *Lease) setDenial(d tokenDenial) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.denial = d
+}
+
+func (l *Lease) lastDenial() tokenDenial {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.denial
 }
 
 // skipSeq chooses a new seq after the cluster has refused the last one, and returns whether

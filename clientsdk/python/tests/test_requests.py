@@ -39,6 +39,16 @@ def test_failover(node, proxy, fault):
     eventually(lambda: proxy.seen)
 
 
+def test_revoked_token_outranks_the_trouble_of_another_node(proxy):
+    responses = [(401, {"code": "unauthenticated", "reason": "revoked_token"})]
+    stale = (503, {"code": "too_stale"})
+    proxy.faults[""] = lambda exchange: exchange.respond(*(responses.pop() if responses else stale))
+    both = [proxy.address, proxy.address.replace("127.0.0.1", "localhost")]
+    with rollcall.Client(both, timeout=2) as client, pytest.raises(rollcall.RollcallError) as caught:
+        client.alive()
+    assert caught.value.code == "unauthenticated" and len(proxy.seen) > 1
+
+
 def test_reader_with_short_timeouts_gets_past_a_frozen_node(node, proxy):
     proxy.faults[""] = Exchange.hang
     with starting_at_first(proxy.address, node) as client:

@@ -25,6 +25,7 @@ MAX_STALENESS_MS = 10_000
 WARN_EVERY = 60.0
 _DENIED = ("unauthenticated", "forbidden")
 _OF_ONE_NODE = (*_DENIED, "untrusted", "bad_response", "not_found")  # another node may accept the request
+_VOID_TOKEN = ("revoked_token", "expired_token")  # reasons for which no node accepts a token again
 _NO_EFFECT = ("unreachable", "overloaded", "rate_limited", "quota_exceeded", "too_stale")
 
 
@@ -184,6 +185,7 @@ class Cluster:
         failure: RollcallError | None = None
         began = first_due = now()
         tries = refusals = position = 0
+        void: Token | None = None  # its refusal says more than the trouble of another node
         reads: dict[asyncio.Future[Reply], Progress] = {}
         try:
             while True:
@@ -248,8 +250,10 @@ class Cluster:
                         elif _is_final(request, error):
                             self._skip(position)
                             raise
-                        if not failure or error.code != "unreachable":  # a diagnosis says more than silence
-                            failure = error
+                        if error.problem.get("reason") in _VOID_TOKEN:
+                            failure, void = error, self.credentials.token
+                        elif void != self.credentials.token and (not failure or error.code != "unreachable"):
+                            failure = error  # a diagnosis says more than silence
                         if task is latest:
                             due = now() + request.shorten(_pause(error, tries, nodes))
             self._skip(position)
