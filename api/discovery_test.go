@@ -155,6 +155,16 @@ func TestStaleNodeNeverListsNobody(t *testing.T) {
 	}
 }
 
+func TestReadsOfAPausedNodeMentionItsDisk(t *testing.T) {
+	n, c := newServer(t)
+	n.becomes(api.Status{NeverCaughtUp: true, Behind: true})
+	for _, path := range []string{wire.PathAlive, wire.PathAlive + "?min_revision=1", wire.PathPrometheus} {
+		if body := string(c.do("GET", path, "").is(503).body); !strings.Contains(body, `"too_stale"`) || !strings.Contains(body, "disk is full") {
+			t.Errorf("%s: %s", path, body)
+		}
+	}
+}
+
 func TestTargetsOfAnotherReplicaAreNotServed(t *testing.T) {
 	n, c := newServer(t)
 	c.register("a", webAt("a"))

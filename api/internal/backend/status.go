@@ -34,6 +34,14 @@ var ErrNeverCaughtUp = fmt.Errorf("%w: this node has not caught up with a leader
 // ErrBehind refuses what a node that is Behind cannot serve correctly.
 var ErrBehind = fmt.Errorf("%w: this node cannot keep up with the leader, perhaps because its disk is full; try another node", ErrTooStale)
 
+// CatchUpError returns the refusal of a node that has not caught up, with the cause if that is known.
+func (s Status) CatchUpError() error {
+	if s.Behind {
+		return ErrBehind
+	}
+	return ErrNeverCaughtUp
+}
+
 // maxDiscoveryStaleness is how old a replica may be that reports a service as empty. It is
 // longer than a failover takes.
 const maxDiscoveryStaleness = QuietStalenessMS * time.Millisecond
@@ -47,7 +55,7 @@ const maxDiscoveryStaleness = QuietStalenessMS * time.Millisecond
 func (s Status) CheckDiscovery(empty bool) error {
 	switch {
 	case s.NeverCaughtUp, empty && !s.StalenessKnown:
-		return ErrNeverCaughtUp
+		return s.CatchUpError()
 	case empty && s.Staleness > maxDiscoveryStaleness:
 		return fmt.Errorf("%w: no leader has confirmed this node's view for %v, so it may lack instances; try another node",
 			ErrTooStale, s.Staleness.Round(time.Second))

@@ -78,7 +78,7 @@ func (r *Request) awaitReplica() error {
 	}
 	if r.Reading.MinRevision > 0 { // do not wait on a node that will refuse anyway
 		if status := r.service.Node.Status(); r.needsCaughtUp(&status) {
-			return backend.ErrNeverCaughtUp
+			return status.CatchUpError()
 		}
 	}
 	if err := r.service.AwaitRevision(r.HTTP.Context(), r.Reading.MinRevision); err != nil {
@@ -135,7 +135,7 @@ func (r *Request) CheckStaleness() error {
 	rd := &r.Reading
 	rd.noteStatus(r.service.Node.Status(), r.Start)
 	if r.needsCaughtUp(&rd.Status) {
-		return backend.ErrNeverCaughtUp
+		return rd.Status.CatchUpError()
 	}
 	if rd.stalenessMS > rd.MaxStaleMS {
 		return fmt.Errorf("%w: the view may be %s old, max_stale_ms is %d", backend.ErrTooStale, ops.StaleText(rd.stalenessMS), rd.MaxStaleMS)
