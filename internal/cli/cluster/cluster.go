@@ -42,7 +42,10 @@ func newStatusCmd() *cobra.Command {
 					status, body = member, memberBody
 				}
 			}
-			err = c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error { return printCluster(w, status, wide) })
+			err = c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error {
+				defer explainNodes(cmd.ErrOrStderr(), status)
+				return printCluster(w, status, wide)
+			})
 			if err == nil && status.Leader == "" {
 				return exit.WithCode(exit.NoQuorum, errors.New("no leader is known; run rollcall doctor for details"))
 			}
@@ -108,6 +111,28 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 		fmt.Fprintf(w, "\n%s\n%s\n", render.Printable(problem), advice)
 	}
 	return printHolds(w, c.Protection.Holds)
+}
+
+// explainNodes says what the table cannot show about the nodes without a vote.
+func explainNodes(w io.Writer, c *wire.Cluster) {
+	if c.Leader == "" {
+		return
+	}
+
+	for _, n := range c.Nodes {
+		id, joining := render.Printable(n.ID), n.Role == "joining"
+		isBehind := n.LastContactMS < command.StaleAfter.Milliseconds() && n.StalenessMS != nil && *n.StalenessMS > command.StaleAfter.Milliseconds()
+
+		switch {
+		case n.LostVoterData: // printCluster explains it
+		case n.DiskFull && isBehind && (joining || n.Role == "edge"):
+			fmt.Fprintf(w, "rollcall: %s has stopped replicating and refuses clients: free or enlarge its disk\n", id)
+		case joining && n.Gossip == "alive":
+			fmt.Fprintf(w, "rollcall: joining means that %s has no vote: it is a spare, or is still catching up\n", id)
+		case joining:
+			fmt.Fprintf(w, "rollcall: joining means that %s has no vote: it was a spare, or has lost its vote while away; start it, or run rollcall cluster remove %s\n", id, id)
+		}
+	}
 }
 
 // printHolds lists the services whose leases are held, if there are any.

@@ -68,6 +68,24 @@ e1: its disk is slow, writes take more than 200 ms
 `)
 }
 
+func TestStatusExplainsNodesWithoutAVote(t *testing.T) {
+	for node, want := range map[string]string{
+		`"role":"joining","gossip":"alive"`:                                    "n4 has no vote: it is a spare",
+		`"role":"joining","gossip":"dead"`:                                     "has lost its vote while away",
+		`"role":"edge","gossip":"alive","disk_full":true,"staleness_ms":60000`: "n4 has stopped replicating and refuses clients",
+		`"role":"edge","gossip":"alive","disk_full":true,"staleness_ms":50`:    "",
+		`"role":"voter","gossip":"dead"`:                                       "",
+	} {
+		clitest.StartFake(t, map[string]string{"GET /v1/cluster": `{"cluster_id":"c1","leader":"n1","nodes":[{"id":"n4",` + node + `}]}`})
+		if out, note := rollcall.Run(t, 0, "cluster", "status"); !strings.Contains(note, want) || want == "" && note != "" || strings.Contains(out, "rollcall:") {
+			t.Errorf("%s: stdout %q, stderr %q", node, out, note)
+		}
+		if _, note := rollcall.Run(t, 0, "cluster", "status", "-o", "json"); note != "" {
+			t.Errorf("%s as JSON: stderr %q", node, note)
+		}
+	}
+}
+
 func TestStatusLeavesTheRevisionOut(t *testing.T) {
 	clitest.CheckText(t, func(w io.Writer) error {
 		return printCluster(w, &wire.Cluster{ClusterID: "c1", Leader: "n1", Term: 3, Revision: 4711}, false)

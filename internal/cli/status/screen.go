@@ -49,6 +49,7 @@ func (c *statusCommand) headline(s *summary) []string {
 		place = " in " + words.Count(len(s.Namespaces)+len(s.Others), "namespace")
 	}
 
+	unreachable := countUnreachableNodes(s.Kinds)
 	switch loud := all.Trouble - all.Silenced; {
 	case !s.Cluster.Quorum:
 		return []string{"No quorum, so what follows may be out of date: " + s.Cluster.staleness() + "."}
@@ -62,6 +63,10 @@ func (c *statusCommand) headline(s *summary) []string {
 		return []string{thingsAre(all.Silenced) + " in trouble" + place + ", but silenced."}
 	case len(s.Holds) > 0: // people and devices have no incidents
 		return []string{"Nothing is in trouble" + place + " yet, but silent leases are held."}
+	case unreachable > 0: // within the grace period, or dismissed
+		return []string{"Nothing is in trouble" + place + ", but the cluster cannot reach " + words.Count(unreachable, "node") + "."}
+	case len(s.fullDisks()) > 0:
+		return []string{"Nothing is in trouble" + place + ", but the cluster is short of disk space."}
 	case all.Total == 0:
 		return []string{
 			"There is nothing" + place + " yet. Register a service or a job:",
@@ -70,6 +75,17 @@ func (c *statusCommand) headline(s *summary) []string {
 		}
 	}
 	return []string{"All is well" + place + "."}
+}
+
+func countUnreachableNodes(kinds []wire.KindCount) (n int) {
+	for _, k := range kinds {
+		for _, s := range k.States {
+			if k.Kind == thing.Node && s.State == thing.Unreachable {
+				n += s.Count
+			}
+		}
+	}
+	return n
 }
 
 func thingsAre(n int) string {
@@ -153,7 +169,10 @@ func (c *statusCommand) clusterRows(s *summary) [][]string {
 	} else if cluster.Voters.Total > 0 {
 		text += ", " + voters
 	}
-	if !cluster.Quorum || cluster.Voters.Missing > 0 {
+	if len(s.fullDisks()) > 0 {
+		text += ", disk nearly full on " + c.few(s.fullDisks())
+	}
+	if !cluster.Quorum || cluster.Voters.Missing > 0 || len(s.fullDisks()) > 0 {
 		text += "; see rollcall doctor"
 	}
 

@@ -200,6 +200,17 @@ func TestStateOfTheClusterDecidesTheExitCode(t *testing.T) {
 	}
 }
 
+func TestAllIsNotWellWhileANodeAils(t *testing.T) {
+	unreachable := []wire.KindCount{{Kind: thing.Node, Total: 1, States: []wire.StateCount{{State: thing.Unreachable, Count: 1}}}}
+	(&fakeNode{kinds: unreachable}).start(t)
+	out, _ := rollcall.Run(t, exit.Done, "status")
+	wantAll(t, out, "but the cluster cannot reach 1 node.")
+
+	(&fakeNode{others: map[string]any{wire.PathCluster: wire.Cluster{Nodes: []wire.Node{{ID: "n1"}, {ID: "e1", DiskFull: true}}}}}).start(t)
+	out, _ = rollcall.Run(t, exit.Done, "status")
+	wantAll(t, out, "but the cluster is short of disk space.", "disk nearly full on e1; see rollcall doctor")
+}
+
 func TestListAndUnknownNameWarnWithoutQuorum(t *testing.T) {
 	(&fakeNode{noLeader: true}).start(t)
 	for _, arg := range []string{"services", "web"} {

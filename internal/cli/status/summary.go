@@ -33,6 +33,16 @@ type summary struct {
 	nodes    []wire.Node  // none if the token may not read the cluster
 }
 
+// fullDisks returns the ids of the nodes whose disks are nearly full.
+func (s *summary) fullDisks() (ids []string) {
+	for _, n := range s.nodes {
+		if n.DiskFull {
+			ids = append(ids, n.ID)
+		}
+	}
+	return ids
+}
+
 // spared returns "node" or "receiver" if a silence has the name of one but does not cover it, else "".
 func (s *summary) spared(n *namespaceDetails, silence *wire.Silence) string {
 	if !silence.SparesCluster {
