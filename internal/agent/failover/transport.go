@@ -86,7 +86,8 @@ func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	unhook := context.AfterFunc(route, func() { cancel(errSwitched) })
 	release := func() { unhook(); cancel(nil) }
 	req, next := req.WithContext(ctx), t.next
-	if standIn != nil && (standIn.url.Scheme == "https" || standIn.token == token) { // a new token may forbid plain text
+	diverted := standIn != nil && (standIn.url.Scheme == "https" || standIn.token == token) // a new token may forbid plain text
+	if diverted {
 		req.URL, req.Host, next = new(*req.URL), "", standIn.transport
 		req.URL.Scheme, req.URL.Host = standIn.url.Scheme, standIn.url.Host
 	}
@@ -104,6 +105,9 @@ func (t transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	if err != nil {
 		release()
+		if diverted { // the SDK names only the endpoint
+			err = fmt.Errorf("the agent tried %s in its place: %w", req.URL.Host, err)
+		}
 		return nil, err
 	}
 	res.Body = body{res.Body, release}

@@ -158,6 +158,24 @@ func TestServicesSurviveTheLossOfTheOnlyAddress(t *testing.T) {
 	}
 }
 
+func TestErrorNamesTheServerThatWasTried(t *testing.T) {
+	inCluster(t, 3, config.Config{}, func(t *testing.T, c *cluster) {
+		var d detours
+		own := c.hostOf("voter")
+		a := d.connect(c.newAgent("a", "web"), own).awaitReady(time.Second)
+		sleep(time.Second)
+		d.redirect(a, own, "")
+		sleep(time.Minute)
+
+		for _, host := range c.hosts {
+			d.redirect(a, host, "")
+		}
+		if _, err := a.config.Client.Cluster(t.Context()); err == nil || !strings.Contains(err.Error(), ":7700 in its place: ") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 // serveOtherCluster starts a node of another cluster, and counts the requests other than checks.
 func (c *cluster) serveOtherCluster(host string) *atomic.Int32 {
 	var used atomic.Int32
