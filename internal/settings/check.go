@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -33,18 +34,36 @@ func CheckConfig(cmd *cobra.Command, s *Server) error {
 	return exit.WithCode(exit.Usage, errors.Join(config.Check(s.NodeConfig()), s.CheckProcess()))
 }
 
+// maxAlignedValue is the length of the longest value that widens its column. A list of receivers can have hundreds of
+// characters, and would make every row wrap.
+const maxAlignedValue = 48
+
 func printSettings(w io.Writer, flags *pflag.FlagSet) error {
-	t := render.NewTable(w, "SETTING", "VALUE", "FROM")
+	type row struct{ name, value, source string }
+	rows := []row{{"SETTING", "VALUE", "FROM"}}
 	flags.VisitAll(func(f *pflag.Flag) {
 		if IsSetting(f.Name) {
-			value := f.Value.String()
+			value := cmp.Or(f.Value.String(), "-")
 			if strings.Contains(value, secret.Prefix) { // given by mistake instead of its file
 				value = "(a secret)"
 			}
-			t.AddRow(f.Name, value, settingSource(f))
+			rows = append(rows, row{f.Name, render.Printable(value), render.Printable(settingSource(f))})
 		}
 	})
-	return t.Print()
+
+	var nameWidth, valueWidth int
+	for _, r := range rows {
+		nameWidth = max(nameWidth, len(r.name))
+		if n := utf8.RuneCountInString(r.value); n <= maxAlignedValue {
+			valueWidth = max(valueWidth, n)
+		}
+	}
+
+	var text []byte
+	for _, r := range rows {
+		text = fmt.Appendf(text, "%-*s  %-*s  %s\n", nameWidth, r.name, valueWidth, r.value, r.source)
+	}
+	return render.PrintText(w, text)
 }
 
 // settingSource names the variable or the line of the file that set a flag.

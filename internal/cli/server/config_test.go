@@ -83,6 +83,14 @@ func TestCheckConfigWarnsOfLikelyMistakes(t *testing.T) {
 	}
 }
 
+func TestLongValueWidensOnlyItsOwnRow(t *testing.T) {
+	long := strings.Repeat("x", 64)
+	out, _ := checkFile(t, 0, "protection: [{service: "+long+", threshold: 0.5}]\n")
+	if !regexp.MustCompile(`(?m)^http-addr {2,40}127.0.0.1:7700 {2,40}default$`).MatchString(out) || !strings.Contains(out, long) {
+		t.Errorf("got\n%s", out)
+	}
+}
+
 // TestCheckConfig checks that every setting is shown with the place where it was set.
 func TestCheckConfig(t *testing.T) {
 	t.Setenv("ROLLCALL_MAX_VOTERS", "3")
