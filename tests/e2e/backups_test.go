@@ -73,6 +73,27 @@ func TestScheduledBackupRestoresIntoANewCluster(t *testing.T) {
 	c[0].stop()
 }
 
+func TestRestoreSaysThatItRevokedItsOwnToken(t *testing.T) {
+	t.Parallel()
+	secret, file := newSecret(t), filepath.Join(t.TempDir(), "backup")
+	lost := startSecured(t, 1, secret)
+	lost.awaitRules(t)
+	lost[0].token = lost.createToken(t, "--role", "admin").Token
+	lost.must(t, "token", "revoke", "first")
+	lost.must(t, "cluster", "backup", file)
+
+	c := startSecured(t, 1, secret)
+	c.awaitRules(t)
+	if out := c.must(t, "cluster", "restore", "--yes", file); !strings.Contains(out, "The token of this command is revoked now") {
+		t.Errorf("restore says:\n%s", out)
+	}
+
+	c[0].token = lost[0].token
+	if out := c.must(t, "cluster", "restore", "--yes", "--force", file); strings.Contains(out, "revoked now") {
+		t.Errorf("with a valid token, restore says:\n%s", out)
+	}
+}
+
 func TestBundleHasNoSecretsOrNames(t *testing.T) {
 	t.Parallel()
 	s, debugAddr := newSecret(t), clustertest.Addr(t)

@@ -40,7 +40,7 @@ func newPingKeyCreateCmd() *cobra.Command {
 		key.Jobs = jobs
 		created, body, err := command.RequestJSON[wire.PingKey](cmd.Context(), r, command.Request{Method: http.MethodPost, Path: wire.PathPingKeys, Body: key})
 		if err != nil {
-			return err
+			return explainKeyPermission(err)
 		}
 		prefix, isPrefix := strings.CutSuffix(jobs[0], "*")
 		job := url.PathEscape(prefix)
@@ -63,7 +63,7 @@ func newPingKeyListCmd() *cobra.Command {
 	return c.Bind(&cobra.Command{Use: "list", Short: "List the ping keys of a namespace"}, func(cmd *cobra.Command, r *command.Client, _ []string) error {
 		list, body, err := command.RequestJSON[wire.PingKeys](cmd.Context(), r, command.Request{Path: wire.PathPingKeys})
 		if err != nil {
-			return err
+			return explainKeyPermission(err)
 		}
 		defer c.HintAtScope(cmd, r, len(list.Keys), thing.Job)
 		return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, _ bool) error {
@@ -85,8 +85,17 @@ func newPingKeyRevokeCmd() *cobra.Command {
 			}
 			_, body, err := command.RequestJSON[wire.PingKey](cmd.Context(), r, command.Request{Method: http.MethodDelete, Path: wire.PathPingKeys + "/" + args[0]})
 			if err != nil {
-				return err
+				return explainKeyPermission(err)
 			}
 			return c.Printf(cmd.OutOrStdout(), body, "Key %s is revoked.\n", args[0])
 		})
+}
+
+// explainKeyPermission adds why a refusal about ping keys names ticket keys.
+func explainKeyPermission(err error) error {
+	const permission = "ticket-key:admin"
+	if strings.Contains(err.Error(), permission) {
+		return fmt.Errorf("%w (%s also covers ping keys)", err, permission)
+	}
+	return err
 }

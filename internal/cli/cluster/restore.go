@@ -84,6 +84,9 @@ func (c *restoreCommand) restoreBackup(cmd *cobra.Command, r *command.Client, ar
 	}
 	if got.Backup.ClusterID != current.ClusterID && c.HasPin() {
 		fmt.Fprintln(cmd.ErrOrStderr(), "The tokens of the backup are valid here, also those that were revoked after it was made: check rollcall token list.")
+		if _, err := r.Access(cmd.Context()); command.ReasonOf(err) == wire.ReasonRevokedToken {
+			fmt.Fprintln(cmd.ErrOrStderr(), "The token of this command is revoked now, because it was revoked in the backup: continue with an admin token of the old cluster.")
+		}
 	}
 	return c.Printf(cmd.OutOrStdout(), body, "Restored: %s and %s%s.\n",
 		render.Count(got.Backup.Leases, "lease"), render.Count(got.Backup.Messages, "message"), c.IfWide("; the cluster goes on at revision %d", got.Revision))

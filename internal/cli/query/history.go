@@ -87,7 +87,7 @@ func warnOfDroppedEvents(w io.Writer, id string, body []byte) {
 		return
 	}
 	if n := len(page.Events); n == 0 || len(page.EarlierEnds) > 0 || page.Events[n-1].Type != "registered" {
-		fmt.Fprintf(w, "rollcall: older events of %s are not kept (see the settings event-age and event-max); rollcall why says whether it is alive, or how it ended\n", render.Printable(id))
+		fmt.Fprintf(w, "rollcall: older events of %s are not kept (they were beyond the settings event-age and event-max, or a restore removed them); rollcall why says whether it is alive, or how it ended\n", render.Printable(id))
 	}
 }
 

@@ -108,7 +108,7 @@ func TestHistorySaysThatOlderEventsAreNotKept(t *testing.T) {
 		clitest.StartFake(t, map[string]string{"GET /v1/leases/pay-1/history": page})
 		for _, format := range []string{"table", "json"} {
 			out, errOut := rollcall.Run(t, 0, "history", "pay-1", "-o", format)
-			if strings.Contains(errOut, "older events of pay-1 are not kept") != warns || strings.Contains(out, "not kept") {
+			if strings.Contains(errOut, "older events of pay-1 are not kept") != warns || strings.Contains(errOut, "restore") != warns || strings.Contains(out, "not kept") {
 				t.Errorf("%s as %s: stdout %q, stderr %q", page, format, out, errOut)
 			}
 		}
