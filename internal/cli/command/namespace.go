@@ -31,6 +31,7 @@ type namespaceChoice struct {
 	mu      sync.Mutex // guards the fields below
 	adopted string     // the token's namespace, or that of an earlier run; "" until a node has refused the default one
 	served  string     // the Authorization header of the first request that has succeeded
+	wrote   bool       // a write has succeeded in the default namespace, so the token covers it
 }
 
 // adopt takes the namespace of a token, and reports whether the command is in it now. A command moves at most
@@ -49,20 +50,22 @@ func (n *namespaceChoice) adopt(namespaces []string, authorization string) bool 
 	return n.adopted == namespaces[0]
 }
 
-// mayMove reports whether the refusal of a request would move the command.
+// mayMove reports whether a request may get a refusal that moves the command. Only such a request gets
+// apipath.HeaderImplicitNS, because a node serves a heartbeat with that header on its slower path.
 func (n *namespaceChoice) mayMove(authorization string) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.mayMoveLocked(authorization)
+	return !n.wrote && n.mayMoveLocked(authorization)
 }
 
 func (n *namespaceChoice) mayMoveLocked(authorization string) bool {
 	return n.adopted == "" && (authorization == "" || n.served == "" || n.served == authorization)
 }
 
-func (n *namespaceChoice) noteSuccess(authorization string) {
+func (n *namespaceChoice) noteSuccess(authorization string, wrote bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.wrote = n.wrote || wrote
 	if n.served == "" {
 		n.served = authorization
 	}
@@ -96,7 +99,8 @@ func (t namespaceTransport) RoundTrip(req *http.Request) (*http.Response, error)
 	if start < 0 || named != "" && named != wire.DefaultNS {
 		return t.next.RoundTrip(req)
 	}
-	if ns := t.current(); ns != "" && t.redirects && apipath.IsNamespaced(req.URL.EscapedPath()[start:]) {
+	namespaced := apipath.IsNamespaced(req.URL.EscapedPath()[start:])
+	if ns := t.current(); ns != "" && t.redirects && namespaced {
 		return t.next.RoundTrip(inNamespace(req, ns))
 	}
 
@@ -110,7 +114,7 @@ func (t namespaceTransport) RoundTrip(req *http.Request) (*http.Response, error)
 		return nil, err
 	}
 	if res.StatusCode < http.StatusBadRequest {
-		t.noteSuccess(authorization)
+		t.noteSuccess(authorization, namespaced && req.Method != http.MethodGet)
 	}
 	if res.StatusCode != http.StatusForbidden || !t.adopt(boundNamespaces(peekProblem(res)), authorization) {
 		return res, nil

@@ -35,6 +35,7 @@ func (n *boundNode) RoundTrip(req *http.Request) (*http.Response, error) {
 func TestNamespaceChoice(t *testing.T) {
 	for name, c := range map[string]struct{ calls, want []string }{
 		"an unbound token costs no request": {[]string{"all /v1/alive"}, []string{"/v1/alive x"}},
+		"only the first write is marked":    {[]string{"all /v1/heartbeats", "all /v1/heartbeats"}, []string{"/v1/heartbeats x", "/v1/heartbeats x"}},
 		"only the first request is refused": {
 			[]string{"shop /v1/alive", "shop /v1/locks?q=a%20b", "shop /v1/access"},
 			[]string{"/v1/alive x", "/v1/alive?ns=shop x", "/v1/locks?ns=shop&q=a%20b x", "/v1/access x"},
