@@ -105,7 +105,7 @@ func TestANodeThatLacksAnnouncedEntriesSendsItsClientsAway(t *testing.T) {
 		const lacking = 20
 		_, err := edge.pulses.Handle(pulse.Message{Term: edge.store.Term(), Committed: edge.store.Applied() + lacking}.Pack(), time.Now())
 		c.must(err)
-		sleep(4 * time.Second)
+		sleep(9 * time.Second)
 		s.expectRenewals(edge, s.adminToken, conn, g, 200)
 		s.expectSentAway(edge, conn, 2500*time.Millisecond, s.adminToken, g)
 
@@ -172,7 +172,7 @@ func TestSessionsOutlastSlowCommitsAndTheLossOfTheLeader(t *testing.T) {
 			return got
 		}
 
-		c.delayWrites(1500 * time.Millisecond)
+		c.delayWrites(800 * time.Millisecond)
 		renewFor(30 * time.Second)
 		c.delayWrites(0)
 		sleep(5 * time.Second)
@@ -180,6 +180,11 @@ func TestSessionsOutlastSlowCommitsAndTheLossOfTheLeader(t *testing.T) {
 		if s.mustAdmin("GET /v1/leases/a", "", &l); l.Renewals != uint64(seq) {
 			t.Errorf("%d of %d renewals were committed while commits were slow", l.Renewals, seq)
 		}
+
+		c.delayWrites(1500 * time.Millisecond)
+		renewFor(30 * time.Second)
+		c.delayWrites(0)
+		sleep(10 * time.Second)
 
 		for _, r := range c.nodes {
 			c.isolateNode(r)

@@ -182,8 +182,9 @@ func (m *Monitor) Staleness() (time.Duration, bool) {
 	return m.freshness.staleness(m.cfg.Store.Applied())
 }
 
-// maxBacklog is how long a node may lack an entry that its leader has announced. Slow disks need seconds.
-const maxBacklog = 5 * time.Second
+// maxBacklog is how long a node may lack an entry that its leader has announced. That may take five writes,
+// and the slowest disks that rollcall supports need 1.5 s for each.
+const maxBacklog = 10 * time.Second
 
 // IsBehind reports whether this node reaches a leader, but has not applied what that committed maxBacklog ago.
 func (m *Monitor) IsBehind() bool {
