@@ -135,9 +135,6 @@ func environment(c *command.Connection, id string, epoch uint64) []string {
 	if c.CACert != "" {
 		env = append(env, clientsdk.EnvCACert+"="+c.CACert)
 	}
-	if ns := c.ChosenNamespace(); ns != "" { // an SDK in CMD cannot learn it from the token
-		env = append(env, "ROLLCALL_NS="+ns)
-	}
 	if id != "" {
 		env = append(env, "ROLLCALL_ID="+id)
 	}
