@@ -8,6 +8,9 @@ const shortening = 128
 // was restored. Below rules level 3 it knows of no restore.
 func (s *State) IndexOrigin() uint64 { return max(s.first, s.origin) }
 
+// WasRestored reports whether IndexOrigin is that of a restore or a recovery.
+func (s *State) WasRestored() bool { return s.origin > 0 }
+
 // ShortIndex returns a number of at most 14 digits for a revision, for clients that would round a
 // longer one. From origin on, which is an IndexOrigin, each revision has an index of its own.
 // Indexes also grow across a jump, unless the cluster has made more than 16,000 changes a second

@@ -26,11 +26,13 @@ type basis struct {
 	epoch                           uint64 // 0 without a live lease
 	ended                           uint64 // without a live lease, the epoch of the last one
 	origin                          uint64 // the revision of the bootstrap or the last restore
+	restored                        bool   // origin is that of a restore
 }
 
 func readBasis(r *registry.Replica, who registry.Identity) basis {
 	record, expectation, heartbeats := ledger.JobKeys(who)
-	b := basis{stored: r.IncidentValue(record), expectation: r.IncidentValue(expectation), heartbeats: r.IncidentValue(heartbeats), origin: r.IndexOrigin()}
+	b := basis{stored: r.IncidentValue(record), expectation: r.IncidentValue(expectation), heartbeats: r.IncidentValue(heartbeats)}
+	b.origin, b.restored = r.IndexOrigin(), r.WasRestored()
 	if b.epoch = r.EpochOf(who.NS, who.ID); b.epoch == 0 {
 		end, _ := r.Certificate(who.NS, who.ID)
 		b.ended = end.Epoch

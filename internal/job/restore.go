@@ -34,7 +34,7 @@ func (j *Job) predatesOrigin() bool {
 	for _, r := range j.Runs {
 		written = max(written, r.StartedAt, r.EndedAt)
 	}
-	return j.basis.origin != 0 && written <= j.originTime()
+	return j.basis.restored && written <= j.originTime() // the clock may have been ahead at the bootstrap
 }
 
 // resumeAfterRestore stops waiting for the reports that the restore may have lost. Runs that were reported
@@ -56,5 +56,5 @@ func (j *Job) resumeAfterRestore() {
 
 // isBeforeRestore reports whether a restore has followed a time, so that unknown runs may have followed it too.
 func (j *Job) isBeforeRestore(t wire.Time) bool {
-	return t < j.originTime() && j.originTime() <= j.now
+	return j.basis.restored && t < j.originTime() && j.originTime() <= j.now
 }

@@ -153,3 +153,32 @@ func TestUpgradeIsNoRestore(t *testing.T) {
 		t.Errorf("the record is rewritten: %+v", c)
 	}
 }
+
+func TestBootstrapWithAFastClockIsNoRestore(t *testing.T) {
+	for _, ahead := range []time.Duration{5 * time.Minute, 24 * time.Hour} {
+		t.Run(ahead.String(), func(t *testing.T) {
+			r := newReplica()
+			r.apply(0, &registry.SetRules{Level: registry.LatestRules, FirstRevision: registry.FirstRevision(r.Wall + ahead.Milliseconds())})
+			r.apply(0, r.plan(t, "job", Report{RunReport: wire.RunReport{ID: "a", Start: true}, Timing: hourly}))
+			r.dropOrigin()
+
+			r.sweepFor(t, 10*time.Minute)
+			r.wantJob(t, wire.JobRunning, wire.RunRunning)
+		})
+	}
+}
+
+func TestUpgradeLeavesAPausedJobAlone(t *testing.T) {
+	r := newReplica()
+	r.apply(0, &registry.SetRules{Level: registry.LatestRules, FirstRevision: registry.FirstRevision(r.Wall)})
+	r.apply(1000, declare("job"))
+	r.sweepFor(t, time.Second)
+	j := Load(r.View, "a", "job")
+	j.Pause()
+	r.apply(0, j.Command(0))
+	r.dropOrigin()
+
+	if c := Load(r.View, "a", "job").Command(0); c != nil {
+		t.Errorf("the record is rewritten: %+v", c)
+	}
+}
