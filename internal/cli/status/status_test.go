@@ -211,6 +211,19 @@ func TestAllIsNotWellWhileANodeAils(t *testing.T) {
 	wantAll(t, out, "but the cluster is short of disk space.", "disk nearly full on e1; see rollcall doctor")
 }
 
+func TestATokenIsNotTriedOnTheClusterInVain(t *testing.T) {
+	for permission, asks := range map[string]bool{"cluster:read": true, "lease:read": false} {
+		(&fakeNode{others: map[string]any{
+			wire.PathAccess:  wire.Access{Token: &wire.Token{}, Permissions: []string{permission}},
+			wire.PathCluster: wire.Cluster{Nodes: []wire.Node{{ID: "e1", DiskFull: true}}},
+		}}).start(t)
+
+		if out, _ := rollcall.Run(t, exit.Done, "status"); strings.Contains(out, "e1") != asks {
+			t.Errorf("with %s:\n%s", permission, out)
+		}
+	}
+}
+
 func TestListAndUnknownNameWarnWithoutQuorum(t *testing.T) {
 	(&fakeNode{noLeader: true}).start(t)
 	for _, arg := range []string{"services", "web"} {

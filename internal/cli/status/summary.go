@@ -107,13 +107,27 @@ func (c *statusCommand) fetchSummary(ctx context.Context, r *command.Client) (*s
 	}
 	s.verdict = newVerdict(cluster, cluster.Voters.Missing > 0 || slices.ContainsFunc(s.Trouble, needsAttention))
 
-	if view, err := get[wire.Cluster](ctx, r, wire.PathCluster, nil); err == nil {
+	if view := readCluster(ctx, r); view != nil {
 		s.nodes = view.Nodes
 		s.Holds = slices.DeleteFunc(append([]wire.Held{}, view.Protection.Holds...), func(h wire.Held) bool { return !c.everywhere && h.NS != c.Namespace() })
 	}
 	c.addSetAside(ctx, r, s)
 	c.addNamespaces(ctx, r, s)
 	return s, ctx.Err()
+}
+
+// readCluster returns nil if the cluster cannot be read. It does not ask with a token that may not, since
+// the refusal would be audited.
+func readCluster(ctx context.Context, r *command.Client) *wire.Cluster {
+	if access, err := r.Access(ctx); err == nil && access.Token != nil && !slices.Contains(access.Permissions, "cluster:read") {
+		return nil
+	}
+
+	view, err := get[wire.Cluster](ctx, r, wire.PathCluster, nil)
+	if err != nil {
+		return nil
+	}
+	return view
 }
 
 // addSetAside adds the things that are not in trouble, but take no traffic or raise no alerts.
