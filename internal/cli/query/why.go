@@ -61,6 +61,7 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 				return nil
 			}
 
+			l.RenewedAt = lastPing(l, &job)
 			drain := r.ExplainDrain(ctx, l)
 			roles := slices.Concat(explainAsThing(ctx, r, l, answerRevision(header), len(drain) > 0), drain, explainLock(ctx, r, l), explainJob(job))
 			printExplanation(w, l, roles, c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
@@ -123,6 +124,21 @@ func explainJob(job wire.Job) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("It is a job in the state %s: see rollcall jobs show %s%s.", job.State, command.ShellWord(job.ID), command.NSFlag(job.NS))}
+}
+
+// lastPing returns when a lease was last renewed by its holder. The cluster also renews the lease of a job
+// when it moves the deadline, as after a restore.
+func lastPing(l *wire.Lease, job *wire.Job) wire.Time {
+	var reported wire.Time
+	for _, run := range job.Runs {
+		reported = max(reported, run.StartedAt, run.EndedAt)
+	}
+
+	const commitMS = 2000 // between a report and the renewal that it causes
+	if reported == 0 || job.RunningSince != 0 || l.RenewedAt-reported <= commitMS {
+		return l.RenewedAt
+	}
+	return reported
 }
 
 // explainIdleJob stands in for the end record of a job that is paused or waits, and is nil for any other lease. That

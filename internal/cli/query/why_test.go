@@ -27,3 +27,20 @@ func TestWhyGivesTheRealAgeOfAPingAfterAnOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestARenewalByTheClusterIsNoPing(t *testing.T) {
+	const renewed = 90_000
+	for name, c := range map[string]struct {
+		job  wire.Job
+		want wire.Time
+	}{
+		"no run":        {wire.Job{}, renewed},
+		"its own end":   {wire.Job{Runs: []wire.Run{{StartedAt: 1000, EndedAt: renewed - 5}}}, renewed},
+		"a run lives":   {wire.Job{RunningSince: 1000, Runs: []wire.Run{{StartedAt: 1000}}}, renewed},
+		"after restore": {wire.Job{Runs: []wire.Run{{Result: wire.RunUnknown, StartedAt: 5000}, {EndedAt: 1000}}}, 5000},
+	} {
+		if got := lastPing(&wire.Lease{RenewedAt: renewed}, &c.job); got != c.want {
+			t.Errorf("%s: the last ping was at %d, want %d", name, got, c.want)
+		}
+	}
+}
