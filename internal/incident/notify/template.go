@@ -124,15 +124,20 @@ func expand(node any, value func(written, name, escape string) string) (result a
 // nothing of the template, which may have a key in it.
 func (t *Template) Warning() string {
 	const cure = "write ${title} and ${text}, or ${link}, ${severity} or ${subject}"
-	if !slices.ContainsFunc(valueNames, func(name string) bool { return t.Uses[name] && name != "to" && name != "secret" }) {
-		return "has no placeholder for the alert, so every message is the same: " + cure
-	}
 
+	var faults []string
+	if !slices.ContainsFunc(valueNames, func(name string) bool { return t.Uses[name] && name != "to" && name != "secret" }) {
+		faults = append(faults, "has no placeholder for the alert, so every message is the same")
+	}
 	rest := placeholder.ReplaceAllString(t.Source, "")
 	if at := lookalike.FindStringIndex(rest); at != nil {
-		return fmt.Sprintf("has a placeholder of another syntax in line %d, which is sent as it is: %s", 1+strings.Count(rest[:at[0]], "\n"), cure)
+		faults = append(faults, fmt.Sprintf("has a placeholder of another syntax in line %d, which is sent as it is", 1+strings.Count(rest[:at[0]], "\n")))
 	}
-	return ""
+
+	if len(faults) == 0 {
+		return ""
+	}
+	return strings.Join(faults, ", and ") + ": " + cure
 }
 
 // Hash is the same for templates that differ only in their layout. It is too short to confirm a
