@@ -58,8 +58,8 @@ func TestScriptChecksWithoutTheFlagAreRefusedWithTheirLine(t *testing.T) {
 }
 
 func TestListUnderCheckDoesNotHideMergedChecks(t *testing.T) {
-	_, err := loadFile(t, "a.yaml", "x-base: &base {checks: [{ttl: 1m}]}\nservice: {<<: *base, name: a, check: [{ttl: 2m}]}")
-	if err == nil || !strings.Contains(err.Error(), `a.yaml:2: the key "check" wants`) {
+	_, err := loadFile(t, "a.yaml", "x-base: &base {checks: [{args: [x], interval: 1m}]}\nservice: {<<: *base, name: a, check: [{ttl: 2m}]}")
+	if err == nil || !strings.Contains(err.Error(), "--enable-local-script-checks") { // which only the merged check needs
 		t.Errorf("got %v", err)
 	}
 }
