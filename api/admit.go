@@ -99,7 +99,7 @@ func (s *Server) authorizeRequest(ep *endpoint, r *exchange.Request) error {
 	}
 
 	who := r.Caller // a copy, since a session must not keep ImplicitNS
-	who.ImplicitNS = r.HTTP.Header.Get(apipath.HeaderImplicitNS) == "true"
+	who.ImplicitNS = who.Token != nil && r.HTTP.Header.Get(apipath.HeaderImplicitNS) == "true"
 	if t := who.Token; ep.filtered && t != nil {
 		return s.service.Access.Authorize(who, op, r.NS, t.OwnID())
 	}

@@ -11,7 +11,8 @@ import (
 const metaWeight = "weight"
 
 // Traffic is the part of a live lease that decides whether, where and how much it is called.
-// The audit log records every change of it, whichever request made the change.
+// The audit log records every change of it, whichever request made the change. A new field must also be
+// kept in registry.Result.Previous.
 type Traffic struct {
 	drains, critical bool
 	address          string
@@ -81,7 +82,7 @@ func (t Traffic) ChangeTo(after Traffic) (c TrafficChange) {
 	}
 	if after.critical && !t.critical {
 		c.Check = Critical
-	} else if t.critical && !after.drains { // a drain hides a check, which has not passed therefore
+	} else if t.critical && !after.drains { // a drain also clears critical, although the check has not passed
 		c.Check = Passing
 	}
 

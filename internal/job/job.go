@@ -102,7 +102,7 @@ func Load(view ledger.View, ns, id string) *Job {
 	case leased:
 		j.infer(lease.TTL, lease.RenewedAt, lease.RenewedAt)
 		j.Expires = j.leaseEnds
-		if j.isBeforeRestore(wire.Time(lease.RenewedAt)) { // which may have given the lease a full TTL
+		if j.isBeforeRestore(wire.Time(lease.RenewedAt)) { // the restore may have given the lease a full TTL
 			j.Due = min(j.dueAfter(j.originTime()), j.now+wire.Time(j.leaseEnds-j.clusterMS))
 		}
 	case ended && end.Died():

@@ -47,7 +47,7 @@ type record struct {
 	ClaimedUntil wire.Time `json:"claimed_until,omitempty"`
 	ClaimedBy    string    `json:"claimed_by,omitempty"` // the id of that start
 
-	// Origin is basis.origin as of the last write, or 0 if an earlier release has made that. See restore.go.
+	// Origin is basis.origin as of the last write, or 0 if an earlier release wrote the record. See restore.go.
 	Origin uint64 `json:"origin,omitempty"`
 
 	Runs []*run `json:"runs,omitempty"` // newest first

@@ -54,7 +54,7 @@ func (j *Job) resumeAfterRestore() {
 	j.Deadline = 0 // so that arm computes Expires again
 }
 
-// isBeforeRestore reports whether a restore has followed a time, so that unknown runs may have followed it too.
+// isBeforeRestore reports whether t lies before the last restore, which may have lost the runs after t.
 func (j *Job) isBeforeRestore(t wire.Time) bool {
 	return j.basis.restored && t < j.originTime() && j.originTime() <= j.now
 }

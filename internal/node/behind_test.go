@@ -95,6 +95,36 @@ func TestAnEdgeWithAFullDiskSendsItsClientsAway(t *testing.T) {
 	})
 }
 
+func TestAnEdgeWithAFullDiskRefusesTheRenewalsOfTickets(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		edge := c.startNodeAt("n4", testHost(4), config.Config{Edge: true})
+		c.awaitReady()
+		sleep(15 * time.Second) // the leader raises the rules level to that of tickets
+		_, sign := c.addTicketSigner()
+		send := func(r *runningNode, path string, body any, want int) answer {
+			got, err := c.sendRequestTo(r.host, "POST", path, body, "Authorization", "Bearer "+sign("ann"))
+			if c.must(err); got.status != want {
+				t.Errorf("%s on %s gets %d, want %d: %s", path, r.name, got.status, want, got.body)
+			}
+			return got
+		}
+
+		var g wire.Grant
+		send(edge, wire.PathLeases, map[string]any{"ttl_ms": 30_000}, 201).decodeInto(t, &g)
+		edge.diskSize.Store(1)
+		c.grantLease(c.awaitLeader(), "unapplied", time.Hour)
+		sleep(time.Second)
+
+		path, beat := wire.PathLeases+"/"+g.ID+"/heartbeat", wire.Heartbeat{Epoch: g.Epoch, Seq: 1}
+		var p wire.Problem
+		if send(edge, path, beat, 503).decodeInto(t, &p); p.Code != wire.CodeTooStale || !p.Retryable {
+			t.Errorf("the refusal is %+v", p)
+		}
+		send(c.awaitLeader(), path, beat, 200)
+	})
+}
+
 func TestANodeThatLacksAnnouncedEntriesSendsItsClientsAway(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		s, edge := c.startSecuredEdge()

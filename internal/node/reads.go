@@ -15,7 +15,8 @@ import (
 	"github.com/rollcall/rollcall/registry/watch"
 )
 
-// maxClockLag is how late the replica's time may be after Await. Slow commits alone stay below it.
+// maxClockLag is how late the replica's time may be after Await. With a lower limit, slow disks would make
+// every leader read commit an entry.
 const maxClockLag = 5 * time.Second
 
 // Await waits until this replica is fresh enough for a read of that consistency. Writes take their

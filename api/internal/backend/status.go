@@ -15,7 +15,7 @@ type Status struct {
 	// NeverCaughtUp is true until this replica has once had everything that a leader had
 	// committed. Until then, a lease that it does not have may well be alive.
 	NeverCaughtUp bool
-	// Behind is true while the node reaches a leader, but cannot apply its entries.
+	// Behind is true while the node cannot apply the entries of a leader that it reaches, or has no disk space for them.
 	Behind bool
 	// Ready is nil when the node is ready, and otherwise the reason why it is not.
 	Ready error

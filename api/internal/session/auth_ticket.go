@@ -49,7 +49,7 @@ func (c *session) refreshTicket(q call, f *params.Members) {
 // renewAfter begins a heartbeat after it has confirmed the token, and ended the memberships that a ticket does not allow.
 func (c *session) renewAfter(leaves []registry.Command, q call, token uint64) {
 	c.workers.Go(func() {
-		defer problem.LogPanic(c.logger(), "ending memberships")
+		defer problem.LogPanic(c.logger(), "preparing a heartbeat")
 		err := c.server.Access.ConfirmRenewal(context.Background(), c.caller)
 		if err == nil {
 			err = c.server.EndMemberships(context.Background(), leaves)

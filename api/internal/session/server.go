@@ -93,11 +93,8 @@ func (s *Server) GetSession(_ context.Context, r *exchange.Request) (exchange.Re
 		return exchange.Response{}, err
 	}
 	s.Gates.Upgrade.Wait()
-	switch status := s.Node.Status(); {
-	case status.Behind:
-		return exchange.Response{}, backend.ErrBehind
-	case status.NeverCaughtUp:
-		return exchange.Response{}, backend.ErrNeverCaughtUp
+	if status := s.Node.Status(); status.Behind || status.NeverCaughtUp {
+		return exchange.Response{}, status.CatchUpError()
 	}
 	pool := s.poolFor(r.Caller)
 	if err := s.EnterPool(pool, r.Caller); err != nil {

@@ -1,10 +1,10 @@
-// Package apipath tells which paths of the HTTP API belong to a namespace.
+// Package apipath tells which requests of the HTTP API belong to a namespace, and marks those that name none.
 package apipath
 
 import "strings"
 
-// A command sets HeaderImplicitNS to "true" if nobody has named the namespace of a request, and it will move to the
-// only namespace of its token after a refusal. A node does not audit that refusal. Older nodes ignore the header.
+// HeaderImplicitNS is "true" if the user has named no namespace, so that the command will move to the only
+// namespace of its token after a refusal. A node does not audit that refusal. Older nodes ignore the header.
 const HeaderImplicitNS = "Rollcall-Implicit-Namespace"
 
 // IsNamespaced reports whether a path belongs to a namespace. That is so for all paths

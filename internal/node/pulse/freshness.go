@@ -17,21 +17,22 @@ type freshness struct {
 	waiting []commitNote // not applied yet, oldest first; at most 64
 	reached time.Time    // of the newest note whose commit index is applied
 
-	// contact counts the time in which notes kept arriving. It leaves out the time without a leader,
+	// contact is a clock that runs only while pulses arrive. It leaves out the time without a leader,
 	// and pauses of this process.
 	contact time.Duration
-	noted   time.Time // when the last note arrived
+	noted   time.Time // when the last pulse arrived
 
-	applied uint64        // the newest entry that is known to be applied
-	timed   uint64        // the newest entry that is known to have set the replica's time
-	oldest  time.Duration // the greatest age of the replica since just before that entry
-	recent  time.Duration // the same since the last call of clockLag
+	// These serve clockLag.
+	applied uint64        // the highest applied index that a caller has passed
+	timed   uint64        // the index of the registry's newest entry, which has set the replica's time
+	oldest  time.Duration // the greatest age of the replica since just before it applied that entry
+	recent  time.Duration // the greatest age of the replica since the last call of clockLag
 }
 
 type commitNote struct {
 	at        time.Time
 	committed uint64
-	contact   time.Duration // of the freshness, when the note arrived
+	contact   time.Duration // freshness.contact when the pulse arrived
 }
 
 // noteCommit notes the commit index of a pulse that was sent no earlier than at.
@@ -61,7 +62,7 @@ func (h *freshness) staleness(applied uint64) (time.Duration, bool) {
 	return h.age(), true
 }
 
-// backlog returns for how long notes have named an entry that the replica lacks. It is 0 once they cease.
+// backlog returns for how long pulses have announced an entry that the replica lacks. It is 0 after 2 s without a pulse.
 func (h *freshness) backlog(applied uint64) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -71,8 +72,9 @@ func (h *freshness) backlog(applied uint64) time.Duration {
 	return h.contact - h.waiting[0].contact
 }
 
-// clockLag returns the greatest age that the replica has had since just before the entry timed. That is the
-// registry's newest, and must be read after applied. Other entries, such as a promotion, leave a late clock late.
+// clockLag returns the greatest age that the replica has had since just before it applied the registry's newest
+// entry, whose index is timed. Raft's own entries, such as a promotion, carry no time, so they do not reset the
+// result. The caller must read applied before timed.
 func (h *freshness) clockLag(applied, timed uint64) time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -81,7 +83,7 @@ func (h *freshness) clockLag(applied, timed uint64) time.Duration {
 	if timed > h.timed {
 		h.timed, h.oldest = timed, h.recent
 	}
-	if applied == h.applied { // else recent may be the age before an entry that comes after timed
+	if applied == h.applied { // a caller with an outdated index must leave recent for the next entry
 		h.recent = 0
 	}
 	return h.oldest

@@ -124,7 +124,7 @@ func (m *Monitor) Handle(payload []byte, since time.Time) ([]byte, error) {
 	}
 	m.cfg.Space.SetLeaderRefuses(p.SpaceLow != 0)
 	ack := pulseAck{N: p.N, Term: p.Term, Applied: m.cfg.Store.Applied()}
-	m.freshness.clockLag(ack.Applied, m.cfg.LastEntry()) // keeps ClockLag small on a node that nobody asks
+	m.freshness.clockLag(ack.Applied, m.cfg.LastEntry()) // without regular calls, ClockLag would overstate the lag
 	ack.CheckIndex, ack.Digest = m.cfg.LastCheck()
 	m.compareDigest(p.CheckIndex, p.MajorityDigest)
 	return ack.pack(), nil
@@ -182,8 +182,8 @@ func (m *Monitor) Staleness() (time.Duration, bool) {
 	return m.freshness.staleness(m.cfg.Store.Applied())
 }
 
-// maxBacklog is how long a node may lack an entry that its leader has announced. That may take five writes,
-// and the slowest disks that rollcall supports need 1.5 s for each.
+// maxBacklog is how long a node may lack an entry that its leader has announced. A follower may need five
+// writes to catch up, and the slowest disks that rollcall supports take 1.5 s for each.
 const maxBacklog = 10 * time.Second
 
 // IsBehind reports whether this node reaches a leader, but has not applied what that committed maxBacklog ago.
