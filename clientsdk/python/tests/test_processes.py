@@ -56,6 +56,55 @@ def test_ctrl_c_leaves_the_queue(client):
         """) == ["left"]
 
 
+def test_ctrl_c_that_does_not_wake_the_main_thread_leaves_the_queue(client):
+    """A signal for another thread has the same effect as one that comes just before the main thread blocks."""
+    with client.lock("a"):
+        assert python("""
+            signal.signal(signal.SIGINT, signal.default_int_handler)
+            events = client.watch()
+            next(events)
+            threading.Thread(target=lambda: (next(events), signal.raise_signal(signal.SIGINT))).start()
+            try:
+                client.lock("a")
+            except KeyboardInterrupt:
+                print(next(events).type)
+        """) == ["left"]
+
+
+@pytest.mark.parametrize("queued", [False, True])
+@pytest.mark.parametrize(
+    "call",
+    [
+        "client.lock('a')",
+        "client.request('GET', '/v1/watch', query=poll)",
+        "asyncio.new_event_loop().run_until_complete(rollcall.aio.Client().request('GET', '/v1/watch', query=poll))",
+        "report._use(), report._begin(started)",
+    ],
+    ids=["lock", "request", "aio", "job"],
+)
+def test_ctrl_c_while_a_call_is_handed_over_cancels_it(client, call, queued):
+    with client.lock("a"):
+        assert python(f"""
+            import asyncio, time
+            poll = dict(prefix="none", after=client.request("GET", "/v1/watch")["next"], wait_ms=60_000)
+            (report := client.job("j", ttl=100))._used = {"report" not in call}
+            engine, started = rollcall._engine.engine(), rollcall._calls.Run("r", rollcall._engine.now(), 0)
+            def interrupted(*args, **kwargs):
+                del engine.loop.call_soon_threadsafe
+                if {queued}:
+                    engine.loop.call_soon_threadsafe(*args, **kwargs)
+                raise KeyboardInterrupt
+            engine.loop.call_soon_threadsafe = interrupted
+            try:
+                {call}
+            except KeyboardInterrupt:
+                client.alive()
+                while engine._tasks:
+                    time.sleep(0.01)
+                print(len(client.alive()))
+        """) == ["1"]
+
+
 def test_exit_leaves_leases_but_releases_no_lock(api):
     python("client.register('a'); client.lock('b', ttl=100); 1 / 0", status=1)
     assert "ZeroDivisionError" in eventually(lambda: api("leases/a").get("certificate"))["reason"]

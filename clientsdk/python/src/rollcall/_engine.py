@@ -8,7 +8,6 @@ import encodings.idna  # noqa: F401 (a child hangs if it is forked while a threa
 import logging
 import math
 import os
-import queue
 import random
 import selectors
 import socket
@@ -17,7 +16,7 @@ import threading
 import time
 import weakref
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from ._servers import before_uwsgi_fork
 
@@ -27,6 +26,7 @@ Coro = Coroutine[Any, Any, T]
 # Each system call gives up the GIL, and getting it back takes about 5 ms per busy thread. So a loop
 # that has tasks to run polls its sockets only once in this many turns.
 POLL_EVERY = 16
+SIGNAL_CHECK = 0.2  # how often a blocked main thread runs the handlers of signals that did not wake it
 STARVED_SLOTS = 2
 STARVED_AFTER = 0.006  # for a sleep of 2 ms, to which a busy thread adds at least 5 ms
 
@@ -82,7 +82,7 @@ class _Loop(asyncio.SelectorEventLoop):
 
 
 class Engine:
-    """The loop and what runs on it. Other threads use only `submit`."""
+    """The loop and what runs on it. Other threads reach it through a `Submission`."""
 
     def __init__(self) -> None:
         self.pid = os.getpid()
@@ -113,20 +113,6 @@ class Engine:
         self._tasks.discard(task)
         if not task.cancelled():
             task.exception()
-
-    def submit(self, work: Coro[T], done: Callable[[asyncio.Future[T]], object]) -> Callable[[], object]:
-        """Start work from another thread, and return a function that cancels it."""
-        task: asyncio.Future[T]
-
-        def start() -> None:
-            nonlocal task
-            task = self.spawn(work)
-            task.add_done_callback(done)
-
-        # An empty context, or a lease would keep the caller's context variables alive.
-        self.loop.call_soon_threadsafe(start, context=contextvars.Context())
-        # One more turn of the loop lets the work begin, so that a release is never cancelled unseen.
-        return lambda: self.loop.call_soon_threadsafe(lambda: self.loop.call_soon(task.cancel))
 
     def in_thread(self, key: Hashable, function: Callable[[], T], fork_wait: float = 0) -> asyncio.Future[T]:
         """Call a function that may hang, or join the running call with that key.
@@ -224,7 +210,35 @@ def refuse_greenlets() -> None:
             raise RuntimeError(f"rollcall does not support {library}: use threads (gunicorn -k gthread) or asyncio")
 
 
-def _submit(work: Coro[T], done: Callable[[asyncio.Future[T]], object]) -> Callable[[], object]:
+class Submission(Generic[T]):
+    """Work that another thread hands to the engine.
+
+    A signal handler can raise anywhere in `start`, so the caller has the means to cancel the work before that.
+    """
+
+    def __init__(self, work: Coro[T], done: Callable[[asyncio.Future[T]], object] = lambda _: None) -> None:
+        self._engine, self._work, self._done = engine(), work, done
+        self._task: asyncio.Future[T] | None = None
+
+    def start(self) -> None:
+        self._on_engine(self._begin)
+
+    def cancel(self) -> None:
+        # One more turn of the loop lets the work begin, so that a release is never cancelled unseen.
+        self._on_engine(lambda: self._engine.loop.call_soon(self._begin().cancel))
+
+    def _on_engine(self, function: Callable[[], object]) -> None:
+        # An empty context, or a lease would keep the caller's context variables alive.
+        self._engine.loop.call_soon_threadsafe(function, context=contextvars.Context())
+
+    def _begin(self) -> asyncio.Future[T]:
+        if not self._task:
+            self._task = self._engine.spawn(self._work)
+            self._task.add_done_callback(self._done)
+        return self._task
+
+
+def _check_caller(work: Coro[T]) -> None:
     try:
         refuse_greenlets()
         if sys.is_finalizing() or threading.current_thread() is engine().thread:
@@ -232,26 +246,40 @@ def _submit(work: Coro[T], done: Callable[[asyncio.Future[T]], object]) -> Calla
     except RuntimeError:
         work.close()
         raise
-    return engine().submit(work, done)
 
 
-def run(work: Coro[T], timeout: float | None = None) -> T:
-    """Run work on the engine and block until it ends. Ctrl-C cancels it, and a timeout raises queue.Empty."""
-    result: queue.SimpleQueue[asyncio.Future[T]] = queue.SimpleQueue()  # safe in signal handlers
-    cancel = _submit(work, result.put)
+def run(work: Coro[T], timeout: float = math.inf) -> T:
+    """Run work on the engine and block until it ends. Ctrl-C cancels it, and so does a timeout, with TimeoutError."""
+    _check_caller(work)
+    ended: list[asyncio.Future[T]] = []
+    running = _thread.allocate_lock()  # unlike an Event, it is safe in signal handlers
+    running.acquire()
+
+    def done(task: asyncio.Future[T]) -> None:
+        ended.append(task)
+        running.release()
+
+    # A signal interrupts the wait only if it reaches this thread after the wait has begun. If it comes a moment
+    # earlier, or reaches another thread, its handler runs when the wait ends. So the main thread waits in slices.
+    longest = SIGNAL_CHECK if threading.get_ident() == threading.main_thread().ident else 3600
+    submission, deadline = Submission(work, done), time.monotonic() + timeout
     try:
-        task = result.get(timeout=timeout)
+        submission.start()
+        while not running.acquire(timeout=max(min(deadline - time.monotonic(), longest), 0)):
+            if time.monotonic() >= deadline:
+                raise TimeoutError("timed out")
     except BaseException:
-        cancel()
+        submission.cancel()
         raise
     finally:
         if before_uwsgi_fork():
             engine().selector.await_idle()
-    return task.result()
+    return ended[0].result()
 
 
 async def run_async(work: Coro[T]) -> T:
     """Run work on the engine and await it from another loop."""
+    _check_caller(work)
     loop = asyncio.get_running_loop()
     result: asyncio.Queue[asyncio.Future[T]] = asyncio.Queue()
 
@@ -259,11 +287,12 @@ async def run_async(work: Coro[T]) -> T:
         with contextlib.suppress(RuntimeError):  # the caller's loop is closed
             loop.call_soon_threadsafe(result.put_nowait, task)
 
-    cancel = _submit(work, done)
+    submission = Submission(work, done)
     try:
+        submission.start()
         task = await result.get()
-    except asyncio.CancelledError:
-        cancel()
+    except (asyncio.CancelledError, KeyboardInterrupt, SystemExit):
+        submission.cancel()
         raise
     finally:
         if before_uwsgi_fork():

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar, cast
 
 from ._calls import Job, Run
-from ._engine import Coro, engine, run, run_async
+from ._engine import Coro, Submission, run, run_async
 
 F = TypeVar("F", bound=Callable[..., object])
 
@@ -31,12 +31,16 @@ class JobReport:
 
     def _begin(self, started: Run) -> None:
         """The caller's thread starts and stops the heartbeats, so that a cancelled report cannot leave them behind."""
-        self._run = started
-        self._stop_heartbeats = engine().submit(self._job.send_heartbeats(started), lambda _: None)
+        self._run, self._heartbeats = started, Submission(self._job.send_heartbeats(started))
+        try:
+            self._heartbeats.start()
+        except BaseException:  # after Ctrl-C, no block follows whose end would stop them
+            self._heartbeats.cancel()
+            raise
 
     def _end(self, raised: BaseException | None) -> Coro[None]:
         if self._run.pid == os.getpid():
-            self._stop_heartbeats()
+            self._heartbeats.cancel()
         return self._job.finish(self._run, raised)
 
     def __enter__(self) -> None:

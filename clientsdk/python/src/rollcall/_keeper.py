@@ -6,7 +6,6 @@ import contextlib
 import inspect
 import math
 import os
-import queue
 import re
 import sys
 import threading
@@ -508,7 +507,7 @@ async def _close_all(some: list[Keeper], failure: str | None) -> None:
 
 def _close_before_exit(some: Iterable[Keeper], failure: str | None) -> None:
     if own := [keeper for keeper in some if not keeper.inherited()]:
-        with contextlib.suppress(queue.Empty, RuntimeError):
+        with contextlib.suppress(TimeoutError, RuntimeError):
             run(_close_all(own, failure), LEAVE_WAIT)
 
 

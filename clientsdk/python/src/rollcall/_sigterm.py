@@ -13,7 +13,7 @@ import threading
 from collections.abc import Callable, Iterator
 from types import FrameType
 
-from ._engine import engine
+from ._engine import Submission, engine
 from ._exits import in_main_thread, in_multiprocessing_child
 from ._keeper import Keeper, keepers, leave_all
 
@@ -142,7 +142,7 @@ class _Delay:
 
     def __init__(self, previous: Callable[[int, FrameType | None], object] | None) -> None:
         self.previous = previous
-        self._cancel_wait: Callable[[], object] | None = None
+        self._waiting: Submission[None] | None = None
 
     @classmethod
     def install(cls) -> None:
@@ -160,12 +160,13 @@ class _Delay:
 
     def __call__(self, signum: int, frame: FrameType | None) -> None:
         leases = [keeper for keeper in keepers.copy() if keeper.drain_wait and not keeper.over()]
-        if leases and not self._cancel_wait:
-            self._cancel_wait = engine().submit(self._wait(leases), lambda _: None)
+        if leases and not self._waiting:
+            self._waiting = Submission(self._wait(leases))
+            self._waiting.start()
             return
 
-        if self._cancel_wait:
-            self._cancel_wait()
+        if self._waiting:
+            self._waiting.cancel()
         if self.previous:
             self.previous(signum, frame)
         else:

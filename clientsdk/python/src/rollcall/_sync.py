@@ -9,7 +9,7 @@ from . import _calls, _raw, _sigterm
 from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, method
 from ._caller import Caller
 from ._contender import Contender
-from ._engine import Coro, T, engine, run
+from ._engine import Coro, Submission, T, engine, run
 from ._errors import failure_of
 from ._feeds import Feed, Inbox, Watch
 from ._job import JobReport
@@ -88,7 +88,7 @@ class _Holder(BaseLease):
         if not self._can_exit():
             return
         if threading.current_thread() is engine().thread:  # the garbage collector closes a generator
-            engine().submit(self._core.exit(raised), lambda _: None)
+            Submission(self._core.exit(raised)).start()
         else:
             with self._ending():
                 run(self._core.exit(raised))

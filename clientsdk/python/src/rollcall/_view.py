@@ -8,7 +8,7 @@ from typing import Literal
 
 from ._calls import listed
 from ._cluster import MAX_STALENESS_MS, Cluster, Request
-from ._engine import Notifier, engine, first, jitter, now, refuse_greenlets, run
+from ._engine import Notifier, Submission, engine, first, jitter, now, refuse_greenlets, run
 from ._errors import RollcallError
 from ._feeds import POLL_WAIT
 from ._records import Instance, event_of, ready_address
@@ -49,7 +49,7 @@ class Follower:
         self._current_at = self._keep_until = -math.inf
         self._changed = Notifier()
         self._running_in = self._readable_in = os.getpid()
-        engine().submit(self._run(), lambda _: None)
+        Submission(self._run()).start()
 
     def ended(self) -> bool:
         return self.closed or self._cluster.closed

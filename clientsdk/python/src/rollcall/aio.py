@@ -153,7 +153,7 @@ class _Starting(Generic[H]):
         try:
             await run_async(keeper.start())
             return self._holder
-        except (Exception, asyncio.CancelledError, KeyboardInterrupt):
+        except (Exception, asyncio.CancelledError, KeyboardInterrupt, SystemExit):
             await run_async(keeper.abandon())
             raise
 
