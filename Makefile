@@ -54,6 +54,7 @@ COMPOSING   := ROLLCALL_IMAGE=$(IMAGE) $(COMPOSE) -p $(PROJECT) -f deploy/compos
 SECURED     := $(COMPOSING) -f deploy/compose.secured.yaml
 BROWSER_DIR := api/dashboard/browser
 JS_DIR      := clientsdk/js
+PEOPLE_DIR  := internal/tools/peers/people
 GENERATORS  := tests/guides/testdata/generated
 # The modules beside the main one.
 MODULES     := grpcresolver docs/examples/traced internal/tools/interop internal/tools/peers
@@ -286,7 +287,8 @@ e2e-docker: ## end-to-end tests of three containers; starts a private Docker eng
 	MAKEFLAGS= .ci/with-docker $(GO) test -tags e2e_docker -count 1 -timeout 10m $(TESTFLAGS) ./tests/e2e
 
 .PHONY: test-peers
-test-peers: ## run each workload of bench-peers briefly, on rollcall and on the peers that are in PATH
+test-peers: $(JS_DIR)/node_modules $(if $(shell command -v centrifugo),$(PEOPLE_DIR)/node_modules) ## run each workload of bench-peers briefly, on rollcall and on the peers that are in PATH; needs Node.js 20
+	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js $(PEOPLE_DIR)
 	$(GO) test -C internal/tools/peers ./...
 
 .PHONY: nemesis
@@ -343,14 +345,20 @@ server_consul     := dist/consul-$(CONSUL)/bin/consul
 comma             := ,
 SERVERS           := $(if $(filter 0,$(ROUNDS)),,$(foreach peer,$(or $(subst $(comma), ,$(PEERS)),etcd redis nats centrifugo consul),$(server_$(peer))))
 BASELINE_BINARY   := $(if $(BASELINE),$(or $(realpath $(BASELINE)),dist/rollcall-$(shell git rev-parse --short '$(BASELINE)^{commit}')/rollcall))
+# A commit brings its own JavaScript client, and a binary does not.
+BASELINE_CLIENT   := $(if $(realpath $(BASELINE)),,$(BASELINE_BINARY:%=%.mjs))
+# Only the workloads presence and crowd need npm packages.
+NPM_PACKAGES      := $(if $(filter 0,$(ROUNDS)),,$(if $(filter presence crowd,$(or $(subst $(comma), ,$(WORKS)),presence)), \
+	$(JS_DIR)/node_modules $(if $(findstring centrifugo,$(SERVERS)),$(PEOPLE_DIR)/node_modules)))
 
 .PHONY: bench-peers
-bench-peers: build $(SERVERS) $(BASELINE_BINARY) ## rollcall against etcd, Redis, NATS, Centrifugo and Consul; updates docs/internals/benchmarks.md. PEERS=, WORKS=, ROUNDS=, DURATION=, PORTS=, BASELINE=, SYNC_DELAY=
+bench-peers: build $(SERVERS) $(BASELINE_BINARY) $(BASELINE_CLIENT) $(NPM_PACKAGES) ## rollcall against etcd, Redis, NATS, Centrifugo and Consul; updates docs/internals/benchmarks.md. PEERS=, WORKS=, ROUNDS=, DURATION=, PEOPLE=, PORTS=, BASELINE=, SYNC_DELAY=
 	$(GO) build -C internal/tools/peers -o ../../../bin/peers .
 	for server in $(SERVERS); do PATH='$(CURDIR)'/$${server%/*}:$$PATH; done; \
 	bin/peers --write docs/internals/benchmarks.md $(if $(PEERS),--peers $(PEERS)) $(if $(WORKS),--works $(WORKS)) \
 		$(if $(ROUNDS),--rounds $(ROUNDS)) $(if $(DURATION),--duration $(DURATION)) $(if $(PORTS),--ports $(PORTS)) \
-		$(if $(BASELINE),--baseline $(BASELINE_BINARY)) $(if $(SYNC_DELAY),--sync-delay $(SYNC_DELAY))
+		$(if $(BASELINE),--baseline $(BASELINE_BINARY)) $(BASELINE_CLIENT:%=--baseline-client %) \
+		$(PEOPLE:%=--people %) $(if $(SYNC_DELAY),--sync-delay $(SYNC_DELAY))
 
 .PHONY: bench-locks
 bench-locks: ## handovers of a lock on rollcall and etcd; writes their table in internal/tools/peers/results.md. ROUNDS=, DURATION=, PORTS=
@@ -475,6 +483,9 @@ dist/rollcall-%/rollcall:
 	git cat-file -e '$*^{commit}'
 	source=$$(mktemp -d) && trap 'rm -rf "$${source:?}"' EXIT && git archive $* | tar -x -C "$$source" && \
 		$(GO) build -C "$$source" -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$*' -o '$(CURDIR)/$@' ./cmd/rollcall
+
+dist/rollcall-%/rollcall.mjs:
+	mkdir -p $(@D) && git show '$*:$(JS_DIR)/dist/rollcall.js' >$@.tmp && mv $@.tmp $@
 
 # Without micromamba, bin/peers takes the Redis in PATH if it is new enough.
 dist/redis-%/bin/redis-server:

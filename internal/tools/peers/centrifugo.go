@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"crypto/hmac"
 	"crypto/rand"
@@ -15,8 +14,7 @@ import (
 
 var centrifugoPeer = &peer{"centrifugo", startCentrifugo}
 
-// centrifugoConfig has the documented settings that save memory for many connections: a
-// small read buffer and pooled write buffers. presence_hash_field_ttl gains nothing here.
+// centrifugoConfig turns presence on, and leaves all timers and buffers at their defaults.
 const centrifugoConfig = `{
 	"http_server": {"address": "127.0.0.1", "port": %s},
 	"log": {"level": "warn"},
@@ -24,8 +22,7 @@ const centrifugoConfig = `{
 	"admin": {"enabled": false},
 	"health": {"enabled": true},
 	"engine": {"type": "redis", "redis": {"address": %q}},
-	"websocket": {"read_buffer_size": 512, "use_write_buffer_pool": true},
-	"client": {"token": {"hmac_secret_key": %q}, "ping_interval": %q, "presence_update_interval": %[4]q, "pong_timeout": %q},
+	"client": {"token": {"hmac_secret_key": %q}},
 	"channel": {"without_namespace": {"presence": true, "join_leave": true, "force_push_join_leave": true, "allow_presence_for_subscriber": true}}
 }`
 
@@ -50,12 +47,11 @@ func startCentrifugo(ctx context.Context, b *bench) (server, error) {
 	if err := waitListening(ctx, c, redis); err != nil {
 		return c, err
 	}
-	pongTimeout := min(8*time.Second, b.size.idlePeriod*9/10) // its default, but it must be below the interval
 	for i := range clusterSize {
 		name := fmt.Sprintf("centrifugo%d", i)
 		file := filepath.Join(dir, name+".json")
 		c.hosts = append(c.hosts, b.place.port(i))
-		if err := os.WriteFile(file, fmt.Appendf(nil, centrifugoConfig, portOf(c.hosts[i]), redis, c.secret, b.size.idlePeriod, pongTimeout), 0o600); err != nil {
+		if err := os.WriteFile(file, fmt.Appendf(nil, centrifugoConfig, portOf(c.hosts[i]), redis, c.secret), 0o600); err != nil {
 			return c, err
 		}
 		if err := c.start(dir, name, "centrifugo", "--config", file); err != nil {
@@ -80,54 +76,21 @@ func (c *centrifugo) checkHealth(ctx context.Context) error {
 	return nil
 }
 
-// signTokens signs with HMAC, the cheapest algorithm that Centrifugo verifies. The claim
+// idleCycle lies between the periods of the ping, 25 s, and of the presence update, 27 s. Each
+// fires once in it, so their errors of 4 % have opposite signs.
+func (c *centrifugo) idleCycle() time.Duration { return 26 * time.Second }
+
+// invite signs with HMAC, the cheapest algorithm that Centrifugo verifies. The claim
 // channels subscribes a connection to its room, which saves a round trip.
-func (c *centrifugo) signTokens(_ context.Context, people []*person) error {
+func (c *centrifugo) invite(_ context.Context, rooms int) (plan, error) {
+	people := newPeople(rooms, c.hosts)
 	for _, p := range people {
-		claims := fmt.Sprintf(`"sub":%q,"channels":[%q],"info":{"name":"Person %d"}`, p.name, p.room, p.number)
-		p.token = signJWT("HS256", claims, func(text []byte) []byte {
+		claims := fmt.Sprintf(`"sub":%q,"channels":[%q],"info":{"name":%[1]q}`, p.name, p.Room)
+		p.Token = signJWT("HS256", claims, func(text []byte) []byte {
 			mac := hmac.New(sha256.New, []byte(c.secret))
 			mac.Write(text)
 			return mac.Sum(nil)
 		})
 	}
-	return nil
-}
-
-// visit speaks Centrifugo's JSON protocol, in which a frame has one message on each line.
-func (c *centrifugo) visit(ctx context.Context, p *person) error {
-	s, err := dialSocket(ctx, c.hosts[p.node], "/connection/websocket")
-	if err != nil {
-		return err
-	}
-	defer s.Close()
-	if err := s.sendf(`{"connect":{"token":"%s","name":"js"},"id":1}`, p.token); err != nil {
-		return err
-	}
-	for {
-		frame, err := s.receive()
-		if err != nil {
-			return err
-		}
-		for message := range bytes.Lines(frame) {
-			if err := handleCentrifugo(s, p, message); err != nil {
-				return err
-			}
-		}
-	}
-}
-
-func handleCentrifugo(s *socket, p *person, message []byte) error {
-	switch {
-	case bytes.HasPrefix(message, []byte(`{}`)): // a ping
-		p.crowd.heartbeats.Add(1)
-		return s.sendf(`{}`)
-	case bytes.HasPrefix(message, []byte(`{"id":1,"connect":`)):
-		return s.sendf(`{"presence":{"channel":"%s"},"id":2}`, p.room)
-	case bytes.HasPrefix(message, []byte(`{"id":2,"presence":`)):
-		p.noteList()
-	case !bytes.Contains(message, []byte(`"join":`)): // an error, or a member that has left
-		return fmt.Errorf("%w: %s", errAnswer, message)
-	}
-	return p.noteMembers(message, `"user":"`+personPrefix)
+	return plan{Product: "centrifugo", People: people}, nil
 }

@@ -163,6 +163,19 @@ func (e *etcd) watch(ctx context.Context, node int, class string, ready func(), 
 	return readWatchEvents(stream, ready, seen)
 }
 
+// openKeepAliveOnce renews leases in turn with the only call of etcd's client that renews on demand.
+func (e *etcd) openKeepAliveOnce(ctx context.Context, node int, leases []lease) (driver.Client, error) {
+	c, err := e.dial(ctx, node)
+	if err != nil {
+		return nil, err
+	}
+	next := inTurn(leases)
+	return client{func(ctx context.Context) error {
+		_, err := c.KeepAliveOnce(ctx, clientv3.LeaseID(next().number))
+		return err
+	}, func() { c.Close() }}, nil
+}
+
 // keepAliveStream renews leases in turn over one stream of one connection.
 type keepAliveStream struct {
 	client *clientv3.Client

@@ -18,6 +18,7 @@ import (
 	"io"
 	"os"
 	"os/signal"
+	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -59,7 +60,7 @@ var errUsage = errors.New("wrong usage")
 // options holds the flags of the command line.
 type options struct {
 	peers     []string // names from peerNames; default: all
-	workloads []string // names from workloadNames; default: all
+	workloads []string // names from workloadNames; default: all but those on request
 	rounds    int
 	duration  time.Duration // of each measurement that goes on for a while
 	ports     int           // the first of portsNeeded ports
@@ -68,6 +69,10 @@ type options struct {
 	syncDelay time.Duration // added to every sync
 	write     string        // path of the page that shows the results; empty: none
 	results   string        // path of the file that keeps the results of the page
+
+	checkout       string // path of the repository
+	baselineClient string // path of the baseline's JavaScript client; empty: the checkout's
+	people         int    // of the workload presence
 }
 
 // minRounds is the least number of rounds behind a figure on the page.
@@ -79,19 +84,22 @@ func parseOptions(args []string, usage io.Writer) (options, error) {
 	f := flag.NewFlagSet("peers", flag.ContinueOnError)
 	f.SetOutput(usage)
 	f.StringVar(&peers, "peers", "", "of "+strings.Join(peerNames, ",")+"; all unless given")
-	f.StringVar(&named, "works", "", "of "+strings.Join(workloadNames(), ",")+"; all unless given")
+	f.StringVar(&named, "works", "", "of "+strings.Join(workloadNames(), ",")+"; all but crowd unless given")
 	f.IntVar(&o.rounds, "rounds", minRounds, "how often everything is measured; 0 only shows the saved results")
 	f.DurationVar(&o.duration, "duration", 2*time.Second, "of each measurement")
 	f.IntVar(&o.ports, "ports", 18900, fmt.Sprintf("the first of %d ports on the loopback", portsNeeded))
 	f.StringVar(&o.rollcall, "rollcall", "bin/rollcall", "the binary of rollcall")
 	f.StringVar(&o.baseline, "baseline", "", "another binary of rollcall, which is measured as one more system")
+	f.StringVar(&o.baselineClient, "baseline-client", "", "the JavaScript client of the baseline; that of the checkout unless given")
+	f.StringVar(&o.checkout, "checkout", ".", "the repository, which has the JavaScript client and its driver")
+	f.IntVar(&o.people, "people", fullPeople, fmt.Sprintf("in the workload presence; crowd has %d times as many", crowdFactor))
 	f.DurationVar(&o.syncDelay, "sync-delay", 0, "added to every fsync and fdatasync of every server")
 	f.StringVar(&o.write, "write", "", "the page whose chart and tables are updated after each workload")
 	f.StringVar(&o.results, "results", "internal/tools/peers/results.json", "the file that keeps the samples behind that page; all figures go into a .md file beside it")
 	if err := f.Parse(args); err != nil {
 		return o, fmt.Errorf("%w: %w", errUsage, err)
 	}
-	o.peers, o.workloads = splitNames(peers, peerNames), splitNames(named, workloadNames())
+	o.peers, o.workloads = splitNames(peers, peerNames), splitNames(named, defaultWorkloads())
 	return o, o.validate(f.Args())
 }
 
@@ -105,6 +113,8 @@ func (o *options) validate(rest []string) error {
 		return fmt.Errorf("%w: --duration %v: want more than 0, at most 10m", errUsage, o.duration)
 	case o.syncDelay < 0 || o.syncDelay > 100*time.Millisecond:
 		return fmt.Errorf("%w: --sync-delay %v: want 0 to 100ms", errUsage, o.syncDelay)
+	case o.people < roomSize || o.people > 100_000 || o.people%roomSize != 0:
+		return fmt.Errorf("%w: --people %d: want a multiple of %d, at most 100000", errUsage, o.people, roomSize)
 	case o.ports < 1 || o.ports+portsNeeded > 1<<16:
 		return fmt.Errorf("%w: --ports %d: want 1 to %d", errUsage, o.ports, 1<<16-portsNeeded)
 	}
@@ -171,7 +181,11 @@ func measureAll(ctx context.Context, o options, selected []*workload, at *place,
 	if err := at.checkPorts(); err != nil {
 		return measured, err
 	}
-	b := &bench{place: at, rollcall: o.rollcall, driver: o.rollcall, duration: o.duration, size: fullSizes(), syncsDelayed: o.syncDelay > 0}
+	b := &bench{
+		place: at, rollcall: o.rollcall, driver: o.rollcall, checkout: o.checkout, jsClient: filepath.Join(o.checkout, jsBundle),
+		duration: o.duration, size: fullSizes(), syncsDelayed: o.syncDelay > 0,
+	}
+	b.size.rooms = o.people / roomSize
 	b.steal = stealGuard{read: readSteal, budget: stealBudget}
 	var failures error
 	for _, w := range selected {
@@ -186,10 +200,10 @@ func measureAll(ctx context.Context, o options, selected []*workload, at *place,
 		fmt.Fprintf(progress, "%s took %v\n", w.name, time.Since(began).Round(time.Second))
 		measured[w.name] = r.result
 		failures = errors.Join(failures, r.failures)
-		if o.write != "" && o.rounds >= minRounds && r.result.isComplete(w.name) {
+		if o.write != "" && o.rounds >= minRounds && o.people == fullPeople && r.result.isComplete(w.name) {
 			failures = errors.Join(failures, save(o, w.name, r.result))
 		} else {
-			fmt.Fprintf(progress, "%s was not saved: that needs --write, %d rounds, and a figure of every system\n", w.name, minRounds)
+			fmt.Fprintf(progress, "%s was not saved: that needs --write, %d rounds, the default of --people, and a figure of every system\n", w.name, minRounds)
 		}
 	}
 	return measured, failures

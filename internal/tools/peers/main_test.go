@@ -19,6 +19,8 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
+const checkout = "../../.."
+
 var firstPort = flag.Int("ports", 18950, "the first of the ports that TestEveryWorkloadRuns uses")
 
 // TestMain lets the test binary start itself as a server, as the program does.
@@ -35,7 +37,7 @@ func smallSizes() sizes {
 		silentLeases: 100, silentTTL: 4 * time.Second, memoryLeases: 200, settle: 10 * time.Millisecond, writesBeforeKill: 4,
 		keptLeases: 6, arrivals: 30 * time.Millisecond, window: 100 * time.Millisecond,
 		fewContenders: 3, manyContenders: 12,
-		rooms: 2, joiners: 8, idlePeriod: 200 * time.Millisecond,
+		rooms: 2, joiners: 8, maxIdle: 200 * time.Millisecond,
 	}
 }
 
@@ -44,7 +46,7 @@ func smallSizes() sizes {
 // start ends the test at once.
 func TestEveryWorkloadRuns(t *testing.T) {
 	o := options{rollcall: filepath.Join(t.TempDir(), "rollcall"), workloads: workloadNames()}
-	if out, err := exec.Command("go", "build", "-C", "../../..", "-ldflags", "-s -w", "-o", o.rollcall, "./cmd/rollcall").CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-C", checkout, "-ldflags", "-s -w", "-o", o.rollcall, "./cmd/rollcall").CombinedOutput(); err != nil {
 		t.Fatalf("build rollcall: %v\n%s", err, out)
 	}
 	o.peers = installedPeers(t, o)
@@ -59,7 +61,10 @@ func TestEveryWorkloadRuns(t *testing.T) {
 	close(jobs)
 	err := driver.RunAll(t.Context(), lanes, func(ctx context.Context, lane int) error {
 		at := &place{dir: t.TempDir(), ports: *firstPort + lane*portsNeeded}
-		b := &bench{place: at, rollcall: o.rollcall, driver: o.rollcall, duration: 200 * time.Millisecond, size: smallSizes()}
+		b := &bench{
+			place: at, rollcall: o.rollcall, driver: o.rollcall, checkout: checkout, jsClient: filepath.Join(checkout, jsBundle),
+			duration: 200 * time.Millisecond, size: smallSizes(),
+		}
 		err := at.checkPorts()
 		for job := range jobs {
 			if err = cmp.Or(err, ctx.Err()); err != nil {
@@ -113,7 +118,7 @@ func checkPeer(ctx context.Context, t *testing.T, b *bench, w *workload, p *peer
 // findZeros returns an error for every entry of a peer without a figure above 0.
 func (r *run) findZeros(p *peer) (all error) {
 	w := r.workload
-	mayBeZero := slices.Contains([]string{"memory", "storm", "ordinary", "idle"}, w.name) // and a lease may end a little early
+	mayBeZero := slices.Contains([]string{"memory", "storm", "ordinary"}, w.name) // and a lease may end a little early
 	for _, e := range w.entries {
 		if got := r.result.Samples[e.label]; e.peer == p && (len(got) != 1 || !(got[0][0] > 0) && !mayBeZero) {
 			all = errors.Join(all, fmt.Errorf("%s: %s: samples %v", w.name, e.label, got))
@@ -133,10 +138,19 @@ func TestOptionsSelectEntries(t *testing.T) {
 	}
 }
 
+func TestCrowdRunsOnlyOnRequest(t *testing.T) {
+	for args, want := range map[string]bool{"": false, "--works crowd": true} {
+		o, err := parseOptions(strings.Fields(args), io.Discard)
+		if err != nil || slices.Contains(o.workloads, "crowd") != want {
+			t.Errorf("%q selects %v (%v)", args, o.workloads, err)
+		}
+	}
+}
+
 func TestUnknownOptionsAreRefused(t *testing.T) {
 	for _, args := range []string{
 		"--peers zookeeper", "--works nothing", "--rounds -1", "--rounds 101", "--duration 0s", "--duration 11m",
-		"--sync-delay -1ms", "--sync-delay 1s", "--ports 0", "--ports 65530", "--nothing", "word",
+		"--sync-delay -1ms", "--sync-delay 1s", "--ports 0", "--ports 65530", "--people 0", "--people 30", "--nothing", "word",
 	} {
 		if _, err := parseOptions(strings.Fields(args), io.Discard); !errors.Is(err, errUsage) {
 			t.Errorf("%s: %v", args, err)
@@ -171,7 +185,7 @@ func TestWorkloadsAreComplete(t *testing.T) {
 		}
 		labels := make(map[string]bool)
 		for _, e := range w.entries {
-			if labels[e.label] || e.measure == nil || e.label == "" || strings.ContainsAny(e.label+e.means, "|\n") {
+			if labels[e.label] || e.measure == nil || e.label == "" || e.library == "" || strings.ContainsAny(e.label+e.means, "|\n") {
 				t.Errorf("%s: entry %q cannot be a row", w.name, e.label)
 			}
 			if e.peer != machinePeer && !slices.Contains(peerNames, e.peer.name) {

@@ -36,6 +36,7 @@ func programs(o options) map[string]program {
 		"redis":      {"Redis", "redis-server", "--version", "8", "put Redis 8 into PATH; make bench-peers installs it if micromamba is there"},
 		"nats":       {"NATS", "nats-server", "--version", "2.15", "make bench-peers builds it"},
 		"centrifugo": {"Centrifugo", "centrifugo", "version", "6.9", "make bench-peers builds it; it also needs Redis"},
+		"node":       {"Node.js", "node", "--version", "20", "the workloads presence and crowd need it in PATH"},
 		"consul":     {"Consul", "consul", "version", "1.7", "put Consul into PATH; make bench-peers installs it if micromamba is there"},
 	}
 }
@@ -59,6 +60,9 @@ func checkPrograms(ctx context.Context, o options, selected []*workload) error {
 	var all error
 	for _, name := range peersOf(selected...) {
 		all = errors.Join(all, programs(o)[name].check(ctx))
+	}
+	if slices.ContainsFunc(selected, (*workload).needsNode) {
+		all = errors.Join(all, programs(o)["node"].check(ctx))
 	}
 	if all != nil {
 		return fmt.Errorf("%w\n--peers (PEERS=) leaves a system out", all)
@@ -95,6 +99,8 @@ func newResult(ctx context.Context, o options, w *workload) *result {
 		Run:     fmt.Sprintf("on %s with `DURATION=%v`", time.Now().UTC().Format(time.DateOnly), o.duration),
 		Machine: fmt.Sprintf("%s, %d CPUs, Linux %s", processorName(), runtime.NumCPU(), kernel()),
 		Samples: make(map[string][]sample),
+
+		Libraries: make(map[library]string),
 	}
 	if o.syncDelay > 0 {
 		r.Run += fmt.Sprintf(" and `SYNC_DELAY=%v ROUNDS=%d`", o.syncDelay, o.rounds)
@@ -102,6 +108,14 @@ func newResult(ctx context.Context, o options, w *workload) *result {
 	for _, name := range peersOf(w) {
 		if p := programs(o)[name]; name != baselineName {
 			r.Servers = append(r.Servers, p.title+" "+p.version(ctx))
+		}
+	}
+	if node := programs(o)["node"]; w.needsNode() {
+		r.Run += " and " + node.title + " " + node.version(ctx)
+	}
+	for _, e := range w.entries {
+		if version := e.library.version(o.checkout); version != "" {
+			r.Libraries[e.library] = version
 		}
 	}
 	return r

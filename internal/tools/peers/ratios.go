@@ -13,11 +13,10 @@ import (
 type ratio struct {
 	work         string // names the row, in at most 45 characters
 	ours, theirs string // labels of entries
-	peer         string // names theirs in a word or two
+	peer         string // names the server of theirs; a final * says that it promises less
 	column       int
 	unit         string // follows both figures, as "/s" does
 	lowerWins    bool
-	showVersion  bool // the peer's version follows its name, because it is not a current one
 }
 
 // comparison is a ratio with its medians.
@@ -25,6 +24,7 @@ type comparison struct {
 	ratio
 	format                    func(float64) string
 	rollcall, other, baseline float64 // baseline is unknown unless the workload has its entry
+	clients                   string  // of both sides
 }
 
 // compare returns the ratios of the workloads for which both sides have a figure above 0.
@@ -32,16 +32,16 @@ func (rs results) compare(workloads []*workload) (rows []comparison) {
 	for _, w := range workloads {
 		for _, r := range w.ratios {
 			figure := func(label string) float64 {
-				if !slices.ContainsFunc(w.entries, func(e *entry) bool { return e.label == label }) {
+				if w.entry(label) == nil {
 					return unknown
 				}
 				return median(rs.figures(w, label, r.column))
 			}
-			c := comparison{r, w.columns[r.column].format, figure(r.ours), figure(r.theirs), figure(baselineLabel(r.ours))}
+			c := comparison{ratio: r, format: w.columns[r.column].format, rollcall: figure(r.ours), other: figure(r.theirs), baseline: figure(baselineLabel(r.ours))}
 			if c.rollcall > 0 && c.other > 0 {
-				if r.showVersion {
-					c.peer = rs[w.name].withVersion(r.peer)
-				}
+				measured := rs[w.name]
+				clients := []string{measured.describe(w.entry(r.ours).library), measured.describe(w.entry(r.theirs).library)}
+				c.peer, c.clients = measured.withVersion(r.peer), strings.Join(slices.Compact(clients), ", ")
 				rows = append(rows, c)
 			}
 		}
@@ -49,15 +49,24 @@ func (rs results) compare(workloads []*workload) (rows []comparison) {
 	return rows
 }
 
+// entry returns the entry with a label, or nil.
+func (w *workload) entry(label string) *entry {
+	if i := slices.IndexFunc(w.entries, func(e *entry) bool { return e.label == label }); i >= 0 {
+		return w.entries[i]
+	}
+	return nil
+}
+
 // withVersion returns the name of a server with the major and minor version that was measured.
-func (r *result) withVersion(name string) string {
+func (r *result) withVersion(peer string) string {
+	name := strings.TrimSuffix(peer, "*")
 	for _, server := range r.Servers {
 		version, named := strings.CutPrefix(server, name+" ")
 		if parts := versionParts(version); named && len(parts) >= 2 {
-			return fmt.Sprintf("%s %d.%d", name, parts[0], parts[1])
+			return fmt.Sprintf("%s %d.%d%s", name, parts[0], parts[1], peer[len(name):])
 		}
 	}
-	return name
+	return peer
 }
 
 // advantage returns how many times better a figure is than the peer's. Below 1 the peer wins.
@@ -80,12 +89,12 @@ func ratioTable(rows []comparison) string {
 	var out strings.Builder
 	switch {
 	case slices.ContainsFunc(rows, func(c comparison) bool { return c.baseline > 0 }):
-		out.WriteString("| work | rollcall | peer | ratio | baseline | its ratio |\n| --- | --- | --- | --- | --- | --- |\n")
+		out.WriteString("| work | rollcall | peer | ratio | clients | baseline | its ratio |\n| --- | --- | --- | --- | --- | --- | --- |\n")
 	case len(rows) > 0:
-		out.WriteString("| work | rollcall | peer | ratio |\n| --- | --- | --- | --- |\n")
+		out.WriteString("| work | rollcall | peer | ratio | clients |\n| --- | --- | --- | --- | --- |\n")
 	}
 	for _, c := range rows {
-		fmt.Fprintf(&out, "| %s | %s | %s: %s | %s |", c.work, c.format(c.rollcall)+c.unit, c.peer, c.format(c.other)+c.unit, formatRatio(c.advantage(c.rollcall)))
+		fmt.Fprintf(&out, "| %s | %s | %s: %s | %s | %s |", c.work, c.format(c.rollcall)+c.unit, c.peer, c.format(c.other)+c.unit, formatRatio(c.advantage(c.rollcall)), c.clients)
 		if c.baseline > 0 {
 			fmt.Fprintf(&out, " %s | %s |", c.format(c.baseline)+c.unit, formatRatio(c.advantage(c.baseline)))
 		}
@@ -153,11 +162,15 @@ func drawChart(rows []comparison) string {
 		if r < 1 {
 			class, anchor, gap = "behind", "end", -5
 		}
+		if strings.Contains(c.clients, string(handWritten)) {
+			c.work += "†"
+		}
 		line(`<text x="12" y="%d">%s <tspan class="faint">· %s</tspan></text>`, y+16, html.EscapeString(c.work), html.EscapeString(c.peer))
 		line(`<rect class="%s" x="%.1f" y="%d" width="%.1f" height="16"/>`, class, min(x(1), x(r)), y+4, math.Abs(x(r)-x(1)))
 		line(`<text class="figure" x="%.0f" y="%d" text-anchor="%s">%s</text>`, x(r)+gap, y+16, anchor, formatRatio(r))
 	}
 	line(`<line class="one" x1="%.0f" x2="%.0[1]f" y1="%d" y2="%d"/>`, x(1), plotTop, bottom)
+	line(`<text class="faint" x="12" y="%d">† with a hand-written client</text>`, bottom+20)
 	line("</svg>")
 	return out.String()
 }

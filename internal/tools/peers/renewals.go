@@ -83,14 +83,22 @@ func measureEtcdPipelines(ctx context.Context, b *bench, e *etcd) (sample, error
 	}, openNth))
 }
 
-// measureRedisPipelines measures connections that send b.size.depth heartbeats and then
-// wait once for all of them.
 func measureRedisPipelines(ctx context.Context, b *bench, r *redisServer) (sample, error) {
-	openNth, err := shareLeases(ctx, b, r, true, b.size.pipelines*b.size.depth, b.size.pipelines, redisRenewer(waitAOF, b.size.depth))
+	return measureBursts(ctx, b, r, redisRenewer(waitAOF, b.size.depth))
+}
+
+func measureSDKBursts(ctx context.Context, b *bench, r *rollcall) (sample, error) {
+	return measureBursts(ctx, b, r, sdkRenewer(sdkSession, b.size.depth))
+}
+
+// measureBursts measures connections that send b.size.depth heartbeats and then wait once
+// for all of them.
+func measureBursts[S system](ctx context.Context, b *bench, s S, open renewerOpener[S, driver.Client]) (sample, error) {
+	openNth, err := shareLeases(ctx, b, s, true, b.size.pipelines*b.size.depth, b.size.pipelines, open)
 	if err != nil {
 		return nil, err
 	}
-	m, err := driver.MeasureClients(ctx, driver.Load{Connections: b.size.pipelines, Duration: b.duration, ProcessorTime: cpuTimeOf(r)}, openNth)
+	m, err := driver.MeasureClients(ctx, driver.Load{Connections: b.size.pipelines, Duration: b.duration, ProcessorTime: cpuTimeOf(s)}, openNth)
 	m.Requests *= int64(b.size.depth)
 	return rateSample(m, err)
 }

@@ -34,7 +34,7 @@ func (rs results) summary(workloads []*workload) string {
 	if len(rs) == 0 {
 		return ""
 	}
-	return rs.details(workloads) + "\n" + ratioTable(rs.compare(workloads))
+	return rs.details(workloads) + "\n" + ratioTable(rs.compare(workloads)) + rs.baselineTable(workloads)
 }
 
 // details returns a table for each of the workloads.
@@ -79,17 +79,49 @@ func (rs results) writeTable(out *strings.Builder, w *workload) {
 	for _, c := range w.columns {
 		fmt.Fprintf(out, " | %s", c.title)
 	}
-	fmt.Fprintf(out, " | what a response means |\n|%s\n", strings.Repeat(" --- |", len(w.columns)+2))
+	fmt.Fprintf(out, " | client | what a response means |\n|%s\n", strings.Repeat(" --- |", len(w.columns)+3))
 	for _, e := range w.entries {
 		fmt.Fprintf(out, "| %s", e.label)
-		if failed := rounds - len(rs.figures(w, e.label, 0)); failed > 0 && !slices.Contains(w.once, e.label) {
+		if failed := rounds - len(rs.figures(w, e.label, 0)); failed == rounds {
+			out.WriteString(" (not measured)")
+		} else if failed > 0 && !slices.Contains(w.once, e.label) {
 			fmt.Fprintf(out, " (no figure in %d of %d rounds)", failed, rounds)
 		}
 		for i, c := range w.columns {
 			fmt.Fprintf(out, " | %s", formatCell(rs.figures(w, e.label, i), c, i == 0))
 		}
-		fmt.Fprintf(out, " | %s |\n", e.means)
+		fmt.Fprintf(out, " | %s | %s |\n", rs[w.name].describe(e.library), e.means)
 	}
+}
+
+// baselineTable compares the first figure of each entry with that of its twin, and needs no peer.
+// A difference counts as noise while the ranges of the rounds overlap.
+func (rs results) baselineTable(workloads []*workload) string {
+	var rows strings.Builder
+	for _, w := range workloads {
+		for _, e := range w.entries {
+			ours, theirs := rs.figures(w, e.label, 0), rs.figures(w, baselineLabel(e.label), 0)
+			if len(ours) == 0 || len(theirs) == 0 {
+				continue
+			}
+
+			verdict := "within noise"
+			switch {
+			case min(len(ours), len(theirs)) < 3:
+				verdict = "too few rounds"
+			case ours[0] > slices.Max(theirs):
+				verdict = "higher"
+			case slices.Max(ours) < theirs[0]:
+				verdict = "lower"
+			}
+			fmt.Fprintf(&rows, "| %s: %s | %s | %s | %s | %s |\n", w.name, e.label,
+				formatCell(ours, w.columns[0], true), formatCell(theirs, w.columns[0], true), formatRatio(median(ours)/median(theirs)), verdict)
+		}
+	}
+	if rows.Len() == 0 {
+		return ""
+	}
+	return "\n| first figure of | rollcall | baseline | rollcall / baseline | |\n| --- | --- | --- | --- | --- |\n" + rows.String()
 }
 
 // formatCell formats the median of a column. In the first column it adds the least and

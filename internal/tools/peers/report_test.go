@@ -17,9 +17,9 @@ func someResults() ([]*workload, results) {
 	first := &workload{
 		name: "first", title: "First", about: "What is done.", columns: rateColumns(),
 		entries: []*entry{
-			{peer: rollcallPeer, label: "rollcall, one way", means: "on the disks of a majority"},
-			{peer: etcdPeer, label: "etcd, another", means: "in memory"},
-			{peer: redisPeer, label: "Redis, that failed"},
+			{peer: rollcallPeer, label: "rollcall, one way", library: handWritten, means: "on the disks of a majority"},
+			{peer: etcdPeer, label: "etcd, another", library: etcdClient, means: "in memory"},
+			{peer: redisPeer, label: "Redis, that failed", library: handWritten},
 		},
 		ratios: []ratio{
 			{work: "rates & more", ours: "rollcall, one way", theirs: "etcd, another", peer: "etcd", unit: "/s"},
@@ -27,9 +27,9 @@ func someResults() ([]*workload, results) {
 			{work: "p99", ours: "rollcall, one way", theirs: "etcd, another", peer: "etcd", column: 2, lowerWins: true},
 		},
 	}
-	first.addBaseline("old")
+	first.addBaseline("old", "")
 	return []*workload{first, {name: "none", title: "Nobody did this"}}, results{"first": {
-		Run: "some day", Machine: "none", Servers: []string{"rollcall 1", "etcd 2"},
+		Run: "some day", Machine: "none", Servers: []string{"rollcall 1", "etcd 2.3.4"}, Libraries: map[library]string{etcdClient: "5.6.7"},
 		Samples: map[string][]sample{
 			"rollcall, one way": {{70_123, 1.26, 9.96, 31.4}, {69_000, 1.3, 11, 30}, {81_456, 0.012, 10, 32}},
 			"etcd, another":     {{999.4, 512, 2, unknown}, {1000.4, 514, 3, unknown}},

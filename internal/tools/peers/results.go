@@ -17,11 +17,12 @@ import (
 // result holds the samples of one workload. All come from one run, because the speed of a
 // machine drifts between runs.
 type result struct {
-	Run     string              `json:"run"`
-	Machine string              `json:"machine"`
-	Servers []string            `json:"servers"`
-	Steal   int                 `json:"steal"`   // the highest steal time of a measurement, in percent
-	Samples map[string][]sample `json:"samples"` // by the label of the entry, one for each round
+	Run       string              `json:"run"`
+	Machine   string              `json:"machine"`
+	Servers   []string            `json:"servers"`
+	Libraries map[library]string  `json:"libraries,omitempty"` // versions of the peers' clients
+	Steal     int                 `json:"steal"`               // the highest steal time of a measurement, in percent
+	Samples   map[string][]sample `json:"samples"`             // by the label of the entry, one for each round
 }
 
 // isComplete reports whether every system of a workload has a figure.

@@ -21,18 +21,17 @@ import (
 // rollcall is a cluster of three nodes.
 type rollcall struct {
 	group
-	cluster *localcluster.Cluster
-	binary  string // runs `rollcall bench`
-	seq     int    // of the last heartbeats that renewOnce sent
-	hasJoin bool   // the nodes know the op join, which a baseline may not
-	ask     string // the member with which a session's heartbeat asks to wait; empty for a baseline that refuses it
+	cluster  *localcluster.Cluster
+	binary   string // runs `rollcall bench`
+	seq      int    // of the last heartbeats that renewOnce sent
+	jsClient string // path of the JavaScript client of the nodes' release
 }
 
 func startRollcall(ctx context.Context, b *bench) (server, error) { return startRollcallWith(ctx, b) }
 
 // startRollcallWith gives the first node further arguments.
 func startRollcallWith(ctx context.Context, b *bench, args ...string) (*rollcall, error) {
-	r := &rollcall{binary: b.driver}
+	r := &rollcall{binary: b.driver, jsClient: b.jsClient}
 	dir, err := b.place.newDir("rollcall")
 	if err != nil {
 		return r, err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +26,7 @@ func selectWorkloads(o options) (selected []*workload) {
 			return e.peer != machinePeer && !slices.Contains(o.peers, e.peer.name)
 		})
 		if o.baseline != "" {
-			w.addBaseline(o.baseline)
+			w.addBaseline(o.baseline, o.baselineClient)
 		}
 		if slices.Contains(o.workloads, w.name) && len(w.entries) > 0 {
 			selected = append(selected, w)
@@ -34,8 +35,9 @@ func selectWorkloads(o options) (selected []*workload) {
 	return selected
 }
 
-// addBaseline gives each entry of rollcall a twin whose nodes run another binary.
-func (w *workload) addBaseline(binary string) {
+// addBaseline gives each entry of rollcall a twin whose nodes run another binary, and whose
+// people run its JavaScript client, if one is given.
+func (w *workload) addBaseline(binary, client string) {
 	twins := make(map[*peer]*peer)
 	for _, e := range w.entries {
 		if e.peer.name != "rollcall" {
@@ -44,11 +46,11 @@ func (w *workload) addBaseline(binary string) {
 		if twins[e.peer] == nil {
 			twins[e.peer] = &peer{baselineName, func(ctx context.Context, b *bench) (server, error) {
 				other := *b
-				other.rollcall = binary
+				other.rollcall, other.jsClient = binary, cmp.Or(client, b.jsClient)
 				return e.peer.start(ctx, &other)
 			}}
 		}
-		w.entries = append(w.entries, &entry{twins[e.peer], baselineLabel(e.label), e.means, e.measure})
+		w.entries = append(w.entries, &entry{twins[e.peer], baselineLabel(e.label), e.library, e.means, e.measure})
 	}
 }
 
@@ -201,7 +203,12 @@ func (r *run) measure(ctx context.Context, b *bench, e *entry, s server) {
 		return
 	}
 	r.result.Samples[e.label] = append(r.result.Samples[e.label], got)
-	fmt.Fprintf(r.progress, "%8.1fs  %s: %s\n", time.Since(began).Seconds(), e.label, columns[0].format(got[0]))
+
+	var figures []string
+	for i, c := range columns {
+		figures = append(figures, formatCell(got[i:i+1], c, false))
+	}
+	fmt.Fprintf(r.progress, "%8.1fs  %s: %s\n", time.Since(began).Seconds(), e.label, strings.Join(figures, " | "))
 }
 
 func (r *run) fail(what string, err error) {

@@ -21,19 +21,19 @@ func newRun(w *workload) *run {
 func TestSystemsAlternateAndSurviveEachOthersFailures(t *testing.T) {
 	var started []string
 	ours := &peer{"rollcall", func(_ context.Context, b *bench) (server, error) {
-		started = append(started, b.rollcall)
+		started = append(started, b.rollcall+" "+b.jsClient)
 		return &group{}, nil
 	}}
 	figure := func(context.Context, *bench, server) (sample, error) { return sample{1}, nil }
 	failure := func(context.Context, *bench, server) (sample, error) { return nil, errAnswer }
-	w := &workload{name: "some", columns: rateColumns()[:1], entries: []*entry{{ours, "rollcall, bad", "", failure}, {ours, "rollcall, good", "", figure}}}
-	w.addBaseline("old")
+	w := &workload{name: "some", columns: rateColumns()[:1], entries: []*entry{{ours, "rollcall, bad", handWritten, "", failure}, {ours, "rollcall, good", handWritten, "", figure}}}
+	w.addBaseline("old", "old.js")
 	w.once = []string{"baseline, good"}
 	r := newRun(w)
 	for round := range 2 {
-		r.measureRound(t.Context(), &bench{place: &place{dir: t.TempDir()}, rollcall: "new"}, round)
+		r.measureRound(t.Context(), &bench{place: &place{dir: t.TempDir()}, rollcall: "new", jsClient: "new.js"}, round)
 	}
-	if want := []string{"new", "old", "old", "new"}; !slices.Equal(started, want) {
+	if want := []string{"new new.js", "old old.js", "old old.js", "new new.js"}; !slices.Equal(started, want) {
 		t.Errorf("started %v, want %v", started, want)
 	}
 	if got := r.result.Samples; len(got) != 2 || len(got["rollcall, good"]) != 2 || len(got["baseline, good"]) != 1 {
@@ -55,7 +55,7 @@ func TestMeasurementsAreRepeatedWhileTimeIsStolen(t *testing.T) {
 			return sample{float64(percent)}, nil
 		}
 		some := &peer{"some", func(context.Context, *bench) (server, error) { return &group{}, nil }}
-		r := newRun(&workload{columns: rateColumns()[:1], entries: []*entry{{some, "some", "", measure}}})
+		r := newRun(&workload{columns: rateColumns()[:1], entries: []*entry{{some, "some", handWritten, "", measure}}})
 		b := &bench{place: &place{dir: t.TempDir()}, steal: stealGuard{func() time.Duration { return stolen }, 150 * time.Second}}
 		r.measureRound(t.Context(), b, 0)
 		r.measureRound(t.Context(), b, 1)

@@ -140,6 +140,8 @@ type bench struct {
 	place    *place
 	rollcall string        // path of the binary that the nodes run
 	driver   string        // path of the binary that runs `rollcall bench`, also against the baseline
+	checkout string        // path of the repository
+	jsClient string        // path of the JavaScript client that goes with rollcall
 	duration time.Duration // of each measurement that goes on for a while
 	size     sizes
 	granted  map[string][]lease // by class: the leases that all entries of the running server share
@@ -175,10 +177,13 @@ type sizes struct {
 
 	fewContenders, manyContenders int // for one lock
 
-	rooms      int           // of roomSize people each
-	joiners    int           // people who join at the same time
-	idlePeriod time.Duration // between two heartbeats of a person
+	rooms   int           // of roomSize people each
+	joiners int           // people of one process who join at the same time
+	maxIdle time.Duration // cuts their idle time short in tests
 }
+
+// fullPeople is the default of --people.
+const fullPeople = 4000
 
 // fullSizes are the sizes behind the tables in results.md.
 func fullSizes() sizes {
@@ -188,7 +193,7 @@ func fullSizes() sizes {
 		silentLeases: 10_000, silentTTL: 5 * time.Second, memoryLeases: 100_000, settle: 5 * time.Second, writesBeforeKill: 16,
 		keptLeases: 1000, arrivals: ordinaryTTL / 3, window: 20 * time.Second,
 		fewContenders: 50, manyContenders: 1000,
-		rooms: 300, joiners: 256, idlePeriod: 25 * time.Second,
+		rooms: fullPeople / roomSize, joiners: 64, maxIdle: time.Minute,
 	}
 }
 

@@ -23,9 +23,9 @@ func watchWorkload() *workload {
 			{"write acknowledged, p50", formatMillis},
 		},
 		entries: []*entry{
-			{rollcallPeer, ours, "once and in order; resumes without a gap", on(measureWatches)},
-			{etcdPeer, theirs, "once and in order; resumes without a gap", on(measureWatches)},
-			{redisPeer, lossy, "at most once; lost while disconnected", on(measureWatches)},
+			{rollcallPeer, ours, handWritten, "once and in order; resumes without a gap", on(measureWatches)},
+			{etcdPeer, theirs, handWritten, "once and in order; resumes without a gap", on(measureWatches)},
+			{redisPeer, lossy, goRedis, "at most once; lost while disconnected", on(measureWatches)},
 		},
 		ratios: []ratio{
 			{work: "a change reaches 500 watchers, p50", ours: ours, theirs: theirs, peer: "etcd", lowerWins: true},
@@ -157,9 +157,9 @@ func silenceWorkload() *workload {
 			{"first lease", formatMillis},
 		},
 		entries: []*entry{
-			{rollcallPeer, "rollcall", "an entry on the disks of a majority, with an end record", on(measureSilence)},
-			{etcdPeer, "etcd", "one entry per lease on the disks of a majority", on(measureSilence)},
-			{redisPeer, "Redis", "on the primary's disk; the replicas follow later", on(measureSilence)},
+			{rollcallPeer, "rollcall", handWritten, "an entry on the disks of a majority, with an end record", on(measureSilence)},
+			{etcdPeer, "etcd", handWritten, "one entry per lease on the disks of a majority", on(measureSilence)},
+			{redisPeer, "Redis", goRedis, "on the primary's disk; the replicas follow later", on(measureSilence)},
 		},
 		once:   []string{"etcd"},
 		ratios: []ratio{{work: "delay of the last of 10,000 expiries", ours: "rollcall", theirs: "Redis", peer: "Redis*", lowerWins: true}},
@@ -266,8 +266,8 @@ func failoverWorkload() *workload {
 			{"first commit after: median (min; max)", formatMillis},
 		},
 		entries: []*entry{
-			{rollcallPeer, "rollcall", "the other two nodes elect a leader", on(measureFailover)},
-			{etcdPeer, "etcd", "the other two nodes elect a leader", on(measureFailover)},
+			{rollcallPeer, "rollcall", handWritten, "the other two nodes elect a leader", on(measureFailover)},
+			{etcdPeer, "etcd", etcdClient, "the other two nodes elect a leader", on(measureFailover)},
 		},
 		ratios: []ratio{{work: "first write after the leader is killed", ours: "rollcall", theirs: "etcd", peer: "etcd", lowerWins: true}},
 	}

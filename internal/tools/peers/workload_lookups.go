@@ -49,15 +49,15 @@ func lookupWorkload() *workload {
 			"or `GET /v1/health/service/web?passing` with `stale` or `cached`. Nothing changes, and every response must name all instances.",
 		columns: rateColumns(),
 		entries: []*entry{
-			{ours, ourDNS, meansLocal, measureLookups((*catalog).openDNS)},
-			{ours, ourHTTP, meansLocal, measureLookups(openHealth("stale"))},
-			{theirs, theirDNS, meansCache, measureLookups((*catalog).openDNS)},
-			{theirs, "Consul, health/service, stale", meansLocal, measureLookups(openHealth("stale"))},
-			{theirs, theirHTTP, meansCache, measureLookups(openHealth("cached"))},
+			{ours, ourDNS, handWritten, meansLocal, measureLookups((*catalog).openDNS)},
+			{ours, ourHTTP, handWritten, meansLocal, measureLookups(openHealth("stale"))},
+			{theirs, theirDNS, handWritten, meansCache, measureLookups((*catalog).openDNS)},
+			{theirs, "Consul, health/service, stale", handWritten, meansLocal, measureLookups(openHealth("stale"))},
+			{theirs, theirHTTP, handWritten, meansCache, measureLookups(openHealth("cached"))},
 		},
 		ratios: []ratio{
-			{work: "DNS queries for a service", ours: ourDNS, theirs: theirDNS, peer: "Consul", unit: "/s", showVersion: true},
-			{work: "healthy instances of a service over HTTP", ours: ourHTTP, theirs: theirHTTP, peer: "Consul", unit: "/s", showVersion: true},
+			{work: "DNS queries for a service", ours: ourDNS, theirs: theirDNS, peer: "Consul", unit: "/s"},
+			{work: "healthy instances of a service over HTTP", ours: ourHTTP, theirs: theirHTTP, peer: "Consul", unit: "/s"},
 		},
 	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -10,7 +9,6 @@ import (
 	"sync/atomic"
 
 	"github.com/google/uuid"
-	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
@@ -40,8 +38,7 @@ type sender struct {
 }
 
 func messageWorkload() *workload {
-	const overSession, overHTTP, theirs = "rollcall, session", "rollcall, HTTP", "NATS JetStream, 3 replicas, sync_interval always"
-	fresh := &peer{"rollcall", startRollcall} // so that the second entry does not inherit the mail of the first
+	const overSession, overHTTP, theirs = "rollcall, Send with a session", "rollcall, Send", "NATS JetStream, 3 replicas, sync_interval always"
 	return &workload{
 		name:  "messages",
 		title: "Durable messages",
@@ -49,13 +46,13 @@ func messageWorkload() *workload {
 			"Nobody reads. Afterwards each mailbox must hold as many messages as were acknowledged.",
 		columns: rateColumns(),
 		entries: []*entry{
-			{rollcallPeer, overSession, meansMajority, on(measureMessages((*rollcall).openSessionSender))},
-			{fresh, overHTTP, meansMajority, on(measureMessages((*rollcall).openHTTPSender))},
-			{natsPeer, theirs, meansJetStream, on(measureMessages((*natsCluster).openSender))},
+			{rollcallPeer, overHTTP, goSDK, meansMajority, on(measureMessages(sdkSender(sdkDefaults)))},
+			{rollcallPeer.afresh(), overSession, goSDK, meansMajority, on(measureMessages(sdkSender(sdkSession)))},
+			{natsPeer, theirs, natsGo, meansJetStream, on(measureMessages((*natsCluster).openSender))},
 		},
 		ratios: []ratio{
-			{work: "durable messages over WebSockets", ours: overSession, theirs: theirs, peer: "NATS", unit: "/s"},
-			{work: "durable messages over HTTP", ours: overHTTP, theirs: theirs, peer: "NATS", unit: "/s"},
+			{work: "durable messages", ours: overHTTP, theirs: theirs, peer: "NATS", unit: "/s"},
+			{work: "durable messages, with sessions", ours: overSession, theirs: theirs, peer: "NATS", unit: "/s"},
 		},
 	}
 }
@@ -90,50 +87,4 @@ func measureMessages[S mailServer](open func(s S, ctx context.Context, node int)
 		}
 		return got, nil
 	}
-}
-
-// sessionOK is the beginning of a session's response to a request that succeeded.
-const sessionOK = `{"op":"ok"`
-
-func (r *rollcall) openSessionSender(ctx context.Context, node int) (sender, error) {
-	s, err := dialSocket(ctx, r.hosts[node], wire.PathSession, wire.SessionJSON)
-	if err != nil {
-		return sender{}, err
-	}
-	rid := 0
-	return sender{func(_ context.Context, mailbox, id string) error {
-		rid++
-		_, err := s.callf(sessionOK, `{"op":"send","rid":%d,"to":"%s","id":"%s","body":%s}`, rid, mailbox, id, messageBody)
-		return err
-	}, s.Close}, nil
-}
-
-func (r *rollcall) openHTTPSender(ctx context.Context, node int) (sender, error) {
-	c, err := dialHTTP(ctx, r.hosts[node])
-	if err != nil {
-		return sender{}, err
-	}
-	var body []byte
-	return sender{func(_ context.Context, mailbox, id string) error {
-		body = fmt.Appendf(body[:0], `{"id":"%s","body":%s}`, id, messageBody)
-		_, err := c.exchange(c.composeRequest("POST", "/v1/mailboxes/"+mailbox+"/messages", body))
-		return err
-	}, c.Close}, nil
-}
-
-func (r *rollcall) countMessages(ctx context.Context, mailbox string) (int, error) {
-	c, err := dialHTTP(ctx, r.hosts[0])
-	if err != nil {
-		return 0, err
-	}
-	defer c.Close()
-	body, err := c.exchange(c.composeRequest("GET", "/v1/mailboxes/"+mailbox+"?consistency=linearizable", nil))
-	if err != nil {
-		return 0, err
-	}
-	var counts wire.Mailbox
-	if err := json.Unmarshal(body, &counts); err != nil {
-		return 0, fmt.Errorf("read the counts of a mailbox: %w", err)
-	}
-	return counts.Pending, nil
 }

@@ -45,7 +45,7 @@ func ordinaryWorkload() *workload {
 		measure := on(func(ctx context.Context, b *bench, s leaseKeeper) (sample, error) {
 			return measureOrdinary(ctx, b, s, min(n, b.size.keptLeases))
 		})
-		w.entries = append(w.entries, &entry{rollcallPeer.afresh(), ours, meansMajority, measure}, &entry{etcdPeer.afresh(), theirs, meansEtcdBeat, measure})
+		w.entries = append(w.entries, &entry{rollcallPeer.afresh(), ours, goSDK, meansMajority, measure}, &entry{etcdPeer.afresh(), theirs, etcdClient, meansEtcdBeat, measure})
 		w.ratios = append(w.ratios, ratio{work: "CPU of three nodes with " + leases, ours: ours, theirs: theirs, peer: "etcd*", lowerWins: true})
 	}
 	return w
@@ -94,9 +94,8 @@ func readCost(s server) (cpu time.Duration, written uint64, err error) {
 	return cpu, written, err
 }
 
-// keepLease gives the client all nodes, of which it picks one at random.
 func (r *rollcall) keepLease(ctx context.Context, number int) error {
-	c, err := clientsdk.New(clientsdk.Config{Endpoints: r.cluster.Endpoints()})
+	c, err := r.connect(sdkDefaults)
 	if err != nil {
 		return err
 	}

@@ -1,296 +1,216 @@
 package main
 
 import (
-	"bytes"
 	"context"
-	"encoding/base64"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/procfs"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 const (
-	roomSize     = 20
-	personPrefix = "person-" // followed by the person's number
+	oursInRooms     = "rollcall"
+	theirsInRooms   = "Centrifugo, three nodes and one Redis"
+	meansMembership = "the device and its membership are on the disks of a majority"
+	meansCentrifugo = "in the memory of one Redis"
 
-	// hearWithin is the time from the beginning of the last join until everybody must know their room.
-	hearWithin = 20 * time.Second
+	crowdFactor    = 3 // a crowd has that many times the people of the workload presence
+	crowdProcesses = 6
+
+	// arrivalTail is how long after the last arrival CPU time still counts towards the
+	// arrivals, because their events and writes are still on the way.
+	arrivalTail = 2 * time.Second
 )
 
-var (
-	errStranger   = errors.New("heard of somebody who is not in the room")
-	errUninformed = errors.New("not everybody knows all members of their room")
-)
+var errRooms = errors.New("the rooms did not stay complete")
 
 // chatServer is a system that tells people who is in their room.
 type chatServer interface {
 	server
 
-	// signTokens gives each person a token for their room, as an application's backend does.
-	signTokens(ctx context.Context, people []*person) error
+	// invite returns the people of that many rooms, each with a token for their room as an
+	// application's backend signs it, and the client that they use.
+	invite(ctx context.Context, rooms int) (plan, error)
 
-	// visit connects a person, joins their room, and stays until ctx ends or something
-	// fails. It reports to the person's methods what the system says.
-	visit(ctx context.Context, p *person) error
+	// idleCycle returns a time that covers whole periods of all default timers of a connection.
+	// People arrive in a burst, so any other time would count too many or too few of them.
+	idleCycle() time.Duration
 }
-
-const (
-	oursInRooms     = "rollcall, session"
-	theirsInRooms   = "Centrifugo, three nodes and one Redis"
-	meansMembership = "the device and its membership are on the disks of a majority"
-	meansCentrifugo = "in the memory of one Redis"
-)
 
 func presenceWorkload() *workload {
+	compare := func(work string, column int, unit string) ratio {
+		return ratio{work: work, ours: oursInRooms, theirs: theirsInRooms, peer: "Centrifugo*", column: column, unit: unit, lowerWins: column > 0}
+	}
 	return &workload{
 		name:  "presence",
-		title: "People join rooms",
-		about: "6,000 people, 256 at a time, each open a WebSocket, present a JWT, join a room of 20 that is spread over the nodes, and get its members. " +
-			"The clock stops when everybody has heard of all 20. Memory is the growth of the resident memory of all server processes until then.",
+		title: "People in rooms",
+		about: "4,000 people in one Node.js process, 64 at a time, each connect with a JWT, join a room of 20 that is spread over the nodes, and get its list. " +
+			"CPU time counts towards the arrivals until 2 s after the last one. Then everybody is idle for one cycle of the product's timers. " +
+			"Memory is the growth of the resident memory of all server processes until the end.",
 		columns: []column{
-			{"joins per second: median (min; max)", formatCount},
+			{"arrivals per second: median (min; max)", formatCount},
 			{"p99", formatMillis},
-			{"server CPU per join", formatMicros},
-			{"driver CPU per join", formatMicros},
-			{"bytes per person", formatCount},
+			{"server CPU per arrival", formatMicros},
+			{"client CPU per arrival", formatMicros},
+			{"server CPU while idle, of one core", formatPercent},
+			{"server bytes per person", formatCount},
 		},
-		entries: []*entry{
-			{rollcallPeer, oursInRooms, meansMembership, on(measureJoins)},
-			{centrifugoPeer, theirsInRooms, meansCentrifugo, on(measureJoins)},
-		},
+		entries: chatEntries(measurePresence),
 		ratios: []ratio{
-			{work: "people join rooms of 20", ours: oursInRooms, theirs: theirsInRooms, peer: "Centrifugo*", unit: "/s"},
-			{work: "memory per person", ours: oursInRooms, theirs: theirsInRooms, peer: "Centrifugo*", column: 4, unit: " B", lowerWins: true},
+			compare("people join rooms of 20", 0, "/s"),
+			compare("server CPU per arrival", 2, ""),
+			compare("client CPU per arrival", 3, ""),
+			compare("server CPU for 4,000 idle people", 4, ""),
+			compare("server memory per person", 5, " B"),
 		},
 	}
 }
 
-func idleWorkload() *workload {
-	const plain = "rollcall, session, plain leases"
-	measurePlain := on(func(ctx context.Context, b *bench, r *rollcall) (sample, error) {
-		return measureIdle(ctx, b, &plainLeases{rollcall: r})
-	})
+func crowdWorkload() *workload {
 	return &workload{
-		name:  "idle",
-		title: "People stay in rooms",
-		about: "The same people arrive evenly over 25 s, which spreads their timers, and are measured for the next 25 s. " +
-			"In that time each sends one background heartbeat to rollcall and responds to its pings, or responds to one ping of Centrifugo, which also refreshes their presence once. " +
-			"With plain leases a session has no ticket: it registers one lease without an owner in the room's service, and watches that service.",
+		name:  "crowd",
+		title: "A crowd arrives",
+		about: "12,000 people arrive in the same way from six processes, each with 64 at a time, which saturates a small machine. " +
+			"They stay for one cycle of the product's timers. Nobody leaves, so nobody should be seen to.",
 		columns: []column{
-			{"CPU of all servers, of one core: median (min; max)", formatPercent},
-			{"heartbeats per second", formatCount},
-			{"bytes per person", formatCount},
+			{"all have arrived after: median (min; max)", formatSeconds},
+			{"p99 of an arrival", formatMillis},
+			{"people who were seen to leave", formatCount},
+			{"incomplete lists at the end", formatCount},
 		},
-		entries: []*entry{
-			{rollcallPeer, oursInRooms, meansMajority, on(measureIdle)},
-			{rollcallPeer.afresh(), plain, meansMajority, measurePlain},
-			{centrifugoPeer, theirsInRooms, meansCentrifugo, on(measureIdle)},
-		},
-		ratios: []ratio{
-			{work: "CPU for idle people", ours: oursInRooms, theirs: theirsInRooms, peer: "Centrifugo*", lowerWins: true},
-			{work: "CPU for idle sessions with plain leases", ours: plain, theirs: theirsInRooms, peer: "Centrifugo*", lowerWins: true},
-		},
+		entries:   chatEntries(measureCrowd),
+		onRequest: true,
 	}
 }
 
-func measureJoins(ctx context.Context, b *bench, s chatServer) (sample, error) {
-	c := newCrowd(ctx, s, b.size)
-	defer c.disperse()
-	before, after, err := c.gather(0)
+func chatEntries(measure func(context.Context, *bench, chatServer) (sample, error)) []*entry {
+	return []*entry{
+		{rollcallPeer, oursInRooms, jsClient, meansMembership, on(measure)},
+		{centrifugoPeer, theirsInRooms, centrifugeJS, meansCentrifugo, on(measure)},
+	}
+}
+
+func measurePresence(ctx context.Context, b *bench, s chatServer) (sample, error) {
+	v, err := b.visitRooms(ctx, s, b.size.rooms, 1)
 	if err != nil {
 		return nil, err
 	}
-	latency := driver.NewHistogram()
-	for _, p := range c.people {
-		driver.Record(latency, p.took)
+	if len(v.Left) > 0 || v.Incomplete > 0 {
+		return nil, fmt.Errorf("%w: %d people were seen to leave, and %d have an incomplete list", errRooms, len(v.Left), v.Incomplete)
 	}
-	n := float64(len(c.people))
+
+	people := float64(len(v.Took))
 	return sample{
-		n / after.at.Sub(before.at).Seconds(), percentile(latency, 99),
-		float64((after.servers - before.servers).Microseconds()) / n, float64((after.driver - before.driver).Microseconds()) / n,
-		(after.resident - before.resident) / n,
+		people / v.arrivals.Seconds(), v.p99(),
+		float64((v.arrived.servers - v.empty.servers).Microseconds()) / people,
+		float64((v.arrived.clients - v.empty.clients).Microseconds()) / people,
+		100 * float64(v.idled.servers-v.arrived.servers) / float64(v.idled.at.Sub(v.arrived.at)),
+		(v.idled.resident - v.empty.resident) / people,
 	}, nil
 }
 
-func measureIdle(ctx context.Context, b *bench, s chatServer) (sample, error) {
-	c := newCrowd(ctx, s, b.size)
-	defer c.disperse()
-	empty, before, err := c.gather(c.period)
+func measureCrowd(ctx context.Context, b *bench, s chatServer) (sample, error) {
+	v, err := b.visitRooms(ctx, s, crowdFactor*b.size.rooms, crowdProcesses)
 	if err != nil {
 		return nil, err
 	}
-	if !backoff.Sleep(c.ctx, c.period) {
-		return nil, context.Cause(c.ctx)
-	}
-	after, err := c.readUsage()
+	return sample{v.arrivals.Seconds(), v.p99(), float64(len(v.Left)), float64(v.Incomplete)}, nil
+}
+
+// visit is the record of people who arrived and stayed for a while.
+type visit struct {
+	observations                        // of all processes, sorted
+	arrivals              time.Duration // until the last person had a list
+	empty, arrived, idled usage
+}
+
+func (v *visit) p99() float64 { return v.Took[len(v.Took)*99/100] }
+
+// visitRooms fills rooms with people, whom it divides among several processes.
+func (b *bench) visitRooms(ctx context.Context, s chatServer, rooms, processes int) (*visit, error) {
+	whole, err := s.invite(ctx, rooms)
 	if err != nil {
 		return nil, err
 	}
-	took := after.at.Sub(before.at)
-	return sample{
-		100 * float64(after.servers-before.servers) / float64(took), driver.PerSecond(after.heartbeats-before.heartbeats, took),
-		(after.resident - empty.resident) / float64(len(c.people)),
-	}, nil
-}
+	whole.AtOnce, whole.RoomSize = b.size.joiners, roomSize
 
-// crowd is the people of one measurement, each with a goroutine that disperse ends.
-type crowd struct {
-	server chatServer
-	people []*person
-	rooms  int
-	period time.Duration // between two heartbeats of a person
-
-	ctx    context.Context // ends with the first failure
-	fail   context.CancelCauseFunc
-	visits sync.WaitGroup
-
-	joining    chan struct{} // holds a value for each person who has begun to join and has no list of members yet
-	informed   chan struct{} // gets a value for each person who knows the whole room
-	heartbeats atomic.Int64
-}
-
-// newCrowd fills all rooms at the same pace, and spreads each room over the nodes.
-func newCrowd(ctx context.Context, s chatServer, z sizes) *crowd {
-	c := &crowd{
-		server: s, rooms: z.rooms, period: z.idlePeriod,
-		joining: make(chan struct{}, z.joiners), informed: make(chan struct{}, z.rooms*roomSize),
-	}
-	c.ctx, c.fail = context.WithCancelCause(ctx)
-	for seat := range roomSize {
-		for room := range z.rooms {
-			number := len(c.people)
-			c.people = append(c.people, &person{
-				crowd: c, number: number, name: personPrefix + strconv.Itoa(number), room: "room-" + strconv.Itoa(room), node: (room + seat) % clusterSize,
-			})
+	var all []*peopleProcess
+	for people := range slices.Chunk(whole.People, len(whole.People)/processes) {
+		p, err := b.startPeople(ctx, "people"+strconv.Itoa(len(all)))
+		defer p.Kill()
+		if err != nil {
+			return nil, err
 		}
-	}
-	return c
-}
-
-func (c *crowd) disperse() {
-	c.fail(nil)
-	c.visits.Wait()
-}
-
-// gather lets the people arrive evenly over a time, or as fast as they can if it is 0. It
-// returns the usage before the first has arrived, and when all know their rooms.
-func (c *crowd) gather(over time.Duration) (before, after usage, err error) {
-	if err := c.server.signTokens(c.ctx, c.people); err != nil {
-		return before, after, err
-	}
-	if before, err = c.readUsage(); err != nil {
-		return before, after, err
-	}
-	for i, p := range c.people {
-		backoff.Sleep(c.ctx, time.Until(before.at.Add(over*time.Duration(i)/time.Duration(len(c.people)))))
-		select {
-		case c.joining <- struct{}{}:
-			p.began = time.Now()
-			c.visits.Go(func() { c.fail(fmt.Errorf("%s: %w", p.name, c.server.visit(c.ctx, p))) })
-		case <-c.ctx.Done():
-			return before, after, context.Cause(c.ctx)
+		part := whole
+		part.People = people
+		if err := p.call(part); err != nil {
+			return nil, err
 		}
+		all = append(all, p)
 	}
-	timeout := time.NewTimer(hearWithin)
-	defer timeout.Stop()
-	for i := range c.people {
-		select {
-		case <-c.informed:
-		case <-timeout.C:
-			return before, after, fmt.Errorf("%w: %d of %d do", errUninformed, i, len(c.people))
-		case <-c.ctx.Done():
-			return before, after, context.Cause(c.ctx)
-		}
+
+	v := &visit{}
+	if v.empty, err = readUsage(ctx, 0, s, all); err != nil {
+		return nil, err
 	}
-	after, err = c.readUsage()
-	return before, after, err
+	if err := callAll(ctx, all, "arrive"); err != nil {
+		return nil, err
+	}
+	v.arrivals = time.Since(v.empty.at)
+	if v.arrived, err = readUsage(ctx, arrivalTail, s, all); err != nil {
+		return nil, err
+	}
+	if v.idled, err = readUsage(ctx, min(s.idleCycle(), b.size.maxIdle), s, all); err != nil {
+		return nil, err
+	}
+	if err := callAll(ctx, all, "report"); err != nil {
+		return nil, err
+	}
+
+	for _, p := range all {
+		v.Took, v.Left = append(v.Took, p.observed.Took...), append(v.Left, p.observed.Left...)
+		v.Incomplete += p.observed.Incomplete
+	}
+	slices.Sort(v.Took)
+	slices.Sort(v.Left)
+	v.Left = slices.Compact(v.Left)
+	return v, nil
 }
 
 // usage is the state of the counters at one moment.
 type usage struct {
-	at              time.Time
-	servers, driver time.Duration // CPU time
-	resident        float64       // bytes of all servers
-	heartbeats      int64
+	at               time.Time
+	servers, clients time.Duration // CPU time
+	resident         float64       // bytes of all servers
 }
 
-func (c *crowd) readUsage() (u usage, err error) {
-	u = usage{at: time.Now(), driver: driver.OwnCPUTime(), heartbeats: c.heartbeats.Load()}
-	for _, p := range c.server.nodes() {
+// readUsage reads the counters after a delay.
+func readUsage(ctx context.Context, delay time.Duration, s server, people []*peopleProcess) (u usage, err error) {
+	if err := backoff.Wait(ctx, delay); err != nil {
+		return u, err
+	}
+
+	u.at = time.Now()
+	for _, p := range s.nodes() {
 		status, err := readProc(p, procfs.Proc.NewStatus)
 		if err != nil {
 			return u, err
 		}
 		u.resident += float64(status.VmRSS)
 	}
-	u.servers, err = cpuTime(c.server.nodes())
+
+	var clients []*localcluster.Process
+	for _, p := range people {
+		clients = append(clients, p.Process)
+	}
+	if u.clients, err = cpuTime(clients); err != nil {
+		return u, err
+	}
+	u.servers, err = cpuTime(s.nodes())
 	return u, err
-}
-
-// person is one user with one WebSocket. Its methods belong to the goroutine of its visit.
-type person struct {
-	crowd        *crowd
-	number, node int
-	name, room   string
-	token        []byte
-
-	began time.Time
-	took  time.Duration // until the list of members had arrived
-	known uint32        // a bit for each member of the room, and bitListed
-}
-
-const (
-	bitListed = 1 << roomSize // the list of members has arrived
-	allKnown  = 2*bitListed - 1
-)
-
-// noteList notes that the list of members has arrived, which completes the join.
-func (p *person) noteList() {
-	if p.known&bitListed == 0 {
-		p.took = time.Since(p.began)
-		<-p.crowd.joining
-		p.learn(bitListed)
-	}
-}
-
-// noteMembers notes each person whose number follows the marker in a frame. It decodes no
-// JSON, so that the driver costs little, and the same for every system.
-func (p *person) noteMembers(frame []byte, marker string) error {
-	for {
-		var found bool
-		if _, frame, found = bytes.Cut(frame, []byte(marker)); !found {
-			return nil
-		}
-		digits, _, _ := bytes.Cut(frame, []byte(`"`))
-		number, err := strconv.Atoi(string(digits))
-		if rooms := p.crowd.rooms; err != nil || number < 0 || number >= len(p.crowd.people) || number%rooms != p.number%rooms {
-			return fmt.Errorf("%w: %s%s", errStranger, personPrefix, digits)
-		}
-		p.learn(1 << (number / p.crowd.rooms))
-	}
-}
-
-func (p *person) knowsSelf() bool { return p.known&(1<<(p.number/p.crowd.rooms)) != 0 }
-
-func (p *person) learn(bit uint32) {
-	if p.known != allKnown && p.known|bit == allKnown {
-		p.crowd.informed <- struct{}{}
-	}
-	p.known |= bit
-}
-
-// signJWT returns a token that is valid for half an hour. claims are members of a JSON object.
-func signJWT(algorithm, claims string, sign func([]byte) []byte) []byte {
-	encode := base64.RawURLEncoding.AppendEncode
-	token := encode(nil, fmt.Appendf(nil, `{"alg":%q,"typ":"JWT"}`, algorithm))
-	token = encode(append(token, '.'), fmt.Appendf(nil, `{%s,"exp":%d}`, claims, time.Now().Add(30*time.Minute).Unix()))
-	signature := sign(token)
-	return encode(append(token, '.'), signature)
 }

@@ -39,12 +39,15 @@ type workload struct {
 	entries []*entry
 	ratios  []ratio
 	once    []string // labels of entries that take long, and are measured in one round only
+
+	onRequest bool // it runs only if --works names it
 }
 
 // entry is one way in which one peer does a workload. It becomes one row.
 type entry struct {
 	peer    *peer
 	label   string
+	library library
 	means   string // what a response means: what is durable and replicated by then
 	measure measurement
 }
@@ -65,7 +68,7 @@ type column struct {
 func workloads() []*workload {
 	return []*workload{
 		yardstickWorkload(), singleWorkload(), renewWorkload(), bulkWorkload(), ordinaryWorkload(), grantWorkload(), listWorkload(),
-		lookupWorkload(), messageWorkload(), presenceWorkload(), idleWorkload(),
+		lookupWorkload(), messageWorkload(), presenceWorkload(), crowdWorkload(),
 		watchWorkload(), silenceWorkload(), memoryWorkload(), failoverWorkload(), lockWorkload(),
 	}
 }
@@ -74,6 +77,15 @@ func workloadNames() []string {
 	var names []string
 	for _, w := range workloads() {
 		names = append(names, w.name)
+	}
+	return names
+}
+
+func defaultWorkloads() (names []string) {
+	for _, w := range workloads() {
+		if !w.onRequest {
+			names = append(names, w.name)
+		}
 	}
 	return names
 }
@@ -138,10 +150,10 @@ func singleWorkload() *workload {
 			{"heartbeat / grant", formatFigure},
 		},
 		entries: []*entry{
-			{rollcallPeer, ours, meansMajority, measureAlone(1, (*rollcall).openHeartbeats)},
-			{rollcallPeer, "rollcall, HTTP, 8 clients", meansMajority, measureAlone(8, (*rollcall).openHeartbeats)},
-			{redisPeer, theirs, meansMajority, measureAlone(1, redisRenewer(waitAOF, 1))},
-			{redisPeer, "Redis, WAITAOF, 8 clients", meansMajority, measureAlone(8, redisRenewer(waitAOF, 1))},
+			{rollcallPeer, ours, handWritten, meansMajority, measureAlone(1, (*rollcall).openHeartbeats)},
+			{rollcallPeer, "rollcall, HTTP, 8 clients", handWritten, meansMajority, measureAlone(8, (*rollcall).openHeartbeats)},
+			{redisPeer, theirs, handWritten, meansMajority, measureAlone(1, redisRenewer(waitAOF, 1))},
+			{redisPeer, "Redis, WAITAOF, 8 clients", handWritten, meansMajority, measureAlone(8, redisRenewer(waitAOF, 1))},
 		},
 		ratios: []ratio{{work: "one heartbeat from one client, p50", ours: ours, theirs: theirs, peer: "Redis", lowerWins: true}},
 	}
@@ -149,19 +161,24 @@ func singleWorkload() *workload {
 
 func renewWorkload() *workload {
 	const ours, synced, received = "rollcall, HTTP", "Redis, PEXPIRE and WAITAOF", "Redis, PEXPIRE and WAIT 1"
+	const overHTTP, overSession, once = "rollcall, Heartbeat", "rollcall, Heartbeat with a session", "etcd, KeepAliveOnce to the leader"
 	return &workload{
 		name:    "renew",
 		title:   "Heartbeats",
 		about:   "2,048 leases, renewed in a closed loop over 512 connections with one heartbeat in flight on each.",
 		columns: rateColumns(),
 		entries: []*entry{
-			{rollcallPeer, ours, meansMajority, measureRenewals(false, (*rollcall).openHeartbeats)},
-			{rollcallPeer, "rollcall, session", meansMajority, on(renewByBench("session"))},
-			{etcdPeer, "etcd, streams to the leader", meansEtcdBeat, measureRenewals(true, oneInFlight((*etcd).openKeepAlive))},
-			{redisPeer, synced, meansMajority, measureRenewals(true, redisRenewer(waitAOF, 1))},
-			{redisPeer, received, meansReplica, measureRenewals(true, redisRenewer(waitReplica, 1))},
+			{rollcallPeer, ours, handWritten, meansMajority, measureRenewals(false, (*rollcall).openHeartbeats)},
+			{rollcallPeer.afresh(), overHTTP, goSDK, meansMajority, measureRenewals(false, sdkRenewer(sdkDefaults, 1))},
+			{rollcallPeer.afresh(), overSession, goSDK, meansMajority, measureRenewals(false, sdkRenewer(sdkSession, 1))},
+			{etcdPeer, once, etcdClient, meansEtcdBeat, measureRenewals(true, (*etcd).openKeepAliveOnce)},
+			{etcdPeer, "etcd, streams to the leader", handWritten, meansEtcdBeat, measureRenewals(true, oneInFlight((*etcd).openKeepAlive))},
+			{redisPeer, synced, handWritten, meansMajority, measureRenewals(true, redisRenewer(waitAOF, 1))},
+			{redisPeer, received, handWritten, meansReplica, measureRenewals(true, redisRenewer(waitReplica, 1))},
 		},
 		ratios: []ratio{
+			{work: "heartbeats of 512 clients", ours: overHTTP, theirs: once, peer: "etcd*", unit: "/s"},
+			{work: "heartbeats of 512 clients, with sessions", ours: overSession, theirs: once, peer: "etcd*", unit: "/s"},
 			{work: "heartbeats on 512 connections", ours: ours, theirs: synced, peer: "Redis", unit: "/s"},
 			{work: "heartbeats on 512 connections", ours: ours, theirs: received, peer: "Redis*", unit: "/s"},
 		},
@@ -176,16 +193,17 @@ func bulkWorkload() *workload {
 		about:   "64 connections renew 100 leases each, all in flight at once. For batches, 16 connections renew 1,000 leases each.",
 		columns: rateColumns(),
 		entries: []*entry{
-			{rollcallPeer, ours, meansMajority, on(renewByBench("pipeline"))},
-			{rollcallPeer, "rollcall, binary batches of 1,000", meansMajority, on(renewByBench("binary"))},
-			{etcdPeer, "etcd, streams to the leader, 64 x 100 in flight", meansEtcdBeat, on(measureEtcdPipelines)},
-			{redisPeer, theirs, meansMajority, on(measureRedisPipelines)},
+			{rollcallPeer, ours, handWritten, meansMajority, on(renewByBench("pipeline"))},
+			{rollcallPeer.afresh(), "rollcall, Heartbeat with a session, 64 x 100 at once", goSDK, meansMajority, on(measureSDKBursts)},
+			{rollcallPeer, "rollcall, binary batches of 1,000", handWritten, meansMajority, on(renewByBench("binary"))},
+			{etcdPeer, "etcd, streams to the leader, 64 x 100 in flight", handWritten, meansEtcdBeat, on(measureEtcdPipelines)},
+			{redisPeer, theirs, handWritten, meansMajority, on(measureRedisPipelines)},
 		},
 		ratios: []ratio{{work: "heartbeats, 100 in flight per connection", ours: ours, theirs: theirs, peer: "Redis", unit: "/s"}},
 	}
 }
 
-// renewByBench renews with `rollcall bench`, the driver that rollcall's users have.
+// renewByBench renews with `rollcall bench`, which writes its frames itself.
 func renewByBench(mode string) func(context.Context, *bench, *rollcall) (sample, error) {
 	return func(ctx context.Context, b *bench, r *rollcall) (sample, error) {
 		result, err := r.runBench(ctx, append(b.benchFlags(mode), "--full", "--duration", b.duration.String())...)
@@ -196,18 +214,18 @@ func renewByBench(mode string) func(context.Context, *bench, *rollcall) (sample,
 // benchFlags returns the flags of `rollcall bench` for one way of renewing.
 func (b *bench) benchFlags(mode string) []string {
 	z, n := &b.size, strconv.Itoa
-	switch mode {
-	case "session":
-		return []string{"--leases", n(z.leases), "--workers", n(z.connections), "--mode", "session"}
-	case "pipeline":
+	if mode == "pipeline" {
 		return []string{"--leases", n(z.pipelines * z.depth), "--workers", n(z.pipelines), "--mode", "session", "--pipeline", n(z.depth)}
-	default:
-		return []string{"--leases", n(z.batched), "--workers", "16", "--mode", "batch", "--batch", n(z.batch), "--codec", mode}
 	}
+	return []string{"--leases", n(z.batched), "--workers", "16", "--mode", "batch", "--batch", n(z.batch), "--codec", mode}
 }
 
 func grantWorkload() *workload {
 	const ours, ofEtcd, ofRedis = "rollcall, PUT over HTTP", "etcd, LeaseGrant and Put to the leader", "Redis, SET with PX and WAITAOF"
+	const bySDK = "rollcall, Grant"
+	sdkGrants := on(func(ctx context.Context, b *bench, r *rollcall) (sample, error) {
+		return b.measureGrants(ctx, throughSDK{r}, b.size.writers, false)
+	})
 	grants := func(leaderOnly bool) measurement {
 		return on(func(ctx context.Context, b *bench, s system) (sample, error) {
 			return b.measureGrants(ctx, s, b.size.writers, leaderOnly)
@@ -219,12 +237,13 @@ func grantWorkload() *workload {
 		about:   "A new lease with an id of 40 bytes, a service, an address, a port, two tags and one meta pair, over 64 connections.",
 		columns: rateColumns(),
 		entries: []*entry{
-			{rollcallPeer, ours, meansMajority, grants(false)},
-			{etcdPeer, ofEtcd, "both " + meansMajority, grants(true)},
-			{redisPeer, ofRedis, meansMajority, grants(true)},
+			{rollcallPeer, ours, handWritten, meansMajority, grants(false)},
+			{rollcallPeer.afresh(), bySDK, goSDK, meansMajority, sdkGrants},
+			{etcdPeer, ofEtcd, etcdClient, "both " + meansMajority, grants(true)},
+			{redisPeer, ofRedis, handWritten, meansMajority, grants(true)},
 		},
 		ratios: []ratio{
-			{work: "registrations on 64 connections", ours: ours, theirs: ofEtcd, peer: "etcd", unit: "/s"},
+			{work: "registrations of 64 clients", ours: bySDK, theirs: ofEtcd, peer: "etcd", unit: "/s"},
 			{work: "registrations on 64 connections", ours: ours, theirs: ofRedis, peer: "Redis", unit: "/s"},
 		},
 	}
@@ -259,10 +278,10 @@ func listWorkload() *workload {
 			"This favours rollcall, so it has no ratio: nothing changes, which lets a node reuse its last response, and the driver decodes only the responses of the others.",
 		columns: rateColumns(),
 		entries: []*entry{
-			{rollcallPeer, "rollcall, HTTP, local", meansLocal, on(measureLists(local))},
-			{rollcallPeer, "rollcall, HTTP, linearizable", "confirmed by a majority", on(measureLists(linearizable))},
-			{etcdPeer, "etcd, Range, linearizable", "confirmed by a majority", on(measureLists(linearizable))},
-			{redisPeer, "Redis, SCAN and MGET", meansLocal + "; not a snapshot", on(measureLists(local))},
+			{rollcallPeer, "rollcall, HTTP, local", handWritten, meansLocal, on(measureLists(local))},
+			{rollcallPeer, "rollcall, HTTP, linearizable", handWritten, "confirmed by a majority", on(measureLists(linearizable))},
+			{etcdPeer, "etcd, Range, linearizable", etcdClient, "confirmed by a majority", on(measureLists(linearizable))},
+			{redisPeer, "Redis, SCAN and MGET", goRedis, meansLocal + "; not a snapshot", on(measureLists(local))},
 		},
 	}
 }
@@ -308,9 +327,9 @@ func memoryWorkload() *workload {
 			{"leases granted in", formatSeconds},
 		},
 		entries: []*entry{
-			{rollcallPeer, "rollcall", "leader of three nodes", on(measureMemory)},
-			{etcdPeer, "etcd, a lease and its key", "leader of three nodes", on(measureMemory)},
-			{redisPeer, "Redis, a key", "primary of three nodes", on(measureMemory)},
+			{rollcallPeer, "rollcall", handWritten, "leader of three nodes", on(measureMemory)},
+			{etcdPeer, "etcd, a lease and its key", etcdClient, "leader of three nodes", on(measureMemory)},
+			{redisPeer, "Redis, a key", handWritten, "primary of three nodes", on(measureMemory)},
 		},
 		once:   []string{"etcd, a lease and its key"},
 		ratios: []ratio{{work: "memory per lease", ours: "rollcall", theirs: "Redis, a key", peer: "Redis", unit: " B", lowerWins: true}},

@@ -22,8 +22,8 @@ func yardstickWorkload() *workload {
 		about:   "The same closed loop over 512 connections against a Go server that does nothing, and a write of 4 KiB with fdatasync, one after another.",
 		columns: rateColumns(),
 		entries: []*entry{
-			{machinePeer, "an empty net/http server", "reads the body, responds with 137 bytes", on(measureEmptyHTTP)},
-			{machinePeer, "the disk: 4 KiB and fdatasync", "on this machine's disk", on(measureDisk)},
+			{machinePeer, "an empty net/http server", handWritten, "reads the body, responds with 137 bytes", on(measureEmptyHTTP)},
+			{machinePeer, "the disk: 4 KiB and fdatasync", handWritten, "on this machine's disk", on(measureDisk)},
 		},
 	}
 }
