@@ -23,8 +23,9 @@ type Client struct {
 	// waiting sends the requests that a node may answer late: long polls, streams and
 	// backups. It has its own connections, so that heartbeats never wait for a free one.
 	waiting   *http.Client
-	delayed   semaphore         // limits the HTTP heartbeats that nodes may delay
-	owned     []*http.Transport // the transports that New made; none if Config.Transport is set
+	gates     map[*url.URL]*gate // for the requests of http; none if Config.Transport is set
+	delayed   semaphore          // limits the HTTP heartbeats that nodes may delay
+	owned     []*http.Transport  // the transports that New made; none if Config.Transport is set
 	endpoints *rotation
 	monitors  map[*url.URL]*nodeMonitor // one for each endpoint
 	clock     clock
@@ -43,6 +44,7 @@ type Client struct {
 	session *session // nil unless Config.Session is set
 
 	releases  releaseQueue
+	lockLines lockLines
 	choiceSeq atomic.Uint64 // of the last choice of a status
 	lostLocks sync.Map      // by name, the *Lock that was lost last, until its lease ends
 
@@ -84,9 +86,12 @@ func New(config Config) (*Client, error) {
 		proxy:       http.ProxyFromEnvironment,
 		ownAddress:  addressTowards,
 	}
-	c.monitors = make(map[*url.URL]*nodeMonitor)
+	c.monitors, c.gates = make(map[*url.URL]*nodeMonitor), make(map[*url.URL]*gate)
 	for _, endpoint := range credentials.endpoints {
 		c.monitors[endpoint] = &nodeMonitor{client: c, endpoint: endpoint}
+		if config.Transport == nil {
+			c.gates[endpoint] = newGate(config.MaxConns, firstWindow)
+		}
 	}
 	c.http, c.waiting = c.newHTTP(config.MaxConns), c.newHTTP(0)
 	if c.http.Transport == nil || c.waiting.Transport == nil { // package http would use its default, which has no pin

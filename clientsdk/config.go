@@ -104,10 +104,13 @@ type Config struct {
 	DialTimeout time.Duration
 
 	// MaxConns is the limit of connections to one node for requests that are answered at
-	// once (default 256). Further requests wait. Each connection takes one file descriptor
-	// on both sides. Watches, long polls and backups are not counted: each has a connection
-	// of its own, so they never delay a heartbeat. Renewals that wait for a shared commit take
-	// at most a quarter of the connections, and at most 64.
+	// once (default 256). A burst opens them gradually. Further requests wait in the client,
+	// where renewals go first and releases next; an eighth of the connections is kept for these.
+	// Each connection takes one file descriptor on both sides.
+	//
+	// Watches, long polls and backups are not counted: each has a connection of its own, so
+	// they never delay a heartbeat. Renewals that wait for a shared commit take at most a
+	// quarter of the connections, and at most 64.
 	MaxConns int
 
 	// RequestTimeout is how long one try may take, from sending the request to the last
@@ -115,7 +118,8 @@ type Config struct {
 	// for a revision. A heartbeat goes to the next endpoint sooner, usually after T/6. A
 	// long poll or a scheduled heartbeat may take longer by the time that it lets the node wait.
 	// For the reads of an Inbox, a Watch or a View it limits silence instead: they continue as
-	// long as bytes arrive.
+	// long as bytes arrive. The wait in the client's queue (see MaxConns) counts only while the
+	// node serves none of the requests ahead.
 	RequestTimeout time.Duration
 
 	// Retry says how often a call is tried. It does not apply to the renewals and

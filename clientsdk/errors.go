@@ -41,7 +41,8 @@ func (e *NoAnswerError) Unwrap() error { return e.Err }
 // connection.
 func (e *NoAnswerError) neverSent() bool {
 	op, ok := errors.AsType[*net.OpError](e.Err)
-	return ok && op.Op == "dial" || errors.As(e.Err, new(*handshakeError)) || isUntrusted(e.Err) || errors.Is(e.Err, ErrNotHTTPS)
+	return ok && op.Op == "dial" || errors.As(e.Err, new(*handshakeError)) || errors.As(e.Err, new(notSentError)) ||
+		isUntrusted(e.Err) || errors.Is(e.Err, ErrNotHTTPS)
 }
 
 // StatusError is returned if the answer has an error status but no rollcall problem. Most

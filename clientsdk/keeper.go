@@ -341,20 +341,27 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	}
 	var grant wire.Grant
 	c.check = func() bool { return grant.Epoch != 0 && grant.TTLMS > 0 }
-	granted := func(r reply) error { k.lease.pushedBy.Store(r.link); return nil }
+	var sent *instant // when this try left its queue, if no other can have made the grant
+	granted := func(r reply) error {
+		k.lease.pushedBy.Store(r.link)
+		if in.unsettled.Load() == 1 {
+			sent = &r.sent
+		}
+		return nil
+	}
 	_, err := k.tryOnce(ctx, k.grantCtx, &in.operation, c, &grant, granted, func() {
 		if reg.Port != 0 && reg.Address == "" {
 			k.client.log.Warn("the lease has a port but no address, because the address of this machine is not known", "id", grant.ID)
 		}
 		if k.request == in {
-			k.takeGrant(&grant, in.sent)
+			k.takeGrant(&grant, *cmp.Or(sent, &in.sent))
 		}
 	})
 	return err
 }
 
-// takeGrant begins a new epoch. T counts from the first try of the request, because that
-// may be the one that took effect. If the first try was long ago, the next heartbeat is
+// takeGrant begins a new epoch. T counts from sent, the first try of the request that
+// may have taken effect. If that was long ago, the next heartbeat is
 // sent at once, and the state becomes Connected only when that is acknowledged.
 func (k *keeper) takeGrant(g *wire.Grant, sent instant) {
 	if k.lease.currentRegistration().Key != "" { // an earlier process may have got the grant

@@ -136,9 +136,21 @@ func (w *lockWaiter) wait(caller context.Context) (err error) {
 // awaitTurn returns nil when the cluster has confirmed that the lease holds the lock.
 func (w *lockWaiter) awaitTurn(ctx context.Context) error {
 	c, h := w.lease.client, w.lease.currentHold()
-	if name := w.lease.lock.name; h.lockState != wire.LockHeld && name == c.config.enclosingLock {
+	if h.lockState == wire.LockHeld {
+		return nil
+	}
+	if name := w.lease.lock.name; name == c.config.enclosingLock {
 		c.config.mistakes.Warn("rollcall: this program waits for the lock under which rollcall lock runs it; locks are not reentrant, so take it only once", "lock", name)
 	}
+
+	front, leave := c.lockLines.join(w.lease.lock.key, h.epoch, w.lease.lock.limit)
+	defer leave()
+	select {
+	case <-front:
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+
 	wait := min(h.ttl/2, maxTurnWait)
 	k := call{
 		method: http.MethodGet, path: leasePath(h.id) + "/lock", repeat: true, limit: wait + min(c.config.RequestTimeout, turnOverhead),

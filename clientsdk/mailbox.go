@@ -31,8 +31,8 @@ type Message struct {
 	Strict bool
 }
 
-// ErrMessageExpired is returned by Send if the TTL of the message ran out between two
-// tries. The message may still have arrived with an earlier try.
+// ErrMessageExpired is returned by Send if the TTL of the message ran out before a
+// try was sent. The message may still have arrived with an earlier try.
 var ErrMessageExpired = errors.New("the message expired before it could be sent")
 
 // remakeBody returns the function that makes the body for a further try. The body has only

@@ -13,7 +13,6 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -150,7 +149,8 @@ func (c *Client) tryNextNode(ctx context.Context, endpoints *rotation, k call, o
 	if err == nil {
 		err = k.decodeAnswer(endpoint, r.body, out)
 	}
-	if isFailure(err) && !errors.Is(err, ErrLeft) { // Leave cancels a heartbeat, and then needs the same node
+	tried := r.from != nil || isSilence(err)                 // else the caller gave up while the call was queued
+	if isFailure(err) && tried && !errors.Is(err, ErrLeft) { // Leave cancels a heartbeat, and then needs the same node
 		endpoints.skipEndpoint(position)
 	}
 	return r, err
@@ -282,24 +282,7 @@ type call struct {
 	// nothing happens before limit.
 	patience time.Duration
 	slow     func(endpoint string)
-}
-
-// limitPatience calls pass and then k.slow when the endpoint has not answered within
-// k.patience, or as soon as its node is found to hang. The caller calls stop when the call
-// has ended.
-func (c *Client) limitPatience(k *call, endpoint *url.URL, pass func()) (stop func()) {
-	if k.patience <= 0 {
-		return func() {}
-	}
-	timer := time.AfterFunc(k.patience, sync.OnceFunc(func() {
-		pass()
-		k.slow(endpoint.Host)
-	}))
-	leave := c.openAt(endpoint, &openRequest{cancel: func(error) { timer.Reset(0) }})
-	return func() {
-		leave()
-		timer.Stop()
-	}
+	place    *place // set with patience: where the try waits if a gate queues it
 }
 
 // reply is an answer. Parts of it can be set even if there was an error.
@@ -314,20 +297,28 @@ type reply struct {
 
 // tryNode sends a call to one endpoint, once. The error is a *wire.Problem, a *StatusError,
 // a *NoAnswerError or the cause of ctx's end.
-func (c *Client) tryNode(ctx context.Context, endpoint *url.URL, k call) (reply, error) {
-	bounded, progress, cancel := c.limitTry(ctx, endpoint, &k)
-	defer cancel()
-	bounded, release := c.superviseCall(bounded, endpoint, k)
+func (c *Client) tryNode(ctx context.Context, endpoint *url.URL, k call) (_ reply, err error) {
+	supervised, release := c.superviseCall(ctx, endpoint, k)
 	defer release()
+
+	over, gate := c.http, c.gates[endpoint]
+	if k.mayWait() {
+		over, gate = c.waiting, nil
+	}
+	slot, err := c.admit(supervised, gate, endpoint.Host, &k, 1)
+	if err != nil {
+		return reply{}, err
+	}
+	defer func() { slot.release(err) }()
+
+	bounded, progress, cancel := c.limitTry(supervised, endpoint, &k)
+	defer cancel()
 	req, err := c.newRequest(bounded, endpoint, k)
 	if err != nil {
 		return reply{}, err
 	}
 	progress.limitPage(req.Header)
-	over := c.http
-	if k.mayWait() {
-		over = c.waiting
-	}
+
 	r := reply{from: endpoint, sent: c.clock.now()}
 	status, err := c.roundTrip(over, req, &r, progress)
 	r.rtt = time.Since(r.sent.at)

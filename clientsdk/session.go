@@ -64,6 +64,10 @@ func (s *session) awaitLink(ctx context.Context, most time.Duration) *link {
 			close(s.firstTried)
 		}
 	})
+	if l := s.currentLink(); l != nil {
+		return l
+	}
+
 	select {
 	case <-s.firstTried:
 	case <-time.After(most):
@@ -255,8 +259,6 @@ func (l *link) skipNode(endpoints *rotation) {
 
 // tryLink sends a call over a link, once. It returns the same errors as tryNode.
 func (c *Client) tryLink(ctx context.Context, l *link, k call) (reply, error) {
-	bounded, cancel := context.WithTimeout(ctx, c.limitOf(k))
-	defer cancel()
 	c.session.renewQuietLeases(k)
 	if k.background > 0 && !l.isOlder.Load() && l.delayed.tryAcquire() {
 		defer l.delayed.release()
@@ -265,21 +267,33 @@ func (c *Client) tryLink(ctx context.Context, l *link, k call) (reply, error) {
 	}
 	doubt := time.AfterFunc(slowAfter+k.background, func() { c.checkIfQuiet(l.endpoint, slowAfter) })
 	defer doubt.Stop()
+
+	slot, err := c.admit(ctx, l.gate, l.endpoint.Host, &k, 1+len(k.body)>>10) // as the node counts
+	if err != nil {
+		return reply{}, err
+	}
+
+	bounded, cancel := context.WithTimeout(ctx, c.limitOf(k))
+	defer cancel()
 	r := reply{link: l, sent: c.clock.now()}
 	answer, err := l.sendRequest(bounded, func(rid uint64) []byte { return c.frameOf(k, rid) })
 	r.body, r.rtt = answer.frame, time.Since(r.sent.at)
 	r.rtt -= k.waited(r)
 	switch {
 	case ctx.Err() != nil && err != nil:
+		slot.release(err)
 		return r, context.Cause(ctx)
 	case err != nil:
 		err = &NoAnswerError{Endpoint: l.endpoint.Host, Err: err}
 	case answer.op == wire.OpError:
 		err = problemIn(l.endpoint, answer.frame)
 	}
+	slot.release(err)
+
 	if k.background > 0 && refusesBackground(err) {
 		l.isOlder.Store(true)
 		doubt.Stop()
+		k.place = nil // a place serves one wait
 		return c.tryLink(ctx, l, k)
 	}
 	c.meter.addTry(r.rtt, isFailure(err))

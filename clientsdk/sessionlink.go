@@ -51,6 +51,7 @@ type link struct {
 	pushedTo  map[string]bool // mailboxes; used only by the goroutine of readFrames
 	receiving atomic.Bool     // a frame has begun to arrive and is not dispatched yet
 
+	gate    *gate       // keeps the node reading, so that it sees a renewal at once
 	delayed semaphore   // limits the heartbeats that the node may delay
 	isOlder atomic.Bool // the node has refused a background heartbeat
 
@@ -76,7 +77,7 @@ type linkAnswer struct {
 func newLink(endpoint *url.URL, ws *websocket.Conn, conn *batchedConn) *link {
 	return &link{
 		endpoint: endpoint, ws: ws, conn: conn, out: make(chan []byte, linkQueue), clock: newClock(),
-		delayed: make(semaphore, maxBackgroundFrames),
+		gate: newGate(wire.MaxInFlight, wire.MaxInFlight), delayed: make(semaphore, maxBackgroundFrames),
 		leaving: make(chan struct{}), broken: make(chan struct{}), waits: map[uint64]chan<- linkAnswer{}, pushedTo: map[string]bool{},
 	}
 }

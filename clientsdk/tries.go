@@ -70,7 +70,7 @@ func (a *retrier) tryOnce(ctx, tryCtx context.Context, e *operation, c call, out
 		}
 	}
 	slow := make(chan string, 1)
-	c.slow = func(endpoint string) { slow <- endpoint }
+	c.slow, c.place = func(endpoint string) { slow <- endpoint }, new(place)
 	if e.unsettled.Add(1) == 1 {
 		e.sent = a.client.clock.now()
 	}
@@ -111,6 +111,9 @@ func (a *retrier) tryOnce(ctx, tryCtx context.Context, e *operation, c call, out
 			a.reportTry(ctx, 0, err)
 			return reply{}, err
 		case <-ctx.Done():
+			if c.place.withdraw() { // so a caller that gives up in a burst leaves nothing to clean up
+				e.unsettled.Add(-1)
+			}
 			return reply{}, context.Cause(ctx)
 		}
 	}

@@ -1,0 +1,263 @@
+package clientsdk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// dialGated returns a client that reaches the model as if over at most conns connections of its own.
+func (b *bench) dialGated(t *testing.T, conns int, ends ...string) *Client {
+	t.Helper()
+	c := dialReal(t, Config{Endpoints: ends, MaxConns: conns, WrapTransport: func(http.RoundTripper) http.RoundTripper { return b.cluster }})
+	c.endpoints.position.Store(0)
+	c.clock = b.client.clock
+	return c
+}
+
+// atOnce starts n calls, and returns a function that waits for them and counts those that failed.
+func atOnce(n int, call func(id string) error) (failures func() int) {
+	var calls sync.WaitGroup
+	var failed atomic.Int32
+	for i := range n {
+		calls.Go(func() {
+			if call(fmt.Sprint("id-", i)) != nil {
+				failed.Add(1)
+			}
+		})
+	}
+	synctest.Wait()
+	return func() int {
+		calls.Wait()
+		return int(failed.Load())
+	}
+}
+
+func grantOn(ctx context.Context, c *Client) func(string) error {
+	return func(id string) error {
+		_, err := c.Grant(ctx, id, wire.Registration{TTLMS: time.Hour.Milliseconds()}, GrantOptions{Key: id})
+		return err
+	}
+}
+
+// The burst takes far longer than a try may, but all that time the nodes serve.
+func TestABacklogCausesNoFurtherTries(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.all(func(n *modelNode) { n.lag = 200 * time.Millisecond })
+		c := b.dialGated(t, 4, endpoints...)
+
+		failures := atOnce(600, func(id string) error {
+			l, err := c.Register(t.Context(), Registration{ID: id, TTL: 5 * time.Minute})
+			if err == nil && l.Remaining() < l.TTL()-time.Second {
+				t.Errorf("%s begins with %v left: the time in the queue counted", id, l.Remaining())
+			}
+			return err
+		})
+		if failed, tries := failures(), len(b.record(http.MethodPut)); failed > 0 || tries != 600 {
+			t.Errorf("%d registrations failed, and 600 took %d tries", failed, tries)
+		}
+		if checks := len(b.record(http.MethodHead)); checks > 0 {
+			t.Errorf("the client checked the nodes %d times", checks)
+		}
+	})
+}
+
+func TestRenewalsAndReleasesPassOtherCalls(t *testing.T) {
+	const lag = 200 * time.Millisecond
+	check := func(t *testing.T, c *Client) {
+		own, err := c.Grant(t.Context(), "own", wire.Registration{}, GrantOptions{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		failures := atOnce(500, grantOn(t.Context(), c))
+
+		began := time.Now()
+		_, renewErr := c.Heartbeat(t.Context(), "own", wire.Heartbeat{Epoch: own.Epoch, Seq: 1})
+		_, releaseErr := c.Release(t.Context(), "own", own.Epoch)
+		if err := errors.Join(renewErr, releaseErr); err != nil || time.Since(began) > 2*lag {
+			t.Errorf("a renewal and a release took %v: %v", time.Since(began), err)
+		}
+		if failed := failures(); failed > 0 {
+			t.Errorf("%d calls failed", failed)
+		}
+	}
+
+	for _, conns := range []int{2, 256} {
+		bubble(t, func(t *testing.T, b *bench) {
+			b.all(func(n *modelNode) { n.lag = lag })
+			check(t, b.dialGated(t, conns, "http://n1"))
+		})
+	}
+}
+
+func TestASessionKeepsCapacityForRenewals(t *testing.T) {
+	inSession(t, func(t *testing.T, b *bench, s *sessions) {
+		own := b.register(t, nil)
+		s.with(func() { s.deaf, s.frames = true, nil })
+
+		ctx, cancel := context.WithCancel(t.Context())
+		failures := atOnce(2*wire.MaxInFlight, grantOn(ctx, b.client))
+		own.renewNow <- struct{}{}
+		synctest.Wait()
+
+		s.with(func() {
+			if at := slices.IndexFunc(s.frames, func(f frameHit) bool { return f.op == wire.OpHeartbeat }); at < 0 || at >= wire.MaxInFlight {
+				t.Errorf("the renewal is frame %d of %d, and a node reads %d", at, len(s.frames), wire.MaxInFlight)
+			}
+		})
+		cancel()
+		failures()
+	})
+}
+
+func TestTheWindowGrowsUpToMaxConns(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		const lag = 100 * time.Millisecond
+		b.all(func(n *modelNode) { n.lag = lag })
+		c := b.dialGated(t, 32, "http://n1")
+		firstAndMost := func() (first, most int) {
+			b.forgetHits()
+			began, sent := time.Now(), map[time.Duration]int{}
+			atOnce(500, grantOn(t.Context(), c))()
+			for _, h := range b.record(http.MethodPut) {
+				sent[h.at.Sub(began)]++
+				most = max(most, sent[h.at.Sub(began)])
+			}
+			return sent[0], most
+		}
+
+		for _, step := range []struct {
+			idle  time.Duration
+			first int
+		}{{0, firstWindow}, {time.Second, 28}, {2 * idleTimeout, firstWindow}} {
+			pass(step.idle)
+			if first, most := firstAndMost(); first != step.first || most != 28 {
+				t.Errorf("after %v, a burst began with %d requests and grew to %d, want %d and 28", step.idle, first, most, step.first)
+			}
+		}
+	})
+}
+
+func TestQueuedCallsLeaveAFrozenNode(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.node("n1", func(n *modelNode) { n.silent = true })
+		c, began := b.dialGated(t, 8, endpoints...), time.Now()
+
+		if failed := atOnce(200, grantOn(t.Context(), c))(); failed > 0 || time.Since(began) > slowAfter+checkLimit+time.Second {
+			t.Errorf("%d calls failed, and the last one ended after %v", failed, time.Since(began))
+		}
+	})
+}
+
+func TestQueuedCallsTimeOutInAnOutage(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.all(func(n *modelNode) { n.silent = true })
+		c, began := b.dialGated(t, 8, "http://n1"), time.Now()
+
+		if failed := atOnce(200, grantOn(t.Context(), c))(); failed != 200 || time.Since(began) > 3*DefaultRequestTimeout+time.Second {
+			t.Errorf("%d calls failed, and the last one ended after %v", failed, time.Since(began))
+		}
+		if g := c.gates[c.endpoints.list.urls[0]]; g.load != 0 || g.lanes[forCall].queue.Len() != 0 {
+			t.Errorf("the gate keeps a load of %d, and %d queued calls", g.load, g.lanes[forCall].queue.Len())
+		}
+	})
+}
+
+func TestCallsThatHangDoNotHoldUpTheOthers(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.all(func(n *modelNode) { n.lag = 5 * time.Second })
+		c := b.dialGated(t, 256, "http://n1")
+		failures := atOnce(100, grantOn(t.Context(), c))
+
+		pass(time.Second)
+		if sent := len(b.record(http.MethodPut)); sent != 100 {
+			t.Errorf("%d of 100 calls were sent", sent)
+		}
+		failures()
+	})
+}
+
+func TestARegistrationThatGivesUpInTheQueueIsNeverSent(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.all(func(n *modelNode) { n.lag = 200 * time.Millisecond })
+		c := b.dialGated(t, 2, "http://n1")
+		failures := atOnce(20, grantOn(t.Context(), c))
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		if _, err := c.Register(ctx, Registration{ID: "late"}); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("the registration ended with %v", err)
+		}
+
+		failures()
+		pass(time.Minute)
+		if sent := len(b.record(http.MethodPut)); sent != 20 {
+			t.Errorf("%d registrations were sent, want the 20 of the burst", sent)
+		}
+	})
+}
+
+func TestALateTimerGivesTheResponseMoreTimeOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &hedge{place: new(place), patience: time.Second, began: time.Now(), due: time.Now().Add(time.Second), timer: time.NewTimer(time.Hour)}
+
+		pass(3 * time.Second) // the process did not run
+		if h.expire() || time.Until(h.due) != time.Second/4 {
+			t.Errorf("after a pause, the response has %v left, want a quarter of its time", time.Until(h.due))
+		}
+		pass(3 * time.Second)
+		if !h.expire() || h.expire() {
+			t.Error("after another pause, the time must be over, once")
+		}
+	})
+}
+
+func TestWaitersPollInTheOrderOfTheirEpochs(t *testing.T) {
+	var lines lockLines
+	fronts, leaves := map[uint64]<-chan struct{}{}, map[uint64]func(){}
+	want := func(polling ...uint64) {
+		t.Helper()
+		for epoch, front := range fronts {
+			if polls := isClosed(front); polls != slices.Contains(polling, epoch) {
+				t.Errorf("epoch %d polls: %v; want only %v to poll", epoch, polls, polling)
+			}
+		}
+	}
+	leave := func(epochs ...uint64) {
+		for _, epoch := range epochs {
+			leaves[epoch]()
+			delete(fronts, epoch)
+		}
+	}
+
+	for _, epoch := range []uint64{2, 3, 6, 5, 4, 1} {
+		fronts[epoch], leaves[epoch] = lines.join("job", epoch, 0)
+	}
+	want(1, 2, 3)
+	leave(1, 2)
+	want(3, 4)
+	leave(5, 3)
+	want(4, 6)
+
+	if leave(4, 6); len(lines.byKey) > 0 {
+		t.Errorf("the client keeps %v", lines.byKey)
+	}
+}
+
+func isClosed(c <-chan struct{}) bool {
+	select {
+	case <-c:
+		return true
+	default:
+		return false
+	}
+}

@@ -1,0 +1,288 @@
+package clientsdk
+
+import (
+	"cmp"
+	"container/list"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// priority orders the requests that wait at a gate. The lowest value goes first.
+type priority int
+
+const (
+	forRenewal priority = iota
+	forBackgroundRenewal
+	forRelease
+	forCall
+	priorities
+)
+
+func (k *call) priority() priority {
+	switch {
+	case k.background > 0:
+		return forBackgroundRenewal
+	case k.op == wire.OpHeartbeat || k.path == wire.PathHeartbeats:
+		return forRenewal
+	case k.op == wire.OpLeave || k.afterClose:
+		return forRelease
+	}
+	return forCall
+}
+
+// A TLS handshake costs as much as a dozen requests, so a burst that opened a connection for each
+// request would be slower than the same requests in turn. A lane therefore begins with a small window.
+// While requests wait, it grows by one for every responsesPerConn responses, and doubles after each
+// stallAfter without any, because a few requests that hang must not hold up the rest.
+const (
+	firstWindow      = 16
+	responsesPerConn = 16
+	stallAfter       = 250 * time.Millisecond
+)
+
+var (
+	errNoSlot    = fmt.Errorf("%w, while the request waited behind others that got no response", context.DeadlineExceeded)
+	errWithdrawn = errors.New("the request was withdrawn before it was sent")
+)
+
+// gate limits the requests in flight to one node, over HTTP or on a session. Requests queue here and
+// not in net/http or in the socket, so that renewals can pass them, and so that the client can tell its
+// own backlog from a slow node. Long polls and streams pass no gate. A nil gate admits everything.
+type gate struct {
+	mu    sync.Mutex // guards the fields below, and the lanes
+	load  int        // of all lanes
+	lanes [priorities]lane
+}
+
+// lane has the requests of one priority, which it admits in the order of their arrival.
+type lane struct {
+	gate    *gate
+	ceiling int // the highest load of the gate that this lane may cause; the rest is for higher priorities
+	first   int // the window of a lane that has no connections
+
+	load, window int
+	responses    int         // since the window grew
+	lastResponse time.Time   // failures do not count
+	lastBusy     time.Time   // when half of the window was in use
+	queue        list.List   // of *place
+	stall        *time.Timer // calls widen; nil while the queue is empty
+}
+
+// newGate returns a gate for a load of at most size, whose lanes begin with that window.
+func newGate(size, window int) *gate {
+	g := new(gate)
+	for p, reserve := range [priorities]int{forBackgroundRenewal: size / 16, forRelease: size / 16, forCall: (size + 6) / 8} {
+		g.lanes[p] = lane{gate: g, ceiling: size - reserve, first: window, window: window}
+	}
+
+	background := &g.lanes[forBackgroundRenewal] // they hang on purpose, and have a limit of their own
+	background.first, background.window = size, size
+	return g
+}
+
+// place is the position of one try in the queue of a lane.
+type place struct {
+	waitsIn  atomic.Pointer[lane] // nil before and after the wait
+	excused  atomic.Int64         // the last result of backlog
+	since    time.Time
+	weight   int
+	admitted chan struct{}
+}
+
+// backlog returns for how long the try has waited behind requests that the node went on serving. That
+// time is the client's own, so no timeout counts it. A try that is queued at 0 s, at a node that
+// responds until 4 s and then freezes, has a backlog of 4 s: a timeout of 6 s ends it at 10 s.
+func (p *place) backlog() time.Duration {
+	if l := p.waitsIn.Load(); l != nil {
+		l.gate.mu.Lock()
+		defer l.gate.mu.Unlock()
+		p.excused.Store(int64(max(l.lastResponse.Sub(p.since), 0)))
+	}
+	return time.Duration(p.excused.Load())
+}
+
+// withdraw reports whether the try was still queued. If so, it will never be sent.
+func (p *place) withdraw() bool { return p.waitsIn.Swap(nil) != nil }
+
+// slot is the share of a gate's load that one request in flight has.
+type slot struct {
+	lane   *lane
+	weight int
+}
+
+// admit waits until a call may be sent to the endpoint, and lowers its limit by the time for which
+// the node has been silent meanwhile. Unless it fails, the caller must release the slot.
+func (c *Client) admit(ctx context.Context, g *gate, host string, k *call, weight int) (slot, error) {
+	if g == nil {
+		return slot{}, nil
+	}
+
+	s := slot{&g.lanes[k.priority()], weight}
+	p, queued := s.lane.enter(k.place, weight)
+	if p == nil {
+		return s, nil
+	}
+
+	left, err := p.await(ctx, c.limitOf(*k))
+	if !p.withdraw() {
+		err = errWithdrawn
+	} else if err == errNoSlot || errors.Is(err, errNodeSilent) {
+		err = &NoAnswerError{Endpoint: host, Err: notSentError{err}}
+	}
+	if k.limit = left; err == nil && k.remake != nil && time.Since(p.since) > slowAfter {
+		k.body, err = k.remake()
+	}
+
+	if err != nil {
+		s.lane.abandon(p, queued)
+		return slot{}, err
+	}
+	return s, nil
+}
+
+// notSentError is the failure of a request that never left its queue.
+type notSentError struct{ error }
+
+func (e notSentError) Unwrap() error { return e.error }
+
+// await returns how much of the timeout is left when the try is admitted.
+func (p *place) await(ctx context.Context, timeout time.Duration) (time.Duration, error) {
+	timer := time.NewTimer(timeout)
+	defer timer.Stop()
+
+	for {
+		admitted := false
+		select {
+		case <-p.admitted:
+			admitted = true
+		case <-timer.C:
+		case <-ctx.Done():
+			return 0, context.Cause(ctx)
+		}
+
+		switch left := timeout + p.backlog() - time.Since(p.since); {
+		case left <= 0:
+			return 0, errNoSlot
+		case admitted:
+			return left, nil
+		default:
+			timer.Reset(left)
+		}
+	}
+}
+
+// enter takes a slot and returns nil, or else queues the request at p, or at a new place if p is nil.
+func (l *lane) enter(p *place, weight int) (*place, *list.Element) {
+	l.gate.mu.Lock()
+	defer l.gate.mu.Unlock()
+
+	if l.window > l.first && time.Since(l.lastBusy) > idleTimeout { // the spare connections are closed
+		l.window, l.lastBusy = max(l.first, 2*l.load), time.Now()
+	}
+	if l.queue.Len() == 0 && l.take(weight) {
+		return nil, nil
+	}
+
+	p = cmp.Or(p, new(place))
+	p.since, p.weight, p.admitted = time.Now(), weight, make(chan struct{})
+	p.waitsIn.Store(l)
+	if l.stall == nil {
+		l.stall = time.AfterFunc(stallAfter, l.widen)
+	}
+	return p, l.queue.PushBack(p)
+}
+
+// take adds a request to the load if it fits. The caller holds the gate's mutex.
+func (l *lane) take(weight int) bool {
+	if l.load+weight > l.window || l.gate.load+weight > l.ceiling {
+		return false
+	}
+	l.load += weight
+	l.gate.load += weight
+
+	if 2*l.load >= l.window {
+		l.lastBusy = time.Now()
+	}
+	return true
+}
+
+// abandon takes a request out of the queue, or frees its slot if it was admitted meanwhile.
+func (l *lane) abandon(p *place, queued *list.Element) {
+	l.gate.mu.Lock()
+	defer l.gate.mu.Unlock()
+
+	select {
+	case <-p.admitted:
+		l.load -= p.weight
+		l.gate.load -= p.weight
+	default:
+		l.queue.Remove(queued)
+	}
+	l.gate.admitQueued()
+}
+
+// release frees the slot of a request that has ended with err.
+func (s slot) release(err error) {
+	l := s.lane
+	if l == nil {
+		return
+	}
+	served := !isFailure(err)
+
+	l.gate.mu.Lock()
+	defer l.gate.mu.Unlock()
+	l.load -= s.weight
+	l.gate.load -= s.weight
+
+	if served {
+		l.lastResponse = time.Now()
+	}
+	if served && l.queue.Len() > 0 {
+		if l.responses++; l.responses == responsesPerConn {
+			l.responses, l.window = 0, min(l.window+1, l.ceiling)
+		}
+	}
+	l.gate.admitQueued()
+}
+
+// widen doubles the window if the lane has stalled.
+func (l *lane) widen() {
+	l.gate.mu.Lock()
+	defer l.gate.mu.Unlock()
+	if l.stall == nil {
+		return
+	}
+
+	wait := stallAfter - time.Since(l.lastResponse)
+	if wait <= 0 {
+		wait, l.window = stallAfter, min(2*l.window, l.ceiling)
+	}
+	l.stall.Reset(wait)
+	l.gate.admitQueued()
+}
+
+// admitQueued admits the requests that fit, by priority. The caller holds mu.
+func (g *gate) admitQueued() {
+	for i := range g.lanes {
+		l := &g.lanes[i]
+		for l.queue.Len() > 0 {
+			p, _ := l.queue.Front().Value.(*place)
+			if !l.take(p.weight) {
+				break
+			}
+			l.queue.Remove(l.queue.Front())
+			close(p.admitted)
+		}
+
+		if l.queue.Len() == 0 && l.stall != nil {
+			l.stall.Stop()
+			l.stall = nil
+		}
+	}
+}

@@ -1,0 +1,134 @@
+package rollcalltest_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"net/http/httptrace"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+)
+
+// traffic counts the connections of a client, and the waiters that have polled for their turn.
+type traffic struct {
+	conns   atomic.Int32
+	pollers sync.Map // by path
+}
+
+func (c *traffic) config(session bool) clientsdk.Config {
+	return clientsdk.Config{Session: session, MaxConns: 8, RequestTimeout: time.Minute, WrapTransport: func(next http.RoundTripper) http.RoundTripper {
+		return countingTransport{next, c}
+	}}
+}
+
+type countingTransport struct {
+	next http.RoundTripper
+	*traffic
+}
+
+func (c countingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if strings.HasSuffix(r.URL.Path, "/lock") {
+		c.pollers.Store(r.URL.Path, true)
+	}
+	trace := &httptrace.ClientTrace{ConnectStart: func(string, string) { c.conns.Add(1) }}
+	return c.next.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
+}
+
+// The waiters of two clients are mixed in the queue, so neither client may serve its own first.
+func TestManyWaitersShareFewConnectionsAndKeepTheirOrder(t *testing.T) {
+	const waiters = 60
+	for _, session := range []bool{false, true} {
+		t.Run(fmt.Sprint("session ", session), func(t *testing.T) {
+			s, counted := rollcalltest.New(t), new(traffic)
+			clients := []*clientsdk.Client{s.Client(counted.config(session)), s.Client(counted.config(session))}
+			observer, ttl := s.Client(), clientsdk.LockTTL(10*time.Minute)
+			first := mustAcquire(t, clients[0], ttl)
+
+			var mu sync.Mutex
+			var order []int
+			var done sync.WaitGroup
+			for i := range waiters {
+				done.Go(func() {
+					if err := clients[i%3%2].Lead(t.Context(), "job", func(context.Context, uint64) error {
+						mu.Lock()
+						defer mu.Unlock()
+						order = append(order, i)
+						return nil
+					}, ttl); err != nil {
+						t.Error(err)
+					}
+				})
+				awaitLock(t, observer, func(l *wire.Lock) bool { return l.Waiting == i+1 })
+			}
+
+			pollers := 0
+			for range counted.pollers.Range {
+				pollers++
+			}
+			mustRelease(t, first)
+			done.Wait()
+
+			if len(order) != waiters || !slices.IsSorted(order) {
+				t.Errorf("the waiters got the lock in the order %v", order)
+			}
+			// Two of each client poll, and perhaps one whose grant has overtaken an earlier one.
+			if conns := counted.conns.Load(); pollers > 10 || conns > waiters/2 {
+				t.Errorf("%d waiters polled at once, and the clients opened %d connections", pollers, conns)
+			}
+		})
+	}
+}
+
+func TestWaitersOfOneClientFillAllSlotsOfALock(t *testing.T) {
+	const limit = 10
+	c := rollcalltest.New(t).Client()
+	first := mustAcquire(t, c) // its limit of 1 keeps the others waiting
+
+	var holding, done sync.WaitGroup
+	holding.Add(limit)
+	for range limit {
+		done.Go(func() {
+			lock, err := c.Acquire(t.Context(), "job", clientsdk.LockLimit(limit))
+			holding.Done()
+			holding.Wait()
+			if err != nil || lock.Release(t.Context()) != nil {
+				t.Error("a waiter failed: ", err)
+			}
+		})
+	}
+	awaitLock(t, c, func(l *wire.Lock) bool { return l.Waiting == limit })
+
+	mustRelease(t, first)
+	done.Wait()
+}
+
+func TestABurstIsServedOverMaxConns(t *testing.T) {
+	counted := new(traffic)
+	c := rollcalltest.New(t).Client(counted.config(false))
+
+	var done sync.WaitGroup
+	for i := range 300 {
+		done.Go(func() {
+			name := fmt.Sprint("order-", i)
+			if err := c.Lead(t.Context(), name, func(ctx context.Context, _ uint64) error {
+				_, err := c.Send(ctx, name, clientsdk.Message{Body: i})
+				return err
+			}, clientsdk.LockTTL(10*time.Minute)); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	done.Wait()
+
+	if conns := counted.conns.Load(); conns > 8 {
+		t.Errorf("the client opened %d connections, want at most 8", conns)
+	}
+}
