@@ -161,7 +161,50 @@ import https from "node:https";
 import net from "node:net";
 import tls from "node:tls";
 import { RollcallError } from "@rollcall/client";
+
+// src/window.ts
+var Window = class {
+  limit;
+  inFlight = 0;
+  #waiting = /* @__PURE__ */ new Set();
+  constructor(limit) {
+    this.limit = limit;
+  }
+  get full() {
+    return this.inFlight >= this.limit;
+  }
+  /** Calls resume once, when there is free space and the earlier callers have had their turn. */
+  whenFree(resume) {
+    this.#waiting.add(resume);
+  }
+  /** Calls send, which must not throw, in its turn. If signal aborts before that, the result never settles. */
+  run(weight, send, signal) {
+    if (!this.full) return this.count(weight, send());
+    return new Promise((resolve2) => {
+      const resume = () => resolve2(this.run(weight, send));
+      this.whenFree(resume);
+      signal?.addEventListener("abort", () => this.#waiting.delete(resume));
+    });
+  }
+  /** Counts a request that has just been sent until its response settles. */
+  count(weight, response) {
+    const release = () => {
+      this.inFlight -= weight;
+      for (const resume of this.#waiting) {
+        if (this.full) return;
+        this.#waiting.delete(resume);
+        resume();
+      }
+    };
+    this.inFlight += weight;
+    response.then(release, release);
+    return response;
+  }
+};
+
+// src/node/endpoint.ts
 var maxIdleTime = 3e4;
+var maxConnections = 64;
 function parseEndpoints(list, trust) {
   const texts = (list || `${trust.pin ? "https" : "http"}://127.0.0.1:7700`).split(",").map((text) => text.trim()).filter(Boolean);
   if (texts.length === 0) throw new TypeError("the list of addresses is empty: name the nodes, or leave out addr and ROLLCALL_ADDR");
@@ -180,6 +223,8 @@ function parseAddress(text, { pin, authorities }) {
 }
 var Endpoint = class {
   url;
+  /** Each request in flight has a connection. Those that keep or release a lease do not wait behind the others, and a long poll would block them all. */
+  lanes = { lease: new Window(maxConnections), short: new Window(maxConnections), poll: new Window(Infinity) };
   #protocol;
   #address;
   #verified;
@@ -275,10 +320,13 @@ var maxResponse = 32 << 20;
 var maxStaleness = 1e4;
 var maxPause = 2e3;
 var checkEvery = 1e3;
+var checkSteps = 10;
 var fileAge = 1e3;
 var namespaced = /^\/v1\/(?!tokens|access|ticket-keys|session|node|cluster(?!\/release$))/;
 var idempotent = /^\/v1\/(jobs\/(?!.*\/runs$)|incidents\/|(silences|expectations)$)/;
+var renewal = /^\/v1\/(leases\/[^/]+\/heartbeat|heartbeats)$/;
 var withoutEffect = ["overloaded", "rate_limited", "too_stale"];
+var over = new Error("the request is over");
 function prepare(method, target, ns, { query = {}, body, headers }) {
   const [, path, search = ""] = /^(\/[^?#]*)(\?[^#]*)?$/.exec(target) ?? [];
   if (!path || /[^!-~]/.test(path)) throw new TypeError("the path must begin with /, and names in it need encodeURIComponent");
@@ -288,12 +336,15 @@ function prepare(method, target, ns, { query = {}, body, headers }) {
   const data = body === void 0 || body instanceof Uint8Array ? body : Buffer.from(JSON.stringify(body));
   const reads = method === "GET" && namespaced.test(path) || path === "/v1/lookup";
   if (method === "PUT") headers = { "idempotency-key": randomUUID(), ...headers };
+  const wait = Math.max(0, Number(params.get("wait_ms")) || 0);
+  const keepsLease = method === "DELETE" ? path.startsWith("/v1/leases/") : renewal.test(path);
   return {
     method,
     target: params.size > 0 ? `${path}?${String(params).replaceAll("+", "%20")}` : path,
     headers: { accept: "application/json", "user-agent": "rollcall-js", ...data && { "content-type": "application/json", "content-length": String(data.length) }, ...headers },
     data,
-    wait: Math.max(0, Number(params.get("wait_ms")) || 0),
+    wait,
+    lane: keepsLease ? "lease" : wait > 0 ? "poll" : "short",
     repeatable: reads || ["GET", "HEAD", "PUT"].includes(method) || method === "DELETE" && !params.has("evict") || idempotent.test(path),
     wantsFresh: reads && !["max_stale_ms", "consistency", "at", "at_revision"].some((name) => params.has(name))
   };
@@ -306,6 +357,8 @@ var Requests = class {
   #current;
   // the index of an endpoint
   #pending = /* @__PURE__ */ new Set();
+  #checks = /* @__PURE__ */ new Map();
+  // that are under way
   #closed;
   constructor(endpoints, credentials, ns, timeout) {
     this.#endpoints = endpoints;
@@ -331,7 +384,7 @@ var Requests = class {
       });
     } finally {
       this.#pending.delete(ended);
-      ended.abort();
+      ended.abort(over);
     }
   }
   close(reason) {
@@ -354,7 +407,7 @@ var Requests = class {
         if (revision(response) > revision(stale)) stale = response;
         throw new RollcallError2("too_stale", "the node has not heard of a leader");
       } catch (error) {
-        if (signal.aborted) this.#avoid(index);
+        if (signal.aborted && !call.queued) this.#avoid(index);
         if (signal.aborted || !(error instanceof RollcallError2)) throw error;
         if (error.problem || !call.failure?.problem) call.failure = error;
         const retryable = error.problem ? error.problem.retryable && error.code !== "quota_exceeded" : error.code !== "too_large";
@@ -375,7 +428,11 @@ var Requests = class {
   async #attempt(call, index, trust, signal) {
     const endpoint = this.#endpoints[index];
     const ended = new AbortController();
-    const responds = (node) => exchange(node, prepare("GET", "/healthz", void 0, {}), trust, AbortSignal.timeout(checkEvery)).then(() => true, () => false);
+    const responds = (node) => this.#responds(node, trust);
+    const send = () => {
+      call.queued = false;
+      return exchange(endpoint, call, trust, ended.signal);
+    };
     const supervise = async () => {
       for (; ; ) {
         await sleep(checkEvery, void 0, { signal: ended.signal });
@@ -385,11 +442,26 @@ var Requests = class {
         if (call.repeatable || !call.sent) throw new RollcallError2("disconnected", `${endpoint.url.host} does not respond`);
       }
     };
-    return unlessAborted(Promise.race([exchange(endpoint, call, trust, ended.signal), supervise()]), signal).finally(() => ended.abort());
+    [call.sent, call.queued] = [false, true];
+    const response = endpoint.lanes[call.lane].run(1, send, ended.signal);
+    return unlessAborted(Promise.race([response, supervise()]), signal).finally(() => ended.abort(over));
+  }
+  /** Reports whether a node passes a health check, which all requests share. */
+  #responds(node, trust) {
+    const check = this.#checks.get(node) ?? checkHealth(node, trust).finally(() => this.#checks.delete(node));
+    this.#checks.set(node, check);
+    return check;
   }
 };
+async function checkHealth(node, trust) {
+  const overdue = new AbortController();
+  let steps = 0;
+  const timer = setInterval(() => ++steps === checkSteps && overdue.abort(), checkEvery / checkSteps);
+  const passed = await exchange(node, prepare("GET", "/healthz", void 0, {}), trust, overdue.signal).then(() => true, () => false);
+  clearInterval(timer);
+  return passed;
+}
 async function exchange(endpoint, call, trust, signal) {
-  call.sent = false;
   const request = endpoint.request(call.method, call.target, call.headers, trust, signal);
   request.on("socket", () => call.sent = true).on("error", () => void 0);
   try {

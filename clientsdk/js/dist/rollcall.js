@@ -821,6 +821,45 @@ function rememberNode(url) {
   } catch {
   }
 }
+var sessionWindow = 900;
+var writeWeight = 2;
+var listWeight = 64;
+var lockWeight = 8;
+var Window = class {
+  limit;
+  inFlight = 0;
+  #waiting = /* @__PURE__ */ new Set();
+  constructor(limit) {
+    this.limit = limit;
+  }
+  get full() {
+    return this.inFlight >= this.limit;
+  }
+  whenFree(resume) {
+    this.#waiting.add(resume);
+  }
+  run(weight, send, signal) {
+    if (!this.full) return this.count(weight, send());
+    return new Promise((resolve) => {
+      const resume = () => resolve(this.run(weight, send));
+      this.whenFree(resume);
+      signal?.addEventListener("abort", () => this.#waiting.delete(resume));
+    });
+  }
+  count(weight, response) {
+    const release2 = () => {
+      this.inFlight -= weight;
+      for (const resume of this.#waiting) {
+        if (this.full) return;
+        this.#waiting.delete(resume);
+        resume();
+      }
+    };
+    this.inFlight += weight;
+    response.then(release2, release2);
+    return response;
+  }
+};
 var initialLimit = 16384;
 var minLimit = 2048;
 var maxQueueing = 1e3;
@@ -828,54 +867,38 @@ var maxGrowth = 4;
 var idleAfter = 5e3;
 var envelope = 160;
 var discountedEnvelope = 20;
-var Uplink = class {
-  #limit = initialLimit;
-  #inFlight = 0;
+var Uplink = class extends Window {
   #envelope = discountedEnvelope;
   #shortestTrip = Infinity;
   #usedAt = performance.now();
-  #waiting = /* @__PURE__ */ new Set();
-  get full() {
-    return this.#inFlight >= this.#limit;
-  }
-  whenFree(resume) {
-    this.#waiting.add(resume);
+  constructor() {
+    super(initialLimit);
   }
   track(bodyLength, response, roundTrip) {
     const sentAt = performance.now();
-    if (this.#inFlight === 0 && sentAt - this.#usedAt > idleAfter) this.#limit = Math.min(this.#limit, initialLimit);
+    if (this.inFlight === 0 && sentAt - this.#usedAt > idleAfter) this.limit = Math.min(this.limit, initialLimit);
     if (roundTrip > 0) this.#shortestTrip = Math.min(this.#shortestTrip, roundTrip);
     const size = bodyLength + this.#envelope;
-    const carried = this.#inFlight += size;
-    const succeed = () => {
-      this.#adjust(carried, performance.now() - sentAt);
-      this.#release(size);
-    };
-    response.then(succeed, () => this.#release(size));
+    const carried = this.inFlight + size;
+    const end = () => this.#usedAt = performance.now();
+    response.then(() => this.#adjust(carried, end() - sentAt), end);
+    void this.count(size, response);
   }
   #adjust(bytes, ms) {
     this.#shortestTrip = Math.min(this.#shortestTrip, ms);
     const ratio = (this.#shortestTrip + maxQueueing) / ms;
     if (ratio >= 1) {
-      this.#limit = Math.max(this.#limit, bytes * Math.min(ratio, maxGrowth));
+      this.limit = Math.max(this.limit, bytes * Math.min(ratio, maxGrowth));
     } else if (bytes > minLimit) {
-      this.#limit = Math.max(minLimit, bytes * ratio);
+      this.limit = Math.max(minLimit, bytes * ratio);
       this.#envelope = envelope;
-    }
-  }
-  #release(size) {
-    this.#inFlight -= size;
-    this.#usedAt = performance.now();
-    for (const resume of this.#waiting) {
-      if (this.full) return;
-      this.#waiting.delete(resume);
-      resume();
     }
   }
 };
 var subprotocol = "rollcall.v1.json";
 var defaultSilence = 8e3;
 var stall = 1500;
+var punctual = 20;
 var jitter = 500;
 var catchUp = 100;
 var silentTrips = 3;
@@ -903,6 +926,7 @@ var Socket = class {
   heardAt = Date.now();
   lacks = /* @__PURE__ */ new Set();
   uplink = new Uplink();
+  window = new Window(sessionWindow);
   #ws;
   #connection;
   #url;
@@ -982,7 +1006,7 @@ var Socket = class {
       const [received, due] = [this.#received, performance.now() + ms];
       cancel = after(ms, () => {
         if (this.#received !== received) expectFrame(silence);
-        else if (performance.now() > due + stall) expectFrame(catchUp);
+        else if (performance.now() > due + (ms === catchUp ? stall : punctual)) expectFrame(catchUp);
         else this.drop(`no response for ${silence} ms`);
       });
     };
@@ -1306,14 +1330,19 @@ var Session = class extends Emitter {
   async pause(ms) {
     if (!this.closed) await this.#changed.wait(ms);
   }
-  async retry(attempt, { signal, onRetry } = {}) {
+  async retry(attempt, { signal, onRetry, weight } = {}) {
     let failing;
     for (let failures = 0; ; failures++) {
       const socket = await this.#whenOpen(signal);
       const began = Date.now();
       if (failing?.socket !== socket) failing = { socket, since: began };
       try {
-        return await attempt(socket);
+        if (!weight) return await attempt(socket);
+        return await socket.window.run(weight, async () => {
+          signal?.throwIfAborted();
+          if (socket.reason) throw socket.reason;
+          return attempt(socket);
+        });
       } catch (error) {
         if (hasCode(error, "unauthenticated")) socket.drop(error.message, error);
         else if (!isTransient(error)) throw error;
@@ -1662,7 +1691,7 @@ var Lease = class extends Emitter {
         return send(spec);
       });
       await this.#desired.register(async (spec) => send(lacksHost(spec) ? await withOwnHost(spec, socket) : spec), repeated);
-    }, { signal: this.#overdue.signal });
+    }, { signal: this.#overdue.signal, weight: writeWeight });
     try {
       await this.#registering;
     } finally {
@@ -1748,7 +1777,7 @@ var Lease = class extends Emitter {
             if (this.#grant?.epoch !== epoch) throw new RollcallError("lease_ended", "the next lease needs this update too");
             return response;
           });
-        });
+        }, { weight: writeWeight });
       } catch (error) {
         if (isGone(error) && !this.#closed) this.#lose(epoch, error.problem?.certificate, error.code === "superseded");
         else this.#desired.abandon(this.#closed ? this.#closedError() : error);
@@ -1817,6 +1846,7 @@ var Lease = class extends Emitter {
   }
 };
 var clockCheck = 500;
+var catchUp2 = 100;
 var Contender = class {
   id;
   key;
@@ -1829,6 +1859,7 @@ var Contender = class {
   age = () => Infinity;
   mayRenew = () => Promise.resolve(true);
   #session;
+  #beforeRelease;
   #registration;
   #seq = 0;
   #socket;
@@ -1836,16 +1867,19 @@ var Contender = class {
   #left = new AbortController();
   #overdue = new AbortController();
   #sent = false;
-  constructor(session, key, spec, perRequest) {
+  constructor(session, key, spec, perRequest, beforeRelease) {
     this.#session = session;
+    this.#beforeRelease = beforeRelease;
     this.key = key;
     this.id = `${key}:${hostLabel(perRequest ? "req@" : "")}-${uuid().slice(-10)}`;
     this.#registration = { ...spec, op: "register", id: this.id, lock: key, idempotency_key: uuid() };
     this.done = this.#run();
   }
-  async askTurn(socket) {
+  async askTurn(releaseFollows) {
+    const { socket } = this.#session;
+    if (!socket) return;
     try {
-      const grant = await socket.call(this.#registration);
+      const grant = await socket.call({ ...this.#registration, lock_try: !releaseFollows || void 0 });
       if (grant.epoch === this.epoch) this.hasTurn ||= grant.lock_state === "held";
       else {
         this.#lose(void 0);
@@ -1853,9 +1887,9 @@ var Contender = class {
       }
     } catch (error) {
       if (hasCode(error, "unauthenticated")) socket.drop(error.message, error);
+      else if (hasCode(error, "id_taken")) this.#lose(void 0);
       else if (!isTransient(error) && !hasCode(error, "quota_exceeded")) this.#fail(error);
     }
-    this.changed.notify();
   }
   leave(failure) {
     this.#failure = failure && fitReason(failure.message);
@@ -1871,6 +1905,7 @@ var Contender = class {
     await this.#register().then(() => this.#keep()).catch((error) => this.#fail(error));
     for (const unsubscribe of subscriptions) unsubscribe();
     while (!this.#left.signal.aborted) await this.changed.wait();
+    if (this.hasTurn) this.#beforeRelease();
     if (this.epoch) await release(session, this, this.#failure, this.#overdue.signal).catch(() => void 0);
     forget();
   }
@@ -1884,14 +1919,14 @@ var Contender = class {
       this.#sent = true;
       age ??= stopwatch();
       const sentAt = performance.now();
-      const grant = await within(3 * Math.max(silence, socket.roundTrip), socket.call(this.#registration, { silence }), unanswered).finally(() => {
+      const grant = await expect(3 * Math.max(silence, socket.roundTrip), socket.call(this.#registration, { silence })).finally(() => {
         if (performance.now() - sentAt > silence / 2) silence = Math.min(2 * silence, maxSilence2);
       });
       [this.epoch, this.ttl, this.age, this.hasTurn, this.#socket] = [grant.epoch, grant.ttl_ms, age, grant.lock_state === "held", socket];
       this.changed.notify();
     };
     for (let failures = 0; !this.epoch && !this.ended; failures++) {
-      await this.#session.retry(attempt, { signal: this.#overdue.signal }).catch((error) => {
+      await this.#session.retry(attempt, { signal: this.#overdue.signal, weight: lockWeight }).catch((error) => {
         if (!hasCode(error, "quota_exceeded")) throw error;
         if (failures === 0) this.#session.report(error);
         return this.changed.wait(backoff(failures));
@@ -1902,7 +1937,7 @@ var Contender = class {
     for (let failures = 0; !this.ended; ) {
       const { socket } = this.#session;
       const due = socket === this.#socket ? this.ttl / 3 - this.age() : 0;
-      if (!socket || due > 0) await this.changed.wait(socket && Math.min(due, clockCheck));
+      if (!socket || due > 0) await this.changed.wait(socket && Math.min(due, this.hasTurn ? clockCheck : due));
       else if (!await unlessAborted(this.mayRenew(), this.#left.signal)) await this.changed.wait(Math.min(this.ttl / 20, 1e3));
       else if (await unlessAborted(this.#renew(socket, failures), this.#left.signal)) failures = 0;
       else {
@@ -1916,7 +1951,7 @@ var Contender = class {
     const age = stopwatch();
     try {
       const response = socket.call({ op: "heartbeat", id: this.id, epoch: this.epoch, seq: ++this.#seq }, { silence });
-      if ((await within(silence * 1.1, response, unanswered)).duplicate) return false;
+      if ((await expect(silence * 1.1, response)).duplicate) return false;
       [this.age, this.#socket] = [age, socket];
       this.changed.notify();
       return true;
@@ -1940,8 +1975,11 @@ var Contender = class {
     this.changed.notify();
   }
 };
-function unanswered() {
-  throw new RollcallError("disconnected", "the node does not respond");
+function expect(ms, response) {
+  const fail = () => {
+    throw new RollcallError("disconnected", "the node does not respond");
+  };
+  return within(ms, response, () => void 0).then((grant) => grant ?? within(catchUp2, response, fail));
 }
 async function hold(name, lease, run, options, closed) {
   const { stopMargin = lease.ttl / 4, minHold = 0, maxHold = Infinity, health, reportErrors = !options.perRequest, signal: cancel } = options;
@@ -2039,6 +2077,79 @@ async function hashedKey(name) {
   const digest = new DataView(await (lastDigest = Promise.allSettled([lastDigest]).then(() => next)));
   return `${name.replace(notInKey, "_").slice(0, 73)}~${digest.getBigUint64(0).toString(16).padStart(16, "0")}`;
 }
+var nextPoll = 1e3;
+var slowPoll = 5e3;
+function ask(waiter, releaseFollows) {
+  waiter.asking = true;
+  void waiter.lease.askTurn(releaseFollows).then(() => {
+    waiter.asking = false;
+    waiter.lease.changed.notify();
+  });
+}
+function hurry(waiter) {
+  waiter.polls = waiter.pollAt = 0;
+  waiter.lease.changed.notify();
+}
+var LockQueue = class {
+  #watches;
+  #key;
+  #unwatch;
+  #waiters = [];
+  #epochs;
+  constructor(watches, key) {
+    this.#watches = watches;
+    this.#key = key;
+  }
+  watch() {
+    if (this.#unwatch || this.#watches.full) return false;
+    const contends = ({ id, parent }) => !parent && id.lastIndexOf(":") === this.#key.length;
+    const receive = (event) => {
+      const epochs = this.#epochs ?? [];
+      if (event.type === "snapshot") this.#move(event.leases.filter(contends).map(({ epoch }) => epoch).sort((a, b) => a - b));
+      else if (event.type === "registered" && contends(event.lease ?? event)) epochs.push(event.epoch);
+      else if (event.certificate && epochs.includes(event.epoch)) this.#move(epochs.filter((epoch) => epoch !== event.epoch));
+    };
+    this.#unwatch = this.#watches.start("leases", { prefix: `${this.#key}:` }, receive, { fail: () => this.#move([]) });
+    return true;
+  }
+  add(lease, limit) {
+    const waiter = { lease, limit, polls: 0 };
+    this.#waiters.push(waiter);
+    this.#waiters.sort((a, b) => a.lease.epoch - b.lease.epoch);
+    return waiter;
+  }
+  remove(waiter) {
+    this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
+    const [first] = this.#waiters;
+    if (first) first.lease.changed.notify();
+    else this.#unwatch?.();
+    return first !== void 0;
+  }
+  beforeRelease() {
+    const [first] = this.#waiters;
+    if (first && !first.asking && this.#waiters.length > first.limit) ask(first, true);
+  }
+  afterRelease() {
+    if (!this.#epochs?.length && this.#waiters[0]) hurry(this.#waiters[0]);
+  }
+  poll(waiter, now) {
+    const isNext = this.#isNext(waiter);
+    if (waiter.asking || !(isNext || waiter === this.#waiters[0])) return Infinity;
+    waiter.pollAt ??= isNext ? now : now + nextPoll;
+    if (now >= waiter.pollAt) {
+      waiter.pollAt = now + (isNext ? backoff(++waiter.polls, nextPoll) : slowPoll);
+      ask(waiter);
+    }
+    return waiter.pollAt;
+  }
+  #isNext({ lease, limit }) {
+    return this.#epochs !== void 0 && lease.epoch <= Math.min(this.#epochs[limit - 1] ?? Infinity, this.#waiters[limit - 1]?.lease.epoch ?? Infinity);
+  }
+  #move(epochs) {
+    this.#epochs = epochs;
+    for (const waiter of this.#waiters) if (this.#isNext(waiter)) hurry(waiter);
+  }
+};
 var occupied = /* @__PURE__ */ new WeakSet();
 var storage;
 var enclosing = () => storage?.getStore()?.filter((slot) => occupied.has(slot)) ?? [];
@@ -2061,8 +2172,6 @@ var optionNames = [...durations, "limit", "health", "perRequest", "reportErrors"
 var releaseTimeout = 2e3;
 var leaveQueueTimeout = 250;
 var firstResponse = 1e3;
-var nextPoll = 1e3;
-var slowPoll = 5e3;
 var Locks = class {
   #session;
   #watches;
@@ -2070,6 +2179,7 @@ var Locks = class {
   #background;
   #scope;
   #leases = /* @__PURE__ */ new Set();
+  #queues = /* @__PURE__ */ new Map();
   #calls = /* @__PURE__ */ new Set();
   #closed = new AbortController();
   constructor(options) {
@@ -2112,9 +2222,9 @@ var Locks = class {
     const key = isKey(name) ? name : await hashedKey(name);
     if (key !== name) spec.meta = { ...spec.meta, lock_name: name };
     for (; ; ) {
-      const lease = new Contender(this.#session, key, spec, options.perRequest);
+      const lease = new Contender(this.#session, key, spec, options.perRequest, () => this.#queues.get(key)?.beforeRelease());
       this.#leases.add(lease);
-      void lease.done.then(() => this.#leases.delete(lease));
+      void lease.done.then(() => this.#leases.delete(lease) && lease.hasTurn && this.#queues.get(key)?.afterRelease());
       const wake = () => lease.changed.notify();
       signal?.addEventListener("abort", wake);
       let holds = false;
@@ -2140,13 +2250,7 @@ var Locks = class {
   async #awaitTurn(name, lease, options, deadline) {
     const { limit = 1, stopMargin, signal, wait } = options;
     const respondBy = Math.max(deadline, performance.now() + (wait ? firstResponse : 0));
-    let unwatch;
-    let [isNext, polls, pollAt] = [false, 0, performance.now() + nextPoll];
-    const moved = (ahead) => {
-      if (ahead >= limit) return;
-      [isNext, polls, pollAt] = [true, 0, 0];
-      lease.changed.notify();
-    };
+    let place;
     try {
       for (; ; ) {
         signal?.throwIfAborted();
@@ -2157,27 +2261,24 @@ var Locks = class {
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
         const end = queued || this.#session.outage ? deadline : respondBy;
         if (now >= end) throw queued ? new RollcallError("locked", `the lock ${name} is not free after ${wait} ms`) : new RollcallError("timeout", `the cluster has not granted the lock ${name} within ${this.#grantTimeout(options)} ms`);
-        if (queued) unwatch ??= this.#watchQueue(lease, moved);
-        if (queued && now >= pollAt) {
-          pollAt = now + (isNext ? backoff(++polls, nextPoll) : slowPoll);
-          const { socket } = this.#session;
-          if (socket) void lease.askTurn(socket);
-        }
-        await lease.changed.wait(Math.min(now < deadline ? deadline : end, queued ? pollAt : Infinity) - now);
+        const pollAt = queued ? (place ??= this.#enqueue(lease, limit || 1)).poll(now) : Infinity;
+        await lease.changed.wait(Math.min(now < deadline ? deadline : end, pollAt) - now);
       }
     } finally {
-      unwatch?.();
+      place?.leave();
     }
   }
-  #watchQueue({ key, epoch }, moved) {
-    if (this.#watches.full) return void 0;
-    let ahead = /* @__PURE__ */ new Set();
-    const receive = (event) => {
-      if (event.type === "snapshot") ahead = new Set(event.leases.filter((l) => l.epoch < epoch && !l.parent && l.id.lastIndexOf(":") === key.length).map((l) => l.epoch));
-      else if (!event.certificate || !ahead.delete(event.certificate.epoch)) return;
-      moved(ahead.size);
+  #enqueue(lease, limit) {
+    const queue = this.#queues.get(lease.key) ?? new LockQueue(this.#watches, lease.key);
+    this.#queues.set(lease.key, queue);
+    queue.watch();
+    const waiter = queue.add(lease, limit);
+    const leave = () => {
+      if (queue.remove(waiter)) return;
+      this.#queues.delete(lease.key);
+      for (const other of this.#queues.values()) if (this.#watches.full || other.watch()) break;
     };
-    return this.#watches.start("leases", { prefix: `${key}:` }, receive, { fail: () => moved(0) });
+    return { poll: (now) => queue.poll(waiter, now), leave };
   }
 };
 var Membership = class {
@@ -2742,14 +2843,14 @@ var Outbox = class {
     const chained = !socket.lacks.has("after");
     const inFlight = chained || entries.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1;
     while (responses.length < Math.min(inFlight, entries.length)) {
-      if (socket.uplink.full) return socket.uplink.whenFree(resume);
+      for (const bound of [socket.uplink, socket.window]) if (bound.full) return bound.whenFree(resume);
       const entry = entries[responses.length];
       const { request, signal, ttl } = entry;
       const previous = chained ? entries[responses.length - 1]?.tail : void 0;
       const left = ttl?.left;
       const expired = left === 0 ? ttl?.error() : signal.reason;
       const response = expired ? Promise.reject(expired) : socket.call({ ...request, ttl_ms: left ?? request.ttl_ms, after: previous });
-      if (!expired) socket.uplink.track(entry.bodyLength, response, socket.roundTrip);
+      if (!expired) socket.uplink.track(entry.bodyLength, socket.window.count(1 + entry.bodyLength / 1024, response), socket.roundTrip);
       entry.response = response;
       entry.tail = expired ? previous : request.id;
       response.catch(() => void 0);
@@ -3057,7 +3158,7 @@ var Client = class extends Emitter {
     let cursor;
     do {
       const request = { ...filter, op: "list", limit: pageSize, cursor };
-      const page = await this.#session.limit("list", (signal) => this.#session.request(request, { signal }));
+      const page = await this.#session.limit("list", (signal) => this.#session.request(request, { signal, weight: listWeight }));
       leases.push(...page.alive);
       cursor = page.next_cursor;
     } while (cursor);

@@ -20,6 +20,7 @@ import { after, within } from './time.js';
 import { View } from './view.js';
 import { Watches } from './watch.js';
 import { Watchdog } from './watchdog.js';
+import { listWeight } from './window.js';
 import { type CountEvent, type LeaseEvent, type LeaseInfo, type Meta, type Snapshot, type Status, uuid } from './wire.js';
 
 export interface ClientEvents {
@@ -264,7 +265,7 @@ export class Client extends Emitter<ClientEvents> {
     do {
       const request = { ...filter, op: 'list', limit: pageSize, cursor };
       const page = await this.#session.limit('list', (signal) =>
-        this.#session.request<{ alive: LeaseInfo[]; next_cursor?: string }>(request, { signal }),
+        this.#session.request<{ alive: LeaseInfo[]; next_cursor?: string }>(request, { signal, weight: listWeight }),
       );
       leases.push(...page.alive);
       cursor = page.next_cursor;

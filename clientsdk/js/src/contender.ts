@@ -6,10 +6,12 @@ import { defaultTTL } from './releases.js';
 import { type Session, silenceFor } from './session.js';
 import type { Socket } from './socket.js';
 import { backoff, Notifier, unlessAborted, within } from './time.js';
+import { lockWeight } from './window.js';
 import { type EndRecord, type Grant, type Request, uuid } from './wire.js';
 
 /** How often the clock is read at least, in ms, because timers stand still while the machine sleeps. */
 export const clockCheck = 500;
+const catchUp = 100; // for a response that arrived while the program was blocked
 
 /** One lease in the queue of a lock. Unlike a Lease it has a single epoch, and knows for how long that is valid. */
 export class Contender {
@@ -30,6 +32,7 @@ export class Contender {
   mayRenew = () => Promise.resolve(true);
 
   #session: Session;
+  #beforeRelease: () => void;
   #registration: Request & { address?: string; port?: number };
   #seq = 0;
   #socket: Socket | undefined; // of the last renewal; only that one hears of the lease's end
@@ -38,18 +41,24 @@ export class Contender {
   #overdue = new AbortController(); // ends the attempts to release the lease
   #sent = false; // the cluster may have the registration
 
-  constructor(session: Session, key: string, spec: object, perRequest?: boolean) {
+  constructor(session: Session, key: string, spec: object, perRequest: boolean | undefined, beforeRelease: () => void) {
     this.#session = session;
+    this.#beforeRelease = beforeRelease;
     this.key = key;
     this.id = `${key}:${hostLabel(perRequest ? 'req@' : '')}-${uuid().slice(-10)}`;
     this.#registration = { ...spec, op: 'register', id: this.id, lock: key, idempotency_key: uuid() };
     this.done = this.#run();
   }
 
-  /** Learns whether the lease holds the lock by repeating its registration, which a quorum confirms and which extends nothing. */
-  async askTurn(socket: Socket): Promise<void> {
+  /**
+   * Learns whether the lease holds the lock by repeating its registration, which a quorum confirms and which extends nothing.
+   * In a long queue, a node delays a registration by a few ms to commit it with the next release, unless it has lock_try.
+   */
+  async askTurn(releaseFollows?: boolean): Promise<void> {
+    const { socket } = this.#session;
+    if (!socket) return;
     try {
-      const grant = await socket.call<Grant>(this.#registration);
+      const grant = await socket.call<Grant>({ ...this.#registration, lock_try: !releaseFollows || undefined });
       if (grant.epoch === this.epoch) this.hasTurn ||= grant.lock_state === 'held';
       else {
         // The cluster has forgotten the lease, as after a restore, and has granted another.
@@ -58,9 +67,9 @@ export class Contender {
       }
     } catch (error) {
       if (hasCode(error, 'unauthenticated')) socket.drop(error.message, error);
+      else if (hasCode(error, 'id_taken')) this.#lose(undefined); // it was forgotten, and the lock is not free
       else if (!isTransient(error) && !hasCode(error, 'quota_exceeded')) this.#fail(error);
     }
-    this.changed.notify();
   }
 
   /** Hands the lock on, so the work must have stopped. */
@@ -82,6 +91,7 @@ export class Contender {
     await this.#register().then(() => this.#keep()).catch((error: unknown) => this.#fail(error));
     for (const unsubscribe of subscriptions) unsubscribe();
     while (!this.#left.signal.aborted) await this.changed.wait();
+    if (this.hasTurn) this.#beforeRelease();
     // After an eviction too, because that frees the blocked slot. If it fails, the lease expires.
     if (this.epoch) await release(session, this, this.#failure, this.#overdue.signal).catch(() => undefined);
     forget();
@@ -98,14 +108,14 @@ export class Contender {
       this.#sent = true;
       age ??= stopwatch(); // a later attempt may get the grant of the first
       const sentAt = performance.now();
-      const grant = await within(3 * Math.max(silence, socket.roundTrip), socket.call<Grant>(this.#registration, { silence }), unanswered).finally(() => {
+      const grant = await expect(3 * Math.max(silence, socket.roundTrip), socket.call<Grant>(this.#registration, { silence })).finally(() => {
         if (performance.now() - sentAt > silence / 2) silence = Math.min(2 * silence, maxSilence); // a long TTL can afford a slow node
       });
       [this.epoch, this.ttl, this.age, this.hasTurn, this.#socket] = [grant.epoch, grant.ttl_ms, age, grant.lock_state === 'held', socket];
       this.changed.notify();
     };
     for (let failures = 0; !this.epoch && !this.ended; failures++) {
-      await this.#session.retry(attempt, { signal: this.#overdue.signal }).catch((error: unknown) => {
+      await this.#session.retry(attempt, { signal: this.#overdue.signal, weight: lockWeight }).catch((error: unknown) => {
         if (!hasCode(error, 'quota_exceeded')) throw error;
         if (failures === 0) this.#session.report(error);
         return this.changed.wait(backoff(failures));
@@ -117,7 +127,7 @@ export class Contender {
     for (let failures = 0; !this.ended; ) {
       const { socket } = this.#session;
       const due = socket === this.#socket ? this.ttl / 3 - this.age() : 0;
-      if (!socket || due > 0) await this.changed.wait(socket && Math.min(due, clockCheck));
+      if (!socket || due > 0) await this.changed.wait(socket && Math.min(due, this.hasTurn ? clockCheck : due));
       else if (!(await unlessAborted(this.mayRenew(), this.#left.signal))) await this.changed.wait(Math.min(this.ttl / 20, 1000));
       else if (await unlessAborted(this.#renew(socket, failures), this.#left.signal)) failures = 0;
       else {
@@ -133,7 +143,7 @@ export class Contender {
     const age = stopwatch();
     try {
       const response = socket.call<Grant>({ op: 'heartbeat', id: this.id, epoch: this.epoch, seq: ++this.#seq }, { silence });
-      if ((await within(silence * 1.1, response, unanswered)).duplicate) return false;
+      if ((await expect(silence * 1.1, response)).duplicate) return false;
       [this.age, this.#socket] = [age, socket];
       this.changed.notify();
       return true;
@@ -162,6 +172,9 @@ export class Contender {
 }
 
 /** Fails a request whose socket carries other frames, and so does not count as silent. */
-function unanswered(): never {
-  throw new RollcallError('disconnected', 'the node does not respond');
+function expect(ms: number, response: Promise<Grant>): Promise<Grant> {
+  const fail = () => {
+    throw new RollcallError('disconnected', 'the node does not respond');
+  };
+  return within<Grant | undefined>(ms, response, () => undefined).then((grant) => grant ?? within(catchUp, response, fail));
 }

@@ -8,6 +8,7 @@ import { defaultTTL } from './releases.js';
 import { type Session, silenceFor } from './session.js';
 import type { Socket } from './socket.js';
 import { backoff, Notifier, unlessAborted } from './time.js';
+import { writeWeight } from './window.js';
 import { type EndRecord, type Grant, type Push, uuid } from './wire.js';
 
 export type State = 'disconnected' | 'connecting' | 'connected' | 'reconnecting';
@@ -241,7 +242,7 @@ export class Lease extends Emitter<LeaseEvents> {
           return send(spec);
         });
       await this.#desired.register(async (spec) => send(lacksHost(spec) ? await withOwnHost(spec, socket) : spec), repeated);
-    }, { signal: this.#overdue.signal });
+    }, { signal: this.#overdue.signal, weight: writeWeight });
     try {
       await this.#registering;
     } finally {
@@ -337,7 +338,7 @@ export class Lease extends Emitter<LeaseEvents> {
             if (this.#grant?.epoch !== epoch) throw new RollcallError('lease_ended', 'the next lease needs this update too');
             return response;
           });
-        });
+        }, { weight: writeWeight });
       } catch (error) {
         if (isGone(error) && !this.#closed) this.#lose(epoch, error.problem?.certificate, error.code === 'superseded');
         else this.#desired.abandon(this.#closed ? this.#closedError() : error);

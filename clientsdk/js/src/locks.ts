@@ -4,19 +4,22 @@ import { copy } from './copy.js';
 import { hasCode, RollcallError } from './errors.js';
 import { hold, type LeadOptions, type NamedLock } from './holder.js';
 import { checkLockName, hashedKey, isKey } from './lockname.js';
+import { LockQueue } from './lockqueue.js';
 import { occupy, refuseNested } from './nesting.js';
 import { Session, type SessionOptions } from './session.js';
-import { backoff, within } from './time.js';
+import { within } from './time.js';
 import { Watches } from './watch.js';
-import type { LeaseEvent, Snapshot } from './wire.js';
 
 const durations = ['ttl', 'stopMargin', 'wait', 'minHold', 'maxHold'] as const;
 const optionNames = [...durations, 'limit', 'health', 'perRequest', 'reportErrors', 'signal', 'address', 'port', 'meta'];
 const releaseTimeout = 2000; // then the release continues in the background
 const leaveQueueTimeout = 250;
 const firstResponse = 1000; // a shorter wait still learns whether the lock is free
-const nextPoll = 1000; // of a waiter that is next: the end of a blocked slot has no event
-const slowPoll = 5000;
+
+interface Place {
+  poll(now: number): number;
+  leave(): void;
+}
 
 /** The locks of a client. They have their own session, which never queues behind the application's requests and outlasts a close. */
 export class Locks {
@@ -26,6 +29,7 @@ export class Locks {
   #background: boolean; // the client comes from connectFromEnv
   #scope: string; // the cluster and the namespace
   #leases = new Set<Contender>(); // until they are released
+  #queues = new Map<string, LockQueue>(); // by key, while they have waiters
   #calls = new Set<Promise<unknown>>();
   #closed = new AbortController();
 
@@ -75,9 +79,9 @@ export class Locks {
     const key = isKey(name) ? name : await hashedKey(name);
     if (key !== name) spec.meta = { ...spec.meta, lock_name: name };
     for (;;) {
-      const lease = new Contender(this.#session, key, spec, options.perRequest);
+      const lease = new Contender(this.#session, key, spec, options.perRequest, () => this.#queues.get(key)?.beforeRelease());
       this.#leases.add(lease);
-      void lease.done.then(() => this.#leases.delete(lease));
+      void lease.done.then(() => this.#leases.delete(lease) && lease.hasTurn && this.#queues.get(key)?.afterRelease());
       const wake = () => lease.changed.notify();
       signal?.addEventListener('abort', wake);
       let holds = false;
@@ -108,13 +112,7 @@ export class Locks {
   async #awaitTurn(name: string, lease: Contender, options: LeadOptions, deadline: number): Promise<void> {
     const { limit = 1, stopMargin, signal, wait } = options;
     const respondBy = Math.max(deadline, performance.now() + (wait ? firstResponse : 0));
-    let unwatch: (() => void) | undefined;
-    let [isNext, polls, pollAt] = [false, 0, performance.now() + nextPoll];
-    const moved = (ahead: number) => {
-      if (ahead >= limit) return;
-      [isNext, polls, pollAt] = [true, 0, 0];
-      lease.changed.notify();
-    };
+    let place: Place | undefined;
     try {
       for (;;) {
         signal?.throwIfAborted();
@@ -125,28 +123,25 @@ export class Locks {
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
         const end = queued || this.#session.outage ? deadline : respondBy;
         if (now >= end) throw queued ? new RollcallError('locked', `the lock ${name} is not free after ${wait} ms`) : new RollcallError('timeout', `the cluster has not granted the lock ${name} within ${this.#grantTimeout(options)} ms`);
-        if (queued) unwatch ??= this.#watchQueue(lease, moved);
-        if (queued && now >= pollAt) {
-          pollAt = now + (isNext ? backoff(++polls, nextPoll) : slowPoll);
-          const { socket } = this.#session;
-          if (socket) void lease.askTurn(socket);
-        }
-        await lease.changed.wait(Math.min(now < deadline ? deadline : end, queued ? pollAt : Infinity) - now);
+        const pollAt = queued ? (place ??= this.#enqueue(lease, limit || 1)).poll(now) : Infinity;
+        await lease.changed.wait(Math.min(now < deadline ? deadline : end, pollAt) - now);
       }
     } finally {
-      unwatch?.();
+      place?.leave();
     }
   }
 
-  /** Calls moved with the number of contenders before a lease. That only says when to ask, so a waiter can do without it. */
-  #watchQueue({ key, epoch }: Contender, moved: (ahead: number) => void): (() => void) | undefined {
-    if (this.#watches.full) return undefined;
-    let ahead = new Set<number>();
-    const receive = (event: Snapshot | LeaseEvent) => {
-      if (event.type === 'snapshot') ahead = new Set(event.leases.filter((l) => l.epoch < epoch && !l.parent && l.id.lastIndexOf(':') === key.length).map((l) => l.epoch));
-      else if (!event.certificate || !ahead.delete(event.certificate.epoch)) return;
-      moved(ahead.size);
+  #enqueue(lease: Contender, limit: number): Place {
+    const queue = this.#queues.get(lease.key) ?? new LockQueue(this.#watches, lease.key);
+    this.#queues.set(lease.key, queue);
+    queue.watch();
+    const waiter = queue.add(lease, limit);
+
+    const leave = () => {
+      if (queue.remove(waiter)) return;
+      this.#queues.delete(lease.key);
+      for (const other of this.#queues.values()) if (this.#watches.full || other.watch()) break; // it gets the watch that is free now
     };
-    return this.#watches.start('leases', { prefix: `${key}:` }, receive, { fail: () => moved(0) });
+    return { poll: (now) => queue.poll(waiter, now), leave };
   }
 }

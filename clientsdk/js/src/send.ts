@@ -39,13 +39,13 @@ interface Queue {
   socket?: Socket; // that carries them
   window: number; // how many may be in flight
   last?: Promise<unknown>; // resolves when all entries have settled
-  resume: () => void; // transmits more when the uplink has free space
+  resume: () => void; // transmits more when the socket has free space
   resumed: Notifier;
 }
 
 const maxUnsettled = 100_000;
 const maxSerialTime = 2000; // a cluster without `after` gets one message at a time, unless the burst would take longer
-const maxWindow = 1000; // a node stops reading a session with 1,024 requests in flight
+const maxWindow = 1000; // of one recipient; each refusal halves it
 
 /** Counts a message's TTL from the call of send. */
 class TTL {
@@ -163,7 +163,7 @@ export class Outbox {
     const chained = !socket.lacks.has('after');
     const inFlight = chained || entries.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1;
     while (responses.length < Math.min(inFlight, entries.length)) {
-      if (socket.uplink.full) return socket.uplink.whenFree(resume);
+      for (const bound of [socket.uplink, socket.window]) if (bound.full) return bound.whenFree(resume);
 
       const entry = entries[responses.length] as Entry;
       const { request, signal, ttl } = entry;
@@ -171,7 +171,7 @@ export class Outbox {
       const left = ttl?.left;
       const expired = left === 0 ? ttl?.error() : (signal.reason as Error | undefined);
       const response = expired ? Promise.reject(expired) : socket.call<Sent>({ ...request, ttl_ms: left ?? request.ttl_ms, after: previous });
-      if (!expired) socket.uplink.track(entry.bodyLength, response, socket.roundTrip);
+      if (!expired) socket.uplink.track(entry.bodyLength, socket.window.count(1 + entry.bodyLength / 1024, response), socket.roundTrip);
       entry.response = response;
       entry.tail = expired ? previous : request.id;
       response.catch(() => undefined); // it is read when its request is the first

@@ -46,6 +46,8 @@ export interface RetryOptions {
   /** Ends the retries, but not an attempt that is under way. */
   signal?: AbortSignal;
   onRetry?: () => void;
+  /** Makes each attempt wait for its turn in the socket's window. */
+  weight?: number;
 }
 
 export const minGrace = 3000;
@@ -164,14 +166,19 @@ export class Session extends Emitter<SessionEvents> {
   }
 
   /** Runs attempt on an open socket, and again after each failure that will pass. */
-  async retry<T>(attempt: (socket: Socket) => Promise<T>, { signal, onRetry }: RetryOptions = {}): Promise<T> {
+  async retry<T>(attempt: (socket: Socket) => Promise<T>, { signal, onRetry, weight }: RetryOptions = {}): Promise<T> {
     let failing: { socket: Socket; since: number } | undefined;
     for (let failures = 0; ; failures++) {
       const socket = await this.#whenOpen(signal);
       const began = Date.now();
       if (failing?.socket !== socket) failing = { socket, since: began };
       try {
-        return await attempt(socket);
+        if (!weight) return await attempt(socket);
+        return await socket.window.run(weight, async () => {
+          signal?.throwIfAborted();
+          if (socket.reason) throw socket.reason;
+          return attempt(socket);
+        });
       } catch (error) {
         if (hasCode(error, 'unauthenticated')) socket.drop(error.message, error);
         else if (!isTransient(error)) throw error;

@@ -2,6 +2,7 @@ import { hasCode, refusal, RollcallError, toError } from './errors.js';
 import { addressTowards } from './machine.js';
 import { after, within } from './time.js';
 import { Uplink } from './uplink.js';
+import { sessionWindow, Window } from './window.js';
 import type { Frame, Mail, Push, Request, WatchEvent } from './wire.js';
 
 /** The constructor of a browser's WebSocket, or that of the package `ws`. */
@@ -44,6 +45,7 @@ interface Connection {
 const subprotocol = 'rollcall.v1.json';
 const defaultSilence = 8000; // a node responds within 5 s, if only with a problem
 const stall = 1500; // a timer that is this late was blocked, and so were the frames
+const punctual = 20; // so may one that is later than this, which earns one more chance; in a hidden tab all timers are
 const jitter = 500; // a message that is less late counts as on time
 const catchUp = 100; // for those frames
 const silentTrips = 3; // round trips that a node may always stay silent
@@ -81,6 +83,7 @@ export class Socket {
   /** The fields and views that the node has refused, as older versions do. */
   readonly lacks = new Set<string>();
   readonly uplink = new Uplink();
+  readonly window = new Window(sessionWindow);
 
   #ws: WebSocket & { terminate?: () => void; on?: (event: 'upgrade', listener: (response: { socket?: Connection }) => void) => void };
   #connection: Connection | undefined;
@@ -178,7 +181,7 @@ export class Socket {
       const [received, due] = [this.#received, performance.now() + ms];
       cancel = after(ms, () => {
         if (this.#received !== received) expectFrame(silence);
-        else if (performance.now() > due + stall) expectFrame(catchUp);
+        else if (performance.now() > due + (ms === catchUp ? stall : punctual)) expectFrame(catchUp);
         else this.drop(`no response for ${silence} ms`);
       });
     };

@@ -5,12 +5,14 @@ import https from 'node:https';
 import net from 'node:net';
 import tls from 'node:tls';
 import { RollcallError } from '@rollcall/client';
+import { Window } from '../window.js';
 import { tokenLike, type Trust } from './credentials.js';
 
 /** The class of the package `ws`. */
 export type WS = new (url: string, protocol: string, options?: object) => EventEmitter;
 
 const maxIdleTime = 30_000;
+const maxConnections = 64; // of each lane
 
 /** Reads a list as the rollcall command reads ROLLCALL_ADDR. */
 export function parseEndpoints(list: string, trust: Trust): Endpoint[] {
@@ -34,6 +36,8 @@ function parseAddress(text: string, { pin, authorities }: Trust): URL {
 /** One address of the cluster. A request gets a connection only after the node has been verified. */
 export class Endpoint {
   readonly url: URL;
+  /** Each request in flight has a connection. Those that keep or release a lease do not wait behind the others, and a long poll would block them all. */
+  readonly lanes = { lease: new Window(maxConnections), short: new Window(maxConnections), poll: new Window(Infinity) };
   #protocol: typeof http | typeof https;
   #address: { host: string; port: number };
   #verified: { trust: Trust; context: tls.SecureContext } | undefined;

@@ -32,6 +32,8 @@ export interface Response<T = unknown> {
 interface Call extends ReturnType<typeof prepare> {
   /** The last attempt may have reached its node. */
   sent?: boolean;
+  /** The last attempt waits for a connection that other requests are using. */
+  queued?: boolean;
   failure?: RollcallError;
 }
 
@@ -39,10 +41,13 @@ const maxResponse = 32 << 20;
 const maxStaleness = 10_000;
 const maxPause = 2000;
 const checkEvery = 1000; // whether a node that has not responded is running
+const checkSteps = 10; // a check's time passes in steps, so a process that is too busy to read its sockets does not blame the node
 const fileAge = 1000;
 const namespaced = /^\/v1\/(?!tokens|access|ticket-keys|session|node|cluster(?!\/release$))/;
 const idempotent = /^\/v1\/(jobs\/(?!.*\/runs$)|incidents\/|(silences|expectations)$)/;
+const renewal = /^\/v1\/(leases\/[^/]+\/heartbeat|heartbeats)$/;
 const withoutEffect = ['overloaded', 'rate_limited', 'too_stale'];
+const over = new Error('the request is over'); // spares each abort a stack trace
 
 /** Applies the rules of the Go client's Do. */
 function prepare(method: string, target: string, ns: string | undefined, { query = {}, body, headers }: RequestOptions) {
@@ -54,12 +59,15 @@ function prepare(method: string, target: string, ns: string | undefined, { query
   const data = body === undefined || body instanceof Uint8Array ? body : Buffer.from(JSON.stringify(body));
   const reads = (method === 'GET' && namespaced.test(path)) || path === '/v1/lookup';
   if (method === 'PUT') headers = { 'idempotency-key': randomUUID(), ...headers }; // or a retried registration would replace the first
+  const wait = Math.max(0, Number(params.get('wait_ms')) || 0);
+  const keepsLease = method === 'DELETE' ? path.startsWith('/v1/leases/') : renewal.test(path);
   return {
     method,
     target: params.size > 0 ? `${path}?${String(params).replaceAll('+', '%20')}` : path,
     headers: { accept: 'application/json', 'user-agent': 'rollcall-js', ...(data && { 'content-type': 'application/json', 'content-length': String(data.length) }), ...headers },
     data,
-    wait: Math.max(0, Number(params.get('wait_ms')) || 0),
+    wait,
+    lane: keepsLease ? ('lease' as const) : wait > 0 ? ('poll' as const) : ('short' as const),
     repeatable: reads || ['GET', 'HEAD', 'PUT'].includes(method) || (method === 'DELETE' && !params.has('evict')) || idempotent.test(path),
     wantsFresh: reads && !['max_stale_ms', 'consistency', 'at', 'at_revision'].some((name) => params.has(name)),
   };
@@ -73,6 +81,7 @@ export class Requests {
   #timeout: number;
   #current: number; // the index of an endpoint
   #pending = new Set<AbortController>();
+  #checks = new Map<Endpoint, Promise<boolean>>(); // that are under way
   #closed: Error | undefined;
 
   constructor(endpoints: Endpoint[], credentials: Credentials, ns: string | undefined, timeout: number) {
@@ -100,7 +109,7 @@ export class Requests {
       });
     } finally {
       this.#pending.delete(ended);
-      ended.abort();
+      ended.abort(over);
     }
   }
 
@@ -125,7 +134,7 @@ export class Requests {
         if (revision(response) > revision(stale)) stale = response;
         throw new RollcallError('too_stale', 'the node has not heard of a leader');
       } catch (error) {
-        if (signal.aborted) this.#avoid(index);
+        if (signal.aborted && !call.queued) this.#avoid(index);
         if (signal.aborted || !(error instanceof RollcallError)) throw error;
         if (error.problem || !call.failure?.problem) call.failure = error;
         const retryable = error.problem ? error.problem.retryable && error.code !== 'quota_exceeded' : error.code !== 'too_large';
@@ -148,7 +157,11 @@ export class Requests {
   async #attempt(call: Call, index: number, trust: Trust, signal: AbortSignal): Promise<Response> {
     const endpoint = this.#endpoints[index] as Endpoint;
     const ended = new AbortController();
-    const responds = (node: Endpoint) => exchange(node, prepare('GET', '/healthz', undefined, {}), trust, AbortSignal.timeout(checkEvery)).then(() => true, () => false);
+    const responds = (node: Endpoint) => this.#responds(node, trust);
+    const send = () => {
+      call.queued = false;
+      return exchange(endpoint, call, trust, ended.signal);
+    };
     const supervise = async (): Promise<never> => {
       for (;;) {
         await sleep(checkEvery, undefined, { signal: ended.signal });
@@ -158,12 +171,31 @@ export class Requests {
         if (call.repeatable || !call.sent) throw new RollcallError('disconnected', `${endpoint.url.host} does not respond`);
       }
     };
-    return unlessAborted(Promise.race([exchange(endpoint, call, trust, ended.signal), supervise()]), signal).finally(() => ended.abort());
+
+    [call.sent, call.queued] = [false, true];
+    const response = endpoint.lanes[call.lane].run(1, send, ended.signal);
+    return unlessAborted(Promise.race([response, supervise()]), signal).finally(() => ended.abort(over));
+  }
+
+  /** Reports whether a node passes a health check, which all requests share. */
+  #responds(node: Endpoint, trust: Trust): Promise<boolean> {
+    const check = this.#checks.get(node) ?? checkHealth(node, trust).finally(() => this.#checks.delete(node));
+    this.#checks.set(node, check);
+    return check;
   }
 }
 
+async function checkHealth(node: Endpoint, trust: Trust): Promise<boolean> {
+  const overdue = new AbortController();
+  let steps = 0;
+  const timer = setInterval(() => ++steps === checkSteps && overdue.abort(), checkEvery / checkSteps);
+
+  const passed = await exchange(node, prepare('GET', '/healthz', undefined, {}), trust, overdue.signal).then(() => true, () => false);
+  clearInterval(timer);
+  return passed;
+}
+
 async function exchange(endpoint: Endpoint, call: Call, trust: Trust, signal: AbortSignal): Promise<Response> {
-  call.sent = false;
   const request = endpoint.request(call.method, call.target, call.headers, trust, signal);
   request.on('socket', () => (call.sent = true)).on('error', () => undefined); // a later error also ends the response
   try {
