@@ -1352,7 +1352,7 @@ var Session = class extends Emitter {
       }
       onRetry?.();
       if (Date.now() - began > stableAfter) failures = 0;
-      if (!socket.reason) await this.pause(backoff(failures, this.releases.maxPause));
+      if (!socket.reason) await unlessAborted(this.pause(backoff(failures, this.releases.maxPause)), signal);
     }
   }
   request(request, options = {}) {

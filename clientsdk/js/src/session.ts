@@ -188,7 +188,7 @@ export class Session extends Emitter<SessionEvents> {
       }
       onRetry?.();
       if (Date.now() - began > stableAfter) failures = 0;
-      if (!socket.reason) await this.pause(backoff(failures, this.releases.maxPause));
+      if (!socket.reason) await unlessAborted(this.pause(backoff(failures, this.releases.maxPause)), signal);
     }
   }
 
