@@ -52,7 +52,7 @@ func (e Event) as(v verdict) Event {
 	switch {
 	case v.online || v.offline:
 		e.Raw = nil
-	case v.leaves:
+	case v.leaves && e.Raw != nil:
 		raw := make([]byte, 0, len(e.Raw)+len(leavesMember))
 		e.Raw = append(append(raw, e.Raw[:len(e.Raw)-1]...), leavesMember...)
 	}

@@ -37,7 +37,8 @@ const (
 	// ViewCount reports the numbers of leases and owners of Filter.Service, or of the namespace.
 	// They are read from the replica, so a Hub does not serve this view.
 	ViewCount
-	// ViewPeople reports the people of Filter.Service, each merged from their leases. A Hub does not serve it either.
+	// ViewPeople reports the people of Filter.Service, each merged from their leases. A Hub serves
+	// the events from which to merge them: those of ViewLeases, but without Raw.
 	ViewPeople
 )
 
@@ -48,8 +49,8 @@ func Everything() Filter { return Filter{all: true} }
 // check returns an error if a hub cannot serve the filter.
 func (f *Filter) check() error {
 	switch {
-	case f.View > ViewOwners:
-		return errors.New("watch: a hub serves only ViewLeases and ViewOwners")
+	case f.View == ViewCount || f.View > ViewPeople:
+		return errors.New("watch: a hub serves only ViewLeases, ViewOwners and ViewPeople")
 	case len(f.Owners) > 0 && (f.ID != "" || len(f.IDs) > 0):
 		return errors.New("watch: a filter names either ids or owners")
 	case f.View == ViewOwners && (len(f.Owners) == 0 || f.Service != "" || f.Prefix != "" || len(f.Tags) > 0):

@@ -238,7 +238,7 @@ func (h *Hub) findAwaited(events []registry.Event) (list []int) {
 	defer h.mu.Unlock()
 	for i := range events {
 		awaited := false
-		h.topics.visitMatching(&events[i], func(t *topic) { awaited = awaited || t.kind != ofPresence })
+		h.topics.visitMatching(&events[i], func(t *topic) { awaited = awaited || t.needRaw > 0 })
 		if awaited {
 			list = append(list, i)
 		}

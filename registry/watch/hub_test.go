@@ -422,3 +422,26 @@ func TestASubscriptionSettlesAfterARestore(t *testing.T) {
 		t.Error("the reader still has to call Next")
 	}
 }
+
+func TestViewPeopleHasNothingEncoded(t *testing.T) {
+	encoded := 0
+	s, h := begun(t, &encoded)
+	room := subscribe(t, h, Filter{Service: "web", View: ViewPeople}, 1)
+	publish(h, s.addEvent("a", nil, lease("web")))
+	publish(h, s.addEvent("a", lease("web"), lease("db")))
+	h.run()
+
+	events, _, err := room.Next(10)
+	if err != nil || len(events) != 2 || !events[1].Leaves || encoded != 0 {
+		t.Errorf("got %d events and %v; %d were encoded", len(events), err, encoded)
+	}
+
+	leases := subscribe(t, h, Filter{Service: "web"}, s.now())
+	publish(h, s.addEvent("b", nil, lease("web")))
+	h.run()
+	leases.Close()
+	publish(h, s.addEvent("c", nil, lease("web")))
+	if h.run(); encoded != 1 {
+		t.Errorf("%d events were encoded, want the one that a watch of leases waited for", encoded)
+	}
+}

@@ -253,7 +253,7 @@ func (s *Subscription) judgeQueued(e *registry.Event) verdict {
 	return s.filter.judge(e, s.listed, func(string) bool { return true })
 }
 
-func (s *Subscription) needsRaw() bool { return !s.filter.all && s.listed != ofPresence }
+func (s *Subscription) needsRaw() bool { return !s.filter.all && s.filter.View == ViewLeases }
 
 // fromLog reads the next events from the event log, for a subscription that is behind the ring.
 func (s *Subscription) fromLog(b *reading, after uint64) (upTo uint64, err error) {

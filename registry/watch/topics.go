@@ -35,6 +35,7 @@ type topic struct {
 	parent   *topic
 	slot     uint32   // in topics.bySlot
 	closed   uint32   // members that have left, fewer than a quarter
+	needRaw  uint32   // open members that need the encoding of events
 	members  []uint32 // slots of subscriptions, in no order
 	children map[condition]*topic
 	prefixes map[int]int // number of children of kind ofPrefix, by length
@@ -79,6 +80,9 @@ func (t *topics) join(s *Subscription, names []string) {
 	for _, slot := range s.links {
 		of := t.bySlot.items[slot]
 		of.members = append(of.members, s.slot)
+		if s.needsRaw() {
+			of.needRaw++
+		}
 	}
 }
 
@@ -132,6 +136,9 @@ func (t *topics) leave(s *Subscription) {
 	t.open--
 	for _, slot := range s.links {
 		of := t.bySlot.items[slot]
+		if s.needsRaw() {
+			of.needRaw--
+		}
 		if of.closed++; 4*int(of.closed) >= len(of.members) {
 			t.dropClosed(of)
 			t.prune(of, s.filter.NS)

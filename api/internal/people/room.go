@@ -52,7 +52,7 @@ func newRoom(node backend.Node, name roomName, revision uint64) (r *room, err er
 	r.scheduled.Store(true)
 	r.refreshing.Lock()
 	defer r.refreshing.Unlock()
-	if r.events, err = node.Hub().SubscribeFunc(r.schedule, watch.Filter{NS: name.ns, Service: name.service}, revision); err != nil {
+	if r.events, err = node.Hub().SubscribeFunc(r.schedule, watch.Filter{NS: name.ns, Service: name.service, View: watch.ViewPeople}, revision); err != nil {
 		return nil, err
 	}
 	r.timer = time.AfterFunc(0, r.refresh)
