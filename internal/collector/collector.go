@@ -172,21 +172,22 @@ type Collector struct {
 	wake   chan struct{} // capacity 1: there may be something to send
 	timers sync.Pool     // of *time.Timer, for Config.Patience
 
-	mu         sync.Mutex // guards the fields below and the waiting units
-	attached   *attachment
-	closed     bool
-	waking     bool      // wake has a signal that Run has not received yet
-	wakesAt    time.Time // when the timer of Run fires; zero if it is not set
-	lastID     uint64
-	waiting    load
-	renewals   queue
-	commands   queue
-	beatUnit   *unit // the unit that single beats join; if nil, the next beat creates one
-	barrier    *unit // the unit that barriers join
-	burials    burials
-	flights    []*flight
-	beatsDue   time.Time // until when all queued beats can wait, or could; zero if the first could not
-	usualBeats int       // number of beats in the last beatUnit, for the capacity of the next one
+	mu          sync.Mutex // guards the fields below and the waiting units
+	attached    *attachment
+	closed      bool
+	waking      bool      // wake has a signal that Run has not received yet
+	wakesAt     time.Time // when the timer of Run fires; zero if it is not set
+	lastID      uint64
+	waiting     load
+	renewals    queue
+	commands    queue
+	beatUnit    *unit // the unit that single beats join; if nil, the next beat creates one
+	barrier     *unit // the unit that barriers join
+	burials     burials
+	flights     []*flight
+	beatsDue    time.Time // until when all queued beats can wait, or could; zero if the first could not
+	deferredDue time.Time // until when all deferred commands can wait
+	usualBeats  int       // number of beats in the last beatUnit, for the capacity of the next one
 }
 
 // attachment is the state of one sink.

@@ -34,19 +34,27 @@ func (c *Collector) departure() time.Time {
 // deferStep is the longest wait of Config.MayDefer.
 const deferStep = 100 * time.Millisecond
 
-// deferredUntil returns when a batch of deferred commands leaves, and zero for any other batch. That is at a
-// multiple of deferStep on the wall clock, so that the commands of all nodes can share an entry.
+// deferUnit lets a command that is about to be queued wait until a multiple of step on the wall clock, so that
+// the commands of all nodes can share an entry.
+func (c *Collector) deferUnit(u *unit, step time.Duration) {
+	now := time.Now()
+	due := now.Add(step - now.Sub(now.Truncate(step)))
+	if c.waiting.deferred == 0 || due.Before(c.deferredDue) {
+		c.deferredDue = due
+	}
+	u.load.urgent, u.load.deferred = 0, 1
+}
+
+// deferredUntil returns when a batch of deferred commands leaves, and zero for any other batch.
 func (c *Collector) deferredUntil() time.Time {
 	w := &c.waiting
 	if w.deferred == 0 || w.deferred < w.parts || w.deferred >= c.cfg.MaxBatchCommands || w.urgent > 0 || !c.burials.isEmpty() {
 		return time.Time{}
 	}
-	since := c.commands.front.since
-	until := since.Add(deferStep - since.Sub(since.Truncate(deferStep)))
 	if c.renewals.front == nil {
-		return until
+		return c.deferredDue
 	}
-	return earlier(until, later(since, c.beatsDue.Add(-c.attached.handover())))
+	return earlier(c.deferredDue, later(c.commands.front.since, c.beatsDue.Add(-c.attached.handover())))
 }
 
 func later(a, b time.Time) time.Time {

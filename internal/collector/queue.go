@@ -256,7 +256,7 @@ type load struct {
 	batched  int // grants in these commands, beyond the first of each
 	bytes    int // estimated size of parts
 	urgent   int // units that do not linger
-	deferred int // commands for which Config.MayDefer holds
+	deferred int // commands that wait for others; see Collector.deferUnit
 }
 
 func (l *load) add(m load) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/lib/groupcommit"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -74,13 +75,17 @@ func (c *Collector) Propose(ctx context.Context, cmd registry.Command) (registry
 
 // ProposeInOrder is Propose for callers whose further commands must come after this
 // one. It calls taken when the command has its place in the queue, which is before it
-// is committed. A change of the leader may change the order.
+// is committed. A change of the leader may change the order. See also [groupcommit.WithStep].
 func (c *Collector) ProposeInOrder(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, Commit, error) {
 	u := c.newCommandUnit(cmd)
+	step := groupcommit.Step(ctx)
 	if c.cfg.MayDefer != nil && c.cfg.MayDefer(cmd) {
-		u.load.urgent, u.load.deferred = 0, 1
+		step = deferStep
 	}
 	c.mu.Lock()
+	if step > 0 {
+		c.deferUnit(u, step)
+	}
 	err := c.enqueueUnit(u, time.Time{})
 	c.mu.Unlock()
 	if err != nil {

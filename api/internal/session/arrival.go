@@ -1,8 +1,12 @@
 package session
 
 import (
+	"context"
+	"time"
+
 	"github.com/rollcall/rollcall/api/internal/admission"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/groupcommit"
 )
 
 // arrivalRequests is how many requests of a session pass the admission gate: those with which a
@@ -12,6 +16,7 @@ const arrivalRequests = 16
 // arrival admits the first requests of a session, one after the other. They wait on their own
 // goroutines, so the reader goes on to the heartbeats behind them. Only the reader uses it.
 type arrival struct {
+	period   int64 // see newcomers.add
 	requests int
 	last     chan struct{} // closed when the latest of those requests is admitted
 	joined   chan struct{} // closed when the latest join has its response
@@ -23,6 +28,20 @@ type admissionTurn struct {
 	admitted chan struct{}   // nil after the first arrivalRequests
 	join     <-chan struct{} // for which a watch waits, so that it begins with the new memberships
 	done     chan struct{}   // of a join
+}
+
+// commitContext returns the parent context of the next request. It must be called before nextTurn.
+func (a *arrival) commitContext(s *Server, op string) context.Context {
+	ctx := context.Background()
+	if a.requests > 0 {
+		return ctx
+	}
+
+	others := s.newcomers.remove(a.period, time.Since(s.started))
+	if others >= minNewcomers && (op == wire.OpJoin || op == wire.OpRegister) {
+		return groupcommit.WithStep(ctx, crowdStep)
+	}
+	return ctx
 }
 
 // nextTurn returns the turn of the next request, for which await and end must be called.

@@ -127,6 +127,9 @@ func (c *session) countFrame() (busy bool) {
 	if now := time.Now(); now.Sub(c.extended) > time.Second {
 		c.extended, c.frames, c.wasBusy = now, 0, c.frames >= busyFrames
 		c.extendReadDeadline(now)
+		c.mu.Lock()
+		c.requestedAt = now
+		c.mu.Unlock()
 	}
 	c.frames++
 	return c.wasBusy || c.frames >= busyFrames

@@ -151,7 +151,9 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 			t = c.takeTurn()
 		}
 		var admission admissionTurn
+		ctx := context.Background()
 		if q.op != wire.OpHeartbeats {
+			ctx = c.arrival.commitContext(c.server, q.op)
 			admission = c.arrival.nextTurn(q.op)
 		}
 		c.workers.Add(1)
@@ -159,7 +161,7 @@ func (c *session) beginRequest(f *params.Members, weight int) {
 			defer c.workers.Done()
 			defer admission.end()
 			admission.await(c.server.Gates.Request)
-			c.answerCall(token, q, op, f, t)
+			c.answerCall(ctx, token, q, op, f, t)
 		})
 	}
 }
@@ -199,8 +201,8 @@ func ridInUseProblem() *wire.Problem {
 }
 
 // answerCall performs one request and answers it. It runs on a goroutine in workers.
-func (c *session) answerCall(token uint64, q call, op operation, f *params.Members, t *ops.Turn) {
-	ctx, cancel := context.WithTimeout(context.Background(), backend.WriteTimeout)
+func (c *session) answerCall(ctx context.Context, token uint64, q call, op operation, f *params.Members, t *ops.Turn) {
+	ctx, cancel := context.WithTimeout(ctx, backend.WriteTimeout)
 	defer cancel()
 	if t != nil {
 		ctx = ops.WithTurn(ctx, t)

@@ -39,6 +39,7 @@ type Server struct {
 	lobby       *lobby
 	leaseOwners *leaseOwners
 	departures  *departures
+	newcomers   newcomers
 	behindCheck behindCheck
 	goroutines  workers.Pool // for writers and requests
 	started     time.Time    // see alignTime

@@ -67,6 +67,7 @@ type session struct {
 	leases      ownedLeases
 	watches     []*watcher
 	window      window
+	requestedAt time.Time    // when the last request arrived, or up to a second before
 	keepsLeases bool         // the client has asked to register or renew a lease
 	closing     *closeReason // why the session closes; nil while it is open
 	released    bool         // by releaseAll
@@ -143,6 +144,7 @@ const (
 // newSession returns a session, whose caller sets the connection.
 func newSession(s *Server, format *frameFormat) *session {
 	c := &session{server: s, format: format, openedAt: time.Now()}
+	c.requestedAt, c.arrival.period = c.openedAt, s.newcomers.add(c.openedAt.Sub(s.started))
 	c.weightFreed.L, c.leases.session, c.writer.session = &c.mu, c, c
 	c.open, c.endOpen = context.WithCancel(context.Background())
 	c.wakeups.Store(writerRuns) // until writer.start

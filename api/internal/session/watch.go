@@ -236,8 +236,8 @@ func (w *watcher) releasePart(s *Server) {
 	w.part = nil
 }
 
-// queueWatches queues the watches that have something to push. With tick, which is set at
-// each ping, it queues all, and a watch that had nothing since the last ping is due a bookmark.
+// queueWatches queues the watches that have something to push. With tick, which is set once in each
+// pingInterval, it queues all, and a watch that had nothing since the last tick is due a bookmark.
 func (w *writer) queueWatches(tick bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -23,7 +23,6 @@ type writer struct {
 	task          func() // run, allocated once
 	timer         *time.Timer
 	timerAt       time.Time                // when timer fires
-	pingAt        time.Time                // when the next ping is due
 	drainDeadline time.Time                // when a draining session closes at the latest; else zero
 	redeliverAt   time.Time                // when the next nacked message is due; zero if none is known
 	retryAt       time.Time                // see retryPushAfter; else zero
@@ -35,6 +34,7 @@ type writer struct {
 	blocked       []*watcher               // watches that wait for the window, in the order of their turns
 	hasMore       bool                     // there was no room for all that could be pushed
 
+	keepalive
 	pacing
 	long     []*longFrame // frames that are sent in parts, in order
 	probeDue bool         // see writeProbe
@@ -63,13 +63,11 @@ func (c *session) wakeWriter(why uint32) {
 func (c *session) wakeForEvents() { c.wakeWriter(wakeEvents) }
 func (c *session) wakeForMail()   { c.wakeWriter(wakeMail) }
 
-// pingStep is how much earlier than after pingInterval the first ping may be; see alignTime.
-const pingStep = 250 * time.Millisecond
-
 // start lets wakeWriter run the writer.
 func (w *writer) start() {
 	w.writerDone.Add(1)
-	w.task, w.pingAt = w.run, w.server.alignTime(time.Now().Add(pingInterval), pingStep)
+	w.task, w.pingAt = w.run, w.server.pingTimeAfter(time.Now())
+	w.tickAt = w.pingAt
 	w.timer, w.timerAt = time.AfterFunc(time.Until(w.pingAt), func() { w.wakeWriter(wakeTimer) }), w.pingAt
 	if !w.wakeups.CompareAndSwap(writerRuns, 0) {
 		w.server.goroutines.Go(w.task)
@@ -168,6 +166,9 @@ func (w *writer) takePending() (out pendingFrames, reason *closeReason) {
 // being first, so that neither has to wait for all of the other.
 func (w *writer) appendPushed(out *pendingFrames) {
 	w.hasMore = false
+	if out.count > 0 {
+		w.queueBookmarks()
+	}
 	out.borrow()
 	w.paceAnswers(out)
 
@@ -320,17 +321,7 @@ func (w *writer) handleTimer() {
 	now := time.Now()
 	w.timerAt, w.retryAt, w.waiveAt = time.Time{}, time.Time{}, time.Time{}
 	if !now.Before(w.pingAt) {
-		w.pingAt = w.server.alignTime(now.Add(pingInterval), pingStep)
-		w.mu.Lock()
-		w.queueFrameLocked(framePing, w.window.payload(), 0)
-		w.window.tick()
-		stuck := w.window.required && w.window.isStuck(now)
-		w.mu.Unlock()
-		if stuck {
-			w.server.Metrics.SlowSessions.Inc()
-			w.closeWith(&closeReason{code: websocket.ClosePolicyViolation, text: "the client does not respond to pings"})
-		}
-		w.queueWatches(true)
+		w.handlePingTime(now)
 	}
 	if !w.redeliverAt.IsZero() && !now.Before(w.redeliverAt) {
 		w.markDueMailboxes(now)

@@ -1,0 +1,21 @@
+// Package groupcommit lets the caller of a command say that others are about to follow it. Each entry of the
+// log costs a sync on every node, so it pays to wait for them.
+package groupcommit
+
+import (
+	"context"
+	"time"
+)
+
+type stepKey struct{}
+
+// WithStep returns a context whose commands may wait until the wall clock shows a multiple of step.
+func WithStep(ctx context.Context, step time.Duration) context.Context {
+	return context.WithValue(ctx, stepKey{}, step)
+}
+
+// Step returns the step of WithStep, or 0 if the commands of ctx should not wait.
+func Step(ctx context.Context) time.Duration {
+	step, _ := ctx.Value(stepKey{}).(time.Duration)
+	return step
+}
