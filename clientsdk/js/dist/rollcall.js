@@ -1685,7 +1685,7 @@ var Lease = class extends Emitter {
       members.push(...this.#addMemberships(join));
       if (this.#closed && attempts === 0) return;
       const repeated = attempts++ > 0;
-      const send = (spec) => join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant)).catch((error) => {
+      const send = (spec) => join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant, repeated ? void 0 : socket)).catch((error) => {
         if (!request.continues || !hasCode(error, "invalid_request") || error.problem?.field !== "continues") throw error;
         request.continues = void 0;
         return send(spec);
@@ -1711,7 +1711,8 @@ var Lease = class extends Emitter {
     }
     return waiting;
   }
-  #accept(grant) {
+  #accept(grant, onlySocket) {
+    this.#renewedOn = onlySocket;
     this.refusal = void 0;
     this.#grant = grant;
     this.#id = grant.id;

@@ -67,7 +67,7 @@ export class Lease extends Emitter<LeaseEvents> {
   #grant: Grant | undefined; // the last response, while the lease is believed to be alive
   #confirmed = false; // the last registration or heartbeat succeeded, on the current socket
   #due = false; // a heartbeat should be sent at once
-  #renewedOn: Socket | undefined; // the socket of the last heartbeat, if that succeeded
+  #renewedOn: Socket | undefined; // the socket of the last heartbeat if that succeeded, or the only one that has carried the registration
   #state: State = 'connecting';
   #closing = new AbortController();
   #overdue = new AbortController(); // ends the attempts to release the lease
@@ -236,7 +236,7 @@ export class Lease extends Emitter<LeaseEvents> {
       if (this.#closed && attempts === 0) return;
       const repeated = attempts++ > 0;
       const send = (spec: object): Promise<Grant> =>
-        join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant)).catch((error: unknown) => {
+        join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant, repeated ? undefined : socket)).catch((error: unknown) => {
           if (!request.continues || !hasCode(error, 'invalid_request') || error.problem?.field !== 'continues') throw error;
           request.continues = undefined; // an older node
           return send(spec);
@@ -265,7 +265,8 @@ export class Lease extends Emitter<LeaseEvents> {
     return waiting;
   }
 
-  #accept(grant: Grant): void {
+  #accept(grant: Grant, onlySocket?: Socket): void {
+    this.#renewedOn = onlySocket;
     this.refusal = undefined;
     this.#grant = grant;
     this.#id = grant.id;
@@ -275,7 +276,7 @@ export class Lease extends Emitter<LeaseEvents> {
   /** Waits until a heartbeat is due, and sends it. */
   async #renew(grant: Grant): Promise<void> {
     const { id, epoch, ttl_ms, heartbeat_every_ms } = grant;
-    // A heartbeat that may wait in the node is sent earlier by as much. The first on a socket never waits: it may have to cancel a leave on close.
+    // A heartbeat that may wait in the node is sent earlier by as much. The first on a new socket never waits: it may have to cancel a leave on close.
     const maxWait = this.#session.socket?.lacks.has('background') === false ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
     // A repeated request extends nothing, so its response may show less than the whole TTL.
     const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms) - maxWait);

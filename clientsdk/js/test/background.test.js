@@ -25,7 +25,7 @@ describe(`background renewals (SEED=${seed})`, () => {
   for (const ttl of [1500, 9000, 120_000]) {
     test(`are sent within a third of a TTL of ${ttl} ms`, async () => {
       const { until, beats, states } = await arrive(ttl);
-      assert.deepEqual([await until(4), states], ['1 2? 3? 4?', []]);
+      assert.deepEqual([await until(4), states], ['1? 2? 3? 4?', []]);
       const sent = beats().map(({ at }) => at);
       for (const i of [1, 2, 3]) assert(sent[i] - sent[i - 1] <= ttl / 3 + 1);
     });
@@ -33,10 +33,10 @@ describe(`background renewals (SEED=${seed})`, () => {
 
   test('do not ask in a retry, or first on a new socket', async () => {
     const { world, until } = await arrive(9000, ({ seq, background }) => (seq === 2 && background ? { op: 'error', code: 'overloaded' } : undefined));
-    assert.equal(await until(4), '1 2? 2 3?');
+    assert.equal(await until(4), '1? 2? 2 3?');
     await world.sleep(1000);
     world.sockets[0].close();
-    assert.equal(await until(6), '1 2? 2 3? 4 5?');
+    assert.equal(await until(6), '1? 2? 2 3? 4 5?');
   });
 
   test('do not ask when their timer fires late', async () => {
@@ -45,19 +45,19 @@ describe(`background renewals (SEED=${seed})`, () => {
     const after = world.after.bind(world);
     const delays = [400];
     world.after = (ms, f) => after(ms === 2700 ? ms + (delays.pop() ?? 0) : ms, f);
-    assert.equal(await until(4), '1 2? 3 4?');
+    assert.equal(await until(4), '1? 2? 3 4?');
   });
 
   test('ask an older node once, and its refusal is no failure', async () => {
     const refusal = { op: 'error', code: 'invalid_request', field: 'background' };
     const { world, until, beats, states } = await arrive(9000, ({ background }) => background && refusal);
-    assert.deepEqual([await until(5), states, world.sockets.length], ['1 2? 2 3 4', [], 1]);
-    assert.equal(beats()[2].at - beats()[1].at, 1);
+    assert.deepEqual([await until(5), states, world.sockets.length], ['1? 1 2 3 4', [], 1]);
+    assert.equal(beats()[1].at - beats()[0].at, 1);
   });
 
   test('allow for the wait in their timeout', async () => {
     const { until, states } = await arrive(9000, ({ background }) => background && { waited_ms: 9000 / 4 + 200 });
-    assert.deepEqual([await until(3), states], ['1 2? 3?', []]);
+    assert.deepEqual([await until(3), states], ['1? 2? 3?', []]);
   });
 
   test('do not count the wait as a slow link', async () => {
