@@ -73,7 +73,7 @@ describe(`background renewals (SEED=${seed})`, () => {
   test('do not delay a leave', async () => {
     const { world, me, until } = await arrive(30_000);
     const lease = await world.run(me.register({}));
-    assert.equal(await until(4), '1 1 2? 2?');
+    assert.equal(await until(4), '1? 1? 2? 2?');
     const began = world.now;
     await world.run(lease.leave());
     assert.equal(world.now - began, 1);
