@@ -5,7 +5,9 @@ import { connect, RollcallError as RollcallError3 } from "@rollcall/client";
 
 // src/time.ts
 var defaultTimeout = 3e4;
+var lateBy = 20;
 var maxDelay = 2 ** 31 - 1;
+var doNothing = () => void 0;
 function inNewTask(f) {
   if (typeof MessageChannel === "undefined") return void setTimeout(f, 0);
   const { port1, port2 } = new MessageChannel();
@@ -16,7 +18,11 @@ function inNewTask(f) {
   port2.postMessage(null);
 }
 function after(ms, f) {
-  if (ms > maxDelay) return () => void 0;
+  if (ms > maxDelay) return doNothing;
+  if (typeof document === "undefined") {
+    const timer2 = setTimeout(f, ms);
+    return () => clearTimeout(timer2);
+  }
   let cancelled = false;
   const timer = setTimeout(() => {
     if (typeof document === "undefined" || !document.hidden) return f();
@@ -27,10 +33,32 @@ function after(ms, f) {
     clearTimeout(timer);
   };
 }
+function stepsOf(wanted) {
+  return typeof document !== "undefined" && document.hidden ? 1 : wanted;
+}
+function deadline(ms, f, steps = 1) {
+  const step = ms / stepsOf(steps);
+  let left = stepsOf(steps);
+  let due = performance.now() + step;
+  const next = () => {
+    const now = performance.now();
+    if (--left > 0) cancel = after(step, next);
+    else if (now > due + lateBy) cancel = after(lateBy, f);
+    else f();
+    due = now + step;
+  };
+  let cancel = after(step, next);
+  return () => cancel();
+}
 function within(ms, promise, late) {
-  let cancel;
-  const expired = new Promise((resolve2) => cancel = after(ms, resolve2));
-  return Promise.race([promise, expired.then(late)]).finally(() => cancel());
+  return new Promise((resolve2) => {
+    const cancel = deadline(ms, () => resolve2(Promise.resolve().then(late)));
+    const settle = () => {
+      cancel();
+      resolve2(promise);
+    };
+    promise.then(settle, settle);
+  });
 }
 function unlessAborted(promise, signal) {
   if (!signal) return promise;
@@ -45,21 +73,23 @@ function backoff(failures, max = 5e3) {
   return Math.min(max, 100 * 2 ** failures) * (0.25 + 0.75 * Math.random());
 }
 var Notifier = class {
-  #waiters = /* @__PURE__ */ new Set();
+  #waiters;
   /** Resolves at the next notify, or after ms. */
   wait(ms = Infinity) {
     return new Promise((resolve2) => {
       const wake = () => {
         cancel();
-        this.#waiters.delete(wake);
+        this.#waiters?.delete(wake);
         resolve2();
       };
       const cancel = after(ms, wake);
-      this.#waiters.add(wake);
+      (this.#waiters ??= /* @__PURE__ */ new Set()).add(wake);
     });
   }
   notify() {
+    if (!this.#waiters) return;
     for (const wake of this.#waiters) wake();
+    this.#waiters = void 0;
   }
 };
 

@@ -4,6 +4,9 @@ type WS = new (url: string, protocol: string) => { send(data: string | Uint8Arra
 
 const maxFragment = 47; // bytes
 
+// A class per client would give each socket a shape of its own, which defeats the engine's optimization of all code that touches it.
+const subclasses = new WeakMap<WebSocketConstructor, WebSocketConstructor>();
+
 /**
  * Makes the class of the package `ws` work in a bundle of Next.js, and returns any other class as it is. That bundle has an empty module in
  * place of the optional `bufferutil`, so `ws` throws when it masks a frame of more than maxFragment bytes. The message then goes in fragments.
@@ -11,6 +14,12 @@ const maxFragment = 47; // bytes
 export function tolerateBundling(WebSocket: WebSocketConstructor): WebSocketConstructor {
   if (!(WebSocket.prototype as { terminate?: unknown } | undefined)?.terminate) return WebSocket;
 
+  const subclass = subclasses.get(WebSocket) ?? withFragments(WebSocket);
+  subclasses.set(WebSocket, subclass);
+  return subclass;
+}
+
+function withFragments(WebSocket: WebSocketConstructor): WebSocketConstructor {
   return class extends (WebSocket as WS) {
     override send(text: string): void {
       try {

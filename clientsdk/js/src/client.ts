@@ -1,4 +1,6 @@
+import { Abort, type Signal } from './abort.js';
 import { splitAddress } from './address.js';
+import { extend } from './copy.js';
 import { call, Emitter, type Listener } from './emitter.js';
 import { hasCode, isKick, RollcallError, toError } from './errors.js';
 import { type FollowOptions, Follows, type Presence } from './follow.js';
@@ -103,9 +105,10 @@ export class Client extends Emitter<ClientEvents> {
   #initial = new Map<string, { room: Room; meta: string }>(); // until join takes them over; meta is JSON
   #refusedMeta = new Map<string, Meta | undefined>(); // of initial rooms, until the first join
   #expectsJoins = true;
+  #cancelJoinWait: (() => void) | undefined;
   #open = new Set<Room>(); // joined or observed
   #state: State = 'connecting';
-  #pageListeners = new AbortController();
+  #pageListeners = new Abort();
   #closing: Promise<void> | undefined;
 
   /** @internal */
@@ -114,7 +117,7 @@ export class Client extends Emitter<ClientEvents> {
     this.#settings = settings;
     const isServer = settings.background ?? (isNode() && !settings.getTicket && !settings.owner);
     const watchdog = isServer ? new Watchdog(() => this.#expectsPushes()) : undefined;
-    this.#session = new Session({ ...settings, watchdog, report: (error) => this.#report(error) });
+    this.#session = new Session(extend(settings, { watchdog, report: (error: unknown) => this.#report(error) }));
     this.#watches = new Watches(this.#session);
     this.#roomWatches = new RoomWatches(this.#session, this.#watches);
     const isReturning = ({ state, refusal }: Lease) => state === 'reconnecting' && !refusal && !this.#device?.refusal;
@@ -166,7 +169,7 @@ export class Client extends Emitter<ClientEvents> {
         inbox.deliver();
       });
       const initial = this.#initial.get(name);
-      initial?.room.close(undefined);
+      initial?.room.retire();
       return [room, existing && (!initial || initial.meta !== JSON.stringify(meta)) ? meta : undefined];
     });
     // The room's messages wait until the caller has had the chance to add listeners.
@@ -366,7 +369,7 @@ export class Client extends Emitter<ClientEvents> {
       this.#expectsJoins = false;
       this.#device?.inbox.deliver();
     };
-    if (this.#initial.size > 0) this.#pageListeners.signal.addEventListener('abort', after(joinWait + 2 * session.roundTrip, stopExpecting));
+    if (this.#initial.size > 0) this.#cancelJoinWait = after(joinWait + 2 * session.roundTrip, stopExpecting); // the last of those rooms cancels it
     this.#setState('connected');
     this.#reportClose();
   }
@@ -419,6 +422,7 @@ export class Client extends Emitter<ClientEvents> {
     signal?.addEventListener('abort', leave);
     room.on('closed', () => {
       this.#initial.delete(name);
+      if (this.#initial.size === 0) this.#cancelJoinWait?.();
       signal?.removeEventListener('abort', leave);
       this.#device?.inbox.deliver();
     });
@@ -439,7 +443,7 @@ export class Client extends Emitter<ClientEvents> {
   async #openRoom(what: string, { signal }: JoinOptions, create: (host: Host) => [Room, Meta?]): Promise<Room> {
     const session = this.#session;
     let room: Room | undefined;
-    const attempt = async (abandoned: AbortSignal, [pause, ...pauses] = kickPauses): Promise<Room> => {
+    const attempt = async (abandoned: Signal, [pause, ...pauses] = kickPauses): Promise<Room> => {
       abandoned.throwIfAborted();
       let meta;
       [room, meta] = create(this.#host);

@@ -1,4 +1,4 @@
-import { copy } from './copy.js';
+import { copy, extend } from './copy.js';
 import { hasCode, isGone, isTransient } from './errors.js';
 import { fits, type Grant, type Meta, type MetaPatch, patchMeta, type Status } from './wire.js';
 import { WriteTimes } from './written.js';
@@ -86,9 +86,9 @@ export class Desired {
   async register(send: Send, repeated: boolean, batch = this.#mergeable()): Promise<void> {
     const changes = merge(batch);
     try {
-      const spec = apply(this.spec, changes);
+      const spec = batch.length > 0 ? apply(this.spec, changes) : this.spec;
       const dated = this.#times?.date(spec.meta, batch);
-      const grant = await send({ ...spec, choice: aged(changes.choice), written: dated?.written });
+      const grant = await send(extend(spec, { choice: aged(changes.choice), written: dated?.written }));
       if (!repeated) dated?.accept(grant);
       this.#accept(repeated ? [] : batch);
       this.#granted = true;
@@ -116,6 +116,7 @@ export class Desired {
   }
 
   #accept(batch: Write[]): void {
+    if (batch.length === 0) return;
     const changes = merge(batch);
     this.spec = apply(this.spec, changes);
     if (changes.state) this.draining = changes.state === 'draining';
@@ -158,5 +159,5 @@ function merge(batch: Write[]): Changes {
 
 function apply(spec: Spec, changes: Changes): Spec {
   const { address = spec.address, port = spec.port, tags = spec.tags, idle = spec.idle } = changes;
-  return { ...spec, address, port, tags, idle, meta: changes.meta ? patchMeta(spec.meta, changes.meta) : spec.meta };
+  return extend(spec, { address, port, tags, idle, meta: changes.meta ? patchMeta(spec.meta, changes.meta) : spec.meta });
 }

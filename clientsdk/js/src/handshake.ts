@@ -1,6 +1,6 @@
 // A silent node and a slow one look the same to a single socket. This file holds the other evidence that a client has.
 
-import { after } from './time.js';
+import { after, deadline, stepsOf } from './time.js';
 
 interface Queue {
   pending: number;
@@ -27,7 +27,7 @@ export class Handshake {
   #queue: Queue;
   #lastInLine: number; // the value of queue.admitted by which this socket must have had its turn
   #opened = false;
-  #timers = new Set<() => void>();
+  #timers: (() => void)[] = [];
 
   constructor(url: string) {
     this.#url = url;
@@ -48,7 +48,7 @@ export class Handshake {
    */
   afterSilence(ms: number, f: () => void, extendFor = Infinity): () => void {
     const until = performance.now() + extendFor;
-    const steps = typeof document !== 'undefined' && document.hidden ? 1 : turns; // a hidden tab runs one timer per second
+    const steps = stepsOf(turns);
     let cancelStep: () => void;
     const step = (left: number, progress: number) => {
       cancelStep = after(ms / steps, () => {
@@ -59,7 +59,14 @@ export class Handshake {
     };
     const cancel = () => cancelStep();
     step(steps, this.#progress);
-    this.#timers.add(cancel);
+    this.#timers.push(cancel);
+    return cancel;
+  }
+
+  /** Calls f after ms, whatever the progress, unless the handshake ends first. This time passes in steps too. */
+  afterLimit(ms: number, f: () => void): () => void {
+    const cancel = deadline(ms, f, turns);
+    this.#timers.push(cancel);
     return cancel;
   }
 

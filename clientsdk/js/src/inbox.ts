@@ -1,3 +1,4 @@
+import { extend } from './copy.js';
 import type { Listener } from './emitter.js';
 import { hasCode, isGone, RollcallError, toError } from './errors.js';
 import { stopwatch } from './machine.js';
@@ -59,7 +60,7 @@ export class Inbox {
     this.#mailbox = { id, epoch };
     if (this.#handled.has(mail.id)) return this.#ack(mail.id);
 
-    const delivery = { ...mail, age: stopwatch() };
+    const delivery = extend(mail, { age: stopwatch() });
     this.#waiting.set(mail.id, delivery);
     if (this.#waiting.size > maxRemembered) this.#drop(this.#waiting.values().next().value as Delivery);
 
@@ -72,7 +73,7 @@ export class Inbox {
 
   /** Handles the waiting messages that have a handler. */
   deliver(): void {
-    this.#handling ??= Promise.resolve().then(() => this.#handleWaiting());
+    if (this.#waiting.size > 0) this.#handling ??= Promise.resolve().then(() => this.#handleWaiting());
   }
 
   /** A handler has not finished. */

@@ -1,3 +1,4 @@
+import { extend } from './copy.js';
 import type { Desired } from './desired.js';
 import { hasCode, isTransient } from './errors.js';
 import type { Socket } from './socket.js';
@@ -38,13 +39,13 @@ export class Join {
     const response = new Promise<Grant>((resolve) => (respond = resolve));
     const register = (member: Member) =>
       member.desired.register(async (spec) => {
-        rooms.push({ ...spec, suffix: member.suffix });
+        rooms.push(extend(spec, { suffix: member.suffix }));
         const device = await response.catch((error: unknown) => Promise.reject(isTransient(error) ? error : skipped));
         return grantOf(member, device) ?? Promise.reject(skipped);
       }, repeated);
     const registered = this.#members.filter((member) => member.wanted()).map(register);
     const call = (rooms: object[]): Promise<Grant> =>
-      socket.call({ ...request, op: 'join', rooms }, { accept }).catch((error: unknown) => {
+      socket.call(extend(request, { op: 'join', rooms }), { accept }).catch((error: unknown) => {
         if (hasCode(error, 'invalid_request') && error.problem?.field === 'op') return socket.call(request, { accept }); // an older cluster
         if (rooms.length === 0 || !hasCode(error, 'invalid_request', 'too_large')) throw error;
         this.#spoiled = true;
@@ -56,8 +57,8 @@ export class Join {
   }
 }
 
-function grantOf({ suffix }: Member, { rooms, ...device }: Grant): Grant | undefined {
+function grantOf({ suffix }: Member, device: Grant): Grant | undefined {
   const id = device.id + suffix;
-  const epoch = rooms?.find((room) => room.id === id)?.epoch;
-  return epoch ? { ...device, id, epoch, revision: epoch, seq: 0 } : undefined;
+  const epoch = device.rooms?.find((room) => room.id === id)?.epoch;
+  return epoch ? extend(device, { id, epoch, revision: epoch, seq: 0, rooms: undefined }) : undefined;
 }

@@ -1,4 +1,6 @@
+import { Abort, type Signal } from './abort.js';
 import { lacksHost, splitAddress, withOwnHost } from './address.js';
+import { extend } from './copy.js';
 import { type Changes, Desired, type LeaseUpdate, type Spec } from './desired.js';
 import { Emitter, type Listener } from './emitter.js';
 import { hasCode, isGone, isOwnerFull, RollcallError, toError } from './errors.js';
@@ -30,7 +32,7 @@ export function fitReason(reason: unknown): string {
 }
 
 /** @internal Ends a lease, as failed if there is a reason. */
-export async function release(session: Session, { id, epoch }: { id: string; epoch: number }, reason?: string, signal?: AbortSignal): Promise<void> {
+export async function release(session: Session, { id, epoch }: { id: string; epoch: number }, reason?: string, signal?: Signal): Promise<void> {
   const plain = { op: 'leave', id, epoch };
   await session.request(reason === undefined ? plain : { ...plain, failed: true, reason }, { signal }).catch((error: unknown) => {
     if (reason === undefined || !hasCode(error, 'invalid_request')) throw error;
@@ -65,12 +67,13 @@ export class Lease extends Emitter<LeaseEvents> {
   #id = '';
   #epoch = 0;
   #grant: Grant | undefined; // the last response, while the lease is believed to be alive
+  #askedAt = 0; // when the request of that response was sent, by the monotonic clock
   #confirmed = false; // the last registration or heartbeat succeeded, on the current socket
   #due = false; // a heartbeat should be sent at once
   #renewedOn: Socket | undefined; // the socket of the last heartbeat if that succeeded, or the only one that has carried the registration
   #state: State = 'connecting';
-  #closing = new AbortController();
-  #overdue = new AbortController(); // ends the attempts to release the lease
+  #closing = new Abort();
+  #overdue = new Abort(); // ends the attempts to release the lease
   #endRelease: (() => void) | undefined;
   #reason: Error | undefined;
   #failure: string | undefined; // the reason of a leave as failed
@@ -235,8 +238,9 @@ export class Lease extends Emitter<LeaseEvents> {
       // A leave does not abort a request that was sent: only its response says which epoch has to be released.
       if (this.#closed && attempts === 0) return;
       const repeated = attempts++ > 0;
+      this.#askedAt = performance.now();
       const send = (spec: object): Promise<Grant> =>
-        join.send(socket, { ...spec, ...request }, repeated, (grant) => this.#accept(grant, repeated ? undefined : socket)).catch((error: unknown) => {
+        join.send(socket, extend(spec, request), repeated, (grant) => this.#accept(grant, repeated ? undefined : socket)).catch((error: unknown) => {
           if (!request.continues || !hasCode(error, 'invalid_request') || error.problem?.field !== 'continues') throw error;
           request.continues = undefined; // an older node
           return send(spec);
@@ -279,7 +283,10 @@ export class Lease extends Emitter<LeaseEvents> {
     // A heartbeat that may wait in the node is sent earlier by as much. The first on a new socket never waits: it may have to cancel a leave on close.
     const maxWait = this.#session.socket?.lacks.has('background') === false ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
     // A repeated request extends nothing, so its response may show less than the whole TTL.
-    const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - (ttl_ms - grant.expires_in_ms) - maxWait);
+    const used = ttl_ms - grant.expires_in_ms;
+    // A busy process reads the response late, and the lease has aged meanwhile.
+    const unread = performance.now() - this.#askedAt - maxWait - heartbeat_every_ms / 10;
+    const delay = Math.max(heartbeat_every_ms / 10, heartbeat_every_ms - Math.max(used, unread) - maxWait);
     const lateAt = Date.now() + delay + maxWait;
     if (!this.#due) await this.#changed.wait(this.#isMembership ? Infinity : delay);
     if (this.#closed || this.#grant !== grant) return;
@@ -291,7 +298,8 @@ export class Lease extends Emitter<LeaseEvents> {
     const silence = this.#parent ? undefined : silenceFor(ttl_ms);
     const attempt = async (socket: Socket) => {
       const mayWait = socket === routineOn && !socket.lacks.has('background') && retries === 0;
-      const renewed = await socket.callWithOptional<Grant>('background', { ...request, background: mayWait || undefined }, { silence, maxWait: mayWait ? maxWait : 0 });
+      this.#askedAt = performance.now();
+      const renewed = await socket.callWithOptional<Grant>('background', extend(request, { background: mayWait || undefined }), { silence, maxWait: mayWait ? maxWait : 0 });
       this.#renewedOn = socket;
       return renewed;
     };

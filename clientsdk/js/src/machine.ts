@@ -23,7 +23,7 @@ interface Modules {
   async_hooks: { AsyncLocalStorage: new <T>() => AsyncStorage<T> };
 }
 
-const runtime = globalThis as { process?: { platform?: string; getBuiltinModule?<Name extends keyof Modules>(name: Name): Modules[Name] } };
+const runtime = globalThis as { process?: { platform?: string; nextTick?(f: () => void): void; getBuiltinModule?<Name extends keyof Modules>(name: Name): Modules[Name] } };
 const os = () => runtime.process?.getBuiltinModule?.('os');
 
 /** Returns a variable whose value follows asynchronous calls. */
@@ -35,6 +35,13 @@ export function asyncStorage<T>(): AsyncStorage<T> | undefined {
 /** Reports whether this is Node.js, or a runtime that imitates it. Bundlers give a page a process without a platform. */
 export function isNode(): boolean {
   return runtime.process?.platform !== undefined && typeof document === 'undefined';
+}
+
+/** Makes one system call of all writes until no promise is left to continue. Node.js runs a tick that a microtask has queued after the last microtask. */
+export function batchWrites(stream: { cork?(): void; uncork?(): void } | undefined): void {
+  if (!stream?.cork || !runtime.process?.nextTick) return;
+  stream.cork();
+  void Promise.resolve().then(() => runtime.process?.nextTick?.(() => stream.uncork?.()));
 }
 
 /** Returns the address from which this machine reaches a host. Connecting a UDP socket sends no packet, so any port will do. */

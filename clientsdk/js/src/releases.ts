@@ -34,7 +34,7 @@ export class Releases {
   }
 
   /** Counts a release until the result is called, and aborts overdue when it should be given up. Beyond the limit it gets one TTL. */
-  begin(ttl: number, granted: boolean, overdue: AbortController): () => void {
+  begin(ttl: number, granted: boolean, overdue: { abort(): void }): () => void {
     const fits = this.#pending++ < (granted ? maxPending : maxUngranted);
     const cancel = after(fits ? maxAge : ttl, () => overdue.abort());
     return () => {

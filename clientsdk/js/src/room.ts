@@ -60,9 +60,10 @@ export class Room extends Emitter<RoomEvents> {
   #view: View;
   #subscriptions: (() => void)[];
   #flags = new Map<string, { lease: Lease; cancel: () => void }>();
-  #joining!: { resolve: () => void; reject: (reason: Error) => void };
+  #joining: { resolve: () => void; reject: (reason: Error) => void } | undefined; // until joined settles
   #missed: Missed | undefined = { reason: 'joined' }; // until a listener has got it
-  #closed: Error | undefined; // what the methods of a closed room reject with
+  #closed = false;
+  #reason: Error | undefined;
 
   /** @internal */
   constructor(host: Host, name: string, { people = true }: JoinOptions, membership?: Membership) {
@@ -72,15 +73,15 @@ export class Room extends Emitter<RoomEvents> {
     this.#membership = membership;
     this.joined = new Promise((resolve, reject) => (this.#joining = { resolve, reject }));
     const view = (this.#view = membership?.acquire(people) ?? new View(host, name, people));
-    if (view.ready) this.#joining.resolve();
+    if (view.ready) this.#noteJoined();
     this.#subscriptions = [
       membership?.lease.on('closed', (reason) => this.close(reason)) ??
         host.session.on('change', () => host.session.closed && this.close(host.session.closed)),
       view.on('failed', (reason) => this.close(reason)),
-      view.on('ready', () => this.#joining.resolve()),
-      view.watch.on('join', (person) => this.#closed ?? this.emit('join', person)),
-      view.watch.on('leave', (person) => this.#closed ?? this.emit('leave', person)),
-      view.watch.on('change', () => this.#closed ?? this.emit('change', this.people)),
+      view.on('ready', () => this.#noteJoined()),
+      view.watch.on('join', (person) => this.#closed || this.emit('join', person)),
+      view.watch.on('leave', (person) => this.#closed || this.emit('leave', person)),
+      view.watch.on('change', () => !this.#closed && this.hasListeners('change') && this.emit('change', this.people)),
     ];
     if (!membership) return;
     this.#subscriptions.push(
@@ -111,14 +112,15 @@ export class Room extends Emitter<RoomEvents> {
 
   override on<Name extends keyof RoomEvents>(name: Name, listener: Listener<RoomEvents[Name]>): () => void {
     if (name === 'message') this.#host.device?.inbox.deliver();
-    if (name === 'missed') this.#announceMissed();
     if (name === 'change') {
       queueMicrotask(() => {
         const added = this.listeners('change').find((other) => other === listener);
         if (added && !this.#closed) call(added, this.people, this.#host.session.report);
       });
     }
-    return super.on(name, listener);
+    const off = super.on(name, listener);
+    if (name === 'missed') this.#announceMissed();
+    return off;
   }
 
   /** Shows a flag until ms after the last call; 0 clears it. Repeated calls send nothing. */
@@ -146,16 +148,16 @@ export class Room extends Emitter<RoomEvents> {
 
   /** Merges changes into this client's meta; `null` removes a key. */
   async update(meta: MetaPatch): Promise<void> {
-    if (this.#closed) throw this.#closed;
+    if (this.#closed) throw this.#closedError();
     if (!this.#membership) throw new TypeError('an observer has no meta: join the room');
     await this.#membership.lease.update({ meta }).catch((error: unknown) => {
-      throw (hasCode(error, 'closed') && this.#closed) || error;
+      throw hasCode(error, 'closed') && this.#closed ? this.#closedError() : error;
     });
   }
 
   /** Sends a message to every device in the room, this one included. */
   async send(body: unknown, options?: SendOptions): Promise<Sent> {
-    if (this.#closed) throw this.#closed;
+    if (this.#closed) throw this.#closedError();
     return this.#host.send({ room: this.name }, body, options);
   }
 
@@ -172,7 +174,17 @@ export class Room extends Emitter<RoomEvents> {
     this.#announceMissed();
   }
 
+  #noteJoined(): void {
+    this.#joining?.resolve();
+    this.#joining = undefined;
+  }
+
+  #closedError(): Error {
+    return (this.#reason ??= new RollcallError('closed', `left the room ${this.name}: join it again`));
+  }
+
   #announceMissed(): void {
+    if (!this.hasListeners('missed')) return;
     queueMicrotask(() => {
       const missed = this.#missed;
       if (!missed || this.#closed || this.#membership?.lease.state !== 'connected' || this.listeners('missed').length === 0) return;
@@ -181,15 +193,22 @@ export class Room extends Emitter<RoomEvents> {
     });
   }
 
+  /** @internal Closes an initial room that a join has taken over. That is no failure, so joined does not reject. */
+  retire(): void {
+    this.#joining = undefined;
+    this.close(undefined);
+  }
+
   /** @internal */
   close(reason: Error | undefined): void {
     if (this.#closed) return;
-    this.#closed = reason ?? new RollcallError('closed', `left the room ${this.name}: join it again`);
+    this.#closed = true;
+    this.#reason = reason;
     for (const unsubscribe of this.#subscriptions) unsubscribe();
     if (this.#membership) this.#membership.release(this.#view);
     else this.#view.stop();
     for (const name of this.#flags.keys()) this.flag(name, 0);
-    this.#joining.reject(this.#closed);
+    this.#joining?.reject(this.#closedError());
     const failure = hasCode(reason, 'closed') ? undefined : reason;
     if (failure) this.emit('change', this.people);
     this.emit('closed', failure);

@@ -89,10 +89,11 @@ export class RoomWatch extends Emitter<RoomWatchEvents> {
       this.socket = socket;
       this.emit('current', undefined);
     };
-    const [filter, merger] = [{ service: this.#name || undefined }, new Merger()];
+    const filter = { service: this.#name || undefined };
+    let merger: Merger | undefined;
     this.#stop =
       this.#kind === 'people'
-        ? this.#watches.start('people', filter, (event) => this.#announce(this.roster.apply(event.type === 'people' ? event : merger.apply(event))), { fail, onCurrent, net: true })
+        ? this.#watches.start('people', filter, (event) => this.#announce(this.roster.apply(event.type === 'people' ? event : (merger ??= new Merger()).apply(event))), { fail, onCurrent, net: true })
         : this.#watches.start('count', filter, (event) => this.#applyCount(event), { fail, onCurrent, waitsForQuota });
   }
 
@@ -112,7 +113,7 @@ export class RoomWatch extends Emitter<RoomWatchEvents> {
   }
 
   #announce(changes: Change[]): void {
-    for (const [before, after] of changes) {
+    for (const { before, after } of changes) {
       if (after && !before) this.emit('join', after);
       if (before && !after) this.emit('leave', before);
     }

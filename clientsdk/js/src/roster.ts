@@ -14,7 +14,10 @@ export interface Person {
 }
 
 /** One person's entry before and after an event. */
-export type Change = [before: Person | undefined, after: Person | undefined];
+export interface Change {
+  before: Person | undefined;
+  after: Person | undefined;
+}
 
 export const flagPrefix = 'flag:';
 
@@ -40,31 +43,41 @@ export class Roster {
 
   /** Applies an event, and returns the people whose entry differs afterwards. */
   apply({ people, revision, snapshot, more }: PeopleEvent): Change[] {
-    const touched = new Set(snapshot ? this.#people.keys() : []);
     if (snapshot) this.#reported.clear();
     for (const change of people) {
-      touched.add(change.owner);
       if (change.left) this.#reported.delete(change.owner);
       else this.#reported.set(change.owner, changed(this.#reported.get(change.owner), change));
     }
     if (!more) this.revision = revision;
-    return [...touched].flatMap((owner) => this.show(owner));
+
+    const changes: Change[] = [];
+    if (snapshot) for (const owner of this.#people.keys()) this.show(owner, changes);
+    for (const { owner } of people) this.show(owner, changes);
+    return changes;
   }
 
-  /** Brings one person's entry up to date. */
-  show(owner: string): Change[] {
-    const [before, after] = [this.#people.get(owner), this.#reported.get(owner)];
-    if (JSON.stringify(before) === JSON.stringify(after) || (!after && owner === this.#member?.())) return [];
+  /** Brings one person's entry up to date, and adds the change to changes. */
+  show(owner: string, changes: Change[] = []): Change[] {
+    const before = this.#people.get(owner);
+    const after = this.#reported.get(owner);
+    const same = before === after || (before && after && JSON.stringify(before) === JSON.stringify(after));
+    if (same || (!after && owner === this.#member?.())) return changes;
+
     if (after) this.#people.set(owner, after);
     else this.#people.delete(owner);
     this.#sorted = undefined;
-    return [[before, after]];
+    changes.push({ before, after });
+    return changes;
   }
+}
+
+function sortKeys(meta: Meta): Meta {
+  return Object.fromEntries(Object.entries(meta).sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
 function changed(old: Person | undefined, change: PersonChange): Person {
   const { owner, flags = old?.flags ?? [], status = old?.status ?? 'online', profile = old?.profile } = change;
-  const meta = Object.entries(patchMeta(old?.meta, change.meta)).sort(([a], [b]) => (a < b ? -1 : 1));
-  const person = { owner, meta: Object.fromEntries(meta), flags, ...(profile && { profile }) };
+  const meta = change.meta ? sortKeys(patchMeta(old?.meta, change.meta)) : { ...old?.meta };
+  const person = profile ? { owner, meta, flags, profile } : { owner, meta, flags };
   return Object.defineProperty(person, 'status', { value: status, enumerable: status !== 'online' }) as typeof person & Person;
 }

@@ -1,3 +1,4 @@
+import type { Signal } from './abort.js';
 import { hasCode, isTransient, RollcallError } from './errors.js';
 import type { Session } from './session.js';
 import type { Socket } from './socket.js';
@@ -26,7 +27,7 @@ export interface Sent {
 interface Entry {
   request: Request & { id: string };
   bodyLength: number;
-  signal: AbortSignal; // aborts at the client's timeout
+  signal: Signal; // aborts at the client's timeout
   ttl?: TTL;
   response?: Promise<Sent>; // to its latest attempt
   tail?: string; // what the next message names in `after`: this one, unless it was skipped
@@ -169,7 +170,7 @@ export class Outbox {
       const { request, signal, ttl } = entry;
       const previous = chained ? entries[responses.length - 1]?.tail : undefined;
       const left = ttl?.left;
-      const expired = left === 0 ? ttl?.error() : (signal.reason as Error | undefined);
+      const expired = left === 0 ? ttl?.error() : signal.reason;
       const response = expired ? Promise.reject(expired) : socket.call<Sent>({ ...request, ttl_ms: left ?? request.ttl_ms, after: previous });
       if (!expired) socket.uplink.track(entry.bodyLength, socket.window.count(1 + entry.bodyLength / 1024, response), socket.roundTrip);
       entry.response = response;
@@ -180,7 +181,7 @@ export class Outbox {
   }
 
   /** Makes one attempt for the first request. If that has to be sent again, so do all behind it. */
-  async #attempt(queue: Queue, socket: Socket, signal: AbortSignal): Promise<Sent> {
+  async #attempt(queue: Queue, socket: Socket, signal: Signal): Promise<Sent> {
     if (queue.socket !== socket) queue.responses = [];
     while (queue.responses.length === 0 && !this.#restored() && !socket.reason) await this.changed.wait();
     signal.throwIfAborted();

@@ -1,6 +1,8 @@
+import { Abort, type Signal } from './abort.js';
 import { Emitter, type Report } from './emitter.js';
 import { hasCode, isKick, isTransient, RollcallError, toError } from './errors.js';
 import { Handshake, mayBeReload, recallNode, rememberNode, whenMayDial } from './handshake.js';
+import { isNode } from './machine.js';
 import { Releases } from './releases.js';
 import { type CallOptions, Socket, type WebSocketConstructor } from './socket.js';
 import { type GetTicket, Tickets } from './tickets.js';
@@ -44,7 +46,7 @@ interface SessionEvents {
 
 export interface RetryOptions {
   /** Ends the retries, but not an attempt that is under way. */
-  signal?: AbortSignal;
+  signal?: Signal;
   onRetry?: () => void;
   /** Makes each attempt wait for its turn in the socket's window. */
   weight?: number;
@@ -198,10 +200,10 @@ export class Session extends Emitter<SessionEvents> {
   }
 
   /** Limits how long the application waits for a task. The task's signal aborts when that time is over, or with cancel. */
-  async limit<T>(what: string, task: (signal: AbortSignal) => Promise<T>, cancel?: AbortSignal): Promise<T> {
+  async limit<T>(what: string, task: (signal: Signal) => Promise<T>, cancel?: Signal): Promise<T> {
     cancel?.throwIfAborted();
     const { timeout } = this.#options;
-    const controller = new AbortController();
+    const controller = new Abort();
     const before = this.isOpen ? this.#lastFailure : undefined;
     try {
       return await within(timeout, unlessAborted(task(controller.signal), cancel), () => {
@@ -209,14 +211,14 @@ export class Session extends Emitter<SessionEvents> {
         throw new RollcallError('timeout', `${what} timed out after ${timeout} ms${cause ? `: ${cause.message}` : ''}`, { cause });
       });
     } catch (error) {
-      controller.abort(error);
+      controller.abort(error as Error);
       throw error;
     }
   }
 
   /** Keeps the socket for a farewell, although the program may have been blocked for long. */
   stayAwake(): void {
-    this.#socket?.dropAfterSleep(Infinity);
+    this.#socket?.stayAwake();
   }
 
   /** Moves to the next node. */
@@ -295,15 +297,20 @@ export class Session extends Emitter<SessionEvents> {
       this.#changed.notify();
     });
     const { silence, limit } = this.#headStart(former);
-    const cancel = handshake.afterSilence(silence, () => this.#changed.notify());
-    await this.pause(Math.max(silence, limit));
-    cancel();
+    const dialAnother = () => this.#changed.notify();
+    const cancels = [handshake.afterSilence(silence, dialAnother)];
+    if (limit > 0 && limit < Infinity) cancels.push(handshake.afterLimit(Math.max(silence, limit), dialAnother));
+    await this.pause(limit === 0 ? silence : Infinity);
+    for (const cancel of cancels) cancel();
   }
 
-  /** The next node is dialed when the last one has shown no progress for silence ms, or at the latest after limit ms, if that is more. */
+  /**
+   * The next node is dialed when the last one has shown no progress for silence ms, or at the latest after limit ms, if that is more.
+   * A limit of 0 is for a deadline in the cluster: then even the time in which this process is blocked counts.
+   */
   #headStart(former: Socket | undefined): { silence: number; limit: number } {
     const { ttl, grace = minGrace, timeout, eager } = this.#options;
-    if (eager) return { silence: minStagger + 4 * (former?.roundTrip ?? 0), limit: 0 };
+    if (eager) return { silence: minStagger + 4 * (former?.roundTrip ?? 0), limit: minStagger };
     if (former) return { silence: laterStagger + 4 * former.roundTrip, limit: ttl / extensionsPerTTL };
     const clamp = (ms: number) => Math.max(minStagger, Math.min(ms, timeout / 6, newTabStagger));
     // Even a node that is slow to admit this page has seen the previous one close, and ends its device after the grace period.
@@ -329,11 +336,9 @@ export class Session extends Emitter<SessionEvents> {
     // The longest attempt starts over when its socket opens, because the link may have become very slow.
     const longest = (timeouts + 1) % factors.length === 0;
     handshake.afterSilence(silence, giveUp, Math.max(longest ? silence : 0, eager ? 0 : this.#socket ? ttl / extensionsPerTTL : Infinity));
-    let admission: Admission = {};
+    let admission: Admission;
     try {
-      if (this.tickets && credential) admission = await this.tickets.present(socket, credential, Infinity);
-      else if (credential) admission = await socket.call({ op: 'auth', token: credential }, { silence: Infinity });
-      else await socket.probe(Infinity);
+      admission = await this.#greet(socket, credential);
     } finally {
       handshake.end(!socket.reason);
     }
@@ -350,10 +355,22 @@ export class Session extends Emitter<SessionEvents> {
     if (urls.length > 1 && !eager) rememberNode(url);
     socket.keepAlive(ttl / 2, usual);
     this.#options.watchdog?.guard(socket);
-    if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap));
-    if (!eager && (admission.owner ?? owner)) socket.call({ op: 'missed' }).catch(() => undefined); // an older node refuses it
+    if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap), isNode() ? ttl : 0);
+    if (credential && !eager && (admission.owner ?? owner)) socket.call({ op: 'missed' }).catch(() => undefined); // an older node refuses it
     this.#announce();
     socket.release();
+  }
+
+  /** Sends the first request of a socket, and resolves when the node has admitted it. */
+  async #greet(socket: Socket, credential: string | undefined): Promise<Admission> {
+    const { owner, eager } = this.#options;
+    const silence = Infinity; // the handshake has its own deadline
+    if (credential) return this.tickets?.present(socket, credential, silence) ?? socket.call({ op: 'auth', token: credential }, { silence });
+
+    // A person needs missed anyway. An older node refuses it before it checks whether the socket needs a credential.
+    const admitted = owner && !eager && (await socket.call({ op: 'missed' }, { silence, probes: 'op' }));
+    if (!admitted) await socket.probe(silence);
+    return {};
   }
 
   #endRace(): void {
@@ -393,7 +410,7 @@ export class Session extends Emitter<SessionEvents> {
     this.emit('change', undefined);
   }
 
-  async #whenOpen(signal: AbortSignal | undefined): Promise<Socket> {
+  async #whenOpen(signal: Signal | undefined): Promise<Socket> {
     for (;;) {
       if (this.closed) throw this.closed;
       signal?.throwIfAborted();

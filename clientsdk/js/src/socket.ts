@@ -1,6 +1,9 @@
+import type { Signal } from './abort.js';
+import { extend } from './copy.js';
 import { hasCode, refusal, RollcallError, toError } from './errors.js';
-import { addressTowards } from './machine.js';
-import { after, within } from './time.js';
+import { addressTowards, batchWrites } from './machine.js';
+import { noteAwake, watchSleep } from './sleep.js';
+import { after, deadline, within } from './time.js';
 import { Uplink } from './uplink.js';
 import { sessionWindow, Window } from './window.js';
 import type { Frame, Mail, Push, Request, WatchEvent } from './wire.js';
@@ -15,11 +18,14 @@ export interface CallOptions<T> {
   maxWait?: number;
   /** Runs before any later frame is handled, which code after an `await` may not. */
   accept?: (response: T) => void;
+  /** Makes the request a probe, which resolves without a value if the node refuses this field. */
+  probes?: string;
 }
 
 interface Call {
   length: number;
   sentAt: number;
+  probes: string | undefined;
   resolve(response: unknown): void;
   reject(error: Error): void;
 }
@@ -32,7 +38,8 @@ interface Part {
 }
 
 interface Stream {
-  deliver(event: WatchEvent): void;
+  deliver: (event: WatchEvent, stop: () => void) => void;
+  stop: () => void;
   end(error?: Error): void;
 }
 
@@ -40,14 +47,14 @@ interface Stream {
 interface Connection {
   bytesRead: number;
   localAddress?: string;
+  cork?(): void;
+  uncork?(): void;
 }
 
 const subprotocol = 'rollcall.v1.json';
 const defaultSilence = 8000; // a node responds within 5 s, if only with a problem
-const stall = 1500; // a timer that is this late was blocked, and so were the frames
-const punctual = 20; // so may one that is later than this, which earns one more chance; in a hidden tab all timers are
+const silenceSteps = 4; // so that a process that is too busy to read its socket does not blame the node
 const jitter = 500; // a message that is less late counts as on time
-const catchUp = 100; // for those frames
 const silentTrips = 3; // round trips that a node may always stay silent
 const samples = 4; // of the round trip
 const maxFrame = 1 << 20;
@@ -80,6 +87,8 @@ export class Socket {
   onOpen: (() => void) | undefined;
   /** When the last frame arrived. */
   heardAt = Date.now();
+  /** When the program last came back from a long block, which this socket has outlasted. */
+  resumedAt = 0;
   /** The fields and views that the node has refused, as older versions do. */
   readonly lacks = new Set<string>();
   readonly uplink = new Uplink();
@@ -101,10 +110,9 @@ export class Socket {
   #held: Frame[] | undefined;
   #parts: { text: string; askedAt: number } | undefined; // of a frame that is not complete yet
   #trips: number[] = [];
-  #asleepAt = Infinity; // unless a timer runs before
   #beganAt = 0; // when session_ms was 0, by this machine's clock
   #askedAt = 0; // when the request of the last response was sent
-  #cancelTick: (() => void) | undefined;
+  #unwatchSleep: (() => void) | undefined;
   #cancelProbe: (() => void) | undefined;
 
   constructor(WebSocket: WebSocketConstructor, url: string, ns: string | undefined, onPush: (push: Push) => void) {
@@ -117,6 +125,7 @@ export class Socket {
     this.#ws.onopen = () => {
       this.#openedAt = performance.now();
       this.#beganAt = Date.now();
+      batchWrites(this.#connection); // the credential, and the requests that follow it at once
       for (const text of this.#unsent ?? []) this.#ws.send(text);
       this.#unsent = undefined;
       this.onOpen?.();
@@ -161,7 +170,7 @@ export class Socket {
     return this.#connection?.localAddress ?? addressTowards(new URL(this.#url).hostname.replace(/[[\]]/g, ''));
   }
 
-  /** Keeps back all frames but the response to the first request, until release. */
+  /** Keeps back all frames but the responses to the first request and to probes, until release. */
   hold(): void {
     this.#held = [];
   }
@@ -173,33 +182,41 @@ export class Socket {
   }
 
   /** Sends a request once. If the socket ends first, the error has the code `disconnected`. */
-  call<T>(request: Request, { silence = defaultSilence, maxWait = 0, accept }: CallOptions<T> = {}): Promise<T> {
+  call<T>(request: Request, { silence = defaultSilence, maxWait = 0, accept, probes }: CallOptions<T> = {}): Promise<T> {
     const rid = ++this.#lastRID;
     silence = Math.max(silence, silentTrips * this.roundTrip) + maxWait;
     let cancel: (() => void) | undefined;
-    const expectFrame = (ms: number) => {
-      const [received, due] = [this.#received, performance.now() + ms];
-      cancel = after(ms, () => {
-        if (this.#received !== received) expectFrame(silence);
-        else if (performance.now() > due + (ms === catchUp ? stall : punctual)) expectFrame(catchUp);
-        else this.drop(`no response for ${silence} ms`);
-      });
+    const expectFrame = () => {
+      const received = this.#received;
+      cancel = deadline(silence, () => (this.#received === received ? this.drop(`no response for ${silence} ms`) : expectFrame()), silenceSteps);
     };
     return new Promise<T>((resolve, reject) => {
       if (this.reason) throw this.reason;
-      const text = JSON.stringify({ ...request, rid, ns: this.#ns });
+      const text = JSON.stringify(extend(request, { rid, ns: this.#ns }));
       if (text.length > maxFrame) throw new RollcallError('too_large', `a request has at most ${maxFrame} bytes`);
+
+      const finish = () => {
+        cancel?.();
+        this.#calls.delete(rid);
+      };
       const succeed = (response: T) => {
+        finish();
         accept?.(response);
         resolve(response);
       };
-      this.#calls.set(rid, { length: text.length, sentAt: performance.now(), resolve: succeed, reject });
-      expectFrame(silence);
-      if (this.#unsent) this.#unsent.push(text);
-      else this.#ws.send(text);
-    }).finally(() => {
-      cancel?.();
-      this.#calls.delete(rid);
+      const fail = (error: Error) => {
+        finish();
+        reject(error);
+      };
+      this.#calls.set(rid, { length: text.length, sentAt: performance.now(), probes, resolve: succeed, reject: fail });
+      expectFrame();
+
+      try {
+        if (this.#unsent) this.#unsent.push(text);
+        else this.#ws.send(text);
+      } catch (error) {
+        fail(toError(error));
+      }
     });
   }
 
@@ -214,20 +231,21 @@ export class Socket {
     return this.call<T>({ ...request, [field]: undefined }, options);
   }
 
-  /** Delivers the events of a watch. It resolves when signal aborts, and rejects when the watch fails. */
-  async watch(query: object, deliver: (event: WatchEvent) => void, signal: AbortSignal, onOpen?: () => void): Promise<void> {
-    const opened = this.call({ ...query, op: 'watch' }, { accept: onOpen });
+  /** Delivers the events of a watch. It resolves when signal aborts or deliver calls stop, and rejects when the watch fails. */
+  async watch(query: object, deliver: Stream['deliver'], signal: Signal, onOpen?: () => void): Promise<void> {
+    const opened = this.call(extend(query, { op: 'watch' }), { accept: onOpen });
     const rid = this.#lastRID;
     let stop!: () => void;
     const ended = new Promise<Error | undefined>((end) => {
-      this.#streams.set(rid, { deliver, end });
-      signal.addEventListener('abort', (stop = () => end(undefined)));
+      stop = () => end(undefined);
+      this.#streams.set(rid, { deliver, stop, end });
+      signal.addEventListener('abort', stop);
     });
     try {
       await opened;
       const error = await ended;
       if (error) throw error;
-      await this.call({ op: 'unwatch', watch: rid });
+      await this.call({ op: 'unwatch', watch: rid }, { probes: 'watch' }); // the node may have ended it meanwhile
     } finally {
       this.#streams.delete(rid);
       signal.removeEventListener('abort', stop);
@@ -236,9 +254,7 @@ export class Socket {
 
   /** Asks for any response. Scripts cannot send pings, and this request costs the node the least. */
   async probe(silence: number): Promise<void> {
-    await this.call({ op: 'unwatch' }, { silence }).catch((error: unknown) => {
-      if (!(error instanceof RollcallError && error.problem?.field === 'watch')) throw error;
-    });
+    await this.call({ op: 'unwatch' }, { silence, probes: 'watch' });
   }
 
   /** Probes the socket whenever it has received nothing for a whole interval. */
@@ -250,15 +266,23 @@ export class Socket {
     });
   }
 
-  /** Drops the socket when the program has not run for ms, which may be Infinity. Its buffered frames are history by then, and it may be dead. */
-  dropAfterSleep(ms: number): void {
-    this.#cancelTick?.();
-    this.#asleepAt = Date.now() + ms;
-    if (ms < Infinity) this.#cancelTick = after(ms / 4, () => this.usable() && this.dropAfterSleep(ms));
+  /**
+   * Drops the socket when the program has not run for ms. Its buffered frames are history by then, and it may be dead.
+   * If the machine has stayed awake, it outlasts a block of up to maxBlock ms: a busy process can least afford to reconnect all its clients.
+   */
+  dropAfterSleep(ms: number, maxBlock: number): void {
+    this.#unwatchSleep = watchSleep(ms, (gap, unnoticed) => {
+      if (gap > maxBlock || unnoticed > jitter) this.drop('the client has slept');
+      else this.resumedAt = Date.now();
+    });
+  }
+
+  stayAwake(): void {
+    this.#unwatchSleep?.();
   }
 
   usable(): boolean {
-    if (Date.now() > this.#asleepAt) this.drop('the client has slept');
+    noteAwake();
     return !this.reason;
   }
 
@@ -281,7 +305,7 @@ export class Socket {
     if (this.reason) return false;
     this.reason = new RollcallError('disconnected', `${this.#url}: ${why}`, { cause });
     this.#cancelProbe?.();
-    this.#cancelTick?.();
+    this.#unwatchSleep?.();
     this.#resolveEnded(this.reason);
     for (const call of this.#calls.values()) call.reject(this.reason);
     for (const stream of this.#streams.values()) stream.end(this.reason);
@@ -299,7 +323,7 @@ export class Socket {
       return this.drop('the peer does not speak the protocol of rollcall', toError(error));
     }
     if (frame.op === 'part') this.#receivePart(frame);
-    else if (this.#held && !('rid' in frame && (frame.rid ?? 1) === 1)) this.#held.push(frame);
+    else if (this.#held && !('rid' in frame && ((frame.rid ?? 1) === 1 || this.#calls.get(frame.rid ?? 0)?.probes))) this.#held.push(frame);
     else this.#handle(frame, askedAt);
   }
 
@@ -321,7 +345,7 @@ export class Socket {
   }
 
   #handle(frame: Frame, askedAt = this.#askedAt): void {
-    const call = (frame.op === 'ok' || frame.op === 'error') && this.#calls.get(frame.rid ?? 0);
+    const call = frame.op === 'ok' || frame.op === 'error' ? this.#calls.get(frame.rid ?? 0) : undefined;
     if (call) {
       const trip = performance.now() - Math.max(call.sentAt, this.#openedAt) - ((frame.op === 'ok' && frame.waited_ms) || 0);
       this.#trips = [...this.#trips, Math.max(0, Math.round(trip))].slice(-samples);
@@ -329,17 +353,19 @@ export class Socket {
     }
     switch (frame.op) {
       case 'ok':
-        this.#calls.get(frame.rid)?.resolve(frame);
-        this.#calls.delete(frame.rid);
+        call?.resolve(frame);
         break;
       case 'error':
         if (frame.rid === null) return this.drop(frame.detail, refusal(frame));
-        this.#calls.get(frame.rid)?.reject(refusal(frame));
+        if (call?.probes && call.probes === frame.field) return call.resolve(undefined);
+        call?.reject(refusal(frame));
         this.#streams.get(frame.rid)?.end(refusal(frame));
         break;
-      case 'event':
-        this.#streams.get(frame.rid)?.deliver(frame.event);
+      case 'event': {
+        const stream = this.#streams.get(frame.rid);
+        stream?.deliver(frame.event, stream.stop);
         break;
+      }
       case 'draining':
         this.drop('the node is shutting down');
         break;

@@ -1,3 +1,4 @@
+import { Abort } from './abort.js';
 import type { Report } from './emitter.js';
 import { hasCode, RollcallError, toError } from './errors.js';
 import type { Socket } from './socket.js';
@@ -28,7 +29,7 @@ export class Tickets {
   #presenting = Promise.resolve();
   #mayFollow: ((owner: string) => boolean) | undefined;
   #cancelRefresh: (() => void) | undefined;
-  #stopped = new AbortController();
+  #stopped = new Abort();
 
   constructor(getTicket: GetTicket, host: TicketHost) {
     this.#getTicket = getTicket;

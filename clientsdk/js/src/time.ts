@@ -1,5 +1,10 @@
+import type { Signal } from './abort.js';
+
 export const defaultTimeout = 30_000;
+const lateBy = 20; // a timer that is this late may have overtaken frames
 const maxDelay = 2 ** 31 - 1; // setTimeout fires at once for more
+
+const doNothing = () => undefined;
 
 /** Calls f after the event loop has had a turn. Unlike a timer, a message is not throttled in a hidden tab. */
 export function inNewTask(f: () => void): void {
@@ -15,7 +20,12 @@ export function inNewTask(f: () => void): void {
 
 /** Calls f after ms, which may be Infinity. The result cancels the call. */
 export function after(ms: number, f: () => void): () => void {
-  if (ms > maxDelay) return () => undefined;
+  if (ms > maxDelay) return doNothing;
+  if (typeof document === 'undefined') {
+    const timer = setTimeout(f, ms);
+    return () => clearTimeout(timer);
+  }
+
   let cancelled = false;
   const timer = setTimeout(() => {
     if (typeof document === 'undefined' || !document.hidden) return f();
@@ -29,15 +39,45 @@ export function after(ms: number, f: () => void): () => void {
   };
 }
 
+/** Returns into how many steps to divide a wait. A hidden tab runs one timer per second. */
+export function stepsOf(wanted: number): number {
+  return typeof document !== 'undefined' && document.hidden ? 1 : wanted;
+}
+
+/**
+ * Like after, for a deadline that a frame may meet. A late event loop runs its timers before it reads its sockets, so a late call waits for
+ * one more turn. With several steps, a block of any length uses up only one of them.
+ */
+export function deadline(ms: number, f: () => void, steps = 1): () => void {
+  const step = ms / stepsOf(steps);
+  let left = stepsOf(steps);
+  let due = performance.now() + step;
+
+  const next = () => {
+    const now = performance.now();
+    if (--left > 0) cancel = after(step, next);
+    else if (now > due + lateBy) cancel = after(lateBy, f);
+    else f();
+    due = now + step;
+  };
+  let cancel = after(step, next);
+  return () => cancel();
+}
+
 /** Settles like promise, or after ms like late. */
 export function within<T>(ms: number, promise: Promise<T>, late: () => T): Promise<T> {
-  let cancel: () => void;
-  const expired = new Promise<void>((resolve) => (cancel = after(ms, resolve)));
-  return Promise.race([promise, expired.then(late)]).finally(() => cancel());
+  return new Promise((resolve) => {
+    const cancel = deadline(ms, () => resolve(Promise.resolve().then(late)));
+    const settle = () => {
+      cancel();
+      resolve(promise);
+    };
+    promise.then(settle, settle);
+  });
 }
 
 /** Settles like promise, or rejects with the reason of signal. */
-export function unlessAborted<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
+export function unlessAborted<T>(promise: Promise<T>, signal: Signal | AbortSignal | undefined): Promise<T> {
   if (!signal) return promise;
   return new Promise((resolve, reject) => {
     const abort = () => reject(signal.reason as Error);
@@ -54,22 +94,24 @@ export function backoff(failures: number, max = 5000): number {
 
 /** Lets loops wait for a change. A loop checks its condition before each wait. */
 export class Notifier {
-  #waiters = new Set<() => void>();
+  #waiters: Set<() => void> | undefined;
 
   /** Resolves at the next notify, or after ms. */
   wait(ms = Infinity): Promise<void> {
     return new Promise((resolve) => {
       const wake = () => {
         cancel();
-        this.#waiters.delete(wake);
+        this.#waiters?.delete(wake);
         resolve();
       };
       const cancel = after(ms, wake);
-      this.#waiters.add(wake);
+      (this.#waiters ??= new Set()).add(wake);
     });
   }
 
   notify(): void {
+    if (!this.#waiters) return;
     for (const wake of this.#waiters) wake();
+    this.#waiters = undefined;
   }
 }

@@ -1,3 +1,4 @@
+import type { Signal } from './abort.js';
 import { Emitter } from './emitter.js';
 import { hasCode, RollcallError, toError } from './errors.js';
 import type { Session } from './session.js';
@@ -74,7 +75,7 @@ export class View extends Emitter<ViewEvents> {
 
   /** Waits for the first list, at most for the client's timeout. */
   ready({ signal }: { signal?: AbortSignal } = {}): Promise<this> {
-    const wait = async (abandoned: AbortSignal) => {
+    const wait = async (abandoned: Signal) => {
       abandoned.addEventListener('abort', () => this.#changed.notify());
       while (!this.loaded && !abandoned.aborted) {
         if (this.#closed) throw this.#closed;

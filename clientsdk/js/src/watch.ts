@@ -1,4 +1,5 @@
-import { copy } from './copy.js';
+import { Abort, type Signal } from './abort.js';
+import { copy, extend } from './copy.js';
 import { call, type Listener } from './emitter.js';
 import { hasCode } from './errors.js';
 import type { Session } from './session.js';
@@ -61,11 +62,11 @@ export class Watches {
     if (this.#session.closed) throw this.#session.closed;
     if (this.full) throw tooManyWatches();
     this.#count++;
-    const controller = new AbortController();
+    const controller = new Abort();
     const { signal } = controller;
     signal.addEventListener('abort', () => this.#count--);
     const deliver = (event: WatchEvent) => call(listener, event as Views[View], this.#session.report);
-    this.#run({ ...copy(filter), view }, deliver, signal, options).catch((error: unknown) => {
+    this.#run(extend(copy(filter), { view }), deliver, signal, options).catch((error: unknown) => {
       if (signal.aborted || this.#session.closed) return;
       controller.abort();
       (options.fail ?? this.#session.report)(error);
@@ -73,7 +74,7 @@ export class Watches {
     return () => controller.abort();
   }
 
-  async #run(query: { view: keyof Views }, deliver: (event: WatchEvent) => void, signal: AbortSignal, { net, onCurrent, onBreak, waitsForQuota }: WatchOptions): Promise<void> {
+  async #run(query: { view: keyof Views }, deliver: (event: WatchEvent) => void, signal: Signal, { net, onCurrent, onBreak, waitsForQuota }: WatchOptions): Promise<void> {
     let after: number | undefined; // undefined until a snapshot is complete, and for counts
     let failures = 0;
     let last: Socket | undefined; // on which the watch has worked
@@ -88,8 +89,13 @@ export class Watches {
       };
       const leases: LeaseInfo[] = [];
       const people: PersonChange[] = [];
-      const receive = (event: WatchEvent) => {
-        if (signal.aborted) return;
+      const began = Date.now();
+      let outdated = false;
+      const receive = (event: WatchEvent, stop: () => void) => {
+        // The events that have waited for a blocked program are history.
+        outdated ||= Boolean(net) && began < socket.resumedAt && Date.now() < socket.resumedAt + this.#session.longGap;
+        if (outdated) after = undefined;
+        if (outdated || signal.aborted) return stop();
         if (event.type === 'snapshot') {
           leases.push(...event.leases);
           if (event.more) return;
@@ -105,11 +111,12 @@ export class Watches {
         current(event);
       };
       const resumes = after !== undefined && view !== 'people'; // people always begin with a snapshot, which is at least that new
-      return socket.watch({ ...query, view, after }, receive, signal, resumes ? () => current() : undefined).catch((error: unknown) => {
+      const again = () => (signal.aborted ? undefined : attempt(socket));
+      return socket.watch(extend(query, { view, after }), receive, signal, resumes ? () => current() : undefined).then(again, (error: unknown) => {
         onBreak?.(error);
         if (view !== 'people' || !hasCode(error, 'invalid_request') || error.problem?.field !== 'view') throw error;
         socket.lacks.add(view);
-        return signal.aborted ? undefined : attempt(socket);
+        return again();
       });
     };
     for (;;) {

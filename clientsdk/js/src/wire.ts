@@ -204,6 +204,8 @@ export function fromBase64(text: string): Uint8Array {
 
 /** Returns a random UUID. Pages that are served over plain HTTP lack `crypto.randomUUID`. */
 export function uuid(): string {
+  if (typeof crypto.randomUUID === 'function') return crypto.randomUUID();
+
   const digits = crypto.getRandomValues(new Uint8Array(36));
   return 'xxxxxxxx-xxxx-4xxx-yxxx-xxxxxxxxxxxx'.replace(/[xy]/g, (kind, i: number) => {
     const digit = digits[i] ?? 0;

@@ -7,7 +7,7 @@ import { setImmediate as settle } from 'node:timers/promises';
 export const seed = process.env.SEED ?? process.env.RAPID_SEED ?? randomInt(1e9);
 
 const source = readFileSync(new URL(import.meta.resolve('@rollcall/client')), 'utf8').replace(/^export \{[^}]*\};/m, 'return connect;');
-const load = new Function('setTimeout', 'clearTimeout', 'performance', 'Date', 'Math', 'document', 'sessionStorage', source);
+const load = new Function('setTimeout', 'clearTimeout', 'performance', 'Date', 'Math', 'document', 'sessionStorage', 'Error', 'AbortController', source);
 
 /** A node that admits one socket per handshake ms, the oldest and the newest in turn. */
 class FakeNode {
@@ -40,6 +40,7 @@ class FakeNode {
   respond(frame) {
     const { ttl } = this.#world;
     const grant = { op: 'ok', id: 'lease', epoch: 1, seq: frame.seq ?? 0, ttl_ms: ttl, expires_in_ms: ttl, heartbeat_every_ms: ttl / 3, lock_state: this.lockState };
+    if (frame.op === 'join') grant.rooms = frame.rooms.map(({ suffix }) => ({ id: grant.id + suffix, epoch: 1 }));
     return { ...grant, ...(frame.op === 'heartbeat' && this.onHeartbeat(frame)), rid: frame.rid };
   }
 }
@@ -50,6 +51,8 @@ export class World {
   /** The sockets that were dialed, and the frames that were sent, each with its time `at`. */
   sockets = [];
   frames = [];
+  /** How many costly objects the programs have built. */
+  built = { timers: 0, errors: 0, controllers: 0 };
   nodes = ['a', 'b', 'c'].map((name) => new FakeNode(this, `ws://${name}.test`));
   #events = []; // the next one is last
   #draws = 0;
@@ -76,6 +79,14 @@ export class World {
   /** Runs the timers that a step of now has made overdue, each once. */
   catchUp() {
     for (const event of this.#events) event.at = Math.max(event.at, this.now);
+    return this.sleep(1);
+  }
+
+  /** Blocks the programs for ms. Like Node.js, they then run their overdue timers before they read their sockets. */
+  block(ms) {
+    this.now += ms;
+    for (const event of this.#events) event.at = Math.max(event.at, this.now);
+    this.#events.sort((a, b) => b.at - a.at || Boolean(a.isTimer) - Boolean(b.isTimer));
     return this.sleep(1);
   }
 
@@ -116,6 +127,12 @@ export class World {
         if (this.node.silent) return;
         const response = this.node.respond(frame);
         later(response.waited_ms ?? 0, () => this.onmessage({ data: JSON.stringify(response) }));
+        if (frame.view === 'people') this.showPeople([{ owner: 'ann' }], { snapshot: true }, (this.watch = frame.rid));
+      }
+
+      /** Sends an event of the latest watch of a room. */
+      showPeople(people, fields, rid = this.watch) {
+        later(0, () => this.onmessage({ data: JSON.stringify({ op: 'event', rid, event: { type: 'people', revision: 1, people, ...fields } }) }));
       }
 
       close() {
@@ -123,14 +140,17 @@ export class World {
         later(0, () => this.onclose({ code: 1006, reason: '' }));
       }
     }
+    const counted = (type, name) => new Proxy(type, { construct: (...args) => (this.built[name]++, Reflect.construct(...args)) });
     const connect = load(
-      (f, ms) => later(ms, f),
+      (f, ms) => (this.built.timers++, Object.assign(later(ms, f), { isTimer: true })),
       (event) => (event.f = undefined),
       { now: () => this.now - began, getEntriesByType: () => [{ type: navigation }] },
       { now: () => this.now },
       Object.create(Math, { random: { value: this.random } }),
       tab && { hidden: false },
       tab && { getItem: (key) => tab.get(key) ?? null, setItem: (key, value) => tab.set(key, value) },
+      counted(Error, 'errors'),
+      counted(AbortController, 'controllers'),
     );
     return (options) => connect(this.nodes.map(({ url }) => url), { WebSocket, owner: 'ann', ttl: this.ttl, ...options });
   }
