@@ -276,7 +276,7 @@ func (c *Client) tryLink(ctx context.Context, l *link, k call) (reply, error) {
 	bounded, cancel := context.WithTimeout(ctx, c.limitOf(k))
 	defer cancel()
 	r := reply{link: l, sent: c.clock.now()}
-	answer, err := l.sendRequest(bounded, func(rid uint64) []byte { return c.frameOf(k, rid) })
+	answer, err := l.sendRequest(bounded, r.sent, func(rid uint64) []byte { return c.frameOf(k, rid) })
 	r.body, r.rtt = answer.frame, time.Since(r.sent.at)
 	r.rtt -= k.waited(r)
 	switch {

@@ -1,12 +1,14 @@
 package clientsdk
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
 	"net/url"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -84,10 +86,10 @@ func newLink(endpoint *url.URL, ws *websocket.Conn, conn *batchedConn) *link {
 
 // sendRequest sends a frame and returns its answer. It fails with the cause of ctx's end,
 // or with the reason why the link broke. Then it is unknown whether the request took
-// effect.
-func (l *link) sendRequest(ctx context.Context, frame func(rid uint64) []byte) (linkAnswer, error) {
+// effect. asked is a time just before the call.
+func (l *link) sendRequest(ctx context.Context, asked instant, frame func(rid uint64) []byte) (linkAnswer, error) {
 	answer := make(chan linkAnswer, 1)
-	rid, asked := l.addWaiter(answer), l.clock.now()
+	rid := l.addWaiter(answer)
 	defer l.removeWaiter(rid)
 	select {
 	case l.out <- frame(rid):
@@ -234,6 +236,11 @@ func (l *link) extendDeadline() { _ = l.ws.SetReadDeadline(time.Now().Add(linkSi
 // dispatchFrame passes a frame to the caller that waits for it, or to pushed. It ignores an
 // answer for which nobody waits any more.
 func (l *link) dispatchFrame(frame []byte, pushed func(op string, frame []byte)) error {
+	if rid, ok := successRID(frame); ok {
+		l.deliverAnswer(rid, linkAnswer{wire.OpOK, frame})
+		return nil
+	}
+
 	var head frameHeader
 	if err := json.Unmarshal(frame, &head); err != nil {
 		return fmt.Errorf("the frame does not come from a rollcall node: %w", err)
@@ -259,6 +266,19 @@ func (l *link) dispatchFrame(frame []byte, pushed func(op string, frame []byte))
 		pushed(head.Op, frame)
 	}
 	return nil
+}
+
+// successRID returns the rid of a frame that begins as nodes write a success. Its caller decodes the
+// frame anyway, and the one reader of a link should not do that for all of them first.
+func successRID(frame []byte) (uint64, bool) {
+	rest, isSuccess := bytes.CutPrefix(frame, []byte(`{"op":"`+wire.OpOK+`","rid":`))
+	digits, _, hasFields := bytes.Cut(rest, []byte(","))
+	if !isSuccess || !hasFields {
+		return 0, false
+	}
+
+	rid, err := strconv.ParseUint(string(digits), 10, 64)
+	return rid, err == nil
 }
 
 func (l *link) deliverAnswer(rid uint64, a linkAnswer) {

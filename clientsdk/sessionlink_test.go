@@ -36,3 +36,18 @@ func FuzzLink(f *testing.F) {
 		}
 	})
 }
+
+func TestOnlyAPlainSuccessSkipsTheDecoder(t *testing.T) {
+	for frame, want := range map[string]uint64{
+		`{"op":"ok","rid":42,"epoch":7}`:     42,
+		`{"op":"ok","rid":42}`:               0,
+		`{"op":"ok","rid":null,"epoch":7}`:   0,
+		`{"op":"ok","rid":-1,"epoch":7}`:     0,
+		`{"op":"error","rid":42,"status":1}`: 0,
+		`42,`:                                0,
+	} {
+		if rid, ok := successRID([]byte(frame)); rid != want || ok != (want > 0) {
+			t.Errorf("%s: rid %d, %v", frame, rid, ok)
+		}
+	}
+}
