@@ -99,6 +99,43 @@ func TestRenewalsAndReleasesPassOtherCalls(t *testing.T) {
 	}
 }
 
+func TestAShortLeaseIsRenewedBeforeManyLongOnes(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		c := b.dialGated(t, 2, "http://n1")
+		var long []*Lease
+		for i := range 100 {
+			long = append(long, c.Start(t.Context(), Registration{ID: fmt.Sprint("long-", i), TTL: time.Hour}))
+		}
+		short := c.Start(t.Context(), Registration{ID: "short", TTL: 2 * time.Second})
+		synctest.Wait()
+
+		b.all(func(n *modelNode) { n.lag = 100 * time.Millisecond })
+		for _, l := range long {
+			l.renewNow <- struct{}{}
+		}
+		for range 50 {
+			if pass(100 * time.Millisecond); !short.Valid() {
+				t.Fatal("the short lease has lapsed")
+			}
+		}
+	})
+}
+
+func TestHandshakesThatHangOpenNoFurtherConnections(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.all(func(n *modelNode) { n.lag = 5 * time.Second })
+		c := b.dialGated(t, 256, "http://n1")
+		c.gates[c.endpoints.list.urls[0]].handshakes.Add(1)
+		failures := atOnce(100, grantOn(t.Context(), c))
+
+		pass(time.Second)
+		if sent := len(b.record(http.MethodPut)); sent != firstWindow {
+			t.Errorf("%d calls were sent, want %d", sent, firstWindow)
+		}
+		failures()
+	})
+}
+
 func TestASessionKeepsCapacityForRenewals(t *testing.T) {
 	inSession(t, func(t *testing.T, b *bench, s *sessions) {
 		own := b.register(t, nil)

@@ -55,12 +55,15 @@ var (
 // not in net/http or in the socket, so that renewals can pass them, and so that the client can tell its
 // own backlog from a slow node. Long polls and streams pass no gate. A nil gate admits everything.
 type gate struct {
+	handshakes atomic.Int32 // in progress with the node
+
 	mu    sync.Mutex // guards the fields below, and the lanes
 	load  int        // of all lanes
 	lanes [priorities]lane
 }
 
-// lane has the requests of one priority, which it admits in the order of their arrival.
+// lane has the requests of one priority, which it admits in the order of their arrival. Only renewals
+// go by their deadlines, so that a short TTL does not run out behind a thousand long ones.
 type lane struct {
 	gate    *gate
 	ceiling int // the highest load of the gate that this lane may cause; the rest is for higher priorities
@@ -91,6 +94,7 @@ type place struct {
 	waitsIn  atomic.Pointer[lane] // nil before and after the wait
 	excused  atomic.Int64         // the last result of backlog
 	since    time.Time
+	deadline time.Time // zero unless the try is a renewal
 	weight   int
 	admitted chan struct{}
 }
@@ -124,7 +128,7 @@ func (c *Client) admit(ctx context.Context, g *gate, host string, k *call, weigh
 	}
 
 	s := slot{&g.lanes[k.priority()], weight}
-	p, queued := s.lane.enter(k.place, weight)
+	p, queued := s.lane.enter(k, weight)
 	if p == nil {
 		return s, nil
 	}
@@ -177,8 +181,8 @@ func (p *place) await(ctx context.Context, timeout time.Duration) (time.Duration
 	}
 }
 
-// enter takes a slot and returns nil, or else queues the request at p, or at a new place if p is nil.
-func (l *lane) enter(p *place, weight int) (*place, *list.Element) {
+// enter takes a slot and returns nil, or else queues the call.
+func (l *lane) enter(k *call, weight int) (*place, *list.Element) {
 	l.gate.mu.Lock()
 	defer l.gate.mu.Unlock()
 
@@ -189,13 +193,22 @@ func (l *lane) enter(p *place, weight int) (*place, *list.Element) {
 		return nil, nil
 	}
 
-	p = cmp.Or(p, new(place))
+	p := cmp.Or(k.place, new(place))
 	p.since, p.weight, p.admitted = time.Now(), weight, make(chan struct{})
+	if k.priority() == forRenewal {
+		p.deadline = p.since.Add(cmp.Or(k.patience, wire.DefaultTTL))
+	}
 	p.waitsIn.Store(l)
 	if l.stall == nil {
 		l.stall = time.AfterFunc(stallAfter, l.widen)
 	}
-	return p, l.queue.PushBack(p)
+
+	for e := l.queue.Back(); e != nil; e = e.Prev() {
+		if ahead, _ := e.Value.(*place); !ahead.deadline.After(p.deadline) {
+			return p, l.queue.InsertAfter(p, e)
+		}
+	}
+	return p, l.queue.PushFront(p)
 }
 
 // take adds a request to the load if it fits. The caller holds the gate's mutex.
@@ -251,7 +264,8 @@ func (s slot) release(err error) {
 	l.gate.admitQueued()
 }
 
-// widen doubles the window if the lane has stalled.
+// widen doubles the window if the lane has stalled. It does not while handshakes are in progress: the
+// requests may be waiting for those, and a renewal would wait in net/http behind all that it admits.
 func (l *lane) widen() {
 	l.gate.mu.Lock()
 	defer l.gate.mu.Unlock()
@@ -261,7 +275,10 @@ func (l *lane) widen() {
 
 	wait := stallAfter - time.Since(l.lastResponse)
 	if wait <= 0 {
-		wait, l.window = stallAfter, min(2*l.window, l.ceiling)
+		wait = stallAfter
+		if l.gate.handshakes.Load() == 0 {
+			l.window = min(2*l.window, l.ceiling)
+		}
 	}
 	l.stall.Reset(wait)
 	l.gate.admitQueued()

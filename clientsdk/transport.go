@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"fmt"
@@ -97,7 +98,15 @@ func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.config.DialTimeout)
 	defer cancel()
-	host, _, _ := net.SplitHostPort(address)
+
+	host, port, _ := net.SplitHostPort(address)
+	for endpoint, g := range c.gates {
+		if endpoint.Hostname() == host && cmp.Or(endpoint.Port(), "443") == port {
+			g.handshakes.Add(1)
+			defer g.handshakes.Add(-1) //nolint:gocritic // until the handshake has ended
+		}
+	}
+
 	conn := tls.Client(plain, c.credentials.TLSConfig(host))
 	if err := conn.HandshakeContext(ctx); err != nil {
 		plain.Close()
