@@ -1,3 +1,4 @@
+import { Abort } from './abort.js';
 import { lacksHost, withOwnHost } from './address.js';
 import { hasCode, isGone, isTransient, RollcallError, toError } from './errors.js';
 import { fitReason, release } from './lease.js';
@@ -11,6 +12,8 @@ import { type EndRecord, type Grant, type Request, uuid } from './wire.js';
 
 /** How often the clock is read at least, in ms, because timers stand still while the machine sleeps. */
 export const clockCheck = 500;
+/** All locks share it, because a stack trace would be a large part of a short hold's cost. */
+export const released = new RollcallError('closed', 'the lock was released');
 const catchUp = 100; // for a response that arrived while the program was blocked
 
 /** One lease in the queue of a lock. Unlike a Lease it has a single epoch, and knows for how long that is valid. */
@@ -37,8 +40,8 @@ export class Contender {
   #seq = 0;
   #socket: Socket | undefined; // of the last renewal; only that one hears of the lease's end
   #failure: string | undefined;
-  #left = new AbortController();
-  #overdue = new AbortController(); // ends the attempts to release the lease
+  #left = new Abort();
+  #overdue = new Abort(); // ends the attempts to release the lease
   #sent = false; // the cluster may have the registration
 
   constructor(session: Session, key: string, spec: object, perRequest: boolean | undefined, beforeRelease: () => void) {
@@ -75,8 +78,8 @@ export class Contender {
   /** Hands the lock on, so the work must have stopped. */
   leave(failure?: Error): void {
     this.#failure = failure && fitReason(failure.message);
-    this.#left.abort();
-    this.#end(new RollcallError('closed', 'the lock was released'));
+    this.#left.abort(released);
+    this.#end(released);
     if (this.#sent) void this.done.then(this.#session.releases.begin(this.ttl, this.epoch > 0, this.#overdue));
     else this.#overdue.abort();
   }

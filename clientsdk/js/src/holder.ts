@@ -1,4 +1,4 @@
-import { clockCheck, type Contender } from './contender.js';
+import { clockCheck, type Contender, released } from './contender.js';
 import { RollcallError, toError } from './errors.js';
 import { stopwatch } from './machine.js';
 import { unlessAborted, within } from './time.js';
@@ -104,7 +104,7 @@ export async function hold<T>(name: string, lease: Contender, run: (lock: NamedL
     throw new RollcallError('lock_lost', `${lost.message}; the function failed: ${toError(error).message}`, { cause: error });
   } finally {
     running = false;
-    stop.abort(new RollcallError('closed', 'the lock was released'));
+    stop.abort(released);
     await unlessAborted(leave(), cancel).catch(() => undefined); // it continues in the background
   }
 }

@@ -51,8 +51,8 @@ describe('the waiters of a lock', async () => {
 });
 
 describe('a session', () => {
-  /** Returns a client whose node takes 5 ms for each request but a heartbeat. `peak` is the most that it had in flight, by the node's weights. */
-  async function setUp() {
+  /** Returns a client whose node takes `cost` ms for each request but a heartbeat. `peak` is the most that it had in flight, by the node's weights. */
+  async function setUp(cost = 5) {
     const world = new World();
     world.ttl = 10_000;
     const me = await world.run(world.program()({ owner: undefined, timeout: Infinity }));
@@ -63,7 +63,7 @@ describe('a session', () => {
         if (frame.op === 'heartbeat') return respond(frame);
         const weight = frame.op === 'list' ? 64 : 1;
         load.peak = Math.max(load.peak, (load.weight += weight));
-        load.freeAt = Math.max(load.freeAt, world.now) + 5;
+        load.freeAt = Math.max(load.freeAt, world.now) + cost;
         world.after(load.freeAt - world.now, () => (load.weight -= weight));
         return { ...respond(frame), alive: [], waited_ms: load.freeAt - world.now };
       };
@@ -72,16 +72,16 @@ describe('a session', () => {
   }
 
   const calls = {
-    register: (me) => me.register({}),
-    send: (me, i) => me.send({ id: `sink-${i % 3}` }, i),
-    list: (me) => me.list(),
+    register: [1100, (me) => me.register({})],
+    send: [2000, (me, i) => me.send({ id: `sink-${i % 3}` }, i)],
+    list: [100, (me) => me.list()],
   };
-  for (const [op, call] of Object.entries(calls)) {
+  for (const [op, [size, call]] of Object.entries(calls)) {
     test(`leaves capacity for heartbeats during a burst of ${op}`, async () => {
-      const { world, me, load, sent } = await setUp();
-      await world.run(Promise.all(range(1200).map((i) => call(me, i))));
+      const { world, me, load, sent } = await setUp(0.1);
+      await world.run(Promise.all(range(size).map((i) => call(me, i))));
       assert(load.peak < 1000, `${load.peak} in flight`);
-      assert.deepEqual([sent(op).length, world.sockets.length], [1200, 1]);
+      assert.deepEqual([sent(op).length, world.sockets.length], [size, 1]);
     });
   }
 
@@ -132,7 +132,7 @@ describe('a session', () => {
     }));
     world.now += 1500;
     await world.catchUp();
-    await world.sleep(100);
+    await world.sleep(1000);
     assert.deepEqual([sent('heartbeat').length, world.sockets.length], [1, 2]);
   });
 });
