@@ -194,6 +194,8 @@ import { RollcallError } from "@rollcall/client";
 
 // src/window.ts
 var Window = class {
+  /** When a request last succeeded while others were waiting. */
+  advancedAt = -Infinity;
   limit;
   inFlight = 0;
   #waiting = /* @__PURE__ */ new Set();
@@ -226,8 +228,12 @@ var Window = class {
         resume();
       }
     };
+    const succeed = () => {
+      if (this.#waiting.size > 0) this.advancedAt = performance.now();
+      release();
+    };
     this.inFlight += weight;
-    response.then(release, release);
+    response.then(succeed, release);
     return response;
   }
 };

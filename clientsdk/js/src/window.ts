@@ -7,6 +7,9 @@ export const lockWeight = 8;
 
 /** Limits the weight of the requests in flight. Further ones wait in the order of their calls. */
 export class Window {
+  /** When a request last succeeded while others were waiting. */
+  advancedAt = -Infinity;
+
   protected limit: number;
   protected inFlight = 0;
   #waiting = new Set<() => void>();
@@ -45,8 +48,13 @@ export class Window {
         resume();
       }
     };
+    const succeed = () => {
+      if (this.#waiting.size > 0) this.advancedAt = performance.now();
+      release();
+    };
+
     this.inFlight += weight;
-    response.then(release, release);
+    response.then(succeed, release);
     return response;
   }
 }
