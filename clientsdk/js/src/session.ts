@@ -92,6 +92,7 @@ export class Session extends Emitter<SessionEvents> {
   #ticket: { text: string | undefined; until: number } | undefined;
   #next: number; // the index of a URL
   #mayBeReload = mayBeReload();
+  #metOlderNode = false; // one that does not know missed
   #kickedAt: string | undefined; // of the last kick that was reported
   #lastFailure: Error | undefined;
   #pipeline: { maxTrip: number; resolve: () => void } | undefined;
@@ -336,9 +337,10 @@ export class Session extends Emitter<SessionEvents> {
     // The longest attempt starts over when its socket opens, because the link may have become very slow.
     const longest = (timeouts + 1) % factors.length === 0;
     handshake.afterSilence(silence, giveUp, Math.max(longest ? silence : 0, eager ? 0 : this.#socket ? ttl / extensionsPerTTL : Infinity));
+    const withMissed = Boolean(owner) && !credential && !eager && !this.#metOlderNode; // a person needs that request anyway
     let admission: Admission;
     try {
-      admission = await this.#greet(socket, credential);
+      admission = await this.#greet(socket, credential, withMissed);
     } finally {
       handshake.end(!socket.reason);
     }
@@ -356,20 +358,20 @@ export class Session extends Emitter<SessionEvents> {
     socket.keepAlive(ttl / 2, usual);
     this.#options.watchdog?.guard(socket);
     if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap), isNode() ? ttl : 0);
-    if (credential && !eager && (admission.owner ?? owner)) socket.call({ op: 'missed' }).catch(() => undefined); // an older node refuses it
+    if (!withMissed && !eager && (admission.owner ?? owner)) socket.call({ op: 'missed' }).catch(() => undefined); // an older node refuses it
     this.#announce();
     socket.release();
   }
 
   /** Sends the first request of a socket, and resolves when the node has admitted it. */
-  async #greet(socket: Socket, credential: string | undefined): Promise<Admission> {
-    const { owner, eager } = this.#options;
+  async #greet(socket: Socket, credential: string | undefined, withMissed: boolean): Promise<Admission> {
     const silence = Infinity; // the handshake has its own deadline
     if (credential) return this.tickets?.present(socket, credential, silence) ?? socket.call({ op: 'auth', token: credential }, { silence });
+    if (withMissed && (await socket.call({ op: 'missed' }, { silence, probes: 'op' }))) return {};
 
-    // A person needs missed anyway. An older node refuses it before it checks whether the socket needs a credential.
-    const admitted = owner && !eager && (await socket.call({ op: 'missed' }, { silence, probes: 'op' }));
-    if (!admitted) await socket.probe(silence);
+    // An older node refuses missed, and closes the socket if it wants a credential. Only a probe gets that reason.
+    if (withMissed) this.#metOlderNode = true;
+    await socket.probe(silence);
     return {};
   }
 
