@@ -393,8 +393,9 @@ bench-agent: build ## memory and CPU time of an agent with 100 HTTP checks, also
 	$(GO) test -C internal/tools/interop -run '^$$' -bench '^BenchmarkAgent$$' -benchtime 1x . $(if $(PACKAGED),-packaged)
 
 .PHONY: bench-python
-bench-python: build ## memory and CPU time of a Python process that holds 100 leases; Linux, a minute
+bench-python: build ## memory and CPU time of a Python process that holds 100 leases, and its rates in bursts; Linux, three minutes
 	python3 clientsdk/python/tests/bench.py
+	python3 clientsdk/python/tests/bench.py bursts
 
 .PHONY: bench-traffic
 bench-traffic: build ## requests that fail in deploys, restarts and faults, with rollcall and with Consul; needs consul, traefik, haproxy and iptables; twelve minutes

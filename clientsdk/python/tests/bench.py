@@ -1,6 +1,7 @@
-"""Memory and CPU time of a process that holds leases with a TTL of 10 s. Linux only.
+"""Memory and CPU time of a process that holds leases with a TTL of 10 s, and the rates of bursts. Linux only.
 
 Usage: bench.py [LEASES [SECONDS]]
+       bench.py bursts [CASE...]
 """
 
 import os
@@ -8,7 +9,7 @@ import sys
 import tempfile
 from subprocess import run
 
-from harness import PACKAGE, command, run_node
+from harness import PACKAGE, command, run_cluster, run_node
 
 HOLDER = """
 import os, sys, time
@@ -27,15 +28,27 @@ with rollcall.Client() as client:
 """
 
 
+def run_client(address, token, *args):
+    source = os.getenv("PYTHONPATH") or str(PACKAGE / "src")
+    env = os.environ | {"ROLLCALL_ADDR": address, "ROLLCALL_TOKEN": token, "PYTHONPATH": source}
+    run([sys.executable, *args], env=env, check=True)
+
+
 def measure(name, token, flags, leases="100", seconds="30"):
     with run_node(*flags) as address:
-        env = os.environ | {"ROLLCALL_ADDR": address, "ROLLCALL_TOKEN": token, "PYTHONPATH": str(PACKAGE / "src")}
-        run([sys.executable, "-c", HOLDER, name, leases, seconds], env=env, check=True)
+        run_client(address, token, "-c", HOLDER, name, leases, seconds)
+
+
+def measure_bursts(name, token, flags, *cases):
+    for size in (1, 3):
+        with run_cluster(size, *flags) as addresses:
+            run_client(addresses, token, PACKAGE / "tests/bench_burst.py", f"{name}, cluster of {size}", *cases)
 
 
 if __name__ == "__main__":
-    measure("plain", "", [], *sys.argv[1:])
+    action, arguments = (measure_bursts, sys.argv[2:]) if sys.argv[1:2] == ["bursts"] else (measure, sys.argv[1:])
+    action("plain", "", [], *arguments)
     with tempfile.NamedTemporaryFile("w") as secret:
         print(command("secret", "new"), file=secret, flush=True)
         flags = ["--secret-file", secret.name]
-        measure("TLS", command("secret", "show", "admin-token", *flags), flags, *sys.argv[1:])
+        action("TLS", command("secret", "show", "admin-token", *flags), flags, *arguments)

@@ -7,6 +7,7 @@ import os
 import socket
 import subprocess
 import sys
+import tempfile
 import textwrap
 import threading
 import time
@@ -49,6 +50,26 @@ def run_node(*flags):
         finally:
             process.terminate()
             process.communicate()
+
+
+@contextlib.contextmanager
+def run_cluster(size, *flags):
+    """Run servers, and yield their addresses, separated by commas."""
+    with contextlib.ExitStack() as stack:
+        with contextlib.ExitStack() as reserved:
+            sockets = [reserved.enter_context(socket.create_server(("127.0.0.1", 0))) for _ in range(3 * size)]
+            free = [f"127.0.0.1:{sock.getsockname()[1]}" for sock in sockets]
+        http, raft, gossip = free[::3], free[1::3], free[2::3]
+
+        folder = stack.enter_context(tempfile.TemporaryDirectory())
+        log = stack.enter_context(open(f"{folder}/log", "w"))
+        for n in range(size):
+            args = [BINARY, "server", "--node-id", f"n{n}", "--data-dir", f"{folder}/{n}"]
+            args += ["--http-addr", http[n], "--raft-addr", raft[n], "--gossip-addr", gossip[n]]
+            args += ["--bootstrap-expect", str(size), "--join", gossip[0], *flags]
+            server = stack.enter_context(subprocess.Popen(args, stdout=log, stderr=log))
+            stack.callback(server.kill)
+        yield ",".join(http)
 
 
 def fetch(address, method, path, body=None, headers=None):

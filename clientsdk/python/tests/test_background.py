@@ -1,9 +1,6 @@
 """Background renewals ask the node to wait, so that they share a commit."""
 
 import asyncio
-import math
-import threading
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from harness import TIMEOUT, Exchange, eventually
@@ -101,13 +98,9 @@ def test_retry_does_not_ask(proxy, proxied, skip_time, failure):
     assert asked(proxy)[: retried + 1] == [True, *[False] * (retried - 1), True]
 
 
-@pytest.mark.parametrize(
-    ("starved_after", "limit"), [(math.inf, 64), (-1, 1), (-1, 2)], ids=["idle", "starved", "newly starved"]
-)
-def test_waiting_renewals_are_bounded_and_delay_nothing(proxy, proxied, frozen, monkeypatch, starved_after, limit):
-    monkeypatch.setattr(rollcall._engine, "STARVED_AFTER", starved_after)
+def test_waiting_renewals_are_bounded_and_delay_nothing(proxy, proxied, frozen):
+    limit = 64
     leases = [proxied.register(ttl=TTL) for _ in range(limit + 10)]
-    monkeypatch.setattr(rollcall._engine.engine(), "starved", limit == 1)
     proxy.faults["heartbeat"] = hold_if_asked
     advance(frozen, DUE)
     eventually(lambda: len(asked(proxy)) == len(leases))
@@ -116,23 +109,6 @@ def test_waiting_renewals_are_bounded_and_delay_nothing(proxy, proxied, frozen, 
     for lease in leases:
         lease.leave()
     eventually(lambda: not proxied.alive())
-
-
-def test_starved_renewals_wait_on_spare_connections(proxy, proxied, frozen, monkeypatch):
-    monkeypatch.setattr(rollcall._engine, "STARVED_AFTER", -1)
-    monkeypatch.setattr(rollcall._engine.engine(), "starved", True)
-    together = threading.Barrier(10, timeout=TIMEOUT)
-    proxy.faults["PUT"] = lambda exchange: (together.wait(), exchange.relay())
-    with ThreadPoolExecutor(10) as pool:
-        leases = list(pool.map(lambda _: proxied.register(ttl=TTL), range(10)))
-    for lease in leases[5:]:
-        lease.leave()
-    proxy.faults["heartbeat"] = hold_if_asked
-    advance(frozen, DUE)
-    eventually(lambda: len(asked(proxy)) >= 5)
-    assert all(asked(proxy)[:5])
-    for lease in leases[:5]:
-        lease.leave()
 
 
 @pytest.mark.parametrize(("seconds", "stays"), [(0.6, True), (0.7, False)])

@@ -9,8 +9,9 @@ from collections.abc import Callable
 from dataclasses import dataclass, field
 
 from ._cluster import TRY_TIMEOUT, Cluster, Reply, Request
-from ._engine import Coro, engine, jitter, now, paced
+from ._engine import Coro, engine, jitter, now
 from ._errors import RollcallError
+from ._lanes import Kind
 
 MAX_AGE = 24 * 3600.0
 MAX_GRANTED = 10_000
@@ -99,11 +100,11 @@ async def _try(cluster: Cluster, release: _Release, shorten: Callable[[float], f
     """Return False after an error that may pass."""
 
     async def send(request: Request) -> Reply:
-        request.shorten = shorten
+        request.shorten, request.kind = shorten, Kind.RELEASE
         return await cluster.send(request, release.timeout, FAIL_AFTER)
 
     try:
-        await paced((cluster, "release"), lambda: release.work(send))
+        await release.work(send)
     except RollcallError as error:
         if not cluster.may_pass(error):
             raise

@@ -11,6 +11,7 @@ from typing import Any, Literal, NamedTuple
 from ._cluster import Cluster, Request, escape, given, millis
 from ._engine import now
 from ._errors import LockedError, RollcallError, failure_of, failure_query, log
+from ._lanes import Kind
 from ._lockname import lock_key
 from ._records import Instance, instance_of
 
@@ -180,7 +181,7 @@ class Job:
             due = now() + HEARTBEAT_EVERY
             body = {"id": run.id, kind: True, "duration_ms": millis(now() - run.started)}
             try:
-                await self._report(body, None, HEARTBEAT_EVERY)
+                await self._report(body, None, HEARTBEAT_EVERY, Kind.RENEWAL)
             except RollcallError as error:
                 if error.code == "invalid_request":
                     if self.heartbeat:
@@ -200,11 +201,14 @@ class Job:
         except RollcallError as error:
             log.warning("the end of job %s is not recorded: %s", self._job, error)
 
-    async def _report(self, body: dict[str, Any], failure: str | None, timeout: float | None = None) -> None:
+    async def _report(
+        self, body: dict[str, Any], failure: str | None, timeout: float | None = None, kind: Kind = Kind.CALL
+    ) -> None:
         query, body = self._query | failure_query(failure), given(body) | {"host": socket.gethostname()}
+        request = Request("POST", f"jobs/{escape(self._job)}/runs", "id", query, body, kind=kind)
         while True:
             try:
-                await self._cluster.call(Request("POST", f"jobs/{escape(self._job)}/runs", "id", query, body), timeout)
+                await self._cluster.call(request, timeout)
                 return
             except RollcallError as error:  # an older cluster must cost neither the run nor its result
                 option = error.problem.get("field", "")

@@ -2,22 +2,27 @@
 
 import asyncio
 import contextlib
+import functools
 import json
 import math
+import os
 import re
 import shlex
 import ssl
+from collections import Counter
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from ._endpoint import Endpoint, NoResponseError
-from ._engine import Notifier, engine, first, jitter, now, refuse_greenlets
+from ._engine import Notifier, first, jitter, now, refuse_greenlets
 from ._errors import RollcallError, UnavailableError, log
 from ._http import Response, TooLargeError
+from ._lanes import Kind, Slot
 from ._lockname import id_prefix
 from ._progress import Progress
+from ._tries import Tries
 from ._trust import Credentials, Token
 
 TRY_TIMEOUT = 6.0  # the longest that a silent node delays the next try; a node waits up to 5 s for a leader
@@ -49,6 +54,14 @@ class Request:
     until_silent: bool = False  # its timeout and hedge count silence, not total time
     yields: bool = False  # its hedge waits for a slow link, to which a further try would only add load
     queue_limit: float = math.inf  # with `yields`, its timeout if it has to wait behind a download
+    kind: Kind = Kind.CALL
+    before_try: Callable[[], object] = lambda: None  # called when a try has left its queue
+
+    @property
+    def lane(self) -> Kind:
+        if self.wait or (self.until_silent and self.method == "GET"):  # a snapshot can take minutes
+            return Kind.POLL
+        return Kind.BACKGROUND if self.background else self.kind
 
     @property
     def longest_wait(self) -> float:
@@ -104,6 +117,7 @@ class Cluster:
         self._position = jitter.randrange(len(addresses))  # spreads clients over the nodes
         self._warned: dict[str, float] = {}
         self._reads: set[Progress] = set()  # of the current requests with `until_silent`
+        self._sending = Counter[int]()  # the current requests by process, since a forked child has none of its parent's
 
     def check_open(self) -> None:
         if self.closed:
@@ -177,22 +191,30 @@ class Cluster:
 
         One try per node may last until the timeout. After `fail_after`, the call ends as soon as no try is running.
         With `until_silent`, the next try and the timeout are put off while a response is arriving.
+        Both are also put off by the time in a queue that moves, since that says nothing about the node.
         """
         refuse_greenlets()  # gunicorn patches a worker after post_fork
         nodes, deadline, due = len(self.endpoints), now() + timeout, now()
-        running: set[asyncio.Future[Reply]] = set()
-        lasting: dict[Endpoint, asyncio.Future[Reply]] = {}
+        tries = Tries[Reply]()
         failure: RollcallError | None = None
-        began = first_due = now()
-        tries = refusals = position = 0
+        began = asked = first_due = now()
+        count = refusals = position = 0
         void: Token | None = None  # its refusal says more than the trouble of another node
         reads: dict[asyncio.Future[Reply], Progress] = {}
+        self._sending[os.getpid()] += 1
         try:
             while True:
                 at = now()  # one time for all checks, or a hedge could start while a response is arriving
-                own = {task: reads[task] for task in running if task in reads}
-                if running and at >= min(due, deadline) and request.spares_link:
-                    running -= _cancel_slower(own, request.hedge)
+                credit = tries.credit()
+                asked, deadline = asked + credit, deadline + credit
+                if tries.latest in tries.running:
+                    due = due + credit if request.repeat or tries.queued else deadline
+                    if at >= due and not tries.parked and self._client_is_slow(tries, position):
+                        due = at + request.shorten(request.hedge) / 4
+
+                own = {task: reads[task] for task in tries.running if task in reads}
+                if tries.running and at >= min(due, deadline) and request.spares_link:
+                    tries.running -= _cancel_slower(own, request.hedge)
                     # On a slow link, the response may also be queued behind those to earlier requests.
                     ahead = [*own.values(), *(read for read in self._reads if read.asked < first_due)]
                     if at < (busy := _busy_until(ahead, request.hedge)):
@@ -200,44 +222,34 @@ class Cluster:
                         deadline = min(deadline, began + request.queue_limit)
                     if request.until_silent:
                         deadline = max(deadline, *(read.overdue + timeout - request.longest_wait for read in ahead))
-                if at >= deadline or (tries and not running and at >= began + fail_after):
+                if at >= deadline or (count and not tries.running and at >= began + fail_after):
                     break
 
-                if tries and request.ttl and at >= began + request.ttl:  # a further try would be too late
-                    if not running:
+                if count and request.ttl and at >= began + request.ttl:  # a further try would be too late
+                    if not tries.running:
                         break
                     due = deadline
-                elif at >= due:
-                    if tries:
+                elif at >= due and not tries.parked:
+                    if count:
                         self._skip(position)
                         request = replace(request, background=0)
-                        if request.ttl and request.body:
-                            left_ms = millis(max(0.001, began + request.ttl - now()))
-                            request.body = {**request.body, "ttl_ms": left_ms}
                     position, asked = self._position, now()
-                    endpoint, hedge = self._at(position), min(request.hedge * (1 + tries // nodes), TRY_TIMEOUT)
-                    slack = request.slack(endpoint)
+                    endpoint, hedge = self._at(position), min(request.hedge * (1 + count // nodes), TRY_TIMEOUT)
                     read = Progress() if request.until_silent or request.method == "GET" else None
-                    if not request.repeat:
-                        latest = engine().spawn(self._try(endpoint, request, read, connect_timeout=hedge))
-                    elif lasting.get(endpoint) in running:
-                        limit = request.longest_wait + TRY_TIMEOUT + slack
-                        latest = engine().spawn(self._try(endpoint, request, read, limit))
-                    else:
-                        latest = lasting[endpoint] = engine().spawn(self._try(endpoint, request, read))
-                    running.add(latest)
+                    work = functools.partial(self._begin_try, endpoint, request, read, hedge, began, count > 0)
+                    latest = tries.start(endpoint, request.lane, work)
                     if read:
                         reads[latest] = read
                     if read and request.until_silent:
                         self._reads.add(read)
-                    due = now() + request.longest_wait + request.shorten(hedge + slack) if request.repeat else deadline
-                    first_due = first_due if tries else due
-                    tries += 1
-                if not running:
+                    due = now() + request.longest_wait + request.shorten(hedge + request.slack(endpoint))
+                    first_due = first_due if count else due
+                    count += 1
+
+                if not tries.running:
                     await asyncio.sleep(min(due, deadline, began + fail_after) - now())
                     continue
-                left = min(due, deadline) - now()
-                done, running = await asyncio.wait(running, timeout=left, return_when=asyncio.FIRST_COMPLETED)
+                done = await tries.wait((deadline if tries.parked else min(due, deadline)) - now())
                 for task in sorted(done, key=lambda task: task.exception() is not None):
                     try:
                         reply: Reply = task.result()
@@ -254,41 +266,75 @@ class Cluster:
                             failure, void = error, self.credentials.token
                         elif void != self.credentials.token and (not failure or error.code != "unreachable"):
                             failure = error  # a diagnosis says more than silence
-                        if task is latest:
-                            due = now() + request.shorten(_pause(error, tries, nodes))
-            self._skip(position)
+                        if task is tries.latest:
+                            due = now() + request.shorten(_pause(error, count, nodes))
+
+            if not self._client_is_slow(tries, position):
+                self._skip(position)
             silence = f"{self._at(position).name}: no response in {round(deadline - began, 2):g} s"
-            if running and not request.repeat:  # an earlier failure would suggest that nothing was done
-                raise UnavailableError(silence, "no_response")
+            if tries.running and not request.repeat and not tries.queued:
+                raise UnavailableError(silence, "no_response")  # an earlier failure would suggest that nothing was done
             if now() < _busy_until(own.values(), request.hedge) and (not failure or failure.code == "unreachable"):
                 advice = "while the response was still arriving; give the client a longer timeout"
                 raise UnavailableError(f"timed out after {round(deadline - began, 2):g} s {advice}", "unreachable")
             raise failure or UnavailableError(silence, "unreachable")
         except asyncio.CancelledError:
-            if now() - asked > request.longest_wait + 0.1:  # or an impatient caller would stay at a frozen node
+            silent = not tries.queued and now() - asked - tries.credit() > request.longest_wait + 0.1
+            if silent and not tries.awaits_client():  # or an impatient caller would stay at a frozen node
                 self._skip(position)
             raise
         finally:
-            for task in running:
+            for task in tries.running:
                 task.cancel()
             self._reads.difference_update(reads.values())
-            if self.closed:
+            self._sending[os.getpid()] -= 1
+            if self.closed and not self._sending[os.getpid()]:  # the releases at the end share their connections
                 self.disconnect()
 
     def _at(self, position: int) -> Endpoint:
         return self.endpoints[position % len(self.endpoints)]
 
-    def idle_connections(self) -> int:
-        return len(self._at(self._position).idle)
+    def _client_is_slow(self, tries: Tries[Reply], position: int) -> bool:
+        moved_on = tries.queued and position != self._position  # the tries ahead of it have found the node silent
+        return not moved_on and tries.awaits_client()
 
     def _skip(self, position: int) -> None:
         if position == self._position:  # requests that fail together move on by one node
             self._at(position).reset()
             self._position += 1
 
+    async def _begin_try(
+        self,
+        endpoint: Endpoint,
+        request: Request,
+        progress: Progress | None,
+        hedge: float,
+        began: float,
+        again: bool,
+        slot: Slot,
+        lasts: bool,
+    ) -> Reply:
+        """Wait for the turn of a try, and then start its timeouts."""
+        queued = slot.queued
+        await slot.turn
+        if queued and endpoint is not self._at(self._position) and slot.silence >= request.shorten(hedge):
+            raise UnavailableError(f"{endpoint.name}: no response to earlier requests", "unreachable")
+
+        request.before_try()
+        if (again or queued) and request.ttl and request.body:
+            if (left := began + request.ttl - now()) <= 0 and queued:
+                raise UnavailableError("the ttl of the message ran out before it could be sent", "unreachable")
+            request = replace(request, body={**request.body, "ttl_ms": millis(max(0.001, left))})
+
+        if not request.repeat:
+            return await self._try(endpoint, slot, request, progress, connect_timeout=hedge)
+        limit = None if lasts else request.longest_wait + TRY_TIMEOUT + request.slack(endpoint)
+        return await self._try(endpoint, slot, request, progress, limit)
+
     async def _try(
         self,
         endpoint: Endpoint,
+        slot: Slot,
         request: Request,
         progress: Progress | None,
         timeout: float | None = None,
@@ -303,11 +349,11 @@ class Cluster:
         headers = request.headers | ({"Rollcall-Background": "true"} if request.background else {})
         token, sent = self.credentials.refresh(1), now()
         try:
-            exchange = endpoint.request(request.method, target, headers, body, token, connect_timeout, progress)
+            exchange = endpoint.request(slot, request.method, target, headers, body, token, connect_timeout, progress)
             if progress and timeout and request.until_silent:
                 response = await first(exchange, _time_out(progress, timeout))
             else:
-                response = await first(exchange, timeout=timeout)
+                response = await (first(exchange, timeout=timeout) if timeout else exchange)
             data, staleness_ms = _decode(endpoint, request, response, token), _number(response, "rollcall-staleness-ms")
             transfer, age = (progress.duration, progress.age) if progress else (0, 0)
             return Reply(data, sent, staleness_ms, len(response.body), transfer, age)
@@ -315,7 +361,7 @@ class Cluster:
             raise _explain(endpoint, error) from None
         except RollcallError as error:
             if error.code in _DENIED and self.credentials.refresh(0) != token:
-                return await self._try(endpoint, request, progress, timeout, connect_timeout)
+                return await self._try(endpoint, slot, request, progress, timeout, connect_timeout)
             raise
 
 

@@ -9,13 +9,15 @@ from collections.abc import Mapping
 from typing import Any
 
 from ._cluster import Cluster, Request, check_seconds
-from ._engine import first, now
+from ._engine import first, jitter, now
 from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, failure_of, log
 from ._exits import is_interruption
 from ._keeper import LEAVE_WAIT, Health, Keeper, keepers
 from ._lockname import lock_key
+from ._waiters import waiters_of
 
 MIN_JOIN_WAIT = 2.0  # a shorter wait for the lock still leaves this long to reach the cluster
+ASK_EVERY = 1.0  # for a waiter that may not keep a long poll open
 SUSPECT_AFTER = 10.0  # a caller that may be waiting for itself is warned after this long
 
 
@@ -144,14 +146,25 @@ class Contender(Keeper):
         self._has_turn = grant["lock_state"] == "held"
         if not self._has_turn and os.environ.get("ROLLCALL_LOCK") == self.name:
             log.warning("this process runs under rollcall lock %s, so it may be waiting for itself", self.name)
-        await first(super().hold(grant), self._await_turn())
+        if self._has_turn:
+            self.changed.notify()
+            await super().hold(grant)
+        else:
+            await first(super().hold(grant), self._await_turn())
 
     async def _await_turn(self) -> None:
         query = {"epoch": self.epoch, "max_stale_ms": 1000}  # a node that is cut off must not hide a handover
-        request = Request("GET", f"{self.path}/lock", "lock_state", query, wait=min(self.ttl / 2, 5))
-        while not self._has_turn:
-            reply = await self.cluster.poll(request, admitted=True)
-            self._has_turn = reply is not None and reply.data["lock_state"] == "held"
+        request, waiters = Request("GET", f"{self.path}/lock", "lock_state", query), waiters_of(self.cluster)
+        with waiters.queued(self._lock_key, self.epoch, self._limit) as is_next:
+            await is_next.wait()
+            while not self._has_turn:
+                with waiters.polling() as may_wait:
+                    request.wait = min(self.ttl / 2, 5) if may_wait else 0
+                    reply = await self.cluster.poll(request, admitted=True)
+                self._has_turn = reply is not None and reply.data["lock_state"] == "held"
+                if not (self._has_turn or may_wait):
+                    await asyncio.sleep(ASK_EVERY * jitter.uniform(0.5, 1))
+
         self.changed.notify()
         await asyncio.Future()  # the renewals continue
 

@@ -11,11 +11,12 @@ from urllib.parse import urlsplit
 from ._engine import engine, first, joined, now
 from ._errors import RollcallError
 from ._http import Connection, Response
+from ._lanes import Idle, Lanes, Slot
 from ._progress import Progress
 from ._proxy import route
 from ._trust import TOKEN_LIKE, Credentials, Token, pinned_authority, probing_context, verifying_context
 
-MAX_IDLE = 80  # connections
+MAX_IDLE = 128  # connections
 MAX_IDLE_TIME = 30.0
 LOOKUP_WAIT = 0.05  # for a new result of DNS, if there is an earlier one
 SLOW_CONNECT = 1.0  # a link on which connecting takes longer cannot afford many handshakes
@@ -61,7 +62,14 @@ class Endpoint:
         self._turn = 0  # selects among the addresses of a name
         self._pinned: dict[bytes, bytes] = {}  # the CA certificate for the current pin
         self._connect_time = 0.0  # of the last connection, with its TLS handshake
-        self.idle: list[tuple[Connection, bytes, float]] = []  # with the pin that verified it, and its last use
+        self.idle: list[Idle] = []
+        self._lanes: Lanes | None = None
+
+    @property
+    def lanes(self) -> Lanes:
+        if not self._lanes or self._lanes.engine is not engine():  # a forked child has none of its parent's requests
+            self._lanes = Lanes(self.idle)
+        return self._lanes
 
     def _check_private(self, token: Token) -> None:
         if token.pin and not self._private:
@@ -79,10 +87,11 @@ class Endpoint:
         """Close the idle connections, and move on to the next address of the name."""
         self._turn += 1
         while self.idle:
-            self.idle.pop()[0].sock.close()
+            self.idle.pop().connection.sock.close()
 
     async def request(
         self,
+        slot: Slot,
         method: str,
         target: str,
         headers: dict[str, str],
@@ -100,20 +109,26 @@ class Endpoint:
             headers["Authorization"] = f"Bearer {token.text}"
         head = "".join(f"{name}: {value}\r\n" for name, value in headers.items())
         request = f"{method} {self.path}{target} HTTP/1.1\r\n{head}\r\n".encode() + body
-        connection = self._take_idle(token.pin, probe=once_within is not None)
+
+        slot.started = True
+        connection = self._take_idle(slot, token.pin, probe=once_within is not None)
         if once_within is not None:
             if not connection:
-                connection = await first(self._open(token.pin), timeout=once_within)
+                connection = await first(self._open(token.pin, slot), timeout=once_within)
             try:
-                return await self._exchange(connection, request, token.pin, progress)
+                return await self._exchange(slot, connection, request, token.pin, progress)
             except OSError as error:
                 raise NoResponseError(str(error)) from error
         if connection:
             with contextlib.suppress(ConnectionError, ssl.SSLError):  # the node may have closed it meanwhile
-                return await self._exchange(connection, request, token.pin, progress)
-        return await self._exchange(await self._open(token.pin), request, token.pin, progress)
+                return await self._exchange(slot, connection, request, token.pin, progress)
+        return await self._exchange(slot, await self._open(token.pin, slot), request, token.pin, progress)
 
-    def _take_idle(self, pin: bytes, probe: bool) -> Connection | None:
+    def _take_idle(self, slot: Slot, pin: bytes, probe: bool) -> Connection | None:
+        if slot.reserved:
+            self.idle.append(slot.reserved)
+            slot.reserved = None
+
         while self.idle:
             connection, verified_by, used = self.idle.pop()
             usable = verified_by == pin and now() - used < MAX_IDLE_TIME and connection.sock.fileno() >= 0
@@ -123,38 +138,43 @@ class Endpoint:
         return None
 
     async def _exchange(
-        self, connection: Connection, request: bytes, pin: bytes, progress: Progress | None
+        self, slot: Slot, connection: Connection, request: bytes, pin: bytes, progress: Progress | None
     ) -> Response:
         response, turn, began = None, self._turn, now()
         connection.progress = progress
+        slot.note_connected(connection)
         try:
             return (response := await connection.exchange(request))
         finally:
             if response:  # a quick one shows that the link has recovered
                 self._connect_time = min(self._connect_time, 5 * (now() - began))
+            if response and response.status < 500:
+                slot.note_served()
             if response and response.reusable and (turn == self._turn or self.slack) and len(self.idle) < MAX_IDLE:
-                self.idle.append((connection, pin, now()))
+                self.idle.append(Idle(connection, pin, now()))
             else:
                 connection.sock.close()
 
-    async def _open(self, pin: bytes) -> Connection:
+    async def _open(self, pin: bytes, slot: Slot) -> Connection:
         if not self.tls or self._credentials.context:
-            return await self._connect(self._credentials.context if self.tls else None)
+            return await self._connect(self._credentials.context if self.tls else None, slot)
         authority = self._pinned.get(pin)
         if authority is not None:
             with contextlib.suppress(ssl.SSLCertVerificationError):  # the node's chain may have changed
-                return await self._connect(verifying_context(self._credentials.authorities, authority))
+                return await self._connect(verifying_context(self._credentials.authorities, authority), slot)
         if pin:
-            with (await self._connect(probing_context())).sock as sock:
+            with (await self._connect(probing_context(), slot)).sock as sock:
                 authority = pinned_authority(sock, pin)
             self._pinned = {pin: authority}
-        return await self._connect(verifying_context(self._credentials.authorities, authority or b""))
+        return await self._connect(verifying_context(self._credentials.authorities, authority or b""), slot)
 
-    async def _connect(self, tls: ssl.SSLContext | None) -> Connection:
+    async def _connect(self, tls: ssl.SSLContext | None, slot: Slot | None = None) -> Connection:
         failure = OSError("the name has no address")
         for family, *_, address in await self._resolve():
             try:
                 connection, began = Connection(family), now()
+                if slot:
+                    slot.connection = connection
                 await connection.connect(address, self._server_name, tls, self._tunnel)
                 self._connect_time = now() - began
                 return connection

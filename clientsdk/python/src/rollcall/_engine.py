@@ -15,6 +15,7 @@ import sys
 import threading
 import time
 import weakref
+from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
 from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
@@ -26,9 +27,8 @@ Coro = Coroutine[Any, Any, T]
 # Each system call gives up the GIL, and getting it back takes about 5 ms per busy thread. So a loop
 # that has tasks to run polls its sockets only once in this many turns.
 POLL_EVERY = 16
+STARTS_PER_TURN = 8  # of submissions, so that renewals run between those of a burst
 SIGNAL_CHECK = 0.2  # how often a blocked main thread runs the handlers of signals that did not wake it
-STARVED_SLOTS = 2
-STARVED_AFTER = 0.006  # for a sleep of 2 ms, to which a busy thread adds at least 5 ms
 
 jitter = random.Random()  # leaves the sequence of a program that seeds `random` alone
 
@@ -53,12 +53,23 @@ class _Selector(_BaseSelector):
         super().__init__()
         self.busy = threading.RLock()  # held by the loop's thread, except while it waits
         self.idle = False  # the loop waits, and has nothing to run
+        self.when_idle: dict[Callable[[], object], None] = {}  # each is called once, in place of a wait
         self._turns = 0
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         self._turns = self._turns + 1 if timeout == 0 else 0
         if self._turns % POLL_EVERY:
             return []
+        if timeout == 0 or not self.when_idle:
+            return self._wait(timeout)
+
+        if not (events := self._wait(0)):
+            callback = next(iter(self.when_idle))
+            del self.when_idle[callback]
+            callback()
+        return events
+
+    def _wait(self, timeout: float | None) -> list[tuple[selectors.SelectorKey, int]]:
         self.busy.release()
         self.idle = timeout != 0
         try:
@@ -76,6 +87,14 @@ class _Selector(_BaseSelector):
                 return
 
 
+def any_ready(awaited: dict[int, int]) -> bool:
+    """Report whether one of these file descriptors is ready for its event."""
+    with _BaseSelector() as selector:
+        for fd, event in awaited.items():
+            selector.register(fd, event)
+        return bool(awaited and selector.select(0))
+
+
 class _Loop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return now()
@@ -88,8 +107,6 @@ class Engine:
         self.pid = os.getpid()
         self.selector = _Selector()
         self.loop = _Loop(self.selector)
-        self.slots: weakref.WeakValueDictionary[Hashable, asyncio.Semaphore] = weakref.WeakValueDictionary()
-        self.starved = True  # as `paced` last measured it
         # The leases of each client whose renewals may be waiting at a node. A forked child starts with none.
         self.waiting: weakref.WeakKeyDictionary[object, set[object]] = weakref.WeakKeyDictionary()
         self.sockets: weakref.WeakSet[socket.socket] = weakref.WeakSet()
@@ -97,6 +114,7 @@ class Engine:
         self.fork_waits: dict[threading.Thread, float] = {}  # until when a fork waits for each thread
         self._tasks: set[asyncio.Future[Any]] = set()  # the loop itself keeps only weak references
         self._calls: dict[Hashable, asyncio.Future[Any]] = {}
+        self._starts: deque[Callable[[], object]] = deque()
 
     def _run(self) -> None:
         with self.selector.busy:
@@ -113,6 +131,17 @@ class Engine:
         self._tasks.discard(task)
         if not task.cancelled():
             task.exception()
+
+    def start_in_turn(self, start: Callable[[], object]) -> None:
+        self._starts.append(start)
+        if len(self._starts) == 1:
+            self.loop.call_soon(self._start_some)
+
+    def _start_some(self) -> None:
+        if len(self._starts) > STARTS_PER_TURN:
+            self.loop.call_soon(self._start_some)
+        for _ in range(min(len(self._starts), STARTS_PER_TURN)):
+            self._starts.popleft()()
 
     def in_thread(self, key: Hashable, function: Callable[[], T], fork_wait: float = 0) -> asyncio.Future[T]:
         """Call a function that may hang, or join the running call with that key.
@@ -221,7 +250,7 @@ class Submission(Generic[T]):
         self._task: asyncio.Future[T] | None = None
 
     def start(self) -> None:
-        self._on_engine(self._begin)
+        self._on_engine(lambda: self._engine.start_in_turn(self._begin))
 
     def cancel(self) -> None:
         # One more turn of the loop lets the work begin, so that a release is never cancelled unseen.
@@ -321,29 +350,6 @@ async def first(*works: Awaitable[T], timeout: float | None = None) -> T:
     finally:
         for task in tasks:
             task.cancel()
-
-
-async def paced(key: Hashable, work: Callable[[], Coro[T]], waits: Callable[[], bool] = lambda: False) -> T:
-    """Run work, but only a few with one key at a time while the loop is starved.
-
-    Otherwise each request of a burst would open a connection, and the handshakes would make all of them late.
-    Work that `waits` at a node gives up its slot after one measurement, so that nothing queues behind it.
-    """
-    async with engine().slots.setdefault(key, asyncio.Semaphore(STARVED_SLOTS)):
-        task = engine().spawn(work())
-        try:
-            while True:
-                began = now()
-                await asyncio.wait([task], timeout=0.002)
-                if task.done():
-                    break
-                engine().starved = now() - began > STARVED_AFTER
-                if not engine().starved or waits():
-                    break
-        except asyncio.CancelledError:
-            task.cancel()
-            raise
-    return await task
 
 
 class Notifier:

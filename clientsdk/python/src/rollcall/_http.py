@@ -7,12 +7,13 @@ a TLS connection when they are collected, which a forked child must never do.
 import asyncio
 import contextlib
 import re
+import selectors
 import socket
 import ssl
 from collections.abc import Callable
 from typing import Any, NamedTuple
 
-from ._engine import T, engine
+from ._engine import T, any_ready, engine
 from ._progress import Progress
 
 MAX_HEAD = 64 << 10
@@ -42,10 +43,13 @@ class Connection:
         engine().sockets.add(self.sock)
         self._buffer = bytearray()
         self.progress: Progress | None = None  # of the current exchange
+        self.awaited = 0  # the event for which it waits, if any
 
     async def connect(self, address: Any, host: str, tls: ssl.SSLContext | None, tunnel: bytes) -> None:
         try:
+            self.awaited = selectors.EVENT_WRITE
             await engine().loop.sock_connect(self.sock, address)
+            self.awaited = 0
             if tunnel:
                 status, _, _ = await self._ask(tunnel)
                 if status >= 300 or self._buffer:  # early bytes would pass for a response of the verified node
@@ -144,14 +148,22 @@ class Connection:
                 pass
             ready = asyncio.Event()
             (loop.add_writer if writes else loop.add_reader)(fd, ready.set)
+            self.awaited = selectors.EVENT_WRITE if writes else selectors.EVENT_READ
             try:
                 await ready.wait()
             finally:
+                self.awaited = 0
                 (loop.remove_writer if writes else loop.remove_reader)(fd)
             if self.progress and not writes and isinstance(self.sock, ssl.SSLSocket):
                 # TLS yields only whole records, and one of 16 KiB takes 8 s at 16 kbit/s.
                 with contextlib.suppress(OSError):
                     self.progress.add(len(socket.socket.recv(self.sock, 4096, socket.MSG_PEEK)))
+
+
+def awaits_client(connections: list[Connection]) -> bool:
+    """Report whether the next step of one of these exchanges is up to this process."""
+    awaited = {each.sock.fileno(): each.awaited for each in connections}
+    return -1 in awaited or not all(awaited.values()) or any_ready(awaited)
 
 
 def _match(pattern: str, text: str) -> str:

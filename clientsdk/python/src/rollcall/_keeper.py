@@ -17,8 +17,8 @@ from ._backlog import Send, deliver
 from ._caller import Caller
 from ._calls import listed
 from ._cluster import TRY_TIMEOUT, Cluster, Request, check_seconds, escape, given, millis
-from ._endpoint import MAX_IDLE, parse_ip
-from ._engine import STARVED_SLOTS, Notifier, engine, finish_forks, first, jitter, joined, now, paced, run
+from ._endpoint import parse_ip
+from ._engine import Notifier, engine, finish_forks, first, jitter, joined, now, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
 from ._exits import (
     before_child_exit,
@@ -28,6 +28,7 @@ from ._exits import (
     in_multiprocessing_child,
     watch_system_exit,
 )
+from ._lanes import MAX_ACTIVE, Kind
 from ._servers import at_celery_exit, find_server, require_background, uwsgi_lacks
 from ._settler import Settler
 
@@ -43,7 +44,6 @@ STOP_POLL = 0.1  # how often a lease looks whether its application server is sto
 STOP_TIMEOUT = 300.0  # how long a server may take to stop before its health check counts again
 
 MAX_BACKGROUND_WAIT = 0.528  # the longest that a node delays a renewal, so that it shares a commit
-MAX_WAITING = MAX_IDLE - 16  # background renewals of one client, each of which occupies a connection
 
 keepers: set["Keeper"] = set()  # all that are not released, also those inherited through a fork
 
@@ -121,6 +121,7 @@ class Keeper:
         self.settler = Settler(self)
         self._exclusive, self._pid, self._seq = exclusive, os.getpid(), 0
         self._key = ""  # of a registration whose result is unknown
+        self._key_sent = math.inf  # when its first try left the client's queue
         self._draining, self._drained_epoch = False, 0
         self._unchecked_until = -math.inf  # a server that is stopping has closed its port
         self._new_meta: dict[str, str] | None = None  # moves into `body` once the cluster has accepted it
@@ -241,7 +242,7 @@ class Keeper:
         return not self._parent
 
     async def _register(self) -> dict[str, Any]:
-        path, key, sent = self.path, uuid.uuid4().hex, math.inf
+        path, key, self._key_sent = self.path, uuid.uuid4().hex, math.inf
         headers = {"Idempotency-Key": key} | ({"If-None-Match": "*"} if self._exclusive else {})
         continues = self.epoch or None  # the cluster drains the new lease if an operator had drained that one
         if parent := self._parent:
@@ -253,9 +254,11 @@ class Keeper:
                 body = given(self.body | {"continues": continues})
                 if body.get("port") and "address" not in body:
                     body["address"] = await self.cluster.own_address()
-                self._key, sent = key, min(sent, now())  # a retry gets the first try's grant, which is not extended
+                self._key = key
                 request = Request("PUT", path, "epoch", {}, body, headers, hedge=min(self.ttl / 3, 1))
-                request.yields = not self.margin
+                request.yields, request.before_try = not self.margin, self._before_registration
+                if self.admitted and self.epoch:  # others already miss this lease
+                    request.kind = Kind.RENEWAL
                 grant = (await self.cluster.attempt(request)).data
             except RollcallError as error:
                 if continues and error.problem.get("field") == "continues":  # an older node
@@ -271,8 +274,13 @@ class Keeper:
                 await self._pause_after("a lease is not registered yet; retrying", error)
             else:
                 self._key, self._seq, self.epoch, self.ttl = "", grant["seq"], grant["epoch"], grant["ttl_ms"] / 1000
-                self.extend(sent)
+                self.extend(self._key_sent)
                 return grant
+
+    def _before_registration(self) -> None:
+        if self.leaving:  # the release counts on a key that was not sent to stay unused
+            raise asyncio.CancelledError
+        self._key_sent = min(self._key_sent, now())  # a retry gets the first try's grant, which is not extended
 
     async def hold(self, grant: dict[str, Any]) -> None:
         """Renew one epoch until the cluster says that it has ended."""
@@ -286,7 +294,7 @@ class Keeper:
             await asyncio.sleep(due - now())
             await self.await_health()
             try:
-                await paced((self.cluster, "renewal"), self._renew, lambda: self in engine().waiting[self.cluster])
+                await self._renew()
             except RollcallError as error:
                 if end_cause(error):
                     raise
@@ -295,14 +303,13 @@ class Keeper:
 
     def _may_wait(self, waiting: int) -> bool:
         """Report whether this renewal may wait beside so many others. One that does not wait also ends their wait."""
-        # A starved loop has no time for the handshakes that would replace the connections of waiting renewals.
-        limit = 1 if engine().starved and self.cluster.idle_connections() <= STARVED_SLOTS else MAX_WAITING
-        return waiting < limit and not self._retrying and self.expires - now() > self.ttl * 2 / 3
+        return waiting < MAX_ACTIVE and not self._retrying and self.expires - now() > self.ttl * 2 / 3
 
     async def _renew(self) -> None:
         self._seq += 1
         body, hedge = {"epoch": self.epoch, "seq": self._seq}, min(self.ttl / 6, 2)
         request = Request("POST", f"{self.path}/heartbeat", "duplicate", {}, body, hedge=hedge, shorten=self._shorten)
+        request.kind = Kind.RENEWAL
         request.yields = not self.margin  # a lock has no time to spare
         request.queue_limit = self.ttl / 2  # the next one extends the lease, although its response waits too
         waiting = engine().waiting.setdefault(self.cluster, set())
@@ -370,7 +377,8 @@ class Keeper:
         if not epoch:  # `hold` drains it
             return
         try:
-            await self.cluster.call(Request("PATCH", self.path, "id", body={"epoch": epoch, "state": "draining"}))
+            body = {"epoch": epoch, "state": "draining"}
+            await self.cluster.call(Request("PATCH", self.path, "id", body=body, kind=Kind.RELEASE))
             self._drained_epoch = epoch
         except RollcallError as error:
             if not end_cause(error):  # otherwise the next epoch is drained, if there is one
@@ -446,6 +454,8 @@ class Keeper:
         renewing.cancel()
         await self.settler.flush()
 
+        if self._key_sent == math.inf:
+            self._key = ""
         if failure is not None and not (self.epoch or self.error or self._parent):
             self._key = self._key or uuid.uuid4().hex  # a program that cannot start has no lease to report that with
         try:
@@ -497,8 +507,10 @@ async def close(cluster: Cluster, failed: str | None = None) -> None:
     """Leave all leases, and end all waits and streams. A held lock is lost, but only its holder releases it."""
     cluster.closed = True
     cluster.changed.notify()
-    cluster.disconnect()
-    await _close_all([keeper for keeper in keepers if keeper.cluster is cluster], failed)
+    try:
+        await _close_all([keeper for keeper in keepers if keeper.cluster is cluster], failed)
+    finally:
+        cluster.disconnect()
 
 
 async def _close_all(some: list[Keeper], failure: str | None) -> None:

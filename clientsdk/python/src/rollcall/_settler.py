@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 from ._cluster import Request, escape
 from ._engine import engine, now
 from ._errors import RollcallError, end_cause, fit_reason, log
+from ._lanes import Kind
 
 if TYPE_CHECKING:
     from ._keeper import Keeper
@@ -151,4 +152,5 @@ class Settler:
             body |= nack._asdict()
 
         path = f"mailboxes/{escape(self._keeper.id)}/{'nack' if nack else 'ack'}"
-        return Request("POST", path, "pending", body=body, until_silent=until_silent)
+        kind = Kind.RELEASE if until_silent else Kind.CALL  # a release waits for the acks in the background
+        return Request("POST", path, "pending", body=body, until_silent=until_silent, kind=kind)
