@@ -240,7 +240,7 @@ var Window = class {
 
 // src/node/endpoint.ts
 var maxIdleTime = 3e4;
-var maxConnections = 64;
+var maxConnections = 32;
 function parseEndpoints(list, trust) {
   const texts = (list || `${trust.pin ? "https" : "http"}://127.0.0.1:7700`).split(",").map((text) => text.trim()).filter(Boolean);
   if (texts.length === 0) throw new TypeError("the list of addresses is empty: name the nodes, or leave out addr and ROLLCALL_ADDR");

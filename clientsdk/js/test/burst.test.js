@@ -168,22 +168,22 @@ describe('request', () => {
     return me;
   }
 
-  test('shares 64 connections, which hold up no renewal, release or long poll', async (t) => {
+  test('shares 32 connections, which hold up no renewal, release or long poll', async (t) => {
     const node = await fakeNode(t);
     const me = await connectTo(t, [node]);
     const burst = range(500).map(() => me.request('GET', '/v1/alive'));
-    await becomes(() => node.held.length, 64);
+    await becomes(() => node.held.length, 32);
 
     await assert.rejects(me.request('GET', '/v1/alive?late', { timeout: 50 }), { code: 'timeout' });
     await me.request('POST', '/v1/leases/web-1/heartbeat');
     await me.request('DELETE', '/v1/leases/web-1?epoch=1');
     burst.push(...range(70).map(() => me.request('GET', '/v1/alive?wait_ms=1000')));
-    await becomes(() => node.held.length, 64 + 70);
+    await becomes(() => node.held.length, 32 + 70);
 
     node.open();
     await Promise.all(burst);
     assert.equal(node.held.length, 570);
-    assert(node.connections <= 64 + 1 + 70, `${node.connections} connections`);
+    assert(node.connections <= 32 + 1 + 70, `${node.connections} connections`);
   });
 
   test('leaves a frozen node, also while it waits for a connection', async (t) => {
@@ -194,7 +194,7 @@ describe('request', () => {
     const [frozen, other] = nodes.toSorted((a, b) => b.held.length - a.held.length);
     frozen.frozen = true;
 
-    for (let i = 0; i < 64; i++) me.request('POST', '/v1/bans').catch(() => {}); // they cannot be repeated, and keep their connections
+    for (let i = 0; i < 32; i++) me.request('POST', '/v1/bans').catch(() => {}); // they cannot be repeated, and keep their connections
     await Promise.all(range(100).map(() => me.request('POST', '/v1/alive')));
     assert.deepEqual([frozen.held.length, other.held.length], [1, 100]);
   });

@@ -12,7 +12,7 @@ import { tokenLike, type Trust } from './credentials.js';
 export type WS = new (url: string, protocol: string, options?: object) => EventEmitter;
 
 const maxIdleTime = 30_000;
-const maxConnections = 64; // of each lane
+const maxConnections = 32; // of each lane; the TLS handshakes of more would block the event loop, which renews the leases
 
 /** Reads a list as the rollcall command reads ROLLCALL_ADDR. */
 export function parseEndpoints(list: string, trust: Trust): Endpoint[] {
