@@ -80,10 +80,11 @@ describe(`a late event loop (SEED=${seed})`, () => {
 
   test('a reconnect dials one node although every turn is late', async () => {
     const world = new World();
-    const me = await world.run(world.program({ turn: 2500 })());
+    const me = await world.run(world.program()());
+    for (const node of world.nodes) node.handshake = 100;
     world.sockets.pop().close();
 
-    await world.sleep(25_000);
+    for (let turn = 0; turn < 8; turn++) await world.block(3500);
     assert.deepEqual([world.sockets.length, me.state], [1, 'connected']);
   });
 });
