@@ -53,6 +53,7 @@ class TTL {
   #ms: number;
   #began = { wall: Date.now(), monotonic: performance.now() }; // one may be set back, and the other may stop during a sleep
   #over = false;
+  #waits = false; // send has returned
 
   constructor(ms: number) {
     this.#ms = ms;
@@ -60,6 +61,8 @@ class TTL {
 
   /** The whole ms that are left. A tick of the wall clock does not prove that one has passed. */
   get left(): number {
+    if (!this.#waits) return this.#ms; // a message that leaves at once is always sent, however short its TTL
+
     const waited = Math.max(Date.now() - this.#began.wall - 1, Math.floor(performance.now() - this.#began.monotonic));
     return this.#over ? 0 : Math.max(this.#ms - waited, 0);
   }
@@ -70,6 +73,7 @@ class TTL {
 
   /** Settles like sent, but once the TTL is over, it waits only for an attempt that is under way. */
   limit(sent: Promise<Sent>, entry: Entry): Promise<Sent> {
+    this.#waits = true;
     let cancel: () => void;
     const lastChance = new Promise<void>((resolve) => (cancel = after(this.#ms, resolve))).then(() => {
       this.#over = true;

@@ -64,3 +64,14 @@ test('messages that wait for the link move to the next socket', async () => {
   await world.run(burst);
   assert.equal(new Set(sent().map(({ body }) => body.i)).size, 100);
 });
+
+test('a message that leaves at once is sent, even if the call takes longer than its ttl', async () => {
+  const { world, me, sent } = await device({ kbits: 1e6 });
+  let { now } = world;
+  Object.defineProperty(world, 'now', { get: () => (now += 2), configurable: true });
+  const sending = me.send({ id: 'sink' }, 'brief', { ttl: 1 });
+  Object.defineProperty(world, 'now', { value: now, writable: true });
+
+  await world.run(sending);
+  assert.deepEqual(sent().map(({ ttl_ms }) => ttl_ms), [1]);
+});
