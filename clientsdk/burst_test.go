@@ -1,10 +1,12 @@
 package clientsdk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/http/httptrace"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -180,6 +182,72 @@ func TestTheWindowGrowsUpToMaxConns(t *testing.T) {
 			if first, most := firstAndMost(); first != step.first || most != 28 {
 				t.Errorf("after %v, a burst began with %d requests and grew to %d, want %d and 28", step.idle, first, most, step.first)
 			}
+		}
+	})
+}
+
+// Without a window, the burst would take 4 round trips.
+func TestABurstSoonFillsALinkWithHighLatency(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		const lag = 100 * time.Millisecond
+		b.all(func(n *modelNode) { n.lag = lag })
+		c, began := b.dialGated(t, 256, "http://n1"), time.Now()
+
+		if failed := atOnce(1000, grantOn(t.Context(), c))(); failed > 0 || time.Since(began) > 7*lag {
+			t.Errorf("%d calls failed, and the burst took %d round trips", failed, time.Since(began)/lag)
+		}
+	})
+}
+
+func TestTheWindowGrowsSlowlyAtABusyNode(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		cpu := make(semaphore, 1)
+		b.seen = func(r *http.Request) {
+			cpu.acquire(r.Context())
+			defer cpu.release()
+			time.Sleep(time.Millisecond)
+		}
+		c := b.dialGated(t, 256, "http://n1")
+
+		atOnce(320, grantOn(t.Context(), c))()
+		if window := c.gates[c.endpoints.list.urls[0]].lanes[forCall].window; window > 40 {
+			t.Errorf("the window grew to %d", window)
+		}
+	})
+}
+
+func TestAFloodOfRenewalsDoesNotStarveOtherCalls(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		const lag = 200 * time.Millisecond
+		b.all(func(n *modelNode) { n.lag = lag })
+		c, began := b.dialGated(t, 8, "http://n1"), time.Now()
+		failures := atOnce(1000, func(id string) error {
+			_, err := c.Heartbeat(t.Context(), id, wire.Heartbeat{Epoch: 1, Seq: 1})
+			return err
+		})
+
+		if err := grantOn(t.Context(), c)("new"); err != nil || time.Since(began) > 2*lag {
+			t.Errorf("a registration took %v: %v", time.Since(began), err)
+		}
+		failures()
+	})
+}
+
+func TestOnlyAFewPollsConnectAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		polls := newTurnPolls()
+		var first context.Context
+		for range firstWindow {
+			ctx, _ := polls.acquire(t.Context(), time.Minute)
+			first = cmp.Or(first, ctx)
+		}
+		if _, release := polls.acquire(t.Context(), time.Minute); release != nil || len(polls.open) != firstWindow {
+			t.Fatalf("%d polls connect at once", len(polls.open))
+		}
+
+		httptrace.ContextClientTrace(first).GotConn(httptrace.GotConnInfo{})
+		if _, release := polls.acquire(t.Context(), time.Minute); release == nil {
+			t.Error("a poll that has its connection holds up the next one")
 		}
 	})
 }

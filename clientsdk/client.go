@@ -45,6 +45,7 @@ type Client struct {
 
 	releases  releaseQueue
 	lockLines lockLines
+	turnPolls *turnPolls    // nil if Config.Transport is set
 	choiceSeq atomic.Uint64 // of the last choice of a status
 	lostLocks sync.Map      // by name, the *Lock that was lost last, until its lease ends
 
@@ -92,6 +93,9 @@ func New(config Config) (*Client, error) {
 		if config.Transport == nil {
 			c.gates[endpoint] = newGate(config.MaxConns, firstWindow)
 		}
+	}
+	if config.Transport == nil {
+		c.turnPolls = newTurnPolls()
 	}
 	c.http, c.waiting = c.newHTTP(config.MaxConns), c.newHTTP(0)
 	if c.http.Transport == nil || c.waiting.Transport == nil { // package http would use its default, which has no pin

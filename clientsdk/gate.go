@@ -40,9 +40,14 @@ func (k *call) priority() priority {
 // request would be slower than the same requests in turn. A lane therefore begins with a small window.
 // While requests wait, it grows by one for every responsesPerConn responses, and doubles after each
 // stallAfter without any, because a few requests that hang must not hold up the rest.
+//
+// A response that is almost as fast as the lane's fastest shows that neither side is busy, so the time
+// goes into the distance, and only more connections help. Such responses triple the window in each round
+// trip: 16, 48, 144. When the load makes them slower, that growth ends.
 const (
 	firstWindow      = 16
 	responsesPerConn = 16
+	connsPerPrompt   = 2
 	stallAfter       = 250 * time.Millisecond
 )
 
@@ -70,11 +75,12 @@ type lane struct {
 	first   int // the window of a lane that has no connections
 
 	load, window int
-	responses    int         // since the window grew
-	lastResponse time.Time   // failures do not count
-	lastBusy     time.Time   // when half of the window was in use
-	queue        list.List   // of *place
-	stall        *time.Timer // calls widen; nil while the queue is empty
+	responses    int           // since the window grew
+	fastest      time.Duration // of the responses; 0 before the first
+	lastResponse time.Time     // failures do not count
+	lastBusy     time.Time     // when half of the window was in use
+	queue        list.List     // of *place
+	stall        *time.Timer   // calls widen; nil while the queue is empty
 }
 
 // newGate returns a gate for a load of at most size, whose lanes begin with that window.
@@ -118,6 +124,7 @@ func (p *place) withdraw() bool { return p.waitsIn.Swap(nil) != nil }
 type slot struct {
 	lane   *lane
 	weight int
+	taken  time.Time
 }
 
 // admit waits until a call may be sent to the endpoint, and lowers its limit by the time for which
@@ -127,10 +134,10 @@ func (c *Client) admit(ctx context.Context, g *gate, host string, k *call, weigh
 		return slot{}, nil
 	}
 
-	s := slot{&g.lanes[k.priority()], weight}
-	p, queued := s.lane.enter(k, weight)
+	l := &g.lanes[k.priority()]
+	p, queued := l.enter(k, weight)
 	if p == nil {
-		return s, nil
+		return slot{l, weight, time.Now()}, nil
 	}
 
 	left, err := p.await(ctx, c.limitOf(*k))
@@ -144,10 +151,10 @@ func (c *Client) admit(ctx context.Context, g *gate, host string, k *call, weigh
 	}
 
 	if err != nil {
-		s.lane.abandon(p, queued)
+		l.abandon(p, queued)
 		return slot{}, err
 	}
-	return s, nil
+	return slot{l, weight, time.Now()}, nil
 }
 
 // notSentError is the failure of a request that never left its queue.
@@ -187,7 +194,7 @@ func (l *lane) enter(k *call, weight int) (*place, *list.Element) {
 	defer l.gate.mu.Unlock()
 
 	if l.window > l.first && time.Since(l.lastBusy) > idleTimeout { // the spare connections are closed
-		l.window, l.lastBusy = max(l.first, 2*l.load), time.Now()
+		l.window, l.lastBusy, l.fastest = max(l.first, 2*l.load), time.Now(), 0
 	}
 	if l.queue.Len() == 0 && l.take(weight) {
 		return nil, nil
@@ -211,9 +218,10 @@ func (l *lane) enter(k *call, weight int) (*place, *list.Element) {
 	return p, l.queue.PushFront(p)
 }
 
-// take adds a request to the load if it fits. The caller holds the gate's mutex.
+// take adds a request to the load if it fits. One request of each lane always does, so that a steady
+// flood of renewals cannot starve the other calls. The caller holds the gate's mutex.
 func (l *lane) take(weight int) bool {
-	if l.load+weight > l.window || l.gate.load+weight > l.ceiling {
+	if l.load > 0 && (l.load+weight > l.window || l.gate.load+weight > l.ceiling) {
 		return false
 	}
 	l.load += weight
@@ -255,13 +263,23 @@ func (s slot) release(err error) {
 
 	if served {
 		l.lastResponse = time.Now()
-	}
-	if served && l.queue.Len() > 0 {
-		if l.responses++; l.responses == responsesPerConn {
-			l.responses, l.window = 0, min(l.window+1, l.ceiling)
-		}
+		l.grow(l.lastResponse.Sub(s.taken))
 	}
 	l.gate.admitQueued()
+}
+
+// grow adapts the window to a response that took rtt. The caller holds the gate's mutex.
+func (l *lane) grow(rtt time.Duration) {
+	l.fastest = min(cmp.Or(l.fastest, rtt), rtt)
+	if l.queue.Len() == 0 {
+		return
+	}
+
+	if rtt <= l.fastest+l.fastest/4 {
+		l.window = min(l.window+connsPerPrompt, l.ceiling)
+	} else if l.responses++; l.responses == responsesPerConn {
+		l.responses, l.window = 0, min(l.window+1, l.ceiling)
+	}
 }
 
 // widen doubles the window if the lane has stalled. It does not while handshakes are in progress: the

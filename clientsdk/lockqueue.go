@@ -151,16 +151,31 @@ func (w *lockWaiter) awaitTurn(ctx context.Context) error {
 		return context.Cause(ctx)
 	}
 
-	wait := min(h.ttl/2, maxTurnWait)
+	return w.pollTurn(ctx, h)
+}
+
+// pollTurn asks for the turn until it has come: with long polls as soon as the client has one to spare,
+// and with short requests until then.
+func (w *lockWaiter) pollTurn(ctx context.Context, h heldLease) error {
+	c, wait := w.lease.client, min(h.ttl/2, maxTurnWait)
 	k := call{
-		method: http.MethodGet, path: leasePath(h.id) + "/lock", repeat: true, limit: wait + min(c.config.RequestTimeout, turnOverhead),
+		method: http.MethodGet, path: leasePath(h.id) + "/lock", repeat: true, limit: min(c.config.RequestTimeout, turnOverhead),
 		query: url.Values{
-			"epoch": {strconv.FormatUint(h.epoch, 10)}, paramWait: {strconv.FormatInt(wait.Milliseconds(), 10)},
+			"epoch":       {strconv.FormatUint(h.epoch, 10)},
 			paramMaxStale: {strconv.FormatInt(maxTurnStaleness.Milliseconds(), 10)},
 		},
 		endpoints: w.lease.endpoints,
 	}
+
 	for state, failures := h.lockState, 0; state != wire.LockHeld; {
+		if !k.mayWait() {
+			if polling, release := c.turnPolls.acquire(ctx, wait); release != nil {
+				defer release() //nolint:gocritic // it happens once
+				ctx, k.limit = polling, k.limit+wait
+				k.query.Set(paramWait, strconv.FormatInt(wait.Milliseconds(), 10))
+			}
+		}
+
 		turn, err := callJSON[wire.Turn](ctx, c, k, nil)
 		switch gone := lostBy(err, h.id, h.epoch); {
 		case ctx.Err() != nil:

@@ -20,7 +20,7 @@ import (
 // traffic counts the connections of a client, and the waiters that have polled for their turn.
 type traffic struct {
 	conns   atomic.Int32
-	pollers sync.Map // by path
+	pollers sync.Map // by path, whether the last request was a long poll
 }
 
 func (c *traffic) config(session bool) clientsdk.Config {
@@ -36,7 +36,7 @@ type countingTransport struct {
 
 func (c countingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if strings.HasSuffix(r.URL.Path, "/lock") {
-		c.pollers.Store(r.URL.Path, true)
+		c.pollers.Store(r.URL.Path, r.URL.Query().Has("wait_ms"))
 	}
 	trace := &httptrace.ClientTrace{ConnectStart: func(string, string) { c.conns.Add(1) }}
 	return c.next.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
@@ -108,6 +108,58 @@ func TestWaitersOfOneClientFillAllSlotsOfALock(t *testing.T) {
 
 	mustRelease(t, first)
 	done.Wait()
+}
+
+func TestWaitersOfManyLocksShareALimitedNumberOfPolls(t *testing.T) {
+	const locks, maxPolls = 300, 256
+	s, counted := rollcalltest.New(t), new(traffic)
+	holder, waiter, ttl := s.Client(), s.Client(counted.config(false)), clientsdk.LockTTL(10*time.Minute)
+
+	ctx, cancel := context.WithCancel(t.Context())
+	var done sync.WaitGroup
+	defer done.Wait()
+	defer cancel()
+	held, won := map[string]*clientsdk.Lock{}, make(chan string, locks)
+	for i := range locks {
+		name := fmt.Sprint("order-", i)
+		lock, err := holder.Acquire(ctx, name, ttl)
+		if err != nil {
+			t.Fatal(err)
+		}
+		held[name] = lock
+		done.Go(func() {
+			if _, err := waiter.Acquire(ctx, name, ttl); err == nil {
+				won <- name
+			}
+		})
+	}
+
+	var asking []string
+	for deadline := time.Now().Add(time.Minute); ; time.Sleep(20 * time.Millisecond) {
+		asking = nil
+		polling := 0
+		for path, long := range counted.pollers.Range {
+			if long == true {
+				polling++
+			} else {
+				name, _, _ := strings.Cut(strings.TrimPrefix(path.(string), wire.PathLeases+"/"), ":")
+				asking = append(asking, name)
+			}
+		}
+		if polling == maxPolls && len(asking) == locks-maxPolls {
+			break
+		}
+		if polling > maxPolls || time.Now().After(deadline) {
+			t.Fatalf("%d waiters have a long poll, and %d have none", polling, len(asking))
+		}
+	}
+
+	mustRelease(t, held[asking[0]])
+	select {
+	case <-won:
+	case <-time.After(time.Minute):
+		t.Error("a waiter without a long poll has not learned of its turn")
+	}
 }
 
 func TestABurstIsServedOverMaxConns(t *testing.T) {
