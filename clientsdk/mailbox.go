@@ -43,14 +43,15 @@ func (m *Message) remakeBody(body wire.NewMessage, c clock) func() ([]byte, erro
 	if m.TTL <= 0 {
 		return nil
 	}
-	began := c.now()
+	ttl, began := m.TTL, c.now()
 	return func() ([]byte, error) {
-		left := m.TTL - c.since(began)
+		left := ttl - c.since(began)
 		if left <= 0 {
 			return nil, ErrMessageExpired
 		}
-		body.TTLMS = wholeMS(left)
-		return json.Marshal(body)
+		rest := body
+		rest.TTLMS = wholeMS(left)
+		return json.Marshal(rest)
 	}
 }
 

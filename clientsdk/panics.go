@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path"
 	"runtime"
+	"slices"
 	"strings"
 )
 
@@ -17,7 +18,7 @@ const maxPanicFrames = 256
 func currentPanic() string {
 	var (
 		stack     [maxPanicFrames]uintptr
-		frames    = runtime.CallersFrames(stack[:runtime.Callers(2, stack[:])])
+		frames    = runtime.CallersFrames(slices.Clone(stack[:runtime.Callers(2, stack[:])])) // keeps the array off the heap
 		panicking bool
 		site      string
 	)

@@ -141,7 +141,8 @@ func (c *Client) tryNextNode(ctx context.Context, endpoints *rotation, k call, o
 		k.background = 0
 	}
 	endpoint, position := endpoints.current()
-	defer c.limitPatience(&k, endpoint, func() { c.avoidSlowNode(endpoint, endpoints, position, k.patience) })()
+	patience := k.patience // a closure that used k would move it to the heap
+	defer c.limitPatience(&k, endpoint, func() { c.avoidSlowNode(endpoint, endpoints, position, patience) })()
 	r, err := c.tryNode(ctx, endpoint, k)
 	if err == nil && k.needsFreshData() && c.isOutdated(endpoint, r.header) {
 		err = errStaleView
@@ -393,6 +394,9 @@ func failureCause(ctx context.Context, err error) error {
 func (c *Client) limitOf(k call) time.Duration {
 	if k.limit > 0 {
 		return k.limit
+	}
+	if !k.query.Has(paramWait) {
+		return c.config.RequestTimeout
 	}
 	wait, _ := strconv.ParseInt(k.query.Get(paramWait), 10, 32)
 	return c.config.RequestTimeout + time.Duration(max(wait, 0))*time.Millisecond

@@ -1,9 +1,9 @@
 package clientsdk
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -12,8 +12,9 @@ import (
 
 // incoming is the frame that a link is receiving. Only the goroutine of readFrames uses it.
 type incoming struct {
-	read  readTime // when the node can have read a message in the frame
-	parts []byte   // the texts of its parts so far; nil if it does not come in parts
+	read   readTime     // when the node can have read a message in the frame
+	parts  []byte       // the texts of its parts so far; nil if it does not come in parts
+	buffer bytes.Buffer // reused, because most frames are much smaller than a buffer that fits all
 }
 
 // readFrame reads the next frame or part. On a thin link that may take longer than linkSilence.
@@ -30,13 +31,21 @@ func (l *link) readFrame() ([]byte, error) {
 		l.incoming.read = l.readTime()
 	}
 
-	size := 0
-	return io.ReadAll(&transfer.Reader{From: r, OnProgress: func(data []byte) {
+	size, buffer := 0, &l.incoming.buffer
+	buffer.Reset()
+	_, err = buffer.ReadFrom(&transfer.Reader{From: r, OnProgress: func(data []byte) {
 		if size += len(data); size > frameBuffer {
 			l.extendDeadline()
 			l.noteBulk()
 		}
 	}})
+
+	frame := buffer.Bytes()
+	if len(frame) > frameBuffer {
+		*buffer = bytes.Buffer{} // an idle link keeps no large buffer
+		return frame, err
+	}
+	return bytes.Clone(frame), err
 }
 
 // readTime returns when the node can have read a message that begins to arrive: it follows a response
