@@ -245,7 +245,10 @@ func TestOnlyAFewPollsConnectAtATime(t *testing.T) {
 			t.Fatalf("%d polls connect at once", len(polls.open))
 		}
 
-		httptrace.ContextClientTrace(first).GotConn(httptrace.GotConnInfo{})
+		if httptrace.ContextClientTrace(first) != nil {
+			t.Error("Config.WrapTransport sees a trace of the client")
+		}
+		httptrace.ContextClientTrace(traceConn(new(http.Request).WithContext(first)).Context()).GotConn(httptrace.GotConnInfo{})
 		if _, release := polls.acquire(t.Context(), time.Minute); release == nil {
 			t.Error("a poll that has its connection holds up the next one")
 		}

@@ -42,12 +42,12 @@ func (k *call) priority() priority {
 // stallAfter without any, because a few requests that hang must not hold up the rest.
 //
 // A response that is almost as fast as the lane's fastest shows that neither side is busy, so the time
-// goes into the distance, and only more connections help. Such responses triple the window in each round
-// trip: 16, 48, 144. When the load makes them slower, that growth ends.
+// goes into the distance, and only more connections help. Such responses multiply the window in each round
+// trip: 16, 80, 400. When the load makes them slower, that growth ends.
 const (
 	firstWindow      = 16
 	responsesPerConn = 16
-	connsPerPrompt   = 2
+	connsPerPrompt   = 4
 	stallAfter       = 250 * time.Millisecond
 )
 

@@ -2,7 +2,6 @@ package clientsdk
 
 import (
 	"context"
-	"net/http/httptrace"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -52,8 +51,7 @@ func (p *turnPolls) acquire(ctx context.Context, maxPause time.Duration) (_ cont
 	}
 
 	connected := sync.OnceFunc(p.connecting.release)
-	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected() }}
-	return httptrace.WithClientTrace(ctx, trace), func() {
+	return context.WithValue(ctx, onConnKey{}, connected), func() {
 		connected()
 		p.open.release()
 	}

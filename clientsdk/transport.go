@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"time"
 )
@@ -56,12 +57,26 @@ type hostTransports map[string]*http.Transport
 
 func (h hostTransports) RoundTrip(req *http.Request) (*http.Response, error) {
 	if transport := h[req.URL.Hostname()]; transport != nil {
-		return transport.RoundTrip(req)
+		return transport.RoundTrip(traceConn(req))
 	}
 	if req.Body != nil {
 		req.Body.Close()
 	}
 	return nil, fmt.Errorf("%s is not an endpoint of the client", req.URL.Host)
+}
+
+// onConnKey is the context key of a func() that is called when a request has got its connection.
+type onConnKey struct{}
+
+// traceConn serves onConnKey. It runs below Config.WrapTransport, because a wrapper that uses one trace
+// for all requests would get every earlier trace of their contexts merged into it.
+func traceConn(req *http.Request) *http.Request {
+	connected, ok := req.Context().Value(onConnKey{}).(func())
+	if !ok {
+		return req
+	}
+	trace := &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected() }}
+	return req.WithContext(httptrace.WithClientTrace(req.Context(), trace))
 }
 
 // CloseIdleConnections closes the idle connections to all nodes. A wrapper from
