@@ -194,8 +194,6 @@ import { RollcallError } from "@rollcall/client";
 
 // src/window.ts
 var Window = class {
-  /** When a request last succeeded while others were waiting. */
-  advancedAt = -Infinity;
   limit;
   inFlight = 0;
   #waiting = /* @__PURE__ */ new Set();
@@ -228,12 +226,8 @@ var Window = class {
         resume();
       }
     };
-    const succeed = () => {
-      if (this.#waiting.size > 0) this.advancedAt = performance.now();
-      release();
-    };
     this.inFlight += weight;
-    response.then(succeed, release);
+    response.then(release, release);
     return response;
   }
 };

@@ -70,8 +70,9 @@ export class LockQueue {
   remove(waiter: Waiter): boolean {
     this.#waiters.splice(this.#waiters.indexOf(waiter), 1);
     const [first] = this.#waiters;
-    if (first) first.lease.changed.notify();
-    else this.#unwatch?.();
+    if (!first) this.#unwatch?.();
+    else if (waiter.lease.hasTurn && first.limit > 1 && !this.#epochs) hurry(first); // no event tells it of further free slots
+    else first.lease.changed.notify();
     return first !== undefined;
   }
 

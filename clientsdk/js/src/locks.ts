@@ -15,7 +15,6 @@ const optionNames = [...durations, 'limit', 'health', 'perRequest', 'reportError
 const releaseTimeout = 2000; // then the release continues in the background
 const leaveQueueTimeout = 250;
 const firstResponse = 1000; // a shorter wait still learns whether the lock is free
-const backlogGrace = 2500; // so does a call behind the client's own burst, until that has not advanced for this long
 
 interface Place {
   poll(now: number): number;
@@ -113,7 +112,6 @@ export class Locks {
   async #awaitTurn(name: string, lease: Contender, options: LeadOptions, deadline: number): Promise<void> {
     const { limit = 1, stopMargin, signal, wait } = options;
     const respondBy = Math.max(deadline, performance.now() + (wait ? firstResponse : 0));
-    const giveUpAt = wait ? performance.now() + this.#timeout : 0;
     let place: Place | undefined;
     try {
       for (;;) {
@@ -123,8 +121,7 @@ export class Locks {
         const [now, margin, queued] = [performance.now(), stopMargin ?? lease.ttl / 4, lease.epoch > 0 && !lease.hasTurn];
         if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
-        const advancedAt = this.#session.socket?.window.advancedAt ?? -Infinity;
-        const end = queued || this.#session.outage ? deadline : Math.max(respondBy, Math.min(advancedAt + backlogGrace, giveUpAt));
+        const end = queued || this.#session.outage ? deadline : respondBy;
         if (now >= end) throw queued ? new RollcallError('locked', `the lock ${name} is not free after ${wait} ms`) : new RollcallError('timeout', `the cluster has not granted the lock ${name} within ${this.#grantTimeout(options)} ms`);
         const pollAt = queued ? (place ??= this.#enqueue(lease, limit || 1)).poll(now) : Infinity;
         await lease.changed.wait(Math.min(now < deadline ? deadline : end, pollAt) - now);

@@ -7,9 +7,6 @@ export const lockWeight = 8;
 
 /** Limits the weight of the requests in flight. Further ones wait in the order of their calls. */
 export class Window {
-  /** When a request last succeeded while others were waiting. */
-  advancedAt = -Infinity;
-
   protected limit: number;
   protected inFlight = 0;
   #waiting = new Set<() => void>();
@@ -48,13 +45,8 @@ export class Window {
         resume();
       }
     };
-    const succeed = () => {
-      if (this.#waiting.size > 0) this.advancedAt = performance.now();
-      release();
-    };
-
     this.inFlight += weight;
-    response.then(succeed, release);
+    response.then(release, release);
     return response;
   }
 }

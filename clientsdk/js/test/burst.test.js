@@ -52,10 +52,10 @@ describe('the waiters of a lock', async () => {
 
 describe('a session', () => {
   /** Returns a client whose node takes `cost` ms for each request but a heartbeat. `peak` is the most that it had in flight, by the node's weights. */
-  async function setUp(cost = 5, timeout = Infinity) {
+  async function setUp(cost = 5) {
     const world = new World();
     world.ttl = 10_000;
-    const me = await world.run(world.program()({ owner: undefined, timeout }));
+    const me = await world.run(world.program()({ owner: undefined, timeout: Infinity }));
     const load = { peak: 0, weight: 0, freeAt: 0 };
     for (const node of world.nodes) {
       const respond = node.respond.bind(node);
@@ -85,9 +85,9 @@ describe('a session', () => {
     });
   }
 
-  test('takes each of 1,200 free locks with one request, even after its wait, and releases the first before the last is sent', async () => {
+  test('takes each of 1,200 free locks with one request, and releases the first before the last is sent', async () => {
     const { world, me, sent } = await setUp();
-    await world.run(Promise.all(range(1200).map((i) => me.lead(`order-${i}`, () => {}, { wait: 1000 }))));
+    await world.run(Promise.all(range(1200).map((i) => me.lead(`order-${i}`, () => {}))));
     assert.deepEqual([sent('register').length, sent('heartbeat').length, world.sockets.length], [1200, 0, 2]);
     assert(world.frames.findIndex(({ op }) => op === 'leave') < 200);
   });
@@ -109,21 +109,28 @@ describe('a session', () => {
     assert(world.now - began < 100);
   });
 
-  test('never sends a call that has timed out while it waited', async () => {
-    const { world, me, sent } = await setUp(5, 1000);
-    await world.run(Promise.allSettled(range(1000).map((i) => me.lead(`order-${i}`, () => {}, { wait: 1000 }))));
+  test('ends a call at its wait although the queue moves, and then never sends it', async () => {
+    const { world, me, sent } = await setUp();
+    const began = world.now;
+    const leads = await world.run(Promise.allSettled(range(1000).map((i) => me.lead(`order-${i}`, () => world.now - began, { wait: 1000 }))));
+    assert(leads.every(({ value, reason }) => value < 1100 || reason?.code === 'timeout'));
+
     await world.sleep(10_000);
     assert(sent('register').length < 400, `${sent('register').length} registrations`);
     assert.equal(sent('leave').length, sent('register').length);
   });
 
-  test('does not extend the wait for locks while the node is frozen', async () => {
+  test('fills the free slots of a lock within one poll when no event comes', async () => {
     const { world, me } = await setUp();
     await world.run(me.lead('first', () => {}));
-    for (const node of world.nodes) node.silent = true;
-    const began = world.now;
-    await world.run(Promise.all(range(200).map((i) => assert.rejects(me.lead(`order-${i}`, assert.fail, { wait: 1000 }), { code: 'timeout' }))));
-    assert(world.now - began < 1500);
+    for (const node of world.nodes) node.lockState = 'waiting';
+    let holders = 0;
+    for (let i = 0; i < 20; i++) void me.lead('job', () => new Promise(() => holders++), { limit: 20 });
+    await world.sleep(2000);
+
+    for (const node of world.nodes) node.lockState = 'held';
+    await world.sleep(5500);
+    assert.equal(holders, 20);
   });
 
   test('moves the calls that wait to the next node, in order', async () => {
