@@ -31,9 +31,10 @@ def narrow(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.fixture
-def pool() -> Iterator[ThreadPoolExecutor]:
+def pool(skip_time: Skip) -> Iterator[ThreadPoolExecutor]:
     with ThreadPoolExecutor(200) as pool:
         yield pool
+        skip_time(1000 * TTL)  # ends the calls that a failed test has left
 
 
 def sent(proxy: Proxy, part: str) -> list[str]:
@@ -70,6 +71,8 @@ def test_burst_is_bounded_and_delays_no_renewal_or_release(
         skip_time(TTL / 2)
         eventually(lambda: api("leases/own")["renewals"] and not api("locks/l")["holders"])
         lease.drain()
+        client.request("POST", "/v1/leases/own/heartbeat", body={"epoch": lease.epoch, "seq": 100})
+        client.request("DELETE", "/v1/leases/own", query={"epoch": lease.epoch})
         assert client.watch().get(TIMEOUT) and len(sent(proxy, "messages")) == 64
 
         resume.set()
@@ -78,17 +81,38 @@ def test_burst_is_bounded_and_delays_no_renewal_or_release(
 
 
 @pytest.mark.usefixtures("patient", "narrow")
-def test_timeout_does_not_run_in_a_queue_that_moves(proxy: Proxy, pool: ThreadPoolExecutor, skip_time: Skip) -> None:
+def test_timeout_ends_a_call_in_a_queue_that_moves(proxy: Proxy, pool: ThreadPoolExecutor, skip_time: Skip) -> None:
     responses = threading.Semaphore(0)
     proxy.faults["messages"] = lambda exchange: (responses.acquire(timeout=TIMEOUT), exchange.relay())
     with rollcall.Client(proxy.address, timeout=1000) as client:
+        calls = fill_lane(client, proxy, pool, 20)
+        skip_time(600)
+        responses.release(2)
+        eventually(lambda: len(sent(proxy, "messages")) == 4)
+
+        skip_time(600)
+        errors = [str(error) for call in calls if (error := call.exception(TIMEOUT))]
+        assert len(errors) == 18 and all("other requests" in error for error in errors)
+        assert len(sent(proxy, "messages")) == 4 and client._core._position == 0
+        responses.release(2)
+
+
+@pytest.mark.usefixtures("narrow")
+def test_queue_that_moves_is_not_hedged(
+    proxy: Proxy, pool: ThreadPoolExecutor, skip_time: Skip, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_cluster.Request, "hedge", 1000)
+    monkeypatch.setattr(_cluster, "TRY_TIMEOUT", 1000)
+    responses = threading.Semaphore(0)
+    proxy.faults["messages"] = lambda exchange: (responses.acquire(timeout=TIMEOUT), exchange.relay())
+    with rollcall.Client(proxy.address, timeout=TTL) as client:
         calls = fill_lane(client, proxy, pool, 20)
         for served in range(2, 22, 2):
             eventually(lambda served=served: len(sent(proxy, "messages")) == served)
             skip_time(300)
             responses.release(2)
             eventually(lambda served=served: sum(call.done() for call in calls) == served)
-        assert all(call.result() for call in calls)
+        assert all(call.result() for call in calls) and client._core._position == 0
 
 
 @pytest.mark.usefixtures("patient", "narrow")
@@ -204,7 +228,7 @@ def test_long_polls_use_up_no_lane(proxy: Proxy, proxied: rollcall.Client) -> No
 
 @pytest.mark.parametrize("limit", [1, 3])
 def test_waiters_keep_their_order_and_only_the_first_poll(
-    client: rollcall.Client, proxy: Proxy, pool: ThreadPoolExecutor, api: Api, limit: int
+    pool: ThreadPoolExecutor, client: rollcall.Client, proxy: Proxy, api: Api, limit: int
 ) -> None:
     turns = []
 
@@ -218,7 +242,7 @@ def test_waiters_keep_their_order_and_only_the_first_poll(
         for number in range(30):
             calls.append(pool.submit(work, client if number % 5 == 4 else proxied, number))
             eventually(lambda: api("locks/a")["waiting"] == len(calls))
-        eventually(lambda: len({line.partition("?")[0] for line in sent(proxy, "/lock?")}) == limit)
+        eventually(lambda: len({line.partition("?")[0] for line in sent(proxy, "/lock?")}) == limit + 1)
 
         holders.pop().release()
         for call in calls:
@@ -228,18 +252,19 @@ def test_waiters_keep_their_order_and_only_the_first_poll(
         holder.release()
 
 
-def test_waiter_moves_up_when_the_one_ahead_is_cancelled(client: rollcall.Client, api: Api) -> None:
+def test_waiter_moves_up_when_those_ahead_are_cancelled(client: rollcall.Client, api: Api) -> None:
     async def main() -> None:
         async with rollcall.aio.Client() as other:
             holder, waiters = client.lock("a", ttl=TTL), []
-            for count in (1, 2):
+            for count in (1, 2, 3):
                 waiters.append(asyncio.ensure_future(other.lock("a", ttl=TTL, wait=TIMEOUT)))
                 await asyncio.to_thread(eventually, lambda count=count: api("locks/a")["waiting"] == count)
 
-            waiters[0].cancel()
-            await asyncio.wait(waiters[:1])
+            for waiter in waiters[:2]:
+                waiter.cancel()
+            await asyncio.wait(waiters[:2])
             holder.release()
-            await (await waiters[1]).release()
+            await (await waiters[2]).release()
             assert not _waiters.waiters_of(other._core)._queues
 
     asyncio.run(main())
@@ -310,3 +335,24 @@ def test_forked_child_inherits_no_queue(proxy: Proxy, monkeypatch: pytest.Monkey
             os._exit(0)
         os.wait()
     """) == ["[]"]
+
+
+def test_leases_are_renewed_while_other_threads_keep_the_gil(
+    proxy: Proxy, pool: ThreadPoolExecutor, skip_time: Skip, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    def spin() -> None:
+        while not renewed:
+            pass
+
+    monkeypatch.setattr(_lanes, "MAX_ACTIVE", 8)
+    renewed = False
+    with rollcall.Client(proxy.address, timeout=TTL) as client:
+        leases = [client.register(ttl=TTL) for _ in range(100)]
+        expires = max(lease._core.expires for lease in leases)
+        try:
+            pool.submit(spin)
+            skip_time(TTL * 0.37)
+            eventually(lambda: all(lease._core.expires > expires for lease in leases))
+        finally:
+            renewed = True
+        assert len(set(proxy.seen)) < 50

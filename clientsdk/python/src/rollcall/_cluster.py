@@ -191,7 +191,8 @@ class Cluster:
 
         One try per node may last until the timeout. After `fail_after`, the call ends as soon as no try is running.
         With `until_silent`, the next try and the timeout are put off while a response is arriving.
-        Both are also put off by the time in a queue that moves, since that says nothing about the node.
+        Time in a queue that moves says nothing about the node, so it puts off the next try. It puts off the timeout
+        only with `fail_after`, whose caller would just queue again.
         """
         refuse_greenlets()  # gunicorn patches a worker after post_fork
         nodes, deadline, due = len(self.endpoints), now() + timeout, now()
@@ -199,6 +200,7 @@ class Cluster:
         failure: RollcallError | None = None
         began = asked = first_due = now()
         count = refusals = position = 0
+        held_up = False  # it has queued behind requests that the node served
         void: Token | None = None  # its refusal says more than the trouble of another node
         reads: dict[asyncio.Future[Reply], Progress] = {}
         self._sending[os.getpid()] += 1
@@ -206,7 +208,9 @@ class Cluster:
             while True:
                 at = now()  # one time for all checks, or a hedge could start while a response is arriving
                 credit = tries.credit()
-                asked, deadline = asked + credit, deadline + credit
+                asked, held_up = asked + credit, held_up or credit > 0
+                if fail_after < math.inf:
+                    deadline += credit
                 if tries.latest in tries.running:
                     due = due + credit if request.repeat or tries.queued else deadline
                     if at >= due and not tries.parked and self._client_is_slow(tries, position):
@@ -269,9 +273,11 @@ class Cluster:
                         if task is tries.latest:
                             due = now() + request.shorten(_pause(error, count, nodes))
 
-            if not self._client_is_slow(tries, position):
-                self._skip(position)
             silence = f"{self._at(position).name}: no response in {round(deadline - began, 2):g} s"
+            if held_up:
+                silence += ", partly spent behind the client's other requests; send fewer at once, or raise timeout"
+            elif not self._client_is_slow(tries, position):
+                self._skip(position)
             if tries.running and not request.repeat and not tries.queued:
                 raise UnavailableError(silence, "no_response")  # an earlier failure would suggest that nothing was done
             if now() < _busy_until(own.values(), request.hedge) and (not failure or failure.code == "unreachable"):

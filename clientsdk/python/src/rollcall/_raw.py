@@ -7,10 +7,12 @@ from typing import Any
 from urllib.parse import parse_qs, quote
 
 from ._cluster import Cluster, Request, given
+from ._lanes import Kind
 
 _NAMESPACED = re.compile(r"/v1/(cluster/release$|(?!tokens|access|ticket-keys|session|node|cluster))")
 # These writes are idempotent with any method, and only people free their quotas.
 _MANAGEMENT = re.compile(r"/v1/(jobs/(?!.*/runs$)|incidents/|silences$|expectations$)")
+_RENEWAL = re.compile(r"/v1/(leases/[^/]+/heartbeat|heartbeats)$")
 
 
 async def request(
@@ -42,6 +44,10 @@ async def request(
     reads, manages = method in ("GET", "HEAD") or path == "/v1/lookup", bool(_MANAGEMENT.match(path))
     call.repeat = reads or manages or method == "PUT" or (method == "DELETE" and "evict" not in values)
     call.quota_is_final = manages or path.startswith("/v1/catalog/nodes")
+    if _RENEWAL.match(path):
+        call.kind = Kind.RENEWAL
+    elif method == "DELETE" and path.startswith("/v1/leases/"):
+        call.kind = Kind.RELEASE
     if method == "PUT":  # or a second try of a registration would replace the first
         call.headers["Idempotency-Key"] = uuid.uuid4().hex
     any_age = values.keys().isdisjoint(("max_stale_ms", "consistency", "at", "at_revision"))

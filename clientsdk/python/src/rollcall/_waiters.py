@@ -2,6 +2,7 @@
 
 Every waiter joins the cluster's queue at once, and that alone decides the order. A lock passes on in the order of
 epochs, so a waiter need not ask while this client has enough waiters ahead of it to fill the lock.
+One more asks all the same, so that its poll is at the node before a quick holder releases the lock.
 """
 
 import asyncio
@@ -32,7 +33,7 @@ class Waiters:
 
     @contextlib.contextmanager
     def queued(self, key: str, epoch: int, limit: int) -> Iterator[asyncio.Event]:
-        """Yield an event that is set once the waiter may be the next to get the lock."""
+        """Yield an event that is set once the waiter is to poll for its turn."""
         queue, waiter = self._queues.setdefault(key, []), _Waiter(epoch, limit)
         bisect.insort(queue, waiter)
         try:
@@ -57,7 +58,7 @@ class Waiters:
 
 def _wake_first(queue: list[_Waiter]) -> None:
     for ahead, waiter in enumerate(queue):
-        if ahead >= waiter.limit:
+        if ahead > waiter.limit:
             return
         waiter.is_next.set()
 
