@@ -90,3 +90,53 @@ func TestResponsesReplacePingsUnderParts(t *testing.T) {
 		})
 	}
 }
+
+// Requests postpone pings, but not the end of a watch on a node that has lost its leader.
+func TestRequestsDoNotDelayTooStale(t *testing.T) {
+	for name, requestEvery := range map[string]time.Duration{"a server's probes": 2250 * time.Millisecond, "a browser's heartbeats": 9500 * time.Millisecond} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := newNode()
+				_, c := servePipes(t, api.Config{Node: n})
+				l := c.openSession(wire.SessionParts)
+				l.request("watch", object{"after": 0}).ok(t)
+
+				// The worst case is an event just after the first tick.
+				lastEvent := time.Now().Add(15*time.Second + time.Millisecond)
+				stop := make(chan struct{})
+				defer close(stop)
+				go func() {
+					event, probes := time.After(time.Until(lastEvent)), time.Tick(requestEvery)
+					for {
+						request := object{"op": "unwatch", "rid": "probe"}
+						select {
+						case <-stop:
+							return
+						case <-event:
+							request = object{"op": "register", "rid": "event", "id": "a", "ttl_ms": 3_600_000}
+						case <-probes:
+						}
+						_ = l.ws.WriteJSON(request) // a failure shows in the reads below
+					}
+				}()
+
+				readUntil := func(text string) {
+					_ = l.ws.SetReadDeadline(time.Now().Add(2 * time.Minute))
+					for frame := []byte(nil); !bytes.Contains(frame, []byte(text)); {
+						var err error
+						if _, frame, err = l.ws.ReadMessage(); err != nil {
+							t.Fatal(err)
+						}
+					}
+				}
+				readUntil(`"registered"`)
+				n.becomes(api.Status{Leader: "n2", Staleness: time.Minute, StalenessKnown: true})
+				readUntil(string(wire.CodeTooStale))
+
+				if took := time.Since(lastEvent); took > 30*time.Second {
+					t.Errorf("the watch ended %v after its last event, want at most 30 s", took)
+				}
+			})
+		})
+	}
+}

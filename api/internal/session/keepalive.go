@@ -4,6 +4,8 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
+
+	"github.com/rollcall/rollcall/api/wire"
 )
 
 // pingStep is how much earlier than after pingInterval a ping may be; see alignTime.
@@ -21,29 +23,37 @@ func (s *Server) pingTimeAfter(t time.Time) time.Time {
 	return s.alignTime(t.Add(pingInterval), pingStep)
 }
 
-// handlePingTime sends the ping that is due, unless a request has postponed it.
-func (w *writer) handlePingTime(now time.Time) {
+// keepAlive sends a ping if one is due that no request has postponed. Nothing postpones a tick.
+func (w *writer) keepAlive(now time.Time) {
 	w.mu.Lock()
-	w.pingAt = w.server.pingTimeAfter(w.requestedAt)
-	pings := !w.hasParts || !w.pingAt.After(now) || w.window.awaitsPong()
+	if postponed := w.server.pingTimeAfter(w.requestedAt); w.hasParts && !w.window.awaitsPong() && postponed.After(w.pingAt) {
+		w.pingAt = postponed
+	}
+	pings := !now.Before(w.pingAt)
 	if pings {
 		w.pingAt = w.server.pingTimeAfter(now)
 		w.queueFrameLocked(framePing, w.window.payload(), 0)
 	}
-	if pings || !now.Before(w.tickAt) {
+
+	ticks := pings || !now.Before(w.tickAt)
+	if ticks {
 		w.tickAt, w.tickDue = w.server.pingTimeAfter(now), true
 		w.window.tick()
 	}
-	stuck := w.window.required && w.window.isStuck(now)
+	stuck := ticks && w.window.required && w.window.isStuck(now)
 	w.mu.Unlock()
 
+	// Bookmarks can wait for a write, but the news that this node is stale cannot.
+	if ticks && !pings && w.server.CheckQuiet(wire.Unknown) != nil {
+		w.queueBookmarks()
+	}
 	if stuck {
 		w.server.Metrics.SlowSessions.Inc()
 		w.closeWith(&closeReason{code: websocket.ClosePolicyViolation, text: "the client does not respond to pings"})
 	}
 }
 
-// queueBookmarks is called before a write that is needed anyway.
+// queueBookmarks gives the watches the tick that is due, usually before a write that is needed anyway.
 func (w *writer) queueBookmarks() {
 	if w.tickDue {
 		w.tickDue = false

@@ -305,7 +305,7 @@ func (w *writer) sendClose(reason *closeReason) {
 // setTimer sets the timer to the first time at which something is due.
 func (w *writer) setTimer() {
 	next := w.pingAt
-	for _, at := range [...]time.Time{w.drainDeadline, w.redeliverAt, w.retryAt, w.waiveAt} {
+	for _, at := range [...]time.Time{w.tickAt, w.drainDeadline, w.redeliverAt, w.retryAt, w.waiveAt} {
 		if !at.IsZero() && at.Before(next) {
 			next = at
 		}
@@ -320,9 +320,7 @@ func (w *writer) setTimer() {
 func (w *writer) handleTimer() {
 	now := time.Now()
 	w.timerAt, w.retryAt, w.waiveAt = time.Time{}, time.Time{}, time.Time{}
-	if !now.Before(w.pingAt) {
-		w.handlePingTime(now)
-	}
+	w.keepAlive(now)
 	if !w.redeliverAt.IsZero() && !now.Before(w.redeliverAt) {
 		w.markDueMailboxes(now)
 	}

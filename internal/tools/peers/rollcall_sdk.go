@@ -108,7 +108,7 @@ func (w sdkWriter) end(ctx context.Context, l lease) error {
 	return err
 }
 
-// idleCycle covers three heartbeats of the JavaScript client, and two pings of a node.
+// idleCycle covers three heartbeats of the JavaScript client, and two ticks of a node's keepalive.
 func (r *rollcall) idleCycle() time.Duration { return 30 * time.Second }
 
 // invite registers a new key, signs the tickets, and waits until every node accepts them.
