@@ -16,7 +16,7 @@ from typing import Any, NamedTuple
 from urllib.parse import quote, urlencode
 
 from ._endpoint import Endpoint, NoResponseError
-from ._engine import Notifier, first, jitter, now, refuse_greenlets
+from ._engine import Notifier, engine, first, jitter, now, refuse_greenlets
 from ._errors import RollcallError, UnavailableError, log
 from ._http import Response, TooLargeError
 from ._lanes import Kind, Slot
@@ -26,6 +26,8 @@ from ._tries import Tries
 from ._trust import Credentials, Token
 
 TRY_TIMEOUT = 6.0  # the longest that a silent node delays the next try; a node waits up to 5 s for a leader
+# Under overload, each request leaves the queue just before its deadline. If it ended there, none would be served.
+LAST_RESPONSE_WAIT = 1.0
 MAX_STALENESS_MS = 10_000
 WARN_EVERY = 60.0
 _DENIED = ("unauthenticated", "forbidden")
@@ -145,9 +147,10 @@ class Cluster:
     async def _call(self, request: Request, timeout: float | None) -> Reply:
         """With a timeout of its own, the request also ends when the client is closed."""
         self.check_open()
+        lag = engine().take_lag()
         if timeout is None:
-            return await self.send(request, self.timeout)
-        reply = await first(self.send(request, timeout), self.changed.until(lambda: self.closed))
+            return await self.send(request, self.timeout, lag=lag)
+        reply = await first(self.send(request, timeout, lag=lag), self.changed.until(lambda: self.closed))
         if reply is None:
             raise RollcallError("the client is closed", "closed")
         return reply
@@ -186,21 +189,22 @@ class Cluster:
         timeout = request.longest_wait + min(limit, max(self.timeout, TRY_TIMEOUT) + slack)
         return await self.send(request, timeout, fail_after=TRY_TIMEOUT)
 
-    async def send(self, request: Request, timeout: float, fail_after: float = math.inf) -> Reply:
+    async def send(self, request: Request, timeout: float, fail_after: float = math.inf, lag: float = 0) -> Reply:
         """Ask one node after another. A slow try continues beside the next, and the first response counts.
 
         One try per node may last until the timeout. After `fail_after`, the call ends as soon as no try is running.
         With `until_silent`, the next try and the timeout are put off while a response is arriving.
         Time in a queue that moves says nothing about the node, so it puts off the next try. It puts off the timeout
-        only with `fail_after`, whose caller would just queue again.
+        only with `fail_after`, whose caller would just queue again. `lag` is the part of the timeout that has passed.
         """
         refuse_greenlets()  # gunicorn patches a worker after post_fork
-        nodes, deadline, due = len(self.endpoints), now() + timeout, now()
+        began, nodes = now() - lag, len(self.endpoints)
+        deadline = began + timeout
         tries = Tries[Reply]()
         failure: RollcallError | None = None
-        began = asked = first_due = now()
+        due = asked = first_due = now()
         count = refusals = position = 0
-        held_up = False  # it has queued behind requests that the node served
+        held_up = lag > timeout / 2  # it has queued behind other calls, and not for a silent node
         void: Token | None = None  # its refusal says more than the trouble of another node
         reads: dict[asyncio.Future[Reply], Progress] = {}
         self._sending[os.getpid()] += 1
@@ -211,6 +215,8 @@ class Cluster:
                 asked, held_up = asked + credit, held_up or credit > 0
                 if fail_after < math.inf:
                     deadline += credit
+                if held_up and count == 1 and tries.running:
+                    deadline = max(deadline, tries.admitted + LAST_RESPONSE_WAIT)
                 if tries.latest in tries.running:
                     due = due + credit if request.repeat or tries.queued else deadline
                     if at >= due and not tries.parked and self._client_is_slow(tries, position):
@@ -296,6 +302,10 @@ class Cluster:
             self._sending[os.getpid()] -= 1
             if self.closed and not self._sending[os.getpid()]:  # the releases at the end share their connections
                 self.disconnect()
+
+    def served_since(self, time: float) -> bool:
+        """Report whether the queue of calls has moved since then."""
+        return self._at(self._position).lanes.lanes[Kind.CALL].moved > time
 
     def _at(self, position: int) -> Endpoint:
         return self.endpoints[position % len(self.endpoints)]

@@ -1,8 +1,10 @@
 """A lease that waits for a lock, and then holds it."""
 
 import asyncio
+import functools
 import math
 import os
+import random
 import re
 import socket
 from collections.abc import Mapping
@@ -20,11 +22,20 @@ MIN_JOIN_WAIT = 2.0  # a shorter wait for the lock still leaves this long to rea
 ASK_EVERY = 1.0  # for a waiter that may not keep a long poll open
 SUSPECT_AFTER = 10.0  # a caller that may be waiting for itself is warned after this long
 
+_holders: dict[str, set["Contender"]] = {}  # those that are still renewed, by the key of the lock
+
+
+@functools.lru_cache(maxsize=1)
+def _id_source(pid: int) -> tuple[str, random.Random]:
+    """Ask the system once per process. Each system call gives up the GIL, and a busy engine keeps it for 5 ms."""
+    return re.sub(r"\..*|[^A-Za-z0-9_-]", "", socket.gethostname()), random.Random()
+
 
 class Contender(Keeper):
     """Wait for a lock, in the order of arrival, and return it. Work only while its `held` is true.
 
-    After `wait` seconds the call raises LockedError. Up to `limit` callers hold the lock at once.
+    After `wait` seconds the call raises LockedError, or UnavailableError if it has not reached the cluster.
+    Up to `limit` callers hold the lock at once.
     The lock is lost `stop_margin` before its lease can expire, and after `max_hold`. While `health` raises,
     returns False or hangs, it is not renewed. A release waits until it has been held for `min_hold`.
     An exception in the `with` block opens an incident, unless `report_errors` is false.
@@ -69,12 +80,24 @@ class Contender(Keeper):
             self._check_margin()
 
     def _new_id(self) -> str:
-        host = re.sub(r"\..*|[^A-Za-z0-9_-]", "", socket.gethostname())[len(self._mark) - 26 :].lstrip("-")
-        return f"{self._lock_key}:{self._mark}{host or 'host'}-{os.urandom(5).hex()}"
+        host, generator = _id_source(os.getpid())
+        host = host[len(self._mark) - 26 :].lstrip("-")
+        return f"{self._lock_key}:{self._mark}{host or 'host'}-{generator.randbytes(5).hex()}"
 
     @property
     def margin(self) -> float:
         return self._margin or self.ttl / 4
+
+    @property
+    def subject(self) -> str:
+        return f"lock {self.name}"
+
+    @property
+    def join_wait(self) -> float:
+        if self.wait:
+            return max(self.wait, MIN_JOIN_WAIT)
+        # If another machine has run the job during an outage of half of min_hold, it still holds the lock.
+        return min(max(self._min_hold / 2, 1), 60) if self._min_hold else self.cluster.timeout
 
     def _check_margin(self) -> None:
         if not 0 < self.margin <= self.ttl / 2:
@@ -109,8 +132,8 @@ class Contender(Keeper):
 
     def _taken_by_caller(self) -> list["Contender"]:
         """Return the holders of this lock that the caller's thread or task has acquired, and that are still renewed."""
-        own = (k for k in keepers if k.caller.worker is self.caller.worker and k.admitted and not k.inherited())
-        return [k for k in own if isinstance(k, Contender) and k._lock == self._lock and k.task and not k.task.done()]
+        own = (k for k in _holders.get(self._lock_key, ()) if k.caller.worker is self.caller.worker and k.admitted)
+        return [k for k in own if k._lock == self._lock and not k.inherited() and k.task and not k.task.done()]
 
     def prepare(self) -> None:
         if self.wait and sum(id(k.caller.block) in self.caller.stack for k in self._taken_by_caller()) >= self._limit:
@@ -119,16 +142,21 @@ class Contender(Keeper):
     async def start(self) -> None:
         await super().start()
         self._acquired = now()
+        if self.task:
+            _holders.setdefault(self._lock_key, set()).add(self)
+            self.task.add_done_callback(self._forget)
 
-    async def admit(self) -> None:
+    def _forget(self, _: object) -> None:
+        _holders[self._lock_key].remove(self)
+        if not _holders[self._lock_key]:
+            del _holders[self._lock_key]
+
+    async def admit(self, began: float) -> None:
         def ready() -> bool:  # a waiter whose renewals fail would have to give the lock up at once
             return self._has_turn and self.expires - now() > self.margin + self.ttl / 12
 
-        # If another machine has run the job during an outage of half of min_hold, it still holds the lock.
-        outage = min(max(self._min_hold / 2, 1), 60) if self._min_hold else self.cluster.timeout
-        began, join_wait = now(), max(self.wait, MIN_JOIN_WAIT) if self.wait else outage
-        await self.changed.until(lambda: self.epoch or self.over(), began + join_wait)
-        deadline = began + (join_wait if self._has_turn else self.wait)
+        await self.await_grant(lambda: self.epoch or self.over(), began)
+        deadline = began + (self.join_wait if self._has_turn else self.wait)
         await self.changed.until(lambda: ready() or self.over(), min(deadline, began + SUSPECT_AFTER))
         if now() >= began + SUSPECT_AFTER and len(self._taken_by_caller()) >= self._limit:
             self.cluster.warn("a thread or task that has acquired a lock may be waiting for itself", self.name)

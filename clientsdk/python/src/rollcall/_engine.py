@@ -27,6 +27,7 @@ Coro = Coroutine[Any, Any, T]
 # Each system call gives up the GIL, and getting it back takes about 5 ms per busy thread. So a loop
 # that has tasks to run polls its sockets only once in this many turns.
 POLL_EVERY = 16
+POLL_AFTER = 0.02  # or after this long, so that the long turns of a burst do not hold up the responses
 STARTS_PER_TURN = 8  # of submissions, so that renewals run between those of a burst
 SIGNAL_CHECK = 0.2  # how often a blocked main thread runs the handlers of signals that did not wake it
 
@@ -54,11 +55,11 @@ class _Selector(_BaseSelector):
         self.busy = threading.RLock()  # held by the loop's thread, except while it waits
         self.idle = False  # the loop waits, and has nothing to run
         self.when_idle: dict[Callable[[], object], None] = {}  # each is called once, in place of a wait
-        self._turns = 0
+        self._turns, self._polled = 0, now()
 
     def select(self, timeout: float | None = None) -> list[tuple[selectors.SelectorKey, int]]:
         self._turns = self._turns + 1 if timeout == 0 else 0
-        if self._turns % POLL_EVERY:
+        if self._turns % POLL_EVERY and now() < self._polled + POLL_AFTER:
             return []
         if timeout == 0 or not self.when_idle:
             return self._wait(timeout)
@@ -75,7 +76,7 @@ class _Selector(_BaseSelector):
         try:
             return super().select(timeout and min(timeout, 0.5))  # this timeout stands still during a suspend
         finally:
-            self.idle = False
+            self.idle, self._polled = False, now()
             self.busy.acquire()
 
     def await_idle(self) -> None:
@@ -115,6 +116,9 @@ class Engine:
         self._tasks: set[asyncio.Future[Any]] = set()  # the loop itself keeps only weak references
         self._calls: dict[Hashable, asyncio.Future[Any]] = {}
         self._starts: deque[Callable[[], object]] = deque()
+        self._urgent_starts: deque[Callable[[], object]] = deque()
+        self._starting = False  # `_start_some` is scheduled
+        self.lags: dict[object, float] = {}  # by task: how long its submission has waited for its turn
 
     def _run(self) -> None:
         with self.selector.busy:
@@ -129,19 +133,36 @@ class Engine:
 
     def _forget(self, task: asyncio.Future[Any]) -> None:
         self._tasks.discard(task)
+        self.lags.pop(task, None)
         if not task.cancelled():
             task.exception()
 
-    def start_in_turn(self, start: Callable[[], object]) -> None:
-        self._starts.append(start)
-        if len(self._starts) == 1:
+    def take_lag(self) -> float:
+        """Return how long the current call has waited for the engine. That counts towards its first deadline only."""
+        return self.lags.pop(asyncio.current_task(), 0)
+
+    def start_in_turn(self, start: Callable[[], object], urgent: bool) -> None:
+        """Any thread may call this. It wakes the loop only if it must, because that gives up the GIL."""
+        (self._urgent_starts if urgent else self._starts).append(start)
+        if not self._starting:
+            self.call_soon(self._resume_starts)
+
+    def call_soon(self, function: Callable[[], object]) -> None:
+        # An empty context, or a lease would keep the caller's context variables alive.
+        self.loop.call_soon_threadsafe(function, context=contextvars.Context())
+
+    def _resume_starts(self) -> None:
+        if not self._starting and (self._urgent_starts or self._starts):
+            self._starting = True
             self.loop.call_soon(self._start_some)
 
     def _start_some(self) -> None:
-        if len(self._starts) > STARTS_PER_TURN:
-            self.loop.call_soon(self._start_some)
-        for _ in range(min(len(self._starts), STARTS_PER_TURN)):
-            self._starts.popleft()()
+        for _ in range(STARTS_PER_TURN):
+            if starts := self._urgent_starts or self._starts:
+                starts.popleft()()
+
+        self._starting = False  # before the look at the queues, so that no submission is missed
+        self._resume_starts()
 
     def in_thread(self, key: Hashable, function: Callable[[], T], fork_wait: float = 0) -> asyncio.Future[T]:
         """Call a function that may hang, or join the running call with that key.
@@ -248,21 +269,20 @@ class Submission(Generic[T]):
     def __init__(self, work: Coro[T], done: Callable[[asyncio.Future[T]], object] = lambda _: None) -> None:
         self._engine, self._work, self._done = engine(), work, done
         self._task: asyncio.Future[T] | None = None
+        self._submitted = now()
 
-    def start(self) -> None:
-        self._on_engine(lambda: self._engine.start_in_turn(self._begin))
+    def start(self, urgent: bool = False) -> None:
+        """Urgent work, such as a release, passes the submissions that wait for their turn."""
+        self._engine.start_in_turn(self._begin, urgent)
 
     def cancel(self) -> None:
         # One more turn of the loop lets the work begin, so that a release is never cancelled unseen.
-        self._on_engine(lambda: self._engine.loop.call_soon(self._begin().cancel))
-
-    def _on_engine(self, function: Callable[[], object]) -> None:
-        # An empty context, or a lease would keep the caller's context variables alive.
-        self._engine.loop.call_soon_threadsafe(function, context=contextvars.Context())
+        self._engine.call_soon(lambda: self._engine.loop.call_soon(self._begin().cancel))
 
     def _begin(self) -> asyncio.Future[T]:
         if not self._task:
             self._task = self._engine.spawn(self._work)
+            self._engine.lags[self._task] = now() - self._submitted
             self._task.add_done_callback(self._done)
         return self._task
 
@@ -277,7 +297,7 @@ def _check_caller(work: Coro[T]) -> None:
         raise
 
 
-def run(work: Coro[T], timeout: float = math.inf) -> T:
+def run(work: Coro[T], timeout: float = math.inf, urgent: bool = False) -> T:
     """Run work on the engine and block until it ends. Ctrl-C cancels it, and so does a timeout, with TimeoutError."""
     _check_caller(work)
     ended: list[asyncio.Future[T]] = []
@@ -293,7 +313,7 @@ def run(work: Coro[T], timeout: float = math.inf) -> T:
     longest = SIGNAL_CHECK if threading.get_ident() == threading.main_thread().ident else 3600
     submission, deadline = Submission(work, done), time.monotonic() + timeout
     try:
-        submission.start()
+        submission.start(urgent)
         while not running.acquire(timeout=max(min(deadline - time.monotonic(), longest), 0)):
             if time.monotonic() >= deadline:
                 raise TimeoutError("timed out")
@@ -306,7 +326,7 @@ def run(work: Coro[T], timeout: float = math.inf) -> T:
     return ended[0].result()
 
 
-async def run_async(work: Coro[T]) -> T:
+async def run_async(work: Coro[T], urgent: bool = False) -> T:
     """Run work on the engine and await it from another loop."""
     _check_caller(work)
     loop = asyncio.get_running_loop()
@@ -318,7 +338,7 @@ async def run_async(work: Coro[T]) -> T:
 
     submission = Submission(work, done)
     try:
-        submission.start()
+        submission.start(urgent)
         task = await result.get()
     except (asyncio.CancelledError, KeyboardInterrupt, SystemExit):
         submission.cancel()

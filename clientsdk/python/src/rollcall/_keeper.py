@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from ._backlog import Send, deliver
 from ._caller import Caller
 from ._calls import listed
-from ._cluster import TRY_TIMEOUT, Cluster, Request, check_seconds, escape, given, millis
+from ._cluster import LAST_RESPONSE_WAIT, TRY_TIMEOUT, Cluster, Reply, Request, check_seconds, escape, given, millis
 from ._endpoint import parse_ip
 from ._engine import Notifier, engine, finish_forks, first, jitter, joined, now, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
@@ -28,6 +28,7 @@ from ._exits import (
     in_multiprocessing_child,
     watch_system_exit,
 )
+from ._intake import intake_of
 from ._lanes import MAX_ACTIVE, Kind
 from ._servers import at_celery_exit, find_server, require_background, uwsgi_lacks
 from ._settler import Settler
@@ -115,6 +116,7 @@ class Keeper:
         self.error: Exception | None = None  # why the lease is lost for good
         self.trouble: RollcallError | None = None  # why it is not renewed at present
         self.admitted = False  # the caller has got the lease
+        self.abandoned = False  # the caller will never get it
         self.unwell = False  # the health check is running or has failed
         self.task: asyncio.Future[None] | None = None
         self.leaving: asyncio.Future[None] | None = None
@@ -122,6 +124,8 @@ class Keeper:
         self._exclusive, self._pid, self._seq = exclusive, os.getpid(), 0
         self._key = ""  # of a registration whose result is unknown
         self._key_sent = math.inf  # when its first try left the client's queue
+        self._got_turn = -math.inf  # when it left the intake
+        self._backlogged = False  # the client's other calls took most of the caller's wait
         self._draining, self._drained_epoch = False, 0
         self._unchecked_until = -math.inf  # a server that is stopping has closed its port
         self._new_meta: dict[str, str] | None = None  # moves into `body` once the cluster has accepted it
@@ -135,6 +139,15 @@ class Keeper:
     @property
     def margin(self) -> float:
         return 0
+
+    @property
+    def subject(self) -> str:
+        return f"lease {self.id}"
+
+    @property
+    def join_wait(self) -> float:
+        """How long the caller waits for the first registration."""
+        return self.wait or self.cluster.timeout
 
     def inherited(self) -> bool:
         return self._pid != os.getpid()
@@ -162,10 +175,19 @@ class Keeper:
         if in_multiprocessing_child():
             before_child_exit(leave_all)
 
+        lag = engine().take_lag()
+        if self.blocks and lag >= self.join_wait:  # the cheapest way to fail, which lets the engine catch up
+            self._backlogged = self.abandoned = True
+            raise self.unavailable()
+
         keepers.add(self)
         self.task = engine().spawn(self._keep())
         if self.blocks:
-            await self.admit()
+            try:
+                await self.admit(now() - lag)
+            except Exception:
+                await self.abandon()  # at once, or its registration could still leave the queue
+                raise
         self.admitted = True
         engine().spawn(self.guard())
         if self.body["service"] and (stopping := find_server()):
@@ -200,16 +222,33 @@ class Keeper:
         with contextlib.suppress(RollcallError):  # `hold` repeats it
             await self.drain()
 
-    async def admit(self) -> None:
-        """Return when the caller may have the lease."""
-        await self.changed.until(lambda: self.held() or self.over(), now() + (self.wait or self.cluster.timeout))
+    async def admit(self, began: float) -> None:
+        """Return when the caller, which has waited since `began`, may have the lease."""
+        await self.await_grant(lambda: self.held() or self.over(), began)
         self.check()
         if not self.held():
             raise self.unavailable()
 
+    async def await_grant(self, done: Callable[[], object], began: float) -> None:
+        """Wait for the first registration, and a little longer if the client's backlog has made it late."""
+        halfway = began + self.join_wait / 2
+        started_late = now() > halfway
+        await self.changed.until(done, began + self.join_wait)
+        if done():
+            return
+
+        sent_late = bool(self._key) and self._key_sent > halfway and self.cluster.served_since(began)
+        self._backlogged = started_late or sent_late
+        if self._backlogged:
+            await self.changed.until(done, self._got_turn + LAST_RESPONSE_WAIT)
+
     def unavailable(self) -> RollcallError:
-        nodes = ", ".join(endpoint.name for endpoint in self.cluster.endpoints)
-        return self.trouble or UnavailableError(f"{self.id} was not registered in time at {nodes}", "unreachable")
+        if self._backlogged:
+            why = ", mostly spent behind the client's other requests; start fewer at once, or raise wait"
+        else:
+            why = " at " + ", ".join(endpoint.name for endpoint in self.cluster.endpoints)
+        message = f"{self.subject} was not registered in {self.join_wait:g} s{why}"
+        return self.trouble or UnavailableError(message, "unreachable")
 
     async def sleep(self, seconds: float = math.inf) -> bool:
         """Sleep, but wake when the lease or lock is released or lost for good. Return False in that case."""
@@ -259,7 +298,7 @@ class Keeper:
                 request.yields, request.before_try = not self.margin, self._before_registration
                 if self.admitted and self.epoch:  # others already miss this lease
                     request.kind = Kind.RENEWAL
-                grant = (await self.cluster.attempt(request)).data
+                grant = (await self._send_registration(request)).data
             except RollcallError as error:
                 if continues and error.problem.get("field") == "continues":  # an older node
                     continues = None
@@ -277,7 +316,20 @@ class Keeper:
                 self.extend(self._key_sent)
                 return grant
 
+    async def _send_registration(self, request: Request) -> Reply:
+        if self.epoch or self._key_sent < math.inf:
+            return await self.cluster.attempt(request)
+
+        intake = intake_of(self.cluster)
+        try:
+            await intake.enter(self)
+            self._got_turn = now()
+            return await self.cluster.attempt(request)
+        finally:
+            intake.leave(self)
+
     def _before_registration(self) -> None:
+        intake_of(self.cluster).leave(self)
         if self.leaving:  # the release counts on a key that was not sent to stay unused
             raise asyncio.CancelledError
         self._key_sent = min(self._key_sent, now())  # a retry gets the first try's grant, which is not extended
@@ -436,7 +488,7 @@ class Keeper:
 
     async def abandon(self) -> None:
         """End a lease that the caller never got."""
-        self.admitted = False
+        self.admitted, self.abandoned = False, True
         await self.end(None, ABANDON_WAIT)
 
     async def end(self, failure: str | None, timeout: float, delay: float = 0) -> None:
@@ -459,7 +511,8 @@ class Keeper:
         if failure is not None and not (self.epoch or self.error or self._parent):
             self._key = self._key or uuid.uuid4().hex  # a program that cannot start has no lease to report that with
         try:
-            await deliver(self.cluster, lambda send: self._send_release(send, failure), self.ttl, not self._key)
+            if self.epoch or self._key:
+                await deliver(self.cluster, lambda send: self._send_release(send, failure), self.ttl, not self._key)
         except RollcallError as error:
             if self.epoch and not end_cause(error) and error.code != "id_taken":
                 self.cluster.warn("a lease is not released, and ends after its TTL", f"{self.id}: {error}")

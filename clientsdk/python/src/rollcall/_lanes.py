@@ -50,6 +50,7 @@ class Slot:
         self.queued = True
         self.far_back = len(self._lane.queue) >= MAX_ACTIVE
         self.reserved: Idle | None = None
+        self.admitted = -math.inf  # when it left the queue
         self.started = False
         self.connection: Connection | None = None
         self._since = self._credited = now()  # the node's silence counts from here
@@ -64,6 +65,7 @@ class Slot:
 
     def admit(self) -> None:
         self._since, self.queued = max(self._since, self._lane.moved), False
+        self.admitted = now()
         self.turn.set_result(None)
 
     def credit(self) -> float:
@@ -92,13 +94,14 @@ class Slot:
         self._lane.moved = now()
 
     def leave(self, _: object = None) -> None:
-        if self.reserved:
-            self.reserved.connection.sock.close()
-            self.reserved = None
-
         self._lane.queue.pop(self, None)
         self._lane.active.discard(self)
-        self._lanes.dispatch()
+
+        unused, self.reserved = self.reserved, None
+        if unused:
+            self._lanes.pass_on(unused)
+        else:
+            self._lanes.dispatch()
 
 
 class Lanes:
@@ -133,6 +136,13 @@ class Lanes:
                     slot.reserved = self._idle.pop() if self._idle else None
                     lane.active.add(slot)
                     slot.admit()
+
+    def pass_on(self, unused: Idle) -> None:
+        """Give the connection of a try that ended at its turn to the next one. A busy engine would not replace it."""
+        self._idle.append(unused)
+        self.dispatch()
+        if self._idle and self._idle[-1] is unused:  # the client may be closed by now
+            self._idle.pop().connection.sock.close()
 
     def _grow(self) -> None:
         self.dispatch(may_open=True)

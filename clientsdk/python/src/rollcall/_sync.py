@@ -74,13 +74,14 @@ class _Holder(BaseLease):
             run(keeper.start())
             return cls(keeper)
         except BaseException:
-            run(keeper.abandon())
+            if not keeper.abandoned:
+                run(keeper.abandon(), urgent=True)
             raise
 
     def __enter__(self: H) -> H:
         self._enter(Caller(threading.current_thread()))
         if self.error and self._core.blocks:  # the block must not begin
-            run(self._core.exit(None))
+            run(self._core.exit(None), urgent=True)
             raise self.error
         return self
 
@@ -91,7 +92,7 @@ class _Holder(BaseLease):
             Submission(self._core.exit(raised)).start()
         else:
             with self._ending():
-                run(self._core.exit(raised))
+                run(self._core.exit(raised), urgent=True)
 
 
 class Lease(_Holder):
@@ -116,7 +117,7 @@ class Lock(_Holder, BaseLock):
     def release(self, failed: str | None = None) -> None:
         """Hand the lock on, as a failure if `failed` gives a reason. Call this only when the work has stopped."""
         with self._ending():
-            run(self._core.leave(failed))
+            run(self._core.leave(failed), urgent=True)
 
 
 def _events(watch: Watch) -> Stream[Event]:

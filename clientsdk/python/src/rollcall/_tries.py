@@ -1,6 +1,7 @@
 """The tries of one request, and their places in the lanes."""
 
 import asyncio
+import math
 from collections.abc import Callable
 from typing import Any, Generic
 
@@ -23,6 +24,11 @@ class Tries(Generic[T]):
     def queued(self) -> bool:
         """Whether the latest try has not left its queue, and so has sent nothing."""
         return bool(self._slot and self._slot.queued)
+
+    @property
+    def admitted(self) -> float:
+        """When the latest try left its queue."""
+        return self._slot.admitted if self._slot else -math.inf
 
     @property
     def parked(self) -> bool:

@@ -121,14 +121,14 @@ class _Holder(BaseLease):
     async def __aenter__(self: H) -> H:
         self._enter(_caller())
         if self.error and self._core.blocks:  # the block must not begin
-            await run_async(self._core.exit(None))
+            await run_async(self._core.exit(None), urgent=True)
             raise self.error
         return self
 
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
         if self._can_exit():
             with self._ending():
-                await run_async(self._core.exit(raised))
+                await run_async(self._core.exit(raised), urgent=True)
 
 
 class _Starting(Generic[H]):
@@ -154,7 +154,8 @@ class _Starting(Generic[H]):
             await run_async(keeper.start())
             return self._holder
         except (Exception, asyncio.CancelledError, KeyboardInterrupt, SystemExit):
-            await run_async(keeper.abandon())
+            if not keeper.abandoned:
+                await run_async(keeper.abandon(), urgent=True)
             raise
 
     def __await__(self) -> Generator[Any, None, H]:
@@ -189,7 +190,7 @@ class Lock(_Holder, BaseLock):
     async def release(self, failed: str | None = None) -> None:
         """Hand the lock on, as a failure if `failed` gives a reason. Call this only when the work has stopped."""
         with self._ending():
-            await run_async(self._core.leave(failed))
+            await run_async(self._core.leave(failed), urgent=True)
 
 
 def _events(watch: Watch) -> Stream[Event]:
