@@ -54,6 +54,7 @@ const (
 var (
 	errNoSlot    = fmt.Errorf("%w, while the request waited behind others that got no response", context.DeadlineExceeded)
 	errWithdrawn = errors.New("the request was withdrawn before it was sent")
+	errBacklog   = errors.New("the request was not sent: it waited behind this client's other requests")
 )
 
 // gate limits the requests in flight to one node, over HTTP or on a session. Requests queue here and
@@ -77,6 +78,7 @@ type lane struct {
 	load, window int
 	responses    int           // since the window grew
 	fastest      time.Duration // of the responses; 0 before the first
+	latency      time.Duration // the moving average of the responses
 	lastResponse time.Time     // failures do not count
 	lastBusy     time.Time     // when half of the window was in use
 	queue        list.List     // of *place
@@ -99,7 +101,9 @@ func newGate(size, window int) *gate {
 type place struct {
 	waitsIn  atomic.Pointer[lane] // nil before and after the wait
 	excused  atomic.Int64         // the last result of backlog
+	skipped  atomic.Bool          // its turn came too late, so it has no slot although admitted is closed
 	since    time.Time
+	useBy    time.Time // see call.useBy
 	deadline time.Time // zero unless the try is a renewal
 	weight   int
 	admitted chan struct{}
@@ -116,6 +120,16 @@ func (p *place) backlog() time.Duration {
 	}
 	return time.Duration(p.excused.Load())
 }
+
+// isTooLate reports whether the caller would probably give up before the response. Under overload that
+// goes for the head of the queue all the time, so sending such requests would leave none that succeeds.
+// Only the last quarter of a wait is at stake, because the latency may stem from a stall that is over.
+func (p *place) isTooLate(latency time.Duration) bool {
+	return !p.useBy.IsZero() && time.Until(p.useBy) < min(2*latency, p.useBy.Sub(p.since)/4)
+}
+
+// isHeldBack reports whether the try is queued or was skipped.
+func (p *place) isHeldBack() bool { return p != nil && (p.waitsIn.Load() != nil || p.skipped.Load()) }
 
 // withdraw reports whether the try was still queued. If so, it will never be sent.
 func (p *place) withdraw() bool { return p.waitsIn.Swap(nil) != nil }
@@ -143,6 +157,8 @@ func (c *Client) admit(ctx context.Context, g *gate, host string, k *call, weigh
 	left, err := p.await(ctx, c.limitOf(*k))
 	if !p.withdraw() {
 		err = errWithdrawn
+	} else if p.skipped.Load() {
+		err = errBacklog
 	} else if err == errNoSlot || errors.Is(err, errNodeSilent) {
 		err = &NoAnswerError{Endpoint: host, Err: notSentError{err}}
 	}
@@ -201,7 +217,7 @@ func (l *lane) enter(k *call, weight int) (*place, *list.Element) {
 	}
 
 	p := cmp.Or(k.place, new(place))
-	p.since, p.weight, p.admitted = time.Now(), weight, make(chan struct{})
+	p.since, p.useBy, p.weight, p.admitted = time.Now(), k.useBy, weight, make(chan struct{})
 	if k.priority() == forRenewal {
 		p.deadline = p.since.Add(cmp.Or(k.patience, wire.DefaultTTL))
 	}
@@ -263,7 +279,9 @@ func (s slot) release(err error) {
 
 	if served {
 		l.lastResponse = time.Now()
-		l.grow(l.lastResponse.Sub(s.taken))
+		rtt := l.lastResponse.Sub(s.taken)
+		l.latency += (rtt - l.latency) / 8
+		l.grow(rtt)
 	}
 	l.gate.admitQueued()
 }
@@ -308,7 +326,10 @@ func (g *gate) admitQueued() {
 		l := &g.lanes[i]
 		for l.queue.Len() > 0 {
 			p, _ := l.queue.Front().Value.(*place)
-			if !l.take(p.weight) {
+			if p.isTooLate(l.latency) {
+				p.weight = 0
+				p.skipped.Store(true)
+			} else if !l.take(p.weight) {
 				break
 			}
 			l.queue.Remove(l.queue.Front())

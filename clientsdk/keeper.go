@@ -265,6 +265,10 @@ func (k *keeper) acquireLease(ctx context.Context) error {
 			}
 			return context.Cause(ctx)
 		}
+		if errors.Is(err, errBacklog) {
+			asked = time.Until(k.lease.lock.deadline) + time.Minute // the caller ends the lease at its deadline
+			continue
+		}
 		if asked = RetryAfter(err); k.client.credentials.wasReplaced(token, err) {
 			continue
 		}
@@ -332,7 +336,7 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	c.patience = min(k.pace.registerTry(), c.limit)
 	body, lock := reg.toWire(), &k.lease.lock
 	body.Lock, body.LockLimit, body.LockTry = lock.key, lock.limit, lock.try
-	body.Continues = k.continues
+	body.Continues, c.useBy = k.continues, lock.deadline
 	if k.lease.currentHold().epoch == 0 {
 		body.Choice = k.lease.choice.toWire(k.client.clock)
 	}

@@ -67,6 +67,8 @@ type lockRequest struct {
 	margin time.Duration
 	reg    Registration
 
+	deadline time.Time // of the wait; zero if it has none
+
 	health           func(context.Context) error
 	minHold, maxHold time.Duration
 	scoped           bool // Lead releases the lock, so the caller cannot forget to

@@ -43,6 +43,7 @@ func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, err
 	}
 	ctx, stop := c.untilSelfBlocked(ctx, &r)
 	defer stop()
+	r.deadline, _ = ctx.Deadline()
 	err := cmp.Or(c.checkLockNamespace(), checkLockName(r.name), r.checkMargin(r.reg.TTL), r.checkHolds(), context.Cause(ctx))
 	for err == nil {
 		r.reg.ID = lockname.NewID(r.key, hostname(), r.perRequest)
@@ -127,10 +128,21 @@ func (w *lockWaiter) wait(caller context.Context) (err error) {
 	if err == nil {
 		err = w.awaitTimeLeft(ctx, l.lock.stopMargin(l.TTL())+l.TTL()/12)
 	}
-	if last := cmp.Or(w.failure, l.Status().Err); err != nil && caller.Err() != nil && last != nil {
+	if last := cmp.Or(w.failure, l.Status().Err, w.backlog()); err != nil && caller.Err() != nil && last != nil {
 		err = fmt.Errorf("%w (%w)", context.Cause(caller), last)
 	}
 	return err
+}
+
+// backlog returns errBacklog if the registration has not left the client's queue.
+func (w *lockWaiter) backlog() error {
+	w.lease.mu.Lock()
+	defer w.lease.mu.Unlock()
+
+	if r := w.lease.request; r != nil && r.place.Load().isHeldBack() {
+		return errBacklog
+	}
+	return nil
 }
 
 // awaitTurn returns nil when the cluster has confirmed that the lease holds the lock.

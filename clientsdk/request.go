@@ -284,6 +284,10 @@ type call struct {
 	patience time.Duration
 	slow     func(endpoint string)
 	place    *place // set with patience: where the try waits if a gate queues it
+
+	// useBy is when the caller gives up, if it is not zero. A gate that has queued the call fails it
+	// with errBacklog when too little of that time is left.
+	useBy time.Time
 }
 
 // reply is an answer. Parts of it can be set even if there was an error.

@@ -21,6 +21,8 @@ type operation struct {
 	unsettled atomic.Int32   // tries that may have taken effect
 	running   sync.WaitGroup // tries that are still running
 	answered  bool           // used only by the goroutine that owns the retrier
+
+	place atomic.Pointer[place] // of the newest try
 }
 
 // outcome is the result of one try.
@@ -71,6 +73,7 @@ func (a *retrier) tryOnce(ctx, tryCtx context.Context, e *operation, c call, out
 	}
 	slow := make(chan string, 1)
 	c.slow, c.place = func(endpoint string) { slow <- endpoint }, new(place)
+	e.place.Store(c.place)
 	if e.unsettled.Add(1) == 1 {
 		e.sent = a.client.clock.now()
 	}
@@ -120,7 +123,7 @@ func (a *retrier) tryOnce(ctx, tryCtx context.Context, e *operation, c call, out
 }
 
 func (a *retrier) reportTry(ctx context.Context, rtt time.Duration, err error) {
-	if a.onTry != nil && ctx.Err() == nil {
+	if a.onTry != nil && ctx.Err() == nil && !errors.Is(err, errBacklog) {
 		a.onTry(rtt, err)
 	}
 }
@@ -166,5 +169,5 @@ func wasRefused(err error) bool {
 	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Status/100 == 4 {
 		return true
 	}
-	return hadNoEffect(err) || errors.Is(err, errSeqUsed)
+	return hadNoEffect(err) || errors.Is(err, errSeqUsed) || errors.Is(err, errBacklog)
 }

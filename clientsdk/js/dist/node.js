@@ -196,12 +196,25 @@ import { RollcallError } from "@rollcall/client";
 var Window = class {
   limit;
   inFlight = 0;
+  #latency = 0;
+  // a moving average, in ms
   #waiting = /* @__PURE__ */ new Set();
   constructor(limit) {
     this.limit = limit;
   }
   get full() {
     return this.inFlight >= this.limit;
+  }
+  noteLatency(ms) {
+    this.#latency += (ms - this.#latency) / 8;
+  }
+  /**
+   * Reports whether a caller that has waited since then would probably give up before the response. Under overload that goes for the head of
+   * the queue all the time, so sending such requests would leave none that succeeds. Only the last quarter of a wait is at stake, because the
+   * latency may stem from a stall that is over.
+   */
+  isTooLate(since, deadline2) {
+    return deadline2 - performance.now() < Math.min(2 * this.#latency, (deadline2 - since) / 4);
   }
   /** Calls resume once, when there is free space and the earlier callers have had their turn. */
   whenFree(resume) {

@@ -32,6 +32,10 @@ export class Contender {
   ended: Error | undefined;
   /** Returns the ms since the last request that extended the lease was sent. */
   age = () => Infinity;
+  /** The cluster may have the registration. */
+  sent = false;
+  /** When the caller stops waiting for the response to the registration. */
+  respondBy = Infinity;
   mayRenew = () => Promise.resolve(true);
 
   #session: Session;
@@ -42,7 +46,6 @@ export class Contender {
   #failure: string | undefined;
   #left = new Abort();
   #overdue = new Abort(); // ends the attempts to release the lease
-  #sent = false; // the cluster may have the registration
 
   constructor(session: Session, key: string, spec: object, perRequest: boolean | undefined, beforeRelease: () => void) {
     this.#session = session;
@@ -80,7 +83,7 @@ export class Contender {
     this.#failure = failure && fitReason(failure.message);
     this.#left.abort(released);
     this.#end(released);
-    if (this.#sent) void this.done.then(this.#session.releases.begin(this.ttl, this.epoch > 0, this.#overdue));
+    if (this.sent) void this.done.then(this.#session.releases.begin(this.ttl, this.epoch > 0, this.#overdue));
     else this.#overdue.abort();
   }
 
@@ -102,28 +105,33 @@ export class Contender {
 
   async #register(): Promise<void> {
     let age: (() => number) | undefined;
+    let skipped = false;
     let silence = silenceFor(this.ttl);
+    const began = performance.now();
     const maxSilence = Math.max(silence, Number(this.#registration.ttl_ms ?? 0) / 4);
     const attempt = async (socket: Socket) => {
       if (lacksHost(this.#registration)) this.#registration = await withOwnHost(this.#registration, socket);
       // A request that was sent outlasts a leave: only its response says which epoch has to be released.
-      if (!this.#sent && this.ended) return;
-      this.#sent = true;
+      skipped = !this.sent && (this.ended !== undefined || socket.window.isTooLate(began, this.respondBy));
+      if (skipped) return;
+      this.sent = true;
       age ??= stopwatch(); // a later attempt may get the grant of the first
       const sentAt = performance.now();
       const grant = await expect(3 * Math.max(silence, socket.roundTrip), socket.call<Grant>(this.#registration, { silence })).finally(() => {
         if (performance.now() - sentAt > silence / 2) silence = Math.min(2 * silence, maxSilence); // a long TTL can afford a slow node
       });
+      socket.window.noteLatency(performance.now() - sentAt);
       [this.epoch, this.ttl, this.age, this.hasTurn, this.#socket] = [grant.epoch, grant.ttl_ms, age, grant.lock_state === 'held', socket];
       this.changed.notify();
     };
-    for (let failures = 0; !this.epoch && !this.ended; failures++) {
+    for (let failures = 0; !this.epoch && !this.ended && !skipped; failures++) {
       await this.#session.retry(attempt, { signal: this.#overdue.signal, weight: lockWeight }).catch((error: unknown) => {
         if (!hasCode(error, 'quota_exceeded')) throw error;
         if (failures === 0) this.#session.report(error);
         return this.changed.wait(backoff(failures));
       });
     }
+    while (!this.epoch && !this.ended) await this.changed.wait(); // it was skipped, and the caller leaves at its deadline
   }
 
   async #keep(): Promise<void> {

@@ -111,7 +111,7 @@ export class Locks {
   /** Resolves when the lease holds the lock, and has enough time left to begin. */
   async #awaitTurn(name: string, lease: Contender, options: LeadOptions, deadline: number): Promise<void> {
     const { limit = 1, stopMargin, signal, wait } = options;
-    const respondBy = Math.max(deadline, performance.now() + (wait ? firstResponse : 0));
+    lease.respondBy = Math.max(deadline, performance.now() + (wait ? firstResponse : 0));
     let place: Place | undefined;
     try {
       for (;;) {
@@ -121,14 +121,20 @@ export class Locks {
         const [now, margin, queued] = [performance.now(), stopMargin ?? lease.ttl / 4, lease.epoch > 0 && !lease.hasTurn];
         if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
-        const end = queued || this.#session.outage ? deadline : respondBy;
-        if (now >= end) throw queued ? new RollcallError('locked', `the lock ${name} is not free after ${wait} ms`) : new RollcallError('timeout', `the cluster has not granted the lock ${name} within ${this.#grantTimeout(options)} ms`);
+        const end = queued || this.#session.outage ? deadline : lease.respondBy;
+        if (now >= end) throw queued ? new RollcallError('locked', `the lock ${name} is not free after ${wait} ms`) : this.#notGranted(name, lease, options);
         const pollAt = queued ? (place ??= this.#enqueue(lease, limit || 1)).poll(now) : Infinity;
         await lease.changed.wait(Math.min(now < deadline ? deadline : end, pollAt) - now);
       }
     } finally {
       place?.leave();
     }
+  }
+
+  #notGranted(name: string, lease: Contender, options: LeadOptions): RollcallError {
+    const what = `the lock ${name} within ${this.#grantTimeout(options)} ms`;
+    const heldBack = !lease.sent && this.#session.isOpen;
+    return new RollcallError('timeout', heldBack ? `the client has not sent the request for ${what}: it waited behind this client's other requests` : `the cluster has not granted ${what}`);
   }
 
   #enqueue(lease: Contender, limit: number): Place {

@@ -9,6 +9,7 @@ export const lockWeight = 8;
 export class Window {
   protected limit: number;
   protected inFlight = 0;
+  #latency = 0; // a moving average, in ms
   #waiting = new Set<() => void>();
 
   constructor(limit: number) {
@@ -17,6 +18,19 @@ export class Window {
 
   get full(): boolean {
     return this.inFlight >= this.limit;
+  }
+
+  noteLatency(ms: number): void {
+    this.#latency += (ms - this.#latency) / 8;
+  }
+
+  /**
+   * Reports whether a caller that has waited since then would probably give up before the response. Under overload that goes for the head of
+   * the queue all the time, so sending such requests would leave none that succeeds. Only the last quarter of a wait is at stake, because the
+   * latency may stem from a stall that is over.
+   */
+  isTooLate(since: number, deadline: number): boolean {
+    return deadline - performance.now() < Math.min(2 * this.#latency, (deadline - since) / 4);
   }
 
   /** Calls resume once, when there is free space and the earlier callers have had their turn. */

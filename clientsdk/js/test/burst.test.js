@@ -120,6 +120,22 @@ describe('a session', () => {
     assert.equal(sent('leave').length, sent('register').length);
   });
 
+  test('keeps taking locks while more calls arrive than the node can serve', async () => {
+    const { world, me, sent } = await setUp(); // 100 locks per second
+    const leads = [];
+    for (let i = 0; i < 400; i++) {
+      for (const j of range(8)) leads.push(me.lead(`order-${i}-${j}`, () => {}, { wait: 8000 }).then(() => undefined, (error) => error));
+      await world.sleep(40);
+    }
+    const errors = (await world.run(Promise.all(leads))).filter(Boolean);
+    await world.sleep(10_000);
+
+    const served = leads.length - errors.length;
+    assert(served > 2000 && sent('register').length < served + 50, `${served} served, with ${sent('register').length} registrations`);
+    assert(errors.every(({ code }) => code === 'timeout'));
+    assert.equal(errors.filter(({ message }) => message.includes("behind this client's other requests")).length, leads.length - sent('register').length);
+  });
+
   test('fills the free slots of a lock within one poll when no event comes', async () => {
     const { world, me } = await setUp();
     await world.run(me.lead('first', () => {}));
