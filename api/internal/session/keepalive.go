@@ -26,9 +26,7 @@ func (s *Server) pingTimeAfter(t time.Time) time.Time {
 // keepAlive sends a ping if one is due that no request has postponed. Nothing postpones a tick.
 func (w *writer) keepAlive(now time.Time) {
 	w.mu.Lock()
-	if postponed := w.server.pingTimeAfter(w.requestedAt); w.hasParts && !w.window.awaitsPong() && postponed.After(w.pingAt) {
-		w.pingAt = postponed
-	}
+	w.postponePingLocked()
 	pings := !now.Before(w.pingAt)
 	if pings {
 		w.pingAt = w.server.pingTimeAfter(now)
@@ -50,6 +48,16 @@ func (w *writer) keepAlive(now time.Time) {
 	if stuck {
 		w.server.Metrics.SlowSessions.Inc()
 		w.closeWith(&closeReason{code: websocket.ClosePolicyViolation, text: "the client does not respond to pings"})
+	}
+}
+
+// postponePingLocked moves the next ping behind the latest request. The caller holds mu.
+func (w *writer) postponePingLocked() {
+	if !w.hasParts || w.window.awaitsPong() {
+		return
+	}
+	if postponed := w.server.pingTimeAfter(w.requestedAt); postponed.After(w.pingAt) {
+		w.pingAt = postponed
 	}
 }
 

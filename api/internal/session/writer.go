@@ -155,6 +155,7 @@ func (w *writer) takePending() (out pendingFrames, reason *closeReason) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	out, w.pending = w.pending, pendingFrames{}
+	w.postponePingLocked() // now, so that the timer does not fire for nothing
 	if w.closing != nil && w.closing.silent {
 		out.release()
 		out = pendingFrames{}
