@@ -250,7 +250,7 @@ async def order():
 
 def test_uwsgi(server):
     server.start(server.recipe("uWSGI"))
-    eventually(server.get)
+    eventually(lambda: server.logged("(default app)") == 4)  # a worker that is still loading misses the signal to stop
     server.await_listed(1)
     server.stop_during_request()
 
