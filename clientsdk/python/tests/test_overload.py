@@ -9,8 +9,8 @@ import pytest
 from harness import TIMEOUT, Proxy, eventually
 
 import rollcall
-from rollcall import _cluster, _contender, _intake, _keeper, _lanes
-from rollcall._engine import Submission, engine, run
+from rollcall import _cluster, _contender, _intake, _keeper, _lanes, aio
+from rollcall._engine import Submission, engine
 
 TTL = 30_000
 Skip = Callable[[float], None]
@@ -83,17 +83,66 @@ def test_time_before_the_engine_starts_a_call_counts(proxy: Proxy, skip_time: Sk
     assert not proxy.requests
 
 
-def test_release_passes_the_calls_that_wait_for_the_engine(client: rollcall.Client) -> None:
-    async def note() -> None:
-        seen.append(lock.held)
+def test_time_before_the_engine_starts_a_send_counts_towards_its_ttl(proxy: Proxy, skip_time: Skip) -> None:
+    with ThreadPoolExecutor() as pool, rollcall.Client(proxy.address, timeout=TTL) as client:
+        resume = stall_engine()
+        call = pool.submit(client.send, "a", 1, ttl=1000)
+        eventually(lambda: engine()._starts)
+        skip_time(1001)
+        resume.set()
 
-    seen, lock = [], client.lock("a", ttl=TTL)
+        assert "the ttl of the message ran out" in str(call.exception(TIMEOUT))
+    assert not proxy.requests
+
+
+@pytest.mark.parametrize("ending", ["release", "leave", "drain", "exit"])
+def test_releases_pass_the_calls_that_wait_for_the_engine(client: rollcall.Client, ending: str) -> None:
+    async def note() -> None:
+        await asyncio.sleep(0)  # the exit starts a task for each lease
+        seen.append(holder.held and not holder._core._draining)
+
+    seen, holder = [], (client.lock if ending == "release" else client.register)("a", ttl=TTL)
+    end = getattr(holder, ending, lambda: _keeper._close_before_exit([holder._core], None))
     with ThreadPoolExecutor() as pool:
         resume = stall_engine()
         for _ in range(50):
             Submission(note()).start()
-        pool.submit(lock.release)
+        pool.submit(end)
         eventually(lambda: len(engine()._starts) + len(engine()._urgent_starts) == 51)
         resume.set()
-    run(asyncio.sleep(0))
-    assert seen == [False] * 50
+    eventually(lambda: len(seen) == 50)
+    assert not any(seen)
+
+
+@pytest.mark.parametrize("kind", ["lock", "register"])
+def test_call_that_is_cancelled_while_it_waits_for_the_engine_takes_nothing(proxy: Proxy, kind: str) -> None:
+    stalled, resume = threading.Event(), threading.Event()
+
+    def stall() -> None:
+        stalled.set()
+        resume.wait(TIMEOUT)
+
+    async def cancel_in_a_backlog() -> None:
+        async with aio.Client(proxy.address) as client:
+            # The engine stalls between two turns of a backlog.
+            begin = stall_engine()
+            engine().start_in_turn(lambda: engine().loop.call_soon(engine().loop.call_soon, stall), False)
+            for _ in range(50):
+                engine().start_in_turn(lambda: None, False)
+            begin.set()
+            assert stalled.wait(TIMEOUT)
+
+            starting = getattr(client, kind)("a", ttl=TTL)
+            call = asyncio.ensure_future(starting._start())
+            await asyncio.sleep(0)
+            call.cancel()
+            await asyncio.sleep(0)
+            assert engine()._urgent_starts
+            resume.set()
+
+            await asyncio.wait([call])
+            await client.alive()
+            assert call.cancelled() and starting._holder._core not in _keeper.keepers
+
+    asyncio.run(cancel_in_a_backlog())
+    assert "PUT" not in methods(proxy)

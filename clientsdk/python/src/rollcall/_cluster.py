@@ -28,6 +28,7 @@ from ._trust import Credentials, Token
 TRY_TIMEOUT = 6.0  # the longest that a silent node delays the next try; a node waits up to 5 s for a leader
 # Under overload, each request leaves the queue just before its deadline. If it ended there, none would be served.
 LAST_RESPONSE_WAIT = 1.0
+NOTICEABLE_LAG = 0.5  # a shorter wait for the engine leaves the ttl of a message as it is
 MAX_STALENESS_MS = 10_000
 WARN_EVERY = 60.0
 _DENIED = ("unauthenticated", "forbidden")
@@ -337,8 +338,9 @@ class Cluster:
             raise UnavailableError(f"{endpoint.name}: no response to earlier requests", "unreachable")
 
         request.before_try()
-        if (again or queued) and request.ttl and request.body:
-            if (left := began + request.ttl - now()) <= 0 and queued:
+        waited = queued or (not again and now() > began + NOTICEABLE_LAG)
+        if (again or waited) and request.ttl and request.body:
+            if (left := began + request.ttl - now()) <= 0 and waited:
                 raise UnavailableError("the ttl of the message ran out before it could be sent", "unreachable")
             request = replace(request, body={**request.body, "ttl_ms": millis(max(0.001, left))})
 

@@ -167,6 +167,8 @@ class Keeper:
         return LeaseLostError(f"lease {self.id} is lost: {why}", code)
 
     async def start(self) -> None:
+        if self.abandoned:  # `abandon` is urgent, so it can pass this call
+            raise asyncio.CancelledError
         self.cluster.check_open()
         if not self.caller_loop and inspect.iscoroutinefunction(self.health):
             raise TypeError("a health check that is a coroutine needs rollcall.aio")
@@ -241,6 +243,8 @@ class Keeper:
         self._backlogged = started_late or sent_late
         if self._backlogged:
             await self.changed.until(done, self._got_turn + LAST_RESPONSE_WAIT)
+        if self._backlogged and self._key_sent < math.inf:  # it may have queued again, behind sends and reads
+            await self.changed.until(done, self._key_sent + LAST_RESPONSE_WAIT)
 
     def unavailable(self) -> RollcallError:
         if self._backlogged:
@@ -573,7 +577,7 @@ async def _close_all(some: list[Keeper], failure: str | None) -> None:
 def _close_before_exit(some: Iterable[Keeper], failure: str | None) -> None:
     if own := [keeper for keeper in some if not keeper.inherited()]:
         with contextlib.suppress(TimeoutError, RuntimeError):
-            run(_close_all(own, failure), LEAVE_WAIT)
+            run(_close_all(own, failure), LEAVE_WAIT, urgent=True)
 
 
 def leave_all(failure: str | None) -> None:

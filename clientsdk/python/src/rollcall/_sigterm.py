@@ -162,7 +162,7 @@ class _Delay:
         leases = [keeper for keeper in keepers.copy() if keeper.drain_wait and not keeper.over()]
         if leases and not self._waiting:
             self._waiting = Submission(self._wait(leases))
-            self._waiting.start()
+            self._waiting.start(urgent=True)
             return
 
         if self._waiting:

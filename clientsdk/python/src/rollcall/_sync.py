@@ -20,8 +20,8 @@ from ._view import Follower
 H = TypeVar("H", bound="_Holder")
 
 
-def _blocking(core: Callable[Concatenate[Any, P], Coro[T]]) -> Callable[Concatenate[Any, P], T]:
-    return method(core, run)
+def _blocking(core: Callable[Concatenate[Any, P], Coro[T]], urgent: bool = False) -> Callable[Concatenate[Any, P], T]:
+    return method(core, lambda work: run(work, urgent=urgent))
 
 
 class Stream(BaseStream[T]):
@@ -89,7 +89,7 @@ class _Holder(BaseLease):
         if not self._can_exit():
             return
         if threading.current_thread() is engine().thread:  # the garbage collector closes a generator
-            Submission(self._core.exit(raised)).start()
+            Submission(self._core.exit(raised)).start(urgent=True)
         else:
             with self._ending():
                 run(self._core.exit(raised), urgent=True)
@@ -98,9 +98,9 @@ class _Holder(BaseLease):
 class Lease(_Holder):
     """A registration. The end of its `with` block leaves it, as failed after an exception."""
 
-    drain = _blocking(Keeper.drain)
+    drain = _blocking(Keeper.drain, urgent=True)
     update = _blocking(Keeper.update)
-    leave = _blocking(Keeper.leave)
+    leave = _blocking(Keeper.leave, urgent=True)
 
     def messages(self, *, background_acks: bool = False) -> Stream[Message]:
         """Iterate over the unacknowledged messages, until the lease is left. A loss raises LeaseLostError.

@@ -31,9 +31,11 @@ def _caller() -> Caller:
     return _run_by.get(task := asyncio.current_task(), Caller(task)).calling()
 
 
-def _awaiting(core: Callable[Concatenate[Any, P], Coro[T]]) -> Callable[Concatenate[Any, P], Coro[T]]:
+def _awaiting(
+    core: Callable[Concatenate[Any, P], Coro[T]], urgent: bool = False
+) -> Callable[Concatenate[Any, P], Coro[T]]:
     async def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await run_async(core(self._core, *args, **kwargs))
+        return await run_async(core(self._core, *args, **kwargs), urgent)
 
     return documented(call, core)
 
@@ -171,9 +173,9 @@ class _Starting(Generic[H]):
 class Lease(_Holder):
     """A registration. The end of its `async with` block leaves it, as failed after an exception."""
 
-    drain = _awaiting(Keeper.drain)
+    drain = _awaiting(Keeper.drain, urgent=True)
     update = _awaiting(Keeper.update)
-    leave = _awaiting(Keeper.leave)
+    leave = _awaiting(Keeper.leave, urgent=True)
 
     def messages(self, *, background_acks: bool = False) -> Stream[Message]:
         """Iterate over the unacknowledged messages, until the lease is left. A loss raises LeaseLostError.
