@@ -94,7 +94,8 @@ func (m *Monitor) send(term uint64, spaceLow bool) {
 // entry of its own term is committed, which is when it begins to serve. Without a quorum it
 // may have a successor long before its own timeout ends.
 func (m *Monitor) vouchedIndex(term uint64) uint64 {
-	if m.cfg.Terms.Serving() != term || !m.ReachedByQuorum() {
+	const mayMiss = 1 // the next pulse leaves 200 ms after the last response, and no follower votes sooner
+	if m.cfg.Terms.Serving() != term || !m.quorumMissedAtMost(mayMiss) {
 		return 0
 	}
 	return m.cfg.Store.Committed()
@@ -156,9 +157,13 @@ func (m *Monitor) IsSilent(server string, pulses uint64) bool {
 // Raft's commits do not show that, because they use only connections that the leader opens.
 func (m *Monitor) ReachedByQuorum() bool {
 	const mayMiss = uint64(registry.StallAfter/Every) - 1 // the next pulse leaves StallAfter after the last one with a response
+	return m.quorumMissedAtMost(mayMiss)
+}
+
+func (m *Monitor) quorumMissedAtMost(pulses uint64) bool {
 	voters, reaching := m.cfg.Voters(), 0
 	for _, v := range voters {
-		if v == m.cfg.ServerID || !m.IsSilent(v, mayMiss) {
+		if v == m.cfg.ServerID || !m.IsSilent(v, pulses) {
 			reaching++
 		}
 	}

@@ -111,3 +111,24 @@ func TestOnlyAServingLeaderVouches(t *testing.T) {
 		t.Errorf("a leader that vouches for nothing made the view %v old", stale)
 	}
 }
+
+// Followers that cannot connect to their leader elect another one after 200 ms, whatever their settings.
+func TestALeaderStopsVouchingBeforeItCanHaveASuccessor(t *testing.T) {
+	const term, committed = 3, 17
+	leader := fixedNode{term: term, serving: term, committed: committed}.monitor("n1")
+	var last Message
+	leader.cfg.Send = func(payload []byte, _ time.Time) { _ = last.unpack(payload) }
+
+	for range 5 {
+		leader.send(term, false)
+		leader.HandleAck("n2", pulseAck{N: last.N, Term: term}.pack())
+	}
+
+	for i, want := range []uint64{committed, committed, 0, 0} {
+		leader.send(term, false)
+		leader.HandleAck("edge", pulseAck{N: last.N, Term: term}.pack())
+		if last.Committed != want {
+			t.Errorf("%v after a voter's last response, the leader vouches for %d, want %d", time.Duration(i+1)*Every, last.Committed, want)
+		}
+	}
+}
