@@ -45,7 +45,7 @@ type Client struct {
 
 	releases  releaseQueue
 	lockLines lockLines
-	turnPolls *turnPolls    // nil if Config.Transport is set
+	turnPolls *turnPolls    // nil unless the client opens its own connections
 	choiceSeq atomic.Uint64 // of the last choice of a status
 	lostLocks sync.Map      // by name, the *Lock that was lost last, until its lease ends
 
@@ -94,10 +94,10 @@ func New(config Config) (*Client, error) {
 			c.gates[endpoint] = newGate(config.MaxConns, firstWindow)
 		}
 	}
-	if config.Transport == nil {
+	c.http, c.waiting = c.newHTTP(config.MaxConns), c.newHTTP(0)
+	if len(c.owned) > 0 {
 		c.turnPolls = newTurnPolls()
 	}
-	c.http, c.waiting = c.newHTTP(config.MaxConns), c.newHTTP(0)
 	if c.http.Transport == nil || c.waiting.Transport == nil { // package http would use its default, which has no pin
 		return nil, errors.New("rollcall client: Config.WrapTransport returned nil: return the transport that it was given, or a wrapper")
 	}

@@ -148,6 +148,11 @@ func (c *Client) admit(ctx context.Context, g *gate, host string, k *call, weigh
 		return slot{}, nil
 	}
 
+	byContext := k.useBy.IsZero() && k.priority() == forCall
+	if byContext {
+		k.useBy, _ = ctx.Deadline()
+	}
+
 	l := &g.lanes[k.priority()]
 	p, queued := l.enter(k, weight)
 	if p == nil {
@@ -166,11 +171,15 @@ func (c *Client) admit(ctx context.Context, g *gate, host string, k *call, weigh
 		k.body, err = k.remake()
 	}
 
-	if err != nil {
-		l.abandon(p, queued)
-		return slot{}, err
+	if err == nil {
+		return slot{l, weight, time.Now()}, nil
 	}
-	return slot{l, weight, time.Now()}, nil
+	l.abandon(p, queued)
+	if err == errBacklog && byContext { // the call ends at its deadline, like one that is still queued
+		<-ctx.Done()
+		err = context.Cause(ctx)
+	}
+	return slot{}, err
 }
 
 // notSentError is the failure of a request that never left its queue.

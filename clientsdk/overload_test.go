@@ -61,3 +61,33 @@ func TestAnOverloadedClientKeepsTakingLocks(t *testing.T) {
 		}
 	})
 }
+
+// A request that is cancelled in flight costs its connection, and makes the client try another node.
+func TestAnOverloadedClientSendsOnlyCallsThatCanSucceed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := new(freeLocks)
+		c := dialReal(t, Config{Endpoints: []string{"http://n1"}, MaxConns: 8, WrapTransport: func(http.RoundTripper) http.RoundTripper { return node }})
+
+		var calls sync.WaitGroup
+		var served atomic.Int32
+		for i := range 2000 {
+			calls.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+				defer cancel()
+
+				switch err := grantOn(ctx, c)(fmt.Sprint("id-", i)); {
+				case err == nil && ctx.Err() == nil:
+					served.Add(1)
+				case err != nil && (!errors.Is(err, context.DeadlineExceeded) || ctx.Err() == nil):
+					t.Errorf("the call ended with %v, and its context with %v", err, ctx.Err())
+				}
+			})
+			time.Sleep(5 * time.Millisecond)
+		}
+		calls.Wait()
+
+		if served, sent := served.Load(), node.grants.Load(); served < 700 || sent != served {
+			t.Errorf("%d calls were served in time, and %d were sent", served, sent)
+		}
+	})
+}
