@@ -26,32 +26,30 @@ type workload struct {
 	call func(ctx context.Context, c *clientsdk.Client, name string) error
 }
 
-var workloads = []workload{
-	{"one-lock", 300, func(ctx context.Context, c *clientsdk.Client, _ string) error { return lead(ctx, c, "stock") }},
-	{"locks", 1000, lead},
-	{"sends", 1000, func(ctx context.Context, c *clientsdk.Client, name string) error {
+var (
+	oneLock = workload{"one-lock", 300, func(ctx context.Context, c *clientsdk.Client, _ string) error {
+		return lead(ctx, c, "stock")
+	}}
+	locks = workload{"locks", 1000, lead}
+	sends = workload{"sends", 1000, func(ctx context.Context, c *clientsdk.Client, name string) error {
 		_, err := c.Send(ctx, name, clientsdk.Message{Body: "hello"})
 		return err
-	}},
-	{"registrations", 1000, func(ctx context.Context, c *clientsdk.Client, name string) error {
+	}}
+	registrations = workload{"registrations", 1000, func(ctx context.Context, c *clientsdk.Client, name string) error {
 		// The lease outlives the call, and does not expire during a later burst.
 		_, err := c.Register(context.WithoutCancel(ctx), clientsdk.Registration{ID: name, TTL: 10 * time.Minute})
 		return err
-	}},
-}
+	}}
+)
 
 func lead(ctx context.Context, c *clientsdk.Client, name string) error {
 	return c.Lead(ctx, name, func(context.Context, uint64) error { return nil }, clientsdk.LockPerRequest())
 }
 
 // BenchmarkBurst compares the rate of requests that begin at once, each with a timeout of 5 s, with that of the
-// same requests in turn. The client has one connection to each node when the burst begins.
+// same requests in turn. When the burst begins, the client has only the connections that those needed.
 func BenchmarkBurst(b *testing.B) {
-	binary := os.Getenv("ROLLCALL_BINARY")
-	if binary == "" {
-		binary = clustertest.Build(b, "../..")
-	}
-
+	binary := build(b)
 	clusters := []struct {
 		nodes   int
 		secured bool
@@ -64,12 +62,19 @@ func BenchmarkBurst(b *testing.B) {
 		b.Run(fmt.Sprintf("nodes=%d/secured=%v", cluster.nodes, cluster.secured), func(b *testing.B) {
 			config := start(b, binary, cluster.nodes, cluster.secured)
 			for _, config.Session = range []bool{false, true} {
-				for _, w := range workloads {
+				for _, w := range []workload{oneLock, locks, sends, registrations} {
 					b.Run(fmt.Sprintf("session=%v/%s", config.Session, w.name), func(b *testing.B) { measure(b, config, w) })
 				}
 			}
 		})
 	}
+}
+
+func build(b *testing.B) string {
+	if binary := os.Getenv("ROLLCALL_BINARY"); binary != "" {
+		return binary
+	}
+	return clustertest.Build(b, "../..")
 }
 
 func start(b *testing.B, binary string, nodes int, secured bool) clientsdk.Config {
@@ -113,6 +118,9 @@ func measure(b *testing.B, config clientsdk.Config, w workload) {
 		c.Close()
 	}
 
+	if inTurn.served.Load() == 0 || atOnce.served.Load() == 0 {
+		b.Fatal("no request was served")
+	}
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(inTurn.rate(), "in-turn/s")
 	b.ReportMetric(atOnce.rate(), "burst/s")
