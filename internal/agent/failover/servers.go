@@ -272,10 +272,15 @@ func (s *Servers) use(r report, suspected bool) {
 	if old != nil {
 		old.client.Close()
 	}
-	if switched && standIn != nil {
+
+	switch {
+	case !switched:
+	case old == nil:
 		s.config.Logger.Warn("no address of --addr works, so the agent uses another server of the cluster", "server", r.from.url.Host)
-	} else if switched {
+	case standIn == nil:
 		s.config.Logger.Info("the agent uses --addr again", "server", r.from.url.Host)
+	default: // as after an election, when the new leader is up to date before its followers are
+		s.config.Logger.Info("the agent changes the server that it uses in place of --addr", "from", old.url.Host, "server", r.from.url.Host)
 	}
 }
 
