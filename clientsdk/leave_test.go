@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -173,6 +174,33 @@ func TestLeaveWhileAGrantIsOnItsWay(t *testing.T) {
 		pass(time.Hour) // the requests that were under way have arrived by now
 		if left := b.lease("web-1"); left.live {
 			t.Errorf("an hour after Leave epoch %d lives", left.epoch)
+		}
+	})
+}
+
+// Leave registers the id to use up the key, and runs out of time. Only then is the first registration refused.
+func TestLeaveGivesBackItsOwnGrantAfterALateRefusal(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		var sent atomic.Bool
+		b.seen = func(*http.Request) {
+			if !sent.Swap(true) {
+				time.Sleep(200 * time.Millisecond)
+				b.all(func(n *modelNode) { *n = modelNode{script: []answer{problem(429, wire.CodeRateLimited)}} })
+			}
+		}
+		b.all(func(n *modelNode) { n.lag = time.Second })
+		l := b.dial(t, "http://n1").Start(t.Context(), Registration{ID: "web-1", TTL: time.Hour})
+		pass(100 * time.Millisecond)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 250*time.Millisecond)
+		defer cancel()
+		if _, err := l.Leave(ctx); err == nil || !b.lease("web-1").live {
+			t.Fatalf("Leave has not left a grant behind, and returned %v", err)
+		}
+
+		pass(time.Second)
+		if b.lease("web-1").live {
+			t.Error("the grant is left to expire")
 		}
 	})
 }
