@@ -146,3 +146,22 @@ def test_call_that_is_cancelled_while_it_waits_for_the_engine_takes_nothing(prox
 
     asyncio.run(cancel_in_a_backlog())
     assert "PUT" not in methods(proxy)
+
+
+def test_close_follows_earlier_calls_without_waiting_for_their_turns(client: rollcall.Client) -> None:
+    async def note() -> None:
+        at_start.append(client._core.closed)
+        await asyncio.sleep(0)
+        await asyncio.sleep(0)
+        soon_after.append(client._core.closed)
+
+    at_start, soon_after = [], []
+    with ThreadPoolExecutor() as pool:
+        resume = stall_engine()
+        for _ in range(100):
+            Submission(note()).start()
+        pool.submit(client.close)
+        eventually(lambda: len(engine()._starts) + len(engine()._urgent_starts) == 101)
+        resume.set()
+    eventually(lambda: len(soon_after) == 100)
+    assert not any(at_start) and all(soon_after)

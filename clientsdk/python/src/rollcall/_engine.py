@@ -164,6 +164,12 @@ class Engine:
         self._starting = False  # before the look at the queues, so that no submission is missed
         self._resume_starts()
 
+    async def start_all(self) -> None:
+        """Let every submission that waits for its turn take its first step."""
+        for _ in range(len(self._starts)):
+            self._starts.popleft()()
+        await asyncio.sleep(0)
+
     def in_thread(self, key: Hashable, function: Callable[[], T], fork_wait: float = 0) -> asyncio.Future[T]:
         """Call a function that may hang, or join the running call with that key.
 

@@ -562,9 +562,12 @@ class BackgroundKeeper(Keeper):
 
 async def close(cluster: Cluster, failed: str | None = None) -> None:
     """Leave all leases, and end all waits and streams. A held lock is lost, but only its holder releases it."""
-    cluster.closed = True
-    cluster.changed.notify()
     try:
+        try:
+            await engine().start_all()  # a close is urgent, but earlier calls must not find the client closed
+        finally:
+            cluster.closed = True
+            cluster.changed.notify()
         await _close_all([keeper for keeper in keepers if keeper.cluster is cluster], failed)
     finally:
         cluster.disconnect()

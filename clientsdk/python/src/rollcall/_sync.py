@@ -139,7 +139,7 @@ class Client(BaseClient):
     send = _blocking(_calls.send)
     ping = _blocking(_calls.ping)
     request = _blocking(_raw.request)
-    close = _blocking(close)
+    close = _blocking(close, urgent=True)
 
     def __enter__(self) -> "Client":
         return self

@@ -214,7 +214,7 @@ class Client(BaseClient):
     send = _awaiting(_calls.send)
     ping = _awaiting(_calls.ping)
     request = _awaiting(_raw.request)
-    close = _awaiting(close)
+    close = _awaiting(close, urgent=True)
 
     async def __aenter__(self) -> "Client":
         return self
