@@ -67,7 +67,7 @@ def test_exit_status_decides_on_a_failure(api, ending, status, reason):
 def test_handler_of_sigchld_does_not_interrupt_the_report(api):
     source = """
         def halt(*_): raise BaseException
-        def interrupting(*arguments): signal.raise_signal(signal.SIGCHLD); run(*arguments)
+        def interrupting(*args, **kwargs): signal.raise_signal(signal.SIGCHLD); run(*args, **kwargs)
         client.register('a')
         run, rollcall._keeper.run = rollcall._keeper.run, interrupting
         signal.signal(signal.SIGCHLD, halt)
