@@ -169,6 +169,9 @@ func runCommand(ctx context.Context, args []string, out, progress io.Writer) err
 	if err != nil {
 		return err
 	}
+	for _, w := range selected {
+		w.namePeople(o.people)
+	}
 	r, err := measureAll(ctx, o, selected, at, progress)
 	fmt.Fprint(out, r.summary(selected))
 	return errors.Join(err, at.remove())

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/prometheus/procfs"
@@ -213,4 +214,19 @@ func readUsage(ctx context.Context, delay time.Duration, s server, people []*peo
 	}
 	u.servers, err = cpuTime(s.nodes())
 	return u, err
+}
+
+// namePeople puts the number of people in a run into the workload's texts, which name the default.
+func (w *workload) namePeople(people int) {
+	count := func(n int) string { return formatCount(float64(n)) }
+	sizes := strings.NewReplacer(
+		count(fullPeople)+" people", count(people)+" people",
+		count(fullPeople)+" idle people", count(people)+" idle people",
+		count(crowdFactor*fullPeople)+" people", count(crowdFactor*people)+" people",
+	)
+
+	w.about = sizes.Replace(w.about)
+	for i := range w.ratios {
+		w.ratios[i].work = sizes.Replace(w.ratios[i].work)
+	}
 }

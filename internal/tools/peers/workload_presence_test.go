@@ -70,3 +70,21 @@ func TestCrowdCountsOverAllProcesses(t *testing.T) {
 		})
 	}
 }
+
+func TestTextsNameTheNumberOfPeopleInTheRun(t *testing.T) {
+	var texts []string
+	for _, w := range workloads() {
+		w.namePeople(200)
+		texts = append(texts, w.about)
+		for _, r := range w.ratios {
+			texts = append(texts, r.work)
+		}
+	}
+
+	all := strings.Join(texts, "\n")
+	for _, want := range []string{"200 people in one", "for 200 idle people", "600 people arrive"} {
+		if !strings.Contains(all, want) {
+			t.Errorf("no text has %q", want)
+		}
+	}
+}
