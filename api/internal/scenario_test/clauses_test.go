@@ -53,9 +53,6 @@ type verdict struct {
 
 	told  map[wire.Time]bool // the outages, by their beginnings, since the service was last well for calm
 	pages int                // likewise
-	again int                // likewise, the further pages that falls after five better minutes justify
-
-	reached []int64 // reached[n] is since when the service has had more than n healthy instances
 }
 
 // judge checks what the pager of a loop has heard, once per second.
@@ -75,8 +72,8 @@ func (c *checker) judge(l *loop, news []heard) {
 		}
 	}
 
-	// An outage is reported once, and again for each new low. Five better minutes make a low new.
-	if len(l.told) > 2 || l.pages > 2*(1+l.required())+l.again {
+	// An outage is reported once, and again for each new low.
+	if len(l.told) > 2 || l.pages > 2*(1+l.required()) {
 		c.fail(l.Subject, "one series of failures has given %d outages and %d pages", len(l.told), l.pages)
 	}
 
@@ -103,26 +100,11 @@ func (c *checker) observeLoop(l *loop) {
 		l.mayBeSteadyMS = 0
 	}
 	if l.told == nil || l.mayBeSteadyMS > calm-l.steadyMS() {
-		l.told, l.pages, l.again = map[wire.Time]bool{}, 0, 0
+		l.told, l.pages = map[wire.Time]bool{}, 0
 	}
-	l.observeFalls(c.Wall, min(l.lasting(0, c.Wall, afterlife), l.required()))
 
 	failsNow := len(l.mishaps) >= unreported+3 && l.mishaps[len(l.mishaps)-1].at == c.Wall
 	if failsNow && l.pageDue == 0 && c.Wall > l.mayBeSteadyAt+l.grace {
 		l.pageDue = c.Wall + ttl + l.pager.delay
 	}
-}
-
-// observeFalls allows a page for each instance that the service loses after it has had it for calm.
-func (v *verdict) observeFalls(now int64, healthy int) {
-	for len(v.reached) < healthy {
-		v.reached = append(v.reached, now)
-	}
-
-	for _, since := range v.reached[healthy:] {
-		if now-since >= calm && v.pages > 0 {
-			v.again++
-		}
-	}
-	v.reached = v.reached[:healthy]
 }
