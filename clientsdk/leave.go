@@ -122,7 +122,8 @@ func (c *Client) giveBack(ctx context.Context, h unreleased) (*wire.Certificate,
 // not take the id from another process. If another process holds the id, it waits until no
 // try is running any more, and asks again.
 func (c *Client) findGrant(ctx context.Context, h unreleased) (*wire.Grant, error) {
-	h.request.unsettled.Add(1) // this is a try too, whose grant remains if all the others are refused
+	// The request below can make the grant, which must be given back even if all earlier tries are refused.
+	h.request.unsettled.Add(1)
 
 	ask := func() (*wire.Grant, error) {
 		k := grantCall(h.id, GrantOptions{Key: h.request.key, Exclusive: true})

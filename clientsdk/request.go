@@ -286,7 +286,8 @@ type call struct {
 	place    *place // set with patience: where the try waits if a gate queues it
 
 	// useBy is when the caller gives up, if it is not zero. A gate that has queued the call fails it
-	// with errBacklog when too little of that time is left.
+	// with errBacklog when too little of that time is left. For an ordinary call, admit defaults it to
+	// the context's deadline.
 	useBy time.Time
 }
 

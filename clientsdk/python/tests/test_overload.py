@@ -98,7 +98,8 @@ def test_time_before_the_engine_starts_a_send_counts_towards_its_ttl(proxy: Prox
 @pytest.mark.parametrize("ending", ["release", "leave", "drain", "exit"])
 def test_releases_pass_the_calls_that_wait_for_the_engine(client: rollcall.Client, ending: str) -> None:
     async def note() -> None:
-        await asyncio.sleep(0)  # the exit starts a task for each lease
+        if ending == "exit":  # it starts a task for each lease, which takes one more turn
+            await asyncio.sleep(0)
         seen.append(holder.held and not holder._core._draining)
 
     seen, holder = [], (client.lock if ending == "release" else client.register)("a", ttl=TTL)

@@ -243,7 +243,7 @@ class Keeper:
         self._backlogged = started_late or sent_late
         if self._backlogged:
             await self.changed.until(done, self._got_turn + LAST_RESPONSE_WAIT)
-        if self._backlogged and self._key_sent < math.inf:  # it may have queued again, behind sends and reads
+        if self._backlogged and self._key_sent < math.inf:  # after the intake, a request queues behind sends and reads
             await self.changed.until(done, self._key_sent + LAST_RESPONSE_WAIT)
 
     def unavailable(self) -> RollcallError:
