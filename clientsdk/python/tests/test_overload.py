@@ -88,10 +88,12 @@ def test_time_before_the_engine_starts_a_send_counts_towards_its_ttl(proxy: Prox
         resume = stall_engine()
         call = pool.submit(client.send, "a", 1, ttl=1000)
         eventually(lambda: engine()._starts)
+        position = client._core._position
         skip_time(1001)
         resume.set()
 
         assert "the ttl of the message ran out" in str(call.exception(TIMEOUT))
+        assert client._core._position == position, "the client has blamed the node"
     assert not proxy.requests
 
 
@@ -160,9 +162,113 @@ def test_close_follows_earlier_calls_without_waiting_for_their_turns(client: rol
     with ThreadPoolExecutor() as pool:
         resume = stall_engine()
         for _ in range(100):
-            Submission(note()).start()
+            Submission(note()).start(owner=client._core)
         pool.submit(client.close)
         eventually(lambda: len(engine()._starts) + len(engine()._urgent_starts) == 101)
         resume.set()
     eventually(lambda: len(soon_after) == 100)
     assert not any(at_start) and all(soon_after)
+
+
+def test_close_leaves_the_backlog_of_another_client_in_its_order(client: rollcall.Client) -> None:
+    async def note(n: int) -> None:
+        started.append((n, client._core.closed))
+
+    started, other = [], object()
+    with ThreadPoolExecutor() as pool:
+        resume = stall_engine()
+        for n in range(100):
+            Submission(note(n)).start(owner=other)
+        pool.submit(client.close)
+        eventually(lambda: engine()._urgent_starts)
+        resume.set()
+
+    eventually(lambda: len(started) == 100)
+    assert [n for n, _ in started] == list(range(100))
+    assert all(closed for _, closed in started[50:])
+
+
+def report_job(client: rollcall.Client) -> None:
+    with client.job("nightly", ttl=TTL):
+        pass
+
+
+async def report_job_async(client: aio.Client) -> None:
+    async with client.job("nightly", ttl=TTL):
+        pass
+
+
+async def start_async(client: aio.Client) -> None:
+    await client.start("a", ttl=TTL)
+
+
+@pytest.mark.parametrize(
+    ("kind", "call"),
+    [
+        (rollcall.Client, rollcall.Client.alive),
+        (rollcall.Client, lambda client: client.start("a", ttl=TTL)),
+        (rollcall.Client, report_job),
+        (aio.Client, lambda client: asyncio.run(client.alive())),
+        (aio.Client, lambda client: asyncio.run(start_async(client))),
+        (aio.Client, lambda client: asyncio.run(report_job_async(client))),
+    ],
+)
+def test_call_in_a_backlog_does_not_find_the_client_closed(kind: type, call: Callable[[object], object]) -> None:
+    client = kind(timeout=TIMEOUT)
+    with ThreadPoolExecutor() as pool:
+        resume = stall_engine()
+        for _ in range(100):
+            engine().start_in_turn(lambda: None, False)
+        earlier = pool.submit(call, client)
+        eventually(lambda: len(engine()._starts) == 101)
+        closing = pool.submit(lambda: asyncio.run(client.close()) if kind is aio.Client else client.close())
+        eventually(lambda: engine()._urgent_starts)
+        resume.set()
+
+        assert (earlier.exception(TIMEOUT), closing.exception(TIMEOUT)) == (None, None)
+
+
+def test_cancelled_close_still_leaves(client: rollcall.Client) -> None:
+    async def cancel_close() -> None:
+        other = aio.Client()
+        await other.register("a", ttl=TTL)
+        assert await other.alive()
+
+        resume = stall_engine()
+        closing = asyncio.ensure_future(other.close())
+        await asyncio.sleep(0)
+        closing.cancel()
+        await asyncio.wait([closing])
+        resume.set()
+
+    asyncio.run(cancel_close())
+    eventually(lambda: not client.alive())
+
+
+@pytest.mark.parametrize("interface", ["blocking", "aio"])
+@pytest.mark.parametrize("earlier", ["update", "ack", "nack"])
+def test_leave_does_not_pass_earlier_calls_of_its_lease(
+    client: rollcall.Client, monkeypatch: pytest.MonkeyPatch, interface: str, earlier: str
+) -> None:
+    async def note(*_: object) -> None:
+        held.append(lease.held)
+
+    def finish(call: Callable[[], object]) -> object:
+        return asyncio.run(call()) if interface == "aio" else call()
+
+    held, module = [], aio if interface == "aio" else rollcall
+    lease = module.Lease(client.register("a", ttl=TTL)._core)
+    monkeypatch.setattr(lease._core, "_send_meta", note)
+    monkeypatch.setattr(lease._core.settler, "settle", note)
+    message = module.Message(lease.messages()._core, {"id": "m", "from": "b", "attempts": 0})
+    call = (lambda: lease.update(meta={})) if earlier == "update" else getattr(message, earlier)
+
+    with ThreadPoolExecutor() as pool:
+        resume = stall_engine()
+        calls = []
+        for each in (call, lease.leave):
+            calls.append(pool.submit(finish, each))
+            eventually(lambda: len(engine()._starts) + len(engine()._urgent_starts) == len(calls))
+        resume.set()
+
+    assert [call.exception() for call in calls] == [None, None] and held == [True]

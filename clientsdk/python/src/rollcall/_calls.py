@@ -140,7 +140,7 @@ class Job:
     ) -> None:
         if retry_failed and not once:
             raise ValueError("retry_failed needs once=True; without that, nothing keeps a retry from running")
-        self._cluster, self._job, self._once, self.heartbeat = cluster, id, once, heartbeat
+        self.cluster, self._job, self._once, self.heartbeat = cluster, id, once, heartbeat
         self._retry_failed = True if retry_failed else None
         self._query = _durations(ttl=ttl, grace=grace, max_duration=max_duration)
         self._query |= {"schedule": schedule, "tz": tz, "service": service}
@@ -174,8 +174,8 @@ class Job:
         """Without `heartbeat`, send signs of life instead. Nobody asked for those, so their errors are not logged."""
         kind, due = ("heartbeat", now()) if self.heartbeat else ("alive", run.started + HEARTBEAT_EVERY)
         while True:
-            await self._cluster.changed.until(lambda: self._cluster.closed, due)
-            if self._cluster.closed:
+            await self.cluster.changed.until(lambda: self.cluster.closed, due)
+            if self.cluster.closed:
                 return
 
             due = now() + HEARTBEAT_EVERY
@@ -188,13 +188,13 @@ class Job:
                         log.warning("job %s runs without heartbeats: %s", self._job, error)
                     return
                 if self.heartbeat and error.code != "closed":
-                    self._cluster.warn("the heartbeat of a job is not recorded", f"{self._job}: {error}")
+                    self.cluster.warn("the heartbeat of a job is not recorded", f"{self._job}: {error}")
 
     async def finish(self, run: Run, raised: BaseException | None) -> None:
         if run.pid != os.getpid():
             return
         interrupted = None if isinstance(raised, Exception | SystemExit | None) else type(raised).__name__
-        wait = max(RESULT_WAIT, self._cluster.timeout) if self.heartbeat and not interrupted else None
+        wait = max(RESULT_WAIT, self.cluster.timeout) if self.heartbeat and not interrupted else None
         try:
             body = {"id": run.id, "duration_ms": millis(now() - run.started)}
             await self._report(body, failure_of(raised) or interrupted, wait)
@@ -208,7 +208,7 @@ class Job:
         request = Request("POST", f"jobs/{escape(self._job)}/runs", "id", query, body, kind=kind)
         while True:
             try:
-                await self._cluster.call(request, timeout)
+                await self.cluster.call(request, timeout)
                 return
             except RollcallError as error:  # an older cluster must cost neither the run nor its result
                 option = error.problem.get("field", "")
@@ -216,4 +216,4 @@ class Job:
                 if not optional or not (body.pop(option, 0) or query.pop(option, 0)):
                     raise
                 if option != "heartbeat":  # send_heartbeats says so
-                    self._cluster.warn(f"jobs run without {option}", error)
+                    self.cluster.warn(f"jobs run without {option}", error)

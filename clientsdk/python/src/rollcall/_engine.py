@@ -17,7 +17,7 @@ import time
 import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
 
 from ._servers import before_uwsgi_fork
 
@@ -101,6 +101,11 @@ class _Loop(asyncio.SelectorEventLoop):
         return now()
 
 
+class _Start(NamedTuple):
+    begin: Callable[[], object]
+    owner: object
+
+
 class Engine:
     """The loop and what runs on it. Other threads reach it through a `Submission`."""
 
@@ -115,8 +120,8 @@ class Engine:
         self.fork_waits: dict[threading.Thread, float] = {}  # until when a fork waits for each thread
         self._tasks: set[asyncio.Future[Any]] = set()  # the loop itself keeps only weak references
         self._calls: dict[Hashable, asyncio.Future[Any]] = {}
-        self._starts: deque[Callable[[], object]] = deque()
-        self._urgent_starts: deque[Callable[[], object]] = deque()
+        self._starts: deque[_Start] = deque()
+        self._urgent_starts: deque[_Start] = deque()
         self._starting = False  # `_start_some` is scheduled
         self.lags: dict[object, float] = {}  # by task: how long its submission has waited for its turn
 
@@ -141,9 +146,9 @@ class Engine:
         """Return how long the current call has waited for the engine. That counts towards its first deadline only."""
         return self.lags.pop(asyncio.current_task(), 0)
 
-    def start_in_turn(self, start: Callable[[], object], urgent: bool) -> None:
+    def start_in_turn(self, begin: Callable[[], object], urgent: bool, owner: object = None) -> None:
         """Any thread may call this. It wakes the loop only if it must, because that gives up the GIL."""
-        (self._urgent_starts if urgent else self._starts).append(start)
+        (self._urgent_starts if urgent else self._starts).append(_Start(begin, owner))
         if not self._starting:
             self.call_soon(self._resume_starts)
 
@@ -159,15 +164,21 @@ class Engine:
     def _start_some(self) -> None:
         for _ in range(STARTS_PER_TURN):
             if starts := self._urgent_starts or self._starts:
-                starts.popleft()()
+                starts.popleft().begin()
 
         self._starting = False  # before the look at the queues, so that no submission is missed
         self._resume_starts()
 
-    async def start_all(self) -> None:
-        """Let every submission that waits for its turn take its first step."""
+    async def start_all(self, owner: object) -> None:
+        """Let each waiting submission of this owner take its first step. The others keep their places."""
+        others: list[_Start] = []
         for _ in range(len(self._starts)):
-            self._starts.popleft()()
+            if (start := self._starts.popleft()).owner is owner:
+                start.begin()
+            else:
+                others.append(start)
+
+        self._starts.extendleft(reversed(others))
         await asyncio.sleep(0)
 
     def in_thread(self, key: Hashable, function: Callable[[], T], fork_wait: float = 0) -> asyncio.Future[T]:
@@ -277,9 +288,12 @@ class Submission(Generic[T]):
         self._task: asyncio.Future[T] | None = None
         self._submitted = now()
 
-    def start(self, urgent: bool = False) -> None:
-        """Urgent work, such as a release, passes the submissions that wait for their turn."""
-        self._engine.start_in_turn(self._begin, urgent)
+    def start(self, urgent: bool = False, owner: object = None) -> None:
+        """Urgent work, such as a release, passes the submissions that wait for their turn.
+
+        Whatever must not be overtaken by it needs to be urgent too, or to name an owner for `Engine.start_all`.
+        """
+        self._engine.start_in_turn(self._begin, urgent, owner)
 
     def cancel(self) -> None:
         # One more turn of the loop lets the work begin, so that a release is never cancelled unseen.
@@ -303,7 +317,7 @@ def _check_caller(work: Coro[T]) -> None:
         raise
 
 
-def run(work: Coro[T], timeout: float = math.inf, urgent: bool = False) -> T:
+def run(work: Coro[T], timeout: float = math.inf, urgent: bool = False, owner: object = None) -> T:
     """Run work on the engine and block until it ends. Ctrl-C cancels it, and so does a timeout, with TimeoutError."""
     _check_caller(work)
     ended: list[asyncio.Future[T]] = []
@@ -319,7 +333,7 @@ def run(work: Coro[T], timeout: float = math.inf, urgent: bool = False) -> T:
     longest = SIGNAL_CHECK if threading.get_ident() == threading.main_thread().ident else 3600
     submission, deadline = Submission(work, done), time.monotonic() + timeout
     try:
-        submission.start(urgent)
+        submission.start(urgent, owner)
         while not running.acquire(timeout=max(min(deadline - time.monotonic(), longest), 0)):
             if time.monotonic() >= deadline:
                 raise TimeoutError("timed out")
@@ -332,7 +346,7 @@ def run(work: Coro[T], timeout: float = math.inf, urgent: bool = False) -> T:
     return ended[0].result()
 
 
-async def run_async(work: Coro[T], urgent: bool = False) -> T:
+async def run_async(work: Coro[T], urgent: bool = False, owner: object = None) -> T:
     """Run work on the engine and await it from another loop."""
     _check_caller(work)
     loop = asyncio.get_running_loop()
@@ -344,7 +358,7 @@ async def run_async(work: Coro[T], urgent: bool = False) -> T:
 
     submission = Submission(work, done)
     try:
-        submission.start(urgent)
+        submission.start(urgent, owner)
         task = await result.get()
     except (asyncio.CancelledError, KeyboardInterrupt, SystemExit):
         submission.cancel()

@@ -562,12 +562,14 @@ class BackgroundKeeper(Keeper):
 
 async def close(cluster: Cluster, failed: str | None = None) -> None:
     """Leave all leases, and end all waits and streams. A held lock is lost, but only its holder releases it."""
+    await joined(engine().spawn(_close(cluster, failed)))  # if it stopped halfway, leases would outlive their client
+
+
+async def _close(cluster: Cluster, failed: str | None) -> None:
+    await engine().start_all(cluster)  # a close is urgent, but earlier calls must not find the client closed
+    cluster.closed = True
+    cluster.changed.notify()
     try:
-        try:
-            await engine().start_all()  # a close is urgent, but earlier calls must not find the client closed
-        finally:
-            cluster.closed = True
-            cluster.changed.notify()
         await _close_all([keeper for keeper in keepers if keeper.cluster is cluster], failed)
     finally:
         cluster.disconnect()

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Concatenate, TypeVar
 
 from . import _calls, _raw, _sigterm
-from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, method
+from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, documented, method
 from ._caller import Caller
 from ._contender import Contender
 from ._engine import Coro, Submission, T, engine, run
@@ -21,7 +21,10 @@ H = TypeVar("H", bound="_Holder")
 
 
 def _blocking(core: Callable[Concatenate[Any, P], Coro[T]], urgent: bool = False) -> Callable[Concatenate[Any, P], T]:
-    return method(core, lambda work: run(work, urgent=urgent))
+    def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return run(core(self._core, *args, **kwargs), urgent=urgent, owner=self._core)
+
+    return documented(call, core)
 
 
 class Stream(BaseStream[T]):
@@ -56,11 +59,11 @@ class Message(BaseMessage):
 
     def ack(self) -> None:
         """Remove the message from the mailbox."""
-        run(self._inbox.settle(self.raw, None))
+        run(self._inbox.settle(self.raw, None), urgent=True)
 
     def nack(self, reason: str = "") -> None:
         """Have the message delivered again later. Too many nacks make it a dead letter."""
-        run(self._inbox.settle(self.raw, reason))
+        run(self._inbox.settle(self.raw, reason), urgent=True)
 
 
 class _Holder(BaseLease):
@@ -71,7 +74,7 @@ class _Holder(BaseLease):
         keeper.caller = Caller(threading.current_thread()).calling()
         _sigterm.prepare(keeper)
         try:
-            run(keeper.start())
+            run(keeper.start(), owner=keeper.cluster)
             return cls(keeper)
         except BaseException:
             if not keeper.abandoned:
@@ -99,7 +102,7 @@ class Lease(_Holder):
     """A registration. The end of its `with` block leaves it, as failed after an exception."""
 
     drain = _blocking(Keeper.drain, urgent=True)
-    update = _blocking(Keeper.update)
+    update = _blocking(Keeper.update, urgent=True)
     leave = _blocking(Keeper.leave, urgent=True)
 
     def messages(self, *, background_acks: bool = False) -> Stream[Message]:

@@ -35,7 +35,7 @@ def _awaiting(
     core: Callable[Concatenate[Any, P], Coro[T]], urgent: bool = False
 ) -> Callable[Concatenate[Any, P], Coro[T]]:
     async def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await run_async(core(self._core, *args, **kwargs), urgent)
+        return await run_async(core(self._core, *args, **kwargs), urgent, owner=self._core)
 
     return documented(call, core)
 
@@ -72,11 +72,11 @@ class Message(BaseMessage):
 
     async def ack(self) -> None:
         """Remove the message from the mailbox."""
-        await run_async(self._inbox.settle(self.raw, None))
+        await run_async(self._inbox.settle(self.raw, None), urgent=True)
 
     async def nack(self, reason: str = "") -> None:
         """Have the message delivered again later. Too many nacks make it a dead letter."""
-        await run_async(self._inbox.settle(self.raw, reason))
+        await run_async(self._inbox.settle(self.raw, reason), urgent=True)
 
 
 class _Holder(BaseLease):
@@ -153,7 +153,7 @@ class _Starting(Generic[H]):
         keeper.caller, keeper.caller_loop = _caller(), asyncio.get_running_loop()
         _sigterm.prepare(keeper)
         try:
-            await run_async(keeper.start())
+            await run_async(keeper.start(), owner=keeper.cluster)
             return self._holder
         except (Exception, asyncio.CancelledError, KeyboardInterrupt, SystemExit):
             if not keeper.abandoned:
@@ -174,7 +174,7 @@ class Lease(_Holder):
     """A registration. The end of its `async with` block leaves it, as failed after an exception."""
 
     drain = _awaiting(Keeper.drain, urgent=True)
-    update = _awaiting(Keeper.update)
+    update = _awaiting(Keeper.update, urgent=True)
     leave = _awaiting(Keeper.leave, urgent=True)
 
     def messages(self, *, background_acks: bool = False) -> Stream[Message]:
