@@ -164,8 +164,6 @@ func (c *Client) admit(ctx context.Context, g *gate, host string, k *call, weigh
 		err = errWithdrawn
 	} else if p.skipped.Load() {
 		err = errBacklog
-	} else if err == errNoSlot || errors.Is(err, errNodeSilent) {
-		err = &NoAnswerError{Endpoint: host, Err: notSentError{err}}
 	}
 	if k.limit = left; err == nil && k.remake != nil && time.Since(p.since) > slowAfter {
 		k.body, err = k.remake()
@@ -178,6 +176,9 @@ func (c *Client) admit(ctx context.Context, g *gate, host string, k *call, weigh
 	if err == errBacklog && byContext { // the call ends at its deadline, like one that is still queued
 		<-ctx.Done()
 		err = context.Cause(ctx)
+	}
+	if err == errNoSlot || errors.Is(err, errNodeSilent) {
+		err = &NoAnswerError{Endpoint: host, Err: notSentError{err}}
 	}
 	return slot{}, err
 }

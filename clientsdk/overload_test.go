@@ -91,3 +91,27 @@ func TestAnOverloadedClientSendsOnlyCallsThatCanSucceed(t *testing.T) {
 		}
 	})
 }
+
+// A call that was never sent may go to another node even if it must not be repeated.
+func TestASkippedCallCountsAsNotSentWhenItsNodeFallsSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := dialReal(t, Config{Endpoints: []string{"http://n1"}})
+		g := newGate(2, 1) // one slot for calls
+		ahead, err := c.admit(t.Context(), g, "n1", &call{}, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		supervised, fallSilent := context.WithCancelCause(ctx)
+		time.AfterFunc(900*time.Millisecond, func() { ahead.release(nil) })
+		time.AfterFunc(950*time.Millisecond, func() { fallSilent(errNodeSilent) })
+
+		k := call{place: new(place)}
+		_, err = c.admit(supervised, g, "n1", &k, 1)
+		if !k.place.skipped.Load() || !errors.As(err, new(notSentError)) || !errors.Is(err, errNodeSilent) {
+			t.Errorf("skipped: %t; error: %#v", k.place.skipped.Load(), err)
+		}
+	})
+}
