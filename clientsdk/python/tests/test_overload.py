@@ -4,6 +4,7 @@ import asyncio
 import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
+from types import ModuleType
 
 import pytest
 from harness import TIMEOUT, Proxy, eventually
@@ -162,7 +163,7 @@ def test_close_follows_earlier_calls_without_waiting_for_their_turns(client: rol
     with ThreadPoolExecutor() as pool:
         resume = stall_engine()
         for _ in range(100):
-            Submission(note()).start(owner=client._core)
+            Submission(note()).start(owners=(client._core,))
         pool.submit(client.close)
         eventually(lambda: len(engine()._starts) + len(engine()._urgent_starts) == 101)
         resume.set()
@@ -174,11 +175,11 @@ def test_close_leaves_the_backlog_of_another_client_in_its_order(client: rollcal
     async def note(n: int) -> None:
         started.append((n, client._core.closed))
 
-    started, other = [], object()
+    started, other = [], rollcall.Client()._core
     with ThreadPoolExecutor() as pool:
         resume = stall_engine()
         for n in range(100):
-            Submission(note(n)).start(owner=other)
+            Submission(note(n)).start(owners=(other,))
         pool.submit(client.close)
         eventually(lambda: engine()._urgent_starts)
         resume.set()
@@ -228,47 +229,81 @@ def test_call_in_a_backlog_does_not_find_the_client_closed(kind: type, call: Cal
         assert (earlier.exception(TIMEOUT), closing.exception(TIMEOUT)) == (None, None)
 
 
-def test_cancelled_close_still_leaves(client: rollcall.Client) -> None:
+def test_cancelled_close_still_leaves_after_earlier_calls(client: rollcall.Client) -> None:
     async def cancel_close() -> None:
         other = aio.Client()
         await other.register("a", ttl=TTL)
         assert await other.alive()
 
         resume = stall_engine()
+        sends = [asyncio.ensure_future(other.send("b", n)) for n in range(40)]
         closing = asyncio.ensure_future(other.close())
         await asyncio.sleep(0)
         closing.cancel()
         await asyncio.wait([closing])
         resume.set()
+        await asyncio.gather(*sends)
 
     asyncio.run(cancel_close())
     eventually(lambda: not client.alive())
 
 
-@pytest.mark.parametrize("interface", ["blocking", "aio"])
+@pytest.mark.parametrize("interface", [rollcall, aio])
 @pytest.mark.parametrize("earlier", ["update", "ack", "nack"])
-def test_leave_does_not_pass_earlier_calls_of_its_lease(
-    client: rollcall.Client, monkeypatch: pytest.MonkeyPatch, interface: str, earlier: str
+@pytest.mark.parametrize("ending", ["leave", "block"])
+def test_leave_follows_the_calls_of_its_lease_and_passes_those_of_others(
+    client: rollcall.Client, monkeypatch: pytest.MonkeyPatch, interface: ModuleType, earlier: str, ending: str
 ) -> None:
-    async def note(*_: object) -> None:
-        held.append(lease.held)
+    def call_of(core: _keeper.Keeper) -> Callable[[], object]:
+        async def note(*_: object) -> None:
+            seen.append((core.id, leaving.held))
+
+        monkeypatch.setattr(core, "_send_meta", note)
+        monkeypatch.setattr(core.settler, "settle", note)
+        lease = interface.Lease(core)
+        message = interface.Message(lease.messages()._core, {"id": "m", "from": "b", "attempts": 0})
+        return (lambda: lease.update(meta={})) if earlier == "update" else getattr(message, earlier)
+
+    def end_block() -> None:
+        with leaving:
+            pass
+
+    async def end_async_block() -> None:
+        async with leaving:
+            pass
 
     def finish(call: Callable[[], object]) -> object:
-        return asyncio.run(call()) if interface == "aio" else call()
+        return asyncio.run(call()) if interface is aio else call()
 
-    held, module = [], aio if interface == "aio" else rollcall
-    lease = module.Lease(client.register("a", ttl=TTL)._core)
-    monkeypatch.setattr(lease._core, "_send_meta", note)
-    monkeypatch.setattr(lease._core.settler, "settle", note)
-    message = module.Message(lease.messages()._core, {"id": "m", "from": "b", "attempts": 0})
-    call = (lambda: lease.update(meta={})) if earlier == "update" else getattr(message, earlier)
-
+    seen, leaving = [], interface.Lease(client.register("leaving", ttl=TTL)._core)
+    end = leaving.leave if ending == "leave" else end_async_block if interface is aio else end_block
+    steps = [call_of(client.register("other", ttl=TTL)._core), call_of(leaving._core), end]
     with ThreadPoolExecutor() as pool:
-        resume = stall_engine()
-        calls = []
-        for each in (call, lease.leave):
-            calls.append(pool.submit(finish, each))
+        resume, calls = stall_engine(), []
+        for step in steps:
+            calls.append(pool.submit(finish, step))
             eventually(lambda: len(engine()._starts) + len(engine()._urgent_starts) == len(calls))
         resume.set()
 
-    assert [call.exception() for call in calls] == [None, None] and held == [True]
+    assert [call.exception() for call in calls] == [None] * 3
+    assert seen == [("leaving", True), ("other", False)]
+    assert not any(engine().queued.values())
+
+
+def test_send_that_left_late_still_moves_on_from_a_silent_node(proxy: Proxy, skip_time: Skip) -> None:
+    thawed = threading.Event()
+    proxy.faults["POST"] = lambda _: thawed.wait(TIMEOUT)
+
+    with ThreadPoolExecutor() as pool, rollcall.Client(proxy.address, timeout=TTL) as client:
+        resume = stall_engine()
+        call = pool.submit(client.send, "a", 1, ttl=1000)
+        eventually(lambda: engine()._starts)
+        position = client._core._position
+        skip_time(900)
+        resume.set()
+
+        eventually(lambda: proxy.requests and engine().selector.idle)
+        skip_time(TTL)
+        assert "other requests" not in str(call.exception(TIMEOUT))
+        assert client._core._position > position
+        thawed.set()

@@ -15,7 +15,7 @@ from ._caller import Caller
 from ._calls import listed
 from ._cluster import Cluster
 from ._contender import Contender
-from ._engine import T
+from ._engine import Owners, T
 from ._errors import RollcallError
 from ._feeds import Feed, Inbox
 from ._keeper import Keeper
@@ -37,6 +37,11 @@ def method(core: Callable[Concatenate[Any, P], C], adapt: Callable[[C], T]) -> C
         return adapt(core(self._core, *args, **kwargs))
 
     return documented(call, core)
+
+
+def owners_of(core: object) -> Owners:
+    """Return the lease and the client whose ends must not pass a call to this core."""
+    return (core, core.cluster) if isinstance(core, Keeper) else (core,)
 
 
 def documented(call: T, core: Callable[..., object]) -> T:
@@ -180,7 +185,7 @@ class BaseView(_Named):
 
 class BaseMessage:
     def __init__(self, inbox: Inbox, raw: dict[str, Any]) -> None:
-        self._inbox, self.raw = inbox, raw
+        self._inbox, self._owners, self.raw = inbox, owners_of(inbox.keeper), raw
         self.id: str = raw["id"]
         self.sender: str = raw["from"]
         self.attempts: int = raw["attempts"]

@@ -205,7 +205,7 @@ class Cluster:
         failure: RollcallError | None = None
         due = asked = first_due = now()
         count = refusals = position = 0
-        held_up = lag > min(timeout, request.ttl or timeout) / 2  # by other calls, and not by a silent node
+        held_up = lag > timeout / 2  # it has queued behind other calls, and not for a silent node
         void: Token | None = None  # its refusal says more than the trouble of another node
         reads: dict[asyncio.Future[Reply], Progress] = {}
         self._sending[os.getpid()] += 1
@@ -238,6 +238,7 @@ class Cluster:
 
                 if count and request.ttl and at >= began + request.ttl:  # a further try would be too late
                     if not tries.running:
+                        held_up = held_up or lag > request.ttl / 2
                         break
                     due = deadline
                 elif at >= due and not tries.parked:

@@ -17,12 +17,13 @@ import time
 import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable, Coroutine, Hashable
-from typing import TYPE_CHECKING, Any, Generic, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, Any, Generic, TypeVar
 
 from ._servers import before_uwsgi_fork
 
 T = TypeVar("T")
 Coro = Coroutine[Any, Any, T]
+Owners = tuple[object, ...]  # what a call belongs to: its lease, if it has one, and then its client
 
 # Each system call gives up the GIL, and getting it back takes about 5 ms per busy thread. So a loop
 # that has tasks to run polls its sockets only once in this many turns.
@@ -101,11 +102,6 @@ class _Loop(asyncio.SelectorEventLoop):
         return now()
 
 
-class _Start(NamedTuple):
-    begin: Callable[[], object]
-    owner: object
-
-
 class Engine:
     """The loop and what runs on it. Other threads reach it through a `Submission`."""
 
@@ -120,9 +116,11 @@ class Engine:
         self.fork_waits: dict[threading.Thread, float] = {}  # until when a fork waits for each thread
         self._tasks: set[asyncio.Future[Any]] = set()  # the loop itself keeps only weak references
         self._calls: dict[Hashable, asyncio.Future[Any]] = {}
-        self._starts: deque[_Start] = deque()
-        self._urgent_starts: deque[_Start] = deque()
+        self._starts: deque[Callable[[], object]] = deque()
+        self._urgent_starts: deque[Callable[[], object]] = deque()
         self._starting = False  # `_start_some` is scheduled
+        # The ordinary submissions of each owner that wait for their turn, in their order.
+        self.queued: weakref.WeakKeyDictionary[object, dict[Submission[Any], None]] = weakref.WeakKeyDictionary()
         self.lags: dict[object, float] = {}  # by task: how long its submission has waited for its turn
 
     def _run(self) -> None:
@@ -146,9 +144,9 @@ class Engine:
         """Return how long the current call has waited for the engine. That counts towards its first deadline only."""
         return self.lags.pop(asyncio.current_task(), 0)
 
-    def start_in_turn(self, begin: Callable[[], object], urgent: bool, owner: object = None) -> None:
+    def start_in_turn(self, start: Callable[[], object], urgent: bool) -> None:
         """Any thread may call this. It wakes the loop only if it must, because that gives up the GIL."""
-        (self._urgent_starts if urgent else self._starts).append(_Start(begin, owner))
+        (self._urgent_starts if urgent else self._starts).append(start)
         if not self._starting:
             self.call_soon(self._resume_starts)
 
@@ -164,22 +162,10 @@ class Engine:
     def _start_some(self) -> None:
         for _ in range(STARTS_PER_TURN):
             if starts := self._urgent_starts or self._starts:
-                starts.popleft().begin()
+                starts.popleft()()
 
         self._starting = False  # before the look at the queues, so that no submission is missed
         self._resume_starts()
-
-    async def start_all(self, owner: object) -> None:
-        """Let each waiting submission of this owner take its first step. The others keep their places."""
-        others: list[_Start] = []
-        for _ in range(len(self._starts)):
-            if (start := self._starts.popleft()).owner is owner:
-                start.begin()
-            else:
-                others.append(start)
-
-        self._starts.extendleft(reversed(others))
-        await asyncio.sleep(0)
 
     def in_thread(self, key: Hashable, function: Callable[[], T], fork_wait: float = 0) -> asyncio.Future[T]:
         """Call a function that may hang, or join the running call with that key.
@@ -287,13 +273,19 @@ class Submission(Generic[T]):
         self._engine, self._work, self._done = engine(), work, done
         self._task: asyncio.Future[T] | None = None
         self._submitted = now()
+        self._owners: Owners = ()
+        self._earlier: dict[Submission[Any], None] = {}  # these begin before it
 
-    def start(self, urgent: bool = False, owner: object = None) -> None:
-        """Urgent work, such as a release, passes the submissions that wait for their turn.
+    def start(self, urgent: bool = False, owners: Owners = ()) -> None:
+        """Urgent work, such as a release, passes the waiting submissions, and takes along those of its first owner."""
+        if not urgent:
+            self._owners = owners
+            for owner in owners:
+                self._engine.queued.setdefault(owner, {})[self] = None
+        elif owners:
+            self._earlier = self._engine.queued.get(owners[0], {}).copy()
 
-        Whatever must not be overtaken by it needs to be urgent too, or to name an owner for `Engine.start_all`.
-        """
-        self._engine.start_in_turn(self._begin, urgent, owner)
+        self._engine.start_in_turn(self._begin, urgent)
 
     def cancel(self) -> None:
         # One more turn of the loop lets the work begin, so that a release is never cancelled unseen.
@@ -301,6 +293,11 @@ class Submission(Generic[T]):
 
     def _begin(self) -> asyncio.Future[T]:
         if not self._task:
+            for owner in self._owners:
+                self._engine.queued.get(owner, {}).pop(self, None)
+            for earlier in self._earlier:
+                earlier._begin()
+
             self._task = self._engine.spawn(self._work)
             self._engine.lags[self._task] = now() - self._submitted
             self._task.add_done_callback(self._done)
@@ -317,7 +314,7 @@ def _check_caller(work: Coro[T]) -> None:
         raise
 
 
-def run(work: Coro[T], timeout: float = math.inf, urgent: bool = False, owner: object = None) -> T:
+def run(work: Coro[T], timeout: float = math.inf, urgent: bool = False, owners: Owners = ()) -> T:
     """Run work on the engine and block until it ends. Ctrl-C cancels it, and so does a timeout, with TimeoutError."""
     _check_caller(work)
     ended: list[asyncio.Future[T]] = []
@@ -333,7 +330,7 @@ def run(work: Coro[T], timeout: float = math.inf, urgent: bool = False, owner: o
     longest = SIGNAL_CHECK if threading.get_ident() == threading.main_thread().ident else 3600
     submission, deadline = Submission(work, done), time.monotonic() + timeout
     try:
-        submission.start(urgent, owner)
+        submission.start(urgent, owners)
         while not running.acquire(timeout=max(min(deadline - time.monotonic(), longest), 0)):
             if time.monotonic() >= deadline:
                 raise TimeoutError("timed out")
@@ -346,7 +343,7 @@ def run(work: Coro[T], timeout: float = math.inf, urgent: bool = False, owner: o
     return ended[0].result()
 
 
-async def run_async(work: Coro[T], urgent: bool = False, owner: object = None) -> T:
+async def run_async(work: Coro[T], urgent: bool = False, owners: Owners = ()) -> T:
     """Run work on the engine and await it from another loop."""
     _check_caller(work)
     loop = asyncio.get_running_loop()
@@ -358,7 +355,7 @@ async def run_async(work: Coro[T], urgent: bool = False, owner: object = None) -
 
     submission = Submission(work, done)
     try:
-        submission.start(urgent, owner)
+        submission.start(urgent, owners)
         task = await result.get()
     except (asyncio.CancelledError, KeyboardInterrupt, SystemExit):
         submission.cancel()

@@ -130,34 +130,34 @@ class Watch(Feed):
 class Inbox(Feed):
     def __init__(self, keeper: Keeper, background_acks: bool) -> None:
         super().__init__(keeper.cluster)
-        self._keeper, self._path = keeper, f"mailboxes/{escape(keeper.id)}"
+        self.keeper, self._path = keeper, f"mailboxes/{escape(keeper.id)}"
         self.settle = keeper.settler.settle_later if background_acks else keeper.settler.settle
         self._after, self._page_size = 0, PageSize()
         self._redelivered: dict[int, int] = {}  # attempts by offset: a node repeats these until they are settled
 
     def ended(self) -> bool:
-        return super().ended() or bool(self._keeper.leaving) or self._keeper.inherited()
+        return super().ended() or bool(self.keeper.leaving) or self.keeper.inherited()
 
     def ready(self) -> bool:
-        return super().ready() and self._keeper.held()  # or another process may be handling the same mail
+        return super().ready() and self.keeper.held()  # or another process may be handling the same mail
 
     async def fetch(self) -> None:
-        await first(self._keeper.changed.until(self._keeper.over), self._read())
+        await first(self.keeper.changed.until(self.keeper.over), self._read())
         if not self.ended():
-            self._keeper.check()
+            self.keeper.check()
 
     async def _read(self) -> None:
         if isinstance(head := self.peek(), Delivery) and not _is_valid(head):
             await self._confirm(head)
         elif not self.items:
-            await self._keeper.changed.until(self._may_read, now() + POLL_WAIT)
+            await self.keeper.changed.until(self._may_read, now() + POLL_WAIT)
             if not self._may_read():
                 return
             await self._read_page()
-        await self._keeper.changed.until(self._keeper.held, now() + POLL_WAIT)
+        await self.keeper.changed.until(self.keeper.held, now() + POLL_WAIT)
 
     def _may_read(self) -> bool:
-        return self._keeper.held() and self._keeper.settler.allows_read(self._after)
+        return self.keeper.held() and self.keeper.settler.allows_read(self._after)
 
     async def _read_page(self) -> None:
         asked, size = now(), self._page_size
@@ -171,8 +171,8 @@ class Inbox(Feed):
         if page.get("restarted"):
             self._after, self._redelivered = 0, {}
         if (gap := page.get("gap")) and gap["to"] > self._after:
-            log.warning("messages to %s expired unread: offsets %d to %d", self._keeper.id, gap["from"], gap["to"])
-        new = [each for each in page["messages"] if self._is_new(each) and not self._keeper.settler.ack_again(each)]
+            log.warning("messages to %s expired unread: offsets %d to %d", self.keeper.id, gap["from"], gap["to"])
+        new = [each for each in page["messages"] if self._is_new(each) and not self.keeper.settler.ack_again(each)]
         self.items.extend([Delivery(message, asked, now() - reply.age) for message in new])
         self._after = max(self._after, page["next"], gap["to"] if gap and not page["messages"] else 0)
 
@@ -180,7 +180,7 @@ class Inbox(Feed):
             size.double()  # redelivered messages that the program has not settled must not hide those behind them
             await asyncio.sleep(0.25)
         else:
-            size.adapt(reply, now() - asked, min(self._keeper.ttl / 5, PAGE_TIME))
+            size.adapt(reply, now() - asked, min(self.keeper.ttl / 5, PAGE_TIME))
 
     async def _confirm(self, message: Delivery) -> None:
         """Drop a message that has expired. If the clock leaves that open, ask the cluster."""
@@ -195,7 +195,7 @@ class Inbox(Feed):
         if pending:
             message.valid_until = message.expired_from
             return
-        log.warning("message %s to %s expired before it could be handled", message["id"], self._keeper.id)
+        log.warning("message %s to %s expired before it could be handled", message["id"], self.keeper.id)
         with contextlib.suppress(ValueError, IndexError):  # another thread is in `take`
             self.items.remove(message)
 

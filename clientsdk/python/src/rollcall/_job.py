@@ -44,16 +44,16 @@ class JobReport:
         return self._job.finish(self._run, raised)
 
     def __enter__(self) -> None:
-        self._begin(run(self._use().start(), owner=self._job.cluster))
+        self._begin(run(self._use().start(), owners=(self._job.cluster,)))
 
     def __exit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        run(self._end(raised), owner=self._job.cluster)
+        run(self._end(raised), owners=(self._job.cluster,))
 
     async def __aenter__(self) -> None:
-        self._begin(await run_async(self._use().start(), owner=self._job.cluster))
+        self._begin(await run_async(self._use().start(), owners=(self._job.cluster,)))
 
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
-        await run_async(self._end(raised), owner=self._job.cluster)
+        await run_async(self._end(raised), owners=(self._job.cluster,))
 
     def __call__(self, function: F) -> F:
         self._used = True

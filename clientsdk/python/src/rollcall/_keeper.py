@@ -566,7 +566,6 @@ async def close(cluster: Cluster, failed: str | None = None) -> None:
 
 
 async def _close(cluster: Cluster, failed: str | None) -> None:
-    await engine().start_all(cluster)  # a close is urgent, but earlier calls must not find the client closed
     cluster.closed = True
     cluster.changed.notify()
     try:

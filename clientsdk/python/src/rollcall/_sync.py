@@ -6,7 +6,7 @@ from collections.abc import Callable
 from typing import Any, Concatenate, TypeVar
 
 from . import _calls, _raw, _sigterm
-from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, documented, method
+from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, documented, method, owners_of
 from ._caller import Caller
 from ._contender import Contender
 from ._engine import Coro, Submission, T, engine, run
@@ -22,7 +22,7 @@ H = TypeVar("H", bound="_Holder")
 
 def _blocking(core: Callable[Concatenate[Any, P], Coro[T]], urgent: bool = False) -> Callable[Concatenate[Any, P], T]:
     def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return run(core(self._core, *args, **kwargs), urgent=urgent, owner=self._core)
+        return run(core(self._core, *args, **kwargs), urgent=urgent, owners=owners_of(self._core))
 
     return documented(call, core)
 
@@ -59,11 +59,11 @@ class Message(BaseMessage):
 
     def ack(self) -> None:
         """Remove the message from the mailbox."""
-        run(self._inbox.settle(self.raw, None), urgent=True)
+        run(self._inbox.settle(self.raw, None), owners=self._owners)
 
     def nack(self, reason: str = "") -> None:
         """Have the message delivered again later. Too many nacks make it a dead letter."""
-        run(self._inbox.settle(self.raw, reason), urgent=True)
+        run(self._inbox.settle(self.raw, reason), owners=self._owners)
 
 
 class _Holder(BaseLease):
@@ -74,7 +74,7 @@ class _Holder(BaseLease):
         keeper.caller = Caller(threading.current_thread()).calling()
         _sigterm.prepare(keeper)
         try:
-            run(keeper.start(), owner=keeper.cluster)
+            run(keeper.start(), owners=(keeper.cluster,))
             return cls(keeper)
         except BaseException:
             if not keeper.abandoned:
@@ -92,17 +92,17 @@ class _Holder(BaseLease):
         if not self._can_exit():
             return
         if threading.current_thread() is engine().thread:  # the garbage collector closes a generator
-            Submission(self._core.exit(raised)).start(urgent=True)
+            Submission(self._core.exit(raised)).start(urgent=True, owners=owners_of(self._core))
         else:
             with self._ending():
-                run(self._core.exit(raised), urgent=True)
+                run(self._core.exit(raised), urgent=True, owners=owners_of(self._core))
 
 
 class Lease(_Holder):
     """A registration. The end of its `with` block leaves it, as failed after an exception."""
 
     drain = _blocking(Keeper.drain, urgent=True)
-    update = _blocking(Keeper.update, urgent=True)
+    update = _blocking(Keeper.update)
     leave = _blocking(Keeper.leave, urgent=True)
 
     def messages(self, *, background_acks: bool = False) -> Stream[Message]:

@@ -9,7 +9,7 @@ from collections.abc import Awaitable, Callable, Generator
 from typing import Any, Concatenate, Generic, TypeVar
 
 from . import _calls, _raw, _sigterm
-from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, documented, method
+from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, BaseView, P, documented, method, owners_of
 from ._caller import Caller
 from ._contender import Contender
 from ._engine import Coro, T, run_async
@@ -35,7 +35,7 @@ def _awaiting(
     core: Callable[Concatenate[Any, P], Coro[T]], urgent: bool = False
 ) -> Callable[Concatenate[Any, P], Coro[T]]:
     async def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return await run_async(core(self._core, *args, **kwargs), urgent, owner=self._core)
+        return await run_async(core(self._core, *args, **kwargs), urgent, owners_of(self._core))
 
     return documented(call, core)
 
@@ -72,11 +72,11 @@ class Message(BaseMessage):
 
     async def ack(self) -> None:
         """Remove the message from the mailbox."""
-        await run_async(self._inbox.settle(self.raw, None), urgent=True)
+        await run_async(self._inbox.settle(self.raw, None), owners=self._owners)
 
     async def nack(self, reason: str = "") -> None:
         """Have the message delivered again later. Too many nacks make it a dead letter."""
-        await run_async(self._inbox.settle(self.raw, reason), urgent=True)
+        await run_async(self._inbox.settle(self.raw, reason), owners=self._owners)
 
 
 class _Holder(BaseLease):
@@ -130,7 +130,7 @@ class _Holder(BaseLease):
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
         if self._can_exit():
             with self._ending():
-                await run_async(self._core.exit(raised), urgent=True)
+                await run_async(self._core.exit(raised), urgent=True, owners=owners_of(self._core))
 
 
 class _Starting(Generic[H]):
@@ -153,7 +153,7 @@ class _Starting(Generic[H]):
         keeper.caller, keeper.caller_loop = _caller(), asyncio.get_running_loop()
         _sigterm.prepare(keeper)
         try:
-            await run_async(keeper.start(), owner=keeper.cluster)
+            await run_async(keeper.start(), owners=(keeper.cluster,))
             return self._holder
         except (Exception, asyncio.CancelledError, KeyboardInterrupt, SystemExit):
             if not keeper.abandoned:
@@ -174,7 +174,7 @@ class Lease(_Holder):
     """A registration. The end of its `async with` block leaves it, as failed after an exception."""
 
     drain = _awaiting(Keeper.drain, urgent=True)
-    update = _awaiting(Keeper.update, urgent=True)
+    update = _awaiting(Keeper.update)
     leave = _awaiting(Keeper.leave, urgent=True)
 
     def messages(self, *, background_acks: bool = False) -> Stream[Message]:
