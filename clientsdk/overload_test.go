@@ -92,7 +92,6 @@ func TestAnOverloadedClientSendsOnlyCallsThatCanSucceed(t *testing.T) {
 	})
 }
 
-// A call that was never sent may go to another node even if it must not be repeated.
 func TestASkippedCallCountsAsNotSentWhenItsNodeFallsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := dialReal(t, Config{Endpoints: []string{"http://n1"}})
@@ -110,7 +109,7 @@ func TestASkippedCallCountsAsNotSentWhenItsNodeFallsSilent(t *testing.T) {
 
 		k := call{place: new(place)}
 		_, err = c.admit(supervised, g, "n1", &k, 1)
-		if !k.place.skipped.Load() || !errors.As(err, new(notSentError)) || !errors.Is(err, errNodeSilent) {
+		if !k.place.skipped.Load() || !errors.As(err, new(*NoAnswerError)) || !errors.As(err, new(notSentError)) || !errors.Is(err, errNodeSilent) {
 			t.Errorf("skipped: %t; error: %#v", k.place.skipped.Load(), err)
 		}
 	})
