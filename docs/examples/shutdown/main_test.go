@@ -26,7 +26,8 @@ func TestARequestInFlightFinishesBetweenDrainAndLeave(t *testing.T) {
 			if err != nil {
 				t.Fatalf("no instance is %s: %v", state, err)
 			}
-			if len(page.Alive) > 0 {
+			// A renewal shows that the client knows of its lease. Before that, a stop leaves without a drain.
+			if len(page.Alive) > 0 && page.Alive[0].Renewals > 0 {
 				return page.Alive[0]
 			}
 			time.Sleep(10 * time.Millisecond)
