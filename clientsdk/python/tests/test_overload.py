@@ -307,3 +307,17 @@ def test_send_that_left_late_still_moves_on_from_a_silent_node(proxy: Proxy, ski
         assert "other requests" not in str(call.exception(TIMEOUT))
         assert client._core._position > position
         thawed.set()
+
+
+def test_exit_says_how_many_leases_remain(proxy: Proxy, caplog: pytest.LogCaptureFixture) -> None:
+    thawed = threading.Event()
+    with rollcall.Client(proxy.address) as client:
+        leases = [client.register(id, ttl=TTL)._core for id in "abc"]
+        _keeper._close_before_exit(leases[:1], None)
+        eventually(lambda: leases[0] not in _keeper.keepers)
+
+        proxy.faults["DELETE"] = lambda exchange: (thawed.wait(TIMEOUT), exchange.relay())
+        _keeper._close_before_exit(leases, None)
+        thawed.set()
+
+    assert "exits before it has released 2 of 3 leases" in caplog.text

@@ -160,7 +160,8 @@ class Keeper:
 
     def check(self) -> None:
         if self.over():
-            error = self.error or RollcallError(f"{self.id} was released, or belongs to the parent process", "closed")
+            why = "belongs to the parent process" if self.inherited() else "was released"
+            error = self.error or RollcallError(f"{self.id} {why}", "closed")
             raise error.with_traceback(None)  # or it would keep the frames of every caller
 
     def loss(self, code: str, why: str) -> LeaseLostError:
@@ -582,6 +583,11 @@ def _close_before_exit(some: Iterable[Keeper], failure: str | None) -> None:
     if own := [keeper for keeper in some if not keeper.inherited()]:
         with contextlib.suppress(TimeoutError, RuntimeError):
             run(_close_all(own, failure), LEAVE_WAIT, urgent=True)
+
+        if unreleased := sum(1 for keeper in own if keeper.leaving and keeper.epoch and keeper in keepers):
+            log.warning(
+                "the process exits before it has released %d of %d leases, which may expire", unreleased, len(own)
+            )
 
 
 def leave_all(failure: str | None) -> None:
