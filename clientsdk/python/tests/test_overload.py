@@ -7,7 +7,7 @@ from concurrent.futures import ThreadPoolExecutor
 from types import ModuleType
 
 import pytest
-from harness import TIMEOUT, Proxy, eventually
+from harness import TIMEOUT, Proxy, eventually, python
 
 import rollcall
 from rollcall import _cluster, _contender, _intake, _keeper, _lanes, aio
@@ -309,15 +309,36 @@ def test_send_that_left_late_still_moves_on_from_a_silent_node(proxy: Proxy, ski
         thawed.set()
 
 
-def test_exit_says_how_many_leases_remain(proxy: Proxy, caplog: pytest.LogCaptureFixture) -> None:
-    thawed = threading.Event()
-    with rollcall.Client(proxy.address) as client:
-        leases = [client.register(id, ttl=TTL)._core for id in "abc"]
-        _keeper._close_before_exit(leases[:1], None)
-        eventually(lambda: leases[0] not in _keeper.keepers)
+@pytest.mark.parametrize("kind", ["register", "lock"])
+def test_leave_follows_the_calls_of_its_children(
+    client: rollcall.Client, monkeypatch: pytest.MonkeyPatch, kind: str
+) -> None:
+    parent = getattr(client, kind)("parent", ttl=TTL)
+    child = client.register("child", parent=parent)
+    monkeypatch.setattr(child._core, "_send_meta", lambda _: asyncio.sleep(0))
 
-        proxy.faults["DELETE"] = lambda exchange: (thawed.wait(TIMEOUT), exchange.relay())
-        _keeper._close_before_exit(leases, None)
-        thawed.set()
+    with ThreadPoolExecutor() as pool:
+        resume = stall_engine()
+        update = pool.submit(child.update, meta={})
+        eventually(lambda: engine()._starts)
+        pool.submit(parent.leave if kind == "register" else parent.release)
+        eventually(lambda: engine()._urgent_starts)
+        resume.set()
 
-    assert "exits before it has released 2 of 3 leases" in caplog.text
+    assert update.exception() is None
+
+
+def test_exit_says_how_many_leases_remain() -> None:
+    program = """
+        import logging, time
+        logging.basicConfig(stream=sys.stdout, format="%(message)s")
+        kept = [client.register("a"), client.register("b"), client.lock("lock-{stalls}")]
+        rollcall._keeper.LEAVE_WAIT = 1000
+        client.register("left").leave()
+        if {stalls}:
+            rollcall._keeper.LEAVE_WAIT = 0.01
+            rollcall._engine.engine().call_soon(lambda: time.sleep(1000))
+    """
+    (warning,) = python(program.format(stalls=False))
+    assert warning.startswith("lock lock-False was never released")
+    assert python(program.format(stalls=True)) == ["leases that were not released before the exit, and may expire: 2"]

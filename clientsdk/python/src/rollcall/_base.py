@@ -40,8 +40,8 @@ def method(core: Callable[Concatenate[Any, P], C], adapt: Callable[[C], T]) -> C
 
 
 def owners_of(core: object) -> Owners:
-    """Return the lease and the client whose ends must not pass a call to this core."""
-    return (core, core.cluster) if isinstance(core, Keeper) else (core,)
+    """Return the owners of a call to this core: those of a lease, or else the core itself."""
+    return core.owners if isinstance(core, Keeper) else (core,)
 
 
 def documented(call: T, core: Callable[..., object]) -> T:
@@ -185,7 +185,7 @@ class BaseView(_Named):
 
 class BaseMessage:
     def __init__(self, inbox: Inbox, raw: dict[str, Any]) -> None:
-        self._inbox, self._owners, self.raw = inbox, owners_of(inbox.keeper), raw
+        self._inbox, self._owners, self.raw = inbox, inbox.keeper.owners, raw
         self.id: str = raw["id"]
         self.sender: str = raw["from"]
         self.attempts: int = raw["attempts"]

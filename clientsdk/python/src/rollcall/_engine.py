@@ -23,7 +23,7 @@ from ._servers import before_uwsgi_fork
 
 T = TypeVar("T")
 Coro = Coroutine[Any, Any, T]
-Owners = tuple[object, ...]  # what a call belongs to: its lease, if it has one, and then its client
+Owners = tuple[object, ...]  # what a call belongs to: its lease and the parents of that, if any, then its client
 
 # Each system call gives up the GIL, and getting it back takes about 5 ms per busy thread. So a loop
 # that has tasks to run polls its sockets only once in this many turns.
@@ -292,9 +292,10 @@ class Submission(Generic[T]):
         self._engine.call_soon(lambda: self._engine.loop.call_soon(self._begin().cancel))
 
     def _begin(self) -> asyncio.Future[T]:
+        for owner in self._owners:  # each time, because urgent work can begin it while `start` is still adding it
+            self._engine.queued.get(owner, {}).pop(self, None)
+
         if not self._task:
-            for owner in self._owners:
-                self._engine.queued.get(owner, {}).pop(self, None)
             for earlier in self._earlier:
                 earlier._begin()
 

@@ -18,7 +18,7 @@ from ._caller import Caller
 from ._calls import listed
 from ._cluster import LAST_RESPONSE_WAIT, TRY_TIMEOUT, Cluster, Reply, Request, check_seconds, escape, given, millis
 from ._endpoint import parse_ip
-from ._engine import Notifier, engine, finish_forks, first, jitter, joined, now, run
+from ._engine import Notifier, Owners, engine, finish_forks, first, jitter, joined, now, run
 from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
 from ._exits import (
     before_child_exit,
@@ -148,6 +148,11 @@ class Keeper:
     def join_wait(self) -> float:
         """How long the caller waits for the first registration."""
         return self.wait or self.cluster.timeout
+
+    @property
+    def owners(self) -> Owners:
+        """The lease itself, its parents and its client. None of them may end ahead of an earlier call on the lease."""
+        return (self, *(self._parent.owners if self._parent else ()), self.cluster)
 
     def inherited(self) -> bool:
         return self._pid != os.getpid()
@@ -584,11 +589,6 @@ def _close_before_exit(some: Iterable[Keeper], failure: str | None) -> None:
         with contextlib.suppress(TimeoutError, RuntimeError):
             run(_close_all(own, failure), LEAVE_WAIT, urgent=True)
 
-        if unreleased := sum(1 for keeper in own if keeper.leaving and keeper.epoch and keeper in keepers):
-            log.warning(
-                "the process exits before it has released %d of %d leases, which may expire", unreleased, len(own)
-            )
-
 
 def leave_all(failure: str | None) -> None:
     """End the leases of a process that is about to end."""
@@ -601,6 +601,13 @@ def _leave_at_exit() -> None:
         with ignoring_children():
             finish_forks()
             leave_all(exit_failure())
+            _warn_of_unreleased(keepers.copy())
+
+
+def _warn_of_unreleased(remaining: Iterable[Keeper]) -> None:
+    granted = (keeper for keeper in remaining if keeper.epoch and not keeper.inherited())
+    if count := sum(1 for keeper in granted if keeper.leaving or "lock" not in keeper.body):  # a held lock stays
+        log.warning("leases that were not released before the exit, and may expire: %d", count)
 
 
 def _leave_with_celery(sender: object = None, exitcode: object = None, **_: object) -> None:

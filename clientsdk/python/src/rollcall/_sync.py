@@ -92,10 +92,10 @@ class _Holder(BaseLease):
         if not self._can_exit():
             return
         if threading.current_thread() is engine().thread:  # the garbage collector closes a generator
-            Submission(self._core.exit(raised)).start(urgent=True, owners=owners_of(self._core))
+            Submission(self._core.exit(raised)).start(urgent=True, owners=self._core.owners)
         else:
             with self._ending():
-                run(self._core.exit(raised), urgent=True, owners=owners_of(self._core))
+                run(self._core.exit(raised), urgent=True, owners=self._core.owners)
 
 
 class Lease(_Holder):
@@ -120,7 +120,7 @@ class Lock(_Holder, BaseLock):
     def release(self, failed: str | None = None) -> None:
         """Hand the lock on, as a failure if `failed` gives a reason. Call this only when the work has stopped."""
         with self._ending():
-            run(self._core.leave(failed), urgent=True)
+            run(self._core.leave(failed), urgent=True, owners=self._core.owners)
 
 
 def _events(watch: Watch) -> Stream[Event]:

@@ -130,7 +130,7 @@ class _Holder(BaseLease):
     async def __aexit__(self, kind: object, raised: BaseException | None, traceback: object) -> None:
         if self._can_exit():
             with self._ending():
-                await run_async(self._core.exit(raised), urgent=True, owners=owners_of(self._core))
+                await run_async(self._core.exit(raised), urgent=True, owners=self._core.owners)
 
 
 class _Starting(Generic[H]):
@@ -192,7 +192,7 @@ class Lock(_Holder, BaseLock):
     async def release(self, failed: str | None = None) -> None:
         """Hand the lock on, as a failure if `failed` gives a reason. Call this only when the work has stopped."""
         with self._ending():
-            await run_async(self._core.leave(failed), urgent=True)
+            await run_async(self._core.leave(failed), urgent=True, owners=self._core.owners)
 
 
 def _events(watch: Watch) -> Stream[Event]:
