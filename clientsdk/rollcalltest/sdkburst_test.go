@@ -3,6 +3,7 @@ package rollcalltest_test
 import (
 	"context"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptrace"
 	"slices"
@@ -38,8 +39,33 @@ func (c countingTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if strings.HasSuffix(r.URL.Path, "/lock") {
 		c.pollers.Store(r.URL.Path, r.URL.Query().Has("wait_ms"))
 	}
-	trace := &httptrace.ClientTrace{ConnectStart: func(string, string) { c.conns.Add(1) }}
-	return c.next.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
+
+	body := &countingBody{traffic: c.traffic}
+	trace := &httptrace.ClientTrace{
+		ConnectStart: func(string, string) { c.conns.Add(1) },
+		PutIdleConn:  func(error) { body.counted.Store(true) },
+	}
+	res, err := c.next.RoundTrip(r.WithContext(httptrace.WithClientTrace(r.Context(), trace)))
+	if err == nil && !res.Close && res.StatusCode != http.StatusSwitchingProtocols {
+		body.ReadCloser, res.Body = res.Body, body
+	}
+	return res, err
+}
+
+// countingBody takes a connection off the count if net/http drops it after a complete response, which it
+// does when its writing goroutine gets no CPU for 50 ms. Connections that the client wastes still count.
+type countingBody struct {
+	io.ReadCloser
+	*traffic
+	counted atomic.Bool // net/http has offered the connection to its pool, or the drop is counted
+}
+
+func (b *countingBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if err == io.EOF && !b.counted.Swap(true) {
+		b.conns.Add(-1)
+	}
+	return n, err
 }
 
 // The waiters of two clients are mixed in the queue, so neither client may serve its own first.
