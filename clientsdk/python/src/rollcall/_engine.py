@@ -23,7 +23,7 @@ from ._servers import before_uwsgi_fork
 
 T = TypeVar("T")
 Coro = Coroutine[Any, Any, T]
-Owners = tuple[object, ...]  # what a call belongs to: its lease and the parents of that, if any, then its client
+Owners = tuple[object, ...]  # what a call belongs to: its lease (if any), the lease's parents, and its client
 
 # Each system call gives up the GIL, and getting it back takes about 5 ms per busy thread. So a loop
 # that has tasks to run polls its sockets only once in this many turns.
@@ -277,7 +277,10 @@ class Submission(Generic[T]):
         self._earlier: dict[Submission[Any], None] = {}  # these begin before it
 
     def start(self, urgent: bool = False, owners: Owners = ()) -> None:
-        """Urgent work, such as a release, passes the waiting submissions, and takes along those of its first owner."""
+        """Queue the work. Urgent work, such as a release, passes the submissions that wait for their turn.
+
+        The waiting submissions of its first owner begin just before it, so a leave follows the calls on its lease.
+        """
         if not urgent:
             self._owners = owners
             for owner in owners:

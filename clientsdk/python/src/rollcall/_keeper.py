@@ -151,7 +151,7 @@ class Keeper:
 
     @property
     def owners(self) -> Owners:
-        """The lease itself, its parents and its client. None of them may end ahead of an earlier call on the lease."""
+        """This lease, its parents and its client. Ending any of them first starts the queued calls on this lease."""
         return (self, *(self._parent.owners if self._parent else ()), self.cluster)
 
     def inherited(self) -> bool:
@@ -568,7 +568,7 @@ class BackgroundKeeper(Keeper):
 
 async def close(cluster: Cluster, failed: str | None = None) -> None:
     """Leave all leases, and end all waits and streams. A held lock is lost, but only its holder releases it."""
-    await joined(engine().spawn(_close(cluster, failed)))  # if it stopped halfway, leases would outlive their client
+    await joined(engine().spawn(_close(cluster, failed)))  # a cancelled caller must not stop the releases
 
 
 async def _close(cluster: Cluster, failed: str | None) -> None:
