@@ -1,0 +1,36 @@
+package testenv
+
+import (
+	"errors"
+	"os"
+	"testing"
+)
+
+// Timing marks a test that asserts an upper bound on real time, which a busy machine could miss.
+// It must be the first statement of a top-level test: .ci/timing finds the tests by that line.
+//
+// make test-timing runs these tests with nothing beside them. All other targets set the variable
+// SKIP_TIMING, and so leave them out. A plain go test runs them.
+func Timing(t testing.TB) {
+	t.Helper()
+	if os.Getenv("SKIP_TIMING") != "" {
+		t.Skip("it bounds real time: run make test-timing")
+	}
+}
+
+// BestOfThree fails the test if measure returns an error three times in a row. The error is only
+// for a missed bound on real time. measure reports every other fault through t, which no later
+// attempt undoes.
+func BestOfThree(t testing.TB, measure func() error) {
+	t.Helper()
+	var missed []error
+	for range 3 {
+		err := measure()
+		if err == nil {
+			return
+		}
+		t.Logf("attempt %d of 3: %v", len(missed)+1, err)
+		missed = append(missed, err)
+	}
+	t.Errorf("all three attempts missed the bound:\n%v", errors.Join(missed...))
+}
