@@ -1,14 +1,15 @@
 // Package testenv decides what a test does when the machine lacks something that it needs:
 // a program, a privilege, a device or a commit. On a developer's machine the test is skipped.
-// In CI it fails, so that a green run means that every test ran.
+// In CI it fails, or is named in the closing table, so that no test is left out unnoticed.
 //
 // A test that does not apply to a platform or a build mode calls t.Skip itself.
 //
-// The package also decides how long the long tests run, see [Full], and has the one way in
-// which tests wait for a condition, see [Poller].
+// The package also decides how long the long tests run, see [Full], sets apart the tests that bound
+// real time, see [Timing], and has the one way in which tests wait for a condition, see [Poller].
 package testenv
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -50,6 +51,28 @@ func Missing(t testing.TB, format string, args ...any) {
 		t.Fatalf("CI is set, and this test needs %s", what)
 	}
 	t.Skipf("needs %s", what)
+}
+
+// Unavailable skips the test for lack of something that .ci/run cannot install, such as a newer
+// kernel. It appends a line to the file that the variable SKIPPED_TESTS names, for the table of .ci/run.
+func Unavailable(t testing.TB, format string, args ...any) {
+	t.Helper()
+	what := fmt.Sprintf(format, args...)
+	if path := os.Getenv("SKIPPED_TESTS"); path != "" {
+		if err := appendLine(path, t.Name()+" needs "+what); err != nil {
+			t.Fatalf("record the skip: %v", err)
+		}
+	}
+	t.Skipf("needs %s", what)
+}
+
+func appendLine(path, line string) error {
+	file, err := os.OpenFile(path, os.O_WRONLY|os.O_APPEND|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = fmt.Fprintln(file, line)
+	return errors.Join(err, file.Close())
 }
 
 // NeedRoot calls Missing unless the test runs as root.

@@ -3,6 +3,7 @@ package testenv
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -17,6 +18,19 @@ type recorder struct {
 
 func (r *recorder) Fatalf(format string, args ...any) { r.end("fail: "+format, args) }
 func (r *recorder) Skipf(format string, args ...any)  { r.end("skip: "+format, args) }
+func (r *recorder) Skip(args ...any)                  { r.end("skip: %v", args) }
+func (r *recorder) Errorf(format string, args ...any) { r.end("fail: "+format, args) }
+
+// outcomeOf returns how a test with that body ends. It is empty if the test passes.
+func outcomeOf(t *testing.T, body func(testing.TB)) string {
+	r, done := &recorder{TB: t}, make(chan struct{})
+	go func() {
+		defer close(done)
+		body(r)
+	}()
+	<-done
+	return r.outcome
+}
 
 func (r *recorder) end(format string, args []any) {
 	r.outcome = fmt.Sprintf(format, args...)
@@ -34,13 +48,53 @@ func TestMissingProgramSkipsExceptInCI(t *testing.T) {
 		{"true", self, ""},
 	} {
 		t.Setenv("CI", tt.ci)
-		r, done := &recorder{TB: t}, make(chan struct{})
-		go func() {
-			defer close(done)
-			NeedPrograms(r, self, tt.program)
-		}()
-		if <-done; r.outcome != tt.want {
-			t.Errorf("CI=%q, %s: got %q, want %q", tt.ci, tt.program, r.outcome, tt.want)
+		if got := outcomeOf(t, func(t testing.TB) { NeedPrograms(t, self, tt.program) }); got != tt.want {
+			t.Errorf("CI=%q, %s: got %q, want %q", tt.ci, tt.program, got, tt.want)
+		}
+	}
+}
+
+func TestUnavailableSkipsAndIsRecordedInCI(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "skipped")
+	t.Setenv("CI", "true")
+	t.Setenv("SKIPPED_TESTS", path)
+	for _, what := range []string{"Linux 6.5", "runitor"} {
+		if got := outcomeOf(t, func(t testing.TB) { Unavailable(t, "%s", what) }); got != "skip: needs "+what {
+			t.Errorf("%s: got %q, want a skip", what, got)
+		}
+	}
+
+	want := t.Name() + " needs Linux 6.5\n" + t.Name() + " needs runitor\n"
+	if got, err := os.ReadFile(path); err != nil || string(got) != want {
+		t.Errorf("got %q, %v; want %q", got, err, want)
+	}
+}
+
+func TestTimingSkipsOnlyOnRequest(t *testing.T) {
+	for value, want := range map[string]string{"": "", "1": "skip: it bounds real time: run make test-timing"} {
+		t.Setenv("SKIP_TIMING", value)
+		if got := outcomeOf(t, Timing); got != want {
+			t.Errorf("SKIP_TIMING=%q: got %q, want %q", value, got, want)
+		}
+	}
+}
+
+func TestBestOfThreeStopsAtTheFirstSuccess(t *testing.T) {
+	for _, tt := range []struct {
+		misses, attempts int
+		want             string
+	}{{0, 1, ""}, {2, 3, ""}, {3, 3, "fail: all three attempts missed the bound:\nmiss 1\nmiss 2\nmiss 3"}} {
+		attempts := 0
+		got := outcomeOf(t, func(t testing.TB) {
+			BestOfThree(t, func() error {
+				if attempts++; attempts <= tt.misses {
+					return fmt.Errorf("miss %d", attempts)
+				}
+				return nil
+			})
+		})
+		if got != tt.want || attempts != tt.attempts {
+			t.Errorf("%d misses: got %q after %d attempts, want %q after %d", tt.misses, got, attempts, tt.want, tt.attempts)
 		}
 	}
 }
