@@ -13,14 +13,27 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-// Every later build must open the data directories of these commits, and work beside their nodes.
+// These are the releases that a test needs for their rules level.
 const (
 	firstRelease  = "459531a"
-	secondRelease = "e59425b"
-	thirdRelease  = "ea832491"
 	fourthRelease = "21cc0280"
 	fifthRelease  = "51a477d8"
 )
+
+// releases returns the commits of ROLLCALL_UPGRADE_FROM, or else all releases, which the Makefile
+// lists. Every later build must open their data directories, and work beside their nodes.
+func releases(t *testing.T) []string {
+	t.Helper()
+	if from := strings.Fields(os.Getenv("ROLLCALL_UPGRADE_FROM")); len(from) > 0 {
+		return from
+	}
+
+	list, err := run(repository, "make", "--silent", "--no-print-directory", "print-RELEASES")
+	if err != nil || !strings.HasPrefix(list, firstRelease) {
+		t.Fatalf("the Makefile lists the releases %q: %v", list, err)
+	}
+	return strings.Fields(list)
+}
 
 // oldBuild builds a commit or tag from the history of this tree. It returns the binary and
 // the version that it reports.

@@ -3,11 +3,9 @@
 package e2e_test
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -23,7 +21,7 @@ import (
 // node back and forth. No lease ends, what was acknowledged is there, watches have
 // no gap, and the replicas are the same: also while builds are mixed, whoever leads.
 func TestRollingUpgradeUnderClients(t *testing.T) {
-	releases := strings.Fields(cmp.Or(os.Getenv("ROLLCALL_UPGRADE_FROM"), firstRelease+" "+secondRelease+" "+thirdRelease+" "+fourthRelease+" "+fifthRelease))
+	releases := releases(t)
 	for _, from := range releases {
 		oldBuild(t, from) // the compiler saturates the CPUs, so it runs before the parallel tests
 	}
