@@ -114,3 +114,20 @@ export async function say(tab, text) {
   await tab.page.press('#text', 'Enter');
   await tab.expectText('#messages', text);
 }
+
+/**
+ * Returns a function that lists the arrivals and departures which a tab has shown since this call.
+ * @param {Tab} tab
+ * @returns {Promise<() => Promise<{shown: string, at: number}[]>>}
+ */
+export async function recordView(tab) {
+  const changes = await tab.page.evaluateHandle(() => {
+    const initials = (/** @type {string} */ selector) => [...document.querySelectorAll(selector)].map((e) => e.textContent);
+    const look = () => `here: ${initials('#people .avatar')}; online: ${initials('#friends :is(.online, .away)')}`;
+    const changes = [{ shown: look(), at: 0 }];
+    const record = () => look() !== changes.at(-1)?.shown && changes.push({ shown: look(), at: Date.now() });
+    new MutationObserver(record).observe(document.body, { subtree: true, childList: true });
+    return changes;
+  });
+  return async () => (await changes.jsonValue()).slice(1);
+}

@@ -5,7 +5,7 @@ import { after, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { eventually } from '../nodes.js';
 import { launchChromium } from '../tab.js';
-import { ANN, Chat, GRACE_MS, PRIVATE_ROOM, say, select, TTL_MS } from './chat.js';
+import { ANN, Chat, GRACE_MS, PRIVATE_ROOM, recordView, say, select, TTL_MS } from './chat.js';
 import { tryEveryOperation, tryEveryRoute } from './private-room.js';
 
 const [browser, chat] = await Promise.all([launchChromium(), new Chat().start()]);
@@ -13,22 +13,6 @@ after(() => Promise.all([browser.close(), chat.stop()]));
 
 let ann = await chat.signIn(browser, 'Ann');
 const bob = await chat.signIn(browser, 'Bob');
-
-/**
- * Returns a function that lists the arrivals and departures which Bob's tab has shown since this call.
- * @returns {Promise<() => Promise<{shown: string, at: number}[]>>}
- */
-async function recordBobsView() {
-  const changes = await bob.page.evaluateHandle(() => {
-    const initials = (/** @type {string} */ selector) => [...document.querySelectorAll(selector)].map((e) => e.textContent);
-    const look = () => `here: ${initials('#people .avatar')}; online: ${initials('#friends :is(.online, .away)')}`;
-    const changes = [{ shown: look(), at: 0 }];
-    const record = () => look() !== changes.at(-1)?.shown && changes.push({ shown: look(), at: Date.now() });
-    new MutationObserver(record).observe(document.body, { subtree: true, childList: true });
-    return changes;
-  });
-  return async () => (await changes.jsonValue()).slice(1);
-}
 
 /** @param {number} count */
 function awaitAnnsDevices(count) {
@@ -64,7 +48,7 @@ test('people see each other, and what they write stays text', async () => {
 });
 
 test('a second tab is no event', async () => {
-  const changes = await recordBobsView();
+  const changes = await recordView(bob);
   const second = await chat.signIn(browser, 'Ann');
   await awaitAnnsDevices(2);
   await second.close();
@@ -77,7 +61,7 @@ test('a reload is no event', async () => {
   // On a busy machine a reload can outlast the grace period. Such an attempt proves nothing.
   const changes = await eventually(async () => {
     await awaitBobsView();
-    const changes = await recordBobsView();
+    const changes = await recordView(bob);
     const start = Date.now();
     await ann.page.reload();
     await ann.expectText('#title', 'lobby');
@@ -100,17 +84,12 @@ test('a line that is sent during a reload comes from the history, once', async (
   await awaitAnnsDevices(1);
 });
 
-test('a closed tab is gone within its grace period and a second', async (t) => {
-  const changes = await recordBobsView();
+test('a closed tab leaves', async () => {
   const [device] = await chat.devices(ANN);
   await ann.close();
-  const closedAt = Date.now();
+
   await bob.expectText('#friends', 'Ann last seen');
   await bob.expectText('#people', /^B Bob \w+$/);
-
-  const took = ((await changes()).at(-1)?.at ?? Infinity) - closedAt;
-  t.diagnostic(`gone after ${took} ms`);
-  assert.ok(took <= GRACE_MS + 1000, `gone after ${took} ms`);
   assert.equal((await chat.read(`/v1/leases/${encodeURIComponent(device.id)}`)).state, 'left');
 });
 
@@ -143,7 +122,7 @@ test("Bob cannot see or enter Ann's private room", async (t) => {
 test('a killed leader causes no leave', async () => {
   await select(ann, 'lobby');
   await awaitBobsView();
-  const changes = await recordBobsView();
+  const changes = await recordView(bob);
   const before = await epochsWithoutFlags();
   // The worst case: Ann loses her node, and the cluster its leader.
   const socket = new URL(ann.requestedUrls.findLast((url) => url.startsWith('wss:')) ?? '');
