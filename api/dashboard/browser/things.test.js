@@ -99,7 +99,7 @@ test('a room shows its people, and any name stays text and leads to its page', a
 test('a lock goes by the name that its user wrote, also when it is vacant', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
-  const holder = startCommand('lock', '--addr', node.url, 'orders/1042', '--', 'cat'); // it ends with its standard input
+  const holder = startCommand('lock', '--addr', node.url, '--ttl=2m', 'orders/1042', '--', 'cat'); // it ends with its standard input
   t.after(() => holder.kill('SIGKILL'));
 
   await tab.visit('#/locks', /^1 lock$/);

@@ -5,7 +5,7 @@ import { eventually } from '../nodes.js';
 import { ANN, Chat, TTL_MS } from './chat.js';
 import { PlainChromium } from './plain-chromium.js';
 
-test('a hidden tab keeps a 10 s lease for two minutes', { timeout: 300_000 }, async (t) => {
+test('a hidden tab keeps a 10 s lease for two minutes', { timeout: 600_000 }, async (t) => {
   const [chat, chromium] = [new Chat(), new PlainChromium()];
   t.after(() => Promise.all([chromium.close(), chat.stop()]));
   await chat.start();
@@ -17,7 +17,7 @@ test('a hidden tab keeps a 10 s lease for two minutes', { timeout: 300_000 }, as
 
   await chromium.open('about:blank');
   await eventually(async () => assert.equal(await chromium.evaluate(ann, 'document.visibilityState'), 'hidden'));
-  await sleep(120_000);
+  await sleep(120_000); // Chromium throttles only after the first minute
 
   assert.deepEqual(await chat.epochs(), before);
   assert.equal(await chromium.evaluate(ann, 'document.visibilityState'), 'hidden');

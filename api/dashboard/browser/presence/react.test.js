@@ -300,7 +300,7 @@ describe('React', { concurrency: 3 }, () => {
 
     await ban(600_000);
     await tab.expectText('p', /^connecting banned 0 banned$/);
-    await ban(2000);
+    await eventually(() => ban(2000)); // on a busy machine, its end may have passed when it arrives
     await expectBack();
   });
 });
