@@ -123,7 +123,7 @@ describe('the desired state', { concurrency: true }, () => {
 
   for (const [writers, want] of [['laptop', ['laptop']], ['phone laptop', ['laptop']], ['laptop phone', ['laptop', 'phone']]]) {
     for (const ended of [true, false]) {
-      test(`the last of "${writers}" wins when the phone returns${ended ? ' after its end' : ''}`, async (t) => {
+      const play = async (t, gap) => {
         const { arrive, doze, wake } = await world(t);
         const devices = { laptop: await arrive('ann'), phone: await arrive('ann', { status: 'away' }) };
         await sleep(3000); // so that the memberships are younger than the last heartbeats
@@ -134,13 +134,19 @@ describe('the desired state', { concurrency: true }, () => {
         await (ended ? doze(devices.phone) : devices.phone.network.unplug());
         const writes = [];
         for (const name of writers.split(' ')) {
-          if (writes.length > 0) await sleep(2000); // the order is known only to within a response time
+          if (writes.length > 0) await sleep(gap);
           writes.push(Promise.all([rooms[name].update({ mood: name }), devices[name].setStatus(choices[name])]));
           if (name === 'laptop') await writes.at(-1);
         }
+        const { sockets } = devices.phone.network;
+        const next = sockets.length;
         await Promise.all([wake(devices.phone), ...writes, rooms.phone.update({ back: 'yes' })]);
+
+        // The order is known only to within a response time. If a busy machine took longer than the gap, either order is right.
+        if (writes.length > 1 && Date.now() - sockets[next].createdAt >= gap) return play(t, 2 * gap);
         await becomes(() => [rooms.laptop.people[0].meta.back, seen.slice(1), statuses.slice(1)], ['yes', want, want.map((name) => choices[name])]);
-      });
+      };
+      test(`the last of "${writers}" wins when the phone returns${ended ? ' after its end' : ''}`, (t) => play(t, 2000));
     }
   }
 

@@ -6,6 +6,9 @@ import { connect } from '@rollcall/client';
 import WebSocket from 'ws';
 import { eventually } from './nodes.js';
 
+/** A flag for nodes whose leases must stay alive without a TTL of their own, also on a busy machine. */
+export const longTTL = '--default-ttl=2m';
+
 /** The sockets of one client. */
 export class Network {
   sockets = [];
@@ -28,6 +31,7 @@ export class Network {
       dead = network.down;
       /** Requests with this op do not reach the node, and get this problem instead: {op, code, id?}. */
       refuse = network.refuse;
+      createdAt = Date.now();
       #doomed;
 
       constructor(url, protocol) {

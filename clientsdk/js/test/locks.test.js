@@ -4,10 +4,10 @@ import { readFileSync } from 'node:fs';
 import os from 'node:os';
 import { after, describe, test } from 'node:test';
 import WebSocket from 'ws';
-import { backend, becomes, client, namespace, ready } from './fixture.js';
+import { backend, becomes, client, longTTL, namespace, ready } from './fixture.js';
 import { eventually, runCommand, scratch, startCluster, startDev, startProgram } from './nodes.js';
 
-const node = await ready(await startDev());
+const node = await ready(await startDev(longTTL));
 const ttl = 120_000; // no test waits for it
 const over = once(node.process, 'exit'); // ends the holders of a test that has failed
 const never = () => assert.fail('the function ran');
@@ -133,7 +133,7 @@ describe('lead', { concurrency: 6 }, () => {
     assert.deepEqual([await me.list(), me.errors], [[], []]);
   });
 
-  test('refuses only a call that would wait for its caller', { skip: !process.getBuiltinModule }, async (t) => {
+  test('refuses only a call that would wait for its caller', async (t) => {
     const [{ me, ns }, elsewhere] = [await setUp(t), await setUp(t)];
     const job = (run, limit, by = me) => () => by.lead('job', run, { ttl, limit });
     const twin = await client(t, node.url, { ns });
@@ -149,7 +149,7 @@ describe('lead', { concurrency: 6 }, () => {
   test('refuses bad arguments and tickets', async (t) => {
     const { me } = await setUp(t);
     for (const args of [['', never], ['job'], ['job', never, { health: true }], ['job', never, { min_hold: 1 }]]) await assert.rejects(me.lead(...args), TypeError);
-    for (const options of [{ wait: -1 }, { minHold: '30s' }, { maxHold: NaN }, { stopMargin: null }, { stopMargin: 5001 }]) await assert.rejects(me.lead('job', never, options), { name: 'RangeError', message: / ms/ });
+    for (const options of [{ wait: -1 }, { minHold: '30s' }, { maxHold: NaN }, { stopMargin: null }, { ttl, stopMargin: ttl / 2 + 1 }]) await assert.rejects(me.lead('job', never, options), { name: 'RangeError', message: / ms/ });
     await assert.rejects(me.lead('job', never, { limit: 1001 }), { code: 'invalid_request' });
     await assert.rejects(me.lead('job', never, { ttl: 10 }), /ttl_ms/);
     const { ticket } = await backend(node);
@@ -269,7 +269,7 @@ describe('lead', { concurrency: 6 }, () => {
 
 describe("a holder's clock", () => {
   after(() => node.kill());
-  const hasUptime = process.platform === 'linux' && process.getBuiltinModule;
+  const hasUptime = process.platform === 'linux';
   const step = (t, clock, method, by, read = clock[method].bind(clock)) => t.mock.method(clock, method, () => read() + by).mock;
 
   test('shows a pause or a sleep before any timer runs, and for good', async (t) => {

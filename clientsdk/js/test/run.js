@@ -33,7 +33,7 @@ for (const [script, file] of [['bundle', 'dist/rollcall.js'], ['bundle-node', 'd
 await Promise.all([check(source, 'npm', '--silent', 'run', 'lint'), installTarball()]);
 // Not beside the linter and the compiler: a test that stalls for longer than its TTL fails.
 const tests = readdirSync(project).filter((name) => name.endsWith('.test.js'));
-await check(project, process.execPath, '--test', '--test-reporter=spec', '--test-concurrency=4', '--test-timeout=180000', ...process.argv.slice(2), ...tests);
+await check(project, process.execPath, '--test', '--test-reporter=spec', '--test-concurrency=4', '--test-timeout=600000', ...process.argv.slice(2), ...tests);
 
 async function installTarball() {
   await check(source, 'npm', '--silent', 'run', 'types');

@@ -7,10 +7,10 @@ import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, describe, test } from 'node:test';
 import WebSocket from 'ws';
-import { becomes, client, namespace, ready } from './fixture.js';
+import { becomes, client, longTTL, namespace, ready } from './fixture.js';
 import { eventually, findFreeAddress, startDev, startProgram } from './nodes.js';
 
-const node = await ready(await startDev());
+const node = await ready(await startDev(longTTL));
 after(() => node.kill());
 
 /** Returns a namespace with an observer. events lists what happens to its leases. */
@@ -164,7 +164,7 @@ describe('an address', () => {
     assert.deepEqual(await located(me, lease), ['host', 81]);
   });
 
-  test('is completed without the package ws, too', { skip: !process.getBuiltinModule }, async (t) => {
+  test('is completed without the package ws, too', async (t) => {
     class Standard extends WebSocket {
       on(name, listener) {
         return name === 'upgrade' ? this : super.on(name, listener);

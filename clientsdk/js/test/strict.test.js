@@ -3,11 +3,11 @@
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { becomes, client, Network, record } from './fixture.js';
+import { becomes, client, longTTL, Network, record } from './fixture.js';
 import { application } from './link.js';
 import { startDev } from './nodes.js';
 
-const node = await startDev();
+const node = await startDev(longTTL);
 const pastListenerWait = 3500;
 const bodies = (emitter) => record(emitter, 'message', ({ body }) => body);
 const codes = ({ errors }) => errors.map(({ code }) => code);
