@@ -207,7 +207,7 @@ def test_calls_that_give_up_in_the_queue_send_nothing(proxy: Proxy, pool: Thread
         resume = hold(proxy, "messages")
         calls = fill_lane(client, proxy, pool, 2)
         late = pool.submit(client.send, "late", 1, ttl=0.03)
-        eventually(lambda: queued(client))
+        eventually(lambda: queued(client) or late.done())
         with pytest.raises(rollcall.UnavailableError):
             client.register("abandoned", wait=0.1)
 

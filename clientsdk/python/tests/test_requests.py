@@ -121,8 +121,11 @@ def test_retry_does_not_prolong_a_message(proxy, proxied, api):
 
 
 def test_send_fails_when_its_ttl_is_over(proxy, proxied):
-    began = time.monotonic()
-    proxy.faults["POST"] = lambda e: e.drop() if time.monotonic() < began + 3 else e.respond(201, {"id": "late"})
+    def accept_only_late_retries(exchange):
+        arrivals.append(time.monotonic())
+        exchange.drop() if arrivals[-1] < arrivals[0] + 3 else exchange.respond(201, {"id": "late"})
+
+    arrivals, proxy.faults["POST"] = [], accept_only_late_retries
     with pytest.raises(rollcall.UnavailableError):
         proxied.send("a", 1, ttl=0.2)
 
