@@ -67,7 +67,7 @@ func (p *process) start() {
 	if err := p.child.Start(p.cmd); err != nil {
 		p.t.Fatal(err)
 	}
-	p.ended = p.child.Done()
+	p.ended, p.paused = p.child.Done(), false
 }
 
 func (p *process) signal(s syscall.Signal) {

@@ -5,6 +5,7 @@ package e2e_test
 import (
 	"bufio"
 	"bytes"
+	"fmt"
 	"io"
 	"os"
 	"os/exec"
@@ -17,6 +18,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // syncs are the calls that wait for a disk: bbolt's and those of files.
@@ -70,9 +72,9 @@ func tamper(t *testing.T, p *process, how string) (stop func()) {
 }
 
 // endsItself waits until a node ends, which it must with an error that says why.
-func endsItself(t *testing.T, p *process, limit time.Duration, says string) {
+func endsItself(t *testing.T, p *process, says string) {
 	t.Helper()
-	took := eventually(t, limit, p.id+" ends", p.hasEnded)
+	took := eventually(t, patience, p.id+" ends", p.hasEnded)
 	t.Logf("%s ended after %v", p.id, took)
 	if code := p.cmd.ProcessState.ExitCode(); code != 1 {
 		t.Errorf("%s ended with %d", p.id, code)
@@ -93,7 +95,7 @@ func TestFailedSyncEndsTheLeader(t *testing.T) {
 	leader := c.leader(t)
 	stop := tamper(t, leader, "error=EIO")
 	defer stop()
-	endsItself(t, leader, 10*time.Second, "input/output error")
+	endsItself(t, leader, "input/output error")
 	firstCommit(t, c.others(leader).endpoints())
 	f.checkAlive(t)
 	stop()
@@ -104,35 +106,38 @@ func TestFailedSyncEndsTheLeader(t *testing.T) {
 // TestHungDiskDeposesTheLeader: the others have a leader within 15 s, nobody who
 // renews dies of it, and the node ends by itself.
 func TestHungDiskDeposesTheLeader(t *testing.T) {
+	testenv.Timing(t)
 	t.Parallel()
 	needs(t, "strace")
 	c := startCluster(t, 3)
 	f := launch(t, c.endpoints(), 200, 10*time.Second, 2*time.Second)
 	f.checkAlive(t)
-	leader := c.leader(t)
-	stop := tamper(t, leader, "delay_enter=60000000")
-	defer stop()
-	began := time.Now()
-	firstCommit(t, c.others(leader).endpoints())
-	if took := time.Since(began); took > 15*time.Second {
-		t.Errorf("replaced after %v", took)
-	} else {
+	testenv.BestOfThree(t, func() error {
+		leader := c.leader(t)
+		stop := tamper(t, leader, "delay_enter=60000000")
+		defer stop()
+		took := firstCommit(t, c.others(leader).endpoints())
 		t.Logf("replaced after %v", took)
-	}
-	eventually(t, 30*time.Second, "the node gives up", func() bool {
-		return strings.Contains(leader.log(), "does its disk hang?")
+
+		eventually(t, 30*time.Second, "the node gives up", func() bool {
+			return strings.Contains(leader.log(), "does its disk hang?")
+		})
+		stop() // strace holds its threads, as a disk may
+		endsItself(t, leader, "log append has hung")
+		f.checkAlive(t)
+
+		leader.start()
+		c.awaitReady(t, 20*time.Second)
+		f.checkAlive(t)
+		return within(recoverWithin, took, "the replacement of the leader")
 	})
-	stop() // strace holds its threads, as a disk may
-	endsItself(t, leader, 5*time.Second, "log append has hung")
-	f.checkAlive(t)
-	leader.start()
-	c.awaitReady(t, 20*time.Second)
-	f.checkAlive(t)
 }
 
 // TestSlowSyncs: nobody dies of slow disks, and what is slow is not lost. A commit
 // takes one sync on the leader and one on a follower at the same time, a vote takes six.
 func TestSlowSyncs(t *testing.T) {
+	testenv.Timing(t)
+	t.Parallel()
 	needs(t, "strace")
 	for _, slow := range []struct {
 		name  string
@@ -144,23 +149,27 @@ func TestSlowSyncs(t *testing.T) {
 		{"the leader's takes 300 ms", "300000", func(c cluster) cluster { return cluster{c.leader(t)} }, 2},
 	} {
 		t.Run(slow.name, func(t *testing.T) {
+			t.Parallel()
 			c := startCluster(t, 3)
 			f := launch(t, c.endpoints(), 100, 10*time.Second, 2*time.Second)
 			for _, p := range slow.who(c) {
 				defer tamper(t, p, "delay_enter="+slow.delay)()
 			}
-			taken := 0
-			for i := range 9 {
-				_, a := registerOnce(c[i%3].endpoint(), "slow", nil, wire.Registration{TTLMS: 600_000}, 5*time.Second)
-				if a.ok() {
-					taken++
-				} else if a.problem.Code != wire.CodeNoLeader {
-					t.Errorf("a grant: %s", a)
+			testenv.BestOfThree(t, func() error {
+				taken := 0
+				for i := range 9 {
+					_, a := registerOnce(c[i%3].endpoint(), "slow", nil, wire.Registration{TTLMS: 600_000}, 5*time.Second)
+					if a.ok() {
+						taken++
+					} else if a.problem.Code != wire.CodeNoLeader {
+						t.Errorf("a grant: %s", a)
+					}
 				}
-			}
-			if t.Logf("%d of 9 grants were taken", taken); taken < slow.taken {
-				t.Errorf("want at least %d", slow.taken)
-			}
+				if t.Logf("%d of 9 grants were taken", taken); taken < slow.taken {
+					return fmt.Errorf("%d of 9 grants were committed within 2 s, want at least %d", taken, slow.taken)
+				}
+				return nil
+			})
 			f.checkAliveWithin(t, time.Minute) // of a hundred that are refused and try again one waited for 23 s
 		})
 	}
@@ -218,6 +227,7 @@ func onDisk(t *testing.T) (c cluster, d *disk, epoch uint64) {
 // TestNearlyFullDisk: what would fill it is refused and says so, everything else
 // goes on, and with room again all does.
 func TestNearlyFullDisk(t *testing.T) {
+	t.Parallel()
 	c, d, epoch := onDisk(t)
 	at := c[0].endpoint()
 	free := fill(t, d.mount, 1<<20)
@@ -226,7 +236,7 @@ func TestNearlyFullDisk(t *testing.T) {
 		_, a = registerOnce(at, "late", nil, wire.Registration{TTLMS: 600_000}, 5*time.Second)
 		return a.ok()
 	}
-	eventually(t, 15*time.Second, "grants are refused", func() bool { return !grants() })
+	eventually(t, patience, "grants are refused", func() bool { return !grants() })
 	if a.problem.Code != wire.CodeOverloaded || a.header.Get("Retry-After") == "" || !strings.Contains(a.problem.Detail, "disk") {
 		t.Errorf("refused with %s, %q, Retry-After %q", a, a.problem.Detail, a.header.Get("Retry-After"))
 	}
@@ -242,12 +252,13 @@ func TestNearlyFullDisk(t *testing.T) {
 		t.Errorf("read: %s", a)
 	}
 	free()
-	eventually(t, 15*time.Second, "grants are taken again", grants)
+	eventually(t, patience, "grants are taken again", grants)
 }
 
 // TestFullDisk: with no byte left the node refuses what it cannot write, also after
 // a start; nothing that it acknowledged is lost, and with room again it goes on.
 func TestFullDisk(t *testing.T) {
+	t.Parallel()
 	c, d, epoch := onDisk(t)
 	at := c[0].endpoint()
 	free := fill(t, d.mount, 0)
@@ -261,7 +272,7 @@ func TestFullDisk(t *testing.T) {
 	}
 	t.Logf("%d heartbeats acknowledged, %d not, ended: %v", acked, refused, c[0].hasEnded())
 	if c[0].hasEnded() {
-		endsItself(t, c[0], time.Second, "no space left on device")
+		endsItself(t, c[0], "no space left on device")
 	}
 	c[0].kill()
 	c[0].start()
@@ -278,7 +289,7 @@ func TestFullDisk(t *testing.T) {
 	if a := get(at, wire.PathLeases+"/early?consistency=linearizable", &lease); !a.ok() || lease.Seq < acked || lease.Seq > acked+1 {
 		t.Errorf("the lease: %s, seq %d, acknowledged %d", a, lease.Seq, acked)
 	}
-	eventually(t, 15*time.Second, "grants are taken", func() bool {
+	eventually(t, patience, "grants are taken", func() bool {
 		_, a := registerOnce(at, "late", nil, wire.Registration{TTLMS: 600_000}, 5*time.Second)
 		return a.ok()
 	})
@@ -286,6 +297,7 @@ func TestFullDisk(t *testing.T) {
 
 // TestReadOnlyDisk: a node refuses it in words, and starts where it can write.
 func TestReadOnlyDisk(t *testing.T) {
+	t.Parallel()
 	c, d, _ := onDisk(t)
 	c[0].stop()
 	d.detach()

@@ -3,7 +3,6 @@
 package e2e_test
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // The ports that compose.yaml publishes.
@@ -37,20 +37,6 @@ func newCompose(t *testing.T) *compose {
 	c := &compose{t: t, root: root, project: fmt.Sprintf("rollcall-e2e-%d", os.Getpid())}
 	c.make("image")
 	t.Cleanup(func() { c.make("down") })
-	return c
-}
-
-// up brings the cluster up as `make up` does.
-func up(t *testing.T) *compose {
-	t.Helper()
-	c := newCompose(t)
-	started := time.Now()
-	c.make("up", "--old-file=image") // which is not built anew
-	took := time.Since(started)
-	t.Logf("make up took %v", took)
-	if took > 10*time.Second {
-		t.Errorf("healthy %v after make up, want 10 s", took)
-	}
 	return c
 }
 
@@ -131,8 +117,21 @@ func (c *compose) leader() (service, endpoint string) {
 func endpointOf(service string) string { return published[service[1]-'1'] }
 
 func TestThreeContainers(t *testing.T) {
-	c := up(t)
-	c.awaitReady(10 * time.Second)
+	testenv.Timing(t)
+	c, isUp := newCompose(t), false
+	testenv.BestOfThree(t, func() error {
+		if isUp {
+			c.make("down")
+		}
+		started := time.Now()
+		c.make("up", "--old-file=image") // newCompose has built it
+		took := time.Since(started)
+		isUp = true
+		t.Logf("make up took %v", took)
+		return within(10*time.Second, took, "make up")
+	})
+	c.awaitReady(patience)
+
 	f := launch(t, published, 200, 5*time.Second, 1500*time.Millisecond)
 	f.checkAlive(t)
 	t.Run("kill one", c.killLeader)
@@ -146,7 +145,7 @@ func TestThreeContainers(t *testing.T) {
 func (c *compose) killLeader(t *testing.T) {
 	leader, endpoint := c.leader()
 	c.run("docker", "kill", c.container(leader))
-	eventually(t, 15*time.Second, "another leads", func() bool {
+	eventually(t, patience, "another leads", func() bool {
 		var view wire.Cluster
 		for _, e := range published {
 			if e != endpoint && get(e, wire.PathCluster, &view).ok() && view.Leader != "" && view.Leader != leader {
@@ -163,11 +162,12 @@ func (c *compose) cutLeaderOff(t *testing.T) {
 	leader, endpoint := c.leader()
 	c.cut(leader)
 	defer c.heal(leader)
-	eventually(t, 15*time.Second, "it refuses writes, and says why", func() bool {
-		a := ask("PUT", endpoint, wire.PathLeases+"/x", wire.Registration{}, nil, 5*time.Second)
-		return a.problem.Code == wire.CodeNoLeader && a.took < 2500*time.Millisecond
+	eventually(t, patience, "it refuses writes, and says why", func() bool {
+		return ask("PUT", endpoint, wire.PathLeases+"/x", wire.Registration{}, nil, 5*time.Second).problem.Code == wire.CodeNoLeader
 	})
-	pass(context.Background(), 8*time.Second)
+	outlasted := time.Now().Add(8 * time.Second)
+	checkNoLeader(t, "PUT", endpoint, wire.PathLeases+"/x", wire.Registration{}, 2500*time.Millisecond)
+	pass(t.Context(), time.Until(outlasted))
 	var page wire.AlivePage
 	if a := get(endpoint, wire.PathAlive+"?service=live&limit=1000", &page); !a.ok() || page.Count != 200 {
 		t.Errorf("the one cut off: %s, %d alive, want 200", a, page.Count)

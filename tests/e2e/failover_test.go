@@ -3,7 +3,7 @@
 package e2e_test
 
 import (
-	"cmp"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // firstCommit returns how long after now a write is acknowledged by any of the
@@ -21,7 +22,7 @@ import (
 func firstCommit(t *testing.T, endpoints []string) time.Duration {
 	t.Helper()
 	n := 0
-	return eventually(t, 15*time.Second, "a commit", func() bool {
+	return eventually(t, time.Minute, "a commit", func() bool {
 		n++
 		a := ask("PUT", endpoints[n%len(endpoints)], wire.PathLeases+"/first", wire.Registration{TTLMS: 600_000}, nil, 400*time.Millisecond)
 		return a.ok()
@@ -45,19 +46,23 @@ func silent(t *testing.T, endpoint string, n int, ttl time.Duration) map[string]
 func TestRunOnOneNodeIsAliveOnAnother(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	run := exec.Command(rollcall, "run", "--service", "web", "--id", "web-1", "--addr", strings.Join(c.endpoints(), ","), "--", "sleep", "60")
+	run := exec.Command(rollcall, "run", "--service", "web", "--id", "web-1", "--addr", strings.Join(c.endpoints(), ","), "--", "sleep", "600")
 	if err := run.Start(); err != nil {
 		t.Fatal(err)
 	}
 	defer func() {
 		_ = run.Process.Signal(syscall.SIGTERM)
 		_ = run.Wait()
-		eventually(t, 5*time.Second, "nobody is alive after its end", func() bool {
+		eventually(t, patience, "nobody is alive after its end", func() bool {
 			_, code := c.command("alive", "web") // of whom one was killed
 			return code == 3
 		})
+		var lease wire.Lease
+		if a := insist("GET", c.leader(t).endpoint(), wire.PathLeases+"/web-1", nil, &lease); !a.ok() || lease.State == "expired" {
+			t.Errorf("web-1 was not released: %s, state %s", a, lease.State)
+		}
 	}()
-	eventually(t, 10*time.Second, "web-1 is alive on n2", func() bool {
+	eventually(t, patience, "web-1 is alive on n2", func() bool {
 		out, code := c[1:2].command("alive", "web")
 		return code == 0 && strings.Contains(out, "web-1")
 	})
@@ -93,30 +98,31 @@ func TestKilledHolderTakesItsCommandAlong(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = run.Wait()
-	eventually(t, 5*time.Second, "the command ends with its holder", func() bool {
+	eventually(t, patience, "the command ends with its holder", func() bool {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", child))
 		return err != nil || strings.Contains(string(stat), ") Z ") // nobody may be there to collect it
 	})
 }
 
 func TestLeaderKilledUnderLeases(t *testing.T) {
+	testenv.Timing(t)
 	const ttl = 5 * time.Second
 	c := startCluster(t, 3)
 	f := launch(t, c.endpoints(), 1_000, ttl, 1500*time.Millisecond)
 	f.checkAlive(t)
 	for range 2 {
-		fairly(t, func() (wrong, spoiled string) { return checkFailover(t, c, ttl) })
+		testenv.BestOfThree(t, func() error { return checkFailover(t, c, ttl) })
 		f.checkAlive(t)
 	}
 }
 
 // checkFailover kills the leader, watches what must happen, and starts it again. It
-// measures how long nobody can write, and how late the silent end.
-func checkFailover(t *testing.T, c cluster, ttl time.Duration) (wrong, spoiled string) {
+// returns an error if the first commit or the expiry of silent leases comes too late.
+func checkFailover(t *testing.T, c cluster, ttl time.Duration) error {
 	t.Helper()
 	leader := c.leader(t)
 	others := c.others(leader)
-	g, a := register(leader.endpoint(), "twice", wire.Registration{TTLMS: 60_000})
+	g, a := register(leader.endpoint(), "twice", wire.Registration{TTLMS: 600_000})
 	if !a.ok() {
 		t.Fatalf("register: %s", a)
 	}
@@ -125,34 +131,32 @@ func checkFailover(t *testing.T, c cluster, ttl time.Duration) (wrong, spoiled s
 	}
 	fell := silent(t, leader.endpoint(), 20, ttl)
 	for _, p := range others { // whom a node first hears of from the next leader, it gives a TTL from then
-		eventually(t, 5*time.Second, p.id+" knows of the silent", func() bool {
+		eventually(t, patience, p.id+" knows of the silent", func() bool {
 			var page wire.AlivePage
 			return get(p.endpoint(), wire.PathAlive+"?service=silent", &page).ok() && page.Count == len(fell)
 		})
 	}
-	term, killed, disturbed := leader.view().Term, time.Now(), vigil()
+	killed := time.Now()
 	leader.kill()
 	defer func() {
 		leader.start()
-		c.awaitReady(t, 15*time.Second)
+		c.awaitReady(t, patience)
 	}()
 	leaderless := firstCommit(t, others.endpoints())
 	t.Logf("first commit %v after kill -9 of %s", leaderless, leader.id)
-	if leaderless > 900*time.Millisecond { // without the early election it takes a second
-		return fmt.Sprintf("first commit after %v, want at most 0.9 s", leaderless), disturbed()
-	}
 	if r, a := renew(others[0].endpoint(), "twice", g.Epoch, 1); !a.ok() || !r.Duplicate {
 		t.Errorf("the same seq after the failover: %s, %+v", a, r)
 	}
-	wrong = checkSilentEnd(t, others[0], fell, killed.Add(leaderless+ttl*3/4), ttl)
-	return wrong, cmp.Or(disturbed(), others.elected(t, term+1))
+	return errors.Join(
+		within(900*time.Millisecond, leaderless, "the first commit"), // without the early election it takes a second
+		checkSilentEnd(t, others[0], fell, killed.Add(leaderless+ttl*3/4), ttl),
+	)
 }
 
-// checkSilentEnd checks that the leases do not end before their TTL, and says which
-// ended later than it or the end of the leader's patience, whichever is later. What
-// the judge says that it did not run itself comes on top, with half a TTL, and a
-// second for a machine that is busy with this very test.
-func checkSilentEnd(t *testing.T, p *process, granted map[string]span, patience time.Time, ttl time.Duration) (wrong string) {
+// checkSilentEnd checks that no lease ends before its TTL. It returns an error if one ends
+// over a second after both its TTL and the new leader's grace period. A stall that the
+// leader reports extends that deadline by its length and half a TTL.
+func checkSilentEnd(t *testing.T, p *process, granted map[string]span, grace time.Time, ttl time.Duration) (missed error) {
 	t.Helper()
 	for id, s := range granted {
 		var lease wire.Lease
@@ -163,17 +167,17 @@ func checkSilentEnd(t *testing.T, p *process, granted map[string]span, patience 
 			t.Errorf("%s ended %v early", id, early)
 		}
 		latest := s.acked.Add(ttl)
-		if patience.After(latest) {
-			latest = patience
+		if grace.After(latest) {
+			latest = grace
 		}
 		if stall := lease.Certificate.JudgeStallMS; stall > 0 {
 			latest = latest.Add(time.Duration(stall)*time.Millisecond + ttl/2)
 		}
 		if late := lease.Certificate.At.Time().Sub(latest); late > time.Second {
-			wrong = fmt.Sprintf("%s ended %v late: %+v", id, late, lease.Certificate)
+			missed = fmt.Errorf("%s ended %v late: %+v", id, late, lease.Certificate)
 		}
 	}
-	return wrong
+	return missed
 }
 
 func TestRollingRestartUnderLeases(t *testing.T) {
@@ -191,7 +195,7 @@ func TestRollingRestartUnderLeases(t *testing.T) {
 
 func TestFiveFreshNodesFoundOneCluster(t *testing.T) {
 	t.Parallel()
-	for round := range 3 {
+	for round := range length(1, 3) {
 		c := newCluster(t, 5, 3)
 		order := rand.Perm(5)
 		t.Logf("round %d: in the order %v", round, order)

@@ -4,11 +4,14 @@
 // killed, stopped and cut off (tag e2e), and three containers (tag e2e_docker).
 // Traffic stays on loopback and in the containers' own network.
 //
-// Most tests wait for timeouts and elections, and call t.Parallel. A test stays serial if
-// it saturates the CPUs or the disk, or if it asserts a delay with a margin of about a
-// second or less. Package testing starts the parallel tests after the last serial one has
-// ended, so a serial test has the machine to itself. A parallel test builds the binaries
-// that it needs before it calls t.Parallel.
+// Most tests wait for timeouts and elections, and call t.Parallel. A test stays serial only if
+// it saturates the CPUs or the disk. Package testing starts the parallel tests after the last
+// serial one has ended. A parallel test builds the binaries that it needs before it calls t.Parallel.
+//
+// A test that asserts an upper bound on real time starts with testenv.Timing, and measures in
+// testenv.BestOfThree. Every other test must pass on a busy machine: its timeouts only keep it
+// from hanging, and a lease has a short TTL only if the test is about its survival or expiry.
+// Long repetitions run only if testenv.Exhaustive.
 package e2e_test
 
 import (

@@ -4,13 +4,43 @@ package e2e_test
 
 import (
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 var eventually = testenv.Poller{Interval: 20 * time.Millisecond}.Eventually
+
+// length returns long under make torture, and otherwise short.
+func length[T any](short, long T) T {
+	if testenv.Exhaustive() {
+		return long
+	}
+	return short
+}
+
+// within returns an error for testenv.BestOfThree if something took longer than its bound.
+func within(bound, took time.Duration, what string) error {
+	if took > bound {
+		return fmt.Errorf("%s: %v, want at most %v", what, took, bound)
+	}
+	return nil
+}
+
+// checkNoLeader checks that a node without a quorum refuses a request within a bound.
+func checkNoLeader(t *testing.T, method, endpoint, path string, body any, bound time.Duration) {
+	t.Helper()
+	testenv.BestOfThree(t, func() error {
+		a := ask(method, endpoint, path, body, nil, patience)
+		if a.problem.Code != wire.CodeNoLeader {
+			t.Errorf("%s %s: %s, want no_leader", method, path, a)
+		}
+		return within(bound, a.took, "the refusal of "+method+" "+path)
+	})
+}
 
 // throughout checks that the condition holds for as long as that.
 func throughout(t *testing.T, span time.Duration, what string, condition func() bool) {
