@@ -160,7 +160,7 @@ func TestCronGuide(t *testing.T) {
 	if line := g.line("runitor"); g.command("command -v runitor").Run() == nil {
 		g.gives(line, 3, "db-dump", failedRun)
 	} else {
-		t.Log("runitor is not in PATH, so its line was not run")
+		t.Run("runitor", func(t *testing.T) { testenv.Unavailable(t, "runitor, which neither Debian nor conda-forge has") })
 	}
 	hook := strings.NewReplacer("KEY", key, "\n", "\n  ").Replace(g.line("ping_url"))
 	writePrivateFile(t, g.dir+"/borg.yaml", "location:\n  source_directories: [job.sh]\n  repositories: [repo]\nhooks:\n  "+hook)

@@ -18,6 +18,7 @@ import (
 )
 
 func TestNodeTakesItsMemoryLimitFromTheCgroup(t *testing.T) {
+	t.Parallel()
 	const memory = 512 << 20
 	for name, c := range map[string]struct {
 		inChild bool // the limit is on the parent, as on a slice of systemd or a pod
@@ -35,7 +36,7 @@ func TestNodeTakesItsMemoryLimitFromTheCgroup(t *testing.T) {
 				err = makeGroup(t, group)
 			}
 			if err != nil {
-				testenv.Missing(t, "needs control groups of memory: %v", err)
+				testenv.Missing(t, "control groups of memory: %v", err)
 			}
 			nodes := newCluster(t, 1, 1)
 			p := nodes[0]
@@ -56,20 +57,17 @@ func TestNodeTakesItsMemoryLimitFromTheCgroup(t *testing.T) {
 // startWithin starts the node with that much memory, in bytes: Go's collector
 // works to stay within three quarters of it, and the kernel kills the process
 // that takes more, its file pages included. Where the machine has no control
-// groups of memory, or this is not root, nobody is killed.
+// groups of memory, or this is not root, nobody is killed, and a subtest reports that.
 func (p *process) startWithin(memory int) {
 	p.t.Helper()
 	group, err := newMemoryGroup(p.t, p.id, memory)
-	switch {
-	case err == nil:
+	if err == nil {
 		p.startIn(group)
-	case testenv.CI():
-		p.t.Fatalf("needs control groups of memory: %v", err)
-	default:
-		p.t.Logf("nobody kills %s beyond %d MiB, without control groups of memory: %v", p.id, memory>>20, err)
-		p.env = append(p.env, fmt.Sprintf("GOMEMLIMIT=%d", memory/4*3))
-		p.start()
+		return
 	}
+	p.t.Run("memory limit of "+p.id, func(t *testing.T) { testenv.Missing(t, "control groups of memory: %v", err) })
+	p.env = append(p.env, fmt.Sprintf("GOMEMLIMIT=%d", memory/4*3))
+	p.start()
 }
 
 // startIn starts the node inside a control group. It reads its limit at once, so a shell
@@ -110,7 +108,7 @@ func makeGroup(t *testing.T, dir string) error {
 		return err
 	}
 	t.Cleanup(func() {
-		eventually(t, time.Second, "the control group is empty", func() bool { return os.Remove(dir) == nil })
+		eventually(t, patience, "the control group is empty", func() bool { return os.Remove(dir) == nil })
 	})
 	return nil
 }
