@@ -130,7 +130,7 @@ func (f *fleet) land() {
 // after this call.
 func (f *fleet) checkAlive(t *testing.T) {
 	t.Helper()
-	f.checkAliveWithin(t, f.every+10*time.Second)
+	f.checkAliveWithin(t, f.every+patience)
 }
 
 // checkAliveWithin is checkAlive where renewals may take so long.

@@ -60,7 +60,7 @@ func checkHolds(t *testing.T, p *process, epochs map[string]uint64) {
 	if _, a := renew(p.endpoint(), id, epochs[id], 1); !a.ok() {
 		t.Errorf("a held lease renews: %s", a)
 	}
-	eventually(t, 5*time.Second, "it is alive again", func() bool {
+	eventually(t, patience, "it is alive again", func() bool {
 		var l wire.Lease
 		return get(p.endpoint(), wire.PathLeases+"/"+id, &l).ok() && l.State == "alive"
 	})

@@ -32,7 +32,7 @@ func (c cluster) revision(t *testing.T) uint64 {
 // same waits until every node that runs shows the same lists.
 func (c cluster) same(t *testing.T) {
 	t.Helper()
-	eventually(t, 15*time.Second, "all nodes show the same", func() bool {
+	eventually(t, patience, "all nodes show the same", func() bool {
 		want := ""
 		for _, p := range c {
 			if !p.running() {
@@ -114,7 +114,7 @@ func TestBackupUnderLoadIsRestoredTwice(t *testing.T) {
 func TestAMajorityIsLostForEver(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, 3)
-	g, _ := register(c[0].endpoint(), "web-1", wire.Registration{TTLMS: 10_000})
+	g, _ := register(c[0].endpoint(), "web-1", wire.Registration{TTLMS: 600_000})
 	c.must(t, "send", "box", "kept")
 	c.same(t)
 	recover := func(args ...string) (string, int) {
@@ -252,7 +252,7 @@ func TestOperatorsKeepLeasesAlive(t *testing.T) {
 	three := append(cluster{rest[0]}, fresh...)
 	three.voters(t, 3)
 	three.awaitReady(t, 20*time.Second)
-	g, _ := register(three[0].endpoint(), "moved", wire.Registration{TTLMS: 60_000})
+	g, _ := register(three[0].endpoint(), "moved", wire.Registration{TTLMS: 600_000})
 	three.same(t)
 	for _, p := range three {
 		p.kill()

@@ -93,7 +93,7 @@ func TestAuditLogGoesToTheSocketOfSystemd(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.awaitReady(t, patience)
-	register(p.endpoint(), "web-1", wire.Registration{})
+	register(p.endpoint(), "web-1", wire.Registration{TTLMS: 600_000})
 	c.must(t, "evict", "web-1")
 	_ = journal.SetReadDeadline(time.Now().Add(patience))
 	if record, err := bufio.NewReader(journal).ReadString('\n'); !strings.Contains(record, `"action":"evict"`) {

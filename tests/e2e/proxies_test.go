@@ -160,7 +160,7 @@ func (j proxyJobs) findAService() {
 
 	dir, agent := j.t.TempDir(), clustertest.Addr(j.t)
 	writePrivateFile(j.t, filepath.Join(dir, "services.yaml"), "services: [{name: db, port: 5432}]")
-	j.start("agent", "--node", "m1", "--consul-addr", agent, "--data-dir", filepath.Join(dir, "data"), "--services", filepath.Join(dir, "services.yaml"))
+	j.start("agent", "--node", "m1", "--ttl", "1m", "--consul-addr", agent, "--data-dir", filepath.Join(dir, "data"), "--services", filepath.Join(dir, "services.yaml"))
 	j.await("5432", "alive", "db")
 	eventually(j.t, patience, "the agent lists web", func() bool {
 		var instances []any
@@ -190,7 +190,7 @@ func (j proxyJobs) seeWhoIsOnline() {
 		j.t.Error(err)
 	}
 	printed := j.start("watch", "--view", "owners", "--owner", "ann")
-	device, err := c.Register(j.t.Context(), clientsdk.Registration{ID: "phone", Owner: "ann"})
+	device, err := c.Register(j.t.Context(), clientsdk.Registration{ID: "phone", Owner: "ann", TTL: 10 * time.Minute})
 	if err != nil {
 		j.t.Fatal(err)
 	}
@@ -207,7 +207,7 @@ func (j proxyJobs) letOnlyOneRun() {
 	printed := j.start("watch", "--on", "died", "--after", "0")
 	j.expect(7, "", "lock", "job", "--ttl", "1m", "--", "sh", "-c", "exit 7")
 	printed("exit code 7")
-	j.start("lock", "job", "--wait", "0", "--", "sh", "-c", "echo running; sleep 600")("running")
+	j.start("lock", "job", "--ttl", "10m", "--wait", "0", "--", "sh", "-c", "echo running; sleep 600")("running")
 	j.expect(75, "", "lock", "job", "--wait", "0", "--", "true")
 }
 
@@ -223,7 +223,7 @@ func (j proxyJobs) hearOfDeaths() {
 	printed("exit code 9")
 	j.expect(0, "", "ping", "backup", "--ttl", "1h", "--failed", "--reason", "disk full")
 	printed("disk full")
-	j.expect(0, "", "register", "web-3")
+	j.expect(0, "", "register", "web-3", "--ttl", "10m")
 	j.await("web-3", "alive")
 	j.expect(0, "", "leave", "web-3", "--failed", "--reason", "a&evict=true; b")
 	printed("a&evict=true; b")

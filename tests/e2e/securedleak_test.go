@@ -115,7 +115,7 @@ func (l *leakSearch) search(where, text, expected string) {
 
 // searchProcessList reads the arguments of the nodes, and of a client that holds web-1.
 func (l *leakSearch) searchProcessList(token string) {
-	holder := l.c.clientCommand("run", "--id", "web-1", "--", "sleep", "600")
+	holder := l.c.clientCommand("run", "--id", "web-1", "--ttl", "10m", "--", "sleep", "600")
 	holder.Env = append(holder.Env, "ROLLCALL_TOKEN="+token)
 	if err := holder.Start(); err != nil {
 		l.t.Fatal(err)

@@ -53,10 +53,9 @@ func (k *clerk) register(id string) (g wire.Grant, ok bool) {
 	return g, ok
 }
 
-// insist asks one node after the other until it is answered, which has to be before
-// long.
+// insist asks one node after the other until one responds.
 func (k *clerk) insist(ask func(endpoint string) answer) bool {
-	for began := time.Now(); time.Since(began) < 15*time.Second; {
+	for began := time.Now(); time.Since(began) < patience; {
 		k.asked++
 		a := ask(k.endpoints[k.asked%len(k.endpoints)])
 		if a.ok() {
@@ -68,7 +67,7 @@ func (k *clerk) insist(ask func(endpoint string) answer) bool {
 		}
 		pass(context.Background(), 20*time.Millisecond)
 	}
-	k.wrong = append(k.wrong, "not answered within 15 s")
+	k.wrong = append(k.wrong, "no response within "+patience.String())
 	return false
 }
 

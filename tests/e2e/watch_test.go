@@ -112,7 +112,7 @@ func (v *viewer) begin(t *testing.T) {
 		cancel()
 		watching.Wait()
 	})
-	eventually(t, 10*time.Second, "the watch has begun", func() bool { return v.position() > 0 })
+	eventually(t, patience, "the watch has begun", func() bool { return v.position() > 0 })
 }
 
 // TestWatchOutlivesTheLeader: what is registered while the leader is killed is
