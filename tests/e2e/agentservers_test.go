@@ -17,6 +17,7 @@ import (
 )
 
 func TestAgentOutlivesItsOnlyAddress(t *testing.T) {
+	t.Parallel()
 	c := startSecured(t, 3, newSecret(t))
 	first, rest := c[0], c[1:]
 	token := c.createToken(t, "--role", "service", "--id", "agent:m1", "--service", "web")

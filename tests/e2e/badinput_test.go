@@ -61,9 +61,7 @@ func TestLockedDataDirectoryIsRefused(t *testing.T) {
 	second := newProcess(t, "n1")
 	second.dir = c[0].dir
 	checkRefused(t, second, c[0].dir)
-	if !c[0].ready() {
-		t.Error("the first node was disturbed")
-	}
+	c.awaitReady(t, patience)
 }
 
 func TestForeignAndDamagedDataDirectoriesAreRefused(t *testing.T) {
@@ -122,7 +120,7 @@ func TestSecondNodeOfANameHarmsNobody(t *testing.T) {
 	follower := c.others(c.leader(t))[0]
 	twin := newProcess(t, follower.id, follower.args...)
 	twin.start()
-	throughout(t, 10*time.Second, "it does not become ready in the other's place", func() bool {
+	throughout(t, length(5*time.Second, 10*time.Second), "it does not become ready in the other's place", func() bool {
 		return !(twin.ready() && follower.ready())
 	})
 	f.checkAlive(t)

@@ -40,6 +40,7 @@ func nodesBelow(dir string) (n int) {
 
 // Followers wait 200 ms times the multiplier for a leader that is gone.
 func TestBenchKillsLeadersOfItsOwn(t *testing.T) {
+	t.Parallel()
 	checkFailoverBench(t, 2, 400, "--server-arg", "--raft-multiplier=2")
 }
 
