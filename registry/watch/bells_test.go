@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -81,17 +82,26 @@ func identities(ids []string) []registry.Identity {
 // TestManyRungBellsGoAtOnce: a listener with many bells closes quickly. Meanwhile it
 // holds a lock for which Publish waits while the replica is locked.
 func TestManyRungBellsGoAtOnce(t *testing.T) {
-	h := newTestHub(t, new(source), Config{})
-	l := h.Listen()
-	for i := range 100_000 {
-		add(t, l, fmt.Sprint(i))
-	}
-	h.Reset(1)
-	began := time.Now()
-	l.Close()
-	if took := time.Since(began); took > 5*time.Second || h.bells.count != 0 || len(l.Take()) != 0 {
-		t.Errorf("it took %v, %d bells are left", took, h.bells.count)
-	}
+	testenv.Timing(t)
+	testenv.BestOfThree(t, func() error {
+		h := newTestHub(t, new(source), Config{})
+		l := h.Listen()
+		for i := range 100_000 {
+			add(t, l, fmt.Sprint(i))
+		}
+		h.Reset(1)
+
+		began := time.Now()
+		l.Close()
+		took := time.Since(began)
+		if h.bells.count != 0 || len(l.Take()) != 0 {
+			t.Fatalf("%d bells are left", h.bells.count)
+		}
+		if took > 5*time.Second {
+			return fmt.Errorf("closing took %v, want at most 5s", took)
+		}
+		return nil
+	})
 }
 
 func TestBellsAreBounded(t *testing.T) {

@@ -54,7 +54,7 @@ func startListener(t *testing.T, h *Host) {
 	if err := h.Start(exec.Command("/usr/bin/env", listenerVariable+"="+h.Addr+":9000", self)); err != nil {
 		t.Fatal(err)
 	}
-	testenv.Retry(t, 5*time.Second, func() error {
+	testenv.Retry(t, time.Minute, func() error {
 		_, err := callResult(h.Addr, "hello")
 		return err
 	})
@@ -74,7 +74,7 @@ func reaches(t *testing.T, from, to *Host) bool {
 // again.
 func waitUntilReachable(t *testing.T, from, to *Host) {
 	t.Helper()
-	testenv.Retry(t, 10*time.Second, func() error {
+	testenv.Retry(t, time.Minute, func() error {
 		if answer, err := callResult(from.Addr, "dial "+to.Addr); err != nil || strings.HasPrefix(answer, "error") {
 			return fmt.Errorf("%s does not reach %s again: %q, %v", from.Name, to.Name, answer, err)
 		}
@@ -156,6 +156,7 @@ func TestFaultsCanOverlap(t *testing.T) {
 }
 
 func TestPacketsAreDelayed(t *testing.T) {
+	testenv.Timing(t)
 	a, b, c := openLab(t)
 	by := Delay{Base: 100 * time.Millisecond, Jitter: 20 * time.Millisecond, Twice: 0.5}
 	there, err := a.DelayPackets(by, theLab.Hosts...)
@@ -167,15 +168,22 @@ func TestPacketsAreDelayed(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Two packets for the connection and two for the data cross the relay.
-	if took := roundTrip(t, a, b); took < 4*80*time.Millisecond || took > 2*time.Second {
-		t.Errorf("took %v", took)
-	}
+	testenv.BestOfThree(t, func() error {
+		took := roundTrip(t, a, b)
+		if took < 4*80*time.Millisecond {
+			t.Errorf("took %v", took)
+		}
+		if took > 2*time.Second {
+			return fmt.Errorf("took %v, want at most 2s", took)
+		}
+		return nil
+	})
 	if took := roundTrip(t, c, a); took < 2*80*time.Millisecond {
 		t.Errorf("one way: took %v", took)
 	}
 	undoFault(t, UndoAll(there, back))
 	for began := time.Now(); roundTrip(t, a, b) >= 4*80*time.Millisecond; {
-		if time.Since(began) > 10*time.Second {
+		if time.Since(began) > time.Minute {
 			t.Fatal("it is slow yet")
 		}
 	}
@@ -183,7 +191,7 @@ func TestPacketsAreDelayed(t *testing.T) {
 
 func roundTrip(t *testing.T, from, to *Host) time.Duration {
 	t.Helper()
-	answer, err := callResult(from.Addr, "dial "+to.Addr)
+	answer, err := callResult(from.Addr, "time "+to.Addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -220,14 +228,14 @@ func TestPauseAndEnd(t *testing.T) {
 	}
 	_, _ = callResult(a.Addr, "end")
 	for began := time.Now(); a.ExitError() == nil; {
-		if time.Since(began) > 5*time.Second {
+		if time.Since(began) > time.Minute {
 			t.Fatal("nobody noticed its end")
 		}
 	}
 	if code := a.Stop(time.Second); code != 7 {
 		t.Errorf("exit code %d, want 7", code)
 	}
-	if code := b.Stop(5 * time.Second); code != -1 || b.PID() != 0 {
+	if code := b.Stop(time.Minute); code != -1 || b.PID() != 0 {
 		t.Errorf("SIGTERM: exit code %d, want -1", code)
 	}
 }

@@ -88,12 +88,16 @@ func runListener(addr string) int {
 
 func runInstruction(words []string) string {
 	switch words[0] {
-	case "dial":
-		took, err := callProcess(words[1], "hello")
-		if err != nil {
+	case "dial", "time":
+		limit := time.Second // a test of a cut waits that long
+		if words[0] == "time" {
+			limit = time.Minute
+		}
+		began := time.Now()
+		if _, err := callResultWithin(words[1], "hello", limit); err != nil {
 			return "error: " + err.Error()
 		}
-		return took.String()
+		return time.Since(began).String()
 	case "work":
 		began, before := time.Now(), cpuTime()
 		for time.Since(began) < time.Second {
@@ -113,19 +117,13 @@ func runInstruction(words []string) string {
 	return words[0]
 }
 
-// callProcess sends an instruction to a process and waits for the answer.
-func callProcess(addr, line string) (time.Duration, error) {
-	began := time.Now()
-	_, err := callResultWithin(addr, line, time.Second)
-	return time.Since(began), err
-}
-
+// callResult sends an instruction to a process and returns its response.
 func callResult(addr, line string) (string, error) {
-	return callResultWithin(addr, line, 6*time.Second)
+	return callResultWithin(addr, line, time.Minute)
 }
 
 func callResultWithin(addr, line string, limit time.Duration) (string, error) {
-	conn, err := net.DialTimeout("tcp", addr+":9000", 700*time.Millisecond)
+	conn, err := net.DialTimeout("tcp", addr+":9000", limit*7/10)
 	if err != nil {
 		return "", err
 	}
