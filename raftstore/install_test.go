@@ -74,7 +74,7 @@ func TestAnInstallationWaitsForNoReader(t *testing.T) {
 	select {
 	case err := <-done:
 		must(t, err)
-	case <-time.After(10 * time.Second):
+	case <-time.After(unhurried):
 		t.Error("it waits for the reader")
 	}
 	must(t, reader.Persist(&old))

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/raftstore/internal/boltfile"
 	"github.com/rollcall/rollcall/raftstore/internal/storetest"
 	"github.com/rollcall/rollcall/registry"
@@ -70,7 +71,7 @@ func growAmidACopy(t *testing.T, begun bool) {
 // even if the file is larger than usual.
 func TestMappingLeavesRoom(t *testing.T) {
 	if boltfile.DefaultMapping() < boltfile.RoomyMapping {
-		t.Skip("this system has few addresses")
+		testenv.Unavailable(t, "a 64-bit Unix without ulimit -v")
 	}
 	path := t.TempDir()
 	d := openDir(t, path)
