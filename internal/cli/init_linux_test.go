@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // The script leaves an orphan, and waits until that is gone. A zombie could still be signaled.
@@ -19,7 +20,7 @@ func TestRunReapsOrphansAsPID1(t *testing.T) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: syscall.CLONE_NEWPID}
 	out, err := cmd.CombinedOutput()
 	if errors.Is(err, os.ErrPermission) {
-		t.Skip("a PID namespace needs root")
+		testenv.Missing(t, "the privilege to create a PID namespace: %v", err)
 	}
 	if cmd.ProcessState.ExitCode() != 7 {
 		t.Errorf("want the script's exit code 7: %v\n%s", err, out)

@@ -27,6 +27,7 @@ import (
 	"github.com/rollcall/rollcall/internal/node"
 	"github.com/rollcall/rollcall/internal/node/config"
 	"github.com/rollcall/rollcall/internal/secret"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 var rollcall = clitest.CLI(func() *cobra.Command { return NewRoot("dev") })
@@ -60,10 +61,21 @@ func runScripts(t *testing.T, dir, secretMode string) {
 		Dir:                 dir,
 		RequireExplicitExec: true,
 		RequireUniqueNames:  true,
-		Setup:               func(env *testscript.Env) error { return startNode(env, secretMode) },
-		Cmds:                map[string]func(*testscript.TestScript, bool, []string){"await": awaitSuccess, "capture": captureOutput},
+		Setup: func(env *testscript.Env) error {
+			env.Values[testKey{}] = env.T()
+			return startNode(env, secretMode)
+		},
+		Cmds: map[string]func(*testscript.TestScript, bool, []string){"await": awaitSuccess, "capture": captureOutput, "need": needPrograms},
 	})
 }
+
+// needPrograms is the script command need, which calls testenv.NeedPrograms.
+func needPrograms(ts *testscript.TestScript, _ bool, programs []string) {
+	testenv.NeedPrograms(ts.Value(testKey{}).(testing.TB), programs...)
+}
+
+// testKey is the key of a script's own test among its values.
+type testKey struct{}
 
 // captureOutput is the script command capture. It sets an environment variable to
 // the part of the last standard output that the group in a pattern matches.

@@ -53,7 +53,7 @@ func TestOnlyTheEndOfAFloodIsKept(t *testing.T) {
 // As a subreaper the test inherits orphans, as PID 1 does. A zombie would still take the signal 0.
 func TestNoProcessOfACommandOutlivesIt(t *testing.T) {
 	if err := unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0); err != nil {
-		t.Skip(err)
+		testenv.Missing(t, "to be a subreaper: %v", err)
 	}
 	defer func() { _ = unix.Prctl(unix.PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0) }()
 	for name, c := range map[string]struct {

@@ -11,6 +11,8 @@ import (
 	"syscall"
 	"testing"
 	"testing/fstest"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestDoctorComparesOwners(t *testing.T) {
@@ -34,9 +36,7 @@ func TestDoctorComparesOwners(t *testing.T) {
 }
 
 func TestDoctorNoticesAFirstRunAsRoot(t *testing.T) {
-	if os.Geteuid() != 0 {
-		t.Skip("needs root")
-	}
+	testenv.NeedRoot(t)
 	dir := t.TempDir()
 	for _, name := range dataFiles {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte("{}"), 0o600); err != nil {
@@ -44,7 +44,7 @@ func TestDoctorNoticesAFirstRunAsRoot(t *testing.T) {
 		}
 	}
 	if err := os.Chown(dir, 990, 991); err != nil {
-		t.Skip(err)
+		testenv.Missing(t, "the privilege to change owners: %v", err)
 	}
 	if got := fmt.Sprint(checkDataDir(dir)); !strings.Contains(got, "chown -R 990:991") || strings.Contains(got, "ok data") {
 		t.Error(got)

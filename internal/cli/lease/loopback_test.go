@@ -9,6 +9,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/advertise"
 	"github.com/rollcall/rollcall/internal/cli/clitest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestLoopbackIsReplacedOrWarnedOfInAClusterOfSeveralMachines(t *testing.T) {
@@ -26,7 +27,7 @@ func TestLoopbackIsReplacedOrWarnedOfInAClusterOfSeveralMachines(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			if c.want != loopback && !private.IsValid() {
-				t.Skip("this machine has no private address")
+				testenv.Unavailable(t, "a private address")
 			}
 			clitest.StartFake(t, map[string]string{"GET /v1/cluster": `{"nodes":[{"raft_addr":"` + c.node + `:7701"}]}`})
 			client, err := clientsdk.New(clientsdk.Config{Endpoints: []string{os.Getenv(clientsdk.EnvAddr)}})

@@ -4,13 +4,15 @@ import (
 	"context"
 	"runtime"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // TestSlowSchedulerMonitorRestoresGOMAXPROCS: it raises GOMAXPROCS only while it runs, and the process is busy.
 func TestSlowSchedulerMonitorRestoresGOMAXPROCS(t *testing.T) {
 	before := runtime.GOMAXPROCS(0)
 	if before < runtime.NumCPU() {
-		t.Skip("the processors of this process are limited")
+		testenv.Unavailable(t, "all %d CPUs, but GOMAXPROCS is %d", runtime.NumCPU(), before)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // The addresses of the two ends of a veth.
@@ -27,7 +28,7 @@ type veth struct {
 
 func startVeth(t testing.TB) *veth {
 	if interfaces, err := net.Interfaces(); err != nil || len(interfaces) == 0 || interfaces[0].Flags&net.FlagUp != 0 {
-		t.Skip("it changes the firewall, so it needs a new network namespace: run make bench-traffic")
+		testenv.Missing(t, "a new network namespace, because it changes the firewall: run make bench-traffic")
 	}
 	holder := clustertest.StartProcess(t, "the servers' namespace", exec.Command("unshare", "--net", "sh", "-c", "echo ready; exec sleep infinity"))
 	retry(t, patience, func() error {

@@ -79,22 +79,24 @@ func TestEveryWorkloadRuns(t *testing.T) {
 	}
 }
 
-// installedPeers returns the systems that the test can run. CI must have etcd, Redis and Consul; it
-// does not build the other servers.
+// installedPeers returns the systems that the test can run, and skips a subtest for each other one.
+// CI does not build NATS and Centrifugo.
 func installedPeers(t *testing.T, o options) (names []string) {
 	for _, name := range peerNames {
 		p := programs(o)[name]
 		if name == "etcd" {
 			p.oldest = "3.4" // Debian 12 has it, and it can do every workload
 		}
-		switch err := p.check(t.Context()); {
-		case err == nil:
-			names = append(names, name)
-		case testenv.CI() && (name == "etcd" || name == "redis" || name == "consul"):
-			t.Error(err)
-		default:
-			t.Logf("skipped: %v", err)
-		}
+		t.Run(name, func(t *testing.T) {
+			switch err := p.check(t.Context()); {
+			case err == nil:
+				names = append(names, name)
+			case name == "nats" || name == "centrifugo":
+				testenv.Unavailable(t, "%s: %v", p.title, err)
+			default:
+				testenv.Missing(t, "%s: %v", p.title, err)
+			}
+		})
 	}
 	return names
 }
