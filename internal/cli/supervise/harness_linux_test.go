@@ -1,6 +1,7 @@
 package supervise
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,7 @@ func TestMain(m *testing.M) {
 // exists, and lost when the file lost exists. It leaves its pid and its result in files.
 func hold(args []string) int {
 	ttl, _ := time.ParseDuration(os.Getenv("TTL"))
+	grace, _ := time.ParseDuration(os.Getenv("GRACE"))
 	linger, _ := time.ParseDuration(os.Getenv("LINGER"))
 	_ = os.WriteFile("holder", fmt.Appendln(nil, os.Getpid()), 0o600)
 	for exists("waiting") {
@@ -48,7 +50,7 @@ func hold(args []string) int {
 		path = args[0]
 	}
 	r, err := Run(context.Background(), Command{
-		Path: path, Args: args, Env: os.Environ(), TTL: ttl, Grace: ttl / 2, Lost: lost,
+		Path: path, Args: args, Env: os.Environ(), TTL: ttl, Grace: cmp.Or(grace, ttl/2), Lost: lost,
 		Linger: linger, OnLinger: func() { _ = os.WriteFile("lingering", []byte("\n"), 0o600) },
 		Remaining: func() time.Duration {
 			if exists("cut") {
@@ -77,6 +79,9 @@ const (
 	short = "TTL=3s"
 	long  = "TTL=1h"
 )
+
+// briefGrace lets a test with a long TTL wait for SIGKILL.
+const briefGrace = "GRACE=1500ms"
 
 // stubborn survives SIGTERM, as does its child. Both note the signal in a file. It leaves the
 // pids of the watchdog, the command and, when all is ready, the child in files.

@@ -25,21 +25,21 @@ func TestStraysEndHoweverTheCommandEnds(t *testing.T) {
 		}
 	}
 	for name, c := range map[string]struct {
-		linger string
-		end    func(*site)
-		result string
+		ttl, linger string
+		end         func(*site)
+		result      string
 	}{
-		"exit":               {"50ms", write("finish", "exit 0"), "code 0, stopped false"},
-		"crash":              {"1h", write("finish", "kill -9 $$"), "code 137, stopped false"},
-		"lost":               {"1h", write("lost", ""), "code 143, stopped true"},
-		"SIGTERM":            {"1h", kill(syscall.SIGTERM), "code 143, stopped false"},
-		"lingering, cut off": {"1h", lingering(write("cut", "")), "code 0, stopped true"},
-		"lingering, SIGTERM": {"1h", lingering(kill(syscall.SIGTERM)), "code 0, stopped false"},
-		"lingering, SIGKILL": {"1h", lingering(kill(syscall.SIGKILL)), ""},
+		"exit":               {long, "50ms", write("finish", "exit 0"), "code 0, stopped false"},
+		"crash":              {long, "1h", write("finish", "kill -9 $$"), "code 137, stopped false"},
+		"lost":               {short, "1h", write("lost", ""), "code 143, stopped true"},
+		"SIGTERM":            {long, "1h", kill(syscall.SIGTERM), "code 143, stopped false"},
+		"lingering, cut off": {short, "1h", lingering(write("cut", "")), "code 0, stopped true"},
+		"lingering, SIGTERM": {long, "1h", lingering(kill(syscall.SIGTERM)), "code 0, stopped false"},
+		"lingering, SIGKILL": {short, "1h", lingering(kill(syscall.SIGKILL)), ""},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := newSite(t, short, escapists)
-			s.start("LINGER=" + c.linger + " exec hold sh job")
+			s := newSite(t, c.ttl, escapists)
+			s.start(briefGrace + " LINGER=" + c.linger + " exec hold sh job")
 			s.read("stray")
 			s.read("orphan")
 			s.read("daemon")

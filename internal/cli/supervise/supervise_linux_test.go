@@ -103,9 +103,9 @@ func TestRenewalsKeepTheCommandRunning(t *testing.T) {
 }
 
 func TestLeftoversAreGoneWhenRunReturns(t *testing.T) {
-	s := newSite(t, short, `sh -c 'trap "echo TERM >child-got" TERM; echo $$ >child; while :; do sleep 0.05; done' &
+	s := newSite(t, long, `sh -c 'trap "echo TERM >child-got" TERM; echo $$ >child; while :; do sleep 0.05; done' &
 until [ -s child ]; do sleep 0.01; done`)
-	s.start("exec hold sh job")
+	s.start(briefGrace + " exec hold sh job")
 	s.want("result", "code 0, stopped false, error <nil>")
 	if stat := statOf(s.pid("child")); stat != nil {
 		t.Errorf("the child is in state %s", stat[0])
@@ -174,7 +174,7 @@ func TestBinaryMayBeReplacedDuringTheWait(t *testing.T) {
 func TestHolderAsPID1(t *testing.T) {
 	const unshare = "unshare --user --map-root-user --pid --fork "
 	if out, err := exec.Command("sh", "-c", unshare+"true").CombinedOutput(); err != nil {
-		t.Skipf("no PID namespaces: %v: %s", err, out)
+		testenv.Missing(t, "user and PID namespaces: %v: %s", err, out)
 	}
 	s := newSite(t, long, "sleep 600 & sleep 600 &")
 	s.start("exec " + unshare + "hold sh job")
