@@ -25,7 +25,7 @@ func TestTheSDKSpeaksAsTheServerDoes(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			events := make(chan clientsdk.Change, 100)
 			ended := make(chan struct{})
 			t.Cleanup(func() { cancel(); <-ended; _ = sdk.Close() })

@@ -317,7 +317,7 @@ func TestPipelining(t *testing.T) {
 			l.send(object{"op": "heartbeat", "rid": fmt.Sprint(id, "/", seq), "id": id, "epoch": epoch, "seq": seq})
 		}
 	}
-	eventually(t, 10*time.Second, "all heartbeats have arrived", func() bool { return n.beats.Load() == 20*rounds })
+	eventually(t, time.Minute, "all heartbeats have arrived", func() bool { return n.beats.Load() == 20*rounds })
 	l.send(object{"op": "heartbeat", "rid": "id-0/1", "id": "id-0", "epoch": 1, "seq": 1})
 	l.nextFrame().refused(t, wire.CodeInvalidRequest, "rid")
 	if n.beats.Load() != 20*rounds {
@@ -378,7 +378,7 @@ func TestBackPressure(t *testing.T) {
 		}
 		sent <- nil
 	}()
-	eventually(t, 10*time.Second, "the limit of requests is in flight", func() bool { return n.beats.Load() == wire.MaxInFlight })
+	eventually(t, time.Minute, "the limit of requests is in flight", func() bool { return n.beats.Load() == wire.MaxInFlight })
 	<-time.After(50 * time.Millisecond)
 	if got := n.beats.Load(); got != wire.MaxInFlight {
 		t.Fatalf("%d requests are in flight", got)

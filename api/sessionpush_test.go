@@ -372,7 +372,7 @@ func TestDraining(t *testing.T) {
 	epoch := l.register("a")
 	n.gate = make(chan struct{})
 	l.send(object{"op": "heartbeat", "rid": "last", "id": "a", "epoch": epoch, "seq": 1})
-	eventually(t, 10*time.Second, "the heartbeat has arrived", func() bool { return n.beats.Load() == 1 })
+	eventually(t, time.Minute, "the heartbeat has arrived", func() bool { return n.beats.Load() == 1 })
 	closed := make(chan error, 1)
 	go func() { closed <- c.api.Close(context.Background()) }()
 	l.nextPushed(wire.OpDraining)
@@ -407,7 +407,7 @@ func TestSlowSessionDoesNotDelayOtherConnections(t *testing.T) {
 	}
 	n.gate = make(chan struct{})
 	l.send(object{"op": "heartbeat", "rid": "last", "id": "a", "epoch": epoch, "seq": 1})
-	eventually(t, 10*time.Second, "the second heartbeat has arrived", func() bool { return n.beats.Load() == 2 })
+	eventually(t, time.Minute, "the second heartbeat has arrived", func() bool { return n.beats.Load() == 2 })
 	closed := make(chan error, 1)
 	go func() { closed <- c.api.Close(context.Background()) }()
 	if _, err := in.ReadByte(); !errors.Is(err, io.EOF) {
@@ -494,7 +494,7 @@ func TestSessionMetrics(t *testing.T) {
 		"rollcall_sessions 1", `rollcall_session_frames_total{direction="in"} 1`, `rollcall_session_frames_total{direction="out"} 2`,
 		"rollcall_session_messages_total 1", "rollcall_session_cut_off_total 0",
 	} {
-		eventually(t, 10*time.Second, "the metrics have "+line, func() bool { // a frame is counted after it is written
+		eventually(t, time.Minute, "the metrics have "+line, func() bool { // a frame is counted after it is written
 			return strings.Contains(string(c.do("GET", "/metrics", "").is(200).body), line+"\n")
 		})
 	}

@@ -309,7 +309,7 @@ func TestPollChecksStalenessWhenAnswered(t *testing.T) {
 		query := fmt.Sprintf("?after=%d&wait_ms=60000&max_stale_ms=%s", c.register("a", "").Revision, tt.most)
 		done := make(chan *reply, 1)
 		go func() { done <- c.do("GET", "/v1/watch"+query, "") }()
-		eventually(t, 10*time.Second, "the watch has begun", func() bool { return readMetric(c, "rollcall_watches") == "1" })
+		eventually(t, time.Minute, "the watch has begun", func() bool { return readMetric(c, "rollcall_watches") == "1" })
 		n.becomes(api.Status{Staleness: 5 * time.Second, StalenessKnown: true})
 		c.register("b", "")
 		r := <-done

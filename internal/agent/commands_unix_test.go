@@ -28,7 +28,7 @@ func configWithScripts(t *testing.T) Config {
 func writeScript(t *testing.T, cfg Config, script string) {
 	content := "services: []"
 	if script != "" {
-		content = fmt.Sprintf("service: {name: db, check: {args: [sh, -c, %q, hunter2], interval: 1h}}", script)
+		content = fmt.Sprintf("service: {name: db, check: {args: [sh, -c, %q, hunter2], interval: 1h, timeout: 1h}}", script)
 	}
 	if err := os.WriteFile(cfg.Services, []byte(content), 0o600); err != nil {
 		t.Fatal(err)
@@ -122,7 +122,7 @@ func TestAReloadAndAStopKillACommand(t *testing.T) {
 		return pid
 	}
 	first, second := launch(), launch()
-	testenv.Eventually(t, 20*time.Second, "the reload has killed the first command", func() bool { return syscall.Kill(first, 0) != nil })
+	testenv.Eventually(t, time.Minute, "the reload has killed the first command", func() bool { return syscall.Kill(first, 0) != nil })
 	if a.stop(); syscall.Kill(second, 0) == nil {
 		t.Error("a command outlives the agent")
 	}

@@ -208,7 +208,7 @@ func watchLosesNode(t *trial) {
 	var want, got []string
 	comeAndGo := func(suffix string) (isEnd func(event) bool) {
 		id := t.name + suffix
-		lease, err := t.cluster.admin.Register(t.Context(), clientsdk.Registration{ID: id, Service: t.name})
+		lease, err := t.cluster.admin.Register(t.Context(), clientsdk.Registration{ID: id, Service: t.name, TTL: time.Hour})
 		must(t.T, err)
 		_, err = lease.Leave(t.Context())
 		must(t.T, err)

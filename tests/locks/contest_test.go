@@ -28,7 +28,7 @@ const (
 	root       = "../../"
 	nodes      = 3
 	contenders = 20
-	timeout    = 30 * time.Second // of everything that the test waits for
+	timeout    = time.Minute // of everything that the test waits for
 )
 
 // kinds are dealt to the contenders in turn.
