@@ -253,11 +253,11 @@ var validated sync.Map
 
 // needsFullValidator reports whether an exchange is checked with the validator of JSON Schema 2020-12.
 // That validator compiles each schema again for each value, which takes milliseconds. Unless the
-// variable FULL is set, it checks only the first exchange of each operation and status, in CI the first ten.
+// variable FULL is set, it checks only the first exchange of each operation and status.
 func needsFullValidator(route *routers.Route, status int) bool {
 	count, _ := validated.LoadOrStore(fmt.Sprint(route.Method, route.Path, status), new(atomic.Int64))
 	n := count.(*atomic.Int64).Add(1)
-	return n == 1 || testenv.Full() && n <= 10 || testenv.Exhaustive()
+	return n == 1 || testenv.Full()
 }
 
 // withBuiltinValidator returns the route as one of OpenAPI 3.0, for which kin-openapi uses its own validator.

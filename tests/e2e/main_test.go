@@ -11,7 +11,7 @@
 // A test that asserts an upper bound on real time starts with testenv.Timing, and measures in
 // testenv.BestOfThree. Every other test must pass on a busy machine: its timeouts only keep it
 // from hanging, and a lease has a short TTL only if the test is about its survival or expiry.
-// Long repetitions run only if testenv.Exhaustive.
+// Long repetitions run only if testenv.Full.
 package e2e_test
 
 import (

@@ -57,7 +57,7 @@ func TestUnreadResponsesHurtNoOtherTenant(t *testing.T) {
 	for i, credential := range []string{ticket, token} {
 		for j, route := range api.Routes() {
 			// TestUnreadResponsesTakeBoundedMemory in package api tries every route in CI.
-			if (i+j)%6 != 0 && route.Path != wire.PathLookup && !testenv.Exhaustive() {
+			if (i+j)%6 != 0 && route.Path != wire.PathLookup && !testenv.Full() {
 				continue
 			}
 			path := strings.NewReplacer("{id}", "eve", "{msg}", "00000000-0000-4000-8000-000000000000", "{file}", "main.js").Replace(route.Path)

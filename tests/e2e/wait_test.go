@@ -16,7 +16,7 @@ var eventually = testenv.Poller{Interval: 20 * time.Millisecond}.Eventually
 
 // length returns long under make torture, and otherwise short.
 func length[T any](short, long T) T {
-	if testenv.Exhaustive() {
+	if testenv.Full() {
 		return long
 	}
 	return short

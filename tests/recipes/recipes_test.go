@@ -65,7 +65,7 @@ func TestMain(m *testing.M) {
 func TestRecipes(t *testing.T) {
 	testenv.NeedRoot(t)
 	testenv.NeedPrograms(t, "ip", "iptables", "haproxy", "nginx", "traefik")
-	all := testenv.Exhaustive() || strings.Contains(flag.Lookup("test.run").Value.String(), "/")
+	all := testenv.Full() || strings.Contains(flag.Lookup("test.run").Value.String(), "/")
 
 	for _, r := range table {
 		dir := t.TempDir()

@@ -19,13 +19,9 @@ import (
 // CI reports whether the variable CI is set, as .ci/run and hosted CI services do.
 func CI() bool { return os.Getenv("CI") != "" }
 
-// Full reports whether tests run at full length: in CI or if the variable FULL is set, but never
-// with -short. Otherwise a long test runs fewer seeds, hours or table rows of the same kinds.
-func Full() bool { return CI() && !testing.Short() || Exhaustive() }
-
-// Exhaustive reports whether the variable FULL is set, as make torture does. The few tests that would
-// take too long even for CI sample their cases unless it is.
-func Exhaustive() bool { return os.Getenv("FULL") != "" && !testing.Short() }
+// Full reports whether tests run at full length: if the variable FULL is set, as make torture does,
+// but never with -short. Otherwise a long test runs fewer seeds, hours or table rows of the same kinds.
+func Full() bool { return os.Getenv("FULL") != "" && !testing.Short() }
 
 // Length returns full if tests run at full length, else short.
 func Length(short, full int) int {

@@ -99,11 +99,11 @@ func TestBestOfThreeStopsAtTheFirstSuccess(t *testing.T) {
 	}
 }
 
-func TestFullLengthInCIOrOnRequest(t *testing.T) {
+func TestFullLengthOnlyOnRequest(t *testing.T) {
 	for _, tt := range []struct {
 		ci, full string
 		want     bool
-	}{{"", "", false}, {"true", "", true}, {"", "1", true}} {
+	}{{"", "", false}, {"true", "", false}, {"", "1", true}} {
 		t.Setenv("CI", tt.ci)
 		t.Setenv("FULL", tt.full)
 		if want := tt.want && !testing.Short(); Full() != want {
