@@ -1,6 +1,7 @@
-# Targets for people and for .ci/run. `make help` lists them.
+# Targets for people and for .ci/run. `make help` lists the everyday ones, and `make help-all` all.
 
 GO          ?= go
+MODULE      := github.com/rollcall/rollcall
 VERSION     ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 IMAGE       ?= rollcall:local
 PROJECT     ?= rollcall
@@ -66,9 +67,17 @@ RUN_ACTIONLINT ?= $(GO) run github.com/rhysd/actionlint/cmd/actionlint@v$(ACTION
 # $(call tagged,TAG,FILES) lists the packages in which files of that pattern depend on a build tag.
 tagged = $(sort $(dir $(shell grep -rlE --include='$(2)' '^//go:build .*$(1)' .)))
 # $(call packages,PATTERNS) lists the packages that match, each once and in order, as relative paths.
-packages = $(patsubst $(shell $(GO) list -m)/%,./%,$(shell $(GO) list -find $(1)))
+packages = $(patsubst $(MODULE)/%,./%,$(shell $(GO) list -find $(1)))
+# With COVER set, go test counts statements. Targets that record no coverage then share the compiled packages of those that do.
+COUNTERS = $(if $(COVER),-coverpkg=$(MODULE)/...)
 # $(call profile,NAME) are the flags with which go test writes dist/NAME.cover, if COVER is set.
-profile = $(if $(COVER),-coverpkg=./... -coverprofile='$(CURDIR)/dist/$(1).cover')
+profile = $(if $(COVER),$(COUNTERS) -coverprofile='$(CURDIR)/dist/$(1).cover')
+
+# Without inlining, the project compiles in 60 % of the time. INLINE=no is for work that mostly compiles.
+NO_INLINING := '-gcflags=$(MODULE)/...=-l -dwarf=false'
+ifeq ($(INLINE),no)
+export GOFLAGS += $(NO_INLINING)
+endif
 
 # The everyday tests leave cgo as the user has it, and so share compiled packages with a plain go run
 # and go test. All other targets turn it off, as in a release.
@@ -76,11 +85,12 @@ USER_CGO := $(CGO_ENABLED)
 export CGO_ENABLED := 0
 test test-all test-rest flakes: CGO_ENABLED := $(USER_CGO)
 
+# These keep every CPU busy, so they leave the tests that bound real time to make test-timing.
+test test-all test-rest race flakes: export SKIP_TIMING := 1
+
 .DEFAULT_GOAL := build
 
-.PHONY: help
-help:
-	@awk -F ':.*## ' '/^##@ / { print gap substr($$0, 5) ":"; gap = "\n" } /^[a-z0-9-]+:.*## / { printf "  %-17s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+LIST_TARGETS = awk -F ':.*\#\# ' '/^\#\#@ / { print gap substr($$0, 5) ":"; gap = "\n" } /^[a-z0-9-]+:.*\#\# / { printf "  %-20s%s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 ##@ Every day
 
@@ -93,20 +103,16 @@ build: ## the binary, in bin/
 RUN_TESTS = mkdir -p dist && TMPDIR=$(SCRATCH) GOGC=400 $(GO) run ./internal/tools/progress -vet=off -timeout 30m $(PARALLEL) $(TESTFLAGS)
 
 .PHONY: test
-test: ## after each change: the tests of the core packages, and one of three real nodes. TESTFLAGS= go to go test
+test: ## after each change: the core, and three real nodes
 	@$(RUN_TESTS) $(call profile,quick) $(QUICK)
 	@echo 'The quick suite has passed. To test every package, run make test-all'
 
 .PHONY: test-all
-test-all: ## before a commit: all tests that need only Go. FULL=1 runs them at full length, COVER=1 records coverage
+test-all: ## before a commit: all tests that need only Go
 	@$(RUN_TESTS) $(call profile,main) $(SLOWEST) ./...
 
-.PHONY: test-rest
-test-rest: ## the packages of test-all that test leaves out
-	@$(RUN_TESTS) $(call profile,rest) $(filter-out $(call packages,$(QUICK)),$(call packages,$(SLOWEST) ./...))
-
 .PHONY: lint
-lint: lint-go ## golangci-lint on all modules and build tags (see .golangci.yml), actionlint, and shellcheck if installed
+lint: lint-go ## golangci-lint, actionlint, and shellcheck if installed
 	@if command -v shellcheck >/dev/null; then \
 		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh internal/tools/scripts/*.sh clientsdk/python/*.sh; \
 	else \
@@ -133,12 +139,26 @@ up: image ## three nodes in containers, and wait until they are healthy
 down: ## stop the containers and delete their data
 	$(SECURED) down --volumes --timeout 15
 
+.PHONY: help
+help:
+	@$(LIST_TARGETS) | sed '/^$$/,$$d'
+	@printf '\n%s\n' 'For test and test-all, TESTFLAGS= go to go test, FULL=1 runs the long forms,'
+	@echo 'and COVER=1 records coverage. .ci/run --help lists the stages of CI.'
+
+.PHONY: help-all
+help-all: ## all targets: more tests, benchmarks and releases
+	@$(LIST_TARGETS)
+
 ##@ More tests
+
+.PHONY: test-rest
+test-rest: ## the packages of test-all that test leaves out
+	@$(RUN_TESTS) $(call profile,rest) $(filter-out $(call packages,$(QUICK)),$(call packages,$(SLOWEST) ./...))
 
 .PHONY: test-grpc
 test-grpc: ## the tests of the module grpcresolver, with grpc-go against real nodes
 	@mkdir -p dist
-	$(GO) test -C grpcresolver -count 1 $(call profile,grpc) ./...
+	$(GO) test -C grpcresolver -count 1 $(if $(COVER),-coverprofile='$(CURDIR)/dist/grpc.cover') ./...
 
 .PHONY: test-traced
 test-traced: ## the test of the example docs/examples/traced, which is a module of its own
@@ -158,7 +178,7 @@ race: ## the tests under the race detector, which needs a C compiler; RACED= sel
 	TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' .ci/race -vet=off -timeout 30m $(if $(SHORT),-short) $(RACED)
 
 .PHONY: race-concurrent
-race-concurrent: ## the race detector on the tests that have concurrency, as .ci/run selects them
+race-concurrent: ## the race detector on the tests that have concurrency, as .ci/concurrent selects them
 	@selections=$$(.ci/concurrent) && printf '%s\n' "$$selections" | while read -r selection; do $(MAKE) race SHORT=1 RACED="$$selection" </dev/null || exit 1; done
 
 .PHONY: flakes
@@ -167,9 +187,9 @@ flakes: ## repeat each test for an equal share of DURATION (45m), at most ROUNDS
 		$(TAGS:%=-tags %) $(if $(value RUN),-run '$(value RUN)') $(or $(TESTS),./...)
 
 .PHONY: fuzz
-fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOBS packages at once; FUZZDEPS=no collects no coverage in dependencies
+fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOBS packages at once; FUZZGUIDED=no saves compiling, and mutates blindly
 	@grep -rl --include='*_test.go' '^func Fuzz' . | xargs -n 1 dirname | sort -u | \
-		TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' xargs -P $(FUZZJOBS) -I PACKAGE .ci/fuzz PACKAGE $(FUZZTIME)
+		TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' xargs -P $(FUZZJOBS) -I PACKAGE .ci/fuzz PACKAGE $(FUZZTIME) $(if $(filter no,$(FUZZGUIDED)),$(COUNTERS),-fuzz=.)
 
 .PHONY: e2e
 e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrades; E2EJOBS (4) at once
@@ -177,15 +197,14 @@ e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrad
 
 .PHONY: sim
 sim: ## the deterministic simulator, for SEEDS seeds
-	$(GO) test -count 1 -timeout 60m ./registry/sim -run '^TestSeeds$$' -args -seeds $(SEEDS)
+	$(GO) test $(COUNTERS) -count 1 -timeout 60m ./registry/sim -run '^TestSeeds$$' -args -seeds $(SEEDS)
 
 .PHONY: incident-model
 incident-model: ## incidents, messages, metrics and the overview against a model, and generated crash loops, for MODELS (200) seeds
-	$(GO) test -count 1 -timeout 60m ./api/internal/scenario_test -run '^(TestModel|TestCrashLoops)$$' -args -seeds $(MODELS)
+	$(GO) test $(COUNTERS) -count 1 -timeout 60m ./api/internal/scenario_test -run '^(TestModel|TestCrashLoops)$$' -args -seeds $(MODELS)
 
 .PHONY: virtual
-virtual: ## whole nodes under faults for HOURS of virtual time, then DRAWS actions of an operator, each with a fault; checks the histories for linearizability
-	$(GO) test -c -o dist/node.test ./internal/node
+virtual: dist/node.test ## whole nodes under faults for HOURS of virtual time, then DRAWS actions of an operator, each with a fault; checks the histories for linearizability
 	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test TestVirtualHours $$((($(HOURS) + 1) / 2))
 	TMPDIR=$(SCRATCH) .ci/virtual dist/node.test TestRoutineUnderFaults $$((($(DRAWS) + 19) / 20))
 
@@ -195,9 +214,8 @@ conditions: conditions-virtual ## default settings across regions, on slow disks
 
 # One process for each half of the matrix is faster than one for both, see .ci/virtual.
 .PHONY: conditions-virtual
-conditions-virtual:
-	$(GO) test -c -o dist/conditions.test ./internal/node
-	printf '%s\n' true false | TMPDIR=$(SCRATCH) GOGC=400 GOMAXPROCS=1 xargs -P 2 -I PAUSES dist/conditions.test -test.timeout 2h $(TESTFLAGS) \
+conditions-virtual: dist/node.test
+	printf '%s\n' true false | TMPDIR=$(SCRATCH) GOGC=400 GOMAXPROCS=1 xargs -P 2 -I PAUSES dist/node.test -test.timeout 2h $(TESTFLAGS) \
 		-test.run '^TestConditions$$/pauses=PAUSES' -conditions -conditions-seed $(SEED) -quiet $(or $(QUIET),1h)
 
 # The targets planted, failpoints and lint-go set both build tags, so that they share compiled packages.
@@ -210,6 +228,11 @@ failpoints: ## kill at every named failpoint of raftstore (builds with the tag f
 	$(GO) test -tags failpoint,planted -count 1 -timeout 10m -run '^(TestFailpoints|TestFailuresAreRead|TestVersionTellsOfFailpoints)$$' $(call tagged,failpoint,*_test.go)
 
 ##@ Tests with other programs, or as root
+
+.PHONY: test-timing
+test-timing: build build-chat $(BROWSER_DIR)/node_modules ## the tests that bound real time, for an idle machine; as root, with Docker, strace, Node.js 20 and chromium
+	MAKEFLAGS= GO='$(GO)' .ci/with-docker .ci/timing
+	cd $(BROWSER_DIR) && SKIP_TIMING= TMPDIR=$(SCRATCH) npm run -s test-timing
 
 .PHONY: test-js
 test-js: build dist/rollcall-21cc0280/rollcall $(JS_DIR)/node_modules ## lint and pack the JavaScript client, and test the tarball against real nodes; needs Node.js 20
@@ -309,6 +332,7 @@ powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (need
 torture: build ## the other platforms, and the long runs of what .ci/run keeps short, as root: ROUNDS, SEEDS, MODELS, HOURS, DRAWS, QUIET, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each
 	$(MAKE) dist PLATFORMS=all
 	$(MAKE) -o dist vulncheck
+	$(MAKE) test-modules FULL=1
 	$(MAKE) test-all FULL=1 TESTFLAGS='-shuffle on'
 	$(MAKE) flakes DURATION=
 	$(MAKE) race FULL=1
@@ -317,7 +341,8 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) conditions
 	$(MAKE) planted
 	$(MAKE) failpoints
-	$(MAKE) e2e FULL=1
+	$(MAKE) e2e FULL=1 SKIP_TIMING=1
+	$(MAKE) test-timing FULL=1
 	$(MAKE) test-recipes FULL=1
 	$(MAKE) powercut
 	$(MAKE) locks
@@ -344,7 +369,7 @@ server_centrifugo := dist/centrifugo-$(CENTRIFUGO)/centrifugo $(server_redis)
 server_consul     := dist/consul-$(CONSUL)/bin/consul
 comma             := ,
 SERVERS           := $(if $(filter 0,$(ROUNDS)),,$(foreach peer,$(or $(subst $(comma), ,$(PEERS)),etcd redis nats centrifugo consul),$(server_$(peer))))
-BASELINE_BINARY   := $(if $(BASELINE),$(or $(realpath $(BASELINE)),dist/rollcall-$(shell git rev-parse --short '$(BASELINE)^{commit}')/rollcall))
+BASELINE_BINARY   := $(if $(BASELINE),$(or $(realpath $(BASELINE)),dist/baseline-$(shell git rev-parse --short '$(BASELINE)^{commit}')/rollcall))
 # A commit brings its own JavaScript client, and a binary does not.
 BASELINE_CLIENT   := $(if $(realpath $(BASELINE)),,$(BASELINE_BINARY:%=%.mjs))
 # Only the workloads presence and crowd need npm packages.
@@ -373,7 +398,7 @@ bench-people: build $(JS_DIR)/node_modules ## bytes and delay of a room's people
 	node $(JS_DIR)/test/bench.js
 
 .PHONY: bench-thinlink
-bench-thinlink: build dist/rollcall-51a477d8/rollcall $(JS_DIR)/node_modules ## how long a backlog takes to each client, over 64 kbit/s and on loopback; needs what test-thinlink does; four minutes
+bench-thinlink: build dist/baseline-51a477d8/rollcall $(JS_DIR)/node_modules ## how long a backlog takes to each client, over 64 kbit/s and on loopback; needs what test-thinlink does; four minutes
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -run '^$$' -bench '$(BENCH)' -benchtime 1x $(TESTFLAGS) ./tests/thinlink
 
 .PHONY: bench-million
@@ -410,6 +435,11 @@ benchmarks: ## the Go benchmarks of every hot path, into a file; BENCH is a patt
 	@mkdir -p $(dir $(BENCHMARKS))
 	$(GO) test -run '^$$' -bench '$(BENCH)' -count $(COUNT) -benchtime $(BENCHTIME) -p 1 -timeout 120m ./... >$(BENCHMARKS) || { cat $(BENCHMARKS); exit 1; }
 	@echo 'The results are in $(BENCHMARKS); make benchstat OLD=… NEW=… compares two such files.'
+
+.PHONY: benchmarks-once
+benchmarks-once: ## run each Go benchmark once, to see that it works
+	TMPDIR=$(SCRATCH) GOGC=400 $(GO) test $(COUNTERS) -run '^$$' -bench . -benchtime 1x -short \
+		$(foreach dir,$(call packages,./...),$(if $(shell grep -ls '^func Benchmark' $(dir)/*_test.go),$(dir)))
 
 .PHONY: benchstat
 benchstat: ## compare two files of make benchmarks: OLD=… NEW=…
@@ -476,16 +506,30 @@ print-%:
 %/node_modules: %/package-lock.json
 	cd $* && npm ci && touch node_modules
 
+.PHONY: dist/node.test
+dist/node.test:
+	$(GO) test $(COUNTERS) -c -o $@ ./internal/node
+
+.PHONY: race-build
+race-build:
+	GO='$(GO)' .ci/race --compile $$(.ci/concurrent | grep -oE '\./\S+')
+
 .PHONY: old-releases
 old-releases: $(RELEASES:%=dist/rollcall-%/rollcall)
 
-# With -trimpath, a package that is the same in two commits is compiled once.
-dist/rollcall-%/rollcall:
-	git cat-file -e '$*^{commit}'
+# $(call build_commit,FLAGS) builds the commit $*. With -trimpath, a package that is the same in two commits is compiled once.
+build_commit = git cat-file -e '$*^{commit}' && \
 	source=$$(mktemp -d) && trap 'rm -rf "$${source:?}"' EXIT && git archive $* | tar -x -C "$$source" && \
-		$(GO) build -C "$$source" -trimpath -buildvcs=false -ldflags '-s -w -X main.version=$*' -o '$(CURDIR)/$@' ./cmd/rollcall
+	$(GO) build -C "$$source" -trimpath -buildvcs=false $(1) -ldflags '-s -w -X main.version=$*' -o '$(CURDIR)/$@' ./cmd/rollcall
 
-dist/rollcall-%/rollcall.mjs:
+# The old programs of tests are quick to compile. Only those of benchmarks are fully optimized.
+dist/rollcall-%/rollcall:
+	$(call build_commit,$(NO_INLINING))
+
+dist/baseline-%/rollcall:
+	$(call build_commit)
+
+dist/baseline-%/rollcall.mjs:
 	mkdir -p $(@D) && git show '$*:$(JS_DIR)/dist/rollcall.js' >$@.tmp && mv $@.tmp $@
 
 # Without micromamba, bin/peers takes the Redis in PATH if it is new enough.

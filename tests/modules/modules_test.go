@@ -17,6 +17,7 @@ import (
 
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 const (
@@ -43,6 +44,9 @@ func TestUntaggedCommit(t *testing.T) {
 
 // TestRelease tags the modules in the order of a release.
 func TestRelease(t *testing.T) {
+	if !testenv.Full() {
+		t.Skip("it compiles the project a second time: set FULL=1")
+	}
 	t.Parallel()
 	needTools(t)
 	o := newOutside(t)

@@ -18,7 +18,7 @@ import (
 // BenchmarkFastLink shows what flow control costs where it is not needed. Each device drains a backlog
 // on loopback, from a node of this checkout and from a released one. The time includes the device's start.
 func BenchmarkFastLink(b *testing.B) {
-	nodes := map[string]string{"current": rollcall, released: root + "dist/rollcall-" + released + "/rollcall"}
+	nodes := map[string]string{"current": rollcall, released: root + "dist/baseline-" + released + "/rollcall"}
 	for _, d := range findDevices(b) {
 		for _, version := range []string{released, "current"} {
 			b.Run("device="+d.name+"/node="+version, func(b *testing.B) {

@@ -7,10 +7,10 @@ import (
 )
 
 // Timing marks a test that asserts an upper bound on real time, which a busy machine could miss.
-// It must be the first statement of a top-level test: .ci/timing finds the tests by that line.
+// Only a top-level test may call it, because .ci/timing selects the callers by name.
 //
-// make test-timing runs these tests with nothing beside them. All other targets set the variable
-// SKIP_TIMING, and so leave them out. A plain go test runs them.
+// make test-timing runs these tests with nothing beside them. They are skipped if the variable
+// SKIP_TIMING is set, as it is in the other stages of CI and in make test, test-all, race and flakes.
 func Timing(t testing.TB) {
 	t.Helper()
 	if os.Getenv("SKIP_TIMING") != "" {
