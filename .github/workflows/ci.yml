@@ -5,6 +5,9 @@ on:
     branches: [main]
   pull_request:
   workflow_dispatch:
+    inputs:
+      stages:
+        description: Stages of .ci/run, such as "lint e2e"; empty runs all
 
 permissions:
   contents: read
@@ -36,5 +39,18 @@ jobs:
       - name: Install Debian's keys, which the test of the packages needs on Ubuntu
         run: sudo apt-get update -qq && sudo apt-get install -qq -y debian-archive-keyring
       # Root installs packages, and creates network namespaces, loop devices and control groups.
-      - name: Run .ci/run as root
-        run: sudo env "PATH=$RUNNER_TEMP/bin:$PATH" .ci/run
+      - name: Run the stages of .ci/run as root
+        env:
+          STAGES: ${{ inputs.stages }}
+        run: |
+          read -ra stages <<<"$STAGES"
+          sudo env "PATH=$RUNNER_TEMP/bin:$PATH" .ci/run "${stages[@]}"
+      - name: Show the table of stages in the summary
+        if: ${{ !cancelled() }}
+        run: sed 's/^/    /' dist/ci/table.txt >>"$GITHUB_STEP_SUMMARY"
+      - name: Keep the log of each stage
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: logs
+          path: dist/ci
