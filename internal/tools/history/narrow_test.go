@@ -22,10 +22,10 @@ import (
 // outage, in which twenty requests got no answer. When they were tried at every place
 // up to the end, the machine ran out of memory before there was a verdict.
 func TestMailboxHistoryOfAnOutageIsDecided(t *testing.T) {
-	if !testenv.Full() {
-		t.Skip("this runs only at full length")
-	}
 	ops := readHistory(t, "outage.txt", parseMailbox)
+	if !testenv.Full() {
+		ops = slices.Delete(ops, 12, 14) // two of the acks without a response, which multiply the work
+	}
 	p := partitions(nil, map[string][]*Op{"box": ops})[0]
 	if got := decide(p.model, p.ops, time.Now().Add(2*time.Minute)); got != porcupine.Ok {
 		t.Errorf("%v, want %v", got, porcupine.Ok)
