@@ -14,6 +14,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // post sends messages 1 to n to web-1.
@@ -608,7 +609,7 @@ func TestInboxHandlesNothingWithoutAValidLease(t *testing.T) {
 // lease is valid again is not given back when the inbox ends, because its handling never
 // began.
 func TestInboxCountsNoTryAgainstAMessageThatItDidNotHandle(t *testing.T) {
-	for range 1000 { // the end of the inbox races with the worker
+	for range testenv.Length(200, 1000) { // the end of the inbox races with the worker
 		bubble(t, func(t *testing.T, b *bench) {
 			var unwell atomic.Bool
 			ctx, stop := context.WithCancel(t.Context())

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestIndeterminateGrantIsNotDoubled(t *testing.T) {
@@ -167,9 +168,9 @@ func TestReclaimingProcessesDoNotFight(t *testing.T) {
 			t.Fatal(err)
 		}
 		b.forgetHits()
-		pass(8 * time.Hour)
+		pass(time.Duration(testenv.Length(1, 8)) * time.Hour)
 		if first.Valid() || !second.Valid() || done(first) || len(lost.all()) != 1 {
-			t.Fatalf("after eight hours: first valid %v, second %v, losses %v", first.Valid(), second.Valid(), lost.all())
+			t.Fatalf("in the end: first valid %v, second %v, losses %v", first.Valid(), second.Valid(), lost.all())
 		}
 		puts := b.record("PUT")
 		for i, h := range puts[1:] {

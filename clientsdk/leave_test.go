@@ -129,7 +129,7 @@ func midGrant(t *testing.T, f func(t *testing.T, b *bench, l *Lease, stop contex
 	for stage, reach := range stages {
 		for way, fault := range ways {
 			for _, exclusive := range []bool{false, true} {
-				if exclusive && !testenv.Full() {
+				if exclusive && way != "lost" && !testenv.Full() {
 					continue
 				}
 				t.Run(fmt.Sprintf("%s, %s, exclusive %v", stage, way, exclusive), func(t *testing.T) {

@@ -135,11 +135,11 @@ func TestReleaseIsGivenUpAfterADay(t *testing.T) {
 		b.all(func(n *modelNode) { n.down = true })
 		leaveWithoutWaiting(l)
 
-		for _, want := range []bool{true, false} {
-			pass(maxReleaseAge - time.Minute)
+		for i, wait := range []time.Duration{maxReleaseAge - time.Minute, time.Hour} {
+			pass(wait)
 			b.forgetHits()
 			pass(10 * time.Second)
-			if got := len(b.record(http.MethodDelete)) > 0; got != want {
+			if got, want := len(b.record(http.MethodDelete)) > 0, i == 0; got != want {
 				t.Errorf("still trying: %t, want %t", got, want)
 			}
 		}

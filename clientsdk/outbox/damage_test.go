@@ -195,12 +195,12 @@ func TestEveryFlippedByte(t *testing.T) {
 // overflow pages.
 func TestFlippedBytesOfLargeOutboxes(t *testing.T) {
 	oneAtATime(t)
-	for _, size := range testenv.Sample(2, []int{300, 6000}) {
+	for _, size := range []int{300, 6000} {
 		h := newHarmed(t, 20, size)
 		page, noticed := os.Getpagesize(), 0
 		for at := 0; at < len(h.sound); at += page {
-			for _, offset := range []int{0, 8, 10, 12, 13, 15, 16, 20, 24, 28, 32, page - 300} {
-				if h.flip(at+offset, 1<<rand.N(8)) {
+			for i, offset := range []int{0, 8, 10, 12, 13, 15, 16, 20, 24, 28, 32, page - 300} {
+				if (at/page+i)%testenv.Length(4, 1) == 0 && h.flip(at+offset, 1<<rand.N(8)) {
 					noticed++
 				}
 			}
