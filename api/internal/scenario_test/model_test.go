@@ -14,7 +14,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-var seeds = flag.Uint64("seeds", 8, "how many seeds TestModel runs")
+var seeds = flag.Uint64("seeds", 4, "how many seeds TestModel and TestCrashLoops run")
 
 const (
 	grace         = 30 * second

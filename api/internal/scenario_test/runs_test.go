@@ -11,6 +11,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/job"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -98,7 +99,7 @@ func reportsAt(runs []scriptedRun, now int) (reports []job.Report) {
 }
 
 func TestStateFollowsFromOverlappingRuns(t *testing.T) {
-	for seed := range uint64(40) {
+	for seed := range uint64(testenv.Length(8, 40)) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { playRuns(newCalendar(t), rand.New(rand.NewPCG(seed, 3))) })
 		})

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -23,7 +24,7 @@ func TestSteadyInstances(t *testing.T) {
 	const outOfStep = "fail web-1; 1s; up web-1; 1s; fail web-2; 1s; up web-2; 1s; fail web-3; 1s; up web-3; 1s"
 	for name, script := range map[string]string{
 		"replicas crash out of step": `up web-1 web-2 web-3; 1m;` + rounds(5, outOfStep) + `paged:;` + rounds(1, outOfStep) + `paged: service web;` +
-			rounds(100, outOfStep) + `paged:; 1m; paged: service web recovered`,
+			rounds(testenv.Length(20, 100), outOfStep) + `paged:; 1m; paged: service web recovered`,
 		"one instance crashes after 11 s": `up web-1; 1m;` + rounds(3, "fail web-1; 1s; up web-1; 11s") + `paged:; fail web-1; paged: service web;` +
 			rounds(50, "1s; up web-1; 11s; fail web-1") + `paged:`,
 		"so does a lone id": `up app; 1m;` + rounds(4, "fail app; 1s; up app; 11s") + `paged: instance app;` + rounds(50, "fail app; 1s; up app; 11s") + `paged:`,
@@ -143,7 +144,7 @@ func TestTimelines(t *testing.T) {
 		"quick restarts": `server web-1; 1h;` + rounds(2, "fail web-1; news: web-1 died; 2s; server web-1; 58s; news: web-1 back, service web recovered") +
 			`fail web-1; news: web-1 died; 2s; server web-1; 1h; paged:`,
 		"a crash loop": `up web-1 web-2 web-3; 1h;` + strings.Replace(rounds(5, outOfStep), "up web-3; ", "", 1) + `
-			fail web-1; up web-3; 2s; fail web-2; up web-1; 2s; paged:; fail web-3; paged: service web; up web-2; 2s;` + rounds(94, outOfStep) + `
+			fail web-1; up web-3; 2s; fail web-2; up web-1; 2s; paged:; fail web-3; paged: service web; up web-2; 2s;` + rounds(testenv.Length(14, 94), outOfStep) + `
 			leave web-1 web-2; up web-4 web-5 web-6; 35s; paged:; 7s; paged: service web recovered`,
 		"an outage that returns": `server web-1; 1h
 			fail web-1; 29s; paged:; 1s; paged: service web; 30s; server web-1; 29s; news: web-1 died, web-1 back; paged:; 1s; paged: service web recovered; 30s
