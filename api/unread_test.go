@@ -199,7 +199,7 @@ func liveHeap() int {
 	return int(m.HeapAlloc)
 }
 
-// It sends every fourth request, and all of them with FULL=1.
+// The short form sends a sample of the requests, with every method and encoding.
 func TestUnreadResponsesTakeBoundedMemory(t *testing.T) {
 	if raceDetector {
 		t.Skip("the race detector makes it too slow")

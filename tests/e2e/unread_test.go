@@ -56,7 +56,6 @@ func TestUnreadResponsesHurtNoOtherTenant(t *testing.T) {
 	u := &unreader{t: t, tls: trustCA(t, s.caPEM)}
 	for i, credential := range []string{ticket, token} {
 		for j, route := range api.Routes() {
-			// TestUnreadResponsesTakeBoundedMemory in package api tries every route in CI.
 			if (i+j)%6 != 0 && route.Path != wire.PathLookup && !testenv.Full() {
 				continue
 			}
