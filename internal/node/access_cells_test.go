@@ -20,6 +20,7 @@ func TestEveryRouteAgainstEveryToken(t *testing.T) {
 		t.Run(way, func(t *testing.T) {
 			runInBubble(t, func(c *cluster) {
 				f := newAccessFixture(c)
+				f.repeats = way != viaNetHTTP
 				client := f.newClient(testHost(1), way)
 				for _, route := range api.Routes() {
 					if way == viaLoop && route.Loop == 0 {
@@ -46,6 +47,7 @@ func TestEveryFrameAgainstEveryToken(t *testing.T) {
 		t.Run(way, func(t *testing.T) {
 			runInBubble(t, func(c *cluster) {
 				f := newAccessFixture(c)
+				f.repeats = way != viaHandshake
 				for _, row := range frameRows {
 					f.checkRow(row, func(token string) answer {
 						conn, refusal := f.openSession(testHost(1), way, token)
@@ -100,8 +102,9 @@ func TestEpochOfAnotherLeaseGivesNoAccess(t *testing.T) {
 type accessFixture struct {
 	*securedCluster
 	columns []accessColumn
-	rows    int // how many checkRow was given
-	cells   int // how many were checked
+	rows    int  // how many checkRow was given
+	repeats bool // another way checks the same rows, so the short form samples them
+	cells   int  // how many were checked
 
 	bystander wire.Grant // a lease that no row names
 	lease     wire.Grant
@@ -203,7 +206,7 @@ func (f *accessFixture) describeState() string {
 // refused, which must change nothing, then with the others.
 func (f *accessFixture) checkRow(row accessRow, send func(token string) answer) {
 	f.rows++
-	if !testenv.Full() && f.rows%5 != 1 {
+	if !testenv.Full() && (f.repeats || testing.Short()) && f.rows%5 != 1 {
 		return
 	}
 	f.prepare(row)

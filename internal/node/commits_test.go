@@ -93,7 +93,7 @@ func TestSlowCommitsExpireOnlySilentLeases(t *testing.T) {
 		{1, 410 * ms, 10 * time.Second},
 		{1, 1500 * ms, 30 * time.Second},
 	} {
-		if !testenv.Full() && tt.write != 410*ms {
+		if !testenv.Full() && tt.write != 410*ms && tt.write != 1500*ms {
 			continue
 		}
 		t.Run(fmt.Sprintf("%d nodes, %v", tt.nodes, tt.write), func(t *testing.T) {
@@ -122,7 +122,7 @@ func TestSlowCommitsExpireOnlySilentLeases(t *testing.T) {
 
 // The holders follow docs/guides/concepts.md: they repeat a heartbeat until it is acknowledged.
 func TestHolderThatRetriesOneSeqOutlivesSlowCommits(t *testing.T) {
-	for _, write := range []time.Duration{450, 600, 1000, 1500} {
+	for _, write := range testenv.Sample(3, []time.Duration{450, 600, 1000, 1500}) {
 		write *= time.Millisecond
 		t.Run(write.String(), func(t *testing.T) {
 			runInBubble(t, func(c *cluster) {

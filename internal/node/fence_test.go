@@ -26,8 +26,8 @@ type grownCluster struct {
 // runGrown runs f as a subtest for each --secret-mode; "none" means no secret.
 func runGrown(t *testing.T, modes string, f func(t *testing.T, c grownCluster)) {
 	list := strings.Fields(modes)
-	if !testenv.Full() {
-		list = list[len(list)-1:]
+	if !testenv.Full() && len(list) > 1 {
+		list = list[1:] // other tests run without a secret
 	}
 	for _, mode := range list {
 		t.Run(mode, func(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // loggedCluster is a cluster whose nodes write their warnings and errors to one log.
@@ -116,12 +117,12 @@ func TestASlowStartIsNoStall(t *testing.T) {
 }
 
 func TestAClusterStartsAndStopsQuietly(t *testing.T) {
-	for _, pauses := range []struct{ start, stop time.Duration }{
+	for _, pauses := range testenv.Sample(3, []struct{ start, stop time.Duration }{
 		{0, 0},
 		{300 * time.Millisecond, 5 * time.Millisecond},
 		{2 * time.Second, 300 * time.Millisecond},
 		{8 * time.Second, time.Second},
-	} {
+	}) {
 		t.Run(pauses.start.String(), func(t *testing.T) {
 			runLogged(t, func(c *loggedCluster) {
 				for _, start := range []string{"the first start", "a start with data"} {
@@ -140,7 +141,7 @@ func TestAClusterStartsAndStopsQuietly(t *testing.T) {
 }
 
 func TestARollingRestartIsQuiet(t *testing.T) {
-	for _, away := range []time.Duration{0, 2 * time.Second, 45 * time.Second} {
+	for _, away := range testenv.Sample(2, []time.Duration{0, 2 * time.Second, 45 * time.Second}) {
 		t.Run(away.String(), func(t *testing.T) {
 			runLogged(t, func(c *loggedCluster) {
 				c.startVoters(0, threeVoters...)

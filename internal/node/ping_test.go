@@ -6,6 +6,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func (c *cluster) startCalmNodes() {
@@ -26,13 +27,14 @@ func (c *cluster) readJob() (l wire.Lease) {
 	return l
 }
 
-// A "week" of seven times three minutes, with a fault every day. A lease with an epoch would get
+// A "week" of seven times a few minutes, with a fault every day. A lease with an epoch would get
 // at least 3T/4 from each.
 func TestPingedLeaseExpiresOnTimeDespiteFaults(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
-		const day, ttl = 3 * time.Minute, 21 * time.Minute
+		day := time.Duration(testenv.Length(1, 3)) * time.Minute
+		ttl := 7 * day
 		c.startCalmNodes()
-		c.mustRequest(c.anyFollower(), "POST", "/v1/leases/job/ping?ttl=21m", nil, 201)
+		c.mustRequest(c.anyFollower(), "POST", "/v1/leases/job/ping?ttl="+ttl.String(), nil, 201)
 		sleep(day)
 		c.mustRequest(c.anyFollower(), "POST", "/v1/leases/job/ping", nil, 200)
 		pinged := time.Now()

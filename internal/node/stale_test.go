@@ -7,6 +7,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/node/config"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -80,7 +81,7 @@ func TestALeaderThatIsElectedAgainIsFresh(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startThreeNodes()
 		first, other := c.awaitLeader(), c.anyFollower()
-		for range 5 {
+		for range testenv.Length(2, 5) {
 			sleep(time.Second)
 			c.must(first.Transfer(c.t.Context(), other.name))
 			sleep(time.Minute + 10*time.Millisecond)

@@ -61,8 +61,8 @@ func TestClusterStorm(t *testing.T) {
 		{seed: 3, voters: 5, clients: 8, duration: 25 * time.Second},
 		{seed: 4, voters: 1, edges: 1, clients: 6, duration: 20 * time.Second},
 	}
-	if !testenv.Full() {
-		plans = plans[1:2] // it has voters and an edge
+	for i := range plans {
+		plans[i].duration /= time.Duration(testenv.Length(4, 1))
 	}
 	for _, p := range append(plans, requestedStorms(t)...) {
 		t.Run(p.String(), func(t *testing.T) { runInBubble(t, p.runStorm) })

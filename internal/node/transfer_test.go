@@ -67,7 +67,7 @@ func TestPlannedLeaderChangeFailsNoRequest(t *testing.T) {
 				edge := c.startNodeAt("n4", testHost(4), config.Config{Edge: true})
 				c.awaitReady()
 				finish := c.requestWithoutRetries(c.nodesExcept(nil)...)
-				for range 4 {
+				for range testenv.Length(2, 4) {
 					old := c.awaitLeader()
 					sleep(world.roundTrip*15 + 200*ms)
 					if a, err := c.sendRequest(edge, "POST", wire.PathTransfer, nil); err != nil || a.status != 200 || old.store.IsLeader() {

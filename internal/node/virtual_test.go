@@ -230,18 +230,18 @@ type steadyWork struct {
 }
 
 const (
-	roundInterval = time.Minute // between two rounds
-	steadyHours   = 5           // in the first two hours the histories reach their limits
-	firstLeases   = 2_240       // leases that come and go an hour before a measurement, since 4,096 events are kept
-	leasesAtATime = 56          // how many of these are registered at once
+	roundsPerHour = 60
+	steadyHours   = 5     // in the first two hours the histories reach their limits
+	firstLeases   = 2_240 // leases that come and go an hour before a measurement, since 4,096 events are kept
+	leasesAtATime = 56    // how many of these are registered at once
 )
 
 // TestHoursOfTheSameLeaveNothing lets a cluster do the same work for virtual hours. It
 // compares the goroutines, the live heap, the log and the records of state.db after the
-// second hour with those at the end.
+// second hour with those at the end. The short form does the work of three hours, each in two minutes.
 func TestHoursOfTheSameLeaveNothing(t *testing.T) {
-	if raceDetector || !testenv.Full() {
-		t.Skip("this runs only at full length, and the race detector changes the live heap")
+	if raceDetector {
+		t.Skip("the race detector changes the live heap")
 	}
 	runInBubble(t, func(c *cluster) {
 		c.client.Timeout, c.readyTimeout = time.Minute, 10*time.Minute
@@ -259,7 +259,7 @@ func TestHoursOfTheSameLeaveNothing(t *testing.T) {
 		early := r.measureUsage()
 		// An event is encoded when a watch first reads it. Both measurements follow the same
 		// hour, so that the same share of the kept events is encoded.
-		r.runHours(steadyHours - 3)
+		r.runHours(testenv.Length(0, steadyHours-3))
 		r.fillEvents()
 		r.runHours(1)
 		late := r.measureUsage()
@@ -281,8 +281,9 @@ func steadyConfig() config.Config {
 // runHours works for n hours, and changes the leader after each.
 func (r *steadyWork) runHours(n int) {
 	for range n {
-		for began := time.Now(); time.Since(began) < time.Hour; sleep(roundInterval) {
+		for range roundsPerHour {
 			r.runRound()
+			sleep(time.Duration(testenv.Length(2, 60)) * time.Second)
 		}
 		r.mustRequest(r.awaitLeader(), "POST", "/v1/cluster/transfer", nil, 200)
 		r.awaitLeader()
@@ -299,7 +300,7 @@ func (r *steadyWork) fillEvents() {
 			granting.Go(func() { r.grantLease(r.nodes[testNodeID(1+i%3)], fmt.Sprintf("burst-%d-%d", wave, i), time.Second) })
 		}
 		granting.Wait()
-		sleep(10 * time.Second)
+		sleep(time.Duration(testenv.Length(2, 10)) * time.Second)
 	}
 }
 

@@ -56,7 +56,7 @@ func TestRestartBesideAHungDiskNeedsNoRecovery(t *testing.T) {
 
 func TestLeaderLostWhileAVoteMoves(t *testing.T) {
 	for step, counts := range map[string][]int{"promotion": {4}, "demotion": {4, 3}} {
-		for _, reached := range testenv.Sample(3, []string{"n4", "n2", "n3"}) {
+		for _, reached := range []string{"n4", "n2", "n3"} {
 			t.Run(step+" reaches only "+reached, func(t *testing.T) {
 				runInBubble(t, func(c *cluster) {
 					c.startWithSpares(3, 1)
