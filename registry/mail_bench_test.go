@@ -29,19 +29,19 @@ func fillMail(t testing.TB, r *Replica, mailboxes, n, size int) {
 	}
 }
 
-// A million pending messages of 200 bytes take at most 100 MB of live heap, since their
-// bodies are in the image only.
+// A pending message of 200 bytes takes at most 100 bytes of live heap, since its body is in
+// the image only.
 func TestMessagesAreSmall(t *testing.T) {
-	if !testenv.Full() || raceDetector {
-		t.Skip("a million messages")
+	if raceDetector {
+		t.Skip("the race detector makes it too slow")
 	}
-	r := NewReplica("n1")
+	r, boxes := NewReplica("n1"), testenv.Length(10, 100)
 	before := heap()
-	fillMail(t, r, 100, 10_000, 200)
+	fillMail(t, r, boxes, 10_000, 200)
 	after := heap()
-	t.Logf("%d MB", (after-before)>>20)
-	if after-before > 100e6 {
-		t.Errorf("a million messages cost %d bytes", after-before)
+	t.Logf("%d bytes", after-before)
+	if messages := boxes * 10_000; int(after-before) > 100*messages {
+		t.Errorf("%d messages cost %d bytes", messages, after-before)
 	}
 	runtime.KeepAlive(r)
 }

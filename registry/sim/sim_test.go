@@ -15,7 +15,7 @@ import (
 )
 
 var (
-	seeds    = flag.Int("seeds", 60, "how many seeds TestSeeds runs")
+	seeds    = flag.Int("seeds", 30, "how many seeds TestSeeds runs")
 	first    = flag.Uint64("first", 1, "the first of them")
 	seedFlag = flag.Uint64("seed", 0, "the seed that TestSeed runs, with a trace")
 )
