@@ -22,7 +22,7 @@ const LEAST_FRAMES_A_SECOND = 30;
 const MOST_EXTRA_PERCENT = 5;
 const TICK_MS = 10; // the unit of the times in /proc
 
-const browser = await launchChromium();
+const browser = await launchChromium({ asShipped: true });
 
 /** @param {RollcallNode} node */
 function readProcessorMs(node) {

@@ -22,7 +22,7 @@ import { startOldNode, startUglyNode } from './ugly.js';
 if (spawnSync('pngquant', ['--version']).error) throw new Error('pngquant is not in PATH: install it, it makes the files small');
 
 const directory = new URL('../../../docs/images/', import.meta.url);
-const browser = await launchChromium();
+const browser = await launchChromium({ asShipped: true });
 
 /**
  * @param {RollcallNode} node

@@ -15,8 +15,12 @@ export const DESKTOP = { width: 1440, height: 900 };
 
 const axeSource = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
-export function findChromium() {
-  const candidates = ['chromium', 'chromium-browser', 'google-chrome'].flatMap((name) =>
+/** @type {Set<string>} Views such as "jobs", by the first part of their route. */
+const checkedInDark = new Set();
+
+/** @param {string[]} preferred programs to take instead of the full browser, if they are in PATH */
+export function findChromium(...preferred) {
+  const candidates = [...preferred, 'chromium', 'chromium-browser', 'google-chrome'].flatMap((name) =>
     (process.env.PATH ?? '').split(delimiter).map((directory) => join(directory, name)),
   );
   const executablePath = process.env.CHROMIUM ?? candidates.find(existsSync);
@@ -24,9 +28,15 @@ export function findChromium() {
   return executablePath;
 }
 
-export function launchChromium() {
+/**
+ * Launches the browser of a test. The headless shell has the same engine, and draws no window around each tab.
+ * The optimizing compilers of V8 cost more than they save in a page that lives for seconds.
+ * @param {{asShipped?: boolean}} [options] asShipped launches the browser that users have, for pictures and measurements
+ */
+export function launchChromium({ asShipped = false } = {}) {
   const args = ['--disable-gpu', '--disable-quic', '--disable-lcd-text', '--font-render-hinting=none'];
-  return chromium.launch({ executablePath: findChromium(), args });
+  if (asShipped) return chromium.launch({ executablePath: findChromium(), args });
+  return chromium.launch({ executablePath: findChromium('chromium-headless-shell'), args: [...args, '--js-flags=--max-opt=1'] });
 }
 
 /** Runs in the page before its own scripts. It counts their work, and reports violations of the CSP. */
@@ -112,12 +122,13 @@ export class Tab {
 
   /**
    * Waits until the elements show a text, and returns all that they show.
-   * @param {string} selector
+   * @param {string} selector plain CSS, because polling a locator takes several round trips each time
    * @param {RegExp | string} wanted
    */
   expectText(selector, wanted) {
     return eventually(async () => {
-      const shown = (await this.page.locator(selector).allInnerTexts()).join(' ').replace(/\s+/g, ' ').trim();
+      const texts = await this.page.evaluate((css) => [...document.querySelectorAll(css)].map((found) => /** @type {HTMLElement} */ (found).innerText), selector);
+      const shown = texts.join(' ').replace(/\s+/g, ' ').trim();
       const found = typeof wanted === 'string' ? shown.includes(wanted) : wanted.test(shown);
       assert.ok(found, `${selector} shows "${shown}", want ${wanted}; faults of the page: [${this.faults}]`);
       return shown;
@@ -167,13 +178,23 @@ export class Tab {
     return this.page.evaluate('window.work');
   }
 
-  /** Checks what the tab shows: axe-core in light and dark, and the width on the narrowest phone. */
+  /**
+   * Checks what the tab shows: axe-core in light and dark, and the width on the narrowest phone.
+   * Without FULL, a process checks the dark colours of each view once.
+   */
   async expectAccessible() {
     if (!(await this.page.evaluate('"axe" in window'))) await this.page.evaluate(axeSource);
-    await this.page.emulateMedia({ colorScheme: 'dark', reducedMotion: 'reduce' });
-    await this.#expectNoViolations('dark', ['cat.color']); // only the colours differ
-    await this.page.emulateMedia({ colorScheme: 'light' });
+    await this.page.emulateMedia({ reducedMotion: 'reduce' });
     await this.#expectNoViolations('light');
+
+    const view = new URL(this.page.url()).hash.split(/[/?]/)[1] ?? '';
+    if (process.env.FULL || !checkedInDark.has(view)) {
+      checkedInDark.add(view);
+      await this.page.emulateMedia({ colorScheme: 'dark' });
+      await this.#expectNoViolations('dark', ['cat.color']); // only the colours differ
+      await this.page.emulateMedia({ colorScheme: 'light' });
+    }
+
     await this.page.setViewportSize({ width: 320, height: 640 });
     await eventually(async () => {
       const width = await this.page.evaluate(() => document.documentElement.scrollWidth);

@@ -41,7 +41,7 @@ describe('the chat', { concurrency: true }, () => {
     await ann.expectText('#people', 'José online');
 
     await jose.button('Sign out').click();
-    await jose.expectText('h1:visible', /^Who are you\?$/);
+    await jose.page.locator('h1:visible', { hasText: /^Who are you\?$/ }).waitFor();
     await ann.expectText('#people', /^A Ann online$/);
     await Promise.all([ann.close(), jose.close()]);
   });
@@ -52,10 +52,10 @@ describe('the chat', { concurrency: true }, () => {
     await ann.expectText('#people', 'Ban');
     await ann.expectAccessible();
     await ann.button('Ban José').click();
-    await jose.expectText('#notice:visible', 'Ann has banned you until');
+    await jose.page.locator('#notice:visible', { hasText: /Ann has banned you until/ }).waitFor();
     await ann.expectText('#people', /^A Ann \w+$/);
     await jose.page.reload();
-    await jose.expectText('#notice:visible', 'Ann has banned you until');
+    await jose.page.locator('#notice:visible', { hasText: /Ann has banned you until/ }).waitFor();
 
     await chat.nodes[0].request('DELETE', `/v1/bans?ns=chat&owner=${encodeURIComponent(JOSE)}`);
     await jose.page.reload();
