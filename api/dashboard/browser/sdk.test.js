@@ -8,8 +8,8 @@ import { createServer } from 'node:http';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { browser } from './fixture.js';
 import { PATIENCE_MS, startDev } from './nodes.js';
-import { launchChromium } from './tab.js';
 
 /** @param {string[]} args */
 function runGo(...args) {
@@ -21,7 +21,8 @@ test('the Go SDK keeps a lease from a page', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'rollcall-wasm-'));
   t.after(() => rmSync(directory, { recursive: true }));
   const program = join(directory, 'page.wasm');
-  runGo('build', '-o', program, './clientsdk/testdata/page');
+  // No other build shares packages with this one, and they compile much faster without inlining.
+  runGo('build', ...(process.env.FULL ? [] : ['-gcflags=all=-l -dwarf=false']), '-o', program, './clientsdk/testdata/page');
 
   const site = createServer((request, response) => {
     if (request.url === '/page.wasm') response.setHeader('Content-Type', 'application/wasm').end(readFileSync(program));
@@ -34,9 +35,8 @@ test('the Go SDK keeps a lease from a page', async (t) => {
 
   const node = await startDev(`--allowed-origins=${origin}`);
   t.after(() => node.kill());
-  const browser = await launchChromium();
-  t.after(() => browser.close());
   const page = await browser.newPage();
+  t.after(() => page.close());
   /** @type {string[]} */
   const printed = [];
   page.on('console', (message) => printed.push(message.text()));

@@ -1,0 +1,3 @@
+import { runLane } from '../fixture.js';
+
+await runLane(0);
