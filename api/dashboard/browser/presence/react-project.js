@@ -1,7 +1,7 @@
 // A project that has installed the client's tarball, and builds applications with it.
 
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { scratch } from '../nodes.js';
@@ -13,7 +13,10 @@ const require = createRequire(join(source, 'package.json'));
 export function createProject() {
   const [copy, project] = ['package-', 'project-'].map((prefix) => mkdtempSync(join(scratch, prefix)));
   // Packing builds, and must not rewrite the files that make test-js reads meanwhile.
-  for (const name of ['src', 'package.json', 'tsconfig.json', 'REACT.md']) cpSync(join(source, name), join(copy, name), { recursive: true });
+  for (const name of ['src', 'package.json', 'REACT.md']) cpSync(join(source, name), join(copy, name), { recursive: true });
+  // That target also checks the types, so this build only writes the declarations.
+  const config = JSON.parse(readFileSync(join(source, 'tsconfig.json'), 'utf8'));
+  writeFileSync(join(copy, 'tsconfig.json'), JSON.stringify({ ...config, compilerOptions: { ...config.compilerOptions, noCheck: true } }));
   symlinkSync(join(source, 'node_modules'), join(copy, 'node_modules'));
   const tarball = execFileSync('npm', ['pack', '--silent', '--ignore-scripts=false'], { cwd: copy, encoding: 'utf8' }).trim();
   writeFileSync(join(project, 'package.json'), '{}');
