@@ -63,7 +63,13 @@ export class World {
 
   after(ms, f) {
     const event = { at: this.now + ms, f };
-    this.#events.splice(this.#events.findLastIndex(({ at }) => at > event.at) + 1, 0, event);
+    let [low, high] = [0, this.#events.length]; // a burst has thousands of timers
+    while (low < high) {
+      const middle = (low + high) >> 1;
+      if (this.#events[middle].at > event.at) low = middle + 1;
+      else high = middle;
+    }
+    this.#events.splice(low, 0, event);
     return event;
   }
 
