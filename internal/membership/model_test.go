@@ -181,6 +181,9 @@ func (m *model) checkVoters(s *state) error {
 	return nil
 }
 
+// TestModel checks in every state that the leader is a voter, and that after the loss of any node the
+// others elect a leader and regain their votes. The model has one leader at a time, and no snapshots or
+// edges. With -model.deeper 1 it takes ten minutes, and memory for 43 million states.
 func TestModel(t *testing.T) {
 	for _, m := range []model{
 		{voters: 3, spares: 0, expect: 0, depth: 2},

@@ -2,6 +2,9 @@
 
 // Package locks_test checks that only one holder of a lock runs at a time. Real processes
 // contend for a lock of a real cluster while holders and nodes are killed, paused and cut off.
+// Every holder appends to one file, whose owner refuses an epoch below the highest that it has seen.
+// No two holders may overlap; only one that was paused completely is excused, and its late writes must
+// be refused. Epochs only grow, the lock is handed over during every fault, and every contender gets a turn.
 //
 // The tests are a package of their own because the whole test binary runs in the namespaces of
 // package lab, where each node and each contender has its own host. They need root. They are

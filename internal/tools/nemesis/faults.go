@@ -35,7 +35,7 @@ type fault struct {
 // leases.
 const beyondTTL = steadyTTL + time.Second
 
-// faults are all faults, in the order of docs/internals/testing.md.
+// faults are all faults, in the order of --scenarios list.
 var faults = []fault{
 	{"kill", "kill -9 of one node", 0, killNode},
 	{"killall", "kill -9 of all nodes at once", 0, killAllNodes},

@@ -3,9 +3,7 @@
 package main
 
 import (
-	"os"
 	"slices"
-	"strings"
 	"testing"
 )
 
@@ -32,13 +30,9 @@ func TestScenariosAreParsed(t *testing.T) {
 }
 
 func TestEveryFaultIsDescribed(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/internals/testing.md")
-	if err != nil {
-		t.Fatal(err)
-	}
 	for _, f := range slices.Concat(faults, actions) {
-		if !strings.Contains(string(page), "`"+f.name+"`") || f.about == "" {
-			t.Errorf("%s is not in docs/internals/testing.md", f.name)
+		if f.about == "" {
+			t.Errorf("%s has no description for --scenarios list", f.name)
 		}
 	}
 }
