@@ -104,7 +104,10 @@ func TestConditionsLetHoldersKeepTheirLocks(t *testing.T) {
 	for _, lose := range []func(*process){silence, (*process).kill} {
 		c.awaitReady(t, 30*time.Second)
 		outlasted := time.Now().Add(wire.DefaultTTL)
-		lost, _ := r.loseLeader(lose)
+		lost, took := r.loseLeader(lose)
+		if took > recoverWithin { // longer than the locks' TTL, so this is no tighter than their survival
+			t.Errorf("the recovery took %v, want at most %v", took, recoverWithin)
+		}
 		pass(t.Context(), time.Until(outlasted))
 		for _, h := range holders {
 			if err := h.ExitError(); err != nil {

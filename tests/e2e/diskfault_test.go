@@ -116,7 +116,7 @@ func TestHungDiskDeposesTheLeader(t *testing.T) {
 		leader := c.leader(t)
 		stop := tamper(t, leader, "delay_enter=60000000")
 		defer stop()
-		took := firstCommit(t, c.others(leader).endpoints())
+		took := timeFirstCommit(t, c.others(leader).endpoints(), time.Minute)
 		t.Logf("replaced after %v", took)
 
 		eventually(t, 30*time.Second, "the node gives up", func() bool {

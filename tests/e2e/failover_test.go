@@ -17,12 +17,17 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-// firstCommit returns how long after now a write is acknowledged by any of the
-// endpoints.
-func firstCommit(t *testing.T, endpoints []string) time.Duration {
+// firstCommit waits until any of the endpoints acknowledges a write.
+func firstCommit(t *testing.T, endpoints []string) {
+	t.Helper()
+	timeFirstCommit(t, endpoints, 15*time.Second)
+}
+
+// timeFirstCommit returns how long after now any of the endpoints acknowledges a write.
+func timeFirstCommit(t *testing.T, endpoints []string, timeout time.Duration) time.Duration {
 	t.Helper()
 	n := 0
-	return eventually(t, time.Minute, "a commit", func() bool {
+	return eventually(t, timeout, "a commit", func() bool {
 		n++
 		a := ask("PUT", endpoints[n%len(endpoints)], wire.PathLeases+"/first", wire.Registration{TTLMS: 600_000}, nil, 400*time.Millisecond)
 		return a.ok()
@@ -142,7 +147,7 @@ func checkFailover(t *testing.T, c cluster, ttl time.Duration) error {
 		leader.start()
 		c.awaitReady(t, patience)
 	}()
-	leaderless := firstCommit(t, others.endpoints())
+	leaderless := timeFirstCommit(t, others.endpoints(), time.Minute)
 	t.Logf("first commit %v after kill -9 of %s", leaderless, leader.id)
 	if r, a := renew(others[0].endpoint(), "twice", g.Epoch, 1); !a.ok() || !r.Duplicate {
 		t.Errorf("the same seq after the failover: %s, %+v", a, r)
