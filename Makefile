@@ -86,7 +86,7 @@ export CGO_ENABLED := 0
 test test-all test-rest flakes: CGO_ENABLED := $(USER_CGO)
 
 # These keep every CPU busy, so they leave the tests that bound real time to make test-timing.
-test test-all test-rest race flakes: export SKIP_TIMING := 1
+test test-all test-rest e2e race flakes: export SKIP_TIMING := 1
 
 .DEFAULT_GOAL := build
 
@@ -214,14 +214,14 @@ conditions: conditions-virtual ## default settings across regions, on slow disks
 
 # One process for each half of the matrix is faster than one for both, see .ci/virtual.
 .PHONY: conditions-virtual
-conditions-virtual: dist/node.test
+conditions-virtual: dist/node.test ## the part of conditions that runs in virtual time
 	printf '%s\n' true false | TMPDIR=$(SCRATCH) GOGC=400 GOMAXPROCS=1 xargs -P 2 -I PAUSES dist/node.test -test.timeout 2h $(TESTFLAGS) \
 		-test.run '^TestConditions$$/pauses=PAUSES' -conditions -conditions-seed $(SEED) -quiet $(or $(QUIET),1h)
 
 # The targets planted, failpoints and lint-go set both build tags, so that they share compiled packages.
 .PHONY: planted
-planted: ## plant one bug after another; the simulator, the histories and the lock test must catch each (builds with the tag planted)
-	TMPDIR=$(SCRATCH) $(GO) test -tags failpoint,planted,e2e -timeout 60m -run '^TestPlantedBugsAreCaught$$' $(call tagged,planted,*_test.go)
+planted: ## plant one bug after another; the simulator, the histories and the lock test must catch each. SHORT=1 plants every fourth
+	TMPDIR=$(SCRATCH) $(GO) test -tags failpoint,planted,e2e -timeout 60m $(if $(SHORT),-short) -run '^TestPlantedBugsAreCaught$$' $(call tagged,planted,*_test.go)
 
 .PHONY: failpoints
 failpoints: ## kill at every named failpoint of raftstore (builds with the tag failpoint)
@@ -341,14 +341,15 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) conditions
 	$(MAKE) planted
 	$(MAKE) failpoints
-	$(MAKE) e2e FULL=1 SKIP_TIMING=1
+	$(MAKE) e2e FULL=1
 	$(MAKE) test-timing FULL=1
-	$(MAKE) test-recipes FULL=1
+	$(MAKE) test-recipes test-dashboard FULL=1
 	$(MAKE) powercut
 	$(MAKE) locks
 	$(MAKE) nemesis SCENARIOS=pairs DURATION=$(or $(DURATION),30m)
 	$(MAKE) nemesis SCENARIOS=routine DURATION=$(or $(DURATION),30m) FROM=$(RELEASED)
 	$(MAKE) nemesis SCENARIOS=routine DURATION=$(or $(DURATION),30m) FROM=$(RELEASED) SPARES=1 EDGES=1
+	$(MAKE) benchmarks-once
 	$(MAKE) fuzz
 
 ##@ Benchmarks
@@ -437,8 +438,9 @@ benchmarks: ## the Go benchmarks of every hot path, into a file; BENCH is a patt
 	@echo 'The results are in $(BENCHMARKS); make benchstat OLD=… NEW=… compares two such files.'
 
 .PHONY: benchmarks-once
-benchmarks-once: ## run each Go benchmark once, to see that it works
+benchmarks-once: ## run each Go benchmark once, to see that it works; SHORT=1 leaves out those that take seconds to set up
 	TMPDIR=$(SCRATCH) GOGC=400 $(GO) test $(COUNTERS) -run '^$$' -bench . -benchtime 1x -short \
+		$(if $(SHORT),-skip 'MassDeath|Scans|WatchesBegin|FilteredQueries|RoomMessage|Overload|ListAt') \
 		$(foreach dir,$(call packages,./...),$(if $(shell grep -ls '^func Benchmark' $(dir)/*_test.go),$(dir)))
 
 .PHONY: benchstat

@@ -45,7 +45,10 @@ func TestPlantedBugsAreCaught(t *testing.T) {
 		t.Skip("TestVirtualHours looks for races in the same code")
 	}
 	bugs := plantedBugs()
-	for _, name := range slices.Sorted(maps.Keys(bugs)) {
+	for i, name := range slices.Sorted(maps.Keys(bugs)) {
+		if testing.Short() && i%4 != 0 {
+			continue
+		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			for seed := uint64(1); seed <= maxSeeds; seed++ {

@@ -3,7 +3,9 @@
 package sim
 
 import (
+	"maps"
 	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/rollcall/rollcall/registry"
@@ -36,7 +38,12 @@ func TestPlantedBugsAreCaught(t *testing.T) {
 	if raceDetector {
 		t.Skip("a seed runs in one goroutine")
 	}
-	for name, bugs := range planted() {
+	all := planted()
+	for i, name := range slices.Sorted(maps.Keys(all)) {
+		if testing.Short() && i%4 != 0 {
+			continue
+		}
+		bugs := all[name]
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			w := NewWorld()

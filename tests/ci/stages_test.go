@@ -22,7 +22,7 @@ const checkout = "../.."
 // script returns a command that does what .ci/run does, in a directory of its own.
 func script(t *testing.T, stages, schedule string, args ...string) *exec.Cmd {
 	t.Helper()
-	testenv.NeedPrograms(t, "bash", "chrt", "setsid")
+	testenv.NeedPrograms(t, "bash", "chrt", "flock", "setsid")
 	functions, err := os.ReadFile(filepath.Join(checkout, ".ci/stages"))
 	if err != nil {
 		t.Fatal(err)
@@ -65,7 +65,7 @@ grandchild: not run: it needs child
 other: passed
 idle: FAILED
 forgotten: not run: it is in no schedule
-in all: 1 of 6 stages passed`; table != want {
+in all: 1 passed, 5 did not, 0 skipped`; table != want {
 		t.Errorf("got\n%s\nwant\n%s", table, want)
 	}
 	if strings.Contains(output, "| unreached") || !strings.Contains(output, "the end of logs/broken.log\nthe cause\n") ||
@@ -79,13 +79,13 @@ func TestNamedStagesRunWithThoseThatTheyNeed(t *testing.T) {
 	const stages = `
 		stage build '' 'sleep 0.3; touch built'
 		stage unit build 'test -e built; printf "ok  \tunit\nnoise\n"; echo "TestX needs Y" >>$SKIPPED_TESTS'
-		stage absent '' false
+		stage absent unwanted false
 		stage unwanted '' false
 		skip absent 'a reason'`
 	const schedule = `when_idle build; in_turn unit absent unwanted; wait`
 
 	output, table := run(t, script(t, stages, schedule, "unit", "absent"), 0)
-	if want := "build: passed\nunit: passed\nabsent: skipped: a reason\nin all: 2 of 3 stages passed\nskipped: TestX needs Y"; table != want {
+	if want := "build: passed\nunit: passed\nabsent: skipped: a reason\nin all: 2 passed, 0 did not, 1 skipped\nskipped: TestX needs Y"; table != want {
 		t.Errorf("got\n%s\nwant\n%s", table, want)
 	}
 	if !strings.Contains(output, "\nunit | noise\n") || !strings.HasSuffix(output, "\n\nok  \tunit\n") {
@@ -102,7 +102,7 @@ func TestStagesDoNotIgnoreInterrupts(t *testing.T) {
 	run(t, script(t, `stage signal '' 'sh -c "trap \"exit 0\" INT; kill -INT \$\$; exit 1"'`, `together signal`), 0)
 }
 
-func TestStoppedRunEndsItsStages(t *testing.T) {
+func TestRunKeepsOthersOutAndEndsItsStagesWhenStopped(t *testing.T) {
 	t.Parallel()
 	cmd := script(t, `stage endless '' 'sleep 600 & echo $! >pid; wait'; stage next '' 'touch started'`, `together 'endless next'`)
 	if err := cmd.Start(); err != nil {
@@ -113,6 +113,12 @@ func TestStoppedRunEndsItsStages(t *testing.T) {
 		pid, _ = os.ReadFile(filepath.Join(cmd.Dir, "pid"))
 		return slices.Contains(pid, '\n')
 	})
+
+	second := script(t, `stage other '' true`, `in_turn other`)
+	second.Dir = cmd.Dir
+	if output, _ := run(t, second, 2); !strings.Contains(output, "another run is using this clone") {
+		t.Errorf("a second run gives:\n%s", output)
+	}
 
 	if err := cmd.Process.Signal(syscall.SIGTERM); err != nil {
 		t.Fatal(err)

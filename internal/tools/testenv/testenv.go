@@ -2,7 +2,7 @@
 // a program, a privilege, a device or a commit. On a developer's machine the test is skipped.
 // In CI it fails, or is named in the closing table, so that no test is left out unnoticed.
 //
-// A test that does not apply to a platform or a build mode calls t.Skip itself.
+// A test that does not apply to a platform, a build mode or the short form calls t.Skip itself.
 //
 // The package also decides how long the long tests run, see [Full], sets apart the tests that bound
 // real time, see [Timing], and has the one way in which tests wait for a condition, see [Poller].

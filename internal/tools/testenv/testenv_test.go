@@ -71,7 +71,7 @@ func TestUnavailableSkipsAndIsRecordedInCI(t *testing.T) {
 }
 
 func TestTimingSkipsOnlyOnRequest(t *testing.T) {
-	for value, want := range map[string]string{"": "", "1": "skip: it bounds real time: run make test-timing"} {
+	for value, want := range map[string]string{"": "", "1": "skip: it bounds real time: run it alone, or make test-timing"} {
 		t.Setenv("SKIP_TIMING", value)
 		if got := outcomeOf(t, Timing); got != want {
 			t.Errorf("SKIP_TIMING=%q: got %q, want %q", value, got, want)

@@ -10,11 +10,11 @@ import (
 // Only a top-level test may call it, because .ci/timing selects the callers by name.
 //
 // make test-timing runs these tests with nothing beside them. They are skipped if the variable
-// SKIP_TIMING is set, as it is in the other stages of CI and in make test, test-all, race and flakes.
+// SKIP_TIMING is set, as it is in the other stages of CI and in make test, test-all, e2e, race and flakes.
 func Timing(t testing.TB) {
 	t.Helper()
 	if os.Getenv("SKIP_TIMING") != "" {
-		t.Skip("it bounds real time: run make test-timing")
+		t.Skip("it bounds real time: run it alone, or make test-timing")
 	}
 }
 

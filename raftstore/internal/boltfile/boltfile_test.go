@@ -1,12 +1,16 @@
 package boltfile
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
+)
 
 // TestMappingsLeaveAddressesForMemory: a process with a small address space must not
 // give nearly all of it to its databases.
 func TestMappingsLeaveAddressesForMemory(t *testing.T) {
 	if mappingFor(0) < RoomyMapping {
-		t.Skip("this system has few addresses")
+		testenv.Unavailable(t, "a 64-bit Unix without ulimit -v")
 	}
 	for allowed, want := range map[uint64]int64{
 		1 << 30: tightMapping,
