@@ -4,7 +4,7 @@
 version: "2"
 
 run:
-  timeout: 30m
+  timeout: 90m # in .ci/run, it has only the idle time
   allow-serial-runners: true # wait for another run to end
 
 issues:
