@@ -78,13 +78,20 @@ func TestWatchNotifiesAlertmanager(t *testing.T) {
 	check(t, err)
 	defer client.Close()
 	register := func(prefix string, ttl time.Duration) {
+		var renewal wire.Heartbeats
 		for i := range 120 {
+			var grant wire.Grant
 			_, _, err := client.Do(t.Context(), http.MethodPut, fmt.Sprint(wire.PathLeases, "/", prefix, i), nil,
-				map[string]any{"service": "web", "ttl_ms": ttl.Milliseconds()}, nil)
+				map[string]any{"service": "web", "ttl_ms": ttl.Milliseconds()}, &grant)
 			check(t, err)
+			renewal.Beats = append(renewal.Beats, [2]uint64{grant.Epoch, 1})
 		}
+
+		// Instances that were last heard from seconds apart would count as a crash loop.
+		_, _, err := client.Do(t.Context(), http.MethodPost, wire.PathHeartbeats, nil, renewal, nil)
+		check(t, err)
 	}
-	register("web-old-", 10*time.Second) // all must be registered before one expires, or the service counts as flapping
+	register("web-old-", 20*time.Second)
 
 	const labels = " 120 map[alertname:RollcallInstanceDied cluster:shop namespace:default service:web severity:critical]"
 	expect("firing"+labels, 2*time.Minute)
