@@ -85,7 +85,7 @@ USER_CGO := $(CGO_ENABLED)
 export CGO_ENABLED := 0
 test test-all test-rest flakes: CGO_ENABLED := $(USER_CGO)
 
-# These keep every CPU busy, so they leave the tests that bound real time to make test-timing.
+# These targets keep every CPU busy, so they leave the tests that bound real time to make test-timing.
 test test-all test-rest e2e race flakes: export SKIP_TIMING := 1
 
 .DEFAULT_GOAL := build
@@ -524,7 +524,7 @@ build_commit = git cat-file -e '$*^{commit}' && \
 	source=$$(mktemp -d) && trap 'rm -rf "$${source:?}"' EXIT && git archive $* | tar -x -C "$$source" && \
 	$(GO) build -C "$$source" -trimpath -buildvcs=false $(1) -ldflags '-s -w -X main.version=$*' -o '$(CURDIR)/$@' ./cmd/rollcall
 
-# The old programs of tests are quick to compile. Only those of benchmarks are fully optimized.
+# Tests run an old commit that is built without inlining. Benchmarks need it fully optimized.
 dist/rollcall-%/rollcall:
 	$(call build_commit,$(NO_INLINING))
 

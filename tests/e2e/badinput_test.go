@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // checkRefused starts a node that must not run and checks what it says.
@@ -61,7 +62,9 @@ func TestLockedDataDirectoryIsRefused(t *testing.T) {
 	second := newProcess(t, "n1")
 	second.dir = c[0].dir
 	checkRefused(t, second, c[0].dir)
-	c.awaitReady(t, patience)
+	if !c[0].ready() {
+		t.Error("the first node was disturbed")
+	}
 }
 
 func TestForeignAndDamagedDataDirectoriesAreRefused(t *testing.T) {
@@ -120,7 +123,7 @@ func TestSecondNodeOfANameHarmsNobody(t *testing.T) {
 	follower := c.others(c.leader(t))[0]
 	twin := newProcess(t, follower.id, follower.args...)
 	twin.start()
-	throughout(t, length(5*time.Second, 10*time.Second), "it does not become ready in the other's place", func() bool {
+	throughout(t, testenv.Length(5*time.Second, 10*time.Second), "it does not become ready in the other's place", func() bool {
 		return !(twin.ready() && follower.ready())
 	})
 	f.checkAlive(t)

@@ -200,7 +200,7 @@ func TestRollingRestartUnderLeases(t *testing.T) {
 
 func TestFiveFreshNodesFoundOneCluster(t *testing.T) {
 	t.Parallel()
-	for round := range length(1, 3) {
+	for round := range testenv.Length(1, 3) {
 		c := newCluster(t, 5, 3)
 		order := rand.Perm(5)
 		t.Logf("round %d: in the order %v", round, order)

@@ -5,8 +5,9 @@
 // Traffic stays on loopback and in the containers' own network.
 //
 // Most tests wait for timeouts and elections, and call t.Parallel. A test stays serial only if
-// it saturates the CPUs or the disk. Package testing starts the parallel tests after the last
-// serial one has ended. A parallel test builds the binaries that it needs before it calls t.Parallel.
+// it saturates the CPUs or the disk, or renews leases with a TTL of a second. Package testing starts
+// the parallel tests after the last serial one has ended. A parallel test builds the binaries that
+// it needs before it calls t.Parallel.
 //
 // A test that asserts an upper bound on real time starts with testenv.Timing, and measures in
 // testenv.BestOfThree. Every other test must pass on a busy machine: its timeouts only keep it

@@ -7,6 +7,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestLeaderPausedTwice(t *testing.T) {
@@ -17,7 +19,7 @@ func TestLeaderPausedTwice(t *testing.T) {
 		leader := c.leader(t)
 		leader.signal(syscall.SIGSTOP)
 		firstCommit(t, c.others(leader).endpoints())
-		pass(context.Background(), length(5*time.Second, 8*time.Second))
+		pass(context.Background(), testenv.Length(5*time.Second, 8*time.Second))
 		leader.signal(syscall.SIGCONT)
 		f.checkAlive(t)
 		c.awaitReady(t, 20*time.Second)
@@ -26,12 +28,11 @@ func TestLeaderPausedTwice(t *testing.T) {
 }
 
 func TestSingleNodePausedLongerThanEveryTTL(t *testing.T) {
-	t.Parallel()
 	c := startCluster(t, 1)
 	f := launch(t, c.endpoints(), 50, time.Second, 300*time.Millisecond)
 	for range 2 {
 		c[0].signal(syscall.SIGSTOP)
-		pass(context.Background(), length(3*time.Second, 5*time.Second))
+		pass(context.Background(), testenv.Length(3*time.Second, 5*time.Second))
 		c[0].signal(syscall.SIGCONT)
 		f.checkAlive(t)
 	}

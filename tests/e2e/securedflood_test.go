@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // TestLeasesAreRenewedDuringFloods floods a node with its default limits. The holders have
@@ -33,7 +34,7 @@ func TestLeasesAreRenewedDuringFloods(t *testing.T) {
 
 	t.Run("wrong tokens", func(t *testing.T) {
 		var slowed atomic.Bool
-		floodDuringRenewals(t, f, length[int64](20_000, 100_000), func(ctx context.Context) error {
+		floodDuringRenewals(t, f, testenv.Length[int64](20_000, 100_000), func(ctx context.Context) error {
 			wrong := bearer(wire.NewCredential(wire.Pin{}).Text())
 			a := send(ctx, "GET", p.endpoint()+wire.PathAlive, wrong, nil, nil)
 			if a.status == 429 && a.header.Get("Retry-After") != "" {
@@ -49,7 +50,7 @@ func TestLeasesAreRenewedDuringFloods(t *testing.T) {
 	})
 	t.Run("deep JSON", func(t *testing.T) {
 		deep := json.RawMessage(`{"body":` + strings.Repeat("[", 9_000) + strings.Repeat("]", 9_000) + "}")
-		floodDuringRenewals(t, f, length[int64](200, 1_000), func(ctx context.Context) error {
+		floodDuringRenewals(t, f, testenv.Length[int64](200, 1_000), func(ctx context.Context) error {
 			if a := send(ctx, "POST", p.endpoint()+mailPath("box", "/messages"), nil, deep, nil); a.status != 400 && a.status != 503 {
 				return fmt.Errorf("%s, want 400", a)
 			}

@@ -14,14 +14,6 @@ import (
 
 var eventually = testenv.Poller{Interval: 20 * time.Millisecond}.Eventually
 
-// length returns long under make torture, and otherwise short.
-func length[T any](short, long T) T {
-	if testenv.Full() {
-		return long
-	}
-	return short
-}
-
 // within returns an error for testenv.BestOfThree if something took longer than its bound.
 func within(bound, took time.Duration, what string) error {
 	if took > bound {

@@ -24,7 +24,7 @@ func CI() bool { return os.Getenv("CI") != "" }
 func Full() bool { return os.Getenv("FULL") != "" && !testing.Short() }
 
 // Length returns full if tests run at full length, else short.
-func Length(short, full int) int {
+func Length[T any](short, full T) T {
 	if Full() {
 		return full
 	}
