@@ -192,7 +192,7 @@ fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOB
 		TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' xargs -P $(FUZZJOBS) -I PACKAGE .ci/fuzz PACKAGE $(FUZZTIME) $(if $(filter no,$(FUZZGUIDED)),$(COUNTERS),-fuzz=.)
 
 .PHONY: e2e
-e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrades; E2EJOBS (4) at once
+e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrades; E2EJOBS (4) at once. FULL=1 upgrades from every release
 	$(GO) test -tags e2e -count 1 -p 1 -parallel $(E2EJOBS) -timeout 20m $(TESTFLAGS) ./tests/e2e ./tests/locks
 
 .PHONY: sim
@@ -239,7 +239,7 @@ test-js: build dist/rollcall-21cc0280/rollcall $(JS_DIR)/node_modules ## lint an
 	TMPDIR=$(SCRATCH) node $(JS_DIR)/test/run.js
 
 .PHONY: test-python
-test-python: build ## lint the Python client, and test its wheel against real nodes on Python 3.10 and 3.14; needs micromamba (or PYTHONS=) and openssl
+test-python: build ## lint the Python client, and test its wheel against real nodes on Python 3.10, and with FULL=1 on 3.14; needs micromamba (or PYTHONS=) and openssl
 	TMPDIR=$(SCRATCH) clientsdk/python/check.sh $(PYTHONS)
 
 .PHONY: test-python-servers
@@ -298,7 +298,7 @@ test-alerts: build ## the alert rules and the Grafana dashboard's queries, with 
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 30m -v ./tests/alerts $(if $(SPEEDUP),-args -speedup $(SPEEDUP))
 
 .PHONY: test-kubernetes
-test-kubernetes: build ## install the Helm chart into a real control plane, and run its pods as processes; as root
+test-kubernetes: build ## install the Helm chart into a real control plane, and run its pods as processes; as root. FULL=1 runs every scenario
 	$(GO) test -tags deploy -count 1 ./tests/kubernetes
 
 .PHONY: test-packages
@@ -306,7 +306,7 @@ test-packages: dist ## install, upgrade and remove the .deb and the .rpm in a cl
 	$(GO) test -tags deploy -count 1 ./tests/packages
 
 .PHONY: e2e-docker
-e2e-docker: ## end-to-end tests of three containers; starts a private Docker engine if none is running. TESTFLAGS= go to go test
+e2e-docker: ## end-to-end tests of three containers; starts a private Docker engine if none is running. FULL=1 also builds the Dockerfile from source. TESTFLAGS= go to go test
 	MAKEFLAGS= .ci/with-docker $(GO) test -tags e2e_docker -count 1 -timeout 10m $(TESTFLAGS) ./tests/e2e
 
 .PHONY: test-peers
@@ -343,7 +343,8 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) failpoints
 	$(MAKE) e2e FULL=1
 	$(MAKE) test-timing FULL=1
-	$(MAKE) test-recipes test-dashboard FULL=1
+	$(MAKE) test-recipes test-dashboard test-presence test-python test-kubernetes e2e-docker FULL=1
+	$(MAKE) test-oracle
 	$(MAKE) powercut
 	$(MAKE) locks
 	$(MAKE) nemesis SCENARIOS=pairs DURATION=$(or $(DURATION),30m)
@@ -516,8 +517,9 @@ dist/node.test:
 race-build:
 	GO='$(GO)' .ci/race --compile $$(.ci/concurrent | grep -oE '\./\S+')
 
+# Only the long form of make e2e runs the second and the third release.
 .PHONY: old-releases
-old-releases: $(RELEASES:%=dist/rollcall-%/rollcall)
+old-releases: $(patsubst %,dist/rollcall-%/rollcall,$(filter-out e59425b ea832491,$(RELEASES)))
 
 # $(call build_commit,FLAGS) builds the commit $*. With -trimpath, a package that is the same in two commits is compiled once.
 build_commit = git cat-file -e '$*^{commit}' && \

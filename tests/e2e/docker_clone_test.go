@@ -12,11 +12,15 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // TestComposeUpInAFreshClone writes a lease under `make up`, removes the containers and the
 // image, and finds the lease again under `docker compose up`.
 func TestComposeUpInAFreshClone(t *testing.T) {
+	if !testenv.Full() {
+		t.Skip("it copies the toolchain and all modules into an image: set FULL=1")
+	}
 	program := findComposeV2(t)
 	c := newCompose(t)
 	clone, image := c.cloneWorkTree(), c.project+":test"

@@ -20,8 +20,9 @@ const (
 	fifthRelease  = "51a477d8"
 )
 
-// releases returns the commits of ROLLCALL_UPGRADE_FROM, or else all releases, which the Makefile
-// lists. Every later build must open their data directories, and work beside their nodes.
+// releases returns the commits of ROLLCALL_UPGRADE_FROM, or else the releases that the Makefile lists:
+// in the short form, the first and the last. Every later build must open their data directories,
+// and work beside their nodes.
 func releases(t *testing.T) []string {
 	t.Helper()
 	if from := strings.Fields(os.Getenv("ROLLCALL_UPGRADE_FROM")); len(from) > 0 {
@@ -32,7 +33,8 @@ func releases(t *testing.T) []string {
 	if err != nil || !strings.HasPrefix(list, firstRelease) {
 		t.Fatalf("the Makefile lists the releases %q: %v", list, err)
 	}
-	return strings.Fields(list)
+	all := strings.Fields(list)
+	return testenv.Length([]string{all[0], all[len(all)-1]}, all)
 }
 
 // oldBuild builds a commit or tag from the history of this tree. It returns the binary and

@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/lab"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestChartInKubernetes(t *testing.T) {
@@ -38,14 +39,22 @@ func TestChartInKubernetes(t *testing.T) {
 
 	// The scenarios mostly wait, so all run at once, whatever -parallel says.
 	var scenarios sync.WaitGroup
-	for name, scenario := range map[string]func(*testing.T, *kubelet){
-		"roll": testRoll, "scale": testScale, "reinstall": testReinstall, "backups": testBackups,
-		"additions": testAdditions, "few machines": testFewMachines,
-	} {
+	start := func(name string, scenario func(*testing.T, *kubelet)) {
 		scenarios.Go(func() { t.Run(name, func(t *testing.T) { scenario(t, k) }) })
 	}
+	defer scenarios.Wait()
+	start("roll", testRoll)
+	start("backups", testBackups)
+	start("additions", testAdditions)
+	if !testenv.Full() {
+		return
+	}
+
+	start("scale", testScale)
+	start("reinstall", testReinstall)
+	start("few machines", testFewMachines)
 	scenarios.Wait()
-	t.Run("drain", func(t *testing.T) { testDrain(t, k) }) // alone, because it cordons a machine
+	start("drain", testDrain) // alone, because it cordons a machine
 }
 
 // testRoll installs the defaults and upgrades them under load.
