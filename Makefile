@@ -461,7 +461,7 @@ js: $(JS_DIR)/node_modules ## build the JavaScript client into clientsdk/js/dist
 
 .PHONY: platforms
 platforms: ## type-check the program and the SDK for every platform of a release
-	$(GO) test -tags deploy -count 1 ./tests/platforms
+	$(GO) test -tags deploy -count 1 -timeout 90m ./tests/platforms
 
 .PHONY: wasm
 wasm: ## compile the Go client for browsers
