@@ -298,7 +298,7 @@ test-alerts: build ## the alert rules and the Grafana dashboard's queries, with 
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 30m -v ./tests/alerts $(if $(SPEEDUP),-args -speedup $(SPEEDUP))
 
 .PHONY: test-kubernetes
-test-kubernetes: build ## install the Helm chart into a real control plane, and run its pods as processes; as root. FULL=1 runs every scenario
+test-kubernetes: build ## install the Helm chart into a real control plane, and run its pods as processes; as root
 	$(GO) test -tags deploy -count 1 ./tests/kubernetes
 
 .PHONY: test-packages
@@ -343,7 +343,7 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) failpoints
 	$(MAKE) e2e FULL=1
 	$(MAKE) test-timing FULL=1
-	$(MAKE) test-recipes test-dashboard test-presence test-python test-kubernetes e2e-docker FULL=1
+	$(MAKE) test-recipes test-dashboard test-presence test-python e2e-docker FULL=1
 	$(MAKE) test-oracle
 	$(MAKE) powercut
 	$(MAKE) locks

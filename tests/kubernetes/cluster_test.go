@@ -20,7 +20,6 @@ import (
 	"github.com/rollcall/rollcall/internal/secret"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/lab"
-	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 func TestChartInKubernetes(t *testing.T) {
@@ -39,22 +38,14 @@ func TestChartInKubernetes(t *testing.T) {
 
 	// The scenarios mostly wait, so all run at once, whatever -parallel says.
 	var scenarios sync.WaitGroup
-	start := func(name string, scenario func(*testing.T, *kubelet)) {
+	for name, scenario := range map[string]func(*testing.T, *kubelet){
+		"roll": testRoll, "scale": testScale, "reinstall": testReinstall, "backups": testBackups,
+		"additions": testAdditions, "few machines": testFewMachines,
+	} {
 		scenarios.Go(func() { t.Run(name, func(t *testing.T) { scenario(t, k) }) })
 	}
-	defer scenarios.Wait()
-	start("roll", testRoll)
-	start("backups", testBackups)
-	start("additions", testAdditions)
-	if !testenv.Full() {
-		return
-	}
-
-	start("scale", testScale)
-	start("reinstall", testReinstall)
-	start("few machines", testFewMachines)
 	scenarios.Wait()
-	start("drain", testDrain) // alone, because it cordons a machine
+	t.Run("drain", func(t *testing.T) { testDrain(t, k) }) // alone, because it cordons a machine
 }
 
 // testRoll installs the defaults and upgrades them under load.
