@@ -328,7 +328,9 @@ locks: $(JS_DIR)/node_modules ## 20 processes contend for a lock for DURATION (2
 powercut: ## cut the power of one, two, three nodes, CUTS times, from SEED (needs root and loop devices)
 	ROLLCALL_POWERCUTS=$(CUTS) ROLLCALL_POWERCUT_SEED=$(SEED) $(GO) test -tags e2e -count 1 -timeout 24h -v -run '^TestPowerCut' ./tests/e2e
 
+# .ci/run installs Consul, Compose and other programs into dist/tools.
 .PHONY: torture
+torture: export PATH := $(PATH):$(CURDIR)/dist/tools/bin
 torture: build ## the other platforms, and the long runs of what .ci/run keeps short, as root: ROUNDS, SEEDS, MODELS, HOURS, DRAWS, QUIET, CUTS, SEED, FUZZTIME; three runs of the nemesis for DURATION (30m) each
 	$(MAKE) dist PLATFORMS=all
 	$(MAKE) -o dist vulncheck
@@ -344,7 +346,7 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) e2e FULL=1
 	$(MAKE) test-timing FULL=1
 	$(MAKE) test-recipes test-dashboard test-presence test-python e2e-docker FULL=1
-	$(MAKE) test-oracle
+	$(MAKE) test-oracle SEEDS=10
 	$(MAKE) powercut
 	$(MAKE) locks
 	$(MAKE) nemesis SCENARIOS=pairs DURATION=$(or $(DURATION),30m)
