@@ -519,7 +519,7 @@ dist/node.test:
 race-build:
 	GO='$(GO)' .ci/race --compile $$(.ci/concurrent | grep -oE '\./\S+')
 
-# Only the long form of make e2e runs the second and the third release.
+# These releases are the ones that the short forms of the tests run. With FULL=1, make e2e builds the others.
 .PHONY: old-releases
 old-releases: $(patsubst %,dist/rollcall-%/rollcall,$(filter-out e59425b ea832491,$(RELEASES)))
 
