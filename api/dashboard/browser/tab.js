@@ -16,7 +16,7 @@ export const DESKTOP = { width: 1440, height: 900 };
 const axeSource = readFileSync(createRequire(import.meta.url).resolve('axe-core/axe.min.js'), 'utf8');
 
 /** @type {Set<string>} Views such as "jobs", by the first part of their route. */
-const checkedViews = new Set();
+const checkedInDark = new Set();
 
 /** @param {string[]} preferred programs to take instead of the full browser, if they are in PATH */
 export function findChromium(...preferred) {
@@ -180,16 +180,16 @@ export class Tab {
 
   /**
    * Checks what the tab shows: axe-core in light and dark, and the width on the narrowest phone.
-   * Without FULL, a process runs axe-core on each view once.
+   * Without FULL, a process checks the dark colours of each view once.
    */
   async expectAccessible() {
+    if (!(await this.page.evaluate('"axe" in window'))) await this.page.evaluate(axeSource);
     await this.page.emulateMedia({ reducedMotion: 'reduce' });
+    await this.#expectNoViolations('light');
 
     const view = new URL(this.page.url()).hash.split(/[/?]/)[1] ?? '';
-    if (process.env.FULL || !checkedViews.has(view)) {
-      checkedViews.add(view);
-      if (!(await this.page.evaluate('"axe" in window'))) await this.page.evaluate(axeSource);
-      await this.#expectNoViolations('light');
+    if (process.env.FULL || !checkedInDark.has(view)) {
+      checkedInDark.add(view);
       await this.page.emulateMedia({ colorScheme: 'dark' });
       await this.#expectNoViolations('dark', ['cat.color']); // only the colours differ
       await this.page.emulateMedia({ colorScheme: 'light' });
