@@ -1,10 +1,10 @@
 consul {
-  address = "rollcall.example:8500"
+  address = "127.0.0.1:8500"
   retry {
     attempts    = 0 # never give up
     max_backoff = "2s"
   }
-  # With a secret:
+  # Only for a node with a secret, in place of the agent:
   #token = "READER_TOKEN"
   #ssl { ca_cert = "ca.pem" }
 }

@@ -6,8 +6,8 @@ providers:
     stale: true
     exposedByDefault: false # only instances with the tag traefik.enable=true
     endpoint:
-      address: rollcall.example:8500
-      # With a secret:
+      address: 127.0.0.1:8500
+      # Only for a node with a secret, in place of the agent:
       #scheme: https
       #token: READER_TOKEN
       #tls: {ca: ca.pem}

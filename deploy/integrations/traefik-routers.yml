@@ -2,7 +2,7 @@ http:
   routers:
     web:
       rule: Host(`www.example.com`)
-      service: web@http
+      service: web@consulcatalog
       middlewares: [retry]
   middlewares:
     retry: # tries another instance if one cannot be reached

@@ -136,8 +136,15 @@ func (s *site) dig() consumer {
 }
 
 // startHAProxy returns a consumer that lists the instances that requests reach through HAProxy.
+// It queries the nodes over UDP, as a machine without an agent does. tests/recipes runs it with an agent.
 func (s *site) startHAProxy() consumer {
-	s.copySnippet("haproxy.cfg")
+	var nameServers string
+	for _, p := range s.cluster {
+		nameServers += fmt.Sprintf("nameserver %s %s:53\n", p.id, p.host())
+	}
+	s.writeFile("haproxy.cfg", strings.NewReplacer(
+		"nameserver n1 tcp@127.0.0.1:53", nameServers, "65535", "8192", "service.consul", "service.rollcall",
+	).Replace(s.copySnippet("haproxy.cfg")))
 	s.startDaemon("haproxy", "-db", "-n", "100", "-f", "haproxy.cfg")
 	return consumer{name: "HAProxy", list: func() (ids []string, err error) {
 		for range 9 { // three rounds over all instances

@@ -91,7 +91,6 @@ func (s *site) copySnippet(name string) string {
 		s.t.Fatal(err)
 	}
 	text := strings.NewReplacer(
-		"10.0.0.1", s.cluster[0].host(), "10.0.0.2", s.cluster[1].host(), "10.0.0.3", s.cluster[2].host(),
 		"7700", s.httpPort, "8500", s.consulPort, "8600", "53", ":8080", s.proxy,
 	).Replace(string(snippet))
 	s.writeFile(name, text)

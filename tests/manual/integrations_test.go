@@ -17,10 +17,11 @@ var (
 )
 
 // TestIntegrationSnippetsEqualTheirFiles keeps the page equal to the files with which real
-// clients are tested. Only shell commands may stand on the page without a file.
+// clients are tested. Only shell commands may stand on the page without a file, and
+// every file is printed or linked.
 func TestIntegrationSnippetsEqualTheirFiles(t *testing.T) {
-	shown := make(map[string]bool)
-	for _, block := range codeBlock.FindAllStringSubmatch(readText(t, "docs/guides/integrations.md"), -1) {
+	page := readText(t, "docs/guides/integrations.md")
+	for _, block := range codeBlock.FindAllStringSubmatch(page, -1) {
 		link, language, text := snippetLink.FindStringSubmatch(block[1]), block[2], block[3]
 		if link == nil {
 			if language != "sh" {
@@ -28,7 +29,6 @@ func TestIntegrationSnippetsEqualTheirFiles(t *testing.T) {
 			}
 			continue
 		}
-		shown[link[1]] = true
 		if want := readText(t, snippetDir+link[1]); strings.TrimSuffix(text, "\n") != strings.TrimSuffix(want, "\n") {
 			t.Errorf("the page shows\n%s\nbut %s is\n%s", text, link[1], want)
 		}
@@ -38,8 +38,8 @@ func TestIntegrationSnippetsEqualTheirFiles(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, file := range files {
-		if !shown[file.Name()] {
-			t.Errorf("integrations.md does not show %s", file.Name())
+		if !strings.Contains(page, snippetDir+file.Name()+")") {
+			t.Errorf("integrations.md does not link to %s", file.Name())
 		}
 	}
 }

@@ -16,11 +16,10 @@ var foreignNames = []string{
 	"False", "RuntimeError", "LeaseLostError", "LockLostError", "LockedError", "UnavailableError", "rollcall.aio.Client", // Python
 	"grpc.WithAuthority", "grpc.WithIdleTimeout", // grpc-go
 	"OnCalendar", "RandomizedDelaySec", "AccuracySec", "friL", // systemd, cron
-	"concurrency.Mutex",         // etcd
-	"NoSync",                    // bbolt
-	"VerifyLeader",              // hashicorp/raft
-	"providersThrottleDuration", // Traefik
-	"Ki", "KiB", "Web",          // values in examples
+	"concurrency.Mutex", // etcd
+	"NoSync",            // bbolt
+	"VerifyLeader",      // hashicorp/raft
+	"Ki", "KiB", "Web",  // values in examples
 	"--nodes",                                         // docs/examples/chat
 	"tlsSecret", "notifySecret", "podMonitor.enabled", // the Helm chart
 	"extraEnv", "extraVolumes", "extraVolumeMounts", "initContainers", "serviceAccount", "automountToken", "nodeSelector", "spread.keepApart",

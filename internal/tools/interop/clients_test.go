@@ -110,7 +110,7 @@ func (c *cluster) startClients(n *node) []*client {
 func (c *cluster) copySnippet(n *node, name string) (dir string) {
 	dir = c.t.TempDir()
 	original := readFile(c.t, filepath.Join("../../../deploy/integrations", name))
-	text := strings.NewReplacer("http://rollcall.example:7700", c.scheme+"://"+n.HTTP, "rollcall.example:8500", n.consul).Replace(original)
+	text := strings.NewReplacer("http://rollcall.example:7700", c.scheme+"://"+n.HTTP, "127.0.0.1:8500", n.consul).Replace(original)
 	if text == original {
 		c.t.Fatalf("%s has no address that the test can replace", name)
 	}

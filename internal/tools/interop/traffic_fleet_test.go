@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -20,9 +19,6 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
-
-// nameserverLines matches the DNS servers in the recipe for HAProxy.
-var nameserverLines = regexp.MustCompile(`(?m)(^ +nameserver .*\n)+`)
 
 // daemon is a server or an agent.
 type daemon struct {
@@ -101,7 +97,7 @@ func (f *fleet) startHosts(t testing.TB, changes ...string) {
 	first := f.hosts[0]
 	f.listed = &client{name: "the agent of " + first.name}
 	f.listed.poll(t, 50*time.Millisecond, first.readPassing)
-	providers := readRecipe(t, "traefik-consul.yml", append(changes, "rollcall.example:8500", first.addr)...)
+	providers := readRecipe(t, "traefik-consul.yml", append(changes, "127.0.0.1:8500", first.addr)...)
 	f.loads = []*load{
 		startLoad(t, "Traefik", startTraefik(t, "Traefik", t.TempDir(), providers, time.Second).web),
 		startLoad(t, "HAProxy", startHAProxy(t, first.dns)),
@@ -121,11 +117,10 @@ func readRecipe(t testing.TB, name string, pairs ...string) string {
 	return text
 }
 
-// startHAProxy changes the recipe as the manual says for an agent, and returns the proxy's address.
+// startHAProxy runs the recipe with an agent's DNS, and returns the proxy's address.
 func startHAProxy(t testing.TB, dns string) string {
 	dir, addr := t.TempDir(), clustertest.Addr(t)
-	config := readRecipe(t, "haproxy.cfg", ":8080", addr, "service.rollcall", "service.consul")
-	config = nameserverLines.ReplaceAllString(config, "    nameserver agent "+dns+"\n")
+	config := readRecipe(t, "haproxy.cfg", ":8080", addr, "127.0.0.1:8600", dns)
 	check(t, os.WriteFile(filepath.Join(dir, "haproxy.cfg"), []byte(config), 0o600))
 	clustertest.StartProcess(t, "HAProxy", newCommand(dir, "haproxy", "-db", "-n", "1000", "-f", "haproxy.cfg"))
 	return addr
