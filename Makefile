@@ -29,6 +29,8 @@ ACTIONLINT  := 1.7.12
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
 RELEASES    := 459531a e59425b ea832491 21cc0280 51a477d8 2bfe3d4f
 RELEASED    := $(lastword $(RELEASES))
+# Users keep the files that they copied from a manual, so the recipes of these releases are upgraded.
+COPIED_FROM := $(or $(FROM),51a477d8 2bfe3d4f)
 ETCD        := v3.7.5
 REDIS       := 8.8.0
 NATS        := v2.15.3
@@ -265,8 +267,9 @@ test-guides: build $(JS_DIR)/node_modules ## the code of the README and the guid
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 16 -run '^TestGuides' ./tests/guides
 
 .PHONY: test-recipes
-test-recipes: build $(JS_DIR)/node_modules ## the manual's servers behind its load balancers, through deploys, crashes and outages; as root, with haproxy, nginx, traefik and Docker. FULL=1 runs every cell, RUN=ROW/CELL some
-	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel $(RECIPEJOBS) -timeout 60m -run '^TestRecipes$(RUN:%=/%)' $(TESTFLAGS) ./tests/recipes
+test-recipes: build $(JS_DIR)/node_modules $(COPIED_FROM:%=dist/rollcall-%/rollcall) ## the manual's servers behind its load balancers, through deploys, crashes, outages and upgrades; as root, with haproxy, nginx, traefik and Docker. FULL=1 runs every cell, RUN=ROW/CELL some, FROM=RELEASE every upgrade from that release's manual
+	ROLLCALL_UPGRADE_FROM='$(COPIED_FROM)' TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel $(RECIPEJOBS) -timeout 60m \
+		-run '^TestRecipes$(if $(RUN),/$(RUN),$(if $(FROM),/./^from_))' $(TESTFLAGS) ./tests/recipes
 
 .PHONY: test-dashboard
 test-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the dashboard's types, then Chromium against real nodes; needs Node.js 20 and chromium (or CHROMIUM=)
@@ -277,8 +280,9 @@ test-presence: build build-chat $(BROWSER_DIR)/node_modules $(JS_DIR)/node_modul
 	cd $(BROWSER_DIR) && TMPDIR=$(SCRATCH) npm run -s test-presence
 
 .PHONY: test-clients
-test-clients: ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers, and the proxies of docs/operating/proxies.md work; as root
-	$(GO) test -tags e2e,clients -count 1 -timeout 10m -v -run '^Test(Integrations|Proxies)' ./tests/e2e
+test-clients: $(COPIED_FROM:%=dist/rollcall-%/rollcall) ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers, and the proxies of docs/operating/proxies.md work; as root. FROM=RELEASE only upgrades behind that release's proxies
+	ROLLCALL_UPGRADE_FROM='$(COPIED_FROM)' $(if $(FROM),FULL=1) $(GO) test -tags e2e,clients -count 1 -timeout 10m -v \
+		-run '^Test$(if $(FROM),ProxiesSurviveAnUpgrade,(Integrations|Proxies))' ./tests/e2e
 
 .PHONY: test-consul
 test-consul: build $(PROMETHEUS) ## consul/api's published tests, replays of Spring, Nomad, Ocelot and APISIX, and traffic through agents under faults; needs consul, traefik and haproxy

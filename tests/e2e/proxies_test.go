@@ -4,6 +4,7 @@ package e2e_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -29,31 +30,12 @@ func TestProxiesCarryTheFourJobs(t *testing.T) {
 	var groups sync.WaitGroup // not t.Parallel, whose few places these would take to wait
 	defer groups.Wait()
 	for _, mode := range []string{"open", "secured"} {
-		c, caPEM, token := newCluster(t, 3, 3), "", "the-token-of-the-proxy"
-		var args, hosts []string
-		if mode == "secured" {
-			secret := newSecret(t)
-			c.useSecret(t, secret)
-			args, caPEM = []string{"--secret-file", secret.path}, secret.caPEM
-		}
-		ports := make([]int, len(proxyPrograms))
-		for i := range ports {
-			ports[i] = clustertest.Port(t)
-			hosts = append(hosts, fmt.Sprint("https://localhost:", ports[i]))
-		}
-		for _, p := range c {
-			p.args = append(append(p.args, args...), "--allowed-hosts", strings.Join(hosts, ","))
-			p.start()
-		}
-		c.awaitReady(t, 30*time.Second)
+		c := startProxiedCluster(t, mode, rollcall, len(proxyPrograms))
 		c.awaitRules(t)
-		if mode == "secured" {
-			token = c.createToken(t, "--role", "service", "--id", "*").Token
-		}
 		for i, program := range proxyPrograms {
 			groups.Go(func() {
 				t.Run(mode+"/"+program.name, func(t *testing.T) {
-					j := proxyJobs{t: t, ns: program.name, runningProxy: program.start(t, c, ports[i], caPEM, token)}
+					j := proxyJobs{t: t, ns: program.name, runningProxy: program.start(t, c.cluster, c.ports[i], c.caPEM, c.token)}
 					defer j.startLongPoll()()
 					if mode == "open" {
 						defer j.holdWatches(1200)() // all that three nodes allow one user
@@ -62,12 +44,52 @@ func TestProxiesCarryTheFourJobs(t *testing.T) {
 					j.seeWhoIsOnline()
 					j.letOnlyOneRun()
 					j.hearOfDeaths()
-					j.reportRuns(c[0].endpoint())
+					j.reportRuns(c.cluster[0].endpoint())
 					j.keepOperatorsOut()
 				})
 			})
 		}
 	}
+}
+
+// A proxiedCluster is three nodes that accept the public addresses of proxies.
+type proxiedCluster struct {
+	cluster
+	ports []int  // for the proxies, at localhost
+	caPEM string // empty for an open cluster
+	token string // of the proxies' clients
+}
+
+// startProxiedCluster starts a cluster in the mode "open" or "secured".
+func startProxiedCluster(t *testing.T, mode, binary string, proxies int) proxiedCluster {
+	t.Helper()
+	c := proxiedCluster{cluster: newCluster(t, 3, 3), token: "the-token-of-the-proxy"}
+	var args, hosts []string
+	if mode == "secured" {
+		secret := newSecret(t)
+		c.useSecret(t, secret)
+		args, c.caPEM = []string{"--secret-file", secret.path}, secret.caPEM
+	}
+	for i := range proxies {
+		c.ports = append(c.ports, clustertest.Port(t))
+		hosts = append(hosts, fmt.Sprint("https://localhost:", c.ports[i]))
+	}
+
+	for _, p := range c.cluster {
+		p.binary, p.args = binary, append(append(p.args, args...), "--allowed-hosts", strings.Join(hosts, ","))
+		p.start()
+	}
+	c.awaitReady(t, 30*time.Second)
+	if mode == "secured" {
+		eventually(t, patience, "the cluster creates a token", func() bool { // once it has raised its rules level
+			var created wire.CreatedToken
+			out, _ := c.command("token", "create", "--role", "service", "--id", "*", "-o", "json")
+			err := json.Unmarshal([]byte(out), &created)
+			c.token = created.Token
+			return err == nil
+		})
+	}
+	return c
 }
 
 // The node is not ready and breaks off every ping, so that the proxies also log errors.

@@ -3,6 +3,7 @@
 package e2e_test
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"os"
@@ -27,6 +28,8 @@ type proxyProgram struct {
 	args               []string
 	// edits are pairs of a text and its replacement. They turn on the access log, among other things.
 	edits []string
+
+	release string // the commit whose manual has the blocks; "" for the working tree
 }
 
 // before returns config with text in front of each anchor.
@@ -71,14 +74,26 @@ var proxyPrograms = []proxyProgram{
 	},
 }
 
+// readProxiesPage returns docs/operating/proxies.md of a release, or of the working tree for "".
+func readProxiesPage(t *testing.T, release string) string {
+	t.Helper()
+	const path = "docs/operating/proxies.md"
+	read := []string{"cat", path}
+	if release != "" {
+		read = []string{"git", "show", release + ":" + path}
+	}
+
+	page, err := run(repository, read[0], read[1:]...)
+	if err != nil {
+		t.Fatalf("%s: %v", strings.Join(read, " "), err)
+	}
+	return page
+}
+
 // documentedConfig returns the configuration for an open or a secured cluster.
 func (p proxyProgram) documentedConfig(t *testing.T, secured bool) string {
 	t.Helper()
-	page, err := os.ReadFile(filepath.Join(repository, "docs/operating/proxies.md"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	blocks := regexp.MustCompile("(?s)```"+p.language+"\n(.*?)```").FindAllStringSubmatch(string(page), -1)
+	blocks := regexp.MustCompile("(?s)```"+p.language+"\n(.*?)```").FindAllStringSubmatch(readProxiesPage(t, p.release), -1)
 	var global string
 	if len(blocks) == 4 {
 		global, blocks = blocks[0][1], blocks[1:]
@@ -97,6 +112,7 @@ func (p proxyProgram) documentedConfig(t *testing.T, secured bool) string {
 type runningProxy struct {
 	url, caFile, caPEM, token string
 	log                       func() string
+	binary                    string // of the client commands; rollcall unless set
 }
 
 // start runs the proxy at localhost:port until the test ends. caPEM is empty for an open cluster.
@@ -136,7 +152,7 @@ func (p proxyProgram) start(t *testing.T, c cluster, port int, caPEM, token stri
 
 // command prepares a client command that knows only the proxy.
 func (r runningProxy) command(ns string, args ...string) *exec.Cmd {
-	cmd := exec.Command(rollcall, args...)
+	cmd := exec.Command(cmp.Or(r.binary, rollcall), args...)
 	cmd.Env = append(os.Environ(), "ROLLCALL_ADDR="+r.url, "ROLLCALL_CACERT="+r.caFile, "ROLLCALL_TOKEN="+r.token, "ROLLCALL_NS="+ns)
 	return cmd
 }

@@ -2,32 +2,65 @@
 
 package recipes_test
 
-import "fmt"
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
+)
 
 // A balancer is a load balancer that runs with its file from deploy/integrations.
-type balancer struct{ name, url string }
-
-// startHAProxy starts HAProxy, after replacing pairs of old and new text in its file.
-func (m *machine) startHAProxy(changes ...string) balancer {
-	config := writeFile(m.site.T, m.Dir, "haproxy.cfg", readFile(m.site.T, "deploy/integrations/haproxy.cfg", changes...))
-	m.start("haproxy", "haproxy -db -n 1000 -f "+config)
-	return balancer{"HAProxy", "http://" + m.Addr + ":8080"}
+type balancer struct {
+	name, url string
+	process   *localcluster.Process
 }
 
-// startHAProxyAt starts HAProxy with the changes that the manual names for an agent's DNS.
+var (
+	nameServers = regexp.MustCompile(`(?m)(^ +nameserver \w+ (tcp@)?.*\n)+`)
+	serverSlots = regexp.MustCompile(`server-template web \d+`)
+	webService  = regexp.MustCompile(`web@\w+`)
+)
+
+// startHAProxy starts HAProxy with its file as it is. That of an earlier release queries the nodes.
+func (m *machine) startHAProxy() balancer {
+	return m.startHAProxyWith(strings.ReplaceAll(readFile(m.site.T, "deploy/integrations/haproxy.cfg"), "10.0.0.", subnet))
+}
+
+// startHAProxyAt starts HAProxy for up to 100 instances, with an agent's DNS as its only name server.
 func (m *machine) startHAProxyAt(agentDNS string) balancer {
-	return m.startHAProxy("10.0.0.1:8600", agentDNS, "nameserver n2", "#", "nameserver n3", "#", "service.rollcall", "service.consul")
+	config := readFile(m.site.T, "deploy/integrations/haproxy.cfg")
+	config = nameServers.ReplaceAllString(config, "    nameserver agent ${2}"+agentDNS+"\n")
+	config = serverSlots.ReplaceAllString(config, "server-template web 100")
+	return m.startHAProxyWith(strings.ReplaceAll(config, "service.rollcall", "service.consul"))
 }
 
-// startTraefik starts Traefik with the HTTP provider and the manual's routers, at a port of the machine.
-func (m *machine) startTraefik(port int, changes ...string) balancer {
-	t := m.site.T
-	routers := writeFile(t, m.Dir, "routers.yml", readFile(t, "deploy/integrations/traefik-routers.yml"))
-	config := readFile(t, "deploy/integrations/traefik-http.yml", changes...) + fmt.Sprintf(
-		"  file: {filename: %s}\nentryPoints: {web: {address: ':%d'}}\nglobal: {checkNewVersion: false}\n", routers, port)
+func (m *machine) startHAProxyWith(config string) balancer {
+	process := m.start("haproxy", "haproxy -db -n 1000 -f "+writeFile(m.site.T, m.Dir, "haproxy.cfg", config))
+	return balancer{"HAProxy", "http://" + m.Addr + ":8080", process}
+}
 
-	m.start("traefik", "traefik --configfile "+writeFile(t, m.Dir, "traefik.yml", config))
-	return balancer{"Traefik", fmt.Sprintf("http://%s:%d", m.Addr, port)}
+// startTraefik starts Traefik with the HTTP provider, which polls the nodes, and the manual's routers.
+func (m *machine) startTraefik(port int, changes ...string) balancer {
+	return m.startTraefikWith(port, readFile(m.site.T, "deploy/integrations/traefik-http.yml", changes...)+m.writeRouters("http"))
+}
+
+// readTraefikAtAgent returns Traefik's configuration for the agent of its machine.
+func (m *machine) readTraefikAtAgent(changes ...string) string {
+	config := readFile(m.site.T, "deploy/integrations/traefik-consul.yml", changes...)
+	return strings.ReplaceAll(config, "rollcall.example:8500", "127.0.0.1:8500")
+}
+
+// writeRouters writes the manual's routers for the service web of a provider, and returns the setting that loads them.
+func (m *machine) writeRouters(provider string) string {
+	routers := webService.ReplaceAllString(readFile(m.site.T, "deploy/integrations/traefik-routers.yml"), "web@"+provider)
+	return "  file: {filename: " + writeFile(m.site.T, m.Dir, "routers.yml", routers) + "}\n"
+}
+
+func (m *machine) startTraefikWith(port int, config string) balancer {
+	config += fmt.Sprintf("entryPoints: {web: {address: ':%d'}}\nglobal: {checkNewVersion: false}\n", port)
+	process := m.start("traefik", "traefik --configfile "+writeFile(m.site.T, m.Dir, "traefik.yml", config))
+	return balancer{"Traefik", fmt.Sprintf("http://%s:%d", m.Addr, port), process}
 }
 
 // startNginx starts nginx at a port of the machine, for instances that listen on another. It needs an agent beside it.
@@ -36,22 +69,20 @@ func (m *machine) startNginx(port, instancePort int, changes ...string) balancer
 	server := readFile(t, "deploy/integrations/nginx.conf", append(changes, "listen 8080", fmt.Sprint("listen ", port), "$web:8081", fmt.Sprint("$web:", instancePort))...)
 	config := fmt.Sprintf("daemon off; master_process off; pid %s/nginx.pid; error_log stderr; events {}\nhttp { access_log off;\n%s}\n", m.Dir, server)
 
-	m.start("nginx", "nginx -e stderr -c "+writeFile(t, m.Dir, "nginx.conf", config))
-	return balancer{"nginx", fmt.Sprintf("http://%s:%d", m.Addr, port)}
+	process := m.start("nginx", "nginx -e stderr -c "+writeFile(t, m.Dir, "nginx.conf", config))
+	return balancer{"nginx", fmt.Sprintf("http://%s:%d", m.Addr, port), process}
 }
 
-// startBalancers starts HAProxy and Traefik on a new machine. With the port of the instances, it also starts nginx.
+// startBalancers starts an agent, HAProxy and Traefik on a new machine. With the port of the instances, it also starts nginx.
 func (s *site) startBalancers(instancePort int) []balancer {
 	m := s.newMachine()
-	balancers := []balancer{m.startHAProxy("10.0.0.", subnet), m.startTraefik(8081)}
+	m.startAgent()
+
+	// The recipes for servers set no tags.
+	traefik := m.readTraefikAtAgent("exposedByDefault: false", "exposedByDefault: true") + m.writeRouters("consulcatalog")
+	balancers := []balancer{m.startHAProxy(), m.startTraefikWith(8081, traefik)}
 	if instancePort == 0 {
 		return balancers
 	}
-
-	m.startAgent()
 	return append(balancers, m.startNginx(8082, instancePort))
-}
-
-func (m *machine) startAgent() {
-	m.start("agent", "rollcall agent --dns-addr 127.0.0.1:8600 --data-dir "+m.Dir+"/agent")
 }

@@ -33,11 +33,18 @@ func (s *site) startCluster() *cluster {
 func (c *cluster) start() {
 	c.processes = nil
 	for _, m := range c.machines {
-		c.processes = append(c.processes, m.start("node", fmt.Sprintf(
-			"rollcall server --node-id %s --data-dir %s/data --advertise %s --http-addr :7700 --raft-addr :7701 --gossip-addr :7702 "+
-				"--bootstrap-expect 3 --join %[4]s1,%[4]s2,%[4]s3 --allowed-hosts rollcall.example --dns-addr :8600", m.Name, m.Dir, m.Addr, subnet)))
+		c.processes = append(c.processes, m.startNode())
 	}
+	c.awaitReady()
+}
 
+func (m *machine) startNode() *localcluster.Process {
+	return m.start("node", fmt.Sprintf(
+		"rollcall server --node-id %s --data-dir %s/data --advertise %s --http-addr :7700 --raft-addr :7701 --gossip-addr :7702 "+
+			"--bootstrap-expect 3 --join %[4]s1,%[4]s2,%[4]s3 --allowed-hosts rollcall.example --dns-addr :8600", m.Name, m.Dir, m.Addr, subnet))
+}
+
+func (c *cluster) awaitReady() {
 	for _, node := range c.site.nodes {
 		poller.Retry(c.site, timeout, func() error {
 			_, err := request("GET", "http://"+node+"/readyz")

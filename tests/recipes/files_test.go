@@ -22,14 +22,23 @@ func readBlock(t *testing.T, page, language string, texts ...string) string {
 			return block[2] + "\n"
 		}
 	}
+	if release != "" {
+		t.Skipf("the manual of %s lacks this recipe", release)
+	}
 	t.Fatalf("%s has no %s block with %q", page, language, texts)
 	return ""
 }
 
 // readFile returns a file of the repository, after replacing pairs of old and new text.
+// In an upgrade, that is the release's version of the file, if it has one.
 func readFile(t *testing.T, path string, pairs ...string) string {
 	t.Helper()
 	content, err := os.ReadFile(filepath.Join(root, path))
+	if release != "" && !strings.HasPrefix(path, "tests/") {
+		if released, missing := exec.Command("git", "show", release+":"+path).Output(); missing == nil {
+			content, err = released, nil
+		}
+	}
 	check(t, err)
 
 	text := string(content)

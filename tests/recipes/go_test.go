@@ -15,7 +15,7 @@ var _ = []any{context.Background, log.Fatal, slog.Default, net.Listen, http.Serv
 var goRow = row{
 	name: "go",
 	prepare: func(t *testing.T, dir string) {
-		main := goImports + "func main() {\n" + readBlock(t, "docs/guides/sdk.md", "go") + "}\n"
+		main := goImports + "func main() {\n" + readBlock(t, "docs/guides/sdk.md", "go", "client.Serve(") + "}\n"
 		buildGo(t, dir+"/web", writeFile(t, dir, "main.go", main), writeFile(t, dir, "app.go", readApp(t, "web/app.go")))
 		writeStart(t, dir, "./web")
 	},

@@ -5,6 +5,9 @@
 // The table has a row for each recipe, taken from the manual's text, and a cell for each event. A cell
 // runs in a process and a network of its own (see site), so that it needs no other ports or names than
 // the manual's. It needs root. Without FULL=1, only the quick cells run, unless -run names a row.
+//
+// The cells from_RELEASE take the recipe from that release's manual, set it up with that release's
+// program, and upgrade it. ROLLCALL_UPGRADE_FROM lists the releases, and make test-recipes sets it.
 package recipes_test
 
 import (
@@ -22,7 +25,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-var table = []row{runRow, composeRow, goRow, nodeRow, gunicornRow, gunicornHookRow, uvicornRow}
+var table = []row{runRow, composeRow, goRow, nodeRow, gunicornRow, gunicornHookRow, uvicornRow, agentRow}
 
 // A row is one recipe of the manual.
 type row struct {
@@ -37,6 +40,7 @@ type cell struct {
 	name  string
 	quick bool // it runs in CI
 	run   func(*site)
+	from  string // the release that the cell upgrades from, if any
 }
 
 // filesVariable is set in the process of a cell, to the directory of the row's files.
@@ -45,6 +49,7 @@ const filesVariable = "RECIPE_FILES"
 var (
 	root, _ = filepath.Abs("../..")
 	labDir  string // in the process of a cell
+	release string // in the process of a cell that upgrades
 )
 
 func TestMain(m *testing.M) {
@@ -76,10 +81,18 @@ func TestRecipes(t *testing.T) {
 			}
 			t.Run(r.name+"/"+c.name, func(t *testing.T) {
 				if labDir != "" {
+					if release = c.from; release != "" {
+						r.prepare(t, os.Getenv(filesVariable))
+					}
 					c.run(newSite(t))
 					return
 				}
+
 				t.Parallel()
+				if c.from != "" {
+					runInOwnProcess(t, t.TempDir())
+					return
+				}
 				prepared.Do(func() { r.prepare(t, dir) })
 				runInOwnProcess(t, dir)
 			})
@@ -94,6 +107,9 @@ func runInOwnProcess(t *testing.T, files string) {
 	out, err := cmd.CombinedOutput()
 
 	t.Logf("%s", out)
+	if err == nil && strings.Contains(string(out), "--- SKIP: "+t.Name()) {
+		t.SkipNow()
+	}
 	if err != nil || !strings.Contains(string(out), "--- PASS: "+t.Name()) {
 		t.Errorf("the cell did not pass: %v", err)
 	}

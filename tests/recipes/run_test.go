@@ -16,7 +16,7 @@ var runRow = row{
 		writeStart(t, dir, strings.ReplaceAll(readBlock(t, "docs/guides/discovery.md", "sh", "--drain-wait"), "8081", "${PORT:-8081}"))
 	},
 	cells: server{port: 8081, killed: "SIGKILL", panicked: "exit code 2", broken: "exit code 1"}.cells(
-		[]string{"deploy_on_one_machine", "panic", "outage"},
+		[]string{"deploy_on_one_machine", "panic", "outage", "upgrade"},
 		cell{name: "deploy_on_one_machine", run: deployOnOneMachine},
 		cell{name: "deploy_beside_a_cut_off_node", run: deployBesideCutOffNode},
 	),
@@ -43,14 +43,10 @@ func deployOnOneMachine(s *site) {
 }
 
 // deployBesideCutOffNode replaces both instances while the first node reaches clients, but no other node.
-// Its list stays old, so the balancers ask an agent, as the manual advises.
+// Its list stays old, so the balancers' agent must move to another node.
 func deployBesideCutOffNode(s *site) {
-	f, v := &fleet{site: s, cluster: s.startCluster()}, server{port: 8081}
-	m := s.newMachine()
-	m.startAgent()
-	balancers := []balancer{m.startHAProxyAt("127.0.0.1:8600"), m.startNginx(8082, v.port)}
-	f.add(v.start(s), v.start(s))
-	f.traffic = s.startTraffic(balancers)
+	v := server{port: 8081}
+	f := v.startFleet(s)
 
 	s.step("cutting off the first node")
 	first := f.cluster.machines[0]

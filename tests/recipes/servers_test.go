@@ -45,7 +45,7 @@ func (v server) cells(quick []string, more ...cell) []cell {
 	for i := range cells {
 		cells[i].quick = slices.Contains(quick, cells[i].name)
 	}
-	return cells
+	return append(cells, upgradeCells(slices.Contains(quick, "upgrade"), v.upgrade)...)
 }
 
 // writeStart writes the command that starts an instance.

@@ -33,9 +33,11 @@ var poller = testenv.Poller{Interval: 200 * time.Millisecond}
 // A site is the data center of one cell. It has machines, and nothing runs on them at first.
 type site struct {
 	*testing.T
-	files string     // the directory that the row has prepared
-	nodes []string   // the host and port of each node's HTTP API
-	free  []*machine // in the order of their addresses, from 1
+	files  string     // the directory that the row has prepared
+	bin    string     // the directory of the installed rollcall
+	nodes  []string   // the host and port of each node's HTTP API
+	agents []*agent   // those that an upgrade restarts
+	free   []*machine // in the order of their addresses, from 1
 }
 
 // A machine has an address, a host name and a directory.
@@ -49,7 +51,12 @@ func newSite(t *testing.T) *site {
 	check(t, err)
 	t.Cleanup(l.Close)
 
-	s := &site{T: t, files: os.Getenv(filesVariable)}
+	s := &site{T: t, files: os.Getenv(filesVariable), bin: root + "/bin"}
+	if release != "" {
+		s.bin = root + "/dist/rollcall-" + release
+		_, err := os.Stat(s.bin + "/rollcall")
+		check(t, err)
+	}
 	for _, h := range l.Hosts {
 		s.free = append(s.free, &machine{h, s})
 	}
@@ -77,7 +84,7 @@ func (s *site) nameNodes(machines ...*machine) {
 func (s *site) command(script string, env ...string) *exec.Cmd {
 	cmd := localcluster.Command("bash", "-ec", script)
 	cmd.Dir = s.files
-	cmd.Env = append(cmd.Env, "PATH="+root+"/bin:"+os.Getenv("PATH"), "ROLLCALL_ADDR="+strings.Join(s.nodes, ","))
+	cmd.Env = append(cmd.Env, "PATH="+s.bin+":"+os.Getenv("PATH"), "ROLLCALL_ADDR="+strings.Join(s.nodes, ","))
 	cmd.Env = append(cmd.Env, env...)
 	return cmd
 }

@@ -1,0 +1,112 @@
+//go:build e2e && clients
+
+package e2e_test
+
+import (
+	"context"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
+)
+
+// TestProxiesSurviveAnUpgrade sets up the proxies from a release's manual, with that release's nodes
+// and clients, and upgrades the nodes under requests. Today's clients then use the same proxies.
+// It runs before the parallel tests, which saturate the CPUs.
+func TestProxiesSurviveAnUpgrade(t *testing.T) {
+	needs(t, "nginx", "haproxy", "caddy", "openssl")
+	from := slices.DeleteFunc(releases(t), func(release string) bool {
+		_, err := run(repository, "git", "cat-file", "-e", release+":docs/operating/proxies.md")
+		return err != nil
+	})
+	if len(from) == 0 {
+		t.Fatal("none of these releases has a page on proxies")
+	}
+
+	for _, release := range from {
+		old, _ := oldBuild(t, release)
+		for _, mode := range testenv.Length([]string{"open"}, []string{"open", "secured"}) {
+			t.Run(release+"/"+mode, func(t *testing.T) {
+				t.Parallel()
+				upgradeBehindProxies(t, release, old, mode)
+			})
+		}
+	}
+}
+
+func upgradeBehindProxies(t *testing.T, release, old, mode string) {
+	programs := append(slices.Clone(proxyPrograms), exposeDashboard(t, proxyPrograms[0], release))
+	c := startProxiedCluster(t, mode, old, len(programs))
+
+	var clients []proxyJobs
+	for i, program := range programs {
+		program.release = release
+		clients = append(clients, proxyJobs{t: t, ns: program.name, runningProxy: program.start(t, c.cluster, c.ports[i], c.caPEM, c.token)})
+	}
+	clients, dashboard := clients[:len(proxyPrograms)], clients[len(proxyPrograms)]
+
+	ctx, stop := context.WithCancel(t.Context())
+	var requests sync.WaitGroup
+	defer requests.Wait()
+	defer stop()
+	for _, j := range clients {
+		j.binary = old
+		j.findAService()
+		requests.Go(func() {
+			for ; ctx.Err() == nil; pass(ctx, 300*time.Millisecond) {
+				j.expect(0, "", "ping", "canary", "--ttl", "1h")
+				j.expect(0, "web-1", "alive", "web")
+			}
+		})
+	}
+
+	leader := c.leader(t)
+	for _, p := range append(c.others(leader), leader) {
+		p.stop()
+		p.binary = rollcall
+		p.start()
+		c.awaitReady(t, 30*time.Second)
+		time.Sleep(3 * time.Second) // until the proxies' health checks have seen it
+	}
+	c.awaitRules(t)
+	stop()
+	requests.Wait()
+
+	for _, command := range []string{"status", "status web", "status machines", "why web-1", "history web-1", "services", "incidents", "jobs", "silence", "expect"} {
+		dashboard.expect(0, "", strings.Fields(command)...)
+	}
+	for _, j := range clients {
+		var list wire.Incidents
+		if a := get(leader.endpoint(), wire.PathIncidents+"?state=all&ns="+j.ns, &list); !a.ok() || len(list.Incidents) > 0 {
+			t.Errorf("want no incident behind %s, got %s", j.ns, a)
+		}
+		j.seeWhoIsOnline()
+		j.letOnlyOneRun()
+		j.keepOperatorsOut()
+	}
+}
+
+var (
+	dashboardRow = regexp.MustCompile(`(?m)^\|.*dashboard\.md\) \|$`)
+	exposedPath  = regexp.MustCompile("`/([\\w/]+)`")
+)
+
+// exposeDashboard adds the paths that a release's manual lists for the dashboard to the configuration of nginx.
+func exposeDashboard(t *testing.T, nginx proxyProgram, release string) proxyProgram {
+	var paths []string
+	for _, match := range exposedPath.FindAllStringSubmatch(dashboardRow.FindString(readProxiesPage(t, release)), -1) {
+		paths = append(paths, match[1])
+	}
+	if len(paths) == 0 {
+		t.Fatalf("the manual of %s lists no paths for the dashboard", release)
+	}
+
+	const anchor = "location /ping/ {"
+	nginx.edits = []string{anchor, "location ~ ^/(" + strings.Join(paths, "|") + ")(/|$) { proxy_pass http://rollcall; }\n" + anchor}
+	return nginx
+}
