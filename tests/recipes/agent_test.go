@@ -64,7 +64,7 @@ func upgradeAgent(s *site) {
 	m.startAgent("--docker", "--services", writeFile(s.T, m.Dir, "services.yaml", services))
 
 	haproxy := m.startHAProxyAt("127.0.0.1:8600")
-	traffic := s.startTraffic([]balancer{haproxy, m.startTraefikWith(8082, m.readTraefikAtAgent())})
+	traffic := s.startTraffic([]balancer{haproxy, m.startTraefikWith(8082, m.readTraefikAtAgent(), "")})
 	s.run("rollcall alive blog")
 
 	c.upgrade()

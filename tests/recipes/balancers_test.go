@@ -42,7 +42,7 @@ func (m *machine) startHAProxyWith(config string) balancer {
 
 // startTraefik starts Traefik with the HTTP provider, which polls the nodes, and the manual's routers.
 func (m *machine) startTraefik(port int, changes ...string) balancer {
-	return m.startTraefikWith(port, readFile(m.site.T, "deploy/integrations/traefik-http.yml", changes...)+m.writeRouters("http"))
+	return m.startTraefikWith(port, readFile(m.site.T, "deploy/integrations/traefik-http.yml", changes...), m.readRouters("http"))
 }
 
 // readTraefikAtAgent returns Traefik's configuration for the agent of its machine.
@@ -51,13 +51,17 @@ func (m *machine) readTraefikAtAgent(changes ...string) string {
 	return strings.ReplaceAll(config, "rollcall.example:8500", "127.0.0.1:8500")
 }
 
-// writeRouters writes the manual's routers for the service web of a provider, and returns the setting that loads them.
-func (m *machine) writeRouters(provider string) string {
-	routers := webService.ReplaceAllString(readFile(m.site.T, "deploy/integrations/traefik-routers.yml"), "web@"+provider)
-	return "  file: {filename: " + writeFile(m.site.T, m.Dir, "routers.yml", routers) + "}\n"
+// readRouters returns the manual's routers, for the service web of a provider.
+func (m *machine) readRouters(provider string) string {
+	return webService.ReplaceAllString(readFile(m.site.T, "deploy/integrations/traefik-routers.yml"), "web@"+provider)
 }
 
-func (m *machine) startTraefikWith(port int, config string) balancer {
+func (m *machine) startTraefikWith(port int, config, routers string) balancer {
+	// Without a certificate, Traefik generates an RSA key before it applies each change. On a busy machine, that outlasts a drain.
+	m.site.run("cd " + m.Dir + "; openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=web -keyout web.key -out web.crt")
+	routers += fmt.Sprintf("tls: {stores: {default: {defaultCertificate: {certFile: %s/web.crt, keyFile: %[1]s/web.key}}}}\n", m.Dir)
+
+	config += "  file: {filename: " + writeFile(m.site.T, m.Dir, "routers.yml", routers) + "}\n"
 	config += fmt.Sprintf("entryPoints: {web: {address: ':%d'}}\nglobal: {checkNewVersion: false}\n", port)
 	process := m.start("traefik", "traefik --configfile "+writeFile(m.site.T, m.Dir, "traefik.yml", config))
 	return balancer{"Traefik", fmt.Sprintf("http://%s:%d", m.Addr, port), process}
@@ -79,8 +83,8 @@ func (s *site) startBalancers(instancePort int) []balancer {
 	m.startAgent()
 
 	// The recipes for servers set no tags.
-	traefik := m.readTraefikAtAgent("exposedByDefault: false", "exposedByDefault: true") + m.writeRouters("consulcatalog")
-	balancers := []balancer{m.startHAProxy(), m.startTraefikWith(8081, traefik)}
+	traefik := m.readTraefikAtAgent("exposedByDefault: false", "exposedByDefault: true")
+	balancers := []balancer{m.startHAProxy(), m.startTraefikWith(8081, traefik, m.readRouters("consulcatalog"))}
 	if instancePort == 0 {
 		return balancers
 	}

@@ -69,7 +69,7 @@ func TestMain(m *testing.M) {
 
 func TestRecipes(t *testing.T) {
 	testenv.NeedRoot(t)
-	testenv.NeedPrograms(t, "ip", "iptables", "haproxy", "nginx", "traefik")
+	testenv.NeedPrograms(t, "ip", "iptables", "haproxy", "nginx", "traefik", "openssl")
 	all := testenv.Full() || strings.Contains(flag.Lookup("test.run").Value.String(), "/")
 
 	for _, r := range table {
