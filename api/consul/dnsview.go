@@ -12,7 +12,7 @@ import (
 )
 
 // View returns the agent's view of the catalog, for its DNS server.
-func (a *Agent) View() apibackend.View { return dnsView{a.mirror, a.cluster} }
+func (a *Agent) View() apibackend.View { return dnsView{a.mirror, a.cluster, a.own.Name} }
 
 // SetDNSAddr names the IP address and port of that server in /v1/agent/self. Call it before ServeHTTP.
 func (a *Agent) SetDNSAddr(addr string) { a.cfg.dnsAddr = addr }
@@ -21,7 +21,10 @@ func (a *Agent) SetDNSAddr(addr string) { a.cfg.dnsAddr = addr }
 type dnsView struct {
 	m       *mirror
 	cluster cluster
+	ownNode string
 }
+
+func (v dnsView) OwnNode() string { return v.ownNode }
 
 // Status does not vouch for a mirror that still hides the agent's own records. DNS then serves the
 // names that it finds, and responds to the others with SERVFAIL, because clients take NXDOMAIN as final.

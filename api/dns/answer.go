@@ -11,12 +11,13 @@ import (
 	"github.com/miekg/dns"
 )
 
-// Sizes on the wire. Those of records are lower bounds, which say how many can fit at most.
+// Sizes on the wire. The owner of a record is always compressed to two bytes.
 const (
 	headerSize     = 12
 	aRecordSize    = 16
 	aaaaRecordSize = 28
-	srvRecordSize  = 21
+	optRecordSize  = 11
+	srvRecordSize  = 19 // plus the length of the target, which is never compressed
 )
 
 // The priorities of SRV records. Clients prefer the lower one.
@@ -37,12 +38,31 @@ const (
 	overTCP transport = "tcp"
 )
 
+// client is what a response depends on besides the query.
+type client struct {
+	over     transport
+	position uint64 // on the rings of a pool
+	size     int    // of the largest response
+}
+
+// tcpClient has no fixed position, because it may be a resolver with many clients of its own.
+var tcpClient = client{over: overTCP, position: anywhere, size: dns.MaxMsgSize}
+
+// udpClient identifies a client by its IP address alone, because its port may change with each query.
+func (s *Server) udpClient(addr netip.Addr) client {
+	id, size := target{addr: addr.Unmap()}, s.cfg.UDPSize
+	if addr.IsLoopback() { // the clients of all machines have this address
+		id.host, size = s.machine, s.loopbackSize
+	}
+	return client{over: overUDP, position: hashTarget(id), size: size}
+}
+
 // answerPacket returns the answer to a packet, or nil if the packet is not a query. Two
 // servers that answered answers could keep each other busy for ever.
 //
 // If the answer has to wait for a recursor, it returns later instead, which the caller must call
 // in another goroutine.
-func (s *Server) answerPacket(packet []byte, over transport) (answer []byte, later func(send func(answer []byte))) {
+func (s *Server) answerPacket(packet []byte, c client) (answer []byte, later func(send func(answer []byte))) {
 	const responseBit = 0x80
 	if len(packet) < headerSize || packet[2]&responseBit != 0 {
 		return nil, nil
@@ -51,19 +71,22 @@ func (s *Server) answerPacket(packet []byte, over transport) (answer []byte, lat
 	var query, reply dns.Msg
 	if err := query.Unpack(packet); err != nil {
 		reply.MsgHdr = dns.MsgHdr{Id: binary.BigEndian.Uint16(packet), Response: true, Rcode: dns.RcodeFormatError}
-		return s.packReply(&reply, dns.MinMsgSize, over, began), nil
+		return s.packReply(&reply, dns.MinMsgSize, c.over, began), nil
 	}
-	size := s.answerQuery(&reply, &query, over)
+	if c.over == overUDP {
+		c.size = min(c.size, acceptedSize(&query))
+	}
+	s.answerQuery(&reply, &query, c)
 	lookups := s.startLookups(&reply)
 	if !s.recursors.admitWaiter(lookups) {
 		s.addLookups(&reply, lookups)
-		return s.packReply(&reply, size, over, began), nil
+		return s.packReply(&reply, c.size, c.over, began), nil
 	}
 	return nil, func(send func([]byte)) {
 		defer func() { <-s.recursors.waiters }()
 		s.recursors.await(lookups)
 		s.addLookups(&reply, lookups)
-		send(s.packReply(&reply, size, over, began))
+		send(s.packReply(&reply, c.size, c.over, began))
 	}
 }
 
@@ -79,15 +102,21 @@ func (s *Server) packReply(reply *dns.Msg, size int, over transport, began time.
 	return packed
 }
 
-// answerQuery fills in the reply, and returns how many bytes it may have.
-func (s *Server) answerQuery(reply, query *dns.Msg, over transport) (size int) {
+// acceptedSize returns the size of the largest response over UDP that the sender of a query accepts.
+func acceptedSize(query *dns.Msg) int {
+	if opt := query.IsEdns0(); opt != nil {
+		return max(dns.MinMsgSize, int(opt.UDPSize()))
+	}
+	return dns.MinMsgSize
+}
+
+// answerQuery fills in the reply.
+func (s *Server) answerQuery(reply, query *dns.Msg, c client) {
 	reply.SetReply(query)
+	reply.Compress = true
 	opt := query.IsEdns0()
-	size = dns.MinMsgSize
-	if over == overTCP {
-		size = dns.MaxMsgSize
-	} else if opt != nil {
-		size = max(size, min(int(opt.UDPSize()), s.cfg.UDPSize))
+	if opt != nil {
+		c.size -= optRecordSize
 	}
 	switch {
 	case query.Opcode != dns.OpcodeQuery:
@@ -97,8 +126,8 @@ func (s *Server) answerQuery(reply, query *dns.Msg, over transport) (size int) {
 	case opt != nil && opt.Version() != 0:
 		reply.Rcode = dns.RcodeBadVers
 	default:
-		reply.Rcode = s.answerQuestion(reply, query.Question[0], size)
-		s.followAliases(reply, query.Question[0], size)
+		reply.Rcode = s.answerQuestion(reply, query.Question[0], c)
+		s.followAliases(reply, query.Question[0], c)
 	}
 	reply.Authoritative = reply.Rcode == dns.RcodeSuccess || reply.Rcode == dns.RcodeNameError
 	if reply.Authoritative && len(reply.Answer) == 0 {
@@ -107,7 +136,6 @@ func (s *Server) answerQuery(reply, query *dns.Msg, over transport) (size int) {
 	if opt != nil {
 		reply.SetEdns0(uint16(s.cfg.UDPSize), opt.Do())
 	}
-	return size
 }
 
 // isWellFormed tells whether a query has one whole question and at most one OPT record.
@@ -131,7 +159,7 @@ func truncateReply(reply *dns.Msg, size int, over transport) {
 }
 
 // answerQuestion adds the records to reply and returns the response code.
-func (s *Server) answerQuestion(reply *dns.Msg, q dns.Question, size int) int {
+func (s *Server) answerQuestion(reply *dns.Msg, q dns.Question, c client) int {
 	if q.Qclass != dns.ClassINET && q.Qclass != dns.ClassANY || q.Qtype == dns.TypeAXFR || q.Qtype == dns.TypeIXFR {
 		return dns.RcodeRefused
 	}
@@ -144,9 +172,9 @@ func (s *Server) answerQuestion(reply *dns.Msg, q dns.Question, size int) int {
 	case unknownName:
 		return dns.RcodeNameError
 	case serviceName:
-		return s.answerService(reply, q, name, size)
+		return s.answerService(reply, q, name, c)
 	case nodeName:
-		return s.answerNode(reply, q, name)
+		return s.answerNode(reply, q, name, c)
 	case zoneApex:
 		s.answerApex(reply, q)
 	case addressName:
@@ -162,7 +190,7 @@ var errConsulZone = errors.New("the name ends with .consul, which is outside the
 
 // followAliases adds the addresses behind a CNAME that leads into the zone. Resolvers that only
 // forward, such as dnsmasq, do not ask for them.
-func (s *Server) followAliases(reply *dns.Msg, q dns.Question, size int) {
+func (s *Server) followAliases(reply *dns.Msg, q dns.Question, c client) {
 	if q.Qtype != dns.TypeA && q.Qtype != dns.TypeAAAA {
 		return
 	}
@@ -173,7 +201,7 @@ func (s *Server) followAliases(reply *dns.Msg, q dns.Question, size int) {
 		}
 		q.Name = alias.Target
 		// With any other code the CNAME stays the response. Here it would mean "no address".
-		if s.answerQuestion(reply, q, size) == dns.RcodeServerFailure {
+		if s.answerQuestion(reply, q, c) == dns.RcodeServerFailure {
 			reply.Rcode, reply.Answer = dns.RcodeServerFailure, nil
 		}
 	}
@@ -190,7 +218,7 @@ func (s *Server) answerApex(reply *dns.Msg, q dns.Question) {
 	}
 }
 
-func (s *Server) answerService(reply *dns.Msg, q dns.Question, name parsedName, size int) int {
+func (s *Server) answerService(reply *dns.Msg, q dns.Question, name parsedName, c client) int {
 	if !s.source.servesNamespace(name.namespace) {
 		return dns.RcodeRefused
 	}
@@ -206,7 +234,7 @@ func (s *Server) answerService(reply *dns.Msg, q dns.Question, name parsedName, 
 	}
 	switch {
 	case found != nil && !found.saysNobody(q.Qtype):
-		s.addRecords(reply, q, found, size)
+		s.addRecords(reply, q, found, c)
 	case caughtUp && name.isProtocol(): // says nothing about who is alive
 	case status.CheckDiscovery(true) != nil:
 		return dns.RcodeServerFailure
@@ -216,7 +244,7 @@ func (s *Server) answerService(reply *dns.Msg, q dns.Question, name parsedName, 
 	return dns.RcodeSuccess
 }
 
-func (s *Server) answerNode(reply *dns.Msg, q dns.Question, name parsedName) int {
+func (s *Server) answerNode(reply *dns.Msg, q dns.Question, name parsedName, c client) int {
 	if !s.source.servesNamespace(name.namespace) {
 		return dns.RcodeRefused
 	}
@@ -233,7 +261,7 @@ func (s *Server) answerNode(reply *dns.Msg, q dns.Question, name parsedName) int
 			reply.Answer = append(reply.Answer, &dns.TXT{Hdr: s.recordHeader(q.Name, dns.TypeTXT), Txt: splitText(text)})
 		}
 	default:
-		s.addRecords(reply, q, sortEndpoints([]*instance{{target: node.target}}), dns.MinMsgSize)
+		s.addRecords(reply, q, sortEndpoints([]*instance{{target: node.target}}), c)
 	}
 	return dns.RcodeSuccess
 }
@@ -249,18 +277,19 @@ func splitText(text string) (parts []string) {
 	}
 }
 
-// addRecords adds the records of a service. Of a large one it adds more than fit into size,
-// so that truncateReply sets TC, but a number that depends on size alone.
-func (s *Server) addRecords(reply *dns.Msg, q dns.Question, e *endpoints, size int) {
+// addRecords adds the records of a service.
+func (s *Server) addRecords(reply *dns.Msg, q dns.Question, e *endpoints, c client) {
+	space := c.size - reply.Len()
 	switch chooseType(q.Qtype, e) {
 	case dns.TypeA:
-		s.addAddresses(reply, q.Name, e.a.drawInstances(size/aRecordSize))
+		s.addAddresses(reply, q.Name, e.a.drawInstances(c.position, space, func(*instance) int { return aRecordSize }))
 	case dns.TypeAAAA:
-		s.addAddresses(reply, q.Name, e.aaaa.drawInstances(size/aaaaRecordSize+1))
+		s.addAddresses(reply, q.Name, e.aaaa.drawInstances(c.position, space, func(*instance) int { return aaaaRecordSize }))
 	case dns.TypeSRV:
-		s.addSRV(reply, q.Name, e.srv.drawInstances(size/srvRecordSize+1))
+		s.addSRV(reply, q.Name, &e.srv, c.position, space)
 	case dns.TypeCNAME:
-		for _, in := range e.cname.drawInstances(1) {
+		// A name has one CNAME, and a draw without space returns one instance.
+		for _, in := range e.cname.drawInstances(anywhere, 0, func(*instance) int { return 1 }) {
 			// The TTL is 0, because a cached CNAME would hide the SRV records of its name.
 			header := dns.RR_Header{Name: q.Name, Rrtype: dns.TypeCNAME, Class: dns.ClassINET}
 			reply.Answer = append(reply.Answer, &dns.CNAME{Hdr: header, Target: in.host})
@@ -296,24 +325,28 @@ func (s *Server) addAddresses(reply *dns.Msg, name string, instances []*instance
 }
 
 // addSRV adds SRV records, and as glue the address of each target in the zone.
-func (s *Server) addSRV(reply *dns.Msg, name string, instances []*instance) {
+func (s *Server) addSRV(reply *dns.Msg, name string, from *pool, position uint64, space int) {
 	withPorts := s.source.portsInTargets()
+	targetOf := func(in *instance) string {
+		switch {
+		case !in.addr.IsValid():
+			return in.host
+		case withPorts:
+			return nameOfEndpoint(in.addr, in.port, s.cfg.Zone)
+		}
+		return nameOfAddress(in.addr, s.cfg.Zone)
+	}
+	instances := from.drawInstances(position, space, func(in *instance) int { return srvRecordSize + len(targetOf(in)) })
+
 	glued := make(map[string]bool, len(instances))
 	for _, in := range instances {
-		srv := &dns.SRV{Hdr: s.recordHeader(name, dns.TypeSRV), Priority: readyPriority, Weight: s.source.weightOf(in), Port: in.port, Target: in.host}
+		srv := &dns.SRV{Hdr: s.recordHeader(name, dns.TypeSRV), Priority: readyPriority, Weight: s.source.weightOf(in), Port: in.port, Target: targetOf(in)}
 		if !in.ready {
 			srv.Priority = unreadyPriority
 		}
-		if in.addr.IsValid() {
-			if withPorts {
-				srv.Target = nameOfEndpoint(in.addr, in.port, s.cfg.Zone)
-			} else {
-				srv.Target = nameOfAddress(in.addr, s.cfg.Zone)
-			}
-			if !glued[srv.Target] {
-				glued[srv.Target] = true
-				reply.Extra = append(reply.Extra, s.addressRecord(srv.Target, in.addr))
-			}
+		if in.addr.IsValid() && !glued[srv.Target] {
+			glued[srv.Target] = true
+			reply.Extra = append(reply.Extra, s.addressRecord(srv.Target, in.addr))
 		}
 		reply.Answer = append(reply.Answer, srv)
 	}

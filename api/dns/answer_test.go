@@ -147,7 +147,7 @@ func TestOnlyTheNamedNamespacesAreServed(t *testing.T) {
 }
 
 func TestAnswersAreCutToTheSizeOfTheTransport(t *testing.T) {
-	f := startServer(t, Config{})
+	f := startServer(t, Config{UDPSize: DefaultUDPSize})
 	f.registerMany("ten", 10)
 	f.registerMany("mid", 2500)
 	for _, c := range []struct {
@@ -202,14 +202,14 @@ func TestOddQueriesGetTheirResponseCodes(t *testing.T) {
 	packet := packQuery(t, newQuery("rollcall SOA"))
 	for n := headerSize; n < len(packet); n++ {
 		var reply dns.Msg
-		answer, _ := f.server.answerPacket(packet[:n], overUDP)
+		answer, _ := f.server.answerPacket(packet[:n], remoteClient)
 		if err := reply.Unpack(answer); err != nil || reply.Rcode != dns.RcodeFormatError {
 			t.Errorf("the first %d bytes of a query: code %d, %v", n, reply.Rcode, err)
 		}
 	}
-	response, _ := f.server.answerPacket(packet, overUDP)
+	response, _ := f.server.answerPacket(packet, remoteClient)
 	for _, noQuery := range [][]byte{nil, packet[:headerSize-1], response} {
-		if answer, _ := f.server.answerPacket(noQuery, overUDP); answer != nil {
+		if answer, _ := f.server.answerPacket(noQuery, remoteClient); answer != nil {
 			t.Errorf("%x was answered", noQuery)
 		}
 	}
@@ -242,7 +242,7 @@ func BenchmarkAnswer(b *testing.B) {
 		f := startServer(b, Config{})
 		f.registerMany("web", instances)
 		packet := packQuery(b, newQuery("web.service.rollcall SRV").SetEdns0(DefaultUDPSize, false))
-		f.server.answerPacket(packet, overUDP)
+		f.server.answerPacket(packet, remoteClient)
 		for _, mode := range []string{"cached", "copied"} {
 			b.Run(fmt.Sprintf("%d/%s", instances, mode), func(b *testing.B) {
 				b.ReportAllocs()
@@ -250,7 +250,7 @@ func BenchmarkAnswer(b *testing.B) {
 					if mode == "copied" {
 						f.server.source.(*catalog).services = cache[*service]{}
 					}
-					f.server.answerPacket(packet, overUDP)
+					f.server.answerPacket(packet, remoteClient)
 				}
 			})
 		}

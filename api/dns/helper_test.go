@@ -18,6 +18,8 @@ import (
 
 const patience = time.Minute
 
+var remoteClient = client{over: overUDP, position: 1, size: DefaultUDPSize}
+
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fixture is a running server, and its node with a real replica.

@@ -160,7 +160,7 @@ func TestTheLogSaysWhyConsulNamesDoNotResolve(t *testing.T) {
 		cfg.Logger = slog.New(slog.NewTextHandler(&log, nil))
 		f := startServer(t, cfg)
 		for range 2 {
-			f.server.answerPacket(packQuery(t, newQuery("web.service.Consul A")), overUDP)
+			f.server.answerPacket(packQuery(t, newQuery("web.service.Consul A")), remoteClient)
 		}
 		if strings.Count(log.String(), want) != 1 {
 			t.Errorf("want one line with %s, got %q", want, &log)

@@ -1,11 +1,13 @@
 package dns
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net"
 	"net/netip"
+	"os"
 	"sync"
 	"time"
 
@@ -42,6 +44,9 @@ type Server struct {
 	metrics  *metrics
 	logLimit *loglimit.Limiter
 
+	machine      string // tells the clients on loopback from those of other machines
+	loopbackSize int    // replaces cfg.UDPSize for them
+
 	recursors   *recursors
 	stopLookups context.CancelFunc
 
@@ -62,6 +67,7 @@ func Listen(cfg Config) (*Server, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
+	loopbackSize := cmp.Or(cfg.UDPSize, maxUDPSize)
 	cfg = cfg.withDefaults()
 	tcp, udp, err := openPorts(cfg.Addr)
 	if err != nil {
@@ -74,7 +80,7 @@ func Listen(cfg Config) (*Server, error) {
 			"to make them mean --consul-namespace, set --dns-namespaces without default", "consul_namespace", cfg.ConsulNamespace)
 	}
 	s := &Server{
-		cfg: cfg, naming: names, self: self,
+		cfg: cfg, naming: names, self: self, machine: machineName(cfg), loopbackSize: loopbackSize,
 		source: newSource(cfg, self), metrics: newMetrics(cfg.Registry), logLimit: loglimit.New(time.Minute, 8),
 		udp: udp, tcp: tcp, conns: make(map[net.Conn]time.Time),
 		connSlots: make(chan struct{}, maxConnections), tcpSlots: make(chan struct{}, workers),
@@ -86,6 +92,14 @@ func Listen(cfg Config) (*Server, error) {
 	s.recursors.addrs, _ = parseRecursors(cfg.Recursors) // they are valid
 	s.recursors.ctx, s.stopLookups = context.WithCancel(context.Background())
 	return s, nil
+}
+
+func machineName(cfg Config) string {
+	if cfg.View != nil {
+		return cfg.View.OwnNode()
+	}
+	name, _ := os.Hostname() // without one, machines merely share their records
+	return name
 }
 
 // openPorts tries again with port 0, because a port that is free for TCP may be taken for UDP.
@@ -173,7 +187,8 @@ func (s *Server) serveUDP(running *sync.WaitGroup) {
 			time.Sleep(retryPause)
 			continue
 		}
-		if answer, later := s.answerPacket(packet[:min(n, maxQuerySize)], overUDP); later != nil {
+		from := s.udpClient(session.RemoteAddr().(*net.UDPAddr).AddrPort().Addr())
+		if answer, later := s.answerPacket(packet[:min(n, maxQuerySize)], from); later != nil {
 			running.Go(func() { later(func(answer []byte) { s.sendUDP(answer, session) }) })
 		} else {
 			s.sendUDP(answer, session)
@@ -234,7 +249,7 @@ func (s *Server) serveConnection(conn net.Conn) {
 		}
 		s.markUsed(conn)
 		s.tcpSlots <- struct{}{}
-		answer, later := s.answerPacket(packet[:n], overTCP)
+		answer, later := s.answerPacket(packet[:n], tcpClient)
 		<-s.tcpSlots
 		if later != nil { // the next queries may overtake it (RFC 7766)
 			waiting.Go(func() { later(send) })

@@ -1,7 +1,6 @@
 package dns
 
 import (
-	"math/rand/v2"
 	"net/netip"
 	"slices"
 	"strconv"
@@ -141,7 +140,7 @@ func sortEndpoints(instances []*instance) *endpoints {
 	addOnce := func(p *pool, key target, in *instance) {
 		if !seen[key] {
 			seen[key] = true
-			p.addInstance(in)
+			p.addInstance(key, in)
 		}
 	}
 	for _, ready := range []bool{true, false} { // of two equal records the ready one stays
@@ -162,42 +161,9 @@ func sortEndpoints(instances []*instance) *endpoints {
 			}
 		}
 	}
+
+	for _, p := range []*pool{&e.a, &e.aaaa, &e.cname, &e.srv} {
+		p.sortRings()
+	}
 	return e
-}
-
-// pool has the instances from which the records of an answer are drawn.
-type pool struct{ ready, unready []*instance }
-
-func (p *pool) addInstance(in *instance) {
-	if in.ready {
-		p.ready = append(p.ready, in)
-	} else {
-		p.unready = append(p.unready, in)
-	}
-}
-
-func (p *pool) isEmpty() bool { return len(p.ready)+len(p.unready) == 0 }
-
-// drawInstances returns at most limit instances in random order, the ready ones first.
-func (p *pool) drawInstances(limit int) []*instance {
-	drawn := sampleInstances(p.ready, limit)
-	return append(drawn, sampleInstances(p.unready, limit-len(drawn))...)
-}
-
-// sampleInstances does the first steps of a Fisher-Yates shuffle. It keeps the swaps in a
-// map, so the shared slice stays as it is and the cost does not depend on its length.
-func sampleInstances(from []*instance, limit int) []*instance {
-	sample := make([]*instance, min(limit, len(from)))
-	swapped := make(map[int]*instance, len(sample))
-	at := func(i int) *instance {
-		if in := swapped[i]; in != nil {
-			return in
-		}
-		return from[i]
-	}
-	for i := range sample {
-		j := i + rand.IntN(len(from)-i)
-		sample[i], swapped[j] = at(j), at(i)
-	}
-	return sample
 }

@@ -53,7 +53,7 @@ func TestTheDocumentedNumberOfTargetsFits(t *testing.T) {
 	for _, c := range []struct {
 		edns              uint16
 		records, withGlue int
-	}{{0, 10, 7}, {1232, 25, 18}} {
+	}{{0, 10, 7}, {1232, 25, 18}, {8192, 173, 129}} {
 		f := startServer(t, Config{})
 		f.apply(&registry.SetRules{Level: portTargetRules})
 		query := newQuery("web.service.rollcall SRV")

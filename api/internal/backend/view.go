@@ -17,6 +17,7 @@ type View interface {
 	// Node returns a node by its exact name. The shared node has the address self until one is registered.
 	Node(name, self string) (address string, meta map[string]string, found bool)
 	NodeNames() (names iter.Seq[string], version uint64)
+	OwnNode() string // the name of the agent's node
 }
 
 // Instance is an instance of a service in a View.

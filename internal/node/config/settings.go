@@ -142,7 +142,7 @@ func (c *Config) Settings() []Setting {
 		row("dns-namespaces", &c.DNS.Namespaces, nil, "namespaces that DNS exposes without a token; required with a secret (default: all)").ofNames(),
 		row("dns-unready", &c.DNS.Unready, dns.UnreadyOmit, "how DNS lists draining and held instances: omit or last"),
 		row("dns-recursors", &c.DNS.Recursors, nil, "resolvers, as IP or IP:port, that DNS asks for the addresses of instances that have a host name").ofNames(),
-		row("dns-udp-size", &c.DNS.UDPSize, dns.DefaultUDPSize, "maximum size of a DNS response over UDP, in bytes").as(FormSize),
+		row("dns-udp-size", &c.DNS.UDPSize, 0, "maximum size of a DNS response over UDP, in bytes; 0 means 1232, or 8192 over loopback").as(FormSize),
 		row("consul-addr", &c.Consul.Addr, "", "address to listen on for a subset of the Consul HTTP API, such as 127.0.0.1:8500; off unless set", CheckListenAddr),
 		row("consul-datacenter", &c.Consul.Datacenter, consul.DefaultDatacenter, "datacenter that the Consul API reports"),
 		row("consul-namespace", &c.Consul.Namespace, wire.DefaultNS, "namespace whose leases the Consul API exposes"),
