@@ -179,6 +179,42 @@ func TestDNSOfAnAgentEqualsThatOfAServer(t *testing.T) {
 	p.compare(names)
 }
 
+func TestDNSOverLoopbackHoldsALargeServiceAndDiffersByMachine(t *testing.T) {
+	t.Parallel()
+	p := startDNSPair(t)
+	for i := range 60 {
+		p.grant(fmt.Sprint("web", i), time.Hour, fmt.Sprintf(`"service":"web","address":"10.1.0.%d","port":80`, i))
+	}
+	var small []string // the DNS addresses of two more agents
+	for _, name := range []string{"m2", "m3"} {
+		cfg := p.cfg
+		cfg.Node, cfg.Dir, cfg.DNS.UDPSize = name, t.TempDir(), 512
+		small = append(small, start(t, cfg).dns.Addr())
+	}
+	// targets queries as HAProxy does.
+	targets := func(addr string) (names []string) {
+		awaitAll := func() bool { return strings.HasPrefix(resolve(t, "tcp", addr, "web.service SRV"), "NOERROR 60") }
+		testenv.Eventually(t, time.Minute, "DNS has all instances", awaitAll)
+		query := new(dns.Msg).SetQuestion("_web._tcp.service.consul.", dns.TypeSRV).SetEdns0(8192, false)
+		reply, _, err := (&dns.Client{Timeout: time.Minute}).Exchange(query, addr)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, rr := range reply.Answer {
+			names = append(names, rr.(*dns.SRV).Target)
+		}
+		return slices.Sorted(slices.Values(names))
+	}
+
+	if agent, server := len(targets(p.dns.Addr())), len(targets(p.serverDNS)); agent != 60 || server != 60 {
+		t.Errorf("the agent lists %d instances and the server %d, want 60", agent, server)
+	}
+	first, again, other := targets(small[0]), targets(small[0]), targets(small[1])
+	if len(first) != 10 || !slices.Equal(first, again) || slices.Equal(first, other) {
+		t.Errorf("want the same ten targets twice, and others on another machine:\n%v\n%v\n%v", first, again, other)
+	}
+}
+
 func TestDNSFallsBackOnHeldInstances(t *testing.T) {
 	t.Parallel()
 	web := config.Protection{NS: wire.DefaultNS, Service: "web", Threshold: 0.01, MinPopulation: 2, MaxHold: time.Hour, Fallback: true}

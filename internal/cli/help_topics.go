@@ -23,7 +23,7 @@ var flagTopics = map[string][]topic{
 		{"Service files", "check-config reload enable-local-script-checks"},
 		{"Containers", "docker docker-project docker-published docker-keep-listed"},
 		{"Consul API", "consul-addr consul-datacenter node-meta keep-dead"},
-		{"DNS", "dns-addr dns-zone dns-ttl dns-recursors"},
+		{"DNS", "dns-addr dns-zone dns-ttl dns-recursors dns-udp-size"},
 		{"Security", "consul-token-file allowed-hosts insecure"},
 		{"Data and logs", "data-dir log-format"},
 	},

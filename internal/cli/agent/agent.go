@@ -79,6 +79,8 @@ for a restart that nobody notices. On SIGHUP it reads --services again.`,
 	f.StringVar(&o.DNS.Zone, "dns-zone", "consul", "zone of the DNS names")
 	f.DurationVar(&o.DNS.TTL, "dns-ttl", 0, "how long resolvers may cache a response")
 	f.StringSliceVar(&o.DNS.Recursors, "dns-recursors", nil, "resolvers, as IP or IP:port, that DNS asks for the addresses of instances that have a host name")
+	f.IntVar(&o.DNS.UDPSize, "dns-udp-size", 0, "maximum size of a DNS response over UDP, in bytes; 0 means 1232, or 8192 over loopback")
+	flagparse.AcceptSize(f.Lookup("dns-udp-size"))
 	f.BoolVar(&o.insecure, "insecure", false, "serve DNS, or the Consul API without --consul-token-file, on a non-loopback address")
 	f.StringSliceVar(&o.Hosts, "allowed-hosts", nil, "other names under which clients reach the agent, separated by commas")
 	f.StringVar(&o.logFormat, "log-format", "text", "text or json")

@@ -29,6 +29,7 @@ func TestWrongFlagsSayWhatToDo(t *testing.T) {
 		"--dns-addr :8600":              "add --insecure",
 		"--dns-zone a..b":               "--dns-zone",
 		"--dns-ttl 10ms":                "whole seconds",
+		"--dns-udp-size 9KiB":           "--dns-udp-size 9216: want 512 to 8192",
 		"--docker-project=":             "docker compose ls",
 		"--log-format xml":              "text or json",
 		"--services missing.yaml":       "missing.yaml",
