@@ -73,10 +73,17 @@ func (s *Server) answerPacket(packet []byte, c client) (answer []byte, later fun
 		reply.MsgHdr = dns.MsgHdr{Id: binary.BigEndian.Uint16(packet), Response: true, Rcode: dns.RcodeFormatError}
 		return s.packReply(&reply, dns.MinMsgSize, c.over, began), nil
 	}
+	accepted := acceptedSize(&query)
 	if c.over == overUDP {
-		c.size = min(c.size, acceptedSize(&query))
+		c.size = min(c.size, accepted)
 	}
 	s.answerQuery(&reply, &query, c)
+	// HAProxy discards a response above its EDNS size even over TCP, and can do without glue.
+	// Resolvers advertise smaller sizes, and turn to TCP to get everything.
+	if accepted >= maxUDPSize && accepted < c.size && sizeWithoutGlue(&reply) <= accepted {
+		c.size = accepted
+	}
+
 	lookups := s.startLookups(&reply)
 	if !s.recursors.admitWaiter(lookups) {
 		s.addLookups(&reply, lookups)
@@ -108,6 +115,11 @@ func acceptedSize(query *dns.Msg) int {
 		return max(dns.MinMsgSize, int(opt.UDPSize()))
 	}
 	return dns.MinMsgSize
+}
+
+func sizeWithoutGlue(reply *dns.Msg) int {
+	bare := dns.Msg{Compress: true, Question: reply.Question, Answer: reply.Answer}
+	return bare.Len() + optRecordSize
 }
 
 // answerQuery fills in the reply.

@@ -183,3 +183,22 @@ func TestOnlyLoopbackHasALargerDefaultSize(t *testing.T) {
 		}
 	}
 }
+
+func TestOverTCPOnlyGlueGivesWayToTheSizeOfHAProxy(t *testing.T) {
+	for _, c := range []struct {
+		instances int
+		edns      uint16
+		allGlue   bool
+	}{{129, 8192, true}, {130, 8192, false}, {173, 8192, false}, {174, 8192, true}, {80, 4096, true}, {180, 65535, true}} {
+		f := startServer(t, Config{})
+		f.apply(&registry.SetRules{Level: portTargetRules})
+		f.registerMany("web", c.instances)
+
+		reply := f.exchange("tcp", newQuery("_web._tcp.service.rollcall SRV").SetEdns0(c.edns, false))
+		reply.Compress = true
+		glue := len(reply.Extra) - 1
+		if len(reply.Answer) != c.instances || reply.Truncated || (glue == c.instances) != c.allGlue || !c.allGlue && reply.Len() > int(c.edns) {
+			t.Errorf("%+v: %d records and %d of glue in %d bytes, TC %v", c, len(reply.Answer), glue, reply.Len(), reply.Truncated)
+		}
+	}
+}
