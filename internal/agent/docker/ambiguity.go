@@ -48,8 +48,8 @@ func (r *reading) note(name string, labels map[string]string, at endpoint) {
 		text := fmt.Sprintf("%s uses the network %s rather than %s", name, at.networks[0], strings.Join(at.networks[1:], " or "))
 		r.ambiguities = append(r.ambiguities, Ambiguity{"rollcall.network", text})
 	}
-	if tags, cuts := splitTags(labels["rollcall.tags"]); slices.Contains(cuts, possibleCut) {
-		i := slices.Index(cuts, possibleCut)
+	if tags, doubts := splitTags(labels["rollcall.tags"]); len(doubts) > 0 {
+		i := doubts[0]
 		text := fmt.Sprintf("%s has the separate tags %.120q and %.40q", name, tags[i], tags[i+1])
 		r.ambiguities = append(r.ambiguities, Ambiguity{"rollcall.tag", text})
 	}

@@ -61,10 +61,6 @@ func define(name string, labels map[string]string, at endpoint) (*catalog.Record
 			return nil, fmt.Errorf("%s is %.64q: want true or false", label, labels[label])
 		}
 	}
-	tags, err := parseTags(labels)
-	if err != nil {
-		return nil, err
-	}
 	checks := []map[string]any{}
 	if path, given := labels["rollcall.check.http"]; given {
 		if !strings.HasPrefix(path, "/") { // images have labels, too, and must not choose the host
@@ -82,7 +78,7 @@ func define(name string, labels map[string]string, at endpoint) (*catalog.Record
 		c["Interval"], c["Timeout"] = cmp.Or(labels["rollcall.check.interval"], defaultInterval), cmp.Or(labels["rollcall.check.timeout"], "0s")
 	}
 	body, _ := json.Marshal(map[string]any{ // cannot fail for these types
-		"ID": name, "Name": serviceName(name, labels), "Tags": tags,
+		"ID": name, "Name": serviceName(name, labels), "Tags": parseTags(labels),
 		"Address": at.address, "Port": at.port, "Meta": meta, "Checks": checks,
 	})
 	service, err := consul.ParseFileService(body)
