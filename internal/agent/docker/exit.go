@@ -53,7 +53,7 @@ func (x exit) judge() verdict {
 		return verdict{failure: fmt.Sprintf("out of memory (exit code %d)", x.code)}
 	case x.code != 0:
 		return verdict{failure: fmt.Sprintf("exit code %d", x.code)}
-	case x.prompted:
+	case x.prompted: // it was told to end, so its work may be unfinished
 		return verdict{}
 	case restarts && x.shortRuns >= loopRuns:
 		const loop = "exit code 0, but it keeps restarting: %d runs in a row ended within %s (restart: %s)"
@@ -113,7 +113,7 @@ func (w *Watcher) readExit(ctx context.Context, r *run, die event) exit {
 	if c.State.Status != "" { // docker update may have changed it
 		x.policy = c.HostConfig.RestartPolicy.Name
 	}
-	x.stopped = r.killed && gone && !r.AutoRemove // docker rm --force
+	x.stopped = r.killed && gone && !r.AutoRemove // docker rm --force; with --rm, that looks like docker kill
 	x.removed = r.AutoRemove || gone && r.policy == ""
 	return x
 }

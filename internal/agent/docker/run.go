@@ -75,7 +75,7 @@ func (w *Watcher) handle(ctx context.Context, e event) (err error) {
 		}
 		r.signaledAt = e.TimeNano
 		signal, _ := strconv.Atoi(attributes["signal"])
-		if r.killed = r.killed || signal == sigKill; signal == r.StopSignal {
+		if r.killed = r.killed || signal == sigKill; signal == r.StopSignal { // another signal may only ask for a reload
 			r.StoppingAt = e.TimeNano
 			w.drain(r, "The container is stopping")
 		}
