@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -70,7 +69,7 @@ func withVerbHint(check cobra.PositionalArgs, forms verbForms) cobra.PositionalA
 		switch {
 		case err == nil:
 			if drops || len(args) == 1 && slices.Contains(listVerbs, verb) { // status and info are too likely as names
-				fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: %q is an argument here, not a command: did you mean rollcall %s?\n", verb, form)
+				command.HintLine(cmd, "%q is an argument here, not a command: did you mean rollcall %s?", verb, form)
 			}
 			return nil
 		case drops, slices.Contains(listVerbs, verb), slices.Contains(showVerbs, verb):

@@ -52,7 +52,7 @@ func TestVerbAfterACommandNamesAFormThatExists(t *testing.T) {
 		checkForm(t, forms.drop)
 
 		var out, said bytes.Buffer
-		rollcall.Exec([]string{name, "list"}, &out, &said)
+		rollcall.Exec([]string{name, "list"}, &out, clitest.Terminal(t, &said))
 		if !strings.Contains(said.String(), " you mean rollcall "+forms.list+"?\n") {
 			t.Errorf("%s list: %q", name, &said)
 		}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -33,9 +34,19 @@ import (
 var rollcall = clitest.CLI(func() *cobra.Command { return NewRoot("dev") })
 
 func TestMain(m *testing.M) {
-	testscript.Main(m, map[string]func(){
-		"rollcall": func() { os.Exit(Run("", os.Args[1:], os.Stdout, os.Stderr)) },
-	})
+	testscript.Main(m, map[string]func(){"rollcall": runInScript})
+}
+
+// runInScript is the program of the scripts. After "env TERMINAL=1", its standard error passes for a terminal.
+func runInScript() {
+	var stderr io.Writer = os.Stderr
+	if os.Getenv("TERMINAL") != "" {
+		var err error
+		if stderr, err = clitest.AsTerminal(os.Stderr); err != nil {
+			panic(err)
+		}
+	}
+	os.Exit(Run("", os.Args[1:], os.Stdout, stderr))
 }
 
 // TestScripts runs the scripts in testdata/script with the real commands. Each

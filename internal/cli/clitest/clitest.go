@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/internal/cli/command"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // CLI builds a fresh root command for each command line.
@@ -40,6 +41,41 @@ func (c CLI) Run(t *testing.T, wantCode int, args ...string) (out, errOut string
 	}
 	return o.String(), e.String()
 }
+
+// RunOnTerminal is Run with a standard error that passes for a terminal, and so gets hints.
+func (c CLI) RunOnTerminal(t *testing.T, wantCode int, args ...string) (out, errOut string) {
+	t.Helper()
+	var o, e bytes.Buffer
+	if code := c.Exec(args, &o, Terminal(t, &e)); code != wantCode {
+		t.Fatalf("rollcall %s: exit code %d, want %d; stderr %q", strings.Join(args, " "), code, wantCode, e.String())
+	}
+	return o.String(), e.String()
+}
+
+// Terminal is AsTerminal until the end of a test.
+func Terminal(t *testing.T, w io.Writer) io.Writer {
+	t.Helper()
+	terminal, err := AsTerminal(w)
+	if err != nil {
+		testenv.Missing(t, "a pseudo-terminal: %v", err)
+	}
+	t.Cleanup(func() { _ = terminal.Close() })
+	return terminal
+}
+
+// AsTerminal returns a writer to w, behind which render.IsTerminal finds a pseudo-terminal.
+func AsTerminal(w io.Writer) (io.WriteCloser, error) {
+	file, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
+	return terminalWriter{Writer: w, file: file}, err
+}
+
+type terminalWriter struct {
+	io.Writer
+	file *os.File
+}
+
+func (w terminalWriter) Unwrap() io.Writer { return w.file }
+func (w terminalWriter) Close() error      { return w.file.Close() }
 
 // FakeNode returns the answers that a test gives it, and records the requests.
 type FakeNode struct {

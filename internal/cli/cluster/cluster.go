@@ -43,7 +43,7 @@ func newStatusCmd() *cobra.Command {
 				}
 			}
 			err = c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error {
-				defer explainNodes(cmd.ErrOrStderr(), status)
+				defer explainNodes(cmd, status)
 				return printCluster(w, status, wide)
 			})
 			if err == nil && status.Leader == "" {
@@ -114,7 +114,7 @@ func printCluster(w io.Writer, c *wire.Cluster, wide bool) error {
 }
 
 // explainNodes says what the table cannot show about the nodes without a vote.
-func explainNodes(w io.Writer, c *wire.Cluster) {
+func explainNodes(cmd *cobra.Command, c *wire.Cluster) {
 	if c.Leader == "" {
 		return
 	}
@@ -126,11 +126,11 @@ func explainNodes(w io.Writer, c *wire.Cluster) {
 		switch {
 		case n.LostVoterData: // printCluster explains it
 		case n.DiskFull && isBehind && (joining || n.Role == "edge"):
-			fmt.Fprintf(w, "rollcall: %s has stopped replicating and refuses clients: free or enlarge its disk\n", id)
+			cmd.PrintErrf("rollcall: %s has stopped replicating and refuses clients: free or enlarge its disk\n", id)
 		case joining && n.Gossip == "alive":
-			fmt.Fprintf(w, "rollcall: joining means that %s has no vote: it is a spare, or is still catching up\n", id)
+			command.HintLine(cmd, "joining means that %s has no vote: it is a spare, or is still catching up", id)
 		case joining:
-			fmt.Fprintf(w, "rollcall: joining means that %s has no vote: it was a spare, or has lost its vote while away; start it, or run rollcall cluster remove %s\n", id, id)
+			cmd.PrintErrf("rollcall: joining means that %s has no vote: it was a spare, or has lost its vote while away; start it, or run rollcall cluster remove %s\n", id, id)
 		}
 	}
 }

@@ -77,10 +77,14 @@ func TestStatusExplainsNodesWithoutAVote(t *testing.T) {
 		`"role":"voter","gossip":"dead"`:                                       "",
 	} {
 		clitest.StartFake(t, map[string]string{"GET /v1/cluster": `{"cluster_id":"c1","leader":"n1","nodes":[{"id":"n4",` + node + `}]}`})
-		if out, note := rollcall.Run(t, 0, "cluster", "status"); !strings.Contains(note, want) || want == "" && note != "" || strings.Contains(out, "rollcall:") {
+		if out, note := rollcall.RunOnTerminal(t, 0, "cluster", "status"); !strings.Contains(note, want) || want == "" && note != "" || strings.Contains(out, "rollcall:") {
 			t.Errorf("%s: stdout %q, stderr %q", node, out, note)
 		}
-		if _, note := rollcall.Run(t, 0, "cluster", "status", "-o", "json"); note != "" {
+		isFault := want != "" && !strings.Contains(want, "is a spare")
+		if _, note := rollcall.Run(t, 0, "cluster", "status"); (note != "") != isFault {
+			t.Errorf("%s in a pipe: stderr %q", node, note)
+		}
+		if _, note := rollcall.RunOnTerminal(t, 0, "cluster", "status", "-o", "json"); note != "" {
 			t.Errorf("%s as JSON: stderr %q", node, note)
 		}
 	}

@@ -22,10 +22,17 @@ const (
 	maxHintNames = 8
 )
 
-// Hint prints the lines that find returns on standard error, where a released table would mislead without them.
-// find returns none if a request fails, as it does with an older node. -o json has no hints.
-func (o *Output) Hint(cmd *cobra.Command, find func(ctx context.Context) []string) {
-	if o.WantsJSON() {
+// ShowsHints reports whether a command prints hints: only to a terminal, because cron mails standard error and
+// scripts read it, and never with -o json. A hint helps to read a result. A warning reports a fault, and is always printed.
+func ShowsHints(cmd *cobra.Command) bool {
+	format := cmd.Flag("output")
+	return render.IsTerminal(cmd.ErrOrStderr()) && (format == nil || format.Value.String() != "json")
+}
+
+// Hint prints the lines that find returns on standard error. It calls find only if the command shows hints.
+// find returns none if a request fails, as it does with an older node.
+func Hint(cmd *cobra.Command, find func(ctx context.Context) []string) {
+	if !ShowsHints(cmd) {
 		return
 	}
 
@@ -39,6 +46,11 @@ func (o *Output) Hint(cmd *cobra.Command, find func(ctx context.Context) []strin
 	for _, line := range lines {
 		fmt.Fprintln(cmd.ErrOrStderr(), "rollcall:", render.Printable(line))
 	}
+}
+
+// HintLine is Hint for a line that needs no request.
+func HintLine(cmd *cobra.Command, format string, args ...any) {
+	Hint(cmd, func(context.Context) []string { return []string{fmt.Sprintf(format, args...)} })
 }
 
 // JoinSome lists the first names, and counts the others.

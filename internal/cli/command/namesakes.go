@@ -47,9 +47,9 @@ func (r *Client) Namesakes(ctx context.Context, ns, name string, kinds ...string
 }
 
 // SuggestNamespace is for a lookup that has found nothing. It returns a question if only other namespaces have
-// things with one of these names. It returns "" if the user or the token has chosen the namespace, and for -o json.
+// things with one of these names. The question is a hint, also after an error.
 func (c *Remote) SuggestNamespace(cmd *cobra.Command, r *Client, names []string, kinds ...string) string {
-	if c.ClusterWide || cmd.Flags().Changed("ns") || c.ChosenNamespace() != "" || c.WantsJSON() {
+	if c.ClusterWide || c.ChosenNamespace() != "" || !ShowsHints(cmd) {
 		return ""
 	}
 

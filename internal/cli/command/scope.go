@@ -18,36 +18,34 @@ const maxHintNamespaces = 100
 
 // HintAtScope says that a list of so many rows covers only one namespace: if the token has chosen it, or if other
 // namespaces have things of these kinds, or of any kind without kinds. Nodes name only the namespaces that the token
-// covers. A script that names its namespace gets no hint, since cron would mail it, unless the name looks mistyped.
+// covers.
 func (c *Remote) HintAtScope(cmd *cobra.Command, r *Client, rows int, kinds ...string) {
-	named := cmd.Flags().Changed("ns")
-	if named && rows > 0 || c.choice.current() != "" {
+	if c.choice.current() != "" {
 		c.HintAtChoice(cmd)
 		return
 	}
 
-	c.Hint(cmd, func(ctx context.Context) []string {
-		others, unused := r.otherNamespaces(ctx, c.NS, kinds)
-		if len(others) == 0 && rows == 0 && !named { // the token may hide the namespace that has the rows
+	Hint(cmd, func(ctx context.Context) []string {
+		switch others := r.otherNamespaces(ctx, c.NS, kinds); {
+		case len(others) > 0:
+			return []string{fmt.Sprintf("this covers only namespace %s; --ns selects another: %s", c.NS, JoinSome(others))}
+		case rows == 0: // the token may hide the namespace that has the rows
 			return describeBinding(c.tokenNamespaces(ctx))
 		}
-		if len(others) == 0 || named && !unused {
-			return nil
-		}
-		return []string{fmt.Sprintf("this covers only namespace %s; --ns selects another: %s", c.NS, JoinSome(others))}
+		return nil
 	})
 }
 
 // HintAtChoice names the namespace if the token has chosen it.
 func (c *Remote) HintAtChoice(cmd *cobra.Command) {
 	if ns := c.choice.current(); ns != "" {
-		c.Hint(cmd, func(context.Context) []string { return describeBinding([]string{ns}) })
+		Hint(cmd, func(context.Context) []string { return describeBinding([]string{ns}) })
 	}
 }
 
 // HintAtBinding says that a list of all namespaces has only those of the token.
 func (c *Remote) HintAtBinding(cmd *cobra.Command) {
-	c.Hint(cmd, func(ctx context.Context) []string { return describeBinding(c.tokenNamespaces(ctx)) })
+	Hint(cmd, func(ctx context.Context) []string { return describeBinding(c.tokenNamespaces(ctx)) })
 }
 
 func describeBinding(namespaces []string) []string {
@@ -60,9 +58,8 @@ func describeBinding(namespaces []string) []string {
 	return []string{"the token covers only the namespaces " + JoinSome(namespaces)}
 }
 
-// otherNamespaces describes the namespaces besides ns that have things of these kinds. unused reports that ns may be
-// mistyped: it is not the default one, and the node does not know it.
-func (r *Client) otherNamespaces(ctx context.Context, ns string, kinds []string) (others []string, unused bool) {
+// otherNamespaces describes the namespaces besides ns that have things of these kinds.
+func (r *Client) otherNamespaces(ctx context.Context, ns string, kinds []string) (others []string) {
 	query := url.Values{"things": {"true"}, "limit": {strconv.Itoa(maxHintNamespaces)}}
 	list, _, err := RequestJSON[wire.Namespaces](ctx, r, Request{Path: wire.PathNamespaces, Query: query})
 	if clientsdk.CodeOf(err) == wire.CodeInvalidRequest { // an older node counts only leases
@@ -70,21 +67,19 @@ func (r *Client) otherNamespaces(ctx context.Context, ns string, kinds []string)
 		list, _, err = RequestJSON[wire.Namespaces](ctx, r, Request{Path: wire.PathNamespaces, Query: query})
 	}
 	if err != nil {
-		return nil, false
+		return nil
 	}
 
-	unused = ns != wire.DefaultNS && len(list.Namespaces) == list.Total
 	for _, n := range list.Namespaces {
 		switch used, trouble := countThings(n, kinds); {
 		case n.NS == ns:
-			unused = false
 		case trouble > 0:
 			others = append(others, fmt.Sprintf("%s (%d in trouble)", n.NS, trouble))
 		case used:
 			others = append(others, n.NS)
 		}
 	}
-	return others, unused
+	return others
 }
 
 // countThings reports whether a namespace has things of these kinds, and how many of them need attention.

@@ -230,7 +230,7 @@ func (c *expectCommand) printTable(cmd *cobra.Command, result any, list []wire.E
 		list[i].Subject.Name, hints = command.LockCell(x.Subject.Name, x.LockName, hints)
 	}
 
-	defer c.Hint(cmd, func(context.Context) []string { return hints })
+	defer command.Hint(cmd, func(context.Context) []string { return hints })
 	return c.Print(cmd.OutOrStdout(), result, func(w io.Writer, _ bool) error { return printExpectations(w, list) })
 }
 

@@ -96,7 +96,7 @@ func (c *listCommand) run(cmd *cobra.Command, r *command.Client, args []string) 
 	} else {
 		things, err := r.ListThings(cmd.Context(), url.Values{"name": args})
 		if c.service == "" && len(list.Incidents) == list.Total {
-			defer c.Hint(cmd, func(ctx context.Context) []string {
+			defer command.Hint(cmd, func(ctx context.Context) []string {
 				return append(hintAtOtherIncidents(things, list), hintAtJobs(ctx, r, args[0])...)
 			})
 		}

@@ -17,9 +17,9 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
-// findMatches names what a silence matches among all that the cluster knows, so that a typo shows. For a machine,
-// the note says which jobs and commands that includes. Without a match, it may say why there cannot be one.
-func findMatches(ctx context.Context, r *command.Client, s *wire.Silence) (found []string, note string, _ error) {
+// findMatches names what a silence matches among all that the cluster knows, so that a typo shows. With hints, the
+// note says which jobs and commands a machine includes. Without a match, it may say why there cannot be one.
+func findMatches(ctx context.Context, r *command.Client, s *wire.Silence, hints bool) (found []string, note string, _ error) {
 	known, declared, err := findSubjects(ctx, r, s)
 	if err != nil {
 		return nil, "", err
@@ -54,7 +54,7 @@ func findMatches(ctx context.Context, r *command.Client, s *wire.Silence) (found
 		}
 	}
 
-	if isMachine || len(found) == 0 {
+	if isMachine && hints || len(found) == 0 {
 		on, err := findOnHost(ctx, r, s, open.Incidents)
 		if len(found) == 0 && on.host != "" {
 			found, isMachine = append(found, wire.SubjectMachine+" "+on.host), true
@@ -62,7 +62,7 @@ func findMatches(ctx context.Context, r *command.Client, s *wire.Silence) (found
 		if len(found) == 0 && err != nil {
 			return nil, "", err
 		}
-		if isMachine && err == nil {
+		if isMachine && hints && err == nil {
 			note = on.describe()
 		}
 	}

@@ -137,7 +137,7 @@ func (c *silenceCommand) set(cmd *cobra.Command, r *command.Client, want *wire.N
 		shown.Name = name // which may be stored as its key
 	}
 	text := "Silenced " + describeTimes(&shown) + ".\n"
-	switch found, note, err := findMatches(cmd.Context(), r, s); {
+	switch found, note, err := findMatches(cmd.Context(), r, s, command.ShowsHints(cmd)); {
 	case err != nil:
 		defer fmt.Fprintf(cmd.ErrOrStderr(), "rollcall: the silence is set, but what it matches is unknown: %v\n", err)
 	case len(found) == 0 && note != "":

@@ -53,6 +53,23 @@ func TestOnceNamesTheWinnerOnATerminal(t *testing.T) {
 	}
 }
 
+func TestARetryAfterASuccessIsSilentInAPipe(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusPreconditionFailed)
+		_, _ = io.WriteString(w, `{"status":412,"code":"id_taken","detail":"db1 ran it","result":"ok","retry":true}`)
+	}))
+	defer node.Close()
+
+	args := []string{"ping", "job", "--once", "--addr", node.URL, "--", "false"}
+	if _, said := rollcall.Run(t, 0, args...); said != "" {
+		t.Errorf("in a pipe: %q", said)
+	}
+	if _, said := rollcall.RunOnTerminal(t, 0, args...); said != "rollcall: db1 ran it, and has succeeded; leave out --once to run it again\n" {
+		t.Errorf("on a terminal: %q", said)
+	}
+}
+
 func TestPingLeavesOutTheHostThatAnOlderNodeHasNoSpaceFor(t *testing.T) {
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if !r.URL.Query().Has("meta.rollcall_host") {

@@ -104,7 +104,7 @@ func (c *pingCommand) claim(cmd *cobra.Command, id, runID string) (won bool, _ e
 	if !ok || !clientsdk.IsTaken(err) {
 		return false, fmt.Errorf("%s was not run, because --once could not claim the run: %w", id, err)
 	}
-	if why := whySkipped(p, render.IsTerminal(cmd.ErrOrStderr())); why != "" {
+	if why := whySkipped(p, command.ShowsHints(cmd)); why != "" {
 		fmt.Fprintf(c.errOut, "rollcall: %s%s\n", render.Printable(p.Detail), why)
 	}
 	return false, nil

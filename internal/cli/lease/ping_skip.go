@@ -34,18 +34,18 @@ func isOrphaned(runID string) bool {
 	return errors.Is(process.Signal(syscall.Signal(0)), os.ErrProcessDone)
 }
 
-// whySkipped returns the end of the sentence that explains a refused claim. It is empty for a machine that has
-// only lost the race, because cron would mail it.
-func whySkipped(p *wire.Problem, onTerminal bool) string {
+// whySkipped returns the end of the sentence that explains a refused claim. If the other run has succeeded
+// or has only won the race, all is well, so the sentence is a hint.
+func whySkipped(p *wire.Problem, hints bool) string {
 	switch {
 	case p.Result == wire.RunFailed:
 		return ", and has failed; it is not run again without --retry-failed"
 	case p.Result == wire.RunHung, p.Result == wire.RunUnknown, p.Result == wire.RunRunning && (p.Retry || isOrphaned(p.RunID)):
 		return ", and has reported no result; it is not run again, since it may still be at work"
+	case !hints:
+		return ""
 	case p.Retry:
 		return ", and has succeeded; leave out --once to run it again"
-	case onTerminal:
-		return "; leave out --once to run it anyway"
 	}
-	return ""
+	return "; leave out --once to run it anyway"
 }

@@ -54,7 +54,7 @@ func (c *mailboxCommand) countMessages(cmd *cobra.Command, r *command.Client, ar
 	if m.Pending+m.Dead == 0 {
 		defer c.HintAtNamesakes(cmd, r, m.ID)
 	}
-	defer c.Hint(cmd, func(ctx context.Context) []string { return hintAtOwner(ctx, r, c.Namespace(), m) })
+	defer command.Hint(cmd, func(ctx context.Context) []string { return hintAtOwner(ctx, r, c.Namespace(), m) })
 	return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error {
 		oldest := ""
 		if m.Pending > 0 {

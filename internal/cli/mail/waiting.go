@@ -52,7 +52,7 @@ func (c *waitingCommand) listMessages(cmd *cobra.Command, r *command.Client, arg
 	}
 	command.WarnOfStaleness(cmd.ErrOrStderr(), pages.Header)
 
-	defer c.Hint(cmd, func(ctx context.Context) []string {
+	defer command.Hint(cmd, func(ctx context.Context) []string {
 		return hintAtMailbox(ctx, r, c.Namespace(), args[0], len(all.Messages))
 	})
 	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, _ bool) error { return printWaiting(w, all.Messages...) })

@@ -97,7 +97,7 @@ func (c *aliveCommand) listAlive(cmd *cobra.Command, r *command.Client, args []s
 		return err
 	}
 
-	c.Hint(cmd, func(ctx context.Context) []string {
+	command.Hint(cmd, func(ctx context.Context) []string {
 		switch {
 		case c.pastMoment.isSet():
 		case cmp.Or(args...) != "" && areAllPinged(all.Alive):

@@ -12,7 +12,7 @@ func TestAliveTellsAFailingCheckFromPlannedWork(t *testing.T) {
 	clitest.StartFake(t, map[string]string{
 		"GET /v1/alive": `{"alive":[{"id":"a","state":"draining","check":{"status":"critical","output":"refused"}},{"id":"b","state":"draining"}]}`,
 	})
-	if _, hint := rollcall.Run(t, exit.Done, "alive"); !strings.Contains(hint, "unhealthy, and draining because a check fails: a;") {
+	if _, hint := rollcall.RunOnTerminal(t, exit.Done, "alive"); !strings.Contains(hint, "unhealthy, and draining because a check fails: a;") {
 		t.Errorf("the hint is %q", hint)
 	}
 
@@ -36,12 +36,30 @@ func TestOlderNodeCausesNoHintAndNoError(t *testing.T) {
 		"GET /v1/alive":    `{"alive":[]}`,
 	})
 	for _, line := range []string{"services", "services -o wide", "owners -o wide"} {
-		if _, errOut := rollcall.Run(t, exit.Done, strings.Fields(line)...); errOut != "" {
+		if _, errOut := rollcall.RunOnTerminal(t, exit.Done, strings.Fields(line)...); errOut != "" {
 			t.Errorf("%s: %q", line, errOut)
 		}
 	}
 
-	if _, errOut := rollcall.Run(t, exit.NotAlive, "alive", "web"); errOut != "rollcall: nobody is alive in web\n" {
+	if _, errOut := rollcall.RunOnTerminal(t, exit.NotAlive, "alive", "web"); errOut != "rollcall: nobody is alive in web\n" {
 		t.Errorf("alive: %q", errOut)
+	}
+}
+
+func TestAHintThatNobodySeesCostsNoRequest(t *testing.T) {
+	for line, code := range map[string]int{"services": exit.Done, "owners": exit.Done, "locks": exit.Done, "locks job": exit.Done, "alive web": exit.NotAlive} {
+		node := clitest.StartFake(t, map[string]string{
+			"GET /v1/services":  `{"services":[{"service":"web","alive":1}]}`,
+			"GET /v1/owners":    `{"owners":[]}`,
+			"GET /v1/locks":     `{"locks":[]}`,
+			"GET /v1/locks/job": `{"name":"job"}`,
+			"GET /v1/alive":     `{"alive":[]}`,
+		})
+		if rollcall.Run(t, code, strings.Fields(line)...); len(node.RequestLines()) != 1 {
+			t.Errorf("%s in a pipe: %q", line, node.RequestLines())
+		}
+		if rollcall.RunOnTerminal(t, code, strings.Fields(line)...); len(node.RequestLines()) <= 2 {
+			t.Errorf("%s on a terminal looks for no hint", line)
+		}
 	}
 }

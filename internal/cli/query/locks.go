@@ -75,7 +75,7 @@ func (c *locksCommand) run(cmd *cobra.Command, r *command.Client, args []string)
 
 	if len(lock.Holders) == 0 {
 		defer c.HintAtNamesakes(cmd, r, args[0], thing.Lock)
-		defer c.Hint(cmd, func(ctx context.Context) []string { return hintAtTroubledLocks(ctx, r, args[0]) })
+		defer command.Hint(cmd, func(ctx context.Context) []string { return hintAtTroubledLocks(ctx, r, args[0]) })
 	}
 	return c.Print(cmd.OutOrStdout(), body, lockPrinter(args[0], lock))
 }
@@ -108,7 +108,7 @@ func (c *locksCommand) list(cmd *cobra.Command, r *command.Client) error {
 	defer c.HintAtScope(cmd, r, len(all.Locks), thing.Lock)
 
 	var hints []string
-	defer c.Hint(cmd, func(ctx context.Context) []string { return append(hintAtTroubledLocks(ctx, r, ""), hints...) })
+	defer command.Hint(cmd, func(ctx context.Context) []string { return append(hintAtTroubledLocks(ctx, r, ""), hints...) })
 
 	return c.Print(cmd.OutOrStdout(), pages.Result(all), func(w io.Writer, wide bool) error {
 		const maxShown = 3

@@ -54,7 +54,7 @@ func (c *servicesCommand) listServices(cmd *cobra.Command, r *command.Client, _ 
 		return err
 	}
 
-	c.Hint(cmd, func(ctx context.Context) []string {
+	command.Hint(cmd, func(ctx context.Context) []string {
 		if !c.WantsWide() {
 			kinds = fetchRowKinds(ctx, r, all.Services, url.Values{})
 		}

@@ -123,7 +123,7 @@ func (c *statusCommand) list(cmd *cobra.Command, r *command.Client, kind string)
 	if c.WantsJSON() {
 		err = finishDocument(out, v, listed == 0)
 	} else if listed == 0 {
-		fmt.Fprintln(cmd.ErrOrStderr(), "rollcall:", c.explainEmptyList(kind))
+		command.HintLine(cmd, "%s", c.explainEmptyList(kind))
 	}
 	if !c.everywhere {
 		c.HintAtScope(cmd, r, listed, strings.Fields(kind)...)
