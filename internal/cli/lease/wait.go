@@ -23,6 +23,8 @@ const waitPoll = 250 * time.Millisecond
 type waitCommand struct {
 	command.Remote
 	within, steady time.Duration
+	replaces       []string // nil once their ports have been probed
+	needsPort      bool     // one of replaces listens
 }
 
 // awaited is an id that rollcall wait polls.
@@ -31,6 +33,7 @@ type awaited struct {
 	lease  *wire.Lease // the latest one, also if it has ended; nil if there was none
 	polled bool
 	since  time.Time // since when that lease gets traffic; zero if it gets none
+	closed bool      // the lease is alive, but nothing listens on its port
 }
 
 func newWaitCmd() *cobra.Command {
@@ -45,6 +48,7 @@ the instances that they replace. The exit code is 3 if one of them dies during t
 	}, c.run)
 	cmd.Flags().DurationVar(&c.within, "within", 2*time.Minute, "how long to wait at most")
 	cmd.Flags().DurationVar(&c.steady, "steady", 3*time.Second, "how long each id must stay alive, so that load balancers have found it")
+	cmd.Flags().StringArrayVar(&c.replaces, "replaces", nil, "an old instance's `ID`; if its port accepts connections, also wait for the new ports (repeatable)")
 	return cmd
 }
 
@@ -64,11 +68,14 @@ func (c *waitCommand) run(cmd *cobra.Command, r *command.Client, ids []string) e
 	for {
 		pending, err := c.pollAll(ctx, r, all)
 		switch {
-		case err == nil && pending == "":
+		case err == nil && pending == nil:
 			return c.printAlive(cmd, all)
+		case err == nil && pending.closed:
+			obstacle = exit.NotAlivef("%s has not listened on %s within %s, as the instances that it replaces do",
+				pending.id, render.Printable(clientsdk.ReadyAddress(pending.lease)), render.Duration(c.within))
 		case err == nil:
 			obstacle = exit.NotAlivef("%s has not been alive for %s within %s; rollcall why %s says more",
-				pending, render.Duration(c.steady), render.Duration(c.within), command.ShellWord(pending)+command.NSFlag(c.Namespace()))
+				pending.id, render.Duration(c.steady), render.Duration(c.within), command.ShellWord(pending.id)+command.NSFlag(c.Namespace()))
 		case ctx.Err() != nil: // the previous poll's obstacle explains more than the timeout
 			obstacle = cmp.Or(obstacle, err)
 		case clientsdk.IsRetryable(err):
@@ -83,36 +90,56 @@ func (c *waitCommand) run(cmd *cobra.Command, r *command.Client, ids []string) e
 	}
 }
 
-// pollAll returns the first id that is not steady yet, or "".
-func (c *waitCommand) pollAll(ctx context.Context, r *command.Client, all []awaited) (pending string, _ error) {
+// pollAll returns the first id that is not steady yet, or nil.
+func (c *waitCommand) pollAll(ctx context.Context, r *command.Client, all []awaited) (pending *awaited, _ error) {
+	if err := c.probeReplaced(ctx, r); err != nil {
+		return nil, err
+	}
+
 	for i := range all {
 		a := &all[i]
-		if err := a.poll(ctx, r); err != nil {
-			return "", err
+		if err := a.poll(ctx, r, c.needsPort); err != nil {
+			return nil, err
 		}
 		if a.since.IsZero() || time.Since(a.since) < c.steady {
-			pending = cmp.Or(pending, a.id)
+			pending = cmp.Or(pending, a)
 		}
 	}
 	return pending, nil
 }
 
+// probeReplaced sets needsPort. A port alone says too little: a worker may have that of its image, and never listen.
+func (c *waitCommand) probeReplaced(ctx context.Context, r *command.Client) error {
+	for _, id := range c.replaces {
+		l, err := fetchLiveLease(ctx, r, id)
+		if l == nil && !clientsdk.IsNotFound(err) {
+			return err
+		}
+		c.needsPort = c.needsPort || err == nil && probePort(ctx, l) == portOpen
+	}
+	c.replaces = nil
+	return nil
+}
+
 // poll reads the lease again. A death that the first poll finds may be that of an earlier
 // holder of the id, so only a later one is an error.
-func (a *awaited) poll(ctx context.Context, r *command.Client) error {
+func (a *awaited) poll(ctx context.Context, r *command.Client, needsPort bool) error {
 	l, err := fetchLiveLease(ctx, r, a.id)
 	if l == nil && !clientsdk.IsNotFound(err) {
 		return err
 	}
 
 	old, first := cmp.Or(a.lease, &wire.Lease{}), !a.polled
-	a.lease, a.polled = l, true
+	a.lease, a.polled, a.closed = l, true, false
 	switch {
 	case l != nil && l.State == "alive":
-		if a.since.IsZero() || l.Epoch != old.Epoch {
-			a.since = time.Now()
+		if !a.since.IsZero() && l.Epoch == old.Epoch {
+			return nil
 		}
-		return nil
+		if a.closed = needsPort && probePort(ctx, l) == portClosed; !a.closed {
+			a.since = time.Now()
+			return ctx.Err() // an interrupted probe says nothing
+		}
 	case l != nil && l.Certificate.Died() && !first && (old.Certificate == nil || old.Certificate.Epoch != l.Certificate.Epoch):
 		return exit.NotAlivef("%s has died: %s", a.id, render.Printable(cmp.Or(l.Certificate.Reason, l.Certificate.Cause)))
 	}

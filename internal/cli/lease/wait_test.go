@@ -2,8 +2,10 @@ package lease
 
 import (
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"path"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -58,6 +60,67 @@ func TestWaitFollowsItsIDs(t *testing.T) {
 			args := strings.Fields("wait web-0 web-1 --addr " + serveStates(t, strings.Fields(tc.states)) + " " + tc.flags)
 			if out, errOut := rollcall.Run(t, tc.code, args...); !strings.Contains(out+errOut, tc.says) {
 				t.Errorf("got %q and %q, want %q", out, errOut, tc.says)
+			}
+		})
+	}
+}
+
+// servePorts responds with a lease for each kind of port, whose id says what happens to a connection.
+func servePorts(t *testing.T) (url string) {
+	// listen hangs up on the first connections, as Docker's proxy does while its container starts.
+	listen := func(hangUps int32) int {
+		var connections atomic.Int32
+		server := httptest.NewUnstartedServer(http.NotFoundHandler())
+		server.Config.ConnState = func(conn net.Conn, state http.ConnState) {
+			if state == http.StateNew && connections.Add(1) <= hangUps {
+				conn.Close()
+			}
+		}
+		server.Start()
+		t.Cleanup(server.Close)
+		return server.Listener.Addr().(*net.TCPAddr).Port
+	}
+	ports := map[string]int{"accepts": listen(0), "starts": listen(2), "hangs-up": listen(1000), "portless": 0}
+
+	// The port of a client's connection stays taken, and nothing listens on it.
+	client, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", ports["accepts"]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { client.Close() })
+	ports["refuses"] = client.LocalAddr().(*net.TCPAddr).Port
+
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		id := path.Base(r.URL.Path)
+		if port, known := ports[id]; known {
+			fmt.Fprintf(w, `{"state": "alive", "epoch": 9, "address": "127.0.0.1", "port": %d}`, port)
+		} else if id == "dead" { // another instance has its address by now
+			fmt.Fprintf(w, `{"state": "left", "address": "127.0.0.1", "port": %d, "certificate": {"cause": "left"}}`, ports["accepts"])
+		} else {
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusNotFound)
+			fmt.Fprintf(w, `{"status": 404, "code": %q}`, wire.CodeLeaseNotFound)
+		}
+	}))
+	t.Cleanup(server.Close)
+	return server.URL
+}
+
+func TestWaitNeedsAPortOnlyIfAReplacedInstanceListens(t *testing.T) {
+	for args, code := range map[string]int{
+		"refuses":                     exit.Done,
+		"starts --replaces accepts":   exit.Done,
+		"portless --replaces accepts": exit.Done,
+		"refuses --replaces refuses --replaces portless --replaces dead --replaces unknown": exit.Done,
+
+		"refuses --replaces dead --replaces accepts --replaces refuses --within 3s": exit.NotAlive,
+		"hangs-up --replaces accepts --within 3s":                                   exit.NotAlive,
+	} {
+		t.Run(args, func(t *testing.T) {
+			t.Parallel()
+			_, errOut := rollcall.Run(t, code, strings.Fields("wait --steady 0 --addr "+servePorts(t)+" "+args)...)
+			if code != exit.Done && !strings.Contains(errOut, "has not listened on 127.0.0.1:") {
+				t.Errorf("the error does not name the port: %s", errOut)
 			}
 		})
 	}
