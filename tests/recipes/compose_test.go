@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -31,6 +32,11 @@ var composeRow = row{
 		{name: "deploy_with_old_compose", run: onOldCompose((*example).deploy)},
 		{name: "deploy_after_a_kill", run: onNewCompose((*example).deployAfterKill)},
 		{name: "deploy_after_a_kill_with_old_compose", run: onOldCompose((*example).deployAfterKill)},
+		{name: "deploy_without_a_check", run: onNewCompose((*example).deployWithoutCheck)},
+		{name: "deploy_with_a_check_label", run: onNewCompose((*example).deployWithCheckLabel)},
+		{name: "deploy_with_published_ports", run: onNewCompose((*example).deployPublished)},
+		{name: "deploy_without_an_open_port", run: onNewCompose((*example).deployWithoutOpenPort)},
+		{name: "hung_release_without_a_check", run: onNewCompose((*example).hungReleaseWithoutCheck)},
 		{name: "crash", run: onNewCompose((*example).crash)},
 		{name: "broken_release", run: onNewCompose((*example).brokenRelease)},
 		{name: "broken_release_with_old_compose", run: onOldCompose((*example).brokenRelease)},
@@ -56,7 +62,7 @@ func onNewCompose(event func(*example)) func(*site) {
 }
 
 // An example is the Compose example with two replicas, on a machine that also has the balancers.
-// Its images are web:good, web:slow, web:broken and web:hung.
+// Its images are web:good, web:slow, web:slower, web:broken and web:hung.
 type example struct {
 	*site
 	engine    *engine
@@ -78,7 +84,7 @@ func startExample(s *site, compose int) *example {
 	s.run(fmt.Sprintf(`mkdir -p %[1]s/tree/data && cp %[2]s/bin/rollcall %[1]s/tree/
 		docker build --quiet --tag rollcall:local --target prebuilt --file %[2]s/Dockerfile %[1]s/tree
 		image() { tar -C image -c . | docker import -c 'CMD ["/bin/web"]' -c 'EXPOSE 80' -c "ENV PATH=/bin PORT=80 $2" - web:$1; }
-		image good; image slow START_SECONDS=5; image broken BROKEN=1; image hung START_SECONDS=9999`, m.Dir, root))
+		image good; image slow START_SECONDS=5; image slower START_SECONDS=25; image broken BROKEN=1; image hung START_SECONDS=9999`, m.Dir, root))
 	s.Cleanup(func() {
 		if s.Failed() {
 			out, _ := s.command("docker ps -a; docker logs --tail 40 $(docker ps -aqf name=agent)").CombinedOutput()
@@ -169,6 +175,87 @@ func (e *example) deployAfterKill() {
 	if got := e.inspectReplicas("{{.Config.Image}}"); len(got) != 1 {
 		e.Errorf("the replicas are %s, want one", got)
 	}
+}
+
+// noCheck removes the example's health check.
+const noCheck = "healthcheck: {test: [NONE]}"
+
+// restartWith starts replicas of web:good with more settings for web, and with more YAML after them.
+// It returns the beginning of a script that uses these.
+func (e *example) restartWith(replicas int, settings, more string) (prefix string) {
+	override := writeFile(e.T, e.engine.Dir, "override.yaml", "services:\n  web: {"+settings+"}\n"+more)
+	prefix = "export COMPOSE_FILE=compose.yaml:" + override + "; "
+	e.sh(fmt.Sprintf("docker compose rm -sf web; %s docker compose up -d --scale web=%d", prefix, replicas))
+	e.run("rollcall wait " + strings.ReplaceAll(strings.Join(e.inspectReplicas("{{.Name}}@docker"), " "), "/", ""))
+	return prefix
+}
+
+func (e *example) expectImages(image string, replicas int) {
+	e.Helper()
+	if got := e.inspectReplicas("{{.Config.Image}}"); !slices.Equal(got, slices.Repeat([]string{image}, replicas)) {
+		e.Errorf("the replicas are %s, want %d of %s", got, replicas, image)
+	}
+}
+
+// deploySlowly deploys a release that needs 25 s to listen, under traffic.
+func (e *example) deploySlowly(replicas int, settings string) {
+	prefix := e.restartWith(replicas, settings, "")
+	traffic := e.startTraffic(e.balancers)
+	e.sh(prefix + "WEB_IMAGE=web:slower " + e.files + "/deploy")
+
+	e.expectImages("web:slower", replicas)
+	e.expectNoIncident()
+	traffic.expectNoFailure()
+}
+
+// deployWithoutCheck relies on retries while the new replica is listed too early. With more replicas, Traefik's can run out.
+func (e *example) deployWithoutCheck() { e.deploySlowly(1, noCheck) }
+
+func (e *example) deployWithCheckLabel() {
+	e.deploySlowly(3, "healthcheck: {test: [NONE], start_period: 2m}, labels: [rollcall.check.tcp=true]")
+}
+
+// deployPublished registers ports on which Docker's proxy listens before the container does.
+func (e *example) deployPublished() {
+	agent := "  agent: {command: agent --addr rollcall --node docker --data-dir /data --docker-project docker --docker-published " +
+		"--docker-keep-listed --ttl 1m --consul-addr :8500 --advertise 10.86.0.1 --insecure}\n"
+	prefix := e.restartWith(2, noCheck+", ports: ['80']", agent)
+	e.sh(prefix + "WEB_IMAGE=web:slower " + e.files + "/deploy")
+
+	e.expectImages("web:slower", 2)
+	addresses, err := e.listed()
+	check(e, err)
+	for _, address := range addresses {
+		if !strings.HasPrefix(address, "10.86.0.1:") {
+			e.Fatalf("%s is no published port", address)
+		}
+		e.run("docker exec $(docker ps -lq) wget http://" + address)
+	}
+}
+
+// deployWithoutOpenPort deploys services to which the script cannot connect. It must not wait for their ports.
+func (e *example) deployWithoutOpenPort() {
+	e.engine.isolateNetworks()
+	for _, service := range []struct{ settings, more string }{
+		{settings: "environment: [START_SECONDS=9999], stop_grace_period: 0s"}, // a worker with the port of its image
+		{settings: "expose: ['81']"}, // no port is registered
+		{settings: "networks: [inner]", more: "networks: {inner: {internal: true}}\n"},
+	} {
+		prefix := e.restartWith(2, noCheck+", "+service.settings, service.more)
+		e.sh(prefix + "WEB_IMAGE=web:hung " + e.files + "/deploy")
+		e.expectImages("web:hung", 2)
+	}
+}
+
+func (e *example) hungReleaseWithoutCheck() {
+	prefix := e.restartWith(2, noCheck, "")
+	out, err := e.command(e.script(prefix + "WEB_IMAGE=web:hung " + e.files + "/deploy")).CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "has not listened on") {
+		e.Errorf("the deploy ended with %v:\n%s", err, out)
+	}
+
+	e.expectImages("web:good", 2)
+	e.awaitListed(e.inspectReplicas("{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}:80")...)
 }
 
 func (e *example) crash() {

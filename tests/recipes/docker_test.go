@@ -45,6 +45,11 @@ func (e *engine) boot() {
 	poller.Retry(s, timeout, func() error { return s.command("docker version").Run() })
 }
 
+// isolateNetworks drops what the example's containers send to other networks, as Docker's own rules would.
+func (e *engine) isolateNetworks() {
+	<-e.start("iptables", "iptables -A FORWARD -s 10.86.0.0/24 ! -d 10.86.0.0/24 -j DROP").Done()
+}
+
 // shutDown stops Docker as systemd does.
 func (e *engine) shutDown() { e.process.Stop(2 * timeout) }
 

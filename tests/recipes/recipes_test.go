@@ -25,7 +25,7 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-var table = []row{runRow, composeRow, goRow, nodeRow, gunicornRow, gunicornHookRow, uvicornRow, agentRow}
+var table = []row{runRow, composeRow, maintenanceRow, agentRow, goRow, nodeRow, gunicornRow, gunicornHookRow, uvicornRow}
 
 // A row is one recipe of the manual.
 type row struct {
