@@ -138,7 +138,7 @@ func (a *awaited) poll(ctx context.Context, r *command.Client, needsPort bool) e
 		}
 		if a.closed = needsPort && probePort(ctx, l) == portClosed; !a.closed {
 			a.since = time.Now()
-			return ctx.Err() // an interrupted probe says nothing
+			return nil
 		}
 	case l != nil && l.Certificate.Died() && !first && (old.Certificate == nil || old.Certificate.Epoch != l.Certificate.Epoch):
 		return exit.NotAlivef("%s has died: %s", a.id, render.Printable(cmp.Or(l.Certificate.Reason, l.Certificate.Cause)))

@@ -35,8 +35,9 @@ func probePort(ctx context.Context, l *wire.Lease) portState {
 		return portUnknown
 	}
 
+	// The end of the wait must not make a closed port look unreachable.
 	dialer := net.Dialer{Timeout: probeTimeout}
-	conn, err := dialer.DialContext(ctx, "tcp", address)
+	conn, err := dialer.DialContext(context.WithoutCancel(ctx), "tcp", address)
 	if errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, errRefusedOnWindows) || errors.Is(err, syscall.ECONNRESET) {
 		return portClosed
 	} else if err != nil {
