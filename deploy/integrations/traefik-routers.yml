@@ -6,4 +6,4 @@ http:
       middlewares: [retry]
   middlewares:
     retry: # tries another instance if one cannot be reached
-      retry: {attempts: 3}
+      retry: {attempts: 10}

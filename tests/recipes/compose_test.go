@@ -208,8 +208,8 @@ func (e *example) deploySlowly(replicas int, settings string) {
 	traffic.expectNoFailure()
 }
 
-// deployWithoutCheck relies on retries while the new replica is listed too early. With more replicas, Traefik's can run out.
-func (e *example) deployWithoutCheck() { e.deploySlowly(1, noCheck) }
+// deployWithoutCheck relies on retries while the new replicas are listed too early.
+func (e *example) deployWithoutCheck() { e.deploySlowly(3, noCheck) }
 
 func (e *example) deployWithCheckLabel() {
 	e.deploySlowly(3, "healthcheck: {test: [NONE], start_period: 2m}, labels: [rollcall.check.tcp=true]")
