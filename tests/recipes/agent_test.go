@@ -28,7 +28,11 @@ func (m *machine) startAgent(flags ...string) {
 
 func (a *agent) start() {
 	a.process = a.machine.start("agent", a.command)
-	<-a.machine.start("agent-ready", "bash -c 'until rollcall healthcheck --addr 127.0.0.1:8500; do sleep 0.2; done'").Done()
+
+	wait := a.machine.start("agent-ready", "timeout 60 sh -c 'until rollcall healthcheck --addr 127.0.0.1:8500; do sleep 0.2; done'")
+	if <-wait.Done(); wait.Stop(timeout) != 0 {
+		a.machine.site.Fatal("the agent is not ready")
+	}
 }
 
 // restart keeps the services listed, as the packaged unit does.
