@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/apipath"
 )
 
 // noRoute stands for the route of a request that has none, in the metrics and the log.
@@ -199,13 +200,17 @@ func newRouter(s *Server) http.Handler {
 			s.serveRoute(ep, c.Response().Writer, c.Request(), escaped{id: c.Param("id"), msg: c.Param("msg"), key: c.Param("key"), signal: c.Param("signal")})
 			return nil
 		}
-		path := echoParams.Replace(ep.Path)
-		e.Add(ep.Method, path, handle)
+		methods := []string{ep.Method}
 		if ep.Method == http.MethodGet {
-			e.Add(http.MethodHead, path, handle)
+			methods = append(methods, http.MethodHead)
 		}
 		if ep.Checked {
-			e.Add(http.MethodOptions, path, handle)
+			methods = append(methods, http.MethodOptions)
+		}
+
+		e.Match(methods, echoParams.Replace(ep.Path), handle)
+		if alias := apipath.Alias(ep.Path); alias != "" {
+			e.Match(methods, alias, handle)
 		}
 	}
 	return e

@@ -1,4 +1,5 @@
-// Package apipath tells which requests of the HTTP API belong to a namespace, and marks those that name none.
+// Package apipath tells which requests of the HTTP API belong to a namespace, marks those that name none,
+// and gives some routes an alias.
 package apipath
 
 import "strings"
@@ -17,4 +18,15 @@ func IsNamespaced(path string) bool {
 		}
 	}
 	return strings.HasPrefix(path, "/v1/")
+}
+
+// Alias returns the second path of a route, or "". Proxies expose the dashboard by a list of prefixes that
+// operators have copied from the manual, so a route that is younger than the list is also served below one of them.
+// Clients do not need /v1/overview, and no older route matches a path below it.
+func Alias(path string) string {
+	switch path {
+	case "/v1/things", "/v1/describe", "/v1/receivers":
+		return "/v1/overview" + strings.TrimPrefix(path, "/v1")
+	}
+	return ""
 }
