@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -19,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
+	"github.com/rollcall/rollcall/internal/lib/apipath"
 )
 
 // Client is the SDK's client with the requests that several commands make.
@@ -41,9 +43,30 @@ type Request struct {
 	Body   any // sent as JSON unless nil
 }
 
-// Call returns the body and the header of the response.
+// aliasTries lets a balancer take each of five nodes in turn. During an upgrade only some know the aliases.
+const aliasTries = 5
+
+// Call returns the body and the header of the response. If a proxy refuses a path that has an alias, it tries that.
+// The path itself comes first, because more releases know it.
 func (r *Client) Call(ctx context.Context, q Request) ([]byte, http.Header, error) {
-	return r.Do(ctx, cmp.Or(q.Method, http.MethodGet), q.Path, q.Query, q.Body, nil)
+	method, alias := cmp.Or(q.Method, http.MethodGet), apipath.Alias(q.Path)
+	body, header, err := r.Do(ctx, method, q.Path, q.Query, q.Body, nil)
+	if _, fromProxy := errors.AsType[*clientsdk.StatusError](err); !fromProxy || clientsdk.IsRetryable(err) || alias == "" {
+		return body, header, err
+	}
+
+	for range aliasTries {
+		if body, header, err := r.Do(ctx, method, alias, q.Query, q.Body, nil); !isUnknownPath(err) {
+			return body, header, err
+		}
+	}
+	return body, header, err // a caller would take the nodes' 404 for an unknown thing
+}
+
+// isUnknownPath tells a node that lacks a route from one that lacks the requested thing. Both have the same code.
+func isUnknownPath(err error) bool {
+	p, ok := errors.AsType[*wire.Problem](err)
+	return ok && p.Code == wire.CodeNotFound && strings.HasPrefix(p.Detail, "unknown path")
 }
 
 // StaleAfter is the age from which an answer gets a warning. A follower that
