@@ -3,10 +3,13 @@ package dashboard
 import (
 	"crypto/sha256"
 	"fmt"
+	"os"
 	"path"
 	"regexp"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/lib/apipath"
 )
 
 const thirdParty = "third_party/"
@@ -68,5 +71,37 @@ func TestFilesLoadOnlyEmbeddedFiles(t *testing.T) {
 	}
 	if checked < 10 {
 		t.Errorf("the patterns found only %d URLs", checked)
+	}
+}
+
+var apiPath = regexp.MustCompile(`\bv1/[\w/-]*`)
+
+// TestRequestsPassTheProxiesOfOperators holds the scripts against the paths that the manual of 51a477d8 told
+// operators to expose. They keep their files, so testdata/exposed.regexp never grows.
+func TestRequestsPassTheProxiesOfOperators(t *testing.T) {
+	list, err := os.ReadFile("testdata/exposed.regexp")
+	if err != nil {
+		t.Fatal(err)
+	}
+	exposed := regexp.MustCompile(strings.TrimSpace(string(list)))
+
+	checked := 0
+	for name, f := range files() {
+		for _, requested := range apiPath.FindAllString(string(f.Body), -1) {
+			if name == "drains.js" && strings.HasPrefix(requested, "v1/drains") { // the page does without them
+				continue
+			}
+
+			alias := strings.TrimPrefix(apipath.Alias("/"+requested), "/")
+			if strings.Contains(string(files()["api.js"].Body), fmt.Sprintf("'%s': '%s'", requested, alias)) {
+				requested = alias
+			}
+			if checked++; !exposed.MatchString("/" + requested) {
+				t.Errorf("%s requests %s, which proxies refuse: give it an alias in apipath.Alias and api.js", name, requested)
+			}
+		}
+	}
+	if checked < 50 {
+		t.Errorf("the pattern found only %d paths", checked)
 	}
 }

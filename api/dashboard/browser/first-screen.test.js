@@ -45,7 +45,7 @@ test('the first screen counts each kind, and only real services', async (t) => {
 
   await tab.visit('#/namespaces', /^1 namespace$/);
   await tab.expectText('tbody', /^default 1 machine 6 services: 4 down 2 jobs/);
-  const summaries = tab.requestedUrls.filter((url) => /v1\/(overview|availability|namespaces)/.test(url));
+  const summaries = tab.requestedUrls.filter((url) => /v1\/(overview|availability|namespaces)\?/.test(url));
   assert.deepEqual(summaries.filter((url) => !url.includes('things=true')), []);
 });
 
@@ -126,7 +126,7 @@ test('Incidents does not say that nobody gets alerts while the receivers are unk
   await tab.visit('#/incidents', /^No open incidents$/);
   await tab.expectText('.receivers', 'to nobody');
 
-  await tab.page.route('**/v1/receivers?*', (route) => route.fulfill({ json: { receivers: [], unknown: true } }));
+  await tab.page.route('**/v1/overview/receivers?*', (route) => route.fulfill({ json: { receivers: [], unknown: true } }));
   await tab.setHidden(true);
   await tab.setHidden(false); // polls at once
   await tab.expectText('.receivers', /^$/);
@@ -143,6 +143,6 @@ test('the headline of an instance has its state, also without a lease and after 
   await tab.expectText('h1', /^ghost is up$/);
 
   const ghost = { ns: 'default', kind: 'instance', name: 'ghost', state: 'recovering' };
-  await tab.page.route('**/v1/describe?*', (route) => route.fulfill({ json: ghost }));
+  await tab.page.route('**/v1/overview/describe?*', (route) => route.fulfill({ json: ghost }));
   await tab.expectText('h1', /^ghost is recovering$/);
 });

@@ -57,7 +57,7 @@ test('no view passes for current when a proxy refuses its own request', async (t
   const tab = await openTab(t, node);
   tab.expectedFailures = /status of 404/;
   await register(node, 'web-1');
-  await tab.page.route(/v1\/(availability|things|leases|events|namespaces|search)/, (route) => route.fulfill({ status: 404, body: 'Not Found' }));
+  await tab.page.route(/v1\/(availability|overview\/things|things|leases|events|namespaces|search)/, (route) => route.fulfill({ status: 404, body: 'Not Found' }));
   const views = { 'service/web': /^web$/, 'lease/web-1': /^web-1$/, events: /^Events$/, locks: /^Locks$/, namespaces: /^Namespaces$/, 'search?q=web': /^Looking/ };
   for (const [route, headline] of Object.entries(views)) {
     await tab.visit(`#/${route}`, headline);

@@ -61,7 +61,7 @@ test('a machine shows its services, checks and agent, and what died with it', as
   await tab.expectAccessible();
 
   tab.expectedFailures = /status of 404/;
-  await tab.page.route(/v1\/describe/, (route) => route.fulfill({ status: 404, body: 'Not Found' }));
+  await tab.page.route(/\/describe\?/, (route) => route.fulfill({ status: 404, body: 'Not Found' }));
   await tab.expectText('[data-thing][data-state=unknown] h1', 'db1 was dead');
   await tab.expectText('tr[data-state=unknown]', 'was dead');
 });
@@ -91,7 +91,7 @@ test('a room shows its people, and any name stays text and leads to its page', a
 
   // Only a ticket can set a profile.
   const parts = [{ kind: 'person', name: 'u42', label: 'Ann Lee', state: 'online' }];
-  await tab.page.route(/v1\/describe/, (route) => route.fulfill({ json: { kind: 'room', name: 'hall', state: 'occupied', incidents: [], parts } }));
+  await tab.page.route(/\/describe\?/, (route) => route.fulfill({ json: { kind: 'room', name: 'hall', state: 'occupied', incidents: [], parts } }));
   await tab.visit('#/rooms/hall', /^hall /);
   await tab.expectText('[aria-label=People] tbody', /^Ann Lee u42 online$/);
 });
@@ -214,7 +214,7 @@ test('the strip counts days in the zone of the page, and never shows unknown tim
     unknown: [{ from: '2026-08-03T12:00:00Z', to: '2026-10-01T04:00:00Z' }],
   };
   const machine = { kind: 'machine', name: 'db1', state: 'dead', reason: 'it went silent at 2026-11-01 11:00:00 UTC', incidents: [], parts: [], history };
-  await tab.page.route(/v1\/describe/, (route) => route.fulfill({ json: machine }));
+  await tab.page.route(/\/describe\?/, (route) => route.fulfill({ json: machine }));
   await tab.visit('#/machines/db1', /^db1 is dead$/);
   await tab.expectText('.lead', 'it went silent at 12:00:00');
   await tab.expectText('.outage-strip header', '2 outages, 1 day 3 h in total. Records cover 31 days 8 h; the rest is unknown.');

@@ -4,7 +4,7 @@ import { asApiError, request } from './api.js';
 import { endDrain, readDrains } from './drains.js';
 import { mayAct } from './incident-actions.js';
 import { Modal } from './modal.js';
-import { may } from './store.js';
+import { may, store } from './store.js';
 import { announce, html, nothing, redrawAndFocus, render } from './ui.js';
 import { formatDuration, isLive, quote } from './words.js';
 
@@ -31,8 +31,9 @@ export function leaseActions(instance) {
   if (mayDrain && state === 'alive') actions.push('drain');
   if ((mayDrain || mayAct()) && state === 'draining') actions.push('undo');
   if (may('lease:evict', id) && isLive(instance)) actions.push('evict');
-  if (actions.length === 0) return nothing;
-  return html`<div class="actions lease-actions">${actions.map((action) => html`
+  const offered = actions.filter((action) => !store.blocked?.has(ACTIONS[action].button));
+  if (offered.length === 0) return nothing;
+  return html`<div class="actions lease-actions">${offered.map((action) => html`
     <button type="button" aria-haspopup="dialog" @click=${() => new Confirmation(action, instance).open()}>${ACTIONS[action].button}</button>`)}
   </div>`;
 }
@@ -56,8 +57,6 @@ export async function readContention({ ns, id, epoch }, signal) {
 class Confirmation extends Modal {
   /** @type {string[] | null} What the action does to others; null until the node has told. */
   warnings = null;
-  /** Is set when the lease has ended, the id has a newer one, or the token may not act. */
-  obsolete = false;
   /** Is set if an operator keeps the drain that is to end. */
   kept = false;
 
@@ -66,7 +65,7 @@ class Confirmation extends Modal {
    * @param {Target} target
    */
   constructor(action, target) {
-    super();
+    super(ACTIONS[action].button);
     this.action = action;
     this.target = { ...target };
     this.path = `v1/leases/${encodeURIComponent(target.id)}`;
@@ -125,6 +124,7 @@ class Confirmation extends Modal {
     if (!drain) return [];
 
     this.kept = true;
+    this.label = 'End drain…'; // A proxy that blocks this may still allow the end of a plain drain.
     const words = `its kept drain${drain.author ? `, set by ${quote(drain.author)}` : ''}${drain.reason ? `: ${quote(drain.reason)}` : ''}`;
     if (mayAct()) return [`This ends ${words}.`];
 

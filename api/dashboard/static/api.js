@@ -20,6 +20,13 @@ export const UNKNOWN_MS = Number.MAX_SAFE_INTEGER;
 
 const REQUEST_TIMEOUT_MS = 15_000;
 
+/** @type {Record<string, string>} Proxies pass these second paths of a route. See apipath.Alias. */
+const ALIASES = {
+  'v1/things': 'v1/overview/things',
+  'v1/describe': 'v1/overview/describe',
+  'v1/receivers': 'v1/overview/receivers',
+};
+
 let token = '';
 let clockOffsetMs = 0;
 /** @type {(error: ApiError) => void} */
@@ -39,6 +46,8 @@ export class ApiError extends Error {
     this.nodeId = nodeId;
     /** A proxy's 404 has no code, and says nothing about what the node knows. */
     this.notFound = status === 404 && this.code !== '';
+    /** A proxy does not expose the path, or does not allow the method. */
+    this.blocked = (status === 403 || status === 404) && this.code === '';
   }
 }
 
@@ -142,11 +151,18 @@ export async function requestWithHeaders(path, options = {}) {
 }
 
 /**
- * Returns the body of the answer, or throws an ApiError.
+ * Returns the body of the answer, or throws an ApiError. It prefers the alias of a path, which an older
+ * node behind the same balancer may lack.
  * @param {string} path
  * @param {Options} options
  */
 export async function request(path, options = {}) {
+  try {
+    if (ALIASES[path]) return (await requestWithHeaders(ALIASES[path], options)).body;
+  } catch (caught) {
+    const error = asApiError(caught);
+    if (!error.blocked && !error.message.startsWith('unknown path')) throw error;
+  }
   return (await requestWithHeaders(path, options)).body;
 }
 

@@ -72,6 +72,7 @@ class ClusterView {
   async release(hold) {
     this.askToRelease(hold, false);
     const error = await refusalOf(request('v1/cluster/release', { method: 'POST', query: { ns: hold.ns, service: hold.service } }));
+    if (error?.blocked) (store.blocked ??= new Set()).add('release');
     this.outcome = error
       ? `The release was not confirmed. ${errorSentence(error)}`
       : `The hold of ${holdScope(hold)} has ended. Its leases expire unless they are renewed.`;
@@ -121,7 +122,7 @@ class ClusterView {
         <p class="hold-reason">${formatCount(hold.held, 'lease')} of ${holdScope(hold)} ${past} not expired: ${shortHoldReason(hold.reason)}.</p>
         <p class="soft">The hold has lasted ${formatDuration(hold.since_ms)} and ${ends}.</p>
       </div>
-      ${mayRelease() && hold.ends_ms ? button : nothing} ${asking ? question : nothing}
+      ${mayRelease() && hold.ends_ms && !store.blocked?.has('release') ? button : nothing} ${asking ? question : nothing}
     </section>`;
   }
 }

@@ -1,8 +1,9 @@
 // Kept drains: the ids that an operator keeps out of traffic, with or without a lease.
 
-import { request } from './api.js';
+import { asApiError, request } from './api.js';
 import { formButton, mayAct } from './incident-actions.js';
 import { href } from './router.js';
+import { store } from './store.js';
 import { thingHref } from './things.js';
 import { html, nothing, repeat } from './ui.js';
 import { capitalize, formatMoment, quote } from './words.js';
@@ -15,11 +16,20 @@ import { capitalize, formatMoment, quote } from './words.js';
 const LOOKUPS_PER_POLL = 50;
 
 /**
+ * Returns no drains behind a proxy that keeps them for operators.
  * @param {string} ns
  * @param {AbortSignal} signal
  * @returns {Promise<Drain[]>}
  */
-export const readDrains = async (ns, signal) => (await request('v1/drains', { query: { ns }, signal })).drains;
+export async function readDrains(ns, signal) {
+  try {
+    if (!store.blocked?.has('drains')) return (await request('v1/drains', { query: { ns }, signal })).drains;
+  } catch (error) {
+    if (!asApiError(error).blocked) throw error;
+    (store.blocked ??= new Set()).add('drains');
+  }
+  return [];
+}
 
 /**
  * @param {string} ns

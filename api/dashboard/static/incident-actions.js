@@ -55,11 +55,12 @@ export const scopeWords = ({ match, name }) => `${MATCH_NAMES[match]} ${name}`;
 
 class FormDialog extends Modal {
   /**
+   * @param {string} label
    * @param {Form} form
    * @param {boolean} replicated whether the cluster can store the change
    */
-  constructor(form, replicated) {
-    super();
+  constructor(label, form, replicated) {
+    super(label);
     this.form = form;
     this.replicated = replicated;
   }
@@ -75,9 +76,9 @@ class FormDialog extends Modal {
     this.problem = '';
     this.draw();
     const error = await refusalOf(this.form.send(values, this.ns));
+    if (error) this.fail(error);
     this.sending = false;
     if (error) {
-      this.fail(error);
       this.draw();
       return;
     }
@@ -88,14 +89,15 @@ class FormDialog extends Modal {
 
   draw() {
     const { form: { title, verb, content }, replicated } = this;
+    const possible = replicated && !this.obsolete;
     render(html`<h2 id="confirmation-title">${title}</h2>
       <p class="soft">Namespace <b>${this.ns}</b></p>
       <form @submit=${(/** @type {SubmitEvent} */ event) => this.submit(event)}>
         ${replicated ? content : html`<p>${NOT_REPLICATED}</p>`}
         <p class="end" role="alert">${this.problem || nothing}</p>
         <div class="actions">
-          <button type="button" @click=${() => this.dialog.close()}>${replicated ? 'Cancel' : 'Close'}</button>
-          ${replicated ? html`<button class="primary" aria-disabled=${this.sending}>${verb}</button>` : nothing}
+          <button type="button" @click=${() => this.dialog.close()}>${possible ? 'Cancel' : 'Close'}</button>
+          ${possible ? html`<button class="primary" aria-disabled=${this.sending}>${verb}</button>` : nothing}
         </div>
       </form>`, this.dialog);
   }
@@ -107,8 +109,9 @@ class FormDialog extends Modal {
  * @param {() => Form} form
  * @param {boolean} replicated
  */
-export const formButton = (label, about, form, replicated) => html`<button type="button" aria-haspopup="dialog" aria-description=${about || nothing}
-  @click=${() => new FormDialog(form(), replicated).show()}>${label}</button>`;
+export const formButton = (label, about, form, replicated) => (store.blocked?.has(label) ? nothing
+  : html`<button type="button" aria-haspopup="dialog" aria-description=${about || nothing}
+    @click=${() => new FormDialog(label, form(), replicated).show()}>${label}</button>`);
 
 /** With a token, the node takes the token's name as the author. */
 const signature = () => html`<label>Reason <input name="reason" maxlength=${MAX_REASON} autocomplete="off"></label>

@@ -10,7 +10,7 @@ import { limitSentences, scheduleWords } from './job-words.js';
 import { pageLinks, pageOffset } from './paging.js';
 import { Reading, viewHead, waitingView } from './parts.js';
 import { href, withParams } from './router.js';
-import { currentTrouble } from './store.js';
+import { currentTrouble, store } from './store.js';
 import { troubleElsewhere } from './summary.js';
 import { pollView } from './sync.js';
 import { INCIDENTS_PER_PAGE as PAGE_SIZE, readHealth } from './title.js';
@@ -89,6 +89,11 @@ export function openIncidents(route, signal) {
     return reading.failure;
   });
   return () => {
+    if (store.blocked?.has(shown)) {
+      return viewHead(TABS[shown].label, html`A proxy hides them. Open the address of a node, or <a href=${href('incidents')}>see the incidents</a>.`);
+    }
+
+    const tabs = Object.entries(TABS).filter(([name]) => !store.blocked?.has(name));
     const { value, error } = reading;
     const { total = 0, planned = 0 } = value ?? {};
     const counted = total > planned ? formatCount(total - planned, noun) : `No ${noun}${currentTrouble() ? ' is known' : 's'}`;
@@ -98,7 +103,7 @@ export function openIncidents(route, signal) {
       ${receiverNote(receivers.value)}
       <div class="section-bar">
         <div class="spans" role="group" aria-label="List">
-          ${Object.entries(TABS).map(([name, { label }]) => html`<a href=${withParams({ show: name === 'open' ? '' : name, page: '' })}
+          ${tabs.map(([name, { label }]) => html`<a href=${withParams({ show: name === 'open' ? '' : name, page: '' })}
             aria-current=${name === shown ? 'true' : nothing}>${label}</a>`)}
         </div>
         ${value && shown === 'silences' && mayAct() ? newSilenceButton(value.replicated) : nothing}

@@ -12,6 +12,13 @@ export class Modal {
   ns = store.ns;
   problem = '';
   sending = false;
+  /** Is set when it is no use to try again. */
+  obsolete = false;
+
+  /** @param {string} label of the button that opens the dialog */
+  constructor(label) {
+    this.label = label;
+  }
 
   /** Renders the content into the dialog. */
   draw() {}
@@ -37,5 +44,10 @@ export class Modal {
   fail(error, outcome = error.status >= 400 && error.status < 500 ? 'Nothing was changed.' : 'The change was not confirmed.') {
     if (error.status === 401) this.dialog.close(); // The page asks for a token.
     this.problem = `${outcome} ${errorSentence(error)}`;
+    if (!error.blocked || !this.sending) return;
+
+    // Only an attempt shows what a proxy allows.
+    this.obsolete = true;
+    (store.blocked ??= new Set()).add(this.label);
   }
 }

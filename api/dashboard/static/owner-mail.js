@@ -59,14 +59,14 @@ export class WaitingMail {
 
     // Without peek, a nacked message would count as delivered again, and its reader's next ack could end it unread.
     const [toOwner, ...inMailboxes] = await Promise.all([
-      this.list('owners', owner, {}, signal),
-      ...mailboxes.slice(0, MAX_READ_MAILBOXES).map(({ id, pending }) => (pending ? this.list('mailboxes', id, { peek: true }, signal) : null)),
+      this.list('v1/owners', owner, {}, signal),
+      ...mailboxes.slice(0, MAX_READ_MAILBOXES).map(({ id, pending }) => (pending ? this.list('v1/mailboxes', id, { peek: true }, signal) : null)),
     ]);
     if (!signal.aborted) this.known = { waiting, mailboxes, toOwner, inMailboxes, readAt: performance.now() };
   }
 
   /**
-   * @param {'owners' | 'mailboxes'} route
+   * @param {'v1/owners' | 'v1/mailboxes'} route
    * @param {string} id
    * @param {import('./api.js').Query} query
    * @param {AbortSignal} signal
@@ -77,7 +77,7 @@ export class WaitingMail {
 
     try {
       const options = { query: { ...query, ns: this.ns, limit: PAGE_SIZE }, signal, reviver: keepNumbers };
-      const page = await request(`v1/${route}/${encodeURIComponent(id)}/messages`, options);
+      const page = await request(`${route}/${encodeURIComponent(id)}/messages`, options);
       return { messages: page.messages, more: Boolean(page.next_cursor) };
     } catch (error) {
       return { error: asApiError(error) };

@@ -60,6 +60,7 @@ export async function refusalOf(answer) {
  * @param {ApiError} error
  */
 export function errorSentence(error) {
+  if (error.blocked) return 'A proxy refuses the request. Open the address of a node.';
   return error.status === 0 ? 'The node does not respond.' : `The node says: ${error.message.replace(/\.$/, '')}.`;
 }
 

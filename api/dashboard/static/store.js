@@ -28,6 +28,8 @@ const ANSWER_WITHIN_MS = 1000;
 export function emptyState() {
   return {
     access: /** @type {Access | null} */ (null),
+    /** What a proxy has blocked, and the page leaves out: "drains", and the labels of buttons. */
+    blocked: /** @type {Set<string> | null} */ (null),
     /** The leases that are silent for over half their TTL. */
     silent: /** @type {Map<string, {epoch: number, expiresAt: number}>} */ (new Map()),
     silentTotal: 0,

@@ -77,6 +77,7 @@ async function readAccess(signal) {
   store.node = await request('v1/node', { signal });
   store.nodeId = store.node?.id ?? '';
   store.access = access;
+  store.blocked = null; // Some proxies respond with 404 while they have no node.
 }
 
 /**
