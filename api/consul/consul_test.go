@@ -232,6 +232,16 @@ func TestANodeThatDoesNotKnowNeverSaysNobody(t *testing.T) {
 	n.want("GET health/state/any", 500)
 }
 
+func TestAStaleNodeClosesAfterARefusal(t *testing.T) {
+	n := newTestNode(t)
+	n.status = api.Status{StalenessKnown: true, Staleness: time.Hour}
+	for path, want := range map[string]string{"health/service/web": "close", "nonsense": ""} {
+		if w := n.send("GET " + path); w.Header().Get("Connection") != want {
+			t.Errorf("%s: %d with Connection %q, want %q", path, w.Code, w.Header().Get("Connection"), want)
+		}
+	}
+}
+
 func TestFilters(t *testing.T) {
 	runNode(t, func(n *testNode) {
 		n.want(registerWeb, 200)

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/consul/internal/definition"
 	"github.com/rollcall/rollcall/api/internal/budget"
+	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 )
@@ -25,6 +26,7 @@ type frontend struct {
 	store   catalog.Store // has the records of that node
 	rules   definition.Rules
 	mux     *http.ServeMux
+	shedder *conns.Shedder // nil on an agent, whose clients have no other place to go
 
 	mirror   *mirror
 	answers  *answers

@@ -167,6 +167,9 @@ func (r *Request) WriteProblem(p *wire.Problem) {
 	delete(r.Header, "Etag")
 	delete(r.Header, "Content-Encoding")
 	describeProblem(r.Header, p)
+	if r.service.ClosesConnection(p) {
+		r.Header.Set("Connection", "close") // on HTTP/2, package http sends GOAWAY instead
+	}
 	body := ops.EncodeProblem(r.replyHold(), p, func(p *wire.Problem) []byte { return problem.Encode(r.service.Log, p) })
 	r.writeCounted(p.Status, &codec.Encoded{Head: body})
 }
@@ -178,9 +181,6 @@ func describeProblem(h http.Header, p *wire.Problem) {
 	}
 	if p.Code == wire.CodeUnauthenticated {
 		h.Set("WWW-Authenticate", bearerChallenge(p.Reason))
-	}
-	if p.Code == wire.CodeTooLarge {
-		h.Set("Connection", "close") // the rest of the body is not read
 	}
 }
 

@@ -362,15 +362,15 @@ func (l *Loop) prepareAnswer(route *Route) (int, wire.Code) {
 // Content-Length comes first when exchange.WriteBody sets it, and last when package http does. So
 // does Connection. p is nil unless the body is a problem.
 func (l *Loop) appendAnswer(status int, p *wire.Problem, body []byte) {
-	contentType, tooLarge := wire.TypeJSON, false
+	contentType, closes := wire.TypeJSON, false
 	if p != nil {
-		contentType, tooLarge = wire.TypeProblem, p.Code == wire.CodeTooLarge
+		contentType, closes = wire.TypeProblem, l.server.ClosesConnection(p)
 	}
 	b := append(l.out[:0], "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(status), 10)
 	b = append(b, ' ')
 	b = append(b, http.StatusText(status)...)
-	if tooLarge {
+	if closes {
 		b, l.last = append(b, "\r\nConnection: close"...), true
 	}
 	if len(body) >= exchange.SmallBody {
@@ -393,7 +393,7 @@ func (l *Loop) appendAnswer(status int, p *wire.Problem, body []byte) {
 	if len(body) < exchange.SmallBody {
 		b = appendLength(b, body)
 	}
-	if l.last && !tooLarge {
+	if l.last && !closes {
 		b = append(b, "\r\nConnection: close"...)
 	}
 	b = append(b, "\r\n\r\n"...)

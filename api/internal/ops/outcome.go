@@ -21,6 +21,13 @@ func (s *Service) Refuse(err error, by problem.Request) *wire.Problem {
 	return p
 }
 
+// ClosesConnection reports whether the HTTP response with this problem is the last of its
+// connection. Call it once for each response.
+func (s *Service) ClosesConnection(p *wire.Problem) bool {
+	unreadBody := p.Code == wire.CodeTooLarge
+	return unreadBody || s.shedder.Sheds(p.Code)
+}
+
 // EncodeBody encodes the body of a response, and counts it in hold. While it waits for the budget
 // it keeps only the body, whose texts are those of the replica.
 func EncodeBody(ctx context.Context, hold *budget.Hold, body any, media codec.Media) (codec.Encoded, error) {

@@ -43,6 +43,7 @@ type Service struct {
 	RTTs      *rtt.Hints
 	Shares    *tenancy.Ledger
 	Budgets   budget.Set
+	shedder   *conns.Shedder
 
 	Watches    *longlived.Pool // holds streams and long polls
 	WatchQuota longlived.WatchQuota
@@ -78,6 +79,7 @@ func New(c Config) (*Service, error) {
 	s := &Service{
 		Node: c.Node, Access: access.NewGuard(c.Access, c.Rates, c.Node, m, log), Limits: limits, Log: log, Metrics: m, RTTs: rtt.New(rtt.MaxHints),
 		Gates: gates, Budgets: budget.NewSet(), Watches: longlived.NewPool("watches", limits.Watches), WatchQuota: longlived.WatchQuota{Limit: limits.NamespaceWatches},
+		shedder: conns.NewShedder(c.Node.Status),
 	}
 	s.Shares, s.Watches.LastWriteTimeout = s.newShares(), conns.ClosingWriteTimeout
 	s.Shares.OwnerLimits = map[tenancy.OwnerLimit]int{tenancy.OwnerSessions: limits.OwnerSessions, tenancy.OwnerWatches: limits.OwnerWatches}

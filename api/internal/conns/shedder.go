@@ -1,0 +1,42 @@
+package conns
+
+import (
+	"time"
+
+	"golang.org/x/time/rate"
+
+	"github.com/rollcall/rollcall/api/internal/backend"
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+const (
+	// shedAfter is the staleness from which a node sheds connections. An ordinary election ends sooner.
+	shedAfter = 2 * time.Second
+
+	// A node cannot tell whether it is cut off or the quorum is lost. In the latter case shedding
+	// helps nobody and costs a handshake for each refusal, so it has a budget.
+	shedBurst     = 1000
+	shedPerSecond = 10
+)
+
+// Shedder closes the connections of a node that has lost contact with the leader. A TCP load balancer
+// that removes the node leaves them open, so their clients would never reach another node.
+type Shedder struct {
+	status func() backend.Status
+	budget *rate.Limiter
+}
+
+// NewShedder returns a Shedder for one port of the node with this status.
+func NewShedder(status func() backend.Status) *Shedder {
+	return &Shedder{status: status, budget: rate.NewLimiter(shedPerSecond, shedBurst)}
+}
+
+// Sheds reports whether a refusal with this code closes its connection. Call it once for each response.
+func (s *Shedder) Sheds(code wire.Code) bool {
+	if code != wire.CodeNoLeader && code != wire.CodeTooStale {
+		return false
+	}
+
+	status := s.status()
+	return (!status.StalenessKnown || status.Staleness > shedAfter) && s.budget.Allow()
+}
