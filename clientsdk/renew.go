@@ -204,6 +204,9 @@ func (k *keeper) tryBeat(ctx context.Context, b *beat, background time.Duration)
 		// Little of T may be left, and the connection may have broken in the meantime.
 		c.patience = min(c.patience, max(left/2, k.pace.clockCheck()))
 	}
+	if !c.direct && left > 0 && k.doubtsSession() {
+		c.patience = min(c.patience, k.pace.clockCheck()+2*k.trips[0]) // leaves time for a try over HTTP
+	}
 	c.background, c.patience, c.limit = background, c.patience+background, c.limit+background
 	if err := c.setBody(body); err != nil {
 		return err
@@ -216,6 +219,12 @@ func (k *keeper) tryBeat(ctx context.Context, b *beat, background time.Duration)
 		k.rtt = k.trips[0]
 	})
 	return err
+}
+
+// doubtsSession reports whether the last heartbeat has failed at the only endpoint. If that is a load
+// balancer, the session may have reconnected to the failed node before the balancer removed it.
+func (k *keeper) doubtsSession() bool {
+	return k.client.session != nil && k.client.endpoints.list.hasOneNode() && k.lease.Status().State == Reconnecting
 }
 
 // acknowledgeRenewal notes that the lease was renewed, so that T starts again. If the answer

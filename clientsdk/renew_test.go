@@ -465,3 +465,23 @@ func TestRegisterNamesTheNodeThatItWaitedFor(t *testing.T) {
 		}
 	})
 }
+
+// A load balancer sends all connections to a failed node for three tries. The session that was
+// opened meanwhile must not use up the rest of the TTL.
+func TestALastTryBypassesTheSessionBehindOneAddress(t *testing.T) {
+	inSession(t, func(t *testing.T, b *bench, s *sessions) {
+		b.client = b.dial(t, "http://n1")
+		s.join(t, b.client)
+		l := b.register(t, nil)
+
+		s.with(func() { s.deaf = true })
+		b.node("n1", func(n *modelNode) { n.silent = true })
+		pass(testTTL * 3 / 4)
+		b.node("n1", func(n *modelNode) { n.silent = false })
+		pass(testTTL/4 - time.Millisecond)
+
+		if left := l.Remaining(); left < testTTL/2 {
+			t.Errorf("the lease was not renewed in time: %v left", left)
+		}
+	})
+}
