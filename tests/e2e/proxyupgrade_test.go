@@ -77,9 +77,14 @@ func upgradeBehindProxies(t *testing.T, release, old, mode string) {
 	stop()
 	requests.Wait()
 
+	refusals := c.readRefusals(t)
 	for _, command := range []string{"status", "status web", "status machines", "why web-1", "history web-1", "services", "incidents", "jobs", "silence", "expect"} {
 		dashboard.expect(0, "", strings.Fields(command)...)
 	}
+	if now := c.readRefusals(t); !slices.Equal(now, refusals) {
+		t.Errorf("the nodes have refused requests: their counters were %q, and are %q", refusals, now)
+	}
+
 	for _, j := range clients {
 		var list wire.Incidents
 		if a := get(leader.endpoint(), wire.PathIncidents+"?state=all&ns="+j.ns, &list); !a.ok() || len(list.Incidents) > 0 {
@@ -91,9 +96,18 @@ func upgradeBehindProxies(t *testing.T, release, old, mode string) {
 	}
 }
 
+// readRefusals returns the nodes' counters of refusals, as lines of their metrics.
+func (c cluster) readRefusals(t *testing.T) (lines []string) {
+	for _, p := range c {
+		lines = append(lines, refusalCounter.FindAllString(string(download(t, p.endpoint()+wire.PathMetrics)), -1)...)
+	}
+	return lines
+}
+
 var (
-	dashboardRow = regexp.MustCompile(`(?m)^\|.*dashboard\.md\) \|$`)
-	exposedPath  = regexp.MustCompile("`/([\\w/]+)`")
+	refusalCounter = regexp.MustCompile(`(?m)^rollcall_\w*refusals_total.* [1-9]\d*$`)
+	dashboardRow   = regexp.MustCompile(`(?m)^\|.*dashboard\.md\) \|$`)
+	exposedPath    = regexp.MustCompile("`/([\\w/]+)`")
 )
 
 // exposeDashboard adds the paths that a release's manual lists for the dashboard to the configuration of nginx.
