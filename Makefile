@@ -249,7 +249,7 @@ test-python-servers: build ## the recipes of the Python client; needs Debian's c
 	cd clientsdk/python && TMPDIR=$(SCRATCH) PYTHONPATH=$$PWD/src /usr/bin/python3 -m pytest --quiet tests/servers.py $(TESTFLAGS)
 
 .PHONY: test-conformance
-test-conformance: build $(JS_DIR)/node_modules ## the Go, Python and JavaScript clients under the same faults; needs Python and Node.js 20. TESTFLAGS= go to go test
+test-conformance: build $(JS_DIR)/node_modules ## the Go, Python and JavaScript clients under the same faults; needs Python, Node.js 20 and haproxy. FULL=1 adds a slow disk. TESTFLAGS= go to go test
 	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js tests/conformance/testdata tests/locks/testdata
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 $(TESTFLAGS) ./tests/conformance
 

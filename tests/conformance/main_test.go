@@ -22,8 +22,8 @@
 //   - serve registers NAME with a TTL of a minute, holds the lock NAME for a moment, and closes its client.
 //   - request sends GET /v1/alive as a raw request.
 //
-// The last four roles use WithEnvNamespace in Go and connectFromEnv in JavaScript. DRIVER_TIMEOUT_MS sets the client's timeout.
-// With DRIVER_LINGER, the client stays open after the role, as in a server.
+// The last four roles use WithEnvNamespace in Go and connectFromEnv in JavaScript; with DRIVER_FROM_ENV, all roles use the latter.
+// DRIVER_TIMEOUT_MS sets the client's timeout. With DRIVER_LINGER, the client stays open after the role, as in a server.
 package conformance_test
 
 import (
@@ -60,9 +60,16 @@ type client struct {
 	alwaysReadsNamespace bool
 }
 
+// findClients also sets the environment that the drivers need.
 func findClients(t *testing.T) []client {
 	t.Helper()
 	testenv.NeedPrograms(t, "python3", "node")
+
+	// With one thread, a Go driver runs before its timers after a pause, and idle nodes spin less.
+	t.Setenv("GOMAXPROCS", "1")
+	t.Setenv("PYTHONPATH", root+"clientsdk/python/src")
+	t.Setenv("NODE_EXTRA_CA_CERTS", "") // Node.js would load them at each start
+
 	// python3 may be a slow wrapper script.
 	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable)").Output()
 	must(t, err)
@@ -85,10 +92,6 @@ func TestMain(m *testing.M) {
 // TestConformance has a subtest CLIENT/ROLE/SCENARIO for each combination. They are goroutines,
 // because those that share a node's fault wait for each other, whatever -parallel says.
 func TestConformance(t *testing.T) {
-	// With one thread, a Go driver runs before its timers after a pause, and idle nodes spin less.
-	t.Setenv("GOMAXPROCS", "1")
-	t.Setenv("PYTHONPATH", root+"clientsdk/python/src")
-	t.Setenv("NODE_EXTRA_CA_CERTS", "") // Node.js would load them at each start
 	clients, clusters := findClients(t), startClusters(t)
 	tests := make(map[*cluster][]func())
 	for _, s := range scenarios {

@@ -61,7 +61,7 @@ async function tryLock(client, name) {
 const [role, name] = process.argv.slice(2);
 say('started');
 const timeout = Number(process.env.DRIVER_TIMEOUT_MS) || undefined;
-const fromEnv = ['try', 'cron', 'serve', 'request'].includes(role);
+const fromEnv = ['try', 'cron', 'serve', 'request'].includes(role) || process.env.DRIVER_FROM_ENV;
 const client = await (fromEnv ? connectFromEnv({ timeout }) : connect(process.env.ROLLCALL_ADDR.split(','), { WebSocket, timeout }));
 try {
   if (role === 'lock') {
