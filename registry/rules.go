@@ -20,8 +20,8 @@ const LatestRules = 6
 
 // The rules level that each feature needs. Nobody may propose a command, or set a field of one, below
 // its level, because a node that does not know the level cannot decode it. Level 0 has the rules of the
-// first release. "Rules levels" in docs/operating/cluster.md has the features that operators notice,
-// and two more of level 3 that are not part of the state: the journal of raftstore, and reports of a backlog.
+// first release. CHANGELOG.md names the level of each release. Two more features need level 3, but are
+// not part of the state: the journal of raftstore, and reports of a backlog.
 const (
 	firstRevisionRules = 1 // a new cluster's revisions begin at SetRules.FirstRevision
 	clockStepRules     = 1 // the wall time of entries may go back, see nextWall

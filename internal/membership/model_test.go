@@ -242,7 +242,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 	}
 }
 
-// TestModelWithTwoLosses has the figures of the manual. n3 is lost, and its vote moves to the spare n4.
+// TestModelWithTwoLosses checks which second loss needs a recovery. n3 is lost, and its vote moves to the spare n4.
 // After each step, the test lists the nodes whose loss would then need a recovery.
 func TestModelWithTwoLosses(t *testing.T) {
 	for name, test := range map[string]struct {
