@@ -22,7 +22,7 @@ var foreignNames = []string{
 	"Ki", "KiB", "Web",  // values in examples
 	"--nodes",                                         // docs/examples/chat
 	"tlsSecret", "notifySecret", "podMonitor.enabled", // the Helm chart
-	"extraEnv", "extraVolumes", "extraVolumeMounts", "initContainers", "serviceAccount", "automountToken", "nodeSelector", "spread.keepApart",
+	"extraEnv", "extraVolumes", "extraVolumeMounts", "initContainers", "nodeSelector", "spread.keepApart",
 }
 
 // TestPagesNameOnlyWhatExists checks every Markdown file of the project: its links, and the
