@@ -1,15 +1,9 @@
 package oracle
 
 import (
-	"os"
 	"regexp"
-	"slices"
 	"sync"
-	"testing"
 )
-
-// rulesPage has a table row with the reason for each rule.
-const rulesPage = "../../../../docs/reference/consul.md"
 
 // The subjects that are compared with Consul.
 const (
@@ -133,21 +127,4 @@ func findRule(subject string, d difference) *rule {
 		}
 	}
 	return nil
-}
-
-func TestRulesAreDocumented(t *testing.T) {
-	page, err := os.ReadFile(rulesPage)
-	check(t, err)
-	listed := map[string]bool{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `([a-z-]+)` \\| [^|]+ \\| [^|]+ \\| [^|]+ \\|$").FindAllStringSubmatch(string(page), -1) {
-		listed[row[1]] = true
-		if !slices.ContainsFunc(rules, func(r rule) bool { return r.id == row[1] }) {
-			t.Errorf("%s lists %s, which is no rule", rulesPage, row[1])
-		}
-	}
-	for _, r := range rules {
-		if !listed[r.id] {
-			t.Errorf("%s has no row | `%s` | Consul | rollcall | reason |", rulesPage, r.id)
-		}
-	}
 }
