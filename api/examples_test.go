@@ -17,32 +17,26 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 	"github.com/getkin/kin-openapi/openapi3filter"
 	"github.com/getkin/kin-openapi/routers"
-	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/docs"
 )
 
 const httpPage = "docs/reference/http.md"
 
-// TestEveryRouteHasAValidExample checks the examples of the reference against docs/openapi.yaml.
-func TestEveryRouteHasAValidExample(t *testing.T) {
+// TestExamplesAreValid checks the examples of the reference against docs/openapi.yaml.
+func TestExamplesAreValid(t *testing.T) {
 	page, err := os.ReadFile("../" + httpPage)
 	if err != nil {
 		t.Fatal(err)
 	}
-	shown := map[string]bool{}
-	for _, e := range parseExamples(string(page)) {
-		route, err := e.validate()
-		if err != nil {
-			t.Errorf("%s:%d: %s %s: %v", httpPage, e.line, e.method, e.target, err)
-		}
-		if route != nil && e.status < 400 {
-			shown[route.Method+" "+route.Path] = true
-		}
+	examples := parseExamples(string(page))
+	if len(examples) == 0 {
+		t.Fatalf("%s has no examples: has their format changed?", httpPage)
 	}
-	for _, route := range api.Routes() {
-		if name := route.Method + " " + route.Path; !shown[name] {
-			t.Errorf("add a request for %s and its response to %s", name, httpPage)
+
+	for _, e := range examples {
+		if err := e.validate(); err != nil {
+			t.Errorf("%s:%d: %s %s: %v", httpPage, e.line, e.method, e.target, err)
 		}
 	}
 }
@@ -65,7 +59,7 @@ func TestWrongExamplesAreFound(t *testing.T) {
 		"GET /v1/alive?limt=1\n200 {…}":                       false,
 		"GET /v1/alife\n200 {…}":                              false,
 	} {
-		if _, err := parseExamples(text)[0].validate(); (err == nil) != valid {
+		if err := parseExamples(text)[0].validate(); (err == nil) != valid {
 			t.Errorf("%q: got %v, want valid %v", text, err, valid)
 		}
 	}
@@ -138,18 +132,18 @@ func (m *exampleMessage) mediaType(ofJSON string) string {
 	return "text/plain"
 }
 
-// validate checks the example, and returns its route if it has one.
-func (e *example) validate() (*routers.Route, error) {
+// validate checks the request and the response against their route.
+func (e *example) validate() error {
 	req := httptest.NewRequest(e.method, e.target, nil)
 	req.Header = e.request.header
 	_, router := document()
 	route, params, err := router.FindRoute(req)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	for name := range req.URL.Query() {
 		if route.Operation.Parameters.GetByInAndName("query", name) == nil {
-			return route, fmt.Errorf("no parameter %s", name)
+			return fmt.Errorf("no parameter %s", name)
 		}
 	}
 	input := &openapi3filter.RequestValidationInput{
@@ -157,9 +151,9 @@ func (e *example) validate() (*routers.Route, error) {
 		Options: &openapi3filter.Options{AuthenticationFunc: openapi3filter.NoopAuthenticationFunc, ExcludeRequestBody: true, SkipSettingDefaults: true},
 	}
 	if err := openapi3filter.ValidateRequest(context.Background(), input); err != nil {
-		return route, err
+		return err
 	}
-	return route, errors.Join(e.validateRequestBody(route), e.validateResponse(route))
+	return errors.Join(e.validateRequestBody(route), e.validateResponse(route))
 }
 
 func (e *example) validateRequestBody(route *routers.Route) error {

@@ -1,7 +1,7 @@
 // Package health says how the services of a replica are doing, and how they did. It replays the kept
 // end records and events once, then follows the new events, and adds the incidents, which say what is
 // wrong. The resulting Summary serves requests about any namespace and any span of time.
-// docs/reference/http.md has the rules.
+// docs/reference/http.md defines the statuses.
 package health
 
 import (
