@@ -43,6 +43,7 @@ type client struct {
 	over     transport
 	position uint64 // on the rings of a pool
 	size     int    // of the largest response
+	loopback bool
 }
 
 // tcpClient has no fixed position, because it may be a resolver with many clients of its own.
@@ -50,11 +51,11 @@ var tcpClient = client{over: overTCP, position: anywhere, size: dns.MaxMsgSize}
 
 // udpClient identifies a client by its IP address alone, because its port may change with each query.
 func (s *Server) udpClient(addr netip.Addr) client {
-	id, size := target{addr: addr.Unmap()}, s.cfg.UDPSize
+	id := target{addr: addr.Unmap()}
 	if addr.IsLoopback() { // the clients of all machines have this address
-		id.host, size = s.machine, s.loopbackSize
+		id.host = s.machine
 	}
-	return client{over: overUDP, position: hashTarget(id), size: size}
+	return client{over: overUDP, position: hashTarget(id), size: s.cfg.UDPSize, loopback: addr.IsLoopback()}
 }
 
 // answerPacket returns the answer to a packet, or nil if the packet is not a query. Two
@@ -74,13 +75,17 @@ func (s *Server) answerPacket(packet []byte, c client) (answer []byte, later fun
 		return s.packReply(&reply, dns.MinMsgSize, c.over, began), nil
 	}
 	accepted := acceptedSize(&query)
-	if c.over == overUDP {
+	// Resolvers advertise less than HAProxy, and turn to TCP to get everything. One on loopback
+	// may relay a response to a network that drops fragments.
+	likeHAProxy := accepted >= maxUDPSize
+	if c.loopback && likeHAProxy {
+		c.size = s.loopbackSize
+	} else if c.over == overUDP {
 		c.size = min(c.size, accepted)
 	}
 	s.answerQuery(&reply, &query, c)
 	// HAProxy discards a response above its EDNS size even over TCP, and can do without glue.
-	// Resolvers advertise smaller sizes, and turn to TCP to get everything.
-	if accepted >= maxUDPSize && accepted < c.size && sizeWithoutGlue(&reply) <= accepted {
+	if likeHAProxy && accepted < c.size && sizeWithoutGlue(&reply) <= accepted {
 		c.size = accepted
 	}
 

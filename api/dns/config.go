@@ -68,7 +68,7 @@ type Config struct {
 	Secured bool
 	// Unready says what becomes of draining and held instances; UnreadyOmit when empty.
 	Unready string
-	// UDPSize is the largest answer over UDP in bytes. When 0 it is 8192 for a client on loopback,
+	// UDPSize is the largest answer over UDP in bytes. When 0 it is 8192 for a client on loopback that accepts as much,
 	// and otherwise DefaultUDPSize: larger answers travel in fragments, which some networks drop.
 	UDPSize int
 	// Advertise is the address in the NS record if Addr names all interfaces; loopback
