@@ -94,7 +94,7 @@ func New(c Config) (*Server, error) {
 		c.Registry = prometheus.NewRegistry()
 	}
 	service, err := ops.New(ops.Config{
-		Node: backendNode{c.Node}, Limits: backend.Limits(c.Limits), Access: c.Access.internal(), Rates: ratelimit.Rates(c.Rates),
+		Node: backendNode{c.Node}, Addr: c.Addr, Limits: backend.Limits(c.Limits), Access: c.Access.internal(), Rates: ratelimit.Rates(c.Rates),
 		Registry: c.Registry, Logger: c.Logger,
 	})
 	if err != nil {

@@ -21,6 +21,7 @@ import (
 type Config struct {
 	Node    Node
 	Version string // of the program
+	Addr    string // the host and port that the node advertises for this API; may be empty
 	Limits  Limits
 	// AllowedHosts are the names, beside IP addresses and localhost, that a Host
 	// header may have: the node's advertised names and what its operator allows.

@@ -52,6 +52,24 @@ func TestOnlyAStaleNodeClosesAfterARefusal(t *testing.T) {
 	}
 }
 
+func TestAStaleNodeKeepsConnectionsToItsOwnAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTwins(t, func(c *api.Config) { c.Addr = "rc-1:7700" })
+		for _, n := range w.nodes {
+			n.refuse(api.ErrNoLeader, cutOff)
+		}
+
+		for host, closes := range map[string]bool{"rc-1:7700": false, "rc-1:7709": true, "10.0.0.9:7700": true} {
+			for _, d := range []*door{w.loops, w.plain} {
+				v := d.visit(t)
+				if v.say(beatOf(1, "Host: "+host, "Content-Type: application/json")); v.hear().Close != closes {
+					t.Errorf("%s: want the connection closed: %t", host, closes)
+				}
+			}
+		}
+	})
+}
+
 func TestAStaleNodeSendsGoAwayOnHTTP2(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := serveHTTPS(t, listenOnPipes(), api.Config{}, false)

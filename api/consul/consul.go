@@ -125,7 +125,7 @@ func New(c Config) (*Server, error) {
 	s := &Server{frontend: f, node: c.Node, raft: new(raftCache), sizes: new(recordSizes)}
 	s.backend, s.cluster, s.store = s, c.Node, sharedStore{s}
 	s.rules = definition.Rules{MinTTL: s.cfg.MinTTL, MaxTTL: s.cfg.MaxTTL}
-	s.shedder = conns.NewShedder(func() nodeapi.Status { return nodeapi.Status(c.Node.Status()) })
+	s.shedder = conns.NewShedder("", func() nodeapi.Status { return nodeapi.Status(c.Node.Status()) })
 	s.mux = s.newMux()
 	return s, nil
 }

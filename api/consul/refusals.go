@@ -142,7 +142,7 @@ func (f *frontend) writeError(r *request, err error) {
 	if r.hold.Release(); status == http.StatusTooManyRequests {
 		r.w.Header().Set("Retry-After", "1")
 	}
-	if p, ok := errors.AsType[*wire.Problem](causeOf(err)); ok && f.shedder != nil && f.shedder.Sheds(p.Code) {
+	if p, ok := errors.AsType[*wire.Problem](causeOf(err)); ok && f.shedder != nil && f.shedder.Sheds(p.Code, r.Host) {
 		r.w.Header().Set("Connection", "close")
 	}
 	f.refusals.record(r.Request, err, status, text)

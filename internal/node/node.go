@@ -43,6 +43,7 @@ type Node struct {
 	metrics  *metrics
 	serverID string
 	raftAddr string // advertised
+	httpAddr string // advertised
 	intent   membership.Intent
 
 	credentials config.Credentials

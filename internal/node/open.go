@@ -131,8 +131,7 @@ func (n *Node) openGossip() (err error) {
 	if n.raftAddr, err = n.cfg.AdvertisedAddr(n.port.Addr()); err != nil {
 		return err
 	}
-	httpAddr, err := n.cfg.AdvertisedAddr(n.HTTPAddr())
-	if err != nil {
+	if n.httpAddr, err = n.cfg.AdvertisedAddr(n.HTTPAddr()); err != nil {
 		return err
 	}
 	gossipHost, err := n.cfg.AdvertisedHost(n.cfg.GossipAddr)
@@ -155,7 +154,7 @@ func (n *Node) openGossip() (err error) {
 		Logger:     n.log.With("part", "gossip"),
 		Local: gossip.Local{
 			Node: id.Node, Incarnation: id.Incarnation, ClusterID: id.ClusterID,
-			HTTPAddr: httpAddr,
+			HTTPAddr: n.httpAddr,
 			RaftAddr: n.raftAddr,
 			Role:     role, Version: n.cfg.Version, Expect: n.cfg.BootstrapExpect, Fresh: n.dir.Fresh(),
 		},
@@ -311,6 +310,7 @@ func (n *Node) openAPI() error {
 	server, err := api.New(api.Config{
 		Node:    n,
 		Version: n.cfg.Version,
+		Addr:    n.httpAddr,
 		Limits: api.Limits{
 			MaxBody: n.cfg.MaxBody, MinTTL: n.cfg.MinTTL, MaxTTL: n.cfg.MaxTTL, DefaultTTL: n.cfg.DefaultTTL, MaxPingTTL: n.cfg.MaxPingTTL,
 			MaxMessage: n.cfg.Mail.MaxMessage, Watches: n.cfg.MaxWatches, Sessions: n.cfg.MaxSessions,

@@ -22,18 +22,21 @@ const (
 // Shedder closes the connections of a node that has lost contact with the leader. A TCP load balancer
 // that removes the node leaves them open, so their clients would never reach another node.
 type Shedder struct {
-	status func() backend.Status
-	budget *rate.Limiter
+	ownAddr string // a client that has dialed it would only return
+	status  func() backend.Status
+	budget  *rate.Limiter
 }
 
-// NewShedder returns a Shedder for one port of the node with this status.
-func NewShedder(status func() backend.Status) *Shedder {
-	return &Shedder{status: status, budget: rate.NewLimiter(shedPerSecond, shedBurst)}
+// NewShedder returns a Shedder for one port of the node with this status. ownAddr is the port's
+// advertised address, if it has one.
+func NewShedder(ownAddr string, status func() backend.Status) *Shedder {
+	return &Shedder{ownAddr: ownAddr, status: status, budget: rate.NewLimiter(shedPerSecond, shedBurst)}
 }
 
-// Sheds reports whether a refusal with this code closes its connection. Call it once for each response.
-func (s *Shedder) Sheds(code wire.Code) bool {
-	if code != wire.CodeNoLeader && code != wire.CodeTooStale {
+// Sheds reports whether a refusal with this code closes the connection of a request with this Host.
+// Call it once for each response.
+func (s *Shedder) Sheds(code wire.Code, host string) bool {
+	if code != wire.CodeNoLeader && code != wire.CodeTooStale || host == s.ownAddr {
 		return false
 	}
 

@@ -167,7 +167,7 @@ func (r *Request) WriteProblem(p *wire.Problem) {
 	delete(r.Header, "Etag")
 	delete(r.Header, "Content-Encoding")
 	describeProblem(r.Header, p)
-	if r.service.ClosesConnection(p) {
+	if r.service.ClosesConnection(p, r.HTTP.Host) {
 		r.Header.Set("Connection", "close") // on HTTP/2, package http sends GOAWAY instead
 	}
 	body := ops.EncodeProblem(r.replyHold(), p, func(p *wire.Problem) []byte { return problem.Encode(r.service.Log, p) })

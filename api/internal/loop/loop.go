@@ -364,7 +364,7 @@ func (l *Loop) prepareAnswer(route *Route) (int, wire.Code) {
 func (l *Loop) appendAnswer(status int, p *wire.Problem, body []byte) {
 	contentType, closes := wire.TypeJSON, false
 	if p != nil {
-		contentType, closes = wire.TypeProblem, l.server.ClosesConnection(p)
+		contentType, closes = wire.TypeProblem, l.server.ClosesConnection(p, l.host)
 	}
 	b := append(l.out[:0], "HTTP/1.1 "...)
 	b = strconv.AppendInt(b, int64(status), 10)

@@ -22,10 +22,10 @@ func (s *Service) Refuse(err error, by problem.Request) *wire.Problem {
 }
 
 // ClosesConnection reports whether the HTTP response with this problem is the last of its
-// connection. Call it once for each response.
-func (s *Service) ClosesConnection(p *wire.Problem) bool {
+// connection. host is the request's Host. Call it once for each response.
+func (s *Service) ClosesConnection(p *wire.Problem, host string) bool {
 	unreadBody := p.Code == wire.CodeTooLarge
-	return unreadBody || s.shedder.Sheds(p.Code)
+	return unreadBody || s.shedder.Sheds(p.Code, host)
 }
 
 // EncodeBody encodes the body of a response, and counts it in hold. While it waits for the budget

@@ -52,6 +52,7 @@ type Service struct {
 // Config has the fields of api.Config that a Service needs. Only Node is required.
 type Config struct {
 	Node     backend.Node
+	Addr     string // advertised
 	Limits   backend.Limits
 	Access   access.Config
 	Rates    ratelimit.Rates
@@ -79,7 +80,7 @@ func New(c Config) (*Service, error) {
 	s := &Service{
 		Node: c.Node, Access: access.NewGuard(c.Access, c.Rates, c.Node, m, log), Limits: limits, Log: log, Metrics: m, RTTs: rtt.New(rtt.MaxHints),
 		Gates: gates, Budgets: budget.NewSet(), Watches: longlived.NewPool("watches", limits.Watches), WatchQuota: longlived.WatchQuota{Limit: limits.NamespaceWatches},
-		shedder: conns.NewShedder(c.Node.Status),
+		shedder: conns.NewShedder(c.Addr, c.Node.Status),
 	}
 	s.Shares, s.Watches.LastWriteTimeout = s.newShares(), conns.ClosingWriteTimeout
 	s.Shares.OwnerLimits = map[tenancy.OwnerLimit]int{tenancy.OwnerSessions: limits.OwnerSessions, tenancy.OwnerWatches: limits.OwnerWatches}
