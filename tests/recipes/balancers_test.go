@@ -22,7 +22,7 @@ var (
 	webService  = regexp.MustCompile(`web@\w+`)
 )
 
-// startHAProxy starts HAProxy with its file as it is. That of an earlier release queries the nodes.
+// startHAProxy starts HAProxy with its file as it is. The files of 51a477d8 and 2bfe3d4f query the nodes.
 func (m *machine) startHAProxy() balancer {
 	return m.startHAProxyWith(strings.ReplaceAll(readFile(m.site.T, "deploy/integrations/haproxy.cfg"), "10.0.0.", subnet))
 }

@@ -23,7 +23,7 @@ func upgradeCells(quick bool, run func(*site)) (cells []cell) {
 	return cells
 }
 
-// upgrade upgrades the cluster below two instances and a cron job, and then replaces an instance.
+// upgrade upgrades a cluster that has two instances and a cron job, and then replaces an instance.
 func (v server) upgrade(s *site) {
 	f, m := &fleet{site: s, cluster: s.startCluster()}, s.newMachine()
 	m.startAgent()
@@ -86,7 +86,7 @@ var readingCommand = regexp.MustCompile(`(?m)^(?:\$ )?(rollcall (?:` +
 	`(?:alive|services|owners?|locks|incidents|why|history|drains|status|mail list|cluster status|config)\b[\w /.=-]*?|` +
 	`jobs|silence|expect|ban|doctor|version)) *(?:#.*)?$`)
 
-// findReadingCommands returns such commands of the release's manual, each also with a namespace.
+// findReadingCommands returns each readingCommand of the release's manual, also with a namespace.
 func (s *site) findReadingCommands() []string {
 	manual, err := exec.Command("git", "-C", root, "grep", "-h", "rollcall ", release, "--", "*.md").Output()
 	check(s, err)

@@ -22,7 +22,7 @@ const (
 // Shedder closes the connections of a node that has lost contact with the leader. A TCP load balancer
 // that removes the node leaves them open, so their clients would never reach another node.
 type Shedder struct {
-	ownAddr string // a client that has dialed it would only return
+	ownAddr string // a client that has dialed this address would reconnect to the same node
 	status  func() backend.Status
 	budget  *rate.Limiter
 }
