@@ -27,7 +27,7 @@ const (
 	OutcomeRetired   = "retired"   // likewise, for a job
 	OutcomePaused    = "paused"    // somebody paused the job
 	OutcomeDismissed = "dismissed" // by a person
-	OutcomeWithdrawn = "withdrawn" // the broken Expectation was deleted, or the node was removed
+	OutcomeWithdrawn = "withdrawn" // the broken Expectation was deleted, the node was removed, or a deploy has left the service smaller
 )
 
 // The severities of an Incident.

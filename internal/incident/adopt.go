@@ -57,7 +57,7 @@ func (e *Engine) Adopt(in *Incident, lacking int) {
 	if s.incident != nil {
 		return
 	}
-	in = in.Clone()
+	in, s.movedAt = in.Clone(), 0 // the replay may have taken a repair for a deploy
 	m := &in.Memo
 	if m.Floor, m.FailedAt, m.Had, m.Worst = s.count(), e.now, s.healthy.now+lacking, lacking; in.Wanted > 0 {
 		m.Had = min(m.Had, in.Wanted)

@@ -37,10 +37,10 @@ func TestStatusesWithinTheHour(t *testing.T) {
 		{name: "a takeover replaces no other", script: "up a b; 1h; fail b; 1s; up a", want: "web degraded 1-1"},
 		{name: "a takeover by another service", script: "up a; 1h; up api/a", want: "web stopped 0, api ok 1"},
 		{name: "a scale-down after an outage", script: "up a b c; 1h; expire a b; 1m; up d e; 2h; leave c d", want: "web ok 1"},
-		{name: "a scale-down instead of a replacement", script: "up a b c; 1h; expire a; 10m; leave b; 2h", want: "web degraded 1-2"},
-		{name: "a survivor stops", script: "up a b c d; 1h; expire a b; 10m; leave c; 10m", want: "web degraded 1-3"},
-		{name: "a survivor restarts", script: "up a b c; 1h; expire a b; 10m; leave c; 5s; up c; 10m", want: "web degraded 1-2"},
-		{name: "a survivor restarts at once", script: "up a b; 1h; expire a; 30s; leave b; 5s; up c; 10m", want: "web degraded 1-1"},
+		{name: "a scale-down instead of a replacement", script: "up a b c; 1h; expire a; 10m; leave b; 2h", want: "web ok 1"},
+		{name: "a survivor stops", script: "up a b c d; 1h; expire a b; 10m; leave c; 9m", want: "web degraded 1-3"},
+		{name: "a survivor restarts", script: "up a b c; 1h; expire a b; 10m; leave c; 5s; up c; 9m", want: "web degraded 1-2"},
+		{name: "a survivor restarts at once", script: "up a b; 1h; expire a; 30s; leave b; 5s; up c; 9m", want: "web degraded 1-1"},
 		{name: "all are restarted", script: "up a b c; 1h; expire a b; 10m; leave c; 5s; up a b c; 2s", want: "web recovered 3"},
 		{name: "a successor that left replaces none", script: "up a; 1h; up b; 5s; leave b; 10s; fail a", want: "web down 0-1"},
 		{name: "a clean leave amid deaths", script: "up a b c; 1h; expire a b; 5s; leave c; 2h", want: "web down 0-3"},
@@ -73,7 +73,7 @@ func TestStatusesWithinTheHour(t *testing.T) {
 		{name: "jobs are listed briefly", script: "run j/a; 1m; leave a; 16m", want: ""},
 		{name: "a job failed", script: "run j/a; 1m; leave a; 1h; run j/b; 1m; fail b; 2h", want: "j down 0-1"},
 		{name: "a job failed and ran again", script: "run j/a; 1m; fail a; 1m; run j/b; 1m; leave b", want: "j recovered 0"},
-		{name: "one of three crashes and a second is stopped", script: "up a b c; 1h; fail a; 10m; leave b; 10m", want: "web degraded 1-2"},
+		{name: "one of three crashes and a second is stopped", script: "up a b c; 1h; fail a; 10m; leave b; 9m", want: "web degraded 1-2"},
 		{name: "a replacement has yet to last", script: "up a b; 1h; fail a; 5s; up c; 5s", want: "web degraded 2"},
 		{name: "a death is dismissed", script: "up a b; 1h; fail a; dismiss all; 1s", want: "web ok 1"},
 		{name: "the last death is dismissed", script: "up a; 1h; fail a; dismiss all; 1s", want: "web stopped 0"},
@@ -222,7 +222,7 @@ func TestPagesAndFilters(t *testing.T) {
 func TestOnlyDroppedRecordsNeedANewCensus(t *testing.T) {
 	w := newWorld(t, registry.Retention{EventMS: hour, CertificateMS: 2 * hour})
 	w.replicate()
-	w.play("up a b; fail b")
+	w.play("up a b; 1m; fail b")
 	last := w.summarize(nil)
 	for _, step := range []struct {
 		script          string

@@ -20,7 +20,7 @@ func TestReasonAndSinceOfTrouble(t *testing.T) {
 	}{
 		{"serve a web; 1m; expire a; 1s", thing.Down, "0 of 1 instance healthy; a expired after 10s without a heartbeat", 60},
 		{"serve a web; 1m; fail a; 1m; serve a web; 5s", thing.Recovering, "healthy again; its outage ends once it has stayed healthy for 30s", 120},
-		{relapse, thing.Recovering, "healthy again; after a relapse, its outage ends once it has stayed healthy for 5m", 240},
+		{relapse, thing.Recovering, "healthy again; after a relapse, its outage ends once it has stayed healthy for 1m", 240},
 		{
 			strings.Repeat("ping a; 1m; fail a; 1m; ", 3) + "ping a; 5s; ping a; 5s",
 			thing.Flapping, "healthy again; after repeated failures, its incident ends once it has stayed healthy for 10m", 360,

@@ -3,17 +3,23 @@ package scenario
 import (
 	"slices"
 
-	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
 )
 
 // These are the oracle's clauses about steady instances. They count what the script did, in whole seconds.
 
-// calm is how long a subject must be well to end any outage.
-const calm = 5 * minute
+const (
+	// calm is how long a subject must be well to end any outage.
+	calm = 5 * minute
+	// lapse is how long after its last failure a service that was deployed or scaled may be smaller than before.
+	lapse = 10 * minute
+	// maxPages is how often a crash loop may page.
+	maxPages = 5
+)
 
 func (t *thing) required() int { return max(t.minimum, 1) }
 
-func (t *thing) steadyMS() int64 { return min(t.grace, calm) }
+func (t *thing) steadyMS() int64 { return min(t.grace, 30*second) }
 
 // lasting counts the instances that had been healthy for a time at a moment. Each is believed to live for a
 // further afterlife.
@@ -51,8 +57,7 @@ type verdict struct {
 	mayBeSteadyMS int64 // for how long in a row
 	pageDue       int64 // 0 unless the service keeps failing
 
-	told  map[wire.Time]bool // the outages, by their beginnings, since the service was last well for calm
-	pages int                // likewise
+	pages int // since the service was last well for calm
 }
 
 // judge checks what the pager of a loop has heard, once per second.
@@ -67,14 +72,13 @@ func (c *checker) judge(l *loop, news []heard) {
 		if h.Outcome != "" && l.mayBeSteadyAt < c.Wall-l.pager.delay {
 			c.fail(l.Subject, "no instance was steady, but %s", h.Summary)
 		}
-		if l.told[h.Since] = true; h.Outcome == "" {
+		if h.Outcome == "" {
 			l.pages++
 		}
 	}
 
-	// An outage is reported once, and again for each new low.
-	if len(l.told) > 2 || l.pages > 2*(1+l.required()) {
-		c.fail(l.Subject, "one series of failures has given %d outages and %d pages", len(l.told), l.pages)
+	if l.pages > maxPages {
+		c.fail(l.Subject, "one series of failures has given %d pages", l.pages)
 	}
 
 	heard := l.pager.heard
@@ -99,12 +103,32 @@ func (c *checker) observeLoop(l *loop) {
 	} else {
 		l.mayBeSteadyMS = 0
 	}
-	if l.told == nil || l.mayBeSteadyMS > calm-l.steadyMS() {
-		l.told, l.pages = map[wire.Time]bool{}, 0
+	if l.mayBeSteadyMS > calm-l.steadyMS() {
+		l.pages = 0
 	}
 
-	failsNow := len(l.mishaps) >= unreported+3 && l.mishaps[len(l.mishaps)-1].at == c.Wall
-	if failsNow && l.pageDue == 0 && c.Wall > l.mayBeSteadyAt+l.grace {
+	var failures []int64 // the times of those since the service may have been steady
+	for _, m := range l.mishaps[min(unreported, len(l.mishaps)):] {
+		if m.at > l.mayBeSteadyAt && !slices.Contains(failures, m.at) {
+			failures = append(failures, m.at)
+		}
+	}
+	if n := len(failures); n >= 3 && failures[n-1] == c.Wall && c.Wall > failures[0]+l.grace+afterlife && l.pageDue == 0 {
 		l.pageDue = c.Wall + ttl + l.pager.delay
+	}
+}
+
+// checkLapse checks the end of an incident whose service has not regained its size, which excuses its mishaps.
+func (c *checker) checkLapse(t *thing, in *incident.Incident) {
+	ended := int64(in.EndedAt)
+	if t.minimum > 0 || len(c.healthyAt(t, ended))+len(c.healthyAt(t, ended-ttl)) == 0 || t.movedAt < int64(in.Since)-t.steadyMS()-ttl {
+		c.fail(t.Subject, "%s, but it is declared, down or at rest", in.Summary())
+	}
+
+	for _, m := range t.mishaps {
+		if !m.over && ended-lapse < m.seenAt && m.seenAt < ended && !c.gaps {
+			c.fail(t.Subject, "%s, too soon after %+v", in.Summary(), m)
+		}
+		m.over = m.over || m.seenAt <= ended
 	}
 }

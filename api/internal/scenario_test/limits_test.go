@@ -142,7 +142,7 @@ func TestTwoLeadersReportOnce(t *testing.T) {
 }
 
 func TestQuietClusterCommitsNothing(t *testing.T) {
-	p := newPlayer(t, "up web-1 web-2; fail web-1; 2m")
+	p := newPlayer(t, "up web-1 web-2; 1m; fail web-1; 2m")
 	before := p.commits
 	if p.playAll("1m; 1h; 24h"); p.commits != before {
 		t.Errorf("%d commits without a change", p.commits-before)

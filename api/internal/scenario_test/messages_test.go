@@ -14,6 +14,7 @@ func TestMessagesExplainTheFailure(t *testing.T) {
 		"lock cron has a live contender":                     "contend cron:a; evict cron:a; 1s; contend cron:b; 1m; 1m",
 		"lock cron is vacant":                                "contend cron:a; fail cron:a",
 		"Still wrong after its silence: app":                 "up app; silence id app 8s; fail app",
+		"service web has settled at 1 of 3 instances":        "up web-1 web-2 web-3; 1m; fail web-1; leave web-2; 10m",
 		"it is flapping":                                     "ping-fail job; ping job; ping-fail job; ping job; ping-fail job",
 	} {
 		synctest.Test(t, func(t *testing.T) {

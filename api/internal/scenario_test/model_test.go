@@ -14,7 +14,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-var seeds = flag.Uint64("seeds", 4, "how many seeds TestModel and TestCrashLoops run")
+var seeds = flag.Uint64("seeds", 4, "how many seeds TestModel, TestCrashLoops and the properties run")
 
 const (
 	grace         = 30 * second
@@ -152,6 +152,9 @@ func (c *checker) checkClaims(t *thing, in *incident.Incident) {
 		if f.BackAt != 0 && (f.BackAt < f.At || !slices.Contains(c.healthyAt(t, int64(f.BackAt)), f.ID)) {
 			c.fail(t.Subject, "%s was not back at %d s", f.ID, (f.BackAt-dawn)/second)
 		}
+	}
+	if in.Outcome == wire.OutcomeWithdrawn {
+		c.checkLapse(t, in)
 	}
 	if in.Outcome != wire.OutcomeRecovered {
 		return

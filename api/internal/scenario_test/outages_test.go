@@ -67,7 +67,7 @@ func TestOutages(t *testing.T) {
 			fail web-1; 9m; news:; 61s; news: web-1 died; paged:`,
 		"a scale-down after a crash is no news": `
 			up web-1 web-2 web-3 web-4; 1m; fail web-1; 1m; news: web-1 died
-			leave web-2; 5m; leave web-3; 5m; news:; paged:
+			leave web-2; 4m; leave web-3; 4m; news:; paged:
 			leave web-4; 31s; news: service web died; paged: service web`,
 
 		"a silence hides no other machine": `

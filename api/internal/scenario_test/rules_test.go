@@ -13,8 +13,8 @@ func TestRules(t *testing.T) {
 			drain pg-1; 5m; leave pg-1; 5m; news:; open: service pg critical 0/1
 			up pg-2; 29s; news:; 2s; news: service pg recovered`,
 		"a stop after a crash is no recovery": `
-			up web-1 web-2 web-3; 1m; kill web-1; 11s; leave web-2; 1h; open: service web died 1/3
-			up web-1; 1h; news: web-1 died, web-1 back; open: service web died 2/3
+			up web-1 web-2 web-3; 1m; kill web-1; 11s; leave web-2; 4m; open: service web died 1/3
+			up web-1; 4m; news: web-1 died, web-1 back; open: service web died 2/3
 			up web-4; 1m; open:`,
 		"restarts within the TTL are a crash loop": `
 			up app; 1m; up app; 5s; up app; 5s; open:

@@ -36,7 +36,7 @@ func TestSteadyInstances(t *testing.T) {
 		"a long pause between short runs": `up web-1; 1m; fail web-1; 40s; paged: service web;` + rounds(10, "up web-1; 3s; fail web-1; 40s") + `paged:`,
 		"a check passes briefly within each grace": `up web-1; expect service web grace=2m; 5m;` + rounds(2, "critical web-1; 98s; pass web-1; 2s") +
 			`news:; critical web-1; news: web-1 critical; paged: service web;` + rounds(9, "98s; pass web-1; 2s; critical web-1") + `paged:
-			pass web-1; 119s; paged:; 13s; paged: service web recovered`,
+			pass web-1; 29s; paged:; 2s; paged: service web recovered`,
 		"a drain before each crash hands nothing over": `up web-1; 1m;` + rounds(9, "drain web-1; 1s; fail web-1; 1s; up web-1; 4s") + `paged: service web`,
 		"a silence covers a crash loop":                `up web-1; 1m; silence id web-1 10m;` + rounds(100, "kill web-1; 1s; up web-1; 4s") + `paged:;` + rounds(21, "kill web-1; 1s; up web-1; 4s") + `paged: service web`,
 
@@ -51,28 +51,28 @@ func TestSteadyInstances(t *testing.T) {
 
 		"short-lived workers hand their time over": `up web-1; expect service web min=1; 1m; fail web-1; 1m; paged: service web; up web-1;` +
 			rounds(2, "10s; up web-%[2]d; leave web-%[1]d") + `paged:; 11s; paged: service web recovered`,
-		"also across a gap, which does not count": `up web-1 web-2; expect service web min=2; 1m; fail web-1 web-2; 1m; paged: service web; up web-1 web-2;` +
-			rounds(2, "5s; leave web-1; 5s; up web-1; 5s; leave web-2; 5s; up web-2") + `paged:; 11s; paged: service web recovered`,
-		"a deploy of the fix does not start the wait again": `server web-1; 1m;` + rounds(2, "fail web-1; 1m; server web-1; 1m") +
-			`paged: service web, service web recovered, service web; 3m; leave web-1; 5s; server web-2; 54s; paged:; 2s; paged: service web recovered`,
+		"a gap starts the wait again": `up web-1 web-2; expect service web min=2; 1m; fail web-1 web-2; 1m; paged: service web; up web-1 web-2;` +
+			rounds(2, "5s; leave web-1; 5s; up web-1; 5s; leave web-2; 5s; up web-2") + `29s; paged:; 2s; paged: service web recovered`,
+		"so does a deploy that stops first": `server web-1; 1m;` + rounds(2, "fail web-1; 1m; server web-1; 50s") +
+			`paged: service web, service web recovered, service web; leave web-1; 5s; server web-2; 59s; paged:; 2s; paged: service web recovered`,
 
-		"a server may be shut down while its second outage waits": `server web-1; 1m;` + rounds(2, "fail web-1; 1m; server web-1; 1m") +
+		"a server that is shut down while its second outage waits is down": `server web-1; 1m;` + rounds(2, "fail web-1; 1m; server web-1; 50s") +
 			`paged: service web, service web recovered, service web; news: web-1 died, web-1 back, service web recovered, web-1 died, web-1 back
-			leave web-1; 179s; news:; 2s; paged: service web finished; open:`,
-		"or scaled down": `server web-1 web-2; 1m;` + rounds(2, "fail web-1 web-2; 1m; server web-1 web-2; 1m") + `leave web-2; 5m; open:`,
-		"but not right after its return": `server web-1; 1m; fail web-1; 1m; server web-1; 1m; fail web-1; 1m; server web-1; 5s; leave web-1; 1h
+			leave web-1; 29s; news:; 2s; news: service web died; 1h; paged:; open: service web died 0/1`,
+		"but a service may be scaled down after that wait": `server web-1 web-2; 1m;` + rounds(2, "fail web-1 web-2; 1m; server web-1 web-2; 1m") + `leave web-2; 5m; open:`,
+		"a stop right after the return is a failure": `server web-1; 1m; fail web-1; 1m; server web-1; 1m; fail web-1; 1m; server web-1; 5s; leave web-1; 1h
 			open: service web died 0/1 flapping`,
 
-		"the first outage of a lone id ends at once, and the next after five minutes": `
+		"the first outage of a lone id ends at once, and the next after a minute": `
 			up app; 1m; fail app; 1m; paged: instance app; up app; 2s; paged: instance app recovered; news: app died, app back, instance app recovered
-			29m; fail app; 1m; paged: instance app; up app; 2s; news: app died, app back; 297s; paged:; 2s; paged: instance app recovered`,
+			29m; fail app; 1m; paged: instance app; up app; 2s; news: app died, app back; 57s; paged:; 2s; paged: instance app recovered`,
 		"planned work leaves no outage behind": `
 			server web-1; expect service web min=1; 1m; silence service web 200s;` + rounds(2, "leave web-1; 1m; server web-1; 40s") +
 			`open:; leave web-1; 5s; server web-1; 1h; news:`,
 		"half an hour later it is a first one again": `
 			agent db1; 1m;` + rounds(2, "fail agent:db1; 1m; paged: machine db1; agent db1; 2s; paged: machine db1 recovered; 31m"),
-		"five minutes are steady under any grace": `
-			up web-1; expect service web min=1 grace=1h; 1m; fail web-1; 61m; paged: service web; up web-1; 299s; paged:; 2s; paged: service web recovered`,
+		"30 s are steady under any grace": `
+			up web-1; expect service web min=1 grace=1h; 1m; fail web-1; 61m; paged: service web; up web-1; 29s; paged:; 2s; paged: service web recovered`,
 	} {
 		t.Run(name, func(t *testing.T) { run(t, script) })
 	}
@@ -84,14 +84,14 @@ func TestOnlyAServerStandsInForAServer(t *testing.T) {
 		"a short migration": dead + `up web-migrate; 2s; leave web-migrate; 1h; paged:; open: service web died 0/1`,
 		"a long one":        dead + `up web-migrate; 1h; paged:; server web-2; 31s; paged: service web recovered; leave web-migrate; 1m; open:`,
 		"one that ran when the server died": `
-			server web-1; up web-migrate; 5m; fail web-1; 31s; paged: service web; leave web-migrate; server web-1; 31s; open:`,
+			server web-1; up web-migrate; 5m; fail web-1; 31s; paged: service web; leave web-migrate; server web-1; 31s; paged: service web recovered; 10m; open:`,
 		"one under the id of a lone server": `server app; 1m; fail app; 1m; up app; 200ms; leave app; 1h; open: instance app died 0/1`,
 		"one after a stop below the minimum": `
 			server web-1; expect service web min=1; 1m; leave web-1; 1m; paged: service web; up web-migrate; 1h; paged:; server web-1; 31s; open:`,
-		"one beside a surviving server": `server web-1 web-2; 1m; fail web-1; up web-migrate; 1h; open: service web died 1/2; paged:`,
+		"beside a surviving server, any instance counts": `server web-1 web-2; 1m; fail web-1; up web-migrate; 31s; open:; paged:`,
 		"a worker keeps its place in a minimum": `
-			server web-1 web-2; up web-worker; expect service web min=3; 1m; fail web-1; up web-migrate; 1m; open: service web died 2/3
-			leave web-migrate; server web-1; 31s; open:`,
+			server web-1 web-2; up web-worker; expect service web min=3; 1m; fail web-1; 1m; open: service web died 2/3
+			server web-1; 31s; open:`,
 		"workers that were there still meet a minimum": `
 			server web-1 web-2; up web-a web-b web-c; expect service web min=3; 1m; fail web-1; 1h; paged:; open:
 			fail web-2; 31s; paged: service web`,
@@ -103,16 +103,44 @@ func TestOnlyAServerStandsInForAServer(t *testing.T) {
 	}
 }
 
-func TestEarlyReplacementsEnlargeNoService(t *testing.T) {
+func TestWrongSizeLapses(t *testing.T) {
 	for name, script := range map[string]string{
 		"before the first heartbeat": `unrenewed; up web-1; 2s; kill web-1; up web-2; 11s; news: web-1 died; 1m; open:`,
 		"in a fast crash loop":       `unrenewed; up web-1;` + rounds(20, "kill web-%[1]d; 200ms; up web-%[2]d") + `1h; open:`,
 		"before the old one is killed": `
-			up web-1 web-2; 5m; up web-3; 4s; kill web-1; up web-4; 4s; kill web-2; 11s; news: web-1 died, web-2 died; 1m; open:`,
-		"before the check notices":                           `up web-1; 5m; up web-2; 5s; critical web-1; 1s; leave web-1; 1m; open:`,
-		"instances that started together count":              `unrenewed; up web-1; 300ms; up web-2 web-3; kill web-1; 1h; open: service web died 2/3`,
-		"a fleet that never sends a heartbeat does not flap": `unrenewed;` + rounds(20, "up web-%[1]d; kill web-%[1]d; 100ms") + `1m; up web-a; 1m; open:`,
-		"one that has just come back counts":                 `up web-1 web-2; 5m; fail web-1; 1m; up web-1; 5s; fail web-2; 1h; open: service web died 1/2`,
+			up web-1 web-2; 5m; up web-3; 4s; kill web-1; up web-4; 4s; kill web-2; 11s; news: web-1 died, web-2 died
+			9m; open: service web died 2/4; 1m; open:; news: service web withdrawn`,
+		"before the check notices":                     `up web-1; 5m; up web-2; 5s; critical web-1; 1s; leave web-1; 9m; open: service web critical 1/2; 1m; open:`,
+		"instances that started later do not count":    `unrenewed; up web-1; 300ms; up web-2 web-3; kill web-1; 1m; news: web-1 died, service web recovered`,
+		"a fleet that never sends a heartbeat":         `unrenewed;` + rounds(20, "up web-%[1]d; kill web-%[1]d; 100ms") + `1m; up web-a; 10m; open:`,
+		"one that has just come back counts":           `up web-1 web-2; 5m; fail web-1; 1m; up web-1; 5s; fail web-2; 1h; open: service web died 1/2`,
+		"a scale-in with one kill":                     `up web-1 web-2 web-3 web-4 web-5; 5m; kill web-5; 1s; leave web-4; 608s; open: service web died 3/5; 2s; open:; paged:`,
+		"a release that crashes, and is rolled back":   `up web-1 web-2 web-3; 5m; up web-4 web-5; 20s; fail web-4 web-5; 599s; open: service web died 3/5; 2s; open:`,
+		"the 10 minutes begin with a later scale-down": `up web-1 web-2 web-3; 5m; fail web-1; 1h; leave web-2; 599s; open: service web died 1/3; 2s; open:`,
+		"a release crashes during an incident":         `up web-1 web-2; 5m; fail web-1; 1h; up web-3 web-4; 5s; fail web-3 web-4; up web-1; 601s; open:`,
+		"a fleet at rest warns until it is repaired":   `up web-1 web-2; 31s; fail web-1; 1h; open: service web died 1/2`,
+		"so does one whose failed instance is stopped": `up web-1 web-2; 1m; critical web-1; 5s; drain web-1; leave web-1; 1h; open: service web critical 1/2`,
+	} {
+		t.Run(name, func(t *testing.T) { run(t, script) })
+	}
+}
+
+// TestStories plays stories in which it is easy to page too much, or too little.
+func TestStories(t *testing.T) {
+	const three = "server web-1 web-2 web-3; expect service web min=3 grace=2m; 5m; "
+	for name, script := range map[string]string{
+		"single failed probes":            three + rounds(3, "critical web-%[1]d; 10s; pass web-%[1]d; 1m") + `1h; news:; paged:`,
+		"old instances exit as failed":    three + rounds(2, rounds(3, "fail web-%[1]d; 5s; server web-%[1]d; 5s")+"1m") + `1h; paged:; open:`,
+		"rare blips":                      `server web-1; expect service web grace=5m; 10m;` + rounds(5, "critical web-1; 3s; pass web-1; 4m") + `news:; paged:`,
+		"a registration as the heartbeat": `unrenewed;` + rounds(60, "up web-1; 3s") + `news: web-1 crash_loop; paged:`,
+		"a death after the repair": `server web-1; 1m;` + rounds(2, "fail web-1; 1m; server web-1; 1m") +
+			`3m; paged: service web, service web recovered, service web, service web recovered; fail web-1; 31s; paged: service web`,
+		"overlapping workers expire":             `up web-1; 12s;` + rounds(20, "up web-%[2]d; 10s; kill web-%[1]d; 2s") + `paged:`,
+		"also if they send no heartbeat":         `ttl 1m; unrenewed;` + rounds(20, "up web-%[1]d; kill web-%[1]d; 20s") + `paged:`,
+		"but servers have to last":               `ttl 1m; unrenewed;` + rounds(20, "server web-%[1]d; kill web-%[1]d; 20s") + `paged: service web`,
+		"one of a batch fails once":              `1m; up etl-1 etl-2 etl-3; 5s; fail etl-1; leave etl-2 etl-3; 1m; up etl-4 etl-5 etl-6; 5s; leave etl-4 etl-5 etl-6; 2s; paged: service etl, service etl finished`,
+		"a task succeeds on each retry":          `1m;` + rounds(20, "up etl-1; 2s; fail etl-1; 5s; up etl-1; 2s; leave etl-1; 20s") + `paged:`,
+		"a silence that ends is no further page": `agent db1; 1m; fail agent:db1; 1m; silence machine db1 1m; 2m; paged: machine db1; agent db1; 2s; paged: machine db1 recovered`,
 	} {
 		t.Run(name, func(t *testing.T) { run(t, script) })
 	}
@@ -137,7 +165,7 @@ func TestGraceOfAMachineCoversItsInstances(t *testing.T) {
 	}
 }
 
-// TestTimelines plays the timelines of decision 0029.
+// TestTimelines plays the timelines of docs/reference/incidents.md.
 func TestTimelines(t *testing.T) {
 	const outOfStep = "fail web-1; up web-3; 2s; fail web-2; up web-1; 2s; fail web-3; up web-2; 2s"
 	for name, script := range map[string]string{
@@ -145,21 +173,22 @@ func TestTimelines(t *testing.T) {
 			`fail web-1; news: web-1 died; 2s; server web-1; 1h; paged:`,
 		"a crash loop": `up web-1 web-2 web-3; 1h;` + strings.Replace(rounds(5, outOfStep), "up web-3; ", "", 1) + `
 			fail web-1; up web-3; 2s; fail web-2; up web-1; 2s; paged:; fail web-3; paged: service web; up web-2; 2s;` + rounds(testenv.Length(14, 94), outOfStep) + `
-			leave web-1 web-2; up web-4 web-5 web-6; 35s; paged:; 7s; paged: service web recovered`,
+			leave web-1 web-2; up web-4 web-5 web-6; 25s; paged:; 5s; paged: service web recovered`,
 		"an outage that returns": `server web-1; 1h
-			fail web-1; 29s; paged:; 1s; paged: service web; 30s; server web-1; 29s; news: web-1 died, web-1 back; paged:; 1s; paged: service web recovered; 30s
-			fail web-1; 29s; paged:; 1s; paged: service web; 30s;` + rounds(3, "server web-1; 1m; fail web-1; 1m") + `
-			server web-1; 299s; paged:; 1s; paged: service web recovered`,
+			fail web-1; 29s; paged:; 1s; paged: service web; 30s; server web-1; 29s; news: web-1 died, web-1 back; paged:; 1s; paged: service web recovered; 1m
+			fail web-1; 29s; paged:; 1s; paged: service web; 30s; server web-1; 59s; paged:; 1s; paged: service web recovered; 30s
+			fail web-1; 29s; paged:; 1s; paged: service web; 30s; server web-1; 90s
+			fail web-1; 1m; server web-1; 119s; paged:; 1s; paged: service web recovered; 479s; open: service web died 1/1 flapping; 1s; open:`,
 	} {
 		t.Run(name, func(t *testing.T) { run(t, script) })
 	}
 }
 
-func TestShortEventLogEndsNoCrashLoop(t *testing.T) {
+func TestCrashLoopPagesAgainAfterLostEvents(t *testing.T) {
 	p := &player{world: newWorld(t, registry.LatestRules, registry.Retention{EventMax: 8})}
 	p.playAll("server web-1; 5m;" + rounds(9, "critical web-1; 2s; pass web-1; 11s") + "paged: service web;" + rounds(30, "up n%[1]d; leave n%[1]d"))
 	p.failOver()
-	p.playAll("1s; paged:;" + rounds(9, "critical web-1; 2s; pass web-1; 11s") + "paged:; 1m; paged: service web recovered")
+	p.playAll("1s; paged: service web recovered;" + rounds(9, "critical web-1; 2s; pass web-1; 11s") + "paged: service web; 1m; paged: service web recovered")
 }
 
 // hears plays a script to a receiver with a filter, and returns its messages.

@@ -41,6 +41,7 @@ type thing struct {
 	outages  []*outage
 	lastLost *proc // unless one has turned healthy since
 	gainedAt int64
+	movedAt  int64 // when an instance last turned healthy, or left cleanly
 	shortAt  int64 // since when it has been below its minimum
 	excuseAt int64 // of the last dismissal
 
@@ -156,6 +157,7 @@ func (g *truth) after(least, most int, do func()) {
 func (g *truth) setHealthy(p *proc, healthy bool) {
 	if healthy && !p.isHealthy() {
 		p.healthy, p.of.lastLost, p.of.gainedAt = append(p.healthy, span{from: g.Wall}), nil, g.Wall
+		p.of.movedAt = g.Wall
 		for _, m := range p.of.mishaps { // a restart before the expiry is no outage
 			m.over = m.over || len(p.of.healthy()) >= p.of.wanted(m) || (m.id == p.id || m.ghost == p.id) && g.Wall < m.seenAt
 		}
@@ -211,7 +213,9 @@ func (g *truth) change(p *proc, verb string) {
 		return
 	}
 	g.note("%s: %s", p.id, verb)
-	g.act(verb, p.id)
+	if g.act(verb, p.id); verb == "leave" {
+		p.of.movedAt = g.Wall
+	}
 	g.setHealthy(p, verb == "pass")
 	p.running = slices.Contains([]string{"pass", "drain", "critical"}, verb)
 }

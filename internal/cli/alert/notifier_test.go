@@ -221,9 +221,9 @@ func TestARestartKnowsTheCountsOfTheTimeItMissed(t *testing.T) {
 		w.end(crash, "web-1")
 		time.Sleep(time.Minute)
 		w.end(leave, "web-2")
-		time.Sleep(time.Hour)
+		time.Sleep(5 * time.Minute)
 		w.start()
-		w.checkContains(w.expect(time.Hour, "web is degraded; db is up again"), "1 of 3 instances healthy")
+		w.checkContains(w.expect(time.Minute, "web is degraded; db is up again"), "1 of 3 instances healthy")
 	})
 }
 

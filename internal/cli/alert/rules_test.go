@@ -99,7 +99,7 @@ func TestAServiceRecoversWithAsManyInstancesAsItHad(t *testing.T) {
 		w.put(critical("web-e", "starting"))
 		w.expect(20 * time.Second)
 		w.end(leave, "web-e")
-		w.expect(time.Hour)
+		w.expect(5 * time.Minute)
 		w.register("web-f")
 		w.expect(w.Rules.Grace - time.Second)
 		w.expect(soon, "web is up again")

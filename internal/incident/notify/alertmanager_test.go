@@ -53,7 +53,7 @@ func TestAnOpenIncidentAlwaysHasAnAlert(t *testing.T) {
 		w.register("web-2")
 		w.expectFiring(time.Minute, web1Died)
 		w.register("web-1")
-		w.expectFiring(10*time.Minute, web1Died)
+		w.expectFiring(8*time.Minute, web1Died)
 		w.checkContains(w.mock.Annotation(web1Died, "summary"), "web-1 is back after 1m", "2 of 3")
 		w.register("web-4")
 		w.expectFiring(time.Minute)

@@ -17,6 +17,7 @@ func TestALongMessageLosesDetailsBeforeNames(t *testing.T) {
 			w.Receiver.Remind = time.Hour
 			degraded := numbered("a%03d-1", 150)
 			w.register(slices.Concat(degraded, numbered("a%03d-2", 150), []string{"zoo-1"})...)
+			w.take(time.Minute)
 			w.crash(append(degraded, "zoo-1")...)
 			w.take(soon)
 			text := strings.Join(w.mock.Take(), "")

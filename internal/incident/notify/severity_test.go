@@ -13,6 +13,7 @@ func TestAPhoneHearsOnlyOfOutages(t *testing.T) {
 	inWorld(t, Ntfy, func(w *world) {
 		w.Receiver.Filter.Critical, w.Receiver.Remind = true, time.Hour
 		w.register("web-1", "web-2", "lone")
+		w.expect(time.Minute)
 		w.crash("web-1", "lone")
 		w.expect(20 * time.Second)
 		w.register("lone")

@@ -159,6 +159,7 @@ func TestAnOutageOvertakesAThousandWarningsOnAPager(t *testing.T) {
 	withVendor(t, "pagerduty", func(w *world) {
 		ids := numbered("s%03d-1", 1000)
 		w.register(slices.Concat(ids, numbered("s%03d-2", 1000))...)
+		w.take(time.Minute)
 		w.crash(ids...)
 		w.take(time.Minute)
 		w.expectSubject(wire.SubjectService, "db", 1)
