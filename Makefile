@@ -202,8 +202,8 @@ sim: ## the deterministic simulator, for SEEDS seeds
 	$(GO) test $(COUNTERS) -count 1 -timeout 60m ./registry/sim -run '^TestSeeds$$' -args -seeds $(SEEDS)
 
 .PHONY: incident-model
-incident-model: ## incidents, messages, metrics and the overview against a model, and generated crash loops, for MODELS (200) seeds
-	$(GO) test $(COUNTERS) -count 1 -timeout 60m ./api/internal/scenario_test -run '^(TestModel|TestCrashLoops)$$' -args -seeds $(MODELS)
+incident-model: ## incidents, messages, metrics and the overview against a model, and generated crash loops and timelines, for MODELS (200) seeds
+	$(GO) test $(COUNTERS) -count 1 -timeout 60m ./api/internal/scenario_test -run '^(TestModel|TestCrashLoops|TestProperty.*)$$' -args -seeds $(MODELS)
 
 .PHONY: virtual
 virtual: dist/node.test ## whole nodes under faults for HOURS of virtual time, then DRAWS actions of an operator, each with a fault; checks the histories for linearizability
