@@ -173,12 +173,12 @@ func (f *fleet) expectDeath(says string) {
 	f.traffic.expectRecovery()
 }
 
-// brokenRelease stops an instance, and replaces it with one that cannot start. The incident must stay open.
+// brokenRelease stops an instance, and replaces it with one that cannot start. That must open an incident.
 func (v server) brokenRelease(s *site) {
-	f, says := v.startFleet(s), v.broken
+	f, says, status := v.startFleet(s), v.broken, "(before it was healthy|1 of 2 instances healthy)" // it may have registered first
 	if says == "" {
 		s.run("rollcall expect service web --min 2 --grace 5s")
-		says = "1 of 2"
+		says, status = "1 of 2", "1 of 2 instances healthy"
 	}
 
 	f.stopOldest()
@@ -187,7 +187,7 @@ func (v server) brokenRelease(s *site) {
 	if v.hangs {
 		f.expectStatus("release .* stuck .* has not passed its check")
 	} else {
-		f.expectStatus("web +degraded .* 1 of 2 instances healthy")
+		f.expectStatus("web +degraded .* " + status)
 	}
 	f.awaitInstances()
 	f.traffic.expectNoFailure()
