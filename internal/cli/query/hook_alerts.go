@@ -42,7 +42,7 @@ func (a *alertFlags) AddFlags(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&a.format, "format", "", "post alerts and recoveries instead of events, for this receiver: alertmanager, slack or ntfy")
 	f.StringSliceVar(&a.minimums, "min-instances", nil, "alert when SERVICE has fewer than N instances in service: N, or SERVICE=N; comma-separated or repeated")
-	f.DurationVar(&a.grace, "grace", incident.DefaultGrace, "how long a service may be below --min-instances, a new instance may be critical, and a replacement must stay alive")
+	f.DurationVar(&a.grace, "grace", incident.DefaultGrace, "how long a service may be below --min-instances, and a new instance may be critical")
 	f.DurationVar(&a.groupWait, "group-wait", 3*time.Second, "send alerts when no more have come for this long, or after five times as long")
 	f.DurationVar(&a.forgetAfter, "forget-after", 0, "end the alert of a dead instance that is not back after this long (default: never)")
 	f.StringArrayVar(&a.labels, "label", nil, "add NAME=VALUE to each alert, such as cluster=prod; may be repeated")
