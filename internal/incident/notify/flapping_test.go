@@ -57,6 +57,7 @@ func TestAnOutageEndsWhileItsServiceIsDegraded(t *testing.T) {
 	inWorld(t, Slack, func(w *world) {
 		w.Receiver.BySeverity = true
 		w.register("web-1", "web-2")
+		w.take(time.Minute)
 		w.crash("web-1", "web-2")
 		w.take(time.Minute)
 		w.mock.Take()
