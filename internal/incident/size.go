@@ -35,12 +35,12 @@ func (z *size) raise(other size) {
 	z.Servers.Had = max(z.Servers.Had, other.Servers.Had)
 }
 
-// noteDeploy notes a clean stop, or an arrival that makes up for no failure. Either may be part of a deploy or of
+// noteDeploy notes a clean stop, or an arrival that does not restore a known size. Either may be part of a deploy or of
 // scaling, but the end of a container's work is not. Call it after recount.
 func (e *Engine) noteDeploy(s *subject, c *Change, t *transition) {
-	repairs := e.now <= s.previous.FailedAt // during a replay, the subject already has its later records
+	repairs := e.now <= s.previous.FailedAt && s.previous.UnsureAt == 0 // during a replay, the subject already has its later records
 	if in := s.incident; in != nil && in.Since <= e.wall(e.now) {
-		repairs = s.healthy.now <= in.Memo.Had
+		repairs = s.healthy.now <= in.Memo.Had && in.Memo.UnsureAt == 0
 	}
 
 	was, is := t.before.State, t.after.State

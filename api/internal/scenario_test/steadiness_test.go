@@ -117,6 +117,7 @@ func TestWrongSizeLapses(t *testing.T) {
 		"a scale-in with one kill":                     `up web-1 web-2 web-3 web-4 web-5; 5m; kill web-5; 1s; leave web-4; 608s; open: service web died 3/5; 2s; open:; paged:`,
 		"a release that crashes, and is rolled back":   `up web-1 web-2 web-3; 5m; up web-4 web-5; 20s; fail web-4 web-5; 599s; open: service web died 3/5; 2s; open:`,
 		"the 10 minutes begin with a later scale-down": `up web-1 web-2 web-3; 5m; fail web-1; 1h; leave web-2; 599s; open: service web died 1/3; 2s; open:`,
+		"a release crashes at its second attempt too":  `up web-1; 5m; up web-2; 20s; fail web-2; 1m; up web-2; 20s; fail web-2; 601s; open:`,
 		"it waits for the end of an outage":            `up web-1 web-2; 5m; up web-3; 5s; fail web-1 web-2 web-3; 1m; up web-1; 9m; open:; paged: service web, service web recovered`,
 		"a release crashes during an incident":         `up web-1 web-2; 5m; fail web-1; 1h; up web-3 web-4; 5s; fail web-3 web-4; up web-1; 601s; open:`,
 		"a fleet at rest warns until it is repaired":   `up web-1 web-2; 31s; fail web-1; 1h; open: service web died 1/2`,
