@@ -45,7 +45,8 @@ func (e *Engine) noteDeploy(s *subject, c *Change, t *transition) {
 
 	was, is := t.before.State, t.after.State
 	stops := is == Absent && was != Critical && !s.listsCritical(c.ID) && c.Details.Exit == ""
-	if !t.failed && (stops || is == Healthy && was != Healthy && !repairs) {
+	passesAgain := s.critical[c.ID] != nil && s.critical[c.ID].had.Had > 0 && c.End == NotEnded
+	if !t.failed && (stops || is == Healthy && was != Healthy && !repairs && !passesAgain) {
 		s.movedAt = e.now
 	}
 }

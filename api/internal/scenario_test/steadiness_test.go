@@ -121,6 +121,7 @@ func TestWrongSizeLapses(t *testing.T) {
 		"it waits for the end of an outage":            `up web-1 web-2; 5m; up web-3; 5s; fail web-1 web-2 web-3; 1m; up web-1; 9m; open:; paged: service web, service web recovered`,
 		"a release crashes during an incident":         `up web-1 web-2; 5m; fail web-1; 1h; up web-3 web-4; 5s; fail web-3 web-4; up web-1; 601s; open:`,
 		"a fleet at rest warns until it is repaired":   `up web-1 web-2; 31s; fail web-1; 1h; open: service web died 1/2`,
+		"a check that passes again is no deploy":       `up web-1 web-2; expect service web grace=2m; 1m; critical web-2; 5s; pass web-2; 10s; fail web-1; 1h; open: service web died 1/2`,
 		"so does one whose failed instance is stopped": `up web-1 web-2; 1m; critical web-1; 5s; drain web-1; leave web-1; 1h; open: service web critical 1/2`,
 	} {
 		t.Run(name, func(t *testing.T) { run(t, script) })
@@ -137,11 +138,15 @@ func TestStories(t *testing.T) {
 		"a registration as the heartbeat": `unrenewed;` + rounds(60, "up web-1; 3s") + `news: web-1 crash_loop; paged:`,
 		"a death after the repair": `server web-1; 1m;` + rounds(2, "fail web-1; 1m; server web-1; 1m") +
 			`3m; paged: service web, service web recovered, service web, service web recovered; fail web-1; 31s; paged: service web`,
-		"overlapping workers expire":             `up web-1; 12s;` + rounds(20, "up web-%[2]d; 10s; kill web-%[1]d; 2s") + `paged:`,
-		"also if they send no heartbeat":         `ttl 1m; unrenewed;` + rounds(20, "up web-%[1]d; kill web-%[1]d; 20s") + `paged:`,
-		"but servers have to last":               `ttl 1m; unrenewed;` + rounds(20, "server web-%[1]d; kill web-%[1]d; 20s") + `paged: service web`,
-		"one of a batch fails once":              `1m; up etl-1 etl-2 etl-3; 5s; fail etl-1; leave etl-2 etl-3; 1m; up etl-4 etl-5 etl-6; 5s; leave etl-4 etl-5 etl-6; 2s; paged: service etl, service etl finished`,
-		"a task succeeds on each retry":          `1m;` + rounds(20, "up etl-1; 2s; fail etl-1; 5s; up etl-1; 2s; leave etl-1; 20s") + `paged:`,
+		"overlapping workers expire":     `up web-1; 12s;` + rounds(20, "up web-%[2]d; 10s; kill web-%[1]d; 2s") + `paged:`,
+		"also if they send no heartbeat": `ttl 1m; unrenewed;` + rounds(20, "up web-%[1]d; kill web-%[1]d; 20s") + `paged:`,
+		"but servers have to last":       `ttl 1m; unrenewed;` + rounds(20, "server web-%[1]d; kill web-%[1]d; 20s") + `paged: service web`,
+		"one of a batch fails once":      `1m; up etl-1 etl-2 etl-3; 5s; fail etl-1; leave etl-2 etl-3; 1m; up etl-4 etl-5 etl-6; 5s; leave etl-4 etl-5 etl-6; 2s; paged: service etl, service etl finished`,
+		"a task succeeds on each retry":  `1m;` + rounds(20, "up etl-1; 2s; fail etl-1; 5s; up etl-1; 2s; leave etl-1; 20s") + `paged:`,
+		"rare failures of short runs":    `expect service etl min=1 grace=1h;` + rounds(4, "up etl-1; 10s; fail etl-1; 40m; up etl-1; 10s; leave etl-1; 40m") + `paged:`,
+		"a shortage gets worse on the next day": `server web-1 web-2 web-3; expect service web min=3; 1m;` +
+			rounds(4, "fail web-1; 1m; paged: service web; server web-1; 6m; paged: service web recovered") +
+			`fail web-1; 24h; paged: service web; fail web-2 web-3; 31s; paged: service web`,
 		"a silence that ends is no further page": `agent db1; 1m; fail agent:db1; 1m; silence machine db1 1m; 2m; paged: machine db1; agent db1; 2s; paged: machine db1 recovered`,
 	} {
 		t.Run(name, func(t *testing.T) { run(t, script) })
