@@ -112,6 +112,7 @@ func TestWrongSizeLapses(t *testing.T) {
 			9m; open: service web died 2/4; 1m; open:; news: service web withdrawn`,
 		"before the check notices":                     `up web-1; 5m; up web-2; 5s; critical web-1; 1s; leave web-1; 9m; open: service web critical 1/2; 1m; open:`,
 		"instances that started later do not count":    `unrenewed; up web-1; 300ms; up web-2 web-3; kill web-1; 1m; news: web-1 died, service web recovered`,
+		"a fleet that expires once does not flap":      `unrenewed;` + rounds(5, "up web-%[1]d; kill web-%[1]d; 50ms") + `20s; open: service web died 0/1; up web-a; 31s; open:`,
 		"a fleet that never sends a heartbeat":         `unrenewed;` + rounds(20, "up web-%[1]d; kill web-%[1]d; 100ms") + `1m; up web-a; 10m; open:`,
 		"one that has just come back counts":           `up web-1 web-2; 5m; fail web-1; 1m; up web-1; 5s; fail web-2; 1h; open: service web died 1/2`,
 		"a scale-in with one kill":                     `up web-1 web-2 web-3 web-4 web-5; 5m; kill web-5; 1s; leave web-4; 608s; open: service web died 3/5; 2s; open:; paged:`,
