@@ -129,6 +129,27 @@ func TestWrongSizeLapses(t *testing.T) {
 	}
 }
 
+// A worker that restarts cleanly every 20 s is never steady.
+func TestCleanRestartsKeepNoOutageOpen(t *testing.T) {
+	const (
+		start   = "up web-1; expect service web min=1; 1m; "
+		restart = "18s; leave web-1; 2s; up web-1"
+	)
+	for name, script := range map[string]string{
+		"it ends after 10 minutes": start + `fail web-1; 1h; paged: service web; up web-1;` + rounds(29, restart) + `paged:;` +
+			rounds(2, restart) + `paged: service web recovered; open:`,
+		"a long gap starts them again": start + `fail web-1; 1m; paged: service web; up web-1;` + rounds(20, restart) + `leave web-1; 31s; up web-1;` +
+			rounds(29, restart) + `paged:;` + rounds(2, restart) + `paged: service web recovered`,
+		"rare crashes are no loop": start + rounds(3, "fail web-1; 2s; up web-1;"+rounds(30, restart)) + `paged:`,
+	} {
+		t.Run(name, func(t *testing.T) { run(t, script) })
+	}
+}
+
+func TestDeviceThatKeepsCrashingPages(t *testing.T) {
+	run(t, `expect instance lamp min=1; device lamp; 1m;`+rounds(6, "fail lamp; 15s; device lamp; 3s")+`paged: device lamp; 7s; paged: device lamp recovered`)
+}
+
 // TestStories plays stories in which it is easy to page too much, or too little.
 func TestStories(t *testing.T) {
 	const three = "server web-1 web-2 web-3; expect service web min=3 grace=2m; 5m; "

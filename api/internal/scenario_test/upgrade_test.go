@@ -131,6 +131,7 @@ func sharedFields(t *testing.T, records []registry.IncidentRecord) map[string]an
 		memo, _ := fields["memo"].(map[string]any)
 		servers, _ := memo["servers"].(map[string]any)
 		delete(memo, "pages")
+		delete(memo, "regained_at")
 		delete(memo, "unsure_at")
 		delete(servers, "heard_at")
 		delete(fields, "comeback") // each leader computes it
