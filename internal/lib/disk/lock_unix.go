@@ -18,11 +18,18 @@ func Lock(dir string) (io.Closer, error) {
 	}
 	err = syscall.Flock(int(d.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if err == nil {
-		return d, nil
+		return lock{d}, nil
 	}
 	d.Close()
 	if errors.Is(err, syscall.EWOULDBLOCK) {
 		return nil, ErrLocked
 	}
 	return nil, err
+}
+
+type lock struct{ dir *os.File }
+
+// Close unlocks explicitly, because a child process shares the lock between its fork and its exec.
+func (l lock) Close() error {
+	return errors.Join(syscall.Flock(int(l.dir.Fd()), syscall.LOCK_UN), l.dir.Close())
 }
