@@ -11,7 +11,7 @@ type size struct {
 	Had     int   `json:"had,omitempty"`      // the highest count at the last sign of life of any failed instance
 	HeardAt int64 `json:"heard_at,omitempty"` // the time of that count
 
-	// Servers counts those with an address, once one of them has failed. The rules only ask whether one has, but
+	// Servers counts the instances with an address, once one has failed. The rules only test it for zero, but
 	// a leader of an earlier release needs the number.
 	Servers struct {
 		Had int `json:"had,omitempty"`

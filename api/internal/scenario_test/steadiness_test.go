@@ -202,7 +202,8 @@ func TestTimelines(t *testing.T) {
 			`fail web-1; news: web-1 died; 2s; server web-1; 1h; paged:`,
 		"a crash loop": `up web-1 web-2 web-3; 1h;` + strings.Replace(rounds(5, outOfStep), "up web-3; ", "", 1) + `
 			fail web-1; up web-3; 2s; fail web-2; up web-1; 2s; paged:; fail web-3; paged: service web; up web-2; 2s;` + rounds(testenv.Length(14, 94), outOfStep) + `
-			leave web-1 web-2; up web-4 web-5 web-6; 25s; paged:; 5s; paged: service web recovered`,
+			leave web-1 web-2; up web-4 web-5 web-6; 25s; paged:; 5s; paged: service web recovered
+			569s; open: service web died 3/3 flapping; 2s; open:`,
 		"an outage that returns": `server web-1; 1h
 			fail web-1; 29s; paged:; 1s; paged: service web; 30s; server web-1; 29s; news: web-1 died, web-1 back; paged:; 1s; paged: service web recovered; 1m
 			fail web-1; 29s; paged:; 1s; paged: service web; 30s; server web-1; 59s; paged:; 1s; paged: service web recovered; 30s
