@@ -28,11 +28,42 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/docs"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
+	"go.yaml.in/yaml/v3"
 )
+
+// closedDocument returns docs/openapi.yaml with closed responses, so that a test notices a field that the file lacks.
+func closedDocument(text []byte) []byte {
+	var document any
+	if err := yaml.Unmarshal(text, &document); err != nil {
+		panic(err)
+	}
+
+	closeObjects(document)
+	text, _ = json.Marshal(document)
+	return text
+}
+
+func closeObjects(value any) {
+	switch value := value.(type) {
+	case []any:
+		for _, item := range value {
+			closeObjects(item)
+		}
+	case map[string]any:
+		if value["properties"] != nil && value["additionalProperties"] == nil {
+			value["additionalProperties"] = false
+		}
+		for key, member := range value {
+			if key != "Problem" && key != "allOf" { // each part of a problem has only some of its fields
+				closeObjects(member)
+			}
+		}
+	}
+}
 
 // document loads docs/openapi.yaml once, and tells kin-openapi of our formats.
 var document = sync.OnceValues(func() (*openapi3.T, routers.Router) {
-	doc, err := openapi3.NewLoader().LoadFromData(docs.OpenAPI)
+	doc, err := openapi3.NewLoader().LoadFromData(closedDocument(docs.OpenAPI))
 	if err != nil {
 		panic(err)
 	}

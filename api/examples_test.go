@@ -205,7 +205,7 @@ func validateExampleBody(route *routers.Route, want openapi3.Content, mediaType,
 // may fit several alternatives of a schema.
 var lenientDocument = sync.OnceValue(func() *openapi3.T {
 	text := regexp.MustCompile(`required: \[[^\]]*\]`).ReplaceAllString(string(docs.OpenAPI), "required: []")
-	doc, err := openapi3.NewLoader().LoadFromData([]byte(strings.ReplaceAll(text, "oneOf:", "anyOf:")))
+	doc, err := openapi3.NewLoader().LoadFromData(closedDocument([]byte(strings.ReplaceAll(text, "oneOf:", "anyOf:"))))
 	if err != nil {
 		panic(err)
 	}

@@ -24,11 +24,49 @@ func TestOpenAPISuitsGenerators(t *testing.T) {
 		if strings.Contains(fmt.Sprint(schema["type"]), "object") && schema["properties"] == nil && schema["additionalProperties"] == nil {
 			t.Errorf("%s: openapi-typescript allows no members without additionalProperties", path)
 		}
-		// Released requests have x-go-type, because oasdiff takes a new format for a breaking change.
-		if maximum, _ := schema["maximum"].(int); maximum > math.MaxInt32 && schema["format"] != "int64" && schema["x-go-type"] != "int64" {
+		if maximum, _ := schema["maximum"].(int); maximum > math.MaxInt32 && schema["format"] != "int64" {
 			t.Errorf("%s: the maximum needs format: int64", path)
 		}
 	})
+}
+
+// The tests of api close the responses again, and so notice a field that the file lacks.
+func TestOpenAPIHasOpenResponsesAndClosedRequests(t *testing.T) {
+	var document map[string]any
+	if err := yaml.Unmarshal(docs.OpenAPI, &document); err != nil {
+		t.Fatal(err)
+	}
+	objects := map[string]map[string]any{}
+	visitObjects("#", document, func(path string, object map[string]any) { objects[path] = object })
+
+	// reachable returns the paths of the objects that the operations use under a key.
+	reachable := func(key string) map[string]bool {
+		found := map[string]bool{}
+		var follow func(path string, object map[string]any)
+		follow = func(path string, object map[string]any) {
+			found[path] = true
+			if ref, _ := object["$ref"].(string); ref != "" && !found[ref] {
+				visitObjects(ref, objects[ref], follow)
+			}
+		}
+		for path, object := range objects {
+			if strings.HasPrefix(path, "#/paths/") && strings.HasSuffix(path, "/"+key) {
+				visitObjects(path, object, follow)
+			}
+		}
+		return found
+	}
+
+	for path := range reachable("responses") {
+		if objects[path]["additionalProperties"] == false {
+			t.Errorf("%s: a response must allow the fields of later releases", path)
+		}
+	}
+	for path := range reachable("requestBody") {
+		if objects[path]["properties"] != nil && objects[path]["additionalProperties"] != false {
+			t.Errorf("%s: a request needs additionalProperties: false", path)
+		}
+	}
 }
 
 func visitObjects(path string, value any, visit func(path string, object map[string]any)) {
