@@ -64,7 +64,7 @@ type Config struct {
 	Transport memberlist.NodeAwareTransport
 	// Resolver resolves Join, Advertise and Bind. Default: the resolver of the system.
 	Resolver Resolver
-	// Failing gets the conflicts of names that last. Default: they are only logged.
+	// Failing gets the conflicts of names and the losses of UDP that last. Default: they are only logged.
 	Failing *failing.Tasks
 	// Logger receives all log messages. Default: discard them.
 	Logger *slog.Logger
@@ -208,9 +208,10 @@ func (g *Gossip) startMemberlist() error {
 		return err
 	}
 	g.mismatches = newMismatchLog(g.config.Logger, mc.EncryptionEnabled())
+	udp := newUDPLog(&g.config)
 	mc.Logger = newLogAdapter(g.config.Logger, func(line string) bool {
 		d.recordSuspicion(line)
-		return g.mismatches.explainLine(line)
+		return udp.explainLine(line) || g.mismatches.explainLine(line)
 	})
 	if g.config.Transport == nil {
 		if err := g.resolveAddrs(mc); err != nil {

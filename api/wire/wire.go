@@ -450,6 +450,8 @@ type NodeInfo struct {
 	// Failing lists the background tasks that keep failing. It is nil if there are none, or if the
 	// caller may not read the metrics.
 	Failing *[]FailingTask `json:"failing,omitempty"`
+	// Impaired is like Failing, for the tasks that the node can work without.
+	Impaired *[]FailingTask `json:"impaired,omitempty"`
 }
 
 // DNSInfo describes the DNS server of a node.

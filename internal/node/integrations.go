@@ -85,7 +85,8 @@ func (n *Node) openConsul() error {
 
 // describeNode adds the ports that were bound, the failing tasks, and whether this is a demo.
 func (n *Node) describeNode(info *wire.NodeInfo) {
-	info.Demo, info.Failing = n.cfg.Demo, n.describeFailing()
+	info.Demo, info.Failing = n.cfg.Demo, describeFailing(n.failing.List())
+	info.Impaired = describeFailing(n.failing.ListMinor())
 	if n.dns != nil {
 		info.DNS = &wire.DNSInfo{Port: boundPort(n.dns.Addr()), Zone: strings.TrimSuffix(n.cfg.DNS.Zone, ".") + "."}
 	}
@@ -95,9 +96,9 @@ func (n *Node) describeNode(info *wire.NodeInfo) {
 }
 
 // describeFailing returns the background tasks that keep failing, or nil.
-func (n *Node) describeFailing() *[]wire.FailingTask {
+func describeFailing(list []failing.Failure) *[]wire.FailingTask {
 	var tasks []wire.FailingTask
-	for _, f := range n.failing.List() {
+	for _, f := range list {
 		tasks = append(tasks, wire.FailingTask{
 			Task: f.Name, Subject: f.Subject, Problem: f.Problem, Cause: f.Cause, Cure: f.Cure, SinceMS: time.Since(f.First).Milliseconds(),
 		})

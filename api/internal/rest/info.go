@@ -150,6 +150,6 @@ func (s *Info) GetNode(_ context.Context, r *exchange.Request) (exchange.Respons
 	if s.Describe != nil {
 		s.Describe(&info)
 	}
-	info.Failing = r.Caller.VisibleFailing(info.Failing)
+	info.Failing, info.Impaired = r.Caller.VisibleFailing(info.Failing), r.Caller.VisibleFailing(info.Impaired)
 	return exchange.OK(info), nil
 }

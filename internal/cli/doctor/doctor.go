@@ -208,6 +208,7 @@ type endpointReport struct {
 	settings map[string]string // nil if the node did not say
 
 	failing      []wire.FailingTask
+	impaired     []wire.FailingTask
 	tasksUnknown error // why the node did not say which tasks fail
 
 	backups      *backupStatus // nil if the node makes none, or did not say

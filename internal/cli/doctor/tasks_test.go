@@ -47,3 +47,8 @@ func TestDoctorFailsForTheFailingTasksOfEveryNode(t *testing.T) {
 func TestDoctorWarnsIfTheTasksAreUnknown(t *testing.T) {
 	expectFinding(t, serveNodeInfo(t, "n1", "no JSON", "").URL, `warn +tasks +n1 did not say whether`)
 }
+
+func TestDoctorOnlyWarnsOfTasksThatANodeWorksWithout(t *testing.T) {
+	node := serveNodeInfo(t, "n1", `{"id":"n1","impaired":[{"task":"gossip_udp","subject":"n2","problem":"lacks UDP","cause":"lost","since_ms":9000}]}`, "")
+	expectFinding(t, node.URL, `warn +tasks +n1 lacks UDP \(n2, 9s\): lost`)
+}

@@ -33,6 +33,10 @@ type Task struct {
 	// Expiry is how long after the latest failure the task is forgotten. Set it if attempts may
 	// cease without a success, as when a follower is removed. Zero: only a success ends it.
 	Expiry time.Duration
+
+	// Minor is set if the node works without the task. Then doctor only warns, and the metric, on which an
+	// alert rule depends, leaves the task out.
+	Minor bool
 }
 
 // For returns the instance of the task that concerns a subject.
@@ -106,7 +110,12 @@ func (l *Tasks) expire(now time.Time) {
 }
 
 // List returns the tasks that have failed for their grace period, sorted by name and subject.
-func (l *Tasks) List() (list []Failure) {
+func (l *Tasks) List() []Failure { return l.list(false) }
+
+// ListMinor is List for the minor tasks, which List leaves out.
+func (l *Tasks) ListMinor() []Failure { return l.list(true) }
+
+func (l *Tasks) list(minor bool) (list []Failure) {
 	if l == nil {
 		return nil
 	}
@@ -114,7 +123,7 @@ func (l *Tasks) List() (list []Failure) {
 	defer l.mu.Unlock()
 	l.expire(time.Now())
 	for _, f := range l.failures {
-		if f.Last.Sub(f.First) >= f.Grace {
+		if f.Minor == minor && f.Last.Sub(f.First) >= f.Grace {
 			list = append(list, f)
 		}
 	}
