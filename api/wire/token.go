@@ -109,6 +109,10 @@ type Token struct {
 	Warning string `json:"warning,omitempty"`
 
 	Services []string `json:"services,omitempty"` // see NewToken.Services
+
+	// UsedAt is when a client last sent the token to the responding node. It is set only in the list of tokens, and
+	// is zero if the node knows of no use since it started.
+	UsedAt Time `json:"used_at,omitempty"`
 }
 
 // Tokens is the answer to GET /v1/tokens.

@@ -27,12 +27,12 @@ func (g *Guard) ExpiringTokens(who Caller, now time.Time) []wire.ExpiringToken {
 		return nil
 	}
 
-	used := g.knownTokens.lastUses(now.Add(expiringWithin))
+	used := g.LastUses()
 
 	var stored []registry.Token
 	g.node.View(func(r *registry.Replica, _ time.Duration) {
 		for id := range used {
-			if t, found := r.Token(id); found {
+			if t, found := r.Token(id); found && t.ExpiresAt != 0 && t.ExpiresAt < now.Add(expiringWithin).UnixMilli() {
 				stored = append(stored, t)
 			}
 		}
@@ -40,16 +40,17 @@ func (g *Guard) ExpiringTokens(who Caller, now time.Time) []wire.ExpiringToken {
 	return listExpiring(who, stored, used, now)
 }
 
-// lastUses returns when the tokens that expire before a time were last used, by their ids. Every request and open
+// LastUses returns when clients last sent each token to this node, by the tokens' ids. Every request and open
 // stream keeps the check of its token fresh, so requests do no extra work for this.
-func (k *knownTokens) lastUses(before time.Time) map[string]time.Time {
+func (g *Guard) LastUses() map[string]time.Time {
+	k := &g.knownTokens
 	k.mu.Lock()
 	known := slices.Collect(maps.Values(k.byHash))
 	k.mu.Unlock()
 
 	used := make(map[string]time.Time)
 	for _, t := range known {
-		if check := t.checked.Load(); check != nil && t.ExpiresAt != 0 && t.ExpiresAt < before.UnixMilli() && check.at.After(used[t.ID]) {
+		if check := t.checked.Load(); check != nil && check.at.After(used[t.ID]) {
 			used[t.ID] = check.at
 		}
 	}

@@ -74,6 +74,13 @@ func (s *Admin) GetTokens(_ context.Context, r *exchange.Request) (exchange.Resp
 	for i := range stored {
 		shown = append(shown, render.Token(&stored[i], now))
 	}
+
+	used := s.Access.LastUses()
+	for i := range shown {
+		if at, known := used[shown[i].ID]; known {
+			shown[i].UsedAt = wire.Time(at.UnixMilli())
+		}
+	}
 	return exchange.OK(wire.Tokens{Tokens: shown}), nil
 }
 

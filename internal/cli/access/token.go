@@ -107,29 +107,47 @@ func newTokenListCmd() *cobra.Command {
 	c := clusterWide()
 	return c.BindOperation(&cobra.Command{Use: "list", Short: "List the tokens with their ids, roles, bindings and states"},
 		func(cmd *cobra.Command, r *command.Client, _ []string) error {
-			list, body, err := command.RequestJSON[wire.Tokens](cmd.Context(), r, command.Request{Path: wire.PathTokens})
+			body, header, err := r.Call(cmd.Context(), command.Request{Path: wire.PathTokens})
 			if err != nil {
 				return err
 			}
-			return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error { return printTokens(w, list.Tokens, wide) })
+			list, err := command.DecodeResponse[tokenList](body)
+			if err != nil {
+				return err
+			}
+
+			if c.WantsWide() || c.WantsJSON() {
+				list.addUsesOnOtherNodes(cmd.Context(), r, c.ClientConfig(), header.Get(wire.HeaderNode))
+			}
+			return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, wide bool) error { return printTokens(w, list, wide) })
 		})
 }
 
-func printTokens(w io.Writer, tokens []wire.Token, wide bool) error {
+func printTokens(w io.Writer, list *tokenList, wide bool) error {
 	columns := []string{"ID", "NAME", "ROLE", "NAMESPACES", "IDS", "STATE", "EXPIRES"}
 	if wide {
-		columns = append(columns, "CREATED", "CREATED BY", "REVOKED", "SERVICES")
+		columns = append(columns, "CREATED", "CREATED BY", "REVOKED", "SERVICES", "LAST USED")
 	}
 	t := render.NewTable(w, columns...)
-	for _, token := range tokens {
+	for _, token := range list.Tokens {
 		cells := []string{
 			token.ID, token.Name, render.Role(&token), formatBinding(token.Namespaces), formatBinding(token.IDs), token.State,
 			cmp.Or(render.Minute(token.ExpiresAt), neverExpires), render.Minute(token.CreatedAt), token.CreatedBy, render.Minute(token.RevokedAt),
-			formatBinding(token.Services),
+			formatBinding(token.Services), formatUse(token.UsedAt, list.UsesComplete),
 		}
 		t.AddRow(cells[:len(columns)]...)
 	}
 	return t.Print()
+}
+
+func formatUse(at wire.Time, complete bool) string {
+	switch {
+	case at == 0:
+		return "unknown"
+	case !complete:
+		return render.Minute(at) + " or later"
+	}
+	return render.Minute(at)
 }
 
 func formatBinding(values []string) string { return cmp.Or(strings.Join(values, ","), "*") }
