@@ -75,6 +75,7 @@ type Overview struct {
 	Statuses StatusCounts    `json:"statuses"`
 	Services []ServiceHealth `json:"services"` // one page: the worst status first
 	Voters   Voters          `json:"voters"`
+	Verdict  *Verdict        `json:"verdict,omitempty"` // for a request with things=true
 }
 
 // Voters says how many voters the cluster has, and how many of them do not respond.

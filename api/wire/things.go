@@ -38,6 +38,8 @@ type Thing struct {
 	Count int `json:"count,omitempty"`
 	// Waiting is the number of a lock's waiters, or of the messages that wait for a person or a device.
 	Waiting int `json:"waiting,omitempty"`
+	// MailHidden says that the token may not count all mail, so more messages may wait than Waiting says.
+	MailHidden bool `json:"mail_hidden,omitempty"`
 }
 
 // Things is the response to GET /v1/things.
@@ -46,6 +48,26 @@ type Things struct {
 	NextCursor string      `json:"next_cursor,omitempty"`
 	Kinds      []KindCount `json:"kinds"` // whatever the filters are
 	Voters     Voters      `json:"voters"`
+	Verdict    *Verdict    `json:"verdict,omitempty"` // whatever the filters are; absent on older nodes
+}
+
+// The levels of a Verdict, the worst first. Later releases may add more.
+const (
+	VerdictCritical = "critical" // an incident is critical, or will be after its grace
+	VerdictWarning  = "warning"  // something else is in trouble, or a voter is missing
+	VerdictNotice   = "notice"   // nothing raises an alarm, but something is silenced or not at work, or there is nothing
+	VerdictOK       = "ok"
+)
+
+// Verdict says in one sentence how the things are.
+type Verdict struct {
+	Level    string `json:"level"`
+	Headline string `json:"headline"`          // such as "Machine db1 is dead" or "No incident is open"
+	Details  string `json:"details,omitempty"` // follows a semicolon: "2 more incidents" or "4 services are stopped"
+
+	// NS and Name are set if Headline names a thing.
+	NS   string `json:"ns,omitempty"`
+	Name string `json:"name,omitempty"`
 }
 
 // KindCount counts the things of one kind.

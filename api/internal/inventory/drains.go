@@ -58,3 +58,11 @@ func maintenanceIn(record *catalog.Record) string {
 func withNote(text, note string) string {
 	return strings.TrimSuffix(text+": "+words.Line(note, maxReason), ": ")
 }
+
+// joinReasons joins two reasons, either of which may be empty.
+func joinReasons(first, second string) string {
+	if first == "" || second == "" {
+		return first + second
+	}
+	return first + "; " + second
+}

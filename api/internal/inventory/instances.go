@@ -54,7 +54,11 @@ func liveState(r *registry.Replica, l *registry.Lease) (state string, since wire
 	case l.Spec.Check.Critical:
 		return thing.Unhealthy, since, withNote("its check fails", l.Spec.Check.Output)
 	case l.State == registry.Draining:
-		return thing.Draining, since, whyDraining(r, l)
+		reason = whyDraining(r, l)
+		if output := l.Spec.MetaValue(catalog.MetaFailedChecks); output != "" && l.Spec.Service != catalog.AgentService {
+			reason = joinReasons(reason, withNote("its check fails", output)) // a drain hides the check
+		}
+		return thing.Draining, since, reason
 	}
 	return thing.Up, wire.Time(l.GrantedAt), ""
 }

@@ -2,6 +2,7 @@ package inventory
 
 import (
 	"cmp"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/thing"
@@ -14,11 +15,30 @@ func (n *namespace) readJobs() []wire.Thing {
 	jobs := n.jobs.Load(n.view, n.name, n.jobIDs()[n.name])
 	things := make([]wire.Thing, len(jobs))
 	for i := range jobs {
-		things[i] = ofJob(&jobs[i])
+		if things[i] = ofJob(&jobs[i]); jobs[i].RunningSince != 0 {
+			n.runningSince[jobs[i].ID] = jobs[i].RunningSince
+		}
 	}
 
 	n.work.Add(int64(len(jobs) * (leaseWeight - 1)))
 	return things
+}
+
+// noteRuns mentions each run that the state of its job hides, so that nobody starts the job twice. The run comes first
+// in the reason, which a table may cut.
+func (n *namespace) noteRuns() {
+	for name, since := range n.runningSince {
+		k := key{thing.Job, name}
+		t := n.byKey[k]
+		if t == nil {
+			i, _ := n.indexOf(k)
+			t = &n.listed[thing.Job][i]
+		}
+
+		if t.State != thing.Running {
+			t.Reason = joinReasons("running since "+since.Time().UTC().Format(time.DateTime)+" UTC", t.Reason)
+		}
+	}
 }
 
 func isBadJobState(state string) bool {

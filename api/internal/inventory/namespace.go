@@ -47,10 +47,12 @@ type namespace struct {
 	listed map[string][]wire.Thing // by kind and name: the services, machines and jobs, without their records
 	counts tally
 	hosts  func() *incident.AgentHosts
+
+	runningSince map[string]wire.Time // of the jobs with a run in progress
 }
 
 func newNamespace(s *Snapshot, name string) *namespace {
-	n := &namespace{Snapshot: s, name: name, byKey: map[key]*wire.Thing{}, counts: tally{}}
+	n := &namespace{Snapshot: s, name: name, byKey: map[key]*wire.Thing{}, counts: tally{}, runningSince: map[string]wire.Time{}}
 	n.listed = map[string][]wire.Thing{thing.Service: n.readServices(), thing.Machine: n.readMachines(), thing.Job: n.readJobs()}
 	n.hosts = sync.OnceValue(n.readHosts)
 	n.countUnlisted()
@@ -65,6 +67,7 @@ func newNamespace(s *Snapshot, name string) *namespace {
 
 	n.noteRecords()
 	n.noteOtherTrouble()
+	n.noteRuns()
 	return n
 }
 
@@ -143,7 +146,7 @@ func withRecord(t wire.Thing, in *incident.Incident) wire.Thing {
 	}
 
 	// The leases know when a thing went from bad to worse, or back. The incident knows when its trouble began.
-	isBack := t.State == thing.Recovering || t.State == thing.Flapping
+	isBack := thing.IsBack(t.State)
 	if t.Since = in.Since; t.State == plain.State || isBack {
 		t.Since = max(t.Since, plain.Since)
 	}

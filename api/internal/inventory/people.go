@@ -102,7 +102,7 @@ func (s *Snapshot) countMail(things []wire.Thing, who Caller) {
 				continue
 			}
 
-			if who.CountsAllMail() {
+			if t.MailHidden = !who.CountsAllMail(); !t.MailHidden {
 				t.Waiting = r.Waiting(t.NS, t.Name)
 			}
 			if t.Kind != thing.Device || !who.MayCountMail(t.NS, t.Name) {

@@ -91,3 +91,22 @@ func TestMachineHasOneName(t *testing.T) {
 		}
 	}
 }
+
+func TestMachineWithServicesNamesItsCriticalCheck(t *testing.T) {
+	w := newWorld(t)
+	w.play("boot db1; serve pg pg db1")
+	w.record(catalog.NodeKey("db1"), catalog.Record{Checks: []catalog.Check{{ID: "disk", Status: catalog.Critical, Output: "99 % full"}}})
+
+	if got := w.list(Query{Kinds: []string{thing.Machine}, Limit: 1})[0]; got.State != thing.Up || got.Severity != "" || got.Reason != "its check disk fails: 99 % full" {
+		t.Errorf("the machine is %+v", got)
+	}
+}
+
+func TestDrainDoesNotHideAFailingCheck(t *testing.T) {
+	w := newWorld(t)
+	w.apply(&registry.Grant{NS: w.ns, ID: "a", TTL: ttl, Draining: true, Spec: registry.Spec{Meta: []registry.Pair{{Key: catalog.MetaFailedChecks, Value: "503"}}}})
+
+	if got := w.description(thing.Instance, "a").Reason; got != "it takes no new work; its check fails: 503" {
+		t.Errorf("the reason is %q", got)
+	}
+}

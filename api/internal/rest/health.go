@@ -88,6 +88,9 @@ func (h *Health) GetOverview(ctx context.Context, r *exchange.Request) (exchange
 	if h.voters != nil {
 		body.Voters = h.voters()
 	}
+	if s.things != nil {
+		body.Verdict = s.things.Verdict([]string{r.NS}, body.Voters, r.Caller)
+	}
 	return exchange.OK(body), nil
 }
 

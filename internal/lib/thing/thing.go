@@ -72,6 +72,12 @@ var States = []string{
 	Blocked, Starting, Draining, Stopped, Paused, Waiting, Running, OK, Up, Held, Free, Occupied, Empty, Online, Offline,
 }
 
+// IsBack reports whether a thing in a state is healthy again, although its incident is still open.
+func IsBack(state string) bool { return state == Recovering || state == Flapping }
+
+// IsUrgent reports whether a thing has a critical incident, and is not healthy again. Lists put such things first.
+func IsUrgent(severity, state string) bool { return severity == "critical" && !IsBack(state) }
+
 // Plural returns the plural of a kind.
 func Plural(kind string) string {
 	if kind == Person {
