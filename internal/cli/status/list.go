@@ -34,8 +34,15 @@ var (
 	machineColumn   = column{"MACHINE", func(t *wire.Thing) string { return t.Machine }}
 	addressColumn   = column{"ADDRESS", func(t *wire.Thing) string { return t.Address }}
 	labelColumn     = column{"PROFILE NAME", func(t *wire.Thing) string { return t.Label }}
-	mailColumn      = column{"MAIL", func(t *wire.Thing) string { return number(t.Waiting) }}
+	mailColumn      = column{"MAIL", mailOf}
 )
+
+func mailOf(t *wire.Thing) string {
+	if t.MailHidden && t.Waiting == 0 {
+		return "hidden"
+	}
+	return number(t.Waiting)
+}
 
 func countColumn(title string) column {
 	return column{title, func(t *wire.Thing) string { return strconv.Itoa(t.Count) }}

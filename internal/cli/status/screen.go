@@ -13,27 +13,35 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/words"
 )
 
-// The size of the summary, unless it is wide. The prompt takes the 24th line of a terminal.
+// The size of the summary, unless it is wide.
 const (
-	screenHeight = 23
-	screenWidth  = 100
-	minWidth     = 80 // shorter lines would lose their reasons, so they may wrap
+	screenWidth = 100
+	minWidth    = 80 // shorter lines would lose their reasons, so they may wrap
+	minHeight   = 12
+	pipedTable  = 23 // lines of the table of troubles if the output is no terminal
 )
 
-// screen returns the lines of the summary.
+// screen returns the lines of the summary. On a terminal the footer gives way to the table of troubles.
 func (c *statusCommand) screen(s *summary) []string {
-	lines := append(c.headline(s), "")
-	footer := align(slices.Concat(kindRows(s.Kinds), c.setAsideRows(s), c.clusterRows(s), c.namespaceRows(s)))
+	lines, footers := append(c.headline(s), ""), c.footers(s)
 
 	if len(s.Trouble) > 0 {
-		height := screenHeight - len(lines) - len(footer) - 1
+		height := pipedTable
+		if c.height > 0 {
+			height = c.height - len(lines) - 1 - len(footers[len(footers)-1])
+		}
+
 		table := c.troubleTable(s.Trouble, height)
 		if !c.WantsWide() && slices.ContainsFunc(table, func(line string) bool { return clip(line, c.width) != line }) {
 			table = append(c.troubleTable(s.Trouble, height-1), "rollcall status NAME"+c.scopeFlag()+" shows the whole reason")
 		}
 		lines = append(append(lines, table...), "")
 	}
-	lines = append(lines, footer...)
+
+	for c.height > 0 && !c.WantsWide() && len(footers) > 1 && len(lines)+len(footers[0]) > c.height {
+		footers = footers[1:]
+	}
+	lines = append(lines, align(footers[0])...)
 
 	if !c.WantsWide() {
 		for i := range lines {
@@ -43,56 +51,46 @@ func (c *statusCommand) screen(s *summary) []string {
 	return lines
 }
 
+// footers returns the whole footer, and then ever shorter ones. The counts give way first.
+func (c *statusCommand) footers(s *summary) [][][]string {
+	cluster := c.clusterRows(s)
+	notes := slices.Concat(c.setAsideRows(s), cluster, c.namespaceRows(s))
+	more := [][]string{{"more", "rollcall status" + c.scopeFlag() + " -o wide shows the whole summary"}}
+
+	return [][][]string{slices.Concat(kindRows(s.Kinds), notes), slices.Concat(notes, more), slices.Concat(cluster[:1], more)}
+}
+
+// headline returns the node's verdict, unless the node cannot know.
 func (c *statusCommand) headline(s *summary) []string {
-	all, place := sum(s.Kinds), " in namespace "+c.Namespace()
-	if c.everywhere {
+	all := sum(s.Kinds)
+	v := *cmp.Or(s.Verdict, &wire.Verdict{Headline: words.Count(all.Trouble, "thing") + " in trouble"}) // an older node has none
+	if len(s.fullDisks()) > 0 && v.Level == wire.VerdictOK {                                            // the verdict is for every token, and the disks are not
+		v.Headline = "No incident is open"
+	}
+	if len(s.fullDisks()) > 0 && v.Details == "" {
+		v.Details = "the cluster is short of disk space"
+	}
+
+	place := " in namespace " + cmp.Or(v.NS, c.Namespace())
+	if c.everywhere && v.NS == "" {
 		place = " in " + words.Count(len(s.Namespaces)+len(s.Others), "namespace")
 	}
 
-	unreachable := countUnreachableNodes(s.Kinds)
-	switch loud := all.Trouble - all.Silenced; {
+	switch {
 	case !s.Cluster.Quorum:
 		return []string{"No quorum, so what follows may be out of date: " + s.Cluster.staleness() + "."}
-	case loud > 0 && all.Silenced > 0:
-		return []string{fmt.Sprintf("%s in trouble%s, and %d more silenced.", thingsAre(loud), place, all.Silenced)}
-	case loud > 0:
-		return []string{thingsAre(loud) + " in trouble" + place + "."}
-	case s.Cluster.Voters.Missing > 0:
-		return []string{"The cluster lacks " + words.Count(s.Cluster.Voters.Missing, "voter") + "."}
-	case all.Silenced > 0:
-		return []string{thingsAre(all.Silenced) + " in trouble" + place + ", but silenced."}
-	case len(s.Holds) > 0: // people and devices have no incidents
-		return []string{"Nothing is in trouble" + place + " yet, but silent leases are held."}
-	case unreachable > 0: // within the grace period, or dismissed
-		return []string{"Nothing is in trouble" + place + ", but the cluster cannot reach " + words.Count(unreachable, "node") + "."}
-	case len(s.fullDisks()) > 0:
-		return []string{"Nothing is in trouble" + place + ", but the cluster is short of disk space."}
-	case all.Total == 0:
+	case s.Cluster.Voters.Missing > 0 && v.Name == "" && s.Verdict != nil:
+		place = "" // it is about the cluster
+	case all.Total == 0 && v.Details == "":
 		return []string{
 			"There is nothing" + place + " yet. Register a service or a job:",
 			"  rollcall run" + command.NSFlag(c.Namespace()) + " --service web --address :8080 -- COMMAND",
 			"  rollcall ping" + command.NSFlag(c.Namespace()) + " backup --schedule '0 3 * * *' -- COMMAND",
 		}
+	case v.Name != "": // a long name would push the state off the line
+		v.Headline = strings.Replace(v.Headline, v.Name, clip(v.Name, c.limit(maxNameWidth)), 1)
 	}
-	return []string{"All is well" + place + "."}
-}
-
-func countUnreachableNodes(kinds []wire.KindCount) (n int) {
-	for _, k := range kinds {
-		for _, s := range k.States {
-			if k.Kind == thing.Node && s.State == thing.Unreachable {
-				n += s.Count
-			}
-		}
-	}
-	return n
-}
-
-func thingsAre(n int) string {
-	if n == 1 {
-		return "1 thing is"
-	}
-	return fmt.Sprintf("%d things are", n)
+	return []string{v.Headline + place + prefixed("; ", v.Details) + "."}
 }
 
 // kindRows returns a row for each everyday kind, and one for all others.

@@ -191,7 +191,10 @@ func (s *sheet) addMail() {
 	if s.Kind == thing.Person && s.Waiting > 0 || s.Kind == thing.Device && s.Waiting > own {
 		lines = slices.Insert(lines, 0, fmt.Sprintf("%s (%s)", words.Count(s.Waiting, "waiting message"), suggest("mail list", s.Name, ns)))
 	}
-	s.field("Mail:", s.first(lines, maxItems)...)
+	if lines = s.first(lines, maxItems); s.MailHidden {
+		lines = append(lines, "messages that this token may not count are hidden")
+	}
+	s.field("Mail:", lines...)
 }
 
 // describeMailbox counts the messages of a mailbox, and names the commands that list them.

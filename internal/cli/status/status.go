@@ -29,6 +29,7 @@ type statusCommand struct {
 	everywhere bool
 	states     []string
 	width      int // of the summary
+	height     int // of the terminal, without the line of the prompt; 0 if the output is no terminal
 }
 
 func newStatusCmd() *cobra.Command {
@@ -41,7 +42,8 @@ With KIND, list the machines, services, instances, jobs, locks, devices, rooms o
 With NAME, describe each thing of that name. With both, describe one thing, even if it is called "jobs".
 
 Exit codes: 0 nothing is in trouble, or all trouble is silenced; 1 something is in trouble, a voter is missing, or the
-command has failed; 2 usage error; 3 nothing has that name; 4 no quorum, so the output may be out of date.`,
+command has failed; 2 usage error; 3 nothing has that name; 4 no quorum, so the output may be out of date.
+A stopped service is not in trouble. To test for a healthy instance, use rollcall alive SERVICE --state alive.`,
 		Example: "  rollcall status\n  rollcall status -A -o json\n  rollcall status services --state down,degraded\n" +
 			"  rollcall status payments\n  rollcall status lock orders/1042",
 		SuggestFor:        []string{"describe", "get", "health", "overview", "things", "machines", "rooms", "people", "devices"},

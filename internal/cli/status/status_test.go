@@ -23,6 +23,7 @@ type fakeNode struct {
 	things    []wire.Thing
 	kinds     []wire.KindCount
 	voters    wire.Voters
+	verdict   *wire.Verdict
 	noLeader  bool
 	staleness int
 	refusal   wire.Code      // of requests for a new summary
@@ -68,7 +69,7 @@ func (n *fakeNode) page(cursor string) wire.Things {
 	from, _ := strconv.Atoi(cursor)
 	to := min(len(n.things), from+fakePageSize)
 
-	page := wire.Things{Things: n.things[from:to], Kinds: n.kinds, Voters: n.voters}
+	page := wire.Things{Things: n.things[from:to], Kinds: n.kinds, Voters: n.voters, Verdict: n.verdict}
 	if to < len(n.things) {
 		page.NextCursor = strconv.Itoa(to)
 	}
@@ -138,11 +139,11 @@ func TestSummaryMarksASilenceThatSparesItsNamesake(t *testing.T) {
 	}
 }
 
-func TestSummaryFitsOnAScreen(t *testing.T) {
+func TestPipedSummaryHasAScreenOfTroubleAndTheWholeFooter(t *testing.T) {
 	disaster().start(t)
 	for _, args := range [][]string{{"status"}, {"status", "-A"}} {
 		out, _ := rollcall.Run(t, exit.Failed, args...)
-		if lines := strings.Count(out, "\n"); lines >= 24 {
+		if lines := strings.Count(strings.Split(out, "\n\n")[1], "\n") + 1; lines != pipedTable {
 			t.Errorf("%d lines:\n%s", lines, out)
 		}
 		for line := range strings.SplitSeq(out, "\n") {
@@ -160,6 +161,32 @@ func TestSummaryFitsOnAScreen(t *testing.T) {
 	}
 }
 
+func TestFooterGivesWayToTroubleOnATerminal(t *testing.T) {
+	n := disaster()
+	s := &summary{Kinds: n.kinds, Trouble: n.things[:16], verdict: verdict{Cluster: clusterState{Quorum: true, Leader: "n1"}}}
+
+	for height, want := range map[int]struct {
+		troubles int
+		footer   string
+	}{59: {16, "\npeople "}, 26: {16, "\nalerts "}, 23: {16, "-o wide shows the whole summary"}, 12: {4, "and 12 more"}} {
+		lines := (&statusCommand{width: screenWidth, height: height}).screen(s)
+		text := string(joinLines(lines))
+		if got := strings.Count(text, "\nservice ") + strings.Count(text, "\nmachine "); len(lines) > height || got != want.troubles {
+			t.Errorf("%d of %d lines, %d troubles:\n%s", len(lines), height, got, text)
+		}
+		wantAll(t, text, want.footer, "n1 leads")
+	}
+}
+
+func TestRecoveringThingComesAfterOneThatIsDown(t *testing.T) {
+	back, down := troubled(thing.Service, "back", thing.Recovering), troubled(thing.Service, "down", thing.Down)
+	back.Severity = wire.SeverityCritical
+
+	if first := groupByCause([]wire.Thing{down, back})[0].root; first.Name != "down" {
+		t.Errorf("%s is first", first.Name)
+	}
+}
+
 func TestSilencedCauseDoesNotHideItsEffects(t *testing.T) {
 	machine, service := troubled(thing.Machine, "db1", thing.Dead), troubled(thing.Service, "postgres", thing.Down)
 	machine.Silenced, service.Cause = true, &machine.ThingRef
@@ -171,15 +198,18 @@ func TestSilencedCauseDoesNotHideItsEffects(t *testing.T) {
 	}
 }
 
+var allIsWell = &wire.Verdict{Level: wire.VerdictOK, Headline: "All is well"}
+
 func TestStateOfTheClusterDecidesTheExitCode(t *testing.T) {
 	for name, c := range map[string]struct {
 		node fakeNode
 		code int
 		says string
 	}{
-		"huge":          {fakeNode{refusal: wire.CodeTooStale}, exit.Done, "All is well"},
-		"missing voter": {fakeNode{voters: wire.Voters{Total: 3, Missing: 1}}, exit.Failed, "The cluster lacks 1 voter"},
-		"no leader":     {fakeNode{refusal: wire.CodeNoLeader, noLeader: true, staleness: 900}, exit.NoQuorum, "may be out of date"},
+		"huge":          {fakeNode{refusal: wire.CodeTooStale, verdict: allIsWell}, exit.Done, "All is well"},
+		"missing voter": {fakeNode{voters: wire.Voters{Total: 3, Missing: 1}, verdict: &wire.Verdict{Headline: "The cluster lacks 1 voter"}}, exit.Failed, "The cluster lacks 1 voter.\n"},
+		"older node":    {fakeNode{}, exit.Done, "0 things in trouble in namespace default."},
+		"no leader":     {fakeNode{refusal: wire.CodeNoLeader, noLeader: true, staleness: 900, verdict: allIsWell}, exit.NoQuorum, "may be out of date"},
 		"cut off":       {fakeNode{refusal: wire.CodeNoLeader, staleness: 65000}, exit.NoQuorum, "n2 last heard from a leader 1m5s ago"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -201,14 +231,9 @@ func TestStateOfTheClusterDecidesTheExitCode(t *testing.T) {
 }
 
 func TestAllIsNotWellWhileANodeAils(t *testing.T) {
-	unreachable := []wire.KindCount{{Kind: thing.Node, Total: 1, States: []wire.StateCount{{State: thing.Unreachable, Count: 1}}}}
-	(&fakeNode{kinds: unreachable}).start(t)
+	(&fakeNode{verdict: allIsWell, others: map[string]any{wire.PathCluster: wire.Cluster{Nodes: []wire.Node{{ID: "n1"}, {ID: "e1", DiskFull: true}}}}}).start(t)
 	out, _ := rollcall.Run(t, exit.Done, "status")
-	wantAll(t, out, "but the cluster cannot reach 1 node.")
-
-	(&fakeNode{others: map[string]any{wire.PathCluster: wire.Cluster{Nodes: []wire.Node{{ID: "n1"}, {ID: "e1", DiskFull: true}}}}}).start(t)
-	out, _ = rollcall.Run(t, exit.Done, "status")
-	wantAll(t, out, "but the cluster is short of disk space.", "disk nearly full on e1; see rollcall doctor")
+	wantAll(t, out, "No incident is open in namespace default; the cluster is short of disk space.", "disk nearly full on e1; see rollcall doctor")
 }
 
 func TestATokenIsNotTriedOnTheClusterInVain(t *testing.T) {

@@ -21,6 +21,7 @@ const maxDetailed = 20
 // summary is the result of rollcall status without arguments.
 type summary struct {
 	verdict
+	Verdict *wire.Verdict    `json:"verdict"` // null if the node is too old
 	Trouble []wire.Thing     `json:"trouble"`
 	Kinds   []wire.KindCount `json:"kinds"`
 	Holds   []wire.Held      `json:"holds"` // null if the token may not read the cluster
@@ -85,8 +86,9 @@ func (c *statusCommand) summarize(cmd *cobra.Command, r *command.Client) error {
 	}
 
 	if c.width = screenWidth; render.IsTerminal(cmd.OutOrStdout()) {
-		columns, _ := render.ScreenSize(cmd.OutOrStdout())
+		columns, rows := render.ScreenSize(cmd.OutOrStdout())
 		c.width = min(screenWidth, max(minWidth, columns)) // lines that wrap would push the headline off the screen
+		c.height = max(minHeight, rows-1)
 	}
 
 	err = c.Print(cmd.OutOrStdout(), s, func(w io.Writer, _ bool) error { return render.PrintText(w, joinLines(c.screen(s))) })
@@ -101,7 +103,7 @@ func (c *statusCommand) fetchSummary(ctx context.Context, r *command.Client) (*s
 		return nil, err
 	}
 
-	s := &summary{Kinds: first.Kinds, Namespaces: []namespaceDetails{}, Others: []otherNamespace{}}
+	s := &summary{Verdict: first.Verdict, Kinds: first.Kinds, Namespaces: []namespaceDetails{}, Others: []otherNamespace{}}
 	if s.Trouble, err = allThings(ctx, r, query, first); err != nil {
 		return nil, err
 	}

@@ -23,11 +23,11 @@ type group struct {
 
 // rank is lowest for the gravest.
 func (g *group) rank() int {
-	isCritical := func(t *wire.Thing) bool { return t.Severity == wire.SeverityCritical }
+	isUrgent := func(t *wire.Thing) bool { return thing.IsUrgent(t.Severity, t.State) }
 	switch {
 	case g.root.Silenced:
 		return 2
-	case isCritical(g.root) || slices.ContainsFunc(g.effects, isCritical):
+	case isUrgent(g.root) || slices.ContainsFunc(g.effects, isUrgent):
 		return 0
 	}
 	return 1
