@@ -91,7 +91,7 @@ test('a token has only the actions and matches of its role and bindings, and sig
     await tab.expectText('.band', 'This token may not read this namespace.');
     assert.doesNotMatch(await tab.expectText('main', 'The node says'), /web-|No lock|No event/);
   }
-  await tab.visit('#/', /^1 service is up$/);
+  await tab.visit('#/', /^All is well$/);
 
   await tab.button('As reader').click();
   await signIn({ role: 'service', ids: ['web-1'] });

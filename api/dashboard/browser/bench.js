@@ -137,7 +137,7 @@ const fleet = new Fleet(node);
 const ids = numberIds('job', LEASES);
 await fleet.join(...ids);
 await sleep(3000); // the node writes the registrations to its database
-const tab = await measureTabs(node, /^1 service is up/);
+const tab = await measureTabs(node, /^All is well/);
 await measureFrames(tab, 'one tab, all alive', 5000);
 fleet.freeze(...ids.filter((_, index) => index % (LEASES / SILENT) === 0));
 await sleep(3000);

@@ -19,7 +19,7 @@ test('kept drains are shown with and without a lease, and can be ended', async (
     await tab.page.locator('dialog').waitFor({ state: 'detached' });
   };
 
-  await tab.visit('#/', /^0 of 1 service is up$/);
+  await tab.visit('#/', /^No incident is open; 1 machine and 1 service are draining$/);
   await tab.page.getByRole('link', { name: '4 kept drains' }).click();
   await tab.expectText('.declarations', /^Machine db1 is kept out of traffic.* by “ann”: “<b>new disks<\/b>” End drain… ghost /);
   await tab.expectAccessible();

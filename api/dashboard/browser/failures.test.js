@@ -21,17 +21,17 @@ test('the words change when the leader is killed, the quorum is lost, and it ret
   await tab.expectText('h1', /^n[13] leads, n[13] follows.* n2 /);
   await tab.expectAccessible();
 
-  await tab.visit('#/', /^1 service is up$/);
+  await tab.visit('#/', /^The cluster lacks 1 voter$/);
   await tab.expectText('.warning', '1 of 3 voters does not respond. If one more fails, the cluster stops.');
-  await tab.expectTitle('1 voter missing · Services · rollcall');
+  await tab.expectTitle('The cluster lacks 1 voter · Services · rollcall');
   await third.kill();
   await tab.expectText('.band', /No quorum\. You see \d\d:\d\d:\d\d.*2 of 3/);
-  await tab.expectText('h1', /^1 service was up$/);
+  await tab.expectText('h1', /^The cluster lacked \d voters?$/);
   await tab.row('web-1', 'unknown').waitFor();
   await tab.expectTitle('No quorum · Services · rollcall');
   await tab.page.reload(); // people open the page when the trouble has begun
   await tab.expectText('.band', 'No quorum');
-  await tab.expectText('h1', /^1 service was up$/);
+  await tab.expectText('h1', /^The cluster lacked \d voters?$/);
   await tab.expectAccessible();
   const stale = {
     'service/web': /^web was up 1 instance healthy\..* web-1, was up, not known since/,
@@ -46,7 +46,7 @@ test('the words change when the leader is killed, the quorum is lost, and it ret
     await tab.expectText('main', words);
     await tab.expectText('.band', 'No quorum');
   }
-  await tab.visit('#/', /^1 service was up$/);
+  await tab.visit('#/', /^The cluster lacked \d voters?$/);
 
   await second.start();
   await register(reader, 'web-2');
@@ -59,7 +59,7 @@ test('the page recovers from a restarted node', async (t) => {
   const tab = await openTab(t, node);
   tab.expectedFailures = /net::ERR_|status of 503/;
   await register(node, 'web-1');
-  await tab.visit('#/', /^1 service is up$/);
+  await tab.visit('#/', /^All is well$/);
 
   await node.kill();
   await tab.expectText('.band', /n1 has not responded since \d\d:\d\d:\d\d/);
@@ -74,7 +74,7 @@ test('the page forgets the leases of a cluster that was founded anew', async (t)
   const tab = await openTab(t, node);
   tab.expectedFailures = /net::ERR_|status of 503/;
   await register(node, 'old-1');
-  await tab.visit('#/', /^1 service is up$/);
+  await tab.visit('#/', /^All is well$/);
 
   await tab.setHidden(true); // people restart rollcall dev in another window
   await node.kill();
@@ -90,7 +90,7 @@ test('a death stays on the page when its event is no longer kept', async (t) => 
   const node = await startDev('--event-max=10');
   const tab = await openTab(t, node);
   await register(node, 'web-1');
-  await tab.visit('#/', /^1 service is up$/);
+  await tab.visit('#/', /^All is well$/);
 
   await tab.setHidden(true);
   await evict(node, 'web-1');

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { evict, register, registerAndFail } from './clients.js';
+import { drain, evict, register, registerAndFail } from './clients.js';
 import { openTab } from './fixture.js';
 import { eventually, findFreeAddress, runCommand, startCommand, startDev } from './nodes.js';
 
@@ -25,11 +25,11 @@ test('the first screen counts each kind, and only real services', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
   await addOtherKinds(node);
-  await tab.visit('#/', /^Nothing needs attention$/);
+  await tab.visit('#/', /^All is well$/);
   await tab.expectText('.kinds', /^1 machine 2 jobs 1 device 1 room 1 person$/);
 
   for (const service of ['web', 'api']) await register(node, `${service}-1`);
-  await tab.expectText('h1', /^2 services are up$/);
+  await tab.expectText('.kinds [data-kind=service]', /^2 services$/);
   for (const service of ['postgres', 'redis', 'payments', 'queue']) await registerAndFail(node, `${service}-1`, 'panic');
   await tab.expectText('h1', /^Service \w+ is down; 3 more incidents$/);
   await tab.expectText('.kinds [data-kind=service]', /^6 services: 4 down$/);
@@ -38,15 +38,43 @@ test('the first screen counts each kind, and only real services', async (t) => {
   await tab.expectAccessible();
 
   await tab.visit('#/service/postgres', /^postgres is down$/);
-  await tab.expectText('.lead', /0 of 1 instance healthy; postgres-1 failed\b.* It has 1 job\.$/);
+  await tab.expectText('.lead', /^It has 1 job\.$/);
+  await tab.expectText('.incident', /0 of 1 instance healthy.* postgres-1 .*failed\b/);
   await tab.expectText('.instances', /^Instances all 1 dead 1 /);
-  await tab.expectText('.outage-strip', 'Last 90 days');
+  assert.equal(await tab.page.locator('.outage-strip').count(), 0);
+  await tab.page.getByRole('link', { name: '90 days' }).click();
+  await tab.expectText('.outage-strip, .availability', /^Last 90 days .* 90 days .* A column for each day/);
+  assert.ok((await tab.page.locator('.outage-days li').count()) <= 2, 'the strip has days before the cluster began');
   await tab.expectAccessible();
 
   await tab.visit('#/namespaces', /^1 namespace$/);
   await tab.expectText('tbody', /^default 1 machine 6 services: 4 down 2 jobs/);
   const summaries = tab.requestedUrls.filter((url) => /v1\/(overview|availability|namespaces)\?/.test(url));
   assert.deepEqual(summaries.filter((url) => !url.includes('things=true')), []);
+});
+
+test('a new cluster opens calm: a short span, no dotted lines, and a legend of what is there', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  for (const service of 'abcdefgh') await register(node, `${service}-1`);
+  await register(node, 'loner', { service: '' });
+  const legend = () => tab.page.locator('.legend li:visible').allInnerTexts();
+
+  for (const route of ['#/service/a', '#/']) {
+    await tab.visit(route, /^(a is up|All is well)$/);
+    await tab.expectText('[aria-label="Time shown"] [aria-current]', /^5 minutes$/);
+    await eventually(async () => assert.deepEqual(await legend(), ['up']));
+  }
+  await tab.expectText('.kinds', /^8 services 1 instance without a service$/);
+
+  for (const width of [1331, 1366]) {
+    await tab.page.setViewportSize({ width, height: 768 });
+    assert.ok(await tab.page.locator('.namespace a').evaluate((link) => link.scrollWidth <= link.clientWidth), `the namespace is cut at ${width} px`);
+  }
+
+  await drain(node, 'a-1');
+  await tab.expectText('h1', /^No incident is open; 1 service is draining$/);
+  await eventually(async () => assert.ok((await legend()).includes('draining')));
 });
 
 test('a link to a service or a lease leads to the thing that it stands for', async (t) => {

@@ -35,7 +35,7 @@ test('a client appears, is frozen, runs out, and its death is explained as by ro
   const client = startCommand('run', `--addr=${node.url}`, '--service=web', '--id=web-1', '--ttl=9s', '--', 'cat');
   t.after(() => client.kill('SIGKILL'));
   await tab.row('web-1', 'alive').waitFor();
-  await tab.expectText('h1', /^1 service is up$/);
+  await tab.expectText('h1', /^All is well$/);
   await eventually(async () => assert.ok((await node.request('GET', '/v1/leases/web-1')).renewals > 0));
 
   // The page records how the silent line looks, so that a slow test misses nothing.
@@ -166,7 +166,7 @@ test('Connect follows its example, and its crontab line reports the exit code of
   await register(node, 'hello');
   await tab.page.getByRole('img', { name: 'hello: alive' }).waitFor();
   await runJob('true');
-  await tab.visit('#/', /^1 service is up$/);
+  await tab.visit('#/', /^All is well$/);
   await tab.expectText('.kinds', /^1 service 1 job$/);
   await runJob('(exit 7)');
   await tab.expectText('h1', /^Job backup has failed$/);
@@ -177,7 +177,7 @@ test('no view works in a hidden tab', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
   await register(node, 'web-1');
-  const views = Object.entries({ '#/lease/web-1': /web-1/, '#/mail': /No message/, '#/cluster': /leads/, '#/': /up$/ });
+  const views = Object.entries({ '#/lease/web-1': /web-1/, '#/mail': /No message/, '#/cluster': /leads/, '#/': /^All is well$/ });
   for (const [index, [route, headline]] of views.entries()) {
     await tab.visit(route, headline);
     await tab.setHidden(true);
@@ -229,7 +229,7 @@ test('seven visible windows share the six connections of HTTP/1.1', async (t) =>
   const tabs = [];
   while (tabs.length < 7) {
     const tab = await Tab.create({ newPage: () => context.newPage() }, node);
-    await tab.visit('#/', /^1 service is up$/);
+    await tab.visit('#/', /^All is well$/);
     tabs.push(tab);
   }
   assert.equal(await tabs[0].page.evaluate('performance.getEntriesByType("navigation")[0].nextHopProtocol'), 'http/1.1');

@@ -281,6 +281,19 @@ async function pictureDemo() {
   await demo.kill();
 }
 
+async function pictureCalm() {
+  const node = await startDev();
+  const fleet = new Fleet(node);
+  await fleet.join(...numberIds('web', 6), ...numberIds('api', 3), ...numberIds('worker', 9));
+  await node.request('POST', '/v1/leases/nightly-backup/ping?ttl=25h');
+  await sleep(270_000);
+  const tab = await openView(node, '#/', /^All is well$/);
+  await takePicture(tab, 'calm');
+  await tab.close();
+  await fleet.stop();
+  await node.kill();
+}
+
 async function pictureFirstVisit() {
   for (const secured of [false, true]) {
     const [node] = await startCluster({ secured });
@@ -321,6 +334,7 @@ const scenes = {
   machine: pictureMachine,
   device: pictureDevice,
   demo: pictureDemo,
+  calm: pictureCalm,
   first: pictureFirstVisit,
   chat: pictureChat,
 };

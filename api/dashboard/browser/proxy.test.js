@@ -47,7 +47,7 @@ test('behind a proxy the page works, and leaves out what is for operators', asyn
 
   await tab.visit('#/incidents?show=drains', /^Drains$/);
   await tab.expectText('.lead', 'A proxy hides them.');
-  await tab.visit('#/', /^1 service is up$/);
+  await tab.visit('#/', /^All is well$/);
   await tab.visit('#/service/web', /^web is up$/);
   await tab.visit('#/lease/web-2', /^web-2 is draining$/);
   await tab.button('Put back in service…').click();
@@ -80,6 +80,6 @@ test('the page works with a node that lacks the aliases', async (t) => {
   await register(node, 'web-1');
   await tab.page.route('**/v1/overview/*', (route) => route.continue({ url: `${node.url}/v1/overview/unknown` }));
 
-  await tab.visit('#/', /^1 service is up$/);
+  await tab.visit('#/', /^All is well$/);
   await tab.visit('#/service/web', /^web is up$/);
 });

@@ -40,13 +40,13 @@ test('a service shows its availability, its outages, and its instances by state,
   const link = (name) => page.getByRole('link', { name, exact: true });
 
   await tab.visit('#/service/blip', /^blip is up$/);
-  await tab.expectText('.lead', /^Recovered at /);
-  await tab.expectText('.availability', /Available 99\.99 % of the 10 h( \d min)? observed .* No instance was up for 100 ms/);
+  await tab.expectText('.lead', /^1 instance healthy\./);
+  await tab.expectText('.availability', /Available 99\.99 % of the 10 h( \d min)? observed .* Down .* \d+ ms none up/);
 
   await tab.visit('#/service/cron', /^cron is degraded$/);
-  await tab.expectText('.availability', /, degraded for 3 h 5\d min .* Outage .* down for 10 min, degraded for 3 h 5\d min, 2 deaths/);
+  await tab.expectText('.availability', / Outage .* down for 10 min, degraded for 3 h 5\d min, 2 deaths/);
   await link('1 hour').click();
-  await tab.expectText('.availability h2', 'Available 100 % of the 1 h observed within the hour, degraded for 1 h');
+  await tab.expectText('.availability h2', 'Available 100 % of the 1 h observed within the hour');
 
   await tab.visit('#/', /degraded/);
   await link('pay').first().click();

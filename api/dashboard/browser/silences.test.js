@@ -60,7 +60,7 @@ test('the link of an alert leads to a button that silences its incident', async 
     ['#/lease/agent%3Adb1', 'Machine db1 is dead'],
     ['#/service/queue', 'Service queue is down'],
   ]) await silenceFrom(tab, link, headline);
-  await tab.visit('#/', /9 incidents are silenced$/); // redis with its machine
+  await tab.visit('#/', /^9 incidents are silenced; /); // redis with its machine
   await tab.visit('#/lease/web-1', /^web-1 is dead$/);
   await tab.expectText('.incident h2', /^Service web is down$/);
   await tab.expectAccessible();

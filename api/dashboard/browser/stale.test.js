@@ -25,12 +25,12 @@ test('the dead do not stay alive behind a summary that fails or never comes', as
   const tab = await openTab(t, node);
   tab.expectedFailures = /status of 502/;
   await register(node, 'web-1');
-  await tab.visit('#/', /^1 service is up$/);
+  await tab.visit('#/', /^All is well$/);
   await tab.page.route('**/v1/overview?*', (route) => route.fulfill({ status: 502, body: 'Bad Gateway' }));
   await tab.page.waitForResponse((response) => response.status() === 502); // An earlier poll could still see the death.
   await evict(node, 'web-1');
   await tab.expectText('.band', /sends no summary of the services since .* status 502/);
-  await tab.expectText('h1', /^1 service was up$/);
+  await tab.expectText('h1', /^All was well$/);
   await tab.row('web-1', 'unknown').waitFor();
   await tab.expectTitle('Not up to date · Services · rollcall');
   await tab.page.reload();
@@ -71,14 +71,14 @@ test('a tab that is shown again does not wait for a time-out to doubt its view',
   const node = await startDev();
   const tab = await openTab(t, node);
   await register(node, 'web-1');
-  await tab.visit('#/', /^1 service is up$/);
+  await tab.visit('#/', /^All is well$/);
   await tab.setHidden(true);
   await tab.page.evaluate(() => {
     window.fetch = () => new Promise(() => {});
   });
   await skipTime(tab, 600_000);
   await tab.setHidden(false);
-  await tab.expectText('h1', /^1 service was up$/);
+  await tab.expectText('h1', /^All was well$/);
   await tab.expectText('.band', 'not responded');
 });
 

@@ -152,7 +152,7 @@ async function expectStory(installation, tab, column) {
     await tab.visit(`#/${page}/${encodeURIComponent(name)}`, new RegExp(`${name} (is|has) ${state}\\b`));
   }
 
-  await tab.visit('#/', column === 'broken' ? /db1 is dead/ : /up|healthy|all right/);
+  await tab.visit('#/', column === 'broken' ? /db1 is dead/ : /^All is well$/);
   await tab.expectText('main', /\b2 services\b/);
 }
 

@@ -211,21 +211,19 @@ test('the strip counts days in the zone of the page, and never shows unknown tim
     count: 2,
     total_ms: 27 * 3_600_000,
     outages: [{ from: '2026-10-24T21:30:00Z', to: '2026-10-25T23:30:00Z', incident: 7 }, { from: '2026-11-01T11:00:00Z', incident: 9 }],
-    unknown: [{ from: '2026-08-03T12:00:00Z', to: '2026-10-01T04:00:00Z' }],
+    unknown: [{ from: '2026-08-03T12:00:00Z', to: '2026-10-01T04:00:00Z' }, { from: '2026-10-02T04:00:00Z', to: '2026-10-02T10:00:00Z' }],
   };
   const machine = { kind: 'machine', name: 'db1', state: 'dead', reason: 'it went silent at 2026-11-01 11:00:00 UTC', incidents: [], parts: [], history };
   await tab.page.route(/\/describe\?/, (route) => route.fulfill({ json: machine }));
   await tab.visit('#/machines/db1', /^db1 is dead$/);
   await tab.expectText('.lead', 'it went silent at 12:00:00');
-  await tab.expectText('.outage-strip header', '2 outages, 1 day 3 h in total. Records cover 31 days 8 h; the rest is unknown.');
+  await tab.expectText('.outage-strip header', '2 outages, 1 day 3 h in total. Records cover 31 days 2 h; the rest is unknown.');
 
   const days = await tab.page.locator('.outage-days li').evaluateAll((cells) => cells.map((cell) => `${cell.dataset.day} ${cell.textContent?.trim()}`));
-  assert.equal(new Set(days).size, 90);
+  assert.equal(new Set(days).size, 32);
   assert.deepEqual(days.filter((day) => /08-04|09-30|10-0[12]|10-2[4-7]|11-01/.test(day)), [
-    'unknown 2026-08-04: unknown',
-    'unknown 2026-09-30: unknown',
-    'unknown 2026-10-01: unknown for 6 h',
-    'clear 2026-10-02: no outage',
+    'clear 2026-10-01: no outage', // The records begin on this day.
+    'unknown 2026-10-02: unknown for 6 h',
     'outage 2026-10-24: 1 outage, 30 min',
     'outage 2026-10-25: 1 outage, 1 day 1 h', // The clocks went back.
     'outage 2026-10-26: 1 outage, 30 min',

@@ -1,9 +1,9 @@
 // Incidents in words. The node says what is wrong; these functions only arrange its sentences.
 
 import { shortenNames } from './names.js';
-import { capitalize, formatCount, formatMoment, quote } from './words.js';
+import { capitalize, formatMoment, quote } from './words.js';
 
-/** @import { Failure, Incident, Incidents } from './incident.js' */
+/** @import { Failure, Incident } from './incident.js' */
 /** @import { ThingRef } from './thing.js' */
 /** @typedef {{incident: Incident, folded: Incident[]}} Group folded has the incidents that a dead machine explains */
 
@@ -47,8 +47,11 @@ export function statement({ thing: { name }, summary, outcome }, past) {
   return { title, predicate: past ? pastTense(predicate) : predicate, details: details.join(': ') };
 }
 
-/** @param {string} predicate */
-const pastTense = (predicate) => predicate.replace(/\bis\b/, 'was').replace(/\bhas\b/, 'had').replace(/\bkeeps\b/, 'kept');
+/** @type {Record<string, string>} */
+const PAST = { is: 'was', are: 'were', has: 'had', have: 'had', keeps: 'kept', keep: 'kept', lacks: 'lacked' };
+
+/** @param {string} words only their first verb changes, since a client's text may follow it */
+const pastTense = (words) => words.replace(/(?<!\S)(is|are|has|have|keeps?|lacks)(?= )/, (verb) => PAST[verb]);
 
 /**
  * Returns "Machine db1 is dead".
@@ -112,19 +115,10 @@ export function foldIncidents(incidents) {
 }
 
 /**
- * Returns what the headline and the tab's title say, or null if no incident is open or all are silenced.
- * @param {Incidents} open the first page
+ * Returns the two parts of the node's verdict, for the headline and the tab's title. An older node has none.
+ * @param {import('./health.js').Overview} overview
  * @param {boolean} past
  */
-export function incidentAlarm({ incidents, total }, past) {
-  const [first] = foldIncidents(incidents);
-  if (!first || first.incident.silenced) return null;
-  // Silenced incidents are listed last.
-  const loud = incidents.at(-1)?.silenced ? incidents.findIndex(({ silenced }) => silenced) : total;
-  const more = loud - 1 - first.folded.filter(({ silenced }) => !silenced).length;
-  return {
-    sentence: shortSentence(first.incident, past),
-    others: more ? `; ${formatCount(more, 'more incident')}` : '',
-    down: isGrave(first.incident),
-  };
+export function verdictWords({ verdict: { headline, details, name = '' } = { level: '', headline: 'Services' } }, past) {
+  return [headline.replace(name, () => shortName(name)), details ? `; ${details}` : ''].map((part) => (past ? pastTense(part) : part));
 }

@@ -35,7 +35,8 @@ function unusualStates(kindCount) {
 export function kindLine(kinds, linked = true) {
   /** @param {KindCount} count */
   const item = (count) => {
-    const total = countKind(count.total, count.kind);
+    const which = count.kind === 'instance' ? ` without a service${count.trouble ? ' or with an incident' : ''}` : '';
+    const total = countKind(count.total, count.kind) + which;
     return html`<li data-kind=${count.kind}>${linked ? html`<a href=${kindHref(count.kind)}>${total}</a>` : total}${unusualStates(count)}</li>`;
   };
   return kinds.length ? html`<ul class="kinds" aria-label="Things by kind">${kinds.map(item)}</ul>` : nothing;

@@ -177,7 +177,8 @@ function periodBars(periods, scale, knownFrom) {
     const from = Date.parse(period.from);
     const stop = Math.min(scale.x(endOf(period)), knownTo);
     const start = gap ? Math.max(scale.x(from), reached + gap) : Math.min(scale.x(from), stop - 1);
-    bars.push(bar('absent', Math.max(reached, knownFrom) + 3, start - 2, 0), bar(state, start, stop, 0));
+    if (bars.length) bars.push(bar('absent', Math.max(reached, knownFrom) + 3, start - 2, 0)); // Before its first life it was not missed.
+    bars.push(bar(state, start, stop, 0));
     reached = stop;
     gap = cause ? 2 : 0;
   }

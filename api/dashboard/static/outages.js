@@ -14,13 +14,15 @@ const LISTED = 3;
 const MAX_FOLDED = 100;
 
 /**
- * Returns the days up to a time, the oldest first. A day on which the clocks change has 23 or 25 hours.
+ * Returns the last days between two times, the oldest first. A day on which the clocks change has 23 or 25 hours.
+ * @param {number} since
  * @param {number} until
  */
-function daysUntil(until) {
+function daysBetween(since, until) {
   /** @type {Period[]} */
   const days = [{ from: startOfDay(until), to: until }];
-  while (days.length < DAYS) days.unshift({ from: startOfDay(days[0].from - 1), to: days[0].from });
+  while (days.length < DAYS && days[0].from > since) days.unshift({ from: startOfDay(days[0].from - 1), to: days[0].from });
+  days[0].from = Math.max(days[0].from, since);
   return days;
 }
 
@@ -85,10 +87,11 @@ function outageList({ outages, until }) {
 }
 
 /**
- * Shows the history of a description. Time without records is unknown, and never counts as up.
+ * Shows the history of a description. Time without records is unknown, and never counts as up. The strip begins with the records.
  * @param {Outages | undefined} history
+ * @param {unknown} picker of the span
  */
-export function outageStrip(history) {
+export function outageStrip(history, picker = nothing) {
   if (!history) return nothing;
 
   const [since, until] = [history.since, history.until].map(Date.parse);
@@ -96,22 +99,16 @@ export function outageStrip(history) {
   const periods = (spans) => spans.map(({ from, to, incident }) => ({ from: Date.parse(from), to: to ? Date.parse(to) : until, incident }));
   const outages = periods(history.outages);
   const unknown = [{ from: 0, to: since }, ...periods(history.unknown)];
-  const days = daysUntil(until);
+  const days = daysBetween(unknown[1]?.from <= since ? unknown[1].to : since, until);
 
   const unknownMs = covered({ from: since, to: until }, unknown);
-  const knownMs = until - since - unknownMs;
-  const found = history.count ? `${formatCount(history.count, 'outage')}, ${formatDuration(history.total_ms)} in total` : 'No outage';
-  let summary = `${found}.`;
-  if (unknownMs) summary = history.count ? `${found}. Records cover ${formatDuration(knownMs)}; the rest is unknown.` : `No outage in the ${formatDuration(knownMs)} that records cover; the rest is unknown.`;
+  const found = history.count ? `${formatCount(history.count, 'outage')}, ${formatDuration(history.total_ms)} in total.` : 'No outage.';
+  const extent = unknownMs ? ` Records cover ${formatDuration(until - since - unknownMs)}; the rest is unknown.` : '';
 
   return html`<section class="outage-strip" aria-label="Outages">
-    <header><h2>Last ${DAYS} days</h2> <p>${summary}</p> <p class="note">A failure counts once it outlasts its grace period.</p></header>
+    <header class="section-bar"><h2>Last ${DAYS} days</h2> <p title="A failure counts once it outlasts its grace period.">${found}${extent}</p>${picker}</header>
     <ol class="outage-days" aria-label="Days">${days.map((day) => dayCell(day, outages, unknown))}</ol>
-    <div class="outage-legend note" aria-hidden="true">
-      <span>${formatDate(days[0].from)}</span>
-      <span><i data-day="outage"></i> outage <i data-day="clear"></i> none <i data-day="unknown"></i> unknown</span>
-      <span>${currentTrouble() ? formatDate(until) : 'today'}</span>
-    </div>
+    <p class="note" aria-hidden="true">A column for each day since ${formatDate(days[0].from)}</p>
     ${outageList(history)}
   </section>`;
 }

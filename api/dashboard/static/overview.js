@@ -10,7 +10,7 @@ import { pageLinks, pageOffset } from './paging.js';
 import { Reading, refusalOf } from './parts.js';
 import { href, withParams } from './router.js';
 import { keyHelp, selection } from './selection.js';
-import { fitSpan, spanPicker, spanStart, spanWords } from './span.js';
+import { fitSpan, knownSince, spanPicker, spanStart, spanWords } from './span.js';
 import { currentTrouble, shownState, store } from './store.js';
 import { serviceStrip } from './strip.js';
 import {
@@ -102,15 +102,15 @@ class OverviewView {
     /** @type {Promise<Things>} */
     const gravest = request('v1/things', { query: { ns: route.ns, trouble: true, limit: 1 }, signal });
     const [{ overview: first, open }, troubled] = await Promise.all([readHealth(query, signal), gravest]);
+    const asked = spanWords(this.#fitted);
+    if (serviceTotal(first)) this.#fitted = fitSpan(route, (this.#earliest = Math.min(this.#earliest, knownSince(first.services, first.window))));
+    if (spanWords(this.#fitted) !== asked) return this.read(signal);
+
     const listed = status || offset ? await request('v1/overview', { query: { ...query, status, offset }, signal }) : first;
     const small = !this.#tooManyIds && isSmall(first, troubled);
     /** @type {Instances | null} */
     const all = small ? await request('v1/instances', { query: { ...query, limit: SMALL.ids }, signal }) : null;
     this.#tooManyIds ||= all !== null && all.total > all.instances.length;
-    const asked = spanWords(this.#fitted);
-    if (all?.total && !this.#tooManyIds) this.#fitted = fitSpan(route, (this.#earliest = Math.min(this.#earliest, earliest(all.instances))));
-    else if (serviceTotal(first)) [this.#fitted, this.#earliest] = [route, 0];
-    if (spanWords(this.#fitted) !== asked) return this.read(signal);
     this.#shown = { first, open, troubled, listed, ids: all && !this.#tooManyIds ? all.instances.sort((a, b) => byId.compare(a.id, b.id)) : null };
     this.#announceDeaths(first);
   }
@@ -158,14 +158,6 @@ const isEmpty = ({ first, open, troubled }) => !serviceTotal(first) && !open.tot
 function isSmall(overview, { kinds }) {
   const instances = liveTotal(overview.counts) + overview.counts.missing;
   return serviceTotal(overview) <= SMALL.services && instances <= SMALL.ids && kinds.reduce((sum, { total }) => sum + total, 0) <= SMALL.things;
-}
-
-/**
- * Returns the time from which there is something to draw.
- * @param {Instance[]} ids
- */
-function earliest(ids) {
-  return Math.min(...ids.map(({ periods, kept_since }) => (periods.length ? Date.parse(kept_since ?? periods[0].from) : 0)));
 }
 
 /**

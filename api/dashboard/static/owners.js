@@ -27,7 +27,7 @@ const READABLE_ID = 40;
 const lastSeen = ({ state, since }) => (state === 'offline' ? timeWords(since) : state === 'online' && !currentTrouble() ? 'now' : '');
 
 /** @type {Columns} */
-const MAIL_COLUMN = { Mail: ({ waiting }) => waiting && waitWords(waiting) };
+const MAIL_COLUMN = { Mail: ({ waiting, mail_hidden: hidden }) => (waiting ? waitWords(waiting) : hidden && 'hidden') };
 
 /** @type {Columns} */
 const ROOM_COLUMNS = { People: ({ count }) => count && formatNumber(count), Since: ({ since }) => timeWords(since) };

@@ -88,16 +88,15 @@ export function axis(window) {
   </div>`;
 }
 
+/** Has all symbols. overview.css hides those that no line of the page has. */
 export function legend() {
-  /** @type {(name: string, shapes: unknown, width?: number) => unknown} */
-  const entry = (name, shapes, width = 16) => html`<li><svg width=${width} height="16">${shapes}</svg>${name}</li>`;
+  /** @type {(name: string, shape: unknown) => unknown} */
+  const entry = (name, shape) => html`<li><svg width="16" height="16">${shape}</svg>${name}</li>`;
   return html`<ul class="legend" aria-hidden="true">
-    ${entry('up', ring('alive', 8, 8))}
-    ${entry('TTL running out', ring('silent', 8, 8, 0.35))}
+    ${entry('up', ring('alive', 8, 8))}${entry('TTL running out', ring('silent', 8, 8, 0.35))}
     ${['draining', 'critical', 'held'].map((state) => entry(stateName(state), ring(state, 8, 8)))}
     ${['expired', 'failed', 'evicted'].map((cause) => entry(stateName(cause), endMark(cause, 8, 8)))}
-    ${entry('left', [bar('alive', 0, 8, 8), bar('absent', 12, 24, 8)], 24)}
-    ${entry('comes and goes', zigzag)}
+    ${entry('no lease', bar('absent', 1, 16, 8))}${entry('comes and goes', zigzag)}
     ${entry('not known', svg`<rect class="line-veil" x="1" y="1" width="14" height="14" />`)}
   </ul>`;
 }

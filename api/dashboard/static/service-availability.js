@@ -1,6 +1,7 @@
-// How available a service was within the chosen span, and its outages.
+// The history of a service: how available it was within the chosen span, and its outages.
 
 import { now } from './api.js';
+import { outageStrip } from './outages.js';
 import { href } from './router.js';
 import { spanPicker, spanWords } from './span.js';
 import { unknownSince } from './store.js';
@@ -11,6 +12,7 @@ import { MINUTE_MS, formatCount, formatDuration, formatMoment, formatNumber, zon
 /** @import { Availability, Outage } from './browse.js' */
 /** @import { Route } from './router.js' */
 
+const DAYS = { key: '90d', name: '90 days' };
 /** Earlier outages are folded, so that the instances stay on the first screen. */
 const UNFOLDED_OUTAGES = 3;
 /** Instances that die together do so some milliseconds apart, which is not worth calling degraded. */
@@ -27,48 +29,25 @@ function formatAvailability(observedMs, downMs) {
 }
 
 /**
- * @param {Availability} availability
+ * Shows a span from the events, or the 90 days from the incidents.
+ * @param {{thing: import('./thing.js').Description, availability: Availability | null}} standing
  * @param {Route} route
  */
-export function availabilitySection(availability, route) {
+export function historySection({ thing, availability }, route) {
+  if (!availability) return outageStrip(thing.history);
+  const picker = spanPicker(route, DAYS);
+  if (route.params.get('span') === DAYS.key) return outageStrip(thing.history, picker);
+
   const { health, window, outages } = availability;
+  const unknown = unknownSince();
+  const figure = health.observed_ms ? `Available ${formatAvailability(health.observed_ms, health.down_ms)} of the ${formatDuration(health.observed_ms)} observed` : 'Not observed';
   return html`<section class="availability" aria-label="Availability">
-    <header class="section-bar">${figure(availability, route)}${spanPicker(route)}</header>
+    <header class="section-bar"><h2>${figure} ${spanWords(route)}</h2>${picker}</header>
     ${serviceStrip(health, window, contentWidth(), outages ?? [])}${stripAxis(window, contentWidth())}
+    ${unknown === null ? nothing : html`<p class="note">The time since ${formatMoment(unknown, now())} is not known, so this may be too high.</p>`}
     ${window.kept_since ? html`<p class="note">Events before ${formatMoment(window.kept_since, now())} are no longer kept. Earlier outages come from end records, and do not count towards the percentage.</p>` : nothing}
     ${outageList(availability, route)}
   </section>`;
-}
-
-/**
- * Returns how much of the window the listed outages cover while an instance was up.
- * @param {Availability} availability
- */
-function timeDegraded({ health, window, outages }) {
-  const start = Date.parse(window.kept_since ?? window.since);
-  let [lengthMs, downMs] = [0, 0];
-  for (const outage of outages ?? []) {
-    lengthMs += Math.max(0, Date.parse(outage.to ?? window.until) - Math.max(start, Date.parse(outage.from)));
-    downMs += outage.down_ms;
-  }
-  return lengthMs - Math.min(downMs, health.down_ms); // The oldest outage may have been down before the window.
-}
-
-/**
- * @param {Availability} availability
- * @param {Route} route
- */
-function figure(availability, route) {
-  const { health: { observed_ms: observedMs, down_ms: downMs }, outages, outage_count: count } = availability;
-  if (!observedMs) return html`<div><h2>Not observed ${spanWords(route)}</h2></div>`;
-  const unknown = unknownSince();
-  const down = downMs ? `No instance was up for ${formatDuration(downMs)}.` : `At least one instance was up throughout${availability.window.kept_since ? ' the observed time' : ''}.`;
-  const degradedMs = timeDegraded(availability);
-  const degraded = degradedMs < MIN_DEGRADED_MS ? '' : `, degraded for ${count > outages.length ? 'at least ' : ''}${formatDuration(degradedMs)}`;
-  return html`<div>
-    <h2>Available ${formatAvailability(observedMs, downMs)} of the ${formatDuration(observedMs)} observed ${spanWords(route)}${degraded}</h2>
-    <p class="soft">${unknown === null ? down : `The time since ${formatMoment(unknown, now())} is not known, so this may be too high.`}</p>
-  </div>`;
 }
 
 /**

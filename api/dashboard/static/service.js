@@ -3,14 +3,13 @@
 import { poll, request } from './api.js';
 import { drainList, namedDrainReader } from './drains.js';
 import { incidentList } from './incident-list.js';
-import { outageStrip } from './outages.js';
 import { Reading, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
-import { availabilitySection } from './service-availability.js';
+import { historySection } from './service-availability.js';
 import { InstanceList } from './service-instances.js';
 import { countJobs, locateService } from './service-locate.js';
 import { credentialsNote, curlCommand, rollcallCommand, shellQuote, snippet } from './snippets.js';
-import { spanStart, spanWords } from './span.js';
+import { fitSpan, knownSince, spanStart } from './span.js';
 import { currentTrouble } from './store.js';
 import { statusWords } from './summary.js';
 import { pollView } from './sync.js';
@@ -25,7 +24,7 @@ import { capitalize, formatCount } from './words.js';
 /** @import { Description, Thing } from './thing.js' */
 /** @typedef {{thing: Description, availability: Availability | null, jobs: number}} Standing */
 
-/** The page lists this many open incidents, and as many ended ones. */
+/** The page lists this many open incidents. */
 const MAX_INCIDENTS = 5;
 const DRAINS_EVERY_MS = 2000;
 
@@ -77,7 +76,8 @@ class ServiceView {
   /** @type {Reading<NamedDrain[]>} */
   drains = new Reading();
   readDrains = namedDrainReader();
-  #replicated = true;
+  /** When the known past begins. Unless the address names a span, a short past gets a short span. */
+  #earliest = 0;
   #unknown = false;
 
   /** @param {Route} route */
@@ -97,16 +97,19 @@ class ServiceView {
       if (address) location.replace(address);
       this.#unknown = address === null && !this.place.error;
       if (address !== '') return this.place.failure;
+
+      const { health, window } = (await readAvailability({ ...route, params: new URLSearchParams() }, signal).catch(() => null)) ?? {};
+      this.#earliest = health && window ? knownSince([health], window) : 0;
     }
 
-    const query = { ns: route.ns, service: route.id, state: 'ended', limit: MAX_INCIDENTS };
-    const [value, ended] = await Promise.all([
+    route = fitSpan(route, this.#earliest);
+    const query = { ns: route.ns, service: route.id, state: 'ended', limit: 1 };
+    const [value] = await Promise.all([
       this.standing.update(readStanding(route, signal)),
       this.ended.update(request('v1/incidents', { query, signal })),
     ]);
     if (!value) return this.standing.failure;
     this.route = route;
-    this.#replicated = ended?.replicated ?? this.#replicated;
 
     // The dead come first in the list, and would bury the living of a service that has replaced them.
     const counts = value.availability?.health.counts;
@@ -123,15 +126,18 @@ class ServiceView {
     const { thing, availability } = value;
     const ended = this.ended.value;
     return html`<div class="service-page" data-status=${availability?.health.status ?? nothing}>
-      ${viewHead(headline(thing), lead(value, route))}
-      ${incidentList(thing.incidents, this.#replicated, MAX_INCIDENTS)}
+      ${viewHead(headline(thing), lead(value, ended?.total ?? 0))}
+      ${incidentList(thing.incidents, ended?.replicated ?? true, MAX_INCIDENTS)}
       ${drainList(this.drains.value?.filter((drain) => drain.thing?.service === route.id) ?? [])}
-      ${outageStrip(thing.history)}
-      ${availability ? availabilitySection(availability, route) : nothing}
-      ${this.instances.render()} ${ended?.total ? historySection(ended, route) : nothing} ${lookups(route.id)}
+      ${historySection(value, route)} ${this.instances.render()} ${lookups(route.id)}
     </div>`;
   }
 }
+
+/** @type {(route: Route, signal: AbortSignal) => Promise<Availability | null>} Of some services only the incidents are left. */
+const readAvailability = (route, signal) =>
+  request('v1/availability', { query: { ns: route.ns, service: route.id, things: true, since: new Date(spanStart(route)).toISOString() }, signal })
+    .catch((error) => (error.notFound ? null : Promise.reject(error)));
 
 /**
  * @param {Route} route
@@ -139,14 +145,8 @@ class ServiceView {
  * @returns {Promise<Standing>}
  */
 async function readStanding(route, signal) {
-  const { ns, id: service } = route;
-  const since = new Date(spanStart(route)).toISOString();
-  const [thing, availability, jobs] = await Promise.all([
-    request('v1/describe', { query: { ns, kind: 'service', name: service, limit: 1 }, signal }),
-    request('v1/availability', { query: { ns, service, things: true, since }, signal })
-      .catch((error) => (error.notFound ? null : Promise.reject(error))), // Only its incidents may be left.
-    countJobs(route, signal),
-  ]);
+  const described = request('v1/describe', { query: { ns: route.ns, kind: 'service', name: route.id, limit: 1 }, signal });
+  const [thing, availability, jobs] = await Promise.all([described, readAvailability(route, signal), countJobs(route, signal)]);
   return { thing, availability, jobs };
 }
 
@@ -158,31 +158,17 @@ function headline(thing) {
 }
 
 /**
+ * An open incident says itself since when and why, and the history has the past.
  * @param {Standing} standing
- * @param {Route} route
+ * @param {number} ended incidents
  */
-function lead({ thing, availability, jobs }, route) {
-  const health = availability?.health;
-  const begun = health && (health.status !== 'ok' || thing.state !== 'up') ? `${capitalize(statusWords({ ...health, thing }))}. ` : '';
-  const deaths = href('events', '', route.ns, { service: thing.name, type: 'died' });
+function lead({ thing, availability, jobs }, ended) {
+  const { ns, name: service, state, reason, incident } = thing;
+  const begun = availability && state !== 'up' ? `${capitalize(statusWords({ ...availability.health, thing }))}. ` : '';
 
-  return html`${begun}${thing.reason ? html`<span class="service-reason">${reasonWords(thing)}</span>.` : nothing}
-    ${health?.deaths ? html`<a href=${deaths}>${formatCount(health.deaths, 'death')}</a> ${spanWords(route)}.` : nothing}
-    ${jobs ? html`It has <a href=${href('jobs', '', route.ns, { service: thing.name })}>${formatCount(jobs, 'job')}</a>.` : nothing}`;
-}
-
-/**
- * @param {Incidents} ended
- * @param {Route} route
- */
-function historySection({ incidents, total, replicated }, { id, ns }) {
-  return html`<section aria-label="Ended incidents">
-    <div class="section-bar">
-      <h2>${formatCount(total, 'ended incident')}</h2>
-      ${total > incidents.length ? html`<a href=${href('incidents', '', ns, { show: 'ended', service: id })}>Show all</a>` : nothing}
-    </div>
-    ${incidentList(incidents, replicated)}
-  </section>`;
+  return html`${incident ? nothing : [begun, reason ? html`<span class="service-reason">${capitalize(reasonWords(thing))}</span>.` : nothing]}
+    ${jobs ? html`It has <a href=${href('jobs', '', ns, { service })}>${formatCount(jobs, 'job')}</a>.` : nothing}
+    ${ended ? html`See <a href=${href('incidents', '', ns, { show: 'ended', service })}>${formatCount(ended, 'ended incident')}</a>.` : nothing}`;
 }
 
 /** @param {Route} route */

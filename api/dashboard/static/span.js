@@ -50,13 +50,21 @@ export function fitSpan(route, time) {
 }
 
 /**
+ * Returns when the known past of some services begins. A past that is no longer kept may be of any length.
+ * @param {import('./health.js').ServiceHealth[]} services
+ * @param {import('./browse.js').Window} window
+ */
+export const knownSince = (services, window) => (window.kept_since ? 0 : Date.parse(window.until) - Math.max(...services.map((health) => health.observed_ms)));
+
+/**
  * Returns the links that choose the span.
  * @param {Route} route
+ * @param {{key: string, name: string}[]} more spans that only this view has
  */
-export function spanPicker(route) {
-  const current = spanOf(route);
+export function spanPicker(route, ...more) {
+  const current = more.find(({ key }) => key === route.params.get('span')) ?? spanOf(route);
   return html`<div class="spans" role="group" aria-label="Time shown">
-    ${SPANS.map((span) => html`
+    ${[...SPANS, ...more].map((span) => html`
       <a href=${withParams({ span: span.key, page: '' })} aria-current=${span === current ? 'true' : nothing}>${span.name}</a>`)}
   </div>`;
 }

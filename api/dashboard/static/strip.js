@@ -45,7 +45,7 @@ export function serviceStrip(health, window, width, outages = []) {
   const wanted = expected(series, health);
   const pieces = series.flatMap((alive, index) => cut({ from: index, to: index + 1, alive, lost: alive < 0 ? 0 : wanted[index] - alive }, spans));
   // Losses are drawn last, because a short one is widened over its neighbour.
-  const shapes = runs(pieces).sort((a, b) => Math.sign(a.lost) - Math.sign(b.lost)).map(({ from, to, alive, lost }) => {
+  const shapes = runs(pieces).filter(({ from, alive }) => from || alive >= 0).sort((a, b) => Math.sign(a.lost) - Math.sign(b.lost)).map(({ from, to, alive, lost }) => {
     const [x1, x2] = [alive < 0 ? Math.max(keptFrom, startOf(from)) : startOf(from), startOf(to)];
     if (lost) return loss(Math.min(x1, x2 - MIN_LOSS_WIDTH), x2, lost / (alive + lost));
     return alive > 0 ? bar('alive', x1, x2, 0, Math.max(MIN_THICKNESS, (THICKNESS * alive) / most)) : bar('absent', x1 + 2, x2 - 2, 0);

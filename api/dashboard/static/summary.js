@@ -2,15 +2,14 @@
 // screen reader is told.
 
 import { now } from './api.js';
-import { incidentAlarm, shortName, shortSentence } from './incident-words.js';
+import { shortName, shortSentence, verdictWords } from './incident-words.js';
 import { isAlarming, kindLine } from './kinds.js';
 import { href, withParams } from './router.js';
 import { currentTrouble, store, unknownSince } from './store.js';
-import { countKind, statePredicate } from './things.js';
+import { countKind } from './things.js';
 import { announce, html, nothing } from './ui.js';
 import {
-  capitalize, countWords, endCause, formatCount, formatDuration, formatMinute, formatMoment, formatNumber, formatRoughly, isDead, joinWords,
-  shortHoldReason,
+  countWords, endCause, formatCount, formatDuration, formatMinute, formatMoment, formatNumber, formatRoughly, isDead, joinWords, shortHoldReason,
 } from './words.js';
 
 /** @import { Counts, NamespaceHealth, Namespaces, Overview, ServiceHealth, Status } from './health.js' */
@@ -61,33 +60,15 @@ function linkList(links, total, address) {
 }
 
 /**
- * Returns the headline. It names the gravest thing, or else counts the services that are up.
- * @param {Incidents} open the first page
- * @param {Things} troubled the gravest thing in trouble, which may have no incident yet
- */
-function headline(open, { things: [gravest], kinds }) {
-  const past = currentTrouble() !== null;
-  const alarm = incidentAlarm(open, past);
-  if (alarm) return html`<span class=${alarm.down && !past ? 'end' : ''}>${alarm.sentence}</span>${alarm.others}`;
-
-  const silenced = open.total ? `; ${formatCount(open.total, 'incident')} ${be(open.total)} silenced` : '';
-  if (gravest && !gravest.incident) return `${capitalize(gravest.kind)} ${shortName(gravest.name)} ${statePredicate(gravest.state)}${silenced}`;
-
-  const services = kinds.find(({ kind }) => kind === 'service');
-  if (!services) return `Nothing ${past ? 'needed' : 'needs'} attention${silenced}`;
-
-  const up = services.states.find(({ state }) => state === 'up')?.count ?? 0;
-  return `${up === services.total ? '' : `${formatNumber(up)} of `}${countKind(services.total, 'service')} ${be(services.total === 1 ? 1 : up)} up${silenced}`;
-}
-
-/**
  * Returns the headline, the line of kinds and the lead.
- * @param {{first: Overview, open: Incidents, troubled: Things}} pages the first of each list
+ * @param {{first: Overview, troubled: Things}} pages the first of each list
  * @param {{silences: number, drains: number}} kept how many are in force
  * @param {string} span such as "within the hour"
  */
-export function summary({ first: { statuses, services, counts, deaths }, open, troubled }, { silences, drains }, span) {
+export function summary({ first, troubled }, { silences, drains }, span) {
+  const { statuses, services, counts, deaths, verdict } = first;
   const past = currentTrouble() !== null;
+  const [headline, details] = verdictWords(first, past);
   /** @param {Status} status */
   const sentence = (status) => {
     const all = services.filter((health) => health.status === status);
@@ -101,7 +82,7 @@ export function summary({ first: { statuses, services, counts, deaths }, open, t
     (count ? html`<a href=${href('incidents', '', undefined, { show })}>${formatCount(count, noun)}</a> ${be(count)} in force.` : nothing);
   const staleness = STALENESS_STEPS_MS.find((step) => step >= store.stalenessMs) ?? store.stalenessMs;
 
-  return html`<h1>${headline(open, troubled)}</h1>
+  return html`<h1><span data-verdict=${past ? nothing : verdict?.level}>${headline}</span>${details}</h1>
     ${kindLine(troubled.kinds)}
     <p class="lead summary">
       ${sentence('stopped')}${sentence('recovered')}

@@ -24,6 +24,7 @@ export interface Thing extends ThingRef {
   address?: string;
   count?: number;
   waiting?: number;
+  mail_hidden?: boolean;
 }
 
 export interface KindCount {

@@ -2,12 +2,11 @@
 // while the tab is hidden, which is when people rely on them.
 
 import { asApiError, poll, request, requestWithHeaders } from './api.js';
-import { incidentAlarm } from './incident-words.js';
+import { verdictWords } from './incident-words.js';
 import { currentRoute } from './router.js';
 import { currentTrouble, store, troubleOfAge, troubleOfError } from './store.js';
 import { announce } from './ui.js';
 import { markControls } from './visible.js';
-import { formatCount } from './words.js';
 
 /** @import { Query } from './api.js' */
 /** @import { Overview } from './health.js' */
@@ -93,12 +92,10 @@ export function watchHealth(signal) {
 
 /** @returns {[words: string, icon: keyof typeof ICONS]} */
 function healthAlarm() {
-  const { overview, open } = store.health?.summary ?? {};
-  const alarm = open && incidentAlarm(open, false);
-  if (alarm) return [alarm.sentence + alarm.others, alarm.down ? 'down' : 'degraded'];
-  // A lost voter concerns every namespace, but has an incident only in the default one, and only after the grace.
-  const missing = open?.incidents.some(({ thing }) => thing.kind === 'node') ? 0 : overview?.voters.missing;
-  return missing ? [`${formatCount(missing, 'voter')} missing`, 'degraded'] : ['', 'calm'];
+  const overview = store.health?.summary?.overview;
+  const level = overview?.verdict?.level;
+  if (!overview || (level !== 'critical' && level !== 'warning')) return ['', 'calm'];
+  return [verdictWords(overview, false).join(''), level === 'critical' ? 'down' : 'degraded'];
 }
 
 /** @returns {[words: string, icon: keyof typeof ICONS]} */
