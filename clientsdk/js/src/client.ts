@@ -498,7 +498,7 @@ export class Client extends Emitter<ClientEvents> {
     const joins = [...(entry?.joins ?? [])];
     if (this.#isJoining(name, waiting)) return undefined;
     const handlers = [...joins.flatMap((room) => room.listeners('message')), ...this.listeners('message')];
-    // A page that only shows who is in a room must not fill its mailbox, or the namespace's quota.
+    // A room that was left must not block the mailbox. A page that only shows who is in a room must not fill it, or the namespace's quota.
     const drop = name !== undefined && (!entry || waiting > maxUnheard);
     return handlers.length > 0 || drop ? handlers : undefined;
   }

@@ -98,8 +98,9 @@ export class Inbox {
   #next(): [Delivery, Listener<Message>[]] | undefined {
     const unheard = new Set<string | undefined>();
     for (const mail of this.#waiting.values()) {
-      const handlers = unheard.has(mail.service) ? undefined : this.#route(mail.service, this.#waiting.size);
-      if (handlers && (handlers.length > 0 || mail !== this.#blocker)) return [mail, handlers];
+      const waiting = mail === this.#blocker ? 0 : this.#waiting.size; // a strict message never gives way to others
+      const handlers = unheard.has(mail.service) ? undefined : this.#route(mail.service, waiting);
+      if (handlers) return [mail, handlers];
       unheard.add(mail.service);
     }
     return undefined;
@@ -149,13 +150,12 @@ export class Inbox {
 
   #isUnheard(mail: Delivery): boolean {
     const handled = !this.#waiting.has(mail.id) || (this.busy && this.#current === mail.id);
-    return !this.#closed && !handled && !hasExpired(mail) && !this.#route(mail.service, this.#waiting.size)?.length;
+    return !this.#closed && !handled && !hasExpired(mail) && !this.#route(mail.service, 0);
   }
 
   async #handle(mail: Delivery, handlers: Listener<Message>[]): Promise<void> {
     const message = toMessage(mail);
     if (handlers.length === 0) this.#drop(mail);
-    if (handlers.length === 0 && mail.strict) return; // its sender must not take it for done
     for (const handler of handlers) {
       if (hasExpired(mail)) return this.#drop(mail);
       await handler(message);

@@ -59,14 +59,25 @@ describe('a strict message without a listener', { concurrency: true }, () => {
     await expectReport(backend, await sendStrict({ id }), 'lease.on');
   });
 
-  test('is not dropped with its room', async (t) => {
+  test('holds nothing back once its room was left, whether it has arrived or not', async (t) => {
+    const { ann, backend, sendStrict } = await world(t);
+    const doc = await ann.join('doc');
+    const sent = [await sendStrict({ room: 'doc' }), await sendStrict({ room: 'doc' })];
+    await doc.leave();
+
+    const chat = bodies(await ann.join('chat'));
+    await backend.send({ room: 'chat' }, 'hello');
+    await becomes(() => chat, ['hello']);
+    assert.deepEqual(ann.network.frames('ack').flatMap(({ ids }) => ids).slice(0, 2), sent.map(({ id }) => id));
+  });
+
+  test("reaches the client's listener after its room was left", async (t) => {
     const { ann, sendStrict } = await world(t);
     const doc = await ann.join('doc');
-    const sent = await sendStrict({ room: 'doc' });
-    await doc.leave();
-    await expectReport(ann, sent, 'client.on');
-
-    const got = bodies(await ann.join('doc'));
+    await sendStrict({ room: 'doc' });
+    const left = doc.leave();
+    const got = bodies(ann);
+    await left;
     await becomes(() => got, ['saved']);
   });
 
