@@ -116,7 +116,7 @@ export class Client extends Emitter<ClientEvents> {
     super(['state', 'message', 'error'], (error) => this.#report(error));
     this.#settings = settings;
     const isServer = settings.background ?? (isNode() && !settings.getTicket && !settings.owner);
-    const watchdog = isServer ? new Watchdog(() => this.#expectsPushes()) : undefined;
+    const watchdog = isServer ? new Watchdog(() => !this.#watches.empty) : undefined;
     this.#session = new Session(extend(settings, { watchdog, report: (error: unknown) => this.#report(error) }));
     this.#watches = new Watches(this.#session);
     this.#roomWatches = new RoomWatches(this.#session, this.#watches);
@@ -384,12 +384,6 @@ export class Client extends Emitter<ClientEvents> {
     this.#reportClose();
     void session.run();
     if (this.owner) this.#registerDevice(Date.now()).catch((error: unknown) => session.closed ?? this.#report(error));
-  }
-
-  #expectsPushes(): boolean {
-    if (!this.#watches.empty || this.#device) return true;
-    for (const lease of this.#leases) if (lease.listeners('message').length > 0) return true;
-    return false;
   }
 
   #reportClose(): void {

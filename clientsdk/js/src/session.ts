@@ -337,10 +337,10 @@ export class Session extends Emitter<SessionEvents> {
     // The longest attempt starts over when its socket opens, because the link may have become very slow.
     const longest = (timeouts + 1) % factors.length === 0;
     handshake.afterSilence(silence, giveUp, Math.max(longest ? silence : 0, eager ? 0 : this.#socket ? ttl / extensionsPerTTL : Infinity));
-    const withMissed = Boolean(owner) && !credential && !eager && !this.#metOlderNode; // a person needs that request anyway
+    const probes = !credential && !this.#metOlderNode;
     let admission: Admission;
     try {
-      admission = await this.#greet(socket, credential, withMissed);
+      admission = await this.#greet(socket, credential, probes);
     } finally {
       handshake.end(!socket.reason);
     }
@@ -358,20 +358,20 @@ export class Session extends Emitter<SessionEvents> {
     socket.keepAlive(ttl / 2, usual);
     this.#options.watchdog?.guard(socket);
     if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap), isNode() ? ttl : 0);
-    if (!withMissed && !eager && (admission.owner ?? owner)) socket.call({ op: 'missed' }).catch(() => undefined); // an older node refuses it
+    if (!probes && (admission.owner ?? owner)) socket.call({ op: 'missed' }).catch(() => undefined); // an older node refuses it
     this.#announce();
     socket.release();
   }
 
   /** Sends the first request of a socket, and resolves when the node has admitted it. */
-  async #greet(socket: Socket, credential: string | undefined, withMissed: boolean): Promise<Admission> {
+  async #greet(socket: Socket, credential: string | undefined, probes: boolean): Promise<Admission> {
     const silence = Infinity; // the handshake has its own deadline
     if (credential) return this.tickets?.present(socket, credential, silence) ?? socket.call({ op: 'auth', token: credential }, { silence });
-    if (withMissed && (await socket.call({ op: 'missed' }, { silence, probes: 'op' }))) return {};
+    if (probes && (await socket.probe(silence))) return {};
 
-    // An older node refuses missed, and closes the socket if it wants a credential. Only a probe gets that reason.
-    if (withMissed) this.#metOlderNode = true;
-    await socket.probe(silence);
+    // An older node refuses missed, and closes the socket if it wants a credential. Only a request that it knows gets that reason.
+    this.#metOlderNode = true;
+    await socket.call({ op: 'unwatch' }, { silence, probes: 'watch' });
     return {};
   }
 

@@ -252,9 +252,12 @@ export class Socket {
     }
   }
 
-  /** Asks for any response. Scripts cannot send pings, and this request costs the node the least. */
-  async probe(silence: number): Promise<void> {
-    await this.call({ op: 'unwatch' }, { silence, probes: 'watch' });
+  /**
+   * Asks for any response, and reports whether the node knows the request. Scripts cannot send pings, and `missed` is the cheapest valid
+   * request: it only subscribes to the pushes of that name.
+   */
+  async probe(silence: number): Promise<boolean> {
+    return (await this.call({ op: 'missed' }, { silence, probes: 'op' })) !== undefined;
   }
 
   /** Probes the socket whenever it has received nothing for a whole interval. */

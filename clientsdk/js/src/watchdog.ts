@@ -9,13 +9,13 @@ const silentTrips = 3;
 const slowestUplink = 2; // bytes per ms
 const forgiveAfter = 60_000;
 
-/** Notices a frozen node within 4 s, for a server that only waits for pushes. Browsers do without it, to spare their radios. */
+/** Notices a frozen node within 4 s, for a server with a view or another watch. A lease needs only its heartbeats, and browsers spare their radios. */
 export class Watchdog {
-  #expectsPushes: () => boolean;
+  #hasWatches: () => boolean;
   #silence = minSilence;
 
-  constructor(expectsPushes: () => boolean) {
-    this.#expectsPushes = expectsPushes;
+  constructor(hasWatches: () => boolean) {
+    this.#hasWatches = hasWatches;
   }
 
   /** Probes a socket when it is quiet, and drops it if it stays so. */
@@ -25,7 +25,7 @@ export class Watchdog {
 
     const check = () => {
       cancel = after(step, check);
-      quiet = socket.progress === progress && this.#expectsPushes() ? quiet + step : 0;
+      quiet = socket.progress === progress && this.#hasWatches() ? quiet + step : 0;
       progress = socket.progress;
       if ((age += step) === forgiveAfter) this.#silence = minSilence;
 

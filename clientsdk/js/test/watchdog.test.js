@@ -1,4 +1,4 @@
-// How soon a client that only waits for pushes leaves a frozen node, in virtual time.
+// How soon a client that only waits for events leaves a frozen node, in virtual time.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -7,14 +7,14 @@ import { seed, World } from './virtual.js';
 async function setUp(options, page) {
   const world = new World();
   const me = await world.run(world.program(page)({ owner: undefined, ...options }));
-  const probes = () => world.frames.filter(({ op }) => op === 'unwatch').length;
+  // The first request of a socket is a probe too.
+  const probes = () => world.frames.filter(({ op }) => op === 'missed').length - 1;
   return { world, me, probes, socket: world.sockets.findLast(({ closed }) => !closed) };
 }
 
 const subscriptions = {
   'a view': (me) => me.view('web'),
   'a watch': (me) => me.watch({}, () => {}),
-  'a listener for messages': (me) => me.start({}).on('message', () => {}),
 };
 
 describe(`a frozen node (SEED=${seed})`, () => {
@@ -54,6 +54,26 @@ describe(`a frozen node (SEED=${seed})`, () => {
     next.node.silent = true;
     await world.sleep(4500);
     assert.deepEqual([socket.closed, next.closed], [true, undefined]);
+  });
+
+  test('is left within the TTL by a lease that listens for messages', async () => {
+    const { world, me, socket } = await setUp();
+    me.start({}).on('message', () => {});
+    await world.sleep(100_000 + 10_000 * world.random());
+
+    socket.node.silent = true;
+    await world.sleep(world.ttl * 0.6);
+    assert(socket.closed);
+  });
+
+  test('costs a device in Node.js only its heartbeats', async () => {
+    const { world, me } = await setUp({ owner: 'valve', background: true });
+    me.on('message', () => {});
+    await world.sleep(1000);
+
+    world.frames.length = 0;
+    await world.sleep(60_000);
+    assert.deepEqual(new Set(world.frames.map(({ op }) => op)), new Set(['heartbeat']));
   });
 
   test('costs pages, people and idle servers no further probes', async () => {
