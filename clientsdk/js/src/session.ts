@@ -59,8 +59,9 @@ const laterStagger = 1500; // when a node fails, all its clients arrive at the o
 const newTabStagger = 4000; // a crowd that the nodes admit within 7 s opens under 1.5 sockets per tab
 const extensionsPerTTL = 10; // signs of progress extend a reconnect's waits by at most TTL / extensionsPerTTL
 const eagerPause = 500;
-const growth = [1, 1, 1, 2, 1, 4]; // of the deadline of a node's handshakes; the short ones notice soon that an outage is over
-const firstGrowth = [1, 2, 4]; // the same while no lease is at stake
+const maxGrowth = 4;
+const growth = [1, 1, 1, 2, 1, maxGrowth]; // of the deadline of a node's handshakes; the short ones notice soon that an outage is over
+const firstGrowth = [1, 2, maxGrowth]; // the same while no lease is at stake
 const unknownTrip = 1500; // the round trip until one is measured
 const ticketReuse = 3000; // for how long the sockets of a race share a ticket
 const hintSilence = 1500; // for a response after the browser has reported a change of network
@@ -87,7 +88,7 @@ export class Session extends Emitter<SessionEvents> {
 
   #options: SessionOptions;
   #socket: Socket | undefined; // the last one that was admitted
-  #racing = new Map<string, Socket>(); // by URL
+  #racing = new Map<string, Socket>(); // by URL, the oldest first
   #timeouts = new Map<string, number>(); // of handshakes since the last admission, by URL
   #ticket: { text: string | undefined; until: number } | undefined;
   #next: number; // the index of a URL
@@ -271,11 +272,19 @@ export class Session extends Emitter<SessionEvents> {
     await closing;
   }
 
+  /**
+   * Clients lose their sockets together, and then queue at the nodes. Each further dial lengthens those queues, so a reconnect keeps its oldest
+   * handshake open, and tries one other node at a time. With one URL it cannot: a browser opens one handshake to an address at a time.
+   */
+  get #mayBeInCrowd(): boolean {
+    return this.#socket !== undefined && !this.#options.eager && new Set(this.#options.urls).size > 1;
+  }
+
   /** Adds the next node to the race, and gives it a head start. former is the socket that the race replaces. */
   async #dialNext(former: Socket | undefined): Promise<void> {
     const { dialer, urls, ns } = this.#options;
+    if (this.#racing.size >= Math.min(new Set(urls).size, this.#mayBeInCrowd ? 2 : Infinity)) return this.#changed.wait();
     const url = urls[this.#next++ % urls.length] as string;
-    if (this.#racing.size === new Set(urls).size) return this.#changed.wait();
     if (this.#racing.has(url)) return this.#dialNext(former);
     await whenMayDial();
     if (!this.#ticket || Date.now() > this.#ticket.until) this.#ticket = { text: await this.tickets?.current(), until: Date.now() + ticketReuse };
@@ -329,8 +338,15 @@ export class Session extends Emitter<SessionEvents> {
     // TCP, TLS and the upgrade take three round trips or more.
     const factors = this.#socket ? growth : firstGrowth;
     const timeouts = this.#timeouts.get(url) ?? 0;
-    const silence = Math.max(usual, 6 * (this.#socket?.roundTrip ?? unknownTrip)) * (factors[timeouts % factors.length] as number);
+    const shortest = Math.max(usual, 6 * (this.#socket?.roundTrip ?? unknownTrip));
+    let silence = shortest * (factors[timeouts % factors.length] as number);
     const giveUp = () => {
+      const [oldest] = this.#racing.values();
+      const rest = shortest * maxGrowth - silence;
+      if (this.#mayBeInCrowd && socket === oldest && rest > 0) {
+        silence += rest;
+        return void handshake.afterLimit(rest, giveUp);
+      }
       this.#timeouts.set(url, timeouts + 1);
       socket.drop(`no response for ${silence} ms`);
     };

@@ -116,12 +116,54 @@ describe(`racing the nodes (SEED=${seed})`, () => {
 
   test('a handshake that timed out gets more time', async () => {
     const world = new World();
+    world.nodes.length = 1;
     const me = await world.run(world.program()({ timeout: 120_000 }));
     for (const node of world.nodes) node.accept = (open) => world.after(7000, open);
     world.sockets[0].close();
     await world.sleep(10);
     await world.run(me.register({}));
     assert(world.sockets.length > 1 + world.nodes.length);
+  });
+
+  test('pages that reconnect keep their places in the queues, and dial one other node at a time', async () => {
+    const world = new World();
+    const pages = await world.run(Promise.all(times(40, () => world.program({ tab: new Map() })())));
+    // A proxy admits one socket per second and node, in the order of the dials, even if the page has abandoned it.
+    for (const node of world.nodes) {
+      let freeAt = world.now;
+      node.accept = (open) => world.after((freeAt = Math.max(freeAt, world.now) + 1000) - world.now, open);
+    }
+    for (const socket of world.sockets.splice(0)) socket.close();
+
+    await world.sleep(4000);
+    assert(world.sockets.length <= 2 * pages.length, `${world.sockets.length} dials`);
+    const queues = world.nodes.map((node) => world.sockets.slice(0, pages.length).filter((socket) => socket.node === node).length);
+    await world.sleep(15_500);
+    const tooFarBack = queues.reduce((sum, length) => sum + Math.max(0, length - 19), 0);
+    assert(pages.filter(({ state }) => state !== 'connected').length <= tooFarBack);
+  });
+
+  for (const [silent, ms] of [[1, 2000], [2, 7500]]) {
+    test(`a reconnect passes ${silent} silent nodes within ${ms} ms`, async () => {
+      const world = new World();
+      const me = await world.run(world.program()());
+      const [socket] = world.sockets;
+      for (let i = 1; i <= silent; i++) world.nodes[(world.nodes.indexOf(socket.node) + i) % world.nodes.length].silent = true;
+      socket.close();
+      await world.sleep(ms);
+      assert.equal(me.state, 'connected');
+    });
+  }
+
+  test('a reconnect dials a node again whose handshake was lost', async () => {
+    const world = new World();
+    const me = await world.run(world.program()());
+    for (const node of world.nodes) node.silent = true;
+    world.sockets[0].close();
+    await world.sleep(1000);
+    world.sockets[1].node.silent = false;
+    await world.sleep(world.ttl);
+    assert.equal(me.state, 'connected');
   });
 
   test('a reload returns to its node, and never meets the silent one', async () => {
