@@ -386,10 +386,10 @@ unt",()=>i).finally(()=>s?.())}async refreshTicket(){const{tickets:t}=this.#t;if
 uthenticated"))throw n;return n}),s=await this.#t.limit("refreshTicket",i=>this.#t.retry(e,{signal:i}));if(s)throw s}close(){const t=this.#t,e=[...this.#h,...this.#n?[this.#n]:[]];return t.stayAwake(),
 this.#x??=Promise.resolve().then(async()=>{const s=a=>within(farewellTimeout+2*t.roundTrip,Promise.allSettled(a),()=>{}),i=e.map(a=>a.inbox.close().then(()=>a===this.#n?void 0:a.stop())),n=this.#l&&s(
 [this.#l.close(closedError())]);t.isOpen?await Promise.all([s(i),this.#a.flush(s)]):this.#e.background&&t.admission&&await s(i);const{socket:r}=t,o=r?e.filter(({inbox:a})=>a.busy).map(a=>a.finish(r)):
-[];await t.close(closedError(),o.length>0?s(o):void 0),await n})}crash(t){for(const e of this.#h)e.crash(t)}async connect(){const t=this.#t,{signal:e,onRetry:s,idleAfter:i,rooms:n,grace:r}=this.#e,o=t.
-on("retry",c=>s?.(c)),a=async()=>{const c=Date.now();followPage(t,this.#b.signal),t.run();const l=t.retry(()=>Promise.resolve()),f=r===void 0?minGrace/reloadTrips:1/0;await(n?.length&&(this.owner||t.tickets)?
-Promise.race([l,t.pipeline(f)]):l),(this.owner||t.early)&&await this.#M(c)};try{await t.limit("connect",a,e).finally(o)}catch(c){throw await t.close(toError(c)),hasCode(c,"timeout")&&this.#n?.refusal||
-c}i<1/0&&detectIdleness(i,c=>this.#o?.setIdle(c),this.#b.signal);const h=()=>{this.#f=!1,this.#n?.inbox.deliver()};this.#d.size>0&&(this.#m=after(joinWait+2*t.roundTrip,h)),this.#O("connected"),this.#y()}connectInBackground(){
+[];await t.close(closedError(),o.length>0?s(o):void 0),await n})}crash(t){for(const e of this.#h)e.crash(t)}async connect(){const t=this.#t,{signal:e,onRetry:s,idleAfter:i,grace:n}=this.#e,r=t.on("ret\
+ry",h=>s?.(h)),o=async()=>{const h=Date.now();followPage(t,this.#b.signal),t.run();const c=t.retry(()=>Promise.resolve()),l=n===void 0?minGrace/reloadTrips:1/0;await(this.owner||t.tickets?Promise.race(
+[c,t.pipeline(l)]):c),(this.owner||t.early)&&await this.#M(h)};try{await t.limit("connect",o,e).finally(r)}catch(h){throw await t.close(toError(h)),hasCode(h,"timeout")&&this.#n?.refusal||h}i<1/0&&detectIdleness(
+i,h=>this.#o?.setIdle(h),this.#b.signal);const a=()=>{this.#f=!1,this.#n?.inbox.deliver()};this.#d.size>0&&(this.#m=after(joinWait+2*t.roundTrip,a)),this.#O("connected"),this.#y()}connectInBackground(){
 const t=this.#t,{urls:e,onRetry:s}=this.#e;let i=0;t.on("change",()=>t.isOpen&&(i=0)),t.on("retry",s??(n=>!t.isOpen&&++i===2*e.length&&this.#T(n))),this.#y(),t.run(),this.owner&&this.#M(Date.now()).catch(
 n=>t.closed??this.#T(n))}#y(){const t=this.#t,e=t.on("change",()=>{t.closed&&(e(),hasCode(t.closed,"closed")||this.#T(t.closed))})}async#M(t){const{id:e,owner:s,meta:i,ttl:n,grace:r=Math.max(minGrace,
 Math.min(reloadTrips*this.#t.roundTrip,2e4)),status:o}=this.#e,a={id:e,owner:s,meta:i,ttl_ms:n,leave_on_close_ms:r},h=this.#n=new Lease(this.#t,a,{route:(c,l)=>this.#N(c,l)});h.inbox.onDrop=c=>this.#c.

@@ -346,7 +346,7 @@ export class Client extends Emitter<ClientEvents> {
   /** @internal */
   async connect(): Promise<void> {
     const session = this.#session;
-    const { signal, onRetry, idleAfter, rooms, grace } = this.#settings;
+    const { signal, onRetry, idleAfter, grace } = this.#settings;
     const stopTelling = session.on('retry', (error) => onRetry?.(error));
     const arrive = async () => {
       const calledAt = Date.now();
@@ -355,7 +355,7 @@ export class Client extends Emitter<ClientEvents> {
       const admitted = session.retry(() => Promise.resolve());
       // A slow handshake may be a queue at the node, so only a measured round trip raises the default grace.
       const maxTrip = grace === undefined ? minGrace / reloadTrips : Infinity;
-      await (rooms?.length && (this.owner || session.tickets) ? Promise.race([admitted, session.pipeline(maxTrip)]) : admitted);
+      await (this.owner || session.tickets ? Promise.race([admitted, session.pipeline(maxTrip)]) : admitted);
       if (this.owner || session.early) await this.#registerDevice(calledAt);
     };
     try {

@@ -28,6 +28,18 @@ describe(`in virtual time (SEED=${seed})`, () => {
     assert(timers <= 11, `${timers} timers`);
   });
 
+  for (const [name, rooms, trips] of [['connect and join', undefined, [['missed', 'register'], ['register', 'watch']]], ['the option rooms', ['lobby'], [['missed', 'join', 'watch']]]]) {
+    test(`after the handshake, a room's list takes ${trips.length} round trips with ${name}`, async () => {
+      const world = new World();
+      await world.run(world.program()({ rooms }).then((me) => me.join('lobby')));
+
+      // A response takes one tick of the virtual clock, so the frames of a round trip have the same time.
+      const times = [...new Set(world.frames.map(({ at }) => at))];
+      assert.deepEqual(times.map((time) => world.frames.filter(({ at }) => at === time).map(({ op }) => op)), trips);
+      assert.equal(world.now, times[0] + trips.length);
+    });
+  }
+
   test('an idle person sends only heartbeats, and sets few timers', async () => {
     const world = new World();
     const connect = world.program();

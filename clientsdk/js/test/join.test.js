@@ -135,8 +135,7 @@ describe('connect with rooms', { concurrency: true }, () => {
     const ann = await arrive({ network, rooms: ['a'] });
     network.socket.cut();
     await becomes(() => ann.states, ['reconnecting', 'connected']);
-    await arrive({ network, rooms: [] });
-    assert.deepEqual(beforeAdmission, ['auth', 'auth', 'auth']);
+    assert.deepEqual(beforeAdmission, ['auth', 'auth']);
   });
 
   test('a late join reports the refusal of its initial meta', async (t) => {
