@@ -128,9 +128,27 @@ func (s *thinSession) readUntil(begin func(), handle func(object) (done bool)) {
 	s.t.Fatal("the bulk did not arrive in 10 minutes")
 }
 
+// carryMail lets a window of mail cross the link, from which the node learns its speed.
+func (s *thinSession) carryMail(c *client) {
+	s.t.Helper()
+	const count = 20
+	for range count {
+		c.mail("pump", `{"body":"`+strings.Repeat("x", 1000)+`"}`)
+	}
+
+	s.send(object{"op": "register", "rid": "pump", "id": "pump", "ttl_ms": 3_600_000})
+	for got := 0; got < count; {
+		if frame := <-s.frames; frame["op"] == wire.OpMessage {
+			got++
+		}
+	}
+}
+
 // bulk is something long that a node sends.
 type bulk struct {
 	needsParts bool
+	// isShortened says that without parts, it lets heartbeats pass only once the link has proved slow.
+	isShortened bool
 	// run reads the bulk, and returns about how many bytes it has.
 	run func(t *testing.T, n *node, c *client, s *thinSession) (bytes int)
 }
@@ -195,7 +213,7 @@ func bulks() map[string]bulk {
 	return map[string]bulk{
 		"mail":          {run: mailBulk(200, strings.Repeat("x", 1000))},
 		"long messages": {run: mailBulk(3, strings.Repeat("é😀", 10_000)), needsParts: true},
-		"snapshot": {run: crowdBulk(object{"op": "watch", "rid": 1, "service": "web"}, func(_ *thinSession, frame object) []any {
+		"snapshot": {isShortened: true, run: crowdBulk(object{"op": "watch", "rid": 1, "service": "web"}, func(_ *thinSession, frame object) []any {
 			return list(eventOf(frame))
 		})},
 		"events": {run: crowdBulk(object{"op": "watch", "rid": 1, "service": "web", "after": 0}, func(_ *thinSession, frame object) []any {
@@ -204,7 +222,7 @@ func bulks() map[string]bulk {
 			}
 			return nil
 		})},
-		"list": {run: crowdBulk(object{"op": "list", "rid": 1, "service": "web", "limit": 1000}, func(s *thinSession, frame object) []any {
+		"list": {isShortened: true, run: crowdBulk(object{"op": "list", "rid": 1, "service": "web", "limit": 1000}, func(s *thinSession, frame object) []any {
 			if cursor := frame["next_cursor"]; cursor != nil {
 				s.send(object{"op": "list", "rid": 1, "service": "web", "limit": 1000, "cursor": cursor})
 			}
@@ -227,8 +245,12 @@ func TestBulkDelaysNoHeartbeat(t *testing.T) {
 					const bytesPerSecond = 8000
 					n := newNode()
 					_, c := servePipes(t, api.Config{Node: n})
-					s, began := openThinSession(t, c, protocol, bytesPerSecond), time.Now()
+					s := openThinSession(t, c, protocol, bytesPerSecond)
+					if b.isShortened && protocol != wire.SessionParts {
+						s.carryMail(c)
+					}
 
+					began := time.Now()
 					needed := time.Duration(b.run(t, n, c, s)) * time.Second / bytesPerSecond
 					if s.slowestBeat > 3*time.Second {
 						t.Errorf("a heartbeat took %v", s.slowestBeat)
@@ -238,6 +260,43 @@ func TestBulkDelaysNoHeartbeat(t *testing.T) {
 					}
 					if protocol == wire.SessionParts && s.longestGap > time.Second {
 						t.Errorf("no frame arrived for %v", s.longestGap)
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestListsAndSnapshotsAreWhole(t *testing.T) {
+	for name, link := range map[string]struct {
+		protocol       string
+		bytesPerSecond int
+		hasCarriedMail bool
+	}{
+		"on a new link":  {protocol: wire.SessionJSON, bytesPerSecond: 100 << 20},
+		"on a fast link": {protocol: wire.SessionJSON, bytesPerSecond: 100 << 20, hasCarriedMail: true},
+		"in parts":       {protocol: wire.SessionParts, bytesPerSecond: 8000, hasCarriedMail: true},
+	} {
+		for op, request := range map[string]object{"list": {"limit": 1000}, "watch": {}} {
+			t.Run(op+" "+name, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					n := newNode()
+					_, c := servePipes(t, api.Config{Node: n})
+					s, ids := openThinSession(t, c, link.protocol, link.bytesPerSecond), grantCrowd(n)
+					if link.hasCarriedMail {
+						s.carryMail(c)
+					}
+
+					var leases []any
+					request["op"], request["rid"], request["service"] = op, 1, "web"
+					s.readUntil(func() { s.send(request) }, func(frame object) (found bool) {
+						if leases, found = frame["alive"].([]any); !found {
+							leases, found = eventOf(frame)["leases"].([]any)
+						}
+						return found
+					})
+					if len(leases) != len(ids) {
+						t.Errorf("the first frame has %d of %d leases", len(leases), len(ids))
 					}
 				})
 			})
@@ -309,16 +368,19 @@ func TestResponsesThatWaitForTheWindowLeakNoWeight(t *testing.T) {
 
 // The JavaScript client of 21cc0280 reads only the first page of such a list.
 func TestListOfAPersonInARoomIsNotShortened(t *testing.T) {
-	withVirtualTime(t, func(t *testing.T, n *node, _ *api.Server, l *testSession) {
+	synctest.Test(t, func(t *testing.T) {
 		const count = 80
+		n := newNode()
 		n.do(&registry.SetRules{Level: registry.LatestRules})
 		for i := range count {
 			n.do(&registry.Grant{NS: wire.DefaultNS, ID: fmt.Sprint("tab-", i), TTL: 60_000, Spec: registry.Spec{Service: "design", Owner: "ann"}})
 		}
-		l.register("valve")
+		_, c := servePipes(t, api.Config{Node: n})
+		s := openThinSession(t, c, wire.SessionJSON, 8000)
+		s.carryMail(c)
 
-		page := l.request("list", object{"service": "design", "owner": "ann", "limit": 1000}).ok(t)
-		if got := page.number(t, "count"); got != count {
+		s.send(object{"op": "list", "rid": 1, "service": "design", "owner": "ann", "limit": 1000})
+		if got := (<-s.frames).ok(t).number(t, "count"); got != count {
 			t.Errorf("the page has %d of %d leases", got, count)
 		}
 	})

@@ -9,7 +9,7 @@ import (
 // pacing is the writer's view of the window, as of its last call of admitBulk.
 type pacing struct {
 	pieceSize int       // see window.pieceSize
-	wholeSize int       // the longest part of a snapshot that is sent whole; 0 for any
+	wholeSize int       // see bulkSizeLocked
 	waiveAt   time.Time // see window.waivedAt; zero unless bulk waits for it
 }
 
@@ -19,9 +19,6 @@ func (w *writer) admitBulk() bool {
 	defer w.mu.Unlock()
 
 	w.pacing = pacing{pieceSize: w.window.pieceSize(), wholeSize: w.bulkSizeLocked()}
-	if w.hasParts {
-		w.wholeSize = w.pieceSize
-	}
 	if !w.window.isFull() {
 		return true
 	}
@@ -39,10 +36,10 @@ func (w *writer) admitBulk() bool {
 func (w *writer) admitPush() bool { return len(w.long) == 0 && w.admitBulk() }
 
 // bulkSizeLocked returns the size in bytes to which pages of lists and parts of snapshots are
-// shortened, or 0 if they are not. Without parts, that is the only way to let responses pass them.
-// A session that only reads has no heartbeats to protect, and gets them at their full size.
+// shortened, or 0 if they are not. A client may take a short page for the whole list, so this is the
+// last resort: for a session with heartbeats to protect, on a slow link, that takes no parts.
 func (c *session) bulkSizeLocked() int {
-	if !c.hasParts && !c.keepsLeases {
+	if c.hasParts || !c.keepsLeases || !c.window.isSlow {
 		return 0
 	}
 	return int(c.window.limit())
