@@ -1,18 +1,19 @@
 import { Abort, type Signal } from './abort.js';
 import { splitAddress } from './address.js';
 import { extend } from './copy.js';
+import { Desired } from './desired.js';
 import { call, Emitter, type Listener } from './emitter.js';
 import { hasCode, isKick, RollcallError, toError } from './errors.js';
 import { type FollowOptions, Follows, type Presence } from './follow.js';
 import type { LeadOptions, Lock, NamedLock } from './holder.js';
 import type { Message } from './inbox.js';
-import { Lease, type State } from './lease.js';
+import { Lease } from './lease.js';
 import { Locks } from './locks.js';
 import { isNode } from './machine.js';
-import { Membership } from './membership.js';
 import { type ConnectOptions, type Settings, settingsFrom } from './options.js';
 import { detectIdleness, followPage } from './page.js';
-import { type Host, type InitialRoom, type JoinOptions, Room } from './room.js';
+import { LeaseRecord, type State } from './record.js';
+import { type Host, type InitialRoom, type JoinOptions, type Membership, Room } from './room.js';
 import { type Kind, RoomWatches } from './roomwatch.js';
 import { Outbox, type Recipient, type SendOptions, type Sent } from './send.js';
 import { minGrace, Session } from './session.js';
@@ -94,16 +95,16 @@ export class Client extends Emitter<ClientEvents> {
   #settings: Settings;
   #session: Session;
   #watches: Watches;
-  #roomWatches: RoomWatches;
+  #host: Host;
   #follows: { owners?: Follows; status?: Follows } = {}; // by the view of their watches
   #outbox: Outbox;
   #device: Lease | undefined;
   #status: OwnStatus | undefined;
   #leases = new Set<Lease>(); // until they are released
   #locks: Locks | undefined;
-  #rooms = new Map<string, { membership: Membership; joins: Set<Room>; missedAt: number }>(); // missedAt is a revision
-  #initial = new Map<string, { room: Room; meta: string }>(); // until join takes them over; meta is JSON
-  #refusedMeta = new Map<string, Meta | undefined>(); // of initial rooms, until the first join
+  #rooms = new Map<string, Membership>();
+  #initial = new Map<string, InitialRoom & { room: Room; forget(): void }>(); // until join takes them over
+  #refusedMeta: Map<string, Meta | undefined> | undefined; // of initial rooms, until the first join
   #expectsJoins = true;
   #cancelJoinWait: (() => void) | undefined;
   #open = new Set<Room>(); // joined or observed
@@ -119,11 +120,16 @@ export class Client extends Emitter<ClientEvents> {
     const watchdog = isServer ? new Watchdog(() => !this.#watches.empty) : undefined;
     this.#session = new Session(extend(settings, { watchdog, report: (error: unknown) => this.#report(error) }));
     this.#watches = new Watches(this.#session);
-    this.#roomWatches = new RoomWatches(this.#session, this.#watches);
-    const isReturning = ({ state, refusal }: Lease) => state === 'reconnecting' && !refusal && !this.#device?.refusal;
-    this.#outbox = new Outbox(this.#session, () => ![...this.#rooms.values()].some(({ membership }) => isReturning(membership.lease)));
+    const onProgress = () => this.#updateState();
+    const onClose = (room: Room) => this.#open.delete(room) && onProgress();
+    this.#host = { session: this.#session, watches: new RoomWatches(this.#watches), client: this, onProgress, onClose };
+    const isReturning = ({ lease: { state, refusal } }: Membership) => state === 'reconnecting' && !refusal && !this.#device?.refusal;
+    this.#outbox = new Outbox(this.#session, () => ![...this.#rooms.values()].some(isReturning));
     this.#session.on('retry', () => this.#outbox.changed.notify());
-    this.#session.on('change', () => this.#updateState());
+    this.#session.on('change', () => {
+      this.#updateState();
+      if (this.closed) for (const room of this.#open) room.close(this.closed);
+    });
     this.#session.on('push', (push) => push.op === 'missed' && push.to === this.id && this.#noteLoss(push.service, push.revision));
   }
 
@@ -155,27 +161,27 @@ export class Client extends Emitter<ClientEvents> {
   async join(name: string, meta?: Meta, options: JoinOptions = {}): Promise<Room> {
     if (this.#session.closed) throw this.#session.closed;
     if (!name) throw new TypeError('join takes the name of a room');
-    const inbox = this.#device?.inbox;
-    if (!inbox) throw needsOwner('join');
-    this.#roomWatches.checkLimit(name, options.people === false ? 'count' : 'people'); // before others see the client come and go
-    const room = await this.#openRoom('join', options, (host) => {
+    const device = this.#device;
+    if (!device) throw needsOwner('join');
+    const { people = true } = options;
+    this.#host.watches.checkLimit(name, people ? 'people' : 'count'); // before others see the client come and go
+
+    const room = await this.#openRoom('join', options, () => {
       const existing = this.#rooms.get(name);
-      const { membership, joins } = existing ?? this.#enter(host, name, meta ?? this.#refusedMeta.get(name));
-      this.#refusedMeta.delete(name);
-      const room = new Room(host, name, options, membership);
-      joins.add(room);
-      room.on('closed', () => {
-        joins.delete(room);
-        inbox.deliver();
-      });
+      const membership = existing ?? this.#enter(device, name, meta ?? this.#refusedMeta?.get(name));
+      this.#refusedMeta?.delete(name);
+
       const initial = this.#initial.get(name);
-      initial?.room.retire();
-      return [room, existing && (!initial || initial.meta !== JSON.stringify(meta)) ? meta : undefined];
+      initial?.forget();
+      const room = initial?.people === people ? initial.room : new Room(this.#host, name, options, membership);
+      if (room !== initial?.room) initial?.room.close(undefined);
+      room.pending = true;
+      return [room, existing && (!initial || JSON.stringify(initial.meta ?? {}) !== JSON.stringify(meta)) ? meta : undefined];
     });
     // The room's messages wait until the caller has had the chance to add listeners.
     after(0, () => {
-      room.handedOver = true;
-      inbox.deliver();
+      room.pending = false;
+      device.inbox.deliver();
     });
     return room;
   }
@@ -184,7 +190,7 @@ export class Client extends Emitter<ClientEvents> {
   async observe(name: string, options: JoinOptions = {}): Promise<Room> {
     if (this.#session.closed) throw this.#session.closed;
     if (!name) throw new TypeError('observe takes the name of a room');
-    return this.#openRoom('observe', options, (host) => [new Room(host, name, options)]);
+    return this.#openRoom('observe', options, () => [new Room(this.#host, name, options)]);
   }
 
   /** Calls listener once for each owner, and then when one comes or goes. The result stops it. */
@@ -332,10 +338,16 @@ export class Client extends Emitter<ClientEvents> {
       else if (this.#settings.background && session.admission) await briefly(farewells); // a stop during a failover is no death
       // A listener that has not finished may be waiting for this call, so its ack has to come afterwards.
       const { socket } = session;
-      const late = socket ? leases.filter(({ inbox }) => inbox.busy).map((lease) => lease.finish(socket)) : [];
+      const late = socket ? leases.filter(({ inbox }) => inbox.busy).map((lease) => this.#finish(lease, socket)) : [];
       await session.close(closedError(), late.length > 0 ? briefly(late) : undefined);
       await unlocked;
     }));
+  }
+
+  /** Acknowledges the message of a listener that has outlasted the session, and releases the lease of a service. */
+  async #finish(lease: Lease, socket: Socket): Promise<void> {
+    await lease.inbox.finish(socket);
+    if (lease !== this.#device) await socket.call({ op: 'leave', id: lease.id, epoch: lease.epoch });
   }
 
   /** @internal Tells the cluster of a crash before it returns, because the process is exiting. Locks expire: their work may run in other processes. */
@@ -401,31 +413,31 @@ export class Client extends Emitter<ClientEvents> {
     const device = (this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) }));
     device.inbox.onDrop = (name) => this.#rooms.get(name)?.joins.forEach((room) => room.miss('dropped'));
     device.inbox.missingListener = (name) => this.#missingListener(name);
-    device.on('state', () => this.#updateState());
+    device.on('state', this.#host.onProgress);
     device.on('closed', (reason) => reason && this.#session.close(reason));
     this.#status = new OwnStatus(this.#session, this.#watches, device);
-    for (const room of this.#settings.rooms ?? []) this.#enterInitial(room);
+    for (const room of this.#settings.rooms ?? []) this.#enterInitial(device, room);
     await Promise.all([device.registered, status && this.#status.choose(status, calledAt)]);
   }
 
-  #enterInitial({ name, meta, people, signal }: InitialRoom): void {
+  #enterInitial(device: Lease, { name, meta, people = true, signal }: InitialRoom): void {
     if (signal?.aborted || this.#rooms.has(name)) return;
-    const room = new Room(this.#host, name, { people }, this.#enter(this.#host, name, meta).membership);
-    const leave = () => room.close(undefined);
-    this.#initial.set(name, { room, meta: JSON.stringify(meta ?? {}) });
-    signal?.addEventListener('abort', leave);
-    room.on('closed', () => {
-      this.#initial.delete(name);
-      if (this.#initial.size === 0) this.#cancelJoinWait?.();
-      signal?.removeEventListener('abort', leave);
-      this.#device?.inbox.deliver();
-    });
-    // join tries again, and gets the reason.
-    room.joined.catch(() => signal?.aborted || this.#rooms.get(name)?.joins.size || this.#refusedMeta.set(name, meta));
-  }
+    const room = new Room(this.#host, name, { people }, this.#enter(device, name, meta));
+    room.joined.catch(() => undefined); // join tries again, and gets the reason
 
-  get #host(): Host {
-    return { session: this.#session, watches: this.#roomWatches, device: this.#device, owner: () => this.owner, onProgress: () => this.#updateState(), send: this.send.bind(this) };
+    const leave = () => room.close(undefined);
+    signal?.addEventListener('abort', leave);
+    const off = room.on('closed', (reason) => {
+      forget();
+      if (reason) (this.#refusedMeta ??= new Map()).set(name, meta);
+    });
+    const forget = () => {
+      off();
+      signal?.removeEventListener('abort', leave);
+      this.#initial.delete(name);
+      if (this.#initial.size === 0) this.#cancelJoinWait = void this.#cancelJoinWait?.();
+    };
+    this.#initial.set(name, { name, meta, people, room, forget });
   }
 
   #statusFor(method: string): OwnStatus {
@@ -434,14 +446,14 @@ export class Client extends Emitter<ClientEvents> {
   }
 
   /** Waits until the room from create is ready and has the meta. After a kick it starts over with a new ticket. */
-  async #openRoom(what: string, { signal }: JoinOptions, create: (host: Host) => [Room, Meta?]): Promise<Room> {
+  async #openRoom(what: string, { signal }: JoinOptions, create: () => [Room, Meta?]): Promise<Room> {
     const session = this.#session;
     let room: Room | undefined;
     const attempt = async (abandoned: Signal, [pause, ...pauses] = kickPauses): Promise<Room> => {
       abandoned.throwIfAborted();
       let meta;
-      [room, meta] = create(this.#host);
-      this.#track(room);
+      [room, meta] = create();
+      this.#open.add(room);
       try {
         await room.joined;
         if (meta) await room.update(meta);
@@ -462,26 +474,28 @@ export class Client extends Emitter<ClientEvents> {
     }
   }
 
-  #track(room: Room): void {
-    this.#open.add(room);
-    room.on('closed', () => {
-      this.#open.delete(room);
-      this.#updateState();
-    });
-  }
+  #enter(device: Lease, name: string, meta: Meta | undefined): Membership {
+    const lease = new LeaseRecord(this.#session, new Desired({ service: name, meta }, { dated: true }), { parent: device });
+    const membership = { device, lease, joins: new Set<Room>(), missedAt: 0 };
+    this.#rooms.set(name, membership);
 
-  #enter(host: Host, name: string, meta: Meta | undefined) {
-    const entry = { membership: new Membership(host, name, meta), joins: new Set<Room>(), missedAt: 0 };
-    this.#rooms.set(name, entry);
-    entry.membership.lease.on('closed', () => this.#rooms.delete(name));
-    entry.membership.lease.on('state', () => this.#outbox.changed.notify());
-    return entry;
+    lease.registered.catch(() => undefined); // closed has the reason
+    lease.on('lost', () => membership.joins.forEach((room) => room.miss('rejoined')));
+    lease.on('state', () => {
+      for (const room of membership.joins) room.onCurrent();
+      this.#outbox.changed.notify();
+    });
+    lease.on('closed', (reason) => {
+      this.#rooms.delete(name);
+      for (const room of membership.joins) room.close(reason);
+    });
+    return membership;
   }
 
   /** Tells a room, or all rooms, of a message that the cluster has dropped. Each socket repeats the latest loss. */
   #noteLoss(service: string | undefined, revision: number): void {
     for (const [name, entry] of this.#rooms) {
-      if (name !== (service ?? name) || revision <= Math.max(entry.missedAt, entry.membership.lease.epoch)) continue;
+      if (name !== (service ?? name) || revision <= Math.max(entry.missedAt, entry.lease.epoch)) continue;
       entry.missedAt = revision;
       for (const room of entry.joins) room.miss('dropped');
     }
@@ -501,7 +515,7 @@ export class Client extends Emitter<ClientEvents> {
   #isJoining(name: string | undefined, waiting = 0): boolean {
     if (name === undefined) return false;
     if (this.#expectsJoins && this.#initial.has(name) && waiting <= maxUnheard) return true;
-    return [...(this.#rooms.get(name)?.joins ?? [])].some((room) => !room.handedOver);
+    return [...(this.#rooms.get(name)?.joins ?? [])].some((room) => room.pending);
   }
 
   #missingListener(name: string | undefined): string | undefined {
@@ -512,23 +526,23 @@ export class Client extends Emitter<ClientEvents> {
 
   #watchCount(room: string, kind: Kind, listener: Listener<Count>, fail = this.#session.report): () => void {
     if (this.#session.closed) throw this.#session.closed;
-    const watch = this.#roomWatches.acquire(room || '', kind);
-    try {
-      watch.open();
-    } catch (error) {
-      watch.release();
-      throw error;
-    }
-
     let told: CountEvent | undefined;
-    const tell = () => {
-      if (subscriptions.length === 0 || !watch.count || watch.count === told) return;
+    const onCurrent = () => {
+      if (!watch.users.has(user) || !watch.count || watch.count === told) return;
       told = watch.count;
       call(listener, { people: told.owners, leases: told.leases }, this.#session.report);
     };
-    const subscriptions = [watch.on('count', tell), watch.on('failed', (error) => fail(error)), () => watch.release()];
-    queueMicrotask(tell); // the watch may have its numbers already
-    return () => subscriptions.splice(0).forEach((stop) => stop());
+    const user = { onCurrent, onFailure: fail };
+    const watch = this.#host.watches.acquire(room || '', kind, user);
+    try {
+      watch.open();
+    } catch (error) {
+      watch.release(user);
+      throw error;
+    }
+
+    queueMicrotask(onCurrent); // the watch may have its numbers already
+    return () => watch.release(user);
   }
 
   #updateState(): void {

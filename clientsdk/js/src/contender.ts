@@ -1,7 +1,7 @@
 import { Abort } from './abort.js';
 import { lacksHost, withOwnHost } from './address.js';
 import { hasCode, isGone, isTransient, RollcallError, toError } from './errors.js';
-import { fitReason, release } from './lease.js';
+import { fitReason, release } from './record.js';
 import { hostLabel, stopwatch } from './machine.js';
 import { defaultTTL } from './releases.js';
 import { type Session, silenceFor } from './session.js';

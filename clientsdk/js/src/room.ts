@@ -1,10 +1,13 @@
+import { Desired } from './desired.js';
 import { call, Emitter, type Listener } from './emitter.js';
-import { hasCode, RollcallError } from './errors.js';
+import { hasCode, RollcallError, toError } from './errors.js';
 import type { Message } from './inbox.js';
-import { Lease } from './lease.js';
-import { type Membership, type RoomHost, View } from './membership.js';
-import { flagPrefix, type Person } from './roster.js';
+import type { Lease } from './lease.js';
+import { LeaseRecord } from './record.js';
+import type { RoomWatch, RoomWatches } from './roomwatch.js';
+import { type Change, flagPrefix, type Person } from './roster.js';
 import type { Recipient, SendOptions, Sent } from './send.js';
+import type { Session } from './session.js';
 import { after } from './time.js';
 import type { Meta, MetaPatch } from './wire.js';
 
@@ -28,8 +31,25 @@ export interface Missed {
   reason: 'joined' | 'rejoined' | 'dropped';
 }
 
-/** @internal */
-export type Host = RoomHost & { send(to: Recipient, body: unknown, options?: SendOptions): Promise<Sent> };
+/** @internal What rooms use of their client. */
+export interface Host {
+  session: Session;
+  watches: RoomWatches;
+  /** A ticket's owner is known before the first response or event. */
+  client: { owner: string | undefined; send(to: Recipient, body: unknown, options?: SendOptions): Promise<Sent> };
+  /** Called when a room may have become current. */
+  onProgress(): void;
+  onClose(room: Room): void;
+}
+
+/** @internal A device's place in a room, which all joins of that room share. It ends with the last of them. */
+export interface Membership {
+  device: Lease;
+  lease: LeaseRecord;
+  joins: Set<Room>;
+  /** The revision of the latest loss of a message. */
+  missedAt: number;
+}
 
 export interface RoomEvents {
   /** `people` or `count` has changed. A new listener is also called once at the start. */
@@ -52,14 +72,16 @@ export class Room extends Emitter<RoomEvents> {
   readonly name: string;
   /** @internal Resolves when the client is a member, and sees itself in the room. */
   readonly joined: Promise<void>;
-  /** @internal The caller of join has had the chance to add listeners. */
-  handedOver = false;
+  /** @internal The caller of join has not had the chance to add listeners yet. */
+  pending = false;
 
   #host: Host;
   #membership: Membership | undefined; // none for an observer
-  #view: View;
-  #subscriptions: (() => void)[];
-  #flags = new Map<string, { lease: Lease; cancel: () => void }>();
+  #watch: RoomWatch;
+  #hasPeople: boolean;
+  #opened: boolean; // the watch shows the state since the registration
+  #ready: boolean; // the first state has arrived; a list of people includes this client
+  #flags: Map<string, { lease: LeaseRecord; cancel: () => void }> | undefined;
   #joining: { resolve: () => void; reject: (reason: Error) => void } | undefined; // until joined settles
   #missed: Missed | undefined = { reason: 'joined' }; // until a listener has got it
   #closed = false;
@@ -72,37 +94,32 @@ export class Room extends Emitter<RoomEvents> {
     this.#host = host;
     this.#membership = membership;
     this.joined = new Promise((resolve, reject) => (this.#joining = { resolve, reject }));
-    const view = (this.#view = membership?.acquire(people) ?? new View(host, name, people));
-    if (view.ready) this.#noteJoined();
-    this.#subscriptions = [
-      membership?.lease.on('closed', (reason) => this.close(reason)) ??
-        host.session.on('change', () => host.session.closed && this.close(host.session.closed)),
-      view.on('failed', (reason) => this.close(reason)),
-      view.on('ready', () => this.#noteJoined()),
-      view.watch.on('join', (person) => this.#closed || this.emit('join', person)),
-      view.watch.on('leave', (person) => this.#closed || this.emit('leave', person)),
-      view.watch.on('change', () => !this.#closed && this.hasListeners('change') && this.emit('change', this.people)),
-    ];
-    if (!membership) return;
-    this.#subscriptions.push(
-      membership.lease.on('lost', () => this.miss('rejoined')),
-      membership.lease.on('state', () => this.#announceMissed()),
-    );
+    this.#hasPeople = people;
+    this.#watch = host.watches.acquire(name, people ? 'people' : 'count', this);
+
+    // A later call gets the last known state at once.
+    this.#opened = this.#anyJoin((join) => join.#opened);
+    this.#ready = membership ? this.#anyJoin((join) => join.#ready) : this.#watch.socket !== undefined;
+    if (this.#ready) this.#noteJoined();
+    membership?.joins.add(this);
+
+    // A list shows when it includes this client, so its watch need not wait for the registration. A count has to begin after it.
+    (people ? Promise.resolve() : this.#registered()).then(() => this.#open()).catch((error: unknown) => this.onFailure(toError(error)));
   }
 
   /** One entry for each owner, sorted by owner. It is empty once the room is closed. */
   get people(): readonly Person[] {
-    return this.#closed ? nobody : this.#view.watch.roster.people;
+    return this.#closed ? nobody : this.#watch.roster.people;
   }
 
   /** The number of people, or 0 once the room is closed. */
   get count(): number {
-    return this.#closed ? 0 : (this.#view.watch.count?.owners ?? this.people.length);
+    return this.#closed ? 0 : (this.#watch.count?.owners ?? this.people.length);
   }
 
   /** @internal The client was in the room, and is not back yet. */
   get restoring(): boolean {
-    return this.#view.ready && !this.#view.current;
+    return this.#ready && !this.#current;
   }
 
   /** @internal */
@@ -110,8 +127,13 @@ export class Room extends Emitter<RoomEvents> {
     return this.#membership?.lease.refusal;
   }
 
+  /** @internal */
+  get member(): string | undefined {
+    return this.#membership && this.#host.client.owner;
+  }
+
   override on<Name extends keyof RoomEvents>(name: Name, listener: Listener<RoomEvents[Name]>): () => void {
-    if (name === 'message') this.#host.device?.inbox.deliver();
+    if (name === 'message') this.#membership?.device.inbox.deliver();
     if (name === 'change') {
       queueMicrotask(() => {
         const added = this.listeners('change').find((other) => other === listener);
@@ -127,23 +149,24 @@ export class Room extends Emitter<RoomEvents> {
   flag(name: string, ms: number): void {
     if (!(ms >= 0)) throw new TypeError('flag takes a duration in ms, or 0 to clear the flag');
     if (!this.#membership) throw new TypeError('an observer has no flags: join the room');
-    const { session, device } = this.#host;
-    let lease = this.#flags.get(name)?.lease;
-    this.#flags.get(name)?.cancel();
+    const { session } = this.#host;
+    const flags = (this.#flags ??= new Map<string, { lease: LeaseRecord; cancel: () => void }>());
+    let lease = flags.get(name)?.lease;
+    flags.get(name)?.cancel();
     if (ms === 0 || this.#closed) {
-      this.#flags.delete(name);
+      flags.delete(name);
       void lease?.stop();
       return;
     }
     if (!lease) {
       const spec = { service: this.name, tags: [flagPrefix + name], ttl_ms: flagTTL };
-      lease = new Lease(session, spec, { parent: device });
+      lease = new LeaseRecord(session, new Desired(spec), { parent: this.#membership.device });
       lease.registered.catch(() => undefined); // closed has the same reason
       lease.on('closed', (reason) => {
         if (reason && !this.#closed) session.report(reason);
       });
     }
-    this.#flags.set(name, { lease, cancel: after(Math.max(ms, minFlagTime), () => this.flag(name, 0)) });
+    flags.set(name, { lease, cancel: after(Math.max(ms, minFlagTime), () => this.flag(name, 0)) });
   }
 
   /** Merges changes into this client's meta; `null` removes a key. */
@@ -158,7 +181,7 @@ export class Room extends Emitter<RoomEvents> {
   /** Sends a message to every device in the room, this one included. */
   async send(body: unknown, options?: SendOptions): Promise<Sent> {
     if (this.#closed) throw this.#closedError();
-    return this.#host.send({ room: this.name }, body, options);
+    return this.#host.client.send({ room: this.name }, body, options);
   }
 
   /** Ends this join. If it was the client's last one of the room, the client leaves. */
@@ -174,7 +197,53 @@ export class Room extends Emitter<RoomEvents> {
     this.#announceMissed();
   }
 
+  /** @internal Is also called when the state of the membership changes. */
+  onCurrent(): void {
+    this.#host.onProgress();
+    if (!this.#ready && this.#current) this.#noteJoined();
+    this.#announceMissed();
+  }
+
+  /** @internal */
+  onChange(changes: Change[]): void {
+    for (const { before, after } of changes) {
+      if (after && !before && !this.#closed) this.emit('join', after);
+      if (before && !after && !this.#closed) this.emit('leave', before);
+    }
+    if (!this.#closed && this.hasListeners('change')) this.emit('change', this.people);
+  }
+
+  /** @internal A refused registration closes the room, and explains more than a refused watch. */
+  onFailure(error: Error): void {
+    void this.#registered().then(() => this.close(error));
+  }
+
+  /** The watch follows the cluster, and shows a member's own lease. */
+  get #current(): boolean {
+    const lease = this.#membership?.lease;
+    const { socket, roster } = this.#watch;
+    if (!this.#opened || !socket || socket.reason) return false;
+    return !lease || (lease.state === 'connected' && (!this.#hasPeople || roster.revision >= lease.epoch));
+  }
+
+  #registered(): Promise<void> {
+    return Promise.resolve(this.#membership?.lease.registered).catch(() => undefined);
+  }
+
+  /** Tests the joins of this membership that share this watch. */
+  #anyJoin(test: (join: Room) => boolean): boolean {
+    return [...(this.#membership?.joins ?? [])].some((join) => join.#watch === this.#watch && test(join));
+  }
+
+  #open(): void {
+    if (this.#closed) return;
+    this.#watch.open({ restart: this.#membership && !this.#hasPeople && !this.#anyJoin((join) => join.#opened) });
+    this.#opened = true;
+    this.onCurrent();
+  }
+
   #noteJoined(): void {
+    this.#ready = true;
     this.#joining?.resolve();
     this.#joining = undefined;
   }
@@ -184,7 +253,7 @@ export class Room extends Emitter<RoomEvents> {
   }
 
   #announceMissed(): void {
-    if (!this.hasListeners('missed')) return;
+    if (!this.#missed || !this.hasListeners('missed')) return;
     queueMicrotask(() => {
       const missed = this.#missed;
       if (!missed || this.#closed || this.#membership?.lease.state !== 'connected' || this.listeners('missed').length === 0) return;
@@ -193,24 +262,23 @@ export class Room extends Emitter<RoomEvents> {
     });
   }
 
-  /** @internal Closes an initial room that a join has taken over. That is no failure, so joined does not reject. */
-  retire(): void {
-    this.#joining = undefined;
-    this.close(undefined);
-  }
-
   /** @internal */
   close(reason: Error | undefined): void {
     if (this.#closed) return;
     this.#closed = true;
     this.#reason = reason;
-    for (const unsubscribe of this.#subscriptions) unsubscribe();
-    if (this.#membership) this.#membership.release(this.#view);
-    else this.#view.stop();
-    for (const name of this.#flags.keys()) this.flag(name, 0);
+
+    const membership = this.#membership;
+    membership?.joins.delete(this);
+    if (membership?.joins.size === 0) void membership.lease.stop();
+    membership?.device.inbox.deliver();
+    this.#watch.release(this);
+    for (const name of this.#flags?.keys() ?? []) this.flag(name, 0);
+
     this.#joining?.reject(this.#closedError());
     const failure = hasCode(reason, 'closed') ? undefined : reason;
     if (failure) this.emit('change', this.people);
+    this.#host.onClose(this);
     this.emit('closed', failure);
   }
 }

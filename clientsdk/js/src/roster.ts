@@ -26,14 +26,14 @@ export class Roster {
   /** The roster has all changes up to this revision. */
   revision = 0;
 
-  #reported = new Map<string, Person>();
-  #people = new Map<string, Person>(); // as the application sees them
+  #people = new Map<string, Person>();
   #sorted: readonly Person[] | undefined;
-  #member: (() => string | undefined) | undefined;
+  #absent: string | undefined; // a member who is only kept in people
+  #users: Iterable<{ readonly member?: string | undefined }>;
 
-  /** The owner member stays in the roster while the client restores its membership. */
-  constructor(member?: () => string | undefined) {
-    this.#member = member;
+  /** The member of any user stays in the roster while the client restores its membership. */
+  constructor(users: Iterable<{ readonly member?: string | undefined }>) {
+    this.#users = users;
   }
 
   /** Sorted by owner. The array and each entry stay the same object until they change. */
@@ -43,31 +43,33 @@ export class Roster {
 
   /** Applies an event, and returns the people whose entry differs afterwards. */
   apply({ people, revision, snapshot, more }: PeopleEvent): Change[] {
-    if (snapshot) this.#reported.clear();
+    const entries = new Map<string, Person | undefined>(); // after the event
+    if (snapshot) for (const owner of this.#people.keys()) entries.set(owner, undefined);
     for (const change of people) {
-      if (change.left) this.#reported.delete(change.owner);
-      else this.#reported.set(change.owner, changed(this.#reported.get(change.owner), change));
+      const { owner } = change;
+      const old = entries.has(owner) || owner === this.#absent ? entries.get(owner) : this.#people.get(owner);
+      entries.set(owner, change.left ? undefined : changed(old, change));
     }
     if (!more) this.revision = revision;
 
-    const changes: Change[] = [];
-    if (snapshot) for (const owner of this.#people.keys()) this.show(owner, changes);
-    for (const { owner } of people) this.show(owner, changes);
-    return changes;
+    return [...entries].flatMap(([owner, after]) => this.#show(owner, after));
   }
 
-  /** Brings one person's entry up to date, and adds the change to changes. */
-  show(owner: string, changes: Change[] = []): Change[] {
+  /** Removes an absent member who has no user any more. */
+  prune(): Change[] {
+    return this.#absent === undefined ? [] : this.#show(this.#absent, undefined);
+  }
+
+  #show(owner: string, after: Person | undefined): Change[] {
     const before = this.#people.get(owner);
-    const after = this.#reported.get(owner);
-    const same = before === after || (before && after && JSON.stringify(before) === JSON.stringify(after));
-    if (same || (!after && owner === this.#member?.())) return changes;
+    const isKept = !after && [...this.#users].some(({ member }) => member === owner);
+    if (isKept || owner === this.#absent) this.#absent = isKept ? owner : undefined;
+    if (isKept || before === after || (before && after && JSON.stringify(before) === JSON.stringify(after))) return [];
 
     if (after) this.#people.set(owner, after);
     else this.#people.delete(owner);
     this.#sorted = undefined;
-    changes.push({ before, after });
-    return changes;
+    return [{ before, after }];
   }
 }
 
