@@ -1,6 +1,5 @@
 import { Abort, type Signal } from './abort.js';
 import { splitAddress } from './address.js';
-import { extend } from './copy.js';
 import { Desired } from './desired.js';
 import { call, Emitter, type Listener } from './emitter.js';
 import { hasCode, isKick, RollcallError, toError } from './errors.js';
@@ -118,7 +117,7 @@ export class Client extends Emitter<ClientEvents> {
     this.#settings = settings;
     const isServer = settings.background ?? (isNode() && !settings.getTicket && !settings.owner);
     const watchdog = isServer ? new Watchdog(() => !this.#watches.empty) : undefined;
-    this.#session = new Session(extend(settings, { watchdog, report: (error: unknown) => this.#report(error) }));
+    this.#session = new Session(settings, (error) => this.#report(error), watchdog);
     this.#watches = new Watches(this.#session);
     const onProgress = () => this.#updateState();
     const onClose = (room: Room) => this.#open.delete(room) && onProgress();
@@ -126,9 +125,10 @@ export class Client extends Emitter<ClientEvents> {
     const isReturning = ({ lease: { state, refusal } }: Membership) => state === 'reconnecting' && !refusal && !this.#device?.refusal;
     this.#outbox = new Outbox(this.#session, () => ![...this.#rooms.values()].some(isReturning));
     this.#session.on('retry', () => this.#outbox.changed.notify());
-    this.#session.on('change', () => {
-      this.#updateState();
-      if (this.closed) for (const room of this.#open) room.close(this.closed);
+    const off = this.#session.on('change', () => {
+      if (!this.closed) return this.#updateState();
+      off();
+      this.#end(this.closed);
     });
     this.#session.on('push', (push) => push.op === 'missed' && push.to === this.id && this.#noteLoss(push.service, push.revision));
   }
@@ -383,7 +383,6 @@ export class Client extends Emitter<ClientEvents> {
     };
     if (this.#initial.size > 0) this.#cancelJoinWait = after(joinWait + 2 * session.roundTrip, stopExpecting); // the last of those rooms cancels it
     this.#setState('connected');
-    this.#reportClose();
   }
 
   /** @internal Connects without waiting. An outage is reported as one `error`, when every node has failed twice. */
@@ -393,18 +392,16 @@ export class Client extends Emitter<ClientEvents> {
     let failures = 0;
     session.on('change', () => session.isOpen && (failures = 0));
     session.on('retry', onRetry ?? ((error) => !session.isOpen && ++failures === 2 * urls.length && this.#report(error)));
-    this.#reportClose();
     void session.run();
     if (this.owner) this.#registerDevice(Date.now()).catch((error: unknown) => session.closed ?? this.#report(error));
   }
 
-  #reportClose(): void {
-    const session = this.#session;
-    const off = session.on('change', () => {
-      if (!session.closed) return;
-      off();
-      if (!hasCode(session.closed, 'closed')) this.#report(session.closed);
-    });
+  #end(reason: Error): void {
+    this.#pageListeners.abort();
+    void this.#locks?.close(reason);
+    this.#updateState();
+    for (const room of this.#open) room.close(reason);
+    if (this.#state !== 'connecting' && !hasCode(reason, 'closed')) this.#report(reason); // a pending connect rejects instead
   }
 
   async #registerDevice(calledAt: number): Promise<void> {
@@ -548,10 +545,6 @@ export class Client extends Emitter<ClientEvents> {
   #updateState(): void {
     const { closed, suspended, isOpen } = this.#session;
     this.#outbox.changed.notify();
-    if (closed) {
-      this.#pageListeners.abort();
-      void this.#locks?.close(closed);
-    }
     if (this.#state === 'connecting' && !this.#settings.background) return; // connect reports the outcome
     if (closed || suspended) return this.#setState('disconnected');
     // Once connected, a single room that is being closed or renewed is no outage.

@@ -72,7 +72,7 @@ export class Handshake {
 
   /** It must be called once. */
   end(admitted: boolean): void {
-    for (const cancel of this.#timers) cancel();
+    for (const cancel of this.#timers.splice(0)) cancel();
     if (admitted) this.#queue.admitted++;
     if (--this.#queue.pending === 0) queues.delete(this.#url);
   }

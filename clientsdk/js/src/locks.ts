@@ -1,6 +1,7 @@
 import { splitAddress } from './address.js';
 import { Contender } from './contender.js';
 import { copy } from './copy.js';
+import type { Report } from './emitter.js';
 import { hasCode, RollcallError } from './errors.js';
 import { hold, type LeadOptions, type NamedLock } from './holder.js';
 import { checkLockName, hashedKey, isKey } from './lockname.js';
@@ -33,8 +34,8 @@ export class Locks {
   #calls = new Set<Promise<unknown>>();
   #closed = new AbortController();
 
-  constructor(options: SessionOptions & { background?: boolean }) {
-    this.#session = new Session({ ...options, owner: undefined, ttl: 10_000, eager: true });
+  constructor(options: SessionOptions & { background?: boolean; report: Report }) {
+    this.#session = new Session({ ...options, owner: undefined, ttl: 10_000, eager: true }, options.report);
     this.#watches = new Watches(this.#session);
     this.#timeout = options.timeout;
     this.#background = options.background ?? false;

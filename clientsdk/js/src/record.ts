@@ -69,7 +69,6 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
   #epoch = 0;
   #grant: Grant | undefined; // the last response, while the lease is believed to be alive
   #askedAt = 0; // when the request of that response was sent, by the monotonic clock
-  #confirmed = false; // the last registration or heartbeat succeeded, on the current socket
   #due: 'routine' | 'urgent' | undefined; // a heartbeat; only a routine one may wait in the node
   #cancelTimer: (() => void) | undefined; // of the next heartbeat
   #renewedOn: Socket | undefined; // the socket of the last heartbeat if that succeeded, or the only one that has carried the registration
@@ -405,7 +404,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
     return new Promise((resolve, reject) => {
       const check = () => {
         if (this.#closed) reject(this.#closedError());
-        else if (this.#grant && this.#confirmed) resolve(this.#grant);
+        else if (this.#grant && this.#state === 'connected') resolve(this.#grant);
         else return;
         this.off('state', check);
       };
@@ -424,11 +423,11 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
     this.emit('closed', reason);
   }
 
+  /** confirmed says that the last registration or heartbeat has succeeded, on the current socket. */
   #confirm(confirmed: boolean): void {
-    this.#confirmed = confirmed && this.#grant !== undefined;
     let state: State = this.#state === 'connecting' ? 'connecting' : 'reconnecting';
     if (this.#closed) state = 'disconnected';
-    else if (this.#confirmed) state = 'connected';
+    else if (confirmed && this.#grant) state = 'connected';
     if (state !== this.#state) this.emit('state', (this.#state = state));
   }
 }

@@ -78,7 +78,6 @@ export class Room extends Emitter<RoomEvents> {
   #host: Host;
   #membership: Membership | undefined; // none for an observer
   #watch: RoomWatch;
-  #hasPeople: boolean;
   #opened: boolean; // the watch shows the state since the registration
   #ready: boolean; // the first state has arrived; a list of people includes this client
   #flags: Map<string, { lease: LeaseRecord; cancel: () => void }> | undefined;
@@ -94,7 +93,6 @@ export class Room extends Emitter<RoomEvents> {
     this.#host = host;
     this.#membership = membership;
     this.joined = new Promise((resolve, reject) => (this.#joining = { resolve, reject }));
-    this.#hasPeople = people;
     this.#watch = host.watches.acquire(name, people ? 'people' : 'count', this);
 
     // A later call gets the last known state at once.
@@ -223,7 +221,7 @@ export class Room extends Emitter<RoomEvents> {
     const lease = this.#membership?.lease;
     const { socket, roster } = this.#watch;
     if (!this.#opened || !socket || socket.reason) return false;
-    return !lease || (lease.state === 'connected' && (!this.#hasPeople || roster.revision >= lease.epoch));
+    return !lease || (lease.state === 'connected' && (this.#watch.kind !== 'people' || roster.revision >= lease.epoch));
   }
 
   #registered(): Promise<void> {
@@ -237,7 +235,7 @@ export class Room extends Emitter<RoomEvents> {
 
   #open(): void {
     if (this.#closed) return;
-    this.#watch.open({ restart: this.#membership && !this.#hasPeople && !this.#anyJoin((join) => join.#opened) });
+    this.#watch.open({ restart: this.#membership && this.#watch.kind === 'count' && !this.#anyJoin((join) => join.#opened) });
     this.#opened = true;
     this.onCurrent();
   }

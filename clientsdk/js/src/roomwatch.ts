@@ -48,6 +48,7 @@ export class RoomWatches {
 
 /** One watch of a room, and the state that it has delivered. It ends with its last user. */
 export class RoomWatch {
+  readonly kind: Kind;
   readonly users = new Set<WatchUser>();
   readonly roster = new Roster(this.users);
   count: CountEvent | undefined; // only without people
@@ -56,14 +57,13 @@ export class RoomWatch {
 
   #watches: Watches;
   #name: string;
-  #kind: Kind;
   #forget: () => void; // makes later users get another watch
   #stop: (() => void) | undefined;
 
   constructor(watches: Watches, name: string, kind: Kind, forget: () => void) {
     this.#watches = watches;
     this.#name = name;
-    this.#kind = kind;
+    this.kind = kind;
     this.#forget = forget;
   }
 
@@ -85,7 +85,7 @@ export class RoomWatch {
     const filter = { service: this.#name || undefined };
     let merger: Merger | undefined;
     this.#stop =
-      this.#kind === 'people'
+      this.kind === 'people'
         ? this.#watches.start('people', filter, (event) => this.#announce(this.roster.apply(event.type === 'people' ? event : (merger ??= new Merger()).apply(event))), { fail, onCurrent, net: true })
         : this.#watches.start('count', filter, (event) => this.#applyCount(event), { fail, onCurrent, waitsForQuota });
   }

@@ -1,3 +1,4 @@
+import { extend } from './copy.js';
 import { type Meta, patchMeta, type PeopleEvent, type PersonChange, type Profile } from './wire.js';
 
 /** Somebody in a room, however many devices they use. */
@@ -80,6 +81,6 @@ function sortKeys(meta: Meta): Meta {
 function changed(old: Person | undefined, change: PersonChange): Person {
   const { owner, flags = old?.flags ?? [], status = old?.status ?? 'online', profile = old?.profile } = change;
   const meta = change.meta ? sortKeys(patchMeta(old?.meta, change.meta)) : { ...old?.meta };
-  const person = profile ? { owner, meta, flags, profile } : { owner, meta, flags };
+  const person = extend({ owner, meta, flags }, profile ? { profile } : {}); // unlike a literal, it has a free slot for the status
   return Object.defineProperty(person, 'status', { value: status, enumerable: status !== 'online' }) as typeof person & Person;
 }

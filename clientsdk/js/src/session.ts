@@ -28,10 +28,8 @@ export interface SessionOptions {
   ttl: number;
   grace?: number | undefined;
   timeout: number;
-  report: Report;
   /** Reconnects with short pauses, because an outage of seconds costs a lock. */
   eager?: boolean;
-  watchdog?: Watchdog | undefined;
 }
 
 interface SessionEvents {
@@ -87,6 +85,7 @@ export class Session extends Emitter<SessionEvents> {
   early: Socket | undefined;
 
   #options: SessionOptions;
+  #watchdog: Watchdog | undefined;
   #socket: Socket | undefined; // the last one that was admitted
   #racing = new Map<string, Socket>(); // by URL, the oldest first
   #timeouts = new Map<string, number>(); // of handshakes since the last admission, by URL
@@ -99,12 +98,13 @@ export class Session extends Emitter<SessionEvents> {
   #pipeline: { maxTrip: number; resolve: () => void } | undefined;
   #changed = new Notifier();
 
-  constructor(options: SessionOptions) {
-    super(['change', 'wake', 'push', 'retry'], options.report);
+  constructor(options: SessionOptions, report: Report, watchdog?: Watchdog) {
+    super(['change', 'wake', 'push', 'retry'], report);
     this.#options = options;
+    this.#watchdog = watchdog;
     const index = options.urls.indexOf(recallNode() ?? '');
     this.#next = index >= 0 ? index : Math.floor(Math.random() * options.urls.length);
-    this.report = options.report;
+    this.report = report;
     this.tickets = options.getTicket && new Tickets(options.getTicket, this);
   }
 
@@ -295,9 +295,10 @@ export class Session extends Emitter<SessionEvents> {
     const handshake = new Handshake(url);
     socket.onOpen = () => {
       handshake.noteOpen();
-      if (!this.#pipeline || this.early || this.#socket || socket.reason || socket.handshakeTrip > this.#pipeline.maxTrip) return;
+      if (!this.#pipeline || this.#socket || socket.reason || socket.handshakeTrip > this.#pipeline.maxTrip) return;
       (this.early = socket).hold();
       this.#pipeline.resolve();
+      this.#pipeline = undefined;
     };
     this.#admit(socket, url, handshake, this.#ticket.text ?? token).catch((error: unknown) => {
       if (this.#racing.get(url) !== socket) return;
@@ -372,7 +373,7 @@ export class Session extends Emitter<SessionEvents> {
     this.#socket = socket;
     if (urls.length > 1 && !eager) rememberNode(url);
     socket.keepAlive(ttl / 2, usual);
-    this.#options.watchdog?.guard(socket);
+    this.#watchdog?.guard(socket);
     if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap), isNode() ? ttl : 0);
     if (!probes && (admission.owner ?? owner)) socket.call({ op: 'missed' }).catch(() => undefined); // an older node refuses it
     this.#announce();
