@@ -68,7 +68,7 @@ func drive(ctx context.Context, session bool, role, name string) error {
 	case "listen":
 		err = listen(ctx, client, clientsdk.Registration{ID: name})
 	case "device":
-		err = listen(ctx, client, clientsdk.Registration{ID: name, Owner: name})
+		err = listen(ctx, client, clientsdk.Registration{ID: name, Owner: name, TTL: ttlFromEnv()})
 	case "try":
 		err = try(ctx, client, name)
 	case "cron":
@@ -123,12 +123,17 @@ func command(ctx context.Context, client *clientsdk.Client, name string) error {
 	}
 
 	say("sending", "")
-	limit, _ := time.ParseDuration(os.Getenv("DRIVER_TTL_MS") + "ms")
-	if _, err := client.Send(ctx, name, clientsdk.Message{Body: "unlock", TTL: limit}); err != nil {
+	if _, err := client.Send(ctx, name, clientsdk.Message{Body: "unlock", TTL: ttlFromEnv()}); err != nil {
 		say("expired", err)
 	}
 	_, err := client.Send(ctx, name, clientsdk.Message{Body: "next"})
 	return err
+}
+
+// ttlFromEnv returns 0 if DRIVER_TTL_MS is not set.
+func ttlFromEnv() time.Duration {
+	d, _ := time.ParseDuration(os.Getenv("DRIVER_TTL_MS") + "ms")
+	return d
 }
 
 func listen(ctx context.Context, client *clientsdk.Client, r clientsdk.Registration) error {

@@ -15,7 +15,7 @@
 //     "unlock" with the TTL in DRIVER_TTL_MS, and then "next", to NAME. It prints "expired" if the first send fails.
 //   - listen registers NAME and prints "got-BODY" for each message. It fails the first attempt of "flaky",
 //     and handles "slow" until it reads the line "continue".
-//   - device is like listen, with NAME as its owner too. Python uses background_acks.
+//   - device is like listen, with NAME as its owner too. Python uses background_acks. DRIVER_TTL_MS sets its TTL.
 //   - watch prints the type and the id of each event of the service NAME.
 //   - try asks for the lock NAME with a wait of zero for each line of input. It prints "locked", or "acquired" and ends.
 //   - cron asks once for the lock NAME, with a wait of zero and a minimum hold of 4 s.
@@ -58,6 +58,8 @@ type client struct {
 	untimedLeases bool
 	// alwaysReadsNamespace says that ROLLCALL_NS applies in every role.
 	alwaysReadsNamespace bool
+	// idleDeviceBytes is what waiting for mail may cost in 30 s. Go and Python probe their node meanwhile.
+	idleDeviceBytes int64
 }
 
 // findClients also sets the environment that the drivers need.
@@ -74,10 +76,10 @@ func findClients(t *testing.T) []client {
 	python, err := exec.Command("python3", "-c", "import sys; print(sys.executable)").Output()
 	must(t, err)
 	return []client{
-		{name: "go", command: []string{"/proc/self/exe", "driver", "http"}},
-		{name: "session", command: []string{"/proc/self/exe", "driver", "session"}},
-		{name: "python", command: []string{strings.TrimSpace(string(python)), "testdata/driver.py"}, alwaysReadsNamespace: true},
-		{name: "js", command: []string{"node", "testdata/driver.mjs"}, untimedLeases: true},
+		{name: "go", command: []string{"/proc/self/exe", "driver", "http"}, idleDeviceBytes: 8000},
+		{name: "session", command: []string{"/proc/self/exe", "driver", "session"}, idleDeviceBytes: 8000},
+		{name: "python", command: []string{strings.TrimSpace(string(python)), "testdata/driver.py"}, alwaysReadsNamespace: true, idleDeviceBytes: 8000},
+		{name: "js", command: []string{"node", "testdata/driver.mjs"}, untimedLeases: true, idleDeviceBytes: 500},
 	}
 }
 

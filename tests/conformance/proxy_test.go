@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"io"
 	"log"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -60,19 +61,49 @@ type proxy struct {
 	urls                  []string
 
 	usedPort atomic.Int64 // of the last operation before the node's fault
+	carried  atomic.Int64 // bytes from and to the driver
+}
+
+// meter counts the bytes of the connections that it accepts.
+type meter struct {
+	net.Listener
+	bytes *atomic.Int64
+}
+
+type meteredConn struct {
+	net.Conn
+	bytes *atomic.Int64
+}
+
+func (m meter) Accept() (net.Conn, error) {
+	conn, err := m.Listener.Accept()
+	return meteredConn{conn, m.bytes}, err
+}
+
+func (c meteredConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.bytes.Add(int64(n))
+	return n, err
+}
+
+func (c meteredConn) Write(b []byte) (int, error) {
+	c.bytes.Add(int64(len(b)))
+	return c.Conn.Write(b)
 }
 
 func startProxy(t *testing.T, c *cluster, onRequest, onResponse filter) *proxy {
 	p := &proxy{cluster: c, onRequest: onRequest, onResponse: onResponse}
 	t.Cleanup(p.transport.CloseIdleConnections)
 	for port := range nodes {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			if websocket.IsWebSocketUpgrade(r) {
 				p.serveSession(w, r, port)
 			} else {
 				p.serveRequest(w, r, port)
 			}
 		}))
+		server.Listener = meter{server.Listener, &p.carried}
+		server.Start()
 		t.Cleanup(server.Close)
 		p.urls = append(p.urls, server.URL)
 	}

@@ -29,6 +29,7 @@ type record struct {
 	requests  list[exchange]
 	responses list[exchange] // the successful ones, delivered or not
 	delivered list[exchange]
+	refusals  list[exchange]
 	lines     list[string] // for a failed test
 
 	mu      sync.Mutex

@@ -31,6 +31,7 @@ var scenarios = []struct {
 	{"busy-listener", "listen", noFault, busyListener},
 	{"paused-listener", "listen", noFault, pausedListener},
 	{"idle-listener", "listen", noFault, idleListener},
+	{"idle", "device watch lock lease", noFault, idle},
 	{"late-registration", "lock lease", noFault, lastResponse(register, delay, 0)},
 	{"late-renewal", "lock lease", noFault, lastResponse(heartbeat, delay, 1)},
 	{"late-after-stop", "lock", noFault, responsesAfterStop},
@@ -58,6 +59,30 @@ var scenarios = []struct {
 	{"failover", "lock lease", killLeader, holderLosesNode},
 	{"failover", "watch", killLeader, watchLosesNode},
 	{"failover-waiter", "lock", killLeader, waiterLosesNode},
+}
+
+// idle shows that a healthy client causes no refusal, and that half a minute without work costs a
+// bounded number of bytes, in both directions together. The device has a TTL of five minutes.
+func idle(t *trial) {
+	maxBytes := map[string]int64{"device": t.client.idleDeviceBytes, "watch": 6000, "lock": 10_000, "lease": 10_000}[t.role]
+	t.env = []string{"DRIVER_TTL_MS=300000"}
+	t.start()
+	if t.role == "device" {
+		t.awaitState(t.post(clientsdk.Message{Body: "first"}), "acked")
+	} else {
+		t.awaitEvent(0, "held", "snapshot")
+	}
+
+	before := t.proxy.carried.Load()
+	began := now()
+	time.Sleep(30 * time.Second)
+	carried := (t.proxy.carried.Load() - before) * 30 / int64((now()-began)/time.Second) // a busy machine oversleeps
+	if t.Logf("%d bytes", carried); carried > maxBytes {
+		t.Errorf("the client has used more than %d bytes", maxBytes)
+	}
+	for _, e := range t.refusals.all() {
+		t.Errorf("%s was refused with %s", e.op, e.Code)
+	}
 }
 
 // lostResponse shows that the loss of one response costs nothing.

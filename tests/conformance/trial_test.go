@@ -38,6 +38,7 @@ type trial struct {
 
 	env []string // further variables of the driver; ROLLCALL_ADDR bypasses the proxy
 
+	proxy  *proxy
 	driver *localcluster.Process
 	input  io.WriteCloser
 	exited chan struct{} // closed when all output is recorded
@@ -58,9 +59,9 @@ func (t *trial) start() {
 	t.Helper()
 	starting <- struct{}{}
 	defer func() { <-starting }()
-	p := startProxy(t.T, t.cluster, t.filterRequest, t.filterResponse)
+	t.proxy = startProxy(t.T, t.cluster, t.filterRequest, t.filterResponse)
 	cmd := localcluster.Command(t.client.command[0], slices.Concat(t.client.command[1:], []string{t.role, t.name})...)
-	cmd.Env = append(cmd.Env, "ROLLCALL_ADDR="+strings.Join(p.urls, ","))
+	cmd.Env = append(cmd.Env, "ROLLCALL_ADDR="+strings.Join(t.proxy.urls, ","))
 	cmd.Env = append(cmd.Env, t.env...)
 	output, stdout := io.Pipe()
 	cmd.Stdout = stdout
@@ -109,6 +110,8 @@ func (t *trial) filterResponse(e exchange) bool {
 			return false
 		}
 		t.addDelivery(e)
+	} else {
+		t.refusals.add(e)
 	}
 	t.notef(now(), "< n%d %s %+v", e.node+1, e.op, e.response)
 	return true

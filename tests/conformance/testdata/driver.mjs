@@ -78,7 +78,7 @@ try {
   } else if (role === 'listen') {
     await listen(await client.register({ id: name }));
   } else if (role === 'device') {
-    await listen(await client.register({ id: name, owner: name }));
+    await listen(await client.register({ id: name, owner: name, ttl: Number(process.env.DRIVER_TTL_MS) || undefined }));
   } else if (role === 'command') {
     await command(client, name);
   } else if (role === 'try') {

@@ -74,7 +74,8 @@ def drive(client, role, name):
     elif role == "listen":
         listen(client.register(name).messages())
     elif role == "device":
-        listen(client.start(name, owner=name).messages(background_acks=True))
+        options = {"ttl": int(ms) / 1000} if (ms := os.getenv("DRIVER_TTL_MS")) else {}
+        listen(client.start(name, owner=name, **options).messages(background_acks=True))
     elif role == "command":
         command(client, name)
     elif role == "try":
