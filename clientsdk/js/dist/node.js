@@ -198,7 +198,7 @@ var Window = class {
   inFlight = 0;
   #latency = 0;
   // a moving average, in ms
-  #waiting = /* @__PURE__ */ new Set();
+  #waiting;
   constructor(limit) {
     this.limit = limit;
   }
@@ -218,7 +218,7 @@ var Window = class {
   }
   /** Calls resume once, when there is free space and the earlier callers have had their turn. */
   whenFree(resume) {
-    this.#waiting.add(resume);
+    (this.#waiting ??= /* @__PURE__ */ new Set()).add(resume);
   }
   /** Calls send, which must not throw, in its turn. If signal aborts before that, the result never settles. */
   run(weight, send, signal) {
@@ -226,16 +226,16 @@ var Window = class {
     return new Promise((resolve2) => {
       const resume = () => resolve2(this.run(weight, send));
       this.whenFree(resume);
-      signal?.addEventListener("abort", () => this.#waiting.delete(resume));
+      signal?.addEventListener("abort", () => this.#waiting?.delete(resume));
     });
   }
   /** Counts a request that has just been sent until its response settles. */
   count(weight, response) {
     const release = () => {
       this.inFlight -= weight;
-      for (const resume of this.#waiting) {
+      for (const resume of this.#waiting ?? []) {
         if (this.full) return;
-        this.#waiting.delete(resume);
+        this.#waiting?.delete(resume);
         resume();
       }
     };

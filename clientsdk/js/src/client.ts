@@ -102,11 +102,9 @@ export class Client extends Emitter<ClientEvents> {
   #leases = new Set<Lease>(); // until they are released
   #locks: Locks | undefined;
   #rooms = new Map<string, Membership>();
-  #initial = new Map<string, InitialRoom & { room: Room; forget(): void }>(); // until join takes them over
+  #initial = new Map<string, { room: Room; meta: string; people: boolean; forget(): void }>(); // until join takes them over; meta is JSON
   #refusedMeta: Map<string, Meta | undefined> | undefined; // of initial rooms, until the first join
-  #expectsJoins = true;
   #cancelJoinWait: (() => void) | undefined;
-  #open = new Set<Room>(); // joined or observed
   #state: State = 'connecting';
   #pageListeners = new Abort();
   #closing: Promise<void> | undefined;
@@ -119,9 +117,7 @@ export class Client extends Emitter<ClientEvents> {
     const watchdog = isServer ? new Watchdog(() => !this.#watches.empty) : undefined;
     this.#session = new Session(settings, (error) => this.#report(error), watchdog);
     this.#watches = new Watches(this.#session);
-    const onProgress = () => this.#updateState();
-    const onClose = (room: Room) => this.#open.delete(room) && onProgress();
-    this.#host = { session: this.#session, watches: new RoomWatches(this.#watches), client: this, onProgress, onClose };
+    this.#host = { session: this.#session, watches: new RoomWatches(this.#watches), client: this, open: new Set(), onProgress: () => this.#updateState() };
     const isReturning = ({ lease: { state, refusal } }: Membership) => state === 'reconnecting' && !refusal && !this.#device?.refusal;
     this.#outbox = new Outbox(this.#session, () => ![...this.#rooms.values()].some(isReturning));
     this.#session.on('retry', () => this.#outbox.changed.notify());
@@ -176,13 +172,9 @@ export class Client extends Emitter<ClientEvents> {
       const room = initial?.people === people ? initial.room : new Room(this.#host, name, options, membership);
       if (room !== initial?.room) initial?.room.close(undefined);
       room.pending = true;
-      return [room, existing && (!initial || JSON.stringify(initial.meta ?? {}) !== JSON.stringify(meta)) ? meta : undefined];
+      return [room, existing && (!initial || initial.meta !== JSON.stringify(meta)) ? meta : undefined];
     });
-    // The room's messages wait until the caller has had the chance to add listeners.
-    after(0, () => {
-      room.pending = false;
-      device.inbox.deliver();
-    });
+    after(0, () => room.handOver());
     return room;
   }
 
@@ -376,10 +368,7 @@ export class Client extends Emitter<ClientEvents> {
       throw (hasCode(error, 'timeout') && this.#device?.refusal) || error;
     }
     if (idleAfter < Infinity) detectIdleness(idleAfter, (idle) => this.#status?.setIdle(idle), this.#pageListeners.signal);
-    const stopExpecting = () => {
-      this.#expectsJoins = false;
-      this.#device?.inbox.deliver();
-    };
+    const stopExpecting = () => this.#initial.forEach(({ room }) => room.handOver());
     if (this.#initial.size > 0) this.#cancelJoinWait = after(joinWait + 2 * session.roundTrip, stopExpecting); // the last of those rooms cancels it
     this.#setState('connected');
   }
@@ -399,7 +388,7 @@ export class Client extends Emitter<ClientEvents> {
     this.#pageListeners.abort();
     void this.#locks?.close(reason);
     this.#updateState();
-    for (const room of this.#open) room.close(reason);
+    for (const room of this.#host.open) room.close(reason);
     if (this.#state !== 'connecting' && !hasCode(reason, 'closed')) this.#report(reason); // a pending connect rejects instead
   }
 
@@ -407,7 +396,7 @@ export class Client extends Emitter<ClientEvents> {
     const { id, owner, meta, ttl, grace = Math.max(minGrace, Math.min(reloadTrips * this.#session.roundTrip, 20_000)), status } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
     const device = (this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) }));
-    device.inbox.onDrop = (name) => this.#rooms.get(name)?.joins.forEach((room) => room.miss('dropped'));
+    device.inbox.onDrop = (name) => this.#joinsOf(name).forEach((room) => room.miss('dropped'));
     device.inbox.missingListener = (name) => this.#missingListener(name);
     device.on('state', this.#host.onProgress);
     device.on('closed', (reason) => reason && this.#session.close(reason));
@@ -433,7 +422,7 @@ export class Client extends Emitter<ClientEvents> {
       this.#initial.delete(name);
       if (this.#initial.size === 0) this.#cancelJoinWait = void this.#cancelJoinWait?.();
     };
-    this.#initial.set(name, { name, meta, people, room, forget });
+    this.#initial.set(name, { room, meta: JSON.stringify(meta ?? {}), people, forget });
   }
 
   #statusFor(method: string): OwnStatus {
@@ -449,7 +438,7 @@ export class Client extends Emitter<ClientEvents> {
       abandoned.throwIfAborted();
       let meta;
       [room, meta] = create();
-      this.#open.add(room);
+      this.#host.open.add(room);
       try {
         await room.joined;
         if (meta) await room.update(meta);
@@ -465,8 +454,9 @@ export class Client extends Emitter<ClientEvents> {
     try {
       return await session.limit(what, attempt, signal);
     } catch (error) {
+      const refusal = what === 'join' && room && this.#rooms.get(room.name)?.lease.refusal;
       room?.close(toError(error));
-      throw (hasCode(error, 'timeout') && room?.refusal) || error;
+      throw (hasCode(error, 'timeout') && refusal) || error;
     }
   }
 
@@ -477,10 +467,7 @@ export class Client extends Emitter<ClientEvents> {
 
     lease.registered.catch(() => undefined); // closed has the reason
     lease.on('lost', () => membership.joins.forEach((room) => room.miss('rejoined')));
-    lease.on('state', () => {
-      for (const room of membership.joins) room.onCurrent();
-      this.#outbox.changed.notify();
-    });
+    lease.on('state', () => membership.joins.forEach((room) => room.onCurrent()));
     lease.on('closed', (reason) => {
       this.#rooms.delete(name);
       for (const room of membership.joins) room.close(reason);
@@ -497,27 +484,25 @@ export class Client extends Emitter<ClientEvents> {
     }
   }
 
+  #joinsOf(name = ''): Room[] {
+    return [...(this.#rooms.get(name)?.joins ?? [])];
+  }
+
   #handlersFor(name: string | undefined, waiting: number): Listener<Message>[] | undefined {
-    const entry = name === undefined ? undefined : this.#rooms.get(name);
-    const joins = [...(entry?.joins ?? [])];
-    if (this.#isJoining(name, waiting)) return undefined;
+    const joins = this.#joinsOf(name);
+    const crowded = name !== undefined && waiting > maxUnheard;
+    if (joins.some((room) => room.pending && !(crowded && this.#initial.has(room.name)))) return undefined;
+
     const handlers = [...joins.flatMap((room) => room.listeners('message')), ...this.listeners('message')];
     // A room that was left must not block the mailbox. A page that only shows who is in a room must not fill it, or the namespace's quota.
-    const drop = name !== undefined && (!entry || waiting > maxUnheard);
+    const drop = crowded || (name !== undefined && joins.length === 0);
     return handlers.length > 0 || drop ? handlers : undefined;
   }
 
-  /** Reports whether the application is about to get a room, and so the chance to add its listeners. */
-  #isJoining(name: string | undefined, waiting = 0): boolean {
-    if (name === undefined) return false;
-    if (this.#expectsJoins && this.#initial.has(name) && waiting <= maxUnheard) return true;
-    return [...(this.#rooms.get(name)?.joins ?? [])].some((room) => room.pending);
-  }
-
   #missingListener(name: string | undefined): string | undefined {
-    if (this.#isJoining(name)) return undefined;
-    const ofRoom = name && this.#rooms.get(name)?.joins.size ? "room.on('message'), the option onMessage of useRoom, or " : '';
-    return `add a listener with ${ofRoom}client.on('message')`;
+    const joins = this.#joinsOf(name);
+    if (joins.some((room) => room.pending)) return undefined;
+    return `add a listener with ${joins.length > 0 ? "room.on('message'), the option onMessage of useRoom, or " : ''}client.on('message')`;
   }
 
   #watchCount(room: string, kind: Kind, listener: Listener<Count>, fail = this.#session.report): () => void {
@@ -547,7 +532,7 @@ export class Client extends Emitter<ClientEvents> {
     if (this.#state === 'connecting' && !this.#settings.background) return; // connect reports the outcome
     if (closed || suspended) return this.#setState('disconnected');
     // Once connected, a single room that is being closed or renewed is no outage.
-    const restored = this.#state === 'connected' || ![...this.#open].some((room) => room.restoring);
+    const restored = this.#state === 'connected' || ![...this.#host.open].some((room) => room.restoring);
     if (isOpen && restored && (this.#device?.state ?? 'connected') === 'connected') this.#setState('connected');
     else if (this.#state !== 'connecting') this.#setState('reconnecting');
   }

@@ -17,19 +17,15 @@ const skipped = new Error('the membership needs a request of its own');
 
 /** The attempts to register a lease, together with its memberships if it has any. One that gets no grant here registers by itself. */
 export class Join {
-  #members: Member[] = [];
+  readonly members: Member[] = [];
   #spoiled = false; // a room has made the whole frame unacceptable
-
-  add(member: Member): void {
-    this.#members.push(member);
-  }
 
   /** Makes one attempt. request is the lease's own registration. */
   async send(socket: Socket, request: Request, repeated: boolean, acceptLease: (grant: Grant) => void): Promise<Grant> {
-    if (this.#members.length === 0) return socket.callWithOptional('written', request, { accept: acceptLease });
+    if (this.members.length === 0) return socket.callWithOptional('written', request, { accept: acceptLease });
     const accept = (device: Grant) => {
       acceptLease(device);
-      for (const member of this.#members) {
+      for (const member of this.members) {
         const grant = grantOf(member, device);
         if (grant) member.accept(grant);
       }
@@ -43,7 +39,7 @@ export class Join {
         const device = await response.catch((error: unknown) => Promise.reject(isTransient(error) ? error : skipped));
         return grantOf(member, device) ?? Promise.reject(skipped);
       }, repeated);
-    const registered = this.#members.filter((member) => member.wanted()).map(register);
+    const registered = this.members.filter((member) => member.wanted()).map(register);
     const call = (rooms: object[]): Promise<Grant> =>
       socket.call(extend(request, { op: 'join', rooms }), { accept }).catch((error: unknown) => {
         if (hasCode(error, 'invalid_request') && error.problem?.field === 'op') return socket.call(request, { accept }); // an older cluster

@@ -313,7 +313,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
     for (const child of waiting) {
       child.#registering = this.#registering;
       child.#due = undefined;
-      join.add({ suffix: `.${++this.#lastChild}`, desired: child.#desired, wanted: () => !child.#closed, accept: (grant) => child.#accept(grant) });
+      join.members.push({ suffix: `.${++this.#lastChild}`, desired: child.#desired, wanted: () => !child.#closed, accept: (grant) => child.#accept(grant) });
     }
     return waiting;
   }

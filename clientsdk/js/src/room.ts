@@ -37,9 +37,10 @@ export interface Host {
   watches: RoomWatches;
   /** A ticket's owner is known before the first response or event. */
   client: { owner: string | undefined; send(to: Recipient, body: unknown, options?: SendOptions): Promise<Sent> };
-  /** Called when a room may have become current. */
-  onProgress(): void;
-  onClose(room: Room): void;
+  /** The rooms that `join` and `observe` have opened. */
+  open: Set<Room>;
+  /** Called when a room may have become current, or has closed. */
+  onProgress: () => void;
 }
 
 /** @internal A device's place in a room, which all joins of that room share. It ends with the last of them. */
@@ -72,8 +73,8 @@ export class Room extends Emitter<RoomEvents> {
   readonly name: string;
   /** @internal Resolves when the client is a member, and sees itself in the room. */
   readonly joined: Promise<void>;
-  /** @internal The caller of join has not had the chance to add listeners yet. */
-  pending = false;
+  /** @internal Its messages wait, because the application has not had the chance to add listeners yet. */
+  pending = true;
 
   #host: Host;
   #membership: Membership | undefined; // none for an observer
@@ -118,11 +119,6 @@ export class Room extends Emitter<RoomEvents> {
   /** @internal The client was in the room, and is not back yet. */
   get restoring(): boolean {
     return this.#ready && !this.#current;
-  }
-
-  /** @internal */
-  get refusal(): Error | undefined {
-    return this.#membership?.lease.refusal;
   }
 
   /** @internal */
@@ -187,6 +183,12 @@ export class Room extends Emitter<RoomEvents> {
     this.close(undefined);
     const lease = this.#membership?.lease;
     if (lease?.state === 'disconnected') await lease.leave();
+  }
+
+  /** @internal */
+  handOver(): void {
+    this.pending = false;
+    this.#membership?.device.inbox.deliver();
   }
 
   /** @internal */
@@ -276,7 +278,8 @@ export class Room extends Emitter<RoomEvents> {
     this.#joining?.reject(this.#closedError());
     const failure = hasCode(reason, 'closed') ? undefined : reason;
     if (failure) this.emit('change', this.people);
-    this.#host.onClose(this);
+    this.#host.open.delete(this);
+    this.#host.onProgress();
     this.emit('closed', failure);
   }
 }

@@ -10,7 +10,7 @@ export class Window {
   protected limit: number;
   protected inFlight = 0;
   #latency = 0; // a moving average, in ms
-  #waiting = new Set<() => void>();
+  #waiting: Set<() => void> | undefined;
 
   constructor(limit: number) {
     this.limit = limit;
@@ -35,7 +35,7 @@ export class Window {
 
   /** Calls resume once, when there is free space and the earlier callers have had their turn. */
   whenFree(resume: () => void): void {
-    this.#waiting.add(resume);
+    (this.#waiting ??= new Set()).add(resume);
   }
 
   /** Calls send, which must not throw, in its turn. If signal aborts before that, the result never settles. */
@@ -45,7 +45,7 @@ export class Window {
     return new Promise((resolve) => {
       const resume = () => resolve(this.run(weight, send));
       this.whenFree(resume);
-      signal?.addEventListener('abort', () => this.#waiting.delete(resume));
+      signal?.addEventListener('abort', () => this.#waiting?.delete(resume));
     });
   }
 
@@ -53,9 +53,9 @@ export class Window {
   count<T>(weight: number, response: Promise<T>): Promise<T> {
     const release = () => {
       this.inFlight -= weight;
-      for (const resume of this.#waiting) {
+      for (const resume of this.#waiting ?? []) {
         if (this.full) return;
-        this.#waiting.delete(resume);
+        this.#waiting?.delete(resume);
         resume();
       }
     };
