@@ -70,6 +70,7 @@ const farewellTimeout = 2000; // for the last acks and leaves
 const kickPauses = [0, 1100, 2000]; // before each new ticket; one from the second of the kick is refused too
 const reloadTrips = 10; // round trips for the page, its ticket, the handshakes, the device and a join
 const joinWait = 2000; // for how long after connect the messages of initial rooms wait for join
+const maxLeft = 1000;
 const pageSize = 1000;
 const maxUnheard = 100; // messages that wait before those of rooms without a listener are dropped
 
@@ -102,6 +103,7 @@ export class Client extends Emitter<ClientEvents> {
   #leases = new Set<Lease>(); // until they are released
   #locks: Locks | undefined;
   #rooms = new Map<string, Membership>();
+  #left: string[] = []; // the rooms that were left last
   #initial = new Map<string, { room: Room; meta: string; people: boolean; forget(): void }>(); // until join takes them over; meta is JSON
   #refusedMeta: Map<string, Meta | undefined> | undefined; // of initial rooms, until the first join
   #cancelJoinWait: (() => void) | undefined;
@@ -395,7 +397,7 @@ export class Client extends Emitter<ClientEvents> {
   async #registerDevice(calledAt: number): Promise<void> {
     const { id, owner, meta, ttl, grace = Math.max(minGrace, Math.min(reloadTrips * this.#session.roundTrip, 20_000)), status } = this.#settings;
     const spec = { id, owner, meta, ttl_ms: ttl, leave_on_close_ms: grace };
-    const device = (this.#device = new Lease(this.#session, spec, { route: (room, waiting) => this.#handlersFor(room, waiting) }));
+    const device = (this.#device = new Lease(this.#session, spec, { route: this.#handlersFor.bind(this) }));
     device.inbox.onDrop = (name) => this.#joinsOf(name).forEach((room) => room.miss('dropped'));
     device.inbox.missingListener = (name) => this.#missingListener(name);
     device.on('state', this.#host.onProgress);
@@ -470,6 +472,7 @@ export class Client extends Emitter<ClientEvents> {
     lease.on('state', () => membership.joins.forEach((room) => room.onCurrent()));
     lease.on('closed', (reason) => {
       this.#rooms.delete(name);
+      if (this.#left.push(name) > maxLeft) this.#left.shift();
       for (const room of membership.joins) room.close(reason);
     });
     return membership;
@@ -488,14 +491,14 @@ export class Client extends Emitter<ClientEvents> {
     return [...(this.#rooms.get(name)?.joins ?? [])];
   }
 
-  #handlersFor(name: string | undefined, waiting: number): Listener<Message>[] | undefined {
+  #handlersFor(name: string | undefined, waiting: number, strict: boolean): Listener<Message>[] | undefined {
     const joins = this.#joinsOf(name);
-    const crowded = name !== undefined && waiting > maxUnheard;
+    const crowded = name !== undefined && !strict && waiting > maxUnheard; // a page that only shows people must not fill its mailbox
     if (joins.some((room) => room.pending && !(crowded && this.#initial.has(room.name)))) return undefined;
 
     const handlers = [...joins.flatMap((room) => room.listeners('message')), ...this.listeners('message')];
-    // A room that was left must not block the mailbox. A page that only shows who is in a room must not fill it, or the namespace's quota.
-    const drop = crowded || (name !== undefined && joins.length === 0);
+    // A room that was left must not block the mailbox. One that an earlier client with this id has joined may be joined again.
+    const drop = crowded || (name !== undefined && joins.length === 0 && (!strict || this.#left.includes(name)));
     return handlers.length > 0 || drop ? handlers : undefined;
   }
 

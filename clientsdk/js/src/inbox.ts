@@ -19,7 +19,7 @@ export interface Message {
 }
 
 /** Returns the handlers of a message, none to drop it, or undefined if it has to wait for one. `waiting` counts the unhandled messages. */
-export type Router = (room: string | undefined, waiting: number) => Listener<Message>[] | undefined;
+export type Router = (room: string | undefined, waiting: number, strict: boolean) => Listener<Message>[] | undefined;
 
 type Delivery = Mail & { age: () => number };
 
@@ -98,8 +98,7 @@ export class Inbox {
   #next(): [Delivery, Listener<Message>[]] | undefined {
     const unheard = new Set<string | undefined>();
     for (const mail of this.#waiting.values()) {
-      const waiting = mail === this.#blocker ? 0 : this.#waiting.size; // a strict message never gives way to others
-      const handlers = unheard.has(mail.service) ? undefined : this.#route(mail.service, waiting);
+      const handlers = unheard.has(mail.service) ? undefined : this.#route(mail.service, this.#waiting.size, mail === this.#blocker);
       if (handlers) return [mail, handlers];
       unheard.add(mail.service);
     }
@@ -150,7 +149,7 @@ export class Inbox {
 
   #isUnheard(mail: Delivery): boolean {
     const handled = !this.#waiting.has(mail.id) || (this.busy && this.#current === mail.id);
-    return !this.#closed && !handled && !hasExpired(mail) && !this.#route(mail.service, 0);
+    return !this.#closed && !handled && !hasExpired(mail) && !this.#route(mail.service, this.#waiting.size, true);
   }
 
   async #handle(mail: Delivery, handlers: Listener<Message>[]): Promise<void> {

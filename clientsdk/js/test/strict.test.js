@@ -81,6 +81,20 @@ describe('a strict message without a listener', { concurrency: true }, () => {
     await becomes(() => got, ['saved']);
   });
 
+  test('waits for the join of a restarted client with the same id', async (t) => {
+    const { app, sendStrict } = await world(t);
+    const start = () => client(t, node.url, { ns: app.ns, owner: 'kiosk', id: 'kiosk', grace: 60_000 });
+    const first = await start();
+    await first.join('doc');
+    await first.close();
+    const sent = await sendStrict({ room: 'doc' });
+
+    const second = await start();
+    await expectReport(second, sent, 'client.on');
+    const got = bodies(await second.join('doc'));
+    await becomes(() => got, ['saved']);
+  });
+
   test('is not dropped behind 100 others', async (t) => {
     const { ann, backend, sendStrict } = await world(t);
     await ann.join('doc');
