@@ -8,6 +8,7 @@ interface OS {
 export interface AsyncStorage<T> {
   getStore(): T | undefined;
   run<R>(store: T, f: () => R): R;
+  disable(): void;
 }
 
 interface UDPSocket {

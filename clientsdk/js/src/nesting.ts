@@ -7,7 +7,7 @@ interface Slot {
   limit: number;
 }
 
-const occupied = new WeakSet<Slot>(); // while their functions run: a timer keeps its context for longer
+const occupied = new Set<Slot>(); // while their functions run: a timer keeps its context for longer
 let storage: AsyncStorage<Slot[]> | undefined;
 const enclosing = () => storage?.getStore()?.filter((slot) => occupied.has(slot)) ?? [];
 
@@ -19,6 +19,7 @@ export async function occupy<T>(slot: Slot, run: () => T): Promise<Awaited<T>> {
     return await (storage ? storage.run([...enclosing(), slot], run) : run());
   } finally {
     occupied.delete(slot);
+    if (occupied.size === 0) storage?.disable(); // until Node.js 24, it slows down every promise of the process
   }
 }
 

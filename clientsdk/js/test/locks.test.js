@@ -146,6 +146,21 @@ describe('lead', { concurrency: 6 }, () => {
     assert.equal(await (await first).next, 7);
   });
 
+  test('tracks the promises of the process only while a function runs', async (t) => {
+    const program = `import { executionAsyncId } from 'node:async_hooks'; import { connectFromEnv } from '@rollcall/client/node';
+      const client = await connectFromEnv();
+      const nested = () => client.lead('job', async () => (await client.lead('other', () => {}), client.lead('job', () => {}))).catch(({ code }) => code);
+      const codes = [await nested(), await nested()];
+      await client.close();
+      await new Promise(setImmediate);
+      const before = executionAsyncId(); // a tracked promise has its own
+      await null;
+      process.exitCode = codes.join() === 'locked,locked' && executionAsyncId() === before ? 0 : 3;`;
+    const child = startProgram(process.execPath, ['--input-type=module', '-e', program], { ROLLCALL_ADDR: node.url, ROLLCALL_NS: namespace() });
+    t.after(() => child.kill('SIGKILL'));
+    assert.deepEqual(await once(child, 'exit'), [0, null]);
+  });
+
   test('refuses bad arguments and tickets', async (t) => {
     const { me } = await setUp(t);
     for (const args of [['', never], ['job'], ['job', never, { health: true }], ['job', never, { min_hold: 1 }]]) await assert.rejects(me.lead(...args), TypeError);

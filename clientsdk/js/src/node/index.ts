@@ -25,7 +25,7 @@ export interface NodeOptions extends Pick<ConnectOptions, 'ns' | 'token' | 'time
 export interface NodeClient extends Client {
   /** Sends a request to the HTTP API, with failover. It never repeats a request that could take effect twice. */
   request<T = unknown>(method: string, path: string, options?: RequestOptions): Promise<Response<T>>;
-  /** Listens and registers. At SIGTERM or SIGINT it drains, finishes the requests, leaves and resolves. A failed start counts as a death, and rejects. */
+  /** Listens and registers. At SIGTERM or SIGINT it drains, finishes the requests, leaves and resolves; the program must then exit. A failed start counts as a death, and rejects. */
   serve(registration: Registration, server: ServerSource, options?: ServeOptions): Promise<void>;
 }
 
