@@ -194,10 +194,10 @@ func (l *Lock) Remaining() time.Duration {
 // see [LockHealth] for work that may hang.
 //
 // Release returns nil if the lock was lost or released before. After an error, the client keeps
-// trying in the background, as for [Lease.Leave]. A deferred Release also reports a panic as Leave
-// does, except with [LockPerRequest].
+// trying in the background, as for [Lease.Leave].
+//
+// Release reports no failure, even during a panic, because a caller may recover it. [Client.Lead] does.
 func (l *Lock) Release(ctx context.Context) error {
-	l.lease.notePanic() // here, because another goroutine may have to wait for the minimum hold
 	if !l.finishWork(ctx) {
 		return fmt.Errorf("release lock %s after its minimum hold: %w", l.name, context.Cause(ctx))
 	}

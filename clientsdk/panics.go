@@ -57,10 +57,10 @@ func panicSince(atStart string) string {
 }
 
 // notePanic makes the lease end as failed if its caller is panicking. It keeps an earlier reason. A
-// per-request lock is exempt, as in the other clients: its server most likely recovers.
+// lock is exempt: task queues take one for each task, and recover.
 func (l *Lease) notePanic() {
 	reason := panicSince(l.panicAtStart)
-	if reason == "" || l.lock.perRequest {
+	if reason == "" || l.lock.name != "" {
 		return
 	}
 

@@ -28,7 +28,7 @@ func wantEnd(t *testing.T, c *clientsdk.Client, id, reason string) {
 	}
 }
 
-func TestADeferredReleaseReportsAPanic(t *testing.T) {
+func TestADeferredLeaveReportsAPanic(t *testing.T) {
 	const site = `^panic in rollcalltest_test\.crash \(sdkpanic_test\.go:\d+\)$`
 	c, ctx := rollcalltest.New(t).Client(), context.Background()
 
@@ -60,14 +60,14 @@ func TestADeferredReleaseReportsAPanic(t *testing.T) {
 			defer child.Leave(ctx)
 			crash()
 		}, site},
-		"a lock":             {func() { defer acquire().Release(ctx); crash() }, site},
+		"a lock":             {func() { defer acquire().Release(ctx); crash() }, ""},
 		"an explicit reason": {func() { defer register().LeaveFailed(ctx, "mine"); crash() }, "^mine$"},
 		"a lock per request": {func() { defer acquire(clientsdk.LockPerRequest()).Release(ctx); crash() }, ""},
 		"in an HTTP handler": {func() {
-			http.HandlerFunc(func(http.ResponseWriter, *http.Request) { defer acquire().Release(ctx); crash() }).ServeHTTP(nil, nil)
+			http.HandlerFunc(func(http.ResponseWriter, *http.Request) { defer register().Leave(ctx); crash() }).ServeHTTP(nil, nil)
 		}, ""},
-		"a lock for the cleanup": {func() {
-			defer func() { acquire().Release(ctx) }()
+		"a lease for the cleanup": {func() {
+			defer func() { register().Leave(ctx) }()
 			crash()
 		}, ""},
 	} {
@@ -94,7 +94,7 @@ func TestARecoveredPanicOrGoexitIsNoFailure(t *testing.T) {
 	}
 }
 
-func TestAPanicIsReportedAfterTheMinimumHold(t *testing.T) {
+func TestAPanicDuringTheMinimumHoldIsNoFailure(t *testing.T) {
 	s := rollcalltest.New(t)
 	c := s.Client()
 	lock := mustAcquire(t, c, clientsdk.LockMinHold(time.Hour))
@@ -107,5 +107,5 @@ func TestAPanicIsReportedAfterTheMinimumHold(t *testing.T) {
 		crash()
 	}()
 	c.Close()
-	wantEnd(t, s.Client(), lock.ID(), "^panic in ")
+	wantEnd(t, s.Client(), lock.ID(), "")
 }
