@@ -25,7 +25,7 @@
 // # Register a service, and stop without failing a request
 //
 // [Client.Serve] keeps a lease while an HTTP server runs. At SIGTERM it drains, waits for load
-// balancers and running requests, and leaves.
+// balancers and running requests, and leaves. The program must then exit.
 //
 //	err := client.Serve(ctx, clientsdk.Registration{Service: "web"}, &http.Server{Addr: ":8080", Handler: handler})
 //

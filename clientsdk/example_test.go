@@ -27,12 +27,14 @@ func Example() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	defer client.Close()
 
 	server := &http.Server{Addr: ":8080", Handler: handler}
-	if err := client.Serve(context.Background(), clientsdk.Registration{Service: "web"}, server); err != nil {
+	err = client.Serve(context.Background(), clientsdk.Registration{Service: "web"}, server)
+	client.Close()
+	if err != nil {
 		log.Fatal(err)
 	}
+	os.Exit(0) // also in a goroutine: Serve has taken the signal that would end the process
 }
 
 func ExampleClient_Register() {

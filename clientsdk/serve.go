@@ -53,6 +53,9 @@ func ServeShutdownTimeout(d time.Duration) ServeOption {
 // signal skips the 5 s, and a third aborts the requests. Like [http.Server.Shutdown], it does not wait
 // for hijacked connections such as WebSockets: close them in [http.Server.RegisterOnShutdown].
 //
+// Serve takes these signals, and never ends the process. So the program must exit after Serve has
+// returned, also if it calls Serve in a goroutine.
+//
 // If the server cannot listen or fails, the lease ends as failed, and Serve returns the error. If the
 // cluster refuses the lease, or it is lost for good, Serve stops the server and returns [Lease.Err].
 func (c *Client) Serve(ctx context.Context, reg Registration, server *http.Server, options ...ServeOption) error {
