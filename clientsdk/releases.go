@@ -142,11 +142,19 @@ func (c *Client) releasePending(endpoints *rotation) {
 	ctx, stop := c.contextPastClose(context.Background(), closeGrace)
 	defer stop()
 
+	outage := c.outageKey()
+	defer outages.Delete(outage)
+
+	var pause time.Duration
 	for failures := 0; ; {
 		closed := c.base.Err() != nil
 		size := releaseBatch
 		probing := failures > 0 && !closed
 		if probing {
+			if !takeTurn(outage, pause) {
+				backoff.Sleep(c.base, pause)
+				continue
+			}
 			size = 1
 		}
 		batch, ttl := c.releases.take(size)
@@ -158,6 +166,7 @@ func (c *Client) releasePending(endpoints *rotation) {
 		}
 
 		failed, err := c.tryReleases(ctx, batch, max(ttl/3, time.Second))
+		noteOutage(outage, err)
 		progress := len(failed) < len(batch)
 		if closed && !progress {
 			stop() // the remaining batches fail without a request
@@ -175,7 +184,7 @@ func (c *Client) releasePending(endpoints *rotation) {
 			continue
 		}
 		failures++
-		pause := min(giveBackRetry.pauseBefore(failures), ttl/8)
+		pause = min(giveBackRetry.pauseBefore(failures), ttl/8)
 		backoff.Sleep(c.base, max(pause, min(RetryAfter(err), ttl/4)))
 	}
 }
