@@ -176,6 +176,24 @@ def test_child_can_be_terminated_right_after_its_fork(options):
     """)
 
 
+def test_setting_turns_all_hooks_off(monkeypatch):
+    monkeypatch.setenv("ROLLCALL_PYTHON_HOOKS", "0")
+    source = """
+        import multiprocessing, types
+        def check():
+            signal.signal = sys.modules["_signal"].signal = signal.set_wakeup_fd = None
+            with client.register(service="a"), client.lock("a", min_hold=0.05):
+                print(type(sys.exit) is type(os._exit) is types.BuiltinFunctionType)
+            print(sys.version_info < (3, 12) or not any(map(sys.monitoring.get_tool, range(6))))
+            try:
+                client.register(drain_wait=5)
+            except RuntimeError as error:
+                print("rollcall run" in str(error))
+        multiprocessing.get_context("fork").Process(target=check).start()
+    """
+    assert python(source) == ["True"] * 3
+
+
 HOLD = "with client.lock('a', min_hold=500): "
 HANDLER = "signal.signal(signal.SIGTERM, lambda number, frame: sys.exit())\n"
 AIO_HOLD = f"async def main():\n async with rollcall.aio.Client() as client, {HOLD[5:]}pass\nasyncio.run(main())"

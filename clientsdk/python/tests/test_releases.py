@@ -1,6 +1,8 @@
 """Releases during an outage."""
 
 import asyncio
+import contextlib
+import socket
 import time
 
 import pytest
@@ -21,7 +23,7 @@ def impatient(monkeypatch):
 
 
 def backlog(client):
-    return next((each for (_, cluster), each in _backlog._backlogs.copy().items() if cluster is client._core), None)
+    return _backlog._backlogs.get(_backlog._key_of(client._core))
 
 
 def await_waiting(client, count):
@@ -100,8 +102,12 @@ def test_release_is_given_up(proxy, proxied, skip_time, caplog, closed, age):
     eventually(lambda: "is not released" in caplog.text and not backlog(proxied))
 
 
-def test_many_releases_share_their_retries(proxy, proxied, api):
-    leases = [proxied.register() for _ in range(50)]
+@pytest.mark.parametrize("clients", [1, 50])
+def test_many_releases_share_their_retries(proxy, proxied, api, request, clients):
+    stack = contextlib.ExitStack()
+    request.addfinalizer(stack.close)
+    users = [stack.enter_context(rollcall.Client(proxy.address)) for _ in range(clients)]
+    leases = [users[n % clients].register() for n in range(50)]
     proxy.faults[""] = Exchange.drop
     for lease in leases:
         lease.leave()
@@ -113,6 +119,16 @@ def test_many_releases_share_their_retries(proxy, proxied, api):
 
     proxy.faults.clear()
     eventually(lambda: not api("alive")["alive"])
+
+
+def test_registration_that_never_left_needs_no_release():
+    with socket.socket() as refusing:
+        refusing.bind(("127.0.0.1", 0))
+        with rollcall.Client(f"127.0.0.1:{refusing.getsockname()[1]}") as client:
+            with pytest.raises(rollcall.UnavailableError):
+                client.register(wait=0.2)
+            eventually(lambda: all(keeper.cluster is not client._core for keeper in _keeper.keepers.copy()))
+            assert not backlog(client)
 
 
 def test_failed_calls_crowd_out_no_release(proxy, proxied, api, monkeypatch, caplog):

@@ -21,10 +21,12 @@ BATCH = 32  # releases in flight once the cluster responds
 FAIL_AFTER = 0.05  # long enough to ask each node that refuses at once
 
 Send = Callable[[Request], Coro[Reply]]
+_Key = tuple[int, frozenset[str]]  # the process, because a forked child sends none of its parent's, and the nodes
 
 
 @dataclass(eq=False)
 class _Release:
+    cluster: Cluster  # of the client that has made it
     work: Callable[[Send], Coro[None]]
     ttl: float
     timeout: float
@@ -35,10 +37,10 @@ class _Release:
 
 
 class _Backlog:
-    """The waiting releases of one client. While they fail, only one at a time is tried."""
+    """The waiting releases of all clients that use the same nodes. While they fail, only one at a time is tried."""
 
-    def __init__(self, cluster: Cluster) -> None:
-        self._cluster, self._key = cluster, (os.getpid(), cluster)
+    def __init__(self, key: _Key) -> None:
+        self._key = key
         self._waiting: list[_Release] = []
         self._counts = {True: 0, False: 0}  # by `granted`
         self._pause = MAX_PAUSE
@@ -74,14 +76,15 @@ class _Backlog:
 
     async def _retry(self, release: _Release) -> None:
         try:
-            if await _try(self._cluster, release, lambda delay: min(delay, self._pause)):
+            if await _try(release, lambda delay: min(delay, self._pause)):
                 self._finish(release, None)
         except Exception as error:
             self._finish(release, error)
 
     def _drop_old(self) -> None:
+        at = now()
         for release in self._waiting:
-            if now() - release.began > (release.timeout if self._cluster.closed else MAX_AGE):
+            if at - release.began > (release.timeout if release.cluster.closed else MAX_AGE):
                 self._finish(release, release.error)
         self._waiting = [release for release in self._waiting if not release.done.done()]
 
@@ -93,20 +96,24 @@ class _Backlog:
             release.done.set_result(None)
 
 
-_backlogs: dict[tuple[int, Cluster], _Backlog] = {}  # by process, because a forked child sends none of its parent's
+_backlogs: dict[_Key, _Backlog] = {}
 
 
-async def _try(cluster: Cluster, release: _Release, shorten: Callable[[float], float]) -> bool:
+def _key_of(cluster: Cluster) -> _Key:
+    return os.getpid(), frozenset(endpoint.name + endpoint.path for endpoint in cluster.endpoints)
+
+
+async def _try(release: _Release, shorten: Callable[[float], float]) -> bool:
     """Return False after an error that may pass."""
 
     async def send(request: Request) -> Reply:
         request.shorten, request.kind = shorten, Kind.RELEASE
-        return await cluster.send(request, release.timeout, FAIL_AFTER)
+        return await release.cluster.send(request, release.timeout, FAIL_AFTER)
 
     try:
         await release.work(send)
     except RollcallError as error:
-        if not cluster.may_pass(error):
+        if not release.cluster.may_pass(error):
             raise
         release.error = error.with_traceback(None)
         return False
@@ -118,11 +125,12 @@ async def deliver(cluster: Cluster, work: Callable[[Send], Coro[None]], ttl: flo
 
     `granted` is false if the result of the registration is unknown, so that there may be no lease.
     """
-    release = _Release(work, ttl, max(ttl, TRY_TIMEOUT, cluster.timeout), granted, now())
-    if await _try(cluster, release, float):
+    release = _Release(cluster, work, ttl, max(ttl, TRY_TIMEOUT, cluster.timeout), granted, now())
+    if await _try(release, float):
         return
 
-    backlog = _backlogs.get((os.getpid(), cluster)) or _Backlog(cluster)
+    key = _key_of(cluster)
+    backlog = _backlogs.get(key) or _Backlog(key)
     if not backlog.add(release):
         raise RollcallError(f"too many releases wait for the cluster ({release.error})", "overloaded")
     await release.done

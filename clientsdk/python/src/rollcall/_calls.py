@@ -10,10 +10,11 @@ from typing import Any, Literal, NamedTuple
 
 from ._cluster import Cluster, Request, escape, given, millis
 from ._engine import now
-from ._errors import LockedError, RollcallError, failure_of, failure_query, log
+from ._errors import LockedError, RollcallError, describe, failure_query, log
 from ._lanes import Kind
 from ._lockname import lock_key
 from ._records import Instance, instance_of
+from ._stops import is_error
 
 PAGE = 1000
 HEARTBEAT_EVERY = 10.0
@@ -194,10 +195,11 @@ class Job:
         if run.pid != os.getpid():
             return
         interrupted = None if isinstance(raised, Exception | SystemExit | None) else type(raised).__name__
+        failure = describe(raised) if raised is not None and is_error(raised) else interrupted  # even after a stop
         wait = max(RESULT_WAIT, self.cluster.timeout) if self.heartbeat and not interrupted else None
         try:
             body = {"id": run.id, "duration_ms": millis(now() - run.started)}
-            await self._report(body, failure_of(raised) or interrupted, wait)
+            await self._report(body, failure, wait)
         except RollcallError as error:
             log.warning("the end of job %s is not recorded: %s", self._job, error)
 

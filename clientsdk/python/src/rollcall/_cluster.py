@@ -59,6 +59,7 @@ class Request:
     queue_limit: float = math.inf  # with `yields`, its timeout if it has to wait behind a download
     kind: Kind = Kind.CALL
     before_try: Callable[[], object] = lambda: None  # called when a try has left its queue
+    before_write: Callable[[], object] = lambda: None  # called when a try has got its connection
 
     @property
     def lane(self) -> Kind:
@@ -339,6 +340,7 @@ class Cluster:
             raise UnavailableError(f"{endpoint.name}: no response to earlier requests", "unreachable")
 
         request.before_try()
+        slot.before_write = request.before_write
         waited = queued or (not again and now() > began + NOTICEABLE_LAG)
         if (again or waited) and request.ttl and request.body:
             if (left := began + request.ttl - now()) <= 0 and waited:

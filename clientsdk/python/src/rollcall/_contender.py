@@ -12,10 +12,10 @@ from typing import Any
 
 from ._cluster import Cluster, Request, check_seconds
 from ._engine import first, jitter, now
-from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, failure_of, log
-from ._exits import is_interruption
+from ._errors import LeaseLostError, LockedError, LockLostError, RollcallError, log
 from ._keeper import LEAVE_WAIT, Health, Keeper, keepers
 from ._lockname import lock_key
+from ._stops import failure_of, is_interruption
 from ._waiters import waiters_of
 
 MIN_JOIN_WAIT = 2.0  # a shorter wait for the lock still leaves this long to reach the cluster

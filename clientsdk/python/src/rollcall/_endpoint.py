@@ -144,6 +144,7 @@ class Endpoint:
         connection.progress = progress
         slot.note_connected(connection)
         try:
+            slot.before_write()
             return (response := await connection.exchange(request))
         finally:
             if response:  # a quick one shows that the link has recovered

@@ -46,13 +46,6 @@ def describe(error: BaseException) -> str:
     return "".join(traceback.format_exception_only(error)).strip()
 
 
-def failure_of(error: BaseException | None) -> str | None:
-    """Describe the exception that ended a block. Ctrl-C, cancellation and exit(0) are no failures."""
-    if isinstance(error, Exception) or (isinstance(error, SystemExit) and error.code):
-        return describe(error)
-    return None
-
-
 def fit_reason(text: str) -> str:
     """Return as much of the text as a node accepts as a reason."""
     return re.sub(r"[\x00-\x1f\x7f-\x9f]", " ", text).encode(errors="ignore")[:256].decode(errors="ignore")

@@ -1,37 +1,37 @@
 """Finds out whether the process is ending with a failure.
 
 Python tells exit handlers of an unhandled exception, but not of a SystemExit. Since 3.12, sys.monitoring shows
-one that leaves the program. Before that, only a wrapper around sys.exit can see it.
+one that leaves the program. Before that, only a wrapper around sys.exit can see it. `_stops` has the rule.
 """
 
 import asyncio
 import contextlib
 import dis
 import functools
-import inspect
 import itertools
 import os
 import signal
 import sys
 import threading
-import traceback
 import weakref
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from types import FrameType
 from typing import NoReturn
 
-from ._errors import describe, failure_of
+from ._errors import describe
+from ._stops import is_stop
 
-_STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
-_STOPPED = [128 + number for number in _STOP_SIGNALS]  # by convention, the status after a request to stop
+HOOKS = os.getenv("ROLLCALL_PYTHON_HOOKS") != "0"  # whether the client may install anything in the process
+
 _FREE_TOOLS = (4, 3)  # the ids of sys.monitoring that are not reserved
 
-_status: object = None  # of the SystemExit that ends the program
+_status: object = None  # of the SystemExit that ends the program, unless that is a stop
+_stopped_child = 0  # the pid of this child of multiprocessing, if a stop has ended its work
 _sys_exit = sys.exit
 
 
 def _failure_of_status(status: object) -> str | None:
-    if status is None or status in (0, *_STOPPED):
+    if status is None or status == 0 or _stopped_child == os.getpid():
         return None
     return f"exit code {int(status)}" if isinstance(status, int) else f"exit code 1: {status}"
 
@@ -44,11 +44,11 @@ def exit_failure() -> str | None:
     for call in list(_ExitCall.alive):
         call.note_if_uncaught()
 
-    # Any other exception that ends a program is a crash, also one outside Exception, such as gunicorn's HaltServer.
+    # An exception outside Exception is an error too once it ends the program, as gunicorn's HaltServer does.
     uncaught = getattr(sys, "last_value", None)
-    if uncaught is not None and not isinstance(uncaught, (KeyboardInterrupt, asyncio.CancelledError, SystemExit)):
-        return describe(uncaught)
-    return failure_of(uncaught) or _failure_of_status(_status)
+    if uncaught is None or isinstance(uncaught, asyncio.CancelledError | SystemExit):
+        return _failure_of_status(_status)
+    return None if is_stop(uncaught) else describe(uncaught)
 
 
 @contextlib.contextmanager
@@ -66,32 +66,6 @@ def ignoring_children() -> Iterator[None]:
         signal.signal(number, handler)
 
 
-def _handled_signal(frames: Iterable[FrameType]) -> object:
-    """Return the signal whose handler is among the frames, which are ordered from the outermost, or None.
-
-    A handler is called with the signal and the frame that it interrupts.
-    """
-    for outer, inner in itertools.pairwise(frames):
-        names, rest, _, values = inspect.getargvalues(inner)
-        more = values.get(rest or "")
-        arguments = [*map(values.get, names), *(more if isinstance(more, tuple) else ())]
-        for number, frame in itertools.pairwise(arguments):
-            if frame is outer and isinstance(number, int):
-                return number
-    return None
-
-
-def _signal_of(error: BaseException) -> object:
-    return _handled_signal(frame for frame, _ in traceback.walk_tb(error.__traceback__))
-
-
-def is_interruption(raised: BaseException | None) -> bool:
-    """Report whether a block was ended from outside: by Ctrl-C, a cancellation, or sys.exit in a signal handler."""
-    if isinstance(raised, SystemExit):
-        return _signal_of(raised) is not None
-    return raised is not None and not isinstance(raised, Exception)
-
-
 def main_stack() -> list[FrameType]:
     """Return the frames of the main thread, the outermost last."""
     # With this function's own frame, the list would be part of a cycle, and keep all frames alive.
@@ -107,11 +81,20 @@ def main_stack() -> list[FrameType]:
 def watch_system_exit() -> None:
     """Begin to watch with sys.monitoring, which calls back only when an exception leaves a function."""
     if sys.version_info >= (3, 12):
-        # `kind` is bound here, because the callback still runs while the interpreter clears its modules.
-        def unwinds(code: object, offset: int, error: BaseException, kind: type[SystemExit] = SystemExit) -> None:
+        # The defaults are bound here, because the callback still runs while the interpreter clears its modules.
+        def unwinds(
+            code: object,
+            offset: int,
+            error: BaseException,
+            kind: type[SystemExit] = SystemExit,
+            get_frame: Callable[[int], FrameType] = sys._getframe,
+        ) -> None:
             global _status
-            if isinstance(error, kind) and not sys._getframe(1).f_back and in_main_thread():
-                _status = None if _signal_of(error) in _STOP_SIGNALS else error.code
+            if caller := get_frame(1).f_back:
+                if caller.f_code.co_qualname == "BaseProcess._bootstrap":
+                    _note_end_of_child(error)
+            elif isinstance(error, kind) and in_main_thread():
+                _status = None if is_stop(error) else error.code
 
         for tool in _FREE_TOOLS:
             with contextlib.suppress(ValueError):  # another library has it
@@ -153,12 +136,15 @@ def _passed_on(frame: FrameType, call: int) -> bool:
 
 
 def _noting_exit(status: str | int | None = None, /) -> NoReturn:
-    if status and in_main_thread() and _handled_signal(reversed(main_stack()[1:])) not in _STOP_SIGNALS:
-        _call = _ExitCall(status, main_stack()[1:])  # without this frame, or it would be part of a cycle
-    _sys_exit(status)
+    try:
+        _sys_exit(status)
+    except SystemExit as error:
+        if status and in_main_thread() and not is_stop(error, main_stack()[:0:-1]):
+            _call = _ExitCall(status, main_stack()[1:])  # without this frame, or it would be part of a cycle
+        raise
 
 
-if sys.version_info < (3, 12):  # at import, because sys.exit(main()) looks the function up before main runs
+if sys.version_info < (3, 12) and HOOKS:  # at import, because sys.exit(main()) looks the function up before main runs
     sys.exit = functools.partial(_noting_exit)  # like a built-in function, a partial never becomes a method
     vars(sys.exit).update(__name__="exit", __doc__=_sys_exit.__doc__)
 
@@ -175,12 +161,32 @@ def ends_multiprocessing_child(frame: FrameType | None) -> bool:
     return module in ("multiprocessing.popen_fork", "multiprocessing.forkserver")
 
 
+def _note_end_of_child(error: BaseException | None) -> None:
+    """multiprocessing turns the exception that ends a child's work into a bare exit code, which is 1 after Ctrl-C."""
+    global _stopped_child
+    if is_stop(error):
+        _stopped_child = os.getpid()
+
+
+def _watch_end_of_child(_: object = None) -> None:
+    """Before Python 3.12, a child runs its finalizers while that exception is in flight."""
+    from multiprocessing import util
+
+    util.Finalize(None, lambda: _note_end_of_child(sys.exc_info()[1]), exitpriority=0)
+
+
 @functools.cache
 def before_child_exit(handler: Callable[[str | None], None]) -> None:
     """Pass the failure of a forked child of multiprocessing, or None, to the handler.
 
     Such a child ends with os._exit, and no hook of multiprocessing gets its exit code.
     """
+    if sys.version_info < (3, 12):
+        from multiprocessing import util
+
+        _watch_end_of_child()
+        util.register_after_fork(_watch_end_of_child, _watch_end_of_child)  # a new child drops its finalizers
+
     os_exit = os._exit
 
     def exit(status: int) -> NoReturn:

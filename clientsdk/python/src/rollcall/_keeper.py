@@ -19,8 +19,9 @@ from ._calls import listed
 from ._cluster import LAST_RESPONSE_WAIT, TRY_TIMEOUT, Cluster, Reply, Request, check_seconds, escape, given, millis
 from ._endpoint import parse_ip
 from ._engine import Notifier, Owners, engine, finish_forks, first, jitter, joined, now, run
-from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_of, failure_query, log
+from ._errors import LeaseLostError, RollcallError, UnavailableError, end_cause, failure_query, log
 from ._exits import (
+    HOOKS,
     before_child_exit,
     ends_multiprocessing_child,
     exit_failure,
@@ -30,8 +31,9 @@ from ._exits import (
 )
 from ._intake import intake_of
 from ._lanes import MAX_ACTIVE, Kind
-from ._servers import at_celery_exit, find_server, require_background, uwsgi_lacks
+from ._servers import at_celery_exit, celery_stopping, find_server, require_background, uwsgi_lacks
 from ._settler import Settler
+from ._stops import failure_of, is_stop
 
 if TYPE_CHECKING:
     from ._base import BaseLease
@@ -124,6 +126,7 @@ class Keeper:
         self._exclusive, self._pid, self._seq = exclusive, os.getpid(), 0
         self._key = ""  # of a registration whose result is unknown
         self._key_sent = math.inf  # when its first try left the client's queue
+        self._key_written = False  # a try has got a connection, so the cluster may have it
         self._got_turn = -math.inf  # when it left the intake
         self._backlogged = False  # the client's other calls took most of the caller's wait
         self._draining, self._drained_epoch = False, 0
@@ -179,9 +182,10 @@ class Keeper:
         if not self.caller_loop and inspect.iscoroutinefunction(self.health):
             raise TypeError("a health check that is a coroutine needs rollcall.aio")
         self.prepare()
-        watch_system_exit()
-        if in_multiprocessing_child():
-            before_child_exit(leave_all)
+        if HOOKS:
+            watch_system_exit()
+            if in_multiprocessing_child():
+                before_child_exit(leave_all)
 
         lag = engine().take_lag()
         if self.blocks and lag >= self.join_wait:  # the cheapest way to fail, which lets the engine catch up
@@ -207,7 +211,8 @@ class Keeper:
             self.cluster.warn("under uWSGI, a lease that outlasts a request needs a setting", settings[0])
         else:
             require_background("a lease")
-        at_celery_exit(_leave_with_celery)
+        if HOOKS:
+            at_celery_exit(_leave_with_celery)
 
     async def guard(self) -> None:
         """Log a loss when it happens, and end a child with its parent."""
@@ -291,7 +296,7 @@ class Keeper:
         return not self._parent
 
     async def _register(self) -> dict[str, Any]:
-        path, key, self._key_sent = self.path, uuid.uuid4().hex, math.inf
+        path, key, self._key_sent, self._key_written = self.path, uuid.uuid4().hex, math.inf, False
         headers = {"Idempotency-Key": key} | ({"If-None-Match": "*"} if self._exclusive else {})
         continues = self.epoch or None  # the cluster drains the new lease if an operator had drained that one
         if parent := self._parent:
@@ -306,6 +311,7 @@ class Keeper:
                 self._key = key
                 request = Request("PUT", path, "epoch", {}, body, headers, hedge=min(self.ttl / 3, 1))
                 request.yields, request.before_try = not self.margin, self._before_registration
+                request.before_write = self._before_write
                 if self.admitted and self.epoch:  # others already miss this lease
                     request.kind = Kind.RENEWAL
                 grant = (await self._send_registration(request)).data
@@ -340,9 +346,14 @@ class Keeper:
 
     def _before_registration(self) -> None:
         intake_of(self.cluster).leave(self)
-        if self.leaving:  # the release counts on a key that was not sent to stay unused
+        if self.leaving:
             raise asyncio.CancelledError
         self._key_sent = min(self._key_sent, now())  # a retry gets the first try's grant, which is not extended
+
+    def _before_write(self) -> None:
+        if self.leaving:  # the release counts on a key that was not written to stay unused
+            raise asyncio.CancelledError
+        self._key_written = True
 
     async def hold(self, grant: dict[str, Any]) -> None:
         """Renew one epoch until the cluster says that it has ended."""
@@ -516,7 +527,7 @@ class Keeper:
         renewing.cancel()
         await self.settler.flush()
 
-        if self._key_sent == math.inf:
+        if not self._key_written:
             self._key = ""
         if failure is not None and not (self.epoch or self.error or self._parent):
             self._key = self._key or uuid.uuid4().hex  # a program that cannot start has no lease to report that with
@@ -595,13 +606,16 @@ def leave_all(failure: str | None) -> None:
     _close_before_exit(keepers.copy(), failure)
 
 
-@atexit.register
 def _leave_at_exit() -> None:
     if keepers and not ends_multiprocessing_child(sys._getframe().f_back):  # its exit code comes later
         with ignoring_children():
             finish_forks()
             leave_all(exit_failure())
             _warn_of_unreleased(keepers.copy())
+
+
+if HOOKS:
+    atexit.register(_leave_at_exit)
 
 
 def _warn_of_unreleased(remaining: Iterable[Keeper]) -> None:
@@ -612,6 +626,7 @@ def _warn_of_unreleased(remaining: Iterable[Keeper]) -> None:
 
 def _leave_with_celery(sender: object = None, exitcode: object = None, **_: object) -> None:
     if threading.current_thread() is threading.main_thread():  # a worker in another thread does not end the process
-        failed = getattr(sender, "exitcode", exitcode) == 1  # recycling and signals have other codes
+        stopped = celery_stopping() or is_stop(sys.exc_info()[1])  # Ctrl-C gives 1 too, but recycling does not
+        failed = getattr(sender, "exitcode", exitcode) == 1 and not stopped
         leases = (keeper for keeper in keepers.copy() if "lock" not in keeper.body or keeper.leaving)
         _close_before_exit(leases, "the Celery worker has failed" if failed else None)

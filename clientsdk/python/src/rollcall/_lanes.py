@@ -9,6 +9,7 @@ import asyncio
 import enum
 import math
 from collections import OrderedDict
+from collections.abc import Callable
 from typing import NamedTuple
 
 from ._engine import engine, now
@@ -53,6 +54,7 @@ class Slot:
         self.admitted = -math.inf  # when it left the queue
         self.started = False
         self.connection: Connection | None = None
+        self.before_write: Callable[[], object] = lambda: None
         self._since = self._credited = now()  # the node's silence counts from here
 
     @property

@@ -6,7 +6,7 @@ import sys
 from collections.abc import Callable
 from typing import Any
 
-from ._exits import main_stack
+from ._exits import HOOKS, main_stack
 
 # How the main object of a server shows that it has begun to stop. Reading that leaves its signal handlers alone.
 _STOPPING: dict[str, Callable[[Any], object]] = {
@@ -48,15 +48,20 @@ def at_celery_exit(receiver: Callable[..., None]) -> None:
             hook.connect(receiver)
 
 
+def celery_stopping() -> bool:
+    """Report whether a signal has told this Celery worker to stop."""
+    state = sys.modules.get("celery.worker.state")
+    return any(getattr(state, flag, None) is not None for flag in ("should_stop", "should_terminate"))
+
+
 def find_server() -> Callable[[], bool] | None:
     """Return a function that reports whether the server of this process is stopping, or None without a server."""
-    celery = sys.modules.get("celery.worker.state")
-    if not celery and not any(module in sys.modules for module in _STOPPING):
+    if not HOOKS or not any(module in sys.modules for module in (*_STOPPING, "celery.worker.state")):
         return None
     running = [frame.f_locals.get("self") for frame in main_stack() if frame.f_globals.get("__name__") in _STOPPING]
 
     def stopping() -> bool:
-        if any(getattr(celery, flag, None) is not None for flag in ("should_stop", "should_terminate")):
+        if celery_stopping():
             return True
 
         # A gunicorn worker is not on the stack in post_fork, nor is a uvicorn that runs in such a worker.

@@ -4,6 +4,7 @@ Unless the program asks for a `drain_wait`, a handler only stands in for the def
 and then lets the signal kill the process.
 """
 
+import _signal  # type: ignore[import-not-found]
 import asyncio
 import contextlib
 import os
@@ -14,7 +15,7 @@ from collections.abc import Callable, Iterator
 from types import FrameType
 
 from ._engine import Submission, engine
-from ._exits import in_main_thread, in_multiprocessing_child
+from ._exits import HOOKS, in_main_thread, in_multiprocessing_child
 from ._keeper import Keeper, keepers, leave_all
 
 _users = 0  # of `_stand_in`
@@ -26,7 +27,7 @@ def prepare(keeper: Keeper) -> None:
     """Install the handler that a new lease needs, if any. The caller's thread calls this."""
     if keeper.drain_wait:
         _Delay.install()
-    elif "lock" not in keeper.body and not _wakeup and in_multiprocessing_child() and _install():
+    elif "lock" not in keeper.body and in_multiprocessing_child() and _install() and not _wakeup:
         _watch_from_thread()  # a pool stops its workers with SIGTERM, also when all is well
 
 
@@ -42,20 +43,20 @@ def handled(needed: bool) -> Iterator[None]:
 
 
 def _is_installed() -> bool:
-    return signal.getsignal(signal.SIGTERM) is _stand_in
+    return _signal.getsignal(signal.SIGTERM) is _stand_in
 
 
 def _install() -> bool:
     global _users
-    if sys.platform == "win32":  # terminating a process there runs no handler
+    if sys.platform == "win32" or not HOOKS:  # terminating a process on Windows runs no handler
         return False
 
     kills = signal.getsignal(signal.SIGTERM) is signal.SIG_DFL and os.getpid() != 1  # init ignores the signal
-    if not (kills or _is_installed()) or "uwsgi" in sys.modules:  # uWSGI's handlers are hidden from Python
+    if not kills or "uwsgi" in sys.modules:  # uWSGI's handlers are hidden from Python
         return False
 
     try:
-        signal.signal(signal.SIGTERM, _stand_in)
+        _signal.signal(signal.SIGTERM, _stand_in)
     except ValueError:  # not the main thread
         return False
     _users += 1
@@ -69,9 +70,17 @@ def _uninstall() -> None:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
-def _stand_in(signum: int, frame: FrameType | None) -> None:
-    if _is_installed():  # and not called by a later handler, which would never have called the default action
+class _StandIn(int):
+    """A handler that the module `signal` shows as SIG_DFL, which is 0. Only `_signal` can install and see it.
+
+    A later handler of the program may call its predecessor, or else end the process. It must decide as without us.
+    """
+
+    def __call__(self, signum: int, frame: FrameType | None) -> None:
         _die()
+
+
+_stand_in = _StandIn(signal.SIG_DFL)
 
 
 def _die() -> None:
@@ -99,8 +108,8 @@ def _watch_from_thread() -> None:
 
     def watch() -> None:
         while signals := os.read(reader, 64):
-            if signal.SIGTERM in signals:
-                _stand_in(signal.SIGTERM, None)
+            if signal.SIGTERM in signals and _is_installed():
+                _die()
 
     threading.Thread(target=watch, name="rollcall-sigterm", daemon=True).start()
 
@@ -133,7 +142,7 @@ def _in_child() -> None:
     _after_fork()
 
 
-if sys.platform != "win32":
+if sys.platform != "win32" and HOOKS:
     os.register_at_fork(before=_before_fork, after_in_parent=_after_fork, after_in_child=_in_child)
 
 
@@ -154,9 +163,9 @@ class _Delay:
 
         # An event loop hears of a signal through a pipe, whatever the handler does.
         of_loop = str(getattr(previous, "__module__", "")).startswith(("asyncio.", "uvloop."))
-        if of_loop or previous in (None, signal.SIG_IGN) or "uwsgi" in sys.modules:
+        if of_loop or previous in (None, signal.SIG_IGN) or "uwsgi" in sys.modules or not HOOKS:
             raise RuntimeError("drain_wait cannot delay this program's SIGTERM: use rollcall run --drain-wait")
-        signal.signal(signal.SIGTERM, cls(previous if callable(previous) and previous is not _stand_in else None))
+        signal.signal(signal.SIGTERM, cls(previous if callable(previous) else None))
 
     def __call__(self, signum: int, frame: FrameType | None) -> None:
         leases = [keeper for keeper in keepers.copy() if keeper.drain_wait and not keeper.over()]

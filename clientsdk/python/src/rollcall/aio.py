@@ -13,11 +13,11 @@ from ._base import BaseClient, BaseLease, BaseLock, BaseMessage, BaseStream, Bas
 from ._caller import Caller
 from ._contender import Contender
 from ._engine import Coro, T, run_async
-from ._errors import failure_of
 from ._feeds import Feed, Inbox, Watch
 from ._job import JobReport
 from ._keeper import BackgroundKeeper, Keeper, close
 from ._records import Event, event_of
+from ._stops import failure_of
 from ._view import Follower
 
 __all__ = ["Client", "Lease", "Lock", "Message", "Stream", "View"]
