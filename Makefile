@@ -249,9 +249,15 @@ test-python-servers: build ## the recipes of the Python client; needs Debian's c
 	cd clientsdk/python && TMPDIR=$(SCRATCH) PYTHONPATH=$$PWD/src /usr/bin/python3 -m pytest --quiet tests/servers.py $(TESTFLAGS)
 
 .PHONY: test-conformance
-test-conformance: build $(JS_DIR)/node_modules ## the Go, Python and JavaScript clients under the same faults; needs Python, Node.js 20 and haproxy. FULL=1 adds a slow disk. TESTFLAGS= go to go test
+test-conformance: build $(JS_DIR)/node_modules dist/endings ## the Go, Python and JavaScript clients under the same faults and endings; needs Python, Node.js 20, haproxy and micromamba. FULL=1 adds a slow disk. TESTFLAGS= go to go test
 	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js tests/conformance/testdata tests/locks/testdata
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 $(TESTFLAGS) ./tests/conformance
+
+# The oldest and the newest Python for TestEndings, which runs the frameworks of the first with both.
+CONDA_CREATE = micromamba create --quiet --yes --override-channels --channel conda-forge --prefix
+dist/endings:
+	$(CONDA_CREATE) $(CURDIR)/$@/3.10 python=3.10 celery=5.6 click=8 django=5.2 exceptiongroup flask=3.1 gunicorn=23 && \
+		$(CONDA_CREATE) $(CURDIR)/$@/3.14 python=3.14 || { rm -rf dist/endings; false; }
 
 .PHONY: test-thinlink
 test-thinlink: build $(JS_DIR)/node_modules ## a backlog reaches each client over 64 kbit/s, directly and behind nginx; needs Python, Node.js 20 and nginx

@@ -24,6 +24,8 @@
 //
 // The last four roles use WithEnvNamespace in Go and connectFromEnv in JavaScript; with DRIVER_FROM_ENV, all roles use the latter.
 // DRIVER_TIMEOUT_MS sets the client's timeout. With DRIVER_LINGER, the client stays open after the role, as in a server.
+//
+// TestEndings has its own programs, which end in every way that a client has to tell apart.
 package conformance_test
 
 import (
@@ -86,6 +88,10 @@ func findClients(t *testing.T) []client {
 func TestMain(m *testing.M) {
 	if len(os.Args) == 5 && os.Args[1] == "driver" {
 		runDriver(os.Args[2] == "session", os.Args[3], os.Args[4])
+		return
+	}
+	if len(os.Args) == 3 && os.Args[1] == "ending" {
+		runGoEnding(os.Args[2])
 		return
 	}
 	m.Run()
