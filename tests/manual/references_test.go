@@ -12,8 +12,9 @@ import (
 var foreignNames = []string{
 	"EventSource", "readyState", "WebSocket", "Cookie", // browsers
 	"connectFromEnv", "drainDelay", "getTicket", "Infinity", "RangeError", "RollcallError", "shallowRef", // JavaScript
+	"AsyncLocalStorage", "uncaughtExceptionMonitor", "reportErrors",
 	"AbortSignal", "signal.throwIfAborted", "onRetry", "onError", "onMessage", "onMissed", "idleAfter", "watchStatus", "setIdle", "useRoom", "useFriends", "useStatus", "useConnection",
-	"False", "RuntimeError", "LeaseLostError", "LockLostError", "LockedError", "UnavailableError", "rollcall.aio.Client", // Python
+	"Exception", "KeyboardInterrupt", "RuntimeError", "LeaseLostError", "LockLostError", "LockedError", "UnavailableError", "rollcall.aio.Client", // Python
 	"grpc.WithAuthority", "grpc.WithIdleTimeout", // grpc-go
 	"OnCalendar", "RandomizedDelaySec", "AccuracySec", "friL", // systemd, cron
 	"concurrency.Mutex", // etcd
