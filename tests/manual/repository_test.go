@@ -50,7 +50,8 @@ func readRepository(files fs.FS) (*repository, error) {
 		}
 		r.paths[name] = true
 		ext := path.Ext(name)
-		if entry.IsDir() || strings.Contains(name, "testdata/") || ext != ".md" && ext != ".go" && name != "Makefile" {
+		isPythonClient := ext == ".py" && strings.HasPrefix(name, "clientsdk/python/src/")
+		if entry.IsDir() || strings.Contains(name, "testdata/") || ext != ".md" && ext != ".go" && name != "Makefile" && !isPythonClient {
 			return nil
 		}
 		text, err := fs.ReadFile(files, name)
@@ -61,6 +62,8 @@ func readRepository(files fs.FS) (*repository, error) {
 			return r.addGo(name, text)
 		case ext == ".md":
 			r.pages[name] = parsePage(name, string(text))
+		case isPythonClient:
+			r.addVariables(string(text))
 		default:
 			r.addVariables(string(text))
 			for _, m := range makeTarget.FindAllSubmatch(text, -1) {
