@@ -244,17 +244,10 @@ func (r *invariants) addAnswer(o *Op) {
 		checkSame(r, &r.certificates, c.epoch, *c, o)
 		checkSame(r, &r.epochs, c.epoch, o.id, o)
 	}
-	if (o.kind == send || o.kind == status) && o.answer.code == "" {
-		r.place(o, o.mail.ids[0], o.answer.mail.offset)
+	for _, m := range o.shownMessages() {
+		checkSame(r, &r.offsets, [2]string{o.id, m.id}, m.offset, o)
+		checkSame(r, &r.messages, place{o.id, m.offset}, m.id, o)
 	}
-	for _, m := range o.answer.mail.messages {
-		r.place(o, m.id, m.offset)
-	}
-}
-
-func (r *invariants) place(o *Op, id string, offset uint64) {
-	checkSame(r, &r.offsets, [2]string{o.id, id}, offset, o)
-	checkSame(r, &r.messages, place{o.id, offset}, id, o)
 }
 
 // checkRevisions checks that no answer has a lower revision than an answer that arrived

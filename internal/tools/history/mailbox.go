@@ -96,7 +96,11 @@ func newMailboxModel(ops []*Op) *mailboxModel {
 		}
 	}
 	for _, o := range ops {
-		b.learnOffsets(o)
+		for _, m := range o.shownMessages() {
+			if i, known := b.number[m.id]; known {
+				b.offsets[i] = m.offset
+			}
+		}
 	}
 	for i, offset := range b.offsets {
 		if offset == 0 {
@@ -122,25 +126,6 @@ func (b *mailboxModel) addMessage(o *Op) {
 		b.offsets, b.sent, b.expires = append(b.offsets, 0), append(b.sent, o.from), append(b.expires, forever)
 	}
 	b.expires[i] = min(b.expires[i], o.from+o.mail.ttl)
-}
-
-// learnOffsets stores the offsets that an answer names.
-func (b *mailboxModel) learnOffsets(o *Op) {
-	if o.verdict != decided || o.answer.code != "" {
-		return
-	}
-	if o.kind == send || o.kind == status {
-		b.learnOffset(o.mail.ids[0], o.answer.mail.offset)
-	}
-	for _, m := range o.answer.mail.messages {
-		b.learnOffset(m.id, m.offset)
-	}
-}
-
-func (b *mailboxModel) learnOffset(id string, offset uint64) {
-	if i, known := b.number[id]; known {
-		b.offsets[i] = offset
-	}
 }
 
 // slot returns the index of a message, or -1 if nobody sent it.

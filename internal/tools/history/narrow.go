@@ -141,7 +141,7 @@ func (s *evidence) provesMailObsolete(p, o *Op) bool {
 	}
 	switch o.kind {
 	case send:
-		return p.showsMessage(o.mail.ids[0])
+		return slices.ContainsFunc(p.shownMessages(), func(m message) bool { return m.id == o.mail.ids[0] })
 	case ack:
 		return p.kind == ack && p.mail.upTo >= o.mail.upTo && s.covers(p, o) && !s.mayHaveSpared(p, o)
 	case nack:
@@ -170,14 +170,6 @@ func (s *evidence) covers(p, o *Op) bool {
 	return !slices.ContainsFunc(o.mail.ids, func(id string) bool {
 		return !slices.Contains(p.mail.ids, id) || !s.existedBefore(id, p)
 	})
-}
-
-// showsMessage says whether this answer shows that a message exists.
-func (p *Op) showsMessage(id string) bool {
-	if p.kind == send || p.kind == status {
-		return p.mail.ids[0] == id
-	}
-	return slices.ContainsFunc(p.answer.mail.messages, func(m message) bool { return m.id == id })
 }
 
 // nameOpenGrants sets the epochs of open grants that other answers to the same
@@ -239,7 +231,10 @@ func collectEvidence(ops []*Op) *evidence {
 		}
 		if o.verdict == decided {
 			s.answered = append(s.answered, o)
-			s.addAnswer(o)
+		}
+		for _, m := range o.shownMessages() {
+			s.offsets[m.id] = m.offset
+			keepEarliest(s.sent, m.id, o.ret)
 		}
 	}
 	for _, o := range s.answered {
@@ -248,24 +243,6 @@ func collectEvidence(ops []*Op) *evidence {
 		}
 	}
 	return s
-}
-
-// addAnswer notes the messages that an answer shows.
-func (s *evidence) addAnswer(o *Op) {
-	if o.answer.code != "" {
-		return
-	}
-	if o.kind == send || o.kind == status {
-		s.addMessage(o.mail.ids[0], o.answer.mail.offset, o.ret)
-	}
-	for _, m := range o.answer.mail.messages {
-		s.addMessage(m.id, m.offset, o.ret)
-	}
-}
-
-func (s *evidence) addMessage(id string, offset uint64, at int64) {
-	s.offsets[id] = offset
-	keepEarliest(s.sent, id, at)
 }
 
 func keepEarliest(at map[string]int64, id string, tick int64) {

@@ -334,6 +334,17 @@ type message struct {
 	attempts uint32
 }
 
+// shownMessages returns the messages that a successful answer shows, with their offsets.
+func (o *Op) shownMessages() []message {
+	switch {
+	case o.verdict != decided || o.answer.code != "":
+		return nil
+	case o.kind == send || o.kind == status:
+		return []message{{id: o.mail.ids[0], offset: o.answer.mail.offset}}
+	}
+	return o.answer.mail.messages
+}
+
 // parts returns a copy of the operation for each lease or mailbox that it is about.
 func (o *Op) parts() []*Op {
 	if o.kind != list {
