@@ -3,6 +3,7 @@ package history
 import (
 	"fmt"
 	"hash/maphash"
+	"slices"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -183,35 +184,13 @@ func (m mailboxState) ackDoubt(slot int) messageState {
 
 // knowsNone says that the mailbox holds none of these messages.
 func (m mailboxState) knowsNone(slots []int) bool {
-	for _, i := range slots {
-		if m.messageState(i) != absent {
-			return false
-		}
-	}
-	return true
+	return !slices.ContainsFunc(slots, func(i int) bool { return m.messageState(i) != absent })
 }
 
-// mailboxEdit is a changed copy of a mailboxState.
-type mailboxEdit struct {
-	last     uint64
-	messages []byte // nil until a message changes
-	from     mailboxState
-}
-
-func (m mailboxState) edit() *mailboxEdit { return &mailboxEdit{last: m.last, from: m} }
-
-func (d *mailboxEdit) set(slot int, f messageState) {
-	if d.messages == nil {
-		d.messages = []byte(d.from.messages)
-	}
-	d.messages[slot] = byte(f)
-}
-
-func (d *mailboxEdit) result() mailboxState {
-	if d.messages == nil {
-		return mailboxState{d.last, d.from.messages}
-	}
-	return mailboxState{d.last, string(d.messages)}
+// with returns the state in which one message has changed.
+func (m mailboxState) with(slot int, f messageState) mailboxState {
+	m.messages = m.messages[:slot] + string([]byte{byte(f)}) + m.messages[slot+1:]
+	return m
 }
 
 func (b *mailboxModel) applySend(m mailboxState, o *Op) (mailboxState, bool) {
@@ -223,10 +202,8 @@ func (b *mailboxModel) applySend(m mailboxState, o *Op) (mailboxState, bool) {
 	if !fits {
 		return m, o.verdict == open
 	}
-	d := m.edit()
-	d.set(i, pending)
-	d.last = max(m.last, b.offsets[i])
-	return d.result(), true
+	m.last = max(m.last, b.offsets[i])
+	return m.with(i, pending), true
 }
 
 // mayHaveExpired says whether a message can have expired before an operation ended.
@@ -237,14 +214,10 @@ func (b *mailboxModel) applyStatus(m mailboxState, o *Op) (mailboxState, bool) {
 	i := o.mail.slots[0]
 	f := m.messageState(i)
 	if m.ackDoubt(i) != 0 && o.answer.mail.state == acked.String() {
-		d := m.edit()
-		d.set(i, acked)
-		return d.result(), true
+		return m.with(i, acked), true
 	}
 	if f.isPending() && o.answer.mail.state == dropped.String() && b.mayHaveExpired(i, o) {
-		d := m.edit()
-		d.set(i, dropped)
-		return d.result(), true
+		return m.with(i, dropped), true
 	}
 	return m, f != absent && f.String() == o.answer.mail.state && (!f.isPending() || o.kind == send || f.attempts() == o.answer.mail.attempts)
 }
@@ -261,7 +234,6 @@ func (b *mailboxModel) applyRead(m mailboxState, o *Op) (mailboxState, bool) {
 		}
 		shown[s.slot], last = true, s.offset
 	}
-	d := m.edit()
 	for i, offset := range b.offsets {
 		if shown[i] || !m.messageState(i).isPending() || offset <= o.mail.after || offset > page.until || m.messageState(i).attempts() > 0 {
 			continue
@@ -269,37 +241,37 @@ func (b *mailboxModel) applyRead(m mailboxState, o *Op) (mailboxState, bool) {
 		if !b.mayHaveExpired(i, o) || offset < page.gapFrom || offset > page.gapTo {
 			return m, false
 		}
-		d.set(i, dropped)
+		m = m.with(i, dropped)
 	}
-	return d.result(), true
+	return m, true
 }
 
 // applyAck ends the messages that the ack names, and those up to its offset that were
 // never nacked. It may end the nacked ones, too.
 func (b *mailboxModel) applyAck(m mailboxState, o *Op) (mailboxState, bool) {
-	d, count := m.edit(), endCounts{}
+	var count endCounts
 	for _, i := range o.mail.slots {
-		count.endMessage(b, d, i, o)
+		m = count.endMessage(b, m, i, o)
 	}
 	for i, offset := range b.offsets {
-		switch f := d.messageState(i); {
+		switch f := m.messageState(i); {
 		case offset == 0 || offset > o.mail.upTo || !f.isPending():
 		case o.mail.givenBack || f.attempts() == 0:
-			count.endMessage(b, d, i, o)
+			m = count.endMessage(b, m, i, o)
 		case o.verdict == open || o.answer.mail.done > 0:
 			count.addEnded(true)
-			d.set(i, f|maybeAcked)
+			m = m.with(i, f|maybeAcked)
 		}
 	}
-	return b.checkCounts(d.result(), o, count)
+	return m, b.checkCounts(m, o, count)
 }
 
 // applyNack counts one more attempt for the messages that the nack names. After the
 // last attempt they are dead.
 func (b *mailboxModel) applyNack(m mailboxState, o *Op) (mailboxState, bool) {
-	d, count := m.edit(), endCounts{}
+	var count endCounts
 	for _, i := range o.mail.slots {
-		f := d.messageState(i)
+		f := m.messageState(i)
 		if !f.isPending() || o.mail.attempt > 0 && f.attempts()+1 != o.mail.attempt {
 			continue
 		}
@@ -308,17 +280,9 @@ func (b *mailboxModel) applyNack(m mailboxState, o *Op) (mailboxState, bool) {
 			f = dead
 			count.dead++
 		}
-		d.set(i, f|m.ackDoubt(i))
+		m = m.with(i, f|m.ackDoubt(i))
 	}
-	m, ok := b.checkCounts(d.result(), o, count)
-	return m, ok && (o.verdict == open || count.uncertain > 0 || o.answer.mail.dead == count.dead)
-}
-
-func (d *mailboxEdit) messageState(slot int) messageState {
-	if slot >= 0 && d.messages != nil {
-		return messageState(d.messages[slot]) &^ maybeAcked
-	}
-	return d.from.messageState(slot)
+	return m, b.checkCounts(m, o, count) && (o.verdict == open || count.uncertain > 0 || o.answer.mail.dead == count.dead)
 }
 
 // endCounts counts the messages that an operation changed. The uncertain ones may have
@@ -332,18 +296,19 @@ func (t *endCounts) addEnded(doubt bool) {
 	}
 }
 
-func (t *endCounts) endMessage(b *mailboxModel, d *mailboxEdit, slot int, o *Op) {
-	if d.messageState(slot).isPending() {
-		t.addEnded(b.mayHaveExpired(slot, o) || d.from.ackDoubt(slot) != 0)
-		d.set(slot, acked)
+func (t *endCounts) endMessage(b *mailboxModel, m mailboxState, slot int, o *Op) mailboxState {
+	if !m.messageState(slot).isPending() {
+		return m
 	}
+	t.addEnded(b.mayHaveExpired(slot, o) || m.ackDoubt(slot) != 0)
+	return m.with(slot, acked)
 }
 
 // checkCounts compares the counts in an answer with those of the model. They may differ
 // by messages that can have expired, and by messages whose offset no answer names.
-func (b *mailboxModel) checkCounts(m mailboxState, o *Op, t endCounts) (mailboxState, bool) {
+func (b *mailboxModel) checkCounts(m mailboxState, o *Op, t endCounts) bool {
 	if o.verdict == open {
-		return m, true
+		return true
 	}
 	said := &o.answer.mail
 	var waits, doubt int
@@ -360,7 +325,7 @@ func (b *mailboxModel) checkCounts(m mailboxState, o *Op, t endCounts) (mailboxS
 	if o.mail.upTo == 0 {
 		hidden = 0
 	}
-	return m, isBetween(said.done, t.done-t.uncertain, t.done+hidden) && isBetween(said.pending, waits-doubt, waits+unseen)
+	return isBetween(said.done, t.done-t.uncertain, t.done+hidden) && isBetween(said.pending, waits-doubt, waits+unseen)
 }
 
 // countUnseen counts the messages whose offset no answer names and that may be in the
