@@ -34,7 +34,6 @@ func (o *Op) accept(code int, body []byte) {
 		o.recorder.end(o, answer{}, void, fmt.Errorf("%v was answered %d %.200s: %w", o, code, body, err))
 		return
 	}
-	a.created = code == http.StatusCreated
 	o.recorder.end(o, a, decided, nil)
 }
 

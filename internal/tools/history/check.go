@@ -100,31 +100,24 @@ func (p *partition) check(dir string, until time.Time) error {
 // decide asks porcupine whether an order of the operations explains the answers. It
 // first tries simple histories, because one that works is enough.
 func decide(m porcupine.Model, ops []*Op, until time.Time) porcupine.CheckResult {
-	if fewer := dropUnbounded(ops); len(fewer) < len(ops) && runPorcupine(m, fewer, until) == porcupine.Ok {
+	if fewer := dropUnbounded(ops); len(fewer) < len(ops) && runPorcupine(m, fewer, time.Until(until)) == porcupine.Ok {
 		return porcupine.Ok
 	}
 	for guess := range guessHistories(ops) {
-		if runPorcupine(m, guess, earlierTime(until, time.Now().Add(guessWithin))) == porcupine.Ok {
+		if runPorcupine(m, guess, min(time.Until(until), guessWithin)) == porcupine.Ok {
 			return porcupine.Ok
 		}
 	}
-	return runPorcupine(m, ops, until)
+	return runPorcupine(m, ops, time.Until(until))
 }
 
 // guessWithin is the time limit for one simple history. Most take a thousandth of it.
 const guessWithin = time.Second
 
-func earlierTime(a, b time.Time) time.Time {
-	if b.Before(a) {
-		return b
-	}
-	return a
-}
-
-// runPorcupine runs porcupine until the given time, or for a moment if that has passed.
+// runPorcupine runs porcupine within a time limit, or for a moment if no time is left.
 // A time limit of 0 would mean none.
-func runPorcupine(m porcupine.Model, ops []*Op, until time.Time) porcupine.CheckResult {
-	return porcupine.CheckOperationsTimeout(m, operations(ops), max(time.Until(until), time.Millisecond))
+func runPorcupine(m porcupine.Model, ops []*Op, within time.Duration) porcupine.CheckResult {
+	return porcupine.CheckOperationsTimeout(m, operations(ops), max(within, time.Millisecond))
 }
 
 func operations(ops []*Op) []porcupine.Operation {

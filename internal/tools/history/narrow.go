@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"maps"
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -245,7 +246,7 @@ func collectEvidence(ops []*Op) *evidence {
 	return s
 }
 
-func keepEarliest(at map[string]int64, id string, tick int64) {
+func keepEarliest[K comparable](at map[K]int64, id K, tick int64) {
 	if known, ok := at[id]; !ok || tick < known {
 		at[id] = tick
 	}
@@ -312,40 +313,35 @@ const maxGuesses = 200
 // without an answer may have had no effect.
 func guessHistories(ops []*Op) iter.Seq[[]*Op] {
 	return func(yield func([]*Op) bool) {
-		g := guesser{fewer: dropUnbounded(ops), yield: yield}
+		g := guesser{fewer: dropUnbounded(ops), by: unexplainedEpochs(ops), yield: yield}
 		g.loose = slices.DeleteFunc(slices.Clone(ops), func(o *Op) bool { return slices.Contains(g.fewer, o) || o.kind != grant })
 		slices.SortStableFunc(g.loose, func(a, b *Op) int { return cmp.Compare(b.call, a.call) })
-		if seen := unexplainedEpochs(ops); len(g.loose) > 0 && len(seen) > 0 {
-			g.assignGrants(seen)
+		if len(g.loose) > 0 && len(g.by) > 0 {
+			g.assignGrants(slices.Sorted(maps.Keys(g.by)))
 		}
 	}
 }
 
 type guesser struct {
 	fewer, loose []*Op
+	by           map[uint64]int64 // by unexplained epoch: some grant made it before this tick
 	yield        func([]*Op) bool
 	made         int
 }
 
-// newEpoch is an epoch that some grant made before the tick by.
-type newEpoch struct {
-	epoch uint64
-	by    int64
-}
-
 // assignGrants yields a history for every way to assign an open grant to each epoch. It
 // returns false to stop.
-func (g *guesser) assignGrants(seen []newEpoch) bool {
+func (g *guesser) assignGrants(seen []uint64) bool {
 	if len(seen) == 0 {
 		g.made++
 		return g.yield(slices.Clone(g.fewer)) && g.made < maxGuesses
 	}
 	for i, o := range g.loose {
-		if o == nil || o.call >= seen[0].by {
+		if o == nil || o.call >= g.by[seen[0]] {
 			continue
 		}
 		assigned := new(*o)
-		assigned.answer.epoch = seen[0].epoch
+		assigned.answer.epoch = seen[0]
 		g.loose[i], g.fewer = nil, append(g.fewer, assigned)
 		more := g.assignGrants(seen[1:])
 		g.loose[i], g.fewer = o, g.fewer[:len(g.fewer)-1]
@@ -356,8 +352,9 @@ func (g *guesser) assignGrants(seen []newEpoch) bool {
 	return true
 }
 
-// unexplainedEpochs returns the epochs that answers name and that no known grant made.
-func unexplainedEpochs(ops []*Op) (seen []newEpoch) {
+// unexplainedEpochs returns the epochs that answers name and that no known grant made,
+// each with the tick of the first such answer.
+func unexplainedEpochs(ops []*Op) map[uint64]int64 {
 	by, made := make(map[uint64]int64), make(map[uint64]bool)
 	for _, o := range ops {
 		if o.kind == grant {
@@ -367,18 +364,11 @@ func unexplainedEpochs(ops []*Op) (seen []newEpoch) {
 			continue
 		}
 		for _, epoch := range o.epochsInAnswer() {
-			if first, known := by[epoch]; !known || o.ret < first {
-				by[epoch] = o.ret
-			}
+			keepEarliest(by, epoch, o.ret)
 		}
 	}
-	for epoch, ret := range by {
-		if epoch > 0 && !made[epoch] {
-			seen = append(seen, newEpoch{epoch, ret})
-		}
-	}
-	slices.SortFunc(seen, func(a, b newEpoch) int { return cmp.Compare(a.epoch, b.epoch) })
-	return seen
+	maps.DeleteFunc(by, func(epoch uint64, _ int64) bool { return epoch == 0 || made[epoch] })
+	return by
 }
 
 // epochsInAnswer returns the epochs of the lease that an answer names. Some may be 0,

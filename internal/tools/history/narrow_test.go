@@ -134,7 +134,7 @@ func TestNarrowingKeepsTheVerdict(t *testing.T) {
 			told := drawHistory(rt)
 			verdict := func(narrow func([]*Op) []*Op) porcupine.CheckResult {
 				ops := narrow(copies(told))
-				return runPorcupine(newMailboxModel(ops).model(), ops, time.Now().Add(time.Minute))
+				return runPorcupine(newMailboxModel(ops).model(), ops, time.Minute)
 			}
 			plain := verdict(slices.Clip[[]*Op])
 			for name, narrow := range map[string]func([]*Op) []*Op{"bound": boundOpen, "delay": delayOpen, "merge": mergeOpen, "all": simplifyMailbox} {

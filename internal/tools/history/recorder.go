@@ -81,7 +81,7 @@ func (r *Recorder) begin(o Op) *Op {
 func (r *Recorder) end(o *Op, a answer, v verdict, fault error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if o.verdict != open || v == open {
+	if o.verdict != open {
 		return
 	}
 	r.tick++
@@ -274,13 +274,7 @@ func (k kind) String() string { return kindNames[k] }
 
 func (k kind) isMail() bool { return k >= send }
 
-func (k kind) isRead() bool {
-	switch k {
-	case get, list, read, status:
-		return true
-	}
-	return false
-}
+func (k kind) isRead() bool { return k == get || k == list || k == read || k == status }
 
 // verdict says what is known about an operation.
 type verdict uint8
@@ -294,7 +288,6 @@ const (
 // answer holds an answer. Members that this kind of operation does not have are zero.
 type answer struct {
 	code        wire.Code // "" if the operation succeeded
-	created     bool      // the status is 201
 	duplicate   bool
 	fresh       bool   // the revision is that of the answer's own time
 	revision    uint64 // of the answer, or 0
