@@ -1,5 +1,5 @@
-// Package backoff computes the delays between retries, and waits out a delay or a period unless
-// a context ends. The caller keeps the loop, and decides what to retry and when to give up.
+// Package backoff computes the delays between retries, and waits for a delay, a period or a condition
+// unless a context ends. The caller keeps the loop, and decides what to retry and when to give up.
 package backoff
 
 import (
@@ -69,6 +69,17 @@ func Wait(ctx context.Context, d time.Duration) error {
 // Sleep is Wait for callers that do not need the cause. It returns false if ctx has ended or
 // ends first.
 func Sleep(ctx context.Context, d time.Duration) bool { return Wait(ctx, d) == nil }
+
+// Poll calls done at intervals until it returns true. It returns false if the timeout passes or
+// ctx ends first.
+func Poll(ctx context.Context, interval, timeout time.Duration, done func() bool) bool {
+	for start := time.Now(); !done(); {
+		if time.Since(start) > timeout || !Sleep(ctx, interval) {
+			return false
+		}
+	}
+	return true
+}
 
 // Ticks yields once per period until ctx ends, at the times that UntilTick chooses. Like a
 // time.Ticker, it drops the ticks that a slow loop misses.

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // A report prints failures as they happen, and the rounds of all tests at the end.
@@ -57,15 +59,7 @@ func (r *report) add(t *test, b batch) {
 
 // showProgress prints a line per minute until ctx ends.
 func (r *report) showProgress(ctx context.Context, duration time.Duration) {
-	ticker := time.NewTicker(time.Minute)
-	defer ticker.Stop()
-
-	for minutes := 1; ; minutes++ {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
+	for minutes := 1; backoff.Sleep(ctx, time.Minute); minutes++ {
 		r.mu.Lock()
 		fmt.Fprintf(r.out, "%d of %.0f min: %d rounds, %d failed\n", minutes, duration.Minutes(), r.rounds, r.failures)
 		r.mu.Unlock()

@@ -250,15 +250,7 @@ func (r *failoverRun) startNodes(ctx context.Context) error {
 // pollUntil repeats a probe until it succeeds. It returns false if the patience or
 // ctx ends first.
 func (r *failoverRun) pollUntil(ctx context.Context, probe func() error) bool {
-	ctx, cancel := context.WithTimeout(ctx, r.cfg.Patience)
-	defer cancel()
-	for ctx.Err() == nil {
-		if probe() == nil {
-			return true
-		}
-		backoff.Sleep(ctx, pollEvery)
-	}
-	return false
+	return backoff.Poll(ctx, pollEvery, r.cfg.Patience, func() bool { return probe() == nil })
 }
 
 func (r *failoverRun) waitUntilReady(ctx context.Context, i int) bool {

@@ -111,6 +111,7 @@ const (
 	maxAway         = time.Second      // from a departure until the same person returns
 	searchStep      = 10 * time.Second // the longest time for which the search tries a rate
 	probeEvery      = 10 * time.Millisecond
+	presencePoll    = 100 * time.Millisecond
 	bisections      = 3 // steps of the search after the first rate that does not hold
 	arrivalFactor   = 4 // an arrival has four round trips, so it may take this many times Within
 )
@@ -256,9 +257,9 @@ func (c *crowd) churn(ctx context.Context, rate float64, duration time.Duration,
 		changes.Add(1)
 		away.Add(1)
 	}
-	allBack := pollUntil(ctx, c.TTL+2*c.Timeout, func() bool { return away.Load() == 0 })
+	allBack := backoff.Poll(ctx, presencePoll, c.TTL+2*c.Timeout, func() bool { return away.Load() == 0 })
 	if allBack {
-		pollUntil(ctx, 3*c.Timeout, func() bool { return c.ledger.audit().Missed == 0 })
+		backoff.Poll(ctx, presencePoll, 3*c.Timeout, func() bool { return c.ledger.audit().Missed == 0 })
 	}
 
 	r.Seconds, r.Changes, r.Hearing, r.RoomEvents = time.Since(start).Seconds(), changes.Load(), c.ledger.audit(), c.roomEvents.Load()
@@ -294,16 +295,6 @@ func (c *crowd) takeFailures(r *Churn) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r.ErrorCodes, c.codes = c.codes, map[string]int64{}
-}
-
-// pollUntil reports whether done returns true before the timeout has passed or ctx ends.
-func pollUntil(ctx context.Context, timeout time.Duration, done func() bool) bool {
-	for start := time.Now(); !done(); {
-		if time.Since(start) > timeout || !backoff.Sleep(ctx, 100*time.Millisecond) {
-			return false
-		}
-	}
-	return true
 }
 
 // footprint compares the metrics of the nodes before the setup with those at the end. The live heap is

@@ -204,7 +204,7 @@ func (c *crowd) probeReads() func() time.Duration {
 // takes longer than a request, but never much longer than the TTL.
 func (c *crowd) awaitOffline(admin *conn, people []*person) bool {
 	body, _ := json.Marshal(wire.Lookup{Owners: collect(people, func(p *person) string { return string(c.appendOwner(nil, p.number)) })})
-	return pollUntil(admin.ctx, c.TTL+c.Timeout, func() bool {
+	return backoff.Poll(admin.ctx, presencePoll, c.TTL+c.Timeout, func() bool {
 		var found wire.Found
 		err := admin.callJSON("POST", admin.pathOf(wire.PathLookup), body, &found)
 		return err == nil && !slices.ContainsFunc(found.Owners, func(p wire.Presence) bool { return p.Online })

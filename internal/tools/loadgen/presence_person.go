@@ -92,7 +92,7 @@ func (p *person) live(ready func(), failed func(error)) {
 func (p *person) stayAway(until time.Time) {
 	c := p.crowd
 	backoff.Sleep(c.stay, time.Until(until))
-	pollUntil(c.stay, c.TTL+c.Timeout, func() bool { return !c.ledger.isPending(p.number) })
+	backoff.Poll(c.stay, presencePoll, c.TTL+c.Timeout, func() bool { return !c.ledger.isPending(p.number) })
 	p.visits++
 	p.returning = true
 }

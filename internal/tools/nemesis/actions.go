@@ -106,7 +106,7 @@ func addNode(ctx context.Context, in *injection) string {
 	n := in.newcomer
 	in.err = errors.Join(in.err, n.Start())
 	in.afterwards = append(in.afterwards, func() error {
-		if !pollUntil(ctx, recoverLimit, func() bool { return in.CheckReady(ctx, n) == nil }) {
+		if !backoff.Poll(ctx, pollEvery, recoverLimit, func() bool { return in.CheckReady(ctx, n) == nil }) {
 			return fmt.Errorf("%s has not joined: %s", n.ID, n.LogTail())
 		}
 		return in.completeRemoval(ctx, n)
@@ -131,7 +131,7 @@ func removeNode(ctx context.Context, in *injection) string {
 // moves its data aside.
 func (in *injection) completeRemoval(ctx context.Context, n *localcluster.Node) error {
 	var a answer
-	if !pollUntil(ctx, recoverLimit, func() bool {
+	if !backoff.Poll(ctx, pollEvery, recoverLimit, func() bool {
 		if leader := in.findLeader(ctx); leader != nil {
 			a = in.operate(ctx, leader, http.MethodDelete, wire.PathNodes+"/"+n.ID, nil)
 		}
@@ -139,7 +139,7 @@ func (in *injection) completeRemoval(ctx context.Context, n *localcluster.Node) 
 	}) {
 		return fmt.Errorf("remove %s: %s", n.ID, a.describe())
 	}
-	if !pollUntil(ctx, 2*recoverLimit, func() bool { return n.ExitError() != nil }) {
+	if !backoff.Poll(ctx, pollEvery, 2*recoverLimit, func() bool { return n.ExitError() != nil }) {
 		return fmt.Errorf("%s was removed, but has not exited", n.ID)
 	}
 	return os.Rename(n.DataDir, fmt.Sprint(n.DataDir, "-", time.Now().UnixMilli()))

@@ -32,6 +32,9 @@ const (
 	catchUp      = 20 * time.Second  // for watchers and lease holders to catch up after a recovery
 )
 
+// pollEvery is the time between two checks of a condition.
+const pollEvery = 50 * time.Millisecond
+
 // testRun is one run of nemesis: a cluster, its clients, and one scenario after
 // another.
 type testRun struct {
@@ -196,24 +199,12 @@ func (r *testRun) restartFallen() {
 // checkCluster checks the recovered cluster after a scenario, while the clients go on.
 func (r *testRun) checkCluster(ctx context.Context, name string) {
 	healed := time.Now()
-	if !pollUntil(ctx, catchUp, func() bool { return r.fleet.renewedSince(healed) }) && ctx.Err() == nil {
+	if !backoff.Poll(ctx, pollEvery, catchUp, func() bool { return r.fleet.renewedSince(healed) }) && ctx.Err() == nil {
 		r.ledger.addFinding(stuck, "%s: not every steady lease was renewed within %v of the recovery", name, catchUp)
 	}
 	r.compareNodes(ctx, r.cluster.highestRevision(ctx))
 	r.checkLeaderVotes(ctx)
 	r.restartFallen()
-}
-
-// pollUntil polls until a condition holds. It returns false if the time limit or ctx
-// ends first.
-func pollUntil(ctx context.Context, limit time.Duration, so func() bool) bool {
-	for began := time.Now(); !so(); {
-		if time.Since(began) > limit || ctx.Err() != nil {
-			return false
-		}
-		backoff.Sleep(ctx, 50*time.Millisecond)
-	}
-	return true
 }
 
 func (f *fleet) renewedSince(at time.Time) bool {
@@ -235,7 +226,7 @@ func (r *testRun) compareNodes(ctx context.Context, revision uint64) {
 		return
 	}
 	for _, w := range r.fleet.watchers {
-		if !pollUntil(ctx, catchUp, func() bool { return w.compareEvents(events, revision) }) && ctx.Err() == nil {
+		if !backoff.Poll(ctx, pollEvery, catchUp, func() bool { return w.compareEvents(events, revision) }) && ctx.Err() == nil {
 			r.ledger.addFinding(gap, "%s has events up to revision %d, and got no more within %v after the recovery, although there is revision %d", w.name, w.lastRevision(), catchUp, revision)
 		}
 	}
@@ -335,7 +326,7 @@ func (r *testRun) compareAtRest(ctx context.Context, revision uint64) {
 // more.
 func (r *testRun) waitForLeaseEnds(ctx context.Context) {
 	var list string
-	gone := pollUntil(ctx, allEnded, func() bool {
+	gone := backoff.Poll(ctx, pollEvery, allEnded, func() bool {
 		var err error
 		list, err = r.fleet.listAlive(ctx, r.fleet.nodes[0], fmt.Sprintf("min_revision=%d", r.cluster.highestRevision(ctx)))
 		return err == nil && list == ""

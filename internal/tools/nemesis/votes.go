@@ -8,6 +8,7 @@ import (
 	"os"
 	"time"
 
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/membership"
 )
 
@@ -20,7 +21,7 @@ func (r *testRun) checkLeaderVotes(ctx context.Context) {
 		}
 
 		// A node's list of voters may be a tick old.
-		votes := pollUntil(ctx, time.Second, func() bool {
+		votes := backoff.Poll(ctx, pollEvery, time.Second, func() bool {
 			return !leadsWithoutVote(n.ID, r.cluster.caller.ask(ctx, "http://"+n.HTTP, get("/metrics", time.Second)).body)
 		})
 		if !votes && ctx.Err() == nil {
