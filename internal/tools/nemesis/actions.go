@@ -27,8 +27,8 @@ var actions = []fault{
 	{"bounce", "one node is stopped by SIGTERM and started again at once", 0, bounceNode},
 	{"handover", "leadership is transferred to a named node: the one that a fault has just hit, if any", 0, handOver},
 	{"add", "a new node joins, and is removed after the faults", 0, addNode},
-	{"remove", "one node is removed, and joins with an empty disk after the faults", 0, removeNode},
-	{"backup", "backups of one node are taken and verified", 0, takeBackups},
+	{"remove", "one node is removed, and joins with an empty disk after the faults", 0, onVictim("remove %s", removeNode)},
+	{"backup", "backups of one node are taken and verified", 0, onVictim("back up %s", takeBackups)},
 	{"compact", "23 MiB of mail are sent and expire, so that the nodes compact their files", 0, causeCompaction},
 	{"reload", "all nodes reload a changed configuration file", 0, reloadNodes},
 }
@@ -114,8 +114,7 @@ func addNode(ctx context.Context, in *injection) string {
 	return "add " + n.ID
 }
 
-func removeNode(ctx context.Context, in *injection) string {
-	h, name := in.pickVictim(ctx)
+func removeNode(ctx context.Context, in *injection, h *lab.Host) {
 	in.removed = h
 	in.operateBeside(ctx, h, http.MethodDelete, wire.PathNodes+"/"+h.Name)
 	in.afterwards = append(in.afterwards, func() error {
@@ -124,7 +123,6 @@ func removeNode(ctx context.Context, in *injection) string {
 		}
 		return in.nodeOn(h).Start()
 	})
-	return "remove " + name
 }
 
 // completeRemoval repeats a removal until it is confirmed, waits until the node has exited, and
@@ -145,8 +143,7 @@ func (in *injection) completeRemoval(ctx context.Context, n *localcluster.Node) 
 	return os.Rename(n.DataDir, fmt.Sprint(n.DataDir, "-", time.Now().UnixMilli()))
 }
 
-func takeBackups(ctx context.Context, in *injection) string {
-	h, name := in.pickVictim(ctx)
+func takeBackups(ctx context.Context, in *injection, h *lab.Host) {
 	in.runClients(ctx, 1, func(ctx context.Context, _ int) {
 		for ctx.Err() == nil {
 			if a := in.operate(ctx, h, http.MethodGet, wire.PathSnapshot, nil); a.isOK() {
@@ -157,7 +154,6 @@ func takeBackups(ctx context.Context, in *injection) string {
 			backoff.Sleep(ctx, 500*time.Millisecond)
 		}
 	})
-	return "back up " + name
 }
 
 // causeCompaction frees more than the 16 MiB that a node leaves in a file.

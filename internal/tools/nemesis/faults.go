@@ -37,24 +37,24 @@ const beyondTTL = steadyTTL + time.Second
 
 // faults are all faults, in the order of --scenarios list.
 var faults = []fault{
-	{"kill", "kill -9 of one node", 0, killNode},
+	{"kill", "kill -9 of one node", 0, onVictim("kill %s", killNode)},
 	{"killall", "kill -9 of all nodes at once", 0, killAllNodes},
-	{"restart", "one node is stopped by SIGTERM and started again", 0, restartNode},
-	{"pause", "SIGSTOP of one node", 0, pauseNode},
+	{"restart", "one node is stopped by SIGTERM and started again", 0, onVictim("stop %s", restartNode)},
+	{"pause", "SIGSTOP of one node", 0, onVictim("pause %s", pauseNode)},
 	{"freeze", "SIGSTOP of all nodes at once", beyondTTL, pauseAllNodes},
-	{"partition", "one node and the others do not reach each other; clients reach all", 0, partitionNode},
+	{"partition", "one node and the others do not reach each other; clients reach all", 0, onVictim("cut off %s", cutOffFrom(lab.Peers))},
 	{"split", "no node reaches any other; clients reach all", beyondTTL, splitAllNodes},
-	{"isolate", "one node reaches neither other nodes nor clients", 0, isolateNode},
+	{"isolate", "one node reaches neither other nodes nor clients", 0, onVictim("isolate %s", cutOffFrom(network))},
 	{"oneway", "packets between one node and the others are lost in one direction", 0, cutOneWay},
 	{"partial", "two nodes do not reach each other; all others reach both", 0, cutTwoNodes},
 	{"loss", "10 % to 30 % of the packets between nodes are lost", 0, losePackets},
 	{"delay", "packets between nodes take 30 to 70 ms, overtake each other, and some arrive twice", 0, delayPackets},
-	{"reset", "one node answers every TCP segment from other nodes with a reset", 0, resetConnections},
-	{"unplug", "the link of one node goes down and up", 0, unplugNode},
+	{"reset", "one node answers every TCP segment from other nodes with a reset", 0, onVictim("resets from %s", resetConnections)},
+	{"unplug", "the link of one node goes down and up", 0, onVictim("unplug %s", unplugNode)},
 	{"cpu", "one node gets 5 % to 20 % of a processor", 0, limitProcessor},
 	{"files", "one node can open no more files", 0, limitFiles},
-	{"flood", "thousands of connections to one node that send nothing, or no HTTP", 0, floodNode},
-	{"slow", "a hundred clients of one node that ask for watches and lists and do not read them", 0, openSlowReaders},
+	{"flood", "thousands of connections to one node that send nothing, or no HTTP", 0, onVictim("3000 connections to %s", floodNode)},
+	{"slow", "a hundred clients of one node that ask for watches and lists and do not read them", 0, onVictim("slow readers of %s", openSlowReaders)},
 	{"transfer", "leadership is transferred over and over", 0, transferLeadership},
 }
 
@@ -91,6 +91,16 @@ func (in *injection) pickVictim(ctx context.Context) (h *lab.Host, name string) 
 		return in.victim, in.victim.Name + " (leader)"
 	}
 	return in.victim, in.victim.Name
+}
+
+// onVictim returns the inject function of a fault that hits one node. The description takes
+// the name of the node as %s.
+func onVictim(description string, hit func(context.Context, *injection, *lab.Host)) func(context.Context, *injection) string {
+	return func(ctx context.Context, in *injection) string {
+		h, name := in.pickVictim(ctx)
+		hit(ctx, in, h)
+		return fmt.Sprintf(description, name)
+	}
 }
 
 // add records the result of one step of a fault.
@@ -154,28 +164,16 @@ func (in *injection) runClients(ctx context.Context, n int, run func(ctx context
 	in.add(func() error { cancel(); running.Wait(); return nil }, nil)
 }
 
-func killNode(ctx context.Context, in *injection) string {
-	h, name := in.pickVictim(ctx)
-	in.stop((*lab.Host).Kill, h)
-	return "kill " + name
-}
+func killNode(_ context.Context, in *injection, h *lab.Host) { in.stop((*lab.Host).Kill, h) }
 
 func killAllNodes(_ context.Context, in *injection) string {
 	in.stop((*lab.Host).Kill, in.hosts...)
 	return "kill all"
 }
 
-func restartNode(ctx context.Context, in *injection) string {
-	h, name := in.pickVictim(ctx)
-	in.stop(in.terminate, h)
-	return "stop " + name
-}
+func restartNode(_ context.Context, in *injection, h *lab.Host) { in.stop(in.terminate, h) }
 
-func pauseNode(ctx context.Context, in *injection) string {
-	h, name := in.pickVictim(ctx)
-	in.pause(h)
-	return "pause " + name
-}
+func pauseNode(_ context.Context, in *injection, h *lab.Host) { in.pause(h) }
 
 func pauseAllNodes(_ context.Context, in *injection) string {
 	in.pause(in.hosts...)
@@ -214,11 +212,11 @@ func transferLeadership(ctx context.Context, in *injection) string {
 // network contains every address of a lab, including that of the clients.
 const network = "10.199.0.0/24"
 
-func partitionNode(ctx context.Context, in *injection) string {
-	h, name := in.pickVictim(ctx)
-	in.add(h.DropFrom(lab.Peers))
-	in.add(h.DropTo(lab.Peers))
-	return "cut off " + name
+func cutOffFrom(addresses string) func(context.Context, *injection, *lab.Host) {
+	return func(_ context.Context, in *injection, h *lab.Host) {
+		in.add(h.DropFrom(addresses))
+		in.add(h.DropTo(addresses))
+	}
 }
 
 func splitAllNodes(_ context.Context, in *injection) string {
@@ -226,13 +224,6 @@ func splitAllNodes(_ context.Context, in *injection) string {
 		in.add(h.DropFrom(lab.Peers))
 	}
 	return "cut all from each other"
-}
-
-func isolateNode(ctx context.Context, in *injection) string {
-	h, name := in.pickVictim(ctx)
-	in.add(h.DropFrom(network))
-	in.add(h.DropTo(network))
-	return "isolate " + name
 }
 
 func cutOneWay(ctx context.Context, in *injection) string {
@@ -270,17 +261,9 @@ func delayPackets(_ context.Context, in *injection) string {
 	return "delay by 50 ms"
 }
 
-func resetConnections(ctx context.Context, in *injection) string {
-	h, name := in.pickVictim(ctx)
-	in.add(h.RejectFrom(lab.Peers))
-	return "resets from " + name
-}
+func resetConnections(_ context.Context, in *injection, h *lab.Host) { in.add(h.RejectFrom(lab.Peers)) }
 
-func unplugNode(ctx context.Context, in *injection) string {
-	h, name := in.pickVictim(ctx)
-	in.add(h.Unplug())
-	return "unplug " + name
-}
+func unplugNode(_ context.Context, in *injection, h *lab.Host) { in.add(h.Unplug()) }
 
 // floodTexts are what the connections of a flood send: nothing, half a request, or no
 // HTTP at all.
@@ -316,12 +299,7 @@ func sendText(ctx context.Context, dial net.Dialer, h *lab.Host, text string, ho
 	}
 }
 
-func floodNode(ctx context.Context, in *injection) string {
-	h, name := in.pickVictim(ctx)
-	const n = 3_000
-	in.openConnections(ctx, h, n)
-	return fmt.Sprintf("%d connections to %s", n, name)
-}
+func floodNode(ctx context.Context, in *injection, h *lab.Host) { in.openConnections(ctx, h, 3_000) }
 
 // slowReaders is the number of watches, and of connections with lists, that nobody
 // reads.
@@ -329,8 +307,7 @@ const slowReaders = 50
 
 // openSlowReaders sends requests and does not read the responses. The receive buffers are
 // as small as possible, so that the node soon cannot write.
-func openSlowReaders(ctx context.Context, in *injection) string {
-	h, name := in.pickVictim(ctx)
+func openSlowReaders(ctx context.Context, in *injection, h *lab.Host) {
 	texts := []string{
 		strings.Repeat("GET "+wire.PathAlive+"?limit=1000 HTTP/1.1\r\nHost: "+h.Addr+"\r\n\r\n", 100),
 		"GET " + wire.PathWatch + "?after=1 HTTP/1.1\r\nHost: " + h.Addr + "\r\nAccept: " + wire.TypeEvents + "\r\n\r\n",
@@ -341,5 +318,4 @@ func openSlowReaders(ctx context.Context, in *injection) string {
 	in.runClients(ctx, 2*slowReaders, func(ctx context.Context, i int) {
 		sendText(ctx, dial, h, texts[i%2], func(net.Conn) { <-ctx.Done() })
 	})
-	return "slow readers of " + name
 }
