@@ -3,6 +3,7 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -176,6 +177,13 @@ func (l *ledger) addFinding(k kind, format string, args ...any) {
 	l.found++
 	if len(l.findings) < maxFindings {
 		l.findings = append(l.findings, finding{k, time.Now(), fmt.Sprintf(format, args...)})
+	}
+}
+
+// addUnlessStopped is addFinding for a failure that the end of ctx would explain.
+func (l *ledger) addUnlessStopped(ctx context.Context, k kind, format string, args ...any) {
+	if ctx.Err() == nil {
+		l.addFinding(k, format, args...)
 	}
 }
 

@@ -4,7 +4,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"math"
@@ -220,9 +219,7 @@ func (f *fleet) renewedSince(at time.Time) bool {
 func (r *testRun) compareNodes(ctx context.Context, revision uint64) {
 	events, err := r.fleet.extendRecord(ctx, revision)
 	if err != nil {
-		if ctx.Err() == nil {
-			r.ledger.addFinding(stuck, "%v", err)
-		}
+		r.ledger.addUnlessStopped(ctx, stuck, "%v", err)
 		return
 	}
 	for _, w := range r.fleet.watchers {
@@ -237,20 +234,28 @@ func (r *testRun) compareNodes(ctx context.Context, revision uint64) {
 	r.compareAlive(ctx, fmt.Sprintf("at_revision=%d", revision))
 }
 
-// compareAlive checks that every node lists the same living leases.
-func (r *testRun) compareAlive(ctx context.Context, q string) {
+// compareOnNodes checks that read returns the same text for every node. It returns false if a
+// node cannot be read.
+func (r *testRun) compareOnNodes(ctx context.Context, what string, read func(node string) (string, error)) bool {
 	var first string
 	for i, node := range r.fleet.nodes {
-		list, err := r.fleet.listAlive(ctx, node, q)
+		text, err := read(node)
 		switch {
-		case err != nil && ctx.Err() == nil:
-			r.ledger.addFinding(stuck, "list the living leases on %s, %s: %v", node, q, err)
+		case err != nil:
+			r.ledger.addUnlessStopped(ctx, stuck, "read %s on %s: %v", what, node, err)
+			return false
 		case i == 0:
-			first = list
-		case list != first:
-			r.ledger.addFinding(differs, "living leases on %s, %s:\n%s\non %s:\n%s", r.fleet.nodes[0], q, first, node, list)
+			first = text
+		case text != first:
+			r.ledger.addFinding(differs, "%s on %s:\n%s\non %s:\n%s", what, r.fleet.nodes[0], first, node, text)
 		}
 	}
+	return true
+}
+
+// compareAlive checks that every node lists the same living leases.
+func (r *testRun) compareAlive(ctx context.Context, q string) {
+	r.compareOnNodes(ctx, "living leases, "+q, func(node string) (string, error) { return r.fleet.listAlive(ctx, node, q) })
 }
 
 // listAlive returns the living leases that a node lists, as text, without the members
@@ -264,11 +269,7 @@ func (f *fleet) listAlive(ctx context.Context, node, q string) (string, error) {
 		}
 		for _, l := range page.Alive {
 			l.Late, l.Flapping, l.RTTMS, l.ExpiresInMS = false, false, nil, 0
-			line, err := json.Marshal(l)
-			if err != nil {
-				return "", err
-			}
-			text += string(line) + "\n"
+			text += asJSON(l) + "\n"
 		}
 		if page.NextCursor == "" {
 			return text, nil
@@ -339,32 +340,17 @@ func (r *testRun) waitForLeaseEnds(ctx context.Context) {
 // compareMail checks that every node holds the same messages in a mailbox, and that
 // every acknowledged message was read or is still there.
 func (r *testRun) compareMail(ctx context.Context, b *mailbox, revision uint64) {
-	var first string
-	for i, node := range r.fleet.nodes {
+	complete := r.compareOnNodes(ctx, b.id, func(node string) (string, error) {
 		var page wire.MessagesPage
 		err := r.fleet.getJSON(ctx, node, b.path(fmt.Sprint("/messages?limit=1000&min_revision=", revision)), 7*time.Second, &page)
-		if err != nil {
-			r.ledger.addFinding(stuck, "%s on %s: %v", b.id, node, err)
-			return
-		}
-		for j := range page.Messages {
-			page.Messages[j].ExpiresInMS = 0 // it depends on the time of the read
-		}
-		text, err := json.Marshal(page)
-		switch {
-		case err != nil:
-			r.ledger.addFinding(stuck, "%v", err)
-		case i == 0:
-			first = string(text)
-		case string(text) != first:
-			r.ledger.addFinding(differs, "%s on %s: %s\non %s: %s", b.id, r.fleet.nodes[0], first, node, text)
-		}
-		for _, m := range page.Messages {
+		for i, m := range page.Messages {
+			page.Messages[i].ExpiresInMS = 0 // it depends on the time of the read
 			b.read[m.ID] = true
 		}
-	}
+		return asJSON(page), err
+	})
 	for _, l := range b.sent {
-		if !b.read[l.id] {
+		if complete && !b.read[l.id] {
 			r.ledger.addFinding(lost, "message %s was acknowledged with offset %d, was never read and is missing (the reader acknowledged all up to %d)", l.id, l.offset, b.ackedUpTo)
 		}
 	}

@@ -246,16 +246,12 @@ func (c *sdkLease) run(ctx context.Context) {
 		ID: c.id, Service: sdkLeaseService, TTL: c.ttl, OnLost: func(e *clientsdk.LostError) { c.noteLost(e) },
 	})
 	if err != nil {
-		if ctx.Err() == nil {
-			c.fleet.ledger.addFinding(stuck, "%s: %v", c.id, err)
-		}
+		c.fleet.ledger.addUnlessStopped(ctx, stuck, "%s: %v", c.id, err)
 		return
 	}
 	select {
 	case <-l.Done():
-		if ctx.Err() == nil {
-			c.fleet.ledger.addFinding(early, "clientsdk has stopped renewing %s: %v", c.id, l.Err())
-		}
+		c.fleet.ledger.addUnlessStopped(ctx, early, "clientsdk has stopped renewing %s: %v", c.id, l.Err())
 	case <-ctx.Done():
 		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		defer cancel()

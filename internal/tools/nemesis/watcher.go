@@ -286,9 +286,11 @@ func comparableText(list []wire.Event, i int) string {
 		l.Late, l.Flapping, l.RTTMS = false, false, nil
 		e.Lease = &l
 	}
-	text, err := json.Marshal(e)
-	if err != nil {
-		return err.Error()
-	}
+	return asJSON(e)
+}
+
+// asJSON encodes a value that was decoded from JSON, which cannot fail.
+func asJSON(v any) string {
+	text, _ := json.Marshal(v)
 	return string(text)
 }
