@@ -57,7 +57,7 @@ const retryEvery = 60 * time.Millisecond
 // newFleet returns a fleet whose watchers begin after the given revision.
 func newFleet(l *ledger, nodes []string, revision uint64) *fleet {
 	f := &fleet{caller: newCaller(l), nodes: nodes, history: history.New(), clock: new(stallClock), unrest: new(unrest)}
-	f.record = newEventRecord(revision)
+	f.record = &eventRecord{upTo: revision, ends: make(map[uint64]wire.Event)}
 	for i := range holderCount {
 		f.holders = append(f.holders, newHolder(f, i))
 	}
@@ -79,6 +79,7 @@ func (f *fleet) newClientNumber() int {
 func (f *fleet) start(ctx context.Context) {
 	ctx, f.cancel = context.WithCancel(ctx)
 	start := func(run func(context.Context)) { f.running.Go(func() { run(ctx) }) }
+	startWith := func(run func(context.Context, int), number int) { f.running.Go(func() { run(ctx, number) }) }
 	start(f.clock.run)
 	start(f.monitorLeader)
 	start(f.silents.run)
@@ -86,17 +87,17 @@ func (f *fleet) start(ctx context.Context) {
 		start(h.run)
 	}
 	for i := range sdkLeaseCount {
-		start(newSDKLease(f, i).run)
+		startWith(f.keepSDKLease, i)
 	}
 	for i := range flapperCount {
 		start(newFlapper(f, i).run)
 	}
 	for _, b := range f.mailboxes {
-		start((&mailSender{mailbox: b, client: f.newClientNumber()}).run)
-		start((&mailReader{mailbox: b, client: f.newClientNumber()}).run)
+		startWith(b.sendMail, f.newClientNumber())
+		startWith(b.readMail, f.newClientNumber())
 	}
 	for range readerCount {
-		start((&reader{fleet: f, client: f.newClientNumber()}).run)
+		startWith(f.readHeldLeases, f.newClientNumber())
 	}
 	for _, w := range f.watchers {
 		start(w.run)

@@ -42,97 +42,81 @@ func newMailbox(f *fleet, i int) *mailbox {
 
 func (b *mailbox) path(rest string) string { return wire.PathMailboxes + "/" + b.id + rest }
 
-// mailSender sends one message after the other. It repeats each until it is
+// sendMail sends one message after the other. It repeats each until it is
 // acknowledged, and sends some once more after that.
-type mailSender struct {
-	*mailbox
-	client int
-	last   uint64
-}
-
-func (p *mailSender) run(ctx context.Context) {
+func (b *mailbox) sendMail(ctx context.Context, client int) {
+	var last uint64
 	for ctx.Err() == nil {
 		id := uuid.NewString()
-		first, ok := p.send(ctx, id)
+		first, ok := b.send(ctx, client, id)
 		if !ok {
 			continue
 		}
-		if first.Offset <= p.last {
-			p.ledger.addFinding(twice, "message %s has offset %d, but the previous one has %d", id, first.Offset, p.last)
+		if first.Offset <= last {
+			b.ledger.addFinding(twice, "message %s has offset %d, but the previous one has %d", id, first.Offset, last)
 		}
-		p.last = first.Offset
-		p.mu.Lock()
-		p.sent = append(p.sent, sentMessage{id, first.Offset, time.Now()})
-		p.mu.Unlock()
+		last = first.Offset
+		b.mu.Lock()
+		b.sent = append(b.sent, sentMessage{id, first.Offset, time.Now()})
+		b.mu.Unlock()
 		if rand.IntN(4) == 0 {
-			if again, ok := p.send(ctx, id); ok && (!again.Duplicate || again.Offset != first.Offset) {
-				p.ledger.addFinding(twice, "message %s was sent twice; the second answer is %+v, the first %+v", id, again, first)
+			if again, ok := b.send(ctx, client, id); ok && (!again.Duplicate || again.Offset != first.Offset) {
+				b.ledger.addFinding(twice, "message %s was sent twice; the second answer is %+v, the first %+v", id, again, first)
 			}
 		}
 		backoff.Sleep(ctx, 100*time.Millisecond+rand.N(200*time.Millisecond))
 	}
 }
 
-func (p *mailSender) send(ctx context.Context, id string) (s wire.Sent, ok bool) {
-	a, _ := p.askUntilAnswered(ctx, request{
-		method: http.MethodPost, path: p.path("/messages"), within: 2 * time.Second,
+func (b *mailbox) send(ctx context.Context, client int, id string) (s wire.Sent, ok bool) {
+	a, _ := b.askUntilAnswered(ctx, request{
+		method: http.MethodPost, path: b.path("/messages"), within: 2 * time.Second,
 		body:   wire.NewMessage{ID: id, From: "nemesis", Body: []byte(`"` + id + `"`), TTLMS: time.Hour.Milliseconds()},
-		record: func() *history.Op { return p.history.Send(p.client, p.id, id, time.Hour) },
+		record: func() *history.Op { return b.history.Send(client, b.id, id, time.Hour) },
 	})
 	return s, a.isOK() && a.decode(&s) == nil
 }
 
-// mailReader reads the waiting messages and acknowledges them, up to an offset or one
+// readMail reads the waiting messages and acknowledges them, up to an offset or one
 // by one.
-type mailReader struct {
-	*mailbox
-	client int
-}
-
-func (r *mailReader) run(ctx context.Context) {
+func (b *mailbox) readMail(ctx context.Context, client int) {
+	readAll := get(b.path("/messages?consistency=linearizable&limit=200"), 2*time.Second)
+	readAll.record = func() *history.Op { return b.history.Read(client, b.id, 0, 200) }
 	for ctx.Err() == nil {
-		page, ok := r.readAll(ctx)
-		if !ok {
+		var page wire.MessagesPage
+		if a := b.ask(ctx, b.randomNode(), readAll); !a.isOK() || a.decode(&page) != nil {
 			backoff.Sleep(ctx, retryEvery)
 			continue
 		}
-		r.checkPage(page)
+		b.checkPage(page)
 		if n := len(page.Messages); n > 0 {
-			r.acknowledge(ctx, page.Messages[:1+rand.IntN(n)])
+			b.acknowledge(ctx, client, page.Messages[:1+rand.IntN(n)])
 		}
 		backoff.Sleep(ctx, 100*time.Millisecond+rand.N(500*time.Millisecond))
 	}
 }
 
-// readAll reads all waiting messages.
-func (r *mailReader) readAll(ctx context.Context) (page wire.MessagesPage, ok bool) {
-	q := get(r.path("/messages?consistency=linearizable&limit=200"), 2*time.Second)
-	q.record = func() *history.Op { return r.history.Read(r.client, r.id, 0, 200) }
-	a := r.ask(ctx, r.randomNode(), q)
-	return page, a.isOK() && a.decode(&page) == nil
-}
-
 // checkPage checks that a page has no acknowledged message, is sorted, and has no gap.
-func (r *mailReader) checkPage(page wire.MessagesPage) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (b *mailbox) checkPage(page wire.MessagesPage) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	var before uint64
 	for _, m := range page.Messages {
-		r.read[m.ID] = true
-		if m.Offset <= r.ackedUpTo {
-			r.ledger.addFinding(lost, "message %s at offset %d was read again, although all up to %d were acknowledged", m.ID, m.Offset, r.ackedUpTo)
+		b.read[m.ID] = true
+		if m.Offset <= b.ackedUpTo {
+			b.ledger.addFinding(lost, "message %s at offset %d was read again, although all up to %d were acknowledged", m.ID, m.Offset, b.ackedUpTo)
 		}
 		if m.Offset <= before {
-			r.ledger.addFinding(gap, "%s: offset %d after %d in one page", r.id, m.Offset, before)
+			b.ledger.addFinding(gap, "%s: offset %d after %d in one page", b.id, m.Offset, before)
 		}
 		before = m.Offset
 	}
 	if page.Gap != nil {
-		r.ledger.addFinding(lost, "%s: messages were dropped: %+v", r.id, page.Gap)
+		b.ledger.addFinding(lost, "%s: messages were dropped: %+v", b.id, page.Gap)
 	}
 }
 
-func (r *mailReader) acknowledge(ctx context.Context, messages []wire.Message) {
+func (b *mailbox) acknowledge(ctx context.Context, client int, messages []wire.Message) {
 	up := messages[len(messages)-1].Offset
 	body := wire.Ack{UpTo: up}
 	if rand.IntN(2) == 0 {
@@ -141,14 +125,14 @@ func (r *mailReader) acknowledge(ctx context.Context, messages []wire.Message) {
 			body.IDs = append(body.IDs, m.ID)
 		}
 	}
-	a, _ := r.askUntilAnswered(ctx, request{
-		method: http.MethodPost, path: r.path("/ack"), body: body, within: 2 * time.Second,
-		record: func() *history.Op { return r.history.Ack(r.client, r.id, body) },
+	a, _ := b.askUntilAnswered(ctx, request{
+		method: http.MethodPost, path: b.path("/ack"), body: body, within: 2 * time.Second,
+		record: func() *history.Op { return b.history.Ack(client, b.id, body) },
 	})
 	if a.isOK() {
-		r.mu.Lock()
-		r.ackedUpTo = max(r.ackedUpTo, up)
-		r.mu.Unlock()
+		b.mu.Lock()
+		b.ackedUpTo = max(b.ackedUpTo, up)
+		b.mu.Unlock()
 	}
 }
 

@@ -23,8 +23,7 @@ func TestPagesOfMailAreJudged(t *testing.T) {
 	} {
 		b := newMailbox(f, 0)
 		b.ackedUpTo = 4
-		r := &mailReader{mailbox: b}
-		r.checkPage(c.page)
+		b.checkPage(c.page)
 		checkFindings(t, f, c.name, c.want...)
 	}
 }

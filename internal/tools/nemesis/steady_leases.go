@@ -91,9 +91,10 @@ func (h *holder) renewUntilEnd(ctx context.Context) {
 		first := time.Now()
 		h.mu.Lock()
 		h.begun++
+		beat := h.fleet.heartbeat(h.client, h.id, h.epoch, h.begun, h.ttl/6)
 		h.mu.Unlock()
 		for ctx.Err() == nil && time.Since(first) < h.ttl/3 {
-			a := h.sendRenewal(ctx, h.fleet.nodes[at%len(h.fleet.nodes)])
+			a := h.fleet.ask(ctx, h.fleet.nodes[at%len(h.fleet.nodes)], beat)
 			if a.isOK() {
 				h.noteRenewed(first, a.got)
 				break
@@ -107,13 +108,6 @@ func (h *holder) renewUntilEnd(ctx context.Context) {
 		}
 		backoff.Sleep(ctx, h.ttl/3-time.Since(first))
 	}
-}
-
-func (h *holder) sendRenewal(ctx context.Context, node string) answer {
-	h.mu.Lock()
-	epoch, seq := h.epoch, h.begun
-	h.mu.Unlock()
-	return h.fleet.ask(ctx, node, h.fleet.heartbeat(h.client, h.id, epoch, seq, h.ttl/6))
 }
 
 func (h *holder) noteRenewed(first, got time.Time) {
@@ -146,32 +140,27 @@ func (h *holder) noteDeath(a *answer) {
 		h.id, epoch, h.acked, a.got.Sub(since), a.got.Sub(h.ackedAt), a.describe())
 }
 
-// reader reads the leases of the holders, linearizably or locally, and compares each
+// readHeldLeases reads the leases of the holders, linearizably or locally, and compares each
 // answer with what their holders know.
-type reader struct {
-	*fleet
-	client int
-}
-
-func (r *reader) run(ctx context.Context) {
+func (f *fleet) readHeldLeases(ctx context.Context, client int) {
 	for ctx.Err() == nil {
-		h := r.holders[rand.IntN(len(r.holders))]
+		h := f.holders[rand.IntN(len(f.holders))]
 		if rand.IntN(2) == 0 {
-			r.checkLinearizable(ctx, h)
+			f.checkLinearizable(ctx, client, h)
 		} else {
-			r.checkLocal(ctx, h)
+			f.checkLocal(ctx, h)
 		}
 		backoff.Sleep(ctx, rand.N(100*time.Millisecond))
 	}
 }
 
-func (r *reader) checkLinearizable(ctx context.Context, h *holder) {
+func (f *fleet) checkLinearizable(ctx context.Context, client int, h *holder) {
 	h.mu.Lock()
 	epoch, least := h.epoch, max(h.acked, h.seen)
 	h.mu.Unlock()
 	q := get(wire.PathLeases+"/"+h.id+"?consistency=linearizable", 2*time.Second)
-	q.record = func() *history.Op { return r.history.Get(r.client, h.id) }
-	a := r.ask(ctx, r.randomNode(), q)
+	q.record = func() *history.Op { return f.history.Get(client, h.id) }
+	a := f.ask(ctx, f.randomNode(), q)
 	var l wire.Lease
 	if epoch == 0 || a.isUnsettled() || !a.isOK() || a.decode(&l) != nil {
 		return
@@ -181,25 +170,25 @@ func (r *reader) checkLinearizable(ctx context.Context, h *holder) {
 	switch {
 	case h.epoch != epoch || l.Epoch > epoch || l.Certificate != nil:
 	case l.Epoch != epoch || l.Seq < least:
-		r.ledger.addFinding(stale, "a linearizable read on %s of %s returned seq %d of epoch %d, but seq %d of epoch %d was known before it began",
+		f.ledger.addFinding(stale, "a linearizable read on %s of %s returned seq %d of epoch %d, but seq %d of epoch %d was known before it began",
 			a.header.Get(wire.HeaderNode), h.id, l.Seq, l.Epoch, least, epoch)
 	case l.Seq > h.begun:
-		r.ledger.addFinding(twice, "lease %s has seq %d, but the highest that was sent is %d", h.id, l.Seq, h.begun)
+		f.ledger.addFinding(twice, "lease %s has seq %d, but the highest that was sent is %d", h.id, l.Seq, h.begun)
 	default:
 		h.seen = max(h.seen, l.Seq)
 	}
 }
 
 // checkLocal checks that a node does not understate the age of its view.
-func (r *reader) checkLocal(ctx context.Context, h *holder) {
-	a := r.ask(ctx, r.randomNode(), get(wire.PathLeases+"/"+h.id, 2*time.Second))
+func (f *fleet) checkLocal(ctx context.Context, h *holder) {
+	a := f.ask(ctx, f.randomNode(), get(wire.PathLeases+"/"+h.id, 2*time.Second))
 	var l wire.Lease
 	if !a.isOK() || a.decode(&l) != nil || l.Certificate != nil {
 		return
 	}
 	age, err := strconv.ParseUint(a.header.Get(wire.HeaderStaleness), 10, 64)
 	if err != nil {
-		r.ledger.addFinding(stale, "staleness: %v", err)
+		f.ledger.addFinding(stale, "staleness: %v", err)
 		return
 	}
 	if age == wire.Unknown {
@@ -213,52 +202,39 @@ func (r *reader) checkLocal(ctx context.Context, h *holder) {
 	}
 	for _, p := range h.proofs {
 		if p.got.Before(asOf) && l.Seq < p.seq {
-			r.ledger.addFinding(stale, "a local read on %s of %s claims to be %d ms old and returned seq %d, but seq %d was acknowledged %v before the request",
+			f.ledger.addFinding(stale, "a local read on %s of %s claims to be %d ms old and returned seq %d, but seq %d was acknowledged %v before the request",
 				a.header.Get(wire.HeaderNode), h.id, age, l.Seq, p.seq, a.sent.Sub(p.got))
 		}
 	}
 }
 
-// sdkLease is a lease that clientsdk renews, over a session or over HTTP. It must never
-// end either.
-type sdkLease struct {
-	fleet   *fleet
-	id      string
-	ttl     time.Duration
-	session bool
-}
-
-// sdkLeaseService is the service of these leases.
+// sdkLeaseService is the service of the leases that clientsdk renews.
 const sdkLeaseService = "carried"
 
-func newSDKLease(f *fleet, i int) *sdkLease {
-	return &sdkLease{fleet: f, id: fmt.Sprint("carried-", i), ttl: steadyTTLs[i%len(steadyTTLs)], session: i%2 == 0}
-}
-
-func (c *sdkLease) run(ctx context.Context) {
-	client, err := clientsdk.New(clientsdk.Config{Endpoints: c.fleet.nodes, Session: c.session})
+// keepSDKLease lets clientsdk renew the ith of its leases, over a session or over HTTP. Such a
+// lease must never end either.
+func (f *fleet) keepSDKLease(ctx context.Context, i int) {
+	id, ttl, session := fmt.Sprint("carried-", i), steadyTTLs[i%len(steadyTTLs)], i%2 == 0
+	client, err := clientsdk.New(clientsdk.Config{Endpoints: f.nodes, Session: session})
 	if err != nil {
-		c.fleet.ledger.addFinding(stuck, "%s: %v", c.id, err)
+		f.ledger.addFinding(stuck, "%s: %v", id, err)
 		return
 	}
 	defer client.Close()
-	l, err := client.Register(ctx, clientsdk.Registration{
-		ID: c.id, Service: sdkLeaseService, TTL: c.ttl, OnLost: func(e *clientsdk.LostError) { c.noteLost(e) },
-	})
+	onLost := func(e *clientsdk.LostError) {
+		f.reportDeath(time.Now().Add(-2*ttl), ttl, "lease %s, which clientsdk renews (session %v), was lost: %v", id, session, e)
+	}
+	l, err := client.Register(ctx, clientsdk.Registration{ID: id, Service: sdkLeaseService, TTL: ttl, OnLost: onLost})
 	if err != nil {
-		c.fleet.ledger.addUnlessStopped(ctx, stuck, "%s: %v", c.id, err)
+		f.ledger.addUnlessStopped(ctx, stuck, "%s: %v", id, err)
 		return
 	}
 	select {
 	case <-l.Done():
-		c.fleet.ledger.addUnlessStopped(ctx, early, "clientsdk has stopped renewing %s: %v", c.id, l.Err())
+		f.ledger.addUnlessStopped(ctx, early, "clientsdk has stopped renewing %s: %v", id, l.Err())
 	case <-ctx.Done():
 		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), 5*time.Second)
 		defer cancel()
 		_, _ = l.Leave(leaving)
 	}
-}
-
-func (c *sdkLease) noteLost(e *clientsdk.LostError) {
-	c.fleet.reportDeath(time.Now().Add(-2*c.ttl), c.ttl, "lease %s, which clientsdk renews (session %v), was lost: %v", c.id, c.session, e)
 }

@@ -54,7 +54,6 @@ func TestReadsAreComparedWithHolders(t *testing.T) {
 		w.Header().Set(wire.HeaderStaleness, age)
 		writeAnswer(t, w, http.StatusOK, l)
 	})
-	r := &reader{fleet: f}
 	h := f.holders[0]
 	h.epoch, h.acked, h.begun = 7, 5, 6
 	h.proofs = []proof{{4, time.Now().Add(-time.Minute)}, {5, time.Now().Add(-time.Second)}}
@@ -75,14 +74,14 @@ func TestReadsAreComparedWithHolders(t *testing.T) {
 	} {
 		h.seen = 0
 		l, age = wire.Lease{Epoch: c.epoch, Seq: c.seq}, c.age
-		r.checkLinearizable(t.Context(), h)
+		f.checkLinearizable(t.Context(), 0, h)
 		checkFindings(t, f, c.name+", linearizable", c.linear...)
-		r.checkLocal(t.Context(), h)
+		f.checkLocal(t.Context(), h)
 		checkFindings(t, f, c.name+", local", c.local...)
 	}
 	l.Seq, l.Epoch = 6, 7
-	r.checkLinearizable(t.Context(), h)
+	f.checkLinearizable(t.Context(), 0, h)
 	l.Seq = 5
-	r.checkLinearizable(t.Context(), h)
+	f.checkLinearizable(t.Context(), 0, h)
 	checkFindings(t, f, "what a read has seen the next one sees too", stale)
 }

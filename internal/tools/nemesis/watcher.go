@@ -209,10 +209,6 @@ type eventRecord struct {
 	count int                   // number of events
 }
 
-func newEventRecord(revision uint64) *eventRecord {
-	return &eventRecord{upTo: revision, ends: make(map[uint64]wire.Event)}
-}
-
 // extendRecord reads the events up to a revision from every node, compares them, and
 // adds them to the record.
 func (f *fleet) extendRecord(ctx context.Context, upTo uint64) ([]wire.Event, error) {
