@@ -226,9 +226,3 @@ func (c *stallClock) stalledSince(at time.Time) (sum time.Duration) {
 	}
 	return sum
 }
-
-func (c *stallClock) count() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return len(c.stalls)
-}

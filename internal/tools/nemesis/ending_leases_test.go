@@ -77,12 +77,12 @@ func TestStallsAreSummed(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		c.run(ctx)
-		if c.stalledSince(began) != 0 || c.count() != 0 {
+		if c.stalledSince(began) != 0 || len(c.stalls) != 0 {
 			t.Error("it ran all the time")
 		}
 		c.noteStall(time.Now(), time.Second)
 		c.noteStall(time.Now(), time.Second)
-		if c.stalledSince(began) != 2*time.Second || c.stalledSince(time.Now()) != 0 || c.count() != 2 {
+		if c.stalledSince(began) != 2*time.Second || c.stalledSince(time.Now()) != 0 || len(c.stalls) != 2 {
 			t.Error("stalls are not noted")
 		}
 	})

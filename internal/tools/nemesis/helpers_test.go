@@ -42,8 +42,7 @@ func newFleetWithoutNode(t *testing.T) *fleet {
 // checkFindings fails unless the findings since the last call have exactly these kinds.
 func checkFindings(t *testing.T, f *fleet, name string, want ...kind) {
 	t.Helper()
-	got := f.ledger.takeTally(0).findings
-	f.ledger.findings = nil
+	got := f.ledger.takeTally().findings
 	if len(got) != len(want) {
 		t.Errorf("%s: found %v, want %v", name, got, want)
 		return

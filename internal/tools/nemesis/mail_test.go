@@ -47,14 +47,14 @@ func TestLedgerCountsWrites(t *testing.T) {
 	l.countAnswer(&answer{status: 503}, true)
 	l.countAnswer(&answer{status: 200}, false)
 	l.addFinding(early, "one")
-	got := l.takeTally(0)
+	got := l.takeTally()
 	if got.asked != 3 || got.acked != 1 || got.outage < 59*time.Second || got.countKinds(early, lost) != 1 || got.countKinds(gap) != 0 {
 		t.Errorf("%+v", got)
 	}
 	for range 2 * maxFindings {
 		l.addFinding(gap, "more")
 	}
-	if got := l.takeTally(1); got.asked != 0 || len(got.findings) != maxFindings-1 || l.found != 2*maxFindings+1 {
-		t.Errorf("%d asked, %d findings of %d", got.asked, len(got.findings), l.found)
+	if got := l.takeTally(); got.asked != 0 || len(got.findings) != maxFindings-1 || len(l.findings) != maxFindings {
+		t.Errorf("%d asked, %d findings of %d", got.asked, len(got.findings), len(l.findings))
 	}
 }

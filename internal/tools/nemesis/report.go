@@ -3,6 +3,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -68,26 +69,26 @@ func (r *testRun) printTable() {
 }
 
 // printReport prints the table and the findings. If there are findings, it saves the
-// report. It returns the exit code.
+// report. It returns the exit code. All clients must have stopped.
 func (r *testRun) printReport() int {
 	fmt.Println()
 	r.printTable()
 	if r.fleet != nil {
 		fmt.Printf("%d events, %d silent leases not checked yet, %d stalls of this program, which excuse %d ends of leases, %.0f s in all\n",
-			r.fleet.record.count, len(r.fleet.silents.open), r.fleet.clock.count(), len(r.ledger.excused), time.Since(r.began).Seconds())
+			r.fleet.record.count, len(r.fleet.silents.open), len(r.fleet.clock.stalls), len(r.ledger.excused), time.Since(r.began).Seconds())
 	}
 	for _, what := range r.ledger.excused[:min(len(r.ledger.excused), 3)] {
 		fmt.Println("excused:", what)
 	}
-	t := r.ledger.takeTally(0)
-	if len(t.findings) == 0 && r.completed {
+	findings := r.ledger.findings
+	if len(findings) == 0 && r.completed {
 		return 0
 	}
-	for _, f := range t.findings[:min(len(t.findings), 20)] {
+	for _, f := range findings[:min(len(findings), 20)] {
 		fmt.Printf("%s %s: %s\n", f.at.Format("15:04:05.000"), f.kind, f.text)
 	}
-	if len(t.findings) > 0 {
-		r.saveReport(t.findings)
+	if len(findings) > 0 {
+		r.saveReport(findings)
 	}
 	return 1
 }
@@ -100,9 +101,7 @@ func (r *testRun) saveReport(findings []finding) {
 	for _, f := range findings {
 		fmt.Fprintf(&text, "%s %s: %s\n", f.at.Format(time.RFC3339Nano), f.kind, f.text)
 	}
-	if err == nil {
-		err = os.WriteFile(filepath.Join(to, "findings.txt"), []byte(text.String()), 0o600)
-	}
+	err = cmp.Or(err, os.WriteFile(filepath.Join(to, "findings.txt"), []byte(text.String()), 0o600))
 	for _, h := range r.cluster.hosts {
 		log, readErr := os.ReadFile(h.LogFile)
 		if err == nil && readErr == nil {
@@ -150,8 +149,8 @@ type ledger struct {
 	mu       sync.Mutex // guards what follows
 	asked    int
 	acked    int // acknowledged writes
-	found    int
 	findings []finding
+	tallied  int           // findings that takeTally has returned
 	writes   time.Time     // when the last write was acknowledged
 	outage   time.Duration // longest time between two acknowledged writes since the last takeTally
 	excused  []string      // ends of leases that prove nothing, because this program did not run
@@ -174,7 +173,6 @@ func (l *ledger) countAnswer(a *answer, write bool) {
 func (l *ledger) addFinding(k kind, format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.found++
 	if len(l.findings) < maxFindings {
 		l.findings = append(l.findings, finding{k, time.Now(), fmt.Sprintf(format, args...)})
 	}
@@ -193,28 +191,20 @@ func (l *ledger) addExcused(what string) {
 	l.excused = append(l.excused, what)
 }
 
-// tally holds the counts since the last takeTally, and findings.
+// tally holds the counts and findings since the last takeTally.
 type tally struct {
 	asked, acked int
 	outage       time.Duration
 	findings     []finding
 }
 
-// takeTally returns the counts since the last call and resets them. It also returns the
-// findings from the given index on, which stay in the ledger.
-func (l *ledger) takeTally(since int) tally {
+// takeTally returns the counts and findings since the last call. The findings stay in the ledger.
+func (l *ledger) takeTally() tally {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	t := tally{l.asked, l.acked, max(l.outage, time.Since(l.writes)), append([]finding(nil), l.findings[min(since, len(l.findings)):]...)}
-	l.asked, l.acked, l.outage = 0, 0, 0
+	t := tally{l.asked, l.acked, max(l.outage, time.Since(l.writes)), slices.Clone(l.findings[l.tallied:])}
+	l.asked, l.acked, l.outage, l.tallied = 0, 0, 0, len(l.findings)
 	return t
-}
-
-// findingCount returns how many findings are kept.
-func (l *ledger) findingCount() int {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.findings)
 }
 
 // countKinds counts the findings of the given kinds.

@@ -62,7 +62,7 @@ func (r *testRun) runAll(ctx context.Context) error {
 	r.fleet.start(ctx)
 	defer r.fleet.stop()
 	backoff.Sleep(ctx, steadyTTL/2)
-	r.ledger.takeTally(0)
+	r.ledger.takeTally()
 	for list := withEachFault(upgrade); len(r.cluster.outdated()) > 0; {
 		if err := r.runScenario(ctx, list[r.cluster.random.IntN(len(list))], ""); err != nil {
 			return err
@@ -102,7 +102,6 @@ func (r *testRun) runRounds(ctx context.Context) error {
 // runScenario injects the faults of a scenario, waits, takes the faults back, and
 // checks the cluster.
 func (r *testRun) runScenario(ctx context.Context, s scenario, place string) error {
-	found := r.ledger.findingCount()
 	r.fleet.unrest.begin()
 	what, heal, err := r.injectFaults(ctx, s)
 	if errors.Is(err, lab.ErrMissing) && os.Getenv("CI") == "" {
@@ -129,7 +128,7 @@ func (r *testRun) runScenario(ctx context.Context, s scenario, place string) err
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	r.checkCluster(ctx, s.String())
-	t := r.ledger.takeTally(found)
+	t := r.ledger.takeTally()
 	r.noteRow(s.String(), &t, len(s), back)
 	fmt.Printf("%7s %-44s %4.1f s: %5d requests, %5d acknowledged writes, longest outage %4.1f s, recovered in %4.1f s%s\n",
 		place, what, lasts.Seconds(), t.asked, t.acked, t.outage.Seconds(), back.Seconds(), describeFindings(&t))
@@ -290,7 +289,6 @@ const (
 // checkAtRest stops the clients and compares the state of all nodes.
 func (r *testRun) checkAtRest(ctx context.Context) error {
 	fmt.Printf("%7s all clients stop; every lease must end, and all nodes must have the same state\n", "")
-	found := r.ledger.findingCount()
 	r.fleet.stop()
 	backoff.Sleep(ctx, settled)
 	if err := r.cluster.waitUntilReady(ctx, recoverLimit); err != nil {
@@ -306,7 +304,7 @@ func (r *testRun) checkAtRest(ctx context.Context) error {
 	r.restartFallen()
 	r.checkPastLeaders()
 	r.checkHistory()
-	t := r.ledger.takeTally(found)
+	t := r.ledger.takeTally()
 	r.noteRow("the end", &t, 0, 0)
 	r.completed = ctx.Err() == nil
 	return ctx.Err()
