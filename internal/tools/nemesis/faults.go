@@ -58,15 +58,6 @@ var faults = []fault{
 	{"transfer", "leadership is transferred over and over", 0, transferLeadership},
 }
 
-func findFault(name string) (fault, bool) {
-	all := slices.Concat(faults, actions)
-	i := slices.IndexFunc(all, func(f fault) bool { return f.name == name })
-	if i < 0 {
-		return fault{}, false
-	}
-	return all[i], true
-}
-
 // injection collects what the faults of one scenario have done to the cluster.
 type injection struct {
 	*cluster

@@ -36,10 +36,7 @@ type config struct {
 func (c config) size() int { return c.nodes + c.spares + c.edges }
 
 func main() {
-	cfg, err := parseConfig(os.Args[1:])
-	if err != nil {
-		os.Exit(2)
-	}
+	cfg := parseConfig()
 	if cfg.scenarios == "list" {
 		printFaults()
 		return
@@ -52,22 +49,21 @@ func main() {
 	os.Exit(code)
 }
 
-func parseConfig(args []string) (cfg config, err error) {
-	f := flag.NewFlagSet("nemesis", flag.ContinueOnError)
-	f.Uint64Var(&cfg.seed, "seed", 0, "decides what is broken when and for how long; 0: taken from the clock")
-	f.StringVar(&cfg.scenarios, "scenarios", "all", "names separated by commas, kill+delay for two at once, all, pairs, or routine; list describes them")
-	f.DurationVar(&cfg.duration, "duration", 0, "repeat all scenarios for so long; 0: run each once")
-	f.IntVar(&cfg.nodes, "nodes", 3, "number of voters, 3 or 5")
-	f.IntVar(&cfg.spares, "spares", 0, "number of spares")
-	f.IntVar(&cfg.edges, "edges", 0, "number of edges")
-	f.StringVar(&cfg.upgradeFrom, "upgrade-from", "", "start with this binary, and upgrade each node during a fault before the scenarios")
-	f.StringVar(&cfg.program, "program", "bin/rollcall", "the binary under test")
-	f.StringVar(&cfg.report, "report", "dist/nemesis", "directory for the reports of failed runs")
-	err = f.Parse(args)
+func parseConfig() (cfg config) {
+	flag.Uint64Var(&cfg.seed, "seed", 0, "decides what is broken when and for how long; 0: taken from the clock")
+	flag.StringVar(&cfg.scenarios, "scenarios", "all", "names separated by commas, kill+delay for two at once, all, pairs, or routine; list describes them")
+	flag.DurationVar(&cfg.duration, "duration", 0, "repeat all scenarios for so long; 0: run each once")
+	flag.IntVar(&cfg.nodes, "nodes", 3, "number of voters, 3 or 5")
+	flag.IntVar(&cfg.spares, "spares", 0, "number of spares")
+	flag.IntVar(&cfg.edges, "edges", 0, "number of edges")
+	flag.StringVar(&cfg.upgradeFrom, "upgrade-from", "", "start with this binary, and upgrade each node during a fault before the scenarios")
+	flag.StringVar(&cfg.program, "program", "bin/rollcall", "the binary under test")
+	flag.StringVar(&cfg.report, "report", "dist/nemesis", "directory for the reports of failed runs")
+	flag.Parse()
 	if cfg.seed == 0 {
 		cfg.seed = uint64(time.Now().UnixMilli())
 	}
-	return cfg, err
+	return cfg
 }
 
 func printFaults() {
@@ -114,6 +110,7 @@ func (s scenario) String() string {
 // parseScenarios reads a list of scenarios, separated by commas: names, several names
 // such as kill+delay, and the words all, pairs and routine.
 func parseScenarios(text string) (list []scenario, err error) {
+	known := slices.Concat(faults, actions)
 	for _, word := range strings.Split(text, ",") {
 		switch word {
 		case "all":
@@ -127,11 +124,11 @@ func parseScenarios(text string) (list []scenario, err error) {
 		default:
 			var s scenario
 			for _, name := range strings.Split(word, "+") {
-				f, ok := findFault(name)
-				if !ok {
-					return nil, fmt.Errorf("no scenario %q; there are all, pairs, routine, and %s", name, scenario(slices.Concat(faults, actions)))
+				i := slices.IndexFunc(known, func(f fault) bool { return f.name == name })
+				if i < 0 {
+					return nil, fmt.Errorf("no scenario %q; there are all, pairs, routine, and %s", name, scenario(known))
 				}
-				s = append(s, f)
+				s = append(s, known[i])
 			}
 			list = append(list, s)
 		}
