@@ -20,15 +20,9 @@ import (
 
 // row is a line of the final table. It adds up all runs of one scenario.
 type row struct {
+	tally
 	name     string
 	faults   int
-	asked    int
-	acked    int
-	early    int
-	lost     int
-	gaps     int
-	others   int
-	outage   time.Duration
 	recovery time.Duration
 }
 
@@ -46,10 +40,7 @@ func (w *row) add(t *tally, faults int, back time.Duration) {
 	w.faults += faults
 	w.asked += t.asked
 	w.acked += t.acked
-	w.early += t.countKinds(early)
-	w.lost += t.countKinds(lost)
-	w.gaps += t.countKinds(gap)
-	w.others += len(t.findings) - t.countKinds(early, lost, gap)
+	w.findings = append(w.findings, t.findings...)
 	w.recovery = max(w.recovery, back)
 	if faults > 0 {
 		w.outage = max(w.outage, t.outage)
@@ -63,7 +54,8 @@ func (r *testRun) printTable() {
 	r.sum.name = "all"
 	for _, w := range append(r.rows, r.sum) {
 		fmt.Fprintf(out, "%s\t%d\t%d\t%d\t%d\t%d\t%d\t%d\t%.1f s\t%.1f s\t\n", w.name, w.faults, w.asked, w.acked,
-			w.early, w.lost, w.gaps, w.others, w.outage.Seconds(), w.recovery.Seconds())
+			w.countKinds(early), w.countKinds(lost), w.countKinds(gap), len(w.findings)-w.countKinds(early, lost, gap),
+			w.outage.Seconds(), w.recovery.Seconds())
 	}
 	out.Flush()
 }

@@ -200,7 +200,10 @@ func (r *testRun) checkCluster(ctx context.Context, name string) {
 	if !backoff.Poll(ctx, pollEvery, catchUp, func() bool { return r.fleet.renewedSince(healed) }) && ctx.Err() == nil {
 		r.ledger.addFinding(stuck, "%s: not every steady lease was renewed within %v of the recovery", name, catchUp)
 	}
-	r.compareNodes(ctx, r.cluster.highestRevision(ctx))
+	r.compareNodes(ctx, "at_revision", r.cluster.highestRevision(ctx), r.fleet.watchers)
+	for _, b := range r.fleet.mailboxes {
+		b.checkUnread(time.Now().Add(-catchUp))
+	}
 	r.checkLeaderVotes(ctx)
 	r.restartFallen()
 }
@@ -214,23 +217,23 @@ func (f *fleet) renewedSince(at time.Time) bool {
 }
 
 // compareNodes reads the events up to a revision from every node. It checks that all
-// nodes agree, and that the watches, silent leases and mailboxes match the events.
-func (r *testRun) compareNodes(ctx context.Context, revision uint64) {
+// nodes agree, and that the watchers and silent leases match the events. parameter names the
+// revision in the request for the living leases.
+func (r *testRun) compareNodes(ctx context.Context, parameter string, revision uint64, watchers []*watcher) {
 	events, err := r.fleet.extendRecord(ctx, revision)
 	if err != nil {
 		r.ledger.addUnlessStopped(ctx, stuck, "%v", err)
 		return
 	}
-	for _, w := range r.fleet.watchers {
+	for _, w := range watchers {
 		if !backoff.Poll(ctx, pollEvery, catchUp, func() bool { return w.compareEvents(events, revision) }) && ctx.Err() == nil {
 			r.ledger.addFinding(gap, "%s has events up to revision %d, and got no more within %v after the recovery, although there is revision %d", w.name, w.lastRevision(), catchUp, revision)
 		}
 	}
 	r.fleet.silents.checkEnds(r.fleet.record.ends)
-	for _, b := range r.fleet.mailboxes {
-		b.checkUnread(time.Now().Add(-catchUp))
-	}
-	r.compareAlive(ctx, fmt.Sprintf("at_revision=%d", revision))
+
+	q := fmt.Sprint(parameter, "=", revision)
+	r.compareOnNodes(ctx, "living leases, "+q, func(node string) (string, error) { return r.fleet.listAlive(ctx, node, q) })
 }
 
 // compareOnNodes checks that read returns the same text for every node. It returns false if a
@@ -250,11 +253,6 @@ func (r *testRun) compareOnNodes(ctx context.Context, what string, read func(nod
 		}
 	}
 	return true
-}
-
-// compareAlive checks that every node lists the same living leases.
-func (r *testRun) compareAlive(ctx context.Context, q string) {
-	r.compareOnNodes(ctx, "living leases, "+q, func(node string) (string, error) { return r.fleet.listAlive(ctx, node, q) })
 }
 
 // listAlive returns the living leases that a node lists, as text, without the members
@@ -297,7 +295,7 @@ func (r *testRun) checkAtRest(ctx context.Context) error {
 	}
 	r.waitForLeaseEnds(ctx)
 	revision := r.cluster.highestRevision(ctx)
-	r.compareAtRest(ctx, revision)
+	r.compareNodes(ctx, "min_revision", revision, nil) // the watches have ended
 	for _, b := range r.fleet.mailboxes {
 		r.compareMail(ctx, b, revision)
 	}
@@ -308,17 +306,6 @@ func (r *testRun) checkAtRest(ctx context.Context) error {
 	r.noteRow("the end", &t, 0, 0)
 	r.completed = ctx.Err() == nil
 	return ctx.Err()
-}
-
-// compareAtRest compares the nodes like compareNodes, but without the watches, which
-// have ended.
-func (r *testRun) compareAtRest(ctx context.Context, revision uint64) {
-	if _, err := r.fleet.extendRecord(ctx, revision); err != nil {
-		r.ledger.addFinding(stuck, "%v", err)
-		return
-	}
-	r.fleet.silents.checkEnds(r.fleet.record.ends)
-	r.compareAlive(ctx, fmt.Sprintf("min_revision=%d", revision))
 }
 
 // waitForLeaseEnds waits until all leases have ended, because nobody renews them any
