@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -28,7 +29,8 @@ type Host struct {
 
 	number    int
 	namespace *netNamespace
-	relay     *relay
+	device    *os.File // the TUN device, through which delayed packets go
+	delay     atomic.Pointer[Delay]
 	cpuGroup  *cpuGroup
 }
 

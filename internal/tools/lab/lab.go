@@ -24,8 +24,10 @@ import (
 	"os/signal"
 	"path/filepath"
 	"runtime"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"time"
 
@@ -46,8 +48,8 @@ const MaxHosts = 62
 
 // Lab is a number of hosts on one bridge.
 type Lab struct {
-	Hosts []*Host
-	relay *relay
+	Hosts  []*Host
+	relays sync.WaitGroup // one goroutine for each host
 }
 
 // Open makes n hosts, with their data below dir. It works only inside RunIsolated. The
@@ -66,14 +68,19 @@ func Open(n int, dir string) (*Lab, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Lab{relay: newRelay()}
+	l := new(Lab)
 	for i := 1; i <= n; i++ {
-		h, err := l.newHost(i, filepath.Join(dir, fmt.Sprint("n", i)))
+		h, err := newHost(i, filepath.Join(dir, fmt.Sprint("n", i)))
 		if err != nil {
 			l.Close()
 			return nil, fmt.Errorf("host %d: %w", i, err)
 		}
 		l.Hosts = append(l.Hosts, h)
+	}
+
+	hosts := slices.Clone(l.Hosts)
+	for _, h := range hosts {
+		l.relays.Go(func() { h.relayPackets(hosts) })
 	}
 	return l, nil
 }
@@ -84,11 +91,12 @@ func (l *Lab) Close() {
 	for _, h := range l.Hosts {
 		h.Kill()
 		h.namespace.file.Close()
+		h.device.Close()
 	}
-	l.relay.close()
+	l.relays.Wait()
 }
 
-func (l *Lab) newHost(i int, dir string) (*Host, error) {
+func newHost(i int, dir string) (*Host, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
 	}
@@ -101,13 +109,10 @@ func (l *Lab) newHost(i int, dir string) (*Host, error) {
 	if err := h.connectToBridge(); err != nil {
 		return nil, err
 	}
-	device, err := s.openTUN()
-	if err != nil {
+	if h.cpuGroup, err = newCPUGroup(cgroups, filepath.Base(filepath.Dir(dir)), h.Name); err != nil {
 		return nil, err
 	}
-	l.relay.addHost(i, device)
-	h.relay = l.relay
-	h.cpuGroup, err = newCPUGroup(cgroups, filepath.Base(filepath.Dir(dir)), h.Name)
+	h.device, err = s.openTUN()
 	return h, err
 }
 

@@ -3,10 +3,10 @@
 package lab
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -77,45 +77,17 @@ type Delay struct {
 // queue does.
 const maxDelayed = 4_096
 
-// relay forwards packets between the TUN devices of all hosts.
-type relay struct {
-	mu      sync.Mutex // guards what follows
-	devices map[int]*os.File
-	delays  map[int]Delay
-
-	lines sync.WaitGroup
-}
-
-func newRelay() *relay {
-	return &relay{devices: make(map[int]*os.File), delays: make(map[int]Delay)}
-}
-
-func (r *relay) setDelay(number int, by Delay) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.delays[number] = by
-}
-
-// addHost starts to forward the packets that a host sends.
-func (r *relay) addHost(number int, device *os.File) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.devices[number] = device
-	r.lines.Go(func() { r.forwardPackets(number, device) })
-}
-
-// forwardPackets delivers each packet when its delay is over, until the device is closed.
-func (r *relay) forwardPackets(number int, device *os.File) {
+// relayPackets delivers each packet of the host's TUN device when its delay is over, until
+// the device is closed.
+func (h *Host) relayPackets(hosts []*Host) {
 	var waiting atomic.Int32
 	for {
 		packet := make([]byte, mtu+64)
-		n, err := device.Read(packet)
+		n, err := h.device.Read(packet)
 		if err != nil {
 			return
 		}
-		r.mu.Lock()
-		by := r.delays[number]
-		r.mu.Unlock()
+		by := cmp.Or(h.delay.Load(), &Delay{})
 		copies := int32(1)
 		if rand.Float64() < by.Twice {
 			copies = 2
@@ -124,7 +96,7 @@ func (r *relay) forwardPackets(number int, device *os.File) {
 			waiting.Add(1)
 			jitter := time.Duration((2*rand.Float64() - 1) * float64(by.Jitter))
 			time.AfterFunc(by.Base+jitter, func() {
-				r.deliver(packet[:n])
+				deliver(packet[:n], hosts)
 				waiting.Add(-1)
 			})
 		}
@@ -133,25 +105,13 @@ func (r *relay) forwardPackets(number int, device *os.File) {
 
 // deliver writes an IPv4 packet to the device of its destination. The last byte of the
 // address is the host's number. A packet to any other address is dropped.
-func (r *relay) deliver(packet []byte) {
+func deliver(packet []byte, hosts []*Host) {
 	if len(packet) < 20 || packet[0]>>4 != 4 {
 		return
 	}
-	r.mu.Lock()
-	device := r.devices[int(packet[19])]
-	r.mu.Unlock()
-	if device != nil {
-		_, _ = device.Write(packet)
+	if number := int(packet[19]); number >= 1 && number <= len(hosts) {
+		_, _ = hosts[number-1].device.Write(packet)
 	}
-}
-
-func (r *relay) close() {
-	r.mu.Lock()
-	for _, device := range r.devices {
-		device.Close()
-	}
-	r.mu.Unlock()
-	r.lines.Wait()
 }
 
 // mtu is the greatest size of a packet on every link, in bytes.
@@ -191,7 +151,7 @@ func nameTUN(fd int, name string) error {
 // DelayPackets sends the host's packets to the other hosts through the relay, which
 // delays them. Packets to the host are not delayed.
 func (h *Host) DelayPackets(by Delay, others ...*Host) (Undo, error) {
-	h.relay.setDelay(h.number, by)
+	h.delay.Store(&by)
 	var undos []Undo
 	for _, o := range others {
 		if o == h {
