@@ -61,8 +61,10 @@ func Open(n int, dir string) (*Lab, error) {
 	if os.Getenv(insideVariable) == "" {
 		return nil, fmt.Errorf("lab opened outside its namespaces")
 	}
-	if err := requireCommands("ip", "iptables"); err != nil {
-		return nil, err
+	for _, name := range []string{"ip", "iptables"} {
+		if _, err := exec.LookPath(name); err != nil {
+			return nil, fmt.Errorf("%s: %w", name, ErrMissing)
+		}
 	}
 	err := runCommands(nil, "ip link set lo up", "ip link add hub type bridge", "ip addr add "+Caller+"/24 dev hub", "ip link set hub up")
 	if err != nil {
@@ -158,16 +160,11 @@ func RunIsolated(run func(ctx context.Context, dir string) int) (int, error) {
 }
 
 func runInside(place string, run func(ctx context.Context, dir string) int) (int, error) {
-	for _, m := range []struct {
-		source, target, kind string
-		flags                uintptr
-	}{
-		{"none", "/", "", unix.MS_REC | unix.MS_PRIVATE},
-		{"proc", "/proc", "proc", unix.MS_NOSUID | unix.MS_NODEV | unix.MS_NOEXEC},
-	} {
-		if err := unix.Mount(m.source, m.target, m.kind, m.flags, ""); err != nil {
-			return 1, fmt.Errorf("mount %s: %w", m.target, err)
-		}
+	if err := unix.Mount("none", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""); err != nil {
+		return 1, fmt.Errorf("mount /: %w", err)
+	}
+	if err := unix.Mount("proc", "/proc", "proc", unix.MS_NOSUID|unix.MS_NODEV|unix.MS_NOEXEC, ""); err != nil {
+		return 1, fmt.Errorf("mount /proc: %w", err)
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
@@ -312,13 +309,3 @@ func runCommands(files []*os.File, lines ...string) error {
 
 // ErrMissing is returned if the machine lacks something that the lab needs.
 var ErrMissing = errors.New("not on this machine")
-
-// requireCommands fails if one of the commands is not installed.
-func requireCommands(names ...string) error {
-	for _, name := range names {
-		if _, err := exec.LookPath(name); err != nil {
-			return fmt.Errorf("%s: %w", name, ErrMissing)
-		}
-	}
-	return nil
-}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -57,10 +58,8 @@ func (h *Host) Unplug() (Undo, error) {
 // UndoAll returns an Undo that calls all of them, the last one first.
 func UndoAll(undos ...Undo) Undo {
 	return func() (first error) {
-		for i := len(undos) - 1; i >= 0; i-- {
-			if err := undos[i](); err != nil && first == nil {
-				first = err
-			}
+		for _, undo := range slices.Backward(undos) {
+			first = cmp.Or(first, undo())
 		}
 		return first
 	}
@@ -119,33 +118,22 @@ const mtu = 1500
 
 // openTUN makes a TUN device in the namespace, from which this program reads packets.
 // The device has no address. Packets carry the address of the host.
-func (s *netNamespace) openTUN() (*os.File, error) {
-	var device *os.File
-	err := s.run(func() error {
+func (s *netNamespace) openTUN() (device *os.File, err error) {
+	err = s.run(func() error {
 		fd, err := unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 		if err != nil {
 			return fmt.Errorf("open /dev/net/tun: %w", err)
 		}
-		if err := nameTUN(fd, "slow"); err != nil {
+		request, _ := unix.NewIfreq("slow") // fails only if the name is too long
+		request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
+		if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {
 			unix.Close(fd)
-			return err
+			return fmt.Errorf("make a TUN device: %w", err)
 		}
 		device = os.NewFile(uintptr(fd), "tun")
 		return runCommands(nil, fmt.Sprintf("ip link set slow mtu %d up", mtu))
 	})
 	return device, err
-}
-
-func nameTUN(fd int, name string) error {
-	request, err := unix.NewIfreq(name)
-	if err != nil {
-		return err
-	}
-	request.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI)
-	if err := unix.IoctlIfreq(fd, unix.TUNSETIFF, request); err != nil {
-		return fmt.Errorf("make a TUN device: %w", err)
-	}
-	return nil
 }
 
 // DelayPackets sends the host's packets to the other hosts through the relay, which
