@@ -6,7 +6,7 @@ import (
 	"os/exec"
 	"runtime"
 	"strings"
-	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 )
@@ -25,8 +25,7 @@ type Process struct {
 	// goroutine uses afterwards, so it may move that thread into a namespace.
 	Launch func(cmd *exec.Cmd) error
 
-	mu    sync.Mutex
-	child *child // nil before Start and after Kill or Stop
+	child atomic.Pointer[child] // nil before Start and after Kill or Stop
 }
 
 type child struct {
@@ -51,9 +50,7 @@ func (p *Process) Start(cmd *exec.Cmd) error {
 	go p.supervise(c, started)
 	err = <-started
 	if cmd.Process != nil {
-		p.mu.Lock()
-		p.child = c
-		p.mu.Unlock()
+		p.child.Store(c)
 	}
 	if err != nil {
 		p.Kill() // Launch may have failed after it started the child
@@ -75,15 +72,9 @@ func (p *Process) supervise(c *child, started chan<- error) {
 	_ = c.cmd.Wait() // the outcome is in ProcessState
 }
 
-func (p *Process) current() *child {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.child
-}
-
 // PID returns the child's process ID, or 0 before Start and after Kill or Stop.
 func (p *Process) PID() int {
-	if c := p.current(); c != nil {
+	if c := p.child.Load(); c != nil {
 		return c.cmd.Process.Pid
 	}
 	return 0
@@ -92,7 +83,7 @@ func (p *Process) PID() int {
 // Done returns a channel that is closed when the current child exits. It returns nil
 // before Start and after Kill or Stop.
 func (p *Process) Done() <-chan struct{} {
-	if c := p.current(); c != nil {
+	if c := p.child.Load(); c != nil {
 		return c.done
 	}
 	return nil
@@ -100,7 +91,7 @@ func (p *Process) Done() <-chan struct{} {
 
 // Signal sends a signal to the child, if there is one.
 func (p *Process) Signal(s os.Signal) {
-	if c := p.current(); c != nil {
+	if c := p.child.Load(); c != nil {
 		_ = c.cmd.Process.Signal(s) // fails if the child has exited
 	}
 }
@@ -113,7 +104,7 @@ func (p *Process) Kill() { p.end(os.Kill, 0) }
 func (p *Process) Stop(timeout time.Duration) int { return p.end(syscall.SIGTERM, timeout) }
 
 func (p *Process) end(s os.Signal, timeout time.Duration) int {
-	c := p.current()
+	c := p.child.Load()
 	if c == nil {
 		return 0
 	}
@@ -124,18 +115,14 @@ func (p *Process) end(s os.Signal, timeout time.Duration) int {
 		_ = c.cmd.Process.Kill()
 		<-c.done
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.child == c {
-		p.child = nil
-	}
+	p.child.CompareAndSwap(c, nil)
 	return c.cmd.ProcessState.ExitCode()
 }
 
 // ExitError returns an error that quotes the log if the child has exited without Kill or
 // Stop, and nil otherwise.
 func (p *Process) ExitError() error {
-	if c := p.current(); c != nil {
+	if c := p.child.Load(); c != nil {
 		select {
 		case <-c.done:
 			return fmt.Errorf("%s exited (%v): %s", p.Name, c.cmd.ProcessState, p.LogTail())

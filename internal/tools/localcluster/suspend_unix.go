@@ -10,7 +10,7 @@ import (
 
 // Suspend sends SIGSTOP to the child, if there is one, and waits until all its threads have stopped.
 func (p *Process) Suspend() error {
-	c := p.current()
+	c := p.child.Load()
 	if c == nil {
 		return nil
 	}
