@@ -34,11 +34,7 @@ type centrifugo struct {
 }
 
 func startCentrifugo(ctx context.Context, b *bench) (server, error) {
-	c := &centrifugo{secret: rand.Text()}
-	dir, err := b.place.newDir("centrifugo")
-	if err != nil {
-		return c, err
-	}
+	c, dir := &centrifugo{secret: rand.Text()}, b.place.dir
 	portOf := func(host string) string { return host[strings.LastIndex(host, ":")+1:] }
 	redis := b.place.port(clusterSize)
 	if err := c.start(dir, "redis", "redis-server", "--port", portOf(redis), "--bind", "127.0.0.1", "--dir", dir, "--save", ""); err != nil {

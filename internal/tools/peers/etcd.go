@@ -24,16 +24,15 @@ func startEtcd(ctx context.Context, b *bench) (server, error) {
 		e.hosts = append(e.hosts, b.place.port(2*n))
 		members = append(members, fmt.Sprintf("e%d=http://%s", n, b.place.port(2*n+1)))
 	}
-	dir, err := b.place.newDir("etcd")
-	for n := 0; n < 3 && err == nil; n++ { // with etcd's default settings
+	for n := range 3 { // with etcd's default settings
 		name, client, peer := fmt.Sprintf("e%d", n), "http://"+e.hosts[n], "http://"+b.place.port(2*n+1)
-		err = e.start(dir, name, "etcd", "--name", name, "--data-dir", filepath.Join(dir, name), "--logger", "zap", "--log-level", "error",
+		err := e.start(b.place.dir, name, "etcd", "--name", name, "--data-dir", filepath.Join(b.place.dir, name), "--logger", "zap", "--log-level", "error",
 			"--listen-client-urls", client, "--advertise-client-urls", client,
 			"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer,
 			"--initial-cluster", strings.Join(members, ","), "--initial-cluster-state", "new")
-	}
-	if err != nil {
-		return e, err
+		if err != nil {
+			return e, err
+		}
 	}
 	return e, waitReady(ctx, e, e.checkReady)
 }

@@ -33,11 +33,7 @@ cluster { name: peers, listen: %q, routes: ["nats://%s", "nats://%s"] }
 type natsCluster struct{ group }
 
 func startNATS(ctx context.Context, b *bench) (server, error) {
-	n := &natsCluster{}
-	dir, err := b.place.newDir("nats")
-	if err != nil {
-		return n, err
-	}
+	n, dir := &natsCluster{}, b.place.dir
 	route := func(i int) string { return b.place.port(clusterSize + i%clusterSize) }
 	for i := range clusterSize {
 		name := fmt.Sprintf("nats%d", i)

@@ -14,6 +14,9 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
+// thisProgram is the path by which this program starts itself as a server.
+const thisProgram = "/proc/self/exe"
+
 // group is the processes of one server, and the addresses at which they serve clients.
 type group struct {
 	processes []*localcluster.Process
@@ -37,13 +40,11 @@ const (
 // errInMemory is returned for a directory that is not on a disk.
 var errInMemory = errors.New("is in memory, where fsync means nothing: set TMPDIR to a directory on a disk")
 
-// place holds the directory and the ports of a run's servers. It belongs to one
-// goroutine.
+// place holds the directory and the ports of a run, or of one system in it.
 type place struct {
 	dir   string
 	lock  *os.File // locked until this program ends
 	ports int      // the first port
-	dirs  int      // directories made under dir
 }
 
 // checkDisk refuses a directory in memory, because writes to it would cost nothing.
@@ -94,13 +95,6 @@ func newPlace(parent string, ports int) (*place, error) {
 
 // remove deletes the directory of the run.
 func (p *place) remove() error { return errors.Join(os.RemoveAll(p.dir), p.lock.Close()) }
-
-// newDir makes an empty directory.
-func (p *place) newDir(name string) (string, error) {
-	p.dirs++
-	dir := filepath.Join(p.dir, fmt.Sprintf("%s-%d", name, p.dirs))
-	return dir, os.Mkdir(dir, 0o700)
-}
 
 // port returns the address of the nth port of the run.
 func (p *place) port(n int) string { return localcluster.Loopback(p.ports + n) }

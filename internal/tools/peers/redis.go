@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,7 +25,7 @@ func startRedis(ctx context.Context, b *bench) (server, error) {
 	r := &redisServer{}
 	for n := range 3 {
 		r.hosts = append(r.hosts, b.place.port(n))
-		dir, err := b.place.newDir("redis")
+		dir, err := os.MkdirTemp(b.place.dir, "redis")
 		if err != nil {
 			return r, err
 		}

@@ -30,14 +30,10 @@ type rollcall struct {
 func startRollcall(ctx context.Context, b *bench) (server, error) { return startRollcallWith(ctx, b) }
 
 // startRollcallWith gives the first node further arguments.
-func startRollcallWith(ctx context.Context, b *bench, args ...string) (*rollcall, error) {
-	r := &rollcall{binary: b.driver, jsClient: b.jsClient}
-	dir, err := b.place.newDir("rollcall")
-	if err != nil {
-		return r, err
-	}
+func startRollcallWith(ctx context.Context, b *bench, args ...string) (r *rollcall, err error) {
+	r = &rollcall{binary: b.driver, jsClient: b.jsClient}
 	r.cluster, err = localcluster.New(localcluster.Config{
-		Binary: b.rollcall, Dir: dir, Size: 3, Args: []string{"--log-level", "warn"},
+		Binary: b.rollcall, Dir: b.place.dir, Size: 3, Args: []string{"--log-level", "warn"},
 		Place: func(i int, n *localcluster.Node) {
 			n.HTTP, n.Raft, n.Gossip = b.place.port(3*i), b.place.port(3*i+1), b.place.port(3*i+2)
 			r.hosts, r.processes = append(r.hosts, n.HTTP), append(r.processes, n.Process)

@@ -24,16 +24,12 @@ const syncDelayArgument = "delay-syncs"
 // the sync begins when the child responds (seccomp_unotify(2), Linux 5.19). Unlike under a
 // tracer, other system calls and signals do not stop a server. After stop, syncs fail.
 func delaySyncs(delay time.Duration) (stop func(), err error) {
-	self, err := os.Executable()
-	if err != nil {
-		return nil, err
-	}
 	listener, err := reportSyncs()
 	if err != nil {
 		return nil, fmt.Errorf("install a seccomp filter, which needs Linux 5.19: %w", err)
 	}
 	defer listener.Close()
-	cmd := exec.Command(self, syncDelayArgument, delay.String())
+	cmd := exec.Command(thisProgram, syncDelayArgument, delay.String())
 	cmd.ExtraFiles = []*os.File{listener}
 	child := &localcluster.Process{Name: syncDelayArgument, LogFile: os.DevNull}
 	return child.Kill, child.Start(cmd)

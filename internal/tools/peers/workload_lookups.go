@@ -72,17 +72,15 @@ func startRollcallCatalog(ctx context.Context, b *bench) (server, error) {
 }
 
 func startConsul(ctx context.Context, b *bench) (server, error) {
-	g, first := &group{}, b.place.ports
+	g, dir, first := &group{}, b.place.dir, b.place.ports
 	c := &catalog{g, b.place.port(9), b.place.port(10)}
-	dir, err := b.place.newDir("consul")
 	http, dns := first+9, first+10
-	for n := 0; n < clusterSize && err == nil; n++ {
+	for n := range clusterSize {
 		name, config := fmt.Sprint("c", n), fmt.Sprintf(consulConfig, b.place.port(1), first+2*n, first+2*n+1, http, dns)
-		err = g.start(dir, name, "consul", "agent", "-node", name, "-data-dir", filepath.Join(dir, name), "-hcl", config)
+		if err := g.start(dir, name, "consul", "agent", "-node", name, "-data-dir", filepath.Join(dir, name), "-hcl", config); err != nil {
+			return c, err
+		}
 		http, dns = -1, -1
-	}
-	if err != nil {
-		return c, err
 	}
 	return c, waitReady(ctx, c, c.register)
 }

@@ -23,15 +23,15 @@ func yardstickWorkload() *workload {
 		columns: rateColumns(),
 		entries: []*entry{
 			{machinePeer, "an empty net/http server", handWritten, "reads the body, responds with 137 bytes", on(measureEmptyHTTP)},
-			{machinePeer, "the disk: 4 KiB and fdatasync", handWritten, "on this machine's disk", on(measureDisk)},
+			{machinePeer, "the disk: 4 KiB and fdatasync", handWritten, "on this machine's disk", measureDisk},
 		},
 	}
 }
 
-func measureEmptyHTTP(ctx context.Context, b *bench, y *yardsticks) (sample, error) {
+func measureEmptyHTTP(ctx context.Context, b *bench, g *group) (sample, error) {
 	heartbeat := []byte(`{"epoch":4711,"seq":1}`)
-	return b.measureClients(ctx, y, b.size.connections, func(ctx context.Context, n int) (driver.Client, error) {
-		c, err := dialHTTP(ctx, y.httpAddr)
+	return b.measureClients(ctx, g, b.size.connections, func(ctx context.Context, n int) (driver.Client, error) {
+		c, err := dialHTTP(ctx, g.hosts[0])
 		if err != nil {
 			return nil, err
 		}
@@ -43,8 +43,8 @@ func measureEmptyHTTP(ctx context.Context, b *bench, y *yardsticks) (sample, err
 	})
 }
 
-func measureDisk(ctx context.Context, b *bench, y *yardsticks) (sample, error) {
-	f, err := os.Create(filepath.Join(y.dir, "yardstick"))
+func measureDisk(ctx context.Context, b *bench, _ server) (sample, error) {
+	f, err := os.Create(filepath.Join(b.place.dir, "yardstick"))
 	if err != nil {
 		return nil, err
 	}
@@ -72,23 +72,13 @@ const yardstickArgument = "yardsticks"
 // emptyAnswer has the length of rollcall's answer to a heartbeat.
 var emptyAnswer = make([]byte, 137)
 
-// yardsticks is a process with an empty HTTP server.
-type yardsticks struct {
-	group
-	httpAddr string
-	dir      string // on the disk to which all servers write
-}
-
+// startYardsticks starts a process with an empty HTTP server.
 func startYardsticks(ctx context.Context, b *bench) (server, error) {
-	y := &yardsticks{httpAddr: b.place.port(0), dir: b.place.dir}
-	self, err := os.Executable()
-	if err != nil {
-		return y, err
+	g := &group{hosts: []string{b.place.port(0)}}
+	if err := g.start(b.place.dir, "yardsticks", thisProgram, yardstickArgument, g.hosts[0]); err != nil {
+		return g, err
 	}
-	if err := y.start(y.dir, "yardsticks", self, yardstickArgument, y.httpAddr); err != nil {
-		return y, err
-	}
-	return y, waitListening(ctx, y, y.httpAddr)
+	return g, waitListening(ctx, g, g.hosts[0])
 }
 
 // serveYardsticks serves until the process is killed.
