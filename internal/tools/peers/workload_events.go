@@ -167,12 +167,22 @@ func silenceWorkload() *workload {
 }
 
 func measureSilence(ctx context.Context, b *bench, s system) (sample, error) {
-	r := &endRecorder{ended: make(map[string]time.Time), want: b.size.silentLeases, all: make(chan struct{})}
+	ended, all := make(map[string]time.Time), make(chan struct{}) // the watcher owns the map until it is stopped
+	recordEnd := func(c change) {
+		now := time.Now()
+		if _, twice := ended[c.id]; twice || !c.gone {
+			return
+		}
+		if ended[c.id] = now; len(ended) == b.size.silentLeases {
+			close(all)
+		}
+	}
+
 	leader, err := s.findLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
-	ctx, stop, err := startWatchers(ctx, s, leader, 1, "storm", r.recordEnd)
+	ctx, stop, err := startWatchers(ctx, s, leader, 1, "storm", recordEnd)
 	defer stop()
 	if err != nil {
 		return nil, err
@@ -181,10 +191,11 @@ func measureSilence(ctx context.Context, b *bench, s system) (sample, error) {
 	if err != nil {
 		return nil, cmp.Or(context.Cause(ctx), err)
 	}
-	if _, err := receive(ctx, r.all, b.size.silentTTL+setupTime/2, "every lease to expire"); err != nil {
+	if _, err := receive(ctx, all, b.size.silentTTL+setupTime/2, "every lease to expire"); err != nil {
 		return nil, err
 	}
-	return r.lateness(leases, renewed, b.size.silentTTL), nil
+	stop()
+	return lateness(ended, leases, renewed, b.size.silentTTL), nil
 }
 
 // grantSilent grants the leases that will fall silent, and returns when the last
@@ -210,36 +221,13 @@ func (b *bench) grantSilent(ctx context.Context, s system) (leases []lease, rene
 	return leases, renewed, nil
 }
 
-// endRecorder watches the silent leases and records when each one ended.
-type endRecorder struct {
-	want int
-	all  chan struct{} // closed when that many leases have ended
-
-	mu    sync.Mutex
-	ended map[string]time.Time // by the id of the lease
-}
-
-func (r *endRecorder) recordEnd(c change) {
-	now := time.Now()
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if _, twice := r.ended[c.id]; twice || !c.gone {
-		return
-	}
-	if r.ended[c.id] = now; len(r.ended) == r.want {
-		close(r.all)
-	}
-}
-
 // lateness returns by how much the last, the median and the first lease ended after
 // their TTL.
-func (r *endRecorder) lateness(leases []lease, renewed []time.Time, ttl time.Duration) sample {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func lateness(ended map[string]time.Time, leases []lease, renewed []time.Time, ttl time.Duration) sample {
 	all := driver.NewHistogram()
 	var first, last time.Duration
 	for i, l := range leases {
-		late := r.ended[l.id].Sub(renewed[i].Add(ttl))
+		late := ended[l.id].Sub(renewed[i].Add(ttl))
 		driver.Record(all, late)
 		if i == 0 || late < first {
 			first = late

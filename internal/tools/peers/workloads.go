@@ -206,18 +206,14 @@ func bulkWorkload() *workload {
 // renewByBench renews with `rollcall bench`, which writes its frames itself.
 func renewByBench(mode string) func(context.Context, *bench, *rollcall) (sample, error) {
 	return func(ctx context.Context, b *bench, r *rollcall) (sample, error) {
-		result, err := r.runBench(ctx, append(b.benchFlags(mode), "--full", "--duration", b.duration.String())...)
+		z, n := &b.size, strconv.Itoa
+		flags := []string{"--leases", n(z.batched), "--workers", "16", "--mode", "batch", "--batch", n(z.batch), "--codec", mode}
+		if mode == "pipeline" {
+			flags = []string{"--leases", n(z.pipelines * z.depth), "--workers", n(z.pipelines), "--mode", "session", "--pipeline", n(z.depth)}
+		}
+		result, err := r.runBench(ctx, append(flags, "--full", "--duration", b.duration.String())...)
 		return result.renewals(), err
 	}
-}
-
-// benchFlags returns the flags of `rollcall bench` for one way of renewing.
-func (b *bench) benchFlags(mode string) []string {
-	z, n := &b.size, strconv.Itoa
-	if mode == "pipeline" {
-		return []string{"--leases", n(z.pipelines * z.depth), "--workers", n(z.pipelines), "--mode", "session", "--pipeline", n(z.depth)}
-	}
-	return []string{"--leases", n(z.batched), "--workers", "16", "--mode", "batch", "--batch", n(z.batch), "--codec", mode}
 }
 
 func grantWorkload() *workload {
