@@ -90,18 +90,6 @@ func FailoverDefaults() FailoverConfig {
 	}
 }
 
-func (c *FailoverConfig) validate() error {
-	return configError(
-		check(c.Binary != "", "no binary to run as nodes"),
-		checkPrefix(c.Prefix),
-		checkCount("rounds", c.Rounds, 1_000),
-		checkCount("leases", c.Leases, 1_000_000),
-		checkTTL(c.TTL),
-		checkPositive("steady", c.Steady),
-		checkPositive("patience", c.Patience),
-	)
-}
-
 // summarizeRounds sets the figures over all rounds.
 func (r *FailoverResult) summarizeRounds() {
 	r.FirstCommit = spreadOf(r.Rounds, func(f FailoverRound) float64 { return f.FirstCommit })
@@ -175,7 +163,15 @@ type failoverRun struct {
 // that the nodes do not start.
 func RunFailover(ctx context.Context, cfg FailoverConfig) (result *FailoverResult, err error) {
 	cfg = withDefaults(cfg, FailoverDefaults())
-	if err := cfg.validate(); err != nil {
+	if err := configError(
+		check(cfg.Binary != "", "no binary to run as nodes"),
+		checkPrefix(cfg.Prefix),
+		checkCount("rounds", cfg.Rounds, 1_000),
+		checkCount("leases", cfg.Leases, 1_000_000),
+		checkTTL(cfg.TTL),
+		checkPositive("steady", cfg.Steady),
+		checkPositive("patience", cfg.Patience),
+	); err != nil {
 		return nil, err
 	}
 	dir, err := os.MkdirTemp("", "rollcall-failover-")

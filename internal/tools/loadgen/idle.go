@@ -59,21 +59,17 @@ func IdleDefaults() IdleConfig {
 	return IdleConfig{Target: targetDefaults, Kind: IdleSession, Connections: 1_000, Hold: 30 * time.Second}
 }
 
-func (c *IdleConfig) validate() error {
-	return c.prepare(
-		check(slices.Contains([]string{IdleSession, IdleWatch}, c.Kind), "kind %q: want %s or %s", c.Kind, IdleSession, IdleWatch),
-		checkCount("connections", c.Connections, 100_000),
-		checkPositive("hold", c.Hold),
-	)
-}
-
 // RunIdle holds idle connections and returns how much memory they cost the nodes. When
 // ctx ends, it returns what it has measured so far. An error says that the
 // configuration is wrong (ErrConfig), that no node accepts connections, or that the
 // metrics lack the memory.
 func RunIdle(ctx context.Context, cfg IdleConfig) (*IdleResult, error) {
 	cfg = withDefaults(cfg, IdleDefaults())
-	if err := cfg.validate(); err != nil {
+	if err := cfg.prepare(
+		check(slices.Contains([]string{IdleSession, IdleWatch}, cfg.Kind), "kind %q: want %s or %s", cfg.Kind, IdleSession, IdleWatch),
+		checkCount("connections", cfg.Connections, 100_000),
+		checkPositive("hold", cfg.Hold),
+	); err != nil {
 		return nil, err
 	}
 	r := &IdleResult{Mode: "idle", Kind: cfg.Kind, Connections: cfg.Connections, Endpoints: cfg.Endpoints}

@@ -78,19 +78,6 @@ const (
 
 var fieldsShape = regexp.MustCompile(`^[a-z_]*(,[a-z_]+)*$`)
 
-func (c *ListConfig) validate() error {
-	return c.prepare(
-		checkCount("leases", c.Leases, 1_000_000),
-		checkCount("workers", c.Workers, 10_000),
-		checkPositive("duration", c.Duration),
-		check(slices.Contains([]string{readLocal, readLeader, readLinearizable}, c.Consistency),
-			"consistency %q: want %s, %s or %s", c.Consistency, readLocal, readLeader, readLinearizable),
-		check(fieldsShape.MatchString(c.Fields), "fields %q: want names with commas between", c.Fields),
-		checkCount("runs", c.Runs, maxRuns),
-		check(c.Renew >= 0 && c.Renew <= maxBeatRate, "renew %v: want 0 to 1,000,000", c.Renew),
-	)
-}
-
 // pageSize returns how many leases each list has.
 func (c *ListConfig) pageSize() int { return min(c.Leases, wire.MaxLimit) }
 
@@ -121,7 +108,16 @@ func (r *ListResult) Failed() error {
 // that the cluster gave a refusal that no retry would change.
 func RunList(ctx context.Context, cfg ListConfig) (*ListResult, error) {
 	cfg = withDefaults(cfg, ListDefaults())
-	if err := cfg.validate(); err != nil {
+	if err := cfg.prepare(
+		checkCount("leases", cfg.Leases, 1_000_000),
+		checkCount("workers", cfg.Workers, 10_000),
+		checkPositive("duration", cfg.Duration),
+		check(slices.Contains([]string{readLocal, readLeader, readLinearizable}, cfg.Consistency),
+			"consistency %q: want %s, %s or %s", cfg.Consistency, readLocal, readLeader, readLinearizable),
+		check(fieldsShape.MatchString(cfg.Fields), "fields %q: want names with commas between", cfg.Fields),
+		checkCount("runs", cfg.Runs, maxRuns),
+		check(cfg.Renew >= 0 && cfg.Renew <= maxBeatRate, "renew %v: want 0 to 1,000,000", cfg.Renew),
+	); err != nil {
 		return nil, err
 	}
 	return repeatRuns(ctx, cfg.Runs, func() (*ListResult, error) {

@@ -73,17 +73,6 @@ func MailDefaults() MailConfig {
 	}
 }
 
-func (c *MailConfig) validate() error {
-	return c.prepare(
-		checkCount("senders", c.Senders, 10_000),
-		checkCount("mailboxes", c.Mailboxes, 10_000),
-		checkCount("messages", c.Messages, 1_000_000),
-		check(c.Body >= 2 && c.Body <= wire.MaxMessage, "body %d: want 2 to %d bytes", c.Body, wire.MaxMessage),
-		check(c.Page >= 1 && c.Page <= wire.MaxLimit, "page %d: want 1 to %d", c.Page, wire.MaxLimit),
-		checkPositive("patience", c.Patience),
-	)
-}
-
 // Failed returns an error if a message was lost, altered, dropped, repeated or out of
 // order, or if none was sent.
 func (r *MailResult) Failed() error {
@@ -111,7 +100,14 @@ type mailRun struct {
 // cluster gave a refusal that no retry would change.
 func RunMail(ctx context.Context, cfg MailConfig) (*MailResult, error) {
 	cfg = withDefaults(cfg, MailDefaults())
-	if err := cfg.validate(); err != nil {
+	if err := cfg.prepare(
+		checkCount("senders", cfg.Senders, 10_000),
+		checkCount("mailboxes", cfg.Mailboxes, 10_000),
+		checkCount("messages", cfg.Messages, 1_000_000),
+		check(cfg.Body >= 2 && cfg.Body <= wire.MaxMessage, "body %d: want 2 to %d bytes", cfg.Body, wire.MaxMessage),
+		check(cfg.Page >= 1 && cfg.Page <= wire.MaxLimit, "page %d: want 1 to %d", cfg.Page, wire.MaxLimit),
+		checkPositive("patience", cfg.Patience),
+	); err != nil {
 		return nil, err
 	}
 	within, stop := context.WithCancelCause(ctx)

@@ -116,26 +116,22 @@ const (
 	arrivalFactor   = 4 // an arrival has four round trips, so it may take this many times Within
 )
 
-func (c *PresenceConfig) validate() error {
-	return c.prepare(
-		check(c.People >= 2 && c.People <= 100_000, "people %d: want 2 to 100,000", c.People),
-		checkCount("rooms", c.Rooms, 20),
-		checkCount("room-size", c.RoomSize, wire.MaxLimit),
-		checkCount("follows", c.Follows, wire.MaxNames),
-		check(c.Follows < c.People, "follows %d: want fewer than the %d people", c.Follows, c.People),
-		check(c.TTL >= wire.MinTTL && c.TTL <= wire.MaxTicketTTL, "ttl %v: want %v to %v", c.TTL, wire.MinTTL, wire.MaxTicketTTL),
-		check(c.Rate > 0 && c.Rate <= maxPresenceRate, "rate %v: want more than 0 and at most 100,000", c.Rate),
-		checkPositive("quiet", c.Quiet), checkPositive("duration", c.Duration), checkPositive("within", c.Within),
-		check(c.Quiet+c.Duration <= maxPresenceTime, "quiet %v and duration %v: want at most %v together", c.Quiet, c.Duration, maxPresenceTime),
-	)
-}
-
 // RunPresence connects people, lets some leave and return, and returns what their followers heard and
 // what it cost the nodes. When ctx ends, it cleans up and returns what it has measured so far. An error
 // says that the configuration is wrong (ErrConfig), or that the people could not be connected.
 func RunPresence(ctx context.Context, cfg PresenceConfig) (*PresenceResult, error) {
 	cfg = withDefaults(cfg, PresenceDefaults())
-	if err := cfg.validate(); err != nil {
+	if err := cfg.prepare(
+		check(cfg.People >= 2 && cfg.People <= 100_000, "people %d: want 2 to 100,000", cfg.People),
+		checkCount("rooms", cfg.Rooms, 20),
+		checkCount("room-size", cfg.RoomSize, wire.MaxLimit),
+		checkCount("follows", cfg.Follows, wire.MaxNames),
+		check(cfg.Follows < cfg.People, "follows %d: want fewer than the %d people", cfg.Follows, cfg.People),
+		check(cfg.TTL >= wire.MinTTL && cfg.TTL <= wire.MaxTicketTTL, "ttl %v: want %v to %v", cfg.TTL, wire.MinTTL, wire.MaxTicketTTL),
+		check(cfg.Rate > 0 && cfg.Rate <= maxPresenceRate, "rate %v: want more than 0 and at most 100,000", cfg.Rate),
+		checkPositive("quiet", cfg.Quiet), checkPositive("duration", cfg.Duration), checkPositive("within", cfg.Within),
+		check(cfg.Quiet+cfg.Duration <= maxPresenceTime, "quiet %v and duration %v: want at most %v together", cfg.Quiet, cfg.Duration, maxPresenceTime),
+	); err != nil {
 		return nil, err
 	}
 	if cfg.NS == wire.DefaultNS {

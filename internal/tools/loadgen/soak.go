@@ -86,24 +86,6 @@ func SoakDefaults() SoakConfig {
 // maxSamples is how many samples of each node a soak can hold.
 const maxSamples = 100_000
 
-func (c *SoakConfig) validate() error {
-	return c.prepare(
-		checkPositive("duration", c.Duration),
-		checkCount("leases", c.Leases, 1_000_000),
-		checkTTL(c.TTL),
-		check(c.Rate <= maxBeatRate && c.Rate*c.TTL.Seconds() >= float64(renewalsPerTTL*c.Leases),
-			"rate %v: want %d heartbeats per lease within its TTL, at most 1,000,000 per second", c.Rate, renewalsPerTTL),
-		check(c.Flappers <= 10_000, "flappers %d: want at most 10,000", c.Flappers),
-		check(c.Watchers <= 10_000, "watchers %d: want at most 10,000", c.Watchers),
-		check(c.Mail <= 10_000, "mail %v: want at most 10,000", c.Mail),
-		check(c.Lists <= 10_000, "lists %v: want at most 10,000", c.Lists),
-		check(c.Every > 0 && c.Duration/c.Every <= maxSamples, "every %v: want more than 0, at most 100,000 samples", c.Every),
-		check(c.Duration/3 >= c.Every, "duration %v: want at least three times the %v between two samples", c.Duration, c.Every),
-		check(c.Growth > 0, "growth %v: want more than 0", c.Growth),
-		check(c.Files >= 0, "file growth %v: want 0 or more", c.Files),
-	)
-}
-
 // setVerdict sets Passed and Failures.
 func (r *SoakResult) setVerdict() {
 	r.Failures = []string{}
@@ -140,7 +122,21 @@ func checkZero(n int64, what string) error { return check(n == 0, "%d %s", n, wh
 // (ErrConfig), or that the cluster gave a refusal that no retry would change.
 func RunSoak(ctx context.Context, cfg SoakConfig) (*SoakResult, error) {
 	cfg = withDefaults(cfg, SoakDefaults())
-	if err := cfg.validate(); err != nil {
+	if err := cfg.prepare(
+		checkPositive("duration", cfg.Duration),
+		checkCount("leases", cfg.Leases, 1_000_000),
+		checkTTL(cfg.TTL),
+		check(cfg.Rate <= maxBeatRate && cfg.Rate*cfg.TTL.Seconds() >= float64(renewalsPerTTL*cfg.Leases),
+			"rate %v: want %d heartbeats per lease within its TTL, at most 1,000,000 per second", cfg.Rate, renewalsPerTTL),
+		check(cfg.Flappers <= 10_000, "flappers %d: want at most 10,000", cfg.Flappers),
+		check(cfg.Watchers <= 10_000, "watchers %d: want at most 10,000", cfg.Watchers),
+		check(cfg.Mail <= 10_000, "mail %v: want at most 10,000", cfg.Mail),
+		check(cfg.Lists <= 10_000, "lists %v: want at most 10,000", cfg.Lists),
+		check(cfg.Every > 0 && cfg.Duration/cfg.Every <= maxSamples, "every %v: want more than 0, at most 100,000 samples", cfg.Every),
+		check(cfg.Duration/3 >= cfg.Every, "duration %v: want at least three times the %v between two samples", cfg.Duration, cfg.Every),
+		check(cfg.Growth > 0, "growth %v: want more than 0", cfg.Growth),
+		check(cfg.Files >= 0, "file growth %v: want 0 or more", cfg.Files),
+	); err != nil {
 		return nil, err
 	}
 	r := &SoakResult{Mode: "soak", Leases: cfg.Leases, Growth: cfg.Growth, Files: cfg.Files, Endpoints: cfg.Endpoints, ErrorCodes: map[string]int64{}}

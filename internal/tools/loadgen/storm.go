@@ -76,17 +76,6 @@ func StormDefaults() StormConfig {
 	return StormConfig{Target: targetDefaults, Leases: 10_000, TTL: 10 * time.Second, LiveRate: 1_000, Patience: 30 * time.Second, Runs: 1}
 }
 
-func (c *StormConfig) validate() error {
-	return c.prepare(
-		checkCount("leases", c.Leases, 10_000_000),
-		check(c.Silent >= 1 && c.Silent <= c.Leases, "silent %d: want 1 to the number of leases", c.Silent),
-		checkTTL(c.TTL),
-		check(c.LiveRate > 0 && c.LiveRate <= maxBeatRate, "live rate %v: want more than 0, at most 1,000,000", c.LiveRate),
-		checkCount("runs", c.Runs, maxRuns),
-		checkPositive("patience", c.Patience),
-	)
-}
-
 func (r *StormResult) setRuns(runs []StormResult) { r.Runs = runs } //nolint:unused // a generic function calls it
 
 // Failed returns an error if a lease died that had to live, or lived on after it had to
@@ -116,7 +105,14 @@ func (r *StormResult) Failed() error {
 func RunStorm(ctx context.Context, cfg StormConfig) (*StormResult, error) {
 	cfg = withDefaults(cfg, StormDefaults())
 	cfg.Silent = cmp.Or(cfg.Silent, cfg.Leases)
-	if err := cfg.validate(); err != nil {
+	if err := cfg.prepare(
+		checkCount("leases", cfg.Leases, 10_000_000),
+		check(cfg.Silent >= 1 && cfg.Silent <= cfg.Leases, "silent %d: want 1 to the number of leases", cfg.Silent),
+		checkTTL(cfg.TTL),
+		check(cfg.LiveRate > 0 && cfg.LiveRate <= maxBeatRate, "live rate %v: want more than 0, at most 1,000,000", cfg.LiveRate),
+		checkCount("runs", cfg.Runs, maxRuns),
+		checkPositive("patience", cfg.Patience),
+	); err != nil {
 		return nil, err
 	}
 	return repeatRuns(ctx, cfg.Runs, func() (*StormResult, error) {

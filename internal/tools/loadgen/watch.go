@@ -55,20 +55,16 @@ func WatchDefaults() WatchConfig {
 	return WatchConfig{Target: targetDefaults, Watchers: 500, Duration: 10 * time.Second, Every: 200 * time.Millisecond}
 }
 
-func (c *WatchConfig) validate() error {
-	return c.prepare(
-		checkCount("watchers", c.Watchers, 100_000),
-		checkPositive("duration", c.Duration),
-		checkPositive("every", c.Every),
-	)
-}
-
 // RunWatch makes changes and returns how long they took to reach the watchers. When ctx
 // ends, it returns what it has measured so far. An error says that the configuration is
 // wrong (ErrConfig), or that no node serves watches.
 func RunWatch(ctx context.Context, cfg WatchConfig) (*WatchResult, error) {
 	cfg = withDefaults(cfg, WatchDefaults())
-	if err := cfg.validate(); err != nil {
+	if err := cfg.prepare(
+		checkCount("watchers", cfg.Watchers, 100_000),
+		checkPositive("duration", cfg.Duration),
+		checkPositive("every", cfg.Every),
+	); err != nil {
 		return nil, err
 	}
 	var counts watchCounts
