@@ -100,6 +100,15 @@ func (c *conn) release(l *lease) (revision uint64, err error) {
 	return end.Revision, err
 }
 
+// toggle registers a lease that is not granted, and otherwise releases it. It returns the
+// revision of the change.
+func (c *conn) toggle(l *lease, body []byte) (revision uint64, err error) {
+	if l.epoch == 0 {
+		return c.register(l, body)
+	}
+	return c.release(l)
+}
+
 // fullID is the least length of the ids of full leases, in bytes.
 const fullID = 40
 

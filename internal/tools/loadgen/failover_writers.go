@@ -94,22 +94,20 @@ func (f *failoverWriters) checkAcknowledged(ctx context.Context, leases *cohort,
 
 // outage is the time from the kill of a leader until every writer has written again.
 type outage struct {
-	mu     sync.Mutex // guards all below
-	killed time.Time  // just before the kill
-	dead   time.Time  // when the leader had ended; zero: not yet
-	first  time.Time  // when the first write that was sent after that was acknowledged
-	away   map[int]bool
+	writers int
+
+	mu     sync.Mutex   // guards all below
+	killed time.Time    // just before the kill
+	dead   time.Time    // when the leader had ended; zero: not yet
+	first  time.Time    // when the first write that was sent after that was acknowledged
+	wrote  map[int]bool // by the writers that have written since
 
 	back chan struct{} // closed when every writer has written again
 }
 
 // newOutage returns an outage for the writers 0 to n-1.
 func newOutage(n int) *outage {
-	o := &outage{away: make(map[int]bool, n), back: make(chan struct{})}
-	for i := range n {
-		o.away[i] = true
-	}
-	return o
+	return &outage{writers: n, wrote: make(map[int]bool, n), back: make(chan struct{})}
 }
 
 // noteKill records a kill. Writes that were sent before the leader had ended do not
@@ -124,13 +122,13 @@ func (o *outage) noteKill(killed, dead time.Time) {
 func (o *outage) noteWrite(writer int, sent, answered time.Time) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.dead.IsZero() || sent.Before(o.dead) || len(o.away) == 0 {
+	if o.dead.IsZero() || sent.Before(o.dead) || len(o.wrote) == o.writers {
 		return
 	}
 	if o.first.IsZero() || answered.Before(o.first) {
 		o.first = answered
 	}
-	if delete(o.away, writer); len(o.away) == 0 {
+	if o.wrote[writer] = true; len(o.wrote) == o.writers {
 		close(o.back)
 	}
 }

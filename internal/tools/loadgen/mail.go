@@ -233,7 +233,7 @@ func (r *mailReader) readUntilDone() {
 			r.backOff()
 		case fresh > 0 || !settled:
 			last, r.delay = time.Now(), 0
-		case r.box.missingCount() == 0 && r.unread == 0:
+		case r.box.findings().Lost == 0 && r.unread == 0:
 			return
 		}
 		if settled && time.Since(last) > r.run.Patience {
@@ -249,7 +249,7 @@ func (r *mailReader) readPage(settled bool) (fresh int64, err error) {
 		return 0, r.acknowledge()
 	}
 	query := fmt.Sprintf("?after=%d&limit=%d", r.after, r.run.Page)
-	if !settled || r.box.missingCount() > 0 {
+	if !settled || r.box.findings().Lost > 0 {
 		query += "&wait_ms=" + strconv.FormatInt(min(mailWait, r.run.Timeout/2).Milliseconds(), 10)
 	}
 	start := time.Now()

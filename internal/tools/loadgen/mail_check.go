@@ -88,9 +88,8 @@ type mailbox struct {
 
 	mu      sync.Mutex // guards all below
 	state   []messageState
-	sent    []time.Time // when each message was first sent
-	missing int         // acknowledged messages that have not arrived yet
-	found   Findings
+	sent    []time.Time       // when each message was first sent
+	found   Findings          // Lost counts the acknowledged messages that have not arrived yet
 	latency *driver.Histogram // from the sending of a message until it was read
 }
 
@@ -140,7 +139,7 @@ func (p *mailbox) noteAcknowledged(n int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.state[n]&messageArrived == 0 {
-		p.missing++
+		p.found.Lost++
 	}
 	p.state[n] |= messageAcknowledged
 }
@@ -181,25 +180,16 @@ func (p *mailbox) noteMessage(m *wire.Message, now time.Time) bool {
 		return false
 	}
 	if p.state[n]&messageAcknowledged != 0 {
-		p.missing--
+		p.found.Lost--
 	}
 	p.state[n] |= messageArrived
 	driver.Record(p.latency, now.Sub(p.sent[n]))
 	return true
 }
 
-// missingCount returns how many acknowledged messages have not arrived.
-func (p *mailbox) missingCount() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.missing
-}
-
 // findings returns all faults. Messages that are still missing count as lost.
 func (p *mailbox) findings() Findings {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	f := p.found
-	f.Lost += int64(p.missing)
-	return f
+	return p.found
 }

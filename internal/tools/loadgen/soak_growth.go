@@ -39,16 +39,9 @@ type growthBounds struct {
 	files float64 // 0: files may grow
 }
 
-// boundFor returns the bound for a kind of figure, or false if it may grow.
-func (g growthBounds) boundFor(kind figureKind) (bound float64, judged bool) {
-	switch kind {
-	case figureFlat:
-		return g.flat, true
-	case figureFile:
-		return g.files, g.files > 0
-	default:
-		return 0, false
-	}
+// boundFor returns the bound for a kind of figure, or 0 if it may grow.
+func (g growthBounds) boundFor(kind figureKind) float64 {
+	return [...]float64{figureFlat: g.flat, figureFile: g.files}[kind]
 }
 
 // SoakNode holds the figures of one node.
@@ -88,11 +81,11 @@ func judgeNode(endpoint string, samples []sample, bounds growthBounds) SoakNode 
 		}
 	}
 	for _, f := range figures {
-		_, judged := bounds.boundFor(f.kind)
-		if got, ok := f.compareThirds(samples, bounds); ok {
+		bound := bounds.boundFor(f.kind)
+		if got, ok := f.compareThirds(samples, bound); ok {
 			got.Exceeded = got.Exceeded && n.Restarts == 0
 			n.Figures = append(n.Figures, got)
-		} else if judged && (n.Missing == len(samples) || len(f.values(samples)) > 0) {
+		} else if bound > 0 && (n.Missing == len(samples) || len(f.values(samples)) > 0) {
 			n.Unjudged = append(n.Unjudged, f.name) // a figure that the system never reports is no failure
 		}
 	}
@@ -115,19 +108,18 @@ func (n *SoakNode) findFailure(interrupted bool) error {
 
 // compareThirds compares the medians of the first and the last third. It returns false
 // if one of them has no sample.
-func (f figure) compareThirds(samples []sample, bounds growthBounds) (Figure, bool) {
+func (f figure) compareThirds(samples []sample, bound float64) (Figure, bool) {
 	third := len(samples) / 3
 	first, last := f.values(samples[:third]), f.values(samples[len(samples)-third:])
 	if len(first) == 0 || len(last) == 0 {
 		return Figure{}, false
 	}
-	bound, judged := bounds.boundFor(f.kind)
-	out := Figure{Name: f.name, First: medianOf(first), Last: medianOf(last), Flat: judged}
+	out := Figure{Name: f.name, First: medianOf(first), Last: medianOf(last), Flat: bound > 0}
 	grown := out.Last - out.First
 	if out.First > 0 {
 		out.Growth = grown / out.First
 	}
-	out.Exceeded = judged && grown > f.slack && grown > bound*out.First
+	out.Exceeded = out.Flat && grown > f.slack && grown > bound*out.First
 	return out, true
 }
 

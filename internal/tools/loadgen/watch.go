@@ -102,19 +102,13 @@ func (c *WatchConfig) makeChanges(ctx context.Context, arrivals *arrivals, r *Wa
 	changer := client{newConn(context.WithoutCancel(ctx), &c.Target, 0), changes.add()}
 	defer changer.close()
 	l, body := &lease{id: c.Prefix + "0"}, (&leaseTemplate{service: serviceOf(c.Prefix), ttl: changerTTL}).body(0)
-	change := func() (revision uint64, err error) {
-		if l.epoch == 0 {
-			return changer.register(l, body)
-		}
-		return changer.release(l)
-	}
 	ctx, cancel := context.WithTimeout(ctx, c.Duration)
 	defer cancel()
 	defer c.reportPhase(Progress{Phase: PhaseChange, Of: c.Duration}, changes.counts)()
 	first, last, started := driver.NewHistogram(), driver.NewHistogram(), time.Now()
 	every(ctx, c.Every, func() {
 		sent := time.Now()
-		revision, err := change()
+		revision, err := changer.toggle(l, body)
 		if err != nil {
 			changer.fail(err, 1)
 			return

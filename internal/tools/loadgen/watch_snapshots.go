@@ -129,15 +129,9 @@ func (c *cohort) startWrites(g *group, rate float64) tallies {
 	p.each(func(w *worker) { _ = w.connect() }) // if this fails, the first write tries again
 	s := driver.Schedule{Start: time.Now(), Rate: rate, Connections: len(p.workers)}
 	p.start(g, func(w *worker) {
-		l := &w.leases[0]
+		l, body := &w.leases[0], c.body(w.leases[0].number)
 		w.renewLeases(w.pace(s), func(due time.Time) {
-			var err error
-			if l.epoch == 0 {
-				_, err = w.register(l, c.body(l.number))
-			} else {
-				_, err = w.release(l)
-			}
-			if err != nil {
+			if _, err := w.toggle(l, body); err != nil {
 				w.fail(err, 1)
 				return
 			}
