@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -133,9 +134,7 @@ type recorder struct {
 func (r *recorder) Write(p []byte) (int, error) {
 	if bytes.Contains(p, r.result) {
 		r.last = time.Now()
-		if r.first.IsZero() {
-			r.first = r.last
-		}
+		r.first = cmp.Or(r.first, r.last)
 	}
 	r.output = append(r.output, p...)
 	return len(p), nil

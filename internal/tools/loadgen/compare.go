@@ -156,13 +156,15 @@ func (r *Results) add(one *resultObject) error {
 	}
 	r.Mode = mode
 	r.Runs += max(len(one.runs), 1)
+	inRuns := make(map[string]bool)
 	for _, run := range one.runs {
 		for _, name := range run.names {
+			inRuns[name] = true
 			r.addFigure(name, run.values[name])
 		}
 	}
 	for _, name := range one.names {
-		if !slices.ContainsFunc(one.runs, func(run *resultObject) bool { return run.has(name) }) {
+		if !inRuns[name] {
 			r.addFigure(name, one.values[name])
 		}
 	}
@@ -182,11 +184,6 @@ func (r *Results) addFigure(name string, value float64) {
 	r.all[name] = append(r.all[name], value)
 }
 
-func (r *resultObject) has(name string) bool {
-	_, ok := r.values[name]
-	return ok
-}
-
 func readObject(d *json.Decoder) (*resultObject, error) {
 	opening, err := d.Token()
 	if err != nil {
@@ -196,16 +193,10 @@ func readObject(d *json.Decoder) (*resultObject, error) {
 		return nil, fmt.Errorf("got %v, want the start of an object", opening)
 	}
 	r := &resultObject{values: make(map[string]float64), texts: make(map[string]string)}
-	return r, unexpectedEnd(r.readMembers(d, "", 1))
-}
-
-// unexpectedEnd turns the end of the file into an error, because the object is not
-// complete.
-func unexpectedEnd(err error) error {
-	if errors.Is(err, io.EOF) {
-		return io.ErrUnexpectedEOF
+	if err = r.readMembers(d, "", 1); errors.Is(err, io.EOF) {
+		err = io.ErrUnexpectedEOF // the object is not complete
 	}
-	return err
+	return r, err
 }
 
 // readMembers reads the members of an object after its opening brace, up to the closing

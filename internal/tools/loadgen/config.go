@@ -94,15 +94,13 @@ func (t *Target) prepare(checks ...error) error {
 	)
 }
 
+// notInNames replaces the characters that an id may have, but the name of a service may not.
+var notInNames = strings.NewReplacer("~", "_", ":", "_", "@", "_")
+
 // serviceOf turns the prefix of a run's ids into the name of a service that only this
 // run uses.
 func serviceOf(prefix string) string {
-	name := strings.Map(func(r rune) rune {
-		if strings.ContainsRune("~:@", r) {
-			return '_'
-		}
-		return r
-	}, strings.TrimRight(prefix, "-"))
+	name := notInNames.Replace(strings.TrimRight(prefix, "-"))
 	return name[:min(len(name), wire.MaxName)]
 }
 

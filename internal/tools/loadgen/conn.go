@@ -357,9 +357,5 @@ func isFinal(err error) bool {
 // isLeaseEnded says that a renewal was refused with this code because the lease has
 // ended.
 func isLeaseEnded(code wire.Code) bool {
-	switch code {
-	case wire.CodeLeaseEnded, wire.CodeLeaseNotFound, wire.CodeNotFound, wire.CodeSuperseded:
-		return true
-	}
-	return false
+	return code == wire.CodeLeaseEnded || code == wire.CodeLeaseNotFound || code == wire.CodeNotFound || code == wire.CodeSuperseded
 }

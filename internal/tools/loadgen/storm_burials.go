@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/tools/loadgen/driver"
 )
 
@@ -146,9 +147,7 @@ func (b *burials) noteBurial(n int, data []byte, at time.Time) {
 	}
 	b.buried++
 	b.closeIfSettled()
-	if b.firstKnown.IsZero() {
-		b.firstKnown = at
-	}
+	b.firstKnown = cmp.Or(b.firstKnown, at)
 	b.lastKnown = at
 	b.noteLateness(b.lastOf[n], data, at)
 }
@@ -172,12 +171,7 @@ func (b *burials) noteLateness(last int32, data []byte, at time.Time) {
 
 // closeIfSettled closes b.all when every silent lease is buried or held. b.mu is held.
 func (b *burials) closeIfSettled() {
-	if b.buried+b.held < int64(b.silent) {
-		return
-	}
-	select {
-	case <-b.all:
-	default:
+	if b.buried+b.held >= int64(b.silent) && !notify.Closed(b.all) {
 		close(b.all)
 	}
 }

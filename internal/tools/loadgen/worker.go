@@ -1,6 +1,7 @@
 package loadgen
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"encoding/json"
@@ -122,9 +123,7 @@ func (w *worker) grantLease(l *lease, from time.Time) error {
 // the given time: the failure is final, or nothing has been granted for the timeout of a
 // request.
 func (w *worker) grantError(sent time.Time, failure error) error {
-	if w.failingSince.IsZero() {
-		w.failingSince = sent
-	}
+	w.failingSince = cmp.Or(w.failingSince, sent)
 	switch silent := time.Since(w.failingSince); {
 	case isFinal(failure):
 		return fmt.Errorf("register a lease: %w", failure)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strconv"
 )
 
@@ -42,7 +43,10 @@ type Head struct {
 
 // ReadAnswer reads one answer. Its body is valid until the next call.
 func (r *AnswerReader) ReadAnswer() (status int, body []byte, reusable bool, err error) {
-	h, err := r.readFinalHead()
+	h, err := r.ReadHead()
+	for err == nil && h.Status < 200 { // an interim answer has no body
+		h, err = r.ReadHead()
+	}
 	if err != nil {
 		return 0, nil, false, err
 	}
@@ -50,16 +54,6 @@ func (r *AnswerReader) ReadAnswer() (status int, body []byte, reusable bool, err
 		return 0, nil, false, fmt.Errorf("read body of a %d: %w", h.Status, err)
 	}
 	return h.Status, r.Body, !h.closing, nil
-}
-
-// readFinalHead skips interim answers (status 1xx), which have no body.
-func (r *AnswerReader) readFinalHead() (Head, error) {
-	for {
-		h, err := r.ReadHead()
-		if err != nil || h.Status >= 200 {
-			return h, err
-		}
-	}
 }
 
 // ReadHead reads the start line and the fields of an answer.
@@ -80,18 +74,9 @@ func (r *AnswerReader) ReadHead() (Head, error) {
 		if len(line) == 0 {
 			return h, nil
 		}
-		if err := h.readField(line); err != nil {
+		if err := r.readField(&h, line); err != nil {
 			return Head{}, err
 		}
-		if r.KeepETag {
-			r.keepETag(line)
-		}
-	}
-}
-
-func (r *AnswerReader) keepETag(line []byte) {
-	if name, value, _ := bytes.Cut(line, []byte(":")); bytes.EqualFold(name, []byte("etag")) {
-		r.ETag = append(r.ETag[:0], bytes.TrimSpace(value)...)
 	}
 }
 
@@ -123,36 +108,36 @@ func parseStatusLine(line []byte) (status int, closing bool, err error) {
 	return status, line[7] == '0', nil
 }
 
-// readField notes a field that says where the body ends or whether the connection does.
-func (h *Head) readField(line []byte) error {
+// readField notes a field that says where the body ends or whether the connection does,
+// and the ETag.
+func (r *AnswerReader) readField(h *Head, line []byte) error {
 	name, value, ok := bytes.Cut(line, []byte(":"))
 	if !ok {
 		return fmt.Errorf("%w: field %q", ErrMalformed, line)
 	}
 	value = bytes.TrimSpace(value)
 	switch len(name) {
+	case len("etag"):
+		if r.KeepETag && bytes.EqualFold(name, []byte("etag")) {
+			r.ETag = append(r.ETag[:0], value...)
+		}
 	case len("connection"):
 		if bytes.EqualFold(name, []byte("connection")) {
 			h.closing = bytes.EqualFold(value, []byte("close"))
 		}
 	case len("content-length"):
 		if bytes.EqualFold(name, []byte("content-length")) {
-			return h.setLength(value)
+			n, err := strconv.ParseUint(string(value), 10, 31)
+			if err != nil {
+				return fmt.Errorf("%w: Content-Length %q", ErrMalformed, value)
+			}
+			h.Length = int(n)
 		}
 	case len("transfer-encoding"):
 		if bytes.EqualFold(name, []byte("transfer-encoding")) {
 			h.Chunked = bytes.EqualFold(value, []byte("chunked"))
 		}
 	}
-	return nil
-}
-
-func (h *Head) setLength(value []byte) error {
-	n, err := strconv.ParseUint(string(value), 10, 31)
-	if err != nil {
-		return fmt.Errorf("%w: Content-Length %q", ErrMalformed, value)
-	}
-	h.Length = int(n)
 	return nil
 }
 
@@ -177,10 +162,7 @@ func (r *AnswerReader) readMore(n int) error {
 	if n > MaxBody-have {
 		return ErrTooLong
 	}
-	if cap(r.Body)-have < n {
-		r.Body = append(make([]byte, 0, 2*have+n), r.Body...)
-	}
-	r.Body = r.Body[:have+n]
+	r.Body = slices.Grow(r.Body, n)[:have+n]
 	_, err := io.ReadFull(r.In, r.Body[have:])
 	return err
 }

@@ -1,6 +1,7 @@
 package driver
 
 import (
+	"slices"
 	"time"
 
 	"github.com/HdrHistogram/hdrhistogram-go"
@@ -62,25 +63,16 @@ type Bin struct {
 // BinsOf sorts the latencies of a histogram into bins whose limits are powers of
 // two in µs, from the first bin with a request to the last.
 func BinsOf(h *Histogram) []Bin {
-	counts := make(map[int64]int64)
-	first, last := int64(0), int64(0)
-	for _, bar := range h.Distribution() {
-		if bar.Count == 0 {
-			continue
-		}
-		limit := int64(1)
-		for limit < bar.To {
-			limit *= 2
-		}
-		if first == 0 {
-			first = limit
-		}
-		counts[limit] += bar.Count
-		last = limit
-	}
+	bars := slices.DeleteFunc(h.Distribution(), func(bar hdrhistogram.Bar) bool { return bar.Count == 0 })
 	bins := []Bin{}
-	for limit := first; limit != 0 && limit <= last; limit *= 2 {
-		bins = append(bins, Bin{UpToMS: float64(limit) / 1000, Count: counts[limit]})
+	for limit := int64(1); len(bars) > 0; limit *= 2 {
+		bin := Bin{UpToMS: float64(limit) / 1000}
+		for ; len(bars) > 0 && bars[0].To <= limit; bars = bars[1:] {
+			bin.Count += bars[0].Count
+		}
+		if bin.Count > 0 || len(bins) > 0 {
+			bins = append(bins, bin)
+		}
 	}
 	return bins
 }

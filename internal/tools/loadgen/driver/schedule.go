@@ -178,14 +178,11 @@ func (p *Pace) CountUnsent(now time.Time) {
 	if !p.IsOpenLoop() || p.Until.IsZero() {
 		return
 	}
-	end := now
-	if end.After(p.Until) {
-		end = p.Until
-	}
-	if !p.Due().Before(end) {
+	elapsed := min(now.Sub(p.Start), p.Until.Sub(p.Start))
+	if p.Due().Sub(p.Start) >= elapsed {
 		return
 	}
-	slots := (end.Sub(p.Start).Seconds()*p.Rate - float64(p.number)) / float64(p.Connections)
+	slots := (elapsed.Seconds()*p.Rate - float64(p.number)) / float64(p.Connections)
 	p.tally.Unsent += max(int64(math.Ceil(slots))-p.begun, 1)
 }
 
