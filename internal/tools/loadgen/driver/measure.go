@@ -42,7 +42,6 @@ type Pipeline interface {
 type Load struct {
 	Connections int
 	Duration    time.Duration // of the measurement; a warm-up of a fifth of it comes before
-	Rate        float64       // requests a second over all connections; 0: as many as are answered. Clients only
 	Depth       int           // requests in flight on each connection; pipelines only
 
 	// ProcessorTime returns the processor time that the servers have used since
@@ -65,26 +64,22 @@ type Measurement struct {
 // MeasureClients opens the clients of a load and lets each send one request after
 // the other. The first error ends the measurement.
 func MeasureClients(ctx context.Context, load Load, open func(ctx context.Context, number int) (Client, error)) (Measurement, error) {
-	return measure(ctx, load, open, func(ctx context.Context, c Client, p *Pace, latency *Histogram) error {
-		for {
-			from, ok := p.WaitForNext(ctx)
-			if !ok {
-				return nil
-			}
+	return measure(ctx, load, open, func(ctx context.Context, c Client, until time.Time, latency *Histogram) error {
+		for from := time.Now(); from.Before(until) && ctx.Err() == nil; from = time.Now() {
 			if err := c.SendRequest(ctx); err != nil {
 				return err
 			}
 			Record(latency, time.Since(from))
 		}
+		return nil
 	})
 }
 
 // MeasurePipelines opens the pipelines of a load and keeps load.Depth requests in
 // flight on each. The first error ends the measurement.
 func MeasurePipelines(ctx context.Context, load Load, open func(ctx context.Context, number int) (Pipeline, error)) (Measurement, error) {
-	load.Rate = 0
-	return measure(ctx, load, open, func(ctx context.Context, c Pipeline, p *Pace, latency *Histogram) error {
-		return SendPipelined(ctx, c, load.Depth, func() bool { return !p.IsOver(time.Now()) }, latency)
+	return measure(ctx, load, open, func(ctx context.Context, c Pipeline, until time.Time, latency *Histogram) error {
+		return SendPipelined(ctx, c, load.Depth, func() bool { return time.Now().Before(until) }, latency)
 	})
 }
 
@@ -92,7 +87,7 @@ func MeasurePipelines(ctx context.Context, load Load, open func(ctx context.Cont
 // adds up their latencies. C is the type of a connection.
 func measure[C interface{ Close() }](
 	ctx context.Context, load Load, open func(context.Context, int) (C, error),
-	drive func(context.Context, C, *Pace, *Histogram) error,
+	drive func(ctx context.Context, c C, until time.Time, latency *Histogram) error,
 ) (Measurement, error) {
 	connections, err := OpenAll(ctx, load.Connections, open)
 	defer CloseAll(connections)
@@ -100,18 +95,17 @@ func measure[C interface{ Close() }](
 		return Measurement{}, err
 	}
 	driveAll := func(during time.Duration) (*Histogram, error) {
-		tallies := make([]*Tally, len(connections))
-		for i := range tallies {
-			tallies[i] = NewTally()
+		latencies := make([]*Histogram, len(connections))
+		for i := range latencies {
+			latencies[i] = NewHistogram()
 		}
-		now := time.Now()
-		s := Schedule{Start: now, Until: now.Add(during), Rate: load.Rate, Connections: len(connections)}
+		until := time.Now().Add(during)
 		err := RunAll(ctx, len(connections), func(ctx context.Context, i int) error {
-			return drive(ctx, connections[i], s.Pace(i, tallies[i]), tallies[i].Latency)
+			return drive(ctx, connections[i], until, latencies[i])
 		})
 		sum := NewHistogram()
-		for _, t := range tallies {
-			sum.Merge(t.Latency)
+		for _, latency := range latencies {
+			sum.Merge(latency)
 		}
 		return sum, err
 	}

@@ -42,16 +42,16 @@ func TestWarmUpIsNotCounted(t *testing.T) {
 	})
 }
 
-func TestClientsKeepToARate(t *testing.T) {
+func TestProcessorTimeCoversTheMeasurement(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		closed := 0
-		load := Load{Connections: 4, Duration: time.Second, Rate: 100, ProcessorTime: func() (time.Duration, error) {
+		load := Load{Connections: 4, Duration: time.Second, ProcessorTime: func() (time.Duration, error) {
 			return time.Duration(time.Now().UnixNano()), nil
 		}}
 		got, err := MeasureClients(t.Context(), load, func(context.Context, int) (Client, error) {
 			return fakeClient{answerAfter(time.Millisecond), &closed}, nil
 		})
-		if err != nil || got.Requests != 100 || got.ProcessorTime != got.Took {
+		if err != nil || got.Requests != 4000 || got.ProcessorTime != got.Took {
 			t.Errorf("%d requests, processor time %v in %v (%v)", got.Requests, got.ProcessorTime, got.Took, err)
 		}
 	})
