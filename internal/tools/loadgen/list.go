@@ -148,7 +148,7 @@ func (c *ListConfig) measureLists(ctx context.Context, leases *cohort, r *ListRe
 	end := c.reportPhase(Progress{Phase: PhaseList, Of: c.Duration}, lists.counts)
 	background := newGroup(ctx)
 	if c.Renew > 0 {
-		beats = leases.startHeartbeats(background, leases.leases, c.Renew, nil)
+		beats = leases.startHeartbeats(background, leases.leases, c.Renew, (*worker).renewNext)
 	}
 	started := time.Now()
 	s := driver.Schedule{Start: started, Until: started.Add(c.Duration), Connections: len(listers)}

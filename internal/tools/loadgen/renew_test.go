@@ -218,7 +218,7 @@ func TestHeartbeatersAreFewAtALowRate(t *testing.T) {
 		cancel()
 		for rate, want := range map[float64]int{5: 1, 40: 5, 8_000: 8} {
 			g := newGroup(ctx)
-			beats := cohort.startHeartbeats(g, cohort.leases, rate, nil)
+			beats := cohort.startHeartbeats(g, cohort.leases, rate, (*worker).renewNext)
 			g.stop()
 			if cohort.dropEnded(); len(beats) != want || len(cohort.leases) != 8 {
 				t.Errorf("%v a second: %d heartbeaters, want %d", rate, len(beats), want)

@@ -162,7 +162,7 @@ func (c *SoakConfig) runLoads(ctx context.Context, leases *cohort, r *SoakResult
 	limited, cancel := context.WithTimeout(ctx, c.Duration)
 	defer cancel()
 	loads, started := newGroup(limited), time.Now()
-	beats := leases.startHeartbeats(loads, leases.leases, c.Rate, nil)
+	beats := leases.startHeartbeats(loads, leases.leases, c.Rate, (*worker).renewNext)
 	var (
 		others, lists tallies
 		watched       watchCounts

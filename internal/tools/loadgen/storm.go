@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -149,8 +148,15 @@ func (c *StormConfig) measureStorm(ctx context.Context, leases *cohort, b *buria
 
 	living := leases.leases[c.Silent:]
 	single := min(len(living), max(1, int(c.LiveRate*(c.TTL/renewalsPerTTL).Seconds())))
-	var beats stormBeats
-	beats.parts[partCalm] = leases.startHeartbeats(background, living[:single], c.LiveRate, beats.switchTally)
+	var part atomic.Int32
+	var beats [partAfter + 1]tallies // by part, then by worker
+	for i := range len(beats) * maxBeaters {
+		beats[i/maxBeaters].add()
+	}
+	leases.startHeartbeats(background, living[:single], c.LiveRate, func(w *worker, due time.Time) {
+		w.tally = beats[part.Load()][w.number]
+		w.renewNext(due)
+	})
 	keepers := leases.newKeepers(background.ctx, living[single:])
 	keepers.start(background, (*worker).keepAlive)
 	if err := startAll(ctx, background, 1, c.Timeout, func(int) holder { return w.watch }); err != nil {
@@ -159,14 +165,14 @@ func (c *StormConfig) measureStorm(ctx context.Context, leases *cohort, b *buria
 
 	lastBeats := c.renewSilentOnce(ctx, leases, b)
 	meter := startMeter(ctx, &c.Target)
-	c.waitForBurials(ctx, b, &beats.part)
+	c.waitForBurials(ctx, b, &part)
 	r.Usage = meter.stop(b.buriedCount())
 	background.stop()
 
 	b.fillResult(r)
-	singles := slices.Concat(beats.parts[:]...)
+	singles := slices.Concat(beats[:]...)
 	r.LiveBeats, _ = singles.counts()
-	r.Calm, r.Storm = driver.LatencyOf(sum(beats.parts[partCalm]).Latency), driver.LatencyOf(sum(beats.parts[partStorm]).Latency)
+	r.Calm, r.Storm = driver.LatencyOf(sum(beats[partCalm]).Latency), driver.LatencyOf(sum(beats[partStorm]).Latency)
 	r.LiveLate = b.countLate(living)
 	r.LiveDied -= r.LiveLate
 	all := sum(singles, keepers.tallies, lastBeats)
@@ -180,25 +186,6 @@ const (
 	partStorm
 	partAfter
 )
-
-// stormBeats counts the single heartbeats of each part.
-type stormBeats struct {
-	part atomic.Int32 // the current part
-
-	mu    sync.Mutex // guards the later parts; the tallies of partCalm are the workers' own
-	parts [partAfter + 1]tallies
-}
-
-// switchTally gives a worker a tally of the current part, unless it has one.
-func (s *stormBeats) switchTally(w *worker) {
-	if part := s.part.Load(); part != partCalm {
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if !slices.Contains(s.parts[part], w.tally) {
-			w.tally = s.parts[part].add()
-		}
-	}
-}
 
 // renewSilentOnce renews the leases that will fall silent for the last time, as fast as
 // the cluster can.

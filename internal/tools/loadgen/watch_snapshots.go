@@ -127,18 +127,14 @@ func (c *SnapshotsConfig) measureSnapshots(ctx context.Context, watched, written
 func (c *cohort) startWrites(g *group, rate float64) tallies {
 	p := c.newPool(g.ctx, c.leases, len(c.leases))
 	p.each(func(w *worker) { _ = w.connect() }) // if this fails, the first write tries again
-	s := driver.Schedule{Start: time.Now(), Rate: rate, Connections: len(p.workers)}
-	p.start(g, func(w *worker) {
-		l, body := &w.leases[0], c.body(w.leases[0].number)
-		w.renewLeases(w.pace(s), func(due time.Time) {
-			if _, err := w.toggle(l, body); err != nil {
-				w.fail(err, 1)
-				return
-			}
-			w.succeed(1, due)
-		})
+	bodies := collect(c.leases, func(l lease) []byte { return c.body(l.number) })
+	return p.startOpenLoop(g, rate, func(w *worker, due time.Time) {
+		if _, err := w.toggle(&w.leases[0], bodies[w.number]); err != nil {
+			w.fail(err, 1)
+			return
+		}
+		w.succeed(1, due)
 	})
-	return p.tallies
 }
 
 // selection is the filter of a watch.

@@ -61,6 +61,16 @@ func (p *pool) start(g *group, job func(*worker)) {
 	})
 }
 
+// startOpenLoop is start for a job that calls step at a rate, which all workers share. It
+// returns their tallies.
+func (p *pool) startOpenLoop(g *group, rate float64, step func(w *worker, due time.Time)) tallies {
+	s := driver.Schedule{Start: time.Now(), Rate: rate, Connections: len(p.workers)}
+	p.start(g, func(w *worker) {
+		w.renewLeases(w.pace(s), func(due time.Time) { step(w, due) })
+	})
+	return p.tallies
+}
+
 func (p *pool) close() {
 	for _, w := range p.workers {
 		w.close()
@@ -294,19 +304,11 @@ func (w *worker) renewInBatches(leases []lease, renewed func(batch []lease, reje
 // maxBeatRate is the highest rate of single heartbeats, per second.
 const maxBeatRate = 1_000_000
 
-// startHeartbeats sends rate single heartbeats per second for the leases, in an open loop
-// over at most 64 connections, until the group stops. Unless before is nil, each worker
-// calls it before each heartbeat.
-func (c *cohort) startHeartbeats(g *group, leases []lease, rate float64, before func(*worker)) tallies {
-	p := c.newPool(g.ctx, leases, min(64, int(rate/10)+1))
-	s := driver.Schedule{Start: time.Now(), Rate: rate, Connections: len(p.workers)}
-	p.start(g, func(w *worker) {
-		w.renewLeases(w.pace(s), func(due time.Time) {
-			if before != nil {
-				before(w)
-			}
-			w.renewNext(due)
-		})
-	})
-	return p.tallies
+// maxBeaters is the highest number of connections that send single heartbeats.
+const maxBeaters = 64
+
+// startHeartbeats sends rate single heartbeats per second for the leases, until the group
+// stops. renew sends one of them.
+func (c *cohort) startHeartbeats(g *group, leases []lease, rate float64, renew func(w *worker, due time.Time)) tallies {
+	return c.newPool(g.ctx, leases, min(maxBeaters, int(rate/10)+1)).startOpenLoop(g, rate, renew)
 }
