@@ -185,7 +185,7 @@ func (p *partition) writeText(dir string) any {
 // checkInvariants compares answers about all leases and mailboxes. It checks facts that
 // must never change, and that the revision only grows.
 func checkInvariants(ops []*Op) error {
-	var r invariants
+	r := invariants{facts: make(map[string]any)}
 	for _, o := range ops {
 		if o.verdict == decided {
 			r.addAnswer(o)
@@ -197,49 +197,37 @@ func checkInvariants(ops []*Op) error {
 
 // invariants holds the first value that an answer named for each fact.
 type invariants struct {
-	epochs       map[uint64]string      // the id of the lease with that epoch
-	keys         map[[2]string]uint64   // the epoch of a grant, by the id of the lease and the idempotency key
-	certificates map[uint64]certificate // the certificate of an ended lease, by its epoch
-	offsets      map[[2]string]uint64   // the offset of a message, by the mailbox and the message id
-	messages     map[place]string       // the message id, by the mailbox and the offset
-	found        []error
-}
-
-type place struct {
-	box    string
-	offset uint64
+	facts map[string]any // by their description
+	found []error
 }
 
 // maxFound is how many contradictions are reported.
 const maxFound = 10
 
 // checkSame stores the first value of a fact, and reports an answer that names another.
-func checkSame[K comparable, V comparable](r *invariants, said *map[K]V, k K, v V, o *Op) {
-	if *said == nil {
-		*said = make(map[K]V)
-	}
-	first, known := (*said)[k]
+func (r *invariants) checkSame(o *Op, fact string, value any) {
+	first, known := r.facts[fact]
 	if !known {
-		(*said)[k] = v
-	} else if first != v && len(r.found) < maxFound {
-		r.found = append(r.found, fmt.Errorf("%v: %v is now %v, and was %v", o, k, v, first))
+		r.facts[fact] = value
+	} else if first != value && len(r.found) < maxFound {
+		r.found = append(r.found, fmt.Errorf("%v: %s is now %v, and was %v", o, fact, value, first))
 	}
 }
 
 func (r *invariants) addAnswer(o *Op) {
 	if o.answer.epoch > 0 {
-		checkSame(r, &r.epochs, o.answer.epoch, o.id, o)
+		r.checkSame(o, fmt.Sprint("the id of epoch ", o.answer.epoch), o.id)
 	}
 	if o.kind == grant && o.terms.Key != "" && o.answer.code == "" {
-		checkSame(r, &r.keys, [2]string{o.id, o.terms.Key}, o.answer.epoch, o)
+		r.checkSame(o, fmt.Sprintf("the epoch of %q with the key %q", o.id, o.terms.Key), o.answer.epoch)
 	}
 	if c := o.answer.certificate; c != nil {
-		checkSame(r, &r.certificates, c.epoch, *c, o)
-		checkSame(r, &r.epochs, c.epoch, o.id, o)
+		r.checkSame(o, fmt.Sprint("the end of epoch ", c.epoch), *c)
+		r.checkSame(o, fmt.Sprint("the id of epoch ", c.epoch), o.id)
 	}
 	for _, m := range o.shownMessages() {
-		checkSame(r, &r.offsets, [2]string{o.id, m.id}, m.offset, o)
-		checkSame(r, &r.messages, place{o.id, m.offset}, m.id, o)
+		r.checkSame(o, fmt.Sprintf("the offset of %q in %q", m.id, o.id), m.offset)
+		r.checkSame(o, fmt.Sprintf("the message at offset %d in %q", m.offset, o.id), m.id)
 	}
 }
 
