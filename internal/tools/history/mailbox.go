@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"hash/maphash"
 	"slices"
+	"sort"
 	"time"
 
 	"github.com/anishathalye/porcupine"
@@ -20,7 +21,7 @@ type mailboxModel struct {
 	offsets []uint64        // 0: no answer names it
 	sent    []time.Duration // when the first attempt to send the message began
 	expires []time.Duration // the message cannot expire before this time
-	unseen  []time.Duration // when messages were sent whose offset no answer names
+	unseen  []time.Duration // when messages were sent whose offset no answer names; sorted
 }
 
 // mailboxState is the model of one mailbox.
@@ -108,8 +109,12 @@ func newMailboxModel(ops []*Op) *mailboxModel {
 			b.unseen = append(b.unseen, b.sent[i])
 		}
 	}
+	slices.Sort(b.unseen)
 	for _, o := range ops {
-		o.mail.slots = b.slotsOf(o.mail.ids)
+		o.mail.slots = make([]int, len(o.mail.ids))
+		for i, id := range o.mail.ids {
+			o.mail.slots[i] = b.slot(id)
+		}
 		for i := range o.answer.mail.messages {
 			o.answer.mail.messages[i].slot = b.slot(o.answer.mail.messages[i].id)
 		}
@@ -135,14 +140,6 @@ func (b *mailboxModel) slot(id string) int {
 		return i
 	}
 	return -1
-}
-
-func (b *mailboxModel) slotsOf(ids []string) []int {
-	slots := make([]int, len(ids))
-	for i, id := range ids {
-		slots[i] = b.slot(id)
-	}
-	return slots
 }
 
 // step applies one operation. It returns false if the answer is impossible in this
@@ -320,23 +317,14 @@ func (b *mailboxModel) checkCounts(m mailboxState, o *Op, t endCounts) bool {
 			}
 		}
 	}
-	unseen := b.countUnseen(o)
+
+	// Messages whose offset no answer names may be in the mailbox if they were sent in time.
+	unseen := sort.Search(len(b.unseen), func(i int) bool { return b.unseen[i] > o.until })
 	hidden := unseen
 	if o.mail.upTo == 0 {
 		hidden = 0
 	}
 	return isBetween(said.done, t.done-t.uncertain, t.done+hidden) && isBetween(said.pending, waits-doubt, waits+unseen)
-}
-
-// countUnseen counts the messages whose offset no answer names and that may be in the
-// mailbox.
-func (b *mailboxModel) countUnseen(o *Op) (n int) {
-	for _, sent := range b.unseen {
-		if sent <= o.until {
-			n++
-		}
-	}
-	return n
 }
 
 func isBetween(n, low, high int) bool { return n >= low && n <= high }

@@ -94,19 +94,19 @@ func dropUnbounded(ops []*Op) []*Op {
 // firstProof returns the first answer after which o can have no effect, or nil.
 func (s *evidence) firstProof(o *Op) (first *Op) {
 	for _, p := range s.answered {
-		if first != nil && p.ret >= first.ret {
-			continue
-		}
-		if o.kind.isMail() && s.provesMailObsolete(p, o) || !o.kind.isMail() && p.provesObsolete(o) {
+		if (first == nil || p.ret < first.ret) && s.provesObsolete(p, o) {
 			first = p
 		}
 	}
 	return first
 }
 
-// provesObsolete says whether this answer shows that an open operation on the same
-// lease has taken effect or can have no effect any more.
-func (p *Op) provesObsolete(o *Op) bool {
+// provesObsolete says whether the answer p shows that an open operation on the same
+// lease or mailbox has taken effect or can have no effect any more.
+func (s *evidence) provesObsolete(p, o *Op) bool {
+	if o.kind.isMail() && p.answer.code != "" {
+		return false
+	}
 	switch o.kind {
 	case grant:
 		return o.terms.Key != "" && p.kind == grant && p.terms.Key == o.terms.Key && p.answer.code != wire.CodeIDTaken
@@ -114,6 +114,12 @@ func (p *Op) provesObsolete(o *Op) bool {
 		return p.showsEnd(o.epoch)
 	case renew:
 		return p.showsEnd(o.epoch) || p.showsSeq(o.epoch, o.seq)
+	case send:
+		return slices.ContainsFunc(p.shownMessages(), func(m message) bool { return m.id == o.mail.ids[0] })
+	case ack:
+		return p.kind == ack && p.mail.upTo >= o.mail.upTo && s.covers(p, o) && !s.mayHaveSpared(p, o)
+	case nack:
+		return p.kind == nack && o.mail.attempt > 0 && p.mail.attempt == o.mail.attempt && s.covers(p, o)
 	}
 	return false
 }
@@ -133,22 +139,6 @@ func (p *Op) showsSeq(epoch, seq uint64) bool {
 		return p.epoch == epoch && p.answer.current >= seq
 	}
 	return p.answer.epoch == epoch && p.answer.seq >= seq
-}
-
-// provesMailObsolete is provesObsolete for operations on a mailbox.
-func (s *evidence) provesMailObsolete(p, o *Op) bool {
-	if p.answer.code != "" {
-		return false
-	}
-	switch o.kind {
-	case send:
-		return slices.ContainsFunc(p.shownMessages(), func(m message) bool { return m.id == o.mail.ids[0] })
-	case ack:
-		return p.kind == ack && p.mail.upTo >= o.mail.upTo && s.covers(p, o) && !s.mayHaveSpared(p, o)
-	case nack:
-		return p.kind == nack && o.mail.attempt > 0 && p.mail.attempt == o.mail.attempt && s.covers(p, o)
-	}
-	return false
 }
 
 // mayHaveSpared says whether the ack p may have spared a nacked message that o, an ack up

@@ -39,6 +39,7 @@
 package history
 
 import (
+	"cmp"
 	"errors"
 	"math"
 	"sync"
@@ -128,9 +129,7 @@ func (r *Recorder) snapshot() (leases, boxes map[string][]*Op, all []*Op, faults
 
 // Grant begins a PUT of a lease.
 func (r *Recorder) Grant(client int, id string, t Terms) *Op {
-	if t.TTL == 0 {
-		t.TTL = wire.DefaultTTL
-	}
+	t.TTL = cmp.Or(t.TTL, wire.DefaultTTL)
 	return r.begin(Op{client: client, kind: grant, id: id, terms: t})
 }
 
@@ -174,19 +173,13 @@ func (r *Recorder) Certificate(client int, c *wire.Certificate) {
 // Send begins a POST of a message with an id that the sender chose. ttl is the
 // requested TTL, or 0 if the request has none.
 func (r *Recorder) Send(client int, box, message string, ttl time.Duration) *Op {
-	if ttl == 0 {
-		ttl = wire.MessageTTL
-	}
-	return r.begin(Op{client: client, kind: send, id: box, mail: request{ids: []string{message}, ttl: ttl}})
+	return r.begin(Op{client: client, kind: send, id: box, mail: request{ids: []string{message}, ttl: cmp.Or(ttl, wire.MessageTTL)}})
 }
 
 // Read begins a linearizable GET of a mailbox's messages that does not wait for any.
 // limit is 0 if the request has none.
 func (r *Recorder) Read(client int, box string, after uint64, limit int) *Op {
-	if limit == 0 {
-		limit = wire.DefaultLimit
-	}
-	return r.begin(Op{client: client, kind: read, id: box, mail: request{after: after, limit: limit}})
+	return r.begin(Op{client: client, kind: read, id: box, mail: request{after: after, limit: cmp.Or(limit, wire.DefaultLimit)}})
 }
 
 // Ack begins a POST of an ack.
