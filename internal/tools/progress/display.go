@@ -32,7 +32,7 @@ type display struct {
 	running map[string][]event // the output of each package, without that of tests that passed
 	ended   int                // packages
 	passed  int                // top-level tests
-	failed  []string           // top-level tests, or packages that failed without naming one
+	failed  []string           // a line for each top-level test, or package that failed without naming one
 }
 
 func newDisplay(out io.Writer, packages int) *display {
@@ -96,7 +96,7 @@ func (d *display) endTest(e event) {
 	topLevel := !strings.Contains(e.Test, "/")
 	if e.Action == "fail" {
 		if topLevel {
-			d.failed = append(d.failed, e.Package+" "+e.Test)
+			d.failed = append(d.failed, fmt.Sprintln("FAIL", e.Package, e.Test))
 			d.printTest(e.Package, e.Test)
 		}
 		return
@@ -129,8 +129,8 @@ func (d *display) endPackage(e event) {
 		for _, line := range output {
 			fmt.Fprint(d.out, line.Output)
 		}
-		if !slices.ContainsFunc(d.failed, func(name string) bool { return strings.HasPrefix(name, e.Package+" ") }) {
-			d.failed = append(d.failed, e.Package)
+		if !slices.ContainsFunc(d.failed, func(line string) bool { return strings.HasPrefix(line, "FAIL "+e.Package+" ") }) {
+			d.failed = append(d.failed, fmt.Sprintln("FAIL", e.Package))
 		}
 		d.ended++
 	case len(output) > 0 && strings.HasPrefix(output[len(output)-1].Output, "ok"): // else it has no tests
@@ -150,13 +150,4 @@ func (d *display) printStatus() {
 	}
 	fmt.Fprintf(d.out, "... %v: %d of %d packages done, %d tests passed, %d failed; %s\n",
 		time.Since(d.began).Round(time.Second), d.ended, d.packages, d.passed, len(d.failed), doing)
-}
-
-// failures repeats the names of the failed tests, whose output may have scrolled away.
-func (d *display) failures() string {
-	var b strings.Builder
-	for _, name := range d.failed {
-		fmt.Fprintln(&b, "FAIL", name)
-	}
-	return b.String()
 }

@@ -50,7 +50,8 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 
 	readErr := d.follow(events)
 	if err := errors.Join(cmd.Wait(), readErr); err != nil {
-		return fmt.Errorf("%sgo test: %w", d.failures(), err)
+		// The output of the failed tests may have scrolled away.
+		return fmt.Errorf("%sgo test: %w", strings.Join(d.failed, ""), err)
 	}
 	return nil
 }
