@@ -104,3 +104,28 @@ func TestShortTicksCoincide(t *testing.T) {
 		}
 	})
 }
+
+func TestPollEndsWithItsConditionTimeoutOrContext(t *testing.T) {
+	for _, c := range []struct {
+		name                string
+		trueAfter, ctxAfter time.Duration
+		want                bool
+		took                time.Duration
+	}{
+		{"at once", 0, time.Hour, true, 0},
+		{"later", 3 * time.Second, time.Hour, true, 4 * time.Second},
+		{"timeout", time.Hour, time.Hour, false, 6 * time.Second},
+		{"context", time.Hour, time.Second, false, time.Second},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), c.ctxAfter)
+			defer cancel()
+			start := time.Now()
+
+			got := Poll(ctx, 2*time.Second, 5*time.Second, func() bool { return time.Since(start) >= c.trueAfter })
+			if took := time.Since(start); got != c.want || took != c.took {
+				t.Errorf("%s: %v after %v, want %v after %v", c.name, got, took, c.want, c.took)
+			}
+		})
+	}
+}

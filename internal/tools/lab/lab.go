@@ -33,6 +33,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
@@ -217,16 +218,13 @@ func removeLeftoversOf(pid int, roots []string) {
 			_ = os.RemoveAll(dir)
 			continue
 		}
-		for range 50 {
+		backoff.Poll(context.Background(), 20*time.Millisecond, time.Second, func() bool {
 			inner, _ := filepath.Glob(filepath.Join(dir, "*", "cgroup.procs"))
 			for _, procs := range inner {
 				_ = unix.Rmdir(filepath.Dir(procs))
 			}
-			if unix.Rmdir(dir) == nil {
-				break
-			}
-			time.Sleep(20 * time.Millisecond)
-		}
+			return unix.Rmdir(dir) == nil
+		})
 	}
 }
 
