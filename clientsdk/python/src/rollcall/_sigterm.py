@@ -4,7 +4,6 @@ Unless the program asks for a `drain_wait`, a handler only stands in for the def
 and then lets the signal kill the process.
 """
 
-import _signal  # type: ignore[import-not-found]
 import asyncio
 import contextlib
 import os
@@ -27,7 +26,7 @@ def prepare(keeper: Keeper) -> None:
     """Install the handler that a new lease needs, if any. The caller's thread calls this."""
     if keeper.drain_wait:
         _Delay.install()
-    elif "lock" not in keeper.body and in_multiprocessing_child() and _install() and not _wakeup:
+    elif "lock" not in keeper.body and not _wakeup and in_multiprocessing_child() and _install():
         _watch_from_thread()  # a pool stops its workers with SIGTERM, also when all is well
 
 
@@ -43,7 +42,7 @@ def handled(needed: bool) -> Iterator[None]:
 
 
 def _is_installed() -> bool:
-    return _signal.getsignal(signal.SIGTERM) is _stand_in
+    return signal.getsignal(signal.SIGTERM) is _stand_in
 
 
 def _install() -> bool:
@@ -52,11 +51,11 @@ def _install() -> bool:
         return False
 
     kills = signal.getsignal(signal.SIGTERM) is signal.SIG_DFL and os.getpid() != 1  # init ignores the signal
-    if not kills or "uwsgi" in sys.modules:  # uWSGI's handlers are hidden from Python
+    if not (kills or _is_installed()) or "uwsgi" in sys.modules:  # uWSGI's handlers are hidden from Python
         return False
 
     try:
-        _signal.signal(signal.SIGTERM, _stand_in)
+        signal.signal(signal.SIGTERM, _stand_in)
     except ValueError:  # not the main thread
         return False
     _users += 1
@@ -70,17 +69,9 @@ def _uninstall() -> None:
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
 
 
-class _StandIn(int):
-    """A handler that the module `signal` shows as SIG_DFL, which is 0. Only `_signal` can install and see it.
-
-    A later handler of the program may call its predecessor, or else end the process. It must decide as without us.
-    """
-
-    def __call__(self, signum: int, frame: FrameType | None) -> None:
+def _stand_in(signum: int, frame: FrameType | None) -> None:
+    if _is_installed():  # and not called by a later handler, which would never have called the default action
         _die()
-
-
-_stand_in = _StandIn(signal.SIG_DFL)
 
 
 def _die() -> None:
@@ -108,8 +99,8 @@ def _watch_from_thread() -> None:
 
     def watch() -> None:
         while signals := os.read(reader, 64):
-            if signal.SIGTERM in signals and _is_installed():
-                _die()
+            if signal.SIGTERM in signals:
+                _stand_in(signal.SIGTERM, None)
 
     threading.Thread(target=watch, name="rollcall-sigterm", daemon=True).start()
 
@@ -165,7 +156,7 @@ class _Delay:
         of_loop = str(getattr(previous, "__module__", "")).startswith(("asyncio.", "uvloop."))
         if of_loop or previous in (None, signal.SIG_IGN) or "uwsgi" in sys.modules or not HOOKS:
             raise RuntimeError("drain_wait cannot delay this program's SIGTERM: use rollcall run --drain-wait")
-        signal.signal(signal.SIGTERM, cls(previous if callable(previous) else None))
+        signal.signal(signal.SIGTERM, cls(previous if callable(previous) and previous is not _stand_in else None))
 
     def __call__(self, signum: int, frame: FrameType | None) -> None:
         leases = [keeper for keeper in keepers.copy() if keeper.drain_wait and not keeper.over()]
