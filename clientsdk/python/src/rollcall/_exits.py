@@ -24,9 +24,11 @@ from ._stops import is_stop
 HOOKS = os.getenv("ROLLCALL_PYTHON_HOOKS") != "0"  # whether the client may install anything in the process
 
 _FREE_TOOLS = (4, 3)  # the ids of sys.monitoring that are not reserved
+_RUNS_CHILD = "BaseProcess._bootstrap"  # catches the exception that ends the work of a child of multiprocessing
 
 _status: object = None  # of the SystemExit that ends the program, unless that is a stop
-_stopped_child = 0  # the pid of this child of multiprocessing, if a stop has ended its work
+_in_child = False  # of multiprocessing; in other processes, no exception pays for a look at the stack
+_stopped_child = 0  # the pid of this child, if a stop has ended its work
 _sys_exit = sys.exit
 
 
@@ -81,20 +83,13 @@ def main_stack() -> list[FrameType]:
 def watch_system_exit() -> None:
     """Begin to watch with sys.monitoring, which calls back only when an exception leaves a function."""
     if sys.version_info >= (3, 12):
-        # The defaults are bound here, because the callback still runs while the interpreter clears its modules.
-        def unwinds(
-            code: object,
-            offset: int,
-            error: BaseException,
-            kind: type[SystemExit] = SystemExit,
-            get_frame: Callable[[int], FrameType] = sys._getframe,
-        ) -> None:
+        # `kind` is bound here, because the callback still runs while the interpreter clears its modules.
+        def unwinds(code: object, offset: int, error: BaseException, kind: type[SystemExit] = SystemExit) -> None:
             global _status
-            if caller := get_frame(1).f_back:
-                if caller.f_code.co_qualname == "BaseProcess._bootstrap":
-                    _note_end_of_child(error)
-            elif isinstance(error, kind) and in_main_thread():
+            if isinstance(error, kind) and not sys._getframe(1).f_back and in_main_thread():
                 _status = None if is_stop(error) else error.code
+            elif _in_child and (caller := sys._getframe(1).f_back) and caller.f_code.co_qualname == _RUNS_CHILD:
+                _note_end_of_child(error)
 
         for tool in _FREE_TOOLS:
             with contextlib.suppress(ValueError):  # another library has it
@@ -181,6 +176,8 @@ def before_child_exit(handler: Callable[[str | None], None]) -> None:
 
     Such a child ends with os._exit, and no hook of multiprocessing gets its exit code.
     """
+    global _in_child
+    _in_child = True
     if sys.version_info < (3, 12):
         from multiprocessing import util
 

@@ -56,8 +56,9 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
             seen.add(id(cause))
             yield cause
 
-            members = getattr(cause, "exceptions", None)  # of a group
-            pending += [cause.__cause__, cause.__context__, *(members if isinstance(members, tuple) else ())]
+            pending += [cause.__cause__, cause.__context__]
+            if any(kind.__name__ == "BaseExceptionGroup" for kind in type(cause).__mro__):  # or its backport to 3.10
+                pending += cause.exceptions  # type: ignore[attr-defined]
 
 
 def _frames(error: BaseException) -> list[FrameType]:
@@ -71,8 +72,8 @@ def _handled_signal(frames: Sequence[FrameType]) -> int | None:
     """
     for outer, inner in itertools.pairwise(frames):
         names, rest, _, values = inspect.getargvalues(inner)
-        more = values.get(rest or "")
-        arguments = [*map(values.get, names), *(more if isinstance(more, tuple) else ())]
+        more = values.get(rest) if rest else ()  # the locals of eval or of a class body may have no `get`
+        arguments = [*(values.get(name) for name in names), *(more if isinstance(more, tuple) else ())]
         for number, frame in itertools.pairwise(arguments):
             if frame is outer and isinstance(number, int):
                 return number
