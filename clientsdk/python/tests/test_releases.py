@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import os
 import socket
 import time
 
@@ -23,7 +24,9 @@ def impatient(monkeypatch):
 
 
 def backlog(client):
-    return _backlog._backlogs.get(_backlog._key_of(client._core))
+    """Return the backlog that the client shares with others."""
+    nodes = frozenset((endpoint.tls, endpoint.name, endpoint.path) for endpoint in client._core.endpoints)
+    return _backlog._backlogs.get((os.getpid(), nodes))
 
 
 def await_waiting(client, count):
@@ -119,6 +122,21 @@ def test_many_releases_share_their_retries(proxy, proxied, api, request, clients
 
     proxy.faults.clear()
     eventually(lambda: not api("alive")["alive"])
+
+
+def test_refused_client_holds_up_no_other(proxy, proxied, api):
+    with rollcall.Client(proxy.address) as limited:
+        leases = [*(limited.register(f"limited-{n}") for n in range(10)), proxied.register("a")]
+        proxy.faults["leases/limited"] = proxy.faults[""] = Exchange.drop
+        for lease in leases:
+            lease.leave()
+        await_waiting(proxied, 11)
+
+        proxy.faults["leases/limited"] = lambda exchange: exchange.respond(429, {"code": "rate_limited"})
+        await_waiting(proxied, 1)
+
+        proxy.faults.clear()
+        eventually(lambda: not api("alive")["alive"])
 
 
 def test_registration_that_never_left_needs_no_release():

@@ -4,6 +4,7 @@ A lease does not age during an outage. If its release were dropped, it would exp
 """
 
 import asyncio
+import itertools
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -19,9 +20,9 @@ MAX_UNCONFIRMED = 1000  # counted apart, because each call that times out during
 MAX_PAUSE = 0.5
 BATCH = 32  # releases in flight once the cluster responds
 FAIL_AFTER = 0.05  # long enough to ask each node that refuses at once
+_OF_ONE_CLIENT = ("unauthenticated", "untrusted", "rate_limited", "quota_exceeded")  # errors that are no outage
 
 Send = Callable[[Request], Coro[Reply]]
-_Key = tuple[int, frozenset[str]]  # the process, because a forked child sends none of its parent's, and the nodes
 
 
 @dataclass(eq=False)
@@ -34,12 +35,13 @@ class _Release:
     began: float
     done: asyncio.Future[None] = field(default_factory=asyncio.Future)
     error: RollcallError | None = None
+    refused: bool = False  # it waits with its own client's releases, or it would hold up those of the others
 
 
 class _Backlog:
     """The waiting releases of all clients that use the same nodes. While they fail, only one at a time is tried."""
 
-    def __init__(self, key: _Key) -> None:
+    def __init__(self, key: object) -> None:
         self._key = key
         self._waiting: list[_Release] = []
         self._counts = {True: 0, False: 0}  # by `granted`
@@ -47,22 +49,21 @@ class _Backlog:
         _backlogs[self._key] = self
         engine().spawn(self._send_all())
 
-    def add(self, release: _Release) -> bool:
-        """Return False if the backlog is full."""
+    def add(self, release: _Release) -> None:
         if self._counts[release.granted] >= (MAX_GRANTED if release.granted else MAX_UNCONFIRMED):
-            return False
+            error = RollcallError(f"too many releases wait for the cluster ({release.error})", "overloaded")
+            release.done.set_exception(error)
+            return
 
         self._counts[release.granted] += 1
         self._pause = min(self._pause, release.ttl / 5)
         self._waiting.append(release)
-        return True
 
     async def _send_all(self) -> None:
         width = 1
         while self._waiting:
             batch, self._waiting = self._waiting[:width], self._waiting[width:]
-            await asyncio.gather(*map(self._retry, batch))
-            failed = [release for release in batch if not release.done.done()]
+            failed = list(itertools.compress(batch, await asyncio.gather(*map(self._retry, batch))))
             self._waiting += failed  # at the end, so that a release that always fails blocks no other
 
             if len(failed) == len(batch):
@@ -74,12 +75,19 @@ class _Backlog:
                 self._waiting.sort(key=lambda release: (not release.granted, release.ttl))
         del _backlogs[self._key]
 
-    async def _retry(self, release: _Release) -> None:
+    async def _retry(self, release: _Release) -> bool:
+        """Report whether the release stays in this backlog."""
         try:
             if await _try(release, lambda delay: min(delay, self._pause)):
                 self._finish(release, None)
+            elif (backlog := _backlog_of(release)) is self:
+                return not release.done.done()
+            else:
+                self._counts[release.granted] -= 1
+                backlog.add(release)
         except Exception as error:
             self._finish(release, error)
+        return False
 
     def _drop_old(self) -> None:
         at = now()
@@ -96,11 +104,13 @@ class _Backlog:
             release.done.set_result(None)
 
 
-_backlogs: dict[_Key, _Backlog] = {}
+_backlogs: dict[object, _Backlog] = {}
 
 
-def _key_of(cluster: Cluster) -> _Key:
-    return os.getpid(), frozenset(endpoint.name + endpoint.path for endpoint in cluster.endpoints)
+def _backlog_of(release: _Release) -> _Backlog:
+    nodes = frozenset((endpoint.tls, endpoint.name, endpoint.path) for endpoint in release.cluster.endpoints)
+    key = os.getpid(), release.cluster if release.refused else nodes  # a forked child sends none of its parent's
+    return _backlogs.get(key) or _Backlog(key)
 
 
 async def _try(release: _Release, shorten: Callable[[float], float]) -> bool:
@@ -116,6 +126,7 @@ async def _try(release: _Release, shorten: Callable[[float], float]) -> bool:
         if not release.cluster.may_pass(error):
             raise
         release.error = error.with_traceback(None)
+        release.refused |= error.code in _OF_ONE_CLIENT
         return False
     return True
 
@@ -126,11 +137,6 @@ async def deliver(cluster: Cluster, work: Callable[[Send], Coro[None]], ttl: flo
     `granted` is false if the result of the registration is unknown, so that there may be no lease.
     """
     release = _Release(cluster, work, ttl, max(ttl, TRY_TIMEOUT, cluster.timeout), granted, now())
-    if await _try(release, float):
-        return
-
-    key = _key_of(cluster)
-    backlog = _backlogs.get(key) or _Backlog(key)
-    if not backlog.add(release):
-        raise RollcallError(f"too many releases wait for the cluster ({release.error})", "overloaded")
-    await release.done
+    if not await _try(release, float):
+        _backlog_of(release).add(release)
+        await release.done
