@@ -6,30 +6,56 @@ import (
 	"time"
 )
 
-// outages lets the clients of a process take turns at retrying their releases, so that a program with
-// a client per request sends no more than one with a shared client. It has the time.Time of the last
-// attempt for each list of endpoints that does not respond, while a release waits for them.
+// turnInterval is the time between two turns in an outage. It is below any client's own pause, so a
+// client that fails for its own reasons cannot take all turns.
+const turnInterval = 100 * time.Millisecond
+
+// outages has an *outage for each list of endpoints that does not respond, while a release waits for them.
 var outages sync.Map
 
-// outageKey names the client's cluster. With Config.Transport, equal endpoints may be different clusters.
-func (c *Client) outageKey() any {
-	if c.config.Transport != nil {
-		return c
-	}
-	return fmt.Sprint(c.credentials.endpoints)
+type outage struct {
+	mu       sync.Mutex
+	lastTurn time.Time
 }
 
-// noteOutage records the result of an attempt. An error that concerns only this client holds no other back.
-func noteOutage(key any, err error) {
-	if err != nil && (CodeOf(err) == "" || IsNoLeader(err)) {
-		outages.LoadOrStore(key, time.Now())
-	} else {
-		outages.Delete(key)
-	}
+// turns lets the clients of a process take turns at retrying their releases, so that the requests do
+// not grow with the number of clients.
+type turns struct {
+	key       any // in outages
+	endpoints int
+
+	outage *outage // the last one that this client has seen
+	free   int     // attempts that need no turn
 }
 
-// takeTurn reports whether the caller may try again, because no client has tried within its pause.
-func takeTurn(key any, pause time.Duration) bool {
-	last, ok := outages.Load(key)
-	return !ok || time.Since(last.(time.Time)) >= pause && outages.CompareAndSwap(key, last, time.Now())
+func (c *Client) newTurns() *turns {
+	t := &turns{key: fmt.Sprint(c.credentials.endpoints), endpoints: len(c.credentials.endpoints)}
+	if c.config.Transport != nil { // equal endpoints may be different clusters
+		t.key = c
+	}
+	return t
 }
+
+// take reports whether the client may try again. In each outage it may first try all endpoints: the
+// cluster may be back, and another client has only asked a node that is still down.
+func (t *turns) take() bool {
+	current, _ := outages.LoadOrStore(t.key, new(outage))
+	if current != t.outage {
+		t.outage, t.free = current.(*outage), t.endpoints
+	}
+	if t.free > 0 {
+		t.free--
+		return true
+	}
+
+	t.outage.mu.Lock()
+	defer t.outage.mu.Unlock()
+	if time.Since(t.outage.lastTurn) < turnInterval {
+		return false
+	}
+	t.outage.lastTurn = time.Now()
+	return true
+}
+
+// endOutage lets all clients try again.
+func (t *turns) endOutage() { outages.Delete(t.key) }

@@ -142,22 +142,26 @@ func (c *Client) releasePending(endpoints *rotation) {
 	ctx, stop := c.contextPastClose(context.Background(), closeGrace)
 	defer stop()
 
-	outage := c.outageKey()
-	defer outages.Delete(outage)
+	turns := c.newTurns()
+	defer turns.endOutage()
 
-	var pause time.Duration
+	var (
+		batch []pendingRelease
+		ttl   time.Duration
+	)
 	for failures := 0; ; {
 		closed := c.base.Err() != nil
 		size := releaseBatch
 		probing := failures > 0 && !closed
 		if probing {
-			if !takeTurn(outage, pause) {
-				backoff.Sleep(c.base, pause)
+			if !turns.take() {
+				failures++
+				backoff.Sleep(c.base, min(giveBackRetry.pauseBefore(failures), ttl/8))
 				continue
 			}
 			size = 1
 		}
-		batch, ttl := c.releases.take(size)
+		batch, ttl = c.releases.take(size)
 		if len(batch) == 0 {
 			return
 		}
@@ -166,8 +170,10 @@ func (c *Client) releasePending(endpoints *rotation) {
 		}
 
 		failed, err := c.tryReleases(ctx, batch, max(ttl/3, time.Second))
-		noteOutage(outage, err)
 		progress := len(failed) < len(batch)
+		if progress || CodeOf(err) != "" && !IsNoLeader(err) { // a refusal concerns only this client
+			turns.endOutage()
+		}
 		if closed && !progress {
 			stop() // the remaining batches fail without a request
 		}
@@ -184,7 +190,7 @@ func (c *Client) releasePending(endpoints *rotation) {
 			continue
 		}
 		failures++
-		pause = min(giveBackRetry.pauseBefore(failures), ttl/8)
+		pause := min(giveBackRetry.pauseBefore(failures), ttl/8)
 		backoff.Sleep(c.base, max(pause, min(RetryAfter(err), ttl/4)))
 	}
 }
