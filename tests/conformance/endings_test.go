@@ -19,6 +19,9 @@ type ending struct {
 	env    string                  // a further variable
 	act    func(*guest)            // what ends the program, unless it ends by itself
 
+	// anyPython says that the version of Python hardly matters, so the short form runs only the oldest.
+	anyPython bool
+
 	// want is the result that a user wants: clean, or a pattern for the reason of the failure.
 	want string
 	// gets is the result if it stays wrong, on the Python gettingOn or else on all. The client's page lists it.
@@ -31,7 +34,8 @@ const (
 )
 
 const pythonPrelude = `import asyncio, os, signal, sys, time, rollcall
-signal.signal(signal.SIGINT, signal.default_int_handler)  # a shell ignores it in background jobs
+if signal.getsignal(2) == signal.SIG_IGN:  # as in a shell's background job; a gunicorn worker needs its own handler
+    signal.signal(2, signal.default_int_handler)
 client = rollcall.Client()
 def register(*_): return client.register(service="guest")
 def wait(until=lambda: False):
@@ -61,6 +65,7 @@ def stop(number, frame): raise RuntimeError
 on_sigterm(stop)
 try: wait()
 except RuntimeError: sys.exit(1)`},
+	{name: "an error after it has survived Ctrl-C", source: "try: wait()\nexcept KeyboardInterrupt: pass\n1 / 0", act: ctrlC, want: "ZeroDivisionError"},
 	{name: "SIGABRT and exit 1", source: "signal.signal(6, lambda *_: sys.exit(1))\nsignal.raise_signal(6)", want: " 1"},
 	{name: "Flask reloads", source: "import flask\nflask.Flask('shop').run(port=0, debug=True)", act: save("Debugger is active"), want: clean},
 }
@@ -74,11 +79,7 @@ var inAChild = []ending{
 	{name: "Ctrl-C", source: "wait()", act: ctrlC, want: clean},
 	{name: "SIGTERM", source: "os.kill(os.getpid(), 15)\nwait()", want: clean},
 	{name: "SIGTERM and exit 1", source: "on_sigterm(lambda *_: sys.exit(1))\nsignal.raise_signal(15)", want: clean},
-	{name: "SIGTERM and a handler that passes it on", want: clean, source: `
-earlier = signal.getsignal(15)
-on_sigterm(lambda *args: earlier(*args) if callable(earlier) else sys.exit())
-signal.raise_signal(15)
-wait()`},
+	{name: "SIGTERM after a handler was restored", source: "on_sigterm(signal.signal(15, print))\nsignal.raise_signal(15)\nwait()", want: clean}, // as by uvicorn
 }
 
 const (
@@ -94,11 +95,11 @@ def ready(**_): register(), print("ready")
 )
 
 var pythonEndings = []ending{
-	{name: "flask run reloads", args: "-m flask --app main --debug run --port 0", act: save("Debugger is active"), want: clean, source: `
+	{name: "flask run reloads", anyPython: true, args: "-m flask --app main --debug run --port 0", act: save("Debugger is active"), want: clean, source: `
 import flask
 app = flask.Flask("shop")
 register()`},
-	{name: "Django reloads", act: save("watching"), want: clean, source: `
+	{name: "Django reloads", anyPython: true, act: save("watching"), want: clean, source: `
 import django.conf, django.core.management, django.utils.autoreload
 django.conf.settings.configure(DEBUG=True, ROOT_URLCONF=__name__, SECRET_KEY="test")
 django.utils.autoreload.autoreload_started.connect(lambda **_: print("watching"), weak=False)
@@ -108,9 +109,9 @@ django.core.management.execute_from_command_line(["main.py", "runserver", "127.0
 	{name: "gunicorn at SIGTERM", args: gunicorn, source: webApp, act: terminate, want: clean},
 	{name: "gunicorn at Ctrl-C", args: gunicorn, source: webApp, act: ctrlC, want: clean},
 	{name: "gunicorn cannot boot", args: gunicorn, source: webApp + "post_fork = lambda server, worker: 1 / 0", want: "exit code 3|failed to boot"},
-	{name: "Celery at SIGTERM", args: celery, source: celeryApp, act: terminate, want: clean},
-	{name: "Celery at Ctrl-C", args: celery, source: celeryApp, act: ctrlC, want: clean},
-	{name: "Celery fails", args: celery, source: celeryApp + "celery.signals.worker_ready.connect(lambda **_: sys.exit(1), weak=False)", want: "Celery"},
+	{name: "Celery at SIGTERM", anyPython: true, args: celery, source: celeryApp, act: terminate, want: clean},
+	{name: "Celery at Ctrl-C", anyPython: true, args: celery, source: celeryApp, act: ctrlC, want: clean},
+	{name: "Celery fails", anyPython: true, args: celery, source: celeryApp + "celery.signals.worker_ready.connect(lambda **_: sys.exit(1), weak=False)", want: "Celery"},
 	{name: "a pool is terminated", want: clean, source: `
 import multiprocessing
 if __name__ == "__main__":
@@ -128,6 +129,16 @@ try: wait()
 except KeyboardInterrupt as error: errors = [error]
 raise BaseExceptionGroup("tasks", errors)`},
 	{name: "Ctrl-C under click with a lock", source: "import click\nwith client.lock('a', min_hold=500): click.command('work')(wait)()", act: ctrlC, want: clean},
+	{name: "an error with its own attributes", want: "Odd", source: `
+class Odd(Exception):
+    def __getattr__(self, name): return {"__notes__": []}[name]
+with register(): raise Odd`},
+	{name: "an error in eval with its own locals", want: "ZeroDivisionError", source: `
+class Zeros:
+    def __getitem__(self, name): return 0
+try:
+    with register(): eval("1 / x", {}, Zeros())
+except ZeroDivisionError: pass`},
 	{name: "SIGKILL", source: "register()\nos.kill(os.getpid(), 9)", want: expires},
 
 	{name: "without hooks, a block", env: noHooks, source: "with register(): 1 / 0", want: "ZeroDivisionError"},

@@ -49,7 +49,8 @@ func TestEndings(t *testing.T) {
 	each("go", goEndings, (*guest).prepareGo)
 	each("js", nodeEndings, (*guest).prepareNode)
 	for _, version := range []string{"3.10", "3.14"} {
-		each(version, allPythonEndings(), func(g *guest) []string {
+		endings := slices.DeleteFunc(allPythonEndings(), func(e ending) bool { return e.anyPython && version != "3.10" && !testenv.Full() })
+		each(version, endings, func(g *guest) []string {
 			g.write("main.py", pythonPrelude+g.source+"\n")
 			return append([]string{repo + "/dist/endings/" + version + "/bin/python", "-u"}, strings.Fields(cmp.Or(g.args, "main.py"))...)
 		})
@@ -61,13 +62,14 @@ func allPythonEndings() []ending {
 	add := func(endings []ending, form, before, indent, after string) {
 		for _, e := range endings {
 			e.name, e.source = form+"/"+e.name, before+strings.ReplaceAll("\n"+e.source, "\n", "\n"+indent)+after
+			e.anyPython = form == "block"
 			all = append(all, e)
 		}
 	}
 
 	add(inAndOutOfABlock, "no block", "register()", "", "")
 	add(inAndOutOfABlock, "block", "with register():", "    ", "")
-	for _, method := range testenv.Length([]string{"fork", "spawn"}, []string{"fork", "spawn", "forkserver"}) {
+	for _, method := range testenv.Length([]string{"fork"}, []string{"fork", "spawn", "forkserver"}) {
 		add(inAChild, method, "def child():\n    register()", "    ", `
 if __name__ == "__main__":
     import multiprocessing
