@@ -86,6 +86,13 @@ const (
 	gunicorn = "-m gunicorn --config main.py --bind 127.0.0.1:0 main:application"
 	webApp   = "when_ready = lambda server: register()\npost_worker_init = lambda worker: print('ready')\napplication = print\n"
 
+	clickExit = `import click
+@click.command()
+@click.argument("status", type=int)
+def work(status):
+    with register(): click.get_current_context().exit(status)
+`
+
 	celery    = "-m celery --app main worker --concurrency 1"
 	celeryApp = `import celery
 app = celery.Celery(broker="memory://")
@@ -129,6 +136,8 @@ try: wait()
 except KeyboardInterrupt as error: errors = [error]
 raise BaseExceptionGroup("tasks", errors)`},
 	{name: "Ctrl-C under click with a lock", source: "import click\nwith client.lock('a', min_hold=500): click.command('work')(wait)()", act: ctrlC, want: clean},
+	{name: "click exits with 0", anyPython: true, want: clean, source: clickExit + "work(['0'])"},
+	{name: "click exits with 2", anyPython: true, want: "Exit: 2", source: clickExit + "work(['2'])"},
 	{name: "an error with its own attributes", want: "Odd", source: `
 class Odd(Exception):
     def __getattr__(self, name): return {"__notes__": []}[name]

@@ -33,6 +33,8 @@ def is_stop(error: BaseException | None, callers: Sequence[FrameType] = ()) -> b
 
 def is_error(error: BaseException | None) -> bool:
     """Report whether this is an error, or an exit with one. Other exceptions, such as a cancellation, steer work."""
+    if _is_named(error, "Exit") and getattr(error, "exit_code", None) == 0:  # click's and Typer's way to exit
+        return False
     return isinstance(error, Exception) or (isinstance(error, SystemExit) and bool(error.code))
 
 
@@ -57,8 +59,13 @@ def _causes(error: BaseException | None) -> Iterator[BaseException]:
             yield cause
 
             pending += [cause.__cause__, cause.__context__]
-            if any(kind.__name__ == "BaseExceptionGroup" for kind in type(cause).__mro__):  # or its backport to 3.10
+            if _is_named(cause, "BaseExceptionGroup"):  # or its backport to 3.10
                 pending += cause.exceptions  # type: ignore[attr-defined]
+
+
+def _is_named(error: BaseException | None, name: str) -> bool:
+    """Like `isinstance`, for a class that cannot be imported here."""
+    return any(kind.__name__ == name for kind in type(error).__mro__)
 
 
 def _frames(error: BaseException) -> list[FrameType]:
