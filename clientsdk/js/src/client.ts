@@ -267,8 +267,9 @@ export class Client extends Emitter<ClientEvents> {
     let cursor: string | undefined;
     do {
       const request = { ...filter, op: 'list', limit: pageSize, cursor };
-      const fetchPage = (signal: Signal) => this.#session.request<{ alive: LeaseInfo[]; next_cursor?: string }>(request, { signal, weight: listWeight });
-      const page = await this.#session.limit('list', fetchPage, undefined, () => this.#session.socket?.receivesParts); // a page takes 40 s at 64 kbit/s
+      const page = await this.#session.limit('list', (signal) =>
+        this.#session.request<{ alive: LeaseInfo[]; next_cursor?: string }>(request, { signal, weight: listWeight }),
+      );
       leases.push(...page.alive);
       cursor = page.next_cursor;
     } while (cursor);

@@ -201,20 +201,17 @@ export class Session extends Emitter<SessionEvents> {
     return this.retry((socket) => socket.call(request, options), options);
   }
 
-  /** Limits how long the application waits for a task, unless it is progressing. The task's signal aborts when that time is over, or with cancel. */
-  async limit<T>(what: string, task: (signal: Signal) => Promise<T>, cancel?: Signal, isProgressing?: () => boolean | undefined): Promise<T> {
+  /** Limits how long the application waits for a task. The task's signal aborts when that time is over, or with cancel. */
+  async limit<T>(what: string, task: (signal: Signal) => Promise<T>, cancel?: Signal): Promise<T> {
     cancel?.throwIfAborted();
     const { timeout } = this.#options;
     const controller = new Abort();
     const before = this.isOpen ? this.#lastFailure : undefined;
-    const wait = (running: Promise<T>): Promise<T> =>
-      within(timeout, running, () => {
-        if (isProgressing?.()) return wait(running);
+    try {
+      return await within(timeout, unlessAborted(task(controller.signal), cancel), () => {
         const cause = this.#lastFailure === before ? undefined : this.#lastFailure;
         throw new RollcallError('timeout', `${what} timed out after ${timeout} ms${cause ? `: ${cause.message}` : ''}`, { cause });
       });
-    try {
-      return await wait(unlessAborted(task(controller.signal), cancel));
     } catch (error) {
       controller.abort(error as Error);
       throw error;

@@ -160,11 +160,6 @@ export class Socket {
     return this.#received + (this.#connection?.bytesRead ?? 0);
   }
 
-  /** A long frame is on its way. */
-  get receivesParts(): boolean {
-    return this.#parts !== undefined;
-  }
-
   /** The length of the requests that have no response yet. */
   get unanswered(): number {
     return [...this.#calls.values()].reduce((sum, { length }) => sum + length, 0);

@@ -65,7 +65,7 @@ export function deadline(ms: number, f: () => void, steps = 1): () => void {
 }
 
 /** Settles like promise, or after ms like late. */
-export function within<T>(ms: number, promise: Promise<T>, late: () => T | Promise<T>): Promise<T> {
+export function within<T>(ms: number, promise: Promise<T>, late: () => T): Promise<T> {
   return new Promise((resolve) => {
     const cancel = deadline(ms, () => resolve(Promise.resolve().then(late)));
     const settle = () => {

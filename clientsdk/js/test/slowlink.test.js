@@ -6,7 +6,6 @@ import WebSocket from 'ws';
 import { becomes, client, namespace, record } from './fixture.js';
 import { startDev } from './nodes.js';
 import { thinLink } from './thin.js';
-import { World } from './virtual.js';
 
 const node = await startDev();
 
@@ -36,20 +35,6 @@ describe('a slow link', { concurrency: true }, () => {
     assert.deepEqual((await ann.list({ service: 'web' })).map(({ id }) => id), ids);
     await becomes(() => [got, snapshots, followed.toSorted()], [bodies, [ids], owners.toSorted()]);
     assert(longest < 40_000, `a frame of ${longest} bytes`); // the long message has 50,000
-  });
-
-  test('a list outlasts the timeout only while its parts arrive', async () => {
-    const world = new World();
-    const me = await world.run(world.program()({ owner: undefined }));
-    const [socket] = world.sockets;
-    for (const node of world.nodes) node.silent = true;
-
-    const listing = me.list();
-    await world.sleep(1);
-    const page = JSON.stringify({ op: 'ok', rid: world.frames.at(-1).rid, alive: [{ id: 'web-1' }] });
-    [...page].forEach((text, i) => world.after(1000 * i, () => socket.onmessage({ data: JSON.stringify({ op: 'part', text, more: i < page.length - 1 }) })));
-    assert.deepEqual(await world.run(listing), [{ id: 'web-1' }]);
-    await assert.rejects(world.run(me.list()), { code: 'timeout' });
   });
 
   test("an application's WebSocket class that takes only one subprotocol works", async (t) => {
