@@ -29,9 +29,9 @@ type thinSession struct {
 
 // linkFrame is a frame on the link.
 type linkFrame struct {
-	data   []byte
-	isPing bool
-	due    time.Time
+	data []byte
+	kind int // of WebSocket frame
+	due  time.Time
 }
 
 const linkRoundTrip = 100 * time.Millisecond
@@ -48,18 +48,19 @@ func openThinSession(t *testing.T, c *client, protocol string, bytesPerSecond in
 	s := &thinSession{testSession: &testSession{t: t, ws: ws}, frames: make(chan object, 10_000)}
 
 	link, free := make(chan linkFrame, 10_000), time.Now()
-	carry := func(data []byte, isPing bool) {
+	carry := func(data []byte, kind int) {
 		if now := time.Now(); free.Before(now) {
 			free = now
 		}
 		free = free.Add(time.Duration(len(data)) * time.Second / time.Duration(bytesPerSecond))
-		link <- linkFrame{data: data, isPing: isPing, due: free.Add(linkRoundTrip)}
+		link <- linkFrame{data: data, kind: kind, due: free.Add(linkRoundTrip)}
 	}
-	ws.SetPingHandler(func(payload string) error { carry([]byte(payload), true); return nil })
+	ws.SetPingHandler(func(payload string) error { carry([]byte(payload), websocket.PingMessage); return nil })
+	ws.SetPongHandler(func(payload string) error { carry([]byte(payload), websocket.PongMessage); return nil })
 	go func() {
 		defer close(link)
 		for _, data, err := ws.ReadMessage(); err == nil; _, data, err = ws.ReadMessage() {
-			carry(data, false)
+			carry(data, websocket.TextMessage)
 		}
 	}()
 	go s.deliver(link)
@@ -75,8 +76,10 @@ func (s *thinSession) deliver(link <-chan linkFrame) {
 		case <-s.t.Context().Done():
 			return
 		}
-		if f.isPing {
+		if f.kind == websocket.PingMessage {
 			_ = s.ws.WriteControl(websocket.PongMessage, f.data, time.Time{})
+		}
+		if f.kind != websocket.TextMessage {
 			continue
 		}
 
@@ -128,27 +131,9 @@ func (s *thinSession) readUntil(begin func(), handle func(object) (done bool)) {
 	s.t.Fatal("the bulk did not arrive in 10 minutes")
 }
 
-// carryMail lets a window of mail cross the link, from which the node learns its speed.
-func (s *thinSession) carryMail(c *client) {
-	s.t.Helper()
-	const count = 20
-	for range count {
-		c.mail("pump", `{"body":"`+strings.Repeat("x", 1000)+`"}`)
-	}
-
-	s.send(object{"op": "register", "rid": "pump", "id": "pump", "ttl_ms": 3_600_000})
-	for got := 0; got < count; {
-		if frame := <-s.frames; frame["op"] == wire.OpMessage {
-			got++
-		}
-	}
-}
-
 // bulk is something long that a node sends.
 type bulk struct {
 	needsParts bool
-	// isShortened says that without parts, it lets heartbeats pass only once the link has proved slow.
-	isShortened bool
 	// run reads the bulk, and returns about how many bytes it has.
 	run func(t *testing.T, n *node, c *client, s *thinSession) (bytes int)
 }
@@ -213,7 +198,7 @@ func bulks() map[string]bulk {
 	return map[string]bulk{
 		"mail":          {run: mailBulk(200, strings.Repeat("x", 1000))},
 		"long messages": {run: mailBulk(3, strings.Repeat("é😀", 10_000)), needsParts: true},
-		"snapshot": {isShortened: true, run: crowdBulk(object{"op": "watch", "rid": 1, "service": "web"}, func(_ *thinSession, frame object) []any {
+		"snapshot": {run: crowdBulk(object{"op": "watch", "rid": 1, "service": "web"}, func(_ *thinSession, frame object) []any {
 			return list(eventOf(frame))
 		})},
 		"events": {run: crowdBulk(object{"op": "watch", "rid": 1, "service": "web", "after": 0}, func(_ *thinSession, frame object) []any {
@@ -222,7 +207,7 @@ func bulks() map[string]bulk {
 			}
 			return nil
 		})},
-		"list": {isShortened: true, run: crowdBulk(object{"op": "list", "rid": 1, "service": "web", "limit": 1000}, func(s *thinSession, frame object) []any {
+		"list": {run: crowdBulk(object{"op": "list", "rid": 1, "service": "web", "limit": 1000}, func(s *thinSession, frame object) []any {
 			if cursor := frame["next_cursor"]; cursor != nil {
 				s.send(object{"op": "list", "rid": 1, "service": "web", "limit": 1000, "cursor": cursor})
 			}
@@ -245,12 +230,8 @@ func TestBulkDelaysNoHeartbeat(t *testing.T) {
 					const bytesPerSecond = 8000
 					n := newNode()
 					_, c := servePipes(t, api.Config{Node: n})
-					s := openThinSession(t, c, protocol, bytesPerSecond)
-					if b.isShortened && protocol != wire.SessionParts {
-						s.carryMail(c)
-					}
+					s, began := openThinSession(t, c, protocol, bytesPerSecond), time.Now()
 
-					began := time.Now()
 					needed := time.Duration(b.run(t, n, c, s)) * time.Second / bytesPerSecond
 					if s.slowestBeat > 3*time.Second {
 						t.Errorf("a heartbeat took %v", s.slowestBeat)
@@ -267,40 +248,92 @@ func TestBulkDelaysNoHeartbeat(t *testing.T) {
 	}
 }
 
-func TestListsAndSnapshotsAreWhole(t *testing.T) {
-	for name, link := range map[string]struct {
-		protocol       string
-		bytesPerSecond int
-		hasCarriedMail bool
-	}{
-		"on a new link":  {protocol: wire.SessionJSON, bytesPerSecond: 100 << 20},
-		"on a fast link": {protocol: wire.SessionJSON, bytesPerSecond: 100 << 20, hasCarriedMail: true},
-		"in parts":       {protocol: wire.SessionParts, bytesPerSecond: 8000, hasCarriedMail: true},
-	} {
-		for op, request := range map[string]object{"list": {"limit": 1000}, "watch": {}} {
-			t.Run(op+" "+name, func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
-					n := newNode()
-					_, c := servePipes(t, api.Config{Node: n})
-					s, ids := openThinSession(t, c, link.protocol, link.bytesPerSecond), grantCrowd(n)
-					if link.hasCarriedMail {
-						s.carryMail(c)
-					}
+// firstPage requests the crowd, and returns how many leases the first frame has.
+func (s *thinSession) firstPage(op string) int {
+	s.t.Helper()
+	request := object{"op": op, "rid": op, "service": "web"}
+	if op == "list" {
+		request["limit"] = 1000
+	}
+	s.send(request)
 
-					var leases []any
-					request["op"], request["rid"], request["service"] = op, 1, "web"
-					s.readUntil(func() { s.send(request) }, func(frame object) (found bool) {
-						if leases, found = frame["alive"].([]any); !found {
-							leases, found = eventOf(frame)["leases"].([]any)
-						}
-						return found
-					})
-					if len(leases) != len(ids) {
-						t.Errorf("the first frame has %d of %d leases", len(leases), len(ids))
-					}
-				})
-			})
+	for {
+		frame := <-s.frames
+		if leases, found := frame["alive"].([]any); found {
+			return len(leases)
 		}
+		if leases, found := eventOf(frame)["leases"].([]any); found {
+			return len(leases)
+		}
+	}
+}
+
+func TestListsAndSnapshotsAreShortenedOnlyOnASlowLink(t *testing.T) {
+	for _, protocol := range []string{wire.SessionJSON, wire.SessionParts} {
+		for _, op := range []string{"list", "watch"} {
+			for bytesPerSecond, wantWhole := range map[int]bool{100 << 20: true, 125_000: true, 8000: false, 2000: false} {
+				t.Run(fmt.Sprint(op, " in ", protocol, " at ", bytesPerSecond), func(t *testing.T) {
+					synctest.Test(t, func(t *testing.T) {
+						n := newNode()
+						_, c := servePipes(t, api.Config{Node: n})
+						s, ids := openThinSession(t, c, protocol, bytesPerSecond), grantCrowd(n)
+						s.send(object{"op": "register", "rid": "register", "ttl_ms": 3_600_000})
+
+						if got := s.firstPage(op); (got == len(ids)) != wantWhole {
+							t.Errorf("the first frame has %d of %d leases", got, len(ids))
+						}
+					})
+				})
+			}
+		}
+	}
+}
+
+func TestSlowSnapshotHoldsBackNoMailAndLittleBudget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode()
+		server, c := servePipes(t, api.Config{Node: n})
+		s := openThinSession(t, c, wire.SessionParts, 8000)
+		grantCrowd(n)
+		s.send(object{"op": "register", "rid": "register", "id": "valve", "ttl_ms": 3_600_000})
+		s.send(object{"op": "watch", "rid": 1, "service": "web"})
+		time.Sleep(5 * time.Second)
+
+		if held := server.Budgets().Replies.Bytes(); held > 16<<10 {
+			t.Errorf("the session holds %d bytes of the budget that the caller's sessions share", held)
+		}
+
+		sent := time.Now()
+		c.mail("valve", `{"body":"open"}`)
+		for frame := range s.frames {
+			if frame["op"] == wire.OpMessage {
+				break
+			}
+		}
+		if took := time.Since(sent); took > 3*time.Second {
+			t.Errorf("the message took %v", took)
+		}
+	})
+}
+
+// A synchronous client responds to pings only while it waits for a response, or never.
+func TestListsAreWholeForAClientThatIsLateWithItsPongs(t *testing.T) {
+	for _, ignoresPings := range []bool{false, true} {
+		withVirtualTime(t, func(t *testing.T, n *node, _ *api.Server, l *testSession) {
+			if ignoresPings {
+				l.ws.SetPingHandler(func(string) error { return nil })
+			}
+			ids := grantCrowd(n)
+			l.register("valve")
+
+			for range 3 {
+				page := l.request("list", object{"service": "web", "limit": 1000}).ok(t)
+				if got := page.number(t, "count"); got != uint64(len(ids)) {
+					t.Errorf("the page has %d of %d leases", got, len(ids))
+				}
+				time.Sleep(2 * time.Second)
+			}
+		})
 	}
 }
 
@@ -377,7 +410,9 @@ func TestListOfAPersonInARoomIsNotShortened(t *testing.T) {
 		}
 		_, c := servePipes(t, api.Config{Node: n})
 		s := openThinSession(t, c, wire.SessionJSON, 8000)
-		s.carryMail(c)
+		grantCrowd(n)
+		s.send(object{"op": "register", "rid": "register", "ttl_ms": 3_600_000})
+		s.firstPage("list") // which proves the link slow
 
 		s.send(object{"op": "list", "rid": 1, "service": "design", "owner": "ann", "limit": 1000})
 		if got := (<-s.frames).ok(t).number(t, "count"); got != count {

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/params"
 )
 
@@ -15,6 +16,7 @@ type call struct {
 	ns, id string        // of the lease or mailbox that the request names
 	beat   params.Beat   // only of a heartbeat
 	waited time.Duration // see session.BeatWaited
+	hold   *budget.Hold  // of a read's response
 }
 
 // calls holds the requests in flight of one session, and the rids that its requests and

@@ -37,9 +37,10 @@ func (w *writer) admitPush() bool { return len(w.long) == 0 && w.admitBulk() }
 
 // bulkSizeLocked returns the size in bytes to which pages of lists and parts of snapshots are
 // shortened, or 0 if they are not. A client may take a short page for the whole list, so this is the
-// last resort: for a session with heartbeats to protect, on a slow link, that takes no parts.
+// only for a link that has proved slow. Parts are not enough there: a long frame holds back all mail
+// and events, fills the caller's budget, and outlasts the timeout of a list.
 func (c *session) bulkSizeLocked() int {
-	if c.hasParts || !c.keepsLeases || !c.window.isSlow {
+	if !c.link.isSlow() {
 		return 0
 	}
 	return int(c.window.limit())
@@ -91,7 +92,9 @@ func (c *session) handlePong(payload string) error {
 		return nil
 	}
 	wasFull := c.window.isFull()
-	if !c.window.ack(payload, now) {
+	if c.link.ack(payload, now) {
+		c.window.size = max(c.window.size, fastWindow)
+	} else if !c.window.ack(payload, now) {
 		return nil
 	}
 	if c.window.add(0, now) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
@@ -46,20 +47,39 @@ func (c *session) listLeases(_ context.Context, q *call, f *params.Members) (any
 	if err := c.server.Access.AuthorizeList(c.caller, &query); err != nil {
 		return nil, nil, err
 	}
+
+	page, size := c.readPage(query)
+	tested := c.beginLinkTest(size)
+	if tested == nil {
+		return page, nil, nil
+	}
+
+	q.hold.Release() // the caller's other sessions must not wait for this link
+	<-tested
+	if err := q.hold.Reserve(c.open, budget.Page); err != nil {
+		return nil, nil, err
+	}
+	page, _ = c.readPage(query)
+	return page, nil, nil
+}
+
+// readPage returns a page, and about how many bytes it has, or 0 if it is never shortened.
+func (c *session) readPage(query registry.Query) (shown wire.AlivePage, bulk int) {
 	c.mu.Lock()
 	bulkSize := c.bulkSizeLocked()
 	c.mu.Unlock()
-	if query.Owner != "" && query.Service != "" { // the JavaScript client of 21cc0280 follows no cursor here
-		bulkSize = 0
-	}
+	mayShorten := query.Owner == "" || query.Service == "" // the JavaScript client of 21cc0280 follows no cursor otherwise
 
-	shown := wire.AlivePage{Alive: []wire.Lease{}}
+	shown.Alive = []wire.Lease{}
 	c.server.Node.View(func(r *registry.Replica, mono time.Duration) {
 		page := r.List(query)
 		shown.Revision, shown.NextCursor = r.Revision(), page.Next
 		size := 0
 		for i := range page.Leases {
-			if size > maxListBytes || bulkSize > 0 && i >= minListPage && size+i*leaseOverhead > bulkSize {
+			if mayShorten && i >= minListPage {
+				bulk = size + i*leaseOverhead
+			}
+			if size > maxListBytes || bulkSize > 0 && bulk > bulkSize {
 				shown.NextCursor = page.Leases[i-1].ID
 				break
 			}
@@ -68,7 +88,7 @@ func (c *session) listLeases(_ context.Context, q *call, f *params.Members) (any
 		}
 	})
 	shown.Count = len(shown.Alive)
-	return shown, nil, nil
+	return shown, bulk
 }
 
 // maxListBytes ends a page of leases with large meta early, since its frame waits in memory.

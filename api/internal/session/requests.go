@@ -242,7 +242,7 @@ func (c *session) performOp(ctx context.Context, q *call, op operation, f *param
 		}
 	}
 	if isRead(q.op) {
-		*hold = c.server.Budgets.Lists.For(c.payer())
+		*hold, q.hold = c.server.Budgets.Lists.For(c.payer()), hold
 		if err := hold.Reserve(c.open, budget.Page); err != nil {
 			return nil, nil, err
 		}

@@ -67,6 +67,7 @@ type session struct {
 	leases      ownedLeases
 	watches     []*watcher
 	window      window
+	link        linkTest
 	requestedAt time.Time    // when the last request arrived, or up to a second before
 	keepsLeases bool         // the client has asked to register or renew a lease
 	closing     *closeReason // why the session closes; nil while it is open

@@ -82,6 +82,7 @@ func (c *session) openWatch(ctx context.Context, q *call, f *params.Members) (an
 			return nil, nil, err
 		}
 		asked.After, w.part = w.snapshot.Revision, w.snapshot.Take()
+		c.awaitLinkTest(w.snapshot, w.part)
 	}
 	if w.feed, after, err = open(asked); err == nil {
 		if err = c.beginWatch(w); err != nil {
@@ -389,6 +390,8 @@ func (w *writer) appendSnapshotPart(b []byte, sw *watcher, p *snapshot.Part) []b
 // readSnapshotPart reads the next part of a watch's snapshot and signals the writer.
 func (c *session) readSnapshotPart(sw *watcher) {
 	p, err := sw.snapshot.Next()
+	c.awaitLinkTest(sw.snapshot, p)
+
 	c.mu.Lock()
 	sw.part, sw.partErr, sw.readingPart = p, err, false
 	if sw.closed {
@@ -396,6 +399,16 @@ func (c *session) readSnapshotPart(sw *watcher) {
 	}
 	c.mu.Unlock()
 	c.wakeForEvents()
+}
+
+// awaitLinkTest returns when it is known whether a part, which may be nil, has to be cut.
+func (c *session) awaitLinkTest(sn *snapshot.Snapshot, p *snapshot.Part) {
+	if p == nil || sn.EventType() != wire.EventSnapshot || c.format != jsonFrames { // no other part can be cut
+		return
+	}
+	if tested := c.beginLinkTest(len(p.Raw)); tested != nil {
+		<-tested
+	}
 }
 
 // appendEvent appends the frame of an event that is not encoded yet.

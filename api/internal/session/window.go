@@ -12,9 +12,6 @@ const (
 	maxWindow     = 2 << 20
 	// maxQueueing is how long the bytes of a window should wait in the network, beyond a round trip.
 	maxQueueing = 300 * time.Millisecond
-	// slowQueueing proves a link slow. A ping follows half a window, so on a link that the window
-	// fills, it waits at least this long.
-	slowQueueing = maxQueueing / 2
 
 	// probePayload is the payload of the ping that goes ahead of a session's first bulk. Its pong
 	// shows the round trip of an empty link, and that the client responds to pings at all.
@@ -35,7 +32,6 @@ type window struct {
 	began, pingAt time.Time
 	probeAt       time.Time
 	roundTrip     time.Duration // the shortest wait for a pong; 0 before the first
-	isSlow        bool          // bulk has delayed a pong by slowQueueing
 
 	// required says that the client has asked for a feature that needs pongs. Any other client
 	// may be a program that ignores pings, so the window is waived while its pong is overdue.
@@ -91,7 +87,6 @@ func (w *window) ack(payload string, now time.Time) bool {
 	}
 
 	waited := w.noteWait(now.Sub(w.pingAt))
-	w.isSlow = w.isSlow || waited-w.roundTrip >= slowQueueing
 	fitting := func(took time.Duration) float64 {
 		return float64(w.pinged-w.acked) * (maxQueueing + 2*w.roundTrip).Seconds() / took.Seconds()
 	}
@@ -112,10 +107,10 @@ func (w *window) noteWait(waited time.Duration) time.Duration {
 }
 
 // tick is called every pingInterval. After a quiet interval it shrinks a large window, because the
-// link may have changed.
+// link may have become slower.
 func (w *window) tick() {
 	if w.sent-w.sentAtTick < initialWindow && !w.awaitsPong() && w.size > initialWindow {
-		w.size, w.acked, w.pinged, w.isSlow = 0, w.sent, w.sent, false
+		w.size, w.acked, w.pinged = 0, w.sent, w.sent
 	}
 	w.sentAtTick = w.sent
 }
