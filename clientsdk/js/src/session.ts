@@ -88,7 +88,7 @@ export class Session extends Emitter<SessionEvents> {
   #watchdog: Watchdog | undefined;
   #socket: Socket | undefined; // the last one that was admitted
   #racing = new Map<string, Socket>(); // by URL, the oldest first
-  #timeouts = new Map<string, number>(); // of handshakes since the last admission, by URL
+  #timeouts = new Map<string, number>(); // of handshakes, for each URL that was dialed since the last admission
   #ticket: { text: string | undefined; until: number } | undefined;
   #next: number; // the index of a URL
   #mayBeReload = mayBeReload();
@@ -274,7 +274,8 @@ export class Session extends Emitter<SessionEvents> {
 
   /**
    * Clients lose their sockets together, and then queue at the nodes. Each further dial lengthens those queues, so a reconnect keeps its oldest
-   * handshake open, and tries one other node at a time. With one URL it cannot: a browser opens one handshake to an address at a time.
+   * handshake open, and tries one other node at a time. That node has only its head start while some are untried, which passes silent ones.
+   * With one URL a reconnect cannot do so: a browser opens one handshake to an address at a time.
    */
   get #mayBeInCrowd(): boolean {
     return this.#socket !== undefined && !this.#options.eager && new Set(this.#options.urls).size > 1;
@@ -283,9 +284,15 @@ export class Session extends Emitter<SessionEvents> {
   /** Adds the next node to the race, and gives it a head start. former is the socket that the race replaces. */
   async #dialNext(former: Socket | undefined): Promise<void> {
     const { dialer, urls, ns } = this.#options;
-    if (this.#racing.size >= Math.min(new Set(urls).size, this.#mayBeInCrowd ? 2 : Infinity)) return this.#changed.wait();
+    const [, other] = this.#mayBeInCrowd ? this.#racing : [];
+    if ((other ? this.#timeouts : this.#racing).size === new Set(urls).size) return this.#changed.wait();
     const url = urls[this.#next++ % urls.length] as string;
     if (this.#racing.has(url)) return this.#dialNext(former);
+    if (other) {
+      this.#racing.delete(other[0]);
+      other[1].drop('another node has its turn');
+    }
+
     await whenMayDial();
     if (!this.#ticket || Date.now() > this.#ticket.until) this.#ticket = { text: await this.tickets?.current(), until: Date.now() + ticketReuse };
     if (this.closed || this.suspended || this.#socket !== former) return;
@@ -339,6 +346,7 @@ export class Session extends Emitter<SessionEvents> {
     // TCP, TLS and the upgrade take three round trips or more.
     const factors = this.#socket ? growth : firstGrowth;
     const timeouts = this.#timeouts.get(url) ?? 0;
+    this.#timeouts.set(url, timeouts);
     const shortest = Math.max(usual, 6 * (this.#socket?.roundTrip ?? unknownTrip));
     let silence = shortest * (factors[timeouts % factors.length] as number);
     const giveUp = () => {

@@ -136,14 +136,15 @@ describe(`racing the nodes (SEED=${seed})`, () => {
     for (const socket of world.sockets.splice(0)) socket.close();
 
     await world.sleep(4000);
-    assert(world.sockets.length <= 2 * pages.length, `${world.sockets.length} dials`);
+    assert(world.sockets.filter(({ closed }) => !closed).length <= 2 * pages.length);
     const queues = world.nodes.map((node) => world.sockets.slice(0, pages.length).filter((socket) => socket.node === node).length);
     await world.sleep(15_500);
+    assert(world.sockets.length <= 5 * pages.length, `${world.sockets.length} dials`);
     const tooFarBack = queues.reduce((sum, length) => sum + Math.max(0, length - 19), 0);
     assert(pages.filter(({ state }) => state !== 'connected').length <= tooFarBack);
   });
 
-  for (const [silent, ms] of [[1, 2000], [2, 7500]]) {
+  for (const [silent, ms] of [[1, 2000], [2, 3500]]) {
     test(`a reconnect passes ${silent} silent nodes within ${ms} ms`, async () => {
       const world = new World();
       const me = await world.run(world.program()());
