@@ -10,7 +10,7 @@ export interface Signal {
 }
 
 /**
- * An AbortController and its signal, for tasks that the application never sees. The real ones are slow to create in Node.js, and each
+ * An AbortController that is its own signal, for tasks that the application never sees. The real ones are slow to create in Node.js, and each
  * abort without a reason builds an exception with a stack.
  */
 export class Abort implements Signal {
@@ -18,10 +18,6 @@ export class Abort implements Signal {
 
   #reason: Error | undefined;
   #listeners: Set<() => void> | undefined;
-
-  get signal(): Signal {
-    return this;
-  }
 
   get reason(): Error | undefined {
     if (this.aborted) this.#reason ??= new RollcallError('closed', 'the operation was aborted');

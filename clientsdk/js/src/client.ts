@@ -108,7 +108,7 @@ export class Client extends Emitter<ClientEvents> {
   #refusedMeta: Map<string, Meta | undefined> | undefined; // of initial rooms, until the first join
   #cancelJoinWait: (() => void) | undefined;
   #state: State = 'connecting';
-  #pageListeners = new Abort();
+  #ended = new Abort();
   #closing: Promise<void> | undefined;
 
   /** @internal */
@@ -120,14 +120,9 @@ export class Client extends Emitter<ClientEvents> {
     this.#session = new Session(settings, (error) => this.#report(error), watchdog);
     this.#watches = new Watches(this.#session);
     this.#host = { session: this.#session, watches: new RoomWatches(this.#watches), client: this, open: new Set(), onProgress: () => this.#updateState() };
-    const isReturning = ({ lease: { state, refusal } }: Membership) => state === 'reconnecting' && !refusal && !this.#device?.refusal;
-    this.#outbox = new Outbox(this.#session, () => ![...this.#rooms.values()].some(isReturning));
+    this.#outbox = new Outbox(this.#session, () => ![...this.#rooms.values()].some(({ lease }) => lease.isReturning));
     this.#session.on('retry', () => this.#outbox.changed.notify());
-    const off = this.#session.on('change', () => {
-      if (!this.closed) return this.#updateState();
-      off();
-      this.#end(this.closed);
-    });
+    this.#session.on('change', () => (this.closed ? this.#end(this.closed) : this.#updateState()));
     this.#session.on('push', (push) => push.op === 'missed' && push.to === this.id && this.#noteLoss(push.service, push.revision));
   }
 
@@ -356,7 +351,7 @@ export class Client extends Emitter<ClientEvents> {
     const stopTelling = session.on('retry', (error) => onRetry?.(error));
     const arrive = async () => {
       const calledAt = Date.now();
-      followPage(session, this.#pageListeners.signal);
+      followPage(session, this.#ended);
       void session.run();
       const admitted = session.retry(() => Promise.resolve());
       // A slow handshake may be a queue at the node, so only a measured round trip raises the default grace.
@@ -370,7 +365,7 @@ export class Client extends Emitter<ClientEvents> {
       await session.close(toError(error));
       throw (hasCode(error, 'timeout') && this.#device?.refusal) || error;
     }
-    if (idleAfter < Infinity) detectIdleness(idleAfter, (idle) => this.#status?.setIdle(idle), this.#pageListeners.signal);
+    if (idleAfter < Infinity) detectIdleness(idleAfter, (idle) => this.#device && this.setIdle(idle), this.#ended);
     const stopExpecting = () => this.#initial.forEach(({ room }) => room.handOver());
     if (this.#initial.size > 0) this.#cancelJoinWait = after(joinWait + 2 * session.roundTrip, stopExpecting); // the last of those rooms cancels it
     this.#setState('connected');
@@ -388,7 +383,8 @@ export class Client extends Emitter<ClientEvents> {
   }
 
   #end(reason: Error): void {
-    this.#pageListeners.abort();
+    if (this.#ended.aborted) return;
+    this.#ended.abort();
     void this.#locks?.close(reason);
     this.#updateState();
     for (const room of this.#host.open) room.close(reason);
@@ -403,9 +399,8 @@ export class Client extends Emitter<ClientEvents> {
     device.inbox.missingListener = (name) => this.#missingListener(name);
     device.on('state', this.#host.onProgress);
     device.on('closed', (reason) => reason && this.#session.close(reason));
-    this.#status = new OwnStatus(this.#session, this.#watches, device);
     for (const room of this.#settings.rooms ?? []) this.#enterInitial(device, room);
-    await Promise.all([device.registered, status && this.#status.choose(status, calledAt)]);
+    await Promise.all([device.registered, status && this.#statusFor('connect').choose(status, calledAt)]);
   }
 
   #enterInitial(device: Lease, { name, meta, people = true, signal }: InitialRoom): void {
@@ -429,8 +424,8 @@ export class Client extends Emitter<ClientEvents> {
   }
 
   #statusFor(method: string): OwnStatus {
-    if (!this.#status) throw needsOwner(method);
-    return this.#status;
+    if (!this.#device) throw needsOwner(method);
+    return (this.#status ??= new OwnStatus(this.#session, this.#watches, this.#device));
   }
 
   /** Waits until the room from create is ready and has the meta. After a kick it starts over with a new ticket. */

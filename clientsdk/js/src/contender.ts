@@ -69,7 +69,7 @@ export class Contender {
       else {
         // The cluster has forgotten the lease, as after a restore, and has granted another.
         this.#lose(undefined);
-        await release(this.#session, grant, undefined, this.#overdue.signal);
+        await release(this.#session, grant, undefined, this.#overdue);
       }
     } catch (error) {
       if (hasCode(error, 'unauthenticated')) socket.drop(error.message, error);
@@ -96,10 +96,10 @@ export class Contender {
     ];
     await this.#register().then(() => this.#keep()).catch((error: unknown) => this.#fail(error));
     for (const unsubscribe of subscriptions) unsubscribe();
-    while (!this.#left.signal.aborted) await this.changed.wait();
+    while (!this.#left.aborted) await this.changed.wait();
     if (this.hasTurn) this.#beforeRelease();
     // After an eviction too, because that frees the blocked slot. If it fails, the lease expires.
-    if (this.epoch) await release(session, this, this.#failure, this.#overdue.signal).catch(() => undefined);
+    if (this.epoch) await release(session, this, this.#failure, this.#overdue).catch(() => undefined);
     forget();
   }
 
@@ -125,7 +125,7 @@ export class Contender {
       this.changed.notify();
     };
     for (let failures = 0; !this.epoch && !this.ended && !skipped; failures++) {
-      await this.#session.retry(attempt, { signal: this.#overdue.signal, weight: lockWeight }).catch((error: unknown) => {
+      await this.#session.retry(attempt, { signal: this.#overdue, weight: lockWeight }).catch((error: unknown) => {
         if (!hasCode(error, 'quota_exceeded')) throw error;
         if (failures === 0) this.#session.report(error);
         return this.changed.wait(backoff(failures));
@@ -139,8 +139,8 @@ export class Contender {
       const { socket } = this.#session;
       const due = socket === this.#socket ? this.ttl / 3 - this.age() : 0;
       if (!socket || due > 0) await this.changed.wait(socket && Math.min(due, this.hasTurn ? clockCheck : due));
-      else if (!(await unlessAborted(this.mayRenew(), this.#left.signal))) await this.changed.wait(Math.min(this.ttl / 20, 1000));
-      else if (await unlessAborted(this.#renew(socket, failures), this.#left.signal)) failures = 0;
+      else if (!(await unlessAborted(this.mayRenew(), this.#left))) await this.changed.wait(Math.min(this.ttl / 20, 1000));
+      else if (await unlessAborted(this.#renew(socket, failures), this.#left)) failures = 0;
       else {
         if (++failures % 4 === 0) socket.drop('the node does not renew a lock');
         if (!socket.reason) await this.changed.wait(backoff(failures, Math.min(this.ttl / 20, 5000)));

@@ -23,13 +23,14 @@ export class Lease extends LeaseRecord {
         else if (push.op === 'message' && push.to === this.id) this.inbox.receive(push.message, this.id, this.epoch);
       }),
     ];
-    if (!route) subscriptions.push(session.releases.expect(Number(spec.ttl_ms) || defaultTTL)); // a device's TTL is that of the session
-    this.on('closed', async () => {
-      void this.inbox.close();
-      await this.stop();
-      for (const unsubscribe of subscriptions) unsubscribe();
-    });
+    this.on('closed', () => this.inbox.close());
+    // A device ends with its session, and has the TTL of that.
+    if (!route) this.#unsubscribeAtEnd([...subscriptions, session.releases.expect(Number(spec.ttl_ms) || defaultTTL)]);
     this.sessionChanged();
+  }
+
+  #unsubscribeAtEnd(subscriptions: (() => void)[]): void {
+    this.on('closed', () => this.stop().then(() => subscriptions.forEach((unsubscribe) => unsubscribe())));
   }
 
   override on<Name extends keyof LeaseEvents>(name: Name, listener: Listener<LeaseEvents[Name]>): () => void {

@@ -111,6 +111,11 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
     return this.#state;
   }
 
+  /** @internal The lease is being restored, and neither it nor its parent is refused. */
+  get isReturning(): boolean {
+    return this.#state === 'reconnecting' && !this.refusal && !this.#parent?.refusal;
+  }
+
   /** Changes the lease. The changes also apply when it is registered again. After a timeout the client keeps trying. */
   update(changes: LeaseUpdate): Promise<void> {
     return this.#session.limit('update', (signal) =>
@@ -184,7 +189,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
   }
 
   get #closed(): boolean {
-    return this.#closing.signal.aborted;
+    return this.#closing.aborted;
   }
 
   get #isMembership(): boolean {
@@ -295,13 +300,13 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
           return send(spec);
         });
       await this.#desired.register(async (spec) => send(lacksHost(spec) ? await withOwnHost(spec, socket) : spec), repeated);
-    }, { signal: this.#overdue.signal, weight: writeWeight });
+    }, { signal: this.#overdue, weight: writeWeight });
     try {
       await this.#registering;
     } finally {
       for (const lease of [this, ...members]) lease.#registering = undefined;
     }
-    if (this.#desired.draining) await this.#session.request({ op: 'update', id: this.#id, epoch: this.#epoch, state: 'draining' }, { signal: this.#closing.signal });
+    if (this.#desired.draining) await this.#session.request({ op: 'update', id: this.#id, epoch: this.#epoch, state: 'draining' }, { signal: this.#closing });
     this.#confirm(true);
     for (const member of members) member.#confirm(true);
     for (const child of this.#children ?? []) child.#sync();
@@ -348,7 +353,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
       if (++retries % 4 === 0 && !this.#parent) this.#session.failOver('the node refuses heartbeats');
     };
     try {
-      const { signal } = this.#closing; // a leave must not wait for the response
+      const signal = this.#closing; // a leave must not wait for the response
       const renewed = await unlessAborted(this.#session.retry(attempt, { signal, onRetry }), signal);
       if (this.#grant !== grant) return;
       this.#grant = renewed;
@@ -365,9 +370,9 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
   async #release(): Promise<void> {
     if (!this.#grant) return;
     try {
-      await release(this.#session, this.#grant, this.#failure, this.#overdue.signal);
+      await release(this.#session, this.#grant, this.#failure, this.#overdue);
     } catch (error) {
-      if (!isGone(error) && !this.#session.closed && !this.#reason && !this.#overdue.signal.aborted) this.#session.report(error);
+      if (!isGone(error) && !this.#session.closed && !this.#reason && !this.#overdue.aborted) this.#session.report(error);
     }
   }
 

@@ -256,7 +256,7 @@ export class Room extends Emitter<RoomEvents> {
     if (!this.#missed || !this.hasListeners('missed')) return;
     queueMicrotask(() => {
       const missed = this.#missed;
-      if (!missed || this.#closed || this.#membership?.lease.state !== 'connected' || this.listeners('missed').length === 0) return;
+      if (!missed || this.#closed || this.#membership?.lease.state !== 'connected' || !this.hasListeners('missed')) return;
       this.#missed = undefined;
       this.emit('missed', missed);
     });

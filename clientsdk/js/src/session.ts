@@ -208,7 +208,7 @@ export class Session extends Emitter<SessionEvents> {
     const controller = new Abort();
     const before = this.isOpen ? this.#lastFailure : undefined;
     try {
-      return await within(timeout, unlessAborted(task(controller.signal), cancel), () => {
+      return await within(timeout, unlessAborted(task(controller), cancel), () => {
         const cause = this.#lastFailure === before ? undefined : this.#lastFailure;
         throw new RollcallError('timeout', `${what} timed out after ${timeout} ms${cause ? `: ${cause.message}` : ''}`, { cause });
       });

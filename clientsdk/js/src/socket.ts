@@ -83,7 +83,7 @@ export class Socket {
   /** Resolves with the reason when the socket can no longer be used. */
   readonly ended: Promise<RollcallError>;
   reason: RollcallError | undefined;
-  /** Called when the handshake is done. */
+  /** Called once, when the handshake is done. */
   onOpen: (() => void) | undefined;
   /** When the last frame arrived. */
   heardAt = Date.now();
@@ -128,7 +128,7 @@ export class Socket {
       batchWrites(this.#connection); // the credential, and the requests that follow it at once
       for (const text of this.#unsent ?? []) this.#ws.send(text);
       this.#unsent = undefined;
-      this.onOpen?.();
+      this.onOpen = void this.onOpen?.();
     };
     this.#ws.onmessage = ({ data }) => this.#receive(data as string);
     this.#ws.onerror = (event) => {

@@ -91,7 +91,7 @@ export class Tickets {
     this.#cancelRefresh = after(delay, () => {
       if (socket.reason) return;
       this.refresh(socket).catch((error: unknown) => {
-        if (!hasCode(error, 'disconnected') && !this.#stopped.signal.aborted) this.#host.report(error);
+        if (!hasCode(error, 'disconnected') && !this.#stopped.aborted) this.#host.report(error);
         this.#schedule(socket, backoff(failures + 2), failures + 1);
       });
     });
@@ -100,7 +100,7 @@ export class Tickets {
   async #fetch(): Promise<string> {
     let ticket: unknown;
     try {
-      ticket = await within(fetchTimeout, unlessAborted(Promise.resolve(this.#getTicket()), this.#stopped.signal), () => {
+      ticket = await within(fetchTimeout, unlessAborted(Promise.resolve(this.#getTicket()), this.#stopped), () => {
         throw new Error(`no result after ${fetchTimeout} ms`);
       });
     } catch (cause) {

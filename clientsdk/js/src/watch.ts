@@ -62,26 +62,24 @@ export class Watches {
     if (this.#session.closed) throw this.#session.closed;
     if (this.full) throw tooManyWatches();
     this.#count++;
-    const controller = new Abort();
-    const { signal } = controller;
+    const signal = new Abort();
     signal.addEventListener('abort', () => this.#count--);
     const deliver = (event: WatchEvent) => call(listener, event as Views[View], this.#session.report);
     this.#run(extend(copy(filter), { view }), deliver, signal, options).catch((error: unknown) => {
       if (signal.aborted || this.#session.closed) return;
-      controller.abort();
+      signal.abort();
       (options.fail ?? this.#session.report)(error);
     });
-    return () => controller.abort();
+    return () => signal.abort();
   }
 
   async #run(query: { view: keyof Views }, deliver: (event: WatchEvent) => void, signal: Signal, { net, onCurrent, onBreak, waitsForQuota }: WatchOptions): Promise<void> {
     let after: number | undefined; // undefined until a snapshot is complete, and for counts
     let failures = 0;
     let last: Socket | undefined; // on which the watch has worked
-    const viewOn = (socket: Socket) => (socket.lacks.has(query.view) ? 'leases' : query.view);
     const attempt = (socket: Socket): Promise<void> => {
-      const view = viewOn(socket);
-      if (last && view === 'leases' && viewOn(last) !== view) after = undefined;
+      const view = socket.lacks.has(query.view) ? 'leases' : query.view;
+      if (view !== query.view && last && !last.lacks.has(query.view)) after = undefined;
       if (net && last && Date.now() - last.heardAt > this.#session.longGap) after = undefined;
       const current = (event?: WatchEvent) => {
         last = socket;
