@@ -87,8 +87,7 @@ var Notifier = class {
     });
   }
   notify() {
-    if (!this.#waiters) return;
-    for (const wake of this.#waiters) wake();
+    for (const wake of this.#waiters ?? []) wake();
     this.#waiters = void 0;
   }
 };

@@ -1,19 +1,12 @@
 import { RollcallError } from './errors.js';
 
-/** What the client uses of an AbortSignal. */
-export interface Signal {
-  readonly aborted: boolean;
-  readonly reason: Error | undefined;
-  throwIfAborted(): void;
-  addEventListener(type: 'abort', listener: () => void): void;
-  removeEventListener(type: 'abort', listener: () => void): void;
-}
+export type Signal = Abort | AbortSignal;
 
 /**
  * An AbortController that is its own signal, for tasks that the application never sees. The real ones are slow to create in Node.js, and each
  * abort without a reason builds an exception with a stack.
  */
-export class Abort implements Signal {
+export class Abort {
   aborted = false;
 
   #reason: Error | undefined;

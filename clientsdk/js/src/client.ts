@@ -116,7 +116,7 @@ export class Client extends Emitter<ClientEvents> {
     super(['state', 'message', 'error'], (error) => this.#report(error));
     this.#settings = settings;
     const isServer = settings.background ?? (isNode() && !settings.getTicket && !settings.owner);
-    const watchdog = isServer ? new Watchdog(() => !this.#watches.empty) : undefined;
+    const watchdog = isServer ? new Watchdog(() => this.#watches.count > 0) : undefined;
     this.#session = new Session(settings, (error) => this.#report(error), watchdog);
     this.#watches = new Watches(this.#session);
     this.#host = { session: this.#session, watches: new RoomWatches(this.#watches), client: this, open: new Set(), onProgress: () => this.#updateState() };
@@ -152,7 +152,7 @@ export class Client extends Emitter<ClientEvents> {
 
   /** Enters a room. Each call returns its own Room, and the client stays until all of them have left. */
   async join(name: string, meta?: Meta, options: JoinOptions = {}): Promise<Room> {
-    if (this.#session.closed) throw this.#session.closed;
+    if (this.closed) throw this.closed;
     if (!name) throw new TypeError('join takes the name of a room');
     const device = this.#device;
     if (!device) throw needsOwner('join');
@@ -177,7 +177,7 @@ export class Client extends Emitter<ClientEvents> {
 
   /** Shows the people of a room without appearing in it. Such a room has no messages, meta or flags. */
   async observe(name: string, options: JoinOptions = {}): Promise<Room> {
-    if (this.#session.closed) throw this.#session.closed;
+    if (this.closed) throw this.closed;
     if (!name) throw new TypeError('observe takes the name of a room');
     return this.#openRoom('observe', options, () => [new Room(this.#host, name, options)]);
   }
@@ -222,13 +222,11 @@ export class Client extends Emitter<ClientEvents> {
 
   /** Registers an instance in the background, and keeps trying for as long as the cluster is unreachable. A refusal closes the lease, and is reported as an `error`. */
   start(registration: Registration): Lease {
-    const lease = this.#addLease(registration, { waitsForQuota: true });
-    lease.registered.catch(() => undefined); // closed has the reason
-    return this.#reportEnd(lease);
+    return this.#reportEnd(this.#addLease(registration, { waitsForQuota: true }));
   }
 
   #addLease({ ttl, parent, ...registration }: Registration, options?: { waitsForQuota: boolean }): Lease {
-    if (this.#session.closed) throw this.#session.closed;
+    if (this.closed) throw this.closed;
     if (parent && !(parent.id && parent.epoch)) throw new TypeError('parent must be the lock that lead passes to its function');
     const child = parent && { id: registration.id ?? `${parent.id}.${uuid().slice(-6)}`, parent: { id: parent.id, epoch: parent.epoch } };
     const lease = new Lease(this.#session, { ...splitAddress(registration), ...child, ttl_ms: ttl }, options);
@@ -239,7 +237,7 @@ export class Client extends Emitter<ClientEvents> {
 
   #reportEnd(lease: Lease): Lease {
     lease.on('closed', (reason) => {
-      if (reason && !this.#session.closed) this.#report(reason);
+      if (reason && !this.closed) this.#report(reason);
     });
     return lease;
   }
@@ -249,10 +247,10 @@ export class Client extends Emitter<ClientEvents> {
    * was lost before that. When its signal aborts, run must end within the stop margin.
    */
   async lead<T>(name: string, run: (lock: NamedLock) => T, options: LeadOptions = {}): Promise<Awaited<T>> {
-    if (this.#session.closed || this.#closing) throw this.#session.closed ?? closedError();
+    if (this.closed || this.#closing) throw this.closed ?? closedError();
     if (this.#session.tickets) throw new RollcallError('forbidden', 'a ticket cannot take locks: connect with a token of the role service');
     options.signal?.throwIfAborted();
-    if (!this.#locks?.usable) this.#locks = new Locks({ ...this.#settings, report: this.#session.report });
+    if (!this.#locks?.usable) this.#locks = new Locks(this.#settings, this.#session.report);
     return this.#locks.lead(name, run, { ...options });
   }
 
@@ -291,7 +289,7 @@ export class Client extends Emitter<ClientEvents> {
     let stop: (() => void) | undefined;
     const first = new Promise<Count>((resolve, reject) => {
       const stopWatch = this.#watchCount(room, 'once', resolve, reject);
-      const off = this.#session.on('change', () => this.#session.closed && reject(this.#session.closed));
+      const off = this.#session.on('change', () => this.closed && reject(this.closed));
       stop = () => {
         stopWatch();
         off();
@@ -463,7 +461,6 @@ export class Client extends Emitter<ClientEvents> {
     const membership = { device, lease, joins: new Set<Room>(), missedAt: 0 };
     this.#rooms.set(name, membership);
 
-    lease.registered.catch(() => undefined); // closed has the reason
     lease.on('lost', () => membership.joins.forEach((room) => room.miss('rejoined')));
     lease.on('state', () => membership.joins.forEach((room) => room.onCurrent()));
     lease.on('closed', (reason) => {
@@ -505,7 +502,7 @@ export class Client extends Emitter<ClientEvents> {
   }
 
   #watchCount(room: string, kind: Kind, listener: Listener<Count>, fail = this.#session.report): () => void {
-    if (this.#session.closed) throw this.#session.closed;
+    if (this.closed) throw this.closed;
     let told: CountEvent | undefined;
     const onCurrent = () => {
       if (!watch.users.has(user) || !watch.count || watch.count === told) return;

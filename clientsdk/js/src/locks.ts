@@ -34,8 +34,8 @@ export class Locks {
   #calls = new Set<Promise<unknown>>();
   #closed = new AbortController();
 
-  constructor(options: SessionOptions & { background?: boolean; report: Report }) {
-    this.#session = new Session({ ...options, owner: undefined, ttl: 10_000, eager: true }, options.report);
+  constructor(options: SessionOptions & { background?: boolean }, report: Report) {
+    this.#session = new Session({ ...options, owner: undefined, ttl: 10_000, eager: true }, report);
     this.#watches = new Watches(this.#session);
     this.#timeout = options.timeout;
     this.#background = options.background ?? false;

@@ -92,6 +92,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
     this.#parent = parent;
     this.#waitsForQuota = waitsForQuota;
     this.registered = this.#whenGranted().then(() => undefined);
+    this.registered.catch(() => undefined); // closed has the reason
 
     if (!parent) return;
     (parent.#children ??= new Set()).add(this);
@@ -350,7 +351,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
     };
     const onRetry = () => {
       if (this.#grant === grant) this.#confirm(false);
-      if (++retries % 4 === 0 && !this.#parent) this.#session.failOver('the node refuses heartbeats');
+      if (++retries % 4 === 0 && !this.#parent) this.#session.socket?.drop('the node refuses heartbeats');
     };
     try {
       const signal = this.#closing; // a leave must not wait for the response

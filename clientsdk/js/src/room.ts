@@ -144,23 +144,22 @@ export class Room extends Emitter<RoomEvents> {
     if (!(ms >= 0)) throw new TypeError('flag takes a duration in ms, or 0 to clear the flag');
     if (!this.#membership) throw new TypeError('an observer has no flags: join the room');
     const { session } = this.#host;
-    const flags = (this.#flags ??= new Map<string, { lease: LeaseRecord; cancel: () => void }>());
-    let lease = flags.get(name)?.lease;
-    flags.get(name)?.cancel();
+    const flag = this.#flags?.get(name);
+    flag?.cancel();
+    let lease = flag?.lease;
     if (ms === 0 || this.#closed) {
-      flags.delete(name);
+      this.#flags?.delete(name);
       void lease?.stop();
       return;
     }
     if (!lease) {
       const spec = { service: this.name, tags: [flagPrefix + name], ttl_ms: flagTTL };
       lease = new LeaseRecord(session, new Desired(spec), { parent: this.#membership.device });
-      lease.registered.catch(() => undefined); // closed has the same reason
       lease.on('closed', (reason) => {
         if (reason && !this.#closed) session.report(reason);
       });
     }
-    flags.set(name, { lease, cancel: after(Math.max(ms, minFlagTime), () => this.flag(name, 0)) });
+    (this.#flags ??= new Map()).set(name, { lease, cancel: after(Math.max(ms, minFlagTime), () => this.flag(name, 0)) });
   }
 
   /** Merges changes into this client's meta; `null` removes a key. */

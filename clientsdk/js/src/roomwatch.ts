@@ -11,7 +11,7 @@ export type Kind = 'people' | 'count' | 'once';
 /** A room, or a listener of a count. */
 export interface WatchUser {
   /** The owner who stays in the roster, also while the client restores its membership. */
-  readonly member?: string | undefined;
+  readonly member?: string;
   /** The watch has caught up on a socket. */
   onCurrent(): void;
   /** The people have changed, or without changes their number. */

@@ -30,10 +30,10 @@ export class Roster {
   #people = new Map<string, Person>();
   #sorted: readonly Person[] | undefined;
   #absent: string | undefined; // a member who is only kept in people
-  #users: Iterable<{ readonly member?: string | undefined }>;
+  #users: Iterable<{ member?: string }>;
 
   /** The member of any user stays in the roster while the client restores its membership. */
-  constructor(users: Iterable<{ readonly member?: string | undefined }>) {
+  constructor(users: Iterable<{ member?: string }>) {
     this.#users = users;
   }
 

@@ -174,7 +174,7 @@ export class Outbox {
       const { request, signal, ttl } = entry;
       const previous = chained ? entries[responses.length - 1]?.tail : undefined;
       const left = ttl?.left;
-      const expired = left === 0 ? ttl?.error() : signal.reason;
+      const expired = left === 0 ? ttl?.error() : signal.reason as Error;
       const response = expired ? Promise.reject(expired) : socket.call<Sent>({ ...request, ttl_ms: left ?? request.ttl_ms, after: previous });
       if (!expired) socket.uplink.track(entry.bodyLength, socket.window.count(1 + entry.bodyLength / 1024, response), socket.roundTrip);
       entry.response = response;

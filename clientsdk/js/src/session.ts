@@ -18,7 +18,7 @@ export interface Dialer {
 }
 
 export interface SessionOptions {
-  dialer?: Dialer | undefined;
+  dialer?: Dialer;
   urls: string[];
   WebSocket: WebSocketConstructor;
   getTicket: GetTicket | undefined;
@@ -26,7 +26,7 @@ export interface SessionOptions {
   ns: string | undefined;
   owner: string | undefined;
   ttl: number;
-  grace?: number | undefined;
+  grace?: number;
   timeout: number;
   /** Reconnects with short pauses, because an outage of seconds costs a lock. */
   eager?: boolean;
@@ -205,15 +205,15 @@ export class Session extends Emitter<SessionEvents> {
   async limit<T>(what: string, task: (signal: Signal) => Promise<T>, cancel?: Signal): Promise<T> {
     cancel?.throwIfAborted();
     const { timeout } = this.#options;
-    const controller = new Abort();
+    const signal = new Abort();
     const before = this.isOpen ? this.#lastFailure : undefined;
     try {
-      return await within(timeout, unlessAborted(task(controller), cancel), () => {
+      return await within(timeout, unlessAborted(task(signal), cancel), () => {
         const cause = this.#lastFailure === before ? undefined : this.#lastFailure;
         throw new RollcallError('timeout', `${what} timed out after ${timeout} ms${cause ? `: ${cause.message}` : ''}`, { cause });
       });
     } catch (error) {
-      controller.abort(error as Error);
+      signal.abort(error as Error);
       throw error;
     }
   }
@@ -221,11 +221,6 @@ export class Session extends Emitter<SessionEvents> {
   /** Keeps the socket for a farewell, although the program may have been blocked for long. */
   stayAwake(): void {
     this.#socket?.stayAwake();
-  }
-
-  /** Moves to the next node. */
-  failOver(why: string): void {
-    this.#socket?.drop(why);
   }
 
   /** Closes the socket as a client that goes away, and stays disconnected until resume. */

@@ -77,7 +77,7 @@ export function within<T>(ms: number, promise: Promise<T>, late: () => T): Promi
 }
 
 /** Settles like promise, or rejects with the reason of signal. */
-export function unlessAborted<T>(promise: Promise<T>, signal: Signal | AbortSignal | undefined): Promise<T> {
+export function unlessAborted<T>(promise: Promise<T>, signal: Signal | undefined): Promise<T> {
   if (!signal) return promise;
   return new Promise((resolve, reject) => {
     const abort = () => reject(signal.reason as Error);
@@ -110,8 +110,7 @@ export class Notifier {
   }
 
   notify(): void {
-    if (!this.#waiters) return;
-    for (const wake of this.#waiters) wake();
+    for (const wake of this.#waiters ?? []) wake();
     this.#waiters = undefined;
   }
 }

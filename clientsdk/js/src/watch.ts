@@ -37,8 +37,9 @@ export function tooManyWatches(): RangeError {
 
 /** The watches of a client. Each continues on the next socket after its last revision. */
 export class Watches {
+  count = 0;
+
   #session: Session;
-  #count = 0;
 
   constructor(session: Session) {
     this.#session = session;
@@ -46,11 +47,7 @@ export class Watches {
 
   /** How many more watches can start. */
   get free(): number {
-    return maxWatches - this.#count;
-  }
-
-  get empty(): boolean {
-    return this.#count === 0;
+    return maxWatches - this.count;
   }
 
   get full(): boolean {
@@ -61,9 +58,9 @@ export class Watches {
   start<View extends keyof Views>(view: View, filter: object, listener: Listener<Views[View]>, options: WatchOptions = {}): () => void {
     if (this.#session.closed) throw this.#session.closed;
     if (this.full) throw tooManyWatches();
-    this.#count++;
+    this.count++;
     const signal = new Abort();
-    signal.addEventListener('abort', () => this.#count--);
+    signal.addEventListener('abort', () => this.count--);
     const deliver = (event: WatchEvent) => call(listener, event as Views[View], this.#session.report);
     this.#run(extend(copy(filter), { view }), deliver, signal, options).catch((error: unknown) => {
       if (signal.aborted || this.#session.closed) return;
