@@ -58,7 +58,13 @@ describe('the desired state', { concurrency: true }, () => {
   test('deadlines and the default grace period grow with the round trip', async (t) => {
     const { arrive } = await world(t);
     let delay = 1100;
-    const ann = await arrive('ann', { network: new Link(() => delay), ttl: 8000 });
+    const network = new Link(() => delay);
+    network.WebSocket = class extends network.WebSocket {
+      emit(name, ...args) {
+        return name === 'open' ? setTimeout(() => super.emit(name), 2 * delay) : super.emit(name, ...args); // the handshake crosses the link too
+      }
+    };
+    const ann = await arrive('ann', { network, ttl: 8000 });
     assert.equal(ann.network.frames('register')[0].leave_on_close_ms, 20_000);
     await becomes(() => ann.network.frames('heartbeat').length > 1, true);
     delay = 0;
