@@ -36,8 +36,8 @@ func (w *writer) admitBulk() bool {
 func (w *writer) admitPush() bool { return len(w.long) == 0 && w.admitBulk() }
 
 // bulkSizeLocked returns the size in bytes to which pages of lists and parts of snapshots are
-// shortened, or 0 if they are not. A client may take a short page for the whole list, so this is the
-// only for a link that has proved slow. Parts are not enough there: a long frame holds back all mail
+// shortened, or 0 if they are not. A client may take a short page for the whole list, so this happens
+// only on a link that has proved slow. Parts are not enough there: a long frame holds back all mail
 // and events, fills the caller's budget, and outlasts the timeout of a list.
 func (c *session) bulkSizeLocked() int {
 	if !c.link.isSlow() {
