@@ -67,6 +67,13 @@ func TestOpenAPIHasOpenResponsesAndClosedRequests(t *testing.T) {
 			t.Errorf("%s: a request needs additionalProperties: false", path)
 		}
 	}
+
+	// Programs pass the released types to a Go client that is generated again.
+	for _, name := range []string{"Parent", "Subject", "Startup", "Expectation", "Ban"} {
+		if objects["#/components/schemas/New"+name]["x-go-type"] != name {
+			t.Errorf("New%s needs x-go-type: %[1]s", name)
+		}
+	}
 }
 
 func visitObjects(path string, value any, visit func(path string, object map[string]any)) {
