@@ -208,10 +208,10 @@ func (g *Gossip) startMemberlist() error {
 		return err
 	}
 	g.mismatches = newMismatchLog(g.config.Logger, mc.EncryptionEnabled())
-	udp := newUDPLog(&g.config)
+	isRepeatedUDPWarning := watchUDP(&g.config)
 	mc.Logger = newLogAdapter(g.config.Logger, func(line string) bool {
 		d.recordSuspicion(line)
-		return udp.explainLine(line) || g.mismatches.explainLine(line)
+		return isRepeatedUDPWarning(line) || g.mismatches.explainLine(line)
 	})
 	if g.config.Transport == nil {
 		if err := g.resolveAddrs(mc); err != nil {

@@ -2,7 +2,6 @@ package gossip
 
 import (
 	"errors"
-	"log/slog"
 	"strings"
 	"time"
 
@@ -13,37 +12,24 @@ import (
 // udpWarnInterval is long, because the probes fall back to TCP and the cluster works.
 const udpWarnInterval = time.Hour
 
-// taskUDP expires, because memberlist does not report a probe that succeeds.
-var taskUDP = failing.Task{
-	Name: "gossip_udp", Minor: true, Grace: 5 * time.Second, Expiry: 30 * time.Second,
-	Problem: "reaches a node's gossip port over TCP but not over UDP, so news of nodes spreads slowly",
-	Cure:    "open the gossip port for UDP between all nodes, in both directions",
-}
-
-var errNoUDP = errors.New("UDP probes get no response")
-
-// udpLog handles the line that memberlist logs for every probe that succeeds only over TCP.
-type udpLog struct {
-	logger  *slog.Logger
-	failing *failing.Tasks
-	nodes   *loglimit.Limiter
-}
-
-func newUDPLog(c *Config) *udpLog {
-	return &udpLog{logger: c.Logger, failing: c.Failing, nodes: loglimit.New(udpWarnInterval, maxWarnSubjects)}
-}
-
-func (l *udpLog) explainLine(line string) (handled bool) {
-	_, rest, _ := strings.Cut(line, "memberlist: Was able to connect to ")
-	process, _, found := strings.Cut(rest, " over TCP but UDP probes failed")
-	if !found {
-		return false
+// watchUDP returns a filter for the line that memberlist logs whenever a probe succeeds only over TCP.
+func watchUDP(c *Config) func(line string) (handled bool) {
+	// Nearly every probe must fail for a while: a network that only loses packets needs no port opened.
+	probe := probeInterval * time.Duration(c.Calm)
+	task := failing.Task{
+		Name: "gossip_udp", Minor: true, Grace: 30 * probe, Expiry: 4 * probe,
+		Problem: "reaches gossip ports over TCP but not over UDP, so news of nodes spreads slowly",
+		Cure:    "open the gossip port for UDP between all nodes, in both directions",
 	}
+	lines := loglimit.New(udpWarnInterval, 1)
 
-	node, _, _ := strings.Cut(process, "~") // see processName
-	l.failing.Report(taskUDP.For(node), errNoUDP)
-	if suppressed, ok := l.nodes.Allow(node); ok {
-		l.logger.Warn("a node responds over TCP but not over UDP; "+taskUDP.Cure, "member", node, "suppressed", suppressed)
+	return func(line string) bool {
+		if !strings.Contains(line, " over TCP but UDP probes failed") {
+			return false
+		}
+
+		c.Failing.Report(task, errors.New("UDP probes get no response"))
+		_, allowed := lines.Allow("")
+		return !allowed
 	}
-	return true
 }

@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,12 +22,21 @@ func TestBlockedUDPIsLoggedOnceAndListedWhileItLasts(t *testing.T) {
 		}
 		defer g.Close()
 
+		// A network that loses some packets is not blocked.
+		var packets atomic.Int64
+		c.net.Lose(func(_, _ string) bool { return packets.Add(1)%23 == 0 })
+		for range 60 {
+			if pass(time.Second); len(tasks.ListMinor()) > 0 {
+				t.Fatalf("with few losses, the tasks are %v", tasks.ListMinor())
+			}
+		}
+
 		c.net.Lose(func(_, _ string) bool { return true })
 		pass(10 * time.Minute)
-		if minor := tasks.ListMinor(); len(minor) != 1 || minor[0].Subject != "n1" || len(tasks.List()) > 0 {
+		if minor := tasks.ListMinor(); len(minor) != 1 || len(tasks.List()) > 0 {
 			t.Errorf("minor tasks %v, others %v", minor, tasks.List())
 		}
-		if n := log.count("UDP"); n == 0 || log.count("level=WARN") != 1 {
+		if n := log.count("over TCP but UDP probes failed"); n == 0 || log.count("level=WARN") != 1 {
 			t.Errorf("the log has:\n%s", log.buf.String())
 		}
 

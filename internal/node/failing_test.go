@@ -117,6 +117,25 @@ func TestUnreachableNewNodeIsListedByTheLeader(t *testing.T) {
 	})
 }
 
+func TestBlockedUDPImpairsEveryNodeButFailsNone(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		for _, blocked := range []bool{true, false} {
+			c.gossip.Lose(func(string, string) bool { return blocked })
+			sleep(time.Minute)
+
+			for _, r := range c.nodes {
+				var info wire.NodeInfo
+				c.mustRequest(r, "GET", wire.PathNode, nil, 200).decodeInto(c.t, &info)
+				if listed := info.Impaired != nil && (*info.Impaired)[0].Task == "gossip_udp"; listed != blocked {
+					c.t.Errorf("UDP is blocked: %v, but %s lists %v", blocked, r.name, info.Impaired)
+				}
+				c.expectFailing(r)
+			}
+		}
+	})
+}
+
 func TestOnlyOperatorsSeeWhyATaskFails(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		s := c.startSecuredNodes(1)
