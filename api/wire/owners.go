@@ -9,7 +9,8 @@ type OwnersPage struct {
 // ListedOwner is a row of an OwnersPage.
 type ListedOwner struct {
 	Presence
-	Waiting int `json:"waiting,omitempty"` // see Owner.Waiting
+	Waiting    int  `json:"waiting,omitempty"`     // see Owner.Waiting
+	MailHidden bool `json:"mail_hidden,omitempty"` // the token may not count all mail, so Waiting is zero
 }
 
 // WaitingPage is one page of GET /v1/owners/{owner}/messages, oldest first.

@@ -50,6 +50,7 @@ func (s *Snapshot) Describe(ns, kind, name string, q *Query) (d wire.Description
 		d.Agent, d.Checks = n.agentOf(k.name), n.machineChecks(&record, d.Parts)
 	case thing.Instance:
 		d.Checks, d.Mailboxes = n.instanceChecks(k.name), n.mailboxesOf(k, q.Caller)
+		d.MailHidden = !q.Caller.MayCountMail(ns, k.name)
 	case thing.Person, thing.Device:
 		d.Mailboxes = n.mailboxesOf(k, q.Caller)
 	}

@@ -24,7 +24,7 @@ func (s *Lists) GetOwners(_ context.Context, r *exchange.Request) (exchange.Resp
 	q.After, q.Limit = p.from.After, p.limit+1
 	r.View(func(replica *registry.Replica, _ time.Duration) {
 		for _, name := range replica.Owners(q) {
-			row := wire.ListedOwner{Presence: render.Presence(name, replica.Presence(r.NS, name))}
+			row := wire.ListedOwner{Presence: render.Presence(name, replica.Presence(r.NS, name)), MailHidden: !countsMail}
 			if countsMail {
 				row.Waiting = replica.Waiting(r.NS, name)
 			}

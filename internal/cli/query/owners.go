@@ -63,6 +63,8 @@ func (c *ownersCommand) listOwners(cmd *cobra.Command, r *command.Client, _ []st
 			waiting := ""
 			if o.Waiting > 0 {
 				waiting = strconv.Itoa(o.Waiting)
+			} else if o.MailHidden {
+				waiting = "hidden"
 			}
 			t.AddRow(o.Owner, state, lastSeen, waiting, kinds[o.Owner])
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -57,20 +58,12 @@ func (c *statusCommand) footers(s *summary) [][][]string {
 	notes := slices.Concat(c.setAsideRows(s), cluster, c.namespaceRows(s))
 	more := [][]string{{"more", "rollcall status" + c.scopeFlag() + " -o wide shows the whole summary"}}
 
-	return [][][]string{slices.Concat(kindRows(s.Kinds), notes), slices.Concat(notes, more), slices.Concat(cluster[:1], more)}
+	return [][][]string{slices.Concat(c.kindRows(s.Kinds), notes), slices.Concat(notes, more), slices.Concat(cluster[:1], more)}
 }
 
 // headline returns the node's verdict, unless the node cannot know.
 func (c *statusCommand) headline(s *summary) []string {
-	all := sum(s.Kinds)
-	v := *cmp.Or(s.Verdict, &wire.Verdict{Headline: words.Count(all.Trouble, "thing") + " in trouble"}) // an older node has none
-	if len(s.fullDisks()) > 0 && v.Level == wire.VerdictOK {                                            // the verdict is for every token, and the disks are not
-		v.Headline = "No incident is open"
-	}
-	if len(s.fullDisks()) > 0 && v.Details == "" {
-		v.Details = "the cluster is short of disk space"
-	}
-
+	v := *cmp.Or(s.Verdict, s.olderVerdict())
 	place := " in namespace " + cmp.Or(v.NS, c.Namespace())
 	if c.everywhere && v.NS == "" {
 		place = " in " + words.Count(len(s.Namespaces)+len(s.Others), "namespace")
@@ -81,7 +74,7 @@ func (c *statusCommand) headline(s *summary) []string {
 		return []string{"No quorum, so what follows may be out of date: " + s.Cluster.staleness() + "."}
 	case s.Cluster.Voters.Missing > 0 && v.Name == "" && s.Verdict != nil:
 		place = "" // it is about the cluster
-	case all.Total == 0 && v.Details == "":
+	case sum(s.Kinds).Total == 0 && v.Details == "":
 		return []string{
 			"There is nothing" + place + " yet. Register a service or a job:",
 			"  rollcall run" + command.NSFlag(c.Namespace()) + " --service web --address :8080 -- COMMAND",
@@ -93,8 +86,19 @@ func (c *statusCommand) headline(s *summary) []string {
 	return []string{v.Headline + place + prefixed("; ", v.Details) + "."}
 }
 
+// olderVerdict stands in for the verdict of a node that has none.
+func (s *summary) olderVerdict() *wire.Verdict {
+	switch trouble := sum(s.Kinds).Trouble; {
+	case trouble > 0:
+		return &wire.Verdict{Headline: words.Count(trouble, "thing") + " in trouble"}
+	case s.Cluster.Voters.Missing+len(s.Holds)+len(s.fullDisks()) > 0:
+		return &wire.Verdict{Headline: "No incident is open", Details: "the cluster needs attention"}
+	}
+	return &wire.Verdict{Headline: "All is well"}
+}
+
 // kindRows returns a row for each everyday kind, and one for all others.
-func kindRows(kinds []wire.KindCount) (rows [][]string) {
+func (c *statusCommand) kindRows(kinds []wire.KindCount) (rows [][]string) {
 	var others []string
 	for _, k := range kinds {
 		var states []string
@@ -102,10 +106,15 @@ func kindRows(kinds []wire.KindCount) (rows [][]string) {
 			states = append(states, fmt.Sprintf("%d %s", s.Count, s.State))
 		}
 
+		total := strconv.Itoa(k.Total)
+		if k.Kind == thing.Instance && k.Trouble == 0 && c.height > 0 { // scripts may read the row
+			total += " without a service"
+		}
+
 		switch {
 		case k.Total == 0:
 		case slices.Contains(everydayKinds, k.Kind):
-			rows = append(rows, []string{thing.Plural(k.Kind), fmt.Sprintf("%d: %s", k.Total, strings.Join(states, ", "))})
+			rows = append(rows, []string{thing.Plural(k.Kind), total + ": " + strings.Join(states, ", ")})
 		default:
 			for _, s := range k.States {
 				others = append(others, thing.Count(s.Count, k.Kind)+" "+s.State)

@@ -198,7 +198,7 @@ func TestSilencedCauseDoesNotHideItsEffects(t *testing.T) {
 	}
 }
 
-var allIsWell = &wire.Verdict{Level: wire.VerdictOK, Headline: "All is well"}
+var allIsWell = &wire.Verdict{Level: "ok", Headline: "All is well"}
 
 func TestStateOfTheClusterDecidesTheExitCode(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -208,7 +208,8 @@ func TestStateOfTheClusterDecidesTheExitCode(t *testing.T) {
 	}{
 		"huge":          {fakeNode{refusal: wire.CodeTooStale, verdict: allIsWell}, exit.Done, "All is well"},
 		"missing voter": {fakeNode{voters: wire.Voters{Total: 3, Missing: 1}, verdict: &wire.Verdict{Headline: "The cluster lacks 1 voter"}}, exit.Failed, "The cluster lacks 1 voter.\n"},
-		"older node":    {fakeNode{}, exit.Done, "0 things in trouble in namespace default."},
+		"older node":    {fakeNode{}, exit.Done, "All is well in namespace default."},
+		"older voter":   {fakeNode{voters: wire.Voters{Total: 3, Missing: 1}}, exit.Failed, "the cluster needs attention."},
 		"no leader":     {fakeNode{refusal: wire.CodeNoLeader, noLeader: true, staleness: 900, verdict: allIsWell}, exit.NoQuorum, "may be out of date"},
 		"cut off":       {fakeNode{refusal: wire.CodeNoLeader, staleness: 65000}, exit.NoQuorum, "n2 last heard from a leader 1m5s ago"},
 	} {
@@ -230,10 +231,19 @@ func TestStateOfTheClusterDecidesTheExitCode(t *testing.T) {
 	}
 }
 
-func TestAllIsNotWellWhileANodeAils(t *testing.T) {
-	(&fakeNode{verdict: allIsWell, others: map[string]any{wire.PathCluster: wire.Cluster{Nodes: []wire.Node{{ID: "n1"}, {ID: "e1", DiskFull: true}}}}}).start(t)
+func TestFooterNamesAFullDisk(t *testing.T) {
+	(&fakeNode{others: map[string]any{wire.PathCluster: wire.Cluster{Nodes: []wire.Node{{ID: "n1"}, {ID: "e1", DiskFull: true}}}}}).start(t)
 	out, _ := rollcall.Run(t, exit.Done, "status")
-	wantAll(t, out, "No incident is open in namespace default; the cluster is short of disk space.", "disk nearly full on e1; see rollcall doctor")
+	wantAll(t, out, "the cluster needs attention.", "disk nearly full on e1; see rollcall doctor")
+}
+
+func TestOnlyATerminalIsToldWhichInstancesTheFooterCounts(t *testing.T) {
+	kinds := []wire.KindCount{{Kind: thing.Instance, Total: 2, States: []wire.StateCount{{State: thing.Up, Count: 2}}}}
+	for height, want := range map[int]string{0: "2: 2 up", 23: "2 without a service: 2 up"} {
+		if got := (&statusCommand{height: height}).kindRows(kinds)[0]; got[0] != "instances" || got[1] != want {
+			t.Errorf("with the height %d, the row is %q", height, got)
+		}
+	}
 }
 
 func TestATokenIsNotTriedOnTheClusterInVain(t *testing.T) {
