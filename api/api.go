@@ -131,6 +131,9 @@ func New(c Config) (*Server, error) {
 	if local, ok := c.Node.(interface{ LocalCluster() (wire.Cluster, error) }); ok {
 		s.catalog.LocalCluster = local.LocalCluster
 	}
+	if peers, ok := c.Node.(rest.Peers); ok {
+		s.health.Peers, s.admin.Peers = peers, peers
+	}
 	s.gate.SetOrigins(c.AllowedOrigins)
 	looped := make(map[hotKind]loop.Route)
 	for _, route := range s.routeTable() {
@@ -146,6 +149,9 @@ func New(c Config) (*Server, error) {
 // Handler returns the handler of every path. It must not be wrapped in an
 // http.ServeMux, which cleans paths.
 func (s *Server) Handler() http.Handler { return http.HandlerFunc(s.handleRequest) }
+
+// TokenUses returns when clients last sent each token to this server, by the tokens' ids.
+func (s *Server) TokenUses() map[string]wire.Time { return s.service.Access.LastUses() }
 
 // SetRates replaces Config.Rates while the server runs, for open connections and sessions too.
 // A budget whose rate changes starts full, and the others keep their level.

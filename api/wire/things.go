@@ -51,17 +51,9 @@ type Things struct {
 	Verdict    *Verdict    `json:"verdict,omitempty"` // whatever the filters are; absent on older nodes
 }
 
-// The levels of a Verdict, the worst first. Later releases may add more.
-const (
-	VerdictCritical = "critical" // an incident is critical, or will be after its grace
-	VerdictWarning  = "warning"  // something else is in trouble, or a voter is missing
-	VerdictNotice   = "notice"   // nothing raises an alarm, but something is silenced or not at work, or there is nothing
-	VerdictOK       = "ok"
-)
-
 // Verdict says in one sentence how the things are.
 type Verdict struct {
-	Level    string `json:"level"`
+	Level    string `json:"level"`             // "critical" or "warning" in trouble, "ok" if all is well, else "notice"; more may follow
 	Headline string `json:"headline"`          // such as "Machine db1 is dead" or "No incident is open"
 	Details  string `json:"details,omitempty"` // follows a semicolon: "2 more incidents" or "4 services are stopped"
 

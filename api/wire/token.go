@@ -110,14 +110,16 @@ type Token struct {
 
 	Services []string `json:"services,omitempty"` // see NewToken.Services
 
-	// UsedAt is when a client last sent the token to the responding node. It is set only in the list of tokens, and
-	// is zero if the node knows of no use since it started.
+	// UsedAt is when a client last sent the token to any node. It is set only in the list of tokens. A node forgets
+	// the uses when it restarts.
 	UsedAt Time `json:"used_at,omitempty"`
 }
 
 // Tokens is the answer to GET /v1/tokens.
 type Tokens struct {
 	Tokens []Token `json:"tokens"`
+	// UsesComplete says that every node has reported its uses. Otherwise a token may have been used after its UsedAt.
+	UsesComplete bool `json:"uses_complete,omitempty"`
 }
 
 // Access is the answer to GET /v1/access: what the node makes of the caller.

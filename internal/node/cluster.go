@@ -66,6 +66,9 @@ func (n *Node) LocalCluster() (wire.Cluster, error) {
 	return c, err
 }
 
+// AnyDiskFull reports whether the disk of some node is nearly full.
+func (n *Node) AnyDiskFull() bool { return n.space.AnyDiskFull() }
+
 // toWireProtection returns the leases that are held, for the API.
 func toWireProtection(holds []registry.HoldStatus) wire.Protection {
 	p := wire.Protection{Active: len(holds) > 0}

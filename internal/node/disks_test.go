@@ -211,3 +211,29 @@ func TestStoppedVoterDoesNotCountAsFull(t *testing.T) {
 		c.mustRequest(c.awaitLeader(), "PUT", "/v1/leases/refused", nil, 503)
 	})
 }
+
+func TestVerdictOfEveryNodeNamesAFullDiskToOperators(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		s := c.startSecuredNodes(3)
+		s.mustAdmin("PUT /v1/leases/web-1", `{"service":"web","ttl_ms":3600000}`, nil)
+		reader := s.createToken(wire.NewToken{Role: wire.RoleReader}).Token
+
+		tight := c.anyFollower()
+		for _, full := range []bool{true, false} {
+			tight.diskNearlyFull.Store(full)
+			sleep(spaceSeen)
+
+			for _, r := range c.nodes {
+				for token, well := range map[string]bool{s.adminToken: !full, reader: true} {
+					for _, request := range []string{"GET /v1/things", "GET /v1/overview?things=true"} {
+						var got struct{ Verdict wire.Verdict }
+						s.newClient(r.host, viaNetHTTP).send(token, request, "").decodeInto(c.t, &got)
+						if v := got.Verdict; (v.Headline == "All is well") != well || (v.Details == "the cluster is short of disk space") == well {
+							c.t.Errorf("%s of %s, by a reader: %v, with a full disk: %v: %+v", request, r.name, token == reader, full, v)
+						}
+					}
+				}
+			}
+		}
+	})
+}

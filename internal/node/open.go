@@ -79,6 +79,7 @@ func open(cfg config.Config, opts options) (_ *Node, err error) {
 			return nil, err
 		}
 	}
+	n.port.HandleCall(askTokenUses, func(context.Context, peer.Identity, []byte) (any, error) { return n.api.TokenUses(), nil })
 	n.port.HandleStream(n.serveFollower) // last: followers of the previous run may connect at once
 	return n, nil
 }

@@ -57,6 +57,8 @@ func (n *Node) handleQuery(ctx context.Context, method string, body []byte) (any
 	switch method {
 	case askCluster:
 		return n.LocalCluster()
+	case askTokenUses:
+		return n.gatherTokenUses(ctx), nil
 	case space.AskDisk:
 		return n.space.HandleReport(body)
 	case forward.AskBacklog:

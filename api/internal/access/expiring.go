@@ -23,7 +23,7 @@ const (
 // ExpiringTokens lists the tokens that clients of this node use, and that expire soon or have expired, the earliest
 // first. Only operators and admins get any, and only the tokens whose namespaces they cover.
 func (g *Guard) ExpiringTokens(who Caller, now time.Time) []wire.ExpiringToken {
-	if who.HasTicket() || who.Token != nil && !who.Token.grants(PermissionReadCluster) {
+	if !who.ReadsCluster() {
 		return nil
 	}
 
@@ -42,27 +42,27 @@ func (g *Guard) ExpiringTokens(who Caller, now time.Time) []wire.ExpiringToken {
 
 // LastUses returns when clients last sent each token to this node, by the tokens' ids. Every request and open
 // stream keeps the check of its token fresh, so requests do no extra work for this.
-func (g *Guard) LastUses() map[string]time.Time {
+func (g *Guard) LastUses() map[string]wire.Time {
 	k := &g.knownTokens
 	k.mu.Lock()
 	known := slices.Collect(maps.Values(k.byHash))
 	k.mu.Unlock()
 
-	used := make(map[string]time.Time)
+	used := make(map[string]wire.Time)
 	for _, t := range known {
-		if check := t.checked.Load(); check != nil && check.at.After(used[t.ID]) {
-			used[t.ID] = check.at
+		if check := t.checked.Load(); check != nil {
+			used[t.ID] = max(used[t.ID], wire.Time(check.at.UnixMilli()))
 		}
 	}
 	return used
 }
 
-func listExpiring(who Caller, stored []registry.Token, used map[string]time.Time, now time.Time) (list []wire.ExpiringToken) {
+func listExpiring(who Caller, stored []registry.Token, used map[string]wire.Time, now time.Time) (list []wire.ExpiringToken) {
 	for _, t := range stored {
 		at := used[t.ID]
-		finished := at.UnixMilli() < t.ExpiresAt && t.ExpiresAt <= now.UnixMilli() // it has expired, and nobody has sent it since
-		if t.RevokedAt == 0 && !finished && now.Sub(at) <= inUseFor && who.coversNamespacesOf(&t) {
-			list = append(list, wire.ExpiringToken{ID: t.ID, Name: t.Name, ExpiresAt: wire.Time(t.ExpiresAt), UsedAt: wire.Time(at.UnixMilli())})
+		finished := int64(at) < t.ExpiresAt && t.ExpiresAt <= now.UnixMilli() // it has expired, and nobody has sent it since
+		if t.RevokedAt == 0 && !finished && now.Sub(at.Time()) <= inUseFor && who.coversNamespacesOf(&t) {
+			list = append(list, wire.ExpiringToken{ID: t.ID, Name: t.Name, ExpiresAt: wire.Time(t.ExpiresAt), UsedAt: at})
 		}
 	}
 

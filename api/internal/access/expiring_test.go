@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -28,7 +29,7 @@ func TestOnlyTokensInUseAreListedAsExpiring(t *testing.T) {
 		"unbound, for a team":      {who: team, left: day},
 	} {
 		c.token.ID, c.token.ExpiresAt = "old", now.Add(c.left).UnixMilli()
-		list := listExpiring(c.who, []registry.Token{c.token}, map[string]time.Time{"old": now.Add(-c.idle)}, now)
+		list := listExpiring(c.who, []registry.Token{c.token}, map[string]wire.Time{"old": wire.Time(now.Add(-c.idle).UnixMilli())}, now)
 		if (len(list) == 1) != c.listed {
 			t.Errorf("%s: got %v", name, list)
 		}

@@ -14,53 +14,41 @@ import (
 
 // Verdict says in one sentence how some namespaces are. It is the headline of rollcall status, of the dashboard and of
 // the browser's tab.
-func (s *Snapshot) Verdict(namespaces []string, voters wire.Voters, who Caller) *wire.Verdict {
-	loud, silenced := s.openIncidents(namespaces)
-	if len(loud) > 0 {
-		return verdictOfIncidents(loud, who)
+func (s *Snapshot) Verdict(namespaces []string, voters wire.Voters, diskFull bool, who Caller) *wire.Verdict {
+	open := slices.DeleteFunc(slices.Clone(s.Services.Incidents().Open), func(in *incident.Incident) bool {
+		_, covered := slices.BinarySearch(namespaces, in.NS)
+		return !covered || in.IsCalledOff()
+	})
+	if len(open) > 0 && !open[0].Silenced { // the silenced ones come last
+		return verdictOfIncidents(slices.DeleteFunc(open, func(in *incident.Incident) bool { return in.Silenced }), who)
 	}
 
-	v := &wire.Verdict{Level: wire.VerdictNotice, Headline: "No incident is open"}
-	if len(silenced) > 0 {
-		v.Headline = words.Count(len(silenced), "incident") + " " + be(len(silenced)) + " silenced"
+	v := &wire.Verdict{Level: "notice", Headline: "No incident is open"}
+	if len(open) > 0 {
+		v.Headline = countIn(len(open), "incident", "silenced")
 	}
 
-	noted, kinds := s.first(&Query{Namespaces: namespaces}), s.Kinds(namespaces...)
-	held := s.countHeld(namespaces)
-	switch {
+	noted, kinds, held := s.first(&Query{Namespaces: namespaces}), s.Kinds(namespaces...), s.countHeld(namespaces)
+	switch worst := describeWorstState(kinds, noted); {
 	case len(noted) > 0 && noted[0].Severity != "" && !noted[0].Silenced: // its incident has yet to open
 		t := noted[0]
-		v.Level, v.NS, v.Name = wire.VerdictWarning, t.NS, t.Name
+		v.Level, v.NS, v.Name = wire.SeverityWarning, t.NS, t.Name
 		v.Headline = capitalize(t.Kind + " " + t.Name + " " + thing.Predicate(t.State))
 	case voters.Missing > 0: // it concerns every namespace, but only the default one gets an incident
 		v.Headline = "The cluster lacks " + words.Count(voters.Missing, "voter")
-		if !slices.ContainsFunc(silenced, func(in *incident.Incident) bool { return in.Subject.Kind == wire.SubjectNode }) {
-			v.Level = wire.VerdictWarning
+		if !slices.ContainsFunc(open, func(in *incident.Incident) bool { return in.Subject.Kind == wire.SubjectNode }) {
+			v.Level = wire.SeverityWarning
 		}
 	case held > 0: // people and devices have no incidents
-		v.Details = words.Count(held, "silent lease") + " " + be(held) + " held"
-	default:
-		v.Details = describeWorstState(kinds, noted)
-	}
-
-	if v.Level == wire.VerdictNotice && v.Details == "" && len(silenced) == 0 && len(kinds) > 0 {
-		v.Level, v.Headline = wire.VerdictOK, "All is well"
+		v.Details = countIn(held, "silent lease", thing.Held)
+	case diskFull:
+		v.Details = "the cluster is short of disk space"
+	case worst != "":
+		v.Details = worst
+	case len(open) == 0 && len(kinds) > 0:
+		v.Level, v.Headline = "ok", "All is well"
 	}
 	return v
-}
-
-// openIncidents returns the incidents of some namespaces, the gravest first.
-func (s *Snapshot) openIncidents(namespaces []string) (loud, silenced []*incident.Incident) {
-	for _, in := range s.Services.Incidents().Open {
-		switch _, covered := slices.BinarySearch(namespaces, in.NS); {
-		case !covered || in.IsCalledOff():
-		case in.Silenced:
-			silenced = append(silenced, in)
-		default:
-			loud = append(loud, in)
-		}
-	}
-	return loud, silenced
 }
 
 // verdictOfIncidents names the gravest incident, and counts the others. The incident of a dead machine stands for the
@@ -87,13 +75,12 @@ func verdictOfIncidents(open []*incident.Incident, who Caller) *wire.Verdict {
 	// A name can have a colon, so the details are cut off only after the title.
 	shown, ref := Visible(gravest, who), gravest.Thing()
 	predicate, _, _ := strings.Cut(strings.TrimPrefix(shown.Summary(), shown.Title()), ": ")
-	v := &wire.Verdict{Level: wire.VerdictWarning, Headline: capitalize(shown.Title() + predicate), NS: gravest.NS, Name: ref.Name}
+	v := &wire.Verdict{Level: wire.SeverityWarning, Headline: capitalize(shown.Title() + predicate), NS: gravest.NS, Name: ref.Name}
 	if gravest.IsGrave() && !thing.IsBack(ref.State) {
-		v.Level = wire.VerdictCritical
+		v.Level = wire.SeverityCritical
 	}
 
-	others := slices.DeleteFunc(slices.Clone(open), func(in *incident.Incident) bool { return causeOf(in) == gravest })
-	if len(others) > 0 {
+	if others := slices.DeleteFunc(open, func(in *incident.Incident) bool { return causeOf(in) == gravest }); len(others) > 0 {
 		v.Details = words.Count(len(others), "more incident")
 	}
 	return v
@@ -135,11 +122,8 @@ func describeWorstState(kinds []wire.KindCount, noted []*wire.Thing) string {
 			}
 		}
 
-		switch {
-		case total == 1:
-			return subjects[0] + " " + thing.Predicate(state)
-		case total > 1:
-			return strings.Join(subjects, " and ") + " " + thing.PluralPredicate(state)
+		if total > 0 {
+			return strings.Join(subjects, " and ") + " " + predicateOf(total, state)
 		}
 	}
 	return ""
@@ -154,11 +138,16 @@ func isUsual(kind, state string) bool {
 	return kind == thing.Lock && state == thing.Held
 }
 
-func be(n int) string {
+// countIn returns words such as "2 incidents are silenced".
+func countIn(n int, noun, state string) string {
+	return words.Count(n, noun) + " " + predicateOf(n, state)
+}
+
+func predicateOf(n int, state string) string {
 	if n == 1 {
-		return "is"
+		return thing.Predicate(state)
 	}
-	return "are"
+	return thing.PluralPredicate(state)
 }
 
 // capitalize is for a sentence that begins with a kind.

@@ -12,9 +12,19 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
+// Peers is a node that knows the other nodes of its cluster.
+type Peers interface {
+	// AddTokenUses adds the last uses on the other nodes, and reports whether every node has responded.
+	AddTokenUses(ctx context.Context, used map[string]wire.Time) (complete bool)
+	// AnyDiskFull reports whether the disk of some node is nearly full. It does not block.
+	AnyDiskFull() bool
+}
+
 // Admin serves the routes for operators: the cluster, backups and tokens.
 type Admin struct {
 	*ops.Service
+	Peers Peers // may be nil
+
 	backups, restores sync.Mutex // held during the one of each that may run at a time
 }
 

@@ -25,6 +25,8 @@ const (
 // Health serves the summaries of things, services and namespaces.
 type Health struct {
 	*ops.Service
+	Peers Peers // may be nil
+
 	voters  func() wire.Voters
 	summary sharedScan[*health.Summary]
 	things  sharedScan[*inventory.Snapshot]
@@ -89,9 +91,14 @@ func (h *Health) GetOverview(ctx context.Context, r *exchange.Request) (exchange
 		body.Voters = h.voters()
 	}
 	if s.things != nil {
-		body.Verdict = s.things.Verdict([]string{r.NS}, body.Voters, r.Caller)
+		body.Verdict = h.verdict(r, s.things, []string{r.NS}, body.Voters)
 	}
 	return exchange.OK(body), nil
+}
+
+func (h *Health) verdict(r *exchange.Request, things *inventory.Snapshot, namespaces []string, voters wire.Voters) *wire.Verdict {
+	diskFull := h.Peers != nil && r.Caller.ReadsCluster() && h.Peers.AnyDiskFull()
+	return things.Verdict(namespaces, voters, diskFull, r.Caller)
 }
 
 // GetAvailability lists the outages of a service.

@@ -44,7 +44,7 @@ func (h *Health) GetThings(ctx context.Context, r *exchange.Request) (exchange.R
 	if h.voters != nil {
 		body.Voters = h.voters()
 	}
-	body.Verdict = res.value.Verdict(q.Namespaces, body.Voters, r.Caller)
+	body.Verdict = h.verdict(r, res.value, q.Namespaces, body.Voters)
 	return exchange.OK(body), nil
 }
 

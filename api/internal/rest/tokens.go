@@ -60,7 +60,7 @@ func (s *Admin) checkTokenRules(ctx context.Context, t *registry.Token) error {
 }
 
 // GetTokens lists the first token and then the stored ones, oldest first.
-func (s *Admin) GetTokens(_ context.Context, r *exchange.Request) (exchange.Response, error) {
+func (s *Admin) GetTokens(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	if err := s.beginTokenRequest(r); err != nil {
 		return exchange.Response{}, err
 	}
@@ -75,13 +75,14 @@ func (s *Admin) GetTokens(_ context.Context, r *exchange.Request) (exchange.Resp
 		shown = append(shown, render.Token(&stored[i], now))
 	}
 
-	used := s.Access.LastUses()
-	for i := range shown {
-		if at, known := used[shown[i].ID]; known {
-			shown[i].UsedAt = wire.Time(at.UnixMilli())
-		}
+	used, complete := s.Access.LastUses(), false
+	if s.Peers != nil {
+		complete = s.Peers.AddTokenUses(ctx, used)
 	}
-	return exchange.OK(wire.Tokens{Tokens: shown}), nil
+	for i := range shown {
+		shown[i].UsedAt = used[shown[i].ID]
+	}
+	return exchange.OK(wire.Tokens{Tokens: shown, UsesComplete: complete}), nil
 }
 
 // DeleteToken revokes a token. A repeated request gets the same answer.

@@ -107,23 +107,15 @@ func newTokenListCmd() *cobra.Command {
 	c := clusterWide()
 	return c.BindOperation(&cobra.Command{Use: "list", Short: "List the tokens with their ids, roles, bindings and states"},
 		func(cmd *cobra.Command, r *command.Client, _ []string) error {
-			body, header, err := r.Call(cmd.Context(), command.Request{Path: wire.PathTokens})
+			list, body, err := command.RequestJSON[wire.Tokens](cmd.Context(), r, command.Request{Path: wire.PathTokens})
 			if err != nil {
 				return err
 			}
-			list, err := command.DecodeResponse[tokenList](body)
-			if err != nil {
-				return err
-			}
-
-			if c.WantsWide() || c.WantsJSON() {
-				list.addUsesOnOtherNodes(cmd.Context(), r, c.ClientConfig(), header.Get(wire.HeaderNode))
-			}
-			return c.Print(cmd.OutOrStdout(), list, func(w io.Writer, wide bool) error { return printTokens(w, list, wide) })
+			return c.Print(cmd.OutOrStdout(), body, func(w io.Writer, wide bool) error { return printTokens(w, list, wide) })
 		})
 }
 
-func printTokens(w io.Writer, list *tokenList, wide bool) error {
+func printTokens(w io.Writer, list *wire.Tokens, wide bool) error {
 	columns := []string{"ID", "NAME", "ROLE", "NAMESPACES", "IDS", "STATE", "EXPIRES"}
 	if wide {
 		columns = append(columns, "CREATED", "CREATED BY", "REVOKED", "SERVICES", "LAST USED")

@@ -1,11 +1,7 @@
 package access
 
 import (
-	"encoding/pem"
-	"fmt"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"regexp"
 	"testing"
 
@@ -13,36 +9,15 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 )
 
-func TestTokenListShowsTheLastUseOnAnyNode(t *testing.T) {
-	const (
-		list      = `{"tokens":[{"id":"a","used_at":"2027-01-0%dT10:00:00.000Z"},{"id":"b"}]}`
-		olderList = `{"tokens":[{"id":"a"},{"id":"b"}]}`
-	)
-	serve := func(responses map[string]string) *httptest.Server {
-		server := httptest.NewTLSServer(&clitest.FakeNode{Responses: responses})
-		t.Cleanup(server.Close)
-		return server
-	}
+func TestTokenListSaysIfALaterUseIsPossible(t *testing.T) {
+	for complete, want := range map[string]string{"true": "2027-01-02 10:00 UTC", "false": "2027-01-02 10:00 UTC or later"} {
+		list := `{"tokens":[{"id":"a","used_at":"2027-01-02T10:00:00.000Z"},{"id":"b"}],"uses_complete":` + complete + `}`
+		node := httptest.NewServer(&clitest.FakeNode{Responses: map[string]string{"GET /v1/tokens": list}})
+		t.Cleanup(node.Close)
 
-	for other, want := range map[string]string{
-		fmt.Sprintf(list, 3): "2027-01-03 10:00 UTC",
-		fmt.Sprintf(list, 1): "2027-01-02 10:00 UTC",
-		olderList:            "2027-01-02 10:00 UTC or later",
-		"no JSON":            "2027-01-02 10:00 UTC or later",
-	} {
-		second := serve(map[string]string{"GET /v1/tokens": other})
-		first := serve(map[string]string{
-			"GET /v1/tokens":  fmt.Sprintf(list, 2),
-			"GET /v1/cluster": fmt.Sprintf(`{"nodes":[{"id":"n2","http_addr":%q}]}`, second.Listener.Addr()),
-		})
-		ca := filepath.Join(t.TempDir(), "ca.pem")
-		if err := os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: first.Certificate().Raw}), 0o600); err != nil {
-			t.Fatal(err)
-		}
-
-		out, _ := rollcall.Run(t, exit.Done, "token", "list", "-o", "wide", "--addr", first.URL, "--cacert", ca)
+		out, _ := rollcall.Run(t, exit.Done, "token", "list", "-o", "wide", "--addr", node.URL)
 		if !regexp.MustCompile(`\na .* ` + want + `\nb .* unknown\n`).MatchString(out) {
-			t.Errorf("with %s, want %s in:\n%s", other, want, out)
+			t.Errorf("want %s in:\n%s", want, out)
 		}
 	}
 }

@@ -41,6 +41,7 @@ type diskReport struct {
 type diskResponse struct {
 	Tightest *diskSpace `json:"tightest,omitempty"` // the disk with the least space for mail
 	Fullest  *diskSpace `json:"fullest,omitempty"`  // the disk with the least space for a restore
+	AnyFull  bool       `json:"any_full,omitempty"`
 }
 
 // toDisk returns the report as membership needs it.
@@ -100,6 +101,18 @@ func (t *Tracker) Disk(server string) membership.Disk {
 	return t.disks.diskOf(server, t.diskReportAge())
 }
 
+// AnyDiskFull reports whether the disk of some node is nearly full. A follower knows that from the leader.
+func (t *Tracker) AnyDiskFull() bool {
+	t.disks.mu.Lock()
+	defer t.disks.mu.Unlock()
+	for _, r := range t.disks.reports {
+		if r.Full && time.Since(r.at) <= t.diskReportAge() {
+			return true
+		}
+	}
+	return t.cfg.Store.FreeSpaceLow()
+}
+
 // diskReportAge returns for how long a report counts.
 func (t *Tracker) diskReportAge() time.Duration {
 	return 3 * diskReportEvery * time.Duration(t.cfg.Calm)
@@ -138,6 +151,7 @@ func (t *Tracker) ReportOnce(ctx context.Context, link Asker) {
 	}
 	t.noteSpace(response.Tightest)
 	t.noteSpace(response.Fullest)
+	t.disks.noteReport(diskReport{Server: "*", Full: response.AnyFull}) // it stands for all other servers
 }
 
 // HandleReport handles the query AskDisk.
@@ -148,7 +162,7 @@ func (t *Tracker) HandleReport(body []byte) (any, error) {
 	}
 	t.disks.noteReport(r)
 	t.noteSpace(r.Space)
-	return diskResponse{Tightest: t.tightestSpace(), Fullest: t.fullestSpace()}, nil
+	return diskResponse{Tightest: t.tightestSpace(), Fullest: t.fullestSpace(), AnyFull: t.AnyDiskFull()}, nil
 }
 
 // tooManyDisksFull says that fewer than a majority of the voters have free space on their
