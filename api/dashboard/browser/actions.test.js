@@ -80,6 +80,7 @@ test('a token has only the actions and matches of its role and bindings, and sig
   await tab.visit('#/', /asks for a token/);
   await signIn({ role: 'reader', namespaces: ['default'] });
   assert.deepEqual(await listActions('web-1'), []);
+  await tab.expectText('main', /Mailbox hidden/);
   await tab.visit('#/search?q=web-', /^2 matches/);
   const views = { 'service/web': /web-1, up/, events: /web-2 web registered/, locks: /^No locks/, namespaces: /^1 namespace/ };
   for (const [route, words] of Object.entries(views)) {

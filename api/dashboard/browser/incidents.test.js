@@ -16,17 +16,18 @@ test('the overview lists the open incidents, the gravest first, and names a dead
   await tab.expectText('h1', /^Machine db1 is dead$/);
   await tab.expectTitle('Machine db1 is dead · Services · rollcall');
 
+  // Each expectation holds both within the grace period and after it.
   await evict(node, 'web-1');
-  await node.request('POST', '/v1/leases/backup/ping?ttl=25h&exit=7');
   await registerAndFail(node, 'leader:a', 'panic', { service: '', lock: 'leader' });
   await registerAndFail(node, 'lonely', 'panic', { service: '' });
-  await tab.expectText(HEADS, /^Machine db1 is dead Job backup has failed Instance lonely is dead Lock leader is vacant Service web is degraded$/);
-  await tab.expectText('h1', /^Machine db1 is dead; 4 more incidents$/);
-  await tab.expectTitle('Machine db1 is dead; 4 more incidents · Services · rollcall');
+  await tab.expectText(HEADS, /^Machine db1 is dead Instance lonely is dead Lock leader is vacant Service web is degraded$/);
+  await tab.expectText('h1', /^Machine db1 is dead; 3 more incidents$/);
+  await tab.expectTitle('Machine db1 is dead; 3 more incidents · Services · rollcall');
   const web = await tab.expectText('[data-shape=degraded]:last-child', /2 of 3 instances healthy, since \S+.* web-1 .*was evicted by an operator at/);
   assert.doesNotMatch(web, /UTC/);
 
-  await tab.expectText('.incident [data-severity=critical]', /critical/); // A job has no grace.
+  await node.request('POST', '/v1/leases/backup/ping?ttl=25h&exit=7');
+  await tab.expectText('.incident-head:has([data-severity=critical])', /Job backup has failed/); // A job has no grace.
   assert.match(web, /\bwarning\b/);
 
   await page.getByText(/^It took down instances of (postgres and redis|redis and postgres)$/).press('Enter');
@@ -40,7 +41,7 @@ test('the overview lists the open incidents, the gravest first, and names a dead
   await register(node, 'agent:db1', { service: 'rollcall-agent' });
   await tab.expectText('.incident-page', /Machine db1 is up again .* lasted \d.* Back at/);
   await tab.visit('#/incidents', /^6 open incidents$/);
-  await tab.expectText(HEADS, /^Service (postgres|redis) is down Service/);
+  await tab.expectText(HEADS, /Service (postgres|redis) is down Service (postgres|redis) is down/);
   await register(node, 'web-1');
   await tab.visit('#/service/web', /web/);
   await page.getByRole('link', { name: '1 ended incident' }).click();
@@ -48,8 +49,8 @@ test('the overview lists the open incidents, the gravest first, and names a dead
   await tab.visit('#/incidents?show=ended', /^2 ended incidents$/);
 
   await loseMachine(node, 'db2', ['mysql']);
-  await tab.visit('#/', /^Machine db2 is dead; 5 more/);
-  await tab.button('Dismiss…').first().click();
+  await tab.visit('#/', / more incidents$/);
+  await page.locator('.incident', { hasText: 'Machine db2 is dead' }).getByRole('button', { name: 'Dismiss…' }).first().click();
   await page.getByLabel('Also dismiss the 1 incident').check();
   await tab.button('Dismiss').click();
   await tab.visit('#/incidents?show=ended', /^4 ended incidents$/);

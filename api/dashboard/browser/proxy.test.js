@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import http from 'node:http';
 import { test } from 'node:test';
-import { drain, register } from './clients.js';
+import { drain, register, registerAndFail } from './clients.js';
 import { openTab } from './fixture.js';
 import { findFreeAddress, RollcallNode, startDev } from './nodes.js';
 
@@ -82,4 +82,15 @@ test('the page works with a node that lacks the aliases', async (t) => {
 
   await tab.visit('#/', /^All is well$/);
   await tab.visit('#/service/web', /^web is up$/);
+});
+
+test('the headline and the title still warn if the node has no verdict', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  await registerAndFail(node, 'web-1', 'panic');
+  const overview = await node.request('GET', '/v1/overview?things=true');
+  await tab.page.route('**/v1/overview?*', (route) => route.fulfill({ json: { ...overview, verdict: undefined }, headers: { 'Rollcall-Leader': 'dev' } }));
+
+  await tab.visit('#/', /^1 open incident$/);
+  await tab.expectTitle('1 open incident · Services · rollcall');
 });

@@ -41,7 +41,7 @@ test('a service shows its availability, its outages, and its instances by state,
 
   await tab.visit('#/service/blip', /^blip is up$/);
   await tab.expectText('.lead', /^1 instance healthy\./);
-  await tab.expectText('.availability', /Available 99\.99 % of the 10 h( \d min)? observed .* Down .* \d+ ms none up/);
+  await tab.expectText('.availability', /Available 99\.99 % of the 10 h( \d min)? observed .* Down .* 100 ms none up/);
 
   await tab.visit('#/service/cron', /^cron is degraded$/);
   await tab.expectText('.availability', / Outage .* down for 10 min, degraded for 3 h 5\d min, 2 deaths/);

@@ -86,7 +86,8 @@ test('a node that is behind does not say who is alive, gone or unknown', async (
   const node = await startDev();
   const tab = await openTab(t, node);
   tab.expectedFailures = /status of 404/;
-  await Promise.all([register(node, 'web-1'), registerAndFallSilent(node, 'web-2')]);
+  await register(node, 'web-1'); // If it came later, it would replace web-2.
+  await registerAndFallSilent(node, 'web-2');
   const headers = { 'Rollcall-Node': 'dev', 'Rollcall-Leader': 'n2', 'Rollcall-Staleness-Ms': '8000' };
   await tab.page.route('**/v1/silent?*', (route) => route.fulfill({ headers, json: { silent: [], total: 0 } }));
   await tab.visit('#/', /^Service web was degraded$/);

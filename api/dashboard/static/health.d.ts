@@ -29,7 +29,7 @@ export interface Overview {
   statuses: StatusCounts;
   services: ServiceHealth[];
   voters: { total: number; missing: number };
-  verdict?: { level: string; headline: string; details?: string; name?: string };
+  verdict: { level: string; headline: string; details?: string; name?: string };
 }
 
 export interface NamespaceHealth {

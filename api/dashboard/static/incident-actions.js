@@ -224,7 +224,7 @@ function silenceForm(scopes) {
  */
 function dismissForm(incident, folded) {
   return {
-    title: `Dismiss the incident of ${statement(incident, false).title || incident.thing.kind}?`,
+    title: `Dismiss the incident of ${statement(incident).title || incident.thing.kind}?`,
     verb: 'Dismiss',
     content: html`<p>The incident ends for good, although nothing has recovered. A new failure opens a new one. For a pause, silence it instead.</p>
       ${signature()}

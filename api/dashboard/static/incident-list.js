@@ -6,7 +6,7 @@ import { failureWords, foldIncidents, isGrave, isHealthyAgain, shortName, shortS
 import { checkOutput } from './lease-facts.js';
 import { shortenNames } from './names.js';
 import { href } from './router.js';
-import { currentTrouble, unknownSince } from './store.js';
+import { unknownSince } from './store.js';
 import { thingHref, thingLink } from './things.js';
 import { html, isPhone, nothing, repeat, svg } from './ui.js';
 import { capitalize, formatCount, formatDuration, formatMoment, formatNumber, formatRoughly, joinWords, quote } from './words.js';
@@ -51,12 +51,11 @@ export function incidentList(incidents, replicated, limit = Infinity, total = in
  */
 function entry({ incident, folded }, replicated) {
   const { id, thing } = incident;
-  const past = currentTrouble() !== null;
-  const { details } = statement(incident, past);
-  return html`<li class="incident" data-incident=${id} data-shape=${shapeOf(incident)}>
+  const { details } = statement(incident);
+  return html`<li class="incident" data-shape=${shapeOf(incident)}>
     <svg class="state-icon" width="18" height="18" aria-hidden="true">${SHAPES[shapeOf(incident)]}</svg>
     <div class="incident-head">
-      <h2><a href=${href('incidents', String(id))} title=${thing.name}>${shortSentence(incident, past)}</a></h2>
+      <h2><a href=${href('incidents', String(id))} title=${thing.name}>${shortSentence(incident)}</a></h2>
       <p class="soft">${details ? `${details}, ` : ''}${periodWords(incident)} ${incidentMarks(incident)}</p>
     </div>
     ${incidentActions(incident, replicated, folded)}

@@ -1,7 +1,8 @@
 // Incidents in words. The node says what is wrong; these functions only arrange its sentences.
 
 import { shortenNames } from './names.js';
-import { capitalize, formatMoment, quote } from './words.js';
+import { tense } from './store.js';
+import { capitalize, formatMoment, pastTense, quote } from './words.js';
 
 /** @import { Failure, Incident } from './incident.js' */
 /** @import { ThingRef } from './thing.js' */
@@ -35,31 +36,23 @@ export function isGrave(incident) {
 /**
  * Splits a summary into its title, such as "service web", what follows that, such as "is down", and the details.
  * @param {Incident} incident
- * @param {boolean} past whether the page is stale
  */
-export function statement({ thing: { name }, summary, outcome }, past) {
+export function statement({ thing: { name }, summary, outcome }) {
   // A name may have a colon itself, so the details are sought only after it.
   const at = summary.indexOf(` ${name} `);
   const [title, said] = at < 0 ? ['', summary] : [`${summary.slice(0, at)} ${shortName(name)}`, summary.slice(at + name.length + 2)];
   if (outcome) return { title, predicate: said.replace(/ after \S+$/, ''), details: '' }; // The page formats the duration.
 
   const [predicate, ...details] = said.split(': ');
-  return { title, predicate: past ? pastTense(predicate) : predicate, details: details.join(': ') };
+  return { title, predicate: tense(predicate), details: details.join(': ') };
 }
-
-/** @type {Record<string, string>} */
-const PAST = { is: 'was', are: 'were', has: 'had', have: 'had', keeps: 'kept', keep: 'kept', lacks: 'lacked' };
-
-/** @param {string} words only their first verb changes, since a client's text may follow it */
-const pastTense = (words) => words.replace(/(?<!\S)(is|are|has|have|keeps?|lacks)(?= )/, (verb) => PAST[verb]);
 
 /**
  * Returns "Machine db1 is dead".
  * @param {Incident} incident
- * @param {boolean} past
  */
-export function shortSentence(incident, past) {
-  const { title, predicate } = statement(incident, past);
+export function shortSentence(incident) {
+  const { title, predicate } = statement(incident);
   return capitalize(`${title} ${predicate}`.trim());
 }
 
@@ -115,10 +108,9 @@ export function foldIncidents(incidents) {
 }
 
 /**
- * Returns the two parts of the node's verdict, for the headline and the tab's title. An older node has none.
- * @param {import('./health.js').Overview} overview
- * @param {boolean} past
+ * Returns the two parts of the node's verdict, for the headline and the tab's title.
+ * @param {import('./health.js').Overview['verdict']} verdict
  */
-export function verdictWords({ verdict: { headline, details, name = '' } = { level: '', headline: 'Services' } }, past) {
-  return [headline.replace(name, () => shortName(name)), details ? `; ${details}` : ''].map((part) => (past ? pastTense(part) : part));
+export function verdictWords({ headline, details, name = '' }) {
+  return [headline.replace(name, () => shortName(name)), details ? `; ${details}` : ''];
 }

@@ -204,9 +204,8 @@ function openIncident({ id, ns }, signal) {
  */
 function incidentPage(incident, replicated) {
   const { id, thing, source, failures } = incident;
-  const past = currentTrouble() !== null;
-  const { details } = statement(incident, past);
-  const title = html`<span class=${shapeOf(incident) === 'down' && !past ? 'end' : ''}>${shortSentence(incident, past)}</span>`;
+  const { details } = statement(incident);
+  const title = html`<span class=${shapeOf(incident) === 'down' && !currentTrouble() ? 'end' : ''}>${shortSentence(incident)}</span>`;
   return html`<div class="incident-page">
     <p class="note crumbs"><a href=${href('incidents')}>Incidents</a> / ${id}</p>
     ${viewHead(title, html`${kindAndLink(thing)}: ${details ? `${details}, ` : ''}${periodWords(incident)}. ${incidentMarks(incident)}`)}

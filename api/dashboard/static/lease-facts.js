@@ -5,6 +5,7 @@ import { waitWords } from './owner-mail.js';
 import { sampleStrip } from './parts.js';
 import { href } from './router.js';
 import { hostAndPort } from './snippets.js';
+import { may } from './store.js';
 import { thingHref } from './things.js';
 import { html, nothing } from './ui.js';
 import { formatCount, formatDuration, formatMoment, formatNumber } from './words.js';
@@ -38,7 +39,7 @@ export function leaseFacts(lease, { current, intervals, lock, mailbox, thing }) 
       ${fact('Parent', parent && html`<a href=${href('lease', parent.id)}>${parent.id}</a>`)}
       ${fact('Lock', lock && html`${lock.holds ? 'holds' : 'waits for'} <a href=${href('locks', lock.name)}>${lock.name}</a>`)}
       ${certificate ? goneFacts(certificate) : livingFacts(lease, current, intervals)}
-      ${owner ? fact('Mail', thing && ownerMailLink(thing)) : fact('Mailbox', mailbox && mailboxWords(mailbox))}
+      ${owner ? fact('Mail', thing && ownerMailLink(thing)) : fact('Mailbox', mailbox ? mailboxWords(mailbox) : !may('msg:count', lease.id) && 'hidden')}
     </dl>
     ${entries.length ? metaBox(entries) : nothing}`;
 }

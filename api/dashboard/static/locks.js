@@ -5,7 +5,7 @@ import { outageStrip } from './outages.js';
 import { stateIcon } from './parts.js';
 import { href } from './router.js';
 import { credentialsNote, hostAndPort, rollcallCommand, shellQuote, snippet } from './snippets.js';
-import { currentTrouble, shownState } from './store.js';
+import { shownState, tense } from './store.js';
 import { openThingList } from './thing-list.js';
 import { openThingPage } from './thing-page.js';
 import { html, nothing } from './ui.js';
@@ -68,7 +68,7 @@ function lockBody({ name, history }, { name: key, holders, waiters, waiting, blo
 
   return html`${outageStrip(history)}
     ${blocked.map(({ id, ends_in_ms: endsInMs }) => html`<p class="view-warning">
-      <b class="held">A slot ${currentTrouble() ? 'was' : 'is'} blocked for another ${formatDuration(endsInMs)}.</b>
+      <b class="held">A slot ${tense('is')} blocked for another ${formatDuration(endsInMs)}.</b>
       Its holder ${contenderLink(id, key)} was evicted or replaced, and may still be running until then.
     </p>`)}
     ${contenders(holders.length === 1 ? 'Holder' : 'Holders', holders, key, false)}

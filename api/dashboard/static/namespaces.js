@@ -5,7 +5,7 @@ import { isAlarming, kindLine } from './kinds.js';
 import { pageLinks, pageOffset } from './paging.js';
 import { Reading, stateIcon, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
-import { currentTrouble, store } from './store.js';
+import { currentTrouble, store, tense } from './store.js';
 import { pollView } from './sync.js';
 import { html, nothing, repeat } from './ui.js';
 import { formatCount } from './words.js';
@@ -27,7 +27,7 @@ export function openNamespaces(route, signal) {
     if (!list.value) return [waitingView('Namespaces', list.error), nameForm()];
     const { namespaces, total } = list.value;
     const narrowed = store.access?.token?.namespaces?.length ? ' Only the namespaces of this token are listed.' : '';
-    if (!total) return [viewHead(`No namespace ${currentTrouble() ? 'had' : 'has'} a lease`, `A namespace begins with its first lease.${narrowed}`), nameForm()];
+    if (!total) return [viewHead(tense('No namespace has a lease'), `A namespace begins with its first lease.${narrowed}`), nameForm()];
     return html`${viewHead(formatCount(total, 'namespace'), `Those in trouble come first.${narrowed}`)}
       <table class="namespaces" aria-label="Namespaces">
         <thead><tr><th scope="col">Namespace</th><th scope="col">Things</th></tr></thead>

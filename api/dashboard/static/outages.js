@@ -22,7 +22,7 @@ function daysBetween(since, until) {
   /** @type {Period[]} */
   const days = [{ from: startOfDay(until), to: until }];
   while (days.length < DAYS && days[0].from > since) days.unshift({ from: startOfDay(days[0].from - 1), to: days[0].from });
-  days[0].from = Math.max(days[0].from, since);
+  if (since < until) days[0].from = Math.max(days[0].from, since);
   return days;
 }
 
@@ -60,7 +60,7 @@ function dayCell(day, outages, unknown) {
 
   const { incident } = [...own].sort((a, b) => overlap(day, b) - overlap(day, a))[0] ?? {};
   const text = html`<span class="visually-hidden">${date}: ${words}</span>`;
-  return html`<li data-date=${date} data-day=${own.length ? 'outage' : unknownMs ? 'unknown' : 'clear'} title="${date}: ${words}">
+  return html`<li data-day=${own.length ? 'outage' : unknownMs ? 'unknown' : 'clear'} title="${date}: ${words}">
     ${incident ? html`<a href=${href('incidents', String(incident))}>${text}</a>` : text}
   </li>`;
 }

@@ -26,7 +26,7 @@ import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
 /** @import { Instance, Instances, Window } from './browse.js' */
 /** @import { Incidents, Silence } from './incident.js' */
 /** @import { Drain } from './drains.js' */
-/** @import { Things } from './thing.js' */
+/** @import { KindCount } from './thing.js' */
 /** @import { Route } from './router.js' */
 
 const NAMESPACES_EVERY_MS = 10_000;
@@ -74,7 +74,7 @@ class OverviewView {
   ofDefault = new Reading();
   /**
    * The words come from the first page, whichever is listed. ids has all instances of a small namespace.
-   * @type {{first: Overview, open: Incidents, troubled: Things, listed: Overview, ids: Instance[] | null} | null}
+   * @type {{first: Overview, open: Incidents, kinds: KindCount[], listed: Overview, ids: Instance[] | null} | null}
    */
   #shown = null;
   /** Is set when the namespace has few leases, but too many ended ones to be small. */
@@ -99,19 +99,18 @@ class OverviewView {
     const { route, status } = this;
     const query = { ns: route.ns, things: true, since: new Date(spanStart(this.#fitted)).toISOString(), limit: PAGE_SIZE };
     const offset = pageOffset(route, PAGE_SIZE);
-    /** @type {Promise<Things>} */
-    const gravest = request('v1/things', { query: { ns: route.ns, trouble: true, limit: 1 }, signal });
-    const [{ overview: first, open }, troubled] = await Promise.all([readHealth(query, signal), gravest]);
+    const counted = request('v1/things', { query: { ns: route.ns, trouble: true, limit: 1 }, signal });
+    const [{ overview: first, open }, { kinds }] = await Promise.all([readHealth(query, signal), counted]);
     const asked = spanWords(this.#fitted);
     if (serviceTotal(first)) this.#fitted = fitSpan(route, (this.#earliest = Math.min(this.#earliest, knownSince(first.services, first.window))));
     if (spanWords(this.#fitted) !== asked) return this.read(signal);
 
     const listed = status || offset ? await request('v1/overview', { query: { ...query, status, offset }, signal }) : first;
-    const small = !this.#tooManyIds && isSmall(first, troubled);
+    const small = !this.#tooManyIds && isSmall(first, kinds);
     /** @type {Instances | null} */
     const all = small ? await request('v1/instances', { query: { ...query, limit: SMALL.ids }, signal }) : null;
     this.#tooManyIds ||= all !== null && all.total > all.instances.length;
-    this.#shown = { first, open, troubled, listed, ids: all && !this.#tooManyIds ? all.instances.sort((a, b) => byId.compare(a.id, b.id)) : null };
+    this.#shown = { first, open, kinds, listed, ids: all && !this.#tooManyIds ? all.instances.sort((a, b) => byId.compare(a.id, b.id)) : null };
     this.#announceDeaths(first);
   }
 
@@ -148,14 +147,14 @@ class OverviewView {
   }
 }
 
-/** @param {{first: Overview, open: Incidents, troubled: Things}} shown */
-const isEmpty = ({ first, open, troubled }) => !serviceTotal(first) && !open.total && !troubled.kinds.length;
+/** @param {{first: Overview, open: Incidents, kinds: KindCount[]}} shown */
+const isEmpty = ({ first, open, kinds }) => !serviceTotal(first) && !open.total && !kinds.length;
 
 /**
  * @param {Overview} overview
- * @param {Things} things
+ * @param {KindCount[]} kinds
  */
-function isSmall(overview, { kinds }) {
+function isSmall(overview, kinds) {
   const instances = liveTotal(overview.counts) + overview.counts.missing;
   return serviceTotal(overview) <= SMALL.services && instances <= SMALL.ids && kinds.reduce((sum, { total }) => sum + total, 0) <= SMALL.things;
 }

@@ -6,7 +6,7 @@ import { outageStrip } from './outages.js';
 import { WaitingMail, waitWords } from './owner-mail.js';
 import { href } from './router.js';
 import { credentialsNote, hostAndPort, rollcallCommand, snippet } from './snippets.js';
-import { currentTrouble } from './store.js';
+import { currentTrouble, tense } from './store.js';
 import { openThingList } from './thing-list.js';
 import { openThingPage, partsSection } from './thing-page.js';
 import { countKind, reasonWords, timeWords } from './things.js';
@@ -62,7 +62,7 @@ export function openPresence(route, signal) {
   if (!route.id) return openThingList(route, signal, { ...list, above: (kinds) => kindLinks(route, kinds), empty: (kinds) => emptyHint(route, kind, kinds) });
   if (kind !== 'room') return openOwner(route, signal, kind);
 
-  const none = `Nobody ${currentTrouble() ? 'was' : 'is'} here.`;
+  const none = tense('Nobody is here.');
   return openThingPage(route, signal, { kind, body: (room) => partsSection(route, room, { title: 'People', none, columns: { Details: reasonWords } }) });
 }
 

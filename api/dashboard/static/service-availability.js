@@ -74,14 +74,14 @@ function outageList({ outages, outage_count: count, window }, route) {
  */
 function outageRow({ from, to, down_ms: downMs, before, fewest, deaths }, until, { id, ns }) {
   const lengthMs = Math.max(0, (to ? Date.parse(to) : until) - Date.parse(from));
-  const mixed = !fewest && lengthMs - downMs >= MIN_DEGRADED_MS;
+  const mixed = !fewest && lengthMs - downMs >= MIN_DEGRADED_MS; // Else only downMs is exact: an incident may be dated late.
   const parts = mixed ? `down for ${formatDuration(downMs)}, degraded for ${formatDuration(lengthMs - downMs)}` : 'none up';
   const depth = fewest ? `as few as ${formatNumber(fewest)}${before > fewest ? ` of ${formatNumber(before)}` : ''} up` : parts;
   const range = { since: new Date(Date.parse(from) - MINUTE_MS).toISOString(), until: to && new Date(Date.parse(to) + MINUTE_MS).toISOString() };
   return html`<li>
     <b class=${fewest ? '' : 'end'}>${fewest ? 'Degraded' : mixed ? 'Outage' : 'Down'}</b>
     <span>${formatMoment(from, now())} to ${to ? `${formatMoment(to, Date.parse(from))} ${zoneName(to)}` : unknownSince() === null ? 'now' : `at least ${formatMoment(until, now())}`}</span>
-    <span>${formatDuration(lengthMs)}${to ? '' : ' so far'}</span>
+    <span>${formatDuration(fewest || mixed ? lengthMs : downMs)}${to ? '' : ' so far'}</span>
     <span class="soft">${depth}${deaths ? `, ${formatCount(deaths, 'death')}` : ''}</span>
     <a href=${href('events', '', ns, { service: id, ...range })} aria-label="Events of the outage at ${formatMoment(from, now())}">Events</a>
   </li>`;

@@ -123,9 +123,9 @@ class ServiceView {
     if (this.#unknown) return unknownView(route);
     if (!value) return waitingView(route.id, this.place.error ?? error);
 
-    const { thing, availability } = value;
+    const { thing } = value;
     const ended = this.ended.value;
-    return html`<div class="service-page" data-status=${availability?.health.status ?? nothing}>
+    return html`<div class="service-page">
       ${viewHead(headline(thing), lead(value, ended?.total ?? 0))}
       ${incidentList(thing.incidents, ended?.replicated ?? true, MAX_INCIDENTS)}
       ${drainList(this.drains.value?.filter((drain) => drain.thing?.service === route.id) ?? [])}

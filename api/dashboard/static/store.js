@@ -3,7 +3,7 @@
 
 import { UNKNOWN_MS, now } from './api.js';
 import { redrawAndFocus } from './ui.js';
-import { HOUR_MS, isLive } from './words.js';
+import { HOUR_MS, isLive, pastTense } from './words.js';
 
 /** @import { ApiError } from './api.js' */
 /** @import { Access, Cluster, NodeInfo } from './wire.js' */
@@ -154,3 +154,6 @@ export function shownState({ id, epoch, state }) {
   if (isLive({ state }) && currentTrouble()) return 'unknown';
   return partOfTTLLeft({ id, epoch, state, ttl_ms: 1 }) === null ? state : 'silent';
 }
+
+/** @param {string} words are put into the past tense unless the page shows the present */
+export const tense = (words) => (currentTrouble() ? pastTense(words) : words);

@@ -5,7 +5,7 @@ import { now } from './api.js';
 import { shortName, shortSentence, verdictWords } from './incident-words.js';
 import { isAlarming, kindLine } from './kinds.js';
 import { href, withParams } from './router.js';
-import { currentTrouble, store, unknownSince } from './store.js';
+import { currentTrouble, store, tense, unknownSince } from './store.js';
 import { countKind } from './things.js';
 import { announce, html, nothing } from './ui.js';
 import {
@@ -16,7 +16,7 @@ import {
 /** @import { Instance } from './browse.js' */
 /** @import { Incidents } from './incident.js' */
 /** @import { Reading } from './parts.js' */
-/** @import { KindCount, Things } from './thing.js' */
+/** @import { KindCount } from './thing.js' */
 /** @import { Certificate } from './wire.js' */
 
 /** @type {Record<Status, string>} The worst status first. */
@@ -37,14 +37,11 @@ export const liveTotal = ({ alive, draining, critical, held }) => alive + draini
 /** @param {Counts} counts */
 const liveWords = ({ alive, draining, critical, held }) => countWords({ up: alive, draining, unhealthy: critical, held }, currentTrouble() !== null);
 
-/**
- * Returns "is" or "are", in the past tense while the page is stale.
- * @param {number} count
- */
-const be = (count) => (currentTrouble() ? ['was', 'were'] : ['is', 'are'])[count === 1 ? 0 : 1];
+/** @param {number} count */
+const be = (count) => tense(count === 1 ? 'is' : 'are');
 
 /** @param {number} count */
-const have = (count) => (currentTrouble() ? 'had' : count === 1 ? 'has' : 'have');
+const have = (count) => tense(count === 1 ? 'has' : 'have');
 
 /**
  * Returns "a, b and 7 more".
@@ -61,14 +58,14 @@ function linkList(links, total, address) {
 
 /**
  * Returns the headline, the line of kinds and the lead.
- * @param {{first: Overview, troubled: Things}} pages the first of each list
+ * @param {{first: Overview, kinds: KindCount[]}} shown
  * @param {{silences: number, drains: number}} kept how many are in force
  * @param {string} span such as "within the hour"
  */
-export function summary({ first, troubled }, { silences, drains }, span) {
+export function summary({ first, kinds }, { silences, drains }, span) {
   const { statuses, services, counts, deaths, verdict } = first;
   const past = currentTrouble() !== null;
-  const [headline, details] = verdictWords(first, past);
+  const [headline, details] = verdictWords(verdict).map(tense);
   /** @param {Status} status */
   const sentence = (status) => {
     const all = services.filter((health) => health.status === status);
@@ -82,8 +79,8 @@ export function summary({ first, troubled }, { silences, drains }, span) {
     (count ? html`<a href=${href('incidents', '', undefined, { show })}>${formatCount(count, noun)}</a> ${be(count)} in force.` : nothing);
   const staleness = STALENESS_STEPS_MS.find((step) => step >= store.stalenessMs) ?? store.stalenessMs;
 
-  return html`<h1><span data-verdict=${past ? nothing : verdict?.level}>${headline}</span>${details}</h1>
-    ${kindLine(troubled.kinds)}
+  return html`<h1><span data-verdict=${past ? nothing : verdict.level}>${headline}</span>${details}</h1>
+    ${kindLine(kinds)}
     <p class="lead summary">
       ${sentence('stopped')}${sentence('recovered')}
       ${deaths ? html`<a href=${href('events', '', undefined, { type: 'died' })}>${formatCount(deaths, 'death')}</a> ${span}.` : nothing}
@@ -152,7 +149,7 @@ export function troubleElsewhere(namespaces) {
 
 /** @param {Incidents} open of the default namespace */
 export const receiverWarnings = ({ incidents }) => incidents.filter(({ thing, silenced }) => thing.kind === 'receiver' && !silenced).map((incident) =>
-  html`<p class="warning">Alerts may not arrive: <a href=${href('incidents', String(incident.id), 'default')}>${shortSentence(incident, currentTrouble() !== null)}.</a></p>`);
+  html`<p class="warning">Alerts may not arrive: <a href=${href('incidents', String(incident.id), 'default')}>${shortSentence(incident)}.</a></p>`);
 
 /**
  * Returns "down for 12 min" or "recovered at 10:16:00".

@@ -4,7 +4,7 @@ import { now, request } from './api.js';
 import { incidentList } from './incident-list.js';
 import { cursorLinks } from './paging.js';
 import { Reading, viewHead, waitingView } from './parts.js';
-import { currentTrouble, store } from './store.js';
+import { currentTrouble, store, tense } from './store.js';
 import { pollView } from './sync.js';
 import { kindHref, pluralOf, presentState, reasonWords, stateLook, statePredicate, thingLink, thingList } from './things.js';
 import { html, nothing } from './ui.js';
@@ -45,7 +45,7 @@ export function openThingPage({ id: name, ns, params }, signal, { kind, read, bo
 
     if (value) return html`<div class="thing-page">${crumbs}${thingHead(value.thing)}${body(value.thing, value.more)}</div>`;
     if (!error?.notFound) return [crumbs, waitingView(name, error), cursorLinks(params.get('cursor'))];
-    return [crumbs, viewHead(`${capitalize(kind)} ${name} ${currentTrouble() ? 'was' : 'is'} not known`, `It was removed, is no longer kept, or is in another namespace than ${ns}.`)];
+    return [crumbs, viewHead(`${capitalize(kind)} ${name} ${tense('is')} not known`, `It was removed, is no longer kept, or is in another namespace than ${ns}.`)];
   };
 }
 

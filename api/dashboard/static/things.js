@@ -3,7 +3,7 @@
 import { now } from './api.js';
 import { stateIcon } from './parts.js';
 import { href } from './router.js';
-import { currentTrouble } from './store.js';
+import { currentTrouble, tense } from './store.js';
 import { html, nothing, repeat } from './ui.js';
 import { MINUTE_MS, formatCount, formatMoment, formatRoughly } from './words.js';
 
@@ -37,8 +37,8 @@ const LOOKS = [
   [['stopped', 'free', 'empty', 'offline'], 'left', ''],
 ];
 
-/** @type {Record<string, [present: string, past: string]>} */
-const VERBS = { failed: ['has', 'had'], failing: ['keeps', 'kept'], restarting: ['keeps', 'kept'] };
+/** @type {Record<string, string>} */
+const VERBS = { failed: 'has', failing: 'keeps', restarting: 'keeps' };
 
 /** @param {string} kind */
 export const pluralOf = (kind) => (kind === 'person' ? 'people' : `${kind}s`);
@@ -88,7 +88,7 @@ export function stateLook({ kind, state = '', severity, silenced }) {
  * Returns "is down" or "has failed", in the past tense unless the page shows the present.
  * @param {string} state
  */
-export const statePredicate = (state) => `${(VERBS[state] ?? ['is', 'was'])[currentTrouble() ? 1 : 0]} ${state}`;
+export const statePredicate = (state) => tense(`${VERBS[state] ?? 'is'} ${state}`);
 
 /**
  * Returns the value of data-state.

@@ -7,6 +7,7 @@ import { currentRoute } from './router.js';
 import { currentTrouble, store, troubleOfAge, troubleOfError } from './store.js';
 import { announce } from './ui.js';
 import { markControls } from './visible.js';
+import { formatCount } from './words.js';
 
 /** @import { Query } from './api.js' */
 /** @import { Overview } from './health.js' */
@@ -61,6 +62,8 @@ export async function readHealth(query, signal) {
       request('v1/incidents', { query: { ns: store.ns, limit: INCIDENTS_PER_PAGE }, signal }),
     ]);
     const trouble = troubleOfAge(headers.get('Rollcall-Leader') ?? '', Number(headers.get('Rollcall-Staleness-Ms')));
+    const loud = open.incidents.length && !open.incidents[0].silenced;
+    body.verdict ??= { level: loud ? 'warning' : 'notice', headline: formatCount(open.total, 'open incident') }; // An older node has none.
     const summary = { overview: body, open };
     store.health = { summary, trouble, readAt: performance.now() };
     return summary;
@@ -92,10 +95,9 @@ export function watchHealth(signal) {
 
 /** @returns {[words: string, icon: keyof typeof ICONS]} */
 function healthAlarm() {
-  const overview = store.health?.summary?.overview;
-  const level = overview?.verdict?.level;
-  if (!overview || (level !== 'critical' && level !== 'warning')) return ['', 'calm'];
-  return [verdictWords(overview, false).join(''), level === 'critical' ? 'down' : 'degraded'];
+  const verdict = store.health?.summary?.overview.verdict;
+  if (verdict?.level !== 'critical' && verdict?.level !== 'warning') return ['', 'calm'];
+  return [verdictWords(verdict).join(''), verdict.level === 'critical' ? 'down' : 'degraded'];
 }
 
 /** @returns {[words: string, icon: keyof typeof ICONS]} */

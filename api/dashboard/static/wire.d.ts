@@ -19,7 +19,6 @@ export interface Lease {
   renewed_at: string;
   renewals: number;
   missed: number;
-  late: boolean;
   flapping: boolean;
   rtt_ms: RTT | null;
   revision: number;
@@ -41,7 +40,6 @@ export interface Check {
 export interface RTT {
   mean: number;
   p95: number;
-  jitter: number;
 }
 
 export interface Certificate {
@@ -53,7 +51,6 @@ export interface Certificate {
   at: string;
   revision: number;
   judge: string;
-  term: number;
   last_seq: number;
   last_renewal_age_ms: number;
   last_renewed_at?: string;
@@ -86,29 +83,17 @@ export interface LeaseEvent {
   at: string;
   lease?: Lease;
   certificate?: Certificate;
-  leaves_filter?: boolean;
 }
 
 export interface Cluster {
-  cluster_id: string;
   leader: string;
   term: number;
   revision: number;
-  rules_level: number;
   protection: Protection;
   nodes: ClusterNode[];
-  rules_blocked?: RulesBlocked;
-}
-
-export interface RulesBlocked {
-  latest_level: number;
-  outdated?: string[];
-  unreachable?: string[];
-  quotas_pending: boolean;
 }
 
 export interface Protection {
-  active: boolean;
   holds?: Hold[];
 }
 
@@ -145,10 +130,7 @@ export interface Token {
   namespaces?: string[];
   ids?: string[];
   services?: string[];
-  created_at?: string;
-  created_by?: string;
   expires_at?: string;
-  revoked_at?: string;
 }
 
 export interface Access {
@@ -159,9 +141,7 @@ export interface Access {
 
 export interface NodeInfo {
   id: string;
-  version: string;
   dns?: { port: number; zone: string };
-  consul?: { port: number };
   demo?: boolean;
 }
 
@@ -174,6 +154,4 @@ export interface Problem {
   code?: string;
   detail?: string;
   reason?: string;
-  oldest_revision?: number;
-  certificate?: Certificate;
 }

@@ -124,10 +124,10 @@ export function joinWords(words, conjunction = 'and') {
  * Returns "54 alive, 1 draining" or "54 were alive, 1 was draining", without the zeros.
  * @param {Record<string, number>} counts
  */
-export function countWords(counts, pastTense = false) {
+export function countWords(counts, past = false) {
   return Object.entries(counts)
     .filter(([, count]) => count > 0)
-    .map(([state, count]) => `${pastTense ? formatCount(count, 'was', 'were') : formatNumber(count)} ${state}`)
+    .map(([state, count]) => `${past ? formatCount(count, 'was', 'were') : formatNumber(count)} ${state}`)
     .join(', ');
 }
 
@@ -266,3 +266,9 @@ function explainLeader({ id, judge, judge_stall_ms, overdue_ms }) {
   }
   return `${judge} had run without a stall.`;
 }
+
+/** @type {Record<string, string>} */
+const PAST = { is: 'was', are: 'were', has: 'had', have: 'had', keeps: 'kept', keep: 'kept', lacks: 'lacked' };
+
+/** @param {string} words only their first verb changes, since a client's text may follow it */
+export const pastTense = (words) => words.replace(/(?<!\S)(is|are|has|have|keeps?|lacks)(?!\S)/, (verb) => PAST[verb]);
