@@ -105,7 +105,7 @@ func parseLifetime(text string) (time.Duration, error) {
 
 func newTokenListCmd() *cobra.Command {
 	c := clusterWide()
-	return c.BindOperation(&cobra.Command{Use: "list", Short: "List the tokens with their ids, roles, bindings and states"},
+	return c.BindOperation(&cobra.Command{Use: "list", Short: "List the tokens with their ids, roles, bindings and states; -o wide adds the last use"},
 		func(cmd *cobra.Command, r *command.Client, _ []string) error {
 			list, body, err := command.RequestJSON[wire.Tokens](cmd.Context(), r, command.Request{Path: wire.PathTokens})
 			if err != nil {
