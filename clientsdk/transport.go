@@ -56,13 +56,21 @@ func noRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastRe
 type hostTransports map[string]*http.Transport
 
 func (h hostTransports) RoundTrip(req *http.Request) (*http.Response, error) {
-	if transport := h[req.URL.Hostname()]; transport != nil {
-		return transport.RoundTrip(traceConn(req))
+	transport := h[req.URL.Hostname()]
+	if transport == nil {
+		if req.Body != nil {
+			req.Body.Close()
+		}
+		return nil, fmt.Errorf("%s is not an endpoint of the client", req.URL.Host)
 	}
-	if req.Body != nil {
-		req.Body.Close()
+
+	// A failed node closes its connections, so that a TCP load balancer can pick another node. The
+	// idle ones may lead to the same node, and each would waste a try of a heartbeat.
+	res, err := transport.RoundTrip(traceConn(req))
+	if err == nil && res.Close && res.StatusCode == http.StatusServiceUnavailable {
+		transport.CloseIdleConnections()
 	}
-	return nil, fmt.Errorf("%s is not an endpoint of the client", req.URL.Host)
+	return res, err
 }
 
 // onConnKey is the context key of a func() that is called when a request has got its connection.
