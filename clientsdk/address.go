@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // defaultPort is the port of an endpoint that has neither a scheme nor a port.
@@ -118,7 +119,7 @@ func splitPatch(patch wire.Patch) wire.Patch {
 // orOwnAddress returns the address of a service that runs on this machine. If the service has
 // a port and no address, that is the address from which this machine reaches the next
 // endpoint of the rotation.
-func (c *Client) orOwnAddress(ctx context.Context, address string, port int, endpoints *rotation) string {
+func (c *Client) orOwnAddress(ctx context.Context, address string, port int, endpoints *transport.Rotation) string {
 	if address != "" || port == 0 {
 		return address
 	}
@@ -128,13 +129,11 @@ func (c *Client) orOwnAddress(ctx context.Context, address string, port int, end
 }
 
 // nextEndpoint returns the endpoint that will get the next request, unless it fails before.
-func (c *Client) nextEndpoint(endpoints *rotation) *url.URL {
-	if c.session != nil {
-		if l := c.session.currentLink(); l != nil {
-			return l.endpoint
-		}
+func (c *Client) nextEndpoint(endpoints *transport.Rotation) *url.URL {
+	if l := c.transport.CurrentLink(); l != nil {
+		return l.Endpoint
 	}
-	endpoint, _ := endpoints.current()
+	endpoint, _ := endpoints.Current()
 	return endpoint
 }
 

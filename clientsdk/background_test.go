@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -39,7 +40,7 @@ func overBoth(t *testing.T, f func(t *testing.T, b *bench, s *sessions)) {
 }
 
 func TestWaitIsNoSlowLink(t *testing.T) {
-	for _, trip := range []time.Duration{40 * time.Millisecond, slowAfter - time.Millisecond} {
+	for _, trip := range []time.Duration{40 * time.Millisecond, transport.SlowAfter - time.Millisecond} {
 		overBoth(t, func(t *testing.T, b *bench, s *sessions) {
 			b.with(func(c *cluster) { c.wait = testWait })
 			b.all(func(n *modelNode) { n.lag = trip })
@@ -72,7 +73,7 @@ func TestWaitIsNoSlowLink(t *testing.T) {
 func TestTimeoutsGrowByTheWait(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		const trip = testTTL/6 - time.Millisecond
-		b.client.config.RequestTimeout = testTTL / 6
+		b.client.config.RequestTimeout, b.client.transport.RequestTimeout = testTTL/6, testTTL/6
 		b.with(func(c *cluster) { c.wait = testWait })
 		b.all(func(n *modelNode) { n.lag = trip })
 		l := b.register(t, nil)
@@ -238,7 +239,7 @@ func TestLinkThatBreaksDuringTheWaitCancelsTheLeaveAtOnce(t *testing.T) {
 func TestSessionOfAnOlderNodeRenewsWithoutTheWait(t *testing.T) {
 	inSession(t, func(t *testing.T, b *bench, s *sessions) {
 		var lines syncBuffer
-		b.client.log = slog.New(slog.NewTextHandler(&lines, nil))
+		b.logTo(slog.New(slog.NewTextHandler(&lines, nil)))
 		s.with(func() { s.older = true })
 		states := new(journal[Status])
 		l := b.register(t, func(r *Registration) { r.OnState = states.add })
@@ -269,7 +270,7 @@ func TestSessionOfAnOlderNodeRenewsWithoutTheWait(t *testing.T) {
 func TestWaitingHeartbeatsAreBounded(t *testing.T) {
 	overBoth(t, func(t *testing.T, b *bench, s *sessions) {
 		b.with(func(c *cluster) { c.wait = testWait })
-		want := maxBackgroundFrames
+		want := transport.MaxBackgroundFrames
 		if s == nil {
 			want = 1 // the client has a Config.Transport
 		}
@@ -285,17 +286,4 @@ func TestWaitingHeartbeatsAreBounded(t *testing.T) {
 			}
 		}
 	})
-	for conns, want := range map[int]int{0: 64, 1: 0, 16: 4, 10_000: 64} {
-		if got := cap(dialReal(t, Config{MaxConns: conns}).delayed); got != want {
-			t.Errorf("with MaxConns %d, %d heartbeats may wait, want %d", conns, got, want)
-		}
-	}
-}
-
-func TestWaitingHeartbeatLeavesATransportMostOfItsConnections(t *testing.T) {
-	for conns, want := range map[int]int{0: 1, 1: 0, 3: 0, 4: 1, 1000: 1} {
-		if got := cap(dialReal(t, Config{Transport: &http.Transport{MaxConnsPerHost: conns}}).delayed); got != want {
-			t.Errorf("with MaxConnsPerHost %d, %d heartbeats may wait, want %d", conns, got, want)
-		}
-	}
 }

@@ -53,7 +53,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 func BenchmarkKeeperBeat(b *testing.B) {
 	c := newParroted(b, saysRenewed)
 	l := &Lease{
-		client: c, endpoints: newRotation(c.endpoints.list), meter: newMeter(c.config.Warning, c.config.Critical),
+		client: c, endpoints: c.transport.NewRotation(), meter: newMeter(c.config.Warning, c.config.Critical),
 		reg: Registration{ID: "web-1", TTL: 10 * time.Second}, hold: heldLease{id: "web-1", epoch: 4711},
 	}
 	k := newKeeper(l)
@@ -82,22 +82,9 @@ func BenchmarkGatewayBatch(b *testing.B) {
 				for _, id := range ids {
 					_ = g.Beat(id)
 				}
-				g.deliverBatch(b.Context(), newRetrier(g.client, g.client.endpoints), g.takeBatch())
+				g.deliverBatch(b.Context(), g.client.transport.NewRetrier(g.client.transport.Endpoints), g.takeBatch())
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/beat")
 		})
-	}
-}
-
-// BenchmarkSessionFrame measures how a heartbeat is encoded as a frame of a session.
-func BenchmarkSessionFrame(b *testing.B) {
-	c := newParroted(b, "{}")
-	k := heartbeatCall("web-1")
-	k.body = []byte(`{"epoch":4711,"seq":17}`)
-	b.ReportAllocs()
-	for rid := uint64(1); b.Loop(); rid++ {
-		if frame := c.frameOf(k, rid); len(frame) < 50 {
-			b.Fatalf("%s", frame)
-		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/http/httptrace"
 	"slices"
@@ -15,14 +16,15 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // dialGated returns a client that reaches the model as if over at most conns connections of its own.
 func (b *bench) dialGated(t *testing.T, conns int, ends ...string) *Client {
 	t.Helper()
 	c := dialReal(t, Config{Endpoints: ends, MaxConns: conns, WrapTransport: func(http.RoundTripper) http.RoundTripper { return b.cluster }})
-	c.endpoints.position.Store(0)
-	c.clock = b.client.clock
+	c.transport.Endpoints.Position.Store(0)
+	c.clock, c.transport.Clock = b.client.clock, b.client.clock
 	return c
 }
 
@@ -123,21 +125,6 @@ func TestAShortLeaseIsRenewedBeforeManyLongOnes(t *testing.T) {
 	})
 }
 
-func TestHandshakesThatHangOpenNoFurtherConnections(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
-		b.all(func(n *modelNode) { n.lag = 5 * time.Second })
-		c := b.dialGated(t, 256, "http://n1")
-		c.gates[c.endpoints.list.urls[0]].handshakes.Add(1)
-		failures := atOnce(100, grantOn(t.Context(), c))
-
-		pass(time.Second)
-		if sent := len(b.record(http.MethodPut)); sent != firstWindow {
-			t.Errorf("%d calls were sent, want %d", sent, firstWindow)
-		}
-		failures()
-	})
-}
-
 func TestASessionKeepsCapacityForRenewals(t *testing.T) {
 	inSession(t, func(t *testing.T, b *bench, s *sessions) {
 		own := b.register(t, nil)
@@ -177,7 +164,7 @@ func TestTheWindowGrowsUpToMaxConns(t *testing.T) {
 		for _, step := range []struct {
 			idle  time.Duration
 			first int
-		}{{0, firstWindow}, {time.Second, 28}, {2 * idleTimeout, firstWindow}} {
+		}{{0, transport.FirstWindow}, {time.Second, 28}, {2 * transport.IdleTimeout, transport.FirstWindow}} {
 			pass(step.idle)
 			if first, most := firstAndMost(); first != step.first || most != 28 {
 				t.Errorf("after %v, a burst began with %d requests and grew to %d, want %d and 28", step.idle, first, most, step.first)
@@ -195,23 +182,6 @@ func TestABurstSoonFillsALinkWithHighLatency(t *testing.T) {
 
 		if failed := atOnce(1000, grantOn(t.Context(), c))(); failed > 0 || time.Since(began) > 7*lag {
 			t.Errorf("%d calls failed, and the burst took %d round trips", failed, time.Since(began)/lag)
-		}
-	})
-}
-
-func TestTheWindowGrowsSlowlyAtABusyNode(t *testing.T) {
-	bubble(t, func(t *testing.T, b *bench) {
-		cpu := make(semaphore, 1)
-		b.seen = func(r *http.Request) {
-			cpu.acquire(r.Context())
-			defer cpu.release()
-			time.Sleep(time.Millisecond)
-		}
-		c := b.dialGated(t, 256, "http://n1")
-
-		atOnce(320, grantOn(t.Context(), c))()
-		if window := c.gates[c.endpoints.list.urls[0]].lanes[forCall].window; window > 40 {
-			t.Errorf("the window grew to %d", window)
 		}
 	})
 }
@@ -237,18 +207,23 @@ func TestOnlyAFewPollsConnectAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		polls := newTurnPolls()
 		var first context.Context
-		for range firstWindow {
+		for range transport.FirstWindow {
 			ctx, _ := polls.acquire(t.Context(), time.Minute)
 			first = cmp.Or(first, ctx)
 		}
-		if _, release := polls.acquire(t.Context(), time.Minute); release != nil || len(polls.open) != firstWindow {
+		if _, release := polls.acquire(t.Context(), time.Minute); release != nil || len(polls.open) != transport.FirstWindow {
 			t.Fatalf("%d polls connect at once", len(polls.open))
 		}
 
 		if httptrace.ContextClientTrace(first) != nil {
 			t.Error("Config.WrapTransport sees a trace of the client")
 		}
-		httptrace.ContextClientTrace(traceConn(new(http.Request).WithContext(first)).Context()).GotConn(httptrace.GotConnInfo{})
+		c := dialReal(t, Config{Endpoints: []string{"localhost"}})
+		c.transport.Dial = func(context.Context, string, string) (net.Conn, error) {
+			near, far := net.Pipe()
+			return near, far.Close()
+		}
+		_, _ = c.Cluster(first) // gets a connection, although no response
 		if _, release := polls.acquire(t.Context(), time.Minute); release == nil {
 			t.Error("a poll that has its connection holds up the next one")
 		}
@@ -260,7 +235,7 @@ func TestQueuedCallsLeaveAFrozenNode(t *testing.T) {
 		b.node("n1", func(n *modelNode) { n.silent = true })
 		c, began := b.dialGated(t, 8, endpoints...), time.Now()
 
-		if failed := atOnce(200, grantOn(t.Context(), c))(); failed > 0 || time.Since(began) > slowAfter+checkLimit+time.Second {
+		if failed := atOnce(200, grantOn(t.Context(), c))(); failed > 0 || time.Since(began) > transport.SlowAfter+transport.CheckLimit+time.Second {
 			t.Errorf("%d calls failed, and the last one ended after %v", failed, time.Since(began))
 		}
 	})
@@ -273,9 +248,6 @@ func TestQueuedCallsTimeOutInAnOutage(t *testing.T) {
 
 		if failed := atOnce(200, grantOn(t.Context(), c))(); failed != 200 || time.Since(began) > 3*DefaultRequestTimeout+time.Second {
 			t.Errorf("%d calls failed, and the last one ended after %v", failed, time.Since(began))
-		}
-		if g := c.gates[c.endpoints.list.urls[0]]; g.load != 0 || g.lanes[forCall].queue.Len() != 0 {
-			t.Errorf("the gate keeps a load of %d, and %d queued calls", g.load, g.lanes[forCall].queue.Len())
 		}
 	})
 }
@@ -310,21 +282,6 @@ func TestARegistrationThatGivesUpInTheQueueIsNeverSent(t *testing.T) {
 		pass(time.Minute)
 		if sent := len(b.record(http.MethodPut)); sent != 20 {
 			t.Errorf("%d registrations were sent, want the 20 of the burst", sent)
-		}
-	})
-}
-
-func TestALateTimerGivesTheResponseMoreTimeOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		h := &hedge{place: new(place), patience: time.Second, began: time.Now(), due: time.Now().Add(time.Second), timer: time.NewTimer(time.Hour)}
-
-		pass(3 * time.Second) // the process did not run
-		if h.expire() || time.Until(h.due) != time.Second/4 {
-			t.Errorf("after a pause, the response has %v left, want a quarter of its time", time.Until(h.due))
-		}
-		pass(3 * time.Second)
-		if !h.expire() || h.expire() {
-			t.Error("after another pause, the time must be over, once")
 		}
 	})
 }

@@ -41,7 +41,7 @@ func TestCAFileIsReloaded(t *testing.T) {
 
 func TestOwnTransportNeedsNoCAFile(t *testing.T) {
 	c := openClient(t, Config{Endpoints: []string{"n1"}, CACert: "missing.pem", Transport: newCluster()})
-	if got := c.credentials.Endpoints()[0]; got != "https://n1" {
+	if got := c.transport.Credentials.Endpoints[0].String(); got != "https://n1" {
 		t.Errorf("the endpoint is %s", got)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // ReadOption says how a read is answered.
@@ -23,22 +24,22 @@ type readOptions struct {
 }
 
 // Leader asks for the data of the leader.
-func Leader(r *readOptions) { r.query.Set(paramConsistency, "leader") }
+func Leader(r *readOptions) { r.query.Set(transport.ParamConsistency, "leader") }
 
 // Linearizable asks for data that is current when the node receives the request: a quorum
 // confirms it.
-func Linearizable(r *readOptions) { r.query.Set(paramConsistency, "linearizable") }
+func Linearizable(r *readOptions) { r.query.Set(transport.ParamConsistency, "linearizable") }
 
 // AtLeast asks for data that includes this revision, for example that of an earlier write.
 // The node waits up to 5 s for the revision.
 func AtLeast(revision uint64) ReadOption {
-	return func(r *readOptions) { r.query.Set(paramMinRevision, strconv.FormatUint(revision, 10)) }
+	return func(r *readOptions) { r.query.Set(transport.ParamMinRevision, strconv.FormatUint(revision, 10)) }
 }
 
 // NotOlder refuses data that is older than d. The read then fails with an error for which
 // IsTooStale is true.
 func NotOlder(d time.Duration) ReadOption {
-	return func(r *readOptions) { r.query.Set(paramMaxStale, strconv.FormatInt(d.Milliseconds(), 10)) }
+	return func(r *readOptions) { r.query.Set(transport.ParamMaxStale, strconv.FormatInt(d.Milliseconds(), 10)) }
 }
 
 // From stores in origin which node answered, and how old its data may be.
@@ -58,27 +59,14 @@ type Origin struct {
 // StalenessUnknown is the staleness of a node that has not heard of a leader yet.
 const StalenessUnknown = time.Duration(1<<63 - 1)
 
-func originOf(h http.Header) Origin {
-	revision, _ := strconv.ParseUint(h.Get(wire.HeaderRevision), 10, 64)
-	staleness, err := strconv.ParseInt(h.Get(wire.HeaderStaleness), 10, 64)
-	o := Origin{
-		Node: h.Get(wire.HeaderNode), Leader: h.Get(wire.HeaderLeader), Revision: revision,
-		Staleness: StalenessUnknown, Consistency: h.Get(wire.HeaderConsistency),
-	}
-	if err == nil && staleness < wire.Unknown && staleness < int64(StalenessUnknown/time.Millisecond) {
-		o.Staleness = time.Duration(staleness) * time.Millisecond
-	}
-	return o
-}
-
 // readJSON sends a GET request and decodes the answer as a T.
 func readJSON[T any](ctx context.Context, c *Client, path string, query url.Values, how []ReadOption) (*T, error) {
-	return readCall[T](ctx, c, call{method: http.MethodGet, path: path, query: query, repeat: true}, nil, how)
+	return readCall[T](ctx, c, transport.Call{Method: http.MethodGet, Path: path, Query: query, Repeat: true}, nil, how)
 }
 
 // readCall sends a read with its options and decodes the response as a T.
-func readCall[T any](ctx context.Context, c *Client, k call, body any, how []ReadOption) (*T, error) {
-	r := readOptions{query: k.query}
+func readCall[T any](ctx context.Context, c *Client, k transport.Call, body any, how []ReadOption) (*T, error) {
+	r := readOptions{query: k.Query}
 	for _, option := range how {
 		option(&r)
 	}
@@ -88,7 +76,7 @@ func readCall[T any](ctx context.Context, c *Client, k call, body any, how []Rea
 		return nil, err
 	}
 	if r.origin != nil {
-		*r.origin = originOf(header)
+		*r.origin = Origin(transport.OriginOf(header))
 	}
 	return out, nil
 }
@@ -264,23 +252,23 @@ func (c *Client) Grant(ctx context.Context, id string, reg wire.Registration, o 
 		return nil, err
 	}
 	reg.Address, reg.Port = splitAddress(reg.Address, reg.Port)
-	reg.Address = c.orOwnAddress(ctx, reg.Address, reg.Port, c.endpoints)
+	reg.Address = c.orOwnAddress(ctx, reg.Address, reg.Port, c.transport.Endpoints)
 	return callJSON[wire.Grant](ctx, c, grantCall(id, o), reg)
 }
 
-func grantCall(id string, o GrantOptions) call {
-	k := call{
-		method: http.MethodPut, path: leasePath(id), header: http.Header{}, repeat: o.Key != "",
-		op: wire.OpRegister, about: id,
+func grantCall(id string, o GrantOptions) transport.Call {
+	k := transport.Call{
+		Method: http.MethodPut, Path: leasePath(id), Header: http.Header{}, Repeat: o.Key != "",
+		Op: wire.OpRegister, About: id,
 	}
 	if id == "" {
-		k.method = http.MethodPost
+		k.Method = http.MethodPost
 	}
 	if o.Key != "" {
-		k.header.Set(headerKey, o.Key)
+		k.Header.Set(transport.HeaderKey, o.Key)
 	}
 	if o.Exclusive {
-		k.header.Set(headerIfNone, anythingPresent)
+		k.Header.Set(transport.HeaderIfNone, anythingPresent)
 	}
 	return k
 }
@@ -294,10 +282,10 @@ func (c *Client) Heartbeat(ctx context.Context, id string, beat wire.Heartbeat) 
 	return callJSON[wire.Renewed](ctx, c, heartbeatCall(id), beat)
 }
 
-func heartbeatCall(id string) call {
-	return call{
-		method: http.MethodPost, path: leasePath(id) + "/heartbeat", repeat: true,
-		op: wire.OpHeartbeat, about: id,
+func heartbeatCall(id string) transport.Call {
+	return transport.Call{
+		Method: http.MethodPost, Path: leasePath(id) + "/heartbeat", Repeat: true,
+		Op: wire.OpHeartbeat, About: id,
 	}
 }
 
@@ -314,33 +302,33 @@ func (c *Client) ReleaseFailed(ctx context.Context, id string, epoch uint64, rea
 
 // release sends a releaseCall, with the reason of a failure unless that is nil. A node of an
 // older version refuses the failure, and then gets the plain call.
-func (c *Client) release(ctx context.Context, plain call, epoch uint64, failure *string) (*wire.Certificate, error) {
+func (c *Client) release(ctx context.Context, plain transport.Call, epoch uint64, failure *string) (*wire.Certificate, error) {
 	if failure != nil {
 		k, reason := plain, wire.FitReason(*failure)
 		quoted, _ := json.Marshal(reason) // every string can be encoded
-		k.query = url.Values{"epoch": plain.query["epoch"], "failed": {"true"}, "reason": {reason}}
-		k.fields = fmt.Appendf(nil, `{"epoch":%d,"failed":true,"reason":%s}`, epoch, quoted)
-		if certificate, err := c.endLease(ctx, k.about, k); !IsInvalid(err) {
+		k.Query = url.Values{"epoch": plain.Query["epoch"], "failed": {"true"}, "reason": {reason}}
+		k.Fields = fmt.Appendf(nil, `{"epoch":%d,"failed":true,"reason":%s}`, epoch, quoted)
+		if certificate, err := c.endLease(ctx, k.About, k); !IsInvalid(err) {
 			return certificate, err
 		}
 	}
-	return c.endLease(ctx, plain.about, plain)
+	return c.endLease(ctx, plain.About, plain)
 }
 
-func releaseCall(id string, epoch uint64) call {
-	return call{
-		method: http.MethodDelete, path: leasePath(id), query: url.Values{"epoch": {strconv.FormatUint(epoch, 10)}},
-		repeat: true, op: wire.OpLeave, about: id, fields: fmt.Appendf(nil, `{"epoch":%d}`, epoch),
+func releaseCall(id string, epoch uint64) transport.Call {
+	return transport.Call{
+		Method: http.MethodDelete, Path: leasePath(id), Query: url.Values{"epoch": {strconv.FormatUint(epoch, 10)}},
+		Repeat: true, Op: wire.OpLeave, About: id, Fields: fmt.Appendf(nil, `{"epoch":%d}`, epoch),
 	}
 }
 
 // Evict ends the lease of an id, whatever its epoch. It is meant for operators.
 func (c *Client) Evict(ctx context.Context, id string) (*wire.Certificate, error) {
-	k := call{method: http.MethodDelete, path: leasePath(id), query: url.Values{"evict": {"true"}}}
+	k := transport.Call{Method: http.MethodDelete, Path: leasePath(id), Query: url.Values{"evict": {"true"}}}
 	return c.endLease(ctx, id, k)
 }
 
-func (c *Client) endLease(ctx context.Context, id string, k call) (*wire.Certificate, error) {
+func (c *Client) endLease(ctx context.Context, id string, k transport.Call) (*wire.Certificate, error) {
 	if id == "" {
 		return nil, errNoID
 	}
@@ -353,11 +341,11 @@ func (c *Client) Patch(ctx context.Context, id string, patch wire.Patch) (*wire.
 		return nil, errNoID
 	}
 	patch = splitPatch(patch)
-	k := call{method: http.MethodPatch, path: leasePath(id), op: wire.OpUpdate, about: id}
+	k := transport.Call{Method: http.MethodPatch, Path: leasePath(id), Op: wire.OpUpdate, About: id}
 	if patch.Choice != nil && patch.Choice.Status != "" && c.checkUsable() == nil {
 		choice := c.newChoice(*patch.Choice)
 		patch.Choice = choice.toWire(c.clock)
-		k.remake = func() ([]byte, error) {
+		k.Remake = func() ([]byte, error) {
 			patch.Choice = choice.toWire(c.clock)
 			return json.Marshal(patch)
 		}
@@ -372,7 +360,7 @@ func (c *Client) Drain(ctx context.Context, id string, epoch uint64) (*wire.Leas
 
 // Cluster returns the state of the cluster, as the node that answers sees it.
 func (c *Client) Cluster(ctx context.Context) (*wire.Cluster, error) {
-	k := call{method: http.MethodGet, path: wire.PathCluster, repeat: true}
+	k := transport.Call{Method: http.MethodGet, Path: wire.PathCluster, Repeat: true}
 	return callJSON[wire.Cluster](ctx, c, k, nil)
 }
 
@@ -381,14 +369,14 @@ func (c *Client) RemoveNode(ctx context.Context, id string) error {
 	if id == "" {
 		return errNoID
 	}
-	k := call{method: http.MethodDelete, path: wire.PathCluster + "/nodes/" + url.PathEscape(id), repeat: true}
+	k := transport.Call{Method: http.MethodDelete, Path: wire.PathCluster + "/nodes/" + url.PathEscape(id), Repeat: true}
 	_, _, err := c.sendCall(ctx, k, nil, nil)
 	return err
 }
 
 // Transfer makes another voter the leader.
 func (c *Client) Transfer(ctx context.Context) error {
-	_, _, err := c.sendCall(ctx, call{method: http.MethodPost, path: wire.PathCluster + "/transfer"}, nil, nil)
+	_, _, err := c.sendCall(ctx, transport.Call{Method: http.MethodPost, Path: wire.PathCluster + "/transfer"}, nil, nil)
 	return err
 }
 
@@ -398,7 +386,7 @@ func (c *Client) TransferTo(ctx context.Context, node string) error {
 	if node == "" {
 		return errNoID
 	}
-	k := call{method: http.MethodPost, path: wire.PathCluster + "/transfer", query: url.Values{"to": {node}}}
+	k := transport.Call{Method: http.MethodPost, Path: wire.PathCluster + "/transfer", Query: url.Values{"to": {node}}}
 	_, _, err := c.sendCall(ctx, k, nil, nil)
 	return err
 }
@@ -406,9 +394,9 @@ func (c *Client) TransferTo(ctx context.Context, node string) error {
 // ReleaseHeld ends the hold on overdue leases of the client's namespace, or of one of its
 // services, so that they expire like others. For a while, no leases are held there again.
 func (c *Client) ReleaseHeld(ctx context.Context, service string) (*wire.Released, error) {
-	k := call{method: http.MethodPost, path: wire.PathRelease, repeat: true}
+	k := transport.Call{Method: http.MethodPost, Path: wire.PathRelease, Repeat: true}
 	if service != "" {
-		k.query = url.Values{"service": {service}}
+		k.Query = url.Values{"service": {service}}
 	}
 	return callJSON[wire.Released](ctx, c, k, nil)
 }
@@ -416,10 +404,16 @@ func (c *Client) ReleaseHeld(ctx context.Context, service string) (*wire.Release
 var errNoID = invalidField("id", "the id is empty")
 
 // callJSON sends a call and decodes the answer as a T.
-func callJSON[T any](ctx context.Context, c *Client, k call, body any) (*T, error) {
+func callJSON[T any](ctx context.Context, c *Client, k transport.Call, body any) (*T, error) {
 	out := new(T)
 	if _, _, err := c.sendCall(ctx, k, body, out); err != nil {
 		return nil, err
 	}
 	return out, nil
 }
+
+const (
+	stateDraining   = "draining"
+	anythingPresent = "*"
+	paramView       = "view"
+)

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 func TestAliveAllWalksThePages(t *testing.T) {
@@ -78,7 +79,7 @@ func TestQuestionsAreSpelledAsInTheContract(t *testing.T) {
 }
 
 func TestUnknownStalenessIsNotAge(t *testing.T) {
-	o := originOf(http.Header{http.CanonicalHeaderKey(wire.HeaderStaleness): {"9007199254740991"}})
+	o := transport.OriginOf(http.Header{http.CanonicalHeaderKey(wire.HeaderStaleness): {"9007199254740991"}})
 	if o.Staleness != StalenessUnknown {
 		t.Errorf("staleness %v", o.Staleness)
 	}
@@ -157,7 +158,7 @@ func TestTheMostTellingErrorIsReturned(t *testing.T) {
 				t.Errorf("a minority answers: %v", err)
 			}
 		}
-		b.client.endpoints.position.Store(0)
+		b.client.transport.Endpoints.Position.Store(0)
 		b.node("n2", func(n *modelNode) { *n = modelNode{} })
 		if _, err := b.client.Lease(t.Context(), "nobody"); !IsNotFound(err) {
 			t.Errorf("after no_leader a definite answer: %v", err)

@@ -2,42 +2,27 @@ package clientsdk
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
-	"net/http"
 	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
-	"github.com/rollcall/rollcall/internal/lib/loglimit"
 )
 
 // Client sends requests to one cluster, over any of its nodes. [New] makes a Client. It is
 // safe for concurrent use, and one Client is enough for a process.
 type Client struct {
-	config Config
-	http   *http.Client // for requests that are answered at once
-	// waiting sends the requests that a node may answer late: long polls, streams and
-	// backups. It has its own connections, so that heartbeats never wait for a free one.
-	waiting   *http.Client
-	gates     map[*url.URL]*gate // for the requests of http; none if Config.Transport is set
-	delayed   semaphore          // limits the HTTP heartbeats that nodes may delay
-	owned     []*http.Transport  // the transports that New made; none if Config.Transport is set
-	endpoints *rotation
-	monitors  map[*url.URL]*nodeMonitor // one for each endpoint
-	clock     clock
+	config    Config
+	transport *transport.Client
+	clock     bootclock.Clock
 	meter     *meter // has the round trips of all requests
 	log       *slog.Logger
 
-	credentials *Credentials
-	tickets     *ticketKeeper // nil unless Config.Ticket is set
-	refusals    *loglimit.Limiter
-
-	// proxy is http.ProxyFromEnvironment, or a replacement in tests.
-	proxy func(*http.Request) (*url.URL, error)
 	// ownAddress is addressTowards, or a replacement in tests.
 	ownAddress func(context.Context, *url.URL) string
 
@@ -75,39 +60,33 @@ func New(config Config) (*Client, error) {
 	}
 	config.Token = "" // so that printing the client does not show it
 	c := &Client{
-		config:    config,
-		delayed:   make(semaphore, config.backgroundConns()),
-		endpoints: newRotation(newNodeList(credentials.endpoints)),
-		clock:     newClock(),
-		meter:     newMeter(config.Warning, config.Critical),
-		log:       config.Logger,
+		config:     config,
+		clock:      bootclock.New(),
+		meter:      newMeter(config.Warning, config.Critical),
+		log:        config.Logger,
+		ownAddress: addressTowards,
+	}
+	c.base, c.stop = context.WithCancelCause(context.Background())
 
-		credentials: credentials,
-		refusals:    loglimit.New(reportEvery, maxReportSubjects),
-		proxy:       http.ProxyFromEnvironment,
-		ownAddress:  addressTowards,
+	c.transport, err = transport.New(transport.Config{
+		Namespace: config.Namespace, Ticket: config.Ticket, Transport: config.Transport, WrapTransport: config.WrapTransport,
+		DialTimeout: config.DialTimeout, MaxConns: config.MaxConns, RequestTimeout: config.RequestTimeout,
+		Retry: transport.Retry(config.Retry), MaxAnswer: config.MaxAnswer,
+
+		Credentials: &credentials.source, Errors: sdkErrors, Clock: c.clock, Meter: c.meter, Log: c.log,
+		Base: c.base, Spawn: c.spawn,
+	})
+	if err != nil {
+		return nil, fmt.Errorf("rollcall client: %w", err)
 	}
-	c.monitors, c.gates = make(map[*url.URL]*nodeMonitor), make(map[*url.URL]*gate)
-	for _, endpoint := range credentials.endpoints {
-		c.monitors[endpoint] = &nodeMonitor{client: c, endpoint: endpoint}
-		if config.Transport == nil {
-			c.gates[endpoint] = newGate(config.MaxConns, firstWindow)
-		}
-	}
-	c.http, c.waiting = c.newHTTP(config.MaxConns), c.newHTTP(0)
-	if len(c.owned) > 0 {
+
+	if c.transport.OwnsConnections() {
 		c.turnPolls = newTurnPolls()
-	}
-	if c.http.Transport == nil || c.waiting.Transport == nil { // package http would use its default, which has no pin
-		return nil, errors.New("rollcall client: Config.WrapTransport returned nil: return the transport that it was given, or a wrapper")
-	}
-	if config.Ticket != nil {
-		c.tickets = newTicketKeeper(c)
 	}
 	if config.Session {
 		c.session = newSession(c)
+		c.transport.UseSession(c.session, c.transport.NewRotation())
 	}
-	c.base, c.stop = context.WithCancelCause(context.Background())
 	return c, nil
 }
 
@@ -128,9 +107,7 @@ func (c *Client) Close() error {
 	c.stop(ErrClosed)
 	c.wg.Wait()
 	c.ended.Store(true)
-	for _, transport := range c.owned {
-		transport.CloseIdleConnections()
-	}
+	c.transport.CloseIdleConnections()
 	return nil
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
@@ -104,7 +105,7 @@ func (c *cluster) RoundTrip(req *http.Request) (*http.Response, error) {
 	c.mu.Lock()
 	c.hits = append(c.hits, hit{
 		node: node, method: req.Method, path: req.URL.Path, at: time.Now(),
-		body: string(body), key: req.Header.Get(headerKey), background: background,
+		body: string(body), key: req.Header.Get(transport.HeaderKey), background: background,
 	})
 	c.mu.Unlock()
 	ctx := req.Context()
@@ -257,7 +258,7 @@ func (c *cluster) end(l *modelLease, cause Cause) *wire.Certificate {
 }
 
 func (c *cluster) register(id string, req *http.Request, body []byte) answer {
-	key := req.Header.Get(headerKey)
+	key := req.Header.Get(transport.HeaderKey)
 	if id == "" {
 		id = "made-" + key
 	}
@@ -270,7 +271,7 @@ func (c *cluster) register(id string, req *http.Request, body []byte) answer {
 	}
 	status := 201
 	if old := c.leases[id]; old != nil && old.live {
-		if req.Header.Get(headerIfNone) == "*" {
+		if req.Header.Get(transport.HeaderIfNone) == "*" {
 			return answer{412, &wire.Problem{Code: wire.CodeIDTaken, Holder: &wire.Holder{Epoch: old.epoch}}}
 		}
 		c.end(old, Replaced)

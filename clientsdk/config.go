@@ -8,12 +8,11 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // DefaultEndpoint is used if Config names no endpoint. With a token that pins a CA, its
@@ -251,16 +250,4 @@ func (r Retry) withDefaults() Retry {
 }
 
 // pauseBefore returns how long to wait before try n. Try 0 is the first and does not wait.
-// The pause doubles ten times at most, also below Max.
-func (r Retry) pauseBefore(n int) time.Duration {
-	return backoff.HalfJitter(backoff.Exponential{First: r.Base, Max: r.Max}.Delay(min(n, 11)))
-}
-
-// retryAfter returns the pause that an answer asks for with Retry-After, at most Max.
-func (r Retry) retryAfter(h http.Header) time.Duration {
-	seconds, err := strconv.Atoi(h.Get("Retry-After"))
-	if err != nil || seconds <= 0 {
-		return 0
-	}
-	return min(time.Duration(min(seconds, 3600))*time.Second, r.Max)
-}
+func (r Retry) pauseBefore(n int) time.Duration { return transport.Retry(r).PauseBefore(n) }

@@ -30,7 +30,7 @@ func TestConfigFromEnv(t *testing.T) {
 	}
 	defer c.Close()
 	var got []string
-	for _, u := range c.endpoints.list.urls {
+	for _, u := range c.transport.Credentials.Endpoints {
 		got = append(got, u.String())
 	}
 	if want := []string{"http://a:7700", "http://b:7700", "https://c/rollcall"}; !slices.Equal(got, want) {
@@ -45,7 +45,7 @@ func TestDefaultEndpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if got := c.endpoints.list.urls[0].String(); got != DefaultEndpoint {
+	if got := c.transport.Credentials.Endpoints[0].String(); got != DefaultEndpoint {
 		t.Errorf("endpoint %s", got)
 	}
 }
@@ -124,27 +124,6 @@ func TestPauses(t *testing.T) {
 		if len(seen) < 50 {
 			t.Errorf("pause %d leaves little to chance: %d values of 100", n+1, len(seen))
 		}
-	}
-}
-
-func TestRotationMovesOncePerFailure(t *testing.T) {
-	list, err := Config{Endpoints: endpoints}.endpoints(false)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r := newRotation(newNodeList(list))
-	first, position := r.current()
-	r.skipEndpoint(position)
-	r.skipEndpoint(position) // another request that failed at the same time
-	if second, _ := r.current(); second == first {
-		t.Error("the rotation did not move on")
-	}
-	_, position = r.current()
-	r.skipEndpoint(position)
-	_, position = r.current()
-	r.skipEndpoint(position)
-	if again, _ := r.current(); again != first {
-		t.Error("the third failure does not come back to the first")
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 func pinnedToken() string { return wire.NewCredential(wire.Pin{1}).Text() }
@@ -55,7 +56,7 @@ func TestMistakesAreNamedWithoutTheToken(t *testing.T) {
 		{Config{Token: token[1:]}, "mistyped"},
 		{Config{Token: "Bearer " + token}, "mistyped"},
 		{Config{TokenFile: newFile(t, token+"0")}, "mistyped"},
-		{Config{Token: secretPrefix + key}, "secret of the nodes"},
+		{Config{Token: transport.SecretPrefix + key}, "secret of the nodes"},
 		{Config{TokenFile: newFile(t, "")}, "one line"},
 		{Config{TokenFile: newFile(t, token+"\n"+token)}, "one line"},
 		{Config{TokenFile: token}, "read the token file"},
@@ -78,7 +79,7 @@ func TestPrintingShowsNoToken(t *testing.T) {
 	config := Config{Token: pinnedToken(), Namespace: "acme"}
 	c := openClient(t, config)
 	var out strings.Builder
-	for _, v := range []any{config, &config, c, c.credentials} {
+	for _, v := range []any{config, &config, c, c.transport.Credentials} {
 		for _, verb := range []string{"%v", "%+v", "%#v", "%s"} {
 			fmt.Fprintf(&out, verb, v)
 		}
@@ -97,12 +98,12 @@ func TestAnUnusableTokenFileKeepsTheLastToken(t *testing.T) {
 		// The whole pinned token is unusable because the endpoints are plain.
 		for _, content := range []string{"", pinnedToken()[:50], pinnedToken()} {
 			rewriteFile(t, file, content)
-			if pass(tokenFileEvery); cr.Token() != "old" {
+			if pass(transport.TokenFileEvery); cr.Token() != "old" {
 				t.Errorf("%q was taken", content)
 			}
 		}
 		rewriteFile(t, file, "new")
-		if pass(tokenFileEvery); cr.Token() != "new" || strings.Count(log.String(), "WARN") != 1 {
+		if pass(transport.TokenFileEvery); cr.Token() != "new" || strings.Count(log.String(), "WARN") != 1 {
 			t.Errorf("token %q, log:\n%s", cr.Token(), &log)
 		}
 	})

@@ -37,7 +37,7 @@ func TestDenialOutranksLaterTroubleOfANode(t *testing.T) {
 			var log syncBuffer
 			r := &refuser{cluster: b.cluster}
 			c := openClient(t, Config{Endpoints: endpoints, Transport: r, Logger: slog.New(slog.NewTextHandler(&log, nil))})
-			c.clock, b.client = b.client.clock, c
+			c.clock, c.transport.Clock, b.client = b.client.clock, b.client.clock, c
 			l := b.register(t, nil)
 
 			for _, code := range test.codes {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
@@ -109,8 +110,8 @@ func inMood(t *testing.T, f func(t *testing.T, m *moody, c *Client)) {
 					emit(w, wire.EventBookmark, b)
 				}
 				hang(w, r)
-			case r.URL.Query().Has(paramWait):
-				ms, _ := strconv.Atoi(r.URL.Query().Get(paramWait))
+			case r.URL.Query().Has(transport.ParamWait):
+				ms, _ := strconv.Atoi(r.URL.Query().Get(transport.ParamWait))
 				backoff.Sleep(r.Context(), time.Duration(ms)*time.Millisecond)
 				respond(w, http.StatusOK, wire.MessagesPage{})
 			default:
@@ -121,7 +122,7 @@ func inMood(t *testing.T, f func(t *testing.T, m *moody, c *Client)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.endpoints.position.Store(0)
+		c.transport.Endpoints.Position.Store(0)
 		f(t, m, c)
 		_ = c.Close()
 		synctest.Wait()
@@ -150,13 +151,13 @@ func TestWhatOneRequestFindsOutSparesTheOthers(t *testing.T) {
 			}()
 		}
 		pass(time.Second)
-		c.endpoints.position.Store(0)
+		c.transport.Endpoints.Position.Store(0)
 		if m.open("n1") < 30 {
 			t.Fatalf("%d requests wait at n1, want the 30 long polls and some of the watches", m.open("n1"))
 		}
 		m.with(func() { m.hung["n1"] = true })
 		began := time.Now()
-		if who := whoAnswers(t, c); who == "n1" || time.Since(began) > slowAfter+checkLimit+time.Second {
+		if who := whoAnswers(t, c); who == "n1" || time.Since(began) > transport.SlowAfter+transport.CheckLimit+time.Second {
 			t.Errorf("%s answered after %v", who, time.Since(began))
 		}
 		pass(time.Second)
@@ -168,7 +169,7 @@ func TestWhatOneRequestFindsOutSparesTheOthers(t *testing.T) {
 		}
 		began = time.Now()
 		for position := range uint64(6) {
-			c.endpoints.position.Store(position)
+			c.transport.Endpoints.Position.Store(position)
 			_ = whoAnswers(t, c)
 		}
 		if took := time.Since(began); took != 0 {
@@ -176,8 +177,8 @@ func TestWhatOneRequestFindsOutSparesTheOthers(t *testing.T) {
 		}
 
 		m.with(func() { m.hung["n1"] = false })
-		pass(checkEvery + checkLimit)
-		c.endpoints.position.Store(0)
+		pass(transport.CheckEvery + transport.CheckLimit)
+		c.transport.Endpoints.Position.Store(0)
 		if who := whoAnswers(t, c); who != "n1" {
 			t.Errorf("%s was asked when n1 was back", who)
 		}
@@ -246,13 +247,13 @@ func TestWatchesPollsAndListsLeaveANodeThatIsCutOff(t *testing.T) {
 		}
 		pass(time.Second)
 		m.with(func() { m.age["n1"] = time.Hour })
-		pass(wire.BookmarkEvery + checkEvery)
+		pass(wire.BookmarkEvery + transport.CheckEvery)
 		if n := m.open("n1"); n != 0 {
 			t.Errorf("%d requests wait at the node that is cut off", n)
 		}
 		m.with(func() { m.age["n2"] = time.Minute })
 		for position := range uint64(3) {
-			c.endpoints.position.Store(position)
+			c.transport.Endpoints.Position.Store(position)
 			if who := whoAnswers(t, c); who != "n3" {
 				t.Errorf("%s answered, not the one that has a leader", who)
 			}
@@ -320,7 +321,7 @@ func TestRegistrationsLeaveAHungNode(t *testing.T) {
 		for _, l := range leases {
 			<-l.ready
 		}
-		if took := time.Since(began); took > slowAfter+checkLimit+time.Second {
+		if took := time.Since(began); took > transport.SlowAfter+transport.CheckLimit+time.Second {
 			t.Errorf("30 leases were granted after %v", took)
 		}
 	})
@@ -334,10 +335,10 @@ func TestNodesThatFailedAreTriedBeforeTheSameOneAgain(t *testing.T) {
 		_, _ = b.client.Alive(t.Context(), Query{})
 		for range 100 {
 			b.node("n1", func(n *modelNode) { *n = modelNode{} })
-			pass(checkEvery + checkLimit) // the client knows that n1 works and the others do not
+			pass(transport.CheckEvery + transport.CheckLimit) // the client knows that n1 works and the others do not
 			b.node("n1", func(n *modelNode) { n.script = slices.Repeat([]answer{problem(503, wire.CodeNoLeader)}, 3) })
 			b.node("n2", func(n *modelNode) { n.down = false })
-			b.client.endpoints.position.Store(0)
+			b.client.transport.Endpoints.Position.Store(0)
 			if _, err := b.client.Lease(t.Context(), "nobody"); !IsNotFound(err) {
 				t.Fatalf("got %v", err)
 			}
@@ -351,7 +352,7 @@ func TestNodesThatFailedAreTriedBeforeTheSameOneAgain(t *testing.T) {
 func TestRefusalsAreNoFaultOfTheNode(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		for _, code := range []wire.Code{wire.CodeMailboxFull, wire.CodeOverloaded, wire.CodeRateLimited, wire.CodeForbidden} {
-			b.client.endpoints.position.Store(0)
+			b.client.transport.Endpoints.Position.Store(0)
 			b.node("n1", func(n *modelNode) { n.script = []answer{problem(code.Status(), code)} })
 			_, _ = b.client.Grant(t.Context(), "a", wire.Registration{}, GrantOptions{Key: "k"})
 			pass(time.Minute)
@@ -359,7 +360,7 @@ func TestRefusalsAreNoFaultOfTheNode(t *testing.T) {
 		if n := len(b.record("HEAD")); n > 0 {
 			t.Errorf("%d checks", n)
 		}
-		b.client.endpoints.position.Store(0)
+		b.client.transport.Endpoints.Position.Store(0)
 		b.node("n1", func(n *modelNode) { n.noLeader = true })
 		if _, err := b.client.Grant(t.Context(), "b", wire.Registration{}, GrantOptions{Key: "k"}); err != nil || len(b.record("HEAD")) == 0 {
 			t.Errorf("%v, %d checks of a node without a leader", err, len(b.record("HEAD")))

@@ -2,14 +2,14 @@ package clientsdk
 
 import (
 	"cmp"
-	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"strings"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 var (
@@ -37,14 +37,6 @@ func (e *NoAnswerError) Error() string {
 // Unwrap returns the cause.
 func (e *NoAnswerError) Unwrap() error { return e.Err }
 
-// neverSent reports whether the request was not sent at all, because there was no
-// connection.
-func (e *NoAnswerError) neverSent() bool {
-	op, ok := errors.AsType[*net.OpError](e.Err)
-	return ok && op.Op == "dial" || errors.As(e.Err, new(*handshakeError)) || errors.As(e.Err, new(notSentError)) ||
-		isUntrusted(e.Err) || errors.Is(e.Err, ErrNotHTTPS)
-}
-
 // StatusError is returned if the answer has an error status but no rollcall problem. Most
 // likely a proxy has answered.
 type StatusError struct {
@@ -62,14 +54,31 @@ func (e *StatusError) Error() string {
 	return text
 }
 
+// sdkErrors lets the transport make and recognize the errors that this package exports.
+var sdkErrors = &transport.Errors{
+	Closed: ErrClosed, TooLarge: ErrAnswerTooLarge, NotHTTPS: ErrNotHTTPS, Left: ErrLeft,
+	Explain: explainNotHTTPS,
+
+	NoAnswer: func(endpoint string, cause error) error { return &NoAnswerError{endpoint, cause} },
+	AsNoAnswer: func(err error) (error, bool) {
+		if e, ok := errors.AsType[*NoAnswerError](err); ok {
+			return e.Err, true
+		}
+		return nil, false
+	},
+
+	Status: func(endpoint string, status int, body string) error { return &StatusError{endpoint, status, body} },
+	AsStatus: func(err error) (int, bool) {
+		if e, ok := errors.AsType[*StatusError](err); ok {
+			return e.Status, true
+		}
+		return 0, false
+	},
+}
+
 // CodeOf returns the problem code of an error, or "" if the cluster did not answer with a
 // problem. errors.AsType[*wire.Problem](err) returns the whole problem.
-func CodeOf(err error) wire.Code {
-	if p, ok := errors.AsType[*wire.Problem](err); ok {
-		return p.Code
-	}
-	return ""
-}
+func CodeOf(err error) wire.Code { return transport.CodeOf(err) }
 
 // IsNotFound reports whether the requested lease, message or other resource does not exist.
 func IsNotFound(err error) bool {
@@ -102,43 +111,17 @@ func IsCompacted(err error) bool { return CodeOf(err) == wire.CodeCompacted }
 func IsInvalid(err error) bool { return CodeOf(err) == wire.CodeInvalidRequest }
 
 // IsDenied reports whether the token is missing, unknown or does not allow the request.
-func IsDenied(err error) bool {
-	code := CodeOf(err)
-	return code == wire.CodeUnauthenticated || code == wire.CodeForbidden
-}
+func IsDenied(err error) bool { return transport.IsDenied(err) }
 
 // IsUnreachable reports whether no endpoint gave an answer.
-func IsUnreachable(err error) bool {
-	return isSilence(err) && CodeOf(err) == ""
-}
+func IsUnreachable(err error) bool { return sdkErrors.IsUnreachable(err) }
 
 // IsRetryable reports whether the same request may succeed later or at another endpoint.
-func IsRetryable(err error) bool {
-	if p, ok := errors.AsType[*wire.Problem](err); ok {
-		return p.Retryable
-	}
-	if s, ok := errors.AsType[*StatusError](err); ok {
-		return s.Status >= http.StatusInternalServerError || s.Status == http.StatusTooManyRequests
-	}
-	return IsUnreachable(err) && !isUntrusted(err)
-}
+func IsRetryable(err error) bool { return sdkErrors.IsRetryable(err) }
 
-// isUntrusted reports whether the certificate of the endpoint is not trusted. Trying again
-// does not help then.
-func isUntrusted(err error) bool {
-	_, ok := errors.AsType[*tls.CertificateVerificationError](err)
-	return ok
-}
-
-// hadNoEffect reports whether the request was certainly not carried out.
-func hadNoEffect(err error) bool {
-	switch CodeOf(err) {
-	case wire.CodeOverloaded, wire.CodeRateLimited, wire.CodeQuotaExceeded, wire.CodeTooStale:
-		return true
-	}
-	lost, ok := errors.AsType[*NoAnswerError](err)
-	return ok && lost.neverSent()
-}
+// RetryAfter returns how long to wait after a request was refused because of a rate limit or
+// a quota, at most a minute. It returns 0 for other errors.
+func RetryAfter(err error) time.Duration { return transport.RetryAfter(err) }
 
 // invalidField returns the problem of a request that the client refuses to send, because a
 // field is wrong.

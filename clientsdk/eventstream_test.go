@@ -124,7 +124,7 @@ func inBubble(t *testing.T, handle streams, f func(t *testing.T, c *Client)) {
 func TestOversizedEventIsErrAnswerTooLarge(t *testing.T) {
 	node := func(w http.ResponseWriter, _ *http.Request) { emitSnapshot(w, 1, false, strings.Repeat("x", 2000)) }
 	inBubble(t, node, func(t *testing.T, c *Client) {
-		c.config.MaxAnswer = 1000
+		c.transport.MaxAnswer = 1000
 		w := newWatcher(c, WatchQuery{})
 		if _, err := w.followNode(t.Context(), func(Change) bool { return true }); !errors.Is(err, ErrAnswerTooLarge) {
 			t.Errorf("the stream ended with %v", err)

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
@@ -132,7 +134,7 @@ func (f *family) run(ctx context.Context) {
 				notify.Wake(f.parent.renewNow) // the keeper finds out, and registers the parent again
 			}
 			failures++
-			f.parent.client.reportRefusal("children", err)
+			f.parent.client.transport.ReportRefusal("children", err)
 			backoff.Sleep(ctx, f.limitPause(max(familyRetry.pauseBefore(failures), RetryAfter(err))))
 			continue
 		}
@@ -280,7 +282,7 @@ func (f *family) skipTaken(ctx context.Context, b *childBatch) {
 }
 
 // currentBody returns the body with the present ages of its choices.
-func (b *childBatch) currentBody(now clock) wire.Registrations {
+func (b *childBatch) currentBody(now bootclock.Clock) wire.Registrations {
 	for i, c := range b.children {
 		if reg := &b.body.Leases[i]; reg.Choice != nil {
 			reg.Choice = c.choice.toWire(now)
@@ -296,11 +298,11 @@ func (f *family) register(ctx context.Context, b *childBatch) error {
 		err    error
 	)
 	if len(b.children) > 0 {
-		k := call{
-			method: http.MethodPost, path: wire.PathRegistrations, header: http.Header{headerKey: {b.key}},
-			repeat: true, unsure: &b.unsure, check: func() bool { return len(result.Leases) == len(b.children) },
+		k := transport.Call{
+			Method: http.MethodPost, Path: wire.PathRegistrations, Header: http.Header{transport.HeaderKey: {b.key}},
+			Repeat: true, Unsure: &b.unsure, Check: func() bool { return len(result.Leases) == len(b.children) },
 		}
-		k.remake = func() ([]byte, error) { return json.Marshal(b.currentBody(f.parent.client.clock)) }
+		k.Remake = func() ([]byte, error) { return json.Marshal(b.currentBody(f.parent.client.clock)) }
 		_, _, err = f.parent.client.sendCall(ctx, k, b.currentBody(f.parent.client.clock), &result)
 	}
 	if err != nil {
@@ -328,7 +330,7 @@ func (f *family) handleFailure(b *childBatch, err error) error {
 	}
 	code := CodeOf(err)
 	byChild := code == wire.CodeInvalidRequest || code == wire.CodeTooLarge || code == wire.CodeForbidden
-	final := isDefinite(err) && code != wire.CodeUnauthenticated && lostBy(err, "", 0) == nil
+	final := sdkErrors.IsDefinite(err) && code != wire.CodeUnauthenticated && lostBy(err, "", 0) == nil
 	if b.unsure && !final {
 		return err
 	}
@@ -372,7 +374,7 @@ func (f *family) takeResults(b *childBatch, results []wire.RegisteredLease) (dra
 		}
 		f.queue = append(f.queue, c)
 		if waiting++; waiting == len(results) {
-			err = withRetryAfter(refusal, 0)
+			err = transport.WithRetryAfter(refusal, 0)
 		}
 	}
 	return drained, err
@@ -394,11 +396,8 @@ func (f *family) takeGrant(c *Child, epoch uint64) {
 
 // refuse ends a child that the cluster does not register. The caller holds f.mu.
 func (f *family) refuse(c *Child, err error) {
-	const message = "a child could not be registered again, and has ended"
 	if c.epoch != 0 { // nobody waits for the result
-		if _, due := f.parent.client.refusals.Allow(message); due {
-			f.parent.client.log.Warn(message, "id", c.id, "error", err)
-		}
+		f.parent.client.transport.WarnRarely("a child could not be registered again, and has ended", "id", c.id, "error", err)
 	}
 	f.end(c, err)
 }

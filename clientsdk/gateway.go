@@ -151,7 +151,7 @@ func (g *Gateway) Grant(ctx context.Context, id string, reg wire.Registration) (
 	in := &grantRequest{key: rand.Text()}
 	unsure := false
 	k := grantCall(id, GrantOptions{Key: in.key})
-	k.unsure = &unsure
+	k.Unsure = &unsure
 	grant, err := callJSON[wire.Grant](ctx, g.client, k, reg)
 	if err != nil {
 		if unsure {

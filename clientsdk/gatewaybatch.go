@@ -10,6 +10,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
@@ -18,7 +19,7 @@ const beatSize = 16 // bytes of a heartbeat: epoch and seq, big-endian
 
 // sendBatches is a worker of the gateway. It sends batches until ctx ends.
 func (g *Gateway) sendBatches(ctx context.Context) {
-	a := newRetrier(g.client, g.client.endpoints)
+	a := g.client.transport.NewRetrier(g.client.transport.Endpoints)
 	for {
 		select {
 		case <-g.wake:
@@ -79,7 +80,7 @@ func (g *Gateway) takeBatch() []batchedBeat {
 
 // deliverBatch sends a batch and reports the results. It returns the pause that a node has
 // asked for.
-func (g *Gateway) deliverBatch(ctx context.Context, a *retrier, batch []batchedBeat) (asked time.Duration) {
+func (g *Gateway) deliverBatch(ctx context.Context, a *transport.Retrier, batch []batchedBeat) (asked time.Duration) {
 	results := make([]BeatResult, len(batch))
 	left := batch
 	for range maxRounds {
@@ -101,14 +102,14 @@ func (g *Gateway) deliverBatch(ctx context.Context, a *retrier, batch []batchedB
 // sendBeats sends a batch and stores the result of each heartbeat. It returns the
 // heartbeats that may have renewed nothing because another process had used their seq, each
 // with a higher seq. They are sent again at once, so that the device need not call Beat again.
-func (g *Gateway) sendBeats(ctx context.Context, a *retrier, batch []batchedBeat, results []BeatResult) (again []batchedBeat) {
-	e := new(operation)
+func (g *Gateway) sendBeats(ctx context.Context, a *transport.Retrier, batch []batchedBeat, results []BeatResult) (again []batchedBeat) {
+	e := new(transport.Operation)
 	answer, err := g.postBeats(ctx, a, e, batch)
 	refused, pending := indexByEpoch(answer)
 	for _, b := range batch {
 		no, isRefused := refused[b.lease.epoch]
 		results[b.index] = BeatResult{
-			ID: b.lease.id, Epoch: b.lease.epoch, Seq: b.seq, Sent: e.sent.at,
+			ID: b.lease.id, Epoch: b.lease.epoch, Seq: b.seq, Sent: e.Sent.At,
 			Pending: pending[b.lease.epoch], Code: no.Code, Err: err,
 		}
 		switch {
@@ -124,7 +125,7 @@ func (g *Gateway) sendBeats(ctx context.Context, a *retrier, batch []batchedBeat
 		default:
 			// A duplicate may stem from an earlier try of this batch, or from another gateway
 			// long ago. The response does not tell, nor does it name the duplicates.
-			results[b.index].Err, b.seqUnusedAt = errSeqUsed, e.sent.at
+			results[b.index].Err, b.seqUnusedAt = errSeqUsed, e.Sent.At
 		}
 		b.seq++
 		again = append(again, b)
@@ -207,44 +208,44 @@ func (b *batchedBeat) skipSeq(no wire.RejectedBeat) bool {
 // is asked, where T is the shortest TTL in the batch. So a silent node costs no lease. A
 // heartbeat that arrived with an earlier try is answered as a duplicate. This is why T
 // counts from the first try.
-func (g *Gateway) postBeats(ctx context.Context, a *retrier, e *operation, batch []batchedBeat) (*wire.HeartbeatsResult, error) {
+func (g *Gateway) postBeats(ctx context.Context, a *transport.Retrier, e *transport.Operation, batch []batchedBeat) (*wire.HeartbeatsResult, error) {
 	var (
 		result = new(wire.HeartbeatsResult)
-		failed failedTries
+		failed transport.FailedTries
 		ttl    = shortestTTL(batch)
-		retry  = g.client.config.Retry
+		retry  = g.client.transport.Retry
 		beats  = packBeats(batch)
 	)
 	for n := range retry.Tries {
-		if err := a.wait(ctx, e, max(retry.pauseBefore(n), min(failed.wait, pace{ttl}.tryTimeout()))); err != nil {
-			return result, failed.withCause(err)
+		if err := a.Wait(ctx, e, max(retry.PauseBefore(n), min(failed.Wait, pace{ttl}.tryTimeout()))); err != nil {
+			return result, failed.WithCause(err)
 		}
-		if e.answered {
+		if e.Answered {
 			break
 		}
-		k := call{
-			method: http.MethodPost, path: wire.PathHeartbeats, media: wire.TypeBeats, body: beats, repeat: true,
-			limit: min(ttl, g.client.config.RequestTimeout),
+		k := transport.Call{
+			Method: http.MethodPost, Path: wire.PathHeartbeats, Media: wire.TypeBeats, Body: beats, Repeat: true,
+			Limit: min(ttl, g.client.config.RequestTimeout),
 		}
-		k.patience = min(pace{ttl}.patience(a.trips, ttl/2), k.limit)
+		k.Patience = min(pace{ttl}.patience(a.Trips, ttl/2), k.Limit)
 		answer := new(wire.HeartbeatsResult)
-		r, err := a.tryOnce(ctx, ctx, e, k, answer, nil, func() { result = answer })
+		r, err := a.TryOnce(ctx, ctx, e, k, answer, nil, func() { result = answer })
 		if err == nil {
 			break
 		}
 		if ctx.Err() != nil {
-			return result, failed.withCause(context.Cause(ctx))
+			return result, failed.WithCause(context.Cause(ctx))
 		}
-		failed.note(r, err, retry)
-		g.client.reportRefusal("gateway", err)
-		if !IsRetryable(err) && !isLockedOut(err) && !isUntrusted(err) {
+		failed.Note(r, err, retry)
+		g.client.transport.ReportRefusal("gateway", err)
+		if !IsRetryable(err) && !transport.IsLockedOut(err) && !transport.IsUntrusted(err) {
 			break
 		}
 	}
-	if e.answered {
+	if e.Answered {
 		return result, nil
 	}
-	return result, failed.err
+	return result, failed.Err
 }
 
 // shortestTTL returns the shortest TTL of the leases in a batch.

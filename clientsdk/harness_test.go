@@ -3,7 +3,9 @@ package clientsdk
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"maps"
+	"net/http"
 	"net/url"
 	"slices"
 	"sync"
@@ -40,21 +42,28 @@ func bubble(t *testing.T, f func(t *testing.T, b *bench)) {
 type bench struct {
 	*cluster
 	client *Client
+	route  *route       // of client
 	slept  atomic.Int64 // nanoseconds for which the machine has slept
 }
+
+// route leads to the cluster, unless a test puts something in between.
+type route struct{ http.RoundTripper }
 
 // dial makes a client of the cluster. It begins with the first endpoint.
 func (b *bench) dial(t *testing.T, ends ...string) *Client {
 	t.Helper()
-	c, err := New(Config{Endpoints: ends, Transport: b.cluster})
+	way := &route{b.cluster}
+	b.route = cmp.Or(b.route, way)
+	c, err := New(Config{Endpoints: ends, Transport: way})
 	if err != nil {
 		t.Fatalf("new client: %v", err)
 	}
-	c.endpoints.position.Store(0)
+	c.transport.Endpoints.Position.Store(0)
 	start := time.Now()
-	c.clock.boot = func() time.Duration {
+	c.clock.Boot = func() time.Duration {
 		return time.Since(start) + time.Duration(b.slept.Load())
 	}
+	c.transport.Clock = c.clock
 	c.ownAddress = func(context.Context, *url.URL) string { return ownTestAddress }
 	t.Cleanup(func() { _ = c.Close() })
 	return c
@@ -164,3 +173,6 @@ func done(l *Lease) bool {
 func background() context.Context { return context.Background() }
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// logTo replaces the logger of the client.
+func (b *bench) logTo(log *slog.Logger) { b.client.log, b.client.transport.Log = log, log }

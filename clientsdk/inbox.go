@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/lib/transfer"
@@ -110,9 +111,9 @@ type inbox struct {
 	id     string // of the lease and its mailbox
 	config InboxConfig
 	handle func(context.Context, Received) error
-	gap    uint64         // gaps up to this offset were reported; used only by the reader
-	read   readTime       // of the last page; likewise
-	pager  transfer.Pager // likewise
+	gap    uint64             // gaps up to this offset were reported; used only by the reader
+	read   transport.ReadTime // of the last page; likewise
+	pager  transfer.Pager     // likewise
 
 	maxQueued int // limit of pushed messages that wait for the reader; at least Batch
 
@@ -223,7 +224,7 @@ type readPosition struct {
 	epoch  uint64 // the lease's epoch when the reader began to wait for the last page
 
 	asked   time.Duration // the pause that the last answer asked for
-	denials denials
+	denials transport.Denials
 }
 
 // readMessages passes messages to the workers until ctx ends or the cluster refuses to
@@ -252,7 +253,7 @@ func (b *inbox) readMessages(ctx context.Context) error {
 		case b.isFinal(&r, err):
 			return err
 		default:
-			b.client.reportRefusal("inbox", err)
+			b.client.transport.ReportRefusal("inbox", err)
 			r.failed++
 			continue
 		}
@@ -264,10 +265,10 @@ func (b *inbox) readMessages(ctx context.Context) error {
 
 // isFinal reports whether the inbox ends because a request for messages failed with err.
 func (b *inbox) isFinal(r *readPosition, err error) bool {
-	if b.client.awaitsToken(err) || r.begun && r.denials.tolerate(err) {
+	if b.client.transport.AwaitsToken(err) || r.begun && r.denials.Tolerate(err) {
 		return false
 	}
-	return isDefinite(err) && (!r.begun || CodeOf(err) != "")
+	return sdkErrors.IsDefinite(err) && (!r.begun || CodeOf(err) != "")
 }
 
 // goBack makes the reader read a message again that could not be settled. It has to request
@@ -319,11 +320,11 @@ func (b *inbox) requestPage(ctx context.Context, query MessagesQuery) (*wire.Mes
 		how = append(how, AtLeast(revision))
 	}
 
-	asked, bulk := b.client.clock.now(), &transfer.Request{PageBytes: b.pager.Bytes()}
+	asked, bulk := b.client.clock.Now(), &transfer.Request{PageBytes: b.pager.Bytes()}
 	page, err := b.client.Messages(transfer.With(ctx, bulk), b.id, query, how...)
 	if err == nil {
-		b.read = readTime{asked, asked.add(bulk.Responded.Sub(asked.at))}
-		b.pager.Record(bulk, asked.at, len(page.Messages), min(pageTime, b.lease.TTL()/8))
+		b.read = transport.ReadTime{Earliest: asked, Latest: asked.Add(bulk.Responded.Sub(asked.At))}
+		b.pager.Record(bulk, asked.At, len(page.Messages), min(pageTime, b.lease.TTL()/8))
 	}
 	if IsTooStale(err) {
 		b.checkRevision(ctx, revision)

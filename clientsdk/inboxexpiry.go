@@ -5,17 +5,14 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
-
-// readTime bounds when a node read some messages, which is when their ExpiresInMS began. The client
-// cannot tell whether the time in between passed before that, in a long poll, or afterwards, in a buffer.
-type readTime struct{ earliest, latest instant }
 
 // delivery is a message on its way to a worker.
 type delivery struct {
 	message wire.Message
-	read    readTime
+	read    transport.ReadTime
 	epoch   uint64 // the lease's epoch when the reader began to wait for the message
 }
 
@@ -26,12 +23,12 @@ func (b *inbox) mayHandle(ctx context.Context, d *delivery) bool {
 		return false // the inbox ends as well
 	}
 	ttl, clock := time.Duration(d.message.ExpiresInMS)*time.Millisecond, b.client.clock
-	if ttl == 0 || clock.since(d.read.earliest) < ttl {
+	if ttl == 0 || clock.Since(d.read.Earliest) < ttl {
 		return true
 	}
-	limited, cancel := context.WithTimeout(ctx, ttl-clock.since(d.read.latest))
+	limited, cancel := context.WithTimeout(ctx, ttl-clock.Since(d.read.Latest))
 	defer cancel()
-	if b.isPending(limited, d.message.ID) && b.lease.awaitValid(limited) == nil && clock.since(d.read.latest) < ttl {
+	if b.isPending(limited, d.message.ID) && b.lease.awaitValid(limited) == nil && clock.Since(d.read.Latest) < ttl {
 		return true
 	}
 	if ctx.Err() == nil {
@@ -46,7 +43,7 @@ func (b *inbox) isPending(ctx context.Context, message string) bool {
 		switch status, err := b.client.MessageState(ctx, b.id, message, Linearizable); {
 		case err == nil:
 			return status.State == "pending"
-		case isDefinite(err): // a proxy that hides the route must not cost messages
+		case sdkErrors.IsDefinite(err): // a proxy that hides the route must not cost messages
 			return CodeOf(err) != wire.CodeMessageNotFound
 		default:
 			backoff.Sleep(ctx, max(b.client.config.Retry.pauseBefore(n+1), RetryAfter(err)))

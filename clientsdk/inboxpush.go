@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -14,14 +15,14 @@ import (
 // was given back when it is due again. As long as no offset is missing, the inbox need not
 // request messages.
 type pushState struct {
-	link   *link  // the link that pushes messages
-	epoch  uint64 // the epoch of the lease for which it does; for another epoch, the node may not push
+	link   *transport.Link // the link that pushes messages
+	epoch  uint64          // the epoch of the lease for which it does; for another epoch, the node may not push
 	queue  []wire.Message
-	bytes  int      // of the bodies in queue, and of those that were settled since takePushes
-	read   readTime // of all messages in queue
-	oldest uint64   // offset of the link's first push, before which nothing has to be requested; 0 if unknown
-	last   uint64   // the highest offset that was pushed, even if there was no room for the message
-	behind bool     // the next message has to be requested, unless it is the first in the queue
+	bytes  int                // of the bodies in queue, and of those that were settled since takePushes
+	read   transport.ReadTime // of all messages in queue
+	oldest uint64             // offset of the link's first push, before which nothing has to be requested; 0 if unknown
+	last   uint64             // the highest offset that was pushed, even if there was no room for the message
+	behind bool               // the next message has to be requested, unless it is the first in the queue
 
 	// knowsEnd says that a new message was pushed, or that a request has found none. Until then the mailbox
 	// may have messages beyond last that the link pushed before the inbox began.
@@ -36,7 +37,7 @@ type pushState struct {
 const firstPushWait = 250 * time.Millisecond
 
 // follow starts over if the link or the epoch is a new one.
-func (p *pushState) follow(l *link, epoch uint64) {
+func (p *pushState) follow(l *transport.Link, epoch uint64) {
 	if p.link != l || p.epoch != epoch {
 		*p = pushState{link: l, epoch: epoch}
 	}
@@ -55,7 +56,7 @@ func (b *inbox) receivePush(p *push) {
 }
 
 // queuePushed stores a pushed message if there is room for it.
-func (b *inbox) queuePushed(l *link, m wire.Message, read readTime) {
+func (b *inbox) queuePushed(l *transport.Link, m wire.Message, read transport.ReadTime) {
 	epoch := b.lease.Epoch()
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -69,7 +70,7 @@ func (b *inbox) queuePushed(l *link, m wire.Message, read readTime) {
 	p.knowsEnd = p.knowsEnd || m.Attempts == 0
 
 	if len(p.queue) > 0 {
-		read.earliest = p.read.earliest
+		read.Earliest = p.read.Earliest
 	}
 	// A nacked message leaves no hole by which it would be missed. The mailbox limits their number.
 	hasRoom := len(p.queue) < b.config.Batch || len(p.queue) < b.maxQueued && p.bytes < b.config.Batch*wire.MaxMessage
@@ -130,7 +131,7 @@ func (b *inbox) leaveOutPushes(q *MessagesQuery) {
 }
 
 // noteAsked compares the response to a request with what a link has pushed.
-func (b *inbox) noteAsked(l *link, page *wire.MessagesPage) {
+func (b *inbox) noteAsked(l *transport.Link, page *wire.MessagesPage) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if p := &b.pushes; p.link == l {
@@ -140,12 +141,8 @@ func (b *inbox) noteAsked(l *link, page *wire.MessagesPage) {
 }
 
 // pushingLink returns the current link if it pushes messages to this inbox, else nil.
-func (b *inbox) pushingLink() *link {
-	s := b.client.session
-	if s == nil {
-		return nil
-	}
-	l, epoch := s.currentLink(), b.lease.Epoch()
+func (b *inbox) pushingLink() *transport.Link {
+	l, epoch := b.client.transport.CurrentLink(), b.lease.Epoch()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if l != nil && epoch != 0 && b.lease.pushedBy.Load() == l {
@@ -165,7 +162,7 @@ func (b *inbox) awaitPushes(ctx context.Context, after uint64) (*wire.MessagesPa
 	if l == nil {
 		return nil, nil
 	}
-	defer b.client.monitorForFailover(l.endpoint)()
+	defer b.client.transport.MonitorForFailover(l.Endpoint)()
 	timer := time.NewTimer(b.pushWait())
 	defer timer.Stop()
 	for b.pushingLink() == l {
@@ -179,7 +176,7 @@ func (b *inbox) awaitPushes(ctx context.Context, after uint64) (*wire.MessagesPa
 		select {
 		case <-b.pushReady:
 		case <-timer.C:
-			if !l.receiving.Load() {
+			if !l.Receiving.Load() {
 				b.noteQuiet()
 				return nil, nil
 			}

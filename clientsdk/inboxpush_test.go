@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
@@ -217,9 +219,9 @@ func TestInboxUnderFaults(t *testing.T) {
 func TestPushesOfAnotherLinkOrEpochBeginAnew(t *testing.T) {
 	l := &Lease{hold: heldLease{epoch: 7}}
 	b := &inbox{lease: l, pushReady: make(chan struct{}, 1), config: InboxConfig{Batch: 10}}
-	first, second := new(link), new(link)
+	first, second := new(transport.Link), new(transport.Link)
 	for i, step := range []struct {
-		link   *link
+		link   *transport.Link
 		epoch  uint64
 		behind bool
 		queued int
@@ -227,8 +229,8 @@ func TestPushesOfAnotherLinkOrEpochBeginAnew(t *testing.T) {
 		if !step.behind && step.queued == 1 {
 			b.takePushes(uint64(i))
 		}
-		l.applyGrant(&wire.Grant{Epoch: step.epoch}, instant{})
-		b.queuePushed(step.link, wire.Message{Offset: uint64(i + 1)}, readTime{})
+		l.applyGrant(&wire.Grant{Epoch: step.epoch}, bootclock.Instant{})
+		b.queuePushed(step.link, wire.Message{Offset: uint64(i + 1)}, transport.ReadTime{})
 		if b.pushes.behind != step.behind || len(b.pushes.queue) != step.queued {
 			t.Errorf("step %d: behind %v, %d queued", i, b.pushes.behind, len(b.pushes.queue))
 		}

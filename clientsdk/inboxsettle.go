@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
@@ -231,7 +232,7 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 		}
 		revision, err := settle(ctx, epoch, some)
 		asked = RetryAfter(err)
-		b.client.reportRefusal("ack", err)
+		b.client.transport.ReportRefusal("ack", err)
 		switch {
 		case err == nil:
 			return revision, nil
@@ -239,8 +240,8 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 			return 0, nil // the messages have ended, and the cluster has forgotten them
 		case lostBy(err, b.id, epoch) != nil:
 			refused = epoch
-		case b.client.awaitsToken(err):
-		case isDefinite(err) && CodeOf(err) != "": // an error without a code may come from a proxy
+		case b.client.transport.AwaitsToken(err):
+		case sdkErrors.IsDefinite(err) && CodeOf(err) != "": // an error without a code may come from a proxy
 			if refusals++; refusals == refusalTries {
 				return 0, err
 			}
@@ -259,9 +260,9 @@ func (b *inbox) ackMessages(ctx context.Context, epoch uint64, some []handledMes
 	for _, v := range some {
 		ack.IDs = append(ack.IDs, v.message.ID)
 	}
-	k := call{method: http.MethodPost, path: mailboxPath(b.id) + "/ack", repeat: true, about: b.id}
+	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(b.id) + "/ack", Repeat: true, About: b.id}
 	if epoch != 0 {
-		k.op = wire.OpAck
+		k.Op = wire.OpAck
 	}
 	acked, err := callJSON[wire.Acked](ctx, b.client, k, ack)
 	if err != nil {

@@ -9,15 +9,18 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // keeper keeps one lease alive. Only one goroutine registers and renews the lease, and only
 // that goroutine uses the fields, so they need no lock. Others send to the channels.
 type keeper struct {
-	*retrier // with its own rotation, because a failure here need not concern other leases
+	*transport.Retrier // with its own rotation, because a failure here need not concern other leases
 
+	client      *Client
 	lease       *Lease
 	gate        *healthGate
 	pace        pace
@@ -46,7 +49,8 @@ type keeper struct {
 
 func newKeeper(l *Lease) *keeper {
 	k := &keeper{
-		retrier:     newRetrier(l.client, l.endpoints),
+		Retrier:     l.client.transport.NewRetrier(l.endpoints),
+		client:      l.client,
 		lease:       l,
 		gate:        &healthGate{client: l.client, check: l.reg.Health},
 		pace:        pace{ttl: l.reg.expectedTTL()},
@@ -55,7 +59,7 @@ func newKeeper(l *Lease) *keeper {
 		lost:        make(chan *LostError, 1),
 		newLink:     make(chan struct{}, 1),
 	}
-	k.onTry, k.leavesOnClose = k.recordRoundTrip, l.reg.LeaveOnClose != 0
+	k.OnTry, k.leavesOnClose = k.recordRoundTrip, l.reg.LeaveOnClose != 0
 	return k
 }
 
@@ -88,21 +92,21 @@ func (k *keeper) keepLease(ctx context.Context) {
 // giveBackUnanswered gives back a grant that the cluster may have made although its answer
 // is missing. It does nothing after Leave, which does that itself.
 func (k *keeper) giveBackUnanswered(err error) {
-	if k.request == nil || k.request.unsettled.Load() == 0 {
+	if k.request == nil || k.request.Unsettled.Load() == 0 {
 		return
 	}
 	if h := k.lease.unreleased(); !errors.Is(err, ErrLeft) && h.request != nil {
 		h.epoch = 0 // do not give back a known epoch: it runs out after T
 		k.client.keepGivingBack(h)
 	}
-	k.request.running.Wait()
+	k.request.Running.Wait()
 }
 
 // recordLoss reports that the cluster has ended the lease. If the lease is to be registered
 // again, it waits until that may begin, and returns nil.
 func (k *keeper) recordLoss(ctx context.Context, gone *LostError) error {
 	reg := k.lease.currentRegistration()
-	gone.lapsed = gone.Cause == Left && k.client.tickets != nil
+	gone.lapsed = gone.Cause == Left && k.client.config.Ticket != nil
 	gone.Final = reg.SingleEpoch || reg.Key != "" || !gone.mayReclaim() && !reg.Reclaim || gone.Certificate != nil && gone.Certificate.WithParent
 	k.lease.markEnded(gone)
 	k.watchEpochEnd(0)
@@ -121,16 +125,16 @@ func (k *keeper) recordLoss(ctx context.Context, gone *LostError) error {
 // taken. Each such loss makes the wait longer. It starts from T again if this process has
 // held the id for more than 32 T.
 func (k *keeper) standByForID(ctx context.Context) error {
-	if h := k.lease.currentHold(); h.epoch != 0 && k.client.clock.since(h.granted) > 32*k.pace.ttl {
+	if h := k.lease.currentHold(); h.epoch != 0 && k.client.clock.Since(h.granted) > 32*k.pace.ttl {
 		k.losses = 0
 	}
 	k.losses++
 	k.onlyIfFree = true
-	var waiting *operation
+	var waiting *transport.Operation
 	if k.request != nil {
-		waiting = &k.request.operation
+		waiting = &k.request.Operation
 	}
-	return k.wait(ctx, waiting, k.pace.standByPause(k.losses))
+	return k.Wait(ctx, waiting, k.pace.standByPause(k.losses))
 }
 
 // unhealthyRetry is how often an application that is not healthy is checked. The checks are
@@ -160,7 +164,7 @@ func (k *keeper) awaitHealthy(ctx context.Context) error {
 			k.client.log.Warn("the lease is not registered yet, because the health check fails", "id", k.lease.ID(), "error", err)
 		}
 		rest := min(k.pace.pauseAfterFailure(k.lease.Valid(), time.Since(began)), unhealthyRetry.pauseBefore(n))
-		if err := k.wait(ctx, nil, k.beforeStop(rest)); err != nil {
+		if err := k.Wait(ctx, nil, k.beforeStop(rest)); err != nil {
 			return err
 		}
 	}
@@ -222,7 +226,7 @@ func (k *keeper) finish(err error) {
 
 // recordRoundTrip adds one try to the statistics of the lease.
 func (k *keeper) recordRoundTrip(rtt time.Duration, err error) {
-	if q, changed := k.lease.meter.addAndGrade(rtt, isFailure(err)); changed {
+	if q, changed := k.lease.meter.addAndGrade(rtt, transport.IsFailure(err)); changed {
 		queueCallback(k.lease.callbacks, "OnQuality", k.lease.currentRegistration().OnQuality, q)
 	}
 }
@@ -230,7 +234,7 @@ func (k *keeper) recordRoundTrip(rtt time.Duration, err error) {
 // grantRequest is the request for one new epoch. All its tries carry the same key. So if an
 // answer was lost, the next try is answered with the same grant, and not with a second one.
 type grantRequest struct {
-	operation
+	transport.Operation
 
 	key   string
 	tried bool // at least one try was made
@@ -243,18 +247,18 @@ func (k *keeper) acquireLease(ctx context.Context) error {
 	k.newRequest()
 	var asked time.Duration // the pause that a node has asked for
 	for n := 0; ; n++ {
-		if err := k.wait(ctx, &k.request.operation, max(k.pace.registerPause(n), asked)); err != nil {
+		if err := k.Wait(ctx, &k.request.Operation, max(k.pace.registerPause(n), asked)); err != nil {
 			return err
 		}
-		if k.request.answered {
+		if k.request.Answered {
 			break
 		}
 		if err := k.awaitHealthy(ctx); err != nil {
 			return err
 		}
 		k.leaveDisconnected()
-		endpoint := k.client.nextEndpoint(k.endpoints)
-		token := k.client.credentials.token.Load()
+		endpoint := k.client.nextEndpoint(k.Endpoints)
+		token := k.client.transport.Credentials.Last()
 		err := k.tryAcquire(ctx, k.request)
 		if err == nil {
 			break
@@ -265,11 +269,11 @@ func (k *keeper) acquireLease(ctx context.Context) error {
 			}
 			return context.Cause(ctx)
 		}
-		if errors.Is(err, errBacklog) {
+		if errors.Is(err, transport.ErrBacklog) {
 			asked = time.Until(k.lease.lock.deadline) + time.Minute // the caller ends the lease at its deadline
 			continue
 		}
-		if asked = RetryAfter(err); k.client.credentials.wasReplaced(token, err) {
+		if asked = RetryAfter(err); k.client.transport.Credentials.WasReplaced(token, err) {
 			continue
 		}
 		again, err := k.handleRefusal(ctx, err)
@@ -310,7 +314,7 @@ func (k *keeper) reportDelay() {
 // request may still take effect, it keeps that request and its key: if that grant was made,
 // the key returns it. With another key, that grant would look like one of another process.
 func (k *keeper) newRequest() {
-	if k.request == nil || !k.request.answered && k.request.unsettled.Load() == 0 {
+	if k.request == nil || !k.request.Answered && k.request.Unsettled.Load() == 0 {
 		k.request = &grantRequest{key: cmp.Or(k.lease.currentRegistration().Key, rand.Text())}
 		k.lease.setRequest(k.request)
 	}
@@ -325,40 +329,40 @@ func (k *keeper) dropRequest() {
 // tryAcquire makes one try of a registration.
 func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	reg := k.lease.currentRegistration()
-	reg.Address = k.client.orOwnAddress(ctx, reg.Address, reg.Port, k.endpoints)
+	reg.Address = k.client.orOwnAddress(ctx, reg.Address, reg.Port, k.Endpoints)
 	if reg.ChooseAddress != nil && reg.Address != "" {
 		reg.Address = reg.ChooseAddress(ctx, reg.Address)
 	}
 	id := k.lease.ID()
 	c := grantCall(id, GrantOptions{Key: in.key, Exclusive: reg.Exclusive || k.onlyIfFree})
-	c.direct, in.tried = in.tried, true
-	c.limit = k.client.config.RequestTimeout
-	c.patience = min(k.pace.registerTry(), c.limit)
+	c.Direct, in.tried = in.tried, true
+	c.Limit = k.client.config.RequestTimeout
+	c.Patience = min(k.pace.registerTry(), c.Limit)
 	body, lock := reg.toWire(), &k.lease.lock
 	body.Lock, body.LockLimit, body.LockTry = lock.key, lock.limit, lock.try
-	body.Continues, c.useBy = k.continues, lock.deadline
+	body.Continues, c.UseBy = k.continues, lock.deadline
 	if k.lease.currentHold().epoch == 0 {
 		body.Choice = k.lease.choice.toWire(k.client.clock)
 	}
-	if err := c.setBody(body); err != nil {
+	if err := c.SetBody(body); err != nil {
 		return err
 	}
 	var grant wire.Grant
-	c.check = func() bool { return grant.Epoch != 0 && grant.TTLMS > 0 }
-	var sent *instant // when this try left its queue, if no other can have made the grant
-	granted := func(r reply) error {
-		k.lease.pushedBy.Store(r.link)
-		if in.unsettled.Load() == 1 {
-			sent = &r.sent
+	c.Check = func() bool { return grant.Epoch != 0 && grant.TTLMS > 0 }
+	var sent *bootclock.Instant // when this try left its queue, if no other can have made the grant
+	granted := func(r transport.Reply) error {
+		k.lease.pushedBy.Store(r.Link)
+		if in.Unsettled.Load() == 1 {
+			sent = &r.Sent
 		}
 		return nil
 	}
-	_, err := k.tryOnce(ctx, k.grantCtx, &in.operation, c, &grant, granted, func() {
+	_, err := k.TryOnce(ctx, k.grantCtx, &in.Operation, c, &grant, granted, func() {
 		if reg.Port != 0 && reg.Address == "" {
 			k.client.log.Warn("the lease has a port but no address, because the address of this machine is not known", "id", grant.ID)
 		}
 		if k.request == in {
-			k.takeGrant(&grant, *cmp.Or(sent, &in.sent))
+			k.takeGrant(&grant, *cmp.Or(sent, &in.Sent))
 		}
 	})
 	return err
@@ -367,18 +371,18 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 // takeGrant begins a new epoch. T counts from sent, the first try of the request that
 // may have taken effect. If that was long ago, the next heartbeat is
 // sent at once, and the state becomes Connected only when that is acknowledged.
-func (k *keeper) takeGrant(g *wire.Grant, sent instant) {
+func (k *keeper) takeGrant(g *wire.Grant, sent bootclock.Instant) {
 	if k.lease.currentRegistration().Key != "" { // an earlier process may have got the grant
-		sent = sent.add(-time.Duration(g.TTLMS-g.ExpiresInMS) * time.Millisecond)
+		sent = sent.Add(-time.Duration(g.TTLMS-g.ExpiresInMS) * time.Millisecond)
 	}
-	k.lease.setDenial(tokenDenial{})
+	k.lease.setDenial(transport.TokenDenial{})
 	k.lease.applyGrant(g, sent)
 	k.watchEpochEnd(g.Epoch)
 	k.pace.ttl = k.lease.TTL()
 	k.continues, k.seq, k.rtt = g.Epoch, g.Seq, 0
 	k.onlyIfFree = false
 	k.drain = k.lease.wasDrained()
-	if k.client.clock.since(sent) < k.pace.ttl/3 {
+	if k.client.clock.Since(sent) < k.pace.ttl/3 {
 		k.setConnected()
 	}
 }
@@ -402,14 +406,14 @@ func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ er
 		k.dropRequest()
 		return false, gone
 	case IsTaken(err) && k.onlyIfFree:
-		return true, k.wait(ctx, &k.request.operation, k.pace.standByPause(1))
+		return true, k.Wait(ctx, &k.request.Operation, k.pace.standByPause(1))
 	case IsTaken(err) && k.wasGranted:
 		return false, k.lossToHolder(err)
-	case !k.wasGranted && isDefinite(err):
+	case !k.wasGranted && sdkErrors.IsDefinite(err):
 		return false, err
 	}
 	if k.wasGranted { // else reportDelay logs it
-		k.client.reportRefusal("register", err)
+		k.client.transport.ReportRefusal("register", err)
 	}
 	status := k.lease.Status()
 	if k.lease.lock.name != "" && IsUnreachable(err) && IsNoLeader(status.Err) {
@@ -427,16 +431,6 @@ func (k *keeper) lossToHolder(err error) error {
 		gone.CurrentEpoch = p.Holder.Epoch
 	}
 	return gone
-}
-
-// isDefinite reports whether trying again cannot help, not even at another endpoint: the
-// request itself was refused, the certificate is not trusted, or the answer does not come
-// from a rollcall node.
-func isDefinite(err error) bool {
-	if p, ok := errors.AsType[*wire.Problem](err); ok {
-		return p.Status/100 == 4 && !p.Retryable
-	}
-	return !IsRetryable(err)
 }
 
 // callbackBuffer is how many calls may wait for a slow callback.

@@ -304,7 +304,7 @@ func TestDrainSurvivesANewGrantOverASlowLine(t *testing.T) {
 func TestPanicsInCallbacksAreContained(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		log := new(syncBuffer)
-		b.client.log = slog.New(slog.NewTextHandler(log, nil))
+		b.logTo(slog.New(slog.NewTextHandler(log, nil)))
 		called := new(journal[string])
 		l := b.register(t, func(r *Registration) {
 			r.OnState = func(s Status) { called.add("state"); panic("in OnState") }

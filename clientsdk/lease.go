@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -58,7 +60,7 @@ const statusBuffer = 16
 // Lease is a lease that the client keeps alive. It is safe for concurrent use.
 type Lease struct {
 	client    *Client
-	endpoints *rotation               // of the keeper
+	endpoints *transport.Rotation     // of the keeper
 	choice    pendingChoice           // Registration.OwnerStatus; never modified
 	lock      lockRequest             // for which lock the lease contends, if any
 	ctx       context.Context         // ends with the keeper, for the same reason
@@ -74,7 +76,7 @@ type Lease struct {
 
 	// pushedBy is the last link that carried the grant or a heartbeat of this epoch, so that its node
 	// pushes the lease's messages. It is nil if there is none.
-	pushedBy atomic.Pointer[link]
+	pushedBy atomic.Pointer[transport.Link]
 
 	givingBack   atomic.Bool // the lease was queued for its release in the background
 	panicAtStart string      // see panicSince
@@ -86,9 +88,9 @@ type Lease struct {
 	changed notify.Signal // broadcast when hold changes
 	request *grantRequest // the registration that has no answer yet; nil if there is none
 	status  Status
-	err     error       // why the keeper has ended
-	failure *string     // the reason of LeaveFailed; nil before
-	denial  tokenDenial // of a heartbeat since the last grant or renewal
+	err     error                 // why the keeper has ended
+	failure *string               // the reason of LeaveFailed; nil before
+	denial  transport.TokenDenial // of a heartbeat since the last grant or renewal
 }
 
 // heldLease is the current grant, with the data of the last acknowledged heartbeat.
@@ -96,8 +98,8 @@ type heldLease struct {
 	id        string
 	epoch     uint64
 	ttl       time.Duration
-	base      instant // when the last acknowledged request was sent: T counts from here
-	granted   instant
+	base      bootclock.Instant // when the last acknowledged request was sent: T counts from here
+	granted   bootclock.Instant
 	revision  uint64
 	pending   int
 	lockState string     // as the grant reported it
@@ -147,7 +149,7 @@ func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) 
 	reg.Address, reg.Port = splitAddress(reg.Address, reg.Port)
 	l := &Lease{
 		client:    c,
-		endpoints: newRotation(c.endpoints.list),
+		endpoints: c.transport.NewRotation(),
 		lock:      lock,
 		choice:    c.newChoice(wire.StatusChoice{Status: reg.OwnerStatus}),
 		ctx:       ctx,
@@ -220,11 +222,11 @@ func (h *heldLease) liveEpoch() uint64 {
 }
 
 // remaining returns how much of T is left, or 0 if no epoch is held.
-func (h *heldLease) remaining(c clock) time.Duration {
+func (h *heldLease) remaining(c bootclock.Clock) time.Duration {
 	if h.liveEpoch() == 0 {
 		return 0
 	}
-	return max(h.ttl-c.since(h.base), 0)
+	return max(h.ttl-c.Since(h.base), 0)
 }
 
 // ID returns the id of the lease. If the cluster makes the id, it is "" until the first
@@ -270,7 +272,7 @@ func (l *Lease) Deadline() time.Time {
 	if l.hold.liveEpoch() == 0 {
 		return time.Time{}
 	}
-	left := l.hold.ttl - l.client.clock.since(l.hold.base)
+	left := l.hold.ttl - l.client.clock.Since(l.hold.base)
 	return time.Now().Round(0).Add(left)
 }
 
@@ -286,7 +288,7 @@ func (l *Lease) Revision() uint64 { return l.currentHold().revision }
 func (l *Lease) Pending() int { return l.currentHold().pending }
 
 // applyGrant stores a new grant. T counts from base, which is not later than the grant.
-func (l *Lease) applyGrant(g *wire.Grant, base instant) {
+func (l *Lease) applyGrant(g *wire.Grant, base bootclock.Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.hold = heldLease{
@@ -308,10 +310,10 @@ func (l *Lease) setRequest(in *grantRequest) {
 // applyRenewal stores a renewal. T counts from base, which is not later than the renewal.
 // It ignores an answer that arrives late, after that of a newer heartbeat or after the end
 // of the epoch.
-func (l *Lease) applyRenewal(r *wire.Renewed, base instant) {
+func (l *Lease) applyRenewal(r *wire.Renewed, base bootclock.Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if r.Epoch != l.hold.epoch || base.at.Before(l.hold.base.at) {
+	if r.Epoch != l.hold.epoch || base.At.Before(l.hold.base.At) {
 		return
 	}
 	l.hold.base = base
@@ -366,10 +368,10 @@ func (h *heldLease) takenByOther() *LostError {
 
 // quietFor reports whether the lease is connected, and more than T/parts has passed since
 // its last acknowledged heartbeat was sent.
-func (l *Lease) quietFor(c clock, parts time.Duration) bool {
+func (l *Lease) quietFor(c bootclock.Clock, parts time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.status.State == Connected && l.hold.liveEpoch() != 0 && c.since(l.hold.base) > l.hold.ttl/parts
+	return l.status.State == Connected && l.hold.liveEpoch() != 0 && c.Since(l.hold.base) > l.hold.ttl/parts
 }
 
 // currentHold returns a copy of the held lease.

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 )
 
 func TestValidEndsExactlyAtTheDeadline(t *testing.T) {
@@ -200,29 +201,29 @@ func TestALeaseOutlivesASleepAndASilentNode(t *testing.T) {
 func TestClockTakesTheGreater(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		boot := time.Duration(0)
-		c := clock{boot: func() time.Duration { return boot }}
-		then := c.now()
+		c := bootclock.Clock{Boot: func() time.Duration { return boot }}
+		then := c.Now()
 		pass(time.Minute)
-		if got := c.since(then); got != time.Minute {
+		if got := c.Since(then); got != time.Minute {
 			t.Errorf("boot clock unknown: %v, want the minute of package time", got)
 		}
 		boot = time.Hour
-		if got := c.since(then); got != time.Hour {
+		if got := c.Since(then); got != time.Hour {
 			t.Errorf("after a suspend: %v, want an hour", got)
 		}
 	})
 }
 
 func TestBootClockRunsOnlyInRealTime(t *testing.T) {
-	c := newClock()
-	before := c.boot()
+	c := bootclock.New()
+	before := c.Boot()
 	time.Sleep(20 * time.Millisecond)
-	if after := c.boot(); before < 0 || after <= before {
+	if after := c.Boot(); before < 0 || after <= before {
 		t.Errorf("boot clock ran from %v to %v", before, after)
 	}
 	synctest.Test(t, func(t *testing.T) {
-		c := newClock()
-		if got := c.since(c.now()); got != 0 {
+		c := bootclock.New()
+		if got := c.Since(c.Now()); got != 0 {
 			t.Errorf("%v passed in a bubble whose time stood still", got)
 		}
 	})

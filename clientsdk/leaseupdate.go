@@ -38,7 +38,7 @@ func (l *Lease) withOwnAddress(ctx context.Context, patch wire.Patch) wire.Patch
 	if patch.Port == nil || address != "" {
 		return patch
 	}
-	if own := l.client.orOwnAddress(ctx, "", *patch.Port, l.client.endpoints); own != "" {
+	if own := l.client.orOwnAddress(ctx, "", *patch.Port, l.client.transport.Endpoints); own != "" {
 		patch.Address = &own
 	}
 	return patch

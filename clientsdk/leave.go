@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // closeGrace is how long Close waits for leases that are still being given back.
@@ -66,10 +67,10 @@ type unreleased struct {
 	id        string
 	epoch     uint64
 	ttl       time.Duration
-	request   *grantRequest // the registration without an answer; nil if there is none
-	endpoints *rotation     // begins at the node that last answered the holder; nil for the client's
-	failure   *string       // the reason, if the holder has failed
-	denial    tokenDenial   // see Lease.denial
+	request   *grantRequest         // the registration without an answer; nil if there is none
+	endpoints *transport.Rotation   // begins at the node that last answered the holder; nil for the client's
+	failure   *string               // the reason, if the holder has failed
+	denial    transport.TokenDenial // see Lease.denial
 	isLock    bool
 	once      bool // see call.once
 }
@@ -79,7 +80,7 @@ func (l *Lease) unreleased() unreleased {
 	defer l.mu.Unlock()
 	h := unreleased{id: l.hold.id, epoch: l.hold.epoch, ttl: max(l.hold.ttl, l.reg.expectedTTL()), endpoints: l.endpoints, failure: l.failure}
 	h.isLock, h.denial = l.lock.name != "", l.denial
-	if l.request != nil && l.request.unsettled.Load() > 0 {
+	if l.request != nil && l.request.Unsettled.Load() > 0 {
 		h.request = l.request
 	}
 	return h
@@ -102,11 +103,11 @@ func (c *Client) giveBack(ctx context.Context, h unreleased) (*wire.Certificate,
 		return nil, nil
 	}
 	k := releaseCall(h.id, h.epoch)
-	k.afterClose, k.endpoints, k.once = true, h.endpoints, h.once
+	k.AfterClose, k.Endpoints, k.Once = true, h.endpoints, h.once
 	certificate, err := c.release(ctx, k, h.epoch, h.failure)
 	// If the report is refused, a lock is released without it, so that its waiters need not wait for the
 	// TTL. Any other lease is left to expire, which records its death.
-	if h.isLock && h.failure != nil && err != nil && !IsRetryable(err) && !isTokenVoid(err) && lostBy(err, h.id, h.epoch) == nil && ctx.Err() == nil {
+	if h.isLock && h.failure != nil && err != nil && !IsRetryable(err) && !transport.IsTokenVoid(err) && lostBy(err, h.id, h.epoch) == nil && ctx.Err() == nil {
 		c.log.Warn("the report of a failure was refused, so the lock is released without it", "id", h.id, "error", err)
 		certificate, err = c.release(ctx, k, h.epoch, nil)
 	}
@@ -123,11 +124,11 @@ func (c *Client) giveBack(ctx context.Context, h unreleased) (*wire.Certificate,
 // try is running any more, and asks again.
 func (c *Client) findGrant(ctx context.Context, h unreleased) (*wire.Grant, error) {
 	// The request below can make the grant, which must be given back even if all earlier tries are refused.
-	h.request.unsettled.Add(1)
+	h.request.Unsettled.Add(1)
 
 	ask := func() (*wire.Grant, error) {
 		k := grantCall(h.id, GrantOptions{Key: h.request.key, Exclusive: true})
-		k.afterClose, k.once = true, h.once
+		k.AfterClose, k.Once = true, h.once
 		// A grant that this request makes must last until its release, also on a cluster that is
 		// busy after an outage. If the release fails, it should end soon.
 		grant, err := callJSON[wire.Grant](ctx, c, k, wire.Registration{TTLMS: min(h.ttl, wire.DefaultTTL).Milliseconds()})
@@ -142,7 +143,7 @@ func (c *Client) findGrant(ctx context.Context, h unreleased) (*wire.Grant, erro
 	}
 	ended := make(chan struct{})
 	wait := func() { // it ends, because each try has a time limit
-		h.request.running.Wait()
+		h.request.Running.Wait()
 		close(ended)
 	}
 	if !c.spawn(wait) {

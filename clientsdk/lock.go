@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 )
 
@@ -119,7 +120,7 @@ type Lock struct {
 	name     string
 	epoch    uint64
 	margin   time.Duration
-	acquired instant
+	acquired bootclock.Instant
 
 	ctx      context.Context
 	stop     context.CancelCauseFunc
@@ -131,13 +132,13 @@ type Lock struct {
 
 type lockLoss struct {
 	err error
-	at  instant
+	at  bootclock.Instant
 }
 
 // newLock returns the lock that a lease holds. Its context derives from parent.
 func newLock(parent context.Context, lease *Lease) *Lock {
 	l := &Lock{lease: lease, name: lease.lock.name, epoch: lease.currentHold().epoch, margin: lease.lock.stopMargin(lease.TTL())}
-	l.acquired = lease.client.clock.now()
+	l.acquired = lease.client.clock.Now()
 	l.ctx, l.stop = context.WithCancelCause(parent)
 	if !lease.client.spawn(l.guard) {
 		_ = l.lose(ErrClosed)
@@ -223,7 +224,7 @@ func (l *Lock) finishWork(ctx context.Context) bool {
 
 // awaitMinHold returns false if ctx ends before the lease may be released.
 func (l *Lock) awaitMinHold(ctx context.Context) bool {
-	left := l.lease.lock.minHold - time.Since(l.acquired.at)
+	left := l.lease.lock.minHold - time.Since(l.acquired.At)
 	if left <= 0 || l.loss.Load() != nil {
 		return true
 	}
@@ -298,7 +299,7 @@ func (l *Lock) check() (time.Duration, error) {
 	h, clock := l.lease.currentHold(), l.lease.client.clock
 	left := h.remaining(clock) - l.margin
 	if limit := l.lease.lock.maxHold; limit > 0 && left > 0 {
-		if left = min(left, limit-clock.since(l.acquired)); left <= 0 {
+		if left = min(left, limit-clock.Since(l.acquired)); left <= 0 {
 			return 0, l.lose(fmt.Errorf("%w (%v)", ErrMaxHold, limit))
 		}
 	}
@@ -327,7 +328,7 @@ func (l *Lock) lose(why error) error {
 		if errors.Is(why, ErrMaxHold) || errors.As(why, new(*UnwellError)) {
 			l.lease.noteFailure(why.Error())
 		}
-		l.loss.Store(&lockLoss{err, c.clock.now()})
+		l.loss.Store(&lockLoss{err, c.clock.Now()})
 		if l.lease.lock.expectsHangs() {
 			l.lease.cancel(err)
 		} else if !l.lease.lock.scoped && l.lease.ctx.Err() == nil {

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
@@ -20,13 +21,13 @@ const (
 // turnPolls limits the long polls of a client's waiters, because each takes a connection. Only a few
 // connect at a time, so that their TLS handshakes leave CPU for renewals. A nil turnPolls limits nothing.
 type turnPolls struct {
-	open       semaphore
-	connecting semaphore
+	open       transport.Semaphore
+	connecting transport.Semaphore
 	queued     atomic.Int64 // waiters that are in acquire
 }
 
 func newTurnPolls() *turnPolls {
-	return &turnPolls{open: make(semaphore, maxTurnPolls), connecting: make(semaphore, firstWindow)}
+	return &turnPolls{open: make(transport.Semaphore, maxTurnPolls), connecting: make(transport.Semaphore, transport.FirstWindow)}
 }
 
 // acquire returns the context for a waiter's long polls, and a function to call after the last one. It
@@ -42,17 +43,17 @@ func (p *turnPolls) acquire(ctx context.Context, maxPause time.Duration) (_ cont
 	paused, cancel := context.WithTimeout(ctx, backoff.Jitter(min(pause, maxPause), 10))
 	defer cancel()
 
-	if !p.open.acquire(paused) {
+	if !p.open.Acquire(paused) {
 		return ctx, nil
 	}
-	if !p.connecting.acquire(paused) {
-		p.open.release()
+	if !p.connecting.Acquire(paused) {
+		p.open.Release()
 		return ctx, nil
 	}
 
-	connected := sync.OnceFunc(p.connecting.release)
-	return context.WithValue(ctx, onConnKey{}, connected), func() {
+	connected := sync.OnceFunc(p.connecting.Release)
+	return transport.WithOnConn(ctx, connected), func() {
 		connected()
-		p.open.release()
+		p.open.Release()
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
@@ -91,7 +92,7 @@ func (c *Client) untilSelfBlocked(ctx context.Context, r *lockRequest) (context.
 		return ctx, func() {}
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	left := lost.margin - c.clock.since(lost.loss.Load().at)
+	left := lost.margin - c.clock.Since(lost.loss.Load().at)
 	if left <= 0 {
 		cancel(ErrLockNotReleased)
 	}
@@ -139,8 +140,8 @@ func (w *lockWaiter) backlog() error {
 	w.lease.mu.Lock()
 	defer w.lease.mu.Unlock()
 
-	if r := w.lease.request; r != nil && r.place.Load().isHeldBack() {
-		return errBacklog
+	if r := w.lease.request; r != nil && r.Place.Load().IsHeldBack() {
+		return transport.ErrBacklog
 	}
 	return nil
 }
@@ -170,21 +171,21 @@ func (w *lockWaiter) awaitTurn(ctx context.Context) error {
 // and with short requests until then.
 func (w *lockWaiter) pollTurn(ctx context.Context, h heldLease) error {
 	c, wait := w.lease.client, min(h.ttl/2, maxTurnWait)
-	k := call{
-		method: http.MethodGet, path: leasePath(h.id) + "/lock", repeat: true, limit: min(c.config.RequestTimeout, turnOverhead),
-		query: url.Values{
-			"epoch":       {strconv.FormatUint(h.epoch, 10)},
-			paramMaxStale: {strconv.FormatInt(maxTurnStaleness.Milliseconds(), 10)},
+	k := transport.Call{
+		Method: http.MethodGet, Path: leasePath(h.id) + "/lock", Repeat: true, Limit: min(c.config.RequestTimeout, turnOverhead),
+		Query: url.Values{
+			"epoch":                 {strconv.FormatUint(h.epoch, 10)},
+			transport.ParamMaxStale: {strconv.FormatInt(maxTurnStaleness.Milliseconds(), 10)},
 		},
-		endpoints: w.lease.endpoints,
+		Endpoints: w.lease.endpoints,
 	}
 
 	for state, failures := h.lockState, 0; state != wire.LockHeld; {
-		if !k.mayWait() {
+		if !k.MayWait() {
 			if polling, release := c.turnPolls.acquire(ctx, wait); release != nil {
 				defer release() //nolint:gocritic // it happens once
-				ctx, k.limit = polling, k.limit+wait
-				k.query.Set(paramWait, strconv.FormatInt(wait.Milliseconds(), 10))
+				ctx, k.Limit = polling, k.Limit+wait
+				k.Query.Set(transport.ParamWait, strconv.FormatInt(wait.Milliseconds(), 10))
 			}
 		}
 
@@ -196,7 +197,7 @@ func (w *lockWaiter) pollTurn(ctx context.Context, h heldLease) error {
 			state, failures, w.failure = turn.LockState, 0, nil
 		case gone != nil:
 			return gone
-		case isDefinite(err) && !c.awaitsToken(err):
+		case sdkErrors.IsDefinite(err) && !c.transport.AwaitsToken(err):
 			return err
 		default:
 			w.failure, failures = err, failures+1

@@ -8,6 +8,7 @@ import (
 	"strconv"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
@@ -42,7 +43,7 @@ func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Loc
 		for failures := 0; ; {
 			lock, err := c.readLock(ctx, name, query, []ReadOption{AtLeast(from.Revision), From(&from)})
 			if err != nil {
-				if ctx.Err() != nil || isDefinite(err) && !(query.Has(paramWait) && c.awaitsToken(err)) {
+				if ctx.Err() != nil || sdkErrors.IsDefinite(err) && !(query.Has(transport.ParamWait) && c.transport.AwaitsToken(err)) {
 					yield(nil, cmp.Or(context.Cause(ctx), err))
 					return
 				}
@@ -58,7 +59,7 @@ func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Loc
 			}
 			failures = 0
 			query.Set("version", version)
-			query.Set(paramWait, strconv.FormatInt(wire.DefaultWait.Milliseconds(), 10))
+			query.Set(transport.ParamWait, strconv.FormatInt(wire.DefaultWait.Milliseconds(), 10))
 		}
 	}
 }

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // Message is a message to send. It has either a Body or Binary, of at most 64 KiB.
@@ -39,13 +41,13 @@ var ErrMessageExpired = errors.New("the message expired before it could be sent"
 // remakeBody returns the function that makes the body for a further try. The body has only
 // the rest of the TTL, so the TTL does not begin again with each try. remakeBody returns
 // nil if the message has no TTL.
-func (m *Message) remakeBody(body wire.NewMessage, c clock) func() ([]byte, error) {
+func (m *Message) remakeBody(body wire.NewMessage, c bootclock.Clock) func() ([]byte, error) {
 	if m.TTL <= 0 {
 		return nil
 	}
-	ttl, began := m.TTL, c.now()
+	ttl, began := m.TTL, c.Now()
 	return func() ([]byte, error) {
-		left := ttl - c.since(began)
+		left := ttl - c.Since(began)
 		if left <= 0 {
 			return nil, ErrMessageExpired
 		}
@@ -138,41 +140,38 @@ func mailboxPath(id string) string { return wire.PathMailboxes + "/" + url.PathE
 // lost is not stored twice, and Sent.Duplicate is true. If Send fails, the message may
 // still have arrived. Send it again with the same Message.ID, and it arrives once.
 func (c *Client) Send(ctx context.Context, to string, m Message) (*wire.Sent, error) {
-	return sendMessage[wire.Sent](ctx, c, mailboxPath(to), recipient{id: to}, m)
+	return sendMessage[wire.Sent](ctx, c, mailboxPath(to), transport.Recipient{ID: to}, m)
 }
 
 // SendToOwner puts a message into the mailbox of each device of an owner. Until a device
 // acknowledges the message, each new device of the owner gets it too. It is retried like
 // [Client.Send].
 func (c *Client) SendToOwner(ctx context.Context, owner string, m Message) (*wire.Delivered, error) {
-	return sendMessage[wire.Delivered](ctx, c, ownerPath(owner), recipient{owner: owner}, m)
+	return sendMessage[wire.Delivered](ctx, c, ownerPath(owner), transport.Recipient{Owner: owner}, m)
 }
 
 // SendToService puts a message into the mailbox of each live lease of a service, or of the
 // device whose membership that lease is. Leases that register later do not get it. It is
 // retried like [Client.Send].
 func (c *Client) SendToService(ctx context.Context, service string, m Message) (*wire.Delivered, error) {
-	return sendMessage[wire.Delivered](ctx, c, wire.PathServices+"/"+url.PathEscape(service), recipient{service: service}, m)
+	return sendMessage[wire.Delivered](ctx, c, wire.PathServices+"/"+url.PathEscape(service), transport.Recipient{Service: service}, m)
 }
 
-// recipient names the mailbox, owner or service to which a message is sent.
-type recipient struct{ id, owner, service string }
-
 // sendMessage sends a message to the recipient whose path is given.
-func sendMessage[T any](ctx context.Context, c *Client, path string, to recipient, m Message) (*T, error) {
+func sendMessage[T any](ctx context.Context, c *Client, path string, to transport.Recipient, m Message) (*T, error) {
 	if err := c.checkUsable(); err != nil {
 		return nil, err
 	}
-	if to == (recipient{}) {
+	if to == (transport.Recipient{}) {
 		return nil, errNoID
 	}
 	body, err := m.Wire()
 	if err != nil {
 		return nil, err
 	}
-	k := call{
-		method: http.MethodPost, path: path + "/messages", repeat: true, op: wire.OpSend, to: to,
-		remake: m.remakeBody(body, c.clock),
+	k := transport.Call{
+		Method: http.MethodPost, Path: path + "/messages", Repeat: true, Op: wire.OpSend, To: to,
+		Remake: m.remakeBody(body, c.clock),
 	}
 	return callJSON[T](ctx, c, k, body)
 }
@@ -190,7 +189,7 @@ func (q MessagesQuery) values() url.Values {
 		v.Set("limit", strconv.Itoa(q.Limit))
 	}
 	if q.Wait > 0 {
-		v.Set(paramWait, strconv.FormatInt(q.Wait.Milliseconds(), 10))
+		v.Set(transport.ParamWait, strconv.FormatInt(q.Wait.Milliseconds(), 10))
 	}
 	return v
 }
@@ -211,7 +210,7 @@ func (c *Client) Ack(ctx context.Context, id string, ack wire.Ack) (*wire.Acked,
 	if id == "" {
 		return nil, errNoID
 	}
-	k := call{method: http.MethodPost, path: mailboxPath(id) + "/ack", repeat: true, op: wire.OpAck, about: id}
+	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(id) + "/ack", Repeat: true, Op: wire.OpAck, About: id}
 	return callJSON[wire.Acked](ctx, c, k, ack)
 }
 
@@ -223,7 +222,7 @@ func (c *Client) Nack(ctx context.Context, id string, nack wire.Nack) (*wire.Nac
 	if id == "" {
 		return nil, errNoID
 	}
-	k := call{method: http.MethodPost, path: mailboxPath(id) + "/nack", repeat: nack.Attempt > 0, op: wire.OpNack, about: id}
+	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(id) + "/nack", Repeat: nack.Attempt > 0, Op: wire.OpNack, About: id}
 	return callJSON[wire.Nacked](ctx, c, k, nack)
 }
 
@@ -268,6 +267,6 @@ func (c *Client) Requeue(ctx context.Context, id, message string) (*wire.Sent, e
 	if id == "" || message == "" {
 		return nil, errNoID
 	}
-	k := call{method: http.MethodPost, path: mailboxPath(id) + "/dead/" + url.PathEscape(message) + "/requeue"}
+	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(id) + "/dead/" + url.PathEscape(message) + "/requeue"}
 	return callJSON[wire.Sent](ctx, c, k, nil)
 }

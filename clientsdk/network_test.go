@@ -21,6 +21,7 @@ import (
 
 	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -50,7 +51,7 @@ func TestTokenAndTypesAreSent(t *testing.T) {
 	s := serve(t, func(w http.ResponseWriter, r *http.Request) {
 		for name, want := range map[string]string{
 			"Authorization": "Bearer rc_secret", "Content-Type": wire.TypeJSON, "Accept": wire.TypeJSON,
-			headerKey: "k", headerIfNone: "*",
+			transport.HeaderKey: "k", transport.HeaderIfNone: "*",
 		} {
 			if got := r.Header.Get(name); got != want {
 				t.Errorf("%s: %q, want %q", name, got, want)
@@ -83,7 +84,7 @@ func TestConnectionsAreUsedAgain(t *testing.T) {
 		t.Cleanup(func() { _ = s.Close() })
 		c := dialReal(t, Config{Endpoints: []string{"localhost"}})
 		opened := 0
-		c.owned[0].DialContext = func(context.Context, string, string) (net.Conn, error) {
+		c.transport.Dial = func(context.Context, string, string) (net.Conn, error) {
 			opened++
 			near, far := net.Pipe()
 			way <- far
@@ -156,14 +157,14 @@ func TestCertificatesOfTheNodes(t *testing.T) {
 		t.Errorf("with the authority, and no scheme: %v", err)
 	}
 	wary := dialReal(t, Config{Endpoints: []string{s.URL}})
-	if _, err := wary.Register(t.Context(), Registration{ID: "a"}); !isUntrusted(err) {
+	if _, err := wary.Register(t.Context(), Registration{ID: "a"}); !transport.IsUntrusted(err) {
 		t.Errorf("without it, register must not try for ever: %v", err)
 	}
 }
 
 func TestRefusedConnectionHadNoEffect(t *testing.T) {
 	c := dialReal(t, Config{Endpoints: []string{nobody}, Retry: Retry{Tries: 1}})
-	if err := c.Transfer(t.Context()); !IsUnreachable(err) || !hadNoEffect(err) || !IsRetryable(err) {
+	if err := c.Transfer(t.Context()); !IsUnreachable(err) || !sdkErrors.HadNoEffect(err) || !IsRetryable(err) {
 		t.Errorf("got %v", err)
 	}
 }
@@ -180,7 +181,7 @@ func TestSessionOverTLS(t *testing.T) {
 		}
 		defer ws.Close()
 		for {
-			var h requestHeader
+			var h frameHead
 			if err := ws.ReadJSON(&h); err != nil {
 				return
 			}
@@ -204,7 +205,7 @@ func TestSessionOverTLS(t *testing.T) {
 			t.Fatalf("%+v, %v", sent, err)
 		}
 	}
-	if c.session.currentLink() == nil {
+	if c.transport.CurrentLink() == nil {
 		t.Error("there is no session")
 	}
 	if _, err := New(Config{CACert: "nowhere", Transport: http.DefaultTransport, Session: true}); !errors.Is(err, os.ErrNotExist) {
@@ -217,7 +218,7 @@ func TestRequestsThatWaitTakeNoConnectionFromOthers(t *testing.T) {
 	const most = 2
 	waiting := make(chan struct{})
 	s := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if r.URL.Path != wire.PathWatch && !r.URL.Query().Has(paramWait) && !r.URL.Query().Has(paramMinRevision) {
+		if r.URL.Path != wire.PathWatch && !r.URL.Query().Has(transport.ParamWait) && !r.URL.Query().Has(transport.ParamMinRevision) {
 			fmt.Fprint(w, `{"id":"a","epoch":7,"ttl_ms":1000}`)
 			return
 		}

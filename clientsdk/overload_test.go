@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // freeLocks is a node that grants every lock after 100 ms.
@@ -47,7 +49,7 @@ func TestAnOverloadedClientKeepsTakingLocks(t *testing.T) {
 					served.Add(1)
 				case !errors.Is(err, context.DeadlineExceeded) || ctx.Err() == nil:
 					t.Errorf("the call ended with %v, and its context with %v", err, ctx.Err())
-				case errors.Is(err, errBacklog):
+				case errors.Is(err, transport.ErrBacklog):
 					heldBack.Add(1)
 				}
 			})
@@ -88,29 +90,6 @@ func TestAnOverloadedClientSendsOnlyCallsThatCanSucceed(t *testing.T) {
 
 		if served, sent := served.Load(), node.grants.Load(); served < 700 || sent != served {
 			t.Errorf("%d calls were served in time, and %d were sent", served, sent)
-		}
-	})
-}
-
-func TestASkippedCallCountsAsNotSentWhenItsNodeFallsSilent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := dialReal(t, Config{Endpoints: []string{"http://n1"}})
-		g := newGate(2, 1) // one slot for calls
-		ahead, err := c.admit(t.Context(), g, "n1", &call{}, 1)
-		if err != nil {
-			t.Fatal(err)
-		}
-
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		defer cancel()
-		supervised, fallSilent := context.WithCancelCause(ctx)
-		time.AfterFunc(900*time.Millisecond, func() { ahead.release(nil) })
-		time.AfterFunc(950*time.Millisecond, func() { fallSilent(errNodeSilent) })
-
-		k := call{place: new(place)}
-		_, err = c.admit(supervised, g, "n1", &k, 1)
-		if !k.place.skipped.Load() || !errors.As(err, new(*NoAnswerError)) || !errors.As(err, new(notSentError)) || !errors.Is(err, errNodeSilent) {
-			t.Errorf("skipped: %t; error: %#v", k.place.skipped.Load(), err)
 		}
 	})
 }

@@ -1,6 +1,9 @@
 package clientsdk
 
-import "github.com/rollcall/rollcall/api/wire"
+import (
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
+)
 
 // ChooseStatus returns a patch for a device that sets the status of its owner, such as
 // wire.StatusBusy, for all devices and later visits. The client does not repeat the choice when it
@@ -12,7 +15,7 @@ func ChooseStatus(status string) wire.Patch {
 // pendingChoice is a choice of a status that the cluster has not acknowledged. The zero value is none.
 type pendingChoice struct {
 	choice wire.StatusChoice
-	at     instant
+	at     bootclock.Instant
 }
 
 // newChoice dates a choice, and numbers it unless the caller has. The numbers follow the wall clock, so
@@ -21,10 +24,10 @@ func (c *Client) newChoice(choice wire.StatusChoice) pendingChoice {
 	if choice.Status == "" {
 		return pendingChoice{}
 	}
-	now := c.clock.now()
+	now := c.clock.Now()
 	for choice.Seq == 0 {
 		last := c.choiceSeq.Load()
-		if next := max(last+1, uint64(now.at.UnixMilli())); c.choiceSeq.CompareAndSwap(last, next) {
+		if next := max(last+1, uint64(now.At.UnixMilli())); c.choiceSeq.CompareAndSwap(last, next) {
 			choice.Seq = next
 		}
 	}
@@ -32,10 +35,10 @@ func (c *Client) newChoice(choice wire.StatusChoice) pendingChoice {
 }
 
 // toWire returns the choice with its present age, or nil.
-func (p pendingChoice) toWire(c clock) *wire.StatusChoice {
+func (p pendingChoice) toWire(c bootclock.Clock) *wire.StatusChoice {
 	if p.choice.Status == "" {
 		return nil
 	}
-	p.choice.AgeMS += c.since(p.at).Milliseconds()
+	p.choice.AgeMS += c.Since(p.at).Milliseconds()
 	return &p.choice
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // PingOptions are the options of [Client.Ping] and [Client.ReportRun]. A field that is zero keeps
@@ -63,8 +64,8 @@ func sendPing[T any](ctx context.Context, c *Client, id, path string, o PingOpti
 		return nil, err
 	}
 	o.Address, o.Port = splitAddress(o.Address, o.Port)
-	o.Address = c.orOwnAddress(ctx, o.Address, o.Port, c.endpoints)
-	return callJSON[T](ctx, c, call{method: http.MethodPost, path: path, query: o.values(), repeat: true}, body)
+	o.Address = c.orOwnAddress(ctx, o.Address, o.Port, c.transport.Endpoints)
+	return callJSON[T](ctx, c, transport.Call{Method: http.MethodPost, Path: path, Query: o.values(), Repeat: true}, body)
 }
 
 func (o *PingOptions) values() url.Values {

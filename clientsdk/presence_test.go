@@ -97,7 +97,7 @@ func TestOnlyCloseLooksLikeALeave(t *testing.T) {
 		leave bool
 	}{
 		"close":    {func(b *bench, _ *sessions) { _ = b.client.Close() }, true},
-		"failover": {func(b *bench, _ *sessions) { b.client.session.currentLink().stopRequests() }, false},
+		"failover": {func(b *bench, _ *sessions) { b.client.transport.CurrentLink().StopRequests() }, false},
 		"proxy goes away": {func(_ *bench, s *sessions) {
 			_ = s.last().ws.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseGoingAway, ""), time.Time{})
 		}, false},

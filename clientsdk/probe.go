@@ -11,6 +11,8 @@ import (
 	"net/url"
 	"strings"
 	"time"
+
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // maxProbeBody is how many bytes of a response's body an HTTPProbe reads.
@@ -119,11 +121,11 @@ func (p HTTPProbe) Fetch(ctx context.Context) (ProbeResponse, error) {
 	}
 	client := http.Client{Timeout: p.Timeout, Transport: &http.Transport{
 		DialContext: p.Dial, TLSClientConfig: p.TLS.Clone(), ForceAttemptHTTP2: true,
-		DisableKeepAlives: true, MaxResponseHeaderBytes: maxHeaderSize,
+		DisableKeepAlives: true, MaxResponseHeaderBytes: transport.MaxHeaderSize,
 	}}
 	defer client.CloseIdleConnections() // also ends a dial or a handshake, which outlives its request
 	if !p.FollowRedirects {
-		client.CheckRedirect = noRedirect
+		client.CheckRedirect = transport.NoRedirect
 	}
 	res, err := client.Do(req)
 	if err != nil {

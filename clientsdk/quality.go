@@ -111,8 +111,8 @@ func newMeter(warning, critical Thresholds) *meter {
 	return &meter{warning: warning, critical: critical, last: failedTry}
 }
 
-// addTry adds a try to the window: its round trip, or that it has failed.
-func (m *meter) addTry(rtt time.Duration, failed bool) {
+// AddTry adds a try to the window: its round trip, or that it has failed.
+func (m *meter) AddTry(rtt time.Duration, failed bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if failed {
@@ -144,13 +144,16 @@ func (m *meter) quality() Quality {
 	return q
 }
 
+// P95 returns the 95th percentile of the successful round trips.
+func (m *meter) P95() time.Duration { return m.quality().P95 }
+
 // addAndGrade adds a try and returns the new statistics, and whether their level has
 // changed.
 func (m *meter) addAndGrade(rtt time.Duration, failed bool) (q Quality, changed bool) {
 	m.mu.Lock()
 	before := m.level
 	m.mu.Unlock()
-	m.addTry(rtt, failed)
+	m.AddTry(rtt, failed)
 	q = m.quality()
 	return q, q.Level != before
 }

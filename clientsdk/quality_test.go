@@ -10,10 +10,10 @@ import (
 func TestMeterSums(t *testing.T) {
 	m := newMeter(DefaultWarning, DefaultCritical)
 	for i := range 20 {
-		m.addTry(time.Duration(i+1)*time.Millisecond, false)
+		m.AddTry(time.Duration(i+1)*time.Millisecond, false)
 	}
 	for range 5 {
-		m.addTry(time.Hour, true) // the time that a failed try took does not count
+		m.AddTry(time.Hour, true) // the time that a failed try took does not count
 	}
 	q := m.quality()
 	if q.Samples != 25 || q.Failures != 5 || q.Consecutive != 5 || q.Loss != 0.2 {
@@ -22,7 +22,7 @@ func TestMeterSums(t *testing.T) {
 	if q.Mean != 10500*time.Microsecond || q.P95 != 19*time.Millisecond {
 		t.Errorf("mean %v, want 10.5ms; p95 %v, want the 19th of 20", q.Mean, q.P95)
 	}
-	m.addTry(time.Millisecond, false)
+	m.AddTry(time.Millisecond, false)
 	if q = m.quality(); q.Consecutive != 0 {
 		t.Errorf("a success leaves %d consecutive failures", q.Consecutive)
 	}
@@ -31,10 +31,10 @@ func TestMeterSums(t *testing.T) {
 func TestMeterForgets(t *testing.T) {
 	m := newMeter(DefaultWarning, DefaultCritical)
 	for range windowSize {
-		m.addTry(0, true)
+		m.AddTry(0, true)
 	}
 	for range windowSize {
-		m.addTry(time.Millisecond, false)
+		m.AddTry(time.Millisecond, false)
 	}
 	if q := m.quality(); q.Failures != 0 || q.Samples != windowSize || q.P95 != time.Millisecond {
 		t.Errorf("%+v", q)
@@ -46,7 +46,7 @@ func TestJitterIsThatOfRFC3550(t *testing.T) {
 	rtts := []float64{10, 14, 6, 6, 20}
 	want := 0.0
 	for i, rtt := range rtts {
-		m.addTry(time.Duration(rtt)*time.Millisecond, false)
+		m.AddTry(time.Duration(rtt)*time.Millisecond, false)
 		if i > 0 {
 			want += (math.Abs(rtt-rtts[i-1]) - want) / 16
 		}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // guard stands in front of the model cluster and refuses requests.
@@ -26,7 +27,7 @@ type guard struct {
 func newGuard(t *testing.T, b *bench, code wire.Code, tokenFile string) *guard {
 	g := &guard{cluster: b.cluster, code: code}
 	c := openClient(t, Config{Endpoints: endpoints, Transport: g, TokenFile: tokenFile, Logger: slog.New(slog.NewTextHandler(g, nil))})
-	c.clock, b.client = b.client.clock, c
+	c.clock, c.transport.Clock, b.client = b.client.clock, b.client.clock, c
 	return g
 }
 
@@ -99,7 +100,7 @@ func TestReadersEndOnlyIfTheyAreDeniedAgainAndAgain(t *testing.T) {
 		g := newGuard(t, b, wire.CodeUnauthenticated, "")
 		l, inbox, watch := startReaders(t, b)
 		for range 50 {
-			g.left.Store(maxDenials - 1)
+			g.left.Store(transport.MaxDenials - 1)
 			pass(10 * time.Second)
 		}
 		if len(inbox)+len(watch) > 0 {
@@ -152,12 +153,12 @@ func TestARefusedCallTakesTheNewTokenAtOnce(t *testing.T) {
 func TestASessionMovesToTheNewToken(t *testing.T) {
 	inSession(t, func(t *testing.T, b *bench, _ *sessions) {
 		file := newFile(t, "old")
-		b.client.credentials = orPanic(Config{TokenFile: file}.Credentials())
+		b.client.transport.Credentials = &orPanic(Config{TokenFile: file}.Credentials()).source
 		l := b.register(t, nil)
-		epoch := l.Epoch()
+		epoch, first := l.Epoch(), b.client.transport.CurrentLink()
 		rewriteFile(t, file, "new")
 		pass(2 * testTTL)
-		if link := b.client.session.currentLink(); link == nil || link.token.text != "new" || !l.Valid() || l.Epoch() != epoch {
+		if link := b.client.transport.CurrentLink(); link == nil || link == first || !l.Valid() || l.Epoch() != epoch {
 			t.Errorf("the session did not move with its lease: %v", l.Status())
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
@@ -128,17 +129,14 @@ func (c *Client) queueRelease(p pendingRelease) bool {
 }
 
 func (c *Client) warnUnreleased(p pendingRelease, why any) {
-	const message = "a lease was not released, so it may expire and count as a death"
-	if _, due := c.refusals.Allow(message); due {
-		c.log.Warn(message, "id", p.id, "error", why)
-	}
+	c.transport.WarnRarely("a lease was not released, so it may expire and count as a death", "id", p.id, "error", why)
 }
 
 // releasePending returns when the queue is empty. While the cluster is away, it sends one request at
 // a time. After its return a lease has three quarters of its TTL left, so the pauses and timeouts
 // are fractions of the shortest TTL. Once the client is closed, each batch gets one more attempt,
 // until closeGrace has passed or a whole batch has failed.
-func (c *Client) releasePending(endpoints *rotation) {
+func (c *Client) releasePending(endpoints *transport.Rotation) {
 	ctx, stop := c.contextPastClose(context.Background(), closeGrace)
 	defer stop()
 
@@ -179,7 +177,7 @@ func (c *Client) releasePending(endpoints *rotation) {
 		}
 		for _, p := range failed {
 			if closed || time.Since(p.since) >= maxReleaseAge {
-				c.warnUnreleased(p, p.denial.explain(c.credentials, err))
+				c.warnUnreleased(p, p.denial.Explain(c.transport, err))
 			} else {
 				c.queueRelease(p)
 			}
@@ -210,7 +208,7 @@ func (c *Client) tryReleases(ctx context.Context, batch []pendingRelease, timeou
 		}
 		switch _, err := c.giveBack(ctx, p.unreleased); {
 		case err == nil:
-		case ctx.Err() != nil || IsRetryable(err) || c.awaitsToken(err):
+		case ctx.Err() != nil || IsRetryable(err) || c.transport.AwaitsToken(err):
 			mu.Lock()
 			defer mu.Unlock()
 			failed, failure = append(failed, p), err

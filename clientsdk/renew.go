@@ -7,13 +7,15 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // beat is one heartbeat. All its tries carry the same seq, so it takes effect once,
 // whichever try arrives.
 type beat struct {
-	operation
+	transport.Operation
 
 	seq   uint64
 	tried bool // at least one try was made
@@ -59,10 +61,10 @@ func (k *keeper) nextAfter(ctx context.Context, err error, taken time.Duration) 
 	valid := k.lease.Valid()
 	switch {
 	case err != nil:
-		k.setState(Reconnecting, k.lease.lastDenial().explain(k.client.credentials, err))
-		return heartbeatTime{from: k.client.clock.now(), after: k.beforeStop(max(k.pace.pauseAfterFailure(valid, taken), k.pauseAskedBy(err)))}
+		k.setState(Reconnecting, k.lease.lastDenial().Explain(k.client.transport, err))
+		return heartbeatTime{from: k.client.clock.Now(), after: k.beforeStop(max(k.pace.pauseAfterFailure(valid, taken), k.pauseAskedBy(err)))}
 	case !valid: // it was renewed, but too long ago to count
-		return heartbeatTime{from: k.client.clock.now(), after: k.pace.pauseBefore(1)}
+		return heartbeatTime{from: k.client.clock.Now(), after: k.pace.pauseBefore(1)}
 	}
 	k.setConnected()
 	k.drainAgain(ctx)
@@ -81,17 +83,17 @@ func (k *keeper) pauseAskedBy(err error) time.Duration {
 // heartbeatTime is the time of the next heartbeat: the time after from, by the client's
 // clock, which also counts while the machine sleeps.
 type heartbeatTime struct {
-	from    instant
+	from    bootclock.Instant
 	after   time.Duration
 	routine bool // the heartbeat is in no hurry, so the node may delay it
 }
 
 // sooner returns the earlier of a and now + d. The result is never routine.
-func (a heartbeatTime) sooner(c clock, d time.Duration) heartbeatTime {
-	if a.after-c.since(a.from) <= d {
+func (a heartbeatTime) sooner(c bootclock.Clock, d time.Duration) heartbeatTime {
+	if a.after-c.Since(a.from) <= d {
 		return heartbeatTime{from: a.from, after: a.after}
 	}
-	return heartbeatTime{from: c.now(), after: d}
+	return heartbeatTime{from: c.Now(), after: d}
 }
 
 // nextHeartbeat returns the time of the next heartbeat after one that was acknowledged.
@@ -101,12 +103,12 @@ func (k *keeper) nextHeartbeat() heartbeatTime {
 		return heartbeatTime{from: base, after: k.pace.interval()}
 	}
 	after := k.pace.routineInterval()
-	return heartbeatTime{from: base, after: after, routine: k.client.clock.since(base) < after}
+	return heartbeatTime{from: base, after: after, routine: k.client.clock.Since(base) < after}
 }
 
 // hasSlept reports whether the machine has slept since the last renewal.
 func (k *keeper) hasSlept() bool {
-	return k.client.clock.slept(k.lease.currentHold().base) > k.pace.clockCheck()
+	return k.client.clock.Slept(k.lease.currentHold().base) > k.pace.clockCheck()
 }
 
 // awaitHeartbeatTime waits until the next heartbeat is due or has to be sent early. Timers
@@ -121,19 +123,19 @@ func (k *keeper) awaitHeartbeatTime(ctx context.Context, next heartbeatTime) (ro
 	timer := time.NewTimer(k.pace.clockCheck())
 	defer timer.Stop()
 	for {
-		left := next.after - k.client.clock.since(next.from)
+		left := next.after - k.client.clock.Since(next.from)
 		if left <= 0 {
 			return next.routine && -left < k.pace.clockCheck(), nil
 		}
 		timer.Reset(min(left, k.pace.clockCheck()))
 		select {
 		case <-timer.C:
-		case o := <-k.outcomes:
-			k.takeOutcome(o)
+		case o := <-k.Outcomes:
+			k.TakeOutcome(o)
 			switch {
-			case lostBy(o.err, "", 0) != nil:
+			case lostBy(o.Err, "", 0) != nil:
 				return false, nil // the next heartbeat finds out whether this epoch has ended
-			case o.err == nil && k.lease.Valid() && k.lease.Status().State != Connected:
+			case o.Err == nil && k.lease.Valid() && k.lease.Status().State != Connected:
 				k.setConnected()
 				next = k.nextHeartbeat()
 			}
@@ -162,25 +164,25 @@ func (k *keeper) sendHeartbeat(ctx context.Context, background time.Duration) (e
 	b := &beat{seq: k.seq}
 	began := time.Now()
 	for n := range heartbeatTries {
-		if err := k.wait(ctx, &b.operation, k.beforeStop(max(k.pace.pauseBefore(n)-time.Since(began), k.pauseAskedBy(err)))); err != nil || b.answered {
+		if err := k.Wait(ctx, &b.Operation, k.beforeStop(max(k.pace.pauseBefore(n)-time.Since(began), k.pauseAskedBy(err)))); err != nil || b.Answered {
 			return err
 		}
 		began = time.Now().Add(background) // see pace.routineInterval
-		token := k.client.credentials.token.Load()
+		token := k.client.transport.Credentials.Last()
 		if err = k.tryBeat(ctx, b, background); err == nil || ctx.Err() != nil {
 			return err
 		}
 		if gone := lostBy(err, k.lease.ID(), k.lease.currentHold().epoch); gone != nil {
 			return gone
 		}
-		k.client.reportRefusal("heartbeat", err)
+		k.client.transport.ReportRefusal("heartbeat", err)
 		if IsDenied(err) {
-			k.lease.setDenial(tokenDenial{token, err})
+			k.lease.setDenial(transport.TokenDenial{Token: token, Err: err})
 		}
 		if k.skipSeq(err) {
 			b = &beat{seq: k.seq}
 		}
-		if background > 0 && k.leavesOnClose && errors.Is(err, errLinkBroken) {
+		if background > 0 && k.leavesOnClose && errors.Is(err, transport.ErrLinkBroken) {
 			began = time.Time{} // no pause, because cancelLeave waits for the end of this heartbeat
 		}
 		background = 0
@@ -196,27 +198,27 @@ func (k *keeper) tryBeat(ctx context.Context, b *beat, background time.Duration)
 		body.RTTMS = new(float64(k.rtt) / float64(time.Millisecond))
 	}
 	c := heartbeatCall(h.id)
-	c.direct, b.tried = b.tried, true
-	c.limit = min(k.pace.ttl, k.client.config.RequestTimeout)
+	c.Direct, b.tried = b.tried, true
+	c.Limit = min(k.pace.ttl, k.client.config.RequestTimeout)
 	left := k.lease.Remaining()
-	c.patience = k.beforeStop(min(k.pace.patience(k.trips, left), c.limit))
+	c.Patience = k.beforeStop(min(k.pace.patience(k.Trips, left), c.Limit))
 	if k.hasSlept() {
 		// Little of T may be left, and the connection may have broken in the meantime.
-		c.patience = min(c.patience, max(left/2, k.pace.clockCheck()))
+		c.Patience = min(c.Patience, max(left/2, k.pace.clockCheck()))
 	}
-	if !c.direct && left > 0 && k.doubtsSession() {
-		c.patience = min(c.patience, k.pace.clockCheck()+2*k.trips[0]) // leaves time for a try over HTTP
+	if !c.Direct && left > 0 && k.doubtsSession() {
+		c.Patience = min(c.Patience, k.pace.clockCheck()+2*k.Trips[0]) // leaves time for a try over HTTP
 	}
-	c.background, c.patience, c.limit = background, c.patience+background, c.limit+background
-	if err := c.setBody(body); err != nil {
+	c.Background, c.Patience, c.Limit = background, c.Patience+background, c.Limit+background
+	if err := c.SetBody(body); err != nil {
 		return err
 	}
 	var renewed wire.Renewed
-	c.check = func() bool { return renewed.Epoch == h.epoch && renewed.TTLMS > 0 }
-	acknowledged := func(r reply) error { return k.lease.acknowledgeRenewal(&renewed, &b.operation, r) }
-	_, err := k.tryOnce(ctx, ctx, &b.operation, c, &renewed, acknowledged, func() {
+	c.Check = func() bool { return renewed.Epoch == h.epoch && renewed.TTLMS > 0 }
+	acknowledged := func(r transport.Reply) error { return k.lease.acknowledgeRenewal(&renewed, &b.Operation, r) }
+	_, err := k.TryOnce(ctx, ctx, &b.Operation, c, &renewed, acknowledged, func() {
 		k.pace.ttl = k.lease.TTL()
-		k.rtt = k.trips[0]
+		k.rtt = k.Trips[0]
 	})
 	return err
 }
@@ -224,7 +226,7 @@ func (k *keeper) tryBeat(ctx context.Context, b *beat, background time.Duration)
 // doubtsSession reports whether the last heartbeat has failed at the only endpoint. If that is a load
 // balancer, the session may have reconnected to the failed node before the balancer removed it.
 func (k *keeper) doubtsSession() bool {
-	return k.client.session != nil && k.client.endpoints.list.hasOneNode() && k.lease.Status().State == Reconnecting
+	return k.client.session != nil && k.client.transport.HasOneNode() && k.lease.Status().State == Reconnecting
 }
 
 // acknowledgeRenewal notes that the lease was renewed, so that T starts again. If the answer
@@ -233,32 +235,32 @@ func (k *keeper) doubtsSession() bool {
 // nothing was renewed, and acknowledgeRenewal returns errSeqUsed. That may also be the case
 // after a try that got lost, so a duplicate never counts for longer than the time that the
 // cluster reports as left.
-func (l *Lease) acknowledgeRenewal(renewed *wire.Renewed, e *operation, r reply) error {
-	base := r.sent
+func (l *Lease) acknowledgeRenewal(renewed *wire.Renewed, e *transport.Operation, r transport.Reply) error {
+	base := r.Sent
 	if renewed.Duplicate {
-		if e.unsettled.Load() < 2 {
+		if e.Unsettled.Load() < 2 {
 			return errSeqUsed
 		}
 		age := time.Duration(renewed.TTLMS-renewed.ExpiresInMS) * time.Millisecond
-		if base = r.sent.add(-age); e.sent.at.Before(base.at) {
-			base = e.sent
+		if base = r.Sent.Add(-age); e.Sent.At.Before(base.At) {
+			base = e.Sent
 		}
 	}
-	if r.link != nil {
-		l.pushedBy.Store(r.link)
+	if r.Link != nil {
+		l.pushedBy.Store(r.Link)
 	}
-	l.setDenial(tokenDenial{})
+	l.setDenial(transport.TokenDenial{})
 	l.applyRenewal(renewed, base)
 	return nil
 }
 
-func (l *Lease) setDenial(d tokenDenial) {
+func (l *Lease) setDenial(d transport.TokenDenial) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.denial = d
 }
 
-func (l *Lease) lastDenial() tokenDenial {
+func (l *Lease) lastDenial() transport.TokenDenial {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.denial
@@ -291,7 +293,7 @@ func (k *keeper) drainAgain(ctx context.Context) {
 		return
 	}
 	h := k.lease.currentHold()
-	ctx, cancel := context.WithTimeout(ctx, k.pace.patience(k.trips, k.lease.Remaining()))
+	ctx, cancel := context.WithTimeout(ctx, k.pace.patience(k.Trips, k.lease.Remaining()))
 	defer cancel()
 	_, err := k.client.Patch(ctx, h.id, wire.Patch{Epoch: h.epoch, State: new(stateDraining)})
 	k.drain = err != nil
@@ -323,7 +325,7 @@ func (p pace) interval() time.Duration { return backoff.Jitter(p.ttl/3, 10) }
 func (p pace) routineInterval() time.Duration { return p.ttl/3 - rand.N(p.ttl/30+1) }
 
 // longestWait returns how long a node may delay a routine heartbeat.
-func (p pace) longestWait() time.Duration { return min(p.ttl/30, maxBackgroundWait) }
+func (p pace) longestWait() time.Duration { return min(p.ttl/30, transport.MaxBackgroundWait) }
 
 // clockCheck returns how often a lease that waits for its next heartbeat reads the clock.
 // It has to, because timers do not count the time in which the machine sleeps.

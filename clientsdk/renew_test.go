@@ -386,7 +386,7 @@ func TestContextEndsTheKeeping(t *testing.T) {
 func TestRegisterTellsWhatItWaitsFor(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		var lines bytes.Buffer
-		b.client.log = slog.New(slog.NewTextHandler(&lines, nil))
+		b.logTo(slog.New(slog.NewTextHandler(&lines, nil)))
 		b.all(func(n *modelNode) { n.down = true })
 		states := new(journal[Status])
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -408,7 +408,7 @@ func TestRegisterTellsWhatItWaitsFor(t *testing.T) {
 func TestRegisterTellsThatHealthHoldsItUp(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		var lines syncBuffer
-		b.client.log = slog.New(slog.NewTextHandler(&lines, nil))
+		b.logTo(slog.New(slog.NewTextHandler(&lines, nil)))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		_, err := b.client.Register(ctx, Registration{ID: "web-1", Health: func(context.Context) error { return errSick }})

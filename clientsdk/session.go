@@ -1,40 +1,26 @@
 package clientsdk
 
 import (
-	"context"
 	"encoding/json"
-	"errors"
-	"io"
-	"net"
-	"net/http"
-	"net/url"
 	"slices"
 	"sync"
 	"time"
 
-	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
-// frameBuffer is the size of the read buffer and of the write buffer of a session.
-const frameBuffer = 4 << 10
+// quietCheckEvery is how often Sending looks for leases at most.
+const quietCheckEvery = 50 * time.Millisecond
 
-// sessionRetry is how often the client tries to connect a session. Without a session,
-// requests go over HTTP.
-var sessionRetry = Retry{Base: 100 * time.Millisecond, Max: 30 * time.Second}
-
-// session sends requests over a WebSocket, which leads to one node at a time. It connects
-// when the first request needs it.
+// session passes what happens on the transport's WebSocket to leases and inboxes.
 type session struct {
-	client     *Client
-	endpoints  *rotation
-	dialer     *websocket.Dialer
-	begin      sync.Once
-	firstTried chan struct{} // closed when the first link was made or has failed
+	client *Client
 
 	mu             sync.Mutex          // guards the fields below
-	link           *link               // the link that takes requests; nil if there is none
+	link           *transport.Link     // the link that takes requests; nil if there is none
 	keepers        map[uint64]*keeper  // by epoch
 	inboxes        map[string][]*inbox // by mailbox
 	early          earlyPushes
@@ -43,130 +29,14 @@ type session struct {
 }
 
 func newSession(c *Client) *session {
-	return &session{
-		client: c, endpoints: newRotation(c.endpoints.list), firstTried: make(chan struct{}),
-		keepers: map[uint64]*keeper{}, inboxes: map[string][]*inbox{},
-		dialer: &websocket.Dialer{
-			NetDialContext:   newDialer(c.config).DialContext,
-			HandshakeTimeout: 2 * c.config.DialTimeout,
-			Subprotocols:     []string{wire.SessionParts, wire.SessionJSON},
-			ReadBufferSize:   frameBuffer,
-			WriteBufferSize:  frameBuffer,
-		},
-	}
+	return &session{client: c, keepers: map[uint64]*keeper{}, inboxes: map[string][]*inbox{}}
 }
 
-// awaitLink returns the link for a new request, or nil if there is none. The first call
-// starts the session. awaitLink waits for the first link, but no longer than most.
-func (s *session) awaitLink(ctx context.Context, most time.Duration) *link {
-	s.begin.Do(func() {
-		if !s.client.spawn(func() { s.keepConnected(s.client.base) }) {
-			close(s.firstTried)
-		}
-	})
-	if l := s.currentLink(); l != nil {
-		return l
-	}
-
-	select {
-	case <-s.firstTried:
-	case <-time.After(most):
-	case <-ctx.Done():
-	}
-	return s.currentLink()
-}
-
-func (s *session) currentLink() *link {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.link
-}
-
-// keepConnected connects to one node after another until ctx ends.
-func (s *session) keepConnected(ctx context.Context) {
-	var l reconnectPause
-	first := sync.OnceFunc(func() { close(s.firstTried) })
-	defer first()
-	for l.wait(ctx, sessionRetry) == nil {
-		endpoint, position := s.endpoints.current()
-		made, err := s.dialNode(ctx, endpoint)
-		if err == nil {
-			s.useLink(ctx, made, first)
-		} else {
-			first()
-			s.client.reportRefusal("session", err)
-			s.client.log.Debug("the session could not connect", "endpoint", endpoint.Host, "error", err)
-		}
-		s.endpoints.skipEndpoint(position)
-		l.recordEnd(nil, err, sessionRetry)
-	}
-}
-
-// dialNode connects to a node, and starts the two goroutines of the link.
-func (s *session) dialNode(ctx context.Context, endpoint *url.URL) (*link, error) {
-	target := *endpoint
-	target.Scheme = map[string]string{"http": "ws", "https": "wss"}[endpoint.Scheme]
-	target.Path += wire.PathSession
-	header := http.Header{"User-Agent": {userAgent}}
-	if err := s.client.tickets.await(ctx); err != nil {
-		return nil, err
-	}
-	token := s.client.credentials.current()
-	token.authorize(header)
-	var conn *batchedConn
-	dialed := s.client.clock.now()
-	dialer := *s.dialer
-	dialer.Proxy, dialer.TLSClientConfig = s.client.proxy, s.client.credentials.TLSConfig(endpoint.Hostname())
-	dialer.NetDialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
-		plain, err := s.dialer.NetDialContext(ctx, network, addr)
-		conn = &batchedConn{Conn: plain}
-		return conn, err
-	}
-	ws, res, err := dialer.DialContext(ctx, target.String(), header)
-	if err != nil && res != nil && res.StatusCode >= http.StatusBadRequest {
-		body, _ := io.ReadAll(res.Body) // the dialer has read its beginning into memory
-		return nil, s.client.problemOf(endpoint, res.StatusCode, reply{header: res.Header, body: body})
-	}
-	if err != nil {
-		return nil, explainNotHTTPS(err)
-	}
-	ws.SetReadLimit(s.client.config.MaxAnswer)
-	l := newLink(endpoint, ws, conn)
-	l.token, l.clock, l.maxFrame = token, s.client.clock, s.client.config.MaxAnswer
-	l.dialed, l.asked = dialed, dialed
-	l.onBulk = func(began time.Time) { s.client.noteArriving(endpoint, began) }
-	if !s.client.spawn(l.writeFrames) || !s.client.spawn(func() { l.readFrames(func(op string, frame []byte) { s.handlePush(l, op, frame) }) }) {
-		l.breakWith(ErrClosed)
-		return nil, ErrClosed
-	}
-	return l, nil
-}
-
-// useLink lets requests use a link until the link takes no more of them, its node is found
-// not to work, or ctx ends.
-func (s *session) useLink(ctx context.Context, l *link, begun func()) {
-	s.setLink(l)
-	begun()
-	staying, move := context.WithCancelCause(ctx)
-	defer move(nil)
-	defer s.client.openAt(l.endpoint, &openRequest{cancel: move, needsLeader: true})()
-	select {
-	case <-l.leaving:
-	case <-staying.Done():
-		if cause := context.Cause(staying); errors.Is(cause, errNodeStale) {
-			l.stopRequests()
-		} else {
-			l.breakWith(cause)
-		}
-	}
-	s.setLink(nil)
-}
-
-// setLink makes l the link for new requests. Inboxes to which the previous link pushed
+// LinkChanged notes the link for new requests. Inboxes to which the previous link pushed
 // messages have to ask again. The node reports the end of a lease only after it has
 // received a heartbeat of that lease on this link. So each lease sends one soon, and does
 // not wait for T/3.
-func (s *session) setLink(l *link) {
+func (s *session) LinkChanged(l *transport.Link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.link = l
@@ -193,119 +63,11 @@ func (k *keeper) cancelLeave() {
 	}
 }
 
-const (
-	quietCheckEvery = 50 * time.Millisecond // see renewQuietLeases
-	maxHeading      = 2 << 10               // limit of the bytes that frameOf adds to a body
-)
-
-// askSession sends a call over the session. It returns asked = false if there is no session
-// or the call cannot be sent there; then the caller uses HTTP. Only the first try of a call
-// goes over the session, because further tries should reach another node.
-func (c *Client) askSession(ctx context.Context, endpoints *rotation, k call, out any) (r reply, asked bool, err error) {
-	if c.session == nil || k.op == "" || k.direct || len(k.body) > wire.MaxFrame-maxHeading {
-		return reply{}, false, nil
-	}
-	most := c.limitOf(k)
-	if k.patience > 0 {
-		most = k.patience
-	}
-	l := c.session.awaitLink(ctx, most/2)
-	if l == nil {
-		return reply{}, false, nil
-	}
-	if l.token != c.credentials.current() { // the next link gets the new token
-		l.stopRequests()
-		return reply{}, false, nil
-	}
-	sent := time.Now()
-	defer c.limitPatience(&k, l.endpoint, func() { l.leaveUnlessBusy(endpoints, sent) })()
-	r, err = c.tryLink(ctx, l, k)
-	if err == nil {
-		err = k.decodeAnswer(l.endpoint, r.body, out)
-	}
-	if IsDenied(err) {
-		c.credentials.refresh(0)
-	}
-	switch {
-	case IsNoLeader(err):
-		l.leaveLink(endpoints)
-	case IsUnreachable(err):
-		l.leaveUnlessBusy(endpoints, sent)
-	}
-	return r, true, err
-}
-
-// leaveLink stops new requests on the link. If the rotation is at the same node, it moves on
-// to the next one.
-func (l *link) leaveLink(endpoints *rotation) {
-	l.stopRequests()
-	l.skipNode(endpoints)
-}
-
-// leaveUnlessBusy is leaveLink for a request without a response. If that may be waiting behind bulk data,
-// only the request's next try goes elsewhere.
-func (l *link) leaveUnlessBusy(endpoints *rotation, sent time.Time) {
-	if !l.isBusySince(sent) && !endpoints.list.isCongested() {
-		l.stopRequests()
-	}
-	l.skipNode(endpoints)
-}
-
-func (l *link) skipNode(endpoints *rotation) {
-	if endpoint, position := endpoints.current(); endpoint.Host == l.endpoint.Host {
-		endpoints.skipEndpoint(position)
-	}
-}
-
-// tryLink sends a call over a link, once. It returns the same errors as tryNode.
-func (c *Client) tryLink(ctx context.Context, l *link, k call) (reply, error) {
-	c.session.renewQuietLeases(k)
-	if k.background > 0 && !l.isOlder.Load() && l.delayed.tryAcquire() {
-		defer l.delayed.release()
-	} else {
-		k.background = 0
-	}
-	doubt := time.AfterFunc(slowAfter+k.background, func() { c.checkIfQuiet(l.endpoint, slowAfter) })
-	defer doubt.Stop()
-
-	slot, err := c.admit(ctx, l.gate, l.endpoint.Host, &k, 1+len(k.body)>>10) // as the node counts
-	if err != nil {
-		return reply{}, err
-	}
-
-	bounded, cancel := context.WithTimeout(ctx, c.limitOf(k))
-	defer cancel()
-	r := reply{link: l, sent: c.clock.now()}
-	answer, err := l.sendRequest(bounded, r.sent, func(rid uint64) []byte { return c.frameOf(k, rid) })
-	r.body, r.rtt = answer.frame, time.Since(r.sent.at)
-	r.rtt -= k.waited(r)
-	switch {
-	case ctx.Err() != nil && err != nil:
-		slot.release(err)
-		return r, context.Cause(ctx)
-	case err != nil:
-		err = &NoAnswerError{Endpoint: l.endpoint.Host, Err: err}
-	case answer.op == wire.OpError:
-		err = problemIn(l.endpoint, answer.frame)
-	}
-	slot.release(err)
-
-	if k.background > 0 && refusesBackground(err) {
-		l.isOlder.Store(true)
-		doubt.Stop()
-		k.place = nil // a place serves one wait
-		return c.tryLink(ctx, l, k)
-	}
-	c.meter.addTry(r.rtt, isFailure(err))
-	c.noteOutcome(l.endpoint, r.sent.at, nil, err)
-	return r, err
-}
-
-// renewQuietLeases has leases renewed together with a message, ack or nack, if nothing was
+// Sending has leases renewed together with a message, ack or nack, if nothing was
 // acknowledged for them for T/6. The connection is in use anyway, and their next heartbeats
 // are due later. It looks for such leases at most every 50 ms.
-func (s *session) renewQuietLeases(k call) {
-	if k.op != wire.OpSend && k.op != wire.OpAck && k.op != wire.OpNack {
+func (s *session) Sending(op string) {
+	if op != wire.OpSend && op != wire.OpAck && op != wire.OpNack {
 		return
 	}
 	now := time.Now()
@@ -322,15 +84,15 @@ func (s *session) renewQuietLeases(k call) {
 	}
 }
 
-// handlePush handles a frame that the node has sent unasked. It ignores frames that it
+// Pushed handles a frame that the node has sent unasked. It ignores frames that it
 // cannot read or that nobody here waits for, because the same facts can also be learned by
 // asking.
-func (s *session) handlePush(l *link, op string, frame []byte) {
+func (s *session) Pushed(l *transport.Link, op string, frame []byte) {
 	switch op {
 	case wire.OpMessage:
 		var p wire.PushedMessage
 		if json.Unmarshal(frame, &p) == nil && p.NS == s.client.config.Namespace {
-			s.deliverMessage(&push{link: l, to: p.To, message: p.Message, read: l.readTimeOf(&p), first: l.isFirstPush(p.To)})
+			s.deliverMessage(&push{link: l, to: p.To, message: p.Message, read: l.ReadTimeOf(&p), first: l.IsFirstPush(p.To)})
 		}
 	case wire.OpLost:
 		var p wire.LostLease
@@ -410,4 +172,66 @@ func (k *keeper) watchEpochEnd(epoch uint64) {
 			k.cancelLeave()
 		}
 	}
+}
+
+// A node begins to push as soon as it has granted a lease, which is before the program can call
+// Inbox. The session keeps these messages for a moment, so that they need not be sent again.
+const (
+	maxEarlyAge   = 3 * time.Second // later, another reader may have acknowledged them
+	maxEarlyCount = 256
+	maxEarlyBytes = 1 << 20
+)
+
+// push is a pushed message.
+type push struct {
+	link    *transport.Link
+	to      string
+	message wire.Message
+	read    transport.ReadTime
+	first   bool // the link has pushed nothing for this mailbox before, so no older message is pending
+}
+
+// earlyPushes holds the recent pushes for which no inbox ran, the oldest first.
+type earlyPushes struct {
+	list  []push
+	bytes int
+}
+
+func bodySize(m *wire.Message) int {
+	if m.BodyB64 != nil {
+		return len(*m.BodyB64)
+	}
+	return len(m.Body)
+}
+
+// add keeps a push, and drops the oldest ones if there are too many. An inbox would not notice that the
+// newest are missing.
+func (e *earlyPushes) add(p *push) {
+	e.list, e.bytes = append(e.list, *p), e.bytes+bodySize(&p.message)
+	for len(e.list) > maxEarlyCount || e.bytes > maxEarlyBytes {
+		e.bytes -= bodySize(&e.list[0].message)
+		e.list[0] = push{}
+		e.list = e.list[1:]
+	}
+}
+
+// take removes the pushes for a mailbox, and returns those that are recent.
+func (e *earlyPushes) take(to string, c bootclock.Clock) (recent []push) {
+	e.list = slices.DeleteFunc(e.list, func(p push) bool {
+		if p.to != to {
+			return false
+		}
+		if e.bytes -= bodySize(&p.message); c.Since(p.read.Latest) <= maxEarlyAge {
+			recent = append(recent, p)
+		}
+		return true
+	})
+	return recent
+}
+
+// dropEarlyPushes forgets the pushes for a mailbox in which messages may have ended since.
+func (s *session) dropEarlyPushes(to string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.early.take(to, s.client.clock)
 }

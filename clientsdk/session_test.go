@@ -11,9 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/gorilla/websocket"
-
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 func TestSessionCarriesWhatItCan(t *testing.T) {
@@ -61,7 +60,7 @@ func TestSessionCarriesWhatItCan(t *testing.T) {
 
 func TestSessionNamesItsNamespace(t *testing.T) {
 	inSession(t, func(t *testing.T, b *bench, s *sessions) {
-		b.client.config.Namespace = "acme"
+		b.client.config.Namespace, b.client.transport.Namespace = "acme", "acme"
 		_, _ = b.client.Grant(t.Context(), "a", wire.Registration{}, GrantOptions{})
 		if got := s.text(t, wire.OpRegister); got != `{"op":"register","rid":1,"ns":"acme","id":"a"}` {
 			t.Errorf("%s", got)
@@ -115,7 +114,7 @@ func TestSessionStaysWhileIdle(t *testing.T) {
 			t.Errorf("%d connections in six hours", s.dials)
 		}
 		s.with(func() { s.mute = true })
-		pass(linkSilence + time.Minute)
+		pass(transport.LinkSilence + time.Minute)
 		if s.dials < 2 {
 			t.Error("a node that says nothing is kept")
 		}
@@ -440,35 +439,10 @@ func TestARequestEndsWithItsContext(t *testing.T) {
 		if _, err := b.client.Send(ctx, "a", Message{}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v", err)
 		}
-		if l := b.client.session.currentLink(); l == nil || len(l.waits) != 0 {
-			t.Errorf("%+v", l)
+		if l := b.client.transport.CurrentLink(); l == nil {
+			t.Error("the session has lost its link")
 		}
 	})
-}
-
-func TestFramesAreGathered(t *testing.T) {
-	near, far := newCounted()
-	g := &batchedConn{Conn: near}
-	ws := newClientConn(t, g, far)
-	l := newLink(nil, ws, g)
-	for range linkQueue {
-		l.out <- []byte(`{"op":"heartbeat"}`)
-	}
-	near.writes = 0
-	if err := l.writeBatch(<-l.out); err != nil || near.writes != 1 || len(l.out) != 0 {
-		t.Errorf("%d writes for %d frames, %v", near.writes, linkQueue, err)
-	}
-	for range 3 {
-		l.out <- []byte(strings.Repeat("x", 40<<10))
-	}
-	near.writes = 0
-	if err := l.writeBatch(<-l.out); err != nil || near.writes != 1 || len(l.out) != 1 || cap(g.buf) != 0 {
-		t.Errorf("%d writes, %d frames left, %d bytes kept, %v", near.writes, len(l.out), cap(g.buf), err)
-	}
-	_ = ws.WriteControl(websocket.PongMessage, nil, time.Time{}) // not held, it leaves at once
-	if near.writes != 2 {
-		t.Errorf("%d writes", near.writes)
-	}
 }
 
 func TestFurtherTriesGoOverHTTP(t *testing.T) {
@@ -515,7 +489,7 @@ func TestASessionLeavesAHungNode(t *testing.T) {
 		s.with(func() { s.deaf = true })
 		began := time.Now()
 		_, err := b.client.Send(t.Context(), "web-1", Message{})
-		if took := time.Since(began); err != nil || took > slowAfter+checkLimit+time.Second {
+		if took := time.Since(began); err != nil || took > transport.SlowAfter+transport.CheckLimit+time.Second {
 			t.Errorf("sent after %v: %v", took, err)
 		}
 	})

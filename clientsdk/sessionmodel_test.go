@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
-
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // sessions is the server side of the WebSockets of the model cluster. It behaves as
@@ -80,8 +80,19 @@ func inSession(t *testing.T, f func(t *testing.T, b *bench, s *sessions)) {
 func (s *sessions) join(t *testing.T, c *Client) {
 	t.Helper()
 	c.session = newSession(c)
-	c.session.dialer.NetDialContext, c.proxy = s.dial, nil
-	c.session.endpoints.position.Store(0)
+	c.transport.Dial, c.transport.Proxy = s.dial, nil
+	order := c.transport.NewRotation()
+	order.Position.Store(0)
+	c.transport.UseSession(c.session, order)
+}
+
+// frameHead has the fields of a request's frame that are not in its body.
+type frameHead struct {
+	Op, NS, ID, To string
+	RID            uint64
+	Key            string `json:"idempotency_key"`
+	IfNone         string `json:"if_none_match"`
+	Background     bool
 }
 
 // serve runs the server of one node.
@@ -200,7 +211,7 @@ func (l *modelLine) write() {
 			}
 		case <-ping.C:
 			if !l.s.flag(&l.s.mute) {
-				err = l.ws.WriteControl(websocket.PingMessage, nil, time.Now().Add(writeTimeout))
+				err = l.ws.WriteControl(websocket.PingMessage, nil, time.Now().Add(10*time.Second))
 			}
 		case <-l.ended:
 			return
@@ -217,7 +228,7 @@ func (l *modelLine) read() {
 		if l.err = err; err != nil {
 			return
 		}
-		var h requestHeader
+		var h frameHead
 		_ = json.Unmarshal(text, &h)
 		l.s.with(func() { l.s.frames = append(l.s.frames, frameHit{l.node, h.Op, string(text), time.Now()}) })
 		switch wait := l.s.cluster.waitOf(h.Background); {
@@ -233,7 +244,7 @@ func (l *modelLine) read() {
 }
 
 // serve answers a frame as the HTTP endpoint would.
-func (l *modelLine) serve(h *requestHeader, text []byte) {
+func (l *modelLine) serve(h *frameHead, text []byte) {
 	method, path := http.MethodPost, wire.PathLeases+"/"+h.ID
 	switch h.Op {
 	case wire.OpRegister:
@@ -253,7 +264,7 @@ func (l *modelLine) serve(h *requestHeader, text []byte) {
 		path = wire.PathMailboxes + "/" + h.ID + "/" + h.Op
 	}
 	req, _ := http.NewRequest(method, "http://"+l.node+path, bytes.NewReader(text))
-	for name, value := range map[string]string{headerKey: h.Key, headerIfNone: h.IfNone} {
+	for name, value := range map[string]string{transport.HeaderKey: h.Key, transport.HeaderIfNone: h.IfNone} {
 		if value != "" {
 			req.Header.Set(name, value)
 		}
@@ -371,45 +382,4 @@ func (s *sessions) text(t *testing.T, op string) string {
 		t.Fatalf("no frame %s", op)
 	}
 	return strings.TrimSpace(list[len(list)-1].text)
-}
-
-// counted is a connection that counts its writes.
-type counted struct {
-	net.Conn
-	writes int
-}
-
-func newCounted() (near *counted, far net.Conn) {
-	a, b := net.Pipe()
-	return &counted{Conn: a}, b
-}
-
-func (c *counted) Write(b []byte) (int, error) {
-	c.writes++
-	return c.Conn.Write(b)
-}
-
-// newClientConn makes a WebSocket over g, with a server that reads and ignores all frames.
-func newClientConn(t *testing.T, g net.Conn, far net.Conn) *websocket.Conn {
-	t.Helper()
-	way := make(chan net.Conn, 1)
-	way <- far
-	ctx, stop := context.WithCancel(context.Background())
-	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		up := websocket.Upgrader{}
-		if ws, err := up.Upgrade(w, r, nil); err == nil {
-			for err == nil {
-				_, _, err = ws.NextReader()
-			}
-			_ = ws.Close()
-		}
-	})}
-	go func() { _ = server.Serve(&listener{ctx, way}) }()
-	t.Cleanup(func() { _ = g.Close(); stop(); _ = server.Close() })
-	dialer := websocket.Dialer{NetDialContext: func(context.Context, string, string) (net.Conn, error) { return g, nil }}
-	ws, _, err := dialer.Dial("ws://n1/", nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return ws
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
@@ -275,13 +276,6 @@ func TestPartsAreJoined(t *testing.T) {
 	})
 }
 
-func TestJoinedPartsAreBounded(t *testing.T) {
-	l, part := &link{maxFrame: 5}, []byte(`{"op":"part","text":"abc","more":true}`)
-	if first, second := l.dispatchFrame(part, nil), l.dispatchFrame(part, nil); first != nil || !errors.Is(second, ErrAnswerTooLarge) {
-		t.Errorf("got %v, then %v", first, second)
-	}
-}
-
 // trickle writes text at 2 KB/s.
 func trickle(ctx context.Context, w io.Writer, text string) {
 	for piece := range slices.Chunk([]byte(text), 1000) {
@@ -304,7 +298,7 @@ func TestSlowSnapshotIsNoSilence(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		for change, err := range c.Watch(ctx, WatchQuery{}) {
-			if err != nil || len(change.Leases) != 1000 || len(opened.all()) != 1 || time.Since(began) < maxSilence {
+			if err != nil || len(change.Leases) != 1000 || len(opened.all()) != 1 || time.Since(began) < transport.MaxSilence {
 				t.Errorf("after %v and %d requests: %v", time.Since(began), len(opened.all()), err)
 			}
 			break
@@ -315,7 +309,7 @@ func TestSlowSnapshotIsNoSilence(t *testing.T) {
 func TestOrdinaryReadKeepsItsDeadlineOnAThinLink(t *testing.T) {
 	overThinLink(t, false, 64, func(t *testing.T, b *bench, _ *thinLink) {
 		b.fill(1, 60_000)
-		b.client.config.Retry.Tries = 1
+		b.client.transport.Retry.Tries = 1
 		began := time.Now()
 		_, err := b.client.Messages(t.Context(), "web-1", MessagesQuery{Limit: 1})
 		if !errors.Is(err, context.DeadlineExceeded) || time.Since(began) != DefaultRequestTimeout {

@@ -31,9 +31,9 @@ type thinLink struct {
 // throttle puts a link of this many kbit/s in front of the client of a bench. s may be nil.
 func (b *bench) throttle(s *sessions, kbits int) *thinLink {
 	l := &thinLink{rate: kbits * 1000 / 8, next: b.cluster}
-	b.client.http.Transport, b.client.waiting.Transport = l, l
+	b.route.RoundTripper = l
 	if s != nil {
-		b.client.session.dialer.NetDialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		b.client.transport.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			conn, err := s.dial(ctx, network, addr)
 			if err != nil {
 				return nil, err

@@ -15,7 +15,7 @@ func (c *Client) AddTicketKey(ctx context.Context, key wire.NewTicketKey) (added
 	if _, _, err := wire.ParseTicketKey(key.PublicKey); err != nil {
 		return added, invalidField("public_key", err.Error())
 	}
-	_, _, err = c.Do(ctx, http.MethodPost, wire.PathTicketKeys, c.withNamespace(wire.PathLeases, nil), key, &added)
+	_, _, err = c.Do(ctx, http.MethodPost, wire.PathTicketKeys, c.transport.WithNamespace(wire.PathLeases, nil), key, &added)
 	return added, err
 }
 

@@ -6,6 +6,7 @@ import (
 	"net/http"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // CreateToken creates a token. The answer is the only place that has its text. It needs the
@@ -17,8 +18,8 @@ import (
 func (c *Client) CreateToken(ctx context.Context, token wire.NewToken) (wire.CreatedToken, error) {
 	var created wire.CreatedToken
 	var unsure bool
-	k := call{method: http.MethodPost, path: wire.PathTokens, unsure: &unsure}
-	k.check = func() bool { return created.ID != "" && created.Token != "" }
+	k := transport.Call{Method: http.MethodPost, Path: wire.PathTokens, Unsure: &unsure}
+	k.Check = func() bool { return created.ID != "" && created.Token != "" }
 	_, _, err := c.sendCall(ctx, k, token, &created)
 	if err != nil && unsure {
 		err = fmt.Errorf("%w (the token may have been created: look for it with rollcall token list, and revoke it)", err)

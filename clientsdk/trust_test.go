@@ -21,8 +21,8 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
-
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 func orPanic[T any](v T, err error) T {
@@ -98,7 +98,7 @@ func openClient(t *testing.T, config Config) *Client {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.proxy = http.ProxyURL(nil)
+	c.transport.Proxy = http.ProxyURL(nil)
 	t.Cleanup(func() { c.Close() })
 	return c
 }
@@ -138,16 +138,16 @@ func TestOnlyAVerifiedNodeGetsTheToken(t *testing.T) {
 			}, e.cert)
 			for _, proxy := range []*url.URL{nil, startServer(t, tunnelTo(node)), startServer(t, tunnelTo(node), company.issue(ip, 0))} {
 				c := openClient(t, Config{Endpoints: []string{node.Host}, Token: e.token, CACert: caFile, Session: true})
-				c.proxy = http.ProxyURL(proxy)
+				c.transport.Proxy = http.ProxyURL(proxy)
 				check := func(_ any, err error) {
 					t.Helper()
-					if (err == nil) != (e.want == "") || err != nil && (!isUntrusted(err) || !strings.Contains(err.Error(), e.want)) {
+					if (err == nil) != (e.want == "") || err != nil && (!transport.IsUntrusted(err) || !strings.Contains(err.Error(), e.want)) {
 						t.Errorf("proxy %v: got %v, want %q", proxy, err, e.want)
 					}
 				}
 				check(c.Access(t.Context()))
 				if proxy == nil || proxy.Scheme == "http" { // gorilla/websocket has no HTTPS proxies
-					check(c.session.dialNode(t.Context(), c.endpoints.list.urls[0]))
+					check(c.transport.DialNode(t.Context(), c.transport.Credentials.Endpoints[0]))
 				}
 			}
 		})
@@ -160,11 +160,13 @@ func TestEachEndpointIsVerifiedByItsOwnName(t *testing.T) {
 	ca := newAuthority("own")
 	node := startServer(t, answerEmpty, ca.issue("n1", 0, ca.cert.Raw))
 	c := openClient(t, Config{Endpoints: []string{"n1", "n2"}, Token: ca.token()})
-	c.proxy = http.ProxyURL(startServer(t, tunnelTo(node)))
-	if _, err := c.tryNode(t.Context(), c.endpoints.list.urls[0], call{method: http.MethodGet}); err != nil {
+	c.transport.Proxy = http.ProxyURL(startServer(t, tunnelTo(node)))
+	c.transport.Endpoints.Position.Store(0)
+	if _, err := c.Cluster(t.Context()); err != nil {
 		t.Errorf("n1: %v", err)
 	}
-	_, err := c.tryNode(t.Context(), c.endpoints.list.urls[1], call{method: http.MethodGet})
+	c.transport.Endpoints.Position.Store(1)
+	_, err := c.Cluster(t.Context())
 	if !errors.As(err, new(x509.HostnameError)) {
 		t.Errorf("n2: %v", err)
 	}
@@ -202,10 +204,10 @@ func TestTheTokenFollowsNoRedirectAndIsNotQuoted(t *testing.T) {
 		w.Write([]byte(r.Header.Get("Authorization")))
 	})
 	c := openClient(t, Config{Endpoints: []string{node.String()}, Token: pinnedToken(), Session: true})
-	if _, err := c.Access(t.Context()); err == nil || !strings.Contains(err.Error(), "Bearer "+hiddenToken) {
+	if _, err := c.Access(t.Context()); err == nil || !strings.Contains(err.Error(), "Bearer "+transport.HiddenToken) {
 		t.Error(err)
 	}
-	if _, err := c.session.dialNode(t.Context(), node); err == nil || requests.Load() != 2 {
+	if _, err := c.transport.DialNode(t.Context(), node); err == nil || requests.Load() != 2 {
 		t.Errorf("%d requests, %v", requests.Load(), err)
 	}
 }

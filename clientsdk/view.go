@@ -54,7 +54,7 @@ func (c *Client) View(ctx context.Context, q Query) (*View, error) {
 		if leases != nil {
 			return v, nil
 		}
-		if err := v.Err(); err != nil && isDefinite(err) {
+		if err := v.Err(); err != nil && sdkErrors.IsDefinite(err) {
 			v.Close()
 			return nil, fmt.Errorf("start a view: %w", err)
 		}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -250,7 +251,7 @@ func TestViewAgeIncludesStalenessAndSilence(t *testing.T) {
 
 		n.reconnect() // a connection alone says nothing about the list
 		wantAge(6 * time.Second)
-		c.clock.boot = func() time.Duration { return time.Hour } // the machine has slept
+		c.clock.Boot = func() time.Duration { return time.Hour } // the machine has slept
 		wantAge(time.Hour + 3*time.Second)
 	})
 }
@@ -273,8 +274,8 @@ func TestViewAgeIgnoresTheWallClockOfTheClient(t *testing.T) {
 func TestViewBookmarksDoNotVouchForANodeWhoseRequestsHang(t *testing.T) {
 	withViewNode(t, func(t *testing.T, c *Client, n *viewNode) {
 		lastHeard := func() (last time.Time) {
-			for _, endpoint := range c.endpoints.list.urls {
-				if heard := c.endpoints.list.lastHeard(endpoint); heard.After(last) {
+			for _, endpoint := range c.transport.Credentials.Endpoints {
+				if heard := c.transport.LastHeard(endpoint); heard.After(last) {
 					last = heard
 				}
 			}
@@ -436,7 +437,7 @@ func TestClosedViewKeepsItsList(t *testing.T) {
 
 // viewOf returns a view of n instances without a watch, and an event for it.
 func viewOf(n int) (*View, *Change) {
-	v := &View{client: &Client{clock: clock{sinceBoot}}, current: newLeaseSet()}
+	v := &View{client: &Client{clock: bootclock.New()}, current: newLeaseSet()}
 	for i := range n {
 		l := alive(fmt.Sprint("web-", i))
 		v.current.update(l.ID, &l)

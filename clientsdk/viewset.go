@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 )
 
 // The states of a live lease, besides stateDraining.
@@ -18,12 +19,12 @@ func isDraining(l *wire.Lease) bool { return l.State == stateDraining || l.WasDr
 
 // dataAge says how stale some data was at one moment.
 type dataAge struct {
-	at        instant
+	at        bootclock.Instant
 	staleness time.Duration // may be StalenessUnknown
 }
 
-func (a dataAge) now(c clock) time.Duration {
-	return a.staleness + min(c.since(a.at), StalenessUnknown-a.staleness)
+func (a dataAge) now(c bootclock.Clock) time.Duration {
+	return a.staleness + min(c.Since(a.at), StalenessUnknown-a.staleness)
 }
 
 // leaseSet is one snapshot of a view, with the events that followed it. An update takes

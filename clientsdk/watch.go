@@ -13,7 +13,8 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/sse"
 )
 
@@ -124,56 +125,56 @@ var errEnough = errors.New("the caller has left its loop")
 type watcher struct {
 	client    *Client
 	query     url.Values
-	endpoints *rotation // of its own, so that watches spread over the nodes
-	marks     bool      // the caller wants bookmarks
-	keepalive string    // the value of wire.HeaderKeepalive; "" means "true"
+	endpoints *transport.Rotation // of its own, so that watches spread over the nodes
+	marks     bool                // the caller wants bookmarks
+	keepalive string              // the value of wire.HeaderKeepalive; "" means "true"
 
 	after *uint64 // where to begin or to continue; nil asks for a snapshot
 	heard bool    // after is the revision of a change that was delivered
 	begun bool    // changes were delivered before, so a new snapshot makes them void
 
 	admitted bool // a connection was made before
-	denials  denials
+	denials  transport.Denials
 
 	failures int   // how many connections in a row could not be made
 	failure  error // why the last of them could not be made; nil while there is a connection
 
-	reported dataAge     // of the node's data, by the header of the stream or its last bookmark
-	opened   instant     // when the request of the stream was sent
-	date     time.Time   // of its response, by the node's clock; zero if unknown
-	onOpened func(error) // set by a View: gets the result of each attempt to connect
+	reported dataAge           // of the node's data, by the header of the stream or its last bookmark
+	opened   bootclock.Instant // when the request of the stream was sent
+	date     time.Time         // of its response, by the node's clock; zero if unknown
+	onOpened func(error)       // set by a View: gets the result of each attempt to connect
 }
 
 func newWatcher(c *Client, q WatchQuery) *watcher {
 	return &watcher{
-		client: c, query: q.values(), endpoints: newRotation(c.endpoints.list), marks: q.Bookmarks,
+		client: c, query: q.values(), endpoints: c.transport.NewRotation(), marks: q.Bookmarks,
 		after: q.After, begun: q.After != nil,
 	}
 }
 
 // followNodes opens one connection after another and delivers their changes.
 func (w *watcher) followNodes(ctx context.Context, yield func(Change) bool) error {
-	var l reconnectPause
+	var l transport.ReconnectPause
 	for {
-		if err := l.wait(ctx, w.client.config.Retry); err != nil {
+		if err := l.Wait(ctx, w.client.transport.Retry); err != nil {
 			return w.withFailure(err)
 		}
-		credentials := w.client.credentials
-		token := credentials.token.Load()
+		credentials := w.client.transport.Credentials
+		token := credentials.Last()
 		header, err := w.followNode(ctx, yield)
 		switch {
 		case errors.Is(err, errEnough):
 			return err
 		case ctx.Err() != nil:
 			return w.withFailure(context.Cause(ctx))
-		case IsCompacted(err) || w.isAhead(header, l.began, err):
+		case IsCompacted(err) || w.isAhead(header, l.Began, err):
 			w.after, w.heard = nil, false
-		case credentials.wasReplaced(token, err):
-		case w.admitted && (w.client.awaitsToken(err) || w.denials.tolerate(err)):
-		case isDefinite(err) && (!w.begun || CodeOf(err) != ""):
+		case credentials.WasReplaced(token, err):
+		case w.admitted && (w.client.transport.AwaitsToken(err) || w.denials.Tolerate(err)):
+		case sdkErrors.IsDefinite(err) && (!w.begun || CodeOf(err) != ""):
 			return err
 		}
-		l.recordEnd(header, err, w.client.config.Retry)
+		l.RecordEnd(header, err, w.client.transport.Retry)
 	}
 }
 
@@ -185,35 +186,35 @@ func (w *watcher) isAhead(header http.Header, sent time.Time, err error) bool {
 	if w.after == nil || !IsTooStale(err) || header.Get(wire.HeaderStaleness) == "" {
 		return false
 	}
-	origin := originOf(header)
+	origin := transport.OriginOf(header)
 	return origin.Revision < *w.after && origin.Staleness < time.Since(sent)
 }
 
 // followNode opens one connection and delivers its changes until it breaks.
 func (w *watcher) followNode(ctx context.Context, yield func(Change) bool) (http.Header, error) {
-	endpoint, position := w.endpoints.current()
-	sent := w.client.clock.now()
-	f, header, err := w.client.openEventStream(ctx, endpoint, w.nextCall())
+	endpoint, position := w.endpoints.Current()
+	sent := w.client.clock.Now()
+	f, header, err := w.client.transport.OpenEventStream(ctx, endpoint, w.nextCall())
 	w.noteOpened(ctx, endpoint, err)
 	if w.onOpened != nil && ctx.Err() == nil {
 		w.onOpened(err)
 	}
 	if err == nil {
-		w.reported, w.opened = dataAge{sent, originOf(header).Staleness}, sent
+		w.reported, w.opened = dataAge{sent, transport.OriginOf(header).Staleness}, sent
 		w.date, _ = http.ParseTime(header.Get("Date"))
 		err = w.deliverChanges(f, yield)
 	}
-	if isFailure(err) {
-		w.endpoints.skipEndpoint(position)
+	if transport.IsFailure(err) {
+		w.endpoints.Skip(position)
 	}
 	return header, err
 }
 
 // ageOf returns the age of an event by the node's clock, since that of this machine may be wrong.
 func (w *watcher) ageOf(event wire.Time) dataAge {
-	age := dataAge{w.client.clock.now(), StalenessUnknown}
+	age := dataAge{w.client.clock.Now(), StalenessUnknown}
 	if !w.date.IsZero() {
-		now := w.date.Add(time.Second + w.client.clock.since(w.opened)) // Date is rounded down
+		now := w.date.Add(time.Second + w.client.clock.Since(w.opened)) // Date is rounded down
 		age.staleness = max(0, now.Sub(event.Time()))
 	}
 	return age
@@ -245,21 +246,21 @@ func (w *watcher) withFailure(err error) error {
 	return fmt.Errorf("%w, while the watch had no connection (%w)", err, w.failure)
 }
 
-func (w *watcher) nextCall() call {
-	k := call{method: http.MethodGet, path: wire.PathWatch, query: url.Values{}, header: http.Header{}}
-	maps.Copy(k.query, w.query)
+func (w *watcher) nextCall() transport.Call {
+	k := transport.Call{Method: http.MethodGet, Path: wire.PathWatch, Query: url.Values{}, Header: http.Header{}}
+	maps.Copy(k.Query, w.query)
 	if w.keepalive != "" {
-		k.header.Set(wire.HeaderKeepalive, w.keepalive)
+		k.Header.Set(wire.HeaderKeepalive, w.keepalive)
 	}
 	switch {
 	case w.after == nil:
 	case w.heard:
-		k.header.Set("Last-Event-ID", strconv.FormatUint(*w.after, 10))
+		k.Header.Set("Last-Event-ID", strconv.FormatUint(*w.after, 10))
 	default:
-		k.query.Set("after", strconv.FormatUint(*w.after, 10))
+		k.Query.Set("after", strconv.FormatUint(*w.after, 10))
 	}
-	if len(k.query["id"])+len(k.query["owner"]) > maxNamesInURL || w.query.Has(paramView) {
-		k.moveQueryToBody()
+	if len(k.Query["id"])+len(k.Query["owner"]) > maxNamesInURL || w.query.Has(paramView) {
+		moveQueryToBody(&k)
 	}
 	return k
 }
@@ -269,9 +270,9 @@ func (w *watcher) nextCall() call {
 const maxNamesInURL = 10
 
 // moveQueryToBody turns the GET of a watch into a POST with the same parameters.
-func (k *call) moveQueryToBody() {
+func moveQueryToBody(k *transport.Call) {
 	body := map[string]any{}
-	for name, values := range k.query {
+	for name, values := range k.Query {
 		switch name {
 		case "id", "owner", "tag":
 			body[name] = values
@@ -281,24 +282,24 @@ func (k *call) moveQueryToBody() {
 			body[name] = values[0]
 		}
 	}
-	k.method, k.query = http.MethodPost, nil
-	k.body, _ = json.Marshal(body) // never fails
+	k.Method, k.Query = http.MethodPost, nil
+	k.Body, _ = json.Marshal(body) // never fails
 }
 
 // deliverChanges delivers the changes of one connection. It closes the connection in any
 // case, even if the loop of the caller panics or ends its goroutine. It returns errEnough,
 // or the error that ended the connection.
-func (w *watcher) deliverChanges(f *eventStream, yield func(Change) bool) error {
-	defer f.close()
+func (w *watcher) deliverChanges(f *transport.EventStream, yield func(Change) bool) error {
+	defer f.Close()
 	first := true // the next snapshot's part is its first
 	for {
-		got, err := f.nextEvent()
+		got, err := f.NextEvent()
 		if err != nil {
 			return err
 		}
 		change, err := changeOf(got)
 		if err != nil {
-			return &NoAnswerError{Endpoint: f.endpoint.Host, Err: err}
+			return &NoAnswerError{Endpoint: f.Endpoint.Host, Err: err}
 		}
 		if w.wasDelivered(&change) {
 			continue
@@ -308,10 +309,10 @@ func (w *watcher) deliverChanges(f *eventStream, yield func(Change) bool) error 
 		}
 		w.updatePosition(&change)
 		if change.Type == wire.EventBookmark {
-			w.reported = dataAge{w.client.clock.now(), stalenessOf(got.Data)}
+			w.reported = dataAge{w.client.clock.Now(), stalenessOf(got.Data)}
 			// The frequent bookmarks of a View must not keep clearing the failures of other requests.
-			if w.keepalive == "" || w.reported.staleness > maxStaleness {
-				w.client.heardBookmark(f.endpoint, w.reported.staleness)
+			if w.keepalive == "" || w.reported.staleness > transport.MaxStaleness {
+				w.client.heardBookmark(f.Endpoint, w.reported.staleness)
 			}
 		}
 		if (w.marks || change.Type != wire.EventBookmark) && !yield(change) {
@@ -324,11 +325,11 @@ func (w *watcher) deliverChanges(f *eventStream, yield func(Change) bool) error 
 // older versions do not say so, and send bookmarks even if they have lost contact with the
 // cluster. Such a node is checked.
 func (c *Client) heardBookmark(endpoint *url.URL, staleness time.Duration) {
-	if staleness <= maxStaleness {
-		c.noteOutcome(endpoint, time.Now(), nil, nil)
+	if staleness <= transport.MaxStaleness {
+		c.transport.NoteOutcome(endpoint, time.Now(), nil, nil)
 		return
 	}
-	c.checkIfQuiet(endpoint, checkEvery)
+	c.transport.CheckIfQuiet(endpoint, transport.CheckEvery)
 }
 
 // stalenessOf returns the staleness that a bookmark reports, or StalenessUnknown.
@@ -383,29 +384,4 @@ func changeOf(f sse.Event) (Change, error) {
 		change.data = f.Data
 	}
 	return change, nil
-}
-
-// reconnectPause computes the pauses between connections. Each connection that ends soon
-// makes the next pause longer.
-type reconnectPause struct {
-	n     int
-	began time.Time
-	asked time.Duration // the pause that the node has asked for
-}
-
-// wait waits until the next connection may be opened. It does not wait for the first one.
-func (l *reconnectPause) wait(ctx context.Context, retry Retry) error {
-	err := backoff.Wait(ctx, max(retry.pauseBefore(l.n), l.asked))
-	l.began = time.Now()
-	return err
-}
-
-// recordEnd notes that a connection has ended. If it lasted longer than the longest pause,
-// the pauses start again from the shortest.
-func (l *reconnectPause) recordEnd(h http.Header, err error, retry Retry) {
-	if time.Since(l.began) > retry.Max {
-		l.n = 0
-	}
-	l.n++
-	l.asked = max(retry.retryAfter(h), RetryAfter(err))
 }

@@ -44,8 +44,9 @@ raftstore/internal/election: raftstore/internal/*
 raftstore: registry raftstore/pages raftstore/internal/*
 gossip/gossiptest internal/peer/peertest:
 gossip: gossip/gossiptest
-clientsdk/internal/callback:
-clientsdk: api/wire clientsdk/internal/callback
+clientsdk/internal/callback clientsdk/internal/bootclock:
+clientsdk/internal/transport: api/wire clientsdk/internal/callback clientsdk/internal/bootclock
+clientsdk: api/wire clientsdk/internal/*
 clientsdk/js:
 clientsdk/outbox: clientsdk api/wire raftstore/pages clientsdk/internal/callback
 internal/catalog: api/wire registry

@@ -1,4 +1,4 @@
-package clientsdk
+package transport
 
 import (
 	"bytes"
@@ -17,9 +17,9 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/transfer"
 )
 
-// maxSilence is how long the connection of a watch may stay silent. In that time three
+// MaxSilence is how long the connection of a watch may stay silent. In that time three
 // bookmarks are missing.
-const maxSilence = 3 * wire.BookmarkEvery
+const MaxSilence = 3 * wire.BookmarkEvery
 
 // lateBookmark is how long the connection may stay silent before the client checks the
 // node, because a bookmark is late.
@@ -30,9 +30,10 @@ var (
 	errStreamEnded = errors.New("the event stream ended")
 )
 
-// eventStream is one connection of a watch. Only one goroutine uses and closes it.
-type eventStream struct {
-	endpoint *url.URL
+// EventStream is one connection of a watch. Only one goroutine uses and closes it.
+type EventStream struct {
+	client   *Client
+	Endpoint *url.URL
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 	alarm    *time.Timer // cancels ctx if the node stays silent; runs only while the stream waits for the node
@@ -51,30 +52,30 @@ type eventStream struct {
 	muted     bool // the lines being read are those of such a bookmark, or may be
 }
 
-// openEventStream opens a stream of server-sent events at an endpoint. It returns the same
+// OpenEventStream opens a stream of server-sent events at an endpoint. It returns the same
 // errors as tryNode, and the header of the answer if there is one.
-func (c *Client) openEventStream(ctx context.Context, endpoint *url.URL, k call) (*eventStream, http.Header, error) {
-	f := &eventStream{endpoint: endpoint, monitor: c.monitors[endpoint]}
+func (c *Client) OpenEventStream(ctx context.Context, endpoint *url.URL, k Call) (*EventStream, http.Header, error) {
+	f := &EventStream{client: c, Endpoint: endpoint, monitor: c.monitors[endpoint]}
 	f.ctx, f.cancel = context.WithCancelCause(ctx)
-	f.alarm = time.AfterFunc(c.config.RequestTimeout, func() { f.cancel(errSilent) })
-	f.check = time.AfterFunc(slowAfter, func() { c.checkIfQuiet(endpoint, slowAfter) })
+	f.alarm = time.AfterFunc(c.RequestTimeout, func() { f.cancel(errSilent) })
+	f.check = time.AfterFunc(SlowAfter, func() { c.CheckIfQuiet(endpoint, SlowAfter) })
 	leave := c.openAt(endpoint, &openRequest{cancel: f.cancel, needsLeader: true})
-	unmonitor := c.monitorForFailover(endpoint)
+	unmonitor := c.MonitorForFailover(endpoint)
 	f.release = func() { leave(); unmonitor() }
 	k.accept = wire.TypeEvents
 	req, err := c.newRequest(f.ctx, endpoint, k)
 	if err != nil {
-		f.close()
+		f.Close()
 		return nil, nil, err
 	}
-	req.Header.Set(wire.HeaderKeepalive, cmp.Or(k.header.Get(wire.HeaderKeepalive), "true"))
+	req.Header.Set(wire.HeaderKeepalive, cmp.Or(k.Header.Get(wire.HeaderKeepalive), "true"))
 	f.bookmarks = req.Header.Get(wire.HeaderKeepalive) == wire.KeepaliveBookmarks
 	sent := time.Now()
 	res, err := c.waiting.Do(req)
 	if err != nil {
-		err = f.causeOf(withoutURL(err))
+		err = f.causeOf(c.withoutURL(err))
 		c.noteOpened(ctx, endpoint, sent, nil, err)
-		f.close()
+		f.Close()
 		return nil, nil, err
 	}
 	f.body = res.Body
@@ -85,7 +86,7 @@ func (c *Client) openEventStream(ctx context.Context, endpoint *url.URL, k call)
 	}
 	c.noteOpened(ctx, endpoint, sent, res.Header, err)
 	if err != nil {
-		f.close()
+		f.Close()
 	}
 	return f, res.Header, err
 }
@@ -93,22 +94,22 @@ func (c *Client) openEventStream(ctx context.Context, endpoint *url.URL, k call)
 // noteOpened notes whether a stream could be opened, unless the user has ended it.
 func (c *Client) noteOpened(ctx context.Context, endpoint *url.URL, sent time.Time, header http.Header, err error) {
 	if ctx.Err() == nil {
-		c.meter.addTry(time.Since(sent), isFailure(err))
-		c.noteOutcome(endpoint, sent, header, err)
+		c.Meter.AddTry(time.Since(sent), IsFailure(err))
+		c.NoteOutcome(endpoint, sent, header, err)
 	}
 }
 
 // acceptAnswer prepares to read events from an answer, or returns the error that the answer
 // contains.
-func (f *eventStream) acceptAnswer(c *Client, res *http.Response) error {
-	limit := c.config.MaxAnswer
+func (f *EventStream) acceptAnswer(c *Client, res *http.Response) error {
+	limit := c.MaxAnswer
 	if res.StatusCode/100 != 2 {
-		r := reply{header: res.Header}
+		r := Reply{Header: res.Header}
 		var err error
-		if r.body, err = io.ReadAll(io.LimitReader(res.Body, limit)); err != nil {
+		if r.Body, err = io.ReadAll(io.LimitReader(res.Body, limit)); err != nil {
 			return f.causeOf(err)
 		}
-		return c.problemOf(f.endpoint, res.StatusCode, r)
+		return c.problemOf(f.Endpoint, res.StatusCode, r)
 	}
 	if media, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")); media != wire.TypeEvents {
 		return f.causeOf(fmt.Errorf("the response does not come from a rollcall node: %w", errOtherAnswer))
@@ -121,7 +122,7 @@ func (f *eventStream) acceptAnswer(c *Client, res *http.Response) error {
 // noteLine restarts the timers after every line except a keepalive. The first keepalive
 // starts the watchdog. Like keepalives, frequent bookmarks do not count as hearing from the
 // node, or the client would keep using a node at which all other requests hang.
-func (f *eventStream) noteLine(line []byte) {
+func (f *EventStream) noteLine(line []byte) {
 	switch {
 	case string(line) != ": "+wire.KeepaliveComment:
 		f.startTimers()
@@ -138,7 +139,7 @@ func (f *eventStream) noteLine(line []byte) {
 
 // noteProgress reports data that ends in the middle of a line. One line of a snapshot may take minutes,
 // and the node's other responses wait behind it.
-func (f *eventStream) noteProgress(c *Client, data []byte) {
+func (f *EventStream) noteProgress(c *Client, data []byte) {
 	if f.lineBegan.IsZero() || bytes.IndexByte(data, '\n') >= 0 {
 		f.lineBegan = time.Now()
 	}
@@ -147,12 +148,12 @@ func (f *eventStream) noteProgress(c *Client, data []byte) {
 		return
 	}
 
-	c.noteArriving(f.endpoint, f.lineBegan)
+	c.noteArriving(f.Endpoint, f.lineBegan)
 }
 
 // Read reads from the connection. Any bytes count as activity, because one event may take long
 // over a slow line.
-func (f *eventStream) Read(p []byte) (int, error) {
+func (f *EventStream) Read(p []byte) (int, error) {
 	if f.watchdog != nil {
 		f.watchdog.arm()
 		defer f.watchdog.disarm()
@@ -165,20 +166,20 @@ func (f *eventStream) Read(p []byte) (int, error) {
 }
 
 // startTimers starts the time in which the node has to send something.
-func (f *eventStream) startTimers() {
-	f.alarm.Reset(maxSilence)
+func (f *EventStream) startTimers() {
+	f.alarm.Reset(MaxSilence)
 	f.check.Reset(lateBookmark)
 }
 
 // stopTimers stops that time while the caller is busy with an event.
-func (f *eventStream) stopTimers() {
+func (f *EventStream) stopTimers() {
 	f.alarm.Stop()
 	f.check.Stop()
 }
 
-// nextEvent returns the next event. The time between two calls does not count as silence of
+// NextEvent returns the next event. The time between two calls does not count as silence of
 // the node.
-func (f *eventStream) nextEvent() (sse.Event, error) {
+func (f *EventStream) NextEvent() (sse.Event, error) {
 	f.startTimers()
 	defer f.stopTimers()
 	f.muted = f.bookmarks
@@ -187,7 +188,7 @@ func (f *eventStream) nextEvent() (sse.Event, error) {
 	case errors.Is(err, io.EOF):
 		err = errStreamEnded
 	case errors.Is(err, sse.ErrTooLarge):
-		err = ErrAnswerTooLarge
+		err = f.client.Errors.TooLarge
 	}
 	if err != nil {
 		return sse.Event{}, f.causeOf(err)
@@ -197,7 +198,7 @@ func (f *eventStream) nextEvent() (sse.Event, error) {
 
 // causeOf returns the error for a failed read or write: the reason why the stream was
 // cancelled, or err if it was not.
-func (f *eventStream) causeOf(err error) error {
+func (f *EventStream) causeOf(err error) error {
 	switch cause := context.Cause(f.ctx); cause {
 	case nil:
 	case errSilent, errNodeSilent, errNodeStale:
@@ -205,10 +206,10 @@ func (f *eventStream) causeOf(err error) error {
 	default:
 		return cause
 	}
-	return &NoAnswerError{Endpoint: f.endpoint.Host, Err: err}
+	return f.client.Errors.NoAnswer(f.Endpoint.Host, err)
 }
 
-func (f *eventStream) close() {
+func (f *EventStream) Close() {
 	f.stopTimers()
 	f.release()
 	if f.watchdog != nil {
@@ -222,9 +223,9 @@ func (f *eventStream) close() {
 
 // withoutURL removes the URL from an error of http.Client, because the caller names the
 // endpoint.
-func withoutURL(err error) error {
+func (c *Client) withoutURL(err error) error {
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
-		return explainNotHTTPS(wrapped.Err)
+		return c.Errors.Explain(wrapped.Err)
 	}
 	return err
 }

@@ -1,4 +1,4 @@
-package clientsdk
+package transport
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package clientsdk
+package transport
 
 import (
 	"context"
@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -18,22 +19,22 @@ import (
 )
 
 const (
-	// checkLimit is how long a node has to answer a check. A client whose round trips are
+	// CheckLimit is how long a node has to answer a check. A client whose round trips are
 	// slow allows twice its usual round trip, if that is longer.
-	checkLimit = 2 * time.Second
-	// slowAfter is how long a request may stay unanswered before the client checks the
+	CheckLimit = 2 * time.Second
+	// SlowAfter is how long a request may stay unanswered before the client checks the
 	// node, unless the node has given another good answer in that time.
-	slowAfter = time.Second
-	// checkEvery is how often a client checks a node at which long polls wait, if nothing
+	SlowAfter = time.Second
+	// CheckEvery is how often a client checks a node at which long polls wait, if nothing
 	// else comes from the node.
-	checkEvery = 10 * time.Second
-	// maxStaleness is how old the data of a node may be. The client uses older data only if no
+	CheckEvery = 10 * time.Second
+	// MaxStaleness is how old the data of a node may be. The client uses older data only if no
 	// other node has newer data.
-	maxStaleness = 10 * time.Second
+	MaxStaleness = 10 * time.Second
 )
 
 // checkRetry is how often a node that has failed is checked.
-var checkRetry = Retry{Base: 250 * time.Millisecond, Max: checkEvery}
+var checkRetry = Retry{Base: 250 * time.Millisecond, Max: CheckEvery}
 
 var (
 	errNodeSilent = errors.New("the node does not respond")
@@ -48,7 +49,8 @@ var (
 // behind each URL. All leases, watches, inboxes and calls of the client share it: when a
 // node hangs for one of them, the others need not wait for it too.
 type nodeList struct {
-	urls []*url.URL
+	urls   []*url.URL
+	errors *Errors
 
 	mu            sync.Mutex // guards the fields below
 	nodes         []nodeHealth
@@ -63,7 +65,7 @@ type nodeHealth struct {
 
 	lastArriving time.Time // see Client.noteArriving
 
-	lastPrompt time.Time // when the node last gave a good answer within checkLimit
+	lastPrompt time.Time // when the node last gave a good answer within CheckLimit
 	checkErr   error     // errNodeSilent or errNodeStale, if the last check found that; else nil
 	checkedAt  time.Time // when the last check began
 
@@ -83,24 +85,28 @@ type openRequest struct {
 	longPoll    bool                    // nothing is received while it waits
 }
 
-func newNodeList(urls []*url.URL) *nodeList {
-	e := &nodeList{urls: urls, nodes: make([]nodeHealth, len(urls))}
+func newNodeList(urls []*url.URL, errs *Errors) *nodeList {
+	e := &nodeList{urls: urls, errors: errs, nodes: make([]nodeHealth, len(urls))}
 	for i := range e.nodes {
 		e.nodes[i].open, e.nodes[i].wake = map[*openRequest]struct{}{}, make(chan struct{}, 1)
 	}
 	return e
 }
 
-// hasOneNode reports whether the client knows only one node.
+// HasOneNode reports whether the client knows only one node.
 func (e *nodeList) hasOneNode() bool { return len(e.urls) == 1 }
+
+// HasOneNode reports whether the client knows only one node.
+func (c *Client) HasOneNode() bool { return c.nodes.hasOneNode() }
 
 // healthOf returns the health of the node with this URL. The caller holds mu.
 func (e *nodeList) healthOf(endpoint *url.URL) *nodeHealth {
 	return &e.nodes[slices.Index(e.urls, endpoint)]
 }
 
-// lastHeard returns when the last response or event came from a node.
-func (e *nodeList) lastHeard(endpoint *url.URL) time.Time {
+// LastHeard returns when the last response or event came from a node.
+func (c *Client) LastHeard(endpoint *url.URL) time.Time {
+	e := c.nodes
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	return e.healthOf(endpoint).lastHeard
@@ -132,7 +138,7 @@ func (e *nodeList) otherWorks(endpoint *url.URL) bool {
 	return false
 }
 
-// noteOutcome notes the result of a request that was sent at the time sent. If it returns
+// NoteOutcome notes the result of a request that was sent at the time sent. If it returns
 // true, the caller must start checkNode for this node.
 func (e *nodeList) noteOutcome(endpoint *url.URL, sent time.Time, header http.Header, err error) (begin bool) {
 	e.mu.Lock()
@@ -140,7 +146,7 @@ func (e *nodeList) noteOutcome(endpoint *url.URL, sent time.Time, header http.He
 	h, now := e.healthOf(endpoint), time.Now()
 	before := h.failed
 	switch {
-	case isSilence(err):
+	case e.errors.isSilence(err):
 		// If the node has answered something else since, only this request was slow, and
 		// other requests need not avoid the node.
 		h.failed = before || h.lastHeard.Before(sent) && !h.isSendingSince(sent)
@@ -155,13 +161,13 @@ func (e *nodeList) noteOutcome(endpoint *url.URL, sent time.Time, header http.He
 
 // isSendingSince reports whether bulk data has arrived after the given time, and still does.
 func (h *nodeHealth) isSendingSince(t time.Time) bool {
-	return h.lastArriving.After(t) && time.Since(h.lastArriving) < checkLimit
+	return h.lastArriving.After(t) && time.Since(h.lastArriving) < CheckLimit
 }
 
 // noteAnswer notes a good answer to a request that was sent at the time sent.
 func (h *nodeHealth) noteAnswer(sent, now time.Time) {
 	h.lastHeard, h.lastGood, h.failed, h.checkErr = now, now, false, nil
-	if now.Sub(sent) < checkLimit {
+	if now.Sub(sent) < CheckLimit {
 		h.lastPrompt = now
 	}
 }
@@ -193,12 +199,12 @@ func (e *nodeList) noteCheck(endpoint *url.URL, began time.Time, header http.Hea
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	h, now := e.healthOf(endpoint), time.Now()
-	if isSilence(err) && (h.lastHeard.After(began) || h.isSendingSince(began)) {
+	if e.errors.isSilence(err) && (h.lastHeard.After(began) || h.isSendingSince(began)) {
 		err = nil // the line is too slow for the check, but the node answers other requests
 	}
 	h.failed, h.checkErr, h.checkedAt = err != nil || isStale(header) || isLeaderless(header), nil, began
 	switch {
-	case isSilence(err):
+	case e.errors.isSilence(err):
 		h.checkErr = errNodeSilent
 	case isStale(header):
 		h.checkErr = errNodeStale
@@ -219,7 +225,7 @@ func (e *nodeList) noteCheck(endpoint *url.URL, began time.Time, header http.Hea
 }
 
 // moveRequests ends the open requests at nodes that do not work, so that they are sent to
-// another node. It does so only if another node has given a good answer within checkLimit
+// another node. It does so only if another node has given a good answer within CheckLimit
 // since the check. So no request ends when the line to all nodes becomes slow.
 func (e *nodeList) moveRequests() {
 	for i := range e.nodes {
@@ -246,18 +252,12 @@ func (e *nodeList) nextCheck(endpoint *url.URL, failures int) (wait time.Duratio
 		h.checkNow = false
 		return 0, false
 	case h.failed:
-		return checkRetry.pauseBefore(failures), false
+		return checkRetry.PauseBefore(failures), false
 	case h.polls > 0:
-		return max(checkEvery-time.Since(h.lastGood), 0), false
+		return max(CheckEvery-time.Since(h.lastGood), 0), false
 	}
 	h.checking = false
 	return 0, true
-}
-
-// isSilence reports whether err means that the node gave no answer.
-func isSilence(err error) bool {
-	_, ok := errors.AsType[*NoAnswerError](err)
-	return ok
 }
 
 // isNodeFault reports whether err is due to the node, so that another node may answer
@@ -266,7 +266,7 @@ func isSilence(err error) bool {
 func isNodeFault(err error) bool {
 	switch CodeOf(err) {
 	case "":
-		return isFailure(err) // the answer is not from a rollcall node
+		return IsFailure(err) // the answer is not from a rollcall node
 	case wire.CodeNoLeader, wire.CodeTooStale, wire.CodeInternal:
 		return true
 	}
@@ -274,43 +274,43 @@ func isNodeFault(err error) bool {
 }
 
 // isStale reports whether an answer comes from a node that has not heard of a leader for
-// longer than maxStaleness, or never has. It returns false if the answer does not say so.
+// longer than MaxStaleness, or never has. It returns false if the answer does not say so.
 func isStale(header http.Header) bool {
-	return header.Get(wire.HeaderStaleness) != "" && originOf(header).Staleness > maxStaleness
+	return header.Get(wire.HeaderStaleness) != "" && OriginOf(header).Staleness > MaxStaleness
 }
 
 // isLeaderless reports whether an answer comes from a node that knows no leader now.
 func isLeaderless(header http.Header) bool {
-	return header.Get(wire.HeaderStaleness) != "" && originOf(header).Leader == ""
+	return header.Get(wire.HeaderStaleness) != "" && OriginOf(header).Leader == ""
 }
 
 // isBlank reports whether an answer comes from a node that has never heard of a leader and
 // has no data. If it lists no leases, that does not mean that none are alive.
 func isBlank(header http.Header) bool {
-	return isStale(header) && originOf(header).Staleness == StalenessUnknown && originOf(header).Revision == 0
+	return isStale(header) && OriginOf(header).Staleness == stalenessUnknown && OriginOf(header).Revision == 0
 }
 
-// noteOutcome notes what a request has shown about its node, for all requests of the
+// NoteOutcome notes what a request has shown about its node, for all requests of the
 // client.
-func (c *Client) noteOutcome(endpoint *url.URL, sent time.Time, header http.Header, err error) {
-	if !c.endpoints.list.hasOneNode() && c.endpoints.list.noteOutcome(endpoint, sent, header, err) {
-		c.spawn(func() { c.checkNode(endpoint) })
+func (c *Client) NoteOutcome(endpoint *url.URL, sent time.Time, header http.Header, err error) {
+	if !c.nodes.hasOneNode() && c.nodes.noteOutcome(endpoint, sent, header, err) {
+		c.Spawn(func() { c.checkNode(endpoint) })
 	}
 }
 
 // heardFrom notes that the client has received something from a node.
 func (c *Client) heardFrom(endpoint *url.URL) {
-	if e := c.endpoints.list; !e.hasOneNode() {
+	if e := c.nodes; !e.hasOneNode() {
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		e.healthOf(endpoint).lastHeard = time.Now()
 	}
 }
 
-// checkIfQuiet has a node checked if it has given no good answer for the time quiet.
-func (c *Client) checkIfQuiet(endpoint *url.URL, quiet time.Duration) {
-	if !c.endpoints.list.hasOneNode() && c.endpoints.list.requestCheckIfQuiet(endpoint, quiet) {
-		c.spawn(func() { c.checkNode(endpoint) })
+// CheckIfQuiet has a node checked if it has given no good answer for the time quiet.
+func (c *Client) CheckIfQuiet(endpoint *url.URL, quiet time.Duration) {
+	if !c.nodes.hasOneNode() && c.nodes.requestCheckIfQuiet(endpoint, quiet) {
+		c.Spawn(func() { c.checkNode(endpoint) })
 	}
 }
 
@@ -321,21 +321,21 @@ func (c *Client) confirmWorking(ctx context.Context, endpoint *url.URL) bool {
 	if err != nil || isStale(header) {
 		return false
 	}
-	c.noteOutcome(endpoint, sent, header, nil)
+	c.NoteOutcome(endpoint, sent, header, nil)
 	return true
 }
 
 // abandonNode moves the open requests away from a node that has not responded to a request
 // sent at the given time, and checks the node until it works again.
 func (c *Client) abandonNode(endpoint *url.URL, sent time.Time) {
-	e := c.endpoints.list
+	e := c.nodes
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	h := e.healthOf(endpoint)
 	h.failed, h.checkErr, h.checkedAt = true, errNodeSilent, sent
 	e.moveRequests()
 	if h.requestCheck() {
-		c.spawn(func() { c.checkNode(endpoint) })
+		c.Spawn(func() { c.checkNode(endpoint) })
 	}
 }
 
@@ -343,7 +343,7 @@ func (c *Client) abandonNode(endpoint *url.URL, sent time.Time) {
 // another one does, the request is cancelled. The caller calls release when the request has
 // ended.
 func (c *Client) openAt(endpoint *url.URL, r *openRequest) (release func()) {
-	e := c.endpoints.list
+	e := c.nodes
 	if e.hasOneNode() {
 		return func() {}
 	}
@@ -354,7 +354,7 @@ func (c *Client) openAt(endpoint *url.URL, r *openRequest) (release func()) {
 	if r.longPoll {
 		if h.polls++; !h.checking {
 			h.checking, h.lastGood = true, time.Now()
-			c.spawn(func() { c.checkNode(endpoint) })
+			c.Spawn(func() { c.checkNode(endpoint) })
 		}
 	}
 	return func() {
@@ -371,7 +371,7 @@ func (c *Client) openAt(endpoint *url.URL, r *openRequest) (release func()) {
 // is closed. So no request of the user is needed to find out whether a failed node works
 // again.
 func (c *Client) checkNode(endpoint *url.URL) {
-	e := c.endpoints.list
+	e := c.nodes
 	wake := e.nodes[slices.Index(e.urls, endpoint)].wake
 	for failures := 0; ; {
 		wait, over := e.nextCheck(endpoint, failures)
@@ -379,18 +379,18 @@ func (c *Client) checkNode(endpoint *url.URL) {
 			return
 		}
 		for e.isCongested() {
-			if !backoff.Sleep(c.base, slowAfter) {
+			if !backoff.Sleep(c.Base, SlowAfter) {
 				return
 			}
 		}
 		began := time.Now()
-		header, err := c.askHealth(c.base, endpoint)
-		if c.base.Err() != nil {
+		header, err := c.askHealth(c.Base, endpoint)
+		if c.Base.Err() != nil {
 			return
 		}
 		works, others := e.noteCheck(endpoint, began, header, err)
 		for _, other := range others {
-			c.spawn(func() { c.checkNode(other) })
+			c.Spawn(func() { c.checkNode(other) })
 		}
 		if failures++; works {
 			failures = 0
@@ -404,14 +404,14 @@ func (c *Client) awaitCheck(wait time.Duration, wake <-chan struct{}) bool {
 	select {
 	case <-time.After(wait):
 	case <-wake:
-	case <-c.base.Done():
+	case <-c.Base.Done():
 		return false
 	}
 	return true
 }
 
 // checkTimeout returns how long a node has to respond to a check or a ping.
-func (c *Client) checkTimeout() time.Duration { return max(checkLimit, 2*c.meter.quality().P95) }
+func (c *Client) checkTimeout() time.Duration { return max(CheckLimit, 2*c.Meter.P95()) }
 
 // askHealth sends the smallest read that there is. Nodes of all versions state in the
 // answer how old their data may be, even if they refuse the read. An error means that the
@@ -419,62 +419,88 @@ func (c *Client) checkTimeout() time.Duration { return max(checkLimit, 2*c.meter
 func (c *Client) askHealth(ctx context.Context, endpoint *url.URL) (http.Header, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.checkTimeout())
 	defer cancel()
-	req, err := c.newRequest(ctx, endpoint, call{method: http.MethodHead, path: wire.PathAlive, query: url.Values{"limit": {"1"}}})
+	req, err := c.newRequest(ctx, endpoint, Call{Method: http.MethodHead, Path: wire.PathAlive, Query: url.Values{"limit": {"1"}}})
 	if err != nil {
 		return nil, err
 	}
-	var r reply
+	var r Reply
 	status, err := c.roundTrip(c.http, req, &r, nil)
 	switch {
 	case err != nil:
-		return nil, &NoAnswerError{Endpoint: endpoint.Host, Err: err}
-	case status >= http.StatusInternalServerError && r.header.Get(wire.HeaderStaleness) == "":
-		return r.header, &StatusError{Endpoint: endpoint.Host, Status: status}
+		return nil, c.Errors.NoAnswer(endpoint.Host, err)
+	case status >= http.StatusInternalServerError && r.Header.Get(wire.HeaderStaleness) == "":
+		return r.Header, c.Errors.Status(endpoint.Host, status, "")
 	}
-	return r.header, nil // a refusal because of too much load is fine too: it states how old the data is
+	return r.Header, nil // a refusal because of too much load is fine too: it states how old the data is
 }
 
-// rotation is the order in which one lease, watch or caller uses the endpoints. It stays
+// Rotation is the order in which one lease, watch or caller uses the endpoints. It stays
 // with an endpoint that answers, so that connections are reused, and moves to the next one
 // after a failure. A random choice could meet the same dead node again and again. A node
 // that has failed for other requests of the client is skipped as long as another node
 // works.
 //
 // position counts up. Modulo the number of endpoints, it is the index of the current one.
-type rotation struct {
+type Rotation struct {
 	list     *nodeList
-	position atomic.Uint64
+	Position atomic.Uint64
 	// keptPosition is used although its node has failed for other requests: the only node
 	// that works for them has failed here, and a lease may depend on trying the rest.
 	keptPosition atomic.Uint64
 }
 
-// newRotation begins at a random endpoint, so that clients spread over the nodes.
-func newRotation(list *nodeList) *rotation {
-	r := &rotation{list: list}
-	r.position.Store(rand.Uint64N(uint64(len(list.urls))))
+// NewRotation returns an order of endpoints for one more user. It begins at a random endpoint,
+// so that clients spread over the nodes.
+func (c *Client) NewRotation() *Rotation {
+	r := &Rotation{list: c.nodes}
+	r.Position.Store(rand.Uint64N(uint64(len(c.nodes.urls))))
 	r.keptPosition.Store(math.MaxUint64) // none
 	return r
 }
 
-// current returns the endpoint to ask, and its position for skipEndpoint.
-func (r *rotation) current() (*url.URL, uint64) {
-	position, n := r.position.Load(), uint64(len(r.list.urls))
+// Current returns the endpoint to ask, and its position for Skip.
+func (r *Rotation) Current() (*url.URL, uint64) {
+	position, n := r.Position.Load(), uint64(len(r.list.urls))
 	if position != r.keptPosition.Load() {
 		if better, _ := r.list.preferWorking(position, n); better != position {
-			r.position.CompareAndSwap(position, better)
+			r.Position.CompareAndSwap(position, better)
 			position = better
 		}
 	}
 	return r.list.urls[position%n], position
 }
 
-// skipEndpoint moves on after the endpoint at this position has failed. If several requests
+// Skip moves on after the endpoint at this position has failed. If several requests
 // fail at the same position, only the first call has an effect.
-func (r *rotation) skipEndpoint(position uint64) {
+func (r *Rotation) Skip(position uint64) {
 	next, works := r.list.preferWorking(position+1, uint64(len(r.list.urls))-1)
 	if !works {
 		r.keptPosition.Store(next)
 	}
-	r.position.CompareAndSwap(position, next)
+	r.Position.CompareAndSwap(position, next)
+}
+
+// Origin describes the node that sent a response, and the data that it used.
+type Origin struct {
+	Node        string
+	Leader      string // "" if the node knows none
+	Revision    uint64
+	Staleness   time.Duration // stalenessUnknown if the node has not heard of a leader yet
+	Consistency string
+}
+
+const stalenessUnknown = time.Duration(math.MaxInt64)
+
+// OriginOf reads the headers of a response.
+func OriginOf(h http.Header) Origin {
+	revision, _ := strconv.ParseUint(h.Get(wire.HeaderRevision), 10, 64)
+	staleness, err := strconv.ParseInt(h.Get(wire.HeaderStaleness), 10, 64)
+	o := Origin{
+		Node: h.Get(wire.HeaderNode), Leader: h.Get(wire.HeaderLeader), Revision: revision,
+		Staleness: stalenessUnknown, Consistency: h.Get(wire.HeaderConsistency),
+	}
+	if err == nil && staleness < wire.Unknown && staleness < int64(stalenessUnknown/time.Millisecond) {
+		o.Staleness = time.Duration(staleness) * time.Millisecond
+	}
+	return o
 }

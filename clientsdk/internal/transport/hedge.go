@@ -1,4 +1,4 @@
-package clientsdk
+package transport
 
 import (
 	"net/url"
@@ -10,7 +10,7 @@ import (
 // client's own, and do not count: the backlog of its queue, and the time for which the process did not
 // get to run. Another try would only add to both.
 type hedge struct {
-	place      *place
+	place      *Place
 	patience   time.Duration
 	maxBacklog time.Duration // 0 means no limit
 	giveUp     func()
@@ -27,18 +27,18 @@ type hedge struct {
 // limitPatience calls pass and then k.slow when the endpoint has not answered within
 // k.patience, or as soon as its node is found to hang. The caller calls stop when the call
 // has ended.
-func (c *Client) limitPatience(k *call, endpoint *url.URL, pass func()) (stop func()) {
-	if k.patience <= 0 {
+func (c *Client) limitPatience(k *Call, endpoint *url.URL, pass func()) (stop func()) {
+	if k.Patience <= 0 {
 		return func() {}
 	}
 
 	slow := k.slow
-	h := &hedge{place: k.place, patience: k.patience, began: time.Now(), giveUp: func() {
+	h := &hedge{place: k.place, patience: k.Patience, began: time.Now(), giveUp: func() {
 		pass()
 		slow(endpoint.Host)
 	}}
 	if k.priority() <= forBackgroundRenewal {
-		h.maxBacklog = k.patience // a lease cannot wait for a node that serves, but too slowly
+		h.maxBacklog = k.Patience // a lease cannot wait for a node that serves, but too slowly
 	}
 
 	h.mu.Lock()

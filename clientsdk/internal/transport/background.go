@@ -1,4 +1,4 @@
-package clientsdk
+package transport
 
 import (
 	"context"
@@ -14,14 +14,14 @@ import (
 // A scheduled heartbeat lets the node delay it, so that many renewals share a commit. See
 // wire.HeaderBackground.
 const (
-	maxBackgroundWait   = 528 * time.Millisecond // no node waits longer, whatever the TTL
+	MaxBackgroundWait   = 528 * time.Millisecond // no node waits longer, whatever the TTL
 	maxBackgroundConns  = 64
-	maxBackgroundFrames = wire.MaxInFlight / 4 // so that the node keeps reading the other requests of a session
+	MaxBackgroundFrames = wire.MaxInFlight / 4 // so that the node keeps reading the other requests of a session
 )
 
 // backgroundConns returns how many HTTP heartbeats of a client may wait at the same time. Each
 // holds a connection, and three quarters of the connections stay free for other requests.
-func (c Config) backgroundConns() int {
+func (c *Config) backgroundConns() int {
 	switch t, _ := c.Transport.(*http.Transport); {
 	case runtime.GOOS == "js": // the CORS policy of older nodes does not allow the header
 		return 0
@@ -33,10 +33,10 @@ func (c Config) backgroundConns() int {
 	return min(c.MaxConns/4, maxBackgroundConns)
 }
 
-// semaphore has one element for each slot that is taken.
-type semaphore chan struct{}
+// Semaphore has one element for each slot that is taken.
+type Semaphore chan struct{}
 
-func (s semaphore) tryAcquire() bool {
+func (s Semaphore) tryAcquire() bool {
 	select {
 	case s <- struct{}{}:
 		return true
@@ -45,8 +45,8 @@ func (s semaphore) tryAcquire() bool {
 	}
 }
 
-// acquire waits for a slot, and returns false if ctx ends first.
-func (s semaphore) acquire(ctx context.Context) bool {
+// Acquire waits for a slot, and returns false if ctx ends first.
+func (s Semaphore) Acquire(ctx context.Context) bool {
 	select {
 	case s <- struct{}{}:
 		return true
@@ -55,14 +55,14 @@ func (s semaphore) acquire(ctx context.Context) bool {
 	}
 }
 
-func (s semaphore) release() { <-s }
+func (s Semaphore) Release() { <-s }
 
 // waited returns the part of a round trip for which the node delayed the call on purpose.
-func (k *call) waited(r reply) time.Duration {
+func (k *Call) waited(r Reply) time.Duration {
 	var renewed struct {
 		WaitedMS int64 `json:"waited_ms"`
 	}
-	if k.background == 0 || json.Unmarshal(r.body, &renewed) != nil {
+	if k.Background == 0 || json.Unmarshal(r.Body, &renewed) != nil {
 		return 0
 	}
 	return min(max(time.Duration(renewed.WaitedMS)*time.Millisecond, 0), r.rtt)

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package clientsdk
+package bootclock
 
 import "time"
 

@@ -1,4 +1,4 @@
-package clientsdk
+package transport
 
 import (
 	"bytes"
@@ -15,12 +15,13 @@ import (
 
 	"github.com/gorilla/websocket"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 )
 
 const (
-	// linkSilence is how long a link may stay silent: the node sends a ping every 15 s, so
+	// LinkSilence is how long a link may stay silent: the node sends a ping every 15 s, so
 	// three are missing.
-	linkSilence = 45 * time.Second
+	LinkSilence = 45 * time.Second
 	// linkDrain is how long a link that takes no more requests waits for outstanding
 	// answers.
 	linkDrain = 6 * time.Second
@@ -33,28 +34,29 @@ const (
 
 var (
 	errLinkLeft   = errors.New("the session is moving to another node")
-	errLinkBroken = errors.New("the connection of the session broke")
+	ErrLinkBroken = errors.New("the connection of the session broke")
 )
 
-// link is one connection of a session. It carries requests, which the node answers in any
+// Link is one connection of a session. It carries requests, which the node answers in any
 // order, and what the node pushes. One goroutine reads from it, another one writes.
-type link struct {
-	endpoint *url.URL
-	token    *bearerToken // with which the link was opened
+type Link struct {
+	Endpoint *url.URL
+	token    *BearerToken // with which the link was opened
 	ws       *websocket.Conn
 	conn     *batchedConn
 	out      chan []byte
-	clock    clock
-	dialed   instant               // just before the connection was made
+	clock    bootclock.Clock
+	errors   *Errors
+	dialed   bootclock.Instant     // just before the connection was made
 	maxFrame int64                 // limit of the joined parts of a frame
 	onBulk   func(began time.Time) // called by noteBulk; may be nil
 
 	incoming  incoming
 	pushedTo  map[string]bool // mailboxes; used only by the goroutine of readFrames
-	receiving atomic.Bool     // a frame has begun to arrive and is not dispatched yet
+	Receiving atomic.Bool     // a frame has begun to arrive and is not dispatched yet
 
 	gate    *gate       // keeps the node reading, so that it sees a renewal at once
-	delayed semaphore   // limits the heartbeats that the node may delay
+	delayed Semaphore   // limits the heartbeats that the node may delay
 	isOlder atomic.Bool // the node has refused a background heartbeat
 
 	leaving chan struct{} // closed when the link takes no more requests
@@ -62,7 +64,7 @@ type link struct {
 
 	mu    sync.Mutex // guards the fields below
 	rid   uint64
-	asked instant                      // when a request was sent that has its response, or else dialed
+	asked bootclock.Instant            // when a request was sent that has its response, or else dialed
 	waits map[uint64]chan<- linkAnswer // by rid, each of capacity 1; as many as there are callers
 	left  *time.Timer                  // breaks the link linkDrain after leaving was closed; nil before
 	err   error                        // why the link broke; nil before
@@ -76,10 +78,10 @@ type linkAnswer struct {
 	frame []byte
 }
 
-func newLink(endpoint *url.URL, ws *websocket.Conn, conn *batchedConn) *link {
-	return &link{
-		endpoint: endpoint, ws: ws, conn: conn, out: make(chan []byte, linkQueue), clock: newClock(),
-		gate: newGate(wire.MaxInFlight, wire.MaxInFlight), delayed: make(semaphore, maxBackgroundFrames),
+func newLink(endpoint *url.URL, ws *websocket.Conn, conn *batchedConn) *Link {
+	return &Link{
+		Endpoint: endpoint, ws: ws, conn: conn, out: make(chan []byte, linkQueue), clock: bootclock.New(),
+		gate: newGate(wire.MaxInFlight, wire.MaxInFlight), delayed: make(Semaphore, MaxBackgroundFrames),
 		leaving: make(chan struct{}), broken: make(chan struct{}), waits: map[uint64]chan<- linkAnswer{}, pushedTo: map[string]bool{},
 	}
 }
@@ -87,7 +89,7 @@ func newLink(endpoint *url.URL, ws *websocket.Conn, conn *batchedConn) *link {
 // sendRequest sends a frame and returns its answer. It fails with the cause of ctx's end,
 // or with the reason why the link broke. Then it is unknown whether the request took
 // effect. asked is a time just before the call.
-func (l *link) sendRequest(ctx context.Context, asked instant, frame func(rid uint64) []byte) (linkAnswer, error) {
+func (l *Link) sendRequest(ctx context.Context, asked bootclock.Instant, frame func(rid uint64) []byte) (linkAnswer, error) {
 	answer := make(chan linkAnswer, 1)
 	rid := l.addWaiter(answer)
 	defer l.removeWaiter(rid)
@@ -116,7 +118,7 @@ func (l *link) sendRequest(ctx context.Context, asked instant, frame func(rid ui
 	}
 }
 
-func (l *link) addWaiter(answer chan<- linkAnswer) uint64 {
+func (l *Link) addWaiter(answer chan<- linkAnswer) uint64 {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.rid++
@@ -124,15 +126,15 @@ func (l *link) addWaiter(answer chan<- linkAnswer) uint64 {
 	return l.rid
 }
 
-func (l *link) removeWaiter(rid uint64) {
+func (l *Link) removeWaiter(rid uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.waits, rid)
 }
 
-// stopRequests lets no more requests use the link. Those that were sent have linkDrain to
+// StopRequests lets no more requests use the link. Those that were sent have linkDrain to
 // be answered.
-func (l *link) stopRequests() {
+func (l *Link) StopRequests() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.left == nil {
@@ -146,17 +148,17 @@ func (l *link) stopRequests() {
 
 // breakWith closes the link because of err. Only the first call has an effect. Only a client
 // that is closed sends a close frame, because the node takes that for a leave.
-func (l *link) breakWith(err error) {
+func (l *Link) breakWith(err error) {
 	l.mu.Lock()
 	first := l.err == nil
 	if first {
 		l.err = err
 	}
 	l.mu.Unlock()
-	l.stopRequests()
+	l.StopRequests()
 	if first {
 		close(l.broken)
-		if errors.Is(err, ErrClosed) {
+		if errors.Is(err, l.errors.Closed) {
 			l.writeClose(websocket.CloseNormalClosure)
 		}
 		_ = l.ws.Close()
@@ -164,7 +166,7 @@ func (l *link) breakWith(err error) {
 }
 
 // writeClose sends a close frame, and breaks the connection if that takes too long.
-func (l *link) writeClose(code int) {
+func (l *Link) writeClose(code int) {
 	alarm := time.AfterFunc(closeTimeout, func() { _ = l.conn.Close() })
 	defer alarm.Stop()
 	_ = l.ws.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(code, ""), time.Now().Add(closeTimeout))
@@ -175,12 +177,12 @@ func (l *link) writeClose(code int) {
 
 // writeFrames writes the frames of requests until the link breaks. Frames that wait at the
 // same time are sent in one write.
-func (l *link) writeFrames() {
+func (l *Link) writeFrames() {
 	for {
 		select {
 		case frame := <-l.out:
 			if err := l.writeBatch(frame); err != nil {
-				l.breakWith(fmt.Errorf("%w: %w", errLinkBroken, err))
+				l.breakWith(fmt.Errorf("%w: %w", ErrLinkBroken, err))
 				return
 			}
 		case <-l.broken:
@@ -189,7 +191,7 @@ func (l *link) writeFrames() {
 	}
 }
 
-func (l *link) writeBatch(frame []byte) error {
+func (l *Link) writeBatch(frame []byte) error {
 	l.conn.startBatch()
 	for {
 		_ = l.ws.SetWriteDeadline(time.Now().Add(writeTimeout))
@@ -209,7 +211,7 @@ func (l *link) writeBatch(frame []byte) error {
 
 // readFrames reads frames until the link breaks. Every frame, even a ping, shows that the
 // node is alive.
-func (l *link) readFrames(pushed func(op string, frame []byte)) {
+func (l *Link) readFrames(pushed func(op string, frame []byte)) {
 	l.ws.SetPingHandler(func(data string) error {
 		l.extendDeadline()
 		_ = l.ws.WriteControl(websocket.PongMessage, []byte(data), time.Now().Add(writeTimeout))
@@ -225,17 +227,17 @@ func (l *link) readFrames(pushed func(op string, frame []byte)) {
 			err = l.dispatchFrame(frame, pushed)
 		}
 		if err != nil {
-			l.breakWith(fmt.Errorf("%w: %w", errLinkBroken, err))
+			l.breakWith(fmt.Errorf("%w: %w", ErrLinkBroken, err))
 			return
 		}
 	}
 }
 
-func (l *link) extendDeadline() { _ = l.ws.SetReadDeadline(time.Now().Add(linkSilence)) }
+func (l *Link) extendDeadline() { _ = l.ws.SetReadDeadline(time.Now().Add(LinkSilence)) }
 
 // dispatchFrame passes a frame to the caller that waits for it, or to pushed. It ignores an
 // answer for which nobody waits any more.
-func (l *link) dispatchFrame(frame []byte, pushed func(op string, frame []byte)) error {
+func (l *Link) dispatchFrame(frame []byte, pushed func(op string, frame []byte)) error {
 	if rid, ok := successRID(frame); ok {
 		l.deliverAnswer(rid, linkAnswer{wire.OpOK, frame})
 		return nil
@@ -247,10 +249,10 @@ func (l *link) dispatchFrame(frame []byte, pushed func(op string, frame []byte))
 	}
 	switch head.Op {
 	case wire.OpDraining:
-		l.stopRequests()
+		l.StopRequests()
 	case wire.OpOK, wire.OpError:
 		if head.RID == nil {
-			err := problemIn(l.endpoint, frame)
+			err := l.problemIn(frame)
 			if IsDenied(err) {
 				// Not wrapped, because the requests in flight were not refused and may take effect.
 				return fmt.Errorf("the node ended the session: %v", err)
@@ -281,7 +283,7 @@ func successRID(frame []byte) (uint64, bool) {
 	return rid, err == nil
 }
 
-func (l *link) deliverAnswer(rid uint64, a linkAnswer) {
+func (l *Link) deliverAnswer(rid uint64, a linkAnswer) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if wait := l.waits[rid]; wait != nil {
@@ -306,15 +308,15 @@ type requestHeader struct {
 }
 
 // frameOf returns the frame that sends a call over a session.
-func (c *Client) frameOf(k call, rid uint64) []byte {
+func (c *Client) frameOf(k Call, rid uint64) []byte {
 	h := requestHeader{
-		Op: k.op, RID: rid, NS: c.config.Namespace, ID: k.about, To: k.to.id, Owner: k.to.owner, Service: k.to.service,
-		Key: k.header.Get(headerKey), IfNone: k.header.Get(headerIfNone), Background: k.background > 0,
+		Op: k.Op, RID: rid, NS: c.Namespace, ID: k.About, To: k.To.ID, Owner: k.To.Owner, Service: k.To.Service,
+		Key: k.Header.Get(HeaderKey), IfNone: k.Header.Get(HeaderIfNone), Background: k.Background > 0,
 	}
 	frame, _ := json.Marshal(h) // never fails
-	body := k.body
-	if k.fields != nil {
-		body = k.fields
+	body := k.Body
+	if k.Fields != nil {
+		body = k.Fields
 	}
 	if len(body) > len("{}") {
 		frame = append(frame[:len(frame)-1], ',')
@@ -330,12 +332,12 @@ type frameHeader struct {
 }
 
 // problemIn returns the problem in an answer whose op is "error".
-func problemIn(endpoint *url.URL, frame []byte) error {
+func (l *Link) problemIn(frame []byte) error {
 	var p wire.Problem
 	if err := json.Unmarshal(frame, &p); err != nil || p.Code == "" {
-		return &NoAnswerError{Endpoint: endpoint.Host, Err: fmt.Errorf("the response does not come from a rollcall node: %.100q", frame)}
+		return l.errors.NoAnswer(l.Endpoint.Host, fmt.Errorf("the response does not come from a rollcall node: %.100q", frame))
 	}
-	return withRetryAfter(&p, frameRetryAfter)
+	return WithRetryAfter(&p, frameRetryAfter)
 }
 
 // writeTimeout is how long one write to a link may take.

@@ -1,6 +1,6 @@
 //go:build !js
 
-package clientsdk
+package transport
 
 import "net/http"
 

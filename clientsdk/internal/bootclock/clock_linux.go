@@ -1,4 +1,4 @@
-package clientsdk
+package bootclock
 
 import (
 	"syscall"

@@ -1,4 +1,4 @@
-package clientsdk
+package transport
 
 import (
 	"context"
@@ -28,10 +28,10 @@ type progress struct {
 
 // limitTry returns the context of one try. It ends after the call's limit, which for a bulk read
 // starts over whenever bytes arrive.
-func (c *Client) limitTry(ctx context.Context, endpoint *url.URL, k *call) (context.Context, *progress, context.CancelFunc) {
+func (c *Client) limitTry(ctx context.Context, endpoint *url.URL, k *Call) (context.Context, *progress, context.CancelFunc) {
 	var p *progress
 	limit := c.limitOf(*k)
-	if k.method == http.MethodGet {
+	if k.Method == http.MethodGet {
 		p = &progress{client: c, endpoint: endpoint, bulk: transfer.From(ctx), silence: limit}
 	}
 	if p == nil || p.bulk == nil || p.bulk.Deadline {
@@ -80,11 +80,11 @@ func (p *progress) restartAlarm() {
 // came at the time began. The node's other responses may wait behind the rest, so their delay is no
 // reason to check or leave it.
 func (c *Client) noteArriving(endpoint *url.URL, began time.Time) {
-	e, now := c.endpoints.list, time.Now()
+	e, now := c.nodes, time.Now()
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.healthOf(endpoint).lastArriving = now
-	if now.Sub(began) >= slowAfter {
+	if now.Sub(began) >= SlowAfter {
 		e.lastCongested = now
 	}
 }
@@ -94,7 +94,7 @@ func (c *Client) noteArriving(endpoint *url.URL, began time.Time) {
 func (e *nodeList) isCongested() bool {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	return time.Since(e.lastCongested) < checkLimit
+	return time.Since(e.lastCongested) < CheckLimit
 }
 
 // lastArriving returns the time of the last call of noteArriving for a node.

@@ -1,4 +1,4 @@
-package clientsdk
+package transport
 
 import (
 	"cmp"
@@ -24,13 +24,13 @@ const (
 	priorities
 )
 
-func (k *call) priority() priority {
+func (k *Call) priority() priority {
 	switch {
-	case k.background > 0:
+	case k.Background > 0:
 		return forBackgroundRenewal
-	case k.op == wire.OpHeartbeat || k.path == wire.PathHeartbeats:
+	case k.Op == wire.OpHeartbeat || k.Path == wire.PathHeartbeats:
 		return forRenewal
-	case k.op == wire.OpLeave || k.afterClose:
+	case k.Op == wire.OpLeave || k.AfterClose:
 		return forRelease
 	}
 	return forCall
@@ -45,7 +45,7 @@ func (k *call) priority() priority {
 // goes into the distance, and only more connections help. Such responses multiply the window in each round
 // trip: 16, 80, 400. When the load makes them slower, that growth ends.
 const (
-	firstWindow      = 16
+	FirstWindow      = 16
 	responsesPerConn = 16
 	connsPerPrompt   = 4
 	stallAfter       = 250 * time.Millisecond
@@ -54,7 +54,7 @@ const (
 var (
 	errNoSlot    = fmt.Errorf("%w, while the request waited behind others that got no response", context.DeadlineExceeded)
 	errWithdrawn = errors.New("the request was withdrawn before it was sent")
-	errBacklog   = errors.New("the request was not sent: it waited behind this client's other requests")
+	ErrBacklog   = errors.New("the request was not sent: it waited behind this client's other requests")
 )
 
 // gate limits the requests in flight to one node, over HTTP or on a session. Requests queue here and
@@ -97,13 +97,13 @@ func newGate(size, window int) *gate {
 	return g
 }
 
-// place is the position of one try in the queue of a lane.
-type place struct {
+// Place is the position of one try in the queue of a lane.
+type Place struct {
 	waitsIn  atomic.Pointer[lane] // nil before and after the wait
 	excused  atomic.Int64         // the last result of backlog
 	skipped  atomic.Bool          // its turn came too late, so it has no slot although admitted is closed
 	since    time.Time
-	useBy    time.Time // see call.useBy
+	useBy    time.Time // see call.UseBy
 	deadline time.Time // zero unless the try is a renewal
 	weight   int
 	admitted chan struct{}
@@ -112,7 +112,7 @@ type place struct {
 // backlog returns for how long the try has waited behind requests that the node went on serving. That
 // time is the client's own, so no timeout counts it. A try that is queued at 0 s, at a node that
 // responds until 4 s and then freezes, has a backlog of 4 s: a timeout of 6 s ends it at 10 s.
-func (p *place) backlog() time.Duration {
+func (p *Place) backlog() time.Duration {
 	if l := p.waitsIn.Load(); l != nil {
 		l.gate.mu.Lock()
 		defer l.gate.mu.Unlock()
@@ -124,15 +124,15 @@ func (p *place) backlog() time.Duration {
 // isTooLate reports whether the caller would probably give up before the response. Under overload that
 // goes for the head of the queue all the time, so sending such requests would leave none that succeeds.
 // Only the last quarter of a wait is at stake, because the latency may stem from a stall that is over.
-func (p *place) isTooLate(latency time.Duration) bool {
+func (p *Place) isTooLate(latency time.Duration) bool {
 	return !p.useBy.IsZero() && time.Until(p.useBy) < min(2*latency, p.useBy.Sub(p.since)/4)
 }
 
-// isHeldBack reports whether the try is queued or was skipped.
-func (p *place) isHeldBack() bool { return p != nil && (p.waitsIn.Load() != nil || p.skipped.Load()) }
+// IsHeldBack reports whether the try is queued or was skipped.
+func (p *Place) IsHeldBack() bool { return p != nil && (p.waitsIn.Load() != nil || p.skipped.Load()) }
 
 // withdraw reports whether the try was still queued. If so, it will never be sent.
-func (p *place) withdraw() bool { return p.waitsIn.Swap(nil) != nil }
+func (p *Place) withdraw() bool { return p.waitsIn.Swap(nil) != nil }
 
 // slot is the share of a gate's load that one request in flight has.
 type slot struct {
@@ -143,14 +143,14 @@ type slot struct {
 
 // admit waits until a call may be sent to the endpoint, and lowers its limit by the time for which
 // the node has been silent meanwhile. Unless it fails, the caller must release the slot.
-func (c *Client) admit(ctx context.Context, g *gate, host string, k *call, weight int) (slot, error) {
+func (c *Client) admit(ctx context.Context, g *gate, host string, k *Call, weight int) (slot, error) {
 	if g == nil {
 		return slot{}, nil
 	}
 
-	byContext := k.useBy.IsZero() && k.priority() == forCall
+	byContext := k.UseBy.IsZero() && k.priority() == forCall
 	if byContext {
-		k.useBy, _ = ctx.Deadline()
+		k.UseBy, _ = ctx.Deadline()
 	}
 
 	l := &g.lanes[k.priority()]
@@ -163,22 +163,22 @@ func (c *Client) admit(ctx context.Context, g *gate, host string, k *call, weigh
 	if !p.withdraw() {
 		err = errWithdrawn
 	} else if p.skipped.Load() {
-		err = errBacklog
+		err = ErrBacklog
 	}
-	if k.limit = left; err == nil && k.remake != nil && time.Since(p.since) > slowAfter {
-		k.body, err = k.remake()
+	if k.Limit = left; err == nil && k.Remake != nil && time.Since(p.since) > SlowAfter {
+		k.Body, err = k.Remake()
 	}
 
 	if err == nil {
 		return slot{l, weight, time.Now()}, nil
 	}
 	l.abandon(p, queued)
-	if err == errBacklog && byContext { // the call ends at its deadline, like one that is still queued
+	if err == ErrBacklog && byContext { // the call ends at its deadline, like one that is still queued
 		<-ctx.Done()
 		err = context.Cause(ctx)
 	}
 	if err == errNoSlot || errors.Is(err, errNodeSilent) {
-		err = &NoAnswerError{Endpoint: host, Err: notSentError{err}}
+		err = c.Errors.NoAnswer(host, notSentError{err})
 	}
 	return slot{}, err
 }
@@ -189,7 +189,7 @@ type notSentError struct{ error }
 func (e notSentError) Unwrap() error { return e.error }
 
 // await returns how much of the timeout is left when the try is admitted.
-func (p *place) await(ctx context.Context, timeout time.Duration) (time.Duration, error) {
+func (p *Place) await(ctx context.Context, timeout time.Duration) (time.Duration, error) {
 	timer := time.NewTimer(timeout)
 	defer timer.Stop()
 
@@ -215,21 +215,21 @@ func (p *place) await(ctx context.Context, timeout time.Duration) (time.Duration
 }
 
 // enter takes a slot and returns nil, or else queues the call.
-func (l *lane) enter(k *call, weight int) (*place, *list.Element) {
+func (l *lane) enter(k *Call, weight int) (*Place, *list.Element) {
 	l.gate.mu.Lock()
 	defer l.gate.mu.Unlock()
 
-	if l.window > l.first && time.Since(l.lastBusy) > idleTimeout { // the spare connections are closed
+	if l.window > l.first && time.Since(l.lastBusy) > IdleTimeout { // the spare connections are closed
 		l.window, l.lastBusy, l.fastest = max(l.first, 2*l.load), time.Now(), 0
 	}
 	if l.queue.Len() == 0 && l.take(weight) {
 		return nil, nil
 	}
 
-	p := cmp.Or(k.place, new(place))
-	p.since, p.useBy, p.weight, p.admitted = time.Now(), k.useBy, weight, make(chan struct{})
+	p := cmp.Or(k.place, new(Place))
+	p.since, p.useBy, p.weight, p.admitted = time.Now(), k.UseBy, weight, make(chan struct{})
 	if k.priority() == forRenewal {
-		p.deadline = p.since.Add(cmp.Or(k.patience, wire.DefaultTTL))
+		p.deadline = p.since.Add(cmp.Or(k.Patience, wire.DefaultTTL))
 	}
 	p.waitsIn.Store(l)
 	if l.stall == nil {
@@ -237,7 +237,7 @@ func (l *lane) enter(k *call, weight int) (*place, *list.Element) {
 	}
 
 	for e := l.queue.Back(); e != nil; e = e.Prev() {
-		if ahead, _ := e.Value.(*place); !ahead.deadline.After(p.deadline) {
+		if ahead, _ := e.Value.(*Place); !ahead.deadline.After(p.deadline) {
 			return p, l.queue.InsertAfter(p, e)
 		}
 	}
@@ -260,7 +260,7 @@ func (l *lane) take(weight int) bool {
 }
 
 // abandon takes a request out of the queue, or frees its slot if it was admitted meanwhile.
-func (l *lane) abandon(p *place, queued *list.Element) {
+func (l *lane) abandon(p *Place, queued *list.Element) {
 	l.gate.mu.Lock()
 	defer l.gate.mu.Unlock()
 
@@ -280,7 +280,7 @@ func (s slot) release(err error) {
 	if l == nil {
 		return
 	}
-	served := !isFailure(err)
+	served := !IsFailure(err)
 
 	l.gate.mu.Lock()
 	defer l.gate.mu.Unlock()
@@ -335,7 +335,7 @@ func (g *gate) admitQueued() {
 	for i := range g.lanes {
 		l := &g.lanes[i]
 		for l.queue.Len() > 0 {
-			p, _ := l.queue.Front().Value.(*place)
+			p, _ := l.queue.Front().Value.(*Place)
 			if p.isTooLate(l.latency) {
 				p.weight = 0
 				p.skipped.Store(true)

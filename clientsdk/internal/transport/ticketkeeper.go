@@ -1,4 +1,4 @@
-package clientsdk
+package transport
 
 import (
 	"context"
@@ -45,8 +45,8 @@ func (t *ticketKeeper) await(ctx context.Context) error {
 		return nil
 	}
 	t.begin.Do(func() {
-		if !t.client.spawn(t.run) {
-			t.finishCall(ErrClosed)
+		if !t.client.Spawn(t.run) {
+			t.finishCall(t.client.Errors.Closed)
 		}
 	})
 	t.mu.Lock()
@@ -54,14 +54,14 @@ func (t *ticketKeeper) await(ctx context.Context) error {
 	t.mu.Unlock()
 	select {
 	case <-fetched:
-	case <-t.client.base.Done():
+	case <-t.client.Base.Done():
 	case <-ctx.Done():
-		return &NoAnswerError{Endpoint: "Config.Ticket", Err: context.Cause(ctx)}
+		return t.client.Errors.NoAnswer("Config.Ticket", context.Cause(ctx))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.err != nil && t.client.credentials.Token() == "" {
-		return &NoAnswerError{Endpoint: "Config.Ticket", Err: t.err}
+	if t.err != nil && t.client.Credentials.Current().Text == "" {
+		return t.client.Errors.NoAnswer("Config.Ticket", t.err)
 	}
 	return nil
 }
@@ -76,41 +76,41 @@ func (t *ticketKeeper) discard() {
 	defer t.mu.Unlock()
 	if notify.Closed(t.fetched) && t.err == nil && time.Since(t.at) >= minTicketAge {
 		t.fetched = make(chan struct{})
-		t.client.credentials.token.Store(new(*t.client.credentials.token.Load()))
+		t.client.Credentials.token.Store(new(*t.client.Credentials.token.Load()))
 		notify.Wake(t.wake)
 	}
 }
 
 func (t *ticketKeeper) run() {
 	c := t.client
-	for failures := 0; c.base.Err() == nil; {
+	for failures := 0; c.Base.Err() == nil; {
 		ticket, err := t.fetch()
 		if err == nil {
-			c.credentials.token.Store(&bearerToken{text: ticket})
+			c.Credentials.token.Store(&BearerToken{Text: ticket})
 		}
 		t.finishCall(err)
 		if err != nil {
-			if failures++; failures == 1 && c.base.Err() == nil {
-				c.log.Warn("Config.Ticket has failed; retrying", "error", err)
+			if failures++; failures == 1 && c.Base.Err() == nil {
+				c.Log.Warn("Config.Ticket has failed; retrying", "error", err)
 			}
-			backoff.Sleep(c.base, ticketRetry.pauseBefore(failures))
+			backoff.Sleep(c.Base, ticketRetry.PauseBefore(failures))
 			continue
 		}
 		failures = 0
 		select {
 		case <-time.After(ticketHalfLife(ticket)):
 		case <-t.wake:
-		case <-c.base.Done():
+		case <-c.Base.Done():
 		}
 	}
 }
 
 func (t *ticketKeeper) fetch() (ticket string, err error) {
 	c := t.client
-	ctx, cancel := context.WithTimeout(c.base, c.config.RequestTimeout)
+	ctx, cancel := context.WithTimeout(c.Base, c.RequestTimeout)
 	defer cancel()
-	err = callback.Run(c.log, "Ticket", func() (err error) {
-		ticket, err = c.config.Ticket(ctx)
+	err = callback.Run(c.Log, "Ticket", func() (err error) {
+		ticket, err = c.Ticket(ctx)
 		return err
 	})
 	if ticket = strings.TrimSpace(ticket); err == nil && strings.Count(ticket, ".") != 2 {

@@ -1,4 +1,4 @@
-package clientsdk
+package transport
 
 import (
 	"cmp"
@@ -17,23 +17,23 @@ const (
 	// interval between probes. After four probes without an answer the connection is
 	// closed.
 	keepAlive = 15 * time.Second
-	// idleTimeout is shorter than that of common servers. So a request seldom uses a
+	// IdleTimeout is shorter than that of common servers. So a request seldom uses a
 	// connection that the server is closing at that moment.
-	idleTimeout   = 30 * time.Second
-	maxHeaderSize = 64 << 10
+	IdleTimeout   = 30 * time.Second
+	MaxHeaderSize = 64 << 10
 )
 
 // newHTTP returns an HTTP client that uses Config.Transport. If that is not set, a web page
 // uses the browser's connections. Any other client gets its own, at most this many to one
 // node; 0 means no limit.
 func (c *Client) newHTTP(most int) *http.Client {
-	transport := c.config.Transport
+	transport := c.Transport
 	if transport == nil {
 		transport = browserTransport()
 	}
 	if transport == nil {
 		own := hostTransports{}
-		for _, endpoint := range c.endpoints.list.urls {
+		for _, endpoint := range c.nodes.urls {
 			if host := endpoint.Hostname(); own[host] == nil {
 				own[host] = c.newTransport(host, most)
 				c.owned = append(c.owned, own[host])
@@ -41,15 +41,15 @@ func (c *Client) newHTTP(most int) *http.Client {
 		}
 		transport = own
 	}
-	if wrap := c.config.WrapTransport; wrap != nil {
+	if wrap := c.WrapTransport; wrap != nil {
 		transport = wrap(transport)
 	}
-	return &http.Client{Transport: transport, CheckRedirect: noRedirect}
+	return &http.Client{Transport: transport, CheckRedirect: NoRedirect}
 }
 
-// noRedirect refuses to follow redirects. Nodes forward requests among themselves, so a
+// NoRedirect refuses to follow redirects. Nodes forward requests among themselves, so a
 // redirect comes from another server, which must not get the token.
-func noRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+func NoRedirect(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 
 // hostTransports has a transport for each host, because a TLS configuration verifies one
 // host, and a transport uses the same configuration for all hosts behind a proxy.
@@ -76,6 +76,11 @@ func (h hostTransports) RoundTrip(req *http.Request) (*http.Response, error) {
 // onConnKey is the context key of a func() that is called when a request has got its connection.
 type onConnKey struct{}
 
+// WithOnConn returns a context whose requests call f when they have got their connection.
+func WithOnConn(ctx context.Context, f func()) context.Context {
+	return context.WithValue(ctx, onConnKey{}, f)
+}
+
 // traceConn serves onConnKey. It runs below Config.WrapTransport, because a wrapper that uses one trace
 // for all requests would get every earlier trace of their contexts merged into it.
 func traceConn(req *http.Request) *http.Request {
@@ -100,26 +105,28 @@ func (h hostTransports) CloseIdleConnections() {
 // With HTTP/2 it would fail all of them, and nodes take longer to answer a heartbeat.
 func (c *Client) newTransport(host string, most int) *http.Transport {
 	return &http.Transport{
-		Proxy:                  func(req *http.Request) (*url.URL, error) { return c.proxy(req) },
-		DialContext:            newDialer(c.config).DialContext,
+		Proxy: func(req *http.Request) (*url.URL, error) { return c.Proxy(req) },
+		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
+			return c.Dial(ctx, network, address)
+		},
 		DialTLSContext:         c.dialTLS,
-		TLSClientConfig:        c.credentials.TLSConfig(host), // in the tunnel of a proxy
-		TLSHandshakeTimeout:    c.config.DialTimeout,
+		TLSClientConfig:        c.Credentials.TLSConfig(host), // in the tunnel of a proxy
+		TLSHandshakeTimeout:    c.DialTimeout,
 		ExpectContinueTimeout:  time.Second,
 		MaxConnsPerHost:        most,
-		MaxIdleConnsPerHost:    c.config.MaxConns,
-		IdleConnTimeout:        idleTimeout,
-		MaxResponseHeaderBytes: maxHeaderSize,
+		MaxIdleConnsPerHost:    c.MaxConns,
+		IdleConnTimeout:        IdleTimeout,
+		MaxResponseHeaderBytes: MaxHeaderSize,
 	}
 }
 
 // dialTLS connects to a node, or to a proxy that speaks HTTPS itself.
 func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn, error) {
-	plain, err := newDialer(c.config).DialContext(ctx, network, address)
+	plain, err := c.Dial(ctx, network, address)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.config.DialTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.DialTimeout)
 	defer cancel()
 
 	host, port, _ := net.SplitHostPort(address)
@@ -130,7 +137,7 @@ func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn
 		}
 	}
 
-	conn := tls.Client(plain, c.credentials.TLSConfig(host))
+	conn := tls.Client(plain, c.Credentials.TLSConfig(host))
 	if err := conn.HandshakeContext(ctx); err != nil {
 		plain.Close()
 		return nil, &handshakeError{err}
@@ -142,7 +149,7 @@ func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn
 type handshakeError struct{ cause error }
 
 func (e *handshakeError) Error() string {
-	if isUntrusted(e.cause) {
+	if IsUntrusted(e.cause) {
 		return e.cause.Error()
 	}
 	return "TLS handshake: " + e.cause.Error()
@@ -150,9 +157,9 @@ func (e *handshakeError) Error() string {
 
 func (e *handshakeError) Unwrap() error { return e.cause }
 
-func newDialer(c Config) *net.Dialer {
+func newDialer(timeout time.Duration) *net.Dialer {
 	return &net.Dialer{
-		Timeout: c.DialTimeout,
+		Timeout: timeout,
 		KeepAliveConfig: net.KeepAliveConfig{
 			Enable: true, Idle: keepAlive, Interval: keepAlive, Count: 4,
 		},

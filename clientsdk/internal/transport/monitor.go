@@ -1,4 +1,4 @@
-package clientsdk
+package transport
 
 import (
 	"context"
@@ -16,7 +16,7 @@ import (
 
 // pingAfter is how long a monitored node may be silent before it is pinged. It exceeds the
 // keepalive interval, so a node that sends keepalives gets no pings. A frozen node is detected
-// after pingAfter + checkLimit.
+// after pingAfter + CheckLimit.
 const pingAfter = wire.KeepaliveEvery + 500*time.Millisecond
 
 // nodeMonitor detects that a node has frozen while watches, long polls or inboxes wait on it.
@@ -40,7 +40,7 @@ func (m *nodeMonitor) acquire() (release func()) {
 	defer m.mu.Unlock()
 	m.waiters++
 	if !m.running {
-		m.running = m.client.spawn(m.run)
+		m.running = m.client.Spawn(m.run)
 	}
 	return func() {
 		m.mu.Lock()
@@ -49,9 +49,9 @@ func (m *nodeMonitor) acquire() (release func()) {
 	}
 }
 
-// monitorForFailover monitors a node if the client has another one to move to.
-func (c *Client) monitorForFailover(endpoint *url.URL) (release func()) {
-	if c.endpoints.list.hasOneNode() {
+// MonitorForFailover monitors a node if the client has another one to move to.
+func (c *Client) MonitorForFailover(endpoint *url.URL) (release func()) {
+	if c.nodes.hasOneNode() {
 		return func() {}
 	}
 	return c.monitors[endpoint].acquire()
@@ -65,7 +65,7 @@ func (m *nodeMonitor) noteActivity() {
 
 // silence returns how long nothing has arrived from the node on any connection.
 func (m *nodeMonitor) silence() time.Duration {
-	heard := m.client.endpoints.list.lastHeard(m.endpoint)
+	heard := m.client.LastHeard(m.endpoint)
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return min(time.Since(heard), time.Since(m.lastActive))
@@ -74,14 +74,14 @@ func (m *nodeMonitor) silence() time.Duration {
 // idle is silence, except that the pieces of a long response count too. They show that the node runs,
 // but not that a stream is stuck, because its keepalives may wait behind them.
 func (m *nodeMonitor) idle() time.Duration {
-	return min(m.silence(), time.Since(m.client.endpoints.list.lastArriving(m.endpoint)))
+	return min(m.silence(), time.Since(m.client.nodes.lastArriving(m.endpoint)))
 }
 
 // run pings the node whenever it is silent, until it has no waiters or the client is closed.
 func (m *nodeMonitor) run() {
-	for wait := pingAfter; backoff.Sleep(m.client.base, wait) && m.keepRunning(); {
+	for wait := pingAfter; backoff.Sleep(m.client.Base, wait) && m.keepRunning(); {
 		if wait = pingAfter - m.idle(); wait <= 0 {
-			if !m.client.endpoints.list.isCongested() {
+			if !m.client.nodes.isCongested() {
 				m.probe()
 			}
 			wait = pingAfter
@@ -101,10 +101,10 @@ func (m *nodeMonitor) keepRunning() bool {
 // interrupted line to all nodes moves nothing.
 func (m *nodeMonitor) probe() {
 	c, began, limit := m.client, time.Now(), m.client.checkTimeout()
-	ctx, cancel := context.WithTimeout(c.base, limit)
+	ctx, cancel := context.WithTimeout(c.Base, limit)
 	var checks sync.WaitGroup
 	var otherWorks atomic.Bool
-	for _, other := range c.endpoints.list.urls {
+	for _, other := range c.nodes.urls {
 		if other == m.endpoint {
 			continue
 		}
@@ -128,11 +128,11 @@ func (m *nodeMonitor) probe() {
 // response. It stays off the connections that carry heartbeats.
 func (m *nodeMonitor) ping(ctx context.Context) error {
 	c := m.client
-	req, err := c.newRequest(ctx, m.endpoint, call{method: http.MethodHead, path: wire.PathHealth})
+	req, err := c.newRequest(ctx, m.endpoint, Call{Method: http.MethodHead, Path: wire.PathHealth})
 	if err != nil {
 		return err
 	}
-	if _, err = c.roundTrip(c.waiting, req, new(reply), nil); err == nil {
+	if _, err = c.roundTrip(c.waiting, req, new(Reply), nil); err == nil {
 		m.noteActivity()
 	}
 	return err
@@ -189,6 +189,6 @@ func (d *streamWatchdog) inspect() {
 		d.cancel(errSilent)
 	default:
 		d.suspect = blocked-d.monitor.silence() > wire.KeepaliveEvery
-		d.timer.Reset(max(wire.KeepaliveEvery, 2*d.monitor.client.meter.quality().P95))
+		d.timer.Reset(max(wire.KeepaliveEvery, 2*d.monitor.client.Meter.P95()))
 	}
 }

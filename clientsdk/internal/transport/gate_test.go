@@ -1,0 +1,107 @@
+package transport
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// burst starts n writes at once, and returns a function that waits for them.
+func burst(t *testing.T, c *Client, n int) (wait func()) {
+	var calls sync.WaitGroup
+	for range n {
+		calls.Go(func() { _, _ = c.Send(t.Context(), Call{Method: http.MethodPut, Path: wire.PathLeases}, nil) })
+	}
+	synctest.Wait()
+	return calls.Wait
+}
+
+func gateOf(c *Client) *gate { return c.gates[c.nodes.urls[0]] }
+
+func TestHandshakesThatHangOpenNoFurtherConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sent atomic.Int32
+		c := newTestClient(t, 1, func(http.ResponseWriter, *http.Request) {
+			sent.Add(1)
+			time.Sleep(5 * time.Second)
+		})
+		gateOf(c).handshakes.Add(1)
+		defer burst(t, c, 100)()
+
+		if time.Sleep(time.Second); sent.Load() != FirstWindow {
+			t.Errorf("%d calls were sent, want %d", sent.Load(), FirstWindow)
+		}
+	})
+}
+
+func TestTheWindowGrowsSlowlyAtABusyNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		cpu := make(Semaphore, 1)
+		c := newTestClient(t, 1, func(_ http.ResponseWriter, r *http.Request) {
+			cpu.Acquire(r.Context())
+			defer cpu.Release()
+			time.Sleep(time.Millisecond)
+		})
+
+		burst(t, c, 320)()
+		if window := gateOf(c).lanes[forCall].window; window > 40 {
+			t.Errorf("the window grew to %d", window)
+		}
+	})
+}
+
+func TestCallsThatTimeOutLeaveTheGateEmpty(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestClient(t, 1, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
+
+		burst(t, c, 1000)()
+		if g := gateOf(c); g.load != 0 || g.lanes[forCall].queue.Len() != 0 {
+			t.Errorf("the gate keeps a load of %d, and %d queued calls", g.load, g.lanes[forCall].queue.Len())
+		}
+	})
+}
+
+func TestASkippedCallCountsAsNotSentWhenItsNodeFallsSilent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestClient(t, 1, nil)
+		g := newGate(2, 1) // one slot for calls
+		ahead, err := c.admit(t.Context(), g, "n1", &Call{}, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		supervised, fallSilent := context.WithCancelCause(ctx)
+		time.AfterFunc(900*time.Millisecond, func() { ahead.release(nil) })
+		time.AfterFunc(950*time.Millisecond, func() { fallSilent(errNodeSilent) })
+
+		k := Call{place: new(Place)}
+		_, err = c.admit(supervised, g, "n1", &k, 1)
+		if !k.place.skipped.Load() || !errors.As(err, new(noAnswerError)) || !errors.As(err, new(notSentError)) || !errors.Is(err, errNodeSilent) {
+			t.Errorf("skipped: %t; error: %#v", k.place.skipped.Load(), err)
+		}
+	})
+}
+
+func TestALateTimerGivesTheResponseMoreTimeOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &hedge{place: new(Place), patience: time.Second, began: time.Now(), due: time.Now().Add(time.Second), timer: time.NewTimer(time.Hour)}
+
+		time.Sleep(3 * time.Second) // the process did not run
+		if h.expire() || time.Until(h.due) != time.Second/4 {
+			t.Errorf("after a pause, the response has %v left, want a quarter of its time", time.Until(h.due))
+		}
+		time.Sleep(3 * time.Second)
+		if !h.expire() || h.expire() {
+			t.Error("after another pause, the time must be over, once")
+		}
+	})
+}
