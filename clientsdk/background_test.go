@@ -13,7 +13,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk/internal/transport"
-	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // testWait is the longest wait of a lease with testTTL.
@@ -155,7 +154,7 @@ func TestOnlyScheduledHeartbeatsWait(t *testing.T) {
 			pass(testTTL / 2)
 			b.all(func(n *modelNode) { n.noLeader = false })
 		}, []bool{true, false, false, false, true}},
-		"on demand":   {func(_ *bench, l *Lease) { notify.Wake(l.renewNow) }, []bool{false, true}},
+		"on demand":   {func(_ *bench, l *Lease) { l.renewNow() }, []bool{false, true}},
 		"short sleep": {func(b *bench, _ *Lease) { b.suspend(testTTL / 10) }, []bool{false, true}},
 		"long sleep":  {func(b *bench, _ *Lease) { b.suspend(testTTL / 2) }, []bool{false, true}},
 		"Heartbeat": {func(b *bench, l *Lease) {
@@ -275,7 +274,11 @@ func TestWaitingHeartbeatsAreBounded(t *testing.T) {
 			want = 1 // the client has a Config.Transport
 		}
 		for i := range want + 10 {
-			b.register(t, func(r *Registration) { r.ID = fmt.Sprint("l", i) })
+			b.register(t, func(r *Registration) {
+				if r.ID = fmt.Sprint("l", i); s != nil {
+					r.LeaveOnClose = time.Second // keeps the lease out of batches
+				}
+			})
 		}
 		for round := range 2 {
 			before := len(b.asked(s))

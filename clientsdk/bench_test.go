@@ -82,7 +82,8 @@ func BenchmarkGatewayBatch(b *testing.B) {
 				for _, id := range ids {
 					_ = g.Beat(id)
 				}
-				g.deliverBatch(b.Context(), g.client.transport.NewRetrier(g.client.transport.Endpoints), g.takeBatch())
+				batch, leases := g.takeBatch()
+				g.deliverBatch(b.Context(), c.transport.NewRetrier(c.transport.Endpoints), batch, leases)
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/beat")
 		})

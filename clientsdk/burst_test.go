@@ -115,7 +115,7 @@ func TestAShortLeaseIsRenewedBeforeManyLongOnes(t *testing.T) {
 
 		b.all(func(n *modelNode) { n.lag = 100 * time.Millisecond })
 		for _, l := range long {
-			l.renewNow <- struct{}{}
+			l.renewNow()
 		}
 		for range 50 {
 			if pass(100 * time.Millisecond); !short.Valid() {
@@ -132,7 +132,7 @@ func TestASessionKeepsCapacityForRenewals(t *testing.T) {
 
 		ctx, cancel := context.WithCancel(t.Context())
 		failures := atOnce(2*wire.MaxInFlight, grantOn(ctx, b.client))
-		own.renewNow <- struct{}{}
+		own.renewNow()
 		synctest.Wait()
 
 		s.with(func() {

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // ChildRegistration describes a lease that ends with its parent.
@@ -190,7 +189,7 @@ func (c *Child) noteLoss(epoch uint64, err error) {
 		f.end(c, gone)
 	}
 	if withParent {
-		notify.Wake(f.parent.renewNow)
+		f.parent.renewNow()
 	}
 }
 

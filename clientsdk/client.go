@@ -28,6 +28,7 @@ type Client struct {
 
 	session *session // nil unless Config.Session is set
 
+	renewer   *renewer
 	releases  releaseQueue
 	lockLines lockLines
 	turnPolls *turnPolls    // nil unless the client opens its own connections
@@ -80,6 +81,7 @@ func New(config Config) (*Client, error) {
 		return nil, fmt.Errorf("rollcall client: %w", err)
 	}
 
+	c.renewer = newRenewer(c)
 	if c.transport.OwnsConnections() {
 		c.turnPolls = newTurnPolls()
 	}
@@ -126,12 +128,24 @@ func (c *Client) checkUsable() error {
 // spawn runs f on a new goroutine, for which Close waits. If the client is closed, it
 // returns false and does not run f.
 func (c *Client) spawn(f func()) bool {
+	if !c.retain() {
+		return false
+	}
+	go func() {
+		defer c.wg.Done()
+		f()
+	}()
+	return true
+}
+
+// retain makes Close wait for a call of wg.Done. It returns false if the client is closed.
+func (c *Client) retain() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
 		return false
 	}
-	c.wg.Go(f)
+	c.wg.Add(1)
 	return true
 }
 

@@ -131,7 +131,7 @@ func (f *family) run(ctx context.Context) {
 		f.mu.Unlock()
 		if err != nil {
 			if lostBy(err, h.id, h.epoch) != nil {
-				notify.Wake(f.parent.renewNow) // the keeper finds out, and registers the parent again
+				f.parent.renewNow() // the keeper finds out, and registers the parent again
 			}
 			failures++
 			f.parent.client.transport.ReportRefusal("children", err)

@@ -5,10 +5,15 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/callback"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -245,4 +250,147 @@ func (g *Gateway) Beat(id string) error {
 func (g *Gateway) enqueue(t *trackedLease) {
 	t.element = g.queue.PushBack(t)
 	notify.Wake(g.wake)
+}
+
+// sendBatches is a worker of the gateway. It sends batches until ctx ends.
+func (g *Gateway) sendBatches(ctx context.Context) {
+	a := g.client.transport.NewRetrier(g.client.transport.Endpoints)
+	for {
+		select {
+		case <-g.wake:
+		case <-ctx.Done():
+			return
+		}
+		if !g.batchIsFull() && !backoff.Sleep(ctx, g.config.Linger) {
+			return
+		}
+		if batch, leases := g.takeBatch(); len(batch) > 0 {
+			asked := g.deliverBatch(ctx, a, batch, leases)
+			backoff.Sleep(ctx, min(asked, pace{shortestTTL(batch)}.tryTimeout()))
+		}
+	}
+}
+
+// batchIsFull reports whether enough heartbeats wait to fill a batch.
+func (g *Gateway) batchIsFull() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.queue.Len() >= g.config.Batch
+}
+
+// takeBatch takes the heartbeats that have waited longest out of the queue. If others
+// remain, it wakes another worker.
+func (g *Gateway) takeBatch() (batch []batchedBeat, leases []*trackedLease) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	batch = make([]batchedBeat, 0, min(g.queue.Len(), g.config.Batch))
+	for len(batch) < cap(batch) {
+		t := g.queue.Remove(g.queue.Front()).(*trackedLease)
+		t.element, t.sending = nil, true
+		t.seq++
+		leases = append(leases, t)
+		batch = append(batch, batchedBeat{id: t.id, epoch: t.epoch, seq: t.seq, ttl: t.ttl})
+	}
+	if g.queue.Len() > 0 {
+		notify.Wake(g.wake)
+	}
+	return batch, leases
+}
+
+// deliverBatch sends a batch and reports the results. It returns the pause that a node has
+// asked for.
+func (g *Gateway) deliverBatch(ctx context.Context, a *transport.Retrier, batch []batchedBeat, leases []*trackedLease) (asked time.Duration) {
+	s := batchSender{
+		client: g.client, retrier: a, retry: g.client.transport.Retry,
+		onFailure: g.noteFailure, afterForbidden: g.withoutForeignIDs,
+	}
+	results := s.renewAll(ctx, batch)
+	g.settleBatch(leases, results)
+	asked = RetryAfter(results[0].Err)
+	if g.config.OnResults == nil || ctx.Err() != nil {
+		return asked
+	}
+	g.callbackMu.Lock()
+	defer g.callbackMu.Unlock()
+	_ = callback.Run(g.client.log, "OnResults", func() error { g.config.OnResults(results); return nil })
+	return asked
+}
+
+// noteFailure logs a refusal, and reports whether another node may accept the batch.
+func (g *Gateway) noteFailure(err error) bool {
+	g.client.transport.ReportRefusal("gateway", err)
+	return IsRetryable(err) || transport.IsLockedOut(err) || transport.IsUntrusted(err)
+}
+
+// settleBatch stops tracking epochs that have ended, and queues the leases for which Beat
+// was called in the meantime.
+func (g *Gateway) settleBatch(leases []*trackedLease, results []BeatResult) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for i, t := range leases {
+		t.sending = false
+		t.seq = results[i].Seq
+		if g.leases[t.id] != t {
+			continue // it was forgotten or replaced by another epoch
+		}
+		switch {
+		case results[i].Gone():
+			g.forgetLease(t.id)
+		case t.beatAgain:
+			t.beatAgain = false
+			g.enqueue(t)
+		}
+	}
+}
+
+// withoutForeignIDs returns the heartbeats to send again after a batch was forbidden. A node
+// refuses the whole batch if the token is not bound to one of its ids or services, and that must not
+// cost the other devices their leases. If the bindings are not the reason, it returns none.
+func (g *Gateway) withoutForeignIDs(ctx context.Context, batch []batchedBeat) []batchedBeat {
+	ctx, cancel := context.WithTimeout(ctx, pace{shortestTTL(batch)}.tryTimeout())
+	defer cancel()
+	access, err := g.client.Access(ctx)
+	if err != nil || access.Token == nil {
+		return nil
+	}
+	var services map[uint64]string
+	if len(access.Token.Services) > 0 {
+		services = g.servicesOf(ctx, batch)
+	}
+	own := slices.DeleteFunc(slices.Clone(batch), func(b batchedBeat) bool {
+		service := services[b.epoch]
+		return !bindingCovers(access.Token.IDs, b.id) || service != "" && !bindingCovers(access.Token.Services, service)
+	})
+	if len(own) == len(batch) {
+		return nil
+	}
+	return own
+}
+
+// servicesOf returns the services of the live leases of a batch by epoch, as far as it can read them.
+func (g *Gateway) servicesOf(ctx context.Context, batch []batchedBeat) map[uint64]string {
+	const lookupSize = 1000
+	services := make(map[uint64]string)
+	for some := range slices.Chunk(batch, lookupSize) {
+		var names wire.Lookup
+		for _, b := range some {
+			names.IDs = append(names.IDs, b.id)
+		}
+		found, err := g.client.Lookup(ctx, names)
+		if err != nil {
+			break
+		}
+		for i := range found.Leases {
+			services[found.Leases[i].Epoch] = found.Leases[i].Service
+		}
+	}
+	return services
+}
+
+// bindingCovers reports whether the patterns of a token's binding allow a name. No patterns allow all.
+func bindingCovers(patterns []string, name string) bool {
+	return len(patterns) == 0 || slices.ContainsFunc(patterns, func(pattern string) bool {
+		prefix, isPrefix := strings.CutSuffix(pattern, "*")
+		return name == pattern || isPrefix && strings.HasPrefix(name, prefix)
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -15,8 +16,9 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
-// keeper keeps one lease alive. Only one goroutine registers and renews the lease, and only
-// that goroutine uses the fields, so they need no lock. Others send to the channels.
+// keeper keeps one lease alive. It has a goroutine while it registers the lease or sends a heartbeat of
+// its own. In between it is parked in the client's renewer, which may renew the lease in a batch. So its
+// fields have one owner at a time, and need no lock. Others send to the channels and call wake.
 type keeper struct {
 	*transport.Retrier // with its own rotation, because a failure here need not concern other leases
 
@@ -26,11 +28,19 @@ type keeper struct {
 	pace        pace
 	healthLimit time.Duration // Registration.HealthTimeout
 
+	renewNow     chan struct{}   // of capacity 1: send the next heartbeat now
 	lost         chan *LostError // of capacity 1: the session reports that the lease has ended
 	newLink      chan struct{}   // of capacity 1: the session has a new link, on which a heartbeat should be sent soon
 	watchedEpoch uint64          // the epoch whose end the session reports
 
 	leavesOnClose bool // Registration.LeaveOnClose is set; never changes, so the session may read it
+
+	parking  parking
+	renewing bool // an epoch is held, so next is set
+	next     heartbeatTime
+	health   healthStep
+	batched  atomic.Bool // the last heartbeat was part of a batch
+	cleanUp  func()      // called when the keeper has ended
 
 	request  *grantRequest   // the registration that has no answer yet; nil if there is none
 	grantCtx context.Context // context for registrations: after keepLease has ended, they may still be answered
@@ -56,25 +66,59 @@ func newKeeper(l *Lease) *keeper {
 		pace:        pace{ttl: l.reg.expectedTTL()},
 		healthLimit: l.reg.HealthTimeout,
 		continues:   l.reg.Continues,
+		renewNow:    make(chan struct{}, 1),
 		lost:        make(chan *LostError, 1),
 		newLink:     make(chan struct{}, 1),
 	}
-	k.OnTry, k.leavesOnClose = k.recordRoundTrip, l.reg.LeaveOnClose != 0
+	k.OnTry, k.OnOutcome, k.leavesOnClose = k.recordRoundTrip, k.wake, l.reg.LeaveOnClose != 0
+	k.parking.index = -1
 	return k
 }
 
-// keepLease keeps the lease until ctx ends or the lease is lost for good.
-func (k *keeper) keepLease(ctx context.Context) {
-	requestCtx, stop := k.client.contextPastClose(ctx, closeGrace)
-	defer stop()
-	defer k.client.releases.protect(k.lease)()
-	k.grantCtx = requestCtx
-	k.setState(Connecting, nil)
+// start begins to keep the lease on another goroutine. It returns false if the client is closed.
+func (k *keeper) start() bool {
+	c, ctx := k.client, k.lease.ctx
+	if !c.retain() {
+		return false
+	}
+
+	grantCtx, endGrants := c.contextPastClose(ctx, closeGrace)
+	unprotect := c.releases.protect(k.lease)
+	k.grantCtx, k.cleanUp = grantCtx, func() {
+		unprotect()
+		endGrants()
+		c.wg.Done()
+	}
+	context.AfterFunc(ctx, k.wake)
+
+	go func() {
+		k.setState(Connecting, nil)
+		k.keepLease()
+	}()
+	return true
+}
+
+// wake makes the keeper look at its channels and its context.
+func (k *keeper) wake() { k.client.renewer.wake(k) }
+
+// keepLease runs until the keeper is parked, its context ends or the lease is lost for good.
+func (k *keeper) keepLease() {
+	ctx := k.lease.ctx
 	for {
-		err := k.acquireLease(ctx)
-		if err == nil {
-			err = k.renewLease(ctx)
+		var err error
+		if !k.renewing {
+			if err = k.acquireLease(ctx); err == nil {
+				k.drainAgain(ctx)
+				k.next, k.renewing = k.nextHeartbeat(), true
+			}
 		}
+		if err == nil {
+			if err = k.renewLease(ctx); err == nil {
+				return
+			}
+		}
+
+		k.renewing, k.health = false, unchecked
 		if gone, ok := errors.AsType[*LostError](err); ok {
 			err = k.recordLoss(ctx, gone)
 		}
@@ -84,6 +128,7 @@ func (k *keeper) keepLease(ctx context.Context) {
 			}
 			k.finish(err)
 			k.giveBackUnanswered(err)
+			k.cleanUp()
 			return
 		}
 	}

@@ -70,7 +70,7 @@ type Lease struct {
 	states    chan Status             // only the keeper sends to it and closes it
 	callbacks *callbackQueue
 	meter     *meter
-	renewNow  chan struct{} // of capacity 1: send the next heartbeat now
+	keeper    *keeper
 
 	family func() *family // keeps the children; the first call starts it
 
@@ -158,7 +158,6 @@ func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) 
 		done:      make(chan struct{}),
 		states:    make(chan Status, statusBuffer),
 		meter:     newMeter(c.config.Warning, c.config.Critical),
-		renewNow:  make(chan struct{}, 1),
 		reg:       reg,
 		hold:      heldLease{id: reg.ID, ended: true},
 
@@ -167,9 +166,10 @@ func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) 
 	l.callbacks = newCallbackQueue(c, reg.hasCallbacks())
 	l.family = sync.OnceValue(func() *family { return startFamily(l) })
 	k := newKeeper(l)
+	l.keeper = k
 	if reg.LeaveOnClose != 0 && c.session == nil && ctx.Err() == nil {
 		k.finish(invalidField("leave_on_close_ms", "Registration.LeaveOnClose needs Config.Session"))
-	} else if !c.spawn(func() { k.keepLease(ctx) }) {
+	} else if !k.start() {
 		k.finish(cmp.Or(context.Cause(c.base), ErrClosed)) // Close may just have begun
 	}
 	return l
@@ -364,6 +364,12 @@ func (h *heldLease) takenByOther() *LostError {
 		return nil
 	}
 	return h.lost
+}
+
+// renewNow makes the keeper send the next heartbeat at once, and by itself.
+func (l *Lease) renewNow() {
+	notify.Wake(l.keeper.renewNow)
+	l.keeper.wake()
 }
 
 // quietFor reports whether the lease is connected, and more than T/parts has passed since

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // Update changes the fields of the lease that the patch sets. The client sets the epoch of
@@ -23,7 +22,7 @@ func (l *Lease) Update(ctx context.Context, patch wire.Patch) (*wire.Lease, erro
 	case err == nil:
 		l.rememberPatch(patch)
 	case lostBy(err, h.id, h.epoch) != nil:
-		notify.Wake(l.renewNow) // the answer to the heartbeat makes the keeper call OnLost
+		l.renewNow() // the answer to the heartbeat makes the keeper call OnLost
 	}
 	return lease, err
 }

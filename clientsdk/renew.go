@@ -26,24 +26,53 @@ type beat struct {
 // seq, and nothing was renewed.
 var errSeqUsed = errors.New("the seq of this heartbeat was used before")
 
-// renewLease sends heartbeats until the lease is lost (*LostError) or ctx ends.
+// healthStep says how far the health check for the next heartbeat is. A lease that is due with many
+// others checks its health on its own goroutine, so that a slow check delays no other lease.
+type healthStep uint8
+
+const (
+	unchecked     healthStep = iota
+	checkForBatch            // the renewer has resumed the keeper for the check, and expects it back
+	checked
+)
+
+// healthLinger is how long a healthy lease waits for the checks of the others in its batch.
+const healthLinger = 10 * time.Millisecond
+
+// renewLease sends the heartbeats that are due. It returns nil when it has parked the keeper, a
+// *LostError, or the cause of ctx's end.
 func (k *keeper) renewLease(ctx context.Context) error {
-	k.drainAgain(ctx)
-	next := k.nextHeartbeat()
 	for {
-		routine, err := k.awaitHeartbeatTime(ctx, next)
-		if err != nil {
+		due, err := k.takeEvents(ctx)
+		switch {
+		case err != nil:
 			return err
+		case !due && k.client.renewer.park(k):
+			return nil
+		case !due:
+			continue
 		}
-		if err := k.awaitHealthy(ctx); err != nil {
-			return err
+
+		routine := k.isRoutine()
+		if k.health != checked {
+			if err := k.awaitHealthy(ctx); err != nil {
+				return err
+			}
+			k.leaveDisconnected()
 		}
-		k.leaveDisconnected()
+		routine = routine && k.lease.Status().State == Connected
+		if k.health == checkForBatch {
+			k.health, k.next = checked, heartbeatTime{from: k.client.clock.Now(), after: healthLinger, routine: routine}
+			continue
+		}
+
 		var background time.Duration
-		if routine && k.lease.Status().State == Connected && !k.hasSlept() {
+		if routine && !k.hasSlept() {
 			background = k.pace.longestWait()
 		}
 		began := time.Now().Add(background) // see pace.routineInterval
+		k.health = unchecked
+		k.batched.Store(false)
 		err = k.sendHeartbeat(ctx, background)
 		if _, gone := errors.AsType[*LostError](err); gone {
 			return err
@@ -51,7 +80,7 @@ func (k *keeper) renewLease(ctx context.Context) error {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		next = k.nextAfter(ctx, err, time.Since(began))
+		k.next = k.nextAfter(ctx, err, time.Since(began))
 	}
 }
 
@@ -111,51 +140,54 @@ func (k *keeper) hasSlept() bool {
 	return k.client.clock.Slept(k.lease.currentHold().base) > k.pace.clockCheck()
 }
 
-// awaitHeartbeatTime waits until the next heartbeat is due or has to be sent early. Timers
-// stand still while the machine sleeps, so it reads the clock now and then. It returns a
-// *LostError if the session reports that the lease has ended. If that report has no
-// certificate, it returns nil, and the answer to the heartbeat gives the reason.
-// routine is true if a routine heartbeat is due, and is neither early nor late.
-func (k *keeper) awaitHeartbeatTime(ctx context.Context, next heartbeatTime) (routine bool, _ error) {
-	if ctx.Err() != nil {
-		return false, context.Cause(ctx)
-	}
-	timer := time.NewTimer(k.pace.clockCheck())
-	defer timer.Stop()
-	for {
-		left := next.after - k.client.clock.Since(next.from)
-		if left <= 0 {
-			return next.routine && -left < k.pace.clockCheck(), nil
+// untilHeartbeat returns the time until the next heartbeat, which is negative if that is late.
+func (k *keeper) untilHeartbeat() time.Duration {
+	return k.next.after - k.client.clock.Since(k.next.from)
+}
+
+// isRoutine reports whether the next heartbeat is a routine one, and not late.
+func (k *keeper) isRoutine() bool { return k.next.routine && -k.untilHeartbeat() < k.pace.clockCheck() }
+
+// takeEvents handles what has happened while the keeper was parked, and reports whether a heartbeat is
+// due. It returns a *LostError if the session reports that the lease has ended. If that report has no
+// certificate, a heartbeat is due, and its response gives the reason.
+func (k *keeper) takeEvents(ctx context.Context) (due bool, _ error) {
+	for ctx.Err() == nil {
+		if k.untilHeartbeat() <= 0 {
+			return true, nil
 		}
-		timer.Reset(min(left, k.pace.clockCheck()))
+
 		select {
-		case <-timer.C:
 		case o := <-k.Outcomes:
 			k.TakeOutcome(o)
 			switch {
 			case lostBy(o.Err, "", 0) != nil:
-				return false, nil // the next heartbeat finds out whether this epoch has ended
+				k.hurry() // the next heartbeat finds out whether this epoch has ended
 			case o.Err == nil && k.lease.Valid() && k.lease.Status().State != Connected:
 				k.setConnected()
-				next = k.nextHeartbeat()
+				k.next = k.nextHeartbeat()
 			}
-		case <-k.lease.renewNow:
-			return false, nil
+		case <-k.renewNow:
+			k.hurry()
 		case <-k.newLink:
-			next = next.sooner(k.client.clock, rand.N(k.pace.clockCheck()))
+			k.next = k.next.sooner(k.client.clock, rand.N(k.pace.clockCheck()))
 		case gone := <-k.lost:
 			switch {
 			case gone.Epoch != k.watchedEpoch:
 			case gone.Certificate == nil:
-				return false, nil
+				k.hurry()
 			default:
 				return false, gone
 			}
-		case <-ctx.Done():
-			return false, context.Cause(ctx)
+		default:
+			return false, nil
 		}
 	}
+	return false, context.Cause(ctx)
 }
+
+// hurry makes the next heartbeat due at once.
+func (k *keeper) hurry() { k.next = heartbeatTime{from: k.client.clock.Now()} }
 
 // sendHeartbeat renews the lease with the next seq. It makes up to three tries, each at
 // another endpoint. The node may delay the first try by up to background.
@@ -200,15 +232,7 @@ func (k *keeper) tryBeat(ctx context.Context, b *beat, background time.Duration)
 	c := heartbeatCall(h.id)
 	c.Direct, b.tried = b.tried, true
 	c.Limit = min(k.pace.ttl, k.client.config.RequestTimeout)
-	left := k.lease.Remaining()
-	c.Patience = k.beforeStop(min(k.pace.patience(k.Trips, left), c.Limit))
-	if k.hasSlept() {
-		// Little of T may be left, and the connection may have broken in the meantime.
-		c.Patience = min(c.Patience, max(left/2, k.pace.clockCheck()))
-	}
-	if !c.Direct && left > 0 && k.doubtsSession() {
-		c.Patience = min(c.Patience, k.pace.clockCheck()+2*k.Trips[0]) // leaves time for a try over HTTP
-	}
+	c.Patience = k.patience(c.Direct)
 	c.Background, c.Patience, c.Limit = background, c.Patience+background, c.Limit+background
 	if err := c.SetBody(body); err != nil {
 		return err
@@ -221,6 +245,21 @@ func (k *keeper) tryBeat(ctx context.Context, b *beat, background time.Duration)
 		k.rtt = k.Trips[0]
 	})
 	return err
+}
+
+// patience returns how long a node has to respond to a heartbeat before the next one is asked. direct says
+// that the try does not use the session.
+func (k *keeper) patience(direct bool) time.Duration {
+	left := k.lease.Remaining()
+	patience := k.beforeStop(min(k.pace.patience(k.Trips, left), k.pace.ttl, k.client.config.RequestTimeout))
+	if k.hasSlept() {
+		// Little of T may be left, and the connection may have broken in the meantime.
+		patience = min(patience, max(left/2, k.pace.clockCheck()))
+	}
+	if !direct && left > 0 && k.doubtsSession() {
+		patience = min(patience, k.pace.clockCheck()+2*k.Trips[0]) // leaves time for a try over HTTP
+	}
+	return patience
 }
 
 // doubtsSession reports whether the last heartbeat has failed at the only endpoint. If that is a load
@@ -324,10 +363,13 @@ func (p pace) interval() time.Duration { return backoff.Jitter(p.ttl/3, 10) }
 // the same outages.
 func (p pace) routineInterval() time.Duration { return p.ttl/3 - rand.N(p.ttl/30+1) }
 
+// lead returns how much earlier than planned a heartbeat may leave, in order to join a batch.
+func (p pace) lead() time.Duration { return p.ttl / 30 }
+
 // longestWait returns how long a node may delay a routine heartbeat.
 func (p pace) longestWait() time.Duration { return min(p.ttl/30, transport.MaxBackgroundWait) }
 
-// clockCheck returns how often a lease that waits for its next heartbeat reads the clock.
+// clockCheck returns how often the renewer reads the clock.
 // It has to, because timers do not count the time in which the machine sleeps.
 func (p pace) clockCheck() time.Duration { return min(p.ttl/24, maxClockCheck) }
 
@@ -348,8 +390,10 @@ func (p pace) patience(trips [2]time.Duration, left time.Duration) time.Duration
 // beginning of try n. Half of it is random. So an endpoint that refuses at once is not
 // followed by the next one at once. After an endpoint that was silent for T/6, no time is
 // left to wait.
-func (p pace) pauseBefore(n int) time.Duration {
-	return Retry{Base: min(p.ttl/24, maxPause), Max: p.ttl / 6}.pauseBefore(n)
+func (p pace) pauseBefore(n int) time.Duration { return p.retry().PauseBefore(n) }
+
+func (p pace) retry() transport.Retry {
+	return transport.Retry{Tries: heartbeatTries, Base: min(p.ttl/24, maxPause), Max: p.ttl / 6}
 }
 
 // pauseAfterFailure returns how long a lease waits after all tries of a heartbeat have

@@ -44,6 +44,7 @@ func (s *session) LinkChanged(l *transport.Link) {
 	for _, k := range s.keepers {
 		if l != nil {
 			notify.Wake(k.newLink)
+			k.wake()
 		}
 		k.cancelLeave()
 	}
@@ -59,13 +60,13 @@ func (s *session) LinkChanged(l *transport.Link) {
 // not carried cancels that leave. The retry of a request that was in flight does not.
 func (k *keeper) cancelLeave() {
 	if k.leavesOnClose && k.client.base.Err() == nil {
-		notify.Wake(k.lease.renewNow)
+		k.lease.renewNow()
 	}
 }
 
 // Sending has leases renewed together with a message, ack or nack, if nothing was
 // acknowledged for them for T/6. The connection is in use anyway, and their next heartbeats
-// are due later. It looks for such leases at most every 50 ms.
+// are due later. It looks for such leases at most every 50 ms. Batches keep their schedule.
 func (s *session) Sending(op string) {
 	if op != wire.OpSend && op != wire.OpAck && op != wire.OpNack {
 		return
@@ -78,8 +79,8 @@ func (s *session) Sending(op string) {
 	}
 	s.lastQuietCheck = now
 	for _, kept := range s.keepers {
-		if kept.lease.quietFor(s.client.clock, 6) {
-			notify.Wake(kept.lease.renewNow)
+		if !kept.batched.Load() && kept.lease.quietFor(s.client.clock, 6) {
+			kept.lease.renewNow()
 		}
 	}
 }
@@ -128,6 +129,7 @@ func (s *session) reportLost(p *wire.LostLease) {
 	s.mu.Unlock()
 	if k != nil {
 		notify.Latest(k.lost, &LostError{ID: p.ID, Epoch: p.Epoch, Cause: causeOf(p.Certificate), Certificate: p.Certificate})
+		k.wake()
 	}
 }
 

@@ -3,6 +3,7 @@ package clientsdk
 import (
 	"bytes"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"io"
@@ -251,6 +252,13 @@ func (l *modelLine) serve(h *frameHead, text []byte) {
 		method = http.MethodPut
 	case wire.OpHeartbeat:
 		path += "/heartbeat"
+	case wire.OpHeartbeats:
+		var batch wire.Heartbeats
+		_ = json.Unmarshal(text, &batch)
+		path, text = wire.PathHeartbeats, nil
+		for _, beat := range batch.Beats {
+			text, _ = binary.Append(text, binary.BigEndian, beat)
+		}
 	case wire.OpUpdate:
 		method = http.MethodPatch
 	case wire.OpLeave:

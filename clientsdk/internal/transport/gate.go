@@ -26,9 +26,9 @@ const (
 
 func (k *Call) priority() priority {
 	switch {
-	case k.Background > 0:
+	case k.Background > 0 || k.Path == wire.PathHeartbeats: // so a single renewal never waits behind a batch
 		return forBackgroundRenewal
-	case k.Op == wire.OpHeartbeat || k.Path == wire.PathHeartbeats:
+	case k.Op == wire.OpHeartbeat:
 		return forRenewal
 	case k.Op == wire.OpLeave || k.AfterClose:
 		return forRelease

@@ -46,6 +46,7 @@ type Retrier struct {
 	running   int                                // number of running tries
 	Trips     [2]time.Duration                   // the last two round trips, the newest first; 0 if there was none
 	OnTry     func(rtt time.Duration, err error) // called after each try; may be nil
+	OnOutcome func()                             // called on the goroutine of a try when its outcome is in Outcomes; may be nil
 }
 
 // NewRetrier returns a retrier that uses the endpoints in this order.
@@ -85,6 +86,9 @@ func (a *Retrier) TryOnce(ctx, tryCtx context.Context, e *Operation, c Call, out
 				o.Err = a.client.Errors.NoAnswer("Config.Transport", callback.ErrGoexit)
 			}
 			a.Outcomes <- o
+			if a.OnOutcome != nil {
+				a.OnOutcome()
+			}
 		}()
 
 		r, err := a.client.tryNextNode(tryCtx, a.Endpoints, c, out)

@@ -1,0 +1,282 @@
+package clientsdk
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// registerMany registers n leases at once. change may be nil.
+func (b *bench) registerMany(t *testing.T, n int, change func(i int, r *Registration)) []*Lease {
+	t.Helper()
+	leases := make([]*Lease, n)
+	for i := range leases {
+		leases[i] = b.register(t, func(r *Registration) {
+			if r.ID = fmt.Sprint("l", i); change != nil {
+				change(i, r)
+			}
+		})
+	}
+	return leases
+}
+
+// renewals counts the batches and the single heartbeats that nodes have received. s may be nil.
+func (b *bench) renewals(s *sessions) (batches, singles int) {
+	for _, h := range b.record(http.MethodPost) {
+		if h.path == wire.PathHeartbeats {
+			batches++
+		} else if strings.HasSuffix(h.path, "/heartbeat") {
+			singles++
+		}
+	}
+	if s != nil {
+		batches, singles = batches+len(s.heard(wire.OpHeartbeats)), singles+len(s.heard(wire.OpHeartbeat))
+	}
+	return batches, singles
+}
+
+// wantValid lets d pass, and fails as soon as a lease is not valid, or claims more time than the cluster gives it.
+func (b *bench) wantValid(t *testing.T, leases []*Lease, d time.Duration) {
+	t.Helper()
+	for end := time.Now().Add(d); time.Now().Before(end); {
+		pass(testTTL / 24)
+		for _, l := range leases {
+			var left time.Duration
+			b.with(func(c *cluster) { left = c.leases[l.ID()].deadline.Sub(c.now()) })
+			if !l.Valid() || l.Remaining() > left {
+				t.Fatalf("%s has %v left, and %v in the cluster: %+v", l.ID(), l.Remaining(), left, l.Status())
+			}
+		}
+	}
+}
+
+func TestFewLeasesAreRenewedOneByOne(t *testing.T) {
+	overBoth(t, func(t *testing.T, b *bench, s *sessions) {
+		b.wantValid(t, b.registerMany(t, minBatch-1, nil), 2*testTTL)
+		if batches, _ := b.renewals(s); batches > 0 {
+			t.Errorf("%d batches were sent", batches)
+		}
+	})
+}
+
+func TestLeasesThatAreDueTogetherShareARequest(t *testing.T) {
+	overBoth(t, func(t *testing.T, b *bench, s *sessions) {
+		leases := b.registerMany(t, 50, nil)
+		b.wantValid(t, leases, 2*testTTL)
+		if batches, singles := b.renewals(s); batches != 6 || singles > 0 || s != nil && b.overHTTP() > 0 {
+			t.Errorf("%d batches and %d single heartbeats were sent", batches, singles)
+		}
+
+		for _, l := range leases {
+			if q, seq := l.Quality(), b.lease(l.ID()).seq; q.Samples != 7 || seq != 6 || l.Pending() != 1 {
+				t.Fatalf("%s has seq %d, %d pending messages and %+v", l.ID(), seq, l.Pending(), q)
+			}
+		}
+	})
+}
+
+func TestABatchIsLimited(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.registerMany(t, maxBatch+minBatch, nil)
+		pass(testTTL / 2)
+		if batches, singles := b.renewals(nil); batches != 2 || singles > 0 {
+			t.Errorf("%d batches and %d single heartbeats were sent", batches, singles)
+		}
+	})
+}
+
+func TestOnlyScheduledBatchesLetTheNodeWait(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		leases := b.registerMany(t, 20, nil)
+		pass(testTTL / 2)
+		b.all(func(n *modelNode) { n.noLeader = true })
+		pass(testTTL / 2)
+		b.all(func(n *modelNode) { n.noLeader = false })
+		b.wantValid(t, leases, testTTL/4)
+
+		posts := b.record(http.MethodPost)
+		for i, h := range posts[:6] {
+			if h.background != (i < 2) {
+				t.Errorf("request %d lets the node wait: %v", i, h.background)
+			}
+		}
+	})
+}
+
+func TestAnEndedLeaseDoesNotAffectItsBatch(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		var lost journal[*LostError]
+		leases := b.registerMany(t, 20, func(_ int, r *Registration) { r.OnLost = lost.add })
+		b.with(func(c *cluster) {
+			c.end(c.leases["l0"], Evicted)
+			c.leases["l1"].seq = 1  // the next heartbeat is a duplicate
+			c.leases["l2"].seq = 40 // and this one is stale
+		})
+
+		b.wantValid(t, leases[1:], 2*testTTL)
+		if got := lost.all(); len(got) != 1 || got[0].ID != "l0" || got[0].Cause != Evicted {
+			t.Errorf("lost: %v", got)
+		}
+		if _, singles := b.renewals(nil); singles != 1 {
+			t.Errorf("%d single heartbeats were sent, want the one that asks for the cause", singles)
+		}
+	})
+}
+
+func TestEachLeaseOfABatchChecksItsHealth(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		var checks atomic.Int32
+		var broken atomic.Bool
+		leases := b.registerMany(t, 20, func(i int, r *Registration) {
+			r.Health = func(ctx context.Context) error {
+				switch {
+				case i == 0 && broken.Load():
+					return errors.New("broken")
+				case i == 1 && broken.Load():
+					<-ctx.Done()
+					return ctx.Err()
+				case i == 2:
+					checks.Add(1)
+				}
+				return nil
+			}
+		})
+
+		broken.Store(true)
+		b.wantValid(t, leases[2:], 2*testTTL)
+		if b.lease("l0").seq+b.lease("l1").seq > 0 {
+			t.Error("an unhealthy lease was renewed")
+		}
+		if batches, singles := b.renewals(nil); int(checks.Load()) != 1+batches || singles > 0 {
+			t.Errorf("%d checks for the grant, %d batches and %d single heartbeats", checks.Load(), batches, singles)
+		}
+	})
+}
+
+func TestBatchesSurviveTwoFailedNodes(t *testing.T) {
+	for name, fail := range map[string]func(*modelNode){
+		"silent":         func(n *modelNode) { n.silent = true },
+		"down":           func(n *modelNode) { n.down = true },
+		"no leader":      func(n *modelNode) { n.noLeader = true },
+		"lost responses": func(n *modelNode) { n.lose = 1000 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *bench) {
+				b.client.renewer.endpoints.Position.Store(0)
+				leases := b.registerMany(t, 20, nil)
+				pass(testTTL / 2)
+
+				b.node("n1", fail)
+				b.node("n2", fail)
+				b.wantValid(t, leases, 2*testTTL)
+				if _, singles := b.renewals(nil); singles > 0 || leases[0].Quality().Failures == 0 {
+					t.Errorf("%d single heartbeats were sent; %+v", singles, leases[0].Quality())
+				}
+			})
+		})
+	}
+}
+
+func TestLateResponsesToBatchesCount(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.client.config.RequestTimeout = testTTL
+		leases := b.registerMany(t, 20, nil)
+		pass(testTTL / 2)
+
+		b.all(func(n *modelNode) { n.lag = testTTL * 6 / 10 })
+		pass(2 * testTTL)
+		if age := b.client.clock.Since(leases[0].currentHold().base); age > 3*testTTL/2 {
+			t.Errorf("the last renewal that counts was sent %v ago", age)
+		}
+	})
+}
+
+// batchFilter is a proxy that mistreats batches.
+type batchFilter struct {
+	*cluster
+	respond func(*http.Request) (*http.Response, error)
+	batches atomic.Int32
+}
+
+func (f *batchFilter) RoundTrip(req *http.Request) (*http.Response, error) {
+	if req.URL.Path != wire.PathHeartbeats {
+		return f.cluster.RoundTrip(req)
+	}
+	f.batches.Add(1)
+	return f.respond(req)
+}
+
+func TestLeasesAreRenewedSinglyAfterARefusedBatch(t *testing.T) {
+	with := func(a answer) func(*http.Request) (*http.Response, error) {
+		return func(req *http.Request) (*http.Response, error) { return a.response(req, "n1"), nil }
+	}
+	for name, respond := range map[string]func(*http.Request) (*http.Response, error){
+		"older node":   with(problem(403, wire.CodeForbidden)),
+		"no route":     with(answer{404, "not found"}),
+		"bad gateway":  with(answer{502, "bad gateway"}),
+		"empty object": with(answer{200, struct{}{}}),
+		"no response": func(req *http.Request) (*http.Response, error) {
+			<-req.Context().Done()
+			return nil, req.Context().Err()
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, func(t *testing.T, b *bench) {
+				var lines syncBuffer
+				b.logTo(slog.New(slog.NewTextHandler(&lines, nil)))
+				filter := &batchFilter{cluster: b.cluster, respond: respond}
+				b.route.RoundTripper = filter
+				leases := b.registerMany(t, 40, nil)
+
+				b.wantValid(t, leases, 8*testTTL)
+				if n := filter.batches.Load(); n == 0 || n > 4 || lines.String() != "" || leases[0].Quality().Failures > 0 {
+					t.Errorf("%d batches were tried; %+v; log %q", n, leases[0].Quality(), lines.String())
+				}
+			})
+		})
+	}
+}
+
+func TestLeaveDoesNotWaitForABatch(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		leases := b.registerMany(t, 20, nil)
+		b.all(func(n *modelNode) { n.lag = testTTL / 8 })
+		pass(testTTL / 3)
+		b.all(func(n *modelNode) { n.lag = 0 })
+
+		began := time.Now()
+		if _, err := leases[0].Leave(t.Context()); err != nil || time.Since(began) > 0 {
+			t.Errorf("Leave took %v: %v", time.Since(began), err)
+		}
+		if b.wantValid(t, leases[1:], testTTL); leases[0].Valid() {
+			t.Error("the response to the batch made the released lease valid")
+		}
+	})
+}
+
+func TestALockIsNeverPartOfABatch(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		contender := b.client.start(t.Context(), Registration{ID: "contender", TTL: testTTL}, lockRequest{name: "job", key: "job"})
+		b.registerMany(t, 20, nil)
+		pass(testTTL / 2)
+		if batches, singles := b.renewals(nil); batches != 1 || singles != 1 || b.lease(contender.ID()).seq != 1 {
+			t.Errorf("%d batches and %d single heartbeats were sent", batches, singles)
+		}
+	})
+}
+
+func TestManyLeasesAreRenewedAfterASleep(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		leases := b.registerMany(t, 20, nil)
+		b.suspend(testTTL * 9 / 10)
+		b.wantValid(t, leases, testTTL)
+	})
+}
