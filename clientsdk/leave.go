@@ -72,7 +72,7 @@ type unreleased struct {
 	failure   *string               // the reason, if the holder has failed
 	denial    transport.TokenDenial // see Lease.denial
 	isLock    bool
-	once      bool // see call.once
+	once      bool // see transport.Call.Once
 }
 
 func (l *Lease) unreleased() unreleased {

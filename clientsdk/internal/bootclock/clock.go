@@ -9,6 +9,7 @@ type Instant struct {
 	boot time.Duration // the result of sinceBoot, which also counts while the machine sleeps
 }
 
+// Add returns the instant d after i.
 func (i Instant) Add(d time.Duration) Instant { return Instant{i.At.Add(d), i.boot + d} }
 
 // Clock measures how long something has lasted. It reads two clocks and returns the greater
@@ -26,10 +27,12 @@ func New() Clock {
 	return Clock{Boot: sinceBoot}
 }
 
+// Now reads both clocks.
 func (c Clock) Now() Instant {
 	return Instant{At: time.Now(), boot: c.Boot()}
 }
 
+// Since returns the time that has passed since i, awake or asleep.
 func (c Clock) Since(i Instant) time.Duration {
 	return max(time.Since(i.At), c.Boot()-i.boot)
 }

@@ -55,6 +55,7 @@ func (s Semaphore) Acquire(ctx context.Context) bool {
 	}
 }
 
+// Release frees a slot.
 func (s Semaphore) Release() { <-s }
 
 // waited returns the part of a round trip for which the node delayed the call on purpose.

@@ -209,6 +209,7 @@ func (f *EventStream) causeOf(err error) error {
 	return f.client.Errors.NoAnswer(f.Endpoint.Host, err)
 }
 
+// Close ends the stream and its connection.
 func (f *EventStream) Close() {
 	f.stopTimers()
 	f.release()

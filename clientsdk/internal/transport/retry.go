@@ -68,6 +68,7 @@ type FailedTries struct {
 	stale *Reply // the newest answer of a node that has not heard of a leader for too long
 }
 
+// Note adds a failed try, and sets Wait to the pause that its response asks for.
 func (t *FailedTries) Note(r Reply, err error, retry Retry) {
 	t.Wait = max(retry.retryAfter(r.Header), min(RetryAfter(err), retry.Max))
 	if errors.Is(err, errStaleView) && !isBlank(r.Header) &&

@@ -35,9 +35,9 @@ type Listener interface {
 	Sending(op string)
 }
 
-// lowSession sends requests over a WebSocket, which leads to one node at a time. It connects
+// session sends requests over a WebSocket, which leads to one node at a time. It connects
 // when the first request needs it.
-type lowSession struct {
+type session struct {
 	client     *Client
 	listener   Listener
 	endpoints  *Rotation
@@ -51,7 +51,7 @@ type lowSession struct {
 // UseSession makes the client send calls that have an op over a WebSocket. It must be called before
 // the first request.
 func (c *Client) UseSession(to Listener, endpoints *Rotation) {
-	c.session = &lowSession{client: c, listener: to, endpoints: endpoints, firstTried: make(chan struct{})}
+	c.session = &session{client: c, listener: to, endpoints: endpoints, firstTried: make(chan struct{})}
 }
 
 // CurrentLink returns the link that takes requests, or nil if there is none.
@@ -62,7 +62,7 @@ func (c *Client) CurrentLink() *Link {
 	return c.session.currentLink()
 }
 
-func (s *lowSession) setLink(l *Link) {
+func (s *session) setLink(l *Link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.listener.LinkChanged(l)
@@ -71,7 +71,7 @@ func (s *lowSession) setLink(l *Link) {
 
 // awaitLink returns the link for a new request, or nil if there is none. The first call
 // starts the session. awaitLink waits for the first link, but no longer than most.
-func (s *lowSession) awaitLink(ctx context.Context, most time.Duration) *Link {
+func (s *session) awaitLink(ctx context.Context, most time.Duration) *Link {
 	s.begin.Do(func() {
 		if !s.client.Spawn(func() { s.keepConnected(s.client.Base) }) {
 			close(s.firstTried)
@@ -89,14 +89,14 @@ func (s *lowSession) awaitLink(ctx context.Context, most time.Duration) *Link {
 	return s.currentLink()
 }
 
-func (s *lowSession) currentLink() *Link {
+func (s *session) currentLink() *Link {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.link
 }
 
 // keepConnected connects to one node after another until ctx ends.
-func (s *lowSession) keepConnected(ctx context.Context) {
+func (s *session) keepConnected(ctx context.Context) {
 	var l ReconnectPause
 	first := sync.OnceFunc(func() { close(s.firstTried) })
 	defer first()
@@ -163,7 +163,7 @@ func (c *Client) DialNode(ctx context.Context, endpoint *url.URL) (*Link, error)
 
 // useLink lets requests use a link until the link takes no more of them, its node is found
 // not to work, or ctx ends.
-func (s *lowSession) useLink(ctx context.Context, l *Link, begun func()) {
+func (s *session) useLink(ctx context.Context, l *Link, begun func()) {
 	s.setLink(l)
 	begun()
 	staying, move := context.WithCancelCause(ctx)
