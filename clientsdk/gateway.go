@@ -72,7 +72,7 @@ func (r BeatResult) Gone() bool {
 // Gateway renews the leases of many devices, with many heartbeats in one request. It renews
 // the lease of a device only when Beat is called for it, so a device that falls silent
 // loses its lease. A Gateway is safe for concurrent use. In a secured cluster it needs a token
-// with the role gateway.
+// with the role gateway or service.
 type Gateway struct {
 	client *Client
 	config GatewayConfig

@@ -46,7 +46,6 @@ const (
 const (
 	allRoles      = "reader service gateway operator admin"
 	holderRoles   = "service gateway admin"
-	gatewayRoles  = "gateway admin"
 	operatorRoles = "operator admin"
 	banningRoles  = "gateway operator admin"
 	writerRoles   = "service gateway operator admin"
@@ -57,7 +56,7 @@ const (
 func routeRows(t testing.TB) (rows []accessRow) {
 	t.Helper()
 	roles := map[string]string{
-		"allRoles": allRoles, "holderRoles": holderRoles, "gatewayRoles": gatewayRoles, "operatorRoles": operatorRoles,
+		"allRoles": allRoles, "holderRoles": holderRoles, "operatorRoles": operatorRoles,
 		"banningRoles": banningRoles, "writerRoles": writerRoles, "adminRole": adminRole,
 	}
 	scopes := map[string]accessScope{
@@ -86,7 +85,7 @@ var frameRows = []accessRow{
 	{"register", `"id":"{id}"`, holderRoles, ownID, 200},
 	{"register", `"service":"web"`, holderRoles, everyID, 200},
 	{"heartbeat", `"id":"{id}","epoch":{epoch},"seq":1`, holderRoles, ownID, 200},
-	{"heartbeats", `"beats":[[{epoch},1]]`, gatewayRoles, ownID, 200},
+	{"heartbeats", `"beats":[[{epoch},1]]`, holderRoles, ownID, 200},
 	{"update", `"id":"{id}","epoch":{epoch},"port":80`, holderRoles, ownID, 200},
 	{"update", `"id":"{id}","epoch":{epoch},"state":"draining"`, writerRoles, ownID, 200},
 	{"leave", `"id":"{id}","epoch":{epoch}`, holderRoles, ownID, 200},

@@ -74,7 +74,7 @@ var permissions = map[string]struct {
 	PermissionWatch:      {scopeNamespace, everyRole},
 	PermissionRegister:   {scopeID, holderRoles},
 	PermissionRenew:      {scopeID, holderRoles},
-	PermissionRenewBatch: {scopeNamespace, []string{wire.RoleGateway, wire.RoleAdmin}}, // AuthorizeBatch checks the ids
+	PermissionRenewBatch: {scopeNamespace, holderRoles}, // AuthorizeBatch checks the ids
 	PermissionLeave:      {scopeID, holderRoles},
 	PermissionDrain:      {scopeID, operatorRoles},
 	PermissionEvict:      {scopeID, operatorRoles},

@@ -45,7 +45,7 @@ func newTokenCreateCmd() *cobra.Command {
 
   reader    lists and watches the live leases
   service   reader; holds the leases and reads the mail of its ids, and sends messages
-  gateway   service; renews many leases in one request
+  gateway   service; kicks and bans people
   operator  reader; evicts, drains, releases held leases and reads the cluster's status
   admin     everything; tokens, backups and nodes only without --ns, --id and --service
 
