@@ -157,9 +157,9 @@ type Renewed struct {
 	WaitedMS         int64  `json:"waited_ms,omitempty"` // see HeaderBackground
 }
 
-// A heartbeat may set HeaderBackground to "true" if nobody waits for its response. The node may then
+// A heartbeat or a batch may set HeaderBackground to "true" if nobody waits for its response. The node may then
 // delay it by up to a thirtieth of the TTL, so that many renewals share one commit, and reports that
-// time as Renewed.WaitedMS. It is a header because older nodes refuse unknown fields.
+// time as WaitedMS. It is a header because older nodes refuse unknown fields.
 const HeaderBackground = "Rollcall-Background"
 
 // A request for messages may set HeaderPageBytes to the size in bytes that the response should not
@@ -179,6 +179,7 @@ type HeartbeatsResult struct {
 	Rejected   []RejectedBeat `json:"rejected"`
 	Pending    [][2]uint64    `json:"pending"` // pairs of an epoch and the number of messages that wait for its lease
 	Revision   uint64         `json:"revision"`
+	WaitedMS   int64          `json:"waited_ms,omitempty"` // see HeaderBackground
 }
 
 // RejectedBeat is a heartbeat of a batch that was refused, with the code of the reason.

@@ -61,7 +61,8 @@ type Commit struct {
 	Index    uint64 // Raft index of the entry
 	Revision uint64 // revision of the registry after the entry
 
-	// WaitEnded is when a single beat ceased to wait by choice. It is zero if no beat of its batch did.
+	// WaitEnded is when a single beat or a group with a due time ceased to wait by choice. It is zero if
+	// no beat of its batch did.
 	WaitEnded time.Time
 }
 

@@ -60,10 +60,15 @@ func (c *Collector) joinBeatLocked(epoch, seq uint64, due time.Time) (*unit, int
 // epoch. There is one result for each beat, in the same order. After an error the
 // collector may still use beats, so the caller must not change them.
 func (c *Collector) Beats(ctx context.Context, ns string, beats registry.Beats) ([]registry.BeatResult, Commit, error) {
+	return c.BeatsBy(ctx, ns, beats, time.Time{})
+}
+
+// BeatsBy is Beats for renewals that wait for other requests until due, which may be zero.
+func (c *Collector) BeatsBy(ctx context.Context, ns string, beats registry.Beats, due time.Time) ([]registry.BeatResult, Commit, error) {
 	if len(beats)%registry.BeatSize != 0 || beats.Len() > c.cfg.MaxGroup {
 		return nil, Commit{}, fmt.Errorf("%w: %d bytes", ErrTooLarge, len(beats))
 	}
-	result, commit, err := c.Propose(ctx, &registry.Renew{NS: ns, Beats: beats})
+	result, commit, err := c.propose(ctx, &registry.Renew{NS: ns, Beats: beats}, due, func() {})
 	return result.Beats, commit, err
 }
 
@@ -77,6 +82,10 @@ func (c *Collector) Propose(ctx context.Context, cmd registry.Command) (registry
 // one. It calls taken when the command has its place in the queue, which is before it
 // is committed. A change of the leader may change the order. See also [groupcommit.WithStep].
 func (c *Collector) ProposeInOrder(ctx context.Context, cmd registry.Command, taken func()) (registry.Result, Commit, error) {
+	return c.propose(ctx, cmd, time.Time{}, taken)
+}
+
+func (c *Collector) propose(ctx context.Context, cmd registry.Command, due time.Time, taken func()) (registry.Result, Commit, error) {
 	u := c.newCommandUnit(cmd)
 	step := groupcommit.Step(ctx)
 	if c.cfg.MayDefer != nil && c.cfg.MayDefer(cmd) {
@@ -86,7 +95,7 @@ func (c *Collector) ProposeInOrder(ctx context.Context, cmd registry.Command, ta
 	if step > 0 {
 		c.deferUnit(u, step)
 	}
-	err := c.enqueueUnit(u, time.Time{})
+	err := c.enqueueUnit(u, due)
 	c.mu.Unlock()
 	if err != nil {
 		return registry.Result{}, Commit{}, err
@@ -99,7 +108,12 @@ func (c *Collector) ProposeInOrder(ctx context.Context, cmd registry.Command, ta
 	if u.err != nil {
 		return registry.Result{}, Commit{}, u.err
 	}
-	return u.results[0], u.commit, nil
+
+	commit := u.commit
+	if !due.IsZero() {
+		commit.WaitEnded = u.waitEnded
+	}
+	return u.results[0], commit, nil
 }
 
 // Barrier returns the index of a committed entry that was proposed after the call. That

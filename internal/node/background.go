@@ -1,6 +1,7 @@
 package node
 
 import (
+	"math"
 	"time"
 
 	"github.com/rollcall/rollcall/internal/collector"
@@ -25,12 +26,17 @@ type waitObserver interface {
 	BeatWaited(token uint64, d time.Duration)
 }
 
-// backgroundWait returns how long a renewal may wait if its client does not wait for the response.
-func (n *Node) backgroundWait(epoch, seq uint64, reported bool) (wait time.Duration) {
+// backgroundWait returns how long count renewals may wait together if their client does not wait for the
+// response. The one that can wait least decides.
+func (n *Node) backgroundWait(count int, beat func(i int) (epoch, seq uint64), reported bool) (wait time.Duration) {
 	if n.collector.CommitsQuickly() { // else the wait could make the request time out
 		lag := n.pulses.ClockLag()
 		n.store.View(func(r *registry.Replica, mono time.Duration) {
-			ttl := r.RoutineTTL(epoch, seq, mono)
+			ttl := time.Duration(math.MaxInt64)
+			for i := range count {
+				epoch, seq := beat(i)
+				ttl = min(ttl, r.RoutineTTL(epoch, seq, mono))
+			}
 			if lag > ttl/4 { // the lease may be much closer to its end than this replica knows
 				return
 			}
@@ -43,6 +49,11 @@ func (n *Node) backgroundWait(epoch, seq uint64, reported bool) (wait time.Durat
 		})
 	}
 	return wait
+}
+
+// timeWaited returns for how long renewals did wait that were allowed to, from began and for at most wait.
+func timeWaited(began time.Time, wait time.Duration, at collector.Commit) time.Duration {
+	return max(0, min(wait, at.WaitEnded.Sub(began), time.Since(began)))
 }
 
 // untilRoundEnds returns the wait in the longest round whose waits never exceed limit, or 0 if there is

@@ -73,6 +73,49 @@ func TestBackgroundRenewalsOfAllNodesShareAnEntry(t *testing.T) {
 	})
 }
 
+func TestBackgroundBatchesOfAllNodesShareAnEntry(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startThreeNodes()
+		nodes := c.leaderFirst()
+		renew := func(via *runningNode, seq uint64, grants ...wire.Grant) (got wire.HeartbeatsResult) {
+			var batch wire.Heartbeats
+			for _, g := range grants {
+				batch.Beats = append(batch.Beats, [2]uint64{g.Epoch, seq})
+			}
+			began := time.Now()
+			a, err := c.sendRequestTo(via.host, "POST", wire.PathHeartbeats, batch, wire.HeaderBackground, "true")
+			if err == nil {
+				a.decodeInto(t, &got)
+			}
+			if rest := time.Since(began) - time.Duration(got.WaitedMS)*time.Millisecond; got.Accepted != len(grants) || rest < 0 || rest > 20*time.Millisecond {
+				t.Errorf("a batch took %v: %+v, %v", time.Since(began), got, err)
+			}
+			return got
+		}
+
+		var grants []wire.Grant
+		for i := range 60 {
+			grants = append(grants, c.grantLease(nodes[0], fmt.Sprint("l", i), 10*time.Second))
+		}
+		sleep(time.Second) // the followers apply the last entry
+		before, began := nodes[0].store.Applied(), time.Now()
+		var clients sync.WaitGroup
+		for i := range 30 {
+			clients.Go(func() { renew(nodes[i%3], 1, grants[2*i], grants[2*i+1]) })
+			time.Sleep(80 * time.Millisecond)
+		}
+		clients.Wait()
+		if entries, rounds := nodes[0].store.Applied()-before, uint64(time.Since(began)/(256*time.Millisecond)); entries > rounds+3 {
+			t.Errorf("%d entries in %d rounds", entries, rounds)
+		}
+
+		short := c.grantLease(nodes[0], "short", time.Second)
+		if got := renew(nodes[0], 2, grants[0], short); got.WaitedMS != 0 {
+			t.Errorf("a batch with a TTL of 1 s waited %d ms", got.WaitedMS)
+		}
+	})
+}
+
 func TestOnlyRoutineRenewalsWait(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startThreeNodes()
@@ -138,6 +181,27 @@ func TestBackgroundRenewalsDoNotDelayExpiry(t *testing.T) {
 			}
 		}
 		holder.Wait()
+	})
+}
+
+func TestABatchOfASessionWaitsIfItAsks(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		c.startSingleNode(config.Config{})
+		s := &securedCluster{cluster: c}
+		dialer := websocket.Dialer{NetDialContext: s.dial, Subprotocols: []string{wire.SessionJSON}}
+		conn, resp, err := dialer.Dial("ws://"+c.awaitLeader().host+":7700"+wire.PathSession, nil)
+		c.must(err)
+		defer resp.Body.Close()
+		defer conn.Close()
+
+		g := c.grantLease(c.awaitLeader(), "a", 30*time.Second)
+		for i, asks := range []bool{true, false} {
+			var got wire.HeartbeatsResult
+			s.sendFrame(conn, fmt.Sprintf(`{"op":"heartbeats","rid":1,"beats":[[%d,%d]],"background":%t}`, g.Epoch, i+1, asks)).decodeInto(t, &got)
+			if got.Accepted != 1 || (got.WaitedMS > 0) != asks {
+				t.Errorf("background %t: %+v", asks, got)
+			}
+		}
 	})
 }
 

@@ -8,6 +8,7 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/internal/collector"
+	"github.com/rollcall/rollcall/internal/lib/groupcommit"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -102,8 +103,20 @@ func (n *Node) beatNamed(ctx context.Context, began time.Time, cmd *registry.Ren
 }
 
 // Beats renews many leases of one namespace.
-func (n *Node) Beats(_ context.Context, ns string, beats registry.Beats) ([]registry.BeatResult, uint64, error) {
-	results, commit, err := n.collector.Beats(n.ctx, ns, beats)
+func (n *Node) Beats(ctx context.Context, ns string, beats registry.Beats) ([]registry.BeatResult, uint64, error) {
+	var began, due time.Time
+	waited := groupcommit.Background(ctx)
+	if waited != nil {
+		if wait := n.backgroundWait(beats.Len(), beats.At, true); wait > 0 {
+			began = time.Now()
+			due = began.Add(wait)
+		}
+	}
+
+	results, commit, err := n.collector.BeatsBy(n.ctx, ns, beats, due)
+	if !due.IsZero() {
+		*waited = timeWaited(began, due.Sub(began), commit)
+	}
 	return results, commit.Revision, toAPIError(err)
 }
 
@@ -156,7 +169,7 @@ func (n *Node) BeatLater(ns, id string, epoch, seq uint64, w api.BeatWaiter, tok
 		later, due := &laterBeat{node: n, to: w, began: began}, time.Time{}
 		if background, ok := w.(api.BackgroundWaiter); ok {
 			later.observer, _ = background.BeatWaiter.(waitObserver)
-			later.wait = n.backgroundWait(epoch, seq, later.observer != nil)
+			later.wait = n.backgroundWait(1, func(int) (uint64, uint64) { return epoch, seq }, later.observer != nil)
 		}
 		if later.wait > 0 {
 			due = began.Add(later.wait)
@@ -189,7 +202,7 @@ type laterBeat struct {
 // BeatDone is called by the collector, and does not block.
 func (l *laterBeat) BeatDone(token uint64, r registry.BeatResult, at collector.Commit, err error) {
 	if l.observer != nil {
-		l.observer.BeatWaited(token, max(0, min(l.wait, at.WaitEnded.Sub(l.began), time.Since(l.began))))
+		l.observer.BeatWaited(token, timeWaited(l.began, l.wait, at))
 	}
 	if err != nil || r.Code == registry.OK || r.Code == registry.Duplicate {
 		l.to.BeatDone(token, r, at.Revision, toAPIError(err))

@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/internal/problem"
 	"github.com/rollcall/rollcall/api/internal/render"
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/groupcommit"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -90,11 +91,16 @@ func (s *Service) RefusedBeat(ns, id string, b params.Beat, result registry.Beat
 	return no.Err()
 }
 
-// RenewBatch renews the leases of a batch and counts the outcomes.
-func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, beats registry.Beats) (wire.HeartbeatsResult, []registry.BeatResult, error) {
+// RenewBatch renews the leases of a batch and counts the outcomes. For background, see wire.HeaderBackground.
+func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, beats registry.Beats, background bool) (wire.HeartbeatsResult, []registry.BeatResult, error) {
 	admitted, err := s.Access.AuthorizeBatch(ctx, who, ns, beats)
 	if err != nil {
 		return wire.HeartbeatsResult{}, nil, err
+	}
+
+	var waited time.Duration
+	if background {
+		ctx = groupcommit.WithBackground(ctx, &waited)
 	}
 	results, revision, err := s.renewAll(ctx, ns, admitted)
 	if err != nil {
@@ -102,7 +108,7 @@ func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, 
 		return wire.HeartbeatsResult{}, nil, err
 	}
 	batch := s.sumUp(beats, results)
-	batch.Revision = revision
+	batch.Revision, batch.WaitedMS = revision, waited.Milliseconds()
 	return batch, results, nil
 }
 

@@ -120,6 +120,13 @@ func (f *Members) Beats() (registry.Beats, error) {
 	return beats, nil
 }
 
+// FrameBeats is Beats for a frame of a session, which has a member in place of wire.HeaderBackground.
+func (f *Members) FrameBeats() (_ registry.Beats, background bool, _ error) {
+	background = f.flag("background")
+	beats, err := f.Beats()
+	return beats, background, err
+}
+
 // beatOf returns the epoch and the seq of a decoded pair.
 func beatOf(v codec.Value) (epoch, seq uint64, ok bool) {
 	if v.Kind != codec.List || len(v.List) != 2 {

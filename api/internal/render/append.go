@@ -97,6 +97,9 @@ func AppendBatch(dst []byte, a *wire.HeartbeatsResult) []byte {
 		dst = append(strconv.AppendUint(dst, p[1], 10), ']')
 	}
 	dst = appendUint(dst, `],"revision":`, a.Revision)
+	if a.WaitedMS != 0 {
+		dst = appendInt(dst, `,"waited_ms":`, a.WaitedMS)
+	}
 	return append(dst, "}\n"...)
 }
 

@@ -156,7 +156,7 @@ func (s *Leases) PostHeartbeat(ctx context.Context, r *exchange.Request) (exchan
 }
 
 func (s *Leases) renewLease(ctx context.Context, r *exchange.Request, b params.Beat) (wire.Renewed, error) {
-	if b.Background = strings.EqualFold(r.HTTP.Header.Get(wire.HeaderBackground), "true"); b.Background {
+	if b.Background = isBackground(r); b.Background {
 		var pending ops.PendingBeat
 		defer func() { r.Start = r.Start.Add(pending.Waited) }() // metrics and logs leave the wait out
 		return s.Renew(r.NS, r.ID, b, &pending)
@@ -165,16 +165,21 @@ func (s *Leases) renewLease(ctx context.Context, r *exchange.Request, b params.B
 	return s.FinishBeat(r.NS, r.ID, b, result, revision, err)
 }
 
+func isBackground(r *exchange.Request) bool {
+	return strings.EqualFold(r.HTTP.Header.Get(wire.HeaderBackground), "true")
+}
+
 // PostHeartbeats renews many leases of one namespace.
 func (s *Leases) PostHeartbeats(ctx context.Context, r *exchange.Request) (exchange.Response, error) {
 	beats, err := params.DecodeBeats(r.Body, r.Media)
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	batch, _, err := s.RenewBatch(ctx, r.Caller, r.NS, beats)
+	batch, _, err := s.RenewBatch(ctx, r.Caller, r.NS, beats, isBackground(r))
 	if err != nil {
 		return exchange.Response{}, err
 	}
+	r.Start = r.Start.Add(time.Duration(batch.WaitedMS) * time.Millisecond) // metrics and logs leave the wait out
 	if r.WantsCBOR() {
 		return exchange.OK(batch), nil
 	}

@@ -118,11 +118,11 @@ func (c *session) answerRenewed(q *call, r *registry.BeatResult, revision uint64
 
 // renewLeases renews many leases of one namespace.
 func (c *session) renewLeases(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
-	beats, err := f.Beats()
+	beats, background, err := f.FrameBeats()
 	if err != nil {
 		return nil, nil, err
 	}
-	batch, results, err := c.server.RenewBatch(ctx, c.caller, q.ns, beats)
+	batch, results, err := c.server.RenewBatch(ctx, c.caller, q.ns, beats, background)
 	if err != nil {
 		return nil, nil, err
 	}

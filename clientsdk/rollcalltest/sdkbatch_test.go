@@ -1,0 +1,46 @@
+package rollcalltest_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/clientsdk/rollcalltest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
+)
+
+// Only a single heartbeat reports a round trip to the node, from the second one on.
+func TestANodeRenewsTheBatchesOfAClient(t *testing.T) {
+	for _, session := range []bool{false, true} {
+		t.Run(fmt.Sprint("session ", session), func(t *testing.T) {
+			t.Parallel()
+			s := rollcalltest.New(t)
+			c := s.Client(clientsdk.Config{Session: session})
+			var leases []*clientsdk.Lease
+			for i := range 100 {
+				leases = append(leases, c.Start(t.Context(), clientsdk.Registration{ID: fmt.Sprint("l", i), TTL: 6 * time.Second}))
+			}
+			testenv.Eventually(t, time.Minute, "three renewals of each lease", func() bool {
+				return !slices.ContainsFunc(leases, func(l *clientsdk.Lease) bool { return l.Quality().Samples < 4 })
+			})
+
+			batched := 0
+			for l, err := range c.AliveAll(t.Context(), clientsdk.Query{}) {
+				if err == nil && l.Seq >= 2 && l.RTTMS == nil {
+					batched++
+				}
+			}
+			if batched == 0 {
+				t.Error("no lease was renewed in batches")
+			}
+
+			must(c.Evict(t.Context(), "l0"))(t)
+			if <-leases[0].Done(); !errors.Is(leases[0].Err(), clientsdk.ErrEvicted) || leases[1].Err() != nil {
+				t.Errorf("the evicted lease ended with %v, and its neighbor with %v", leases[0].Err(), leases[1].Err())
+			}
+		})
+	}
+}
