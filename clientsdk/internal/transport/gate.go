@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +21,7 @@ const (
 	forRenewal priority = iota
 	forBackgroundRenewal
 	forRelease
+	forRead // needs no disk, so it does not wait behind writes
 	forCall
 	priorities
 )
@@ -32,6 +34,8 @@ func (k *Call) priority() priority {
 		return forRenewal
 	case k.Op == wire.OpLeave || k.AfterClose:
 		return forRelease
+	case k.Method == http.MethodGet || k.Path == wire.PathLookup:
+		return forRead
 	}
 	return forCall
 }
@@ -44,11 +48,15 @@ func (k *Call) priority() priority {
 // A response that is almost as fast as the lane's fastest shows that neither side is busy, so the time
 // goes into the distance, and only more connections help. Such responses multiply the window in each round
 // trip: 16, 80, 400. When the load makes them slower, that growth ends.
+//
+// If even the fastest response takes slowCommit, handshakes cost little beside it. It may be waiting for
+// a disk, and a write that arrives during one sync needs two, so twice that time still counts as fast.
 const (
 	FirstWindow      = 16
 	responsesPerConn = 16
 	connsPerPrompt   = 4
 	stallAfter       = 250 * time.Millisecond
+	slowCommit       = 25 * time.Millisecond
 )
 
 var (
@@ -73,6 +81,7 @@ type gate struct {
 type lane struct {
 	gate    *gate
 	ceiling int // the highest load of the gate that this lane may cause; the rest is for higher priorities
+	widest  int // the limit of window
 	first   int // the window of a lane that has no connections
 
 	load, window int
@@ -88,13 +97,25 @@ type lane struct {
 // newGate returns a gate for a load of at most size, whose lanes begin with that window.
 func newGate(size, window int) *gate {
 	g := new(gate)
-	for p, reserve := range [priorities]int{forBackgroundRenewal: size / 16, forRelease: size / 16, forCall: (size + 6) / 8} {
-		g.lanes[p] = lane{gate: g, ceiling: size - reserve, first: window, window: window}
+	for p, reserve := range [priorities]int{forBackgroundRenewal: size / 16, forRelease: size / 16, forRead: (size + 6) / 8, forCall: (size + 6) / 8} {
+		g.lanes[p] = lane{gate: g, ceiling: size - reserve, widest: size - reserve, first: window, window: window}
 	}
+
+	reads := &g.lanes[forRead] // a flood of them leaves a quarter to the writes
+	reads.widest -= reads.widest / 4
 
 	background := &g.lanes[forBackgroundRenewal] // they hang on purpose, and have a limit of their own
 	background.first, background.window = size, size
 	return g
+}
+
+// laneOf returns the lane of a call. In a small gate reads share that of the writes, because the one
+// request that each lane may always send would take the last connection from the renewals.
+func (g *gate) laneOf(k *Call) *lane {
+	if k.priority() == forRead && g.lanes[forCall].ceiling < FirstWindow {
+		return &g.lanes[forCall]
+	}
+	return &g.lanes[k.priority()]
 }
 
 // Place is the position of one try in the queue of a lane.
@@ -148,12 +169,12 @@ func (c *Client) admit(ctx context.Context, g *gate, host string, k *Call, weigh
 		return slot{}, nil
 	}
 
-	byContext := k.UseBy.IsZero() && k.priority() == forCall
+	byContext := k.UseBy.IsZero() && k.priority() >= forRead
 	if byContext {
 		k.UseBy, _ = ctx.Deadline()
 	}
 
-	l := &g.lanes[k.priority()]
+	l := g.laneOf(k)
 	p, queued := l.enter(k, weight)
 	if p == nil {
 		return slot{l, weight, time.Now()}, nil
@@ -303,10 +324,14 @@ func (l *lane) grow(rtt time.Duration) {
 		return
 	}
 
-	if rtt <= l.fastest+l.fastest/4 {
-		l.window = min(l.window+connsPerPrompt, l.ceiling)
+	prompt := l.fastest + l.fastest/4
+	if l.fastest >= slowCommit {
+		prompt += l.fastest
+	}
+	if rtt <= prompt {
+		l.window = min(l.window+connsPerPrompt, l.widest)
 	} else if l.responses++; l.responses == responsesPerConn {
-		l.responses, l.window = 0, min(l.window+1, l.ceiling)
+		l.responses, l.window = 0, min(l.window+1, l.widest)
 	}
 }
 
@@ -323,7 +348,7 @@ func (l *lane) widen() {
 	if wait <= 0 {
 		wait = stallAfter
 		if l.gate.handshakes.Load() == 0 {
-			l.window = min(2*l.window, l.ceiling)
+			l.window = min(2*l.window, l.widest)
 		}
 	}
 	l.stall.Reset(wait)

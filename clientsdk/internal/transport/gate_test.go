@@ -105,3 +105,56 @@ func TestALateTimerGivesTheResponseMoreTimeOnce(t *testing.T) {
 		}
 	})
 }
+
+// slowDisk is a node that commits writes in groups. A write that arrives during a sync waits for the next one.
+func slowDisk(sync time.Duration) fakeNode {
+	start := time.Now()
+	return func(_ http.ResponseWriter, r *http.Request) {
+		if time.Sleep(time.Millisecond); r.Method != http.MethodGet {
+			time.Sleep(2*sync - time.Since(start)%sync)
+		}
+	}
+}
+
+func TestASlowDiskDelaysNeitherABurstNorReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const sync = 50 * time.Millisecond
+		c := newTestClient(t, 1, slowDisk(sync))
+		timed := func(method string) time.Duration {
+			began := time.Now()
+			if _, err := c.Send(t.Context(), Call{Method: method, Path: wire.PathLeases}, nil); err != nil {
+				t.Fatal(err)
+			}
+			return time.Since(began)
+		}
+		timed(http.MethodGet)
+		time.Sleep(sync - 3*time.Millisecond)
+		timed(http.MethodPut) // arrives just before a sync, so it is as fast as a write can be
+
+		began, wait := time.Now(), burst(t, c, 200)
+		if took := timed(http.MethodGet); took > time.Millisecond {
+			t.Errorf("a read took %v", took)
+		}
+		if wait(); time.Since(began) > 6*sync {
+			t.Errorf("the burst took %d syncs", time.Since(began)/sync)
+		}
+	})
+}
+
+func TestAFloodOfReadsLeavesConnectionsToWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const lag = 100 * time.Millisecond
+		c := newTestClient(t, 1, func(http.ResponseWriter, *http.Request) { time.Sleep(lag) })
+		var reads sync.WaitGroup
+		defer reads.Wait()
+		for range 2000 {
+			reads.Go(func() { _, _ = c.Send(t.Context(), Call{Method: http.MethodGet, Path: wire.PathCluster}, nil) })
+		}
+		time.Sleep(3 * lag)
+
+		began := time.Now()
+		if burst(t, c, FirstWindow)(); time.Since(began) > lag {
+			t.Errorf("the writes took %v", time.Since(began))
+		}
+	})
+}
