@@ -39,7 +39,8 @@
 // A lease is renewed every third of its TTL, which this documentation calls T. After a
 // failure the next endpoint is asked. If a registered lease expires all the same, it is
 // registered again, and the program is told why it was lost. A lock is not acquired again.
-// A node may delay a scheduled renewal by up to T/30, so that many share one commit.
+// A node may delay a scheduled renewal by up to T/30, so that many share one commit. If many
+// renewals of a client are due together, they share one request.
 //
 // The cluster alone decides which leases are alive. A holder can only know for how long its
 // lease is certainly valid: [Lease.Valid] returns false as soon as T has passed since the
