@@ -49,8 +49,9 @@ func (k *Call) priority() priority {
 // goes into the distance, and only more connections help. Such responses multiply the window in each round
 // trip: 16, 80, 400. When the load makes them slower, that growth ends.
 //
-// If even the fastest response takes slowCommit, handshakes cost little beside it. It may be waiting for
-// a disk, and a write that arrives during one sync needs two, so twice that time still counts as fast.
+// If even the fastest response takes slowCommit, and not because of handshakes, the node probably waits
+// for its disk. Then a write takes one sync or several, whatever the load, so every response counts as fast.
+// The slower the disk, the more connections it adds, because another round trip costs more than they do.
 const (
 	FirstWindow      = 16
 	responsesPerConn = 16
@@ -324,11 +325,9 @@ func (l *lane) grow(rtt time.Duration) {
 		return
 	}
 
-	prompt := l.fastest + l.fastest/4
-	if l.fastest >= slowCommit {
-		prompt += l.fastest
-	}
-	if rtt <= prompt {
+	if l.fastest >= slowCommit && l.gate.handshakes.Load() == 0 {
+		l.window = min(l.window+connsPerPrompt*int(l.fastest/slowCommit), l.widest)
+	} else if rtt <= l.fastest+l.fastest/4 {
 		l.window = min(l.window+connsPerPrompt, l.widest)
 	} else if l.responses++; l.responses == responsesPerConn {
 		l.responses, l.window = 0, min(l.window+1, l.widest)
