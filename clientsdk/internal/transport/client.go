@@ -61,7 +61,7 @@ type Client struct {
 	nodes    *nodeList
 	monitors map[*url.URL]*nodeMonitor // one for each endpoint
 	tickets  *ticketKeeper             // nil unless Config.Ticket is set
-	session  *session               // nil before UseSession
+	session  *session                  // nil before UseSession
 	refusals *loglimit.Limiter
 }
 
