@@ -52,6 +52,22 @@ func newRenewer(c *Client) *renewer {
 func (r *renewer) park(k *keeper) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	return r.parkLocked(k)
+}
+
+// parkAll parks the keepers of a batch in one step. If their next heartbeats are due already, the loop
+// would otherwise find too few of them for another batch.
+func (r *renewer) parkAll(keepers []*keeper) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, k := range keepers {
+		if !r.parkLocked(k) {
+			go k.keepLease()
+		}
+	}
+}
+
+func (r *renewer) parkLocked(k *keeper) bool {
 	if k.parking.woken {
 		k.parking.woken = false
 		return false

@@ -237,7 +237,8 @@ func TestLeasesAreRenewedSinglyAfterARefusedBatch(t *testing.T) {
 				leases := b.registerMany(t, 40, nil)
 
 				b.wantValid(t, leases, 8*testTTL)
-				if n := filter.batches.Load(); n == 0 || n > 4 || lines.String() != "" || leases[0].Quality().Failures > 0 {
+				// The pauses leave four of 24 rounds, and a round may have two batches.
+				if n := filter.batches.Load(); n == 0 || n > 8 || lines.String() != "" || leases[0].Quality().Failures > 0 {
 					t.Errorf("%d batches were tried; %+v; log %q", n, leases[0].Quality(), lines.String())
 				}
 			})

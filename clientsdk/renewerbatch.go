@@ -143,6 +143,7 @@ func (b *leaseBatch) send() {
 		c.log.Debug("a batch of heartbeats was refused, so the client renews its leases one by one", "error", failure)
 	}
 
+	settled := make([]*keeper, 0, len(b.keepers))
 	for i, k := range b.keepers {
 		result := &results[i]
 		if result.Acknowledged() {
@@ -164,10 +165,9 @@ func (b *leaseBatch) send() {
 		}
 		k.Trips, k.rtt = b.retrier.Trips, b.retrier.Trips[0]
 		k.next = k.nextAfter(c.base, result.Err, time.Since(began))
-		if !b.renewer.park(k) {
-			go k.keepLease()
-		}
+		settled = append(settled, k)
 	}
+	b.renewer.parkAll(settled)
 
 	if failure != nil && !refused {
 		b.awaitLateResponse(results, start, ttl)
