@@ -29,7 +29,7 @@ type turns struct {
 }
 
 func (c *Client) newTurns() *turns {
-	t := &turns{key: fmt.Sprint(c.credentials.endpoints), endpoints: len(c.credentials.endpoints)}
+	t := &turns{key: fmt.Sprint(c.transport.Credentials.Endpoints), endpoints: len(c.transport.Credentials.Endpoints)}
 	if c.config.Transport != nil { // equal endpoints may be different clusters
 		t.key = c
 	}
