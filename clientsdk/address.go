@@ -131,10 +131,10 @@ func (c *Client) orOwnAddress(ctx context.Context, address string, port int, end
 // nextEndpoint returns the endpoint that will get the next request, unless it fails before.
 func (c *Client) nextEndpoint(endpoints *transport.Rotation) *url.URL {
 	if l := c.transport.CurrentLink(); l != nil {
-		return l.Endpoint
+		return l.Node.URL
 	}
-	endpoint, _ := endpoints.Current()
-	return endpoint
+	n, _ := endpoints.Current()
+	return n.URL
 }
 
 // addressTowards returns the address of this machine from which it reaches an endpoint, or

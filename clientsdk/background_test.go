@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // testWait is the longest wait of a lease with testTTL.
@@ -39,7 +38,7 @@ func overBoth(t *testing.T, f func(t *testing.T, b *bench, s *sessions)) {
 }
 
 func TestWaitIsNoSlowLink(t *testing.T) {
-	for _, trip := range []time.Duration{40 * time.Millisecond, transport.SlowAfter - time.Millisecond} {
+	for _, trip := range []time.Duration{40 * time.Millisecond, slowAfter - time.Millisecond} {
 		overBoth(t, func(t *testing.T, b *bench, s *sessions) {
 			b.with(func(c *cluster) { c.wait = testWait })
 			b.all(func(n *modelNode) { n.lag = trip })
@@ -269,7 +268,7 @@ func TestSessionOfAnOlderNodeRenewsWithoutTheWait(t *testing.T) {
 func TestWaitingHeartbeatsAreBounded(t *testing.T) {
 	overBoth(t, func(t *testing.T, b *bench, s *sessions) {
 		b.with(func(c *cluster) { c.wait = testWait })
-		want := transport.MaxBackgroundFrames
+		want := maxBackgroundFrames
 		if s == nil {
 			want = 1 // the client has a Config.Transport
 		}

@@ -2,6 +2,7 @@ package clientsdk
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"io"
 	"net/http"
@@ -53,13 +54,13 @@ func BenchmarkHeartbeat(b *testing.B) {
 func BenchmarkKeeperBeat(b *testing.B) {
 	c := newParroted(b, saysRenewed)
 	l := &Lease{
-		client: c, endpoints: c.transport.NewRotation(), meter: newMeter(c.config.Warning, c.config.Critical),
+		client: c, ctx: b.Context(), endpoints: c.transport.NewRotation(), meter: newMeter(c.config.Warning, c.config.Critical),
 		reg: Registration{ID: "web-1", TTL: 10 * time.Second}, hold: heldLease{id: "web-1", epoch: 4711},
 	}
 	k := newKeeper(l)
 	b.ReportAllocs()
 	for seq := uint64(1); b.Loop(); seq++ {
-		if err := k.tryBeat(b.Context(), &beat{seq: seq}, 0); err != nil {
+		if err := renewSingly(b.Context(), k, seq); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -88,4 +89,11 @@ func BenchmarkGatewayBatch(b *testing.B) {
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/float64(n), "ns/beat")
 		})
 	}
+}
+
+func renewSingly(ctx context.Context, k *keeper, seq uint64) error {
+	h := k.lease.currentHold()
+	s := &leaseRenewal{lead: k, beats: []*beat{{BeatResult: BeatResult{ID: h.id, Epoch: h.epoch, Seq: seq}, keeper: k}}}
+	s.Retrier, s.client, s.owner, s.pace, s.single = k.Retrier, k.client, s, k.pace, true
+	return s.send(ctx, s.beats)
 }

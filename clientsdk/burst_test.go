@@ -108,7 +108,7 @@ func TestAShortLeaseIsRenewedBeforeManyLongOnes(t *testing.T) {
 		c := b.dialGated(t, 2, "http://n1")
 		var long []*Lease
 		for i := range 100 {
-			long = append(long, c.Start(t.Context(), Registration{ID: fmt.Sprint("long-", i), TTL: time.Hour}))
+			long = append(long, c.start(t.Context(), Registration{ID: fmt.Sprint("long-", i), TTL: time.Hour}, lockRequest{name: "never batched"}))
 		}
 		short := c.Start(t.Context(), Registration{ID: "short", TTL: 2 * time.Second})
 		synctest.Wait()
@@ -164,7 +164,7 @@ func TestTheWindowGrowsUpToMaxConns(t *testing.T) {
 		for _, step := range []struct {
 			idle  time.Duration
 			first int
-		}{{0, transport.FirstWindow}, {time.Second, 28}, {2 * transport.IdleTimeout, transport.FirstWindow}} {
+		}{{0, transport.FirstWindow}, {time.Second, 28}, {2 * idleTimeout, transport.FirstWindow}} {
 			pass(step.idle)
 			if first, most := firstAndMost(); first != step.first || most != 28 {
 				t.Errorf("after %v, a burst began with %d requests and grew to %d, want %d and 28", step.idle, first, most, step.first)
@@ -235,7 +235,7 @@ func TestQueuedCallsLeaveAFrozenNode(t *testing.T) {
 		b.node("n1", func(n *modelNode) { n.silent = true })
 		c, began := b.dialGated(t, 8, endpoints...), time.Now()
 
-		if failed := atOnce(200, grantOn(t.Context(), c))(); failed > 0 || time.Since(began) > transport.SlowAfter+transport.CheckLimit+time.Second {
+		if failed := atOnce(200, grantOn(t.Context(), c))(); failed > 0 || time.Since(began) > slowAfter+checkLimit+time.Second {
 			t.Errorf("%d calls failed, and the last one ended after %v", failed, time.Since(began))
 		}
 	})

@@ -14,7 +14,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // A callback can call runtime.Goexit, as t.Fatal does. That ends only this call and is
@@ -113,7 +112,7 @@ func TestALeaseOutlivesItsTransportsGoroutine(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		var exits atomic.Int64
 		b.seen = func(*http.Request) {
-			if exits.Add(1) <= 3*transport.MaxTries {
+			if exits.Add(1) <= 3*maxTries {
 				runtime.Goexit()
 			}
 		}

@@ -285,7 +285,7 @@ func (c *Client) Heartbeat(ctx context.Context, id string, beat wire.Heartbeat) 
 func heartbeatCall(id string) transport.Call {
 	return transport.Call{
 		Method: http.MethodPost, Path: leasePath(id) + "/heartbeat", Repeat: true,
-		Op: wire.OpHeartbeat, About: id,
+		Op: wire.OpHeartbeat, About: id, Priority: transport.ForRenewal,
 	}
 }
 
@@ -318,7 +318,7 @@ func (c *Client) release(ctx context.Context, plain transport.Call, epoch uint64
 func releaseCall(id string, epoch uint64) transport.Call {
 	return transport.Call{
 		Method: http.MethodDelete, Path: leasePath(id), Query: url.Values{"epoch": {strconv.FormatUint(epoch, 10)}},
-		Repeat: true, Op: wire.OpLeave, About: id, Fields: fmt.Appendf(nil, `{"epoch":%d}`, epoch),
+		Repeat: true, Priority: transport.ForRelease, Op: wire.OpLeave, About: id, Fields: fmt.Appendf(nil, `{"epoch":%d}`, epoch),
 	}
 }
 

@@ -74,14 +74,14 @@ func New(config Config) (*Client, error) {
 		DialTimeout: config.DialTimeout, MaxConns: config.MaxConns, RequestTimeout: config.RequestTimeout,
 		Retry: transport.Retry(config.Retry), MaxAnswer: config.MaxAnswer,
 
-		Credentials: &credentials.source, Errors: sdkErrors, Clock: c.clock, Meter: c.meter, Log: c.log,
-		Base: c.base, Spawn: c.spawn,
+		Credentials: &credentials.source, Clock: c.clock, Meter: c.meter, Log: c.log,
+		Base: c.base, Spawn: c.spawn, KeepNode: ErrLeft,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("rollcall client: %w", err)
 	}
 
-	c.renewer = newRenewer(c)
+	c.renewer = &renewer{client: c, endpoints: c.transport.NewRotation(), changed: make(chan struct{}, 1)}
 	if c.transport.OwnsConnections() {
 		c.turnPolls = newTurnPolls()
 	}

@@ -11,7 +11,6 @@ import (
 	"testing/synctest"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 func pinnedToken() string { return wire.NewCredential(wire.Pin{1}).Text() }
@@ -56,7 +55,7 @@ func TestMistakesAreNamedWithoutTheToken(t *testing.T) {
 		{Config{Token: token[1:]}, "mistyped"},
 		{Config{Token: "Bearer " + token}, "mistyped"},
 		{Config{TokenFile: newFile(t, token+"0")}, "mistyped"},
-		{Config{Token: transport.SecretPrefix + key}, "secret of the nodes"},
+		{Config{Token: secretPrefix + key}, "secret of the nodes"},
 		{Config{TokenFile: newFile(t, "")}, "one line"},
 		{Config{TokenFile: newFile(t, token+"\n"+token)}, "one line"},
 		{Config{TokenFile: token}, "read the token file"},
@@ -98,12 +97,12 @@ func TestAnUnusableTokenFileKeepsTheLastToken(t *testing.T) {
 		// The whole pinned token is unusable because the endpoints are plain.
 		for _, content := range []string{"", pinnedToken()[:50], pinnedToken()} {
 			rewriteFile(t, file, content)
-			if pass(transport.TokenFileEvery); cr.Token() != "old" {
+			if pass(tokenFileEvery); cr.Token() != "old" {
 				t.Errorf("%q was taken", content)
 			}
 		}
 		rewriteFile(t, file, "new")
-		if pass(transport.TokenFileEvery); cr.Token() != "new" || strings.Count(log.String(), "WARN") != 1 {
+		if pass(tokenFileEvery); cr.Token() != "new" || strings.Count(log.String(), "WARN") != 1 {
 			t.Errorf("token %q, log:\n%s", cr.Token(), &log)
 		}
 	})

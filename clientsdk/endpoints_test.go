@@ -157,7 +157,7 @@ func TestWhatOneRequestFindsOutSparesTheOthers(t *testing.T) {
 		}
 		m.with(func() { m.hung["n1"] = true })
 		began := time.Now()
-		if who := whoAnswers(t, c); who == "n1" || time.Since(began) > transport.SlowAfter+transport.CheckLimit+time.Second {
+		if who := whoAnswers(t, c); who == "n1" || time.Since(began) > slowAfter+checkLimit+time.Second {
 			t.Errorf("%s answered after %v", who, time.Since(began))
 		}
 		pass(time.Second)
@@ -177,7 +177,7 @@ func TestWhatOneRequestFindsOutSparesTheOthers(t *testing.T) {
 		}
 
 		m.with(func() { m.hung["n1"] = false })
-		pass(transport.CheckEvery + transport.CheckLimit)
+		pass(transport.CheckEvery + checkLimit)
 		c.transport.Endpoints.Position.Store(0)
 		if who := whoAnswers(t, c); who != "n1" {
 			t.Errorf("%s was asked when n1 was back", who)
@@ -321,7 +321,7 @@ func TestRegistrationsLeaveAHungNode(t *testing.T) {
 		for _, l := range leases {
 			<-l.ready
 		}
-		if took := time.Since(began); took > transport.SlowAfter+transport.CheckLimit+time.Second {
+		if took := time.Since(began); took > slowAfter+checkLimit+time.Second {
 			t.Errorf("30 leases were granted after %v", took)
 		}
 	})
@@ -335,7 +335,7 @@ func TestNodesThatFailedAreTriedBeforeTheSameOneAgain(t *testing.T) {
 		_, _ = b.client.Alive(t.Context(), Query{})
 		for range 100 {
 			b.node("n1", func(n *modelNode) { *n = modelNode{} })
-			pass(transport.CheckEvery + transport.CheckLimit) // the client knows that n1 works and the others do not
+			pass(transport.CheckEvery + checkLimit) // the client knows that n1 works and the others do not
 			b.node("n1", func(n *modelNode) { n.script = slices.Repeat([]answer{problem(503, wire.CodeNoLeader)}, 3) })
 			b.node("n2", func(n *modelNode) { n.down = false })
 			b.client.transport.Endpoints.Position.Store(0)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -14,67 +13,24 @@ import (
 
 var (
 	// ErrClosed is returned if the client was closed.
-	ErrClosed = errors.New("rollcall client is closed")
+	ErrClosed = transport.ErrClosed
 
 	// errNotMade is returned by the methods of a Client that New did not make.
 	errNotMade = errors.New("this rollcall client is not initialized: call clientsdk.New")
 	// ErrAnswerTooLarge is returned if an answer is larger than Config.MaxAnswer.
-	ErrAnswerTooLarge = errors.New("the response is too large")
+	ErrAnswerTooLarge = transport.ErrTooLarge
 )
 
 // NoAnswerError is returned if an endpoint gave no usable answer: it could not be reached,
 // the time for the try ran out, the connection broke, or the answer does not come from a
 // rollcall node. It is unknown whether the request took effect, unless it was never sent.
-type NoAnswerError struct {
-	Endpoint string
-	Err      error
-}
-
-func (e *NoAnswerError) Error() string {
-	return "no response from " + e.Endpoint + ": " + e.Err.Error()
-}
-
-// Unwrap returns the cause.
-func (e *NoAnswerError) Unwrap() error { return e.Err }
+// Its fields are Endpoint and Err, the cause, which Unwrap returns.
+type NoAnswerError = transport.NoAnswerError
 
 // StatusError is returned if the answer has an error status but no rollcall problem. Most
-// likely a proxy has answered.
-type StatusError struct {
-	Endpoint string
-	Status   int
-	Body     string // the beginning of the answer's body
-}
-
-// Error leaves out a body that is a page for browsers.
-func (e *StatusError) Error() string {
-	text := fmt.Sprintf("%s responded with %d %s", e.Endpoint, e.Status, http.StatusText(e.Status))
-	if body := strings.TrimSpace(e.Body); body != "" && body[0] != '<' {
-		text += fmt.Sprintf(": %.200q", body)
-	}
-	return text
-}
-
-// sdkErrors lets the transport make and recognize the errors that this package exports.
-var sdkErrors = &transport.Errors{
-	Closed: ErrClosed, TooLarge: ErrAnswerTooLarge, NotHTTPS: ErrNotHTTPS, Left: ErrLeft,
-	Explain: explainNotHTTPS,
-
-	NoAnswer: func(endpoint string, cause error) error { return &NoAnswerError{endpoint, cause} },
-	AsNoAnswer: func(err error) (error, bool) {
-		if e, ok := errors.AsType[*NoAnswerError](err); ok {
-			return e.Err, true
-		}
-		return nil, false
-	},
-
-	Status: func(endpoint string, status int, body string) error { return &StatusError{endpoint, status, body} },
-	AsStatus: func(err error) (int, bool) {
-		if e, ok := errors.AsType[*StatusError](err); ok {
-			return e.Status, true
-		}
-		return 0, false
-	},
-}
+// likely a proxy has answered. Its fields are Endpoint, Status and Body, the beginning of the
+// answer's body. Error leaves out a body that is a page for browsers.
+type StatusError = transport.StatusError
 
 // CodeOf returns the problem code of an error, or "" if the cluster did not answer with a
 // problem. errors.AsType[*wire.Problem](err) returns the whole problem.
@@ -114,10 +70,10 @@ func IsInvalid(err error) bool { return CodeOf(err) == wire.CodeInvalidRequest }
 func IsDenied(err error) bool { return transport.IsDenied(err) }
 
 // IsUnreachable reports whether no endpoint gave an answer.
-func IsUnreachable(err error) bool { return sdkErrors.IsUnreachable(err) }
+func IsUnreachable(err error) bool { return transport.IsUnreachable(err) }
 
 // IsRetryable reports whether the same request may succeed later or at another endpoint.
-func IsRetryable(err error) bool { return sdkErrors.IsRetryable(err) }
+func IsRetryable(err error) bool { return transport.IsRetryable(err) }
 
 // RetryAfter returns how long to wait after a request was refused because of a rate limit or
 // a quota, at most a minute. It returns 0 for other errors.

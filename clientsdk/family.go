@@ -330,7 +330,7 @@ func (f *family) handleFailure(b *childBatch, err error) error {
 	}
 	code := CodeOf(err)
 	byChild := code == wire.CodeInvalidRequest || code == wire.CodeTooLarge || code == wire.CodeForbidden
-	final := sdkErrors.IsDefinite(err) && code != wire.CodeUnauthenticated && lostBy(err, "", 0) == nil
+	final := transport.IsDefinite(err) && code != wire.CodeUnauthenticated && lostBy(err, "", 0) == nil
 	if b.unsure && !final {
 		return err
 	}

@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"cmp"
 	"container/list"
 	"context"
 	"crypto/rand"
@@ -80,6 +81,7 @@ type Gateway struct {
 	stop   context.CancelCauseFunc
 	wg     sync.WaitGroup
 	wake   chan struct{} // of capacity 1: the queue is not empty
+	trips  roundTrips
 
 	callbackMu sync.Mutex // held while OnResults runs, so that it runs once at a time
 
@@ -265,8 +267,7 @@ func (g *Gateway) sendBatches(ctx context.Context) {
 			return
 		}
 		if batch, leases := g.takeBatch(); len(batch) > 0 {
-			asked := g.deliverBatch(ctx, a, batch, leases)
-			backoff.Sleep(ctx, min(asked, pace{shortestTTL(batch)}.tryTimeout()))
+			backoff.Sleep(ctx, g.deliverBatch(ctx, a, batch, leases))
 		}
 	}
 }
@@ -280,16 +281,16 @@ func (g *Gateway) batchIsFull() bool {
 
 // takeBatch takes the heartbeats that have waited longest out of the queue. If others
 // remain, it wakes another worker.
-func (g *Gateway) takeBatch() (batch []batchedBeat, leases []*trackedLease) {
+func (g *Gateway) takeBatch() (batch []*beat, leases []*trackedLease) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	batch = make([]batchedBeat, 0, min(g.queue.Len(), g.config.Batch))
+	batch = make([]*beat, 0, min(g.queue.Len(), g.config.Batch))
 	for len(batch) < cap(batch) {
 		t := g.queue.Remove(g.queue.Front()).(*trackedLease)
 		t.element, t.sending = nil, true
 		t.seq++
 		leases = append(leases, t)
-		batch = append(batch, batchedBeat{id: t.id, epoch: t.epoch, seq: t.seq, ttl: t.ttl})
+		batch = append(batch, &beat{BeatResult: BeatResult{ID: t.id, Epoch: t.epoch, Seq: t.seq}, ttl: t.ttl})
 	}
 	if g.queue.Len() > 0 {
 		notify.Wake(g.wake)
@@ -299,27 +300,61 @@ func (g *Gateway) takeBatch() (batch []batchedBeat, leases []*trackedLease) {
 
 // deliverBatch sends a batch and reports the results. It returns the pause that a node has
 // asked for.
-func (g *Gateway) deliverBatch(ctx context.Context, a *transport.Retrier, batch []batchedBeat, leases []*trackedLease) (asked time.Duration) {
-	s := batchSender{
-		client: g.client, retrier: a, retry: g.client.transport.Retry,
-		onFailure: g.noteFailure, afterForbidden: g.withoutForeignIDs,
+func (g *Gateway) deliverBatch(ctx context.Context, a *transport.Retrier, batch []*beat, leases []*trackedLease) (asked time.Duration) {
+	shortest := slices.MinFunc(batch, func(a, b *beat) int { return cmp.Compare(a.ttl, b.ttl) })
+	s := &gatewayRenewal{renewal: renewal{Retrier: a, client: g.client, pace: pace{shortest.ttl}}, trips: &g.trips}
+	s.owner = s
+	if CodeOf(s.send(ctx, batch)) == wire.CodeForbidden {
+		if own := g.withoutForeignIDs(ctx, batch, s.pace.tryTimeout()); len(own) > 0 {
+			_ = s.send(ctx, own) // the heartbeats have the error
+		}
 	}
-	results := s.renewAll(ctx, batch)
+
+	results := make([]BeatResult, len(batch))
+	for i, b := range batch {
+		results[i] = b.BeatResult
+	}
 	g.settleBatch(leases, results)
-	asked = RetryAfter(results[0].Err)
-	if g.config.OnResults == nil || ctx.Err() != nil {
-		return asked
+	asked = min(RetryAfter(results[0].Err), s.pace.tryTimeout())
+
+	if g.config.OnResults != nil && ctx.Err() == nil {
+		g.callbackMu.Lock()
+		defer g.callbackMu.Unlock()
+		_ = callback.Run(g.client.log, "OnResults", func() error { g.config.OnResults(results); return nil })
 	}
-	g.callbackMu.Lock()
-	defer g.callbackMu.Unlock()
-	_ = callback.Run(g.client.log, "OnResults", func() error { g.config.OnResults(results); return nil })
 	return asked
 }
 
-// noteFailure logs a refusal, and reports whether another node may accept the batch.
-func (g *Gateway) noteFailure(err error) bool {
-	g.client.transport.ReportRefusal("gateway", err)
-	return IsRetryable(err) || transport.IsLockedOut(err) || transport.IsUntrusted(err)
+// gatewayRenewal is one batch of a Gateway. Config.Retry paces its tries.
+type gatewayRenewal struct {
+	renewal
+
+	trips  *roundTrips
+	failed transport.FailedTries
+}
+
+func (s *gatewayRenewal) prepare(k *transport.Call) {
+	k.Patience = min(s.pace.patience(s.trips, s.pace.ttl/2), k.Limit)
+}
+
+func (s *gatewayRenewal) receive(_ []beat, r transport.Reply, err error) {
+	if err == nil {
+		s.trips.add(r.RTT)
+	}
+}
+
+func (s *gatewayRenewal) afterFailure(n int, r transport.Reply, err error, _ time.Duration) (time.Duration, error) {
+	t := s.client.transport
+	if n == 1 {
+		s.failed = transport.FailedTries{}
+	}
+	s.failed.Note(r, err, t.Retry)
+	t.ReportRefusal("gateway", err)
+
+	if n == t.Retry.Tries || !IsRetryable(err) && !transport.IsLockedOut(err) && !transport.IsUntrusted(err) {
+		return 0, s.failed.Err
+	}
+	return max(t.Retry.PauseBefore(n), min(s.failed.Wait, s.pace.tryTimeout())), nil
 }
 
 // settleBatch stops tracking epochs that have ended, and queues the leases for which Beat
@@ -346,8 +381,8 @@ func (g *Gateway) settleBatch(leases []*trackedLease, results []BeatResult) {
 // withoutForeignIDs returns the heartbeats to send again after a batch was forbidden. A node
 // refuses the whole batch if the token is not bound to one of its ids or services, and that must not
 // cost the other devices their leases. If the bindings are not the reason, it returns none.
-func (g *Gateway) withoutForeignIDs(ctx context.Context, batch []batchedBeat) []batchedBeat {
-	ctx, cancel := context.WithTimeout(ctx, pace{shortestTTL(batch)}.tryTimeout())
+func (g *Gateway) withoutForeignIDs(ctx context.Context, batch []*beat, timeout time.Duration) []*beat {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	access, err := g.client.Access(ctx)
 	if err != nil || access.Token == nil {
@@ -357,9 +392,9 @@ func (g *Gateway) withoutForeignIDs(ctx context.Context, batch []batchedBeat) []
 	if len(access.Token.Services) > 0 {
 		services = g.servicesOf(ctx, batch)
 	}
-	own := slices.DeleteFunc(slices.Clone(batch), func(b batchedBeat) bool {
-		service := services[b.epoch]
-		return !bindingCovers(access.Token.IDs, b.id) || service != "" && !bindingCovers(access.Token.Services, service)
+	own := slices.DeleteFunc(slices.Clone(batch), func(b *beat) bool {
+		service := services[b.Epoch]
+		return !bindingCovers(access.Token.IDs, b.ID) || service != "" && !bindingCovers(access.Token.Services, service)
 	})
 	if len(own) == len(batch) {
 		return nil
@@ -368,13 +403,13 @@ func (g *Gateway) withoutForeignIDs(ctx context.Context, batch []batchedBeat) []
 }
 
 // servicesOf returns the services of the live leases of a batch by epoch, as far as it can read them.
-func (g *Gateway) servicesOf(ctx context.Context, batch []batchedBeat) map[uint64]string {
+func (g *Gateway) servicesOf(ctx context.Context, batch []*beat) map[uint64]string {
 	const lookupSize = 1000
 	services := make(map[uint64]string)
 	for some := range slices.Chunk(batch, lookupSize) {
 		var names wire.Lookup
 		for _, b := range some {
-			names.IDs = append(names.IDs, b.id)
+			names.IDs = append(names.IDs, b.ID)
 		}
 		found, err := g.client.Lookup(ctx, names)
 		if err != nil {

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"go.uber.org/goleak"
 )
 
@@ -176,3 +177,17 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // logTo replaces the logger of the client.
 func (b *bench) logTo(log *slog.Logger) { b.client.log, b.client.transport.Log = log, log }
+
+// What the tests expect of the transport.
+const (
+	checkLimit          = 2 * time.Second
+	slowAfter           = time.Second
+	linkSilence         = 45 * time.Second
+	maxSilence          = 45 * time.Second
+	idleTimeout         = 30 * time.Second
+	tokenFileEvery      = time.Second
+	maxTries            = 8
+	maxDenials          = 3
+	maxBackgroundFrames = wire.MaxInFlight / 4
+	secretPrefix        = "rcsecret_"
+)

@@ -250,7 +250,7 @@ func (b *inbox) readMessages(ctx context.Context) error {
 			continue
 		case err == nil:
 			r.failed, r.denials, r.begun = 0, 0, true
-		case b.isFinal(&r, err):
+		case !b.client.transport.AwaitsToken(err) && r.denials.IsFinal(b.client.transport, err, r.begun, r.begun):
 			return err
 		default:
 			b.client.transport.ReportRefusal("inbox", err)
@@ -261,14 +261,6 @@ func (b *inbox) readMessages(ctx context.Context) error {
 			return err
 		}
 	}
-}
-
-// isFinal reports whether the inbox ends because a request for messages failed with err.
-func (b *inbox) isFinal(r *readPosition, err error) bool {
-	if b.client.transport.AwaitsToken(err) || r.begun && r.denials.Tolerate(err) {
-		return false
-	}
-	return sdkErrors.IsDefinite(err) && (!r.begun || CodeOf(err) != "")
 }
 
 // goBack makes the reader read a message again that could not be settled. It has to request

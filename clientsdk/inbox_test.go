@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -725,7 +724,7 @@ func TestInboxLeavesANodeThatHangs(t *testing.T) {
 			sent := time.Since(start)
 			took := (<-handled).Sub(start)
 			pass(5 * time.Second)
-			if most := transport.SlowAfter + transport.CheckLimit + 500*time.Millisecond; sent > most || took > most {
+			if most := slowAfter + checkLimit + 500*time.Millisecond; sent > most || took > most {
 				t.Errorf("%s hangs: sent after %v, handled after %v", hangs, sent, took)
 			}
 			b.wantStates(t, map[string]int{"acked": len(b.states("web-1"))})

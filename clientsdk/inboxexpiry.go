@@ -43,7 +43,7 @@ func (b *inbox) isPending(ctx context.Context, message string) bool {
 		switch status, err := b.client.MessageState(ctx, b.id, message, Linearizable); {
 		case err == nil:
 			return status.State == "pending"
-		case sdkErrors.IsDefinite(err): // a proxy that hides the route must not cost messages
+		case transport.IsDefinite(err): // a proxy that hides the route must not cost messages
 			return CodeOf(err) != wire.CodeMessageNotFound
 		default:
 			backoff.Sleep(ctx, max(b.client.config.Retry.pauseBefore(n+1), RetryAfter(err)))

@@ -162,7 +162,7 @@ func (b *inbox) awaitPushes(ctx context.Context, after uint64) (*wire.MessagesPa
 	if l == nil {
 		return nil, nil
 	}
-	defer b.client.transport.MonitorForFailover(l.Endpoint)()
+	defer l.Node.MonitorForFailover()()
 	timer := time.NewTimer(b.pushWait())
 	defer timer.Stop()
 	for b.pushingLink() == l {

@@ -241,7 +241,7 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 		case lostBy(err, b.id, epoch) != nil:
 			refused = epoch
 		case b.client.transport.AwaitsToken(err):
-		case sdkErrors.IsDefinite(err) && CodeOf(err) != "": // an error without a code may come from a proxy
+		case transport.IsDefinite(err) && CodeOf(err) != "": // an error without a code may come from a proxy
 			if refusals++; refusals == refusalTries {
 				return 0, err
 			}

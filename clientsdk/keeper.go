@@ -13,12 +13,13 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
-// keeper keeps one lease alive. It has a goroutine while it registers the lease or sends a heartbeat of
-// its own. In between it is parked in the client's renewer, which may renew the lease in a batch. So its
-// fields have one owner at a time, and need no lock. Others send to the channels and call wake.
+// keeper keeps one lease alive. It has a goroutine while it registers the lease, checks its health or
+// handles an event. Otherwise it is parked in the client's renewer, which sends its heartbeats. So its
+// fields have one owner at a time, and need no lock. Others set an event and call renewer.wake.
 type keeper struct {
 	*transport.Retrier // with its own rotation, because a failure here need not concern other leases
 
@@ -28,31 +29,30 @@ type keeper struct {
 	pace        pace
 	healthLimit time.Duration // Registration.HealthTimeout
 
-	renewNow     chan struct{}   // of capacity 1: send the next heartbeat now
-	lost         chan *LostError // of capacity 1: the session reports that the lease has ended
-	newLink      chan struct{}   // of capacity 1: the session has a new link, on which a heartbeat should be sent soon
-	watchedEpoch uint64          // the epoch whose end the session reports
+	watchedEpoch  uint64 // the epoch whose end the session reports
+	leavesOnClose bool   // Registration.LeaveOnClose is set; never changes, so the session may read it
+	cleanUp       func() // called when the keeper has ended
 
-	leavesOnClose bool // Registration.LeaveOnClose is set; never changes, so the session may read it
+	// Any goroutine may use these.
+	lost  atomic.Pointer[LostError]    // an event: the cluster has ended an epoch
+	late  atomic.Pointer[leaseRenewal] // an event: this heartbeat was acknowledged after its last try
+	trips roundTrips
 
-	parking  parking
-	renewing bool // an epoch is held, so next is set
-	next     heartbeatTime
-	health   healthStep
-	batched  atomic.Bool // the last heartbeat was part of a batch
-	cleanUp  func()      // called when the keeper has ended
+	parking parking
+	next    heartbeatTime // set while an epoch is held
+	healthy bool          // the health check for the next heartbeat has passed
+	alone   bool          // the next heartbeat must not be part of a batch
 
 	request  *grantRequest   // the registration that has no answer yet; nil if there is none
 	grantCtx context.Context // context for registrations: after keepLease has ended, they may still be answered
 
-	continues     uint64        // the epoch that the next registration names; 0 if an older node has refused that
-	seq           uint64        // the last seq that was sent in this epoch
-	rtt           time.Duration // round trip of the last acknowledged heartbeat; 0 if there was none
-	losses        int           // how often in a row the id was lost to another process
-	onlyIfFree    bool          // another process took the id, so register it only when it is free
-	drain         bool          // the previous grant was drained, so drain the new one too
-	wasGranted    bool          // the lease was granted at least once
-	delayReported bool          // reportDelay has reported why the first grant takes so long
+	continues     uint64 // the epoch that the next registration names; 0 if an older node has refused that
+	seq           uint64 // the last seq that was sent in this epoch
+	losses        int    // how often in a row the id was lost to another process
+	onlyIfFree    bool   // another process took the id, so register it only when it is free
+	drain         bool   // the previous grant was drained, so drain the new one too
+	wasGranted    bool   // the lease was granted at least once
+	delayReported bool   // reportDelay has reported why the first grant takes so long
 
 	unhealthyReported bool // awaitHealthy has logged that the first grant waits for Health
 }
@@ -66,12 +66,9 @@ func newKeeper(l *Lease) *keeper {
 		pace:        pace{ttl: l.reg.expectedTTL()},
 		healthLimit: l.reg.HealthTimeout,
 		continues:   l.reg.Continues,
-		renewNow:    make(chan struct{}, 1),
-		lost:        make(chan *LostError, 1),
-		newLink:     make(chan struct{}, 1),
+		parking:     parking{index: -1},
 	}
-	k.OnTry, k.OnOutcome, k.leavesOnClose = k.recordRoundTrip, k.wake, l.reg.LeaveOnClose != 0
-	k.parking.index = -1
+	k.OnTry, k.leavesOnClose = k.recordRoundTrip, l.reg.LeaveOnClose != 0
 	return k
 }
 
@@ -89,7 +86,7 @@ func (k *keeper) start() bool {
 		endGrants()
 		c.wg.Done()
 	}
-	context.AfterFunc(ctx, k.wake)
+	context.AfterFunc(ctx, func() { c.renewer.wake(k) })
 
 	go func() {
 		k.setState(Connecting, nil)
@@ -98,40 +95,57 @@ func (k *keeper) start() bool {
 	return true
 }
 
-// wake makes the keeper look at its channels and its context.
-func (k *keeper) wake() { k.client.renewer.wake(k) }
+// hasEvent reports whether keepLease has something to do.
+func (k *keeper) hasEvent() bool {
+	return k.lease.ctx.Err() != nil || k.lost.Load() != nil || k.late.Load() != nil
+}
 
-// keepLease runs until the keeper is parked, its context ends or the lease is lost for good.
+// keepLease registers the lease and handles events, until it can park the keeper or the lease has ended.
 func (k *keeper) keepLease() {
 	ctx := k.lease.ctx
-	for {
-		var err error
-		if !k.renewing {
+	var err error
+	for err == nil {
+		switch gone := k.lost.Swap(nil); {
+		case ctx.Err() != nil:
+			err = context.Cause(ctx)
+		case k.lease.Epoch() == 0 || k.request != nil:
 			if err = k.acquireLease(ctx); err == nil {
 				k.drainAgain(ctx)
-				k.next, k.renewing = k.nextHeartbeat(), true
+				k.next, k.healthy = k.nextHeartbeat(), false
 			}
-		}
-		if err == nil {
-			if err = k.renewLease(ctx); err == nil {
-				return
-			}
+		case gone != nil && gone.Epoch == k.lease.Epoch():
+			err = gone
+		case k.late.Swap(nil) != nil && k.lease.Valid() && k.lease.Status().State != Connected && !k.healthy:
+			k.setConnected()
+			k.next = k.nextHeartbeat()
+		default:
+			k.client.renewer.park(k)
+			return
 		}
 
-		k.renewing, k.health = false, unchecked
 		if gone, ok := errors.AsType[*LostError](err); ok {
 			err = k.recordLoss(ctx, gone)
 		}
-		if err != nil {
-			if last := k.lease.Status().Err; ctx.Err() != nil && !k.wasGranted && last != nil && !errors.Is(err, ErrLeft) {
-				err = fmt.Errorf("%w, before the lease was registered (%w)", err, last)
-			}
-			k.finish(err)
-			k.giveBackUnanswered(err)
-			k.cleanUp()
-			return
+	}
+
+	if last := k.lease.Status().Err; ctx.Err() != nil && !k.wasGranted && last != nil && !errors.Is(err, ErrLeft) {
+		err = fmt.Errorf("%w, before the lease was registered (%w)", err, last)
+	}
+	k.finish(err)
+	k.giveBackUnanswered(err)
+	k.cleanUp()
+}
+
+// checkHealth parks the keeper again when the application is healthy, for the heartbeat that is due.
+func (k *keeper) checkHealth(inBatch bool) {
+	routine := k.isRoutine()
+	if k.awaitHealthy(k.lease.ctx) == nil {
+		k.healthy, k.next = true, heartbeatTime{from: k.client.clock.Now(), routine: routine}
+		if inBatch {
+			k.next.after = healthLinger
 		}
 	}
+	k.keepLease()
 }
 
 // giveBackUnanswered gives back a grant that the cluster may have made although its answer
@@ -201,6 +215,7 @@ func (k *keeper) awaitHealthy(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 		if err == nil {
+			k.leaveDisconnected()
 			return nil
 		}
 		k.setState(Disconnected, &UnwellError{Err: err})
@@ -301,7 +316,6 @@ func (k *keeper) acquireLease(ctx context.Context) error {
 		if err := k.awaitHealthy(ctx); err != nil {
 			return err
 		}
-		k.leaveDisconnected()
 		endpoint := k.client.nextEndpoint(k.Endpoints)
 		token := k.client.transport.Credentials.Last()
 		err := k.tryAcquire(ctx, k.request)
@@ -395,7 +409,11 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	var grant wire.Grant
 	c.Check = func() bool { return grant.Epoch != 0 && grant.TTLMS > 0 }
 	var sent *bootclock.Instant // when this try left its queue, if no other can have made the grant
-	granted := func(r transport.Reply) error {
+	granted := func(r transport.Reply, err error) error {
+		if err != nil {
+			return err
+		}
+		k.trips.add(r.RTT)
 		k.lease.pushedBy.Store(r.Link)
 		if in.Unsettled.Load() == 1 {
 			sent = &r.Sent
@@ -420,11 +438,11 @@ func (k *keeper) takeGrant(g *wire.Grant, sent bootclock.Instant) {
 	if k.lease.currentRegistration().Key != "" { // an earlier process may have got the grant
 		sent = sent.Add(-time.Duration(g.TTLMS-g.ExpiresInMS) * time.Millisecond)
 	}
-	k.lease.setDenial(transport.TokenDenial{})
+	k.lease.denial.Store(nil)
 	k.lease.applyGrant(g, sent)
 	k.watchEpochEnd(g.Epoch)
 	k.pace.ttl = k.lease.TTL()
-	k.continues, k.seq, k.rtt = g.Epoch, g.Seq, 0
+	k.continues, k.seq = g.Epoch, g.Seq
 	k.onlyIfFree = false
 	k.drain = k.lease.wasDrained()
 	if k.client.clock.Since(sent) < k.pace.ttl/3 {
@@ -454,7 +472,7 @@ func (k *keeper) handleRefusal(ctx context.Context, err error) (again bool, _ er
 		return true, k.Wait(ctx, &k.request.Operation, k.pace.standByPause(1))
 	case IsTaken(err) && k.wasGranted:
 		return false, k.lossToHolder(err)
-	case !k.wasGranted && sdkErrors.IsDefinite(err):
+	case !k.wasGranted && transport.IsDefinite(err):
 		return false, err
 	}
 	if k.wasGranted { // else reportDelay logs it
@@ -526,4 +544,121 @@ func (h *callbackQueue) close() {
 	if h != nil {
 		close(h.calls)
 	}
+}
+
+// heartbeatTime is the time of the next heartbeat: the time after from, by the client's
+// clock, which also counts while the machine sleeps.
+type heartbeatTime struct {
+	from    bootclock.Instant
+	after   time.Duration
+	routine bool // the heartbeat is in no hurry, so the node may delay it
+}
+
+// sooner returns the earlier of a and now + d. The result is never routine.
+func (a heartbeatTime) sooner(c bootclock.Clock, d time.Duration) heartbeatTime {
+	if a.after-c.Since(a.from) <= d {
+		return heartbeatTime{from: a.from, after: a.after}
+	}
+	return heartbeatTime{from: c.Now(), after: d}
+}
+
+// nextHeartbeat returns the time of the next heartbeat after one that was acknowledged.
+func (k *keeper) nextHeartbeat() heartbeatTime {
+	base := k.lease.currentHold().base
+	if k.lease.lock.name != "" {
+		return heartbeatTime{from: base, after: backoff.Jitter(k.pace.ttl/3, 10)}
+	}
+	after := k.pace.routineInterval()
+	return heartbeatTime{from: base, after: after, routine: k.client.clock.Since(base) < after}
+}
+
+// nextAfter sets the state of the lease after a heartbeat that ended with err and took the
+// time taken. It returns the time of the next heartbeat.
+func (k *keeper) nextAfter(ctx context.Context, err error, taken time.Duration) heartbeatTime {
+	valid := k.lease.Valid()
+	switch {
+	case err != nil:
+		k.setState(Reconnecting, k.lease.denial.Load().Explain(k.client.transport, err))
+		return heartbeatTime{from: k.client.clock.Now(), after: k.beforeStop(max(k.pace.pauseAfterFailure(valid, taken), k.pauseAskedBy(err)))}
+	case !valid: // it was renewed, but too long ago to count
+		return heartbeatTime{from: k.client.clock.Now(), after: k.pace.pauseBefore(1)}
+	}
+	k.setConnected()
+	k.drainAgain(ctx)
+	return k.nextHeartbeat()
+}
+
+// pauseAskedBy returns the Retry-After of a refused heartbeat. While the lease is valid, that
+// is cut to a third of what is left of T, so that waiting never costs the lease.
+func (k *keeper) pauseAskedBy(err error) time.Duration {
+	if left := k.lease.Remaining(); left > 0 {
+		return min(RetryAfter(err), left/3)
+	}
+	return RetryAfter(err)
+}
+
+// hasSlept reports whether the machine has slept since the last renewal.
+func (k *keeper) hasSlept() bool {
+	return k.client.clock.Slept(k.lease.currentHold().base) > k.pace.clockCheck()
+}
+
+// untilHeartbeat returns the time until the next heartbeat, which is negative if that is late.
+func (k *keeper) untilHeartbeat() time.Duration {
+	return k.next.after - k.client.clock.Since(k.next.from)
+}
+
+// isRoutine reports whether the next heartbeat is a routine one, and not late.
+func (k *keeper) isRoutine() bool { return k.next.routine && -k.untilHeartbeat() < k.pace.clockCheck() }
+
+// drainAgain drains a lease that was drained before it had to be registered again. If that
+// fails, it is tried again after the next heartbeat.
+func (k *keeper) drainAgain(ctx context.Context) {
+	if !k.drain {
+		return
+	}
+	h := k.lease.currentHold()
+	ctx, cancel := context.WithTimeout(ctx, k.pace.patience(&k.trips, k.lease.Remaining()))
+	defer cancel()
+	_, err := k.client.Patch(ctx, h.id, wire.Patch{Epoch: h.epoch, State: new(stateDraining)})
+	k.drain = err != nil
+	if err != nil {
+		k.client.log.Warn("the lease was registered again and could not be drained again", "id", h.id, "error", err)
+	}
+}
+
+// patience returns how long a node has to respond to a heartbeat before the next one is asked. direct says
+// that the try does not use the session.
+func (k *keeper) patience(direct bool) time.Duration {
+	left := k.lease.Remaining()
+	patience := k.beforeStop(min(k.pace.patience(&k.trips, left), k.pace.ttl, k.client.config.RequestTimeout))
+	if k.hasSlept() {
+		// Little of T may be left, and the connection may have broken in the meantime.
+		patience = min(patience, max(left/2, k.pace.clockCheck()))
+	}
+	if !direct && left > 0 && k.doubtsSession() {
+		patience = min(patience, k.pace.clockCheck()+2*time.Duration(k.trips.newest.Load())) // leaves time for a try over HTTP
+	}
+	return patience
+}
+
+// doubtsSession reports whether the last heartbeat has failed at the only endpoint. If that is a load
+// balancer, the session may have reconnected to the failed node before the balancer removed it.
+func (k *keeper) doubtsSession() bool {
+	return k.client.session != nil && k.client.transport.HasOneNode() && k.lease.Status().State == Reconnecting
+}
+
+// mayBatch reports whether the next heartbeat may be part of a batch. A lock must not wait for other
+// leases, a ticket's rate limit counts single heartbeats, and the other cases must not wait for a batch.
+func (k *keeper) mayBatch() bool {
+	return k.lease.lock.name == "" && k.client.config.Ticket == nil && !k.leavesOnClose && !k.drain && !k.alone
+}
+
+// beforeStop shortens a pause or a timeout of a contender whose renewal is due, so that it keeps
+// trying until its stop margin begins.
+func (k *keeper) beforeStop(d time.Duration) time.Duration {
+	lock := &k.lease.lock
+	if left := k.lease.Remaining() - lock.stopMargin(k.pace.ttl); lock.name != "" && left > 0 {
+		return min(d, max(left/3, k.pace.ttl/100))
+	}
+	return d
 }

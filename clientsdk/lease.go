@@ -78,6 +78,8 @@ type Lease struct {
 	// pushes the lease's messages. It is nil if there is none.
 	pushedBy atomic.Pointer[transport.Link]
 
+	denial atomic.Pointer[transport.TokenDenial] // of a heartbeat since the last grant or renewal
+
 	givingBack   atomic.Bool // the lease was queued for its release in the background
 	panicAtStart string      // see panicSince
 
@@ -88,9 +90,8 @@ type Lease struct {
 	changed notify.Signal // broadcast when hold changes
 	request *grantRequest // the registration that has no answer yet; nil if there is none
 	status  Status
-	err     error                 // why the keeper has ended
-	failure *string               // the reason of LeaveFailed; nil before
-	denial  transport.TokenDenial // of a heartbeat since the last grant or renewal
+	err     error   // why the keeper has ended
+	failure *string // the reason of LeaveFailed; nil before
 }
 
 // heldLease is the current grant, with the data of the last acknowledged heartbeat.
@@ -102,6 +103,7 @@ type heldLease struct {
 	granted   bootclock.Instant
 	revision  uint64
 	pending   int
+	rttMS     float64    // round trip of the heartbeat; 0 for the grant
 	lockState string     // as the grant reported it
 	ended     bool       // the cluster has ended the lease, or it is being given back
 	lost      *LostError // how the cluster has ended the lease; nil if it has not
@@ -307,20 +309,22 @@ func (l *Lease) setRequest(in *grantRequest) {
 	l.request = in
 }
 
-// applyRenewal stores a renewal. T counts from base, which is not later than the renewal.
-// It ignores an answer that arrives late, after that of a newer heartbeat or after the end
-// of the epoch.
-func (l *Lease) applyRenewal(r *wire.Renewed, base bootclock.Instant) {
+// applyRenewal stores an acknowledged heartbeat. It ignores an answer that arrives late, after that of a
+// newer heartbeat or after the end of the epoch.
+func (l *Lease) applyRenewal(b *beat, r transport.Reply) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if r.Epoch != l.hold.epoch || base.At.Before(l.hold.base.At) {
+	if b.Epoch != l.hold.epoch {
 		return
 	}
-	l.hold.base = base
-	l.hold.ttl = time.Duration(r.TTLMS) * time.Millisecond
-	l.hold.revision = r.Revision
-	l.hold.pending = r.Pending
-	l.changed.Broadcast()
+	if l.denial.Store(nil); r.Link != nil {
+		l.pushedBy.Store(r.Link)
+	}
+	if !b.base.At.Before(l.hold.base.At) {
+		l.hold.base, l.hold.ttl, l.hold.revision, l.hold.pending = b.base, b.ttl, b.revision, b.Pending
+		l.hold.rttMS = float64(r.RTT) / float64(time.Millisecond)
+		l.changed.Broadcast()
+	}
 }
 
 // markEnded notes that the cluster has ended the epoch, and why.
@@ -366,18 +370,15 @@ func (h *heldLease) takenByOther() *LostError {
 	return h.lost
 }
 
-// renewNow makes the keeper send the next heartbeat at once, and by itself.
-func (l *Lease) renewNow() {
-	notify.Wake(l.keeper.renewNow)
-	l.keeper.wake()
-}
+// renewNow has the next heartbeat sent at once.
+func (l *Lease) renewNow() { l.client.renewer.hurry(false, l.keeper) }
 
-// quietFor reports whether the lease is connected, and more than T/parts has passed since
+// isQuiet reports whether the lease is connected, and more than T/6 has passed since
 // its last acknowledged heartbeat was sent.
-func (l *Lease) quietFor(c bootclock.Clock, parts time.Duration) bool {
+func (l *Lease) isQuiet() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.status.State == Connected && l.hold.liveEpoch() != 0 && c.Since(l.hold.base) > l.hold.ttl/parts
+	return l.status.State == Connected && l.hold.liveEpoch() != 0 && l.client.clock.Since(l.hold.base) > l.hold.ttl/6
 }
 
 // currentHold returns a copy of the held lease.

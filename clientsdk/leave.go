@@ -67,10 +67,10 @@ type unreleased struct {
 	id        string
 	epoch     uint64
 	ttl       time.Duration
-	request   *grantRequest         // the registration without an answer; nil if there is none
-	endpoints *transport.Rotation   // begins at the node that last answered the holder; nil for the client's
-	failure   *string               // the reason, if the holder has failed
-	denial    transport.TokenDenial // see Lease.denial
+	request   *grantRequest          // the registration without an answer; nil if there is none
+	endpoints *transport.Rotation    // begins at the node that last answered the holder; nil for the client's
+	failure   *string                // the reason, if the holder has failed
+	denial    *transport.TokenDenial // see Lease.denial
 	isLock    bool
 	once      bool // see transport.Call.Once
 }
@@ -79,7 +79,7 @@ func (l *Lease) unreleased() unreleased {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := unreleased{id: l.hold.id, epoch: l.hold.epoch, ttl: max(l.hold.ttl, l.reg.expectedTTL()), endpoints: l.endpoints, failure: l.failure}
-	h.isLock, h.denial = l.lock.name != "", l.denial
+	h.isLock, h.denial = l.lock.name != "", l.denial.Load()
 	if l.request != nil && l.request.Unsettled.Load() > 0 {
 		h.request = l.request
 	}
@@ -128,7 +128,7 @@ func (c *Client) findGrant(ctx context.Context, h unreleased) (*wire.Grant, erro
 
 	ask := func() (*wire.Grant, error) {
 		k := grantCall(h.id, GrantOptions{Key: h.request.key, Exclusive: true})
-		k.AfterClose, k.Once = true, h.once
+		k.AfterClose, k.Once, k.Priority = true, h.once, transport.ForRelease
 		// A grant that this request makes must last until its release, also on a cluster that is
 		// busy after an outage. If the release fails, it should end soon.
 		grant, err := callJSON[wire.Grant](ctx, c, k, wire.Registration{TTLMS: min(h.ttl, wire.DefaultTTL).Milliseconds()})

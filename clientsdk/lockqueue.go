@@ -20,16 +20,6 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 )
 
-// beforeStop shortens a pause or a timeout of a contender whose renewal is due, so that it keeps
-// trying until its stop margin begins.
-func (k *keeper) beforeStop(d time.Duration) time.Duration {
-	lock := &k.lease.lock
-	if left := k.lease.Remaining() - lock.stopMargin(k.pace.ttl); lock.name != "" && left > 0 {
-		return min(d, max(left/3, k.pace.ttl/100))
-	}
-	return d
-}
-
 // hostname tells people, in a contender's id, which machine it runs on.
 var hostname = sync.OnceValue(func() string {
 	host, _ := os.Hostname()
@@ -197,7 +187,7 @@ func (w *lockWaiter) pollTurn(ctx context.Context, h heldLease) error {
 			state, failures, w.failure = turn.LockState, 0, nil
 		case gone != nil:
 			return gone
-		case sdkErrors.IsDefinite(err) && !c.transport.AwaitsToken(err):
+		case transport.IsDefinite(err) && !c.transport.AwaitsToken(err):
 			return err
 		default:
 			w.failure, failures = err, failures+1

@@ -43,7 +43,7 @@ func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Loc
 		for failures := 0; ; {
 			lock, err := c.readLock(ctx, name, query, []ReadOption{AtLeast(from.Revision), From(&from)})
 			if err != nil {
-				if ctx.Err() != nil || sdkErrors.IsDefinite(err) && !(query.Has(transport.ParamWait) && c.transport.AwaitsToken(err)) {
+				if ctx.Err() != nil || transport.IsDefinite(err) && !(query.Has(transport.ParamWait) && c.transport.AwaitsToken(err)) {
 					yield(nil, cmp.Or(context.Cause(ctx), err))
 					return
 				}

@@ -164,7 +164,8 @@ func TestCertificatesOfTheNodes(t *testing.T) {
 
 func TestRefusedConnectionHadNoEffect(t *testing.T) {
 	c := dialReal(t, Config{Endpoints: []string{nobody}, Retry: Retry{Tries: 1}})
-	if err := c.Transfer(t.Context()); !IsUnreachable(err) || !sdkErrors.HadNoEffect(err) || !IsRetryable(err) {
+	// CreateToken warns if its request may have taken effect.
+	if _, err := c.CreateToken(t.Context(), wire.NewToken{}); !IsUnreachable(err) || strings.Contains(err.Error(), "may have been created") || !IsRetryable(err) {
 		t.Errorf("got %v", err)
 	}
 }

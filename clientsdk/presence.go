@@ -28,7 +28,7 @@ func (c *Client) Owner(ctx context.Context, owner string, how ...ReadOption) (*w
 // Lookup returns the presence of owners and the live leases of ids, up to 1,000 together, as of
 // one revision.
 func (c *Client) Lookup(ctx context.Context, names wire.Lookup, how ...ReadOption) (*wire.Found, error) {
-	k := transport.Call{Method: http.MethodPost, Path: wire.PathLookup, Query: url.Values{}, Repeat: true}
+	k := transport.Call{Method: http.MethodPost, Path: wire.PathLookup, Query: url.Values{}, Repeat: true, Priority: transport.ForRead}
 	return readCall[wire.Found](ctx, c, k, names, how)
 }
 

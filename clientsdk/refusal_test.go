@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // guard stands in front of the model cluster and refuses requests.
@@ -100,7 +99,7 @@ func TestReadersEndOnlyIfTheyAreDeniedAgainAndAgain(t *testing.T) {
 		g := newGuard(t, b, wire.CodeUnauthenticated, "")
 		l, inbox, watch := startReaders(t, b)
 		for range 50 {
-			g.left.Store(transport.MaxDenials - 1)
+			g.left.Store(maxDenials - 1)
 			pass(10 * time.Second)
 		}
 		if len(inbox)+len(watch) > 0 {

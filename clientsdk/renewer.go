@@ -2,11 +2,15 @@ package clientsdk
 
 import (
 	"container/heap"
+	"errors"
+	"math/rand/v2"
 	"sync"
 	"time"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -16,11 +20,15 @@ const (
 
 	// minSleep is the least difference between the machine's clocks that counts as a sleep.
 	minSleep = time.Millisecond
+
+	// maxBatchPause is the longest time for which a client renews singly after a refused batch.
+	maxBatchPause = time.Hour
+	// healthLinger is how long a healthy lease waits for the checks of the others in its batch.
+	healthLinger = 10 * time.Millisecond
 )
 
-// renewer is the loop that schedules the heartbeats of all leases of a client. Keepers are parked in it
-// between heartbeats. When a heartbeat is due, the renewer resumes its keeper, or sends it in a batch
-// with the others that are due soon. The loop runs while keepers are waiting.
+// renewer is the loop that sends the heartbeats of all leases of a client. A keeper is parked in it as
+// long as it holds an epoch and has no event to handle. The loop runs while keepers are waiting.
 type renewer struct {
 	client    *Client
 	endpoints *transport.Rotation // of the batches
@@ -30,78 +38,89 @@ type renewer struct {
 	waiting    keeperHeap
 	running    bool
 	clockCheck time.Duration // the shortest pace.clockCheck since the loop began
-	batches    batchSupport
+
+	// An older node, a proxy or a limit may refuse batches and still accept single heartbeats.
+	proven      bool // a batch has succeeded since the last refusal
+	refusals    int  // in a row
+	pausedUntil time.Time
 }
 
-// parking is the renewer's part of a keeper.
+// parking is the renewer's part of a keeper. A parked keeper has no goroutine. Either it waits in the
+// heap, or its heartbeat is being sent.
 type parking struct {
-	// A parked keeper has no goroutine. Either it waits in the heap, or its heartbeat is in a batch.
-	index int // in the heap, or -1
-	batch *leaseBatch
-
-	due   time.Time
-	woken bool // wake was called while the keeper was not parked
+	index   int // in the heap, or -1
+	sending *leaseRenewal
+	due     time.Time
+	hurryBy time.Time // when a heartbeat must begin at the latest; zero if there is no hurry
 }
 
-func newRenewer(c *Client) *renewer {
-	return &renewer{client: c, endpoints: c.transport.NewRotation(), changed: make(chan struct{}, 1)}
-}
-
-// park takes over a keeper until its next heartbeat. It returns false if the keeper was woken since
-// the last call. Then the caller keeps it, and must handle its events.
-func (r *renewer) park(k *keeper) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.parkLocked(k)
-}
-
-// parkAll parks the keepers of a batch in one step. If their next heartbeats are due already, the loop
-// would otherwise find too few of them for another batch.
-func (r *renewer) parkAll(keepers []*keeper) {
+// park takes over keepers until their next heartbeats, and resumes those that have an event. It does so in
+// one step, or the loop might find too few of them for another batch.
+func (r *renewer) park(keepers ...*keeper) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, k := range keepers {
-		if !r.parkLocked(k) {
-			go k.keepLease()
-		}
+		r.schedule(k)
 	}
 }
 
-func (r *renewer) parkLocked(k *keeper) bool {
-	if k.parking.woken {
-		k.parking.woken = false
-		return false
+// schedule parks a keeper, or parks it again after a change. The caller holds mu.
+func (r *renewer) schedule(k *keeper) {
+	p := &k.parking
+	if p.index >= 0 {
+		heap.Remove(&r.waiting, p.index)
+	}
+	if k.hasEvent() {
+		go k.keepLease()
+		return
 	}
 
-	k.parking.due = time.Now().Add(k.untilHeartbeat())
+	if !p.hurryBy.IsZero() {
+		k.next, p.hurryBy = k.next.sooner(r.client.clock, time.Until(p.hurryBy)), time.Time{}
+	}
+	p.due = time.Now().Add(k.untilHeartbeat())
 	heap.Push(&r.waiting, k)
 
 	switch check := k.pace.clockCheck(); {
 	case !r.running: // if the client is closed, the end of its context wakes the keeper
 		now := r.client.clock.Now()
 		r.running, r.clockCheck = r.client.spawn(func() { r.run(now) }), check
-	case k.parking.index == 0 || check < r.clockCheck:
+	case p.index == 0 || check < r.clockCheck:
 		r.clockCheck = min(r.clockCheck, check)
 		notify.Wake(r.changed)
 	}
-	return true
 }
 
-// wake resumes a parked keeper, also if its heartbeat is in a batch. The keeper then ignores the result
-// of that batch. If the keeper is not parked, its next call of park fails.
+// wake has a keeper handle a new event. That waits for a heartbeat in flight, unless the lease has ended.
+// A single heartbeat ends with it, and a batch goes on without it.
 func (r *renewer) wake(k *keeper) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	switch p := &k.parking; {
+	case p.sending != nil && !p.sending.single && k.lease.ctx.Err() != nil:
+		p.sending = nil
+		r.schedule(k)
 	case p.index >= 0:
-		heap.Remove(&r.waiting, p.index)
-	case p.batch != nil:
-		p.batch = nil
-	default:
-		p.woken = true
-		return
+		r.schedule(k)
 	}
-	go k.keepLease()
+}
+
+// hurry has a heartbeat of each keeper begin at once, or with spread within its pace.clockCheck.
+func (r *renewer) hurry(spread bool, keepers ...*keeper) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, k := range keepers {
+		by := time.Now()
+		if spread {
+			by = by.Add(rand.N(pace{k.lease.TTL()}.clockCheck()))
+		}
+		if p := &k.parking; p.hurryBy.IsZero() || by.Before(p.hurryBy) {
+			p.hurryBy = by
+		}
+		if k.parking.index >= 0 {
+			r.schedule(k)
+		}
+	}
 }
 
 // run sends the heartbeats when they are due, until no keeper waits or the client is closed.
@@ -140,11 +159,7 @@ func (r *renewer) dispatch(slept bool) (wait time.Duration, more bool) {
 	}
 
 	for len(r.waiting) > 0 && !r.waiting[0].parking.due.After(now) {
-		if crowd := r.takeCrowd(now); len(crowd) > 0 {
-			r.startBatch(crowd)
-		} else {
-			go r.waiting.pop().keepLease()
-		}
+		r.start(r.takeCrowd(now))
 	}
 
 	if r.running = len(r.waiting) > 0; !r.running {
@@ -153,12 +168,12 @@ func (r *renewer) dispatch(slept bool) (wait time.Duration, more bool) {
 	return min(time.Until(r.waiting[0].parking.due), r.clockCheck), true
 }
 
-// takeCrowd takes the first keeper out of the heap, and those that can share a batch with it. If they
-// are too few, it takes none.
+// takeCrowd takes the first keeper out of the heap, and those that can share a batch with it unless they
+// are too few.
 func (r *renewer) takeCrowd(now time.Time) (crowd []*keeper) {
-	first := r.waiting[0]
-	if !first.mayBatch() || now.Before(r.batches.pausedUntil) {
-		return nil
+	first := r.waiting.pop()
+	if crowd = append(crowd, first); !first.mayBatch() || now.Before(r.pausedUntil) {
+		return crowd
 	}
 
 	var others []*keeper
@@ -171,7 +186,7 @@ func (r *renewer) takeCrowd(now time.Time) (crowd []*keeper) {
 	}
 
 	if len(crowd) < minBatch {
-		crowd, others = nil, append(others, crowd...)
+		crowd, others = crowd[:1], append(others, crowd[1:]...)
 	}
 	for _, k := range others {
 		heap.Push(&r.waiting, k)
@@ -179,10 +194,191 @@ func (r *renewer) takeCrowd(now time.Time) (crowd []*keeper) {
 	return crowd
 }
 
-// mayBatch reports whether the next heartbeat may be part of a batch. A lock must not wait for other
-// leases, a ticket's rate limit counts single heartbeats, and the other cases need the keeper's goroutine.
-func (k *keeper) mayBatch() bool {
-	return k.lease.lock.name == "" && k.client.config.Ticket == nil && !k.leavesOnClose && !k.drain
+// start sends the heartbeats of keepers that have left the heap. A keeper with a health check makes that
+// first, on its own goroutine, so that a slow check delays no other lease. The caller holds mu.
+func (r *renewer) start(crowd []*keeper) {
+	s := new(leaseRenewal)
+	routine := crowd[0].isRoutine() && !crowd[0].hasSlept()
+	for _, k := range crowd {
+		if k.gate.check != nil && !k.healthy {
+			go k.checkHealth(len(crowd) > 1)
+			continue
+		}
+		if len(s.beats) == 0 || k.pace.ttl < s.pace.ttl {
+			s.lead, s.pace = k, k.pace
+		}
+
+		h := k.lease.currentHold()
+		s.beats = append(s.beats, &beat{BeatResult: BeatResult{ID: h.id, Epoch: h.epoch, Seq: k.seq + 1}, ttl: h.ttl, keeper: k})
+		k.parking.sending, k.healthy, k.alone = s, false, false
+		routine = routine && k.next.routine && k.lease.Status().State == Connected
+	}
+	if len(s.beats) == 0 {
+		return
+	}
+
+	s.client, s.owner, s.single = r.client, s, len(s.beats) == 1
+	if routine {
+		s.background = s.pace.longestWait()
+	}
+	r.client.wg.Go(s.run) // the loop itself keeps Close waiting
+}
+
+// refusesBatch notes how a try of a batch has ended, and reports whether single heartbeats may succeed
+// instead. Once batches are proven, a node that is away or has no leader is no reason for a flood of those.
+//
+// A refusal stops batches for the TTL, and each further one for twice as long. So refusals do not fill
+// the logs and the audit of the nodes.
+func (r *renewer) refusesBatch(err error, ttl time.Duration) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if err == nil {
+		r.proven, r.refusals = true, 0
+		return false
+	}
+	if code := CodeOf(err); r.proven && IsRetryable(err) && (code == "" || code == wire.CodeNoLeader) {
+		return false
+	}
+
+	if now := time.Now(); !now.Before(r.pausedUntil) { // else a batch of the same round was refused
+		r.refusals++
+		r.pausedUntil = now.Add(backoff.Exponential{First: min(ttl, maxBatchPause), Max: maxBatchPause}.Delay(r.refusals))
+		r.client.log.Debug("a batch of heartbeats was refused, so the client renews its leases one by one", "error", err)
+	}
+	r.proven = false
+	return true
+}
+
+// leaseRenewal is the next heartbeat of one keeper or of many.
+type leaseRenewal struct {
+	renewal
+
+	beats   []*beat
+	lead    *keeper                // has the shortest TTL, and its timing applies to all
+	token   *transport.BearerToken // at the beginning of the last try
+	refused bool                   // the leases of the batch must be renewed one by one
+}
+
+// run renews the leases, and parks their keepers again.
+func (s *leaseRenewal) run() {
+	// A single heartbeat has the context, the endpoints and the statistics of its lease.
+	r, ctx := s.client.renewer, s.lead.lease.ctx
+	var tries []func(*keeper)
+	if s.Retrier = s.lead.Retrier; !s.single {
+		s.Retrier, ctx = s.client.transport.NewRetrier(r.endpoints), s.client.base
+		s.OnTry = func(rtt time.Duration, err error) {
+			tries = append(tries, func(k *keeper) { k.recordRoundTrip(rtt, err) })
+		}
+	}
+
+	began := time.Now().Add(s.background) // see pace.routineInterval
+	if s.send(ctx, s.beats) == nil && !s.single {
+		r.refusesBatch(nil, 0)
+	}
+
+	var keepers []*keeper
+	for _, b := range s.claim() {
+		k := b.keeper
+		k.seq, k.pace.ttl, keepers = b.Seq, b.ttl, append(keepers, k)
+		if late := k.late.Load(); late != s {
+			k.late.CompareAndSwap(late, nil) // this heartbeat says more about the state than an older one
+		}
+
+		switch gone, _ := errors.AsType[*LostError](b.Err); {
+		case ctx.Err() != nil || k.lease.ctx.Err() != nil:
+		case gone != nil:
+			k.lost.Store(gone)
+		case b.Code != "" || b.Err != nil && s.refused: // the response to a single heartbeat says why
+			k.next, k.alone, k.healthy = heartbeatTime{from: s.client.clock.Now()}, true, true
+		default:
+			for _, record := range tries {
+				record(k)
+			}
+			k.next = k.nextAfter(ctx, b.Err, time.Since(began))
+		}
+	}
+	r.park(keepers...)
+}
+
+// claim returns the heartbeats whose keepers wake has not taken away. The caller then owns those.
+func (s *leaseRenewal) claim() (beats []*beat) {
+	s.client.renewer.mu.Lock()
+	defer s.client.renewer.mu.Unlock()
+	for _, b := range s.beats {
+		if p := &b.keeper.parking; p.sending == s {
+			p.sending, beats = nil, append(beats, b)
+		}
+	}
+	return beats
+}
+
+func (s *leaseRenewal) prepare(k *transport.Call) {
+	s.token, k.Patience = s.client.transport.Credentials.Last(), s.lead.patience(k.Direct)
+	if !s.single {
+		k.RTTMS = s.lead.lease.currentHold().rttMS
+	}
+}
+
+// receive starts T again for the leases that were renewed. A response that comes after the last try
+// also makes a lease Connected, or has the next heartbeat find out whether its epoch has ended.
+func (s *leaseRenewal) receive(results []beat, reply transport.Reply, err error) {
+	for i := range results {
+		b, k := &results[i], results[i].keeper
+		renewed := err == nil && b.Acknowledged()
+		if renewed {
+			k.trips.add(reply.RTT)
+			k.lease.applyRenewal(b, reply)
+		}
+
+		switch {
+		case !s.gaveUp.Load():
+		case renewed:
+			k.late.Store(s)
+			s.client.renewer.wake(k)
+		case b.Gone() || lostBy(err, "", 0) != nil:
+			k.lease.renewNow()
+		}
+	}
+}
+
+func (s *leaseRenewal) afterFailure(n int, _ transport.Reply, err error, took time.Duration) (time.Duration, error) {
+	k, b := s.lead, s.beats[0]
+	if s.single {
+		if gone := lostBy(err, b.ID, b.Epoch); gone != nil {
+			return 0, gone
+		}
+		if s.client.transport.ReportRefusal("heartbeat", err); IsDenied(err) {
+			k.lease.denial.Store(&transport.TokenDenial{Token: s.token, Err: err})
+		}
+		if b.skipSeq(err) {
+			s.operation, s.tried = new(transport.Operation), false
+		}
+	} else {
+		s.refused = s.client.renewer.refusesBatch(err, s.pace.ttl)
+	}
+
+	if n == heartbeatTries || s.refused {
+		return 0, err
+	}
+	if s.background > 0 && k.leavesOnClose && errors.Is(err, transport.ErrLinkBroken) {
+		return 0, nil // because cancelLeave waits for the end of this heartbeat
+	}
+	return k.beforeStop(max(s.pace.pauseBefore(n)-took, k.pauseAskedBy(err))), nil
+}
+
+// skipSeq chooses a new seq after the cluster has refused that of a single heartbeat, and returns whether
+// it did. The cluster's seq is the same or higher if another process has this epoch, or if
+// this machine was restored to an earlier state. It is much lower if the cluster was
+// restored to an earlier state. In each case the next seq follows the cluster's.
+func (b *beat) skipSeq(err error) bool {
+	switch p, _ := errors.AsType[*wire.Problem](err); {
+	case p != nil && p.CurrentSeq != nil:
+		b.Seq = *p.CurrentSeq
+	case CodeOf(err) != wire.CodeStaleSequence && !errors.Is(err, errSeqUsed):
+		return false
+	}
+	b.Seq++
+	return true
 }
 
 // keeperHeap orders keepers by the time of their next heartbeat. It implements heap.Interface.

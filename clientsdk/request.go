@@ -30,6 +30,7 @@ import (
 // ctx's end. The functions whose names begin with Is tell them apart.
 func (c *Client) Do(ctx context.Context, method, path string, query url.Values, body, out any) ([]byte, http.Header, error) {
 	k := transport.Call{Method: method, Path: path, Query: query, Repeat: isRepeatable(method, query)}
+	k.Priority = map[string]transport.Priority{wire.PathHeartbeats: transport.ForRenewal, wire.PathLookup: transport.ForRead}[path]
 	k.QuotaIsFinal = strings.HasPrefix(path, wire.PathCatalogNodes) // an agent has other records to send
 	managesJob := strings.HasPrefix(path, wire.PathJobs+"/") && !strings.HasSuffix(path, "/runs")
 	if managesJob || path == wire.PathSilences || path == wire.PathExpectations || strings.HasPrefix(path, wire.PathIncidents+"/") {

@@ -2,6 +2,7 @@ package clientsdk
 
 import (
 	"encoding/json"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -41,11 +42,10 @@ func (s *session) LinkChanged(l *transport.Link) {
 	defer s.mu.Unlock()
 	s.link = l
 	s.lostLink = s.lostLink || l == nil
+	if l != nil {
+		s.client.renewer.hurry(true, slices.Collect(maps.Values(s.keepers))...)
+	}
 	for _, k := range s.keepers {
-		if l != nil {
-			notify.Wake(k.newLink)
-			k.wake()
-		}
 		k.cancelLeave()
 	}
 	for _, list := range s.inboxes {
@@ -66,7 +66,7 @@ func (k *keeper) cancelLeave() {
 
 // Sending has leases renewed together with a message, ack or nack, if nothing was
 // acknowledged for them for T/6. The connection is in use anyway, and their next heartbeats
-// are due later. It looks for such leases at most every 50 ms. Batches keep their schedule.
+// are due later. It looks for such leases at most every 50 ms.
 func (s *session) Sending(op string) {
 	if op != wire.OpSend && op != wire.OpAck && op != wire.OpNack {
 		return
@@ -78,11 +78,8 @@ func (s *session) Sending(op string) {
 		return
 	}
 	s.lastQuietCheck = now
-	for _, kept := range s.keepers {
-		if !kept.batched.Load() && kept.lease.quietFor(s.client.clock, 6) {
-			kept.lease.renewNow()
-		}
-	}
+	quiet := slices.DeleteFunc(slices.Collect(maps.Values(s.keepers)), func(k *keeper) bool { return !k.lease.isQuiet() })
+	s.client.renewer.hurry(false, quiet...)
 }
 
 // Pushed handles a frame that the node has sent unasked. It ignores frames that it
@@ -122,14 +119,18 @@ func (s *session) deliverMessage(p *push) {
 	}
 }
 
-// reportLost tells the keeper of a lease that the lease has ended.
+// reportLost tells the keeper of a lease that the lease has ended. If the report has no certificate,
+// the response to a heartbeat gives the reason.
 func (s *session) reportLost(p *wire.LostLease) {
 	s.mu.Lock()
-	k := s.keepers[p.Epoch]
-	s.mu.Unlock()
-	if k != nil {
-		notify.Latest(k.lost, &LostError{ID: p.ID, Epoch: p.Epoch, Cause: causeOf(p.Certificate), Certificate: p.Certificate})
-		k.wake()
+	defer s.mu.Unlock()
+	switch k := s.keepers[p.Epoch]; {
+	case k == nil:
+	case p.Certificate == nil:
+		k.lease.renewNow()
+	default:
+		k.lost.Store(&LostError{ID: p.ID, Epoch: p.Epoch, Cause: causeOf(p.Certificate), Certificate: p.Certificate})
+		s.client.renewer.wake(k)
 	}
 }
 

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 func TestSessionCarriesWhatItCan(t *testing.T) {
@@ -114,7 +113,7 @@ func TestSessionStaysWhileIdle(t *testing.T) {
 			t.Errorf("%d connections in six hours", s.dials)
 		}
 		s.with(func() { s.mute = true })
-		pass(transport.LinkSilence + time.Minute)
+		pass(linkSilence + time.Minute)
 		if s.dials < 2 {
 			t.Error("a node that says nothing is kept")
 		}
@@ -489,7 +488,7 @@ func TestASessionLeavesAHungNode(t *testing.T) {
 		s.with(func() { s.deaf = true })
 		began := time.Now()
 		_, err := b.client.Send(t.Context(), "web-1", Message{})
-		if took := time.Since(began); err != nil || took > transport.SlowAfter+transport.CheckLimit+time.Second {
+		if took := time.Since(began); err != nil || took > slowAfter+checkLimit+time.Second {
 			t.Errorf("sent after %v: %v", took, err)
 		}
 	})

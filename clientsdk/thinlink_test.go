@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
@@ -298,7 +297,7 @@ func TestSlowSnapshotIsNoSilence(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		for change, err := range c.Watch(ctx, WatchQuery{}) {
-			if err != nil || len(change.Leases) != 1000 || len(opened.all()) != 1 || time.Since(began) < transport.MaxSilence {
+			if err != nil || len(change.Leases) != 1000 || len(opened.all()) != 1 || time.Since(began) < maxSilence {
 				t.Errorf("after %v and %d requests: %v", time.Since(began), len(opened.all()), err)
 			}
 			break

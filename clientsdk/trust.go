@@ -1,12 +1,12 @@
 package clientsdk
 
 import (
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"net/http"
 	"time"
+
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // Reasons why there is no TLS connection to an endpoint. errors.Is finds them in the error
@@ -14,7 +14,7 @@ import (
 var (
 	ErrForeignCA       = errors.New("the certificate of the node is signed by a foreign CA")
 	ErrCertificateTime = errors.New("the certificate of the node is not valid at this time")
-	ErrNotHTTPS        = errors.New("the node does not speak HTTPS")
+	ErrNotHTTPS        = transport.ErrNotHTTPS
 )
 
 // explainCertificate adds to the error of a verification what the user can do about it.
@@ -33,14 +33,4 @@ func explainCertificate(err error, pinned bool) error {
 			ErrForeignCA, EnvCACert, err)
 	}
 	return fmt.Errorf("%w: set %s to a token of this cluster, or %s to a file with its CA (%w)", ErrForeignCA, EnvToken, EnvCACert, err)
-}
-
-// explainNotHTTPS says what to do if err means that a TLS handshake was answered in plain
-// HTTP. It returns other errors as they are.
-func explainNotHTTPS(err error) error {
-	record, ok := errors.AsType[tls.RecordHeaderError](err)
-	if ok && string(record.RecordHeader[:]) == "HTTP/" || errors.Is(err, http.ErrSchemeMismatch) {
-		return fmt.Errorf("%w: start it with --secret-file, or use http:// and no token (%w)", ErrNotHTTPS, http.ErrSchemeMismatch)
-	}
-	return err
 }

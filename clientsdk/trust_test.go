@@ -147,7 +147,8 @@ func TestOnlyAVerifiedNodeGetsTheToken(t *testing.T) {
 				}
 				check(c.Access(t.Context()))
 				if proxy == nil || proxy.Scheme == "http" { // gorilla/websocket has no HTTPS proxies
-					check(c.transport.DialNode(t.Context(), c.transport.Credentials.Endpoints[0]))
+					only, _ := c.transport.Endpoints.Current()
+					check(only.Dial(t.Context()))
 				}
 			}
 		})
@@ -207,7 +208,8 @@ func TestTheTokenFollowsNoRedirectAndIsNotQuoted(t *testing.T) {
 	if _, err := c.Access(t.Context()); err == nil || !strings.Contains(err.Error(), "Bearer "+transport.HiddenToken) {
 		t.Error(err)
 	}
-	if _, err := c.transport.DialNode(t.Context(), node); err == nil || requests.Load() != 2 {
+	only, _ := c.transport.Endpoints.Current()
+	if _, err := only.Dial(t.Context()); err == nil || requests.Load() != 2 {
 		t.Errorf("%d requests, %v", requests.Load(), err)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -54,7 +55,7 @@ func (c *Client) View(ctx context.Context, q Query) (*View, error) {
 		if leases != nil {
 			return v, nil
 		}
-		if err := v.Err(); err != nil && sdkErrors.IsDefinite(err) {
+		if err := v.Err(); err != nil && transport.IsDefinite(err) {
 			v.Close()
 			return nil, fmt.Errorf("start a view: %w", err)
 		}

@@ -274,8 +274,11 @@ func TestViewAgeIgnoresTheWallClockOfTheClient(t *testing.T) {
 func TestViewBookmarksDoNotVouchForANodeWhoseRequestsHang(t *testing.T) {
 	withViewNode(t, func(t *testing.T, c *Client, n *viewNode) {
 		lastHeard := func() (last time.Time) {
-			for _, endpoint := range c.transport.Credentials.Endpoints {
-				if heard := c.transport.LastHeard(endpoint); heard.After(last) {
+			nodes := c.transport.NewRotation()
+			for range c.transport.Credentials.Endpoints {
+				node, position := nodes.Current()
+				nodes.Skip(position)
+				if heard := node.LastHeard(); heard.After(last) {
 					last = heard
 				}
 			}

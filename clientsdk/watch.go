@@ -154,28 +154,27 @@ func newWatcher(c *Client, q WatchQuery) *watcher {
 
 // followNodes opens one connection after another and delivers their changes.
 func (w *watcher) followNodes(ctx context.Context, yield func(Change) bool) error {
-	var l transport.ReconnectPause
-	for {
-		if err := l.Wait(ctx, w.client.transport.Retry); err != nil {
-			return w.withFailure(err)
-		}
-		credentials := w.client.transport.Credentials
-		token := credentials.Last()
+	t := w.client.transport
+	err := t.Retry.Reconnect(ctx, func() (final bool, _ http.Header, _ error) {
+		began, token := time.Now(), t.Credentials.Last()
 		header, err := w.followNode(ctx, yield)
 		switch {
 		case errors.Is(err, errEnough):
-			return err
+			final = true
 		case ctx.Err() != nil:
-			return w.withFailure(context.Cause(ctx))
-		case IsCompacted(err) || w.isAhead(header, l.Began, err):
+		case IsCompacted(err) || w.isAhead(header, began, err):
 			w.after, w.heard = nil, false
-		case credentials.WasReplaced(token, err):
-		case w.admitted && (w.client.transport.AwaitsToken(err) || w.denials.Tolerate(err)):
-		case sdkErrors.IsDefinite(err) && (!w.begun || CodeOf(err) != ""):
-			return err
+		case t.Credentials.WasReplaced(token, err):
+		default:
+			final = w.denials.IsFinal(t, err, w.admitted, w.begun)
 		}
-		l.RecordEnd(header, err, w.client.transport.Retry)
+		return final, header, err
+	})
+
+	if ctx.Err() != nil && w.failure != nil {
+		return fmt.Errorf("%w, while the watch had no connection (%w)", context.Cause(ctx), w.failure)
 	}
+	return err
 }
 
 // isAhead reports whether the watch wants to continue after a revision that the cluster has
@@ -194,7 +193,7 @@ func (w *watcher) isAhead(header http.Header, sent time.Time, err error) bool {
 func (w *watcher) followNode(ctx context.Context, yield func(Change) bool) (http.Header, error) {
 	endpoint, position := w.endpoints.Current()
 	sent := w.client.clock.Now()
-	f, header, err := w.client.transport.OpenEventStream(ctx, endpoint, w.nextCall())
+	f, header, err := endpoint.OpenEventStream(ctx, w.nextCall())
 	w.noteOpened(ctx, endpoint, err)
 	if w.onOpened != nil && ctx.Err() == nil {
 		w.onOpened(err)
@@ -202,7 +201,7 @@ func (w *watcher) followNode(ctx context.Context, yield func(Change) bool) (http
 	if err == nil {
 		w.reported, w.opened = dataAge{sent, transport.OriginOf(header).Staleness}, sent
 		w.date, _ = http.ParseTime(header.Get("Date"))
-		err = w.deliverChanges(f, yield)
+		err = w.deliverChanges(endpoint, f, yield)
 	}
 	if transport.IsFailure(err) {
 		w.endpoints.Skip(position)
@@ -223,7 +222,7 @@ func (w *watcher) ageOf(event wire.Time) dataAge {
 // noteOpened notes whether a connection could be made. After several failures it logs the
 // reason once. Without that, a watch with a wrong address would wait without any sign of
 // the mistake.
-func (w *watcher) noteOpened(ctx context.Context, endpoint *url.URL, err error) {
+func (w *watcher) noteOpened(ctx context.Context, endpoint *transport.Node, err error) {
 	switch {
 	case err == nil:
 		w.failures, w.failure, w.denials, w.admitted = 0, nil, 0, true
@@ -235,15 +234,6 @@ func (w *watcher) noteOpened(ctx context.Context, endpoint *url.URL, err error) 
 	case w.failure == nil: // ctx ended before the first connection could fail
 		w.failure = &NoAnswerError{Endpoint: endpoint.Host, Err: context.Cause(ctx)}
 	}
-}
-
-// withFailure adds the last failure to the cause of ctx's end, if the watch had no
-// connection.
-func (w *watcher) withFailure(err error) error {
-	if w.failure == nil {
-		return err
-	}
-	return fmt.Errorf("%w, while the watch had no connection (%w)", err, w.failure)
 }
 
 func (w *watcher) nextCall() transport.Call {
@@ -289,7 +279,7 @@ func moveQueryToBody(k *transport.Call) {
 // deliverChanges delivers the changes of one connection. It closes the connection in any
 // case, even if the loop of the caller panics or ends its goroutine. It returns errEnough,
 // or the error that ended the connection.
-func (w *watcher) deliverChanges(f *transport.EventStream, yield func(Change) bool) error {
+func (w *watcher) deliverChanges(node *transport.Node, f *transport.EventStream, yield func(Change) bool) error {
 	defer f.Close()
 	first := true // the next snapshot's part is its first
 	for {
@@ -299,7 +289,7 @@ func (w *watcher) deliverChanges(f *transport.EventStream, yield func(Change) bo
 		}
 		change, err := changeOf(got)
 		if err != nil {
-			return &NoAnswerError{Endpoint: f.Endpoint.Host, Err: err}
+			return &NoAnswerError{Endpoint: node.Host, Err: err}
 		}
 		if w.wasDelivered(&change) {
 			continue
@@ -310,26 +300,19 @@ func (w *watcher) deliverChanges(f *transport.EventStream, yield func(Change) bo
 		w.updatePosition(&change)
 		if change.Type == wire.EventBookmark {
 			w.reported = dataAge{w.client.clock.Now(), stalenessOf(got.Data)}
-			// The frequent bookmarks of a View must not keep clearing the failures of other requests.
-			if w.keepalive == "" || w.reported.staleness > transport.MaxStaleness {
-				w.client.heardBookmark(f.Endpoint, w.reported.staleness)
+			switch {
+			case w.reported.staleness > transport.MaxStaleness:
+				// Nodes of older versions report no staleness, and send bookmarks even if they have lost
+				// contact with the cluster.
+				node.CheckIfQuiet(transport.CheckEvery)
+			case w.keepalive == "": // the frequent bookmarks of a View must not keep clearing the failures of other requests
+				node.NoteOutcome(time.Now(), nil, nil)
 			}
 		}
 		if (w.marks || change.Type != wire.EventBookmark) && !yield(change) {
 			return errEnough
 		}
 	}
-}
-
-// heardBookmark notes how old the data of a node are, according to its bookmark. Nodes of
-// older versions do not say so, and send bookmarks even if they have lost contact with the
-// cluster. Such a node is checked.
-func (c *Client) heardBookmark(endpoint *url.URL, staleness time.Duration) {
-	if staleness <= transport.MaxStaleness {
-		c.transport.NoteOutcome(endpoint, time.Now(), nil, nil)
-		return
-	}
-	c.transport.CheckIfQuiet(endpoint, transport.CheckEvery)
 }
 
 // stalenessOf returns the staleness that a bookmark reports, or StalenessUnknown.

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
@@ -228,7 +227,7 @@ func TestWatchLeavesASilentNode(t *testing.T) {
 		func(w http.ResponseWriter, r *http.Request) {
 			emit(w, wire.EventBookmark, wire.Bookmark{Revision: 9, Type: wire.EventBookmark})
 			for range 10 {
-				backoff.Sleep(r.Context(), transport.MaxSilence-time.Second)
+				backoff.Sleep(r.Context(), maxSilence-time.Second)
 				_, _ = w.Write([]byte(": still here\n\n"))
 			}
 			emitEvent(w, 10, "left", "a")
@@ -238,7 +237,7 @@ func TestWatchLeavesASilentNode(t *testing.T) {
 		start := time.Now()
 		got, err := hear(t.Context(), c, WatchQuery{}, 2)
 		wantHeard(t, got, err, "9 snapshot", "10 left a")
-		least := transport.MaxSilence + c.config.RequestTimeout + 10*(transport.MaxSilence-time.Second)
+		least := maxSilence + c.config.RequestTimeout + 10*(maxSilence-time.Second)
 		if took := time.Since(start); took < least || took > least+time.Second {
 			t.Errorf("took %v, want about %v", took, least)
 		}
@@ -262,7 +261,7 @@ func TestASlowReaderIsNoSilence(t *testing.T) {
 			if n++; n == 5 {
 				break
 			}
-			pass(10 * transport.MaxSilence)
+			pass(10 * maxSilence)
 		}
 		if len(questions.all()) != 1 {
 			t.Errorf("%d connections", len(questions.all()))

@@ -162,6 +162,10 @@ type Renewed struct {
 // time as WaitedMS. It is a header because older nodes refuse unknown fields.
 const HeaderBackground = "Rollcall-Background"
 
+// A batch of heartbeats may set HeaderRTT to the round trip of the client's previous renewal, in
+// milliseconds. It is Heartbeat.RTTMS for each lease of the batch.
+const HeaderRTT = "Rollcall-Rtt-Ms"
+
 // A request for messages may set HeaderPageBytes to the size in bytes that the response should not
 // exceed by much. The page still has at least one message. Older nodes ignore the header.
 const HeaderPageBytes = "Rollcall-Page-Bytes"

@@ -91,15 +91,15 @@ func (s *Service) RefusedBeat(ns, id string, b params.Beat, result registry.Beat
 	return no.Err()
 }
 
-// RenewBatch renews the leases of a batch and counts the outcomes. For background, see wire.HeaderBackground.
-func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, beats registry.Beats, background bool) (wire.HeartbeatsResult, []registry.BeatResult, error) {
+// RenewBatch renews the leases of a batch and counts the outcomes.
+func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, beats registry.Beats, o params.BatchOptions) (wire.HeartbeatsResult, []registry.BeatResult, error) {
 	admitted, err := s.Access.AuthorizeBatch(ctx, who, ns, beats)
 	if err != nil {
 		return wire.HeartbeatsResult{}, nil, err
 	}
 
 	var waited time.Duration
-	if background {
+	if o.Background {
 		ctx = groupcommit.WithBackground(ctx, &waited)
 	}
 	results, revision, err := s.renewAll(ctx, ns, admitted)
@@ -107,6 +107,13 @@ func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, 
 		s.Metrics.LostBeats.Add(float64(beats.Len()))
 		return wire.HeartbeatsResult{}, nil, err
 	}
+	for i := 0; o.RTT >= 0 && i < len(results); i++ {
+		if code := results[i].Code; code == registry.OK || code == registry.Duplicate {
+			epoch, _ := beats.At(i)
+			s.RTTs.Add(ns, epoch, o.RTT)
+		}
+	}
+
 	batch := s.sumUp(beats, results)
 	batch.Revision, batch.WaitedMS = revision, waited.Milliseconds()
 	return batch, results, nil

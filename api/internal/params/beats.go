@@ -39,18 +39,30 @@ func decodeAnyBeat(body []byte, m codec.Media) (Beat, error) {
 
 // Beat takes the members of a wire.Heartbeat.
 func (f *Members) Beat() Beat {
-	b := Beat{Epoch: f.Epoch(), RTT: -1}
+	b := Beat{Epoch: f.Epoch()}
 	var ok bool
 	b.Seq, ok = f.integer("seq", 1, wire.Unknown)
 	f.Require("seq", ok)
-	if v, ok := f.TakeKind("rtt_ms", codec.Number); ok {
-		ms, err := strconv.ParseFloat(v.Text, 64)
-		if err != nil || ms < 0 || ms > maxRTT {
-			f.Fail("rtt_ms", "want a number from 0 to %g", maxRTT)
-		}
-		b.RTT = math.Abs(ms) // -0 becomes 0
-	}
+	b.RTT = f.roundTrip()
 	return b
+}
+
+// roundTrip reads the member rtt_ms. It returns -1 if there is none.
+func (f *Members) roundTrip() float64 {
+	v, given := f.TakeKind("rtt_ms", codec.Number)
+	ms := ParseRTT(v.Text)
+	if given && ms < 0 {
+		f.Fail("rtt_ms", "want a number from 0 to %g", maxRTT)
+	}
+	return ms
+}
+
+// ParseRTT returns a round trip in milliseconds, or -1 if the text is none.
+func ParseRTT(text string) float64 {
+	if ms, err := strconv.ParseFloat(text, 64); err == nil && ms >= 0 && ms <= maxRTT {
+		return math.Abs(ms) // -0 becomes 0
+	}
+	return -1
 }
 
 // FrameBeat is Beat for a frame of a session, which has a member in place of wire.HeaderBackground.
@@ -120,11 +132,17 @@ func (f *Members) Beats() (registry.Beats, error) {
 	return beats, nil
 }
 
-// FrameBeats is Beats for a frame of a session, which has a member in place of wire.HeaderBackground.
-func (f *Members) FrameBeats() (_ registry.Beats, background bool, _ error) {
-	background = f.flag("background")
+// BatchOptions are what a batch of heartbeats has in its headers, or in members of its frame.
+type BatchOptions struct {
+	RTT        float64 // as in Beat; see wire.HeaderRTT
+	Background bool    // see wire.HeaderBackground
+}
+
+// FrameBeats is Beats for a frame of a session.
+func (f *Members) FrameBeats() (registry.Beats, BatchOptions, error) {
+	o := BatchOptions{RTT: f.roundTrip(), Background: f.flag("background")}
 	beats, err := f.Beats()
-	return beats, background, err
+	return beats, o, err
 }
 
 // beatOf returns the epoch and the seq of a decoded pair.

@@ -175,7 +175,8 @@ func (s *Leases) PostHeartbeats(ctx context.Context, r *exchange.Request) (excha
 	if err != nil {
 		return exchange.Response{}, err
 	}
-	batch, _, err := s.RenewBatch(ctx, r.Caller, r.NS, beats, isBackground(r))
+	options := params.BatchOptions{RTT: params.ParseRTT(r.HTTP.Header.Get(wire.HeaderRTT)), Background: isBackground(r)}
+	batch, _, err := s.RenewBatch(ctx, r.Caller, r.NS, beats, options)
 	if err != nil {
 		return exchange.Response{}, err
 	}

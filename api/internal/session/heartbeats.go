@@ -118,11 +118,11 @@ func (c *session) answerRenewed(q *call, r *registry.BeatResult, revision uint64
 
 // renewLeases renews many leases of one namespace.
 func (c *session) renewLeases(ctx context.Context, q *call, f *params.Members) (any, func(), error) {
-	beats, background, err := f.FrameBeats()
+	beats, options, err := f.FrameBeats()
 	if err != nil {
 		return nil, nil, err
 	}
-	batch, results, err := c.server.RenewBatch(ctx, c.caller, q.ns, beats, background)
+	batch, results, err := c.server.RenewBatch(ctx, c.caller, q.ns, beats, options)
 	if err != nil {
 		return nil, nil, err
 	}

@@ -16,7 +16,7 @@ import (
 const (
 	MaxBackgroundWait   = 528 * time.Millisecond // no node waits longer, whatever the TTL
 	maxBackgroundConns  = 64
-	MaxBackgroundFrames = wire.MaxInFlight / 4 // so that the node keeps reading the other requests of a session
+	maxBackgroundFrames = wire.MaxInFlight / 4 // so that the node keeps reading the other requests of a session
 )
 
 // backgroundConns returns how many HTTP heartbeats of a client may wait at the same time. Each
@@ -36,15 +36,6 @@ func (c *Config) backgroundConns() int {
 // Semaphore has one element for each slot that is taken.
 type Semaphore chan struct{}
 
-func (s Semaphore) tryAcquire() bool {
-	select {
-	case s <- struct{}{}:
-		return true
-	default:
-		return false
-	}
-}
-
 // Acquire waits for a slot, and returns false if ctx ends first.
 func (s Semaphore) Acquire(ctx context.Context) bool {
 	select {
@@ -58,20 +49,33 @@ func (s Semaphore) Acquire(ctx context.Context) bool {
 // Release frees a slot.
 func (s Semaphore) Release() { <-s }
 
+// takeBackground lets the node delay the call only if s has a slot for it, which release frees.
+func (k *Call) takeBackground(s Semaphore) (release func()) {
+	if k.Background > 0 {
+		select {
+		case s <- struct{}{}:
+			return s.Release
+		default:
+			k.Background = 0
+		}
+	}
+	return func() {}
+}
+
 // waited returns the part of a round trip for which the node delayed the call on purpose.
-func (k *Call) waited(r Reply) time.Duration {
+func (k *Call) waited(r *Reply) time.Duration {
 	var renewed struct {
 		WaitedMS int64 `json:"waited_ms"`
 	}
 	if k.Background == 0 || json.Unmarshal(r.Body, &renewed) != nil {
 		return 0
 	}
-	return min(max(time.Duration(renewed.WaitedMS)*time.Millisecond, 0), r.rtt)
+	return min(max(time.Duration(renewed.WaitedMS)*time.Millisecond, 0), r.RTT)
 }
 
 // refusesBackground reports whether err comes from a node that is too old to know
-// requestHeader.Background.
+// requestHeader.Background or RTTMS.
 func refusesBackground(err error) bool {
 	p, ok := errors.AsType[*wire.Problem](err)
-	return ok && p.Code == wire.CodeInvalidRequest && p.Field == "background"
+	return ok && p.Code == wire.CodeInvalidRequest && (p.Field == "background" || p.Field == "rtt_ms")
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"sync/atomic"
 	"time"
 )
@@ -22,9 +21,9 @@ type Body struct {
 // tries each endpoint at most once.
 func (c *Client) Bulk(ctx context.Context, k Call, body *Body) (io.ReadCloser, http.Header, error) {
 	var failed FailedTries
-	for range len(c.nodes.urls) {
-		endpoint, position := c.Endpoints.Current()
-		res, err := c.bulkOnce(ctx, endpoint, k, body)
+	for range c.nodes {
+		n, position := c.Endpoints.Current()
+		res, err := n.bulkOnce(ctx, k, body)
 		if err == nil {
 			return res.Body, res.Header, nil
 		}
@@ -35,84 +34,75 @@ func (c *Client) Bulk(ctx context.Context, k Call, body *Body) (io.ReadCloser, h
 		if IsFailure(err) {
 			c.Endpoints.Skip(position)
 		}
-		if !c.Errors.IsRetryable(err) || k.Method != http.MethodGet && !c.Errors.HadNoEffect(err) {
+		if !IsRetryable(err) || k.Method != http.MethodGet && !hadNoEffect(err) {
 			break
 		}
 	}
 	return nil, nil, failed.Err
 }
 
-// bulkOnce sends the request to one endpoint, and returns a successful answer or an error.
+// bulkOnce sends the request, and returns a successful answer or an error.
 // If the node is found to hang, a GET is cancelled. Other requests are not, because they
 // may be nearly done.
-func (c *Client) bulkOnce(ctx context.Context, endpoint *url.URL, k Call, body *Body) (*http.Response, error) {
+func (n *Node) bulkOnce(ctx context.Context, k Call, body *Body) (_ *http.Response, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	req, err := c.newRequest(ctx, endpoint, k)
+	defer func() {
+		if err != nil {
+			cancel(nil)
+		}
+	}()
+	req, err := n.newRequest(ctx, &k)
 	if err == nil {
 		err = body.applyTo(req)
 	}
 	if err != nil {
-		cancel(nil)
 		return nil, err
 	}
 	if k.Method == http.MethodGet {
-		defer c.openAt(endpoint, &openRequest{cancel: cancel, longPoll: true})()
+		defer n.supervise(&openRequest{cancel: cancel, longPoll: true})()
 	}
+
 	sent := time.Now()
-	res, err := c.waiting.Do(req)
+	res, err := n.client.waiting.Do(req)
 	if err != nil {
-		err = c.Errors.NoAnswer(endpoint.Host, failureCause(ctx, c.withoutURL(err)))
+		err = n.noAnswer(ctx, explainDial(err))
 		if context.Cause(ctx) == nil || errors.Is(err, errNodeSilent) {
-			c.NoteOutcome(endpoint, sent, nil, err)
+			n.NoteOutcome(sent, nil, err)
 		}
-		cancel(nil)
 		return nil, err
 	}
-	if res.StatusCode/100 == 2 {
-		res.Body = newBulkAnswer(c.Errors.NoAnswer(endpoint.Host, errSilent), res.Body, cancel)
-		return res, nil
+	if res.StatusCode/100 != 2 {
+		defer res.Body.Close()
+		return nil, n.readProblem(res, MaxHeaderSize, func(err error) error { return noAnswer(n.Host, err) })
 	}
-	defer cancel(nil)
-	defer res.Body.Close()
-	r := Reply{Header: res.Header}
-	if r.Body, err = io.ReadAll(io.LimitReader(res.Body, MaxHeaderSize)); err != nil {
-		return nil, c.Errors.NoAnswer(endpoint.Host, err)
-	}
-	return nil, c.problemOf(endpoint, res.StatusCode, r)
+	res.Body = &bulkAnswer{ReadCloser: res.Body, host: n.Host, cancel: cancel}
+	return res, nil
 }
 
 // bulkAnswer is the body of a large answer. A read fails if it has to wait too long,
 // because then the node hangs. Only one goroutine may read it.
 type bulkAnswer struct {
 	io.ReadCloser
-	timeout error // of a read that has waited too long
-	cancel  context.CancelCauseFunc
-	alarm   *time.Timer // runs while a read waits
-	silent  atomic.Bool
-}
-
-func newBulkAnswer(timeout error, body io.ReadCloser, cancel context.CancelCauseFunc) *bulkAnswer {
-	b := &bulkAnswer{ReadCloser: body, timeout: timeout, cancel: cancel}
-	b.alarm = time.AfterFunc(MaxSilence, func() {
-		b.silent.Store(true)
-		cancel(errSilent)
-	})
-	b.alarm.Stop()
-	return b
+	host   string
+	cancel context.CancelCauseFunc
+	silent atomic.Bool
 }
 
 func (b *bulkAnswer) Read(p []byte) (int, error) {
-	b.alarm.Reset(MaxSilence)
-	defer b.alarm.Stop()
+	alarm := time.AfterFunc(maxSilence, func() {
+		b.silent.Store(true)
+		b.cancel(errSilent)
+	})
+	defer alarm.Stop()
+
 	n, err := b.ReadCloser.Read(p)
 	if err != nil && b.silent.Load() {
-		err = b.timeout
+		err = noAnswer(b.host, errSilent)
 	}
 	return n, err
 }
 
 func (b *bulkAnswer) Close() error {
-	b.alarm.Stop()
 	defer b.cancel(nil)
 	return b.ReadCloser.Close()
 }

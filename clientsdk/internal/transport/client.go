@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
@@ -27,13 +28,13 @@ type Config struct {
 	MaxAnswer      int64
 
 	Credentials *Credentials
-	Errors      *Errors
 	Clock       bootclock.Clock
 	Meter       Meter
 	Log         *slog.Logger
 
-	Base  context.Context   // ends the background work
-	Spawn func(func()) bool // starts a goroutine for which the owner waits; false if the owner is closed
+	Base     context.Context   // ends the background work
+	Spawn    func(func()) bool // starts a goroutine for which the owner waits; false if the owner is closed
+	KeepNode error             // a caller that cancels a request with this cause needs the same node again
 
 	Proxy func(*http.Request) (*url.URL, error)                                // default: http.ProxyFromEnvironment
 	Dial  func(ctx context.Context, network, address string) (net.Conn, error) // default: TCP with keep-alive
@@ -55,14 +56,15 @@ type Client struct {
 	// waiting sends the requests that a node may answer late: long polls, streams and
 	// backups. It has its own connections, so that heartbeats never wait for a free one.
 	waiting  *http.Client
-	gates    map[*url.URL]*gate // for the requests of http; none if Config.Transport is set
-	delayed  Semaphore          // limits the HTTP heartbeats that nodes may delay
-	owned    []*http.Transport  // the transports that New made; none if Config.Transport is set
-	nodes    *nodeList
-	monitors map[*url.URL]*nodeMonitor // one for each endpoint
-	tickets  *ticketKeeper             // nil unless Config.Ticket is set
-	session  *session                  // nil before UseSession
+	delayed  Semaphore         // limits the HTTP heartbeats that nodes may delay
+	owned    []*http.Transport // the transports that New made; none if Config.Transport is set
+	nodes    []*Node
+	tickets  *ticketKeeper // nil unless Config.Ticket is set
+	session  *session      // nil before UseSession
 	refusals *loglimit.Limiter
+
+	mu            sync.Mutex // guards lastCongested, and the health of the nodes
+	lastCongested time.Time  // see isCongested
 }
 
 // New makes a client. It sends no request and starts no goroutine.
@@ -73,24 +75,18 @@ func New(config Config) (*Client, error) {
 	if config.Dial == nil {
 		config.Dial = newDialer(config.DialTimeout).DialContext
 	}
-	c := &Client{
-		Config:   config,
-		gates:    make(map[*url.URL]*gate),
-		delayed:  make(Semaphore, config.backgroundConns()),
-		nodes:    newNodeList(config.Credentials.Endpoints, config.Errors),
-		monitors: make(map[*url.URL]*nodeMonitor),
-		refusals: loglimit.New(reportEvery, maxReportSubjects),
+	c := &Client{Config: config, delayed: make(Semaphore, config.backgroundConns()), refusals: loglimit.New(reportEvery, maxReportSubjects)}
+
+	for _, endpoint := range config.Credentials.Endpoints {
+		n := &Node{URL: endpoint, client: c, open: map[*openRequest]struct{}{}, wake: make(chan struct{}, 1)}
+		if config.Transport == nil {
+			n.gate = newGate(config.MaxConns, FirstWindow)
+		}
+		c.nodes = append(c.nodes, n)
 	}
 	c.Endpoints = c.NewRotation()
-
-	for _, endpoint := range c.nodes.urls {
-		c.monitors[endpoint] = &nodeMonitor{client: c, endpoint: endpoint}
-		if config.Transport == nil {
-			c.gates[endpoint] = newGate(config.MaxConns, FirstWindow)
-		}
-	}
 	if config.Ticket != nil {
-		c.tickets = newTicketKeeper(c)
+		c.tickets = &ticketKeeper{client: c, wake: make(chan struct{}, 1), fetched: make(chan struct{})}
 	}
 
 	c.http, c.waiting = c.newHTTP(config.MaxConns), c.newHTTP(0)

@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -16,22 +15,6 @@ import (
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-// noAnswerError stands in for the error of package clientsdk, whose tests cover this package from above.
-type noAnswerError struct{ error }
-
-func (e noAnswerError) Unwrap() error { return e.error }
-
-var testErrors = &Errors{
-	Closed: errors.New("closed"), TooLarge: errors.New("too large"), NotHTTPS: errors.New("not HTTPS"), Left: errors.New("left"),
-	Explain:  func(err error) error { return err },
-	NoAnswer: func(_ string, cause error) error { return noAnswerError{cause} },
-	AsNoAnswer: func(err error) (error, bool) {
-		e, ok := errors.AsType[noAnswerError](err)
-		return e.error, ok
-	},
-	AsStatus: func(error) (int, bool) { return 0, false },
-}
 
 type noMeter struct{}
 
@@ -65,7 +48,7 @@ func newTestClient(t *testing.T, nodes int, serve fakeNode) *Client {
 		WrapTransport: func(http.RoundTripper) http.RoundTripper { return serve },
 		MaxConns:      256, RequestTimeout: 6 * time.Second, Retry: Retry{Tries: 1}, MaxAnswer: 1 << 20,
 
-		Credentials: credentials, Errors: testErrors, Clock: bootclock.New(), Meter: noMeter{},
+		Credentials: credentials, Clock: bootclock.New(), Meter: noMeter{},
 		Base: t.Context(), Spawn: func(f func()) bool { background.Go(f); return true },
 	})
 	if err != nil {
@@ -93,12 +76,12 @@ func TestRotationMovesOncePerFailure(t *testing.T) {
 
 func TestAClosedStreamIsNoLongerOpenAtItsNode(t *testing.T) {
 	c := newTestClient(t, 3, func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Content-Type", wire.TypeEvents) })
-	stream, _, err := c.OpenEventStream(t.Context(), c.nodes.urls[0], Call{Method: http.MethodGet})
-	if err != nil || len(c.nodes.nodes[0].open) != 1 {
-		t.Fatalf("%d requests are open: %v", len(c.nodes.nodes[0].open), err)
+	stream, _, err := c.nodes[0].OpenEventStream(t.Context(), Call{Method: http.MethodGet})
+	if err != nil || len(c.nodes[0].open) != 1 {
+		t.Fatalf("%d requests are open: %v", len(c.nodes[0].open), err)
 	}
 
-	if stream.Close(); len(c.nodes.nodes[0].open) != 0 {
+	if stream.Close(); len(c.nodes[0].open) != 0 {
 		t.Error("the stream is still noted as open")
 	}
 }

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	TokenFileEvery = time.Second // how often Config.TokenFile is read while the token is in use
+	tokenFileEvery = time.Second // how often Config.TokenFile is read while the token is in use
 	maxTokenFile   = 16 << 10    // bytes; the token of a proxy may be much longer than that of a cluster
-	SecretPrefix   = "rcsecret_" // of the nodes' secret, which a client must never send
+	secretPrefix   = "rcsecret_" // of the nodes' secret, which a client must never send
 	HiddenToken    = "[hidden]"
 )
 
@@ -98,7 +98,7 @@ func (cr *Credentials) Last() *BearerToken { return cr.token.Load() }
 // Current returns the token. Now and then one caller reads the file for that. The others do
 // not wait for it, so that a slow disk delays at most one request.
 func (cr *Credentials) Current() *BearerToken {
-	cr.refresh(TokenFileEvery)
+	cr.refresh(tokenFileEvery)
 	return cr.token.Load()
 }
 
@@ -161,7 +161,7 @@ func hideTokens(text string) string { return clusterToken.ReplaceAllLiteralStrin
 // for a proxy, and is sent as it is.
 func parseToken(text string) (*BearerToken, error) {
 	trimmed := strings.TrimSpace(text)
-	if strings.Contains(text, SecretPrefix) {
+	if strings.Contains(text, secretPrefix) {
 		return nil, errors.New("this is the secret of the nodes, not a token: rollcall secret show admin-token prints the first token")
 	}
 	if !clusterToken.MatchString(trimmed) {

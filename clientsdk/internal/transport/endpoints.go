@@ -9,7 +9,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -19,12 +18,12 @@ import (
 )
 
 const (
-	// CheckLimit is how long a node has to answer a check. A client whose round trips are
+	// checkLimit is how long a node has to answer a check. A client whose round trips are
 	// slow allows twice its usual round trip, if that is longer.
-	CheckLimit = 2 * time.Second
-	// SlowAfter is how long a request may stay unanswered before the client checks the
+	checkLimit = 2 * time.Second
+	// slowAfter is how long a request may stay unanswered before the client checks the
 	// node, unless the node has given another good answer in that time.
-	SlowAfter = time.Second
+	slowAfter = time.Second
 	// CheckEvery is how often a client checks a node at which long polls wait, if nothing
 	// else comes from the node.
 	CheckEvery = 10 * time.Second
@@ -45,27 +44,22 @@ var (
 	errStaleView error = wire.NewProblem(wire.CodeTooStale, errNodeStale.Error())
 )
 
-// nodeList holds the base URLs of a client, and what its requests found out about the node
-// behind each URL. All leases, watches, inboxes and calls of the client share it: when a
-// node hangs for one of them, the others need not wait for it too.
-type nodeList struct {
-	urls   []*url.URL
-	errors *Errors
+// Node is what the requests of a client have found out about the node behind one endpoint. They all share
+// it: when a node hangs for one of them, the others need not wait for it too.
+type Node struct {
+	*url.URL
 
-	mu            sync.Mutex // guards the fields below
-	nodes         []nodeHealth
-	lastCongested time.Time // see isCongested
-}
+	client *Client
+	gate   *gate         // for the requests of Client.http; nil if Config.Transport is set
+	wake   chan struct{} // of capacity 1: tells runChecks that checkNow is set
 
-// nodeHealth is what a client knows about one node.
-type nodeHealth struct {
-	failed    bool      // the last request failed, so new requests go to other nodes first
-	lastHeard time.Time // when the client last received anything from the node
-	lastGood  time.Time // when the node last gave a good answer, or the first long poll began there
+	// Client.mu guards the fields below.
+	failed       bool      // the last request failed, so new requests go to other nodes first
+	lastHeard    time.Time // when the client last received anything from the node
+	lastGood     time.Time // when the node last gave a good answer, or the first long poll began there
+	lastArriving time.Time // see noteArriving
 
-	lastArriving time.Time // see Client.noteArriving
-
-	lastPrompt time.Time // when the node last gave a good answer within CheckLimit
+	lastPrompt time.Time // when the node last gave a good answer within checkLimit
 	checkErr   error     // errNodeSilent or errNodeStale, if the last check found that; else nil
 	checkedAt  time.Time // when the last check began
 
@@ -73,9 +67,12 @@ type nodeHealth struct {
 	open  map[*openRequest]struct{}
 	polls int // how many of the open requests are long polls
 
-	checking bool          // checkNode runs for this node
-	checkNow bool          // the next check is to begin at once
-	wake     chan struct{} // of capacity 1: tells checkNode that checkNow is set
+	checking bool // runChecks is running
+	checkNow bool // the next check is to begin at once
+
+	waiters    int       // see monitor
+	pinging    bool      // runPings is running
+	lastActive time.Time // of the last bytes on a stream, or the last response to a ping
 }
 
 // openRequest is a request that can be sent again to another node without harm.
@@ -85,157 +82,168 @@ type openRequest struct {
 	longPoll    bool                    // nothing is received while it waits
 }
 
-func newNodeList(urls []*url.URL, errs *Errors) *nodeList {
-	e := &nodeList{urls: urls, errors: errs, nodes: make([]nodeHealth, len(urls))}
-	for i := range e.nodes {
-		e.nodes[i].open, e.nodes[i].wake = map[*openRequest]struct{}{}, make(chan struct{}, 1)
-	}
-	return e
-}
-
 // HasOneNode reports whether the client knows only one node.
-func (e *nodeList) hasOneNode() bool { return len(e.urls) == 1 }
-
-// HasOneNode reports whether the client knows only one node.
-func (c *Client) HasOneNode() bool { return c.nodes.hasOneNode() }
-
-// healthOf returns the health of the node with this URL. The caller holds mu.
-func (e *nodeList) healthOf(endpoint *url.URL) *nodeHealth {
-	return &e.nodes[slices.Index(e.urls, endpoint)]
-}
-
-// LastHeard returns when the last response or event came from a node.
-func (c *Client) LastHeard(endpoint *url.URL) time.Time {
-	e := c.nodes
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.healthOf(endpoint).lastHeard
-}
+func (c *Client) HasOneNode() bool { return len(c.nodes) == 1 }
 
 // preferWorking looks for a node that works at count positions, beginning with position. It
 // returns the first such position. If there is none, it returns position and false.
-func (e *nodeList) preferWorking(position, count uint64) (better uint64, works bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	n := uint64(len(e.urls))
+func (c *Client) preferWorking(position, count uint64) (better uint64, works bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
 	for i := range count {
-		if !e.nodes[(position+i)%n].failed {
+		if !c.nodes[(position+i)%uint64(len(c.nodes))].failed {
 			return position + i, true
 		}
 	}
 	return position, false
 }
 
-// otherWorks reports whether any other node than this one works.
-func (e *nodeList) otherWorks(endpoint *url.URL) bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	for i := range e.nodes {
-		if e.urls[i] != endpoint && !e.nodes[i].failed {
-			return true
-		}
+// isOutdated reports whether an answer comes from data that are so old that another node
+// should be asked.
+func (n *Node) isOutdated(header http.Header) bool {
+	if !isStale(header) {
+		return false
 	}
-	return false
+	n.client.mu.Lock()
+	defer n.client.mu.Unlock()
+	return isBlank(header) || slices.ContainsFunc(n.client.nodes, func(o *Node) bool { return o != n && !o.failed })
 }
 
-// NoteOutcome notes the result of a request that was sent at the time sent. If it returns
-// true, the caller must start checkNode for this node.
-func (e *nodeList) noteOutcome(endpoint *url.URL, sent time.Time, header http.Header, err error) (begin bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	h, now := e.healthOf(endpoint), time.Now()
-	before := h.failed
+// NoteOutcome notes the result of a request that was sent at the time sent.
+func (n *Node) NoteOutcome(sent time.Time, header http.Header, err error) {
+	if n.client.HasOneNode() {
+		return
+	}
+	n.client.mu.Lock()
+	defer n.client.mu.Unlock()
+
+	before := n.failed
 	switch {
-	case e.errors.isSilence(err):
+	case isSilence(err):
 		// If the node has answered something else since, only this request was slow, and
 		// other requests need not avoid the node.
-		h.failed = before || h.lastHeard.Before(sent) && !h.isSendingSince(sent)
+		n.failed = before || n.lastHeard.Before(sent) && !n.isSendingSince(sent)
 	case isNodeFault(err) || isStale(header):
-		h.lastHeard, h.failed = now, true
+		n.lastHeard, n.failed = time.Now(), true
 	default:
-		h.noteAnswer(sent, now)
-		e.moveRequests()
+		n.noteAnswer(sent)
+		n.client.moveRequests()
 	}
-	return h.failed && !before && h.requestCheck()
+	if n.failed && !before {
+		n.requestCheck()
+	}
 }
 
 // isSendingSince reports whether bulk data has arrived after the given time, and still does.
-func (h *nodeHealth) isSendingSince(t time.Time) bool {
-	return h.lastArriving.After(t) && time.Since(h.lastArriving) < CheckLimit
+func (n *Node) isSendingSince(t time.Time) bool {
+	return n.lastArriving.After(t) && time.Since(n.lastArriving) < checkLimit
 }
 
 // noteAnswer notes a good answer to a request that was sent at the time sent.
-func (h *nodeHealth) noteAnswer(sent, now time.Time) {
-	h.lastHeard, h.lastGood, h.failed, h.checkErr = now, now, false, nil
-	if now.Sub(sent) < CheckLimit {
-		h.lastPrompt = now
+func (n *Node) noteAnswer(sent time.Time) {
+	now := time.Now()
+	n.lastHeard, n.lastGood, n.failed, n.checkErr = now, now, false, nil
+	if now.Sub(sent) < checkLimit {
+		n.lastPrompt = now
 	}
 }
 
-// requestCheckIfQuiet has a node checked if it has given no good answer for the time quiet.
-// If it returns true, the caller must start checkNode for this node.
-func (e *nodeList) requestCheckIfQuiet(endpoint *url.URL, quiet time.Duration) (begin bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	h := e.healthOf(endpoint)
-	return !h.failed && time.Since(h.lastGood) >= quiet && time.Since(h.lastArriving) >= quiet && h.requestCheck()
+// touch sets one of the node's times to now.
+func (n *Node) touch(field *time.Time) {
+	n.client.mu.Lock()
+	defer n.client.mu.Unlock()
+	*field = time.Now()
 }
 
-// requestCheck has the node checked at once. If it returns true, the caller must start
-// checkNode for this node.
-func (h *nodeHealth) requestCheck() (begin bool) {
-	begin, h.checking, h.checkNow = !h.checking, true, true
-	if !begin {
-		notify.Wake(h.wake)
+// LastHeard returns when the last response or event came from the node.
+func (n *Node) LastHeard() time.Time {
+	n.client.mu.Lock()
+	defer n.client.mu.Unlock()
+	return n.lastHeard
+}
+
+// noteArriving notes that the node has sent a piece of a page, an event or a push whose first bytes
+// came at the time began. The node's other responses may wait behind the rest, so their delay is no
+// reason to check or leave it.
+func (n *Node) noteArriving(began time.Time) {
+	n.touch(&n.lastArriving)
+	if time.Since(began) >= slowAfter {
+		n.touch(&n.client.lastCongested)
 	}
-	return begin
+}
+
+// isCongested reports whether something is taking long to arrive. The response to a check of any node
+// would wait behind it, and only add to the queue.
+func (c *Client) isCongested() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return time.Since(c.lastCongested) < checkLimit
+}
+
+// CheckIfQuiet has the node checked if it has given no good answer for the time quiet.
+func (n *Node) CheckIfQuiet(quiet time.Duration) {
+	n.client.mu.Lock()
+	defer n.client.mu.Unlock()
+	if !n.client.HasOneNode() && !n.failed && time.Since(n.lastGood) >= quiet && time.Since(n.lastArriving) >= quiet {
+		n.requestCheck()
+	}
+}
+
+// doubtAfter calls CheckIfQuiet after d, for a request that has no response by then.
+func (n *Node) doubtAfter(d time.Duration) *time.Timer {
+	return time.AfterFunc(d, func() { n.CheckIfQuiet(slowAfter) })
+}
+
+// requestCheck has the node checked at once. The caller holds Client.mu.
+func (n *Node) requestCheck() {
+	if n.checkNow = true; n.checking {
+		notify.Wake(n.wake)
+	} else {
+		n.checking = n.client.Spawn(n.runChecks)
+	}
 }
 
 // noteCheck notes the result of a check that began at the time began, and returns whether
 // the node works. If it does not, its open requests move to another node as soon as one is
-// known to answer. To find that out, the caller must start checkNode for the nodes in
-// begin.
-func (e *nodeList) noteCheck(endpoint *url.URL, began time.Time, header http.Header, err error) (works bool, begin []*url.URL) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	h, now := e.healthOf(endpoint), time.Now()
-	if e.errors.isSilence(err) && (h.lastHeard.After(began) || h.isSendingSince(began)) {
+// known to answer. To find that out, it has the others checked.
+func (n *Node) noteCheck(began time.Time, header http.Header, err error) (works bool) {
+	n.client.mu.Lock()
+	defer n.client.mu.Unlock()
+	if isSilence(err) && (n.lastHeard.After(began) || n.isSendingSince(began)) {
 		err = nil // the line is too slow for the check, but the node answers other requests
 	}
-	h.failed, h.checkErr, h.checkedAt = err != nil || isStale(header) || isLeaderless(header), nil, began
+	n.failed, n.checkErr, n.checkedAt = err != nil || isStale(header) || isLeaderless(header), nil, began
 	switch {
-	case e.errors.isSilence(err):
-		h.checkErr = errNodeSilent
+	case isSilence(err):
+		n.checkErr = errNodeSilent
 	case isStale(header):
-		h.checkErr = errNodeStale
+		n.checkErr, n.lastHeard = errNodeStale, time.Now()
+	case n.failed:
+		n.lastHeard = time.Now()
+	default:
+		n.noteAnswer(began)
 	}
-	if h.checkErr != errNodeSilent {
-		h.lastHeard = now
-	}
-	if !h.failed {
-		h.noteAnswer(began, now)
-	}
-	e.moveRequests()
-	for i := range e.nodes {
-		if o := &e.nodes[i]; h.checkErr != nil && len(h.open) > 0 && o != h && !o.failed && o.lastPrompt.Before(began) && o.requestCheck() {
-			begin = append(begin, e.urls[i])
+
+	n.client.moveRequests()
+	for _, o := range n.client.nodes {
+		if n.checkErr != nil && len(n.open) > 0 && !o.failed && o.lastPrompt.Before(began) {
+			o.requestCheck()
 		}
 	}
-	return !h.failed, begin
+	return !n.failed
 }
 
 // moveRequests ends the open requests at nodes that do not work, so that they are sent to
-// another node. It does so only if another node has given a good answer within CheckLimit
+// another node. It does so only if another node has given a good answer within checkLimit
 // since the check. So no request ends when the line to all nodes becomes slow.
-func (e *nodeList) moveRequests() {
-	for i := range e.nodes {
-		h := &e.nodes[i]
-		if h.checkErr == nil || !slices.ContainsFunc(e.nodes, func(o nodeHealth) bool { return !o.failed && !o.lastPrompt.Before(h.checkedAt) }) {
+func (c *Client) moveRequests() {
+	for _, n := range c.nodes {
+		if n.checkErr == nil || !slices.ContainsFunc(c.nodes, func(o *Node) bool { return !o.failed && !o.lastPrompt.Before(n.checkedAt) }) {
 			continue
 		}
-		for r := range h.open {
-			if r.needsLeader || h.checkErr == errNodeSilent {
-				r.cancel(h.checkErr)
+		for r := range n.open {
+			if r.needsLeader || n.checkErr == errNodeSilent {
+				r.cancel(n.checkErr)
 			}
 		}
 	}
@@ -243,20 +251,19 @@ func (e *nodeList) moveRequests() {
 
 // nextCheck returns how long to wait before the next check of a node that has failed this
 // number of checks in a row. If over is true, the node needs no more checks.
-func (e *nodeList) nextCheck(endpoint *url.URL, failures int) (wait time.Duration, over bool) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	h := e.healthOf(endpoint)
+func (n *Node) nextCheck(failures int) (wait time.Duration, over bool) {
+	n.client.mu.Lock()
+	defer n.client.mu.Unlock()
 	switch {
-	case h.checkNow:
-		h.checkNow = false
+	case n.checkNow:
+		n.checkNow = false
 		return 0, false
-	case h.failed:
+	case n.failed:
 		return checkRetry.PauseBefore(failures), false
-	case h.polls > 0:
-		return max(CheckEvery-time.Since(h.lastGood), 0), false
+	case n.polls > 0:
+		return max(CheckEvery-time.Since(n.lastGood), 0), false
 	}
-	h.checking = false
+	n.checking = false
 	return 0, true
 }
 
@@ -290,148 +297,82 @@ func isBlank(header http.Header) bool {
 	return isStale(header) && OriginOf(header).Staleness == stalenessUnknown && OriginOf(header).Revision == 0
 }
 
-// NoteOutcome notes what a request has shown about its node, for all requests of the
-// client.
-func (c *Client) NoteOutcome(endpoint *url.URL, sent time.Time, header http.Header, err error) {
-	if !c.nodes.hasOneNode() && c.nodes.noteOutcome(endpoint, sent, header, err) {
-		c.Spawn(func() { c.checkNode(endpoint) })
-	}
-}
-
-// heardFrom notes that the client has received something from a node.
-func (c *Client) heardFrom(endpoint *url.URL) {
-	if e := c.nodes; !e.hasOneNode() {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		e.healthOf(endpoint).lastHeard = time.Now()
-	}
-}
-
-// CheckIfQuiet has a node checked if it has given no good answer for the time quiet.
-func (c *Client) CheckIfQuiet(endpoint *url.URL, quiet time.Duration) {
-	if !c.nodes.hasOneNode() && c.nodes.requestCheckIfQuiet(endpoint, quiet) {
-		c.Spawn(func() { c.checkNode(endpoint) })
-	}
-}
-
-// confirmWorking checks a node and reports whether it works. It records only a success.
-func (c *Client) confirmWorking(ctx context.Context, endpoint *url.URL) bool {
-	sent := time.Now()
-	header, err := c.askHealth(ctx, endpoint)
-	if err != nil || isStale(header) {
-		return false
-	}
-	c.NoteOutcome(endpoint, sent, header, nil)
-	return true
-}
-
-// abandonNode moves the open requests away from a node that has not responded to a request
+// abandon moves the open requests away from a node that has not responded to a request
 // sent at the given time, and checks the node until it works again.
-func (c *Client) abandonNode(endpoint *url.URL, sent time.Time) {
-	e := c.nodes
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	h := e.healthOf(endpoint)
-	h.failed, h.checkErr, h.checkedAt = true, errNodeSilent, sent
-	e.moveRequests()
-	if h.requestCheck() {
-		c.Spawn(func() { c.checkNode(endpoint) })
-	}
+func (n *Node) abandon(sent time.Time) {
+	n.client.mu.Lock()
+	defer n.client.mu.Unlock()
+	n.failed, n.checkErr, n.checkedAt = true, errNodeSilent, sent
+	n.client.moveRequests()
+	n.requestCheck()
 }
 
-// openAt registers a request that waits at a node. If the node is found not to work while
+// supervise registers a request that waits at the node. If the node is found not to work while
 // another one does, the request is cancelled. The caller calls release when the request has
 // ended.
-func (c *Client) openAt(endpoint *url.URL, r *openRequest) (release func()) {
-	e := c.nodes
-	if e.hasOneNode() {
+func (n *Node) supervise(r *openRequest) (release func()) {
+	if n.client.HasOneNode() {
 		return func() {}
 	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	h := e.healthOf(endpoint)
-	h.open[r] = struct{}{}
+	n.client.mu.Lock()
+	defer n.client.mu.Unlock()
+	n.open[r] = struct{}{}
 	if r.longPoll {
-		if h.polls++; !h.checking {
-			h.checking, h.lastGood = true, time.Now()
-			c.Spawn(func() { c.checkNode(endpoint) })
+		if n.polls++; !n.checking {
+			n.checking, n.lastGood = n.client.Spawn(n.runChecks), time.Now()
 		}
 	}
 	return func() {
-		e.mu.Lock()
-		defer e.mu.Unlock()
-		delete(h.open, r)
+		n.client.mu.Lock()
+		defer n.client.mu.Unlock()
+		delete(n.open, r)
 		if r.longPoll {
-			h.polls--
+			n.polls--
 		}
 	}
 }
 
-// checkNode checks a node until it works and no long poll waits there, or until the client
+// runChecks checks the node until it works and no long poll waits there, or until the client
 // is closed. So no request of the user is needed to find out whether a failed node works
 // again.
-func (c *Client) checkNode(endpoint *url.URL) {
-	e := c.nodes
-	wake := e.nodes[slices.Index(e.urls, endpoint)].wake
+func (n *Node) runChecks() {
+	ctx := n.client.Base
 	for failures := 0; ; {
-		wait, over := e.nextCheck(endpoint, failures)
-		if over || !c.awaitCheck(wait, wake) {
+		wait, over := n.nextCheck(failures)
+		if over || !Await(ctx, n.wake, wait) {
 			return
 		}
-		for e.isCongested() {
-			if !backoff.Sleep(c.Base, SlowAfter) {
+		for n.client.isCongested() {
+			if !backoff.Sleep(ctx, slowAfter) {
 				return
 			}
 		}
+
 		began := time.Now()
-		header, err := c.askHealth(c.Base, endpoint)
-		if c.Base.Err() != nil {
+		header, err := n.askHealth(ctx)
+		if ctx.Err() != nil {
 			return
 		}
-		works, others := e.noteCheck(endpoint, began, header, err)
-		for _, other := range others {
-			c.Spawn(func() { c.checkNode(other) })
-		}
-		if failures++; works {
+		if failures++; n.noteCheck(began, header, err) {
 			failures = 0
 		}
 	}
 }
 
-// awaitCheck waits for the time wait, or until wake is signalled. It returns false if the
-// client is closed.
-func (c *Client) awaitCheck(wait time.Duration, wake <-chan struct{}) bool {
-	select {
-	case <-time.After(wait):
-	case <-wake:
-	case <-c.Base.Done():
-		return false
-	}
-	return true
-}
-
 // checkTimeout returns how long a node has to respond to a check or a ping.
-func (c *Client) checkTimeout() time.Duration { return max(CheckLimit, 2*c.Meter.P95()) }
+func (c *Client) checkTimeout() time.Duration { return max(checkLimit, 2*c.Meter.P95()) }
 
 // askHealth sends the smallest read that there is. Nodes of all versions state in the
 // answer how old their data may be, even if they refuse the read. An error means that the
 // node does not work.
-func (c *Client) askHealth(ctx context.Context, endpoint *url.URL) (http.Header, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.checkTimeout())
+func (n *Node) askHealth(ctx context.Context) (http.Header, error) {
+	ctx, cancel := context.WithTimeout(ctx, n.client.checkTimeout())
 	defer cancel()
-	req, err := c.newRequest(ctx, endpoint, Call{Method: http.MethodHead, Path: wire.PathAlive, Query: url.Values{"limit": {"1"}}})
-	if err != nil {
-		return nil, err
+	r, err := n.roundTrip(ctx, n.client.http, &Call{Method: http.MethodHead, Path: wire.PathAlive, Query: url.Values{"limit": {"1"}}}, nil)
+	if err == nil && r.status >= http.StatusInternalServerError && r.Header.Get(wire.HeaderStaleness) == "" {
+		err = &StatusError{Endpoint: n.Host, Status: r.status}
 	}
-	var r Reply
-	status, err := c.roundTrip(c.http, req, &r, nil)
-	switch {
-	case err != nil:
-		return nil, c.Errors.NoAnswer(endpoint.Host, err)
-	case status >= http.StatusInternalServerError && r.Header.Get(wire.HeaderStaleness) == "":
-		return r.Header, c.Errors.Status(endpoint.Host, status, "")
-	}
-	return r.Header, nil // a refusal because of too much load is fine too: it states how old the data is
+	return r.Header, err // a refusal because of too much load is fine too: it states how old the data is
 }
 
 // Rotation is the order in which one lease, watch or caller uses the endpoints. It stays
@@ -442,7 +383,7 @@ func (c *Client) askHealth(ctx context.Context, endpoint *url.URL) (http.Header,
 //
 // position counts up. Modulo the number of endpoints, it is the index of the current one.
 type Rotation struct {
-	list     *nodeList
+	client   *Client
 	Position atomic.Uint64
 	// keptPosition is used although its node has failed for other requests: the only node
 	// that works for them has failed here, and a lease may depend on trying the rest.
@@ -452,28 +393,28 @@ type Rotation struct {
 // NewRotation returns an order of endpoints for one more user. It begins at a random endpoint,
 // so that clients spread over the nodes.
 func (c *Client) NewRotation() *Rotation {
-	r := &Rotation{list: c.nodes}
-	r.Position.Store(rand.Uint64N(uint64(len(c.nodes.urls))))
+	r := &Rotation{client: c}
+	r.Position.Store(rand.Uint64N(uint64(len(c.nodes))))
 	r.keptPosition.Store(math.MaxUint64) // none
 	return r
 }
 
-// Current returns the endpoint to ask, and its position for Skip.
-func (r *Rotation) Current() (*url.URL, uint64) {
-	position, n := r.Position.Load(), uint64(len(r.list.urls))
+// Current returns the node to ask, and its position for Skip.
+func (r *Rotation) Current() (*Node, uint64) {
+	position, n := r.Position.Load(), uint64(len(r.client.nodes))
 	if position != r.keptPosition.Load() {
-		if better, _ := r.list.preferWorking(position, n); better != position {
+		if better, _ := r.client.preferWorking(position, n); better != position {
 			r.Position.CompareAndSwap(position, better)
 			position = better
 		}
 	}
-	return r.list.urls[position%n], position
+	return r.client.nodes[position%n], position
 }
 
 // Skip moves on after the endpoint at this position has failed. If several requests
 // fail at the same position, only the first call has an effect.
 func (r *Rotation) Skip(position uint64) {
-	next, works := r.list.preferWorking(position+1, uint64(len(r.list.urls))-1)
+	next, works := r.client.preferWorking(position+1, uint64(len(r.client.nodes))-1)
 	if !works {
 		r.keptPosition.Store(next)
 	}

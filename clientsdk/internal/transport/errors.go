@@ -3,28 +3,56 @@ package transport
 import (
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"net/http"
+	"net/url"
+	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// Errors makes and recognizes the errors that users of the SDK see. Package clientsdk declares them,
-// because their types and documentation are part of its API. The methods say what an error means for
-// a further try.
-type Errors struct {
-	Closed   error // the client was closed
-	TooLarge error // a response exceeds Config.MaxAnswer
-	NotHTTPS error // the node responded to a TLS handshake in plain text
-	Left     error // a caller that cancels a request with this cause needs the same node again
+// Package clientsdk exports and documents these errors.
+var (
+	ErrClosed   = errors.New("rollcall client is closed")
+	ErrTooLarge = errors.New("the response is too large")
+	ErrNotHTTPS = errors.New("the node does not speak HTTPS")
+)
 
-	Explain func(error) error // wraps NotHTTPS around a failed dial where that applies
+// NoAnswerError says that an endpoint gave no usable response.
+type NoAnswerError struct {
+	Endpoint string
+	Err      error
+}
 
-	NoAnswer   func(endpoint string, cause error) error // the endpoint sent no usable response
-	AsNoAnswer func(error) (cause error, ok bool)
+func (e *NoAnswerError) Error() string {
+	return "no response from " + e.Endpoint + ": " + e.Err.Error()
+}
 
-	Status   func(endpoint string, status int, body string) error // an error status without a problem
-	AsStatus func(error) (status int, ok bool)
+// Unwrap returns the cause.
+func (e *NoAnswerError) Unwrap() error { return e.Err }
+
+// StatusError is a response with an error status but no problem.
+type StatusError struct {
+	Endpoint string
+	Status   int
+	Body     string // the beginning of the answer's body
+}
+
+// Error leaves out a body that is a page for browsers.
+func (e *StatusError) Error() string {
+	text := fmt.Sprintf("%s responded with %d %s", e.Endpoint, e.Status, http.StatusText(e.Status))
+	if body := strings.TrimSpace(e.Body); body != "" && body[0] != '<' {
+		text += fmt.Sprintf(": %.200q", body)
+	}
+	return text
+}
+
+func noAnswer(endpoint string, cause error) error { return &NoAnswerError{endpoint, cause} }
+
+// foreignAnswer returns the error for a response that the client cannot read.
+func foreignAnswer(endpoint string, cause error) error {
+	return noAnswer(endpoint, fmt.Errorf("the response does not come from a rollcall node: %w", cause))
 }
 
 // CodeOf returns the problem code of an error, or "" if it has no problem.
@@ -59,56 +87,66 @@ func IsFailure(err error) bool {
 }
 
 // isSilence reports whether err means that the node sent no response.
-func (e *Errors) isSilence(err error) bool {
-	_, ok := e.AsNoAnswer(err)
-	return ok
-}
+func isSilence(err error) bool { return errors.As(err, new(*NoAnswerError)) }
 
 // IsUnreachable reports whether no endpoint has responded.
-func (e *Errors) IsUnreachable(err error) bool { return e.isSilence(err) && CodeOf(err) == "" }
+func IsUnreachable(err error) bool { return isSilence(err) && CodeOf(err) == "" }
 
 // IsRetryable reports whether the same request may succeed later or at another endpoint.
-func (e *Errors) IsRetryable(err error) bool {
+func IsRetryable(err error) bool {
 	if p, ok := errors.AsType[*wire.Problem](err); ok {
 		return p.Retryable
 	}
-	if status, ok := e.AsStatus(err); ok {
-		return status >= http.StatusInternalServerError || status == http.StatusTooManyRequests
+	if e, ok := errors.AsType[*StatusError](err); ok {
+		return e.Status >= http.StatusInternalServerError || e.Status == http.StatusTooManyRequests
 	}
-	return e.IsUnreachable(err) && !IsUntrusted(err)
+	return IsUnreachable(err) && !IsUntrusted(err)
 }
 
 // IsDefinite reports whether trying again cannot help, not even at another endpoint: the
 // request itself was refused, the certificate is not trusted, or the answer does not come
 // from a rollcall node.
-func (e *Errors) IsDefinite(err error) bool {
+func IsDefinite(err error) bool {
 	if p, ok := errors.AsType[*wire.Problem](err); ok {
 		return p.Status/100 == 4 && !p.Retryable
 	}
-	return !e.IsRetryable(err)
+	return !IsRetryable(err)
 }
 
-// HadNoEffect reports whether the request was certainly not carried out.
-func (e *Errors) HadNoEffect(err error) bool {
+// hadNoEffect reports whether the request was certainly not carried out.
+func hadNoEffect(err error) bool {
 	switch CodeOf(err) {
 	case wire.CodeOverloaded, wire.CodeRateLimited, wire.CodeQuotaExceeded, wire.CodeTooStale:
 		return true
 	}
-	cause, ok := e.AsNoAnswer(err)
-	return ok && e.neverSent(cause)
+	e, ok := errors.AsType[*NoAnswerError](err)
+	return ok && neverSent(e.Err)
 }
 
 // neverSent reports whether the cause of a missing response is that there was no connection.
-func (e *Errors) neverSent(cause error) bool {
+func neverSent(cause error) bool {
 	op, ok := errors.AsType[*net.OpError](cause)
 	return ok && op.Op == "dial" || errors.As(cause, new(*handshakeError)) || errors.As(cause, new(notSentError)) ||
-		IsUntrusted(cause) || errors.Is(cause, e.NotHTTPS)
+		IsUntrusted(cause) || errors.Is(cause, ErrNotHTTPS)
 }
 
 // wasRefused reports whether a try certainly did not take effect.
-func (e *Errors) wasRefused(err error) bool {
+func wasRefused(err error) bool {
 	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Status/100 == 4 {
 		return true
 	}
-	return e.HadNoEffect(err) || errors.Is(err, ErrBacklog)
+	return hadNoEffect(err) || errors.Is(err, ErrBacklog)
+}
+
+// explainDial removes the URL from an error of http.Client, because the caller names the endpoint. It
+// says what to do if a TLS handshake was answered in plain HTTP.
+func explainDial(err error) error {
+	if wrapped, ok := errors.AsType[*url.Error](err); ok {
+		err = wrapped.Err
+	}
+	record, ok := errors.AsType[tls.RecordHeaderError](err)
+	if ok && string(record.RecordHeader[:]) == "HTTP/" || errors.Is(err, http.ErrSchemeMismatch) {
+		return fmt.Errorf("%w: start it with --secret-file, or use http:// and no token (%w)", ErrNotHTTPS, http.ErrSchemeMismatch)
+	}
+	return err
 }

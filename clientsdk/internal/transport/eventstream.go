@@ -5,11 +5,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"mime"
 	"net/http"
-	"net/url"
+	"sync"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -17,9 +16,9 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/transfer"
 )
 
-// MaxSilence is how long the connection of a watch may stay silent. In that time three
+// maxSilence is how long the connection of a watch may stay silent. In that time three
 // bookmarks are missing.
-const MaxSilence = 3 * wire.BookmarkEvery
+const maxSilence = 3 * wire.BookmarkEvery
 
 // lateBookmark is how long the connection may stay silent before the client checks the
 // node, because a bookmark is late.
@@ -32,18 +31,15 @@ var (
 
 // EventStream is one connection of a watch. Only one goroutine uses and closes it.
 type EventStream struct {
-	client   *Client
-	Endpoint *url.URL
+	node     *Node
 	ctx      context.Context
 	cancel   context.CancelCauseFunc
 	alarm    *time.Timer // cancels ctx if the node stays silent; runs only while the stream waits for the node
 	check    *time.Timer // has the node checked if it is late; runs at the same times as alarm
-	release  func()      // ends the registration by openAt, and the monitoring
+	release  func()      // ends the registration by supervise, and the monitoring
 	body     io.ReadCloser
 	reader   transfer.Reader // reads body
 	events   *sse.Reader
-	heard    func() // called when something other than a keepalive was received
-	monitor  *nodeMonitor
 	watchdog *streamWatchdog // nil until the first keepalive, because older nodes send none
 
 	lineBegan time.Time // when the line that is arriving began to; zero between lines
@@ -52,71 +48,56 @@ type EventStream struct {
 	muted     bool // the lines being read are those of such a bookmark, or may be
 }
 
-// OpenEventStream opens a stream of server-sent events at an endpoint. It returns the same
-// errors as tryNode, and the header of the answer if there is one.
-func (c *Client) OpenEventStream(ctx context.Context, endpoint *url.URL, k Call) (*EventStream, http.Header, error) {
-	f := &EventStream{client: c, Endpoint: endpoint, monitor: c.monitors[endpoint]}
+// OpenEventStream opens a stream of server-sent events. It returns the same errors as try, and the
+// header of the answer if there is one.
+func (n *Node) OpenEventStream(ctx context.Context, k Call) (*EventStream, http.Header, error) {
+	f := &EventStream{node: n, check: n.doubtAfter(slowAfter)}
 	f.ctx, f.cancel = context.WithCancelCause(ctx)
-	f.alarm = time.AfterFunc(c.RequestTimeout, func() { f.cancel(errSilent) })
-	f.check = time.AfterFunc(SlowAfter, func() { c.CheckIfQuiet(endpoint, SlowAfter) })
-	leave := c.openAt(endpoint, &openRequest{cancel: f.cancel, needsLeader: true})
-	unmonitor := c.MonitorForFailover(endpoint)
+	f.alarm = time.AfterFunc(n.client.RequestTimeout, func() { f.cancel(errSilent) })
+	leave, unmonitor := n.supervise(&openRequest{cancel: f.cancel, needsLeader: true}), n.MonitorForFailover()
 	f.release = func() { leave(); unmonitor() }
-	k.accept = wire.TypeEvents
-	req, err := c.newRequest(f.ctx, endpoint, k)
+
+	req, err := n.newRequest(f.ctx, &k)
 	if err != nil {
 		f.Close()
 		return nil, nil, err
 	}
+	req.Header.Set("Accept", wire.TypeEvents)
 	req.Header.Set(wire.HeaderKeepalive, cmp.Or(k.Header.Get(wire.HeaderKeepalive), "true"))
 	f.bookmarks = req.Header.Get(wire.HeaderKeepalive) == wire.KeepaliveBookmarks
+
 	sent := time.Now()
+	header, err := f.open(req)
+	if ctx.Err() == nil { // else the user has ended it
+		n.client.Meter.AddTry(time.Since(sent), IsFailure(err))
+		n.NoteOutcome(sent, header, err)
+	}
+	if err != nil {
+		f.Close()
+	}
+	return f, header, err
+}
+
+// open sends the request, and prepares to read events from the answer.
+func (f *EventStream) open(req *http.Request) (http.Header, error) {
+	c := f.node.client
 	res, err := c.waiting.Do(req)
 	if err != nil {
-		err = f.causeOf(c.withoutURL(err))
-		c.noteOpened(ctx, endpoint, sent, nil, err)
-		f.Close()
-		return nil, nil, err
+		return nil, f.causeOf(explainDial(err))
 	}
-	f.body = res.Body
-	f.heard = func() { c.heardFrom(endpoint) }
-	f.reader = transfer.Reader{From: res.Body, OnProgress: func(data []byte) { f.noteProgress(c, data) }}
-	if err = f.acceptAnswer(c, res); err == nil && c.isOutdated(endpoint, res.Header) {
+	f.body, f.reader = res.Body, transfer.Reader{From: res.Body, OnProgress: f.noteProgress}
+	f.events = sse.NewReader(f, int(c.MaxAnswer))
+	f.events.OnLine = f.noteLine
+
+	switch media, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")); {
+	case res.StatusCode/100 != 2:
+		err = f.node.readProblem(res, c.MaxAnswer, f.causeOf)
+	case media != wire.TypeEvents:
+		err = foreignAnswer(f.node.Host, errOtherAnswer)
+	case f.node.isOutdated(res.Header):
 		err = errStaleView
 	}
-	c.noteOpened(ctx, endpoint, sent, res.Header, err)
-	if err != nil {
-		f.Close()
-	}
-	return f, res.Header, err
-}
-
-// noteOpened notes whether a stream could be opened, unless the user has ended it.
-func (c *Client) noteOpened(ctx context.Context, endpoint *url.URL, sent time.Time, header http.Header, err error) {
-	if ctx.Err() == nil {
-		c.Meter.AddTry(time.Since(sent), IsFailure(err))
-		c.NoteOutcome(endpoint, sent, header, err)
-	}
-}
-
-// acceptAnswer prepares to read events from an answer, or returns the error that the answer
-// contains.
-func (f *EventStream) acceptAnswer(c *Client, res *http.Response) error {
-	limit := c.MaxAnswer
-	if res.StatusCode/100 != 2 {
-		r := Reply{Header: res.Header}
-		var err error
-		if r.Body, err = io.ReadAll(io.LimitReader(res.Body, limit)); err != nil {
-			return f.causeOf(err)
-		}
-		return c.problemOf(f.Endpoint, res.StatusCode, r)
-	}
-	if media, _, _ := mime.ParseMediaType(res.Header.Get("Content-Type")); media != wire.TypeEvents {
-		return f.causeOf(fmt.Errorf("the response does not come from a rollcall node: %w", errOtherAnswer))
-	}
-	f.events = sse.NewReader(f, int(limit))
-	f.events.OnLine = f.noteLine
-	return nil
+	return res.Header, err
 }
 
 // noteLine restarts the timers after every line except a keepalive. The first keepalive
@@ -130,16 +111,16 @@ func (f *EventStream) noteLine(line []byte) {
 			f.muted = false
 		}
 		if !f.muted {
-			f.heard()
+			f.node.touch(&f.node.lastHeard)
 		}
 	case f.watchdog == nil:
-		f.watchdog = newStreamWatchdog(f.monitor, f.cancel)
+		f.watchdog = &streamWatchdog{node: f.node, cancel: f.cancel, release: f.node.monitor()}
 	}
 }
 
 // noteProgress reports data that ends in the middle of a line. One line of a snapshot may take minutes,
 // and the node's other responses wait behind it.
-func (f *EventStream) noteProgress(c *Client, data []byte) {
+func (f *EventStream) noteProgress(data []byte) {
 	if f.lineBegan.IsZero() || bytes.IndexByte(data, '\n') >= 0 {
 		f.lineBegan = time.Now()
 	}
@@ -148,7 +129,7 @@ func (f *EventStream) noteProgress(c *Client, data []byte) {
 		return
 	}
 
-	c.noteArriving(f.Endpoint, f.lineBegan)
+	f.node.noteArriving(f.lineBegan)
 }
 
 // Read reads from the connection. Any bytes count as activity, because one event may take long
@@ -160,14 +141,14 @@ func (f *EventStream) Read(p []byte) (int, error) {
 	}
 	n, err := f.reader.Read(p)
 	if n > 0 {
-		f.monitor.noteActivity()
+		f.node.touch(&f.node.lastActive)
 	}
 	return n, err
 }
 
 // startTimers starts the time in which the node has to send something.
 func (f *EventStream) startTimers() {
-	f.alarm.Reset(MaxSilence)
+	f.alarm.Reset(maxSilence)
 	f.check.Reset(lateBookmark)
 }
 
@@ -188,7 +169,7 @@ func (f *EventStream) NextEvent() (sse.Event, error) {
 	case errors.Is(err, io.EOF):
 		err = errStreamEnded
 	case errors.Is(err, sse.ErrTooLarge):
-		err = f.client.Errors.TooLarge
+		err = ErrTooLarge
 	}
 	if err != nil {
 		return sse.Event{}, f.causeOf(err)
@@ -206,7 +187,7 @@ func (f *EventStream) causeOf(err error) error {
 	default:
 		return cause
 	}
-	return f.client.Errors.NoAnswer(f.Endpoint.Host, err)
+	return noAnswer(f.node.Host, err)
 }
 
 // Close ends the stream and its connection.
@@ -222,11 +203,54 @@ func (f *EventStream) Close() {
 	}
 }
 
-// withoutURL removes the URL from an error of http.Client, because the caller names the
-// endpoint.
-func (c *Client) withoutURL(err error) error {
-	if wrapped, ok := errors.AsType[*url.Error](err); ok {
-		return c.Errors.Explain(wrapped.Err)
+// streamWatchdog ends a stream whose keepalives have stopped although its endpoint responds on
+// other connections. That happens when a node freezes behind a load balancer, or when a
+// firewall drops one connection.
+type streamWatchdog struct {
+	node    *Node
+	cancel  context.CancelCauseFunc
+	release func() // ends the monitoring of the node
+
+	mu      sync.Mutex // guards the fields below
+	timer   *time.Timer
+	since   time.Time // when the current read began; zero between reads
+	suspect bool      // the endpoint has responded since the keepalive was due
+}
+
+// watchdogAfter is how long a read may block before the watchdog looks at it.
+const watchdogAfter = 2 * wire.KeepaliveEvery
+
+// arm is called before each read from the stream, and disarm after it.
+func (d *streamWatchdog) arm() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.since, d.suspect = time.Now(), false
+	if d.timer == nil {
+		d.timer = time.AfterFunc(watchdogAfter, d.inspect)
+	} else {
+		d.timer.Reset(watchdogAfter)
 	}
-	return err
+}
+
+func (d *streamWatchdog) disarm() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.since = time.Time{}
+	d.timer.Stop()
+}
+
+// inspect gives a suspect stream one more interval, because the connections over an
+// interrupted line do not all recover at the same moment.
+func (d *streamWatchdog) inspect() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	switch blocked := time.Since(d.since); {
+	case d.since.IsZero() || blocked < watchdogAfter: // the timer fired just as a read returned
+	case d.suspect:
+		d.cancel(errSilent)
+	default:
+		silent, _ := d.node.silence()
+		d.suspect = blocked-silent > wire.KeepaliveEvery
+		d.timer.Reset(max(wire.KeepaliveEvery, 2*d.node.client.Meter.P95()))
+	}
 }

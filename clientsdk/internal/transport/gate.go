@@ -14,30 +14,27 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// priority orders the requests that wait at a gate. The lowest value goes first.
-type priority int
+// Priority orders the requests that wait at a gate. The lowest value goes first.
+type Priority int
 
+// The priorities.
 const (
-	forRenewal priority = iota
-	forBackgroundRenewal
-	forRelease
-	forRead // needs no disk, so it does not wait behind writes
-	forCall
+	ForRenewal Priority = iota + 1
+	ForBackground
+	ForRelease
+	ForRead // needs no disk, so it does not wait behind writes
+	ForCall
 	priorities
 )
 
-func (k *Call) priority() priority {
+func (k *Call) priority() Priority {
 	switch {
-	case k.Background > 0 || k.Path == wire.PathHeartbeats: // so a single renewal never waits behind a batch
-		return forBackgroundRenewal
-	case k.Op == wire.OpHeartbeat:
-		return forRenewal
-	case k.Op == wire.OpLeave || k.AfterClose:
-		return forRelease
-	case k.Method == http.MethodGet || k.Path == wire.PathLookup:
-		return forRead
+	case k.Background > 0:
+		return ForBackground
+	case k.Priority == 0 && k.Method == http.MethodGet:
+		return ForRead
 	}
-	return forCall
+	return cmp.Or(k.Priority, ForCall)
 }
 
 // A TLS handshake costs as much as a dozen requests, so a burst that opened a connection for each
@@ -98,14 +95,14 @@ type lane struct {
 // newGate returns a gate for a load of at most size, whose lanes begin with that window.
 func newGate(size, window int) *gate {
 	g := new(gate)
-	for p, reserve := range [priorities]int{forBackgroundRenewal: size / 16, forRelease: size / 16, forRead: (size + 6) / 8, forCall: (size + 6) / 8} {
+	for p, reserve := range [priorities]int{ForBackground: size / 16, ForRelease: size / 16, ForRead: (size + 6) / 8, ForCall: (size + 6) / 8} {
 		g.lanes[p] = lane{gate: g, ceiling: size - reserve, widest: size - reserve, first: window, window: window}
 	}
 
-	reads := &g.lanes[forRead] // a flood of them leaves a quarter to the writes
+	reads := &g.lanes[ForRead] // a flood of them leaves a quarter to the writes
 	reads.widest -= reads.widest / 4
 
-	background := &g.lanes[forBackgroundRenewal] // they hang on purpose, and have a limit of their own
+	background := &g.lanes[ForBackground] // they hang on purpose, and have a limit of their own
 	background.first, background.window = size, size
 	return g
 }
@@ -113,8 +110,8 @@ func newGate(size, window int) *gate {
 // laneOf returns the lane of a call. In a small gate reads share that of the writes, because the one
 // request that each lane may always send would take the last connection from the renewals.
 func (g *gate) laneOf(k *Call) *lane {
-	if k.priority() == forRead && g.lanes[forCall].ceiling < FirstWindow {
-		return &g.lanes[forCall]
+	if k.priority() == ForRead && g.lanes[ForCall].ceiling < FirstWindow {
+		return &g.lanes[ForCall]
 	}
 	return &g.lanes[k.priority()]
 }
@@ -165,12 +162,12 @@ type slot struct {
 
 // admit waits until a call may be sent to the endpoint, and lowers its limit by the time for which
 // the node has been silent meanwhile. Unless it fails, the caller must release the slot.
-func (c *Client) admit(ctx context.Context, g *gate, host string, k *Call, weight int) (slot, error) {
+func (n *Node) admit(ctx context.Context, g *gate, k *Call, weight int) (slot, error) {
 	if g == nil {
 		return slot{}, nil
 	}
 
-	byContext := k.UseBy.IsZero() && k.priority() >= forRead
+	byContext := k.UseBy.IsZero() && k.priority() >= ForRead
 	if byContext {
 		k.UseBy, _ = ctx.Deadline()
 	}
@@ -181,13 +178,13 @@ func (c *Client) admit(ctx context.Context, g *gate, host string, k *Call, weigh
 		return slot{l, weight, time.Now()}, nil
 	}
 
-	left, err := p.await(ctx, c.limitOf(*k))
+	left, err := p.await(ctx, n.client.limitOf(*k))
 	if !p.withdraw() {
 		err = errWithdrawn
 	} else if p.skipped.Load() {
 		err = ErrBacklog
 	}
-	if k.Limit = left; err == nil && k.Remake != nil && time.Since(p.since) > SlowAfter {
+	if k.Limit = left; err == nil && k.Remake != nil && time.Since(p.since) > slowAfter {
 		k.Body, err = k.Remake()
 	}
 
@@ -200,7 +197,7 @@ func (c *Client) admit(ctx context.Context, g *gate, host string, k *Call, weigh
 		err = context.Cause(ctx)
 	}
 	if err == errNoSlot || errors.Is(err, errNodeSilent) {
-		err = c.Errors.NoAnswer(host, notSentError{err})
+		err = noAnswer(n.Host, notSentError{err})
 	}
 	return slot{}, err
 }
@@ -241,7 +238,7 @@ func (l *lane) enter(k *Call, weight int) (*Place, *list.Element) {
 	l.gate.mu.Lock()
 	defer l.gate.mu.Unlock()
 
-	if l.window > l.first && time.Since(l.lastBusy) > IdleTimeout { // the spare connections are closed
+	if l.window > l.first && time.Since(l.lastBusy) > idleTimeout { // the spare connections are closed
 		l.window, l.lastBusy, l.fastest = max(l.first, 2*l.load), time.Now(), 0
 	}
 	if l.queue.Len() == 0 && l.take(weight) {
@@ -250,7 +247,7 @@ func (l *lane) enter(k *Call, weight int) (*Place, *list.Element) {
 
 	p := cmp.Or(k.place, new(Place))
 	p.since, p.useBy, p.weight, p.admitted = time.Now(), k.UseBy, weight, make(chan struct{})
-	if k.priority() == forRenewal {
+	if k.priority() == ForRenewal {
 		p.deadline = p.since.Add(cmp.Or(k.Patience, wire.DefaultTTL))
 	}
 	p.waitsIn.Store(l)

@@ -23,7 +23,7 @@ func burst(t *testing.T, c *Client, n int) (wait func()) {
 	return calls.Wait
 }
 
-func gateOf(c *Client) *gate { return c.gates[c.nodes.urls[0]] }
+func gateOf(c *Client) *gate { return c.nodes[0].gate }
 
 func TestHandshakesThatHangOpenNoFurtherConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -51,7 +51,7 @@ func TestTheWindowGrowsSlowlyAtABusyNode(t *testing.T) {
 		})
 
 		burst(t, c, 320)()
-		if window := gateOf(c).lanes[forCall].window; window > 40 {
+		if window := gateOf(c).lanes[ForCall].window; window > 40 {
 			t.Errorf("the window grew to %d", window)
 		}
 	})
@@ -62,8 +62,8 @@ func TestCallsThatTimeOutLeaveTheGateEmpty(t *testing.T) {
 		c := newTestClient(t, 1, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 
 		burst(t, c, 1000)()
-		if g := gateOf(c); g.load != 0 || g.lanes[forCall].queue.Len() != 0 {
-			t.Errorf("the gate keeps a load of %d, and %d queued calls", g.load, g.lanes[forCall].queue.Len())
+		if g := gateOf(c); g.load != 0 || g.lanes[ForCall].queue.Len() != 0 {
+			t.Errorf("the gate keeps a load of %d, and %d queued calls", g.load, g.lanes[ForCall].queue.Len())
 		}
 	})
 }
@@ -72,7 +72,7 @@ func TestASkippedCallCountsAsNotSentWhenItsNodeFallsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestClient(t, 1, nil)
 		g := newGate(2, 1) // one slot for calls
-		ahead, err := c.admit(t.Context(), g, "n1", &Call{}, 1)
+		ahead, err := c.nodes[0].admit(t.Context(), g, &Call{}, 1)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -84,8 +84,8 @@ func TestASkippedCallCountsAsNotSentWhenItsNodeFallsSilent(t *testing.T) {
 		time.AfterFunc(950*time.Millisecond, func() { fallSilent(errNodeSilent) })
 
 		k := Call{place: new(Place)}
-		_, err = c.admit(supervised, g, "n1", &k, 1)
-		if !k.place.skipped.Load() || !errors.As(err, new(noAnswerError)) || !errors.As(err, new(notSentError)) || !errors.Is(err, errNodeSilent) {
+		_, err = c.nodes[0].admit(supervised, g, &k, 1)
+		if !k.place.skipped.Load() || !isSilence(err) || !errors.As(err, new(notSentError)) || !errors.Is(err, errNodeSilent) {
 			t.Errorf("skipped: %t; error: %#v", k.place.skipped.Load(), err)
 		}
 	})

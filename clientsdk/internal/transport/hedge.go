@@ -1,7 +1,6 @@
 package transport
 
 import (
-	"net/url"
 	"sync"
 	"time"
 )
@@ -27,7 +26,7 @@ type hedge struct {
 // limitPatience calls pass and then k.slow when the endpoint has not answered within
 // k.patience, or as soon as its node is found to hang. The caller calls stop when the call
 // has ended.
-func (c *Client) limitPatience(k *Call, endpoint *url.URL, pass func()) (stop func()) {
+func (n *Node) limitPatience(k *Call, pass func()) (stop func()) {
 	if k.Patience <= 0 {
 		return func() {}
 	}
@@ -35,17 +34,17 @@ func (c *Client) limitPatience(k *Call, endpoint *url.URL, pass func()) (stop fu
 	slow := k.slow
 	h := &hedge{place: k.place, patience: k.Patience, began: time.Now(), giveUp: func() {
 		pass()
-		slow(endpoint.Host)
+		slow(n.Host)
 	}}
-	if k.priority() <= forBackgroundRenewal {
-		h.maxBacklog = k.Patience // a lease cannot wait for a node that serves, but too slowly
+	if k.priority() <= ForBackground {
+		h.maxBacklog = k.Patience // a renewal cannot wait for a node that serves, but too slowly
 	}
 
 	h.mu.Lock()
 	h.due, h.timer = h.began.Add(h.patience), time.AfterFunc(h.patience, h.fire)
 	h.mu.Unlock()
 
-	leave := c.openAt(endpoint, &openRequest{cancel: h.hurry})
+	leave := n.supervise(&openRequest{cancel: h.hurry})
 	return func() {
 		leave()
 		h.stop()

@@ -17,9 +17,9 @@ const (
 	// interval between probes. After four probes without an answer the connection is
 	// closed.
 	keepAlive = 15 * time.Second
-	// IdleTimeout is shorter than that of common servers. So a request seldom uses a
+	// idleTimeout is shorter than that of common servers. So a request seldom uses a
 	// connection that the server is closing at that moment.
-	IdleTimeout   = 30 * time.Second
+	idleTimeout   = 30 * time.Second
 	MaxHeaderSize = 64 << 10
 )
 
@@ -33,7 +33,7 @@ func (c *Client) newHTTP(most int) *http.Client {
 	}
 	if transport == nil {
 		own := hostTransports{}
-		for _, endpoint := range c.nodes.urls {
+		for _, endpoint := range c.nodes {
 			if host := endpoint.Hostname(); own[host] == nil {
 				own[host] = c.newTransport(host, most)
 				c.owned = append(c.owned, own[host])
@@ -115,7 +115,7 @@ func (c *Client) newTransport(host string, most int) *http.Transport {
 		ExpectContinueTimeout:  time.Second,
 		MaxConnsPerHost:        most,
 		MaxIdleConnsPerHost:    c.MaxConns,
-		IdleConnTimeout:        IdleTimeout,
+		IdleConnTimeout:        idleTimeout,
 		MaxResponseHeaderBytes: MaxHeaderSize,
 	}
 }
@@ -130,10 +130,10 @@ func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn
 	defer cancel()
 
 	host, port, _ := net.SplitHostPort(address)
-	for endpoint, g := range c.gates {
-		if endpoint.Hostname() == host && cmp.Or(endpoint.Port(), "443") == port {
-			g.handshakes.Add(1)
-			defer g.handshakes.Add(-1) //nolint:gocritic // until the handshake has ended
+	for _, n := range c.nodes {
+		if n.Hostname() == host && cmp.Or(n.Port(), "443") == port {
+			n.gate.handshakes.Add(1)
+			defer n.gate.handshakes.Add(-1) //nolint:gocritic // until the handshake has ended
 		}
 	}
 

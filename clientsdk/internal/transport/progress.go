@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"runtime"
 	"strconv"
 	"time"
@@ -19,20 +18,19 @@ var errStalled = fmt.Errorf("%w", context.DeadlineExceeded)
 
 // progress follows the response to one try. A nil progress follows nothing.
 type progress struct {
-	client   *Client
-	endpoint *url.URL
-	bulk     *transfer.Request // nil for an ordinary call
-	silence  time.Duration
-	alarm    *time.Timer // cancels the try after silence; nil if the try has a deadline
+	node    *Node
+	bulk    *transfer.Request // nil for an ordinary call
+	silence time.Duration
+	alarm   *time.Timer // cancels the try after silence; nil if the try has a deadline
 }
 
 // limitTry returns the context of one try. It ends after the call's limit, which for a bulk read
 // starts over whenever bytes arrive.
-func (c *Client) limitTry(ctx context.Context, endpoint *url.URL, k *Call) (context.Context, *progress, context.CancelFunc) {
+func (n *Node) limitTry(ctx context.Context, k *Call) (context.Context, *progress, context.CancelFunc) {
 	var p *progress
-	limit := c.limitOf(*k)
+	limit := n.client.limitOf(*k)
 	if k.Method == http.MethodGet {
-		p = &progress{client: c, endpoint: endpoint, bulk: transfer.From(ctx), silence: limit}
+		p = &progress{node: n, bulk: transfer.From(ctx), silence: limit}
 	}
 	if p == nil || p.bulk == nil || p.bulk.Deadline {
 		ctx, cancel := context.WithTimeout(ctx, limit)
@@ -61,7 +59,7 @@ func (p *progress) readAll(body io.Reader) ([]byte, error) {
 	p.restartAlarm()
 	data, err := io.ReadAll(&transfer.Reader{From: body, OnProgress: func([]byte) {
 		p.restartAlarm()
-		p.client.noteArriving(p.endpoint, responded)
+		p.node.noteArriving(responded)
 	}})
 
 	if p.bulk != nil {
@@ -74,32 +72,4 @@ func (p *progress) restartAlarm() {
 	if p.alarm != nil {
 		p.alarm.Reset(p.silence)
 	}
-}
-
-// noteArriving notes that a node has sent a piece of a page, an event or a push whose first bytes
-// came at the time began. The node's other responses may wait behind the rest, so their delay is no
-// reason to check or leave it.
-func (c *Client) noteArriving(endpoint *url.URL, began time.Time) {
-	e, now := c.nodes, time.Now()
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.healthOf(endpoint).lastArriving = now
-	if now.Sub(began) >= SlowAfter {
-		e.lastCongested = now
-	}
-}
-
-// isCongested reports whether something is taking long to arrive. The response to a check of any node
-// would wait behind it, and only add to the queue.
-func (e *nodeList) isCongested() bool {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return time.Since(e.lastCongested) < CheckLimit
-}
-
-// lastArriving returns the time of the last call of noteArriving for a node.
-func (e *nodeList) lastArriving(endpoint *url.URL) time.Time {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	return e.healthOf(endpoint).lastArriving
 }

@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"io"
 	"mime"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
@@ -18,13 +18,15 @@ const (
 	frameRetryAfter = time.Second // stands in for Retry-After on a session, which has no headers
 	reportEvery     = time.Minute // how often refusals of one kind are logged
 
-	// MaxDenials is how often in a row a running watch or inbox is denied before it ends. In a
+	// maxDenials is how often in a row a running watch or inbox is denied before it ends. In a
 	// cluster of three nodes, each was asked once by then.
-	MaxDenials = 3
+	maxDenials = 3
 )
 
 // problemOf returns the error that an answer with an error status contains.
-func (c *Client) problemOf(endpoint *url.URL, status int, r Reply) error {
+func (n *Node) problemOf(r Reply) error {
+	c, status := n.client, r.status
+
 	// Some proxies quote the request. A very short token would match ordinary words.
 	if token := c.Credentials.token.Load().Text; len(token) >= 16 {
 		r.Body = bytes.ReplaceAll(r.Body, []byte(token), []byte(HiddenToken))
@@ -42,7 +44,16 @@ func (c *Client) problemOf(endpoint *url.URL, status int, r Reply) error {
 		p.Status = status
 		return WithRetryAfter(&p, Retry{Max: maxRetryAfter}.retryAfter(r.Header))
 	}
-	return c.Errors.Status(endpoint.Host, status, strings.Clone(body[:min(len(body), 200)]))
+	return &StatusError{n.Host, status, strings.Clone(body[:min(len(body), 200)])}
+}
+
+// readProblem is problemOf for a body of which it reads up to limit bytes. explain gets the error of that read.
+func (n *Node) readProblem(res *http.Response, limit int64, explain func(error) error) error {
+	body, err := io.ReadAll(io.LimitReader(res.Body, limit))
+	if err != nil {
+		return explain(err)
+	}
+	return n.problemOf(Reply{status: res.StatusCode, Header: res.Header, Body: body})
 }
 
 // WithRetryAfter returns the error for a problem of a node that asked for this pause.
@@ -89,7 +100,7 @@ func (c *Client) AwaitsToken(err error) bool {
 	return (c.Credentials.file != "" || c.tickets != nil) && CodeOf(err) == wire.CodeUnauthenticated
 }
 
-// TokenDenial is a node's refusal of a token. The zero value stands for none.
+// TokenDenial is a node's refusal of a token. nil stands for none.
 type TokenDenial struct {
 	Token *BearerToken
 	Err   error
@@ -97,8 +108,8 @@ type TokenDenial struct {
 
 // Explain returns the denial in place of a later failure of a node, unless the token has changed since.
 // The request would have been denied even if that node had worked.
-func (d TokenDenial) Explain(c *Client, failure error) error {
-	if d.Err == nil || c.Credentials.WasReplaced(d.Token, d.Err) || !c.Errors.IsRetryable(failure) && !errors.Is(failure, c.Errors.Closed) {
+func (d *TokenDenial) Explain(c *Client, failure error) error {
+	if d == nil || c.Credentials.WasReplaced(d.Token, d.Err) || !IsRetryable(failure) && !errors.Is(failure, ErrClosed) {
 		return failure
 	}
 	return d.Err
@@ -113,13 +124,18 @@ func IsTokenVoid(err error) bool {
 // Denials counts how often a watch or an inbox was locked out since its last success.
 type Denials int
 
-// Tolerate counts err, and reports whether it is a denial after which the reader goes on.
-func (d *Denials) Tolerate(err error) bool {
-	if !IsLockedOut(err) {
+// IsFinal counts err, and reports whether the reader ends because of it. One that a node has admitted
+// before waits for a new token, and asks other nodes. One that has begun also outlasts the errors of a proxy.
+func (d *Denials) IsFinal(c *Client, err error, admitted, begun bool) bool {
+	if admitted && c.AwaitsToken(err) {
 		return false
 	}
-	*d++
-	return *d < MaxDenials
+	if admitted && IsLockedOut(err) {
+		if *d++; *d < maxDenials {
+			return false
+		}
+	}
+	return IsDefinite(err) && (!begun || CodeOf(err) != "")
 }
 
 // maxReportSubjects exceeds the number of different messages of WarnRarely, so that
@@ -137,7 +153,7 @@ func (c *Client) ReportRefusal(work string, err error) {
 		message = "the cluster refuses the client; retrying"
 	case errors.As(err, new(*limitError)):
 		message = "the client has reached a limit of the cluster; retrying"
-	case IsUntrusted(err) || errors.Is(err, c.Errors.NotHTTPS):
+	case IsUntrusted(err) || errors.Is(err, ErrNotHTTPS):
 		message = "the client cannot verify a node; retrying"
 	default:
 		return

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"runtime"
 	"strconv"
 	"strings"
 	"time"
@@ -41,38 +42,38 @@ func (c *Client) Send(ctx context.Context, k Call, out any) (Reply, error) {
 	var failed FailedTries
 	for n := range c.Retry.Tries {
 		if err := backoff.Wait(ctx, max(c.Retry.PauseBefore(n), failed.Wait)); err != nil {
-			return failed.result(c, k, out, err)
+			return failed.result(k, out, err)
 		}
 		if n > 0 && k.Remake != nil {
 			var err error
 			if k.Body, err = k.Remake(); err != nil {
-				return failed.result(c, k, out, err)
+				return failed.result(k, out, err)
 			}
 		}
 		k.Direct = n > 0 || k.Once
 		if failed.stale != nil && !k.Query.Has(ParamWait) {
-			k.Limit = min(c.limitOf(k), CheckLimit) // there is an answer already, if an old one
+			k.Limit = min(c.limitOf(k), checkLimit) // there is an answer already, if an old one
 		}
 		token := c.Credentials.token.Load()
 		r, err := c.tryNextNode(ctx, cmp.Or(k.Endpoints, c.Endpoints), k, out)
 		if err == nil {
 			return r, nil
 		}
-		if k.Unsure != nil && !c.Errors.wasRefused(err) {
+		if k.Unsure != nil && !wasRefused(err) {
 			*k.Unsure = true
 		}
 		if ctx.Err() != nil && CodeOf(err) == "" {
-			return failed.result(c, k, out, context.Cause(ctx))
+			return failed.result(k, out, context.Cause(ctx))
 		}
 		failed.Note(r, err, c.Retry)
 		if c.Credentials.WasReplaced(token, err) {
 			continue
 		}
-		if k.Once || !c.Errors.IsRetryable(err) || !k.Repeat && !c.Errors.HadNoEffect(err) || k.QuotaIsFinal && CodeOf(err) == wire.CodeQuotaExceeded {
+		if k.Once || !IsRetryable(err) || !k.Repeat && !hadNoEffect(err) || k.QuotaIsFinal && CodeOf(err) == wire.CodeQuotaExceeded {
 			break
 		}
 	}
-	return failed.result(c, k, out, nil)
+	return failed.result(k, out, nil)
 }
 
 var errOtherAnswer = errors.New("the response does not belong to the request")
@@ -81,36 +82,30 @@ var errOtherAnswer = errors.New("the response does not belong to the request")
 // rotation, and decodes the answer. If the endpoint gave none, the next call goes to another
 // one.
 func (c *Client) tryNextNode(ctx context.Context, endpoints *Rotation, k Call, out any) (Reply, error) {
-	if r, asked, err := c.askSession(ctx, endpoints, k, out); asked {
-		return r, err
+	if l := c.linkFor(ctx, &k); l != nil {
+		return l.ask(ctx, endpoints, k, out)
 	}
-	if k.Background > 0 && c.delayed.tryAcquire() {
-		defer c.delayed.Release()
-	} else {
-		k.Background = 0
-	}
-	endpoint, position := endpoints.Current()
+	defer k.takeBackground(c.delayed)()
+
+	n, position := endpoints.Current()
 	patience := k.Patience // a closure that used k would move it to the heap
-	defer c.limitPatience(&k, endpoint, func() { c.avoidSlowNode(endpoint, endpoints, position, patience) })()
-	r, err := c.tryNode(ctx, endpoint, k)
-	if err == nil && k.needsFreshData() && c.isOutdated(endpoint, r.Header) {
+	defer n.limitPatience(&k, func() {
+		endpoints.Skip(position)
+		n.NoteOutcome(time.Now().Add(-patience), nil, noAnswer(n.Host, context.DeadlineExceeded))
+	})()
+
+	r, err := n.try(ctx, k)
+	if err == nil && k.needsFreshData() && n.isOutdated(r.Header) {
 		err = errStaleView
 	}
 	if err == nil {
-		err = k.decodeAnswer(c, endpoint, r.Body, out)
+		err = k.decodeAnswer(r, out)
 	}
-	tried := r.from != nil || c.Errors.isSilence(err) // else the caller gave up while the call was queued
-	if IsFailure(err) && tried && !errors.Is(err, c.Errors.Left) {
+	tried := r.from != nil || isSilence(err) // else the caller gave up while the call was queued
+	if IsFailure(err) && tried && !errors.Is(err, c.KeepNode) {
 		endpoints.Skip(position)
 	}
 	return r, err
-}
-
-// avoidSlowNode makes the next request go to another endpoint, because this one has not answered
-// a request that was sent the time ago before now.
-func (c *Client) avoidSlowNode(endpoint *url.URL, endpoints *Rotation, position uint64, ago time.Duration) {
-	endpoints.Skip(position)
-	c.NoteOutcome(endpoint, time.Now().Add(-ago), nil, c.Errors.NoAnswer(endpoint.Host, context.DeadlineExceeded))
 }
 
 // needsFreshData reports whether the call reads current data and sets no limit for their age.
@@ -121,22 +116,18 @@ func (k *Call) needsFreshData() bool {
 			return false
 		}
 	}
-	return k.Method == http.MethodGet && apipath.IsNamespaced(k.Path) || k.Path == wire.PathLookup
-}
-
-// isOutdated reports whether an answer comes from data that are so old that another node
-// should be asked.
-func (c *Client) isOutdated(endpoint *url.URL, header http.Header) bool {
-	return isBlank(header) || isStale(header) && c.nodes.otherWorks(endpoint)
+	return k.priority() == ForRead && apipath.IsNamespaced(k.Path)
 }
 
 // decodeAnswer decodes the answer to a call, and checks that it belongs to the call.
-func (k *Call) decodeAnswer(c *Client, endpoint *url.URL, body []byte, out any) error {
-	if err := c.decodeJSON(endpoint.Host, body, out); err != nil {
-		return err
+func (k *Call) decodeAnswer(r Reply, out any) error {
+	if out != nil {
+		if err := json.Unmarshal(r.Body, out); err != nil {
+			return foreignAnswer(r.from.Host, err)
+		}
 	}
 	if k.Check != nil && !k.Check() {
-		return c.Errors.NoAnswer(endpoint.Host, errOtherAnswer)
+		return noAnswer(r.from.Host, errOtherAnswer)
 	}
 	return nil
 }
@@ -158,25 +149,28 @@ type Call struct {
 	Header http.Header
 	Body   []byte
 	Media  string        // media type of the body; "" means JSON
-	accept string        // media type of the answer; "" means JSON
 	Limit  time.Duration // how long one try may take; 0 means Config.RequestTimeout
 	Repeat bool          // repeating the request has the same effect as sending it once
 	Op     string        // the op on a session; "" if the call cannot be sent there
-	About  string        // id of the lease or mailbox that op applies to
+	About  string        // the id that Op applies to
 	To     Recipient     // of the op send, which has no about
 	Fields []byte        // fields of the frame, as a JSON object; nil means those of body
 	Direct bool          // do not use the session
 	Check  func() bool   // reports whether the decoded answer belongs to the request; nil means that it does
 
 	Endpoints  *Rotation // where send sends it; nil means Client.endpoints
-	AfterClose bool      // the request is a release, which may be sent after the SDK client was closed
+	AfterClose bool      // the request may be sent after the SDK client was closed
+	Priority   Priority  // 0 means ForRead for a GET, else ForCall
 	Once       bool      // make one try, over HTTP, because the caller paces the retries
 
 	QuotaIsFinal bool // the call is not repeated after CodeQuotaExceeded
 
-	// Background is the longest time for which the node may delay this heartbeat; limit and patience
+	// Background is the longest time for which the node may delay this call; Limit and Patience
 	// include it. 0 means that the node must not delay it.
 	Background time.Duration
+
+	// RTTMS is the round trip of the previous call, for wire.HeaderRTT; 0 reports none.
+	RTTMS float64
 
 	// Remake makes the body for a further try, or returns why there must be none. nil means
 	// that the body stays the same.
@@ -201,62 +195,60 @@ type Call struct {
 
 // Reply is an answer. Parts of it can be set even if there was an error.
 type Reply struct {
-	from   *url.URL // the endpoint
-	Link   *Link    // nil if the answer came over HTTP
+	from   *Node
+	status int   // 0 on a session
+	Link   *Link // nil if the answer came over HTTP
 	Header http.Header
 	Body   []byte
 	Sent   bootclock.Instant // just before the request was sent
-	rtt    time.Duration     // without the wait of a background heartbeat
+	RTT    time.Duration     // without the wait of a background call
 }
 
-// tryNode sends a call to one endpoint, once. The error is a *wire.Problem, a *StatusError,
+// try sends a call to the node, once. The error is a *wire.Problem, a *StatusError,
 // a *NoAnswerError or the cause of ctx's end.
-func (c *Client) tryNode(ctx context.Context, endpoint *url.URL, k Call) (_ Reply, err error) {
-	supervised, release := c.superviseCall(ctx, endpoint, k)
+func (n *Node) try(ctx context.Context, k Call) (r Reply, err error) {
+	supervised, release := n.superviseCall(ctx, &k)
 	defer release()
 
-	over, gate := c.http, c.gates[endpoint]
+	over, gate := n.client.http, n.gate
 	if k.MayWait() {
-		over, gate = c.waiting, nil
+		over, gate = n.client.waiting, nil
 	}
-	slot, err := c.admit(supervised, gate, endpoint.Host, &k, 1)
+	slot, err := n.admit(supervised, gate, &k, 1)
 	if err != nil {
-		return Reply{}, err
+		return r, err
 	}
 	defer func() { slot.release(err) }()
 
-	bounded, progress, cancel := c.limitTry(supervised, endpoint, &k)
+	bounded, progress, cancel := n.limitTry(supervised, &k)
 	defer cancel()
-	req, err := c.newRequest(bounded, endpoint, k)
-	if err != nil {
-		return Reply{}, err
-	}
-	progress.limitPage(req.Header)
-
-	r := Reply{from: endpoint, Sent: c.Clock.Now()}
-	status, err := c.roundTrip(over, req, &r, progress)
-	r.rtt = time.Since(r.Sent.At)
-	r.rtt -= k.waited(r)
-	switch {
+	switch r, err = n.roundTrip(bounded, over, &k, progress); {
+	case r.from == nil: // nothing was sent
+		return r, err
 	case ctx.Err() != nil && err != nil:
 		return r, context.Cause(ctx)
-	case err != nil:
-		err = c.Errors.NoAnswer(endpoint.Host, err)
-	case status/100 != 2:
-		err = c.problemOf(endpoint, status, r)
+	case err == nil && r.status/100 != 2:
+		err = n.problemOf(r)
 	}
-	if err != nil || !k.Query.Has(ParamWait) {
-		c.Meter.AddTry(r.rtt, IsFailure(err)) // the time that a long poll waited is not a round trip
-	}
-	c.NoteOutcome(endpoint, r.Sent.At, r.Header, err)
+	n.record(&k, &r, err)
 	return r, err
+}
+
+// record sets the round trip of a try that has ended, and notes what the try has shown about the node.
+func (n *Node) record(k *Call, r *Reply, err error) {
+	r.RTT = time.Since(r.Sent.At)
+	r.RTT -= k.waited(r)
+	if err != nil || !k.Query.Has(ParamWait) {
+		n.client.Meter.AddTry(r.RTT, IsFailure(err)) // the time that a long poll waited is not a round trip
+	}
+	n.NoteOutcome(r.Sent.At, r.Header, err)
 }
 
 // superviseCall has the client check the node if it leaves a call unanswered. If the node
 // is found not to work while another one does, a call that can be repeated is cancelled, so
 // that it can go to the other node.
-func (c *Client) superviseCall(ctx context.Context, endpoint *url.URL, k Call) (context.Context, func()) {
-	if c.nodes.hasOneNode() {
+func (n *Node) superviseCall(ctx context.Context, k *Call) (context.Context, func()) {
+	if n.client.HasOneNode() {
 		return ctx, func() {}
 	}
 	poll := k.Query.Has(ParamWait)
@@ -264,43 +256,51 @@ func (c *Client) superviseCall(ctx context.Context, endpoint *url.URL, k Call) (
 	if k.Repeat && k.Patience == 0 { // else limitPatience sends it to another node, and a late answer counts
 		var cancel context.CancelCauseFunc
 		ctx, cancel = context.WithCancelCause(ctx)
-		leave := c.openAt(endpoint, &openRequest{cancel: cancel, needsLeader: poll, longPoll: poll})
+		leave := n.supervise(&openRequest{cancel: cancel, needsLeader: poll, longPoll: poll})
 		release = func() { leave(); cancel(nil) }
 	}
 	if k.MayWait() {
-		unmonitor := c.MonitorForFailover(endpoint)
+		unmonitor := n.MonitorForFailover()
 		return ctx, func() { unmonitor(); release() }
 	}
-	doubt := time.AfterFunc(SlowAfter+k.Background, func() { c.CheckIfQuiet(endpoint, SlowAfter) })
+	doubt := n.doubtAfter(slowAfter + k.Background)
 	return ctx, func() { doubt.Stop(); release() }
 }
 
 // MayWait reports whether the call asks the node to wait before it answers.
 func (k *Call) MayWait() bool { return k.Query.Has(ParamWait) || k.Query.Has(ParamMinRevision) }
 
-// roundTrip sends a request and reads the whole answer, so that the connection can be
-// reused.
-func (c *Client) roundTrip(over *http.Client, req *http.Request, r *Reply, p *progress) (int, error) {
+// roundTrip sends a call and reads the whole answer, so that the connection can be reused.
+func (n *Node) roundTrip(ctx context.Context, over *http.Client, k *Call, p *progress) (Reply, error) {
+	req, err := n.newRequest(ctx, k)
+	if err != nil {
+		return Reply{}, err
+	}
+	p.limitPage(req.Header)
+
+	r := Reply{from: n, Sent: n.client.Clock.Now()}
 	res, err := over.Do(req)
 	if err != nil {
-		return 0, failureCause(req.Context(), c.withoutURL(err))
+		return r, n.noAnswer(ctx, explainDial(err))
 	}
 	defer res.Body.Close()
-	r.Header = res.Header
-	r.Body, err = p.readAll(io.LimitReader(res.Body, c.MaxAnswer+1))
-	if err == nil && int64(len(r.Body)) > c.MaxAnswer {
-		err = c.Errors.TooLarge
+
+	r.status, r.Header = res.StatusCode, res.Header
+	if r.Body, err = p.readAll(io.LimitReader(res.Body, n.client.MaxAnswer+1)); err != nil {
+		return r, n.noAnswer(ctx, err)
 	}
-	return res.StatusCode, failureCause(req.Context(), err)
+	if int64(len(r.Body)) > n.client.MaxAnswer {
+		return r, n.noAnswer(ctx, ErrTooLarge)
+	}
+	return r, nil
 }
 
-// failureCause returns why a request failed: the client's reason if the client ended it, else
-// err.
-func failureCause(ctx context.Context, err error) error {
-	if cause := context.Cause(ctx); err != nil && (errors.Is(cause, errNodeSilent) || errors.Is(cause, errNodeStale) || errors.Is(cause, errStalled)) {
-		return cause
+// noAnswer returns why a request failed: the client's reason if the client ended it, else err.
+func (n *Node) noAnswer(ctx context.Context, err error) error {
+	if cause := context.Cause(ctx); errors.Is(cause, errNodeSilent) || errors.Is(cause, errNodeStale) || errors.Is(cause, errStalled) {
+		err = cause
 	}
-	return err
+	return noAnswer(n.Host, err)
 }
 
 // limitOf returns how long one try of a call may take.
@@ -315,8 +315,8 @@ func (c *Client) limitOf(k Call) time.Duration {
 	return c.RequestTimeout + time.Duration(max(wait, 0))*time.Millisecond
 }
 
-func (c *Client) newRequest(ctx context.Context, endpoint *url.URL, k Call) (*http.Request, error) {
-	target := endpoint.String() + k.Path
+func (n *Node) newRequest(ctx context.Context, k *Call) (*http.Request, error) {
+	c, target := n.client, n.String()+k.Path
 	if query := c.WithNamespace(k.Path, k.Query); len(query) > 0 {
 		target += "?" + strings.ReplaceAll(query.Encode(), "+", "%20") // in a name, nodes read + as a plus
 	}
@@ -330,12 +330,15 @@ func (c *Client) newRequest(ctx context.Context, endpoint *url.URL, k Call) (*ht
 	}
 	maps.Copy(req.Header, k.Header)
 	req.Header.Set("User-Agent", userAgent)
-	req.Header.Set("Accept", cmp.Or(k.accept, wire.TypeJSON))
+	req.Header.Set("Accept", wire.TypeJSON)
 	if k.Body != nil {
 		req.Header.Set("Content-Type", cmp.Or(k.Media, wire.TypeJSON))
 	}
 	if k.Background > 0 {
 		req.Header.Set(wire.HeaderBackground, "true")
+	}
+	if k.RTTMS > 0 && runtime.GOOS != "js" { // a node's CORS policy does not allow it
+		req.Header.Set(wire.HeaderRTT, strconv.FormatFloat(k.RTTMS, 'f', -1, 64))
 	}
 	if err := c.tickets.await(ctx); err != nil {
 		return nil, err
@@ -353,18 +356,6 @@ func (c *Client) WithNamespace(path string, query url.Values) url.Values {
 	with := url.Values{"ns": {c.Namespace}}
 	maps.Copy(with, query)
 	return with
-}
-
-// decodeJSON decodes an answer. If it is not the expected JSON, the answer does not come
-// from a rollcall node.
-func (c *Client) decodeJSON(end string, body []byte, out any) error {
-	if out == nil {
-		return nil
-	}
-	if err := json.Unmarshal(body, out); err != nil {
-		return c.Errors.NoAnswer(end, fmt.Errorf("the response does not come from a rollcall node: %w", err))
-	}
-	return nil
 }
 
 const (

@@ -25,6 +25,22 @@ func (r Retry) PauseBefore(n int) time.Duration {
 	return backoff.HalfJitter(backoff.Exponential{First: r.Base, Max: r.Max}.Delay(min(n, 11)))
 }
 
+// Wait waits before try n, and at least for as long as the refusal of the last try has asked.
+func (r Retry) Wait(ctx context.Context, n int, last error) error {
+	return backoff.Wait(ctx, max(r.PauseBefore(n), RetryAfter(last)))
+}
+
+// Await waits for d, or until wake is signalled or closed. It returns false if ctx ends first.
+func Await(ctx context.Context, wake <-chan struct{}, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+	case <-wake:
+	case <-ctx.Done():
+		return false
+	}
+	return true
+}
+
 // retryAfter returns the pause that an answer asks for with Retry-After, at most Max.
 func (r Retry) retryAfter(h http.Header) time.Duration {
 	seconds, err := strconv.Atoi(h.Get("Retry-After"))
@@ -34,29 +50,22 @@ func (r Retry) retryAfter(h http.Header) time.Duration {
 	return min(time.Duration(min(seconds, 3600))*time.Second, r.Max)
 }
 
-// ReconnectPause computes the pauses between connections. Each connection that ends soon
-// makes the next pause longer.
-type ReconnectPause struct {
-	n     int
-	Began time.Time
-	asked time.Duration // the pause that the node has asked for
-}
-
-// Wait waits until the next connection may be opened. It does not wait for the first one.
-func (l *ReconnectPause) Wait(ctx context.Context, retry Retry) error {
-	err := backoff.Wait(ctx, max(retry.PauseBefore(l.n), l.asked))
-	l.Began = time.Now()
-	return err
-}
-
-// RecordEnd notes that a connection has ended. If it lasted longer than the longest pause,
-// the pauses start again from the shortest.
-func (l *ReconnectPause) RecordEnd(h http.Header, err error, retry Retry) {
-	if time.Since(l.Began) > retry.Max {
-		l.n = 0
+// Reconnect calls connect again and again, until that returns a final error or ctx ends. Each connection
+// that ends soon makes the next pause longer. If one has lasted longer than the longest pause, the pauses
+// start again from the shortest. connect returns the response and the error that have ended its connection.
+func (r Retry) Reconnect(ctx context.Context, connect func() (final bool, _ http.Header, _ error)) error {
+	for n := 1; ctx.Err() == nil; n++ {
+		began := time.Now()
+		final, header, err := connect()
+		if final {
+			return err
+		}
+		if time.Since(began) > r.Max {
+			n = 1
+		}
+		backoff.Sleep(ctx, max(r.PauseBefore(n), r.retryAfter(header), RetryAfter(err)))
 	}
-	l.n++
-	l.asked = max(retry.retryAfter(h), RetryAfter(err))
+	return context.Cause(ctx)
 }
 
 // FailedTries collects the errors of several tries and keeps the most useful one: a problem
@@ -82,20 +91,20 @@ func (t *FailedTries) Note(r Reply, err error, retry Retry) {
 
 // result returns the result of all tries. err says why no further try is made; it is nil if
 // the tries are used up.
-func (t *FailedTries) result(c *Client, k Call, out any, err error) (Reply, error) {
+func (t *FailedTries) result(k Call, out any, err error) (Reply, error) {
 	switch {
 	case t.stale != nil:
-		return *t.stale, k.decodeAnswer(c, t.stale.from, t.stale.Body, out)
+		return *t.stale, k.decodeAnswer(*t.stale, out)
 	case err != nil:
-		return t.reply, t.WithCause(err)
+		return t.reply, WithCause(err, t.Err)
 	}
 	return t.reply, t.Err
 }
 
-// WithCause adds the kept error to err, which ended the tries.
-func (t *FailedTries) WithCause(err error) error {
-	if t.Err == nil {
+// WithCause adds the last failure, if there is one, to the error that has ended the tries.
+func WithCause(err, failure error) error {
+	if failure == nil {
 		return err
 	}
-	return fmt.Errorf("%w (%w)", err, t.Err)
+	return fmt.Errorf("%w (%w)", err, failure)
 }

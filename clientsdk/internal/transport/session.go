@@ -1,12 +1,12 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net"
 	"net/http"
-	"net/url"
 	"sync"
 	"time"
 
@@ -59,7 +59,9 @@ func (c *Client) CurrentLink() *Link {
 	if c.session == nil {
 		return nil
 	}
-	return c.session.currentLink()
+	c.session.mu.Lock()
+	defer c.session.mu.Unlock()
+	return c.session.link
 }
 
 func (s *session) setLink(l *Link) {
@@ -77,48 +79,36 @@ func (s *session) awaitLink(ctx context.Context, most time.Duration) *Link {
 			close(s.firstTried)
 		}
 	})
-	if l := s.currentLink(); l != nil {
+	if l := s.client.CurrentLink(); l != nil {
 		return l
 	}
-
-	select {
-	case <-s.firstTried:
-	case <-time.After(most):
-	case <-ctx.Done():
-	}
-	return s.currentLink()
-}
-
-func (s *session) currentLink() *Link {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.link
+	Await(ctx, s.firstTried, most)
+	return s.client.CurrentLink()
 }
 
 // keepConnected connects to one node after another until ctx ends.
 func (s *session) keepConnected(ctx context.Context) {
-	var l ReconnectPause
 	first := sync.OnceFunc(func() { close(s.firstTried) })
 	defer first()
-	for l.Wait(ctx, sessionRetry) == nil {
-		endpoint, position := s.endpoints.Current()
-		made, err := s.client.DialNode(ctx, endpoint)
+	_ = sessionRetry.Reconnect(ctx, func() (bool, http.Header, error) {
+		n, position := s.endpoints.Current()
+		made, err := n.Dial(ctx)
 		if err == nil {
 			s.useLink(ctx, made, first)
 		} else {
 			first()
 			s.client.ReportRefusal("session", err)
-			s.client.Log.Debug("the session could not connect", "endpoint", endpoint.Host, "error", err)
+			s.client.Log.Debug("the session could not connect", "endpoint", n.Host, "error", err)
 		}
 		s.endpoints.Skip(position)
-		l.RecordEnd(nil, err, sessionRetry)
-	}
+		return false, nil, err
+	})
 }
 
-// DialNode connects to a node, and starts the two goroutines of the link.
-func (c *Client) DialNode(ctx context.Context, endpoint *url.URL) (*Link, error) {
-	target := *endpoint
-	target.Scheme = map[string]string{"http": "ws", "https": "wss"}[endpoint.Scheme]
+// Dial connects to the node, and starts the two goroutines of the link.
+func (n *Node) Dial(ctx context.Context) (*Link, error) {
+	c, target := n.client, *n.URL
+	target.Scheme = map[string]string{"http": "ws", "https": "wss"}[n.Scheme]
 	target.Path += wire.PathSession
 	header := http.Header{"User-Agent": {userAgent}}
 	if err := c.tickets.await(ctx); err != nil {
@@ -130,7 +120,7 @@ func (c *Client) DialNode(ctx context.Context, endpoint *url.URL) (*Link, error)
 	dialed := c.Clock.Now()
 	dialer := websocket.Dialer{
 		Proxy:            c.Proxy,
-		TLSClientConfig:  c.Credentials.TLSConfig(endpoint.Hostname()),
+		TLSClientConfig:  c.Credentials.TLSConfig(n.Hostname()),
 		HandshakeTimeout: 2 * c.DialTimeout,
 		Subprotocols:     []string{wire.SessionParts, wire.SessionJSON},
 		ReadBufferSize:   frameBuffer,
@@ -144,19 +134,17 @@ func (c *Client) DialNode(ctx context.Context, endpoint *url.URL) (*Link, error)
 	ws, res, err := dialer.DialContext(ctx, target.String(), header)
 	if err != nil && res != nil && res.StatusCode >= http.StatusBadRequest {
 		body, _ := io.ReadAll(res.Body) // the dialer has read its beginning into memory
-		return nil, c.problemOf(endpoint, res.StatusCode, Reply{Header: res.Header, Body: body})
+		return nil, n.problemOf(Reply{status: res.StatusCode, Header: res.Header, Body: body})
 	}
 	if err != nil {
-		return nil, c.Errors.Explain(err)
+		return nil, explainDial(err)
 	}
 	ws.SetReadLimit(c.MaxAnswer)
-	l := newLink(endpoint, ws, conn)
-	l.token, l.clock, l.maxFrame = token, c.Clock, c.MaxAnswer
-	l.dialed, l.asked, l.errors = dialed, dialed, c.Errors
-	l.onBulk = func(began time.Time) { c.noteArriving(endpoint, began) }
-	if !c.Spawn(l.writeFrames) || !c.Spawn(func() { l.readFrames(func(op string, frame []byte) { c.session.listener.Pushed(l, op, frame) }) }) {
-		l.breakWith(c.Errors.Closed)
-		return nil, c.Errors.Closed
+	l := newLink(n, ws, conn)
+	l.token, l.dialed, l.asked = token, dialed, dialed
+	if !c.Spawn(l.writeFrames) || !c.Spawn(l.readFrames) {
+		l.breakWith(ErrClosed)
+		return nil, ErrClosed
 	}
 	return l, nil
 }
@@ -168,7 +156,7 @@ func (s *session) useLink(ctx context.Context, l *Link, begun func()) {
 	begun()
 	staying, move := context.WithCancelCause(ctx)
 	defer move(nil)
-	defer s.client.openAt(l.Endpoint, &openRequest{cancel: move, needsLeader: true})()
+	defer l.Node.supervise(&openRequest{cancel: move, needsLeader: true})()
 	select {
 	case <-l.leaving:
 	case <-staying.Done():
@@ -181,105 +169,89 @@ func (s *session) useLink(ctx context.Context, l *Link, begun func()) {
 	s.setLink(nil)
 }
 
-// askSession sends a call over the session. It returns asked = false if there is no session
-// or the call cannot be sent there; then the caller uses HTTP. Only the first try of a call
-// goes over the session, because further tries should reach another node.
-func (c *Client) askSession(ctx context.Context, endpoints *Rotation, k Call, out any) (r Reply, asked bool, err error) {
+// linkFor returns the link for a call. It returns nil if there is no session or the call cannot be
+// sent there; then the caller uses HTTP. Only the first try of a call goes over the session,
+// because further tries should reach another node.
+func (c *Client) linkFor(ctx context.Context, k *Call) *Link {
 	if c.session == nil || k.Op == "" || k.Direct || len(k.Body) > wire.MaxFrame-maxHeading {
-		return Reply{}, false, nil
+		return nil
 	}
-	most := c.limitOf(k)
-	if k.Patience > 0 {
-		most = k.Patience
-	}
-	l := c.session.awaitLink(ctx, most/2)
-	if l == nil {
-		return Reply{}, false, nil
-	}
-	if l.token != c.Credentials.Current() { // the next link gets the new token
+	l := c.session.awaitLink(ctx, cmp.Or(k.Patience, c.limitOf(*k))/2)
+	if l != nil && l.token != c.Credentials.Current() { // the next link gets the new token
 		l.StopRequests()
-		return Reply{}, false, nil
+		return nil
 	}
+	return l
+}
+
+// ask sends a call over the link, and decodes the answer.
+func (l *Link) ask(ctx context.Context, endpoints *Rotation, k Call, out any) (Reply, error) {
 	sent := time.Now()
-	defer c.limitPatience(&k, l.Endpoint, func() { l.leaveUnlessBusy(endpoints, sent) })()
-	r, err = c.tryLink(ctx, l, k)
+	defer l.Node.limitPatience(&k, func() { l.leave(endpoints, l.isBusySince(sent)) })()
+	r, err := l.try(ctx, k)
 	if err == nil {
-		err = k.decodeAnswer(c, l.Endpoint, r.Body, out)
+		err = k.decodeAnswer(r, out)
 	}
-	if IsDenied(err) {
-		c.Credentials.refresh(0)
-	}
+
 	switch {
+	case IsDenied(err):
+		l.client.Credentials.refresh(0)
 	case CodeOf(err) == wire.CodeNoLeader:
-		l.leaveLink(endpoints)
-	case c.Errors.IsUnreachable(err):
-		l.leaveUnlessBusy(endpoints, sent)
+		l.leave(endpoints, false)
+	case IsUnreachable(err):
+		l.leave(endpoints, l.isBusySince(sent))
 	}
-	return r, true, err
+	return r, err
 }
 
-// leaveLink stops new requests on the link. If the rotation is at the same node, it moves on
-// to the next one.
-func (l *Link) leaveLink(endpoints *Rotation) {
-	l.StopRequests()
-	l.skipNode(endpoints)
-}
-
-// leaveUnlessBusy is leaveLink for a request without a response. If that may be waiting behind bulk data,
-// only the request's next try goes elsewhere.
-func (l *Link) leaveUnlessBusy(endpoints *Rotation, sent time.Time) {
-	if !l.isBusySince(sent) && !endpoints.list.isCongested() {
+// leave stops new requests on the link, unless it is only busy. If the rotation is at the same node,
+// it moves on to the next one.
+func (l *Link) leave(endpoints *Rotation, busy bool) {
+	if !busy {
 		l.StopRequests()
 	}
-	l.skipNode(endpoints)
-}
-
-func (l *Link) skipNode(endpoints *Rotation) {
-	if endpoint, position := endpoints.Current(); endpoint.Host == l.Endpoint.Host {
+	if n, position := endpoints.Current(); n.Host == l.Node.Host {
 		endpoints.Skip(position)
 	}
 }
 
-// tryLink sends a call over a link, once. It returns the same errors as tryNode.
-func (c *Client) tryLink(ctx context.Context, l *Link, k Call) (Reply, error) {
+// try sends a call over the link, once. It returns the same errors as Node.try.
+func (l *Link) try(ctx context.Context, k Call) (Reply, error) {
+	c, n := l.client, l.Node
 	c.session.listener.Sending(k.Op)
-	if k.Background > 0 && !l.isOlder.Load() && l.delayed.tryAcquire() {
-		defer l.delayed.Release()
-	} else {
-		k.Background = 0
+	if _, isOlder := l.olderOps.Load(k.Op); isOlder {
+		k.Background, k.RTTMS = 0, 0
 	}
-	doubt := time.AfterFunc(SlowAfter+k.Background, func() { c.CheckIfQuiet(l.Endpoint, SlowAfter) })
+	defer k.takeBackground(l.delayed)()
+	doubt := n.doubtAfter(slowAfter + k.Background)
 	defer doubt.Stop()
 
-	slot, err := c.admit(ctx, l.gate, l.Endpoint.Host, &k, 1+len(k.Body)>>10) // as the node counts
+	slot, err := n.admit(ctx, l.gate, &k, 1+len(k.Body)>>10) // as the node counts
 	if err != nil {
 		return Reply{}, err
 	}
 
 	bounded, cancel := context.WithTimeout(ctx, c.limitOf(k))
 	defer cancel()
-	r := Reply{Link: l, Sent: c.Clock.Now()}
+	r := Reply{from: n, Link: l, Sent: c.Clock.Now()}
 	answer, err := l.sendRequest(bounded, r.Sent, func(rid uint64) []byte { return c.frameOf(k, rid) })
-	r.Body, r.rtt = answer.frame, time.Since(r.Sent.At)
-	r.rtt -= k.waited(r)
-	switch {
+	switch r.Body = answer.frame; {
 	case ctx.Err() != nil && err != nil:
 		slot.release(err)
 		return r, context.Cause(ctx)
 	case err != nil:
-		err = c.Errors.NoAnswer(l.Endpoint.Host, err)
+		err = noAnswer(n.Host, err)
 	case answer.op == wire.OpError:
 		err = l.problemIn(answer.frame)
 	}
 	slot.release(err)
 
-	if k.Background > 0 && refusesBackground(err) {
-		l.isOlder.Store(true)
+	if (k.Background > 0 || k.RTTMS > 0) && refusesBackground(err) {
+		l.olderOps.Store(k.Op, true)
 		doubt.Stop()
 		k.place = nil // a place serves one wait
-		return c.tryLink(ctx, l, k)
+		return l.try(ctx, k)
 	}
-	c.Meter.AddTry(r.rtt, IsFailure(err))
-	c.NoteOutcome(l.Endpoint, r.Sent.At, nil, err)
+	n.record(&k, &r, err)
 	return r, err
 }

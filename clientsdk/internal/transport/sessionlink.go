@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"net/url"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -19,15 +18,15 @@ import (
 )
 
 const (
-	// LinkSilence is how long a link may stay silent: the node sends a ping every 15 s, so
+	// linkSilence is how long a link may stay silent: the node sends a ping every 15 s, so
 	// three are missing.
-	LinkSilence = 45 * time.Second
+	linkSilence = 45 * time.Second
 	// linkDrain is how long a link that takes no more requests waits for outstanding
 	// answers.
 	linkDrain = 6 * time.Second
 	linkQueue = 64 // frames that may wait to be written; further callers wait
 
-	// closeAbandoned is a close code that ends no lease, whatever its Registration.LeaveOnClose.
+	// closeAbandoned is a close code that the node does not take for a leave.
 	closeAbandoned = 4000
 	closeTimeout   = 500 * time.Millisecond // for writing a close frame
 )
@@ -40,34 +39,32 @@ var (
 // Link is one connection of a session. It carries requests, which the node answers in any
 // order, and what the node pushes. One goroutine reads from it, another one writes.
 type Link struct {
-	Endpoint *url.URL
-	token    *BearerToken // with which the link was opened
-	ws       *websocket.Conn
-	conn     *batchedConn
-	out      chan []byte
-	clock    bootclock.Clock
-	errors   *Errors
-	dialed   bootclock.Instant     // just before the connection was made
-	maxFrame int64                 // limit of the joined parts of a frame
-	onBulk   func(began time.Time) // called by noteBulk; may be nil
+	Node   *Node
+	client *Client
+	token  *BearerToken // with which the link was opened
+	ws     *websocket.Conn
+	conn   *batchedConn
+	out    chan []byte
+	dialed bootclock.Instant // just before the connection was made
 
 	incoming  incoming
 	pushedTo  map[string]bool // mailboxes; used only by the goroutine of readFrames
 	Receiving atomic.Bool     // a frame has begun to arrive and is not dispatched yet
 
-	gate    *gate       // keeps the node reading, so that it sees a renewal at once
-	delayed Semaphore   // limits the heartbeats that the node may delay
-	isOlder atomic.Bool // the node has refused a background heartbeat
+	gate     *gate     // keeps the node reading, so that it sees a renewal at once
+	delayed  Semaphore // limits the heartbeats that the node may delay
+	olderOps sync.Map  // the ops for which the node has refused a newer member; see refusesBackground
+
+	rid   atomic.Uint64 // of the last request
+	waits sync.Map      // by rid, a chan linkAnswer of capacity 1 for each caller
 
 	leaving chan struct{} // closed when the link takes no more requests
 	broken  chan struct{} // closed when the connection has ended
 
-	mu    sync.Mutex // guards the fields below
-	rid   uint64
-	asked bootclock.Instant            // when a request was sent that has its response, or else dialed
-	waits map[uint64]chan<- linkAnswer // by rid, each of capacity 1; as many as there are callers
-	left  *time.Timer                  // breaks the link linkDrain after leaving was closed; nil before
-	err   error                        // why the link broke; nil before
+	mu    sync.Mutex        // guards the fields below
+	asked bootclock.Instant // when a request was sent that has its response, or else dialed
+	left  *time.Timer       // breaks the link linkDrain after leaving was closed; nil before
+	err   error             // why the link broke; nil before
 
 	lastBulk time.Time // see noteBulk
 }
@@ -78,11 +75,11 @@ type linkAnswer struct {
 	frame []byte
 }
 
-func newLink(endpoint *url.URL, ws *websocket.Conn, conn *batchedConn) *Link {
+func newLink(n *Node, ws *websocket.Conn, conn *batchedConn) *Link {
 	return &Link{
-		Endpoint: endpoint, ws: ws, conn: conn, out: make(chan []byte, linkQueue), clock: bootclock.New(),
-		gate: newGate(wire.MaxInFlight, wire.MaxInFlight), delayed: make(Semaphore, MaxBackgroundFrames),
-		leaving: make(chan struct{}), broken: make(chan struct{}), waits: map[uint64]chan<- linkAnswer{}, pushedTo: map[string]bool{},
+		Node: n, client: n.client, ws: ws, conn: conn, out: make(chan []byte, linkQueue),
+		gate: newGate(wire.MaxInFlight, wire.MaxInFlight), delayed: make(Semaphore, maxBackgroundFrames),
+		leaving: make(chan struct{}), broken: make(chan struct{}), pushedTo: map[string]bool{},
 	}
 }
 
@@ -90,9 +87,10 @@ func newLink(endpoint *url.URL, ws *websocket.Conn, conn *batchedConn) *Link {
 // or with the reason why the link broke. Then it is unknown whether the request took
 // effect. asked is a time just before the call.
 func (l *Link) sendRequest(ctx context.Context, asked bootclock.Instant, frame func(rid uint64) []byte) (linkAnswer, error) {
-	answer := make(chan linkAnswer, 1)
-	rid := l.addWaiter(answer)
-	defer l.removeWaiter(rid)
+	answer, rid := make(chan linkAnswer, 1), l.rid.Add(1)
+	l.waits.Store(rid, answer)
+	defer l.waits.Delete(rid)
+
 	select {
 	case l.out <- frame(rid):
 	case <-l.broken:
@@ -116,20 +114,6 @@ func (l *Link) sendRequest(ctx context.Context, asked bootclock.Instant, frame f
 	default:
 		return linkAnswer{}, l.err
 	}
-}
-
-func (l *Link) addWaiter(answer chan<- linkAnswer) uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.rid++
-	l.waits[l.rid] = answer
-	return l.rid
-}
-
-func (l *Link) removeWaiter(rid uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	delete(l.waits, rid)
 }
 
 // StopRequests lets no more requests use the link. Those that were sent have linkDrain to
@@ -158,7 +142,7 @@ func (l *Link) breakWith(err error) {
 	l.StopRequests()
 	if first {
 		close(l.broken)
-		if errors.Is(err, l.errors.Closed) {
+		if errors.Is(err, ErrClosed) {
 			l.writeClose(websocket.CloseNormalClosure)
 		}
 		_ = l.ws.Close()
@@ -211,7 +195,7 @@ func (l *Link) writeBatch(frame []byte) error {
 
 // readFrames reads frames until the link breaks. Every frame, even a ping, shows that the
 // node is alive.
-func (l *Link) readFrames(pushed func(op string, frame []byte)) {
+func (l *Link) readFrames() {
 	l.ws.SetPingHandler(func(data string) error {
 		l.extendDeadline()
 		_ = l.ws.WriteControl(websocket.PongMessage, []byte(data), time.Now().Add(writeTimeout))
@@ -224,7 +208,7 @@ func (l *Link) readFrames(pushed func(op string, frame []byte)) {
 	for {
 		frame, err := l.readFrame()
 		if err == nil {
-			err = l.dispatchFrame(frame, pushed)
+			err = l.dispatchFrame(frame)
 		}
 		if err != nil {
 			l.breakWith(fmt.Errorf("%w: %w", ErrLinkBroken, err))
@@ -233,11 +217,11 @@ func (l *Link) readFrames(pushed func(op string, frame []byte)) {
 	}
 }
 
-func (l *Link) extendDeadline() { _ = l.ws.SetReadDeadline(time.Now().Add(LinkSilence)) }
+func (l *Link) extendDeadline() { _ = l.ws.SetReadDeadline(time.Now().Add(linkSilence)) }
 
-// dispatchFrame passes a frame to the caller that waits for it, or to pushed. It ignores an
+// dispatchFrame passes a frame to the caller that waits for it, or to the Listener. It ignores an
 // answer for which nobody waits any more.
-func (l *Link) dispatchFrame(frame []byte, pushed func(op string, frame []byte)) error {
+func (l *Link) dispatchFrame(frame []byte) error {
 	if rid, ok := successRID(frame); ok {
 		l.deliverAnswer(rid, linkAnswer{wire.OpOK, frame})
 		return nil
@@ -262,10 +246,10 @@ func (l *Link) dispatchFrame(frame []byte, pushed func(op string, frame []byte))
 		l.deliverAnswer(*head.RID, linkAnswer{head.Op, frame})
 	case wire.OpPart:
 		l.noteBulk()
-		return l.joinPart(frame, pushed)
+		return l.joinPart(frame)
 	default:
 		l.noteBulk()
-		pushed(head.Op, frame)
+		l.client.session.listener.Pushed(l, head.Op, frame)
 	}
 	return nil
 }
@@ -284,11 +268,8 @@ func successRID(frame []byte) (uint64, bool) {
 }
 
 func (l *Link) deliverAnswer(rid uint64, a linkAnswer) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if wait := l.waits[rid]; wait != nil {
-		delete(l.waits, rid)
-		wait <- a
+	if wait, ok := l.waits.LoadAndDelete(rid); ok {
+		wait.(chan linkAnswer) <- a
 	}
 }
 
@@ -304,14 +285,15 @@ type requestHeader struct {
 	Key     string `json:"idempotency_key,omitempty"`
 	IfNone  string `json:"if_none_match,omitempty"`
 
-	Background bool `json:"background,omitempty"` // see wire.HeaderBackground
+	Background bool    `json:"background,omitempty"` // see wire.HeaderBackground
+	RTTMS      float64 `json:"rtt_ms,omitempty"`     // see wire.HeaderRTT
 }
 
 // frameOf returns the frame that sends a call over a session.
 func (c *Client) frameOf(k Call, rid uint64) []byte {
 	h := requestHeader{
 		Op: k.Op, RID: rid, NS: c.Namespace, ID: k.About, To: k.To.ID, Owner: k.To.Owner, Service: k.To.Service,
-		Key: k.Header.Get(HeaderKey), IfNone: k.Header.Get(HeaderIfNone), Background: k.Background > 0,
+		Key: k.Header.Get(HeaderKey), IfNone: k.Header.Get(HeaderIfNone), Background: k.Background > 0, RTTMS: k.RTTMS,
 	}
 	frame, _ := json.Marshal(h) // never fails
 	body := k.Body
@@ -335,7 +317,7 @@ type frameHeader struct {
 func (l *Link) problemIn(frame []byte) error {
 	var p wire.Problem
 	if err := json.Unmarshal(frame, &p); err != nil || p.Code == "" {
-		return l.errors.NoAnswer(l.Endpoint.Host, fmt.Errorf("the response does not come from a rollcall node: %.100q", frame))
+		return foreignAnswer(l.Node.Host, fmt.Errorf("%.100q", frame))
 	}
 	return WithRetryAfter(&p, frameRetryAfter)
 }

@@ -16,6 +16,16 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 )
 
+// deafNode returns the node of a client that ignores all pushes.
+func deafNode() *Node {
+	c := &Client{Config: Config{MaxAnswer: 1 << 20}, session: &session{listener: deafListener{}}}
+	return &Node{URL: &url.URL{Host: "node"}, client: c}
+}
+
+type deafListener struct{ Listener }
+
+func (deafListener) Pushed(*Link, string, []byte) {}
+
 // FuzzLink sends a session whatever a node could send. An answer must reach at most one
 // caller, the one that has asked, and only once.
 func FuzzLink(f *testing.F) {
@@ -24,12 +34,11 @@ func FuzzLink(f *testing.F) {
 	f.Add([]byte(`{"op":"message","ns":"default","to":"a","message":{"id":"x","offset":1,"body":{}}}`))
 	f.Add([]byte(`{"op":"lost","id":"a","epoch":1,"certificate":{}}`))
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		l := newLink(&url.URL{Host: "node"}, nil, nil)
+		l := newLink(deafNode(), nil, nil)
 		answers := make(chan linkAnswer, 2)
-		l.waits[7] = answers
-		l.errors = testErrors
+		l.waits.Store(uint64(7), answers)
 		for range 2 {
-			if l.dispatchFrame(frame, func(string, []byte) {}) != nil {
+			if l.dispatchFrame(frame) != nil {
 				break
 			}
 		}
@@ -61,7 +70,7 @@ func TestFramesAreGathered(t *testing.T) {
 	near := new(counted)
 	g := &batchedConn{Conn: near}
 	ws := newClientConn(t, g, near)
-	l := newLink(nil, ws, g)
+	l := newLink(deafNode(), ws, g)
 	for range linkQueue {
 		l.out <- []byte(`{"op":"heartbeat"}`)
 	}
@@ -83,18 +92,19 @@ func TestFramesAreGathered(t *testing.T) {
 }
 
 func TestJoinedPartsAreBounded(t *testing.T) {
-	l, part := &Link{maxFrame: 5, errors: testErrors}, []byte(`{"op":"part","text":"abc","more":true}`)
-	if first, second := l.dispatchFrame(part, nil), l.dispatchFrame(part, nil); first != nil || !errors.Is(second, testErrors.TooLarge) {
+	l, part := newLink(deafNode(), nil, nil), []byte(`{"op":"part","text":"abc","more":true}`)
+	l.client.MaxAnswer = 5
+	if first, second := l.dispatchFrame(part), l.dispatchFrame(part); first != nil || !errors.Is(second, ErrTooLarge) {
 		t.Errorf("got %v, then %v", first, second)
 	}
 }
 
 func TestACancelledRequestLeavesNoWaiter(t *testing.T) {
-	l := newLink(nil, nil, nil)
+	l := newLink(deafNode(), nil, nil)
 	ctx, cancel := context.WithCancel(t.Context())
 	_, err := l.sendRequest(ctx, bootclock.Instant{}, func(uint64) []byte { cancel(); return nil })
-	if !errors.Is(err, context.Canceled) || len(l.waits) != 0 {
-		t.Errorf("got %v, with %d waiters left", err, len(l.waits))
+	if _, waits := l.waits.Load(uint64(1)); !errors.Is(err, context.Canceled) || waits {
+		t.Errorf("got %v, and the waiter is left: %t", err, waits)
 	}
 }
 

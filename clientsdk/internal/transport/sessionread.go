@@ -22,7 +22,7 @@ type incoming struct {
 	buffer bytes.Buffer // reused, because most frames are much smaller than a buffer that fits all
 }
 
-// readFrame reads the next frame or part. On a thin link that may take longer than LinkSilence.
+// readFrame reads the next frame or part. On a thin link that may take longer than linkSilence.
 func (l *Link) readFrame() ([]byte, error) {
 	l.Receiving.Store(l.incoming.parts != nil)
 	l.extendDeadline()
@@ -33,7 +33,10 @@ func (l *Link) readFrame() ([]byte, error) {
 
 	l.Receiving.Store(true)
 	if l.incoming.parts == nil { // a response between the parts says nothing about their age
-		l.incoming.read = l.readTime()
+		// A message follows a response on the connection, so it is newer than the request.
+		l.mu.Lock()
+		l.incoming.read = ReadTime{l.asked, l.client.Clock.Now()}
+		l.mu.Unlock()
 	}
 
 	size, buffer := 0, &l.incoming.buffer
@@ -51,14 +54,6 @@ func (l *Link) readFrame() ([]byte, error) {
 		return frame, err
 	}
 	return bytes.Clone(frame), err
-}
-
-// ReadTime returns when the node can have read a message that begins to arrive: it follows a response
-// on the connection, so it is newer than the request.
-func (l *Link) readTime() ReadTime {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return ReadTime{l.asked, l.clock.Now()}
 }
 
 // ReadTimeOf is ReadTime for the push that has just arrived. Responses overtake a push that waits for the
@@ -81,13 +76,13 @@ func (l *Link) IsFirstPush(to string) bool {
 }
 
 // joinPart adds a part to its frame, and dispatches the frame after the last one.
-func (l *Link) joinPart(data []byte, pushed func(op string, frame []byte)) error {
+func (l *Link) joinPart(data []byte) error {
 	var part wire.Part
 	if err := json.Unmarshal(data, &part); err != nil {
 		return fmt.Errorf("the frame does not come from a rollcall node: %w", err)
 	}
-	if int64(len(l.incoming.parts)+len(part.Text)) > l.maxFrame {
-		return l.errors.TooLarge
+	if int64(len(l.incoming.parts)+len(part.Text)) > l.client.MaxAnswer {
+		return ErrTooLarge
 	}
 
 	frame := append(l.incoming.parts, part.Text...) //nolint:gocritic // stored below unless it is complete
@@ -96,7 +91,7 @@ func (l *Link) joinPart(data []byte, pushed func(op string, frame []byte)) error
 		return nil
 	}
 	l.incoming.parts = nil
-	return l.dispatchFrame(frame, pushed)
+	return l.dispatchFrame(frame)
 }
 
 // noteBulk notes that a push or a piece of a long frame has arrived.
@@ -104,15 +99,13 @@ func (l *Link) noteBulk() {
 	l.mu.Lock()
 	l.lastBulk = time.Now()
 	l.mu.Unlock()
-	if l.onBulk != nil {
-		l.onBulk(l.incoming.read.Latest.At)
-	}
+	l.Node.noteArriving(l.incoming.read.Latest.At)
 }
 
 // isBusySince reports whether the response to a request that was sent at the given time may be
-// waiting behind pushes. Leaving the link would not help: the next node would push them again.
+// waiting behind bulk data. Leaving the link would not help: the next node would push them again.
 func (l *Link) isBusySince(sent time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.lastBulk.After(sent) || l.Receiving.Load() && time.Since(l.lastBulk) < linkDrain
+	return l.lastBulk.After(sent) || l.Receiving.Load() && time.Since(l.lastBulk) < linkDrain || l.client.isCongested()
 }

@@ -35,10 +35,6 @@ type ticketKeeper struct {
 	err     error         // of the last call
 }
 
-func newTicketKeeper(c *Client) *ticketKeeper {
-	return &ticketKeeper{client: c, wake: make(chan struct{}, 1), fetched: make(chan struct{})}
-}
-
 // await waits for the first ticket, or for the replacement of one that was refused.
 func (t *ticketKeeper) await(ctx context.Context) error {
 	if t == nil {
@@ -46,7 +42,7 @@ func (t *ticketKeeper) await(ctx context.Context) error {
 	}
 	t.begin.Do(func() {
 		if !t.client.Spawn(t.run) {
-			t.finishCall(t.client.Errors.Closed)
+			t.finishCall(ErrClosed)
 		}
 	})
 	t.mu.Lock()
@@ -56,12 +52,12 @@ func (t *ticketKeeper) await(ctx context.Context) error {
 	case <-fetched:
 	case <-t.client.Base.Done():
 	case <-ctx.Done():
-		return t.client.Errors.NoAnswer("Config.Ticket", context.Cause(ctx))
+		return noAnswer("Config.Ticket", context.Cause(ctx))
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.err != nil && t.client.Credentials.Current().Text == "" {
-		return t.client.Errors.NoAnswer("Config.Ticket", t.err)
+		return noAnswer("Config.Ticket", t.err)
 	}
 	return nil
 }
@@ -97,11 +93,7 @@ func (t *ticketKeeper) run() {
 			continue
 		}
 		failures = 0
-		select {
-		case <-time.After(ticketHalfLife(ticket)):
-		case <-t.wake:
-		case <-c.Base.Done():
-		}
+		Await(c.Base, t.wake, ticketHalfLife(ticket))
 	}
 }
 

@@ -11,13 +11,13 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 )
 
-// Operation is something that the cluster is asked to do once, such as a heartbeat or a
-// grant. It can take several tries, which all carry the same seqs or the same
-// Idempotency-Key, so that it takes effect only once. If an endpoint is slow, its try is
+// Operation is something that the cluster is asked to do once, such as a write with
+// an Idempotency-Key. It can take several tries, which are all the same,
+// so that it takes effect only once. If an endpoint is slow, its try is
 // not cancelled. The next try goes to another endpoint in the meantime, and the first
 // answer counts.
 type Operation struct {
-	Sent      bootclock.Instant // when the first try was sent that may have taken effect: T counts from here
+	Sent      bootclock.Instant // when the first try was sent that may have taken effect
 	Unsettled atomic.Int32      // tries that may have taken effect
 	Running   sync.WaitGroup    // tries that are still running
 	Answered  bool              // used only by the goroutine that owns the retrier
@@ -25,33 +25,31 @@ type Operation struct {
 	Place atomic.Pointer[Place] // of the newest try
 }
 
-// Outcome is the result of one try.
-type Outcome struct {
+// outcome is the result of one try.
+type outcome struct {
 	of    *Operation
 	call  *Call
 	reply Reply
-	Err   error
+	err   error
 	apply func() // uses a good answer
 }
 
-// MaxTries is how many tries of one retrier may run at the same time.
-const MaxTries = 8
+// maxTries is how many tries of one retrier may run at the same time.
+const maxTries = 8
 
 // Retrier makes the tries of operations, one operation after another. Only one goroutine
 // may use it.
 type Retrier struct {
 	client    *Client
 	Endpoints *Rotation
-	Outcomes  chan *Outcome                      // has room for the outcomes of all running tries
+	outcomes  chan *outcome                      // has room for the outcomes of all running tries
 	running   int                                // number of running tries
-	Trips     [2]time.Duration                   // the last two round trips, the newest first; 0 if there was none
 	OnTry     func(rtt time.Duration, err error) // called after each try; may be nil
-	OnOutcome func()                             // called on the goroutine of a try when its outcome is in Outcomes; may be nil
 }
 
 // NewRetrier returns a retrier that uses the endpoints in this order.
 func (c *Client) NewRetrier(endpoints *Rotation) *Retrier {
-	return &Retrier{client: c, Endpoints: endpoints, Outcomes: make(chan *Outcome, MaxTries)}
+	return &Retrier{client: c, Endpoints: endpoints, outcomes: make(chan *outcome, maxTries)}
 }
 
 // TryOnce starts one try of an operation, on a goroutine of its own. It returns when the
@@ -59,14 +57,14 @@ func (c *Client) NewRetrier(endpoints *Rotation) *Retrier {
 // than the patience of the call. In the last case the try goes on until it is answered or
 // tryCtx ends. Its answer still counts: wait and later calls of TryOnce receive it.
 //
-// When a good answer arrives, accept is called at once, on the goroutine of the try. Its error
-// means that the try had no effect. apply is called when the retrier receives the outcome, on
+// When the try ends, accept is called at once, on the goroutine of the try. It returns the try's error,
+// or one that says that a good answer had no effect. apply is called when the retrier receives the outcome, on
 // the goroutine that owns the retrier.
-func (a *Retrier) TryOnce(ctx, tryCtx context.Context, e *Operation, c Call, out any, accept func(Reply) error, apply func()) (Reply, error) {
-	for a.running == MaxTries {
+func (a *Retrier) TryOnce(ctx, tryCtx context.Context, e *Operation, c Call, out any, accept func(Reply, error) error, apply func()) (Reply, error) {
+	for a.running == maxTries {
 		select {
-		case o := <-a.Outcomes:
-			a.TakeOutcome(o)
+		case o := <-a.outcomes:
+			a.takeOutcome(o)
 		case <-ctx.Done():
 			return Reply{}, context.Cause(ctx)
 		}
@@ -80,48 +78,40 @@ func (a *Retrier) TryOnce(ctx, tryCtx context.Context, e *Operation, c Call, out
 	e.Running.Add(1)
 	if !a.client.Spawn(func() {
 		defer e.Running.Done()
-		o, returned := &Outcome{of: e, call: &c, apply: apply}, false
+		o, returned := &outcome{of: e, call: &c, apply: apply}, false
 		defer func() {
 			if !returned {
-				o.Err = a.client.Errors.NoAnswer("Config.Transport", callback.ErrGoexit)
+				o.err = noAnswer("Config.Transport", callback.ErrGoexit)
 			}
-			a.Outcomes <- o
-			if a.OnOutcome != nil {
-				a.OnOutcome()
-			}
+			a.outcomes <- o
 		}()
 
 		r, err := a.client.tryNextNode(tryCtx, a.Endpoints, c, out)
-		refused := a.client.Errors.wasRefused(err)
-		if err == nil && accept != nil {
-			err = accept(r)
-			refused = err != nil
-		}
-		if refused {
+		o.reply, o.err, returned = r, accept(r, err), true
+		if wasRefused(err) || err == nil && o.err != nil {
 			e.Unsettled.Add(-1)
 		}
-		o.reply, o.Err, returned = r, err, true
 	}) {
 		e.Running.Done()
 		e.Unsettled.Add(-1)
-		return Reply{}, a.client.Errors.Closed
+		return Reply{}, ErrClosed
 	}
 	a.running++
 	for {
 		select {
-		case o := <-a.Outcomes:
-			a.TakeOutcome(o)
+		case o := <-a.outcomes:
+			a.takeOutcome(o)
 			if o.call == &c {
-				a.reportTry(ctx, o.reply.rtt, o.Err)
+				a.reportTry(ctx, o.reply.RTT, o.err)
 			}
 			if e.Answered {
 				return o.reply, nil
 			}
-			if o.call == &c || o.of == e && a.client.Errors.IsDefinite(o.Err) {
-				return o.reply, o.Err
+			if o.call == &c || o.of == e && IsDefinite(o.err) {
+				return o.reply, o.err
 			}
 		case endpoint := <-slow:
-			err := a.client.Errors.NoAnswer(endpoint, context.DeadlineExceeded)
+			err := noAnswer(endpoint, context.DeadlineExceeded)
 			a.reportTry(ctx, 0, err)
 			return Reply{}, err
 		case <-ctx.Done():
@@ -139,15 +129,11 @@ func (a *Retrier) reportTry(ctx context.Context, rtt time.Duration, err error) {
 	}
 }
 
-// TakeOutcome receives the outcome of a try, which may be late. If it is the first good
+// takeOutcome receives the outcome of a try, which may be late. If it is the first good
 // answer of its operation, it calls apply.
-func (a *Retrier) TakeOutcome(o *Outcome) {
+func (a *Retrier) takeOutcome(o *outcome) {
 	a.running--
-	if o.Err != nil {
-		return
-	}
-	a.Trips = [2]time.Duration{o.reply.rtt, a.Trips[0]}
-	if !o.of.Answered {
+	if o.err == nil && !o.of.Answered {
 		o.of.Answered = true
 		o.apply()
 	}
@@ -165,8 +151,8 @@ func (a *Retrier) Wait(ctx context.Context, e *Operation, d time.Duration) error
 			return nil
 		}
 		select {
-		case o := <-a.Outcomes:
-			a.TakeOutcome(o)
+		case o := <-a.outcomes:
+			a.takeOutcome(o)
 		case <-timer.C:
 			return nil
 		case <-ctx.Done():
