@@ -21,20 +21,14 @@ func (c *Client) Ban(ctx context.Context, ban wire.Ban) (*wire.Ban, error) {
 // before the ban stay refused. Without such a ban the error has wire.CodeNotFound.
 func (c *Client) Unban(ctx context.Context, owner, room string) (*wire.Ban, error) {
 	query := url.Values{"owner": {owner}}
-	if room != "" {
-		query.Set("room", room)
-	}
+	setParam(query, "room", room)
 	return callJSON[wire.Ban](ctx, c, transport.Call{Method: http.MethodDelete, Path: wire.PathBans, Query: query, Repeat: true}, nil)
 }
 
 // Bans iterates over the bans and recent kicks of an owner, or of the namespace if owner is "",
 // sorted by owner and room. The iteration ends with the first error.
 func (c *Client) Bans(ctx context.Context, owner string, how ...ReadOption) iter.Seq2[wire.Ban, error] {
-	return pages("", func(cursor string) ([]wire.Ban, string, error) {
-		page, err := readJSON[wire.Bans](ctx, c, wire.PathBans, Query{Owner: owner, Limit: wire.MaxLimit, Cursor: cursor}.values(), how)
-		if err != nil {
-			return nil, "", err
-		}
-		return page.Bans, page.NextCursor, nil
+	return readPages(ctx, c, wire.PathBans, Query{Owner: owner}, how, func(p *wire.Bans) ([]wire.Ban, string) {
+		return p.Bans, p.NextCursor
 	})
 }

@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -61,15 +62,20 @@ const StalenessUnknown = time.Duration(1<<63 - 1)
 
 // readJSON sends a GET request and decodes the answer as a T.
 func readJSON[T any](ctx context.Context, c *Client, path string, query url.Values, how []ReadOption) (*T, error) {
-	return readCall[T](ctx, c, transport.Call{Method: http.MethodGet, Path: path, Query: query, Repeat: true}, nil, how)
+	return callJSON[T](ctx, c, transport.Call{Method: http.MethodGet, Path: path, Query: query, Repeat: true}, nil, how...)
 }
 
-// readCall sends a read with its options and decodes the response as a T.
-func readCall[T any](ctx context.Context, c *Client, k transport.Call, body any, how []ReadOption) (*T, error) {
+// callJSON sends a call and decodes the response as a T. Names are escaped, so an empty part of
+// the path is a missing id.
+func callJSON[T any](ctx context.Context, c *Client, k transport.Call, body any, how ...ReadOption) (*T, error) {
+	if strings.HasSuffix(k.Path, "/") || strings.Contains(k.Path, "//") {
+		return nil, errNoID
+	}
 	r := readOptions{query: k.Query}
 	for _, option := range how {
 		option(&r)
 	}
+
 	out := new(T)
 	_, header, err := c.sendCall(ctx, k, body, out)
 	if err != nil {
@@ -84,9 +90,6 @@ func readCall[T any](ctx context.Context, c *Client, k transport.Call, body any,
 // History returns the events of an id over all its epochs, the newest first. It returns at
 // most limit events; 0 means 100. It asks for more than 1000 events in several requests.
 func (c *Client) History(ctx context.Context, id string, limit int, how ...ReadOption) ([]wire.Event, error) {
-	if id == "" {
-		return nil, errNoID
-	}
 	if limit <= 0 {
 		limit = wire.DefaultLimit
 	}
@@ -130,26 +133,17 @@ type Query struct {
 
 func (q Query) values() url.Values {
 	v := url.Values{}
-	set := func(name, value string) {
-		if value != "" {
-			v.Set(name, value)
-		}
-	}
-	set("service", q.Service)
-	set("prefix", q.Prefix)
-	set("owner", q.Owner)
-	set("parent", q.Parent)
-	set("state", q.State)
-	set("fields", strings.Join(q.Fields, ","))
-	set("cursor", q.Cursor)
-	if q.Limit > 0 {
-		v.Set("limit", strconv.Itoa(q.Limit))
-	}
+	setParam(v, "service", q.Service)
+	setParam(v, "prefix", q.Prefix)
+	setParam(v, "owner", q.Owner)
+	setParam(v, "parent", q.Parent)
+	setParam(v, "state", q.State)
+	setParam(v, "fields", strings.Join(q.Fields, ","))
+	setParam(v, "cursor", q.Cursor)
+	setParam(v, "limit", max(q.Limit, 0))
+	setParam(v, "at_revision", q.AtRevision)
 	if !q.At.IsZero() {
 		v.Set("at", q.At.UTC().Format(time.RFC3339Nano))
-	}
-	if q.AtRevision > 0 {
-		v.Set("at_revision", strconv.FormatUint(q.AtRevision, 10))
 	}
 	for _, tag := range q.Tags {
 		v.Add("tag", tag)
@@ -160,6 +154,13 @@ func (q Query) values() url.Values {
 	return v
 }
 
+// setParam sets a parameter of a query, unless its value is zero.
+func setParam[T comparable](v url.Values, name string, value T) {
+	if value != *new(T) {
+		v.Set(name, fmt.Sprint(value))
+	}
+}
+
 // Alive returns one page of live leases, sorted by id.
 func (c *Client) Alive(ctx context.Context, q Query, how ...ReadOption) (*wire.AlivePage, error) {
 	return readJSON[wire.AlivePage](ctx, c, wire.PathAlive, q.values(), how)
@@ -168,71 +169,57 @@ func (c *Client) Alive(ctx context.Context, q Query, how ...ReadOption) (*wire.A
 // AliveAll iterates over the live leases of all pages, sorted by id. An id that is alive
 // during the whole iteration comes exactly once. The iteration ends with the first error.
 func (c *Client) AliveAll(ctx context.Context, q Query, how ...ReadOption) iter.Seq2[wire.Lease, error] {
-	if q.Limit == 0 {
-		q.Limit = wire.MaxLimit
-	}
-	return pages(q.Cursor, func(cursor string) ([]wire.Lease, string, error) {
-		q.Cursor = cursor
-		page, err := c.Alive(ctx, q, how...)
-		if err != nil {
-			return nil, "", err
-		}
-		return page.Alive, page.NextCursor, nil
+	return readPages(ctx, c, wire.PathAlive, q, how, func(p *wire.AlivePage) ([]wire.Lease, string) {
+		return p.Alive, p.NextCursor
 	})
 }
 
 // Services returns the number of live leases of each service.
 func (c *Client) Services(ctx context.Context, how ...ReadOption) ([]wire.Service, error) {
-	next := func(cursor string) ([]wire.Service, string, error) {
-		query := url.Values{"limit": {strconv.Itoa(wire.MaxLimit)}}
-		if cursor != "" {
-			query.Set("cursor", cursor)
-		}
-		page, err := readJSON[wire.ServicesPage](ctx, c, wire.PathServices, query, how)
-		if err != nil {
-			return nil, "", err
-		}
-		return page.Services, page.NextCursor, nil
-	}
-	var all []wire.Service
-	for service, err := range pages("", next) {
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, service)
-	}
-	return all, nil
+	return collect(readPages(ctx, c, wire.PathServices, Query{}, how, func(p *wire.ServicesPage) ([]wire.Service, string) {
+		return p.Services, p.NextCursor
+	}))
 }
 
 // Lease returns one lease. If the lease has ended, it has a certificate, as long as the
 // cluster keeps that.
 func (c *Client) Lease(ctx context.Context, id string, how ...ReadOption) (*wire.Lease, error) {
-	if id == "" {
-		return nil, errNoID
-	}
 	return readJSON[wire.Lease](ctx, c, leasePath(id), url.Values{}, how)
 }
 
-// pages iterates over the items of all pages, beginning at cursor.
-func pages[T any](cursor string, next func(cursor string) ([]T, string, error)) iter.Seq2[T, error] {
+// readPages iterates over the items of a list. items returns those of a page, and the next cursor.
+func readPages[P, T any](ctx context.Context, c *Client, path string, q Query, how []ReadOption, items func(*P) ([]T, string)) iter.Seq2[T, error] {
+	q.Limit = cmp.Or(q.Limit, wire.MaxLimit)
 	return func(yield func(T, error) bool) {
 		for {
-			items, following, err := next(cursor)
+			page, err := readJSON[P](ctx, c, path, q.values(), how)
 			if err != nil {
-				var none T
-				yield(none, err)
+				yield(*new(T), err)
 				return
 			}
-			for _, item := range items {
+
+			some, next := items(page)
+			for _, item := range some {
 				if !yield(item, nil) {
 					return
 				}
 			}
-			if cursor = following; cursor == "" {
+			if q.Cursor = next; next == "" {
 				return
 			}
 		}
 	}
+}
+
+// collect returns all items, or the first error.
+func collect[T any](items iter.Seq2[T, error]) (all []T, _ error) {
+	for item, err := range items {
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, item)
+	}
+	return all, nil
 }
 
 // The calls below send one request each and keep no lease alive. They are retried as
@@ -262,7 +249,7 @@ func grantCall(id string, o GrantOptions) transport.Call {
 		Op: wire.OpRegister, About: id,
 	}
 	if id == "" {
-		k.Method = http.MethodPost
+		k.Method, k.Path = http.MethodPost, wire.PathLeases
 	}
 	if o.Key != "" {
 		k.Header.Set(transport.HeaderKey, o.Key)
@@ -276,9 +263,6 @@ func grantCall(id string, o GrantOptions) transport.Call {
 // Heartbeat renews a lease once. Sending the same seq again does no harm and does not
 // extend the lease.
 func (c *Client) Heartbeat(ctx context.Context, id string, beat wire.Heartbeat) (*wire.Renewed, error) {
-	if id == "" {
-		return nil, errNoID
-	}
 	return callJSON[wire.Renewed](ctx, c, heartbeatCall(id), beat)
 }
 
@@ -292,7 +276,7 @@ func heartbeatCall(id string) transport.Call {
 // Release gives a lease back and returns its certificate. Calling it again returns the same
 // certificate.
 func (c *Client) Release(ctx context.Context, id string, epoch uint64) (*wire.Certificate, error) {
-	return c.endLease(ctx, id, releaseCall(id, epoch))
+	return callJSON[wire.Certificate](ctx, c, releaseCall(id, epoch), nil)
 }
 
 // ReleaseFailed is [Client.Release] for a holder that has failed. See [Lease.LeaveFailed].
@@ -308,11 +292,11 @@ func (c *Client) release(ctx context.Context, plain transport.Call, epoch uint64
 		quoted, _ := json.Marshal(reason) // every string can be encoded
 		k.Query = url.Values{"epoch": plain.Query["epoch"], "failed": {"true"}, "reason": {reason}}
 		k.Fields = fmt.Appendf(nil, `{"epoch":%d,"failed":true,"reason":%s}`, epoch, quoted)
-		if certificate, err := c.endLease(ctx, k.About, k); !IsInvalid(err) {
+		if certificate, err := callJSON[wire.Certificate](ctx, c, k, nil); !IsInvalid(err) {
 			return certificate, err
 		}
 	}
-	return c.endLease(ctx, plain.About, plain)
+	return callJSON[wire.Certificate](ctx, c, plain, nil)
 }
 
 func releaseCall(id string, epoch uint64) transport.Call {
@@ -325,21 +309,11 @@ func releaseCall(id string, epoch uint64) transport.Call {
 // Evict ends the lease of an id, whatever its epoch. It is meant for operators.
 func (c *Client) Evict(ctx context.Context, id string) (*wire.Certificate, error) {
 	k := transport.Call{Method: http.MethodDelete, Path: leasePath(id), Query: url.Values{"evict": {"true"}}}
-	return c.endLease(ctx, id, k)
-}
-
-func (c *Client) endLease(ctx context.Context, id string, k transport.Call) (*wire.Certificate, error) {
-	if id == "" {
-		return nil, errNoID
-	}
 	return callJSON[wire.Certificate](ctx, c, k, nil)
 }
 
 // Patch changes the fields that the patch sets, and returns the lease.
 func (c *Client) Patch(ctx context.Context, id string, patch wire.Patch) (*wire.Lease, error) {
-	if id == "" {
-		return nil, errNoID
-	}
 	patch = splitPatch(patch)
 	k := transport.Call{Method: http.MethodPatch, Path: leasePath(id), Op: wire.OpUpdate, About: id}
 	if patch.Choice != nil && patch.Choice.Status != "" && c.checkUsable() == nil {
@@ -394,23 +368,11 @@ func (c *Client) TransferTo(ctx context.Context, node string) error {
 // ReleaseHeld ends the hold on overdue leases of the client's namespace, or of one of its
 // services, so that they expire like others. For a while, no leases are held there again.
 func (c *Client) ReleaseHeld(ctx context.Context, service string) (*wire.Released, error) {
-	k := transport.Call{Method: http.MethodPost, Path: wire.PathRelease, Repeat: true}
-	if service != "" {
-		k.Query = url.Values{"service": {service}}
-	}
+	k := transport.Call{Method: http.MethodPost, Path: wire.PathRelease, Query: Query{Service: service}.values(), Repeat: true}
 	return callJSON[wire.Released](ctx, c, k, nil)
 }
 
 var errNoID = invalidField("id", "the id is empty")
-
-// callJSON sends a call and decodes the answer as a T.
-func callJSON[T any](ctx context.Context, c *Client, k transport.Call, body any) (*T, error) {
-	out := new(T)
-	if _, _, err := c.sendCall(ctx, k, body, out); err != nil {
-		return nil, err
-	}
-	return out, nil
-}
 
 const (
 	stateDraining   = "draining"

@@ -72,7 +72,7 @@ func (l *Lease) AddChild(ctx context.Context, reg ChildRegistration) (*Child, er
 // an error that wraps the first refusal, and [Child.Err] has the refusal of each. If ctx or the
 // lease ends first, it returns no children, and none stays registered.
 func (l *Lease) AddChildren(ctx context.Context, regs []ChildRegistration) ([]*Child, error) {
-	if err := l.awaitValid(ctx); err != nil {
+	if err := l.awaitValid(ctx, 0); err != nil {
 		return nil, err
 	}
 	f, panicking := l.family(), currentPanic()

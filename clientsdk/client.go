@@ -127,14 +127,17 @@ func (c *Client) checkUsable() error {
 
 // spawn runs f on a new goroutine, for which Close waits. If the client is closed, it
 // returns false and does not run f.
-func (c *Client) spawn(f func()) bool {
+func (c *Client) spawn(f func()) bool { return c.spawnIn(new(sync.WaitGroup), f) }
+
+// spawnIn is spawn for a goroutine for which wg waits too.
+func (c *Client) spawnIn(wg *sync.WaitGroup, f func()) bool {
 	if !c.retain() {
 		return false
 	}
-	go func() {
+	wg.Go(func() {
 		defer c.wg.Done()
 		f()
-	}()
+	})
 	return true
 }
 

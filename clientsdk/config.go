@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // DefaultEndpoint is used if Config names no endpoint. With a token that pins a CA, its
@@ -248,6 +247,3 @@ func (r Retry) withDefaults() Retry {
 	orDefault(&r.Max, 2*time.Second)
 	return r
 }
-
-// pauseBefore returns how long to wait before try n. Try 0 is the first and does not wait.
-func (r Retry) pauseBefore(n int) time.Duration { return transport.Retry(r).PauseBefore(n) }

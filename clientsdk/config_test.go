@@ -8,6 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // atomicCount is a counter for several goroutines.
@@ -108,14 +110,14 @@ func TestBadConfigurations(t *testing.T) {
 
 func TestPauses(t *testing.T) {
 	r := Retry{Base: 100 * time.Millisecond, Max: time.Second}
-	if r.pauseBefore(0) != 0 {
+	if transport.Retry(r).PauseBefore(0) != 0 {
 		t.Error("the first try waits")
 	}
 	for n, full := range []time.Duration{100, 200, 400, 800, 1000, 1000} {
 		full *= time.Millisecond
 		seen := map[time.Duration]bool{}
 		for range 100 {
-			got := r.pauseBefore(n + 1)
+			got := transport.Retry(r).PauseBefore(n + 1)
 			seen[got] = true
 			if got < full/2 || got > full {
 				t.Fatalf("pause %d is %v, want %v less up to half", n+1, got, full)

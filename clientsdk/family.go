@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -27,7 +26,7 @@ const (
 )
 
 // familyRetry spaces the rounds of a family that fail.
-var familyRetry = Retry{Base: 100 * time.Millisecond, Max: 5 * time.Second}
+var familyRetry = transport.Retry{Base: 100 * time.Millisecond, Max: 5 * time.Second}
 
 // family registers and releases the children of one lease. A child never expires by itself, so
 // no request may be abandoned while its outcome is unknown. Therefore one goroutine makes them
@@ -101,10 +100,7 @@ func (f *family) await(ctx context.Context, event <-chan struct{}) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.failure != nil {
-		return fmt.Errorf("%w (%w)", context.Cause(ctx), f.failure)
-	}
-	return context.Cause(ctx)
+	return transport.WithCause(context.Cause(ctx), f.failure)
 }
 
 // end stops keeping a child. The caller holds f.mu.
@@ -135,7 +131,7 @@ func (f *family) run(ctx context.Context) {
 			}
 			failures++
 			f.parent.client.transport.ReportRefusal("children", err)
-			backoff.Sleep(ctx, f.limitPause(max(familyRetry.pauseBefore(failures), RetryAfter(err))))
+			backoff.Sleep(ctx, f.limitPause(max(familyRetry.PauseBefore(failures), RetryAfter(err))))
 			continue
 		}
 		if failures = 0; idle {

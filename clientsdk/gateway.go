@@ -120,9 +120,7 @@ func NewGateway(c *Client, config GatewayConfig) (*Gateway, error) {
 	ctx, stop := c.untilClosed(context.Background())
 	g.stop, g.ended = stop, ctx.Done()
 	for range config.Workers {
-		g.wg.Add(1)
-		if !c.spawn(func() { defer g.wg.Done(); g.sendBatches(ctx) }) {
-			g.wg.Done()
+		if !c.spawnIn(&g.wg, func() { g.sendBatches(ctx) }) {
 			_ = g.Close()
 			return nil, ErrClosed
 		}
@@ -317,10 +315,10 @@ func (g *Gateway) deliverBatch(ctx context.Context, a *transport.Retrier, batch 
 	g.settleBatch(leases, results)
 	asked = min(RetryAfter(results[0].Err), s.pace.tryTimeout())
 
-	if g.config.OnResults != nil && ctx.Err() == nil {
+	if ctx.Err() == nil {
 		g.callbackMu.Lock()
 		defer g.callbackMu.Unlock()
-		_ = callback.Run(g.client.log, "OnResults", func() error { g.config.OnResults(results); return nil })
+		callback.Notify(g.client.log, "OnResults", g.config.OnResults, results)
 	}
 	return asked
 }

@@ -23,50 +23,33 @@ func (e *UnwellError) Error() string {
 // Unwrap returns the error of Health.
 func (e *UnwellError) Unwrap() error { return e.Err }
 
-// healthGate calls Registration.Health before the lease is renewed. It never runs more than
-// one call at a time, even if a call takes too long.
-type healthGate struct {
-	client  *Client
-	check   func(context.Context) error // Registration.Health; nil means that the application is always healthy
-	pending chan error                  // receives the result of a call that has not returned in time; nil if there is none
-}
-
-// checkHealth returns nil if the application is healthy. A call that does not return in
-// time counts as a failure, and the next check waits for it before it calls Health again.
-func (g *healthGate) checkHealth(ctx context.Context, limit time.Duration) error {
-	if g.check == nil {
+// callHealth returns nil if the application is healthy. A call that does not return in time counts as a
+// failure, and the next check waits for it before it calls Health again.
+func (k *keeper) callHealth(ctx context.Context) error {
+	if k.health == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, ErrHealthTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, k.pace.healthTimeout(k.healthLimit), ErrHealthTimeout)
 	defer cancel()
-	if g.pending != nil {
-		if err := g.awaitAnswer(ctx); g.pending != nil {
-			return err
+
+	for {
+		isOwn := k.healthResult == nil
+		if isOwn {
+			result := make(chan error, 1)
+			k.healthResult = result
+			if !k.client.spawn(func() { result <- callback.Run(k.client.log, "Health", func() error { return k.health(ctx) }) }) {
+				return ErrClosed
+			}
 		}
-	}
-	if !g.startCheck(ctx) {
-		return ErrClosed
-	}
-	return g.awaitAnswer(ctx)
-}
 
-func (g *healthGate) startCheck(ctx context.Context) bool {
-	answer := make(chan error, 1)
-	g.pending = answer
-	return g.client.spawn(func() {
-		answer <- callback.Run(g.client.log, "Health", func() error { return g.check(ctx) })
-	})
-}
-
-// awaitAnswer returns the result of the running call, or the cause of ctx's end if that
-// comes first.
-func (g *healthGate) awaitAnswer(ctx context.Context) error {
-	select {
-	case err := <-g.pending:
-		g.pending = nil
-		return err
-	case <-ctx.Done():
-		return context.Cause(ctx)
+		select {
+		case err := <-k.healthResult:
+			if k.healthResult = nil; isOwn {
+				return err
+			}
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	}
 }
 
@@ -100,58 +83,39 @@ func ProbeHTTP(url string, limit time.Duration) Probe {
 // Any returns a probe that succeeds if at least one of the given probes does. It runs them
 // all at the same time. The first success cancels the others, and Any waits until they have
 // returned.
-func Any(probes ...Probe) Probe {
+func Any(probes ...Probe) Probe { return combine(probes, true) }
+
+// All returns a probe that succeeds if all given probes do. It runs them all at the same
+// time.
+func All(probes ...Probe) Probe { return combine(probes, false) }
+
+// combine returns a probe that runs each probe on its own goroutine, and waits for all of them. A probe that
+// panics or calls runtime.Goexit has failed.
+func combine(probes []Probe, oneIsEnough bool) Probe {
 	return func(ctx context.Context) error {
 		if len(probes) == 0 {
 			return ErrNoProbe
 		}
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		answers := startProbes(ctx, probes)
-		failures := make([]error, 0, len(probes))
-		well := false
+		answers := make(chan error)
+		for _, probe := range probes {
+			go func() { answers <- runProbe(ctx, probe) }()
+		}
+
+		var failures []error
 		for range probes {
-			err := <-answers
-			if err == nil {
-				well = true
+			if err := <-answers; err != nil {
+				failures = append(failures, err)
+			} else if oneIsEnough {
 				cancel()
 			}
-			failures = append(failures, err)
 		}
-		if well {
+		if oneIsEnough && len(failures) < len(probes) {
 			return nil
 		}
 		return errors.Join(failures...)
 	}
-}
-
-// All returns a probe that succeeds if all given probes do. It runs them all at the same
-// time.
-func All(probes ...Probe) Probe {
-	return func(ctx context.Context) error {
-		if len(probes) == 0 {
-			return ErrNoProbe
-		}
-		answers := startProbes(ctx, probes)
-		failures := make([]error, 0, len(probes))
-		for range probes {
-			failures = append(failures, <-answers)
-		}
-		return errors.Join(failures...)
-	}
-}
-
-// startProbes runs each probe on its own goroutine. The caller must receive as many results
-// as there are probes, so that all goroutines end. A probe that panics or calls
-// runtime.Goexit has failed.
-func startProbes(ctx context.Context, probes []Probe) <-chan error {
-	answers := make(chan error)
-	for _, probe := range probes {
-		go func() {
-			answers <- runProbe(ctx, probe)
-		}()
-	}
-	return answers
 }
 
 func runProbe(ctx context.Context, probe Probe) error {

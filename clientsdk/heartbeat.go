@@ -322,7 +322,7 @@ func (p pace) registerTry() time.Duration { return max(p.ttl/3, minRegisterTry) 
 
 // registerPause returns how long to wait before try n of a registration.
 func (p pace) registerPause(n int) time.Duration {
-	return Retry{Base: 100 * time.Millisecond, Max: max(min(p.ttl/3, 5*time.Second), 200*time.Millisecond)}.pauseBefore(n)
+	return transport.Retry{Base: 100 * time.Millisecond, Max: max(min(p.ttl/3, 5*time.Second), 200*time.Millisecond)}.PauseBefore(n)
 }
 
 // standByPause returns how long to wait before asking for an id again that others have

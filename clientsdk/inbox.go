@@ -83,7 +83,7 @@ func (c *Client) Inbox(ctx context.Context, l *Lease, config InboxConfig, handle
 	defer cancel(context.Canceled)
 	b := &inbox{client: c, lease: l, config: config, handle: handler, maxQueued: maxQueued}
 	for {
-		if err := l.awaitValid(ctx); err != nil {
+		if err := l.awaitValid(ctx, 0); err != nil {
 			return err
 		}
 		b = b.restart()
@@ -161,12 +161,12 @@ func (b *inbox) handleMail(ctx context.Context) error {
 		defer s.subscribeInbox(b)()
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
-	var workers, others sync.WaitGroup
+	var workers, others sync.WaitGroup // if the client is closed, none starts and ctx ends
 	for range b.config.Workers {
-		b.startWorker(&workers, cancel, func() { b.handleMessages(ctx) })
+		b.client.spawnIn(&workers, func() { b.handleMessages(ctx) })
 	}
-	b.startWorker(&others, cancel, func() { b.settleHandled(ctx) })
-	b.startWorker(&others, cancel, func() { b.awaitLoss(ctx, cancel) })
+	b.client.spawnIn(&others, func() { b.settleHandled(ctx) })
+	b.client.spawnIn(&others, func() { cancel(b.awaitLoss(ctx)) })
 	err := b.readMessages(ctx)
 	cancel(err)
 	close(b.work)
@@ -176,39 +176,19 @@ func (b *inbox) handleMail(ctx context.Context) error {
 	return err
 }
 
-// awaitLoss ends the inbox when the lease has ended for good or another process holds the
-// id.
-func (b *inbox) awaitLoss(ctx context.Context, end context.CancelCauseFunc) {
-	for {
-		h, changed := b.lease.heldUntilChange()
-		if taken := h.takenByOther(); taken != nil {
-			end(taken)
-			return
-		}
-		select {
-		case <-changed:
-		case <-b.lease.done:
-			end(b.lease.Err())
-			return
-		case <-ctx.Done():
-			return
-		}
+// awaitLoss returns when the lease has ended for good, another process holds the id, or ctx ends.
+func (b *inbox) awaitLoss(ctx context.Context) error {
+	var taken *LostError
+	if err := b.lease.await(ctx, func(h *heldLease) bool { taken = h.takenByOther(); return taken != nil }); err != nil {
+		return err
 	}
-}
-
-// startWorker starts a goroutine for which both handleMail and Close wait.
-func (b *inbox) startWorker(wg *sync.WaitGroup, cancel context.CancelCauseFunc, f func()) {
-	wg.Add(1)
-	if !b.client.spawn(func() { defer wg.Done(); f() }) {
-		wg.Done()
-		cancel(ErrClosed)
-	}
+	return taken
 }
 
 // emptyPause is the pause after an answer that came at once and had no new message. That
 // happens when a message is due again and is being handled here: the node returns it until
 // it is settled.
-var emptyPause = Retry{Base: 50 * time.Millisecond, Max: time.Second}
+var emptyPause = transport.Retry{Base: 50 * time.Millisecond, Max: time.Second}
 
 // errReadAgain cancels the request for messages, so that the reader goes back to a message
 // that could not be settled, or to the pushes of the session.
@@ -232,7 +212,7 @@ type readPosition struct {
 func (b *inbox) readMessages(ctx context.Context) error {
 	var r readPosition
 	for {
-		if err := backoff.Wait(ctx, max(b.client.config.Retry.pauseBefore(r.failed), emptyPause.pauseBefore(r.empty), r.asked)); err != nil {
+		if err := backoff.Wait(ctx, max(b.client.transport.Retry.PauseBefore(r.failed), emptyPause.PauseBefore(r.empty), r.asked)); err != nil {
 			return err
 		}
 		if err := b.awaitRoom(ctx, 0); err != nil {
@@ -405,7 +385,5 @@ func (b *inbox) reportGap(gap *wire.Gap) {
 	reported := *gap
 	reported.From = max(reported.From, b.gap+1)
 	b.gap = gap.To
-	if b.config.OnGap != nil {
-		_ = callback.Run(b.client.log, "OnGap", func() error { b.config.OnGap(reported); return nil })
-	}
+	callback.Notify(b.client.log, "OnGap", b.config.OnGap, reported)
 }

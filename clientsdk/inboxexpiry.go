@@ -6,7 +6,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk/internal/transport"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
 )
 
 // delivery is a message on its way to a worker.
@@ -19,7 +18,7 @@ type delivery struct {
 // mayHandle waits until the lease is certainly held, and reports whether the message still has time then.
 // If this machine's clock leaves that open, it asks the cluster.
 func (b *inbox) mayHandle(ctx context.Context, d *delivery) bool {
-	if b.lease.awaitValid(ctx) != nil {
+	if b.lease.awaitValid(ctx, 0) != nil {
 		return false // the inbox ends as well
 	}
 	ttl, clock := time.Duration(d.message.ExpiresInMS)*time.Millisecond, b.client.clock
@@ -28,7 +27,7 @@ func (b *inbox) mayHandle(ctx context.Context, d *delivery) bool {
 	}
 	limited, cancel := context.WithTimeout(ctx, ttl-clock.Since(d.read.Latest))
 	defer cancel()
-	if b.isPending(limited, d.message.ID) && b.lease.awaitValid(limited) == nil && clock.Since(d.read.Latest) < ttl {
+	if b.isPending(limited, d.message.ID) && b.lease.awaitValid(limited, 0) == nil && clock.Since(d.read.Latest) < ttl {
 		return true
 	}
 	if ctx.Err() == nil {
@@ -46,7 +45,7 @@ func (b *inbox) isPending(ctx context.Context, message string) bool {
 		case transport.IsDefinite(err): // a proxy that hides the route must not cost messages
 			return CodeOf(err) != wire.CodeMessageNotFound
 		default:
-			backoff.Sleep(ctx, max(b.client.config.Retry.pauseBefore(n+1), RetryAfter(err)))
+			_ = b.client.transport.Retry.Wait(ctx, n+1, err) // the loop checks ctx
 		}
 	}
 	return false

@@ -265,7 +265,7 @@ func TestAckInALaterEpochCoversTheCopyOfAMessage(t *testing.T) {
 	page := []wire.Message{{ID: "a", Offset: 2}}
 
 	for epoch, want := range map[uint64]int{7: 0, 8: 1} { // within one epoch, only a requeue repeats an id
-		b := &inbox{client: new(Client), lease: &Lease{hold: heldLease{epoch: 8}}, busy: map[string]uint64{"a": 1}, recent: map[string]settlement{}}
+		b := &inbox{client: &Client{transport: new(transport.Client)}, lease: &Lease{hold: heldLease{epoch: 8}}, busy: map[string]uint64{"a": 1}, recent: map[string]settlement{}}
 		b.pushes.queue = slices.Clone(page)
 		b.settleSome(t.Context(), []handledMessage{{message: wire.Message{ID: "a", Offset: 1}, epoch: epoch}}, acked)
 

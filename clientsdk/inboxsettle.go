@@ -3,14 +3,11 @@ package clientsdk
 import (
 	"context"
 	"math"
-	"net/http"
 	"slices"
-	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/clientsdk/internal/transport"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -84,7 +81,8 @@ func (b *inbox) settleHandled(ctx context.Context) {
 
 // settleNow settles handled messages until none is left or ctx ends.
 func (b *inbox) settleNow(ctx context.Context) {
-	for {
+	var rest []handledMessage // were not settled before ctx ended
+	for len(rest) == 0 {
 		b.mu.Lock()
 		batch := b.handled
 		b.handled = nil
@@ -92,35 +90,21 @@ func (b *inbox) settleNow(ctx context.Context) {
 		if len(batch) == 0 {
 			return
 		}
-		if rest := b.settleAll(ctx, batch); len(rest) > 0 {
-			b.mu.Lock()
-			b.handled = append(rest, b.handled...)
-			b.mu.Unlock()
-			return
-		}
-	}
-}
 
-// settleAll settles a batch of messages. It returns those that were not settled before ctx
-// ended.
-func (b *inbox) settleAll(ctx context.Context, batch []handledMessage) (rest []handledMessage) {
-	var done, failed []handledMessage
-	for _, v := range batch {
-		if v.err == nil {
-			done = append(done, v)
-		} else {
-			failed = append(failed, v)
+		done := slices.DeleteFunc(slices.Clone(batch), func(v handledMessage) bool { return v.err != nil })
+		if len(done) > 0 && !b.settleSome(ctx, done, b.ackMessages) {
+			rest = done
+		}
+		for _, v := range batch {
+			if v.err != nil && !b.settleSome(ctx, []handledMessage{v}, b.nackMessage) {
+				rest = append(rest, v)
+			}
 		}
 	}
-	if len(done) > 0 && !b.settleSome(ctx, done, b.ackMessages) {
-		rest = append(rest, done...)
-	}
-	for _, v := range failed {
-		if !b.settleSome(ctx, []handledMessage{v}, b.nackMessage) {
-			rest = append(rest, v)
-		}
-	}
-	return rest
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.handled = append(rest, b.handled...)
 }
 
 // settleSome settles messages with one request, which it repeats until there is a final
@@ -213,11 +197,11 @@ const refusalTries = 5
 // retrySettling repeats settle until a node gives a final answer. If the epoch has ended,
 // it waits for the next epoch of the lease, which may settle the messages too.
 func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle settleFunc) (uint64, error) {
-	var refused uint64      // the last epoch that the cluster refused because it has ended
-	var asked time.Duration // the pause that a node has asked for
+	var refused uint64 // the last epoch that the cluster refused because it has ended
+	var failure error  // of the last try
 	refusals := 0
 	for n := 0; ; n++ {
-		if err := backoff.Wait(ctx, max(b.client.config.Retry.pauseBefore(n), asked)); err != nil {
+		if err := b.client.transport.Retry.Wait(ctx, n, failure); err != nil {
 			return 0, err
 		}
 		epoch := b.lease.Epoch()
@@ -231,7 +215,7 @@ func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle
 			epoch = 0 // see ackMessages
 		}
 		revision, err := settle(ctx, epoch, some)
-		asked = RetryAfter(err)
+		failure = err
 		b.client.transport.ReportRefusal("ack", err)
 		switch {
 		case err == nil:
@@ -260,11 +244,7 @@ func (b *inbox) ackMessages(ctx context.Context, epoch uint64, some []handledMes
 	for _, v := range some {
 		ack.IDs = append(ack.IDs, v.message.ID)
 	}
-	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(b.id) + "/ack", Repeat: true, About: b.id}
-	if epoch != 0 {
-		k.Op = wire.OpAck
-	}
-	acked, err := callJSON[wire.Acked](ctx, b.client, k, ack)
+	acked, err := b.client.ack(ctx, b.id, ack, epoch == 0)
 	if err != nil {
 		return 0, err
 	}

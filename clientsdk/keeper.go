@@ -23,11 +23,13 @@ import (
 type keeper struct {
 	*transport.Retrier // with its own rotation, because a failure here need not concern other leases
 
-	client      *Client
-	lease       *Lease
-	gate        *healthGate
-	pace        pace
-	healthLimit time.Duration // Registration.HealthTimeout
+	client *Client
+	lease  *Lease
+	pace   pace
+
+	health       func(context.Context) error // Registration.Health
+	healthLimit  time.Duration               // Registration.HealthTimeout
+	healthResult chan error                  // of a call that has not returned in time; nil if there is none
 
 	watchedEpoch  uint64 // the epoch whose end the session reports
 	leavesOnClose bool   // Registration.LeaveOnClose is set; never changes, so the session may read it
@@ -62,7 +64,7 @@ func newKeeper(l *Lease) *keeper {
 		Retrier:     l.client.transport.NewRetrier(l.endpoints),
 		client:      l.client,
 		lease:       l,
-		gate:        &healthGate{client: l.client, check: l.reg.Health},
+		health:      l.reg.Health,
 		pace:        pace{ttl: l.reg.expectedTTL()},
 		healthLimit: l.reg.HealthTimeout,
 		continues:   l.reg.Continues,
@@ -169,7 +171,7 @@ func (k *keeper) recordLoss(ctx context.Context, gone *LostError) error {
 	gone.Final = reg.SingleEpoch || reg.Key != "" || !gone.mayReclaim() && !reg.Reclaim || gone.Certificate != nil && gone.Certificate.WithParent
 	k.lease.markEnded(gone)
 	k.watchEpochEnd(0)
-	queueCallback(k.lease.callbacks, "OnLost", reg.OnLost, gone)
+	queueCallback(k.lease, "OnLost", reg.OnLost, gone)
 	if gone.Final {
 		return gone
 	}
@@ -199,7 +201,7 @@ func (k *keeper) standByForID(ctx context.Context) error {
 // unhealthyRetry is how often an application that is not healthy is checked. The checks are
 // frequent at first, because the application may just be starting. They become as rare as
 // after a failed heartbeat.
-var unhealthyRetry = Retry{Base: 100 * time.Millisecond, Max: maxFailurePause}
+var unhealthyRetry = transport.Retry{Base: 100 * time.Millisecond, Max: maxFailurePause}
 
 // reportUnhealthyAfter is the number of failures of Health in a row after which
 // awaitHealthy logs that the first registration waits. By then an application has had 2 s
@@ -210,7 +212,7 @@ const reportUnhealthyAfter = 6
 func (k *keeper) awaitHealthy(ctx context.Context) error {
 	for n := 1; ; n++ {
 		began := time.Now()
-		err := k.gate.checkHealth(ctx, k.pace.healthTimeout(k.healthLimit))
+		err := k.callHealth(ctx)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
@@ -223,7 +225,7 @@ func (k *keeper) awaitHealthy(ctx context.Context) error {
 			k.unhealthyReported = true
 			k.client.log.Warn("the lease is not registered yet, because the health check fails", "id", k.lease.ID(), "error", err)
 		}
-		rest := min(k.pace.pauseAfterFailure(k.lease.Valid(), time.Since(began)), unhealthyRetry.pauseBefore(n))
+		rest := min(k.pace.pauseAfterFailure(k.lease.Valid(), time.Since(began)), unhealthyRetry.PauseBefore(n))
 		if err := k.Wait(ctx, nil, k.beforeStop(rest)); err != nil {
 			return err
 		}
@@ -257,7 +259,7 @@ func (k *keeper) setState(state State, why error) {
 	l.mu.Unlock()
 	if changed {
 		notify.Latest(l.states, now)
-		queueCallback(l.callbacks, "OnState", onState, now)
+		queueCallback(l, "OnState", onState, now)
 	}
 }
 
@@ -279,7 +281,9 @@ func (k *keeper) finish(err error) {
 	l.mu.Unlock()
 	k.setState(Disconnected, err)
 	close(l.states)
-	l.callbacks.close()
+	if l.callbacks != nil {
+		close(l.callbacks)
+	}
 	l.cancel(err)
 	close(l.done)
 }
@@ -287,7 +291,7 @@ func (k *keeper) finish(err error) {
 // recordRoundTrip adds one try to the statistics of the lease.
 func (k *keeper) recordRoundTrip(rtt time.Duration, err error) {
 	if q, changed := k.lease.meter.addAndGrade(rtt, transport.IsFailure(err)); changed {
-		queueCallback(k.lease.callbacks, "OnQuality", k.lease.currentRegistration().OnQuality, q)
+		queueCallback(k.lease, "OnQuality", k.lease.currentRegistration().OnQuality, q)
 	}
 }
 
@@ -366,7 +370,7 @@ func (k *keeper) reportDelay() {
 	s := l.Status()
 	k.client.log.Warn("the lease is not registered yet; retrying", "id", l.ID(), "error", s.Err)
 	notify.Latest(l.states, s)
-	queueCallback(l.callbacks, "OnState", l.currentRegistration().OnState, s)
+	queueCallback(l, "OnState", l.currentRegistration().OnState, s)
 }
 
 // newRequest begins a request for a new epoch with a new key. If a try of the previous
@@ -375,14 +379,14 @@ func (k *keeper) reportDelay() {
 func (k *keeper) newRequest() {
 	if k.request == nil || !k.request.Answered && k.request.Unsettled.Load() == 0 {
 		k.request = &grantRequest{key: cmp.Or(k.lease.currentRegistration().Key, rand.Text())}
-		k.lease.setRequest(k.request)
+		k.lease.request.Store(k.request)
 	}
 }
 
 // dropRequest forgets the current request, because its grant was made and has ended.
 func (k *keeper) dropRequest() {
 	k.request = nil
-	k.lease.setRequest(nil)
+	k.lease.request.Store(nil)
 }
 
 // tryAcquire makes one try of a registration.
@@ -444,7 +448,7 @@ func (k *keeper) takeGrant(g *wire.Grant, sent bootclock.Instant) {
 	k.pace.ttl = k.lease.TTL()
 	k.continues, k.seq = g.Epoch, g.Seq
 	k.onlyIfFree = false
-	k.drain = k.lease.wasDrained()
+	k.drain = k.lease.drain.Load()
 	if k.client.clock.Since(sent) < k.pace.ttl/3 {
 		k.setConnected()
 	}
@@ -499,50 +503,23 @@ func (k *keeper) lossToHolder(err error) error {
 // callbackBuffer is how many calls may wait for a slow callback.
 const callbackBuffer = 64
 
-// callbackQueue calls the callbacks of a lease in order, on its own goroutine. So a slow
-// callback does not delay heartbeats. If the queue is full, the oldest call is dropped.
-type callbackQueue struct {
-	client *Client
-	calls  chan func()
-}
-
-// newCallbackQueue starts a callback queue. It returns nil if the lease has no callbacks.
-func newCallbackQueue(c *Client, wanted bool) *callbackQueue {
-	if !wanted {
-		return nil
-	}
-	h := &callbackQueue{client: c, calls: make(chan func(), callbackBuffer)}
-	if !c.spawn(h.callInOrder) {
-		return nil
-	}
-	return h
-}
-
-func (h *callbackQueue) callInOrder() {
-	for call := range h.calls {
-		call()
-	}
-}
-
-// queueCallback queues the call of a callback. Only the keeper may call it, because
-// notify.Latest allows one sender.
-func queueCallback[T any](h *callbackQueue, name string, f func(T), arg T) {
-	if h == nil || f == nil {
-		return
-	}
-	c := h.client
-	dropped := notify.Latest(h.calls, func() {
-		_ = callback.Run(c.log, name, func() error { f(arg); return nil })
+// startCallbacks calls the callbacks of a lease in order, on their own goroutine. So a slow callback
+// does not delay heartbeats. When the queue is closed, the goroutine makes the remaining calls and ends.
+func (l *Lease) startCallbacks() {
+	l.callbacks = make(chan func(), callbackBuffer)
+	l.client.spawn(func() {
+		for call := range l.callbacks {
+			call()
+		}
 	})
-	if dropped {
-		c.log.Warn("callbacks are too slow, so the oldest waiting call was dropped", "callback", name)
-	}
 }
 
-// close lets the queue make the remaining calls, and then end.
-func (h *callbackQueue) close() {
-	if h != nil {
-		close(h.calls)
+// queueCallback queues the call of a callback, and drops the oldest if the queue is full. Only the
+// keeper may call it, because notify.Latest allows one sender.
+func queueCallback[T any](l *Lease, name string, f func(T), arg T) {
+	log := l.client.log
+	if f != nil && notify.Latest(l.callbacks, func() { callback.Notify(log, name, f, arg) }) {
+		log.Warn("callbacks are too slow, so the oldest waiting call was dropped", "callback", name)
 	}
 }
 

@@ -15,13 +15,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
-// leasePath returns the path of a lease, or wire.PathLeases if id is empty.
-func leasePath(id string) string {
-	if id == "" {
-		return wire.PathLeases
-	}
-	return wire.PathLeases + "/" + url.PathEscape(id)
-}
+func leasePath(id string) string { return wire.PathLeases + "/" + url.PathEscape(id) }
 
 // State says whether a lease is held, and what the client does to keep it.
 type State int
@@ -68,7 +62,7 @@ type Lease struct {
 	ready     chan struct{}           // closed when the lease is connected for the first time
 	done      chan struct{}           // closed when the keeper has ended
 	states    chan Status             // only the keeper sends to it and closes it
-	callbacks *callbackQueue
+	callbacks chan func()             // nil if the lease has none
 	meter     *meter
 	keeper    *keeper
 
@@ -78,20 +72,20 @@ type Lease struct {
 	// pushes the lease's messages. It is nil if there is none.
 	pushedBy atomic.Pointer[transport.Link]
 
-	denial atomic.Pointer[transport.TokenDenial] // of a heartbeat since the last grant or renewal
+	request atomic.Pointer[grantRequest]          // the registration that has no answer yet, whose grant Leave must give back too
+	failure atomic.Pointer[string]                // the reason of LeaveFailed; nil before
+	drain   atomic.Bool                           // the lease was drained, so drain it again after a new grant
+	denial  atomic.Pointer[transport.TokenDenial] // of a heartbeat since the last grant or renewal
 
 	givingBack   atomic.Bool // the lease was queued for its release in the background
 	panicAtStart string      // see panicSince
 
 	mu      sync.Mutex // guards the fields below
 	reg     Registration
-	drain   bool // the lease was drained, so drain it again after a new grant
 	hold    heldLease
 	changed notify.Signal // broadcast when hold changes
-	request *grantRequest // the registration that has no answer yet; nil if there is none
 	status  Status
-	err     error   // why the keeper has ended
-	failure *string // the reason of LeaveFailed; nil before
+	err     error // why the keeper has ended
 }
 
 // heldLease is the current grant, with the data of the last acknowledged heartbeat.
@@ -165,7 +159,9 @@ func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) 
 
 		panicAtStart: currentPanic(),
 	}
-	l.callbacks = newCallbackQueue(c, reg.hasCallbacks())
+	if reg.OnState != nil || reg.OnLost != nil || reg.OnQuality != nil {
+		l.startCallbacks()
+	}
 	l.family = sync.OnceValue(func() *family { return startFamily(l) })
 	k := newKeeper(l)
 	l.keeper = k
@@ -216,7 +212,7 @@ func (l *Lease) Quality() Quality { return l.meter.quality() }
 
 // liveEpoch returns the epoch that is held, or 0 if the cluster has ended it or made no
 // grant yet.
-func (h *heldLease) liveEpoch() uint64 {
+func (h heldLease) liveEpoch() uint64 {
 	if h.ended {
 		return 0
 	}
@@ -224,7 +220,7 @@ func (h *heldLease) liveEpoch() uint64 {
 }
 
 // remaining returns how much of T is left, or 0 if no epoch is held.
-func (h *heldLease) remaining(c bootclock.Clock) time.Duration {
+func (h heldLease) remaining(c bootclock.Clock) time.Duration {
 	if h.liveEpoch() == 0 {
 		return 0
 	}
@@ -238,11 +234,7 @@ func (l *Lease) ID() string { return l.currentHold().id }
 // Epoch returns the epoch of the lease, or 0 if no lease is held. It can be used as a
 // fencing token, because it is greater than the epochs of all earlier holders. Epoch does
 // not become 0 when Valid becomes false; [Lease.Fence] returns both.
-func (l *Lease) Epoch() uint64 {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.hold.liveEpoch()
-}
+func (l *Lease) Epoch() uint64 { return l.currentHold().liveEpoch() }
 
 // Valid reports whether the lease is certainly held: it was granted, the cluster has not
 // ended it, and less than T has passed since the last acknowledged renewal was sent. If it
@@ -252,30 +244,23 @@ func (l *Lease) Valid() bool { return l.Remaining() > 0 }
 
 // Fence returns the results of Epoch and Valid at the same moment.
 func (l *Lease) Fence() (epoch uint64, valid bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.hold.liveEpoch(), l.hold.remaining(l.client.clock) > 0
+	h := l.currentHold()
+	return h.liveEpoch(), h.remaining(l.client.clock) > 0
 }
 
 // Remaining returns how long Valid stays true if no further renewal is acknowledged. On
 // Linux, the time in which the machine sleeps counts too.
-func (l *Lease) Remaining() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.hold.remaining(l.client.clock)
-}
+func (l *Lease) Remaining() time.Duration { return l.currentHold().remaining(l.client.clock) }
 
 // Deadline returns the wall-clock time at which Valid becomes false if no further renewal
 // is acknowledged, or the zero time if no lease is held. It is meant for display. Programs
 // should use Valid or Remaining, because the wall clock can be set.
 func (l *Lease) Deadline() time.Time {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.hold.liveEpoch() == 0 {
+	h := l.currentHold()
+	if h.liveEpoch() == 0 {
 		return time.Time{}
 	}
-	left := l.hold.ttl - l.client.clock.Since(l.hold.base)
-	return time.Now().Round(0).Add(left)
+	return time.Now().Round(0).Add(h.ttl - l.client.clock.Since(h.base))
 }
 
 // TTL returns the TTL that the cluster has granted, or 0 before the first grant.
@@ -297,16 +282,8 @@ func (l *Lease) applyGrant(g *wire.Grant, base bootclock.Instant) {
 		id: g.ID, epoch: g.Epoch, ttl: time.Duration(g.TTLMS) * time.Millisecond,
 		base: base, granted: base, revision: g.Revision, pending: g.Pending, lockState: g.LockState,
 	}
-	l.request = nil
+	l.request.Store(nil)
 	l.changed.Broadcast()
-}
-
-// setRequest stores the current registration request, because Leave has to give its grant
-// back too.
-func (l *Lease) setRequest(in *grantRequest) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.request = in
 }
 
 // applyRenewal stores an acknowledged heartbeat. It ignores an answer that arrives late, after that of a
@@ -343,12 +320,12 @@ func (l *Lease) heldUntilChange() (heldLease, <-chan struct{}) {
 	return l.hold, l.changed.Next()
 }
 
-// awaitValid returns nil when the lease is certainly held (see [Lease.Valid]). If the lease
-// or ctx ends first, it returns the reason.
-func (l *Lease) awaitValid(ctx context.Context) error {
+// await returns nil when the held lease meets a condition. If the lease or ctx ends first, it returns
+// the reason.
+func (l *Lease) await(ctx context.Context, isMet func(*heldLease) bool) error {
 	for {
 		h, changed := l.heldUntilChange()
-		if h.remaining(l.client.clock) > 0 {
+		if isMet(&h) {
 			return nil
 		}
 		select {
@@ -359,6 +336,11 @@ func (l *Lease) awaitValid(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// awaitValid is await until the lease is certainly held for longer than d. See [Lease.Valid].
+func (l *Lease) awaitValid(ctx context.Context, d time.Duration) error {
+	return l.await(ctx, func(h *heldLease) bool { return h.remaining(l.client.clock) > d })
 }
 
 // takenByOther returns a *LostError if another process has taken over the id, evicted it or

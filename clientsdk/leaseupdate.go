@@ -67,7 +67,7 @@ func (l *Lease) rememberPatch(p wire.Patch) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if p.State != nil {
-		l.drain = *p.State == stateDraining
+		l.drain.Store(*p.State == stateDraining)
 	}
 	l.reg.applyPatch(p)
 }
@@ -99,13 +99,6 @@ func (r *Registration) applyPatch(p wire.Patch) {
 	if p.Port != nil {
 		r.Port = *p.Port
 	}
-}
-
-// wasDrained reports whether the application has drained the lease.
-func (l *Lease) wasDrained() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.drain
 }
 
 // currentRegistration returns a copy of the registration with all later changes.

@@ -51,14 +51,8 @@ func (l *Lease) Leave(ctx context.Context) (*wire.Certificate, error) {
 // death, and has the reason. Any text is accepted: see [wire.FitReason]. A cluster that cannot
 // record failures yet ends the lease as Leave does.
 func (l *Lease) LeaveFailed(ctx context.Context, reason string) (*wire.Certificate, error) {
-	l.noteFailure(reason)
+	l.failure.Store(&reason)
 	return l.Leave(ctx)
-}
-
-func (l *Lease) noteFailure(reason string) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.failure = &reason
 }
 
 // unreleased is what the cluster may still keep for a holder that has left: an epoch, or a
@@ -72,16 +66,17 @@ type unreleased struct {
 	failure   *string                // the reason, if the holder has failed
 	denial    *transport.TokenDenial // see Lease.denial
 	isLock    bool
-	once      bool // see transport.Call.Once
+	once      bool      // see transport.Call.Once
+	since     time.Time // when it was queued for a release in the background
 }
 
 func (l *Lease) unreleased() unreleased {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	h := unreleased{id: l.hold.id, epoch: l.hold.epoch, ttl: max(l.hold.ttl, l.reg.expectedTTL()), endpoints: l.endpoints, failure: l.failure}
+	h := unreleased{id: l.hold.id, epoch: l.hold.epoch, ttl: max(l.hold.ttl, l.reg.expectedTTL()), endpoints: l.endpoints, failure: l.failure.Load()}
 	h.isLock, h.denial = l.lock.name != "", l.denial.Load()
-	if l.request != nil && l.request.Unsettled.Load() > 0 {
-		h.request = l.request
+	if r := l.request.Load(); r != nil && r.Unsettled.Load() > 0 {
+		h.request = r
 	}
 	return h
 }

@@ -55,7 +55,7 @@ func (c *Client) Lead(ctx context.Context, name string, run func(ctx context.Con
 	defer func() {
 		wait := ctx
 		if !returned {
-			lock.lease.noteFailure(cmp.Or(currentPanic(), "the leader's function panicked or ended its goroutine"))
+			lock.lease.failure.Store(new(cmp.Or(currentPanic(), "the leader's function panicked or ended its goroutine")))
 			wait = lock.ctx // finishWork ends it, so the minimum hold does not delay a panic
 		}
 		if !lock.finishWork(wait) {
@@ -240,7 +240,7 @@ func (l *Lock) awaitMinHold(ctx context.Context) bool {
 // ReleaseFailed is [Lock.Release] for a holder whose work has failed. See [Lease.LeaveFailed].
 // If the report is refused, as by a proxy, it releases the lock without it.
 func (l *Lock) ReleaseFailed(ctx context.Context, reason string) error {
-	l.lease.noteFailure(reason)
+	l.lease.failure.Store(&reason)
 	return l.Release(ctx)
 }
 
@@ -326,7 +326,7 @@ func (l *Lock) lose(why error) error {
 	l.losing.Do(func() {
 		c, err := l.lease.client, fmt.Errorf("%s: %w: %w", l.name, ErrLockLost, why)
 		if errors.Is(why, ErrMaxHold) || errors.As(why, new(*UnwellError)) {
-			l.lease.noteFailure(why.Error())
+			l.lease.failure.Store(new(why.Error()))
 		}
 		l.loss.Store(&lockLoss{err, c.clock.Now()})
 		if l.lease.lock.expectsHangs() {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // lockLines has the waiters of one client, for each lock in the order of their epochs.
@@ -19,7 +21,6 @@ type lockLines struct {
 type linedWaiter struct {
 	epoch uint64
 	front chan struct{} // closed when the waiter is to poll
-	polls bool
 }
 
 // join adds a waiter until leave is called. front is closed when at most limit others are ahead of it.
@@ -57,8 +58,7 @@ func (q *lockLines) change(key string, pollers int, edit func([]*linedWaiter) []
 	q.byKey[key] = line
 
 	for _, w := range line[:min(pollers, len(line))] {
-		if !w.polls {
-			w.polls = true
+		if !notify.Closed(w.front) {
 			close(w.front)
 		}
 	}

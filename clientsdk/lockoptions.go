@@ -65,7 +65,7 @@ type lockRequest struct {
 	try    bool
 	limit  int
 	margin time.Duration
-	reg    Registration
+	reg    *Registration // a pointer, because each Lease has a lockRequest
 
 	deadline time.Time // of the wait; zero if it has none
 
@@ -79,7 +79,7 @@ type lockRequest struct {
 func (r *lockRequest) expectsHangs() bool { return r.health != nil || r.maxHold > 0 }
 
 func newLockRequest(name string, try bool, options []LockOption) lockRequest {
-	r := lockRequest{name: name, key: lockname.Key(name), try: try, reg: Registration{SingleEpoch: true}}
+	r := lockRequest{name: name, key: lockname.Key(name), try: try, reg: &Registration{SingleEpoch: true}}
 	for _, option := range options {
 		option(&r)
 	}

@@ -38,7 +38,7 @@ func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, err
 	err := cmp.Or(c.checkLockNamespace(), checkLockName(r.name), r.checkMargin(r.reg.TTL), r.checkHolds(), context.Cause(ctx))
 	for err == nil {
 		r.reg.ID = lockname.NewID(r.key, hostname(), r.perRequest)
-		w := lockWaiter{lease: c.start(context.WithoutCancel(ctx), r.reg, r)}
+		w := lockWaiter{lease: c.start(context.WithoutCancel(ctx), *r.reg, r)}
 		if err = w.wait(ctx); err == nil {
 			holder.Store(newLock(parent, w.lease))
 			return holder.Load(), nil
@@ -116,8 +116,9 @@ func (w *lockWaiter) wait(caller context.Context) (err error) {
 		}
 	case <-ctx.Done():
 	}
-	if err == nil {
-		err = w.awaitTimeLeft(ctx, l.lock.stopMargin(l.TTL())+l.TTL()/12)
+	if err = cmp.Or(err, context.Cause(ctx)); err == nil {
+		// A waiter whose renewals fail would otherwise get a lock that it has to give up at once.
+		err = l.awaitValid(ctx, l.lock.stopMargin(l.TTL())+l.TTL()/12)
 	}
 	if last := cmp.Or(w.failure, l.Status().Err, w.backlog()); err != nil && caller.Err() != nil && last != nil {
 		err = fmt.Errorf("%w (%w)", context.Cause(caller), last)
@@ -125,12 +126,9 @@ func (w *lockWaiter) wait(caller context.Context) (err error) {
 	return err
 }
 
-// backlog returns errBacklog if the registration has not left the client's queue.
+// backlog returns ErrBacklog if the registration has not left the client's queue.
 func (w *lockWaiter) backlog() error {
-	w.lease.mu.Lock()
-	defer w.lease.mu.Unlock()
-
-	if r := w.lease.request; r != nil && r.Place.Load().IsHeldBack() {
+	if r := w.lease.request.Load(); r != nil && r.Place.Load().IsHeldBack() {
 		return transport.ErrBacklog
 	}
 	return nil
@@ -191,7 +189,7 @@ func (w *lockWaiter) pollTurn(ctx context.Context, h heldLease) error {
 			return err
 		default:
 			w.failure, failures = err, failures+1
-			backoff.Sleep(ctx, min(c.config.Retry.pauseBefore(failures), wait))
+			backoff.Sleep(ctx, min(c.transport.Retry.PauseBefore(failures), wait))
 		}
 	}
 	return nil
@@ -207,22 +205,6 @@ const (
 	// within 2 s or refuses the request.
 	turnOverhead = 2500 * time.Millisecond
 )
-
-// awaitTimeLeft returns nil when the lease is certainly held for longer than d. A waiter whose
-// renewals fail would otherwise get a lock that it has to give up at once.
-func (w *lockWaiter) awaitTimeLeft(ctx context.Context, d time.Duration) error {
-	for ctx.Err() == nil {
-		h, changed := w.lease.heldUntilChange()
-		if h.remaining(w.lease.client.clock) > d {
-			return nil
-		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
-	}
-	return context.Cause(ctx)
-}
 
 // leaveQueueTimeout is how long a caller that stops waiting is delayed in order to free its place.
 const leaveQueueTimeout = 250 * time.Millisecond

@@ -50,7 +50,7 @@ func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Loc
 				if failures++; failures == 1 {
 					c.log.Warn("the watch of a lock has no connection; retrying", "lock", name, "error", err)
 				}
-				backoff.Sleep(ctx, c.config.Retry.pauseBefore(failures))
+				backoff.Sleep(ctx, c.transport.Retry.PauseBefore(failures))
 				continue
 			}
 			version := strconv.FormatUint(lock.Version, 10)
@@ -66,16 +66,7 @@ func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Loc
 
 // Locks returns the locks that have holders, waiters or blocked slots, by name.
 func (c *Client) Locks(ctx context.Context, how ...ReadOption) ([]wire.LockSummary, error) {
-	var all []wire.LockSummary
-	query := url.Values{"limit": {strconv.Itoa(wire.MaxLimit)}}
-	for {
-		page, err := readJSON[wire.LocksPage](ctx, c, wire.PathLocks, query, how)
-		if err != nil {
-			return nil, err
-		}
-		if all = append(all, page.Locks...); page.NextCursor == "" {
-			return all, nil
-		}
-		query.Set("cursor", page.NextCursor)
-	}
+	return collect(readPages(ctx, c, wire.PathLocks, Query{}, how, func(p *wire.LocksPage) ([]wire.LockSummary, string) {
+		return p.Locks, p.NextCursor
+	}))
 }

@@ -162,9 +162,6 @@ func sendMessage[T any](ctx context.Context, c *Client, path string, to transpor
 	if err := c.checkUsable(); err != nil {
 		return nil, err
 	}
-	if to == (transport.Recipient{}) {
-		return nil, errNoID
-	}
 	body, err := m.Wire()
 	if err != nil {
 		return nil, err
@@ -185,9 +182,7 @@ type MessagesQuery struct {
 
 func (q MessagesQuery) values() url.Values {
 	v := url.Values{"after": {strconv.FormatUint(q.After, 10)}}
-	if q.Limit > 0 {
-		v.Set("limit", strconv.Itoa(q.Limit))
-	}
+	setParam(v, "limit", max(q.Limit, 0))
 	if q.Wait > 0 {
 		v.Set(transport.ParamWait, strconv.FormatInt(q.Wait.Milliseconds(), 10))
 	}
@@ -198,19 +193,17 @@ func (q MessagesQuery) values() url.Values {
 // message; use [Client.Ack] for that. The holder of a lease can use [Client.Inbox], which
 // reads, handles and acknowledges messages.
 func (c *Client) Messages(ctx context.Context, id string, q MessagesQuery, how ...ReadOption) (*wire.MessagesPage, error) {
-	if id == "" {
-		return nil, errNoID
-	}
 	return readJSON[wire.MessagesPage](ctx, c, mailboxPath(id)+"/messages", q.values(), how)
 }
 
 // Ack acknowledges messages, which removes them from the mailbox. Repeating it has no
 // effect.
 func (c *Client) Ack(ctx context.Context, id string, ack wire.Ack) (*wire.Acked, error) {
-	if id == "" {
-		return nil, errNoID
-	}
-	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(id) + "/ack", Repeat: true, Op: wire.OpAck, About: id}
+	return c.ack(ctx, id, ack, false)
+}
+
+func (c *Client) ack(ctx context.Context, id string, ack wire.Ack, overHTTP bool) (*wire.Acked, error) {
+	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(id) + "/ack", Repeat: true, Op: wire.OpAck, About: id, Direct: overHTTP}
 	return callJSON[wire.Acked](ctx, c, k, ack)
 }
 
@@ -219,54 +212,31 @@ func (c *Client) Ack(ctx context.Context, id string, ack wire.Ack) (*wire.Acked,
 // letter. If Attempt is set, repeating the nack has no effect, so Nack can try again after
 // a failure.
 func (c *Client) Nack(ctx context.Context, id string, nack wire.Nack) (*wire.Nacked, error) {
-	if id == "" {
-		return nil, errNoID
-	}
 	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(id) + "/nack", Repeat: nack.Attempt > 0, Op: wire.OpNack, About: id}
 	return callJSON[wire.Nacked](ctx, c, k, nack)
 }
 
 // Mailbox returns the numbers of messages in the mailbox of an id.
 func (c *Client) Mailbox(ctx context.Context, id string, how ...ReadOption) (*wire.Mailbox, error) {
-	if id == "" {
-		return nil, errNoID
-	}
 	return readJSON[wire.Mailbox](ctx, c, mailboxPath(id), url.Values{}, how)
 }
 
 // MessageState returns the state of a message. After the message has ended, its state is
 // available as long as the mailbox remembers it.
 func (c *Client) MessageState(ctx context.Context, id, message string, how ...ReadOption) (*wire.MessageStatus, error) {
-	if id == "" || message == "" {
-		return nil, errNoID
-	}
 	return readJSON[wire.MessageStatus](ctx, c, mailboxPath(id)+"/messages/"+url.PathEscape(message), url.Values{}, how)
 }
 
 // DeadLetters iterates over the messages that were given back too often, in the order of
 // their offsets. The iteration ends with the first error.
 func (c *Client) DeadLetters(ctx context.Context, id string, how ...ReadOption) iter.Seq2[wire.Message, error] {
-	return pages("", func(cursor string) ([]wire.Message, string, error) {
-		if id == "" {
-			return nil, "", errNoID
-		}
-		query := url.Values{"limit": {strconv.Itoa(wire.DefaultLimit)}}
-		if cursor != "" {
-			query.Set("cursor", cursor)
-		}
-		page, err := readJSON[wire.DeadPage](ctx, c, mailboxPath(id)+"/dead", query, how)
-		if err != nil {
-			return nil, "", err
-		}
-		return page.Messages, page.NextCursor, nil
+	return readPages(ctx, c, mailboxPath(id)+"/dead", Query{Limit: wire.DefaultLimit}, how, func(p *wire.DeadPage) ([]wire.Message, string) {
+		return p.Messages, p.NextCursor
 	})
 }
 
 // Requeue puts a dead letter back at the end of its mailbox, like a new message.
 func (c *Client) Requeue(ctx context.Context, id, message string) (*wire.Sent, error) {
-	if id == "" || message == "" {
-		return nil, errNoID
-	}
 	k := transport.Call{Method: http.MethodPost, Path: mailboxPath(id) + "/dead/" + url.PathEscape(message) + "/requeue"}
 	return callJSON[wire.Sent](ctx, c, k, nil)
 }

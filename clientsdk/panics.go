@@ -59,14 +59,7 @@ func panicSince(atStart string) string {
 // notePanic makes the lease end as failed if its caller is panicking. It keeps an earlier reason. A
 // lock is exempt: task queues take one for each task, and recover.
 func (l *Lease) notePanic() {
-	reason := panicSince(l.panicAtStart)
-	if reason == "" || l.lock.name != "" {
-		return
-	}
-
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.failure == nil {
-		l.failure = &reason
+	if reason := panicSince(l.panicAtStart); reason != "" && l.lock.name == "" {
+		l.failure.CompareAndSwap(nil, &reason)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"strconv"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -57,9 +56,6 @@ func (c *Client) ReportRun(ctx context.Context, id string, o PingOptions, run wi
 }
 
 func sendPing[T any](ctx context.Context, c *Client, id, path string, o PingOptions, body any) (*T, error) {
-	if id == "" {
-		return nil, errNoID
-	}
 	if err := c.checkUsable(); err != nil {
 		return nil, err
 	}
@@ -69,28 +65,21 @@ func sendPing[T any](ctx context.Context, c *Client, id, path string, o PingOpti
 }
 
 func (o *PingOptions) values() url.Values {
-	v := url.Values{}
-	set := func(name, value string, given bool) {
-		if given {
-			v.Set(name, value)
-		}
+	v := Query{Service: o.Service, Tags: o.Tags, Meta: o.Meta}.values()
+	setParam(v, "ttl", o.TTL)
+	setParam(v, "schedule", o.Schedule)
+	setParam(v, "tz", o.TZ)
+	setParam(v, "grace", o.Grace)
+	setParam(v, "max_duration", o.MaxDuration)
+	setParam(v, "await_retry", o.AwaitRetry)
+	setParam(v, "address", o.Address)
+	setParam(v, "port", o.Port)
+	setParam(v, "failed", o.Failed)
+	if o.Reason != "" {
+		v.Set("reason", wire.FitReason(o.Reason))
 	}
-	set("ttl", o.TTL.String(), o.TTL != 0)
-	set("schedule", o.Schedule, o.Schedule != "")
-	set("tz", o.TZ, o.TZ != "")
-	set("grace", o.Grace.String(), o.Grace != 0)
-	set("max_duration", o.MaxDuration.String(), o.MaxDuration != 0)
-	set("await_retry", "true", o.AwaitRetry)
-	set("service", o.Service, o.Service != "")
-	set("address", o.Address, o.Address != "")
-	set("port", strconv.Itoa(o.Port), o.Port != 0)
-	set("failed", "true", o.Failed)
-	set("reason", wire.FitReason(o.Reason), o.Reason != "")
-	if set("tag", "", o.Tags != nil); len(o.Tags) > 0 {
-		v["tag"] = o.Tags
-	}
-	for key, value := range o.Meta {
-		v.Set("meta."+key, value)
+	if o.Tags != nil && len(o.Tags) == 0 {
+		v.Set("tag", "")
 	}
 	return v
 }

@@ -29,7 +29,7 @@ func (c *Client) Owner(ctx context.Context, owner string, how ...ReadOption) (*w
 // one revision.
 func (c *Client) Lookup(ctx context.Context, names wire.Lookup, how ...ReadOption) (*wire.Found, error) {
 	k := transport.Call{Method: http.MethodPost, Path: wire.PathLookup, Query: url.Values{}, Repeat: true, Priority: transport.ForRead}
-	return readCall[wire.Found](ctx, c, k, names, how)
+	return callJSON[wire.Found](ctx, c, k, names, how...)
 }
 
 // Follow delivers the presence of each of 1 to 1,000 owners, and then again whenever one comes

@@ -92,15 +92,15 @@ func gradeQuality(q Quality, last Level, warning, critical Thresholds) Level {
 }
 
 // failedTry stands for a try without a usable answer.
-const failedTry time.Duration = -1
+const failedTry = -time.Microsecond
 
 // meter collects the round trips of the last tries.
 type meter struct {
 	warning, critical Thresholds
 
 	mu          sync.Mutex
-	ring        [windowSize]time.Duration
-	n           int // number of all tries so far
+	ring        [windowSize]int32 // microseconds, because each lease has a meter; negative for a failed try
+	n           int               // number of all tries so far
 	consecutive int
 	last        time.Duration // the last successful round trip
 	jitter      float64       // nanoseconds
@@ -122,7 +122,7 @@ func (m *meter) AddTry(rtt time.Duration, failed bool) {
 		m.consecutive = 0
 		m.updateJitter(rtt)
 	}
-	m.ring[m.n%windowSize] = rtt
+	m.ring[m.n%windowSize] = int32(min(rtt.Microseconds(), math.MaxInt32))
 	m.n++
 }
 
@@ -162,8 +162,8 @@ func (m *meter) summarize() Quality {
 	tries := m.ring[:min(m.n, windowSize)]
 	good := make([]time.Duration, 0, windowSize)
 	var total time.Duration
-	for _, rtt := range tries {
-		if rtt != failedTry {
+	for _, micros := range tries {
+		if rtt := time.Duration(micros) * time.Microsecond; rtt != failedTry {
 			good = append(good, rtt)
 			total += rtt
 		}

@@ -106,10 +106,6 @@ func (r *Registration) expectedTTL() time.Duration {
 	return wire.DefaultTTL
 }
 
-func (r *Registration) hasCallbacks() bool {
-	return r.OnState != nil || r.OnLost != nil || r.OnQuality != nil
-}
-
 // toWire returns the body of a registration request.
 func (r *Registration) toWire() wire.Registration {
 	w := wire.Registration{

@@ -23,7 +23,7 @@ const (
 )
 
 // giveBackRetry spaces the attempts to release a lease while the cluster does not respond.
-var giveBackRetry = Retry{Base: 100 * time.Millisecond, Max: time.Second}
+var giveBackRetry = transport.Retry{Base: 100 * time.Millisecond, Max: time.Second}
 
 // releaseQueue has the releases that a client retries in the background.
 type releaseQueue struct {
@@ -31,8 +31,8 @@ type releaseQueue struct {
 
 	// In an outage, each call that gives up on a lock adds to grants, and hardly any of them has a
 	// lease. So they have their own limit, and wait behind the epochs.
-	epochs []pendingRelease // of leases that were granted
-	grants []pendingRelease // of registrations that got no response
+	epochs []unreleased // of leases that were granted
+	grants []unreleased // of registrations that got no response
 
 	running  bool          // a goroutine is in releasePending
 	shortest time.Duration // the shortest TTL since that goroutine began
@@ -44,14 +44,8 @@ type releaseQueue struct {
 // keyedID names the one epoch for which a Registration.Key stands.
 type keyedID struct{ id, key string }
 
-type pendingRelease struct {
-	unreleased
-
-	since time.Time
-}
-
 // add queues a release unless its list is full. If first is true, the caller must work off the queue.
-func (q *releaseQueue) add(p pendingRelease) (added, first bool) {
+func (q *releaseQueue) add(p unreleased) (added, first bool) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
@@ -72,12 +66,12 @@ func (q *releaseQueue) add(p pendingRelease) (added, first bool) {
 
 // take removes up to n releases, and returns them with the shortest TTL. If there are none, the
 // caller's turn is over.
-func (q *releaseQueue) take(n int) ([]pendingRelease, time.Duration) {
+func (q *releaseQueue) take(n int) ([]unreleased, time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 
-	var batch []pendingRelease
-	for _, list := range []*[]pendingRelease{&q.epochs, &q.grants} {
+	var batch []unreleased
+	for _, list := range []*[]unreleased{&q.epochs, &q.grants} {
 		taken := (*list)[:min(n-len(batch), len(*list))]
 		batch, *list = append(batch, taken...), (*list)[len(taken):]
 		clear(taken)
@@ -99,7 +93,7 @@ func (q *releaseQueue) protect(l *Lease) (end func()) {
 }
 
 // isProtected reports whether a newer registration has taken over the grant of a pending release.
-func (q *releaseQueue) isProtected(p pendingRelease) bool {
+func (q *releaseQueue) isProtected(p unreleased) bool {
 	if p.request == nil {
 		return false
 	}
@@ -113,14 +107,14 @@ func (c *Client) keepGivingBack(h unreleased) {
 	if h.epoch == 0 && h.request == nil {
 		return
 	}
-	h.ttl = max(cmp.Or(h.ttl, wire.DefaultTTL), wire.MinTTL)
-	if c.queueRelease(pendingRelease{h, time.Now()}) {
+	h.ttl, h.since = max(cmp.Or(h.ttl, wire.DefaultTTL), wire.MinTTL), time.Now()
+	if c.queueRelease(h) {
 		c.releasePending(h.endpoints)
 	}
 }
 
 // queueRelease reports whether the caller must work off the queue.
-func (c *Client) queueRelease(p pendingRelease) bool {
+func (c *Client) queueRelease(p unreleased) bool {
 	added, first := c.releases.add(p)
 	if !added {
 		c.warnUnreleased(p, "too many releases are pending")
@@ -128,7 +122,7 @@ func (c *Client) queueRelease(p pendingRelease) bool {
 	return first
 }
 
-func (c *Client) warnUnreleased(p pendingRelease, why any) {
+func (c *Client) warnUnreleased(p unreleased, why any) {
 	c.transport.WarnRarely("a lease was not released, so it may expire and count as a death", "id", p.id, "error", why)
 }
 
@@ -144,7 +138,7 @@ func (c *Client) releasePending(endpoints *transport.Rotation) {
 	defer turns.endOutage()
 
 	var (
-		batch []pendingRelease
+		batch []unreleased
 		ttl   time.Duration
 	)
 	for failures := 0; ; {
@@ -154,7 +148,7 @@ func (c *Client) releasePending(endpoints *transport.Rotation) {
 		if probing {
 			if !turns.take() {
 				failures++
-				backoff.Sleep(c.base, min(giveBackRetry.pauseBefore(failures), ttl/8))
+				backoff.Sleep(c.base, min(giveBackRetry.PauseBefore(failures), ttl/8))
 				continue
 			}
 			size = 1
@@ -188,13 +182,13 @@ func (c *Client) releasePending(endpoints *transport.Rotation) {
 			continue
 		}
 		failures++
-		pause := min(giveBackRetry.pauseBefore(failures), ttl/8)
+		pause := min(giveBackRetry.PauseBefore(failures), ttl/8)
 		backoff.Sleep(c.base, max(pause, min(RetryAfter(err), ttl/4)))
 	}
 }
 
 // tryReleases returns the releases that are worth another attempt, and the error of one of them.
-func (c *Client) tryReleases(ctx context.Context, batch []pendingRelease, timeout time.Duration) (failed []pendingRelease, failure error) {
+func (c *Client) tryReleases(ctx context.Context, batch []unreleased, timeout time.Duration) (failed []unreleased, failure error) {
 	if ctx.Err() != nil {
 		return batch, ErrClosed
 	}
@@ -202,11 +196,11 @@ func (c *Client) tryReleases(ctx context.Context, batch []pendingRelease, timeou
 	defer cancel()
 
 	var mu sync.Mutex
-	inParallel(batch, func(p pendingRelease) {
+	inParallel(batch, func(p unreleased) {
 		if c.releases.isProtected(p) {
 			return
 		}
-		switch _, err := c.giveBack(ctx, p.unreleased); {
+		switch _, err := c.giveBack(ctx, p); {
 		case err == nil:
 		case ctx.Err() != nil || IsRetryable(err) || c.transport.AwaitsToken(err):
 			mu.Lock()

@@ -173,7 +173,7 @@ func TestCloseSendsThePendingReleases(t *testing.T) {
 
 func TestUnansweredRegistrationsCrowdOutNoRelease(t *testing.T) {
 	var q releaseQueue
-	grant := pendingRelease{unreleased: unreleased{request: new(grantRequest)}}
+	grant := unreleased{request: new(grantRequest)}
 	for range maxPendingGrants {
 		q.add(grant)
 	}
@@ -181,7 +181,7 @@ func TestUnansweredRegistrationsCrowdOutNoRelease(t *testing.T) {
 		t.Error("the queue has no limit")
 	}
 
-	q.add(pendingRelease{unreleased: unreleased{epoch: 7}})
+	q.add(unreleased{epoch: 7})
 	if batch, _ := q.take(1); batch[0].epoch != 7 {
 		t.Errorf("%+v comes first", batch[0])
 	}

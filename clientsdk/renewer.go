@@ -200,7 +200,7 @@ func (r *renewer) start(crowd []*keeper) {
 	s := new(leaseRenewal)
 	routine := crowd[0].isRoutine() && !crowd[0].hasSlept()
 	for _, k := range crowd {
-		if k.gate.check != nil && !k.healthy {
+		if k.health != nil && !k.healthy {
 			go k.checkHealth(len(crowd) > 1)
 			continue
 		}

@@ -210,7 +210,7 @@ func (s *serving) drain(ctx context.Context) {
 		attempt, cancel := context.WithTimeout(ctx, drainTimeout)
 		_, err := s.lease.Drain(attempt)
 		cancel()
-		if err == nil || !backoff.Sleep(ctx, giveBackRetry.pauseBefore(failures)) {
+		if err == nil || !backoff.Sleep(ctx, giveBackRetry.PauseBefore(failures)) {
 			return
 		}
 
@@ -254,7 +254,7 @@ func (s *serving) leave(ctx context.Context, failure error) {
 	)
 	if s.lease != nil {
 		if failure != nil {
-			s.lease.noteFailure(failure.Error())
+			s.lease.failure.Store(new(failure.Error()))
 		}
 		end, err = s.lease.Leave(ctx)
 	}

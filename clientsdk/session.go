@@ -24,6 +24,7 @@ type session struct {
 	link           *transport.Link     // the link that takes requests; nil if there is none
 	keepers        map[uint64]*keeper  // by epoch
 	inboxes        map[string][]*inbox // by mailbox
+	pushedTo       map[string]bool     // the mailboxes for which link has pushed, up to wire.MaxSessionLeases
 	early          earlyPushes
 	lastQuietCheck time.Time
 	lostLink       bool // at least one link has ended
@@ -40,7 +41,7 @@ func newSession(c *Client) *session {
 func (s *session) LinkChanged(l *transport.Link) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.link = l
+	s.link, s.pushedTo = l, map[string]bool{}
 	s.lostLink = s.lostLink || l == nil
 	if l != nil {
 		s.client.renewer.hurry(true, slices.Collect(maps.Values(s.keepers))...)
@@ -90,7 +91,7 @@ func (s *session) Pushed(l *transport.Link, op string, frame []byte) {
 	case wire.OpMessage:
 		var p wire.PushedMessage
 		if json.Unmarshal(frame, &p) == nil && p.NS == s.client.config.Namespace {
-			s.deliverMessage(&push{link: l, to: p.To, message: p.Message, read: l.ReadTimeOf(&p), first: l.IsFirstPush(p.To)})
+			s.deliverMessage(&push{link: l, to: p.To, message: p.Message, read: l.ReadTimeOf(p.SessionMS)})
 		}
 	case wire.OpLost:
 		var p wire.LostLease
@@ -109,6 +110,9 @@ func (s *session) deliverMessage(p *push) {
 		return
 	}
 
+	if p.first = !s.pushedTo[p.to] && len(s.pushedTo) < wire.MaxSessionLeases; p.first {
+		s.pushedTo[p.to] = true
+	}
 	list := s.inboxes[p.to]
 	if len(list) == 0 {
 		s.early.add(p)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/transfer"
 )
@@ -16,7 +17,7 @@ import (
 const emptyGrace = 30 * time.Second
 
 // viewPauses are the pauses after a refused watch or a failed confirmation.
-var viewPauses = backoff.Exponential{First: time.Second, Max: 30 * time.Second}
+var viewPauses = transport.Retry{Base: time.Second, Max: 30 * time.Second}
 
 // viewWatch writes the changes of a watch into a View. Only the goroutine of View.run uses it.
 type viewWatch struct {
@@ -45,7 +46,7 @@ func (v *View) run(ctx context.Context) {
 		v.setErr(err)
 		w.watcher.after = nil
 		w.refusals++
-		if backoff.Sleep(ctx, backoff.HalfJitter(viewPauses.Delay(w.refusals))) {
+		if backoff.Sleep(ctx, viewPauses.PauseBefore(w.refusals)) {
 			v.warn(err) // not earlier: Client.View may return the error instead
 		}
 	}
@@ -195,7 +196,7 @@ func (v *View) publish(set *leaseSet) {
 // knows no lease or ready instance that it lacks.
 func (v *View) confirm(ctx context.Context, grace time.Duration) {
 	for n, pause := 1, grace; backoff.Sleep(ctx, pause); n++ {
-		pause = backoff.HalfJitter(viewPauses.Delay(n))
+		pause = viewPauses.PauseBefore(n)
 		complete, err := v.isComplete(ctx)
 		v.mu.Lock()
 		switch {

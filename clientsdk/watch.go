@@ -42,9 +42,7 @@ type WatchQuery struct {
 
 func (q WatchQuery) values() url.Values {
 	v := Query{Service: q.Service, Prefix: q.Prefix, Tags: q.Tags}.values()
-	if q.ID != "" {
-		v.Set("id", q.ID)
-	}
+	setParam(v, "id", q.ID)
 	for _, id := range q.IDs {
 		v.Add("id", id)
 	}

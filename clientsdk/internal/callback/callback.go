@@ -34,6 +34,13 @@ func Run(log *slog.Logger, name string, f func() error) error {
 	return err
 }
 
+// Notify is Run for a callback that returns nothing. f may be nil.
+func Notify[T any](log *slog.Logger, name string, f func(T), arg T) {
+	if f != nil {
+		_ = Run(log, name, func() error { f(arg); return nil })
+	}
+}
+
 // Isolate calls f and waits for it. It returns the error of f, a *PanicError or ErrGoexit. f gets
 // a goroutine of its own, because nothing can stop a Goexit.
 func Isolate(f func() error) (err error) {

@@ -126,7 +126,7 @@ func hadNoEffect(err error) bool {
 // neverSent reports whether the cause of a missing response is that there was no connection.
 func neverSent(cause error) bool {
 	op, ok := errors.AsType[*net.OpError](cause)
-	return ok && op.Op == "dial" || errors.As(cause, new(*handshakeError)) || errors.As(cause, new(notSentError)) ||
+	return ok && op.Op == "dial" || errors.As(cause, new(notSentError)) ||
 		IsUntrusted(cause) || errors.Is(cause, ErrNotHTTPS)
 }
 

@@ -49,6 +49,7 @@ func (k *Call) priority() Priority {
 // If even the fastest response takes slowCommit, and not because of handshakes, the node probably waits
 // for its disk. Then a write takes one sync or several, whatever the load, so every response counts as fast.
 // The slower the disk, the more connections it adds, because another round trip costs more than they do.
+// If a read was faster by slowCommit, the distance is ruled out, and the window does not apply at all.
 const (
 	FirstWindow      = 16
 	responsesPerConn = 16
@@ -202,7 +203,7 @@ func (n *Node) admit(ctx context.Context, g *gate, k *Call, weight int) (slot, e
 	return slot{}, err
 }
 
-// notSentError is the failure of a request that never left its queue.
+// notSentError is the failure of a request that never left its queue, or whose TLS handshake failed.
 type notSentError struct{ error }
 
 func (e notSentError) Unwrap() error { return e.error }
@@ -266,7 +267,7 @@ func (l *lane) enter(k *Call, weight int) (*Place, *list.Element) {
 // take adds a request to the load if it fits. One request of each lane always does, so that a steady
 // flood of renewals cannot starve the other calls. The caller holds the gate's mutex.
 func (l *lane) take(weight int) bool {
-	if l.load > 0 && (l.load+weight > l.window || l.gate.load+weight > l.ceiling) {
+	if l.load > 0 && (l.load+weight > l.usableWindow() || l.gate.load+weight > l.ceiling) {
 		return false
 	}
 	l.load += weight
@@ -276,6 +277,14 @@ func (l *lane) take(weight int) bool {
 		l.lastBusy = time.Now()
 	}
 	return true
+}
+
+// usableWindow is the window, or all there is if the lane waits for a slow disk.
+func (l *lane) usableWindow() int {
+	if read := l.gate.lanes[ForRead].fastest; read > 0 && l.fastest-read >= slowCommit && l.gate.handshakes.Load() == 0 {
+		return l.widest
+	}
+	return l.window
 }
 
 // abandon takes a request out of the queue, or frees its slot if it was admitted meanwhile.

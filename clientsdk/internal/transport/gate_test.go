@@ -117,28 +117,34 @@ func slowDisk(sync time.Duration) fakeNode {
 }
 
 func TestASlowDiskDelaysNeitherABurstNorReads(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const sync = 50 * time.Millisecond
-		c := newTestClient(t, 1, slowDisk(sync))
-		timed := func(method string) time.Duration {
-			began := time.Now()
-			if _, err := c.Send(t.Context(), Call{Method: method, Path: wire.PathLeases}, nil); err != nil {
-				t.Fatal(err)
+	// A write takes up to two syncs. After a read has ruled out the distance, the burst takes no more.
+	for hasRead, syncs := range map[bool]time.Duration{true: 2, false: 6} {
+		synctest.Test(t, func(t *testing.T) {
+			const sync = 50 * time.Millisecond
+			c := newTestClient(t, 1, slowDisk(sync))
+			timed := func(method string) time.Duration {
+				began := time.Now()
+				if _, err := c.Send(t.Context(), Call{Method: method, Path: wire.PathLeases}, nil); err != nil {
+					t.Fatal(err)
+				}
+				return time.Since(began)
 			}
-			return time.Since(began)
-		}
-		timed(http.MethodGet)
-		time.Sleep(sync - 3*time.Millisecond)
-		timed(http.MethodPut) // arrives just before a sync, so it is as fast as a write can be
+			if hasRead {
+				timed(http.MethodGet)
+			}
+			time.Sleep(sync - 3*time.Millisecond)
+			timed(http.MethodPut) // arrives just before a sync, so it is as fast as a write can be
 
-		began, wait := time.Now(), burst(t, c, 200)
-		if took := timed(http.MethodGet); took > time.Millisecond {
-			t.Errorf("a read took %v", took)
-		}
-		if wait(); time.Since(began) > 6*sync {
-			t.Errorf("the burst took %d syncs", time.Since(began)/sync)
-		}
-	})
+			began, wait := time.Now(), burst(t, c, 200)
+			time.Sleep(sync / 2)
+			if hasRead && timed(http.MethodGet) > time.Millisecond {
+				t.Error("a read has waited")
+			}
+			if wait(); time.Since(began) > syncs*sync {
+				t.Errorf("the burst took %v, want at most %d syncs", time.Since(began), syncs)
+			}
+		})
+	}
 }
 
 func TestAFloodOfReadsLeavesConnectionsToWrites(t *testing.T) {

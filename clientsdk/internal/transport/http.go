@@ -140,22 +140,13 @@ func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn
 	conn := tls.Client(plain, c.Credentials.TLSConfig(host))
 	if err := conn.HandshakeContext(ctx); err != nil {
 		plain.Close()
-		return nil, &handshakeError{err}
+		if !IsUntrusted(err) {
+			err = fmt.Errorf("TLS handshake: %w", err)
+		}
+		return nil, notSentError{err}
 	}
 	return conn, nil
 }
-
-// handshakeError says that a TLS handshake failed, so no request was sent.
-type handshakeError struct{ cause error }
-
-func (e *handshakeError) Error() string {
-	if IsUntrusted(e.cause) {
-		return e.cause.Error()
-	}
-	return "TLS handshake: " + e.cause.Error()
-}
-
-func (e *handshakeError) Unwrap() error { return e.cause }
 
 func newDialer(timeout time.Duration) *net.Dialer {
 	return &net.Dialer{

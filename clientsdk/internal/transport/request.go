@@ -41,15 +41,14 @@ func (k *Call) SetBody(body any) (err error) {
 func (c *Client) Send(ctx context.Context, k Call, out any) (Reply, error) {
 	var failed FailedTries
 	for n := range c.Retry.Tries {
-		if err := backoff.Wait(ctx, max(c.Retry.PauseBefore(n), failed.Wait)); err != nil {
+		err := backoff.Wait(ctx, max(c.Retry.PauseBefore(n), failed.Wait))
+		if err == nil && n > 0 && k.Remake != nil {
+			k.Body, err = k.Remake()
+		}
+		if err != nil {
 			return failed.result(k, out, err)
 		}
-		if n > 0 && k.Remake != nil {
-			var err error
-			if k.Body, err = k.Remake(); err != nil {
-				return failed.result(k, out, err)
-			}
-		}
+
 		k.Direct = n > 0 || k.Once
 		if failed.stale != nil && !k.Query.Has(ParamWait) {
 			k.Limit = min(c.limitOf(k), checkLimit) // there is an answer already, if an old one

@@ -158,15 +158,17 @@ func (s *session) useLink(ctx context.Context, l *Link, begun func()) {
 	defer move(nil)
 	defer l.Node.supervise(&openRequest{cancel: move, needsLeader: true})()
 	select {
-	case <-l.leaving:
+	case <-l.leaving.Done():
 	case <-staying.Done():
-		if cause := context.Cause(staying); errors.Is(cause, errNodeStale) {
-			l.StopRequests()
-		} else {
+		if cause := context.Cause(staying); !errors.Is(cause, errNodeStale) {
 			l.breakWith(cause)
 		}
 	}
 	s.setLink(nil)
+
+	// The requests that were sent may still be answered.
+	drained := time.AfterFunc(linkDrain, func() { l.breakWith(errLinkLeft) })
+	context.AfterFunc(l.broken, func() { drained.Stop() })
 }
 
 // linkFor returns the link for a call. It returns nil if there is no session or the call cannot be

@@ -48,8 +48,7 @@ type Link struct {
 	dialed bootclock.Instant // just before the connection was made
 
 	incoming  incoming
-	pushedTo  map[string]bool // mailboxes; used only by the goroutine of readFrames
-	Receiving atomic.Bool     // a frame has begun to arrive and is not dispatched yet
+	Receiving atomic.Bool // a frame has begun to arrive and is not dispatched yet
 
 	gate     *gate     // keeps the node reading, so that it sees a renewal at once
 	delayed  Semaphore // limits the heartbeats that the node may delay
@@ -58,15 +57,15 @@ type Link struct {
 	rid   atomic.Uint64 // of the last request
 	waits sync.Map      // by rid, a chan linkAnswer of capacity 1 for each caller
 
-	leaving chan struct{} // closed when the link takes no more requests
-	broken  chan struct{} // closed when the connection has ended
+	broken  context.Context         // ends with the connection, and has the reason
+	leaving context.Context         // ends when the link takes no more requests
+	end     context.CancelCauseFunc // of broken
+	stop    context.CancelFunc      // of leaving
+	closing sync.Once
 
-	mu    sync.Mutex        // guards the fields below
-	asked bootclock.Instant // when a request was sent that has its response, or else dialed
-	left  *time.Timer       // breaks the link linkDrain after leaving was closed; nil before
-	err   error             // why the link broke; nil before
-
-	lastBulk time.Time // see noteBulk
+	mu       sync.Mutex        // guards the fields below
+	asked    bootclock.Instant // when a request was sent that has its response, or else dialed
+	lastBulk time.Time         // see noteBulk
 }
 
 // linkAnswer is the answer to one request.
@@ -76,11 +75,13 @@ type linkAnswer struct {
 }
 
 func newLink(n *Node, ws *websocket.Conn, conn *batchedConn) *Link {
-	return &Link{
+	l := &Link{
 		Node: n, client: n.client, ws: ws, conn: conn, out: make(chan []byte, linkQueue),
 		gate: newGate(wire.MaxInFlight, wire.MaxInFlight), delayed: make(Semaphore, maxBackgroundFrames),
-		leaving: make(chan struct{}), broken: make(chan struct{}), pushedTo: map[string]bool{},
 	}
+	l.broken, l.end = context.WithCancelCause(context.Background())
+	l.leaving, l.stop = context.WithCancel(l.broken)
+	return l
 }
 
 // sendRequest sends a frame and returns its answer. It fails with the cause of ctx's end,
@@ -93,8 +94,8 @@ func (l *Link) sendRequest(ctx context.Context, asked bootclock.Instant, frame f
 
 	select {
 	case l.out <- frame(rid):
-	case <-l.broken:
-		return linkAnswer{}, l.err
+	case <-l.broken.Done():
+		return linkAnswer{}, context.Cause(l.broken)
 	case <-ctx.Done():
 		return linkAnswer{}, context.Cause(ctx)
 	}
@@ -106,47 +107,30 @@ func (l *Link) sendRequest(ctx context.Context, asked bootclock.Instant, frame f
 		return got, nil
 	case <-ctx.Done():
 		return linkAnswer{}, context.Cause(ctx)
-	case <-l.broken:
+	case <-l.broken.Done():
 	}
 	select {
 	case got := <-answer: // the answer arrived before the link broke
 		return got, nil
 	default:
-		return linkAnswer{}, l.err
+		return linkAnswer{}, context.Cause(l.broken)
 	}
 }
 
 // StopRequests lets no more requests use the link. Those that were sent have linkDrain to
 // be answered.
-func (l *Link) StopRequests() {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.left == nil {
-		l.left = time.AfterFunc(linkDrain, func() { l.breakWith(errLinkLeft) })
-		close(l.leaving)
-	}
-	if l.err != nil {
-		l.left.Stop()
-	}
-}
+func (l *Link) StopRequests() { l.stop() }
 
 // breakWith closes the link because of err. Only the first call has an effect. Only a client
 // that is closed sends a close frame, because the node takes that for a leave.
 func (l *Link) breakWith(err error) {
-	l.mu.Lock()
-	first := l.err == nil
-	if first {
-		l.err = err
-	}
-	l.mu.Unlock()
-	l.StopRequests()
-	if first {
-		close(l.broken)
-		if errors.Is(err, ErrClosed) {
+	l.end(err)
+	l.closing.Do(func() {
+		if errors.Is(context.Cause(l.broken), ErrClosed) {
 			l.writeClose(websocket.CloseNormalClosure)
 		}
 		_ = l.ws.Close()
-	}
+	})
 }
 
 // writeClose sends a close frame, and breaks the connection if that takes too long.
@@ -169,7 +153,7 @@ func (l *Link) writeFrames() {
 				l.breakWith(fmt.Errorf("%w: %w", ErrLinkBroken, err))
 				return
 			}
-		case <-l.broken:
+		case <-l.broken.Done():
 			return
 		}
 	}

@@ -42,9 +42,6 @@ func FuzzLink(f *testing.F) {
 				break
 			}
 		}
-		if l.left != nil {
-			l.left.Stop()
-		}
 		if len(answers) > 1 {
 			t.Error("answered twice")
 		}

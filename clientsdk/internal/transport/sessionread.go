@@ -56,23 +56,14 @@ func (l *Link) readFrame() ([]byte, error) {
 	return bytes.Clone(frame), err
 }
 
-// ReadTimeOf is ReadTime for the push that has just arrived. Responses overtake a push that waits for the
+// ReadTimeOf is ReadTime for the push that has just arrived, with its SessionMS. Responses overtake a push that waits for the
 // node's window, so its own time counts if that is earlier.
-func (l *Link) ReadTimeOf(p *wire.PushedMessage) ReadTime {
+func (l *Link) ReadTimeOf(sessionMS int64) ReadTime {
 	read := l.incoming.read
-	if stamped := l.dialed.Add(time.Duration(p.SessionMS) * time.Millisecond); p.SessionMS > 0 && stamped.At.Before(read.Earliest.At) {
+	if stamped := l.dialed.Add(time.Duration(sessionMS) * time.Millisecond); sessionMS > 0 && stamped.At.Before(read.Earliest.At) {
 		read.Earliest = stamped
 	}
 	return read
-}
-
-// IsFirstPush notes a push for a mailbox, and reports whether it is certainly the first on this link.
-func (l *Link) IsFirstPush(to string) bool {
-	if l.pushedTo[to] || len(l.pushedTo) >= wire.MaxSessionLeases {
-		return false
-	}
-	l.pushedTo[to] = true
-	return true
 }
 
 // joinPart adds a part to its frame, and dispatches the frame after the last one.
