@@ -3,15 +3,22 @@ package clientsdk
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/http"
+	"net/netip"
 	"net/url"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 // DefaultEndpoint is used if Config names no endpoint. With a token that pins a CA, its
@@ -246,4 +253,226 @@ func (r Retry) withDefaults() Retry {
 	orDefault(&r.Base, 50*time.Millisecond)
 	orDefault(&r.Max, 2*time.Second)
 	return r
+}
+
+// defaultPort is the port of an endpoint that has neither a scheme nor a port.
+const defaultPort = "7700"
+
+// parseEndpoint parses the base URL of a node. The text may also be HOST or HOST:PORT; then
+// it gets the given scheme, and HOST gets the given port unless that is "".
+func parseEndpoint(text, scheme, port string) (*url.URL, error) {
+	hasScheme := strings.Contains(text, "://")
+	if !hasScheme {
+		if ip, err := netip.ParseAddr(text); err == nil && ip.Is6() {
+			text = "[" + text + "]"
+		}
+		text = scheme + "://" + text
+	}
+	u, err := url.Parse(escapeZone(text))
+	if err != nil {
+		if cause := errors.Unwrap(err); cause != nil {
+			err = cause // the caller adds the text to the error
+		}
+		return nil, err
+	}
+	switch {
+	case u.Scheme != "http" && u.Scheme != "https":
+		return nil, fmt.Errorf("scheme %q is neither http nor https", u.Scheme)
+	case u.Hostname() == "":
+		return nil, errors.New("the host is missing, write http://host:7700")
+	case u.RawQuery != "" || u.Fragment != "" || u.User != nil:
+		return nil, errors.New("an endpoint has only a scheme, a host, a port and a path")
+	}
+	if u.Port() != "" {
+		if _, err := parsePort(u.Port()); err != nil {
+			return nil, err
+		}
+	} else if !hasScheme && port != "" {
+		u.Host = net.JoinHostPort(u.Hostname(), port)
+	}
+	u.Path = strings.TrimRight(u.Path, "/")
+	u.RawPath = ""
+	return u, nil
+}
+
+// escapeZone escapes the zone of an IPv6 address as a URL requires: [fe80::1%25eth0].
+func escapeZone(text string) string {
+	before, rest, _ := strings.Cut(text, "[")
+	address, after, found := strings.Cut(rest, "]")
+	if !found || strings.Contains(address, "%25") {
+		return text
+	}
+	return before + "[" + strings.Replace(address, "%", "%25", 1) + "]" + after
+}
+
+func parsePort(text string) (int, error) {
+	port, err := strconv.ParseUint(text, 10, 16)
+	if err != nil || port == 0 {
+		return 0, fmt.Errorf("port %q is not a number from 1 to 65535", text)
+	}
+	return int(port), nil
+}
+
+// splitAddress separates the address of a service from its port. The port may be part of
+// the address: HOST:PORT or :PORT, with an IPv6 address in brackets. An address of another
+// form, such as a URL or the path of a socket, is returned unchanged. So is one whose port is
+// out of range or differs from the given port: to the cluster, an address is free text.
+//
+// If there is a port and the address stands for all addresses of a machine, such as
+// 0.0.0.0, splitAddress returns an empty host, because others cannot reach a service there.
+func splitAddress(address string, port int) (host string, _ int) {
+	host = strings.TrimSpace(address)
+	if before, text, err := net.SplitHostPort(host); err == nil && isNumber(text) && !strings.Contains(before, "/") {
+		own, err := parsePort(text)
+		if err != nil || port != 0 && port != own {
+			return address, port
+		}
+		host, port = before, own
+	} else if ip, err := netip.ParseAddr(wire.BareHost(host)); err == nil && ip.Is6() {
+		host = ip.String()
+	}
+	if ip, err := netip.ParseAddr(host); port != 0 && err == nil && ip.IsUnspecified() {
+		host = ""
+	}
+	return host, port
+}
+
+func isNumber(text string) bool { return text != "" && strings.Trim(text, "0123456789") == "" }
+
+// splitPatch applies splitAddress to the address of a patch.
+func splitPatch(patch wire.Patch) wire.Patch {
+	if patch.Address == nil {
+		return patch
+	}
+	port := 0
+	if patch.Port != nil {
+		port = *patch.Port
+	}
+	address, port := splitAddress(*patch.Address, port)
+	patch.Address = &address
+	if port != 0 {
+		patch.Port = &port
+	}
+	return patch
+}
+
+// orOwnAddress returns the address of a service that runs on this machine. If the service has
+// a port and no address, that is the address from which this machine reaches the next
+// endpoint of the rotation.
+func (c *Client) orOwnAddress(ctx context.Context, address string, port int, endpoints *transport.Rotation) string {
+	if address != "" || port == 0 {
+		return address
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.config.DialTimeout)
+	defer cancel()
+	return c.ownAddress(ctx, c.nextEndpoint(endpoints))
+}
+
+// nextEndpoint returns the endpoint that will get the next request, unless it fails before.
+func (c *Client) nextEndpoint(endpoints *transport.Rotation) *url.URL {
+	if l := c.transport.CurrentLink(); l != nil {
+		return l.Node.URL
+	}
+	n, _ := endpoints.Current()
+	return n.URL
+}
+
+// addressTowards returns the address of this machine from which it reaches an endpoint, or
+// "" if there is no route to it. Other clients of that endpoint can most likely reach this
+// machine at the same address. Connecting a UDP socket sends no packet.
+func addressTowards(ctx context.Context, endpoint *url.URL) string {
+	port := cmp.Or(endpoint.Port(), defaultPort) // any port will do
+	var dialer net.Dialer
+	conn, err := dialer.DialContext(ctx, "udp", net.JoinHostPort(endpoint.Hostname(), port))
+	if err != nil {
+		return ""
+	}
+	defer conn.Close()
+	host, _, _ := net.SplitHostPort(conn.LocalAddr().String())
+	return host
+}
+
+// Credentials are the token of a [Config] and the authorities that it trusts, for programs
+// that open their own connections to the nodes. They are safe for concurrent use, and hold
+// nothing that must be closed.
+type Credentials struct{ source transport.Credentials }
+
+// Credentials reads and checks the token, the CA certificates and the endpoints, as [New]
+// does.
+func (c Config) Credentials() (*Credentials, error) { return c.credentials(c.CACert) }
+
+// credentials is Credentials with the CA file at caPath, or with none if that is "".
+func (c Config) credentials(caPath string) (*Credentials, error) {
+	switch {
+	case c.Ticket != nil && (c.Token != "" || c.TokenFile != ""):
+		return nil, errors.New("both a ticket and a token are given: with Config.Ticket, leave Token and TokenFile empty")
+	case c.Token != "" && c.TokenFile != "":
+		return nil, errors.New("both a token and a token file are given: set only one of " + EnvToken + " and " + EnvTokenFile)
+	}
+
+	cr := new(Credentials)
+	err := cr.source.Load(transport.CredentialsConfig{
+		Token: c.Token, TokenFile: c.TokenFile, CAFile: caPath,
+		Endpoints: c.endpoints, Explain: explainCertificate, Log: c.withDefaults().Logger,
+	})
+	if err != nil {
+		return nil, err
+	}
+	return cr, nil
+}
+
+// Endpoints returns the base URLs of the nodes, each with its scheme. The token may be sent
+// to these.
+func (cr *Credentials) Endpoints() []string {
+	list := make([]string, len(cr.source.Endpoints))
+	for i, endpoint := range cr.source.Endpoints {
+		list[i] = endpoint.String()
+	}
+	return list
+}
+
+// Token returns the current token, or "" if there is none.
+func (cr *Credentials) Token() string { return cr.source.Current().Text }
+
+// TLSConfig returns the configuration for connections to host, a name or an IP address
+// without a port. The certificate must name that host, and be signed by the CA that the
+// current token pins, or by one of Config.CACert or else of the system.
+func (cr *Credentials) TLSConfig(host string) *tls.Config { return cr.source.TLSConfig(host) }
+
+// Format prints the configuration without its token.
+func (c Config) Format(f fmt.State, verb rune) {
+	type fields Config // has no methods
+	if c.Token != "" {
+		c.Token = transport.HiddenToken
+	}
+	fmt.Fprintf(f, fmt.FormatString(f, verb), fields(c))
+}
+
+// LogValue logs the configuration without its token.
+func (c Config) LogValue() slog.Value { return slog.StringValue(fmt.Sprintf("%+v", c)) }
+
+// Reasons why there is no TLS connection to an endpoint. errors.Is finds them in the error
+// of a call.
+var (
+	ErrForeignCA       = errors.New("the certificate of the node is signed by a foreign CA")
+	ErrCertificateTime = errors.New("the certificate of the node is not valid at this time")
+	ErrNotHTTPS        = transport.ErrNotHTTPS
+)
+
+// explainCertificate adds to the error of a verification what the user can do about it.
+func explainCertificate(err error, pinned bool) error {
+	invalid, isInvalid := errors.AsType[x509.CertificateInvalidError](err)
+	switch {
+	case isInvalid && invalid.Reason == x509.Expired:
+		return fmt.Errorf("%w: check the clock of this machine, which shows %s, and the node's clock, or renew the node's --tls-cert (%w)",
+			ErrCertificateTime, time.Now().UTC().Format(time.RFC3339), err)
+	case isInvalid:
+		return err
+	case errors.As(err, new(x509.HostnameError)):
+		return fmt.Errorf("%w: use one of the certificate's names, or add this one to the node's --allowed-hosts or --tls-cert", err)
+	case pinned:
+		return fmt.Errorf("%w: the token belongs to another cluster, or the secret was replaced and the token needs rollcall token repin; for a certificate of your own CA set %s (%w)",
+			ErrForeignCA, EnvCACert, err)
+	}
+	return fmt.Errorf("%w: set %s to a token of this cluster, or %s to a file with its CA (%w)", ErrForeignCA, EnvToken, EnvCACert, err)
 }

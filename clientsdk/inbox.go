@@ -3,6 +3,8 @@ package clientsdk
 import (
 	"context"
 	"errors"
+	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -386,4 +388,298 @@ func (b *inbox) reportGap(gap *wire.Gap) {
 	reported.From = max(reported.From, b.gap+1)
 	b.gap = gap.To
 	callback.Notify(b.client.log, "OnGap", b.config.OnGap, reported)
+}
+
+// delivery is a message on its way to a worker.
+type delivery struct {
+	message wire.Message
+	read    transport.ReadTime
+	epoch   uint64 // the lease's epoch when the reader began to wait for the message
+}
+
+// mayHandle waits until the lease is certainly held, and reports whether the message still has time then.
+// If this machine's clock leaves that open, it asks the cluster.
+func (b *inbox) mayHandle(ctx context.Context, d *delivery) bool {
+	if b.lease.awaitValid(ctx, 0) != nil {
+		return false // the inbox ends as well
+	}
+	ttl, clock := time.Duration(d.message.ExpiresInMS)*time.Millisecond, b.client.clock
+	if ttl == 0 || clock.Since(d.read.Earliest) < ttl {
+		return true
+	}
+	limited, cancel := context.WithTimeout(ctx, ttl-clock.Since(d.read.Latest))
+	defer cancel()
+	if b.isPending(limited, d.message.ID) && b.lease.awaitValid(limited, 0) == nil && clock.Since(d.read.Latest) < ttl {
+		return true
+	}
+	if ctx.Err() == nil {
+		b.client.log.Warn("a message expired before it could be handled", "id", b.id, "message", d.message.ID)
+	}
+	return false
+}
+
+// isPending asks for the state of a message until ctx ends.
+func (b *inbox) isPending(ctx context.Context, message string) bool {
+	for n := 0; ctx.Err() == nil; n++ {
+		switch status, err := b.client.MessageState(ctx, b.id, message, Linearizable); {
+		case err == nil:
+			return status.State == "pending"
+		case transport.IsDefinite(err): // a proxy that hides the route must not cost messages
+			return CodeOf(err) != wire.CodeMessageNotFound
+		default:
+			_ = b.client.transport.Retry.Wait(ctx, n+1, err) // the loop checks ctx
+		}
+	}
+	return false
+}
+
+// handledMessage is a message with the result of its handler. If err is nil, the message is
+// acknowledged, else it is given back.
+type handledMessage struct {
+	message wire.Message
+	err     error
+	epoch   uint64 // copied from delivery.epoch
+}
+
+// handleMessages handles one message after another. It waits while the lease is not
+// certainly held, because another process may hold the id and handle the same message.
+func (b *inbox) handleMessages(ctx context.Context) {
+	for d := range b.work {
+		m := d.message
+		if !b.mayHandle(ctx, &d) {
+			b.putBack(&m)
+			continue
+		}
+		err := callback.Run(b.client.log, "the inbox's handler", func() error {
+			r, err := newReceived(b.id, &m)
+			if err != nil {
+				return err
+			}
+			return b.handle(ctx, r)
+		})
+		b.recordHandled(ctx, handledMessage{m, err, d.epoch})
+	}
+}
+
+// putBack forgets a message that was not handled. It stays in the mailbox, and the cluster
+// counts no failed attempt.
+func (b *inbox) putBack(m *wire.Message) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.busy, m.ID)
+	notify.Wake(b.room)
+}
+
+// recordHandled queues a message to be acknowledged or given back. If the handler failed
+// after ctx ended, that was most likely the reason, so the failure does not count against
+// the message.
+func (b *inbox) recordHandled(ctx context.Context, v handledMessage) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if v.err != nil && ctx.Err() != nil {
+		delete(b.busy, v.message.ID)
+		return
+	}
+	b.handled = append(b.handled, v)
+	notify.Wake(b.ready)
+}
+
+// settleHandled acknowledges the handled messages or gives them back. Messages that wait at
+// the same time are acknowledged in one request. After the workers have ended, it settles
+// the remaining messages and returns.
+func (b *inbox) settleHandled(ctx context.Context) {
+	for {
+		select {
+		case <-b.ready:
+			b.settleNow(ctx)
+		case <-b.closing:
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), b.client.config.RequestTimeout)
+			defer cancel()
+			b.settleNow(ctx)
+			return
+		}
+	}
+}
+
+// settleNow settles handled messages until none is left or ctx ends.
+func (b *inbox) settleNow(ctx context.Context) {
+	var rest []handledMessage // were not settled before ctx ended
+	for len(rest) == 0 {
+		b.mu.Lock()
+		batch := b.handled
+		b.handled = nil
+		b.mu.Unlock()
+		if len(batch) == 0 {
+			return
+		}
+
+		done := slices.DeleteFunc(slices.Clone(batch), func(v handledMessage) bool { return v.err != nil })
+		if len(done) > 0 && !b.settleSome(ctx, done, b.ackMessages) {
+			rest = done
+		}
+		for _, v := range batch {
+			if v.err != nil && !b.settleSome(ctx, []handledMessage{v}, b.nackMessage) {
+				rest = append(rest, v)
+			}
+		}
+	}
+
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.handled = append(rest, b.handled...)
+}
+
+// settleSome settles messages with one request, which it repeats until there is a final
+// answer. Then it makes room for new messages. It returns false if ctx ended first.
+func (b *inbox) settleSome(ctx context.Context, some []handledMessage, settle settleFunc) bool {
+	revision, err := b.retrySettling(ctx, some, settle)
+	if err != nil && ctx.Err() != nil {
+		return false
+	}
+	if err != nil {
+		b.client.log.Warn("messages could not be acknowledged or nacked, and will be handled again",
+			"id", b.id, "messages", len(some), "first", some[0].message.ID, "error", err)
+	}
+	epoch := b.lease.Epoch()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.revision = max(b.revision, revision)
+	for _, v := range some {
+		delete(b.busy, v.message.ID)
+		switch {
+		case err != nil:
+			b.requestReread(v.message.Offset)
+		case v.err == nil && v.epoch != epoch:
+			b.noteAckedCopy(&v.message)
+		default:
+			b.noteSettled(&v)
+		}
+	}
+	notify.Wake(b.room)
+	return true
+}
+
+// settlement says which deliveries of a message are settled. The same id can come again:
+// with more attempts after a nack, or with a higher offset if it became a dead letter and
+// was requeued.
+type settlement struct {
+	offset         uint64
+	minNewAttempts uint32 // a delivery with at least so many attempts is a new one
+	copied         bool   // a delivery with a higher offset may be a stale copy, so the reader requests it again
+}
+
+// covers reports whether m is a delivery that was settled.
+func (s settlement) covers(m *wire.Message) bool {
+	return m.Offset <= s.offset && m.Attempts < s.minNewAttempts
+}
+
+// noteSettled makes sure that a settled message is not handled again because it is in a
+// page or a push that was already on its way. The caller holds the lock.
+func (b *inbox) noteSettled(v *handledMessage) {
+	s := settlement{offset: v.message.Offset, minNewAttempts: v.message.Attempts + 1}
+	if v.err == nil {
+		s.minNewAttempts = math.MaxUint32
+	}
+	if b.cancelRequest != nil {
+		b.recent[v.message.ID] = s
+	}
+	b.pushes.queue = slices.DeleteFunc(b.pushes.queue, func(m wire.Message) bool {
+		return m.ID == v.message.ID && s.covers(&m)
+	})
+}
+
+// noteAckedCopy is noteSettled for an acknowledged message that was read in an earlier epoch. Each epoch gets
+// a copy of its owner's pending messages, with the same id and a higher offset. The ack has ended that copy
+// too, but it may be on its way already. The caller holds the lock.
+func (b *inbox) noteAckedCopy(m *wire.Message) {
+	b.recent[m.ID] = settlement{offset: m.Offset, minNewAttempts: math.MaxUint32, copied: true}
+	b.pushes.queue = slices.DeleteFunc(b.pushes.queue, func(queued wire.Message) bool { return queued.ID == m.ID })
+}
+
+// requestReread tells the reader to go back to the message at offset. The caller holds the
+// lock.
+func (b *inbox) requestReread(offset uint64) {
+	if b.rewind == 0 || offset < b.rewind {
+		b.rewind = offset
+	}
+	if b.cancelRequest != nil {
+		b.cancelRequest(errReadAgain)
+	}
+	notify.Wake(b.pushReady)
+}
+
+// settleFunc acknowledges messages or gives them back, in the name of an epoch.
+type settleFunc func(ctx context.Context, epoch uint64, some []handledMessage) (revision uint64, err error)
+
+// refusalTries is how often nodes may refuse to settle messages before the inbox gives up,
+// so that they are handled again. Another node may accept them, because it runs another
+// version.
+const refusalTries = 5
+
+// retrySettling repeats settle until a node gives a final answer. If the epoch has ended,
+// it waits for the next epoch of the lease, which may settle the messages too.
+func (b *inbox) retrySettling(ctx context.Context, some []handledMessage, settle settleFunc) (uint64, error) {
+	var refused uint64 // the last epoch that the cluster refused because it has ended
+	var failure error  // of the last try
+	refusals := 0
+	for n := 0; ; n++ {
+		if err := b.client.transport.Retry.Wait(ctx, n, failure); err != nil {
+			return 0, err
+		}
+		epoch := b.lease.Epoch()
+		if epoch == 0 || epoch == refused {
+			if !notify.Closed(b.lease.done) {
+				continue
+			}
+			if h := b.lease.currentHold(); h.takenByOther() != nil || some[0].err != nil {
+				return 0, ErrNotHeld
+			}
+			epoch = 0 // see ackMessages
+		}
+		revision, err := settle(ctx, epoch, some)
+		failure = err
+		b.client.transport.ReportRefusal("ack", err)
+		switch {
+		case err == nil:
+			return revision, nil
+		case CodeOf(err) == wire.CodeMessageNotFound:
+			return 0, nil // the messages have ended, and the cluster has forgotten them
+		case lostBy(err, b.id, epoch) != nil:
+			refused = epoch
+		case b.client.transport.AwaitsToken(err):
+		case transport.IsDefinite(err) && CodeOf(err) != "": // an error without a code may come from a proxy
+			if refusals++; refusals == refusalTries {
+				return 0, err
+			}
+		}
+	}
+}
+
+// ackMessages acknowledges messages by their ids. With up_to it could also end messages
+// that were given back.
+//
+// Epoch 0 is for a lease that its holder has given back, perhaps in the handler of one of
+// these messages. They are done, whoever holds the id next. Such a request goes over HTTP,
+// because a session would add the epoch that it knows.
+func (b *inbox) ackMessages(ctx context.Context, epoch uint64, some []handledMessage) (uint64, error) {
+	ack := wire.Ack{Epoch: epoch}
+	for _, v := range some {
+		ack.IDs = append(ack.IDs, v.message.ID)
+	}
+	acked, err := b.client.ack(ctx, b.id, ack, epoch == 0)
+	if err != nil {
+		return 0, err
+	}
+	return acked.Revision, nil
+}
+
+func (b *inbox) nackMessage(ctx context.Context, epoch uint64, some []handledMessage) (uint64, error) {
+	v := some[0]
+	nacked, err := b.client.Nack(ctx, b.id, wire.Nack{
+		Epoch: epoch, IDs: []string{v.message.ID}, Attempt: v.message.Attempts + 1, Reason: wire.FitReason(v.err.Error()),
+	})
+	if err != nil {
+		return 0, err
+	}
+	return nacked.Revision, nil
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -18,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
 // hostname tells people, in a contender's id, which machine it runs on.
@@ -214,4 +216,108 @@ func (w *lockWaiter) leaveQueue(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveQueueTimeout)
 	defer cancel()
 	_, _ = w.lease.Leave(ctx)
+}
+
+// lockLines has the waiters of one client, for each lock in the order of their epochs.
+//
+// Every waiter has a lease, and so its place in the cluster's queue. But a lock passes on in the order of
+// the epochs, so a waiter need not poll for its turn while enough of the client's own are ahead of it.
+// That saves a connection for each.
+type lockLines struct {
+	mu    sync.Mutex
+	byKey map[string][]*linedWaiter
+}
+
+type linedWaiter struct {
+	epoch uint64
+	front chan struct{} // closed when the waiter is to poll
+}
+
+// join adds a waiter until leave is called. front is closed when at most limit others are ahead of it.
+// That is one more than can get the lock at once, so the next poll is at the node before a quick holder
+// releases the lock.
+func (q *lockLines) join(key string, epoch uint64, limit int) (front <-chan struct{}, leave func()) {
+	w := &linedWaiter{epoch: epoch, front: make(chan struct{})}
+	pollers := max(limit, 1) + 1
+
+	q.change(key, pollers, func(line []*linedWaiter) []*linedWaiter {
+		i, _ := slices.BinarySearchFunc(line, epoch, func(o *linedWaiter, epoch uint64) int { return cmp.Compare(o.epoch, epoch) })
+		return slices.Insert(line, i, w)
+	})
+	return w.front, func() {
+		q.change(key, pollers, func(line []*linedWaiter) []*linedWaiter {
+			i := slices.Index(line, w)
+			return slices.Delete(line, i, i+1)
+		})
+	}
+}
+
+// change edits the line of a lock, and then lets its first waiters poll.
+func (q *lockLines) change(key string, pollers int, edit func([]*linedWaiter) []*linedWaiter) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+
+	line := edit(q.byKey[key])
+	if len(line) == 0 {
+		delete(q.byKey, key)
+		return
+	}
+	if q.byKey == nil {
+		q.byKey = map[string][]*linedWaiter{}
+	}
+	q.byKey[key] = line
+
+	for _, w := range line[:min(pollers, len(line))] {
+		if !notify.Closed(w.front) {
+			close(w.front)
+		}
+	}
+}
+
+const (
+	maxTurnPolls = 256
+	// A waiter without a long poll asks for its turn after askTurnEvery. The pause is longer if all of
+	// them together would send more than one request per askTurnGap.
+	askTurnEvery = time.Second
+	askTurnGap   = time.Millisecond
+)
+
+// turnPolls limits the long polls of a client's waiters, because each takes a connection. Only a few
+// connect at a time, so that their TLS handshakes leave CPU for renewals. A nil turnPolls limits nothing.
+type turnPolls struct {
+	open       transport.Semaphore
+	connecting transport.Semaphore
+	queued     atomic.Int64 // waiters that are in acquire
+}
+
+func newTurnPolls() *turnPolls {
+	return &turnPolls{open: make(transport.Semaphore, maxTurnPolls), connecting: make(transport.Semaphore, transport.FirstWindow)}
+}
+
+// acquire returns the context for a waiter's long polls, and a function to call after the last one. It
+// returns a nil function if ctx has ended, or if the waiter should now ask for its turn with a short
+// request. That is the case after maxPause at the latest.
+func (p *turnPolls) acquire(ctx context.Context, maxPause time.Duration) (_ context.Context, release func()) {
+	if p == nil {
+		return ctx, func() {}
+	}
+
+	pause := max(askTurnEvery, time.Duration(p.queued.Add(1))*askTurnGap)
+	defer p.queued.Add(-1)
+	paused, cancel := context.WithTimeout(ctx, backoff.Jitter(min(pause, maxPause), 10))
+	defer cancel()
+
+	if !p.open.Acquire(paused) {
+		return ctx, nil
+	}
+	if !p.connecting.Acquire(paused) {
+		p.open.Release()
+		return ctx, nil
+	}
+
+	connected := sync.OnceFunc(p.connecting.Release)
+	return transport.WithOnConn(ctx, connected), func() {
+		connected()
+		p.open.Release()
+	}
 }

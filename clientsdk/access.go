@@ -1,0 +1,115 @@
+package clientsdk
+
+import (
+	"context"
+	"fmt"
+	"iter"
+	"net/http"
+	"net/url"
+
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+)
+
+// CreateToken creates a token. The answer is the only place that has its text. It needs the
+// role admin.
+//
+// CreateToken tries again only if the previous try certainly had no effect, so one call
+// creates at most one token. If the answer is lost, the error says so, and [Client.Tokens]
+// may list a token whose text nobody has.
+func (c *Client) CreateToken(ctx context.Context, token wire.NewToken) (wire.CreatedToken, error) {
+	var created wire.CreatedToken
+	var unsure bool
+	k := transport.Call{Method: http.MethodPost, Path: wire.PathTokens, Unsure: &unsure}
+	k.Check = func() bool { return created.ID != "" && created.Token != "" }
+	_, _, err := c.sendCall(ctx, k, token, &created)
+	if err != nil && unsure {
+		err = fmt.Errorf("%w (the token may have been created: look for it with rollcall token list, and revoke it)", err)
+	}
+	return created, err
+}
+
+// Tokens lists the tokens of the cluster, without their texts. It needs the role admin.
+func (c *Client) Tokens(ctx context.Context) ([]wire.Token, error) {
+	var list wire.Tokens
+	_, _, err := c.Do(ctx, http.MethodGet, wire.PathTokens, nil, nil, &list)
+	return list.Tokens, err
+}
+
+// RevokeToken revokes the token with this id. It needs the role admin.
+func (c *Client) RevokeToken(ctx context.Context, id string) error {
+	if !wire.IsTokenID(id) { // it may be a whole token, which must not get into a URL or an error
+		return invalidField("id", "this is not the id of a token: rollcall token list shows the ids")
+	}
+	_, _, err := c.Do(ctx, http.MethodDelete, wire.PathTokens+"/"+id, nil, nil, nil)
+	return err
+}
+
+// Access returns what the client's token may do, and whether the node that answers requires
+// tokens.
+func (c *Client) Access(ctx context.Context) (wire.Access, error) {
+	var access wire.Access
+	_, _, err := c.Do(ctx, http.MethodGet, wire.PathAccess, nil, nil, &access)
+	return access, err
+}
+
+// UnsecuredClients lists the clients that come in plain text or without a token to the node
+// that answers. It needs the role operator.
+func (c *Client) UnsecuredClients(ctx context.Context) (wire.UnsecuredClients, error) {
+	var clients wire.UnsecuredClients
+	_, _, err := c.Do(ctx, http.MethodGet, wire.PathUnsecured, nil, nil, &clients)
+	return clients, err
+}
+
+// AddTicketKey registers a public key that verifies the tickets of the client's namespace. Adding
+// the same key again is no error. It needs the role admin.
+//
+// A text that is not a public key, such as a private one, is refused without being sent.
+func (c *Client) AddTicketKey(ctx context.Context, key wire.NewTicketKey) (added wire.TicketKey, err error) {
+	if _, _, err := wire.ParseTicketKey(key.PublicKey); err != nil {
+		return added, invalidField("public_key", err.Error())
+	}
+	_, _, err = c.Do(ctx, http.MethodPost, wire.PathTicketKeys, c.transport.WithNamespace(wire.PathLeases, nil), key, &added)
+	return added, err
+}
+
+// TicketKeys lists the keys of all namespaces that the client's token covers, revoked ones
+// included. It needs the role admin.
+func (c *Client) TicketKeys(ctx context.Context) ([]wire.TicketKey, error) {
+	var list wire.TicketKeys
+	_, _, err := c.Do(ctx, http.MethodGet, wire.PathTicketKeys, nil, nil, &list)
+	return list.Keys, err
+}
+
+// RevokeTicketKey revokes the key with this id for good, and so all tickets that it verifies. It
+// needs the role admin.
+func (c *Client) RevokeTicketKey(ctx context.Context, id string) (revoked wire.TicketKey, err error) {
+	if !wire.IsTokenID(id) {
+		return revoked, invalidField("id", "this is not the id of a ticket key: rollcall ticket-key list shows the ids")
+	}
+	_, _, err = c.Do(ctx, http.MethodDelete, wire.PathTicketKeys+"/"+id, nil, nil, &revoked)
+	return revoked, err
+}
+
+// Ban ends the sessions and leases of an owner's tickets, or only the memberships in ban.Room. It
+// refuses the tickets that were issued so far, and all others until ban.Until; without Until it is a
+// kick, which lifts no ban. It returns the ban in force, and needs the role gateway, operator or admin.
+func (c *Client) Ban(ctx context.Context, ban wire.Ban) (*wire.Ban, error) {
+	return callJSON[wire.Ban](ctx, c, transport.Call{Method: http.MethodPost, Path: wire.PathBans, Repeat: true, QuotaIsFinal: true}, ban)
+}
+
+// Unban lifts the ban of an owner from a room, or from the namespace if room is "". Tickets from
+// before the ban stay refused. Without such a ban the error has wire.CodeNotFound.
+func (c *Client) Unban(ctx context.Context, owner, room string) (*wire.Ban, error) {
+	query := url.Values{"owner": {owner}}
+	setParam(query, "room", room)
+	return callJSON[wire.Ban](ctx, c, transport.Call{Method: http.MethodDelete, Path: wire.PathBans, Query: query, Repeat: true}, nil)
+}
+
+// Bans iterates over the bans and recent kicks of an owner, or of the namespace if owner is "",
+// sorted by owner and room. The iteration ends with the first error.
+func (c *Client) Bans(ctx context.Context, owner string, how ...ReadOption) iter.Seq2[wire.Ban, error] {
+	return readPages(ctx, c, wire.PathBans, Query{Owner: owner}, how, func(p *wire.Bans) ([]wire.Ban, string) {
+		return p.Bans, p.NextCursor
+	})
+}
