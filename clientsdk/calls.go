@@ -57,6 +57,13 @@ type Origin struct {
 	Consistency string
 }
 
+func originOf(h http.Header) Origin {
+	return Origin{
+		Node: h.Get(wire.HeaderNode), Leader: h.Get(wire.HeaderLeader), Consistency: h.Get(wire.HeaderConsistency),
+		Revision: transport.RevisionOf(h), Staleness: transport.StalenessOf(h),
+	}
+}
+
 // StalenessUnknown is the staleness of a node that has not heard of a leader yet.
 const StalenessUnknown = time.Duration(1<<63 - 1)
 
@@ -82,7 +89,7 @@ func callJSON[T any](ctx context.Context, c *Client, k transport.Call, body any,
 		return nil, err
 	}
 	if r.origin != nil {
-		*r.origin = Origin(transport.OriginOf(header))
+		*r.origin = originOf(header)
 	}
 	return out, nil
 }

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk/internal/transport"
 )
 
 func TestAliveAllWalksThePages(t *testing.T) {
@@ -79,7 +78,7 @@ func TestQuestionsAreSpelledAsInTheContract(t *testing.T) {
 }
 
 func TestUnknownStalenessIsNotAge(t *testing.T) {
-	o := transport.OriginOf(http.Header{http.CanonicalHeaderKey(wire.HeaderStaleness): {"9007199254740991"}})
+	o := originOf(http.Header{http.CanonicalHeaderKey(wire.HeaderStaleness): {"9007199254740991"}})
 	if o.Staleness != StalenessUnknown {
 		t.Errorf("staleness %v", o.Staleness)
 	}

@@ -2,6 +2,7 @@ package clientsdk
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
@@ -228,9 +229,13 @@ func isRepeatable(method string, query url.Values) bool {
 }
 
 // sendCall encodes the body of a call, sends the call, and decodes the answer.
-func (c *Client) sendCall(ctx context.Context, k transport.Call, body, out any) ([]byte, http.Header, error) {
-	if err := k.SetBody(body); err != nil {
-		return nil, nil, err
+func (c *Client) sendCall(ctx context.Context, k transport.Call, body, out any) (_ []byte, _ http.Header, err error) {
+	if raw, isRaw := body.([]byte); isRaw {
+		k.Body = raw
+	} else if body != nil {
+		if k.Body, err = json.Marshal(body); err != nil {
+			return nil, nil, fmt.Errorf("encode request: %w", err)
+		}
 	}
 	if err := c.checkUsable(); err == errNotMade || err != nil && !k.AfterClose {
 		return nil, nil, err
@@ -264,5 +269,19 @@ func (c *Client) Bulk(ctx context.Context, method, path string, query url.Values
 	if err := c.checkUsable(); err != nil {
 		return nil, nil, err
 	}
-	return c.transport.Bulk(ctx, transport.Call{Method: method, Path: path, Query: query}, (*transport.Body)(body))
+	return c.transport.Bulk(ctx, transport.Call{Method: method, Path: path, Query: query}, body.applyTo)
+}
+
+func (b *Body) applyTo(req *http.Request) error {
+	if b == nil {
+		req.Header.Set("Accept", "*/*")
+		return nil
+	}
+	r, err := b.Open()
+	if err != nil {
+		return fmt.Errorf("read the request body: %w", err)
+	}
+	req.Body, req.ContentLength = io.NopCloser(r), b.Size
+	req.Header.Set("Content-Type", b.Media)
+	return nil
 }

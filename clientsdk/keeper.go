@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"sync/atomic"
@@ -50,6 +51,7 @@ type keeper struct {
 
 	continues     uint64 // the epoch that the next registration names; 0 if an older node has refused that
 	seq           uint64 // the last seq that was sent in this epoch
+	level         Level  // of the lease's quality after the last try
 	losses        int    // how often in a row the id was lost to another process
 	onlyIfFree    bool   // another process took the id, so register it only when it is free
 	drain         bool   // the previous grant was drained, so drain the new one too
@@ -290,7 +292,9 @@ func (k *keeper) finish(err error) {
 
 // recordRoundTrip adds one try to the statistics of the lease.
 func (k *keeper) recordRoundTrip(rtt time.Duration, err error) {
-	if q, changed := k.lease.meter.addAndGrade(rtt, transport.IsFailure(err)); changed {
+	k.lease.meter.AddTry(rtt, transport.IsFailure(err))
+	if q := k.lease.meter.quality(); q.Level != k.level {
+		k.level = q.Level
 		queueCallback(k.lease, "OnQuality", k.lease.currentRegistration().OnQuality, q)
 	}
 }
@@ -407,9 +411,7 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	if k.lease.currentHold().epoch == 0 {
 		body.Choice = k.lease.choice.toWire(k.client.clock)
 	}
-	if err := c.SetBody(body); err != nil {
-		return err
-	}
+	c.Body, _ = json.Marshal(body) // never fails
 	var grant wire.Grant
 	c.Check = func() bool { return grant.Epoch != 0 && grant.TTLMS > 0 }
 	var sent *bootclock.Instant // when this try left its queue, if no other can have made the grant

@@ -479,21 +479,14 @@ func (c *Client) readLock(ctx context.Context, name string, query url.Values, ho
 // have stopped. The last value has the error that ended the watch:
 // the cause of ctx's end, or a refusal that no retry can change.
 func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Lock, error] {
-	return func(yield func(*wire.Lock, error) bool) {
-		if err := c.checkUsable(); err != nil {
-			yield(nil, err)
-			return
-		}
-		ctx, cancel := c.untilClosed(ctx)
-		defer cancel(context.Canceled)
+	return stream(ctx, c, func(ctx context.Context, yield func(*wire.Lock) bool) error {
 		var from Origin
 		query := url.Values{}
 		for failures := 0; ; {
 			lock, err := c.readLock(ctx, name, query, []ReadOption{AtLeast(from.Revision), From(&from)})
 			if err != nil {
 				if ctx.Err() != nil || transport.IsDefinite(err) && !(query.Has(transport.ParamWait) && c.transport.AwaitsToken(err)) {
-					yield(nil, cmp.Or(context.Cause(ctx), err))
-					return
+					return cmp.Or(context.Cause(ctx), err)
 				}
 				if failures++; failures == 1 {
 					c.log.Warn("the watch of a lock has no connection; retrying", "lock", name, "error", err)
@@ -502,14 +495,14 @@ func (c *Client) WatchLock(ctx context.Context, name string) iter.Seq2[*wire.Loc
 				continue
 			}
 			version := strconv.FormatUint(lock.Version, 10)
-			if version != query.Get("version") && !yield(lock, nil) {
-				return
+			if version != query.Get("version") && !yield(lock) {
+				return errEnough
 			}
 			failures = 0
 			query.Set("version", version)
 			query.Set(transport.ParamWait, strconv.FormatInt(wire.DefaultWait.Milliseconds(), 10))
 		}
-	}
+	})
 }
 
 // Locks returns the locks that have holders, waiters or blocked slots, by name.

@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -46,64 +47,57 @@ func (c *Client) FollowStatus(ctx context.Context, owners ...string) iter.Seq2[w
 }
 
 func (c *Client) follow(ctx context.Context, view string, owners []string) iter.Seq2[wire.Presence, error] {
-	return func(yield func(wire.Presence, error) bool) {
+	return stream(ctx, c, func(ctx context.Context, yield func(wire.Presence) bool) error {
 		if len(owners) == 0 {
-			yield(wire.Presence{}, errNoOwner)
-			return
+			return errNoOwner
 		}
 		known := map[string]wire.Presence{}
-		for event, err := range viewEvents[wire.OwnersEvent](ctx, c, WatchQuery{Owners: owners}, view) {
-			if err != nil {
-				yield(wire.Presence{}, err)
-				return
-			}
+		return watchView(ctx, c, WatchQuery{Owners: owners}, view, func(event wire.OwnersEvent) bool {
 			for _, p := range event.Owners {
 				if view == wire.ViewOwners {
 					p.Status = "" // it would go stale, and make a new snapshot look like a change
 				}
-				if known[p.Owner] != p && !yield(p, nil) {
-					return
+				if known[p.Owner] != p && !yield(p) {
+					return false
 				}
 				known[p.Owner] = p
 			}
-		}
-	}
+			return true
+		})
+	})
 }
 
 // WatchCount delivers the number of leases and of owners in a service, or in the namespace if
 // service is "", and then again whenever they have changed, at most four times a second. It
 // reconnects and ends like [Client.Watch].
 func (c *Client) WatchCount(ctx context.Context, service string) iter.Seq2[wire.CountEvent, error] {
-	return func(yield func(wire.CountEvent, error) bool) {
+	return stream(ctx, c, func(ctx context.Context, yield func(wire.CountEvent) bool) error {
 		last := wire.CountEvent{Leases: -1}
-		for count, err := range viewEvents[wire.CountEvent](ctx, c, WatchQuery{Service: service}, wire.ViewCount) {
-			if (err != nil || count.Leases != last.Leases || count.Owners != last.Owners) && !yield(count, err) {
-				return
-			}
+		return watchView(ctx, c, WatchQuery{Service: service}, wire.ViewCount, func(count wire.CountEvent) bool {
+			same := count.Leases == last.Leases && count.Owners == last.Owners
 			last = count
-		}
-	}
+			return same || yield(count)
+		})
+	})
 }
 
-// viewEvents delivers the events of a view other than that of leases, decoded as a T.
-func viewEvents[T any](ctx context.Context, c *Client, q WatchQuery, view string) iter.Seq2[T, error] {
-	return func(yield func(T, error) bool) {
-		for change, err := range c.watchView(ctx, q, view) {
-			var event T
-			switch {
-			case err != nil:
-			case change.Type == wire.EventSnapshot:
-				err = fmt.Errorf("the node does not know the view %q: upgrade the cluster", view)
-			case change.data == nil:
-				continue // an event of a newer node
-			default:
-				err = json.Unmarshal(change.data, &event)
-			}
-			if !yield(event, err) || err != nil {
-				return
-			}
+// watchView delivers the events of a view other than that of leases, decoded as a T.
+func watchView[T any](ctx context.Context, c *Client, q WatchQuery, view string, yield func(T) bool) (failure error) {
+	w := newWatcher(c, q)
+	w.query.Set(paramView, view)
+	err := w.followNodes(ctx, func(change Change) bool {
+		var event T
+		switch {
+		case change.Type == wire.EventSnapshot:
+			failure = fmt.Errorf("the node does not know the view %q: upgrade the cluster", view)
+		case change.data == nil:
+			return true // an event of a newer node
+		default:
+			failure = json.Unmarshal(change.data, &event)
 		}
-	}
+		return failure == nil && yield(event)
+	})
+	return cmp.Or(failure, err)
 }
 
 // ChooseStatus returns a patch for a device that sets the status of its owner, such as

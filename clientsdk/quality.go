@@ -147,17 +147,6 @@ func (m *meter) quality() Quality {
 // P95 returns the 95th percentile of the successful round trips.
 func (m *meter) P95() time.Duration { return m.quality().P95 }
 
-// addAndGrade adds a try and returns the new statistics, and whether their level has
-// changed.
-func (m *meter) addAndGrade(rtt time.Duration, failed bool) (q Quality, changed bool) {
-	m.mu.Lock()
-	before := m.level
-	m.mu.Unlock()
-	m.AddTry(rtt, failed)
-	q = m.quality()
-	return q, q.Level != before
-}
-
 func (m *meter) summarize() Quality {
 	tries := m.ring[:min(m.n, windowSize)]
 	good := make([]time.Duration, 0, windowSize)

@@ -89,29 +89,26 @@ type Change struct {
 // network until the caller takes them. A watch that falls too far behind begins again with
 // a snapshot.
 func (c *Client) Watch(ctx context.Context, q WatchQuery) iter.Seq2[Change, error] {
-	return c.watchView(ctx, q, "")
+	return stream(ctx, c, func(ctx context.Context, yield func(Change) bool) error {
+		if q.IDs != nil && len(q.IDs) == 0 || q.Owners != nil && len(q.Owners) == 0 {
+			return invalidField("id", "the list of ids or owners is empty: want at least one, or nil for all leases")
+		}
+		return newWatcher(c, q).followNodes(ctx, yield)
+	})
 }
 
-// watchView is Watch with a view; "" means wire.ViewLeases.
-func (c *Client) watchView(ctx context.Context, q WatchQuery, view string) iter.Seq2[Change, error] {
-	return func(yield func(Change, error) bool) {
-		if err := c.checkUsable(); err != nil {
-			yield(Change{}, err)
-			return
+// stream delivers the values of run, whose context also ends with the client. The last value has its
+// error, unless that is errEnough.
+func stream[T any](ctx context.Context, c *Client, run func(ctx context.Context, yield func(T) bool) error) iter.Seq2[T, error] {
+	return func(yield func(T, error) bool) {
+		err := c.checkUsable()
+		if err == nil {
+			ctx, cancel := c.untilClosed(ctx)
+			defer cancel(context.Canceled)
+			err = run(ctx, func(v T) bool { return yield(v, nil) })
 		}
-		if q.IDs != nil && len(q.IDs) == 0 || q.Owners != nil && len(q.Owners) == 0 {
-			yield(Change{}, invalidField("id", "the list of ids or owners is empty: want at least one, or nil for all leases"))
-			return
-		}
-		ctx, cancel := c.untilClosed(ctx)
-		defer cancel(context.Canceled)
-		w := newWatcher(c, q)
-		if view != "" {
-			w.query.Set(paramView, view)
-		}
-		err := w.followNodes(ctx, func(change Change) bool { return yield(change, nil) })
 		if !errors.Is(err, errEnough) {
-			yield(Change{}, err)
+			yield(*new(T), err)
 		}
 	}
 }
@@ -183,7 +180,7 @@ func (w *watcher) isAhead(header http.Header, sent time.Time, err error) bool {
 	if w.after == nil || !IsTooStale(err) || header.Get(wire.HeaderStaleness) == "" {
 		return false
 	}
-	origin := transport.OriginOf(header)
+	origin := originOf(header)
 	return origin.Revision < *w.after && origin.Staleness < time.Since(sent)
 }
 
@@ -197,7 +194,7 @@ func (w *watcher) followNode(ctx context.Context, yield func(Change) bool) (http
 		w.onOpened(err)
 	}
 	if err == nil {
-		w.reported, w.opened = dataAge{sent, transport.OriginOf(header).Staleness}, sent
+		w.reported, w.opened = dataAge{sent, originOf(header).Staleness}, sent
 		w.date, _ = http.ParseTime(header.Get("Date"))
 		err = w.deliverChanges(endpoint, f, yield)
 	}

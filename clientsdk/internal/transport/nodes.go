@@ -270,7 +270,7 @@ func (n *Node) nextCheck(failures int) (wait time.Duration, over bool) {
 }
 
 // isNodeFault reports whether err is due to the node, so that another node may answer
-// better. If a node refuses a request because of its load or a full mailbox, that says
+// better. If a node refuses a request because of its load or a limit, that says
 // nothing about other requests.
 func isNodeFault(err error) bool {
 	switch CodeOf(err) {
@@ -285,18 +285,18 @@ func isNodeFault(err error) bool {
 // isStale reports whether an answer comes from a node that has not heard of a leader for
 // longer than MaxStaleness, or never has. It returns false if the answer does not say so.
 func isStale(header http.Header) bool {
-	return header.Get(wire.HeaderStaleness) != "" && OriginOf(header).Staleness > MaxStaleness
+	return header.Get(wire.HeaderStaleness) != "" && StalenessOf(header) > MaxStaleness
 }
 
 // isLeaderless reports whether an answer comes from a node that knows no leader now.
 func isLeaderless(header http.Header) bool {
-	return header.Get(wire.HeaderStaleness) != "" && OriginOf(header).Leader == ""
+	return header.Get(wire.HeaderStaleness) != "" && header.Get(wire.HeaderLeader) == ""
 }
 
 // isBlank reports whether an answer comes from a node that has never heard of a leader and
-// has no data. If it lists no leases, that does not mean that none are alive.
+// has no data. Its empty lists mean nothing.
 func isBlank(header http.Header) bool {
-	return isStale(header) && OriginOf(header).Staleness == stalenessUnknown && OriginOf(header).Revision == 0
+	return isStale(header) && StalenessOf(header) == stalenessUnknown && RevisionOf(header) == 0
 }
 
 // abandon moves the open requests away from a node that has not responded to a request
@@ -377,7 +377,7 @@ func (n *Node) askHealth(ctx context.Context) (http.Header, error) {
 	return r.Header, err // a refusal because of too much load is fine too: it states how old the data is
 }
 
-// Rotation is the order in which one lease, watch or caller uses the endpoints. It stays
+// Rotation is the order in which one user of the client uses the endpoints. It stays
 // with an endpoint that answers, so that connections are reused, and moves to the next one
 // after a failure. A random choice could meet the same dead node again and again. A node
 // that has failed for other requests of the client is skipped as long as another node
@@ -388,7 +388,7 @@ type Rotation struct {
 	client   *Client
 	Position atomic.Uint64
 	// keptPosition is used although its node has failed for other requests: the only node
-	// that works for them has failed here, and a lease may depend on trying the rest.
+	// that works for them has failed here, and this user may depend on trying the rest.
 	keptPosition atomic.Uint64
 }
 
@@ -423,29 +423,21 @@ func (r *Rotation) Skip(position uint64) {
 	r.Position.CompareAndSwap(position, next)
 }
 
-// Origin describes the node that sent a response, and the data that it used.
-type Origin struct {
-	Node        string
-	Leader      string // "" if the node knows none
-	Revision    uint64
-	Staleness   time.Duration // stalenessUnknown if the node has not heard of a leader yet
-	Consistency string
-}
-
 const stalenessUnknown = time.Duration(math.MaxInt64)
 
-// OriginOf reads the headers of a response.
-func OriginOf(h http.Header) Origin {
+// RevisionOf returns the revision of the data that a response has used.
+func RevisionOf(h http.Header) uint64 {
 	revision, _ := strconv.ParseUint(h.Get(wire.HeaderRevision), 10, 64)
-	staleness, err := strconv.ParseInt(h.Get(wire.HeaderStaleness), 10, 64)
-	o := Origin{
-		Node: h.Get(wire.HeaderNode), Leader: h.Get(wire.HeaderLeader), Revision: revision,
-		Staleness: stalenessUnknown, Consistency: h.Get(wire.HeaderConsistency),
+	return revision
+}
+
+// StalenessOf returns how old that data may be. It is the longest duration if the node cannot say.
+func StalenessOf(h http.Header) time.Duration {
+	ms, err := strconv.ParseInt(h.Get(wire.HeaderStaleness), 10, 64)
+	if err != nil || ms >= int64(stalenessUnknown/time.Millisecond) {
+		return stalenessUnknown
 	}
-	if err == nil && staleness < wire.Unknown && staleness < int64(stalenessUnknown/time.Millisecond) {
-		o.Staleness = time.Duration(staleness) * time.Millisecond
-	}
-	return o
+	return time.Duration(ms) * time.Millisecond
 }
 
 // pingAfter is how long a monitored node may be silent before it is pinged. It exceeds the

@@ -23,20 +23,6 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/transfer"
 )
 
-// SetBody encodes body as JSON, unless it is nil or a []byte.
-func (k *Call) SetBody(body any) (err error) {
-	switch b := body.(type) {
-	case nil:
-	case []byte:
-		k.Body = b
-	default:
-		if k.Body, err = json.Marshal(b); err != nil {
-			return fmt.Errorf("encode request: %w", err)
-		}
-	}
-	return nil
-}
-
 // Send sends a call to one endpoint after another, until one gives a definite answer
 // or the tries are used up.
 func (c *Client) Send(ctx context.Context, k Call, out any) (Reply, error) {

@@ -85,7 +85,7 @@ type FailedTries struct {
 func (t *FailedTries) Note(r Reply, err error, retry Retry) {
 	t.Wait = max(retry.retryAfter(r.Header), min(RetryAfter(err), retry.Max))
 	if errors.Is(err, errStaleView) && !isBlank(r.Header) &&
-		(t.stale == nil || OriginOf(t.stale.Header).Revision < OriginOf(r.Header).Revision) {
+		(t.stale == nil || RevisionOf(t.stale.Header) < RevisionOf(r.Header)) {
 		t.stale = &r
 	}
 	if t.Err == nil || CodeOf(err) != "" || !errors.As(t.Err, new(*wire.Problem)) {

@@ -5,15 +5,13 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"mime"
 	"net/http"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/lib/sse"
 	"github.com/rollcall/rollcall/internal/lib/transfer"
 )
@@ -33,16 +31,16 @@ var (
 
 // EventStream is one connection of a watch. Only one goroutine uses and closes it.
 type EventStream struct {
-	node     *Node
-	ctx      context.Context
-	cancel   context.CancelCauseFunc
-	alarm    *time.Timer // cancels ctx if the node stays silent; runs only while the stream waits for the node
-	check    *time.Timer // has the node checked if it is late; runs at the same times as alarm
-	release  func()      // ends the registration by supervise, and the monitoring
-	body     io.ReadCloser
-	reader   transfer.Reader // reads body
-	events   *sse.Reader
-	watchdog *streamWatchdog // nil until the first keepalive, because older nodes send none
+	node    *Node
+	ctx     context.Context
+	cancel  context.CancelCauseFunc
+	alarm   *time.Timer // cancels ctx if the node stays silent; runs only while the stream waits for the node
+	check   *time.Timer // has the node checked if it is late; runs at the same times as alarm
+	release func()      // ends the registration by supervise, and the monitoring
+	body    io.ReadCloser
+	reader  transfer.Reader // reads body
+	events  *sse.Reader
+	unwatch func() // ends the monitoring for watchRead; nil until the first keepalive, because older nodes send none
 
 	lineBegan time.Time // when the line that is arriving began to; zero between lines
 
@@ -115,8 +113,8 @@ func (f *EventStream) noteLine(line []byte) {
 		if !f.muted {
 			f.node.touch(&f.node.lastHeard)
 		}
-	case f.watchdog == nil:
-		f.watchdog = &streamWatchdog{node: f.node, cancel: f.cancel, release: f.node.monitor()}
+	case f.unwatch == nil:
+		f.unwatch = f.node.monitor()
 	}
 }
 
@@ -137,9 +135,10 @@ func (f *EventStream) noteProgress(data []byte) {
 // Read reads from the connection. Any bytes count as activity, because one event may take long
 // over a slow line.
 func (f *EventStream) Read(p []byte) (int, error) {
-	if f.watchdog != nil {
-		f.watchdog.arm()
-		defer f.watchdog.disarm()
+	if f.unwatch != nil {
+		returned := make(chan struct{})
+		defer close(returned)
+		defer time.AfterFunc(watchdogAfter, func() { f.watchRead(returned) }).Stop()
 	}
 	n, err := f.reader.Read(p)
 	if n > 0 {
@@ -196,8 +195,8 @@ func (f *EventStream) causeOf(err error) error {
 func (f *EventStream) Close() {
 	f.stopTimers()
 	f.release()
-	if f.watchdog != nil {
-		f.watchdog.release()
+	if f.unwatch != nil {
+		f.unwatch()
 	}
 	f.cancel(errStreamEnded)
 	if f.body != nil {
@@ -205,72 +204,36 @@ func (f *EventStream) Close() {
 	}
 }
 
-// streamWatchdog ends a stream whose keepalives have stopped although its endpoint responds on
-// other connections. That happens when a node freezes behind a load balancer, or when a
-// firewall drops one connection.
-type streamWatchdog struct {
-	node    *Node
-	cancel  context.CancelCauseFunc
-	release func() // ends the monitoring of the node
-
-	mu      sync.Mutex // guards the fields below
-	timer   *time.Timer
-	since   time.Time // when the current read began; zero between reads
-	suspect bool      // the endpoint has responded since the keepalive was due
-}
-
 // watchdogAfter is how long a read may block before the watchdog looks at it.
 const watchdogAfter = 2 * wire.KeepaliveEvery
 
-// arm is called before each read from the stream, and disarm after it.
-func (d *streamWatchdog) arm() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.since, d.suspect = time.Now(), false
-	if d.timer == nil {
-		d.timer = time.AfterFunc(watchdogAfter, d.inspect)
-	} else {
-		d.timer.Reset(watchdogAfter)
+// watchRead ends the stream if its keepalives have stopped although its endpoint responds on other
+// connections. That happens when a node freezes behind a load balancer, or when a firewall drops one
+// connection. It is called when a read has blocked for watchdogAfter, and returns when that read does.
+func (f *EventStream) watchRead(returned <-chan struct{}) {
+	since := time.Now().Add(-watchdogAfter)
+	for !notify.Closed(returned) {
+		silent, _ := f.node.silence()
+		suspect := time.Since(since)-silent > wire.KeepaliveEvery // the endpoint has responded since the keepalive was due
+
+		// A suspect stream gets one more interval, because the connections over an interrupted line do
+		// not all recover at the same moment.
+		if !Await(f.ctx, returned, max(wire.KeepaliveEvery, 2*f.node.client.Meter.P95())) {
+			return
+		}
+		if suspect && !notify.Closed(returned) {
+			f.cancel(errSilent)
+		}
 	}
-}
-
-func (d *streamWatchdog) disarm() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.since = time.Time{}
-	d.timer.Stop()
-}
-
-// inspect gives a suspect stream one more interval, because the connections over an
-// interrupted line do not all recover at the same moment.
-func (d *streamWatchdog) inspect() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	switch blocked := time.Since(d.since); {
-	case d.since.IsZero() || blocked < watchdogAfter: // the timer fired just as a read returned
-	case d.suspect:
-		d.cancel(errSilent)
-	default:
-		silent, _ := d.node.silence()
-		d.suspect = blocked-silent > wire.KeepaliveEvery
-		d.timer.Reset(max(wire.KeepaliveEvery, 2*d.node.client.Meter.P95()))
-	}
-}
-
-// Body is the body of a Bulk request.
-type Body struct {
-	Media string
-	Size  int64
-	Open  func() (io.Reader, error) // called once for each try
 }
 
 // Bulk sends a call whose body or response may be larger than the memory. It has no timeout, and
-// tries each endpoint at most once.
-func (c *Client) Bulk(ctx context.Context, k Call, body *Body) (io.ReadCloser, http.Header, error) {
+// tries each endpoint at most once. setBody completes the request of each try.
+func (c *Client) Bulk(ctx context.Context, k Call, setBody func(*http.Request) error) (io.ReadCloser, http.Header, error) {
 	var failed FailedTries
 	for range c.nodes {
 		n, position := c.Endpoints.Current()
-		res, err := n.bulkOnce(ctx, k, body)
+		res, err := n.bulkOnce(ctx, k, setBody)
 		if err == nil {
 			return res.Body, res.Header, nil
 		}
@@ -291,7 +254,7 @@ func (c *Client) Bulk(ctx context.Context, k Call, body *Body) (io.ReadCloser, h
 // bulkOnce sends the request, and returns a successful answer or an error.
 // If the node is found to hang, a GET is cancelled. Other requests are not, because they
 // may be nearly done.
-func (n *Node) bulkOnce(ctx context.Context, k Call, body *Body) (_ *http.Response, err error) {
+func (n *Node) bulkOnce(ctx context.Context, k Call, setBody func(*http.Request) error) (_ *http.Response, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer func() {
 		if err != nil {
@@ -300,7 +263,7 @@ func (n *Node) bulkOnce(ctx context.Context, k Call, body *Body) (_ *http.Respon
 	}()
 	req, err := n.newRequest(ctx, &k)
 	if err == nil {
-		err = body.applyTo(req)
+		err = setBody(req)
 	}
 	if err != nil {
 		return nil, err
@@ -322,7 +285,7 @@ func (n *Node) bulkOnce(ctx context.Context, k Call, body *Body) (_ *http.Respon
 		defer res.Body.Close()
 		return nil, n.readProblem(res, MaxHeaderSize, func(err error) error { return noAnswer(n.Host, err) })
 	}
-	res.Body = &bulkAnswer{ReadCloser: res.Body, host: n.Host, cancel: cancel}
+	res.Body = &bulkAnswer{ReadCloser: res.Body, host: n.Host, ctx: ctx, cancel: cancel}
 	return res, nil
 }
 
@@ -332,18 +295,15 @@ type bulkAnswer struct {
 	io.ReadCloser
 	host   string
 	cancel context.CancelCauseFunc
-	silent atomic.Bool
+	ctx    context.Context
 }
 
 func (b *bulkAnswer) Read(p []byte) (int, error) {
-	alarm := time.AfterFunc(maxSilence, func() {
-		b.silent.Store(true)
-		b.cancel(errSilent)
-	})
+	alarm := time.AfterFunc(maxSilence, func() { b.cancel(errSilent) })
 	defer alarm.Stop()
 
 	n, err := b.ReadCloser.Read(p)
-	if err != nil && b.silent.Load() {
+	if err != nil && errors.Is(context.Cause(b.ctx), errSilent) {
 		err = noAnswer(b.host, errSilent)
 	}
 	return n, err
@@ -352,18 +312,4 @@ func (b *bulkAnswer) Read(p []byte) (int, error) {
 func (b *bulkAnswer) Close() error {
 	defer b.cancel(nil)
 	return b.ReadCloser.Close()
-}
-
-func (b *Body) applyTo(req *http.Request) error {
-	if b == nil {
-		req.Header.Set("Accept", "*/*")
-		return nil
-	}
-	r, err := b.Open()
-	if err != nil {
-		return fmt.Errorf("read the request body: %w", err)
-	}
-	req.Body, req.ContentLength = io.NopCloser(r), b.Size
-	req.Header.Set("Content-Type", b.Media)
-	return nil
 }
