@@ -148,8 +148,8 @@ func (r *renewal) try(ctx context.Context, beats []*beat) (transport.Reply, erro
 		return err
 	}
 	return r.TryOnce(ctx, ctx, e, k, out, accept, func() {
-		for i, b := range beats {
-			*b = results[i]
+		for i := 0; i < len(beats) && r.operation == e; i++ { // else the seqs have changed since
+			*beats[i] = results[i]
 		}
 	})
 }

@@ -199,6 +199,66 @@ func TestLateResponsesToBatchesCount(t *testing.T) {
 	})
 }
 
+func TestAResponseAfterTheLastTryOfABatchConnectsItsLeases(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		leases := b.registerMany(t, 20, nil)
+		pass(testTTL / 2)
+
+		filter, release := &batchFilter{cluster: b.cluster}, make(chan struct{})
+		filter.respond = func(req *http.Request) (*http.Response, error) {
+			if filter.batches.Load() > 1 {
+				return problem(503, wire.CodeNoLeader).response(req, "n1"), nil
+			}
+			defer func() { <-release }()
+			return b.cluster.RoundTrip(req)
+		}
+		b.route.RoundTripper = filter
+		for leases[0].Status().State != Reconnecting {
+			pass(testTTL / 1000)
+		}
+
+		close(release)
+		pass(testTTL / 1000)
+		for _, l := range leases {
+			if s := l.Status(); s.State != Connected || filter.batches.Load() != heartbeatTries {
+				t.Fatalf("%s has %+v after %d tries", l.ID(), s, filter.batches.Load())
+			}
+		}
+	})
+}
+
+func TestARetryOfABatchLeavesOutALeaseThatHasEnded(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		leases := b.registerMany(t, 20, nil)
+		pass(testTTL / 2)
+
+		b.all(func(n *modelNode) { n.silent = true })
+		pass(testTTL / 5)
+		leases[0].cancel(context.Canceled)
+		b.all(func(n *modelNode) { n.silent = false })
+		b.wantValid(t, leases[1:], testTTL/3)
+
+		if ended, kept := b.lease("l0").seq, b.lease("l1").seq; ended != 1 || kept < 2 {
+			t.Errorf("the lease that has ended was renewed %d times, and another one %d times", ended, kept)
+		}
+	})
+}
+
+func TestBatchesAreRenewedEarlyBesideMessages(t *testing.T) {
+	overBoth(t, func(t *testing.T, b *bench, s *sessions) {
+		b.registerMany(t, 20, nil)
+		pass(testTTL/2 + testTTL/30)
+		if _, err := b.client.Send(t.Context(), "other", Message{Body: 1}); err != nil {
+			t.Fatal(err)
+		}
+
+		pass(time.Millisecond)
+		if batches, singles := b.renewals(s); singles > 0 || (batches == 2) != (s != nil) {
+			t.Errorf("%d batches and %d single heartbeats were sent", batches, singles)
+		}
+	})
+}
+
 // batchFilter is a proxy that mistreats batches.
 type batchFilter struct {
 	*cluster

@@ -12,7 +12,6 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-// Only a single heartbeat reports a round trip to the node, from the second one on.
 func TestANodeRenewsTheBatchesOfAClient(t *testing.T) {
 	for _, session := range []bool{false, true} {
 		t.Run(fmt.Sprint("session ", session), func(t *testing.T) {
@@ -27,14 +26,10 @@ func TestANodeRenewsTheBatchesOfAClient(t *testing.T) {
 				return !slices.ContainsFunc(leases, func(l *clientsdk.Lease) bool { return l.Quality().Samples < 4 })
 			})
 
-			batched := 0
 			for l, err := range c.AliveAll(t.Context(), clientsdk.Query{}) {
-				if err == nil && l.Seq >= 2 && l.RTTMS == nil {
-					batched++
+				if err != nil || l.RTTMS == nil || l.RTTMS.Mean <= 0 {
+					t.Fatalf("the node shows the round trips %+v for %s: %v", l.RTTMS, l.ID, err)
 				}
-			}
-			if batched == 0 {
-				t.Error("no lease was renewed in batches")
 			}
 
 			must(c.Evict(t.Context(), "l0"))(t)
