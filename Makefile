@@ -403,6 +403,10 @@ bench-peers: build $(SERVERS) $(BASELINE_BINARY) $(BASELINE_CLIENT) $(NPM_PACKAG
 bench-locks: ## handovers of a lock on rollcall and etcd; writes their table in internal/tools/peers/results.md. ROUNDS=, DURATION=, PORTS=
 	$(MAKE) bench-peers PEERS=rollcall,etcd WORKS=locks
 
+.PHONY: bench-leases
+bench-leases: ## 10,000 leases in one Go client: CPU against a Gateway, memory, and that none is lost on a busy machine or with the leader; Linux, six minutes
+	TMPDIR=$(SCRATCH) $(GO) test -run '^$$' -bench '^BenchmarkManyLeases' -benchtime 1x -timeout 20m ./tests/burst
+
 .PHONY: bench-presence
 bench-presence: build ## 1,500 and 15,000 people who follow each other, and the highest rate of arrivals; PEOPLE=, DURATION=, PORTS=; six minutes
 	internal/tools/scripts/presence.sh
@@ -453,7 +457,7 @@ benchmarks: ## the Go benchmarks of every hot path, into a file; BENCH is a patt
 .PHONY: benchmarks-once
 benchmarks-once: ## run each Go benchmark once, to see that it works; SHORT=1 leaves out those that take seconds to set up
 	TMPDIR=$(SCRATCH) GOGC=400 $(GO) test $(COUNTERS) -run '^$$' -bench . -benchtime 1x -short \
-		$(if $(SHORT),-skip 'MassDeath|Scans|WatchesBegin|FilteredQueries|RoomMessage|Overload|ListAt') \
+		$(if $(SHORT),-skip 'MassDeath|Scans|WatchesBegin|FilteredQueries|RoomMessage|Overload|ListAt|ManyLeases') \
 		$(foreach dir,$(call packages,./...),$(if $(shell grep -ls '^func Benchmark' $(dir)/*_test.go),$(dir)))
 
 .PHONY: benchstat

@@ -175,6 +175,8 @@ type sizes struct {
 	arrivals   time.Duration // over which their clients start
 	window     time.Duration // in which their cost is measured, after settle
 
+	clientLeases int // that one client keeps
+
 	fewContenders, manyContenders int // for one lock
 
 	rooms   int           // of roomSize people each
@@ -191,7 +193,7 @@ func fullSizes() sizes {
 		connections: 512, pipelines: 64, depth: 100, leases: 2048, batched: 16_000, batch: 1000,
 		writers: 64, listed: 1000, listers: 32, watchers: 500, changeEvery: 50 * time.Millisecond,
 		silentLeases: 10_000, silentTTL: 5 * time.Second, memoryLeases: 100_000, settle: 5 * time.Second, writesBeforeKill: 16,
-		keptLeases: 1000, arrivals: ordinaryTTL / 3, window: 20 * time.Second,
+		keptLeases: 1000, clientLeases: 10_000, arrivals: ordinaryTTL / 3, window: 20 * time.Second,
 		fewContenders: 50, manyContenders: 1000,
 		rooms: fullPeople / roomSize, joiners: 64, maxIdle: time.Minute,
 	}

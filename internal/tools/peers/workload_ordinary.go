@@ -23,9 +23,9 @@ const (
 type leaseKeeper interface {
 	system
 
-	// keepLease makes a client with a connection of its own, which grants a lease with ordinaryTTL
-	// and renews it until ctx ends. The client does not replace a lease that expired.
-	keepLease(ctx context.Context, number int) error
+	// openKeeper makes the client with that number, which runs until ctx ends. keep grants a lease with
+	// ordinaryTTL and renews it. The client does not replace a lease that expired.
+	openKeeper(ctx context.Context, number int) (keep func(id string) error, _ error)
 }
 
 func ordinaryWorkload() *workload {
@@ -56,17 +56,71 @@ func measureOrdinary(ctx context.Context, b *bench, s leaseKeeper, n int) (sampl
 		if err := backoff.Wait(arriving, b.size.arrivals*time.Duration(i)/time.Duration(n)); err != nil {
 			return err
 		}
-		return s.keepLease(ctx, i)
+		keep, err := s.openKeeper(ctx, i)
+		if err != nil {
+			return err
+		}
+		return keep(leaseID(ordinaryClass, i))
 	})
 	if err != nil {
 		return nil, err
 	}
+	cost, err := measureKept(ctx, b, s, n)
+	if err != nil {
+		return nil, err
+	}
+	return cost[:2], nil
+}
+
+func oneClientWorkload() *workload {
+	const ours, theirs = "rollcall, Register", "etcd, KeepAlive"
+	return &workload{
+		name:  "client",
+		title: "Many leases in one client",
+		about: "One official Go client keeps 10,000 leases with a TTL of 10 s. 5 s after the last grant, the client and the nodes " +
+			"are measured for 20 s, and then every lease must still be alive.",
+		columns: []column{
+			{"CPU of the client, of one core: median (min; max)", formatPercent},
+			{"CPU of three nodes", formatPercent},
+		},
+		entries: []*entry{
+			{rollcallPeer, ours, goSDK, meansMajority, on(measureOneClient)},
+			{etcdPeer, theirs, etcdClient, meansEtcdBeat, on(measureOneClient)},
+		},
+		ratios: []ratio{{work: "CPU of one client with 10,000 leases", ours: ours, theirs: theirs, peer: "etcd*", lowerWins: true}},
+	}
+}
+
+func measureOneClient(ctx context.Context, b *bench, s leaseKeeper) (sample, error) {
+	keep, err := s.openKeeper(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	err = driver.RunAll(ctx, b.size.writers, func(_ context.Context, writer int) (err error) {
+		for i := writer; i < b.size.clientLeases && err == nil; i += b.size.writers {
+			err = keep(leaseID(ordinaryClass, i))
+		}
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	cost, err := measureKept(ctx, b, s, b.size.clientLeases)
+	if err != nil {
+		return nil, err
+	}
+	return sample{cost[2], cost[0]}, nil
+}
+
+// measureKept returns what it costs to keep n leases: the percent of a core that the nodes take, the bytes
+// that each writes per day, and the percent that this process takes. It fails if a lease expired.
+func measureKept(ctx context.Context, b *bench, s leaseKeeper, n int) (sample, error) {
 	backoff.Sleep(ctx, b.size.settle)
-	began := time.Now()
+	began, ownBefore := time.Now(), driver.OwnCPUTime()
 	cpuBefore, bytesBefore, errBefore := readCost(s)
 	backoff.Sleep(ctx, b.size.window)
 	cpu, bytes, err := readCost(s)
-	took := time.Since(began)
+	took, own := time.Since(began), driver.OwnCPUTime()-ownBefore
 	if err := errors.Join(ctx.Err(), errBefore, err); err != nil {
 		return nil, err
 	}
@@ -78,7 +132,7 @@ func measureOrdinary(ctx context.Context, b *bench, s leaseKeeper, n int) (sampl
 	if err := alive.SendRequest(ctx); err != nil {
 		return nil, fmt.Errorf("check that no lease expired: %w", err)
 	}
-	return sample{100 * float64(cpu-cpuBefore) / float64(took), float64(bytes-bytesBefore) / clusterSize * 24 / took.Hours()}, nil
+	return sample{100 * float64(cpu-cpuBefore) / float64(took), float64(bytes-bytesBefore) / clusterSize * 24 / took.Hours(), 100 * float64(own) / float64(took)}, nil
 }
 
 // readCost returns the CPU time of all nodes since they started, and the bytes that they sent to the disk.
@@ -94,30 +148,36 @@ func readCost(s server) (cpu time.Duration, written uint64, err error) {
 	return cpu, written, err
 }
 
-func (r *rollcall) keepLease(ctx context.Context, number int) error {
+func (r *rollcall) openKeeper(ctx context.Context, _ int) (func(string) error, error) {
 	c, err := r.connect(sdkDefaults)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	context.AfterFunc(ctx, func() { c.Close() })
-	reg := clientsdk.Registration{ID: leaseID(ordinaryClass, number), SingleEpoch: true}
-	if err := json.Unmarshal([]byte(leaseValue(ordinaryClass)), &reg); err != nil {
-		return fmt.Errorf("read the data of a lease: %w", err)
-	}
-	_, err = c.Register(ctx, reg)
-	return err
+
+	return func(id string) error {
+		reg := clientsdk.Registration{ID: id, SingleEpoch: true}
+		if err := json.Unmarshal([]byte(leaseValue(ordinaryClass)), &reg); err != nil {
+			return fmt.Errorf("read the data of a lease: %w", err)
+		}
+		_, err := c.Register(ctx, reg)
+		return err
+	}, nil
 }
 
-// keepLease gives the client one node, because it would connect to each that it knows.
-func (e *etcd) keepLease(ctx context.Context, number int) error {
+// openKeeper gives the client one node, because it would connect to each that it knows.
+func (e *etcd) openKeeper(ctx context.Context, number int) (func(string) error, error) {
 	c, err := e.dial(ctx, number%len(e.hosts))
 	if err != nil {
-		return err
+		return nil, err
 	}
 	context.AfterFunc(ctx, func() { c.Close() })
-	l, err := (&etcdWriter{c}).grant(ctx, leaseID(ordinaryClass, number), ordinaryTTL)
-	if err == nil {
-		_, err = c.KeepAlive(ctx, clientv3.LeaseID(l.number)) // it drops the responses that nobody reads
-	}
-	return err
+
+	return func(id string) error {
+		l, err := (&etcdWriter{c}).grant(ctx, id, ordinaryTTL)
+		if err == nil {
+			_, err = c.KeepAlive(ctx, clientv3.LeaseID(l.number)) // it drops the responses that nobody reads
+		}
+		return err
+	}, nil
 }

@@ -22,9 +22,9 @@ type fakeKeeper struct {
 
 func (*fakeKeeper) nodes() []*localcluster.Process { return nil }
 
-func (f *fakeKeeper) keepLease(_ context.Context, number int) error {
+func (f *fakeKeeper) openKeeper(_ context.Context, number int) (func(string) error, error) {
 	f.started[number] = time.Since(f.began)
-	return nil
+	return func(string) error { return nil }, nil
 }
 
 func (f *fakeKeeper) openLister(_ context.Context, _ int, _ string, _ consistency, want int) (driver.Client, error) {

@@ -67,7 +67,7 @@ type column struct {
 // workloads returns all workloads in the order in which they are done.
 func workloads() []*workload {
 	return []*workload{
-		yardstickWorkload(), singleWorkload(), renewWorkload(), bulkWorkload(), ordinaryWorkload(), grantWorkload(), listWorkload(),
+		yardstickWorkload(), singleWorkload(), renewWorkload(), bulkWorkload(), ordinaryWorkload(), oneClientWorkload(), grantWorkload(), listWorkload(),
 		lookupWorkload(), messageWorkload(), presenceWorkload(), crowdWorkload(),
 		watchWorkload(), silenceWorkload(), memoryWorkload(), failoverWorkload(), lockWorkload(),
 	}
