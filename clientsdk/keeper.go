@@ -127,7 +127,8 @@ func (k *keeper) keepLease() {
 			return
 		}
 
-		if gone, ok := errors.AsType[*LostError](err); ok {
+		// The context of a lock or of an inbox may have ended with the loss of another lease.
+		if gone, ok := errors.AsType[*LostError](err); ok && !errors.Is(context.Cause(ctx), gone) {
 			err = k.recordLoss(ctx, gone)
 		}
 	}

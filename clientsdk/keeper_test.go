@@ -2,6 +2,7 @@ package clientsdk
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"log/slog"
 	"slices"
@@ -371,6 +372,19 @@ func TestSlowCallbackDoesNotCostTheLease(t *testing.T) {
 		got := heard.all()
 		if len(got) == 0 || len(got) > callbackBuffer || got[len(got)-1].Epoch >= l.Epoch() {
 			t.Errorf("%d losses heard of at last", len(got))
+		}
+	})
+}
+
+func TestALeaseEndsWithAContextThatNamesTheLossOfAnother(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		ctx, cancel := context.WithCancelCause(t.Context())
+		l := orPanic(b.client.Register(ctx, Registration{ID: "web-1", TTL: testTTL}))
+
+		other := &LostError{ID: "other", Cause: Expired}
+		cancel(other)
+		if <-l.Done(); !errors.Is(l.Err(), other) {
+			t.Errorf("got %v", l.Err())
 		}
 	})
 }

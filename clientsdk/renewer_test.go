@@ -259,6 +259,26 @@ func TestBatchesAreRenewedEarlyBesideMessages(t *testing.T) {
 	})
 }
 
+func TestANodeThatRefusesBackgroundBatchesStillDelaysSingleHeartbeats(t *testing.T) {
+	inSession(t, func(t *testing.T, b *bench, s *sessions) {
+		s.with(func() { s.older = true })
+		leases := b.registerMany(t, 20, nil)
+		b.wantValid(t, leases, testTTL)
+		for _, l := range leases[1:] {
+			l.cancel(ErrLeft)
+		}
+
+		pass(testTTL)
+		batches, singles := s.heard(wire.OpHeartbeats), s.heard(wire.OpHeartbeat)
+		if last := batches[len(batches)-1].text; strings.Contains(last, "background") || strings.Contains(last, "rtt_ms") {
+			t.Errorf("the last batch was %s", last)
+		}
+		if len(singles) == 0 || !strings.Contains(singles[0].text, "background") {
+			t.Errorf("the single heartbeats were %v", singles)
+		}
+	})
+}
+
 // batchFilter is a proxy that mistreats batches.
 type batchFilter struct {
 	*cluster
