@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/gorilla/websocket"
-
 	"github.com/rollcall/rollcall/api/wire"
 )
 
@@ -97,7 +96,7 @@ func TestOnlyCloseLooksLikeALeave(t *testing.T) {
 		leave bool
 	}{
 		"close":    {func(b *bench, _ *sessions) { _ = b.client.Close() }, true},
-		"failover": {func(b *bench, _ *sessions) { b.client.transport.CurrentLink().StopRequests() }, false},
+		"failover": {func(_ *bench, s *sessions) { s.last().out <- map[string]string{"op": wire.OpDraining} }, false},
 		"proxy goes away": {func(_ *bench, s *sessions) {
 			_ = s.last().ws.WriteControl(websocket.CloseMessage, websocket.FormatCloseMessage(websocket.CloseGoingAway, ""), time.Time{})
 		}, false},

@@ -180,7 +180,7 @@ func (c *Client) linkFor(ctx context.Context, k *Call) *Link {
 	}
 	l := c.session.awaitLink(ctx, cmp.Or(k.Patience, c.limitOf(*k))/2)
 	if l != nil && l.token != c.Credentials.Current() { // the next link gets the new token
-		l.StopRequests()
+		l.stopRequests()
 		return nil
 	}
 	return l
@@ -210,7 +210,7 @@ func (l *Link) ask(ctx context.Context, endpoints *Rotation, k Call, out any) (R
 // it moves on to the next one.
 func (l *Link) leave(endpoints *Rotation, busy bool) {
 	if !busy {
-		l.StopRequests()
+		l.stopRequests()
 	}
 	if n, position := endpoints.Current(); n.Host == l.Node.Host {
 		endpoints.Skip(position)

@@ -58,11 +58,11 @@ type Link struct {
 	rid   atomic.Uint64 // of the last request
 	waits sync.Map      // by rid, a chan linkAnswer of capacity 1 for each caller
 
-	broken  context.Context         // ends with the connection, and has the reason
-	leaving context.Context         // ends when the link takes no more requests
-	end     context.CancelCauseFunc // of broken
-	stop    context.CancelFunc      // of leaving
-	closing sync.Once
+	broken       context.Context         // ends with the connection, and has the reason
+	leaving      context.Context         // ends when the link takes no more requests
+	end          context.CancelCauseFunc // of broken
+	stopRequests context.CancelFunc      // ends leaving; those that were sent have linkDrain to be answered
+	closing      sync.Once
 
 	mu       sync.Mutex        // guards the fields below
 	asked    bootclock.Instant // when a request was sent that has its response, or else dialed
@@ -81,7 +81,7 @@ func newLink(n *Node, ws *websocket.Conn, conn *batchedConn) *Link {
 		gate: newGate(wire.MaxInFlight, wire.MaxInFlight), delayed: make(Semaphore, maxBackgroundFrames),
 	}
 	l.broken, l.end = context.WithCancelCause(context.Background())
-	l.leaving, l.stop = context.WithCancel(l.broken)
+	l.leaving, l.stopRequests = context.WithCancel(l.broken)
 	return l
 }
 
@@ -117,10 +117,6 @@ func (l *Link) sendRequest(ctx context.Context, asked bootclock.Instant, frame f
 		return linkAnswer{}, context.Cause(l.broken)
 	}
 }
-
-// StopRequests lets no more requests use the link. Those that were sent have linkDrain to
-// be answered.
-func (l *Link) StopRequests() { l.stop() }
 
 // breakWith closes the link because of err. Only the first call has an effect. Only a client
 // that is closed sends a close frame, because the node takes that for a leave.
@@ -218,7 +214,7 @@ func (l *Link) dispatchFrame(frame []byte) error {
 	}
 	switch head.Op {
 	case wire.OpDraining:
-		l.StopRequests()
+		l.stopRequests()
 	case wire.OpOK, wire.OpError:
 		if head.RID == nil {
 			err := l.problemIn(frame)
