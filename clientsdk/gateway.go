@@ -304,7 +304,7 @@ func (g *Gateway) deliverBatch(ctx context.Context, a *transport.Retrier, batch 
 	s.owner = s
 	if CodeOf(s.send(ctx, batch)) == wire.CodeForbidden {
 		if own := g.withoutForeignIDs(ctx, batch, s.pace.tryTimeout()); len(own) > 0 {
-			_ = s.send(ctx, own) // the heartbeats have the error
+			_ = s.send(ctx, own) // each result has the error
 		}
 	}
 

@@ -41,10 +41,10 @@ type keeper struct {
 	late  atomic.Pointer[leaseRenewal] // an event: this heartbeat was acknowledged after its last try
 	trips roundTrips
 
-	parking parking
-	next    heartbeatTime // set while an epoch is held
-	healthy bool          // the health check for the next heartbeat has passed
-	alone   bool          // the next heartbeat must not be part of a batch
+	parking    parking
+	next       heartbeatTime // set while an epoch is held
+	checked    bool          // the next heartbeat needs no further health check
+	sendSingly bool          // the next heartbeat must not be part of a batch
 
 	request  *grantRequest   // the registration that has no answer yet; nil if there is none
 	grantCtx context.Context // context for registrations: after keepLease has ended, they may still be answered
@@ -115,11 +115,11 @@ func (k *keeper) keepLease() {
 		case k.lease.Epoch() == 0 || k.request != nil:
 			if err = k.acquireLease(ctx); err == nil {
 				k.drainAgain(ctx)
-				k.next, k.healthy = k.nextHeartbeat(), false
+				k.next, k.checked = k.nextHeartbeat(), false
 			}
 		case gone != nil && gone.Epoch == k.lease.Epoch():
 			err = gone
-		case k.late.Swap(nil) != nil && k.lease.Valid() && k.lease.Status().State != Connected && !k.healthy:
+		case k.late.Swap(nil) != nil && k.lease.Valid() && k.lease.Status().State != Connected && !k.checked:
 			k.setConnected()
 			k.next = k.nextHeartbeat()
 		default:
@@ -145,7 +145,7 @@ func (k *keeper) keepLease() {
 func (k *keeper) checkHealth(inBatch bool) {
 	routine := k.isRoutine()
 	if k.awaitHealthy(k.lease.ctx) == nil {
-		k.healthy, k.next = true, heartbeatTime{from: k.client.clock.Now(), routine: routine}
+		k.checked, k.next = true, heartbeatTime{from: k.client.clock.Now(), routine: routine}
 		if inBatch {
 			k.next.after = healthLinger
 		}
@@ -630,7 +630,7 @@ func (k *keeper) doubtsSession() bool {
 // mayBatch reports whether the next heartbeat may be part of a batch. A lock must not wait for other
 // leases, a ticket's rate limit counts single heartbeats, and the other cases must not wait for a batch.
 func (k *keeper) mayBatch() bool {
-	return k.lease.lock.name == "" && k.client.config.Ticket == nil && !k.leavesOnClose && !k.drain && !k.alone
+	return k.lease.lock.name == "" && k.client.config.Ticket == nil && !k.leavesOnClose && !k.drain && !k.sendSingly
 }
 
 // beforeStop shortens a pause or a timeout of a contender whose renewal is due, so that it keeps

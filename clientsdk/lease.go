@@ -490,7 +490,7 @@ func (h *heldLease) takenByOther() *LostError {
 }
 
 // renewNow has the next heartbeat sent at once.
-func (l *Lease) renewNow() { l.client.renewer.hurry(false, l.keeper) }
+func (l *Lease) renewNow() { l.client.renewer.renewWithin(0, l.keeper) }
 
 // isQuiet reports whether the lease is connected, and more than T/6 has passed since
 // its last acknowledged heartbeat was sent.

@@ -48,10 +48,10 @@ type renewer struct {
 // parking is the renewer's part of a keeper. A parked keeper has no goroutine. Either it waits in the
 // heap, or its heartbeat is being sent.
 type parking struct {
-	index   int // in the heap, or -1
-	sending *leaseRenewal
-	due     time.Time
-	hurryBy time.Time // when a heartbeat must begin at the latest; zero if there is no hurry
+	index       int // in the heap, or -1
+	sending     *leaseRenewal
+	due         time.Time
+	latestStart time.Time // when a heartbeat must begin at the latest; zero if there is no hurry
 }
 
 // park takes over keepers until their next heartbeats, and resumes those that have an event. It does so in
@@ -75,8 +75,8 @@ func (r *renewer) schedule(k *keeper) {
 		return
 	}
 
-	if !p.hurryBy.IsZero() {
-		k.next, p.hurryBy = k.next.sooner(r.client.clock, time.Until(p.hurryBy)), time.Time{}
+	if !p.latestStart.IsZero() {
+		k.next, p.latestStart = k.next.sooner(r.client.clock, time.Until(p.latestStart)), time.Time{}
 	}
 	p.due = time.Now().Add(k.untilHeartbeat())
 	heap.Push(&r.waiting, k)
@@ -105,17 +105,14 @@ func (r *renewer) wake(k *keeper) {
 	}
 }
 
-// hurry has a heartbeat of each keeper begin at once, or with spread within its pace.clockCheck.
-func (r *renewer) hurry(spread bool, keepers ...*keeper) {
+// renewWithin has a heartbeat of each keeper begin at a random time within d and its pace.clockCheck.
+func (r *renewer) renewWithin(d time.Duration, keepers ...*keeper) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, k := range keepers {
-		by := time.Now()
-		if spread {
-			by = by.Add(rand.N(pace{k.lease.TTL()}.clockCheck()))
-		}
-		if p := &k.parking; p.hurryBy.IsZero() || by.Before(p.hurryBy) {
-			p.hurryBy = by
+		by := time.Now().Add(rand.N(min(d, pace{k.lease.TTL()}.clockCheck()) + 1))
+		if p := &k.parking; p.latestStart.IsZero() || by.Before(p.latestStart) {
+			p.latestStart = by
 		}
 		if k.parking.index >= 0 {
 			r.schedule(k)
@@ -151,7 +148,7 @@ func (r *renewer) dispatch(slept bool) (wait time.Duration, more bool) {
 	defer r.mu.Unlock()
 
 	now := time.Now()
-	if slept { // package time has stood still
+	if slept { // timers do not count the sleep
 		for _, k := range r.waiting {
 			k.parking.due = now.Add(k.untilHeartbeat())
 		}
@@ -159,7 +156,7 @@ func (r *renewer) dispatch(slept bool) (wait time.Duration, more bool) {
 	}
 
 	for len(r.waiting) > 0 && !r.waiting[0].parking.due.After(now) {
-		r.start(r.takeCrowd(now))
+		r.start(r.takeBatch(now))
 	}
 
 	if r.running = len(r.waiting) > 0; !r.running {
@@ -168,40 +165,40 @@ func (r *renewer) dispatch(slept bool) (wait time.Duration, more bool) {
 	return min(time.Until(r.waiting[0].parking.due), r.clockCheck), true
 }
 
-// takeCrowd takes the first keeper out of the heap, and those that can share a batch with it unless they
+// takeBatch takes the first keeper out of the heap, and those that can share a batch with it unless they
 // are too few.
-func (r *renewer) takeCrowd(now time.Time) (crowd []*keeper) {
+func (r *renewer) takeBatch(now time.Time) (group []*keeper) {
 	first := r.waiting.pop()
-	if crowd = append(crowd, first); !first.mayBatch() || now.Before(r.pausedUntil) {
-		return crowd
+	if group = append(group, first); !first.mayBatch() || now.Before(r.pausedUntil) {
+		return group
 	}
 
 	var others []*keeper
-	for end := now.Add(first.pace.lead()); len(r.waiting) > 0 && len(crowd) < maxBatch && !r.waiting[0].parking.due.After(end); {
+	for end := now.Add(first.pace.lead()); len(r.waiting) > 0 && len(group) < maxBatch && !r.waiting[0].parking.due.After(end); {
 		if k := r.waiting.pop(); k.mayBatch() && k.parking.due.Sub(now) <= k.pace.lead() {
-			crowd = append(crowd, k)
+			group = append(group, k)
 		} else {
 			others = append(others, k)
 		}
 	}
 
-	if len(crowd) < minBatch {
-		crowd, others = crowd[:1], append(others, crowd[1:]...)
+	if len(group) < minBatch {
+		group, others = group[:1], append(others, group[1:]...)
 	}
 	for _, k := range others {
 		heap.Push(&r.waiting, k)
 	}
-	return crowd
+	return group
 }
 
 // start sends the heartbeats of keepers that have left the heap. A keeper with a health check makes that
 // first, on its own goroutine, so that a slow check delays no other lease. The caller holds mu.
-func (r *renewer) start(crowd []*keeper) {
+func (r *renewer) start(group []*keeper) {
 	s := new(leaseRenewal)
-	routine := crowd[0].isRoutine() && !crowd[0].hasSlept()
-	for _, k := range crowd {
-		if k.health != nil && !k.healthy {
-			go k.checkHealth(len(crowd) > 1)
+	routine := group[0].isRoutine() && !group[0].hasSlept()
+	for _, k := range group {
+		if k.health != nil && !k.checked {
+			go k.checkHealth(len(group) > 1)
 			continue
 		}
 		if len(s.beats) == 0 || k.pace.ttl < s.pace.ttl {
@@ -210,7 +207,7 @@ func (r *renewer) start(crowd []*keeper) {
 
 		h := k.lease.currentHold()
 		s.beats = append(s.beats, &beat{BeatResult: BeatResult{ID: h.id, Epoch: h.epoch, Seq: k.seq + 1}, ttl: h.ttl, keeper: k})
-		k.parking.sending, k.healthy, k.alone = s, false, false
+		k.parking.sending, k.checked, k.sendSingly = s, false, false
 		routine = routine && k.next.routine && k.lease.Status().State == Connected
 	}
 	if len(s.beats) == 0 {
@@ -221,7 +218,7 @@ func (r *renewer) start(crowd []*keeper) {
 	if routine {
 		s.background = s.pace.longestWait()
 	}
-	r.client.wg.Go(s.run) // the loop itself keeps Close waiting
+	r.client.wg.Go(s.run) // safe without spawn, because Close still waits for the loop
 }
 
 // refusesBatch notes how a try of a batch has ended, and reports whether single heartbeats may succeed
@@ -281,7 +278,7 @@ func (s *leaseRenewal) run() {
 		k := b.keeper
 		k.seq, k.pace.ttl, keepers = b.Seq, b.ttl, append(keepers, k)
 		if late := k.late.Load(); late != s {
-			k.late.CompareAndSwap(late, nil) // this heartbeat says more about the state than an older one
+			k.late.CompareAndSwap(late, nil) // ignore a late response to an older heartbeat
 		}
 
 		switch gone, _ := errors.AsType[*LostError](b.Err); {
@@ -289,7 +286,7 @@ func (s *leaseRenewal) run() {
 		case gone != nil:
 			k.lost.Store(gone)
 		case b.Code != "" || b.Err != nil && s.refused: // the response to a single heartbeat says why
-			k.next, k.alone, k.healthy = heartbeatTime{from: s.client.clock.Now()}, true, true
+			k.next, k.sendSingly, k.checked = heartbeatTime{from: s.client.clock.Now()}, true, true
 		default:
 			for _, record := range tries {
 				record(k)

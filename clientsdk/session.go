@@ -45,7 +45,7 @@ func (s *session) LinkChanged(l *transport.Link) {
 	s.link, s.pushedTo = l, map[string]bool{}
 	s.lostLink = s.lostLink || l == nil
 	if l != nil {
-		s.client.renewer.hurry(true, slices.Collect(maps.Values(s.keepers))...)
+		s.client.renewer.renewWithin(maxClockCheck, slices.Collect(maps.Values(s.keepers))...)
 	}
 	for _, k := range s.keepers {
 		k.cancelLeave()
@@ -81,7 +81,7 @@ func (s *session) Sending(op string) {
 	}
 	s.lastQuietCheck = now
 	quiet := slices.DeleteFunc(slices.Collect(maps.Values(s.keepers)), func(k *keeper) bool { return !k.lease.isQuiet() })
-	s.client.renewer.hurry(false, quiet...)
+	s.client.renewer.renewWithin(0, quiet...)
 }
 
 // Pushed handles a frame that the node has sent unasked. It ignores frames that it

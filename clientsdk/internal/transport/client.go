@@ -1,5 +1,5 @@
-// Package transport carries the SDK's requests to the nodes of a cluster. It knows which requests
-// may be repeated and which go first, but nothing of leases, locks or mailboxes.
+// Package transport carries the SDK's requests to the nodes of a cluster. It knows the headers and
+// frames of requests, which may be repeated and which go first. It keeps no lease, lock or mailbox.
 //
 // A [Client] sends a [Call] in one of four ways:
 //

@@ -80,10 +80,10 @@ type gate struct {
 // lane has the requests of one priority, which it admits in the order of their arrival. Only renewals
 // go by their deadlines, so that a short TTL does not run out behind a thousand long ones.
 type lane struct {
-	gate    *gate
-	ceiling int // the highest load of the gate that this lane may cause; the rest is for higher priorities
-	widest  int // the limit of window
-	first   int // the window of a lane that has no connections
+	gate      *gate
+	ceiling   int // the highest load of the gate that this lane may cause; the rest is for higher priorities
+	maxWindow int // the limit of window
+	first     int // the window of a lane that has no connections
 
 	load, window int
 	responses    int           // since the window grew
@@ -91,7 +91,7 @@ type lane struct {
 	latency      time.Duration // the moving average of the responses
 	lastResponse time.Time     // failures do not count
 	lastBusy     time.Time     // when half of the window was in use
-	queue        list.List     // of *place
+	queue        list.List     // of *Place
 	stall        *time.Timer   // calls widen; nil while the queue is empty
 }
 
@@ -99,11 +99,11 @@ type lane struct {
 func newGate(size, window int) *gate {
 	g := new(gate)
 	for p, reserve := range [priorities]int{ForBackground: size / 16, ForRelease: size / 16, ForRead: (size + 6) / 8, ForCall: (size + 6) / 8} {
-		g.lanes[p] = lane{gate: g, ceiling: size - reserve, widest: size - reserve, first: window, window: window}
+		g.lanes[p] = lane{gate: g, ceiling: size - reserve, maxWindow: size - reserve, first: window, window: window}
 	}
 
 	reads := &g.lanes[ForRead] // a flood of them leaves a quarter to the writes
-	reads.widest -= reads.widest / 4
+	reads.maxWindow -= reads.maxWindow / 4
 
 	background := &g.lanes[ForBackground] // they hang on purpose, and have a limit of their own
 	background.first, background.window = size, size
@@ -125,7 +125,7 @@ type Place struct {
 	excused  atomic.Int64         // the last result of backlog
 	skipped  atomic.Bool          // its turn came too late, so it has no slot although admitted is closed
 	since    time.Time
-	useBy    time.Time // see call.UseBy
+	useBy    time.Time // see Call.UseBy
 	deadline time.Time // zero unless the try is a renewal
 	weight   int
 	admitted chan struct{}
@@ -284,7 +284,7 @@ func (l *lane) take(weight int) bool {
 // usableWindow is the window, or all there is if the lane waits for a slow disk.
 func (l *lane) usableWindow() int {
 	if read := l.gate.lanes[ForRead].fastest; read > 0 && l.fastest-read >= slowCommit && l.gate.handshakes.Load() == 0 {
-		return l.widest
+		return l.maxWindow
 	}
 	return l.window
 }
@@ -334,11 +334,11 @@ func (l *lane) grow(rtt time.Duration) {
 	}
 
 	if l.fastest >= slowCommit && l.gate.handshakes.Load() == 0 {
-		l.window = min(l.window+connsPerPrompt*int(l.fastest/slowCommit), l.widest)
+		l.window = min(l.window+connsPerPrompt*int(l.fastest/slowCommit), l.maxWindow)
 	} else if rtt <= l.fastest+l.fastest/4 {
-		l.window = min(l.window+connsPerPrompt, l.widest)
+		l.window = min(l.window+connsPerPrompt, l.maxWindow)
 	} else if l.responses++; l.responses == responsesPerConn {
-		l.responses, l.window = 0, min(l.window+1, l.widest)
+		l.responses, l.window = 0, min(l.window+1, l.maxWindow)
 	}
 }
 
@@ -355,7 +355,7 @@ func (l *lane) widen() {
 	if wait <= 0 {
 		wait = stallAfter
 		if l.gate.handshakes.Load() == 0 {
-			l.window = min(2*l.window, l.widest)
+			l.window = min(2*l.window, l.maxWindow)
 		}
 	}
 	l.stall.Reset(wait)
@@ -447,9 +447,9 @@ func (k *Call) waited(r *Reply) time.Duration {
 	return min(max(time.Duration(renewed.WaitedMS)*time.Millisecond, 0), r.RTT)
 }
 
-// refusesBackground reports whether err comes from a node that is too old to know
+// refusesNewerMember reports whether err comes from a node that is too old to know
 // requestHeader.Background or RTTMS.
-func refusesBackground(err error) bool {
+func refusesNewerMember(err error) bool {
 	p, ok := errors.AsType[*wire.Problem](err)
 	return ok && p.Code == wire.CodeInvalidRequest && (p.Field == "background" || p.Field == "rtt_ms")
 }

@@ -150,8 +150,8 @@ func (n *Node) noteAnswer(sent time.Time) {
 	}
 }
 
-// touch sets one of the node's times to now.
-func (n *Node) touch(field *time.Time) {
+// setToNow sets one of the node's times to now.
+func (n *Node) setToNow(field *time.Time) {
 	n.client.mu.Lock()
 	defer n.client.mu.Unlock()
 	*field = time.Now()
@@ -168,9 +168,9 @@ func (n *Node) LastHeard() time.Time {
 // came at the time began. The node's other responses may wait behind the rest, so their delay is no
 // reason to check or leave it.
 func (n *Node) noteArriving(began time.Time) {
-	n.touch(&n.lastArriving)
+	n.setToNow(&n.lastArriving)
 	if time.Since(began) >= slowAfter {
-		n.touch(&n.client.lastCongested)
+		n.setToNow(&n.client.lastCongested)
 	}
 }
 
@@ -191,8 +191,8 @@ func (n *Node) CheckIfQuiet(quiet time.Duration) {
 	}
 }
 
-// doubtAfter calls CheckIfQuiet after d, for a request that has no response by then.
-func (n *Node) doubtAfter(d time.Duration) *time.Timer {
+// checkAfter calls CheckIfQuiet after d, for a request that has no response by then.
+func (n *Node) checkAfter(d time.Duration) *time.Timer {
 	return time.AfterFunc(d, func() { n.CheckIfQuiet(slowAfter) })
 }
 
@@ -525,7 +525,7 @@ func (n *Node) ping() {
 
 	_, err := n.roundTrip(ctx, c.waiting, &Call{Method: http.MethodHead, Path: wire.PathHealth}, nil)
 	if err == nil {
-		n.touch(&n.lastActive)
+		n.setToNow(&n.lastActive)
 	} else if os.IsTimeout(errors.Unwrap(err)) || errors.Is(err, context.DeadlineExceeded) {
 		<-ctx.Done() // a short DialTimeout must not cut the checks short
 	}

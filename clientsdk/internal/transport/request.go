@@ -139,12 +139,12 @@ type Call struct {
 	Repeat bool          // repeating the request has the same effect as sending it once
 	Op     string        // the op on a session; "" if the call cannot be sent there
 	About  string        // the id that Op applies to
-	To     Recipient     // of the op send, which has no about
-	Fields []byte        // fields of the frame, as a JSON object; nil means those of body
+	To     Recipient     // of the op send, which has no About
+	Fields []byte        // fields of the frame, as a JSON object; nil means those of Body
 	Direct bool          // do not use the session
 	Check  func() bool   // reports whether the decoded answer belongs to the request; nil means that it does
 
-	Endpoints  *Rotation // where send sends it; nil means Client.endpoints
+	Endpoints  *Rotation // where Send sends it; nil means Client.Endpoints
 	AfterClose bool      // the request may be sent after the SDK client was closed
 	Priority   Priority  // 0 means ForRead for a GET, else ForCall
 	Once       bool      // make one try, over HTTP, because the caller paces the retries
@@ -167,11 +167,11 @@ type Call struct {
 	Unsure *bool
 
 	// Patience is how long the endpoint may take before the next request goes to another
-	// one. Then slow is called, but the answer is still accepted until limit. 0 means that
-	// nothing happens before limit.
+	// one. Then slow is called, but the answer is still accepted until Limit. 0 means that
+	// nothing happens before Limit.
 	Patience time.Duration
 	slow     func(endpoint string)
-	place    *Place // set with patience: where the try waits if a gate queues it
+	place    *Place // set with Patience: where the try waits if a gate queues it
 
 	// UseBy is when the caller gives up, if it is not zero. A gate that has queued the call fails it
 	// with ErrBacklog when too little of that time is left. For an ordinary call, admit defaults it to
@@ -249,8 +249,8 @@ func (n *Node) superviseCall(ctx context.Context, k *Call) (context.Context, fun
 		unmonitor := n.MonitorForFailover()
 		return ctx, func() { unmonitor(); release() }
 	}
-	doubt := n.doubtAfter(slowAfter + k.Background)
-	return ctx, func() { doubt.Stop(); release() }
+	check := n.checkAfter(slowAfter + k.Background)
+	return ctx, func() { check.Stop(); release() }
 }
 
 // MayWait reports whether the call asks the node to wait before it answers.

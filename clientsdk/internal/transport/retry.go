@@ -157,7 +157,7 @@ func (c *Client) NewRetrier(endpoints *Rotation) *Retrier {
 // TryOnce starts one try of an operation, on a goroutine of its own. It returns when the
 // operation has an answer, when this try has failed, or when the endpoint has taken longer
 // than the patience of the call. In the last case the try goes on until it is answered or
-// tryCtx ends. Its answer still counts: wait and later calls of TryOnce receive it.
+// tryCtx ends. Its answer still counts: Wait and later calls of TryOnce receive it.
 //
 // When the try ends, accept is called at once, on the goroutine of the try. It returns the try's error,
 // or one that says that a good answer had no effect. apply is called when the retrier receives the outcome, on
@@ -282,7 +282,7 @@ type hedge struct {
 }
 
 // limitPatience calls pass and then k.slow when the endpoint has not answered within
-// k.patience, or as soon as its node is found to hang. The caller calls stop when the call
+// k.Patience, or as soon as its node is found to hang. The caller calls stop when the call
 // has ended.
 func (n *Node) limitPatience(k *Call, pass func()) (stop func()) {
 	if k.Patience <= 0 {

@@ -221,12 +221,12 @@ func (l *Link) leave(endpoints *Rotation, busy bool) {
 func (l *Link) try(ctx context.Context, k Call) (Reply, error) {
 	c, n := l.client, l.Node
 	c.session.listener.Sending(k.Op)
-	if _, isOlder := l.olderOps.Load(k.Op); isOlder {
+	if _, isOlder := l.opsWithoutBackground.Load(k.Op); isOlder {
 		k.Background, k.RTTMS = 0, 0
 	}
 	defer k.takeBackground(l.delayed)()
-	doubt := n.doubtAfter(slowAfter + k.Background)
-	defer doubt.Stop()
+	check := n.checkAfter(slowAfter + k.Background)
+	defer check.Stop()
 
 	slot, err := n.admit(ctx, l.gate, &k, 1+len(k.Body)>>10) // as the node counts
 	if err != nil {
@@ -248,9 +248,9 @@ func (l *Link) try(ctx context.Context, k Call) (Reply, error) {
 	}
 	slot.release(err)
 
-	if (k.Background > 0 || k.RTTMS > 0) && refusesBackground(err) {
-		l.olderOps.Store(k.Op, true)
-		doubt.Stop()
+	if (k.Background > 0 || k.RTTMS > 0) && refusesNewerMember(err) {
+		l.opsWithoutBackground.Store(k.Op, true)
+		check.Stop()
 		k.place = nil // a place serves one wait
 		return l.try(ctx, k)
 	}

@@ -51,7 +51,7 @@ type EventStream struct {
 // OpenEventStream opens a stream of server-sent events. It returns the same errors as try, and the
 // header of the answer if there is one.
 func (n *Node) OpenEventStream(ctx context.Context, k Call) (*EventStream, http.Header, error) {
-	f := &EventStream{node: n, check: n.doubtAfter(slowAfter)}
+	f := &EventStream{node: n, check: n.checkAfter(slowAfter)}
 	f.ctx, f.cancel = context.WithCancelCause(ctx)
 	f.alarm = time.AfterFunc(n.client.RequestTimeout, func() { f.cancel(errSilent) })
 	leave, unmonitor := n.supervise(&openRequest{cancel: f.cancel, needsLeader: true}), n.MonitorForFailover()
@@ -111,7 +111,7 @@ func (f *EventStream) noteLine(line []byte) {
 			f.muted = false
 		}
 		if !f.muted {
-			f.node.touch(&f.node.lastHeard)
+			f.node.setToNow(&f.node.lastHeard)
 		}
 	case f.unwatch == nil:
 		f.unwatch = f.node.monitor()
@@ -142,7 +142,7 @@ func (f *EventStream) Read(p []byte) (int, error) {
 	}
 	n, err := f.reader.Read(p)
 	if n > 0 {
-		f.node.touch(&f.node.lastActive)
+		f.node.setToNow(&f.node.lastActive)
 	}
 	return n, err
 }
