@@ -666,7 +666,14 @@ func TestAHandlerMayLeave(t *testing.T) {
 		}
 	}
 	bubble(t, test)
-	inSession(t, func(t *testing.T, b *bench, _ *sessions) { test(t, b) })
+	inSession(t, func(t *testing.T, b *bench, s *sessions) {
+		test(t, b)
+		for _, ack := range s.heard(wire.OpAck) {
+			if !strings.Contains(ack.text, `"epoch"`) {
+				t.Errorf("a node would add the epoch that has ended to %s", ack.text)
+			}
+		}
+	})
 }
 
 // TestInboxOfAClusterThatBeganAnew: the inbox reads from the first message, although its

@@ -36,7 +36,7 @@ func (c *Client) Send(ctx context.Context, k Call, out any) (Reply, error) {
 			return failed.result(k, out, err)
 		}
 
-		k.Direct = n > 0 || k.Once
+		k.Direct = k.Direct || n > 0 || k.Once
 		if failed.stale != nil && !k.Query.Has(ParamWait) {
 			k.Limit = min(c.limitOf(k), checkLimit) // there is an answer already, if an old one
 		}
