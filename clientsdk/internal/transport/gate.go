@@ -51,7 +51,7 @@ func (k *Call) priority() Priority {
 // If even the fastest response takes slowCommit, and not because of handshakes, the node probably waits
 // for its disk. Then a write takes one sync or several, whatever the load, so every response counts as fast.
 // The slower the disk, the more connections it adds, because another round trip costs more than they do.
-// If a read was faster by slowCommit, the distance is ruled out, and the window does not apply at all.
+// If a read was faster by slowCommit, the delay is not the network's, and the window does not apply at all.
 const (
 	FirstWindow      = 16
 	responsesPerConn = 16
@@ -88,6 +88,7 @@ type lane struct {
 	load, window int
 	responses    int           // since the window grew
 	fastest      time.Duration // of the responses; 0 before the first
+	reused       bool          // a request has followed a read, so fastest includes no handshake
 	latency      time.Duration // the moving average of the responses
 	lastResponse time.Time     // failures do not count
 	lastBusy     time.Time     // when half of the window was in use
@@ -242,7 +243,7 @@ func (l *lane) enter(k *Call, weight int) (*Place, *list.Element) {
 	defer l.gate.mu.Unlock()
 
 	if l.window > l.first && time.Since(l.lastBusy) > idleTimeout { // the spare connections are closed
-		l.window, l.lastBusy, l.fastest = max(l.first, 2*l.load), time.Now(), 0
+		l.window, l.lastBusy, l.fastest, l.reused = max(l.first, 2*l.load), time.Now(), 0, false
 	}
 	if l.queue.Len() == 0 && l.take(weight) {
 		return nil, nil
@@ -283,7 +284,7 @@ func (l *lane) take(weight int) bool {
 
 // usableWindow is the window, or all there is if the lane waits for a slow disk.
 func (l *lane) usableWindow() int {
-	if read := l.gate.lanes[ForRead].fastest; read > 0 && l.fastest-read >= slowCommit && l.gate.handshakes.Load() == 0 {
+	if read := l.gate.lanes[ForRead].fastest; l.reused && read > 0 && l.fastest-read >= slowCommit && l.gate.handshakes.Load() == 0 {
 		return l.maxWindow
 	}
 	return l.window
@@ -318,6 +319,8 @@ func (s slot) release(err error) {
 	l.gate.load -= s.weight
 
 	if served {
+		idle := s.taken.Sub(l.gate.lanes[ForRead].lastResponse)
+		l.reused = l.reused || idle >= 0 && idle < idleTimeout
 		l.lastResponse = time.Now()
 		rtt := l.lastResponse.Sub(s.taken)
 		l.latency += (rtt - l.latency) / 8

@@ -147,6 +147,27 @@ func TestASlowDiskDelaysNeitherABurstNorReads(t *testing.T) {
 	}
 }
 
+func TestAHandshakeDoesNotCountAsASlowDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sent atomic.Int32
+		c := newTestClient(t, 1, func(http.ResponseWriter, *http.Request) {
+			if sent.Add(1) == 1 {
+				time.Sleep(35 * time.Millisecond) // opens the connection
+			}
+			time.Sleep(15 * time.Millisecond)
+		})
+		burst(t, c, 1)()
+		if _, err := c.Send(t.Context(), Call{Method: http.MethodGet, Path: wire.PathLeases}, nil); err != nil {
+			t.Fatal(err)
+		}
+
+		defer burst(t, c, 200)()
+		if inFlight := sent.Load() - 2; inFlight != FirstWindow {
+			t.Errorf("the burst began with %d requests, want %d", inFlight, FirstWindow)
+		}
+	})
+}
+
 func TestAFloodOfReadsLeavesConnectionsToWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const lag = 100 * time.Millisecond
