@@ -93,7 +93,7 @@ func BenchmarkGatewayBatch(b *testing.B) {
 
 func renewSingly(ctx context.Context, k *keeper, seq uint64) error {
 	h := k.lease.currentHold()
-	s := &leaseRenewal{lead: k, beats: []*beat{{BeatResult: BeatResult{ID: h.id, Epoch: h.epoch, Seq: seq}, keeper: k}}}
+	s := &leaseRenewal{beats: []*beat{{BeatResult: BeatResult{ID: h.id, Epoch: h.epoch, Seq: seq}, keeper: k}}}
 	s.Retrier, s.client, s.owner, s.pace, s.single = k.Retrier, k.client, s, k.pace, true
 	return s.send(ctx, s.beats)
 }

@@ -86,7 +86,7 @@ func New(config Config) (*Client, error) {
 		return nil, fmt.Errorf("rollcall client: %w", err)
 	}
 
-	c.renewer = &renewer{client: c, endpoints: c.transport.NewRotation(), changed: make(chan struct{}, 1)}
+	c.renewer = &renewer{client: c, changed: make(chan struct{}, 1)}
 	if c.transport.OwnsConnections() {
 		c.turnPolls = newTurnPolls()
 	}

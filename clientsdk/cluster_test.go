@@ -30,7 +30,8 @@ type cluster struct {
 	terse    bool          // answers to batches of heartbeats do not contain current seqs
 	skew     time.Duration // how far the cluster's time is ahead of the client's
 
-	wait time.Duration // for which the nodes delay a heartbeat that allows it
+	wait  time.Duration // for which the nodes delay a heartbeat that allows it
+	hasty bool          // the nodes are too old to delay a batch
 
 	expiresIn time.Duration // what each read says of the messages that are sent from now on
 
@@ -135,7 +136,7 @@ func (c *cluster) RoundTrip(req *http.Request) (*http.Response, error) {
 	if !check && c.loses(node) {
 		return nil, io.ErrUnexpectedEOF
 	}
-	res := a.after(wait).response(req, node)
+	res := c.afterWait(a, background, wait).response(req, node)
 	if strings.HasPrefix(req.URL.Path, wire.PathMailboxes) {
 		c.with(func(c *cluster) { res.Header.Set(wire.HeaderRevision, strconv.FormatUint(c.revision, 10)) })
 	}
@@ -150,11 +151,21 @@ func (c *cluster) waitOf(background bool) (wait time.Duration) {
 	return wait
 }
 
-// after adds the node's wait to the answer to a heartbeat.
-func (a answer) after(wait time.Duration) answer {
-	if renewed, ok := a.body.(wire.Renewed); ok && wait > 0 {
-		renewed.WaitedMS = wait.Milliseconds()
-		a.body = renewed
+// afterWait adds the node's wait to the response to a heartbeat or a batch.
+func (c *cluster) afterWait(a answer, background bool, wait time.Duration) answer {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch body := a.body.(type) {
+	case wire.Renewed:
+		if wait > 0 {
+			body.WaitedMS = wait.Milliseconds()
+		}
+		a.body = body
+	case wire.HeartbeatsResult:
+		if background && !c.hasty {
+			body.WaitedMS = max(wait.Milliseconds(), 1)
+		}
+		a.body = body
 	}
 	return a
 }

@@ -331,7 +331,7 @@ type gatewayRenewal struct {
 	failed transport.FailedTries
 }
 
-func (s *gatewayRenewal) prepare(k *transport.Call) {
+func (s *gatewayRenewal) prepare(k *transport.Call, _ *beat) {
 	k.Patience = min(s.pace.patience(s.trips, s.pace.ttl/2), k.Limit)
 }
 

@@ -64,8 +64,8 @@ type renewal struct {
 
 // renewalOwner is the source of a renewal's heartbeats.
 type renewalOwner interface {
-	// prepare sets the patience of a try, and whatever else the owner knows.
-	prepare(k *transport.Call)
+	// prepare sets the patience of a try, and whatever else the owner knows. first is its first heartbeat.
+	prepare(k *transport.Call, first *beat)
 	// receive gets the results of a try as soon as it ends, on its goroutine and even after send.
 	receive(results []beat, r transport.Reply, err error)
 	// afterFailure returns the pause after the nth failed try, or the error that ends the renewal.
@@ -73,7 +73,8 @@ type renewalOwner interface {
 }
 
 // send stores the result of each heartbeat in it. Those that may have renewed nothing because another
-// process had used their seq are sent again at once, with a higher one.
+// process had used their seq are sent again at once, with a higher one. A keeper repeats a refused
+// heartbeat itself, so that the others of its batch need not wait.
 func (r *renewal) send(ctx context.Context, beats []*beat) error {
 	for round := 1; ; round++ {
 		if err := r.post(ctx, beats); err != nil {
@@ -84,7 +85,7 @@ func (r *renewal) send(ctx context.Context, beats []*beat) error {
 			return err
 		}
 
-		beats = slices.DeleteFunc(slices.Clone(beats), func(b *beat) bool { return b.nextSeq == 0 })
+		beats = slices.DeleteFunc(slices.Clone(beats), func(b *beat) bool { return b.nextSeq == 0 || b.keeper != nil && b.Code != "" })
 		if len(beats) == 0 || round == maxRounds {
 			return nil
 		}
@@ -137,7 +138,7 @@ func (r *renewal) try(ctx context.Context, beats []*beat) (transport.Reply, erro
 	k, out, read := newCall(e, results)
 	k.Direct, r.tried = r.tried, true
 	k.Limit = min(r.pace.ttl, r.client.config.RequestTimeout)
-	r.owner.prepare(&k)
+	r.owner.prepare(&k, beats[0])
 	k.Background, k.Patience, k.Limit = r.background, k.Patience+r.background, k.Limit+r.background
 
 	accept := func(reply transport.Reply, err error) error {
@@ -273,9 +274,6 @@ type pace struct{ ttl time.Duration }
 // the upper jitter. Timeouts and retries count from the end of the longest wait, so the lease survives
 // the same outages.
 func (p pace) routineInterval() time.Duration { return p.ttl/3 - rand.N(p.ttl/30+1) }
-
-// lead returns how much earlier than planned a heartbeat may leave, in order to join a batch.
-func (p pace) lead() time.Duration { return p.ttl / 30 }
 
 // longestWait returns how long a node may delay a routine heartbeat.
 func (p pace) longestWait() time.Duration { return min(p.ttl/30, transport.MaxBackgroundWait) }

@@ -627,10 +627,11 @@ func (k *keeper) doubtsSession() bool {
 	return k.client.session != nil && k.client.transport.HasOneNode() && k.lease.Status().State == Reconnecting
 }
 
-// mayBatch reports whether the next heartbeat may be part of a batch. A lock must not wait for other
-// leases, a ticket's rate limit counts single heartbeats, and the other cases must not wait for a batch.
+// mayBatch reports whether the next heartbeat may be part of a batch. A lock, cancelLeave and drainAgain
+// must not wait for other leases, and a ticket's rate limit counts single heartbeats. The health checks of a
+// batch begin together, which a short HealthTimeout may not allow for.
 func (k *keeper) mayBatch() bool {
-	return k.lease.lock.name == "" && k.client.config.Ticket == nil && !k.leavesOnClose && !k.drain && !k.sendSingly
+	return k.lease.lock.name == "" && !k.leavesOnClose && !k.drain && k.client.config.Ticket == nil && k.healthLimit <= 0 && !k.sendSingly
 }
 
 // beforeStop shortens a pause or a timeout of a contender whose renewal is due, so that it keeps

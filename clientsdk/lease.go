@@ -95,7 +95,7 @@ type Registration struct {
 	Health func(context.Context) error
 
 	// HealthTimeout is how long one call of Health may take. The default is T/6, which is
-	// also the maximum.
+	// also the maximum. A lease that sets it joins no batch, whose checks all begin at once.
 	HealthTimeout time.Duration
 
 	// The callbacks are called in order, one at a time. A slow callback does not delay

@@ -1,16 +1,18 @@
 package clientsdk
 
 import (
+	"cmp"
 	"container/heap"
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 	"github.com/rollcall/rollcall/clientsdk/internal/transport"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -21,7 +23,7 @@ const (
 	// minSleep is the least difference between the machine's clocks that counts as a sleep.
 	minSleep = time.Millisecond
 
-	// maxBatchPause is the longest time for which a client renews singly after a refused batch.
+	// maxBatchPause is the longest time for which a client renews singly after a failed batch.
 	maxBatchPause = time.Hour
 	// healthLinger is how long a healthy lease waits for the checks of the others in its batch.
 	healthLinger = 10 * time.Millisecond
@@ -30,18 +32,15 @@ const (
 // renewer is the loop that sends the heartbeats of all leases of a client. A keeper is parked in it as
 // long as it holds an epoch and has no event to handle. The loop runs while keepers are waiting.
 type renewer struct {
-	client    *Client
-	endpoints *transport.Rotation // of the batches
-	changed   chan struct{}       // of capacity 1: the loop must set its timer again
+	client      *Client
+	changed     chan struct{} // of capacity 1: the loop must set its timer again
+	batchesWork atomic.Bool   // a batch has succeeded since the last pause began
 
-	mu         sync.Mutex // guards the fields below, and the parking of each keeper
-	waiting    keeperHeap
-	running    bool
-	clockCheck time.Duration // the shortest pace.clockCheck since the loop began
-
-	// An older node, a proxy or a limit may refuse batches and still accept single heartbeats.
-	proven      bool // a batch has succeeded since the last refusal
-	refusals    int  // in a row
+	mu          sync.Mutex // guards the fields below, and the parking of each keeper
+	waiting     keeperHeap
+	running     bool
+	clockCheck  time.Duration // the shortest pace.clockCheck since the loop began
+	pause       time.Duration // the length of the last pause of batches
 	pausedUntil time.Time
 }
 
@@ -166,7 +165,9 @@ func (r *renewer) dispatch(slept bool) (wait time.Duration, more bool) {
 }
 
 // takeBatch takes the first keeper out of the heap, and those that can share a batch with it unless they
-// are too few.
+// are too few. These have about its TTL and use its node, so a batch changes no lease's timeouts, and each
+// node gets the heartbeats that it would get one by one. They leave early by at most pace.longestWait,
+// which is less than the burst of a node's rate limit.
 func (r *renewer) takeBatch(now time.Time) (group []*keeper) {
 	first := r.waiting.pop()
 	if group = append(group, first); !first.mayBatch() || now.Before(r.pausedUntil) {
@@ -174,8 +175,10 @@ func (r *renewer) takeBatch(now time.Time) (group []*keeper) {
 	}
 
 	var others []*keeper
-	for end := now.Add(first.pace.lead()); len(r.waiting) > 0 && len(group) < maxBatch && !r.waiting[0].parking.due.After(end); {
-		if k := r.waiting.pop(); k.mayBatch() && k.parking.due.Sub(now) <= k.pace.lead() {
+	node, _ := first.Endpoints.Current()
+	for end := now.Add(first.pace.longestWait()); len(r.waiting) > 0 && len(group) < maxBatch && !r.waiting[0].parking.due.After(end); {
+		k := r.waiting.pop()
+		if n, _ := k.Endpoints.Current(); n == node && k.mayBatch() && (k.pace.ttl-first.pace.ttl).Abs() <= first.pace.ttl/4 {
 			group = append(group, k)
 		} else {
 			others = append(others, k)
@@ -196,13 +199,11 @@ func (r *renewer) takeBatch(now time.Time) (group []*keeper) {
 func (r *renewer) start(group []*keeper) {
 	s := new(leaseRenewal)
 	routine := group[0].isRoutine() && !group[0].hasSlept()
+	slices.SortFunc(group, func(a, b *keeper) int { return cmp.Compare(a.pace.ttl, b.pace.ttl) })
 	for _, k := range group {
 		if k.health != nil && !k.checked {
 			go k.checkHealth(len(group) > 1)
 			continue
-		}
-		if len(s.beats) == 0 || k.pace.ttl < s.pace.ttl {
-			s.lead, s.pace = k, k.pace
 		}
 
 		h := k.lease.currentHold()
@@ -214,64 +215,56 @@ func (r *renewer) start(group []*keeper) {
 		return
 	}
 
-	s.client, s.owner, s.single = r.client, s, len(s.beats) == 1
+	s.client, s.owner, s.pace, s.single = r.client, s, s.beats[0].keeper.pace, len(s.beats) == 1
 	if routine {
 		s.background = s.pace.longestWait()
 	}
 	r.client.wg.Go(s.run) // safe without spawn, because Close still waits for the loop
 }
 
-// refusesBatch notes how a try of a batch has ended, and reports whether single heartbeats may succeed
-// instead. Once batches are proven, a node that is away or has no leader is no reason for a flood of those.
-//
-// A refusal stops batches for the TTL, and each further one for twice as long. So refusals do not fill
-// the logs and the audit of the nodes.
-func (r *renewer) refusesBatch(err error, ttl time.Duration) bool {
+// pauseBatches has the leases renewed one by one for at least d. A pause lasts twice as long as the one
+// before, unless that is long over. So batches that keep failing do not fill the logs and audit of the nodes.
+func (r *renewer) pauseBatches(d time.Duration, why any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if err == nil {
-		r.proven, r.refusals = true, 0
-		return false
-	}
-	if code := CodeOf(err); r.proven && IsRetryable(err) && (code == "" || code == wire.CodeNoLeader) {
-		return false
-	}
+	r.batchesWork.Store(false)
 
-	if now := time.Now(); !now.Before(r.pausedUntil) { // else a batch of the same round was refused
-		r.refusals++
-		r.pausedUntil = now.Add(backoff.Exponential{First: min(ttl, maxBatchPause), Max: maxBatchPause}.Delay(r.refusals))
-		r.client.log.Debug("a batch of heartbeats was refused, so the client renews its leases one by one", "error", err)
+	switch since := time.Since(r.pausedUntil); {
+	case since < 0: // a batch of the same round has failed
+		return
+	case since < maxBatchPause:
+		d = max(d, 2*r.pause)
 	}
-	r.proven = false
-	return true
+	r.pause = min(d, maxBatchPause)
+	r.pausedUntil = time.Now().Add(r.pause)
+	r.client.log.Debug("the client renews its leases one by one for a while", "for", r.pause, "cause", why)
 }
 
 // leaseRenewal is the next heartbeat of one keeper or of many.
 type leaseRenewal struct {
 	renewal
 
-	beats   []*beat
-	lead    *keeper                // has the shortest TTL, and its timing applies to all
-	token   *transport.BearerToken // at the beginning of the last try
-	refused bool                   // the leases of the batch must be renewed one by one
+	beats    []*beat                // the shortest TTL first; its timing applies to all
+	token    *transport.BearerToken // at the beginning of the last try
+	noLeader bool                   // a node has no leader, so single heartbeats would fail too
+	refused  bool                   // the remaining tries of the batch are left to single heartbeats
 }
 
 // run renews the leases, and parks their keepers again.
 func (s *leaseRenewal) run() {
-	// A single heartbeat has the context, the endpoints and the statistics of its lease.
-	r, ctx := s.client.renewer, s.lead.lease.ctx
+	// A single heartbeat has the context and the statistics of its lease.
+	first := s.beats[0].keeper
+	ctx := first.lease.ctx
 	var tries []func(*keeper)
-	if s.Retrier = s.lead.Retrier; !s.single {
-		s.Retrier, ctx = s.client.transport.NewRetrier(r.endpoints), s.client.base
+	if s.Retrier = first.Retrier; !s.single {
+		s.Retrier, ctx = s.client.transport.NewRetrier(first.Endpoints), s.client.base
 		s.OnTry = func(rtt time.Duration, err error) {
 			tries = append(tries, func(k *keeper) { k.recordRoundTrip(rtt, err) })
 		}
 	}
 
 	began := time.Now().Add(s.background) // see pace.routineInterval
-	if s.send(ctx, s.beats) == nil && !s.single {
-		r.refusesBatch(nil, 0)
-	}
+	_ = s.send(ctx, s.beats)              // each result has the error
 
 	var keepers []*keeper
 	for _, b := range s.claim() {
@@ -285,16 +278,17 @@ func (s *leaseRenewal) run() {
 		case ctx.Err() != nil || k.lease.ctx.Err() != nil:
 		case gone != nil:
 			k.lost.Store(gone)
-		case b.Code != "" || b.Err != nil && s.refused: // the response to a single heartbeat says why
-			k.next, k.sendSingly, k.checked = heartbeatTime{from: s.client.clock.Now()}, true, true
+		case b.Code != "" || b.Err != nil && s.refused: // a single heartbeat follows, at the lease's own time
+			k.sendSingly, k.checked = true, true
 		default:
 			for _, record := range tries {
 				record(k)
 			}
+			k.Endpoints.Position.Store(s.Endpoints.Position.Load()) // all leases fail over together
 			k.next = k.nextAfter(ctx, b.Err, time.Since(began))
 		}
 	}
-	r.park(keepers...)
+	s.client.renewer.park(keepers...)
 }
 
 // claim returns the heartbeats whose keepers wake has not taken away. The caller then owns those.
@@ -309,16 +303,24 @@ func (s *leaseRenewal) claim() (beats []*beat) {
 	return beats
 }
 
-func (s *leaseRenewal) prepare(k *transport.Call) {
-	s.token, k.Patience = s.client.transport.Credentials.Last(), s.lead.patience(k.Direct)
+func (s *leaseRenewal) prepare(k *transport.Call, first *beat) {
+	s.token, k.Patience = s.client.transport.Credentials.Last(), first.keeper.patience(k.Direct)
 	if !s.single {
-		k.RTTMS = s.lead.lease.currentHold().rttMS
+		k.RTTMS = first.keeper.lease.currentHold().rttMS
 	}
 }
 
 // receive starts T again for the leases that were renewed. A response that comes after the last try
 // also makes a lease Connected, or has the next heartbeat find out whether its epoch has ended.
 func (s *leaseRenewal) receive(results []beat, reply transport.Reply, err error) {
+	switch r := s.client.renewer; {
+	case err != nil || s.single:
+	case reply.IgnoredBackground: // single heartbeats would share their commits
+		r.pauseBatches(maxBatchPause, "an older node commits each batch at once")
+	default:
+		r.batchesWork.Store(true)
+	}
+
 	for i := range results {
 		b, k := &results[i], results[i].keeper
 		renewed := err == nil && b.Acknowledged()
@@ -339,7 +341,7 @@ func (s *leaseRenewal) receive(results []beat, reply transport.Reply, err error)
 }
 
 func (s *leaseRenewal) afterFailure(n int, _ transport.Reply, err error, took time.Duration) (time.Duration, error) {
-	k, b := s.lead, s.beats[0]
+	k, b := s.beats[0].keeper, s.beats[0]
 	if s.single {
 		if gone := lostBy(err, b.ID, b.Epoch); gone != nil {
 			return 0, gone
@@ -351,7 +353,7 @@ func (s *leaseRenewal) afterFailure(n int, _ transport.Reply, err error, took ti
 			s.operation, s.tried = new(transport.Operation), false
 		}
 	} else {
-		s.refused = s.client.renewer.refusesBatch(err, s.pace.ttl)
+		s.fallBack(n, err)
 	}
 
 	if n == heartbeatTries || s.refused {
@@ -361,6 +363,21 @@ func (s *leaseRenewal) afterFailure(n int, _ transport.Reply, err error, took ti
 		return 0, nil // because cancelLeave waits for the end of this heartbeat
 	}
 	return k.beforeStop(max(s.pace.pauseBefore(n)-took, k.pauseAskedBy(err))), nil
+}
+
+// fallBack pauses batches after the nth failed try of one, if single heartbeats may do better. Only a
+// client whose batches work makes further tries, and only if the failure may be that of one node.
+func (s *leaseRenewal) fallBack(n int, err error) {
+	r, code := s.client.renewer, CodeOf(err)
+	switch s.noLeader = s.noLeader || code == wire.CodeNoLeader; {
+	case code == wire.CodeRateLimited || transport.IsDefinite(err):
+		s.refused = true
+		r.pauseBatches(maxBatchPause, err)
+	case !s.noLeader:
+		if s.refused = !r.batchesWork.Load() || errors.As(err, new(*StatusError)); s.refused || n == heartbeatTries {
+			r.pauseBatches(s.pace.ttl, err)
+		}
+	}
 }
 
 // skipSeq chooses a new seq after the cluster has refused that of a single heartbeat, and returns whether

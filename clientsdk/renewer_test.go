@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -14,7 +16,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-// registerMany registers n leases at once. change may be nil.
+// registerMany registers n leases at once, which all renew at n1. change may be nil.
 func (b *bench) registerMany(t *testing.T, n int, change func(i int, r *Registration)) []*Lease {
 	t.Helper()
 	leases := make([]*Lease, n)
@@ -24,6 +26,7 @@ func (b *bench) registerMany(t *testing.T, n int, change func(i int, r *Registra
 				change(i, r)
 			}
 		})
+		leases[i].keeper.Endpoints.Position.Store(0)
 	}
 	return leases
 }
@@ -125,8 +128,10 @@ func TestAnEndedLeaseDoesNotAffectItsBatch(t *testing.T) {
 		if got := lost.all(); len(got) != 1 || got[0].ID != "l0" || got[0].Cause != Evicted {
 			t.Errorf("lost: %v", got)
 		}
-		if _, singles := b.renewals(nil); singles != 1 {
-			t.Errorf("%d single heartbeats were sent, want the one that asks for the cause", singles)
+		for _, h := range b.record(http.MethodPost) {
+			if h.path != wire.PathHeartbeats && h.path != leasePath("l0")+"/heartbeat" && h.path != leasePath("l2")+"/heartbeat" {
+				t.Errorf("only the refused leases need single heartbeats, not %s", h.path)
+			}
 		}
 	})
 }
@@ -166,11 +171,11 @@ func TestBatchesSurviveTwoFailedNodes(t *testing.T) {
 		"silent":         func(n *modelNode) { n.silent = true },
 		"down":           func(n *modelNode) { n.down = true },
 		"no leader":      func(n *modelNode) { n.noLeader = true },
+		"overloaded":     func(n *modelNode) { n.script = slices.Repeat([]answer{problem(503, wire.CodeOverloaded)}, 100) },
 		"lost responses": func(n *modelNode) { n.lose = 1000 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, func(t *testing.T, b *bench) {
-				b.client.renewer.endpoints.Position.Store(0)
 				leases := b.registerMany(t, 20, nil)
 				pass(testTTL / 2)
 
@@ -259,22 +264,22 @@ func TestBatchesAreRenewedEarlyBesideMessages(t *testing.T) {
 	})
 }
 
-func TestANodeThatRefusesBackgroundBatchesStillDelaysSingleHeartbeats(t *testing.T) {
-	inSession(t, func(t *testing.T, b *bench, s *sessions) {
-		s.with(func() { s.older = true })
-		leases := b.registerMany(t, 20, nil)
-		b.wantValid(t, leases, testTTL)
-		for _, l := range leases[1:] {
-			l.cancel(ErrLeft)
+func TestLeasesAreRenewedSinglyAtANodeWhoseBatchesShareNoCommit(t *testing.T) {
+	overBoth(t, func(t *testing.T, b *bench, s *sessions) {
+		if b.with(func(c *cluster) { c.hasty = true }); s != nil {
+			s.with(func() { s.older = true })
 		}
+		b.wantValid(t, b.registerMany(t, 20, nil), 8*testTTL)
 
-		pass(testTTL)
-		batches, singles := s.heard(wire.OpHeartbeats), s.heard(wire.OpHeartbeat)
-		if last := batches[len(batches)-1].text; strings.Contains(last, "background") || strings.Contains(last, "rtt_ms") {
-			t.Errorf("the last batch was %s", last)
+		want := 1
+		if s != nil {
+			want++ // the node has refused the members of the first frame
+			if first := s.heard(wire.OpHeartbeat); len(first) == 0 || !strings.Contains(first[0].text, "background") {
+				t.Error("the first single heartbeat does not let the node wait")
+			}
 		}
-		if len(singles) == 0 || !strings.Contains(singles[0].text, "background") {
-			t.Errorf("the single heartbeats were %v", singles)
+		if batches, _ := b.renewals(s); batches != want || b.client.Quality().Failures > 0 {
+			t.Errorf("%d batches were sent, want %d; %+v", batches, want, b.client.Quality())
 		}
 	})
 }
@@ -294,36 +299,224 @@ func (f *batchFilter) RoundTrip(req *http.Request) (*http.Response, error) {
 	return f.respond(req)
 }
 
-func TestLeasesAreRenewedSinglyAfterARefusedBatch(t *testing.T) {
+func TestLeasesAreRenewedSinglyAfterAFailedBatch(t *testing.T) {
 	with := func(a answer) func(*http.Request) (*http.Response, error) {
 		return func(req *http.Request) (*http.Response, error) { return a.response(req, "n1"), nil }
 	}
-	for name, respond := range map[string]func(*http.Request) (*http.Response, error){
-		"older node":   with(problem(403, wire.CodeForbidden)),
-		"no route":     with(answer{404, "not found"}),
-		"bad gateway":  with(answer{502, "bad gateway"}),
-		"empty object": with(answer{200, struct{}{}}),
-		"no response": func(req *http.Request) (*http.Response, error) {
-			<-req.Context().Done()
-			return nil, req.Context().Err()
-		},
+	silence := func(req *http.Request) (*http.Response, error) {
+		<-req.Context().Done()
+		return nil, req.Context().Err()
+	}
+	for name, c := range map[string]struct {
+		respond  func(*http.Request) (*http.Response, error)
+		batches  int32 // at most; growing pauses leave four of 24 rounds
+		likeNode bool  // it looks like the failure of a node, so a client whose batches have worked tries the others
+	}{
+		"older node":   {respond: with(problem(403, wire.CodeForbidden)), batches: 1},
+		"rate limit":   {respond: with(problem(429, wire.CodeRateLimited)), batches: 1},
+		"no route":     {respond: with(answer{404, "not found"}), batches: 1},
+		"bad gateway":  {respond: with(answer{502, "bad gateway"}), batches: 8},
+		"overloaded":   {respond: with(problem(503, wire.CodeOverloaded)), batches: 10, likeNode: true},
+		"empty object": {respond: with(answer{200, struct{}{}}), batches: 10, likeNode: true},
+		"no response":  {respond: silence, batches: 10, likeNode: true},
 	} {
-		t.Run(name, func(t *testing.T) {
-			bubble(t, func(t *testing.T, b *bench) {
-				var lines syncBuffer
-				b.logTo(slog.New(slog.NewTextHandler(&lines, nil)))
-				filter := &batchFilter{cluster: b.cluster, respond: respond}
-				b.route.RoundTripper = filter
-				leases := b.registerMany(t, 40, nil)
+		for _, worked := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", batches have worked: ", worked), func(t *testing.T) {
+				bubble(t, func(t *testing.T, b *bench) {
+					var lines syncBuffer
+					b.logTo(slog.New(slog.NewTextHandler(&lines, nil)))
+					leases, failures := b.registerMany(t, 40, nil), 0
+					if worked {
+						pass(testTTL / 2)
+					}
+					if worked && c.likeNode {
+						failures = heartbeatTries
+					}
 
-				b.wantValid(t, leases, 8*testTTL)
-				// The pauses leave four of 24 rounds, and a round may have two batches.
-				if n := filter.batches.Load(); n == 0 || n > 8 || lines.String() != "" || leases[0].Quality().Failures > 0 {
-					t.Errorf("%d batches were tried; %+v; log %q", n, leases[0].Quality(), lines.String())
-				}
+					filter := &batchFilter{cluster: b.cluster, respond: c.respond}
+					b.route.RoundTripper = filter
+					b.wantValid(t, leases, 8*testTTL)
+					if n := filter.batches.Load(); n == 0 || n > c.batches || lines.String() != "" || leases[0].Quality().Failures != failures {
+						t.Errorf("%d batches were tried; %+v; log %q", n, leases[0].Quality(), lines.String())
+					}
+				})
 			})
+		}
+	}
+}
+
+func TestTheLeasesOfARefusedBatchKeepTheirOwnTimes(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.registerMany(t, 40, nil)
+		b.forgetHits()
+		b.node("n1", func(n *modelNode) { n.script = []answer{problem(429, wire.CodeRateLimited)} })
+		pass(testTTL / 2)
+
+		posts := b.record(http.MethodPost)
+		if spread := posts[len(posts)-1].at.Sub(posts[0].at); len(posts) != 41 || spread < testTTL/60 {
+			t.Errorf("%d requests were sent within %v", len(posts), spread)
+		}
+	})
+}
+
+// registerSpread registers n leases for each node, and returns when they are renewed in batches.
+func (b *bench) registerSpread(t *testing.T, n int) []*Lease {
+	t.Helper()
+	leases := b.registerMany(t, n*len(endpoints), nil)
+	for i, l := range leases {
+		l.keeper.Endpoints.Position.Store(uint64(i))
+	}
+	pass(testTTL / 2)
+	return leases
+}
+
+func TestEachNodeGetsTheHeartbeatsOfItsOwnLeases(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		b.wantValid(t, b.registerSpread(t, 20), testTTL)
+
+		posts := b.record(http.MethodPost)
+		for _, h := range posts {
+			if h.path != wire.PathHeartbeats || len(h.body) != 20*beatSize {
+				t.Fatalf("%s got %d bytes at %s", h.node, len(h.body), h.path)
+			}
+		}
+		if a, b, c := posts[0].node, posts[1].node, posts[2].node; a == b || b == c || a == c {
+			t.Errorf("the batches of one round went to %s, %s and %s", a, b, c)
+		}
+	})
+}
+
+func TestABatchFitsIntoTheBurstOfARateLimit(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		const rate = 60 // per second, over the 10 s in which the leases are due
+		b.registerMany(t, 10*rate, func(_ int, r *Registration) { r.TTL = 5 * time.Minute })
+		pass(2 * time.Minute)
+
+		if batches, _ := b.renewals(nil); batches == 0 {
+			t.Error("no batch was sent")
+		}
+		for _, h := range b.record(http.MethodPost) {
+			if h.path == wire.PathHeartbeats && len(h.body) > 2*rate*beatSize {
+				t.Fatalf("a batch has %d heartbeats", len(h.body)/beatSize)
+			}
+		}
+	})
+}
+
+func TestBatchedLeasesLeaveANodeThatIsSilent(t *testing.T) {
+	for _, node := range []string{"n1", "n2", "n3"} {
+		bubble(t, func(t *testing.T, b *bench) {
+			leases := b.registerSpread(t, 20)
+			b.node(node, func(n *modelNode) { n.silent = true })
+			b.wantValid(t, leases, testTTL/2)
+
+			began := time.Now()
+			for _, l := range leases {
+				if _, err := l.Leave(t.Context()); err != nil || time.Since(began) > 0 {
+					t.Fatalf("without %s, %s has left after %v: %v", node, l.ID(), time.Since(began), err)
+				}
+			}
 		})
 	}
+}
+
+func TestTheLeasesOfABatchFailOverTogether(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		leases := b.registerMany(t, 20, nil)
+		pass(testTTL / 2)
+		b.node("n1", func(n *modelNode) { n.lose = 1000 }) // it still passes its checks
+
+		b.wantValid(t, leases, 3*testTTL)
+		for _, l := range leases {
+			if q := l.Quality(); q.Failures != 1 {
+				t.Fatalf("%s has %+v", l.ID(), q)
+			}
+		}
+	})
+}
+
+func TestAShortLeaseDoesNotHurryLongOnes(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		leases := b.registerMany(t, 41, func(i int, r *Registration) {
+			if r.TTL = 15 * time.Second; i == 40 {
+				r.TTL = 500 * time.Millisecond
+			}
+		})
+		b.all(func(n *modelNode) { n.lag = 100 * time.Millisecond })
+		pass(time.Minute)
+
+		for _, l := range leases[:40] {
+			if q := l.Quality(); q.Failures > 0 || l.Status().State != Connected {
+				t.Fatalf("%s has %+v and %+v", l.ID(), q, l.Status())
+			}
+		}
+	})
+}
+
+func TestChecksWithAHealthTimeoutDoNotBeginTogether(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		const leases = 600
+		var unwell sync.Map
+		connection := make(chan struct{}, 1)
+		b.registerMany(t, leases, func(i int, r *Registration) {
+			pass(testTTL / 3 / leases)
+			r.HealthTimeout = 50 * time.Millisecond
+			r.Health = func(context.Context) error {
+				connection <- struct{}{}
+				time.Sleep(2 * time.Millisecond)
+				<-connection
+				return nil
+			}
+			r.OnState = func(s Status) {
+				if errors.Is(s.Err, ErrHealthTimeout) {
+					unwell.Store(i, s.Err)
+				}
+			}
+		})
+		pass(testTTL)
+
+		for i, err := range unwell.Range {
+			t.Fatalf("lease %d: %v", i, err)
+		}
+	})
+}
+
+func TestAStaleSeqDoesNotHoldUpItsBatch(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		leases := b.registerMany(t, 20, nil)
+		b.with(func(c *cluster) { c.leases["l0"].seq = 40 })
+		b.wantValid(t, leases, testTTL/2)
+
+		if batches, _ := b.renewals(nil); batches != 1 || leases[1].Quality().Samples != 2 || b.lease("l0").seq != 41 {
+			t.Errorf("%d batches were sent; the lease has seq %d, and its neighbor %+v", batches, b.lease("l0").seq, leases[1].Quality())
+		}
+	})
+}
+
+func TestABatchKeepsThePatienceOfASlowLinkWhenALeaseEnds(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		const lag = testTTL / 5 // above pace.tryTimeout
+		leases := b.registerMany(t, 20, func(i int, r *Registration) {
+			if i == 0 {
+				r.TTL -= time.Millisecond // its timing applies to the batch
+			}
+		})
+		pass(testTTL / 2)
+		for _, l := range leases {
+			l.keeper.trips.add(lag)
+			l.keeper.trips.add(lag)
+		}
+
+		b.all(func(n *modelNode) { n.lag = lag })
+		b.node("n1", func(n *modelNode) { n.lag, n.script = testTTL/12, []answer{problem(503, wire.CodeOverloaded)} })
+		pass(testTTL / 6)
+		leases[0].markEnded(nil)
+		leases[0].cancel(ErrLeft)
+		pass(testTTL / 3)
+		if q := leases[1].Quality(); q.Failures != 1 || q.Consecutive > 0 {
+			t.Errorf("only the first try should have failed: %+v", q)
+		}
+	})
 }
 
 func TestLeaveDoesNotWaitForABatch(t *testing.T) {

@@ -278,7 +278,7 @@ func (l *modelLine) serve(h *frameHead, text []byte) {
 		}
 	}
 	a, _ := l.s.cluster.answer(l.node, req, text)
-	a = a.after(l.s.cluster.waitOf(h.Background))
+	a = l.s.cluster.afterWait(a, h.Background, l.s.cluster.waitOf(h.Background))
 	var lag time.Duration
 	l.s.with(func() { lag = l.s.lag })
 	respond := func() { l.out <- frameBack(h.RID, a) }

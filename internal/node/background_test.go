@@ -87,7 +87,7 @@ func TestBackgroundBatchesOfAllNodesShareAnEntry(t *testing.T) {
 			if err == nil {
 				a.decodeInto(t, &got)
 			}
-			if rest := time.Since(began) - time.Duration(got.WaitedMS)*time.Millisecond; got.Accepted != len(grants) || rest < 0 || rest > 20*time.Millisecond {
+			if rest := time.Since(began) - time.Duration(got.WaitedMS)*time.Millisecond; got.Accepted != len(grants) || rest < -time.Millisecond || rest > 20*time.Millisecond {
 				t.Errorf("a batch took %v: %+v, %v", time.Since(began), got, err)
 			}
 			return got
@@ -110,8 +110,8 @@ func TestBackgroundBatchesOfAllNodesShareAnEntry(t *testing.T) {
 		}
 
 		short := c.grantLease(nodes[0], "short", time.Second)
-		if got := renew(nodes[0], 2, grants[0], short); got.WaitedMS != 0 {
-			t.Errorf("a batch with a TTL of 1 s waited %d ms", got.WaitedMS)
+		if got := renew(nodes[0], 2, grants[0], short); got.WaitedMS != 1 {
+			t.Errorf("a batch with a TTL of 1 s reports a wait of %d ms, want the minimum", got.WaitedMS)
 		}
 	})
 }

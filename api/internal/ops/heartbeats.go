@@ -115,7 +115,10 @@ func (s *Service) RenewBatch(ctx context.Context, who access.Caller, ns string, 
 	}
 
 	batch := s.sumUp(beats, results)
-	batch.Revision, batch.WaitedMS = revision, waited.Milliseconds()
+	batch.Revision = revision
+	if o.Background { // never 0, by which a client recognizes an older node
+		batch.WaitedMS = max(waited.Milliseconds(), 1)
+	}
 	return batch, results, nil
 }
 

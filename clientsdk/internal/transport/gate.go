@@ -440,14 +440,14 @@ func (k *Call) takeBackground(s Semaphore) (release func()) {
 }
 
 // waited returns the part of a round trip for which the node delayed the call on purpose.
-func (k *Call) waited(r *Reply) time.Duration {
+func (k *Call) waited(body []byte) time.Duration {
 	var renewed struct {
 		WaitedMS int64 `json:"waited_ms"`
 	}
-	if k.Background == 0 || json.Unmarshal(r.Body, &renewed) != nil {
+	if k.Background == 0 || json.Unmarshal(body, &renewed) != nil {
 		return 0
 	}
-	return min(max(time.Duration(renewed.WaitedMS)*time.Millisecond, 0), r.RTT)
+	return max(time.Duration(renewed.WaitedMS)*time.Millisecond, 0)
 }
 
 // refusesNewerMember reports whether err comes from a node that is too old to know

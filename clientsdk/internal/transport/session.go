@@ -221,7 +221,8 @@ func (l *Link) leave(endpoints *Rotation, busy bool) {
 func (l *Link) try(ctx context.Context, k Call) (Reply, error) {
 	c, n := l.client, l.Node
 	c.session.listener.Sending(k.Op)
-	if _, isOlder := l.opsWithoutBackground.Load(k.Op); isOlder {
+	_, isOlder := l.opsWithoutBackground.Load(k.Op)
+	if isOlder {
 		k.Background, k.RTTMS = 0, 0
 	}
 	defer k.takeBackground(l.delayed)()
@@ -235,7 +236,7 @@ func (l *Link) try(ctx context.Context, k Call) (Reply, error) {
 
 	bounded, cancel := context.WithTimeout(ctx, c.limitOf(k))
 	defer cancel()
-	r := Reply{from: n, Link: l, Sent: c.Clock.Now()}
+	r := Reply{from: n, Link: l, Sent: c.Clock.Now(), IgnoredBackground: isOlder}
 	answer, err := l.sendRequest(bounded, r.Sent, func(rid uint64) []byte { return c.frameOf(k, rid) })
 	switch r.Body = answer.frame; {
 	case ctx.Err() != nil && err != nil:
