@@ -54,7 +54,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 func BenchmarkKeeperBeat(b *testing.B) {
 	c := newParroted(b, saysRenewed)
 	l := &Lease{
-		client: c, ctx: b.Context(), endpoints: c.transport.NewRotation(), meter: newMeter(c.config.Warning, c.config.Critical),
+		client: c, ctx: b.Context(), meter: newMeter(c.config.Warning, c.config.Critical),
 		reg: Registration{ID: "web-1", TTL: 10 * time.Second}, hold: heldLease{id: "web-1", epoch: 4711},
 	}
 	k := newKeeper(l)

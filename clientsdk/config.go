@@ -197,7 +197,9 @@ func (c Config) withDefaults() Config {
 	orDefault(&c.MaxConns, 256)
 	orDefault(&c.RequestTimeout, DefaultRequestTimeout)
 	orDefault(&c.MaxAnswer, 32<<20)
-	c.Retry = c.Retry.withDefaults()
+	orDefault(&c.Retry.Tries, 3)
+	orDefault(&c.Retry.Base, 50*time.Millisecond)
+	orDefault(&c.Retry.Max, 2*time.Second)
 	c.Warning = c.Warning.orElse(DefaultWarning)
 	c.Critical = c.Critical.orElse(DefaultCritical)
 	return c
@@ -246,13 +248,6 @@ type Retry struct {
 	Tries int           // default 3; 1 means that the call is not repeated
 	Base  time.Duration // default 50 ms
 	Max   time.Duration // default 2 s; a longer Retry-After of a node is cut to it
-}
-
-func (r Retry) withDefaults() Retry {
-	orDefault(&r.Tries, 3)
-	orDefault(&r.Base, 50*time.Millisecond)
-	orDefault(&r.Max, 2*time.Second)
-	return r
 }
 
 // defaultPort is the port of an endpoint that has neither a scheme nor a port.

@@ -58,7 +58,6 @@ type renewal struct {
 	background time.Duration // how long the node may delay the first try
 
 	operation *transport.Operation // of the current seqs
-	tried     bool                 // at least one try of it was made
 	gaveUp    atomic.Bool          // send has failed, so a response that still arrives is late
 }
 
@@ -97,7 +96,7 @@ func (r *renewal) send(ctx context.Context, beats []*beat) error {
 
 // post makes tries until there is a response or the owner gives up.
 func (r *renewal) post(ctx context.Context, beats []*beat) error {
-	r.operation, r.tried = new(transport.Operation), false
+	r.operation = new(transport.Operation)
 	defer func() { r.background = 0 }()
 
 	for n := 1; ; n++ {
@@ -136,7 +135,7 @@ func (r *renewal) try(ctx context.Context, beats []*beat) (transport.Reply, erro
 		newCall = r.singleCall
 	}
 	k, out, read := newCall(e, results)
-	k.Direct, r.tried = r.tried, true
+	k.Direct = e.Place.Load() != nil // only the first try uses the session
 	k.Limit = min(r.pace.ttl, r.client.config.RequestTimeout)
 	r.owner.prepare(&k, beats[0])
 	k.Background, k.Patience, k.Limit = r.background, k.Patience+r.background, k.Limit+r.background

@@ -63,7 +63,7 @@ type keeper struct {
 
 func newKeeper(l *Lease) *keeper {
 	k := &keeper{
-		Retrier:     l.client.transport.NewRetrier(l.endpoints),
+		Retrier:     l.client.transport.NewRetrier(l.client.transport.NewRotation()),
 		client:      l.client,
 		lease:       l,
 		health:      l.reg.Health,
@@ -305,8 +305,7 @@ func (k *keeper) recordRoundTrip(rtt time.Duration, err error) {
 type grantRequest struct {
 	transport.Operation
 
-	key   string
-	tried bool // at least one try was made
+	key string
 }
 
 // acquireLease registers the lease and returns nil when it is granted. Otherwise it returns
@@ -403,7 +402,7 @@ func (k *keeper) tryAcquire(ctx context.Context, in *grantRequest) error {
 	}
 	id := k.lease.ID()
 	c := grantCall(id, GrantOptions{Key: in.key, Exclusive: reg.Exclusive || k.onlyIfFree})
-	c.Direct, in.tried = in.tried, true
+	c.Direct = in.Place.Load() != nil // only the first try uses the session
 	c.Limit = k.client.config.RequestTimeout
 	c.Patience = min(k.pace.registerTry(), c.Limit)
 	body, lock := reg.toWire(), &k.lease.lock

@@ -191,7 +191,6 @@ const statusBuffer = 16
 // Lease is a lease that the client keeps alive. It is safe for concurrent use.
 type Lease struct {
 	client    *Client
-	endpoints *transport.Rotation     // of the keeper
 	choice    pendingChoice           // Registration.OwnerStatus; never modified
 	lock      lockRequest             // for which lock the lease contends, if any
 	ctx       context.Context         // ends with the keeper, for the same reason
@@ -281,18 +280,17 @@ func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) 
 	reg = reg.clone()
 	reg.Address, reg.Port = splitAddress(reg.Address, reg.Port)
 	l := &Lease{
-		client:    c,
-		endpoints: c.transport.NewRotation(),
-		lock:      lock,
-		choice:    c.newChoice(wire.StatusChoice{Status: reg.OwnerStatus}),
-		ctx:       ctx,
-		cancel:    cancel,
-		ready:     make(chan struct{}),
-		done:      make(chan struct{}),
-		states:    make(chan Status, statusBuffer),
-		meter:     newMeter(c.config.Warning, c.config.Critical),
-		reg:       reg,
-		hold:      heldLease{id: reg.ID, ended: true},
+		client: c,
+		lock:   lock,
+		choice: c.newChoice(wire.StatusChoice{Status: reg.OwnerStatus}),
+		ctx:    ctx,
+		cancel: cancel,
+		ready:  make(chan struct{}),
+		done:   make(chan struct{}),
+		states: make(chan Status, statusBuffer),
+		meter:  newMeter(c.config.Warning, c.config.Critical),
+		reg:    reg,
+		hold:   heldLease{id: reg.ID, ended: true},
 
 		panicAtStart: currentPanic(),
 	}

@@ -167,7 +167,7 @@ func (w *lockWaiter) pollTurn(ctx context.Context, h heldLease) error {
 			"epoch":                 {strconv.FormatUint(h.epoch, 10)},
 			transport.ParamMaxStale: {strconv.FormatInt(maxTurnStaleness.Milliseconds(), 10)},
 		},
-		Endpoints: w.lease.endpoints,
+		Endpoints: w.lease.keeper.Endpoints,
 	}
 
 	for state, failures := h.lockState, 0; state != wire.LockHeld; {

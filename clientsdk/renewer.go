@@ -350,7 +350,7 @@ func (s *leaseRenewal) afterFailure(n int, _ transport.Reply, err error, took ti
 			k.lease.denial.Store(&transport.TokenDenial{Token: s.token, Err: err})
 		}
 		if b.skipSeq(err) {
-			s.operation, s.tried = new(transport.Operation), false
+			s.operation = new(transport.Operation)
 		}
 	} else {
 		s.fallBack(n, err)

@@ -1,6 +1,7 @@
 package clientsdk
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -328,12 +329,7 @@ func (w *viewWatch) apply(ctx context.Context, c *Change) {
 }
 
 // followed returns the set to which events apply. The caller holds v.mu.
-func (v *View) followed() *leaseSet {
-	if v.doubted != nil {
-		return v.doubted
-	}
-	return v.current
-}
+func (v *View) followed() *leaseSet { return cmp.Or(v.doubted, v.current) }
 
 // refresh sets the age of a set, unless the set is known to be younger.
 func (v *View) refresh(set *leaseSet, age dataAge) {

@@ -124,7 +124,7 @@ type Operation struct {
 	Running   sync.WaitGroup    // tries that are still running
 	Answered  bool              // used only by the goroutine that owns the retrier
 
-	Place atomic.Pointer[Place] // of the newest try
+	Place atomic.Pointer[Place] // of the newest try; nil before the first
 }
 
 // outcome is the result of one try.
