@@ -90,7 +90,7 @@ type Config struct {
 	// Transport, it keeps the client's own connections with their pin, CACert and limits. New
 	// calls it twice: requests that may wait have a transport of their own. A request has the
 	// token, and the values of the caller's context unless it is background work that serves
-	// many calls. The WebSocket of Session does not go through it.
+	// many calls, such as a batch of heartbeats. The WebSocket of Session does not go through it.
 	WrapTransport func(http.RoundTripper) http.RoundTripper
 
 	// Session sends requests over one WebSocket to one node where that is possible: to
@@ -110,8 +110,8 @@ type Config struct {
 
 	// MaxConns is the limit of connections to one node for requests that are answered at
 	// once (default 256). A burst opens them gradually. Further requests wait in the client,
-	// where renewals go first and releases next; an eighth of the connections is kept for these.
-	// Each connection takes one file descriptor on both sides.
+	// where renewals and releases go first, and have an eighth of the connections to themselves.
+	// Reads pass writes. Each connection takes one file descriptor on both sides.
 	//
 	// Watches, long polls and backups are not counted: each has a connection of its own, so
 	// they never delay a heartbeat. Renewals that wait for a shared commit take at most a

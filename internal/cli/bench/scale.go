@@ -23,8 +23,8 @@ type unitCost struct {
 	about string // what the cost is for
 }
 
-// unitCosts are the costs that bench scale calculates with. docs/internals/benchmarks.md says how
-// each was measured, and a test compares its table with this one.
+// unitCosts are the costs that bench scale calculates with. docs/internals/benchmarks.md compares
+// the main ones with measurements.
 var unitCosts = []unitCost{
 	{"http_beat", 46, "µs", "a heartbeat over HTTP, on three nodes together"},
 	{"session_beat", 5.4, "µs", "a heartbeat over a session, on three nodes together"},
