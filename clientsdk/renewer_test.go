@@ -437,17 +437,22 @@ func TestTheLeasesOfABatchFailOverTogether(t *testing.T) {
 
 func TestAShortLeaseDoesNotHurryLongOnes(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
-		leases := b.registerMany(t, 41, func(i int, r *Registration) {
-			if r.TTL = 15 * time.Second; i == 40 {
-				r.TTL = 500 * time.Millisecond
-			}
-		})
-		b.all(func(n *modelNode) { n.lag = 100 * time.Millisecond })
-		pass(time.Minute)
+		long := b.registerMany(t, 20, func(_ int, r *Registration) { r.TTL = time.Minute })
+		short := b.registerMany(t, 1, func(_ int, r *Registration) { r.ID, r.TTL = "short", time.Second })
+		due := []*keeper{short[0].keeper}
+		for _, l := range long {
+			due = append(due, l.keeper)
+		}
+		b.client.renewer.renewWithin(0, due...)
+		pass(time.Second)
 
-		for _, l := range leases[:40] {
-			if q := l.Quality(); q.Failures > 0 || l.Status().State != Connected {
-				t.Fatalf("%s has %+v and %+v", l.ID(), q, l.Status())
+		b.all(func(n *modelNode) { n.lag = 600 * time.Millisecond })
+		b.client.renewer.renewWithin(0, due...)
+		pass(5 * time.Second)
+
+		for _, l := range long {
+			if q := l.Quality(); q.Failures > 0 || q.Samples != 3 {
+				t.Fatalf("%s has %+v", l.ID(), q)
 			}
 		}
 	})
