@@ -220,7 +220,13 @@ func (k *keeper) awaitHealthy(ctx context.Context) error {
 			return context.Cause(ctx)
 		}
 		if err == nil {
-			k.leaveDisconnected()
+			switch {
+			case k.lease.Status().State != Disconnected: // no check has failed
+			case k.wasGranted:
+				k.setState(Reconnecting, nil)
+			default:
+				k.setState(Connecting, nil)
+			}
 			return nil
 		}
 		k.setState(Disconnected, &UnwellError{Err: err})
@@ -232,17 +238,6 @@ func (k *keeper) awaitHealthy(ctx context.Context) error {
 		if err := k.Wait(ctx, nil, k.beforeStop(rest)); err != nil {
 			return err
 		}
-	}
-}
-
-// leaveDisconnected sets the state to Connecting or Reconnecting if it is Disconnected.
-func (k *keeper) leaveDisconnected() {
-	switch {
-	case k.lease.Status().State != Disconnected:
-	case k.wasGranted:
-		k.setState(Reconnecting, nil)
-	default:
-		k.setState(Connecting, nil)
 	}
 }
 
