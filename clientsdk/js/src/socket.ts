@@ -128,7 +128,8 @@ export class Socket {
       batchWrites(this.#connection); // the credential, and the requests that follow it at once
       for (const text of this.#unsent ?? []) this.#ws.send(text);
       this.#unsent = undefined;
-      this.onOpen = void this.onOpen?.();
+      this.onOpen?.();
+      this.onOpen = undefined;
     };
     this.#ws.onmessage = ({ data }) => this.#receive(data as string);
     this.#ws.onerror = (event) => {
