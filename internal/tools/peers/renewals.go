@@ -84,22 +84,25 @@ func measureEtcdPipelines(ctx context.Context, b *bench, e *etcd) (sample, error
 }
 
 func measureRedisPipelines(ctx context.Context, b *bench, r *redisServer) (sample, error) {
-	return measureBursts(ctx, b, r, redisRenewer(waitAOF, b.size.depth))
+	return measureBursts(ctx, b, r, b.size.pipelines, b.size.depth, redisRenewer(waitAOF, b.size.depth))
 }
 
 func measureSDKBursts(ctx context.Context, b *bench, r *rollcall) (sample, error) {
-	return measureBursts(ctx, b, r, sdkRenewer(sdkSession, b.size.depth))
+	return measureBursts(ctx, b, r, b.size.pipelines, b.size.depth, sdkRenewer(sdkSession, b.size.depth))
 }
 
-// measureBursts measures connections that send b.size.depth heartbeats and then wait once
-// for all of them.
-func measureBursts[S system](ctx context.Context, b *bench, s S, open renewerOpener[S, driver.Client]) (sample, error) {
-	openNth, err := shareLeases(ctx, b, s, true, b.size.pipelines*b.size.depth, b.size.pipelines, open)
+func measureGateways(ctx context.Context, b *bench, r *rollcall) (sample, error) {
+	return measureBursts(ctx, b, r, b.size.batched/b.size.batch, b.size.batch, openGateway)
+}
+
+// measureBursts measures connections that send depth heartbeats and then wait once for all of them.
+func measureBursts[S system](ctx context.Context, b *bench, s S, connections, depth int, open renewerOpener[S, driver.Client]) (sample, error) {
+	openNth, err := shareLeases(ctx, b, s, true, connections*depth, connections, open)
 	if err != nil {
 		return nil, err
 	}
-	m, err := driver.MeasureClients(ctx, driver.Load{Connections: b.size.pipelines, Duration: b.duration, ProcessorTime: cpuTimeOf(s)}, openNth)
-	m.Requests *= int64(b.size.depth)
+	m, err := driver.MeasureClients(ctx, driver.Load{Connections: connections, Duration: b.duration, ProcessorTime: cpuTimeOf(s)}, openNth)
+	m.Requests *= int64(depth)
 	return rateSample(m, err)
 }
 

@@ -6,7 +6,9 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"encoding/pem"
+	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -50,6 +52,48 @@ func sdkRenewer(config clientsdk.Config, depth int) renewerOpener[*rollcall, dri
 			return driver.RunAll(ctx, depth, renew)
 		}, func() { c.Close() }}, nil
 	}
+}
+
+// openGateway opens a Gateway that renews all of its leases at once, and then waits for the results.
+func openGateway(r *rollcall, _ context.Context, _ int, leases []lease) (driver.Client, error) {
+	c, err := r.connect(sdkDefaults)
+	if err != nil {
+		return nil, err
+	}
+	results := make(chan []clientsdk.BeatResult, len(leases))
+	g, err := clientsdk.NewGateway(c, clientsdk.GatewayConfig{OnResults: func(batch []clientsdk.BeatResult) { results <- slices.Clone(batch) }})
+	for _, l := range leases {
+		if err == nil {
+			err = g.Track(l.id, uint64(l.number), 0)
+		}
+	}
+	if err != nil {
+		return nil, errors.Join(err, c.Close())
+	}
+
+	return client{func(ctx context.Context) error {
+		for _, l := range leases {
+			if err := g.Beat(l.id); err != nil {
+				return err
+			}
+		}
+		return awaitRenewals(ctx, results, len(leases))
+	}, func() { c.Close() }}, nil
+}
+
+func awaitRenewals(ctx context.Context, results <-chan []clientsdk.BeatResult, n int) error {
+	for n > 0 {
+		select {
+		case batch := <-results:
+			if i := slices.IndexFunc(batch, func(r clientsdk.BeatResult) bool { return !r.Acknowledged() }); i >= 0 {
+				return fmt.Errorf("a renewal failed: %+v", batch[i])
+			}
+			n -= len(batch)
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	return nil
 }
 
 func sdkSender(config clientsdk.Config) func(*rollcall, context.Context, int) (sender, error) {

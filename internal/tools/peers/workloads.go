@@ -196,6 +196,7 @@ func bulkWorkload() *workload {
 			{rollcallPeer, ours, handWritten, meansMajority, on(renewByBench("pipeline"))},
 			{rollcallPeer.afresh(), "rollcall, Heartbeat with a session, 64 x 100 at once", goSDK, meansMajority, on(measureSDKBursts)},
 			{rollcallPeer, "rollcall, binary batches of 1,000", handWritten, meansMajority, on(renewByBench("binary"))},
+			{rollcallPeer.afresh(), "rollcall, Gateway, batches of 1,000", goSDK, meansMajority, on(measureGateways)},
 			{etcdPeer, "etcd, streams to the leader, 64 x 100 in flight", handWritten, meansEtcdBeat, on(measureEtcdPipelines)},
 			{redisPeer, theirs, handWritten, meansMajority, on(measureRedisPipelines)},
 		},
