@@ -35,7 +35,7 @@ func smallSizes() sizes {
 		connections: 16, pipelines: 4, depth: 10, leases: 64, batched: 64, batch: 16,
 		writers: 8, listed: 50, listers: 4, watchers: 12, changeEvery: 10 * time.Millisecond,
 		silentLeases: 100, silentTTL: 4 * time.Second, memoryLeases: 200, settle: 10 * time.Millisecond, writesBeforeKill: 4,
-		keptLeases: 6, clientLeases: 20, arrivals: 30 * time.Millisecond, window: 100 * time.Millisecond,
+		keptLeases: 6, clientLeases: 1100, arrivals: 30 * time.Millisecond, window: 100 * time.Millisecond,
 		fewContenders: 3, manyContenders: 12,
 		rooms: 2, joiners: 8, maxIdle: 200 * time.Millisecond,
 	}

@@ -138,15 +138,20 @@ func (r *rollcall) openLister(ctx context.Context, node int, class string, how c
 	}
 	path := fmt.Sprintf("/v1/alive?service=%s&limit=1000&consistency=%s", class, how)
 	return client{func(context.Context) error {
-		body, err := c.exchange(c.composeRequest("GET", path, nil))
-		if err != nil {
-			return err
+		for total, page := 0, path; ; {
+			body, err := c.exchange(c.composeRequest("GET", page, nil))
+			if err != nil {
+				return err
+			}
+			n, err := strconv.Atoi(textBetween(body, `"count":`, `,`)) // without decoding the leases
+			if err != nil {
+				return fmt.Errorf("%w: a list without a count", errAnswer)
+			}
+			if total += n; total >= want || !bytes.Contains(body, []byte(`"next_cursor"`)) {
+				return checkCount(total, want)
+			}
+			page = path + "&cursor=" + textBetween(body, `"next_cursor":"`, `"`)
 		}
-		n, err := strconv.Atoi(textBetween(body, `"count":`, `,`)) // without decoding the leases
-		if err != nil {
-			return fmt.Errorf("%w: a list without a count", errAnswer)
-		}
-		return checkCount(n, want)
 	}, c.Close}, nil
 }
 
