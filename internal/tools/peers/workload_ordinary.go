@@ -73,7 +73,7 @@ func measureOrdinary(ctx context.Context, b *bench, s leaseKeeper, n int) (sampl
 }
 
 func oneClientWorkload() *workload {
-	const ours, theirs = "rollcall, Register", "etcd, KeepAlive"
+	const ours, theirs = "rollcall, Register", "etcd, KeepAlive to the leader"
 	return &workload{
 		name:  "client",
 		title: "Many leases in one client",
@@ -92,7 +92,11 @@ func oneClientWorkload() *workload {
 }
 
 func measureOneClient(ctx context.Context, b *bench, s leaseKeeper) (sample, error) {
-	keep, err := s.openKeeper(ctx, 0)
+	leader, err := s.findLeader(ctx) // a follower of etcd does not keep up with so many leases on one stream
+	if err != nil {
+		return nil, err
+	}
+	keep, err := s.openKeeper(ctx, leader)
 	if err != nil {
 		return nil, err
 	}
