@@ -23,14 +23,14 @@ type unitCost struct {
 	about string // what the cost is for
 }
 
-// unitCosts are the costs that bench scale calculates with. docs/internals/benchmarks.md compares
-// the main ones with measurements.
+// unitCosts are the costs that bench scale calculates with. Those of heartbeats and grants are
+// the Go SDK's in internal/tools/peers/results.md.
 var unitCosts = []unitCost{
-	{"http_beat", 46, "µs", "a heartbeat over HTTP, on three nodes together"},
-	{"session_beat", 5.4, "µs", "a heartbeat over a session, on three nodes together"},
-	{"batch_beat", 1.5, "µs", "a heartbeat in a batch of 1,000, on three nodes together"},
+	{"http_beat", 56, "µs", "a heartbeat over HTTP, on three nodes together"},
+	{"session_beat", 37, "µs", "a heartbeat over a session, on three nodes together"},
+	{"batch_beat", 1.3, "µs", "a heartbeat in a batch of 1,000, on three nodes together"},
 	{"apply_beat", 0.25, "µs", "the part of a heartbeat that every node does: log and state machine"},
-	{"http_grant", 183, "µs", "a grant over HTTP, on three nodes together; an end counts as much"},
+	{"http_grant", 151, "µs", "a grant over HTTP, on three nodes together; an end counts as much"},
 	{"inform", 12, "µs", "one watcher informed of a change"},
 	{"http_bytes", 780, "B", "a heartbeat over HTTP on the wire, both ways"},
 	{"session_bytes", 290, "B", "a heartbeat over a session on the wire, both ways"},
@@ -81,8 +81,8 @@ func newScaleCmd() *cobra.Command {
 		Use:   "scale",
 		Short: "Calculate the capacity of a cluster of a given size, without running one",
 		Long: "Calculate the load of each node, which resource runs out first, and how many leases fit. The command sends no request\n" +
-			"to any node. It multiplies the load by these costs, which were measured under full load on the two slow cores that\n" +
-			"docs/internals/benchmarks.md describes:\n\n" +
+			"to any node. It multiplies the load by these costs, which were measured under full load on the machine that\n" +
+			"docs/internals/benchmarks.md describes, heartbeats and grants with the Go SDK:\n\n" +
 			describeCosts() + "\n--cost replaces one of these costs. Latency and failures are not calculated.",
 		Example: "  rollcall bench scale --leases 5e6 --edges 9 --way session\n  rollcall bench scale --cost http_beat=20 --sync 1.5",
 		Args:    command.RequireArgs(0, 0, ""),

@@ -21,7 +21,7 @@ func defaultPlan(t *testing.T, costs ...string) *scalePlan {
 }
 
 func TestCapacityOfTheDefaultCluster(t *testing.T) {
-	for way, want := range map[string]string{"http": "3,590,000", "session": "4,200,000", "batch": "21,000,000"} {
+	for way, want := range map[string]string{"http": "2,960,000", "session": "4,200,000", "batch": "21,000,000"} {
 		p := defaultPlan(t)
 		p.way = way
 		if most, _ := p.mostLeases(); formatRounded(most) != want {
