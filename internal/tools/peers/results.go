@@ -144,7 +144,7 @@ const figuresHead = `# All figures of the comparison
 
 // writeFigures writes the table of every workload, without the baseline.
 func (a *archive) writeFigures(path string) error {
-	return os.WriteFile(path, []byte(figuresHead+a.Plain.details(workloads())), 0o644)
+	return os.WriteFile(path, []byte(figuresHead+a.Plain.details(workloads())+"\n## With a slower disk\n\n"+a.SlowDisk.facts(workloads())), 0o644)
 }
 
 // chartPath is the path of the chart, relative to the page.
@@ -157,7 +157,7 @@ func (a *archive) writePage(page string) error {
 	rows := a.Plain.compare(all)
 	err := replaceSections(page, map[string]string{
 		"ratios":    fmt.Sprintf("![%s](%s)\n\n%s", describeChart(rows), chartPath, ratioTable(rows)),
-		"slow-disk": a.SlowDisk.facts(all) + "\n" + ratioTable(a.SlowDisk.compare(all)),
+		"slow-disk": ratioTable(a.SlowDisk.compare(all)),
 	})
 	if err != nil {
 		return err
