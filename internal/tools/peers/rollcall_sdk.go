@@ -8,7 +8,6 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -61,39 +60,24 @@ func openGateway(r *rollcall, _ context.Context, _ int, leases []lease) (driver.
 		return nil, err
 	}
 	results := make(chan []clientsdk.BeatResult, len(leases))
-	g, err := clientsdk.NewGateway(c, clientsdk.GatewayConfig{OnResults: func(batch []clientsdk.BeatResult) { results <- slices.Clone(batch) }})
-	for _, l := range leases {
-		if err == nil {
-			err = g.Track(l.id, uint64(l.number), 0)
-		}
-	}
-	if err != nil {
-		return nil, errors.Join(err, c.Close())
+	g, err := clientsdk.NewGateway(c, clientsdk.GatewayConfig{OnResults: func(batch []clientsdk.BeatResult) { results <- batch }})
+	for i := 0; i < len(leases) && err == nil; i++ {
+		err = g.Track(leases[i].id, uint64(leases[i].number), 0)
 	}
 
-	return client{func(ctx context.Context) error {
+	return client{func(context.Context) (err error) {
 		for _, l := range leases {
-			if err := g.Beat(l.id); err != nil {
-				return err
+			err = errors.Join(err, g.Beat(l.id))
+		}
+		for left := len(leases); left > 0 && err == nil; { // a heartbeat that fails has a result too
+			for _, result := range <-results {
+				if left--; !result.Acknowledged() {
+					err = fmt.Errorf("%w: %+v", errAnswer, result)
+				}
 			}
 		}
-		return awaitRenewals(ctx, results, len(leases))
-	}, func() { c.Close() }}, nil
-}
-
-func awaitRenewals(ctx context.Context, results <-chan []clientsdk.BeatResult, n int) error {
-	for n > 0 {
-		select {
-		case batch := <-results:
-			if i := slices.IndexFunc(batch, func(r clientsdk.BeatResult) bool { return !r.Acknowledged() }); i >= 0 {
-				return fmt.Errorf("a renewal failed: %+v", batch[i])
-			}
-			n -= len(batch)
-		case <-ctx.Done():
-			return ctx.Err()
-		}
-	}
-	return nil
+		return err
+	}, func() { c.Close() }}, err
 }
 
 func sdkSender(config clientsdk.Config) func(*rollcall, context.Context, int) (sender, error) {
