@@ -142,13 +142,10 @@ func (k *keeper) keepLease() {
 }
 
 // checkHealth parks the keeper again when the application is healthy, for the heartbeat that is due.
-func (k *keeper) checkHealth(inBatch bool) {
+func (k *keeper) checkHealth() {
 	routine := k.isRoutine()
 	if k.awaitHealthy(k.lease.ctx) == nil {
 		k.checked, k.next = true, heartbeatTime{from: k.client.clock.Now(), routine: routine}
-		if inBatch {
-			k.next.after = healthLinger
-		}
 	}
 	k.keepLease()
 }
@@ -622,10 +619,10 @@ func (k *keeper) doubtsSession() bool {
 }
 
 // mayBatch reports whether the next heartbeat may be part of a batch. A lock, cancelLeave and drainAgain
-// must not wait for other leases, and a ticket's rate limit counts single heartbeats. The health checks of a
-// batch begin together, which a short HealthTimeout may not allow for.
+// must not wait for other leases, and a ticket's rate limit counts single heartbeats. Health checks would
+// begin together, and could overload the application that they check.
 func (k *keeper) mayBatch() bool {
-	return k.lease.lock.name == "" && !k.leavesOnClose && !k.drain && k.client.config.Ticket == nil && k.healthLimit <= 0 && !k.sendSingly
+	return k.lease.lock.name == "" && !k.leavesOnClose && !k.drain && k.client.config.Ticket == nil && k.health == nil && !k.sendSingly
 }
 
 // beforeStop shortens a pause or a timeout of a contender whose renewal is due, so that it keeps

@@ -25,8 +25,6 @@ const (
 
 	// maxBatchPause is the longest time for which a client renews singly after a failed batch.
 	maxBatchPause = time.Hour
-	// healthLinger is how long a healthy lease waits for the checks of the others in its batch.
-	healthLinger = 10 * time.Millisecond
 )
 
 // renewer is the loop that sends the heartbeats of all leases of a client. A keeper is parked in it as
@@ -202,7 +200,7 @@ func (r *renewer) start(group []*keeper) {
 	slices.SortFunc(group, func(a, b *keeper) int { return cmp.Compare(a.pace.ttl, b.pace.ttl) })
 	for _, k := range group {
 		if k.health != nil && !k.checked {
-			go k.checkHealth(len(group) > 1)
+			go k.checkHealth()
 			continue
 		}
 
@@ -279,7 +277,7 @@ func (s *leaseRenewal) run() {
 		case gone != nil:
 			k.lost.Store(gone)
 		case b.Code != "" || b.Err != nil && s.refused: // a single heartbeat follows, at the lease's own time
-			k.sendSingly, k.checked = true, true
+			k.sendSingly = true
 		default:
 			for _, record := range tries {
 				record(k)

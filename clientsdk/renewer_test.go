@@ -136,11 +136,14 @@ func TestAnEndedLeaseDoesNotAffectItsBatch(t *testing.T) {
 	})
 }
 
-func TestEachLeaseOfABatchChecksItsHealth(t *testing.T) {
+func TestHealthChecksDoNotHoldUpABatch(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		var checks atomic.Int32
 		var broken atomic.Bool
 		leases := b.registerMany(t, 20, func(i int, r *Registration) {
+			if i > 2 {
+				return
+			}
 			r.Health = func(ctx context.Context) error {
 				switch {
 				case i == 0 && broken.Load():
@@ -160,7 +163,7 @@ func TestEachLeaseOfABatchChecksItsHealth(t *testing.T) {
 		if b.lease("l0").seq+b.lease("l1").seq > 0 {
 			t.Error("an unhealthy lease was renewed")
 		}
-		if batches, singles := b.renewals(nil); int(checks.Load()) != 1+batches || singles > 0 {
+		if batches, singles := b.renewals(nil); int(checks.Load()) != 1+singles || batches == 0 {
 			t.Errorf("%d checks for the grant, %d batches and %d single heartbeats", checks.Load(), batches, singles)
 		}
 	})
@@ -458,22 +461,24 @@ func TestAShortLeaseDoesNotHurryLongOnes(t *testing.T) {
 	})
 }
 
-func TestChecksWithAHealthTimeoutDoNotBeginTogether(t *testing.T) {
+func TestHealthChecksDoNotBeginTogether(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		const leases = 600
 		var unwell sync.Map
 		connection := make(chan struct{}, 1)
 		b.registerMany(t, leases, func(i int, r *Registration) {
 			pass(testTTL / 3 / leases)
-			r.HealthTimeout = 50 * time.Millisecond
-			r.Health = func(context.Context) error {
+			r.Health = func(ctx context.Context) error {
+				ctx, cancel := context.WithTimeout(ctx, 50*time.Millisecond) // as in ProbeHTTP
+				defer cancel()
+
 				connection <- struct{}{}
 				time.Sleep(2 * time.Millisecond)
 				<-connection
-				return nil
+				return ctx.Err()
 			}
 			r.OnState = func(s Status) {
-				if errors.Is(s.Err, ErrHealthTimeout) {
+				if errors.Is(s.Err, context.DeadlineExceeded) {
 					unwell.Store(i, s.Err)
 				}
 			}
