@@ -326,6 +326,10 @@ func (s *leaseRenewal) receive(results []beat, reply transport.Reply, err error)
 			k.trips.add(reply.RTT)
 			k.lease.applyRenewal(b, reply)
 		}
+		// The transport has counted one try. Counting the others lets Client.Quality recover as fast as without batches.
+		if renewed && i > 0 {
+			s.client.meter.AddTry(reply.RTT, false)
+		}
 
 		switch {
 		case !s.gaveUp.Load():

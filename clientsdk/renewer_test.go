@@ -193,6 +193,24 @@ func TestBatchesSurviveTwoFailedNodes(t *testing.T) {
 	}
 }
 
+func TestTheClientsQualityRecoversAsFastWithBatches(t *testing.T) {
+	bubble(t, func(t *testing.T, b *bench) {
+		leases := b.registerMany(t, 50, nil)
+		pass(testTTL / 2)
+
+		b.all(func(n *modelNode) { n.noLeader = true })
+		for leases[0].Status().State != Reconnecting {
+			pass(testTTL / 100)
+		}
+		b.all(func(n *modelNode) { n.noLeader = false })
+
+		b.wantValid(t, leases, testTTL)
+		if q := b.client.Quality(); q.Level != Good || q.Failures > 0 {
+			t.Errorf("after 100 renewals the client has %+v", q)
+		}
+	})
+}
+
 func TestLateResponsesToBatchesCount(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		b.client.config.RequestTimeout = testTTL
