@@ -195,22 +195,19 @@ func (r *renewer) takeBatch(now time.Time) (group []*keeper) {
 // start sends the heartbeats of keepers that have left the heap. A keeper with a health check makes that
 // first, on its own goroutine, so that a slow check delays no other lease. The caller holds mu.
 func (r *renewer) start(group []*keeper) {
+	if k := group[0]; k.health != nil && !k.checked { // it shares no batch
+		go k.checkHealth()
+		return
+	}
+
 	s := new(leaseRenewal)
 	routine := group[0].isRoutine() && !group[0].hasSlept()
 	slices.SortFunc(group, func(a, b *keeper) int { return cmp.Compare(a.pace.ttl, b.pace.ttl) })
 	for _, k := range group {
-		if k.health != nil && !k.checked {
-			go k.checkHealth()
-			continue
-		}
-
 		h := k.lease.currentHold()
 		s.beats = append(s.beats, &beat{BeatResult: BeatResult{ID: h.id, Epoch: h.epoch, Seq: k.seq + 1}, ttl: h.ttl, keeper: k})
 		k.parking.sending, k.checked, k.sendSingly = s, false, false
 		routine = routine && k.next.routine && k.lease.Status().State == Connected
-	}
-	if len(s.beats) == 0 {
-		return
 	}
 
 	s.client, s.owner, s.pace, s.single = r.client, s, s.beats[0].keeper.pace, len(s.beats) == 1
