@@ -253,7 +253,7 @@ func (k *keeper) setState(state State, why error) {
 	onState := l.reg.OnState
 	l.mu.Unlock()
 	if changed {
-		notify.Latest(l.states, now)
+		l.states.Add(now)
 		queueCallback(l, "OnState", onState, now)
 	}
 }
@@ -275,7 +275,7 @@ func (k *keeper) finish(err error) {
 	l.err = err
 	l.mu.Unlock()
 	k.setState(Disconnected, err)
-	close(l.states)
+	close(l.states.Chan())
 	if l.callbacks != nil {
 		close(l.callbacks)
 	}
@@ -365,7 +365,7 @@ func (k *keeper) reportDelay() {
 	l := k.lease
 	s := l.Status()
 	k.client.log.Warn("the lease is not registered yet; retrying", "id", l.ID(), "error", s.Err)
-	notify.Latest(l.states, s)
+	l.states.Add(s)
 	queueCallback(l, "OnState", l.currentRegistration().OnState, s)
 }
 

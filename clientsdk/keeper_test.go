@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/lib/notify"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -392,7 +393,7 @@ func TestALeaseEndsWithAContextThatNamesTheLossOfAnother(t *testing.T) {
 func TestStatesKeepsTheNewest(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		l := b.register(t, nil)
-		for range 3 * statusBuffer {
+		for range 3 * notify.BacklogSize {
 			b.with(func(c *cluster) { c.end(c.leases["web-1"], Expired) })
 			pass(testTTL)
 		}
@@ -403,8 +404,8 @@ func TestStatesKeepsTheNewest(t *testing.T) {
 		for s := range l.States() { // the loop ends when the channel is closed
 			all = append(all, s)
 		}
-		if len(all) != statusBuffer {
-			t.Errorf("%d states waited, want %d", len(all), statusBuffer)
+		if len(all) != notify.BacklogSize {
+			t.Errorf("%d states waited, want %d", len(all), notify.BacklogSize)
 		}
 		if last := all[len(all)-1]; last.State != Disconnected || !errors.Is(last.Err, ErrLeft) {
 			t.Errorf("the last is %+v", last)

@@ -180,13 +180,10 @@ func (s State) String() string { return stateNames[s] }
 // Status is the state of a lease and its reason.
 type Status struct {
 	State State
-	Epoch uint64    // epoch of the lease; 0 if none is held
+	Epoch uint64    // epoch of the lease; 0 before the first grant, and once the cluster has ended it
 	Err   error     // nil if all is well, else a *LostError, an *UnwellError, the last failure, or why the lease has ended
 	Since time.Time // when the state last changed
 }
-
-// statusBuffer is how many changes of state may wait for a slow reader of Lease.States.
-const statusBuffer = 16
 
 // Lease is a lease that the client keeps alive. It is safe for concurrent use.
 type Lease struct {
@@ -197,7 +194,7 @@ type Lease struct {
 	cancel    context.CancelCauseFunc // ends the keeper
 	ready     chan struct{}           // closed when the lease is connected for the first time
 	done      chan struct{}           // closed when the keeper has ended
-	states    chan Status             // only the keeper sends to it and closes it
+	states    notify.Backlog[Status]  // only the keeper sends to it and closes it
 	callbacks chan func()             // nil if the lease has none
 	meter     *meter
 	keeper    *keeper
@@ -287,7 +284,6 @@ func (c *Client) start(ctx context.Context, reg Registration, lock lockRequest) 
 		cancel: cancel,
 		ready:  make(chan struct{}),
 		done:   make(chan struct{}),
-		states: make(chan Status, statusBuffer),
 		meter:  newMeter(c.config.Warning, c.config.Critical),
 		reg:    reg,
 		hold:   heldLease{id: reg.ID, ended: true},
@@ -331,7 +327,7 @@ func (l *Lease) Err() error {
 
 // States returns a channel that delivers every change of state, and is closed after the
 // last one. It has room for 16 changes. If the reader is slower, the oldest are dropped.
-func (l *Lease) States() <-chan Status { return l.states }
+func (l *Lease) States() <-chan Status { return l.states.Chan() }
 
 // Status returns the current state and its reason.
 func (l *Lease) Status() Status {
