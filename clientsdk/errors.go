@@ -24,12 +24,13 @@ var (
 // NoAnswerError is returned if an endpoint gave no usable answer: it could not be reached,
 // the time for the try ran out, the connection broke, or the answer does not come from a
 // rollcall node. It is unknown whether the request took effect, unless it was never sent.
-// Its fields are Endpoint and Err, the cause, which Unwrap returns.
+// Its fields are the string Endpoint and the error Err, which Unwrap returns. See [IsUnreachable].
 type NoAnswerError = transport.NoAnswerError
 
 // StatusError is returned if the answer has an error status but no rollcall problem. Most
-// likely a proxy has answered. Its fields are Endpoint, Status and Body, the beginning of the
-// answer's body. Error leaves out a body that is a page for browsers.
+// likely a proxy has answered. Its fields are the int Status, and the strings Endpoint and Body, the
+// beginning of the answer's body. Error leaves out a body that is a page for browsers.
+// [IsRetryable] is true for 429 and 5xx; [IsDenied] and [IsUnreachable] are never true.
 type StatusError = transport.StatusError
 
 // CodeOf returns the problem code of an error, or "" if the cluster did not answer with a

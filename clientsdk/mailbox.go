@@ -94,7 +94,7 @@ func newUUID() string {
 type Received struct {
 	To         string // the mailbox
 	ID         string
-	Offset     uint64 // position in the mailbox, from 1, in the order of sending
+	Offset     uint64 // position in the mailbox, which rises in the order of sending
 	From       string
 	Owner      string          // the owner to whom the message was sent, if any
 	Service    string          // the service to which the message was sent, if any
