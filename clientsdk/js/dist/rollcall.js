@@ -150,9 +150,9 @@ ttl:e,eager:s}=this.#t;let i;for(let n=0;!this.closed;){if(this.#s&&this.#s!==i)
 (n=0),this.#y()}else if(this.suspended){await this.#l.wait();continue}else await this.#p(i).catch(o=>this.#k(toError(o)));const r=Math.min(s?eagerPause:silenceFor(e),this.releases.maxPause);this.#s===
 i&&await this.pause(backoff(1+Math.floor(n++/t.length),r))}}pipeline(t){return new Promise(e=>this.#w={maxTrip:t,resolve:e})}async pause(t){this.closed||await this.#l.wait(t)}async retry(t,{signal:e,onRetry:s,
 weight:i}={}){let n;for(let r=0;;r++){const o=await this.#M(e),a=Date.now();n?.socket!==o&&(n={socket:o,since:a});try{return i?await o.window.run(i,async()=>{if(e?.throwIfAborted(),o.reason)throw o.reason;
-return t(o)}):await t(o)}catch(h){if(hasCode(h,"unauthenticated"))o.drop(h.message,h);else if(!isTransient(h))throw h;if(o===this.early&&o!==this.#s)continue;this.emit("retry",this.#c=h),hasCode(h,"no\
-_leader","too_stale")&&Date.now()-n.since>failoverAfter+o.roundTrip&&o.drop(h.message)}s?.(),Date.now()-a>stableAfter&&(r=0),o.reason||await unlessAborted(this.pause(backoff(r,this.releases.maxPause)),
-e)}}request(t,e={}){return this.retry(s=>s.call(t,e),e)}async limit(t,e,s){s?.throwIfAborted();const{timeout:i}=this.#t,n=new Abort,r=this.isOpen?this.#c:void 0;try{return await within(i,unlessAborted(
+return t(o)}):await t(o)}catch(h){if(hasCode(h,"unauthenticated"))o.drop(h.message,h);else if(!isTransient(h))throw h;if(o===this.early&&o!==this.#s)continue;this.closed||this.emit("retry",this.#c=h),
+hasCode(h,"no_leader","too_stale")&&Date.now()-n.since>failoverAfter+o.roundTrip&&o.drop(h.message)}s?.(),Date.now()-a>stableAfter&&(r=0),o.reason||await unlessAborted(this.pause(backoff(r,this.releases.
+maxPause)),e)}}request(t,e={}){return this.retry(s=>s.call(t,e),e)}async limit(t,e,s){s?.throwIfAborted();const{timeout:i}=this.#t,n=new Abort,r=this.isOpen?this.#c:void 0;try{return await within(i,unlessAborted(
 e(n),s),()=>{const o=this.#c===r?void 0:this.#c;throw new RollcallError("timeout",`${t} timed out after ${i} ms${o?`: ${o.message}`:""}`,{cause:o})})}catch(o){throw n.abort(o),o}}stayAwake(){this.#s?.
 stayAwake()}suspend(){this.suspended=!0,this.#b(),this.#s?.close(),this.#y()}resume(){this.suspended&&(this.suspended=!1,this.#y())}wake(){this.#l.notify(),this.emit("wake",void 0)}checkNetwork(){this.#b(),
 this.socket?.probe(hintSilence).catch(()=>{}),this.wake()}end(t){return this.close(t),t}async close(t,e){if(this.closed)return;this.closed=t,this.tickets?.stop(),this.#b();const s=e?void e.finally(()=>this.#s?.

@@ -187,7 +187,7 @@ export class Session extends Emitter<SessionEvents> {
         if (hasCode(error, 'unauthenticated')) socket.drop(error.message, error);
         else if (!isTransient(error)) throw error;
         if (socket === this.early && socket !== this.#socket) continue; // #openFailed has the reason
-        this.emit('retry', (this.#lastFailure = error));
+        if (!this.closed) this.emit('retry', (this.#lastFailure = error));
         if (hasCode(error, 'no_leader', 'too_stale') && Date.now() - failing.since > failoverAfter + socket.roundTrip) socket.drop(error.message);
       }
       onRetry?.();

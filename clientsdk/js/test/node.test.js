@@ -52,6 +52,14 @@ describe('a backend', { concurrency: 4 }, () => {
     });
   });
 
+  test('reports no error when it closes with several watches', async (t) => {
+    const me = await fromEnv(t, { ADDR: dev.url, NS: namespace() }, { owner: 'ann' });
+    await me.join('lobby');
+    await new Promise((resolve) => me.follow(['bob'], resolve));
+    await me.close();
+    assert.deepEqual(me.errors, []);
+  });
+
   test('is told of mistakes in its settings, without the token', async (t) => {
     const { token } = secured.admin;
     for (const [variables, message] of [
