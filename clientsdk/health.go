@@ -36,7 +36,7 @@ func (k *keeper) callHealth(ctx context.Context) error {
 	if k.health == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, k.pace.healthTimeout(k.healthLimit), ErrHealthTimeout)
+	ctx, cancel := context.WithTimeoutCause(ctx, k.pace.healthTimeout(k.lease.currentRegistration().HealthTimeout), ErrHealthTimeout)
 	defer cancel()
 
 	for {

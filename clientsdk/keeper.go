@@ -29,7 +29,6 @@ type keeper struct {
 	pace   pace
 
 	health       func(context.Context) error // Registration.Health
-	healthLimit  time.Duration               // Registration.HealthTimeout
 	healthResult chan error                  // of a call that has not returned in time; nil if there is none
 
 	watchedEpoch  uint64 // the epoch whose end the session reports
@@ -63,14 +62,13 @@ type keeper struct {
 
 func newKeeper(l *Lease) *keeper {
 	k := &keeper{
-		Retrier:     l.client.transport.NewRetrier(l.client.transport.NewRotation()),
-		client:      l.client,
-		lease:       l,
-		health:      l.reg.Health,
-		pace:        pace{ttl: l.reg.expectedTTL()},
-		healthLimit: l.reg.HealthTimeout,
-		continues:   l.reg.Continues,
-		parking:     parking{index: -1},
+		Retrier:   l.client.transport.NewRetrier(l.client.transport.NewRotation()),
+		client:    l.client,
+		lease:     l,
+		health:    l.reg.Health,
+		pace:      pace{ttl: l.reg.expectedTTL()},
+		continues: l.reg.Continues,
+		parking:   parking{index: -1},
 	}
 	k.OnTry, k.leavesOnClose = k.recordRoundTrip, l.reg.LeaveOnClose != 0
 	return k

@@ -3,6 +3,7 @@ package clientsdk
 import (
 	"cmp"
 	"container/heap"
+	"context"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -250,11 +251,16 @@ func (s *leaseRenewal) run() {
 	// A single heartbeat has the context and the statistics of its lease.
 	first := s.beats[0].keeper
 	ctx := first.lease.ctx
-	var tries []func(*keeper)
+	var tries []func(*beat)
 	if s.Retrier = first.Retrier; !s.single {
 		s.Retrier, ctx = s.client.transport.NewRetrier(first.Endpoints), s.client.base
 		s.OnTry = func(rtt time.Duration, err error) {
-			tries = append(tries, func(k *keeper) { k.recordRoundTrip(rtt, err) })
+			tries = append(tries, func(b *beat) {
+				// Without batches, one lease finds that a node fails at once, and the others avoid that node.
+				if err == nil || b.Err != nil || b.keeper == first || errors.Is(err, context.DeadlineExceeded) {
+					b.keeper.recordRoundTrip(rtt, err)
+				}
+			})
 		}
 	}
 
@@ -277,7 +283,7 @@ func (s *leaseRenewal) run() {
 			k.sendSingly = true
 		default:
 			for _, record := range tries {
-				record(k)
+				record(b)
 			}
 			k.Endpoints.Position.Store(s.Endpoints.Position.Load()) // all leases fail over together
 			k.next = k.nextAfter(ctx, b.Err, time.Since(began))

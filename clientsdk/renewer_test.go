@@ -185,10 +185,36 @@ func TestBatchesSurviveTwoFailedNodes(t *testing.T) {
 				b.node("n1", fail)
 				b.node("n2", fail)
 				b.wantValid(t, leases, 2*testTTL)
-				if _, singles := b.renewals(nil); singles > 0 || leases[0].Quality().Failures == 0 {
-					t.Errorf("%d single heartbeats were sent; %+v", singles, leases[0].Quality())
+				if _, singles := b.renewals(nil); singles > 0 || failedTries(leases) == 0 {
+					t.Errorf("%d single heartbeats were sent, and %d tries failed", singles, failedTries(leases))
 				}
 			})
+		})
+	}
+}
+
+// failedTries returns the sum of the failures in the statistics of the leases.
+func failedTries(leases []*Lease) (n int) {
+	for _, l := range leases {
+		n += l.Quality().Failures
+	}
+	return n
+}
+
+func TestOnlyASilentNodeCountsAgainstAllLeasesOfABatch(t *testing.T) {
+	for want, fail := range map[int]func(*modelNode){
+		1:  func(n *modelNode) { n.down = true },
+		20: func(n *modelNode) { n.silent = true },
+	} {
+		bubble(t, func(t *testing.T, b *bench) {
+			leases := b.registerMany(t, 20, nil)
+			pass(testTTL / 2)
+
+			b.node("n1", fail)
+			b.wantValid(t, leases, testTTL)
+			if n := failedTries(leases); n != want {
+				t.Errorf("the leases have %d failures, want %d", n, want)
+			}
 		})
 	}
 }
@@ -448,10 +474,8 @@ func TestTheLeasesOfABatchFailOverTogether(t *testing.T) {
 		b.node("n1", func(n *modelNode) { n.lose = 1000 }) // it still passes its checks
 
 		b.wantValid(t, leases, 3*testTTL)
-		for _, l := range leases {
-			if q := l.Quality(); q.Failures != 1 {
-				t.Fatalf("%s has %+v", l.ID(), q)
-			}
+		if n := failedTries(leases); n != 1 {
+			t.Errorf("%d tries have failed", n)
 		}
 	})
 }
@@ -541,8 +565,8 @@ func TestABatchKeepsThePatienceOfASlowLinkWhenALeaseEnds(t *testing.T) {
 		leases[0].markEnded(nil)
 		leases[0].cancel(ErrLeft)
 		pass(testTTL / 3)
-		if q := leases[1].Quality(); q.Failures != 1 || q.Consecutive > 0 {
-			t.Errorf("only the first try should have failed: %+v", q)
+		if q := leases[1].Quality(); q.Failures > 0 || q.P95 != lag {
+			t.Errorf("the second try should have succeeded in time: %+v", q)
 		}
 	})
 }
