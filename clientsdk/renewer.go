@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 	"github.com/rollcall/rollcall/clientsdk/internal/transport"
+	"github.com/rollcall/rollcall/internal/lib/minheap"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -36,7 +37,7 @@ type renewer struct {
 	batchesWork atomic.Bool   // a batch has succeeded since the last pause began
 
 	mu          sync.Mutex // guards the fields below, and the parking of each keeper
-	waiting     keeperHeap
+	waiting     minheap.Heap[*keeper]
 	running     bool
 	clockCheck  time.Duration // the shortest pace.clockCheck since the loop began
 	pause       time.Duration // the length of the last pause of batches
@@ -168,7 +169,7 @@ func (r *renewer) dispatch(slept bool) (wait time.Duration, more bool) {
 // node gets the heartbeats that it would get one by one. They leave early by at most pace.longestWait,
 // which is less than the burst of a node's rate limit.
 func (r *renewer) takeBatch(now time.Time) (group []*keeper) {
-	first := r.waiting.pop()
+	first := heap.Pop(&r.waiting).(*keeper)
 	if group = append(group, first); !first.mayBatch() || now.Before(r.pausedUntil) {
 		return group
 	}
@@ -176,7 +177,7 @@ func (r *renewer) takeBatch(now time.Time) (group []*keeper) {
 	var others []*keeper
 	node, _ := first.Endpoints.Current()
 	for end := now.Add(first.pace.longestWait()); len(r.waiting) > 0 && len(group) < maxBatch && !r.waiting[0].parking.due.After(end); {
-		k := r.waiting.pop()
+		k := heap.Pop(&r.waiting).(*keeper)
 		if n, _ := k.Endpoints.Current(); n == node && k.mayBatch() && (k.pace.ttl-first.pace.ttl).Abs() <= first.pace.ttl/4 {
 			group = append(group, k)
 		} else {
@@ -256,7 +257,8 @@ func (s *leaseRenewal) run() {
 		s.Retrier, ctx = s.client.transport.NewRetrier(first.Endpoints), s.client.base
 		s.OnTry = func(rtt time.Duration, err error) {
 			tries = append(tries, func(b *beat) {
-				// Without batches, one lease finds that a node fails at once, and the others avoid that node.
+				// If a node refuses at once and a later try succeeds, only the first lease counts a failure.
+				// Single heartbeats have the same result, because the other leases then avoid that node.
 				if err == nil || b.Err != nil || b.keeper == first || errors.Is(err, context.DeadlineExceeded) {
 					b.keeper.recordRoundTrip(rtt, err)
 				}
@@ -400,28 +402,8 @@ func (b *beat) skipSeq(err error) bool {
 	return true
 }
 
-// keeperHeap orders keepers by the time of their next heartbeat. It implements heap.Interface.
-type keeperHeap []*keeper
+// Before orders the keepers in the renewer's heap by the time of their next heartbeat.
+func (k *keeper) Before(other *keeper) bool { return k.parking.due.Before(other.parking.due) }
 
-func (h keeperHeap) Len() int           { return len(h) }
-func (h keeperHeap) Less(i, j int) bool { return h[i].parking.due.Before(h[j].parking.due) }
-
-func (h keeperHeap) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].parking.index, h[j].parking.index = i, j
-}
-
-func (h *keeperHeap) Push(x any) {
-	k := x.(*keeper)
-	k.parking.index, *h = len(*h), append(*h, k)
-}
-
-func (h *keeperHeap) Pop() any {
-	last := len(*h) - 1
-	k := (*h)[last]
-	k.parking.index, (*h)[last] = -1, nil
-	*h = (*h)[:last]
-	return k
-}
-
-func (h *keeperHeap) pop() *keeper { return heap.Pop(h).(*keeper) }
+// SetIndex implements minheap.Element.
+func (k *keeper) SetIndex(i int) { k.parking.index = i }

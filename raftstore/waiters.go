@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"sync"
 
+	"github.com/rollcall/rollcall/internal/lib/minheap"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -21,7 +22,7 @@ var ErrTooMany = errors.New("too many requests are waiting for this replica")
 // has reached their target.
 type waiters struct {
 	mu    sync.Mutex
-	heap  waiterHeap
+	heap  minheap.Heap[*waiter]
 	added notify.Signal
 }
 
@@ -103,30 +104,8 @@ func (w *waiters) wait(ctx context.Context, stop <-chan struct{}, target uint64,
 	}
 }
 
-// waiterHeap implements heap.Interface; the lowest target comes first.
-type waiterHeap []*waiter
+// Before puts the lowest target first.
+func (w *waiter) Before(other *waiter) bool { return w.target < other.target }
 
-func (h waiterHeap) Len() int           { return len(h) }
-func (h waiterHeap) Less(i, j int) bool { return h[i].target < h[j].target }
-
-func (h waiterHeap) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].heapIndex, h[j].heapIndex = i, j
-}
-
-// Push implements heap.Interface.
-func (h *waiterHeap) Push(x any) {
-	one := x.(*waiter)
-	one.heapIndex = len(*h)
-	*h = append(*h, one)
-}
-
-// Pop implements heap.Interface.
-func (h *waiterHeap) Pop() any {
-	old := *h
-	one := old[len(old)-1]
-	old[len(old)-1] = nil
-	*h = old[:len(old)-1]
-	one.heapIndex = -1
-	return one
-}
+// SetIndex implements minheap.Element.
+func (w *waiter) SetIndex(i int) { w.heapIndex = i }

@@ -4,6 +4,7 @@ import (
 	binheap "container/heap"
 	"strings"
 
+	"github.com/rollcall/rollcall/internal/lib/minheap"
 	"github.com/rollcall/rollcall/registry/internal/leases"
 )
 
@@ -146,32 +147,18 @@ type rank struct {
 
 func (r *rank) ranking() *rank { return r }
 
-// weightHeap is a heap.Interface that has the heaviest element first.
-type weightHeap []ranked
-
-type ranked interface{ ranking() *rank }
-
-func (h weightHeap) Len() int { return len(h) }
-
-func (h weightHeap) Less(i, j int) bool {
-	a, b := h[i].ranking(), h[j].ranking()
-	return a.weight > b.weight || a.weight == b.weight && a.since < b.since
+// Before puts the heaviest element first.
+func (r *rank) Before(other ranked) bool {
+	o := other.ranking()
+	return r.weight > o.weight || r.weight == o.weight && r.since < o.since
 }
 
-func (h weightHeap) Swap(i, j int) {
-	h[i], h[j] = h[j], h[i]
-	h[i].ranking().index, h[j].ranking().index = i, j
+// SetIndex implements minheap.Element.
+func (r *rank) SetIndex(i int) { r.index = i }
+
+type ranked interface {
+	minheap.Element[ranked]
+	ranking() *rank
 }
 
-func (h *weightHeap) Push(element any) {
-	added, _ := element.(ranked)
-	added.ranking().index = len(*h)
-	*h = append(*h, added)
-}
-
-func (h *weightHeap) Pop() any {
-	last := len(*h) - 1
-	clear((*h)[last:])
-	*h = (*h)[:last]
-	return nil // no caller needs it
-}
+type weightHeap = minheap.Heap[ranked]
