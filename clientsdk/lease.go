@@ -92,10 +92,11 @@ type Registration struct {
 	// Health is called before the registration and before every renewal. As long as it
 	// returns an error, the lease is not renewed, and so it finally expires. Health must
 	// return when its context ends. nil means that the application is always healthy.
+	// A lease with a check is renewed by a request of its own, never in a batch.
 	Health func(context.Context) error
 
 	// HealthTimeout is how long one call of Health may take. The default is T/6, which is
-	// also the maximum. A lease that sets it joins no batch, whose checks all begin at once.
+	// also the maximum.
 	HealthTimeout time.Duration
 
 	// The callbacks are called in order, one at a time. A slow callback does not delay

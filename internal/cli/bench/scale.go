@@ -97,7 +97,7 @@ func newScaleCmd() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.Float64Var(&p.leases, "leases", 1e6, "how many leases; --services, --watchers and --churn do not grow with it, but they do with the leases that fit")
+	f.Float64Var(&p.leases, "leases", 1e6, "how many leases; --services, --watchers and --churn do not grow with it. The estimate of how many leases fit scales all four together")
 	f.Float64Var(&p.period, "period", 10, "seconds between two heartbeats of a lease; the SDKs take a third of the TTL")
 	f.StringVar(&p.way, "way", "http", "how clients send heartbeats: http, session or batch")
 	f.Float64Var(&p.perConnection, "per-connection", 100, "how many leases share a connection")
