@@ -52,3 +52,16 @@ func TestAnUnreadableLogIsNoCatchUp(t *testing.T) {
 		}
 	}
 }
+
+func TestABrokenExchangeOfStateIsExplainedOnlyByAStop(t *testing.T) {
+	for status, want := range map[gossip.Status]bool{gossip.StatusLeft: true, gossip.StatusAlive: false} {
+		tracker := New()
+		tracker.Attach(Cluster{Members: func() []gossip.Member { return []gossip.Member{{Status: status, Since: time.Now()}} }})
+
+		for _, message := range []string{"Failed to push local state: broken pipe", "Failed to read remote state: EOF"} {
+			if got := isExplained(tracker, message); got != want {
+				t.Errorf("%q with a peer that is %v: explained is %v", message, status, got)
+			}
+		}
+	}
+}

@@ -50,6 +50,9 @@ var rules = []struct {
 	{[]string{"Failed fallback TCP ping"}, []fact{anyPeerLeft, anyPeerStarting, closing}},
 	{[]string{"Got ping for unexpected node"}, []fact{justStarted}},
 
+	// Either node may stop while a peer exchanges its state with this one.
+	{[]string{"Failed to read remote state", "Failed to push local state"}, []fact{anyPeerLeft, closing}},
+
 	// memberlist finishes its current probe after its sockets are closed.
 	{[]string{"Failed to send ", "Was able to connect to "}, []fact{closing}},
 }
