@@ -54,7 +54,7 @@ func TestAnUnreadableLogIsNoCatchUp(t *testing.T) {
 }
 
 func TestABrokenExchangeOfStateIsExplainedOnlyByAStop(t *testing.T) {
-	for status, want := range map[gossip.Status]bool{gossip.StatusLeft: true, gossip.StatusAlive: false} {
+	for status, want := range map[string]bool{gossip.StatusLeft: true, gossip.StatusAlive: false} {
 		tracker := New()
 		tracker.Attach(Cluster{Members: func() []gossip.Member { return []gossip.Member{{Status: status, Since: time.Now()}} }})
 
