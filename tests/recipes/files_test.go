@@ -15,10 +15,11 @@ import (
 var fenced = regexp.MustCompile("(?s)```(\\w*)\n(.*?)\n```")
 
 // readBlock returns the first block of a page that has a language and contains all the texts.
+// A text that begins with a newline also matches the start of a block.
 func readBlock(t *testing.T, page, language string, texts ...string) string {
 	t.Helper()
 	for _, block := range fenced.FindAllStringSubmatch(readFile(t, page), -1) {
-		if block[1] == language && !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains(block[2], text) }) {
+		if block[1] == language && !slices.ContainsFunc(texts, func(text string) bool { return !strings.Contains("\n"+block[2], text) }) {
 			return block[2] + "\n"
 		}
 	}

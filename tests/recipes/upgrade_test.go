@@ -53,6 +53,14 @@ func (v server) upgrade(s *site) {
 	}
 
 	f.add(v.start(s))
+	if release == v.abruptIn {
+		f.traffic.expectNoFailure()
+		f.takeOldest().Stop(timeout)
+		f.awaitInstances()
+		f.expectNoIncident()
+		return
+	}
+
 	f.stopOldest()
 	f.expectNoIncident()
 	f.traffic.expectNoFailure()
