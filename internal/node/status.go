@@ -91,9 +91,12 @@ func (n *Node) Status() api.Status {
 	if known && !n.caughtUp.reached.Load() {
 		n.caughtUp.reached.Store(true)
 	}
-	stuck := n.store.Stuck()
+	leader, stuck := peer.NodeOf(s.leader), n.store.Stuck()
+	if stuck != nil && len(s.voters) > 1 {
+		leader = "" // it hears of no election, and clients prefer a node that names a leader
+	}
 	return api.Status{
-		Leader:         peer.NodeOf(s.leader),
+		Leader:         leader,
 		Staleness:      stale,
 		StalenessKnown: known,
 		Ready:          cmp.Or(stuck, n.whyNotReady(s, stale, known)),
