@@ -348,6 +348,24 @@ func TestNodesThatFailedAreTriedBeforeTheSameOneAgain(t *testing.T) {
 	})
 }
 
+// A leader whose disk hangs serves reads and names itself. If that passed a check, heartbeats would
+// return to it again and again, and might not reach the new leader in time.
+func TestFailedNodeIsAvoidedUntilItHearsFromItsLeader(t *testing.T) {
+	for age, want := range map[time.Duration]string{2 * time.Second: "n1", 4 * time.Second: "n2"} {
+		inMood(t, func(t *testing.T, m *moody, c *Client) {
+			m.with(func() { m.hung["n1"] = true })
+			whoAnswers(t, c)
+
+			m.with(func() { m.hung["n1"], m.age["n1"] = false, age })
+			pass(transport.CheckEvery + checkLimit)
+			c.transport.Endpoints.Position.Store(0)
+			if got := whoAnswers(t, c); got != want {
+				t.Errorf("%s responded while the data of n1 was %v old, want %s", got, age, want)
+			}
+		})
+	}
+}
+
 // If a node refuses a single request, that does not mean that the node has failed.
 func TestRefusalsAreNoFaultOfTheNode(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {

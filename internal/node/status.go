@@ -91,12 +91,9 @@ func (n *Node) Status() api.Status {
 	if known && !n.caughtUp.reached.Load() {
 		n.caughtUp.reached.Store(true)
 	}
-	leader, stuck := peer.NodeOf(s.leader), n.store.Stuck()
-	if stuck != nil && len(s.voters) > 1 {
-		leader = "" // it hears of no election, and clients prefer a node that names a leader
-	}
+	stuck := n.store.Stuck()
 	return api.Status{
-		Leader:         leader,
+		Leader:         peer.NodeOf(s.leader),
 		Staleness:      stale,
 		StalenessKnown: known,
 		Ready:          cmp.Or(stuck, n.whyNotReady(s, stale, known)),

@@ -97,7 +97,7 @@ func handleProbes(mux *http.ServeMux, method string, state *State) {
 	})
 	mux.HandleFunc(method+wire.PathReady, func(w http.ResponseWriter, _ *http.Request) {
 		r, code := state.Report(), wire.CodeNoLeader
-		if r.HasLeader || r.Unhealthy != nil {
+		if r.HasLeader {
 			code = wire.CodeTooStale
 		}
 		writeProbe(w, "ready\n", code, r.Unready)

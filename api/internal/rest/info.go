@@ -47,7 +47,7 @@ func (s *Info) GetReady(context.Context, *exchange.Request) (exchange.Response, 
 	switch {
 	case status.Ready == nil:
 		return text("ready\n"), nil
-	case status.Leader == "" && status.Stuck == nil:
+	case status.Leader == "":
 		return exchange.Response{}, wire.NewProblem(wire.CodeNoLeader, status.Ready.Error())
 	default:
 		return exchange.Response{}, wire.NewProblem(wire.CodeTooStale, status.Ready.Error())

@@ -29,6 +29,8 @@ const (
 	// CheckEvery is how often a client checks a node at which long polls wait, if nothing
 	// else comes from the node.
 	CheckEvery = 10 * time.Second
+	// leaderSilence is how long a node may go without its leader and still pass a check.
+	leaderSilence = 3 * time.Second
 	// MaxStaleness is how old the data of a node may be. The client uses older data only if no
 	// other node has newer data.
 	MaxStaleness = 10 * time.Second
@@ -288,9 +290,10 @@ func isStale(header http.Header) bool {
 	return header.Get(wire.HeaderStaleness) != "" && StalenessOf(header) > MaxStaleness
 }
 
-// isLeaderless reports whether an answer comes from a node that knows no leader now.
+// isLeaderless reports whether an answer comes from a node that knows no leader now, or has not heard from
+// it lately. A leader whose disk hangs keeps naming itself, and must not be preferred to the other nodes.
 func isLeaderless(header http.Header) bool {
-	return header.Get(wire.HeaderStaleness) != "" && header.Get(wire.HeaderLeader) == ""
+	return header.Get(wire.HeaderStaleness) != "" && (header.Get(wire.HeaderLeader) == "" || StalenessOf(header) > leaderSilence)
 }
 
 // isBlank reports whether an answer comes from a node that has never heard of a leader and
