@@ -112,8 +112,9 @@ describe('serve', { concurrency: 3 }, () => {
   ]) {
     test(`a crash says why, and exits with ${status}: ${reason}`, async (t) => {
       const { events, run, request } = await setUp(t);
-      // The client has to know of its grant, which an observer may see first.
-      const child = run(`client.watch({}, ({ lease }) => lease && client.list().then(() => console.log())); ${code}`);
+      // The client has to know of its grant, which an observer may see first. It registers after the snapshot, which would hide the event.
+      const child = run(`await new Promise((watching) => client.watch({}, ({ lease }) => (lease ? client.list().then(() => console.log()) : watching())));
+        ${code}`);
       await once(child.stdout, 'data');
       await eventually(() => request('/'));
       request(path).catch(() => {});
