@@ -33,7 +33,7 @@ var uvicornRow = row{
 }
 
 // preparePython writes an application, and the manual's command for a server, which Debian installs only as a module.
-// The command is the first that contains both the program's name and the mark.
+// It takes the first command of that program whose block also contains the text mark.
 func preparePython(t *testing.T, dir, program, mark, app string) {
 	writeFile(t, dir, "app.py", readApp(t, "start.py")+app)
 	writeFile(t, dir, program, "#!/bin/sh\nexec /usr/bin/python3 -m "+program+` "$@"`)

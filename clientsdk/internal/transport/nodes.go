@@ -290,8 +290,8 @@ func isStale(header http.Header) bool {
 	return header.Get(wire.HeaderStaleness) != "" && StalenessOf(header) > MaxStaleness
 }
 
-// isLeaderless reports whether an answer comes from a node that knows no leader now, or has not heard from
-// it lately. A leader whose disk hangs keeps naming itself, and must not be preferred to the other nodes.
+// isLeaderless reports whether an answer comes from a node that knows no leader now, or whose data is older
+// than leaderSilence. The header Rollcall-Leader is not enough, because a leader whose disk hangs keeps naming itself.
 func isLeaderless(header http.Header) bool {
 	return header.Get(wire.HeaderStaleness) != "" && (header.Get(wire.HeaderLeader) == "" || StalenessOf(header) > leaderSilence)
 }

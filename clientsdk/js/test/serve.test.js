@@ -112,7 +112,8 @@ describe('serve', { concurrency: 3 }, () => {
   ]) {
     test(`a crash says why, and exits with ${status}: ${reason}`, async (t) => {
       const { events, run, request } = await setUp(t);
-      // The client has to know of its grant, which an observer may see first. It registers after the snapshot, which would hide the event.
+      // The client has to know of its grant, which an observer may see first.
+      // It waits for the watch's snapshot before it registers, because a lease in the snapshot has no event.
       const child = run(`await new Promise((watching) => client.watch({}, ({ lease }) => (lease ? client.list().then(() => console.log()) : watching())));
         ${code}`);
       await once(child.stdout, 'data');
