@@ -20,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
+	"github.com/rollcall/rollcall/internal/tools/proxytest"
 )
 
 // TestProxiesCarryTheFourJobs runs the configurations of docs/operating/proxies.md. Each proxy has a
@@ -34,8 +35,8 @@ func TestProxiesCarryTheFourJobs(t *testing.T) {
 		c.awaitRules(t)
 		for i, program := range proxyPrograms {
 			groups.Go(func() {
-				t.Run(mode+"/"+program.name, func(t *testing.T) {
-					j := proxyJobs{t: t, ns: program.name, runningProxy: program.start(t, c.cluster, c.ports[i], c.caPEM, c.token)}
+				t.Run(mode+"/"+program.Name, func(t *testing.T) {
+					j := proxyJobs{t: t, ns: program.Name, runningProxy: startProxy(t, program, c.cluster, c.ports[i], c.caPEM, c.token)}
 					defer j.startLongPoll()()
 					if mode == "open" {
 						defer j.holdWatches(1200)() // all that three nodes allow one user
@@ -72,7 +73,7 @@ func startProxiedCluster(t *testing.T, mode, binary string, proxies int) proxied
 	}
 	for i := range proxies {
 		c.ports = append(c.ports, clustertest.Port(t))
-		hosts = append(hosts, fmt.Sprint("https://localhost:", c.ports[i]))
+		hosts = append(hosts, proxytest.URL(c.ports[i]))
 	}
 
 	for _, p := range c.cluster {
@@ -104,14 +105,14 @@ func TestProxiesLogNoPingKey(t *testing.T) {
 	t.Cleanup(node.Close)
 	addr := node.Listener.Addr().String()
 	for _, program := range proxyPrograms {
-		proxy := program.start(t, cluster{{http: addr}, {http: addr}, {http: addr}}, clustertest.Port(t), "", "token")
+		proxy := startProxy(t, program, cluster{{http: addr}, {http: addr}, {http: addr}}, clustertest.Port(t), "", "token")
 		for _, method := range []string{"GET", "POST"} {
 			ask(method, proxy.url, "/ping/rcp_pk234567abcd_hidden/backup", nil, nil, patience)
 		}
 		get(proxy.url, "/v1/alive?last", nil)
-		eventually(t, patience, program.name+" logs requests", func() bool { return strings.Contains(proxy.log(), "?last") })
+		eventually(t, patience, program.Name+" logs requests", func() bool { return strings.Contains(proxy.log(), "?last") })
 		if strings.Contains(proxy.log(), "hidden") {
-			t.Errorf("%s has logged the key", program.name)
+			t.Errorf("%s has logged the key", program.Name)
 		}
 	}
 }
@@ -141,7 +142,7 @@ func (j proxyJobs) await(text string, args ...string) {
 
 // start runs a command in the background, and returns a function that waits for a text in its output.
 func (j proxyJobs) start(args ...string) (await func(text string)) {
-	output := startProgram(j.t, j.command(j.ns, args...))
+	output := clustertest.StartGroup(j.t, j.command(j.ns, args...))
 	return func(text string) {
 		j.t.Helper()
 		eventually(j.t, patience, fmt.Sprintf("rollcall %s prints %q", args[0], text), func() bool { return strings.Contains(output(), text) })

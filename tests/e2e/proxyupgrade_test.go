@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/proxytest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -45,8 +46,8 @@ func upgradeBehindProxies(t *testing.T, release, old, mode string) {
 
 	var clients []proxyJobs
 	for i, program := range programs {
-		program.release = release
-		clients = append(clients, proxyJobs{t: t, ns: program.name, runningProxy: program.start(t, c.cluster, c.ports[i], c.caPEM, c.token)})
+		program.Release = release
+		clients = append(clients, proxyJobs{t: t, ns: program.Name, runningProxy: startProxy(t, program, c.cluster, c.ports[i], c.caPEM, c.token)})
 	}
 	clients, dashboard := clients[:len(proxyPrograms)], clients[len(proxyPrograms)]
 
@@ -111,9 +112,9 @@ var (
 )
 
 // exposeDashboard adds the paths that a release's manual lists for the dashboard to the configuration of nginx.
-func exposeDashboard(t *testing.T, nginx proxyProgram, release string) proxyProgram {
+func exposeDashboard(t *testing.T, nginx proxytest.Program, release string) proxytest.Program {
 	var paths []string
-	for _, match := range exposedPath.FindAllStringSubmatch(dashboardRow.FindString(readProxiesPage(t, release)), -1) {
+	for _, match := range exposedPath.FindAllStringSubmatch(dashboardRow.FindString(proxytest.ReadPage(t, repository, release)), -1) {
 		paths = append(paths, match[1])
 	}
 	if len(paths) == 0 {
@@ -121,6 +122,6 @@ func exposeDashboard(t *testing.T, nginx proxyProgram, release string) proxyProg
 	}
 
 	const anchor = "location /ping/ {"
-	nginx.edits = []string{anchor, "location ~ ^/(" + strings.Join(paths, "|") + ")(/|$) { proxy_pass http://rollcall; }\n" + anchor}
+	nginx.Edits = []string{anchor, "location ~ ^/(" + strings.Join(paths, "|") + ")(/|$) { proxy_pass http://rollcall; }\n" + anchor}
 	return nginx
 }

@@ -115,6 +115,7 @@ docs/examples/chat: api/wire clientsdk clientsdk/js internal/node internal/node/
 internal/demo: api api/wire clientsdk internal/catalog internal/incident/receivers internal/node internal/node/config internal/peer
 internal/tools/localcluster internal/tools/loadgen/driver:
 internal/tools/clustertest: internal/tools/localcluster
+internal/tools/proxytest: internal/tools/clustertest
 internal/tools/lab internal/tools/loadgen: internal/tools/* api/wire
 internal/tools/backdate: raftstore registry
 internal/tools/nemesis: internal/tools/* api api/wire clientsdk internal/membership raftstore
