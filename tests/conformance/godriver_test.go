@@ -7,6 +7,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"os"
@@ -39,6 +40,9 @@ func drive(ctx context.Context, session bool, role, name string) error {
 	}
 	if role == "command" {
 		config.Retry.Tries = 100 // the other clients retry until their timeout
+	}
+	if role == "fleet" {
+		return holdFleet(ctx, config, name)
 	}
 	client, err := clientsdk.New(config)
 	if err != nil {
@@ -86,6 +90,39 @@ func drive(ctx context.Context, session bool, role, name string) error {
 		}
 	}
 	return err
+}
+
+func holdFleet(ctx context.Context, config clientsdk.Config, prefix string) error {
+	var clients, leases, locks int
+	if _, err := fmt.Sscan(os.Getenv("DRIVER_FLEET"), &clients, &leases, &locks); err != nil {
+		return err
+	}
+
+	for c := range clients {
+		client, err := clientsdk.New(config)
+		if err != nil {
+			return err
+		}
+		for i := range leases {
+			client.Start(ctx, clientsdk.Registration{ID: fmt.Sprint(prefix, c, "-lease", i)})
+		}
+		for i := range locks {
+			go holdUntilLost(ctx, client, fmt.Sprint(prefix, c, "-lock", i))
+		}
+		time.Sleep(ttl / 3 / time.Duration(clients))
+	}
+
+	_, err := io.Copy(io.Discard, os.Stdin)
+	return err
+}
+
+func holdUntilLost(ctx context.Context, client *clientsdk.Client, name string) {
+	err := client.Lead(ctx, name, func(ctx context.Context, _ uint64) error {
+		<-ctx.Done()
+		say("told", "")
+		return nil
+	})
+	slog.Warn("the lock has ended", "name", name, "error", err)
 }
 
 func serve(ctx context.Context, client *clientsdk.Client, name string) error {

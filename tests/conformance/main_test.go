@@ -17,6 +17,8 @@
 //     and handles "slow" until it reads the line "continue".
 //   - device is like listen, with NAME as its owner too. Python uses background_acks. DRIVER_TTL_MS sets its TTL.
 //   - watch prints the type and the id of each event of the service NAME.
+//   - fleet starts clients one after another, within a third of the TTL. Each holds leases and locks whose names
+//     begin with NAME, and prints "told" for a lock that it loses. DRIVER_FLEET has the three numbers.
 //   - try asks for the lock NAME with a wait of zero for each line of input. It prints "locked", or "acquired" and ends.
 //   - cron asks once for the lock NAME, with a wait of zero and a minimum hold of 4 s.
 //   - serve registers NAME with a TTL of a minute, holds the lock NAME for a moment, and closes its client.

@@ -103,11 +103,11 @@ func ReadPage(t testing.TB, root, release string) string {
 }
 
 // readConfig returns the configuration for an open or a secured cluster.
-func (p Program) readConfig(t testing.TB, root string, secured bool) string {
+func (p Program) readConfig(t testing.TB, site Site) string {
 	t.Helper()
 	var blocks []string
 	fenced := regexp.MustCompile("(?s)```" + p.language + "\n(.*?)```")
-	for _, match := range fenced.FindAllStringSubmatch(ReadPage(t, root, p.Release), -1) {
+	for _, match := range fenced.FindAllStringSubmatch(ReadPage(t, site.Root, p.Release), -1) {
 		blocks = append(blocks, match[1])
 	}
 
@@ -120,9 +120,9 @@ func (p Program) readConfig(t testing.TB, root string, secured bool) string {
 	}
 
 	config := strings.NewReplacer(p.Edits...).Replace(blocks[0])
-	if secured {
+	if site.ClusterCA != "" {
 		config = p.secured(config, blocks[2])
-	} else {
+	} else if site.Token != "" {
 		config = p.withToken(config, blocks[1])
 	}
 	return fmt.Sprintf(p.wrapper, global, config)

@@ -20,7 +20,7 @@ type Site struct {
 	Port      int      // of the proxy, at localhost
 	Nodes     []string // the host and port of the three nodes
 	ClusterCA string   // in PEM format; empty for an open cluster
-	Token     string   // what the proxy of an open cluster demands
+	Token     string   // what the proxy of an open cluster demands, if anything
 }
 
 // URL returns the public address, which the nodes need in --allowed-hosts.
@@ -56,7 +56,7 @@ func (p Program) Start(t testing.TB, site Site) Proxy {
 		"n1.example:7700", site.Nodes[0],
 		"n2.example:7700", site.Nodes[1],
 		"n3.example:7700", site.Nodes[2],
-	).Replace(p.readConfig(t, site.Root, site.ClusterCA != ""))
+	).Replace(p.readConfig(t, site))
 	check(t, os.WriteFile(filepath.Join(dir, "config"), []byte(config), 0o600))
 	check(t, os.WriteFile(filepath.Join(dir, "rollcall-ca.pem"), []byte(site.ClusterCA), 0o600))
 

@@ -1,4 +1,5 @@
 // The driver of the JavaScript client. main_test.go describes its input and output.
+import { once } from 'node:events';
 import process from 'node:process';
 import { createInterface } from 'node:readline';
 import { setTimeout } from 'node:timers/promises';
@@ -58,6 +59,22 @@ async function tryLock(client, name) {
   process.stdin.destroy();
 }
 
+async function holdUntilLost(client, name) {
+  const work = (lock) => once(lock.signal, 'abort').then(() => say('told'));
+  await client.lead(name, work).catch((error) => process.stderr.write(`${error.message}\n`));
+}
+
+async function holdFleet(prefix) {
+  const [clients, leases, locks] = process.env.DRIVER_FLEET.split(' ').map(Number);
+  for (let c = 0; c < clients; c++) {
+    const client = await connectFromEnv();
+    for (let i = 0; i < leases; i++) client.start({ id: `${prefix}${c}-lease${i}` });
+    for (let i = 0; i < locks; i++) void holdUntilLost(client, `${prefix}${c}-lock${i}`);
+    await setTimeout(10_000 / 3 / clients);
+  }
+  await once(process.stdin.resume(), 'end');
+}
+
 const [role, name] = process.argv.slice(2);
 say('started');
 const timeout = Number(process.env.DRIVER_TIMEOUT_MS) || undefined;
@@ -81,6 +98,8 @@ try {
     await listen(await client.register({ id: name, owner: name, ttl: Number(process.env.DRIVER_TTL_MS) || undefined }));
   } else if (role === 'command') {
     await command(client, name);
+  } else if (role === 'fleet') {
+    await holdFleet(name);
   } else if (role === 'try') {
     await tryLock(client, name);
   } else if (role === 'cron') {

@@ -61,6 +61,23 @@ def try_lock(client, name):
             say("locked")
 
 
+def hold_until_lost(client, name):
+    with client.lock(name) as lock:
+        await_loss(lock)
+
+
+def hold_fleet(prefix):
+    clients, leases, locks = map(int, os.environ["DRIVER_FLEET"].split())
+    for c in range(clients):
+        client = rollcall.Client()
+        for i in range(leases):
+            client.start(f"{prefix}{c}-lease{i}")
+        for i in range(locks):
+            threading.Thread(target=hold_until_lost, args=[client, f"{prefix}{c}-lock{i}"], daemon=True).start()
+        time.sleep(10 / 3 / clients)
+    sys.stdin.read()
+
+
 def drive(client, role, name):
     if role == "lock":
         with client.lock(name) as lock:
@@ -78,6 +95,8 @@ def drive(client, role, name):
         listen(client.start(name, owner=name, **options).messages(background_acks=True))
     elif role == "command":
         command(client, name)
+    elif role == "fleet":
+        hold_fleet(name)
     elif role == "try":
         try_lock(client, name)
     elif role == "cron":
