@@ -139,6 +139,9 @@ func (r *renewal) try(ctx context.Context, beats []*beat) (transport.Reply, erro
 	k.Limit = min(r.pace.ttl, r.client.config.RequestTimeout)
 	r.owner.prepare(&k, beats[0])
 	k.Background, k.Patience, k.Limit = r.background, k.Patience+r.background, k.Limit+r.background
+	if k.Hurry > 0 {
+		k.Hurry += r.background
+	}
 
 	accept := func(reply transport.Reply, err error) error {
 		if err == nil {
@@ -255,9 +258,15 @@ type roundTrips struct{ newest, previous atomic.Int64 }
 
 func (t *roundTrips) add(rtt time.Duration) { t.previous.Store(t.newest.Swap(int64(rtt))) }
 
+// allowance returns one and a half times the shorter round trip, so that a single slow response changes nothing.
+func (t *roundTrips) allowance() time.Duration {
+	usual := time.Duration(min(t.newest.Load(), t.previous.Load()))
+	return usual + usual/2
+}
+
 // The timing of a lease with TTL T. If no endpoint answers, a heartbeat makes its three
-// tries within T/2, and a fourth try begins before T has passed. So a lease survives one or
-// two dead nodes as long as a third one answers.
+// tries within T/2. So a lease survives one or two dead nodes as long as a third one answers.
+// Behind a proxy every try may meet the same dead node, so more follow: see pace.shorten.
 const (
 	heartbeatTries  = 3
 	maxFailurePause = 10 * time.Second // longest pause between failed heartbeats, however long T is
@@ -286,12 +295,20 @@ func (p pace) clockCheck() time.Duration { return min(p.ttl/24, maxClockCheck) }
 func (p pace) tryTimeout() time.Duration { return p.ttl / 6 }
 
 // patience is tryTimeout for a connection whose last two round trips took trips, with the
-// time left until the lease runs out. On a slow connection it is one and a half times the
-// shorter round trip, so that a single slow answer changes nothing, but at most half of
-// left.
+// time left until the lease runs out. On a slow connection it is their allowance, but at
+// most half of left.
 func (p pace) patience(trips *roundTrips, left time.Duration) time.Duration {
-	usual := time.Duration(min(trips.newest.Load(), trips.previous.Load()))
-	return max(p.tryTimeout(), min(usual+usual/2, left/2))
+	return max(p.tryTimeout(), min(trips.allowance(), left/2))
+}
+
+// shorten cuts a pause or a timeout to a third of the time that is left, so that tries come faster as
+// that runs out. With T = 10 s, an endpoint gets 1.1 s when 3.3 s are left, then 0.74 s, and so on down to 0.1 s.
+// When no time is left, there is no hurry any more.
+func (p pace) shorten(d, left time.Duration) time.Duration {
+	if left <= 0 {
+		return d
+	}
+	return min(d, max(left/3, p.ttl/100))
 }
 
 // pauseBefore returns the shortest time from the beginning of one try of a heartbeat to the
@@ -312,6 +329,9 @@ func (p pace) pauseAfterFailure(valid bool, taken time.Duration) time.Duration {
 	}
 	return max(backoff.Jitter(min(part, maxFailurePause), 10)-taken, p.pauseBefore(1))
 }
+
+// shortestRetryInterval returns the least time that pauseAfterFailure leaves between the beginnings of two heartbeats.
+func (p pace) shortestRetryInterval() time.Duration { return min(p.ttl/4, maxFailurePause) * 9 / 10 }
 
 // registerTry returns how long an endpoint has to answer a registration before the next
 // endpoint is asked.

@@ -14,7 +14,6 @@ import (
 	"github.com/rollcall/rollcall/clientsdk/internal/bootclock"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/clientsdk/internal/transport"
-	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/notify"
 )
 
@@ -43,6 +42,7 @@ type keeper struct {
 	parking    parking
 	next       heartbeatTime // set while an epoch is held
 	checked    bool          // the next heartbeat needs no further health check
+	checkedAt  time.Time     // when checkHealth last passed
 	sendSingly bool          // the next heartbeat must not be part of a batch
 
 	request  *grantRequest   // the registration that has no answer yet; nil if there is none
@@ -144,6 +144,7 @@ func (k *keeper) checkHealth() {
 	routine := k.isRoutine()
 	if k.awaitHealthy(k.lease.ctx) == nil {
 		k.checked, k.next = true, heartbeatTime{from: k.client.clock.Now(), routine: routine}
+		k.checkedAt = time.Now()
 	}
 	k.keepLease()
 }
@@ -515,70 +516,6 @@ func queueCallback[T any](l *Lease, name string, f func(T), arg T) {
 	}
 }
 
-// heartbeatTime is the time of the next heartbeat: the time after from, by the client's
-// clock, which also counts while the machine sleeps.
-type heartbeatTime struct {
-	from    bootclock.Instant
-	after   time.Duration
-	routine bool // the heartbeat is in no hurry, so the node may delay it
-}
-
-// sooner returns the earlier of a and now + d. The result is never routine.
-func (a heartbeatTime) sooner(c bootclock.Clock, d time.Duration) heartbeatTime {
-	if a.after-c.Since(a.from) <= d {
-		return heartbeatTime{from: a.from, after: a.after}
-	}
-	return heartbeatTime{from: c.Now(), after: d}
-}
-
-// nextHeartbeat returns the time of the next heartbeat after one that was acknowledged.
-func (k *keeper) nextHeartbeat() heartbeatTime {
-	base := k.lease.currentHold().base
-	if k.lease.lock.name != "" {
-		return heartbeatTime{from: base, after: backoff.Jitter(k.pace.ttl/3, 10)}
-	}
-	after := k.pace.routineInterval()
-	return heartbeatTime{from: base, after: after, routine: k.client.clock.Since(base) < after}
-}
-
-// nextAfter sets the state of the lease after a heartbeat that ended with err and took the
-// time taken. It returns the time of the next heartbeat.
-func (k *keeper) nextAfter(ctx context.Context, err error, taken time.Duration) heartbeatTime {
-	valid := k.lease.Valid()
-	switch {
-	case err != nil:
-		k.setState(Reconnecting, k.lease.denial.Load().Explain(k.client.transport, err))
-		return heartbeatTime{from: k.client.clock.Now(), after: k.beforeStop(max(k.pace.pauseAfterFailure(valid, taken), k.pauseAskedBy(err)))}
-	case !valid: // it was renewed, but too long ago to count
-		return heartbeatTime{from: k.client.clock.Now(), after: k.pace.pauseBefore(1)}
-	}
-	k.setConnected()
-	k.drainAgain(ctx)
-	return k.nextHeartbeat()
-}
-
-// pauseAskedBy returns the Retry-After of a refused heartbeat. While the lease is valid, that
-// is cut to a third of what is left of T, so that waiting never costs the lease.
-func (k *keeper) pauseAskedBy(err error) time.Duration {
-	if left := k.lease.Remaining(); left > 0 {
-		return min(RetryAfter(err), left/3)
-	}
-	return RetryAfter(err)
-}
-
-// hasSlept reports whether the machine has slept since the last renewal.
-func (k *keeper) hasSlept() bool {
-	return k.client.clock.Slept(k.lease.currentHold().base) > k.pace.clockCheck()
-}
-
-// untilHeartbeat returns the time until the next heartbeat, which is negative if that is late.
-func (k *keeper) untilHeartbeat() time.Duration {
-	return k.next.after - k.client.clock.Since(k.next.from)
-}
-
-// isRoutine reports whether the next heartbeat is a routine one, and not late.
-func (k *keeper) isRoutine() bool { return k.next.routine && -k.untilHeartbeat() < k.pace.clockCheck() }
-
 // drainAgain drains a lease that was drained before it had to be registered again. If that
 // fails, it is tried again after the next heartbeat.
 func (k *keeper) drainAgain(ctx context.Context) {
@@ -595,40 +532,9 @@ func (k *keeper) drainAgain(ctx context.Context) {
 	}
 }
 
-// patience returns how long a node has to respond to a heartbeat before the next one is asked. direct says
-// that the try does not use the session.
-func (k *keeper) patience(direct bool) time.Duration {
-	left := k.lease.Remaining()
-	patience := k.beforeStop(min(k.pace.patience(&k.trips, left), k.pace.ttl, k.client.config.RequestTimeout))
-	if k.hasSlept() {
-		// Little of T may be left, and the connection may have broken in the meantime.
-		patience = min(patience, max(left/2, k.pace.clockCheck()))
-	}
-	if !direct && left > 0 && k.doubtsSession() {
-		patience = min(patience, k.pace.clockCheck()+2*time.Duration(k.trips.newest.Load())) // leaves time for a try over HTTP
-	}
-	return patience
-}
-
-// doubtsSession reports whether the last heartbeat has failed at the only endpoint. If that is a load
-// balancer, the session may have reconnected to the failed node before the balancer removed it.
-func (k *keeper) doubtsSession() bool {
-	return k.client.session != nil && k.client.transport.HasOneNode() && k.lease.Status().State == Reconnecting
-}
-
 // mayBatch reports whether the next heartbeat may be part of a batch. A lock, cancelLeave and drainAgain
 // must not wait for other leases, and a ticket's rate limit counts single heartbeats. Health checks would
 // begin together, and could overload the application that they check.
 func (k *keeper) mayBatch() bool {
 	return k.lease.lock.name == "" && !k.leavesOnClose && !k.drain && k.client.config.Ticket == nil && k.health == nil && !k.sendSingly
-}
-
-// beforeStop shortens a pause or a timeout of a contender whose renewal is due, so that it keeps
-// trying until its stop margin begins.
-func (k *keeper) beforeStop(d time.Duration) time.Duration {
-	lock := &k.lease.lock
-	if left := k.lease.Remaining() - lock.stopMargin(k.pace.ttl); lock.name != "" && left > 0 {
-		return min(d, max(left/3, k.pace.ttl/100))
-	}
-	return d
 }

@@ -165,6 +165,7 @@ func TestHeartbeatOutlastsEverything(t *testing.T) {
 func TestTriesAndRotation(t *testing.T) {
 	bubble(t, func(t *testing.T, b *bench) {
 		l := b.register(t, nil)
+		end := time.Now().Add(testTTL)
 		b.forgetHits()
 		b.all(func(n *modelNode) { n.silent = true })
 		for l.Valid() {
@@ -178,8 +179,9 @@ func TestTriesAndRotation(t *testing.T) {
 			if h.node == beats[i].node {
 				t.Errorf("try %d went to %s again", i+1, h.node)
 			}
-			if gap := h.at.Sub(beats[i].at); gap < testTTL/6 {
-				t.Errorf("try %d came after %v, before the one before it had its T/6", i+1, gap)
+			want := min(testTTL/6, end.Sub(beats[i].at)/3)
+			if gap := h.at.Sub(beats[i].at); gap < want {
+				t.Errorf("try %d came after %v, want T/6 or a third of the time left: %v", i+1, gap, want)
 			}
 		}
 		first := seqs(t, beats[:heartbeatTries])

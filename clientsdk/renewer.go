@@ -35,6 +35,7 @@ type renewer struct {
 	client      *Client
 	changed     chan struct{} // of capacity 1: the loop must set its timer again
 	batchesWork atomic.Bool   // a batch has succeeded since the last pause began
+	noLeader    atomic.Bool   // the latest response of a node to a heartbeat was no_leader
 
 	mu          sync.Mutex // guards the fields below, and the parking of each keeper
 	waiting     minheap.Heap[*keeper]
@@ -197,7 +198,7 @@ func (r *renewer) takeBatch(now time.Time) (group []*keeper) {
 // start sends the heartbeats of keepers that have left the heap. A keeper with a health check makes that
 // first, on its own goroutine, so that a slow check delays no other lease. The caller holds mu.
 func (r *renewer) start(group []*keeper) {
-	if k := group[0]; k.health != nil && !k.checked { // it shares no batch
+	if k := group[0]; k.needsHealthCheck() { // it shares no batch
 		go k.checkHealth()
 		return
 	}
@@ -308,6 +309,7 @@ func (s *leaseRenewal) claim() (beats []*beat) {
 
 func (s *leaseRenewal) prepare(k *transport.Call, first *beat) {
 	s.token, k.Patience = s.client.transport.Credentials.Last(), first.keeper.patience(k.Direct)
+	k.Hurry = first.keeper.hurriedPatience(k.Patience)
 	if !s.single {
 		k.RTTMS = first.keeper.lease.currentHold().rttMS
 	}
@@ -316,6 +318,10 @@ func (s *leaseRenewal) prepare(k *transport.Call, first *beat) {
 // receive starts T again for the leases that were renewed. A response that comes after the last try
 // also makes a lease Connected, or has the next heartbeat find out whether its epoch has ended.
 func (s *leaseRenewal) receive(results []beat, reply transport.Reply, err error) {
+	if code := CodeOf(err); err == nil || code != "" {
+		s.client.renewer.noLeader.Store(code == wire.CodeNoLeader)
+	}
+
 	switch r := s.client.renewer; {
 	case err != nil || s.single:
 	case reply.IgnoredBackground: // single heartbeats would share their commits
@@ -369,7 +375,8 @@ func (s *leaseRenewal) afterFailure(n int, _ transport.Reply, err error, took ti
 	if s.background > 0 && k.leavesOnClose && errors.Is(err, transport.ErrLinkBroken) {
 		return 0, nil // because cancelLeave waits for the end of this heartbeat
 	}
-	return k.beforeStop(max(s.pace.pauseBefore(n)-took, k.pauseAskedBy(err))), nil
+	pause := k.hurriedPause(s.pace.pauseBefore(n)) - took
+	return max(pause, k.hurriedPause(k.pauseAskedBy(err))), nil
 }
 
 // fallBack pauses batches after the nth failed try of one, if single heartbeats may do better. Only a

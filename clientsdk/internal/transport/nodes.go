@@ -184,6 +184,11 @@ func (c *Client) isCongested() bool {
 	return time.Since(c.lastCongested) < checkLimit
 }
 
+// explainsDelay reports whether a response may be late although the node works: see Call.Hurry.
+func (n *Node) explainsDelay() bool {
+	return n.gate != nil && n.gate.handshakes.Load() > 0 || n.client.isCongested()
+}
+
 // CheckIfQuiet has the node checked if it has given no good answer for the time quiet.
 func (n *Node) CheckIfQuiet(quiet time.Duration) {
 	n.client.mu.Lock()

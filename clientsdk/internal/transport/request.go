@@ -74,10 +74,9 @@ func (c *Client) tryNextNode(ctx context.Context, endpoints *Rotation, k Call, o
 	defer k.takeBackground(c.delayed)()
 
 	n, position := endpoints.Current()
-	patience := k.Patience // a closure that used k would move it to the heap
-	defer n.limitPatience(&k, func() {
+	defer n.limitPatience(&k, func(waited time.Duration) {
 		endpoints.Skip(position)
-		n.NoteOutcome(time.Now().Add(-patience), nil, noAnswer(n.Host, context.DeadlineExceeded))
+		n.NoteOutcome(time.Now().Add(-waited), nil, noAnswer(n.Host, context.DeadlineExceeded))
 	})()
 
 	r, err := n.try(ctx, k)
@@ -172,6 +171,10 @@ type Call struct {
 	Patience time.Duration
 	slow     func(endpoint string)
 	place    *Place // set with Patience: where the try waits if a gate queues it
+
+	// Hurry replaces Patience if it is shorter and not 0, unless a further try would only add to the
+	// delay: while a TLS handshake with the node is pending, or a download fills the link.
+	Hurry time.Duration
 
 	// UseBy is when the caller gives up, if it is not zero. A gate that has queued the call fails it
 	// with ErrBacklog when too little of that time is left. For an ordinary call, admit defaults it to

@@ -267,33 +267,39 @@ func (a *Retrier) Wait(ctx context.Context, e *Operation, d time.Duration) error
 // client's own, and do not count: the backlog of its queue, and the time for which the process did not
 // get to run. Another try would only add to both.
 type hedge struct {
+	node       *Node
 	place      *Place
-	patience   time.Duration
+	unhurried  time.Duration // Call.Patience
 	maxBacklog time.Duration // 0 means no limit
 	giveUp     func()
 
-	mu     sync.Mutex // guards the fields below
-	timer  *time.Timer
-	began  time.Time
-	due    time.Time // of the timer
-	graced bool      // the timer was late once, and the response got more time
-	hangs  bool      // the node was found to hang
-	over   bool
+	mu       sync.Mutex    // guards the fields below
+	patience time.Duration // Call.Hurry while that applies
+	timer    *time.Timer
+	began    time.Time
+	due      time.Time // of the timer
+	graced   bool      // the timer was late once, and the response got more time
+	hangs    bool      // the node was found to hang
+	over     bool
 }
 
 // limitPatience calls pass and then k.slow when the endpoint has not answered within
-// k.Patience, or as soon as its node is found to hang. The caller calls stop when the call
-// has ended.
-func (n *Node) limitPatience(k *Call, pass func()) (stop func()) {
+// k.Patience or k.Hurry, or as soon as its node is found to hang. pass gets the timeout that
+// has applied. The caller calls stop when the call has ended.
+func (n *Node) limitPatience(k *Call, pass func(time.Duration)) (stop func()) {
 	if k.Patience <= 0 {
 		return func() {}
 	}
 
 	slow := k.slow
-	h := &hedge{place: k.place, patience: k.Patience, began: time.Now(), giveUp: func() {
-		pass()
+	h := &hedge{node: n, place: k.place, unhurried: k.Patience, patience: k.Patience, began: time.Now()}
+	h.giveUp = func() {
+		pass(h.patience) // it no longer changes
 		slow(n.Host)
-	}}
+	}
+	if k.Hurry > 0 {
+		h.patience = min(k.Hurry, k.Patience)
+	}
 	if k.priority() <= ForBackground {
 		h.maxBacklog = k.Patience // a renewal cannot wait for a node that serves, but too slowly
 	}
@@ -302,7 +308,7 @@ func (n *Node) limitPatience(k *Call, pass func()) (stop func()) {
 	h.due, h.timer = h.began.Add(h.patience), time.AfterFunc(h.patience, h.fire)
 	h.mu.Unlock()
 
-	leave := n.supervise(&openRequest{cancel: h.hurry})
+	leave := n.supervise(&openRequest{cancel: h.noteHang})
 	return func() {
 		leave()
 		h.stop()
@@ -323,6 +329,10 @@ func (h *hedge) expire() bool {
 		return false
 	}
 
+	if h.patience < h.unhurried && h.node.explainsDelay() {
+		h.patience = h.unhurried
+	}
+
 	backlog, now := h.place.backlog(), time.Now()
 	if h.maxBacklog > 0 {
 		backlog = min(backlog, h.maxBacklog)
@@ -340,8 +350,8 @@ func (h *hedge) expire() bool {
 	return h.over
 }
 
-// hurry ends the wait, because the node hangs.
-func (h *hedge) hurry(error) {
+// noteHang ends the wait, because the node hangs.
+func (h *hedge) noteHang(error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.hangs = true

@@ -189,7 +189,7 @@ func (c *Client) linkFor(ctx context.Context, k *Call) *Link {
 // ask sends a call over the link, and decodes the answer.
 func (l *Link) ask(ctx context.Context, endpoints *Rotation, k Call, out any) (Reply, error) {
 	sent := time.Now()
-	defer l.Node.limitPatience(&k, func() { l.leave(endpoints, l.isBusySince(sent)) })()
+	defer l.Node.limitPatience(&k, func(time.Duration) { l.leave(endpoints, l.isBusySince(sent)) })()
 	r, err := l.try(ctx, k)
 	if err == nil {
 		err = k.decodeAnswer(r, out)
