@@ -24,25 +24,20 @@ const (
 
 	// minSleep is the least difference between the machine's clocks that counts as a sleep.
 	minSleep = time.Millisecond
-
-	// maxBatchPause is the longest time for which a client renews singly after a failed batch.
-	maxBatchPause = time.Hour
 )
 
 // renewer is the loop that sends the heartbeats of all leases of a client. A keeper is parked in it as
 // long as it holds an epoch and has no event to handle. The loop runs while keepers are waiting.
 type renewer struct {
-	client      *Client
-	changed     chan struct{} // of capacity 1: the loop must set its timer again
-	batchesWork atomic.Bool   // a batch has succeeded since the last pause began
-	noLeader    atomic.Bool   // the latest response of a node to a heartbeat was no_leader
+	client   *Client
+	changed  chan struct{} // of capacity 1: the loop must set its timer again
+	batches  batchSwitch
+	noLeader atomic.Bool // the latest response of a node to a heartbeat was no_leader
 
-	mu          sync.Mutex // guards the fields below, and the parking of each keeper
-	waiting     minheap.Heap[*keeper]
-	running     bool
-	clockCheck  time.Duration // the shortest pace.clockCheck since the loop began
-	pause       time.Duration // the length of the last pause of batches
-	pausedUntil time.Time
+	mu         sync.Mutex // guards the fields below, and the parking of each keeper
+	waiting    minheap.Heap[*keeper]
+	running    bool
+	clockCheck time.Duration // the shortest pace.clockCheck since the loop began
 }
 
 // parking is the renewer's part of a keeper. A parked keeper has no goroutine. Either it waits in the
@@ -171,7 +166,7 @@ func (r *renewer) dispatch(slept bool) (wait time.Duration, more bool) {
 // which is less than the burst of a node's rate limit.
 func (r *renewer) takeBatch(now time.Time) (group []*keeper) {
 	first := heap.Pop(&r.waiting).(*keeper)
-	if group = append(group, first); !first.mayBatch() || now.Before(r.pausedUntil) {
+	if group = append(group, first); !first.mayBatch() || r.batches.isPaused() {
 		return group
 	}
 
@@ -220,32 +215,18 @@ func (r *renewer) start(group []*keeper) {
 	r.client.wg.Go(s.run) // safe without spawn, because Close still waits for the loop
 }
 
-// pauseBatches has the leases renewed one by one for at least d. A pause lasts twice as long as the one
-// before, unless that is long over. So batches that keep failing do not fill the logs and audit of the nodes.
-func (r *renewer) pauseBatches(d time.Duration, why any) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.batchesWork.Store(false)
-
-	switch since := time.Since(r.pausedUntil); {
-	case since < 0: // a batch of the same round has failed
-		return
-	case since < maxBatchPause:
-		d = max(d, 2*r.pause)
-	}
-	r.pause = min(d, maxBatchPause)
-	r.pausedUntil = time.Now().Add(r.pause)
-	r.client.log.Debug("the client renews its leases one by one for a while", "for", r.pause, "cause", why)
-}
-
 // leaseRenewal is the next heartbeat of one keeper or of many.
 type leaseRenewal struct {
 	renewal
 
-	beats    []*beat                // the shortest TTL first; its timing applies to all
-	token    *transport.BearerToken // at the beginning of the last try
-	noLeader bool                   // a node has no leader, so single heartbeats would fail too
-	refused  bool                   // the remaining tries of the batch are left to single heartbeats
+	beats []*beat                // the shortest TTL first; its timing applies to all
+	token *transport.BearerToken // at the beginning of the last try
+
+	// These fields concern a batch: see fallBack.
+	refused      bool        // the remaining tries are left to single heartbeats
+	singleWorked bool        // a single heartbeat has succeeded since the last try
+	noLeader     atomic.Bool // a node has responded that it has no leader
+	beganPause   atomic.Bool // batches are paused because this one seemed to be dropped
 }
 
 // run renews the leases, and parks their keepers again.
@@ -271,6 +252,7 @@ func (s *leaseRenewal) run() {
 	_ = s.send(ctx, s.beats)              // each result has the error
 
 	var keepers []*keeper
+	var retry heartbeatTime // of the first lease that has failed
 	for _, b := range s.claim() {
 		k := b.keeper
 		k.seq, k.pace.ttl, keepers = b.Seq, b.ttl, append(keepers, k)
@@ -290,6 +272,10 @@ func (s *leaseRenewal) run() {
 			}
 			k.Endpoints.Position.Store(s.Endpoints.Position.Load()) // all leases fail over together
 			k.next = k.nextAfter(ctx, b.Err, time.Since(began))
+			if k.next.retry { // with a jitter of their own, they would be too far apart for a batch
+				retry = cmp.Or(retry, k.next)
+				k.next = retry
+			}
 		}
 	}
 	s.client.renewer.park(keepers...)
@@ -310,6 +296,9 @@ func (s *leaseRenewal) claim() (beats []*beat) {
 func (s *leaseRenewal) prepare(k *transport.Call, first *beat) {
 	s.token, k.Patience = s.client.transport.Credentials.Last(), first.keeper.patience(k.Direct)
 	k.Hurry = first.keeper.hurriedPatience(k.Patience)
+	if s.singleWorked { // this try decides about a pause
+		k.Hurry = max(k.Hurry, s.pace.tryTimeout()/2)
+	}
 	if !s.single {
 		k.RTTMS = first.keeper.lease.currentHold().rttMS
 	}
@@ -322,12 +311,8 @@ func (s *leaseRenewal) receive(results []beat, reply transport.Reply, err error)
 		s.client.renewer.noLeader.Store(code == wire.CodeNoLeader)
 	}
 
-	switch r := s.client.renewer; {
-	case err != nil || s.single:
-	case reply.IgnoredBackground: // single heartbeats would share their commits
-		r.pauseBatches(maxBatchPause, "an older node commits each batch at once")
-	default:
-		r.batchesWork.Store(true)
+	if !s.single {
+		s.noteBatchResult(reply, err)
 	}
 
 	for i := range results {
@@ -359,9 +344,6 @@ func (s *leaseRenewal) afterFailure(n int, _ transport.Reply, err error, took ti
 		if gone := lostBy(err, b.ID, b.Epoch); gone != nil {
 			return 0, gone
 		}
-		if s.client.transport.ReportRefusal("heartbeat", err); IsDenied(err) {
-			k.lease.denial.Store(&transport.TokenDenial{Token: s.token, Err: err})
-		}
 		if b.skipSeq(err) {
 			s.operation = new(transport.Operation)
 		}
@@ -369,7 +351,15 @@ func (s *leaseRenewal) afterFailure(n int, _ transport.Reply, err error, took ti
 		s.fallBack(n, err)
 	}
 
-	if n == heartbeatTries || s.refused {
+	if s.refused {
+		return 0, err
+	}
+	if s.singleWorked {
+		return 0, nil
+	}
+
+	s.noteRefusal(err)
+	if n >= heartbeatTries {
 		return 0, err
 	}
 	if s.background > 0 && k.leavesOnClose && errors.Is(err, transport.ErrLinkBroken) {
@@ -379,18 +369,16 @@ func (s *leaseRenewal) afterFailure(n int, _ transport.Reply, err error, took ti
 	return max(pause, k.hurriedPause(k.pauseAskedBy(err))), nil
 }
 
-// fallBack pauses batches after the nth failed try of one, if single heartbeats may do better. Only a
-// client whose batches work makes further tries, and only if the failure may be that of one node.
-func (s *leaseRenewal) fallBack(n int, err error) {
-	r, code := s.client.renewer, CodeOf(err)
-	switch s.noLeader = s.noLeader || code == wire.CodeNoLeader; {
-	case code == wire.CodeRateLimited || transport.IsDefinite(err):
-		s.refused = true
-		r.pauseBatches(maxBatchPause, err)
-	case !s.noLeader:
-		if s.refused = !r.batchesWork.Load() || errors.As(err, new(*StatusError)); s.refused || n == heartbeatTries {
-			r.pauseBatches(s.pace.ttl, err)
-		}
+// noteRefusal logs a failure that needs somebody to act, and lets the leases report a denial later.
+func (s *leaseRenewal) noteRefusal(err error) {
+	s.client.transport.ReportRefusal("heartbeat", err)
+	if !IsDenied(err) {
+		return
+	}
+
+	denial := &transport.TokenDenial{Token: s.token, Err: err}
+	for _, b := range s.beats {
+		b.keeper.lease.denial.Store(denial)
 	}
 }
 

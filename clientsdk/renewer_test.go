@@ -350,40 +350,32 @@ func TestLeasesAreRenewedSinglyAfterAFailedBatch(t *testing.T) {
 	with := func(a answer) func(*http.Request) (*http.Response, error) {
 		return func(req *http.Request) (*http.Response, error) { return a.response(req, "n1"), nil }
 	}
-	silence := func(req *http.Request) (*http.Response, error) {
-		<-req.Context().Done()
-		return nil, req.Context().Err()
-	}
 	for name, c := range map[string]struct {
-		respond  func(*http.Request) (*http.Response, error)
-		batches  int32 // at most; growing pauses leave four of 24 rounds
-		likeNode bool  // it looks like the failure of a node, so a client whose batches have worked tries the others
+		respond func(*http.Request) (*http.Response, error)
+		batches int32 // at most; growing pauses leave four of 24 rounds
 	}{
 		"older node":   {respond: with(problem(403, wire.CodeForbidden)), batches: 1},
 		"rate limit":   {respond: with(problem(429, wire.CodeRateLimited)), batches: 1},
 		"no route":     {respond: with(answer{404, "not found"}), batches: 1},
-		"bad gateway":  {respond: with(answer{502, "bad gateway"}), batches: 8},
-		"overloaded":   {respond: with(problem(503, wire.CodeOverloaded)), batches: 10, likeNode: true},
-		"empty object": {respond: with(answer{200, struct{}{}}), batches: 10, likeNode: true},
-		"no response":  {respond: silence, batches: 10, likeNode: true},
+		"bad gateway":  {respond: with(answer{502, "bad gateway"}), batches: 10},
+		"overloaded":   {respond: with(problem(503, wire.CodeOverloaded)), batches: 10},
+		"empty object": {respond: with(answer{200, struct{}{}}), batches: 10},
+		"no response":  {respond: neverRespond, batches: 10},
 	} {
 		for _, worked := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", batches have worked: ", worked), func(t *testing.T) {
 				bubble(t, func(t *testing.T, b *bench) {
 					var lines syncBuffer
 					b.logTo(slog.New(slog.NewTextHandler(&lines, nil)))
-					leases, failures := b.registerMany(t, 40, nil), 0
+					leases := b.registerMany(t, 40, nil)
 					if worked {
 						pass(testTTL / 2)
-					}
-					if worked && c.likeNode {
-						failures = heartbeatTries
 					}
 
 					filter := &batchFilter{cluster: b.cluster, respond: c.respond}
 					b.route.RoundTripper = filter
 					b.wantValid(t, leases, 8*testTTL)
-					if n := filter.batches.Load(); n == 0 || n > c.batches || lines.String() != "" || leases[0].Quality().Failures != failures {
+					if n := filter.batches.Load(); n == 0 || n > c.batches || lines.String() != "" || leases[0].Quality().Failures > 0 {
 						t.Errorf("%d batches were tried; %+v; log %q", n, leases[0].Quality(), lines.String())
 					}
 				})
