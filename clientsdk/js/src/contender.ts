@@ -1,5 +1,6 @@
 import { Abort } from './abort.js';
 import { lacksHost, withOwnHost } from './address.js';
+import { Countdown, fineParts } from './countdown.js';
 import { hasCode, isGone, isTransient, RollcallError, toError } from './errors.js';
 import { fitReason, release } from './record.js';
 import { hostLabel, stopwatch } from './machine.js';
@@ -36,13 +37,17 @@ export class Contender {
   sent = false;
   /** When the caller stops waiting for the response to the registration. */
   respondBy = Infinity;
+  /** The option of lead, if it is set. */
+  ownStopMargin: number | undefined;
   mayRenew = () => Promise.resolve(true);
 
   #session: Session;
   #beforeRelease: () => void;
   #registration: Request & { address?: string; port?: number };
   #seq = 0;
+  #countdown = new Countdown(fineParts); // to the stop margin
   #socket: Socket | undefined; // of the last renewal; only that one hears of the lease's end
+  #checkedAt = -Infinity; // when mayRenew last passed
   #failure: string | undefined;
   #left = new Abort();
   #overdue = new Abort(); // ends the attempts to release the lease
@@ -54,6 +59,10 @@ export class Contender {
     this.id = `${key}:${hostLabel(perRequest ? 'req@' : '')}-${uuid().slice(-10)}`;
     this.#registration = { ...spec, op: 'register', id: this.id, lock: key, idempotency_key: uuid() };
     this.done = this.#run();
+  }
+
+  get stopMargin(): number {
+    return this.ownStopMargin ?? this.ttl / 4;
   }
 
   /**
@@ -94,7 +103,9 @@ export class Contender {
       session.on('change', () => (session.closed ? this.#end(session.closed) : this.changed.notify())),
       session.on('push', (push) => push.op === 'lost' && push.epoch === this.epoch && this.#lose(push.certificate ?? undefined)),
     ];
+    session.countdowns.add(this.#countdown);
     await this.#register().then(() => this.#keep()).catch((error: unknown) => this.#fail(error));
+    session.countdowns.delete(this.#countdown);
     for (const unsubscribe of subscriptions) unsubscribe();
     while (!this.#left.aborted) await this.changed.wait();
     if (this.hasTurn) this.#beforeRelease();
@@ -121,8 +132,8 @@ export class Contender {
         if (performance.now() - sentAt > silence / 2) silence = Math.min(2 * silence, maxSilence); // a long TTL can afford a slow node
       });
       socket.window.noteLatency(performance.now() - sentAt);
-      [this.epoch, this.ttl, this.age, this.hasTurn, this.#socket] = [grant.epoch, grant.ttl_ms, age, grant.lock_state === 'held', socket];
-      this.changed.notify();
+      [this.epoch, this.ttl, this.hasTurn] = [grant.epoch, grant.ttl_ms, grant.lock_state === 'held'];
+      this.#extend(age, socket);
     };
     for (let failures = 0; !this.epoch && !this.ended && !skipped; failures++) {
       await this.#session.retry(attempt, { signal: this.#overdue, weight: lockWeight }).catch((error: unknown) => {
@@ -139,25 +150,41 @@ export class Contender {
       const { socket } = this.#session;
       const due = socket === this.#socket ? this.ttl / 3 - this.age() : 0;
       if (!socket || due > 0) await this.changed.wait(socket && Math.min(due, this.hasTurn ? clockCheck : due));
-      else if (!(await unlessAborted(this.mayRenew(), this.#left))) await this.changed.wait(Math.min(this.ttl / 20, 1000));
+      else if (!(await unlessAborted(this.#checkHealth(failures), this.#left))) await this.changed.wait(Math.min(this.ttl / 20, 1000));
       else if (await unlessAborted(this.#renew(socket, failures), this.#left)) failures = 0;
       else {
         if (++failures % 4 === 0) socket.drop('the node does not renew a lock');
-        if (!socket.reason) await this.changed.wait(backoff(failures, Math.min(this.ttl / 20, 5000)));
+        if (!socket.reason) await this.changed.wait(backoff(failures, this.#countdown.shorten(Math.min(this.ttl / 20, 5000))));
       }
     }
   }
 
+  /** A retry that follows a passed check closely needs no further one, so the checks keep their pace when tries come faster. */
+  async #checkHealth(failures: number): Promise<boolean> {
+    if (failures > 0 && performance.now() < this.#checkedAt + silenceFor(this.ttl) / 2) return true;
+    const passed = await this.mayRenew();
+    this.#checkedAt = passed ? performance.now() : -Infinity;
+    return passed;
+  }
+
+  /** Takes a request that has extended the lease. The response to an older one may come later. */
+  #extend(age: () => number, socket: Socket): void {
+    if (age() > this.age()) return;
+    this.age = age;
+    this.#socket = socket;
+    this.#countdown.restart(age(), this.ttl - this.stopMargin);
+    this.changed.notify();
+  }
+
   /** Sends one heartbeat, and reports whether it has extended the lease. Each has a new seq, because a repeated one extends nothing. */
   async #renew(socket: Socket, failures: number): Promise<boolean> {
-    const silence = Math.max(silenceFor(this.ttl) / (failures > 0 ? 1 : 2), 3 * socket.roundTrip);
+    const usual = silenceFor(this.ttl) / (failures > 0 ? 1 : 2);
+    const silence = Math.max(this.#countdown.shorten(usual), 3 * socket.roundTrip);
     const age = stopwatch();
+    const accept = ({ duplicate }: Grant) => duplicate || this.#extend(age, socket);
     try {
-      const response = socket.call<Grant>({ op: 'heartbeat', id: this.id, epoch: this.epoch, seq: ++this.#seq }, { silence });
-      if ((await expect(silence * 1.1, response)).duplicate) return false;
-      [this.age, this.#socket] = [age, socket];
-      this.changed.notify();
-      return true;
+      const response = socket.call<Grant>({ op: 'heartbeat', id: this.id, epoch: this.epoch, seq: ++this.#seq }, { silence, accept, acceptsLate: true });
+      return !(await expect(silence * 1.1, response)).duplicate;
     } catch (error) {
       if (hasCode(error, 'stale_sequence')) this.#seq = Math.max(this.#seq, error.problem?.current_seq ?? 0);
       else if (hasCode(error, 'unauthenticated')) socket.drop(error.message, error); // the next socket may have a new token

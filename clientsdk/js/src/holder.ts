@@ -48,7 +48,8 @@ export interface NamedLock extends Lock {
 
 /** Runs the function of a contender that has its turn, tells it when to stop, and leaves when it has ended. */
 export async function hold<T>(name: string, lease: Contender, run: (lock: NamedLock) => T, options: LeadOptions, closed: AbortSignal): Promise<Awaited<T>> {
-  const { stopMargin = lease.ttl / 4, minHold = 0, maxHold = Infinity, health, reportErrors = !options.perRequest, signal: cancel } = options;
+  const { stopMargin } = lease;
+  const { minHold = 0, maxHold = Infinity, health, reportErrors = !options.perRequest, signal: cancel } = options;
   const heldFor = stopwatch();
   const stop = new AbortController();
   let running = true;

@@ -81,6 +81,7 @@ export class Locks {
     if (key !== name) spec.meta = { ...spec.meta, lock_name: name };
     for (;;) {
       const lease = new Contender(this.#session, key, spec, options.perRequest, () => this.#queues.get(key)?.beforeRelease());
+      lease.ownStopMargin = options.stopMargin;
       this.#leases.add(lease);
       void lease.done.then(() => this.#leases.delete(lease) && lease.hasTurn && this.#queues.get(key)?.afterRelease());
       const wake = () => lease.changed.notify();
@@ -111,7 +112,7 @@ export class Locks {
 
   /** Resolves when the lease holds the lock, and has enough time left to begin. */
   async #awaitTurn(name: string, lease: Contender, options: LeadOptions, deadline: number): Promise<void> {
-    const { limit = 1, stopMargin, signal, wait } = options;
+    const { limit = 1, signal, wait } = options;
     lease.respondBy = Math.max(deadline, performance.now() + (wait ? firstResponse : 0));
     let place: Place | undefined;
     try {
@@ -119,7 +120,7 @@ export class Locks {
         signal?.throwIfAborted();
         this.#closed.signal.throwIfAborted();
         if (lease.ended) throw lease.ended;
-        const [now, margin, queued] = [performance.now(), stopMargin ?? lease.ttl / 4, lease.epoch > 0 && !lease.hasTurn];
+        const [now, margin, queued] = [performance.now(), lease.stopMargin, lease.epoch > 0 && !lease.hasTurn];
         if (lease.epoch && margin > lease.ttl / 2) throw new RangeError(`stopMargin must be at most ${lease.ttl / 2} ms, which is half of the TTL`);
         if (lease.hasTurn && lease.ttl - lease.age() > margin + lease.ttl / 12) return;
         const end = queued || this.#session.outage ? deadline : lease.respondBy;

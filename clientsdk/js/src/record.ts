@@ -1,6 +1,7 @@
 import { Abort, type Signal } from './abort.js';
 import { lacksHost, splitAddress, withOwnHost } from './address.js';
 import { extend } from './copy.js';
+import { coarseParts, Countdown } from './countdown.js';
 import type { Changes, Desired, LeaseUpdate } from './desired.js';
 import { Emitter } from './emitter.js';
 import { hasCode, isGone, isOwnerFull, RollcallError, toError } from './errors.js';
@@ -69,6 +70,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
   #epoch = 0;
   #grant: Grant | undefined; // the last response, while the lease is believed to be alive
   #askedAt = 0; // when the request of that response was sent, by the monotonic clock
+  #countdown = new Countdown(coarseParts);
   #due: 'routine' | 'urgent' | undefined; // a heartbeat; only a routine one may wait in the node
   #cancelTimer: (() => void) | undefined; // of the next heartbeat
   #renewedOn: Socket | undefined; // the socket of the last heartbeat if that succeeded, or the only one that has carried the registration
@@ -327,9 +329,16 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
   #accept(grant: Grant, onlySocket?: Socket): void {
     this.#renewedOn = onlySocket;
     this.refusal = undefined;
-    this.#grant = grant;
+    this.#takeGrant(grant);
     this.#id = grant.id;
     this.#epoch = grant.epoch;
+  }
+
+  #takeGrant(grant: Grant): void {
+    this.#grant = grant;
+    if (this.#isMembership || this.#closed) return;
+    this.#countdown.restart(performance.now() - this.#askedAt, grant.expires_in_ms, grant.waited_ms);
+    this.#session.countdowns.add(this.#countdown);
   }
 
   async #renew(grant: Grant): Promise<void> {
@@ -341,9 +350,12 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
     this.#renewedOn = undefined;
     let retries = 0;
     const request = { op: 'heartbeat', id, epoch, seq: grant.seq + 1 };
-    const silence = this.#parent ? undefined : silenceFor(ttl_ms);
     const attempt = async (socket: Socket) => {
-      const mayWait = socket === routineOn && !socket.lacks.has('background') && retries === 0;
+      const routine = socket === routineOn && retries === 0;
+      const mayWait = routine && !socket.lacks.has('background');
+      const usual = silenceFor(ttl_ms);
+      const hurried = routine ? usual : this.#countdown.shorten(usual);
+      const silence = this.#parent ? undefined : hurried;
       this.#askedAt = performance.now();
       const renewed = await socket.callWithOptional<Grant>('background', extend(request, { background: mayWait || undefined }), { silence, maxWait: mayWait ? maxWait : 0 });
       this.#renewedOn = socket;
@@ -357,7 +369,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
       const signal = this.#closing; // a leave must not wait for the response
       const renewed = await unlessAborted(this.#session.retry(attempt, { signal, onRetry }), signal);
       if (this.#grant !== grant) return;
-      this.#grant = renewed;
+      this.#takeGrant(renewed);
       this.#confirm(true);
     } catch (error) {
       if (isGone(error)) return this.lose(epoch, error.problem?.certificate, error.code === 'superseded');
@@ -423,6 +435,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
     if (this.#closed) return;
     this.#closing.abort();
     this.#reason = reason;
+    this.#session.countdowns.delete(this.#countdown);
     this.#endRelease = this.#session.releases.begin(Number(this.#desired.spec.ttl_ms) || defaultTTL, this.#grant !== undefined, this.#overdue);
     this.#sync();
     this.#confirm(false);

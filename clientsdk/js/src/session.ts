@@ -1,4 +1,5 @@
 import { Abort, type Signal } from './abort.js';
+import { type Countdown, fineParts } from './countdown.js';
 import { Emitter, type Report } from './emitter.js';
 import { hasCode, isKick, isTransient, RollcallError, toError } from './errors.js';
 import { Handshake, mayBeReload, recallNode, rememberNode, whenMayDial } from './handshake.js';
@@ -60,6 +61,7 @@ const eagerPause = 500;
 const maxGrowth = 4;
 const growth = [1, 1, 1, 2, 1, maxGrowth]; // of the deadline of a node's handshakes; the short ones notice soon that an outage is over
 const firstGrowth = [1, 2, maxGrowth]; // the same while no lease is at stake
+const handshakeTrips = 6; // TCP, TLS and the upgrade take three round trips or more
 const unknownTrip = 1500; // the round trip until one is measured
 const ticketReuse = 3000; // for how long the sockets of a race share a ticket
 const hintSilence = 1500; // for a response after the browser has reported a change of network
@@ -76,6 +78,8 @@ export class Session extends Emitter<SessionEvents> {
   readonly report: Report;
   readonly tickets: Tickets | undefined;
   readonly releases = new Releases();
+  /** Of the leases and locks that depend on this session. A reconnect hurries for the most urgent one. */
+  readonly countdowns = new Set<Countdown>();
   /** What the first node said about the ticket. It is undefined until a socket has been admitted. */
   admission: Admission | undefined;
   /** Why the session has ended for good. */
@@ -88,6 +92,8 @@ export class Session extends Emitter<SessionEvents> {
   #watchdog: Watchdog | undefined;
   #socket: Socket | undefined; // the last one that was admitted
   #racing = new Map<string, Socket>(); // by URL, the oldest first
+  #overdue = new Set<Socket>(); // they may still win the race, but leave their URL to another handshake
+  #dialsAtOnce = false; // a handshake has just become overdue
   #timeouts = new Map<string, number>(); // of handshakes, for each URL that was dialed since the last admission
   #ticket: { text: string | undefined; until: number } | undefined;
   #next: number; // the index of a URL
@@ -154,8 +160,9 @@ export class Session extends Emitter<SessionEvents> {
         await this.#dialNext(served).catch((error: unknown) => this.#openFailed(toError(error)));
       }
       // Each node gets a try before the pauses grow.
-      const maxPause = Math.min(eager ? eagerPause : silenceFor(ttl), this.releases.maxPause);
-      if (this.#socket === served) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), maxPause));
+      const maxPause = this.#shorten(Math.min(eager ? eagerPause : silenceFor(ttl), this.releases.maxPause));
+      if (this.#socket === served && !this.#dialsAtOnce) await this.pause(backoff(1 + Math.floor(failures++ / urls.length), maxPause));
+      this.#dialsAtOnce = false;
     }
   }
 
@@ -303,18 +310,41 @@ export class Session extends Emitter<SessionEvents> {
       this.#pipeline = undefined;
     };
     this.#admit(socket, url, handshake, this.#ticket.text ?? token).catch((error: unknown) => {
-      if (this.#racing.get(url) !== socket) return;
-      this.#racing.delete(url);
+      if (!this.#leaveRace(socket, url)) return;
       socket.drop(toError(error).message);
       this.#openFailed(toError(error));
       this.#changed.notify();
     });
     const { silence, limit } = this.#headStart(former);
+    if (isNode() && new Set(urls).size === 1) this.#dialAgainInTime(socket, url, handshake, silence);
     const dialAnother = () => this.#changed.notify();
     const cancels = [handshake.afterSilence(silence, dialAnother)];
     if (limit > 0 && limit < Infinity) cancels.push(handshake.afterLimit(Math.max(silence, limit), dialAnother));
     await this.pause(limit === 0 ? silence : Infinity);
     for (const cancel of cancels) cancel();
+  }
+
+  /**
+   * A single URL may be a proxy that has passed this handshake to a frozen node. So another one begins beside it as a lease's end nears.
+   * A pending TLS handshake keeps its whole head start, because further ones would only add to the load of a busy node.
+   */
+  #dialAgainInTime(socket: Socket, url: string, handshake: Handshake, headStart: number): void {
+    const timeout = Math.max(this.#shorten(Infinity, fineParts), handshakeTrips * this.roundTrip);
+    const dialAgain = () => {
+      if (!this.#leaveRace(socket, url)) return;
+      this.#overdue.add(socket);
+      this.#dialsAtOnce = true;
+      this.#changed.notify();
+    };
+    handshake.afterLimit(timeout, () => {
+      if (socket.awaitsTLS) handshake.afterSilence(Math.max(0, headStart - timeout), dialAgain);
+      else dialAgain();
+    });
+  }
+
+  #shorten(ms: number, parts?: number): number {
+    for (const countdown of this.countdowns) ms = countdown.shorten(ms, parts);
+    return ms;
   }
 
   /**
@@ -338,11 +368,10 @@ export class Session extends Emitter<SessionEvents> {
   async #admit(socket: Socket, url: string, handshake: Handshake, credential: string | undefined): Promise<void> {
     const { urls, ttl, owner, eager } = this.#options;
     const usual = Math.max(2000, silenceFor(ttl));
-    // TCP, TLS and the upgrade take three round trips or more.
     const factors = this.#socket ? growth : firstGrowth;
     const timeouts = this.#timeouts.get(url) ?? 0;
     this.#timeouts.set(url, timeouts);
-    const shortest = Math.max(usual, 6 * (this.#socket?.roundTrip ?? unknownTrip));
+    const shortest = Math.max(usual, handshakeTrips * (this.#socket?.roundTrip ?? unknownTrip));
     let silence = shortest * (factors[timeouts % factors.length] as number);
     const giveUp = () => {
       const [oldest] = this.#racing.values();
@@ -370,7 +399,7 @@ export class Session extends Emitter<SessionEvents> {
     if (admission.owner !== first.owner || admission.ns !== first.ns) {
       throw this.end(new RollcallError('forbidden', 'the new ticket is for another owner or namespace: connect again'));
     }
-    this.#racing.delete(url);
+    this.#leaveRace(socket, url);
     this.#endRace();
     this.#next = urls.indexOf(url) + 1;
     this.#socket = socket;
@@ -395,10 +424,16 @@ export class Session extends Emitter<SessionEvents> {
     return {};
   }
 
+  /** Reports whether the socket was in the race. */
+  #leaveRace(socket: Socket, url: string): boolean {
+    return this.#racing.get(url) === socket ? this.#racing.delete(url) : this.#overdue.delete(socket);
+  }
+
   #endRace(): void {
     if (!this.#socket && (this.closed || this.suspended)) void this.early?.close(); // it may have registered the device
-    for (const socket of this.#racing.values()) socket.drop('no longer needed');
+    for (const socket of [...this.#racing.values(), ...this.#overdue]) socket.drop('no longer needed');
     this.#racing.clear();
+    this.#overdue.clear();
     this.#timeouts.clear();
     this.#ticket = undefined;
   }

@@ -18,6 +18,8 @@ export interface CallOptions<T> {
   maxWait?: number;
   /** Runs before any later frame is handled, which code after an `await` may not. */
   accept?: (response: T) => void;
+  /** Calls accept also if the response comes soon after the socket was left for its silence. */
+  acceptsLate?: boolean;
   /** Makes the request a probe, which resolves without a value if the node refuses this field. */
   probes?: string;
 }
@@ -26,6 +28,7 @@ interface Call {
   length: number;
   sentAt: number;
   probes: string | undefined;
+  acceptLate: ((response: never) => void) | undefined;
   resolve(response: unknown): void;
   reject(error: Error): void;
 }
@@ -51,6 +54,14 @@ interface Connection {
   uncork?(): void;
 }
 
+/** What a socket of the package `ws` has in addition. */
+interface NodeWebSocket {
+  terminate(): void;
+  on(event: 'upgrade', listener: (response: { socket?: Connection }) => void): void;
+  /** The request for the upgrade, until it has a response. */
+  _req: { writableFinished: boolean } | null;
+}
+
 const subprotocol = 'rollcall.v1.json';
 const defaultSilence = 8000; // a node responds within 5 s, if only with a problem
 const silenceSteps = 4; // so that a process that is too busy to read its socket does not blame the node
@@ -59,6 +70,7 @@ const silentTrips = 3; // round trips that a node may always stay silent
 const samples = 4; // of the round trip
 const maxFrame = 1 << 20;
 const closeTimeout = 1000;
+const lateFor = 2000; // a node that works responds to a heartbeat within this time
 const closeNormal = 1000; // ends leases that leave on close
 const closeFailover = 4000; // does not
 const closeTooBig = 1009;
@@ -94,7 +106,7 @@ export class Socket {
   readonly uplink = new Uplink();
   readonly window = new Window(sessionWindow);
 
-  #ws: WebSocket & { terminate?: () => void; on?: (event: 'upgrade', listener: (response: { socket?: Connection }) => void) => void };
+  #ws: WebSocket & Partial<NodeWebSocket>;
   #connection: Connection | undefined;
   #url: string;
   #ns: string | undefined;
@@ -156,6 +168,11 @@ export class Socket {
     return Math.round((this.#openedAt - this.#dialedAt) / (this.#url.startsWith('wss:') ? 3 : 2));
   }
 
+  /** The connection may still lack its TLS handshake. Only the package `ws` shows that the upgrade was sent. */
+  get awaitsTLS(): boolean {
+    return this.#url.startsWith('wss:') && !this.#openedAt && !this.#ws._req?.writableFinished;
+  }
+
   /** Changes whenever something arrives. With the package `ws`, a piece of a frame is enough. */
   get progress(): number {
     return this.#received + (this.#connection?.bytesRead ?? 0);
@@ -183,13 +200,13 @@ export class Socket {
   }
 
   /** Sends a request once. If the socket ends first, the error has the code `disconnected`. */
-  call<T>(request: Request, { silence = defaultSilence, maxWait = 0, accept, probes }: CallOptions<T> = {}): Promise<T> {
+  call<T>(request: Request, { silence = defaultSilence, maxWait = 0, accept, acceptsLate, probes }: CallOptions<T> = {}): Promise<T> {
     const rid = ++this.#lastRID;
     silence = Math.max(silence, silentTrips * this.roundTrip) + maxWait;
     let cancel: (() => void) | undefined;
     const expectFrame = () => {
       const received = this.#received;
-      cancel = deadline(silence, () => (this.#received === received ? this.drop(`no response for ${silence} ms`) : expectFrame()), silenceSteps);
+      cancel = deadline(silence, () => (this.#received === received ? this.#leave(`no response for ${silence} ms`) : expectFrame()), silenceSteps);
     };
     return new Promise<T>((resolve, reject) => {
       if (this.reason) throw this.reason;
@@ -209,7 +226,7 @@ export class Socket {
         finish();
         reject(error);
       };
-      this.#calls.set(rid, { length: text.length, sentAt: performance.now(), probes, resolve: succeed, reject: fail });
+      this.#calls.set(rid, { length: text.length, sentAt: performance.now(), probes, acceptLate: acceptsLate ? accept : undefined, resolve: succeed, reject: fail });
       expectFrame();
 
       try {
@@ -292,7 +309,27 @@ export class Socket {
 
   /** Abandons the socket without ending any lease. */
   drop(why: string, cause?: Error): void {
-    if (!this.#end(why, cause)) return;
+    if (this.#end(why, cause)) this.#disconnect();
+  }
+
+  /** Like drop, but the node may only be slow, so calls that accept a late response still get it. */
+  #leave(why: string): void {
+    const late = new Map([...this.#calls].filter(([, call]) => call.acceptLate));
+    if (late.size === 0) return this.drop(why);
+
+    this.#end(why);
+    this.#ws.onmessage = ({ data }) => {
+      try {
+        const frame = JSON.parse(data as string) as Frame;
+        if (frame.op === 'ok') late.get(frame.rid)?.acceptLate?.(frame as never);
+      } catch {
+        // The socket has ended anyway.
+      }
+    };
+    after(lateFor, () => this.#disconnect());
+  }
+
+  #disconnect(): void {
     this.#ws.close(closeFailover);
     this.#ws.terminate?.(); // `ws` would keep the process alive for 30 s if the node is dead
   }

@@ -144,6 +144,8 @@ export interface Grant {
   heartbeat_every_ms: number;
   /** The heartbeat has extended nothing. */
   duplicate?: boolean;
+  /** For how long the node has delayed a background heartbeat. */
+  waited_ms?: number;
   /** The cluster's time, from which the ages in the request count. */
   written_ms?: number;
   lock_state?: 'held' | 'waiting';

@@ -59,6 +59,9 @@ export class World {
   /** No node runs, so each dial is refused. */
   down = false;
 
+  /** Returns the node that a new socket reaches. */
+  route = (url) => this.nodes.find((node) => url.startsWith(node.url));
+
   random = () => createHash('sha256').update(`${seed} ${this.#draws++}`).digest().readUInt32BE() / 2 ** 32;
 
   after(ms, f) {
@@ -118,7 +121,7 @@ export class World {
 
       constructor(url) {
         world.sockets.push(this);
-        this.node = world.nodes.find((node) => url.startsWith(node.url));
+        this.node = world.route(url);
         if (world.down) later(turn, () => this.close());
         else later(turn, () => this.node.accept(() => later(2 * turn, () => this.closed || this.onopen())));
       }
@@ -158,6 +161,6 @@ export class World {
       counted(Error, 'errors'),
       counted(AbortController, 'controllers'),
     );
-    return (options) => connect(this.nodes.map(({ url }) => url), { WebSocket, owner: 'ann', ttl: this.ttl, ...options });
+    return (options, urls = this.nodes.map(({ url }) => url)) => connect(urls, { WebSocket, owner: 'ann', ttl: this.ttl, ...options });
   }
 }
