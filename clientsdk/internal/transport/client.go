@@ -79,6 +79,7 @@ type Client struct {
 	tickets  *ticketKeeper // nil unless Config.Ticket is set
 	session  *session      // nil before UseSession
 	refusals *loglimit.Limiter
+	silence  silenceClock // of the only endpoint
 
 	mu            sync.Mutex // guards lastCongested, and the health of the nodes
 	lastCongested time.Time  // see isCongested

@@ -116,6 +116,7 @@ func (n *Node) isOutdated(header http.Header) bool {
 // NoteOutcome notes the result of a request that was sent at the time sent.
 func (n *Node) NoteOutcome(sent time.Time, header http.Header, err error) {
 	if n.client.HasOneNode() {
+		n.client.dropIdleConnsIfSilent(sent, err)
 		return
 	}
 	n.client.mu.Lock()
