@@ -27,10 +27,10 @@ GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
 GOLANGCI    := 2.12.2
 ACTIONLINT  := 1.7.12
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
-RELEASES    := 459531a e59425b ea832491 21cc0280 51a477d8 2bfe3d4f
+RELEASES    := 459531a e59425b ea832491 21cc0280 51a477d8 2bfe3d4f 62386854
 RELEASED    := $(lastword $(RELEASES))
 # Users keep the files that they copied from a manual, so the recipes of these releases are upgraded.
-COPIED_FROM := $(or $(FROM),51a477d8 2bfe3d4f)
+COPIED_FROM := $(or $(FROM),51a477d8 2bfe3d4f 62386854)
 ETCD        := v3.7.5
 REDIS       := 8.8.0
 NATS        := v2.15.3
@@ -249,9 +249,14 @@ test-python-servers: build ## the recipes of the Python client; needs Debian's c
 	cd clientsdk/python && TMPDIR=$(SCRATCH) PYTHONPATH=$$PWD/src /usr/bin/python3 -m pytest --quiet tests/servers.py $(TESTFLAGS)
 
 .PHONY: test-conformance
-test-conformance: build $(JS_DIR)/node_modules dist/endings ## the Go, Python and JavaScript clients under the same faults and endings; needs Python, Node.js 20, haproxy and micromamba. FULL=1 adds a slow disk. TESTFLAGS= go to go test
+test-conformance: build $(JS_DIR)/node_modules dist/endings ## the Go, Python and JavaScript clients under the same faults and endings; needs Python, Node.js 20 and micromamba. TESTFLAGS= go to go test
 	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js tests/conformance/testdata tests/locks/testdata
-	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 $(TESTFLAGS) ./tests/conformance
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -skip '^TestRunningHoldersSurvive$$' $(TESTFLAGS) ./tests/conformance
+
+.PHONY: test-survival
+test-survival: build $(JS_DIR)/node_modules ## the table of every kind of holder, path and fault; needs Python, Node.js 20, nginx, haproxy, caddy and strace. FULL=1 runs all faults, RUN=FAULT some, FROM=RELEASE takes that release's proxies
+	ROLLCALL_UPGRADE_FROM='$(FROM)' TMPDIR=$(SCRATCH) $(if $(RUN),FULL=1) $(GO) test -tags deploy -count 1 -timeout 30m -v \
+		-run '^TestRunningHoldersSurvive$$/$(RUN)' $(TESTFLAGS) ./tests/conformance
 
 # The oldest and the newest Python for TestEndings, which runs the frameworks of the first with both.
 CONDA_CREATE = micromamba create --quiet --yes --override-channels --channel conda-forge --prefix
@@ -355,6 +360,7 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) failpoints
 	$(MAKE) e2e FULL=1
 	$(MAKE) test-timing FULL=1
+	$(MAKE) test-survival FULL=1
 	$(MAKE) test-recipes test-dashboard test-presence test-python e2e-docker FULL=1
 	$(MAKE) test-oracle SEEDS=10
 	$(MAKE) powercut

@@ -25,6 +25,7 @@ const (
 
 // cell is the holders of one kind on one path, under one fault.
 type cell struct {
+	fault  string
 	path   *path
 	kind   holderKind
 	stops  list[time.Time] // when a holder of a lock was told to stop
@@ -42,6 +43,20 @@ type tally struct{ held, lost int }
 func (c *cell) prefix() string { return c.path.name + "-" + c.kind.name + "-" }
 
 func (c *cell) isRight() bool { return c.leases.lost == 0 && c.locks.lost <= c.unsavable }
+
+// isNamedException reports whether "Behind a proxy" in guarantees.md allows what the cell has lost.
+func (c *cell) isNamedException() bool {
+	atMostOneClient := c.leases.lost <= c.kind.leases && c.locks.lost <= c.kind.locks
+	switch c.path.name {
+	case "pinned": // the balancer may need the whole window of a lock to remove the victim
+		return c.leases.lost == 0
+	case "tcp": // every new connection may meet the frozen node, and a pending handshake keeps its pace
+		return strings.HasSuffix(c.fault, "-frozen") && atMostOneClient
+	case "nginx": // every new session may meet the node that is cut off
+		return c.fault == "follower-cut-off" && c.kind.name == "js" && atMostOneClient
+	}
+	return false
+}
 
 // String returns the counts as "leases locks", such as "0/12 2(1)/6".
 func (c *cell) String() string {
@@ -112,12 +127,12 @@ func TestRunningHoldersSurvive(t *testing.T) {
 	}
 
 	table.Flush()
-	t.Logf("lost/held, of leases and then of locks; in parentheses the locks that no commit could have saved:\n%s", &text)
+	t.Logf("lost/held, of leases and then of locks; in parentheses the locks that no commit could have saved; ! marks a wrong cell:\n%s", &text)
 }
 
 func checkCell(t *testing.T, c *cell) {
 	t.Helper()
-	if !c.isRight() {
+	if !c.isRight() && !c.isNamedException() {
 		t.Errorf("%s through %s lost %d leases and %d locks, want no lease and at most %d locks; its log ends with:\n%s",
 			c.kind.name, c.path.name, c.leases.lost, c.locks.lost, c.unsavable, c.log())
 	}
@@ -133,7 +148,7 @@ func runFault(t *testing.T, fault clusterFault, kinds []holderKind) (cells []*ce
 	for _, p := range paths {
 		p.awaitOpen(t)
 		for _, kind := range kinds {
-			c := &cell{path: p, kind: kind}
+			c := &cell{fault: fault.name, path: p, kind: kind}
 			c.startHolders(t)
 			cells = append(cells, c)
 			wanted[p.cluster] += kind.total()

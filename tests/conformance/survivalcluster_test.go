@@ -31,18 +31,22 @@ type clusterFault struct {
 	victimLeads bool
 	cutsRaft    bool // the other nodes reach the victim through a relay
 	failsProbes bool // for so long that a balancer removes the victim
-	inject      func(*testing.T, *faultyCluster) error
+	inject      injector
 }
+
+type injector func(*testing.T, *faultyCluster) error
 
 var clusterFaults = []clusterFault{
 	{name: "leader-killed", victimLeads: true, failsProbes: true, inject: killVictim},
 	{name: "leader-frozen", victimLeads: true, failsProbes: true, inject: freezeVictim},
-	{name: "leader-disk-hangs", victimLeads: true, failsProbes: true, inject: delaySyncs(time.Minute)},
+	{name: "leader-disk-hangs", victimLeads: true, failsProbes: true, inject: delayVictimsSyncs(time.Minute)},
 	{name: "follower-frozen", inShortForm: true, failsProbes: true, inject: freezeVictim},
 	{name: "follower-cut-off", inShortForm: true, cutsRaft: true, failsProbes: true, inject: killRelay},
-	{name: "follower-slow-disk", failsProbes: true, inject: delaySyncs(4 * time.Second)},
+	{name: "follower-slow-disk", failsProbes: true, inject: delayVictimsSyncs(4 * time.Second)},
 	{name: "rolling-restart", victimLeads: true, inject: restartInTurn},
-	{name: "all-down", inShortForm: true, failsProbes: true, inject: killAllFor(8 * time.Second)},
+	{name: "all-down", inShortForm: true, failsProbes: true, inject: killFor(8*time.Second, nodes)},
+	{name: "quorum-lost", failsProbes: true, inject: killFor(15*time.Second, nodes-1)},
+	{name: "slow-commits", inject: delayAllSyncs(time.Second)},
 }
 
 func killVictim(_ *testing.T, c *faultyCluster) error {
@@ -57,12 +61,33 @@ func killRelay(_ *testing.T, c *faultyCluster) error {
 	return nil
 }
 
-func delaySyncs(delay time.Duration) func(*testing.T, *faultyCluster) error {
+func delayVictimsSyncs(delay time.Duration) injector {
 	return func(t *testing.T, c *faultyCluster) error {
-		strace := exec.Command("strace", "-f", "-o", os.DevNull, "-p", strconv.Itoa(c.victim.PID()),
-			"-e", "trace=fsync,fdatasync", "-e", fmt.Sprint("inject=fsync,fdatasync:delay_enter=", delay.Microseconds()))
-		return clustertest.NewProcess(t, "strace").Start(strace)
+		return clustertest.NewProcess(t, "strace").Start(delaySyncs(delay, c.victim))
 	}
+}
+
+// delayAllSyncs ends after two TTLs, because the test could not list the leases meanwhile.
+func delayAllSyncs(delay time.Duration) injector {
+	return func(t *testing.T, c *faultyCluster) error {
+		strace := clustertest.NewProcess(t, "strace")
+		if err := strace.Start(delaySyncs(delay, c.Nodes...)); err != nil {
+			return err
+		}
+		defer strace.Kill()
+
+		time.Sleep(2 * ttl)
+		return strace.ExitError()
+	}
+}
+
+func delaySyncs(delay time.Duration, nodes ...*localcluster.Node) *exec.Cmd {
+	const syncs = "fsync,fdatasync"
+	args := []string{"-f", "-o", os.DevNull, "-e", "trace=" + syncs, "-e", fmt.Sprint("inject=", syncs, ":delay_enter=", delay.Microseconds())}
+	for _, n := range nodes {
+		args = append(args, "-p", strconv.Itoa(n.PID()))
+	}
+	return exec.Command("strace", args...)
 }
 
 // restartInTurn stops each node as soon as the one before it is ready again. The victim is the last.
@@ -81,13 +106,16 @@ func restartInTurn(t *testing.T, c *faultyCluster) error {
 	return nil
 }
 
-func killAllFor(outage time.Duration) func(*testing.T, *faultyCluster) error {
-	return func(_ *testing.T, c *faultyCluster) error {
-		for _, n := range c.Nodes {
+func killFor(outage time.Duration, count int) injector {
+	return func(_ *testing.T, c *faultyCluster) (err error) {
+		for _, n := range c.Nodes[:count] {
 			n.Kill()
 		}
 		time.Sleep(outage)
-		return c.Cluster.Cluster.Start()
+		for _, n := range c.Nodes[:count] {
+			err = errors.Join(err, n.Start())
+		}
+		return err
 	}
 }
 

@@ -27,10 +27,11 @@ var promises = []struct {
 		"tests/e2e":    "TestLeaderKilledUnderLeases",
 	}},
 	{[]int{3}, "Never early", tests{
-		"registry":      "TestNewLeaderGivesThreeQuarters TestStallIsNotBelieved TestSuspendDoesNotCount",
-		"internal/node": "TestAnUnreachableLeaderExpiresNoLease TestLeaseTimeStopsWhateverFailsRenewals TestStoppingNodeExpiresNothing",
-		"registry/sim":  "TestSeeds",
-		"tests/e2e":     "TestLeaderPausedTwice TestRollingRestartUnderLeases",
+		"registry":          "TestNewLeaderGivesThreeQuarters TestStallIsNotBelieved TestSuspendDoesNotCount",
+		"internal/node":     "TestAnUnreachableLeaderExpiresNoLease TestLeaseTimeStopsWhateverFailsRenewals TestStoppingNodeExpiresNothing",
+		"registry/sim":      "TestSeeds",
+		"tests/e2e":         "TestLeaderPausedTwice TestRollingRestartUnderLeases",
+		"tests/conformance": "TestRunningHoldersSurvive",
 	}},
 	{[]int{4}, "On time", tests{
 		"registry":     "TestManyEndAtOnceInSteps TestStallsDoNotKeepASilentLease",
