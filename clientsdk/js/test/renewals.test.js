@@ -38,7 +38,7 @@ function loseLeader(node) {
 
 describe(`behind a proxy (SEED=${seed})`, () => {
   // Until the given time, the proxy passes every new socket to the failed node.
-  for (const [kind, fail, until, end] of [['lease', freeze, 9400, ttl], ['lease', loseLeader, 8500, ttl], ['lock', freeze, 7000, 7500], ['lock', loseLeader, 6800, 7500]]) {
+  for (const [kind, fail, until, end] of [['lease', freeze, 9400, ttl], ['lock', freeze, 7000, 7500], ['lock', loseLeader, 6800, 7500]]) {
     test(`a ${kind} keeps trying until its end, after ${fail.name}`, async () => {
       const { world, holder, renewals } = await setUp(kind, 'ws://proxy.test');
       fail(world.backend);
@@ -51,6 +51,15 @@ describe(`behind a proxy (SEED=${seed})`, () => {
     });
   }
 
+  test('a lease leaves a node without a leader sooner as its end nears', async () => {
+    const { world } = await setUp('lease', 'ws://proxy.test');
+    loseLeader(world.backend);
+    await world.sleep(ttl - world.now);
+
+    const [, , second] = world.sockets;
+    assert(second.closedAt - second.at < quorumTimeout * 0.7, `the second socket was kept for ${second.closedAt - second.at} ms, want a third of the time left`);
+  });
+
   test('a slow handshake wins although further ones have begun beside it', async () => {
     const { world, renewals, dials } = await setUp('lease', 'ws://proxy.test');
     freeze(world.backend);
@@ -62,10 +71,11 @@ describe(`behind a proxy (SEED=${seed})`, () => {
   });
 
   test('30 s without a quorum cost a lease few sockets', async () => {
-    const clients = 50;
+    const clients = 100;
     let sockets = 0;
     for (let i = 0; i < clients; i++) {
       const { world, dials } = await setUp('lease', 'ws://proxy.test');
+      for (let draws = 0; draws < 5 * i; draws++) world.random(); // every world begins with the same jitter
       await world.sleep((i / clients) * (ttl / 3));
       loseLeader(world.backend);
       await world.sleep(30_000);

@@ -146,6 +146,7 @@ export class World {
 
       close() {
         this.closed = true;
+        this.closedAt ??= world.now;
         later(0, () => this.onclose({ code: 1006, reason: '' }));
       }
     }
