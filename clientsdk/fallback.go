@@ -119,7 +119,8 @@ func (s *leaseRenewal) fallBack(n int, err error) {
 		s.beganPause.Store(s.pauseBatches(s.pace.ttl, err))
 	case transport.IsDefinite(err) && !isUnauthenticated(err):
 		// A proxy may lack the route of batches, or all routes while the cluster is down.
-		if s.refused = s.trySingle(); s.refused {
+		if s.trySingle() {
+			s.refused = true
 			s.pauseBatches(maxBatchPause, err)
 		}
 	case n == s.triesBeforeSingle():

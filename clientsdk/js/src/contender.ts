@@ -179,7 +179,8 @@ export class Contender {
   /** Sends one heartbeat, and reports whether it has extended the lease. Each has a new seq, because a repeated one extends nothing. */
   async #renew(socket: Socket, failures: number): Promise<boolean> {
     const usual = silenceFor(this.ttl) / (failures > 0 ? 1 : 2);
-    const silence = Math.max(this.#countdown.shorten(usual), 3 * socket.roundTrip);
+    const routine = failures === 0 && socket === this.#socket;
+    const silence = Math.max(routine ? usual : this.#countdown.shorten(usual), 3 * socket.roundTrip);
     const age = stopwatch();
     const accept = ({ duplicate }: Grant) => duplicate || this.#extend(age, socket);
     try {

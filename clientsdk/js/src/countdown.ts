@@ -25,7 +25,7 @@ export class Countdown {
     if (left <= 0) return ms;
 
     const shortest = Math.max(this.#validFor / parts, allowedTrips * this.#roundTrip);
-    return Math.min(ms, Math.max(left / 3, shortest));
+    return Math.min(ms, Math.ceil(Math.max(left / 3, shortest)));
   }
 }
 
