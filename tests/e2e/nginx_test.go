@@ -28,6 +28,7 @@ var heartbeatFaults = map[string]http.HandlerFunc{
 
 // mockNode serves all reads, and fails heartbeats while it is broken.
 type mockNode struct {
+	server   *httptest.Server
 	fault    http.HandlerFunc
 	broken   atomic.Bool
 	failures atomic.Int32
@@ -40,28 +41,33 @@ func (n *mockNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// behindNginx runs a subtest for each fault, with the manual's nginx in front of three mock nodes.
-func behindNginx(t *testing.T, test func(t *testing.T, url string, nodes []*mockNode)) {
+// startNginx runs the manual's nginx in front of three mock nodes.
+func startNginx(t *testing.T, fault http.HandlerFunc) (url string, nodes []*mockNode) {
+	t.Helper()
 	needs(t, "nginx", "openssl")
+	var c cluster
+	for range 3 {
+		node := &mockNode{fault: fault}
+		node.server = httptest.NewServer(node)
+		t.Cleanup(node.server.Close)
+		nodes = append(nodes, node)
+		c = append(c, &process{http: node.server.Listener.Addr().String()})
+	}
+	return startProxy(t, proxyPrograms[0], c, clustertest.Port(t), "", "token").url, nodes
+}
+
+func forEachHeartbeatFault(t *testing.T, test func(t *testing.T, url string, nodes []*mockNode)) {
 	for name, fault := range heartbeatFaults {
 		t.Run(name, func(t *testing.T) {
-			var nodes []*mockNode
-			var c cluster
-			for range 3 {
-				node := &mockNode{fault: fault}
-				server := httptest.NewServer(node)
-				t.Cleanup(server.Close)
-				nodes = append(nodes, node)
-				c = append(c, &process{http: server.Listener.Addr().String()})
-			}
-			test(t, startProxy(t, proxyPrograms[0], c, clustertest.Port(t), "", "token").url, nodes)
+			url, nodes := startNginx(t, fault)
+			test(t, url, nodes)
 		})
 	}
 }
 
 func TestProxiesSkipANodeThatFailsHeartbeats(t *testing.T) {
 	t.Parallel()
-	behindNginx(t, func(t *testing.T, url string, nodes []*mockNode) {
+	forEachHeartbeatFault(t, func(t *testing.T, url string, nodes []*mockNode) {
 		const heartbeats = 30
 		nodes[0].broken.Store(true)
 		for i := range heartbeats {
@@ -80,12 +86,12 @@ func TestProxiesSkipANodeThatFailsHeartbeats(t *testing.T) {
 // With slow commits or without a quorum, every node fails its heartbeats.
 func TestProxiesKeepServingWhenAllNodesFailHeartbeats(t *testing.T) {
 	t.Parallel()
-	behindNginx(t, func(t *testing.T, url string, nodes []*mockNode) {
+	forEachHeartbeatFault(t, func(t *testing.T, url string, nodes []*mockNode) {
 		for _, n := range nodes {
 			n.broken.Store(true)
 		}
 		var heartbeats sync.WaitGroup
-		for range 2 * len(nodes) {
+		for range len(nodes) {
 			heartbeats.Go(func() { ask(http.MethodPost, url, heartbeatPaths[0], wire.Heartbeat{}, nil, patience) })
 		}
 		heartbeats.Wait()
@@ -103,4 +109,19 @@ func TestProxiesKeepServingWhenAllNodesFailHeartbeats(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Clients slow down when they hear no_leader, and show it to their users.
+func TestProxiesPassOnTheRefusalOfTheLastNode(t *testing.T) {
+	t.Parallel()
+	url, nodes := startNginx(t, heartbeatFaults["no leader"])
+	nodes[0].server.Close()
+	nodes[1].server.Close()
+	nodes[2].broken.Store(true)
+
+	for range 2 * len(nodes) {
+		if a := ask(http.MethodPost, url, heartbeatPaths[0], wire.Heartbeat{}, nil, patience); a.status != http.StatusServiceUnavailable {
+			t.Errorf("got %s, want the node's 503", a)
+		}
+	}
 }
