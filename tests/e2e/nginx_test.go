@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/tools/clustertest"
 )
 
@@ -23,7 +24,10 @@ var heartbeatFaults = map[string]http.HandlerFunc{
 		_, _ = io.Copy(io.Discard, r.Body)
 		<-r.Context().Done()
 	},
-	"no leader": func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) },
+	"no leader": func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusServiceUnavailable)
+		_, _ = io.WriteString(w, `{"code":"no_leader"}`)
+	},
 }
 
 // mockNode serves all reads, and fails heartbeats while it is broken.
@@ -92,7 +96,9 @@ func TestProxiesKeepServingWhenAllNodesFailHeartbeats(t *testing.T) {
 		}
 		var heartbeats sync.WaitGroup
 		for range len(nodes) {
-			heartbeats.Go(func() { ask(http.MethodPost, url, heartbeatPaths[0], wire.Heartbeat{}, nil, patience) })
+			heartbeats.Go(func() {
+				ask(http.MethodPost, url, heartbeatPaths[0], wire.Heartbeat{}, nil, clientsdk.DefaultRequestTimeout)
+			})
 		}
 		heartbeats.Wait()
 
