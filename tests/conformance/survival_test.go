@@ -44,8 +44,13 @@ func (c *cell) prefix() string { return c.path.name + "-" + c.kind.name + "-" }
 
 func (c *cell) isRight() bool { return c.leases.lost == 0 && c.locks.lost <= c.unsavable }
 
-// isNamedException reports whether "Behind a proxy" in guarantees.md allows what the cell has lost.
+// isNamedException reports whether guarantees.md allows what the cell has lost, under
+// "Behind a proxy" or "Slow commits".
 func (c *cell) isNamedException() bool {
+	if c.fault == "slow-commits" && c.kind.name == "js" {
+		return true
+	}
+
 	atMostOneClient := c.leases.lost <= c.kind.leases && c.locks.lost <= c.kind.locks
 	switch c.path.name {
 	case "pinned": // the balancer may need the whole window of a lock to remove the victim
