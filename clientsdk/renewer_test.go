@@ -352,15 +352,15 @@ func TestLeasesAreRenewedSinglyAfterAFailedBatch(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		respond func(*http.Request) (*http.Response, error)
-		batches int32 // at most; growing pauses leave four of 24 rounds
+		batches int32 // at most; growing pauses leave four of 24 rounds, in which one or two batches are tried twice
 	}{
 		"older node":   {respond: with(problem(403, wire.CodeForbidden)), batches: 1},
 		"rate limit":   {respond: with(problem(429, wire.CodeRateLimited)), batches: 1},
 		"no route":     {respond: with(answer{404, "not found"}), batches: 1},
-		"bad gateway":  {respond: with(answer{502, "bad gateway"}), batches: 10},
-		"overloaded":   {respond: with(problem(503, wire.CodeOverloaded)), batches: 10},
-		"empty object": {respond: with(answer{200, struct{}{}}), batches: 10},
-		"no response":  {respond: neverRespond, batches: 10},
+		"bad gateway":  {respond: with(answer{502, "bad gateway"}), batches: 16},
+		"overloaded":   {respond: with(problem(503, wire.CodeOverloaded)), batches: 16},
+		"empty object": {respond: with(answer{200, struct{}{}}), batches: 16},
+		"no response":  {respond: neverRespond, batches: 16},
 	} {
 		for _, worked := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", batches have worked: ", worked), func(t *testing.T) {
