@@ -107,7 +107,7 @@ func (c cluster) readRefusals(t *testing.T) (lines []string) {
 
 var (
 	refusalCounter = regexp.MustCompile(`(?m)^rollcall_\w*refusals_total.* [1-9]\d*$`)
-	dashboardRow   = regexp.MustCompile(`(?m)^\|.*dashboard\.md\) \|$`)
+	dashboardRow   = regexp.MustCompile(`(?m)^\|.*dashboard\.md\).*\|$`)
 	exposedPath    = regexp.MustCompile("`/([\\w/]+)`")
 )
 
