@@ -61,6 +61,15 @@ func TestAProxyThatBeginsToDropBatchesCostsNoLease(t *testing.T) {
 		bubble(t, func(t *testing.T, b *bench) {
 			b.client = b.dial(t, "http://n1")
 			b.node("n1", func(n *modelNode) { n.lag = lag })
+			dropsFrom := time.Now().Add(7 * testTTL) // the registrations take up to five
+			filter := &batchFilter{cluster: b.cluster, respond: func(req *http.Request) (*http.Response, error) {
+				if time.Now().Before(dropsFrom) {
+					return b.cluster.RoundTrip(req)
+				}
+				return neverRespond(req)
+			}}
+			b.client.transport.Transport.(*route).RoundTripper = filter
+
 			var states journal[Status]
 			leases := b.registerMany(t, 300, func(_ int, r *Registration) {
 				r.OnState = func(s Status) {
@@ -69,9 +78,8 @@ func TestAProxyThatBeginsToDropBatchesCostsNoLease(t *testing.T) {
 					}
 				}
 			})
-			pass(testTTL)
+			pass(time.Until(dropsFrom))
 
-			b.client.transport.Transport.(*route).RoundTripper = &batchFilter{cluster: b.cluster, respond: neverRespond}
 			b.wantValid(t, leases, 4*testTTL)
 			if got := states.all(); len(got) > 0 {
 				t.Errorf("with a lag of %v, got %d reports such as %+v, want none", lag, len(got), got[0])
