@@ -30,7 +30,7 @@ var heartbeatFaults = map[string]http.HandlerFunc{
 	},
 }
 
-// mockNode serves all reads, and fails heartbeats while it is broken.
+// mockNode serves all reads, and fails heartbeats and other writes while it is broken.
 type mockNode struct {
 	server   *httptest.Server
 	fault    http.HandlerFunc
@@ -129,5 +129,21 @@ func TestProxiesPassOnTheRefusalOfTheLastNode(t *testing.T) {
 		if a := ask(http.MethodPost, url, heartbeatPaths[0], wire.Heartbeat{}, nil, patience); a.status != http.StatusServiceUnavailable {
 			t.Errorf("got %s, want the node's 503", a)
 		}
+	}
+}
+
+// Without a fallback, nginx lets one request through to a failed node every 5 s, until one has ended. A session never ends.
+func TestProxiesUseTheNodesRightAfterAnOutage(t *testing.T) {
+	t.Parallel()
+	url, nodes := startNginx(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) })
+	for _, n := range nodes {
+		n.broken.Store(true)
+	}
+	if a := ask(http.MethodPost, url, "/v1/leases", wire.Registration{}, nil, patience); a.ok() {
+		t.Fatalf("got %s in the outage, want an error", a)
+	}
+
+	if a := get(url, wire.PathSession, nil); !a.ok() {
+		t.Errorf("got %s, want a node's response", a)
 	}
 }
