@@ -256,7 +256,7 @@ test-conformance: build $(JS_DIR)/node_modules dist/endings ## the Go, Python an
 .PHONY: test-survival
 test-survival: build $(JS_DIR)/node_modules ## the table of every kind of holder, path and fault; needs Python, Node.js 20, nginx, haproxy, caddy and strace. FULL=1 runs all faults, RUN=FAULT some, FROM=RELEASE takes that release's proxies
 	ROLLCALL_UPGRADE_FROM='$(FROM)' TMPDIR=$(SCRATCH) $(if $(RUN),FULL=1) $(GO) test -tags deploy -count 1 -timeout 30m -v \
-		-run '^TestRunningHoldersSurvive$$/$(RUN)' $(TESTFLAGS) ./tests/conformance
+		-run '^TestRunningHoldersSurvive$$/($(RUN))' $(TESTFLAGS) ./tests/conformance
 
 # The oldest and the newest Python for TestEndings, which runs the frameworks of the first with both.
 CONDA_CREATE = micromamba create --quiet --yes --override-channels --channel conda-forge --prefix
