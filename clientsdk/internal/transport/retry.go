@@ -294,7 +294,7 @@ func (n *Node) limitPatience(k *Call, pass func(time.Duration)) (stop func()) {
 	slow := k.slow
 	h := &hedge{node: n, place: k.place, unhurried: k.Patience, patience: k.Patience, began: time.Now()}
 	h.giveUp = func() {
-		pass(h.patience) // it no longer changes
+		pass(h.patience) // safe without mu, because the hedge is over
 		slow(n.Host)
 	}
 	if k.Hurry > 0 {

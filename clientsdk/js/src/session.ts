@@ -78,7 +78,7 @@ export class Session extends Emitter<SessionEvents> {
   readonly report: Report;
   readonly tickets: Tickets | undefined;
   readonly releases = new Releases();
-  /** Of the leases and locks that depend on this session. A reconnect hurries for the most urgent one. */
+  /** The countdowns of the leases and locks that depend on this session. A reconnect hurries for the most urgent one. */
   readonly countdowns = new Set<Countdown>();
   /** What the first node said about the ticket. It is undefined until a socket has been admitted. */
   admission: Admission | undefined;
@@ -92,7 +92,7 @@ export class Session extends Emitter<SessionEvents> {
   #watchdog: Watchdog | undefined;
   #socket: Socket | undefined; // the last one that was admitted
   #racing = new Map<string, Socket>(); // by URL, the oldest first
-  #overdue = new Set<Socket>(); // they may still win the race, but leave their URL to another handshake
+  #overdue = new Set<Socket>(); // sockets whose handshakes may still win the race, although their URL is dialed again
   #dialsAtOnce = false; // a handshake has just become overdue
   #timeouts = new Map<string, number>(); // of handshakes, for each URL that was dialed since the last admission
   #ticket: { text: string | undefined; until: number } | undefined;
