@@ -32,7 +32,7 @@ services:
     environment: ["ROLLCALL_HTTP_ADDR=:8500"] # where the image's health check asks
     group_add: ["${DOCKER_GID:-0}"]
     volumes: ["agent:/data", "${DOCKER_SOCKET:-/var/run/docker.sock}:/var/run/docker.sock"]
-    ports: ["127.0.0.1:8600:8600/udp"]
+    ports: ["127.0.0.1:8600:8600/udp", "127.0.0.1:8600:8600/tcp"] # HAProxy queries over TCP
     networks:
       default: {ipv4_address: 10.86.0.2} # nginx and HAProxy look up their resolver only when they start
 

@@ -16,8 +16,9 @@ import (
 
 // As in deploy/docker/compose.yaml.
 const (
-	exampleTTL = time.Minute
-	exampleDNS = "10.86.0.2:8600"
+	exampleTTL    = time.Minute
+	exampleDNS    = "10.86.0.2:8600"
+	exampleConsul = "10.86.0.2:8500"
 )
 
 var composeRow = row{
@@ -50,15 +51,22 @@ var composeRow = row{
 		{name: "power_cut", run: onNewCompose(func(e *example) { e.restartDocker(e.engine.cutPower) })},
 		{name: "down_and_up", run: onNewCompose((*example).downAndUp)},
 		{name: "down_and_up_with_old_compose", run: onOldCompose((*example).downAndUp)},
+		{name: "host_balancers", quick: true, run: behindHostBalancers(func(e *example) { e.awaitResponses(e.balancers) })},
+		{name: "host_balancers_deploy", run: behindHostBalancers((*example).deploy)},
+		{name: "host_balancers_agent_recreated", run: behindHostBalancers((*example).recreateAgent)},
 	},
 }
 
 func onOldCompose(event func(*example)) func(*site) {
-	return func(s *site) { event(startExample(s, 0)) }
+	return func(s *site) { event(startExample(s, 0).withContainerBalancers()) }
 }
 
 func onNewCompose(event func(*example)) func(*site) {
-	return func(s *site) { event(startExample(s, len(findCompose())-1)) }
+	return func(s *site) { event(startExample(s, len(findCompose())-1).withContainerBalancers()) }
+}
+
+func behindHostBalancers(event func(*example)) func(*site) {
+	return func(s *site) { event(startExample(s, len(findCompose())-1).withHostBalancers()) }
 }
 
 // An example is the Compose example with two replicas, on a machine that also has the balancers.
@@ -102,10 +110,32 @@ func startExample(s *site, compose int) *example {
 
 	e.sh("docker compose up -d --scale web=2")
 	e.awaitReplicas()
+	return e
+}
+
+// withContainerBalancers starts balancers that query the agent's DNS at the address that containers use.
+func (e *example) withContainerBalancers() *example {
+	m := e.engine.machine
 	e.balancers = []balancer{
 		m.startHAProxyAt(exampleDNS),
 		m.startTraefik(8081, "rollcall.example", "127.0.0.1"),
 		m.startNginx(8082, 80, "127.0.0.1:8600", exampleDNS),
+	}
+	return e
+}
+
+// withHostBalancers starts the files of deploy/integrations with only the changes that docker.md names.
+// HAProxy needs the published TCP port of the agent's DNS, and nginx the UDP port.
+func (e *example) withHostBalancers() *example {
+	m := e.engine.machine
+	traefik := m.readTraefikAtAgent(
+		"127.0.0.1:8500", exampleConsul,
+		"exposedByDefault: false", "exposedByDefault: true", // in place of a label on web
+	)
+	e.balancers = []balancer{
+		m.startHAProxy(),
+		m.startTraefikWith(8081, traefik, m.readRouters("consulcatalog")),
+		m.startNginx(8082, 80),
 	}
 	return e
 }

@@ -51,8 +51,8 @@ type traffic struct {
 	failures []string
 }
 
-// startTraffic waits until each balancer reaches an instance, and then starts the requests.
-func (s *site) startTraffic(balancers []balancer) *traffic {
+// awaitResponses fails unless each balancer soon gets the status 200 from an instance.
+func (s *site) awaitResponses(balancers []balancer) {
 	s.Helper()
 	for _, b := range balancers {
 		poller.Retry(s, timeout, func() error {
@@ -60,6 +60,12 @@ func (s *site) startTraffic(balancers []balancer) *traffic {
 			return err
 		})
 	}
+}
+
+// startTraffic waits until each balancer reaches an instance, and then starts the requests.
+func (s *site) startTraffic(balancers []balancer) *traffic {
+	s.Helper()
+	s.awaitResponses(balancers)
 
 	ctx, cancel := context.WithCancel(s.Context())
 	tr := &traffic{site: s, cancel: cancel}
