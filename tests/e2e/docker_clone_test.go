@@ -91,6 +91,6 @@ func findComposeV2(t *testing.T) []string {
 			return []string{path}
 		}
 	}
-	t.Fatal("Compose v2 is missing: install Docker's Compose plugin, or put conda-forge's docker-compose on PATH")
+	testenv.Missing(t, "Compose v2: install Docker's Compose plugin, or put conda-forge's docker-compose on PATH")
 	return nil
 }

@@ -7,10 +7,13 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 // TestSecuredContainers uses the line that `make up-secured` prints, and nothing else.
+// The line still works after compose.dns.yaml is added.
 func TestSecuredContainers(t *testing.T) {
+	testenv.NeedPrograms(t, "dig")
 	c := newCompose(t)
 	upSecured := func() string {
 		out := c.make("up-secured", "--old-file=image", "--no-print-directory")
@@ -18,7 +21,7 @@ func TestSecuredContainers(t *testing.T) {
 	}
 	line := upSecured()
 	command := func(args string) string { return c.run("sh", "-c", line+`; "$0" `+args, rollcall) }
-	command("register web-1 --ttl 10m")
+	command("register web-1 --service web --address 10.0.0.1 --ttl 10m")
 	for _, endpoint := range published {
 		if a := get(endpoint, wire.PathAlive, nil); a.problem.Reason != wire.ReasonPlainText {
 			t.Errorf("plain text at %s: %s", endpoint, a)
@@ -31,8 +34,20 @@ func TestSecuredContainers(t *testing.T) {
 	if upSecured() != line {
 		t.Error("a second run prints another line")
 	}
+
+	c.addDNSToSecuredNodes()
+	awaitDNS(t, "10.0.0.1")
+	command("alive web --consistency linearizable") // the nodes still have their secret
+
 	c.make("down")
 	if left := c.run("docker", "volume", "ls", "--quiet", "--filter", "name="+c.project); left != "" {
 		t.Errorf("make down leaves volumes: %s", left)
 	}
+}
+
+// addDNSToSecuredNodes runs the command at the top of compose.dns.yaml, with the Compose of make.
+func (c *compose) addDNSToSecuredNodes() {
+	c.t.Helper()
+	secured := c.make("-s", "--no-print-directory", "print-SECURED")
+	c.run("sh", "-c", secured+" -f deploy/compose.dns.yaml up -d n1 n2 n3")
 }
