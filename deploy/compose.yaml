@@ -13,8 +13,6 @@ x-environment: &environment
   # Receivers of alerts, from your environment: see docs/reference/receivers.md.
   ROLLCALL_NOTIFY: ${ROLLCALL_NOTIFY:-}
   ROLLCALL_DASHBOARD_URL: ${ROLLCALL_DASHBOARD_URL:-http://localhost:7700}
-  # The names under which a proxy or Prometheus reaches the nodes: see docs/operating/proxies.md.
-  ROLLCALL_ALLOWED_HOSTS: ${ROLLCALL_ALLOWED_HOSTS:-}
 
 x-node: &node
   image: ${ROLLCALL_IMAGE:-rollcall:local}

@@ -34,8 +34,6 @@ func TestComposeWalk(t *testing.T) {
 	}})
 
 	paste(t, prelude, start)
-	checkAllowedHost(t, "rollcall.example:7700")
-
 	for _, leader := range testenv.Length([]string{"n1"}, []string{"n1", "n2", "n3"}) {
 		c.makeLeader(leader)
 		startedAt := c.inspect(leader, "{{.State.StartedAt}}")
@@ -47,6 +45,13 @@ func TestComposeWalk(t *testing.T) {
 		// The walk ends with a plain `docker compose up`, which must keep DNS.
 		awaitDNS(t, "10.0.0.1")
 	}
+
+	paste(t, prelude, []consoleStep{
+		{command: `sed -i '/^COMPOSE_FILE=/s|$|:deploy/compose.hosts.yaml|' .env`},
+		{command: `echo ROLLCALL_ALLOWED_HOSTS=rollcall.example >> .env`},
+		{command: `docker compose up -d --wait`},
+	})
+	checkAllowedHost(t, "rollcall.example:7700")
 }
 
 // copyComposeFiles keeps the walk's .env out of the checkout. It returns the lines that put a shell
@@ -58,7 +63,7 @@ func (c *compose) copyComposeFiles(program []string) (prelude string) {
 
 	return fmt.Sprintf(`cd '%s'
 		unset COMPOSE_FILE
-		export COMPOSE_PROJECT_NAME=%s ROLLCALL_IMAGE=%[2]s:test ROLLCALL_ALLOWED_HOSTS=rollcall.example
+		export COMPOSE_PROJECT_NAME=%s ROLLCALL_IMAGE=%[2]s:test
 		docker() { [ "$1" = compose ]; shift; command %s "$@"; }`, dir, c.project, strings.Join(program, " "))
 }
 
