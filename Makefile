@@ -116,7 +116,8 @@ test-all: ## before a commit: all tests that need only Go
 .PHONY: lint
 lint: lint-go ## golangci-lint, actionlint, and shellcheck if installed
 	@if command -v shellcheck >/dev/null; then \
-		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh internal/tools/scripts/*.sh clientsdk/python/*.sh; \
+		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh internal/tools/scripts/*.sh clientsdk/python/*.sh \
+			internal/tools/kubernetes/* tests/kubernetes/testdata/*.sh; \
 	else \
 		echo 'shellcheck is not installed: the shell scripts were not checked'; test -z "$$CI"; \
 	fi
@@ -313,8 +314,9 @@ test-alerts: build ## the alert rules and the Grafana dashboard's queries, with 
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 30m -v ./tests/alerts $(if $(SPEEDUP),-args -speedup $(SPEEDUP))
 
 .PHONY: test-kubernetes
-test-kubernetes: build ## install the Helm chart into a real control plane, and run its pods as processes; as root
-	$(GO) test -tags deploy -count 1 ./tests/kubernetes
+test-kubernetes: export PATH := $(CURDIR)/dist/tools/bin:$(PATH)
+test-kubernetes: build $(if $(FULL),dist/rollcall-$(RELEASED)/rollcall) ## the Helm chart, its guide and deploy/kubernetes in a real Kubernetes; as root, after .ci/run install. FULL=1 runs all scenarios, RUN= some
+	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 60m -run '$(RUN)' $(TESTFLAGS) ./tests/kubernetes
 
 .PHONY: test-packages
 test-packages: dist ## install, upgrade and remove the .deb and the .rpm in a clean Debian that runs systemd; as root
@@ -362,6 +364,7 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) test-timing FULL=1
 	$(MAKE) test-survival FULL=1
 	$(MAKE) test-recipes test-dashboard test-presence test-python e2e-docker FULL=1
+	$(MAKE) test-kubernetes FULL=1
 	$(MAKE) test-oracle SEEDS=10
 	$(MAKE) powercut
 	$(MAKE) locks

@@ -1,15 +1,14 @@
 //go:build deploy && linux
 
-// Package kubernetes_test installs the Helm chart into a real control plane: etcd, kube-apiserver,
-// kube-controller-manager and kube-scheduler. Small stand-ins replace the kubelet and the
-// cluster's DNS, and run each pod as a process of bin/rollcall.
+// Package kubernetes_test runs the Helm chart, the guide docs/operating/kubernetes.md and the
+// applications of deploy/kubernetes in a real Kubernetes.
 //
-// The test binary runs in the namespaces of package lab, so its ports and mounts are its own.
+// Each test starts a cluster of its own with internal/tools/kubernetes/cluster.sh, unless the
+// variable ROLLCALL_TEST_CONTEXT names one. The tests reach pods only through the API server.
 package kubernetes_test
 
 import (
 	"bytes"
-	"context"
 	"fmt"
 	"os"
 	"os/exec"
@@ -17,38 +16,48 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rollcall/rollcall/internal/tools/lab"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
 const (
-	chart  = "../../deploy/helm/rollcall"
-	binary = "../../bin/rollcall"
-	image  = "image.repository=registry.example/rollcall,image.tag=1"
+	root  = "../.."
+	chart = root + "/deploy/helm/rollcall"
+
+	// lastRelease is the commit from which TestUpgradeFromTheLastRelease upgrades.
+	lastRelease = "62386854"
 
 	// timeout bounds each wait. It allows for a machine that is very busy.
 	timeout = 3 * time.Minute
 )
 
-// labDir is the directory for all files of the control plane and the pods.
-var labDir string
+// poller pauses for a second, because most checks start kubectl.
+var poller = testenv.Poller{Interval: time.Second}
+
+// sharedDir has the files that several tests use.
+var sharedDir string
 
 func TestMain(m *testing.M) {
-	for _, program := range []string{"helm", "kubectl", "etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "ip", "iptables", binary} {
-		if _, err := exec.LookPath(program); err != nil {
-			fmt.Fprintf(os.Stderr, "%v\nInstall kubernetes-helm, kubernetes-client and kubernetes-server from conda-forge, "+
-				"and etcd-server, iproute2 and iptables from Debian. Then run make test-kubernetes as root.\n", err)
-			os.Exit(1)
-		}
-	}
-	code, err := lab.RunIsolated(func(ctx context.Context, dir string) int {
-		defer context.AfterFunc(ctx, func() { os.Exit(1) })()
-		labDir = dir
-		return m.Run()
-	})
+	var err error
+	sharedDir, err = os.MkdirTemp("", "rollcall-kubernetes-")
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
 	}
-	os.Exit(code)
+	defer os.RemoveAll(sharedDir)
+	m.Run()
+}
+
+func onlyInFull(t *testing.T) {
+	t.Helper()
+	if !testenv.Full() {
+		t.Skip("it takes minutes: set FULL=1")
+	}
+}
+
+// await calls check until it returns nil.
+func await(t *testing.T, check func() error) {
+	t.Helper()
+	poller.Retry(t, timeout, check)
 }
 
 func must(t *testing.T, err error) {
@@ -66,14 +75,20 @@ func wantRefusal(t *testing.T, err error, text string) {
 	}
 }
 
-// run returns the standard output of a program. Its error has the standard error.
-func run(program string, args ...string) (string, error) {
+// output returns the standard output of a command. Its error has the standard error.
+func output(cmd *exec.Cmd) (string, error) {
 	var stderr bytes.Buffer
-	cmd := exec.Command(program, args...)
 	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("%s: %w: %s", cmd, err, &stderr)
+		return string(out), fmt.Errorf("%s: %w: %s", cmd, err, &stderr)
 	}
 	return string(out), nil
+}
+
+func readFile(t *testing.T, path string) string {
+	t.Helper()
+	content, err := os.ReadFile(path)
+	must(t, err)
+	return string(content)
 }

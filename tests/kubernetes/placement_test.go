@@ -3,103 +3,118 @@
 package kubernetes_test
 
 import (
-	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 
-	"github.com/rollcall/rollcall/internal/tools/clustertest"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-func countMachines(pods []*sandbox) int {
-	machines := map[string]bool{}
-	for _, s := range pods {
-		machines[s.pod.Spec.NodeName] = true
+// apiMachine is a node without a kubelet. Its parameters are its name and its taints.
+const apiMachine = `
+apiVersion: v1
+kind: Node
+metadata: {name: %[1]s, labels: {kubernetes.io/hostname: %[1]s}}
+spec: {taints: [%[2]s]}
+status: {allocatable: {cpu: "8", memory: 32Gi, pods: "110"}}
+`
+
+// TestPlacement asks a real scheduler where the pods go. Its machines exist only in the API, so it
+// needs no cgroups, and no pod runs.
+func TestPlacement(t *testing.T) {
+	testenv.NeedPrograms(t, "helm")
+	t.Parallel()
+	c := runClusterScript(t, 0, defaultDomain)
+	machines := c.createNamespace("machines")
+	machines.create(fmt.Sprintf(apiMachine, "control-plane", "{key: node-role.kubernetes.io/control-plane, effect: NoSchedule}"))
+	for i := range 3 {
+		machines.create(fmt.Sprintf(apiMachine, fmt.Sprint("machine-", i), ""))
 	}
-	return len(machines)
+
+	for name, scenario := range map[string]func(*cluster){
+		"a drained pod waits for a free machine":         placeAfterDrain,
+		"one machine is enough":                          placeOnOneMachine,
+		"an upgrade spares pods that share their worker": placeOnOneWorker,
+	} {
+		t.Run(name, func(t *testing.T) { scenario(c.in(t)) })
+	}
 }
 
-// testDrain drains one of three machines under load.
-func testDrain(t *testing.T, k *kubelet) {
-	r := newRelease(t, k, "drain", "rollcall")
-	must(t, r.apply("podLabels.drain=this")) // the other releases stay
-	drained := r.connect(3)[0]
-	check := r.startLoad()
-	machine := drained.pod.Spec.NodeName
-	r.kubectl("taint", "node", machine, "node.kubernetes.io/unschedulable:NoSchedule") // as the node controller does after a cordon
-	r.kubectl("drain", machine, "--pod-selector", "drain=this")
-	var placed string
-	clustertest.Await(t, timeout, func(context.Context) (err error) {
-		placed, err = run("kubectl", "-n", r.namespace, "get", "pod", "rollcall-0", "-o", "jsonpath={.spec.nodeName}{.status.conditions[0].reason}")
-		if err == nil && (placed == "" || strings.HasPrefix(placed, machine)) {
-			return fmt.Errorf("the scheduler has not seen the new pod: %q", placed)
-		}
-		return err
-	})
-	if placed != "Unschedulable" {
-		t.Fatalf("the drained pod went to %s", placed)
-	}
-	r.kubectl("uncordon", machine)
-	r.kubectl("taint", "node", machine, "node.kubernetes.io/unschedulable:NoSchedule-")
-	if got := countMachines(r.awaitPods(3, drained)); got != 3 {
-		t.Errorf("the pods run on %d machines", got)
-	}
-	check()
+// in returns the cluster for a subtest.
+func (c *cluster) in(t *testing.T) *cluster {
+	shared := *c
+	shared.t = t
+	return &shared
 }
 
-// testFewMachines installs the defaults on one machine, and upgrades a release that has one machine
-// and a control plane.
-func testFewMachines(t *testing.T, k *kubelet) {
-	const term = "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchExpressions[0]."
-	on := func(machines string) string {
-		return term + "key=kubernetes.io/hostname," + term + "operator=In," + term + "values={" + machines + "}"
-	}
-	alone := newRelease(t, k, "one-machine", "rollcall")
-	must(t, alone.apply(on("machine-0")))
-	if got := countMachines(alone.awaitPods(3)); got != 1 {
-		t.Errorf("the pods run on %d machines", got)
-	}
-	must(t, alone.helm("uninstall", alone.name))
-
-	r := newRelease(t, k, "one-worker", "rollcall")
-	must(t, r.apply(on("machine-1,control-plane"), "spread.keepApart=false"))
-	r.awaitPods(3)
-	must(t, r.apply(on("machine-1,control-plane")))
-	if got := r.kubectl("get", "statefulset", "rollcall", "-o", "jsonpath={.metadata.generation}"); got != "1" {
-		t.Errorf("the upgrade to the default has changed the StatefulSet, to generation %s", got)
-	}
-	must(t, r.helm("uninstall", r.name))
-}
-
-// testAdditions installs the manual's example of a sidecar, with a variable and a service account.
-func testAdditions(t *testing.T, k *kubelet) {
-	manual, err := os.ReadFile("../../docs/operating/kubernetes.md")
-	must(t, err)
-	_, example, _ := strings.Cut(string(manual), "audit log to a sidecar:\n\n```yaml\n")
-	example, _, _ = strings.Cut(example, "```")
-	values := filepath.Join(labDir, "additions.yaml")
-	must(t, os.WriteFile(values, []byte(example+`extraEnv: [{name: ROLLCALL_EVENT_MAX, value: "123456"}]
-serviceAccount: {create: true, annotations: {example.com/role: backups}}`), 0o600))
-
-	r := newRelease(t, k, "additions", "rollcall")
-	must(t, r.helm("install", r.name, chart, "--values", values, "--set", image+",replicas=1,clusterDomain="+clusterDomain))
-	pod := r.connect(1)[0]
-	if spec := pod.pod.Spec; len(spec.Containers) != 2 || spec.ServiceAccountName != "rollcall" {
-		t.Errorf("the pod has %d containers and the account %s", len(spec.Containers), spec.ServiceAccountName)
-	}
-	if account := r.kubectl("get", "serviceaccount", "rollcall", "-o", "yaml"); !strings.Contains(account, "example.com/role: backups") {
-		t.Errorf("the account lacks its annotation:\n%s", account)
-	}
-	if settings, err := pod.exec("", "server", "--check-config"); !strings.Contains(settings, "123456") {
-		t.Errorf("the variable is missing (%v):\n%s", err, settings)
-	}
-	r.rollcall(pod, "token", "create", "--role", "reader")
-	clustertest.Await(t, timeout, func(context.Context) error {
-		if log, err := os.ReadFile(filepath.Join(pod.host.Dir, "audit/audit.log")); !strings.Contains(string(log), "token_create") {
-			return fmt.Errorf("the volume has the audit log %q: %w", log, err)
+// wantMachines waits until three pods are scheduled, and checks on how many machines.
+func (r *release) wantMachines(want int) (pods []pod) {
+	r.t.Helper()
+	await(r.t, func() error {
+		pods = r.pods(nodePods)
+		if len(pods) != 3 || pods[0].machine == "" || pods[1].machine == "" || pods[2].machine == "" {
+			return fmt.Errorf("got the pods %+v, want three with a machine", pods)
 		}
 		return nil
 	})
+	if got := countMachines(pods); got != want {
+		r.t.Errorf("the pods are on %d machines, want %d", got, want)
+	}
+	return pods
+}
+
+// wantUnschedulable waits until the scheduler has seen the replacement of a pod, and checks that it has found no machine.
+func (r *release) wantUnschedulable(old pod) {
+	r.t.Helper()
+	var placement string
+	await(r.t, func() (err error) {
+		placement, err = r.try("get", "pod", old.name, "--output", "jsonpath={.spec.nodeName}{.status.conditions[0].reason}")
+		if err == nil && (placement == "" || strings.HasPrefix(placement, old.machine)) {
+			return fmt.Errorf("the scheduler has not seen the new pod: %q", placement)
+		}
+		return err
+	})
+	if placement != "Unschedulable" {
+		r.t.Fatalf("the drained pod went to %s, want no machine", placement)
+	}
+}
+
+func placeAfterDrain(c *cluster) {
+	r := c.newRelease("drain", "rollcall")
+	must(c.t, r.apply())
+	drained := r.wantMachines(3)[0]
+
+	// The test does the work of the node controller and the kubelet.
+	const cordoned = "node.kubernetes.io/unschedulable:NoSchedule"
+	r.kubectl("cordon", drained.machine)
+	r.kubectl("taint", "node", drained.machine, cordoned)
+	r.kubectl("delete", "pod", drained.name, "--force")
+	r.wantUnschedulable(drained)
+
+	r.kubectl("uncordon", drained.machine)
+	r.kubectl("taint", "node", drained.machine, cordoned+"-")
+	r.wantMachines(3)
+}
+
+// onMachines returns the values that confine the pods to some machines, whose names are separated by commas.
+func onMachines(names string) string {
+	const term = "affinity.nodeAffinity.requiredDuringSchedulingIgnoredDuringExecution.nodeSelectorTerms[0].matchExpressions[0]."
+	return term + "key=kubernetes.io/hostname," + term + "operator=In," + term + "values={" + names + "}"
+}
+
+func placeOnOneMachine(c *cluster) {
+	r := c.newRelease("one-machine", "rollcall")
+	must(c.t, r.apply(onMachines("machine-0")))
+	r.wantMachines(1)
+}
+
+func placeOnOneWorker(c *cluster) {
+	r := c.newRelease("one-worker", "rollcall")
+	must(c.t, r.apply(onMachines("machine-1,control-plane"), "spread.keepApart=false"))
+	r.wantMachines(1)
+
+	must(c.t, r.apply(onMachines("machine-1,control-plane")))
+	if got := r.kubectl("get", "statefulset", "rollcall", "--output", "jsonpath={.metadata.generation}"); got != "1" {
+		c.t.Errorf("the StatefulSet has the generation %s after the upgrade to the default, want 1", got)
+	}
 }

@@ -3,12 +3,17 @@
 package kubernetes_test
 
 import (
+	"os/exec"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-func render(values string) (string, error) {
-	return run("helm", "template", "rollcall", chart, "--set", image+",existingSecret=own", "--set", values)
+func render(t *testing.T, values string) (string, error) {
+	testenv.NeedPrograms(t, "helm")
+	const required = "image.repository=registry.example/rollcall,image.tag=1,existingSecret=own"
+	return output(exec.Command("helm", "template", "rollcall", chart, "--set", required, "--set", values))
 }
 
 func TestWrongValuesAreRefusedWithAdvice(t *testing.T) {
@@ -29,7 +34,7 @@ func TestWrongValuesAreRefusedWithAdvice(t *testing.T) {
 		"sidecars[0].image=busybox":                            "name",
 		"spread.keepApart=true,spread.machines=ScheduleAnyway": "needs spread.machines",
 	} {
-		_, err := render(values)
+		_, err := render(t, values)
 		wantRefusal(t, err, advice)
 	}
 }
@@ -50,7 +55,7 @@ func TestOptionalValuesAreRendered(t *testing.T) {
 		"spread.keepApart=true,replicas=5":          "minDomains: 5",
 		"serviceAccount=null,spread.keepApart=null": "nodeTaintsPolicy: Ignore", // as with --reuse-values
 	} {
-		if out, err := render(values); !strings.Contains(out, want) {
+		if out, err := render(t, values); !strings.Contains(out, want) {
 			t.Errorf("%s gives no %s: %v", values, want, err)
 		}
 	}

@@ -1,0 +1,43 @@
+# Reports each run of the job report: see docs/operating/kubernetes.md.
+# Set your image, your program in args, and the schedule and time zone in both places.
+#
+# rollcall learns of the job from its first run. To hear if that run never starts, also declare the job:
+#
+#   rollcall expect job report --service report --schedule '*/5 * * * *' --tz UTC --grace 3m --max-duration 30m
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  name: report
+spec:
+  schedule: "*/5 * * * *"
+  timeZone: Etc/UTC
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      backoffLimit: 0 # if you allow retries, add --await-retry
+      template:
+        spec:
+          restartPolicy: Never
+          containers:
+            - name: report
+              image: registry.example.com/shop:1
+              command:
+                - rollcall
+                - ping
+                - report
+                - --service=report
+                - --schedule=*/5 * * * *
+                - --tz=UTC
+                - --grace=3m # how late a run may start, including the pull of the image
+                - --max-duration=30m
+                - --heartbeat # reports a killed container or a dead machine within a minute
+                - --
+              args: [/shop, report]
+              env:
+                - name: ROLLCALL_ADDR
+                  value: rollcall.rollcall.svc,rollcall-0.rollcall-nodes.rollcall.svc,rollcall-1.rollcall-nodes.rollcall.svc,rollcall-2.rollcall-nodes.rollcall.svc
+                - name: ROLLCALL_TOKEN
+                  valueFrom: {secretKeyRef: {name: report-rollcall, key: token}}
+              # Without a request, a busy machine may give the pod too little CPU time for its heartbeats.
+              resources:
+                requests: {cpu: 100m}

@@ -1,0 +1,81 @@
+//go:build deploy && linux
+
+package kubernetes_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// reportTimeout covers the interval and the grace period of report.yaml.
+const reportTimeout = 8*time.Minute + timeout
+
+// receiver is a pod that gets the alerts of a release.
+type receiver struct {
+	*namespace
+	pod pod
+}
+
+// addReceiver gives the nodes a webhook, by notifySecret.
+func (r *release) addReceiver() receiver {
+	r.create(fmt.Sprintf(shopPod, "receiver", "", shopImage, "receive", "", ""))
+	webhook := r.awaitReady("app=receiver", 1)[0]
+	r.kubectl("expose", "pod", webhook.name, "--port", "8080")
+	r.kubectl("create", "secret", "generic", "receivers", "--from-literal", "notify=webhook=http://receiver:8080/")
+
+	old := r.awaitPods(3)
+	must(r.t, r.apply("notifySecret=receivers"))
+	r.awaitPods(3, old...)
+	return receiver{namespace: r.namespace, pod: webhook}
+}
+
+// titles returns the titles of the alerts so far.
+func (r receiver) titles() (titles []string) {
+	r.t.Helper()
+	for line := range strings.Lines(r.kubectl("logs", r.pod.name)) {
+		var alert struct{ Title string }
+		must(r.t, json.Unmarshal([]byte(line), &alert))
+		titles = append(titles, alert.Title)
+	}
+	return titles
+}
+
+// awaitTitles waits until exactly these alerts have arrived.
+func (r receiver) awaitTitles(want ...string) {
+	r.t.Helper()
+	poller.Retry(r.t, reportTimeout, func() error {
+		got := r.titles()
+		if len(got) > len(want) {
+			r.t.Fatalf("got the alerts %q, want only %q", got, want)
+		}
+		if !slices.Equal(got, want) {
+			return fmt.Errorf("got the alerts %q, want %q", got, want)
+		}
+		return nil
+	})
+}
+
+func TestFailedAndMissedRunsRaiseAlerts(t *testing.T) {
+	onlyInFull(t)
+	user := newReader(startCluster(t), current)
+	nodes := user.install()
+	webhook := nodes.addReceiver()
+	apps := user.deployApplications(nodes)
+
+	// The first run fails, and the next is one that Kubernetes schedules.
+	apps.kubectl("set", "env", "cronjob/report", "FAIL=1")
+	apps.runReport("broken", "Failed")
+	webhook.awaitTitles("rollcall: job report has failed")
+	apps.kubectl("set", "env", "cronjob/report", "FAIL-")
+	webhook.awaitTitles("rollcall: job report has failed", "rollcall: job report is ok again")
+
+	apps.kubectl("patch", "cronjob/report", "--patch", `{"spec": {"suspend": true}}`)
+	webhook.awaitTitles("rollcall: job report has failed", "rollcall: job report is ok again", "rollcall: job report is late")
+	apps.awaitReportState(wire.JobLate)
+}
