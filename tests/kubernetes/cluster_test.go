@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -26,6 +27,7 @@ var (
 
 const (
 	defaultDomain = "cluster.local"
+	dnsTTL        = 30 * time.Second // as in cluster.sh, and in most clusters
 
 	// Exit codes of cluster.sh.
 	exitUnavailable = 69

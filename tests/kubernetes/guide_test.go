@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 )
@@ -127,6 +128,8 @@ func TestGuide(t *testing.T) {
 		nodes.startServiceHolder(),
 		nodes.startHolder(holderOptions{name: "list-holder", address: guideAddress(t)}),
 	}
+	// With an empty cache, DNS takes the nodes' old addresses at the worst time: during the rollout.
+	time.Sleep(dnsTTL)
 	old := nodes.awaitPods(3)
 	user.paste("echo 'settings: {event-max: 1000000}' >>values.yaml\n", guideBlock(t, "kubectl rollout status statefulset"))
 	nodes.awaitPods(3, old...)

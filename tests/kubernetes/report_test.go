@@ -35,13 +35,14 @@ func (r *release) addReceiver() receiver {
 	return receiver{namespace: r.namespace, pod: webhook}
 }
 
-// titles returns the titles of the alerts so far.
+// titles returns the titles of the alerts so far, without their durations.
 func (r receiver) titles() (titles []string) {
 	r.t.Helper()
 	for line := range strings.Lines(r.kubectl("logs", r.pod.name)) {
 		var alert struct{ Title string }
 		must(r.t, json.Unmarshal([]byte(line), &alert))
-		titles = append(titles, alert.Title)
+		title, _, _ := strings.Cut(alert.Title, " after ")
+		titles = append(titles, title)
 	}
 	return titles
 }
@@ -68,14 +69,20 @@ func TestFailedAndMissedRunsRaiseAlerts(t *testing.T) {
 	webhook := nodes.addReceiver()
 	apps := user.deployApplications(nodes)
 
+	const (
+		failed    = "rollcall: job report has failed"
+		recovered = "rollcall: job report is ok again"
+		late      = "rollcall: job report is late"
+	)
+
 	// The first run fails, and the next is one that Kubernetes schedules.
 	apps.kubectl("set", "env", "cronjob/report", "FAIL=1")
 	apps.runReport("broken", "Failed")
-	webhook.awaitTitles("rollcall: job report has failed")
+	webhook.awaitTitles(failed)
 	apps.kubectl("set", "env", "cronjob/report", "FAIL-")
-	webhook.awaitTitles("rollcall: job report has failed", "rollcall: job report is ok again")
+	webhook.awaitTitles(failed, recovered)
 
 	apps.kubectl("patch", "cronjob/report", "--patch", `{"spec": {"suspend": true}}`)
-	webhook.awaitTitles("rollcall: job report has failed", "rollcall: job report is ok again", "rollcall: job report is late")
+	webhook.awaitTitles(failed, recovered, late)
 	apps.awaitReportState(wire.JobLate)
 }
