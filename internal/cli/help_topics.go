@@ -29,7 +29,7 @@ var flagTopics = map[string][]topic{
 	},
 	"run": {
 		{commonFlags, "service id address check ttl tag meta"},
-		{"Starting and stopping", "start-first wait warn-after drain-wait stop-timeout"},
+		{"Starting and stopping", "start-first wait report-restart warn-after drain-wait stop-timeout"},
 		{"Owner and parent", "owner parent parent-epoch"},
 		{"Competing for an id", "exclusive stop-when-lost reclaim grace linger start-timeout"},
 	},

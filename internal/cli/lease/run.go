@@ -42,6 +42,8 @@ type runCommand struct {
 	stopTimeout  time.Duration
 	drainWait    time.Duration
 	warnAfter    time.Duration
+
+	reportRestart bool
 }
 
 func newRunCmd() *cobra.Command {
@@ -83,6 +85,7 @@ or after --start-timeout. To wait for a turn, as a standby does, use rollcall lo
 	f.StringArrayVar(&c.checks, "check", nil, checkUsage)
 	f.DurationVar(&c.wait, "wait", time.Minute, "timeout for registering the lease; does not apply if CMD starts first")
 	f.BoolVar(&c.startFirst, "start-first", false, "start CMD at once, and register the lease when the cluster is reachable")
+	f.BoolVar(&c.reportRestart, "report-restart", false, "if the id is alive at the start, report that its earlier run was killed, as for lack of memory")
 	f.BoolVar(&c.exclusive, "exclusive", false, "fail if another holder has the id, instead of taking it over")
 	f.BoolVar(&c.reclaim, "reclaim", false, "register again after another holder took the id over, or an operator evicted it")
 	f.BoolVar(&c.stopWhenLost, "stop-when-lost", false, "send SIGTERM to CMD when the lease is lost permanently; with --exclusive, stop CMD before the lease can expire")
@@ -102,6 +105,9 @@ func (c *runCommand) runHoldingLease(cmd *cobra.Command, args []string) error {
 	defer func() { c.interrupt.Raise() }()
 	defer command.DiscardSignal(syscall.SIGPIPE)() // a log collector that exits must not end the command
 	if err := c.checkGuardFlags(cmd); err != nil {
+		return err
+	}
+	if err := c.checkReportRestart(); err != nil {
 		return err
 	}
 	if cmd.Flags().Changed("warn-after") && (c.warnAfter < 0 || len(c.checks) == 0 || c.guarded()) {
@@ -124,6 +130,9 @@ func (c *runCommand) runHoldingLease(cmd *cobra.Command, args []string) error {
 	}
 
 	c.warnIfJob(cmd.Context(), r)
+	if c.reportRestart {
+		c.reportPredecessor(cmd.Context(), r.Client)
+	}
 	code, err := c.runChildUnderLease(cmd.Context(), r, registration)
 	if err != nil {
 		return err
