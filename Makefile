@@ -316,7 +316,7 @@ test-alerts: build ## the alert rules and the Grafana dashboard's queries, with 
 .PHONY: test-kubernetes
 test-kubernetes: export PATH := $(CURDIR)/dist/tools/bin:$(PATH)
 test-kubernetes: build $(if $(FULL),dist/rollcall-$(RELEASED)/rollcall) ## the Helm chart, its guide and deploy/kubernetes in a real Kubernetes; as root, after .ci/run install. FULL=1 runs all scenarios, RUN= some
-	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 60m -run '$(RUN)' $(TESTFLAGS) ./tests/kubernetes
+	ROLLCALL_UPGRADE_FROM=$(RELEASED) TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 3 -timeout 60m -run '$(RUN)' $(TESTFLAGS) ./tests/kubernetes
 
 .PHONY: test-packages
 test-packages: dist ## install, upgrade and remove the .deb and the .rpm in a clean Debian that runs systemd; as root

@@ -1,5 +1,6 @@
 # Registers each pod as an instance of the service web: see docs/operating/kubernetes.md.
-# Set your image, your program in args, and its port and health check.
+# Set your image, your program in args, the service's name, and the Secret with its token.
+# The port and the health path each stand twice: for rollcall, and in the readiness probe.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -24,21 +25,21 @@ spec:
             - run
             - --service=web
             - --id=$(POD_NAME)
-            - --address=[$(POD_IP)]:8080 # the brackets allow for IPv6
-            - --check=http://localhost:8080/healthz
+            - --address=[$(POD_IP)]:$(PORT) # the brackets allow for IPv6
+            - --check=http://localhost:$(PORT)/healthz
             # The program gets SIGTERM only after clients have stopped choosing the pod.
             - --drain-wait=5s
-            # A container that is killed as a whole, as for lack of memory, restarts within its TTL.
-            # Without this flag it would take its lease over, and you would not hear of the crash.
-            # With it, that restart fails, and the next one registers about 10 s later.
-            - --exclusive
+            # Reports a container that was killed as a whole, as for lack of memory, when it restarts.
+            - --report-restart
             - --
           args: [/shop, serve]
           env:
+            - {name: PORT, value: "8080"}
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: POD_IP
               valueFrom: {fieldRef: {fieldPath: status.podIP}}
+            # RELEASE.NAMESPACE.svc and the nodes, as the chart's notes print them.
             - name: ROLLCALL_ADDR
               value: rollcall.rollcall.svc,rollcall-0.rollcall-nodes.rollcall.svc,rollcall-1.rollcall-nodes.rollcall.svc,rollcall-2.rollcall-nodes.rollcall.svc
             - name: ROLLCALL_TOKEN

@@ -48,8 +48,9 @@ func TestSettingsAndEvictionsLoseNothing(t *testing.T) {
 // wantSecured checks that the first node guards its secret, speaks only HTTPS, and accepts the names of the services.
 func (r *release) wantSecured() {
 	r.addDebugContainer()
-	if got := r.kubectl("exec", "rollcall-0", "--container", "files", "--", "stat", "-L", "-c", "%a", "/proc/1/root/secret/cluster.secret"); got != "440" {
-		r.t.Errorf("the secret file has the mode %s, want 440", got)
+	mode := r.kubectl("exec", "rollcall-0", "--container", "files", "--", "stat", "-L", "-c", "%a", "/proc/1/root/secret/cluster.secret")
+	if mode != "440" {
+		r.t.Errorf("the secret file has the mode %s, want 440", mode)
 	}
 
 	_, err := r.exec("rollcall-0", "", "alive", "--addr", "http://localhost:7700")
@@ -145,7 +146,8 @@ func TestReinstallKeepsTheData(t *testing.T) {
 func TestDrainedNodeWaitsForItsMachine(t *testing.T) {
 	onlyInFull(t)
 	r := startCluster(t).newRelease("drain", "rollcall")
-	if machines := strings.Fields(r.kubectl("get", "nodes", "--selector", "!node-role.kubernetes.io/control-plane", "--output", "name")); len(machines) != 3 {
+	workers := r.kubectl("get", "nodes", "--selector", "!node-role.kubernetes.io/control-plane", "--output", "name")
+	if len(strings.Fields(workers)) != 3 {
 		testenv.Unavailable(t, "a cluster of exactly three workers")
 	}
 	must(t, r.apply("podLabels.rollcall-test=drain")) // other pods stay
@@ -203,22 +205,15 @@ serviceAccount: {create: true, annotations: {example.com/role: backups}}`
 		t.Errorf("the variable is missing (%v):\n%s", err, settings)
 	}
 
-	// The finalizer keeps the exit codes of the deleted pod.
-	r.kubectl("patch", "pod", node.name, "--patch", `{"metadata": {"finalizers": ["example.com/test"]}}`)
-	t.Cleanup(func() {
-		r.kubectl("patch", "pod", node.name, "--type", "merge", "--patch", `{"metadata": {"finalizers": null}}`)
-	})
 	auditLog := r.follow(node, "audit")
 	r.rollcall("token", "create", "--role", "reader")
-	r.kubectl("delete", "pod", node.name, "--wait=false")
-
+	r.kubectl("delete", "pod", node.name)
 	if got := auditLog(); !strings.Contains(got, "token_create") {
 		t.Errorf("the sidecar has printed %q, want the line of the new token", got)
 	}
 	await(t, func() error {
-		got := r.kubectl("get", "pod", node.name, "--output", "jsonpath={.status.containerStatuses[*].state.terminated.exitCode}")
-		if got != "0 0" {
-			return fmt.Errorf("got the exit codes %q, want 0 of both containers; 137 is a SIGKILL", got)
+		if got := r.exits(); !slices.Contains(got, exit{pod: node.name, container: "audit"}) {
+			return fmt.Errorf("got the exits %+v, want one of the sidecar with 0", got)
 		}
 		return nil
 	})

@@ -73,9 +73,7 @@ func useNamedCluster(t *testing.T) *cluster {
 	path := filepath.Join(t.TempDir(), "kubeconfig")
 	must(t, os.WriteFile(path, []byte(config), 0o600))
 
-	// Helm's variables would take precedence over the kubeconfig.
-	prefix := []string{"env", "-u", "HELM_KUBECONTEXT", "-u", "HELM_KUBEAPISERVER", "-u", "HELM_KUBETOKEN", "KUBECONFIG=" + path}
-	c := &cluster{t: t, domain: defaultDomain, prefix: prefix}
+	c := &cluster{t: t, domain: defaultDomain, prefix: []string{"env", "KUBECONFIG=" + path}}
 	c.run("sh", "-c", load+` "$0"`, imageArchive(t))
 	return c
 }
@@ -119,7 +117,11 @@ func runClusterScript(t *testing.T, nodes int, domain string) *cluster {
 // command returns a command whose kubectl and helm reach the cluster.
 func (c *cluster) command(args ...string) *exec.Cmd {
 	all := slices.Concat(c.prefix, args)
-	return exec.Command(all[0], all[1:]...)
+	cmd := exec.Command(all[0], all[1:]...)
+
+	// The user's variables for Helm could name another cluster or namespace.
+	cmd.Env = slices.DeleteFunc(os.Environ(), func(variable string) bool { return strings.HasPrefix(variable, "HELM_") })
+	return cmd
 }
 
 // run runs a command that must succeed, and returns its trimmed output.

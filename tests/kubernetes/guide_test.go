@@ -56,15 +56,15 @@ type reader struct {
 	dir     string
 }
 
-// newReader copies the directory deploy, and replaces the images of the applications by those of a version.
-func newReader(c *cluster, version string) *reader {
+// newReader copies the directory deploy, and replaces the images of the applications.
+func newReader(c *cluster) *reader {
 	r := &reader{t: c.t, cluster: c, dir: c.t.TempDir()}
 	must(c.t, os.CopyFS(filepath.Join(r.dir, "deploy"), os.DirFS(root+"/deploy")))
 
 	manifests, err := filepath.Glob(filepath.Join(r.dir, "deploy/kubernetes/*.yaml"))
 	must(c.t, err)
 	for _, path := range manifests {
-		must(c.t, os.WriteFile(path, []byte(withTestImages(readFile(c.t, path), version)), 0o600))
+		must(c.t, os.WriteFile(path, []byte(withTestImages(readFile(c.t, path), current)), 0o600))
 	}
 	return r
 }
@@ -79,7 +79,7 @@ func (r *reader) paste(blocks ...string) string {
 
 	shell := r.cluster.command("timeout", fmt.Sprint(timeout.Seconds()), "bash", "-euo", "pipefail", "-c", script)
 	shell.Dir = r.dir
-	shell.Env = append(os.Environ(), "PATH="+bin+":"+os.Getenv("PATH"))
+	shell.Env = append(shell.Env, "PATH="+bin+":"+os.Getenv("PATH"))
 	out, err := output(shell)
 	if err != nil {
 		r.t.Fatalf("%v\n%s", err, out)
@@ -114,7 +114,7 @@ func (r *reader) deployApplications(nodes *release) *applications {
 // TestGuide is the short form: it installs the chart, starts each application, and replaces all
 // nodes under holders.
 func TestGuide(t *testing.T) {
-	user := newReader(startCluster(t), current)
+	user := newReader(startCluster(t))
 	nodes := user.install()
 	nodes.wantNotes()
 	apps := user.deployApplications(nodes)
@@ -124,11 +124,9 @@ func TestGuide(t *testing.T) {
 	apps.awaitReportState(wire.JobOK)
 
 	leases := apps.leases()
-	holders := []*holder{
-		nodes.startServiceHolder(),
-		nodes.startHolder(holderOptions{name: "list-holder", address: guideAddress(t)}),
-	}
-	// With an empty cache, DNS takes the nodes' old addresses at the worst time: during the rollout.
+	holders := []*holder{nodes.startServiceHolder(), nodes.startListHolder("")}
+
+	// The wait empties the cache of DNS, which then caches the nodes' old addresses at the worst time: during the rollout.
 	time.Sleep(dnsTTL)
 	old := nodes.awaitPods(3)
 	user.paste("echo 'settings: {event-max: 1000000}' >>values.yaml\n", guideBlock(t, "kubectl rollout status statefulset"))

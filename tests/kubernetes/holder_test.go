@@ -7,9 +7,15 @@ import (
 	"fmt"
 )
 
-// shopPod is a pod of the program shop that meets the restricted profile. Its parameters are the
-// pod's name, its machine or "", the image, the program's role, and the address and token for rollcall.
-const shopPod = `
+// shopPod is a pod of the program shop that meets the restricted profile.
+type shopPod struct {
+	name, role string
+	machine    string // or "" for any
+	address    string // its ROLLCALL_ADDR
+}
+
+// shopManifest has the parameters name, machine, image, role, address and token.
+const shopManifest = `
 apiVersion: v1
 kind: Pod
 metadata: {name: %[1]s, labels: {app: %[1]s}}
@@ -27,7 +33,13 @@ spec:
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
 `
 
-const shopImage = testRegistry + "/shop:" + current
+// startShop starts a pod with the admin token, and waits until it is ready.
+func (r *release) startShop(p shopPod) pod {
+	r.t.Helper()
+	const image = testRegistry + "/shop:" + current
+	r.create(fmt.Sprintf(shopManifest, p.name, p.machine, image, p.role, p.address, r.token))
+	return r.awaitReady("app="+p.name, 1)[0]
+}
 
 // holder is a pod that holds leases and a lock with the default TTL, and registers further leases all the time.
 type holder struct {
@@ -35,59 +47,62 @@ type holder struct {
 	pod     pod
 }
 
-// holderOptions says how a holder reaches the nodes.
-type holderOptions struct {
-	name    string // of the pod
-	address string // its ROLLCALL_ADDR
-	machine string // or "" for any
-}
-
 // startServiceHolder starts a holder that knows only the service.
 func (r *release) startServiceHolder() *holder {
-	return r.startHolder(holderOptions{name: "service-holder", address: r.serviceAddress()})
+	p := shopPod{name: "service-holder", role: "hold", address: r.serviceAddress()}
+	return &holder{release: r, pod: r.startShop(p)}
 }
 
-func (r *release) startHolder(o holderOptions) *holder {
-	r.t.Helper()
-	r.create(fmt.Sprintf(shopPod, o.name, o.machine, shopImage, "hold", o.address, r.token))
-	return &holder{release: r, pod: r.awaitReady("app="+o.name, 1)[0]}
+// startListHolder starts a holder that knows the addresses of the guide. The machine may be "" for any.
+func (r *release) startListHolder(machine string) *holder {
+	p := shopPod{name: "list-holder", role: "hold", address: guideAddress(r.t), machine: machine}
+	return &holder{release: r, pod: r.startShop(p)}
 }
 
-// wantNothingLost ends the writes, and checks that the lock, the leases and all acknowledged writes are still there.
-func (h *holder) wantNothingLost() {
-	t := h.release.t
-	t.Helper()
-	if lockLoss := h.wantNoLeaseLost(); lockLoss != "" {
-		t.Errorf("%s has lost its lock: %s", h.pod.name, lockLoss)
-	}
+// outcome is the holder's response to /finish.
+type outcome struct {
+	Held, Written, Alive map[string]uint64 // epochs by id
+	LockLoss             string
 }
 
-// wantNoLeaseLost is wantNothingLost for a scenario in which the cluster is down, which costs a lock.
-func (h *holder) wantNoLeaseLost() (lockLoss string) {
-	t := h.release.t
-	t.Helper()
-	var outcome struct {
-		Held, Written, Alive map[string]uint64 // epochs by id
-		LockLoss             string
-	}
-	await(t, func() error {
+// finish ends the writes. It asks the nodes through the holder's client, so it waits while that has lost them.
+func (h *holder) finish() (result outcome) {
+	h.release.t.Helper()
+	await(h.release.t, func() error {
 		out, err := h.release.get(h.pod, "/finish")
 		if err != nil {
 			return err
 		}
-		return json.Unmarshal([]byte(out), &outcome)
+		return json.Unmarshal([]byte(out), &result)
 	})
+	return result
+}
 
-	for _, acknowledged := range []map[string]uint64{outcome.Held, outcome.Written} {
-		if len(acknowledged) == 0 {
-			t.Errorf("%s has %d leases and %d writes, want some of each", h.pod.name, len(outcome.Held), len(outcome.Written))
-		}
+// wantNothingLost checks that the lock, the leases and all acknowledged writes are still there.
+func (h *holder) wantNothingLost() {
+	t := h.release.t
+	t.Helper()
+	h.wantNoLeaseLost()
+	if loss := h.finish().LockLoss; loss != "" {
+		t.Errorf("%s has lost its lock: %s", h.pod.name, loss)
+	}
+}
+
+// wantNoLeaseLost is wantNothingLost for a scenario in which the cluster is down, which costs a lock.
+func (h *holder) wantNoLeaseLost() {
+	t := h.release.t
+	t.Helper()
+	result := h.finish()
+	t.Logf("%s has held %d leases, and %d writes were acknowledged", h.pod.name, len(result.Held), len(result.Written))
+	if len(result.Held) == 0 || len(result.Written) == 0 {
+		t.Error("want some leases and some writes")
+	}
+
+	for _, acknowledged := range []map[string]uint64{result.Held, result.Written} {
 		for id, epoch := range acknowledged {
-			if outcome.Alive[id] != epoch {
-				t.Errorf("%s of %s has the epoch %d, want %d", id, h.pod.name, outcome.Alive[id], epoch)
+			if result.Alive[id] != epoch {
+				t.Errorf("%s of %s has the epoch %d, want %d", id, h.pod.name, result.Alive[id], epoch)
 			}
 		}
 	}
-	t.Logf("%s has held %d leases, and %d writes were acknowledged", h.pod.name, len(outcome.Held), len(outcome.Written))
-	return outcome.LockLoss
 }

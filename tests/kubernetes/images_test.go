@@ -56,7 +56,7 @@ func buildImages(t *testing.T) {
 	args := []string{".ci/with-docker", "tests/kubernetes/testdata/images.sh", testRegistry, sharedDir}
 	prepareContexts(t, current, root+"/bin/rollcall")
 	args = append(args, current)
-	if testenv.Full() {
+	if testenv.Full() && lastRelease != "" {
 		prepareContexts(t, lastRelease, root+"/dist/rollcall-"+lastRelease+"/rollcall")
 		args = append(args, lastRelease)
 	}

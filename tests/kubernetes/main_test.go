@@ -10,8 +10,10 @@ package kubernetes_test
 import (
 	"bytes"
 	"fmt"
+	"log"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -23,9 +25,6 @@ const (
 	root  = "../.."
 	chart = root + "/deploy/helm/rollcall"
 
-	// lastRelease is the commit from which TestUpgradeFromTheLastRelease upgrades.
-	lastRelease = "62386854"
-
 	// timeout bounds each wait. It allows for a machine that is very busy.
 	timeout = 3 * time.Minute
 )
@@ -33,15 +32,17 @@ const (
 // poller pauses for a second, because most checks start kubectl.
 var poller = testenv.Poller{Interval: time.Second}
 
-// sharedDir has the files that several tests use.
+// lastRelease is the commit from which TestUpgradeFromTheLastRelease upgrades. make test-kubernetes sets it.
+var lastRelease = os.Getenv("ROLLCALL_UPGRADE_FROM")
+
+// sharedDir has the files that several tests use. It is in dist, because an interrupted run leaves it behind.
 var sharedDir string
 
 func TestMain(m *testing.M) {
 	var err error
-	sharedDir, err = os.MkdirTemp("", "rollcall-kubernetes-")
+	sharedDir, err = filepath.Abs(fmt.Sprint(root, "/dist/kubernetes-", os.Getpid()))
 	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
+		log.Fatal(err)
 	}
 	defer os.RemoveAll(sharedDir)
 	m.Run()

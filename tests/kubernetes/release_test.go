@@ -18,7 +18,8 @@ const nodePods = "app.kubernetes.io/name=rollcall"
 type release struct {
 	*namespace
 	releaseName    string
-	chart, version string // that apply installs
+	chart, version string        // that apply installs
+	exits          func() []exit // of the nodes' containers so far
 
 	// Set by connect.
 	service, token string
@@ -27,7 +28,16 @@ type release struct {
 func (c *cluster) newRelease(namespace, name string) *release {
 	n := c.createNamespace(namespace)
 	n.kubectl("label", "namespace", namespace, "pod-security.kubernetes.io/enforce=restricted")
-	return &release{namespace: n, releaseName: name, chart: chart, version: current}
+	r := &release{namespace: n, releaseName: name, chart: chart, version: current, exits: n.watchExits(nodePods)}
+
+	c.t.Cleanup(func() {
+		for _, e := range r.exits() {
+			if e.code != 0 {
+				c.t.Errorf("the container %s of %s has exited with %d, want 0", e.container, e.pod, e.code)
+			}
+		}
+	})
+	return r
 }
 
 // apply installs or upgrades the release with these values, each KEY=VALUE.

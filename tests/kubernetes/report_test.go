@@ -24,8 +24,7 @@ type receiver struct {
 
 // addReceiver gives the nodes a webhook, by notifySecret.
 func (r *release) addReceiver() receiver {
-	r.create(fmt.Sprintf(shopPod, "receiver", "", shopImage, "receive", "", ""))
-	webhook := r.awaitReady("app=receiver", 1)[0]
+	webhook := r.startShop(shopPod{name: "receiver", role: "receive"})
 	r.kubectl("expose", "pod", webhook.name, "--port", "8080")
 	r.kubectl("create", "secret", "generic", "receivers", "--from-literal", "notify=webhook=http://receiver:8080/")
 
@@ -64,7 +63,7 @@ func (r receiver) awaitTitles(want ...string) {
 
 func TestFailedAndMissedRunsRaiseAlerts(t *testing.T) {
 	onlyInFull(t)
-	user := newReader(startCluster(t), current)
+	user := newReader(startCluster(t))
 	nodes := user.install()
 	webhook := nodes.addReceiver()
 	apps := user.deployApplications(nodes)
@@ -77,6 +76,12 @@ func TestFailedAndMissedRunsRaiseAlerts(t *testing.T) {
 
 	// The first run fails, and the next is one that Kubernetes schedules.
 	apps.kubectl("set", "env", "cronjob/report", "FAIL=1")
+	await(t, func() error {
+		if active := apps.kubectl("get", "cronjob/report", "--output", "jsonpath={.status.active}"); active != "" {
+			return fmt.Errorf("a scheduled run may lack the variable: %s", active)
+		}
+		return nil
+	})
 	apps.runReport("broken", "Failed")
 	webhook.awaitTitles(failed)
 	apps.kubectl("set", "env", "cronjob/report", "FAIL-")

@@ -67,7 +67,7 @@ func TestOneSchedulerWorksWhileAMachineIsCutOff(t *testing.T) {
 	if working.machine == standby.machine {
 		t.Fatalf("both replicas run on %s, want a machine for each", working.machine)
 	}
-	bystander := nodes.startHolder(holderOptions{name: "list-holder", address: guideAddress(t), machine: standby.machine})
+	bystander := nodes.startListHolder(standby.machine)
 
 	reconnect := apps.cluster.cutOff(working.machine)
 	await(t, func() error {
@@ -76,7 +76,8 @@ func TestOneSchedulerWorksWhileAMachineIsCutOff(t *testing.T) {
 		}
 		return nil
 	})
-	// Until then, the service still leads to the node on that machine.
+
+	// The service leads to the node on that machine until Kubernetes notices the silence.
 	nodes.kubectl("wait", "node/"+working.machine, "--for", "condition=Ready=Unknown", "--timeout", timeout.String())
 	reconnect()
 

@@ -7,11 +7,15 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-// TestUpgradeFromTheLastRelease upgrades the chart and the image under applications that still have the old program.
+// TestUpgradeFromTheLastRelease upgrades the chart and the image under the applications. The scheduler has the old program.
 func TestUpgradeFromTheLastRelease(t *testing.T) {
 	onlyInFull(t)
+	if lastRelease == "" {
+		testenv.Missing(t, "ROLLCALL_UPGRADE_FROM, which make test-kubernetes sets")
+	}
 	c := startCluster(t)
 	nodes := c.newRelease("rollcall", "rollcall")
 	nodes.chart = releasedChart(t)
@@ -20,11 +24,13 @@ func TestUpgradeFromTheLastRelease(t *testing.T) {
 	old := nodes.connect(3)
 	id := nodes.awaitVoters(3)
 
-	user := newReader(c, lastRelease)
+	user := newReader(c)
 	user.paste("kubectl config set-context --current --namespace rollcall\n")
 	apps := user.deployApplications(nodes)
 	apps.awaitWebInstances(3)
-	apps.awaitScheduler()
+	working, standby := apps.awaitScheduler()
+	apps.kubectl("set", "image", "deployment/scheduler", "scheduler="+testRegistry+"/shop:"+lastRelease)
+	apps.awaitScheduler(working, standby)
 	leases := apps.leases()
 	holder := nodes.startServiceHolder()
 

@@ -8,7 +8,7 @@ import (
 
 // startApplications follows the guide up to the running applications.
 func startApplications(t *testing.T) *applications {
-	user := newReader(startCluster(t), current)
+	user := newReader(startCluster(t))
 	return user.deployApplications(user.install())
 }
 
@@ -41,15 +41,24 @@ func TestWebOpensAnIncidentOnlyForACrash(t *testing.T) {
 	apps.awaitWebInstances(2)
 }
 
-// TestKilledContainerOpensAnIncident kills rollcall and the program together, as the kernel does for lack of memory.
+// TestKilledContainerOpensAnIncident kills rollcall and the program together, as the kernel does for lack
+// of memory. The protection rule would hold the old lease for minutes, which must delay neither the incident nor the restart.
 func TestKilledContainerOpensAnIncident(t *testing.T) {
 	onlyInFull(t)
 	needOwnMachines(t)
-	apps := startApplications(t)
+	user := newReader(startCluster(t))
+	nodes := user.install()
+	old := nodes.awaitPods(3)
+	must(t, nodes.helm("upgrade", "rollcall", chart, "--reuse-values", "--set-json",
+		`settings.protection=[{"service": "web", "threshold": 0.3, "min_population": 2, "fallback": true}]`))
+	nodes.awaitPods(3, old...)
+	apps := user.deployApplications(nodes)
 	killed := apps.awaitWebInstances(3)[0]
 
 	pid := apps.cluster.run("pgrep", "--full", "^rollcall run .*--id="+killed.name)
 	apps.cluster.run("kill", "-KILL", pid)
-	apps.awaitFailure(killed.name, "")
-	apps.awaitWebInstances(3)
+	apps.awaitFailure(killed.name, "it was killed, and has restarted")
+	if got := apps.awaitWebInstances(3)[0].restarts; got != 1 {
+		t.Errorf("the container has restarted %d times, want once", got)
+	}
 }
