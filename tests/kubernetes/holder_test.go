@@ -7,7 +7,7 @@ import (
 	"fmt"
 )
 
-// shopPod is a pod of the program shop that meets the restricted profile.
+// shopPod is a pod of internal/tools/shop that meets the restricted profile.
 type shopPod struct {
 	name, role string
 	machine    string // or "" for any

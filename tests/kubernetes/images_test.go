@@ -48,7 +48,7 @@ func imageArchive(t *testing.T) string {
 // buildImages builds rollcall's image with the Dockerfile, and the application's with the guide's line.
 func buildImages(t *testing.T) {
 	testenv.NeedPrograms(t, "docker")
-	build := exec.Command("go", "build", "-o", filepath.Join(sharedDir, "shop", "shop"), "./shop")
+	build := exec.Command("go", "build", "-o", filepath.Join(sharedDir, "shop", "shop"), root+"/internal/tools/shop")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0")
 	_, err := output(build)
 	must(t, err)

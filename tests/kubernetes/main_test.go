@@ -9,6 +9,7 @@ package kubernetes_test
 
 import (
 	"bytes"
+	"crypto/rand"
 	"fmt"
 	"log"
 	"os"
@@ -39,11 +40,11 @@ var lastRelease = os.Getenv("ROLLCALL_UPGRADE_FROM")
 var sharedDir string
 
 func TestMain(m *testing.M) {
-	var err error
-	sharedDir, err = filepath.Abs(fmt.Sprint(root, "/dist/kubernetes-", os.Getpid()))
+	dist, err := filepath.Abs(root + "/dist")
 	if err != nil {
 		log.Fatal(err)
 	}
+	sharedDir = filepath.Join(dist, "kubernetes-"+rand.Text())
 	defer os.RemoveAll(sharedDir)
 	m.Run()
 }

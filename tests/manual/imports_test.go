@@ -111,7 +111,7 @@ internal/agent/docker: api/consul internal/agent/state internal/catalog
 internal/agent: internal/advertise internal/agent/* api/consul api/dns api/wire clientsdk internal/catalog internal/catalog/ownhost
 clientsdk/balancer: clientsdk api/wire
 docs/examples/balanced docs/examples/scheduler docs/examples/shutdown: clientsdk clientsdk/*
-tests/kubernetes/shop: clientsdk api/wire
+internal/tools/shop: clientsdk api/wire
 docs/examples/chat: api/wire clientsdk clientsdk/js internal/node internal/node/config
 internal/demo: api api/wire clientsdk internal/catalog internal/incident/receivers internal/node internal/node/config internal/peer
 internal/tools/localcluster internal/tools/loadgen/driver:

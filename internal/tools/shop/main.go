@@ -1,4 +1,4 @@
-// Shop is the application that the tests of Kubernetes run in pods. Its argument selects its role:
+// Shop is the application that tests/kubernetes runs in pods. Its argument selects its role:
 //
 //	serve      the program of deploy/kubernetes/web.yaml
 //	schedule   the program of scheduler.yaml
