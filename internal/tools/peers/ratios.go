@@ -19,17 +19,30 @@ type ratio struct {
 	lowerWins    bool
 }
 
+// sharesFigure reports whether two ratios of a workload have one side in common.
+func (r ratio) sharesFigure(other ratio) bool {
+	return r.column == other.column && (r.ours == other.ours || r.theirs == other.theirs)
+}
+
 // comparison is a ratio with its medians.
 type comparison struct {
 	ratio
 	format                    func(float64) string
 	rollcall, other, baseline float64 // baseline is unknown unless the workload has its entry
 	clients                   string  // of both sides
+	repeats                   bool    // an earlier row has one of its figures, so the chart leaves it out
 }
 
-// compare returns the ratios of the workloads for which both sides have a figure above 0.
+// hasRatio reports whether both sides were measured, and the advantage is finite. A peer may
+// have a cost of 0, as etcd has on the disk.
+func (c comparison) hasRatio() bool {
+	return c.rollcall > 0 && (c.other > 0 || c.other == 0 && c.lowerWins)
+}
+
+// compare returns the ratios of the workloads for which both sides have a figure.
 func (rs results) compare(workloads []*workload) (rows []comparison) {
 	for _, w := range workloads {
+		var shown []ratio
 		for _, r := range w.ratios {
 			figure := func(label string) float64 {
 				if w.entry(label) == nil {
@@ -38,10 +51,12 @@ func (rs results) compare(workloads []*workload) (rows []comparison) {
 				return median(rs.figures(w, label, r.column))
 			}
 			c := comparison{ratio: r, format: w.columns[r.column].format, rollcall: figure(r.ours), other: figure(r.theirs), baseline: figure(baselineLabel(r.ours))}
-			if c.rollcall > 0 && c.other > 0 {
+			if c.hasRatio() {
 				measured := rs[w.name]
 				clients := []string{measured.describe(w.entry(r.ours).library), measured.describe(w.entry(r.theirs).library)}
 				c.peer, c.clients = measured.withVersion(r.peer), strings.Join(slices.Compact(clients), ", ")
+				c.repeats = slices.ContainsFunc(shown, r.sharesFigure)
+				shown = append(shown, r)
 				rows = append(rows, c)
 			}
 		}
@@ -77,6 +92,46 @@ func (c comparison) advantage(figure float64) float64 {
 	return figure / c.other
 }
 
+// noise is the factor by which a ratio can move between runs. The page states it.
+const noise = 1.2
+
+// verdict says where rollcall stands in a comparison. It is also a class of the chart's style.
+type verdict string
+
+const (
+	ahead  verdict = "ahead"
+	level  verdict = "level"
+	behind verdict = "behind"
+)
+
+func verdictOf(advantage float64) verdict {
+	switch {
+	case advantage > noise:
+		return ahead
+	case advantage < 1/noise:
+		return behind
+	}
+	return level
+}
+
+// describeRatio returns the advantage of a figure as the table and the chart show it.
+func (c comparison) describeRatio(figure float64) string {
+	advantage := c.advantage(figure)
+	text := formatRatio(advantage)
+	if verdictOf(advantage) == level {
+		text += " level"
+	}
+	if c.repeats {
+		return "(" + text + ")"
+	}
+	return text
+}
+
+// withoutRepeats returns the rows that count, in which each figure occurs once.
+func withoutRepeats(rows []comparison) []comparison {
+	return slices.DeleteFunc(slices.Clone(rows), func(c comparison) bool { return c.repeats })
+}
+
 func formatRatio(r float64) string {
 	if r < 10 {
 		return fmt.Sprintf("%.2f×", r)
@@ -94,9 +149,9 @@ func ratioTable(rows []comparison) string {
 		out.WriteString("| work | rollcall | peer | ratio | clients |\n| --- | --- | --- | --- | --- |\n")
 	}
 	for _, c := range rows {
-		fmt.Fprintf(&out, "| %s | %s | %s: %s | %s | %s |", c.work, c.format(c.rollcall)+c.unit, c.peer, c.format(c.other)+c.unit, formatRatio(c.advantage(c.rollcall)), c.clients)
+		fmt.Fprintf(&out, "| %s | %s | %s: %s | %s | %s |", c.work, c.format(c.rollcall)+c.unit, c.peer, c.format(c.other)+c.unit, c.describeRatio(c.rollcall), c.clients)
 		if c.baseline > 0 {
-			fmt.Fprintf(&out, " %s | %s |", c.format(c.baseline)+c.unit, formatRatio(c.advantage(c.baseline)))
+			fmt.Fprintf(&out, " %s | %s |", c.format(c.baseline)+c.unit, c.describeRatio(c.baseline))
 		}
 		out.WriteString("\n")
 	}
@@ -105,13 +160,12 @@ func ratioTable(rows []comparison) string {
 
 // describeChart returns the chart's text for readers who cannot see it.
 func describeChart(rows []comparison) string {
-	ahead := 0
-	for _, c := range rows {
-		if c.advantage(c.rollcall) > 1 {
-			ahead++
-		}
+	count := make(map[verdict]int)
+	for _, c := range withoutRepeats(rows) {
+		count[verdictOf(c.advantage(c.rollcall))]++
 	}
-	return fmt.Sprintf("Bar chart of the ratios in the table below, on a logarithmic scale. rollcall is ahead in %d of %d comparisons.", ahead, len(rows))
+	return fmt.Sprintf("Bar chart of the ratios in the table below, on a logarithmic scale. rollcall is ahead in %d comparisons, level in %d and behind in %d.",
+		count[ahead], count[level], count[behind])
 }
 
 // The layout of the chart, in pixels.
@@ -129,18 +183,22 @@ const chartStyle = `<style>
 svg { font: 13px system-ui, sans-serif; --paper: #fff; --ink: #1f2328; --faint: #59636e; --grid: #d1d9e0; --ahead: #0969da; --behind: #bc4c00 }
 @media (prefers-color-scheme: dark) { svg { --paper: #0d1117; --ink: #f0f6fc; --faint: #9198a1; --grid: #3d444d; --ahead: #4493f8; --behind: #f0883e } }
 text { fill: var(--ink) } line { stroke: var(--grid) } .one { stroke: var(--ink) }
-.paper { fill: var(--paper) } .faint { fill: var(--faint) } .ahead { fill: var(--ahead) } .behind { fill: var(--behind) }
+.paper { fill: var(--paper) } .faint, .level { fill: var(--faint) } .ahead { fill: var(--ahead) } .behind { fill: var(--behind) }
 .figure { stroke: var(--paper); stroke-width: 4px; paint-order: stroke }
 </style>`
 
-// drawChart returns an SVG with one bar for each ratio, from 1 on a logarithmic scale.
+// drawChart returns an SVG with one bar for each ratio that counts, from 1 on a logarithmic
+// scale. The bar of a ratio of 0 ends at the left edge.
 func drawChart(rows []comparison) string {
+	rows = withoutRepeats(rows)
 	least, most := 0.25, 4.0
 	for _, c := range rows {
-		least, most = min(least, c.advantage(c.rollcall)), max(most, c.advantage(c.rollcall))
+		if r := c.advantage(c.rollcall); r > 0 {
+			least, most = min(least, r), max(most, r)
+		}
 	}
 	x := func(r float64) float64 {
-		return plotLeft + (plotRight-plotLeft)*math.Log(r/least)/math.Log(most/least)
+		return plotLeft + (plotRight-plotLeft)*math.Log(max(r, least)/least)/math.Log(most/least)
 	}
 	bottom := plotTop + len(rows)*rowHeight
 	var out strings.Builder
@@ -158,16 +216,16 @@ func drawChart(rows []comparison) string {
 	}
 	for i, c := range rows {
 		r, y := c.advantage(c.rollcall), plotTop+i*rowHeight
-		class, anchor, gap := "ahead", "start", 5.0
+		anchor, gap := "start", 5.0
 		if r < 1 {
-			class, anchor, gap = "behind", "end", -5
+			anchor, gap = "end", -5
 		}
 		if strings.Contains(c.clients, string(handWritten)) {
 			c.work += "†"
 		}
 		line(`<text x="12" y="%d">%s <tspan class="faint">· %s</tspan></text>`, y+16, html.EscapeString(c.work), html.EscapeString(c.peer))
-		line(`<rect class="%s" x="%.1f" y="%d" width="%.1f" height="16"/>`, class, min(x(1), x(r)), y+4, math.Abs(x(r)-x(1)))
-		line(`<text class="figure" x="%.0f" y="%d" text-anchor="%s">%s</text>`, x(r)+gap, y+16, anchor, formatRatio(r))
+		line(`<rect class="%s" x="%.1f" y="%d" width="%.1f" height="16"/>`, verdictOf(r), min(x(1), x(r)), y+4, math.Abs(x(r)-x(1)))
+		line(`<text class="figure" x="%.0f" y="%d" text-anchor="%s">%s</text>`, x(r)+gap, y+16, anchor, c.describeRatio(c.rollcall))
 	}
 	line(`<line class="one" x1="%.0f" x2="%.0[1]f" y1="%d" y2="%d"/>`, x(1), plotTop, bottom)
 	line(`<text class="faint" x="12" y="%d">† with a hand-written client</text>`, bottom+20)

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -49,6 +50,43 @@ func TestTablesAndChart(t *testing.T) {
 		}
 		if got != readFile(t, golden) {
 			t.Errorf("%s differs (-update writes it again):\n%s", golden, got)
+		}
+	}
+}
+
+func TestNoiseIsLevelAndNoFigureCountsTwice(t *testing.T) {
+	w := &workload{name: "w", columns: []column{{format: formatCount}}}
+	r := &result{Samples: map[string][]sample{}}
+	for label, figure := range map[string]float64{"a": 119, "b": 100, "c": 84, "d": 100, "e": 121, "f": 100, "g": 83, "h": 100, "i": 5, "j": 0} {
+		w.entries = append(w.entries, &entry{label: label})
+		r.Samples[label] = []sample{{figure}}
+	}
+	w.ratios = []ratio{
+		{ours: "a", theirs: "b"},
+		{ours: "c", theirs: "d"},
+		{ours: "e", theirs: "f"},
+		{ours: "e", theirs: "h"},
+		{ours: "g", theirs: "f"},
+		{ours: "i", theirs: "j", lowerWins: true},
+		{ours: "i", theirs: "j"}, // a peer with a rate of 0 has failed
+	}
+	rows := results{w.name: r}.compare([]*workload{w})
+
+	var got []string
+	for _, c := range rows {
+		got = append(got, c.describeRatio(c.rollcall))
+	}
+	if want := []string{"1.19× level", "0.84× level", "1.21×", "(1.21×)", "(0.83×)", "0.00×"}; !slices.Equal(got, want) {
+		t.Errorf("got the ratios %q, want %q", got, want)
+	}
+
+	chart := drawChart(rows)
+	for text, want := range map[string]int{
+		"ahead in 1 comparisons, level in 2 and behind in 1": 1,
+		`<rect class="ahead"`:                                1, `<rect class="level"`: 2, `<rect class="behind"`: 1, "NaN": 0, "Inf": 0,
+	} {
+		if got := strings.Count(chart, text); got != want {
+			t.Errorf("the chart has %q %d times, want %d", text, got, want)
 		}
 	}
 }

@@ -48,6 +48,11 @@ func ordinaryWorkload() *workload {
 		w.entries = append(w.entries, &entry{rollcallPeer.afresh(), ours, goSDK, meansMajority, measure}, &entry{etcdPeer.afresh(), theirs, etcdClient, meansEtcdBeat, measure})
 		w.ratios = append(w.ratios, ratio{work: "CPU of three nodes with " + leases, ours: ours, theirs: theirs, peer: "etcd*", lowerWins: true})
 	}
+
+	w.ratios = append(w.ratios, ratio{
+		work: "disk writes per node with 100 leases", ours: "rollcall, 100 leases", theirs: "etcd, 100 leases",
+		peer: "etcd*", column: 1, unit: "/day", lowerWins: true,
+	})
 	return w
 }
 
