@@ -21,6 +21,10 @@ type Thing struct {
 	Since  Time   `json:"since,omitempty"`  // of its state, if that is known
 	Reason string `json:"reason,omitempty"` // for people
 
+	// Notice says why not all is well with a thing that is not in trouble: a check fails or warns, or a deploy has left
+	// the service smaller. Reason says so too.
+	Notice string `json:"notice,omitempty"`
+
 	// Severity is set exactly if the thing is in trouble.
 	Severity string `json:"severity,omitempty"`
 	Silenced bool   `json:"silenced,omitempty"`
@@ -44,7 +48,7 @@ type Thing struct {
 
 // Things is the response to GET /v1/things.
 type Things struct {
-	Things     []Thing     `json:"things"` // one page: those in trouble, the gravest first, and then the others by kind and name
+	Things     []Thing     `json:"things"` // one page: those in trouble, the gravest first, then those with a notice, and then the others by kind and name
 	NextCursor string      `json:"next_cursor,omitempty"`
 	Kinds      []KindCount `json:"kinds"` // whatever the filters are
 	Voters     Voters      `json:"voters"`

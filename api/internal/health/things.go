@@ -138,6 +138,22 @@ func (s *Summary) Standing(ns, name string) (Standing, bool) {
 	return Standing{}, false
 }
 
+// MostAliveSince returns the highest number of healthy instances that a service has had since a time.
+func (s *Summary) MostAliveSince(ns, name string, since wire.Time) (most int) {
+	svc := s.find(ns, name)
+	if svc == nil {
+		return 0
+	}
+
+	for _, p := range slices.Backward(svc.points) {
+		most = max(most, int(p.alive))
+		if p.at <= int64(since) {
+			break
+		}
+	}
+	return most
+}
+
 // Others returns the rest of a namespace.
 func (s *Summary) Others(ns string) Others {
 	if n := s.namespaces[ns]; n != nil {

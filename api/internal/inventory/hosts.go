@@ -1,16 +1,13 @@
 package inventory
 
 import (
-	"cmp"
 	"runtime"
-	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/internal/lib/thing"
-	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -46,33 +43,23 @@ func (n *namespace) findByHost(host string) (wire.Thing, bool) {
 	return wire.Thing{}, false
 }
 
-// locate gives the machines of a page their addresses and failing checks, and replaces the host of each instance with the
-// name of its machine. It runs for each page, because doing this for every thing of a snapshot would take too long.
+// locate gives the machines of a page their addresses. It gives each instance the notice of its check, and replaces its
+// host with the name of its machine. It runs for each page, because doing this for every thing of a snapshot would
+// take too long.
 func (s *Snapshot) locate(things []wire.Thing) {
 	for i := range things {
-		switch t := &things[i]; {
-		case t.Kind == thing.Machine:
-			if record := catalog.DecodeRecord(new(s.namespace(t.NS).catalogRecord(t.Name))); record != nil {
-				completeMachine(t, record)
+		switch t := &things[i]; t.Kind {
+		case thing.Machine:
+			record := catalog.DecodeRecord(new(s.namespace(t.NS).catalogRecord(t.Name)))
+			if record != nil && record.Node != nil {
+				t.Address = record.Node.Address // an agent's own lease has none
 			}
-		case t.Kind == thing.Instance && t.Machine != "":
-			s.namespace(t.NS).nameMachine(t)
+		case thing.Instance:
+			s.namespace(t.NS).noteOwnCheck(t)
+			if t.Machine != "" {
+				s.namespace(t.NS).nameMachine(t)
+			}
 		}
-	}
-}
-
-func completeMachine(t *wire.Thing, record *catalog.Record) {
-	if record.Node != nil {
-		t.Address = record.Node.Address // an agent's own lease has none
-	}
-
-	// With services or in maintenance, a critical check does not make the machine unhealthy.
-	if t.State != thing.Up && t.State != thing.Draining {
-		return
-	}
-	if i := slices.IndexFunc(record.Checks, func(c catalog.Check) bool { return c.Status == catalog.Critical && !c.IsMaintenance() }); i >= 0 {
-		c := &record.Checks[i]
-		t.Reason = joinReasons(t.Reason, withNote("its check "+words.Line(cmp.Or(c.Name, c.ID), maxReason)+" fails", c.Output))
 	}
 }
 

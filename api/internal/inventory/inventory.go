@@ -39,7 +39,8 @@ type Source struct {
 	Incidents func() *ledger.Snapshot
 	Jobs      *job.Lister
 
-	last *Snapshot
+	last     *Snapshot
+	suspects suspectCache
 }
 
 // Snapshot has the things of all namespaces. It computes a namespace when a request first needs it, and is safe for
@@ -47,12 +48,14 @@ type Source struct {
 type Snapshot struct {
 	Services *health.Summary
 
-	view    ledger.View
-	now     wire.Time
-	jobs    *job.Lister
-	jobIDs  func() map[string][]string
-	records func() map[string][]*incident.Incident // see recordsByNamespace
-	work    atomic.Int64                           // things computed
+	view     ledger.View
+	now      wire.Time
+	jobs     *job.Lister
+	suspects *suspectCache
+	jobIDs   func() map[string][]string
+	records  func() map[string][]*incident.Incident // see recordsByNamespace
+	ends     func() map[string][]*incident.Incident // see endsByNamespace
+	work     atomic.Int64                           // things computed
 
 	mu         sync.Mutex // guards namespaces
 	namespaces map[string]func() *namespace
@@ -69,6 +72,8 @@ func (src *Source) Take(view ledger.View) (s *Snapshot, pause time.Duration) {
 	s = &Snapshot{Services: health.SummarizeThings(view, src.Incidents, before), view: view, jobs: src.Jobs, namespaces: map[string]func() *namespace{}}
 	view(func(r *registry.Replica, mono time.Duration) { s.now = wire.Time(r.WallNow(mono)) })
 	s.jobIDs, s.records = sync.OnceValue(s.readJobIDs), sync.OnceValue(s.recordsByNamespace)
+	s.ends = sync.OnceValue(s.endsByNamespace)
+	s.suspects = &src.suspects
 
 	if src.last = s; s.Services != before {
 		pause = max(pause, s.Services.Pause())

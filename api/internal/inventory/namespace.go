@@ -42,13 +42,16 @@ type namespace struct {
 	*Snapshot
 	name string
 
-	noted  []*wire.Thing // those in trouble or with a record, the gravest first
+	noted  []*wire.Thing // those in trouble or with a notice or a record, the gravest first
 	byKey  map[key]*wire.Thing
 	listed map[string][]wire.Thing // by kind and name: the services, machines and jobs, without their records
 	counts tally
 	hosts  func() *incident.AgentHosts
 
 	runningSince map[string]wire.Time // of the jobs with a run in progress
+
+	briefs          []string // of the notices that the verdict mentions
+	unlistedNotices int      // see maxUnlistedNotices
 }
 
 func newNamespace(s *Snapshot, name string) *namespace {
@@ -68,6 +71,10 @@ func newNamespace(s *Snapshot, name string) *namespace {
 	n.noteRecords()
 	n.noteOtherTrouble()
 	n.noteRuns()
+	n.noteChecks()
+	n.noteSettled()
+
+	slices.SortStableFunc(n.noted, compareGravity)
 	return n
 }
 
@@ -110,7 +117,6 @@ func (n *namespace) noteOtherTrouble() {
 			}
 		}
 	}
-	slices.SortStableFunc(n.noted, compareGravity)
 }
 
 func (n *namespace) note(k key, t wire.Thing) {
@@ -118,13 +124,15 @@ func (n *namespace) note(k key, t wire.Thing) {
 	n.counts.add(&t, 1)
 }
 
-// compareGravity puts silenced things after the others in trouble, and those without trouble last. Among equals, a
-// stable sort keeps the order of their incidents.
+// compareGravity puts silenced things after the others in trouble, then those with a notice, and then the rest. Among
+// equals, a stable sort keeps the order of their incidents.
 func compareGravity(a, b *wire.Thing) int {
 	rank := func(t *wire.Thing) int {
 		switch {
-		case t.Severity == "":
+		case t.Notice != "":
 			return 2
+		case t.Severity == "":
+			return 3
 		case t.Silenced:
 			return 1
 		}
@@ -164,6 +172,9 @@ func withRecord(t wire.Thing, in *incident.Incident) wire.Thing {
 		}
 	case thing.Machine:
 		t.ID = incident.LeaseID(in.Subject)
+		if t.State == thing.Missing && plain.Name == "" { // the host may be healthy
+			t.Reason = "it needs an agent: run rollcall agent --node " + t.Name + " on it"
+		}
 	case thing.Device:
 		if plain.State == thing.Offline {
 			t.Since = cmp.Or(plain.Since, t.Since) // when it was last seen

@@ -29,6 +29,7 @@ func (s *Snapshot) Verdict(namespaces []string, voters wire.Voters, diskFull boo
 	}
 
 	noted, kinds, held := s.first(&Query{Namespaces: namespaces}), s.Kinds(namespaces...), s.countHeld(namespaces)
+	notices := s.describeNotices(namespaces)
 	switch worst := describeWorstState(kinds, noted); {
 	case len(noted) > 0 && noted[0].Severity != "" && !noted[0].Silenced: // its incident has yet to open
 		t := noted[0]
@@ -45,8 +46,12 @@ func (s *Snapshot) Verdict(namespaces []string, voters wire.Voters, diskFull boo
 		v.Details = "the cluster is short of disk space"
 	case worst != "":
 		v.Details = worst
-	case len(open) == 0 && len(kinds) > 0:
+	case len(open) == 0 && len(kinds) > 0 && notices == "":
 		v.Level, v.Headline = "ok", "All is well"
+	}
+
+	if v.Level == "notice" {
+		v.Details = joinReasons(v.Details, notices)
 	}
 	return v
 }
