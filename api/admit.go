@@ -212,7 +212,7 @@ func (ep *endpoint) checkMedia(r *exchange.Request) error {
 		return nil // curl -d '' sends a Content-Type without a body
 	}
 	if len(r.Body) == 0 && r.HTTP.Header.Get("Content-Type") == "" {
-		return problem.Invalid(problem.FieldBody, "the body is missing")
+		return ep.missingBody()
 	}
 	if coding := r.HTTP.Header.Get("Content-Encoding"); coding != "" && coding != "identity" {
 		return wire.NewProblem(wire.CodeUnsupportedMediaType, "the Content-Encoding "+problem.Quote(coding)+" is not supported")
@@ -223,7 +223,18 @@ func (ep *endpoint) checkMedia(r *exchange.Request) error {
 		return wire.NewProblem(wire.CodeUnsupportedMediaType,
 			"the Content-Type "+problem.Quote(given)+" is not supported: want "+ep.mediaTypes())
 	}
+	if len(r.Body) == 0 && ep.fields != "" && r.Media != codec.Beats {
+		return ep.missingBody()
+	}
 	return nil
+}
+
+// missingBody returns the problem of a request without the body that the route requires.
+func (r *Route) missingBody() error {
+	if r.fields == "" {
+		return problem.Invalid(problem.FieldBody, "the body is missing")
+	}
+	return problem.Invalid(problem.FieldBody, "the body is missing: want %s with %s", wire.TypeJSON, r.fields)
 }
 
 // mediaTypes names the Content-Types that the route takes.

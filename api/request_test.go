@@ -237,6 +237,24 @@ func TestRequestsWithoutABody(t *testing.T) {
 	c.send("POST", boxOfA+"/dead/"+firstUUID+"/requeue", nil, header("Content-Type", "application/x-www-form-urlencoded")).is(201)
 }
 
+func TestHeartbeatWithoutABodyNamesItsFields(t *testing.T) {
+	_, c := newServer(t)
+	for path, want := range map[string]string{
+		"/v1/leases/a/heartbeat": `{"epoch":EPOCH,"seq":1}`,
+		"/v1/heartbeats":         `{"beats":[[EPOCH,1]]}`,
+	} {
+		for _, media := range []string{"", wire.TypeJSON, wire.TypeCBOR} {
+			response := c.send("POST", path, nil, header("Content-Type", media))
+			response.invalid("body")
+
+			got := response.refuses(wire.CodeInvalidRequest).Detail
+			if !strings.HasPrefix(got, "the body is missing: ") || !strings.HasSuffix(got, want) {
+				t.Errorf("%s as %q: got %q, want the example %s", path, media, got, want)
+			}
+		}
+	}
+}
+
 func TestBadIDs(t *testing.T) {
 	_, c := newServer(t)
 	for _, id := range []string{

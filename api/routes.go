@@ -87,6 +87,7 @@ type Route struct {
 	message   bool        // {msg} is in the path
 	filtered  bool        // the handler leaves out or refuses the ids that the caller's token does not cover
 	bodyFits  int64       // a body of this size is taken whatever Limits.MaxBody is
+	fields    string      // what a body must have, for the problem about a missing one
 	tickets   ticketRule
 	response  responseRule
 	leaseOf   func(id string) string // the lease that a token must cover, if that is not {id}
@@ -153,6 +154,7 @@ func (s *Server) routeTable() []Route {
 		{
 			Method: http.MethodPost, Path: wire.PathLeases + slashID + "/heartbeat", operation: access.OpRenew, Kind: Write,
 			Query: inNS, Body: requiredBody, Loop: hotHeartbeat, Renews: true, id: params.IsID, tickets: ownID, handle: s.leases.PostHeartbeat,
+			fields: `the epoch of the registration and a seq that counts from 1, as in {"epoch":EPOCH,"seq":1}`,
 		},
 		{
 			Method: http.MethodPost, Path: wire.PathLeases + slashID + "/ping", operation: access.OpRegister, Kind: Write,
@@ -165,6 +167,7 @@ func (s *Server) routeTable() []Route {
 		{
 			Method: http.MethodPost, Path: wire.PathHeartbeats, operation: access.OpRenewBatch, Kind: Write,
 			Query: inNS, Body: requiredBody, Beats: true, Renews: true, handle: s.leases.PostHeartbeats,
+			fields: `an epoch and a seq for each lease, as in {"beats":[[EPOCH,1]]}`,
 		},
 
 		{
