@@ -125,6 +125,10 @@ func (g *Group) runList(ctx context.Context, list []*Receiver) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	g.exportHashes(list)
+
+	withdraw := g.reportDeadFilters(list)
+	defer withdraw()
+
 	workers := make([]*worker, len(list))
 	for i, r := range list {
 		workers[i] = g.newWorker(r)

@@ -115,6 +115,8 @@ type Receiver struct {
 
 	described   string // by Describe
 	ownTemplate bool   // its template comes from a file
+
+	deadFilters []deadFilter
 }
 
 // Parse checks specs and reads their files. Its errors quote no secret.
@@ -161,11 +163,15 @@ func (s Spec) format() (notify.Format, error) {
 }
 
 func (s Spec) parse() (*Receiver, error) {
+	if err := s.checkGuesses(); err != nil {
+		return nil, err
+	}
+
 	format, err := s.format()
 	if err != nil {
 		return nil, err
 	}
-	r := &Receiver{private: map[string]string{}, described: Describe([]Spec{s}, true)}
+	r := &Receiver{private: map[string]string{}, described: Describe([]Spec{s}, true), deadFilters: s.deadFilters()}
 	r.Receiver = notify.Receiver{
 		Name: cmp.Or(s.one("name"), string(format)), Format: format, Timeout: attemptTimeout, RetryPause: time.Second, RefusalPauses: refusalPauses,
 		BySeverity: s.one("by-severity") == "true", Resolved: notify.Resolved(s.one("resolved")),
@@ -272,8 +278,14 @@ func (s Spec) openTemplate(r *Receiver) (err error) {
 }
 
 func (s Spec) checkChoice(key string, valid []string) error {
-	if slices.ContainsFunc(s.all(key), func(value string) bool { return !slices.Contains(valid, value) }) {
-		return fmt.Errorf("%s: want one of %s", key, strings.Join(valid, ", "))
+	for _, value := range s.all(key) {
+		switch {
+		case slices.Contains(valid, value):
+		case strings.Contains(value, ",") && slices.Contains(listKeys, key):
+			return fmt.Errorf("%s: want one of %s; %s", key, strings.Join(valid, ", "), adviceList(key))
+		default:
+			return fmt.Errorf("%s: want one of %s", key, strings.Join(valid, ", "))
+		}
 	}
 	return nil
 }
