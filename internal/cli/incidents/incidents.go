@@ -203,7 +203,7 @@ func describeIncident(in *wire.Incident) string {
 	}
 	for _, f := range in.Failures {
 		line("  - %s", f.Text)
-		b.WriteString(quoteOutput(f.Output))
+		b.WriteString(render.QuoteOutput(f.Output))
 		if f.Count > 1 {
 			line("    It has failed %s.", render.Times(uint64(f.Count)))
 		}

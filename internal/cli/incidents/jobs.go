@@ -132,18 +132,9 @@ func (c *jobsCommand) show(cmd *cobra.Command, r *command.Client, args []string)
 		if run.DurationMS > 0 {
 			line += " after " + render.Milliseconds(run.DurationMS)
 		}
-		fmt.Fprintf(&b, "%s\n%s", render.Printable(strings.TrimSuffix(line+": "+strings.TrimPrefix(run.Reason, run.Result+" "), ": ")), quoteOutput(run.Output))
+		fmt.Fprintf(&b, "%s\n%s", render.Printable(strings.TrimSuffix(line+": "+strings.TrimPrefix(run.Reason, run.Result+" "), ": ")), render.QuoteOutput(run.Output))
 	}
 	return c.Printf(cmd.OutOrStdout(), job, "%s", b.String())
-}
-
-// quoteOutput indents the output of a run, and makes it safe for a terminal.
-func quoteOutput(output string) string {
-	var b strings.Builder
-	for line := range strings.Lines(strings.ReplaceAll(output, "\t", "    ")) {
-		fmt.Fprintln(&b, "    |", render.Printable(strings.TrimRight(line, "\r\n")))
-	}
-	return b.String()
 }
 
 func defaultGraceMS(t wire.Timing) int64 {

@@ -65,6 +65,7 @@ func (c *whyCommand) explainID(cmd *cobra.Command, r *command.Client, args []str
 			drain := r.ExplainDrain(ctx, l)
 			roles := slices.Concat(explainAsThing(ctx, r, l, answerRevision(header), len(drain) > 0), drain, explainLock(ctx, r, l), explainJob(job))
 			printExplanation(w, l, roles, c.fetchEvents(ctx, r, id, query.Get("min_revision")), wide)
+			printFailedOutput(w, &job)
 			return nil
 		})
 	})
@@ -124,6 +125,21 @@ func explainJob(job wire.Job) []string {
 		return nil
 	}
 	return []string{fmt.Sprintf("It is a job in the state %s: see rollcall jobs show %s%s.", job.State, command.ShellWord(job.ID), command.NSFlag(job.NS))}
+}
+
+// printFailedOutput prints the kept output of a job's last run, if that run has failed.
+func printFailedOutput(w io.Writer, job *wire.Job) {
+	last := job.LastRun // it comes without its output
+	if last == nil || last.Result != wire.RunFailed {
+		return
+	}
+
+	i := slices.IndexFunc(job.Runs, func(run wire.Run) bool {
+		return run.Result == last.Result && run.ID == last.ID && run.EndedAt == last.EndedAt
+	})
+	if i >= 0 && job.Runs[i].Output != "" {
+		fmt.Fprint(w, "  The output of its failed run:\n", render.QuoteOutput(job.Runs[i].Output))
+	}
 }
 
 // lastPing returns when a lease was last renewed by its holder. The cluster also renews the lease of a job
