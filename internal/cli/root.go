@@ -54,6 +54,7 @@ Exit codes: 0 success, 1 failure, 2 usage error, 3 not found or not alive, 4 no 
 	root.PersistentPreRun = warnOfMistypedVariables
 	root.SetUsageFunc(printUsage)
 	addVerbHints(root)
+	addGuessHints(root)
 	return root
 }
 

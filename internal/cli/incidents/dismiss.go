@@ -43,6 +43,7 @@ or breaks again; rollcall expect --delete removes it. With --all, the command as
 		Example:           "  rollcall incidents dismiss 12 13 --reason 'scaled down'\n  rollcall incidents dismiss --all --service web --yes",
 		Args:              cobra.ArbitraryArgs,
 		ValidArgsFunction: command.CompleteFirst(completeOpen),
+		SuggestFor:        []string{"dismiss", "resolve", "close"},
 	}, c.run, &c.note, &c.Confirmation)
 	cmd.Flags().BoolVar(&c.all, "all", false, "dismiss all open incidents of the namespace")
 	cmd.Flags().StringVar(&c.service, "service", "", "with --all: only those of this service")

@@ -54,7 +54,7 @@ With --from the silence starts later, and with --schedule it recurs. Such plans 
 		Example: "  rollcall silence db1 --for 2h --reason 'new disks'\n  rollcall silence --tag staging --for 7d\n" +
 			"  rollcall silence db1 --from 8h --for 2h\n  rollcall silence db1 --schedule '0 2 * * sun' --tz Europe/Berlin --for 2h\n" +
 			"  rollcall silence\n  rollcall silence db1 --end",
-		SuggestFor: []string{"mute", "snooze", "unsilence"},
+		SuggestFor: []string{"mute", "unmute", "snooze", "unsilence"},
 	}, c.run, &c.note, &c.Consistency)
 	f := cmd.Flags()
 	f.DurationVar(&c.length, "for", 0, "how long the silence lasts, at most 30d")

@@ -36,7 +36,8 @@ func newDrainCmd() *cobra.Command {
 		Short: "Mark a lease as draining: it stays alive, but clients should send it no new work",
 		Long: `Take an instance out of traffic, or with the id agent:NODE a whole machine. The drain outlasts a network cut, and ends
 with --undo or when the holder restarts. With --keep it also outlasts restarts, and rollcall drains lists it.`,
-		Example: "  rollcall drain web-1\n  rollcall drain agent:db1 --keep --reason 'new disks'\n  rollcall drain agent:db1 --undo",
+		Example:    "  rollcall drain web-1\n  rollcall drain agent:db1 --keep --reason 'new disks'\n  rollcall drain agent:db1 --undo",
+		SuggestFor: []string{"cordon", "uncordon", "undrain"},
 	}, c.run, &c.note)
 	cmd.Flags().Uint64Var(&c.epoch, "epoch", 0, epochUsage)
 	cmd.Flags().BoolVar(&c.undo, "undo", false, "mark the lease as alive again, and end a kept drain")

@@ -25,7 +25,8 @@ func newServicesCmd() *cobra.Command {
 		Long: `List the services and count their live members. A service without a live member has no row, and rooms, agents, jobs and
 devices are counted under their service names too. -o wide adds the kind and the state; rollcall status services lists only services.
 With --watch the command runs until Ctrl-C: on a terminal it redraws the table, otherwise it prints the table again.`,
-		Example: "  rollcall services\n  rollcall services --watch",
+		Example:    "  rollcall services\n  rollcall services --watch",
+		SuggestFor: []string{"catalog", "svc"},
 	}, c.listServices, &c.Consistency)
 	cmd.Flags().BoolVar(&c.watch, "watch", false, "keep showing changes until Ctrl-C")
 	return cmd

@@ -58,6 +58,7 @@ raises an alert when it cannot reach the cluster.`,
 			"  rollcall watch web --on died,gap --exec ./page-me --state web.state\n" +
 			"  rollcall watch --presence --ns chat --post @backend.url --state presence.state\n" +
 			"  rollcall watch --post @slack.url --format slack --min-instances web=3 --state alerts.state",
+		SuggestFor: []string{"events", "tail", "follow"},
 	}, c.watchRegistry, &c.hook, &c.alerts)
 	f := cmd.Flags()
 	f.StringVar(&c.ids, "id", "", "only this id, or up to 1000 comma-separated ids")

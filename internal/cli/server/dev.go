@@ -36,6 +36,7 @@ It then accepts only --http-addr, --log-level and --log-format.`,
 		Example: `  rollcall dev
   rollcall dev --demo
   rollcall dev --data-dir data --notify slack=@slack.url`,
+		SuggestFor: []string{"start", "serve"},
 	}
 	withDemo := cmd.Flags().Bool("demo", false, "run three nodes and example clients of every kind, with buttons on the dashboard to break them")
 	hangups := make(chan os.Signal, 1)

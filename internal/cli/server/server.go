@@ -33,6 +33,7 @@ Every flag is also an environment variable (--data-dir is ROLLCALL_DATA_DIR) and
 --config names. A flag overrides the variable, and the variable overrides the file.`,
 		Example: "  rollcall server --node-id n1 --data-dir /var/lib/rollcall --bootstrap-expect 3 --join n1,n2,n3 \\\n" +
 			"    --http-addr :7700 --raft-addr :7701 --gossip-addr :7702 --advertise n1",
+		SuggestFor: []string{"start", "serve"},
 	}
 	check := cmd.Flags().Bool("check-config", false, "validate the settings, print each with its source, and exit")
 	hangups := make(chan os.Signal, 1)

@@ -46,7 +46,7 @@ command has failed; 2 usage error; 3 nothing has that name; 4 no quorum, so the 
 A stopped service is not in trouble. To test for a healthy instance, use rollcall alive SERVICE --state alive.`,
 		Example: "  rollcall status\n  rollcall status -A -o json\n  rollcall status services --state down,degraded\n" +
 			"  rollcall status payments\n  rollcall status lock orders/1042",
-		SuggestFor:        []string{"describe", "get", "health", "overview", "things", "machines", "rooms", "people", "devices"},
+		SuggestFor:        []string{"describe", "get", "health", "overview", "things", "summary", "dashboard", "rooms", "people", "devices"},
 		ValidArgsFunction: complete,
 	}, c.run, &c.Consistency)
 

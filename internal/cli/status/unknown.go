@@ -39,7 +39,10 @@ func (c *statusCommand) unknownName(cmd *cobra.Command, r *command.Client, kind,
 }
 
 // overviews has the command lines that give an overview, for the words that are no such command by themselves.
-var overviews = map[string]string{"cluster": "cluster status", "mail": "mail usage", "alerts": "incidents", "silences": "silence", "expectations": "expect"}
+var overviews = map[string]string{
+	"cluster": "cluster status", "mail": "mail usage", "alerts": "incidents", "silences": "silence", "expectations": "expect",
+	"checks": "status services", "monitors": "status services", "hosts": "status machines", "cron": "jobs",
+}
 
 // commandCalled returns the command line that a word stands for, or "".
 func commandCalled(root *cobra.Command, word string) string {
