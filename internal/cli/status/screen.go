@@ -16,38 +16,51 @@ import (
 
 // The size of the summary, unless it is wide.
 const (
-	screenWidth = 100
-	minWidth    = 80 // shorter lines would lose their reasons, so they may wrap
+	screenWidth = 100 // if the output is no terminal
+	minWidth    = 80  // shorter lines would lose their reasons, so they may wrap
 	minHeight   = 12
 	pipedTable  = 23 // lines of the table of troubles if the output is no terminal
 )
 
 // screen returns the lines of the summary. On a terminal the footer gives way to the table of troubles.
 func (c *statusCommand) screen(s *summary) []string {
-	lines, footers := append(c.headline(s), ""), c.footers(s)
+	lines, footers := append(c.clipLines(c.headline(s)), ""), c.footers(s)
 
 	if len(s.Trouble) > 0 {
-		height := pipedTable
+		height, wrapHeight := pipedTable, pipedTable
 		if c.height > 0 {
-			height = c.height - len(lines) - 1 - len(footers[len(footers)-1])
+			free := c.height - len(lines) - 1
+			height = free - len(footers[len(footers)-1])
+			wrapHeight = free - len(footers[0])
 		}
-
-		table := c.troubleTable(s.Trouble, height)
-		if !c.WantsWide() && slices.ContainsFunc(table, func(line string) bool { return clip(line, c.width) != line }) {
-			table = append(c.troubleTable(s.Trouble, height-1), "rollcall status NAME"+c.scopeFlag()+" shows the whole reason")
-		}
-		lines = append(append(lines, table...), "")
+		lines = append(append(lines, c.tableLines(s.Trouble, height, wrapHeight)...), "")
 	}
 
 	for c.height > 0 && !c.WantsWide() && len(footers) > 1 && len(lines)+len(footers[0]) > c.height {
 		footers = footers[1:]
 	}
-	lines = append(lines, align(footers[0])...)
+	return append(lines, c.clipLines(align(footers[0]))...)
+}
 
-	if !c.WantsWide() {
-		for i := range lines {
-			lines[i] = clip(lines[i], c.width)
-		}
+// tableLines returns the table of troubles. Its rows take at most height lines. Long reasons get further
+// lines only up to wrapHeight, so that they push nothing off the screen.
+func (c *statusCommand) tableLines(things []wire.Thing, height, wrapHeight int) []string {
+	table := c.troubleTable(things, height)
+	if c.WantsWide() {
+		return table
+	}
+	if lines, whole := c.fitTable(table, wrapHeight); whole {
+		return lines
+	}
+
+	lines, _ := c.fitTable(c.troubleTable(things, height-1), wrapHeight-1)
+	return append(lines, clip("rollcall status NAME"+c.scopeFlag()+" shows the whole reason", c.width))
+}
+
+// clipLines cuts lines to the width of the summary, unless the output is wide.
+func (c *statusCommand) clipLines(lines []string) []string {
+	for i := range lines {
+		lines[i] = clip(lines[i], c.limit(c.width))
 	}
 	return lines
 }
@@ -76,9 +89,10 @@ func (c *statusCommand) headline(s *summary) []string {
 		place = "" // it is about the cluster
 	case sum(s.Kinds).Total == 0 && v.Details == "":
 		return []string{
-			"There is nothing" + place + " yet. Register a service or a job:",
+			"There is nothing" + place + " yet. Register a service or a job, or watch a URL:",
 			"  rollcall run" + command.NSFlag(c.Namespace()) + " --service web --address :8080 -- COMMAND",
 			"  rollcall ping" + command.NSFlag(c.Namespace()) + " backup --schedule '0 3 * * *' -- COMMAND",
+			"  rollcall agent" + command.NSFlag(c.Namespace()) + " --services checks.yaml  # see rollcall agent --help",
 		}
 	case v.Name != "": // a long name would push the state off the line
 		v.Headline = strings.Replace(v.Headline, v.Name, clip(v.Name, c.limit(maxNameWidth)), 1)

@@ -308,11 +308,13 @@ func (s *sheet) addJobsOfService() {
 func (s *sheet) addChecks() {
 	var failing, passing [][]string
 	for _, check := range s.Checks {
-		row := []string{check.Status, cmp.Or(check.Instance, s.Name), check.Name, clip(strings.Join(strings.Fields(check.Output), " "), s.limit(screenWidth))}
+		row := []string{check.Status, cmp.Or(check.Instance, s.Name), check.Name}
+		output := strings.Join(strings.Fields(check.Output), " ")
+
 		if check.Status == "passing" {
-			passing = append(passing, row)
+			passing = append(passing, append(row, clip(output, s.limit(screenWidth))))
 		} else {
-			failing = append(failing, row)
+			failing = append(failing, append(row, output))
 		}
 	}
 	s.section("Checks:", s.first(align(append(failing, passing...)), maxItems))
