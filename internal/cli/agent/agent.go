@@ -49,13 +49,23 @@ func Commands() []*cobra.Command {
 	var o options
 	cmd := &cobra.Command{
 		Use:   "agent",
-		Short: "Serve the Consul API to the programs of this machine, and check their health",
-		Long: `Serve the Consul API to the programs of this machine, and run their HTTP, TCP, gRPC and TTL checks. The agent is a client of the
-cluster and one node of the catalog. Its services leave every list within --ttl when the machine dies.
+		Short: "Watch URLs, ports and this machine, and serve the Consul API to its programs",
+		Long: `Watch URLs, ports and this machine itself, and report them to the cluster. List the URLs and ports in checks.yaml:
+
+  services:
+    - name: shop
+      check: {http: "https://shop.example.com/health", interval: 30s}
+    - name: postgres
+      check: {tcp: "db1:5432", interval: 30s}
+
+For the whole recipe, see docs/guides/alerts.md#watch-a-url-a-port-or-a-machine.
+
+The agent also serves the Consul API to the programs of this machine, and runs their HTTP, TCP, gRPC and TTL checks. It is a client
+of the cluster and one node of the catalog. Its services leave every list within --ttl when the machine dies.
 
 On SIGINT or SIGTERM its services leave at once, and return with the next start. On SIGUSR2 it exits without leaving,
 for a restart that nobody notices. On SIGHUP it reads --services again.`,
-		Example: "  rollcall agent --addr n1,n2,n3 --token-file agent.token --services services.yaml",
+		Example: "  rollcall agent --services checks.yaml\n  rollcall agent --addr n1,n2,n3 --token-file agent.token --services services.yaml",
 		RunE:    func(cmd *cobra.Command, _ []string) error { return o.run(cmd) },
 	}
 	o.Connection.AddFlags(cmd)

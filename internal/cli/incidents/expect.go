@@ -179,6 +179,8 @@ func (c *expectCommand) declare(cmd *cobra.Command, r *command.Client, list []wi
 	if err != nil {
 		return err
 	}
+
+	defer command.Hint(cmd, func(ctx context.Context) []string { return hintAtMissingAgents(ctx, r, c.Namespace(), list) })
 	if c.file == "" {
 		return c.printTable(cmd, body, done.Expectations)
 	}
