@@ -4,7 +4,7 @@ import { poll, request } from './api.js';
 import { bar } from './lines.js';
 import { Reading, stateShape, viewHead } from './parts.js';
 import { href } from './router.js';
-import { credentialsNote, cronLine, curlCommand, rollcallCommand, snippet } from './snippets.js';
+import { agentSnippet, credentialsNote, cronLine, curlCommand, rollcallCommand, snippet } from './snippets.js';
 import { shownState, store } from './store.js';
 import { contentWidth, html } from './ui.js';
 
@@ -57,6 +57,7 @@ export function connectView(title, state, remark = '', warnings = '') {
         curlExample(),
         'primary',
       )}
+      ${agentSnippet()}
       ${snippet(
         'Around a command',
         'The lease is renewed for exactly as long as the command runs. Replace sleep with your server.',

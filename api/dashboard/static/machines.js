@@ -4,7 +4,7 @@ import { fact } from './lease-facts.js';
 import { outageStrip } from './outages.js';
 import { stateIcon } from './parts.js';
 import { href } from './router.js';
-import { credentialsNote, rollcallCommand, snippet } from './snippets.js';
+import { agentSnippet, credentialsNote } from './snippets.js';
 import { currentTrouble } from './store.js';
 import { openThingList } from './thing-list.js';
 import { openThingPage, partsSection } from './thing-page.js';
@@ -33,7 +33,7 @@ export function openMachines(route, signal) {
   if (route.id) return openThingPage(route, signal, { kind: 'machine', body: (machine) => machineBody(route, machine) });
 
   const lead = 'A machine is a host that runs an agent. The agent registers and checks its services.';
-  return openThingList(route, signal, { kind: 'machine', title: 'Machines', lead, empty: agentSnippet });
+  return openThingList(route, signal, { kind: 'machine', title: 'Machines', lead, empty: firstMachineSnippet });
 }
 
 /**
@@ -46,9 +46,8 @@ export function openInstances(route, signal) {
   return openThingList(route, signal, { kind: 'instance', title: 'Instances', lead, columns: PART_COLUMNS });
 }
 
-function agentSnippet() {
-  return html`<div class="snippets">${snippet('Start an agent', 'Run it on each machine. The machine appears here within seconds.', rollcallCommand('agent'), 'primary')}</div>
-    ${credentialsNote()}`;
+function firstMachineSnippet() {
+  return html`<div class="snippets wide">${agentSnippet('primary')}</div>${credentialsNote()}`;
 }
 
 /**

@@ -90,6 +90,26 @@ export function snippet(title, explanation, code, buttonClass = '') {
   </section>`;
 }
 
+/**
+ * agentSnippet shows the recipe "Watch a URL, a port or a machine" of docs/guides/alerts.md.
+ * @param {string} buttonClass
+ */
+export function agentSnippet(buttonClass = '') {
+  const script = [
+    "cat > checks.yaml <<'EOF'",
+    'services:',
+    '  - name: shop',
+    '    check: {http: "https://shop.example.com/", interval: 30s}',
+    '  - name: postgres',
+    '    check: {tcp: "db.example.com:5432", interval: 30s}',
+    'EOF',
+    rollcallCommand('agent --services checks.yaml'),
+  ].join('\n');
+
+  const explanation = 'Put in your own URL and port, and the agent checks them. It also reports its machine, so run one on each machine that you want to watch.';
+  return snippet('Watch a URL, a port or a machine', explanation, script, buttonClass);
+}
+
 /** credentialsNote says where the token and the files that snippets name come from. */
 export function credentialsNote() {
   if (!needsToken() && !needsCA()) return '';
