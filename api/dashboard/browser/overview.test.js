@@ -177,6 +177,7 @@ test('no view works in a hidden tab', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
   await register(node, 'web-1');
+  await node.request('POST', '/v1/leases/backup/ping?ttl=25h');
   const views = Object.entries({ '#/lease/web-1': /web-1/, '#/mail': /No message/, '#/cluster': /leads/, '#/': /^All is well$/ });
   for (const [index, [route, headline]] of views.entries()) {
     await tab.visit(route, headline);

@@ -4,9 +4,10 @@ import { mkdtemp, writeFile } from 'node:fs/promises';
 import { delimiter, dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
+import { startAgent } from './agents.js';
 import { register, registerAndFail, sendMessage } from './clients.js';
 import { browser, openTab } from './fixture.js';
-import { environment, eventually, findFreeAddress, program, runCommand, scratch, startCluster, startCommand, startDev } from './nodes.js';
+import { environment, eventually, program, runCommand, scratch, startCluster, startCommand, startDev } from './nodes.js';
 import { Tab } from './tab.js';
 
 /** @typedef {import('./nodes.js').RollcallNode} Node */
@@ -39,12 +40,8 @@ test('a machine shows its services, checks and agent, and what died with it', as
   await tab.page.getByRole('link', { name: 'Machines', exact: true }).click();
   await tab.expectText('main', /^No machines .* rollcall agent/);
 
-  const home = await mkdtemp(join(scratch, 'agent-'));
-  const services = join(home, 'services.json');
   const check = { name: 'accepts connections', tcp: node.address, interval: '1s' };
-  await writeFile(services, JSON.stringify({ services: [{ name: 'postgres', port: 5432, check }] }));
-  const flags = [`--services=${services}`, `--data-dir=${join(home, 'data')}`, `--consul-addr=${await findFreeAddress()}`];
-  const agent = startCommand('agent', `--addr=${node.url}`, '--node=db1', '--ttl=10s', ...flags);
+  const { process: agent } = await startAgent(node, 'db1', { services: [{ name: 'postgres', port: 5432, check }] }, '--ttl=10s');
   t.after(() => agent.kill('SIGKILL'));
 
   await tab.page.locator('tr[data-kind=machine][data-name=db1][data-state=up] a').click();

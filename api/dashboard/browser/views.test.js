@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { mkdtemp, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { createServer } from 'node:http';
+import { delimiter, dirname, join } from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
 import { numberIds, register, registerAndFallSilent, sendDeadLetter } from './clients.js';
 import { openTab } from './fixture.js';
-import { environment, eventually, scratch, startCluster, startDev } from './nodes.js';
+import { environment, eventually, findFreeAddress, program, scratch, startCluster, startDev, startProgram } from './nodes.js';
 
 const RELEASE = /now…$/;
 
@@ -92,6 +93,34 @@ for (const secured of [false, true]) {
     const { seq, renewals } = await node.request('GET', '/v1/leases/hello?ns=shop&consistency=linearizable');
     assert.deepEqual({ seq, renewals }, { seq: 3, renewals: 3 });
     await tab.page.getByRole('img', { name: 'hello: alive' }).waitFor();
+  });
+
+  test(`the agent of an empty page watches a URL, a port and its machine for ${secured ? 'a secured' : 'an open'} node`, async (t) => {
+    const [node] = await startCluster({ secured });
+    const tab = await openTab(t, node);
+    if (secured) tab.expectedFailures = /status of 401/;
+    const home = await mkdtemp(join(scratch, 'connect-'));
+    await tab.visit('#/machines?ns=shop', secured ? /asks for a token/ : /No machines/);
+    if (node.admin) await enterToken(tab, node.admin.token);
+
+    const recipe = tab.page.locator('[aria-label="Watch a URL, a port or a machine"] pre');
+    const shown = await recipe.innerText();
+    await tab.visit('#/?ns=shop', /^Nobody is registered/);
+    assert.equal(await recipe.innerText(), shown);
+
+    const site = await findFreeAddress();
+    const server = createServer((_, response) => response.end()).listen(Number(site.split(':')[1]), '127.0.0.1');
+    t.after(() => server.close().closeAllConnections());
+
+    // The test puts in its own URL and port, and leaves port 8500 alone. With exec, a kill reaches the agent.
+    const script = shown.replace('https://shop.example.com', `http://${site}`).replace('db.example.com:5432', site).replace(/^rollcall /m, 'exec rollcall ');
+    assert.doesNotMatch(script, /example/);
+    const variables = { HOME: home, XDG_STATE_HOME: home, PATH: dirname(program) + delimiter + process.env.PATH, ROLLCALL_TOKEN: node.admin?.token ?? '' };
+    const agent = startProgram('sh', ['-c', `cd "$HOME"\n${script} --consul-addr ${await findFreeAddress()}`], variables);
+    t.after(() => agent.kill('SIGKILL'));
+
+    await tab.expectText('.service header', /^postgres 1 up .*shop 1 up/);
+    await tab.expectText('table[aria-label=Machines] [data-label=State]', /^up$/);
   });
 }
 

@@ -11,7 +11,7 @@ import { outageStrip } from './outages.js';
 import { pageLinks, pageOffset } from './paging.js';
 import { Reading, addSample, errorSentence, stateShape, viewHead, waitingView } from './parts.js';
 import { href } from './router.js';
-import { axis, instanceLines } from './rows.js';
+import { axis, columnLayout, instanceLines } from './rows.js';
 import { lookupSnippets } from './snippets.js';
 import { fitSpan, spanPicker, spanStart, spanWords } from './span.js';
 import { may, unknownSince } from './store.js';
@@ -206,9 +206,11 @@ class LeaseView {
   renderChildren() {
     const page = this.children.value;
     if (!page?.total) return nothing;
+
+    const layout = columnLayout(page.window);
     return html`<section class="lease-children">
       <h2>${formatCount(page.total, 'child', 'children')}</h2>
-      ${axis(page.window)} ${instanceLines(page.instances, page.window)} ${pageLinks(this.route, page.total, CHILDREN_PER_PAGE)}
+      ${axis(layout)} ${instanceLines(page.instances, layout)} ${pageLinks(this.route, page.total, CHILDREN_PER_PAGE)}
     </section>`;
   }
 

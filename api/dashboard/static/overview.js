@@ -1,20 +1,22 @@
 // The first screen: the things by kind, the open incidents, the services that are or were in trouble, and then the
-// others, one row each.
+// others, one row each. A small setup gets one column, and its machines and jobs.
 
 import { poll, request } from './api.js';
 import { connectView } from './connect.js';
 import { readDrains } from './drains.js';
 import { incidentList } from './incident-list.js';
-import { axis, columnLayout, fitIds, instanceLines, legend } from './rows.js';
+import { axis, columnLayout, fitIds, instanceLines, legend, wideLayout } from './rows.js';
 import { pageLinks, pageOffset } from './paging.js';
 import { Reading, refusalOf } from './parts.js';
 import { href, withParams } from './router.js';
 import { keyHelp, selection } from './selection.js';
+import { availabilityFigure } from './service-availability.js';
+import { decideSmall, instanceTotal, kindSection, readKindRows, thingTotal } from './small-setup.js';
 import { fitSpan, knownSince, spanPicker, spanStart, spanWords } from './span.js';
 import { currentTrouble, shownState, store } from './store.js';
 import { serviceStrip } from './strip.js';
 import {
-  STATUS_NAMES, deathAnnouncer, elsewhereSentence, liveTotal, receiverWarnings, serviceTotal, serviceWords, statusWords, summary, warnings,
+  STATUS_NAMES, deathAnnouncer, elsewhereSentence, receiverWarnings, serviceTotal, serviceWords, statusWords, summary, warnings,
 } from './summary.js';
 import { pollView } from './sync.js';
 import { stateLook } from './things.js';
@@ -28,12 +30,27 @@ import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
 /** @import { Drain } from './drains.js' */
 /** @import { KindCount } from './thing.js' */
 /** @import { Route } from './router.js' */
+/** @import { Layout } from './rows.js' */
+/** @import { KindRows } from './small-setup.js' */
+
+/**
+ * @typedef {object} Shown
+ * @property {Overview} first gives the words, whichever page is listed
+ * @property {Overview} listed
+ * @property {Incidents} open
+ * @property {KindCount[]} kinds
+ * @property {boolean} small
+ * @property {Instance[] | null} ids all instances, unless they are too many
+ * @property {KindRows[]} kindRows
+ */
 
 const NAMESPACES_EVERY_MS = 10_000;
 const SILENCES_EVERY_MS = 5000;
 const PAGE_SIZE = 150;
 /** A namespace within these limits fits a screen or two with a line for every instance. Listing them reads all its leases. */
-const SMALL = { services: 6, ids: 72, things: 1000 };
+const ALL_LINES = { services: 6, ids: 72, things: 1000 };
+/** With more lines than this, a small setup leaves out the instances that have left, such as those of earlier deploys. */
+const MAX_WIDE_LINES = 24;
 /** The room for the count in the row of a healthy service, for each letter and beside them. */
 const COUNT_WIDTH = { letter: 8, gaps: 20 };
 
@@ -72,12 +89,9 @@ class OverviewView {
   drains = new Reading();
   /** @type {Reading<Incidents>} Receivers serve every namespace, but have their incidents in the default one. */
   ofDefault = new Reading();
-  /**
-   * The words come from the first page, whichever is listed. ids has all instances of a small namespace.
-   * @type {{first: Overview, open: Incidents, kinds: KindCount[], listed: Overview, ids: Instance[] | null} | null}
-   */
+  /** @type {Shown | null} */
   #shown = null;
-  /** Is set when the namespace has few leases, but too many ended ones to be small. */
+  /** Is set when the namespace has few leases, but too many ended ones to list them all. */
   #tooManyIds = false;
   /** @type {Route} The route with the span that is shown. Unless the address names one, a short past gets a short span. */
   #fitted;
@@ -106,18 +120,34 @@ class OverviewView {
     if (spanWords(this.#fitted) !== asked) return this.read(signal);
 
     const listed = status || offset ? await request('v1/overview', { query: { ...query, status, offset }, signal }) : first;
-    const small = !this.#tooManyIds && isSmall(first, kinds);
-    /** @type {Instances | null} */
-    const all = small ? await request('v1/instances', { query: { ...query, limit: SMALL.ids }, signal }) : null;
-    this.#tooManyIds ||= all !== null && all.total > all.instances.length;
-    this.#shown = { first, open, kinds, listed, ids: all && !this.#tooManyIds ? all.instances.sort((a, b) => byId.compare(a.id, b.id)) : null };
+    const small = decideSmall(route.ns, first, kinds);
+    const [ids, kindRows] = await Promise.all([
+      small || fitsAllLines(first, kinds) ? this.#readIds(query, signal) : null,
+      small ? readKindRows(route.ns, kinds, signal) : [],
+    ]);
+
+    this.#shown = { first, listed, open, kinds, small, ids, kindRows };
     this.#announceDeaths(first);
+  }
+
+  /**
+   * Returns all instances, or null if they are too many.
+   * @param {import('./api.js').Query} query
+   * @param {AbortSignal} signal
+   */
+  async #readIds(query, signal) {
+    if (this.#tooManyIds) return null;
+
+    /** @type {Instances} */
+    const { instances, total } = await request('v1/instances', { query: { ...query, limit: ALL_LINES.ids }, signal });
+    this.#tooManyIds = total > instances.length;
+    return this.#tooManyIds ? null : instances.sort((a, b) => byId.compare(a.id, b.id));
   }
 
   render() {
     if (currentTrouble() && (!this.#shown || isEmpty(this.#shown))) return html`<h1>What is up is not known</h1>`;
     if (!this.#shown) return html`<h1 class="soft">Reading what is up…</h1>`;
-    const { first, open, listed, ids } = this.#shown;
+    const { first, open, listed, small, ids, kindRows } = this.#shown;
     const alerts = [warnings(first, this.namespaces), receiverWarnings(this.ofDefault.value ?? open)];
     const kept = { silences: this.silences.value?.silences.length ?? 0, drains: this.drains.value?.length ?? 0 };
     if (isEmpty(this.#shown) && !kept.drains) return this.#emptyView(alerts);
@@ -126,15 +156,20 @@ class OverviewView {
     const route = this.#fitted;
     const head = html`${summary(this.#shown, kept, spanWords(route))}${alerts}
       ${incidentList(open.incidents, open.replicated, maxIncidents(), open.total)}`;
-    if (!serviceTotal(first)) return head;
+    const otherKinds = kindRows.map(kindSection);
+    if (!serviceTotal(first)) return html`${head}${otherKinds}`;
+
+    const layout = small ? wideLayout(window) : columnLayout(window);
     const total = this.status ? listed.statuses[this.status] : serviceTotal(listed);
     const filtered = !ids || this.status;
     return html`${head}
       <div class="overview-bar">${spanPicker(route)}${filtered ? statusFilter(first, this.status) : legend()}</div>
       ${window.kept_since ? html`<p class="soft caveat">What happened before ${formatMoment(window.kept_since)} is no longer kept.</p>` : nothing}
-      ${listed.services.length ? axis(window) : html`<p class="caveat">No service is ${total ? 'on this page' : STATUS_NAMES[this.status ?? 'ok']}.</p>`}
-      ${serviceList(listed, ids)}
-      ${pageLinks(route, total, PAGE_SIZE)}${filtered ? legend() : nothing}${keyHelp()}`;
+      <div class="service-lines">
+        ${listed.services.length ? axis(layout) : html`<p class="caveat">No service is ${total ? 'on this page' : STATUS_NAMES[this.status ?? 'ok']}.</p>`}
+        ${serviceList(this.#shown, layout)}
+      </div>
+      ${pageLinks(route, total, PAGE_SIZE)}${filtered ? legend() : nothing}${otherKinds}${keyHelp()}`;
   }
 
   /** @param {unknown} alerts */
@@ -154,9 +189,8 @@ const isEmpty = ({ first, open, kinds }) => !serviceTotal(first) && !open.total 
  * @param {Overview} overview
  * @param {KindCount[]} kinds
  */
-function isSmall(overview, kinds) {
-  const instances = liveTotal(overview.counts) + overview.counts.missing;
-  return serviceTotal(overview) <= SMALL.services && instances <= SMALL.ids && kinds.reduce((sum, { total }) => sum + total, 0) <= SMALL.things;
+function fitsAllLines(overview, kinds) {
+  return serviceTotal(overview) <= ALL_LINES.services && instanceTotal(overview) <= ALL_LINES.ids && thingTotal(kinds) <= ALL_LINES.things;
 }
 
 /**
@@ -175,26 +209,31 @@ function statusFilter(overview, chosen) {
 }
 
 /**
- * @param {Overview} overview
- * @param {Instance[] | null} ids
+ * @param {Shown} shown
+ * @param {Layout} layout
  */
-function serviceList({ services, window }, ids) {
-  const entries = services.map((health) => ({ health, lines: ids ? linesOf(health, ids) : health.instances ?? [] }));
+function serviceList(shown, layout) {
+  const { listed: { services, window }, small, ids } = shown;
+  const entries = services.map((health) => ({ health, lines: ids ? linesOf(health, ids, small) : health.instances ?? [] }));
+
   // Services of one status keep their places, so that lines do not move under the pointer.
   if (ids) entries.sort(({ health: a }, { health: b }) => STATUSES.indexOf(a.status) - STATUSES.indexOf(b.status) || byId.compare(a.service, b.service));
-  const sections = entries.filter(({ health, lines }) => health.status !== 'ok' || health.thing.state !== 'up' || (ids && lines.length));
+
+  const sections = entries.filter(({ health, lines }) => small || health.status !== 'ok' || health.thing.state !== 'up' || (ids && lines.length));
   const healthy = entries.filter((entry) => !sections.includes(entry)).map(({ health }) => health);
-  return html`${repeat(sections, ({ health }) => health.service, ({ health, lines }) => serviceSection(health, lines, window, !ids))}
+  return html`${repeat(sections, ({ health }) => health.service, ({ health, lines }) => serviceSection(health, lines, shown, layout))}
     ${healthy.length ? healthyRows(healthy, window, sections.length > 0) : nothing}`;
 }
 
 /**
- * Returns the lines of a service in a small namespace. A phone has room only for those that need attention.
+ * Picks the lines of a service from all instances. A phone has room only for those that need attention.
  * @param {ServiceHealth} health
  * @param {Instance[]} ids
+ * @param {boolean} small
  */
-function linesOf({ service, counts }, ids) {
+function linesOf({ service, counts }, ids, small) {
   const lines = ids.filter((instance) => instance.service === service && (instance.periods.length || counts.missing || !isDead(instance)));
+  if (small && !isPhone() && ids.length > MAX_WIDE_LINES) return lines.filter((line) => line.state !== 'left' || line.id === selection.openId);
   if (!isPhone() || ids.length <= 12) return lines;
   return lines.filter((line) => !['alive', 'left', 'unknown'].includes(shownState(line)) || line.flapping || line.id === selection.openId);
 }
@@ -202,21 +241,24 @@ function linesOf({ service, counts }, ids) {
 /**
  * @param {ServiceHealth} health
  * @param {Instance[]} lines
- * @param {Window} window
- * @param {boolean} large whether lines has only some of the instances
+ * @param {Shown} overview
+ * @param {Layout} layout
  */
-function serviceSection(health, lines, window, large) {
+function serviceSection(health, lines, { listed: { window }, small, ids }, layout) {
   const { service, status, counts, thing } = health;
+  const large = !ids; // Then lines has only some of the instances.
   const hurt = status === 'down' || status === 'degraded';
   const shown = large ? lines.slice(0, hurt ? maxLines() : 0) : lines;
   const more = counts.missing + counts.critical + counts.held - shown.length;
+  const strip = large || !shown.length ? serviceStrip(health, window, layout.scale.width) : nothing;
+
   return html`<section class="service" data-service=${service} data-status=${status} ?data-silenced=${thing.silenced}>
     <header>
       <h2><a href=${href('service', service)}>${service}</a></h2>
       <p class="soft">${status === 'ok' && thing.state === 'up' ? nothing : html`<b class="status ${stateLook(thing).colour}">${statusWords(health)}</b>`} ${serviceWords(health, lines)}</p>
-      ${large || !shown.length ? serviceStrip(health, window, columnLayout(window).scale.width) : nothing}
+      ${small ? availabilityFigure(health) : strip}
     </header>
-    ${instanceLines(shown, window)}
+    ${small ? strip : nothing}${instanceLines(shown, layout)}
     ${hurt && large && more > 0 && shown.length
       ? html`<p class="note more-lines"><a href=${href('service', service)}>${formatCount(more, 'more needs', 'more need')} attention</a></p>`
       : nothing}

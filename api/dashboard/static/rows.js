@@ -12,10 +12,13 @@ import { MINUTE_MS, formatMinute, isDead, isLive, stateName, zoneName } from './
 
 /** @import { Scale } from './lines.js' */
 /** @import { Instance, Window } from './browse.js' */
+/** @typedef {{columns: number, idWidth: number, scale: Scale}} Layout */
 
 const GUTTER = 36;
 const MIN_COLUMN_WIDTH = 394;
 const ID_PART = 0.42;
+/** In the one column of a small setup. It fits the name of a Kubernetes pod. */
+const MAX_ID_WIDTH = 260;
 /** What an id leaves free in its cell, for the zigzag and a gap. */
 const ID_MARGIN = 22;
 const ARC_REDRAW_MS = 150;
@@ -61,12 +64,26 @@ export function windowScale({ since, until, kept_since: keptSince }, width) {
   return newScale({ width, time, spanMs, keptSince: keptSince ? Date.parse(keptSince) : 0, unknownSince: unknown });
 }
 
-/** @param {Window} window */
+/**
+ * Returns as many columns as fit the page.
+ * @param {Window} window
+ * @returns {Layout}
+ */
 export function columnLayout(window) {
   const columns = Math.max(1, Math.floor((contentWidth() + GUTTER) / (MIN_COLUMN_WIDTH + GUTTER)));
   const columnWidth = (contentWidth() + GUTTER) / columns - GUTTER;
   const idWidth = Math.ceil(columnWidth * ID_PART);
   return { columns, idWidth, scale: windowScale(window, Math.max(64, Math.floor(columnWidth - idWidth))) };
+}
+
+/**
+ * Returns one column of the page's whole width.
+ * @param {Window} window
+ * @returns {Layout}
+ */
+export function wideLayout(window) {
+  const idWidth = Math.min(MAX_ID_WIDTH, Math.ceil(contentWidth() * ID_PART));
+  return { columns: 1, idWidth, scale: windowScale(window, contentWidth() - idWidth) };
 }
 
 /** @param {Scale} scale */
@@ -79,10 +96,9 @@ export function axisLabels(scale) {
 
 /**
  * Returns the times above the columns of instanceLines.
- * @param {Window} window
+ * @param {Layout} layout
  */
-export function axis(window) {
-  const { columns, scale } = columnLayout(window);
+export function axis({ columns, scale }) {
   return html`<div class="axis line-columns" aria-hidden="true" .style=${`--columns: ${columns}`}>
     ${Array.from({ length: columns }, (_, column) => html`<div><span>${column ? '' : zoneName()}</span>${axisLabels(scale)}</div>`)}
   </div>`;
@@ -104,11 +120,10 @@ export function legend() {
 /**
  * Places lines down the columns. A notice takes a whole row of the grid, below its line.
  * @param {Instance[]} instances
- * @param {Window} window
+ * @param {Layout} layout
  */
-export function instanceLines(instances, window) {
+export function instanceLines(instances, { columns, idWidth, scale }) {
   if (!instances.length) return nothing;
-  const { columns, idWidth, scale } = columnLayout(window);
   const rows = Math.ceil(instances.length / columns);
   const list = newList(instances, idWidth, scale);
   /** @type {(instance: Instance, index: number) => unknown} */

@@ -29,6 +29,15 @@ function formatAvailability(observedMs, downMs) {
 }
 
 /**
+ * Shows the availability of a service in the overview. Its page has the same figure, and the time that it covers.
+ * @param {import('./health.js').ServiceHealth} health
+ */
+export function availabilityFigure({ observed_ms: observedMs, down_ms: downMs }) {
+  if (!observedMs) return nothing;
+  return html`<div class="available soft"><b>${formatAvailability(observedMs, downMs)}</b> available</div>`;
+}
+
+/**
  * Shows a span from the events, or the 90 days from the incidents.
  * @param {{thing: import('./thing.js').Description, availability: Availability | null}} standing
  * @param {Route} route
