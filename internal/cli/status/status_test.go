@@ -231,6 +231,21 @@ func TestStateOfTheClusterDecidesTheExitCode(t *testing.T) {
 	}
 }
 
+func TestSummaryReadsAllPagesOfNotices(t *testing.T) {
+	n := &fakeNode{verdict: &wire.Verdict{Level: "notice", Headline: "No incident is open", Details: "a check warns"}}
+	for i := range fakePageSize + 1 {
+		n.things = append(n.things, wire.Thing{ThingRef: wire.ThingRef{Kind: thing.Machine, Name: fmt.Sprint("m", i)}, Notice: "it warns"})
+	}
+	n.things = append(n.things, wire.Thing{ThingRef: wire.ThingRef{Kind: thing.Service, Name: "well"}})
+	n.start(t)
+
+	var s summary
+	out, _ := rollcall.Run(t, exit.Done, "status", "--json")
+	if err := json.Unmarshal([]byte(out), &s); err != nil || len(s.Notices) != fakePageSize+1 {
+		t.Errorf("got %d notices (%v), want %d", len(s.Notices), err, fakePageSize+1)
+	}
+}
+
 func TestFooterNamesAFullDisk(t *testing.T) {
 	(&fakeNode{others: map[string]any{wire.PathCluster: wire.Cluster{Nodes: []wire.Node{{ID: "n1"}, {ID: "e1", DiskFull: true}}}}}).start(t)
 	out, _ := rollcall.Run(t, exit.Done, "status")

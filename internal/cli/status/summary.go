@@ -23,6 +23,7 @@ type summary struct {
 	verdict
 	Verdict *wire.Verdict    `json:"verdict"` // null if the node is too old
 	Trouble []wire.Thing     `json:"trouble"`
+	Notices []wire.Thing     `json:"notices"` // not in trouble, but not well; null if they could not be read
 	Kinds   []wire.KindCount `json:"kinds"`
 	Holds   []wire.Held      `json:"holds"` // null if the token may not read the cluster
 
@@ -108,6 +109,7 @@ func (c *statusCommand) fetchSummary(ctx context.Context, r *command.Client) (*s
 		return nil, err
 	}
 	s.verdict = newVerdict(cluster, cluster.Voters.Missing > 0 || slices.ContainsFunc(s.Trouble, needsAttention))
+	s.Notices = c.fetchNotices(ctx, r, s)
 
 	if view := readCluster(ctx, r); view != nil {
 		s.nodes = view.Nodes

@@ -15,7 +15,7 @@ const (
 	branch       = "└ "
 )
 
-// group is a thing in trouble, with the things whose trouble it explains.
+// group is a thing in trouble or with a notice, with the things whose trouble it explains.
 type group struct {
 	root    *wire.Thing
 	effects []*wire.Thing
@@ -25,6 +25,8 @@ type group struct {
 func (g *group) rank() int {
 	isUrgent := func(t *wire.Thing) bool { return thing.IsUrgent(t.Severity, t.State) }
 	switch {
+	case g.root.Severity == "": // it has only a notice
+		return 3
 	case g.root.Silenced:
 		return 2
 	case isUrgent(g.root) || slices.ContainsFunc(g.effects, isUrgent):
