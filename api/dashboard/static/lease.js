@@ -16,7 +16,7 @@ import { lookupSnippets } from './snippets.js';
 import { fitSpan, spanPicker, spanStart, spanWords } from './span.js';
 import { may, unknownSince } from './store.js';
 import { pollView } from './sync.js';
-import { kindHref, reasonWords, stateMark, statePredicate } from './things.js';
+import { kindHref, noticeSentence, reasonWords, stateMark, statePredicate } from './things.js';
 import { INCIDENTS_PER_PAGE } from './title.js';
 import { html, nothing, redraw, reducedMotion, svg } from './ui.js';
 import { capitalize, endOf, formatCount, formatDuration, formatMoment, isDeath, joinWords, shortHoldReason, stateName, stateOfLease } from './words.js';
@@ -295,6 +295,7 @@ function livingHead(lease, state, left, flaps, thing) {
     ${countdown(lease, state, left)}
     <h1>${title}</h1>
     <p class="lead">${state === 'alive' && flaps && !lease.pinged ? '' : stateSentence(lease, state)} ${flaps}</p>
+    ${ofInstance && thing?.notice && !lease.check ? html`<p class="thing-notice">${noticeSentence(thing)}</p>` : nothing}
     ${lease.check ? checkOutput(lease.check) : nothing}
     ${leaseActions({ ...lease, state: stateOfLease(lease) })}
   </div>`;

@@ -16,10 +16,12 @@ import { fitSpan, knownSince, spanPicker, spanStart, spanWords } from './span.js
 import { currentTrouble, shownState, store } from './store.js';
 import { serviceStrip } from './strip.js';
 import {
-  STATUS_NAMES, deathAnnouncer, elsewhereSentence, receiverWarnings, serviceTotal, serviceWords, statusWords, summary, warnings,
+  STATUS_NAMES, deathAnnouncer, elsewhereSentence, fitsStatus, noticeLines, receiverWarnings, serviceTotal, serviceWords, statusWords,
+  summary, warnings,
 } from './summary.js';
 import { pollView } from './sync.js';
-import { stateLook } from './things.js';
+import { readThings } from './thing-list.js';
+import { noticeSentence, stateLook } from './things.js';
 import { INCIDENTS_PER_PAGE, readHealth } from './title.js';
 import { html, isPhone, nothing, repeat } from './ui.js';
 import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
@@ -28,7 +30,7 @@ import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
 /** @import { Instance, Instances, Window } from './browse.js' */
 /** @import { Incidents, Silence } from './incident.js' */
 /** @import { Drain } from './drains.js' */
-/** @import { KindCount } from './thing.js' */
+/** @import { KindCount, Thing } from './thing.js' */
 /** @import { Route } from './router.js' */
 /** @import { Layout } from './rows.js' */
 /** @import { KindRows } from './small-setup.js' */
@@ -39,6 +41,7 @@ import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
  * @property {Overview} listed
  * @property {Incidents} open
  * @property {KindCount[]} kinds
+ * @property {Thing[]} noticed the first services and machines with a notice
  * @property {boolean} small
  * @property {Instance[] | null} ids all instances, unless they are too many
  * @property {KindRows[]} kindRows
@@ -47,6 +50,8 @@ import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
 const NAMESPACES_EVERY_MS = 10_000;
 const SILENCES_EVERY_MS = 5000;
 const PAGE_SIZE = 150;
+/** For things that have no row on the page. */
+const MAX_NOTICES = 3;
 /** A namespace within these limits fits a screen or two with a line for every instance. Listing them reads all its leases. */
 const ALL_LINES = { services: 6, ids: 72, things: 1000 };
 /** With more lines than this, a small setup leaves out the instances that have left, such as those of earlier deploys. */
@@ -113,8 +118,8 @@ class OverviewView {
     const { route, status } = this;
     const query = { ns: route.ns, things: true, since: new Date(spanStart(this.#fitted)).toISOString(), limit: PAGE_SIZE };
     const offset = pageOffset(route, PAGE_SIZE);
-    const counted = request('v1/things', { query: { ns: route.ns, trouble: true, limit: 1 }, signal });
-    const [{ overview: first, open }, { kinds }] = await Promise.all([readHealth(query, signal), counted]);
+    const counted = readThings({ ns: route.ns, kind: 'service,machine', limit: MAX_NOTICES }, signal); // It counts all kinds.
+    const [{ overview: first, open }, { kinds, things }] = await Promise.all([readHealth(query, signal), counted]);
     const asked = spanWords(this.#fitted);
     if (serviceTotal(first)) this.#fitted = fitSpan(route, (this.#earliest = Math.min(this.#earliest, knownSince(first.services, first.window))));
     if (spanWords(this.#fitted) !== asked) return this.read(signal);
@@ -126,7 +131,8 @@ class OverviewView {
       small ? readKindRows(route.ns, kinds, signal) : [],
     ]);
 
-    this.#shown = { first, listed, open, kinds, small, ids, kindRows };
+    const noticed = things.filter(({ notice }) => notice);
+    this.#shown = { first, listed, open, kinds, noticed, small, ids, kindRows };
     this.#announceDeaths(first);
   }
 
@@ -154,7 +160,7 @@ class OverviewView {
 
     const { window } = listed;
     const route = this.#fitted;
-    const head = html`${summary(this.#shown, kept, spanWords(route))}${alerts}
+    const head = html`${summary(this.#shown, kept, spanWords(route))}${noticeLines(noticedWithoutRow(this.#shown))}${alerts}
       ${incidentList(open.incidents, open.replicated, maxIncidents(), open.total)}`;
     const otherKinds = kindRows.map(kindSection);
     if (!serviceTotal(first)) return html`${head}${otherKinds}`;
@@ -185,6 +191,12 @@ class OverviewView {
 /** @param {{first: Overview, open: Incidents, kinds: KindCount[]}} shown */
 const isEmpty = ({ first, open, kinds }) => !serviceTotal(first) && !open.total && !kinds.length;
 
+/** @param {Shown} shown */
+function noticedWithoutRow({ noticed, listed, kindRows }) {
+  const rows = [...listed.services.map(({ thing }) => thing), ...kindRows.flatMap(({ things }) => things)];
+  return noticed.filter(({ kind, name }) => !rows.some((row) => row.kind === kind && row.name === name));
+}
+
 /**
  * @param {Overview} overview
  * @param {KindCount[]} kinds
@@ -201,7 +213,11 @@ function statusFilter(overview, chosen) {
   /** @type {(status: string, name: string, count: number) => unknown} */
   const link = (status, name, count) => html`<a href=${withParams({ status, page: '' })} aria-current=${status === (chosen ?? '') ? 'true' : nothing}
     data-status=${status}>${formatNumber(count)} ${name}</a>`;
-  const statuses = STATUSES.filter((status) => overview.statuses[status] || status === chosen);
+  const notRecovered = overview.services.filter((health) => health.status === 'recovered' && !fitsStatus(health)).length;
+  /** @param {Status} status */
+  const isOffered = (status) => overview.statuses[status] > (status === 'recovered' ? notRecovered : 0);
+
+  const statuses = STATUSES.filter((status) => isOffered(status) || status === chosen);
   return html`<div class="spans status-filter" role="group" aria-label="Services shown">
     ${link('', serviceTotal(overview) === 1 ? 'service' : 'services', serviceTotal(overview))}
     ${statuses.map((status) => link(status, STATUS_NAMES[status], overview.statuses[status]))}
@@ -219,11 +235,14 @@ function serviceList(shown, layout) {
   // Services of one status keep their places, so that lines do not move under the pointer.
   if (ids) entries.sort(({ health: a }, { health: b }) => STATUSES.indexOf(a.status) - STATUSES.indexOf(b.status) || byId.compare(a.service, b.service));
 
-  const sections = entries.filter(({ health, lines }) => small || health.status !== 'ok' || health.thing.state !== 'up' || (ids && lines.length));
+  const sections = entries.filter(({ health, lines }) => small || !isSimplyUp(health) || (ids && lines.length));
   const healthy = entries.filter((entry) => !sections.includes(entry)).map(({ health }) => health);
   return html`${repeat(sections, ({ health }) => health.service, ({ health, lines }) => serviceSection(health, lines, shown, layout))}
     ${healthy.length ? healthyRows(healthy, window, sections.length > 0) : nothing}`;
 }
+
+/** @param {ServiceHealth} health */
+const isSimplyUp = ({ status, thing }) => status === 'ok' && thing.state === 'up' && !thing.notice;
 
 /**
  * Picks the lines of a service from all instances. A phone has room only for those that need attention.
@@ -250,14 +269,16 @@ function serviceSection(health, lines, { listed: { window }, small, ids }, layou
   const hurt = status === 'down' || status === 'degraded';
   const shown = large ? lines.slice(0, hurt ? maxLines() : 0) : lines;
   const more = counts.missing + counts.critical + counts.held - shown.length;
+  const needsNoStatus = thing.state === 'up' && (status === 'ok' || thing.notice);
   const strip = large || !shown.length ? serviceStrip(health, window, layout.scale.width) : nothing;
 
   return html`<section class="service" data-service=${service} data-status=${status} ?data-silenced=${thing.silenced}>
     <header>
       <h2><a href=${href('service', service)}>${service}</a></h2>
-      <p class="soft">${status === 'ok' && thing.state === 'up' ? nothing : html`<b class="status ${stateLook(thing).colour}">${statusWords(health)}</b>`} ${serviceWords(health, lines)}</p>
+      <p class="soft">${needsNoStatus ? nothing : html`<b class="status ${stateLook(thing).colour}">${statusWords(health)}</b>`} ${serviceWords(health, lines)}</p>
       ${small ? availabilityFigure(health) : strip}
     </header>
+    ${thing.notice ? html`<p class="thing-notice">${noticeSentence(thing)}</p>` : nothing}
     ${small ? strip : nothing}${instanceLines(shown, layout)}
     ${hurt && large && more > 0 && shown.length
       ? html`<p class="note more-lines"><a href=${href('service', service)}>${formatCount(more, 'more needs', 'more need')} attention</a></p>`

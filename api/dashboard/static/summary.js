@@ -6,17 +6,18 @@ import { shortName, shortSentence, verdictWords } from './incident-words.js';
 import { isAlarming, kindLine } from './kinds.js';
 import { href, withParams } from './router.js';
 import { currentTrouble, store, tense, unknownSince } from './store.js';
-import { countKind } from './things.js';
+import { countKind, thingLink } from './things.js';
 import { announce, html, nothing } from './ui.js';
 import {
-  countWords, endCause, formatCount, formatDuration, formatMinute, formatMoment, formatNumber, formatRoughly, isDead, joinWords, shortHoldReason,
+  capitalize, countWords, endCause, formatCount, formatDuration, formatMinute, formatMoment, formatNumber, formatRoughly, isDead, joinWords,
+  shortHoldReason,
 } from './words.js';
 
 /** @import { Counts, NamespaceHealth, Namespaces, Overview, ServiceHealth, Status } from './health.js' */
 /** @import { Instance } from './browse.js' */
 /** @import { Incidents } from './incident.js' */
 /** @import { Reading } from './parts.js' */
-/** @import { KindCount } from './thing.js' */
+/** @import { KindCount, Thing } from './thing.js' */
 /** @import { Certificate } from './wire.js' */
 
 /** @type {Record<Status, string>} The worst status first. */
@@ -57,6 +58,15 @@ function linkList(links, total, address) {
 }
 
 /**
+ * Tells whether the status of a service is true as a word. A stopped one may be starting or draining, and one with a notice has not recovered.
+ * @param {ServiceHealth} health
+ */
+export function fitsStatus({ status, thing }) {
+  if (status === 'stopped') return thing.state === status;
+  return status !== 'recovered' || !thing.notice;
+}
+
+/**
  * Returns the headline, the line of kinds and the lead.
  * @param {{first: Overview, kinds: KindCount[]}} shown
  * @param {{silences: number, drains: number}} kept how many are in force
@@ -69,7 +79,7 @@ export function summary({ first, kinds }, { silences, drains }, span) {
   /** @param {Status} status */
   const sentence = (status) => {
     const all = services.filter((health) => health.status === status);
-    const named = all.filter(({ thing }) => status !== 'stopped' || thing.state === status); // Others are starting or draining.
+    const named = all.filter(fitsStatus);
     const links = named.map(({ service }) => html`<a href=${href('service', service)} title=${service}>${shortName(service)}</a>`);
     const total = statuses[status] - all.length + named.length;
     return total ? html`${linkList(links, total, withParams({ status, page: '' }))} ${have(total)} ${status}. ` : nothing;
@@ -146,6 +156,10 @@ export function troubleElsewhere(namespaces) {
     : nothing}
     ${namespaces.error?.status ? html`<p class="soft caveat">The other namespaces could not be read. Trying again.</p>` : nothing}`;
 }
+
+/** @param {Thing[]} things each has a notice */
+export const noticeLines = (things) => things.map((thing) =>
+  html`<p class="thing-notice">${capitalize(thing.kind)} ${thingLink(thing)}: ${thing.notice}</p>`);
 
 /** @param {Incidents} open of the default namespace */
 export const receiverWarnings = ({ incidents }) => incidents.filter(({ thing, silenced }) => thing.kind === 'receiver' && !silenced).map((incident) =>

@@ -13,6 +13,7 @@ export interface Thing extends ThingRef {
   state: string;
   since?: string;
   reason?: string;
+  notice?: string;
   severity?: 'critical' | 'warning';
   silenced?: boolean;
   incident?: number;

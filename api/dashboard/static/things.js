@@ -5,7 +5,7 @@ import { stateIcon } from './parts.js';
 import { href } from './router.js';
 import { currentTrouble, tense } from './store.js';
 import { html, nothing, repeat } from './ui.js';
-import { MINUTE_MS, formatCount, formatMoment, formatRoughly } from './words.js';
+import { MINUTE_MS, capitalize, formatCount, formatMoment, formatRoughly } from './words.js';
 
 /** @import { View } from './router.js' */
 /** @import { Thing, ThingRef } from './thing.js' */
@@ -116,6 +116,12 @@ export function reasonWords({ reason = '' }) {
     return Number.isNaN(at) ? written : formatMoment(at, now());
   });
 }
+
+/**
+ * Returns a sentence on why not all is well with a thing that is not in trouble, or ''.
+ * @param {{notice?: string}} thing
+ */
+export const noticeSentence = ({ notice }) => (notice ? `${capitalize(notice.replace(/\.$/, ''))}.` : '');
 
 /**
  * Returns "03:00:00" with "2 h ago", or for a due time with "in 2 h" or "2 h overdue".
