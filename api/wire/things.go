@@ -21,8 +21,8 @@ type Thing struct {
 	Since  Time   `json:"since,omitempty"`  // of its state, if that is known
 	Reason string `json:"reason,omitempty"` // for people
 
-	// Notice says why not all is well with a thing that is not in trouble: a check fails or warns, or a deploy has left
-	// the service smaller. Reason says so too.
+	// Notice says why not all is well with a thing that is not in trouble, such as a check that warns. Reason says so
+	// too. docs/reference/status.md lists the notices.
 	Notice string `json:"notice,omitempty"`
 
 	// Severity is set exactly if the thing is in trouble.

@@ -174,6 +174,9 @@ func withRecord(t wire.Thing, in *incident.Incident) wire.Thing {
 		t.ID = incident.LeaseID(in.Subject)
 		if t.State == thing.Missing && plain.Name == "" { // the host may be healthy
 			t.Reason = "it needs an agent: run rollcall agent --node " + t.Name + " on it"
+			if in.Hidden { // say so before the grace period ends with an alert
+				t.Notice = t.Reason
+			}
 		}
 	case thing.Device:
 		if plain.State == thing.Offline {

@@ -300,8 +300,12 @@ func TestUnknownExpectedMachineNeedsAnAgent(t *testing.T) {
 		w := newWorld(t)
 		w.play(script)
 
-		if got := w.list(Query{Limit: 1})[0].Reason; (got == needsAgent) != want {
-			t.Errorf("%s: the reason is %q, want the hint: %t", script, got, want)
+		got := w.list(Query{Limit: 1})[0]
+		if (got.Reason == needsAgent) != want {
+			t.Errorf("%s: the reason is %q, want the hint: %t", script, got.Reason, want)
+		}
+		if got.Severity == "" && got.Notice != needsAgent {
+			t.Errorf("%s: the notice is %q, want the hint", script, got.Notice)
 		}
 	}
 }
