@@ -30,6 +30,7 @@ func runRecipes(s *site) {
 	s.inNamespace("presence", "chat", runBots)
 	s.inNamespace("cron", "cron", reportRuns)
 	s.inNamespace("alerts", "alerts", letAServerDie)
+	s.inNamespace("urls", "urls", watchAURL)
 	s.inNamespace("devices", "devices", commandValves)
 }
 
