@@ -56,6 +56,7 @@ type liveView struct {
 	cmd         *cobra.Command
 	terminal    bool
 	oneLineEach bool
+	sentences   bool   // the text is no table, so its lines may wrap
 	last        []byte // the version that was printed last
 }
 
@@ -63,7 +64,8 @@ type liveView struct {
 type viewCommand struct {
 	command.Remote
 	command.Consistency
-	watch bool
+	watch     bool
+	sentences bool // see liveView
 }
 
 // viewFunc sends a query, writes the text to w, and returns the header of the first response.
@@ -82,7 +84,7 @@ func (c *viewCommand) show(cmd *cobra.Command, r *command.Client, id string, vie
 	if !c.watch {
 		return render.PrintText(cmd.OutOrStdout(), first.Bytes())
 	}
-	live := liveView{cmd: cmd, terminal: render.IsTerminal(cmd.OutOrStdout()), oneLineEach: c.WantsJSON()}
+	live := liveView{cmd: cmd, terminal: render.IsTerminal(cmd.OutOrStdout()), oneLineEach: c.WantsJSON(), sentences: c.sentences}
 	q := clientsdk.WatchQuery{ID: id, After: new(answerRevision(header))}
 	return live.showUntilInterrupt(r, q, first.Bytes(), func(ctx context.Context, revision uint64) ([]byte, error) {
 		var text bytes.Buffer
@@ -180,6 +182,9 @@ func (s *liveView) showText(text []byte) error {
 	s.last = text
 	w := s.cmd.OutOrStdout()
 	if s.terminal && !s.oneLineEach {
+		if s.sentences {
+			return render.DrawSentences(w, string(text))
+		}
 		return render.DrawScreen(w, string(text))
 	}
 	if again && !s.oneLineEach {

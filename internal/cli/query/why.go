@@ -25,7 +25,7 @@ import (
 type whyCommand struct{ viewCommand }
 
 func newWhyCmd() *cobra.Command {
-	var c whyCommand
+	c := whyCommand{viewCommand{sentences: true}}
 	cmd := c.Bind(&cobra.Command{
 		Use:        "why ID|NAME",
 		Short:      "Explain the state of an id, or of a service, machine, lock or other thing",

@@ -47,6 +47,25 @@ func DrawScreen(w io.Writer, text string) error {
 	return PrintText(w, []byte(ClearScreen+fitToScreen(text, width, height)))
 }
 
+// DrawSentences is DrawScreen for a text that is no table. It lets the terminal wrap long lines if
+// the screen has room for all of them.
+func DrawSentences(w io.Writer, text string) error {
+	width, height := ScreenSize(w)
+	if width == 0 || wrappedHeight(text, width) >= height {
+		return DrawScreen(w, text)
+	}
+	return PrintText(w, []byte(ClearScreen+text))
+}
+
+// wrappedHeight returns how many lines of a screen a text takes.
+func wrappedHeight(text string, width int) (height int) {
+	for line := range strings.Lines(text) {
+		length := utf8.RuneCountInString(strings.TrimSuffix(line, "\n"))
+		height += max(1, (length+width-1)/width)
+	}
+	return height
+}
+
 // fitToScreen cuts long lines, and replaces the last lines by "… and 7 more" if
 // there are too many: if the terminal wrapped or scrolled, the head of the list
 // would be lost. The last line of the screen stays free for the cursor. With a
