@@ -89,10 +89,10 @@ func (c *statusCommand) headline(s *summary) []string {
 		place = "" // it is about the cluster
 	case sum(s.Kinds).Total == 0 && v.Details == "":
 		return []string{
-			"There is nothing" + place + " yet. Register a service or a job, or watch a URL:",
+			"There is nothing" + place + " yet. Register a service or a job:",
 			"  rollcall run" + command.NSFlag(c.Namespace()) + " --service web --address :8080 -- COMMAND",
 			"  rollcall ping" + command.NSFlag(c.Namespace()) + " backup --schedule '0 3 * * *' -- COMMAND",
-			"  rollcall agent" + command.NSFlag(c.Namespace()) + " --services checks.yaml  # see rollcall agent --help",
+			"  rollcall agent" + command.NSFlag(c.Namespace()) + " --services checks.yaml  # or a URL: see rollcall agent --help",
 		}
 	case v.Name != "": // a long name would push the state off the line
 		v.Headline = strings.Replace(v.Headline, v.Name, clip(v.Name, c.limit(maxNameWidth)), 1)
