@@ -98,6 +98,7 @@ func TestFailingCheckWithoutAnIncidentIsANotice(t *testing.T) {
 
 func TestNoticeStaysWithThoseWhoMaySeeIt(t *testing.T) {
 	w := newWorld(t)
+	w.play("device valve; leave valve") // it was seen, and so is listed
 	hidden := w.command("device", "valve", "", "").(*registry.Grant)
 	hidden.Choice = &registry.Choice{Status: registry.StatusInvisible}
 	w.apply(hidden)
