@@ -59,6 +59,13 @@ test('a check that warns is named in the row and on the page of its thing', asyn
     await tab.expectText(selector, words);
     await expectCalm(tab);
   }
+
+  await tab.visit('#/machines/nas', /^nas is up$/);
+  const sign = await tab.page.locator('.runs .held .ring-critical').first().evaluate((ring) => {
+    const { stroke, color } = getComputedStyle(ring);
+    return { stroke, color };
+  });
+  assert.equal(sign.stroke, sign.color, 'the sign of a warning has another colour than its word');
 });
 
 test('a large setup does not fold away a thing with a notice, even if it has no row on the page', async (t) => {
