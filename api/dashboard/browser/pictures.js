@@ -4,14 +4,14 @@
 import assert from 'node:assert/strict';
 import { execFile, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, statSync, writeFileSync } from 'node:fs';
+import { statSync } from 'node:fs';
 import { createServer } from 'node:http';
-import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { startAgent } from './agents.js';
 import { drain, Fleet, loseMachine, numberIds, register, sendDeadLetter, sendMessage } from './clients.js';
-import { eventually, findFreeAddress, runCommand, scratch, startCluster, startCommand, startDev } from './nodes.js';
+import { eventually, findFreeAddress, runCommand, startCluster, startDev } from './nodes.js';
 import { Chat, say, select } from './presence/chat.js';
 import { DESKTOP, launchChromium, Tab } from './tab.js';
 import { startOldNode, startUglyNode } from './ugly.js';
@@ -219,27 +219,22 @@ async function pictureJobs() {
 
 async function pictureMachine() {
   const node = await startOldNode('db1');
-  const home = mkdtempSync(join(scratch, 'agent-'));
-  const file = join(home, 'services.json');
   /** @type {(id: string, name: string) => object} */
   const check = (id, name) => ({ id, name, ttl: '10m', status: 'passing' });
   const services = [
     { name: 'postgres', port: 5432, check: check('replication', 'replication') },
     { name: 'redis', port: 6379, check: check('memory', 'memory') },
   ];
-  writeFileSync(file, JSON.stringify({ services, checks: [check('disk', 'disk space')] }));
 
-  const address = await findFreeAddress();
-  const flags = [`--addr=${node.url}`, '--node=db1', '--advertise=192.0.2.30', `--services=${file}`, `--data-dir=${join(home, 'data')}`, `--consul-addr=${address}`];
-  const agent = startCommand('agent', ...flags);
-  const warning = `http://${address}/v1/agent/check/warn/disk?${new URLSearchParams({ note: '/var/lib/postgresql is 87% full' })}`;
+  const agent = await startAgent(node, 'db1', { services, checks: [check('disk', 'disk space')] }, '--advertise=192.0.2.30');
+  const warning = `${agent.url}/v1/agent/check/warn/disk?${new URLSearchParams({ note: '/var/lib/postgresql is 87% full' })}`;
   await eventually(async () => assert.ok((await fetch(warning, { method: 'PUT' })).ok));
 
   const tab = await openView(node, '#/machines/db1', /db1 is up/);
   await tab.expectText('main', /3 outages.* redis.* 87% full/);
   await takePicture(tab, 'machine');
   await tab.close();
-  agent.kill('SIGKILL');
+  agent.process.kill('SIGKILL');
   await node.kill();
 }
 
@@ -283,14 +278,23 @@ async function pictureDemo() {
 
 async function pictureCalm() {
   const node = await startDev();
-  const fleet = new Fleet(node);
-  await fleet.join(...numberIds('web', 6), ...numberIds('api', 3), ...numberIds('worker', 9));
-  await node.request('POST', '/v1/leases/nightly-backup/ping?ttl=25h');
-  await sleep(270_000);
+  /** @type {(name: string) => object} */
+  const service = (name) => ({ name, check: { ttl: '10m', status: 'passing' } });
+  const agents = await Promise.all([
+    startAgent(node, 'homeserver', { services: ['blog', 'shop'].map(service) }),
+    startAgent(node, 'nas', { services: ['postgres', 'shop'].map(service) }),
+  ]);
+
+  await playSteps([
+    [40, () => node.request('POST', '/v1/leases/nightly-backup/ping?ttl=25h')],
+    [190, () => node.request('POST', '/v1/leases/renew-certificates/ping?ttl=25h')],
+  ]);
+  await sleep(80_000);
+
   const tab = await openView(node, '#/', /^All is well$/);
   await takePicture(tab, 'calm');
   await tab.close();
-  await fleet.stop();
+  for (const agent of agents) agent.process.kill('SIGKILL');
   await node.kill();
 }
 
