@@ -81,7 +81,7 @@ func (f *founding) advance(ctx context.Context, seen []gossip.Member) (waits str
 
 // waitsToJoin says what a node waits for that only joins a cluster.
 func waitsToJoin(seen []gossip.Member) string {
-	met := "no node of --join has responded yet"
+	met := "no node of --join has responded yet: check that it names gossip addresses, not HTTP ones, and that all nodes have the same secret"
 	others := 0
 	for _, p := range seen {
 		if p.Live() && !p.Self {

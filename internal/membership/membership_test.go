@@ -381,7 +381,7 @@ func TestANodeThatWasToldToJoinFoundsNothing(t *testing.T) {
 		if w.founded() != 0 {
 			t.Fatal("it founded a cluster of its own")
 		}
-		if waits := n0.m.Waits(); !strings.Contains(waits, "no node of --join has responded yet") {
+		if waits := n0.m.Waits(); !strings.Contains(waits, "no node of --join has responded yet: check that it names gossip addresses") {
 			t.Errorf("it waits %q", waits)
 		}
 		for _, name := range []string{"n1", "n2", "n3"} {

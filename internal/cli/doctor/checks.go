@@ -146,9 +146,12 @@ func (v *endpointReport) checkStaleness() finding {
 func (e *examination) checkClusterID() finding {
 	ids := make(map[string]bool)
 	var hidden error
+	members := "all nodes"
 	for _, v := range e.reports {
 		if v.cluster != nil && v.cluster.ClusterID != "" {
 			ids[v.cluster.ClusterID] = true
+		} else if v.cluster != nil {
+			members = "all nodes that have joined"
 		}
 		if isFromProxy(v.unseen) || clientsdk.IsDenied(v.unseen) {
 			hidden = v.unseen
@@ -163,7 +166,7 @@ func (e *examination) checkClusterID() finding {
 	case len(names) == 0:
 		return finding{verdictFail, "cluster", "no cluster has been bootstrapped yet", "start as many nodes as --bootstrap-expect says; each must reach another one of --join"}
 	case len(names) == 1:
-		return finding{verdictOK, "cluster", "all nodes belong to cluster " + names[0], ""}
+		return finding{verdictOK, "cluster", members + " belong to cluster " + names[0], ""}
 	default:
 		return finding{
 			verdictFail, "cluster", "the endpoints belong to different clusters: " + strings.Join(names, ", "),

@@ -248,3 +248,13 @@ func TestDoctorChecksADataDirectory(t *testing.T) {
 		t.Errorf("incomplete: %+v", f)
 	}
 }
+
+func TestDoctorCountsNoWaitingNodeAsAMember(t *testing.T) {
+	e := healthyCluster()
+	e.reports = append(e.reports, &endpointReport{node: "n4", cluster: &wire.Cluster{}})
+
+	const want = "all nodes that have joined belong to cluster"
+	if got := e.checkClusterID().Found; !strings.Contains(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
