@@ -131,7 +131,8 @@ func TestFiltersThatNeverMatchAreWarnings(t *testing.T) {
 		`id: ".."`:                                    "id=.. matches nothing",
 		`tag: "a\tb"`:                                 "matches nothing",
 		"tag: " + strings.Repeat("ü", 33):             "ü matches nothing",
-		`service: living room, tag: "a,b"`:            "",
+		`service: postgres redis`:                     "service=postgres redis matches only devices",
+		`tag: "a,b"`:                                  "",
 		`kind: node, namespace: [shop, default]`:      "",
 		`service: [a, b], id: "a@b", tag: "Zürich 1"`: "",
 	} {

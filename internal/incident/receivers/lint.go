@@ -17,6 +17,11 @@ func Warnings(specs []Spec) (warnings []string) {
 		for _, dead := range s.deadFilters() {
 			warn("%s", dead.warning)
 		}
+		for _, name := range s.all("service") {
+			if isService(name) && !validName.MatchString(name) { // such as "postgres redis"
+				warn("%s matches only devices whose service has exactly that name; %s", Describe([]Spec{{{"service", name}}}, true), adviceList("service"))
+			}
+		}
 		if secret := s.one("secret"); secret == "~" || strings.EqualFold(secret, "null") {
 			warn("the secret is YAML's word for no value, and is sent as text: give the real one as secret=@FILE")
 		}
