@@ -38,7 +38,7 @@ var guesses = []struct{ words, advice string }{
 	},
 	{
 		"alert alerting notify notification notifications receiver receivers integrations",
-		"to send alerts, use rollcall server --notify slack=URL; to list them, use rollcall incidents",
+		"to send alerts, use rollcall server --notify slack=URL; for the receivers, use rollcall status; for the alerts, use rollcall incidents",
 	},
 	{
 		"machine machines host hosts agents nodes",
@@ -47,6 +47,10 @@ var guesses = []struct{ words, advice string }{
 	{
 		"backup restore snapshot",
 		"for the cluster's data, see rollcall cluster backup --help and rollcall cluster restore --help",
+	},
+	{
+		"log logs",
+		"for the events of an id, use rollcall history ID; for the output of a cron job, use rollcall jobs show ID",
 	},
 	{
 		"config validate",
@@ -87,6 +91,9 @@ func withAdvice(check cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 && adviceFor(args[0]) != "" {
 			return exit.Usagef("unknown command %q: %s", args[0], adviceFor(args[0]))
+		}
+		if len(args) > 1 && isWebURL(args[1]) { // as in "add https://example.com"
+			return exit.Usagef("unknown command %q: %s", args[0], adviceWatchURL)
 		}
 		return check(cmd, args)
 	}

@@ -37,7 +37,7 @@ expired the lease. DETAIL shows failures, missed pings and critical checks. The 
 does not know the id.
 With --watch the command runs until Ctrl-C and prints a line for each new event.`,
 		Example:    "  rollcall history web-1\n  rollcall history web-1 --limit 1000 -o json\n  rollcall history web-1 --watch",
-		SuggestFor: []string{"log", "logs", "events"},
+		SuggestFor: []string{"events"},
 	}, c.listHistory, &c.Consistency)
 	cmd.Flags().IntVar(&c.limit, "limit", wire.DefaultLimit, "maximum number of events, 1 to 1000")
 	cmd.Flags().StringVar(&c.cursor, "cursor", "", "list the older events at this next_cursor, which -o json prints")
