@@ -3,6 +3,7 @@ package health
 import (
 	"cmp"
 	"slices"
+	"sort"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
@@ -152,6 +153,31 @@ func (s *Summary) MostAliveSince(ns, name string, since wire.Time) (most int) {
 		}
 	}
 	return most
+}
+
+// UsualAlive returns the number of healthy instances that a service had for the longest part of a period.
+func (s *Summary) UsualAlive(ns, name string, from, to wire.Time) (usual int) {
+	svc := s.find(ns, name)
+	if svc == nil {
+		return 0
+	}
+
+	lasted := map[int]int64{}
+	until := int64(to)
+	before := sort.Search(len(svc.points), func(i int) bool { return svc.points[i].at >= until })
+	for _, p := range slices.Backward(svc.points[:before]) {
+		alive := int(p.alive)
+		lasted[alive] += until - max(p.at, int64(from))
+		if lasted[alive] > lasted[usual] {
+			usual = alive
+		}
+
+		until = p.at
+		if until <= int64(from) {
+			break
+		}
+	}
+	return usual
 }
 
 // Others returns the rest of a namespace.

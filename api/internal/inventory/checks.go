@@ -21,7 +21,8 @@ import (
 
 // badCheck is a check that fails or warns.
 type badCheck struct {
-	name   string // "" on a lease
+	id     string // "" on a lease
+	name   string // likewise
 	verb   string
 	output string
 }
@@ -46,11 +47,20 @@ func (c badCheck) brief(thingName string) string {
 	return "a check of " + words.Line(thingName, maxReason) + " " + c.verb
 }
 
-// badCheckOfLease returns the failing check of a lease that drains. An operator's drain moves it to the meta.
-func badCheckOfLease(spec *registry.Spec) (badCheck, bool) {
-	hidden := spec.MetaValue(catalog.MetaFailedChecks)
-	check := badCheck{verb: badVerbs[catalog.Critical], output: cmp.Or(spec.Check.Output, hidden)}
-	return check, spec.Check.Critical || hidden != ""
+// consulBrief names a check that has no row by what Consul's API needs to find it. The shared node is "".
+func (c badCheck) consulBrief(node string) string {
+	name := c.id
+	if node != "" {
+		name += " of the node " + node
+	}
+	return "the Consul check " + words.Line(name, maxReason) + " " + c.verb
+}
+
+// badCheckOfLease returns the failing check that a lease carries. An operator's drain moves it to the meta.
+func badCheckOfLease(l *registry.Lease) (badCheck, bool) {
+	hidden := l.Spec.MetaValue(catalog.MetaFailedChecks)
+	check := badCheck{verb: badVerbs[catalog.Critical], output: cmp.Or(l.Spec.Check.Output, hidden)}
+	return check, l.Spec.Check.Critical || hidden != "" && catalog.Drains(l)
 }
 
 // worstCheckIn returns the first failing check of a record, or else the first that warns. The record may be nil.
@@ -62,25 +72,40 @@ func worstCheckIn(record *catalog.Record) (badCheck, bool) {
 	for _, status := range [...]string{catalog.Critical, catalog.Warning} {
 		for _, c := range record.Checks {
 			if c.Status == status && !c.IsMaintenance() {
-				return badCheck{name: words.Line(cmp.Or(c.Name, c.ID), maxReason), verb: badVerbs[status], output: c.Output}, true
+				return badCheck{id: c.ID, name: words.Line(cmp.Or(c.Name, c.ID), maxReason), verb: badVerbs[status], output: c.Output}, true
 			}
 		}
 	}
 	return badCheck{}, false
 }
 
-// checkedThing returns the thing that answers for the check of a lease. People, rooms and jobs have none, and the
-// checks of a machine are in its record.
-func checkedThing(id string, spec *registry.Spec) (key, bool) {
-	switch kind := incident.KindOf(id, rulesOf(spec)); {
-	case spec.Owner == id:
-		return key{thing.Device, id}, true
-	case Serves(id, spec):
-		return key{thing.Service, spec.Service}, true
+// badCheckOf returns the bad check of a live lease, from the lease itself or else from its record.
+func (n *namespace) badCheckOf(l *registry.Lease) (badCheck, bool) {
+	if check, isBad := badCheckOfLease(l); isBad || !catalog.IsMarked(l) {
+		return check, isBad
+	}
+
+	stored := n.lease(catalog.RecordNS(n.name), catalog.ServicePrefix+l.ID)
+	if !mayHaveBadCheck(&stored) {
+		return badCheck{}, false
+	}
+	return worstCheckIn(catalog.DecodeRecord(&stored))
+}
+
+// checkedThing returns the thing that answers for the check of a lease. People, rooms and batch work have none, and
+// the checks of a machine are in its record.
+func (n *namespace) checkedThing(l *registry.Lease) (key, bool) {
+	rules := rulesOf(&l.Spec)
+
+	switch kind := incident.KindOf(l.ID, rules); {
+	case l.Spec.Owner == l.ID:
+		return key{thing.Device, l.ID}, true
+	case incident.Serves(l.ID, rules):
+		return key{thing.Service, rules.Service}, rules.Addressed || n.hasMinimum(rules.Service)
 	case kind == thing.Lock:
-		return key{kind, registry.LockName(id)}, true
+		return key{kind, registry.LockName(l.ID)}, true
 	case kind == thing.Instance:
-		return key{kind, id}, true
+		return key{kind, l.ID}, true
 	}
 	return key{}, false
 }
@@ -88,26 +113,24 @@ func checkedThing(id string, spec *registry.Spec) (key, bool) {
 // noteChecks gives a notice to each thing that has a bad check. Of several checks, it names the first.
 func (n *namespace) noteChecks() {
 	n.visitLeases(registry.Query{NS: n.name, States: []registry.LeaseState{registry.Draining}}, func(l *registry.Lease) {
-		if check, isBad := badCheckOfLease(&l.Spec); isBad {
-			n.noteCheckOfLease(l, func() (badCheck, bool) { return check, true })
+		if _, isBad := badCheckOfLease(l); isBad {
+			n.noteCheckOf(l)
 		}
 	})
 
 	for _, key := range n.suspectKeys() {
-		var stored registry.Lease
-		n.read(func(r *registry.Replica) { stored, _ = r.Lease(catalog.RecordNS(n.name), key) })
-
-		if strings.HasPrefix(key, catalog.ServicePrefix) {
-			n.noteServiceRecord(&stored)
-		} else {
-			n.noteHostRecord(&stored)
+		id, isService := strings.CutPrefix(key, catalog.ServicePrefix)
+		if !isService {
+			n.noteHostRecord(new(n.lease(catalog.RecordNS(n.name), key)))
+		} else if l := n.lease(n.name, id); catalog.IsMarked(&l) { // a record can outlive the lease
+			n.noteCheckOf(&l)
 		}
 	}
 }
 
-// noteCheckOfLease calls find only if the thing needs it, since decoding a record takes long.
-func (n *namespace) noteCheckOfLease(l *registry.Lease, find func() (badCheck, bool)) {
-	k, counts := checkedThing(l.ID, &l.Spec)
+// noteCheckOf reads the check last, and only if the thing needs it, since decoding a record takes long.
+func (n *namespace) noteCheckOf(l *registry.Lease) {
+	k, counts := n.checkedThing(l)
 	if !counts || !n.hasRoomForNotice(k.kind) {
 		return
 	}
@@ -117,22 +140,12 @@ func (n *namespace) noteCheckOfLease(l *registry.Lease, find func() (badCheck, b
 		return
 	}
 
-	switch check, isBad := find(); {
+	switch check, isBad := n.badCheckOf(l); {
 	case !isBad:
 	case k.kind == thing.Service || k.kind == thing.Lock:
 		n.addNotice(k, t, check.partNotice(t.Name, l.ID))
 	default:
 		n.addNotice(k, t, check.ownNotice(t.Name))
-	}
-}
-
-// noteServiceRecord ignores a record that has outlived the lease of its instance.
-func (n *namespace) noteServiceRecord(stored *registry.Lease) {
-	var l registry.Lease
-	n.read(func(r *registry.Replica) { l, _ = r.Lease(n.name, catalog.IDOfKey(stored.ID)) })
-
-	if catalog.IsMarked(&l) {
-		n.noteCheckOfLease(&l, func() (badCheck, bool) { return worstCheckIn(catalog.DecodeRecord(stored)) })
 	}
 }
 
@@ -146,12 +159,12 @@ func (n *namespace) noteHostRecord(stored *registry.Lease) {
 	}
 
 	if !record.ByAgent { // it came through Consul's API, and no thing stands for its node
-		n.briefs = append(n.briefs, "the Consul check "+check.predicate())
+		n.briefs = append(n.briefs, check.consulBrief(record.OnNode))
 		return
 	}
 
 	k := keyOf(thing.Machine, record.OnNode)
-	if t, isCalm := n.findCalm(k); isCalm && n.isAlive(t.ID) { // nobody runs the checks of a dead or stopped agent
+	if t, isCalm := n.findCalm(k); isCalm && n.lease(n.name, t.ID).Epoch != 0 { // nobody runs the checks of a dead or stopped agent
 		n.addNotice(k, t, check.ownNotice(t.Name))
 	}
 }
@@ -163,27 +176,21 @@ func (n *namespace) noteOwnCheck(instance *wire.Thing) {
 		return
 	}
 
-	var l, stored registry.Lease
-	n.read(func(r *registry.Replica) {
-		l, _ = r.Lease(n.name, instance.Name)
-		stored, _ = r.Lease(catalog.RecordNS(n.name), catalog.ServicePrefix+instance.Name)
-	})
-
-	check, isBad := badCheckOfLease(&l.Spec)
-	isBad = isBad && catalog.Drains(&l)
-	if !isBad && catalog.IsMarked(&l) && mayHaveBadCheck(&stored) {
-		check, isBad = worstCheckIn(catalog.DecodeRecord(&stored))
+	l := n.lease(n.name, instance.Name)
+	if _, counts := n.checkedThing(&l); !counts || l.Epoch == 0 {
+		return
 	}
 
-	if isBad {
+	if check, isBad := n.badCheckOf(&l); isBad {
 		check.name = "" // the usual name only repeats the service
 		check.ownNotice(instance.Name).addTo(instance)
 	}
 }
 
-func (n *namespace) isAlive(id string) (alive bool) {
-	n.read(func(r *registry.Replica) { alive = r.EpochOf(n.name, id) != 0 })
-	return alive
+// lease returns a live lease, or a zero one.
+func (s *Snapshot) lease(ns, id string) (l registry.Lease) {
+	s.read(func(r *registry.Replica) { l, _ = r.Lease(ns, id) })
+	return l
 }
 
 // visitLeases visits the live leases that match a query, while the replica is not locked. It reuses the lease.

@@ -43,6 +43,15 @@ func (n *namespace) findByHost(host string) (wire.Thing, bool) {
 	return wire.Thing{}, false
 }
 
+// adviseAgent returns the reason of an expected machine that the cluster does not know.
+func adviseAgent(ns, machine string) string {
+	command := "rollcall agent --node " + machine
+	if ns != wire.DefaultNS {
+		command += " --ns " + ns
+	}
+	return "it needs an agent: run " + command + " on it"
+}
+
 // locate gives the machines of a page their addresses. It gives each instance the notice of its check, and replaces its
 // host with the name of its machine. It runs for each page, because doing this for every thing of a snapshot would
 // take too long.

@@ -48,6 +48,8 @@ type namespace struct {
 	counts tally
 	hosts  func() *incident.AgentHosts
 
+	withMinimum func() map[string]bool // see hasMinimum
+
 	runningSince map[string]wire.Time // of the jobs with a run in progress
 
 	briefs          []string // of the notices that the verdict mentions
@@ -58,6 +60,7 @@ func newNamespace(s *Snapshot, name string) *namespace {
 	n := &namespace{Snapshot: s, name: name, byKey: map[key]*wire.Thing{}, counts: tally{}, runningSince: map[string]wire.Time{}}
 	n.listed = map[string][]wire.Thing{thing.Service: n.readServices(), thing.Machine: n.readMachines(), thing.Job: n.readJobs()}
 	n.hosts = sync.OnceValue(n.readHosts)
+	n.withMinimum = sync.OnceValue(n.readMinimums)
 	n.countUnlisted()
 
 	for _, things := range n.listed {
@@ -173,7 +176,7 @@ func withRecord(t wire.Thing, in *incident.Incident) wire.Thing {
 	case thing.Machine:
 		t.ID = incident.LeaseID(in.Subject)
 		if t.State == thing.Missing && plain.Name == "" { // the host may be healthy
-			t.Reason = "it needs an agent: run rollcall agent --node " + t.Name + " on it"
+			t.Reason = adviseAgent(t.NS, t.Name)
 			if in.Hidden { // say so before the grace period ends with an alert
 				t.Notice = t.Reason
 			}

@@ -67,7 +67,6 @@ func TestFailingCheckWithoutAnIncidentIsANotice(t *testing.T) {
 		"dismissed":             {nil, pair + "critical a; 1m; dismiss; 48h", ofWeb, ofFirst},
 		"tolerated":             {&wire.Expectation{Tolerate: 1}, pair + "critical a; 1m", noIncident + "1 service is degraded", ofFirst},
 		"within the grace":      {&wire.Expectation{Min: 1, GraceMS: 600_000}, pair + "critical a; 1m", ofWeb, ofFirst},
-		"starting":              {nil, "serve b web; start a web; 1s", ofWeb, ofFirst},
 		"passing again":         {nil, pair + "critical a; 1m; dismiss; serve a web; 1s", allIsWell, ""},
 		"dead and dismissed":    {nil, pair + "critical a; 1m; expire a; dismiss", allIsWell, ""},
 		"only drained":          {nil, pair + "drain a", allIsWell, ""},
@@ -81,6 +80,9 @@ func TestFailingCheckWithoutAnIncidentIsANotice(t *testing.T) {
 			nil, "lock cron x; lock cron y; critical " + contenderID("cron", "y") + "; 1m; dismiss",
 			noIncident + "a check of cron fails", "lock cron: the check of " + contenderID("cron", "y") + " fails",
 		},
+
+		"batch work":       {nil, "work a web; work b web; 1m; critical a; dismiss", allIsWell, ""},
+		"declared workers": {&wire.Expectation{Min: 1}, "work a web; work b web; 1m; critical a; dismiss", ofWeb, ofFirst},
 
 		"person": {nil, "tab t ann; critical t; 1m", allIsWell, ""},
 		"room":   {nil, "tab t ann; join m lobby t; critical m; 1m", allIsWell, ""},
@@ -191,7 +193,7 @@ func TestReasonsNameTheCheckOnce(t *testing.T) {
 	w.play("boot db1")
 	w.checked("a", catalog.Check{ID: "service:a", Status: catalog.Warning, Output: "429"})
 	w.apply(
-		&registry.Grant{NS: w.ns, ID: "b", TTL: ttl, Draining: true, Spec: registry.Spec{Service: "web", Check: registry.CheckResult{Critical: true, Output: "503"}}},
+		&registry.Grant{NS: w.ns, ID: "b", TTL: ttl, Draining: true, Spec: registry.Spec{Service: "web", Port: 80, Check: registry.CheckResult{Critical: true, Output: "503"}}},
 		&registry.Grant{NS: w.ns, ID: "c", TTL: ttl, Spec: registry.Spec{Service: "web"}},
 	)
 
@@ -206,7 +208,7 @@ func TestReasonsNameTheCheckOnce(t *testing.T) {
 func TestDrainedInstanceWithAFailingCheckIsANotice(t *testing.T) {
 	w := newWorld(t)
 	failed := []registry.Pair{{Key: catalog.MetaFailedChecks, Value: "503"}}
-	w.apply(&registry.Grant{NS: w.ns, ID: "a", TTL: ttl, Draining: true, Spec: registry.Spec{Service: "web", Meta: failed}})
+	w.apply(&registry.Grant{NS: w.ns, ID: "a", TTL: ttl, Draining: true, Spec: registry.Spec{Service: "web", Port: 80, Meta: failed}})
 	w.play("serve b web")
 
 	w.wantNotices(noIncident+"a check of web fails", "service web: the check of a fails: 503")
@@ -219,6 +221,10 @@ func TestConsulCheckWithoutAThingIsInTheVerdict(t *testing.T) {
 	w.apply(&registry.Grant{NS: catalog.RecordNS(w.ns), ID: catalog.CheckPrefix + "mem", TTL: ttl, Spec: registry.Spec{Address: string(text)}})
 
 	w.wantNotices(noIncident+"the Consul check mem warns", "")
+
+	text, _ = json.Marshal(catalog.Record{OnNode: "ext", Checks: []catalog.Check{{ID: "c1", Name: "ping", Status: catalog.Critical}}})
+	w.apply(&registry.Grant{NS: catalog.RecordNS(w.ns), ID: catalog.NodeKey("ext"), TTL: ttl, Spec: registry.Spec{Address: string(text)}})
+	w.wantNotices(noIncident+"the Consul check mem warns; the Consul check c1 of the node ext fails", "")
 }
 
 // badRelease replaces three instances of web. The last two crash after their start.
@@ -232,18 +238,23 @@ func TestServiceThatHasSettledIsANotice(t *testing.T) {
 	const withMachine = "boot db1; serve a web; serve b web db1; 1m; leave a; serve a web; 2s; expire agent:db1; 11m; "
 
 	for name, c := range map[string]struct{ script, want string }{
-		"withdrawn":               {settled + "1s", "1 of 3"},
-		"almost a day later":      {settled + "23h50m", "1 of 3"},
-		"a day later":             {settled + "24h", ""},
-		"partly regained":         {settled + "serve x web", "2 of 3"},
-		"regained":                {settled + "serve x web; serve y web", ""},
-		"regained and scaled in":  {settled + "serve x web; serve y web; 1m; leave x; leave y; 1m", ""},
-		"after another incident":  {settled + "fail a; 5s; serve a web; 11m", "1 of 3"},
-		"batch work":              {badRelease("work") + "11m", ""},
-		"batch work with servers": {"serve a web; 1m; work m web; 2s; fail m; 11m", ""},
-		"dismissed":               {badRelease("serve") + "dismiss; 11m", ""},
-		"retired machine":         {withMachine + "dismiss", ""},
-		"machine that is back":    {withMachine + "boot db1; 1m", "1 of 2"},
+		"withdrawn":                  {settled + "1s", "1 of 3"},
+		"almost a day later":         {settled + "23h50m", "1 of 3"},
+		"a day later":                {settled + "24h", ""},
+		"partly regained":            {settled + "serve x web", "2 of 3"},
+		"regained":                   {settled + "serve x web; serve y web", ""},
+		"regained and scaled in":     {settled + "serve x web; serve y web; 1m; leave x; leave y; 1m", ""},
+		"after another incident":     {settled + "fail a; 5s; serve a web; 11m", "1 of 3"},
+		"survivor is the newest":     {"serve a web; serve b web; 1m; leave a; serve c web; 2s; fail c; leave b; serve d web; 11m", "1 of 2"},
+		"failed scale-out":           {"serve a web; 2h; serve b web; serve c web; 2s; fail b; fail c; 11m", "1 of 3"},
+		"rolling deploy":             {"serve a web; serve b web; 1m; serve c web; 5s; leave a; serve d web; 5s; fail b; 11m", ""},
+		"rolling deploy with a loss": {"serve a web; serve b web; 1m; serve c web; 5s; fail a; fail b; 11m", "1 of 2"},
+		"replaced single instance":   {"serve a web; 2h; serve b web; 20s; fail a; 11m", ""},
+		"batch work":                 {badRelease("work") + "11m", ""},
+		"batch work with servers":    {"serve a web; 1m; work m web; 2s; fail m; 11m", ""},
+		"dismissed":                  {badRelease("serve") + "dismiss; 11m", ""},
+		"retired machine":            {withMachine + "dismiss", ""},
+		"machine that is back":       {withMachine + "boot db1; 1m", "1 of 2"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := newWorld(t)
@@ -276,7 +287,7 @@ func TestManyNoticesAreLimited(t *testing.T) {
 		w.apply(w.command("device", id, "", ""))
 		w.apply(w.command("critical", id, "", ""))
 	}
-	w.play("serve y web; start z web")
+	w.play("serve y web; serve z web; critical z; dismiss")
 
 	things := w.list(Query{Limit: wire.MaxLimit})
 	if last := things[maxUnlistedNotices]; last.Name != "web" || last.Notice == "" {
@@ -291,7 +302,7 @@ func TestManyNoticesAreLimited(t *testing.T) {
 }
 
 func TestUnknownExpectedMachineNeedsAnAgent(t *testing.T) {
-	const needsAgent = "it needs an agent: run rollcall agent --node db1 on it"
+	const needsAgent = "it needs an agent: run rollcall agent --node db1 --ns shop on it"
 	for script, want := range map[string]bool{
 		"expect machine db1; 1s":                             true,
 		"expect machine db1; 1m":                             true,
@@ -299,6 +310,7 @@ func TestUnknownExpectedMachineNeedsAnAgent(t *testing.T) {
 		"boot db1; expect machine db1; expire agent:db1; 1m": false,
 	} {
 		w := newWorld(t)
+		w.ns = "shop"
 		w.play(script)
 
 		got := w.list(Query{Limit: 1})[0]

@@ -51,6 +51,21 @@ func ofService(ns string, s health.Standing) wire.Thing {
 	return t
 }
 
+// hasMinimum reports whether somebody has declared how many instances a service needs.
+func (n *namespace) hasMinimum(service string) bool {
+	return n.withMinimum()[service]
+}
+
+func (n *namespace) readMinimums() map[string]bool {
+	declared := map[string]bool{}
+	for _, x := range n.Services.Incidents().Expectations {
+		if x.NS == n.name && x.Subject.Kind == wire.SubjectService && x.Min > 0 {
+			declared[x.Subject.Name] = true
+		}
+	}
+	return declared
+}
+
 // describeCounts returns words such as "2 of 3 instances healthy, 1 draining".
 func describeCounts(c wire.Counts) string {
 	present := c.Alive + c.Draining + c.Critical + c.Held

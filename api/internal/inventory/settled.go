@@ -2,7 +2,6 @@ package inventory
 
 import (
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -14,8 +13,15 @@ import (
 // This file finds the services that a deploy has left smaller. Rule 5 withdraws their warnings, because it can only
 // guess their sizes. If the guess was right, most of a service may be dead without an open incident.
 
-// settledFor is how long a withdrawn warning is worth a notice.
-const settledFor = 24 * time.Hour
+const (
+	// settledFor is how long a withdrawn warning is worth a notice.
+	settledFor = 24 * time.Hour
+	// usualOver is how much of the end of an instance's life shows the usual size of its service. It is longer than
+	// a deploy.
+	usualOver = time.Hour
+	// eventsOfALife is how many of the latest events of an id are searched for the grant of its failed lease.
+	eventsOfALife = 16
+)
 
 // endsByNamespace returns the incidents that have ended within settledFor, the latest first.
 func (s *Snapshot) endsByNamespace() map[string][]*incident.Incident {
@@ -33,16 +39,6 @@ func (s *Snapshot) endsByNamespace() map[string][]*incident.Incident {
 // noteSettled gives a notice to each service that has not regained the size of a withdrawn warning.
 func (n *namespace) noteSettled() {
 	sizes := n.lostSizes()
-	if len(sizes) == 0 {
-		return
-	}
-
-	for _, x := range n.Services.Incidents().Expectations {
-		if x.NS == n.name && x.Subject.Kind == wire.SubjectService && x.Min > 0 {
-			delete(sizes, x.Subject.Name)
-		}
-	}
-
 	for _, service := range n.listed[thing.Service] {
 		size := sizes[service.Name]
 		if service.Count == 0 || service.Count >= size { // without a healthy instance, its state says more
@@ -61,23 +57,79 @@ func (n *namespace) noteSettled() {
 func (n *namespace) lostSizes() map[string]int {
 	ends := n.ends()[n.name]
 	retiredAt := retiredMachines(ends)
-	isLoss := func(f incident.Failure) bool {
-		return (!f.WithMachine || retiredAt[f.Machine] < f.At) && n.wasServer(&f)
-	}
 
 	sizes := map[string]int{}
 	for _, in := range ends {
-		name := in.Subject.Name
-		if !hasSettled(in) || in.Wanted <= sizes[name] {
+		service := in.Subject.Name
+		if !hasSettled(in) || n.hasMinimum(service) {
 			continue
 		}
 
-		n.work.Add(leaseWeight)
-		if n.Services.MostAliveSince(n.name, name, in.EndedAt) < in.Wanted && slices.ContainsFunc(in.Failures, isLoss) {
-			sizes[name] = in.Wanted
+		size := n.formerSize(in, retiredAt)
+		if size > n.Services.MostAliveSince(n.name, service, in.EndedAt) {
+			sizes[service] = max(sizes[service], size)
 		}
 	}
 	return sizes
+}
+
+// formerSize returns the size that a service had before the failures of an incident, or 0 if none of them counts.
+//
+// The incident's own figure includes the extra instances of a rolling deploy. So the size is at most the one that
+// the service had for most of a failed instance's life.
+func (n *namespace) formerSize(in *incident.Incident, retiredAt map[string]wire.Time) (size int) {
+	for i := 0; i < len(in.Failures) && size < in.Wanted; i++ {
+		f := &in.Failures[i]
+		if f.WithMachine && retiredAt[f.Machine] >= f.At {
+			continue
+		}
+
+		size = max(size, n.sizeBefore(in, f))
+	}
+	return min(size, in.Wanted)
+}
+
+// sizeBefore returns the usual size of a service during the life of a failed instance. It returns 0 for batch work,
+// which has no address.
+func (n *namespace) sizeBefore(in *incident.Incident, f *incident.Failure) int {
+	service := in.Subject.Name
+	var spec registry.Spec
+	var known bool
+	var events []registry.Event
+
+	n.work.Add(1)
+	n.read(func(r *registry.Replica) {
+		events = r.History(n.name, f.ID, 0, eventsOfALife)
+		spec, known = r.LatestSpec(n.name, f.ID)
+		if known {
+			return
+		}
+
+		// Its end record is gone, so a live instance stands in for it.
+		for _, l := range r.List(registry.Query{NS: n.name, Service: service, Limit: 1}).Leases {
+			spec = l.Spec
+		}
+	})
+
+	switch {
+	case !rulesOf(&spec).Addressed:
+		return 0
+	case !known:
+		return in.Wanted
+	}
+
+	from := max(grantBefore(events, f.At), f.At-wire.Time(usualOver.Milliseconds()))
+	return n.Services.UsualAlive(n.name, service, from, f.At)
+}
+
+// grantBefore returns the last time before another at which an id has registered, or 0. Its events come latest first.
+func grantBefore(events []registry.Event, at wire.Time) wire.Time {
+	for _, e := range events {
+		if e.Before != nil && wire.Time(e.Before.GrantedAt) < at {
+			return wire.Time(e.Before.GrantedAt)
+		}
+	}
+	return 0
 }
 
 // hasSettled reports whether rule 5 has withdrawn a warning. A deleted expectation gives the same outcome, but no doubt
@@ -95,19 +147,4 @@ func retiredMachines(ends []*incident.Incident) map[string]wire.Time {
 		}
 	}
 	return at
-}
-
-// wasServer reports whether a failed instance had an address, and so was no batch work. If its end record is gone, a
-// live instance of its service stands for it.
-func (n *namespace) wasServer(f *incident.Failure) (addressed bool) {
-	n.read(func(r *registry.Replica) {
-		spec, known := r.LatestSpec(n.name, f.ID)
-		if !known {
-			for _, l := range r.List(registry.Query{NS: n.name, Service: f.Service, Limit: 1}).Leases {
-				spec = l.Spec
-			}
-		}
-		addressed = rulesOf(&spec).Addressed
-	})
-	return addressed
 }
