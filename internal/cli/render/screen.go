@@ -60,7 +60,7 @@ func DrawSentences(w io.Writer, text string) error {
 // wrappedHeight returns how many lines of a screen a text takes.
 func wrappedHeight(text string, width int) (height int) {
 	for line := range strings.Lines(text) {
-		length := utf8.RuneCountInString(strings.TrimSuffix(line, "\n"))
+		length := Cells(strings.TrimSuffix(line, "\n"))
 		height += max(1, (length+width-1)/width)
 	}
 	return height

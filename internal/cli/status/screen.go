@@ -26,14 +26,14 @@ const (
 func (c *statusCommand) screen(s *summary) []string {
 	lines, footers := append(c.clipLines(c.headline(s)), ""), c.footers(s)
 
-	if things := slices.Concat(s.Trouble, s.Notices); len(things) > 0 {
+	if len(s.Trouble)+len(s.Notices) > 0 {
 		height, wrapHeight := pipedTable, pipedTable
 		if c.height > 0 {
 			free := c.height - len(lines) - 1
 			height = free - len(footers[len(footers)-1])
 			wrapHeight = free - len(footers[0])
 		}
-		lines = append(append(lines, c.tableLines(things, height, wrapHeight)...), "")
+		lines = append(append(lines, c.tableWithNotices(s, height, wrapHeight)...), "")
 	}
 
 	for c.height > 0 && !c.WantsWide() && len(footers) > 1 && len(lines)+len(footers[0]) > c.height {

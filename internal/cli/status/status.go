@@ -28,8 +28,9 @@ type statusCommand struct {
 	command.Consistency
 	everywhere bool
 	states     []string
-	width      int // of the summary
-	height     int // of the terminal, without the line of the prompt; 0 if the output is no terminal
+	width      int  // of the summary
+	height     int  // of the terminal, without the line of the prompt; 0 if the output is no terminal
+	narrow     bool // the terminal has fewer columns than width, so it wraps lines by itself
 }
 
 func newStatusCmd() *cobra.Command {

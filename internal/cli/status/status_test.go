@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -53,7 +54,11 @@ func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case query.Has("cursor") && query.Get("cursor") == n.failsAt:
 		body = wire.NewProblem(wire.CodeForbidden, "no longer")
 	case r.URL.Path == wire.PathThings:
-		body = n.page(query.Get("cursor"))
+		page := n.page(query.Get("cursor"))
+		if query.Has("trouble") {
+			page.Things = slices.DeleteFunc(slices.Clone(page.Things), func(t wire.Thing) bool { return t.Notice != "" })
+		}
+		body = page
 	case body == nil:
 		body = wire.NewProblem(wire.CodeNotFound, "nothing is here")
 	}
@@ -244,6 +249,23 @@ func TestSummaryReadsAllPagesOfNotices(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &s); err != nil || len(s.Notices) != fakePageSize+1 {
 		t.Errorf("got %d notices (%v), want %d", len(s.Notices), err, fakePageSize+1)
 	}
+}
+
+func TestNoticesDisplaceNoTrouble(t *testing.T) {
+	machine := troubled(thing.Machine, "db1", thing.Dead)
+	n := &fakeNode{things: []wire.Thing{machine}, verdict: &wire.Verdict{Level: "critical", Headline: "Machine db1 is dead"}}
+	for _, name := range []string{"pg", "redis"} {
+		service := troubled(thing.Service, name, thing.Down)
+		service.Cause = &machine.ThingRef
+		n.things = append(n.things, service)
+	}
+	for i := range 100 {
+		n.things = append(n.things, wire.Thing{ThingRef: wire.ThingRef{Kind: thing.Machine, Name: fmt.Sprint("m", i)}, Notice: "it warns"})
+	}
+	n.start(t)
+
+	out, _ := rollcall.Run(t, exit.Failed, "status")
+	wantAll(t, out, "└ service  pg ", "└ service  redis ", " m0 ", "and 83 more notices")
 }
 
 func TestFooterNamesAFullDisk(t *testing.T) {

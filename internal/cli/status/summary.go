@@ -89,6 +89,7 @@ func (c *statusCommand) summarize(cmd *cobra.Command, r *command.Client) error {
 	if c.width = screenWidth; render.IsTerminal(cmd.OutOrStdout()) {
 		columns, rows := render.ScreenSize(cmd.OutOrStdout())
 		c.width = max(minWidth, columns) // lines that wrap would push the headline off the screen
+		c.narrow = columns > 0 && columns < minWidth
 		c.height = max(minHeight, rows-1)
 	}
 

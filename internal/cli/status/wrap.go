@@ -3,6 +3,8 @@ package status
 import (
 	"strings"
 	"unicode/utf8"
+
+	"github.com/rollcall/rollcall/internal/cli/render"
 )
 
 // minReasonWidth is the narrowest column in which a reason continues below its beginning.
@@ -17,6 +19,10 @@ func (c *statusCommand) fitTable(table []string, height int) (lines []string, wh
 	}
 
 	spare := max(0, height-len(table))
+	if c.narrow {
+		spare = 0
+	}
+
 	whole = true
 	for _, row := range table {
 		wrapped := wrap(row, c.width, margin)
@@ -24,7 +30,7 @@ func (c *statusCommand) fitTable(table []string, height int) (lines []string, wh
 
 		switch {
 		case extra > spare:
-			lines = append(lines, clip(row, c.width))
+			lines = append(lines, c.clipRow(row))
 			whole = false
 			continue
 		case c.height == 0: // a script reads one row from each line
@@ -37,21 +43,31 @@ func (c *statusCommand) fitTable(table []string, height int) (lines []string, wh
 	return lines, whole
 }
 
+// clipRow cuts a row that is too long. On a terminal, a wide character counts twice.
+func (c *statusCommand) clipRow(row string) string {
+	if c.height == 0 {
+		return clip(row, c.width)
+	}
+	return clip(row, render.RunesIn([]rune(row), c.width))
+}
+
 // wrap breaks a line at spaces behind the margin, and indents the further lines by the margin. It breaks
 // a word only if that is longer than they are.
 func wrap(line string, width, margin int) (lines []string) {
-	rest := []rune(line)
-	for len(rest) > width {
-		end := width
-		for end > margin && rest[end] != ' ' {
+	for render.Cells(line) > width {
+		runes := []rune(line)
+		fitting := render.RunesIn(runes, width)
+
+		end := fitting
+		for end > margin && runes[end] != ' ' {
 			end--
 		}
-		if end == margin {
-			end = width
+		if end <= margin {
+			end = fitting
 		}
 
-		lines = append(lines, strings.TrimRight(string(rest[:end]), " "))
-		rest = []rune(strings.Repeat(" ", margin) + strings.TrimLeft(string(rest[end:]), " "))
+		lines = append(lines, strings.TrimRight(string(runes[:end]), " "))
+		line = strings.Repeat(" ", margin) + strings.TrimLeft(string(runes[end:]), " ")
 	}
-	return append(lines, string(rest))
+	return append(lines, line)
 }

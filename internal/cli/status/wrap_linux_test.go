@@ -5,7 +5,6 @@ import (
 	"io"
 	"strings"
 	"testing"
-	"unicode/utf8"
 
 	"golang.org/x/sys/unix"
 
@@ -56,7 +55,7 @@ func summaryOn(t *testing.T, columns, rows uint16) string {
 		t.Errorf("got %d lines, want fewer than %d:\n%s", lines, rows, text)
 	}
 	for line := range strings.SplitSeq(text, "\n") {
-		if utf8.RuneCountInString(line) > int(columns) {
+		if render.Cells(line) > max(minWidth, int(columns)) {
 			t.Errorf("got %q, want at most %d columns", line, columns)
 		}
 	}
@@ -85,6 +84,30 @@ func TestLongReasonsPushNothingOffTheScreen(t *testing.T) {
 
 	text := summaryOn(t, 80, 24)
 	wantAll(t, text, "connection refused", "\nservice  h ", "…\n", "shows the whole reason", "\nservices  8")
+}
+
+func TestNarrowTerminalGetsNoFurtherLines(t *testing.T) {
+	startFailedChecks(t, "shop")
+
+	if text := summaryOn(t, 60, 24); strings.Contains(text, "connection refused") {
+		t.Errorf("got\n%s\nwant a cut reason, because the terminal wraps each line again", text)
+	}
+}
+
+func TestWideCharactersTakeTwoColumns(t *testing.T) {
+	n := &fakeNode{}
+	for _, name := range strings.Fields("a b c d e f") {
+		service := troubled(thing.Service, name, thing.Down)
+		service.Reason = strings.Repeat("服务不可用", 20)
+		n.things = append(n.things, service)
+	}
+	n.start(t)
+
+	for line := range strings.Lines(summaryOn(t, 80, 24)) {
+		if wide := strings.Count(line, "服") * 5; wide > 40 {
+			t.Errorf("got %q, want at most 40 wide characters", line)
+		}
+	}
 }
 
 func TestPipeAndDescriptionHaveTheWholeReasonOnOneLine(t *testing.T) {
