@@ -22,6 +22,7 @@ var taskFilter = failing.Task{
 // deadFilter is a value of a filter that no incident can match.
 type deadFilter struct {
 	key     string
+	value   string
 	warning string // it may quote the name of a service
 }
 
@@ -48,10 +49,21 @@ func isText(value string, maxBytes int) bool {
 	return len(value) <= maxBytes && utf8.ValidString(value) && !strings.ContainsFunc(value, unicode.IsControl)
 }
 
-// limitsOfKind has the keys that restrict a kind of subject, each followed by the only values that such a subject has.
-var limitsOfKind = map[string][][]string{
-	wire.SubjectNode:    {{"service"}, {"tag"}, {"machine"}, {"namespace", wire.DefaultNS}, {"cause", wire.IncidentMissing, wire.IncidentCritical}},
-	wire.SubjectMachine: {{"service", catalog.AgentService}},
+// kindLimit says which values of a key a kind of subject can have.
+type kindLimit struct {
+	key      string
+	possible []string
+}
+
+var limitsOfKind = map[string][]kindLimit{
+	wire.SubjectNode: {
+		{key: "service"},
+		{key: "tag"},
+		{key: "machine"},
+		{key: "namespace", possible: []string{wire.DefaultNS}},
+		{key: "cause", possible: []string{wire.IncidentMissing, wire.IncidentCritical}},
+	},
+	wire.SubjectMachine: {{key: "service", possible: []string{catalog.AgentService}}},
 }
 
 // deadFilters returns the values that are no names, and the kinds that another key excludes.
@@ -60,31 +72,44 @@ func (s Spec) deadFilters() (dead []deadFilter) {
 		key, value := pair[0], pair[1]
 		if rule := canMatch[key]; rule != nil && !rule(value) {
 			warning := Describe([]Spec{{pair}}, true) + " matches nothing: a value is one exact name; " + adviceList(key)
-			dead = append(dead, deadFilter{key: key, warning: warning})
+			dead = append(dead, deadFilter{key: key, value: value, warning: warning})
 		}
 	}
 
 	for _, kind := range s.all("kind") {
 		for _, limit := range limitsOfKind[kind] {
-			key, possible := limit[0], limit[1:]
-			values := s.all(key)
-			if values == nil || slices.ContainsFunc(values, func(value string) bool { return slices.Contains(possible, value) }) {
+			values := s.all(limit.key)
+			if values == nil || slices.ContainsFunc(values, func(value string) bool { return slices.Contains(limit.possible, value) }) {
 				continue
 			}
 
-			warning := fmt.Sprintf("kind=%s matches nothing together with this %s, because all keys must match: give that kind a receiver of its own", kind, key)
-			dead = append(dead, deadFilter{key: "kind", warning: warning})
+			warning := fmt.Sprintf("kind=%s matches nothing together with this %s, because all keys must match: give that kind a receiver of its own", kind, limit.key)
+			dead = append(dead, deadFilter{key: "kind", value: kind, warning: warning})
 		}
 	}
 	return dead
 }
 
-// reportDeadFilters lists a task for each receiver with a dead filter, until the returned function is called.
+// deadKey returns a key whose values are all dead, so that the receiver hears nothing. It returns "" if there is none.
+func (s Spec) deadKey() string {
+	dead := s.deadFilters()
+	for _, candidate := range dead {
+		isAlive := func(value string) bool {
+			return !slices.ContainsFunc(dead, func(d deadFilter) bool { return d.key == candidate.key && d.value == value })
+		}
+		if !slices.ContainsFunc(s.all(candidate.key), isAlive) {
+			return candidate.key
+		}
+	}
+	return ""
+}
+
+// reportDeadFilters lists a task for each receiver with a dead key, until the returned function is called.
 // A task ends up in bug reports, so it quotes no value.
 func (g *Group) reportDeadFilters(list []*Receiver) (withdraw func()) {
 	for _, r := range list {
-		if len(r.deadFilters) > 0 {
-			g.Failing.Report(taskFilter.For(r.Name), fmt.Errorf("a value of its key %s matches nothing", r.deadFilters[0].key))
+		if r.deadKey != "" {
+			g.Failing.Report(taskFilter.For(r.Name), fmt.Errorf("its key %s matches nothing", r.deadKey))
 		}
 	}
 
