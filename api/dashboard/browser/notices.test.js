@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { startAgent } from './agents.js';
 import { numberIds, register } from './clients.js';
 import { openTab } from './fixture.js';
-import { startBackdatedNode, startDev } from './nodes.js';
+import { eventually, startBackdatedNode, startDev } from './nodes.js';
 
 /** @import { Step } from './nodes.js' */
 
@@ -99,4 +99,27 @@ test('a service with a notice has not recovered', async (t) => {
   await startWarningMachine(t, node);
   await tab.expectText('.service', /^web 2 up, after 1 death .* The check of web@nas warns/);
   await expectCalm(tab);
+});
+
+test('many notices keep the short rows of a large setup, and a device gets a line', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  /** @type {(id: string, fields: object) => Promise<unknown>} */
+  const registerFailing = async (id, fields) => {
+    const { epoch } = await register(node, id, fields);
+    return node.request('PATCH', `/v1/leases/${id}`, { epoch, check: { status: 'critical', output: 'no water' } });
+  };
+
+  await Promise.all(numberIds('app', 30).map((service) => register(node, service, { service, port: 80 })));
+  await registerFailing('valve', { owner: 'valve' });
+  await tab.visit('#/', /^No incident is open; a check of valve fails$/);
+  await tab.expectText('main > .thing-notice', /^Device valve: its check fails: no water$/);
+
+  const services = numberIds('app', 30).map((name) => ({ name, port: 80, check: { ttl: '1h', status: 'warning' } }));
+  const agent = await startAgent(node, 'nas', { services });
+  t.after(() => agent.process.kill('SIGKILL'));
+  await eventually(async () => {
+    assert.equal(await tab.page.locator('section.service').count(), 10);
+    assert.equal(await tab.page.locator('.healthy [data-service]').count(), 20);
+  });
 });

@@ -41,7 +41,7 @@ import { formatCount, formatMoment, formatNumber, isDead } from './words.js';
  * @property {Overview} listed
  * @property {Incidents} open
  * @property {KindCount[]} kinds
- * @property {Thing[]} noticed the first services and machines with a notice
+ * @property {Thing[]} noticed the first things with a notice
  * @property {boolean} small
  * @property {Instance[] | null} ids all instances, unless they are too many
  * @property {KindRows[]} kindRows
@@ -52,6 +52,8 @@ const SILENCES_EVERY_MS = 5000;
 const PAGE_SIZE = 150;
 /** For things that have no row on the page. */
 const MAX_NOTICES = 3;
+/** Further services with only a notice keep the short row of a large setup, and have the reason on their pages. */
+const MAX_NOTICE_SECTIONS = 10;
 /** A namespace within these limits fits a screen or two with a line for every instance. Listing them reads all its leases. */
 const ALL_LINES = { services: 6, ids: 72, things: 1000 };
 /** With more lines than this, a small setup leaves out the instances that have left, such as those of earlier deploys. */
@@ -118,7 +120,7 @@ class OverviewView {
     const { route, status } = this;
     const query = { ns: route.ns, things: true, since: new Date(spanStart(this.#fitted)).toISOString(), limit: PAGE_SIZE };
     const offset = pageOffset(route, PAGE_SIZE);
-    const counted = readThings({ ns: route.ns, kind: 'service,machine', limit: MAX_NOTICES }, signal); // It counts all kinds.
+    const counted = readThings({ ns: route.ns, kind: 'machine,service,lock,device', limit: MAX_NOTICES }, signal); // It counts all kinds.
     const [{ overview: first, open }, { kinds, things }] = await Promise.all([readHealth(query, signal), counted]);
     const asked = spanWords(this.#fitted);
     if (serviceTotal(first)) this.#fitted = fitSpan(route, (this.#earliest = Math.min(this.#earliest, knownSince(first.services, first.window))));
@@ -235,14 +237,15 @@ function serviceList(shown, layout) {
   // Services of one status keep their places, so that lines do not move under the pointer.
   if (ids) entries.sort(({ health: a }, { health: b }) => STATUSES.indexOf(a.status) - STATUSES.indexOf(b.status) || byId.compare(a.service, b.service));
 
-  const sections = entries.filter(({ health, lines }) => small || !isSimplyUp(health) || (ids && lines.length));
+  const noticed = services.filter((health) => isUp(health) && health.thing.notice).slice(0, MAX_NOTICE_SECTIONS);
+  const sections = entries.filter(({ health, lines }) => small || !isUp(health) || noticed.includes(health) || (ids && lines.length));
   const healthy = entries.filter((entry) => !sections.includes(entry)).map(({ health }) => health);
   return html`${repeat(sections, ({ health }) => health.service, ({ health, lines }) => serviceSection(health, lines, shown, layout))}
     ${healthy.length ? healthyRows(healthy, window, sections.length > 0) : nothing}`;
 }
 
 /** @param {ServiceHealth} health */
-const isSimplyUp = ({ status, thing }) => status === 'ok' && thing.state === 'up' && !thing.notice;
+const isUp = ({ status, thing }) => status === 'ok' && thing.state === 'up';
 
 /**
  * Picks the lines of a service from all instances. A phone has room only for those that need attention.
