@@ -132,6 +132,18 @@ func DecodeRecord(l *registry.Lease) *Record {
 	return r
 }
 
+// MayHaveBadCheck reports whether the record in a lease may have a check that fails or warns. It decodes nothing,
+// so a scan can skip nearly all records cheaply. l may be nil.
+func MayHaveBadCheck(l *registry.Lease) bool {
+	if l == nil {
+		return false
+	}
+
+	const status = `"Status":"`
+	encoded := l.Spec.Address
+	return strings.Contains(encoded, status+Warning) || strings.Contains(encoded, status+Critical)
+}
+
 // FindCheck returns the check with an id, or nil. r may be nil.
 func (r *Record) FindCheck(id string) *Check {
 	for i := 0; r != nil && i < len(r.Checks); i++ {

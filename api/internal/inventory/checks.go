@@ -86,7 +86,7 @@ func (n *namespace) badCheckOf(l *registry.Lease) (badCheck, bool) {
 	}
 
 	stored := n.lease(catalog.RecordNS(n.name), catalog.ServicePrefix+l.ID)
-	if !mayHaveBadCheck(&stored) {
+	if !catalog.MayHaveBadCheck(&stored) {
 		return badCheck{}, false
 	}
 	return worstCheckIn(catalog.DecodeRecord(&stored))
@@ -128,7 +128,8 @@ func (n *namespace) noteChecks() {
 	}
 }
 
-// noteCheckOf reads the check last, and only if the thing needs it, since decoding a record takes long.
+// noteCheckOf gives a notice to the thing that answers for a lease, if the lease has a bad check. It reads the check
+// last, because decoding a record is slow.
 func (n *namespace) noteCheckOf(l *registry.Lease) {
 	k, counts := n.checkedThing(l)
 	if !counts || !n.hasRoomForNotice(k.kind) {
@@ -140,16 +141,19 @@ func (n *namespace) noteCheckOf(l *registry.Lease) {
 		return
 	}
 
-	switch check, isBad := n.badCheckOf(l); {
-	case !isBad:
-	case k.kind == thing.Service || k.kind == thing.Lock:
+	check, isBad := n.badCheckOf(l)
+	if !isBad {
+		return
+	}
+
+	if k.kind == thing.Service || k.kind == thing.Lock {
 		n.addNotice(k, t, check.partNotice(t.Name, l.ID))
-	default:
+	} else {
 		n.addNotice(k, t, check.ownNotice(t.Name))
 	}
 }
 
-// noteHostRecord is for the checks that belong to no service.
+// noteHostRecord notes a bad check that belongs to a machine or a Consul node, and to no service.
 func (n *namespace) noteHostRecord(stored *registry.Lease) {
 	n.work.Add(1)
 	record := catalog.DecodeRecord(stored)

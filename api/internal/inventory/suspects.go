@@ -11,7 +11,8 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// Only the suspects of a large catalog are kept for the next snapshot, and so few catalogs can be large at once.
+// The next snapshot scans a small catalog again, and reuses the suspects of a large one. The cluster's limit on
+// records bounds the number of large catalogs, and so the size of the cache.
 const (
 	largeCatalog     = stepSize // records
 	maxLargeCatalogs = catalog.MaxRecords / largeCatalog
@@ -23,12 +24,6 @@ type suspects struct {
 	mark     registry.CensusMark
 	revision uint64 // keys has all changes up to it
 	records  int    // at the last scan
-}
-
-// mayHaveBadCheck spares a scan the decoding of nearly all records.
-func mayHaveBadCheck(stored *registry.Lease) bool {
-	const warns, fails = `"Status":"` + catalog.Warning, `"Status":"` + catalog.Critical
-	return stored != nil && (strings.Contains(stored.Spec.Address, warns) || strings.Contains(stored.Spec.Address, fails))
 }
 
 // suspectKeys returns the keys of the namespace's suspects, in order.
@@ -87,7 +82,7 @@ func (n *namespace) follow(s *suspects) bool {
 
 // update takes the record that a key has now, or nil.
 func (s *suspects) update(key string, stored *registry.Lease) {
-	if mayHaveBadCheck(stored) {
+	if catalog.MayHaveBadCheck(stored) {
 		s.keys[strings.Clone(key)] = true // the key shares the memory of the record
 	} else {
 		delete(s.keys, key)
