@@ -31,13 +31,13 @@ func (c *statusCommand) fetchNotices(ctx context.Context, r *command.Client, s *
 		}
 
 		for _, t := range page.Things {
-			switch {
-			case t.Severity != "":
-			case t.Notice != "":
-				notices = append(notices, t)
-			default:
+			if t.Severity != "" {
+				continue
+			}
+			if t.Notice == "" {
 				return notices
 			}
+			notices = append(notices, t)
 		}
 
 		if page.NextCursor == "" {

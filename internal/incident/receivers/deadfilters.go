@@ -36,13 +36,13 @@ var canMatch = map[string]func(value string) bool{
 
 func isID(value string) bool { return validID.MatchString(value) && value != "." && value != ".." }
 
-// isService admits free text, because the service of a device may be "living room". It may even look like a
-// list or a pattern, but hardly does.
+// isService admits free text, because the service of a device may be "living room". It refuses text that looks
+// like a list or a pattern, which is valid but nearly always a mistake.
 func isService(value string) bool {
 	return isText(value, wire.MaxRoom) && !strings.ContainsAny(value, ",;|[]*") && value == strings.TrimSpace(value)
 }
 
-// isTag refuses a comma with a space, which a tag may have, but hardly does.
+// isTag refuses a comma with a space, which is valid in a tag but nearly always meant as a list.
 func isTag(value string) bool { return isText(value, wire.MaxTag) && !strings.Contains(value, ", ") }
 
 func isText(value string, maxBytes int) bool {

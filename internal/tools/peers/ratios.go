@@ -36,7 +36,8 @@ type comparison struct {
 // hasRatio reports whether both sides were measured, and the advantage is finite. A peer may
 // have a cost of 0, as etcd has on the disk.
 func (c comparison) hasRatio() bool {
-	return c.rollcall > 0 && (c.other > 0 || c.other == 0 && c.lowerWins)
+	peerCostsNothing := c.lowerWins && c.other == 0
+	return c.rollcall > 0 && (c.other > 0 || peerCostsNothing)
 }
 
 // compare returns the ratios of the workloads for which both sides have a figure.
