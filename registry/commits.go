@@ -30,6 +30,9 @@ type Uncommitted struct {
 	Backlog  bool          // a follower has queued more renewals than fit into its next batch
 	// Unreachable says that too few followers can forward renewals to the leader.
 	Unreachable bool
+	// LostFollower says that a follower has just gone, so that its clients have to connect again. It must
+	// stay set until the last renewals that the follower forwarded are committed.
+	LostFollower bool
 }
 
 // ObserveCommits tells a serving leader how its commits progress. Call it after every Tick.
@@ -53,6 +56,9 @@ func (r *Replica) ObserveCommits(mono time.Duration, u Uncommitted) (stalled boo
 	}
 	if u.InFlight >= StallAfter {
 		c.slowUntil = mono + 2*StallAfter
+	}
+	if u.LostFollower && r.deadlines.role.judging {
+		r.deadlines.crowd.interrupt(r.deadlines.now())
 	}
 	stalled = u.Refusing || u.Unreachable || u.InFlight >= c.stallAfter() || u.Backlog && mono < c.slowUntil
 	r.Obstruct(mono, stalled)

@@ -53,6 +53,7 @@ type Deadlines struct {
 	leases  leaseOf
 	role    judgeRole
 	pauses  pauses
+	crowd   crowd
 	commits slowCommits
 	guard   *guard
 	present LeaseTime // time of the Apply that is running
@@ -68,7 +69,7 @@ type leaseOf func(slot uint32) (epoch, seq uint64, ttl uint32)
 func newDeadlines(node string, leases leaseOf, g *guard) *Deadlines {
 	return &Deadlines{
 		node: node, wheel: wheel.New(0), leases: leases, role: judgeRole{since: longAgo}, pauses: newPauses(), guard: g,
-		pings: newPingDeadlines(), locks: wheel.New(0),
+		pings: newPingDeadlines(), locks: wheel.New(0), crowd: newCrowd(),
 	}
 }
 
@@ -93,7 +94,11 @@ func (d *Deadlines) startLease(slot, ttl uint32) {
 	}
 }
 
-func (d *Deadlines) renewLease(slot, ttl uint32) { *d.deadline(slot) = d.present + LeaseTime(ttl) }
+// renewLease gives a lease its full TTL again. Call it before the lease records the renewal.
+func (d *Deadlines) renewLease(slot, ttl uint32) {
+	d.noteReturn(slot)
+	*d.deadline(slot) = d.present + LeaseTime(ttl)
+}
 
 func (d *Deadlines) stopLease(slot uint32) {
 	d.wheelOf(slot).Cancel(slot)
@@ -197,7 +202,7 @@ func (d *Deadlines) handleFired(slot uint32) {
 
 // burialTime returns when the lease may be buried: when its deadline and margin have
 // passed, 3T/4 since this node began to serve, and the grace of T/2 after the last
-// stall or obstruction.
+// stall or obstruction. A device also waits for a crowd that is still returning.
 //
 // However many stalls there were, the grace ends T/2 after the deadline, or T/2 after
 // those 3T/4 if that is later. By then the judge could receive renewals for 3T/2 since the
@@ -220,7 +225,7 @@ func (d *Deadlines) burialTime(slot, ttl uint32) LeaseTime {
 	if !(planted && d.faults.EndlessGrace) {
 		grace = min(grace, at+half)
 	}
-	return max(at, grace)
+	return d.waitForCrowd(slot, max(at, grace))
 }
 
 // LeaseTime is a reading of one node's lease clock, in milliseconds. It is

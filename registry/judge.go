@@ -207,6 +207,7 @@ type judgeRole struct {
 func (d *Deadlines) noteElected(term uint64) {
 	if term != d.role.led {
 		d.role = judgeRole{led: term, since: longAgo}
+		d.crowd = newCrowd()
 	}
 	if planted && d.faults.ServeAtLead {
 		d.role.term, d.role.judging = term, true
@@ -216,6 +217,7 @@ func (d *Deadlines) noteElected(term uint64) {
 func (d *Deadlines) noteDeposed() {
 	d.role = judgeRole{since: longAgo}
 	d.commits = slowCommits{}
+	d.crowd = newCrowd()
 	d.noteObstruction(d.clock.now, false)
 }
 
@@ -227,6 +229,7 @@ func (d *Deadlines) noteServe(term uint64, proposer string) {
 		return
 	}
 	o.term, o.judging, o.since = term, true, d.present
+	d.crowd.interrupt(d.present)
 }
 
 // pauses records when the judge must not bury, whatever the deadlines say: during a stall

@@ -138,8 +138,8 @@ func (s *State) applyBeat(slot uint32, seq uint64) BeatResult {
 	case l.IsPinged():
 		return BeatResult{Code: NeedsPing}
 	case seq > l.Seq && seq-l.Seq <= MaxJump:
-		s.leases.Renew(l, seq, s.entry.wall)
 		s.timer.renewLease(slot, l.TTL)
+		s.leases.Renew(l, seq, s.entry.wall)
 		if l.State == leases.Held && !s.entry.again && !l.IsChild() {
 			s.releaseLease(slot)
 		}

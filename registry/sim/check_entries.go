@@ -179,6 +179,7 @@ func (g *oracle) checkBeat(e *entry, epoch, seq uint64, b *registry.BeatResult) 
 		g.w.report.Renewals++
 		l.seq, l.proposed, l.committed, l.heard = seq, e.proposed, e.committed, g.wall
 		l.renewals++
+		l.slowest = max(l.slowest, time.Duration(l.heard-l.granted)*time.Millisecond/time.Duration(l.renewals))
 	default:
 		g.w.report.Duplicates++
 	}
@@ -226,7 +227,7 @@ func (g *oracle) followGrant(e *entry, c *registry.Grant, ev *registry.Event) {
 	g.w.report.Grants++
 	g.epoch = epoch
 	g.leases = append(g.leases, lease{
-		client: client, id: c.ID, epoch: epoch, spec: spec, ttl: ttl, live: true, heard: g.wall,
+		client: client, id: c.ID, epoch: epoch, spec: spec, ttl: ttl, live: true, heard: g.wall, granted: g.wall,
 		proposed: e.proposed, committed: e.committed,
 	})
 	for uint64(len(g.byEpoch)) <= epoch {

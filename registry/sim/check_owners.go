@@ -9,8 +9,8 @@ import (
 // ownerOracle knows who is online, and when the others were last seen.
 type ownerOracle struct {
 	w        *World
-	devices  [ids]string // by id: the owner whose device it is after the last event
-	lastSeen [len(owners)]int64
+	devices  [ids]string      // by id: the owner whose device it is after the last event
+	lastSeen map[string]int64 // by owner
 }
 
 // deviceOwner returns the owner whom a lease keeps online, or "".
@@ -61,11 +61,11 @@ func (o *ownerOracle) noteSeen(l *lease) int64 {
 			heard = max(heard, g.parentOf(l).heard)
 		}
 	}
-	seen := &o.lastSeen[slices.Index(owners[:], l.spec.Owner)]
-	if *seen > g.wall || *seen < heard { // a time in the future is from a wrong clock
-		*seen = heard
+	owner := l.spec.Owner
+	if seen := o.lastSeen[owner]; seen > g.wall || seen < heard { // a time in the future is from a wrong clock
+		o.lastSeen[owner] = heard
 	}
-	return *seen
+	return o.lastSeen[owner]
 }
 
 // followForget checks that only an offline owner is forgotten, and reports whether this one was.
@@ -79,7 +79,7 @@ func (o *ownerOracle) followForget(c *registry.ForgetOwner, res *registry.Result
 		o.w.fail("owners: forgetting %s has code %d, but online is %v", c.Owner, res.Code, online)
 	}
 	if !online {
-		o.lastSeen[slices.Index(owners[:], c.Owner)] = 0
+		delete(o.lastSeen, c.Owner)
 	}
 	return !online
 }
@@ -89,8 +89,8 @@ func (o *ownerOracle) followForget(c *registry.ForgetOwner, res *registry.Result
 func (o *ownerOracle) checkReads(n *node) {
 	g := &o.w.oracle
 	online := 0
-	for i, owner := range owners {
-		want := registry.Presence{LastSeen: o.lastSeen[i]}
+	for _, owner := range owners {
+		want := registry.Presence{LastSeen: o.lastSeen[owner]}
 		if o.isOnline(owner) {
 			want = registry.Presence{Online: true}
 			online++

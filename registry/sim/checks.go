@@ -66,8 +66,10 @@ type lease struct {
 
 	spec       registry.Spec // with what it inherits; without tags
 	held       bool
-	failure    string // the reason, if it or its parent left as failed
-	heard      int64  // wall time of the grant or the last renewal
+	failure    string        // the reason, if it or its parent left as failed
+	heard      int64         // wall time of the grant or the last renewal
+	granted    int64         // wall time of the grant
+	slowest    time.Duration // the longest that its mean interval of renewals has been
 	ended      time.Duration
 	cause      registry.Cause
 	withParent bool // it ended because its parent did
@@ -87,7 +89,7 @@ func (g *oracle) reset(w *World) {
 	*g = oracle{
 		w: w, log: g.log[:0], digests: g.digests[:0], revisions: g.revisions[:0],
 		leases: g.leases[:0], byEpoch: g.byEpoch[:0], keys: keys, served: g.served[:0], events: g.events,
-		policy: policyOracle{w: w}, owners: ownerOracle{w: w},
+		policy: policyOracle{w: w}, owners: ownerOracle{w: w, lastSeen: map[string]int64{}},
 		deliveries: deliveryOracle{w: w, sent: make(map[registry.MessageID]*delivery)},
 	}
 	g.events.reset()
@@ -188,6 +190,7 @@ func (g *oracle) noteDeadlines(n *node, e *entry, out *registry.Outcome) {
 		switch l := g.leaseOf(epoch); {
 		case l == nil:
 		case b.Code == registry.OK:
+			g.noteReturn(n, l)
 			l.applied[n.id] = now
 		case b.Code == registry.Duplicate:
 			if _, delay := n.replica.ExpiryStatus(n.monotonic()); delay >= 900*time.Millisecond {
@@ -205,6 +208,7 @@ func (g *oracle) noteDeadlines(n *node, e *entry, out *registry.Outcome) {
 	for i, c := range e.content.Commands {
 		if s, ok := c.(*registry.Serve); ok && out.Results[i].Code == registry.OK && e.by == n.id && e.generation == n.generation {
 			n.served, n.serving = s.Term, now
+			n.returns = returns{interrupted: now}
 		}
 	}
 }
@@ -304,6 +308,8 @@ func (g *oracle) checkDecision(n *node, x *registry.Expire) {
 			g.w.fail("rule 4: epoch %d, TTL %v, is to be buried %v after %s stalled", b.Epoch, l.ttl, now-n.stallEnd, n.name)
 		case graced && now-n.stuckEnd < onFastestClock(l.ttl/2) && n.stuckEnd > 0:
 			g.w.fail("rule 4: epoch %d, TTL %v, is to be buried %v after %s was stuck", b.Epoch, l.ttl, now-n.stuckEnd, n.name)
+		case g.mustWaitForCrowd(n, l):
+			g.w.fail("crowd: epoch %d is to expire while devices still return late to %s", b.Epoch, n.name)
 		case n.leading && n.term == x.Term && t.term == x.Term && t.seq > b.Seq:
 			g.w.fail("promise 3: epoch %d is to be buried at seq %d, but %s has received seq %d", b.Epoch, b.Seq, n.name, t.seq)
 		}
@@ -414,6 +420,9 @@ func (g *oracle) latestEnd(s *node, l *lease) time.Duration {
 	)
 	if retried := l.retried[s.id]; retried.at > 0 {
 		b = max(b, listened(retried, l.ttl+l.retryWait[s.id]))
+	}
+	if crowd := &s.returns.possible; g.mayWaitForCrowd(s, l) {
+		b = max(b, listened(crowd.last, crowd.wait))
 	}
 	if l.waited > 0 {
 		b = max(b, l.waited+onSlowestClock(l.ttl/2))

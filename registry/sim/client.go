@@ -51,6 +51,7 @@ type client struct {
 	replays  int
 	since    time.Duration // since when it has held its lease without a break
 	away     bool          // it has stopped renewing on purpose
+	admitted time.Duration // until then it stands in a queue, and its requests reach no node
 	acked    uint64
 
 	firstSent, lastSent time.Duration // the first and last attempt of the present request
@@ -73,6 +74,7 @@ func (c *client) start(w *World, index int) {
 		c.behaviour, c.namesake, c.id = contending, index, lockNames[index%len(lockNames)]+":"+c.name
 	}
 	w.app.cast(c)
+	w.crowd.cast(c)
 	c.endpoint = w.random.n(replicas)
 	c.careless = w.random.p(0.2)
 	c.away = true
@@ -97,7 +99,8 @@ func (w *World) clientIndex(id string) int {
 
 // renewsSteadily says whether the client has renewed that lease without a break.
 func (c *client) renewsSteadily(l *lease) bool {
-	return (c.behaviour == steady || c.behaviour == patching) && c.epoch == l.epoch && !c.away && c.w.now-c.since > l.ttl
+	since := max(c.since, c.admitted)
+	return (c.behaviour == steady || c.behaviour == patching) && c.epoch == l.epoch && !c.away && c.w.now-since > l.ttl
 }
 
 // startTimer sets the client's timer. The client ignores earlier timers and answers
@@ -208,6 +211,7 @@ func (c *client) register() {
 		g.Key = ""
 	}
 	c.w.app.tie(c, g)
+	c.w.crowd.tie(c, g)
 	if c.behaviour == contending {
 		c.sendCommand(c.contend(g))
 		return
@@ -253,7 +257,7 @@ func (c *client) sendAttempt() {
 // delay.
 func (w *World) sendRequest(c *client, req *request, late time.Duration) {
 	req.about, req.node = c.namesake, c.endpoint
-	if w.random.p(w.p.loss) {
+	if w.random.p(w.p.loss) || w.now < c.admitted {
 		return
 	}
 	w.requests = append(w.requests, *req)

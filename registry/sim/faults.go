@@ -162,7 +162,9 @@ func (w *World) crash(n *node, d time.Duration) {
 	n.crash()
 	for _, follower := range w.nodes {
 		follower.noticeCrash(n)
+		follower.lostUntil = w.now + time.Second
 	}
+	w.crowd.queueUp(d)
 	w.findNextTick()
 	if w.options.Bugs.LoseLogTail {
 		n.log = n.log[:max(int(n.disk.index), len(n.log)-w.random.n(200), 0):len(n.log)]

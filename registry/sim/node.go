@@ -34,6 +34,7 @@ type node struct {
 	applySlow      time.Duration // extra delay of each apply, until slowUntil
 	slowUntil      time.Duration
 	overloadUntil  time.Duration
+	lostUntil      time.Duration // until then it reports the loss of another node
 
 	raft
 	collector
@@ -50,6 +51,7 @@ type node struct {
 	advanced    registry.LeaseTime
 	nextAging   time.Duration // earliest time for the next entry that only ends messages or blocked slots
 	disk        disk
+	returns     returns // what the oracle knows of devices that return to this leader
 }
 
 // newNode returns a node without data. It reuses the log's memory of the node that had
@@ -161,7 +163,7 @@ func (n *node) noticeLeadership() {
 		n.replica.Lead(n.term)
 		n.startLeading()
 		e := n.w.newEntry(n, &registry.Serve{Term: n.leadTerm, ClusterID: "c", Retention: n.w.drawRetention()})
-		if n.w.seed%2 == 1 || n.leadTerm > 2 || n.w.app.on { // so that the rules change both in new clusters and in running ones
+		if n.w.seed%2 == 1 || n.leadTerm > 2 || n.w.hasOwners() { // so that the rules change both in new clusters and in running ones
 			e.content.Commands = append(e.content.Commands, &registry.SetRules{Level: registry.LatestRules})
 		}
 		n.propose(e)
@@ -234,9 +236,13 @@ func (n *node) tick() {
 
 // judgeLeases proposes to end the leases that the replica reports as due.
 func (n *node) judgeLeases(mono time.Duration) {
+	lost := n.w.now < n.lostUntil
+	if lost {
+		n.returns.interrupt(n.moment())
+	}
 	stuck := !n.w.options.Bugs.NoObstruction && n.replica.ObserveCommits(mono, registry.Uncommitted{
 		InFlight: n.oldestProposalAge(), Oldest: n.oldestRequestAge(), Refusing: n.isRefusing(),
-		Unreachable: n.isUnreachable() && !n.w.options.Bugs.IgnoreUnreachable,
+		Unreachable: n.isUnreachable() && !n.w.options.Bugs.IgnoreUnreachable, LostFollower: lost,
 	})
 	n.w.oracle.checkStall(n, stuck)
 	if n.stuck { // the judge did not count this time

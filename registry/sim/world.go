@@ -23,6 +23,7 @@
 //     and a transaction takes effect as a whole or not at all;
 //   - a child ends with its parent, once and in bounded steps, and otherwise only by its own
 //     TTL or a command; a close ends no lease that was renewed since;
+//   - a device waits while a crowd returns late, and no other lease does;
 //   - events and reads say who is online, and when the others were last seen;
 //   - a message to an owner waits until one of its devices acknowledges it, and reaches them all;
 //   - certificates, and lists of the past, are true.
@@ -73,6 +74,7 @@ type Report struct {
 	Closed, Reloaded, Offline                              int // closes that ended a lease, or came after its next renewal; owners that went offline
 	Copies, Waited                                         int // of messages to owners and rooms: made at once, and for a later device
 	DroppedEnds                                            int // end records that gave way
+	Rescued                                                int // devices that returned in a crowd after their TTL had passed
 }
 
 // Add adds the counts of another report.
@@ -114,6 +116,7 @@ func (r *Report) Add(o Report) {
 	r.Offline += o.Offline
 	r.Copies += o.Copies
 	r.Waited += o.Waited
+	r.Rescued += o.Rescued
 }
 
 // Failure is a broken promise.
@@ -146,6 +149,7 @@ type World struct {
 	mail        mail
 	admin       admin
 	app         app
+	crowd       crowd
 	watchers    [watchers]watcher
 	watchRandom random // draws what watchers do and how many events are kept; being separate, it does not change the rest of a seed
 	links       links
@@ -219,6 +223,7 @@ func (w *World) reset(seed uint64, o Options) {
 // startAll starts the nodes, the clients and the faults.
 func (w *World) startAll() {
 	w.app.plan(w)
+	w.crowd.plan(w)
 	w.startMail()
 	for i := range w.nodes {
 		w.nodes[i] = newNode(w, i, w.nodes[i])

@@ -30,7 +30,7 @@ func TestEverythingHappens(t *testing.T) {
 		"expired messages": r.Expired, "blocked slots": r.Blocked, "turns": r.Turns,
 		"grants over a quota": r.OverQuota, "transactions": r.Txns, "orphans": r.Orphans, "held children": r.HeldChildren,
 		"adopted children": r.Adopted, "closes": r.Closed, "reloads": r.Reloaded, "owners that went offline": r.Offline,
-		"copies": r.Copies, "copies for later devices": r.Waited,
+		"copies": r.Copies, "copies for later devices": r.Waited, "devices that a crowd rescued": r.Rescued,
 	} {
 		if count < 10 {
 			t.Errorf("%d %s in 60 seeds", count, name)

@@ -17,6 +17,10 @@ type Faults struct {
 	SlotInherits    bool // a lease in a used slot has the deadline of the last one
 	LoadExpired     bool // a loaded lease has no time left
 
+	// Of a crowd that returns.
+	CrowdIgnored   bool // devices expire while others still return late
+	CrowdDelaysAll bool // instances and locks wait for a crowd, too
+
 	// Of slow commits.
 	SlowCommitsStall bool // every slow commit is a stall, so that time may never count
 	NoCommitDelay    bool // expiry does not wait for earlier requests

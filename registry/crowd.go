@@ -1,0 +1,129 @@
+package registry
+
+import (
+	"slices"
+
+	"github.com/rollcall/rollcall/registry/internal/leases"
+)
+
+// When a node goes away, its clients connect again at once, and stand in a queue that the leader
+// cannot see: for handshakes on a node, or in a proxy. The leader sees only that devices return late.
+// While they do, it takes the devices that it has not heard from to be further back in that queue.
+
+const (
+	// minCrowd is how many owners must return late to be a crowd. One person's tabs share a bad link.
+	minCrowd = 3
+	// maxCrowdSilenceMS is the longest silence under one leader that a crowd can explain.
+	maxCrowdSilenceMS = 120_000
+)
+
+// crowd tracks the devices that return after an interruption: a change of leader, or the loss of a follower.
+type crowd struct {
+	interrupted LeaseTime // when the last interruption was; longAgo on a node that does not serve
+	lateOwners  []string  // who has returned late since then, at most minCrowd
+	until       LeaseTime // devices that have not returned wait until then
+}
+
+func newCrowd() crowd { return crowd{interrupted: longAgo, until: longAgo} }
+
+// interrupt starts to count late owners anew. A crowd that is still returning keeps its time.
+func (c *crowd) interrupt(now LeaseTime) {
+	c.interrupted = now
+	c.lateOwners = nil
+}
+
+// noteLate counts a late return. If there is a crowd, its next device may take until next.
+func (c *crowd) noteLate(owner string, next LeaseTime) {
+	if len(c.lateOwners) < minCrowd && !slices.Contains(c.lateOwners, owner) {
+		c.lateOwners = append(c.lateOwners, owner)
+	}
+	if len(c.lateOwners) == minCrowd {
+		c.until = max(c.until, next)
+	}
+}
+
+// noteReturn looks at a renewal before it changes its lease, and counts it if a device has returned late.
+func (d *Deadlines) noteReturn(slot uint32) {
+	if d.present > d.crowd.interrupted+maxCrowdSilenceMS {
+		return // the usual case, which must be cheap
+	}
+
+	l := d.guard.state.leases.At(slot)
+	if !d.isAwaitedDevice(slot, l) {
+		return
+	}
+
+	silence := d.present - d.silentSince(slot)
+	if silence > lateAfter(l) && silence <= maxCrowdSilenceMS {
+		// Clients that have given up a handshake pause, so a queue can stand still for more than T/2.
+		d.crowd.noteLate(l.Ties().Owner, d.present+LeaseTime(l.TTL))
+	}
+}
+
+// waitForCrowd returns when a lease may expire that would be due at a time without a crowd.
+func (d *Deadlines) waitForCrowd(slot uint32, due LeaseTime) LeaseTime {
+	if d.crowd.until <= due || planted && d.faults.CrowdIgnored {
+		return due
+	}
+
+	s := d.guard.state
+	l := s.leases.At(slot)
+	waits := d.isAwaitedDevice(slot, l) && !s.needsPromptExpiry(l)
+	if !waits && !(planted && d.faults.CrowdDelaysAll) {
+		return due
+	}
+
+	limit := d.silentSince(slot) + maxCrowdSilenceMS
+	return max(due, min(d.crowd.until, limit))
+}
+
+// isAwaitedDevice reports whether a lease is a device that has not been renewed since the last interruption.
+func (d *Deadlines) isAwaitedDevice(slot uint32, l *leases.Lease) bool {
+	if d.lastRenewal(slot) > d.crowd.interrupted || l.IsContender() || l.FollowsParent() {
+		return false
+	}
+	ties := l.Ties()
+	return ties.IsDevice()
+}
+
+// silentSince returns when this leader began to wait for the next renewal of a lease.
+func (d *Deadlines) silentSince(slot uint32) LeaseTime {
+	return max(d.lastRenewal(slot), d.role.since)
+}
+
+// lateAfter returns the silence after which a renewal is late: T/6 beyond the holder's usual interval.
+// That is T/2 for the clients, which renew every T/3, and more for a sensor that always reports late.
+//
+// The usual interval is the mean since the grant. Only the wall times of a lease survive a restart,
+// and they include outages. A mean beyond T must be due to one, and says nothing about the holder.
+func lateAfter(l *leases.Lease) LeaseTime {
+	ttl := LeaseTime(l.TTL)
+	if l.Renewals == 0 {
+		return ttl / 2
+	}
+
+	usual := LeaseTime(l.Renewed-l.Granted) / LeaseTime(l.Renewals)
+	if usual > ttl {
+		return ttl / 2
+	}
+	return max(ttl/2, usual+ttl/6)
+}
+
+// needsPromptExpiry reports whether an alert or a load balancer waits for the end of a device, or of one of
+// the children that end with it.
+func (s *State) needsPromptExpiry(device *leases.Lease) bool {
+	found := s.isDeclaredOrServes(device)
+	s.families.children.AscendRange(kin{parent: device.Epoch}, kin{parent: device.Epoch + 1}, func(k kin) bool {
+		slot, _ := s.leases.FindEpoch(k.epoch)
+		found = found || s.isDeclaredOrServes(s.leases.At(slot))
+		return !found
+	})
+	return found
+}
+
+// isDeclaredOrServes reports whether a lease has a declared id, or is an address of a service.
+func (s *State) isDeclaredOrServes(l *leases.Lease) bool {
+	group := s.leases.Group(l.Group)
+	serves := group.Service != "" && l.Packed.Details().HasAddress()
+	return serves || s.isDeclared(group.NS(), l.ID())
+}

@@ -1,0 +1,262 @@
+package registry
+
+import (
+	"fmt"
+	"testing"
+	"time"
+)
+
+// crowdBench is a leader whose wall clock runs with its lease clock. It expires what is due, and notes when.
+type crowdBench struct {
+	*tickingBench
+	epochs  map[string]uint64
+	seqs    map[string]uint64
+	expired map[uint64]time.Duration // by epoch
+	began   time.Duration            // the times of a script count from here
+}
+
+func newCrowdBench(t *testing.T) *crowdBench {
+	c := &crowdBench{
+		tickingBench: newTickingBench(t),
+		epochs:       map[string]uint64{},
+		seqs:         map[string]uint64{},
+		expired:      map[uint64]time.Duration{},
+	}
+	c.do(&SetRules{Level: LatestRules})
+	return c
+}
+
+func (c *crowdBench) do(command Command) Result {
+	c.t.Helper()
+	c.wall = 1_000_000 + c.mono.Milliseconds()
+	result := c.entry(command).Results[0]
+	if result.Code != OK {
+		c.t.Fatalf("%T: got code %v, want OK", command, result.Code)
+	}
+	return result
+}
+
+func (c *crowdBench) add(id string, ttl time.Duration, spec Spec) {
+	c.t.Helper()
+	c.epochs[id] = c.do(&Grant{NS: "ns", ID: id, TTL: uint32(ttl.Milliseconds()), Spec: spec}).Lease.Epoch
+}
+
+// addPeople registers the devices p0, p1 and so on, each with an owner of its own.
+func (c *crowdBench) addPeople(count int, ttl time.Duration) {
+	for i := range count {
+		c.add(fmt.Sprint("p", i), ttl, Spec{Owner: fmt.Sprint("owner", i)})
+	}
+}
+
+func (c *crowdBench) childOf(id string) Parent { return Parent{ID: id, Epoch: c.epochs[id]} }
+
+func (c *crowdBench) renew(ids ...string) {
+	c.t.Helper()
+	for _, id := range ids {
+		c.seqs[id]++
+		renewal := &Renew{Beats: Beats{}.Append(c.epochs[id], c.seqs[id])}
+		if code := c.do(renewal).Beats[0].Code; code != OK {
+			c.t.Fatalf("renewal of %s at %v: got code %v, want OK", id, c.mono-c.began, code)
+		}
+	}
+}
+
+// runTo ticks until a time of the script.
+func (c *crowdBench) runTo(at time.Duration) {
+	for c.mono < c.began+at {
+		due := c.tick()
+		if due == nil {
+			continue
+		}
+		c.do(due)
+		for _, b := range due.Burials {
+			c.expired[b.Epoch] = c.mono
+		}
+	}
+}
+
+// changeLeader begins a new term, and starts the script's time anew.
+func (c *crowdBench) changeLeader() {
+	c.at.Term++
+	c.serve()
+	c.began = c.mono
+}
+
+// loseFollower starts the script's time anew, too.
+func (c *crowdBench) loseFollower() {
+	c.r.ObserveCommits(c.mono, Uncommitted{LostFollower: true})
+	c.began = c.mono
+}
+
+// trickle renews p0, p1 and so on once: the first at a time, and each further one a gap later.
+func (c *crowdBench) trickle(count int, first, gap time.Duration) {
+	c.t.Helper()
+	for i := range count {
+		c.runTo(first + time.Duration(i)*gap)
+		c.renew(fmt.Sprint("p", i))
+	}
+}
+
+func (c *crowdBench) checkExpiry(id string, want time.Duration) {
+	c.t.Helper()
+	c.runTo(want + slack)
+
+	at, expired := c.expired[c.epochs[id]]
+	if got := at - c.began; !expired || got < want || got > want+slack {
+		c.t.Errorf("%s: got expiry %t at %v, want it at %v", id, expired, got, want)
+	}
+}
+
+const (
+	crowdTTL = 10 * time.Second
+	onTime   = crowdTTL + 100*ms // when a silent lease expires without a crowd
+)
+
+func TestDevicesWaitWhileACrowdReturns(t *testing.T) {
+	interruptions := map[string]func(*crowdBench){
+		"new leader":    (*crowdBench).changeLeader,
+		"lost follower": (*crowdBench).loseFollower,
+	}
+	for name, interrupt := range interruptions {
+		t.Run(name, func(t *testing.T) {
+			c := newCrowdBench(t)
+			c.addPeople(31, crowdTTL)
+			interrupt(c)
+
+			c.trickle(30, time.Second, time.Second)
+
+			c.checkExpiry("p0", time.Second+onTime) // it has returned, so its next silence counts in full
+			c.checkExpiry("p30", 30*time.Second+crowdTTL)
+		})
+	}
+}
+
+func TestOnlyUndeclaredDevicesWaitForACrowd(t *testing.T) {
+	c := newCrowdBench(t)
+	c.addPeople(20, crowdTTL)
+	c.add("instance", crowdTTL, Spec{Service: "web"})
+	c.add("owned-server", crowdTTL, Spec{Owner: "team", Service: "web", Address: "10.0.0.1"})
+	c.add("declared", crowdTTL, Spec{Owner: "declared"})
+	c.add("job", crowdTTL, Spec{Owner: "ops", Pinged: true})
+	for _, parent := range []string{"gateway", "laptop", "tab"} {
+		c.add(parent, crowdTTL, Spec{Owner: parent})
+	}
+	c.add("valve", 0, Spec{Parent: c.childOf("gateway")})
+	c.add("preview", 0, Spec{Parent: c.childOf("laptop"), Service: "web", Address: "10.0.0.2"})
+	c.add("seat", 0, Spec{Parent: c.childOf("tab"), Service: "lobby"})
+	c.add("upload", crowdTTL, Spec{Parent: c.childOf("tab")})
+	c.do(&WriteIncidents{Records: []IncidentRecord{declaring("declared", "{}"), declaring("valve", "{}")}})
+	lock := Grant{NS: "ns", ID: "report:tab", TTL: uint32(crowdTTL.Milliseconds()), Spec: Spec{Owner: "tab"}}
+	c.epochs[lock.ID] = c.do(&Contend{Grant: lock, Limit: 1}).Lease.Epoch
+	c.changeLeader()
+
+	c.trickle(20, time.Second, time.Second)
+
+	for _, id := range []string{"instance", "owned-server", "declared", "gateway", "laptop", "upload", lock.ID} {
+		c.checkExpiry(id, onTime)
+	}
+	if _, expired := c.expired[c.epochs["job"]]; !expired {
+		t.Error("the job waits for the crowd, want it expired")
+	}
+	c.checkExpiry("tab", 20*time.Second+crowdTTL)
+}
+
+func TestNobodyWaitsWithoutACrowd(t *testing.T) {
+	scripts := map[string]func(c *crowdBench){
+		"everybody returns in time": func(c *crowdBench) {
+			c.changeLeader()
+			c.trickle(5, crowdTTL/2-4*TickEvery, TickEvery)
+		},
+		"two phones are late": func(c *crowdBench) {
+			c.changeLeader()
+			c.trickle(2, 8*time.Second, time.Second)
+		},
+		"the tabs of one person are late": func(c *crowdBench) {
+			tabs := []string{"tab1", "tab2", "tab3", "tab4"}
+			for _, id := range tabs {
+				c.add(id, crowdTTL, Spec{Owner: "ann"})
+			}
+			c.changeLeader()
+			c.runTo(9 * time.Second)
+			c.renew(tabs...)
+		},
+		"instances are late": func(c *crowdBench) {
+			instances := []string{"web1", "web2", "web3", "web4"}
+			for _, id := range instances {
+				c.add(id, crowdTTL, Spec{Service: "web"})
+			}
+			c.changeLeader()
+			c.runTo(9 * time.Second)
+			c.renew(instances...)
+		},
+		"late phones of two terms": func(c *crowdBench) {
+			c.changeLeader()
+			c.trickle(2, 6*time.Second, 0)
+			c.renew("dead")
+			c.changeLeader()
+			c.runTo(7 * time.Second)
+			c.renew("p2")
+		},
+	}
+	for name, script := range scripts {
+		t.Run(name, func(t *testing.T) {
+			c := newCrowdBench(t)
+			c.addPeople(5, crowdTTL)
+			c.add("dead", crowdTTL, Spec{Owner: "gone"})
+
+			script(c)
+
+			c.checkExpiry("dead", onTime)
+		})
+	}
+}
+
+func TestLateDevicesAreNoCrowdWithoutAnInterruption(t *testing.T) {
+	c := newCrowdBench(t)
+	c.runTo(time.Second)
+	c.began = c.mono
+	c.addPeople(6, crowdTTL)
+
+	c.trickle(5, 9*time.Second, 0)
+
+	c.checkExpiry("p5", onTime)
+}
+
+func TestSensorsThatAlwaysReportLateAreNoCrowd(t *testing.T) {
+	const ttl, period = time.Minute, 50 * time.Second
+	c := newCrowdBench(t)
+	c.addPeople(5, ttl)
+	for round := range 3 {
+		c.trickle(5, time.Duration(round+1)*period, 0)
+	}
+	c.add("dead", ttl, Spec{Owner: "gone"})
+	c.changeLeader()
+
+	c.trickle(5, period, time.Second)
+
+	c.checkExpiry("dead", ttl+100*ms)
+}
+
+func TestCrowdDelaysExpiryForTwoMinutesAtMost(t *testing.T) {
+	c := newCrowdBench(t)
+	c.addPeople(120, crowdTTL)
+	c.add("slow", 5*time.Minute, Spec{Owner: "slow"})
+	c.changeLeader()
+
+	c.trickle(119, time.Second, time.Second)
+
+	c.checkExpiry("p119", 2*time.Minute)
+	c.checkExpiry("slow", 5*time.Minute+100*ms)
+}
+
+func TestNewLeaderInheritsNoCrowd(t *testing.T) {
+	c := newCrowdBench(t)
+	c.addPeople(3, time.Minute)
+	c.changeLeader()
+	c.trickle(3, 40*time.Second, 0) // devices would wait for another minute
+	c.add("brief", crowdTTL, Spec{Owner: "brief"})
+
+	c.changeLeader()
+
+	c.checkExpiry("brief", onTime)
+}
