@@ -284,6 +284,7 @@ func (n *Node) openLeader() error {
 		IsStopping:      n.draining.Load,
 		ReachedByQuorum: n.pulses.ReachedByQuorum,
 		HasBacklog:      n.followers.HaveBacklog,
+		LostFollower:    n.followers.LostOne,
 		IsSettled:       func() bool { return n.Status().Ready == nil },
 		BeforeTick: func(due, idleSince time.Time) {
 			n.metrics.starvation.NoteTick(due, idleSince)

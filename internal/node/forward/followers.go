@@ -5,12 +5,20 @@ import (
 	"time"
 )
 
+const (
+	// lostAfterPulses is how many pulses a follower with an open stream must miss to count as lost.
+	lostAfterPulses = 5
+	// lossLife is how long a loss is reported. The follower's last background renewals are committed by then.
+	lossLife = time.Second
+)
+
 // Followers are the nodes that have a stream to this one. The zero value is ready.
 type Followers struct {
 	mu   sync.Mutex
 	each map[*follower]struct{}
 
 	backlogUntil time.Time // when the newest report of a backlog expires
+	lostAt       time.Time // when a stream last ended or fell silent
 }
 
 func (fs *Followers) add(one *follower) (left func()) {
@@ -24,6 +32,7 @@ func (fs *Followers) add(one *follower) (left func()) {
 		fs.mu.Lock()
 		defer fs.mu.Unlock()
 		delete(fs.each, one)
+		fs.lostAt = time.Now()
 	}
 }
 
@@ -41,7 +50,17 @@ func (fs *Followers) SendPulse(payload []byte, at time.Time) {
 	defer fs.mu.Unlock()
 	for one := range fs.each {
 		one.queuePulse(queuedPulse{payload, at})
+		if one.unacked.Add(1) == lostAfterPulses+1 {
+			fs.lostAt = time.Now()
+		}
 	}
+}
+
+// LostOne reports whether a follower has just closed its stream or stopped responding to pulses.
+func (fs *Followers) LostOne() bool {
+	fs.mu.Lock()
+	defer fs.mu.Unlock()
+	return time.Since(fs.lostAt) < lossLife
 }
 
 // NoteBacklog handles the query AskBacklog.

@@ -48,6 +48,7 @@ type follower struct {
 
 	pulses    chan queuedPulse            // the newest pulse, until it is written
 	acked     atomic.Pointer[receivedAck] // the newest; nil before the first
+	unacked   atomic.Int64                // pulses since then
 	batches   chan struct{}               // one token for each batch in progress; reads and queries are the same
 	reads     chan struct{}
 	questions chan struct{}
@@ -103,6 +104,7 @@ func (f *follower) handleFrame(ctx context.Context, typ byte, id uint64, payload
 		return f.handleAsk(ctx, id, payload)
 	case framePulseAck:
 		f.acked.Store(&receivedAck{id, time.Now()})
+		f.unacked.Store(0)
 		f.backend.PulseAck(f.from, payload)
 		return nil
 	}

@@ -32,6 +32,8 @@ type evidence struct {
 	reached bool // a majority of the voters can forward renewals to it
 	backlog bool // followers may hold renewals back for several commits
 	log     collector.Evidence
+
+	lostFollower bool // suspends nothing, but its clients may return late
 }
 
 func (l *Loop) gatherEvidence() evidence {
@@ -40,6 +42,8 @@ func (l *Loop) gatherEvidence() evidence {
 		reached: l.cfg.ReachedByQuorum(),
 		backlog: l.cfg.HasBacklog() || l.mayHideRenewals(),
 		log:     l.cfg.Collector.Evidence(),
+
+		lostFollower: l.cfg.LostFollower(),
 	}
 }
 
@@ -54,7 +58,14 @@ func (e evidence) countTime(r *registry.Replica, mono time.Duration) (missing er
 	case !e.log.Commits:
 		missing = errNoCommit
 	}
-	if r.ObserveCommits(mono, registry.Uncommitted{Refusing: missing != nil, InFlight: e.log.Awaited, Oldest: e.log.Oldest, Backlog: e.backlog}) {
+	stalled := r.ObserveCommits(mono, registry.Uncommitted{
+		Refusing:     missing != nil,
+		InFlight:     e.log.Awaited,
+		Oldest:       e.log.Oldest,
+		Backlog:      e.backlog,
+		LostFollower: e.lostFollower,
+	})
+	if stalled {
 		return cmp.Or(missing, errSlowCommit)
 	}
 	return nil

@@ -51,6 +51,7 @@ type Config struct {
 	IsStopping      func() bool     // the node takes no more requests
 	ReachedByQuorum func() bool     // a majority of the voters can forward renewals
 	HasBacklog      func() bool     // a follower has reported a backlog of renewals
+	LostFollower    func() bool     // a follower has just gone, see registry.Uncommitted
 	IsSettled       func() bool     // the node is ready, so that Refresh has nothing to wait for
 
 	// Run calls BeforeTick with the time at which the tick was due and the time since which it has
