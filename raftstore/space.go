@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"sync/atomic"
+	"time"
 
 	"github.com/rollcall/rollcall/raftstore/internal/durable"
 )
@@ -58,6 +59,9 @@ type StateSpace struct {
 	// Capacity is the size up to which the disk has space for the state, its log, its snapshots,
 	// a backup and a compaction, and still does not become nearly full.
 	Capacity uint64
+	// SteadyCapacity is Capacity without its dips: while a backlog has enlarged the node's files, or another
+	// program has filled the disk for a short time. It is at least the largest Allowance.
+	SteadyCapacity uint64
 	// Allowance is how much mail is too little to matter on this disk, whatever the capacity. It is
 	// 0 while the log cannot be cut, because then every message takes space, even after its ack.
 	Allowance uint64
@@ -70,6 +74,7 @@ type StateSpace struct {
 func (s *Store) StateSpace() (space StateSpace, ok bool) {
 	size := s.space.diskSize()
 	space = StateSpace{Used: s.image.live.Load() + s.image.queue.unwritten(), Capacity: s.space.capacity.Load(), MaxRestore: s.space.free.Load() / roomFactor}
+	space.SteadyCapacity = max(s.space.steady.load(), size.slack())
 	if !s.space.logOvergrown.Load() {
 		space.Allowance = size.slack()
 	}
@@ -81,6 +86,7 @@ type measuredSpace struct {
 	size, free, capacity atomic.Uint64
 	snapshot             atomic.Uint64 // size of the snapshot
 	logOvergrown         atomic.Bool   // the log is far larger than snapshots would leave it
+	steady               steadyCapacity
 }
 
 func (m *measuredSpace) diskSize() diskSize { return diskSize(m.size.Load()) }
@@ -95,12 +101,20 @@ func (s *Store) measureSpace() {
 	}
 	s.updateDiskSpace(free, size)
 	disk, image := diskSize(size), s.image.size.Load()
-	available := subOrZero(free+image+log+copies, disk.reserve())
-	available = subOrZero(available, max(log, logCopies*s.thresholdFor(available/stateCopies, disk)))
-	// The free pages of state.db take new records, but no copies.
-	s.space.capacity.Store(min(available/stateCopies, subOrZero(available, image)/(stateCopies-1)))
+	usable := free + image + log + copies
+	s.space.capacity.Store(s.capacityOf(disk, usable, log, image))
+	s.space.steady.note(time.Now(), s.capacityOf(disk, usable, 0, 0), s.capacityOf(disk, size, 0, 0))
 	s.space.free.Store(free)
 	s.space.size.Store(size)
+}
+
+// capacityOf returns the capacity of a disk of which this node can use some bytes, given the present
+// sizes of raft.db and state.db.
+func (s *Store) capacityOf(disk diskSize, usable, log, image uint64) uint64 {
+	available := subOrZero(usable, disk.reserve())
+	available = subOrZero(available, max(log, logCopies*s.thresholdFor(available/stateCopies, disk)))
+	// The free pages of state.db take new records, but no copies.
+	return min(available/stateCopies, subOrZero(available, image)/(stateCopies-1))
 }
 
 func subOrZero(a, b uint64) uint64 { return a - min(a, b) }

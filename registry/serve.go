@@ -10,7 +10,8 @@ import (
 
 // Serve begins the service of a leader: the leader may judge only after the Serve of its
 // own term has been applied. The first one founds the cluster. Each sets the limits of
-// what is kept, so that all replicas forget the same records.
+// what is kept, so that all replicas forget the same records. A leader may repeat it to
+// change those limits, see Replica.FitTombstones.
 type Serve struct {
 	Term      uint64
 	ClusterID string

@@ -96,7 +96,7 @@ internal/service: api api/wire internal/secret
 internal/node/audit internal/node/pulse: registry
 internal/node/forward internal/node/leader internal/node/recovery: api/wire raftstore registry internal/collector internal/peer
 internal/node/lifecycle: gossip internal/peer
-internal/node/space: api api/wire raftstore registry internal/membership internal/peer
+internal/node/space: api api/wire raftstore registry internal/collector internal/membership internal/peer
 internal/node/backups: api api/wire raftstore registry internal/backup internal/collector internal/node/forward internal/node/space
 internal/node/config: api api/consul api/dns api/wire gossip raftstore registry internal/backup internal/incident/* internal/membership internal/peer internal/secret
 internal/node: internal/node/* api api/consul api/dns api/wire gossip raftstore registry registry/watch internal/catalog internal/catalog/ownhost internal/collector internal/membership internal/peer internal/secret internal/backup internal/telemetry internal/incident internal/incident/*

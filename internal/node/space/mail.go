@@ -42,6 +42,8 @@ type diskSpace struct {
 	Capacity   uint64 `json:"capacity"`
 	Allowance  uint64 `json:"allowance"`
 	MaxRestore uint64 `json:"max_restore"`
+	// SteadyCapacity is 0 if the server, or the leader that relays its report, runs 62386854 or earlier.
+	SteadyCapacity uint64 `json:"steady_capacity,omitempty"`
 	// StepsAside is false if the server, or the leader that relays its report, runs 21cc0280 or earlier.
 	StepsAside bool `json:"steps_aside,omitempty"`
 }
@@ -75,7 +77,15 @@ func (t *Tracker) ownSpace() *diskSpace {
 	if !ok {
 		return nil
 	}
-	return &diskSpace{Server: t.cfg.ServerID, Used: s.Used, Capacity: s.Capacity, Allowance: s.Allowance, MaxRestore: s.MaxRestore, StepsAside: true}
+	return &diskSpace{
+		Server:         t.cfg.ServerID,
+		Used:           s.Used,
+		Capacity:       s.Capacity,
+		Allowance:      s.Allowance,
+		MaxRestore:     s.MaxRestore,
+		SteadyCapacity: s.SteadyCapacity,
+		StepsAside:     true,
+	}
 }
 
 // noteSpace remembers the space of another server. It ignores nil.

@@ -35,6 +35,12 @@ func (h *Heap) First() (slot uint32, some bool) {
 	return h.slots[0], true
 }
 
+// Below returns the slots that are directly below a slot of the heap. The caller must not change them.
+func (h *Heap) Below(slot uint32) []uint32 {
+	left := 2*int(*h.place(slot)) + 1
+	return h.slots[min(left, len(h.slots)):min(left+2, len(h.slots))]
+}
+
 // Add adds a slot, which must not be in the heap.
 func (h *Heap) Add(slot uint32) {
 	h.slots = append(h.slots, slot)

@@ -1,0 +1,76 @@
+package mail
+
+import (
+	"cmp"
+
+	"github.com/rollcall/rollcall/registry/internal/ordered"
+)
+
+const (
+	// trimSlack is the part of their share that tombstones give up beyond the excess, so that trims are rare.
+	trimSlack = 64
+	// trimSteps is the most tombstones that TombstoneCutoff looks at.
+	trimSteps = 20_000
+)
+
+// queuedTombstone is a tombstone in the queue of a mailbox.
+type queuedTombstone struct {
+	ended uint64 // cluster time
+	slot  uint32
+}
+
+// TombstoneCutoff reports whether the tombstones exceed their share of a capacity in bytes. If they do,
+// those that ended up to cutoff, in cluster time, should go next. It changes nothing.
+func (s *Store) TombstoneCutoff(capacity uint64) (cutoff uint64, exceeds bool) {
+	share, weight := capacity/tombstoneShare, s.tombstoneWeight()
+	if weight <= share {
+		return 0, false
+	}
+
+	excess := weight - share + share/trimSlack
+	freed, steps := uint64(0), 0
+	for m := range s.oldestTombstones {
+		cutoff, exceeds = m.until, true
+		freed += messageOverhead
+		if isLast := m.place == 0; isLast && !s.boxes[m.box].occupied {
+			freed += mailboxOverhead
+		}
+
+		steps++
+		if freed >= excess || steps == trimSteps {
+			break
+		}
+	}
+	return cutoff, exceeds
+}
+
+// oldestTombstones yields the tombstones of all mailboxes, the oldest first. It merges their queues, and
+// opens a queue only when the mailbox above it in the heap has had its turn.
+func (s *Store) oldestTombstones(yield func(*message) bool) {
+	const degree = 16
+	next := ordered.New(degree, func(a, b queuedTombstone) bool {
+		return cmp.Or(cmp.Compare(a.ended, b.ended), cmp.Compare(a.slot, b.slot)) < 0
+	})
+	add := func(slot uint32) { next.ReplaceOrInsert(queuedTombstone{s.at(slot).until, slot}) }
+
+	if box, some := s.aging.First(); some {
+		add(s.boxes[box].oldest - 1)
+	}
+	for {
+		oldest, some := next.Min()
+		if !some || !yield(s.at(oldest.slot)) {
+			return
+		}
+		next.DeleteMin()
+
+		m := s.at(oldest.slot)
+		if m.place != 0 {
+			add(m.place - 1)
+		}
+		if s.boxes[m.box].oldest-1 == oldest.slot {
+			for _, box := range s.aging.Below(m.box) {
+				add(s.boxes[box].oldest - 1)
+			}
+		}
+	}
+}
