@@ -55,8 +55,10 @@ func (d *Deadlines) noteReturn(slot uint32) {
 
 	silence := d.present - d.silentSince(slot)
 	if silence > lateAfter(l) && silence <= maxCrowdSilenceMS {
-		// Clients that have given up a handshake pause, so a queue can stand still for more than T/2.
-		d.crowd.noteLate(l.Ties().Owner, d.present+LeaseTime(l.TTL))
+		// The longer a queue lasts, the longer it can seem to stand still: clients back off,
+		// and the handshakes that they have given up take turns too.
+		wait := max(LeaseTime(l.TTL), silence)
+		d.crowd.noteLate(l.Ties().Owner, d.present+wait)
 	}
 }
 

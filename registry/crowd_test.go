@@ -126,9 +126,19 @@ func TestDevicesWaitWhileACrowdReturns(t *testing.T) {
 			c.trickle(30, time.Second, time.Second)
 
 			c.checkExpiry("p0", time.Second+onTime) // it has returned, so its next silence counts in full
-			c.checkExpiry("p30", 30*time.Second+crowdTTL)
+			c.checkExpiry("p30", 2*30*time.Second)
 		})
 	}
+}
+
+func TestDevicesWaitAtLeastOneTTLAfterALateReturn(t *testing.T) {
+	c := newCrowdBench(t)
+	c.addPeople(4, crowdTTL)
+	c.changeLeader()
+
+	c.trickle(3, 6*time.Second, 0)
+
+	c.checkExpiry("p3", 6*time.Second+crowdTTL)
 }
 
 func TestOnlyUndeclaredDevicesWaitForACrowd(t *testing.T) {
@@ -158,7 +168,7 @@ func TestOnlyUndeclaredDevicesWaitForACrowd(t *testing.T) {
 	if _, expired := c.expired[c.epochs["job"]]; !expired {
 		t.Error("the job waits for the crowd, want it expired")
 	}
-	c.checkExpiry("tab", 20*time.Second+crowdTTL)
+	c.checkExpiry("tab", 2*20*time.Second)
 }
 
 func TestNobodyWaitsWithoutACrowd(t *testing.T) {

@@ -75,10 +75,11 @@ func (g *oracle) noteReturn(n *node, l *lease) {
 		r.possible.add(l.spec.Owner, now, max(r.possible.wait, l.ttl))
 	}
 	late := max(l.ttl/2, l.slowest+l.ttl/6)
-	if n.isAwaited(l) && leastCounted(silent, now) > onSlowestClock(late) {
-		r.certain.add(l.spec.Owner, now, l.ttl)
+	silence := leastCounted(silent, now)
+	if n.isAwaited(l) && silence > onSlowestClock(late) {
+		r.certain.add(l.spec.Owner, now, max(l.ttl, onFastestClock(silence)))
 	}
-	if leastCounted(silent, now) > l.ttl+lateness && r.certain.wait > 0 {
+	if silence > l.ttl+lateness && r.certain.wait > 0 {
 		g.w.report.Rescued++
 	}
 }
