@@ -21,9 +21,10 @@ const lastWithoutDiskShare = "62386854"
 func TestOldNodesForgetTheSameTombstones(t *testing.T) {
 	old, _ := oldBuild(t, lastWithoutDiskShare)
 	t.Parallel()
+	small := newDisk(t, 32) // first, so that it is unmounted after the nodes have stopped
 	c := newCluster(t, 3, 3)
 	upgraded := c[0]
-	newDisk(t, 32).host(upgraded)
+	small.host(upgraded)
 	for _, p := range c.others(upgraded) {
 		p.binary = old
 	}
