@@ -251,8 +251,12 @@ test-python-servers: build ## the recipes of the Python client; needs Debian's c
 
 .PHONY: test-conformance
 test-conformance: build $(JS_DIR)/node_modules dist/endings ## the Go, Python and JavaScript clients under the same faults and endings; needs Python, Node.js 20 and micromamba. TESTFLAGS= go to go test
-	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js tests/conformance/testdata tests/locks/testdata
+	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js tests/conformance/testdata tests/e2e/testdata tests/locks/testdata
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -skip '^TestRunningHoldersSurvive$$' $(TESTFLAGS) ./tests/conformance
+
+.PHONY: test-crowd
+test-crowd: build $(JS_DIR)/node_modules ## 12,000 people return after a restart of all nodes and after a follower's death, also on half a core each; for an idle machine; as root, with Node.js 20; 20 minutes
+	ROLLCALL_PEOPLE=12000 TMPDIR=$(SCRATCH) $(GO) test -tags e2e -count 1 -timeout 1h -v -run '^TestNobodyLeavesWhileACrowdReturns$$' ./tests/e2e
 
 .PHONY: test-survival
 test-survival: build $(JS_DIR)/node_modules ## the table of every kind of holder, path and fault; needs Python, Node.js 20, nginx, haproxy, caddy and strace. FULL=1 runs all faults, RUN=FAULT some, FROM=RELEASE takes that release's proxies
@@ -362,6 +366,7 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) failpoints
 	$(MAKE) e2e FULL=1
 	$(MAKE) test-timing FULL=1
+	$(MAKE) test-crowd
 	$(MAKE) test-survival FULL=1
 	$(MAKE) test-recipes test-dashboard test-presence test-python e2e-docker FULL=1
 	$(MAKE) test-kubernetes FULL=1

@@ -53,6 +53,6 @@ func checkMailSpace(c *wire.Cluster) []finding {
 	return []finding{{
 		verdictFail, "disk", "messages are refused, because the state has reached the capacity of the disk on " + strings.Join(nodes, ", "),
 		"start the readers of the mailboxes, " + deleteMailAdvice + ", or enlarge the disk to six times the state; " +
-			"if little mail is pending, lower --tombstone-age",
+			"if little mail is pending, lower --event-bytes, --certificate-max or --tombstone-age",
 	}}
 }
