@@ -22,10 +22,17 @@ import (
 
 const chatNamespace = "chat"
 
-// people is a process of testdata/people.mjs.
+// peoplePerProcess keeps the queue in the nodes: Node.js needs several milliseconds for each TLS handshake.
+const peoplePerProcess = 3000
+
+// people are the clients in some processes of testdata/people.mjs.
 type people struct {
-	t       *testing.T
-	size    int
+	t         *testing.T
+	size      int
+	processes []peopleProcess
+}
+
+type peopleProcess struct {
 	input   io.Writer
 	reports *json.Decoder
 }
@@ -48,33 +55,43 @@ func invitePeople(t *testing.T, admin *clientsdk.Client, s secretFile, size int,
 	authority := filepath.Join(t.TempDir(), "ca.pem")
 	writePrivateFile(t, authority, s.caPEM)
 
-	plan, err := json.Marshal(map[string]any{
-		"key":       addTicketKey(t, admin),
-		"audience":  wire.TicketAudience + chatNamespace,
-		"addresses": addresses,
-		"arriveAt":  arriveAt,
-		"people":    size,
-	})
-	if err != nil {
-		t.Fatal(err)
+	p := &people{t: t, size: size}
+	key := addTicketKey(t, admin)
+	for first := 0; first < size; first += peoplePerProcess {
+		p.startProcess(authority, map[string]any{
+			"key":       key,
+			"audience":  wire.TicketAudience + chatNamespace,
+			"addresses": addresses,
+			"arriveAt":  arriveAt,
+			"first":     first,
+			"people":    min(peoplePerProcess, size-first),
+		})
 	}
 
-	cmd := exec.CommandContext(t.Context(), "node", "--max-old-space-size=4096", "testdata/people.mjs")
-	cmd.Env = append(os.Environ(), "NODE_EXTRA_CA_CERTS="+authority, "PLAN="+string(plan))
-	cmd.Stderr = os.Stderr
-	input, _ := cmd.StdinPipe() // Start reports why a pipe could not be made
-	output, _ := cmd.StdoutPipe()
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = cmd.Wait() })
-
-	p := &people{t: t, size: size, input: input, reports: json.NewDecoder(output)}
-	if got := p.readReport(); got.Left != 0 {
+	if got := p.readReports(); got.Left != 0 {
 		t.Fatalf("%d people were seen to leave while they arrived, want none", got.Left)
 	}
 	eventually(t, time.Minute, "everybody is connected", func() bool { return p.report().Connected == size })
 	return p
+}
+
+func (p *people) startProcess(authority string, plan map[string]any) {
+	encoded, err := json.Marshal(plan)
+	if err != nil {
+		p.t.Fatal(err)
+	}
+
+	cmd := exec.CommandContext(p.t.Context(), "node", "testdata/people.mjs")
+	cmd.Env = append(os.Environ(), "NODE_EXTRA_CA_CERTS="+authority, "PLAN="+string(encoded))
+	cmd.Stderr = os.Stderr
+	input, _ := cmd.StdinPipe() // Start reports why a pipe could not be made
+	output, _ := cmd.StdoutPipe()
+	if err := cmd.Start(); err != nil {
+		p.t.Fatal(err)
+	}
+	p.t.Cleanup(func() { _ = cmd.Wait() })
+
+	p.processes = append(p.processes, peopleProcess{input: input, reports: json.NewDecoder(output)})
 }
 
 // addTicketKey registers a new key, and returns its private half as PEM.
@@ -91,13 +108,21 @@ func addTicketKey(t *testing.T, admin *clientsdk.Client) string {
 }
 
 func (p *people) report() peopleReport {
-	fmt.Fprintln(p.input)
-	return p.readReport()
+	for _, process := range p.processes {
+		fmt.Fprintln(process.input)
+	}
+	return p.readReports()
 }
 
-func (p *people) readReport() (r peopleReport) {
-	if err := p.reports.Decode(&r); err != nil {
-		p.t.Fatalf("people.mjs has ended: %v", err)
+// readReports adds up the next report of each process.
+func (p *people) readReports() (sum peopleReport) {
+	for _, process := range p.processes {
+		var r peopleReport
+		if err := process.reports.Decode(&r); err != nil {
+			p.t.Fatalf("people.mjs has ended: %v", err)
+		}
+		sum.Connected += r.Connected
+		sum.Left += r.Left
 	}
-	return r
+	return sum
 }

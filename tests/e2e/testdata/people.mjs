@@ -6,12 +6,13 @@ import { createPrivateKey, sign } from 'node:crypto';
 import { createRequire } from 'node:module';
 import process from 'node:process';
 import { createInterface } from 'node:readline';
+import { createSecureContext } from 'node:tls';
 import { URL } from 'node:url';
 
 import { connect } from '../../../clientsdk/js/dist/rollcall.js';
 
 /**
- * @typedef {{ key: string, audience: string, addresses: string[], arriveAt: string, people: number }} Plan
+ * @typedef {{ key: string, audience: string, addresses: string[], arriveAt: string, first: number, people: number }} Plan
  *   If arriveAt is set, all addresses lead to that node until everybody has arrived.
  * @typedef {{ connected: number, left: number }} Report
  */
@@ -24,6 +25,7 @@ const DirectSocket = createRequire(new URL('../../../clientsdk/js/', import.meta
 /** @type {Plan} */
 const plan = JSON.parse(process.env.PLAN ?? '');
 const key = createPrivateKey(plan.key);
+const secureContext = createSecureContext(); // shared, which makes handshakes cheaper
 const clients = [];
 const left = new Set();
 let detour = plan.arriveAt;
@@ -36,7 +38,7 @@ class WebSocket extends DirectSocket {
   constructor(address, protocols) {
     const url = new URL(address);
     url.host = detour || url.host;
-    super(url, protocols);
+    super(url, protocols, { secureContext });
   }
 }
 
@@ -73,7 +75,7 @@ function report() {
 
 const waiting = Array(plan.people).keys(); // shared by the loops
 await Promise.all(Array.from({ length: arrivalsAtOnce }, async () => {
-  for (const number of waiting) await arrive(number);
+  for (const number of waiting) await arrive(plan.first + number);
 }));
 detour = '';
 report();
