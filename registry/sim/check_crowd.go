@@ -71,9 +71,11 @@ func (g *oracle) noteReturn(n *node, l *lease) {
 	}
 
 	r := &n.returns
-	if n.ranSince(silent) >= onFastestClock(l.ttl/2) {
-		r.possible.add(l.spec.Owner, now, max(r.possible.wait, l.ttl))
+	longest := n.ranSince(silent)
+	if longest >= onFastestClock(l.ttl/2) {
+		r.possible.add(l.spec.Owner, now, max(r.possible.wait, l.ttl, onSlowestClock(longest)))
 	}
+
 	late := max(l.ttl/2, l.slowest+l.ttl/6)
 	silence := leastCounted(silent, now)
 	if n.isAwaited(l) && silence > onSlowestClock(late) {
