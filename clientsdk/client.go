@@ -77,7 +77,7 @@ func New(config Config) (*Client, error) {
 	c.transport, err = transport.New(transport.Config{
 		Namespace: config.Namespace, Ticket: config.Ticket, Transport: config.Transport, WrapTransport: config.WrapTransport,
 		DialTimeout: config.DialTimeout, MaxConns: config.MaxConns, RequestTimeout: config.RequestTimeout,
-		Retry: transport.Retry(config.Retry), MaxAnswer: config.MaxAnswer,
+		Retry: transport.Retry(config.Retry), MaxAnswer: config.MaxAnswer, LowTraffic: config.LowTraffic,
 
 		Credentials: &credentials.source, Clock: c.clock, Meter: c.meter, Log: c.log,
 		Base: c.base, Spawn: c.spawn, KeepNode: ErrLeft,

@@ -345,9 +345,13 @@ func (c *cluster) heartbeat(id string, body []byte) answer {
 	if hb.RTTMS != nil {
 		l.rtt = append(l.rtt, *hb.RTTMS)
 	}
+	pending := 0
+	if box := c.mail[id]; box != nil {
+		pending = len(box.in("pending"))
+	}
 	return answer{200, wire.Renewed{
 		ID: id, Epoch: l.epoch, Seq: l.seq, TTLMS: l.ttl.Milliseconds(), Duplicate: duplicate, Revision: c.revision,
-		ExpiresInMS: wholeMS(l.deadline.Sub(c.now())),
+		ExpiresInMS: wholeMS(l.deadline.Sub(c.now())), Pending: pending,
 	}}
 }
 

@@ -104,6 +104,14 @@ type Config struct {
 	// do further tries of a request that failed on it.
 	Session bool
 
+	// LowTraffic makes the traffic of an idle device follow its TTL, for a metered link. An Inbox
+	// does not probe its node, and waits for half of the TTL unless InboxConfig.Wait is set. Idle
+	// connections stay open for the next heartbeat, and TCP probes them every 45 s instead of 15 s.
+	//
+	// Mail still arrives at once on a healthy link, but a frozen node or a dead connection delays it
+	// by up to that wait and RequestTimeout. Renewals, locks and watches keep their timing.
+	LowTraffic bool
+
 	// DialTimeout is how long a TCP connect may take (default 3 s). The TLS handshake may
 	// take as long again.
 	DialTimeout time.Duration

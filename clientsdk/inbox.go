@@ -20,7 +20,7 @@ import (
 type InboxConfig struct {
 	Workers int           // limit of messages that are handled at the same time (default 1, which handles them one after another)
 	Batch   int           // limit of messages that were read and are not acknowledged yet (default 100, at most 1,000); each has up to 64 KiB. By default up to 1,000 smaller ones that a session has pushed may wait besides
-	Wait    time.Duration // how long one request waits for new messages (default 20 s, at most 5 minutes)
+	Wait    time.Duration // how long one request waits for new messages (default 20 s, at most 5 minutes); see also Config.LowTraffic
 
 	// OnGap is called with the offsets of messages that expired before this inbox could
 	// read them. If it panics or calls runtime.Goexit, that ends only this call and is
@@ -77,13 +77,14 @@ func (c *Client) Inbox(ctx context.Context, l *Lease, config InboxConfig, handle
 	if maxQueued <= 0 {
 		maxQueued = wire.MaxLimit // the node pushes them anyway, and would have to send them again
 	}
+	followsTTL := c.config.LowTraffic && config.Wait <= 0
 	config, err := config.withDefaults()
 	if err != nil {
 		return err
 	}
 	ctx, cancel := c.untilClosed(ctx)
 	defer cancel(context.Canceled)
-	b := &inbox{client: c, lease: l, config: config, handle: handler, maxQueued: maxQueued}
+	b := &inbox{client: c, lease: l, config: config, handle: handler, maxQueued: maxQueued, followsTTL: followsTTL}
 	for {
 		if err := l.awaitValid(ctx, 0); err != nil {
 			return err
@@ -117,7 +118,8 @@ type inbox struct {
 	read   transport.ReadTime // of the last page; likewise
 	pager  transfer.Pager     // likewise
 
-	maxQueued int // limit of pushed messages that wait for the reader; at least Batch
+	maxQueued  int  // limit of pushed messages that wait for the reader; at least Batch
+	followsTTL bool // see idleWait
 
 	work      chan delivery // the reader sends messages to the workers, and closes it
 	room      chan struct{} // of capacity 1: there is room for more messages
@@ -143,7 +145,7 @@ func (b *inbox) restart() *inbox {
 		client: b.client, lease: b.lease, id: b.lease.ID(), config: b.config, handle: b.handle, gap: b.gap,
 		work: make(chan delivery), room: make(chan struct{}, 1), ready: make(chan struct{}, 1),
 		closing: make(chan struct{}), pushReady: make(chan struct{}, 1), busy: map[string]uint64{}, recent: map[string]settlement{},
-		handled: b.handled, revision: b.revision, maxQueued: b.maxQueued,
+		handled: b.handled, revision: b.revision, maxQueued: b.maxQueued, followsTTL: b.followsTTL,
 	}
 	if b.client.meter.quality().P95 > lanRoundTrip {
 		n.pager.ItemBytes = guessedMessageSize

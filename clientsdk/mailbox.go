@@ -193,7 +193,11 @@ func (q MessagesQuery) values() url.Values {
 // message; use [Client.Ack] for that. The holder of a lease can use [Client.Inbox], which
 // reads, handles and acknowledges messages.
 func (c *Client) Messages(ctx context.Context, id string, q MessagesQuery, how ...ReadOption) (*wire.MessagesPage, error) {
-	return readJSON[wire.MessagesPage](ctx, c, mailboxPath(id)+"/messages", q.values(), how)
+	k := transport.Call{
+		Method: http.MethodGet, Path: mailboxPath(id) + "/messages", Query: q.values(),
+		Repeat: true, Unmonitored: c != nil && c.config.LowTraffic,
+	}
+	return callJSON[wire.MessagesPage](ctx, c, k, nil, how...)
 }
 
 // Ack acknowledges messages, which removes them from the mailbox. Repeating it has no

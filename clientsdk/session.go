@@ -329,7 +329,7 @@ func (b *inbox) nextPage(ctx context.Context, r *readPosition) (*wire.MessagesPa
 		return page, err
 	}
 
-	query := MessagesQuery{After: r.after, Limit: b.pager.Limit(b.config.Batch), Wait: b.config.Wait}
+	query := MessagesQuery{After: r.after, Limit: b.pager.Limit(b.config.Batch), Wait: b.pollWait()}
 	l := b.pushingLink()
 	if l != nil && !r.stuck {
 		b.leaveOutPushes(&query)
@@ -396,7 +396,10 @@ func (b *inbox) awaitPushes(ctx context.Context, after uint64) (*wire.MessagesPa
 	if l == nil {
 		return nil, nil
 	}
-	defer l.Node.MonitorForFailover()()
+	if !b.client.config.LowTraffic {
+		defer l.Node.MonitorForFailover()()
+	}
+
 	timer := time.NewTimer(b.pushWait())
 	defer timer.Stop()
 	for b.pushingLink() == l {
@@ -410,11 +413,15 @@ func (b *inbox) awaitPushes(ctx context.Context, after uint64) (*wire.MessagesPa
 		select {
 		case <-b.pushReady:
 		case <-timer.C:
-			if !l.Receiving.Load() {
+			switch {
+			case l.Receiving.Load():
+				timer.Reset(firstPushWait) // the frame that is arriving may be the next message
+			case b.maySkipCheck():
+				timer.Reset(b.config.Wait)
+			default:
 				b.noteQuiet()
 				return nil, nil
 			}
-			timer.Reset(firstPushWait) // the frame that is arriving may be the next message
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
@@ -430,12 +437,16 @@ func (b *inbox) noteQuiet() {
 
 // pushWait returns how long to wait for a push before checking the mailbox.
 func (b *inbox) pushWait() time.Duration {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if !b.pushes.knowsEnd {
+	if !b.knowsEnd() {
 		return min(firstPushWait, b.config.Wait)
 	}
-	return b.config.Wait
+	return b.idleWait()
+}
+
+func (b *inbox) knowsEnd() bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.pushes.knowsEnd
 }
 
 // takePushes takes the queued messages that follow on the reading position without a gap,

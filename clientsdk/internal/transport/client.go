@@ -43,6 +43,7 @@ type Config struct {
 	RequestTimeout time.Duration
 	Retry          Retry
 	MaxAnswer      int64
+	LowTraffic     bool
 
 	Credentials *Credentials
 	Clock       bootclock.Clock
@@ -80,6 +81,7 @@ type Client struct {
 	session  *session      // nil before UseSession
 	refusals *loglimit.Limiter
 	silence  silenceClock // of the only endpoint
+	upkeep   upkeep
 
 	mu            sync.Mutex // guards lastCongested, and the health of the nodes
 	lastCongested time.Time  // see isCongested
@@ -90,10 +92,15 @@ func New(config Config) (*Client, error) {
 	if config.Proxy == nil {
 		config.Proxy = http.ProxyFromEnvironment
 	}
+	upkeep := chooseUpkeep(config.LowTraffic)
 	if config.Dial == nil {
-		config.Dial = newDialer(config.DialTimeout).DialContext
+		dialer := &net.Dialer{Timeout: config.DialTimeout, KeepAliveConfig: upkeep.keepAlive}
+		config.Dial = dialer.DialContext
 	}
-	c := &Client{Config: config, delayed: make(Semaphore, config.backgroundConns()), refusals: loglimit.New(reportEvery, maxReportSubjects)}
+	c := &Client{
+		Config: config, upkeep: upkeep,
+		delayed: make(Semaphore, config.backgroundConns()), refusals: loglimit.New(reportEvery, maxReportSubjects),
+	}
 
 	for _, endpoint := range config.Credentials.Endpoints {
 		n := &Node{URL: endpoint, client: c, open: map[*openRequest]struct{}{}, wake: make(chan struct{}, 1)}
@@ -125,10 +132,6 @@ func (c *Client) CloseIdleConnections() {
 }
 
 const (
-	// keepAlive is the time of silence before the first TCP keep-alive probe, and the
-	// interval between probes. After four probes without an answer the connection is
-	// closed.
-	keepAlive = 15 * time.Second
 	// idleTimeout is shorter than that of common servers. So a request seldom uses a
 	// connection that the server is closing at that moment.
 	idleTimeout   = 30 * time.Second
@@ -227,7 +230,7 @@ func (c *Client) newTransport(host string, most int) *http.Transport {
 		ExpectContinueTimeout:  time.Second,
 		MaxConnsPerHost:        most,
 		MaxIdleConnsPerHost:    c.MaxConns,
-		IdleConnTimeout:        idleTimeout,
+		IdleConnTimeout:        c.upkeep.idleTimeout,
 		MaxResponseHeaderBytes: MaxHeaderSize,
 	}
 }
@@ -258,13 +261,4 @@ func (c *Client) dialTLS(ctx context.Context, network, address string) (net.Conn
 		return nil, notSentError{err}
 	}
 	return conn, nil
-}
-
-func newDialer(timeout time.Duration) *net.Dialer {
-	return &net.Dialer{
-		Timeout: timeout,
-		KeepAliveConfig: net.KeepAliveConfig{
-			Enable: true, Idle: keepAlive, Interval: keepAlive, Count: 4,
-		},
-	}
 }

@@ -36,9 +36,6 @@ const (
 	MaxStaleness = 10 * time.Second
 )
 
-// checkRetry is how often a node that has failed is checked.
-var checkRetry = Retry{Base: 250 * time.Millisecond, Max: CheckEvery}
-
 var (
 	errNodeSilent = errors.New("the node does not respond")
 	errNodeStale  = errors.New("the node has not heard from a leader for too long")
@@ -269,7 +266,7 @@ func (n *Node) nextCheck(failures int) (wait time.Duration, over bool) {
 		n.checkNow = false
 		return 0, false
 	case n.failed:
-		return checkRetry.PauseBefore(failures), false
+		return n.client.upkeep.checkRetry.PauseBefore(failures), false
 	case n.polls > 0:
 		return max(CheckEvery-time.Since(n.lastGood), 0), false
 	}

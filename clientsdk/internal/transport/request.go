@@ -150,6 +150,10 @@ type Call struct {
 
 	QuotaIsFinal bool // the call is not repeated after CodeQuotaExceeded
 
+	// Unmonitored says that a call which waits causes no pings and no checks. If its node freezes, it
+	// ends at its limit, or when another request finds that out.
+	Unmonitored bool
+
 	// Background is the longest time for which the node may delay this call; Limit and Patience
 	// include it. 0 means that the node must not delay it.
 	Background time.Duration
@@ -247,8 +251,11 @@ func (n *Node) superviseCall(ctx context.Context, k *Call) (context.Context, fun
 	if k.Repeat && k.Patience == 0 { // else limitPatience sends it to another node, and a late answer counts
 		var cancel context.CancelCauseFunc
 		ctx, cancel = context.WithCancelCause(ctx)
-		leave := n.supervise(&openRequest{cancel: cancel, needsLeader: poll, longPoll: poll})
+		leave := n.supervise(&openRequest{cancel: cancel, needsLeader: poll, longPoll: poll && !k.Unmonitored})
 		release = func() { leave(); cancel(nil) }
+	}
+	if k.MayWait() && k.Unmonitored {
+		return ctx, release
 	}
 	if k.MayWait() {
 		unmonitor := n.MonitorForFailover()
