@@ -9,7 +9,7 @@ from harness import Proxy, command, fetch, run_node
 import rollcall
 
 CLOCK_USERS = ("_engine", "_cluster", "_progress", "_keeper", "_backlog", "_settler", "_contender", "_feeds", "_view")
-CLOCK_USERS += ("_lanes",)
+CLOCK_USERS += ("_lanes", "_turns")
 
 for name in [name for name in os.environ if name.startswith("ROLLCALL_") or name.upper().endswith("_PROXY")]:
     del os.environ[name]

@@ -72,11 +72,14 @@ class BaseClient(_Named):
         ssl_context: ssl.SSLContext | None = None,
         namespace: str | None = None,
         timeout: float = 10,
+        low_traffic: bool = False,
     ) -> None:
         """Check the settings, without connecting.
 
         The defaults come from ROLLCALL_ADDR, ROLLCALL_TOKEN, ROLLCALL_TOKEN_FILE, ROLLCALL_CACERT and ROLLCALL_NS.
         `timeout` bounds a request with all its retries. An `ssl_context` replaces the CA file and the token's pin.
+        With `low_traffic`, an idle reader of mail polls once per renewal of its lease instead of every 4 s.
+        A frozen node then delays mail by up to a third of the TTL and 6 s. Watches, views and locks keep their pace.
         """
         if token is None and token_file is None:
             token, token_file = os.getenv("ROLLCALL_TOKEN"), os.getenv("ROLLCALL_TOKEN_FILE")
@@ -88,7 +91,9 @@ class BaseClient(_Named):
         nodes = [part.strip() for entry in listed(addresses) for part in entry.split(",") if part.strip()]
         if not nodes or not timeout > 0:
             raise ValueError("a client needs an address and a positive timeout")
-        self._core = Cluster(nodes, credentials, namespace or os.getenv("ROLLCALL_NS") or "default", timeout)
+
+        namespace = namespace or os.getenv("ROLLCALL_NS") or "default"
+        self._core = Cluster(nodes, credentials, namespace, timeout, low_traffic=low_traffic)
 
 
 class BaseLease(_Named):

@@ -113,8 +113,11 @@ def millis(seconds: float | None) -> int | None:
 
 
 class Cluster:
-    def __init__(self, addresses: list[str], credentials: Credentials, namespace: str, timeout: float) -> None:
-        self.endpoints = [Endpoint(text, credentials) for text in addresses]
+    def __init__(
+        self, addresses: list[str], credentials: Credentials, namespace: str, timeout: float, *, low_traffic: bool
+    ) -> None:
+        self.endpoints = [Endpoint(text, credentials, keep_alive=low_traffic) for text in addresses]
+        self.low_traffic = low_traffic
         self.credentials, self.namespace, self.timeout = credentials, namespace, timeout
         self.closed = False
         self.changed = Notifier()  # when the client or one of its streams is closed
@@ -183,6 +186,18 @@ class Cluster:
                 raise
             self.warn("the cluster is unavailable; retrying", error)
             await asyncio.sleep(getattr(error, "retry_after", 1))
+            return None
+
+    async def poll_once(self, request: Request) -> Reply | None:
+        """Make a single try of a poll that may wait for minutes. If it fails, move to the next node and return None.
+
+        A further try would start the whole wait over. The caller continues with `poll`, which also reports errors.
+        """
+        request = replace(request, hedge=TRY_TIMEOUT, repeat=False)
+        timeout = request.wait + TRY_TIMEOUT + request.slack(self._at(self._position))
+        try:
+            return await self.send(request, timeout, fail_after=0)
+        except RollcallError:
             return None
 
     async def attempt(self, request: Request, limit: float = math.inf) -> Reply:

@@ -18,6 +18,7 @@ from ._trust import TOKEN_LIKE, Credentials, Token, pinned_authority, probing_co
 
 MAX_IDLE = 128  # connections
 MAX_IDLE_TIME = 30.0
+MAX_KEPT_ALIVE_TIME = 110.0  # the same with TCP keep-alive; a node closes an idle connection after 2 minutes
 LOOKUP_WAIT = 0.05  # for a new result of DNS, if there is an earlier one
 SLOW_CONNECT = 1.0  # a link on which connecting takes longer cannot afford many handshakes
 MAX_SLACK = 20.0
@@ -36,7 +37,7 @@ def parse_ip(host: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
 
 
 class Endpoint:
-    def __init__(self, text: str, credentials: Credentials) -> None:
+    def __init__(self, text: str, credentials: Credentials, *, keep_alive: bool = False) -> None:
         if TOKEN_LIKE.search(text) or "@" in text:
             raise ValueError("an address must not contain a token or a password")
         default_port = None
@@ -57,6 +58,8 @@ class Endpoint:
         if self.tls and not local:
             self.host, self.port, self._tunnel = route(self.host, self.port, self.name)
         self._credentials = credentials
+        self._keep_alive = keep_alive
+        self._max_idle_time = MAX_KEPT_ALIVE_TIME if keep_alive else MAX_IDLE_TIME
         self._check_private(credentials.token)
         self._addresses: list[Any] = []
         self._turn = 0  # selects among the addresses of a name
@@ -111,7 +114,7 @@ class Endpoint:
         request = f"{method} {self.path}{target} HTTP/1.1\r\n{head}\r\n".encode() + body
 
         slot.started = True
-        connection = self._take_idle(slot, token.pin, probe=once_within is not None)
+        connection = self._take_idle(slot, token.pin, probe=self._keep_alive or once_within is not None)
         if once_within is not None:
             if not connection:
                 connection = await first(self._open(token.pin, slot), timeout=once_within)
@@ -131,7 +134,7 @@ class Endpoint:
 
         while self.idle:
             connection, verified_by, used = self.idle.pop()
-            usable = verified_by == pin and now() - used < MAX_IDLE_TIME and connection.sock.fileno() >= 0
+            usable = verified_by == pin and now() - used < self._max_idle_time and connection.sock.fileno() >= 0
             if usable and (not probe or connection.is_open()):
                 return connection
             connection.sock.close()
@@ -174,6 +177,8 @@ class Endpoint:
         for family, *_, address in await self._resolve():
             try:
                 connection, began = Connection(family), now()
+                if self._keep_alive:
+                    connection.keep_alive()
                 if slot:
                     slot.connection = connection
                 await connection.connect(address, self._server_name, tls, self._tunnel)

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from ._calls import listed
-from ._cluster import Cluster, Request, escape
+from ._cluster import Cluster, Reply, Request, escape
 from ._engine import engine, first, now
 from ._errors import RollcallError, UnavailableError, log
 from ._keeper import Keeper
@@ -134,6 +134,7 @@ class Inbox(Feed):
         self.settle = keeper.settler.settle_later if background_acks else keeper.settler.settle
         self._after, self._page_size = 0, PageSize()
         self._redelivered: dict[int, int] = {}  # attempts by offset: a node repeats these until they are settled
+        self._idle = False  # the last poll has returned an empty page
 
     def ended(self) -> bool:
         return super().ended() or bool(self.keeper.leaving) or self.keeper.inherited()
@@ -154,6 +155,8 @@ class Inbox(Feed):
             if not self._may_read():
                 return
             await self._read_page()
+            if self._idle and self.keeper.turns:
+                await self.keeper.turns.offer_connection()
         await self.keeper.changed.until(self.keeper.held, now() + POLL_WAIT)
 
     def _may_read(self) -> bool:
@@ -161,9 +164,9 @@ class Inbox(Feed):
 
     async def _read_page(self) -> None:
         asked, size = now(), self._page_size
-        query, headers = {"after": self._after, "limit": size.messages}, {"Rollcall-Page-Bytes": str(size.bytes)}
-        request = Request("GET", f"{self._path}/messages", "next", query, None, headers, POLL_WAIT, until_silent=True)
-        if not (reply := await self.cluster.poll(request, admitted=True)):
+        reply = await self._poll()
+        self._idle = reply is not None and not reply.data["messages"]
+        if not reply:
             size.reset()
             return
 
@@ -181,6 +184,19 @@ class Inbox(Feed):
             await asyncio.sleep(0.25)
         else:
             size.adapt(reply, now() - asked, min(self.keeper.ttl / 5, PAGE_TIME))
+
+    async def _poll(self) -> Reply | None:
+        size = self._page_size
+        query, headers = {"after": self._after, "limit": size.messages}, {"Rollcall-Page-Bytes": str(size.bytes)}
+        request = Request("GET", f"{self._path}/messages", "next", query, None, headers, POLL_WAIT, until_silent=True)
+
+        # An empty page shows that the node responds, and has made the next page small enough for any link.
+        turns = self.keeper.turns
+        if self._idle and turns and (wait := turns.poll_wait()):
+            request.wait = wait
+            return await self.cluster.poll_once(request)
+
+        return await self.cluster.poll(request, admitted=True)
 
     async def _confirm(self, message: Delivery) -> None:
         """Drop a message that has expired. If the clock leaves that open, ask the cluster."""

@@ -19,6 +19,14 @@ from ._progress import Progress
 MAX_HEAD = 64 << 10
 MAX_BODY = 32 << 20
 
+# Two probes fall within the minute after which a NAT may forget a connection. A dead one fails after 75 s.
+KEEP_ALIVE = {
+    "TCP_KEEPIDLE": 45,
+    "TCP_KEEPALIVE": 45,  # the same on macOS
+    "TCP_KEEPINTVL": 10,
+    "TCP_KEEPCNT": 3,
+}
+
 
 class ProtocolError(OSError):
     """The response is not HTTP."""
@@ -44,6 +52,13 @@ class Connection:
         self._buffer = bytearray()
         self.progress: Progress | None = None  # of the current exchange
         self.awaited = 0  # the event for which it waits, if any
+
+    def keep_alive(self) -> None:
+        """Turn on TCP keep-alive. A node sends probes too, but a proxy may not."""
+        self.sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+        for name, value in KEEP_ALIVE.items():
+            with contextlib.suppress(AttributeError, OSError):  # this system lacks the option
+                self.sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
     async def connect(self, address: Any, host: str, tls: ssl.SSLContext | None, tunnel: bytes) -> None:
         try:

@@ -34,6 +34,7 @@ from ._lanes import MAX_ACTIVE, Kind
 from ._servers import at_celery_exit, celery_stopping, find_server, require_background, uwsgi_lacks
 from ._settler import Settler
 from ._stops import failure_of, is_stop
+from ._turns import Turns
 
 if TYPE_CHECKING:
     from ._base import BaseLease
@@ -123,6 +124,7 @@ class Keeper:
         self.task: asyncio.Future[None] | None = None
         self.leaving: asyncio.Future[None] | None = None
         self.settler = Settler(self)
+        self.turns = Turns() if cluster.low_traffic else None
         self._exclusive, self._pid, self._seq = exclusive, os.getpid(), 0
         self._key = ""  # of a registration whose result is unknown
         self._key_sent = math.inf  # when its first try left the client's queue
@@ -364,7 +366,10 @@ class Keeper:
             if self._new_meta is not None and not self._updating.locked():
                 engine().spawn(self._resend_meta(self._new_meta))
             due = self.expires - self.ttl * jitter.uniform(0.64 + self.background_share, 0.7)
-            await asyncio.sleep(due - now())
+            if self.turns:
+                await self.turns.await_renewal(due, self.ttl)
+            else:
+                await asyncio.sleep(due - now())
             await self.await_health()
             try:
                 await self._renew()
@@ -376,6 +381,8 @@ class Keeper:
 
     def _may_wait(self, waiting: int) -> bool:
         """Report whether this renewal may wait beside so many others. One that does not wait also ends their wait."""
+        if self.turns and self.turns.reader_waits:  # mail would wait too
+            return False
         return waiting < MAX_ACTIVE and not self._retrying and self.expires - now() > self.ttl * 2 / 3
 
     async def _renew(self) -> None:
