@@ -342,7 +342,7 @@ async function opened(socket, event, signal) {
 }
 function takeAuthority(socket, pin) {
   const chain = /* @__PURE__ */ new Set([socket.getPeerCertificate(true)]);
-  socket.destroy();
+  socket.on("error", () => void 0).destroySoon();
   for (const { issuerCertificate } of chain) {
     if (!issuerCertificate) break;
     chain.add(issuerCertificate);

@@ -97,6 +97,21 @@ describe('a backend', { concurrency: 4 }, () => {
     }
   });
 
+  test('makes a node warn of a TLS handshake only if it distrusts the node', async (t) => {
+    const [node] = await startCluster({ secured: true });
+    t.after(() => node.kill());
+    let log = '';
+    node.process.stderr.on('data', (data) => (log += data));
+
+    const me = await fromEnv(t, { ADDR: node.address, TOKEN: node.admin.token });
+    await me.register(web);
+    await me.request('GET', '/v1/alive');
+    assert.doesNotMatch(log, /TLS handshake/);
+
+    await fromEnv(t, { ADDR: node.address, TOKEN: secured.admin.token });
+    await eventually(() => assert.match(log, /TLS handshake/));
+  });
+
   test('keeps its lease and its lock when the token file is replaced after a revocation', async (t) => {
     const [first, second] = await Promise.all(['a', 'b'].map((name) => secured.request('POST', '/v1/tokens', { name, role: 'service', ids: ['*'] })));
     const file = save(first.token);

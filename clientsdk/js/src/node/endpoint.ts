@@ -127,7 +127,10 @@ async function opened<S extends net.Socket>(socket: S, event: string, signal: Ab
 /** Closes a socket, and returns the PEM of the CA in its chain that has the pinned key, or ''. */
 function takeAuthority(socket: tls.TLSSocket, pin: bigint): string {
   const chain = new Set([socket.getPeerCertificate(true)]);
-  socket.destroy();
+
+  // The last message of the handshake is not written yet, and without it the node would warn of a failure.
+  socket.on('error', () => undefined).destroySoon();
+
   for (const { issuerCertificate } of chain) {
     if (!issuerCertificate) break;
     chain.add(issuerCertificate);
