@@ -274,6 +274,10 @@ test-thinlink: build $(JS_DIR)/node_modules ## a backlog reaches each client ove
 	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js tests/thinlink/testdata
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 $(TESTFLAGS) ./tests/thinlink
 
+.PHONY: test-metered
+test-metered: build $(JS_DIR)/node_modules ## the bytes of an idle device with each client, also behind a NAT and the manual's proxies; as root, with iptables, nginx, haproxy and caddy; eight minutes
+	FULL=1 TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -timeout 20m -v -run '^TestMeteredDevices$$' ./tests/thinlink
+
 .PHONY: test-generated
 test-generated: build $(GENERATORS)/node_modules ## generate Go and TypeScript clients from docs/openapi.yaml, and run them against a node; needs Node.js 20
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -run '^TestGenerated' ./tests/guides
@@ -368,6 +372,7 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) test-timing FULL=1
 	$(MAKE) test-crowd
 	$(MAKE) test-survival FULL=1
+	$(MAKE) test-metered
 	$(MAKE) test-recipes test-dashboard test-presence test-python e2e-docker FULL=1
 	$(MAKE) test-kubernetes FULL=1
 	$(MAKE) test-oracle SEEDS=10

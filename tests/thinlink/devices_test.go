@@ -53,7 +53,7 @@ func findDevices(t testing.TB) []device {
 
 	inPython := func(name, checkout string) device {
 		return device{
-			name: name, command: []string{python, "-uBc", guideProgram(t, checkout)},
+			name: name, command: []string{python, "-uBc", withDefaults.Replace(guideProgram(t, checkout))},
 			env: []string{"PYTHONPATH=" + filepath.Join(checkout, "clientsdk/python/src")}, isReleased: checkout == old,
 		}
 	}
@@ -72,6 +72,9 @@ func findDevices(t testing.TB) []device {
 		inJavaScript("js-"+released, old),
 	}
 }
+
+// withDefaults gives the guide's program the default client, and a TTL that a backlog could outlast.
+var withDefaults = strings.NewReplacer("low_traffic=True", "", "ttl=300", "ttl=30")
 
 // guideProgram returns the program of the guide for devices.
 func guideProgram(t testing.TB, checkout string) string {
@@ -102,13 +105,19 @@ func TestMain(m *testing.M) {
 func runGoDevice(ctx context.Context, session bool) error {
 	config := clientsdk.ConfigFromEnv().WithEnvNamespace()
 	config.Session = session
+	registration := clientsdk.Registration{ID: valve, Owner: valve}
+	if os.Getenv(envMetered) != "" {
+		config.LowTraffic = true
+		registration.TTL = meteredTTL
+	}
+
 	client, err := clientsdk.New(config)
 	if err != nil {
 		return err
 	}
 	defer client.Close()
 
-	lease, err := client.Register(ctx, clientsdk.Registration{ID: valve, Owner: valve})
+	lease, err := client.Register(ctx, registration)
 	if err != nil {
 		return err
 	}
