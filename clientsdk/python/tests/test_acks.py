@@ -155,7 +155,7 @@ def test_asyncio(client, proxy, api):
 
 def test_program_of_the_devices_guide_survives_outages(client, proxy, api, monkeypatch):
     guide = (PACKAGE.parents[1] / "docs/guides/devices.md").read_text()
-    program = guide.split("```python\n")[1].split("```")[0].replace("ttl=30", "ttl=1")
+    program = guide.split("```python\n")[1].split("```")[0].replace("ttl=300", "ttl=1")
     valve = "def move_valve(body):\n    print(body, flush=True)\n    if input() == 'stuck':\n        raise OSError\n"
     for body in ("open", "close"):
         client.send("valve-7", body, kind="owner", strict=True)
