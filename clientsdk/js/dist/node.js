@@ -246,6 +246,8 @@ var Window = class {
 
 // src/node/endpoint.ts
 var maxIdleTime = 3e4;
+var handshakeLinger = 2e3;
+var exitLinger = 250;
 var maxConnections = 32;
 function parseEndpoints(list, trust) {
   const texts = (list || `${trust.pin ? "https" : "http"}://127.0.0.1:7700`).split(",").map((text) => text.trim()).filter(Boolean);
@@ -336,9 +338,17 @@ async function opened(socket, event, signal) {
     await once(socket, event, { signal });
     return socket;
   } catch (error) {
-    socket.destroy();
+    const isAbandonedHandshake = signal.aborted && socket instanceof tls.TLSSocket && !socket.connecting;
+    if (isAbandonedHandshake) closeAfterHandshake(socket);
+    else socket.destroy();
     throw error instanceof AggregateError ? error.errors[0] : error;
   }
+}
+function closeAfterHandshake(socket) {
+  socket.on("error", () => void 0);
+  socket.once("secureConnect", () => socket.destroySoon());
+  socket.setTimeout(handshakeLinger, () => socket.destroy());
+  setTimeout(() => socket.unref(), exitLinger).unref();
 }
 function takeAuthority(socket, pin) {
   const chain = /* @__PURE__ */ new Set([socket.getPeerCertificate(true)]);

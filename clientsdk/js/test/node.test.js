@@ -6,6 +6,7 @@ import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { createServer } from 'node:http';
 import { after, describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { connectFromEnv, signTicket } from '@rollcall/client/node';
 import { becomes, client, longTTL, namespace, ready, record } from './fixture.js';
 import { eventually, findFreeAddress, runCommand, scratch, startCluster, startDev } from './nodes.js';
@@ -105,6 +106,13 @@ describe('a backend', { concurrency: 4 }, () => {
 
     const me = await fromEnv(t, { ADDR: node.address, TOKEN: node.admin.token });
     await me.register(web);
+    await me.request('GET', '/v1/alive');
+
+    for (let lifetime = 0; lifetime < 20; lifetime++) {
+      const script = await fromEnv(t, { ADDR: node.address, TOKEN: node.admin.token });
+      await sleep(lifetime); // some close in the middle of a handshake
+      await script.close();
+    }
     await me.request('GET', '/v1/alive');
     assert.doesNotMatch(log, /TLS handshake/);
 

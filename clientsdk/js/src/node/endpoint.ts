@@ -12,6 +12,8 @@ import { tokenLike, type Trust } from './credentials.js';
 export type WS = new (url: string, protocol: string, options?: object) => EventEmitter;
 
 const maxIdleTime = 30_000;
+const handshakeLinger = 2000; // for how long an abandoned TLS handshake may wait for the node
+const exitLinger = 250; // for how long it may keep the program from exiting
 const maxConnections = 32; // of each lane; the TLS handshakes of more would block the event loop, which renews the leases
 
 /** Reads a list as the rollcall command reads ROLLCALL_ADDR. */
@@ -119,9 +121,20 @@ async function opened<S extends net.Socket>(socket: S, event: string, signal: Ab
     await once(socket, event, { signal });
     return socket;
   } catch (error) {
-    socket.destroy();
+    const isAbandonedHandshake = signal.aborted && socket instanceof tls.TLSSocket && !socket.connecting;
+    if (isAbandonedHandshake) closeAfterHandshake(socket);
+    else socket.destroy();
+
     throw error instanceof AggregateError ? error.errors[0] : error; // the error for a host with several addresses has no message
   }
+}
+
+/** A node warns of a handshake that breaks off, because that is how Node.js rejects a certificate. */
+function closeAfterHandshake(socket: tls.TLSSocket): void {
+  socket.on('error', () => undefined);
+  socket.once('secureConnect', () => socket.destroySoon());
+  socket.setTimeout(handshakeLinger, () => socket.destroy());
+  setTimeout(() => socket.unref(), exitLinger).unref();
 }
 
 /** Closes a socket, and returns the PEM of the CA in its chain that has the pinned key, or ''. */
