@@ -78,8 +78,8 @@ func (c *centrifugo) idleCycle() time.Duration { return 26 * time.Second }
 
 // invite signs with HMAC, the cheapest algorithm that Centrifugo verifies. The claim
 // channels subscribes a connection to its room, which saves a round trip.
-func (c *centrifugo) invite(_ context.Context, rooms int) (plan, error) {
-	people := newPeople(rooms, c.hosts)
+func (c *centrifugo) invite(_ context.Context, rooms int, order arrivalOrder) (plan, error) {
+	people := newPeople(rooms, order, c.hosts)
 	for _, p := range people {
 		claims := fmt.Sprintf(`"sub":%q,"channels":[%q],"info":{"name":%[1]q}`, p.name, p.Room)
 		p.Token = signJWT("HS256", claims, func(text []byte) []byte {

@@ -30,14 +30,31 @@ type person struct {
 	Token string `json:"token"`
 }
 
-// newPeople fills all rooms at the same pace, and spreads each room over the hosts.
-func newPeople(rooms int, hosts []string) (people []*person) {
-	for seat := range roomSize {
-		for room := range rooms {
-			people = append(people, &person{
-				name: "person-" + strconv.Itoa(len(people)), Room: "room-" + strconv.Itoa(room), Host: hosts[(room+seat)%len(hosts)],
-			})
-		}
+// arrivalOrder says how people fill their rooms. Its value ends the label of an entry.
+type arrivalOrder string
+
+const (
+	allRoomsAtOnce arrivalOrder = "all rooms at once" // each arrival is in another room than the last
+	roomByRoom     arrivalOrder = "room by room"      // a room is full before the next one gets anybody
+)
+
+// place returns the room and the seat of the person who arrives at an index.
+func (o arrivalOrder) place(index, rooms int) (room, seat int) {
+	if o == roomByRoom {
+		return index / roomSize, index % roomSize
+	}
+	return index % rooms, index / rooms
+}
+
+// newPeople returns people in the order of their arrival. It spreads each room over the hosts.
+func newPeople(rooms int, order arrivalOrder, hosts []string) (people []*person) {
+	for i := range rooms * roomSize {
+		room, seat := order.place(i, rooms)
+		people = append(people, &person{
+			name: "person-" + strconv.Itoa(i),
+			Room: "room-" + strconv.Itoa(room),
+			Host: hosts[(room+seat)%len(hosts)],
+		})
 	}
 	return people
 }

@@ -140,7 +140,7 @@ func (w sdkWriter) end(ctx context.Context, l lease) error {
 func (r *rollcall) idleCycle() time.Duration { return 30 * time.Second }
 
 // invite registers a new key, signs the tickets, and waits until every node accepts them.
-func (r *rollcall) invite(ctx context.Context, rooms int) (plan, error) {
+func (r *rollcall) invite(ctx context.Context, rooms int, order arrivalOrder) (plan, error) {
 	const ns = "chat"
 	c, err := r.connect(clientsdk.Config{Namespace: ns})
 	if err != nil {
@@ -155,7 +155,7 @@ func (r *rollcall) invite(ctx context.Context, rooms int) (plan, error) {
 		return plan{}, fmt.Errorf("register a key for tickets: %w", err)
 	}
 
-	people := newPeople(rooms, r.hosts)
+	people := newPeople(rooms, order, r.hosts)
 	for _, p := range people {
 		claims := fmt.Sprintf(`"aud":%q,"sub":%q,"join":[%q],"public_profile":{"name":%[2]q}`, wire.TicketAudience+ns, p.name, p.Room)
 		p.Token = signJWT("EdDSA", claims, func(text []byte) []byte { return ed25519.Sign(private, text) })

@@ -36,7 +36,7 @@ type chatServer interface {
 
 	// invite returns the people of that many rooms, each with a token for their room as an
 	// application's backend signs it, and the client that they use.
-	invite(ctx context.Context, rooms int) (plan, error)
+	invite(ctx context.Context, rooms int, order arrivalOrder) (plan, error)
 
 	// idleCycle returns a time that covers whole periods of all default timers of a connection.
 	// People arrive in a burst, so any other time would count too many or too few of them.
@@ -44,14 +44,24 @@ type chatServer interface {
 }
 
 func presenceWorkload() *workload {
-	compare := func(work string, column int, unit string) ratio {
-		return ratio{work: work, ours: oursInRooms, theirs: theirsInRooms, peer: "Centrifugo*", column: column, unit: unit, lowerWins: column > 0}
+	compare := func(work string, order arrivalOrder, column int, unit string) ratio {
+		return ratio{
+			work:      work,
+			ours:      order.label(oursInRooms),
+			theirs:    order.label(theirsInRooms),
+			peer:      "Centrifugo*",
+			column:    column,
+			unit:      unit,
+			lowerWins: column > 0,
+		}
 	}
+
 	return &workload{
 		name:  "presence",
 		title: "People in rooms",
 		about: "4,000 people in one Node.js process, 64 at a time, each connect with a JWT, join a room of 20 that is spread over the nodes, and get its list. " +
-			"CPU time counts towards the arrivals until 2 s after the last one. Then everybody is idle for one cycle of the product's timers. " +
+			"They fill all rooms at once, or room by room. CPU time counts towards the arrivals until 2 s after the last one. " +
+			"In the first order, everybody is then idle for one cycle of the product's timers. " +
 			"Memory is the growth of the resident memory of all server processes until the end.",
 		columns: []column{
 			{"arrivals per second: median (min; max)", formatCount},
@@ -61,13 +71,16 @@ func presenceWorkload() *workload {
 			{"server CPU while idle, of one core", formatPercent},
 			{"server bytes per person", formatCount},
 		},
-		entries: chatEntries(measurePresence),
+		entries: slices.Concat(chatEntries(allRoomsAtOnce, measurePresence), chatEntries(roomByRoom, measureArrivals)),
 		ratios: []ratio{
-			compare("people join rooms of 20", 0, "/s"),
-			compare("server CPU per arrival", 2, ""),
-			compare("client CPU per arrival", 3, ""),
-			compare("server CPU for 4,000 idle people", 4, ""),
-			compare("server memory per person", 5, " B"),
+			compare("people join rooms of 20, all rooms at once", allRoomsAtOnce, 0, "/s"),
+			compare("server CPU per arrival, all rooms at once", allRoomsAtOnce, 2, ""),
+			compare("client CPU per arrival, all rooms at once", allRoomsAtOnce, 3, ""),
+			compare("people join rooms of 20, room by room", roomByRoom, 0, "/s"),
+			compare("server CPU per arrival, room by room", roomByRoom, 2, ""),
+			compare("client CPU per arrival, room by room", roomByRoom, 3, ""),
+			compare("server CPU for 4,000 idle people", allRoomsAtOnce, 4, ""),
+			compare("server memory per person", allRoomsAtOnce, 5, " B"),
 		},
 	}
 }
@@ -84,43 +97,64 @@ func crowdWorkload() *workload {
 			{"people who were seen to leave", formatCount},
 			{"incomplete lists at the end", formatCount},
 		},
-		entries:   chatEntries(measureCrowd),
+		entries:   chatEntries(allRoomsAtOnce, measureCrowd),
 		onRequest: true,
 	}
 }
 
-func chatEntries(measure func(context.Context, *bench, chatServer) (sample, error)) []*entry {
+// label returns the label of a system's entry with this order.
+func (o arrivalOrder) label(system string) string { return system + ", " + string(o) }
+
+// chatMeasurement measures people who arrive in an order.
+type chatMeasurement func(context.Context, *bench, chatServer, arrivalOrder) (sample, error)
+
+// chatEntries returns an entry for each system. Each gets servers of its own, on which no earlier people linger.
+func chatEntries(order arrivalOrder, measure chatMeasurement) []*entry {
+	inOrder := on(func(ctx context.Context, b *bench, s chatServer) (sample, error) {
+		return measure(ctx, b, s, order)
+	})
+
 	return []*entry{
-		{rollcallPeer, oursInRooms, jsClient, meansMembership, on(measure)},
-		{centrifugoPeer, theirsInRooms, centrifugeJS, meansCentrifugo, on(measure)},
+		{rollcallPeer.afresh(), order.label(oursInRooms), jsClient, meansMembership, inOrder},
+		{centrifugoPeer.afresh(), order.label(theirsInRooms), centrifugeJS, meansCentrifugo, inOrder},
 	}
 }
 
-func measurePresence(ctx context.Context, b *bench, s chatServer) (sample, error) {
-	v, err := b.visitRooms(ctx, s, b.size.rooms, 1)
+func measurePresence(ctx context.Context, b *bench, s chatServer, order arrivalOrder) (sample, error) {
+	v, err := b.visitRooms(ctx, s, party{rooms: b.size.rooms, order: order, processes: 1, stay: s.idleCycle()})
 	if err != nil {
 		return nil, err
 	}
-	if len(v.Left) > 0 || v.Incomplete > 0 {
-		return nil, fmt.Errorf("%w: %d people were seen to leave, and %d have an incomplete list", errRooms, len(v.Left), v.Incomplete)
-	}
 
-	people := float64(len(v.Took))
-	return sample{
-		people / v.arrivals.Seconds(), v.p99(),
-		float64((v.arrived.servers - v.empty.servers).Microseconds()) / people,
-		float64((v.arrived.clients - v.empty.clients).Microseconds()) / people,
-		100 * float64(v.idled.servers-v.arrived.servers) / float64(v.idled.at.Sub(v.arrived.at)),
-		(v.idled.resident - v.empty.resident) / people,
-	}, nil
+	idlePercent := 100 * float64(v.idled.servers-v.arrived.servers) / float64(v.idled.at.Sub(v.arrived.at))
+	bytesPerPerson := (v.idled.resident - v.empty.resident) / float64(len(v.Took))
+	return append(v.arrivalFigures(), idlePercent, bytesPerPerson), v.checkRooms()
 }
 
-func measureCrowd(ctx context.Context, b *bench, s chatServer) (sample, error) {
-	v, err := b.visitRooms(ctx, s, crowdFactor*b.size.rooms, crowdProcesses)
+// measureArrivals is measurePresence without the idle time, which takes longest.
+func measureArrivals(ctx context.Context, b *bench, s chatServer, order arrivalOrder) (sample, error) {
+	v, err := b.visitRooms(ctx, s, party{rooms: b.size.rooms, order: order, processes: 1})
+	if err != nil {
+		return nil, err
+	}
+	return append(v.arrivalFigures(), unknown, unknown), v.checkRooms()
+}
+
+func measureCrowd(ctx context.Context, b *bench, s chatServer, order arrivalOrder) (sample, error) {
+	crowd := party{rooms: crowdFactor * b.size.rooms, order: order, processes: crowdProcesses, stay: s.idleCycle()}
+	v, err := b.visitRooms(ctx, s, crowd)
 	if err != nil {
 		return nil, err
 	}
 	return sample{v.arrivals.Seconds(), v.p99(), float64(len(v.Left)), float64(v.Incomplete)}, nil
+}
+
+// party describes the people of a visit.
+type party struct {
+	rooms     int
+	order     arrivalOrder
+	processes int           // among which the people are divided
+	stay      time.Duration // for which they are idle after the arrivals
 }
 
 // visit is the record of people who arrived and stayed for a while.
@@ -132,16 +166,35 @@ type visit struct {
 
 func (v *visit) p99() float64 { return v.Took[len(v.Took)*99/100] }
 
-// visitRooms fills rooms with people, whom it divides among several processes.
-func (b *bench) visitRooms(ctx context.Context, s chatServer, rooms, processes int) (*visit, error) {
-	whole, err := s.invite(ctx, rooms)
+// arrivalFigures returns the rate and the p99 of the arrivals, and the CPU time of servers and clients for each.
+func (v *visit) arrivalFigures() sample {
+	people := float64(len(v.Took))
+	return sample{
+		people / v.arrivals.Seconds(),
+		v.p99(),
+		float64((v.arrived.servers - v.empty.servers).Microseconds()) / people,
+		float64((v.arrived.clients - v.empty.clients).Microseconds()) / people,
+	}
+}
+
+// checkRooms fails unless everybody has the whole list of their room, and nobody was seen to leave.
+func (v *visit) checkRooms() error {
+	if len(v.Left) > 0 || v.Incomplete > 0 {
+		return fmt.Errorf("%w: %d people were seen to leave, and %d have an incomplete list", errRooms, len(v.Left), v.Incomplete)
+	}
+	return nil
+}
+
+// visitRooms fills rooms with people.
+func (b *bench) visitRooms(ctx context.Context, s chatServer, guests party) (*visit, error) {
+	whole, err := s.invite(ctx, guests.rooms, guests.order)
 	if err != nil {
 		return nil, err
 	}
 	whole.AtOnce, whole.RoomSize = b.size.joiners, roomSize
 
 	var all []*peopleProcess
-	for people := range slices.Chunk(whole.People, len(whole.People)/processes) {
+	for people := range slices.Chunk(whole.People, len(whole.People)/guests.processes) {
 		p, err := b.startPeople(ctx, "people"+strconv.Itoa(len(all)))
 		defer p.Kill()
 		if err != nil {
@@ -166,7 +219,7 @@ func (b *bench) visitRooms(ctx context.Context, s chatServer, rooms, processes i
 	if v.arrived, err = readUsage(ctx, arrivalTail, s, all); err != nil {
 		return nil, err
 	}
-	if v.idled, err = readUsage(ctx, min(s.idleCycle(), b.size.maxIdle), s, all); err != nil {
+	if v.idled, err = readUsage(ctx, min(guests.stay, b.size.maxIdle), s, all); err != nil {
 		return nil, err
 	}
 	if err := callAll(ctx, all, "report"); err != nil {
