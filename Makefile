@@ -382,6 +382,7 @@ torture: build ## the other platforms, and the long runs of what .ci/run keeps s
 	$(MAKE) nemesis SCENARIOS=routine DURATION=$(or $(DURATION),30m) FROM=$(RELEASED)
 	$(MAKE) nemesis SCENARIOS=routine DURATION=$(or $(DURATION),30m) FROM=$(RELEASED) SPARES=1 EDGES=1
 	$(MAKE) benchmarks-once
+	$(MAKE) bench-sizing
 	$(MAKE) fuzz
 
 ##@ Benchmarks
@@ -446,6 +447,10 @@ bench-million: build ## a million leases: memory, restart, and a tenth of them e
 bench-expiry: build ## that mass expiry, in turn with the older program BASELINE=; ROUNDS=, LEASES=, PORTS=; ten minutes
 	internal/tools/scripts/expiry.sh
 
+.PHONY: bench-sizing
+bench-sizing: ## check the memory that docs/operating/cluster.md gives for each installation and record; BENCH= selects rows; Linux, 15 GiB of free disk, ten minutes
+	$(GO) test -run '^$$' -bench '^BenchmarkSizing/$(BENCH)' -benchtime 1x -timeout 60m ./tests/sizing
+
 .PHONY: bench-growth
 bench-growth: ## how time and memory of every request grow with ten times the state; under a minute
 	$(GO) test -run '^$$' -bench '^BenchmarkGrowth$$' -benchtime 1x ./api
@@ -470,13 +475,13 @@ bench-dashboard: build build-backdate $(BROWSER_DIR)/node_modules ## the overvie
 .PHONY: benchmarks
 benchmarks: ## the Go benchmarks of every hot path, into a file; BENCH is a pattern
 	@mkdir -p $(dir $(BENCHMARKS))
-	$(GO) test -run '^$$' -bench '$(BENCH)' -count $(COUNT) -benchtime $(BENCHTIME) -p 1 -timeout 120m ./... >$(BENCHMARKS) || { cat $(BENCHMARKS); exit 1; }
+	$(GO) test -run '^$$' -bench '$(BENCH)' -skip Sizing -count $(COUNT) -benchtime $(BENCHTIME) -p 1 -timeout 120m ./... >$(BENCHMARKS) || { cat $(BENCHMARKS); exit 1; }
 	@echo 'The results are in $(BENCHMARKS); make benchstat OLD=… NEW=… compares two such files.'
 
 .PHONY: benchmarks-once
 benchmarks-once: ## run each Go benchmark once, to see that it works; SHORT=1 leaves out those that take seconds to set up
 	TMPDIR=$(SCRATCH) GOGC=400 $(GO) test $(COUNTERS) -run '^$$' -bench . -benchtime 1x -short \
-		$(if $(SHORT),-skip 'MassDeath|Scans|WatchesBegin|FilteredQueries|RoomMessage|Overload|ListAt|ManyLeases') \
+		$(if $(SHORT),-skip 'MassDeath|Scans|WatchesBegin|FilteredQueries|RoomMessage|Overload|ListAt|ManyLeases|Sizing') \
 		$(foreach dir,$(call packages,./...),$(if $(shell grep -ls '^func Benchmark' $(dir)/*_test.go),$(dir)))
 
 .PHONY: benchstat
