@@ -70,7 +70,8 @@ func (d *Deadlines) waitForCrowd(slot uint32, due LeaseTime) LeaseTime {
 
 	s := d.guard.state
 	l := s.leases.At(slot)
-	waits := d.isAwaitedDevice(slot, l) && !s.needsPromptExpiry(l)
+	isProtected := d.guard.protects(slot) // then it must fall due, to count towards its scope's threshold
+	waits := d.isAwaitedDevice(slot, l) && !isProtected && !s.needsPromptExpiry(l)
 	if !waits && !(planted && d.faults.CrowdDelaysAll) {
 		return due
 	}

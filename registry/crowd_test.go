@@ -171,6 +171,25 @@ func TestOnlyUndeclaredDevicesWaitForACrowd(t *testing.T) {
 	c.checkExpiry("tab", 2*20*time.Second)
 }
 
+func TestCrowdCountsTowardsMassExpiryProtection(t *testing.T) {
+	c := newCrowdBench(t)
+	c.r.Protect([]Protection{{NS: "ns", Threshold: 0.3, MinPopulation: 20, MaxHold: time.Minute, Window: time.Minute}})
+	c.addPeople(20, crowdTTL)
+	c.add("instance", crowdTTL, Spec{Service: "web"})
+	c.changeLeader()
+
+	c.trickle(3, 6*time.Second, 0)
+
+	c.runTo(onTime - TickEvery)
+	c.mono += 2 * TickEvery
+	c.r.Tick(c.mono)
+
+	expiry, holds := judge(c.r, c.mono, 100, c.waiting)
+	if expiry != nil || len(holds) != 1 || len(holds[0].Burials) != 18 {
+		t.Errorf("got expiry %+v and %d holds, want one hold of the instance and 17 devices", expiry, len(holds))
+	}
+}
+
 func TestNobodyWaitsWithoutACrowd(t *testing.T) {
 	scripts := map[string]func(c *crowdBench){
 		"everybody returns in time": func(c *crowdBench) {
