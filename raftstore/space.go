@@ -60,7 +60,7 @@ type StateSpace struct {
 	// a backup and a compaction, and still does not become nearly full.
 	Capacity uint64
 	// SteadyCapacity is Capacity without its dips: while a backlog has enlarged the node's files, or another
-	// program has filled the disk for a short time. It is at least the largest Allowance.
+	// program has filled the disk for a short time. See also steadyAllowances.
 	SteadyCapacity uint64
 	// Allowance is how much mail is too little to matter on this disk, whatever the capacity. It is
 	// 0 while the log cannot be cut, because then every message takes space, even after its ack.
@@ -103,7 +103,8 @@ func (s *Store) measureSpace() {
 	disk, image := diskSize(size), s.image.size.Load()
 	usable := free + image + log + copies
 	s.space.capacity.Store(s.capacityOf(disk, usable, log, image))
-	s.space.steady.note(time.Now(), s.capacityOf(disk, usable, 0, 0), s.capacityOf(disk, size, 0, 0))
+	steady := max(s.capacityOf(disk, usable, 0, 0), steadyAllowances*disk.slack())
+	s.space.steady.note(time.Now(), steady, s.capacityOf(disk, size, 0, 0))
 	s.space.free.Store(free)
 	s.space.size.Store(size)
 }

@@ -8,6 +8,10 @@ import (
 // steadyAfter is how long the capacity of a disk must stay lower before the steady capacity follows it.
 const steadyAfter = 10 * time.Minute
 
+// steadyAllowances is the least steady capacity that other files can leave, in multiples of the allowance.
+// Tombstones get an eighth of it, and do not stop mail while they leave a quarter of the allowance.
+const steadyAllowances = 6
+
 // steadyCapacity follows the capacity of a disk up at once, and down only after steadyAfter. It starts
 // at the capacity of the empty disk. The zero value is ready.
 type steadyCapacity struct {

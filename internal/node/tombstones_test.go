@@ -69,10 +69,10 @@ func TestOnlyALastingLackOfSpaceEvictsTombstones(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startThreeNodes()
 		small, leader := c.anyFollower(), c.awaitLeader()
-		small.diskSize.Store(smallDiskSize)
+		small.diskSize.Store(128 << 20)
 		c.openChat()
 		sleep(spaceSeen)
-		c.chat(leader, 50)
+		c.chat(leader, 300)
 		sleep(spaceSeen)
 		before := tombstoneBytes(leader)
 
@@ -87,8 +87,9 @@ func TestOnlyALastingLackOfSpaceEvictsTombstones(t *testing.T) {
 
 		small.diskNearlyFull.Store(true)
 		sleep(21 * time.Minute)
-		if got := tombstoneBytes(leader); got > before/2 {
-			t.Errorf("on a disk that stays full: got %d bytes of tombstones, want less than half of %d", got, before)
+		const kept = 1536 << 10 // three quarters of the 2 MiB of mail that this disk takes however full it is
+		if got := tombstoneBytes(leader); got > kept || got < kept*9/10 {
+			t.Errorf("on a disk that stays full: got %d of %d bytes of tombstones, want about %d", got, before, kept)
 		}
 	})
 }
