@@ -80,6 +80,15 @@ web-1 is alive.
 `)
 }
 
+func TestWhyOverdueDevice(t *testing.T) {
+	lease := &wire.Lease{ID: "tab", Owner: "ann", State: "alive", TTLMS: 10_000}
+
+	const want = "Its TTL has passed. After an outage, a device can wait up to 2 minutes while others still return late."
+	if got := explainDeadline(lease, "a renewal"); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
 func TestWhyNeverRenewed(t *testing.T) {
 	lease := &wire.Lease{ID: "web-1", State: "alive", Epoch: 4711, TTLMS: 10_000, ExpiresInMS: 9_000, GrantedAt: grantedAt}
 	clitest.CheckText(t, func(w io.Writer) error { printExplanation(w, lease, nil, wire.HistoryPage{}, true); return nil }, `

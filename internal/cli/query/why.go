@@ -297,7 +297,15 @@ func explainDeadline(l *wire.Lease, renewal string) string {
 	if l.ExpiresInMS < 0 {
 		return "Its TTL passed " + render.Milliseconds(-l.ExpiresInMS) + " ago."
 	}
+	if isOverdueDevice(l) {
+		return "Its TTL has passed. After an outage, a device can wait up to 2 minutes while others still return late."
+	}
 	return fmt.Sprintf("Without %s it ends in %s.", renewal, render.Milliseconds(l.ExpiresInMS))
+}
+
+func isOverdueDevice(l *wire.Lease) bool {
+	isDevice := l.Owner != "" && !l.Pinged
+	return isDevice && l.State == "alive" && l.ExpiresInMS == 0
 }
 
 func explainEnd(c *wire.Certificate, wide bool) []string {
