@@ -109,8 +109,8 @@ func (s *Store) measureSpace() {
 	s.space.size.Store(size)
 }
 
-// capacityOf returns the capacity of a disk of which this node can use some bytes, given the present
-// sizes of raft.db and state.db.
+// capacityOf returns the capacity of a disk. usable is its free space plus this node's files, and
+// log and image are the sizes of raft.db and state.db.
 func (s *Store) capacityOf(disk diskSize, usable, log, image uint64) uint64 {
 	available := subOrZero(usable, disk.reserve())
 	available = subOrZero(available, max(log, logCopies*s.thresholdFor(available/stateCopies, disk)))

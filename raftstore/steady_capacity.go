@@ -8,8 +8,9 @@ import (
 // steadyAfter is how long the capacity of a disk must stay lower before the steady capacity follows it.
 const steadyAfter = 10 * time.Minute
 
-// steadyAllowances is the least steady capacity that other files can leave, in multiples of the allowance.
-// Tombstones get an eighth of it, and do not stop mail while they leave a quarter of the allowance.
+// steadyAllowances is the steady capacity of a disk that other files have filled, in multiples of
+// StateSpace.Allowance. Tombstones get an eighth of that capacity, which leaves a quarter of the
+// allowance for pending mail.
 const steadyAllowances = 6
 
 // steadyCapacity follows the capacity of a disk up at once, and down only after steadyAfter. It starts

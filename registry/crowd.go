@@ -62,7 +62,7 @@ func (d *Deadlines) noteReturn(slot uint32) {
 	}
 }
 
-// waitForCrowd returns when a lease may expire that would be due at a time without a crowd.
+// waitForCrowd returns when a lease may expire. due is when it would expire without a crowd.
 func (d *Deadlines) waitForCrowd(slot uint32, due LeaseTime) LeaseTime {
 	if d.crowd.until <= due || planted && d.faults.CrowdIgnored {
 		return due

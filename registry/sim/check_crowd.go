@@ -89,7 +89,8 @@ func (g *oracle) noteReturn(n *node, l *lease) {
 // mustWaitForCrowd reports whether a leader must not expire a lease now, because a crowd is returning.
 func (g *oracle) mustWaitForCrowd(n *node, l *lease) bool {
 	certain := &n.returns.certain
-	if certain.wait == 0 || !n.isAwaited(l) || l.spec.Address != "" || g.mayBeHeld(l) {
+	neverWaits := l.spec.Address != "" || g.mayBeHeld(l)
+	if certain.wait == 0 || !n.isAwaited(l) || neverWaits {
 		return false
 	}
 	return n.ranSince(certain.last) < onFastestClock(certain.wait)

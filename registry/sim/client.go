@@ -99,8 +99,10 @@ func (w *World) clientIndex(id string) int {
 
 // renewsSteadily says whether the client has renewed that lease without a break.
 func (c *client) renewsSteadily(l *lease) bool {
+	renews := c.behaviour == steady || c.behaviour == patching
+	holds := c.epoch == l.epoch && !c.away
 	since := max(c.since, c.admitted)
-	return (c.behaviour == steady || c.behaviour == patching) && c.epoch == l.epoch && !c.away && c.w.now-since > l.ttl
+	return renews && holds && c.w.now-since > l.ttl
 }
 
 // startTimer sets the client's timer. The client ignores earlier timers and answers

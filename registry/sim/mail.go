@@ -47,7 +47,8 @@ func (w *World) startMail() {
 	m := &w.mail
 	m.random = random(w.seed*0x9e3779b97f4a7c15 + 77)
 	m.oracle.reset(w)
-	if m.on = m.random.p(0.5) && !w.hasOwners(); !m.on { // the oracle knows no mailboxes of devices
+	m.on = m.random.p(0.5) && !w.hasOwners() // the oracle knows no mailboxes of devices
+	if !m.on {
 		return
 	}
 	for i := range m.clients {
