@@ -48,8 +48,8 @@ CPUS        := $(shell getconf _NPROCESSORS_ONLN 2>/dev/null || echo 2)
 PARALLEL    ?= -p $(shell expr $(CPUS) + 2) -parallel $(shell expr $(CPUS) + 2)
 # The packages of make test: the core, and three real nodes. They start in this order: first those
 # that compile in seconds and give early results, then the longest.
-QUICK       := ./api/wire ./gossip/... ./tests/cluster ./api ./raftstore/... ./clientsdk ./registry/... ./clientsdk/outbox \
-	./internal/collector ./internal/node/leader ./internal/incident ./internal/job
+QUICK       := ./api/wire ./gossip/... ./tests/cluster ./api ./raftstore/... ./internal/incident ./clientsdk ./registry/... ./clientsdk/outbox \
+	./internal/collector ./internal/node/leader ./internal/job
 # The longest packages of make test-all.
 SLOWEST     := ./internal/node ./internal/cli ./api
 LDFLAGS     := -s -w -X main.version=$(VERSION)
@@ -204,7 +204,7 @@ sim: ## the deterministic simulator, for SEEDS seeds
 
 .PHONY: incident-model
 incident-model: ## incidents, messages, metrics and the overview against a model, and generated crash loops and timelines, for MODELS (200) seeds
-	$(GO) test $(COUNTERS) -count 1 -timeout 60m ./api/internal/scenario_test -run '^(TestModel|TestCrashLoops|TestProperty.*)$$' -args -seeds $(MODELS)
+	$(GO) test $(COUNTERS) -count 1 -timeout 60m ./internal/incident ./api/internal/scenario_test -run '^(TestModel|TestCrashLoops|TestProperty.*)$$' -args -seeds $(MODELS)
 
 .PHONY: virtual
 virtual: dist/node.test ## whole nodes under faults for HOURS of virtual time, then DRAWS actions of an operator, each with a fault; checks the histories for linearizability

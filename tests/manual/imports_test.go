@@ -60,6 +60,7 @@ internal/job: api/wire registry internal/incident/ledger
 internal/incident/calendar: internal/job api/wire internal/incident
 internal/incident/evaluator: internal/incident/calendar internal/job api/wire registry internal/catalog internal/incident internal/incident/ledger
 internal/telemetry: internal/job api/wire registry internal/catalog internal/incident internal/incident/*
+internal/tools/incidenttest: api/wire registry internal/catalog internal/incident internal/incident/* internal/telemetry internal/tools/replicatest internal/webhook
 api/internal/backend api/internal/pagecache: api/wire registry registry/watch
 api/internal/codec api/internal/ratelimit api/internal/rtt api/internal/tenancy api/internal/trace api/internal/workers: api/wire
 api/internal/admission:

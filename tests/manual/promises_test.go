@@ -42,9 +42,9 @@ var promises = []struct {
 		"internal/node": "TestSlowCommitsExpireOnlySilentLeases TestUncommittedRenewalIsNotSilence TestBacklogOnAFollowerSuspendsExpiry",
 	}},
 	{[]int{2, 3, 6}, "for pinged leases", tests{
-		"api/internal/scenario_test": "TestYearOfAWeekdayJob TestJobs",
-		"registry":                   "TestPingedLeaseKeepsItsAge TestGraceOfPingedLeaseIsBounded TestPingBeforeItsExpireWins TestPingsSurviveRestarts",
-		"internal/node":              "TestPingedLeaseExpiresOnTimeDespiteFaults TestFlappingLeadersDoNotHideADeadJob TestPingedLeaseKeepsItsAgeInASnapshot",
+		"internal/incident": "TestYearOfAWeekdayJob TestJobs",
+		"registry":          "TestPingedLeaseKeepsItsAge TestGraceOfPingedLeaseIsBounded TestPingBeforeItsExpireWins TestPingsSurviveRestarts",
+		"internal/node":     "TestPingedLeaseExpiresOnTimeDespiteFaults TestFlappingLeadersDoNotHideADeadJob TestPingedLeaseKeepsItsAgeInASnapshot",
 	}},
 	{[]int{4}, "under mass expiry protection", tests{
 		"registry":  "TestGuardThatNeverTripsChangesNothing TestHoldEndsAfterItsLongest",

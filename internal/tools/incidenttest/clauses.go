@@ -1,4 +1,4 @@
-package scenario
+package incidenttest
 
 import (
 	"slices"
@@ -9,12 +9,12 @@ import (
 // These are the oracle's clauses about steady instances. They count what the script did, in whole seconds.
 
 const (
-	// calm is how long a subject must be well to end any outage.
-	calm = 5 * minute
-	// lapse is how long after its last failure a service that was deployed or scaled may be smaller than before.
-	lapse = 10 * minute
-	// maxPages is how often a crash loop may page.
-	maxPages = 5
+	// Calm is how long a subject must be well to end any outage.
+	Calm = 5 * minute
+	// Lapse is how long after its last failure a service that was deployed or scaled may be smaller than before.
+	Lapse = 10 * minute
+	// MaxPages is how often a crash loop may page.
+	MaxPages = 5
 )
 
 func (t *thing) required() int { return max(t.minimum, 1) }
@@ -43,7 +43,7 @@ func (c *checker) observeSteadiness(t *thing) {
 	down := last >= 0 && t.outages[last].to == 0 && c.Wall-t.outages[last].from >= t.grace-second
 	if down || len(t.mishaps) >= 3 && c.Wall-t.steadyAt >= t.grace {
 		t.inTrouble = true
-	} else if t.lasting(calm+ttl+second, c.Wall, 0) >= t.required() {
+	} else if t.lasting(Calm+DefaultTTL+second, c.Wall, 0) >= t.required() {
 		t.inTrouble = false
 	}
 	if t.inTrouble {
@@ -61,7 +61,7 @@ type verdict struct {
 }
 
 // judge checks what the pager of a loop has heard, once per second.
-func (c *checker) judge(l *loop, news []heard) {
+func (c *checker) judge(l *loop, news []Heard) {
 	c.observeLoop(l)
 
 	for _, h := range news {
@@ -77,13 +77,13 @@ func (c *checker) judge(l *loop, news []heard) {
 		}
 	}
 
-	if l.pages > maxPages {
+	if l.pages > MaxPages {
 		c.fail(l.Subject, "one series of failures has given %d pages", l.pages)
 	}
 
-	heard := l.pager.heard
+	heard := l.pager.Heard
 	if ringing := len(heard) > 0 && heard[len(heard)-1].Outcome == ""; !ringing && l.pageDue != 0 && c.Wall > l.pageDue {
-		c.fail(l.Subject, "%s has lacked steady instances since %d s, and keeps failing, but has no open page", l.Name, (l.mayBeSteadyAt-dawn)/second)
+		c.fail(l.Subject, "%s has lacked steady instances since %d s, and keeps failing, but has no open page", l.Name, (l.mayBeSteadyAt-Dawn)/second)
 	}
 }
 
@@ -91,19 +91,19 @@ func (c *checker) observeLoop(l *loop) {
 	var afterlife int64
 	unreported := 0 // failures
 	if l.verb == "kill" {
-		if afterlife = ttl; l.keepsID { // the first two takeovers of an id are restarts
+		if afterlife = DefaultTTL; l.keepsID { // the first two takeovers of an id are restarts
 			unreported = 2 * l.bad
 		}
 	}
 
 	// A takeover that is no failure hands its time over.
-	handsOver := unreported > 0 && l.pause <= ttl/second && (len(l.mishaps) <= unreported+l.bad || l.life+l.jitter+l.pause >= calm/second)
+	handsOver := unreported > 0 && l.pause <= DefaultTTL/second && (len(l.mishaps) <= unreported+l.bad || l.life+l.jitter+l.pause >= Calm/second)
 	if handsOver || l.lasting(l.steadyMS(), c.Wall+second, afterlife+2*second) >= l.required() {
 		l.mayBeSteadyAt, l.mayBeSteadyMS, l.pageDue = c.Wall, l.mayBeSteadyMS+second, 0
 	} else {
 		l.mayBeSteadyMS = 0
 	}
-	if l.mayBeSteadyMS > calm-l.steadyMS() {
+	if l.mayBeSteadyMS > Calm-l.steadyMS() {
 		l.pages = 0
 	}
 
@@ -114,19 +114,19 @@ func (c *checker) observeLoop(l *loop) {
 		}
 	}
 	if n := len(failures); n >= 3 && failures[n-1] == c.Wall && c.Wall > failures[0]+l.grace+afterlife && l.pageDue == 0 {
-		l.pageDue = c.Wall + ttl + l.pager.delay
+		l.pageDue = c.Wall + DefaultTTL + l.pager.delay
 	}
 }
 
 // checkLapse checks the end of an incident whose service has not regained its size, which excuses its mishaps.
 func (c *checker) checkLapse(t *thing, in *incident.Incident) {
 	ended := int64(in.EndedAt)
-	if t.minimum > 0 || len(c.healthyAt(t, ended))+len(c.healthyAt(t, ended-ttl)) == 0 || t.movedAt < int64(in.Since)-t.steadyMS()-ttl {
+	if t.minimum > 0 || len(c.healthyAt(t, ended))+len(c.healthyAt(t, ended-DefaultTTL)) == 0 || t.movedAt < int64(in.Since)-t.steadyMS()-DefaultTTL {
 		c.fail(t.Subject, "%s, but it is declared, down or at rest", in.Summary())
 	}
 
 	for _, m := range t.mishaps {
-		if !m.over && ended-lapse < m.seenAt && m.seenAt < ended && !c.gaps {
+		if !m.over && ended-Lapse < m.seenAt && m.seenAt < ended && !c.gaps {
 			c.fail(t.Subject, "%s, too soon after %+v", in.Summary(), m)
 		}
 		m.over = m.over || m.seenAt <= ended

@@ -1,7 +1,6 @@
-package scenario
+package incidenttest
 
 import (
-	"flag"
 	"fmt"
 	"slices"
 	"strings"
@@ -14,38 +13,44 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-var seeds = flag.Uint64("seeds", 4, "how many seeds TestModel, TestCrashLoops and the properties run")
-
 const (
 	grace         = 30 * second
 	maxLeaderless = 20 * second
 )
 
-// TestModel holds the incidents and their readers against the truth, for an hour per seed. Every fourth seed runs at
+// Overview returns the rows of the dashboard's overview. Only the packages under api can compute them.
+type Overview func(*World) []wire.ServiceHealth
+
+// RunModel holds the incidents and their readers against the truth, for an hour. Every fourth seed runs at
 // rules level 3, and every third has an event log that is too short for a failover.
-func TestModel(t *testing.T) {
-	for seed := range *seeds {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			level, keep := uint32(registry.LatestRules), registry.DefaultRetention()
-			if seed%4 == 3 {
-				level = 3
-			} else if seed%3 == 2 {
-				keep.EventMax = 8
-			}
-			synctest.Test(t, func(t *testing.T) {
-				w := newWorld(t, level, keep)
-				c := &checker{truth: newTruth(w, seed), inboxes: newInboxes(w), checked: map[uint64]bool{}, owedSince: map[uint64]int64{}, gaps: keep.EventMax == 8}
-				c.inbox = c.inboxes[0]
-				c.run()
-			})
-		})
+func RunModel(t *testing.T, seed uint64, overview Overview) {
+	level, keep := uint32(registry.LatestRules), registry.DefaultRetention()
+	if seed%4 == 3 {
+		level = 3
+	} else if seed%3 == 2 {
+		keep.EventMax = 8
 	}
+
+	synctest.Test(t, func(t *testing.T) {
+		w := NewWorld(t, level, keep)
+		c := &checker{
+			truth:     newTruth(w, seed),
+			overview:  overview,
+			inboxes:   newInboxes(w),
+			checked:   map[uint64]bool{},
+			owedSince: map[uint64]int64{},
+			gaps:      keep.EventMax == 8,
+		}
+		c.inbox = c.inboxes[0]
+		c.run()
+	})
 }
 
 type checker struct {
 	*truth
-	inboxes   []*inbox
-	inbox     *inbox           // the one without a filter
+	overview  Overview
+	inboxes   []*Inbox
+	inbox     *Inbox           // the one without a filter
 	backs     int              // that messages have claimed
 	owedSince map[uint64]int64 // when an incident was first seen without a message
 	checked   map[uint64]bool  // the ended incidents
@@ -54,9 +59,9 @@ type checker struct {
 
 func (c *checker) run() {
 	var leaderlessUntil int64
-	for c.Wall < dawn+60*minute {
-		c.advance(c.Wall > dawn+minute && c.Wall < dawn+30*minute)
-		if c.Wall == dawn+47*minute {
+	for c.Wall < Dawn+60*minute {
+		c.advance(c.Wall > Dawn+minute && c.Wall < Dawn+30*minute)
+		if c.Wall == Dawn+47*minute {
 			c.repair()
 		}
 		for _, t := range c.things {
@@ -64,32 +69,32 @@ func (c *checker) run() {
 		}
 		if c.random.IntN(150) == 0 && c.Wall > leaderlessUntil+minute {
 			c.note("failover")
-			c.failOver()
+			c.FailOver()
 			for _, r := range c.inboxes {
-				r.sender = nil
+				r.Sender = nil
 			}
-			c.lossy, leaderlessUntil = c.random.IntN(3) == 0, c.Wall+c.random.Int64N(maxLeaderless)
+			c.Lossy, leaderlessUntil = c.random.IntN(3) == 0, c.Wall+c.random.Int64N(maxLeaderless)
 		}
 		if c.Wall < leaderlessUntil {
 			continue
 		}
-		s := c.snapshot()
+		s := c.Snapshot()
 		if c.check(s); s.Replicated {
 			c.deliver(s)
 			c.checkMessages()
 		}
-		if (c.Wall-dawn)%(30*second) == 0 {
+		if (c.Wall-Dawn)%(30*second) == 0 {
 			c.checkAgreement(s)
 		}
 	}
-	s := c.snapshot()
+	s := c.Snapshot()
 	if len(s.Open) > 0 {
 		c.fail(s.Open[0].Subject, "all is well, but %s", s.Open[0].Summary())
 	}
 	for _, r := range c.inboxes {
 		for _, told := range r.incidents {
 			if told.Outcome == "" {
-				c.fail(told.Subject, "all is well, but the last thing that %s has heard is that %s", r.name, told.Summary)
+				c.fail(told.Subject, "all is well, but the last thing that %s has heard is that %s", r.Receiver, told.Summary)
 			}
 		}
 	}
@@ -101,9 +106,9 @@ func (c *checker) run() {
 // deliver serves the receivers, and asks the oracle.
 func (c *checker) deliver(s *ledger.Snapshot) {
 	for _, r := range c.inboxes {
-		known := len(r.heard)
-		r.deliver(s)
-		for _, h := range r.heard[known:] {
+		known := len(r.Heard)
+		r.Deliver(s)
+		for _, h := range r.Heard[known:] {
 			c.checkMessageIsTrue(c.things[slices.IndexFunc(c.things, func(t *thing) bool { return t.Subject == h.Subject })], r, h)
 		}
 	}
@@ -117,7 +122,7 @@ func (c *checker) fail(about wire.Subject, format string, args ...any) {
 	log := slices.DeleteFunc(slices.Clone(c.log), func(line string) bool {
 		return !strings.Contains(line, about.Name) && !strings.Contains(line, "failover") && !strings.Contains(line, "s  host")
 	})
-	c.Fatalf("%s\n%5d s  %s", strings.Join(log[max(0, len(log)-40):], "\n"), (c.Wall-dawn)/second, fmt.Sprintf(format, args...))
+	c.Fatalf("%s\n%5d s  %s", strings.Join(log[max(0, len(log)-40):], "\n"), (c.Wall-Dawn)/second, fmt.Sprintf(format, args...))
 }
 
 func (c *checker) check(s *ledger.Snapshot) {
@@ -150,7 +155,7 @@ func (c *checker) checkClaims(t *thing, in *incident.Incident) {
 	}
 	for _, f := range in.Failures {
 		if f.BackAt != 0 && (f.BackAt < f.At || !slices.Contains(c.healthyAt(t, int64(f.BackAt)), f.ID)) {
-			c.fail(t.Subject, "%s was not back at %d s", f.ID, (f.BackAt-dawn)/second)
+			c.fail(t.Subject, "%s was not back at %d s", f.ID, (f.BackAt-Dawn)/second)
 		}
 	}
 	if in.Outcome == wire.OutcomeWithdrawn {
@@ -185,7 +190,7 @@ func (c *checker) healthyAt(t *thing, at int64) (ids []string) {
 
 // checkReported checks that an outage beyond the grace has an open incident that was told.
 func (c *checker) checkReported(t *thing, open *incident.Incident) {
-	outage := t.shortAt != 0 && t.excuseAt < t.shortAt && c.Wall > t.shortAt+ttl+t.grace
+	outage := t.shortAt != 0 && t.excuseAt < t.shortAt && c.Wall > t.shortAt+DefaultTTL+t.grace
 	ghost := slices.ContainsFunc(t.mishaps, func(m *mishap) bool { return c.Wall <= m.seenAt }) // a dead instance still counts
 	outage = outage && !ghost
 	outage = outage || slices.ContainsFunc(t.mishaps, func(m *mishap) bool { return !m.over && c.Wall > m.seenAt })

@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import (
 	"fmt"
@@ -9,6 +9,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -62,9 +63,9 @@ func TestPerRequestLocks(t *testing.T) {
 
 func TestLongLeaseOfAKilledProcessGivesNoSecondWarning(t *testing.T) {
 	p, slow := newPlayer(t, perRequest("contend a@web")), perRequest("b@web")
-	p.grant(slow, &registry.Contend{Grant: registry.Grant{NS: ns, ID: slow, TTL: 20 * minute}, Limit: 1})
+	p.Grant(slow, &registry.Contend{Grant: registry.Grant{NS: ns, ID: slow, TTL: 20 * minute}, Limit: 1})
 	p.playAll(perRequest("kill a@web b@web; 10m; news: a@web died, lock client on web recovered"))
-	p.failOver()
+	p.FailOver()
 	p.playAll("1h; news:")
 }
 
@@ -72,7 +73,7 @@ func TestManyKilledHostsShareAWarningAndCrowdOutNoLock(t *testing.T) {
 	ids := perRequest(manyIDs("o%[1]d@host%[1]d", 100))
 	p := newPlayer(t, "contend cron:a "+ids+"; kill "+ids+"; 1m; fail cron:a; 1s")
 	var summaries string
-	for _, in := range p.snapshot().Open {
+	for _, in := range p.Snapshot().Open {
 		summaries += in.Summary() + "\n"
 	}
 	if strings.Count(summaries, "\n") != 22 || !strings.Contains(summaries, "lock clients on other hosts abandoned 80 requests") {
@@ -83,11 +84,11 @@ func TestManyKilledHostsShareAWarningAndCrowdOutNoLock(t *testing.T) {
 
 func TestAbandonedRequestsAreCountedFromEndRecords(t *testing.T) {
 	ids := perRequest(manyIDs("o%d@web", 60))
-	p := &player{world: newWorld(t, registry.LatestRules, registry.Retention{EventMax: 10})}
+	p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{EventMax: 10})}
 	p.playAll("contend " + ids + "; kill " + ids)
-	p.pass(minute)
-	p.failOver()
-	if open := p.snapshot().Open; len(open) != 1 || !strings.Contains(open[0].Summary(), "abandoned 60 requests") {
+	p.Pass(minute)
+	p.FailOver()
+	if open := p.Snapshot().Open; len(open) != 1 || !strings.Contains(open[0].Summary(), "abandoned 60 requests") {
 		t.Errorf("the open incidents are %+v", open)
 	}
 }
@@ -96,20 +97,20 @@ func TestAbandonedRequestsSendTwoMessagesAndNoPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ids := perRequest(manyIDs("o%d@web", 60))
 		p := newPlayer(t, "contend "+ids)
-		chat, pager := newInbox(p.world), newInbox(p.world)
-		chat.filter = notify.Filter{Kinds: []string{wire.SubjectLock}}
-		pager.name, pager.filter = "pager", notify.Filter{Critical: true}
+		chat, pager := incidenttest.NewInbox(p.World), incidenttest.NewInbox(p.World)
+		chat.Filter = notify.Filter{Kinds: []string{wire.SubjectLock}}
+		pager.Receiver, pager.Filter = "pager", notify.Filter{Critical: true}
 
 		p.playAll("kill " + ids)
 		for range 100 {
-			chat.deliver(p.snapshot())
-			pager.deliver(p.snapshot())
-			p.pass(5 * second)
+			chat.Deliver(p.Snapshot())
+			pager.Deliver(p.Snapshot())
+			p.Pass(5 * second)
 		}
-		if len(chat.texts) != 2 || len(pager.texts) != 0 ||
-			!strings.Contains(chat.texts[0], "lock client on web abandoned 60 requests: they held or waited for locks such as o0") ||
-			!strings.Contains(chat.texts[1], "lock client on web stopped abandoning requests after 5m") {
-			t.Errorf("the chat got %q, and the pager %q", chat.texts, pager.texts)
+		if len(chat.Texts) != 2 || len(pager.Texts) != 0 ||
+			!strings.Contains(chat.Texts[0], "lock client on web abandoned 60 requests: they held or waited for locks such as o0") ||
+			!strings.Contains(chat.Texts[1], "lock client on web stopped abandoning requests after 5m") {
+			t.Errorf("the chat got %q, and the pager %q", chat.Texts, pager.Texts)
 		}
 	})
 }

@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import (
 	"fmt"
@@ -11,12 +11,13 @@ import (
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/evaluator"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
 
 func newPlayer(t testing.TB, script string) *player {
-	p := &player{world: newWorld(t, registry.LatestRules, registry.DefaultRetention())}
+	p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.DefaultRetention())}
 	p.playAll(script)
 	return p
 }
@@ -25,25 +26,25 @@ func (p *player) playAll(script string) {
 	p.Helper()
 	for _, step := range steps(script) {
 		p.play(step)
-		p.snapshot()
+		p.Snapshot()
 	}
 }
 
 // crowd registers n leases, and returns the entries that expire them all.
-func (w *world) crowd(in string, n int, service func(i int) string) (deaths []*registry.Expire) {
+func (p *player) crowd(in string, n int, service func(i int) string) (deaths []*registry.Expire) {
 	for i := 0; i < n; i += 1000 {
 		var grants []registry.Command
 		for j := i; j < min(n, i+1000); j++ {
-			grants = append(grants, &registry.Grant{NS: in, ID: fmt.Sprint("i", j), TTL: ttl, Spec: registry.Spec{Service: service(j)}})
+			grants = append(grants, &registry.Grant{NS: in, ID: fmt.Sprint("i", j), TTL: incidenttest.DefaultTTL, Spec: registry.Spec{Service: service(j)}})
 		}
 		x := &registry.Expire{Term: 1}
-		for _, r := range w.commit(0, grants...) {
-			x.Burials = append(x.Burials, registry.Burial{Epoch: r.Lease.Epoch, AgeMS: ttl})
+		for _, r := range p.CommitAfter(0, grants...) {
+			x.Burials = append(x.Burials, registry.Burial{Epoch: r.Lease.Epoch, AgeMS: incidenttest.DefaultTTL})
 		}
 		deaths = append(deaths, x)
-		w.snapshot()
+		p.Snapshot()
 	}
-	w.pass(minute)
+	p.Pass(minute)
 	return deaths
 }
 
@@ -52,10 +53,10 @@ func noService(int) string { return "" }
 func TestFullNamespaceSaysSoAndSparesOthers(t *testing.T) {
 	p := newPlayer(t, "up pg-1 other; expect instance pg-1")
 	for _, x := range append(p.crowd(ns, 3000, noService), p.crowd("neighbour", 1, noService)...) {
-		p.apply(x)
+		p.MustApply(x)
 	}
 	p.playAll("fail pg-1 other; 1h")
-	open := p.snapshot().Open
+	open := p.Snapshot().Open
 	if want := incident.DefaultMaxOpenPer + 3; len(open) != want {
 		t.Fatalf("%d incidents are open, want %d: the limit, the overflow, the expected id and the neighbour's", len(open), want)
 	}
@@ -68,20 +69,20 @@ func TestFullNamespaceSaysSoAndSparesOthers(t *testing.T) {
 
 func TestHistoryOutlastsTheEventLogAndIsBounded(t *testing.T) {
 	p := newPlayer(t, "up app; 1m; fail app; 1m; up app; 1m; 2150h")
-	p.failOver()
+	p.FailOver()
 	p.playAll("ended: instance app recovered after 1m0s; 11h")
-	p.failOver() // a leader prunes at its first tick
+	p.FailOver() // a leader prunes at its first tick
 	p.playAll("1s; ended:")
 
 	for round := range 6 {
 		for _, x := range p.crowd(ns, 1000, func(i int) string { return fmt.Sprint("s", round, "-", i) }) {
-			p.apply(x)
+			p.MustApply(x)
 		}
 		p.playAll("dismiss")
 	}
-	p.failOver()
-	p.snapshot()
-	if s := p.snapshot(); len(s.Ended) != ledger.MaxHistoryPerNS {
+	p.FailOver()
+	p.Snapshot()
+	if s := p.Snapshot(); len(s.Ended) != ledger.MaxHistoryPerNS {
 		t.Errorf("the history has %d incidents", len(s.Ended))
 	}
 }
@@ -89,7 +90,7 @@ func TestHistoryOutlastsTheEventLogAndIsBounded(t *testing.T) {
 func TestFullClusterStillServesEveryNamespace(t *testing.T) {
 	p := newPlayer(t, "up pg-1")
 	for i := range incident.DefaultMaxOpen / incident.DefaultMaxOpenPer {
-		p.apply(p.crowd(fmt.Sprint("tenant", i), incident.DefaultMaxOpenPer, noService)[0])
+		p.MustApply(p.crowd(fmt.Sprint("tenant", i), incident.DefaultMaxOpenPer, noService)[0])
 	}
 	p.playAll("fail pg-1; 1m; up pg-1; 1m; ended: service pg recovered after 1m0s")
 }
@@ -114,12 +115,12 @@ func TestDismissalDoesNotCoverALaterFailure(t *testing.T) {
 
 func TestPruningSparesARepeatedDismissal(t *testing.T) {
 	p := newPlayer(t, "up web-1 web-2; 1m; fail web-1; 1m")
-	seen := p.snapshot().Open
+	seen := p.Snapshot().Open
 	p.playAll("fail web-2")
-	p.apply(ledger.Dismiss(wire.Dismissal{}, seen...)) // too late
-	prune := p.source.Stored().Prune(time.Hour, wire.Time(p.Wall))
-	p.apply(ledger.Dismiss(wire.Dismissal{}, p.source.Stored().Open...))
-	p.commit(0, prune)
+	p.MustApply(ledger.Dismiss(wire.Dismissal{}, seen...)) // too late
+	prune := p.Source.Stored().Prune(time.Hour, wire.Time(p.Wall))
+	p.MustApply(ledger.Dismiss(wire.Dismissal{}, p.Source.Stored().Open...))
+	p.CommitAfter(0, prune)
 	p.playAll("1s; open:")
 }
 
@@ -131,30 +132,30 @@ func TestRecordsDoNotGrowByEscapes(t *testing.T) {
 
 func TestTwoLeadersReportOnce(t *testing.T) {
 	p := newPlayer(t, "up web-1 web-2; 1m")
-	former := p.newLeader(evaluator.NewSource(p.View, 0))
+	former := p.NewLeader(evaluator.NewSource(p.View, 0))
 	for _, step := range steps("fail web-1; 1m; up web-1; 1m; fail web-2; 1m") {
 		former.Tick(t.Context())
 		p.play(step)
-		p.snapshot()
-		former, p.leader = p.leader, former
+		p.Snapshot()
+		former, p.Leader = p.Leader, former
 	}
 	p.playAll("news: web-1 died, web-1 back, service web recovered, web-2 died")
 }
 
 func TestQuietClusterCommitsNothing(t *testing.T) {
 	p := newPlayer(t, "up web-1 web-2; 1m; fail web-1; 2m")
-	before := p.commits
-	if p.playAll("1m; 1h; 24h"); p.commits != before {
-		t.Errorf("%d commits without a change", p.commits-before)
+	before := p.Commits
+	if p.playAll("1m; 1h; 24h"); p.Commits != before {
+		t.Errorf("%d commits without a change", p.Commits-before)
 	}
 }
 
 func TestFirstLeaderAtLevel4ReportsWhatIsStillWrong(t *testing.T) {
-	p := &player{world: newWorld(t, 3, registry.Retention{})}
+	p := &player{World: incidenttest.NewWorld(t, 3, registry.Retention{})}
 	p.playAll("up web-1 web-2 app; 1m; fail web-1 app; 1m; up app; 1h")
-	p.apply(&registry.SetRules{Level: registry.IncidentRules})
+	p.MustApply(&registry.SetRules{Level: registry.IncidentRules})
 	p.playAll("open: service web died 1/2; ended: instance app recovered after 1m0s")
-	if !p.snapshot().Replicated {
+	if !p.Snapshot().Replicated {
 		t.Error("the incidents are not replicated")
 	}
 }
@@ -162,20 +163,20 @@ func TestFirstLeaderAtLevel4ReportsWhatIsStillWrong(t *testing.T) {
 func TestMassDeathIsOneMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPlayer(t, "")
-		inbox := newInbox(p.world)
+		inbox := incidenttest.NewInbox(p.World)
 		deaths := p.crowd(ns, testenv.Length(10_000, 100_000), func(i int) string { return []string{"", "web", fmt.Sprint("s", i%500)}[i%3] })
-		inbox.deliver(p.snapshot())
+		inbox.Deliver(p.Snapshot())
 		for i, x := range deaths {
-			if p.commit(50, x); i%5 == 0 {
-				inbox.deliver(p.snapshot())
+			if p.CommitAfter(50, x); i%5 == 0 {
+				inbox.Deliver(p.Snapshot())
 			}
 		}
 		for range 120 {
-			p.pass(second)
-			inbox.deliver(p.snapshot())
+			p.Pass(second)
+			inbox.Deliver(p.Snapshot())
 		}
-		if open := len(p.snapshot().Open); open > 2*incident.DefaultMaxOpenPer+1 || len(inbox.texts) != 1 {
-			t.Errorf("%d incidents and %d messages", open, len(inbox.texts))
+		if open := len(p.Snapshot().Open); open > 2*incident.DefaultMaxOpenPer+1 || len(inbox.Texts) != 1 {
+			t.Errorf("%d incidents and %d messages", open, len(inbox.Texts))
 		}
 	})
 }
@@ -193,15 +194,15 @@ func BenchmarkMassDeath(b *testing.B) {
 			for b.Loop() {
 				p := newPlayer(b, "")
 				deaths := p.crowd(ns, 100_000, service)
-				p.commits = 0
+				p.Commits = 0
 				for i, x := range deaths {
-					if p.commit(10, x); i%25 == 24 { // a tick
+					if p.CommitAfter(10, x); i%25 == 24 { // a tick
 						began := time.Now()
-						open = len(p.snapshot().Open)
+						open = len(p.Snapshot().Open)
 						work += time.Since(began)
 					}
 				}
-				commits = p.commits
+				commits = p.Commits
 			}
 			b.ReportMetric(float64(work.Nanoseconds())/float64(b.N), "ns/op")
 			b.ReportMetric(float64(open), "incidents")

@@ -1,4 +1,4 @@
-package scenario
+package incidenttest
 
 import (
 	"fmt"
@@ -10,17 +10,17 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// The loops of TestCrashLoops begin when every instance is steady, and end in time for all incidents to end.
+// The loops of RunCrashLoops begin when every instance is steady, and end in time for all incidents to end.
 const (
-	loopsBegin = dawn + 6*minute
-	loopsEnd   = dawn + 46*minute
-	loopsOver  = dawn + 70*minute
+	loopsBegin = Dawn + 6*minute
+	loopsEnd   = Dawn + 46*minute
+	loopsOver  = Dawn + 70*minute
 )
 
 // loop is a service in which some replicas fail again and again.
 type loop struct {
 	*thing
-	pager *inbox
+	pager *Inbox
 
 	size, bad       int    // replicas, and how many of them fail
 	verb            string // how they fail
@@ -31,16 +31,12 @@ type loop struct {
 	verdict
 }
 
-// TestCrashLoops holds the pages of generated crash loops against the oracle.
-func TestCrashLoops(t *testing.T) {
-	for seed := range *seeds {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				c := &checker{truth: newHosts(newWorld(t, registry.LatestRules, registry.DefaultRetention()), seed)}
-				c.runLoops()
-			})
-		})
-	}
+// RunCrashLoops holds the pages of generated crash loops against the oracle.
+func RunCrashLoops(t *testing.T, seed uint64) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &checker{truth: newHosts(NewWorld(t, registry.LatestRules, registry.DefaultRetention()), seed)}
+		c.runLoops()
+	})
 }
 
 func (c *checker) runLoops() {
@@ -53,19 +49,19 @@ func (c *checker) runLoops() {
 		c.advance(false)
 		if c.random.IntN(400) == 0 {
 			c.note("failover")
-			c.failOver()
+			c.FailOver()
 		}
 
-		s := c.snapshot()
+		s := c.Snapshot()
 		for _, l := range loops {
-			known := len(l.pager.heard)
+			known := len(l.pager.Heard)
 			c.observe(l.thing)
-			l.pager.deliver(s)
-			c.judge(l, l.pager.heard[known:])
+			l.pager.Deliver(s)
+			c.judge(l, l.pager.Heard[known:])
 		}
 	}
 
-	for _, in := range c.snapshot().Open {
+	for _, in := range c.Snapshot().Open {
 		c.fail(in.Subject, "all is well, but %s", in.Summary())
 	}
 }
@@ -84,11 +80,11 @@ func (c *checker) newLoop(name string) *loop {
 	}
 	c.note("%s: %d of %d %s; min %d, grace %d s", name, l.bad, l.size, l.verb, l.minimum, l.grace/second)
 
-	l.pager = newInbox(c.world)
-	l.pager.name, l.pager.filter = name, notify.Filter{Services: []string{name}, Critical: true}
+	l.pager = NewInbox(c.World)
+	l.pager.Receiver, l.pager.Filter = name, notify.Filter{Services: []string{name}, Critical: true}
 
 	for _, p := range l.procs[:l.bad] {
-		first := int(loopsBegin-dawn) / second
+		first := int(loopsBegin-Dawn) / second
 		c.after(first, first+l.life+l.pause, func() { c.failAgain(l, p, l.pause) })
 	}
 	return l

@@ -1,9 +1,11 @@
-package scenario
+package incident_test
 
 import (
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 )
 
 func TestMessagesExplainTheFailure(t *testing.T) {
@@ -19,17 +21,17 @@ func TestMessagesExplainTheFailure(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p := newPlayer(t, "1m")
-			inbox := newInbox(p.world)
-			inbox.deliver(p.snapshot())
+			inbox := incidenttest.NewInbox(p.World)
+			inbox.Deliver(p.Snapshot())
 			for _, step := range steps(script + "; 1s; 1s") {
 				p.play(step)
 				for range 5 {
-					p.pass(second)
-					inbox.deliver(p.snapshot())
+					p.Pass(second)
+					inbox.Deliver(p.Snapshot())
 				}
 			}
 
-			got := strings.Join(inbox.texts, "\n")
+			got := strings.Join(inbox.Texts, "\n")
 			if !strings.Contains(got, want) {
 				t.Errorf("%s: no message says %q:\n%s", script, want, got)
 			}

@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import (
 	"fmt"
@@ -115,13 +115,13 @@ func playRuns(c calendar, random *rand.Rand) {
 			}
 		}
 		if now%failovers == 0 {
-			c.failOver()
+			c.FailOver()
 		}
 		c.step(tickMS/2, tickMS/2)
 
 		state := c.load().Wire(false).State
 		bad := state == wire.JobFailed || state == wire.JobHung
-		down := slices.ContainsFunc(c.snapshot().Open, (*incident.Incident).IsDown)
+		down := slices.ContainsFunc(c.Snapshot().Open, (*incident.Incident).IsDown)
 		if must, may := verdictAt(runs, now); must && !bad || bad && !may || down != bad {
 			c.Fatalf("tick %d: %s, down: %v; must be in trouble: %v, may be: %v\nscript: %v", now, state, down, must, may, runs)
 		}

@@ -1,4 +1,4 @@
-package scenario
+package incidenttest
 
 import (
 	"slices"
@@ -35,9 +35,9 @@ func (c *checker) checkOutagesArrive(t *thing) {
 			o.owed += second
 		}
 		for _, r := range c.inboxes {
-			heard := slices.ContainsFunc(r.heard, func(h heard) bool { return h.Subject == t.Subject && h.at >= o.from })
+			heard := slices.ContainsFunc(r.Heard, func(h Heard) bool { return h.Subject == t.Subject && h.at >= o.from })
 			if due := t.grace + r.delay; o.owed == due && r.names(t, o) && !heard && !r.awaitsEnd(t, o.from) {
-				c.fail(t.Subject, "%s has been down since %d s, and %s has heard nothing", t.Name, (o.from-dawn)/second, r.name)
+				c.fail(t.Subject, "%s has been down since %d s, and %s has heard nothing", t.Name, (o.from-Dawn)/second, r.Receiver)
 			}
 		}
 	}
@@ -45,13 +45,13 @@ func (c *checker) checkOutagesArrive(t *thing) {
 
 // awaitsEnd reports whether the receiver's last news of a thing is bad, and the thing had not been well for long
 // between that news and a time.
-func (b *inbox) awaitsEnd(t *thing, until int64) bool {
-	for _, h := range slices.Backward(b.heard) {
+func (b *Inbox) awaitsEnd(t *thing, until int64) bool {
+	for _, h := range slices.Backward(b.Heard) {
 		if h.Subject != t.Subject || b.incidents[h.ID].Outcome != "" {
 			continue
 		}
 		for at := h.at; at < until; at += second {
-			if t.lasting(calm+ttl+second, at, 0) >= t.required() {
+			if t.lasting(Calm+DefaultTTL+second, at, 0) >= t.required() {
 				return false
 			}
 		}
@@ -70,13 +70,13 @@ func (c *checker) isSilenced(p *proc) bool {
 }
 
 // checkMessageIsTrue: nothing critical is sent without an outage, and no end is announced while it lasts.
-func (c *checker) checkMessageIsTrue(t *thing, r *inbox, h heard) {
+func (c *checker) checkMessageIsTrue(t *thing, r *Inbox, h Heard) {
 	recent, last := h.at-r.delay-maxLeaderless, len(t.outages)-1
-	lasts := last >= 0 && t.outages[last].to == 0 && t.outages[last].from < recent-ttl
+	lasts := last >= 0 && t.outages[last].to == 0 && t.outages[last].from < recent-DefaultTTL
 	switch critical := h.Severity != wire.SeverityWarning; {
 	case h.Outcome == "" && critical && !h.old && !c.gaps && t.troubleAt < recent:
-		c.fail(t.Subject, "%s was paged without an outage: %s", r.name, h.Summary)
+		c.fail(t.Subject, "%s was paged without an outage: %s", r.Receiver, h.Summary)
 	case lasts && (h.Outcome == wire.OutcomeRecovered || h.Outcome == wire.OutcomeFinished):
-		c.fail(t.Subject, "the outage lasts, but %s was told that %s", r.name, h.Summary)
+		c.fail(t.Subject, "the outage lasts, but %s was told that %s", r.Receiver, h.Summary)
 	}
 }

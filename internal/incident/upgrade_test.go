@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import (
 	"encoding/json"
@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/rollcall/rollcall/internal/tableid"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -84,14 +85,14 @@ func TestStoredIncidentsEndByTodaysRules(t *testing.T) {
 	stored := releasedRecords(t)
 	for name, u := range upgrades {
 		t.Run(name, func(t *testing.T) {
-			p := &player{world: newWorld(t, registry.LatestRules, registry.Retention{})}
+			p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{})}
 			for _, step := range steps(u.before) {
 				p.play(step)
 			}
-			p.apply(&registry.WriteIncidents{Records: stored[name]})
-			p.failOver()
+			p.MustApply(&registry.WriteIncidents{Records: stored[name]})
+			p.FailOver()
 
-			p.told = p.source.Stored().Cursor.Step
+			p.told = p.Source.Stored().Cursor.Step
 			p.paged = p.told
 			p.playAll("open: " + u.open + "; news:;" + u.after)
 		})

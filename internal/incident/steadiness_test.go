@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/incident/notify"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -215,9 +216,9 @@ func TestTimelines(t *testing.T) {
 }
 
 func TestCrashLoopPagesAgainAfterLostEvents(t *testing.T) {
-	p := &player{world: newWorld(t, registry.LatestRules, registry.Retention{EventMax: 8})}
+	p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{EventMax: 8})}
 	p.playAll("server web-1; 5m;" + rounds(9, "critical web-1; 2s; pass web-1; 11s") + "paged: service web;" + rounds(30, "up n%[1]d; leave n%[1]d"))
-	p.failOver()
+	p.FailOver()
 	p.playAll("1s; paged: service web recovered;" + rounds(9, "critical web-1; 2s; pass web-1; 11s") + "paged: service web; 1m; paged: service web recovered")
 }
 
@@ -225,18 +226,18 @@ func TestCrashLoopPagesAgainAfterLostEvents(t *testing.T) {
 func hears(t *testing.T, filter notify.Filter, script string) (texts []string) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPlayer(t, "")
-		b := newInbox(p.world)
-		b.filter = filter
-		b.listen(1)
+		b := incidenttest.NewInbox(p.World)
+		b.Filter = filter
+		b.Listen(1)
 
 		for _, step := range steps(script) {
 			if d, err := time.ParseDuration(step); err == nil {
-				b.listen(int(d.Seconds()))
+				b.Listen(int(d.Seconds()))
 			} else {
 				p.play(step)
 			}
 		}
-		texts = b.texts
+		texts = b.Texts
 	})
 	return texts
 }

@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import (
 	"slices"
@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/internal/lib/hostname"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -22,13 +23,13 @@ import (
 //	succeeds db1       the hourly job backup runs on a host; also fails and starts, each with once for a claim
 func runOnHosts(t *testing.T, script string) {
 	for _, failovers := range []bool{false, true} {
-		p := &player{world: newWorld(t, registry.LatestRules, registry.Retention{})}
-		p.snapshot()
+		p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{})}
+		p.Snapshot()
 		for _, step := range steps(script) {
 			p.playOnHost(step)
-			if p.snapshot(); failovers {
-				p.failOver()
-				p.snapshot()
+			if p.Snapshot(); failovers {
+				p.FailOver()
+				p.Snapshot()
 			}
 		}
 	}
@@ -43,9 +44,9 @@ func (p *player) playOnHost(step string) {
 
 	switch args[0] {
 	case "runs":
-		p.register(args[1], onHost(serviceOf(args[1])))
+		p.Register(args[1], onHost(serviceOf(args[1])))
 	case "hosts":
-		p.register(catalog.MachineID(args[1]), onHost(catalog.AgentService))
+		p.Register(catalog.MachineID(args[1]), onHost(catalog.AgentService))
 	case "succeeds", "fails", "starts":
 		run := wire.RunReport{ID: wire.Time(p.Wall).Time().String(), Host: args[1], Start: true, Once: slices.Contains(args, "once")}
 		p.reportOnHost(run, false)
@@ -55,9 +56,9 @@ func (p *player) playOnHost(step string) {
 	case "stuck", "unstuck", "stopped":
 		report := wire.Startup{Stuck: args[0] == "stuck", Passed: args[0] == "unstuck", Service: serviceOf(args[1]), Host: args[2], Output: "connection refused"}
 		write, _ := ledger.ReportStartup(p.Replica, ns, args[1], report, int64(p.Replica.ClusterNow(0)))
-		p.apply(write)
+		p.MustApply(write)
 	case "says":
-		all := p.snapshot()
+		all := p.Snapshot()
 		list := slices.Concat(all.Open, all.Ended)
 		if want := strings.Join(args[1:], " "); len(list) != 1 || list[0].Summary() != want {
 			p.Fatalf("%d incidents, the first says %q; want %q", len(list), list[0].Summary(), want)
@@ -75,8 +76,8 @@ func (p *player) reportOnHost(run wire.RunReport, failed bool) {
 	if err := j.Report(r, 0); err != nil {
 		p.Fatal(err)
 	}
-	p.apply(j.Command(0))
-	p.silent["backup"] = p.Wall
+	p.MustApply(j.Command(0))
+	p.Silent["backup"] = p.Wall
 }
 
 func TestSilenceOfAMachineCoversItsProcesses(t *testing.T) {
@@ -125,12 +126,12 @@ func TestSilenceOfAMachineCoversItsJobs(t *testing.T) {
 }
 
 func TestHostsLeaveTheMachinesOfAnIncidentAlone(t *testing.T) {
-	p := &player{world: newWorld(t, registry.LatestRules, registry.Retention{})}
+	p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{})}
 	for _, step := range steps("open:; hosts db1 ip-5; runs web-1 ip-5; 1m; kill web-1; 5m") {
 		p.playOnHost(step)
 	}
 
-	in := p.snapshot().Open[0].Wire()
+	in := p.Snapshot().Open[0].Wire()
 	if f := in.Failures[0]; f.Host != "ip-5" || f.Machine != "" || in.Machines != nil {
 		t.Errorf("the host is %q, the machine %q, and the machines are %q", f.Host, f.Machine, in.Machines)
 	}

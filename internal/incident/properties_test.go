@@ -1,6 +1,7 @@
-package scenario
+package incident_test
 
 import (
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -10,10 +11,13 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 )
 
 // timelinesPerSeed is how many timelines a property plays for each seed.
+var seeds = flag.Uint64("seeds", 4, "how many seeds TestCrashLoops and the properties run")
+
 const timelinesPerSeed = 3
 
 // timeline is a generated script for one service, whose servers are numbered. Its times are seconds.
@@ -126,25 +130,25 @@ type trial struct {
 
 // play plays a timeline until a time, with one service for each grace, and with failovers. It calls check every second.
 func (l *timeline) play(t *testing.T, until int, graces []int, check func([]*trial)) {
-	p := &player{world: newWorld(t, registry.LatestRules, registry.DefaultRetention())}
+	p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.DefaultRetention())}
 	var trials []*trial
 	for i, grace := range graces {
 		trials = append(trials, &trial{name: fmt.Sprint("web", i), grace: grace, healthy: map[int]bool{}, killedAt: map[int]int{}})
 		if l.minimum > 0 || grace > 0 {
-			p.expect(wire.Expectation{Subject: wire.Subject{Kind: wire.SubjectService, Name: trials[i].name}, Min: l.minimum, GraceMS: int64(grace) * second})
+			p.Expect(wire.Expectation{Subject: wire.Subject{Kind: wire.SubjectService, Name: trials[i].name}, Min: l.minimum, GraceMS: int64(grace) * second})
 		}
 	}
 
 	for now := 1; now <= until; now++ {
-		p.pass(second)
+		p.Pass(second)
 		for _, r := range trials {
 			r.advance(p, l)
 		}
 		if l.IntN(400) == 0 {
-			p.failOver()
+			p.FailOver()
 		}
 
-		s := p.snapshot()
+		s := p.Snapshot()
 		for _, r := range trials {
 			r.observe(s.Open)
 		}
@@ -156,7 +160,7 @@ func (r *trial) advance(p *player, l *timeline) {
 	r.now++
 	for _, s := range l.steps[r.now] {
 		verb := s.verb
-		if p.unrenewed = verb == "put"; p.unrenewed {
+		if p.Unrenewed = verb == "put"; p.Unrenewed {
 			verb = "server"
 		}
 		p.playVerb(verb, fmt.Sprint(r.name, "-", s.server))
@@ -183,7 +187,7 @@ func (r *trial) advance(p *player, l *timeline) {
 
 // hasEnough reports whether the service has the servers that it requires. A killed one counts until its lease expires.
 func (r *trial) hasEnough(l *timeline) bool {
-	maps.DeleteFunc(r.killedAt, func(_, at int) bool { return r.now >= at+ttl/second })
+	maps.DeleteFunc(r.killedAt, func(_, at int) bool { return r.now >= at+incidenttest.DefaultTTL/second })
 	return len(r.healthy)+len(r.killedAt) >= l.required()
 }
 
@@ -303,7 +307,7 @@ func TestPropertyDeployLeavesNoIncidentBehind(t *testing.T) {
 			running = l.addDeploy(l.last+l.upTo(60, 900), running)
 		}
 
-		until := l.last + (ttl+lapse)/second
+		until := l.last + (incidenttest.DefaultTTL+incidenttest.Lapse)/second
 		l.play(t, until, []int{0, 3600}, func(trials []*trial) {
 			for _, r := range trials {
 				if r.now == until && r.open != nil {
@@ -317,18 +321,24 @@ func TestPropertyDeployLeavesNoIncidentBehind(t *testing.T) {
 func TestPropertyCrashLoopPagesAtMostFiveTimes(t *testing.T) {
 	forTimelines(t, func(t *testing.T, l *timeline) {
 		verb, longest := l.pickVerb("fail", "kill", "critical"), l.pick(20, 100, 280)
-		least := map[string]int{"kill": ttl / second}[verb] // a restart before the expiry may be no failure
+		least := map[string]int{"kill": incidenttest.DefaultTTL / second}[verb] // a restart before the expiry may be no failure
 		l.addTrouble(40*60, []string{verb}, func() int { return l.upTo(longest) }, func() int { return least + l.upTo(10, 60, 200) })
 
 		l.play(t, 40*60, []int{5, 30}, func(trials []*trial) {
 			for _, r := range trials {
-				if r.upFor >= calm/second { // the servers have covered for each other
+				if r.upFor >= incidenttest.Calm/second { // the servers have covered for each other
 					r.pages = 0
 				}
-				if r.pages > maxPages {
+				if r.pages > incidenttest.MaxPages {
 					t.Fatalf("%v\nat %d s, with a grace of %d s, there have been %d pages", l, r.now, r.grace, r.pages)
 				}
 			}
 		})
 	})
+}
+
+func TestCrashLoops(t *testing.T) {
+	for seed := range *seeds {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { incidenttest.RunCrashLoops(t, seed) })
+	}
 }

@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import (
 	"fmt"
@@ -12,7 +12,15 @@ import (
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
+)
+
+const (
+	ns = wire.DefaultNS
+
+	second = 1000
+	minute = 60 * second
 )
 
 // player runs a script. Semicolons or line ends separate its steps:
@@ -22,7 +30,7 @@ import (
 //	broken web-3              a server fails before it was healthy; booting registers one that is critical
 //	agent db1                 start the agent of a machine
 //	says db1 disk pg-1        its meta has a failed check, or certificates; returns registers it with that meta
-//	kill web-1                see world.act and exits for more verbs
+//	kill web-1                see World.Act and exits for more verbs
 //	expect service web min=3  also tolerate= and grace=; withdraw service web
 //	silence any db1 2h
 //	ttl 1m                    of later leases; after unrenewed, they send no heartbeat
@@ -32,7 +40,7 @@ import (
 //	news: A, B                what has been stamped since the last such step
 //	paged: A, B               likewise, of outages
 type player struct {
-	*world
+	*incidenttest.World
 	told, paged incident.Step
 }
 
@@ -50,37 +58,37 @@ func (p *player) play(step string) {
 	verb, rest, _ := strings.Cut(step, " ")
 	args := strings.Fields(rest)
 	if d, err := time.ParseDuration(verb); err == nil {
-		p.pass(d.Milliseconds())
+		p.Pass(d.Milliseconds())
 		return
 	}
 	switch verb {
 	case "open:", "ended:", "news:", "paged:":
 		if got := strings.Join(p.observe(verb), ", "); got != rest {
-			p.Fatalf("after %v, %s\n got %q\nwant %q", time.Duration(p.Wall-dawn)*time.Millisecond, verb, got, rest)
+			p.Fatalf("after %v, %s\n got %q\nwant %q", time.Duration(p.Wall-incidenttest.Dawn)*time.Millisecond, verb, got, rest)
 		}
 	case "expect":
-		p.expect(parseExpectation(args))
+		p.Expect(parseExpectation(args))
 	case "withdraw":
-		p.apply(ledger.Declare(ns, nil, []wire.Subject{{Kind: args[0], Name: args[1]}}))
+		p.MustApply(ledger.Declare(ns, nil, []wire.Subject{{Kind: args[0], Name: args[1]}}))
 	case "silence":
 		d, _ := time.ParseDuration(args[2])
-		p.silence(args[0], args[1], d.Milliseconds())
+		p.Silence(args[0], args[1], d.Milliseconds())
 	case "clock":
 		d, _ := time.ParseDuration(args[0])
 		p.Wall += d.Milliseconds()
-		p.apply()
+		p.MustApply()
 	case "ttl":
 		d, _ := time.ParseDuration(args[0])
-		p.ttl = uint32(d.Milliseconds())
+		p.TTL = uint32(d.Milliseconds())
 	case "unrenewed":
-		p.unrenewed = true
+		p.Unrenewed = true
 	case "dismiss":
-		p.apply(ledger.Dismiss(wire.Dismissal{Author: "ann", At: wire.Time(p.Wall)}, p.snapshot().Open...))
+		p.MustApply(ledger.Dismiss(wire.Dismissal{Author: "ann", At: wire.Time(p.Wall)}, p.Snapshot().Open...))
 	case "says", "returns":
 		p.playAgent(verb, args[0], args[1:])
 	case "on":
 		for _, id := range args[1:] {
-			p.register(id, p.childOf(args[0], serviceOf(id)))
+			p.Register(id, p.ChildOf(args[0], serviceOf(id)))
 		}
 	default:
 		for _, id := range args {
@@ -115,11 +123,11 @@ func (p *player) playVerb(verb, id string) {
 		p.playExit(exits[verb], id)
 		return
 	default:
-		p.act(verb, id)
+		p.Act(verb, id)
 		return
 	}
-	if p.register(id, spec); verb == "broken" {
-		p.apply(&registry.Leave{NS: ns, ID: id, Epoch: p.epochOf(id), Failed: true, Reason: "exit code 1"})
+	if p.Register(id, spec); verb == "broken" {
+		p.MustApply(&registry.Leave{NS: ns, ID: id, Epoch: p.epochOf(id), Failed: true, Reason: "exit code 1"})
 	}
 }
 
@@ -147,7 +155,7 @@ func parseExpectation(args []string) wire.Expectation {
 }
 
 func (p *player) observe(what string) (list []string) {
-	s := p.snapshot()
+	s := p.Snapshot()
 	ended := slices.Clone(s.Ended)
 	slices.Reverse(ended)
 	if what == "paged:" {
@@ -217,16 +225,16 @@ func run(t *testing.T, script string) {
 			}
 		}
 		t.Run(way, func(t *testing.T) {
-			p := &player{world: newWorld(t, level, registry.Retention{})}
-			p.lossy = way == "lossy"
-			p.snapshot()
+			p := &player{World: incidenttest.NewWorld(t, level, registry.Retention{})}
+			p.Lossy = way == "lossy"
+			p.Snapshot()
 			for _, step := range steps(script) {
 				p.play(step)
 				if verb, _, _ := strings.Cut(step, " "); way != "late" || slices.Contains([]string{"expect", "withdraw", "silence", "dismiss"}, verb) {
-					p.snapshot()
+					p.Snapshot()
 				}
 				if way == "failovers" {
-					p.failOver()
+					p.FailOver()
 				}
 			}
 		})

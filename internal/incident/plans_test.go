@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import (
 	"strings"
@@ -8,6 +8,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/job"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -19,9 +20,9 @@ func runPlans(t *testing.T, script string) {
 	const day = 24 * 60 * minute
 	for _, way := range []string{"steady", "failovers", "late", "late failovers"} {
 		t.Run(way, func(t *testing.T) {
-			p := &player{world: newWorld(t, registry.LatestRules, registry.Retention{})}
-			p.pass(day - p.Wall%day)
-			p.snapshot()
+			p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{})}
+			p.Pass(day - p.Wall%day)
+			p.Snapshot()
 			for _, step := range steps(script) {
 				words, now := strings.Fields(step), wire.Time(p.Wall)
 				span := func(i int) wire.Time {
@@ -31,18 +32,18 @@ func runPlans(t *testing.T, script string) {
 				switch s := (wire.Silence{NS: ns, Match: wire.MatchAny, CreatedAt: now}); words[0] {
 				case "later":
 					s.Name, s.From, s.Until = words[1], now+span(2), now+span(2)+span(3)
-					p.apply(ledger.Silence(s))
+					p.MustApply(ledger.Silence(s))
 				case "recur":
 					s.Name, s.ForMS, s.Schedule = words[1], int64(span(2)), strings.Join(words[3:], " ")
-					p.apply(ledger.Silence(job.Window(s, now)))
+					p.MustApply(ledger.Silence(job.Window(s, now)))
 				default:
 					p.play(step)
 				}
 				if !strings.HasPrefix(way, "late") {
-					p.snapshot()
+					p.Snapshot()
 				}
 				if strings.HasSuffix(way, "failovers") {
-					p.failOver()
+					p.FailOver()
 				}
 			}
 		})
@@ -76,7 +77,7 @@ func TestPlannedSilences(t *testing.T) {
 }
 
 func TestOnlyPlansThatAreOverArePruned(t *testing.T) {
-	w := newWorld(t, registry.LatestRules, registry.Retention{})
+	w := incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{})
 	now := wire.Time(w.Wall)
 	for _, s := range []wire.Silence{
 		{Name: "over", From: now + minute, Until: now + 2*minute},
@@ -84,20 +85,20 @@ func TestOnlyPlansThatAreOverArePruned(t *testing.T) {
 		job.Window(wire.Silence{Name: "recurs", Schedule: "@hourly", ForMS: minute}, now),
 	} {
 		s.NS, s.Match = ns, wire.MatchAny
-		w.apply(ledger.Silence(s))
+		w.MustApply(ledger.Silence(s))
 	}
-	w.pass(300 * minute)
-	if got := w.snapshot().Silences; len(got) != 2 || got[0].Name != "ahead" || got[1].Name != "recurs" {
+	w.Pass(300 * minute)
+	if got := w.Snapshot().Silences; len(got) != 2 || got[0].Name != "ahead" || got[1].Name != "recurs" {
 		t.Errorf("kept %+v", got)
 	}
 }
 
 func TestQuietClusterLeavesNoWindowsToReplay(t *testing.T) {
-	w := newWorld(t, registry.LatestRules, registry.Retention{})
-	w.apply(ledger.Silence(job.Window(wire.Silence{NS: ns, Match: wire.MatchAny, Name: "web", Schedule: "@hourly", ForMS: minute}, wire.Time(w.Wall))))
-	before := w.snapshot().Cursor.Now
-	w.pass(600 * minute)
-	if moved := w.snapshot().Cursor.Now - before; moved < 540*minute {
+	w := incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{})
+	w.MustApply(ledger.Silence(job.Window(wire.Silence{NS: ns, Match: wire.MatchAny, Name: "web", Schedule: "@hourly", ForMS: minute}, wire.Time(w.Wall))))
+	before := w.Snapshot().Cursor.Now
+	w.Pass(600 * minute)
+	if moved := w.Snapshot().Cursor.Now - before; moved < 540*minute {
 		t.Errorf("the cursor has moved by %d ms", moved)
 	}
 }
@@ -109,8 +110,8 @@ func TestScriptThatRepairsAndEndsItsSilencePagesNobody(t *testing.T) {
 		// The leader sees both steps at once.
 		p.play("100ms")
 		p.play(repair)
-		stored := p.source.Stored()
-		p.apply(stored.Unsilence(stored.Silences, 0))
+		stored := p.Source.Stored()
+		p.MustApply(stored.Unsilence(stored.Silences, 0))
 
 		p.playAll("100ms; paged: " + want)
 	}

@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import (
 	"slices"
@@ -10,6 +10,7 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/job"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -64,7 +65,7 @@ func (c calendar) playStep(i int, step string) {
 			}
 		}
 	case "register":
-		c.apply(&registry.Grant{NS: ns, ID: "backup", TTL: 1000 * 60 * minute})
+		c.MustApply(&registry.Grant{NS: ns, ID: "backup", TTL: 1000 * 60 * minute})
 	case "has":
 		j := c.load().Wire(false)
 		l, alive := c.Replica.Lease(ns, "backup")
@@ -80,15 +81,15 @@ func (c calendar) playStep(i int, step string) {
 		d, _ := time.ParseDuration(rest)
 		c.elect(d.Milliseconds())
 	case "declare":
-		c.expect(x)
+		c.Expect(x)
 	case "undeclare":
-		c.apply(ledger.Declare(ns, nil, []wire.Subject{x.Subject}))
+		c.MustApply(ledger.Declare(ns, nil, []wire.Subject{x.Subject}))
 	case "pause", "resume", "retire":
 		c.change(map[string]func(*job.Job){"pause": (*job.Job).Pause, "resume": (*job.Job).Resume, "retire": (*job.Job).Retire}[verb])
 	case "leave", "evict":
-		c.act(verb, "backup")
+		c.Act(verb, "backup")
 	case "dismiss":
-		c.apply(ledger.Dismiss(wire.Dismissal{At: wire.Time(c.Wall)}, c.snapshot().Open...))
+		c.MustApply(ledger.Dismiss(wire.Dismissal{At: wire.Time(c.Wall)}, c.Snapshot().Open...))
 	case "says":
 		texts := c.until(c.Wall + 10*second)
 		check(strings.Contains(strings.ReplaceAll(texts, "\n", " "), rest), texts)
@@ -140,7 +141,7 @@ func parseReport(verb string, options []string) (r job.Report, x wire.Expectatio
 		case "tz":
 			r.Timing.TZ = &value
 		case "at":
-			r.FiredAt = wire.Time(time.UnixMilli(dawn).Truncate(24*time.Hour).UnixMilli() + ms)
+			r.FiredAt = wire.Time(time.UnixMilli(incidenttest.Dawn).Truncate(24*time.Hour).UnixMilli() + ms)
 		case "grace":
 			r.Timing.GraceMS = &ms
 		case "max":

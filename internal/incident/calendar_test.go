@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import (
 	"math/rand/v2"
@@ -10,14 +10,15 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/job"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 )
 
 // calendar is a world with the job backup, whose lease the replica itself expires. It needs a synctest bubble.
-type calendar struct{ *inbox }
+type calendar struct{ *incidenttest.Inbox }
 
 func newCalendar(t *testing.T) calendar {
-	c := calendar{newInbox(newWorld(t, registry.LatestRules, registry.Retention{}))}
+	c := calendar{incidenttest.NewInbox(incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{}))}
 	c.elect(0)
 	c.step(minute, minute)
 	return c
@@ -26,25 +27,25 @@ func newCalendar(t *testing.T) calendar {
 // elect replaces the leader after a time without one, in which cluster time stands still.
 func (c calendar) elect(outageMS int64) {
 	c.Replica.Depose()
-	c.Term, c.Wall, c.sender = c.Term+1, c.Wall+outageMS, nil
+	c.Term, c.Wall, c.Sender = c.Term+1, c.Wall+outageMS, nil
 	c.Replica.Lead(c.Term)
-	c.apply(&registry.Serve{Term: c.Term, ClusterID: "c"})
-	c.failOver()
-	c.deliver(c.snapshot())
+	c.MustApply(&registry.Serve{Term: c.Term, ClusterID: "c"})
+	c.FailOver()
+	c.Deliver(c.Snapshot())
 }
 
 // step advances the cluster by ms, of which the expiry loop runs only for ticked.
 func (c calendar) step(ms, ticked int64) {
-	c.pass(ms - ticked)
+	c.Pass(ms - ticked)
 	for range ticked / 100 {
-		c.mono += 100 * time.Millisecond
-		c.Replica.Tick(c.mono)
+		c.Uptime += 100 * time.Millisecond
+		c.Replica.Tick(c.Uptime)
 	}
-	c.commit(ticked)
-	if expire, _ := c.Replica.Due(c.mono, 100, c.Replica.Suspects(c.mono, 100)); expire != nil {
-		c.apply(expire)
+	c.CommitAfter(ticked)
+	if expire, _ := c.Replica.Due(c.Uptime, 100, c.Replica.Suspects(c.Uptime, 100)); expire != nil {
+		c.MustApply(expire)
 	}
-	c.deliver(c.snapshot())
+	c.Deliver(c.Snapshot())
 }
 
 // until advances to a time, the first and the last seconds one by one, and returns the new messages.
@@ -56,8 +57,8 @@ func (c calendar) until(at int64) string {
 			c.step(min(second, at-c.Wall), min(second, at-c.Wall))
 		}
 	}
-	texts := strings.Join(c.texts, "\n")
-	c.texts = nil
+	texts := strings.Join(c.Texts, "\n")
+	c.Texts = nil
 	return texts
 }
 
@@ -67,7 +68,7 @@ func (c calendar) change(change func(*job.Job)) {
 	j := c.load()
 	change(j)
 	if command := j.Command(wire.MaxPingTTL); command != nil {
-		c.apply(command)
+		c.MustApply(command)
 	}
 }
 
@@ -88,12 +89,12 @@ func TestYearOfAWeekdayJob(t *testing.T) {
 	berlin, _ := time.LoadLocation("Europe/Berlin")
 	synctest.Test(t, func(t *testing.T) {
 		c, random := newCalendar(t), rand.New(rand.NewPCG(1, 42))
-		c.expect(wire.Expectation{Subject: wire.Subject{Kind: wire.SubjectJob, Name: "backup"}, Schedule: "30 2 * * 1-5", TZ: "Europe/Berlin", GraceMS: grace, MaxDurationMS: longest})
+		c.Expect(wire.Expectation{Subject: wire.Subject{Kind: wire.SubjectJob, Name: "backup"}, Schedule: "30 2 * * 1-5", TZ: "Europe/Berlin", GraceMS: grace, MaxDurationMS: longest})
 		audit := job.Load(c.View, ns, "audit")
 		if err := audit.Report(job.Report{Ping: registry.Ping{NS: ns, ID: "audit"}, Timing: job.TimingChange{Schedule: new("0 6 13 11 *"), TZ: new("Europe/Berlin")}}, 0); err != nil {
 			t.Fatal(err)
 		}
-		c.apply(audit.Command(wire.MaxPingTTL))
+		c.MustApply(audit.Command(wire.MaxPingTTL))
 		var lost int64 // time without a leader since the deadline was set
 		seen, down := map[string]int{}, false
 		quietUntil := func(at int64) {
@@ -145,7 +146,7 @@ func TestYearOfAWeekdayJob(t *testing.T) {
 				}
 				audit = job.Load(c.View, ns, "audit")
 				audit.Retire()
-				c.apply(audit.Command(0))
+				c.MustApply(audit.Command(0))
 				c.until(c.Wall + minute)
 				seen["yearly"]++
 			}

@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import "testing"
 

@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import (
 	"encoding/json"
@@ -14,6 +14,7 @@ import (
 	"github.com/rollcall/rollcall/internal/incident/ledger"
 	"github.com/rollcall/rollcall/internal/incident/notify"
 	"github.com/rollcall/rollcall/internal/tableid"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -102,9 +103,9 @@ func fleet(p *player, perMachine int) (ids []string) {
 		if i%perMachine == 0 {
 			p.play("agent " + machine)
 		}
-		spec := p.childOf(machine, "web")
+		spec := p.ChildOf(machine, "web")
 		spec.Tags = []string{"eu", "tag-" + id}
-		p.register(id, spec)
+		p.Register(id, spec)
 		ids = append(ids, id)
 	}
 	p.playAll(fmt.Sprintf("expect service web min=%d; 1m", len(ids)))
@@ -117,7 +118,7 @@ func TestSilencesCoverMoreThanIsListed(t *testing.T) {
 		p := newPlayer(t, "")
 		ids := fleet(p, 40)
 		p.playAll(silences + "; leave " + strings.Join(ids, " ") + "; 10s")
-		p.failOver()
+		p.FailOver()
 		p.playAll("1m; paged: " + want)
 	}
 }
@@ -130,12 +131,12 @@ func TestFiltersSeeMoreThanIsListed(t *testing.T) {
 		for _, f := range append(filters, notify.Filter{Tags: []string{"us"}}) {
 			synctest.Test(t, func(t *testing.T) {
 				p := newPlayer(t, "")
-				ids, b := fleet(p, 10), newInbox(p.world)
-				b.filter = f
+				ids, b := fleet(p, 10), incidenttest.NewInbox(p.World)
+				b.Filter = f
 				p.playAll(script + " " + strings.Join(ids, " "))
-				b.listen(40)
-				if heard, want := len(b.texts) > 0, !slices.Contains(f.Tags, "us"); heard != want {
-					t.Errorf("%s, %+v: %q", script, f, b.texts)
+				b.Listen(40)
+				if heard, want := len(b.Texts) > 0, !slices.Contains(f.Tags, "us"); heard != want {
+					t.Errorf("%s, %+v: %q", script, f, b.Texts)
 				}
 			})
 		}
@@ -155,19 +156,19 @@ func TestAFilteredReceiverThatWasPagedHearsTheEnd(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p := newPlayer(t, "")
-			b := newInbox(p.world)
-			b.filter = f
+			b := incidenttest.NewInbox(p.World)
+			b.Filter = f
 			for _, step := range steps(script + "; 1m") {
 				if d, err := time.ParseDuration(step); err == nil {
-					b.listen(int(d.Seconds()))
+					b.Listen(int(d.Seconds()))
 				} else if step == "failover" {
-					p.failOver()
+					p.FailOver()
 				} else {
 					p.play(step)
 				}
 			}
-			if len(b.heard) != 2 || b.heard[1].Outcome != wire.OutcomeRecovered {
-				t.Errorf("%s: %q", script, b.texts)
+			if len(b.Heard) != 2 || b.Heard[1].Outcome != wire.OutcomeRecovered {
+				t.Errorf("%s: %q", script, b.Texts)
 			}
 		})
 	}
@@ -175,25 +176,17 @@ func TestAFilteredReceiverThatWasPagedHearsTheEnd(t *testing.T) {
 
 func TestAnOutageDoesNotNameAMachineThatItsServiceLeftLongBefore(t *testing.T) {
 	p := newPlayer(t, "agent m1 m2; on m1 web-1; on m2 web-2; expect service web min=1; 1m; leave web-1; 1h; fail web-2; 1m")
-	if got := p.snapshot().Open[0].Wire().Machines; !slices.Equal(got, []string{"m2"}) {
+	if got := p.Snapshot().Open[0].Wire().Machines; !slices.Equal(got, []string{"m2"}) {
 		t.Errorf("got the machines %q", got)
 	}
 }
 
 func TestAShortageHasTheTagsOfTheInstancesThatRemain(t *testing.T) {
 	p := newPlayer(t, "up web-1 app; leave app; 1h; expect service web min=2; expect instance app; 1m")
-	for _, in := range p.snapshot().Open {
+	for _, in := range p.Snapshot().Open {
 		if w := in.Wire(); len(w.Tags) != 1 || w.Severity != wire.SeverityCritical {
 			t.Errorf("%+v", w)
 		}
-	}
-}
-
-// listen delivers messages for some seconds.
-func (b *inbox) listen(seconds int) {
-	for range seconds {
-		b.pass(second)
-		b.deliver(b.snapshot())
 	}
 }
 
@@ -203,7 +196,7 @@ func TestFailedRequestsUnderLocksLeaveCapacity(t *testing.T) {
 		p.playAll(fmt.Sprintf("contend order%d:a; fail order%[1]d:a", i))
 	}
 	p.playAll("1m; paged:; fail web-1 db-1; 1m; paged: service db")
-	open := p.snapshot().Open
+	open := p.Snapshot().Open
 	if len(open) != 23 || open[0].Subject.Name != "db" || !slices.ContainsFunc(open, func(in *incident.Incident) bool { return in.Service == "web" }) {
 		t.Errorf("%d incidents, and the gravest is %s", len(open), open[0].Summary())
 	}
@@ -222,9 +215,9 @@ func TestWarningsGiveWayToOutages(t *testing.T) {
 		}
 		p.playAll("1s; dismiss; 25h")
 	}
-	p.failOver() // a leader prunes at its first tick
+	p.FailOver() // a leader prunes at its first tick
 	p.playAll("1s; 1s")
-	if ended := p.snapshot().Ended; len(ended) > ledger.MaxHistoryPerNS || !slices.ContainsFunc(ended, func(in *incident.Incident) bool { return in.Service == "db" }) {
+	if ended := p.Snapshot().Ended; len(ended) > ledger.MaxHistoryPerNS || !slices.ContainsFunc(ended, func(in *incident.Incident) bool { return in.Service == "db" }) {
 		t.Errorf("the outage is not among %d ended incidents", len(ended))
 	}
 }
@@ -248,8 +241,8 @@ func (p *player) asReleased() {
 		value, _ := json.Marshal(fields)
 		records[i].Value = string(value)
 	}
-	p.apply(&registry.WriteIncidents{Records: records})
-	p.failOver()
+	p.MustApply(&registry.WriteIncidents{Records: records})
+	p.FailOver()
 }
 
 func TestReleasedIncidentsCarryOverWithoutAMessage(t *testing.T) {
@@ -257,24 +250,24 @@ func TestReleasedIncidentsCarryOverWithoutAMessage(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			p := newPlayer(t, `agent db1; on db1 pg-1; up app web-1 web-2 pay-1 pay-2 new-1; contend cron:a; 1m
 				expect service pay min=2; expect service pg min=1; expect service new min=1; silence machine db1 2h`)
-			b := newInbox(p.world)
+			b := incidenttest.NewInbox(p.World)
 			p.playAll("fail app web-1 cron:a; leave pay-1 pg-1; ping-fail backup")
-			b.listen(60)
+			b.Listen(60)
 			p.playAll("leave new-1; 10s")
 			p.asReleased()
-			b.filter, b.sender, b.texts = f, nil, nil
-			b.listen(120)
-			if want := []string{"service new is down: 0 of 1 instance healthy"}; !slices.Equal(b.texts, want) {
-				t.Errorf("got %q, want only the shortage that was within its grace", b.texts)
+			b.Filter, b.Sender, b.Texts = f, nil, nil
+			b.Listen(120)
+			if want := []string{"service new is down: 0 of 1 instance healthy"}; !slices.Equal(b.Texts, want) {
+				t.Errorf("got %q, want only the shortage that was within its grace", b.Texts)
 			}
-			for _, in := range p.snapshot().Open {
+			for _, in := range p.Snapshot().Open {
 				if warning := in.Service == "web" || in.Subject.Kind == wire.SubjectLock; warning != (in.Severity() == wire.SeverityWarning) {
 					t.Errorf("%s is %s", in.Summary(), in.Severity())
 				}
 			}
 			p.playAll("up app")
-			if b.listen(10); len(b.texts) != 2 || !strings.HasPrefix(b.texts[1], "app is back") {
-				t.Errorf("got %q", b.texts)
+			if b.Listen(10); len(b.Texts) != 2 || !strings.HasPrefix(b.Texts[1], "app is back") {
+				t.Errorf("got %q", b.Texts)
 			}
 		})
 	}

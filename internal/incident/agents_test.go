@@ -1,4 +1,4 @@
-package scenario
+package incident_test
 
 import (
 	"fmt"
@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -20,7 +21,7 @@ func (p *player) playAgent(verb, machine string, findings []string) {
 		if name == "disk" {
 			meta = append(meta, registry.Pair{Key: catalog.MetaFailedChecks, Value: "disk: full"})
 		} else {
-			expiries = append(expiries, catalog.Expiry{ID: name, At: time.UnixMilli(dawn).AddDate(0, 0, 9)})
+			expiries = append(expiries, catalog.Expiry{ID: name, At: time.UnixMilli(incidenttest.Dawn).AddDate(0, 0, 9)})
 		}
 	}
 	for key, value := range catalog.CertificateMeta(expiries) {
@@ -31,9 +32,9 @@ func (p *player) playAgent(verb, machine string, findings []string) {
 	slices.SortFunc(meta, func(a, b registry.Pair) int { return strings.Compare(a.Key, b.Key) })
 	id := catalog.MachineID(machine)
 	if l, _ := p.Replica.Lease(ns, id); verb == "says" {
-		p.apply(&registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, Meta: &meta})
+		p.MustApply(&registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, Meta: &meta})
 	} else {
-		p.register(id, registry.Spec{Service: catalog.AgentService, Meta: meta})
+		p.Register(id, registry.Spec{Service: catalog.AgentService, Meta: meta})
 	}
 }
 
@@ -76,14 +77,14 @@ func TestCertificates(t *testing.T) {
 
 func TestFindingsOfAgentsOutlastTheEventLog(t *testing.T) {
 	for _, since := range []string{"", "says db1 disk agent:db1", "says db1 agent:db1"} {
-		p := &player{world: newWorld(t, registry.LatestRules, registry.Retention{EventMax: 20})}
+		p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{EventMax: 20})}
 		p.playAll("open:; agent db1; 1m; says db1 disk agent:db1; 1m; paged: machine db1")
 		for i := range 40 {
 			p.playAll(fmt.Sprintf("up web-%d; 1m; paged:", i))
 		}
 		p.observe("news:")
 		p.playAll(since)
-		p.failOver()
+		p.FailOver()
 		if since == "says db1 agent:db1" {
 			p.playAll("2s; news: agent:db1 back, machine db1 recovered; open: certificate of agent:db1 critical 0/1")
 		} else {

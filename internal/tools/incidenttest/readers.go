@@ -1,4 +1,4 @@
-package scenario
+package incidenttest
 
 import (
 	"context"
@@ -8,12 +8,12 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
+	"strings"
 	"testing/synctest"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/rollcall/rollcall/api/internal/health"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
@@ -22,33 +22,34 @@ import (
 	"github.com/rollcall/rollcall/internal/webhook"
 )
 
-// inbox is a webhook that remembers what it was told. It needs a synctest bubble.
-type inbox struct {
-	*world
-	name      string
-	filter    notify.Filter
+// Inbox is a webhook that remembers what it was told. It needs a synctest bubble.
+type Inbox struct {
+	*World
+	Receiver  string // the name under which the replica stores its state
+	Filter    notify.Filter
 	delay     int64 // how long a message may take
-	sender    *notify.Sender
-	texts     []string
+	Sender    *notify.Sender
+	Texts     []string
 	incidents map[uint64]wire.Incident
-	heard     []heard
+	Heard     []Heard
 }
 
-// heard is an incident in a message.
-type heard struct {
+// Heard is an incident in a message.
+type Heard struct {
 	wire.Incident
 	at  int64
 	old bool // the receiver knew that it was critical, and takes warnings too
 }
 
-func newInbox(w *world) *inbox {
-	return &inbox{world: w, name: "inbox", delay: 80 * second, incidents: map[uint64]wire.Incident{}}
+// NewInbox returns a receiver without a filter.
+func NewInbox(w *World) *Inbox {
+	return &Inbox{World: w, Receiver: "inbox", delay: 80 * second, incidents: map[uint64]wire.Incident{}}
 }
 
 // newInboxes returns a receiver of everything, one of all outages, and some with filters. Those get so few
 // messages that the limit of one per minute does not delay them.
-func newInboxes(w *world) []*inbox {
-	list := []*inbox{newInbox(w)}
+func newInboxes(w *World) []*Inbox {
+	list := []*Inbox{NewInbox(w)}
 	for _, f := range []notify.Filter{
 		{Critical: true},
 		{Tags: []string{"team-pay"}},
@@ -58,8 +59,8 @@ func newInboxes(w *world) []*inbox {
 		{IDs: []string{"worker"}, Critical: true},
 		{Kinds: []string{wire.SubjectMachine}, Machines: []string{"db1"}},
 	} {
-		b := newInbox(w)
-		if b.name, b.filter = fmt.Sprint(f), f; len(f.Tags)+len(f.Machines)+len(f.IDs) > 0 {
+		b := NewInbox(w)
+		if b.Receiver, b.Filter = fmt.Sprint(f), f; len(f.Tags)+len(f.Machines)+len(f.IDs) > 0 {
 			b.delay = 20 * second
 		}
 		list = append(list, b)
@@ -68,18 +69,18 @@ func newInboxes(w *world) []*inbox {
 }
 
 // names reports whether the filter names a thing during an outage.
-func (b *inbox) names(t *thing, o *outage) bool {
-	f := &b.filter
+func (b *Inbox) names(t *thing, o *outage) bool {
+	f := &b.Filter
 	ranOn := func(machine string) bool {
 		return t.Name == machine || slices.ContainsFunc(t.procs, func(p *proc) bool {
-			return p.machine == machine && p.wasHealthy(o.from) && !p.wasHealthy(o.from+t.grace+ttl)
+			return p.machine == machine && p.wasHealthy(o.from) && !p.wasHealthy(o.from+t.grace+DefaultTTL)
 		})
 	}
 	has := func(list []string, value string) bool { return list == nil || slices.Contains(list, value) }
 	return has(f.Tags, "team-"+t.Name) && has(f.IDs, t.Name) && has(f.Services, t.Name) && has(f.Kinds, t.Kind) && (f.Machines == nil || slices.ContainsFunc(f.Machines, ranOn))
 }
 
-func (b *inbox) RoundTrip(r *http.Request) (*http.Response, error) {
+func (b *Inbox) RoundTrip(r *http.Request) (*http.Response, error) {
 	var body struct {
 		Text      string
 		Incidents []wire.Incident
@@ -87,44 +88,64 @@ func (b *inbox) RoundTrip(r *http.Request) (*http.Response, error) {
 	if err := json.NewDecoder(r.Body).Decode(&body); err != nil {
 		return nil, err
 	}
-	b.texts = append(b.texts, body.Text)
+	b.Texts = append(b.Texts, body.Text)
 	for _, in := range body.Incidents {
-		b.heard = append(b.heard, heard{in, b.Wall, b.incidents[in.ID].Severity == wire.SeverityCritical && !b.filter.Critical})
+		b.Heard = append(b.Heard, Heard{in, b.Wall, b.incidents[in.ID].Severity == wire.SeverityCritical && !b.Filter.Critical})
 		b.incidents[in.ID] = in
 	}
 	return &http.Response{StatusCode: http.StatusNoContent, Body: http.NoBody}, nil
 }
 
-// deliver does what the leader does for a receiver. Without a sender it starts from the committed state.
-func (b *inbox) deliver(s *ledger.Snapshot) {
+// Deliver does what the leader does for a receiver. Without a sender it starts from the committed state.
+func (b *Inbox) Deliver(s *ledger.Snapshot) {
 	time.Sleep(time.Until(time.UnixMilli(b.Wall)))
-	if b.sender == nil {
+	if b.Sender == nil {
 		state := notify.NewState(s.Cursor.Step)
-		if stored := s.Receivers[b.name]; stored != nil {
+		if stored := s.Receivers[b.Receiver]; stored != nil {
 			state = notify.State{}
 			if err := json.Unmarshal(stored, &state); err != nil {
 				b.Fatal(err)
 			}
 		}
 		target := &webhook.Target{URL: &url.URL{Scheme: "http", Host: "inbox.example"}, Transport: b}
-		b.sender = notify.NewSender(&notify.Receiver{Format: notify.Webhook, Target: target, Filter: b.filter, GroupWait: 3 * time.Second, Timeout: time.Second}, state, func(string, ...any) {})
+		b.Sender = notify.NewSender(&notify.Receiver{Format: notify.Webhook, Target: target, Filter: b.Filter, GroupWait: 3 * time.Second, Timeout: time.Second}, state, func(string, ...any) {})
 		b.commitState()
 	}
-	if changed, _ := b.sender.Tick(b.Context(), notify.Input{Step: s.Cursor.Step, Open: s.Open, Ended: s.Ended}); changed {
+	if changed, _ := b.Sender.Tick(b.Context(), notify.Input{Step: s.Cursor.Step, Open: s.Open, Ended: s.Ended}); changed {
 		b.commitState()
 	}
 }
 
-func (b *inbox) commitState() {
-	state, _ := json.Marshal(b.sender.State())
-	b.apply(b.source.Stored().SetReceiver(b.name, state))
+// Listen delivers messages for some seconds.
+func (b *Inbox) Listen(seconds int) {
+	for range seconds {
+		b.Pass(second)
+		b.Deliver(b.Snapshot())
+	}
+}
+
+// TakeSeverities returns the severities that a receiver has heard, and forgets them.
+func (b *Inbox) TakeSeverities() string {
+	var list []string
+	for _, in := range b.Heard {
+		if list = append(list, in.Severity); in.Outcome != "" {
+			list = append(list, "ended")
+		}
+	}
+	b.Heard = nil
+	return strings.Join(slices.Compact(list), " ")
+}
+
+func (b *Inbox) commitState() {
+	state, _ := json.Marshal(b.Sender.State())
+	b.MustApply(b.Source.Stored().SetReceiver(b.Receiver, state))
 }
 
 var saysBack = regexp.MustCompile(`(?m)^(?:job |instance |device )?(\S+) (\(.*\) )?(is back|is (up|ok|online) again|passes its check)`)
 
 // checkMessages checks that each "back" follows a mishap and a return of that id.
 func (c *checker) checkMessages() {
-	for _, text := range c.inbox.texts {
+	for _, text := range c.inbox.Texts {
 		for _, match := range saysBack.FindAllStringSubmatch(text, -1) {
 			c.backs++
 			if id := match[1]; !slices.ContainsFunc(c.things, func(t *thing) bool { return t.cameBack(id) }) {
@@ -132,7 +153,7 @@ func (c *checker) checkMessages() {
 			}
 		}
 	}
-	c.inbox.texts = nil
+	c.inbox.Texts = nil
 }
 
 // cameBack reports whether an id has been healthy again after a mishap, and uses up that mishap.
@@ -154,8 +175,7 @@ const messageDelay = 100 * second
 
 // checkAgreement compares the dashboard's overview, the metrics and the messages.
 func (c *checker) checkAgreement(s *ledger.Snapshot) {
-	summary := health.Summarize(c.View, c.source.Snapshot, nil)
-	_, rows := summary.Overview(ns, summary.Window(c.Wall-60*minute, c.Wall), nil, health.Page{Limit: wire.MaxLimit})
+	rows := c.overview(c.World)
 	open, down := c.scrape()
 	if open != len(s.Open) {
 		c.Fatalf("the metrics count %d open incidents of %d", open, len(s.Open))
@@ -186,7 +206,7 @@ func (c *checker) checkAgreement(s *ledger.Snapshot) {
 			}
 		case heard && in.IsOpen() && told.Outcome != "":
 			c.fail(in.Subject, "a message has ended an open incident: %s", told.Summary)
-		case heard && !in.IsOpen() && told.Outcome != in.Outcome && c.Wall > in.Memo.FailedAt+dawn+messageDelay:
+		case heard && !in.IsOpen() && told.Outcome != in.Outcome && c.Wall > in.Memo.FailedAt+Dawn+messageDelay:
 			c.fail(in.Subject, "no message says that %s", in.Summary())
 		}
 	}
@@ -194,14 +214,14 @@ func (c *checker) checkAgreement(s *ledger.Snapshot) {
 
 // scrape returns the number of open incidents and the services that are down, as a node that has just started sees them.
 func (c *checker) scrape() (open int, down map[string]bool) {
-	services := telemetry.NewServices(c.View, c.source.Snapshot, 100)
+	services := telemetry.NewServices(c.View, c.Source.Snapshot, 100)
 	ctx, stop := context.WithCancel(c.Context())
 	defer synctest.Wait()
 	defer stop()
 	go services.Run(ctx)
 	synctest.Wait()
 	metrics := prometheus.NewRegistry()
-	metrics.MustRegister(services, telemetry.Incidents(c.source.Snapshot))
+	metrics.MustRegister(services, telemetry.Incidents(c.Source.Snapshot))
 	families, err := metrics.Gather()
 	if err != nil {
 		c.Fatal(err)

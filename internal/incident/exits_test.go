@@ -1,9 +1,10 @@
-package scenario
+package incident_test
 
 import (
 	"testing"
 
 	"github.com/rollcall/rollcall/internal/catalog"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -16,12 +17,12 @@ func (p *player) playExit(exit catalog.Exit, id string) {
 	p.Helper()
 	meta := []registry.Pair{{Key: catalog.MetaExit, Value: string(exit)}}
 	if l, alive := p.Replica.Lease(ns, id); alive {
-		p.act("drain", id)
-		p.apply(&registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, Meta: &meta})
+		p.Act("drain", id)
+		p.MustApply(&registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, Meta: &meta})
 	} else {
-		p.grant(id, &registry.Grant{NS: ns, ID: id, TTL: ttl, Draining: true, Spec: registry.Spec{Service: serviceOf(id), Port: 80, Meta: meta}})
+		p.Grant(id, &registry.Grant{NS: ns, ID: id, TTL: incidenttest.DefaultTTL, Draining: true, Spec: registry.Spec{Service: serviceOf(id), Port: 80, Meta: meta}})
 	}
-	p.act("leave", id)
+	p.Act("leave", id)
 }
 
 func TestContainersThatExitWithZero(t *testing.T) {

@@ -1,10 +1,11 @@
-package scenario
+package incident_test
 
 import (
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -18,26 +19,26 @@ var (
 
 func TestLostVoter(t *testing.T) {
 	p := newPlayer(t, "1h")
-	p.nodes = map[string]incident.Node{"n1": voter, "n2": lostVoter, "n3": lostVoter}
+	p.Nodes = map[string]incident.Node{"n1": voter, "n2": lostVoter, "n3": lostVoter}
 	p.playAll("0s; 29s; open:")
-	p.nodes["n2"] = voter
+	p.Nodes["n2"] = voter
 	p.playAll("0s; 2s; open: node n3 missing 0/1")
-	p.failOver()
+	p.FailOver()
 	p.playAll("1m; news: node n3 missing")
-	delete(p.nodes, "n3")
+	delete(p.Nodes, "n3")
 	p.playAll("1s; news: node n3 withdrawn")
 }
 
 // playNode changes the node n3, and plays a script.
 func (p *player) playNode(n incident.Node, script string) {
 	p.Helper()
-	p.nodes = map[string]incident.Node{"n3": n}
+	p.Nodes = map[string]incident.Node{"n3": n}
 	p.playAll("0s; " + script)
 }
 
 func (p *player) expectSeverity(want string) {
 	p.Helper()
-	if open := p.snapshot().Open; len(open) != 1 || open[0].Severity() != want || open[0].IsGrave() != (want == wire.SeverityCritical) {
+	if open := p.Snapshot().Open; len(open) != 1 || open[0].Severity() != want || open[0].IsGrave() != (want == wire.SeverityCritical) {
 		p.Fatalf("want one incident with the severity %s, got %+v", want, open)
 	}
 }
@@ -45,11 +46,11 @@ func (p *player) expectSeverity(want string) {
 func TestWarningOfAMovedVoteOutlastsLeadersThatMissedTheDeath(t *testing.T) {
 	p := newPlayer(t, "1h")
 	p.playNode(lostVoter, "5s; open:")
-	p.failOver()
+	p.FailOver()
 	p.playNode(unknownNode, "24s; open:; 2s; news: node n3 missing")
 	p.expectSeverity(wire.SeverityWarning)
 
-	p.failOver()
+	p.FailOver()
 	p.playAll("10m; news:")
 	p.expectSeverity(wire.SeverityWarning)
 	p.playNode(spare, "2s; news: node n3 recovered")
@@ -70,12 +71,12 @@ func TestIncidentOfANodeEndsWhenItsVoteMoves(t *testing.T) {
 	p.playNode(formerVoter, "news: node n3 withdrawn; 1m; news: node n3 missing")
 	p.expectSeverity(wire.SeverityWarning)
 
-	p.failOver() // n3 has returned and regained its vote, and is lost again
+	p.FailOver() // n3 has returned and regained its vote, and is lost again
 	p.playNode(lostVoter, "news: node n3 recovered; 1m; news: node n3 missing")
 	p.expectSeverity(wire.SeverityCritical)
 }
 
 func TestNoWarningWhileAnEarlierReleaseMayLead(t *testing.T) {
-	p := &player{world: newWorld(t, registry.SpareRules-1, registry.Retention{})}
+	p := &player{World: incidenttest.NewWorld(t, registry.SpareRules-1, registry.Retention{})}
 	p.playNode(formerVoter, "10m; open:")
 }

@@ -1,10 +1,12 @@
-package scenario
+package incident_test
 
 import (
 	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
+
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 )
 
 const (
@@ -93,14 +95,14 @@ func TestMessagesAboutFailedStarts(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p := newPlayer(t, script)
-			inbox := newInbox(p.world)
-			inbox.deliver(p.snapshot())
+			inbox := incidenttest.NewInbox(p.World)
+			inbox.Deliver(p.Snapshot())
 			for range 200 {
-				p.pass(5 * second)
-				inbox.deliver(p.snapshot())
+				p.Pass(5 * second)
+				inbox.Deliver(p.Snapshot())
 			}
 
-			if got, want := strings.Join(inbox.texts, "\n\n"), strings.Join(want, "\n\n"); got != want {
+			if got, want := strings.Join(inbox.Texts, "\n\n"), strings.Join(want, "\n\n"); got != want {
 				t.Errorf("%s:\n got %q\nwant %q", script, got, want)
 			}
 		})

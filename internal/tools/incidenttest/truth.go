@@ -1,4 +1,4 @@
-package scenario
+package incidenttest
 
 import (
 	"cmp"
@@ -15,7 +15,7 @@ import (
 // truth generates what operators and bad luck do to a few subjects, and knows what really happened.
 // It knows nothing of the rules.
 type truth struct {
-	*world
+	*World
 	random *rand.Rand
 	things []*thing
 	later  []plan
@@ -101,15 +101,15 @@ func (t *thing) wanted(m *mishap) int {
 }
 
 // newHosts returns a truth without any things.
-func newHosts(w *world, seed uint64) *truth {
-	g := &truth{world: w, random: rand.New(rand.NewPCG(seed, 41)), silencedUntil: map[string]int64{}}
+func newHosts(w *World, seed uint64) *truth {
+	g := &truth{World: w, random: rand.New(rand.NewPCG(seed, 41)), silencedUntil: map[string]int64{}}
 	for i := range hosts {
-		g.register(catalog.MachineID(fmt.Sprint("host", i)), registry.Spec{Service: catalog.AgentService})
+		g.Register(catalog.MachineID(fmt.Sprint("host", i)), registry.Spec{Service: catalog.AgentService})
 	}
 	return g
 }
 
-func newTruth(w *world, seed uint64) *truth {
+func newTruth(w *World, seed uint64) *truth {
 	g := newHosts(w, seed)
 	g.add(wire.SubjectService, "calm", 3).calm = true
 	g.add(wire.SubjectService, "pair", 2)
@@ -142,12 +142,12 @@ func (g *truth) add(kind, name string, size int) *thing {
 func (g *truth) declare(t *thing, minimum int, graceMS int64) {
 	if g.Replica.Rules() >= registry.IncidentRules {
 		t.minimum, t.grace = minimum, cmp.Or(graceMS, grace)
-		g.expect(wire.Expectation{Subject: t.Subject, Min: minimum, GraceMS: graceMS})
+		g.Expect(wire.Expectation{Subject: t.Subject, Min: minimum, GraceMS: graceMS})
 	}
 }
 
 func (g *truth) note(format string, args ...any) {
-	g.log = append(g.log, fmt.Sprintf("%5d s  ", (g.Wall-dawn)/second)+fmt.Sprintf(format, args...))
+	g.log = append(g.log, fmt.Sprintf("%5d s  ", (g.Wall-Dawn)/second)+fmt.Sprintf(format, args...))
 }
 
 func (g *truth) after(least, most int, do func()) {
@@ -189,18 +189,18 @@ func (g *truth) start(t *thing, id string, warmUp int) *proc {
 	g.note("%s starts %s", id, p.machine)
 	switch t.Kind {
 	case wire.SubjectLock:
-		g.act("contend", id)
+		g.Act("contend", id)
 	case wire.SubjectJob:
-		g.act("ping", id)
-		delete(g.silent, id) // it keeps its schedule
+		g.Act("ping", id)
+		delete(g.Silent, id) // it keeps its schedule
 	case wire.SubjectMachine:
-		g.register(id, registry.Spec{Service: catalog.AgentService})
+		g.Register(id, registry.Spec{Service: catalog.AgentService})
 	case wire.SubjectInstance:
-		g.register(id, registry.Spec{})
+		g.Register(id, registry.Spec{})
 	default:
-		spec := g.childOf(p.machine, t.Name)
+		spec := g.ChildOf(p.machine, t.Name)
 		spec.Port, spec.Tags, spec.Check.Critical = 80, []string{"team-" + t.Name}, warmUp > 0
-		g.register(id, spec)
+		g.Register(id, spec)
 	}
 	if g.setHealthy(p, warmUp == 0); warmUp > 0 {
 		g.after(warmUp, warmUp, func() { g.change(p, "pass") })
@@ -213,7 +213,7 @@ func (g *truth) change(p *proc, verb string) {
 		return
 	}
 	g.note("%s: %s", p.id, verb)
-	if g.act(verb, p.id); verb == "leave" {
+	if g.Act(verb, p.id); verb == "leave" {
 		p.of.movedAt = g.Wall
 	}
 	g.setHealthy(p, verb == "pass")
@@ -227,7 +227,7 @@ func (g *truth) stop(p *proc) {
 
 // advance does what happens within one second.
 func (g *truth) advance(eventful bool) {
-	g.pass(second)
+	g.Pass(second)
 	for i := 0; i < len(g.later); i++ {
 		if next := g.later[i]; next.at <= g.Wall {
 			g.later, i = slices.Delete(g.later, i, i+1), i-1
@@ -283,7 +283,7 @@ func (g *truth) happen(t *thing) {
 func (g *truth) silenceName(name string) {
 	ms := int64(20+g.random.IntN(300)) * second
 	g.note("%s is silenced for %d s", name, ms/second)
-	g.silence(wire.MatchAny, name, ms)
+	g.Silence(wire.MatchAny, name, ms)
 	g.silencedUntil[name] = g.Wall + ms
 }
 
@@ -326,7 +326,7 @@ func (g *truth) deploy(t *thing, old []*proc) {
 }
 
 func (g *truth) addMishap(t *thing, p *proc, delay int64) {
-	m := &mishap{id: p.id, at: g.Wall, seenAt: g.Wall + delay, had: len(t.healthy()), peak: len(t.healthy()), silent: delay == ttl}
+	m := &mishap{id: p.id, at: g.Wall, seenAt: g.Wall + delay, had: len(t.healthy()), peak: len(t.healthy()), silent: delay == DefaultTTL}
 	if p.healthy[len(p.healthy)-1].from+t.steadyMS() <= g.Wall { // the newest may be replacements that have started early
 		m.had = t.lasting(10*second, g.Wall, 0)
 	}
@@ -357,7 +357,7 @@ func (g *truth) crash(t *thing, p *proc) {
 	if t.Kind == wire.SubjectJob {
 		verb = "ping-fail"
 	} else if verb == "kill" {
-		delay = ttl
+		delay = DefaultTTL
 	}
 	g.addMishap(t, p, delay)
 	g.change(p, verb)
@@ -378,11 +378,11 @@ func (g *truth) crash(t *thing, p *proc) {
 }
 
 func (g *truth) dismiss(t *thing) {
-	for _, in := range g.snapshot().Open {
+	for _, in := range g.Snapshot().Open {
 		if in.Subject == t.Subject {
 			g.note("%s is dismissed", t.Name)
-			g.apply(ledger.Dismiss(wire.Dismissal{At: wire.Time(g.Wall)}, in))
-			g.snapshot()
+			g.MustApply(ledger.Dismiss(wire.Dismissal{At: wire.Time(g.Wall)}, in))
+			g.Snapshot()
 			t.excuseAt = g.Wall
 			for _, m := range t.mishaps {
 				m.over = m.over || m.seenAt <= g.Wall

@@ -1,14 +1,14 @@
-package scenario
+package incident_test
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/incidenttest"
 )
 
 // playReprieve runs a script of calendar.play, with a phone beside the chat. Time may bring messages, and
@@ -19,10 +19,10 @@ import (
 //	phone SEVERITY… the same for the phone
 func playReprieve(t *testing.T, script string, failovers bool) {
 	c := newCalendar(t)
-	phone := newInbox(c.world)
-	phone.name, phone.filter.Critical = "phone", true
+	phone := incidenttest.NewInbox(c.World)
+	phone.Receiver, phone.Filter.Critical = "phone", true
 	c.until(scriptStart)
-	phone.deliver(c.snapshot())
+	phone.Deliver(c.Snapshot())
 
 	for i, step := range steps(script) {
 		verb, rest, _ := strings.Cut(step, " ")
@@ -34,17 +34,17 @@ func playReprieve(t *testing.T, script string, failovers bool) {
 					ms = min(ms, 5*second)
 				}
 				c.step(ms, min(ms, 5*second))
-				phone.deliver(c.snapshot())
+				phone.Deliver(c.Snapshot())
 			}
 		case verb == "silence":
 			length, _ := time.ParseDuration(rest)
-			c.silence(wire.MatchAny, "backup", length.Milliseconds())
+			c.Silence(wire.MatchAny, "backup", length.Milliseconds())
 		case verb == "chat", verb == "phone":
-			b := map[string]*inbox{"chat": c.inbox, "phone": phone}[verb]
-			if got := b.takeSeverities(); got != rest {
+			b := map[string]*incidenttest.Inbox{"chat": c.Inbox, "phone": phone}[verb]
+			if got := b.TakeSeverities(); got != rest {
 				t.Fatalf("step %d (%s): got %q", i+1, step, got)
 			}
-			if open := c.snapshot().Open; rest != "" && len(open) > 0 && (open[0].Severity() != rest || open[0].Silenced) {
+			if open := c.Snapshot().Open; rest != "" && len(open) > 0 && (open[0].Severity() != rest || open[0].Silenced) {
 				t.Fatalf("step %d (%s): the API shows %+v", i+1, step, open[0].Wire())
 			}
 		default:
@@ -52,21 +52,9 @@ func playReprieve(t *testing.T, script string, failovers bool) {
 		}
 
 		if failovers {
-			c.failOver()
+			c.FailOver()
 		}
 	}
-}
-
-// takeSeverities returns the severities that a receiver has heard, and forgets them.
-func (b *inbox) takeSeverities() string {
-	var list []string
-	for _, in := range b.heard {
-		if list = append(list, in.Severity); in.Outcome != "" {
-			list = append(list, "ended")
-		}
-	}
-	b.heard = nil
-	return strings.Join(slices.Compact(list), " ")
 }
 
 func TestPageAfterASilenceWaitsForTheNextRun(t *testing.T) {
@@ -113,17 +101,17 @@ func TestLeaderThatReplaysAReprievePagesNobody(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCalendar(t)
 		c.play(`ok cron=@hourly grace=5m max=30m`)
-		c.silence(wire.MatchAny, "backup", 90*minute)
+		c.Silence(wire.MatchAny, "backup", 90*minute)
 		c.until(c.Wall + 80*minute)
 
-		c.pass(40 * minute)
+		c.Pass(40 * minute)
 		c.playStep(0, "start id=a")
-		c.pass(20 * minute)
+		c.Pass(20 * minute)
 		c.playStep(1, "ok id=a")
-		c.pass(minute)
-		c.failOver()
+		c.Pass(minute)
+		c.FailOver()
 
-		if ended := c.snapshot().Ended; len(ended) != 1 || ended[0].Reported == 0 || ended[0].Outage.Reported != 0 {
+		if ended := c.Snapshot().Ended; len(ended) != 1 || ended[0].Reported == 0 || ended[0].Outage.Reported != 0 {
 			t.Errorf("ended: %+v", ended)
 		}
 	})
