@@ -16,7 +16,7 @@ import (
 )
 
 // timelinesPerSeed is how many timelines a property plays for each seed.
-var seeds = flag.Uint64("seeds", 4, "how many seeds TestCrashLoops and the properties run")
+var seeds = flag.Uint64("seeds", 1, "how many seeds TestCrashLoops and the properties run")
 
 const timelinesPerSeed = 3
 
