@@ -2,7 +2,6 @@ package incident
 
 import (
 	"cmp"
-	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/thing"
@@ -27,7 +26,8 @@ func SubjectOf(id string, l Lease) wire.Subject {
 // even if its cause is an expectation that the engine does not know.
 func FromWire(w *wire.Incident) *Incident {
 	in := &Incident{NS: w.NS, Subject: w.Subject, Service: w.Service, Cause: w.Cause, Since: w.Since, Healthy: w.Healthy, Wanted: w.Wanted, Unlisted: w.Unlisted}
-	if in.Memo.Count, in.Memo.Rounds = max(1, len(w.Failures)), 1; w.Flapping {
+	in.Memo = memo{Count: max(1, len(w.Failures)), Rounds: 1}
+	if w.Flapping {
 		in.Memo.Rounds = flapRounds
 	}
 
@@ -54,42 +54,56 @@ func FromWire(w *wire.Incident) *Incident {
 // lacking more, but at most in.Wanted if that is set. Failures without a stamp are news.
 func (e *Engine) Adopt(in *Incident, lacking int) {
 	s := e.subject(keyOf(in.NS, in.Subject))
-	if s.incident != nil {
+	if s.record != nil {
 		return
 	}
-	in, s.movedAt = in.Clone(), 0 // the replay may have taken a repair for a deploy
-	m := &in.Memo
-	if m.Floor, m.FailedAt, m.Had, m.Worst = s.count(), e.now, s.healthy.now+lacking, lacking; in.Wanted > 0 {
-		m.Had = min(m.Had, in.Wanted)
+	s.deploys = deploys{} // the replay may have taken a repair for a deploy
+
+	had := s.instances() + lacking
+	if in.Wanted > 0 {
+		had = min(had, in.Wanted)
 	}
-	for i := range in.Failures {
-		in.Failures[i].isNews = in.Failures[i].Reported == 0
-		in.Lacks.push(in.Failures[i].member(), e.now)
-	}
-	in.Healthy, in.Declared = s.count(), s.minimum() > 0
+
+	// The incident gets what it would have stored if it had been this engine's.
+	in = in.Clone()
+	in.Memo.Had = had
+	in.Memo.Worst = lacking
+	in.Memo.Floor = s.count()
+	in.Memo.FailedAt = e.now
+	in.Healthy = s.count()
 	in.Wanted = cmp.Or(s.minimum(), in.Wanted)
+	in.Declared = s.minimum() > 0
 	in.inferOutage()
-	e.attach(s, in)
-	e.changed[in.ID] = in
+
+	for i := range in.Failures {
+		f := &in.Failures[i]
+		f.isNews = f.Reported == 0
+		in.Lacks.push(f.member(), e.now)
+	}
+
+	s.attach(recordOf(in))
+	e.changes.add(s.record)
 }
 
 // Reconcile is for an engine that has missed changes. After Start it compares the ids that the open
 // incidents are about with their current leases.
 func (e *Engine) Reconcile(current func(ns, id string) Lease) {
-	for _, s := range e.sortedSubjects(func(s *subject) bool { return s.incident != nil }) {
-		ids := []string{LeaseID(s.incident.Subject)}
-		for id := range s.listed {
-			ids = append(ids, id)
+	for _, s := range e.sortedSubjects(hasRecord) {
+		if id := LeaseID(s.record.subject); id != "" {
+			s.reconcile(id, current(s.ns, id))
 		}
-		for _, id := range slices.DeleteFunc(ids, func(id string) bool { return id == "" }) {
-			l := current(s.ns, id)
-			if s.kind == wire.SubjectInstance {
-				e.setHealthy(s, l.State == Healthy)
-			} else if k, _ := groupOf(s.ns, id, l); k != s.key {
-				l = Lease{}
-			}
-			e.followReturn(s, &Change{ID: id}, l)
+		for _, f := range s.record.failures.all() {
+			s.reconcile(f.ID, current(s.ns, f.ID))
 		}
-		e.touch(s)
+		s.touch()
 	}
+}
+
+func (s *subject) reconcile(id string, l Lease) {
+	if s.policy().singleID {
+		s.setHealthy(l.State == Healthy)
+	} else if group, _ := groupOf(s.ns, id, l); group != s.key {
+		l = Lease{}
+	}
+	s.record.warning.followReturn(s, &Change{ID: id}, &l)
 }

@@ -12,12 +12,29 @@ const (
 	maxFailedLocks = 20
 )
 
-// usage counts the records of undeclared subjects. A record is minor if its subject is a lock, or has a healthy instance.
-// hosts counts the warnings about per-request locks.
-type usage struct{ all, minor, locks, hosts int }
+// capacity keeps the open incidents and their lists within the limits of a Config.
+type capacity struct {
+	cfg    *Config
+	byNS   map[string]usage
+	total  usage
+	listed int // the failures that all open incidents list
+}
+
+// usage counts the records of undeclared subjects.
+type usage struct {
+	all   int
+	minor int // those of locks, and of subjects that have a healthy instance
+	locks int
+	hosts int // warnings about per-request locks
+}
 
 func (u usage) plus(v usage, times int) usage {
-	return usage{u.all + times*v.all, u.minor + times*v.minor, u.locks + times*v.locks, u.hosts + times*v.hosts}
+	return usage{
+		all:   u.all + times*v.all,
+		minor: u.minor + times*v.minor,
+		locks: u.locks + times*v.locks,
+		hosts: u.hosts + times*v.hosts,
+	}
 }
 
 // seenBy returns how many records count against a limit for a new one. Minor records use up no capacity for others.
@@ -31,11 +48,11 @@ func (u usage) seenBy(next usage, limit int) int {
 // usage returns how a record of the subject counts.
 func (s *subject) usage() usage {
 	switch {
-	case s.expected != nil:
+	case s.isExpected():
 		return usage{}
 	case s.isAboutRequests():
 		return usage{all: 1, minor: 1, hosts: 1}
-	case s.kind == wire.SubjectLock:
+	case s.policy().minor:
 		return usage{all: 1, minor: 1, locks: 1}
 	case s.count() > 0:
 		return usage{all: 1, minor: 1}
@@ -44,54 +61,96 @@ func (s *subject) usage() usage {
 }
 
 // account brings the counts up to date with the record of a subject.
-func (e *Engine) account(s *subject) {
+func (c *capacity) account(s *subject) {
 	var now usage
-	if s.incident != nil {
+	if s.record != nil {
 		now = s.usage()
 	}
-	if change := now.plus(s.counted, -1); change != (usage{}) {
-		s.counted, e.allOpen, e.open[s.ns] = now, e.allOpen.plus(change, 1), e.open[s.ns].plus(change, 1)
-		if e.open[s.ns].all == 0 {
-			delete(e.open, s.ns)
-		}
+	if now == s.counted {
+		return
+	}
+
+	change := now.plus(s.counted, -1)
+	s.counted = now
+	c.total = c.total.plus(change, 1)
+
+	c.byNS[s.ns] = c.byNS[s.ns].plus(change, 1)
+	if c.byNS[s.ns].all == 0 {
+		delete(c.byNS, s.ns)
 	}
 }
 
-// hasCapacity reports whether a subject may open an incident for a lease with that end.
-func (e *Engine) hasCapacity(s *subject, end End) bool {
+// admits reports whether a subject may open an incident for a lease with that end.
+func (c *capacity) admits(s *subject, end End) bool {
 	next := s.usage()
-	if next.locks > 0 && end == Failed && e.open[s.ns].locks >= maxFailedLocks {
+	if next.all == 0 {
+		return true
+	}
+	if next.locks > 0 && end == Failed && c.byNS[s.ns].locks >= maxFailedLocks {
 		return false
 	}
-	own, all := e.open[s.ns].seenBy(next, e.cfg.MaxOpenPer), e.allOpen.seenBy(next, e.cfg.MaxOpen)
-	return next.all == 0 || own < e.cfg.MaxOpenPer && (all < e.cfg.MaxOpen || own < ReservedOpen && all < 2*e.cfg.MaxOpen)
+
+	own := c.byNS[s.ns].seenBy(next, c.cfg.MaxOpenPer)
+	if own >= c.cfg.MaxOpenPer {
+		return false
+	}
+
+	all := c.total.seenBy(next, c.cfg.MaxOpen)
+	if own < ReservedOpen {
+		return all < 2*c.cfg.MaxOpen
+	}
+	return all < c.cfg.MaxOpen
+}
+
+// isExhausted reports whether even the reserve is used up.
+func (c *capacity) isExhausted() bool { return c.total.all >= 2*c.cfg.MaxOpen }
+
+// requestHosts returns how many hosts of a namespace have a warning about per-request locks.
+func (c *capacity) requestHosts(ns string) int { return c.byNS[ns].hosts }
+
+// countListed counts failures that records begin to list, or with a negative number cease to.
+func (c *capacity) countListed(n int) { c.listed += n }
+
+// canList reports whether a record may list another failure.
+func (c *capacity) canList(r *record) bool {
+	listed := len(r.failures.all())
+	switch {
+	case listed >= c.cfg.MaxListed:
+		return false
+	case listed == 0, c.cfg.MaxListedAll == 0, r.isOverflow():
+		return true
+	}
+	return c.listed < c.cfg.MaxListedAll
 }
 
 // overflow counts a failure for which a subject can open no incident, and lists the latest ones. The overflow
 // is critical once it stands for a subject that is down.
-func (e *Engine) overflow(of *subject, f Failure) {
+func (e *Engine) overflow(of *subject, l *loss) {
 	ns := of.ns
-	foreign := e.open[ns].all == 0 && e.allOpen.all >= 2*e.cfg.MaxOpen // there is no space even for this record
-	if foreign {
+	isForeign := e.capacity.byNS[ns].all == 0 && e.capacity.isExhausted() // there is no space even for this record
+	if isForeign {
 		ns = wire.DefaultNS
 	}
+
 	s := e.subject(key{ns, wire.SubjectNamespace, ns})
-	if s.incident == nil {
-		e.begin(s, wire.IncidentOverflow)
+	defer s.touch()
+	if s.record == nil {
+		s.open(wire.IncidentOverflow)
 	}
 	if of.usage().minor == 0 {
-		if s.hidesOutage = true; !s.incident.Outage.IsOpen() {
-			e.beginOutage(s, e.now)
-		}
+		s.record.outage.force(s)
 	}
-	if e.touch(s); foreign {
-		e.countUnlisted(s, &Failure{isNews: true})
+
+	if isForeign { // it must not show what another namespace has
+		s.countUnlisted(&Failure{isNews: true})
 		return
 	}
-	if _, ok := s.listed[f.ID]; !ok && len(s.incident.Failures) >= DefaultMaxListed {
-		e.unlist(s, 0)
-		s.incident.Unlisted++
+
+	failures := &s.record.failures
+	if !failures.has(l.ID) && len(failures.all()) >= DefaultMaxListed {
+		s.unlist(0)
+		failures.countUnlisted()
 	}
-	f.isNews = true
-	e.list(s, f)
+	l.isNews = true
+	s.list(l)
 }

@@ -4,28 +4,28 @@ import "github.com/rollcall/rollcall/api/wire"
 
 // Covers reports whether a silence matches the subject of an incident, or one of its failures.
 func Covers(s wire.Silence, in *wire.Incident) bool {
-	wholly, quiet, _ := match(s, in, func(*wire.Failure) bool { return true })
-	return wholly || quiet
+	c := coverageOf(s, in, func(*wire.Failure) bool { return true })
+	return c.subject || c.quiet
 }
 
 // Silences reports whether a silence on its own silences an open incident, or else only some of the failures that
-// last. Like Engine.report, it needs to match the subject or all of these failures.
+// last. Like news.report, it needs to match the subject or all of these failures.
 func Silences(s wire.Silence, in *wire.Incident) (all, some bool) {
-	wholly, quiet, loud := match(s, in, func(f *wire.Failure) bool { return f.BackAt == 0 })
-	all = wholly || quiet && !loud && in.Unlisted == 0
-	return all, quiet && !all
+	c := coverageOf(s, in, func(f *wire.Failure) bool { return f.BackAt == 0 })
+	all = c.subject || c.coversAllFailures() && in.Unlisted == 0
+	return all, c.quiet && !all
 }
 
-// match reports whether a silence matches the subject, and whether the failures that count include matched and other ones.
-func match(s wire.Silence, in *wire.Incident, counts func(*wire.Failure) bool) (wholly, quiet, loud bool) {
+// coverageOf returns what a silence covers of a subject, and of those of its failures that count.
+func coverageOf(s wire.Silence, in *wire.Incident, counts func(*wire.Failure) bool) coverage {
 	ss := silences{}
 	ss.add(s)
 
+	c := coverage{subject: ss.ofSubject(&identity{ns: in.NS, subject: in.Subject, service: in.Service}) != 0}
 	for _, f := range in.Failures {
 		if counts(&f) {
-			silent := ss.ofMember(in.NS, (&Failure{Failure: f}).member()) != 0
-			quiet, loud = quiet || silent, loud || !silent
+			c.addFailure(ss.ofMember(in.NS, (&Failure{Failure: f}).member()) != 0)
 		}
 	}
-	return ss.ofSubject(&Incident{NS: in.NS, Subject: in.Subject, Service: in.Service}) != 0, quiet, loud
+	return c
 }

@@ -25,23 +25,25 @@ type spanLog struct {
 }
 
 func (l spanLog) with(s spans.Span) spanLog {
-	if l.Spans = append(slices.Clip(l.Spans), s); len(l.Spans) > MaxPastOutages {
-		l.Forgotten, l.Spans = l.Spans[0].To, l.Spans[1:]
+	l.Spans = append(slices.Clip(l.Spans), s)
+	if len(l.Spans) > MaxPastOutages {
+		l.Forgotten = l.Spans[0].To
+		l.Spans = l.Spans[1:]
 	}
 	return l
 }
 
-// spanOf returns one of the incident's outages. That of an incident which was only just dismissed ends with it.
-func (in *Incident) spanOf(o *Outage) spans.Span {
-	return spans.Span{From: int64(o.Since), To: int64(cmp.Or(o.EndedAt, in.EndedAt, Ongoing))}
+// span returns the time of an outage. If its incident was only just dismissed, it ends with that, at endedAt.
+func (o *Outage) span(endedAt wire.Time) spans.Span {
+	return spans.Span{From: int64(o.Since), To: int64(cmp.Or(o.EndedAt, endedAt, Ongoing))}
 }
 
 // pastOutages returns the outages before the latest. An earlier release has kept only one of them.
-func (in *Incident) pastOutages() spanLog {
-	if len(in.Past.Spans) == 0 && in.Earlier.Since != 0 {
-		return spanLog{Spans: []spans.Span{in.spanOf(&in.Earlier)}, Forgotten: int64(in.Earlier.Since)}
+func pastOutages(past spanLog, earlier *Outage) spanLog {
+	if len(past.Spans) == 0 && earlier.Since != 0 {
+		return spanLog{Spans: []spans.Span{earlier.span(0)}, Forgotten: int64(earlier.Since)}
 	}
-	return in.Past
+	return past
 }
 
 // HasOutages reports whether the incident has had an outage. One that was silenced or reprieved counts, since that
@@ -54,8 +56,8 @@ func (in *Incident) Outages() (known, unknown []spans.Span) {
 		return nil, nil
 	}
 
-	past := in.pastOutages()
-	return append(slices.Clone(past.Spans), in.spanOf(&in.Outage)), []spans.Span{{From: int64(in.Since), To: past.Forgotten}}
+	past := pastOutages(in.Past, &in.Earlier)
+	return append(slices.Clone(past.Spans), in.Outage.span(in.EndedAt)), []spans.Span{{From: int64(in.Since), To: past.Forgotten}}
 }
 
 // A declared instance has its failures to itself, so its service gets no incident even if it was the only one. The
@@ -68,16 +70,17 @@ type serviceLog struct {
 	DownSince int64 `json:"down_since,omitempty"` // 0 while it has one
 }
 
-// serviceWatch has the subjects whose records follow a service.
-type serviceWatch struct {
-	serving   bool
-	instances map[*subject]bool
-}
-
 // StandsInForService reports whether the subject is an instance whose outages may be those of its service.
 func (in *Incident) StandsInForService() bool {
-	serves := in.Subject.Kind == wire.SubjectInstance || in.Subject.Kind == wire.SubjectJob && in.Addressed
-	return serves && in.Service != "" && !in.Device && in.Finding.Source == ""
+	id := in.identity()
+	return id.standsInForService()
+}
+
+func (id *identity) standsInForService() bool {
+	if id.service == "" || id.device || id.finding.Source != "" {
+		return false
+	}
+	return id.subject.Kind == wire.SubjectInstance || id.subject.Kind == wire.SubjectJob && id.addressed
 }
 
 // ServiceOutages is Outages for the service of an instance: the outages during which no other instance was healthy.
@@ -97,71 +100,78 @@ func (in *Incident) ServiceOutages() (known, unknown []spans.Span) {
 	return known, append(unknown, spans.Clip(own, 0, l.Forgotten)...)
 }
 
-// hasHealthyInstance reports whether a service has a healthy lease that is no job.
-func (e *Engine) hasHealthyInstance(service key) bool {
-	s := e.subjects[service]
-	return s != nil && s.healthy.now+s.others-s.jobs > 0
-}
-
-// followService brings the ServiceLog of a subject's record up to date.
-func (e *Engine) followService(s *subject) {
-	in := s.incident
-	if !in.StandsInForService() {
+// followService brings the serviceLog of the subject's record up to date.
+func (s *subject) followService() {
+	e, r := s.engine, s.record
+	if !r.standsInForService() {
 		return
 	}
 
-	service := key{in.NS, wire.SubjectService, in.Service}
-	serving, now, l := e.hasHealthyInstance(service), int64(e.wall(e.now)), &in.ServiceLog
-	e.watchService(s, service, serving)
+	service := key{r.ns, wire.SubjectService, r.service}
+	serving := e.subjects[service] != nil && e.subjects[service].members.anyServes()
+	e.serviceWatches.add(s, service, serving)
 
+	l, now := valueOf(r.serviceLog), int64(s.wallNow())
 	switch {
 	case !l.Watched:
-		if l.Watched = true; in.Outage.Reported != 0 { // an earlier release has opened the incident
+		l.Watched = true
+		if r.outage.hasPaged() { // an earlier release has opened the incident
 			l.Forgotten = now
 		}
 		if !serving {
 			l.DownSince = max(1, l.Forgotten) // since the outage began, which may be dated back
 		}
 	case serving && l.DownSince != 0:
-		l.spanLog, l.DownSince = l.with(spans.Span{From: l.DownSince, To: now}), 0
+		l.spanLog = l.with(spans.Span{From: l.DownSince, To: now})
+		l.DownSince = 0
 	case !serving && l.DownSince == 0:
 		l.DownSince = now
 	default:
 		return
 	}
-	e.changed[in.ID] = in
+	r.serviceLog = new(l)
 }
 
-func (e *Engine) watchService(s *subject, service key, serving bool) {
+// serviceWatches has, by service, the subjects whose records follow it.
+type serviceWatches map[key]*serviceWatch
+
+type serviceWatch struct {
+	serving   bool
+	instances map[*subject]bool
+}
+
+func (ws serviceWatches) add(s *subject, service key, serving bool) {
 	if s.watches == service {
 		return
 	}
+	ws.remove(s)
 
-	e.unwatchService(s)
-	if e.serviceWatches[service] == nil {
-		e.serviceWatches[service] = &serviceWatch{serving, map[*subject]bool{}}
+	if ws[service] == nil {
+		ws[service] = &serviceWatch{serving: serving, instances: map[*subject]bool{}}
 	}
-	s.watches, e.serviceWatches[service].instances[s] = service, true
+	ws[service].instances[s] = true
+	s.watches = service
 }
 
-func (e *Engine) unwatchService(s *subject) {
-	if w := e.serviceWatches[s.watches]; w != nil {
-		if delete(w.instances, s); len(w.instances) == 0 {
-			delete(e.serviceWatches, s.watches)
+func (ws serviceWatches) remove(s *subject) {
+	if w := ws[s.watches]; w != nil {
+		delete(w.instances, s)
+		if len(w.instances) == 0 {
+			delete(ws, s.watches)
 		}
 	}
 	s.watches = key{}
 }
 
-// notifyWatchers has the instances that follow a service evaluated when it loses its last instance, or gains the first.
-func (e *Engine) notifyWatchers(service key) {
-	w := e.serviceWatches[service]
-	if w == nil || w.serving == e.hasHealthyInstance(service) {
+// notify has the instances that follow a service evaluated when it loses its last instance, or gains the first.
+func (ws serviceWatches) notify(service *subject) {
+	w := ws[service.key]
+	if w == nil || w.serving == service.members.anyServes() {
 		return
 	}
 
 	w.serving = !w.serving
 	for _, s := range slices.SortedFunc(maps.Keys(w.instances), func(a, b *subject) int { return strings.Compare(a.name, b.name) }) {
-		e.touch(s)
+		s.touch()
 	}
 }

@@ -29,17 +29,22 @@ func (e *Engine) SetFindings(source string, list []Found) {
 	stands := make(map[*subject]bool, len(list))
 	for _, f := range list {
 		s := e.subject(key{f.NS, source, f.Subject.Name})
-		if stands[s] = true; !reflect.DeepEqual(s.finding, &f) || s.count() > 0 {
-			e.setFinding(s, &f)
-			s.lacks = Lacks{} // the tags may have changed
-			s.lacks.push(f.Member, e.now)
-			e.keepLacks(s)
-			e.touch(s)
+		stands[s] = true
+		if reflect.DeepEqual(s.finding, &f) && s.count() == 0 {
+			continue
 		}
+
+		s.setFinding(&f)
+		s.lacks = Lacks{} // the tags may have changed
+		s.lacks.push(f.Member, e.now)
+		s.keepLacks()
+		s.touch()
 	}
-	for _, s := range e.sortedSubjects(func(s *subject) bool { return s.finding != nil && s.kind == source && !stands[s] }) {
-		e.setHealthy(s, true)
-		e.touch(s)
+
+	hasEnded := func(s *subject) bool { return s.finding != nil && s.kind == source && !stands[s] }
+	for _, s := range e.sortedSubjects(hasEnded) {
+		s.setHealthy(true)
+		s.touch()
 	}
 }
 
@@ -47,7 +52,7 @@ func (e *Engine) SetFindings(source string, list []Found) {
 func (e *Engine) EndFinding(source, ns, name, how string) {
 	if s := e.subjects[key{ns, source, name}]; s != nil && s.finding != nil && s.finding.End == "" {
 		s.finding.End = how
-		e.touch(s)
+		s.touch()
 	}
 }
 
@@ -57,22 +62,33 @@ func (e *Engine) IsServing(ns, service string) bool {
 	return s != nil && s.count() > 0
 }
 
-func (e *Engine) setFinding(s *subject, f *Found) {
-	s.finding, s.expected = f, &wire.Expectation{Min: 1}
-	e.setHealthy(s, false)
+func (s *subject) setFinding(f *Found) {
+	s.finding = f
+	s.expectFinding()
+	s.setHealthy(false)
 }
 
-// showFinding copies the finding of a subject to its record. A warning that turns critical is a new low.
-func (e *Engine) showFinding(s *subject) {
-	in, f := s.incident, s.finding
-	if in == nil || f == nil || in.Finding == f.Finding {
+// showFinding copies the finding of the subject to its record.
+func (s *subject) showFinding() {
+	r, f := s.record, s.finding
+	if r == nil || f == nil || r.finding == f.Finding {
 		return
 	}
-	if in.Finding.Warning && !f.Warning {
-		in.Memo.Floor, in.Memo.Unheard = 1, true
-	} else if f.Warning && in.Outage.Reported != 0 && !in.Finding.Warning { // those who were paged must hear of the end
-		e.end(s, wire.OutcomeRecovered)
+
+	turnsCritical := r.finding.Warning && !f.Warning
+	if turnsCritical { // that is a new low
+		r.outage.setFloor(1)
+		r.news.noteFall()
+	}
+
+	turnsWarning := !r.finding.Warning && f.Warning
+	if turnsWarning && r.outage.hasPaged() { // those who were paged must hear of the end
+		s.end(wire.OutcomeRecovered)
 		return
 	}
-	in.Subject, in.Service, in.Cause, in.Finding, e.changed[in.ID] = f.Subject, f.Member.Service, wire.IncidentCritical, f.Finding, in
+
+	r.cause = wire.IncidentCritical
+	r.subject = f.Subject
+	r.service = f.Member.Service
+	r.finding = f.Finding
 }

@@ -3,47 +3,65 @@ package incident
 import (
 	"cmp"
 
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 )
 
 // This file has the rules for containers that run to completion. They have an address like any server, so only
 // Details.Exit tells their success from a stop.
 
-// followFinish lets a successful run make up for the failure of its own id. The subject then wants one instance
+// succeeds reports whether the change is the end of a container that has done its work.
+func (c *Change) succeeds() bool { return c.End == Left && c.Details.Exit.IsSuccess() }
+
+// noteRun lets a successful run make up for the failure of its own id. The subject then wants one instance
 // less, until that id runs again. For example, if a and b have failed and a succeeds, the incident ends when b
 // succeeds too, or is back.
-func (e *Engine) followFinish(s *subject, c *Change, after Lease) {
-	in := s.incident
-	if i, listed := s.listed[c.ID]; listed {
-		switch f := &in.Failures[i]; {
-		case c.succeeds():
-			f.Finished, f.BackAt, e.changed[in.ID] = true, cmp.Or(f.BackAt, e.wall(e.now)), in
-		case f.Finished && after.State == Healthy:
-			f.Finished, e.changed[in.ID] = false, in
-		}
-	}
-	if in.Memo.Finished == 0 && !c.succeeds() {
+func (l *failureList) noteRun(c *Change, after *Lease, now wire.Time) {
+	f, listed := l.find(c.ID)
+	if !listed {
 		return
 	}
 
-	in.Memo.Finished = 0
-	for i := range in.Failures {
-		if in.Failures[i].Finished {
-			in.Memo.Finished++
-		}
+	switch {
+	case c.succeeds():
+		f.Finished = true
+		f.BackAt = cmp.Or(f.BackAt, now)
+		l.replace(f)
+	case f.Finished && after.State == Healthy:
+		f.Finished = false
+		l.replace(f)
 	}
 }
 
-// hasFinished reports whether successful runs have made up for the failures of an undeclared subject.
-func (e *Engine) hasFinished(s *subject, c *Change) bool {
-	in := s.incident
-	own := in.Memo.Finished > 0 && allHealthy(in)
-
-	// Under another name, a run counts only if it cannot be a replica of the failed one.
-	renamed := c.succeeds() && c.Details.Exit == catalog.ExitRemoved && in.Memo.Had <= 1 && c.Before.GrantedAt >= in.LastFailure()
-
-	return (own || renamed) && s.minimum() == 0 && !e.hasCriticalFailure(s)
+// countFinished returns how many of the failed ids have succeeded in their latest runs.
+func (l *failureList) countFinished() (n int) {
+	for _, f := range l.all() {
+		if f.Finished {
+			n++
+		}
+	}
+	return n
 }
 
-// succeeds reports whether the change is the end of a container that has done its work.
-func (c *Change) succeeds() bool { return c.End == Left && c.Details.Exit.IsSuccess() }
+// hasMadeUpForFailures reports whether successful runs have made up for all failures of an undeclared subject.
+// finished is the number of failed ids that have succeeded themselves.
+func (s *subject) hasMadeUpForFailures(c *Change, finished int) bool {
+	if s.minimum() > 0 {
+		return false
+	}
+
+	byThemselves := finished > 0 && s.record.failures.areAllHealthy()
+	if !byThemselves && !s.succeedsUnderAnotherName(c) {
+		return false
+	}
+	return !s.checks.anyFailedInIncident(s)
+}
+
+// succeedsUnderAnotherName reports whether a change is the success of a container with a generated name. That counts
+// only if the container cannot be a replica of the failed one.
+func (s *subject) succeedsUnderAnotherName(c *Change) bool {
+	if !c.succeeds() || c.Details.Exit != catalog.ExitRemoved {
+		return false
+	}
+	return s.record.warning.hadOneInstance() && c.Before.GrantedAt >= s.record.lastFailure()
+}

@@ -46,9 +46,12 @@ type Lease struct {
 // isJob reports whether the lease is pinged, and not listed in discovery.
 func (l *Lease) isJob() bool { return l.Pinged && !l.Addressed }
 
+func (l *Lease) isDevice() bool { return l.Owned || l.Device }
+
 // FailCheck notes that the agent of a machine reports a failed check, for which its lease does not drain.
 func (l *Lease) FailCheck(alive bool) {
-	if l.staysCritical = !alive; alive {
+	l.staysCritical = !alive
+	if alive {
 		l.State = Critical
 	}
 }

@@ -30,13 +30,14 @@ type Node struct {
 // ExpectNode states the condition of a node. Withdraw ends that.
 func (e *Engine) ExpectNode(name string, n Node, now wire.Time) {
 	about := wire.Subject{Kind: wire.SubjectNode, Name: name}
-	x, s := wire.Expectation{NS: wire.DefaultNS, Subject: about, CreatedAt: now}, e.subject(keyOf(wire.DefaultNS, about))
+	x := wire.Expectation{NS: wire.DefaultNS, Subject: about, CreatedAt: now}
+	s := e.subject(keyOf(wire.DefaultNS, about))
 
 	switch {
 	case n.Reached:
 		e.Expect(x, Healthy)
-	case n.Voter || n.Crashed || s.incident != nil:
-		e.setNodeWarning(s, n.warning(name))
+	case n.Voter || n.Crashed || s.record != nil:
+		s.setNodeWarning(n.warning(name))
 		e.Expect(x, Absent)
 	default: // it may be an edge, or have been stopped on purpose
 		e.Withdraw(wire.DefaultNS, about)
@@ -61,19 +62,19 @@ func (n Node) warning(name string) Finding {
 
 // setNodeWarning applies the result of Node.warning to a subject. A reported incident keeps its severity: it ends
 // when the vote moves, so that its receivers hear of that, and the next one begins after the grace.
-func (e *Engine) setNodeWarning(s *subject, warning Finding) {
-	in := s.incident
+func (s *subject) setNodeWarning(warning Finding) {
+	r := s.record
 	s.nodeWarning = warning
 
 	switch {
-	case in == nil || in.Finding == warning:
-	case in.Hidden || in.Finding.Warning == warning.Warning:
-		in.Finding, e.changed[in.ID] = warning, in
+	case r == nil:
+	case r.hidden || r.finding.Warning == warning.Warning:
+		r.finding = warning
 	case warning.Warning:
-		in.Finding.End = "was replaced as a voter"
-		e.end(s, wire.OutcomeWithdrawn)
+		r.finding.End = "was replaced as a voter"
+		s.end(wire.OutcomeWithdrawn)
 	default: // only a node that has returned gets a vote
-		e.setHealthy(s, true)
-		e.end(s, wire.OutcomeRecovered)
+		s.setHealthy(true)
+		s.end(wire.OutcomeRecovered)
 	}
 }

@@ -4,7 +4,7 @@ import "strings"
 
 const (
 	// recentMS is for how long a recent remembers a value at least.
-	recentMS = 10 * 60_000
+	recentMS = takeoverWindowMS
 	// maxRecent limits the ids of one generation.
 	maxRecent = 100_000
 )
@@ -24,7 +24,9 @@ func (r *recent[T]) get(ns, id string) T {
 
 func (r *recent[T]) put(ns, id string, v T, now int64) {
 	if r.young == nil || now-r.since > recentMS || len(r.young) >= maxRecent {
-		r.young, r.old, r.since = map[key]T{}, r.young, now
+		r.old = r.young
+		r.young = map[key]T{}
+		r.since = now
 	}
 	r.young[key{ns: ns, name: id}.clone()] = v
 }

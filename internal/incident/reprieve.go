@@ -32,47 +32,52 @@ type reprieve struct {
 	Since   wire.Time `json:"since,omitempty"` // the end of the silence; 0 during another
 }
 
-// withholdsPage reports whether the outage of a subject is not to be reported now. silent says that a silence covers it.
-func (e *Engine) withholdsPage(s *subject, silent bool) bool {
-	in, now := s.incident, e.wall(e.now)
-	o := &in.Outage
+// withholdsPage reports whether an outage of the subject is not to be reported now. silent says that a silence covers it.
+func (s *subject) withholdsPage(o *Outage, silent bool) bool {
 	if silent {
 		o.Reprieve.Since = 0
 		return true
 	}
 
-	since := o.Reprieve.Since
-	o.Reprieve = reprieve{}
-	if o.Reported != 0 || !in.isLateJob() || e.cfg.NextRun == nil {
-		return false
-	}
-	if since = cmp.Or(since, e.endOfSilencedMiss(in)); since == 0 {
-		return false
+	o.Reprieve = s.reprieveOf(o)
+	return o.Reprieve.Granted
+}
+
+// reprieveOf returns the reprieve of an outage that no silence covers, or zero.
+func (s *subject) reprieveOf(o *Outage) reprieve {
+	nextRun := s.engine.cfg.NextRun
+	if o.Reported != 0 || !s.isLateJob() || nextRun == nil {
+		return reprieve{}
 	}
 
-	due, deadline := e.cfg.NextRun(in.NS, in.Subject.Name, since)
-	left := int64(deadline-now) + reprieveLagMS
-	if due == 0 || due-since > maxReprieveMS || left <= 0 {
-		return false
+	since := cmp.Or(o.Reprieve.Since, s.endOfSilencedMiss(o))
+	if since == 0 {
+		return reprieve{}
 	}
-	o.Reprieve = reprieve{Granted: true, Since: since}
-	e.wake(s, e.now+left)
-	return true
+
+	due, deadline := nextRun(s.ns, s.name, since)
+	if due == 0 || due-since > maxReprieveMS {
+		return reprieve{}
+	}
+	if !s.waitsUntil(s.engine.clockAt(deadline) + reprieveLagMS) {
+		return reprieve{}
+	}
+	return reprieve{Granted: true, Since: since}
 }
 
 // endOfSilencedMiss returns the end of the silence that has covered the miss of a late job, or during which the
 // missed run was due. It returns 0 if there was none.
-func (e *Engine) endOfSilencedMiss(in *Incident) wire.Time {
-	f := &in.Failures[0]
-	if in.Outage.Silenced && f.Overdue {
-		return e.wall(e.now)
+func (s *subject) endOfSilencedMiss(o *Outage) wire.Time {
+	miss := &s.record.failures.all()[0]
+	if o.Silenced && miss.Overdue {
+		return s.wallNow()
 	}
 
 	var end wire.Time
-	for _, ss := range [...]silences{e.silences, e.endedSilences} {
-		end = max(end, ss.ofSubject(in), ss.ofMember(in.NS, f.member()))
+	for _, ss := range [...]silences{s.engine.silences, s.engine.endedSilences} {
+		end = max(end, ss.ofSubject(&s.record.identity), ss.ofMember(s.ns, miss.member()))
 	}
-	if f.Due == 0 || end <= f.Due {
+	if miss.Due == 0 || end <= miss.Due {
 		return 0
 	}
 	return end
@@ -95,10 +100,7 @@ func (e *Engine) rememberEnded(before silences) {
 }
 
 // isLateJob reports whether the subject is a job whose latest failure is a missed run.
-func (in *Incident) isLateJob() bool {
-	if in.Subject.Kind != wire.SubjectJob || in.Finding.Source != "" || len(in.Failures) != 1 {
-		return false
-	}
-	f := &in.Failures[0]
-	return f.Result == wire.RunMissed || f.Result == "" && f.Expired
+func (s *subject) isLateJob() bool {
+	failures := s.record.failures.all()
+	return s.policy().judgedByRuns && len(failures) == 1 && failures[0].JobState() == wire.JobLate
 }

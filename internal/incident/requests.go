@@ -35,6 +35,11 @@ const (
 	otherClients = "clients on other hosts"
 )
 
+// requests has the times of the first and the last request that a host's warning counts.
+type requests struct{ firstAt, lastAt int64 }
+
+func (r requests) any() bool { return r != requests{} }
+
 func (k key) isAboutRequests() bool {
 	return k.kind == wire.SubjectLock && (strings.HasPrefix(k.name, clientOn) || k.name == otherClients)
 }
@@ -45,86 +50,94 @@ func (in *Incident) IsAboutRequests() bool { return in.key().isAboutRequests() }
 // chargesHost reports whether the failures of an id are charged to its host instead of to a subject.
 // Somebody misses an expected lock, however it was taken.
 func (s *subject) chargesHost(id string) bool {
-	return s.kind == wire.SubjectLock && s.expected == nil && lockname.IsPerRequest(id)
+	return s.kind == wire.SubjectLock && !s.isExpected() && lockname.IsPerRequest(id)
 }
 
-// abandonRequest counts the failure of a contender for a per-request lock.
-func (e *Engine) abandonRequest(c *Change, cause string) {
-	s := e.subjectOfHost(c.NS, lockname.Host(c.ID))
-	e.touch(s)
-
-	// A lease with a long TTL can outlast the warning about its process.
-	alreadyTold := s.incident == nil && e.lastHeard(c) < s.previous.HeardAt
-	if alreadyTold || s.incident == nil && e.allOpen.all >= 2*e.cfg.MaxOpen {
-		return
+// chargeHost charges the failure of a contender for a per-request lock to its host, and no longer to the lock.
+func (e *Engine) chargeHost(t *transition) {
+	if t.cause != "" && t.chargesEnd && e.started {
+		host := e.subjectOfHost(t.change.NS, lockname.Host(t.change.ID))
+		host.abandonRequest(t)
+		host.touch()
 	}
+	t.chargesEnd, t.chargesCheck = false, false
+}
 
-	f := e.newFailure(c, cause)
-	f.Silenced = e.exampleSilencedUntil(c.NS, &f) > e.wall(e.now)
-
-	in := s.incident
-	if in == nil {
-		in = e.begin(s, cause)
-		in.Hidden, in.Memo = true, memo{Rounds: 1, LowSince: e.now, TTLMS: c.Details.TTLMS}
-	}
-	in.Memo.Count++
-	in.Memo.FailedAt, in.Memo.HeardAt, e.changed[in.ID] = e.now, e.now, in
-
-	if len(in.Failures) > 0 {
-		if in.Unlisted++; f.Silenced || !in.Failures[0].Silenced {
+// abandonRequest counts a failure in the warning of a host.
+func (s *subject) abandonRequest(t *transition) {
+	e, c := s.engine, t.change
+	if s.record == nil {
+		// A lease with a long TTL can outlast the warning about its process.
+		alreadyTold := t.heardAt < s.previous.requests.lastAt
+		if alreadyTold || e.capacity.isExhausted() {
 			return
 		}
-		e.unlist(s, 0) // a silenced example must not hide this failure
+
+		r := s.openHidden(t.cause)
+		r.requests.firstAt = s.now()
+		r.warning = newTally(c.Details.TTLMS)
 	}
-	f.Text, f.isNews = describeEnd(c, &f), true
-	e.list(s, f)
+
+	r := s.record
+	r.requests.lastAt = s.now()
+	r.warning.tally(s.now())
+
+	example := loss{Failure: e.newFailure(c, t.cause), change: c}
+	example.isNews = true
+	example.Silenced = s.exampleSilencedUntil(&example.Failure) > s.wallNow()
+
+	if listed := r.failures.all(); len(listed) > 0 {
+		r.failures.countUnlisted()
+		if example.Silenced || !listed[0].Silenced {
+			return
+		}
+		s.unlist(0) // a silenced example must not hide this failure
+	}
+	s.list(&example)
 }
 
 // subjectOfHost returns the subject that counts the abandoned requests of a host. While the shared warning is
 // open, no host gets a new one, because the shared one may have counted some of its requests.
 func (e *Engine) subjectOfHost(ns, host string) *subject {
 	own, shared := key{ns, wire.SubjectLock, clientOn + host}, key{ns, wire.SubjectLock, otherClients}
-	isOpen := func(k key) bool { return e.subjects[k] != nil && e.subjects[k].incident != nil }
-	if !isOpen(own) && (isOpen(shared) || e.open[ns].hosts >= maxRequestHosts) {
+	isOpen := func(k key) bool { return e.subjects[k] != nil && e.subjects[k].record != nil }
+	if !isOpen(own) && (isOpen(shared) || e.capacity.requestHosts(ns) >= maxRequestHosts) {
 		return e.subject(shared)
 	}
 	return e.subject(own)
 }
 
-func (e *Engine) exampleSilencedUntil(ns string, f *Failure) wire.Time {
-	return max(e.silences.ofMember(ns, f.member()), e.silences.until(ns, wire.MatchAny, registry.LockName(f.ID)))
+func (s *subject) exampleSilencedUntil(f *Failure) wire.Time {
+	ss := s.engine.silences
+	return max(ss.ofMember(s.ns, f.member()), ss.until(s.ns, wire.MatchAny, registry.LockName(f.ID)))
 }
 
-// evaluateRequests reports a host's warning once, and ends it after a quiet time. A request that was abandoned
-// during a silence is never reported, since nothing is still wrong afterwards.
-func (e *Engine) evaluateRequests(s *subject) {
-	in := s.incident
+// evaluateRequests reports a host's warning once, and ends it after a quiet time.
+func (s *subject) evaluateRequests() {
+	r := s.record
+
 	// The count is whole after half a TTL, because the leases of one process expire within a third of it.
-	if due := in.Memo.LowSince + min(in.Memo.TTLMS/2, maxGatherMS); in.Hidden && due > e.now {
-		e.wake(s, due)
+	gatherMS := min(r.warning.unnoticedMS()/2, maxGatherMS)
+	if r.hidden && s.waitsUntil(r.requests.firstAt+gatherMS) {
 		return
 	}
-	if in.Hidden {
-		e.reveal(in)
+	r.reveal()
+
+	// A request that was abandoned during a silence is never reported, since nothing is still wrong afterwards.
+	for i, example := range r.failures.all() {
+		silenced := example.Silenced || s.isSilent(s.exampleSilencedUntil(&example))
+		r.news.setSilenced(silenced)
+
+		if !silenced && !r.news.wasReported() {
+			r.news.stamp(s.step())
+			example.Reported = s.step()
+			r.failures.set(i, example)
+		}
 	}
 
-	for i := range in.Failures {
-		f := &in.Failures[i]
-		silenced := f.Silenced || e.isSilent(s, e.exampleSilencedUntil(in.NS, f))
-		if f.isNews = false; !silenced && in.Reported == 0 {
-			f.Reported, in.Reported, in.Worsened, e.changed[in.ID] = e.step(), e.step(), e.step(), in
-		}
-		if silenced != in.Silenced {
-			in.Silenced, e.changed[in.ID] = silenced, in
-		}
+	if !s.waitsUntil(r.warning.lastFailedAt() + requestsQuietMS) {
+		s.endWith(ending{outcome: wire.OutcomeRecovered, at: s.wallNow()})
 	}
-
-	if due := in.Memo.FailedAt + requestsQuietMS; due > e.now {
-		e.wake(s, due)
-		return
-	}
-	e.end(s, wire.OutcomeRecovered)
-	in.EndedAt = e.wall(e.now)
 }
 
 // describeRequests says how many requests were abandoned. An end record does not tell a holder from a waiter.

@@ -55,19 +55,18 @@ type nameCounts struct {
 
 func (n *Names) counts() nameCounts { return nameCounts{len(n.IDs), len(n.Machines), len(n.Tags)} }
 
-// addAbsence notes an instance that has gone, and whether the outage spreads with it.
-func (e *Engine) addAbsence(s *subject, m Member) {
-	before := s.lacks.Names.counts()
-	s.lacks.push(m, e.now)
-	e.keepLacks(s)
+// canSpread reports whether the outage has paged, and the subject is still down.
+func (o *outage) canSpread(s *subject) bool { return o.hasPaged() && o.state(s) == outageDown }
 
-	in := s.incident
-	if in == nil || !e.started || !in.Outage.IsOpen() || s.lacks.Names.counts() == before || s.count() >= s.required() {
+// noteSpread notes whether the outage has reached further names with an instance that has gone.
+func (o *outage) noteSpread(s *subject, gone Member, before nameCounts) {
+	after := s.lacks.Names.counts()
+	if after == before || !o.canSpread(s) {
 		return
 	}
-	if o := &in.Outage; o.Reported != 0 && e.silences.ofMember(s.ns, m) <= e.wall(e.now) {
-		o.Spread.note(before, s.lacks.Names.counts(), e.step(), o.Worsened)
-		e.changed[in.ID] = in
+
+	if s.engine.silences.ofMember(s.ns, gone) <= s.wallNow() {
+		o.latest.Spread.note(before, after, s.step(), o.latest.Worsened)
 	}
 }
 
@@ -85,14 +84,16 @@ func (in *Incident) Spread(filter Names) (reported Names, view *Incident) {
 }
 
 // noteCause notes a failure that gives an open outage a further cause.
-func (e *Engine) noteCause(s *subject, f *Failure) {
-	in := s.incident
-	o := &in.Outage
-	if !o.IsOpen() || o.Reported == 0 || s.count() >= s.required() || f.Cause == in.Cause || f.Cause == o.Spread.Cause {
+func (o *outage) noteCause(s *subject, f *Failure) {
+	sp := &o.latest.Spread
+	isKnown := f.Cause == s.record.cause || f.Cause == sp.Cause
+	if isKnown || !o.canSpread(s) {
 		return
 	}
-	if max(e.silences.ofSubject(in), e.silences.ofMember(s.ns, f.member())) <= e.wall(e.now) {
-		o.Spread.Cause, o.Spread.CauseAt, e.changed[in.ID] = f.Cause, e.step(), in
+
+	ss := s.engine.silences
+	if max(ss.ofSubject(&s.record.identity), ss.ofMember(s.ns, f.member())) <= s.wallNow() {
+		sp.Cause, sp.CauseAt = f.Cause, s.step()
 	}
 }
 

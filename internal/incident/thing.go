@@ -43,31 +43,6 @@ func LockNameOf(id, inMeta string) string {
 	return key
 }
 
-// learnIdentity notes what a change says about the kind and the name of a subject.
-func (s *subject) learnIdentity(c *Change, latest *Lease) {
-	if latest.State != Absent {
-		s.device = latest.isDevice()
-	}
-	if s.kind == wire.SubjectLock && c.Details.LockName != "" {
-		s.lockName = strings.Clone(LockNameOf(c.ID, c.Details.LockName))
-	}
-}
-
-// identify copies the kind and the name of a subject to its record.
-func (e *Engine) identify(s *subject) {
-	in := s.incident
-	isDevice := in.Subject.Kind == wire.SubjectInstance && s.finding == nil &&
-		(in.Device || s.device || s.expected != nil && e.cfg.IsDevice != nil && e.cfg.IsDevice(s.ns, s.name))
-	lockName := cmp.Or(s.lockName, in.LockName)
-	if s.expected != nil {
-		lockName = cmp.Or(s.expected.LockName, lockName)
-	}
-
-	if isDevice != in.Device || lockName != in.LockName {
-		in.Device, in.LockName, e.changed[in.ID] = isDevice, lockName, in
-	}
-}
-
 // Thing returns what the incident is about, with its state while the incident is open.
 func (in *Incident) Thing() wire.ThingRef {
 	ref := wire.ThingRef{Kind: cmp.Or(in.Finding.Source, in.Subject.Kind), Name: cmp.Or(in.LockName, in.Subject.Name)}
@@ -90,7 +65,7 @@ var findingStates = map[string]string{wire.SourceCertificate: thing.Expiring, wi
 
 // condition returns the state of the subject of an open incident, and what a summary adds to it.
 func (in *Incident) condition() (state, detail string) {
-	latest := in.latestFailure()
+	latest := latestFailure(in.Failures, in.Cause)
 
 	switch kind := in.Subject.Kind; {
 	case in.Cause == wire.IncidentOverflow:
@@ -143,26 +118,18 @@ func (in *Incident) IsCalledOff() bool {
 	return in.Subject.Kind == wire.SubjectJob && (in.Memo.Ending == wire.OutcomePaused || in.Memo.Ending == wire.OutcomeRetired)
 }
 
+// jobStates has the state of a job by the result of a bad run.
+var jobStates = map[string]string{wire.RunFailed: wire.JobFailed, wire.RunHung: wire.JobHung, wire.RunMissed: wire.JobLate}
+
+// JobStateAfter returns the state in which a run leaves its job. It returns "" unless the result is a bad one.
+func JobStateAfter(result string) string { return jobStates[result] }
+
 // JobState returns the state in which the failure leaves a job.
 func (f *Failure) JobState() string {
-	switch {
-	case f.Result == wire.RunHung:
-		return thing.Hung
-	case f.Result == wire.RunMissed, f.Result == "" && f.Expired:
-		return thing.Late
+	if f.Result == "" && f.Expired { // the job has no record of its runs
+		return wire.JobLate
 	}
-	return thing.Failed
-}
-
-// latestFailure returns the latest listed failure, or else one that has only the incident's cause.
-func (in *Incident) latestFailure() Failure {
-	latest := Failure{Failure: wire.Failure{Cause: in.Cause}}
-	for _, f := range in.Failures {
-		if f.At >= latest.At {
-			latest = f
-		}
-	}
-	return latest
+	return cmp.Or(JobStateAfter(f.Result), wire.JobFailed)
 }
 
 // Reason says why the subject of an open incident is in its state.
@@ -172,7 +139,7 @@ func (in *Incident) Reason() string {
 	}
 
 	state, detail := in.condition()
-	latest := in.latestFailure()
+	latest := latestFailure(in.Failures, in.Cause)
 	onlyStart := in.CannotStart() && in.Healthy >= in.Wanted // a table has no room for both the count and the cause
 	switch {
 	case state == thing.Recovering || state == thing.Flapping:

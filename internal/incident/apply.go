@@ -1,0 +1,161 @@
+package incident
+
+import (
+	"cmp"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// transition is a change as one subject sees it.
+type transition struct {
+	change *Change
+	// before and after are zero if the lease did not, or does not, belong to the subject.
+	before, after Lease
+	// cause is the failure that the end of the lease is, or "".
+	cause string
+	// A change can concern both an id and its group, but each failure is charged to only one of them.
+	chargesEnd, chargesCheck bool
+
+	// The rest is set by subject.follow.
+	crashed bool  // see isCrash
+	heardAt int64 // when the lease was last known to live
+}
+
+func (t *transition) wasHealthy() bool { return t.before.State == Healthy }
+
+func (t *transition) isHealthy() bool { return t.after.State == Healthy }
+
+// arrives reports whether the subject gains a healthy instance.
+func (t *transition) arrives() bool { return t.isHealthy() && !t.wasHealthy() }
+
+// Apply takes a change that happens at the engine's time.
+func (e *Engine) Apply(c *Change) {
+	e.locateChange(c)
+	cause := e.causeOf(c)
+
+	own := e.subjects[key{c.NS, wire.SubjectInstance, c.ID}]
+	correctStates(c, own)
+
+	from, wasMember := groupOf(c.NS, c.ID, c.Before)
+	to, isMember := groupOf(c.NS, c.ID, c.After)
+
+	// A failure is charged to the id itself if nobody can replace it, or if it is expected.
+	expected := own != nil && own.isExpected()
+	diesAlone := cause != "" && !wasMember
+	isCriticalAlone := c.After.State == Critical && !isMember
+	if own == nil && (diesAlone || isCriticalAlone) {
+		own = e.subject(key{c.NS, wire.SubjectInstance, c.ID})
+	}
+	if own != nil {
+		own.setHealthy(c.Before.State == Healthy) // it is new, or Expect was ahead of the changes
+		own.follow(&transition{
+			change: c, before: c.Before, after: c.After, cause: cause,
+			chargesEnd: expected || !wasMember, chargesCheck: expected || !isMember,
+		})
+	}
+
+	// The lease may stay in its service or lock.
+	if from == to && wasMember && isMember {
+		e.subject(from).follow(&transition{
+			change: c, before: c.Before, after: c.After, cause: cause,
+			chargesEnd: !expected, chargesCheck: !expected,
+		})
+		return
+	}
+	if from == to && wasMember == isMember && countAlike(&c.Before, &c.After) {
+		return
+	}
+
+	// Otherwise it leaves one, and joins another.
+	if wasMember {
+		e.subject(from).follow(&transition{change: c, before: c.Before, cause: cause, chargesEnd: !expected})
+	} else if from != (key{}) && c.Before.State == Healthy {
+		e.subject(from).followOther(&transition{change: c, before: c.Before})
+	}
+
+	if isMember {
+		e.subject(to).follow(&transition{change: c, after: c.After, chargesCheck: !expected})
+	} else if to != (key{}) && c.After.State == Healthy {
+		e.subject(to).followOther(&transition{change: c, after: c.After})
+	}
+}
+
+// countAlike reports whether two machines or pinged leases of a service count in the same way.
+func countAlike(a, b *Lease) bool { return a.State == b.State && a.isJob() == b.isJob() }
+
+// correctStates gives drained and held leases the states by which the rules go. own is the subject of the id, or nil.
+func correctStates(c *Change, own *subject) {
+	for _, l := range [...]*Lease{&c.Before, &c.After} {
+		if l.State == Idle && IsContender(c.ID, *l) { // it holds or waits all the same
+			l.State = Healthy
+		}
+	}
+
+	if own == nil {
+		return
+	}
+	if c.Before.staysCritical && own.checks.has(c.ID) {
+		c.Before.State = Critical
+	}
+	if c.After.staysCritical && own.listsCritical(c.ID) {
+		c.After.State = Critical
+	}
+}
+
+// lastHeard returns when the lease of a change was last known to live.
+func (e *Engine) lastHeard(c *Change) int64 {
+	d := &c.Details
+	switch {
+	case c.End != Expired:
+		return e.now
+	case d.WithParent:
+		return cmp.Or(e.agentsHeard.get(c.NS, d.Parent), e.now)
+	}
+
+	heardAt := e.now - d.SilentMS
+	if machineOf(c.ID) != "" {
+		e.agentsHeard.put(c.NS, c.ID, heardAt, e.now)
+	}
+	return heardAt
+}
+
+// follow applies a transition to the subject.
+func (s *subject) follow(t *transition) {
+	c := t.change
+	s.noteRegistered()
+	s.learn(t)
+	t.crashed = isCrash(t)
+	t.heardAt = s.engine.lastHeard(c)
+
+	// The former size must be read before the failure alters the counts and their history.
+	had := s.sizeAt(&t.before, t.heardAt)
+	had.raise(s.checks.sizeBefore(c.ID))
+
+	failedAt := s.steadiness.follow(s, t)
+	s.deploys.follow(s, t)
+
+	if t.cause == "" && s.abortsRepair(c) {
+		t.cause = wire.IncidentMissing
+	}
+	if s.chargesHost(c.ID) {
+		s.engine.chargeHost(t)
+	}
+
+	// A crash that follows a failed check is the same failure.
+	if t.crashed && t.chargesEnd && !s.checks.isCounted(c.ID) {
+		s.steadiness.addFailure(s, failedAt)
+	} else if s.completesBatch(c) {
+		s.steadiness.forgetFailures()
+	}
+
+	if t.cause != "" && t.chargesEnd && s.engine.started {
+		s.failByEnd(t, had)
+	}
+	s.followCheck(t, had)
+	s.followAbsence(t)
+
+	if s.record != nil && s.engine.started {
+		s.record.warning.followReturn(s, c, &t.after)
+	}
+	s.touch()
+}

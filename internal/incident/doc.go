@@ -1,0 +1,30 @@
+// Package incident has the rules that say what is wrong, and when it is over. An [Engine] follows the changes of
+// leases, and keeps at most one open [Incident] per subject. It has no clock, lock or I/O.
+//
+// docs/reference/incidents.md states the rules, and docs/internals/decisions/0029-incidents.md gives their reasons.
+// Each rule has one file, with its own constants:
+//
+//  1. failure.go: what counts as a failure
+//  2. steadiness.go: how many instances a subject needs, and when it is steady
+//  3. outage.go: when an outage begins, and when it pages
+//  4. recovery.go: when an outage ends, and how each page delays that
+//  5. warning.go: when a warning ends
+//  6. flapping.go: when repeated warnings wait
+//  7. servers.go: servers and batch work
+//
+// policy.go says how services, locks, machines, jobs, devices and nodes differ under these rules. The special cases
+// of the manual are in start.go (failed starts), finish.go (containers), reboot.go, reprieve.go (a run missed during a
+// silence), requests.go (per-request locks), nodes.go and finding.go.
+//
+// # The way of a change
+//
+// [Engine.Apply] (apply.go) passes a change to the subjects that it concerns. A subject (subject.go) counts its
+// members (members.go), and adds a failure to its record (record.go). Before the clock moves on, the agenda
+// (agenda.go) has the subject evaluated. The evaluation (evaluate.go) moves the outage and the warning on, and stamps
+// their news (report.go) unless a silence (silence.go) covers it.
+//
+// The engine finds the changed records by comparing them (changes.go). [Engine.Take] returns them in their stored
+// form (stored.go), from which readers derive views (views.go) and words (describe.go, thing.go).
+//
+// A type's fields belong to its file. Other files use its methods, except for the conversions in stored.go.
+package incident

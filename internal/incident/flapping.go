@@ -1,0 +1,183 @@
+package incident
+
+import (
+	"time"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// Rule 6: repeated warnings wait FlapHold. A subject flaps after two repeats, each within flapMemoryMS of the last
+// failure. Further warnings, "is back" and the incident's end then wait for FlapHold without a failure. A subject that
+// is down for the grace period is still news.
+
+// FlapHold is how long the recovery of a flapping subject must last.
+const FlapHold = 10 * time.Minute
+
+const (
+	flapHoldMS = int64(FlapHold / time.Millisecond)
+
+	// flapRounds is the length of a series from which the subject flaps: the first failure, and its repeats.
+	flapRounds = 3
+
+	// flapMemoryMS is how soon after a failure, or after the recovery from it, a repeat continues the series.
+	flapMemoryMS = 30 * 60_000
+)
+
+// series is a failure and its repeats. It outlasts an incident.
+type series struct {
+	rounds  int
+	beganAt wire.Time
+	worst   int // the most instances that the subject has lacked during the series
+}
+
+// seriesState is the state of a series.
+//
+//	calm --failure--> failed --repeats--> flapping
+//	failed, flapping --flapMemoryMS without a failure or an incident--> calm
+type seriesState uint8
+
+const (
+	seriesCalm     seriesState = iota // nothing has failed lately
+	seriesFailed                      // each failure is news
+	seriesFlapping                    // repeats are no news, and a return must last for FlapHold
+)
+
+func (sr series) state() seriesState {
+	switch {
+	case sr.rounds == 0:
+		return seriesCalm
+	case sr.rounds < flapRounds:
+		return seriesFailed
+	}
+	return seriesFlapping
+}
+
+// IsFlapping reports whether the subject fails so often that a recovery must last for FlapHold.
+func (in *Incident) IsFlapping() bool { return in.Memo.series().state() == seriesFlapping }
+
+func (w *warning) isFlapping() bool { return w.series.state() == seriesFlapping }
+
+// isStillFlapping reports whether the subject flaps, and has failed within FlapHold.
+func (w *warning) isStillFlapping(now int64) bool {
+	return w.isFlapping() && now < w.lastFailedAt()+flapHoldMS
+}
+
+// holdMS returns how long a return must last.
+func (w *warning) holdMS() int64 {
+	if w.isFlapping() {
+		return flapHoldMS
+	}
+	return settleMS
+}
+
+// add adds a failure after which the subject lacks some instances, and reports whether the failure is news.
+func (sr *series) add(s *subject, l *loss, lacking int) (isNews bool) {
+	r := s.record
+	sr.forgetIfOld(s.now() - r.warning.lastFailedAt())
+
+	isRepeat := sr.isRepeat(s, l)
+	isWorse := lacking > sr.worst
+	sr.worst = max(sr.worst, lacking)
+
+	// A failed start beside enough others costs the service nothing.
+	isSpare := l.atStart && s.hasEnough()
+	// While the same trouble spreads to further instances, it is one round.
+	spreads := isWorse && r.warning.hasFailures()
+
+	switch {
+	case sr.state() == seriesCalm:
+		sr.begin(s, l)
+	case isSpare, spreads, s.hasNotRecovered(l.ID):
+	case isRepeat:
+		sr.rounds++
+	}
+
+	wasFlapping := sr.state() == seriesFlapping
+	areTakeovers := l.Cause == wire.IncidentCrashLoop
+	if areTakeovers { // this one failure stands for several restarts
+		sr.rounds = max(sr.rounds, flapRounds)
+	}
+
+	switch {
+	case !r.news.wasReported():
+		return true
+	case isSpare && r.warning.start.hasFailed(): // one warning covers all replicas and restarts of a release
+		return false
+	case !isRepeat:
+		return true
+	case areTakeovers:
+		return !wasFlapping
+	}
+	return isWorse || sr.rounds <= flapRounds // the failure that begins the flapping says so
+}
+
+// begin begins a series with a failure.
+func (sr *series) begin(s *subject, l *loss) {
+	sr.rounds = 1
+	sr.beganAt = s.wall(l.had.heardAt)
+
+	if l.end() == Expired { // instances that registered within settleMS of this one are no successors
+		sr.beganAt = max(sr.beganAt, l.lease.GrantedAt+settleMS)
+	}
+}
+
+// addShortage adds a round for an expectation that was not met.
+func (sr *series) addShortage(s *subject) {
+	sr.forgetIfOld(s.now() - s.record.warning.lastFailedAt())
+	sr.rounds++
+}
+
+// forgetIfOld ends the series if it has been quiet for too long.
+func (sr *series) forgetIfOld(quietForMS int64) {
+	if quietForMS > flapMemoryMS {
+		sr.rounds, sr.worst = 0, 0
+	}
+}
+
+// continued returns the series with which the next incident begins, some time after the end of this one.
+func (sr series) continued(quietForMS int64) series {
+	sr.worst = 0
+	sr.forgetIfOld(quietForMS)
+	return sr
+}
+
+// isRepeat reports whether an instance has failed before, or has started since the series began, as in a crash loop
+// with changing ids.
+func (sr *series) isRepeat(s *subject, l *loss) bool {
+	if s.policy().singleID || s.record.failures.has(l.ID) {
+		return true
+	}
+
+	grantedAt := l.lease.GrantedAt
+	return grantedAt == 0 || grantedAt >= sr.beganAt || s.previous.lists(l.ID)
+}
+
+// hasNotRecovered reports whether an id has failed, and has not been healthy for settleMS since.
+func (s *subject) hasNotRecovered(id string) bool {
+	f, listed := s.record.failures.find(id)
+	return listed && (f.HealthySince == 0 || s.now()-f.HealthySince < settleMS)
+}
+
+// recallUntold makes news of the failures that flapping has kept back, at a new low or after FlapHold.
+func (w *warning) recallUntold(s *subject, fallen bool) {
+	if !w.isFlapping() || !w.isStillWrong(s) {
+		return
+	}
+	if !fallen && s.waitsUntil(w.lastFailedAt()+flapHoldMS) {
+		return
+	}
+
+	failures := &s.record.failures
+	for i, f := range failures.all() {
+		if f.Untold && f.HealthySince == 0 {
+			f.isNews, f.Untold = true, false
+			failures.set(i, f)
+		}
+	}
+}
+
+// HadToLast reports whether the return of a failed id has counted only after FlapHold. One from before the latest
+// bad news may be older than the flapping.
+func (in *Incident) HadToLast(f *Failure) bool {
+	return in.IsFlapping() && (f.Returned > in.Worsened || f.Untold)
+}

@@ -1,0 +1,198 @@
+package incident
+
+import (
+	"cmp"
+
+	"github.com/rollcall/rollcall/api/wire"
+)
+
+// news has the stamps of an incident as a whole. Its failures and its outage have their own.
+type news struct {
+	reported Step // the first news; 0 if it has been silenced all along
+	worsened Step // the latest bad news
+	settled  settlement
+	silenced bool
+
+	unheard      bool // the count has fallen since the latest bad news
+	unlistedLoud bool // an unlisted failure has matched no silence
+	unlistedNews bool // such a failure has yet to be stamped
+}
+
+// settlement is the end of a warning that its outage has outlasted; see Incident.FailureView.
+type settlement struct {
+	Step    Step      `json:"step"`
+	At      wire.Time `json:"at"`
+	Outcome string    `json:"outcome"`
+}
+
+// coverage says what the silences cover of an incident.
+type coverage struct {
+	subject     bool // all of it
+	quiet, loud bool // it has failures that last with a silence, and without one
+}
+
+func (c *coverage) addFailure(silent bool) {
+	c.quiet = c.quiet || silent
+	c.loud = c.loud || !silent
+}
+
+func (c *coverage) coversAllFailures() bool { return c.quiet && !c.loud }
+
+func (n *news) wasReported() bool { return n.reported != 0 }
+
+func (n *news) isSilenced() bool { return n.silenced }
+
+func (n *news) setSilenced(silenced bool) { n.silenced = silenced }
+
+// noteFall notes that the subject is worse off than its receivers know.
+func (n *news) noteFall() { n.unheard = true }
+
+// noteUnlisted notes a failure that the incident only counts, and that no silence covers.
+func (n *news) noteUnlisted(isNews bool) {
+	n.unlistedLoud = true
+	n.unlistedNews = n.unlistedNews || isNews
+}
+
+// report stamps the bad news of an incident, unless it is silenced. What is still wrong when a silence ends is
+// news then.
+func (n *news) report(s *subject, found onset) {
+	r := s.record
+	silence := coverage{subject: s.isSilent(s.engine.silences.ofSubject(&r.identity)), loud: n.unlistedLoud}
+	stillWrong := r.warning.isStillWrong(s)
+
+	// The failures come first, because the outage is silenced only if they are.
+	r.warning.recallUntold(s, found.fallen)
+	isNews := n.takeUnlistedNews(s) && !silence.subject
+	if s.reportFailures(&silence, stillWrong) {
+		isNews = true
+	}
+
+	paged := r.outage.page(s, found, silence)
+	if paged.showsFall && n.unheard {
+		isNews = true
+	}
+
+	wasUntold := n.silenced || !n.wasReported()
+	if paged.judged {
+		n.silenced = silence.subject || paged.silenced && !silence.loud
+	} else {
+		n.silenced = silence.subject || silence.coversAllFailures()
+	}
+	if stillWrong && wasUntold && !n.silenced {
+		isNews = true
+	}
+
+	if isNews {
+		n.stamp(s.step())
+	}
+}
+
+// stamp makes bad news of the incident.
+func (n *news) stamp(step Step) {
+	n.reported = cmp.Or(n.reported, step)
+	n.worsened = step
+	n.unheard = false
+}
+
+// takeUnlistedNews reports whether an unlisted failure is news now. While its record is postponed, it waits too.
+func (n *news) takeUnlistedNews(s *subject) bool {
+	if !n.unlistedNews {
+		return false
+	}
+
+	changes := &s.engine.changes
+	changes.note(s)
+	if !changes.has(s.record) {
+		return false
+	}
+
+	n.unlistedNews = false
+	return true
+}
+
+// reportFailures stamps the failures that are news, and reports whether there were any. It adds their silences to
+// the coverage.
+func (s *subject) reportFailures(silence *coverage, stillWrong bool) (anyNews bool) {
+	failures := &s.record.failures
+	for i, f := range failures.all() {
+		if f.BackAt != 0 && !f.isNews {
+			continue
+		}
+
+		silent := silence.subject || s.isSilent(s.engine.silences.ofMember(s.ns, f.member()))
+		silence.addFailure(silent)
+		if !f.isNews && f.Silenced == silent {
+			continue
+		}
+
+		// The failure is new, or its silence has begun or ended.
+		lasts := stillWrong && f.HealthySince == 0 || s.checks.has(f.ID)
+		if !silent && (f.isNews || lasts) {
+			f.Reported = s.step()
+			f.Overdue = !f.isNews
+			anyNews = true
+		}
+
+		f.isNews = false
+		f.Silenced = silent
+		failures.set(i, f)
+	}
+	return anyNews
+}
+
+// settle notes that the warning has ended, for the receivers that hear nothing of outages.
+func (n *news) settle(s *subject, outcome string) {
+	if n.settled.Step <= n.worsened {
+		n.settled = settlement{Step: s.step(), At: s.record.warning.endDate(s, outcome), Outcome: outcome}
+	}
+}
+
+// essentials returns the news without what may wait for a later step; see contents.essentials.
+func (n news) essentials() news {
+	n.unheard = false
+	n.unlistedNews = false
+	return n
+}
+
+// isSilent reports whether a silence with that end is in force, and has the subject evaluated when it is over.
+func (s *subject) isSilent(until wire.Time) bool { return s.waitsUntil(s.engine.clockAt(until)) }
+
+// lacksOnlySilenced reports whether silences cover all that the subject lacks, apart from instances within their
+// grace. covered says that they cover all failures of a crash loop.
+func (s *subject) lacksOnlySilenced(covered bool) bool {
+	absent, silenced := 0, 0
+	for _, a := range s.lacks.Absent {
+		absent += a.instances()
+		if s.isSilent(s.engine.silences.ofMember(s.ns, a.Member)) {
+			silenced += a.instances()
+		} else if !s.waitsUntil(a.Since + s.outageGraceMS()) {
+			return false
+		}
+	}
+
+	if !covered && silenced == 0 && !s.record.outage.isSilenced() {
+		return false
+	}
+	return s.count()+absent >= s.required() && !s.loopsAloud(silenced)
+}
+
+// loopsAloud reports whether the subject keeps failing, and had not been steady for its grace even with the instances
+// that silences excuse. absent is the number of those that it lacks now.
+func (s *subject) loopsAloud(absent int) bool {
+	r := s.record
+	silenced, loud := 0, false
+	for _, f := range r.failures.all() {
+		switch {
+		case f.BackAt != 0:
+		case f.Silenced:
+			silenced++
+		default:
+			loud = true
+		}
+	}
+
+	if !loud || !r.warning.isStillFlapping(s.now()) {
+		return false
+	}
+	return !s.wasSteadyDuringGrace(r.warning.lastFailedAt(), max(absent, silenced))
+}

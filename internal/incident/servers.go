@@ -1,0 +1,105 @@
+package incident
+
+import (
+	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/catalog"
+)
+
+// Rule 7: if the last server fails, only a healthy server can end the outage. An instance without an address is batch
+// work. Unless it has a minimum, batch work also recovers by running again and exiting cleanly, which interrupts a
+// crash loop. That a job's failure pages at once is jobPolicy.noGrace.
+
+// isServer reports whether the lease is a registered instance with an address.
+func (l *Lease) isServer() bool {
+	if !l.Addressed || l.Pinged {
+		return false
+	}
+	return !l.isDevice() && l.Service != catalog.AgentService
+}
+
+// hasLostServer reports whether a server of the service has failed during its incident.
+func (s *subject) hasLostServer() bool {
+	return s.record != nil && s.record.warning.hasLostServer() && s.policy().hasServers
+}
+
+// lacksServer reports whether the service has lost a server, and has none. Its other instances do not count then.
+func (s *subject) lacksServer() bool { return s.members.servers.now == 0 && s.hasLostServer() }
+
+// needsServerAfter reports whether, given the failure of a lease, the subject has been steady only with a server.
+func (s *subject) needsServerAfter(l *Lease) bool {
+	return s.hasLostServer() || l.isServer() && s.policy().hasServers
+}
+
+// endsWork reports whether the clean leave of an instance is the end of its work, and no stop.
+func (s *subject) endsWork(c *Change) bool {
+	w := &s.previous.warning
+	if s.record != nil {
+		w = &s.record.warning
+	}
+
+	switch {
+	case w.hasLostServer() && !c.Before.Pinged: // no run does the work of a failed server
+		return false
+	case s.policy().hasServers: // an instance that serves an address, or that drains first, was stopped
+		return !c.Before.Addressed && c.Before.State == Healthy
+	}
+	return !c.Before.Addressed || SubjectOf(c.ID, c.Before).Kind != wire.SubjectInstance
+}
+
+// completesBatch reports whether a change is a clean exit of batch work, which need not become steady.
+func (s *subject) completesBatch(c *Change) bool {
+	if s.minimum() > 0 || c.End != Left {
+		return false
+	}
+	return s.endsWork(c) || c.succeeds() && s.count() == 0
+}
+
+// hasRunAgain reports whether a change is the clean exit with which batch work recovers. after is the lease that
+// belongs to the subject.
+func (s *subject) hasRunAgain(c *Change, after *Lease) bool {
+	if c.End != Left || after.State != Absent {
+		return false
+	}
+	if s.minimum() > 0 || !s.endsWork(c) {
+		return false
+	}
+
+	// A drained instance must have been healthy since the failure.
+	r := s.record
+	drainedSince := c.Before.State == Idle && s.countChangedAt() > r.warning.lastFailedAt()
+	if c.Before.State != Healthy && !drainedSince {
+		return false
+	}
+
+	// Among several instances, an older one is only a replica of the failed run.
+	isLaterRun := s.wanted() == 1 || s.count() == 0 && c.Before.GrantedAt >= r.lastFailure()
+	return isLaterRun && !s.checks.anyFailedInIncident(s)
+}
+
+// abortsRepair reports whether a change stops the last instance of a subject before its return has made it steady.
+// That is a failure, even if the stop is clean.
+func (s *subject) abortsRepair(c *Change) bool {
+	if c.End != Left || c.Details.Exit != "" {
+		return false
+	}
+	if s.count()+s.minimum() > 0 || s.endsWork(c) {
+		return false
+	}
+
+	returnedAt := s.returnedAt(c.ID)
+	return returnedAt != 0 && s.now() < returnedAt+settleMS+s.steadyMS()
+}
+
+// returnedAt returns when a failed id returned during the open outage, or else when the previous incident was
+// repaired. It returns 0 if the id was part of neither.
+func (s *subject) returnedAt(id string) int64 {
+	if s.record == nil {
+		return s.previous.repairedAt(id)
+	}
+
+	f, listed := s.record.failures.find(id)
+	if !listed || f.BackAt == 0 || !s.record.outage.isOpen() {
+		return 0
+	}
+	return f.HealthySince
+}
