@@ -147,6 +147,18 @@ func TestCleanRestartsKeepNoOutageOpen(t *testing.T) {
 	}
 }
 
+// With a long TTL, the expiries show a crash loop long after its repair.
+func TestCrashLoopThatIsOverPagesOnceAndEnds(t *testing.T) {
+	const loop = `ttl 15m; server web-1; 1m; kill web-1; 20s; server web-2; kill web-2; 20s; server web-3; kill web-3; 20s; server web-4;`
+
+	for name, script := range map[string]string{
+		"reported": loop + `14m39s; paged:; 1s; paged: service web, service web recovered; 1h; paged:; open:`,
+		"silenced": `silence any web 20m;` + loop + `1h; paged:; open:`,
+	} {
+		t.Run(name, func(t *testing.T) { run(t, script) })
+	}
+}
+
 func TestDeviceThatKeepsCrashingPages(t *testing.T) {
 	run(t, `expect instance lamp min=1; device lamp; 1m;`+rounds(6, "fail lamp; 15s; device lamp; 3s")+`paged: device lamp; 7s; paged: device lamp recovered`)
 }
