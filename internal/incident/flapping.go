@@ -116,7 +116,7 @@ func (sr *series) begin(s *subject, l *loss) {
 	sr.rounds = 1
 	sr.beganAt = s.wall(l.had.heardAt)
 
-	if l.end() == Expired { // instances that registered within settleMS of this one are no successors
+	if l.change.End == Expired { // instances that registered within settleMS of this one are no successors
 		sr.beganAt = max(sr.beganAt, l.lease.GrantedAt+settleMS)
 	}
 }
@@ -175,6 +175,9 @@ func (w *warning) recallUntold(s *subject, fallen bool) {
 		}
 	}
 }
+
+// WasKeptBack reports whether nobody has heard of a failure only because its subject flaps.
+func (f *Failure) WasKeptBack() bool { return f.Untold && f.Reported == 0 && !f.Silenced }
 
 // HadToLast reports whether the return of a failed id has counted only after FlapHold. One from before the latest
 // bad news may be older than the flapping.

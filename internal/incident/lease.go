@@ -107,9 +107,16 @@ var clientContender = regexp.MustCompile(`:[^:]*-[a-z2-7]{10}$`)
 // IsContender reports whether a lease holds a lock or waits for it. Leases that were granted below
 // rules level 4 lack the mark, and are recognized by their ids.
 func IsContender(id string, l Lease) bool {
+	if l.Contends {
+		return true
+	}
+	if l.Service != "" || l.Pinged {
+		return false
+	}
+
 	const suffix = len("-abcdefghij")
-	mayContend := l.Service == "" && !l.Pinged && len(id) > suffix && id[len(id)-suffix] == '-'
-	return l.Contends || mayContend && (clientContender.MatchString(id) || lockname.IsPerRequest(id))
+	hasSuffix := len(id) > suffix && id[len(id)-suffix] == '-' // quicker than the patterns
+	return hasSuffix && (clientContender.MatchString(id) || lockname.IsPerRequest(id))
 }
 
 // machineOf returns the node name in the id of an agent's lease, or "".

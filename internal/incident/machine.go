@@ -23,7 +23,8 @@ const (
 // the lease. Otherwise it is the host in the lease's meta or in a contender's id, under the name of that
 // host's agent if there is one.
 func (e *Engine) Locate(ns, id string, l Lease, d *Details) {
-	if d.Machine = machineOf(d.Parent); d.Machine != "" || machineOf(id) != "" {
+	d.Machine = machineOf(d.Parent)
+	if d.Machine != "" || machineOf(id) != "" {
 		d.Host = ""
 		return
 	}
@@ -134,7 +135,8 @@ func (h *agentHosts) put(ns, node string, a agentHost) {
 	if old, known := h.byNode[k]; known && old == a {
 		return
 	}
-	if h.remove(k); len(h.byNode) >= maxAgents && !h.removeEnded() {
+	h.remove(k)
+	if len(h.byNode) >= maxAgents && !h.removeEnded() {
 		return
 	}
 
@@ -149,7 +151,8 @@ func (h *agentHosts) put(ns, node string, a agentHost) {
 func (h *agentHosts) remove(k key) {
 	label := key{ns: k.ns, name: hostname.Label(h.byNode[k].name)}
 	delete(h.byNode, k)
-	if delete(h.byLabel[label], k.name); len(h.byLabel[label]) == 0 {
+	delete(h.byLabel[label], k.name)
+	if len(h.byLabel[label]) == 0 {
 		delete(h.byLabel, label)
 	}
 }

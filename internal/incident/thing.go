@@ -30,7 +30,10 @@ func KindOf(id string, l Lease) string {
 
 // Serves reports whether a lease is an instance of its service. A job is one only if it has an address.
 func Serves(id string, l Lease) bool {
-	return l.Service != "" && !l.Owned && !l.isJob() && machineOf(id) == ""
+	if l.Owned || l.isJob() {
+		return false
+	}
+	return l.Service != "" && machineOf(id) == ""
 }
 
 // LockNameOf returns the name of the lock for which an id contends. inMeta is its value of lockname.MetaKey,
@@ -141,14 +144,16 @@ func (in *Incident) Reason() string {
 	state, detail := in.condition()
 	latest := latestFailure(in.Failures, in.Cause)
 	onlyStart := in.CannotStart() && in.Healthy >= in.Wanted // a table has no room for both the count and the cause
+	isUnexplained := latest.Text == "" && detail == "" && state != thing.Unreachable
+
 	switch {
 	case state == thing.Recovering || state == thing.Flapping:
 		return in.describeComeback()
-	case latest.Text == "" && detail == "" && state != thing.Unreachable && in.Healthy < in.Wanted:
+	case isUnexplained && in.LacksInstances():
 		return "it is expected, and has no lease"
 	case latest.Text == "":
 		return detail
-	case in.Subject.Kind != wire.SubjectService && in.Subject.Kind != wire.SubjectLock:
+	case !in.HasMembers():
 		return latest.Undated()
 	case onlyStart && latest.Cause == wire.IncidentCritical:
 		return latest.Who() + " could not start: it " + latest.Undated()

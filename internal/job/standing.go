@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/incident"
 )
 
 // A job's state follows from its runs. A bad run stands until it is cleared, and the job is in trouble
@@ -26,9 +27,6 @@ const (
 
 // evictedReason marks the failed run that records an eviction.
 const evictedReason = "evicted by an operator"
-
-// stateAfter has the state of a job by the result of a bad run.
-var stateAfter = map[string]string{wire.RunFailed: wire.JobFailed, wire.RunHung: wire.JobHung, wire.RunMissed: wire.JobLate}
 
 func (r *run) isAwaiting() bool { return r.Standing == awaiting }
 
@@ -66,7 +64,7 @@ func (j *Job) settle() {
 	}
 
 	if bad := j.cause(); bad != nil {
-		j.State = stateAfter[bad.Result]
+		j.State = incident.JobStateAfter(bad.Result)
 	} else if j.inTrouble() {
 		j.State, j.Misses, j.ping = wire.JobOK, 0, j.newPing()
 	}
@@ -117,7 +115,9 @@ func (r *record) inferStandings() {
 		attempt.Standing = awaiting
 	}
 	for state := r.State; state != ""; {
-		bad := r.newest(func(known *run) bool { return known.Standing != reported && stateAfter[known.Result] == state })
+		bad := r.newest(func(known *run) bool {
+			return known.Standing != reported && incident.JobStateAfter(known.Result) == state
+		})
 		if bad == nil {
 			return
 		}

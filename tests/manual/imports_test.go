@@ -56,7 +56,7 @@ internal/webhook internal/incident/notify/notifytest:
 internal/incident/notify: api/wire internal/catalog internal/incident internal/webhook
 internal/incident/ledger: api/wire registry internal/incident internal/tableid
 internal/incident/receivers: api/wire registry internal/catalog internal/incident internal/incident/* internal/webhook
-internal/job: api/wire registry internal/incident/ledger
+internal/job: api/wire registry internal/incident internal/incident/ledger
 internal/incident/calendar: internal/job api/wire internal/incident
 internal/incident/evaluator: internal/incident/calendar internal/job api/wire registry internal/catalog internal/incident internal/incident/ledger
 internal/telemetry: internal/job api/wire registry internal/catalog internal/incident internal/incident/*

@@ -61,7 +61,7 @@ func (n *namespace) lostSizes() map[string]int {
 	sizes := map[string]int{}
 	for _, in := range ends {
 		service := in.Subject.Name
-		if !hasSettled(in) || n.hasMinimum(service) {
+		if !in.HasSettled() || n.hasMinimum(service) {
 			continue
 		}
 
@@ -130,12 +130,6 @@ func grantBefore(events []registry.Event, at wire.Time) wire.Time {
 		}
 	}
 	return 0
-}
-
-// hasSettled reports whether rule 5 has withdrawn a warning. A deleted expectation gives the same outcome, but no doubt
-// about the size.
-func hasSettled(in *incident.Incident) bool {
-	return in.Outcome == wire.OutcomeWithdrawn && in.Memo.UnsureAt != 0
 }
 
 // retiredMachines returns when a person last ended the incident of each machine.

@@ -50,7 +50,7 @@ func (s *Sender) wantedAlerts(incidents []*incident.Incident, next *board, now t
 	}
 	for _, in := range incidents {
 		alerts := s.failureAlerts(in)
-		warning := in.Severity() == wire.SeverityWarning && (s.BySeverity || in.Finding.Warning || in.IsAboutRequests())
+		warning := in.Severity() == wire.SeverityWarning && (s.BySeverity || in.IsOnlyWarning())
 		if !warning || len(alerts) == 0 {
 			alerts = append(alerts, s.subjectAlerts(in, len(alerts) == 0, next, now)...)
 		}
@@ -67,7 +67,7 @@ func (s *Sender) wantedAlerts(incidents []*incident.Incident, next *board, now t
 // failureAlerts returns the alerts of the reported failures. While the incident is open, the last one
 // to return keeps firing. The outage of a service or a lock is one alert, whoever has failed.
 func (s *Sender) failureAlerts(in *incident.Incident) (alerts []*alert) {
-	if in.Cause == wire.IncidentOverflow || in.IsOutage && isGroup(in) {
+	if in.IsOverflow() || in.IsOutage && in.HasMembers() {
 		return nil
 	}
 	var last *incident.Failure
@@ -123,7 +123,7 @@ func (s *Sender) subjectAlerts(in *incident.Incident, alone bool, next *board, n
 	}
 	service := in.Subject.Kind == wire.SubjectService
 	switch {
-	case in.Cause == wire.IncidentOverflow:
+	case in.IsOverflow():
 		a.kind = kindOverflow
 	case in.Finding.Source != "":
 		a.kind = Kind(in.Finding.Source)
@@ -134,7 +134,7 @@ func (s *Sender) subjectAlerts(in *incident.Incident, alone bool, next *board, n
 	default:
 		a.kind = kindMissing
 	}
-	short, due := service && in.Declared && in.Healthy < in.Wanted, in.Since.Time().Add(s.Grace)
+	short, due := service && in.IsBelowMinimum(), in.Since.Time().Add(s.Grace)
 	switch {
 	case alone || in.Cause == wire.IncidentMissing:
 		a.unheard = s.state.isBad(in.Reported, false)
@@ -147,7 +147,10 @@ func (s *Sender) subjectAlerts(in *incident.Incident, alone bool, next *board, n
 	default:
 		a.silenced = in.Silenced
 	}
-	if empty := a; short && !a.over && in.Healthy == 0 && in.Wanted > 1 {
+
+	hasLostAll := in.Healthy == 0 && in.Wanted > 1
+	if short && hasLostAll && !a.over {
+		empty := a
 		empty.kind, empty.silenced = kindEmpty, in.Silenced
 		alerts = append(alerts, &empty)
 	}

@@ -28,25 +28,37 @@ func (r *Receiver) choose(input Input, after incident.Step) (chosen []*incident.
 
 // viewsOf returns an incident as the receiver is to see it. Only Alertmanager gets two views, since an alert
 // cannot change its severity.
-func (r *Receiver) viewsOf(in *incident.Incident) (views [2]*incident.Incident) {
-	program := r.Format == Webhook && r.Template == nil // it expects each incident to end once
+func (r *Receiver) viewsOf(in *incident.Incident) [2]*incident.Incident {
+	isProgram := r.Format == Webhook && r.Template == nil // it expects each incident to end once
+
+	var view *incident.Incident
 	switch {
-	case in.Finding.Source == wire.SourceReceiver && in.Subject.Name == r.Name && !in.Finding.Partial: // a failing receiver would hear of its own failure only after its recovery
+	case r.isOwnFailure(in):
 	case r.Filter.Critical:
-		views[0] = in.OutageView()
-	case !r.BySeverity && program:
-		views[0] = in
+		view = in.OutageView()
+	case !r.BySeverity && isProgram:
+		view = in
 	case !r.BySeverity:
-		views[0] = in.FailureView()
+		view = in.FailureView()
 	case r.Format != Alertmanager:
-		views[0] = new(*in)
-		views[0].Worsened = max(in.Worsened, in.Outage.Worsened)
-		views[0].OutlastsOutage = !program && in.IsOpen() && in.Outage.Reported != 0 && in.Outage.Outcome == wire.OutcomeRecovered && in.OutageView() != nil
+		view = in.CombinedView(!isProgram)
 	default:
-		if views[0] = in.OutageView(); views[0] == nil || len(in.Failures) > 0 && in.Cause != wire.IncidentOverflow {
-			views[1] = new(*in.FailureView())
-			views[1].Outage = incident.Outage{}
-		}
+		return viewsBySeverity(in)
 	}
-	return views
+	return [2]*incident.Incident{view}
+}
+
+// isOwnFailure reports whether the incident says that the receiver fails. It would hear of that only after its recovery.
+func (r *Receiver) isOwnFailure(in *incident.Incident) bool {
+	return in.Finding.Source == wire.SourceReceiver && in.Subject.Name == r.Name && !in.Finding.Partial
+}
+
+// viewsBySeverity returns the outage and the warning of an incident. The warning is nil if it adds nothing.
+func viewsBySeverity(in *incident.Incident) [2]*incident.Incident {
+	outage := in.OutageView()
+	hasOwnFailures := len(in.Failures) > 0 && !in.IsOverflow()
+	if outage != nil && !hasOwnFailures {
+		return [2]*incident.Incident{outage}
+	}
+	return [2]*incident.Incident{outage, in.FailureView().WithoutOutage()}
 }

@@ -33,7 +33,7 @@ func (f *Filter) apply(in *incident.Incident) *incident.Incident {
 	switch {
 	case in.Hidden || in.Reported == 0 || !allows(f.Namespaces, in.NS):
 		return nil
-	case in.Cause == wire.IncidentOverflow: // it may stand for anything
+	case in.IsOverflow(): // it may stand for anything
 		return in
 	case !allows(f.Services, in.Service) || !allows(f.Kinds, in.Subject.Kind):
 		return nil

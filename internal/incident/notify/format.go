@@ -122,7 +122,7 @@ func (r *Receiver) webhookRequest(m message, body webhookBody, incidents []*inci
 		body.Title, body.Text, body.Link, body.Quiet = m.title, m.fit(cmp.Or(r.MaxText, maxMessage), verbatim), m.link, m.quiet
 		body.Incidents, body.Omitted = []webhookIncident{}, max(0, len(incidents)-maxAttached)
 		for _, in := range incidents[:len(incidents)-body.Omitted] {
-			body.Incidents = append(body.Incidents, webhookIncident{in.Wire(), latestStamp(in)})
+			body.Incidents = append(body.Incidents, webhookIncident{in.Wire(), in.LatestStamp()})
 		}
 		q = jsonRequest(body)
 	}

@@ -33,20 +33,27 @@ func (r *Receiver) views(input Input, after incident.Step) []*incident.Incident 
 	if !r.Template.PerIncident() {
 		return r.choose(input, after)
 	}
-	outages, wholes := *r, *r
-	outages.Filter.Critical, wholes.Filter.Critical, wholes.BySeverity = true, false, false
-	views, paged := outages.choose(input, after), map[uint64]*incident.Incident{}
+
+	outages := *r
+	outages.Filter.Critical = true
+	views := outages.choose(input, after)
+	if r.Filter.Critical {
+		return views
+	}
+
+	paged := map[uint64]*incident.Incident{}
 	for _, outage := range views {
 		paged[outage.ID] = outage
 	}
+
+	wholes := *r
+	wholes.BySeverity = false
 	for _, in := range wholes.choose(input, after) {
-		warning := *in
+		warning := in.WithoutOutage()
 		if outage := paged[in.ID]; outage != nil && (outage.Ended == 0 || outage.Ended >= in.Worsened) {
 			warning.Worsened = 0 // the outage says it all
 		}
-		if warning.Outage = (incident.Outage{}); !r.Filter.Critical {
-			views = append(views, &warning)
-		}
+		views = append(views, warning)
 	}
 	return views
 }

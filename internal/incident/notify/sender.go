@@ -145,7 +145,7 @@ func (s *Sender) look(input Input, now time.Time) bool {
 	}
 	s.looked, s.lookedAt, s.openSince = true, input.Step, time.Time{}
 	for _, in := range s.views(input, s.state.Step) {
-		if stamp := latestStamp(in); stamp > s.latest && s.state.hasNews(in) {
+		if stamp := in.LatestStamp(); stamp > s.latest && s.state.hasNews(in) {
 			s.latest = stamp
 			s.noteNews(now)
 		}
