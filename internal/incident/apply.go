@@ -8,7 +8,7 @@ import (
 
 // transition is a change as one subject sees it.
 type transition struct {
-	change *Change
+	change Change // a copy, or else every change would be moved to the heap
 	// before and after are zero if the lease did not, or does not, belong to the subject.
 	before, after Lease
 	// cause is the failure that the end of the lease is, or "".
@@ -49,7 +49,7 @@ func (e *Engine) Apply(c *Change) {
 	if own != nil {
 		own.setHealthy(c.Before.State == Healthy) // it is new, or Expect was ahead of the changes
 		own.follow(&transition{
-			change: c, before: c.Before, after: c.After, cause: cause,
+			change: *c, before: c.Before, after: c.After, cause: cause,
 			chargesEnd: expected || !wasMember, chargesCheck: expected || !isMember,
 		})
 	}
@@ -57,7 +57,7 @@ func (e *Engine) Apply(c *Change) {
 	// The lease may stay in its service or lock.
 	if from == to && wasMember && isMember {
 		e.subject(from).follow(&transition{
-			change: c, before: c.Before, after: c.After, cause: cause,
+			change: *c, before: c.Before, after: c.After, cause: cause,
 			chargesEnd: !expected, chargesCheck: !expected,
 		})
 		return
@@ -68,15 +68,15 @@ func (e *Engine) Apply(c *Change) {
 
 	// Otherwise it leaves one, and joins another.
 	if wasMember {
-		e.subject(from).follow(&transition{change: c, before: c.Before, cause: cause, chargesEnd: !expected})
+		e.subject(from).follow(&transition{change: *c, before: c.Before, cause: cause, chargesEnd: !expected})
 	} else if from != (key{}) && c.Before.State == Healthy {
-		e.subject(from).followOther(&transition{change: c, before: c.Before})
+		e.subject(from).followOther(&transition{change: *c, before: c.Before})
 	}
 
 	if isMember {
-		e.subject(to).follow(&transition{change: c, after: c.After, chargesCheck: !expected})
+		e.subject(to).follow(&transition{change: *c, after: c.After, chargesCheck: !expected})
 	} else if to != (key{}) && c.After.State == Healthy {
-		e.subject(to).followOther(&transition{change: c, after: c.After})
+		e.subject(to).followOther(&transition{change: *c, after: c.After})
 	}
 }
 
@@ -121,7 +121,7 @@ func (e *Engine) lastHeard(c *Change) int64 {
 
 // follow applies a transition to the subject.
 func (s *subject) follow(t *transition) {
-	c := t.change
+	c := &t.change
 	s.noteRegistered()
 	s.learn(t)
 	t.crashed = isCrash(t)

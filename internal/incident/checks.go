@@ -60,7 +60,7 @@ func (cs checks) dueAt(id string, due int64) *criticalCheck {
 
 // follow applies a transition. It returns the check if that has just become critical, and else nil.
 func (cs *checks) follow(s *subject, t *transition, had size) *criticalCheck {
-	c := t.change
+	c := &t.change
 	if t.after.State != Critical {
 		delete(*cs, c.ID)
 		return nil

@@ -39,7 +39,7 @@ func (o *Outage) span(endedAt wire.Time) spans.Span {
 }
 
 // pastOutages returns the outages before the latest. An earlier release has kept only one of them.
-func pastOutages(past spanLog, earlier *Outage) spanLog {
+func pastOutages(past spanLog, earlier Outage) spanLog {
 	if len(past.Spans) == 0 && earlier.Since != 0 {
 		return spanLog{Spans: []spans.Span{earlier.span(0)}, Forgotten: int64(earlier.Since)}
 	}
@@ -56,7 +56,7 @@ func (in *Incident) Outages() (known, unknown []spans.Span) {
 		return nil, nil
 	}
 
-	past := pastOutages(in.Past, &in.Earlier)
+	past := pastOutages(in.Past, in.Earlier)
 	return append(slices.Clone(past.Spans), in.Outage.span(in.EndedAt)), []spans.Span{{From: int64(in.Since), To: past.Forgotten}}
 }
 

@@ -91,7 +91,7 @@ func (s *subject) policy() policy {
 		return findingPolicy
 	}
 
-	p := policyOf(s.kind)
+	p := s.kindPolicy
 	if s.record != nil && s.record.subject.Kind == wire.SubjectJob {
 		p = jobPolicy
 	}

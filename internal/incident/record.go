@@ -10,10 +10,11 @@ import (
 // record is an incident as the engine works on it. stored.go converts it to and from an Incident.
 type record struct {
 	contents
-	noted contents // as they were when changes.note last looked
+	noted  contents // as they were when changes.note last looked
+	ending ending   // zero while it is open
 }
 
-// contents is all that is stored of a record. It is comparable, so that the engine can find every change. What it has
+// contents is all that is stored of an open record. It is comparable, so that the engine can find every change. What it has
 // behind a pointer is therefore replaced, and never changed.
 type contents struct {
 	id uint64
@@ -35,8 +36,6 @@ type contents struct {
 	lacks      *Lacks
 	comeback   comeback
 	serviceLog *serviceLog
-
-	ending ending // zero while it is open
 }
 
 // identity says what a record is about.

@@ -65,7 +65,7 @@ func (e *Engine) chargeHost(t *transition) {
 
 // abandonRequest counts a failure in the warning of a host.
 func (s *subject) abandonRequest(t *transition) {
-	e, c := s.engine, t.change
+	e, c := s.engine, &t.change
 	if s.record == nil {
 		// A lease with a long TTL can outlast the warning about its process.
 		alreadyTold := t.heardAt < s.previous.requests.lastAt
@@ -82,7 +82,7 @@ func (s *subject) abandonRequest(t *transition) {
 	r.requests.lastAt = s.now()
 	r.warning.tally(s.now())
 
-	example := loss{Failure: e.newFailure(c, t.cause), change: c}
+	example := loss{Failure: e.newFailure(c, t.cause), change: *c}
 	example.isNews = true
 	example.Silenced = s.exampleSilencedUntil(&example.Failure) > s.wallNow()
 

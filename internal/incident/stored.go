@@ -75,7 +75,7 @@ func (r *record) stored() *Incident {
 		Unlisted: r.failures.unlisted,
 
 		Outage:  r.outage.latest,
-		Earlier: r.outage.earlier,
+		Earlier: valueOf(r.outage.earlier),
 		Past:    valueOf(r.outage.past),
 
 		Hidden:   r.hidden,
@@ -140,7 +140,7 @@ func recordOf(in *Incident) *record {
 		warning:  m.warning(),
 		outage: outage{
 			latest:     in.Outage,
-			earlier:    in.Earlier,
+			earlier:    new(in.Earlier),
 			past:       new(in.Past),
 			backoff:    m.backoff(),
 			floor:      m.Floor,

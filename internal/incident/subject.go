@@ -9,7 +9,8 @@ import (
 // subject is something that can have an incident. It exists only while there is something to remember.
 type subject struct {
 	key
-	engine *Engine
+	engine     *Engine
+	kindPolicy policy // see subject.policy
 
 	// What the leases show. None of this is stored: a new leader learns it from the replay.
 	latest     latestLease

@@ -211,9 +211,13 @@ func endingOf(p policy, paused bool) string {
 // confirmReturns marks the failed ids that have been healthy for long enough as back.
 func (w *warning) confirmReturns(s *subject) {
 	failures := &s.record.failures
-	for i, f := range failures.all() {
-		isReturning := f.BackAt == 0 && f.HealthySince != 0
-		if !isReturning || s.waitsUntil(f.HealthySince+w.holdMS()) {
+	for i := range failures.all() {
+		if !failures.all()[i].isReturning() {
+			continue
+		}
+
+		f := failures.all()[i]
+		if s.waitsUntil(f.HealthySince + w.holdMS()) {
 			continue
 		}
 
@@ -224,6 +228,9 @@ func (w *warning) confirmReturns(s *subject) {
 		failures.set(i, f)
 	}
 }
+
+// isReturning reports whether a failed id is healthy, but does not count as back yet.
+func (f *Failure) isReturning() bool { return f.BackAt == 0 && f.HealthySince != 0 }
 
 // returnCountsAt returns when a count of at least n, which the subject has now, becomes evidence. It must last for
 // holdMS at least.
