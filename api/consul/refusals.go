@@ -145,6 +145,9 @@ func (f *frontend) writeError(r *request, err error) {
 	if p, ok := errors.AsType[*wire.Problem](causeOf(err)); ok && f.shedder != nil && f.shedder.Sheds(p.Code, r.Host) {
 		r.w.Header().Set("Connection", "close")
 	}
+	if relayed, ok := r.w.(*recorder); ok {
+		relayed.noteRefusal(err)
+	}
 	f.refusals.record(r.Request, err, status, text)
 	r.write(status, plainText, []byte(text))
 }

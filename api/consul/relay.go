@@ -3,6 +3,7 @@ package consul
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -63,7 +64,7 @@ func (s *Server) Relay(hr *http.Request, ns string, relayed wire.Relay) (wire.Re
 	inner.Body, inner.ContentLength = io.NopCloser(strings.NewReader(relayed.Body)), int64(len(relayed.Body))
 	w := &recorder{header: http.Header{}, status: http.StatusOK}
 	s.mux.ServeHTTP(w, inner)
-	result := wire.RelayResult{Status: w.status, ContentType: w.header.Get("Content-Type"), Body: w.body.String()}
+	result := wire.RelayResult{Status: w.status, ContentType: w.header.Get("Content-Type"), Body: w.body.String(), Subcode: w.subcode}
 	s.node.View(func(r *registry.Replica, _ time.Duration) { result.Revision = r.Revision() })
 	return result, nil
 }
@@ -89,6 +90,15 @@ type recorder struct {
 	header http.Header
 	status int
 	body   bytes.Buffer
+
+	subcode wire.Subcode // of a refusal
+}
+
+// noteRefusal keeps the subcode of err, for which the Consul API's response has no place.
+func (w *recorder) noteRefusal(err error) {
+	if p, ok := errors.AsType[*wire.Problem](err); ok {
+		w.subcode = p.Subcode
+	}
 }
 
 func (w *recorder) Header() http.Header            { return w.header }

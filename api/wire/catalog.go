@@ -115,4 +115,6 @@ type RelayResult struct {
 	ContentType string `json:"content_type,omitempty"`
 	Body        string `json:"body"`
 	Revision    uint64 `json:"revision"` // includes what the request changed
+
+	Subcode Subcode `json:"subcode,omitempty"` // of the problem behind a refusal, whose Body is plain text
 }

@@ -33,6 +33,33 @@ const (
 	CodeOverloaded           Code = "overloaded"
 )
 
+// Subcode tells apart problems that have the same Code. Most problems have none, and nodes of
+// earlier releases never send one. Later releases may add values.
+type Subcode string
+
+// The subcodes of CodeInvalidRequest.
+const (
+	SubcodeIncompleteBody Subcode = "incomplete_body" // the body was cut off on its way
+	SubcodeRepeatedKey    Subcode = "repeated_key"    // an object in the body has the key Field twice
+	SubcodeUnknownField   Subcode = "unknown_field"   // the node does not know the member Field of the body
+	SubcodeRulesLevel     Subcode = "rules_level"     // the request needs a higher rules level than the cluster has
+)
+
+// The subcodes of CodeForbidden.
+const (
+	SubcodeMissingPermission Subcode = "missing_permission"  // the token's role lacks the permission
+	SubcodeBoundToNamespaces Subcode = "bound_to_namespaces" // the token covers only Problem.Namespaces
+	SubcodeBoundToIDs        Subcode = "bound_to_ids"        // the token covers other ids
+	SubcodeBoundToServices   Subcode = "bound_to_services"   // the token covers other services
+	SubcodeForeignSender     Subcode = "foreign_sender"      // the token's ids do not cover the sender of a message
+)
+
+// SubcodeUnknownPath goes with CodeNotFound. The node lacks the route, not the requested thing.
+const SubcodeUnknownPath Subcode = "unknown_path"
+
+// SubcodeOwnerLeases goes with CodeQuotaExceeded. The owner has too many leases or devices.
+const SubcodeOwnerLeases Subcode = "owner_leases"
+
 // ProblemTypes is the prefix of Problem.Type. The code follows it.
 const ProblemTypes = "/problems/"
 
@@ -58,6 +85,9 @@ type Problem struct {
 	Result         string       `json:"result,omitempty"` // of the Run that has the claim, unless it started after RunReport.FiredAt
 	RunID          string       `json:"run_id,omitempty"` // of that Run, if it has the host of the refused start
 	Retry          bool         `json:"retry,omitempty"`  // the refused start has not merely lost the race for a Run
+
+	Subcode    Subcode `json:"subcode,omitempty"`
+	Namespaces string  `json:"namespaces,omitempty"` // of the token, separated by commas; a slice would make Problem incomparable
 }
 
 // Holder describes the lease that holds an id, in the answer to a registration with

@@ -160,10 +160,10 @@ func (g *Guard) authorize(who Caller, op Operation, ns, id string, suggest bool)
 	}
 	if t := who.Token; t != nil {
 		permission := who.permissionFor(op)
-		if why := t.whyForbidden(permission, ns, id); why != "" {
-			willMove := who.ImplicitNS && ns == wire.DefaultNS && len(t.Namespaces) == 1 && why == t.boundToNamespaces(ns)
+		if why := t.whyForbidden(permission, ns, id); why.refuses() {
+			willMove := who.ImplicitNS && ns == wire.DefaultNS && len(t.Namespaces) == 1 && why.subcode == wire.SubcodeBoundToNamespaces
 			if suggest {
-				why += t.suggestBinding(permission, ns, id)
+				why.text += t.suggestBinding(permission, ns, id)
 			}
 			if willMove { // the refusal only tells the client its namespace
 				return forbidden(who, why)
@@ -178,18 +178,32 @@ func (g *Guard) authorize(who Caller, op Operation, ns, id string, suggest bool)
 	return nil
 }
 
+// denial says why a token may not send a request. The zero value allows the request.
+type denial struct {
+	text    string       // continues a sentence whose subject is the token
+	subcode wire.Subcode // may be empty
+}
+
+func (d denial) refuses() bool { return d.text != "" }
+
 // forbid records that the caller's token lacks a permission, and returns the problem.
-func (g *Guard) forbid(who Caller, permission, ns, id, why string) error {
+func (g *Guard) forbid(who Caller, permission, ns, id string, why denial) error {
 	g.auditRefusal(who, string(wire.CodeForbidden), "permission", permission, "ns", ns, "id", id)
 	return forbidden(who, why)
 }
 
-func forbidden(who Caller, why string) error {
+func forbidden(who Caller, why denial) error {
 	subject := "token " + who.Token.ID
 	if who.HasTicket() {
 		subject = "the ticket"
 	}
-	return wire.NewProblem(wire.CodeForbidden, problem.RedactTokens(subject+" "+why))
+
+	p := wire.NewProblem(wire.CodeForbidden, problem.RedactTokens(subject+" "+why.text))
+	p.Subcode = why.subcode
+	if why.subcode == wire.SubcodeBoundToNamespaces {
+		p.Namespaces = strings.Join(who.Token.Namespaces, ",")
+	}
+	return p
 }
 
 // chargeRequest takes a request from the budget of a token. Renewals have their own.
@@ -289,7 +303,7 @@ func (g *Guard) AdmitCached(a *Cached, remote net.Addr, encrypted bool, op Opera
 		if len(authorization) > 0 || g.Mode != Optional {
 			return false
 		}
-	case g.whyInvalid(t) != "", t.whyForbidden(op.Permission, ns, id) != "",
+	case g.whyInvalid(t) != "", t.whyForbidden(op.Permission, ns, id).refuses(),
 		op.Commits && (g.isLagging() || g.recheckToken(t).reason != ""), g.chargeRequest(t, op) != nil:
 		return false
 	}

@@ -36,7 +36,7 @@ func TestBindingsRestrictPermissions(t *testing.T) {
 		{admin, PermissionManageTokens, "a", AnyID, false},
 		{admin, "unknown", "a", "web-1", false},
 	} {
-		if why := c.token.whyForbidden(c.permission, c.ns, c.id); (why == "") != c.allowed {
+		if why := c.token.whyForbidden(c.permission, c.ns, c.id); why.refuses() == c.allowed {
 			t.Errorf("%s, %s on %s/%s: %q", c.token.Role, c.permission, c.ns, c.id, why)
 		}
 	}

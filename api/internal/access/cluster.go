@@ -13,5 +13,5 @@ func (c Caller) ReadsCluster() bool {
 
 // ForbidCluster refuses a caller for whom OwnsCluster is false. why continues a sentence about its token.
 func (g *Guard) ForbidCluster(who Caller, name, why string) error {
-	return g.forbid(who, PermissionManageIncidents, wire.DefaultNS, name, "is bound to a part of the cluster, and "+why)
+	return g.forbid(who, PermissionManageIncidents, wire.DefaultNS, name, denial{text: "is bound to a part of the cluster, and " + why})
 }

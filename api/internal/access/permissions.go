@@ -136,19 +136,18 @@ func (t *knownToken) OwnID() string {
 	return t.IDs[0] // a pattern matches itself
 }
 
-// whyForbidden returns why the token may not use a permission on an id, or "" if it may.
-// The text continues a sentence whose subject is the token.
-func (t *knownToken) whyForbidden(permission, ns, id string) string {
+// whyForbidden returns why the token may not use a permission on an id, or the zero value if it may.
+func (t *knownToken) whyForbidden(permission, ns, id string) denial {
 	p := permissions[permission]
 	switch {
 	case t.ticket.Load() != nil:
 		return t.whyTicketForbidden(permission, ns, id)
 	case !slices.Contains(p.roles, t.Role) && permission == PermissionBackup:
-		return fmt.Sprintf("has the role %s, which does not grant %s: use a token of the role admin, or one from rollcall token create --backup", t.Role, permission)
+		return t.roleLacks(permission, "admin, or one from rollcall token create --backup")
 	case !slices.Contains(p.roles, t.Role):
-		return fmt.Sprintf("has the role %s, which does not grant %s: use a token of the role %s", t.Role, permission, strings.Join(p.roles, " or "))
+		return t.roleLacks(permission, strings.Join(p.roles, " or "))
 	case p.scope == scopeCluster && t.IsBound(), p.scope == scopeAllNamespaces && len(t.Namespaces) > 0:
-		return "is bound to a part of the cluster, and " + permission + " concerns all of it: use a token without bindings"
+		return denial{text: "is bound to a part of the cluster, and " + permission + " concerns all of it: use a token without bindings"}
 	case p.scope == scopeAllIDs && !t.coversID(AnyID):
 		return t.boundToIDs(permission)
 	case (p.scope == scopeAllIDs || permission == PermissionRelease) && !t.coversService(AnyID, AnyService):
@@ -156,7 +155,7 @@ func (t *knownToken) whyForbidden(permission, ns, id string) string {
 	case (p.scope == scopeID || p.scope == scopeNamespace) && !t.coversNamespace(ns):
 		return t.boundToNamespaces(ns)
 	case p.scope != scopeID || t.coversID(id):
-		return ""
+		return denial{}
 	case id == AnyID:
 		return t.boundToIDs("a request that names no id")
 	}
@@ -176,13 +175,26 @@ func (t *knownToken) suggestBinding(permission, ns, id string) string {
 	return ""
 }
 
-// boundToNamespaces must keep its wording: commands read the namespace of their token from it.
-func (t *knownToken) boundToNamespaces(other string) string {
-	return fmt.Sprintf("is bound to the namespaces %s: use another token for %s", strings.Join(t.Namespaces, ", "), problem.Quote(other))
+func (t *knownToken) roleLacks(permission, otherRoles string) denial {
+	return denial{
+		text:    fmt.Sprintf("has the role %s, which does not grant %s: use a token of the role %s", t.Role, permission, otherRoles),
+		subcode: wire.SubcodeMissingPermission,
+	}
 }
 
-func (t *knownToken) boundToIDs(other string) string {
-	return fmt.Sprintf("is bound to the ids %s: use another token for %s", strings.Join(t.IDs, ", "), other)
+// boundToNamespaces must keep its wording: released commands read the namespace of their token from it.
+func (t *knownToken) boundToNamespaces(other string) denial {
+	return denial{
+		text:    fmt.Sprintf("is bound to the namespaces %s: use another token for %s", strings.Join(t.Namespaces, ", "), problem.Quote(other)),
+		subcode: wire.SubcodeBoundToNamespaces,
+	}
+}
+
+func (t *knownToken) boundToIDs(other string) denial {
+	return denial{
+		text:    fmt.Sprintf("is bound to the ids %s: use another token for %s", strings.Join(t.IDs, ", "), other),
+		subcode: wire.SubcodeBoundToIDs,
+	}
 }
 
 // UsablePermissions returns the permissions that the caller has for some id, sorted.
@@ -206,7 +218,7 @@ func (t *knownToken) canUse(permission string) bool {
 	if permission != PermissionRelease {
 		id = t.OwnID()
 	}
-	return t.whyForbidden(permission, ns, id) == ""
+	return !t.whyForbidden(permission, ns, id).refuses()
 }
 
 // permissionFor returns the permission that the caller needs for an operation. A token
@@ -243,7 +255,7 @@ func PermissionToEnd(ctx context.Context) string {
 // AuthorizePatch refuses a patch of an operator that changes more than the state.
 func (g *Guard) AuthorizePatch(who Caller, p *registry.Patch) error {
 	if who.onlyDrains() && (p.State == nil || *p != registry.Patch{NS: p.NS, ID: p.ID, Epoch: p.Epoch, State: p.State}) {
-		return g.forbid(who, PermissionRenew, p.NS, p.ID, "may change only the state of a lease: send only epoch and state")
+		return g.forbid(who, PermissionRenew, p.NS, p.ID, denial{text: "may change only the state of a lease: send only epoch and state"})
 	}
 	return nil
 }
@@ -268,7 +280,10 @@ func (g *Guard) AuthorizeNamespace(who Caller, permission, ns string) error {
 	if who.CoversNamespace(ns) {
 		return nil
 	}
-	return g.forbid(who, permission, ns, AnyID, who.Token.boundToNamespaces(ns)+who.Token.suggestBinding(permission, ns, AnyID))
+
+	why := who.Token.boundToNamespaces(ns)
+	why.text += who.Token.suggestBinding(permission, ns, AnyID)
+	return g.forbid(who, permission, ns, AnyID, why)
 }
 
 // CountsAllMail reports whether the caller may count the mail of every id in its namespaces.
@@ -300,7 +315,10 @@ func (g *Guard) AuthorizeSender(who Caller, ns, from string) error {
 	if who.Token == nil || from == "" || who.Token.coversID(from) {
 		return nil
 	}
-	return g.forbid(who, PermissionSend, ns, from, who.Token.boundToIDs("a message from "+problem.Quote(from)))
+
+	why := who.Token.boundToIDs("a message from " + problem.Quote(from))
+	why.subcode = wire.SubcodeForeignSender
+	return g.forbid(who, PermissionSend, ns, from, why)
 }
 
 // AuthorizeBatch charges a batch to the caller's budget of renewals, and refuses it if it

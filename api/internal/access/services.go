@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/internal/problem"
+	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/job"
 	"github.com/rollcall/rollcall/registry"
@@ -34,8 +35,11 @@ func (t *knownToken) coversService(id, service string) bool {
 	return slices.ContainsFunc(t.Services, func(pattern string) bool { return MatchesID(pattern, service) })
 }
 
-func (t *knownToken) boundToServices(other string) string {
-	return fmt.Sprintf("is bound to the services %s: use another token for %s", strings.Join(t.Services, ", "), other)
+func (t *knownToken) boundToServices(other string) denial {
+	return denial{
+		text:    fmt.Sprintf("is bound to the services %s: use another token for %s", strings.Join(t.Services, ", "), other),
+		subcode: wire.SubcodeBoundToServices,
+	}
 }
 
 // BoundToServices reports whether the caller's token has that binding.

@@ -23,31 +23,31 @@ var ticketPermissions = []string{
 	PermissionSend, PermissionReceive, PermissionCountMail, PermissionSession, PermissionReadAccess,
 }
 
-func needsToken(what string) string {
-	return "does not allow " + what + ", whatever its claims are: that needs a token"
+func needsToken(what string) denial {
+	return denial{text: "does not allow " + what + ", whatever its claims are: that needs a token"}
 }
 
 // whyTicketForbidden is whyForbidden for a ticket.
-func (t *knownToken) whyTicketForbidden(permission, ns, id string) string {
+func (t *knownToken) whyTicketForbidden(permission, ns, id string) denial {
 	switch scope := permissions[permission].scope; {
 	case !slices.Contains(ticketPermissions, permission):
 		return needsToken(permission)
 	case scope == scopeNone:
-		return ""
+		return denial{}
 	case !t.coversNamespace(ns):
-		return fmt.Sprintf("is for the namespace %s (claim aud), not for %s", t.Namespaces[0], problem.Quote(ns))
+		return denial{text: fmt.Sprintf("is for the namespace %s (claim aud), not for %s", t.Namespaces[0], problem.Quote(ns))}
 	case scope != scopeID, t.coversID(id), id == AnyID && permission == PermissionRegister: // the node makes the id
-		return ""
+		return denial{}
 	}
 	return t.foreignID(id)
 }
 
-func (t *knownToken) foreignID(id string) string {
-	return fmt.Sprintf("covers only ids that begin with %s (its id_prefix), not %s", strings.TrimSuffix(t.IDs[0], "*"), problem.Quote(id))
+func (t *knownToken) foreignID(id string) denial {
+	return denial{text: fmt.Sprintf("covers only ids that begin with %s (its id_prefix), not %s", strings.TrimSuffix(t.IDs[0], "*"), problem.Quote(id))}
 }
 
-func notInClaim(claim, name string) string {
-	return fmt.Sprintf("does not list %s in its claim %s", problem.Quote(name), claim)
+func notInClaim(claim, name string) denial {
+	return denial{text: fmt.Sprintf("does not list %s in its claim %s", problem.Quote(name), claim)}
 }
 
 // RefuseTicket refuses a caller with a ticket. what names a request that no ticket may send.
@@ -101,14 +101,14 @@ func (g *Guard) AuthorizeJoin(who Caller, permission, id, service string) error 
 // stampGrant is AuthorizeGrant for a ticket. It gives the lease the ticket's owner and profile.
 func (g *Guard) stampGrant(who Caller, cmd *registry.Grant) error {
 	t := who.ticket()
-	var why string
+	var why denial
 	switch spec := &cmd.Spec; {
 	case !who.Token.coversID(cmd.ID):
 		why = who.Token.foreignID(cmd.ID)
 	case spec.Parent.ID != "" && !who.Token.coversID(spec.Parent.ID):
 		why = who.Token.foreignID(spec.Parent.ID)
 	case spec.Owner != "" && spec.Owner != t.Owner:
-		why = "is for the owner " + t.Owner + " (claim sub): leave owner out"
+		why.text = "is for the owner " + t.Owner + " (claim sub): leave owner out"
 	default:
 		spec.Owner = t.Owner
 		spec.Person.Profile, spec.Person.Stamp = who.Profile()
@@ -149,7 +149,7 @@ func (g *Guard) authorizeSee(who Caller, permission, service string) error {
 	case t.Join.Has(service) || t.Listen.Has(service) || t.See.Has(service):
 		return g.AuthorizeRoom(who, permission, service)
 	case service == "":
-		return g.forbid(who, permission, t.NS, AnyID, "reads only its own leases, or one service of its claims join and see: name the service")
+		return g.forbid(who, permission, t.NS, AnyID, denial{text: "reads only its own leases, or one service of its claims join and see: name the service"})
 	default:
 		return g.forbid(who, permission, t.NS, AnyID, notInClaim("join or see", service))
 	}
@@ -191,7 +191,7 @@ func (g *Guard) AuthorizeRecipient(who Caller, ns, owner, service string) error 
 	case t == nil:
 		return nil
 	case t.Listen.Has(service) && !t.Join.Has(service):
-		return g.forbid(who, PermissionSend, ns, service, "may only listen in "+problem.Quote(service)+": sending needs the claim join")
+		return g.forbid(who, PermissionSend, ns, service, denial{text: "may only listen in " + problem.Quote(service) + ": sending needs the claim join"})
 	case service != "" && !t.Join.Has(service):
 		return g.forbid(who, PermissionSend, ns, service, notInClaim("join", service))
 	case owner != "" && !t.Send.Has(owner):
@@ -223,7 +223,7 @@ func (g *Guard) StampSender(who Caller, ns, from string) (string, error) {
 	case t == nil:
 		return from, g.AuthorizeSender(who, ns, from)
 	case cmp.Or(from, t.Owner) != t.Owner:
-		return "", g.forbid(who, PermissionSend, ns, AnyID, "is for the owner "+t.Owner+" (claim sub): leave from out")
+		return "", g.forbid(who, PermissionSend, ns, AnyID, denial{text: "is for the owner " + t.Owner + " (claim sub): leave from out"})
 	}
 	return t.Owner, nil
 }

@@ -104,7 +104,11 @@ func firstRepeated(members []Member) (string, bool) {
 	return "", false
 }
 
-func repeated(name string) error { return invalid(cmp.Or(name, WholeBody), "%q is there twice", name) }
+func repeated(name string) error {
+	p := invalid(cmp.Or(name, WholeBody), "%q is there twice", name)
+	p.Subcode = wire.SubcodeRepeatedKey
+	return p
+}
 
 // Integer returns a value that is a whole number of 64 bits without a sign, a
 // fraction or an exponent.

@@ -17,7 +17,7 @@ import (
 func (s *Service) RequireRules(ctx context.Context, level uint32, field string) error {
 	reached, err := s.ReachedRules(ctx, level)
 	if err == nil && !reached {
-		return problem.Invalid(field, "%s needs rules level %d, which the cluster reaches about 10 s after every node runs a version that knows it: "+
+		return problem.RulesTooOld(field, "%s needs rules level %d, which the cluster reaches about 10 s after every node runs a version that knows it: "+
 			"upgrade or remove the older nodes (see rollcall cluster status)", field, level)
 	}
 	return err

@@ -50,6 +50,7 @@ func (f *Members) Done() error {
 	}
 	if p == nil {
 		p = problem.Invalid(cmp.Or(unread[0].Name, problem.FieldBody), unknown, unread[0].Name)
+		p.Subcode = wire.SubcodeUnknownField
 	}
 
 	for _, m := range unread {

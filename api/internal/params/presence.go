@@ -21,6 +21,7 @@ func (f *Members) nested(name string, v codec.Value, read func(*Members)) {
 	read(inner)
 	if p, ok := inner.Done().(*wire.Problem); ok && f.Problem == nil { //nolint:errorlint // Done wraps nothing
 		f.Problem = problem.Invalid(name+"."+p.Field, "%s: %s", name, p.Detail)
+		f.Problem.Subcode = p.Subcode
 	}
 }
 

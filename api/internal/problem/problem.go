@@ -33,6 +33,18 @@ func Invalid(field, format string, args ...any) *wire.Problem {
 	return p
 }
 
+// WithSubcode sets the subcode of p, and returns p. Released clients know no subcodes and match
+// the detail instead, so the details of such problems must keep their wording.
+func WithSubcode(subcode wire.Subcode, p *wire.Problem) *wire.Problem {
+	p.Subcode = subcode
+	return p
+}
+
+// RulesTooOld returns the problem for a field that needs a higher rules level than the cluster has.
+func RulesTooOld(field, format string, args ...any) *wire.Problem {
+	return WithSubcode(wire.SubcodeRulesLevel, Invalid(field, format, args...))
+}
+
 // TooLarge returns the problem for a body beyond a limit. source names the setting.
 func TooLarge(limit int64, source string) *wire.Problem {
 	p := wire.NewProblem(wire.CodeTooLarge, fmt.Sprintf("the body is larger than %d bytes (%s)", limit, source))
@@ -45,12 +57,13 @@ func UnreadableBody(err error) error {
 	if errors.Is(err, context.Canceled) {
 		return err
 	}
-	return Invalid(FieldBody, "the body could not be read to its end: %v", err)
+	return WithSubcode(wire.SubcodeIncompleteBody, Invalid(FieldBody, "the body could not be read to its end: %v", err))
 }
 
 // NothingHere returns the problem for an unknown path.
 func NothingHere(path string) *wire.Problem {
-	return wire.NewProblem(wire.CodeNotFound, "unknown path "+Quote(path)+"; the API is described at "+wire.PathOpenAPI)
+	detail := "unknown path " + Quote(path) + "; the API is described at " + wire.PathOpenAPI
+	return WithSubcode(wire.SubcodeUnknownPath, wire.NewProblem(wire.CodeNotFound, detail))
 }
 
 // RateLimitError is a problem together with its Retry-After.

@@ -67,8 +67,8 @@ func (r *Refusal) Err() error {
 	case registry.BadParent:
 		return Invalid("parent", "parent: want a lease that has another id, has no parent itself, and is not renewed by pings")
 	case registry.OverOwnerLimit:
-		return wire.NewProblem(wire.CodeQuotaExceeded, fmt.Sprintf(
-			"the owner of %q has too many leases (owner-leases, for tickets) or %d devices: end some of them", r.ID, registry.MaxDevices))
+		detail := fmt.Sprintf("the owner of %q has too many leases (owner-leases, for tickets) or %d devices: end some of them", r.ID, registry.MaxDevices)
+		return WithSubcode(wire.SubcodeOwnerLeases, wire.NewProblem(wire.CodeQuotaExceeded, detail))
 	case registry.TooMuchMeta:
 		return Invalid("merge_meta", "merge_meta: the lease would have more than %d pairs: remove some with null", registry.MaxMetaPairs)
 	case registry.Busy:

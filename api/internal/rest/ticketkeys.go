@@ -109,7 +109,7 @@ func keyCommandError(code registry.Code, k *registry.TicketKey) error {
 		return problem.Invalid(fieldPublicKey, "a namespace has at most %d active ticket keys, and a cluster %d: revoke one that is not needed",
 			registry.MaxActiveTicketKeys, registry.MaxTicketKeys)
 	case registry.RulesTooOld:
-		return problem.Invalid(fieldPublicKey, "tickets need rules level %d, which the cluster reaches about 10 s after every node runs a version that knows it: "+
+		return problem.RulesTooOld(fieldPublicKey, "tickets need rules level %d, which the cluster reaches about 10 s after every node runs a version that knows it: "+
 			"upgrade or remove the older nodes (see rollcall cluster status)", registry.TicketRules)
 	}
 	return fmt.Errorf("the command for ticket key %s was refused with code %d", k.ID, code)

@@ -55,7 +55,7 @@ func (s *Admin) checkTokenRules(ctx context.Context, t *registry.Token) error {
 	if err != nil || reached {
 		return err
 	}
-	return problem.Invalid(fieldTokens, "tokens for backups need rules level %d: rollcall cluster status says what keeps the cluster below it; "+
+	return problem.RulesTooOld(fieldTokens, "tokens for backups need rules level %d: rollcall cluster status says what keeps the cluster below it; "+
 		"an admin token takes backups meanwhile", registry.BackupTokenRules)
 }
 
@@ -185,7 +185,7 @@ func tokenCommandError(code registry.Code, id string) error {
 	case registry.TooManyTokens:
 		return problem.Invalid(fieldTokens, "the cluster has %d valid tokens, which is the limit: revoke one that is not needed", registry.MaxTokens)
 	case registry.RulesTooOld:
-		return problem.Invalid(fieldTokens, "tokens need rules level %d, which the cluster reaches about 10 s after every node runs a version that knows it: "+
+		return problem.RulesTooOld(fieldTokens, "tokens need rules level %d, which the cluster reaches about 10 s after every node runs a version that knows it: "+
 			"upgrade or remove the older nodes (see rollcall cluster status); the first token works meanwhile", registry.TokenRules)
 	}
 	return fmt.Errorf("the command for token %s was refused with code %d", id, code)
