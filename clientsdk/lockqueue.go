@@ -10,7 +10,6 @@ import (
 	"os"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // hostname tells people, in a contender's id, which machine it runs on.
@@ -58,7 +58,7 @@ func (c *Client) acquire(ctx, parent context.Context, r lockRequest) (*Lock, err
 	case p == nil:
 	case p.Reason == wire.ReasonLocked:
 		return nil, fmt.Errorf("%w: %w", ErrLocked, err)
-	case p.Field == "lock" && strings.Contains(p.Detail, "is not a field"):
+	case p.Field == "lock" && subcode.Of(p) == wire.SubcodeUnknownField:
 		err = fmt.Errorf("the node runs a release without locks, so upgrade the cluster (%w)", err)
 	}
 	return nil, fmt.Errorf("acquire lock %.100s: %w", r.name, err)

@@ -23,6 +23,7 @@ type flushLink struct {
 	noLeader, hangs bool
 	err             error
 	flushes         int
+	relayed         wire.RelayResult
 }
 
 func (l *flushLink) Contact() (bool, time.Duration, bool) { return !l.noLeader, 0, true }
@@ -35,8 +36,8 @@ func (l *flushLink) Flush(ctx context.Context) error {
 	return l.err
 }
 
-func (*flushLink) Relay(context.Context, wire.Relay) (wire.RelayResult, error) {
-	return wire.RelayResult{Status: http.StatusForbidden, Body: "bound to agent:m"}, nil
+func (l *flushLink) Relay(context.Context, wire.Relay) (wire.RelayResult, error) {
+	return l.relayed, nil
 }
 
 // writingAgent is an agent that admits everybody.
@@ -68,7 +69,7 @@ func newWritingAgent(t *testing.T) (*writingAgent, *state.Store, *flushLink) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { store.Close() })
-	n, link := &writingAgent{t: t}, &flushLink{}
+	n, link := &writingAgent{t: t}, &flushLink{relayed: wire.RelayResult{Status: http.StatusForbidden, Body: "bound to agent:m"}}
 	if n.Agent, err = consul.NewAgent(consul.Config{Access: n}, consul.AgentConfig{Name: "m", Local: store, Link: link}); err != nil {
 		t.Fatal(err)
 	}
@@ -191,6 +192,22 @@ func TestRefusedCatalogWriteNamesTheTokenThatItNeeds(t *testing.T) {
 		n.ServeHTTP(w, httptest.NewRequest(http.MethodPut, "http://localhost/v1/"+path, nil))
 		if w.Code != http.StatusForbidden || strings.Contains(w.Body.String(), "--id '*'") != want {
 			t.Errorf("%s: %d %s", path, w.Code, w.Body)
+		}
+	}
+}
+
+func TestAgentPassesOnTheRefusalOfAService(t *testing.T) {
+	for name, refusal := range map[string]wire.RelayResult{
+		"older node": {Status: http.StatusForbidden, Body: "Permission denied: token a is bound to the services web: use another token for pay"},
+		"reworded":   {Status: http.StatusForbidden, Body: "other words", Subcode: wire.SubcodeBoundToServices},
+	} {
+		n, _, link := newWritingAgent(t)
+		link.relayed = refusal
+
+		w := httptest.NewRecorder()
+		n.ServeHTTP(w, httptest.NewRequest(http.MethodPut, "http://localhost/v1/catalog/register", strings.NewReader("{}")))
+		if got := w.Body.String(); got != refusal.Body {
+			t.Errorf("%s: got %q, want %q", name, got, refusal.Body)
 		}
 	}
 }

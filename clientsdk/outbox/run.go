@@ -7,13 +7,13 @@ import (
 	"net"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/clientsdk/internal/callback"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
+	"github.com/rollcall/rollcall/internal/subcode"
 	"go.etcd.io/bbolt"
 )
 
@@ -329,17 +329,16 @@ func isRefusal(err error) bool {
 	if !ok {
 		return false
 	}
-	// Some cases can be told apart only by their detail. TestOutboxJudgesRefusals in
-	// package api fails if a node words them differently.
+
 	switch p.Code {
 	case wire.CodeTooLarge:
 		return true
 	case wire.CodeInvalidRequest:
-		cutOff := strings.HasPrefix(p.Detail, "the body could not be read")
-		repeatedKey := strings.HasSuffix(p.Detail, " is there twice") // Field is a key inside the body
+		cutOff := subcode.Of(p) == wire.SubcodeIncompleteBody
+		repeatedKey := subcode.Of(p) == wire.SubcodeRepeatedKey // Field is a key inside the body
 		return p.Reason == "" && !cutOff && (repeatedKey || p.Field == "" || slices.Contains(messageFields, p.Field))
 	case wire.CodeForbidden:
-		return strings.Contains(p.Detail, "for a message from ") // the token does not cover From
+		return subcode.Of(p) == wire.SubcodeForeignSender
 	}
 	return false
 }

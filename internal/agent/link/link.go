@@ -21,6 +21,7 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/internal/lib/loglimit"
 	"github.com/rollcall/rollcall/internal/lib/notify"
+	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // Config configures a Link.
@@ -184,8 +185,7 @@ func isPermanent(err error) bool {
 
 // isUpgrading tells whether a node is too old for agents, or the cluster has not yet raised its rules level.
 func isUpgrading(err error) bool {
-	p, ok := errors.AsType[*wire.Problem](err)
-	return ok && (p.Code == wire.CodeNotFound || p.Code == wire.CodeInvalidRequest && strings.Contains(p.Detail, " needs rules level "))
+	return clientsdk.CodeOf(err) == wire.CodeNotFound || subcode.Of(err) == wire.SubcodeRulesLevel
 }
 
 // hasEnded tells whether a request was refused because the machine lease has ended.

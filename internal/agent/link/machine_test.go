@@ -246,6 +246,15 @@ func TestAgentWaitsForTheEndOfAnUpgrade(t *testing.T) {
 			return nil
 		})
 		sleep(2 * testTTL)
+		a.intercept(func(r request) error {
+			if !r.isCopy() {
+				return nil
+			}
+			reworded := wire.NewProblem(wire.CodeInvalidRequest, "other words")
+			reworded.Subcode = wire.SubcodeRulesLevel
+			return reworded
+		})
+		sleep(2 * testTTL)
 		a.intercept(refuse(wire.CodeNotFound, request.isCopy)) // a node of the old version
 		sleep(2 * testTTL)
 		a.intercept(nil)

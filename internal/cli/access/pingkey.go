@@ -16,6 +16,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/thing"
+	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 func newPingKeyCmd() *cobra.Command {
@@ -93,9 +94,10 @@ func newPingKeyRevokeCmd() *cobra.Command {
 
 // explainKeyPermission adds why a refusal about ping keys names ticket keys.
 func explainKeyPermission(err error) error {
-	const permission = "ticket-key:admin"
-	if strings.Contains(err.Error(), permission) {
-		return fmt.Errorf("%w (%s also covers ping keys)", err, permission)
+	switch subcode.Of(err) {
+	case wire.SubcodeMissingPermission, wire.SubcodeBoundToIDs, wire.SubcodeBoundToServices:
+		return fmt.Errorf("%w (ticket-key:admin also covers ping keys)", err)
+	default:
+		return err
 	}
-	return err
 }

@@ -11,7 +11,6 @@ import (
 	"net/http"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/apipath"
+	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // Client is the SDK's client with the requests that several commands make.
@@ -64,10 +64,7 @@ func (r *Client) Call(ctx context.Context, q Request) ([]byte, http.Header, erro
 }
 
 // isUnknownPath tells a node that lacks a route from one that lacks the requested thing. Both have the same code.
-func isUnknownPath(err error) bool {
-	p, ok := errors.AsType[*wire.Problem](err)
-	return ok && p.Code == wire.CodeNotFound && strings.HasPrefix(p.Detail, "unknown path")
-}
+func isUnknownPath(err error) bool { return subcode.Of(err) == wire.SubcodeUnknownPath }
 
 // StaleAfter is the age from which an answer gets a warning. A follower that
 // reaches the leader is a fraction of a second behind.

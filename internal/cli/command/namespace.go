@@ -5,11 +5,9 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"regexp"
 	"strings"
 	"sync"
 
@@ -17,6 +15,7 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/apipath"
+	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // maxRefusal is how much of a response with the status 403 is examined, in bytes.
@@ -116,7 +115,7 @@ func (t namespaceTransport) RoundTrip(req *http.Request) (*http.Response, error)
 	if res.StatusCode < http.StatusBadRequest {
 		t.noteSuccess(authorization, namespaced && req.Method != http.MethodGet)
 	}
-	if res.StatusCode != http.StatusForbidden || !t.adopt(boundNamespaces(peekProblem(res)), authorization) {
+	if res.StatusCode != http.StatusForbidden || !t.adopt(subcode.BoundNamespaces(peekProblem(res)), authorization) {
 		return res, nil
 	}
 
@@ -155,19 +154,6 @@ func peekProblem(res *http.Response) *wire.Problem {
 	var p wire.Problem
 	_ = json.Unmarshal(start, &p)
 	return &p
-}
-
-// bindingPattern matches how nodes of all releases refuse a namespace that the token does not cover.
-var bindingPattern = regexp.MustCompile(`^token \S+ is bound to the namespaces ([^:]+): use another token for `)
-
-// boundNamespaces returns the namespaces of the token if err refuses another one, and otherwise nil.
-func boundNamespaces(err error) []string {
-	if p, ok := errors.AsType[*wire.Problem](err); ok && p.Code == wire.CodeForbidden {
-		if match := bindingPattern.FindStringSubmatch(p.Detail); match != nil {
-			return strings.Split(match[1], ", ")
-		}
-	}
-	return nil
 }
 
 // Namespace returns the namespace in which the command works: that of --ns, or the token's once a node has
@@ -229,7 +215,7 @@ func (c *Connection) RunInNamespace(run func(ns string, wrap func(http.RoundTrip
 		return namespaceTransport{namespaceChoice: c.choice, next: next}
 	}
 
-	if err := run(c.NS, wrap); boundNamespaces(err) == nil || c.Namespace() == c.NS {
+	if err := run(c.NS, wrap); subcode.BoundNamespaces(err) == nil || c.Namespace() == c.NS {
 		return err
 	}
 	return run(c.Namespace(), wrap)
@@ -246,7 +232,7 @@ func (c *Connection) KeepNamespace(cmd *cobra.Command, locks func() bool) {
 
 		c.choice = nil
 		err := run(cmd, args)
-		if len(boundNamespaces(err)) == 1 {
+		if len(subcode.BoundNamespaces(err)) == 1 {
 			err = fmt.Errorf("%w%s; all contenders must name the same namespace, so the token does not choose it", err, adviseNamespace(err))
 		}
 		return err
@@ -255,7 +241,7 @@ func (c *Connection) KeepNamespace(cmd *cobra.Command, locks func() bool) {
 
 // adviseNamespace continues the refusal of a namespace with the flag that helps, unless it has that already.
 func adviseNamespace(err error) string {
-	if namespaces := boundNamespaces(err); namespaces != nil && !strings.Contains(err.Error(), "--ns") {
+	if namespaces := subcode.BoundNamespaces(err); namespaces != nil && !strings.Contains(err.Error(), "--ns") {
 		return ", or name a namespace of this token with --ns " + namespaces[0]
 	}
 	return ""

@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -17,13 +16,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
 	"github.com/rollcall/rollcall/internal/cli/command"
 	"github.com/rollcall/rollcall/internal/cli/exit"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/incident"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
 	"github.com/rollcall/rollcall/internal/lib/words"
+	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // kinds are the words for what can be expected, on the command line and in a file.
@@ -152,28 +151,46 @@ func (c *expectCommand) run(cmd *cobra.Command, r *command.Client, args []string
 	return c.declare(cmd, r, list, nil)
 }
 
-// refusedItem matches the beginning of a node's complaint about one expectation of a request.
-var refusedItem = regexp.MustCompile(`^expectations\[(\d+)\]: (?:subject: )?`)
+// refusedItem returns the index of the expectation that err is about, and the complaint without the
+// path of its field.
+func refusedItem(err error) (index int, complaint string, ok bool) {
+	const path = "expectations[%d]"
+
+	p, ok := errors.AsType[*wire.Problem](err)
+	if !ok {
+		return 0, "", false
+	}
+	if _, err := fmt.Sscanf(p.Field, path, &index); err != nil || index < 0 {
+		return 0, "", false
+	}
+
+	complaint = strings.TrimPrefix(p.Detail, fmt.Sprintf(path+": ", index))
+	return index, strings.TrimPrefix(complaint, "subject: "), true
+}
+
+// lacksLockNames reports whether a node has refused a declaration because it does not know lock_name.
+func lacksLockNames(err error) bool {
+	p, ok := errors.AsType[*wire.Problem](err)
+	return ok && subcode.Of(p) == wire.SubcodeUnknownField && strings.HasSuffix(p.Field, ".lock_name")
+}
 
 // declare sends expectations. places says where each stands in a file, if there is one.
 func (c *expectCommand) declare(cmd *cobra.Command, r *command.Client, list []wire.Expectation, places []string) error {
 	request := command.Request{Method: http.MethodPost, Path: wire.PathExpectations, Body: wire.Declaration{Expectations: list, Prune: c.prune}}
 	done, body, err := command.RequestJSON[wire.Declared](cmd.Context(), r, request)
-	if clientsdk.IsInvalid(err) && strings.Contains(err.Error(), "lock_name") && strings.Contains(err.Error(), "is not a field") {
+	if lacksLockNames(err) {
 		for i := range list { // an older node takes only the keys
 			list[i].LockName = ""
 		}
 		done, body, err = command.RequestJSON[wire.Declared](cmd.Context(), r, request)
 	}
 
-	if p, ok := errors.AsType[*wire.Problem](err); ok {
-		if m := refusedItem.FindStringSubmatch(p.Detail); m != nil {
-			switch i, _ := strconv.Atoi(m[1]); {
-			case i < len(places):
-				return exit.Usagef("%s: %s", places[i], p.Detail[len(m[0]):])
-			case i < len(list):
-				return exit.Usagef("%s %q: %s", list[i].Subject.Kind, list[i].Subject.Name, p.Detail[len(m[0]):])
-			}
+	if i, complaint, ok := refusedItem(err); ok {
+		switch {
+		case i < len(places):
+			return exit.Usagef("%s: %s", places[i], complaint)
+		case i < len(list):
+			return exit.Usagef("%s %q: %s", list[i].Subject.Kind, list[i].Subject.Name, complaint)
 		}
 	}
 	if err != nil {

@@ -3,7 +3,6 @@ package incidents
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -21,6 +20,7 @@ import (
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/cli/render"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
+	"github.com/rollcall/rollcall/internal/subcode"
 )
 
 // matchFlags are the flags that name what a silence matches.
@@ -120,11 +120,11 @@ func (c *silenceCommand) readPlan(s *wire.NewSilence) error {
 func (c *silenceCommand) set(cmd *cobra.Command, r *command.Client, want *wire.NewSilence) error {
 	name, request := want.Name, command.Request{Method: http.MethodPost, Path: wire.PathSilences, Body: want}
 	s, body, err := command.RequestJSON[wire.Silence](cmd.Context(), r, request)
-	if p, ok := errors.AsType[*wire.Problem](err); ok && want.Match == wire.MatchAny && wantsID(p) && !strings.Contains(name, "*") {
+	if want.Match == wire.MatchAny && subcode.WantsID(err) && !strings.Contains(name, "*") {
 		want.Name = lockname.Key(name) // an older node knows a lock only by its key
 		s, body, err = command.RequestJSON[wire.Silence](cmd.Context(), r, request)
 	}
-	if clientsdk.IsInvalid(err) && strings.Contains(err.Error(), "is not a field") {
+	if subcode.Of(err) == wire.SubcodeUnknownField {
 		return fmt.Errorf("the node is too old for planned silences, so nothing is silenced: upgrade it: %w", err)
 	} else if err != nil {
 		return err
@@ -151,11 +151,6 @@ func (c *silenceCommand) set(cmd *cobra.Command, r *command.Client, want *wire.N
 		}
 	}
 	return c.Printf(cmd.OutOrStdout(), body, "%s", text)
-}
-
-// wantsID reports whether a node has refused the name of a silence because it is not an id.
-func wantsID(p *wire.Problem) bool {
-	return p.Code == wire.CodeInvalidRequest && p.Field == "name" && strings.Contains(p.Detail, "want [")
 }
 
 func describeSilence(s *wire.Silence) string {
