@@ -227,3 +227,33 @@ func TestAgentRouteKeepsATokenWithinItsServices(t *testing.T) {
 		s.admin.expect(token, route, update("web"), 200, `"keys":["node/m1","service/web@m1"]`)
 	})
 }
+
+// Released agents match these details. See also TestProblemsKeepTheirWording in package api.
+func TestRelayedRefusalHasSubcode(t *testing.T) {
+	runInBubble(t, func(c *cluster) {
+		s := c.startSecuredNodes(3)
+		token := s.createToken(wire.NewToken{Role: wire.RoleService, Services: []string{"web"}})
+		follower := s.newClient(c.anyFollower().host, viaNetHTTP)
+		detail := "token " + token.ID + ` is bound to the services web: use another token for the service "pay" of "pay@x"`
+
+		var relayed wire.RelayResult
+		relay := fmt.Sprintf(`{"method":"PUT","path":"/v1/catalog/register","body":%q}`, `{"Node":"x","Address":"h","Service":{"Service":"pay"}}`)
+		follower.expect(token.Token, "POST "+wire.PathCatalogRelay, relay, 200, "").decodeInto(c.t, &relayed)
+
+		want := wire.RelayResult{
+			Status: http.StatusForbidden, Body: "Permission denied: " + detail, Subcode: wire.SubcodeBoundToServices,
+			ContentType: relayed.ContentType, Revision: relayed.Revision,
+		}
+		if relayed != want {
+			c.t.Errorf("got %+v, want %+v", relayed, want)
+		}
+
+		var refused wire.Problem
+		update := `{"epoch":1,"records":{"service/pay@x":{"Service":{"ID":"pay","Service":"pay"}}}}`
+		follower.expect(token.Token, "PUT "+wire.PathCatalogNodes+"/x", update, 400, "").decodeInto(c.t, &refused)
+
+		if want := "records: " + detail; refused.Detail != want || refused.Code != wire.CodeInvalidRequest {
+			c.t.Errorf("got %+v, want an invalid request with the detail %q", refused, want)
+		}
+	})
+}
