@@ -73,16 +73,19 @@ test('behind a proxy the page works, and leaves out what is for operators', asyn
   assert.deepEqual(blocked, ['GET /v1/drains', 'DELETE /v1/leases/web-2', 'DELETE /v1/silences']);
 });
 
-test('the page works with a node that lacks the aliases', async (t) => {
-  const node = await startDev();
-  const tab = await openTab(t, node);
-  tab.expectedFailures = /status of 404.*v1\/overview\//;
-  await register(node, 'web-1');
-  await tab.page.route('**/v1/overview/*', (route) => route.continue({ url: `${node.url}/v1/overview/unknown` }));
+for (const [kind, change] of Object.entries({ older: { subcode: undefined }, reworded: { detail: 'other words' } })) {
+  test(`the page works with a node that lacks the aliases: ${kind} problem`, async (t) => {
+    const node = await startDev();
+    const tab = await openTab(t, node);
+    tab.expectedFailures = /status of 404.*v1\/overview\//;
+    await register(node, 'web-1');
+    const problem = await (await fetch(`${node.url}/v1/overview/unknown`)).json();
+    await tab.page.route('**/v1/overview/*', (route) => route.fulfill({ status: 404, json: { ...problem, ...change } }));
 
-  await tab.visit('#/', /^All is well$/);
-  await tab.visit('#/service/web', /^web is up$/);
-});
+    await tab.visit('#/', /^All is well$/);
+    await tab.visit('#/service/web', /^web is up$/);
+  });
+}
 
 test('the headline and the title still warn if the node has no verdict', async (t) => {
   const node = await startDev();

@@ -32,6 +32,14 @@ let clockOffsetMs = 0;
 /** @type {(error: ApiError) => void} */
 let handleUnauthenticated = () => {};
 
+/**
+ * Only this function matches a node's wording, because older nodes send no subcode.
+ * @param {import('./wire.js').Problem} problem
+ */
+function subcodeOf({ subcode, detail }) {
+  return subcode ?? (detail?.startsWith('unknown path') ? 'unknown_path' : '');
+}
+
 /** A refusal, or with status 0 a request that got no usable answer. */
 export class ApiError extends Error {
   /**
@@ -42,6 +50,7 @@ export class ApiError extends Error {
     super(problem.detail ?? (status ? `the response has status ${status}` : 'the node does not respond'));
     this.status = status;
     this.code = problem.code ?? '';
+    this.subcode = subcodeOf(problem);
     this.problem = problem;
     this.nodeId = nodeId;
     /** A proxy's 404 has no code, and says nothing about what the node knows. */
@@ -161,7 +170,7 @@ export async function request(path, options = {}) {
     if (ALIASES[path]) return (await requestWithHeaders(ALIASES[path], options)).body;
   } catch (caught) {
     const error = asApiError(caught);
-    if (!error.blocked && !error.message.startsWith('unknown path')) throw error;
+    if (!error.blocked && error.subcode !== 'unknown_path') throw error;
   }
   return (await requestWithHeaders(path, options)).body;
 }

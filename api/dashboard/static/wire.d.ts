@@ -152,6 +152,7 @@ export interface SilentPage {
 
 export interface Problem {
   code?: string;
+  subcode?: string;
   detail?: string;
   reason?: string;
 }

@@ -27,6 +27,8 @@ export interface Problem {
   status: number;
   retryable: boolean;
   field?: string;
+  /** Tells apart problems with the same code. Older nodes send none. */
+  subcode?: string;
   reason?: string;
   current_seq?: number;
   certificate?: EndRecord;

@@ -306,3 +306,18 @@ def test_lock_per_request_leaves_nothing_behind(client, proxy, proxied):
     del lock
     eventually(lambda: gc.collect() >= 0 and not contenders and len(engine()._tasks) <= tasks)
     assert not client.alive() and len(set(proxy.seen)) < 10
+
+
+@pytest.mark.parametrize(
+    ("problem", "advised"),
+    [
+        ({"detail": "token a is bound to the ids b: use another token for c"}, True),  # an older node
+        ({"detail": "other words", "subcode": "bound_to_ids"}, True),
+        ({"detail": "not bound to the ids", "subcode": "missing_permission"}, False),
+    ],
+)
+def test_advice_on_ids_follows_the_subcode(proxy, proxied, problem, advised):
+    proxy.faults["PUT"] = lambda exchange: exchange.respond(403, {"code": "forbidden", **problem})
+    with pytest.raises(RollcallError, match="forbidden") as raised:
+        proxied.lock("c")
+    assert ("--id 'c:*'" in str(raised.value)) == advised
