@@ -2,26 +2,38 @@ package manual_test
 
 import (
 	"path"
-	"strings"
 	"testing"
 )
-
-const indexPage = "docs/README.md"
 
 // TestIndexListsEveryPage checks the pages in the folders of docs. Those beside the index only
 // forward released links, and decisions and examples have one entry each.
 func TestIndexListsEveryPage(t *testing.T) {
+	checkIndex(t, "docs/README.md", "docs/*/*.md")
+}
+
+func TestIndexListsEveryDecision(t *testing.T) {
+	checkIndex(t, "docs/internals/decisions/README.md", "docs/internals/decisions/*.md")
+}
+
+// checkIndex reports each page that matches the pattern and has no link in the index.
+// TestPagesNameOnlyWhatExists finds the links to missing pages.
+func checkIndex(t *testing.T, index, pattern string) {
+	t.Helper()
 	pages := project(t).pages
-	listed := make(map[string]bool)
-	for _, line := range pages[indexPage].prose {
+	if pages[index] == nil {
+		t.Fatalf("%s is missing", index)
+	}
+
+	listed := map[string]bool{index: true}
+	for _, line := range pages[index].prose {
 		for _, m := range link.FindAllStringSubmatch(line.text, -1) {
-			listed[path.Join("docs", m[1])] = true
+			listed[path.Join(path.Dir(index), m[1])] = true
 		}
 	}
 
 	for name := range pages {
-		if inFolder, _ := path.Match("docs/*/*.md", name); inFolder && !listed[name] {
-			t.Errorf("%s does not list %s", indexPage, strings.TrimPrefix(name, "docs/"))
+		if matched, _ := path.Match(pattern, name); matched && !listed[name] {
+			t.Errorf("%s does not list %s", index, name)
 		}
 	}
 }
