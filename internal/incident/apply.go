@@ -134,6 +134,7 @@ func (s *subject) follow(t *transition) {
 	failedAt := s.steadiness.follow(s, t)
 	s.deploys.follow(s, t)
 
+	// Only the new count shows that a clean stop has taken the last instance.
 	if t.cause == "" && s.abortsRepair(c) {
 		t.cause = wire.IncidentMissing
 	}

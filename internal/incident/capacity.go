@@ -52,7 +52,7 @@ func (s *subject) usage() usage {
 		return usage{}
 	case s.isAboutRequests():
 		return usage{all: 1, minor: 1, hosts: 1}
-	case s.policy().minor:
+	case s.kind == wire.SubjectLock:
 		return usage{all: 1, minor: 1, locks: 1}
 	case s.count() > 0:
 		return usage{all: 1, minor: 1}
@@ -151,6 +151,6 @@ func (e *Engine) overflow(of *subject, l *loss) {
 		s.unlist(0)
 		failures.countUnlisted()
 	}
-	l.isNews = true
+	l.isNews = s.addsToListed(&l.Failure)
 	s.list(l)
 }

@@ -5,7 +5,7 @@ import "github.com/rollcall/rollcall/api/wire"
 // Covers reports whether a silence matches the subject of an incident, or one of its failures.
 func Covers(s wire.Silence, in *wire.Incident) bool {
 	c := coverageOf(s, in, func(*wire.Failure) bool { return true })
-	return c.subject || c.quiet
+	return c.subject || c.anySilenced
 }
 
 // Silences reports whether a silence on its own silences an open incident, or else only some of the failures that
@@ -13,7 +13,7 @@ func Covers(s wire.Silence, in *wire.Incident) bool {
 func Silences(s wire.Silence, in *wire.Incident) (all, some bool) {
 	c := coverageOf(s, in, func(f *wire.Failure) bool { return f.BackAt == 0 })
 	all = c.subject || c.coversAllFailures() && in.Unlisted == 0
-	return all, c.quiet && !all
+	return all, c.anySilenced && !all
 }
 
 // coverageOf returns what a silence covers of a subject, and of those of its failures that count.

@@ -26,5 +26,6 @@
 // The engine finds the changed records by comparing them (changes.go). [Engine.Take] returns them in their stored
 // form (stored.go), from which readers derive views (views.go) and words (describe.go, thing.go).
 //
-// A type's fields belong to its file. Other files use its methods, except for the conversions in stored.go.
+// A rule that waits for something calls waitsUntil, which also sets the subject's timer. So the order of the terms in
+// such a condition matters.
 package incident

@@ -8,14 +8,8 @@ import (
 	"github.com/rollcall/rollcall/api/wire"
 )
 
-const (
-	// maxSearched limits the failures of a long list that a search reads.
-	maxSearched = 100
-
-	// nextRunMS is how long after one bad run of a job the next one is news, although the job has not
-	// recovered. Reminders cover the jobs that run more often.
-	nextRunMS = 4 * 60 * 60_000
-)
+// maxSearched limits the failures of a long list that a search reads.
+const maxSearched = 100
 
 // failureList has the failures of an incident, one per id. It counts its edits, so that a record is comparable
 // however long its list is.
@@ -82,7 +76,6 @@ func (l *failureList) remove(i int) {
 	l.edits++
 }
 
-// countUnlisted counts a failure that is not listed.
 func (l *failureList) countUnlisted() { l.unlisted++ }
 
 // countsMoreThan reports whether the list has more unlisted failures than another.
@@ -160,7 +153,7 @@ func merge(earlier, f Failure) Failure {
 	if earlier.BackAt != 0 {
 		f.AgainAt = f.At
 	} else { // nobody has heard of a return, so this is the same trouble
-		f.isNews = earlier.isNews || f.isNews && addsTo(&earlier, &f)
+		f.isNews = f.isNews || earlier.isNews
 		f.WasCritical = f.WasCritical || earlier.WasCritical
 		f.Died = f.Died || earlier.Died
 		f.Reported = earlier.Reported
@@ -170,19 +163,6 @@ func merge(earlier, f Failure) Failure {
 
 	f.Untold = !f.isNews
 	return f
-}
-
-// addsTo reports whether a failure tells receivers more than the earlier one of the same trouble.
-func addsTo(earlier, f *Failure) bool {
-	switch {
-	case earlier.Reported == 0:
-		return true
-	case f.Died && !earlier.Died, f.WasCritical && !earlier.WasCritical:
-		return true
-	}
-
-	isRun := f.Result != ""
-	return isRun && f.At-earlier.At >= nextRunMS
 }
 
 func (s *subject) countUnlisted(f *Failure) {

@@ -35,9 +35,7 @@ func (e *Engine) SetFindings(source string, list []Found) {
 		}
 
 		s.setFinding(&f)
-		s.lacks = Lacks{} // the tags may have changed
-		s.lacks.push(f.Member, e.now)
-		s.keepLacks()
+		s.lackOnly(f.Member) // the tags may have changed
 		s.touch()
 	}
 
@@ -54,12 +52,6 @@ func (e *Engine) EndFinding(source, ns, name, how string) {
 		s.finding.End = how
 		s.touch()
 	}
-}
-
-// IsServing reports whether a service has a healthy instance.
-func (e *Engine) IsServing(ns, service string) bool {
-	s := e.subjects[key{ns, wire.SubjectService, service}]
-	return s != nil && s.count() > 0
 }
 
 func (s *subject) setFinding(f *Found) {

@@ -21,6 +21,10 @@ const (
 
 	// flapMemoryMS is how soon after a failure, or after the recovery from it, a repeat continues the series.
 	flapMemoryMS = 30 * 60_000
+
+	// nextRunMS is how long after one bad run of a job the next one is news, although the job has not
+	// recovered. Reminders cover the jobs that run more often.
+	nextRunMS = 4 * 60 * 60_000
 )
 
 // series is a failure and its repeats. It outlasts an incident.
@@ -55,6 +59,8 @@ func (sr series) state() seriesState {
 // IsFlapping reports whether the subject fails so often that a recovery must last for FlapHold.
 func (in *Incident) IsFlapping() bool { return in.Memo.series().state() == seriesFlapping }
 
+func (w *warning) isCalm() bool { return w.series.state() == seriesCalm }
+
 func (w *warning) isFlapping() bool { return w.series.state() == seriesFlapping }
 
 // isStillFlapping reports whether the subject flaps, and has failed within FlapHold.
@@ -62,53 +68,85 @@ func (w *warning) isStillFlapping(now int64) bool {
 	return w.isFlapping() && now < w.lastFailedAt()+flapHoldMS
 }
 
-// holdMS returns how long a return must last.
+// holdMS returns how long a return must last before an id is back, or the warning ends.
 func (w *warning) holdMS() int64 {
 	if w.isFlapping() {
 		return flapHoldMS
 	}
-	return settleMS
+	return minUptimeMS
 }
 
 // add adds a failure after which the subject lacks some instances, and reports whether the failure is news.
 func (sr *series) add(s *subject, l *loss, lacking int) (isNews bool) {
-	r := s.record
-	sr.forgetIfOld(s.now() - r.warning.lastFailedAt())
+	sr.forgetIfOld(s.now() - s.record.warning.lastFailedAt())
 
-	isRepeat := sr.isRepeat(s, l)
-	isWorse := lacking > sr.worst
-	sr.worst = max(sr.worst, lacking)
-
-	// A failed start beside enough others costs the service nothing.
-	isSpare := l.atStart && s.hasEnough()
-	// While the same trouble spreads to further instances, it is one round.
-	spreads := isWorse && r.warning.hasFailures()
-
-	switch {
-	case sr.state() == seriesCalm:
-		sr.begin(s, l)
-	case isSpare, spreads, s.hasNotRecovered(l.ID):
-	case isRepeat:
-		sr.rounds++
+	r := round{
+		isRepeat: sr.isRepeat(s, l),
+		isWorse:  lacking > sr.worst,
+		isSpare:  l.atStart && s.hasEnough(),
 	}
+	sr.worst = max(sr.worst, lacking)
+	sr.count(s, l, r)
+	isNews = sr.isNews(s, l, r) && s.addsToListed(&l.Failure)
 
-	wasFlapping := sr.state() == seriesFlapping
-	areTakeovers := l.Cause == wire.IncidentCrashLoop
-	if areTakeovers { // this one failure stands for several restarts
+	if l.Cause == wire.IncidentCrashLoop { // this one failure stands for several takeovers
 		sr.rounds = max(sr.rounds, flapRounds)
 	}
+	return isNews
+}
 
-	switch {
-	case !r.news.wasReported():
-		return true
-	case isSpare && r.warning.start.hasFailed(): // one warning covers all replicas and restarts of a release
-		return false
-	case !isRepeat:
-		return true
-	case areTakeovers:
-		return !wasFlapping
+// round is what a failure means for its series.
+type round struct {
+	isRepeat bool // see series.isRepeat
+	isWorse  bool // the subject lacks more instances than ever during the series
+	isSpare  bool // it is a failed start beside enough others, which costs the service nothing
+}
+
+// count counts a failure if it is a further round.
+func (sr *series) count(s *subject, l *loss, r round) {
+	if sr.state() == seriesCalm {
+		sr.begin(s, l)
+		return
 	}
-	return isWorse || sr.rounds <= flapRounds // the failure that begins the flapping says so
+	if !r.isRepeat || r.isSpare {
+		return
+	}
+
+	// The same trouble may spread to further instances, or hit an id again before it has recovered.
+	spreads := r.isWorse && s.record.warning.hasFailures()
+	if !spreads && !s.hasNotRecovered(l.ID) {
+		sr.rounds++
+	}
+}
+
+// isNews reports whether the series lets a failure through.
+func (sr *series) isNews(s *subject, l *loss, r round) bool {
+	switch {
+	case !s.record.news.wasReported():
+		return true
+	case r.isSpare && s.record.warning.start.hasFailed(): // one warning covers all replicas and restarts of a release
+		return false
+	case !r.isRepeat:
+		return true
+	case l.Cause == wire.IncidentCrashLoop:
+		return sr.state() != seriesFlapping
+	}
+	return r.isWorse || sr.rounds <= flapRounds // the failure that begins the flapping says so
+}
+
+// addsToListed reports whether a failure tells receivers more than the incident has told them of its id. Until the id
+// is back, which takes FlapHold if the subject flaps, they take it to be down anyway.
+func (s *subject) addsToListed(f *Failure) bool {
+	earlier, listed := s.record.failures.find(f.ID)
+	switch {
+	case !listed, earlier.BackAt != 0, earlier.Reported == 0:
+		return true
+	case f.Died && !earlier.Died, f.WasCritical && !earlier.WasCritical:
+		return true
+	}
+
+	isRun := f.Result != ""
+	return isRun && f.At-earlier.At >= nextRunMS
 }
 
 // begin begins a series with a failure.
@@ -116,8 +154,8 @@ func (sr *series) begin(s *subject, l *loss) {
 	sr.rounds = 1
 	sr.beganAt = s.wall(l.had.heardAt)
 
-	if l.change.End == Expired { // instances that registered within settleMS of this one are no successors
-		sr.beganAt = max(sr.beganAt, l.lease.GrantedAt+settleMS)
+	if l.change.End == Expired { // instances that registered within minUptimeMS of this one are no successors
+		sr.beganAt = max(sr.beganAt, l.lease.GrantedAt+minUptimeMS)
 	}
 }
 
@@ -152,10 +190,10 @@ func (sr *series) isRepeat(s *subject, l *loss) bool {
 	return grantedAt == 0 || grantedAt >= sr.beganAt || s.previous.lists(l.ID)
 }
 
-// hasNotRecovered reports whether an id has failed, and has not been healthy for settleMS since.
+// hasNotRecovered reports whether an id has failed, and has not been healthy for minUptimeMS since.
 func (s *subject) hasNotRecovered(id string) bool {
 	f, listed := s.record.failures.find(id)
-	return listed && (f.HealthySince == 0 || s.now()-f.HealthySince < settleMS)
+	return listed && (f.HealthySince == 0 || s.now()-f.HealthySince < minUptimeMS)
 }
 
 // recallUntold makes news of the failures that flapping has kept back, at a new low or after FlapHold.

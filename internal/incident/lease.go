@@ -2,6 +2,7 @@ package incident
 
 import (
 	"regexp"
+	"strings"
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
@@ -125,6 +126,8 @@ func machineOf(id string) string { return catalog.MachineName(id) }
 // key identifies a subject. Machines, jobs and instances are all of the kind wire.SubjectInstance
 // and named by their ids, so that an id which returns in another role is still back.
 type key struct{ ns, kind, name string }
+
+func (k key) clone() key { return key{strings.Clone(k.ns), k.kind, strings.Clone(k.name)} }
 
 func keyOf(ns string, s wire.Subject) key {
 	switch s.Kind {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"strings"
 
-	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/catalog"
 	"github.com/rollcall/rollcall/internal/lib/hostname"
 	"github.com/rollcall/rollcall/internal/lib/lockname"
@@ -75,32 +74,6 @@ func contenderHost(id string) string {
 		return host
 	}
 	return ""
-}
-
-// ofMachine returns the latest end among the silences of a machine, by its short or its full name.
-func (ss silences) ofMachine(ns, name string) wire.Time {
-	if name = strings.ToLower(name); name == "" {
-		return 0
-	}
-	return max(ss[key{ns, matchFullName, name}], ss[key{ns, matchFullName, hostname.Short(name)}], ss[key{ns, matchShortName, name}])
-}
-
-// The kinds of the keys under which a silence is also found as one of a machine.
-const (
-	matchFullName  = "machine name"
-	matchShortName = "short machine name"
-)
-
-// addMachine adds the keys for ofMachine.
-func (ss silences) addMachine(s wire.Silence) {
-	for _, k := range [...]key{
-		{s.NS, matchFullName, strings.ToLower(s.Name)},
-		{s.NS, matchShortName, hostname.Short(s.Name)},
-		{s.NS, matchShortName, hostname.Label(s.Name)},
-		{s.NS, matchShortName, lockname.PerRequestHost(hostname.Short(s.Name))},
-	} {
-		ss[k] = max(ss[k], s.Until)
-	}
 }
 
 // AgentHosts applies the rule of Locate outside an engine. All its times are milliseconds of one clock.

@@ -2,7 +2,8 @@ package incident
 
 import "github.com/rollcall/rollcall/api/wire"
 
-// policy says how the rules apply to one kind of subject. The rules read these traits, and never test a kind.
+// policy says how the rules apply to one kind of subject. The rules read these traits. Only names,
+// silences, limits and the special case of per-request locks go by the kind itself.
 type policy struct {
 	// singleID says that the subject is one id. No other lease can replace it, and each further failure is a repeat.
 	singleID bool
@@ -10,8 +11,6 @@ type policy struct {
 	statedHealth bool
 	// takesMinimum says that an expectation can ask for more than one instance.
 	takesMinimum bool
-	// minor says that the incident takes no capacity from other subjects, even if the subject is down.
-	minor bool
 
 	// needsDeclaration says that the subject has outages only if it is expected (rule 3).
 	needsDeclaration bool
@@ -39,7 +38,7 @@ var (
 	servicePolicy = policy{takesMinimum: true, mustBecomeSteady: true, keepsSize: true, hasServers: true, hasFailedStarts: true}
 
 	// Nobody may want a lock again, so a vacant one is not down.
-	lockPolicy = policy{needsDeclaration: true, minor: true}
+	lockPolicy = policy{needsDeclaration: true}
 
 	// A machine follows the same rules as an instance that is declared or has no service.
 	instancePolicy = policy{singleID: true, statedHealth: true}

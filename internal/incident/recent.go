@@ -1,7 +1,5 @@
 package incident
 
-import "strings"
-
 const (
 	// recentMS is for how long a recent remembers a value at least.
 	recentMS = takeoverWindowMS
@@ -30,5 +28,3 @@ func (r *recent[T]) put(ns, id string, v T, now int64) {
 	}
 	r.young[key{ns: ns, name: id}.clone()] = v
 }
-
-func (k key) clone() key { return key{strings.Clone(k.ns), k.kind, strings.Clone(k.name)} }

@@ -60,11 +60,13 @@ type ending struct {
 	outcome   string
 	at        wire.Time
 	step      Step
+	clock     int64 // when the engine ended it, which at may precede
 	dismissal *wire.Dismissal
 }
 
 // pastIncident is what a subject remembers of its previous incident.
 type pastIncident struct {
+	endedAt  int64 // 0 if there was none
 	warning  warning
 	backoff  backoff
 	requests requests
@@ -94,12 +96,13 @@ func (s *subject) refreshCounts() {
 // refreshIdentity copies the kind and the name of the subject to its record.
 func (s *subject) refreshIdentity() {
 	r := s.record
-	r.device = s.isDevice()
+	r.device = s.isShownAsDevice()
 	r.lockName = cmp.Or(s.declaredLockName(), s.latest.lockName, r.lockName)
 }
 
-// isDevice reports whether the subject of a record is an id with an owner.
-func (s *subject) isDevice() bool {
+// isShownAsDevice reports whether the subject of a record is known as an id with an owner. The rules go by its latest
+// lease instead.
+func (s *subject) isShownAsDevice() bool {
 	if s.record.subject.Kind != wire.SubjectInstance || s.finding != nil {
 		return false
 	}
@@ -150,7 +153,7 @@ func (s *subject) open(cause string) *record {
 		cause:    cause,
 		since:    s.wallNow(),
 		failures: newFailureList(nil),
-		warning:  s.previous.warning.successor(s.now()),
+		warning:  s.previous.nextWarning(s.now()),
 		outage:   outage{backoff: s.previous.backoff},
 		lacks:    new(s.lacks),
 	}}
@@ -173,6 +176,13 @@ func (s *subject) attach(r *record) {
 
 	s.engine.capacity.countListed(len(r.failures.all()))
 	s.engine.capacity.account(s)
+}
+
+// beginWith dates the incident from its first failure.
+func (r *record) beginWith(f *Failure, tolerated bool) {
+	r.cause = f.Cause
+	r.since = f.At
+	r.hidden = tolerated
 }
 
 // reveal makes an incident of a hidden record.
@@ -214,7 +224,8 @@ func (s *subject) endWith(how ending) {
 
 	r.ending = how
 	r.ending.step = s.step()
-	r.warning.end(s.now(), how.outcome)
+	r.ending.clock = s.now()
+	r.warning.end(how.outcome)
 	r.outage.end(s, how.outcome, how.at)
 	r.lacks = &Lacks{Names: r.lacks.Names}
 	r.comeback = comeback{}
@@ -225,21 +236,24 @@ func (s *subject) endWith(how ending) {
 
 // past returns what is to be remembered of a record that has ended.
 func (r *record) past() pastIncident {
-	return pastIncident{warning: r.warning, backoff: r.outage.backoff, requests: r.requests, failures: searchable(r.failures.all())}
+	return pastIncident{
+		endedAt:  r.ending.clock,
+		warning:  r.warning,
+		backoff:  r.outage.backoff,
+		requests: r.requests,
+		failures: searchable(r.failures.all()),
+	}
 }
 
-// endedAt returns when the previous incident ended, or 0.
-func (p *pastIncident) endedAt() int64 { return p.warning.lastFailedAt() }
-
 // matters reports whether the previous incident can affect the next one.
-func (p *pastIncident) matters() bool { return p.warning.series.state() != seriesCalm }
+func (p *pastIncident) matters() bool { return !p.warning.isCalm() }
 
 // mattersUntil returns for how long it can, or 0.
 func (p *pastIncident) mattersUntil() int64 {
 	if !p.matters() {
 		return 0
 	}
-	return p.endedAt() + max(flapMemoryMS, relapseMS)
+	return p.endedAt + max(flapMemoryMS, relapseMS)
 }
 
 // lists reports whether an id has failed in the previous incident.
@@ -250,7 +264,7 @@ func (p *pastIncident) lists(id string) bool {
 // repairedAt returns when the last failed id of the previous incident returned. It returns 0 unless that incident
 // lists the given id, and has ended with a recovery.
 func (p *pastIncident) repairedAt(id string) (at int64) {
-	if !p.warning.had.isKnown() || !p.lists(id) {
+	if !p.warning.wasRepaired() || !p.lists(id) {
 		return 0
 	}
 

@@ -13,9 +13,9 @@ type news struct {
 	settled  settlement
 	silenced bool
 
-	unheard      bool // the count has fallen since the latest bad news
-	unlistedLoud bool // an unlisted failure has matched no silence
-	unlistedNews bool // such a failure has yet to be stamped
+	unheard            bool // the count has fallen since the latest bad news
+	unlistedUnsilenced bool // an unlisted failure has matched no silence
+	unlistedNews       bool // such a failure has yet to be stamped
 }
 
 // settlement is the end of a warning that its outage has outlasted; see Incident.FailureView.
@@ -27,16 +27,29 @@ type settlement struct {
 
 // coverage says what the silences cover of an incident.
 type coverage struct {
-	subject     bool // all of it
-	quiet, loud bool // it has failures that last with a silence, and without one
+	subject bool // all of it
+
+	// These are about the failures that last.
+	anySilenced, anyUnsilenced bool
 }
 
 func (c *coverage) addFailure(silent bool) {
-	c.quiet = c.quiet || silent
-	c.loud = c.loud || !silent
+	c.anySilenced = c.anySilenced || silent
+	c.anyUnsilenced = c.anyUnsilenced || !silent
 }
 
-func (c *coverage) coversAllFailures() bool { return c.quiet && !c.loud }
+func (c *coverage) coversAllFailures() bool { return c.anySilenced && !c.anyUnsilenced }
+
+// coversIncident reports whether the incident as a whole is silenced. An acute outage can be, without any failure.
+func (c *coverage) coversIncident(paged paging) bool {
+	switch {
+	case c.subject:
+		return true
+	case paged.isAcute:
+		return paged.silenced && !c.anyUnsilenced
+	}
+	return c.coversAllFailures()
+}
 
 func (n *news) wasReported() bool { return n.reported != 0 }
 
@@ -49,7 +62,7 @@ func (n *news) noteFall() { n.unheard = true }
 
 // noteUnlisted notes a failure that the incident only counts, and that no silence covers.
 func (n *news) noteUnlisted(isNews bool) {
-	n.unlistedLoud = true
+	n.unlistedUnsilenced = true
 	n.unlistedNews = n.unlistedNews || isNews
 }
 
@@ -57,7 +70,7 @@ func (n *news) noteUnlisted(isNews bool) {
 // news then.
 func (n *news) report(s *subject, found onset) {
 	r := s.record
-	silence := coverage{subject: s.isSilent(s.engine.silences.ofSubject(&r.identity)), loud: n.unlistedLoud}
+	silence := coverage{subject: s.isSilent(s.engine.silences.ofSubject(&r.identity)), anyUnsilenced: n.unlistedUnsilenced}
 	stillWrong := r.warning.isStillWrong(s)
 
 	// The failures come first, because the outage is silenced only if they are.
@@ -72,13 +85,9 @@ func (n *news) report(s *subject, found onset) {
 		isNews = true
 	}
 
-	wasUntold := n.silenced || !n.wasReported()
-	if paged.judged {
-		n.silenced = silence.subject || paged.silenced && !silence.loud
-	} else {
-		n.silenced = silence.subject || silence.coversAllFailures()
-	}
-	if stillWrong && wasUntold && !n.silenced {
+	wasWithheld := n.silenced || !n.wasReported()
+	n.silenced = silence.coversIncident(paged)
+	if stillWrong && wasWithheld && !n.silenced {
 		isNews = true
 	}
 
@@ -152,47 +161,4 @@ func (n news) essentials() news {
 	n.unheard = false
 	n.unlistedNews = false
 	return n
-}
-
-// isSilent reports whether a silence with that end is in force, and has the subject evaluated when it is over.
-func (s *subject) isSilent(until wire.Time) bool { return s.waitsUntil(s.engine.clockAt(until)) }
-
-// lacksOnlySilenced reports whether silences cover all that the subject lacks, apart from instances within their
-// grace. covered says that they cover all failures of a crash loop.
-func (s *subject) lacksOnlySilenced(covered bool) bool {
-	absent, silenced := 0, 0
-	for _, a := range s.lacks.Absent {
-		absent += a.instances()
-		if s.isSilent(s.engine.silences.ofMember(s.ns, a.Member)) {
-			silenced += a.instances()
-		} else if !s.waitsUntil(a.Since + s.outageGraceMS()) {
-			return false
-		}
-	}
-
-	if !covered && silenced == 0 && !s.record.outage.isSilenced() {
-		return false
-	}
-	return s.count()+absent >= s.required() && !s.loopsAloud(silenced)
-}
-
-// loopsAloud reports whether the subject keeps failing, and had not been steady for its grace even with the instances
-// that silences excuse. absent is the number of those that it lacks now.
-func (s *subject) loopsAloud(absent int) bool {
-	r := s.record
-	silenced, loud := 0, false
-	for _, f := range r.failures.all() {
-		switch {
-		case f.BackAt != 0:
-		case f.Silenced:
-			silenced++
-		default:
-			loud = true
-		}
-	}
-
-	if !loud || !r.warning.isStillFlapping(s.now()) {
-		return false
-	}
-	return !s.wasSteadyDuringGrace(r.warning.lastFailedAt(), max(absent, silenced))
 }

@@ -48,7 +48,7 @@ func (k key) isAboutRequests() bool {
 func (in *Incident) IsAboutRequests() bool { return in.key().isAboutRequests() }
 
 // chargesHost reports whether the failures of an id are charged to its host instead of to a subject.
-// Somebody misses an expected lock, however it was taken.
+// An expected lock keeps its own incident, even if it was taken per request.
 func (s *subject) chargesHost(id string) bool {
 	return s.kind == wire.SubjectLock && !s.isExpected() && lockname.IsPerRequest(id)
 }

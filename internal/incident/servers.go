@@ -7,7 +7,10 @@ import (
 
 // Rule 7: if the last server fails, only a healthy server can end the outage. An instance without an address is batch
 // work. Unless it has a minimum, batch work also recovers by running again and exiting cleanly, which interrupts a
-// crash loop. That a job's failure pages at once is jobPolicy.noGrace.
+// crash loop.
+//
+// The rest of the rule needs no code here. Until its next run, failed batch work is short like any service, so rule 3
+// pages after the grace period. A job has none (jobPolicy), so its failure pages at once.
 
 // isServer reports whether the lease is a registered instance with an address.
 func (l *Lease) isServer() bool {
@@ -23,9 +26,9 @@ func (s *subject) hasLostServer() bool {
 }
 
 // lacksServer reports whether the service has lost a server, and has none. Its other instances do not count then.
-func (s *subject) lacksServer() bool { return s.members.servers.now == 0 && s.hasLostServer() }
+func (s *subject) lacksServer() bool { return !s.hasServer() && s.hasLostServer() }
 
-// needsServerAfter reports whether, given the failure of a lease, the subject has been steady only with a server.
+// needsServerAfter reports whether steadiness also requires a healthy server, once a lease has failed.
 func (s *subject) needsServerAfter(l *Lease) bool {
 	return s.hasLostServer() || l.isServer() && s.policy().hasServers
 }
@@ -52,6 +55,31 @@ func (s *subject) completesBatch(c *Change) bool {
 		return false
 	}
 	return s.endsWork(c) || c.succeeds() && s.count() == 0
+}
+
+// outcomeOfWork returns the outcome if a change shows that the subject has done its work, and needs no instance any
+// more. Otherwise it returns "". finished is the number of failed containers that have succeeded since.
+func (s *subject) outcomeOfWork(c *Change, after *Lease, finished int) string {
+	switch {
+	case s.hasMadeUpForFailures(c, finished):
+		return wire.OutcomeFinished
+	case !s.hasRunAgain(c, after):
+		return ""
+	case c.Before.Pinged:
+		return endingOf(s.policy(), c.Details.Paused)
+	}
+	return wire.OutcomeFinished // a registration that leaves retires no job
+}
+
+// endingOf returns the outcome for a subject whose pinged lease has left cleanly.
+func endingOf(p policy, paused bool) string {
+	switch {
+	case paused:
+		return wire.OutcomePaused
+	case p.judgedByRuns:
+		return wire.OutcomeRetired
+	}
+	return wire.OutcomeFinished
 }
 
 // hasRunAgain reports whether a change is the clean exit with which batch work recovers. after is the lease that
@@ -87,7 +115,7 @@ func (s *subject) abortsRepair(c *Change) bool {
 	}
 
 	returnedAt := s.returnedAt(c.ID)
-	return returnedAt != 0 && s.now() < returnedAt+settleMS+s.steadyMS()
+	return returnedAt != 0 && s.now() < returnedAt+minUptimeMS+s.steadyMS()
 }
 
 // returnedAt returns when a failed id returned during the open outage, or else when the previous incident was

@@ -22,39 +22,31 @@ type steadiness struct {
 	arrivals map[uint64]int64 // by the hash of an id: since when it is healthy
 }
 
-// streak is the failures of a subject since it was last steady. It includes the failed checks that a declared grace
-// keeps out of incidents.
-type streak struct {
-	failures    int   // simultaneous ones, as on a dead machine, count as one
-	first, last int64 // 0 without a failure
-	lagMS       int64 // how long the last one took to be noticed
-}
-
 // steadyState is the state of a steadiness. Only the next failure finds out whether the subject has been steady
 // meanwhile, because that failure can erase the evidence.
 //
-//	steady --failure--> failing --failure that makes a crash loop--> looping --time passes--> failing
-//	failing --failure after a steady moment--> failing, with a new streak
-//	failing --batch work completes--> steady
+//	noFailures --failure--> unproven --failure that makes a crash loop--> justLooped --time passes--> unproven
+//	unproven --failure after a steady moment--> unproven, with a new streak
+//	unproven --batch work completes--> noFailures
 type steadyState uint8
 
 const (
-	steady  steadyState = iota // it has no failures on record
-	failing                    // it has failed, and may have been steady since
-	looping                    // a failure at this very moment has shown a crash loop
+	noFailures steadyState = iota
+	unproven               // it has failed, and may or may not have been steady since
+	justLooped             // a failure at this very moment has shown a crash loop
 )
 
 func (st *steadiness) state(s *subject) steadyState {
 	switch {
-	case st.streak.first == 0:
-		return steady
+	case st.streak.isEmpty():
+		return noFailures
 	case st.loopedAt == s.now() && !s.policy().intermittent:
-		return looping
+		return justLooped
 	}
-	return failing
+	return unproven
 }
 
-// required returns the count below which the subject is short.
+// required returns the count below which the subject is short, and heads for an outage. The warning may want more.
 func (s *subject) required() int {
 	if s.minimum() > 0 {
 		return s.minimum()
@@ -87,7 +79,7 @@ func (st *steadiness) follow(s *subject, t *transition) (failedAt int64) {
 	hash := maphash.String(idSeed, t.change.ID)
 
 	var healthyUntil int64
-	if t.failed() {
+	if t.breaksSteadiness() {
 		failedAt = timeOfFailure(s, t)
 		st.forgetFailuresIfSteady(s, &t.before, failedAt)
 
@@ -101,7 +93,7 @@ func (st *steadiness) follow(s *subject, t *transition) (failedAt int64) {
 	switch {
 	case !t.isHealthy():
 		delete(st.arrivals, hash)
-	case t.arrives(), t.failed():
+	case t.arrives(), t.breaksSteadiness():
 		if st.arrivals == nil {
 			st.arrivals = map[uint64]int64{}
 		}
@@ -115,7 +107,7 @@ func (st *steadiness) follow(s *subject, t *transition) (failedAt int64) {
 func timeOfFailure(s *subject, t *transition) int64 {
 	// Some workers register once, and let the lease run out.
 	meantToLast := t.change.Details.Renewed || t.change.Before.isServer()
-	if meantToLast && s.members.instances.at(t.heardAt) <= s.steadyCount() {
+	if meantToLast && s.instancesAt(t.heardAt) <= s.steadyCount() {
 		return t.heardAt
 	}
 	return s.now()
@@ -135,11 +127,11 @@ func (st *steadiness) wasSteadyBefore(s *subject, l *Lease, failedAt int64) bool
 	}
 
 	needed := s.steadyCount()
-	if !s.members.instances.lasted(needed, s.steadyMS(), from, failedAt) {
+	if !s.keptInstances(needed, s.steadyMS(), from, failedAt) {
 		return false
 	}
 	if needed > 0 && s.needsServerAfter(l) {
-		return s.members.servers.lasted(1, s.steadyMS(), from, failedAt)
+		return s.keptServer(s.steadyMS(), from, failedAt)
 	}
 	return true
 }
@@ -151,19 +143,9 @@ func (st *steadiness) forgetFailures() {
 
 // addFailure adds a failure to the streak.
 func (st *steadiness) addFailure(s *subject, failedAt int64) {
-	k := &st.streak
-	k.lagMS = s.now() - failedAt
-
-	switch {
-	case st.state(s) == steady:
-		k.failures = 1
-		k.first, k.last = failedAt, failedAt
-	case failedAt > k.last:
-		k.failures++
-		k.last = failedAt
-		if isCrashLoop(k.failures, k.last-k.first, s.graceMS()) {
-			st.loopedAt = s.now()
-		}
+	further := st.streak.extend(failedAt, s.now())
+	if further && s.isCrashLoop(st.streak) {
+		st.loopedAt = s.now()
 	}
 }
 
@@ -181,14 +163,16 @@ func (st *steadiness) steadyAt(s *subject, holdMS, troubleAt int64) int64 {
 	return min(held, quiet)
 }
 
-// isLastingShortage reports whether a shortage that began at a time and ends now interrupts the quiet.
-func (s *subject) isLastingShortage(since int64) bool { return since+s.steadyMS() <= s.now() }
+// isLastingShortage reports whether a shortage that ends now interrupts the quiet. since is its beginning, or 0 for none.
+func (s *subject) isLastingShortage(since int64) bool {
+	return since != 0 && since+s.steadyMS() <= s.now()
+}
 
 // wasSteadyDuringGrace reports whether the subject was steady at some moment of the grace period before a failure,
 // if some of its instances are excused.
 func (s *subject) wasSteadyDuringGrace(failedAt int64, excused int) bool {
 	from := failedAt - s.graceMS() - s.steadyMS() // the failure has erased steadyMS of the history
-	return s.members.instances.lasted(s.steadyCount()-excused, s.steadyMS(), from, failedAt)
+	return s.keptInstances(s.steadyCount()-excused, s.steadyMS(), from, failedAt)
 }
 
 // forgetOldArrivals frees the arrivals once the hindsight cannot reach any of them.

@@ -115,11 +115,14 @@ func (r *record) memo() memo {
 		Floor:       o.floor,
 		LowSince:    o.lowSince,
 
-		Loud:       r.news.unlistedLoud,
+		Loud:       r.news.unlistedUnsilenced,
 		Unheard:    r.news.unheard,
 		Registered: r.registered,
 	}
 
+	if r.ending.outcome != "" {
+		m.FailedAt = r.ending.clock
+	}
 	if r.requests.any() { // such a record has no shortage and no size, and borrows their fields
 		m.LowSince, m.HeardAt = r.requests.firstAt, r.requests.lastAt
 	}
@@ -148,12 +151,12 @@ func recordOf(in *Incident) *record {
 			regainedAt: m.RegainedAt,
 		},
 		news: news{
-			reported:     in.Reported,
-			worsened:     in.Worsened,
-			settled:      in.Settled,
-			silenced:     in.Silenced,
-			unheard:      m.Unheard,
-			unlistedLoud: m.Loud,
+			reported:           in.Reported,
+			worsened:           in.Worsened,
+			settled:            in.Settled,
+			silenced:           in.Silenced,
+			unheard:            m.Unheard,
+			unlistedUnsilenced: m.Loud,
 		},
 		requests: in.requests(),
 
@@ -170,6 +173,7 @@ func recordOf(in *Incident) *record {
 // pastOf returns what a subject remembers of an incident that has ended.
 func pastOf(in *Incident) pastIncident {
 	return pastIncident{
+		endedAt:  in.Memo.FailedAt,
 		warning:  in.Memo.warning(),
 		backoff:  in.Memo.backoff(),
 		requests: in.requests(),

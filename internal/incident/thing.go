@@ -82,7 +82,8 @@ func (in *Incident) condition() (state, detail string) {
 	case in.IsLooping() && kind == wire.SubjectLock:
 		return thing.Failing, "no contender stays healthy"
 	case kind == wire.SubjectService && in.Healthy < in.Wanted:
-		if state = thing.Degraded; in.Healthy == 0 {
+		state = thing.Degraded
+		if in.Healthy == 0 {
 			state = thing.Down
 		}
 		return state, fmt.Sprintf("%d of %s healthy", in.Healthy, words.Count(in.Wanted, "instance"))

@@ -7,13 +7,13 @@ import (
 )
 
 // Rule 5: the warning ends when the service has its minimum, or else its former size. An instance that returns under
-// its old id counts again after settleMS, and one with a new id after steadyMS. If a deploy makes the former size a
+// its old id counts again after minUptimeMS, and one with a new id after steadyMS. If a deploy makes the former size a
 // guess, guessLapseMS without a failure also suffices.
 
 const (
-	// settleMS is how long the return of an id must last. A job that registers only to report its next failure is
+	// minUptimeMS is how long the return of an id must last. A job that registers only to report its next failure is
 	// not back.
-	settleMS = 1000
+	minUptimeMS = 1000
 
 	// maxUnnoticedMS limits the wait for the expiry of instances that may have died with a failed one.
 	maxUnnoticedMS = 10 * 60_000
@@ -31,7 +31,7 @@ const (
 // warning follows the failures of a subject during one incident. Whether they are news is in flapping.go.
 type warning struct {
 	failures int
-	failedAt int64 // the latest failure
+	failedAt int64 // the latest failure or unmet expectation, or else the end of the previous incident
 	ttlMS    int64 // the longest of a failed lease
 
 	had      size
@@ -91,7 +91,7 @@ func (w *warning) nextEnd(s *subject) (outcome string, at int64) {
 		if w.ending == wire.OutcomeFinished {
 			return w.ending, w.failedAt + w.holdMS()
 		}
-		return w.ending, w.failedAt + settleMS
+		return w.ending, w.failedAt + minUptimeMS
 
 	case warningRecovering:
 		holdMS := w.holdMS()
@@ -123,7 +123,7 @@ func (w *warning) isStillWrong(s *subject) bool {
 	return s.record.isOverflow() || !s.hasEnough() && !w.isFinishing()
 }
 
-// wanted returns with how many healthy instances the subject has recovered.
+// wanted returns with how many healthy instances the warning ends. To end an outage, fewer may do; see required.
 func (s *subject) wanted() int {
 	if s.minimum() > 0 {
 		return s.minimum()
@@ -136,12 +136,13 @@ func (s *subject) wanted() int {
 	return max(w.had.instances-w.finished, 1)
 }
 
+// hasEnough reports whether the subject has its wanted instances.
 func (s *subject) hasEnough() bool { return s.count() >= s.wanted() }
 
 // add adds a failure, and reports whether it is news.
 func (w *warning) add(s *subject, l *loss) (isNews bool) {
 	had := l.had
-	if had.heardAt < s.previous.endedAt() { // the instance was dead already when the last incident ended
+	if had.heardAt < s.previous.endedAt { // the instance was dead already when the last incident ended
 		had.instances = max(had.instances, s.previous.warning.had.instances)
 	}
 	w.had.raise(had)
@@ -160,11 +161,12 @@ func (w *warning) add(s *subject, l *loss) (isNews bool) {
 // addShortage begins the warning of a subject that has been below its minimum since a time, although nothing has failed.
 func (w *warning) addShortage(s *subject, since int64) {
 	w.series.addShortage(s)
-	w.had.servers = s.members.servers.at(since - 1)
+	w.had.servers = s.serversAt(since - 1)
 	w.failedAt = s.now()
 }
 
-// newTally returns a warning that only counts failures of leases with a TTL. It has no size, and never flaps.
+// newTally returns a warning that only counts failures of leases with a TTL. It has no size, and never flaps. Its one
+// round makes the subject remember it after its end.
 func newTally(ttlMS int64) warning { return warning{ttlMS: ttlMS, series: series{rounds: 1}} }
 
 // tally counts a failure in such a warning.
@@ -184,28 +186,11 @@ func (w *warning) followReturn(s *subject, c *Change, after *Lease) {
 		w.finished = failures.countFinished()
 	}
 
-	switch {
-	case s.hasEnough():
+	if s.hasEnough() {
 		w.ending = ""
-	case s.hasMadeUpForFailures(c, w.finished):
-		w.ending = wire.OutcomeFinished
-	case s.hasRunAgain(c, after):
-		w.ending = wire.OutcomeFinished
-		if c.Before.Pinged { // a registration that leaves retires no job
-			w.ending = endingOf(s.policy(), c.Details.Paused)
-		}
+	} else if outcome := s.outcomeOfWork(c, after, w.finished); outcome != "" {
+		w.ending = outcome
 	}
-}
-
-// endingOf returns the outcome for a subject whose pinged lease has left cleanly.
-func endingOf(p policy, paused bool) string {
-	switch {
-	case paused:
-		return wire.OutcomePaused
-	case p.judgedByRuns:
-		return wire.OutcomeRetired
-	}
-	return wire.OutcomeFinished
 }
 
 // confirmReturns marks the failed ids that have been healthy for long enough as back.
@@ -238,7 +223,7 @@ func (w *warning) returnCountsAt(s *subject, n int, holdMS int64) int64 {
 	r := s.record
 	since := w.goodSince(s, n)
 	if r.isOnlyShortage() {
-		return since + settleMS
+		return since + minUptimeMS
 	}
 	if r.hidden && !s.policy().judgedByRuns {
 		holdMS = toleranceResetMS
@@ -250,11 +235,11 @@ func (w *warning) returnCountsAt(s *subject, n int, holdMS int64) int64 {
 	}
 
 	// New ids stand in for the failed ones. Instances that died with those count as healthy for another TTL.
-	return max(held, since+s.steadyMS(), w.failedAt+w.unnoticedMS()+settleMS)
+	return max(held, since+s.steadyMS(), w.failedAt+w.unnoticedMS()+minUptimeMS)
 }
 
-// returnMS sums up returnCountsAt as a duration, for people.
-func (w *warning) returnMS(s *subject) int64 {
+// displayedHoldMS approximates returnCountsAt as a duration. It is only for display.
+func (w *warning) displayedHoldMS(s *subject) int64 {
 	if s.record.failures.areAllHealthy() {
 		return w.holdMS()
 	}
@@ -280,17 +265,19 @@ func (w *warning) endDate(s *subject, outcome string) wire.Time {
 }
 
 // end keeps what the next incident needs. Only a recovery confirms the size.
-func (w *warning) end(now int64, outcome string) {
-	w.failedAt = now
+func (w *warning) end(outcome string) {
 	if outcome != wire.OutcomeRecovered {
 		w.had.instances, w.had.servers = 0, 0
 	}
 }
 
-// successor returns the warning with which the next incident begins.
-func (w *warning) successor(now int64) warning {
-	return warning{failedAt: w.failedAt, series: w.series.continued(now - w.failedAt)}
+// nextWarning returns the warning with which the next incident begins.
+func (p *pastIncident) nextWarning(now int64) warning {
+	return warning{failedAt: p.endedAt, series: p.warning.series.continued(now - p.endedAt)}
 }
+
+// wasRepaired reports whether a warning has ended with the recovery from a failure.
+func (w *warning) wasRepaired() bool { return w.had.isKnown() }
 
 // size is how many healthy instances a subject had before its failures.
 type size struct {
@@ -303,9 +290,9 @@ type size struct {
 
 // sizeAt returns the size of the subject when a lease that has failed was last heard from.
 func (s *subject) sizeAt(l *Lease, heardAt int64) size {
-	z := size{instances: max(s.members.instances.at(heardAt), 1), heardAt: heardAt}
+	z := size{instances: max(s.instancesAt(heardAt), 1), heardAt: heardAt}
 	if l.isServer() {
-		z.servers = max(s.members.servers.at(heardAt), 1)
+		z.servers = max(s.serversAt(heardAt), 1)
 	}
 	return z
 }
@@ -333,7 +320,7 @@ type deploys struct{ latestAt int64 }
 
 // follow notes a clean stop, or an arrival that does not restore a known size. Call it after the counts have changed.
 func (d *deploys) follow(s *subject, t *transition) {
-	if !t.failed() && (isCleanStop(s, t) || isAddition(s, t)) {
+	if !t.breaksSteadiness() && (isCleanStop(s, t) || isAddition(s, t)) {
 		d.latestAt = s.now()
 	}
 }
@@ -358,7 +345,7 @@ func isAddition(s *subject, t *transition) bool {
 	}
 
 	// During a replay, the subject already has its later records.
-	return s.now() > s.previous.endedAt() || s.previous.warning.unsureAt != 0
+	return s.now() > s.previous.endedAt || s.previous.warning.unsureAt != 0
 }
 
 // doubtSize marks the former size as a guess if a deploy came shortly before it was counted, or since.
