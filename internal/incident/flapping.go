@@ -7,8 +7,8 @@ import (
 )
 
 // Rule 6: repeated warnings wait FlapHold. A subject flaps after two repeats, each within flapMemoryMS of the last
-// failure. Further warnings, "is back" and the incident's end then wait for FlapHold without a failure. A subject that
-// is down for the grace period is still news.
+// failure or recovery. Further warnings, "is back" and the incident's end then wait for FlapHold without a failure.
+// A subject that is down for the grace period is still news, because news.report tells each fall that an outage shows.
 
 // FlapHold is how long the recovery of a flapping subject must last.
 const FlapHold = 10 * time.Minute
@@ -87,7 +87,7 @@ func (sr *series) add(s *subject, l *loss, lacking int) (isNews bool) {
 	}
 	sr.worst = max(sr.worst, lacking)
 	sr.count(s, l, r)
-	isNews = sr.isNews(s, l, r) && s.addsToListed(&l.Failure)
+	isNews = sr.letsThrough(s, l, r) && s.addsToListed(&l.Failure)
 
 	if l.Cause == wire.IncidentCrashLoop { // this one failure stands for several takeovers
 		sr.rounds = max(sr.rounds, flapRounds)
@@ -119,8 +119,8 @@ func (sr *series) count(s *subject, l *loss, r round) {
 	}
 }
 
-// isNews reports whether the series lets a failure through.
-func (sr *series) isNews(s *subject, l *loss, r round) bool {
+// letsThrough reports whether the series allows news of a failure.
+func (sr *series) letsThrough(s *subject, l *loss, r round) bool {
 	switch {
 	case !s.record.news.wasReported():
 		return true

@@ -222,7 +222,7 @@ func (f *Failure) isReturning() bool { return f.BackAt == 0 && f.HealthySince !=
 func (w *warning) returnCountsAt(s *subject, n int, holdMS int64) int64 {
 	r := s.record
 	since := w.goodSince(s, n)
-	if r.isOnlyShortage() {
+	if r.isOnlyShortage() { // nobody has heard of it, so there is nothing to prove
 		return since + minUptimeMS
 	}
 	if r.hidden && !s.policy().judgedByRuns {
@@ -340,12 +340,14 @@ func isAddition(s *subject, t *transition) bool {
 		return false
 	}
 
+	// An arrival repairs only up to the former size, and only if that size is no guess.
 	if r := s.record; r != nil && r.since <= s.wallNow() {
 		return s.instances() > r.warning.had.instances || r.warning.unsureAt != 0
 	}
 
-	// During a replay, the subject already has its later records.
-	return s.now() > s.previous.endedAt || s.previous.warning.unsureAt != 0
+	// A replay passes through the time of incidents that have already ended.
+	isAfterPreviousIncident := s.now() > s.previous.endedAt
+	return isAfterPreviousIncident || s.previous.warning.unsureAt != 0
 }
 
 // doubtSize marks the former size as a guess if a deploy came shortly before it was counted, or since.
