@@ -87,6 +87,17 @@ for (const [kind, change] of Object.entries({ older: { subcode: undefined }, rew
   });
 }
 
+test('the page works if a proxy refuses the aliases with JSON of its own', async (t) => {
+  const node = await startDev();
+  const tab = await openTab(t, node);
+  tab.expectedFailures = /status of 403.*v1\/overview\//;
+  await register(node, 'web-1');
+  await tab.page.route('**/v1/overview/*', (route) => route.fulfill({ status: 403, json: { detail: { error: 'blocked' } } }));
+
+  await tab.visit('#/', /^All is well$/);
+  await tab.visit('#/service/web', /^web is up$/);
+});
+
 test('the headline and the title still warn if the node has no verdict', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);

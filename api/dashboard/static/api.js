@@ -37,7 +37,8 @@ let handleUnauthenticated = () => {};
  * @param {import('./wire.js').Problem} problem
  */
 function subcodeOf({ subcode, detail }) {
-  return subcode ?? (detail?.startsWith('unknown path') ? 'unknown_path' : '');
+  const isUnknownPath = typeof detail === 'string' && detail.startsWith('unknown path'); // a proxy's detail may be an object
+  return subcode ?? (isUnknownPath ? 'unknown_path' : '');
 }
 
 /** A refusal, or with status 0 a request that got no usable answer. */
