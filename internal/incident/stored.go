@@ -229,20 +229,24 @@ func valueOf[T any](p *T) (v T) {
 // UnmarshalJSON also reads the records of format 4, which have no Outage.
 func (in *Incident) UnmarshalJSON(data []byte) error {
 	type plain Incident
-	if err := json.Unmarshal(data, (*plain)(in)); err != nil {
-		return err
-	}
 	if !bytes.Contains(data, []byte(`"memo":{"began":`)) {
-		return nil
+		return json.Unmarshal(data, (*plain)(in))
 	}
 
 	var old struct {
-		Memo struct{ Finished, Paused bool }
+		plain
+		Memo struct {
+			memo
+			Finished bool `json:"finished"` // later formats have a count under this name
+			Paused   bool `json:"paused"`
+		} `json:"memo"`
 	}
 	if err := json.Unmarshal(data, &old); err != nil {
 		return err
 	}
 
+	*in = Incident(old.plain)
+	in.Memo = old.Memo.memo
 	if old.Memo.Finished {
 		in.Memo.Ending = endingOf(policyOf(in.Subject.Kind), old.Memo.Paused)
 	}
