@@ -15,32 +15,34 @@ type changes struct {
 	postponed []*subject
 }
 
-// mayWait reports whether a change of a record may wait for a later step.
-func mayWait(before, after contents) bool {
+// mayWait reports whether a change of a record may wait for a later step. It alters both of its arguments.
+func mayWait(before, after *contents) bool {
 	if after.requests.any() { // their count is the news
 		return false
 	}
 	if after.failures.countsMoreThan(before.failures) { // that failure may wait with all its effects
 		after.warning = before.warning
-		after.outage.keepGraceOf(before.outage)
+		after.outage.keepGraceOf(&before.outage)
 	}
-	return before.essentials() == after.essentials()
+
+	before.keepEssentials()
+	after.keepEssentials()
+	return *before == *after
 }
 
-// essentials returns the contents without what may always wait: counts, and what follows from them.
-func (c contents) essentials() contents {
+// keepEssentials clears what may always wait: counts, and what follows from them.
+func (c *contents) keepEssentials() {
 	c.counts = counts{}
 	c.registered = false
 	c.lacks = nil
 	c.comeback = comeback{}
-	c.warning = c.warning.essentials()
-	c.outage = c.outage.essentials()
-	c.news = c.news.essentials()
+	c.warning.keepEssentials()
+	c.outage.keepEssentials()
+	c.news.keepEssentials()
 
 	if !c.hidden { // each failure counts towards the tolerance
-		c.failures = c.failures.essentials()
+		c.failures.keepEssentials()
 	}
-	return c
 }
 
 // note finds out whether the record of a subject has changed.
@@ -50,7 +52,8 @@ func (c *changes) note(s *subject) {
 		return
 	}
 
-	if !mayWait(r.noted, r.contents) {
+	current := r.contents
+	if !mayWait(&r.noted, &current) {
 		c.add(r)
 	} else if !s.isPostponed {
 		s.isPostponed = true

@@ -56,6 +56,16 @@ func (l *failureList) find(id string) (f Failure, listed bool) {
 	return l.all()[i], true
 }
 
+// firstBack returns the index of an old failure whose id is back, or -1.
+func (l *failureList) firstBack() int {
+	for i := range searchable(l.all()) {
+		if l.all()[i].BackAt != 0 {
+			return i
+		}
+	}
+	return -1
+}
+
 func (l *failureList) set(i int, f Failure) {
 	l.listed.failures[i] = f
 	l.edits++
@@ -106,10 +116,9 @@ func (l *failureList) areAllHealthy() bool {
 	return l.unlisted == 0
 }
 
-// essentials returns the list without what may wait for a later step: all unlisted failures but the first.
-func (l failureList) essentials() failureList {
+// keepEssentials clears what may wait for a later step: all unlisted failures but the first.
+func (l *failureList) keepEssentials() {
 	l.unlisted = min(l.unlisted, 1)
-	return l
 }
 
 // listsCritical reports whether the incident of the subject already has the critical check of an id.
@@ -132,7 +141,7 @@ func (s *subject) list(l *loss) {
 	}
 
 	if !s.engine.capacity.canList(s.record) {
-		i := slices.IndexFunc(searchable(failures.all()), func(f Failure) bool { return f.BackAt != 0 })
+		i := failures.firstBack()
 		if i < 0 {
 			s.countUnlisted(&l.Failure)
 			return

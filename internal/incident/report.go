@@ -123,7 +123,8 @@ func (n *news) takeUnlistedNews(s *subject) bool {
 // the coverage.
 func (s *subject) reportFailures(silence *coverage, stillWrong bool) (anyNews bool) {
 	failures := &s.record.failures
-	for i, f := range failures.all() {
+	for i := range failures.all() {
+		f := &failures.all()[i]
 		if f.BackAt != 0 && !f.isNews {
 			continue
 		}
@@ -136,15 +137,16 @@ func (s *subject) reportFailures(silence *coverage, stillWrong bool) (anyNews bo
 
 		// The failure is new, or its silence has begun or ended.
 		lasts := stillWrong && f.HealthySince == 0 || s.checks.has(f.ID)
+		next := *f
+		next.isNews = false
+		next.Silenced = silent
+
 		if !silent && (f.isNews || lasts) {
-			f.Reported = s.step()
-			f.Overdue = !f.isNews
+			next.Reported = s.step()
+			next.Overdue = !f.isNews
 			anyNews = true
 		}
-
-		f.isNews = false
-		f.Silenced = silent
-		failures.set(i, f)
+		failures.set(i, next)
 	}
 	return anyNews
 }
@@ -156,9 +158,8 @@ func (n *news) settle(s *subject, outcome string) {
 	}
 }
 
-// essentials returns the news without what may wait for a later step; see contents.essentials.
-func (n news) essentials() news {
+// keepEssentials clears what may wait for a later step; see mayWait.
+func (n *news) keepEssentials() {
 	n.unheard = false
 	n.unlistedNews = false
-	return n
 }

@@ -379,13 +379,12 @@ func (in *Incident) HasSettled() bool {
 	return in.Outcome == wire.OutcomeWithdrawn && in.Memo.UnsureAt != 0
 }
 
-// essentials returns the warning without what may wait for a later step; see contents.essentials.
-func (w warning) essentials() warning {
+// keepEssentials clears what may wait for a later step; see mayWait.
+func (w *warning) keepEssentials() {
 	w.failures = 0
 	w.failedAt = 0
 	w.ttlMS = 0
 	w.had = size{}
 	w.unsureAt = 0
 	w.series = series{}
-	return w
 }
