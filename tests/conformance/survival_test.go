@@ -143,6 +143,39 @@ func checkCell(t *testing.T, c *cell) {
 	}
 }
 
+// awaitHolders returns the leases of each cluster, once it has the wanted number. If one never has, the test fails
+// with the logs of the cells that lack a lease.
+func awaitHolders(t *testing.T, cells []*cell, wanted map[*faultyCluster]int) map[*faultyCluster]map[uint64]wire.Lease {
+	t.Helper()
+	leases := make(map[*faultyCluster]map[uint64]wire.Lease)
+	defer func() {
+		if len(leases) < len(wanted) {
+			logIncompleteCells(t, cells)
+		}
+	}()
+
+	for c, count := range wanted {
+		leases[c] = c.awaitLeases(t, count)
+	}
+	return leases
+}
+
+func logIncompleteCells(t *testing.T, cells []*cell) {
+	t.Helper()
+	for _, c := range cells {
+		alive, err := c.path.cluster.listLeases(t.Context())
+		if err != nil {
+			t.Logf("list the leases: %v", err)
+			return
+		}
+
+		c.count(alive, alive)
+		if held := c.leases.held + c.locks.held; held != c.kind.total() {
+			t.Logf("%s through %s holds %d leases, want %d; its log ends with:\n%s", c.kind.name, c.path.name, held, c.kind.total(), c.log())
+		}
+	}
+}
+
 // runFault returns the cells of one fault, path by path. An open and a secured cluster suffer it at once.
 func runFault(t *testing.T, fault clusterFault, kinds []holderKind) (cells []*cell) {
 	open, secured := newFaultyCluster(t, false), newFaultyCluster(t, true)
@@ -160,10 +193,7 @@ func runFault(t *testing.T, fault clusterFault, kinds []holderKind) (cells []*ce
 		}
 	}
 
-	before := make(map[*faultyCluster]map[uint64]wire.Lease)
-	for _, c := range clusters {
-		before[c] = c.awaitLeases(t, wanted[c])
-	}
+	before := awaitHolders(t, cells, wanted)
 	for _, c := range clusters {
 		c.awaitSurvivors(t, before[c]) // from now on the heartbeats are routine ones
 		c.chooseLeader(t, fault)
