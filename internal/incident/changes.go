@@ -17,10 +17,10 @@ type changes struct {
 
 // mayWait reports whether a change of a record may wait for a later step. It alters both of its arguments.
 func mayWait(before, after *contents) bool {
-	if after.requests.any() { // their count is the news
+	if after.requests.any() { // the warning about per-request locks consists of its count
 		return false
 	}
-	if after.failures.countsMoreThan(before.failures) { // that failure may wait with all its effects
+	if after.failures.countsMoreThan(before.failures) { // an unlisted failure may wait, and so may its effects
 		after.warning = before.warning
 		after.outage.keepGraceOf(&before.outage)
 	}

@@ -7,7 +7,7 @@ import "github.com/rollcall/rollcall/api/wire"
 type policy struct {
 	// singleID says that the subject is one id. No other lease can replace it, and each further failure is a repeat.
 	singleID bool
-	// statedHealth says that Engine.Expect sets the count, because no change of a lease may ever do so.
+	// statedHealth says that Engine.Expect also sets the count. The engine keeps none for an id or a node until then.
 	statedHealth bool
 	// takesMinimum says that an expectation can ask for more than one instance.
 	takesMinimum bool
@@ -37,7 +37,7 @@ type policy struct {
 var (
 	servicePolicy = policy{takesMinimum: true, mustBecomeSteady: true, keepsSize: true, hasServers: true, hasFailedStarts: true}
 
-	// Nobody may want a lock again, so a vacant one is not down.
+	// A lock may have no further user, so a vacant one is down only if it is expected.
 	lockPolicy = policy{needsDeclaration: true}
 
 	// A machine follows the same rules as an instance that is declared or has no service.
@@ -48,7 +48,7 @@ var (
 
 	nodePolicy = policy{statedHealth: true}
 
-	// The source of a finding has waited already.
+	// The source of a finding applies its own delay before it states the finding.
 	findingPolicy = policy{intermittent: true, noGrace: true}
 )
 

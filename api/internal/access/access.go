@@ -161,7 +161,8 @@ func (g *Guard) authorize(who Caller, op Operation, ns, id string, suggest bool)
 	if t := who.Token; t != nil {
 		permission := who.permissionFor(op)
 		if why := t.whyForbidden(permission, ns, id); why.refuses() {
-			willMove := who.ImplicitNS && ns == wire.DefaultNS && len(t.Namespaces) == 1 && why.subcode == wire.SubcodeBoundToNamespaces
+			hasOneOtherNS := why.subcode == wire.SubcodeBoundToNamespaces && len(t.Namespaces) == 1
+			willMove := hasOneOtherNS && who.ImplicitNS && ns == wire.DefaultNS
 			if suggest {
 				why.text += t.suggestBinding(permission, ns, id)
 			}

@@ -97,7 +97,8 @@ func (c *checker) observeLoop(l *loop) {
 	}
 
 	// A takeover that is no failure hands its time over.
-	handsOver := unreported > 0 && l.pause <= DefaultTTL/second && (len(l.mishaps) <= unreported+l.bad || l.life+l.jitter+l.pause >= Calm/second)
+	failsRarely := len(l.mishaps) <= unreported+l.bad || l.life+l.jitter+l.pause >= Calm/second
+	handsOver := unreported > 0 && l.pause <= DefaultTTL/second && failsRarely
 	if handsOver || l.lasting(l.steadyMS(), c.Wall+second, afterlife+2*second) >= l.required() {
 		l.mayBeSteadyAt, l.mayBeSteadyMS, l.pageDue = c.Wall, l.mayBeSteadyMS+second, 0
 	} else {
@@ -126,7 +127,8 @@ func (c *checker) checkLapse(t *thing, in *incident.Incident) {
 	}
 
 	for _, m := range t.mishaps {
-		if !m.over && ended-Lapse < m.seenAt && m.seenAt < ended && !c.gaps {
+		isRecent := ended-Lapse < m.seenAt && m.seenAt < ended
+		if isRecent && !m.over && !c.gaps {
 			c.fail(t.Subject, "%s, too soon after %+v", in.Summary(), m)
 		}
 		m.over = m.over || m.seenAt <= ended

@@ -60,7 +60,8 @@ func newInboxes(w *World) []*Inbox {
 		{Kinds: []string{wire.SubjectMachine}, Machines: []string{"db1"}},
 	} {
 		b := NewInbox(w)
-		if b.Receiver, b.Filter = fmt.Sprint(f), f; len(f.Tags)+len(f.Machines)+len(f.IDs) > 0 {
+		b.Receiver, b.Filter = fmt.Sprint(f), f
+		if len(f.Tags)+len(f.Machines)+len(f.IDs) > 0 {
 			b.delay = 20 * second
 		}
 		list = append(list, b)

@@ -213,7 +213,8 @@ func (g *truth) change(p *proc, verb string) {
 		return
 	}
 	g.note("%s: %s", p.id, verb)
-	if g.Act(verb, p.id); verb == "leave" {
+	g.Act(verb, p.id)
+	if verb == "leave" {
 		p.of.movedAt = g.Wall
 	}
 	g.setHealthy(p, verb == "pass")

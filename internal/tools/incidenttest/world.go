@@ -135,7 +135,8 @@ func (w *World) Register(id string, spec registry.Spec) {
 func (w *World) Grant(id string, c registry.Command) {
 	w.Helper()
 	delete(w.Silent, id)
-	if w.MustApply(c); w.Unrenewed {
+	w.MustApply(c)
+	if w.Unrenewed {
 		return
 	}
 	l, _ := w.Replica.Lease(ns, id)
@@ -155,7 +156,8 @@ func (w *World) Act(verb, id string) {
 	patch := &registry.Patch{NS: ns, ID: id, Epoch: l.Epoch, State: new(registry.Draining), Check: &registry.CheckResult{}}
 	switch verb {
 	case "kill":
-		if w.Silent[id] = w.Wall; w.Unrenewed {
+		w.Silent[id] = w.Wall
+		if w.Unrenewed {
 			w.Silent[id] = l.GrantedAt
 		}
 	case "leave", "fail":
