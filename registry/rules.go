@@ -18,6 +18,11 @@ import (
 // new level.
 const LatestRules = 6
 
+// MinServingRules is the lowest rules level at which a node serves clients, so code outside the
+// state machine needs no gate for a feature up to this level. Older data still opens and replays
+// by its own rules, and the first entry of a leader raises it to this level.
+const MinServingRules = 6
+
 // The rules level that each feature needs. Nobody may propose a command, or set a field of one, below
 // its level, because a node that does not know the level cannot decode it. Level 0 has the rules of the
 // first release. CHANGELOG.md names the level of each release. Two more features need level 3, but are
