@@ -23,7 +23,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
-	"github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/catalogfeed"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/discovery"
@@ -33,7 +32,6 @@ import (
 	"github.com/rollcall/rollcall/api/internal/metrics"
 	"github.com/rollcall/rollcall/api/internal/ops"
 	"github.com/rollcall/rollcall/api/internal/origin"
-	"github.com/rollcall/rollcall/api/internal/ratelimit"
 	"github.com/rollcall/rollcall/api/internal/rest"
 	"github.com/rollcall/rollcall/api/internal/session"
 	"github.com/rollcall/rollcall/api/internal/snapshot"
@@ -94,7 +92,7 @@ func New(c Config) (*Server, error) {
 		c.Registry = prometheus.NewRegistry()
 	}
 	service, err := ops.New(ops.Config{
-		Node: backendNode{c.Node}, Addr: c.Addr, Limits: backend.Limits(c.Limits), Access: c.Access.internal(), Rates: ratelimit.Rates(c.Rates),
+		Node: c.Node, Addr: c.Addr, Limits: c.Limits, Access: c.Access, Rates: c.Rates,
 		Registry: c.Registry, Logger: c.Logger,
 	})
 	if err != nil {
@@ -155,7 +153,7 @@ func (s *Server) TokenUses() map[string]wire.Time { return s.service.Access.Last
 
 // SetRates replaces Config.Rates while the server runs, for open connections and sessions too.
 // A budget whose rate changes starts full, and the others keep their level.
-func (s *Server) SetRates(r Rates) { s.service.Access.Rates.SetRates(ratelimit.Rates(r)) }
+func (s *Server) SetRates(r Rates) { s.service.Access.Rates.SetRates(r) }
 
 // SetAllowedOrigins replaces Config.AllowedOrigins for new requests; open sessions and watches
 // continue. It ignores origins that [CheckOrigin] refuses.

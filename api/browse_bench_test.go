@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/registry"
 )
 
@@ -15,7 +16,7 @@ func BenchmarkBrowse(b *testing.B) {
 	if testing.Short() {
 		count = 3000
 	}
-	node := newFake(0)
+	node := backendtest.New(0)
 	node.Apply(&registry.Serve{Term: 1, ClusterID: "c1"}, &registry.SetRules{Level: registry.LatestRules})
 	for i := range 30 {
 		node.Apply(&registry.Grant{NS: "quiet", ID: fmt.Sprint("q-", i), TTL: 10_000, Spec: registry.Spec{Service: "pay"}})

@@ -139,7 +139,7 @@ func serve(t testing.TB, c api.Config) *client {
 	}
 	server := httptest.NewUnstartedServer(s.Handler())
 	server.Config = s.HTTPServer()
-	server.Listener = s.Listener(server.Listener)
+	server.Listener = s.Listener(server.Listener, api.ListenerConfig{})
 	server.Start()
 	t.Cleanup(server.Close)
 	t.Cleanup(func() {
@@ -541,7 +541,7 @@ func servePipes(t testing.TB, c api.Config) (*api.Server, *client) {
 	server, served := s.HTTPServer(), make(chan struct{})
 	go func() {
 		defer close(served)
-		_ = server.Serve(s.Listener(p)) // ends with Close
+		_ = server.Serve(s.Listener(p, api.ListenerConfig{})) // ends with Close
 	}()
 	transport := &http.Transport{DialContext: p.dial}
 	t.Cleanup(func() {

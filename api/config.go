@@ -3,7 +3,6 @@ package api
 import (
 	"context"
 	"log/slog"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rollcall/rollcall/api/internal/access"
@@ -50,11 +49,11 @@ type Config struct {
 }
 
 // Limits are the configurable limits. A field that is zero takes its default.
-type Limits backend.Limits
+type Limits = backend.Limits
 
 // Rates limit what one token, owner or address may ask of this node. A field that is zero takes
 // its default, and a negative one sets no limit.
-type Rates ratelimit.Rates
+type Rates = ratelimit.Rates
 
 // The defaults of Limits and Rates.
 const (
@@ -73,34 +72,17 @@ const (
 )
 
 // AccessConfig says how a Server admits clients. The zero value admits everybody.
-type AccessConfig struct {
-	Mode        AccessMode
-	FirstTokens [][32]byte   // hashes of the admin tokens that are derived from the node's secrets
-	Pin         wire.Pin     // of the signing CA, for the text of new tokens
-	Audit       *slog.Logger // the audit log; discarded when nil
-
-	OldPins []wire.Pin // of the CAs that are trusted but do not sign
-	// CertificateExpiry returns when the user's own TLS certificate expires; nil without one.
-	CertificateExpiry func() time.Time
-}
-
-func (c AccessConfig) internal() access.Config {
-	return access.Config{
-		Mode: access.Mode(c.Mode), FirstTokens: c.FirstTokens, Pin: c.Pin, Audit: c.Audit, OldPins: c.OldPins, CertificateExpiry: c.CertificateExpiry,
-	}
-}
+type AccessConfig = access.Config
 
 // AccessMode says whether clients need a token.
-type AccessMode access.Mode
+type AccessMode = access.Mode
 
 // The modes of access.
 const (
-	AccessOpen     = AccessMode(access.Open)     // the node has no secret, and ignores tokens
-	AccessOptional = AccessMode(access.Optional) // a token is checked, and a request without one has all rights
-	AccessRequired = AccessMode(access.Required)
+	AccessOpen     = access.Open     // the node has no secret, and ignores tokens
+	AccessOptional = access.Optional // a token is checked, and a request without one has all rights
+	AccessRequired = access.Required
 )
-
-func (m AccessMode) String() string { return access.Mode(m).String() }
 
 // The permissions that roles grant.
 const (

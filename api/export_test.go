@@ -1,7 +1,6 @@
 package api
 
 import (
-	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
@@ -10,7 +9,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/internal/budget"
 	"github.com/rollcall/rollcall/api/internal/session"
 	"github.com/rollcall/rollcall/api/wire"
@@ -64,19 +62,6 @@ func WithFirstToken(mode AccessMode) (c AccessConfig, authorization string) {
 	token := wire.NewCredential(wire.Pin{1})
 	token.ID = wire.FirstTokenID
 	return AccessConfig{Mode: mode, FirstTokens: [][32]byte{token.Hash()}}, "Bearer " + token.Text()
-}
-
-// fake makes a backendtest.Node a Node.
-type fake struct{ *backendtest.Node }
-
-func newFake(leases int) fake { return fake{backendtest.New(leases)} }
-
-func (f fake) Status() Status                         { return Status(f.Node.Status()) }
-func (fake) Await(context.Context, Consistency) error { return nil }
-func (fake) Backup() (Backup, error)                  { return Backup{}, ErrRefused }
-
-func (f fake) BeatLater(ns, id string, epoch, seq uint64, w BeatWaiter, token uint64) {
-	f.Node.BeatLater(ns, id, epoch, seq, w, token)
 }
 
 // PathHints returns the hint for each guess of the table of near misses.

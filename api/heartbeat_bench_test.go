@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 	"github.com/rollcall/rollcall/api/internal/codec"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/registry"
@@ -115,7 +116,7 @@ func BenchmarkHeartbeat(b *testing.B) {
 		"codec=cbor":     {body: inCBOR(b, body), media: wire.TypeCBOR, accept: wire.TypeCBOR},
 	} {
 		q.method, q.path = http.MethodPost, path
-		b.Run(name, func(b *testing.B) { benchmark(b, newFake(0), q) })
+		b.Run(name, func(b *testing.B) { benchmark(b, backendtest.New(0), q) })
 	}
 }
 
@@ -136,7 +137,7 @@ func BenchmarkHeartbeats(b *testing.B) {
 		} {
 			q.method, q.path = http.MethodPost, wire.PathHeartbeats
 			b.Run(fmt.Sprintf("codec=%s/beats=%d", name, n), func(b *testing.B) {
-				benchmark(b, newFake(0), q)
+				benchmark(b, backendtest.New(0), q)
 				perEach(b, n, "beat")
 			})
 		}
@@ -156,6 +157,6 @@ func BenchmarkRegistration(b *testing.B) {
 		"codec=cbor": {body: inCBOR(b, body), media: wire.TypeCBOR, accept: wire.TypeCBOR},
 	} {
 		q.method, q.path = http.MethodPut, path
-		b.Run(name, func(b *testing.B) { benchmark(b, newFake(0), q) })
+		b.Run(name, func(b *testing.B) { benchmark(b, backendtest.New(0), q) })
 	}
 }

@@ -31,7 +31,7 @@ type ConsulAPI interface {
 // ServeAgents enables the routes under /v1/catalog. Call it before the server gets requests.
 func (s *Server) ServeAgents(c ConsulAPI) { s.catalog.Consul = c }
 
-// IntegrationListener is ListenerWith for another HTTP port of the node, which an
+// IntegrationListener is Listener for another HTTP port of the node, which an
 // IntegrationServer serves. It has the same TLS and the same limits on stalled connections,
 // but no loop answers heartbeats on it, and its refusals are plain text.
 func (s *Server) IntegrationListener(l net.Listener, c ListenerConfig) net.Listener {

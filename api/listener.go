@@ -23,16 +23,13 @@ type ListenerConfig struct {
 	AllowPlain bool
 }
 
-// Listener is ListenerWith for plain HTTP.
-func (s *Server) Listener(l net.Listener) net.Listener { return s.ListenerWith(l, ListenerConfig{}) }
-
-// ListenerWith wraps l for the Serve method of HTTPServer, also with TLS. Package loop serves each
+// Listener wraps l for the Serve method of HTTPServer, also with TLS. Package loop serves each
 // new connection of HTTP/1.1 first, and Accept returns it only when a request arrives that
 // loops do not know. When package http cannot parse a request, it answers in plain text
 // without calling a handler; these connections send a problem in JSON instead.
 //
 // The first Accept starts a goroutine, which starts one for each handshake. Close ends them.
-func (s *Server) ListenerWith(l net.Listener, c ListenerConfig) net.Listener {
+func (s *Server) Listener(l net.Listener, c ListenerConfig) net.Listener {
 	if s.plain {
 		return s.newListener(l, c, s.closingAnswer, nil)
 	}

@@ -12,6 +12,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/rollcall/rollcall/api/internal/backend/backendtest"
 )
 
 const hotBeat = "POST /v1/leases/web-000001/heartbeat HTTP/1.1\r\nHost: 127.0.0.1:7700\r\nContent-Type: application/json\r\nContent-Length: 32\r\n\r\n" + `{"epoch":1700000000000,"seq":17}`
@@ -21,14 +23,14 @@ const hotGrant = "PUT /v1/leases/web-000001 HTTP/1.1\r\nHost: 127.0.0.1:7700\r\n
 const someRegistration = `{"service":"web","address":"10.0.0.5","port":8080,"tags":["v2","eu"],"meta":{"zone":"a"},"ttl_ms":10000}`
 
 // panicking is a node that fails in an unforeseen way.
-type panicking struct{ fake }
+type panicking struct{ *backendtest.Node }
 
 func (panicking) BeatLater(string, string, uint64, uint64, BeatWaiter, uint64) { panic("on purpose") }
 
 // TestPanicInALoop: it is logged, answered, and ends that connection alone.
 func TestPanicInALoop(t *testing.T) {
 	var log bytes.Buffer
-	addr := serveTCP(t, Config{Node: panicking{newFake(0)}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+	addr := serveTCP(t, Config{Node: panicking{backendtest.New(0)}, Logger: slog.New(slog.NewTextHandler(&log, nil))})
 	for range 2 {
 		c, err := net.Dial("tcp", addr)
 		if err != nil {
@@ -67,7 +69,7 @@ func serveTCPWith(t testing.TB, c Config, port ListenerConfig) (addr string) {
 		t.Fatal(err)
 	}
 	h, ended := s.HTTPServer(), make(chan error, 1)
-	go func() { ended <- h.Serve(s.ListenerWith(l, port)) }()
+	go func() { ended <- h.Serve(s.Listener(l, port)) }()
 	t.Cleanup(func() {
 		if err := errors.Join(s.Close(context.Background()), h.Close()); err != nil {
 			t.Error(err)
@@ -112,12 +114,12 @@ func exchangeOn(b *testing.B, conn net.Conn, asked string) {
 // securedBeat returns a server that requires tokens, and a heartbeat that it accepts.
 func securedBeat() (c Config, asked string) {
 	access, authorization := WithFirstToken(AccessRequired)
-	return Config{Node: newFake(0), Access: access},
+	return Config{Node: backendtest.New(0), Access: access},
 		strings.Replace(hotBeat, "\r\n", "\r\nAuthorization: "+authorization+"\r\n", 1)
 }
 
 func BenchmarkHeartbeatOverTCP(b *testing.B) {
-	exchangeTCP(b, Config{Node: newFake(0)}, hotBeat)
+	exchangeTCP(b, Config{Node: backendtest.New(0)}, hotBeat)
 }
 
 // BenchmarkHeartbeatSecured is BenchmarkHeartbeatOverTCP with TLS and a token.
@@ -132,13 +134,13 @@ func BenchmarkHeartbeatSecured(b *testing.B) {
 }
 
 func BenchmarkHeartbeatByPackageHTTP(b *testing.B) {
-	exchangeTCP(b, Config{Node: newFake(0), plain: true}, hotBeat)
+	exchangeTCP(b, Config{Node: backendtest.New(0), plain: true}, hotBeat)
 }
 
 func BenchmarkRegistrationOverTCP(b *testing.B) {
-	exchangeTCP(b, Config{Node: newFake(0)}, hotGrant)
+	exchangeTCP(b, Config{Node: backendtest.New(0)}, hotGrant)
 }
 
 func BenchmarkRegistrationByPackageHTTP(b *testing.B) {
-	exchangeTCP(b, Config{Node: newFake(0), plain: true}, hotGrant)
+	exchangeTCP(b, Config{Node: backendtest.New(0), plain: true}, hotGrant)
 }

@@ -75,7 +75,7 @@ func serveDoor(t testing.TB, c api.Config) (*api.Server, *door) {
 		t.Fatal(err)
 	}
 	d, h, ended := &door{&pipes{make(chan net.Conn), make(chan struct{})}}, s.HTTPServer(), make(chan error, 1)
-	go func() { ended <- h.Serve(s.Listener(d)) }()
+	go func() { ended <- h.Serve(s.Listener(d, api.ListenerConfig{})) }()
 	t.Cleanup(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 		defer cancel()

@@ -16,7 +16,7 @@ import (
 // BenchmarkAliveShared is a page that was encoded before and still holds, from its
 // request to its answer; BenchmarkAlive has those that are encoded, too.
 func BenchmarkAliveShared(b *testing.B) {
-	node := newFake(2_000)
+	node := backendtest.New(2_000)
 	for _, c := range []struct{ name, query, accept string }{
 		{"filter=none/codec=json", "", ""},
 		{"filter=none/codec=cbor", "", wire.TypeCBOR},
@@ -36,7 +36,7 @@ func BenchmarkAliveShared(b *testing.B) {
 
 // BenchmarkAliveUnchanged is the question of who knows the answer already.
 func BenchmarkAliveUnchanged(b *testing.B) {
-	a := newAsker(b, newFake(2_000), inquiry{method: http.MethodGet, path: wire.PathAlive + "?limit=1000"})
+	a := newAsker(b, backendtest.New(2_000), inquiry{method: http.MethodGet, path: wire.PathAlive + "?limit=1000"})
 	if a.ask() != http.StatusOK {
 		b.Fatal(a.answer.status)
 	}
@@ -51,7 +51,7 @@ func BenchmarkAliveUnchanged(b *testing.B) {
 
 // BenchmarkLease is one lease, from its request to its answer.
 func BenchmarkLease(b *testing.B) {
-	node := newFake(2_000)
+	node := backendtest.New(2_000)
 	for name, accept := range map[string]string{"codec=json": "", "codec=cbor": wire.TypeCBOR} {
 		b.Run(name, func(b *testing.B) {
 			benchmark(b, node, inquiry{method: http.MethodGet, path: "/v1/leases/" + backendtest.Grant(1000).ID, accept: accept})
@@ -61,7 +61,7 @@ func BenchmarkLease(b *testing.B) {
 
 // BenchmarkReadMail is a page of a mailbox, from its request to its answer.
 func BenchmarkReadMail(b *testing.B) {
-	node, body := newFake(0), fmt.Appendf(nil, `{"text":"%0190d"}`, 1)
+	node, body := backendtest.New(0), fmt.Appendf(nil, `{"text":"%0190d"}`, 1)
 	for i := range 1000 {
 		node.Apply(&registry.Send{
 			NS: "default", ID: "box", Message: registry.MessageID{byte(i >> 8), byte(i)}, TTL: 3_600_000,
@@ -78,7 +78,7 @@ func BenchmarkReadMail(b *testing.B) {
 
 // BenchmarkEncodeEvent is what the hub does once for each event.
 func BenchmarkEncodeEvent(b *testing.B) {
-	f := newFake(0)
+	f := backendtest.New(0)
 	registered := f.Apply(backendtest.Grant(1)).Events[0]
 	left := f.Apply(&registry.Evict{NS: "default", ID: backendtest.Grant(1).ID}).Events[0]
 	for name, e := range map[string]*registry.Event{"type=registered": &registered, "type=evicted": &left} {
@@ -94,7 +94,7 @@ func BenchmarkEncodeEvent(b *testing.B) {
 }
 
 // listAlive asks the handler for a page again and again.
-func listAlive(b *testing.B, n fake, path string, header http.Header, status int, between func()) {
+func listAlive(b *testing.B, n *backendtest.Node, path string, header http.Header, status int, between func()) {
 	b.Helper()
 	s, err := New(Config{Node: n})
 	if err != nil {
@@ -122,8 +122,8 @@ func listAlive(b *testing.B, n fake, path string, header http.Header, status int
 
 // typical fills a node with leases of typical size, a thousand a service, on a
 // clock that runs.
-func typical(leases int) fake {
-	n, start := newFake(0), time.Now()
+func typical(leases int) *backendtest.Node {
+	n, start := backendtest.New(0), time.Now()
 	n.Mono = func() time.Duration { return time.Since(start) }
 	for i := range leases {
 		n.Apply(&registry.Grant{
@@ -202,7 +202,7 @@ func (n *discardWriter) SetReadDeadline(_ time.Time) error { return nil }
 // of which it reports the slowest.
 func BenchmarkWatchesBegin(b *testing.B) {
 	const leases, watches = 10_000, 200
-	node := newFake(leases)
+	node := backendtest.New(leases)
 	server, err := New(Config{Node: node})
 	if err != nil {
 		b.Fatal(err)

@@ -59,7 +59,7 @@ func serveHTTPS(t *testing.T, inner net.Listener, c api.Config, allowPlain bool)
 	p.http = p.api.HTTPServer()
 	ended := make(chan error, 1)
 	go func() {
-		ended <- p.http.Serve(p.api.ListenerWith(inner, api.ListenerConfig{TLS: own, AllowPlain: allowPlain}))
+		ended <- p.http.Serve(p.api.Listener(inner, api.ListenerConfig{TLS: own, AllowPlain: allowPlain}))
 	}()
 	t.Cleanup(func() {
 		p.mu.Lock()

@@ -38,7 +38,7 @@ type raftCache struct {
 
 // viewRaft returns the Raft addresses as they were at most raftKeptFor ago.
 func (s *Server) viewRaft(ctx context.Context) (raftView, error) {
-	c := s.raft
+	c := &s.raft
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if leader := s.cluster.Status().Leader; leader != c.leader || !time.Now().Before(c.until) {

@@ -36,7 +36,6 @@ import (
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/consul/internal/definition"
-	nodeapi "github.com/rollcall/rollcall/api/internal/backend"
 	"github.com/rollcall/rollcall/api/internal/conns"
 	"github.com/rollcall/rollcall/api/internal/params"
 	"github.com/rollcall/rollcall/api/wire"
@@ -109,8 +108,8 @@ func (c Config) Validate() error {
 type Server struct {
 	*frontend
 	node  Node
-	raft  *raftCache
-	sizes *recordSizes
+	raft  raftCache
+	sizes recordSizes
 }
 
 // New returns a server. Its owner has to call Run.
@@ -122,10 +121,10 @@ func New(c Config) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Server{frontend: f, node: c.Node, raft: new(raftCache), sizes: new(recordSizes)}
+	s := &Server{frontend: f, node: c.Node}
 	s.backend, s.cluster, s.store = s, c.Node, sharedStore{s}
 	s.rules = definition.Rules{MinTTL: s.cfg.MinTTL, MaxTTL: s.cfg.MaxTTL}
-	s.shedder = conns.NewShedder("", func() nodeapi.Status { return nodeapi.Status(c.Node.Status()) })
+	s.shedder = conns.NewShedder("", c.Node.Status)
 	s.mux = s.newMux()
 	return s, nil
 }

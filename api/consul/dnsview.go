@@ -29,7 +29,7 @@ func (v dnsView) OwnNode() string { return v.ownNode }
 // Status does not vouch for a mirror that still hides the agent's own records. DNS then serves the
 // names that it finds, and responds to the others with SERVFAIL, because clients take NXDOMAIN as final.
 func (v dnsView) Status() apibackend.Status {
-	status := apibackend.Status(v.cluster.Status())
+	status := v.cluster.Status()
 	v.m.read(func() { status.StalenessKnown = status.StalenessKnown && !v.m.own.isHidden() })
 	return status
 }

@@ -16,9 +16,6 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// Server was released as a comparable type.
-var _ map[Server]bool
-
 // testNode is a cluster of one replica without Raft and without a judge. The tests of
 // internal/node have both.
 type testNode struct {

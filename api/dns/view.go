@@ -19,7 +19,7 @@ type viewSource struct {
 	services    cache[*service]
 }
 
-func (v *viewSource) status() api.Status { return api.Status(v.view.Status()) }
+func (v *viewSource) status() api.Status { return v.view.Status() }
 
 func (v *viewSource) servesNamespace(folded string) bool {
 	return folded == consulNamespace || folded == v.namespace

@@ -336,7 +336,7 @@ func (n *Node) openAPI() error {
 		return fmt.Errorf("prepare api: %w", err)
 	}
 	n.api, n.http = server, server.HTTPServer()
-	n.listener = server.ListenerWith(n.listener, n.credentials.ListenerConfig())
+	n.listener = server.Listener(n.listener, n.credentials.ListenerConfig())
 	return n.registerGauges()
 }
 

@@ -16,21 +16,6 @@ import (
 
 // Node is the node whose clients the API serves.
 type Node interface {
-	Core
-	// BeatLater is Beat for callers that have many beats under way. It calls
-	// w.BeatDone exactly once and within 2 s, perhaps before it returns.
-	BeatLater(ns, id string, epoch, seq uint64, w BeatWaiter, token uint64)
-	// Await returns when this replica has applied everything that the leader had
-	// committed at the time of the call.
-	Await(ctx context.Context, level Consistency) error
-	// Status returns the status of the node. It is cheap, and called for every read.
-	Status() Status
-	// Backup copies this node's replica as it is.
-	Backup() (Backup, error)
-}
-
-// Core has the methods of a Node that use no type of this package. api.Node embeds it.
-type Core interface {
 	// ID is the node id.
 	ID() string
 	// Do commits a command and returns when this node has applied it. It calls taken
@@ -42,6 +27,9 @@ type Core interface {
 	// beat is refused, this node has applied the command that is the reason. Beat
 	// returns within 2 s, whatever the context says.
 	Beat(ctx context.Context, ns, id string, epoch, seq uint64) (registry.BeatResult, uint64, error)
+	// BeatLater is Beat for callers that have many beats under way. It calls
+	// w.BeatDone exactly once and within 2 s, perhaps before it returns.
+	BeatLater(ns, id string, epoch, seq uint64, w BeatWaiter, token uint64)
 	// Beats renews leases of one namespace: one outcome for each beat. The node
 	// may keep beats after it has returned, and returns within 2 s.
 	Beats(ctx context.Context, ns string, beats registry.Beats) ([]registry.BeatResult, uint64, error)
@@ -51,6 +39,11 @@ type Core interface {
 	// Crowded tells whether so many renewals wait that the node should begin no other
 	// request.
 	Crowded() bool
+	// Await returns when this replica has applied everything that the leader had
+	// committed at the time of the call.
+	Await(ctx context.Context, level Consistency) error
+	// Status returns the status of the node. It is cheap, and called for every read.
+	Status() Status
 	// AwaitRevision returns when this replica has applied that revision. The error is
 	// ErrTooStale, or ErrOverloaded when too many callers wait already.
 	AwaitRevision(ctx context.Context, revision uint64) error
@@ -66,6 +59,8 @@ type Core interface {
 	// Transfer hands the leadership to another voter: to the node with the id to, if that is
 	// not empty.
 	Transfer(ctx context.Context, to string) error
+	// Backup copies this node's replica as it is.
+	Backup() (Backup, error)
 	// Restore reads a backup and makes it the state of the cluster. A backup of another
 	// cluster needs force. Restore returns when this node has the new state.
 	Restore(ctx context.Context, backup io.Reader, force bool) (wire.Restored, error)
