@@ -62,5 +62,5 @@
 // All requests go over HTTP. With Config.Session, leases and messages use one WebSocket
 // instead, and HTTP while there is none.
 //
-// The package imports the standard library, api/wire and gorilla/websocket.
+// The package imports the standard library, api/wire, gorilla/websocket and golang.org/x/text.
 package clientsdk

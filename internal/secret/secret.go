@@ -125,8 +125,13 @@ func Parse(content []byte) (*Keys, error) {
 	if len(content) > maxFileSize {
 		return nil, fmt.Errorf("it is larger than %d KiB, so it is not a secret file: %s", maxFileSize>>10, adviceCreate)
 	}
+	text, err := textfile.Normalize(content)
+	if err != nil {
+		return nil, err
+	}
+
 	var seeds []*seed
-	for i, line := range strings.Split(string(textfile.Normalize(content)), "\n") {
+	for i, line := range strings.Split(string(text), "\n") {
 		line, _, _ = strings.Cut(line, "#")
 		if line = strings.TrimSpace(line); line == "" {
 			continue

@@ -98,6 +98,7 @@ func TestRefusalsNameTheMistakeButNotTheSecret(t *testing.T) {
 		"a line of its own":      golden + golden,
 		"client's token":         wire.TokenPrefix + mark,
 		"holds 9 secrets":        many,
+		"without a byte order":   strings.Join(strings.Split(golden, ""), "\x00") + "\x00",
 		"larger than 64 KiB":     strings.Repeat(golden+"\n", 1000),
 	} {
 		path := filepath.Join(t.TempDir(), "cluster.secret")

@@ -41,7 +41,8 @@ func TestErrorsInAHeaderFileQuoteNothing(t *testing.T) {
 		"A: b\nBearer hush":    "line 2: want NAME: VALUE",
 		"Bearer hush: x":       "line 1",
 		"hush:":                "line 1",
-		"A: hush\x00":          "line 1",
+		"A: hush\x01":          "line 1",
+		"A: hush\x00":          "a NUL byte",
 		"content-length: 1":    "sets Content-Length itself",
 		"# Authorization:hush": "no header",
 	} {

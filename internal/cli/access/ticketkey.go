@@ -64,11 +64,14 @@ func readPublicKey(in io.Reader, name string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("read the key: %w", err)
 	}
-	text := string(textfile.Normalize(raw))
-	if _, _, err := wire.ParseTicketKey(text); err != nil {
+	text, err := textfile.Normalize(raw)
+	if err != nil {
+		return "", exit.Usagef("want a public key in PEM: %w", err)
+	}
+	if _, _, err := wire.ParseTicketKey(string(text)); err != nil {
 		return "", exit.Usagef("%w", err)
 	}
-	return text, nil
+	return string(text), nil
 }
 
 func newTicketKeyListCmd() *cobra.Command {

@@ -206,11 +206,15 @@ func repinToken(cmd *cobra.Command, file *secretFile) error {
 	if render.IsTerminal(cmd.InOrStdin()) {
 		return exit.Usagef("token repin reads the token from a file or a pipe: add < FILE")
 	}
-	text, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), 8*wire.MaxTokenText))
+	raw, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), 8*wire.MaxTokenText))
 	if err != nil {
 		return fmt.Errorf("read standard input: %w", err)
 	}
-	credential, err := wire.ParseCredential(strings.TrimSpace(string(textfile.Normalize(text))))
+	text, err := textfile.Normalize(raw)
+	if err != nil {
+		return exit.Usagef("standard input: %w", err)
+	}
+	credential, err := wire.ParseCredential(strings.TrimSpace(string(text)))
 	if err != nil {
 		return exit.Usagef("standard input: %w", err)
 	}

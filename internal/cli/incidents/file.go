@@ -34,14 +34,19 @@ func readFile(name string, in io.Reader) (list []wire.Expectation, places []stri
 		defer file.Close()
 		in = file
 	}
-	text, err := io.ReadAll(io.LimitReader(in, maxFile+1))
+	raw, err := io.ReadAll(io.LimitReader(in, maxFile+1))
 	if err != nil {
 		return nil, nil, err
 	}
-	if len(text) > maxFile {
+	if len(raw) > maxFile {
 		return nil, nil, fmt.Errorf("%s is larger than %d bytes: check that it is the right file", name, maxFile)
 	}
-	items, err := parseItems(textfile.Normalize(text))
+	text, err := textfile.Normalize(raw)
+	if err != nil {
+		return nil, nil, fmt.Errorf("%s: %w", name, err)
+	}
+
+	items, err := parseItems(text)
 	list = make([]wire.Expectation, len(items))
 	for i := 0; i < len(items) && err == nil; i++ {
 		list[i], err = parseExpectation(items[i])

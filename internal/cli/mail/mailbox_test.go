@@ -35,6 +35,10 @@ func TestSendEncodesBodies(t *testing.T) {
 		"number":  {[]string{"12"}, `"body":12`},
 		"null":    {[]string{"null"}, `"body":null`},
 		"text":    {[]string{"hello, you\n"}, `"body":"hello, you"`},
+		"CRLF":    {[]string{"a\r\nb"}, `"body":"a\r\nb"`},
+		"BOM":     {[]string{"\ufeff12\r\n"}, `"body":12`},
+		"UTF-16":  {[]string{clitest.AsPowerShellSaves("[1,\n2]\n")}, `"body":[1,2]`},
+		"marked":  {[]string{"--binary", "\xff\xfea\x00"}, `"body_b64":"//5hAA=="`},
 		"nothing": {[]string{"--binary", ""}, `"body_b64":""`},
 		"empty":   {[]string{""}, `"body":""`},
 		"binary":  {[]string{"--binary", "hi"}, `"body_b64":"aGk="`},
@@ -71,6 +75,9 @@ func TestSendRefusesWrongBodies(t *testing.T) {
 	clitest.StartFake(t, nil)
 	for want, args := range map[string][]string{
 		"not UTF-8 text":        {"send", "web-1", "\xff"},
+		"use --binary":          {"send", "web-1", "\ufeffZ\xfcrich"},
+		"without a byte order":  {"send", "web-1", "h\x00i\x00"},
+		"an invalid character":  {"send", "web-1", "\xff\xfeh\x00\n"},
 		"not two of them":       {"send", "web-1", "1", "--file", "x"},
 		"wants ID [BODY|-]":     {"send"},
 		"only with --ack":       {"recv", "web-1", "--epoch", "3"},

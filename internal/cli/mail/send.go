@@ -41,7 +41,8 @@ func newSendCmd() *cobra.Command {
 		Short: "Send a message to an id, whether it is alive or not",
 		Long: `Send a message to an id, whether it is alive or not. The message stays in the id's mailbox until it is acknowledged or
 expires. BODY is JSON; other text is sent as a JSON string, without its final newline. With - or without BODY the
-command reads the body from standard input, and with --file from a file. --binary sends the bytes unchanged.
+command reads the body from standard input, and with --file from a file. Text is UTF-8, or UTF-16 with a byte order
+mark. --binary sends any bytes unchanged.
 If you do not know whether a message was sent, send it again with the same --message-id: it takes effect only once.
 
 With --owner or --service, leave ID out. Each device of the owner, or each live member of the service, then gets the
@@ -236,7 +237,10 @@ var jsonOpening = regexp.MustCompile(`(?s)^\s*((//|\x60{3})[^\n]*\n\s*)*'?(\{|\[
 // encodeBody returns a body that is JSON unchanged, and other text as a JSON string. It
 // writes a warning to errOut if that text was probably meant to be JSON.
 func encodeBody(raw []byte, errOut io.Writer) (json.RawMessage, error) {
-	raw = textfile.Decode(raw)
+	raw, err := textfile.Decode(raw)
+	if err != nil {
+		return nil, exit.Usagef("read the body: %w, or use --binary to send bytes", err)
+	}
 	if !utf8.Valid(raw) {
 		return nil, exit.Usagef("the body is not UTF-8 text: use --binary to send bytes")
 	}

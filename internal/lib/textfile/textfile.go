@@ -5,20 +5,28 @@ package textfile
 
 import (
 	"bytes"
-	"encoding/binary"
+	"errors"
 	"fmt"
 	"io"
 	"os"
-	"slices"
 	"strings"
-	"unicode/utf16"
-	"unicode/utf8"
+
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
 )
 
-const byteOrderMark = '\ufeff'
+const (
+	byteOrderMark        = "\ufeff"
+	replacementCharacter = "\ufffd"
+)
 
 // MaxSize is the limit for files that have no smaller one, such as settings and certificates.
 const MaxSize = 64 << 20
+
+var (
+	errNUL          = errors.New("it has a NUL byte, so it is binary or UTF-16 without a byte order mark: save it as UTF-8 text")
+	errInvalidUTF16 = errors.New("it has the byte order mark of UTF-16, but an invalid character: save it as UTF-8 text")
+)
 
 // Read returns the normalized content of a file of at most limit bytes.
 func Read(path string, limit int) ([]byte, error) {
@@ -34,52 +42,42 @@ func Read(path string, limit int) ([]byte, error) {
 	if len(content) > limit {
 		return nil, fmt.Errorf("%s is larger than %d bytes: check that it is the right file", path, limit)
 	}
-	return Normalize(content), nil
+
+	text, err := Normalize(content)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	return text, nil
 }
 
-var normalizer = strings.NewReplacer(string(byteOrderMark), "", "\r\n", "\n", "\r", "\n")
+var normalizer = strings.NewReplacer(byteOrderMark, "", "\r\n", "\n", "\r", "\n")
 
 // Normalize is Decode for files that rollcall parses. It also turns all line endings into
 // line feeds, and removes the byte order marks that concatenated files have in the middle.
-func Normalize(content []byte) []byte {
-	text := Decode(content)
-	// A tool that takes a UTF-16 file for bytes ends it with a line feed of one byte.
-	if cut, ok := bytes.CutSuffix(content, []byte("\n")); ok && !utf8.Valid(text) && utf8.Valid(Decode(cut)) {
-		text = append(Decode(cut), '\n')
+func Normalize(content []byte) ([]byte, error) {
+	text, err := Decode(content)
+	if err != nil {
+		return nil, err
 	}
-	return []byte(normalizer.Replace(string(text)))
+	return []byte(normalizer.Replace(string(text))), nil
 }
 
-// Decode converts UTF-16 to UTF-8 and removes a leading byte order mark. It returns content
-// in any other encoding, and malformed UTF-16, unchanged.
-func Decode(content []byte) []byte {
-	for _, order := range []binary.ByteOrder{binary.LittleEndian, binary.BigEndian} {
-		if text, ok := decodeUTF16(content, order); ok {
-			content = text
-			break
-		}
+// Decode removes a leading byte order mark, and converts the rest to UTF-8 if the mark is that
+// of UTF-16. It changes no other bytes, so the result need not be valid UTF-8. It refuses text
+// with a NUL, and UTF-16 that is malformed or has U+FFFD. Its errors never quote the content.
+func Decode(content []byte) ([]byte, error) {
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), content)
+	if err != nil {
+		return nil, err
 	}
-	return bytes.TrimPrefix(content, []byte(string(byteOrderMark)))
-}
+	if bytes.Contains(text, []byte{0}) {
+		return nil, errNUL
+	}
 
-func decodeUTF16(content []byte, order binary.ByteOrder) (text []byte, ok bool) {
-	if len(content) == 0 || len(content)%2 != 0 || order.Uint16(content) != byteOrderMark && !beginsWithASCII(content, order) {
-		return nil, false
+	// The decoder reports malformed UTF-16 only as U+FFFD, which would change a token unnoticed.
+	converted := !bytes.HasSuffix(content, text)
+	if converted && bytes.Contains(text, []byte(replacementCharacter)) {
+		return nil, errInvalidUTF16
 	}
-	units := make([]uint16, len(content)/2)
-	for i := range units {
-		units[i] = order.Uint16(content[2*i:])
-	}
-	runes := utf16.Decode(units)
-	return []byte(string(runes)), !slices.Contains(units, 0) && slices.Equal(utf16.Encode(runes), units)
-}
-
-// beginsWithASCII recognizes UTF-16 without a byte order mark by its first four characters.
-func beginsWithASCII(content []byte, order binary.ByteOrder) bool {
-	for i := 0; i < 8; i += 2 {
-		if i >= len(content) || order.Uint16(content[i:]) >= utf8.RuneSelf {
-			return false
-		}
-	}
-	return true
+	return text, nil
 }
