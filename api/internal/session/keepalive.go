@@ -43,7 +43,9 @@ func (w *writer) keepAlive(now time.Time) {
 
 	// Bookmarks can wait for a write, but the news that this node is stale cannot.
 	if ticks && !pings && w.server.CheckQuiet(wire.Unknown) != nil {
-		w.queueBookmarks()
+		w.mu.Lock()
+		w.queueBookmarksLocked()
+		w.mu.Unlock()
 	}
 	if stuck {
 		w.server.Metrics.SlowSessions.Inc()
@@ -61,10 +63,11 @@ func (w *writer) postponePingLocked() {
 	}
 }
 
-// queueBookmarks gives the watches the tick that is due, usually before a write that is needed anyway.
-func (w *writer) queueBookmarks() {
+// queueBookmarksLocked gives the watches the tick that is due, usually before a write that is needed
+// anyway. The caller holds mu.
+func (w *writer) queueBookmarksLocked() {
 	if w.tickDue {
 		w.tickDue = false
-		w.queueWatches(true)
+		w.queueWatchesLocked(true)
 	}
 }

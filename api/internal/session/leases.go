@@ -20,7 +20,8 @@ type ownedLeases struct {
 	// session pushes the mail of these.
 	mailboxes    map[registry.Identity]*heldLease
 	dirty        []*heldLease    // leases whose mailbox may have messages to push
-	ended        []endedLease    // leases whose end the client must be told
+	opened       []*heldLease    // leases whose mailbox was opened since the last takePending
+	ended        []endedLease    // leases that have ended since the last takePending
 	mailListener *watch.Listener // for mailboxes; nil before the session's first lease
 	// readEpochs has the epoch under which the session last read a mailbox, for ids that
 	// are not in mailboxes; see raiseReadEpoch.
@@ -181,7 +182,7 @@ func (o *ownedLeases) openMailbox(epoch uint64) bool {
 		o.session.logger().Warn("cannot push the mail of a lease", "request_id", o.session.requestID, "error", err)
 		return true
 	}
-	o.markDirty(l)
+	o.opened = append(o.opened, l)
 	o.session.wakeWriter(wakeFrames)
 	return true
 }
@@ -350,7 +351,7 @@ func (o *ownedLeases) noteRenewed(beats registry.Beats, results []registry.BeatR
 	return unowned
 }
 
-// markDirty records that the mailbox of a lease may have messages to push.
+// markDirty records that the mailbox of a lease may have messages to push. Only the writer calls it.
 func (o *ownedLeases) markDirty(l *heldLease) {
 	if !l.dirty {
 		l.dirty = true
@@ -368,5 +369,5 @@ func (o *ownedLeases) releaseAllLocked() {
 		o.mailListener.Close()
 	}
 	o.byEpoch, o.mailboxes, o.takenOver, o.readEpochs = nil, nil, nil, nil
-	o.dirty, o.ended, o.mailListener = nil, nil, nil
+	o.dirty, o.opened, o.ended, o.mailListener = nil, nil, nil, nil
 }

@@ -26,6 +26,18 @@ func (w *writer) markNotified() {
 	}
 }
 
+// takeLeaseChangesLocked lets the writer push for the mailboxes that were opened and the leases that
+// have ended. The caller holds mu.
+func (w *writer) takeLeaseChangesLocked() {
+	for _, l := range w.leases.opened {
+		w.leases.markDirty(l)
+	}
+	w.leases.opened = nil
+
+	w.lost = append(w.lost, w.leases.ended...)
+	w.leases.ended = nil
+}
+
 func (w *writer) hasDirtyMailbox() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -216,15 +228,12 @@ func (w *writer) markDueMailboxes(now time.Time) {
 
 // pushEndedLeases appends a lost frame for each lease that has ended.
 func (w *writer) pushEndedLeases(b []byte) (_ []byte, count int) {
-	w.mu.Lock()
-	lost := w.leases.ended
-	w.leases.ended = nil
-	w.mu.Unlock()
+	lost := w.lost
+	w.lost = nil
 	for i, l := range lost {
 		if len(b) >= maxPushBytes && i > 0 {
-			w.mu.Lock()
-			w.leases.ended, w.hasMore = append(lost[i:], w.leases.ended...), true
-			w.mu.Unlock()
+			w.lost = lost[i:]
+			w.hasMore = true
 			break
 		}
 		ended, n := render.Certificate(l.certificate), 0

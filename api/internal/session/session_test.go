@@ -147,7 +147,7 @@ func TestSessionWatchEndsWhenCompacted(t *testing.T) {
 		t.Fatalf("%q", got)
 	}
 	kept = false
-	w.queueWatches(false)
+	w.queueWatches()
 	got, n := w.pushEvents(nil)
 	for _, want := range []string{`"op":"error","rid":"w"`, `"code":"compacted"`, `"oldest_revision":4`} {
 		if n != 1 || !bytes.Contains(got, []byte(want)) {
@@ -170,7 +170,7 @@ func TestSessionReleasesSnapshotParts(t *testing.T) {
 		name string
 		end  func(*session, *writer)
 	}{
-		{"pushed", func(_ *session, w *writer) { w.queueWatches(false); w.pushEvents(nil) }},
+		{"pushed", func(_ *session, w *writer) { w.queueWatches(); w.pushEvents(nil) }},
 		{"unwatched", func(c *session, _ *writer) { _ = c.handleFrame(frameText, []byte(`{"op":"unwatch","rid":"w"}`)) }},
 		{"gone", func(c *session, _ *writer) { c.releaseAll() }},
 	} {
@@ -178,7 +178,7 @@ func TestSessionReleasesSnapshotParts(t *testing.T) {
 		w := &writer{session: c}
 		_ = c.handleFrame(frameText, []byte(`{"op":"watch","rid":"w"}`))
 		c.workers.Wait()
-		w.queueWatches(false)
+		w.queueWatches()
 		w.pushEvents(nil) // begins to read the first part
 		c.partReaders.Wait()
 		before := s.Budgets.Lists.Bytes()

@@ -237,11 +237,16 @@ func (w *watcher) releasePart(s *Server) {
 	w.part = nil
 }
 
-// queueWatches queues the watches that have something to push. With tick, which is set once in each
-// pingInterval, it queues all, and a watch that had nothing since the last tick is due a bookmark.
-func (w *writer) queueWatches(tick bool) {
+// queueWatches queues the watches that have something to push.
+func (w *writer) queueWatches() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	w.queueWatchesLocked(false)
+}
+
+// queueWatchesLocked is queueWatches for a caller that holds mu. With tick, which is set once in each
+// pingInterval, it queues all, and a watch that had nothing since the last tick is due a bookmark.
+func (w *writer) queueWatchesLocked(tick bool) {
 	for _, sw := range w.watches {
 		if sw.closed {
 			continue

@@ -22,11 +22,11 @@ func TestWriterQueuesOnlyWatchesWithSomethingToPush(t *testing.T) {
 		c.workers.Wait()
 	}
 	for range 2 { // the snapshots, then the events since
-		w.queueWatches(false)
+		w.queueWatches()
 		w.pushEvents(nil)
 	}
 	c.watches[1].refusal = errors.New("not a friend")
-	if w.queueWatches(false); len(w.queuedWatches) != 1 {
+	if w.queueWatches(); len(w.queuedWatches) != 1 {
 		t.Errorf("%d watches are queued", len(w.queuedWatches))
 	}
 	if got, n := w.pushEvents(nil); n != 1 || !bytes.Contains(got, []byte(`"op":"error","rid":2`)) || len(c.watches) != 2 {

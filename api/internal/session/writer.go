@@ -18,6 +18,10 @@ const maxPushBytes = 64 << 10
 // writer writes the frames of a session. Other goroutines queue answers for it. It
 // fetches mail and events itself, when there is room to push them. It has a goroutine
 // only while it has work, and never more than one.
+//
+// A push never overtakes the response that opens its lease or watch: a client would ignore it,
+// and it is sent only once. A request queues its response before it opens anything, and the
+// writer learns what is open only before or in takePending.
 type writer struct {
 	*session
 	task          func() // run, allocated once
@@ -29,6 +33,7 @@ type writer struct {
 	reserved      budget.Hold              // see pushReserve
 	writeDeadline time.Time                // the write deadline of conn
 	redeliveries  map[*heldLease]time.Time // when mailboxes have a nacked message due
+	lost          []endedLease             // leases whose lost frame is still to be pushed
 	queuedWatches []*watcher               // watches that may have events
 	postponed     []*watcher               // see postponeWatch
 	blocked       []*watcher               // watches that wait for the window, in the order of their turns
@@ -107,7 +112,7 @@ func (w *writer) handleWakeups(why uint32) {
 		w.startDraining()
 	}
 	if why&wakeEvents != 0 {
-		w.queueWatches(false)
+		w.queueWatches()
 	}
 	if why&wakeMail != 0 {
 		w.markNotified()
@@ -155,6 +160,11 @@ func (w *writer) takePending() (out pendingFrames, reason *closeReason) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	out, w.pending = w.pending, pendingFrames{}
+	w.takeLeaseChangesLocked()
+	if out.count > 0 {
+		w.queueBookmarksLocked()
+	}
+
 	w.postponePingLocked() // now, so that the timer does not fire for nothing
 	if w.closing != nil && w.closing.silent {
 		out.release()
@@ -167,9 +177,6 @@ func (w *writer) takePending() (out pendingFrames, reason *closeReason) {
 // being first, so that neither has to wait for all of the other.
 func (w *writer) appendPushed(out *pendingFrames) {
 	w.hasMore = false
-	if out.count > 0 {
-		w.queueBookmarks()
-	}
 	out.borrow()
 	w.paceAnswers(out)
 
