@@ -135,7 +135,7 @@ func TestEveryFieldIsEncodedAndCounted(t *testing.T) {
 
 // A released node fails on a kind that it does not know, so a new kind needs a new level.
 func TestNewCommandsNeedANewRulesLevel(t *testing.T) {
-	const lastReleasedKind, lastReleasedRules = 44, 6 // of 62386854
+	const lastReleasedKind, lastReleasedRules = 44, 6 // of 868c2b80
 	for kind, c := range decodableKinds() {
 		if kind == kindCreateServiceToken { // no valid encoding of this kind lacks services
 			c = &CreateToken{Token: Token{Services: []string{"pay"}}}

@@ -79,14 +79,3 @@ func (s *State) EpochOf(ns, id string) uint64 {
 	}
 	return 0
 }
-
-// PingedIDs returns the ids of a namespace that have a pinged lease, or the end record of one that died.
-// They are in no order, and may be repeated.
-func (s *State) PingedIDs(ns string) (ids []string) {
-	for _, who := range s.PingedIdentities() {
-		if who.NS == ns {
-			ids = append(ids, who.ID)
-		}
-	}
-	return ids
-}

@@ -9,9 +9,6 @@ type LockUsage struct {
 	Regular                   bool     // it is in use, and not only per request
 }
 
-// InUse reports whether the lock has a contender or a blocked slot.
-func (u *LockUsage) InUse() bool { return u.Holders+u.Blocked > 0 }
-
 // LockUsage returns the counts of a lock, and the ids of at most that many holders. Unlike Lock,
 // it copies no lease.
 func (s *State) LockUsage(name Identity, holders int) LockUsage {

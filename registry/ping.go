@@ -154,14 +154,6 @@ func (k *certificates) lastPinged(ns, id string) Lease {
 	return Lease{}
 }
 
-// PingedService returns the service that a Ping of an id keeps if it names none.
-func (s *State) PingedService(ns, id string) string {
-	if slot, alive := s.leases.FindID(ns, id); alive {
-		return s.leases.Group(s.leases.At(slot).Group).Service
-	}
-	return s.certificates.lastPinged(ns, id).Spec.Service
-}
-
 // updatePinged gives a pinged lease the Spec and the TTL of g. That is one event, or none if
 // nothing changes. It returns Result.Previous.
 func (s *State) updatePinged(slot uint32, g *Grant) *Lease {

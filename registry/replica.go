@@ -175,15 +175,6 @@ func (r *Replica) Remaining(slot uint32, mono time.Duration) int64 {
 	return r.deadlines.remainingAt(slot, mono)
 }
 
-// TimeLeft is Remaining for an epoch. It is 0 unless the epoch is live.
-func (r *Replica) TimeLeft(epoch uint64, mono time.Duration) time.Duration {
-	slot, ok := r.leases.FindEpoch(epoch)
-	if !ok {
-		return 0
-	}
-	return time.Duration(r.Remaining(slot, mono)) * time.Millisecond
-}
-
 // RoutineTTL returns the TTL of a lease if its renewal with that seq may wait, else 0. A renewal may wait
 // if its seq is new, more than half of the TTL is left, and the lease does not contend for a lock.
 func (r *Replica) RoutineTTL(epoch, seq uint64, mono time.Duration) time.Duration {
