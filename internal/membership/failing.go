@@ -19,9 +19,4 @@ var (
 		Name: "join", Problem: "cannot bootstrap or join a cluster", Grace: failingGrace,
 		Cure: "check that the nodes reach each other's Raft ports at their --advertise addresses, and that its data directory is writable",
 	}
-	// Attempts cease without a success when another node leads.
-	taskRemovals = failing.Task{
-		Name: "removals", Problem: "cannot record a removal, so a later leader may add the removed node again", Grace: failingGrace, Expiry: 20 * time.Second,
-		Cure: "stop the removed node, and check that the cluster commits writes",
-	}
 )

@@ -257,7 +257,7 @@ const (
 	methodRemove        = "remove"
 	methodRetire        = "retire"
 	methodTransfer      = "transfer"
-	methodTransferTo    = "transfer-to" // a leader that does not know it refuses, and does not pick a voter itself
+	methodTransferTo    = "transfer-to"
 )
 
 // promiseRequest asks a node to promise that it will found the cluster ClusterID with

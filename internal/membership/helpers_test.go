@@ -30,6 +30,27 @@ type world struct {
 	nodes []*node            // all processes, including those that have ended
 	rafts map[string]*config // by cluster id
 	lost  int                // how many of the next answers to removals are lost
+
+	removals memoryRemovals
+}
+
+// memoryRemovals is a RemovalLog that all nodes of a test share.
+type memoryRemovals struct {
+	mu  sync.Mutex
+	ids []string
+}
+
+func (r *memoryRemovals) Removed() (ids []string, current bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Clone(r.ids), true
+}
+
+func (r *memoryRemovals) Record(_ context.Context, id string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.ids = append(r.ids, id)
+	return nil
 }
 
 // config is the configuration of one cluster.
@@ -72,6 +93,7 @@ func (w *world) start(t *testing.T, local gossip.Local, change ...func(*Config))
 	c := Config{
 		Store: fakeStore{n}, Dir: fakeDir{n}, Gossip: fakeGossip{n}, Peers: fakePeers{n},
 		RaftAddr: local.RaftAddr, Expect: local.Expect, Edge: local.Role == roleEdge,
+		Removals:  &w.removals,
 		Contact:   n.contact,
 		OnRefused: n.refuse,
 		Logger:    slog.New(slog.DiscardHandler),

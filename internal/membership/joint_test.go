@@ -30,6 +30,8 @@ type joint struct {
 	gossips *gossiptest.Memory
 	seeds   []string
 
+	removals memoryRemovals
+
 	mu   sync.Mutex
 	live map[string]*whole // by server id
 }
@@ -78,7 +80,7 @@ func (j *joint) start(name, ip, path string) *whole {
 	})}))(t)
 	w.m = must(New(Config{
 		Store: w.store, Dir: w.dir, Gossip: w.gossip, Peers: w.port, Book: book, RaftAddr: raftAddr, Expect: 3,
-		Contact: j.contact, OnRefused: func(err error) { t.Errorf("%s was refused: %v", name, err) },
+		Removals: &j.removals, Contact: j.contact, OnRefused: func(err error) { t.Errorf("%s was refused: %v", name, err) },
 	}))(t)
 	j.mu.Lock()
 	j.live[id.ServerID()] = w

@@ -138,7 +138,7 @@ type Config struct {
 	Peers  Peers
 	Book   *AddressBook // the address book of Raft's transport, which membership keeps up to date
 	Fence  *Fence       // from OpenFence; default: the node is never fenced
-	// Removals outlasts the leader. Default: a removal counts while its leader leads.
+	// Removals outlasts the leader.
 	Removals RemovalLog
 
 	RaftAddr string // advertised host:port of the peer port
@@ -179,9 +179,6 @@ func (c *Config) setDefaults() {
 	if c.Fence == nil {
 		c.Fence = &Fence{dir: c.Dir}
 	}
-	if c.Removals == nil {
-		c.Removals = noRemovalLog{}
-	}
 	if c.Book == nil {
 		c.Book = NewAddressBook()
 	}
@@ -192,8 +189,8 @@ func (c *Config) validate() error {
 	switch {
 	case c.Store == nil || c.Dir == nil || c.Gossip == nil || c.Peers == nil:
 		return errors.New("membership: Store, Dir, Gossip and Peers are needed")
-	case c.Contact == nil || c.OnRefused == nil:
-		return errors.New("membership: Contact and OnRefused are needed")
+	case c.Removals == nil || c.Contact == nil || c.OnRefused == nil:
+		return errors.New("membership: Removals, Contact and OnRefused are needed")
 	case c.Expect < 0:
 		return errors.New("membership: --bootstrap-expect must not be negative")
 	case c.RaftAddr == "":
@@ -219,7 +216,6 @@ type Membership struct {
 	// that an operator's removal and Plan never rely on the same voters.
 	changeLock chan struct{}
 
-	removals        removals
 	arrivals        arrivals
 	votersResponded atomic.Bool // see awaitVoters
 
@@ -250,7 +246,7 @@ func New(c Config) (*Membership, error) {
 	}
 	m := &Membership{
 		config: c, log: c.Logger, warn: loglimit.New(logInterval, maxLogSubjects), opened: time.Now(),
-		removals: removals{log: c.Removals, unrecorded: make(map[string]bool)}, changeLock: make(chan struct{}, 1),
+		changeLock: make(chan struct{}, 1),
 	}
 	m.founding = &founding{
 		dir: c.Dir, peers: c.Peers, bootstrap: c.Store.Bootstrap, updateLocal: c.Gossip.Update, processes: c.Gossip.Processes,
@@ -270,7 +266,7 @@ func New(c Config) (*Membership, error) {
 }
 
 func (m *Membership) newReconciler() reconciler {
-	return reconciler{config: &m.config, log: m.log, arrivals: &m.arrivals, removals: &m.removals, promote: m.promote}
+	return reconciler{config: &m.config, log: m.log, arrivals: &m.arrivals, promote: m.promote}
 }
 
 // Run does one round of work in each interval, and whenever gossip reports a change,
@@ -334,7 +330,6 @@ func (m *Membership) currentView() View {
 func (m *Membership) foundOrLead(ctx context.Context, processes []gossip.Member) error {
 	if !m.config.Store.IsLeader() {
 		m.reconcile.reset()
-		m.removals.forgetUnrecorded()
 	}
 	if m.config.Dir.Identity().ClusterID == "" {
 		return m.foundCluster(ctx, processes)
@@ -359,10 +354,7 @@ func (m *Membership) reconcileServers(ctx context.Context) (more bool) {
 	default:
 		return false
 	}
-	if err := m.config.Failing.Track(taskRemovals, m.removals.flush(ctx)); err != nil && ctx.Err() == nil {
-		m.logRarely(slog.LevelWarn, "a later leader may add a removed node again", "error", err)
-	}
-	processes, servers := m.refreshAddresses() // the calls above can outlast a term
+	processes, servers := m.refreshAddresses() // the call above can outlast a term
 	action, err := m.reconcile.runRound(ctx, processes, servers)
 	if action.Verb == Nothing || ctx.Err() != nil {
 		return false

@@ -319,7 +319,7 @@ func TestConfigIsChecked(t *testing.T) {
 	n := &node{w: newWorld(), local: voter("n1"), handlers: map[string]peer.CallHandler{}}
 	good := Config{
 		Store: fakeStore{n}, Dir: fakeDir{n}, Gossip: fakeGossip{n}, Peers: fakePeers{n},
-		RaftAddr: "n1:1", Expect: 1, Contact: n.contact, OnRefused: n.refuse,
+		RaftAddr: "n1:1", Expect: 1, Removals: &n.w.removals, Contact: n.contact, OnRefused: n.refuse,
 	}
 	if _, err := New(good); err != nil {
 		t.Fatal(err)

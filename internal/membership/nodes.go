@@ -92,7 +92,7 @@ func (m *Membership) Nodes(leader string) ([]NodeView, error) {
 	if err != nil {
 		return nil, err
 	}
-	removed, _ := m.removals.all()
+	removed, _ := removedServers(m.config.Removals)
 	return listNodes(m.config.Gossip.Processes(), servers, m.config.Dir.Identity().ClusterID, removed, leader), nil
 }
 

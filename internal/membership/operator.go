@@ -216,7 +216,7 @@ func (m *Membership) removeOnLeader(ctx context.Context, node string) error {
 				return fmt.Errorf("%w: promote %s: %w", errLeaderSilent, first.ServerID, err)
 			}
 		}
-		err := m.removals.add(ctx, s.ID) // first, so that the next leader completes the removal
+		err := m.config.Removals.Record(ctx, s.ID) // first, so that the next leader completes the removal
 		if err == nil {
 			err = m.config.Store.Remove(s.ID)
 		}
@@ -281,7 +281,7 @@ func (m *Membership) handOverAndRemove(ctx context.Context, node string) error {
 // another server.
 func (m *Membership) stopRemovedProcesses(ctx context.Context) {
 	processes, servers := m.refreshAddresses()
-	removed, _ := m.removals.all()
+	removed, _ := removedServers(m.config.Removals)
 	own := m.config.Dir.Identity().ClusterID
 	for _, p := range processes {
 		out := findServer(servers, serverID(p)) == nil && (removed[serverID(p)] || m.isReplaced(p, processes, servers))

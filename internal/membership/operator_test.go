@@ -52,30 +52,6 @@ func TestARemovedNodeIsDismissedAgainWhenItComesBack(t *testing.T) {
 	})
 }
 
-// TestWhoWasTakenInAgainIsNotDismissed: the next leader adds a removed node again, and
-// then the former leader leads once more. It must not stop that node.
-func TestWhoWasTakenInAgainIsNotDismissed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		w := newWorld()
-		n1, n2, n3 := three(t, w)
-		if err := n1.m.RemoveNode(t.Context(), "n3"); err != nil {
-			t.Fatal(err)
-		}
-		n3.kill(gossip.StatusDead)
-		w.lead(n2)
-		<-time.After(soon)
-		back := w.start(t, n3.said())
-		<-time.After(soon)
-		w.lead(n1)
-		w.expect(t, soon, "n1/i-n1 voter@n1:7701", "n2/i-n2 voter@n2:7701", "n3/i-n3 voter@n3:7701")
-		select {
-		case err := <-back.refused:
-			t.Errorf("a voter was told: %v", err)
-		default:
-		}
-	})
-}
-
 // deposedWhileRemoving is a Store whose removals are committed by the next leader.
 type deposedWhileRemoving struct {
 	Store

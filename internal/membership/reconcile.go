@@ -30,7 +30,6 @@ type reconciler struct {
 	log    *slog.Logger
 
 	arrivals *arrivals
-	removals *removals
 	promote  func(context.Context, Action) error // Membership.promote
 
 	lastRound time.Time
@@ -71,7 +70,7 @@ func (r *reconciler) runRound(ctx context.Context, processes []gossip.Member, se
 
 // newView collects what Plan has to know.
 func (r *reconciler) newView(processes []gossip.Member, servers []raftstore.Server) View {
-	removed, current := r.removals.all()
+	removed, current := removedServers(r.config.Removals)
 	self := r.config.Dir.Identity()
 	v := View{
 		Self: self.ServerID(), ClusterID: self.ClusterID,

@@ -36,7 +36,7 @@ func (r rejoiner) run(ctx context.Context) {
 		for _, s := range servers {
 			if p := processes[s.ID]; s.Voter && !p.Self && !p.Live() {
 				calls.Go(func() {
-					if err := r.joinVoter(ctx, s.ID, s.Addr, p.GossipAddr); err != nil {
+					if err := r.joinVoter(ctx, s.ID, s.Addr); err != nil {
 						r.config.Logger.Debug("cannot join the gossip of a voter", "server", s.ID, "error", err)
 					}
 				})
@@ -46,13 +46,13 @@ func (r rejoiner) run(ctx context.Context) {
 	}
 }
 
-// joinVoter asks a voter for its gossip address and joins it. Earlier versions do not know the
-// call; for them it uses gossipAddr, the last known address, which may be empty.
-func (r rejoiner) joinVoter(ctx context.Context, id, raftAddr, gossipAddr string) error {
+// joinVoter asks a voter for its gossip address and joins it.
+func (r rejoiner) joinVoter(ctx context.Context, id, raftAddr string) error {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	err := r.config.Peers.Call(ctx, raftAddr, id, methodGossipAddr, nil, &gossipAddr)
-	if !wasReached(err) || gossipAddr == "" {
+
+	var gossipAddr string
+	if err := r.config.Peers.Call(ctx, raftAddr, id, methodGossipAddr, nil, &gossipAddr); err != nil {
 		return err
 	}
 	return r.config.Gossip.Join(gossipAddr)

@@ -29,7 +29,7 @@ func (m *Membership) Retire(ctx context.Context) {
 		switch wait, err := m.askToRetire(ctx); {
 		case err == nil && wait:
 			heard = time.Now()
-		case wasReached(err): // a leader of an earlier version does not know the call, and moves no vote
+		case wasReached(err): // the leader moves no vote
 			return
 		}
 		if !backoff.Sleep(ctx, retirePause) {

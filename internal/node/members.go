@@ -79,10 +79,7 @@ func (l removalLog) Removed() (ids []string, current bool) {
 }
 
 // Record implements membership.RemovalLog.
-func (l removalLog) Record(ctx context.Context, id string) (bool, error) {
-	if l.node.store.Rules() < registry.RemovalRules {
-		return false, nil
-	}
-	_, err := l.node.Do(ctx, &registry.RecordRemoval{Server: id}, func() {})
-	return err == nil, err
+func (l removalLog) Record(ctx context.Context, id string) error {
+	_, err := l.node.commit(ctx, &registry.RecordRemoval{Server: id})
+	return err
 }
