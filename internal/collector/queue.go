@@ -287,8 +287,6 @@ func (c *Config) shedsCommands(l load) bool {
 
 // hasRoom says whether a unit with the load m may wait in addition to l. A renewal
 // never takes half of the room, so while a renewal is refused everything else is, too.
-// A unit with renewals and other commands, as followers of earlier versions send it,
-// counts as a renewal.
 func (c *Config) hasRoom(l, m load) bool {
 	switch {
 	case m.groups > 0:

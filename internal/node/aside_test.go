@@ -138,26 +138,3 @@ func TestAReplacementWithASmallDiskGetsNoVote(t *testing.T) {
 		c.sendLargeMessages(2)
 	})
 }
-
-// An edge of 21cc0280 cannot step aside, and a leader of that release reports only the tightest disk.
-func TestDiskReportOfAnOlderReleaseLimitsMail(t *testing.T) {
-	runInBubble(t, func(c *cluster) {
-		c.startThreeNodes()
-		_, err := c.awaitLeader().space.HandleReport([]byte(`{"server":"edge/a","space":{"server":"edge/a","used":2,"capacity":1}}`))
-		c.must(err)
-		follower := c.anyFollower()
-		follower.space.ReportOnce(c.t.Context(), follower.uplink.Link())
-		if a := c.mustRequest(follower, "POST", "/v1/mailboxes/a/messages", largeMessage, 503); !strings.Contains(string(a.body), "disk of edge") {
-			c.t.Errorf("got %s", a.body)
-		}
-	})
-}
-
-// A leader of 21cc0280 may report no disk but the edge's own.
-func TestEdgeUnderAnOlderLeaderCountsItsOwnDisk(t *testing.T) {
-	runInBubble(t, func(c *cluster) {
-		edge := c.outgrowNonVoter(true)
-		c.greetAsOlderRelease(c.awaitLeader(), edge)
-		c.mustRequest(edge, "POST", "/v1/mailboxes/a/messages", largeMessage, 503)
-	})
-}

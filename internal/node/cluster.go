@@ -25,11 +25,6 @@ func (n *Node) Cluster(ctx context.Context) (wire.Cluster, error) {
 		defer cancel()
 		var c wire.Cluster
 		if err := link.Ask(asking, askCluster, nil, &c); err == nil {
-			for i := range c.Nodes {
-				if c.Nodes[i].StalenessMS == nil { // the leader is of the first release
-					c.Nodes[i].StalenessMS = new(int64(wire.Unknown))
-				}
-			}
 			return c, nil
 		}
 	}

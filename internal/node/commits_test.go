@@ -231,27 +231,6 @@ func TestBacklogOnAFollowerSuspendsExpiry(t *testing.T) {
 	})
 }
 
-// Followers of earlier releases drop renewals that time out, so silence proves nothing.
-func TestSlowCommitsSuspendExpiryDuringAnUpgrade(t *testing.T) {
-	runInBubble(t, func(c *cluster) {
-		const ttl = 5 * time.Second
-		for i := 1; i <= 3; i++ {
-			c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, Network: olderNetwork{c.peers.Host(testHost(i)), 2}})
-		}
-		c.awaitReady()
-		defer c.keepAlive(30, ttl)()
-		leader := c.awaitLeader()
-		c.grantLease(leader, "silent", ttl)
-		c.delayWrites(600 * time.Millisecond)
-		sleep(4 * ttl)
-		if l := c.readLease(leader, "silent"); l.Certificate != nil {
-			c.t.Errorf("the lease expired while commits were slow: %+v", l.Certificate)
-		}
-		c.delayWrites(0)
-		c.awaitEnd(leader, "silent", time.Now(), 2*ttl)
-	})
-}
-
 // Promise 3. A renewal that is ahead of the Expire in the log defeats it anyway, so the
 // visible harm is to other leases: counted as silent, the renewed ones would begin a hold.
 func TestUncommittedRenewalIsNotSilence(t *testing.T) {

@@ -8,8 +8,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident/ledger"
-	"github.com/rollcall/rollcall/internal/node/config"
-	"github.com/rollcall/rollcall/registry"
 )
 
 func downOf(service string) string {
@@ -148,38 +146,5 @@ func TestServiceDownFollowsTheIncident(t *testing.T) {
 		c.leave("web-2", c.registerInstance("web-2", "web", time.Hour).Epoch)
 		sleep(time.Second)
 		c.wantOnAll(samples{downOf("web"): 0, aliveOf("web"): 0})
-	})
-}
-
-func TestEveryNodeEvaluatesIncidentsWhileTheRulesLevelIsHeld(t *testing.T) {
-	runInBubble(t, func(c *cluster) {
-		start := func(level int) {
-			for i := 1; i <= 3; i++ {
-				c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, HoldRules: true, Network: olderNetwork{c.peers.Host(testHost(i)), level}})
-			}
-			c.awaitReady()
-		}
-		check := func(replicated bool) {
-			t.Helper()
-			c.wantOnAll(samples{downOf("web"): 1, aliveOf("web"): 0, openOf("service", false): 1})
-			for _, r := range c.nodes {
-				if page := c.listIncidents(r, "?service=web"); page.Open != 1 || page.Replicated != replicated {
-					t.Errorf("%s has %+v", r.name, page)
-				}
-			}
-		}
-		start(registry.IncidentRules - 1)
-		c.evictLast("web")
-		c.stopTogether(c.leaderFirst()...)
-		start(registry.LatestRules)
-		sleep(checkEvery + 5*time.Second)
-		check(false)
-		if a := c.mustRequest(c.anyFollower(), "POST", wire.PathSilences, wire.NewSilence{Name: "web", ForMS: 1000}, 400); !strings.Contains(string(a.body), "rules level 4") {
-			t.Errorf("the refusal: %s", a.body)
-		}
-		c.mustRequest(c.anyFollower(), "POST", wire.PathRaiseRules, nil, 200)
-		sleep(time.Second)
-		check(true)
-		c.dismissService("web")
 	})
 }

@@ -6,8 +6,6 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/internal/node/config"
-	"github.com/rollcall/rollcall/internal/peer"
-	"github.com/rollcall/rollcall/registry"
 )
 
 // startWithSlowLeader starts three voters, of which the leader has a multiplier of 10.
@@ -45,44 +43,22 @@ func TestLeaderReadsAreFreshWithUnequalMultipliers(t *testing.T) {
 	}
 }
 
-func TestLeaderReadsCommitABarrierBesideAnOlderVoter(t *testing.T) {
+func TestLeaderReadsCommitNoBarrier(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		c.startVoters(3, nil)
-		leader, replaced := c.awaitLeader(), c.anyFollower()
-		expectBarriers := func(want bool) {
-			sleep(3 * time.Second)
-			for _, r := range c.nodes {
-				before := leader.Applied()
-				for range 5 {
-					c.mustRequest(r, "GET", "/v1/services?consistency=leader", nil, 200)
-				}
-				if entries := leader.Applied() - before; (entries >= 5) != want {
-					c.t.Errorf("five reads on %s took %d entries", r.name, entries)
-				}
+		leader := c.awaitLeader()
+		sleep(3 * time.Second)
+
+		for _, r := range c.nodes {
+			before := leader.Applied()
+			for range 5 {
+				c.mustRequest(r, "GET", "/v1/services?consistency=leader", nil, 200)
+			}
+			if entries := leader.Applied() - before; entries >= 5 {
+				c.t.Errorf("five reads on %s took %d entries, want fewer", r.name, entries)
 			}
 		}
-		expectBarriers(false)
-		c.killNode(replaced)
-		c.greetAsOlderRelease(replaced, c.nodesExcept(replaced)...)
-		expectBarriers(true)
-		c.startNodeAt(replaced.name, replaced.host, config.Config{})
-		c.awaitReady()
-		expectBarriers(false)
 	})
-}
-
-// greetAsOlderRelease makes other nodes believe that a node runs 21cc0280, until its next handshake.
-func (c *cluster) greetAsOlderRelease(from *runningNode, others ...*runningNode) {
-	older, err := peer.Open(peer.Config{
-		Network: c.peers.Host(from.host), Addr: from.host + ":7799",
-		Identity: func() peer.Identity { return peer.Identity(from.dir.Identity()) },
-		Rules:    func() peer.Rules { return peer.Rules{Knows: registry.LatestRules} },
-	})
-	c.must(err)
-	defer older.Close()
-	for _, r := range others {
-		_ = older.Call(c.t.Context(), r.raftAddr, r.serverID, "hello", nil, nil) // only the handshake matters
-	}
 }
 
 func TestAReplacedLeaderDoesNotVouchForItsFollowers(t *testing.T) {

@@ -90,6 +90,7 @@ type Node struct {
 	raftStatus   latestStatus
 	caughtUp     caughtUp
 	leaderReport leaderReport
+	rulesReport  rulesReport
 
 	ctx      context.Context // ends when the node stops; its cause says why
 	cancel   context.CancelCauseFunc
@@ -102,6 +103,7 @@ type options struct {
 	advertisedIP string // the address of Advertise, if OpenWhenResolved has looked it up
 
 	// Only tests set these.
+	minRules        uint32                                // replaces registry.MinServingRules, so that there is a lower level to hold
 	calm            int                                   // factor for the periods of a node's background work, so that hours of virtual time take less work; 1
 	beforeTick      func()                                // called before each tick of the expiry loop, which it may block
 	faults          faults                                // planted bugs

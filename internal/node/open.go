@@ -41,6 +41,7 @@ func open(cfg config.Config, opts options) (_ *Node, err error) {
 		return nil, err
 	}
 	opts.calm = cmp.Or(opts.calm, 1)
+	opts.minRules = cmp.Or(opts.minRules, registry.MinServingRules)
 	if opts.beforeTick == nil {
 		opts.beforeTick = func() {}
 	}
@@ -119,8 +120,9 @@ func (n *Node) openPeerPort() (err error) {
 		Rules: func() peer.Rules {
 			return peer.Rules{Knows: registry.LatestRules, Follows: n.dir.Rules(), Holds: n.cfg.HoldRules, FixedLease: true}
 		},
-		Failing: &n.failing,
-		Logger:  n.log.With("part", "peer"),
+		MinRules: n.opts.minRules,
+		Failing:  &n.failing,
+		Logger:   n.log.With("part", "peer"),
 	})
 	if err != nil {
 		return fmt.Errorf("listen for peers on %s: %w; stop the process that uses it, or choose another --raft-addr", n.cfg.RaftAddr, err)
@@ -220,14 +222,12 @@ func (n *Node) openForwarding() error {
 	n.collector = collector.New(collector.Config{Patience: quorumTimeout, MayLinger: n.joinsLongQueue, MayDefer: n.isCrowdAck})
 	n.route = forward.NewRoute(n.collector)
 	n.space = space.New(space.Config{
-		ServerID:         n.serverID,
-		Store:            n.store,
-		Voters:           n.raftStatus.voters,
-		Leader:           n.raftStatus.leader,
-		RunsOlderRelease: n.runsOlderRelease,
-		Calm:             n.opts.calm,
-		Failing:          &n.failing,
-		Logger:           n.log,
+		ServerID: n.serverID,
+		Store:    n.store,
+		Voters:   n.raftStatus.voters,
+		Calm:     n.opts.calm,
+		Failing:  &n.failing,
+		Logger:   n.log,
 	})
 	n.pulses = pulse.New(pulse.Config{
 		ServerID:   n.serverID,
@@ -243,17 +243,17 @@ func (n *Node) openForwarding() error {
 		Logger:     n.log,
 	})
 	n.uplink = forward.NewUplink(forward.UplinkConfig{
-		ServerID:  n.serverID,
-		Route:     n.route,
-		Dial:      n.dialLeader,
-		IsOlder:   n.runsOlderRelease,
-		OnPulse:   n.pulses.Handle,
-		OnLink:    func(ctx context.Context, link *forward.Link) { n.space.Report(ctx, link) },
-		OnUnlink:  func() { n.space.SetLeaderRefuses(false) },
-		Go:        n.workers.Go,
-		Calm:      n.opts.calm,
-		Logger:    n.log,
-		LostError: n.opts.faults.lostError(),
+		ServerID:   n.serverID,
+		Route:      n.route,
+		Dial:       n.dialLeader,
+		MayForward: n.mayForwardTo,
+		OnPulse:    n.pulses.Handle,
+		OnLink:     func(ctx context.Context, link *forward.Link) { n.space.Report(ctx, link) },
+		OnUnlink:   func() { n.space.SetLeaderRefuses(false) },
+		Go:         n.workers.Go,
+		Calm:       n.opts.calm,
+		Logger:     n.log,
+		LostError:  n.opts.faults.lostError(),
 	})
 	return nil
 }
@@ -271,6 +271,7 @@ func (n *Node) openLeader() error {
 			OwnerMail:    n.cfg.OwnerMailLimit(),
 		},
 		HoldRules:       n.cfg.HoldRules,
+		MinRules:        n.opts.minRules,
 		Calm:            n.opts.calm,
 		Terms:           &n.terms,
 		Activity:        n.activity,

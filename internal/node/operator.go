@@ -5,14 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/rollcall/rollcall/api"
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/lib/backoff"
 	"github.com/rollcall/rollcall/internal/membership"
-	"github.com/rollcall/rollcall/internal/node/leader"
 	"github.com/rollcall/rollcall/internal/peer"
 	"github.com/rollcall/rollcall/registry"
 )
@@ -23,27 +21,6 @@ func (n *Node) Backup() (api.Backup, error) { return n.backups.Backup() }
 // Restore makes a backup the state of the cluster. It returns when this node has it.
 func (n *Node) Restore(ctx context.Context, r io.Reader, force bool) (wire.Restored, error) {
 	return n.backups.Restore(ctx, r, force)
-}
-
-// raiseRules raises the rules level to the latest one despite a hold, and returns it.
-func (n *Node) raiseRules(ctx context.Context) (uint32, error) {
-	var (
-		raised leader.RaisedRules
-		err    error
-	)
-	id, _ := n.store.Leader()
-	if link := n.uplink.Link(); link == nil {
-		raised, err = n.leader.RaiseRules(ctx)
-	} else if level, said := n.port.KnownRules(id); said && level < registry.LatestRules {
-		raised.Blockers = []string{peer.NodeOf(id)} // it would take its own level for the latest
-	} else {
-		err = link.Ask(ctx, leader.AskRaiseRules, nil, &raised)
-	}
-	if len(raised.Blockers) > 0 {
-		return 0, wire.NewProblem(wire.CodeInvalidRequest, fmt.Sprintf("the rules level cannot rise while nodes have an older or unknown version (%s): "+
-			"upgrade them, or remove them with rollcall cluster remove", strings.Join(raised.Blockers, ", ")))
-	}
-	return raised.Level, toAPIError(err)
 }
 
 // RemoveNode takes a node out of Raft's configuration.

@@ -43,7 +43,6 @@ func (n *Node) dialLeader(ctx context.Context, id string) (forward.Stream, error
 func (n *Node) serveFollower(from peer.Identity, stream *peer.Stream) {
 	err := n.followers.Serve(n.ctx, from.ServerID(), stream, forward.Backend{
 		Propose: n.collector.ProposeFrame, ReadIndex: n.leaderReadIndex, Ask: n.handleQuery, PulseAck: n.pulses.HandleAck,
-		ToOlder: n.runsOlderRelease(from.ServerID()),
 	})
 	level := slog.LevelDebug
 	if errors.Is(err, forward.ErrFrame) {

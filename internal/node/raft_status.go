@@ -34,14 +34,6 @@ func (l *latestStatus) voters() []string {
 	return nil
 }
 
-// leader returns the server id of the leader, or "".
-func (l *latestStatus) leader() string {
-	if s := l.Load(); s != nil {
-		return s.leader
-	}
-	return ""
-}
-
 // leaderReport is what the log said last about the leader. Only refreshStatus uses it.
 type leaderReport struct {
 	leader string    // server id of the leader that was named last; empty after a warning

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/rollcall/rollcall/api"
@@ -60,7 +59,7 @@ func (n *Node) tryReadIndex(ctx context.Context, linearizable bool) (uint64, err
 	if link == nil {
 		return 0, apiError{fmt.Errorf("%s has no connection to a leader", n.cfg.NodeID), api.ErrNoLeader}
 	}
-	index, err := link.ReadIndex(ctx, linearizable || n.runsOlderRelease(n.raftStatus.leader()))
+	index, err := link.ReadIndex(ctx, linearizable)
 	return index, toAPIError(err)
 }
 
@@ -74,20 +73,12 @@ func (n *Node) leaderReadIndex(ctx context.Context, linearizable bool) (uint64, 
 	if n.Crowded() {
 		return 0, toAPIError(fmt.Errorf("%w: too many renewals are waiting on %s", collector.ErrOverloaded, n.cfg.NodeID))
 	}
-	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) &&
-		!slices.ContainsFunc(n.raftStatus.voters(), n.runsOlderRelease) {
+	if !linearizable && n.store.Stuck() == nil && n.store.DiskWait() < registry.StallAfter && n.store.HoldsLease(term) {
 		n.store.SetThrifty(false) // a follower may wait for this index
 		return n.store.Applied(), nil
 	}
 	index, err := n.collector.Barrier(ctx)
 	return index, toAPIError(err)
-}
-
-// runsOlderRelease reports whether a server runs 21cc0280 or earlier, whose part in the leader lease depends
-// on its settings. A server that has never connected neither leads this node nor has confirmed its lease.
-func (n *Node) runsOlderRelease(server string) bool {
-	rules, said := n.port.RulesOf(server)
-	return said && !rules.FixedLease
 }
 
 // AwaitRevision waits until this replica has applied that revision.

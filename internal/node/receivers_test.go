@@ -12,7 +12,6 @@ import (
 
 	"github.com/rollcall/rollcall/internal/incident/receivers"
 	"github.com/rollcall/rollcall/internal/node/config"
-	"github.com/rollcall/rollcall/registry"
 )
 
 // postbox is the receivers of a cluster. It tells them apart by their hosts.
@@ -253,22 +252,6 @@ func TestOldStatesOfOtherReceiversAreDeleted(t *testing.T) {
 		sleep(10 * time.Second)
 		if states := n.incidents.Stored().Receivers; len(states) != 1 || states["recent"] == nil {
 			c.t.Errorf("%s", states)
-		}
-	})
-}
-
-func TestReceiversGetNothingBelowTheirRulesLevel(t *testing.T) {
-	runInBubble(t, func(c *cluster) {
-		p := newPostbox(c, "webhook", "ping")
-		for i := 1; i <= 3; i++ {
-			network := olderNetwork{c.peers.Host(testHost(i)), registry.IncidentRules - 1}
-			c.startNodeWith(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, Notify: p.specs, Network: network}, options{notifyTransport: p})
-		}
-		c.awaitReady()
-		c.grantLease(c.nodes["n1"], "web-1", time.Second)
-		p.expect(15 * time.Second)
-		if pings, tasks := p.take("ping"), c.nodes["n1"].failing.List(); len(pings) != 0 || len(tasks) != 1 || !strings.Contains(tasks[0].Cause, "need level 4") {
-			c.t.Errorf("%d pings, and the failing tasks %+v", len(pings), tasks)
 		}
 	})
 }

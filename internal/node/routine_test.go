@@ -70,6 +70,7 @@ func (o *routine) bootstrap(r *trial) {
 	conditions{roundTrip: 4 * time.Millisecond, sync: 2 * time.Millisecond}.apply(r.cluster)
 	for i := 1; i <= o.size(); i++ {
 		if o.seed%2 == 1 && o.voters > 1 { // a sole voter would raise the level at once
+			o.allowPreviousRules()
 			o.outdated = append(o.outdated, testNodeID(i))
 		}
 		if o.start(testNodeID(i)); i >= o.voters {

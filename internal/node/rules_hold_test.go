@@ -16,6 +16,7 @@ import (
 func TestOneNodeHoldsTheRulesLevelUntilItIsRaised(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		const latest = registry.LatestRules
+		c.allowPreviousRules()
 		start := func(i, level int, hold bool) {
 			if r := c.nodes[testNodeID(i)]; r != nil {
 				c.stopTogether(r)
@@ -67,6 +68,7 @@ func TestOneNodeHoldsTheRulesLevelUntilItIsRaised(t *testing.T) {
 func TestAHoldOutlastsAReplayOfTheWholeLog(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		const latest = registry.LatestRules
+		c.allowPreviousRules()
 		start := func(level int) {
 			for i := 1; i <= 3; i++ {
 				c.startNodeAt(testNodeID(i), testHost(i), config.Config{BootstrapExpect: 3, HoldRules: true, Network: olderNetwork{c.peers.Host(testHost(i)), level}})
@@ -97,6 +99,7 @@ func TestAHoldOutlastsAReplayOfTheWholeLog(t *testing.T) {
 
 func TestNewClusterIgnoresAHold(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
+		c.allowPreviousRules()
 		r := c.startNodeAt("n1", testHost(1), config.Config{BootstrapExpect: 1, HoldRules: true})
 		if c.awaitReady(); r.store.Rules() != registry.LatestRules {
 			c.t.Errorf("level %d", r.store.Rules())

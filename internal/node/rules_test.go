@@ -7,8 +7,8 @@ import (
 	"log/slog"
 	"net"
 	"os"
-	"path/filepath"
 	"reflect"
+	"strings"
 	"testing"
 	"time"
 
@@ -54,14 +54,28 @@ func (o olderConn) Write(b []byte) (int, error) {
 	return o.Conn.Write(bytes.Replace(b, fmt.Appendf(nil, field, registry.LatestRules), fmt.Appendf(nil, field, o.level), 1))
 }
 
+// allowPreviousRules lets the nodes that start from now on serve one level below the latest,
+// as the nodes of a release with new rules do during an upgrade.
+func (c *cluster) allowPreviousRules() { c.minRules = registry.LatestRules - 1 }
+
+// logToFile returns a logger, and a function that returns what it has written.
+func (c *cluster) logToFile() (logger *slog.Logger, written func() string) {
+	file, err := os.CreateTemp(c.dir, "log")
+	c.must(err)
+	c.t.Cleanup(func() { _ = file.Close() })
+
+	return slog.New(slog.NewTextHandler(file, nil)), func() string {
+		text, err := os.ReadFile(file.Name())
+		c.must(err)
+		return string(text)
+	}
+}
+
 func TestRulesLevelRisesAsFarAsEveryServerAllows(t *testing.T) {
 	runInBubble(t, func(c *cluster) {
 		const latest, edge = registry.LatestRules, 3
-		log, err := os.Create(filepath.Join(c.dir, "log"))
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		c.t.Cleanup(func() { _ = log.Close() })
+		c.allowPreviousRules()
+		logger, logged := c.logToFile()
 		stop := func(i int) {
 			if r := c.nodes[testNodeID(i)]; r != nil {
 				r.stopAndCheck(c.t)
@@ -71,7 +85,7 @@ func TestRulesLevelRisesAsFarAsEveryServerAllows(t *testing.T) {
 		start := func(i, level int) {
 			stop(i)
 			cfg := config.Config{
-				Edge: i == edge, Quotas: config.Quotas{Leases: 1}, Logger: slog.New(slog.NewTextHandler(log, nil)),
+				Edge: i == edge, Logger: logger,
 				Network: olderNetwork{c.peers.Host(testHost(i)), level},
 			}
 			if !cfg.Edge {
@@ -92,7 +106,7 @@ func TestRulesLevelRisesAsFarAsEveryServerAllows(t *testing.T) {
 			}
 		}
 		for i := 1; i <= edge; i++ {
-			start(i, 0)
+			start(i, latest-1)
 		}
 		c.awaitReady()
 
@@ -100,18 +114,16 @@ func TestRulesLevelRisesAsFarAsEveryServerAllows(t *testing.T) {
 		stop(2)
 		start(1, latest)
 		start(2, latest)
-		check(0, &wire.RulesBlocked{LatestLevel: latest, Unreachable: []string{"n3"}, QuotasPending: true})
-		if text, _ := os.ReadFile(log.Name()); !bytes.Contains(text, []byte("quotas are not enforced")) || !bytes.Contains(text, []byte("unreachable=[n3]")) {
+		check(latest-1, &wire.RulesBlocked{LatestLevel: latest, Unreachable: []string{"n3"}})
+		if text := logged(); !strings.Contains(text, "newer features are off") || !strings.Contains(text, "unreachable=[n3]") {
 			c.t.Errorf("the log does not name the node and the effect:\n%s", text)
 		}
 
-		start(edge, 1)
-		check(1, &wire.RulesBlocked{LatestLevel: latest, Outdated: []string{"n3"}, QuotasPending: true})
+		start(edge, latest-1)
+		check(latest-1, &wire.RulesBlocked{LatestLevel: latest, Outdated: []string{"n3"}})
 
 		stop(edge)
 		c.mustRequest(c.awaitLeader(), "DELETE", "/v1/cluster/nodes/n3", nil, 200)
 		check(latest, nil)
-		c.grantLease(c.awaitLeader(), "a", time.Minute)
-		c.mustRequest(c.awaitLeader(), "PUT", "/v1/leases/b", nil, 429)
 	})
 }

@@ -52,6 +52,7 @@ func (n *Node) refreshStatus() {
 	if n.leaderReport.observe(n.log, s, n.electionTimeout()) {
 		n.caughtUp.stopWaiting()
 	}
+	n.reportBelowMinRules()
 	n.saveCaughtUp()
 	if p := n.metrics.progress; !p.CaughtUp() && n.Status().StalenessKnown {
 		p.NoteCaughtUp()
@@ -92,13 +93,15 @@ func (n *Node) Status() api.Status {
 		n.caughtUp.reached.Store(true)
 	}
 	stuck := n.store.Stuck()
+	belowRules := n.isBelowMinRules()
 	return api.Status{
 		Leader:         peer.NodeOf(s.leader),
 		Staleness:      stale,
 		StalenessKnown: known,
 		Ready:          cmp.Or(stuck, n.whyNotReady(s, stale, known)),
 		Stuck:          stuck,
-		NeverCaughtUp:  !n.caughtUp.reached.Load() || n.store.Paused(),
+		NeverCaughtUp:  !n.caughtUp.reached.Load() || n.store.Paused() || belowRules,
+		BelowRules:     belowRules && s.founded,
 		Behind:         n.store.Paused() || n.pulses.IsBehind(),
 	}
 }
@@ -126,6 +129,8 @@ func (n *Node) whyNotReady(s *raftStatus, stale time.Duration, known bool) error
 		return errors.New("this node was just elected and does not serve yet")
 	case !known || stale > maxReadyStaleness:
 		return errors.New("this node has not caught up with the leader")
+	case n.isBelowMinRules():
+		return errBelowMinRules
 	}
 	return nil
 }

@@ -15,6 +15,7 @@ type fault string
 const (
 	faultOtherSecret  fault = "other_secret"
 	faultOtherCluster fault = "other_cluster"
+	faultOldVersion   fault = "old_version"
 	faultClock        fault = "clock"
 	faultCertificate  fault = "certificate"
 	faultHandshake    fault = "handshake"
@@ -26,6 +27,7 @@ const (
 var faultMessages = map[fault]string{
 	faultOtherSecret:  "a peer has another secret; give all nodes the same --secret-file, and add a new secret on all nodes before it becomes the first",
 	faultOtherCluster: "a peer belongs to another cluster; check --join and --data-dir of both nodes",
+	faultOldVersion:   "a peer runs a version that is too old for a rolling upgrade; stop all nodes that run it, then start them with this version",
 	faultClock:        "the clocks of this node and a peer differ by more than a day, so a certificate is invalid; set the clocks of both machines",
 	faultCertificate:  "a certificate does not name the node that presented it; check that --raft-addr and --advertise lead to the peer ports",
 	faultHandshake:    "a peer broke off the TLS handshake; unless it was stopping, it has no secret: upgrade it and give it the cluster's --secret-file",

@@ -10,7 +10,6 @@ import (
 	"io"
 	"net"
 	"strings"
-	"sync"
 	"time"
 )
 
@@ -243,7 +242,8 @@ func (p *Port) answerHello(conn net.Conn, self Identity) (hello, error) {
 		return h, err
 	}
 	if reason != "" {
-		return h, &faultError{clusterFault(h.From, self), fmt.Errorf("refused %s of %s: %s", h.kind, h.From.ServerID(), reason)}
+		f := cmp.Or(clusterFault(h.From, self), p.rules.fault(h.Rules))
+		return h, &faultError{f, fmt.Errorf("refused %s of %s: %s", h.kind, h.From.ServerID(), reason)}
 	}
 	return h, nil
 }
@@ -267,7 +267,7 @@ func (p *Port) refusalReason(h hello, self Identity) string {
 	if reason := clusterMismatch(h.kind, h.From, self); reason != "" {
 		return reason
 	}
-	if reason := rulesMismatch(h.From, h.Rules, self, p.rules.own()); reason != "" {
+	if reason := p.rules.mismatch(self, h.From, h.Rules); reason != "" {
 		return reason
 	}
 	switch h.kind {
@@ -357,8 +357,8 @@ func (p *Port) sayHello(ctx context.Context, raw net.Conn, addr string, h hello,
 	}
 	p.rules.noteRules(a.From, a.Rules)
 	p.foreign.note(a.From, h.From)
-	if err := checkAnswer(a, h, addr); err != nil {
-		return nil, Identity{}, &faultError{cmp.Or(a.Fault, clusterFault(h.From, a.From)), err}
+	if err := p.checkAnswer(a, h, addr); err != nil {
+		return nil, Identity{}, &faultError{cmp.Or(a.Fault, clusterFault(h.From, a.From), p.rules.fault(a.Rules)), err}
 	}
 	return conn, a.From, nil
 }
@@ -375,12 +375,12 @@ func exchangeHello(conn net.Conn, h hello) (answer, error) {
 }
 
 // checkAnswer returns an error unless the expected node has accepted the hello.
-func checkAnswer(a answer, h hello, addr string) error {
+func (p *Port) checkAnswer(a answer, h hello, addr string) error {
 	reason := a.Reason
 	if a.accepted {
 		reason = clusterMismatch(h.kind, h.From, a.From)
 		if reason == "" {
-			reason = rulesMismatch(a.From, a.Rules, h.From, h.Rules)
+			reason = p.rules.mismatch(h.From, a.From, a.Rules)
 		}
 		if h.Want != "" && h.Want != a.From.ServerID() {
 			reason = fmt.Sprintf("%s was expected there", h.Want)
@@ -411,75 +411,4 @@ func (b boundConn) release() error {
 		return context.Cause(b.ctx)
 	}
 	return b.conn.SetDeadline(time.Time{})
-}
-
-// Rules says which rules levels of the replicated state a node's program knows
-// (registry.LatestRules), and which one its replica follows. A node of the first
-// release sends neither, which means level 0.
-type Rules struct {
-	Knows   uint32 `json:"knows_rules,omitempty"`
-	Follows uint32 `json:"follows_rules,omitempty"`
-	Holds   bool   `json:"holds_rules,omitempty"` // the level must not rise by itself
-	// FixedLease is false in releases whose leader lease, and whose wait before a vote, depend on a setting.
-	FixedLease bool `json:"fixed_lease,omitempty"`
-}
-
-// rulesBook remembers which rules levels other nodes know, from their last hellos.
-type rulesBook struct {
-	own func() Rules
-
-	mu    sync.Mutex
-	known map[string]Rules // by server id
-}
-
-// rulesMost is how many servers a rulesBook remembers. A node whose data directory was
-// emptied has a new server id, so the number could grow without a limit. When it is
-// reached, all levels are forgotten until the next hellos.
-const rulesMost = 1024
-
-func (b *rulesBook) noteRules(from Identity, r Rules) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if len(b.known) >= rulesMost {
-		clear(b.known)
-	}
-	b.known[from.ServerID()] = r
-}
-
-// KnownRules returns the highest rules level that a server's program knows. said is
-// false if that server has not connected since this node started.
-func (p *Port) KnownRules(serverID string) (level uint32, said bool) {
-	r, said := p.RulesOf(serverID)
-	return r.Knows, said
-}
-
-// RulesOf returns the Rules that a server sent when it last connected, if it has.
-func (p *Port) RulesOf(serverID string) (r Rules, said bool) {
-	p.rules.mu.Lock()
-	defer p.rules.mu.Unlock()
-	r, said = p.rules.known[serverID]
-	return r, said
-}
-
-// HoldsRules says whether a server held the rules level when it last connected.
-func (p *Port) HoldsRules(serverID string) bool {
-	r, _ := p.RulesOf(serverID)
-	return r.Holds
-}
-
-// rulesMismatch returns why two nodes must not be connected, because the program of one
-// cannot read the data of the other; "" if both can.
-func rulesMismatch(a Identity, of Rules, b Identity, other Rules) string {
-	switch {
-	case of.Knows < other.Follows:
-		return olderProgram(a, b, other.Follows)
-	case other.Knows < of.Follows:
-		return olderProgram(b, a, of.Follows)
-	}
-	return ""
-}
-
-func olderProgram(older, newer Identity, level uint32) string {
-	return fmt.Sprintf("%s runs a version of rollcall that cannot read the data of %s, which follow rules level %d: upgrade %s",
-		older.ServerID(), newer.ServerID(), level, older.Node)
 }

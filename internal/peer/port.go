@@ -135,6 +135,7 @@ type Config struct {
 	Advertise string          // host:port for the other nodes; default: the bound address
 	Identity  func() Identity // returns the identity of this node; the cluster id may be set later
 	Rules     func() Rules    // returns the rules levels of this node; default: none
+	MinRules  uint32          // a peer that does not know this rules level is refused
 	Logger    *slog.Logger    // default: discard all messages
 	Failing   *failing.Tasks  // gets the failures to accept; default: they are only logged
 	Keys      *secret.Keys    // default: no secret, and only plain text
@@ -207,7 +208,7 @@ func newPort(c Config, listener net.Listener) *Port {
 		arrivals:   connlimit.New(handshakesMax, handshakesMax),
 		plain:      connlimit.New(plainMax, plainPerSource),
 		calls:      make(map[string]CallHandler),
-		rules:      rulesBook{own: c.Rules, known: make(map[string]Rules)},
+		rules:      rulesBook{own: c.Rules, min: c.MinRules, known: make(map[string]Rules)},
 	}
 	if c.Keys != nil {
 		p.peers = c.Keys.NewPeers()

@@ -17,6 +17,8 @@ type Status struct {
 	NeverCaughtUp bool
 	// Behind is true while the node cannot apply the entries of a leader that it reaches, or has no disk space for them.
 	Behind bool
+	// BelowRules is true while the replica's data is below registry.MinServingRules. NeverCaughtUp is true then too.
+	BelowRules bool
 	// Ready is nil when the node is ready, and otherwise the reason why it is not.
 	Ready error
 	// Stuck is nil unless the node has stopped making progress and should be restarted.
@@ -34,10 +36,16 @@ var ErrNeverCaughtUp = fmt.Errorf("%w: this node has not caught up with a leader
 // ErrBehind refuses what a node that is Behind cannot serve correctly.
 var ErrBehind = fmt.Errorf("%w: this node cannot keep up with the leader, perhaps because its disk is full; try another node", ErrTooStale)
 
+// errBelowRules refuses the clients of a node that is BelowRules.
+var errBelowRules = fmt.Errorf("%w: this node serves no clients until the rules level of its data is raised; try another node, and see its /readyz", ErrTooStale)
+
 // CatchUpError returns the refusal of a node that has not caught up, with the cause if that is known.
 func (s Status) CatchUpError() error {
-	if s.Behind {
+	switch {
+	case s.Behind:
 		return ErrBehind
+	case s.BelowRules:
+		return errBelowRules
 	}
 	return ErrNeverCaughtUp
 }

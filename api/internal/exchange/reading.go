@@ -114,10 +114,13 @@ func (r *Request) awaitPulse() {
 	}
 }
 
-// needsCaughtUp tells whether backend.ErrNeverCaughtUp refuses a read. It does not when a leader
-// vouched for the view, or when the route always answers.
+// needsCaughtUp tells whether backend.ErrNeverCaughtUp refuses a read. It does not when the route
+// always answers, or when a leader vouched for a view whose rules level is high enough.
 func (r *Request) needsCaughtUp(status *backend.Status) bool {
-	return status.NeverCaughtUp && r.Reading.Level == backend.Local && !r.Reading.always
+	if r.Reading.always {
+		return false
+	}
+	return status.BelowRules || status.NeverCaughtUp && r.Reading.Level == backend.Local
 }
 
 // CheckPoll calls CheckQuiet for a long poll without a result: when its wait is over, and

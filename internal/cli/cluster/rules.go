@@ -41,11 +41,7 @@ func ExplainBlockedRules(c *wire.Cluster) (problem, advice string) {
 	for _, id := range b.Unreachable {
 		causes = append(causes, id+" is unreachable and its version unknown")
 	}
-	effect := "newer features are off"
-	if b.QuotasPending {
-		effect += " and configured quotas are not enforced"
-	}
-	problem = fmt.Sprintf("the rules level is %d instead of %d, so %s: %s", c.RulesLevel, b.LatestLevel, effect, strings.Join(causes, "; "))
+	problem = fmt.Sprintf("the rules level is %d instead of %d, so newer features are off: %s", c.RulesLevel, b.LatestLevel, strings.Join(causes, "; "))
 	subject, argument := "each of them", "NODE"
 	if nodes := slices.Concat(b.Outdated, b.Unreachable); len(nodes) == 1 {
 		subject, argument = nodes[0], nodes[0]

@@ -15,7 +15,7 @@ import (
 func TestStatusAndDoctorExplainABlockedRulesLevel(t *testing.T) {
 	c := &wire.Cluster{
 		ClusterID: "c", Leader: "n1",
-		RulesBlocked: &wire.RulesBlocked{LatestLevel: 2, Unreachable: []string{"e1"}, QuotasPending: true},
+		RulesBlocked: &wire.RulesBlocked{LatestLevel: 2, Unreachable: []string{"e1"}},
 	}
 	body, err := json.Marshal(c)
 	if err != nil {
@@ -26,7 +26,7 @@ func TestStatusAndDoctorExplainABlockedRulesLevel(t *testing.T) {
 	e := newExamination()
 	e.addReport(&endpointReport{node: "n1", cluster: c})
 	for command, got := range map[string]string{"status": status, "doctor": fmt.Sprint(e.findings())} {
-		for _, want := range []string{"level is 0 instead of 2", "quotas are not enforced", "e1 is unreachable", "rollcall cluster remove e1"} {
+		for _, want := range []string{"level is 0 instead of 2", "newer features are off", "e1 is unreachable", "rollcall cluster remove e1"} {
 			if !strings.Contains(got, want) {
 				t.Errorf("%s does not say %q:\n%s", command, want, got)
 			}

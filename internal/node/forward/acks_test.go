@@ -9,16 +9,11 @@ import (
 // The age of a pulse must not be understated even if the follower did not run while the pulse
 // was in a buffer, or the leader did not run before it sent the pulse.
 func TestStalenessIncludesPulseDelay(t *testing.T) {
-	checkPulseAges(t, false, 70*time.Millisecond, 100*time.Millisecond)
-	checkPulseAges(t, true, 0, 0)
-}
-
-// checkPulseAges expects a follower to know so much of a pause of 70 ms, and of a long one, between its ack and the next pulse.
-func checkPulseAges(t *testing.T, toOlder bool, ofShort, ofLong time.Duration) {
+	// A follower knows so much of a pause of 70 ms, and of a long one, between its ack and the next pulse.
+	const ofShort, ofLong = 70 * time.Millisecond, 100 * time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		near, far := newMemStreams()
 		leader := newManualBackend()
-		leader.toOlder = toOlder
 		var since []time.Time
 		resume := make(chan struct{}, 8)
 		f := NewLink(near, func(_ []byte, at time.Time) ([]byte, error) {

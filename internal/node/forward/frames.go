@@ -23,13 +23,13 @@ const (
 	frameReadAnswer
 	frameAsk // follower: a query by name, JSON → response or refused
 	frameAnswer
-	frameTimedPulse // leader: framePulse after a prefix, see appendTimedPulse; 21cc0280 and earlier refuse it
+	frameTimedPulse // leader: framePulse after a prefix, see appendTimedPulse
 )
 
 // Kinds of batches, besides 0.
 const (
 	batchBarrier    byte = 1 // has no commands, and gets a log entry all the same
-	batchBackground byte = 2 // see collector.Batch.Background; 21cc0280 and earlier refuse it
+	batchBackground byte = 2 // see collector.Batch.Background
 )
 
 // Causes of a frameRefused.

@@ -71,7 +71,6 @@ func (s *memStream) Close() error {
 // manualBackend is a leader whose answers the test gives one by one.
 type manualBackend struct {
 	Followers
-	toOlder bool
 	batches chan manualBatch
 	acks    chan string
 	reads   chan manualRead
@@ -93,7 +92,7 @@ func newManualBackend() *manualBackend {
 }
 
 func (b *manualBackend) serve(ctx context.Context, from string, s Stream) error {
-	return b.Serve(ctx, from, s, Backend{Propose: b.Propose, ReadIndex: b.ReadIndex, Ask: b.Ask, PulseAck: b.PulseAck, ToOlder: b.toOlder})
+	return b.Serve(ctx, from, s, Backend{Propose: b.Propose, ReadIndex: b.ReadIndex, Ask: b.Ask, PulseAck: b.PulseAck})
 }
 
 func (b *manualBackend) Propose(batch collector.Batch, done func([]registry.Result, collector.Commit, error)) {

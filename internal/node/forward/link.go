@@ -45,7 +45,6 @@ type Stream interface {
 type Link struct {
 	stream  Stream
 	onPulse OnPulse
-	toOlder bool              // the leader does not know batchBackground
 	acks    ackTimes          // of Run's goroutine
 	lost    func(error) error // makes the error of a request whose response was lost
 	turns   chan struct{}     // one token for each query in flight
@@ -276,7 +275,7 @@ func indeterminateError(err error) error { return fmt.Errorf("%w: %w", collector
 
 // Send sends a batch of the collector to the leader.
 func (l *Link) Send(b *collector.Batch, done func([]registry.Result, collector.Commit, error)) {
-	frame := appendBatch(nil, collector.Batch{Commands: b.Commands, Background: b.Background && !l.toOlder})
+	frame := appendBatch(nil, *b)
 	_, err := l.sendRequest(frameBatch, frame, pendingCall{retryable: b.Retryable, finish: func(typ byte, payload []byte, err error) error {
 		refused, malformed := checkAnswer(frameResults, typ, payload, err)
 		if refused != nil {

@@ -36,8 +36,6 @@ type Backend struct {
 	Ask func(ctx context.Context, method string, body []byte) (any, error)
 	// PulseAck handles a follower's response to a pulse.
 	PulseAck func(from string, payload []byte)
-	// ToOlder says that the follower runs 21cc0280 or earlier.
-	ToOlder bool
 }
 
 // follower is the leader's end of one follower's stream.
@@ -228,12 +226,9 @@ func (f *follower) sendPulses(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case p := <-f.pulses:
-			switch ack := f.acked.Load(); {
-			case ack == nil:
+			if ack := f.acked.Load(); ack == nil {
 				f.writeFrame(framePulse, 0, p.payload)
-			case f.backend.ToOlder:
-				f.writeFrame(framePulse, ack.id, p.payload)
-			default:
+			} else {
 				f.writeFrame(frameTimedPulse, ack.id, appendTimedPulse(nil, p.at.Sub(ack.at), p.payload))
 			}
 		}

@@ -15,6 +15,7 @@ const AskBacklog = "backlog"
 
 const (
 	relinkAfter        = 50 * time.Millisecond // the pause before a node dials a leader again
+	mayForwardEvery    = 10 * time.Millisecond // the first write to a new cluster may wait this long
 	backlogReportEvery = 200 * time.Millisecond
 	backlogReportLife  = 5 * backlogReportEvery
 )
@@ -24,13 +25,16 @@ type UplinkConfig struct {
 	ServerID string
 	Route    *Route
 	Dial     func(ctx context.Context, leader string) (Stream, error)
-	IsOlder  func(leader string) bool // it runs 21cc0280 or earlier; is called after Dial
 	OnPulse  OnPulse
 	OnLink   func(ctx context.Context, link *Link) // runs in a goroutine for each link; ctx ends with its use
 	OnUnlink func()                                // is called when a link goes out of use
 	Go       func(func()) bool                     // starts a goroutine that the node waits for
 	Calm     int                                   // factor for the period of reports
 	Logger   *slog.Logger
+
+	// MayForward reports whether this node may send commands to the leader that it has dialled.
+	// Until then, the link carries only pulses and queries.
+	MayForward func(leader string) bool
 
 	// LostError replaces the error of a request whose response was lost. Only planted bugs set it.
 	LostError func(error) error
@@ -103,12 +107,10 @@ func (u *Uplink) holdStream(nodeCtx, ctx context.Context, leader string) error {
 		return err
 	}
 	link := NewLink(stream, u.cfg.OnPulse)
-	link.toOlder = u.cfg.IsOlder(leader)
 	if u.cfg.LostError != nil {
 		link.lost = u.cfg.LostError
 	}
 	u.link.Store(link)
-	u.cfg.Route.useLink(link)
 	defer func() {
 		u.cfg.OnUnlink()
 		u.link.CompareAndSwap(link, nil)
@@ -119,12 +121,19 @@ func (u *Uplink) holdStream(nodeCtx, ctx context.Context, leader string) error {
 	defer end(nil)
 	u.cfg.Go(func() { end(link.Run(nodeCtx)) })
 	u.cfg.Go(func() { u.cfg.OnLink(ctx, link) })
+
+	for !u.cfg.MayForward(leader) {
+		if !backoff.Sleep(ctx, mayForwardEvery) {
+			return context.Cause(ctx)
+		}
+	}
+	u.cfg.Route.useLink(link)
 	u.reportBacklog(ctx, link)
 	return context.Cause(ctx)
 }
 
 // reportBacklog tells the leader whenever this follower has a backlog of renewals, until
-// ctx ends. A leader of an older version refuses the reports and does not need them.
+// ctx ends.
 func (u *Uplink) reportBacklog(ctx context.Context, link *Link) {
 	for range backoff.Ticks(ctx, backlogReportEvery*time.Duration(u.cfg.Calm)) {
 		if !u.cfg.Route.collector.HasBacklog() {

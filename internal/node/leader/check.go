@@ -49,10 +49,10 @@ func (l *Loop) proposeCheck(ctx context.Context, lead *tenure, every time.Durati
 		}
 		propose("check", &registry.Check{})
 		if rise := l.nextRules(); rise != nil {
-			l.cfg.Logger.Info("all nodes support a newer rules level, so the leader raises it", "level", rise.Level)
+			l.logRise(rise)
 			propose("rules", rise)
 		}
-		for _, quotas := range l.nextQuotas(l.cfg.Store.Rules()) {
+		for _, quotas := range l.nextQuotas() {
 			propose("quotas", quotas)
 		}
 	})

@@ -12,17 +12,14 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-const (
-	backlogRules       = 3 // nodes that know this rules level report their backlogs of renewals
-	suspensionLogAfter = 5 * time.Second
-)
+const suspensionLogAfter = 5 * time.Second
 
 // The evidence that a leader can lack.
 var (
 	errStopping    = errors.New("this node is stopping")
 	errUnreachable = errors.New("fewer than a majority of the voters respond to the leader")
 	errNoCommit    = errors.New("nothing was committed since a renewal or an entry was refused")
-	errSlowCommit  = errors.New("a commit is overdue, or commits are slow while a follower has a backlog or an old release")
+	errSlowCommit  = errors.New("a commit is overdue, or commits are slow while a follower has a backlog")
 )
 
 // evidence shows that a leader takes and commits renewals, step by step along their path. Lease
@@ -40,7 +37,7 @@ func (l *Loop) gatherEvidence() evidence {
 	return evidence{
 		open:    !l.cfg.IsStopping(),
 		reached: l.cfg.ReachedByQuorum(),
-		backlog: l.cfg.HasBacklog() || l.mayHideRenewals(),
+		backlog: l.cfg.HasBacklog(),
 		log:     l.cfg.Collector.Evidence(),
 
 		lostFollower: l.cfg.LostFollower(),
@@ -71,16 +68,6 @@ func (e evidence) countTime(r *registry.Replica, mono time.Duration) (missing er
 	return nil
 }
 
-// mayHideRenewals reports whether a node runs a release that drops renewals when their
-// requests time out and reports no backlog. The leader must assume that it has one.
-func (l *Loop) mayHideRenewals() bool {
-	if l.cfg.Store.Rules() >= backlogRules {
-		return false
-	}
-	_, blockers := l.allowedRules()
-	return len(blockers.Outdated) > 0
-}
-
 var (
 	taskUnreachable = failing.Task{
 		Name: "leader_unreachable", Problem: "leads, but too few voters can connect to it, so it has suspended expiry", Grace: suspensionLogAfter, Expiry: time.Second,
@@ -88,7 +75,7 @@ var (
 	}
 	taskCommits = failing.Task{
 		Name: "commits", Problem: "leads, but cannot commit renewals in time, so it has suspended expiry", Grace: suspensionLogAfter, Expiry: time.Second,
-		Cure: "check the voters' disks and the load, and finish any upgrade",
+		Cure: "check the voters' disks and the load",
 	}
 )
 
@@ -125,7 +112,7 @@ func (s *suspension) observe(log *slog.Logger, seconds prometheus.Counter, missi
 		s.since = now
 	case !s.logged && !errors.Is(missing, errStopping) && now.Sub(s.since) >= suspensionLogAfter:
 		s.logged = true
-		log.Warn("expiry is suspended because renewals cannot be committed in time: check the voters' disks, the load and this node's peer port, and finish any upgrade",
+		log.Warn("expiry is suspended because renewals cannot be committed in time: check the voters' disks, the load and this node's peer port",
 			"reason", missing)
 	}
 }

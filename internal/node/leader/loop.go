@@ -36,7 +36,8 @@ type Config struct {
 	Retention registry.Retention
 	Quotas    Quotas
 	HoldRules bool
-	Calm      int // factor for the time between ticks
+	MinRules  uint32 // see registry.MinServingRules
+	Calm      int    // factor for the time between ticks
 
 	Terms     *Terms
 	Activity  *Activity
@@ -173,16 +174,19 @@ func (l *Loop) proposeServe(ctx context.Context, lead *tenure) {
 	}
 	lead.proposing, lead.proposed = true, time.Now()
 	lead.log = NewLog(l.cfg.NodeID, l.cfg.Store)
-	commands := []registry.Command{&registry.Serve{
+
+	var commands []registry.Command
+	if rise := l.nextRules(); rise != nil {
+		l.logRise(rise)
+		commands = append(commands, rise)
+	}
+	commands = append(commands, &registry.Serve{
 		Term:      lead.term,
 		ClusterID: l.cfg.Dir.Identity().ClusterID,
 		Retention: l.cfg.Retention,
-	}}
-	rules := l.cfg.Store.Rules()
-	if rise := l.nextRules(); rise != nil {
-		commands, rules = append([]registry.Command{rise}, commands...), rise.Level
-	}
-	commands = append(commands, l.nextQuotas(rules)...)
+	})
+	commands = append(commands, l.nextQuotas()...)
+
 	proposal := lead.log.proposeCommands(commands)
 	l.cfg.Go(func() {
 		_, err := proposal.Wait()

@@ -14,17 +14,17 @@ type Quotas struct {
 }
 
 // nextQuotas returns the commands that put this leader's quotas in force, as far as they are
-// not in force yet and the rules level has them.
-func (l *Loop) nextQuotas(rules uint32) (commands []registry.Command) {
+// not in force yet.
+func (l *Loop) nextQuotas() (commands []registry.Command) {
 	want := l.cfg.Quotas.PerNamespace
 	l.cfg.Store.View(func(r *registry.Replica, _ time.Duration) {
-		if rules >= registry.TokenRules && r.Quotas() != want {
+		if r.Quotas() != want {
 			commands = append(commands, &registry.SetQuotas{Quotas: want})
 		}
-		if limit := l.cfg.Quotas.Namespaces; rules >= registry.NamespaceRules && r.MaxNamespaces() != limit {
+		if limit := l.cfg.Quotas.Namespaces; r.MaxNamespaces() != limit {
 			commands = append(commands, &registry.LimitNamespaces{Max: limit})
 		}
-		if limit := l.cfg.Quotas.OwnerMail; rules >= registry.SenderRules && r.OwnerMailLimit() != limit {
+		if limit := l.cfg.Quotas.OwnerMail; r.OwnerMailLimit() != limit {
 			commands = append(commands, &registry.LimitOwnerMail{Bytes: limit})
 		}
 	})

@@ -44,13 +44,22 @@ func (l *Loop) allowedRules() (level uint32, blockers wire.RulesBlocked) {
 }
 
 // nextRules returns the command that raises the cluster's rules level as far as all servers
-// allow, or nil if the cluster has that level already or a server holds it.
+// and their holds allow, or nil if the cluster has that level already. Neither keeps it below
+// MinRules, where no node of this version would serve.
 func (l *Loop) nextRules() *registry.SetRules {
 	level, _ := l.allowedRules() // first: one hello tells both the level and the hold
 	if l.HeldRules() != nil {
-		return nil
+		return l.riseTo(l.cfg.MinRules)
 	}
-	return l.riseTo(level)
+	return l.riseTo(max(level, l.cfg.MinRules))
+}
+
+// logRise tells the operator of an upgrade that cannot be rolled back from here on.
+func (l *Loop) logRise(rise *registry.SetRules) {
+	if l.cfg.IsFounded() {
+		l.cfg.Logger.Info("raising the rules level: versions that do not know it will refuse the data",
+			"from", l.cfg.Store.Rules(), "level", rise.Level)
+	}
 }
 
 func (l *Loop) riseTo(level uint32) *registry.SetRules {
@@ -68,7 +77,6 @@ func (l *Loop) BlockedRules() *wire.RulesBlocked {
 		return nil
 	}
 	b.LatestLevel = registry.LatestRules
-	b.QuotasPending = l.nextQuotas(registry.LatestRules) != nil && l.nextQuotas(l.cfg.Store.Rules()) == nil
 	return &b
 }
 
@@ -81,10 +89,6 @@ func (l *Loop) warnOfBlockedRules(lead *tenure) {
 		return
 	}
 	lead.rulesWarned = time.Now()
-	effect := "newer features are off"
-	if b.QuotasPending {
-		effect += " and configured quotas are not enforced"
-	}
-	l.cfg.Logger.Warn("the rules level cannot rise, so "+effect+": start these nodes with this version, or remove them with rollcall cluster remove",
+	l.cfg.Logger.Warn("the rules level cannot rise, so newer features are off: start these nodes with this version, or remove them with rollcall cluster remove",
 		"rules_level", l.cfg.Store.Rules(), "latest_level", b.LatestLevel, "outdated", b.Outdated, "unreachable", b.Unreachable)
 }

@@ -34,7 +34,7 @@ type diskReport struct {
 	Slow   bool       `json:"slow"`
 	Fast   bool       `json:"fast"`
 	Paused bool       `json:"paused,omitempty"` // see lacksSpace
-	Space  *diskSpace `json:"space,omitempty"`  // nil from an older node, or if the free space is unknown
+	Space  *diskSpace `json:"space,omitempty"`  // nil if the free space is unknown
 }
 
 // diskResponse is the leader's response to a diskReport.

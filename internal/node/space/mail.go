@@ -44,7 +44,7 @@ type diskSpace struct {
 	MaxRestore uint64 `json:"max_restore"`
 	// SteadyCapacity is 0 if the server, or the leader that relays its report, runs 62386854 or earlier.
 	SteadyCapacity uint64 `json:"steady_capacity,omitempty"`
-	// StepsAside is false if the server, or the leader that relays its report, runs 21cc0280 or earlier.
+	// StepsAside is always true. Without it, a node of 868c2b80 lets the disk of a non-voter limit mail.
 	StepsAside bool `json:"steps_aside,omitempty"`
 }
 
@@ -115,17 +115,16 @@ func (t *Tracker) stateSize(quick bool) stateSize {
 }
 
 // knownSpaces yields the space of the voters, as far as their reports still count. Other nodes
-// limit nothing if they can step aside, see lacksSpace.
+// limit nothing, because they step aside, see lacksSpace.
 func (t *Tracker) knownSpaces(yield func(*diskSpace) bool) {
-	limits := t.isVoter(t.cfg.ServerID) || t.cfg.RunsOlderRelease(t.cfg.Leader()) // an older leader may report only this node's disk
-	if own := t.ownSpace(); own != nil && limits && !yield(own) {
+	if own := t.ownSpace(); own != nil && t.isVoter(t.cfg.ServerID) && !yield(own) {
 		return
 	}
 	g, now := &t.mailGate, time.Now()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, o := range g.others {
-		if !now.After(o.until) && (t.isVoter(o.space.Server) || !o.space.StepsAside) && !yield(o.space) {
+		if !now.After(o.until) && t.isVoter(o.space.Server) && !yield(o.space) {
 			return
 		}
 	}

@@ -17,14 +17,12 @@ import (
 
 // Config configures a Tracker. All fields are required.
 type Config struct {
-	ServerID         string
-	Store            *raftstore.Store
-	Voters           func() []string // server ids
-	Leader           func() string   // server id, or empty
-	RunsOlderRelease func(server string) bool
-	Calm             int // factor for the period of reports
-	Failing          *failing.Tasks
-	Logger           *slog.Logger
+	ServerID string
+	Store    *raftstore.Store
+	Voters   func() []string // server ids
+	Calm     int             // factor for the period of reports
+	Failing  *failing.Tasks
+	Logger   *slog.Logger
 }
 
 // Tracker holds what one node knows of the cluster's disks.
