@@ -117,7 +117,7 @@ test-all: ## before a commit: all tests that need only Go
 lint: lint-go ## golangci-lint, actionlint, and shellcheck if installed
 	@if command -v shellcheck >/dev/null; then \
 		set -x; shellcheck --severity warning --external-sources --source-path SCRIPTDIR .ci/* deploy/*.sh deploy/package/*.sh internal/tools/scripts/*.sh clientsdk/python/*.sh \
-			internal/tools/kubernetes/* tests/kubernetes/testdata/*.sh; \
+			internal/tools/kubernetes/* tests/kubernetes/testdata/*.sh tests/e2e/testdata/*/*.sh; \
 	else \
 		echo 'shellcheck is not installed: the shell scripts were not checked'; test -z "$$CI"; \
 	fi
