@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestIndexListsEveryPage checks the pages in the folders of docs. Those beside the index only
-// forward released links, and decisions and examples have one entry each.
+// TestIndexListsEveryPage checks the pages in the folders of docs. Decisions and examples have
+// one entry each.
 func TestIndexListsEveryPage(t *testing.T) {
 	checkIndex(t, "docs/README.md", "docs/*/*.md")
 }
