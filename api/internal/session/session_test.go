@@ -207,8 +207,7 @@ func (m *memorySession) ask(payload []byte) {
 	_ = m.handleFrame(int(m.format.opcode), payload)
 	if m.pending.count >= 100 {
 		out, _ := m.writer.takePending()
-		*out.memory = out.frames[:0]
-		pendingBuffers.Put(out.memory)
+		out.release()
 		m.usedWeight -= out.weight
 	}
 }
