@@ -603,7 +603,7 @@ async function reportFailedStart(client, registration, error) {
   const isTaken = registration.id && (await client.list({ service: registration.service, prefix: registration.id })).some(({ id }) => id === registration.id);
   if (isTaken) registration = { ...registration, id: void 0 };
   const critical = { ...registration, check: { status: "critical" } };
-  const lease = await client.register(critical).catch(() => client.register({ ...registration, address: void 0, port: void 0 }));
+  const lease = await client.register(critical).catch(() => client.register({ ...critical, address: void 0, port: void 0 }));
   await lease.leave({ failed: true, reason: `cannot start: ${describe(error)}` });
 }
 function trackConnections(server) {

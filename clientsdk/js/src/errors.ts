@@ -40,14 +40,9 @@ export function isKick(error: unknown): boolean {
   return error instanceof RollcallError && error.problem?.ban !== undefined && !error.problem.ban.until;
 }
 
-/** Returns the subcode of a problem. Only this function matches a node's wording, because older nodes send no subcode. */
-function subcodeOf(problem?: Problem): string | undefined {
-  return problem?.subcode ?? (problem?.detail.includes('owner-leases') ? 'owner_leases' : undefined);
-}
-
 /** Reports whether an owner has too many leases. After a reload that passes when those of the old page end. */
 export function isOwnerFull(error: unknown): error is RollcallError {
-  return hasCode(error, 'quota_exceeded') && subcodeOf(error.problem) === 'owner_leases';
+  return hasCode(error, 'quota_exceeded') && error.problem?.subcode === 'owner_leases';
 }
 
 export function toError(thrown: unknown): Error {

@@ -22,7 +22,7 @@ export class Join {
 
   /** Makes one attempt. request is the lease's own registration. */
   async send(socket: Socket, request: Request, repeated: boolean, acceptLease: (grant: Grant) => void): Promise<Grant> {
-    if (this.members.length === 0) return socket.callWithOptional('written', request, { accept: acceptLease });
+    if (this.members.length === 0) return socket.call(request, { accept: acceptLease });
     const accept = (device: Grant) => {
       acceptLease(device);
       for (const member of this.members) {
@@ -42,7 +42,6 @@ export class Join {
     const registered = this.members.filter((member) => member.wanted()).map(register);
     const call = (rooms: object[]): Promise<Grant> =>
       socket.call(extend(request, { op: 'join', rooms }), { accept }).catch((error: unknown) => {
-        if (hasCode(error, 'invalid_request') && error.problem?.field === 'op') return socket.call(request, { accept }); // an older cluster
         if (rooms.length === 0 || !hasCode(error, 'invalid_request', 'too_large')) throw error;
         this.#spoiled = true;
         return call([]);

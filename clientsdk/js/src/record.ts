@@ -34,11 +34,13 @@ export function fitReason(reason: unknown): string {
 
 /** @internal Ends a lease, as failed if there is a reason. */
 export async function release(session: Session, { id, epoch }: { id: string; epoch: number }, reason?: string, signal?: Signal): Promise<void> {
-  const plain = { op: 'leave', id, epoch };
-  await session.request(reason === undefined ? plain : { ...plain, failed: true, reason }, { signal }).catch((error: unknown) => {
-    if (reason === undefined || !hasCode(error, 'invalid_request')) throw error;
-    return session.request(plain, { signal }); // a node of an older version refuses the failure
-  });
+  const failure = reason === undefined ? {} : { failed: true, reason };
+  await session.request({ op: 'leave', id, epoch, ...failure }, { signal });
+}
+
+/** Returns for how many ms a node may delay a routine heartbeat. */
+function maxWaitOf({ ttl_ms }: Grant): number {
+  return Math.min(ttl_ms / waitsPerTTL, longestWait);
 }
 
 export interface LeaseEvents {
@@ -203,11 +205,6 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
     return this.#desired.spec.leave_on_close_ms !== undefined;
   }
 
-  /** For how long a node may delay a routine heartbeat. */
-  #maxWait({ ttl_ms }: Grant): number {
-    return this.#session.socket?.lacks.has('background') === false ? Math.min(ttl_ms / waitsPerTTL, longestWait) : 0;
-  }
-
   /** Starts the requests that the lease needs now. If some are under way, they go on to those. */
   #sync(): void {
     if (!this.#idle) return;
@@ -260,7 +257,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
 
     const { ttl_ms, expires_in_ms, heartbeat_every_ms } = this.#grant;
     // A heartbeat that may wait in the node is sent earlier by as much.
-    const maxWait = this.#maxWait(this.#grant);
+    const maxWait = maxWaitOf(this.#grant);
     // A repeated request extends nothing, so its response may show less than the whole TTL.
     const used = ttl_ms - expires_in_ms;
     // A busy process reads the response late, and the lease has aged meanwhile.
@@ -296,12 +293,8 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
       if (this.#closed && attempts === 0) return;
       const repeated = attempts++ > 0;
       this.#askedAt = performance.now();
-      const send = (spec: object): Promise<Grant> =>
-        join.send(socket, extend(spec, request), repeated, (grant) => this.#accept(grant, repeated ? undefined : socket)).catch((error: unknown) => {
-          if (!request.continues || !hasCode(error, 'invalid_request') || error.problem?.field !== 'continues') throw error;
-          request.continues = undefined; // an older node
-          return send(spec);
-        });
+      const accept = (grant: Grant) => this.#accept(grant, repeated ? undefined : socket);
+      const send = (spec: object) => join.send(socket, extend(spec, request), repeated, accept);
       await this.#desired.register(async (spec) => send(lacksHost(spec) ? await withOwnHost(spec, socket) : spec), repeated);
     }, { signal: this.#overdue, weight: writeWeight });
     try {
@@ -343,7 +336,6 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
 
   async #renew(grant: Grant): Promise<void> {
     const { id, epoch, ttl_ms } = grant;
-    const maxWait = this.#maxWait(grant);
     // The first heartbeat on a new socket never waits: it may have to cancel a leave on close.
     const routineOn = this.#due === 'routine' ? this.#renewedOn : undefined;
     this.#due = undefined;
@@ -352,12 +344,12 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
     const request = { op: 'heartbeat', id, epoch, seq: grant.seq + 1 };
     const attempt = async (socket: Socket) => {
       const routine = socket === routineOn && retries === 0;
-      const mayWait = routine && !socket.lacks.has('background');
+      const maxWait = routine ? maxWaitOf(grant) : 0;
       const usual = silenceFor(ttl_ms);
       const hurried = routine ? usual : this.#countdown.shorten(usual);
       const silence = this.#parent ? undefined : hurried;
       this.#askedAt = performance.now();
-      const renewed = await socket.callWithOptional<Grant>('background', extend(request, { background: mayWait || undefined }), { silence, maxWait: mayWait ? maxWait : 0 });
+      const renewed = await socket.call<Grant>(extend(request, { background: routine || undefined }), { silence, maxWait });
       this.#renewedOn = socket;
       return renewed;
     };
@@ -401,7 +393,7 @@ export class LeaseRecord extends Emitter<LeaseEvents> {
           await this.#desired.write(async (body) => {
             const { address = this.#desired.spec.address, port = this.#desired.spec.port } = body;
             if ((body.address ?? body.port) !== undefined && lacksHost({ address, port })) body = await withOwnHost(body, socket);
-            const response = await socket.callWithOptional<Grant>('written', { ...body, op: 'update', id: this.#id, epoch });
+            const response = await socket.call<Grant>({ ...body, op: 'update', id: this.#id, epoch });
             if (this.#grant?.epoch !== epoch) throw new RollcallError('lease_ended', 'the next lease needs this update too');
             return response;
           });

@@ -5,7 +5,7 @@ import type { Message } from './inbox.js';
 import type { Lease } from './lease.js';
 import { LeaseRecord } from './record.js';
 import type { RoomWatch, RoomWatches } from './roomwatch.js';
-import { type Change, flagPrefix, type Person } from './roster.js';
+import type { Change, Person } from './roster.js';
 import type { Recipient, SendOptions, Sent } from './send.js';
 import type { Session } from './session.js';
 import { after } from './time.js';
@@ -64,6 +64,7 @@ export interface RoomEvents {
   closed: Error | undefined;
 }
 
+const flagPrefix = 'flag:';
 const flagTTL = 10_000; // only matters if the client disappears: it clears a flag on time
 const minFlagTime = 500; // a flag that is set again and again must not flood the event log
 const nobody: readonly Person[] = Object.freeze([]);

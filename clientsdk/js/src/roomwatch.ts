@@ -1,5 +1,4 @@
 import { toError } from './errors.js';
-import { Merger } from './merger.js';
 import { type Change, Roster } from './roster.js';
 import type { Socket } from './socket.js';
 import { tooManyWatches, type Watches } from './watch.js';
@@ -83,10 +82,9 @@ export class RoomWatch {
       for (const user of [...this.users]) user.onCurrent();
     };
     const filter = { service: this.#name || undefined };
-    let merger: Merger | undefined;
     this.#stop =
       this.kind === 'people'
-        ? this.#watches.start('people', filter, (event) => this.#announce(this.roster.apply(event.type === 'people' ? event : (merger ??= new Merger()).apply(event))), { fail, onCurrent, net: true })
+        ? this.#watches.start('people', filter, (event) => this.#announce(this.roster.apply(event)), { fail, onCurrent, net: true })
         : this.#watches.start('count', filter, (event) => this.#applyCount(event), { fail, onCurrent, waitsForQuota });
   }
 

@@ -20,8 +20,6 @@ export interface Change {
   after: Person | undefined;
 }
 
-export const flagPrefix = 'flag:';
-
 /** The people of a room. */
 export class Roster {
   /** The roster has all changes up to this revision. */

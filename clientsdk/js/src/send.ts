@@ -11,7 +11,7 @@ export type Recipient = { owner: string } | { room: string } | { id: string };
 export interface SendOptions {
   /** How long the message may wait for its reader, in ms from this call. The default is 24 hours. */
   ttl?: number;
-  /** No later message reaches the same mailbox's reader until this one is acknowledged, expired or dead. It needs rules level 5, and no ticket. */
+  /** No later message reaches the same mailbox's reader until this one is acknowledged, expired or dead. A ticket cannot send it. */
   strict?: boolean;
 }
 
@@ -45,7 +45,6 @@ interface Queue {
 }
 
 const maxUnsettled = 100_000;
-const maxSerialTime = 2000; // a cluster without `after` gets one message at a time, unless the burst would take longer
 const maxWindow = 1000; // of one recipient; each refusal halves it
 
 /** Counts a message's TTL from the call of send. */
@@ -86,13 +85,9 @@ class TTL {
   }
 }
 
-function lacksAfter(error: unknown): boolean {
-  return hasCode(error, 'invalid_request') && error.problem?.field === 'after';
-}
-
 /** Reports whether a message was refused only because of its `after`. */
 function isOutOfTurn(error: unknown): boolean {
-  return lacksAfter(error) || hasCode(error, 'message_not_found');
+  return hasCode(error, 'message_not_found');
 }
 
 /**
@@ -165,14 +160,12 @@ export class Outbox {
 
   #transmit({ entries, responses, socket, window, resume }: Queue): void {
     if (!socket || (socket.usable() && !this.#restored())) return;
-    const chained = !socket.lacks.has('after');
-    const inFlight = chained || entries.length * (socket.roundTrip + 10) > maxSerialTime ? window : 1;
-    while (responses.length < Math.min(inFlight, entries.length)) {
+    while (responses.length < Math.min(window, entries.length)) {
       for (const bound of [socket.uplink, socket.window]) if (bound.full) return bound.whenFree(resume);
 
       const entry = entries[responses.length] as Entry;
       const { request, signal, ttl } = entry;
-      const previous = chained ? entries[responses.length - 1]?.tail : undefined;
+      const previous = entries[responses.length - 1]?.tail;
       const left = ttl?.left;
       const expired = left === 0 ? ttl?.error() : signal.reason as Error;
       const response = expired ? Promise.reject(expired) : socket.call<Sent>({ ...request, ttl_ms: left ?? request.ttl_ms, after: previous });
@@ -196,7 +189,6 @@ export class Outbox {
     return (queue.responses[0] as Promise<Sent>).catch((error: unknown) => {
       const outOfTurn = isOutOfTurn(error);
       if (!outOfTurn && !isTransient(error)) throw error;
-      if (lacksAfter(error)) socket.lacks.add('after');
       queue.socket = undefined;
       queue.window = hasCode(error, 'rate_limited') ? 1 : Math.ceil(queue.window / 2); // refused requests count against the rate too
       if (outOfTurn) return this.#attempt(queue, socket, signal);

@@ -98,7 +98,6 @@ export class Session extends Emitter<SessionEvents> {
   #ticket: { text: string | undefined; until: number } | undefined;
   #next: number; // the index of a URL
   #mayBeReload = mayBeReload();
-  #metOlderNode = false; // one that does not know missed
   #kickedAt: string | undefined; // of the last kick that was reported
   #lastFailure: Error | undefined;
   #pipeline: { maxTrip: number; resolve: () => void } | undefined;
@@ -386,10 +385,9 @@ export class Session extends Emitter<SessionEvents> {
     // The longest attempt starts over when its socket opens, because the link may have become very slow.
     const longest = (timeouts + 1) % factors.length === 0;
     handshake.afterSilence(silence, giveUp, Math.max(longest ? silence : 0, eager ? 0 : this.#socket ? ttl / extensionsPerTTL : Infinity));
-    const probes = !credential && !this.#metOlderNode;
     let admission: Admission;
     try {
-      admission = await this.#greet(socket, credential, probes);
+      admission = await this.#greet(socket, credential);
     } finally {
       handshake.end(!socket.reason);
     }
@@ -407,20 +405,18 @@ export class Session extends Emitter<SessionEvents> {
     socket.keepAlive(ttl / 2, usual);
     this.#watchdog?.guard(socket);
     if (admission.owner ?? owner) socket.dropAfterSleep(Math.max(minSleep, this.longGap), isNode() ? ttl : 0);
-    if (!probes && (admission.owner ?? owner)) socket.call({ op: 'missed' }).catch(() => undefined); // an older node refuses it
+    // Without a credential, the first request has already asked for these pushes.
+    if (credential && (admission.owner ?? owner)) socket.call({ op: 'missed' }).catch(() => undefined);
     this.#announce();
     socket.release();
   }
 
   /** Sends the first request of a socket, and resolves when the node has admitted it. */
-  async #greet(socket: Socket, credential: string | undefined, probes: boolean): Promise<Admission> {
+  async #greet(socket: Socket, credential: string | undefined): Promise<Admission> {
     const silence = Infinity; // the handshake has its own deadline
     if (credential) return this.tickets?.present(socket, credential, silence) ?? socket.call({ op: 'auth', token: credential }, { silence });
-    if (probes && (await socket.probe(silence))) return {};
 
-    // An older node refuses missed, and closes the socket if it wants a credential. Only a request that it knows gets that reason.
-    this.#metOlderNode = true;
-    await socket.call({ op: 'unwatch' }, { silence, probes: 'watch' });
+    await socket.probe(silence);
     return {};
   }
 

@@ -1,6 +1,6 @@
 import type { Signal } from './abort.js';
 import { extend } from './copy.js';
-import { hasCode, refusal, RollcallError, toError } from './errors.js';
+import { refusal, RollcallError, toError } from './errors.js';
 import { addressTowards, batchWrites } from './machine.js';
 import { noteAwake, watchSleep } from './sleep.js';
 import { after, deadline, within } from './time.js';
@@ -20,14 +20,11 @@ export interface CallOptions<T> {
   accept?: (response: T) => void;
   /** Calls accept also if the response comes soon after the socket was left for its silence. */
   acceptsLate?: boolean;
-  /** Makes the request a probe, which resolves without a value if the node refuses this field. */
-  probes?: string;
 }
 
 interface Call {
   length: number;
   sentAt: number;
-  probes: string | undefined;
   acceptLate: ((response: never) => void) | undefined;
   resolve(response: unknown): void;
   reject(error: Error): void;
@@ -81,7 +78,7 @@ function withAdvice(message: string, url: string): string {
   return url.startsWith('ws:') && message.endsWith('response: 400') ? `${message}; a secured cluster needs https://` : message;
 }
 
-/** Asks for long frames in parts, so that responses to heartbeats can pass them. An older node chooses the plain subprotocol. */
+/** Asks for long frames in parts, so that responses to heartbeats can pass them. A proxy may know only the plain subprotocol. */
 function dial(WebSocket: WebSocketConstructor, url: string): WebSocket {
   try {
     return new (WebSocket as unknown as typeof globalThis.WebSocket)(url, [`${subprotocol}.parts`, subprotocol]);
@@ -101,8 +98,6 @@ export class Socket {
   heardAt = Date.now();
   /** When the program last came back from a long block, which this socket has outlasted. */
   resumedAt = 0;
-  /** The fields and views that the node has refused, as older versions do. */
-  readonly lacks = new Set<string>();
   readonly uplink = new Uplink();
   readonly window = new Window(sessionWindow);
 
@@ -188,7 +183,7 @@ export class Socket {
     return this.#connection?.localAddress ?? addressTowards(new URL(this.#url).hostname.replace(/[[\]]/g, ''));
   }
 
-  /** Keeps back all frames but the responses to the first request and to probes, until release. */
+  /** Keeps back all frames but the response to the first request, until release. */
   hold(): void {
     this.#held = [];
   }
@@ -200,7 +195,7 @@ export class Socket {
   }
 
   /** Sends a request once. If the socket ends first, the error has the code `disconnected`. */
-  call<T>(request: Request, { silence = defaultSilence, maxWait = 0, accept, acceptsLate, probes }: CallOptions<T> = {}): Promise<T> {
+  call<T>(request: Request, { silence = defaultSilence, maxWait = 0, accept, acceptsLate }: CallOptions<T> = {}): Promise<T> {
     const rid = ++this.#lastRID;
     silence = Math.max(silence, silentTrips * this.roundTrip) + maxWait;
     let cancel: (() => void) | undefined;
@@ -226,7 +221,7 @@ export class Socket {
         finish();
         reject(error);
       };
-      this.#calls.set(rid, { length: text.length, sentAt: performance.now(), probes, acceptLate: acceptsLate ? accept : undefined, resolve: succeed, reject: fail });
+      this.#calls.set(rid, { length: text.length, sentAt: performance.now(), acceptLate: acceptsLate ? accept : undefined, resolve: succeed, reject: fail });
       expectFrame();
 
       try {
@@ -236,17 +231,6 @@ export class Socket {
         fail(toError(error));
       }
     });
-  }
-
-  /** Sends a request, but leaves out one field if the node does not know it. */
-  async callWithOptional<T>(field: string, request: Request, options?: CallOptions<T>): Promise<T> {
-    try {
-      if (!this.lacks.has(field)) return await this.call<T>(request, options);
-    } catch (error) {
-      if (!hasCode(error, 'invalid_request') || error.problem?.field !== field) throw error;
-      this.lacks.add(field);
-    }
-    return this.call<T>({ ...request, [field]: undefined }, options);
   }
 
   /** Delivers the events of a watch. It resolves when signal aborts or deliver calls stop, and rejects when the watch fails. */
@@ -263,19 +247,19 @@ export class Socket {
       await opened;
       const error = await ended;
       if (error) throw error;
-      await this.call({ op: 'unwatch', watch: rid }, { probes: 'watch' }); // the node may have ended it meanwhile
+      await this.call({ op: 'unwatch', watch: rid }).catch((refused: unknown) => {
+        const hasEnded = refused instanceof RollcallError && refused.problem?.field === 'watch'; // the node may have ended it meanwhile
+        if (!hasEnded) throw refused;
+      });
     } finally {
       this.#streams.delete(rid);
       signal.removeEventListener('abort', stop);
     }
   }
 
-  /**
-   * Asks for any response, and reports whether the node knows the request. Scripts cannot send pings, and `missed` is the cheapest valid
-   * request: it only subscribes to the pushes of that name.
-   */
-  async probe(silence: number): Promise<boolean> {
-    return (await this.call({ op: 'missed' }, { silence, probes: 'op' })) !== undefined;
+  /** Asks for any response. Scripts cannot send pings, and `missed` is the cheapest valid request: it only subscribes to the pushes of that name. */
+  async probe(silence: number): Promise<void> {
+    await this.call({ op: 'missed' }, { silence });
   }
 
   /** Probes the socket whenever it has received nothing for a whole interval. */
@@ -364,7 +348,7 @@ export class Socket {
       return this.drop('the peer does not speak the protocol of rollcall', toError(error));
     }
     if (frame.op === 'part') this.#receivePart(frame);
-    else if (this.#held && !('rid' in frame && ((frame.rid ?? 1) === 1 || this.#calls.get(frame.rid ?? 0)?.probes))) this.#held.push(frame);
+    else if (this.#held && !('rid' in frame && (frame.rid ?? 1) === 1)) this.#held.push(frame);
     else this.#handle(frame, askedAt);
   }
 
@@ -379,7 +363,7 @@ export class Socket {
   }
 
   /** Deducts the time that a message has spent in the network and in buffers, and reports whether any is left. */
-  #deductDelay(mail: Mail, askedAt: number, sessionMS = 0): boolean {
+  #deductDelay(mail: Mail, askedAt: number, sessionMS: number): boolean {
     const sentAt = Math.min(Math.max(this.#beganAt + sessionMS, askedAt), Date.now()); // the bounds correct a clock that drifts
     this.#beganAt = sentAt - sessionMS;
     return Date.now() - sentAt < jitter || mail.expires_in_ms === undefined || (mail.expires_in_ms -= Date.now() - sentAt) > 0;
@@ -398,7 +382,6 @@ export class Socket {
         break;
       case 'error':
         if (frame.rid === null) return this.drop(frame.detail, refusal(frame));
-        if (call?.probes && call.probes === frame.field) return call.resolve(undefined);
         call?.reject(refusal(frame));
         this.#streams.get(frame.rid)?.end(refusal(frame));
         break;

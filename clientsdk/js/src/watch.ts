@@ -12,8 +12,7 @@ interface Views {
   owners: OwnersEvent;
   status: OwnersEvent;
   count: CountEvent;
-  /** A cluster below rules level 5 sends leases instead. */
-  people: PeopleEvent | Snapshot | LeaseEvent;
+  people: PeopleEvent;
 }
 
 interface WatchOptions {
@@ -75,8 +74,6 @@ export class Watches {
     let failures = 0;
     let last: Socket | undefined; // on which the watch has worked
     const attempt = (socket: Socket): Promise<void> => {
-      const view = socket.lacks.has(query.view) ? 'leases' : query.view;
-      if (view !== query.view && last && !last.lacks.has(query.view)) after = undefined;
       if (net && last && Date.now() - last.heardAt > this.#session.longGap) after = undefined;
       const current = (event?: WatchEvent) => {
         last = socket;
@@ -105,13 +102,11 @@ export class Watches {
         if (event.type !== 'bookmark') deliver(event);
         current(event);
       };
-      const resumes = after !== undefined && view !== 'people'; // people always begin with a snapshot, which is at least that new
+      const resumes = after !== undefined && query.view !== 'people'; // people always begin with a snapshot, which is at least that new
       const again = () => (signal.aborted ? undefined : attempt(socket));
-      return socket.watch(extend(query, { view, after }), receive, signal, resumes ? () => current() : undefined).then(again, (error: unknown) => {
+      return socket.watch(extend(query, { after }), receive, signal, resumes ? () => current() : undefined).then(again, (error: unknown) => {
         onBreak?.(error);
-        if (view !== 'people' || !hasCode(error, 'invalid_request') || error.problem?.field !== 'view') throw error;
-        socket.lacks.add(view);
-        return again();
+        throw error;
       });
     };
     for (;;) {

@@ -27,7 +27,7 @@ export interface Problem {
   status: number;
   retryable: boolean;
   field?: string;
-  /** Tells apart problems with the same code. Older nodes send none. */
+  /** Tells apart problems with the same code. */
   subcode?: string;
   reason?: string;
   current_seq?: number;
@@ -182,7 +182,7 @@ export interface Request {
 }
 
 export type Push =
-  | { op: 'message'; to: string; message: Mail; session_ms?: number }
+  | { op: 'message'; to: string; message: Mail; session_ms: number }
   | { op: 'missed'; to: string; service?: string; revision: number }
   | { op: 'lost'; id: string; epoch: number; certificate: EndRecord | null };
 

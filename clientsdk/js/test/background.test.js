@@ -48,13 +48,6 @@ describe(`background renewals (SEED=${seed})`, () => {
     assert.equal(await until(4), '1? 2? 3 4?');
   });
 
-  test('ask an older node once, and its refusal is no failure', async () => {
-    const refusal = { op: 'error', code: 'invalid_request', field: 'background' };
-    const { world, until, beats, states } = await arrive(9000, ({ background }) => background && refusal);
-    assert.deepEqual([await until(5), states, world.sockets.length], ['1? 1 2 3 4', [], 1]);
-    assert.equal(beats()[1].at - beats()[0].at, 1);
-  });
-
   test('allow for the wait in their timeout', async () => {
     const { until, states } = await arrive(9000, ({ background }) => background && { waited_ms: 9000 / 4 + 200 });
     assert.deepEqual([await until(3), states], ['1? 2? 3?', []]);

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import { after, describe, test } from 'node:test';
 import { connectFromEnv } from '@rollcall/client/node';
-import { becomes, client, namespace, ready } from './fixture.js';
+import { becomes, client, namespace } from './fixture.js';
 import { eventually, startDev } from './nodes.js';
 import { World } from './virtual.js';
 
@@ -13,7 +13,7 @@ const range = (length) => Array.from({ length }, (_, i) => i);
 const ttl = 120_000; // no test waits for it
 
 describe('the waiters of a lock', async () => {
-  const node = await ready(await startDev());
+  const node = await startDev();
   after(() => node.kill());
 
   for (const limit of [1, 3]) {

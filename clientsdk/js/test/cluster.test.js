@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { backend, becomes, client, ready, record, views } from './fixture.js';
+import { backend, becomes, client, record, views } from './fixture.js';
 import { startCluster } from './nodes.js';
 
 test('a killed leader and a node that shuts down cause no leave and no lost event', async (t) => {
   const nodes = await startCluster({ size: 3 });
   t.after(() => Promise.all(nodes.map((node) => node.kill())));
-  const { ticket } = await backend(await ready(nodes[0]));
+  const { ticket } = await backend(nodes[0]);
   const urls = nodes.map(({ url }) => url);
   const nodeOf = (me) => nodes.find(({ address }) => me.network.socket.url.includes(address));
   const arrive = async (owner, node) => {

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { describe, test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { RollcallError } from '@rollcall/client';
-import { client, namespace, Network, ready } from './fixture.js';
+import { client, namespace, Network } from './fixture.js';
 import { startDev } from './nodes.js';
 import { seed, World } from './virtual.js';
 
@@ -56,7 +56,7 @@ describe(`in virtual time (SEED=${seed})`, () => {
 });
 
 test('an arrival is three frames in one write, on sockets of one class', async (t) => {
-  const node = await ready(await startDev());
+  const node = await startDev();
   t.after(() => node.kill());
   const network = new Network();
   const writes = [];

@@ -26,19 +26,6 @@ async function besideSilentNode(world, connect, options) {
 }
 
 describe(`racing the nodes (SEED=${seed})`, () => {
-  test('a person without a credential hears why an older node refuses it', async () => {
-    const world = new World();
-    for (const node of world.nodes) {
-      node.respond = ({ op, rid }) => {
-        const socket = world.sockets.at(-1);
-        socket.send = () => {};
-        world.after(5, () => socket.close());
-        return op === 'missed' ? { op: 'error', rid, code: 'invalid_request', field: 'op' } : { op: 'error', rid, code: 'unauthenticated' };
-      };
-    }
-    await assert.rejects(world.run(world.program()()), { code: 'unauthenticated' });
-  });
-
   test('a busy process opens one socket', async () => {
     const world = new World();
     assert.equal(await socketsPerClient(world, [world.program({ turn: 2500 })]), 1);

@@ -291,30 +291,6 @@ describe('the desired state', { concurrency: true }, () => {
     assert.deepEqual(ann.errors, []);
   });
 
-  for (const [kind, change] of Object.entries({ older: { subcode: undefined }, reworded: { detail: 'other words' } })) {
-    test(`a join waits for a full owner: ${kind} problem`, async (t) => {
-      const { arrive } = await world(t);
-      const old = await arrive('ann', { grace: 0 });
-      await Promise.all(['a', 'b', 'c', 'd'].map((name) => old.join(name)));
-
-      let refused = false;
-      const network = new Link();
-      network.WebSocket = class extends network.WebSocket {
-        emit(name, ...args) {
-          const frame = name === 'message' ? JSON.parse(args[0]) : {};
-          if (frame.code !== 'quota_exceeded') return super.emit(name, ...args);
-
-          refused = true;
-          return super.emit(name, JSON.stringify({ ...frame, ...change }));
-        }
-      };
-      const ann = await arrive('ann', { network });
-
-      const freed = becomes(() => refused, true).then(() => old.close());
-      await Promise.all([ann.join('a'), freed]);
-    });
-  }
-
   test('follow takes real names, and skips invalid ones', async (t) => {
     const { arrive, ticket } = await world(t);
     const follow = ['josé', 'a,b', 'new\nline', '..', null, 'é'.repeat(65)];

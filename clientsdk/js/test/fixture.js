@@ -117,9 +117,3 @@ export async function backend(node) {
   };
   return { ns, ticket };
 }
-
-/** Waits until a cluster has the rules level of presence. */
-export async function ready(node) {
-  await eventually(async () => assert((await node.request('GET', '/v1/cluster')).rules_level >= 3));
-  return node;
-}

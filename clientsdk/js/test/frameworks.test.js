@@ -6,10 +6,10 @@ import { cpSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { promisify } from 'node:util';
-import { becomes, client, longTTL, namespace, ready } from './fixture.js';
+import { becomes, client, longTTL, namespace } from './fixture.js';
 import { environment, scratch, startDev } from './nodes.js';
 
-const node = await ready(await startDev(longTTL));
+const node = await startDev(longTTL);
 const shipped = (name) => new URL(`../${name}`, import.meta.resolve('@rollcall/client'));
 
 /** Wraps a value in proxies by Vue's rule, which covers more objects than Svelte's. */

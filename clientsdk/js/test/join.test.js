@@ -147,16 +147,4 @@ describe('connect with rooms', { concurrency: true }, () => {
     assert.equal((await ann.join('a')).count, 1);
     for (const rooms of ['a', [null]]) await assert.rejects(arrive({ rooms }), /an array of names/);
   });
-
-  test('a node that does not know join gets registrations', async (t) => {
-    const { arrive, leases } = await world(t);
-    const network = new Network();
-    network.WebSocket = class extends network.WebSocket {
-      send(text) {
-        super.send(text.replace('"op":"join"', '"op":"unknown"'));
-      }
-    };
-    const ann = await arrive({ network, rooms: ['a'] });
-    assert.deepEqual([(await ann.join('a')).count, await leases(), ann.errors], [1, ['a', 'device'], []]);
-  });
 });

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { backend, Network } from './fixture.js';
-import { eventually } from './nodes.js';
 
 /** Delays each frame by delay() ms. Responses overtake each other, as far as the protocol allows. */
 export class Link extends Network {
@@ -69,7 +68,6 @@ export class Link extends Network {
 
 /** Returns a backend whose tickets allow everything by default, and which can ban people and end devices. */
 export async function application(node) {
-  await eventually(async () => assert((await node.request('GET', '/v1/cluster')).rules_level >= 4));
   const { ns, ticket } = await backend(node);
   return {
     ns,

@@ -4,10 +4,10 @@ import { readFileSync } from 'node:fs';
 import os from 'node:os';
 import { after, describe, test } from 'node:test';
 import WebSocket from 'ws';
-import { backend, becomes, client, longTTL, namespace, ready } from './fixture.js';
+import { backend, becomes, client, longTTL, namespace } from './fixture.js';
 import { eventually, runCommand, scratch, startCluster, startDev, startProgram } from './nodes.js';
 
-const node = await ready(await startDev(longTTL));
+const node = await startDev(longTTL);
 const ttl = 120_000; // no test waits for it
 const over = once(node.process, 'exit'); // ends the holders of a test that has failed
 const never = () => assert.fail('the function ran');
@@ -73,9 +73,8 @@ describe('lead', { concurrency: 6 }, () => {
   test('after a restore, a waiter joins again behind the former holder', async (t) => {
     const [own] = await startCluster();
     t.after(() => own.kill());
-    const me = await client(t, (await ready(own)).url);
+    const me = await client(t, own.url);
     const state = () => own.request('GET', '/v1/locks/job');
-    await becomes(async () => (await own.request('GET', '/v1/cluster')).rules_level >= 4, true);
     await runCommand('cluster', 'backup', `${scratch}/locks.backup`, '--addr', own.url);
     const { lock, end } = await take(me);
     const waiter = me.lead('job', ({ epoch }) => epoch > lock.epoch && !lock.held, { ttl });
@@ -264,7 +263,7 @@ describe('lead', { concurrency: 6 }, () => {
   test("the README's example runs on a secured cluster with the token of the guide", async (t) => {
     const [secured] = await startCluster({ secured: true });
     t.after(() => secured.kill());
-    const { token } = await (await ready(secured)).request('POST', '/v1/tokens', { name: 'scheduler', role: 'service', namespaces: ['default'], ids: ['scheduler:*'], services: ['scheduler'] });
+    const { token } = await secured.request('POST', '/v1/tokens', { name: 'scheduler', role: 'service', namespaces: ['default'], ids: ['scheduler:*'], services: ['scheduler'] });
     class Trusting extends WebSocket {
       constructor(url, protocol) {
         super(url, protocol, { ca: secured.admin.ca });

@@ -121,16 +121,6 @@ describe('bursts', () => {
     await becomes(() => got, range(500));
     assert.equal(ann.network.frames('send').length, 500);
   });
-
-  test('a long burst shares round trips on an older cluster too', async (t) => {
-    stopClock(t);
-    const { ann, room } = await world(t, { network: refusing(({ after }) => after && { code: 'invalid_request', field: 'after' }) });
-    const got = bodies(room);
-    const sent = range(500).map((i) => room.send(i));
-    await sent[1];
-    assert.equal(ann.network.frames('send').length, 500);
-    await becomes(() => got, range(500));
-  });
 });
 
 test('the event loop gets a turn between listeners that block it', async (t) => {
@@ -163,19 +153,17 @@ test('a message that times out holds up only its own recipient, and only until t
 });
 
 describe('the order of sends', { concurrency: true }, () => {
-  for (const old of [false, true]) {
-    test(`retries, a lost response and a refusal keep it${old ? ' on an older cluster' : ''}`, async (t) => {
-      const failing = new Set([0, 1, 7, 8, 30]);
-      const network = refusing(({ body, after }) => (old && after ? { code: 'invalid_request', field: 'after' } : failing.delete(body) && { code: 'no_leader' }));
-      const { room } = await world(t, { network });
-      const got = bodies(room);
-      const sent = range(old ? 4 : 40).map((i) => room.send(i, { ttl: i === 2 ? -1 : undefined }));
-      network.loseResponseTo = 'send';
-      const outcomes = await Promise.allSettled(sent);
-      assert.deepEqual(outcomes.flatMap(({ reason }, i) => (reason ? [i, reason.code] : [])), [2, 'invalid_request']);
-      await becomes(() => got, range(sent.length).toSpliced(2, 1));
-    });
-  }
+  test('retries, a lost response and a refusal keep it', async (t) => {
+    const failing = new Set([0, 1, 7, 8, 30]);
+    const network = refusing(({ body }) => failing.delete(body) && { code: 'no_leader' });
+    const { room } = await world(t, { network });
+    const got = bodies(room);
+    const sent = range(40).map((i) => room.send(i, { ttl: i === 2 ? -1 : undefined }));
+    network.loseResponseTo = 'send';
+    const outcomes = await Promise.allSettled(sent);
+    assert.deepEqual(outcomes.flatMap(({ reason }, i) => (reason ? [i, reason.code] : [])), [2, 'invalid_request']);
+    await becomes(() => got, range(sent.length).toSpliced(2, 1));
+  });
 
   test('a message whose ttl runs out in an outage rejects alone, and the others lose the wait', async (t) => {
     const frames = [];

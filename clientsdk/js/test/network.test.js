@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
-import { becomes, client, namespace, Network, ready, record, views } from './fixture.js';
+import { becomes, client, namespace, Network, record, views } from './fixture.js';
 import { eventually, startDev } from './nodes.js';
 
-const node = await ready(await startDev());
+const node = await startDev();
 
 describe('a bad network', { concurrency: true }, () => {
   after(() => node.kill());
@@ -143,7 +143,7 @@ describe('a bad network', { concurrency: true }, () => {
   });
 
   test('watches start over when the cluster has forgotten their revision', async (t) => {
-    const forgetful = await ready(await startDev());
+    const forgetful = await startDev();
     t.after(() => forgetful.kill());
     const [ann, bob] = await Promise.all(['ann', 'bob'].map((owner) => client(t, forgetful.url, { owner })));
     await bob.join('lobby');

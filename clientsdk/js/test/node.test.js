@@ -8,11 +8,11 @@ import { createServer } from 'node:http';
 import { after, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { connectFromEnv, signTicket } from '@rollcall/client/node';
-import { becomes, client, longTTL, namespace, ready, record } from './fixture.js';
+import { becomes, client, longTTL, namespace, record } from './fixture.js';
 import { eventually, findFreeAddress, runCommand, scratch, startCluster, startDev } from './nodes.js';
 
 for (const name of Object.keys(process.env)) if (name.startsWith('ROLLCALL_')) delete process.env[name];
-const [dev, [secured]] = await Promise.all([startDev(longTTL).then(ready), startCluster({ secured: true, flags: [longTTL] })]);
+const [dev, [secured]] = await Promise.all([startDev(longTTL), startCluster({ secured: true, flags: [longTTL] })]);
 after(() => Promise.all([dev.kill(), secured.kill()]));
 const web = { service: 'web', address: '10.0.0.9', port: 80, ttl: 120_000 };
 

@@ -2,11 +2,11 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { becomes, client, ready } from './fixture.js';
+import { becomes, client } from './fixture.js';
 import { startDev } from './nodes.js';
 
 test('a hidden page renews its device, leaves on pagehide, and comes back on pageshow', async (t) => {
-  const node = await ready(await startDev());
+  const node = await startDev();
   t.after(() => node.kill());
   const page = new EventTarget();
   globalThis.addEventListener = page.addEventListener.bind(page);

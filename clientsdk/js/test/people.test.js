@@ -1,11 +1,10 @@
-// The merge of a person's tabs, also with the client and the node of rules level 4.
+// The merge of a person's tabs, also with the client of the last release.
 
-import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
 import WebSocket from 'ws';
-import { becomes, client, namespace, views } from './fixture.js';
+import { becomes, client, namespace } from './fixture.js';
 import { application, Link } from './link.js';
-import { eventually, findFreeAddress, RollcallNode, runCommand, scratch, startDev, startProgram } from './nodes.js';
+import { startDev } from './nodes.js';
 import * as released from './released.js';
 
 const node = await startDev();
@@ -57,35 +56,5 @@ describe('people', { concurrency: true }, () => {
     await allShow([room], { x: 'laptop', y: 'laptop', ['__proto__']: 'text' });
     [delay, phone.network.unplugged] = [500, false];
     await allShow([room, away], { x: 'laptop', y: 'phone', ['__proto__']: 'text' });
-  });
-
-  test('a room is merged key by key before, during and after an upgrade of the cluster', async (t) => {
-    const flags = [`--data-dir=${scratch}/upgraded`, `--raft-addr=${await findFreeAddress()}`, `--gossip-addr=${await findFreeAddress()}`];
-    const old = new RollcallNode('n1', await findFreeAddress(), ['server', '--node-id=n1', ...flags]);
-    old.process = startProgram(process.env.ROLLCALL_RELEASED, [...old.args, '--http-addr', old.address]);
-    t.after(() => old.kill());
-    const { ns } = await application(old);
-    const arrive = (slide) => client(t, old.url, { ns, owner: 'ann', rooms: [{ name: 'doc', meta: { slide } }] });
-    const tabs = [await arrive('1'), await arrive('2')];
-    const rooms = await Promise.all(tabs.map((tab) => tab.join('doc')));
-    const seen = views(rooms[0]);
-    const play = async (value, view) => {
-      await becomes(() => tabs.map(({ state, network }) => [state, network.frames('watch').at(-1).view]), Array(2).fill(['connected', view]));
-      await rooms[1].update({ slide: value });
-      await rooms[0].update({ scroll: value });
-      await allShow(rooms, { slide: value, scroll: value });
-      await rooms[1].update({ slide: null });
-      await allShow(rooms, { slide: '1', scroll: value });
-    };
-    await play('released', 'leases');
-    await old.kill();
-    old.args.push('--hold-rules');
-    await old.start();
-    await play('held', 'leases');
-    await eventually(() => runCommand('cluster', 'raise-rules', '--addr', old.url));
-    await becomes(async () => (await old.request('GET', '/v1/cluster')).rules_level >= 5, true);
-    for (const { network } of tabs) network.socket.cut();
-    await play('raised', 'people');
-    assert.deepEqual([new Set(seen), tabs.flatMap(({ errors }) => errors)], [new Set(['ann']), []]);
   });
 });

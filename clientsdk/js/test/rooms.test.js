@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
-import { becomes, client, namespace, ready, record, views } from './fixture.js';
+import { becomes, client, namespace, record, views } from './fixture.js';
 import { eventually, startDev } from './nodes.js';
 
-const node = await ready(await startDev());
+const node = await startDev();
 
 /** Returns a function that connects people in a namespace of their own. */
 function world(t) {

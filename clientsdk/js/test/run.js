@@ -11,8 +11,7 @@ import { scratch as project } from '../../../api/dashboard/browser/nodes.js';
 const source = join(import.meta.dirname, '..');
 const root = join(source, '../..');
 process.env.ROLLCALL ??= join(root, 'bin/rollcall');
-const release = '21cc0280'; // the last one whose client merges a person's leases itself
-process.env.ROLLCALL_RELEASED ??= join(root, `dist/rollcall-${release}/rollcall`);
+const release = execFileSync('make', ['-s', '--no-print-directory', 'print-RELEASED'], { cwd: root, encoding: 'utf8' }).trim();
 
 /** Runs npm, and returns what it printed. */
 function npm(cwd, ...args) {

@@ -7,10 +7,10 @@ import { connect } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, describe, test } from 'node:test';
 import WebSocket from 'ws';
-import { becomes, client, longTTL, namespace, ready } from './fixture.js';
+import { becomes, client, longTTL, namespace } from './fixture.js';
 import { eventually, findFreeAddress, startDev, startProgram } from './nodes.js';
 
-const node = await ready(await startDev(longTTL));
+const node = await startDev(longTTL);
 after(() => node.kill());
 
 /** Returns a namespace with an observer. events lists what happens to its leases. */
@@ -93,6 +93,12 @@ describe('serve', { concurrency: 3 }, () => {
     const { events, run } = await setUp(t);
     assert.equal(await run("await client.serve(web, () => { throw new Error('no database') })").exited, 1);
     await becomes(() => events, ['draining', 'cannot start: Error: no database']);
+  });
+
+  test('reports a start that has failed for an invalid port', async (t) => {
+    const { events, run } = await setUp(t);
+    assert.equal(await run('await client.serve({ ...web, port: 99_999 }, server)').exited, 1);
+    await eventually(() => assert.match(events.join(), /^draining,cannot start: RangeError/));
   });
 
   test('reports a port in use, and spares the instance that has it', async (t) => {

@@ -4,10 +4,10 @@ import { after, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { connect } from '@rollcall/client';
 import WebSocket from 'ws';
-import { becomes, client, longTTL, namespace, ready, record } from './fixture.js';
+import { becomes, client, longTTL, namespace, record } from './fixture.js';
 import { startCluster, startDev } from './nodes.js';
 
-const node = await ready(await startDev(longTTL));
+const node = await startDev(longTTL);
 
 describe('services', { concurrency: true }, () => {
   after(() => node.kill());

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict';
 import { after, describe, test } from 'node:test';
-import { backend, becomes, client, Network, ready, record, views } from './fixture.js';
+import { backend, becomes, client, Network, record, views } from './fixture.js';
 import { eventually, startDev } from './nodes.js';
 
-const node = await ready(await startDev());
+const node = await startDev();
 
 describe('tickets', { concurrency: true }, () => {
   after(() => node.kill());

@@ -90,7 +90,8 @@ async function reportFailedStart(client: Client, registration: Registration, err
   if (isTaken) registration = { ...registration, id: undefined };
 
   const critical = { ...registration, check: { status: 'critical' } };
-  const lease = await client.register(critical).catch(() => client.register({ ...registration, address: undefined, port: undefined })); // an older node has no checks
+  // An invalid address or port may be why the start has failed, and the cluster refuses it too.
+  const lease = await client.register(critical).catch(() => client.register({ ...critical, address: undefined, port: undefined }));
   await lease.leave({ failed: true, reason: `cannot start: ${describe(error)}` });
 }
 
