@@ -105,20 +105,14 @@ def test_forked_child_sends_no_heartbeat_and_no_result(proxy, monkeypatch, api):
     assert heartbeats(proxy) and not any(b"child" in body for body in proxy.bodies)
 
 
-def test_older_cluster_costs_neither_the_run_nor_its_result(proxy, proxied, api, fast, caplog):
-    def refuse_new_options(exchange):
-        for field in "await_retry", "retry_failed", "heartbeat":
-            if field in exchange.path + exchange.body.decode():
-                return exchange.respond(400, {"code": "invalid_request", "field": field})
-        return exchange.relay()
-
-    proxy.faults[""] = refuse_new_options
-    job = proxied.job("a", heartbeat=True, await_retry=True, retry_failed=True, **ONCE)
-    with pytest.raises(ZeroDivisionError), job:
-        eventually(lambda: "without heartbeats" in caplog.text)
+@pytest.mark.parametrize("heartbeat", [False, True])
+def test_invalid_option_ends_the_heartbeats_after_an_outage(proxy, fast, caplog, heartbeat):
+    proxy.faults[""] = Exchange.drop
+    with rollcall.Client(proxy.address, timeout=0.02) as client, client.job("a", schedule="x", heartbeat=heartbeat):
+        eventually(lambda: any(b"duration_ms" in body for body in proxy.bodies))
+        proxy.faults.clear()
         await_no_heartbeat_task()
-        raise ZeroDivisionError
-    assert api("jobs/a")["state"] == "failed" and caplog.text.count("without heartbeats") == 1
+    assert caplog.text.count("without heartbeats") == int(heartbeat)
 
 
 def test_short_run_sends_no_sign_of_life(proxy, proxied, monkeypatch):
@@ -137,19 +131,6 @@ def test_no_success_clears_a_stuck_run(proxy, proxied, client, api, fast):
         client.ping("a")
         assert api("jobs/a")["state"] == "hung"
     assert api("jobs/a")["state"] == "ok" and not heartbeats(proxy)
-
-
-def test_older_cluster_gets_one_sign_of_life(proxy, proxied, api, fast, caplog):
-    def refuse(exchange):
-        if b"alive" in exchange.body:
-            return exchange.respond(400, {"code": "invalid_request", "field": "alive"})
-        return exchange.relay()
-
-    proxy.faults[""] = refuse
-    with proxied.job("a"):
-        eventually(lambda: any(b"alive" in body for body in proxy.bodies))
-        await_no_heartbeat_task()
-    assert api("jobs/a")["state"] == "ok" and "job" not in caplog.text
 
 
 def test_failed_run_is_repeated_only_with_retry_failed(client, api):

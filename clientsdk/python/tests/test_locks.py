@@ -311,7 +311,6 @@ def test_lock_per_request_leaves_nothing_behind(client, proxy, proxied):
 @pytest.mark.parametrize(
     ("problem", "advised"),
     [
-        ({"detail": "token a is bound to the ids b: use another token for c"}, True),  # an older node
         ({"detail": "other words", "subcode": "bound_to_ids"}, True),
         ({"detail": "not bound to the ids", "subcode": "missing_permission"}, False),
     ],

@@ -57,6 +57,12 @@ def test_releases_outlast_an_outage(proxy, proxied, api, skip_time, fault):
     eventually(lambda: not backlog(proxied))
 
 
+def test_release_passes_a_proxy_that_refuses_its_reason(proxy, proxied, api):
+    proxy.faults["reason="] = lambda exchange: exchange.respond(403, {})
+    proxied.register("a", ttl=600).leave("broken")
+    assert eventually(lambda: api("leases/a").get("certificate"))["cause"] == "left"
+
+
 @pytest.mark.parametrize("granted", [True, False])
 def test_late_release_spares_a_new_lease_with_its_id(client, proxy, proxied, api, granted):
     old = proxied.register("a") if granted else None

@@ -258,16 +258,9 @@ def test_slow_handshake_delays_hedges_until_a_quick_response(proxy, proxied, ski
     eventually(lambda: proxied.watch().get(TIMEOUT) and not endpoint.slack)
 
 
-@pytest.mark.parametrize("old_node", [False, True])
-def test_pages_start_small(client, proxy, proxied, old_node):
-    def without_header(exchange):
-        del exchange.headers["Rollcall-Page-Bytes"]
-        del exchange.headers["User-Agent"]
-        exchange.relay()
-
+def test_pages_start_small(client, proxied):
     for _ in range(40):
-        client.send("a", "x" * (1000 if old_node else 4000))
-    proxy.faults["GET"] = without_header if old_node else Exchange.relay
+        client.send("a", "x" * 4000)
     messages = proxied.register("a").messages()
 
     size = len(next(messages).body)
@@ -291,7 +284,7 @@ def test_unsettled_redelivery_hides_no_later_message(client):
 def test_pages_follow_the_rate(rate, round_trip, want):
     size = PageSize()
     for _ in range(10):
-        count = min(size.bytes // 1250, size.messages)
+        count = min(size.bytes // 1250, 100)  # a node's default limit
         transfer = count * 1250 / rate
         size.adapt(Reply({"messages": [{}] * count}, 0, 0, count * 1250, transfer), round_trip + transfer, 2)
     assert size.bytes == pytest.approx(want, rel=0.05)

@@ -184,7 +184,7 @@ class Job:
             try:
                 await self._report(body, None, HEARTBEAT_EVERY, Kind.RENEWAL)
             except RollcallError as error:
-                if error.code == "invalid_request":
+                if error.code == "invalid_request":  # an outage has hidden an invalid option at the start
                     if self.heartbeat:
                         log.warning("job %s runs without heartbeats: %s", self._job, error)
                     return
@@ -208,14 +208,4 @@ class Job:
     ) -> None:
         query, body = self._query | failure_query(failure), given(body) | {"host": socket.gethostname()}
         request = Request("POST", f"jobs/{escape(self._job)}/runs", "id", query, body, kind=kind)
-        while True:
-            try:
-                await self.cluster.call(request, timeout)
-                return
-            except RollcallError as error:  # an older cluster must cost neither the run nor its result
-                option = error.problem.get("field", "")
-                optional = option in ("retry_failed", "await_retry") or (option == "heartbeat" and "start" in body)
-                if not optional or not (body.pop(option, 0) or query.pop(option, 0)):
-                    raise
-                if option != "heartbeat":  # send_heartbeats says so
-                    self.cluster.warn(f"jobs run without {option}", error)
+        await self.cluster.call(request, timeout)

@@ -465,13 +465,6 @@ def _explain(endpoint: Endpoint, error: OSError) -> RollcallError:
     return UnavailableError(f"{endpoint.name}: {error}", "unreachable")
 
 
-def _subcode(problem: dict[str, Any]) -> str:
-    """Only this function matches a node's wording, because older nodes send no subcode."""
-    if "subcode" in problem:
-        return str(problem["subcode"])
-    return "bound_to_ids" if "bound to the ids" in str(problem.get("detail")) else ""
-
-
 def _decode(endpoint: Endpoint, request: Request, response: Response, token: Token) -> dict[str, Any]:
     body, data, media = response.body, {}, response.headers.get("content-type", "").partition(";")[0]
     if response.status >= 300 and len(token.text) >= 16:  # some proxies quote the request
@@ -487,7 +480,7 @@ def _decode(endpoint: Endpoint, request: Request, response: Response, token: Tok
         sent = request.body or {}
         if request.expect and data.get("field") == "ttl_ms":
             message += " (this client takes ttl in seconds)"
-        elif request.expect and _subcode(data) == "bound_to_ids" and (lock := sent.get("lock")):
+        elif request.expect and data.get("subcode") == "bound_to_ids" and (lock := sent.get("lock")):
             name = (sent.get("meta") or {}).get("lock_name", lock)
             message += f" (create one with --id {shlex.quote(id_prefix(name) + '*')})"
     else:

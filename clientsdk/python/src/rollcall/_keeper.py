@@ -318,9 +318,6 @@ class Keeper:
                     request.kind = Kind.RENEWAL
                 grant = (await self._send_registration(request)).data
             except RollcallError as error:
-                if continues and error.problem.get("field") == "continues":  # an older node
-                    continues = None
-                    continue
                 # A proxy may respond with 404 while the cluster behind it is down.
                 refused = not isinstance(error, UnavailableError) and (self.blocks or error.code != "bad_response")
                 if refused and (not self.epoch or end_cause(error) or error.code == "id_taken"):
@@ -563,10 +560,10 @@ class Keeper:
         try:
             await send(Request("DELETE", self.path, "cause", {"epoch": epoch, **failure_query(failure)}, hedge=0.4))
         except RollcallError as error:
-            refused = error.code in ("invalid_request", "bad_response") and not isinstance(error, UnavailableError)
+            refused = error.code == "bad_response" and not isinstance(error, UnavailableError)
             if failure is None or not refused:
                 raise
-            await self._delete(send, epoch, None)  # an older node or a proxy has refused the reason
+            await self._delete(send, epoch, None)  # a proxy may have refused the text of the reason
 
 
 class BackgroundKeeper(Keeper):
