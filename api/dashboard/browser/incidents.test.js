@@ -169,17 +169,6 @@ test('the page stays small with more incidents than a namespace may have', async
   assert.match(await tab.page.title(), /^Namespace default has too many/);
 });
 
-test('below rules level 4 the actions say why they do not work', async (t) => {
-  const node = await startDev();
-  const tab = await openTab(t, node);
-  await registerAndFail(node, 'web-1', 'panic');
-  await tab.page.route('**/v1/incidents?*', async (route) => route.fulfill({ json: { ...(await node.request('GET', '/v1/incidents')), replicated: false } }));
-  await tab.visit('#/', /^Service web is down$/);
-  await tab.button('Dismiss…').click();
-  await tab.expectText('dialog', /need rules level 4, .* Close$/);
-  await tab.page.unrouteAll({ behavior: 'wait' });
-});
-
 test('only an operator of all ids may silence and dismiss, and signs as the token', async (t) => {
   const [node] = await startCluster({ secured: true });
   const tab = await openTab(t, node);
@@ -209,7 +198,7 @@ test('a bound token has no buttons for the incident of a node, and its silence s
     id: 1, ns: 'default', subject: { kind: 'node', name: 'n3' }, thing: { kind: 'node', name: 'n3', state: 'unreachable' }, cause: 'missing',
     summary: 'node n3 of the cluster is unreachable', severity: 'critical', since: new Date().toISOString(), healthy: 0, wanted: 1,
   };
-  await tab.page.route(/v1\/incidents\?/, (route) => route.fulfill({ json: { incidents: [lost], total: 1, open: 1, replicated: true } }));
+  await tab.page.route(/v1\/incidents\?/, (route) => route.fulfill({ json: { incidents: [lost], total: 1, open: 1 } }));
 
   await tab.visit('#/incidents', /asks for a token/);
   for (const [role, namespaces, buttons] of /** @type {const} */ ([['admin', [], 2], ['operator', ['default'], 0]])) {
@@ -238,7 +227,7 @@ test('a critical incident comes first, and a recovering one does not look down',
   });
   const failures = [{ id: 'db-1', cause: 'critical', at, back_at: at, count: 1, text: 'db-1 is unhealthy: disk full' }];
   const incidents = [incident(3, 'wiki', 'down', 'warning'), incident(2, 'pay', 'down', 'critical'), { ...incident(1, 'db', 'recovering', 'critical'), failures }];
-  await tab.page.route('**/v1/incidents?*', (route) => route.fulfill({ json: { incidents, total: 3, open: 3, replicated: true } }));
+  await tab.page.route('**/v1/incidents?*', (route) => route.fulfill({ json: { incidents, total: 3, open: 3 } }));
 
   await tab.visit('#/incidents', /^3 open incidents$/);
   await tab.expectText(HEADS, /^Service pay is down Service wiki is down /);
@@ -258,7 +247,7 @@ test('a failing receiver and an expiring certificate pass for no voter or dead i
   ];
   await page.route('**/v1/incidents?*ns=default*', (route) => {
     const subject = new URL(route.request().url()).searchParams.get('subject');
-    return route.fulfill({ json: { incidents: incidents.filter(({ thing }) => !subject || thing.name === subject), total: 2, open: 2, replicated: true } });
+    return route.fulfill({ json: { incidents: incidents.filter(({ thing }) => !subject || thing.name === subject), total: 2, open: 2 } });
   });
   await page.route('**/v1/incidents/1?*', (route) => route.fulfill({ json: incidents[0] }));
   await tab.visit('#/', /./);

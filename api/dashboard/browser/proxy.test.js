@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import http from 'node:http';
 import { test } from 'node:test';
-import { drain, register, registerAndFail } from './clients.js';
+import { drain, register } from './clients.js';
 import { openTab } from './fixture.js';
 import { findFreeAddress, RollcallNode, startDev } from './nodes.js';
 
@@ -73,20 +73,6 @@ test('behind a proxy the page works, and leaves out what is for operators', asyn
   assert.deepEqual(blocked, ['GET /v1/drains', 'DELETE /v1/leases/web-2', 'DELETE /v1/silences']);
 });
 
-for (const [kind, change] of Object.entries({ older: { subcode: undefined }, reworded: { detail: 'other words' } })) {
-  test(`the page works with a node that lacks the aliases: ${kind} problem`, async (t) => {
-    const node = await startDev();
-    const tab = await openTab(t, node);
-    tab.expectedFailures = /status of 404.*v1\/overview\//;
-    await register(node, 'web-1');
-    const problem = await (await fetch(`${node.url}/v1/overview/unknown`)).json();
-    await tab.page.route('**/v1/overview/*', (route) => route.fulfill({ status: 404, json: { ...problem, ...change } }));
-
-    await tab.visit('#/', /^All is well$/);
-    await tab.visit('#/service/web', /^web is up$/);
-  });
-}
-
 test('the page works if a proxy refuses the aliases with JSON of its own', async (t) => {
   const node = await startDev();
   const tab = await openTab(t, node);
@@ -96,15 +82,4 @@ test('the page works if a proxy refuses the aliases with JSON of its own', async
 
   await tab.visit('#/', /^All is well$/);
   await tab.visit('#/service/web', /^web is up$/);
-});
-
-test('the headline and the title still warn if the node has no verdict', async (t) => {
-  const node = await startDev();
-  const tab = await openTab(t, node);
-  await registerAndFail(node, 'web-1', 'panic');
-  const overview = await node.request('GET', '/v1/overview?things=true');
-  await tab.page.route('**/v1/overview?*', (route) => route.fulfill({ json: { ...overview, verdict: undefined }, headers: { 'Rollcall-Leader': 'dev' } }));
-
-  await tab.visit('#/', /^1 open incident$/);
-  await tab.expectTitle('1 open incident · Services · rollcall');
 });

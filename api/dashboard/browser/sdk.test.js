@@ -41,10 +41,6 @@ test('the Go SDK keeps a lease from a page', async (t) => {
   const printed = [];
   page.on('console', (message) => printed.push(message.text()));
   await page.goto(origin);
-  // The CORS response of an older node does not allow this header.
-  await page.evaluate(`const send = fetch;
-    window.fetch = (url, init) => init?.headers?.has('Rollcall-Keepalive') ? Promise.reject(new TypeError('Failed to fetch')) : send(url, init);
-    undefined`);
   await page.addScriptTag({ path: join(runGo('env', 'GOROOT'), 'lib/wasm/wasm_exec.js') });
   await page.evaluate(`window.go = Object.assign(new Go(), { argv: ['page', '${node.url}', '${origin}'] });
     void WebAssembly.instantiateStreaming(fetch('/page.wasm'), go.importObject).then(({ instance }) => go.run(instance))`);

@@ -32,15 +32,6 @@ let clockOffsetMs = 0;
 /** @type {(error: ApiError) => void} */
 let handleUnauthenticated = () => {};
 
-/**
- * Only this function matches a node's wording, because older nodes send no subcode.
- * @param {import('./wire.js').Problem} problem
- */
-function subcodeOf({ subcode, detail }) {
-  const isUnknownPath = typeof detail === 'string' && detail.startsWith('unknown path'); // a proxy's detail may be an object
-  return subcode ?? (isUnknownPath ? 'unknown_path' : '');
-}
-
 /** A refusal, or with status 0 a request that got no usable answer. */
 export class ApiError extends Error {
   /**
@@ -51,7 +42,6 @@ export class ApiError extends Error {
     super(problem.detail ?? (status ? `the response has status ${status}` : 'the node does not respond'));
     this.status = status;
     this.code = problem.code ?? '';
-    this.subcode = subcodeOf(problem);
     this.problem = problem;
     this.nodeId = nodeId;
     /** A proxy's 404 has no code, and says nothing about what the node knows. */
@@ -161,17 +151,16 @@ export async function requestWithHeaders(path, options = {}) {
 }
 
 /**
- * Returns the body of the answer, or throws an ApiError. It prefers the alias of a path, which an older
- * node behind the same balancer may lack.
+ * Returns the body of the answer, or throws an ApiError. It prefers the alias of a path, unless a proxy
+ * refuses that.
  * @param {string} path
  * @param {Options} options
  */
 export async function request(path, options = {}) {
   try {
     if (ALIASES[path]) return (await requestWithHeaders(ALIASES[path], options)).body;
-  } catch (caught) {
-    const error = asApiError(caught);
-    if (!error.blocked && error.subcode !== 'unknown_path') throw error;
+  } catch (error) {
+    if (!asApiError(error).blocked) throw error;
   }
   return (await requestWithHeaders(path, options)).body;
 }

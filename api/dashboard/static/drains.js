@@ -76,7 +76,7 @@ const endDrainButton = (drain) => formButton('End drain…', drainName(drain), (
   send: (_, ns) => endDrain(ns, drain.id),
   done: 'The drain has ended.',
   removes: true,
-}), true);
+}));
 
 /** @param {NamedDrain} drain */
 export function drainRow(drain) {

@@ -24,9 +24,6 @@ import { HOUR_MS, formatCount, formatDuration, usesUTC } from './words.js';
  * @property {boolean} [removes] whether the button that opened the form goes away
  */
 
-export const NOT_REPLICATED = html`Silences, dismissals and expectations need rules level 4, which this cluster has not reached.
-  Upgrade all nodes; if they have <code>--hold-rules</code>, also run <code>rollcall cluster raise-rules</code>.`;
-
 const DURATIONS_MS = [0.5, 2, 8, 24, 72, 168].map((hours) => hours * HOUR_MS);
 const DEFAULT_DURATION_MS = 2 * HOUR_MS;
 const MAX_AUTHOR = 64;
@@ -57,12 +54,10 @@ class FormDialog extends Modal {
   /**
    * @param {string} label
    * @param {Form} form
-   * @param {boolean} replicated whether the cluster can store the change
    */
-  constructor(label, form, replicated) {
+  constructor(label, form) {
     super(label);
     this.form = form;
-    this.replicated = replicated;
   }
 
   /** @param {SubmitEvent} event */
@@ -88,12 +83,12 @@ class FormDialog extends Modal {
   }
 
   draw() {
-    const { form: { title, verb, content }, replicated } = this;
-    const possible = replicated && !this.obsolete;
+    const { title, verb, content } = this.form;
+    const possible = !this.obsolete;
     render(html`<h2 id="confirmation-title">${title}</h2>
       <p class="soft">Namespace <b>${this.ns}</b></p>
       <form @submit=${(/** @type {SubmitEvent} */ event) => this.submit(event)}>
-        ${replicated ? content : html`<p>${NOT_REPLICATED}</p>`}
+        ${content}
         <p class="end" role="alert">${this.problem || nothing}</p>
         <div class="actions">
           <button type="button" @click=${() => this.dialog.close()}>${possible ? 'Cancel' : 'Close'}</button>
@@ -107,11 +102,10 @@ class FormDialog extends Modal {
  * @param {string} label
  * @param {string} about tells a screen reader which of the equal buttons this is
  * @param {() => Form} form
- * @param {boolean} replicated
  */
-export const formButton = (label, about, form, replicated) => (store.blocked?.has(label) ? nothing
+export const formButton = (label, about, form) => (store.blocked?.has(label) ? nothing
   : html`<button type="button" aria-haspopup="dialog" aria-description=${about || nothing}
-    @click=${() => new FormDialog(label, form(), replicated).show()}>${label}</button>`);
+    @click=${() => new FormDialog(label, form()).show()}>${label}</button>`);
 
 /** With a token, the node takes the token's name as the author. */
 const signature = () => html`<label>Reason <input name="reason" maxlength=${MAX_REASON} autocomplete="off"></label>
@@ -120,21 +114,19 @@ const signature = () => html`<label>Reason <input name="reason" maxlength=${MAX_
 /**
  * Returns the buttons of an open incident, if the token may use them.
  * @param {Incident} incident
- * @param {boolean} replicated
  * @param {Incident[]} folded under it
  */
-export function incidentActions(incident, replicated, folded = []) {
+export function incidentActions(incident, folded = []) {
   if (incident.outcome || !mayAct() || (incident.subject.kind === 'node' && !ownsCluster())) return nothing;
   const scopes = scopesOf(incident);
   const about = `${incident.thing.kind} ${incident.thing.name}`;
   return html`<div class="actions incident-actions">
-    ${scopes.length ? formButton('Silence…', about, () => silenceForm(scopes), replicated) : nothing}
-    ${formButton('Dismiss…', about, () => dismissForm(incident, folded), replicated)}
+    ${scopes.length ? formButton('Silence…', about, () => silenceForm(scopes)) : nothing}
+    ${formButton('Dismiss…', about, () => dismissForm(incident, folded))}
   </div>`;
 }
 
-/** @param {boolean} replicated */
-export const newSilenceButton = (replicated) => formButton('New silence…', '', () => silenceForm([]), replicated);
+export const newSilenceButton = () => formButton('New silence…', '', () => silenceForm([]));
 
 /** @param {Silence} silence */
 export const endSilenceButton = (silence) => formButton('End…', scopeWords(silence), () => ({
@@ -144,7 +136,7 @@ export const endSilenceButton = (silence) => formButton('End…', scopeWords(sil
   send: (_, ns) => request('v1/silences', { method: 'DELETE', query: { ns, match: silence.match, name: silence.name } }),
   done: 'The silence has ended.',
   removes: true,
-}), true);
+}));
 
 /** @param {Silence} silence one that recurs, or has not begun */
 export const removePlanButton = ({ match, name, from, schedule }) => formButton('Remove…', scopeWords({ match, name }), () => ({
@@ -154,7 +146,7 @@ export const removePlanButton = ({ match, name, from, schedule }) => formButton(
   send: (_, ns) => request('v1/silences', { method: 'DELETE', query: { ns, match, name, ...(schedule ? { schedule } : { from }) } }),
   done: 'The planned silence was removed.',
   removes: true,
-}), true);
+}));
 
 /**
  * Returns the silences that would cover an incident or some of its failures, that of the subject first.

@@ -31,25 +31,23 @@ export const shapeOf = (incident) => (incident.outcome ? 'ended' : incident.sile
 
 /**
  * @param {Incident[]} incidents the open ones first
- * @param {boolean} replicated
  * @param {number} limit of the entries; a link leads to the others
  * @param {number} total
  */
-export function incidentList(incidents, replicated, limit = Infinity, total = incidents.length) {
+export function incidentList(incidents, limit = Infinity, total = incidents.length) {
   const ended = incidents.filter(({ outcome }) => outcome).map((incident) => ({ incident, folded: [] }));
   const groups = [...foldIncidents(incidents.filter(({ outcome }) => !outcome)), ...ended].slice(0, limit);
   if (!groups.length) return nothing;
   const rest = groups.reduce((left, { folded }) => left - 1 - folded.length, total);
-  return html`<ul class="incidents" aria-label="Incidents">${repeat(groups, ({ incident }) => incident.id, (group) => entry(group, replicated))}</ul>
+  return html`<ul class="incidents" aria-label="Incidents">${repeat(groups, ({ incident }) => incident.id, entry)}</ul>
     ${rest > 0 ? html`<p class="more-incidents"><a href=${href('incidents')}>${formatCount(rest, 'more open incident')}</a></p>` : nothing}`;
 }
 
 /**
  * @param {Group} group
- * @param {boolean} replicated
  * @returns {unknown}
  */
-function entry({ incident, folded }, replicated) {
+function entry({ incident, folded }) {
   const { id, thing } = incident;
   const { details } = statement(incident);
   return html`<li class="incident" data-shape=${shapeOf(incident)}>
@@ -58,10 +56,10 @@ function entry({ incident, folded }, replicated) {
       <h2><a href=${href('incidents', String(id))} title=${thing.name}>${shortSentence(incident)}</a></h2>
       <p class="soft">${details ? `${details}, ` : ''}${periodWords(incident)} ${incidentMarks(incident)}</p>
     </div>
-    ${incidentActions(incident, replicated, folded)}
+    ${incidentActions(incident, folded)}
     <div class="incident-body">
       ${dismissalReason(incident)}${failureList(incident, isPhone() || incident.outcome ? 1 : 2)}
-      ${folded.length ? foldedList(folded, replicated) : nothing}
+      ${folded.length ? foldedList(folded) : nothing}
     </div>
   </li>`;
 }
@@ -113,16 +111,13 @@ export function failureList({ id, thing, failures = [], unlisted = 0 }, limit = 
   return html`<ul class="failures">${repeat(shown, (failure) => failure.id, item)}${rest ? html`<li>${others}</li>` : nothing}</ul>`;
 }
 
-/**
- * @param {Incident[]} folded
- * @param {boolean} replicated
- */
-function foldedList(folded, replicated) {
+/** @param {Incident[]} folded */
+function foldedList(folded) {
   const names = folded.slice(0, MAX_FOLDED_NAMES).map(({ thing }) => shortName(thing.name));
   if (folded.length > names.length) names.push(`${formatNumber(folded.length - names.length)} more`);
   return html`<details>
     <summary>It took down instances of <b>${joinWords(names)}</b></summary>
-    <ul class="incidents">${repeat(folded, ({ id }) => id, (incident) => entry({ incident, folded: [] }, replicated))}</ul>
+    <ul class="incidents">${repeat(folded, ({ id }) => id, (incident) => entry({ incident, folded: [] }))}</ul>
   </details>`;
 }
 

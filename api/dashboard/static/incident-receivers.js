@@ -7,14 +7,12 @@ import { html, nothing } from './ui.js';
 
 /** @param {Receiver} receiver */
 function receiverWords({ name, format, severity, filtered, failing }) {
-  // An older leader tells only the name, so such a receiver may or may not have a filter.
-  const notes = [format === name ? '' : format, severity && `only ${severity} ones`, filtered && format && 'only about some services, tags or machines'].filter(Boolean);
+  const notes = [format === name ? '' : format, severity && `only ${severity} ones`, filtered && 'only about some services, tags or machines'].filter(Boolean);
   return html`<b>${name}</b>${notes.length ? ` (${notes.join(', ')})` : ''}${failing ? html`, which <b class="end">keeps failing</b>` : nothing}`;
 }
 
 /** @param {Receivers | null} response null until it is read */
 export function receiverNote(response) {
-  // An unknown list may lack receivers, or have those of other namespaces.
   if (!response || response.unknown) return nothing;
 
   const { receivers } = response;

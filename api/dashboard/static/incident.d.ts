@@ -51,7 +51,6 @@ export interface Incidents {
   incidents: Incident[];
   total: number;
   open: number;
-  replicated: boolean;
 }
 
 export interface Silence {

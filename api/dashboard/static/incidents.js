@@ -2,7 +2,7 @@
 
 import { now, poll, request } from './api.js';
 import { drainRow, namedDrainReader } from './drains.js';
-import { NOT_REPLICATED, endSilenceButton, incidentActions, mayAct, newSilenceButton, removePlanButton, scopeWords } from './incident-actions.js';
+import { endSilenceButton, incidentActions, mayAct, newSilenceButton, removePlanButton, scopeWords } from './incident-actions.js';
 import { dismissalReason, failureList, incidentList, incidentMarks, periodWords, shapeOf, kindAndLink } from './incident-list.js';
 import { receiverNote } from './incident-receivers.js';
 import { shortSentence, statement } from './incident-words.js';
@@ -22,14 +22,14 @@ import { capitalize, formatCount, formatDuration, formatMoment, formatRoughly, q
 /** @import { Receivers } from './incident-receivers.js' */
 /** @import { NamedDrain } from './drains.js' */
 /** @import { Route } from './router.js' */
-/** @typedef {{total: number, planned?: number, replicated: boolean, list: () => unknown}} Listing */
+/** @typedef {{total: number, planned?: number, list: () => unknown}} Listing */
 
 /**
  * @typedef {object} Tab
  * @property {string} label
  * @property {string} noun
  * @property {string} lead
- * @property {(route: Route, signal: AbortSignal, open: Incidents, readDrains: ReturnType<typeof namedDrainReader>) => Promise<Omit<Listing, 'replicated'>>} read open is the first page
+ * @property {(route: Route, signal: AbortSignal, open: Incidents, readDrains: ReturnType<typeof namedDrainReader>) => Promise<Listing>} read open is the first page
  */
 
 const RECEIVERS_EVERY_MS = 10_000;
@@ -85,7 +85,7 @@ export function openIncidents(route, signal) {
     poll(signal, NAMESPACES_EVERY_MS, (turn) => namespaces.update(request('v1/namespaces', { query: { ns: route.ns, things: true, limit: 20 }, signal: turn })));
   }
   pollView(signal, 'list of incidents', async (turn) => {
-    await reading.update(readHealth({ limit: 1 }, turn).then(async ({ open }) => ({ ...(await read(route, turn, open, readDrains)), replicated: open.replicated })));
+    await reading.update(readHealth({ limit: 1 }, turn).then(({ open }) => read(route, turn, open, readDrains)));
     return reading.failure;
   });
   return () => {
@@ -106,9 +106,8 @@ export function openIncidents(route, signal) {
           ${tabs.map(([name, { label }]) => html`<a href=${withParams({ show: name === 'open' ? '' : name, page: '' })}
             aria-current=${name === shown ? 'true' : nothing}>${label}</a>`)}
         </div>
-        ${value && shown === 'silences' && mayAct() ? newSilenceButton(value.replicated) : nothing}
+        ${value && shown === 'silences' && mayAct() ? newSilenceButton() : nothing}
       </div>
-      ${value?.replicated === false ? html`<p class="soft list-empty">${NOT_REPLICATED} Until then this node works out the incidents by itself.</p>` : nothing}
       ${value ? [value.list(), pageLinks(route, value.total, PAGE_SIZE)] : nothing}
       ${shown === 'drains' ? html`<p class="soft list-empty">Keep one with <code>rollcall drain --keep</code>.</p>` : nothing}
       ${shown === 'expectations' ? html`<p class="soft list-empty">Declare and delete them with <code>rollcall expect</code>.</p>` : nothing}`;
@@ -127,7 +126,7 @@ function readIncidents(route, state, signal) {
 }
 
 /** @param {Incidents} page */
-const listing = ({ incidents, total, replicated }) => ({ total, list: () => incidentList(incidents, replicated) });
+const listing = ({ incidents, total }) => ({ total, list: () => incidentList(incidents) });
 
 /**
  * @template {Silence | Expectation | NamedDrain} T
@@ -183,33 +182,30 @@ function expectationRow(expectation) {
  * @param {AbortSignal} signal
  */
 function openIncident({ id, ns }, signal) {
-  /** @type {Reading<{incident: Incident, replicated: boolean}>} */
+  /** @type {Reading<Incident>} */
   const reading = new Reading();
   pollView(signal, 'news of this incident', async (turn) => {
     const answers = Promise.all([request(`v1/incidents/${encodeURIComponent(id)}`, { query: { ns }, signal: turn }), readHealth({ limit: 1 }, turn)]);
-    await reading.update(answers.then(([incident, { open }]) => ({ incident, replicated: open.replicated })));
+    await reading.update(answers.then(([incident]) => incident));
     return reading.failure;
   });
   return () => {
     const { value, error } = reading;
     const all = html`<a href=${href('incidents')}>all incidents</a>`;
     if (error?.notFound) return viewHead(`Incident ${id} is not known`, html`It is in another namespace than ${ns}, or no longer kept. See ${all}.`);
-    return value ? incidentPage(value.incident, value.replicated) : waitingView(`Incident ${id}`, error);
+    return value ? incidentPage(value) : waitingView(`Incident ${id}`, error);
   };
 }
 
-/**
- * @param {Incident} incident
- * @param {boolean} replicated
- */
-function incidentPage(incident, replicated) {
+/** @param {Incident} incident */
+function incidentPage(incident) {
   const { id, thing, source, failures } = incident;
   const { details } = statement(incident);
   const title = html`<span class=${shapeOf(incident) === 'down' && !currentTrouble() ? 'end' : ''}>${shortSentence(incident)}</span>`;
   return html`<div class="incident-page">
     <p class="note crumbs"><a href=${href('incidents')}>Incidents</a> / ${id}</p>
     ${viewHead(title, html`${kindAndLink(thing)}: ${details ? `${details}, ` : ''}${periodWords(incident)}. ${incidentMarks(incident)}`)}
-    ${incidentActions(incident, replicated)}${dismissalReason(incident)}
+    ${incidentActions(incident)}${dismissalReason(incident)}
     ${source ? nothing : html`<h2>Failures</h2>
       ${failures?.length ? failureList(incident) : html`<p class="soft">Nothing has died. The incident opened because an expected ${thing.kind} was missing.</p>`}`}
   </div>`;

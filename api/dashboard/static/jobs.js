@@ -203,5 +203,5 @@ function actionButton(id, verb) {
       if (verb === 'Retire') location.hash = href('jobs');
     },
     done: `The job was ${verb.toLowerCase()}d.`,
-  }), true); // Below rules level 4 the dialog shows the node's refusal.
+  }));
 }

@@ -168,7 +168,7 @@ class LeaseView {
       pages[0].incidents.some((about) => about.id === id) || id === this.thing.value?.incident || failures?.some((failure) => failure.id === this.id)
       || (unlisted && service && service === this.lease.value?.service));
     const drains = this.drains.value?.filter(({ id }) => id === this.id) ?? [];
-    return html`<div class="lease-incidents">${incidentList(own, pages[0]?.replicated)}${drainList(drains)}</div>`;
+    return html`<div class="lease-incidents">${incidentList(own)}${drainList(drains)}</div>`;
   }
 
   render() {

@@ -163,7 +163,7 @@ class OverviewView {
     const { window } = listed;
     const route = this.#fitted;
     const head = html`${summary(this.#shown, kept, spanWords(route))}${noticeLines(noticedWithoutRow(this.#shown))}${alerts}
-      ${incidentList(open.incidents, open.replicated, maxIncidents(), open.total)}`;
+      ${incidentList(open.incidents, maxIncidents(), open.total)}`;
     const otherKinds = kindRows.map(kindSection);
     if (!serviceTotal(first)) return html`${head}${otherKinds}`;
 

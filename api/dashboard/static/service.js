@@ -127,7 +127,7 @@ class ServiceView {
     const ended = this.ended.value;
     return html`<div class="service-page">
       ${viewHead(headline(thing), lead(value, ended?.total ?? 0))}
-      ${incidentList(thing.incidents, ended?.replicated ?? true, MAX_INCIDENTS)}
+      ${incidentList(thing.incidents, MAX_INCIDENTS)}
       ${drainList(this.drains.value?.filter((drain) => drain.thing?.service === route.id) ?? [])}
       ${historySection(value, route)} ${this.instances.render()} ${lookups(route.id)}
     </div>`;

@@ -4,7 +4,7 @@ import { now, request } from './api.js';
 import { incidentList } from './incident-list.js';
 import { cursorLinks } from './paging.js';
 import { Reading, viewHead, waitingView } from './parts.js';
-import { currentTrouble, store, tense } from './store.js';
+import { currentTrouble, tense } from './store.js';
 import { pollView } from './sync.js';
 import { kindHref, pluralOf, presentState, reasonWords, stateLook, statePredicate, thingLink, thingList } from './things.js';
 import { html, nothing } from './ui.js';
@@ -53,7 +53,6 @@ export function openThingPage({ id: name, ns, params }, signal, { kind, read, bo
 function thingHead(thing) {
   const { kind, name, label, state, cause, incidents } = thing;
   const reason = reasonWords(thing) || (state === 'paused' ? 'nobody waits for its runs' : '');
-  const replicated = store.health?.summary?.open.replicated ?? true;
 
   return html`<div class="view-head" data-thing data-kind=${kind} data-name=${name} data-state=${presentState(thing)}>
       <h1 class=${stateLook(thing).colour}>${label && label !== name ? `${label} (${name})` : name} ${statePredicate(state)}</h1>
@@ -62,7 +61,7 @@ function thingHead(thing) {
         ${cause ? html`The cause: ${cause.kind} ${thingLink(cause)} ${statePredicate(cause.state ?? 'in trouble')}.` : nothing}
       </p>
     </div>
-    ${incidentList(incidents, replicated, SHOWN_INCIDENTS)}`;
+    ${incidentList(incidents, SHOWN_INCIDENTS)}`;
 }
 
 /**

@@ -7,7 +7,6 @@ import { currentRoute } from './router.js';
 import { currentTrouble, store, troubleOfAge, troubleOfError } from './store.js';
 import { announce } from './ui.js';
 import { markControls } from './visible.js';
-import { formatCount } from './words.js';
 
 /** @import { Query } from './api.js' */
 /** @import { Overview } from './health.js' */
@@ -62,8 +61,6 @@ export async function readHealth(query, signal) {
       request('v1/incidents', { query: { ns: store.ns, limit: INCIDENTS_PER_PAGE }, signal }),
     ]);
     const trouble = troubleOfAge(headers.get('Rollcall-Leader') ?? '', Number(headers.get('Rollcall-Staleness-Ms')));
-    const loud = open.incidents.length && !open.incidents[0].silenced;
-    body.verdict ??= { level: loud ? 'warning' : 'notice', headline: formatCount(open.total, 'open incident') }; // An older node has none.
     const summary = { overview: body, open };
     store.health = { summary, trouble, readAt: performance.now() };
     return summary;

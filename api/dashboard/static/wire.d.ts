@@ -152,7 +152,6 @@ export interface SilentPage {
 
 export interface Problem {
   code?: string;
-  subcode?: string;
   detail?: string;
   reason?: string;
 }
