@@ -36,11 +36,9 @@ groups:
           summary: "{{ $labels.job }} has no leader, or none of its nodes responds."
           runbook_url: https://github.com/rollcall/rollcall/blob/main/docs/operating/monitoring.md#rollcallnoleader
 
-      # During an upgrade, a node that is ready but too old to have the metric may be the current one.
       - alert: RollcallCommitsStalled
         expr: |
           min by (job) (rollcall_last_commit_age_seconds) > 60
-          unless on (job) (rollcall_ready == 1 unless rollcall_last_commit_age_seconds)
           unless on (job) ALERTS{alertname="RollcallNoLeader", alertstate="firing"}
         for: 1m
         labels: {severity: critical}

@@ -82,9 +82,6 @@ tests:
       # Only one node is behind.
       - {series: 'rollcall_last_commit_age_seconds{job="b", instance="n1"}', values: 9x10}
       - {series: 'rollcall_last_commit_age_seconds{job="b", instance="n2"}', values: 0+60x10}
-      # Only the node that is behind has been upgraded to a version with the metric.
-      - {series: 'rollcall_last_commit_age_seconds{job="c", instance="n1"}', values: 0+60x10}
-      - {series: 'rollcall_ready{job="c", instance="n2"}', values: 1x10}
     alert_rule_test:
       - {eval_time: 6m, alertname: RollcallCommitsStalled}
       - eval_time: 7m
