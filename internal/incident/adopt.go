@@ -31,16 +31,15 @@ func FromWire(w *wire.Incident) *Incident {
 		in.Memo.Rounds = flapRounds
 	}
 
-	if w.Thing != nil { // an older node has none
-		in.Device = w.Thing.Kind == thing.Device
-		if w.Thing.Kind == thing.Lock && w.Thing.Name != w.Subject.Name {
-			in.LockName = w.Thing.Name
-		}
+	about := valueOf(w.Thing)
+	in.Device = about.Kind == thing.Device
+	if about.Kind == thing.Lock && about.Name != w.Subject.Name {
+		in.LockName = about.Name
 	}
 
 	for _, f := range w.Failures {
 		failure := Failure{Failure: f, Died: f.Cause == wire.IncidentDied, WasCritical: f.Cause == wire.IncidentCritical}
-		failure.Expired = w.Thing != nil && w.Thing.State == thing.Late
+		failure.Expired = about.State == thing.Late
 		if w.Subject.Kind == wire.SubjectLock {
 			failure.Lock = cmp.Or(in.LockName, registry.LockName(f.ID))
 		}

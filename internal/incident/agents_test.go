@@ -77,7 +77,7 @@ func TestCertificates(t *testing.T) {
 
 func TestFindingsOfAgentsOutlastTheEventLog(t *testing.T) {
 	for _, since := range []string{"", "says db1 disk agent:db1", "says db1 agent:db1"} {
-		p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{EventMax: 20})}
+		p := &player{World: incidenttest.NewWorld(t, registry.Retention{EventMax: 20})}
 		p.playAll("open:; agent db1; 1m; says db1 disk agent:db1; 1m; paged: machine db1")
 		for i := range 40 {
 			p.playAll(fmt.Sprintf("up web-%d; 1m; paged:", i))

@@ -18,7 +18,7 @@ import (
 type calendar struct{ *incidenttest.Inbox }
 
 func newCalendar(t *testing.T) calendar {
-	c := calendar{incidenttest.NewInbox(incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{}))}
+	c := calendar{incidenttest.NewInbox(incidenttest.NewWorld(t, registry.Retention{}))}
 	c.elect(0)
 	c.step(minute, minute)
 	return c

@@ -17,7 +17,7 @@ import (
 )
 
 func newPlayer(t testing.TB, script string) *player {
-	p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.DefaultRetention())}
+	p := &player{World: incidenttest.NewWorld(t, registry.DefaultRetention())}
 	p.playAll(script)
 	return p
 }
@@ -150,11 +150,18 @@ func TestQuietClusterCommitsNothing(t *testing.T) {
 	}
 }
 
-func TestFirstLeaderAtLevel4ReportsWhatIsStillWrong(t *testing.T) {
-	p := &player{World: incidenttest.NewWorld(t, 3, registry.Retention{})}
+func TestDataWithoutIncidentsShowsWhatIsStillWrong(t *testing.T) {
+	const incidents = "open: service web died 1/2; ended: instance app recovered after 1m0s"
+	p := &player{World: incidenttest.NewWorldAt(t, registry.IncidentRules-1, registry.Retention{})}
+	p.Leaderless = true
 	p.playAll("up web-1 web-2 app; 1m; fail web-1 app; 1m; up app; 1h")
-	p.MustApply(&registry.SetRules{Level: registry.IncidentRules})
-	p.playAll("open: service web died 1/2; ended: instance app recovered after 1m0s")
+
+	p.MustApply(&registry.SetRules{Level: registry.MinServingRules})
+	p.FailOver()
+	p.playAll(incidents)
+
+	p.Leaderless = false
+	p.playAll(incidents)
 	if !p.Snapshot().Replicated {
 		t.Error("the incidents are not replicated")
 	}

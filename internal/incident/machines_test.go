@@ -23,7 +23,7 @@ import (
 //	succeeds db1       the hourly job backup runs on a host; also fails and starts, each with once for a claim
 func runOnHosts(t *testing.T, script string) {
 	for _, failovers := range []bool{false, true} {
-		p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{})}
+		p := &player{World: incidenttest.NewWorld(t, registry.Retention{})}
 		p.Snapshot()
 		for _, step := range steps(script) {
 			p.playOnHost(step)
@@ -126,7 +126,7 @@ func TestSilenceOfAMachineCoversItsJobs(t *testing.T) {
 }
 
 func TestHostsLeaveTheMachinesOfAnIncidentAlone(t *testing.T) {
-	p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{})}
+	p := &player{World: incidenttest.NewWorld(t, registry.Retention{})}
 	for _, step := range steps("open:; hosts db1 ip-5; runs web-1 ip-5; 1m; kill web-1; 5m") {
 		p.playOnHost(step)
 	}

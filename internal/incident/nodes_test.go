@@ -5,8 +5,6 @@ import (
 
 	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/incident"
-	"github.com/rollcall/rollcall/internal/tools/incidenttest"
-	"github.com/rollcall/rollcall/registry"
 )
 
 var (
@@ -74,9 +72,4 @@ func TestIncidentOfANodeEndsWhenItsVoteMoves(t *testing.T) {
 	p.FailOver() // n3 has returned and regained its vote, and is lost again
 	p.playNode(lostVoter, "news: node n3 recovered; 1m; news: node n3 missing")
 	p.expectSeverity(wire.SeverityCritical)
-}
-
-func TestNoWarningWhileAnEarlierReleaseMayLead(t *testing.T) {
-	p := &player{World: incidenttest.NewWorld(t, registry.SpareRules-1, registry.Retention{})}
-	p.playNode(formerVoter, "10m; open:")
 }

@@ -20,7 +20,7 @@ func runPlans(t *testing.T, script string) {
 	const day = 24 * 60 * minute
 	for _, way := range []string{"steady", "failovers", "late", "late failovers"} {
 		t.Run(way, func(t *testing.T) {
-			p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{})}
+			p := &player{World: incidenttest.NewWorld(t, registry.Retention{})}
 			p.Pass(day - p.Wall%day)
 			p.Snapshot()
 			for _, step := range steps(script) {
@@ -77,7 +77,7 @@ func TestPlannedSilences(t *testing.T) {
 }
 
 func TestOnlyPlansThatAreOverArePruned(t *testing.T) {
-	w := incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{})
+	w := incidenttest.NewWorld(t, registry.Retention{})
 	now := wire.Time(w.Wall)
 	for _, s := range []wire.Silence{
 		{Name: "over", From: now + minute, Until: now + 2*minute},
@@ -94,7 +94,7 @@ func TestOnlyPlansThatAreOverArePruned(t *testing.T) {
 }
 
 func TestQuietClusterLeavesNoWindowsToReplay(t *testing.T) {
-	w := incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{})
+	w := incidenttest.NewWorld(t, registry.Retention{})
 	w.MustApply(ledger.Silence(job.Window(wire.Silence{NS: ns, Match: wire.MatchAny, Name: "web", Schedule: "@hourly", ForMS: minute}, wire.Time(w.Wall))))
 	before := w.Snapshot().Cursor.Now
 	w.Pass(600 * minute)

@@ -130,7 +130,7 @@ type trial struct {
 
 // play plays a timeline until a time, with one service for each grace, and with failovers. It calls check every second.
 func (l *timeline) play(t *testing.T, until int, graces []int, check func([]*trial)) {
-	p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.DefaultRetention())}
+	p := &player{World: incidenttest.NewWorld(t, registry.DefaultRetention())}
 	var trials []*trial
 	for i, grace := range graces {
 		trials = append(trials, &trial{name: fmt.Sprint("web", i), grace: grace, healthy: map[int]bool{}, killedAt: map[int]int{}})

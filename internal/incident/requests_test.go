@@ -84,7 +84,7 @@ func TestManyKilledHostsShareAWarningAndCrowdOutNoLock(t *testing.T) {
 
 func TestAbandonedRequestsAreCountedFromEndRecords(t *testing.T) {
 	ids := perRequest(manyIDs("o%d@web", 60))
-	p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{EventMax: 10})}
+	p := &player{World: incidenttest.NewWorld(t, registry.Retention{EventMax: 10})}
 	p.playAll("contend " + ids + "; kill " + ids)
 	p.Pass(minute)
 	p.FailOver()

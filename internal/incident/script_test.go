@@ -217,16 +217,16 @@ func (p *player) observeOutages(incidents []*incident.Incident) (list []string) 
 
 // run plays a script in all the ways that must make no difference.
 func run(t *testing.T, script string) {
-	for _, way := range []string{"steady", "failovers", "late", "lossy", "level 3"} {
-		level := uint32(registry.LatestRules)
-		if way == "level 3" {
-			if level = 3; slices.ContainsFunc([]string{"expect", "silence", "dismiss", "contend"}, func(verb string) bool { return strings.Contains(script, verb) }) {
-				continue
-			}
-		}
+	ways := []string{"steady", "failovers", "late", "lossy"}
+	if !slices.ContainsFunc([]string{"expect", "silence", "dismiss"}, func(verb string) bool { return strings.Contains(script, verb) }) {
+		ways = append(ways, "before the first step") // readers then get only incidents, and nothing that people declare
+	}
+
+	for _, way := range ways {
 		t.Run(way, func(t *testing.T) {
-			p := &player{World: incidenttest.NewWorld(t, level, registry.Retention{})}
+			p := &player{World: incidenttest.NewWorld(t, registry.Retention{})}
 			p.Lossy = way == "lossy"
+			p.Leaderless = way == "before the first step"
 			p.Snapshot()
 			for _, step := range steps(script) {
 				p.play(step)

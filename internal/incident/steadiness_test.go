@@ -228,7 +228,7 @@ func TestTimelines(t *testing.T) {
 }
 
 func TestCrashLoopPagesAgainAfterLostEvents(t *testing.T) {
-	p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{EventMax: 8})}
+	p := &player{World: incidenttest.NewWorld(t, registry.Retention{EventMax: 8})}
 	p.playAll("server web-1; 5m;" + rounds(9, "critical web-1; 2s; pass web-1; 11s") + "paged: service web;" + rounds(30, "up n%[1]d; leave n%[1]d"))
 	p.FailOver()
 	p.playAll("1s; paged: service web recovered;" + rounds(9, "critical web-1; 2s; pass web-1; 11s") + "paged: service web; 1m; paged: service web recovered")

@@ -85,7 +85,7 @@ func TestStoredIncidentsEndByTodaysRules(t *testing.T) {
 	stored := releasedRecords(t)
 	for name, u := range upgrades {
 		t.Run(name, func(t *testing.T) {
-			p := &player{World: incidenttest.NewWorld(t, registry.LatestRules, registry.Retention{})}
+			p := &player{World: incidenttest.NewWorld(t, registry.Retention{})}
 			for _, step := range steps(u.before) {
 				p.play(step)
 			}

@@ -283,8 +283,8 @@ func (w *warning) wasRepaired() bool { return w.had.isKnown() }
 type size struct {
 	instances int   // the highest count at the last sign of life of any failed instance
 	heardAt   int64 // the time of that count
-	// servers counts the instances with an address, once one has failed. The rules only test it for zero, but a
-	// leader of an earlier release needs the number.
+	// servers counts the instances with an address, once one has failed. The rules only test it for zero, but the
+	// stored record has the number.
 	servers int
 }
 

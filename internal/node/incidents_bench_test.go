@@ -56,7 +56,7 @@ func startLoneNode(b *testing.B, box *postbox, evaluates bool) (n *Node, stop fu
 	ctx, cancel := context.WithCancel(b.Context())
 	var running sync.WaitGroup
 	running.Go(func() { _ = n.Run(ctx) })
-	for n.terms.Serving() == 0 || n.store.Rules() < registry.IncidentRules {
+	for n.terms.Serving() == 0 {
 		time.Sleep(10 * time.Millisecond)
 	}
 	return n, func() { cancel(); running.Wait() }

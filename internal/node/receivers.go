@@ -56,7 +56,7 @@ func (r receiverNode) Standing() receivers.Standing {
 	if status == nil || !status.founded {
 		return receivers.Standing{}
 	}
-	s := receivers.Standing{Rules: r.store.Rules(), Voter: status.voter, HasLeader: status.leader != "", First: true}
+	s := receivers.Standing{Voter: status.voter, HasLeader: status.leader != "", First: true}
 	if s.HasLeader {
 		return s
 	}

@@ -55,7 +55,7 @@ type Config struct {
 	MaxPingTTL time.Duration // see job.Sweeper
 }
 
-// Leader evaluates the incidents and commits them, while its node leads a cluster at registry.IncidentRules.
+// Leader evaluates the incidents and commits them, while its node leads.
 type Leader struct {
 	cfg     Config
 	current atomic.Pointer[progress]
@@ -102,11 +102,7 @@ func (l *Leader) Tick(ctx context.Context) {
 	} else if l.follower != nil && l.cfg.Source.records.Read().Cursor != l.stored.Cursor {
 		l.follower = nil
 	}
-	var rules uint32
-	if l.term != 0 {
-		l.cfg.Source.view(func(r *registry.Replica, _ time.Duration) { rules = r.Rules() })
-	}
-	if rules < registry.IncidentRules {
+	if l.term == 0 {
 		return
 	}
 	if tried, err := l.jobs.Sweep(ctx); tried > 0 {
@@ -163,12 +159,8 @@ func (l *Leader) watchNodes() {
 	}
 
 	var now wire.Time // the engine may still be in the past
-	var rules uint32
-	l.cfg.Source.view(func(r *registry.Replica, _ time.Duration) { now, rules = wire.Time(r.LastWall()), r.Rules() })
+	l.cfg.Source.view(func(r *registry.Replica, _ time.Duration) { now = wire.Time(r.LastWall()) })
 	nodes, engine := l.cfg.Nodes(), l.follower.engine
-	if rules < registry.SpareRules {
-		maps.DeleteFunc(nodes, func(_ string, n incident.Node) bool { return !n.Voter })
-	}
 	if maps.Equal(nodes, l.nodes) {
 		return
 	}

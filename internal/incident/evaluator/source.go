@@ -30,8 +30,9 @@ func NewSource(view ledger.View, retention time.Duration) *Source {
 // Stored returns the replicated records alone, and never evaluates.
 func (s *Source) Stored() *ledger.Snapshot { return s.records.Read() }
 
-// Snapshot returns the replicated records. Until there are any, it evaluates the node's own replica
-// by the same rules, which the first time costs as much as an overview. That result has only incidents.
+// Snapshot returns the replicated records. A new cluster has none until the leader's first step, and neither has
+// data from below registry.IncidentRules. Until then it evaluates the node's own replica by the same rules, so that no
+// outage looks resolved. The first call costs as much as an overview, and the result has only incidents.
 func (s *Source) Snapshot() *ledger.Snapshot {
 	stored := s.records.Read()
 	s.mu.Lock()

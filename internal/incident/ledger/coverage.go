@@ -48,7 +48,7 @@ type Observation struct {
 // Unknown returns the times at which a namespace may have had outages that no stored incident shows. They may overlap.
 func (s *Snapshot) Unknown(ns string, now wire.Time) []spans.Span {
 	c := &s.coverage.value
-	if s.coverage.Value == "" { // below registry.IncidentRules, or under a leader of an earlier release
+	if s.coverage.Value == "" { // no leader has written the record yet
 		return []spans.Span{{To: incident.Ongoing}}
 	}
 	return append([]spans.Span{{To: max(c.Since, int64(now)-c.RetentionMS, c.Pruned[ns])}}, c.Gaps...)

@@ -115,8 +115,7 @@ func (s *Snapshot) HasSilence(silence wire.Silence) bool {
 	return slices.ContainsFunc(s.silences, func(e entry[wire.Silence]) bool { return e.Key == key })
 }
 
-// Silence returns the command that sets a silence, and deletes others. One with a start or a schedule needs
-// registry.PlannedSilenceRules, and one that spares the cluster registry.BoundSilenceRules.
+// Silence returns the command that sets a silence, and deletes others.
 func Silence(s wire.Silence, deleted ...wire.Silence) *registry.WriteIncidents {
 	c := &registry.WriteIncidents{Limit: MaxSilences, LimitPerNS: MaxSilencesPerNS}
 	for _, old := range deleted {

@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"encoding/json"
-	"maps"
 	"slices"
 
 	"github.com/rollcall/rollcall/api/wire"
@@ -10,8 +9,7 @@ import (
 	"github.com/rollcall/rollcall/registry"
 )
 
-// rosterName is the key of the roster among the states of the receivers. No receiver can have that name. A leader of
-// an earlier release takes the record for an old state and deletes it, so a stale roster does not outlive its author.
+// rosterName is the key of the roster among the states of the receivers. No receiver can have that name.
 const rosterName = "*"
 
 // Roster describes the receivers in the leader's settings, which may differ from those of other nodes.
@@ -38,11 +36,6 @@ func (s *Snapshot) SetRoster(r Roster) *registry.WriteIncidents {
 func (s *Snapshot) ReceiversOf(ns string) wire.Receivers {
 	var roster Roster
 	result := wire.Receivers{Receivers: []wire.Receiver{}, Unknown: json.Unmarshal(s.roster, &roster) != nil}
-	if result.Unknown {
-		for _, name := range slices.Sorted(maps.Keys(s.Receivers)) {
-			roster.Receivers = append(roster.Receivers, RosterEntry{Receiver: wire.Receiver{Name: name, Filtered: true}})
-		}
-	}
 
 	for _, r := range roster.Receivers {
 		if len(r.Namespaces) > 0 && !slices.Contains(r.Namespaces, ns) {
@@ -60,7 +53,7 @@ func (s *Snapshot) ReceiversOf(ns string) wire.Receivers {
 // IsClusterSubject reports whether a name is a receiver's, or that of a node with an open incident.
 func (s *Snapshot) IsClusterSubject(name string) bool {
 	var roster Roster
-	_ = json.Unmarshal(s.roster, &roster) // a leader of an earlier release has none, and leaves only the states
+	_ = json.Unmarshal(s.roster, &roster) // there is none until a leader has published it
 
 	return s.Receivers[name] != nil ||
 		slices.ContainsFunc(roster.Receivers, func(r RosterEntry) bool { return r.Name == name }) ||

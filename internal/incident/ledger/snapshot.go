@@ -21,7 +21,7 @@ type View func(func(r *registry.Replica, mono time.Duration))
 
 // Snapshot has the records of all namespaces at one moment. Nothing in it may be changed.
 type Snapshot struct {
-	// Replicated is false until a leader has committed a step, which needs registry.IncidentRules.
+	// Replicated is false until a leader has committed the cluster's first step.
 	Replicated bool
 	Cursor     Cursor
 

@@ -6,7 +6,6 @@ package receivers
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"maps"
 	"net/http"
@@ -25,15 +24,9 @@ import (
 )
 
 const (
-	tickEvery       = 200 * time.Millisecond
-	superviseEvery  = 5 * time.Second
-	rulesLevelGrace = 10 * time.Second // the level of a new cluster is set after its first election
+	tickEvery      = 200 * time.Millisecond
+	superviseEvery = 5 * time.Second
 )
-
-var taskRulesLevel = failing.Task{
-	Name: "notify_rules", Problem: "has receivers, but sends them nothing",
-	Cure: "finish the upgrade of all nodes, and run rollcall cluster raise-rules if the level is held; until then, use rollcall watch --format",
-}
 
 // Node is what receivers need of their node.
 type Node interface {
@@ -51,7 +44,6 @@ type Node interface {
 
 // Standing is a node's view of its cluster.
 type Standing struct {
-	Rules     uint32 // 0 before the cluster is bootstrapped
 	Voter     bool
 	HasLeader bool
 	// Unreached has the voters that gossip does not know as live. It is set only without a leader.
@@ -76,7 +68,7 @@ type Group struct {
 	replaced chan struct{}
 	attempts *prometheus.CounterVec
 	hash     prometheus.Gauge
-	// templates is apart from hash, which must stay comparable with that of older releases.
+	// templates is apart from hash, which must stay comparable with that of the last release.
 	templates *prometheus.GaugeVec
 }
 
@@ -156,26 +148,19 @@ func (g *Group) exportHashes(list []*Receiver) {
 	}
 }
 
-// supervise says when the rules level lets nothing be sent, and looks after the states of other receivers.
+// supervise looks after the states of receivers that are not in the list, while this node leads.
 func (g *Group) supervise(ctx context.Context, list []*Receiver) {
-	defer g.Failing.Report(taskRulesLevel, nil)
-	var warnedOfRules bool
 	var warnedIn uint64 // the term
-	for began := time.Now(); backoff.Sleep(ctx, superviseEvery); {
-		var err error
-		if level := g.Node.Standing().Rules; len(list) > 0 && level != 0 && level < registry.IncidentRules && time.Since(began) >= rulesLevelGrace {
-			if err = fmt.Errorf("the cluster is at rules level %d, and receivers need level %d", level, registry.IncidentRules); !warnedOfRules {
-				g.Logger.Warn("the receivers get no messages: "+taskRulesLevel.Cure, "reason", err)
-			}
-			warnedOfRules = true
+	for backoff.Sleep(ctx, superviseEvery) {
+		term, currentAt := g.Node.Leading()
+		if currentAt.IsZero() {
+			continue
 		}
-		g.Failing.Report(taskRulesLevel, err)
-		if term, currentAt := g.Node.Leading(); !currentAt.IsZero() {
-			if others := g.pruneStates(ctx, list); len(others) > 0 && warnedIn != term {
-				g.Logger.Warn("receivers that got messages before are missing in the leader's configuration: unless you have removed them, give all voters the same notify setting",
-					"receivers", others)
-				warnedIn = term
-			}
+
+		if others := g.pruneStates(ctx, list); len(others) > 0 && warnedIn != term {
+			g.Logger.Warn("receivers that got messages before are missing in the leader's configuration: unless you have removed them, give all voters the same notify setting",
+				"receivers", others)
+			warnedIn = term
 		}
 	}
 }

@@ -201,7 +201,7 @@ func (s Spec) parse() (*Receiver, error) {
 	if err := cmp.Or(s.openAddress(r), s.openTemplate(r)); err != nil {
 		return nil, fmt.Errorf("%s: %w", format, err)
 	}
-	// As in 21cc0280 unless a later key is set, so that the voters agree during an upgrade.
+	// This text must equal the last release's, so that the voters' hashes agree during an upgrade.
 	f := &r.Filter
 	filter := struct{ a, b, c, d, e, f []string }{f.Namespaces, f.Services, f.Kinds, f.Machines, f.Tags, f.Causes}
 	r.public = fmt.Sprint(r.Name, format, r.Host(), filter, r.Labels, r.Remind, r.GroupWait, r.MinFiring, r.every, s.all("to"))

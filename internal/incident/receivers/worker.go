@@ -17,7 +17,6 @@ import (
 	"github.com/rollcall/rollcall/internal/lib/failing"
 	"github.com/rollcall/rollcall/internal/lib/words"
 	"github.com/rollcall/rollcall/internal/webhook"
-	"github.com/rollcall/rollcall/registry"
 )
 
 const (
@@ -161,7 +160,7 @@ func (w *worker) saveIfDue(ctx context.Context) {
 func (w *worker) watchMajority(ctx context.Context) {
 	s, id := w.Node.Standing(), w.Node.ID()
 	switch lost := time.Since(w.lostAt); {
-	case s.HasLeader || !s.Voter || s.Rules < registry.IncidentRules:
+	case s.HasLeader || !s.Voter:
 		if !w.lostAt.IsZero() {
 			w.notices.Resolve(notify.NoMajority, "node "+id+" has a leader again after "+words.Milliseconds(lost.Milliseconds()))
 		}

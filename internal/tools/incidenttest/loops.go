@@ -34,7 +34,7 @@ type loop struct {
 // RunCrashLoops holds the pages of generated crash loops against the oracle.
 func RunCrashLoops(t *testing.T, seed uint64) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &checker{truth: newHosts(NewWorld(t, registry.LatestRules, registry.DefaultRetention()), seed)}
+		c := &checker{truth: newHosts(NewWorld(t, registry.DefaultRetention()), seed)}
 		c.runLoops()
 	})
 }

@@ -21,18 +21,16 @@ const (
 // Overview returns the rows of the dashboard's overview. Only the packages under api can compute them.
 type Overview func(*World) []wire.ServiceHealth
 
-// RunModel holds the incidents and their readers against the truth, for an hour. Every fourth seed runs at
-// rules level 3, and every third has an event log that is too short for a failover.
+// RunModel holds the incidents and their readers against the truth, for an hour. Every third seed has an
+// event log that is too short for a failover.
 func RunModel(t *testing.T, seed uint64, overview Overview) {
-	level, keep := uint32(registry.LatestRules), registry.DefaultRetention()
-	if seed%4 == 3 {
-		level = 3
-	} else if seed%3 == 2 {
+	keep := registry.DefaultRetention()
+	if seed%3 == 2 {
 		keep.EventMax = 8
 	}
 
 	synctest.Test(t, func(t *testing.T) {
-		w := NewWorld(t, level, keep)
+		w := NewWorld(t, keep)
 		c := &checker{
 			truth:     newTruth(w, seed),
 			overview:  overview,
@@ -79,10 +77,9 @@ func (c *checker) run() {
 			continue
 		}
 		s := c.Snapshot()
-		if c.check(s); s.Replicated {
-			c.deliver(s)
-			c.checkMessages()
-		}
+		c.check(s)
+		c.deliver(s)
+		c.checkMessages()
 		if (c.Wall-Dawn)%(30*second) == 0 {
 			c.checkAgreement(s)
 		}
@@ -98,7 +95,7 @@ func (c *checker) run() {
 			}
 		}
 	}
-	if len(s.Ended) < 5 || s.Replicated && c.backs == 0 {
+	if len(s.Ended) < 5 || c.backs == 0 {
 		c.Fatalf("only %d incidents happened, and %d ids were said to be back", len(s.Ended), c.backs)
 	}
 }

@@ -193,9 +193,6 @@ func (c *checker) checkAgreement(s *ledger.Snapshot) {
 			c.fail(about, "the overview says %s, but the metric says down: %v", row.Status, down[row.Service])
 		}
 	}
-	if !s.Replicated {
-		return
-	}
 	for _, in := range slices.Concat(s.Open, s.Ended) {
 		told, heard := c.inbox.incidents[in.ID]
 		switch {

@@ -140,10 +140,8 @@ func (g *truth) add(kind, name string, size int) *thing {
 }
 
 func (g *truth) declare(t *thing, minimum int, graceMS int64) {
-	if g.Replica.Rules() >= registry.IncidentRules {
-		t.minimum, t.grace = minimum, cmp.Or(graceMS, grace)
-		g.Expect(wire.Expectation{Subject: t.Subject, Min: minimum, GraceMS: graceMS})
-	}
+	t.minimum, t.grace = minimum, cmp.Or(graceMS, grace)
+	g.Expect(wire.Expectation{Subject: t.Subject, Min: minimum, GraceMS: graceMS})
 }
 
 func (g *truth) note(format string, args ...any) {
@@ -250,7 +248,6 @@ func (g *truth) advance(eventful bool) {
 
 func (g *truth) happen(t *thing) {
 	healthy, scalable := t.healthy(), t.Kind == wire.SubjectService && !t.busy
-	declares := g.Replica.Rules() >= registry.IncidentRules
 	switch dice := g.random.IntN(24); {
 	case dice < 3 && scalable:
 		t.busy = true
@@ -263,11 +260,11 @@ func (g *truth) happen(t *thing) {
 		t.busy = true
 		g.scaleDown(t)
 	case t.calm:
-	case dice > 20 && t.Kind == wire.SubjectService && declares && len(healthy) > 0:
+	case dice > 20 && t.Kind == wire.SubjectService && len(healthy) > 0:
 		g.maintain(t, healthy)
-	case dice == 7 && declares:
+	case dice == 7:
 		g.silenceName(t.Name)
-	case dice == 8 && declares:
+	case dice == 8:
 		g.dismiss(t)
 	case len(healthy) == 0:
 	case dice < 12 && t.Kind == wire.SubjectService:

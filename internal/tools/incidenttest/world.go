@@ -46,14 +46,21 @@ type World struct {
 	Source *evaluator.Source
 	Leader *evaluator.Leader
 	Nodes  map[string]incident.Node
+	// Leaderless keeps the leader from working in Snapshot.
+	Leaderless bool
 	// Lossy makes every commit of the leader take effect, and return an error all the same.
 	Lossy      bool
 	Commits    int
 	committing sync.Mutex // the leader commits jobs side by side
 }
 
-// NewWorld returns a world at Dawn, with a rules level.
-func NewWorld(t testing.TB, level uint32, keep registry.Retention) *World {
+// NewWorld returns a world at Dawn, at the latest rules level.
+func NewWorld(t testing.TB, keep registry.Retention) *World {
+	return NewWorldAt(t, registry.LatestRules, keep)
+}
+
+// NewWorldAt returns a world for making old data. Raise its level to registry.MinServingRules before the leader works.
+func NewWorldAt(t testing.TB, level uint32, keep registry.Retention) *World {
 	w := &World{TB: t, Store: replicatest.New(), Silent: map[string]int64{}, TTL: DefaultTTL}
 	w.Wall, w.Mono = Dawn, func() time.Duration { return w.Uptime }
 	w.MustApply(&registry.Serve{Term: 1, ClusterID: "c", Retention: keep}, &registry.SetRules{Level: level, FirstRevision: registry.FirstRevision(Dawn)})
@@ -61,7 +68,7 @@ func NewWorld(t testing.TB, level uint32, keep registry.Retention) *World {
 	return w
 }
 
-// FailOver replaces the leader by one that has only the replica. Below level 4 that is a restart of the node.
+// FailOver replaces the leader by one that has only the replica.
 func (w *World) FailOver() {
 	w.Source = evaluator.NewSource(w.View, 0)
 	w.Leader = w.NewLeader(w.Source)
@@ -121,7 +128,9 @@ func (w *World) Pass(ms int64) {
 
 // Snapshot lets the leader work, and returns what readers get then.
 func (w *World) Snapshot() *ledger.Snapshot {
-	w.Leader.Tick(w.Context())
+	if !w.Leaderless {
+		w.Leader.Tick(w.Context())
+	}
 	return w.Source.Snapshot()
 }
 
