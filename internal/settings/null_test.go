@@ -27,10 +27,8 @@ func TestNullIsNotSet(t *testing.T) {
 		"notify: [{slack: http://a, name: null}, {ntfy: http://a, name: null}]":                "slack=(hidden);ntfy=(hidden)",
 
 		// These work with the text null.
-		"protection: [{threshold: 0.3}, {service: null, threshold: 0.5}]":         "threshold=0.3;service=null,threshold=0.5",
-		"protection: [{ns: default, threshold: 0.3}, {ns: null, threshold: 0.5}]": "namespace=default,threshold=0.3;namespace=null,threshold=0.5",
-		"notify: {slack: http://a, name: null, namespace: null}":                  "slack=(hidden),name=null",
-		"notify: {webhook: http://a, template: pagerduty, secret: null}":          "webhook=(hidden),template=pagerduty,secret=(hidden)",
+		"notify: {slack: http://a, name: null, namespace: null}":         "slack=(hidden),name=null",
+		"notify: {webhook: http://a, template: pagerduty, secret: null}": "webhook=(hidden),template=pagerduty,secret=(hidden)",
 	} {
 		flags := new(Server).flags()
 		key, _, _ := strings.Cut(text, ":")
@@ -73,6 +71,19 @@ func TestReceiversRefuseLostValues(t *testing.T) {
 	} {
 		if _, err := r.reload("notify:\n  webhook: http://a\n  " + value); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %v, want %s", value, err, want)
+		}
+	}
+}
+
+func TestRulesThatDifferOnlyByNullAreRefused(t *testing.T) {
+	t.Chdir(t.TempDir())
+	r := startWithFile(t, "")
+	for _, text := range []string{
+		"protection: [{threshold: 0.3}, {service: null, threshold: 0.5}]",
+		"protection: [{ns: default, threshold: 0.3}, {ns: null, threshold: 0.5}]",
+	} {
+		if _, err := r.reload(text); err == nil || !strings.Contains(err.Error(), "two rules") {
+			t.Errorf("%s: got %v, want a refusal of two rules", text, err)
 		}
 	}
 }

@@ -88,7 +88,8 @@ func parseReceivers(text string) (specs []receivers.Spec) {
 func formatReceivers(n *yaml.Node) (string, bool) {
 	specs, ok := readReceivers(n, nil)
 
-	// Released versions read null as text. Where that works, a receiver keeps its name or its password.
+	// For these keys null counts as text if that makes valid receivers. Otherwise a file in use would
+	// silently lose a password or a recipient, or rename a receiver.
 	literal, _ := readReceivers(n, []string{"name", "secret", "to", "helo"})
 	if !slices.EqualFunc(specs, literal, slices.Equal) {
 		if _, err := receivers.Parse(literal); err == nil {

@@ -1,17 +1,14 @@
 package settings
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
 
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
-	"github.com/rollcall/rollcall/api/wire"
 	"github.com/rollcall/rollcall/internal/cli/flagparse"
 	"github.com/rollcall/rollcall/internal/lib/yamlfile"
 	"github.com/rollcall/rollcall/internal/node/config"
@@ -134,31 +131,9 @@ func formatRules(list *yaml.Node) (string, bool) {
 		return "", false
 	}
 
-	// Released versions read null as a name, so rules that differ only by it must still start a node.
-	text, ok := joinRules(list, nil)
-	if ok && hasRepeatedScope(text) {
-		return joinRules(list, []string{"namespace", "ns", "service"})
-	}
-	return text, ok
-}
-
-// hasRepeatedScope reports whether two rules protect the same leases.
-func hasRepeatedScope(text string) bool {
-	var rules []config.Protection
-	_ = ruleList{&rules}.Set(text) // the flag reports the mistakes
-
-	scopes := make(map[[2]string]bool)
-	for _, p := range rules {
-		scopes[[2]string{cmp.Or(p.NS, wire.DefaultNS), p.Service}] = true
-	}
-	return len(scopes) < len(rules)
-}
-
-// joinRules leaves out the values that are null, except those of literalKeys.
-func joinRules(list *yaml.Node, literalKeys []string) (string, bool) {
 	var rules []string
 	for _, item := range list.Content {
-		rule, ok := formatRule(item, literalKeys)
+		rule, ok := formatRule(item)
 		if !ok {
 			return "", false
 		}
@@ -167,7 +142,8 @@ func joinRules(list *yaml.Node, literalKeys []string) (string, bool) {
 	return strings.Join(rules, ";"), true
 }
 
-func formatRule(item *yaml.Node, literalKeys []string) (string, bool) {
+// formatRule leaves out the values that are null. It keeps unknown keys for ruleList.Set to refuse.
+func formatRule(item *yaml.Node) (string, bool) {
 	if item.Kind != yaml.MappingNode {
 		return "", false
 	}
@@ -176,7 +152,7 @@ func formatRule(item *yaml.Node, literalKeys []string) (string, bool) {
 		if value.Kind != yaml.ScalarNode {
 			return "", false
 		}
-		if !yamlfile.IsUnset(value) || !isRuleKey(key.Value) || slices.Contains(literalKeys, key.Value) {
+		if !yamlfile.IsUnset(value) || !isRuleKey(key.Value) {
 			words = append(words, key.Value+"="+value.Value)
 		}
 	}
