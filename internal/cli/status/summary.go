@@ -165,7 +165,7 @@ func (c *statusCommand) addNamespaces(ctx context.Context, r *command.Client, s 
 
 	for _, ns := range detailed {
 		told := tryGet[wire.Receivers](ctx, r, wire.PathReceivers, inNamespace(ns))
-		if told.Unknown && len(told.Receivers) == 0 {
+		if told.Unknown {
 			told.Receivers = nil
 		}
 
