@@ -35,7 +35,7 @@ func TestSendEncodesBodies(t *testing.T) {
 		"number":  {[]string{"12"}, `"body":12`},
 		"null":    {[]string{"null"}, `"body":null`},
 		"text":    {[]string{"hello, you\n"}, `"body":"hello, you"`},
-		"CRLF":    {[]string{"a\r\nb"}, `"body":"a\r\nb"`},
+		"CRLF":    {[]string{"a\r\nb\r\n"}, `"body":"a\r\nb"`},
 		"BOM":     {[]string{"\ufeff12\r\n"}, `"body":12`},
 		"UTF-16":  {[]string{clitest.AsPowerShellSaves("[1,\n2]\n")}, `"body":[1,2]`},
 		"marked":  {[]string{"--binary", "\xff\xfea\x00"}, `"body_b64":"//5hAA=="`},

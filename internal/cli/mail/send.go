@@ -252,7 +252,12 @@ func encodeBody(raw []byte, errOut io.Writer) (json.RawMessage, error) {
 		line := 1 + bytes.Count(raw[:max(0, syntax.Offset-1)], []byte("\n"))
 		fmt.Fprintf(errOut, "rollcall: the body is sent as a string, because it is not valid JSON: line %d: %v\n", line, syntax)
 	}
-	text, err := json.Marshal(strings.TrimSuffix(string(raw), "\n"))
+
+	body, endsLine := strings.CutSuffix(string(raw), "\n")
+	if endsLine {
+		body = strings.TrimSuffix(body, "\r")
+	}
+	text, err := json.Marshal(body)
 	if err != nil {
 		return nil, fmt.Errorf("encode the body: %w", err)
 	}
