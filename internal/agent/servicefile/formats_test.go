@@ -41,6 +41,22 @@ func TestFormsOfConsulsFiles(t *testing.T) {
 	}
 }
 
+func TestJSONThatIsNotUTF8GetsAWarning(t *testing.T) {
+	for city, want := range map[string]string{
+		"Zürich":    "",
+		"Z\xfcrich": "f.json is not UTF-8, so some characters are lost: save the file as UTF-8",
+	} {
+		var c Contents
+		if err := c.addFile("f.json", []byte(`{"service": {"name": "web", "tags": ["`+city+`"]}}`)); err != nil {
+			t.Fatal(err)
+		}
+
+		if got := strings.Join(c.Warnings, "\n"); got != want {
+			t.Errorf("%q: got the warnings %q, want %q", city, got, want)
+		}
+	}
+}
+
 func TestMalformedFilesGetTheirLine(t *testing.T) {
 	for content, want := range map[string]string{
 		"server = true\nservics {}":           `f.hcl:2: unknown key "servics"`,

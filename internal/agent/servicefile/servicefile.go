@@ -14,6 +14,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"go.yaml.in/yaml/v3"
 
@@ -147,6 +148,9 @@ func (c *Contents) addFile(file string, content []byte) error {
 	}
 	if len(bytes.TrimSpace(content)) == 0 {
 		c.Empty, c.Warnings = append(c.Empty, file), append(c.Warnings, file+" is empty")
+	}
+	if !utf8.Valid(content) { // the JSON parser replaces such bytes silently
+		c.Warnings = append(c.Warnings, file+" is not UTF-8, so some characters are lost: save the file as UTF-8")
 	}
 	for _, root := range roots {
 		found, skipped, err := findServices(root)
