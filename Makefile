@@ -27,10 +27,8 @@ GOVULNCHECK := golang.org/x/vuln/cmd/govulncheck@v1.10.0
 GOLANGCI    := 2.12.2
 ACTIONLINT  := 1.7.12
 BENCHSTAT   := golang.org/x/perf/cmd/benchstat@v0.0.0-20260908200009-22c9c6c9d4da
-RELEASES    := 459531a e59425b ea832491 21cc0280 51a477d8 2bfe3d4f 62386854
-RELEASED    := $(lastword $(RELEASES))
-# Users keep the files that they copied from a manual, so the recipes of these releases are upgraded.
-COPIED_FROM := $(or $(FROM),51a477d8 2bfe3d4f 62386854)
+# The last release. The tests upgrade from it, roll back to it, and run its clients against new nodes.
+RELEASED    := 868c2b80
 ETCD        := v3.7.5
 REDIS       := 8.8.0
 NATS        := v2.15.3
@@ -195,7 +193,7 @@ fuzz: ## every fuzz target for FUZZTIME (10s, or a count such as 3000x), FUZZJOB
 		TMPDIR=$(SCRATCH) GOGC=400 GO='$(GO)' xargs -P $(FUZZJOBS) -I PACKAGE .ci/fuzz PACKAGE $(FUZZTIME) $(if $(filter no,$(FUZZGUIDED)),$(COUNTERS),-fuzz=.)
 
 .PHONY: e2e
-e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrades; E2EJOBS (4) at once. FULL=1 upgrades from every release
+e2e: ## end-to-end tests of real processes: crashes, pauses, disk faults, upgrades; E2EJOBS (4) at once
 	$(GO) test -tags e2e -count 1 -p 1 -parallel $(E2EJOBS) -timeout 20m $(TESTFLAGS) ./tests/e2e ./tests/locks
 
 .PHONY: sim
@@ -238,7 +236,7 @@ test-timing: build build-chat $(BROWSER_DIR)/node_modules ## the tests that boun
 	cd $(BROWSER_DIR) && SKIP_TIMING= TMPDIR=$(SCRATCH) npm run -s test-timing
 
 .PHONY: test-js
-test-js: build dist/rollcall-21cc0280/rollcall $(JS_DIR)/node_modules ## lint and pack the JavaScript client, and test the tarball against real nodes; needs Node.js 20
+test-js: build $(JS_DIR)/node_modules ## lint and pack the JavaScript client, and test the tarball against real nodes; needs Node.js 20
 	TMPDIR=$(SCRATCH) node $(JS_DIR)/test/run.js
 
 .PHONY: test-python
@@ -272,7 +270,7 @@ dist/endings:
 .PHONY: test-thinlink
 test-thinlink: build $(JS_DIR)/node_modules ## a backlog reaches each client over 64 kbit/s, directly and behind nginx; needs Python, Node.js 20 and nginx
 	$(JS_DIR)/node_modules/.bin/eslint -c $(JS_DIR)/eslint.config.js tests/thinlink/testdata
-	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 $(TESTFLAGS) ./tests/thinlink
+	ROLLCALL_UPGRADE_FROM=$(RELEASED) TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 $(TESTFLAGS) ./tests/thinlink
 
 .PHONY: test-metered
 test-metered: build $(JS_DIR)/node_modules ## the bytes of an idle device with each client, also behind a NAT and the manual's proxies; as root, with iptables, nginx, haproxy and caddy; eight minutes
@@ -286,9 +284,12 @@ test-generated: build $(GENERATORS)/node_modules ## generate Go and TypeScript c
 test-guides: build $(JS_DIR)/node_modules ## the code of the README and the guides, on a plain node and a secured cluster; needs Python, Node.js 20, curl, jq and dig
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel 16 -run '^TestGuides' ./tests/guides
 
+# Users keep the files that they copied from a manual, so the recipes and proxies of this commit are upgraded.
+UPGRADED := $(or $(FROM),$(RELEASED))
+
 .PHONY: test-recipes
-test-recipes: build $(JS_DIR)/node_modules $(COPIED_FROM:%=dist/rollcall-%/rollcall) ## the manual's servers behind its load balancers, through deploys, crashes, outages and upgrades; as root, with haproxy, nginx, traefik and Docker. FULL=1 runs every cell, RUN=ROW/CELL some, FROM=RELEASE every upgrade from that release's manual
-	ROLLCALL_UPGRADE_FROM='$(COPIED_FROM)' TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel $(RECIPEJOBS) -timeout 60m \
+test-recipes: build $(JS_DIR)/node_modules dist/rollcall-$(UPGRADED)/rollcall ## the manual's servers behind its load balancers, through deploys, crashes, outages and upgrades; as root, with haproxy, nginx, traefik and Docker. FULL=1 runs every cell, RUN=ROW/CELL some, FROM=RELEASE every upgrade from that release's manual
+	ROLLCALL_UPGRADE_FROM=$(UPGRADED) TMPDIR=$(SCRATCH) $(GO) test -tags deploy -count 1 -parallel $(RECIPEJOBS) -timeout 60m \
 		-run '^TestRecipes$(if $(RUN),/$(RUN),$(if $(FROM),/./^from_))' $(TESTFLAGS) ./tests/recipes
 
 .PHONY: test-dashboard
@@ -300,8 +301,8 @@ test-presence: build build-chat $(BROWSER_DIR)/node_modules $(JS_DIR)/node_modul
 	cd $(BROWSER_DIR) && TMPDIR=$(SCRATCH) npm run -s test-presence
 
 .PHONY: test-clients
-test-clients: $(COPIED_FROM:%=dist/rollcall-%/rollcall) ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers, and the proxies of docs/operating/proxies.md work; as root. FROM=RELEASE only upgrades behind that release's proxies
-	ROLLCALL_UPGRADE_FROM='$(COPIED_FROM)' $(if $(FROM),FULL=1) $(GO) test -tags e2e,clients -count 1 -timeout 10m -v \
+test-clients: dist/rollcall-$(UPGRADED)/rollcall ## Debian's promtool, vmagent, dig and HAProxy follow a service through failovers, and the proxies of docs/operating/proxies.md work; as root. FROM=RELEASE only upgrades behind that release's proxies
+	ROLLCALL_UPGRADE_FROM=$(UPGRADED) $(if $(FROM),FULL=1) $(GO) test -tags e2e,clients -count 1 -timeout 10m -v \
 		-run '^Test$(if $(FROM),ProxiesSurviveAnUpgrade,(Integrations|Proxies))' ./tests/e2e
 
 .PHONY: test-consul
@@ -340,7 +341,7 @@ test-peers: $(JS_DIR)/node_modules $(if $(shell command -v centrifugo),$(PEOPLE_
 	$(GO) test -C internal/tools/peers ./...
 
 .PHONY: nemesis
-nemesis: build $(FROM:%=dist/rollcall-%/rollcall) ## inject faults into real processes under client load; as root. SEED=, SCENARIOS=kill,pause+delay,all,pairs,routine, DURATION=, NODES=, SPARES=, EDGES=, FROM= (a commit to upgrade)
+nemesis: build $(FROM:%=dist/rollcall-%/rollcall) ## inject faults into real processes under client load; as root. SEED=, SCENARIOS=kill,pause+delay,all,pairs,routine, DURATION=, NODES=, SPARES=, EDGES=, FROM=RELEASE (upgrades from it first)
 	$(GO) build -o bin/nemesis ./internal/tools/nemesis
 	bin/nemesis $(if $(SEED),--seed $(SEED)) $(if $(SCENARIOS),--scenarios $(SCENARIOS)) $(if $(DURATION),--duration $(DURATION)) \
 		$(if $(NODES),--nodes $(NODES)) $(SPARES:%=--spares %) $(EDGES:%=--edges %) $(FROM:%=--upgrade-from dist/rollcall-%/rollcall)
@@ -436,7 +437,7 @@ bench-people: build $(JS_DIR)/node_modules ## bytes and delay of a room's people
 	node $(JS_DIR)/test/bench.js
 
 .PHONY: bench-thinlink
-bench-thinlink: build dist/baseline-51a477d8/rollcall $(JS_DIR)/node_modules ## how long a backlog takes to each client, over 64 kbit/s and on loopback; needs what test-thinlink does; four minutes
+bench-thinlink: build $(JS_DIR)/node_modules ## how long a backlog takes to each client, over 64 kbit/s and on loopback; needs what test-thinlink does; four minutes
 	TMPDIR=$(SCRATCH) $(GO) test -tags deploy -run '^$$' -bench '$(BENCH)' -benchtime 1x $(TESTFLAGS) ./tests/thinlink
 
 .PHONY: bench-million
@@ -557,21 +558,24 @@ dist/node.test:
 race-build:
 	GO='$(GO)' .ci/race --compile $$(.ci/concurrent | grep -oE '\./\S+')
 
-# These releases are the ones that the short forms of the tests run. With FULL=1, make e2e builds the others.
-.PHONY: old-releases
-old-releases: $(patsubst %,dist/rollcall-%/rollcall,$(filter-out e59425b ea832491,$(RELEASES)))
+.PHONY: old-build
+old-build: dist/rollcall-$(RELEASED)/rollcall dist/rollcall-$(RELEASED)/sdkclients
 
-# $(call build_commit,FLAGS) builds the commit $*. With -trimpath, a package that is the same in two commits is compiled once.
+# $(call build_commit,PROGRAM,FLAGS) builds a program in the module of the commit $*. With -trimpath, a
+# package that is the same in two commits is compiled once.
 build_commit = git cat-file -e '$*^{commit}' && \
 	source=$$(mktemp -d) && trap 'rm -rf "$${source:?}"' EXIT && git archive $* | tar -x -C "$$source" && \
-	$(GO) build -C "$$source" -trimpath -buildvcs=false $(1) -ldflags '-s -w -X main.version=$*' -o '$(CURDIR)/$@' ./cmd/rollcall
+	$(GO) build -C "$$source" -trimpath -buildvcs=false $(2) -ldflags '-s -w -X main.version=$*' -o '$(CURDIR)/$@' $(1)
 
 # Tests run an old commit that is built without inlining. Benchmarks need it fully optimized.
 dist/rollcall-%/rollcall:
-	$(call build_commit,$(NO_INLINING))
+	$(call build_commit,./cmd/rollcall,$(NO_INLINING))
+
+dist/rollcall-%/sdkclients: tests/e2e/testdata/sdkclients/main.go
+	$(call build_commit,'$(CURDIR)/$<',$(NO_INLINING))
 
 dist/baseline-%/rollcall:
-	$(call build_commit)
+	$(call build_commit,./cmd/rollcall)
 
 dist/baseline-%/rollcall.mjs:
 	mkdir -p $(@D) && git show '$*:$(JS_DIR)/dist/rollcall.js' >$@.tmp && mv $@.tmp $@

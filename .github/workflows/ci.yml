@@ -23,7 +23,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the upgrade tests build released commits
+          fetch-depth: 0 # the upgrade tests build the last release
           persist-credentials: false
       - uses: actions/setup-go@v6
         with:

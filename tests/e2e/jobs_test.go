@@ -4,63 +4,12 @@ package e2e_test
 
 import (
 	"fmt"
-	"reflect"
-	"strings"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
 )
-
-func TestJobsOfRulesLevel4KeepTheirRunsAndDeadlines(t *testing.T) {
-	old, _ := oldBuild(t, fourthRelease)
-	t.Parallel()
-	c := newCluster(t, 1, 1)
-	c[0].binary = old
-	c[0].start()
-	c.awaitReady(t, 30*time.Second)
-	eventually(t, 30*time.Second, "the old node takes schedules", func() bool {
-		_, code := outputOf(c.clientCommand("ping", "healthy", "--schedule", "@monthly", "--tz", "UTC", "--service", "db", "--tag", "a"))
-		return code == 0
-	})
-	c.must(t, "ping", "failed", "--ttl", "30d", "--grace", "1h", "--service", "web", "--exit", "3")
-	c.must(t, "ping", "running", "--max-duration", "20d", "--start")
-	c.must(t, "ping", "plain", "--ttl", "8d")
-	c.must(t, "ping", "soon", "--ttl", "15s", "--grace", "5s")
-	c.must(t, "expect", "job", "declared", "--ttl", "9d")
-	if said := c.must(t, "ping", "once", "--schedule", "@monthly", "--tz", "UTC", "--once", "--retry-failed", "--heartbeat", "--", "echo", "ran"); !strings.Contains(said, "ran") {
-		t.Errorf("the new flags keep a command from running with an old node: %q", said)
-	}
-	read := func(id string) (j wire.Job, l wire.Lease) {
-		get(c[0].endpoint(), wire.PathJobs+"/"+id, &j)
-		get(c[0].endpoint(), wire.PathLeases+"/"+id, &l)
-		j.Tags, j.SucceededAt = nil, 0 // new fields
-		return j, wire.Lease{Epoch: l.Epoch, Seq: l.Seq, TTLMS: l.TTLMS, Service: l.Service, Tags: l.Tags}
-	}
-	eventually(t, 30*time.Second, "the declaration is stored", func() bool {
-		first, _ := read("declared")
-		pass(t.Context(), 100*time.Millisecond)
-		second, _ := read("declared")
-		return first.DueAt == second.DueAt
-	})
-	before := map[string][2]any{}
-	for _, id := range []string{"healthy", "failed", "running", "plain", "declared", "once"} {
-		j, l := read(id)
-		before[id] = [2]any{j, l}
-	}
-
-	c[0].kill()
-	c[0].binary = rollcall
-	c[0].start()
-	c.awaitReady(t, 30*time.Second)
-	eventually(t, 2*time.Minute, "a stored deadline passes", func() bool { j, _ := read("soon"); return j.State == wire.JobLate })
-	for id, want := range before {
-		if j, l := read(id); j.ID != id || !reflect.DeepEqual([2]any{j, l}, want) {
-			t.Errorf("%s: %+v %+v, was %+v", id, j, l, want)
-		}
-	}
-}
 
 func TestStuckRunIsReportedAlthoughLaterRunsSucceed(t *testing.T) {
 	t.Parallel()

@@ -13,45 +13,46 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-// These are the releases that a test needs for their rules level.
-const (
-	firstRelease  = "459531a"
-	fourthRelease = "21cc0280"
-	fifthRelease  = "51a477d8"
-)
-
-// releases returns the commits of ROLLCALL_UPGRADE_FROM, or else the releases that the Makefile lists:
-// in the short form, the first and the last. Every later build must open their data directories,
-// and work beside their nodes.
-func releases(t *testing.T) []string {
-	t.Helper()
-	if from := strings.Fields(os.Getenv("ROLLCALL_UPGRADE_FROM")); len(from) > 0 {
-		return from
-	}
-
-	list, err := run(repository, "make", "--silent", "--no-print-directory", "print-RELEASES")
-	if err != nil || !strings.HasPrefix(list, firstRelease) {
-		t.Fatalf("the Makefile lists the releases %q: %v", list, err)
-	}
-	all := strings.Fields(list)
-	return testenv.Length([]string{all[0], all[len(all)-1]}, all)
+// A release is a commit from the history of this tree, which the Makefile builds.
+type release struct {
+	version string // the abbreviated commit, which its program reports
+	binary  string // of rollcall
 }
 
-// oldBuild builds a commit or tag from the history of this tree. It returns the binary and
-// the version that it reports.
-func oldBuild(t *testing.T, from string) (binary, version string) {
+// lastRelease builds the Makefile's RELEASED, or else the commit or tag in ROLLCALL_UPGRADE_FROM.
+func lastRelease(t *testing.T) release {
 	t.Helper()
-	version = oldCommit(t, from)[:8]
-	if strings.HasPrefix(version, from) {
-		version = from // as make old-releases names it
+	from := os.Getenv("ROLLCALL_UPGRADE_FROM")
+	if from == "" {
+		var err error
+		from, err = run(repository, "make", "--silent", "--no-print-directory", "print-RELEASED")
+		if err != nil {
+			t.Fatalf("read the last release from the Makefile: %v", err)
+		}
 	}
-	target := "dist/rollcall-" + version + "/rollcall"
+
+	r := release{version: oldCommit(t, from)[:8]}
+	r.binary = r.build(t, "rollcall")
+	return r
+}
+
+// build returns the path of a program that has the code of the release.
+func (r release) build(t *testing.T, program string) string {
+	t.Helper()
+	target := "dist/rollcall-" + r.version + "/" + program
 	mustRun(t, repository, "make", target)
-	binary, err := filepath.Abs(filepath.Join(repository, target))
+	path, err := filepath.Abs(filepath.Join(repository, target))
 	if err != nil {
 		t.Fatal(err)
 	}
-	return binary, version
+	return path
+}
+
+// commandWith runs a client command with another build of rollcall.
+func (c cluster) commandWith(binary string, args ...string) (out string, code int) {
+	cmd := c.clientCommand(args...)
+	cmd.Path = binary
+	return outputOf(cmd)
 }
 
 // repository is the root of the working tree, from here.

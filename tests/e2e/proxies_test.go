@@ -84,7 +84,7 @@ func startProxiedCluster(t *testing.T, mode, binary string, proxies int) proxied
 	if mode == "secured" {
 		eventually(t, patience, "the cluster creates a token", func() bool { // once it has raised its rules level
 			var created wire.CreatedToken
-			out, _ := c.command("token", "create", "--role", "service", "--id", "*", "-o", "json")
+			out, _ := c.commandWith(binary, "token", "create", "--role", "service", "--id", "*", "-o", "json")
 			err := json.Unmarshal([]byte(out), &created)
 			c.token = created.Token
 			return err == nil

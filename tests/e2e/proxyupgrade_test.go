@@ -16,37 +16,27 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-// TestProxiesSurviveAnUpgrade sets up the proxies from a release's manual, with that release's nodes
+// TestProxiesSurviveAnUpgrade sets up the proxies from the last release's manual, with that release's nodes
 // and clients, and upgrades the nodes under requests. Today's clients then use the same proxies.
 // It runs before the parallel tests, which saturate the CPUs.
 func TestProxiesSurviveAnUpgrade(t *testing.T) {
 	needs(t, "nginx", "haproxy", "caddy", "openssl")
-	from := slices.DeleteFunc(releases(t), func(release string) bool {
-		_, err := run(repository, "git", "cat-file", "-e", release+":docs/operating/proxies.md")
-		return err != nil
-	})
-	if len(from) == 0 {
-		t.Fatal("none of these releases has a page on proxies")
-	}
-
-	for _, release := range from {
-		old, _ := oldBuild(t, release)
-		for _, mode := range testenv.Length([]string{"open"}, []string{"open", "secured"}) {
-			t.Run(release+"/"+mode, func(t *testing.T) {
-				t.Parallel()
-				upgradeBehindProxies(t, release, old, mode)
-			})
-		}
+	old := lastRelease(t)
+	for _, mode := range testenv.Length([]string{"open"}, []string{"open", "secured"}) {
+		t.Run(mode, func(t *testing.T) {
+			t.Parallel()
+			upgradeBehindProxies(t, old, mode)
+		})
 	}
 }
 
-func upgradeBehindProxies(t *testing.T, release, old, mode string) {
-	programs := append(slices.Clone(proxyPrograms), exposeDashboard(t, proxyPrograms[0], release))
-	c := startProxiedCluster(t, mode, old, len(programs))
+func upgradeBehindProxies(t *testing.T, old release, mode string) {
+	programs := append(slices.Clone(proxyPrograms), exposeDashboard(t, proxyPrograms[0], old.version))
+	c := startProxiedCluster(t, mode, old.binary, len(programs))
 
 	var clients []proxyJobs
 	for i, program := range programs {
-		program.Release = release
+		program.Release = old.version
 		clients = append(clients, proxyJobs{t: t, ns: program.Name, runningProxy: startProxy(t, program, c.cluster, c.ports[i], c.caPEM, c.token)})
 	}
 	clients, dashboard := clients[:len(proxyPrograms)], clients[len(proxyPrograms)]
@@ -56,7 +46,7 @@ func upgradeBehindProxies(t *testing.T, release, old, mode string) {
 	defer requests.Wait()
 	defer stop()
 	for _, j := range clients {
-		j.binary = old
+		j.binary = old.binary
 		j.findAService()
 		requests.Go(func() {
 			for ; ctx.Err() == nil; pass(ctx, 300*time.Millisecond) {
@@ -112,13 +102,13 @@ var (
 )
 
 // exposeDashboard adds the paths that a release's manual lists for the dashboard to the configuration of nginx.
-func exposeDashboard(t *testing.T, nginx proxytest.Program, release string) proxytest.Program {
+func exposeDashboard(t *testing.T, nginx proxytest.Program, version string) proxytest.Program {
 	var paths []string
-	for _, match := range exposedPath.FindAllStringSubmatch(dashboardRow.FindString(proxytest.ReadPage(t, repository, release)), -1) {
+	for _, match := range exposedPath.FindAllStringSubmatch(dashboardRow.FindString(proxytest.ReadPage(t, repository, version)), -1) {
 		paths = append(paths, match[1])
 	}
 	if len(paths) == 0 {
-		t.Fatalf("the manual of %s lists no paths for the dashboard", release)
+		t.Fatalf("the manual of %s lists no paths for the dashboard", version)
 	}
 
 	const anchor = "location /ping/ {"

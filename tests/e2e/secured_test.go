@@ -3,6 +3,7 @@
 package e2e_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -138,6 +139,41 @@ func (c cluster) checkFails(t *testing.T, variable, pattern string, args ...stri
 	}
 }
 
+// carried is a lease that the SDK keeps, on a session or without.
+type carried struct {
+	lease   *clientsdk.Lease
+	epoch   uint64
+	session bool
+}
+
+func carry(t *testing.T, config clientsdk.Config, id string) *carried {
+	t.Helper()
+	client, err := clientsdk.New(config)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	lease, err := client.Register(ctx, clientsdk.Registration{ID: id, Service: "carried", TTL: 10 * time.Second})
+	if err != nil {
+		cancel()
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		cancel()
+		<-lease.Done()
+		client.Close()
+	})
+	return &carried{lease: lease, epoch: lease.Epoch(), session: config.Session}
+}
+
+// check wants the lease of the beginning.
+func (l *carried) check(t *testing.T) {
+	t.Helper()
+	if epoch, valid := l.lease.Fence(); !valid || epoch != l.epoch {
+		t.Errorf("%s (session %v): epoch %d, valid %v, was %d: %v", l.lease.ID(), l.session, epoch, valid, l.epoch, l.lease.Err())
+	}
+}
+
 // carryBothWays holds one lease by HTTP and one by a session. check waits until both have
 // been renewed once more, with their first epochs.
 func carryBothWays(t *testing.T, config clientsdk.Config) (check func()) {
@@ -158,22 +194,22 @@ func carryBothWays(t *testing.T, config clientsdk.Config) (check func()) {
 	}
 }
 
-// TestReleasedClusterBecomesSecured takes a cluster that the released build has founded
+// TestReleasedClusterBecomesSecured takes a cluster that the last release has bootstrapped
 // through permit, prefer and require, while clients keep their leases.
 func TestReleasedClusterBecomesSecured(t *testing.T) {
-	old, _ := oldBuild(t, firstRelease)
+	old := lastRelease(t)
 	t.Parallel()
 	s := newSecret(t)
 	c := newCluster(t, 3, 3)
 	for _, p := range c {
-		p.binary = old
+		p.binary = old.binary
 		p.start()
 	}
 	c.awaitReady(t, 30*time.Second)
 	plain := c.endpoints()
 	oldClient := func(args ...string) (string, int) {
 		cmd := cluster{}.clientCommand(args...)
-		cmd.Path = old
+		cmd.Path = old.binary
 		return outputOf(cmd, "ROLLCALL_ADDR="+strings.Join(plain, ","))
 	}
 	f := launch(t, plain, 50, 10*time.Second, time.Second)

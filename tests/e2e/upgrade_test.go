@@ -13,51 +13,26 @@ import (
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/registry"
 )
 
-// TestRollingUpgradeUnderClients replaces each release by this one, one node after
+// TestRollingUpgradeUnderClients replaces the last release by this build, one node after
 // the other and the leader last, under clients of all kinds; before that it takes one
 // node back and forth. No lease ends, what was acknowledged is there, watches have
 // no gap, and the replicas are the same: also while builds are mixed, whoever leads.
 func TestRollingUpgradeUnderClients(t *testing.T) {
-	releases := releases(t)
-	for _, from := range releases {
-		oldBuild(t, from) // the compiler saturates the CPUs, so it runs before the parallel tests
-	}
-	t.Parallel()
-	for _, from := range releases {
-		t.Run(from, func(t *testing.T) {
-			t.Parallel()
-			upgradeUnderClients(t, from)
-		})
-	}
-}
-
-func upgradeUnderClients(t *testing.T, from string) {
-	old, was := oldBuild(t, from)
+	u := newUpgrade(t)
+	c, old := u.c, u.old
 	is := strings.Fields(cluster{}.must(t, "version"))[1]
-	c := newCluster(t, 3, 3)
-	for _, p := range c {
-		p.binary = old
-		p.start()
-	}
-	c.awaitReady(t, 30*time.Second)
-	c.versions(t, was, c...)
-	u := newUpgrade(t, c)
-	var before wire.Cluster
-	if a := get(c.leader(t).endpoint(), wire.PathCluster, &before); !a.ok() {
-		t.Fatal(a)
-	}
 
 	last := c.leader(t)
 	followers := c.others(last)
 	u.replace(followers[0], rollcall)
 	c.versions(t, is, followers[0])
-	c.versions(t, was, last, followers[1])
+	c.versions(t, old.version, last, followers[1])
 	u.probe(followers[0], "an old leader, by a new follower")
 	u.bury(followers[0])
-	u.downgrade(followers[0], old)
+	u.downgrade(followers[0])
 	u.replace(followers[1], rollcall)
 
 	c.lead(t, followers)
@@ -68,16 +43,11 @@ func upgradeUnderClients(t *testing.T, from string) {
 	u.probe(last, "new nodes only")
 	c.awaitRules(t)
 	u.check()
-	if before.RulesLevel < latestRules {
-		u.refuse(followers[0], old)
-		return
-	}
-	u.replace(followers[0], old)
-	u.probe(followers[0], "a node that went back at the same rules level")
+	u.checkLateRollback(followers[0])
 }
 
 // latestRules is the rules level of this build.
-const latestRules = 6
+const latestRules = registry.LatestRules
 
 // awaitRules waits until the cluster follows the rules that only the new build knows.
 func (c cluster) awaitRules(t *testing.T) {
@@ -93,58 +63,88 @@ func (c cluster) awaitRules(t *testing.T) {
 	})
 }
 
-// refuse starts the old build on data that follow the new rules.
-func (u *upgrade) refuse(p *process, old string) {
-	u.t.Helper()
-	p.stop()
-	p.binary = old
-	p.start()
-	eventually(u.t, 20*time.Second, "the old build refuses the data", p.hasEnded)
-	if said := lastLine(p.log()); !strings.Contains(said, "not known to this program") && !strings.Contains(said, "written by a newer version") {
-		u.t.Errorf("the old build did not say why it refuses: %s", said)
-	}
-}
-
 // upgrade is a cluster under clients that live through all of it.
 type upgrade struct {
 	t *testing.T
 	c cluster
 
+	old      release
+	oldRules uint32 // the rules level of old
+
 	fleet    *fleet
-	carried  []*carried
+	sdk      *sdkClients
 	clerk    *clerk
-	mail     *exchange
 	watchers []*viewer
 
-	stop func() // ends the clerk and the mail
+	stopClerk func()
 }
 
-// newUpgrade starts the clients.
-func newUpgrade(t *testing.T, c cluster) *upgrade {
+// newUpgrade starts three nodes of the last release with these variables, and their clients.
+// It calls t.Parallel after it has built the programs.
+func newUpgrade(t *testing.T, env ...string) *upgrade {
 	t.Helper()
+	old := lastRelease(t)
+	sdkProgram := old.build(t, "sdkclients")
+	t.Parallel()
+
+	c := newCluster(t, 3, 3)
+	for _, p := range c {
+		p.binary = old.binary
+		p.env = env
+		p.start()
+	}
+	c.awaitReady(t, 30*time.Second)
+	c.versions(t, old.version, c...)
+
 	at := c.endpoints()
 	u := &upgrade{
-		t: t, c: c, fleet: launch(t, at, 100, 10*time.Second, time.Second),
-		clerk: &clerk{endpoints: at, epochs: make(map[string]uint64), left: make(map[string]bool)}, mail: newExchange(at),
+		t:     t,
+		c:     c,
+		old:   old,
+		fleet: launch(t, at, 100, 10*time.Second, time.Second),
+		sdk:   startSDKClients(t, sdkProgram, at),
+		clerk: &clerk{endpoints: at, epochs: make(map[string]uint64), left: make(map[string]bool)},
 	}
+	// A new cluster has the latest level of its program before it grants a lease.
+	u.oldRules = c.leader(t).view().RulesLevel
+
 	for i := range c {
 		v := &viewer{endpoints: slices.Concat(at[i:], at[:i]), service: clerkService}
 		v.begin(t)
 		u.watchers = append(u.watchers, v)
 	}
-	for i := range 6 {
-		u.carried = append(u.carried, carry(t, clientsdk.Config{Endpoints: at, Session: i%2 == 0}, fmt.Sprint("carried-", i)))
-	}
+
 	ctx, cancel := context.WithCancel(context.Background())
 	var working sync.WaitGroup
 	working.Go(func() { u.clerk.work(ctx) })
-	u.mail.start(ctx, &working)
-	u.stop = sync.OnceFunc(func() {
+	u.stopClerk = func() {
 		cancel()
 		working.Wait()
-	})
-	t.Cleanup(u.stop)
+	}
+	t.Cleanup(u.stopClerk)
 	return u
+}
+
+// raisesRules reports whether this build knows a higher rules level than the last release.
+func (u *upgrade) raisesRules() bool { return u.oldRules < latestRules }
+
+// checkLateRollback starts the last release on a node whose data has the latest rules level.
+// The release must serve if it knows that level, and else say why it refuses the data.
+func (u *upgrade) checkLateRollback(p *process) {
+	u.t.Helper()
+	if !u.raisesRules() {
+		u.replace(p, u.old.binary)
+		u.probe(p, "a node that went back at the same rules level")
+		return
+	}
+
+	p.stop()
+	p.binary = u.old.binary
+	p.start()
+	eventually(u.t, 20*time.Second, "the old build refuses the data", p.hasEnded)
+	if said := lastLine(p.log()); !strings.Contains(said, "not known to this program") && !strings.Contains(said, "written by a newer version") {
+		u.t.Errorf("the old build did not say why it refuses: %s", said)
+	}
 }
 
 // replace stops a node gracefully and starts another build on its data.
@@ -158,9 +158,9 @@ func (u *upgrade) replace(p *process, binary string) {
 }
 
 // downgrade returns a node of the new build to the old one, and then upgrades it again.
-func (u *upgrade) downgrade(p *process, old string) {
+func (u *upgrade) downgrade(p *process) {
 	u.t.Helper()
-	u.replace(p, old)
+	u.replace(p, u.old.binary)
 	u.probe(p, "an old leader, by a follower that went back")
 	u.replace(p, rollcall)
 }
@@ -256,12 +256,9 @@ func (c cluster) lead(t *testing.T, of cluster) {
 func (u *upgrade) check() {
 	u.t.Helper()
 	u.fleet.checkAlive(u.t)
-	for _, one := range u.carried {
-		one.check(u.t)
-	}
-	u.stop()
+	u.sdk.check(u.t, u.c)
+	u.stopClerk()
 	u.clerk.check(u.t, u.c, u.watchers)
-	u.mail.check(u.t, u.c)
 	u.c.compare(u.t)
 	u.c.same(u.t)
 	upTo := u.c.revision(u.t)
@@ -271,7 +268,7 @@ func (u *upgrade) check() {
 			u.t.Errorf("%s and %s tell other events", u.c[0].id, p.id)
 		}
 	}
-	u.t.Logf("%d grants, %d of which left, %d messages, %d handled, %d events", len(u.clerk.epochs), len(u.clerk.left), len(u.mail.sent), len(u.mail.handled), len(events))
+	u.t.Logf("%d grants, %d of which left, %d events", len(u.clerk.epochs), len(u.clerk.left), len(events))
 }
 
 // compare makes the replicas compare their digests: the leader has them do so when a

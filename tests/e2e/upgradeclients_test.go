@@ -5,14 +5,18 @@ package e2e_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
-	"sync"
+	"os"
+	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/rollcall/rollcall/api/wire"
-	"github.com/rollcall/rollcall/clientsdk"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
+	"github.com/rollcall/rollcall/internal/tools/localcluster"
 )
 
 // clerk registers one id after the other, each once however often it has to ask, and
@@ -110,144 +114,78 @@ func sum(counts map[string]int) (n int) {
 	return n
 }
 
-// carried is a lease that the SDK keeps, on a session or without.
-type carried struct {
-	lease   *clientsdk.Lease
-	epoch   uint64
-	session bool
+// sdkClients is a process of testdata/sdkclients, which has the Go client of the last release.
+type sdkClients struct {
+	process    *localcluster.Process
+	reportFile string
 }
 
-func carry(t *testing.T, config clientsdk.Config, id string) *carried {
+// sdkReport is the file that testdata/sdkclients writes when it is stopped.
+type sdkReport struct {
+	Sent    map[int]uint64 // the offset of each acknowledged message, by its number
+	Handled map[int]int    // how often each message was handled
+	Errors  []string
+}
+
+// startSDKClients returns when the program holds its leases.
+func startSDKClients(t *testing.T, program string, endpoints []string) *sdkClients {
 	t.Helper()
-	client, err := clientsdk.New(config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	lease, err := client.Register(ctx, clientsdk.Registration{ID: id, Service: "carried", TTL: 10 * time.Second})
-	if err != nil {
-		cancel()
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		cancel()
-		<-lease.Done()
-		client.Close()
-	})
-	return &carried{lease: lease, epoch: lease.Epoch(), session: config.Session}
-}
+	s := &sdkClients{reportFile: filepath.Join(t.TempDir(), "report.json")}
+	cmd := localcluster.Command(program, append([]string{s.reportFile}, endpoints...)...)
+	s.process = clustertest.StartProcess(t, "sdkclients", cmd)
 
-// check wants the lease of the beginning.
-func (l *carried) check(t *testing.T) {
-	t.Helper()
-	if epoch, valid := l.lease.Fence(); !valid || epoch != l.epoch {
-		t.Errorf("%s (session %v): epoch %d, valid %v, was %d: %v", l.lease.ID(), l.session, epoch, valid, l.epoch, l.lease.Err())
-	}
-}
-
-// exchange is a sender and an inbox of the SDK, whose messages are numbered.
-type exchange struct {
-	endpoints []string
-
-	mu      sync.Mutex
-	sent    map[int]uint64 // offsets of those acknowledged
-	handled map[int]int    // how often
-	wrong   []string
-}
-
-const exchangeBox = "exchange"
-
-func newExchange(endpoints []string) *exchange {
-	return &exchange{endpoints: endpoints, sent: make(map[int]uint64), handled: make(map[int]int)}
-}
-
-func (e *exchange) complain(err error) {
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.wrong = append(e.wrong, err.Error())
-}
-
-// start sends, and reads on a session, until ctx ends.
-func (e *exchange) start(ctx context.Context, working *sync.WaitGroup) {
-	working.Go(func() { e.with(clientsdk.Config{Endpoints: e.endpoints}, func(c *clientsdk.Client) { e.send(ctx, c) }) })
-	working.Go(func() {
-		e.with(clientsdk.Config{Endpoints: e.endpoints, Session: true}, func(c *clientsdk.Client) { e.read(ctx, c) })
-	})
-}
-
-func (e *exchange) with(config clientsdk.Config, use func(*clientsdk.Client)) {
-	client, err := clientsdk.New(config)
-	if err != nil {
-		e.complain(err)
-		return
-	}
-	defer client.Close()
-	use(client)
-}
-
-// send tries each message until it is acknowledged.
-func (e *exchange) send(ctx context.Context, client *clientsdk.Client) {
-	for n := 0; ctx.Err() == nil; n++ {
-		trying, cancel := context.WithTimeout(context.WithoutCancel(ctx), 20*time.Second)
-		sent, err := client.Send(trying, exchangeBox, clientsdk.Message{From: "upgrade", Body: n})
-		cancel()
-		if err != nil {
-			e.complain(fmt.Errorf("message %d: %w", n, err))
-			continue
+	clustertest.Await(t, time.Minute, func(context.Context) error {
+		if !strings.Contains(s.process.LogTail(), "registered all leases") {
+			return errors.New("the clients have not registered all leases")
 		}
-		e.mu.Lock()
-		e.sent[n] = sent.Offset
-		e.mu.Unlock()
-		pass(ctx, 20*time.Millisecond)
-	}
+		return nil
+	}, s.process)
+	return s
 }
 
-func (e *exchange) read(ctx context.Context, client *clientsdk.Client) {
-	lease, err := client.Register(ctx, clientsdk.Registration{ID: exchangeBox, TTL: 10 * time.Second})
-	if err != nil {
-		e.complain(err)
-		return
-	}
-	err = client.Inbox(ctx, lease, clientsdk.InboxConfig{OnGap: func(g wire.Gap) { e.complain(fmt.Errorf("gap %+v", g)) }}, e.handle)
-	if ctx.Err() == nil {
-		e.complain(fmt.Errorf("the inbox ended: %w", err))
-	}
-}
-
-func (e *exchange) handle(_ context.Context, m clientsdk.Received) error {
-	var n int
-	if err := m.Decode(&n); err != nil {
-		return err
-	}
-	e.mu.Lock()
-	defer e.mu.Unlock()
-	e.handled[n]++
-	return nil
-}
-
-// check wants every acknowledged message handled, or still there. What was handled
-// may come again where its acknowledgement was lost, but not often.
-func (e *exchange) check(t *testing.T, c cluster) {
+// check stops the clients. It wants their first leases, and every acknowledged message handled or
+// still in the mailbox. A message may be handled again if its ack was lost, but not often.
+func (s *sdkClients) check(t *testing.T, c cluster) {
 	t.Helper()
-	for _, w := range e.wrong {
-		t.Errorf("mail: %s", w)
+	report := s.stop(t)
+	for _, text := range report.Errors {
+		t.Errorf("the Go client: %s", text)
 	}
+
 	waiting := make(map[int]bool)
-	for _, m := range read(t, c[0].endpoint(), exchangeBox) {
+	for _, m := range read(t, c[0].endpoint(), "exchange") {
 		var n int
 		if err := json.Unmarshal(m.Body, &n); err != nil {
 			t.Fatal(err)
 		}
 		waiting[n] = true
 	}
+
 	again := 0
-	for n, offset := range e.sent {
-		if e.handled[n] == 0 && !waiting[n] {
+	for n, offset := range report.Sent {
+		if report.Handled[n] == 0 && !waiting[n] {
 			t.Errorf("message %d at offset %d was acknowledged and is lost", n, offset)
 		}
-		again += max(e.handled[n]-1, 0)
+		again += max(report.Handled[n]-1, 0)
 	}
-	if len(e.handled) == 0 || again > len(e.sent)/2 {
-		t.Errorf("%d messages were handled, %d of them more than once", len(e.handled), again)
+	if len(report.Handled) == 0 || again > len(report.Sent)/2 {
+		t.Errorf("%d messages were handled, %d of them more than once", len(report.Handled), again)
 	}
+	t.Logf("%d messages, %d handled", len(report.Sent), len(report.Handled))
+}
+
+func (s *sdkClients) stop(t *testing.T) (report sdkReport) {
+	t.Helper()
+	if code := s.process.Stop(time.Minute); code != 0 {
+		t.Fatalf("the clients ended with the exit code %d, want 0", code)
+	}
+
+	text, err := os.ReadFile(s.reportFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := json.Unmarshal(text, &report); err != nil {
+		t.Fatal(err)
+	}
+	return report
 }

@@ -54,17 +54,20 @@ type reader struct {
 	t       *testing.T
 	cluster *cluster
 	dir     string
+	version string // of the reader's program and images
 }
 
-// newReader copies the directory deploy, and replaces the images of the applications.
-func newReader(c *cluster) *reader {
-	r := &reader{t: c.t, cluster: c, dir: c.t.TempDir()}
-	must(c.t, os.CopyFS(filepath.Join(r.dir, "deploy"), os.DirFS(root+"/deploy")))
+func newReader(c *cluster) *reader { return newReaderOf(c, current, root) }
+
+// newReaderOf copies the directory deploy from the checkout of a version, and replaces the images of the applications.
+func newReaderOf(c *cluster, version, checkout string) *reader {
+	r := &reader{t: c.t, cluster: c, dir: c.t.TempDir(), version: version}
+	must(c.t, os.CopyFS(filepath.Join(r.dir, "deploy"), os.DirFS(checkout+"/deploy")))
 
 	manifests, err := filepath.Glob(filepath.Join(r.dir, "deploy/kubernetes/*.yaml"))
 	must(c.t, err)
 	for _, path := range manifests {
-		must(c.t, os.WriteFile(path, []byte(withTestImages(readFile(c.t, path), current)), 0o600))
+		must(c.t, os.WriteFile(path, []byte(withTestImages(readFile(c.t, path), version)), 0o600))
 	}
 	return r
 }
@@ -72,10 +75,10 @@ func newReader(c *cluster) *reader {
 // paste runs blocks of the guide in one shell, which stops at the first error. It returns their output.
 func (r *reader) paste(blocks ...string) string {
 	r.t.Helper()
-	bin, err := filepath.Abs(root + "/bin")
+	bin, err := filepath.Abs(programDir(r.version))
 	must(r.t, err)
 	const stopPortForward = "trap 'jobs -p | xargs -r kill' EXIT\n"
-	script := stopPortForward + withTestImages(strings.Join(blocks, ""), current)
+	script := stopPortForward + withTestImages(strings.Join(blocks, ""), r.version)
 
 	shell := r.cluster.command("timeout", fmt.Sprint(timeout.Seconds()), "bash", "-euo", "pipefail", "-c", script)
 	shell.Dir = r.dir

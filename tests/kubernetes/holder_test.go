@@ -36,7 +36,7 @@ spec:
 // startShop starts a pod with the admin token, and waits until it is ready.
 func (r *release) startShop(p shopPod) pod {
 	r.t.Helper()
-	const image = testRegistry + "/shop:" + current
+	image := testRegistry + "/shop:" + r.version
 	r.create(fmt.Sprintf(shopManifest, p.name, p.machine, image, p.role, p.address, r.token))
 	return r.awaitReady("app="+p.name, 1)[0]
 }

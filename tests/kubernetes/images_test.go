@@ -10,6 +10,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
@@ -21,6 +22,14 @@ const (
 	// current is the tag of the images with bin/rollcall. Those of the last release have its commit as their tag.
 	current = "1"
 )
+
+// programDir returns the directory that has a version of rollcall.
+func programDir(version string) string {
+	if version == current {
+		return root + "/bin"
+	}
+	return root + "/dist/rollcall-" + version
+}
 
 // withTestImages replaces the manual's images with the ones that have a version of rollcall.
 func withTestImages(text, version string) string {
@@ -48,16 +57,11 @@ func imageArchive(t *testing.T) string {
 // buildImages builds rollcall's image with the Dockerfile, and the application's with the guide's line.
 func buildImages(t *testing.T) {
 	testenv.NeedPrograms(t, "docker")
-	build := exec.Command("go", "build", "-o", filepath.Join(sharedDir, "shop", "shop"), root+"/internal/tools/shop")
-	build.Env = append(os.Environ(), "CGO_ENABLED=0")
-	_, err := output(build)
-	must(t, err)
-
 	args := []string{".ci/with-docker", "tests/kubernetes/testdata/images.sh", testRegistry, sharedDir}
-	prepareContexts(t, current, root+"/bin/rollcall")
+	prepareContexts(t, current, root)
 	args = append(args, current)
 	if testenv.Full() && lastRelease != "" {
-		prepareContexts(t, lastRelease, root+"/dist/rollcall-"+lastRelease+"/rollcall")
+		prepareContexts(t, lastRelease, clustertest.Checkout(t, root, lastRelease))
 		args = append(args, lastRelease)
 	}
 
@@ -67,17 +71,24 @@ func buildImages(t *testing.T) {
 	}
 	docker := exec.Command("env", args...)
 	docker.Dir = root
-	_, err = output(docker)
+	_, err := output(docker)
 	must(t, err)
 }
 
 // prepareContexts writes what images.sh needs for one version.
-func prepareContexts(t *testing.T, version, binary string) {
+func prepareContexts(t *testing.T, version, checkout string) {
 	context := filepath.Join(sharedDir, "rollcall-"+version)
 	must(t, os.MkdirAll(filepath.Join(context, "data"), 0o755))
-	must(t, os.WriteFile(filepath.Join(context, "rollcall"), []byte(readFile(t, binary)), 0o755))
+	program := readFile(t, programDir(version)+"/rollcall")
+	must(t, os.WriteFile(filepath.Join(context, "rollcall"), []byte(program), 0o755))
+
+	shop := "shop-" + version
+	build := exec.Command("go", "build", "-C", checkout, "-o", filepath.Join(sharedDir, "shop", shop), "./internal/tools/shop")
+	build.Env = append(os.Environ(), "CGO_ENABLED=0")
+	_, err := output(build)
+	must(t, err)
 
 	copyLine := withTestImages(guideBlock(t, "COPY --from"), version)
-	dockerfile := "FROM scratch\nCOPY shop /\nUSER 1000\n" + copyLine
+	dockerfile := "FROM scratch\nCOPY " + shop + " /shop\nUSER 1000\n" + copyLine
 	must(t, os.WriteFile(filepath.Join(sharedDir, "shop", "Dockerfile-"+version), []byte(dockerfile), 0o644))
 }

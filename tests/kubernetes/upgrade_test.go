@@ -3,14 +3,14 @@
 package kubernetes_test
 
 import (
-	"os/exec"
 	"testing"
 
 	"github.com/rollcall/rollcall/api/wire"
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-// TestUpgradeFromTheLastRelease upgrades the chart and the image under the applications. The scheduler has the old program.
+// TestUpgradeFromTheLastRelease upgrades the chart and the image under the applications of that release.
 func TestUpgradeFromTheLastRelease(t *testing.T) {
 	onlyInFull(t)
 	if lastRelease == "" {
@@ -18,19 +18,18 @@ func TestUpgradeFromTheLastRelease(t *testing.T) {
 	}
 	c := startCluster(t)
 	nodes := c.newRelease("rollcall", "rollcall")
-	nodes.chart = releasedChart(t)
+	checkout := clustertest.Checkout(t, root, lastRelease)
+	nodes.chart = checkout + "/deploy/helm/rollcall"
 	nodes.version = lastRelease
 	must(t, nodes.apply())
 	old := nodes.connect(3)
 	id := nodes.awaitVoters(3)
 
-	user := newReader(c)
+	user := newReaderOf(c, lastRelease, checkout)
 	user.paste("kubectl config set-context --current --namespace rollcall\n")
 	apps := user.deployApplications(nodes)
 	apps.awaitWebInstances(3)
-	working, standby := apps.awaitScheduler()
-	apps.kubectl("set", "image", "deployment/scheduler", "scheduler="+testRegistry+"/shop:"+lastRelease)
-	apps.awaitScheduler(working, standby)
+	apps.awaitScheduler()
 	leases := apps.leases()
 	holder := nodes.startServiceHolder()
 
@@ -53,14 +52,4 @@ func TestUpgradeFromTheLastRelease(t *testing.T) {
 	holder.wantNothingLost()
 	apps.wantSameLeases(leases)
 	apps.wantNoIncident()
-}
-
-// releasedChart returns the directory of the last release's chart.
-func releasedChart(t *testing.T) string {
-	dir := t.TempDir()
-	extract := exec.Command("bash", "-o", "pipefail", "-c", `git archive "$0:deploy/helm/rollcall" | tar -x -C "$1"`, lastRelease, dir)
-	extract.Dir = root
-	_, err := output(extract)
-	must(t, err)
-	return dir
 }

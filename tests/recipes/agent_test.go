@@ -83,10 +83,7 @@ func upgradeAgent(s *site) {
 
 // startContainer starts a container with a tag, and with a rule in the label that the manual has for it.
 func (s *site) startContainer(service, tag, rule string) {
-	labels := fmt.Sprintf("-l 'rollcall.tags=%s,%s'", tag, rule)
-	if strings.Contains(readFile(s.T, "docs/guides/docker.md"), "rollcall.tag.") {
-		labels = fmt.Sprintf("-l 'rollcall.tags=%s' -l 'rollcall.tag.rule=%s'", tag, rule)
-	}
+	labels := fmt.Sprintf("-l 'rollcall.tags=%s' -l 'rollcall.tag.rule=%s'", tag, rule)
 	s.run(fmt.Sprintf("docker run -d --name %s -l rollcall.service=%[1]s %s web", service, labels))
 }
 

@@ -22,9 +22,9 @@ var (
 	webService  = regexp.MustCompile(`web@\w+`)
 )
 
-// startHAProxy starts HAProxy with its file as it is. The files of 51a477d8 and 2bfe3d4f query the nodes.
+// startHAProxy starts HAProxy with its file as it is.
 func (m *machine) startHAProxy() balancer {
-	return m.startHAProxyWith(strings.ReplaceAll(readFile(m.site.T, "deploy/integrations/haproxy.cfg"), "10.0.0.", subnet))
+	return m.startHAProxyWith(readFile(m.site.T, "deploy/integrations/haproxy.cfg"))
 }
 
 // startHAProxyAt starts HAProxy for up to 100 instances, with an agent's DNS as its only name server.

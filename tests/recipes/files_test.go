@@ -23,23 +23,14 @@ func readBlock(t *testing.T, page, language string, texts ...string) string {
 			return block[2] + "\n"
 		}
 	}
-	if release != "" {
-		t.Skipf("the manual of %s lacks this recipe", release)
-	}
 	t.Fatalf("%s has no %s block with %q", page, language, texts)
 	return ""
 }
 
-// readFile returns a file of the repository, after replacing pairs of old and new text.
-// In an upgrade, that is the release's version of the file, if it has one.
+// readFile returns a file of the checkout, after replacing pairs of old and new text.
 func readFile(t *testing.T, path string, pairs ...string) string {
 	t.Helper()
-	content, err := os.ReadFile(filepath.Join(root, path))
-	if release != "" && !strings.HasPrefix(path, "tests/") {
-		if released, missing := exec.Command("git", "show", release+":"+path).Output(); missing == nil {
-			content, err = released, nil
-		}
-	}
+	content, err := os.ReadFile(filepath.Join(checkout, path))
 	check(t, err)
 
 	text := string(content)
@@ -53,7 +44,12 @@ func readFile(t *testing.T, path string, pairs ...string) string {
 }
 
 // readApp returns a file of testdata.
-func readApp(t *testing.T, name string) string { return readFile(t, "tests/recipes/testdata/"+name) }
+func readApp(t *testing.T, name string) string {
+	t.Helper()
+	content, err := os.ReadFile(filepath.Join("testdata", name))
+	check(t, err)
+	return string(content)
+}
 
 func writeFile(t *testing.T, dir, name, text string) (path string) {
 	t.Helper()
@@ -62,10 +58,10 @@ func writeFile(t *testing.T, dir, name, text string) (path string) {
 	return path
 }
 
-// buildGo compiles a package, or files outside the repository, with the repository's modules.
-func buildGo(t *testing.T, program string, sources ...string) {
+// buildGo compiles a package of the working tree.
+func buildGo(t *testing.T, program, source string) {
 	t.Helper()
-	if out, err := exec.Command("go", append([]string{"build", "-ldflags=-s", "-o", program}, sources...)...).CombinedOutput(); err != nil {
+	if out, err := exec.Command("go", "build", "-ldflags=-s", "-o", program, source).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
 }

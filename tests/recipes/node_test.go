@@ -14,7 +14,7 @@ var nodeRow = row{
 	prepare: func(t *testing.T, dir string) {
 		testenv.NeedPrograms(t, "node")
 		check(t, os.MkdirAll(dir+"/node_modules/@rollcall", 0o755))
-		check(t, os.Symlink(root+"/clientsdk/js", dir+"/node_modules/@rollcall/client"))
+		check(t, os.Symlink(checkout+"/clientsdk/js", dir+"/node_modules/@rollcall/client"))
 
 		writeFile(t, dir, "package.json", `{"type": "module"}`)
 		writeFile(t, dir, "app.js", readApp(t, "app.js"))

@@ -21,7 +21,7 @@ var gunicornHookRow = row{
 		preparePython(t, dir, "gunicorn", "\ngunicorn", readApp(t, "wsgi.py"))
 		writeFile(t, dir, "gunicorn.conf.py", readBlock(t, pythonManual, "python", "# gunicorn.conf.py"))
 	},
-	cells: server{port: 8000, killed: "heartbeat", broken: "exit code 3|failed to boot", abruptIn: "51a477d8"}.cells([]string{"broken_release"}),
+	cells: server{port: 8000, killed: "heartbeat", broken: "exit code 3|failed to boot"}.cells([]string{"broken_release"}),
 }
 
 var uvicornRow = row{
@@ -29,7 +29,7 @@ var uvicornRow = row{
 	prepare: func(t *testing.T, dir string) {
 		preparePython(t, dir, "uvicorn", "--workers", readBlock(t, pythonManual, "python", "FastAPI()")+readApp(t, "asgi.py"))
 	},
-	cells: server{port: 8000, killed: "SIGKILL", broken: "check", hangs: true, abruptIn: "51a477d8"}.cells(nil),
+	cells: server{port: 8000, killed: "SIGKILL", broken: "check", hangs: true}.cells(nil),
 }
 
 // preparePython writes an application, and the manual's command for a server, which Debian installs only as a module.
@@ -37,5 +37,5 @@ var uvicornRow = row{
 func preparePython(t *testing.T, dir, program, mark, app string) {
 	writeFile(t, dir, "app.py", readApp(t, "start.py")+app)
 	writeFile(t, dir, program, "#!/bin/sh\nexec /usr/bin/python3 -m "+program+` "$@"`)
-	writeStart(t, dir, "env PATH=$PWD:$PATH PYTHONPATH="+root+"/clientsdk/python/src "+readBlock(t, pythonManual, "sh", program+" --", mark))
+	writeStart(t, dir, "env PATH=$PWD:$PATH PYTHONPATH="+checkout+"/clientsdk/python/src "+readBlock(t, pythonManual, "sh", program+" --", mark))
 }

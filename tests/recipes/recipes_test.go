@@ -7,7 +7,7 @@
 // the manual's. It needs root. Without FULL=1, only the quick cells run, unless -run names a row.
 //
 // The cells from_RELEASE take the recipe from that release's manual, set it up with that release's
-// program, and upgrade it. ROLLCALL_UPGRADE_FROM lists the releases, and make test-recipes sets it.
+// program and clients, and upgrade it. ROLLCALL_UPGRADE_FROM names the release, and make test-recipes sets it.
 package recipes_test
 
 import (
@@ -21,6 +21,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/rollcall/rollcall/internal/tools/clustertest"
 	"github.com/rollcall/rollcall/internal/tools/lab"
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
@@ -50,6 +51,9 @@ var (
 	root, _ = filepath.Abs("../..")
 	labDir  string // in the process of a cell
 	release string // in the process of a cell that upgrades
+
+	// checkout has the manual and the clients. In a cell that upgrades, they are the release's.
+	checkout = root
 )
 
 func TestMain(m *testing.M) {
@@ -81,7 +85,9 @@ func TestRecipes(t *testing.T) {
 			}
 			t.Run(r.name+"/"+c.name, func(t *testing.T) {
 				if labDir != "" {
-					if release = c.from; release != "" {
+					if c.from != "" {
+						release = c.from
+						checkout = clustertest.Checkout(t, root, release)
 						r.prepare(t, os.Getenv(filesVariable))
 					}
 					c.run(newSite(t))

@@ -26,8 +26,6 @@ type server struct {
 	broken   string // "" if the recipe never runs in such a release, so that only a declared minimum can tell
 
 	hangs bool // a broken release does not exit, so it is reported as stuck
-
-	abruptIn string // a release whose recipe does not wait for the balancers before it stops
 }
 
 // cells returns the events that every server has to survive, followed by more. The named ones are quick.

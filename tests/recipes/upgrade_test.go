@@ -15,12 +15,13 @@ import (
 	"time"
 )
 
-// upgradeCells returns a cell for each release to upgrade from.
-func upgradeCells(quick bool, run func(*site)) (cells []cell) {
-	for from := range strings.FieldsSeq(os.Getenv("ROLLCALL_UPGRADE_FROM")) {
-		cells = append(cells, cell{name: "from_" + from, from: from, quick: quick, run: run})
+// upgradeCells returns the cell that upgrades from the release in ROLLCALL_UPGRADE_FROM, if that is set.
+func upgradeCells(quick bool, run func(*site)) []cell {
+	from := os.Getenv("ROLLCALL_UPGRADE_FROM")
+	if from == "" {
+		return nil
 	}
-	return cells
+	return []cell{{name: "from_" + from, from: from, quick: quick, run: run}}
 }
 
 // upgrade upgrades a cluster that has two instances and a cron job, and then replaces an instance.
@@ -53,14 +54,6 @@ func (v server) upgrade(s *site) {
 	}
 
 	f.add(v.start(s))
-	if release == v.abruptIn {
-		f.traffic.expectNoFailure()
-		f.takeOldest().Stop(timeout)
-		f.awaitInstances()
-		f.expectNoIncident()
-		return
-	}
-
 	f.stopOldest()
 	f.expectNoIncident()
 	f.traffic.expectNoFailure()

@@ -40,15 +40,10 @@ var rollcall = cmp.Or(os.Getenv("ROLLCALL_E2E_BINARY"), root+"bin/rollcall")
 
 // TestBacklog judges bytes but not time, which depends on the machine's load.
 func TestBacklog(t *testing.T) {
-	sizes := func(d device) []int {
-		if d.isReleased {
-			return slices.Repeat([]int{1000}, 110)
-		}
-		return slices.Insert(slices.Repeat([]int{1000}, 70), 20, 45_000) // longer than a client waits for a silent node
-	}
+	sizes := slices.Insert(slices.Repeat([]int{1000}, 70), 20, 45_000) // longer than a client waits for a silent node
 	for _, r := range drainBacklogs(t, sizes) {
 		t.Log(r)
-		if r.err != nil || r.bytes > goal && !r.isReleased {
+		if r.err != nil || r.bytes > goal {
 			t.Errorf("%v\n%s", r, r.output)
 		}
 	}
@@ -56,9 +51,9 @@ func TestBacklog(t *testing.T) {
 
 func BenchmarkBacklog(b *testing.B) {
 	for b.Loop() {
-		for _, r := range drainBacklogs(b, func(device) []int { return slices.Repeat([]int{1000}, 400) }) {
+		for _, r := range drainBacklogs(b, slices.Repeat([]int{1000}, 400)) {
 			fmt.Println(r)
-			if r.err != nil || r.time > goal && !r.isReleased {
+			if r.err != nil || r.time > goal {
 				b.Errorf("%s misses the goal\n%s", r.name, r.output)
 			}
 		}
@@ -86,8 +81,8 @@ func (r *trial) String() string {
 	return fmt.Sprintf("%-24s time %.2f, bytes %.2f of %d KB; %s", r.name, r.time, r.bytes, r.needed/1000, verdict)
 }
 
-// drainBacklogs runs all trials. sizes returns the sizes in bytes of a device's commands.
-func drainBacklogs(t testing.TB, sizes func(device) []int) (trials []*trial) {
+// drainBacklogs runs all trials. sizes are the sizes in bytes of each device's commands.
+func drainBacklogs(t testing.TB, sizes []int) (trials []*trial) {
 	t.Helper()
 	cluster := clustertest.New(t, localcluster.Config{Binary: rollcall, Size: 3}).Start()
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
@@ -115,7 +110,7 @@ func drainBacklogs(t testing.TB, sizes func(device) []int) (trials []*trial) {
 
 	var running sync.WaitGroup
 	for _, r := range trials {
-		running.Go(func() { r.err = r.sendCommands(ctx, sizes(r.device)) })
+		running.Go(func() { r.err = r.sendCommands(ctx, sizes) })
 	}
 	running.Wait()
 

@@ -19,19 +19,14 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-const (
-	valve = "valve-7"
-	// released is the last release whose clients know nothing of slow links.
-	released = "51a477d8"
-)
+const valve = "valve-7"
 
 // device is a program that prints and acknowledges the commands for valve, with default settings.
 // It takes the cluster's addresses and its namespace from the environment.
 type device struct {
-	name       string
-	command    []string
-	env        []string
-	isReleased bool
+	name    string
+	command []string
+	env     []string
 }
 
 func (d device) prepare(urls []string, ns string) *exec.Cmd {
@@ -40,37 +35,38 @@ func (d device) prepare(urls []string, ns string) *exec.Cmd {
 	return cmd
 }
 
+// findDevices returns a device for each client. If ROLLCALL_UPGRADE_FROM names a release, as in
+// make test-thinlink, it adds the Python and JavaScript clients of that release.
 func findDevices(t testing.TB) []device {
 	t.Helper()
-	testenv.NeedPrograms(t, "python3", "node", "git", "tar")
+	testenv.NeedPrograms(t, "python3", "node")
 	python := clustertest.Output(t, exec.CommandContext(t.Context(), "python3", "-c", "import sys; print(sys.executable)")) // not a slow wrapper
-
-	old := t.TempDir()
-	extract := exec.CommandContext(t.Context(), "sh", "-ec", `git archive "$1" clientsdk/js/dist clientsdk/python/src docs/guides | tar -x -C "$2"`, "sh", released, old)
-	extract.Dir = root
-	clustertest.Output(t, extract)
-	must(t, os.WriteFile(filepath.Join(old, "package.json"), []byte(`{"type": "module"}`), 0o600))
 
 	inPython := func(name, checkout string) device {
 		return device{
 			name: name, command: []string{python, "-uBc", withDefaults.Replace(guideProgram(t, checkout))},
-			env: []string{"PYTHONPATH=" + filepath.Join(checkout, "clientsdk/python/src")}, isReleased: checkout == old,
+			env: []string{"PYTHONPATH=" + filepath.Join(checkout, "clientsdk/python/src")},
 		}
 	}
 	inJavaScript := func(name, checkout string) device {
 		module, err := filepath.Abs(filepath.Join(checkout, "clientsdk/js/dist/rollcall.js"))
 		must(t, err)
-		return device{name: name, command: []string{"node", "testdata/device.mjs", module}, isReleased: checkout == old}
+		return device{name: name, command: []string{"node", "testdata/device.mjs", module}}
 	}
-	return []device{
+	devices := []device{
 		{name: "go", command: []string{"/proc/self/exe", "device", "http"}},
 		{name: "go-session", command: []string{"/proc/self/exe", "device", "session"}},
 		{name: "recv", command: []string{rollcall, "recv", valve, "--follow", "--ack"}},
 		inPython("python", root),
 		inJavaScript("js", root),
-		inPython("python-"+released, old),
-		inJavaScript("js-"+released, old),
 	}
+
+	release := os.Getenv("ROLLCALL_UPGRADE_FROM")
+	if release == "" {
+		return devices
+	}
+	old := clustertest.Checkout(t, root, release)
+	return append(devices, inPython("python-"+release, old), inJavaScript("js-"+release, old))
 }
 
 // withDefaults gives the guide's program the default client, and a TTL that a backlog could outlast.

@@ -15,29 +15,26 @@ import (
 	"github.com/rollcall/rollcall/internal/tools/testenv"
 )
 
-// BenchmarkFastLink shows what flow control costs where it is not needed. Each device drains a backlog
-// on loopback, from a node of this checkout and from a released one. The time includes the device's start.
+// BenchmarkFastLink measures the clients where flow control is not needed. Each device drains a backlog
+// on loopback. The time includes the device's start.
 func BenchmarkFastLink(b *testing.B) {
-	nodes := map[string]string{"current": rollcall, released: root + "dist/baseline-" + released + "/rollcall"}
 	for _, d := range findDevices(b) {
-		for _, version := range []string{released, "current"} {
-			b.Run("device="+d.name+"/node="+version, func(b *testing.B) {
-				var took time.Duration
-				for b.Loop() {
-					took += drainOnLoopback(b, d, nodes[version])
-				}
-				b.ReportMetric(float64(b.N*fastBacklog)/took.Seconds(), "messages/s")
-				b.ReportMetric(0, "ns/op")
-			})
-		}
+		b.Run("device="+d.name, func(b *testing.B) {
+			var took time.Duration
+			for b.Loop() {
+				took += drainOnLoopback(b, d)
+			}
+			b.ReportMetric(float64(b.N*fastBacklog)/took.Seconds(), "messages/s")
+			b.ReportMetric(0, "ns/op")
+		})
 	}
 }
 
 const fastBacklog, fastSenders = 8000, 100
 
-func drainOnLoopback(b *testing.B, d device, binary string) time.Duration {
+func drainOnLoopback(b *testing.B, d device) time.Duration {
 	b.Helper()
-	cluster := clustertest.New(b, localcluster.Config{Binary: binary, Size: 1}).Start()
+	cluster := clustertest.New(b, localcluster.Config{Binary: rollcall, Size: 1}).Start()
 	defer cluster.Close()
 	must(b, cluster.WaitReady(b.Context()))
 	admin, err := clientsdk.New(clientsdk.Config{Endpoints: cluster.Endpoints(), Session: true})

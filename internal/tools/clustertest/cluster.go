@@ -139,6 +139,16 @@ func Build(t testing.TB, root string) string {
 	return binary
 }
 
+// Checkout extracts a commit of the repository at root, and returns the directory of its files.
+func Checkout(t testing.TB, root, commit string) string {
+	t.Helper()
+	dir := t.TempDir()
+	archive := filepath.Join(t.TempDir(), "commit.tar")
+	Output(t, exec.Command("git", "-C", root, "archive", "--output", archive, commit))
+	Output(t, exec.Command("tar", "-x", "-f", archive, "-C", dir))
+	return dir
+}
+
 // Port reserves a port on loopback, for TCP and UDP.
 func Port(t testing.TB) int {
 	t.Helper()

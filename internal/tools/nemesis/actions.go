@@ -33,7 +33,7 @@ var actions = []fault{
 	{"reload", "all nodes reload a changed configuration file", 0, reloadNodes},
 }
 
-// upgrade is the action with which a run from an older binary begins, once for each node.
+// upgrade is the action with which a run from the last release begins, once for each node.
 var upgrade = fault{name: "upgrade", inject: upgradeNode}
 
 // operate sends an operator's request, which may fail or be refused during a fault.

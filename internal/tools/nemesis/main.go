@@ -28,7 +28,7 @@ type config struct {
 	nodes       int           // voters
 	spares      int
 	edges       int
-	upgradeFrom string // an older binary
+	upgradeFrom string // the binary of the last release
 	program     string
 	report      string // parent directory for the reports of failed runs
 }

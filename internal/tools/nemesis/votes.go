@@ -13,13 +13,9 @@ import (
 )
 
 // checkLeaderVotes checks that the present leader is a voter. A leader hands over before its own removal, so that
-// is no exception. An earlier release may fail the check, and is left out.
+// is no exception.
 func (r *testRun) checkLeaderVotes(ctx context.Context) {
 	for _, n := range r.cluster.Nodes {
-		if n.Binary != r.cluster.program {
-			continue
-		}
-
 		// A node's list of voters may be a tick old.
 		votes := backoff.Poll(ctx, pollEvery, time.Second, func() bool {
 			return !leadsWithoutVote(n.ID, r.cluster.caller.ask(ctx, "http://"+n.HTTP, get("/metrics", time.Second)).body)
